@@ -9,46 +9,46 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// The headings of what the machine can do.
+// The column headings of the machine's baselines.
 const (
-	floorColumn = "Bare quorum commit"
-	echoColumn  = "Bare echo"
+	quorumCommitColumn = "Bare quorum commit"
+	echoColumn         = "Bare echo"
 )
 
-// floor measures the machine.
-func (c *comparison) floor(ctx context.Context) {
-	if !c.does("floor") {
+// measureBaselines measures the disk, the loopback network, the bare quorum commit and the bare echo.
+func (c *comparison) measureBaselines(ctx context.Context) {
+	if !c.isSelected("floor") {
 		return
 	}
-	c.header.Recipes[floorColumn] = "no system, but its lower bound: two commits of 256 bytes for a cycle, three processes, a connection each, no state machine; one commit by one client for a hand-over, and after the same rest for a new leader"
+	c.header.Recipes[quorumCommitColumn] = "no system, but its lower bound: two commits of 256 bytes for a cycle, three processes, a connection each, no state machine; one commit by one client for a hand-over, and after the same rest for a new leader"
 	c.header.Recipes[echoColumn] = "the connections alone: two requests of 256 bytes for a cycle, which one process answers at once, a connection each"
-	c.workload(ctx, "floor", floorColumn, func(context.Context) ([]table.Sample, error) { return c.parts() })
-	q := &floor.Quorum{Node: []string{c.self, roleFloor}}
+	c.runWorkload(ctx, "floor", quorumCommitColumn, func(context.Context) ([]table.Sample, error) { return c.measureDiskAndLoopback() })
+	q := &floor.Quorum{Node: []string{c.executable, roleFloor}}
 	cycles := func(column string, cluster system.Cluster) {
 		for _, n := range c.cycleClients {
-			c.commits(ctx, column, q, cluster, n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+			c.runBaselineWorkload(ctx, column, q, cluster, n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
 				return load.Cycles(ctx, c.timing, cluster, clients)
 			})
 		}
 	}
-	c.started(ctx, floorColumn, q.Start, func(cluster system.Cluster) {
-		cycles(floorColumn, cluster)
-		if c.does("handover") {
-			c.commits(ctx, floorColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+	c.withCluster(ctx, quorumCommitColumn, q.Start, func(cluster system.Cluster) {
+		cycles(quorumCommitColumn, cluster)
+		if c.isSelected("handover") {
+			c.runBaselineWorkload(ctx, quorumCommitColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
 				return load.Queued(ctx, c.timing, cluster, clients[0], c.waiters...)
 			})
 		}
-		if c.does("observers") {
-			c.commits(ctx, floorColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+		if c.isSelected("observers") {
+			c.runBaselineWorkload(ctx, quorumCommitColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
 				return load.Rested(ctx, c.timing, clients[0], c.observers)
 			})
 		}
 	})
-	c.started(ctx, echoColumn, q.StartEcho, func(cluster system.Cluster) { cycles(echoColumn, cluster) })
+	c.withCluster(ctx, echoColumn, q.StartEcho, func(cluster system.Cluster) { cycles(echoColumn, cluster) })
 }
 
-// parts are the disk and the network alone.
-func (c *comparison) parts() ([]table.Sample, error) {
+// measureDiskAndLoopback measures the latency of an fdatasync and of a loopback round trip.
+func (c *comparison) measureDiskAndLoopback() ([]table.Sample, error) {
 	synced, err := floor.Fdatasync(c.dir, c.timing.Length)
 	if err != nil {
 		return nil, err
@@ -69,9 +69,9 @@ func (c *comparison) parts() ([]table.Sample, error) {
 	}, nil
 }
 
-// commits runs a workload with clients that commit.
-func (c *comparison) commits(ctx context.Context, column string, q *floor.Quorum, cluster system.Cluster, clients int, do work) {
-	c.workload(ctx, "floor", column, func(ctx context.Context) ([]table.Sample, error) {
+// runBaselineWorkload runs a workload with clients of the bare quorum commit or the bare echo.
+func (c *comparison) runBaselineWorkload(ctx context.Context, column string, q *floor.Quorum, cluster system.Cluster, clients int, do workloadFunc) {
+	c.runWorkload(ctx, "floor", column, func(ctx context.Context) ([]table.Sample, error) {
 		fleet, err := q.Dial(ctx, cluster.Endpoints(), clients)
 		if err != nil {
 			return nil, err

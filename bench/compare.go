@@ -16,31 +16,30 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// workloadTimeout is how long a workload may take in addition to its windows.
+// workloadTimeout is how long a workload may take in addition to its measurement windows.
 const workloadTimeout = 5 * time.Minute
 
-// comparison is one run.
+// comparison holds the state of one benchmark run.
 type comparison struct {
-	options        // of the current stage
-	self    string // this program
-	dir     string // for data, removed at the end
-	set     *table.Set
-	header  table.Header
-	round   int
+	options           // the options of the current stage
+	executable string // the path of this program
+	dir        string // the data directory, which is removed at the end
+	results    *table.Set
+	header     table.Header
+	round      int
 
-	failures int // workloads, and starts of servers, that failed
+	failures int // the number of failed workloads and server starts
 	stop     context.CancelCauseFunc
 }
 
-// compare runs everything and writes the table, also when it was cut short or
-// something failed; that it is then an error says so to who reads no table.
-// The stages run one after the other, and share the table and the directories.
-func compare(ctx context.Context, stages ...options) (err error) {
+// runStages runs the stages in order, and writes the result table. The stages share the table and the directories. If the
+// run is interrupted or a workload fails, runStages still writes the table, and returns an error.
+func runStages(ctx context.Context, stages ...options) (err error) {
 	o := stages[0]
 	if err := os.MkdirAll(o.out, 0o755); err != nil {
 		return err
 	}
-	release, err := exclusively(o.cache, o.out)
+	release, err := lockDirs(o.cache, o.out)
 	if err != nil {
 		return err
 	}
@@ -56,8 +55,8 @@ func compare(ctx context.Context, stages ...options) (err error) {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	c := &comparison{options: o, self: self, dir: dir, stop: stop}
-	systems, err := c.prepare(ctx, stages)
+	c := &comparison{options: o, executable: self, dir: dir, stop: stop}
+	systems, err := c.prepareSystems(ctx, stages)
 	if err != nil {
 		return err
 	}
@@ -65,16 +64,16 @@ func compare(ctx context.Context, stages ...options) (err error) {
 		c.runStage(ctx, systems)
 	}
 	if ctx.Err() != nil {
-		c.set.Note("the run was cut short: %v", context.Cause(ctx))
+		c.results.Note("the run was cut short: %v", context.Cause(ctx))
 	}
-	err = errors.Join(c.write(), context.Cause(ctx))
+	err = errors.Join(c.writeResults(), context.Cause(ctx))
 	if c.failures > 0 {
 		err = errors.Join(err, fmt.Errorf("%d failed: the notes below the table say what", c.failures))
 	}
 	return err
 }
 
-// runStage runs all rounds of the current stage, on those prepared systems that the stage names.
+// runStage runs all rounds of the current stage, on the prepared systems that the stage names.
 func (c *comparison) runStage(ctx context.Context, prepared map[string]system.System) {
 	var systems []system.System
 	for _, name := range c.systems {
@@ -84,16 +83,16 @@ func (c *comparison) runStage(ctx context.Context, prepared map[string]system.Sy
 	}
 	began, line := time.Now(), len(c.header.Options)
 	c.header.Options = append(c.header.Options, fmt.Sprintf("-work %s -systems %s -rounds %d -windows %d -time %v -warmup %v",
-		strings.Join(c.work, ","), strings.Join(c.systems, ","), c.rounds, c.windows, c.timing.Length, c.timing.Warmup))
+		strings.Join(c.workloads, ","), strings.Join(c.systems, ","), c.rounds, c.windows, c.timing.Length, c.timing.Warmup))
 	if c.comparesBuilds() {
-		c.inTurn(ctx, systems)
+		c.compareBuilds(ctx, systems)
 	}
-	for c.round = 1; c.round <= c.rounds && len(c.work) > 0 && ctx.Err() == nil; c.round++ {
-		c.begin()
+	for c.round = 1; c.round <= c.rounds && len(c.workloads) > 0 && ctx.Err() == nil; c.round++ {
+		c.beginRound()
 		// Even rounds reverse the order, so that no system is always first.
-		parts := []func(){func() { c.floor(ctx) }}
+		parts := []func(){func() { c.measureBaselines(ctx) }}
 		for _, sys := range systems {
-			parts = append(parts, func() { c.system(ctx, sys) })
+			parts = append(parts, func() { c.measureSystem(ctx, sys) })
 		}
 		if c.round%2 == 0 {
 			slices.Reverse(parts)
@@ -105,25 +104,26 @@ func (c *comparison) runStage(ctx context.Context, prepared map[string]system.Sy
 	c.header.Options[line] += fmt.Sprintf("; took %v", time.Since(began).Round(time.Second))
 }
 
-// side says what runs beside what.
-func (c *comparison) side() string {
+// describeScheduling returns a sentence for the table's header that says which processes run at the same time.
+func (c *comparison) describeScheduling() string {
 	if c.comparesBuilds() {
 		return "servers and clients share the machine; steady load goes to the two builds in turn, anything else to one at a time"
 	}
 	return "servers, one system at a time, and clients share the machine"
 }
 
-// begin begins a round.
-func (c *comparison) begin() {
+// beginRound starts the next round.
+func (c *comparison) beginRound() {
 	c.header.Options = append(c.header.Options, fmt.Sprintf("load average at the beginning of round %d: %s", c.round, loadAverage()))
-	c.set.Round(c.round)
+	c.results.Round(c.round)
 }
 
-// prepare builds or finds the systems of all stages, and heads the table. It returns the installed systems by name.
-func (c *comparison) prepare(ctx context.Context, stages []options) (map[string]system.System, error) {
+// prepareSystems builds or finds the systems of all stages, and fills in the table's header. It returns the installed
+// systems by name.
+func (c *comparison) prepareSystems(ctx context.Context, stages []options) (map[string]system.System, error) {
 	c.header = table.Header{
-		Machine: machine(c.data),
-		Options: []string{time.Now().UTC().Format("2006-01-02"), c.side()},
+		Machine: describeMachine(c.data),
+		Options: []string{time.Now().UTC().Format("2006-01-02"), c.describeScheduling()},
 		Recipes: make(map[string]string),
 	}
 	var names []string
@@ -138,11 +138,11 @@ func (c *comparison) prepare(ctx context.Context, stages []options) (map[string]
 	var columns, notes []string
 	like := make(map[string]string)
 	for _, name := range names {
-		sys := c.find(name)
-		c.say("prepare %s", name)
+		sys := c.findSystem(name)
+		c.logProgress("prepare %s", name)
 		var missing *system.MissingError
 		if err := sys.Prepare(ctx, c.cache); errors.As(err, &missing) {
-			c.say("%v", err)
+			c.logProgress("%v", err)
 			notes = append(notes, err.Error())
 			continue
 		} else if err != nil {
@@ -161,71 +161,72 @@ func (c *comparison) prepare(ctx context.Context, stages []options) (map[string]
 	if len(found) == 0 {
 		return nil, fmt.Errorf("no system is here to be measured: %s", strings.Join(notes, "; "))
 	}
-	c.set = table.New(kinds, columns)
+	c.results = table.New(workloadKinds, columns)
 	for column, with := range like {
-		c.set.Like(column, with)
+		c.results.Like(column, with)
 	}
 	for _, n := range notes {
-		c.set.Note("%s", n)
+		c.results.Note("%s", n)
 	}
 	return found, nil
 }
 
-// system runs every workload at one system.
-func (c *comparison) system(ctx context.Context, sys system.System) {
-	if networked, ok := sys.(system.Networked); ok && c.does("network") {
-		c.network(ctx, networked)
+// measureSystem runs every workload against one system.
+func (c *comparison) measureSystem(ctx context.Context, sys system.System) {
+	if networked, ok := sys.(system.Networked); ok && c.isSelected("network") {
+		c.measureNetwork(ctx, networked)
 	}
-	if others := slices.DeleteFunc(slices.Clone(c.work), func(k string) bool {
+	if others := slices.DeleteFunc(slices.Clone(c.workloads), func(k string) bool {
 		return slices.Contains([]string{"network", "idle", "memory", "scale", "crowd", "floor", "api", "watches", "leases", "reconnect"}, k)
 	}); len(others) > 0 {
-		c.at(ctx, sys, func(cluster system.Cluster) {
+		c.withSystem(ctx, sys, func(cluster system.Cluster) {
 			for i := range sys.Recipes() {
-				column{c, sys, cluster, i}.runIn(ctx, c.runInMost)
+				recipeRun{c, sys, cluster, i}.warmUp(ctx, c.maxWarmUp)
 			}
 			for i := range sys.Recipes() {
-				column{c, sys, cluster, i}.run(ctx)
+				recipeRun{c, sys, cluster, i}.runSharedClusterWorkloads(ctx)
 			}
 		})
 	}
 	for i, r := range sys.Recipes() {
-		if r.API && (c.does("api") || c.does("watches") || c.does("leases")) {
-			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.measureAPI(ctx) })
+		if r.API && (c.isSelected("api") || c.isSelected("watches") || c.isSelected("leases")) {
+			c.withSystem(ctx, sys, func(cluster system.Cluster) { recipeRun{c, sys, cluster, i}.measureAPI(ctx) })
 		}
-		if r.Runs("memory") && c.does("memory") {
-			c.memory(ctx, sys, i)
+		if r.Runs("memory") && c.isSelected("memory") {
+			c.measureMemory(ctx, sys, i)
 		}
-		if r.Many && c.does("scale") {
-			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.scale(ctx) })
+		if r.Many && c.isSelected("scale") {
+			c.withSystem(ctx, sys, func(cluster system.Cluster) { recipeRun{c, sys, cluster, i}.measureScale(ctx) })
 		}
-		if r.Many && c.does("crowd") {
-			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.crowd(ctx) })
+		if r.Many && c.isSelected("crowd") {
+			c.withSystem(ctx, sys, func(cluster system.Cluster) { recipeRun{c, sys, cluster, i}.measureBulkOperations(ctx) })
 		}
-		if r.Reconnects && c.does("reconnect") {
-			c.at(ctx, sys, func(cluster system.Cluster) { column{c, sys, cluster, i}.reconnect(ctx) })
+		if r.Reconnects && c.isSelected("reconnect") {
+			c.withSystem(ctx, sys, func(cluster system.Cluster) { recipeRun{c, sys, cluster, i}.measureReconnect(ctx) })
 		}
 	}
-	if !c.does("idle") {
+	if !c.isSelected("idle") {
 		return
 	}
 	for i, r := range sys.Recipes() {
 		if !r.Runs("idle") {
 			continue
 		}
-		c.at(ctx, sys, func(cluster system.Cluster) {
-			c.workload(ctx, "idle", r.Name, func(ctx context.Context) ([]table.Sample, error) {
+		c.withSystem(ctx, sys, func(cluster system.Cluster) {
+			c.runWorkload(ctx, "idle", r.Name, func(ctx context.Context) ([]table.Sample, error) {
 				return load.Idle(ctx, c.timing.Length, cluster, sys, i, c.sessions, c.sessionTTL)
 			})
 		})
 	}
 }
 
-// memory measures the items that a recipe suits, each on a fresh cluster. The numbers of items follow -held.
-func (c *comparison) memory(ctx context.Context, sys system.System, recipe int) {
+// measureMemory measures the memory use of each kind of item that a recipe supports, on a fresh cluster for each kind. The
+// number of items depends on -held.
+func (c *comparison) measureMemory(ctx context.Context, sys system.System, recipe int) {
 	r := sys.Recipes()[recipe]
 	measure := func(item load.MemoryItem, n int) {
-		c.at(ctx, sys, func(cluster system.Cluster) {
-			c.workload(ctx, "memory", r.Name, func(ctx context.Context) ([]table.Sample, error) {
+		c.withSystem(ctx, sys, func(cluster system.Cluster) {
+			c.runWorkload(ctx, "memory", r.Name, func(ctx context.Context) ([]table.Sample, error) {
 				return load.Memory(ctx, cluster, sys, recipe, item, max(2, n))
 			})
 		})
@@ -239,100 +240,99 @@ func (c *comparison) memory(ctx context.Context, sys system.System, recipe int) 
 	measure(load.Session, c.held/50)
 }
 
-// network measures a fresh cluster whose links are delayed.
-func (c *comparison) network(ctx context.Context, sys system.Networked) {
+// measureNetwork measures a fresh cluster whose links are delayed.
+func (c *comparison) measureNetwork(ctx context.Context, sys system.Networked) {
 	links := relay.New()
 	defer links.Close()
 	start := func(ctx context.Context, dir string) (system.Cluster, error) { return sys.StartOn(ctx, dir, links) }
-	c.started(ctx, sys.Name(), start, func(cluster system.Cluster) {
-		column{c, sys, cluster, 0}.runIn(ctx, c.runInMost)
+	c.withCluster(ctx, sys.Name(), start, func(cluster system.Cluster) {
+		recipeRun{c, sys, cluster, 0}.warmUp(ctx, c.maxWarmUp)
 		network := load.Network{System: sys, Cluster: cluster, SetDelays: links.SetDelays, Runs: c.trials}
-		c.workload(ctx, "network", sys.Recipes()[0].Name, network.Run)
+		c.runWorkload(ctx, "network", sys.Recipes()[0].Name, network.Run)
 	})
 }
 
-// at starts a system in a folder of its own and stops it afterwards.
-func (c *comparison) at(ctx context.Context, sys system.System, do func(system.Cluster)) {
-	c.started(ctx, sys.Name(), sys.Start, do)
+// withSystem starts a system's cluster in a new directory, calls do, and stops the cluster.
+func (c *comparison) withSystem(ctx context.Context, sys system.System, do func(system.Cluster)) {
+	c.withCluster(ctx, sys.Name(), sys.Start, do)
 }
 
-// started is at for any servers.
-func (c *comparison) started(ctx context.Context, name string, start func(context.Context, string) (system.Cluster, error), do func(system.Cluster)) {
+// withCluster is like withSystem, but starts the cluster with the given function.
+func (c *comparison) withCluster(ctx context.Context, name string, start func(context.Context, string) (system.Cluster, error), do func(system.Cluster)) {
 	if ctx.Err() != nil {
 		return
 	}
 	dir, err := os.MkdirTemp(c.dir, strings.ReplaceAll(name, " ", "-")+"-")
 	if err != nil {
-		c.failed(name, "start", err)
+		c.recordFailure(name, "start", err)
 		return
 	}
-	defer os.RemoveAll(dir) // again with the folder that it is in
+	defer os.RemoveAll(dir) // If this fails, the directory is removed later with its parent.
 	starting, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	cluster, err := start(starting, dir)
 	if err != nil {
-		c.failed(name, "start", err)
+		c.recordFailure(name, "start", err)
 		return
 	}
 	defer cluster.Close()
 	do(cluster)
 }
 
-// workload runs one workload, if it is wanted, and keeps what it measured.
-func (c *comparison) workload(ctx context.Context, kind, column string, do func(context.Context) ([]table.Sample, error)) {
-	if kind != runIn && !c.does(kind) || ctx.Err() != nil {
+// runWorkload runs a workload if the options select it, and records the measurements.
+func (c *comparison) runWorkload(ctx context.Context, kind, column string, do func(context.Context) ([]table.Sample, error)) {
+	if kind != warmUpKind && !c.isSelected(kind) || ctx.Err() != nil {
 		return
 	}
 	most := workloadTimeout
 	if kind == "crowd" {
-		most *= 3 // it is many workloads in one
+		most *= 3 // This workload consists of many smaller workloads.
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.timing.Warmup+2*c.timing.Length+most)
 	defer cancel()
-	samples, err := do(ctx) // with an error: those that were measured before
+	samples, err := do(ctx) // After an error, samples holds the measurements so far.
 	if errors.Is(err, system.ErrNotOffered) {
 		return
 	}
 	if err != nil {
-		c.failed(column, kind, err)
+		c.recordFailure(column, kind, err)
 	}
-	c.set.Add(column, samples)
+	c.results.Add(column, samples)
 	for _, s := range samples {
-		c.say("%s: %s: %s: %s %s", column, s.Row.Work, s.Row.Measure, or(s.Text, table.Number(s.Value)), s.Row.Unit)
+		c.logProgress("%s: %s: %s: %s %s", column, s.Row.Work, s.Row.Measure, valueOrDefault(s.Text, table.Number(s.Value)), s.Row.Unit)
 	}
 }
 
-// failed counts and notes what failed. Of a system of which a lock had several
-// holders nothing else is worth measuring, nor of what it is compared with: that
-// ends the run.
-func (c *comparison) failed(column, what string, err error) {
+// recordFailure counts a failure, and adds a note to the table. If a lock had several holders, recordFailure aborts the
+// run, because the comparison is then meaningless.
+func (c *comparison) recordFailure(column, what string, err error) {
 	c.failures++
 	if errors.Is(err, load.ErrHolders) {
 		c.stop(fmt.Errorf("%s: %s: %w", column, what, err))
 	}
-	c.say("%s: %s: failed: %v", column, what, err)
-	const most = 300 // the rest, such as the end of a log, was said
+	c.logProgress("%s: %s: failed: %v", column, what, err)
+	const most = 300 // The full message, such as the end of a log, was already printed.
 	text := strings.Join(strings.Fields(err.Error()), " ")
 	if len(text) > most {
 		text = text[:most] + "…"
 	}
-	c.set.Note("%s: %s failed in round %d: %s", column, what, c.round, text)
+	c.results.Note("%s: %s failed in round %d: %s", column, what, c.round, text)
 }
 
-func (c *comparison) does(kind string) bool { return slices.Contains(c.work, kind) }
+func (c *comparison) isSelected(kind string) bool { return slices.Contains(c.workloads, kind) }
 
-// say tells of progress.
-func (c *comparison) say(format string, args ...any) {
+// logProgress prints a progress message.
+func (c *comparison) logProgress(format string, args ...any) {
 	if c.round > 0 {
 		format = fmt.Sprintf("round %d: %s", c.round, format)
 	}
 	fmt.Fprintf(os.Stderr, format+"\n", args...)
 }
 
-// write writes the table.
-func (c *comparison) write() error {
-	page := c.set.Markdown(c.header)
-	data, err := c.set.JSON(c.header)
+// writeResults writes the result table.
+func (c *comparison) writeResults() error {
+	page := c.results.Markdown(c.header)
+	data, err := c.results.JSON(c.header)
 	if err != nil {
 		return err
 	}

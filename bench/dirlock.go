@@ -7,11 +7,10 @@ import (
 	"syscall"
 )
 
-// exclusively takes folders for this run alone: two runs with one folder of
-// programs would start servers from what the other has just built, and with one
-// folder of results would overwrite them. The system lets go of them with the
-// process.
-func exclusively(dirs ...string) (release func(), err error) {
+// lockDirs locks directories for this run. Two runs that share a cache directory would start each other's binaries, and
+// two runs that share a result directory would overwrite each other's results. The kernel releases the locks when the
+// process exits.
+func lockDirs(dirs ...string) (release func(), err error) {
 	var held []*os.File
 	var infos []os.FileInfo
 	release = func() {

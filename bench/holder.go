@@ -18,18 +18,18 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// heldLine is what a holder says once it has the lock.
+// heldLine is the line that a holder process prints after acquiring the lock.
 const heldLine = "held"
 
-// holder takes a lock, says so, and holds it until it is killed.
-func holder(ctx context.Context, args []string) error {
+// runHolder acquires a lock, prints heldLine, and holds the lock until the process is killed.
+func runHolder(ctx context.Context, args []string) error {
 	f := flag.NewFlagSet(roleHolder, flag.ContinueOnError)
 	name, endpoints, lock := f.String("system", "", ""), f.String("endpoints", "", ""), f.String("lock", "", "")
 	recipe, ttl := f.Int("recipe", 0, ""), f.Duration("ttl", 0, "")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	sys := systemNamed(conch.Other, system.DefaultNodes, *name) // it only dials
+	sys := systemNamed(conch.Other, system.DefaultNodes, *name) // The system is only used to connect a client.
 	if sys == nil {
 		return fmt.Errorf("no system is called %q", *name)
 	}
@@ -49,8 +49,8 @@ func holder(ctx context.Context, args []string) error {
 	return unlock(end)
 }
 
-// holderOf starts this program as a holder.
-func holderOf(self string, sys system.System, cluster system.Cluster, recipe int) load.Holder {
+// newHolderStarter returns a function that starts this program as a holder process.
+func newHolderStarter(self string, sys system.System, cluster system.Cluster, recipe int) load.Holder {
 	return func(ctx context.Context, lock string, ttl time.Duration) (func(), error) {
 		cmd := exec.Command(self, roleHolder, "-system", sys.Name(), "-endpoints", strings.Join(cluster.Endpoints(), ","),
 			"-recipe", strconv.Itoa(recipe), "-lock", lock, "-ttl", ttl.String())
@@ -64,10 +64,10 @@ func holderOf(self string, sys system.System, cluster system.Cluster, recipe int
 			return nil, err
 		}
 		kill := func() {
-			_ = cmd.Process.Kill() // fails only when it has ended already
-			_ = cmd.Wait()         // it was killed: how it ended is known
+			_ = cmd.Process.Kill() // Kill fails only if the process has already exited.
+			_ = cmd.Wait()         // The process was killed, so the exit status is known.
 		}
-		stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // ends the reading below
+		stop := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() }) // Killing the process ends the read below.
 		defer stop()
 		line, err := bufio.NewReader(out).ReadString('\n')
 		if strings.TrimSpace(line) != heldLine {

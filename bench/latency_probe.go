@@ -22,22 +22,23 @@ import (
 )
 
 const (
-	onlookerTTL     = 10 * time.Minute // longer than any system stands still
-	onlookerClients = 64               // each may have a thousand requests without an answer
+	probeTTL     = 10 * time.Minute // longer than the longest stall of any system
+	probeClients = 64               // each client may have a thousand outstanding requests
 )
 
-// onlooker takes and releases locks, and answers each line of the standard input with what it has waited for since the last one.
-func onlooker(ctx context.Context, args []string) error {
-	f := flag.NewFlagSet(roleOnlooker, flag.ContinueOnError)
+// runLatencyProbe acquires and releases locks continuously. For each line on the standard input, the probe prints the
+// acquire latencies since the previous line.
+func runLatencyProbe(ctx context.Context, args []string) error {
+	f := flag.NewFlagSet(roleLatencyProbe, flag.ContinueOnError)
 	name, endpoints, recipe := f.String("system", "", ""), f.String("endpoints", "", ""), f.Int("recipe", 0, "")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	sys := systemNamed(conch.Other, system.DefaultNodes, *name) // it only dials
+	sys := systemNamed(conch.Other, system.DefaultNodes, *name) // The system is only used to connect clients.
 	if sys == nil {
 		return fmt.Errorf("no system is called %q", *name)
 	}
-	fleet, err := sys.Dial(ctx, strings.Split(*endpoints, ","), *recipe, onlookerClients, onlookerTTL)
+	fleet, err := sys.Dial(ctx, strings.Split(*endpoints, ","), *recipe, probeClients, probeTTL)
 	if err != nil {
 		return err
 	}
@@ -56,9 +57,9 @@ func onlooker(ctx context.Context, args []string) error {
 	return nil
 }
 
-// onlookerOf starts this program as an onlooker. Its process ends with stop, or with ctx.
-func onlookerOf(ctx context.Context, self string, sys system.System, cluster system.Cluster, recipe int) (waits func(context.Context) (load.Waits, error), stop func(), err error) {
-	cmd := exec.CommandContext(ctx, self, roleOnlooker, "-system", sys.Name(), "-endpoints", strings.Join(cluster.Endpoints(), ","), "-recipe", strconv.Itoa(recipe))
+// startLatencyProbe starts this program as a latency probe. The process ends when stop is called or ctx ends.
+func startLatencyProbe(ctx context.Context, self string, sys system.System, cluster system.Cluster, recipe int) (waits func(context.Context) (load.Waits, error), stop func(), err error) {
+	cmd := exec.CommandContext(ctx, self, roleLatencyProbe, "-system", sys.Name(), "-endpoints", strings.Join(cluster.Endpoints(), ","), "-recipe", strconv.Itoa(recipe))
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	in, err := cmd.StdinPipe()
@@ -72,7 +73,8 @@ func onlookerOf(ctx context.Context, self string, sys system.System, cluster sys
 	if err := cmd.Start(); err != nil {
 		return nil, nil, err
 	}
-	// The clients that do large things would have machines of their own, and take no processor from the servers.
+	// The probe and the servers get a higher CPU priority, because in production the clients that run bulk operations
+	// would have their own machines.
 	favoured := []int{cmd.Process.Pid}
 	for _, server := range cluster.Servers() {
 		favoured = append(favoured, server.PID())
@@ -93,8 +95,8 @@ func onlookerOf(ctx context.Context, self string, sys system.System, cluster sys
 		return w, err
 	}
 	stop = func() {
-		_ = in.Close() // its end
-		_ = cmd.Wait() // an error of its own is on the standard error
+		_ = in.Close() // Closing the standard input ends the probe.
+		_ = cmd.Wait() // The probe prints its own errors to the standard error.
 	}
 	return waits, stop, nil
 }

@@ -8,11 +8,11 @@ import (
 	"strings"
 )
 
-// machine describes what the run is on.
-func machine(data string) []string {
+// describeMachine returns lines that describe the machine on which the benchmark runs.
+func describeMachine(data string) []string {
 	out := []string{
-		fmt.Sprintf("%d × %s", runtime.NumCPU(), valueIn("/proc/cpuinfo", "model name")),
-		"memory " + valueIn("/proc/meminfo", "MemTotal"),
+		fmt.Sprintf("%d × %s", runtime.NumCPU(), readProperty("/proc/cpuinfo", "model name")),
+		"memory " + readProperty("/proc/meminfo", "MemTotal"),
 	}
 	if release, err := os.ReadFile("/proc/sys/kernel/osrelease"); err == nil {
 		out = append(out, "Linux "+strings.TrimSpace(string(release)))
@@ -24,8 +24,8 @@ func machine(data string) []string {
 	return append(out, runtime.Version())
 }
 
-// valueIn finds a line "name : value" in a file.
-func valueIn(file, name string) string {
+// readProperty returns the value of the line "name : value" in a file.
+func readProperty(file, name string) string {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return err.Error()
@@ -38,8 +38,8 @@ func valueIn(file, name string) string {
 	return "unknown"
 }
 
-// loadAverage is how many processes wanted to run, over one, five and fifteen
-// minutes: at the beginning of a run, and from then on with its own among them.
+// loadAverage returns the load averages over 1, 5 and 15 minutes. After the start of a run, the averages include the run's
+// own processes.
 func loadAverage() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	fields := strings.Fields(string(text))

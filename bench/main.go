@@ -12,17 +12,17 @@ import (
 	"github.com/conch-lock/conch/bench/floor"
 )
 
-// The words that make this program one of its own helpers.
+// The subcommands with which this program runs as one of its own helper processes.
 const (
-	roleFloor    = "floor-node"
-	roleHolder   = "holder"
-	roleOnlooker = "onlooker"
+	roleFloor        = "floor-node"
+	roleHolder       = "holder"
+	roleLatencyProbe = "onlooker"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, os.Args[1:]); errors.Is(err, flag.ErrHelp) {
+	if err := runRole(ctx, os.Args[1:]); errors.Is(err, flag.ErrHelp) {
 		return
 	} else if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -30,19 +30,19 @@ func main() {
 	}
 }
 
-// run is this program in one of its roles.
-func run(ctx context.Context, args []string) error {
+// runRole runs the helper process that args names, or otherwise the benchmark.
+func runRole(ctx context.Context, args []string) error {
 	role := ""
 	if len(args) > 0 {
 		role = args[0]
 	}
 	switch role {
 	case roleFloor:
-		return floorNode(args[1:])
+		return runFloorNode(args[1:])
 	case roleHolder:
-		return holder(ctx, args[1:])
-	case roleOnlooker:
-		return onlooker(ctx, args[1:])
+		return runHolder(ctx, args[1:])
+	case roleLatencyProbe:
+		return runLatencyProbe(ctx, args[1:])
 	}
 	stages, err := parseStages(args)
 	if err != nil {
@@ -51,11 +51,11 @@ func run(ctx context.Context, args []string) error {
 	limit := stages[0].limit
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("-limit %v has passed", limit))
 	defer cancel()
-	return compare(ctx, stages...)
+	return runStages(ctx, stages...)
 }
 
-// floorNode runs one process of the bare quorum commit, or without a file the bare echo.
-func floorNode(args []string) error {
+// runFloorNode runs one process of the bare quorum commit, or the bare echo if no file is given.
+func runFloorNode(args []string) error {
 	f := flag.NewFlagSet(roleFloor, flag.ContinueOnError)
 	listen, file, followers := f.String("listen", "", ""), f.String("file", "", ""), f.String("followers", "", "")
 	if err := f.Parse(args); err != nil {

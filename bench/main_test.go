@@ -21,7 +21,7 @@ import (
 // TestMain is one of the program's helpers when it is called as one.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && (os.Args[1] == roleFloor || os.Args[1] == roleHolder) {
-		if err := run(context.Background(), os.Args[1:]); err != nil {
+		if err := runRole(context.Background(), os.Args[1:]); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -31,8 +31,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// small are options for a run of a few seconds.
-func small(t *testing.T, args ...string) options {
+// smallOptions returns the options for a run of a few seconds.
+func smallOptions(t *testing.T, args ...string) options {
 	t.Helper()
 	o, err := parseOptions(append([]string{
 		"-quick", "-time", "100ms", "-sessions", "20", "-reconnect-clients", "20", "-data", t.TempDir(), "-cache", t.TempDir(), "-out", t.TempDir(),
@@ -40,16 +40,16 @@ func small(t *testing.T, args ...string) options {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.runInWindow, o.runInMost = 50*time.Millisecond, time.Second
+	o.warmUpWindow, o.maxWarmUp = 50*time.Millisecond, time.Second
 	o.cycleClients, o.waiters, o.observers, o.kvClients, o.sessionTTL = []int{1, 4}, []int{2}, 3, []int{4}, time.Second
 	return o
 }
 
-// page runs a comparison and returns its page; data must be gone afterwards.
-func page(ctx context.Context, t *testing.T, stages ...options) string {
+// runComparison runs a comparison, checks that the data was removed, and returns the Markdown result.
+func runComparison(ctx context.Context, t *testing.T, stages ...options) string {
 	t.Helper()
 	o := stages[0]
-	if err := compare(ctx, stages...); err != nil {
+	if err := runStages(ctx, stages...); err != nil {
 		t.Fatal(err)
 	}
 	left, err := os.ReadDir(o.data)
@@ -67,10 +67,10 @@ func page(ctx context.Context, t *testing.T, stages ...options) string {
 }
 
 func TestWholeRunInMemory(t *testing.T) {
-	o := small(t, "-rounds", "2")
-	o.work = slices.DeleteFunc(o.work, func(k string) bool { return k == "crash" }) // it takes a process that can be killed
-	o.systems, o.find = []string{"memory"}, func(string) system.System { return &memory.System{} }
-	text := page(t.Context(), t, o)
+	o := smallOptions(t, "-rounds", "2")
+	o.workloads = slices.DeleteFunc(o.workloads, func(k string) bool { return k == "crash" }) // it takes a process that can be killed
+	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
+	text := runComparison(t.Context(), t, o)
 	for _, want := range []string{
 		"| work | measure | Memory | Memory, cheapest | Bare quorum commit | Bare echo |",
 		"own lock, 1 client", "own lock, 4 clients", "one lock, 2 waiters", "8 clients per lock", "99 % by their usual client", "a lock that rests", "new leader, 3 observers", "keys, 4 clients, 256 bytes",
@@ -88,57 +88,57 @@ func TestWholeRunInMemory(t *testing.T) {
 	}
 }
 
-// missing is a system that is not on the machine.
-type missing struct{ memory.System }
+// missingSystem is a system that is not installed.
+type missingSystem struct{ memory.System }
 
-func (*missing) Prepare(context.Context, string) error {
+func (*missingSystem) Prepare(context.Context, string) error {
 	return &system.MissingError{What: "the thing", How: "get it"}
 }
 
 func TestMissingSystemIsANote(t *testing.T) {
-	o := small(t, "-work", "cycles")
+	o := smallOptions(t, "-work", "cycles")
 	o.systems = []string{"memory", "missing"}
-	o.find = func(name string) system.System {
+	o.findSystem = func(name string) system.System {
 		if name == "missing" {
-			return &missing{}
+			return &missingSystem{}
 		}
 		return &memory.System{}
 	}
-	if text := page(t.Context(), t, o); !strings.Contains(text, "the thing is missing; to have it: get it") {
+	if text := runComparison(t.Context(), t, o); !strings.Contains(text, "the thing is missing; to have it: get it") {
 		t.Error(text)
 	}
 	o.systems = []string{"missing"}
-	if err := compare(t.Context(), o); !strings.Contains(fmt.Sprint(err), "no system is here") {
+	if err := runStages(t.Context(), o); !strings.Contains(fmt.Sprint(err), "no system is here") {
 		t.Errorf("a comparison of nothing: got the error %v", err)
 	}
 }
 
 // TestTwoRunsDoNotMix: the second one is refused, and works when the first is over.
 func TestTwoRunsDoNotMix(t *testing.T) {
-	o := small(t, "-work", "cycles")
-	o.systems, o.find = []string{"memory"}, func(string) system.System { return &memory.System{} }
+	o := smallOptions(t, "-work", "cycles")
+	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	for _, dir := range []string{o.cache, o.out} {
-		release, err := exclusively(dir, dir)
+		release, err := lockDirs(dir, dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := compare(t.Context(), o); err == nil || !strings.Contains(err.Error(), "another run") {
+		if err := runStages(t.Context(), o); err == nil || !strings.Contains(err.Error(), "another run") {
 			t.Errorf("with %s in use: %v", dir, err)
 		}
 		release()
 	}
-	if text := page(t.Context(), t, o); !strings.Contains(text, "load average at the beginning of round 1: ") {
+	if text := runComparison(t.Context(), t, o); !strings.Contains(text, "load average at the beginning of round 1: ") {
 		t.Errorf("no load average:\n%s", text)
 	}
 }
 
-// otherwise is the service in memory with clients that take locks in another way.
-type otherwise struct {
+// customLockSystem is the in-memory service with a replaceable Lock function.
+type customLockSystem struct {
 	memory.System
 	lock func(name string) error
 }
 
-func (s *otherwise) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
+func (s *customLockSystem) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
 	f, err := s.System.Dial(ctx, endpoints, recipe, clients, ttl)
 	if err == nil {
 		for i := range f.Clients {
@@ -148,23 +148,23 @@ func (s *otherwise) Dial(ctx context.Context, endpoints []string, recipe, client
 	return f, err
 }
 
-func (s *otherwise) Lock(_ context.Context, name string) (func(context.Context) error, error) {
+func (s *customLockSystem) Lock(_ context.Context, name string) (func(context.Context) error, error) {
 	return func(context.Context) error { return nil }, s.lock(name)
 }
 
 // TestFailedWorkloadFailsTheRun: whoever looks only at how the run ended learns of
 // it, and the table has all that was measured before and after.
 func TestFailedWorkloadFailsTheRun(t *testing.T) {
-	o := small(t, "-work", "cycles,handover,kv")
-	o.systems, o.find = []string{"memory"}, func(string) system.System {
-		return &otherwise{lock: func(name string) error {
+	o := smallOptions(t, "-work", "cycles,handover,kv")
+	o.systems, o.findSystem = []string{"memory"}, func(string) system.System {
+		return &customLockSystem{lock: func(name string) error {
 			if name == "contended" {
 				return errors.New("not today")
 			}
 			return nil
 		}}
 	}
-	err := compare(t.Context(), o)
+	err := runStages(t.Context(), o)
 	if err == nil || !strings.Contains(err.Error(), "1 failed") {
 		t.Errorf("a workload that failed: %v", err)
 	}
@@ -181,12 +181,12 @@ func TestFailedWorkloadFailsTheRun(t *testing.T) {
 
 // TestSeveralHoldersEndTheRun: nothing else of such a system is worth measuring.
 func TestSeveralHoldersEndTheRun(t *testing.T) {
-	o := small(t, "-work", "handover,kv,cycles", "-rounds", "50", "-time", "1s")
+	o := smallOptions(t, "-work", "handover,kv,cycles", "-rounds", "50", "-time", "1s")
 	o.waiters = []int{16}
-	o.systems, o.find = []string{"memory"}, func(string) system.System {
-		return &otherwise{lock: func(string) error { return nil }}
+	o.systems, o.findSystem = []string{"memory"}, func(string) system.System {
+		return &customLockSystem{lock: func(string) error { return nil }}
 	}
-	if err := compare(t.Context(), o); !errors.Is(err, load.ErrHolders) {
+	if err := runStages(t.Context(), o); !errors.Is(err, load.ErrHolders) {
 		t.Errorf("several holders: %v", err)
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
@@ -196,11 +196,11 @@ func TestSeveralHoldersEndTheRun(t *testing.T) {
 }
 
 func TestLimitEndsTheRun(t *testing.T) {
-	o := small(t, "-work", "cycles", "-time", "1h")
-	o.systems, o.find = []string{"memory"}, func(string) system.System { return &memory.System{} }
+	o := smallOptions(t, "-work", "cycles", "-time", "1h")
+	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
-	if err := compare(ctx, o); err == nil {
+	if err := runStages(ctx, o); err == nil {
 		t.Error("a run that was cut short is no error")
 	}
 	text, err := os.ReadFile(filepath.Join(o.out, "results.md"))
@@ -213,7 +213,7 @@ func TestWholeRunOfConch(t *testing.T) {
 	tier.Require(t, tier.Full, "runs nine workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	text := page(ctx, t, small(t, "-systems", "conch", "-work", "network,cycles,handover,kv,idle,memory,failover,reconnect,crash", "-time", "300ms"))
+	text := runComparison(ctx, t, smallOptions(t, "-systems", "conch", "-work", "network,cycles,handover,kv,idle,memory,failover,reconnect,crash", "-time", "300ms"))
 	for _, want := range []string{
 		"until the exit", "CPU of the busiest server", "CPU of the leader",
 		"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "held lock", "SIGKILL of the leader",
@@ -233,9 +233,9 @@ func TestWholeRunOfConch(t *testing.T) {
 
 func TestCompatibleAPIColumns(t *testing.T) {
 	tier.Require(t, tier.Full, "runs four workloads against real servers")
-	o := small(t, "-systems", "conch-etcd,conch-zookeeper", "-nodes", "1", "-work", "contention,api,watches,leases", "-time", "1s")
-	o.runInWindow = o.runInMost // a short window may pass without a completed cycle
-	text := page(t.Context(), t, o)
+	o := smallOptions(t, "-systems", "conch-etcd,conch-zookeeper", "-nodes", "1", "-work", "contention,api,watches,leases", "-time", "1s")
+	o.warmUpWindow = o.maxWarmUp // a short window may pass without a completed cycle
+	text := runComparison(t.Context(), t, o)
 	for _, want := range []string{
 		"| Conch, etcd client | Conch, ZooKeeper client |", "8 clients per lock", "etcd transaction", "ZooKeeper getData", "20 watches", "20 leases",
 	} {
@@ -245,32 +245,32 @@ func TestCompatibleAPIColumns(t *testing.T) {
 	}
 }
 
-// build is a build of Conch that notes when it is used.
-type build struct {
+// fakeBuild imitates a build of Conch, and records when the build is used.
+type fakeBuild struct {
 	memory.System
 	name string
 	used *[]string
 }
 
-func (b *build) Recipes() []system.Recipe { return []system.Recipe{{Name: b.name}} }
+func (b *fakeBuild) Recipes() []system.Recipe { return []system.Recipe{{Name: b.name}} }
 
-func (b *build) Start(ctx context.Context, dir string) (system.Cluster, error) {
+func (b *fakeBuild) Start(ctx context.Context, dir string) (system.Cluster, error) {
 	*b.used = append(*b.used, "start")
 	return b.System.Start(ctx, dir)
 }
 
-func (b *build) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
+func (b *fakeBuild) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
 	*b.used = append(*b.used, b.name)
 	return b.System.Dial(ctx, endpoints, recipe, clients, ttl)
 }
 
 // TestBuildsTakeTurns: each round has new clusters, and the build that goes first changes.
 func TestBuildsTakeTurns(t *testing.T) {
-	o := small(t, "-work", "cycles,idle", "-rounds", "2", "-time", "10ms")
+	o := smallOptions(t, "-work", "cycles,idle", "-rounds", "2", "-time", "10ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1, 4}, builds
-	o.find = func(name string) system.System { return &build{name: name, used: &used} }
-	text := page(t.Context(), t, o)
+	o.findSystem = func(name string) system.System { return &fakeBuild{name: name, used: &used} }
+	text := runComparison(t.Context(), t, o)
 	const first, second, idle = "start start conch other conch other conch other ", "start start other conch other conch other conch ", "start start start start"
 	if want := strings.Fields(first + second + idle); !slices.Equal(used, want) {
 		t.Errorf("used %v; want %v", used, want)
@@ -284,7 +284,7 @@ func TestBuildsTakeTurns(t *testing.T) {
 
 // windowBuild is a build that logs which build each run of Lock calls goes to.
 type windowBuild struct {
-	build
+	fakeBuild
 }
 
 func (b *windowBuild) Dial(context.Context, []string, int, int, time.Duration) (*system.Fleet, error) {
@@ -297,11 +297,11 @@ func (b *windowBuild) Lock(context.Context, string) (func(context.Context) error
 }
 
 func TestWindowsAlternateBetweenBuilds(t *testing.T) {
-	o := small(t, "-work", "cycles", "-windows", "10", "-time", "1ms")
+	o := smallOptions(t, "-work", "cycles", "-windows", "10", "-time", "1ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1}, builds
-	o.find = func(name string) system.System { return &windowBuild{build{name: name, used: &used}} }
-	text := page(t.Context(), t, o)
+	o.findSystem = func(name string) system.System { return &windowBuild{fakeBuild{name: name, used: &used}} }
+	text := runComparison(t.Context(), t, o)
 	// After the warm-up, the windows run in the order AB BA AB BA, so there is one switch per window.
 	if want := "start" + strings.Repeat(" conch other", 6) + " conch"; strings.Join(used, " ") != want {
 		t.Errorf("used %v, want %v", used, want)
@@ -312,12 +312,12 @@ func TestWindowsAlternateBetweenBuilds(t *testing.T) {
 }
 
 func TestStagesShareOneTable(t *testing.T) {
-	first := small(t, "-work", "kv", "-time", "1ms")
-	first.runInMost = time.Millisecond
-	first.systems, first.find = []string{"memory"}, func(string) system.System { return &memory.System{} }
+	first := smallOptions(t, "-work", "kv", "-time", "1ms")
+	first.maxWarmUp = time.Millisecond
+	first.systems, first.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	second := first
-	second.work = []string{"cycles"}
-	if text := page(t.Context(), t, first, second); !strings.Contains(text, "keys, 4 clients") || !strings.Contains(text, "own lock, 4 clients") {
+	second.workloads = []string{"cycles"}
+	if text := runComparison(t.Context(), t, first, second); !strings.Contains(text, "keys, 4 clients") || !strings.Contains(text, "own lock, 4 clients") {
 		t.Errorf("the results lack a stage:\n%s", text)
 	}
 }
@@ -328,8 +328,8 @@ func TestReportStages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if last := stages[len(stages)-1]; !slices.Equal(stages[0].work, []string{"network"}) || last.held != 1000 {
-		t.Errorf("the first stage runs %v, and the last stage holds %d locks; want network and 1000", stages[0].work, last.held)
+	if last := stages[len(stages)-1]; !slices.Equal(stages[0].workloads, []string{"network"}) || last.held != 1000 {
+		t.Errorf("the first stage runs %v, and the last stage holds %d locks; want network and 1000", stages[0].workloads, last.held)
 	}
 	if _, err := parseStages(append(args, "-work", "cycles")); !strings.Contains(fmt.Sprint(err), "-work") {
 		t.Errorf("-report with -work: got the error %v", err)
@@ -337,11 +337,11 @@ func TestReportStages(t *testing.T) {
 }
 
 func TestPeersFollowTheBuildsInEachRound(t *testing.T) {
-	o := small(t, "-work", "cycles", "-rounds", "2", "-time", "10ms")
+	o := smallOptions(t, "-work", "cycles", "-rounds", "2", "-time", "10ms")
 	var used []string
 	o.cycleClients, o.systems = []int{1}, append(slices.Clone(builds), "etcd")
-	o.find = func(name string) system.System { return &build{name: name, used: &used} }
-	page(t.Context(), t, o)
+	o.findSystem = func(name string) system.System { return &fakeBuild{name: name, used: &used} }
+	runComparison(t.Context(), t, o)
 	const first, second = "start start conch other conch other start etcd etcd ", "start start other conch other conch start etcd etcd"
 	if want := strings.Fields(first + second); !slices.Equal(used, want) {
 		t.Errorf("used %v; want %v", used, want)
@@ -372,7 +372,7 @@ func TestBadOptions(t *testing.T) {
 
 func TestDataInMemoryIsRefused(t *testing.T) {
 	const shm = "/dev/shm"
-	if inMemory, err := onMemory(shm); err != nil || !inMemory {
+	if inMemory, err := isInMemoryFS(shm); err != nil || !inMemory {
 		t.Skipf("%s is not in memory here: %v", shm, err)
 	}
 	if _, err := parseOptions([]string{"-cache", t.TempDir(), "-data", shm}); !strings.Contains(fmt.Sprint(err), "is in memory") {

@@ -15,25 +15,25 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// kinds are the workloads, in the order of the table.
-var kinds = []string{"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "memory", "scale", "crowd", "failover", "reconnect", "crash"}
+// workloadKinds are the names of the workloads, in the order of the table.
+var workloadKinds = []string{"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "memory", "scale", "crowd", "failover", "reconnect", "crash"}
 
-// options say what to run.
+// options holds the settings of a run or stage.
 type options struct {
-	systems []string
-	find    func(name string) system.System // nil: there is none of that name
-	work    []string
-	report  bool // run the stages of reportStages
-	rounds  int
-	windows int // of each steady-load workload, in each round
-	// longRounds limits the rounds of what two builds do not do in turn.
+	systems    []string
+	findSystem func(name string) system.System // returns nil for an unknown name
+	workloads  []string
+	report     bool // run the stages of reportStages
+	rounds     int
+	windows    int // the number of windows of each steady-load workload in each round
+	// longRounds limits the rounds of the workloads that cannot alternate between two builds.
 	longRounds int
-	trials     int // of what gives a single value a time, in each round
+	trials     int // the repetitions, in each round, of a workload that yields a single value
 	timing     load.Timing
 	limit      time.Duration
 
-	runInWindow, runInMost time.Duration // see load.RunIn
-	crowdRest              time.Duration // see load.Crowd
+	warmUpWindow, maxWarmUp time.Duration // see load.RunIn
+	bulkPause               time.Duration // see load.Crowd
 
 	cycleClients []int
 	waiters      []int
@@ -41,8 +41,8 @@ type options struct {
 	kvClients    []int
 	sessions     int
 	sessionTTL   time.Duration
-	holders      int // sessions that hold locks, in scale
-	held         int // locks that they hold, and the most that there are in crowd
+	holders      int // the number of sessions that hold locks in the scale workload
+	held         int // the number of held locks in the scale workload, and the maximum in the crowd workload
 
 	reconnectClients int
 
@@ -52,7 +52,7 @@ type options struct {
 func parseOptions(args []string) (options, error) {
 	o := options{
 		cycleClients: []int{1, 64, 256}, waiters: []int{16, 64, 256},
-		runInWindow: 2 * time.Second, crowdRest: 2 * time.Second,
+		warmUpWindow: 2 * time.Second, bulkPause: 2 * time.Second,
 		observers: 100, kvClients: []int{64}, sessionTTL: 10 * time.Second,
 	}
 	f := flag.NewFlagSet("bench", flag.ContinueOnError)
@@ -62,13 +62,13 @@ func parseOptions(args []string) (options, error) {
 	}
 	systems := f.String("systems", strings.Join(systemNames(""), ","), "systems, `NAMES` with commas between; the first is what others are compared with")
 	other := f.String("other", "", "another `PROGRAM` of conch, such as the last release: it is the system other, and -systems conch,other compares the two builds in turn")
-	work := f.String("work", strings.Join(kinds, ","), "workloads, `NAMES` with commas between")
+	work := f.String("work", strings.Join(workloadKinds, ","), "workloads, `NAMES` with commas between")
 	nodes := f.Int("nodes", system.DefaultNodes, "nodes per cluster, 1 or 3; with 1, failover, reconnect, scale and crowd are skipped")
 	quick := f.Bool("quick", false, "one round of 1s each with a tenth of the sessions, where no other flag says otherwise")
 	f.BoolVar(&o.report, "report", false, "measure every figure of docs/performance.md, in about 12 minutes")
 	f.IntVar(&o.rounds, "rounds", 0, "number of rounds, each with fresh servers (default 3, or 10 with two builds)")
 	f.IntVar(&o.windows, "windows", 0, "number of windows of each steady-load workload in each round (default 1, or 6 with two builds)")
-	f.DurationVar(&o.runInMost, "run-in", 40*time.Second, "maximum warm-up time of fresh servers")
+	f.DurationVar(&o.maxWarmUp, "run-in", 40*time.Second, "maximum warm-up time of fresh servers")
 	f.IntVar(&o.longRounds, "long-rounds", 0, "with two builds: how many rounds at most of the workloads that do not go to them in turn, such as idle (default 3)")
 	f.Func("clients", "`NUMBERS` of clients for cycles, background, contention, kv and api, and of waiters for handover, with commas between", o.setClients)
 	f.DurationVar(&o.timing.Length, "time", 0, "length of a window (default 5s, or 160ms with two builds)")
@@ -94,18 +94,18 @@ func parseOptions(args []string) (options, error) {
 	}
 	if *quick {
 		rounds, length, sessions, held, reconnecting = 1, min(length, time.Second), 1000, 50_000, 500
-		o.trials, o.runInWindow, o.crowdRest = 1, time.Second, time.Second
+		o.trials, o.warmUpWindow, o.bulkPause = 1, time.Second, time.Second
 	}
-	o.rounds = or(o.rounds, rounds)
-	o.longRounds = or(o.longRounds, 3)
-	o.windows = or(o.windows, windows)
-	o.timing.Length = or(o.timing.Length, length)
-	o.timing.Warmup = or(o.timing.Warmup, o.timing.Length/5)
-	o.sessions = or(o.sessions, sessions)
-	o.held = or(o.held, held)
-	o.reconnectClients = or(o.reconnectClients, reconnecting)
+	o.rounds = valueOrDefault(o.rounds, rounds)
+	o.longRounds = valueOrDefault(o.longRounds, 3)
+	o.windows = valueOrDefault(o.windows, windows)
+	o.timing.Length = valueOrDefault(o.timing.Length, length)
+	o.timing.Warmup = valueOrDefault(o.timing.Warmup, o.timing.Length/5)
+	o.sessions = valueOrDefault(o.sessions, sessions)
+	o.held = valueOrDefault(o.held, held)
+	o.reconnectClients = valueOrDefault(o.reconnectClients, reconnecting)
 	o.holders = max(1, o.held/10)
-	if o.rounds < 1 || o.windows < 1 || o.runInMost <= 0 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.reconnectClients < 1 || o.limit <= 0 {
+	if o.rounds < 1 || o.windows < 1 || o.maxWarmUp <= 0 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.reconnectClients < 1 || o.limit <= 0 {
 		return o, fmt.Errorf("-rounds, -windows, -run-in, -long-rounds, -time, -sessions, -reconnect-clients, -held and -limit must be more than 0, and -warmup not less")
 	}
 	if *other != "" {
@@ -113,21 +113,21 @@ func parseOptions(args []string) (options, error) {
 			return o, fmt.Errorf("-other: %w", err)
 		}
 	}
-	o.find = func(name string) system.System { return systemNamed(*other, *nodes, name) }
+	o.findSystem = func(name string) system.System { return systemNamed(*other, *nodes, name) }
 	var err error
-	if o.systems, err = chosen("-systems", *systems, systemNames(*other)); err != nil {
+	if o.systems, err = parseNameList("-systems", *systems, systemNames(*other)); err != nil {
 		return o, err
 	}
-	if o.work, err = chosen("-work", *work, kinds); err != nil {
+	if o.workloads, err = parseNameList("-work", *work, workloadKinds); err != nil {
 		return o, err
 	}
 	switch *nodes {
 	case system.DefaultNodes:
 	case 1: // these workloads need followers
-		o.work = slices.DeleteFunc(o.work, func(kind string) bool {
+		o.workloads = slices.DeleteFunc(o.workloads, func(kind string) bool {
 			return kind == "failover" || kind == "reconnect" || kind == "scale" || kind == "crowd"
 		})
-		if len(o.work) == 0 {
+		if len(o.workloads) == 0 {
 			return o, fmt.Errorf("-work %s needs -nodes %d", *work, system.DefaultNodes)
 		}
 	default:
@@ -136,30 +136,30 @@ func parseOptions(args []string) (options, error) {
 	if err := o.checkOpenFiles(); err != nil {
 		return o, err
 	}
-	return o, o.folders()
+	return o, o.setDefaultDirs()
 }
 
 // checkOpenFiles returns an error if the workloads need more connections than this process may open.
 func (o *options) checkOpenFiles() error {
-	limit, err := openFiles()
+	limit, err := openFileLimit()
 	if err != nil {
 		return err
 	}
 	available := limit - spareFiles
-	if slices.Contains(o.work, "idle") && o.sessions > available {
+	if slices.Contains(o.workloads, "idle") && o.sessions > available {
 		return fmt.Errorf("-sessions %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d", o.sessions, limit, available)
 	}
 	// A client that moves to the new leader has two connections.
-	if slices.Contains(o.work, "reconnect") && o.reconnectClients > available/2 {
+	if slices.Contains(o.workloads, "reconnect") && o.reconnectClients > available/2 {
 		return fmt.Errorf("-reconnect-clients %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d", o.reconnectClients, limit, available/2)
 	}
 	return nil
 }
 
-// maxClients bounds -clients: each may have a connection.
+// maxClients limits -clients, because each client may have a connection.
 const maxClients = 4096
 
-// setClients reads the numbers of -clients.
+// setClients parses the value of -clients.
 func (o *options) setClients(text string) error {
 	var numbers []int
 	for word := range strings.SplitSeq(text, ",") {
@@ -173,8 +173,8 @@ func (o *options) setClients(text string) error {
 	return nil
 }
 
-// chosen reads names, each of which must be allowed.
-func chosen(name, text string, allowed []string) ([]string, error) {
+// parseNameList parses a comma-separated list, and checks that each name is allowed.
+func parseNameList(name, text string, allowed []string) ([]string, error) {
 	names := strings.Split(text, ",")
 	for _, n := range names {
 		if !slices.Contains(allowed, n) {
@@ -184,8 +184,8 @@ func chosen(name, text string, allowed []string) ([]string, error) {
 	return names, nil
 }
 
-// folders finds those that were not given.
-func (o *options) folders() (err error) {
+// setDefaultDirs chooses the directories that the flags did not set.
+func (o *options) setDefaultDirs() (err error) {
 	if o.cache == "" {
 		user, err := os.UserCacheDir()
 		if err != nil {
@@ -206,7 +206,7 @@ func (o *options) folders() (err error) {
 	if o.data, err = filepath.Abs(o.data); err != nil {
 		return err
 	}
-	inMemory, err := onMemory(o.data)
+	inMemory, err := isInMemoryFS(o.data)
 	if err != nil {
 		return fmt.Errorf("-data: %w", err)
 	}
@@ -219,8 +219,8 @@ func (o *options) folders() (err error) {
 	return nil
 }
 
-// onMemory tells whether a folder is on a file system without a disk.
-func onMemory(dir string) (bool, error) {
+// isInMemoryFS reports whether a directory is on a memory-backed file system.
+func isInMemoryFS(dir string) (bool, error) {
 	const tmpfs, ramfs = 0x01021994, 0x858458f6
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
@@ -229,12 +229,11 @@ func onMemory(dir string) (bool, error) {
 	return int64(s.Type) == tmpfs || int64(s.Type) == ramfs, nil
 }
 
-// spareFiles are those that are open besides the connections of idle sessions.
+// spareFiles is the number of file descriptors that are reserved for uses other than the connections of idle sessions.
 const spareFiles = 500
 
-// openFiles is how many files a process may have open: Go raises its own limit
-// to that.
-func openFiles() (int, error) {
+// openFileLimit returns the hard limit on open files. The Go runtime raises the soft limit to that value.
+func openFileLimit() (int, error) {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
 		return 0, fmt.Errorf("how many files may be open: %w", err)
@@ -242,8 +241,8 @@ func openFiles() (int, error) {
 	return int(min(l.Max, 1<<30)), nil
 }
 
-// or is a value, or the one to use instead of none.
-func or[T comparable](v, instead T) T {
+// valueOrDefault returns v, or instead if v is the zero value.
+func valueOrDefault[T comparable](v, instead T) T {
 	var none T
 	if v == none {
 		return instead

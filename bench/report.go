@@ -19,8 +19,8 @@ var reportStages = []string{
 	"-systems conch -work crowd -quick -held 200000",
 }
 
-// parseStages returns the stages of a run: those of -report, or otherwise a single stage. The flags in args override the flags of
-// each stage.
+// parseStages returns the stages of -report, or otherwise a single stage. The flags in args override the flags of each
+// stage.
 func parseStages(args []string) ([]options, error) {
 	o, err := parseOptions(args)
 	if err != nil || !o.report {
@@ -32,7 +32,7 @@ func parseStages(args []string) ([]options, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !strings.HasPrefix(flags, "-systems "+strings.Join(stage.systems, ",")+" -work "+strings.Join(stage.work, ",")+" ") {
+		if !strings.HasPrefix(flags, "-systems "+strings.Join(stage.systems, ",")+" -work "+strings.Join(stage.workloads, ",")+" ") {
 			return nil, errors.New("-report chooses its systems and workloads: remove -systems, -work and -nodes")
 		}
 		stages = append(stages, stage)

@@ -14,7 +14,7 @@ import (
 // System combines Conch's servers with the clients of another system.
 type System struct {
 	servers conch.System
-	clients system.System // only connects; it is never prepared or started
+	clients system.System // only used to connect clients; never prepared or started
 }
 
 // Etcd returns the system in which etcd's Go client uses the given Conch servers.

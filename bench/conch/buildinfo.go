@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
-// builtFrom says of which commit a program is, how it was built when that is not
-// as usual. named: it was given and not built from this source.
-func builtFrom(ctx context.Context, path, source string, named bool) string {
+// describeBuild returns the commit from which a binary was built, and any unusual build settings. named is true if the
+// user supplied the binary, and false if the benchmark built the binary from source.
+func describeBuild(ctx context.Context, path, source string, named bool) string {
 	commit, how := "", ""
 	if info, err := buildinfo.ReadFile(path); err == nil {
 		for _, s := range info.Settings {
@@ -25,7 +25,7 @@ func builtFrom(ctx context.Context, path, source string, named bool) string {
 			}
 		}
 	}
-	if commit == "" && !named && source != "" { // the build was told to leave it out
+	if commit == "" && !named && source != "" { // The build was made without VCS information.
 		commit = sourceCommit(ctx, source)
 	}
 	if commit == "" {
@@ -48,7 +48,7 @@ func sourceDir(ctx context.Context) string {
 	return strings.TrimSpace(string(dir))
 }
 
-// sourceCommit returns the commit of the source in dir, or "" if git does not know it.
+// sourceCommit returns the commit of the source in dir, or "" if git does not know the commit.
 func sourceCommit(ctx context.Context, dir string) string {
 	git := func(args ...string) (string, error) {
 		out, err := exec.CommandContext(ctx, "git", append([]string{"-C", dir}, args...)...).Output()

@@ -13,19 +13,19 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// atOnce bounds what is opened or closed at the same time.
-const atOnce = 64
+// maxConcurrency limits how many connections or sessions are opened or closed at the same time.
+const maxConcurrency = 64
 
-// holding is sessions and the connections that they are over: one for all, or
-// as many as sessions.
-type holding struct {
+// sessionGroup is a set of sessions with their connections. The sessions either share one connection or have a connection
+// each.
+type sessionGroup struct {
 	connections []*sdk.Client
 	sessions    []*sdk.Session
-	dialed      atomic.Int64 // TCP connections made so far
+	dialed      atomic.Int64 // the number of TCP connections made so far
 }
 
-// dial is the client's default dialer, but counts the connections.
-func (h *holding) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+// dialAndCount dials like the client's default dialer, and counts the connection.
+func (h *sessionGroup) dialAndCount(ctx context.Context, endpoint string) (net.Conn, error) {
 	d := net.Dialer{KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 5 * time.Second, Interval: 2 * time.Second, Count: 3}}
 	conn, err := d.DialContext(ctx, "tcp", endpoint)
 	if err == nil {
@@ -34,26 +34,26 @@ func (h *holding) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	return conn, err
 }
 
-func open(ctx context.Context, endpoints []string, recipe, count int, ttl time.Duration) (*holding, error) {
-	h := &holding{connections: make([]*sdk.Client, 1)}
-	if recipe != oneConnection {
+func openSessions(ctx context.Context, endpoints []string, recipe, count int, ttl time.Duration) (*sessionGroup, error) {
+	h := &sessionGroup{connections: make([]*sdk.Client, 1)}
+	if recipe != recipeOneConnection {
 		h.connections, h.sessions = make([]*sdk.Client, count), make([]*sdk.Session, count)
 	}
 	var opts []sdk.SessionOption
 	if ttl > 0 {
 		opts = append(opts, sdk.WithTTL(ttl))
 	}
-	err := system.Parallel(ctx, len(h.connections), atOnce, func(ctx context.Context, i int) (err error) {
-		cfg := sdk.Config{Endpoints: endpoints, Name: "bench", Dial: h.dial}
-		if recipe == ignoreLeader {
+	err := system.Parallel(ctx, len(h.connections), maxConcurrency, func(ctx context.Context, i int) (err error) {
+		cfg := sdk.Config{Endpoints: endpoints, Name: "bench", Dial: h.dialAndCount}
+		if recipe == recipeIgnoreLeader {
 			first := i % len(endpoints)
 			cfg.Endpoints, cfg.IgnoreLeader = slices.Concat(endpoints[first:], endpoints[:first]), true
 		}
 		h.connections[i], err = sdk.Dial(ctx, cfg)
 		return err
 	})
-	if err == nil && recipe != oneConnection {
-		err = system.Parallel(ctx, count, atOnce, func(ctx context.Context, i int) (err error) {
+	if err == nil && recipe != recipeOneConnection {
+		err = system.Parallel(ctx, count, maxConcurrency, func(ctx context.Context, i int) (err error) {
 			h.sessions[i], err = h.connections[i].NewSession(ctx, opts...)
 			return err
 		})
@@ -67,8 +67,8 @@ func open(ctx context.Context, endpoints []string, recipe, count int, ttl time.D
 	return h, nil
 }
 
-// Lost counts the sessions that are over.
-func (h *holding) Lost(context.Context) (int, error) {
+// Lost counts the sessions that have ended.
+func (h *sessionGroup) Lost(context.Context) (int, error) {
 	lost := 0
 	for _, s := range h.sessions {
 		if s.Err() != nil {
@@ -78,24 +78,24 @@ func (h *holding) Lost(context.Context) (int, error) {
 	return lost, nil
 }
 
-// Close closes the connections, and with them the sessions.
-func (h *holding) Close() {
+// Close closes the connections, which also closes the sessions.
+func (h *sessionGroup) Close() {
 	var workers sync.WaitGroup
-	free := make(chan struct{}, atOnce)
+	free := make(chan struct{}, maxConcurrency)
 	for _, c := range h.connections {
 		if c == nil {
 			continue
 		}
 		free <- struct{}{}
 		workers.Go(func() {
-			_ = c.Close() // the sessions expire if this could not close them
+			_ = c.Close() // The sessions expire if Close fails.
 			<-free
 		})
 	}
 	workers.Wait()
 }
 
-// client is one session.
+// client is a benchmark client with one session.
 type client struct {
 	connection *sdk.Client
 	session    *sdk.Session
@@ -104,22 +104,22 @@ type client struct {
 func (c *client) SessionLost() bool { return c.session.Err() != nil }
 
 func (c *client) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
-	return c.lock(ctx, name)
+	return c.acquireLock(ctx, name)
 }
 
 func (c *client) Share(ctx context.Context, name string) (func(context.Context) error, error) {
-	return c.lock(ctx, name, sdk.Shared())
+	return c.acquireLock(ctx, name, sdk.Shared())
 }
 
 func (c *client) Keep(ctx context.Context, name string) (func(context.Context) error, error) {
-	return c.lock(ctx, name, sdk.KeepFor(5*time.Second))
+	return c.acquireLock(ctx, name, sdk.KeepFor(5*time.Second))
 }
 
 func (c *client) Hurry(ctx context.Context, name string) (func(context.Context) error, error) {
-	return c.lock(ctx, name, sdk.BackgroundRelease())
+	return c.acquireLock(ctx, name, sdk.BackgroundRelease())
 }
 
-func (c *client) lock(ctx context.Context, name string, opts ...sdk.LockOption) (func(context.Context) error, error) {
+func (c *client) acquireLock(ctx context.Context, name string, opts ...sdk.LockOption) (func(context.Context) error, error) {
 	l, err := c.session.Lock(ctx, name, opts...)
 	if err != nil {
 		return nil, err

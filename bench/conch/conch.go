@@ -18,20 +18,20 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// The recipes.
+// The indexes of the recipes that Recipes returns.
 const (
-	oneConnection = iota
-	connectionEach
-	ignoreLeader
+	recipeOneConnection = iota
+	recipeConnectionEach
+	recipeIgnoreLeader
 )
 
-// Other is the name of the system that runs another program of Conch.
+// Other is the name of the system that runs a second build of Conch.
 const Other = "other"
 
-// System is Conch. The zero value is ready for Prepare.
+// System runs Conch in the benchmark. The zero value is ready for Prepare.
 type System struct {
-	// Program is another build of conch, to be compared with this source's; the
-	// clients are the same. Empty: it is built.
+	// Program is the path of another conch binary to compare with this source's build. Both builds use the same clients.
+	// If Program is empty, Prepare builds the binary from source.
 	Program string
 	Nodes   int    // the cluster size; 0 means system.DefaultNodes
 	Flags   string // additional flags for conch serve, separated by spaces
@@ -41,7 +41,7 @@ type System struct {
 	source  string // the root of Conch's source, or empty if it was not found
 }
 
-// Name is conch, or other where another program is named.
+// Name returns "conch", or [Other] if Program is set.
 func (s *System) Name() string {
 	if s.Program != "" {
 		return Other
@@ -49,7 +49,7 @@ func (s *System) Name() string {
 	return "conch"
 }
 
-// Prepare builds the program from the source that this module is beside.
+// Prepare builds the conch binary from the source tree that contains this module.
 func (s *System) Prepare(ctx context.Context, cache string) error {
 	path, err := s.Program, error(nil)
 	if path == "" {
@@ -63,40 +63,40 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 		return fmt.Errorf("%s version: %w", path, err)
 	}
 	s.source = sourceDir(ctx)
-	s.binary, s.version = path, strings.TrimSpace(string(out))+", "+builtFrom(ctx, path, s.source, s.Program != "" || os.Getenv(cluster.BinaryVariable) != "")
+	s.binary, s.version = path, strings.TrimSpace(string(out))+", "+describeBuild(ctx, path, s.source, s.Program != "" || os.Getenv(cluster.BinaryVariable) != "")
 	return nil
 }
 
-// Settings are the version and what differs from the defaults.
+// Settings returns the version and the settings that differ from the defaults.
 func (s *System) Settings() []string {
 	flags := strings.TrimSpace("--log-level warn " + s.Flags)
 	return []string{
 		s.version,
-		fmt.Sprintf("%d-node cluster, defaults; only names, addresses and folders are given, and %s", s.nodes(), flags),
+		fmt.Sprintf("%d-node cluster, defaults; only names, addresses and folders are given, and %s", s.nodeCount(), flags),
 	}
 }
 
-// Recipes returns the ways to connect. The client library is made for many sessions over one connection, but clients on separate
-// machines have one each. Another build is not measured with IgnoreLeader.
+// Recipes returns the ways to connect. The client library is designed for many sessions over one connection, but clients
+// on separate machines have a connection each. A second build is not measured with IgnoreLeader.
 func (s *System) Recipes() []system.Recipe {
 	if s.Program != "" {
 		return []system.Recipe{
-			oneConnection:  {Name: "other build", How: "the same clients against the program of -other", Queue: true, Many: true},
-			connectionEach: {Name: "other build, a connection each", How: "the same with a connection for each client", Queue: true, Reconnects: true, Like: system.ConnectionEach},
+			recipeOneConnection:  {Name: "other build", How: "the same clients against the program of -other", Queue: true, Many: true},
+			recipeConnectionEach: {Name: "other build, a connection each", How: "the same with a connection for each client", Queue: true, Reconnects: true, Like: system.ConnectionEach},
 		}
 	}
 	return []system.Recipe{
-		oneConnection:  {Name: "Conch", How: "a session for each client, all over one connection; Session.Lock, Lock.Unlock", Queue: true, Many: true},
-		connectionEach: {Name: system.ConnectionEach, How: "the same with a connection for each client", Queue: true, Reconnects: true},
-		ignoreLeader: {Name: "Conch, IgnoreLeader", How: "a connection for each client, spread evenly over the nodes with Config.IgnoreLeader",
+		recipeOneConnection:  {Name: "Conch", How: "a session for each client, all over one connection; Session.Lock, Lock.Unlock", Queue: true, Many: true},
+		recipeConnectionEach: {Name: system.ConnectionEach, How: "the same with a connection for each client", Queue: true, Reconnects: true},
+		recipeIgnoreLeader: {Name: "Conch, IgnoreLeader", How: "a connection for each client, spread evenly over the nodes with Config.IgnoreLeader",
 			Queue: true, Like: system.ConnectionEach, OnlyWorkload: "cycles"},
 	}
 }
 
-// ShortestTTL is that of the client library.
+// ShortestTTL returns the minimum TTL of the client library.
 func (s *System) ShortestTTL() time.Duration { return sdk.MinTTL }
 
-func (s *System) nodes() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
+func (s *System) nodeCount() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
 
 // Start starts the nodes of a cluster.
 func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) {
@@ -105,7 +105,7 @@ func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) 
 
 // StartOn implements [system.Networked].
 func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
-	nodes := s.nodes()
+	nodes := s.nodeCount()
 	addresses, err := process.Addresses(2 * nodes)
 	if err != nil {
 		return nil, err
@@ -134,18 +134,18 @@ func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network
 			c.Close()
 			return nil, err
 		}
-		c.all = append(c.all, p)
+		c.processes = append(c.processes, p)
 	}
-	if err := c.serving(ctx); err != nil {
+	if err := c.waitUntilServing(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// Dial opens sessions.
+// Dial connects clients, each with its own session.
 func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
-	h, err := open(ctx, endpoints, recipe, clients, ttl)
+	h, err := openSessions(ctx, endpoints, recipe, clients, ttl)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +156,7 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 	return f, nil
 }
 
-// Idle opens sessions that only live.
+// Idle opens sessions that only send keep-alives.
 func (s *System) Idle(ctx context.Context, endpoints []string, recipe, sessions int, ttl time.Duration) (system.Sessions, error) {
-	return open(ctx, endpoints, recipe, sessions, ttl)
+	return openSessions(ctx, endpoints, recipe, sessions, ttl)
 }

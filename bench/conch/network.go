@@ -31,8 +31,8 @@ func (s *System) ConnectAndLock(ctx context.Context, endpoint, lock string) (fun
 	return disconnect, nil
 }
 
-// The scripts take the client's path, an endpoint and a lock name. They print the seconds that the first lock, a later lock and
-// its release took. The pauses let background requests finish, and let the holder start to watch its lock.
+// The scripts take the client's path, an endpoint and a lock name. Each script prints the seconds that the first lock, a
+// later lock and its release took. The pauses let background requests finish, and let the holder start to watch its lock.
 const (
 	pythonScript = `
 import os, sys, time
@@ -86,16 +86,16 @@ func (s *System) Programs() []system.Program {
 		return programs
 	}
 	if python, err := exec.LookPath("python3"); err == nil {
-		programs = append(programs, script("Python client", python, "-B", "-c", pythonScript, filepath.Join(s.source, "clients", "python", "conch.py")))
+		programs = append(programs, scriptProgram("Python client", python, "-B", "-c", pythonScript, filepath.Join(s.source, "clients", "python", "conch.py")))
 	}
 	if node, err := exec.LookPath("node"); err == nil {
-		programs = append(programs, script("Node client", node, "--input-type=module", "-e", nodeScript, filepath.Join(s.source, "clients", "node", "conch.mjs")))
+		programs = append(programs, scriptProgram("Node client", node, "--input-type=module", "-e", nodeScript, filepath.Join(s.source, "clients", "node", "conch.mjs")))
 	}
 	return programs
 }
 
-// script returns the program that runs one of the scripts above.
-func script(name, interpreter string, args ...string) system.Program {
+// scriptProgram returns the program that runs pythonScript or nodeScript.
+func scriptProgram(name, interpreter string, args ...string) system.Program {
 	steps := []string{"connect and first lock", "later lock", "release"}
 	run := func(ctx context.Context, endpoint, lock string) ([]time.Duration, error) {
 		cmd := exec.CommandContext(ctx, interpreter, slices.Concat(args, []string{endpoint, lock})...)

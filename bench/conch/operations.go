@@ -11,9 +11,9 @@ import (
 	"strings"
 )
 
-// Term is the newest one that a node knows.
+// Term returns the highest Raft term that a node reports.
 func (c *servers) Term(ctx context.Context) (uint64, error) {
-	s, err := c.status(ctx)
+	s, err := c.fetchStatus(ctx)
 	term := uint64(0)
 	for _, n := range s.Nodes {
 		term = max(term, n.Term)
@@ -21,31 +21,31 @@ func (c *servers) Term(ctx context.Context) (uint64, error) {
 	return term, err
 }
 
-// Held asks the cell.
+// Held asks the cluster for the number of held locks.
 func (c *servers) Held(ctx context.Context) (int, error) {
-	s, err := c.status(ctx)
+	s, err := c.fetchStatus(ctx)
 	return int(s.Locks), err
 }
 
 // Hash runs conch hash.
-func (c *servers) Hash(ctx context.Context) error { return c.command(ctx, "hash") }
+func (c *servers) Hash(ctx context.Context) error { return c.runCommand(ctx, "hash") }
 
 // List runs conch locks ls.
-func (c *servers) List(ctx context.Context) error { return c.command(ctx, "locks", "ls") }
+func (c *servers) List(ctx context.Context) error { return c.runCommand(ctx, "locks", "ls") }
 
 // Compact runs conch kv compact.
-func (c *servers) Compact(ctx context.Context) error { return c.command(ctx, "kv", "compact") }
+func (c *servers) Compact(ctx context.Context) error { return c.runCommand(ctx, "kv", "compact") }
 
-// Show reads the stream of the page.
+// Show reads the web UI's event stream until ctx ends.
 func (c *servers) Show(ctx context.Context) error {
-	if err := c.follow(ctx); ctx.Err() == nil {
+	if err := c.readWebUIStream(ctx); ctx.Err() == nil {
 		return fmt.Errorf("the stream of the page: %w", err)
 	}
 	return nil
 }
 
-// follow returns why the stream has ended.
-func (c *servers) follow(ctx context.Context) error {
+// readWebUIStream reads the web UI's event stream, and returns the error that ended the stream.
+func (c *servers) readWebUIStream(ctx context.Context) error {
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		return err
@@ -64,8 +64,8 @@ func (c *servers) follow(ctx context.Context) error {
 	return errors.Join(fmt.Errorf("%s, and its end after %d bytes", resp.Status, n), err)
 }
 
-// command runs a command of the program that the nodes run, without keeping its output.
-func (c *servers) command(ctx context.Context, args ...string) error {
+// runCommand runs a conch command with the nodes' binary, and discards the output.
+func (c *servers) runCommand(ctx context.Context, args ...string) error {
 	args = append(args, "--endpoints", strings.Join(c.endpoints, ","), "--timeout", "1m")
 	cmd := exec.CommandContext(ctx, c.binary, args...)
 	var said bytes.Buffer

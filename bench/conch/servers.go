@@ -12,25 +12,25 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// servers are the nodes of a cell, by their numbers less one.
+// servers is a running Conch cluster. Node n has the index n-1 in each slice.
 type servers struct {
-	binary    string // the program that they run
-	all       []*process.Process
+	binary    string // the path of the binary that the nodes run
+	processes []*process.Process
 	endpoints []string
-	dirs      []string // of their data
+	dirs      []string // the data directories
 }
 
-func (c *servers) Servers() []*process.Process { return slices.Clone(c.all) }
+func (c *servers) Servers() []*process.Process { return slices.Clone(c.processes) }
 func (c *servers) Endpoints() []string         { return slices.Clone(c.endpoints) }
-func (c *servers) Close()                      { process.KillAll(c.all) }
+func (c *servers) Close()                      { process.KillAll(c.processes) }
 
-// Leader asks the cell.
+// Leader asks the cluster for the index of the Raft leader.
 func (c *servers) Leader(ctx context.Context) (int, error) {
-	s, err := c.status(ctx)
+	s, err := c.fetchStatus(ctx)
 	if err != nil {
 		return 0, err
 	}
-	for i := range c.all {
+	for i := range c.processes {
 		if s.Leader == fmt.Sprintf("n%d", i+1) {
 			return i, nil
 		}
@@ -38,27 +38,27 @@ func (c *servers) Leader(ctx context.Context) (int, error) {
 	return 0, fmt.Errorf("conch: no node leads: %+v", s)
 }
 
-// Snapshotting looks for the file that a snapshot is written into.
+// Snapshotting reports whether the server's data directory contains a partly written snapshot.
 func (c *servers) Snapshotting(server int) (bool, error) {
 	files, err := filepath.Glob(filepath.Join(c.dirs[server], "cells", "default", "snapshots", "*.snap.tmp"))
 	return len(files) > 0, err
 }
 
 func (c *servers) Restart(ctx context.Context, server int) error {
-	p, err := c.all[server].Again()
+	p, err := c.processes[server].Again()
 	if err != nil {
 		return err
 	}
-	c.all[server] = p
-	if err := c.ready(ctx, server); err != nil {
+	c.processes[server] = p
+	if err := c.waitUntilReady(ctx, server); err != nil {
 		return err
 	}
-	return c.serving(ctx)
+	return c.waitUntilServing(ctx)
 }
 
-// ready waits until a node says itself that it serves: what the others say of
-// it is a little old.
-func (c *servers) ready(ctx context.Context, server int) error {
+// waitUntilReady waits until a node reports that it is ready. The node is asked directly, because the other nodes' view is
+// slightly stale.
+func (c *servers) waitUntilReady(ctx context.Context, server int) error {
 	return system.Until(ctx, func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.endpoints[server]+"/readyz", nil)
 		if err != nil {
@@ -76,15 +76,15 @@ func (c *servers) ready(ctx context.Context, server int) error {
 	})
 }
 
-// serving waits until every node is healthy and one leads.
-func (c *servers) serving(ctx context.Context) error {
+// waitUntilServing waits until every node is healthy and a leader is elected.
+func (c *servers) waitUntilServing(ctx context.Context) error {
 	err := system.Until(ctx, func(ctx context.Context) error {
-		for _, p := range c.all {
+		for _, p := range c.processes {
 			if !p.Running() {
 				return p.Complaint("it does not serve")
 			}
 		}
-		s, err := c.status(ctx)
+		s, err := c.fetchStatus(ctx)
 		if err != nil {
 			return err
 		}
@@ -94,7 +94,7 @@ func (c *servers) serving(ctx context.Context) error {
 				healthy++
 			}
 		}
-		if s.Leader == "" || healthy < len(c.all) {
+		if s.Leader == "" || healthy < len(c.processes) {
 			return fmt.Errorf("conch: the state is %+v", s)
 		}
 		return nil
@@ -105,7 +105,7 @@ func (c *servers) serving(ctx context.Context) error {
 	return nil
 }
 
-func (c *servers) status(ctx context.Context) (sdk.Status, error) {
+func (c *servers) fetchStatus(ctx context.Context) (sdk.Status, error) {
 	client, err := sdk.Dial(ctx, sdk.Config{Endpoints: c.endpoints, Name: "bench status"})
 	if err != nil {
 		return sdk.Status{}, err

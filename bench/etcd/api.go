@@ -24,7 +24,7 @@ var (
 )
 
 // Calls returns a put, a linearizable get, and a transaction that creates a key if the key is absent.
-func (k keys) Calls(_ context.Context, client int) ([]system.Call, error) {
+func (k kvClient) Calls(_ context.Context, client int) ([]system.Call, error) {
 	value := string(make([]byte, valueBytes))
 	keyAt := func(n int) string { return fmt.Sprintf("put/%d/%d", client, n%keysPerClient) }
 	return []system.Call{
@@ -46,7 +46,7 @@ func (k keys) Calls(_ context.Context, client int) ([]system.Call, error) {
 }
 
 // Watch implements [system.Watcher].
-func (k keys) Watch(ctx context.Context, key string) (func() (int, error), error) {
+func (k kvClient) Watch(ctx context.Context, key string) (func() (int, error), error) {
 	responses := k.c.Watch(ctx, key, clientv3.WithCreatedNotify())
 	next := func() (int, error) {
 		resp, open := <-responses
@@ -59,8 +59,8 @@ func (k keys) Watch(ctx context.Context, key string) (func() (int, error), error
 	return next, err
 }
 
-// GrantLease implements [system.Leaser]. It writes the keys in one transaction.
-func (k keys) GrantLease(ctx context.Context, keys int) (system.LeaseID, error) {
+// GrantLease implements [system.Leaser]. The keys are written in one transaction.
+func (k kvClient) GrantLease(ctx context.Context, keys int) (system.LeaseID, error) {
 	lease, err := k.c.Grant(ctx, leaseTTLSeconds)
 	if err != nil {
 		return 0, err
@@ -73,8 +73,8 @@ func (k keys) GrantLease(ctx context.Context, keys int) (system.LeaseID, error) 
 	return system.LeaseID(lease.ID), err
 }
 
-// RenewLeases implements [system.Leaser]. Like etcd's client library, it sends all keep-alives on one stream.
-func (k keys) RenewLeases(ctx context.Context, ids []system.LeaseID) error {
+// RenewLeases implements [system.Leaser]. As in etcd's client library, all keep-alives are sent on one stream.
+func (k kvClient) RenewLeases(ctx context.Context, ids []system.LeaseID) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := pb.NewLeaseClient(k.c.ActiveConnection()).LeaseKeepAlive(ctx)
@@ -82,7 +82,8 @@ func (k keys) RenewLeases(ctx context.Context, ids []system.LeaseID) error {
 		return err
 	}
 	sent := make(chan error, 1)
-	go func() { // sending must overlap with receiving, or flow control blocks the stream; ends with ctx at the latest
+	// Sending must overlap with receiving, or flow control blocks the stream. The goroutine ends with ctx at the latest.
+	go func() {
 		var err error
 		for i := 0; err == nil && i < len(ids); i++ {
 			err = stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(ids[i])})
@@ -102,7 +103,7 @@ func (k keys) RenewLeases(ctx context.Context, ids []system.LeaseID) error {
 }
 
 // RevokeLease implements [system.Leaser].
-func (k keys) RevokeLease(ctx context.Context, id system.LeaseID) error {
+func (k kvClient) RevokeLease(ctx context.Context, id system.LeaseID) error {
 	_, err := k.c.Revoke(ctx, clientv3.LeaseID(id))
 	return err
 }

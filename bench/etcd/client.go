@@ -15,34 +15,33 @@ import (
 )
 
 const (
-	atOnce     = 64 // connections and sessions that are opened at the same time
-	defaultTTL = 60 * time.Second
+	maxConcurrency = 64 // the most connections or sessions that are opened at the same time
+	defaultTTL     = 60 * time.Second
 )
 
-func connect(endpoints []string) (*clientv3.Client, error) {
+func newClient(endpoints []string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 }
 
-// connections are as many as the recipe has for that many clients. The library
-// connects a client to every endpoint that it is given, and sends its requests to
-// them in turn.
-func connections(ctx context.Context, recipe, clients int, endpoints func(i int) []string) ([]*clientv3.Client, error) {
+// openConnections opens the connections that the recipe needs for the given number of clients. The library connects a
+// client to every given endpoint, and sends requests to the endpoints in turn.
+func openConnections(ctx context.Context, recipe, clients int, endpoints func(i int) []string) ([]*clientv3.Client, error) {
 	all := make([]*clientv3.Client, 1)
-	if recipe == mutex {
+	if recipe == recipeMutex {
 		all = make([]*clientv3.Client, clients)
 	}
-	err := system.Parallel(ctx, len(all), atOnce, func(_ context.Context, i int) (err error) {
-		all[i], err = connect(endpoints(i))
+	err := system.Parallel(ctx, len(all), maxConcurrency, func(_ context.Context, i int) (err error) {
+		all[i], err = newClient(endpoints(i))
 		return err
 	})
 	if err != nil {
-		hangUp(all)
+		closeConnections(all)
 		return nil, err
 	}
 	return all, nil
 }
 
-func hangUp(all []*clientv3.Client) {
+func closeConnections(all []*clientv3.Client) {
 	for _, c := range all {
 		if c != nil {
 			_ = c.Close()
@@ -50,14 +49,13 @@ func hangUp(all []*clientv3.Client) {
 	}
 }
 
-// Dial opens connections and, with the session or the lease of each client,
-// what its locks are held in.
+// Dial opens the connections, and creates the session or the lease that owns each client's locks.
 func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
 	if ttl == 0 {
 		ttl = defaultTTL
 	}
-	shared, err := connections(ctx, recipe, clients, func(i int) []string {
-		if recipe == mutex { // so that a connection each is one
+	shared, err := openConnections(ctx, recipe, clients, func(i int) []string {
+		if recipe == recipeMutex { // Each client gets a single endpoint, and therefore a single connection.
 			return endpoints[i%len(endpoints) : i%len(endpoints)+1]
 		}
 		return endpoints
@@ -66,18 +64,18 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 		return nil, err
 	}
 	all, closers := make([]system.Client, clients), make([]func(), clients)
-	err = system.Parallel(ctx, clients, atOnce, func(ctx context.Context, i int) error {
+	err = system.Parallel(ctx, clients, maxConcurrency, func(ctx context.Context, i int) error {
 		c := shared[i%len(shared)]
-		// The session is not bound to ctx: it lives until it is closed.
+		// The session is not bound to ctx, and lives until Close.
 		session, err := concurrency.NewSession(c, concurrency.WithTTL(int(ttl/time.Second)))
 		if err != nil {
 			return err
 		}
 		closers[i] = func() { _ = session.Close() }
-		if recipe == mutex {
-			all[i] = &mutexClient{keys{c}, session}
+		if recipe == recipeMutex {
+			all[i] = &mutexClient{kvClient{c}, session}
 		} else {
-			all[i] = &transactionClient{keys{c}, session.Lease()}
+			all[i] = &transactionClient{kvClient{c}, session.Lease()}
 		}
 		return nil
 	})
@@ -89,7 +87,7 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 			}
 		}
 		workers.Wait()
-		hangUp(shared)
+		closeConnections(shared)
 	}}
 	if err != nil {
 		fleet.Close()
@@ -98,10 +96,10 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 	return fleet, nil
 }
 
-// keys reads and writes.
-type keys struct{ c *clientv3.Client }
+// kvClient reads and writes keys.
+type kvClient struct{ c *clientv3.Client }
 
-func (k keys) Get(ctx context.Context, key string) ([]byte, error) {
+func (k kvClient) Get(ctx context.Context, key string) ([]byte, error) {
 	r, err := k.c.Get(ctx, key)
 	if err != nil {
 		return nil, err
@@ -112,14 +110,14 @@ func (k keys) Get(ctx context.Context, key string) ([]byte, error) {
 	return r.Kvs[0].Value, nil
 }
 
-func (k keys) Put(ctx context.Context, key string, value []byte) error {
+func (k kvClient) Put(ctx context.Context, key string, value []byte) error {
 	_, err := k.c.Put(ctx, key, string(value))
 	return err
 }
 
-// mutexClient uses what package concurrency offers.
+// mutexClient uses the locks and elections of etcd's package concurrency.
 type mutexClient struct {
-	keys
+	kvClient
 	session *concurrency.Session
 }
 
@@ -150,9 +148,9 @@ func (c *mutexClient) Observe(ctx context.Context, election string, seen func(va
 	return nil
 }
 
-// transactionClient takes and releases a lock with one transaction each.
+// transactionClient acquires and releases a lock with one transaction each.
 type transactionClient struct {
-	keys
+	kvClient
 	lease clientv3.LeaseID
 }
 

@@ -16,13 +16,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
-// The recipes.
+// The indexes of the recipes that Recipes returns.
 const (
-	mutex = iota
-	transaction
+	recipeMutex = iota
+	recipeTransaction
 )
 
-// System is etcd. The zero value is ready for Prepare.
+// System runs etcd in the benchmark. The zero value is ready for Prepare.
 type System struct {
 	Nodes int // the cluster size; 0 means system.DefaultNodes
 
@@ -33,7 +33,7 @@ type System struct {
 	etcdctlVersion string
 }
 
-// Name is etcd.
+// Name returns "etcd".
 func (s *System) Name() string { return "etcd" }
 
 // Prepare builds the etcd server, which go.mod pins as a tool.
@@ -66,31 +66,30 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 	return nil
 }
 
-// Settings are the version and what differs from the defaults.
+// Settings returns the version and the settings that differ from the defaults.
 func (s *System) Settings() []string {
 	return []string{
 		s.version + ", built from go.etcd.io/etcd/server/v3",
 		s.etcdctlVersion,
-		fmt.Sprintf("%d-node cluster, defaults; only names, addresses and folders are given, and --log-level warn", s.nodes()),
+		fmt.Sprintf("%d-node cluster, defaults; only names, addresses and folders are given, and --log-level warn", s.nodeCount()),
 		"a client each: it is given one endpoint, in turn, as that of the nearest server, and has one connection; given all it would have one to each and take turns",
 		"one client for all: it is given all endpoints, has a connection to each and takes turns, as is the default",
 	}
 }
 
-// Recipes are the one that etcd comes with and the cheapest correct one.
+// Recipes returns etcd's own lock recipe and the cheapest correct recipe.
 func (s *System) Recipes() []system.Recipe {
 	return []system.Recipe{
-		mutex: {Name: "etcd", How: "concurrency.Session and concurrency.Mutex, a connection each; reads and writes over a connection each", Queue: true, API: true, Like: system.ConnectionEach},
-		transaction: {Name: "etcd, cheapest", How: "a lease for each client; one transaction creates the key with it if absent, one deletes it if it is still the own; " +
+		recipeMutex: {Name: "etcd", How: "concurrency.Session and concurrency.Mutex, a connection each; reads and writes over a connection each", Queue: true, API: true, Like: system.ConnectionEach},
+		recipeTransaction: {Name: "etcd, cheapest", How: "a lease for each client; one transaction creates the key with it if absent, one deletes it if it is still the own; " +
 			"all over one client, reads and writes too; no queue"},
 	}
 }
 
-// ShortestTTL is 2 s: etcd raises shorter ones to one and a half election
-// timeouts of 1 s.
+// ShortestTTL returns 2 s, because etcd raises a shorter TTL to one and a half election timeouts of 1 s.
 func (s *System) ShortestTTL() time.Duration { return 2 * time.Second }
 
-func (s *System) nodes() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
+func (s *System) nodeCount() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
 
 // Start starts the nodes of a cluster.
 func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) {
@@ -99,7 +98,7 @@ func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) 
 
 // StartOn implements [system.Networked].
 func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
-	nodes := s.nodes()
+	nodes := s.nodeCount()
 	addresses, err := process.Addresses(2 * nodes)
 	if err != nil {
 		return nil, err
@@ -128,9 +127,9 @@ func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network
 			c.Close()
 			return nil, err
 		}
-		c.all = append(c.all, p)
+		c.processes = append(c.processes, p)
 	}
-	if err := c.serving(ctx); err != nil {
+	if err := c.waitUntilServing(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}

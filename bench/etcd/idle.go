@@ -10,23 +10,23 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// idle is leases that are kept alive.
-type idle struct {
+// idleLeases is a set of leases that only receive keep-alives.
+type idleLeases struct {
 	connections []*clientv3.Client
 	leases      []clientv3.LeaseID
 	stop        context.CancelFunc
 }
 
-// Idle grants leases and keeps them alive as the client library does it. Each
-// client is given one endpoint, so that its one connection is really one.
+// Idle grants leases, and lets the client library keep the leases alive. Each client gets a single endpoint, so that the
+// client opens a single connection.
 func (s *System) Idle(ctx context.Context, endpoints []string, recipe, sessions int, ttl time.Duration) (system.Sessions, error) {
-	shared, err := connections(ctx, recipe, sessions, func(i int) []string { return endpoints[i%len(endpoints) : i%len(endpoints)+1] })
+	shared, err := openConnections(ctx, recipe, sessions, func(i int) []string { return endpoints[i%len(endpoints) : i%len(endpoints)+1] })
 	if err != nil {
 		return nil, err
 	}
-	alive, stop := context.WithCancel(context.Background()) // until Close
-	h := &idle{connections: shared, leases: make([]clientv3.LeaseID, sessions), stop: stop}
-	err = system.Parallel(ctx, sessions, atOnce, func(ctx context.Context, i int) error {
+	alive, stop := context.WithCancel(context.Background()) // Close cancels this context.
+	h := &idleLeases{connections: shared, leases: make([]clientv3.LeaseID, sessions), stop: stop}
+	err = system.Parallel(ctx, sessions, maxConcurrency, func(ctx context.Context, i int) error {
 		c := shared[i%len(shared)]
 		lease, err := c.Grant(ctx, int64(ttl/time.Second))
 		if err != nil {
@@ -37,7 +37,7 @@ func (s *System) Idle(ctx context.Context, endpoints []string, recipe, sessions 
 		if err != nil {
 			return err
 		}
-		go func() { // ends with alive, or with the lease
+		go func() { // The goroutine ends when alive is cancelled or the lease ends.
 			for range answers {
 			}
 		}()
@@ -50,8 +50,8 @@ func (s *System) Idle(ctx context.Context, endpoints []string, recipe, sessions 
 	return h, nil
 }
 
-// Lost counts the leases that the cluster does not know any more.
-func (h *idle) Lost(ctx context.Context) (int, error) {
+// Lost counts the leases that no longer exist in the cluster.
+func (h *idleLeases) Lost(ctx context.Context) (int, error) {
 	r, err := h.connections[0].Leases(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("etcd: list the leases: %w", err)
@@ -69,8 +69,8 @@ func (h *idle) Lost(ctx context.Context) (int, error) {
 	return lost, nil
 }
 
-// Close hangs up; the leases run out.
-func (h *idle) Close() {
+// Close closes the connections, and lets the leases expire.
+func (h *idleLeases) Close() {
 	h.stop()
-	hangUp(h.connections)
+	closeConnections(h.connections)
 }

@@ -10,7 +10,7 @@ import (
 
 // ConnectAndLock implements [system.Networked].
 func (s *System) ConnectAndLock(ctx context.Context, endpoint, lock string) (func(), error) {
-	client, err := connect([]string{endpoint})
+	client, err := newClient([]string{endpoint})
 	if err != nil {
 		return nil, err
 	}

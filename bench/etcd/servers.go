@@ -12,21 +12,21 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// servers are the members of a cluster.
+// servers is a running etcd cluster.
 type servers struct {
-	all       []*process.Process
+	processes []*process.Process
 	endpoints []string
 }
 
-func (c *servers) Servers() []*process.Process { return slices.Clone(c.all) }
+func (c *servers) Servers() []*process.Process { return slices.Clone(c.processes) }
 func (c *servers) Endpoints() []string         { return slices.Clone(c.endpoints) }
-func (c *servers) Close()                      { process.KillAll(c.all) }
+func (c *servers) Close()                      { process.KillAll(c.processes) }
 
-// Leader asks the members, each for itself.
+// Leader asks each member whether that member is the leader.
 func (c *servers) Leader(ctx context.Context) (int, error) {
 	var last error
 	for i, endpoint := range c.endpoints {
-		s, err := status(ctx, endpoint)
+		s, err := fetchStatus(ctx, endpoint)
 		if err != nil {
 			last = err
 		} else if s.Leader == s.Header.MemberId {
@@ -37,22 +37,22 @@ func (c *servers) Leader(ctx context.Context) (int, error) {
 }
 
 func (c *servers) Restart(ctx context.Context, server int) error {
-	p, err := c.all[server].Again()
+	p, err := c.processes[server].Again()
 	if err != nil {
 		return err
 	}
-	c.all[server] = p
-	return c.serving(ctx)
+	c.processes[server] = p
+	return c.waitUntilServing(ctx)
 }
 
-// serving waits until every member knows the leader.
-func (c *servers) serving(ctx context.Context) error {
+// waitUntilServing waits until every member knows the leader.
+func (c *servers) waitUntilServing(ctx context.Context) error {
 	err := system.Until(ctx, func(ctx context.Context) error {
 		for i, endpoint := range c.endpoints {
-			if !c.all[i].Running() {
-				return c.all[i].Complaint("it does not serve")
+			if !c.processes[i].Running() {
+				return c.processes[i].Complaint("it does not serve")
 			}
-			s, err := status(ctx, endpoint)
+			s, err := fetchStatus(ctx, endpoint)
 			if err != nil {
 				return err
 			}
@@ -68,8 +68,8 @@ func (c *servers) serving(ctx context.Context) error {
 	return nil
 }
 
-func status(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
-	client, err := connect([]string{endpoint})
+func fetchStatus(ctx context.Context, endpoint string) (*clientv3.StatusResponse, error) {
+	client, err := newClient([]string{endpoint})
 	if err != nil {
 		return nil, err
 	}

@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// payload is the bytes of one commit.
-	payload = 256
-	// fileBytes is the size of the files: written with zeros beforehand, so that
-	// a write changes no length and no block map, and written round and round.
+	// payloadBytes is the size of one commit.
+	payloadBytes = 256
+	// fileBytes is the size of a journal file. The file is filled with zeros beforehand and then overwritten in a loop, so
+	// that a write changes neither the file's length nor its block map.
 	fileBytes = 16 << 20
 )
 
-// journal is a file that is written from front to back, again and again.
+// journal is a preallocated file that is written sequentially, and wraps around at the end.
 type journal struct {
-	file *os.File
-	at   int64
+	file   *os.File
+	offset int64
 }
 
 func createJournal(path string) (*journal, error) {
@@ -41,23 +41,22 @@ func createJournal(path string) (*journal, error) {
 	return &journal{file: f}, nil
 }
 
-// append writes p and waits until it is on disk.
-func (j *journal) append(p []byte) error {
-	if j.at+int64(len(p)) > fileBytes {
-		j.at = 0
+// appendAndSync writes p, and waits until p is on disk.
+func (j *journal) appendAndSync(p []byte) error {
+	if j.offset+int64(len(p)) > fileBytes {
+		j.offset = 0
 	}
-	if _, err := j.file.WriteAt(p, j.at); err != nil {
+	if _, err := j.file.WriteAt(p, j.offset); err != nil {
 		return err
 	}
-	j.at += int64(len(p))
+	j.offset += int64(len(p))
 	if err := syscall.Fdatasync(int(j.file.Fd())); err != nil {
 		return fmt.Errorf("fdatasync %s: %w", j.file.Name(), err)
 	}
 	return nil
 }
 
-// Fdatasync writes 256 bytes and syncs them, again and again, and returns how
-// long each took, sorted.
+// Fdatasync repeatedly writes and syncs 256 bytes, and returns the sorted latencies.
 func Fdatasync(dir string, length time.Duration) ([]time.Duration, error) {
 	j, err := createJournal(dir + "/fdatasync")
 	if err != nil {
@@ -65,11 +64,11 @@ func Fdatasync(dir string, length time.Duration) ([]time.Duration, error) {
 	}
 	defer os.Remove(j.file.Name())
 	defer j.file.Close()
-	return repeat(length, func() error { return j.append(make([]byte, payload)) })
+	return timeRepeatedly(length, func() error { return j.appendAndSync(make([]byte, payloadBytes)) })
 }
 
-// repeat times do, after a few runs that do not count.
-func repeat(length time.Duration, do func() error) ([]time.Duration, error) {
+// timeRepeatedly calls do for the given time after a few warm-up calls, and returns the sorted latencies.
+func timeRepeatedly(length time.Duration, do func() error) ([]time.Duration, error) {
 	const warmup = 100
 	var times []time.Duration
 	for i, begin := 0, time.Now(); ; i++ {

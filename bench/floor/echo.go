@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// Echo answers every request at once, until its parent kills it.
+// Echo responds to every request immediately, until the parent process kills this process.
 func Echo(listen string) error {
 	l, err := net.Listen("tcp", listen)
 	if err != nil {
@@ -23,9 +23,9 @@ func Echo(listen string) error {
 		if err != nil {
 			return err
 		}
-		go func() { // ends with the client
+		go func() { // The goroutine ends when the client disconnects.
 			defer conn.Close()
-			request := make([]byte, payload)
+			request := make([]byte, payloadBytes)
 			for {
 				if _, err := io.ReadFull(conn, request); err != nil {
 					return
@@ -38,7 +38,7 @@ func Echo(listen string) error {
 	}
 }
 
-// StartEcho starts one process that runs Echo: the command Node, with -listen alone.
+// StartEcho starts a process that runs [Echo]. The command is q.Node with only the flag -listen.
 func (q *Quorum) StartEcho(ctx context.Context, dir string) (system.Cluster, error) {
 	addresses, err := process.Addresses(1)
 	if err != nil {
@@ -50,8 +50,8 @@ func (q *Quorum) StartEcho(ctx context.Context, dir string) (system.Cluster, err
 	if err != nil {
 		return nil, err
 	}
-	c := &servers{leader: addresses[0], all: []*process.Process{p}}
-	if err := system.Until(ctx, c.serves); err != nil {
+	c := &servers{leader: addresses[0], processes: []*process.Process{p}}
+	if err := system.Until(ctx, c.checkServing); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("echo: %w", err)
 	}

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	maxBatch  = 1024 // commits that are written together
-	lag       = 64   // batches that a follower may be behind before the leader waits for it
-	headBytes = 12   // of a batch: its number and its length
+	maxBatch       = 1024 // the most commits that are written together
+	maxFollowerLag = 64   // the most batches that a follower may lag before the leader waits
+	headerBytes    = 12   // the size of a batch's header, which holds the batch's number and length
 )
 
-// Node runs one node until its parent kills it: a leader when followers, a list
-// of addresses with commas between, is not empty.
+// Node runs one node of the bare quorum commit, until the parent process kills this process. followers is a
+// comma-separated list of addresses. The node is the leader if the list is not empty.
 func Node(listen, file, followers string) error {
 	j, err := createJournal(file)
 	if err != nil {
@@ -33,25 +33,25 @@ func Node(listen, file, followers string) error {
 		if err != nil {
 			return err
 		}
-		return follow(conn, j)
+		return runFollower(conn, j)
 	}
-	n := &leader{journal: j, requests: make(chan request, maxBatch), acks: make(chan uint64, 2*lag)}
+	n := &leader{journal: j, requests: make(chan request, maxBatch), acks: make(chan uint64, 2*maxFollowerLag)}
 	for address := range strings.SplitSeq(followers, ",") {
-		conn, err := reach(address)
+		conn, err := dialFollower(address)
 		if err != nil {
 			return err
 		}
-		batches := make(chan []byte, lag)
+		batches := make(chan []byte, maxFollowerLag)
 		n.followers = append(n.followers, batches)
-		go n.send(conn, batches) // ends with the process, as all goroutines here do
-		go n.hear(conn)
+		go n.sendBatches(conn, batches) // Like all goroutines here, this goroutine ends with the process.
+		go n.readAcks(conn)
 	}
-	go n.accept(l)
-	return n.commit()
+	go n.acceptClients(l)
+	return n.commitBatches()
 }
 
-// reach connects to a follower, which may have to start first.
-func reach(address string) (net.Conn, error) {
+// dialFollower connects to a follower, and retries while the follower is starting.
+func dialFollower(address string) (net.Conn, error) {
 	for until := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
 		conn, err := net.Dial("tcp", address)
 		if err == nil || time.Now().After(until) {
@@ -60,22 +60,22 @@ func reach(address string) (net.Conn, error) {
 	}
 }
 
-// follow writes what the leader sends and says how far it is.
-func follow(conn net.Conn, j *journal) error {
+// runFollower writes each batch from the leader to the journal, and acknowledges the batch.
+func runFollower(conn net.Conn, j *journal) error {
 	in := bufio.NewReaderSize(conn, 1<<20)
-	head, batch := make([]byte, headBytes), make([]byte, maxBatch*payload)
+	head, batch := make([]byte, headerBytes), make([]byte, maxBatch*payloadBytes)
 	for {
 		if _, err := io.ReadFull(in, head); err != nil {
 			return err
 		}
 		size := binary.BigEndian.Uint32(head[8:])
-		if size > maxBatch*payload {
+		if size > maxBatch*payloadBytes {
 			return fmt.Errorf("a batch of %d bytes", size)
 		}
 		if _, err := io.ReadFull(in, batch[:size]); err != nil {
 			return err
 		}
-		if err := j.append(batch[:size]); err != nil {
+		if err := j.appendAndSync(batch[:size]); err != nil {
 			return err
 		}
 		if _, err := conn.Write(head[:8]); err != nil {
@@ -84,47 +84,47 @@ func follow(conn net.Conn, j *journal) error {
 	}
 }
 
-// request is one client's 256 bytes.
+// request is one commit request of a client.
 type request struct {
 	from net.Conn
-	data [payload]byte
+	data [payloadBytes]byte
 }
 
 type leader struct {
 	journal   *journal
 	requests  chan request
 	followers []chan []byte
-	acks      chan uint64 // numbers of batches that a follower has on disk
+	acks      chan uint64 // the numbers of the batches that a follower has on disk
 }
 
-// send sends batches to a follower.
-func (n *leader) send(conn net.Conn, batches <-chan []byte) {
+// sendBatches sends batches to a follower.
+func (n *leader) sendBatches(conn net.Conn, batches <-chan []byte) {
 	for b := range batches {
 		if _, err := conn.Write(b); err != nil {
-			fail(err)
+			exitWithError(err)
 		}
 	}
 }
 
-// hear hears how far a follower is.
-func (n *leader) hear(conn net.Conn) {
+// readAcks passes a follower's acknowledgements to n.acks.
+func (n *leader) readAcks(conn net.Conn) {
 	number := make([]byte, 8)
 	for {
 		if _, err := io.ReadFull(conn, number); err != nil {
-			fail(err)
+			exitWithError(err)
 		}
 		n.acks <- binary.BigEndian.Uint64(number)
 	}
 }
 
-// accept takes clients.
-func (n *leader) accept(l net.Listener) {
+// acceptClients accepts client connections, and queues their requests.
+func (n *leader) acceptClients(l net.Listener) {
 	for {
 		conn, err := l.Accept()
 		if err != nil {
-			fail(err)
+			exitWithError(err)
 		}
-		go func() { // ends with the client
+		go func() { // The goroutine ends when the client disconnects.
 			defer conn.Close()
 			for {
 				r := request{from: conn}
@@ -137,11 +137,11 @@ func (n *leader) accept(l net.Listener) {
 	}
 }
 
-// commit takes what has arrived, one batch at a time.
-func (n *leader) commit() error {
+// commitBatches commits the queued requests, one batch at a time.
+func (n *leader) commitBatches() error {
 	var batch []request
 	for number := uint64(1); ; number++ {
-		// 1. Everything that waits.
+		// 1. Collect all queued requests.
 		batch = append(batch[:0], <-n.requests)
 		for more := true; more && len(batch) < maxBatch; {
 			select {
@@ -151,34 +151,34 @@ func (n *leader) commit() error {
 				more = false
 			}
 		}
-		// 2. To the followers, while it is written here.
-		frame := make([]byte, headBytes, headBytes+payload*len(batch))
+		// 2. Send the batch to the followers, and write the batch locally at the same time.
+		frame := make([]byte, headerBytes, headerBytes+payloadBytes*len(batch))
 		binary.BigEndian.PutUint64(frame, number)
-		binary.BigEndian.PutUint32(frame[8:], uint32(payload*len(batch)))
+		binary.BigEndian.PutUint32(frame[8:], uint32(payloadBytes*len(batch)))
 		for i := range batch {
 			frame = append(frame, batch[i].data[:]...)
 		}
 		for _, f := range n.followers {
 			f <- frame
 		}
-		if err := n.journal.append(frame[headBytes:]); err != nil {
+		if err := n.journal.appendAndSync(frame[headerBytes:]); err != nil {
 			return err
 		}
-		// 3. One follower has it as well. The other may be behind: what it says
-		// of earlier batches is not waited for.
+		// 3. Wait until one follower has the batch. The other follower may lag, and its acknowledgements of earlier
+		// batches are skipped.
 		for <-n.acks < number {
 		}
-		// 4. Every client is told.
+		// 4. Respond to every client.
 		for i := range batch {
 			if _, err := batch[i].from.Write(frame[:1]); err != nil {
-				batch[i].from.Close() // its reader ends with it
+				batch[i].from.Close() // Closing also ends the connection's reader.
 			}
 		}
 	}
 }
 
-// fail ends the process: a floor with a broken part is none.
-func fail(err error) {
+// exitWithError ends the process, because a baseline with a failed part is meaningless.
+func exitWithError(err error) {
 	fmt.Fprintln(os.Stderr, "floor:", err)
 	os.Exit(1)
 }

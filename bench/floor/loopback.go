@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// Loopback sends 64 bytes over a connection on loopback and back, again and
-// again, and returns how long each took, sorted.
+// Loopback repeatedly sends 64 bytes over a loopback connection and back, and returns the sorted round-trip times.
 func Loopback(length time.Duration) ([]time.Duration, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -15,7 +14,7 @@ func Loopback(length time.Duration) ([]time.Duration, error) {
 	}
 	defer l.Close()
 	echoed := make(chan struct{})
-	go func() { // ends with the connection
+	go func() { // The goroutine ends when the connection is closed.
 		defer close(echoed)
 		conn, err := l.Accept()
 		if err != nil {
@@ -38,7 +37,7 @@ func Loopback(length time.Duration) ([]time.Duration, error) {
 	}
 	defer func() { conn.Close(); <-echoed }()
 	buf := make([]byte, 64)
-	return repeat(length, func() error {
+	return timeRepeatedly(length, func() error {
 		if _, err := conn.Write(buf); err != nil {
 			return err
 		}

@@ -13,11 +13,10 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// Quorum is the three processes. As a system it is one whose clients can only
-// commit: Lock commits, and so does the release.
+// Quorum runs the three processes of the bare quorum commit. Its clients can only commit: Lock and the release are one
+// commit each.
 type Quorum struct {
-	// Node is the command that runs Node(listen, file, followers), to which
-	// -listen, -file and -followers are added.
+	// Node is the command line that runs the function [Node]. The flags -listen, -file and -followers are appended.
 	Node []string
 }
 
@@ -38,9 +37,9 @@ func (q *Quorum) Start(ctx context.Context, dir string) (system.Cluster, error) 
 			c.Close()
 			return nil, err
 		}
-		c.all = append(c.all, p)
+		c.processes = append(c.processes, p)
 	}
-	if err := system.Until(ctx, c.serves); err != nil {
+	if err := system.Until(ctx, c.checkServing); err != nil {
 		c.Close()
 		return nil, fmt.Errorf("floor: %w", err)
 	}
@@ -70,21 +69,21 @@ func (q *Quorum) Dial(ctx context.Context, endpoints []string, clients int) (*sy
 }
 
 type servers struct {
-	all    []*process.Process
-	leader string
+	processes []*process.Process
+	leader    string
 }
 
-func (c *servers) Servers() []*process.Process         { return slices.Clone(c.all) }
+func (c *servers) Servers() []*process.Process         { return slices.Clone(c.processes) }
 func (c *servers) Endpoints() []string                 { return []string{c.leader} }
-func (c *servers) Leader(context.Context) (int, error) { return len(c.all) - 1, nil }
-func (c *servers) Close()                              { process.KillAll(c.all) }
+func (c *servers) Leader(context.Context) (int, error) { return len(c.processes) - 1, nil }
+func (c *servers) Close()                              { process.KillAll(c.processes) }
 
-// Restart is not offered: nothing takes over here.
+// Restart returns [system.ErrNotOffered], because the bare quorum commit has no failover.
 func (c *servers) Restart(context.Context, int) error { return system.ErrNotOffered }
 
-// serves commits once.
-func (c *servers) serves(ctx context.Context) error {
-	for _, p := range c.all {
+// checkServing makes one commit to check that the servers are up.
+func (c *servers) checkServing(ctx context.Context) error {
+	for _, p := range c.processes {
 		if !p.Running() {
 			return p.Complaint("it does not serve")
 		}
@@ -102,11 +101,11 @@ func (c *servers) serves(ctx context.Context) error {
 	return (&client{conn: conn}).commit()
 }
 
-// client commits over a connection of its own.
+// client commits over its own connection.
 type client struct {
-	conn   net.Conn
-	data   [payload]byte
-	answer [1]byte
+	conn     net.Conn
+	data     [payloadBytes]byte
+	response [1]byte
 }
 
 func (c *client) Lock(context.Context, string) (func(context.Context) error, error) {
@@ -117,6 +116,6 @@ func (c *client) commit() error {
 	if _, err := c.conn.Write(c.data[:]); err != nil {
 		return err
 	}
-	_, err := io.ReadFull(c.conn, c.answer[:])
+	_, err := io.ReadFull(c.conn, c.response[:])
 	return err
 }

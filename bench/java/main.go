@@ -2,8 +2,8 @@
 //
 //	go run ./java
 //
-// It starts three nodes of each system, and one JVM whose three clients take turns. Each client is connected to its cluster's leader.
-// It needs a JDK, Maven and the Debian package zookeeper.
+// The command starts three nodes of each system, and one JVM whose three clients take turns. Each client is connected to
+// its cluster's leader. The command needs a JDK, Maven and the Debian package zookeeper.
 package main
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/conch-lock/conch/bench/zookeeper"
 )
 
-const project = "../clients/java"
+const projectDir = "../clients/java"
 
 func main() {
 	rounds := flag.Int("rounds", 5, "number of measured rounds, after as many rounds of warm-up; each figure is their median")
@@ -33,13 +33,13 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *data, max(1, *rounds), *length); err != nil {
+	if err := runComparison(ctx, *data, max(1, *rounds), *length); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, data string, rounds int, length time.Duration) error {
+func runComparison(ctx context.Context, data string, rounds int, length time.Duration) error {
 	if err := runInProject(ctx, "mvn", "-B", "-q", "-DskipTests", "-Pbench", "-pl", "bench", "-am", "package"); err != nil {
 		return fmt.Errorf("build the benchmark: %w", err)
 	}
@@ -50,7 +50,7 @@ func run(ctx context.Context, data string, rounds int, length time.Duration) err
 	defer os.RemoveAll(dir)
 	arguments := []string{"-cp", "bench/target/classes:bench/target/dependency/*", "io.github.conchlock.conch.bench.Bench"}
 	for _, s := range []system.System{&conch.System{}, &zookeeper.System{}, &etcd.System{}} {
-		cluster, err := start(ctx, s, dir)
+		cluster, err := startCluster(ctx, s, dir)
 		if err != nil {
 			return fmt.Errorf("start %s: %w", s.Name(), err)
 		}
@@ -65,7 +65,7 @@ func run(ctx context.Context, data string, rounds int, length time.Duration) err
 	return runInProject(ctx, "java", append(arguments, strconv.Itoa(rounds), strconv.FormatInt(length.Milliseconds(), 10))...)
 }
 
-func start(ctx context.Context, s system.System, dir string) (system.Cluster, error) {
+func startCluster(ctx context.Context, s system.System, dir string) (system.Cluster, error) {
 	if err := s.Prepare(ctx, dir); err != nil {
 		return nil, err
 	}
@@ -78,6 +78,6 @@ func start(ctx context.Context, s system.System, dir string) (system.Cluster, er
 
 func runInProject(ctx context.Context, program string, arguments ...string) error {
 	cmd := exec.CommandContext(ctx, program, arguments...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = project, os.Stdout, os.Stderr
+	cmd.Dir, cmd.Stdout, cmd.Stderr = projectDir, os.Stdout, os.Stderr
 	return cmd.Run()
 }

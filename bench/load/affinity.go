@@ -13,73 +13,75 @@ import (
 
 const (
 	affinityNames = 1000
-	// strayEvery is in how many uses there is one of a lock that another client usually has.
-	strayEvery = 100
-	// restingFor is how long a lock is idle before another client takes it.
-	restingFor = 2 * time.Millisecond
+	// foreignLockEvery is how often a client uses a lock that another client usually holds: once in this many uses.
+	foreignLockEvery = 100
+	// idleLockTime is how long a lock is idle before another client acquires the lock.
+	idleLockTime = 2 * time.Millisecond
 )
 
-// keep takes a lock that the client will probably want again, in the way that its system has for that.
-func keep(ctx context.Context, c system.Client, name string) (func(context.Context) error, error) {
+// acquireCached acquires a lock that the client will probably need again. The lock is cached if the system supports
+// caching.
+func acquireCached(ctx context.Context, c system.Client, name string) (func(context.Context) error, error) {
 	if k, ok := c.(system.Keeper); ok {
 		return k.Keep(ctx, name)
 	}
 	return c.Lock(ctx, name)
 }
 
-// Affinity has clients use 1,000 locks, each mostly those of its own share. A single client has one lock, and no other one wants
-// it. It fails with ErrHolders when a lock has two holders.
+// Affinity measures clients that use 1,000 locks, where each client mostly uses its own share of the locks. A single
+// client uses one uncontended lock. Affinity fails with [ErrHolders] if a lock has two holders.
 func Affinity(ctx context.Context, t Timing, cluster system.Cluster, clients []system.Client) ([]table.Sample, error) {
 	n, work := len(clients), "the same lock again, 1 client"
 	names := []string{"usual"}
 	if n > 1 {
-		work, names = fmt.Sprintf("%s locks, 99 %% by their usual client, %s", table.Whole(affinityNames), count(n, "client")), make([]string, affinityNames)
+		work, names = fmt.Sprintf("%s locks, 99 %% by their usual client, %s", table.Whole(affinityNames), formatCount(n, "client")), make([]string, affinityNames)
 		for i := range names {
 			names[i] = fmt.Sprint("usual-", i)
 		}
 	}
 	holders := make([]atomic.Int32, len(names))
-	w, err := steady(ctx, t, cluster, n, func(ctx context.Context, i int, t *tally) error {
+	w, err := runSteadyLoad(ctx, t, cluster, n, func(ctx context.Context, i int, t *clientStats) error {
 		owner := i
-		if n > 1 && rand.IntN(strayEvery) == 0 {
+		if n > 1 && rand.IntN(foreignLockEvery) == 0 {
 			owner = (i + 1 + rand.IntN(n-1)) % n
 		}
 		lock, begin := owner+n*rand.IntN(len(names)/n), time.Now()
-		unlock, err := keep(ctx, clients[i], names[lock])
+		unlock, err := acquireCached(ctx, clients[i], names[lock])
 		if err != nil {
 			return err
 		}
 		if owner == i {
-			t.took(time.Since(begin))
+			t.recordLatency(time.Since(begin))
 		} else {
-			t.tookOther(time.Since(begin))
+			t.recordOtherLatency(time.Since(begin))
 		}
 		if held := holders[lock].Add(1); held != 1 {
 			return fmt.Errorf("%w: %d at a time", ErrHolders, held)
 		}
 		holders[lock].Add(-1)
-		t.finished()
+		t.countOperation()
 		return unlock(ctx)
 	})
 	if err != nil {
 		return nil, err
 	}
 	samples := []table.Sample{
-		{Row: affinityRow(work, "acquire+release", "cycles/s", table.More), Value: w.rate()},
-		{Row: affinityRow(work, "acquire by the usual client, median", "µs", table.Less), Value: 1000 * w.quantile(0.5)},
+		{Row: affinityRow(work, "acquire+release", "cycles/s", table.More), Value: w.operationsPerSecond()},
+		{Row: affinityRow(work, "acquire by the usual client, median", "µs", table.Less), Value: 1000 * w.latencyQuantile(0.5)},
 	}
-	if len(w.others) > 0 {
-		samples = append(samples, spread(work, "acquire by another client", w.others)...)
+	if len(w.otherLatencies) > 0 {
+		samples = append(samples, latencySamples(work, "acquire by another client", w.otherLatencies)...)
 	}
 	return samples, nil
 }
 
-// Resting has the second of two clients take a lock that the first one has used twice and then left alone. In turn it takes one
-// that no other client has used, so that a pause of the machine or the disk shows in both.
+// Resting measures how long the second of two clients takes to acquire a lock that the first client used twice and then
+// left idle. The second client alternates with a lock that no other client has used, so that a pause of the machine or the
+// disk affects both figures.
 func Resting(ctx context.Context, t Timing, cluster system.Cluster, clients []system.Client) ([]table.Sample, error) {
-	w, err := steady(ctx, t, cluster, 1, func(ctx context.Context, _ int, t *tally) error {
+	w, err := runSteadyLoad(ctx, t, cluster, 1, func(ctx context.Context, _ int, t *clientStats) error {
 		for range 2 {
-			unlock, err := keep(ctx, clients[0], "resting")
+			unlock, err := acquireCached(ctx, clients[0], "resting")
 			if err == nil {
 				err = unlock(ctx)
 			}
@@ -87,8 +89,9 @@ func Resting(ctx context.Context, t Timing, cluster system.Cluster, clients []sy
 				return err
 			}
 		}
-		for name, took := range map[string]func(time.Duration){"resting": t.took, "unused": t.tookOther} { // in any order
-			time.Sleep(restingFor)
+		// The order does not matter.
+		for name, took := range map[string]func(time.Duration){"resting": t.recordLatency, "unused": t.recordOtherLatency} {
+			time.Sleep(idleLockTime)
 			begin := time.Now()
 			unlock, err := clients[1].Lock(ctx, name)
 			if err != nil {
@@ -99,18 +102,18 @@ func Resting(ctx context.Context, t Timing, cluster system.Cluster, clients []sy
 				return err
 			}
 		}
-		t.finished()
+		t.countOperation()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	const work = "a lock that rests with its usual client"
-	return append(spread(work, "acquire by another client", w.times), spread(work, "acquire of an unused lock", w.others)...), nil
+	return append(latencySamples(work, "acquire by another client", w.latencies), latencySamples(work, "acquire of an unused lock", w.otherLatencies)...), nil
 }
 
-// spread is the median of sorted latencies, the 99th percentile, and the longest.
-func spread(work, measure string, sorted []time.Duration) []table.Sample {
+// latencySamples returns the median, the 99th percentile and the maximum of sorted latencies.
+func latencySamples(work, measure string, sorted []time.Duration) []table.Sample {
 	return []table.Sample{
 		{Row: affinityRow(work, measure+", median", "ms", table.Less), Value: table.Quantile(sorted, 0.5)},
 		{Row: affinityRow(work, measure+", 99 %", "ms", table.Less), Value: table.Quantile(sorted, 0.99)},

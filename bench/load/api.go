@@ -32,35 +32,35 @@ func APICalls(ctx context.Context, t Timing, cluster system.Cluster, clients []s
 	var samples []table.Sample
 	for kind, call := range calls[0] {
 		made := make([]int, len(clients))
-		w, err := steady(ctx, t, cluster, len(clients), func(ctx context.Context, i int, t *tally) error {
+		w, err := runSteadyLoad(ctx, t, cluster, len(clients), func(ctx context.Context, i int, t *clientStats) error {
 			if err := calls[i][kind].Do(ctx, made[i]); err != nil {
 				return err
 			}
 			made[i]++
-			t.finished()
+			t.countOperation()
 			return nil
 		})
 		if err != nil {
 			return samples, fmt.Errorf("%s: %w", call.Name, err)
 		}
-		samples = append(samples, w.throughput("api", "API calls, "+count(len(clients), "client"), call.Name)...)
+		samples = append(samples, w.throughputSamples("api", "API calls, "+formatCount(len(clients), "client"), call.Name)...)
 	}
 	return samples, nil
 }
 
-// Watches opens n watches on one key, spread over the clients. It then changes the key, and waits until every watch has
-// received every change.
+// Watches opens n watches on one key, spread over the clients. Watches then changes the key, and waits until every watch
+// has received every change.
 func Watches(ctx context.Context, cluster system.Cluster, clients []system.Client, n int) ([]table.Sample, error) {
 	const key = "watched"
 	watchers, err := clientsAs[system.Watcher](clients)
 	if err != nil {
 		return nil, err
 	}
-	watchCtx, cancel := context.WithCancel(ctx) // the watches outlive the phase that opens them
+	watchCtx, cancel := context.WithCancel(ctx) // The watches outlive their opening phase.
 	defer cancel()
 	watches := make([][]func() (int, error), len(clients))
 	open := func(_ context.Context, i int) error {
-		for range share(n, len(clients), i) {
+		for range itemsForClient(n, len(clients), i) {
 			next, err := watchers[i].Watch(watchCtx, key)
 			if err != nil {
 				return err
@@ -93,7 +93,7 @@ func Watches(ctx context.Context, cluster system.Cluster, clients []system.Clien
 	})
 }
 
-// Leases grants n leases with keys, spread over the clients. It then renews the leases several times, and revokes them.
+// Leases grants n leases with keys, spread over the clients. The leases are then renewed several times, and revoked.
 func Leases(ctx context.Context, cluster system.Cluster, clients []system.Client, n int) ([]table.Sample, error) {
 	leasers, err := clientsAs[system.Leaser](clients)
 	if err != nil {
@@ -101,7 +101,7 @@ func Leases(ctx context.Context, cluster system.Cluster, clients []system.Client
 	}
 	ids := make([][]system.LeaseID, len(clients))
 	grant := func(ctx context.Context, i int) error {
-		ids[i] = make([]system.LeaseID, share(n, len(clients), i))
+		ids[i] = make([]system.LeaseID, itemsForClient(n, len(clients), i))
 		return system.Parallel(ctx, len(ids[i]), leaseConcurrency, func(ctx context.Context, lease int) (err error) {
 			ids[i][lease], err = leasers[i].GrantLease(ctx, keysPerLease)
 			return err
@@ -120,7 +120,7 @@ func Leases(ctx context.Context, cluster system.Cluster, clients []system.Client
 			return leasers[i].RevokeLease(ctx, ids[i][lease])
 		})
 	}
-	return runPhases(ctx, cluster, len(clients), "leases", fmt.Sprintf("%s with %d keys each", count(n, "lease"), keysPerLease), []phase{
+	return runPhases(ctx, cluster, len(clients), "leases", fmt.Sprintf("%s with %d keys each", formatCount(n, "lease"), keysPerLease), []phase{
 		{"leases granted", n, grant},
 		{"keep-alives", n * renewalsPerLease, renew},
 		{"leases revoked", n, revoke},
@@ -146,19 +146,19 @@ func runPhases(ctx context.Context, cluster system.Cluster, clients int, kind, w
 		if err := system.Parallel(ctx, clients, clients, p.run); err != nil {
 			return samples, fmt.Errorf("%s: %w", p.name, err)
 		}
-		w := window{length: time.Since(start), done: p.operations}
+		w := window{length: time.Since(start), operations: p.operations}
 		after, err := readUsage(cluster)
 		if err != nil {
 			return samples, err
 		}
 		w.servers = process.Total(after.since(before).servers)
-		samples = append(samples, w.throughput(kind, work, p.name)...)
+		samples = append(samples, w.throughputSamples(kind, work, p.name)...)
 	}
 	return samples, nil
 }
 
-// share returns how many of n items the given client gets, if the items are spread evenly over the clients.
-func share(n, clients, client int) int { return (n + client) / clients }
+// itemsForClient returns how many of n items the given client gets, if the items are spread evenly over the clients.
+func itemsForClient(n, clients, client int) int { return (n + client) / clients }
 
 // clientsAs converts all clients to an optional interface. It returns [system.ErrNotOffered] if a client lacks the interface.
 func clientsAs[T any](clients []system.Client) ([]T, error) {

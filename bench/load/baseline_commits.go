@@ -10,18 +10,18 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// The floor has neither a queue nor observers. But who is to know the next holder
-// of a lock, or a new leader, waits for a commit: these are the times of commits
-// as they happen there, in the rows of those workloads.
+// The bare quorum commit has neither a lock queue nor observers. But a lock handover and a leader change each need at
+// least one commit. The functions in this file time commits under the conditions of those workloads, and report the times
+// in the workloads' rows.
 
-// Queued has one client commit over and over, for the rows of hand-overs with so
-// many waiters: one commit is between a release and the next holder.
+// Queued times back-to-back commits of one client, as the baseline for handovers with the given numbers of waiters. One
+// commit lies between a release and the next grant.
 func Queued(ctx context.Context, t Timing, cluster system.Cluster, client system.Client, waiters ...int) ([]table.Sample, error) {
-	w, err := steady(ctx, t, cluster, 1, func(ctx context.Context, _ int, t *tally) error {
-		took, err := commit(ctx, client)
+	w, err := runSteadyLoad(ctx, t, cluster, 1, func(ctx context.Context, _ int, t *clientStats) error {
+		took, err := timeCommit(ctx, client)
 		if err == nil {
-			t.took(took)
-			t.finished()
+			t.recordLatency(took)
+			t.countOperation()
 		}
 		return err
 	})
@@ -31,23 +31,23 @@ func Queued(ctx context.Context, t Timing, cluster system.Cluster, client system
 	var samples []table.Sample
 	for _, n := range waiters {
 		samples = append(samples,
-			table.Sample{Row: handOverRow(n, handOverMedian, "ms", table.Less), Value: w.quantile(0.5)},
-			table.Sample{Row: handOverRow(n, handOverMost, "ms", table.Less), Value: w.quantile(0.99)})
+			table.Sample{Row: handOverRow(n, handOverMedian, "ms", table.Less), Value: w.latencyQuantile(0.5)},
+			table.Sample{Row: handOverRow(n, handOverP99, "ms", table.Less), Value: w.latencyQuantile(0.99)})
 	}
 	return samples, nil
 }
 
-// Rested has one client commit as often as leaders change in Observers, for the
-// rows of so many observers: a machine that rested takes longer.
+// Rested times commits of one client at the pace of the leader changes in [Observers], as the baseline for the given
+// number of observers. The pace matters because a commit takes longer after the machine was idle.
 func Rested(ctx context.Context, t Timing, client system.Client, observers int) ([]table.Sample, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drain)
+	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drainTimeout)
 	defer cancel()
 	var times []time.Duration
 	for begin := time.Now(); len(times) < 3 || time.Since(begin) < t.Length; {
-		if err := pass(ctx, settle, nil); err != nil {
+		if err := sleepOrFail(ctx, leaderChangePause, nil); err != nil {
 			return nil, err
 		}
-		took, err := commit(ctx, client)
+		took, err := timeCommit(ctx, client)
 		if err != nil {
 			return nil, err
 		}
@@ -56,12 +56,12 @@ func Rested(ctx context.Context, t Timing, client system.Client, observers int) 
 	slices.Sort(times)
 	return []table.Sample{
 		{Row: observersRow(observers, observersLast), Value: table.Quantile(times, 0.5)},
-		{Row: observersRow(observers, observersMost), Value: table.Quantile(times, 0.99)},
+		{Row: observersRow(observers, observersP99), Value: table.Quantile(times, 0.99)},
 	}, nil
 }
 
-// commit times one commit: what a client of the floor does for a lock.
-func commit(ctx context.Context, client system.Client) (time.Duration, error) {
+// timeCommit times one commit, which is what Lock does in a client of the bare quorum commit.
+func timeCommit(ctx context.Context, client system.Client) (time.Duration, error) {
 	begin := time.Now()
 	if _, err := client.Lock(ctx, "commit"); err != nil {
 		return 0, fmt.Errorf("commit: %w", err)

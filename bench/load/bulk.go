@@ -12,36 +12,38 @@ import (
 )
 
 const (
-	crowdSessions = 1000 // that share all locks, or one
-	crowdClients  = 256  // with a connection each
-	crowdTabs     = 5    // of the page
-	crowdChanges  = 1000 // of locks in a second, while tabs are open
+	bulkSessions          = 1000 // the number of sessions that divide all locks, or share one lock
+	bulkClients           = 256  // the number of clients with a connection each
+	webUITabs             = 5    // the number of open web UI tabs
+	webUIChangesPerSecond = 1000 // lock changes per second while the tabs are open
 )
 
-// Crowd says who takes part in what [Crowd.Run] measures.
+// Crowd is the configuration of the workload that measures how much bulk operations delay other clients.
 type Crowd struct {
 	Cluster system.Cluster
-	Locks   int           // as many as there ever are at the same time
-	Rest    time.Duration // before each thing, for what prepared it to be over, and then again to measure how long others wait meanwhile
-	// Dial connects clients that share a connection, DialEach clients with a connection each.
+	Locks   int // the most locks that are held at the same time
+	// Rest is the pause before each operation, which lets the setup finish. The baseline latency is then measured for the
+	// same time.
+	Rest time.Duration
+	// Dial connects clients that share a connection. DialEach connects clients with a connection each.
 	Dial, DialEach func(ctx context.Context, clients int) (*system.Fleet, error)
-	// Waits asks an onlooker in another process what it has waited for since the last time.
+	// Waits returns the acquire latencies that a probe in another process has measured since the previous call.
 	Waits func(ctx context.Context) (Waits, error)
 
 	state   system.Operated
 	samples []table.Sample
 }
 
-// Run does large things one after the other, and measures what others wait for meanwhile, and how often a leader is elected.
-// The first thing is nothing, to compare with.
+// Run runs the bulk operations in order. During each operation, Run measures the latency of other clients and counts
+// leader elections. The first operation does nothing, and serves as the baseline.
 func (c *Crowd) Run(ctx context.Context, t Timing) ([]table.Sample, error) {
 	state, ok := c.Cluster.(system.Operated)
 	if !ok {
 		return nil, system.ErrNotOffered
 	}
 	c.state = state
-	err := c.during(ctx, "nothing", func(ctx context.Context) error { return pass(ctx, t.Length, nil) })
-	for _, part := range []func(context.Context, Timing) error{c.opening, c.oneEnds, c.showing, c.sharing, c.connections, c.allEnd} {
+	err := c.measureDuring(ctx, "nothing", func(ctx context.Context) error { return sleepOrFail(ctx, t.Length, nil) })
+	for _, part := range []func(context.Context, Timing) error{c.measureOpenSessions, c.measureLargeSessionClose, c.measureWebUI, c.measureSharedLock, c.measureManyConnections, c.measureMassSessionClose} {
 		if err == nil {
 			err = part(ctx, t)
 		}
@@ -49,11 +51,12 @@ func (c *Crowd) Run(ctx context.Context, t Timing) ([]table.Sample, error) {
 	return c.samples, err
 }
 
-// during measures while something is done, and just before: a shared machine is not always as fast.
-func (c *Crowd) during(ctx context.Context, work string, do func(context.Context) error) error {
+// measureDuring measures the probe's latency while do runs, and also just before, because the speed of a shared machine
+// varies.
+func (c *Crowd) measureDuring(ctx context.Context, work string, do func(context.Context) error) error {
 	var idle Waits
 	for range 2 {
-		err := pass(ctx, c.Rest, nil)
+		err := sleepOrFail(ctx, c.Rest, nil)
 		if err == nil {
 			idle, err = c.Waits(ctx)
 		}
@@ -97,11 +100,11 @@ func (c *Crowd) during(ctx context.Context, work string, do func(context.Context
 	return nil
 }
 
-// opening opens sessions, and closes them uncounted.
-func (c *Crowd) opening(ctx context.Context, _ Timing) error {
+// measureOpenSessions measures the opening of many sessions. Closing the sessions is not measured.
+func (c *Crowd) measureOpenSessions(ctx context.Context, _ Timing) error {
 	for _, n := range []int{c.Locks / 100, c.Locks / 10} {
 		var fleet *system.Fleet
-		err := c.during(ctx, count(n, "session")+" are opened", func(ctx context.Context) (err error) {
+		err := c.measureDuring(ctx, formatCount(n, "session")+" are opened", func(ctx context.Context) (err error) {
 			fleet, err = c.Dial(ctx, n)
 			return err
 		})
@@ -115,62 +118,62 @@ func (c *Crowd) opening(ctx context.Context, _ Timing) error {
 	return nil
 }
 
-// oneEnds ends sessions that hold many locks, one after the other. Before the last one ends, the state is hashed, and afterwards
-// the history of all that is compacted.
-func (c *Crowd) oneEnds(ctx context.Context, t Timing) error {
+// measureLargeSessionClose closes sessions that hold many locks, one session at a time. The state is hashed before the
+// last session closes, and the history is compacted afterwards.
+func (c *Crowd) measureLargeSessionClose(ctx context.Context, t Timing) error {
 	for _, n := range []int{c.Locks / 100, 3 * c.Locks / 100, c.Locks / 10} {
 		fleet, err := c.Dial(ctx, 1)
 		if err != nil {
 			return err
 		}
-		if err := take(ctx, fleet.Clients, n); err != nil {
+		if err := acquireAndHold(ctx, fleet.Clients, n); err != nil {
 			fleet.Close()
 			return err
 		}
 		if n == c.Locks/10 {
-			if err := c.during(ctx, "the state is hashed, with "+count(n, "lock"), c.state.Hash); err != nil {
+			if err := c.measureDuring(ctx, "the state is hashed, with "+formatCount(n, "lock"), c.state.Hash); err != nil {
 				fleet.Close()
 				return err
 			}
 		}
-		if err := c.during(ctx, "one session with "+count(n, "lock")+" ends", c.ending(fleet)); err != nil {
+		if err := c.measureDuring(ctx, "one session with "+formatCount(n, "lock")+" ends", c.closeSessionsFunc(fleet)); err != nil {
 			return err
 		}
 	}
-	return c.during(ctx, "the history is compacted", func(ctx context.Context) error {
+	return c.measureDuring(ctx, "the history is compacted", func(ctx context.Context) error {
 		if err := c.state.Compact(ctx); err != nil {
 			return err
 		}
-		return pass(ctx, t.Length, nil) // the memory is freed in the background
+		return sleepOrFail(ctx, t.Length, nil) // The servers free the memory in the background.
 	})
 }
 
-// showing opens tabs of the page on many locks, while others are taken and released at a steady rate.
-func (c *Crowd) showing(ctx context.Context, t Timing) error {
+// measureWebUI opens web UI tabs that list many locks, while other locks are acquired and released at a steady rate.
+func (c *Crowd) measureWebUI(ctx context.Context, t Timing) error {
 	const workers = 20
 	fleet, err := c.Dial(ctx, workers)
 	if err != nil {
 		return err
 	}
-	err = take(ctx, fleet.Clients, c.Locks/10)
+	err = acquireAndHold(ctx, fleet.Clients, c.Locks/10)
 	if err == nil {
-		work := fmt.Sprintf("%s of the page show %s, and %s change each second", count(crowdTabs, "tab"), count(c.Locks/10, "lock"), table.Whole(crowdChanges))
-		err = c.during(ctx, work, func(ctx context.Context) error {
+		work := fmt.Sprintf("%s of the page show %s, and %s change each second", formatCount(webUITabs, "tab"), formatCount(c.Locks/10, "lock"), table.Whole(webUIChangesPerSecond))
+		err = c.measureDuring(ctx, work, func(ctx context.Context) error {
 			open, stop := context.WithTimeout(ctx, t.Length)
 			defer stop()
-			return system.Parallel(ctx, crowdTabs+workers, crowdTabs+workers, func(ctx context.Context, i int) error {
+			return system.Parallel(ctx, webUITabs+workers, webUITabs+workers, func(ctx context.Context, i int) error {
 				if i >= workers {
 					return c.state.Show(open)
 				}
-				return churn(ctx, open.Done(), fleet.Clients[i], fmt.Sprint("changing/", i), 2*workers*time.Second/crowdChanges)
+				return cycleLockPeriodically(ctx, open.Done(), fleet.Clients[i], fmt.Sprint("changing/", i), 2*workers*time.Second/webUIChangesPerSecond)
 			})
 		})
 	}
-	return errors.Join(err, c.ending(fleet)(ctx))
+	return errors.Join(err, c.closeSessionsFunc(fleet)(ctx))
 }
 
-// churn takes and releases a lock at each tick, until done is closed.
-func churn(ctx context.Context, done <-chan struct{}, client system.Client, name string, every time.Duration) error {
+// cycleLockPeriodically acquires and releases a lock at each tick, until done is closed.
+func cycleLockPeriodically(ctx context.Context, done <-chan struct{}, client system.Client, name string, every time.Duration) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {
@@ -189,9 +192,9 @@ func churn(ctx context.Context, done <-chan struct{}, client system.Client, name
 	}
 }
 
-// sharing has a client take and release a lock that many others hold.
-func (c *Crowd) sharing(ctx context.Context, t Timing) error {
-	fleet, err := c.Dial(ctx, crowdSessions+1)
+// measureSharedLock has a client acquire and release a shared lock that many other sessions hold.
+func (c *Crowd) measureSharedLock(ctx context.Context, t Timing) error {
+	fleet, err := c.Dial(ctx, bulkSessions+1)
 	if err != nil {
 		return err
 	}
@@ -203,16 +206,16 @@ func (c *Crowd) sharing(ctx context.Context, t Timing) error {
 		}
 		return s.Share(ctx, "shared")
 	}
-	err = system.Parallel(ctx, crowdSessions, scaleWorkers, func(ctx context.Context, i int) error {
+	err = system.Parallel(ctx, bulkSessions, scaleWorkers, func(ctx context.Context, i int) error {
 		_, err := share(ctx, i)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return c.during(ctx, fmt.Sprintf("%s hold a lock, another takes and releases it", count(crowdSessions, "session")), func(ctx context.Context) error {
+	return c.measureDuring(ctx, fmt.Sprintf("%s hold a lock, another takes and releases it", formatCount(bulkSessions, "session")), func(ctx context.Context) error {
 		for end := time.Now().Add(t.Length); time.Now().Before(end); {
-			unlock, err := share(ctx, crowdSessions)
+			unlock, err := share(ctx, bulkSessions)
 			if err == nil {
 				err = unlock(ctx)
 			}
@@ -224,43 +227,43 @@ func (c *Crowd) sharing(ctx context.Context, t Timing) error {
 	})
 }
 
-// connections has clients with a connection each take and release locks.
-func (c *Crowd) connections(ctx context.Context, t Timing) error {
-	fleet, err := c.DialEach(ctx, crowdClients)
+// measureManyConnections has clients with a connection each acquire and release locks.
+func (c *Crowd) measureManyConnections(ctx context.Context, t Timing) error {
+	fleet, err := c.DialEach(ctx, bulkClients)
 	if err != nil {
 		return err
 	}
 	defer fleet.Close()
-	return c.during(ctx, count(crowdClients, "connection")+" take and release locks", func(ctx context.Context) error {
+	return c.measureDuring(ctx, formatCount(bulkClients, "connection")+" take and release locks", func(ctx context.Context) error {
 		_, err := Cycles(ctx, t, c.Cluster, fleet.Clients)
 		return err
 	})
 }
 
-// allEnd has many sessions hold all locks, lists them, and ends the sessions together.
-func (c *Crowd) allEnd(ctx context.Context, _ Timing) error {
-	fleet, err := c.Dial(ctx, crowdSessions)
+// measureMassSessionClose has many sessions hold all locks, lists the locks, and closes the sessions together.
+func (c *Crowd) measureMassSessionClose(ctx context.Context, _ Timing) error {
+	fleet, err := c.Dial(ctx, bulkSessions)
 	if err != nil {
 		return err
 	}
-	err = take(ctx, fleet.Clients, c.Locks)
+	err = acquireAndHold(ctx, fleet.Clients, c.Locks)
 	if err == nil {
-		err = c.during(ctx, count(c.Locks, "lock")+" are listed", c.state.List)
+		err = c.measureDuring(ctx, formatCount(c.Locks, "lock")+" are listed", c.state.List)
 	}
 	if err != nil {
 		fleet.Close()
 		return err
 	}
-	return c.during(ctx, fmt.Sprintf("%s with %s end", count(crowdSessions, "session"), count(c.Locks, "lock")), c.ending(fleet))
+	return c.measureDuring(ctx, fmt.Sprintf("%s with %s end", formatCount(bulkSessions, "session"), formatCount(c.Locks, "lock")), c.closeSessionsFunc(fleet))
 }
 
-// ending ends the sessions of a fleet, and waits until all their locks are free.
-func (c *Crowd) ending(fleet *system.Fleet) func(context.Context) error {
+// closeSessionsFunc returns a function that closes the sessions of a fleet, and waits until all their locks are free.
+func (c *Crowd) closeSessionsFunc(fleet *system.Fleet) func(context.Context) error {
 	return func(ctx context.Context) error {
 		fleet.Close()
 		return system.Until(ctx, func(ctx context.Context) error {
 			held, err := c.state.Held(ctx)
-			if err == nil && held > onlookerLocks/100 {
+			if err == nil && held > probeLockCount/100 {
 				err = fmt.Errorf("%d locks are still held", held)
 			}
 			return err

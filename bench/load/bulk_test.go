@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// onlook starts an onlooker and returns how to ask it.
-func onlook(t *testing.T, client system.Client) func(context.Context) (load.Waits, error) {
+// startLatencyProbe starts the latency probe, and returns the function that fetches the probe's latencies.
+func startLatencyProbe(t *testing.T, client system.Client) func(context.Context) (load.Waits, error) {
 	ctx, cancel := context.WithCancel(t.Context())
 	requests, over := make(chan chan<- load.Waits), make(chan struct{})
 	go func() {
@@ -27,14 +27,14 @@ func onlook(t *testing.T, client system.Client) func(context.Context) (load.Wait
 	}
 }
 
-// hanging is a client that grants nothing until a number of acquires wait.
-type hanging struct {
+// blockingClient grants no lock until a given number of acquires are waiting.
+type blockingClient struct {
 	mu   sync.Mutex
 	left int
 	free chan struct{}
 }
 
-func (c *hanging) Lock(context.Context, string) (func(context.Context) error, error) {
+func (c *blockingClient) Lock(context.Context, string) (func(context.Context) error, error) {
 	c.mu.Lock()
 	if c.left--; c.left == 0 {
 		close(c.free)
@@ -47,14 +47,14 @@ func (c *hanging) Lock(context.Context, string) (func(context.Context) error, er
 // TestOnlookerGoesOn: acquires begin while earlier ones wait, and what fails is in the answer.
 func TestOnlookerGoesOn(t *testing.T) {
 	const hang = 3
-	client := &hanging{free: make(chan struct{}), left: hang}
-	waits := onlook(t, client)
+	client := &blockingClient{free: make(chan struct{}), left: hang}
+	waits := startLatencyProbe(t, client)
 	<-client.free
 	if w, err := waits(t.Context()); err != nil || w.Failed != "" || len(w.Times) < hang {
 		t.Fatalf("%+v, %v", w, err)
 	}
 	w, err := load.Waits{}, error(nil)
-	waits = onlook(t, &broken{})
+	waits = startLatencyProbe(t, &failingClient{})
 	for w.Failed == "" {
 		if w, err = waits(t.Context()); err != nil {
 			t.Fatal(err)
@@ -66,10 +66,10 @@ func TestOnlookerGoesOn(t *testing.T) {
 }
 
 func TestCrowd(t *testing.T) {
-	ctx, sys, cluster, clients := start(t, 0, 1)
+	ctx, sys, cluster, clients := startMemorySystem(t, 0, 1)
 	dial := func(ctx context.Context, n int) (*system.Fleet, error) { return sys.Dial(ctx, nil, 0, n, 0) }
-	x := load.Crowd{Cluster: cluster, Locks: 10_000, Rest: 20 * time.Millisecond, Dial: dial, DialEach: dial, Waits: onlook(t, clients[0])}
-	samples, err := x.Run(ctx, short)
+	x := load.Crowd{Cluster: cluster, Locks: 10_000, Rest: 20 * time.Millisecond, Dial: dial, DialEach: dial, Waits: startLatencyProbe(t, clients[0])}
+	samples, err := x.Run(ctx, shortTiming)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ const clientsPerLock = 8
 
 // Contention measures lock cycles when each lock is shared by a group of eight clients.
 func Contention(ctx context.Context, t Timing, cluster system.Cluster, clients []system.Client) ([]table.Sample, error) {
-	w, err := steady(ctx, t, cluster, len(clients), func(ctx context.Context, i int, t *tally) error {
+	w, err := runSteadyLoad(ctx, t, cluster, len(clients), func(ctx context.Context, i int, t *clientStats) error {
 		unlock, err := clients[i].Lock(ctx, fmt.Sprintf("group-%d", i/clientsPerLock))
 		if err != nil {
 			return err
@@ -20,12 +20,12 @@ func Contention(ctx context.Context, t Timing, cluster system.Cluster, clients [
 		if err := unlock(ctx); err != nil {
 			return err
 		}
-		t.finished()
+		t.countOperation()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	work := fmt.Sprintf("%d clients per lock, %s", clientsPerLock, count(len(clients), "client"))
-	return w.throughput("contention", work, "acquire+release"), nil
+	work := fmt.Sprintf("%d clients per lock, %s", clientsPerLock, formatCount(len(clients), "client"))
+	return w.throughputSamples("contention", work, "acquire+release"), nil
 }

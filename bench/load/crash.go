@@ -10,15 +10,14 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// Holder takes a lock in a process of its own and returns how to kill it.
+// Holder acquires a lock in a separate process, and returns a function that kills the process.
 type Holder func(ctx context.Context, lock string, ttl time.Duration) (kill func(), err error)
 
-// Crash kills the holder of a lock for which a client waits. Timed is from the
-// kill to the client knowing that it holds the lock. The kill comes at a random
-// point between two renewals of the holder's session, which are about a third of
-// the time to live apart in every client library here.
+// Crash kills the holder of a lock for which a client waits, and measures the time from the kill until the waiter has the
+// lock. The kill comes at a random point between two keep-alives of the holder's session. Every client library here sends
+// a keep-alive after about a third of the TTL.
 func Crash(ctx context.Context, hold Holder, waiter system.Client, lock string, ttl time.Duration) ([]table.Sample, error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*ttl+drain)
+	ctx, cancel := context.WithTimeout(ctx, 10*ttl+drainTimeout)
 	defer cancel()
 	kill, err := hold(ctx, lock, ttl)
 	if err != nil {
@@ -30,7 +29,7 @@ func Crash(ctx context.Context, hold Holder, waiter system.Client, lock string, 
 		when   time.Time
 	}
 	granted := make(chan grant, 1)
-	go func() { // ends with the grant or with ctx
+	go func() { // The goroutine ends with the grant or with ctx.
 		unlock, err := waiter.Lock(ctx, lock)
 		granted <- grant{unlock, err, time.Now()}
 	}()
@@ -41,7 +40,8 @@ func Crash(ctx context.Context, hold Holder, waiter system.Client, lock string, 
 			return nil, g.err
 		}
 		return nil, fmt.Errorf("the lock was granted while another process held it")
-	case <-time.After(ttl + rand.N(ttl/3)): // the waiter is in the queue, and the holder is anywhere between two renewals
+	// The waiter is now queued, and the holder is at a random point between two keep-alives.
+	case <-time.After(ttl + rand.N(ttl/3)):
 	case <-ctx.Done():
 		kill()
 		return nil, ctx.Err()
@@ -59,7 +59,7 @@ func Crash(ctx context.Context, hold Holder, waiter system.Client, lock string, 
 		return table.Row{Kind: "crash", Work: "SIGKILL of a holder, shortest TTL", Measure: measure, Unit: "ms", Better: table.Less}
 	}
 	return []table.Sample{
-		{Row: row("to the next holder knowing"), Value: millis(g.when.Sub(begin))},
-		{Row: row("that TTL"), Value: millis(ttl)},
+		{Row: row("to the next holder knowing"), Value: toMillis(g.when.Sub(begin))},
+		{Row: row("that TTL"), Value: toMillis(ttl)},
 	}, nil
 }

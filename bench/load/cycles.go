@@ -9,43 +9,43 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// Cycles has every client of a fleet take and release a lock of its own.
+// Cycles has every client repeatedly acquire and release its own lock.
 func Cycles(ctx context.Context, t Timing, cluster system.Cluster, clients []system.Client) ([]table.Sample, error) {
-	w, err := steady(ctx, t, cluster, len(clients), func(ctx context.Context, i int, t *tally) error {
+	w, err := runSteadyLoad(ctx, t, cluster, len(clients), func(ctx context.Context, i int, t *clientStats) error {
 		begin := time.Now()
 		unlock, err := clients[i].Lock(ctx, fmt.Sprintf("own-%d", i))
 		if err != nil {
 			return err
 		}
-		t.took(time.Since(begin))
+		t.recordLatency(time.Since(begin))
 		if err := unlock(ctx); err != nil {
 			return err
 		}
-		t.finished()
+		t.countOperation()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	return []table.Sample{
-		{Row: CycleRow(len(clients), "acquire+release", "cycles/s", table.More), Value: w.rate()},
-		{Row: CycleRow(len(clients), "acquire, median", "ms", table.Less), Value: w.quantile(0.5)},
-		{Row: CycleRow(len(clients), "acquire, 99 %", "ms", table.Less), Value: w.quantile(0.99)},
-		{Row: CycleRow(len(clients), "CPU of all servers for 1,000 cycles", "s", table.Less), Value: w.perThousand(w.servers)},
-		{Row: CycleRow(len(clients), "CPU of the busiest server for 1,000 cycles", "s", table.Less), Value: w.perThousand(w.busiest)},
-		{Row: CycleRow(len(clients), "CPU of all clients for 1,000 cycles", "s", table.Less), Value: w.perThousand(w.clients)},
-		{Row: CycleRow(len(clients), "memory of all servers then", "MB", table.Less), Value: megabytes(w.servers.Memory)},
+		{Row: CycleRow(len(clients), "acquire+release", "cycles/s", table.More), Value: w.operationsPerSecond()},
+		{Row: CycleRow(len(clients), "acquire, median", "ms", table.Less), Value: w.latencyQuantile(0.5)},
+		{Row: CycleRow(len(clients), "acquire, 99 %", "ms", table.Less), Value: w.latencyQuantile(0.99)},
+		{Row: CycleRow(len(clients), "CPU of all servers for 1,000 cycles", "s", table.Less), Value: w.cpuPerThousand(w.servers)},
+		{Row: CycleRow(len(clients), "CPU of the busiest server for 1,000 cycles", "s", table.Less), Value: w.cpuPerThousand(w.busiest)},
+		{Row: CycleRow(len(clients), "CPU of all clients for 1,000 cycles", "s", table.Less), Value: w.cpuPerThousand(w.clients)},
+		{Row: CycleRow(len(clients), "memory of all servers then", "MB", table.Less), Value: toMegabytes(w.servers.Memory)},
 	}, nil
 }
 
-// hurried is a client whose releases are not waited for.
-type hurried struct{ system.Hurrier }
+// asyncReleaseClient is a client that does not wait for its releases to be acknowledged.
+type asyncReleaseClient struct{ system.Hurrier }
 
-func (h hurried) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
+func (h asyncReleaseClient) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
 	return h.Hurry(ctx, name)
 }
 
-// Background is Cycles without waiting for the releases.
+// Background is like [Cycles], but the clients do not wait for their releases.
 func Background(ctx context.Context, t Timing, cluster system.Cluster, clients []system.Client) ([]table.Sample, error) {
 	var all []system.Client
 	for _, c := range clients {
@@ -53,25 +53,25 @@ func Background(ctx context.Context, t Timing, cluster system.Cluster, clients [
 		if !ok {
 			return nil, system.ErrNotOffered
 		}
-		all = append(all, hurried{h})
+		all = append(all, asyncReleaseClient{h})
 	}
 	samples, err := Cycles(ctx, t, cluster, all)
 	for i := range samples {
-		samples[i].Row.Kind, samples[i].Row.Work = "background", "own lock, released in the background, "+count(len(clients), "client")
+		samples[i].Row.Kind, samples[i].Row.Work = "background", "own lock, released in the background, "+formatCount(len(clients), "client")
 	}
 	return samples, err
 }
 
-// CycleRow is a row of this workload.
+// CycleRow returns a table row of the [Cycles] workload.
 func CycleRow(clients int, measure, unit string, better table.Better) table.Row {
-	return table.Row{Kind: "cycles", Work: "own lock, " + count(clients, "client"), Measure: measure, Unit: unit, Better: better}
+	return table.Row{Kind: "cycles", Work: "own lock, " + formatCount(clients, "client"), Measure: measure, Unit: unit, Better: better}
 }
 
-func count(n int, noun string) string {
+func formatCount(n int, noun string) string {
 	if n == 1 {
 		return "1 " + noun
 	}
 	return table.Whole(n) + " " + noun + "s"
 }
 
-func megabytes(bytes int64) float64 { return float64(bytes) / 1e6 }
+func toMegabytes(bytes int64) float64 { return float64(bytes) / 1e6 }

@@ -12,31 +12,30 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// How a fail-over is probed.
+// The intervals and timeouts with which a failover is probed.
 const (
-	probeEvery  = 10 * time.Millisecond
-	probeWithin = time.Second // an attempt that takes longer is given up
-	failWithin  = time.Minute // a cluster that does not answer by then never will
+	writeInterval   = 10 * time.Millisecond
+	writeTimeout    = time.Second // the timeout of one write attempt
+	failoverTimeout = time.Minute // the time after which the cluster counts as failed
 
-	stepDownWithin = 5 * time.Second
+	stepDownTimeout = 5 * time.Second
 )
 
-// Fault is what happens to the leader.
+// Fault is the signal with which [FailOver] takes the leader down.
 type Fault string
 
-// The faults.
+// The supported faults.
 const (
-	// Killed: SIGKILL. The system closes its connections, and whoever is at the
-	// other end can notice at once. The server is started again at the end.
+	// Killed sends SIGKILL. The kernel closes the server's connections, so peers and clients notice the failure
+	// immediately. The server is restarted afterwards.
 	Killed Fault = "SIGKILL"
-	// Stopped: SIGSTOP. Nothing is closed; there is only silence, as when a
-	// machine or its network is gone. The server goes on at the end.
+	// Stopped sends SIGSTOP. The connections stay open but silent, as when a machine or its network fails. The server is
+	// resumed afterwards.
 	Stopped Fault = "SIGSTOP"
 )
 
-// FailOver takes the leader away. Timed is from then to the first acknowledgement
-// of a write that was begun afterwards: one is begun every 10 ms, by the clients
-// in turn, so that a client that hangs does not hide that the cluster serves.
+// FailOver takes the leader down, and measures the time until the first acknowledgement of a write that began after the
+// fault. The clients take turns to begin a write every 10 ms, so that a hung client does not hide the cluster's recovery.
 func FailOver(ctx context.Context, cluster system.Cluster, clients []system.Client, fault Fault) ([]table.Sample, error) {
 	var stores []system.KV
 	for i, c := range clients {
@@ -45,7 +44,8 @@ func FailOver(ctx context.Context, cluster system.Cluster, clients []system.Clie
 			return nil, system.ErrNotOffered
 		}
 		stores = append(stores, kv)
-		if err := kv.Put(ctx, fmt.Sprintf("failover-%d", i), []byte("before")); err != nil { // connected, and the key is there
+		// This write connects the client, and creates the key.
+		if err := kv.Put(ctx, fmt.Sprintf("failover-%d", i), []byte("before")); err != nil {
 			return nil, err
 		}
 	}
@@ -61,28 +61,28 @@ func FailOver(ctx context.Context, cluster system.Cluster, clients []system.Clie
 	}
 	var took time.Duration
 	if err == nil {
-		took, err = firstWrite(ctx, begin, stores)
+		took, err = timeFirstWrite(ctx, begin, stores)
 	}
-	if err = errors.Join(err, repair(ctx, cluster, leader, fault)); err != nil {
+	if err = errors.Join(err, recoverServer(ctx, cluster, leader, fault)); err != nil {
 		return nil, err
 	}
 	return []table.Sample{{
 		Row:   table.Row{Kind: "failover", Work: string(fault) + " of the leader", Measure: "to the first write acknowledged", Unit: "ms", Better: table.Less},
-		Value: millis(took),
+		Value: toMillis(took),
 	}}, nil
 }
 
-// repair has the server take part again.
-func repair(ctx context.Context, cluster system.Cluster, server int, fault Fault) error {
+// recoverServer restarts or resumes the server after a fault.
+func recoverServer(ctx context.Context, cluster system.Cluster, server int, fault Fault) error {
 	if fault != Stopped {
 		return cluster.Restart(ctx, server)
 	}
 	if err := cluster.Servers()[server].Signal(syscall.SIGCONT); err != nil {
 		return err
 	}
-	// It may still take itself for the leader. Should it really be elected again
-	// it is no mistake, so this is not waited for without end.
-	ctx, cancel := context.WithTimeout(ctx, stepDownWithin)
+	// The resumed server may still consider itself the leader. The wait for the server to step down has a timeout, because
+	// the server may legitimately be elected again.
+	ctx, cancel := context.WithTimeout(ctx, stepDownTimeout)
 	defer cancel()
 	_ = system.Until(ctx, func(ctx context.Context) error {
 		leader, err := cluster.Leader(ctx)
@@ -94,19 +94,19 @@ func repair(ctx context.Context, cluster system.Cluster, server int, fault Fault
 	return nil
 }
 
-// firstWrite is how long after begin a write was first acknowledged.
-func firstWrite(ctx context.Context, begin time.Time, stores []system.KV) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, failWithin)
+// timeFirstWrite returns how long after begin a write was first acknowledged.
+func timeFirstWrite(ctx context.Context, begin time.Time, stores []system.KV) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
 	var tries sync.WaitGroup
 	defer tries.Wait()
-	defer cancel()             // before waiting
-	room := make(chan int, 64) // bounds the attempts under way; a client has at most 64/len(stores)
+	defer cancel()             // This runs before the wait for the goroutines.
+	room := make(chan int, 64) // limits the attempts in flight, to 64/len(stores) for each client
 	for i := range cap(room) {
 		room <- i % len(stores)
 	}
 	served, last := make(chan time.Duration, 1), make(chan error, 1)
-	next := time.NewTicker(probeEvery)
+	next := time.NewTicker(writeInterval)
 	defer next.Stop()
 	for {
 		select {
@@ -128,7 +128,7 @@ func firstWrite(ctx context.Context, begin time.Time, stores []system.KV) (time.
 			continue
 		}
 		tries.Go(func() {
-			try, cancel := context.WithTimeout(ctx, probeWithin)
+			try, cancel := context.WithTimeout(ctx, writeTimeout)
 			defer cancel()
 			err := stores[i].Put(try, fmt.Sprintf("failover-%d", i), []byte("after"))
 			if took := time.Since(begin); err == nil {

@@ -11,10 +11,9 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// Idle opens sessions at a cluster that has had no other load, leaves them
-// alone for a whole time to live, and then measures what keeping them alive
-// costs the servers, for another one at least: clients renew sessions together
-// now and then, and a shorter time has more or fewer of these moments in it.
+// Idle measures what idle sessions cost the servers. Idle opens the sessions on a cluster that has had no other load,
+// waits for one TTL, and then measures for at least another TTL. A shorter window would be unreliable, because clients
+// send their keep-alives in bursts.
 func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys system.System, recipe, sessions int, ttl time.Duration) ([]table.Sample, error) {
 	endpoints, err := system.LeaderFirst(ctx, cluster)
 	if err != nil {
@@ -32,7 +31,7 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 	}
 	defer open.Close()
 	opened := time.Since(opening)
-	if err := pass(ctx, ttl, nil); err != nil { // the load of opening is over, and every session has had to be renewed
+	if err := sleepOrFail(ctx, ttl, nil); err != nil { // After one TTL, the load of opening is over, and every session has been renewed.
 		return nil, err
 	}
 	begin, err := readUsage(cluster)
@@ -40,7 +39,7 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 		return nil, err
 	}
 	measured := time.Now()
-	if err := pass(ctx, max(length, ttl), nil); err != nil {
+	if err := sleepOrFail(ctx, max(length, ttl), nil); err != nil {
 		return nil, err
 	}
 	end, err := readUsage(cluster)
@@ -53,7 +52,7 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 		return nil, err
 	}
 	row := func(measure, unit string, better table.Better) table.Row {
-		return table.Row{Kind: "idle", Work: fmt.Sprintf("%s idle, TTL %v", count(sessions, "session"), ttl), Measure: measure, Unit: unit, Better: better}
+		return table.Row{Kind: "idle", Work: fmt.Sprintf("%s idle, TTL %v", formatCount(sessions, "session"), ttl), Measure: measure, Unit: unit, Better: better}
 	}
 	used := end.since(begin)
 	percent := func(u process.Usage) float64 { return 100 * u.CPU.Seconds() / took.Seconds() }
@@ -64,7 +63,7 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 		{Row: row("CPU of all clients", "% of a core", table.Less), Value: percent(used.clients)},
 		{Row: row("memory per session on the leader", "KB", table.Less), Value: perSession(end.servers[leader].Memory - before.servers[leader].Memory)},
 		{Row: row("memory per session on all servers together", "KB", table.Less), Value: perSession(end.serverMemory() - before.serverMemory())},
-		{Row: row("memory of all servers", "MB", table.Less), Value: megabytes(end.serverMemory())},
+		{Row: row("memory of all servers", "MB", table.Less), Value: toMegabytes(end.serverMemory())},
 		{Row: row("opened", "1/s", table.More), Value: float64(sessions) / opened.Seconds()},
 		{Row: row("lost", "", table.Less), Value: float64(lost)},
 	}, nil

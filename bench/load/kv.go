@@ -11,7 +11,7 @@ import (
 
 const valueBytes = 256
 
-// KV has every client write, and then read, a key of its own.
+// KV has every client write, and then read, its own key.
 func KV(ctx context.Context, t Timing, cluster system.Cluster, clients []system.Client) ([]table.Sample, error) {
 	stores, err := clientsAs[system.KV](clients)
 	if err != nil {
@@ -22,13 +22,13 @@ func KV(ctx context.Context, t Timing, cluster system.Cluster, clients []system.
 		value[i] = byte('a' + i%26)
 	}
 	key := func(i int) string { return fmt.Sprintf("key-%d", i) }
-	writes, err := kv(ctx, t, cluster, len(clients), "linearizable writes", func(ctx context.Context, i int) error {
+	writes, err := measureKVOperation(ctx, t, cluster, len(clients), "linearizable writes", func(ctx context.Context, i int) error {
 		return stores[i].Put(ctx, key(i), value)
 	})
 	if err != nil {
 		return nil, err
 	}
-	reads, err := kv(ctx, t, cluster, len(clients), "linearizable reads", func(ctx context.Context, i int) error {
+	reads, err := measureKVOperation(ctx, t, cluster, len(clients), "linearizable reads", func(ctx context.Context, i int) error {
 		read, err := stores[i].Get(ctx, key(i))
 		if err == nil && len(read) != len(value) {
 			err = fmt.Errorf("read %d bytes of %d", len(read), len(value))
@@ -38,26 +38,26 @@ func KV(ctx context.Context, t Timing, cluster system.Cluster, clients []system.
 	return append(reads, writes...), err
 }
 
-func kv(ctx context.Context, t Timing, cluster system.Cluster, clients int, what string, do func(ctx context.Context, i int) error) ([]table.Sample, error) {
-	w, err := steady(ctx, t, cluster, clients, func(ctx context.Context, i int, t *tally) error {
+func measureKVOperation(ctx context.Context, t Timing, cluster system.Cluster, clients int, what string, do func(ctx context.Context, i int) error) ([]table.Sample, error) {
+	w, err := runSteadyLoad(ctx, t, cluster, clients, func(ctx context.Context, i int, t *clientStats) error {
 		begin := time.Now()
 		if err := do(ctx, i); err != nil {
 			return err
 		}
-		t.took(time.Since(begin))
-		t.finished()
+		t.recordLatency(time.Since(begin))
+		t.countOperation()
 		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
 	row := func(measure, unit string, better table.Better) table.Row {
-		return table.Row{Kind: "kv", Work: fmt.Sprintf("keys, %s, %d bytes", count(clients, "client"), valueBytes), Measure: measure, Unit: unit, Better: better}
+		return table.Row{Kind: "kv", Work: fmt.Sprintf("keys, %s, %d bytes", formatCount(clients, "client"), valueBytes), Measure: measure, Unit: unit, Better: better}
 	}
 	return []table.Sample{
-		{Row: row(what, "1/s", table.More), Value: w.rate()},
-		{Row: row(what+", median", "ms", table.Less), Value: w.quantile(0.5)},
-		{Row: row(what+", 99 %", "ms", table.Less), Value: w.quantile(0.99)},
-		{Row: row(what+", CPU of all servers for 1,000", "s", table.Less), Value: w.perThousand(w.servers)},
+		{Row: row(what, "1/s", table.More), Value: w.operationsPerSecond()},
+		{Row: row(what+", median", "ms", table.Less), Value: w.latencyQuantile(0.5)},
+		{Row: row(what+", 99 %", "ms", table.Less), Value: w.latencyQuantile(0.99)},
+		{Row: row(what+", CPU of all servers for 1,000", "s", table.Less), Value: w.cpuPerThousand(w.servers)},
 	}, nil
 }

@@ -9,20 +9,22 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// lookEvery is the time between two acquires of an onlooker.
-const lookEvery = 5 * time.Millisecond
+// probeAcquireInterval is the time between two acquires of the latency probe.
+const probeAcquireInterval = 5 * time.Millisecond
 
-// onlookerLocks are how many locks it takes in turn, so that none is still held by an acquire that hangs.
-const onlookerLocks = 8192
+// probeLockCount is the number of locks that the probe uses in turn, so that a hung acquire does not block a later
+// acquire.
+const probeLockCount = 8192
 
-// Waits is how long the acquires of an onlooker took since the last time it was asked.
+// Waits holds the acquire latencies that the latency probe has measured since the previous request.
 type Waits struct {
 	Times  []time.Duration `json:"times"`
-	Failed string          `json:"failed"` // why the first one failed that did; empty: none
+	Failed string          `json:"failed"` // the error of the first failed acquire, or empty
 }
 
-// Onlook has clients in turn take and release a lock every few milliseconds until ctx ends, also while earlier acquires wait:
-// one that takes long does not hide the others. Each request for the waits is answered when all acquires begun before have ended.
+// Onlook runs the latency probe until ctx ends. The clients take turns to acquire and release a lock every few
+// milliseconds, even while earlier acquires are waiting, so that a slow acquire does not hide later delays. Each request
+// on the channel gets a response when all acquires that began before the request have ended.
 func Onlook(ctx context.Context, clients []system.Client, requests <-chan chan<- Waits) {
 	var mu sync.Mutex
 	var seen Waits
@@ -30,7 +32,7 @@ func Onlook(ctx context.Context, clients []system.Client, requests <-chan chan<-
 	defer acquires.Wait()
 	look := func(i int) {
 		begin := time.Now()
-		unlock, err := clients[i%len(clients)].Lock(ctx, fmt.Sprintf("onlooker/%d", i%onlookerLocks))
+		unlock, err := clients[i%len(clients)].Lock(ctx, fmt.Sprintf("onlooker/%d", i%probeLockCount))
 		took := time.Since(begin)
 		if err == nil {
 			err = unlock(ctx)
@@ -42,7 +44,7 @@ func Onlook(ctx context.Context, clients []system.Client, requests <-chan chan<-
 			seen.Failed = err.Error()
 		}
 	}
-	ticker := time.NewTicker(lookEvery)
+	ticker := time.NewTicker(probeAcquireInterval)
 	defer ticker.Stop()
 	for i := 0; ; i++ {
 		select {

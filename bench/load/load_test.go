@@ -19,15 +19,15 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// short is long enough for every workload to do something.
-var short = load.Timing{Warmup: 10 * time.Millisecond, Length: 100 * time.Millisecond}
+// shortTiming is long enough for every workload to complete an operation.
+var shortTiming = load.Timing{Warmup: 10 * time.Millisecond, Length: 100 * time.Millisecond}
 
-// mostMillis is above every time that is measured here, however busy the machine is, and below
-// the same time in another unit.
-const mostMillis = 60_000
+// maxPlausibleMillis is above every time that these tests measure, even on a busy machine, and below the same time in a
+// smaller unit.
+const maxPlausibleMillis = 60_000
 
-// start starts the system in memory with clients of a recipe.
-func start(t *testing.T, recipe, clients int) (context.Context, *memory.System, system.Cluster, []system.Client) {
+// startMemorySystem starts the in-memory system, and connects clients of a recipe.
+func startMemorySystem(t *testing.T, recipe, clients int) (context.Context, *memory.System, system.Cluster, []system.Client) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	t.Cleanup(cancel)
@@ -44,8 +44,8 @@ func start(t *testing.T, recipe, clients int) (context.Context, *memory.System, 
 	return ctx, sys, cluster, f.Clients
 }
 
-// value finds a sample by its measure.
-func value(t *testing.T, samples []table.Sample, measure string) float64 {
+// sampleValue returns the value of the sample with the given measure.
+func sampleValue(t *testing.T, samples []table.Sample, measure string) float64 {
 	t.Helper()
 	for _, s := range samples {
 		if s.Row.Measure == measure {
@@ -58,39 +58,39 @@ func value(t *testing.T, samples []table.Sample, measure string) float64 {
 
 func TestCycles(t *testing.T) {
 	for recipe := range 2 {
-		ctx, _, cluster, clients := start(t, recipe, 8)
-		samples, err := load.Cycles(ctx, short, cluster, clients)
+		ctx, _, cluster, clients := startMemorySystem(t, recipe, 8)
+		samples, err := load.Cycles(ctx, shortTiming, cluster, clients)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if v := value(t, samples, "acquire+release"); v <= 0 {
+		if v := sampleValue(t, samples, "acquire+release"); v <= 0 {
 			t.Errorf("%v cycles a second", v)
 		}
-		if v := value(t, samples, "memory of all servers then"); v <= 0 || v > 100 {
+		if v := sampleValue(t, samples, "memory of all servers then"); v <= 0 || v > 100 {
 			t.Errorf("%v MB", v)
 		}
 	}
 }
 
-// slow takes a known time for each lock.
-type slow struct{ took time.Duration }
+// slowClient takes a fixed time for each lock.
+type slowClient struct{ took time.Duration }
 
-func (s slow) Lock(context.Context, string) (func(context.Context) error, error) {
+func (s slowClient) Lock(context.Context, string) (func(context.Context) error, error) {
 	time.Sleep(s.took)
 	return func(context.Context) error { return nil }, nil
 }
 
 func TestRateAndLatency(t *testing.T) {
-	ctx, _, cluster, _ := start(t, 0, 1)
+	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	const took = 5 * time.Millisecond
 	timing := load.Timing{Length: 500 * time.Millisecond}
-	samples, err := load.Cycles(ctx, timing, cluster, []system.Client{slow{took}, slow{took}})
+	samples, err := load.Cycles(ctx, timing, cluster, []system.Client{slowClient{took}, slowClient{took}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	// A sleep takes longer on a busy machine, never shorter. However long they took, half of
 	// them took at most twice the mean: some of them are not counted.
-	rate, median := value(t, samples, "acquire+release"), value(t, samples, "acquire, median")
+	rate, median := sampleValue(t, samples, "acquire+release"), sampleValue(t, samples, "acquire, median")
 	if most := 2 / took.Seconds(); rate > most+10 || rate <= 0 {
 		t.Errorf("%v cycles a second of at most %v", rate, most)
 	}
@@ -99,12 +99,12 @@ func TestRateAndLatency(t *testing.T) {
 	}
 }
 
-// broken fails after some locks.
-type broken struct{ left atomic.Int32 }
+// failingClient fails after a number of locks.
+type failingClient struct{ left atomic.Int32 }
 
 var errBroken = errors.New("broken")
 
-func (b *broken) Lock(context.Context, string) (func(context.Context) error, error) {
+func (b *failingClient) Lock(context.Context, string) (func(context.Context) error, error) {
 	if b.left.Add(-1) < 0 {
 		return nil, errBroken
 	}
@@ -112,47 +112,47 @@ func (b *broken) Lock(context.Context, string) (func(context.Context) error, err
 }
 
 func TestErrorFailsTheWorkload(t *testing.T) {
-	ctx, _, cluster, clients := start(t, 0, 2)
-	b := &broken{}
+	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
+	b := &failingClient{}
 	b.left.Store(10)
-	samples, err := load.Cycles(ctx, short, cluster, append(clients, b))
+	samples, err := load.Cycles(ctx, shortTiming, cluster, append(clients, b))
 	if !errors.Is(err, errBroken) || samples != nil {
 		t.Fatalf("%v, %v", samples, err)
 	}
 }
 
 func TestDeadServerFailsTheWorkload(t *testing.T) {
-	ctx, _, cluster, clients := start(t, 0, 2)
+	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	cluster.Servers()[2].Kill()
-	if _, err := load.Cycles(ctx, short, cluster, clients); err == nil || !strings.Contains(err.Error(), "memory n3") {
+	if _, err := load.Cycles(ctx, shortTiming, cluster, clients); err == nil || !strings.Contains(err.Error(), "memory n3") {
 		t.Fatalf("the usage of a server is missing: %v", err)
 	}
 }
 
 func TestHandOver(t *testing.T) {
-	ctx, _, cluster, clients := start(t, 0, 9)
-	samples, err := load.HandOver(ctx, short, cluster, clients)
+	ctx, _, cluster, clients := startMemorySystem(t, 0, 9)
+	samples, err := load.HandOver(ctx, shortTiming, cluster, clients)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rate, median := value(t, samples, "hand-overs"), value(t, samples, "release called to next holder knowing, median")
+	rate, median := sampleValue(t, samples, "hand-overs"), sampleValue(t, samples, "release called to next holder knowing, median")
 	if mean := 1000 / rate; rate <= 0 || median <= 0 || median > 4*mean { // however busy the machine is
 		t.Errorf("%v a second, and a median of %v ms", rate, median)
 	}
 }
 
-// shared gives its lock to everybody.
-type shared struct{}
+// nonExclusiveClient grants its lock to every caller.
+type nonExclusiveClient struct{}
 
-func (shared) Lock(context.Context, string) (func(context.Context) error, error) {
+func (nonExclusiveClient) Lock(context.Context, string) (func(context.Context) error, error) {
 	return func(context.Context) error { return nil }, nil
 }
 
 func TestTwoHoldersAreFound(t *testing.T) {
-	ctx, _, cluster, _ := start(t, 0, 1)
+	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	var clients []system.Client
 	for range 16 {
-		clients = append(clients, shared{})
+		clients = append(clients, nonExclusiveClient{})
 	}
 	_, err := load.HandOver(ctx, load.Timing{Length: 5 * time.Second}, cluster, clients)
 	if !errors.Is(err, load.ErrHolders) {
@@ -161,50 +161,50 @@ func TestTwoHoldersAreFound(t *testing.T) {
 }
 
 func TestKV(t *testing.T) {
-	ctx, _, cluster, clients := start(t, 0, 4)
-	samples, err := load.KV(ctx, short, cluster, clients)
+	ctx, _, cluster, clients := startMemorySystem(t, 0, 4)
+	samples, err := load.KV(ctx, shortTiming, cluster, clients)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, what := range []string{"linearizable reads", "linearizable writes"} {
-		if v := value(t, samples, what); v <= 0 {
+		if v := sampleValue(t, samples, what); v <= 0 {
 			t.Errorf("%v %s a second", v, what)
 		}
 	}
-	if _, err := load.KV(ctx, short, cluster, []system.Client{slow{}}); !errors.Is(err, system.ErrNotOffered) {
+	if _, err := load.KV(ctx, shortTiming, cluster, []system.Client{slowClient{}}); !errors.Is(err, system.ErrNotOffered) {
 		t.Errorf("a client without keys: %v", err)
 	}
 }
 
 func TestObservers(t *testing.T) {
-	ctx, _, _, clients := start(t, 0, 12)
-	samples, err := load.Observers(ctx, short, clients)
+	ctx, _, _, clients := startMemorySystem(t, 0, 12)
+	samples, err := load.Observers(ctx, shortTiming, clients)
 	if err != nil {
 		t.Fatal(err)
 	}
-	last, median := value(t, samples, "the same to the last observer, median"), value(t, samples, "resign called to the median observer knowing, median")
-	if median <= 0 || last < median || last > mostMillis {
+	last, median := sampleValue(t, samples, "the same to the last observer, median"), sampleValue(t, samples, "resign called to the median observer knowing, median")
+	if median <= 0 || last < median || last > maxPlausibleMillis {
 		t.Errorf("median observer %v ms, last %v ms", median, last)
 	}
 }
 
 // TestCommits: the floor's times are in the rows of the workloads that they bound.
 func TestCommits(t *testing.T) {
-	ctx, _, cluster, clients := start(t, 0, 12)
-	commits := []system.Client{slow{5 * time.Millisecond}}
-	queued, err := load.Queued(ctx, short, cluster, commits[0], 11)
+	ctx, _, cluster, clients := startMemorySystem(t, 0, 12)
+	commits := []system.Client{slowClient{5 * time.Millisecond}}
+	queued, err := load.Queued(ctx, shortTiming, cluster, commits[0], 11)
 	if err != nil {
 		t.Fatal(err)
 	}
-	rested, err := load.Rested(ctx, short, commits[0], 10)
+	rested, err := load.Rested(ctx, shortTiming, commits[0], 10)
 	if err != nil {
 		t.Fatal(err)
 	}
-	handed, err := load.HandOver(ctx, short, cluster, clients)
+	handed, err := load.HandOver(ctx, shortTiming, cluster, clients)
 	if err != nil {
 		t.Fatal(err)
 	}
-	observed, err := load.Observers(ctx, short, clients)
+	observed, err := load.Observers(ctx, shortTiming, clients)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,7 +213,7 @@ func TestCommits(t *testing.T) {
 		of[s.Row] = true
 	}
 	for _, s := range append(queued, rested...) {
-		if !of[s.Row] || s.Value < 5 || s.Value > mostMillis {
+		if !of[s.Row] || s.Value < 5 || s.Value > maxPlausibleMillis {
 			t.Errorf("%+v: a commit takes 5 ms", s)
 		}
 	}
@@ -223,9 +223,9 @@ func TestCommits(t *testing.T) {
 }
 
 func TestScale(t *testing.T) {
-	ctx, _, cluster, clients := start(t, 0, 3)
+	ctx, _, cluster, clients := startMemorySystem(t, 0, 3)
 	const locks = 300
-	samples, err := load.Scale(ctx, short, cluster, clients, locks)
+	samples, err := load.Scale(ctx, shortTiming, cluster, clients, locks)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,16 +233,16 @@ func TestScale(t *testing.T) {
 		"taken", "acquire of another, median, then", "acquire of another while a snapshot is taken, median",
 		"acquire of another between snapshots, median", "restart of a killed follower, to serving",
 	} {
-		if v := value(t, samples, measure); v <= 0 {
+		if v := sampleValue(t, samples, measure); v <= 0 {
 			t.Errorf("%s: %v", measure, v)
 		}
 	}
 }
 
-// warming has clients that get faster from lock to lock, down to a millisecond.
-type warming struct{ took atomic.Int64 }
+// warmingClient gets faster with each lock, down to a millisecond.
+type warmingClient struct{ took atomic.Int64 }
 
-func (w *warming) Lock(context.Context, string) (func(context.Context) error, error) {
+func (w *warmingClient) Lock(context.Context, string) (func(context.Context) error, error) {
 	time.Sleep(max(time.Millisecond, time.Duration(w.took.Add(-int64(100*time.Microsecond)))))
 	return func(context.Context) error { return nil }, nil
 }
@@ -256,7 +256,7 @@ func (noServers) Servers() []*process.Process { return nil }
 func TestRunIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const window = 200 * time.Millisecond
-		w := &warming{}
+		w := &warmingClient{}
 		w.took.Store(int64(20 * time.Millisecond))
 		if _, err := load.RunIn(t.Context(), window, time.Minute, noServers{}, []system.Client{w}); err != nil {
 			t.Fatal(err)
@@ -273,12 +273,12 @@ func TestRunIn(t *testing.T) {
 }
 
 func TestIdle(t *testing.T) {
-	ctx, sys, cluster, _ := start(t, 0, 1)
+	ctx, sys, cluster, _ := startMemorySystem(t, 0, 1)
 	samples, err := load.Idle(ctx, 50*time.Millisecond, cluster, sys, 0, 10, 50*time.Millisecond)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v := value(t, samples, "lost"); v != 0 {
+	if v := sampleValue(t, samples, "lost"); v != 0 {
 		t.Errorf("%v lost", v)
 	}
 	if _, err := load.Idle(ctx, 0, cluster, sys, 1, 10, 0); !errors.Is(err, system.ErrNotOffered) {
@@ -287,14 +287,14 @@ func TestIdle(t *testing.T) {
 }
 
 func TestFailOver(t *testing.T) {
-	ctx, _, cluster, clients := start(t, 0, 2)
+	ctx, _, cluster, clients := startMemorySystem(t, 0, 2)
 	for _, fault := range []load.Fault{load.Killed, load.Stopped, load.Killed} {
 		watch, began := testenv.StartStopwatch(t), time.Now()
 		samples, err := load.FailOver(ctx, cluster, clients, fault)
 		if err != nil {
 			t.Fatal(err)
 		}
-		took := time.Duration(value(t, samples, "to the first write acknowledged") * float64(time.Millisecond))
+		took := time.Duration(sampleValue(t, samples, "to the first write acknowledged") * float64(time.Millisecond))
 		if elapsed := time.Since(began); took < memory.Election || took > elapsed {
 			t.Errorf("%s: measured %v, but an election takes %v and the whole workload took %v", fault, took, memory.Election, elapsed)
 		}
@@ -310,7 +310,7 @@ func TestFailOver(t *testing.T) {
 }
 
 func TestCrash(t *testing.T) {
-	ctx, _, _, clients := start(t, 0, 2)
+	ctx, _, _, clients := startMemorySystem(t, 0, 2)
 	const ttl = 60 * time.Millisecond
 	// The holder's lock is free a time to live after it was killed.
 	hold := func(ctx context.Context, lock string, ttl time.Duration) (func(), error) {
@@ -321,7 +321,7 @@ func TestCrash(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if v := value(t, samples, "to the next holder knowing"); v < 60 || v > mostMillis {
+	if v := sampleValue(t, samples, "to the next holder knowing"); v < 60 || v > maxPlausibleMillis {
 		t.Errorf("%v ms after a time to live of %v", v, ttl)
 	}
 	// One who does not hold anything is found out.

@@ -13,7 +13,7 @@ import (
 // MemoryItem is a kind of item whose memory [Memory] measures.
 type MemoryItem string
 
-// The items. A client is a session with a connection of its own.
+// The kinds of item. A client is a session with its own connection.
 const (
 	HeldLock MemoryItem = "held lock"
 	Key      MemoryItem = "key"
@@ -27,8 +27,8 @@ const (
 	memoryTTL        = time.Hour // long enough for keep-alives not to count
 )
 
-// Memory creates n items in a cluster that has had no other load, and measures how the resident memory of the servers has grown
-// after a tenth of the items and after all of them.
+// Memory creates n items in a cluster that has had no other load, and measures how the resident memory of the servers has
+// grown after a tenth of the items and after all items.
 func Memory(ctx context.Context, cluster system.Cluster, sys system.System, recipe int, item MemoryItem, n int) ([]table.Sample, error) {
 	endpoints, err := system.LeaderFirst(ctx, cluster)
 	if err != nil {
@@ -69,7 +69,7 @@ func Memory(ctx context.Context, cluster system.Cluster, sys system.System, reci
 		if err != nil {
 			return nil, err
 		}
-		row := table.Row{Kind: "memory", Work: count(total, string(item)), Measure: "memory of each, on all servers", Unit: "B", Better: table.Less}
+		row := table.Row{Kind: "memory", Work: formatCount(total, string(item)), Measure: "memory of each, on all servers", Unit: "B", Better: table.Less}
 		samples = append(samples, table.Sample{Row: row, Value: float64(after.serverMemory()-before.serverMemory()) / float64(total)})
 	}
 	return samples, nil

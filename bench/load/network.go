@@ -54,10 +54,10 @@ func (n *Network) Run(ctx context.Context) ([]table.Sample, error) {
 	}
 	defer fleet.Close()
 	defer n.setDelays(relay.Delays{})
-	connecting := append([]system.Program{n.firstLock()}, n.System.Programs()...)
+	connecting := append([]system.Program{n.firstLockProgram()}, n.System.Programs()...)
 	var samples []table.Sample
-	for _, p := range slices.Insert(slices.Clone(connecting), 1, n.connected(fleet.Clients[0], fleet.Clients[1])) {
-		measured, err := n.atLeader(ctx, p, endpoints[0])
+	for _, p := range slices.Insert(slices.Clone(connecting), 1, n.handoverProgram(fleet.Clients[0], fleet.Clients[1])) {
+		measured, err := n.measureAtLeader(ctx, p, endpoints[0])
 		if err != nil {
 			return samples, err
 		}
@@ -65,7 +65,7 @@ func (n *Network) Run(ctx context.Context) ([]table.Sample, error) {
 	}
 	if len(endpoints) > 1 {
 		for _, p := range connecting {
-			times, err := n.measure(ctx, p, endpoints[1], evenDelays)
+			times, err := n.timeProgram(ctx, p, endpoints[1], evenDelays)
 			if err != nil {
 				return samples, err
 			}
@@ -80,13 +80,13 @@ func (n *Network) Run(ctx context.Context) ([]table.Sample, error) {
 	return samples, nil
 }
 
-// atLeader returns the median time and the round trips of each step of a program.
-func (n *Network) atLeader(ctx context.Context, p system.Program, endpoint string) ([]table.Sample, error) {
+// measureAtLeader returns the median time and the round trips of each step of a program.
+func (n *Network) measureAtLeader(ctx context.Context, p system.Program, endpoint string) ([]table.Sample, error) {
 	n.setDelays(relay.Delays{})
 	if _, err := p.Run(ctx, endpoint, "network"); err != nil { // The warm-up also creates the lock's parent node in ZooKeeper.
 		return nil, fmt.Errorf("%s: %w", p.Name, err)
 	}
-	times, err := n.measure(ctx, p, endpoint, evenDelays, slowClients, slowPeers)
+	times, err := n.timeProgram(ctx, p, endpoint, evenDelays, slowClients, slowPeers)
 	if err != nil {
 		return nil, err
 	}
@@ -101,9 +101,9 @@ func (n *Network) atLeader(ctx context.Context, p system.Program, endpoint strin
 	return samples, nil
 }
 
-// measure runs a program repeatedly, and returns the sorted times of each step for each setting of the delays. The settings take
-// turns, so that a change in the machine's speed affects all of them.
-func (n *Network) measure(ctx context.Context, p system.Program, endpoint string, settings ...relay.Delays) (map[relay.Delays][][]time.Duration, error) {
+// timeProgram runs a program repeatedly, and returns the sorted times of each step for each setting of the delays. The
+// settings take turns, so that a change in the machine's speed affects all settings.
+func (n *Network) timeProgram(ctx context.Context, p system.Program, endpoint string, settings ...relay.Delays) (map[relay.Delays][][]time.Duration, error) {
 	times := make(map[relay.Delays][][]time.Duration)
 	for _, delays := range settings {
 		times[delays] = make([][]time.Duration, len(p.Steps))
@@ -132,11 +132,11 @@ func (n *Network) setDelays(d relay.Delays) {
 
 // waitRoundTrips waits as long as the given number of commits take on the network.
 func (n *Network) waitRoundTrips(ctx context.Context, count int) error {
-	return pass(ctx, time.Duration(count)*2*(n.delays.Client+n.delays.Peer), nil)
+	return sleepOrFail(ctx, time.Duration(count)*2*(n.delays.Client+n.delays.Peer), nil)
 }
 
-// firstLock times a new Go client until it has its first lock.
-func (n *Network) firstLock() system.Program {
+// firstLockProgram returns a program that times a new Go client until the client has its first lock.
+func (n *Network) firstLockProgram() system.Program {
 	run := func(ctx context.Context, endpoint, lock string) ([]time.Duration, error) {
 		begin := time.Now()
 		disconnect, err := n.System.ConnectAndLock(ctx, endpoint, lock)
@@ -149,8 +149,9 @@ func (n *Network) firstLock() system.Program {
 	return system.Program{Name: "Go client", Steps: []string{"connect and first lock"}, Run: run}
 }
 
-// connected times two Go clients that have sessions: holder acquires a lock and hands it over to waiter, which releases it.
-func (n *Network) connected(holder, waiter system.Client) system.Program {
+// handoverProgram returns a program that times two connected Go clients. holder acquires a lock and hands the lock over to
+// waiter, which releases the lock.
+func (n *Network) handoverProgram(holder, waiter system.Client) system.Program {
 	run := func(ctx context.Context, _, lock string) ([]time.Duration, error) {
 		begin := time.Now()
 		unlock, err := holder.Lock(ctx, lock)

@@ -11,12 +11,11 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// between two changes of the leader, in which the other candidate queues up.
-const settle = 50 * time.Millisecond
+// leaderChangePause is the time between two leader changes, in which the other candidate joins the queue.
+const leaderChangePause = 50 * time.Millisecond
 
-// Observers has two candidates lead in turn, and all other clients observe.
-// Timed is from the old leader calling resign to the last, and to the median,
-// observer knowing the new one.
+// Observers has two candidates lead in turn, while all other clients observe the election. The workload measures the time
+// from the old leader's call of resign until the median observer, and the last observer, sees the new leader.
 func Observers(ctx context.Context, t Timing, clients []system.Client) ([]table.Sample, error) {
 	electors := make([]system.Elector, len(clients))
 	for i, c := range clients {
@@ -26,7 +25,7 @@ func Observers(ctx context.Context, t Timing, clients []system.Client) ([]table.
 		}
 	}
 	candidates, observers := electors[:2], electors[2:]
-	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drain)
+	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drainTimeout)
 	defer cancel()
 	type sight struct {
 		observer int
@@ -36,7 +35,7 @@ func Observers(ctx context.Context, t Timing, clients []system.Client) ([]table.
 	sights, failed := make(chan sight, 4*len(observers)), make(chan error, len(observers))
 	var watching sync.WaitGroup
 	defer watching.Wait()
-	defer cancel() // before waiting
+	defer cancel() // This runs before the wait for the goroutines.
 	for i, o := range observers {
 		watching.Go(func() {
 			err := o.Observe(ctx, "observed", func(value string) {
@@ -50,7 +49,7 @@ func Observers(ctx context.Context, t Timing, clients []system.Client) ([]table.
 			}
 		})
 	}
-	// all returns when every observer has seen a value, and when each did.
+	// all waits until every observer has seen the value, and returns the time at which each observer saw the value.
 	all := func(value string) ([]time.Time, error) {
 		when := make([]time.Time, len(observers))
 		for left := len(observers); left > 0; {
@@ -83,11 +82,11 @@ func Observers(ctx context.Context, t Timing, clients []system.Client) ([]table.
 			err    error
 		}
 		next := make(chan won, 1)
-		go func() { // ends with the campaign or with ctx
+		go func() { // The goroutine ends with the campaign or with ctx.
 			resign, err := candidates[change%2].Campaign(ctx, "observed", value)
 			next <- won{resign, err}
 		}()
-		if err := pass(ctx, settle, nil); err != nil {
+		if err := sleepOrFail(ctx, leaderChangePause, nil); err != nil {
 			return nil, err
 		}
 		called := time.Now()
@@ -118,16 +117,16 @@ func Observers(ctx context.Context, t Timing, clients []system.Client) ([]table.
 	return []table.Sample{
 		{Row: observersRow(len(observers), "resign called to the median observer knowing, median"), Value: table.Quantile(median, 0.5)},
 		{Row: observersRow(len(observers), observersLast), Value: table.Quantile(last, 0.5)},
-		{Row: observersRow(len(observers), observersMost), Value: table.Quantile(last, 0.99)},
+		{Row: observersRow(len(observers), observersP99), Value: table.Quantile(last, 0.99)},
 	}, nil
 }
 
-// Measures that the floor has, too.
+// The names of the measures that the bare quorum commit also reports.
 const (
 	observersLast = "the same to the last observer, median"
-	observersMost = "the same to the last observer, 99 %"
+	observersP99  = "the same to the last observer, 99 %"
 )
 
 func observersRow(observers int, measure string) table.Row {
-	return table.Row{Kind: "observers", Work: "new leader, " + count(observers, "observer"), Measure: measure, Unit: "ms", Better: table.Less}
+	return table.Row{Kind: "observers", Work: "new leader, " + formatCount(observers, "observer"), Measure: measure, Unit: "ms", Better: table.Less}
 }

@@ -18,7 +18,7 @@ func Reconnect(ctx context.Context, cluster system.Cluster, fleet *system.Fleet,
 	if err != nil || fleet.Connections == nil {
 		return nil, system.ErrNotOffered
 	}
-	if err := pass(ctx, ttl/3, nil); err != nil { // Every session has been renewed, and the load of opening is over.
+	if err := sleepOrFail(ctx, ttl/3, nil); err != nil { // Every session has been renewed, and the load of opening is over.
 		return nil, err
 	}
 	leader, err := cluster.Leader(ctx)
@@ -32,7 +32,7 @@ func Reconnect(ctx context.Context, cluster system.Cluster, fleet *system.Fleet,
 		return nil, err
 	}
 	untilLocked := fleet.Connections() - before
-	if err := pass(ctx, ttl, nil); err != nil {
+	if err := sleepOrFail(ctx, ttl, nil); err != nil {
 		return nil, err
 	}
 	lost := 0
@@ -41,7 +41,7 @@ func Reconnect(ctx context.Context, cluster system.Cluster, fleet *system.Fleet,
 			lost++
 		}
 	}
-	work := fmt.Sprintf("SIGKILL of the leader, %s, TTL %v", count(len(sessions), "separate client"), ttl)
+	work := fmt.Sprintf("SIGKILL of the leader, %s, TTL %v", formatCount(len(sessions), "separate client"), ttl)
 	sample := func(measure, unit string, value float64) table.Sample {
 		return table.Sample{Row: table.Row{Kind: "reconnect", Work: work, Measure: measure, Unit: unit, Better: table.Less, EachRound: true}, Value: value}
 	}
@@ -57,7 +57,7 @@ func Reconnect(ctx context.Context, cluster system.Cluster, fleet *system.Fleet,
 // lockAll has all clients acquire their own locks at once, and returns the sorted times since begin. For a client that loses its
 // session, the time of the error counts. Any other error fails the workload.
 func lockAll(ctx context.Context, clients []system.Client, sessions []system.SessionOwner, begin time.Time) ([]time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, failWithin)
+	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
 	times := make([]time.Duration, len(clients))
 	err := system.Parallel(ctx, len(clients), len(clients), func(ctx context.Context, i int) error {

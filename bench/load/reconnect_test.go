@@ -13,7 +13,7 @@ import (
 
 // reconnectingClient makes one connection for each lock, and then returns err.
 type reconnectingClient struct {
-	slow
+	slowClient
 	connections *atomic.Int64
 	lost        bool
 	err         error
@@ -21,7 +21,7 @@ type reconnectingClient struct {
 
 func (c reconnectingClient) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
 	c.connections.Add(1)
-	unlock, _ := c.slow.Lock(ctx, name)
+	unlock, _ := c.slowClient.Lock(ctx, name)
 	return unlock, c.err
 }
 
@@ -39,9 +39,9 @@ func reconnectingFleet(clients ...reconnectingClient) *system.Fleet {
 }
 
 func TestReconnect(t *testing.T) {
-	ctx, _, cluster, _ := start(t, 0, 1)
+	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	fleet := reconnectingFleet(
-		reconnectingClient{slow: slow{20 * time.Millisecond}},
+		reconnectingClient{slowClient: slowClient{20 * time.Millisecond}},
 		reconnectingClient{lost: true, err: errBroken},
 		reconnectingClient{lost: true}, // lost after it has its lock
 	)
@@ -52,18 +52,18 @@ func TestReconnect(t *testing.T) {
 	if cluster.Servers()[0].Running() {
 		t.Error("the leader still runs")
 	}
-	if v := value(t, samples, "until the last client has its lock"); v < 20 || v > mostMillis {
+	if v := sampleValue(t, samples, "until the last client has its lock"); v < 20 || v > maxPlausibleMillis {
 		t.Errorf("the last client took %v ms, want at least 20", v)
 	}
 	for measure, want := range map[string]float64{"sessions lost": 2, "connections made until the last lock": 3} {
-		if got := value(t, samples, measure); got != want {
+		if got := sampleValue(t, samples, measure); got != want {
 			t.Errorf("%s: got %v, want %v", measure, got, want)
 		}
 	}
 }
 
 func TestReconnectFailsOnErrorOfLiveSession(t *testing.T) {
-	ctx, _, cluster, _ := start(t, 0, 1)
+	ctx, _, cluster, _ := startMemorySystem(t, 0, 1)
 	_, err := load.Reconnect(ctx, cluster, reconnectingFleet(reconnectingClient{err: errBroken}), time.Millisecond)
 	if !errors.Is(err, errBroken) {
 		t.Errorf("got %v, want %v", err, errBroken)

@@ -11,16 +11,15 @@ import (
 )
 
 const (
-	snapshotsSeen = 2                    // until then it is measured
-	snapshotsMost = 3 * time.Minute      // and no longer
-	bulk          = 16 << 10             // bytes of a value that makes the log longer
-	bulkEvery     = 4 * time.Millisecond // 4 MB a second, so that there is time between two snapshots
+	snapshotsToMeasure = 2                    // the measurement ends after this many snapshots
+	snapshotsTimeout   = 3 * time.Minute      // the measurement ends after this time at the latest
+	largeValueBytes    = 16 << 10             // the size of the values that make the log grow
+	largeValueInterval = 4 * time.Millisecond // 4 MB a second, which leaves time between two snapshots
 )
 
-// Snapshots has one client write values, for which servers take snapshots of
-// their state from time to time, and another one acquire and release a lock of
-// its own. It returns how long acquires took while the leader was writing a
-// snapshot, and how long beside that, both sorted.
+// Snapshots measures how snapshots affect acquire latency. The client writer writes values, which makes the servers take
+// snapshots, while the client other acquires and releases a lock. Snapshots returns the sorted acquire latencies while the
+// leader was writing a snapshot (during), and at all other times (beside).
 func Snapshots(ctx context.Context, cluster system.Cluster, writer, other system.Client) (during, beside []time.Duration, err error) {
 	snapshots, ok := cluster.(system.Snapshotter)
 	kv, also := writer.(system.KV)
@@ -31,10 +30,10 @@ func Snapshots(ctx context.Context, cluster system.Cluster, writer, other system
 	if err != nil {
 		return nil, nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, snapshotsMost)
+	ctx, cancel := context.WithTimeout(ctx, snapshotsTimeout)
 	defer cancel()
 	writing := make(chan error, 1)
-	go func() { writing <- bulkWrites(ctx, kv) }()
+	go func() { writing <- writeLargeValues(ctx, kv) }()
 	defer func() {
 		cancel()
 		if wrong := <-writing; err == nil {
@@ -42,11 +41,11 @@ func Snapshots(ctx context.Context, cluster system.Cluster, writer, other system
 		}
 	}()
 	was, err := snapshots.Snapshotting(leader)
-	for seen := 0; seen < snapshotsSeen && err == nil; {
+	for seen := 0; seen < snapshotsToMeasure && err == nil; {
 		begin := time.Now()
 		unlock, wrong := other.Lock(ctx, "beside-snapshots")
 		if wrong != nil {
-			return nil, nil, fmt.Errorf("%d of %d snapshots seen: %w", seen, snapshotsSeen, wrong)
+			return nil, nil, fmt.Errorf("%d of %d snapshots seen: %w", seen, snapshotsToMeasure, wrong)
 		}
 		took := time.Since(begin)
 		if err := unlock(ctx); err != nil {
@@ -69,20 +68,20 @@ func Snapshots(ctx context.Context, cluster system.Cluster, writer, other system
 	return during, beside, err
 }
 
-// bulkWrites writes until ctx ends.
-func bulkWrites(ctx context.Context, kv system.KV) error {
-	value := make([]byte, bulk)
+// writeLargeValues writes large values until ctx ends.
+func writeLargeValues(ctx context.Context, kv system.KV) error {
+	value := make([]byte, largeValueBytes)
 	for i := 0; ; i++ {
 		if err := kv.Put(ctx, fmt.Sprintf("bulk/%d", i%100), value); err != nil && ctx.Err() == nil {
-			return fmt.Errorf("write %d of %d bytes: %w", i, bulk, err)
+			return fmt.Errorf("write %d of %d bytes: %w", i, largeValueBytes, err)
 		}
-		if err := pass(ctx, bulkEvery, nil); err != nil {
+		if err := sleepOrFail(ctx, largeValueInterval, nil); err != nil {
 			return nil
 		}
 	}
 }
 
-// snapshotRows are the rows of what Snapshots returns.
+// snapshotRows converts the latencies that [Snapshots] returns to samples.
 func snapshotRows(row func(measure, unit string, better table.Better) table.Row, during, beside []time.Duration) []table.Sample {
 	var samples []table.Sample
 	for _, one := range []struct {

@@ -16,134 +16,134 @@ import (
 	"github.com/conch-lock/conch/bench/table"
 )
 
-// Timing is how long a workload runs.
+// Timing holds the durations of a workload's warm-up and measurement window.
 type Timing struct {
 	Warmup time.Duration
 	Length time.Duration
 }
 
-// drain bounds the time in which clients end what they are in.
-const drain = time.Minute
+// drainTimeout is how long clients may take to finish their current operations.
+const drainTimeout = time.Minute
 
-// The phases of a steady load.
+// The phases of a steady-load workload.
 const (
-	warming int32 = iota
-	measuring
-	over
+	phaseWarmUp int32 = iota
+	phaseMeasuring
+	phaseDone
 )
 
-// errEnded: clients ended while they were measured; their own error says why.
-var errEnded = errors.New("the clients ended early")
+// errClientsEnded reports that the clients stopped during the measurement. The clients' own error gives the cause.
+var errClientsEnded = errors.New("the clients ended early")
 
-// tally is what one client did while it was measured.
-type tally struct {
-	phase    *atomic.Int32
-	progress func() // reports that the window has an operation
-	done     int
-	times    []time.Duration
-	others   []time.Duration // of a second kind of operation
+// clientStats holds one client's operations and latencies in the measurement window.
+type clientStats struct {
+	phase          *atomic.Int32
+	progress       func() // reports that the window has an operation
+	operations     int
+	latencies      []time.Duration
+	otherLatencies []time.Duration // the latencies of a second kind of operation
 }
 
-// took counts a latency.
-func (t *tally) took(d time.Duration) {
-	if t.phase.Load() == measuring {
-		t.times = append(t.times, d)
+// recordLatency records a latency if the window is open.
+func (t *clientStats) recordLatency(d time.Duration) {
+	if t.phase.Load() == phaseMeasuring {
+		t.latencies = append(t.latencies, d)
 	}
 }
 
-// tookOther counts a latency of the second kind.
-func (t *tally) tookOther(d time.Duration) {
-	if t.phase.Load() == measuring {
-		t.others = append(t.others, d)
+// recordOtherLatency records a latency of the second kind of operation if the window is open.
+func (t *clientStats) recordOtherLatency(d time.Duration) {
+	if t.phase.Load() == phaseMeasuring {
+		t.otherLatencies = append(t.otherLatencies, d)
 	}
 }
 
-// finished counts an operation.
-func (t *tally) finished() {
-	if t.phase.Load() == measuring {
-		t.done++
+// countOperation counts a completed operation if the window is open.
+func (t *clientStats) countOperation() {
+	if t.phase.Load() == phaseMeasuring {
+		t.operations++
 		t.progress()
 	}
 }
 
-// window is what all clients did while they were measured.
+// window holds the combined results of all clients in one measurement window.
 type window struct {
-	length  time.Duration
-	done    int
-	times   []time.Duration // sorted
-	others  []time.Duration // the same
-	servers process.Usage   // CPU within the window, memory at its end
-	busiest process.Usage   // the same, of the server that used the most CPU
-	clients process.Usage
+	length         time.Duration
+	operations     int
+	latencies      []time.Duration // the sorted latencies
+	otherLatencies []time.Duration // the sorted latencies of the second kind of operation
+	servers        process.Usage   // the CPU time within the window, and the memory at the window's end
+	busiest        process.Usage   // like servers, but only for the server that used the most CPU time
+	clients        process.Usage
 }
 
-// steady has n clients do work over and over.
-func steady(ctx context.Context, t Timing, cluster system.Cluster, n int, work func(ctx context.Context, client int, t *tally) error) (window, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drain)
+// runSteadyLoad has n clients call work in a loop, and measures one window.
+func runSteadyLoad(ctx context.Context, t Timing, cluster system.Cluster, n int, work func(ctx context.Context, client int, t *clientStats) error) (window, error) {
+	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drainTimeout)
 	defer cancel()
 	var phase atomic.Int32
 	progressed := make(chan struct{})
 	progress := sync.OnceFunc(func() { close(progressed) })
-	tallies := make([]tally, n)
+	tallies := make([]clientStats, n)
 	failed, ended := make(chan struct{}), make(chan error, 1)
-	go func() { // waited for below
+	go func() { // The goroutine is awaited below.
 		err := system.Parallel(ctx, n, n, func(ctx context.Context, i int) error {
 			tallies[i].phase, tallies[i].progress = &phase, progress
-			for phase.Load() != over {
+			for phase.Load() != phaseDone {
 				if err := work(ctx, i, &tallies[i]); err != nil {
 					return fmt.Errorf("client %d: %w", i, err)
 				}
 			}
 			return nil
 		})
-		close(failed) // or done, when the phase is over
+		close(failed) // The clients have failed, or have finished after the last phase.
 		ended <- err
 	}()
-	w, err := measure(ctx, t, cluster, &phase, progressed, failed)
-	phase.Store(over)
+	w, err := measureWindow(ctx, t, cluster, &phase, progressed, failed)
+	phase.Store(phaseDone)
 	if err != nil {
 		cancel()
 	}
 	wrong := <-ended
-	if err != nil && !errors.Is(err, errEnded) {
+	if err != nil && !errors.Is(err, errClientsEnded) {
 		return window{}, err
 	}
 	if wrong != nil {
 		return window{}, wrong
 	}
 	for _, one := range tallies {
-		w.done += one.done
-		w.times = append(w.times, one.times...)
-		w.others = append(w.others, one.others...)
+		w.operations += one.operations
+		w.latencies = append(w.latencies, one.latencies...)
+		w.otherLatencies = append(w.otherLatencies, one.otherLatencies...)
 	}
-	slices.Sort(w.times)
-	slices.Sort(w.others)
+	slices.Sort(w.latencies)
+	slices.Sort(w.otherLatencies)
 	return w, nil
 }
 
-// measure advances the phases, and reads the usage of the window. A window in which the machine stalls is extended until progressed
-// reports its first operation.
-func measure(ctx context.Context, t Timing, cluster system.Cluster, phase *atomic.Int32, progressed, failed <-chan struct{}) (window, error) {
-	if err := pass(ctx, t.Warmup, failed); err != nil {
+// measureWindow advances the phases, and reads the resource usage of the window. A window in which the machine stalls is
+// extended until progressed reports the first operation.
+func measureWindow(ctx context.Context, t Timing, cluster system.Cluster, phase *atomic.Int32, progressed, failed <-chan struct{}) (window, error) {
+	if err := sleepOrFail(ctx, t.Warmup, failed); err != nil {
 		return window{}, err
 	}
 	before, err := readUsage(cluster)
 	if err != nil {
 		return window{}, err
 	}
-	phase.Store(measuring)
+	phase.Store(phaseMeasuring)
 	begin := time.Now()
-	if err := pass(ctx, t.Length, failed); err != nil {
+	if err := sleepOrFail(ctx, t.Length, failed); err != nil {
 		return window{}, err
 	}
 	select {
 	case <-progressed:
 	case <-failed:
-		return window{}, errEnded
+		return window{}, errClientsEnded
 	case <-ctx.Done():
 		return window{}, fmt.Errorf("no operation finished in %v: %w", time.Since(begin).Round(time.Second), ctx.Err())
 	}
-	phase.Store(over)
+	phase.Store(phaseDone)
 	length := time.Since(begin)
 	after, err := readUsage(cluster)
 	if err != nil {
@@ -157,7 +157,7 @@ func measure(ctx context.Context, t Timing, cluster system.Cluster, phase *atomi
 	return w, nil
 }
 
-// usage is what each server, and this process with its clients, has cost so far.
+// usage is the resource usage so far of each server, and of this process with its clients.
 type usage struct {
 	servers []process.Usage
 	clients process.Usage
@@ -184,36 +184,36 @@ func (u usage) since(earlier usage) usage {
 // serverMemory returns the resident bytes of all servers.
 func (u usage) serverMemory() int64 { return process.Total(u.servers).Memory }
 
-// pass waits.
-func pass(ctx context.Context, d time.Duration, failed <-chan struct{}) error {
+// sleepOrFail waits for d. It returns an error early if ctx ends or failed is closed.
+func sleepOrFail(ctx context.Context, d time.Duration, failed <-chan struct{}) error {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 		return nil
 	case <-failed:
-		return errEnded
+		return errClientsEnded
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (w window) rate() float64 { return float64(w.done) / w.length.Seconds() }
+func (w window) operationsPerSecond() float64 { return float64(w.operations) / w.length.Seconds() }
 
-// quantile is the latency, in milliseconds, that a share of all did not exceed.
-func (w window) quantile(share float64) float64 { return table.Quantile(w.times, share) }
+// latencyQuantile returns the latency, in milliseconds, that the given share of operations did not exceed.
+func (w window) latencyQuantile(share float64) float64 { return table.Quantile(w.latencies, share) }
 
-// perThousand is the CPU seconds for 1,000 operations.
-func (w window) perThousand(u process.Usage) float64 {
-	return u.CPU.Seconds() * 1000 / float64(w.done)
+// cpuPerThousand returns the CPU seconds per 1,000 operations.
+func (w window) cpuPerThousand(u process.Usage) float64 {
+	return u.CPU.Seconds() * 1000 / float64(w.operations)
 }
 
-// throughput returns the rate of an operation and the servers' CPU time per operation.
-func (w window) throughput(kind, work, operation string) []table.Sample {
+// throughputSamples returns the rate of an operation and the servers' CPU time per operation.
+func (w window) throughputSamples(kind, work, operation string) []table.Sample {
 	return []table.Sample{
-		{Row: table.Row{Kind: kind, Work: work, Measure: operation, Unit: "1/s", Better: table.More}, Value: w.rate()},
-		{Row: table.Row{Kind: kind, Work: work, Measure: operation + ", server CPU", Unit: "µs/op", Better: table.Less}, Value: 1000 * w.perThousand(w.servers)},
+		{Row: table.Row{Kind: kind, Work: work, Measure: operation, Unit: "1/s", Better: table.More}, Value: w.operationsPerSecond()},
+		{Row: table.Row{Kind: kind, Work: work, Measure: operation + ", server CPU", Unit: "µs/op", Better: table.Less}, Value: 1000 * w.cpuPerThousand(w.servers)},
 	}
 }
 
-func millis(d time.Duration) float64 { return d.Seconds() * 1000 }
+func toMillis(d time.Duration) float64 { return d.Seconds() * 1000 }

@@ -9,27 +9,27 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// lock is one lock.
+// lock is the state of one lock.
 type lock struct {
 	held  bool
-	queue []chan struct{} // closed when it is the waiter's turn
+	queue []chan struct{} // a waiter's channel is closed when the waiter gets the lock
 }
 
-// client is one user.
+// client is a client of the in-memory service.
 type client struct {
 	s     *System
 	queue bool
-	held  *holds
+	held  *heldLocks
 }
 
-// holds are the locks of a fleet.
-type holds struct {
+// heldLocks tracks the locks that the clients of a fleet hold.
+type heldLocks struct {
 	mu     sync.Mutex
 	unlock []func()
 }
 
-// end releases them.
-func (h *holds) end() {
+// releaseAll releases all tracked locks.
+func (h *heldLocks) releaseAll() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, unlock := range h.unlock {
@@ -38,22 +38,22 @@ func (h *holds) end() {
 	h.unlock = nil
 }
 
-// granted returns how to release a lock that the client holds.
-func (c *client) granted(name string) func(context.Context) error {
-	unlock := sync.OnceFunc(func() { c.s.unlock(name) })
+// trackGrant records that the client holds a lock, and returns the function that releases the lock.
+func (c *client) trackGrant(name string) func(context.Context) error {
+	unlock := sync.OnceFunc(func() { c.s.releaseLock(name) })
 	c.held.mu.Lock()
 	defer c.held.mu.Unlock()
 	c.held.unlock = append(c.held.unlock, unlock)
 	return func(context.Context) error { unlock(); return nil }
 }
 
-// Share takes a lock that is never in the way.
+// Share acquires a shared lock, which always succeeds immediately.
 func (c *client) Share(context.Context, string) (func(context.Context) error, error) {
-	return func(context.Context) error { return nil }, c.s.cluster.serves()
+	return func(context.Context) error { return nil }, c.s.cluster.checkServing()
 }
 
 func (c *client) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
-	if err := c.s.cluster.serves(); err != nil {
+	if err := c.s.cluster.checkServing(); err != nil {
 		return nil, err
 	}
 	c.s.mu.Lock()
@@ -65,7 +65,7 @@ func (c *client) Lock(ctx context.Context, name string) (func(context.Context) e
 	if !l.held {
 		l.held = true
 		c.s.mu.Unlock()
-		return c.granted(name), nil
+		return c.trackGrant(name), nil
 	}
 	if !c.queue {
 		c.s.mu.Unlock()
@@ -76,7 +76,7 @@ func (c *client) Lock(ctx context.Context, name string) (func(context.Context) e
 	c.s.mu.Unlock()
 	select {
 	case <-turn:
-		return c.granted(name), nil
+		return c.trackGrant(name), nil
 	case <-ctx.Done():
 	}
 	c.s.mu.Lock()
@@ -85,14 +85,14 @@ func (c *client) Lock(ctx context.Context, name string) (func(context.Context) e
 		l.queue = slices.Delete(l.queue, i, i+1)
 	}
 	c.s.mu.Unlock()
-	if i < 0 { // granted meanwhile: give it back
-		c.s.unlock(name)
+	if i < 0 { // The lock was granted in the meantime, and must be released.
+		c.s.releaseLock(name)
 	}
 	return nil, ctx.Err()
 }
 
-// unlock hands a lock to the next.
-func (s *System) unlock(name string) {
+// releaseLock passes a lock to the next waiter, or frees the lock.
+func (s *System) releaseLock(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.locks[name]
@@ -105,7 +105,7 @@ func (s *System) unlock(name string) {
 }
 
 func (c *client) Get(_ context.Context, key string) ([]byte, error) {
-	if err := c.s.cluster.serves(); err != nil {
+	if err := c.s.cluster.checkServing(); err != nil {
 		return nil, err
 	}
 	c.s.mu.Lock()
@@ -118,7 +118,7 @@ func (c *client) Get(_ context.Context, key string) ([]byte, error) {
 }
 
 func (c *client) Put(_ context.Context, key string, value []byte) error {
-	if err := c.s.cluster.serves(); err != nil {
+	if err := c.s.cluster.checkServing(); err != nil {
 		return err
 	}
 	c.s.mu.Lock()
@@ -127,7 +127,7 @@ func (c *client) Put(_ context.Context, key string, value []byte) error {
 	return nil
 }
 
-// Campaign waits for the lock of the election and tells the observers.
+// Campaign waits for the election's lock, and notifies the observers.
 func (c *client) Campaign(ctx context.Context, election, value string) (func(context.Context) error, error) {
 	waiting := &client{c.s, true, c.held}
 	resign, err := waiting.Lock(ctx, "election "+election)
@@ -135,8 +135,8 @@ func (c *client) Campaign(ctx context.Context, election, value string) (func(con
 		return nil, err
 	}
 	c.s.mu.Lock()
-	c.s.leads[election] = value
-	observers := slices.Clone(c.s.seen[election])
+	c.s.leaders[election] = value
+	observers := slices.Clone(c.s.observers[election])
 	c.s.mu.Unlock()
 	for _, seen := range observers {
 		seen(value)
@@ -146,8 +146,8 @@ func (c *client) Campaign(ctx context.Context, election, value string) (func(con
 
 func (c *client) Observe(ctx context.Context, election string, seen func(value string)) error {
 	c.s.mu.Lock()
-	c.s.seen[election] = append(c.s.seen[election], seen)
-	now, ok := c.s.leads[election]
+	c.s.observers[election] = append(c.s.observers[election], seen)
+	now, ok := c.s.leaders[election]
 	c.s.mu.Unlock()
 	if ok {
 		seen(now)

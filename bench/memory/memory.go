@@ -18,21 +18,20 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// Election is how long the service is away after its leader was killed.
+// Election is how long the service is unavailable after its leader was killed.
 const Election = 30 * time.Millisecond
 
-// errAway: no server leads.
-var errAway = errors.New("memory: no server leads")
+// errNoLeader is returned while the service has no leader.
+var errNoLeader = errors.New("memory: no server leads")
 
-// System is the service. The zero value is ready for use; one value serves one
-// cluster at a time.
+// System is the in-memory service. The zero value is ready for use, and serves one cluster at a time.
 type System struct {
-	mu      sync.Mutex
-	cluster *servers
-	locks   map[string]*lock
-	keys    map[string][]byte
-	seen    map[string][]func(string) // observers by election
-	leads   map[string]string         // who leads, by election
+	mu        sync.Mutex
+	cluster   *servers
+	locks     map[string]*lock
+	keys      map[string][]byte
+	observers map[string][]func(string) // the observers of each election
+	leaders   map[string]string         // the leader's value in each election
 }
 
 // Name implements [system.System].
@@ -44,10 +43,10 @@ func (s *System) Prepare(context.Context, string) error { return nil }
 // Settings implements [system.System].
 func (s *System) Settings() []string { return []string{"within the process"} }
 
-// ShortestTTL implements [system.System]: any would do.
+// ShortestTTL implements [system.System]. The value is arbitrary.
 func (s *System) ShortestTTL() time.Duration { return 50 * time.Millisecond }
 
-// Recipes are one with a queue and one without.
+// Recipes returns a recipe with a queue and a recipe without a queue.
 func (s *System) Recipes() []system.Recipe {
 	return []system.Recipe{{Name: "Memory", How: "a queue", Queue: true}, {Name: "Memory, cheapest", How: "no queue"}}
 }
@@ -67,26 +66,26 @@ func (s *System) Start(_ context.Context, dir string) (system.Cluster, error) {
 			c.Close()
 			return nil, err
 		}
-		c.all = append(c.all, p)
+		c.processes = append(c.processes, p)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cluster, s.locks, s.keys = c, make(map[string]*lock), make(map[string][]byte)
-	s.seen, s.leads = make(map[string][]func(string)), make(map[string]string)
+	s.observers, s.leaders = make(map[string][]func(string)), make(map[string]string)
 	return c, nil
 }
 
-// Dial makes clients.
+// Dial creates clients.
 func (s *System) Dial(_ context.Context, _ []string, recipe, clients int, _ time.Duration) (*system.Fleet, error) {
-	held := &holds{}
-	f := &system.Fleet{Close: held.end}
+	held := &heldLocks{}
+	f := &system.Fleet{Close: held.releaseAll}
 	for range clients {
 		f.Clients = append(f.Clients, &client{s, recipe == 0, held})
 	}
 	return f, nil
 }
 
-// Idle makes sessions that cost nothing.
+// Idle returns sessions that use no resources.
 func (s *System) Idle(_ context.Context, _ []string, recipe, _ int, _ time.Duration) (system.Sessions, error) {
 	if recipe != 0 {
 		return nil, system.ErrNotOffered
@@ -99,51 +98,51 @@ type sessions struct{}
 func (sessions) Lost(context.Context) (int, error) { return 0, nil }
 func (sessions) Close()                            {}
 
-// servers are three processes.
+// servers is a cluster of three sleeping processes.
 type servers struct {
-	mu   sync.Mutex
-	all  []*process.Process
-	lead int       // who leads, or led last
-	away time.Time // since when it is known to be gone; zero: it is there
+	mu              sync.Mutex
+	processes       []*process.Process
+	leader          int       // the index of the current or last leader
+	leaderDownSince time.Time // when the leader was first found to be down, or zero while the leader is up
 }
 
 func (c *servers) Servers() []*process.Process {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.Clone(c.all)
+	return slices.Clone(c.processes)
 }
 
 func (c *servers) Endpoints() []string { return []string{"memory"} }
 func (c *servers) Close()              { process.KillAll(c.Servers()) }
 
-// Snapshotting is so for half of the time.
+// Snapshotting reports true for half of the time.
 func (c *servers) Snapshotting(int) (bool, error) {
 	return time.Now().UnixMilli()/10%2 == 0, nil
 }
 
-// Term is that of the first leader.
+// Term always returns 1.
 func (c *servers) Term(context.Context) (uint64, error) { return 1, nil }
 
-// Held counts no lock: those of a fleet are free when it is closed.
+// Held always returns 0, because closing a fleet frees the fleet's locks immediately.
 func (c *servers) Held(context.Context) (int, error) { return 0, nil }
 
-// Hash has nothing to compare.
+// Hash does nothing, because there are no replicas to compare.
 func (c *servers) Hash(context.Context) error { return nil }
 
-// List has no command.
+// List does nothing, because the service has no command line.
 func (c *servers) List(context.Context) error { return nil }
 
-// Compact has no history to drop.
+// Compact does nothing, because the service keeps no history.
 func (c *servers) Compact(context.Context) error { return nil }
 
-// Show has no page.
+// Show does nothing, because the service has no web UI.
 func (c *servers) Show(context.Context) error { return nil }
 
 func (c *servers) Leader(context.Context) (int, error) {
-	err := c.serves()
+	err := c.checkServing()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.lead, err
+	return c.leader, err
 }
 
 func (c *servers) Restart(_ context.Context, server int) error {
@@ -153,35 +152,36 @@ func (c *servers) Restart(_ context.Context, server int) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.all[server] = p
+	c.processes[server] = p
 	return nil
 }
 
-// serves says why nothing can be asked now, and elects when it is time.
-func (c *servers) serves() error {
+// checkServing returns an error while the service has no leader, and elects a new leader when the election time has
+// passed.
+func (c *servers) checkServing() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if alive(c.all[c.lead]) {
-		c.away = time.Time{}
+	if isAlive(c.processes[c.leader]) {
+		c.leaderDownSince = time.Time{}
 		return nil
 	}
-	if c.away.IsZero() {
-		c.away = time.Now()
+	if c.leaderDownSince.IsZero() {
+		c.leaderDownSince = time.Now()
 	}
-	if time.Since(c.away) < Election {
-		return errAway
+	if time.Since(c.leaderDownSince) < Election {
+		return errNoLeader
 	}
-	c.lead = slices.IndexFunc(c.all, alive)
-	if c.lead < 0 {
-		c.lead = 0
-		return errAway
+	c.leader = slices.IndexFunc(c.processes, isAlive)
+	if c.leader < 0 {
+		c.leader = 0
+		return errNoLeader
 	}
-	c.away = time.Time{}
+	c.leaderDownSince = time.Time{}
 	return nil
 }
 
-// alive tells whether a process runs and did not get SIGSTOP.
-func alive(p *process.Process) bool {
+// isAlive reports whether a process is running and has not been stopped with SIGSTOP.
+func isAlive(p *process.Process) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
 	return p.Running() && err == nil && !bytes.Contains(stat, []byte(") T "))
 }

@@ -7,15 +7,15 @@ import (
 	"net"
 )
 
-// The ports that servers get. The system hands out higher ones to outgoing
-// connections, and one of those could take the port of a server that is down.
+// The range of ports for servers. The kernel assigns higher ports to outgoing connections, which could otherwise take the
+// port of a server that is down.
 const (
 	firstPort = 18000
 	lastPort  = 31999
 )
 
-// Addresses finds host:port addresses on loopback at which nobody listens.
-// Somebody may take one before it is used; the server then does not start.
+// Addresses returns unused host:port addresses on loopback. If another process takes an address first, the server fails to
+// start.
 func Addresses(count int) ([]string, error) {
 	var out []string
 	var last error
@@ -26,7 +26,7 @@ func Addresses(count int) ([]string, error) {
 			last = err
 			continue
 		}
-		defer l.Close() // at the end, so that no port is found twice
+		defer l.Close() // The listeners stay open until the end, so that no port is returned twice.
 		if out = append(out, address); len(out) == count {
 			return out, nil
 		}

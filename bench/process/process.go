@@ -8,25 +8,25 @@ import (
 	"syscall"
 )
 
-// Spec says what to run.
+// Spec describes a process to start.
 type Spec struct {
-	Name string   // for messages
-	Path string   // of the program
-	Args []string // without the program's name
-	Env  []string // added to the environment of this process
-	Dir  string   // working folder; empty: that of this process
-	Log  string   // file that gets both outputs, appended to
+	Name string   // the name in error messages
+	Path string   // the path of the executable
+	Args []string // the arguments, without the program's name
+	Env  []string // variables that are added to this process's environment
+	Dir  string   // the working directory; empty means this process's directory
+	Log  string   // the file to which stdout and stderr are appended
 }
 
-// Process is one life of a program.
+// Process is a started program.
 type Process struct {
 	spec Spec
 	cmd  *exec.Cmd
-	done chan struct{} // closed when it has ended and was waited for
-	err  error         // how it ended; valid once done is closed
+	done chan struct{} // closed when the process has exited and was reaped
+	err  error         // the result of Wait; valid once done is closed
 }
 
-// Start starts a process and does not wait for it to be of use.
+// Start starts a process, and does not wait until the process is ready.
 func Start(s Spec) (*Process, error) {
 	log, err := os.OpenFile(s.Log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
@@ -36,32 +36,32 @@ func Start(s Spec) (*Process, error) {
 	cmd := exec.Command(s.Path, s.Args...)
 	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, s.Dir
 	cmd.Env = append(os.Environ(), s.Env...)
-	// A group of its own keeps Ctrl-C from it: whoever started it cleans up.
+	// A separate process group shields the process from Ctrl-C, so that the parent does the cleanup.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", s.Name, err)
 	}
 	p := &Process{spec: s, cmd: cmd, done: make(chan struct{})}
-	go func() { // ends when the process does
+	go func() { // The goroutine ends when the process exits.
 		p.err = cmd.Wait()
 		close(p.done)
 	}()
 	return p, nil
 }
 
-// Again starts the same program once more.
+// Again starts a new process with the same [Spec].
 func (p *Process) Again() (*Process, error) { return Start(p.spec) }
 
-// Name is that of the specification.
+// Name returns the name from the process's [Spec].
 func (p *Process) Name() string { return p.spec.Name }
 
-// PID is the id of the process.
+// PID returns the process ID.
 func (p *Process) PID() int { return p.cmd.Process.Pid }
 
-// Done is closed when the process has ended.
+// Done returns a channel that is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Running tells whether the process is there.
+// Running reports whether the process has not exited yet.
 func (p *Process) Running() bool {
 	select {
 	case <-p.done:
@@ -71,17 +71,17 @@ func (p *Process) Running() bool {
 	}
 }
 
-// Precede lets the threads of a process that leads a group run before those of this process, as if it had a machine of its
-// own. Only root may do that.
+// Precede gives the process group that pid leads a higher CPU priority than this process, as if the group had its own
+// machine. Precede needs root privileges.
 func Precede(pid int) error { return syscall.Setpriority(syscall.PRIO_PGRP, pid, -10) }
 
-// Kill kills the process with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL, and waits until the process has exited.
 func (p *Process) Kill() {
-	_ = p.cmd.Process.Kill() // fails only when it has ended already
+	_ = p.cmd.Process.Kill() // Kill fails only if the process has already exited.
 	<-p.done
 }
 
-// Signal sends a signal.
+// Signal sends a signal to the process.
 func (p *Process) Signal(sig os.Signal) error {
 	if err := p.cmd.Process.Signal(sig); err != nil {
 		return fmt.Errorf("%s: send %v: %w", p.spec.Name, sig, err)
@@ -89,9 +89,9 @@ func (p *Process) Signal(sig os.Signal) error {
 	return nil
 }
 
-// KillAll kills all at once and waits until they are gone.
+// KillAll kills the processes together, and waits until all have exited.
 func KillAll(all []*Process) {
-	for _, p := range all { // all signals before any waiting
+	for _, p := range all { // All signals are sent before the first wait.
 		_ = p.cmd.Process.Kill()
 	}
 	for _, p := range all {
@@ -99,8 +99,8 @@ func KillAll(all []*Process) {
 	}
 }
 
-// Complaint is an error that says how the process ended, if it has, and what it
-// said last.
+// Complaint returns an error with the given text, the exit status if the process has exited, and the end of the process's
+// log.
 func (p *Process) Complaint(what string) error {
 	const most = 2 << 10
 	said, err := os.ReadFile(p.spec.Log)

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Usage is what processes have cost so far.
+// Usage is the resource usage of one or more processes so far.
 type Usage struct {
 	CPU    time.Duration // user and system time of all threads
 	Memory int64         // resident bytes
@@ -47,7 +47,7 @@ func Each(all []*Process) ([]Usage, error) {
 	return each, nil
 }
 
-// Total adds up usages.
+// Total returns the sum of the usages.
 func Total(each []Usage) Usage {
 	var sum Usage
 	for _, u := range each {

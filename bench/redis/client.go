@@ -14,8 +14,8 @@ import (
 
 const defaultTTL = 10 * time.Second
 
-// release deletes a lock that is still the caller's own.
-const release = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`
+// releaseScript deletes a lock if the caller still holds the lock.
+const releaseScript = `if redis.call("get", KEYS[1]) == ARGV[1] then return redis.call("del", KEYS[1]) else return 0 end`
 
 // Dial connects clients.
 func (s *System) Dial(ctx context.Context, endpoints []string, _, clients int, ttl time.Duration) (*system.Fleet, error) {
@@ -32,7 +32,7 @@ func (s *System) Dial(ctx context.Context, endpoints []string, _, clients int, t
 	for i := range clients {
 		r := redis.NewClient(&redis.Options{Addr: endpoints[0], PoolSize: 1})
 		all = append(all, r)
-		f.Clients = append(f.Clients, &client{r: r, release: redis.NewScript(release), id: strconv.Itoa(i), ttl: ttl})
+		f.Clients = append(f.Clients, &client{r: r, release: redis.NewScript(releaseScript), id: strconv.Itoa(i), ttl: ttl})
 		if err := r.Ping(ctx).Err(); err != nil {
 			f.Close()
 			return nil, err
@@ -41,19 +41,19 @@ func (s *System) Dial(ctx context.Context, endpoints []string, _, clients int, t
 	return f, nil
 }
 
-// client is one connection.
+// client is a benchmark client with its own connection.
 type client struct {
-	r       *redis.Client
-	release *redis.Script
-	id      string
-	ttl     time.Duration
-	tries   uint64
+	r        *redis.Client
+	release  *redis.Script
+	id       string
+	ttl      time.Duration
+	attempts uint64
 }
 
 func (c *client) Lock(ctx context.Context, name string) (func(context.Context) error, error) {
 	key := "locks/" + name
-	c.tries++
-	mark := c.id + "/" + strconv.FormatUint(c.tries, 10)
+	c.attempts++
+	mark := c.id + "/" + strconv.FormatUint(c.attempts, 10)
 	err := c.r.SetArgs(ctx, key, mark, redis.SetArgs{Mode: "NX", TTL: c.ttl}).Err()
 	if errors.Is(err, redis.Nil) {
 		return nil, system.ErrHeld

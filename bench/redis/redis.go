@@ -1,8 +1,8 @@
-// Package redis adapts Redis to the benchmark. It runs one unreplicated server from the Debian package, and uses the client
-// github.com/redis/go-redis.
+// Package redis adapts Redis to the benchmark. It runs one unreplicated server from the Debian package, and uses the
+// client github.com/redis/go-redis.
 //
-// Redis gives a weaker guarantee than the other systems, because an acknowledged write is on only one disk. It shows the cost of
-// a lock without consensus.
+// Redis gives a weaker guarantee than the other systems, because an acknowledged write is on only one disk. Redis shows
+// the cost of a lock without consensus.
 package redis
 
 import (
@@ -19,16 +19,16 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// System is Redis. The zero value is ready for Prepare.
+// System runs Redis in the benchmark. The zero value is ready for Prepare.
 type System struct {
 	binary  string
 	version string
 }
 
-// Name is redis.
+// Name returns "redis".
 func (s *System) Name() string { return "redis" }
 
-// Prepare finds the package.
+// Prepare finds the installed Redis server.
 func (s *System) Prepare(ctx context.Context, _ string) error {
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
@@ -42,12 +42,12 @@ func (s *System) Prepare(ctx context.Context, _ string) error {
 	return nil
 }
 
-// Settings are the version and what differs from the defaults.
+// Settings returns the version and the settings that differ from the defaults.
 func (s *System) Settings() []string {
 	return []string{s.version, "1 node, not replicated; appendonly yes, appendfsync always; otherwise defaults"}
 }
 
-// Recipes are one.
+// Recipes returns the only recipe.
 func (s *System) Recipes() []system.Recipe {
 	return []system.Recipe{{
 		Name: "Redis, one node",
@@ -56,7 +56,7 @@ func (s *System) Recipes() []system.Recipe {
 	}}
 }
 
-// ShortestTTL is none: there are no sessions.
+// ShortestTTL returns 0, because Redis has no sessions.
 func (s *System) ShortestTTL() time.Duration { return 0 }
 
 // Start starts the server.
@@ -74,19 +74,19 @@ func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) 
 		return nil, err
 	}
 	c := &server{p, addresses[0]}
-	if err := c.serving(ctx); err != nil {
+	if err := c.waitUntilServing(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// Idle is not offered: what lives on its own in Redis are keys.
+// Idle returns [system.ErrNotOffered], because Redis has no sessions.
 func (s *System) Idle(context.Context, []string, int, int, time.Duration) (system.Sessions, error) {
 	return nil, system.ErrNotOffered
 }
 
-// server is the one server.
+// server is a running Redis server.
 type server struct {
 	process *process.Process
 	address string
@@ -103,10 +103,10 @@ func (c *server) Restart(ctx context.Context, _ int) error {
 		return err
 	}
 	c.process = p
-	return c.serving(ctx)
+	return c.waitUntilServing(ctx)
 }
 
-func (c *server) serving(ctx context.Context) error {
+func (c *server) waitUntilServing(ctx context.Context) error {
 	r := redis.NewClient(&redis.Options{Addr: c.address, MaxRetries: -1})
 	defer r.Close()
 	err := system.Until(ctx, func(ctx context.Context) error {

@@ -49,21 +49,21 @@ func (n *Network) Close() {
 	n.running.Wait()
 }
 
-// Advertise takes the addresses on which the nodes listen for clients and for peers. It returns the addresses at which the nodes
-// are reached through the network, in the same order.
+// Advertise takes the addresses on which the nodes listen for clients and for peers. Advertise returns the addresses at
+// which the nodes are reached through the network, in the same order.
 func (n *Network) Advertise(listenClient, listenPeer []string) (client, peer []string, err error) {
 	if n == nil {
 		return listenClient, listenPeer, nil
 	}
-	if client, err = n.listen(listenClient, &n.client); err != nil {
+	if client, err = n.startRelays(listenClient, &n.client); err != nil {
 		return nil, nil, err
 	}
-	peer, err = n.listen(listenPeer, &n.peer)
+	peer, err = n.startRelays(listenPeer, &n.peer)
 	return client, peer, err
 }
 
-// listen starts one relay for each target, and returns the relays' addresses.
-func (n *Network) listen(targets []string, delay *atomic.Int64) ([]string, error) {
+// startRelays starts one relay for each target, and returns the relays' addresses.
+func (n *Network) startRelays(targets []string, delay *atomic.Int64) ([]string, error) {
 	var addresses []string
 	for _, target := range targets {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -77,7 +77,7 @@ func (n *Network) listen(targets []string, delay *atomic.Int64) ([]string, error
 				if err != nil {
 					return
 				}
-				n.running.Go(func() { n.serve(conn, target, delay) })
+				n.running.Go(func() { n.relayConnection(conn, target, delay) })
 			}
 		})
 		addresses = append(addresses, listener.Addr().String())
@@ -85,8 +85,8 @@ func (n *Network) listen(targets []string, delay *atomic.Int64) ([]string, error
 	return addresses, nil
 }
 
-// serve connects a caller to the target, and returns when both directions have ended.
-func (n *Network) serve(caller net.Conn, target string, delay *atomic.Int64) {
+// relayConnection connects a caller to the target, and returns when both directions have ended.
+func (n *Network) relayConnection(caller net.Conn, target string, delay *atomic.Int64) {
 	defer caller.Close()
 	accepted := time.Now()
 	var dialer net.Dialer
@@ -99,7 +99,7 @@ func (n *Network) serve(caller net.Conn, target string, delay *atomic.Int64) {
 		_ = caller.Close()
 		_ = node.Close()
 	})()
-	link(caller.(*net.TCPConn), node.(*net.TCPConn), accepted, func() time.Duration { return time.Duration(delay.Load()) })
+	forwardBothWays(caller.(*net.TCPConn), node.(*net.TCPConn), accepted, func() time.Duration { return time.Duration(delay.Load()) })
 }
 
 // halfCloser is a connection whose directions end separately.
@@ -108,18 +108,18 @@ type halfCloser interface {
 	CloseWrite() error
 }
 
-// link forwards both directions of a connection whose SYN was sent at the time opened. The caller can send after two delays (SYN,
+// forwardBothWays forwards both directions of a connection whose SYN was sent at the time opened. The caller can send after two delays (SYN,
 // SYN-ACK), and the node after three (ACK).
-func link(caller, node halfCloser, opened time.Time, delay func() time.Duration) {
+func forwardBothWays(caller, node halfCloser, opened time.Time, delay func() time.Duration) {
 	var directions sync.WaitGroup
-	directions.Go(func() { forward(caller, node, opened.Add(2*delay()), delay) })
-	directions.Go(func() { forward(node, caller, opened.Add(3*delay()), delay) })
+	directions.Go(func() { forwardDelayed(caller, node, opened.Add(2*delay()), delay) })
+	directions.Go(func() { forwardDelayed(node, caller, opened.Add(3*delay()), delay) })
 	directions.Wait()
 }
 
-// forward delivers the data of one direction, and then its end, each one delay after it was sent. Nothing counts as sent before
-// the time established.
-func forward(from io.Reader, to halfCloser, established time.Time, delay func() time.Duration) {
+// forwardDelayed delivers the data of one direction, and then the end of the stream, each after the link's delay. Nothing
+// counts as sent before the time established.
+func forwardDelayed(from io.Reader, to halfCloser, established time.Time, delay func() time.Duration) {
 	latency.Forward(from, func() time.Duration { return max(0, time.Until(established)) + delay() }, func(data []byte) {
 		_, _ = to.Write(data) // If the receiver is gone, the other direction tells the sender.
 	})

@@ -28,7 +28,7 @@ func pipe() (a, b pipeEnd) {
 func connect() (caller, node pipeEnd) {
 	caller, callerSide := pipe()
 	node, nodeSide := pipe()
-	go link(callerSide, nodeSide, time.Now(), func() time.Duration { return testDelay })
+	go forwardBothWays(callerSide, nodeSide, time.Now(), func() time.Duration { return testDelay })
 	return caller, node
 }
 

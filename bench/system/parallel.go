@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// Parallel calls do for 0 to n-1, some at a time, stops at the first error and
-// returns it.
+// Parallel calls do for 0 to n-1, with at most atOnce concurrent calls. Parallel stops at the first error, and returns
+// that error.
 func Parallel(ctx context.Context, n, atOnce int, do func(ctx context.Context, i int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

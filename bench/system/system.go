@@ -11,73 +11,69 @@ import (
 )
 
 var (
-	// ErrNotOffered: the service, or the recipe, has no such thing.
+	// ErrNotOffered reports that the system or the recipe lacks a feature.
 	ErrNotOffered = errors.New("not offered")
-	// ErrHeld: a recipe without a queue found the lock taken.
+	// ErrHeld reports that a recipe without a queue found the lock held.
 	ErrHeld = errors.New("the lock is held")
 )
 
-// MissingError says that the servers of a system are not on this machine.
+// MissingError reports that a system's server is not installed on this machine.
 type MissingError struct {
 	What string
-	How  string // a command that brings it
+	How  string // a command that installs the missing software
 }
 
-// Error says what is missing.
+// Error names the missing software.
 func (e *MissingError) Error() string {
 	return fmt.Sprintf("%s is missing; to have it: %s", e.What, e.How)
 }
 
 // System is a coordination service.
 type System interface {
-	// Name is a word, as in the flag that chooses systems.
+	// Name returns the system's name in the flag -systems.
 	Name() string
-	// Prepare builds the program of the servers into the folder cache, or
-	// finds it. A *MissingError: it cannot be had here.
+	// Prepare builds the server binary into the directory cache, or finds an installed binary. Prepare returns a
+	// [*MissingError] if the server is not available on this machine.
 	Prepare(ctx context.Context, cache string) error
-	// Settings say, a line each, which version runs and what is not at its
-	// default. Valid after Prepare.
+	// Settings returns lines that give the version and the settings that differ from the defaults. The result is valid
+	// after Prepare.
 	Settings() []string
-	// Recipes are the ways to use it, the one of its defaults first.
+	// Recipes returns the ways to use the system, with the default recipe first.
 	Recipes() []Recipe
-	// ShortestTTL is the shortest time to live that it gives a session with
-	// its default settings; 0: it has no sessions.
+	// ShortestTTL returns the minimum session TTL under the default settings, or 0 if the system has no sessions.
 	ShortestTTL() time.Duration
-	// Start starts servers with their data below dir, an existing folder, and
-	// returns when they serve.
+	// Start starts servers with their data under the existing directory dir, and returns when the servers are ready.
 	Start(ctx context.Context, dir string) (Cluster, error)
-	// Dial connects clients by a recipe, each with a session of that time to
-	// live (0: the default). They may be of a cluster started by another process.
+	// Dial connects clients that follow a recipe. Each client has a session with the given TTL, or with the default TTL if
+	// ttl is 0. The endpoints may belong to a cluster that another process started.
 	Dial(ctx context.Context, endpoints []string, recipe int, clients int, ttl time.Duration) (*Fleet, error)
-	// Idle opens sessions and does nothing with them but keep them alive.
-	// ErrNotOffered: there is no such thing.
+	// Idle opens sessions that only send keep-alives. Idle returns [ErrNotOffered] if the system has no sessions.
 	Idle(ctx context.Context, endpoints []string, recipe int, sessions int, ttl time.Duration) (Sessions, error)
 }
 
 // DefaultNodes is the cluster size of a replicated system, unless a run chooses another size.
 const DefaultNodes = 3
 
-// ConnectionEach is the recipe of Conch that peers are like which connect every
-// client by itself.
+// ConnectionEach is the name of the Conch recipe with a connection for each client. Other systems' recipes that connect
+// the same way are also compared with this recipe.
 const ConnectionEach = "Conch, a connection each"
 
 // Recipe is a way to use a system.
 type Recipe struct {
-	Name string // heading of the column
-	How  string // what it does, in a line
-	// Queue: who waits for a lock is told when it gets it. Without, Lock
-	// answers ErrHeld.
+	Name string // the heading of the table's column
+	How  string // a one-line description
+	// Queue is true if Lock waits for a held lock. Otherwise Lock returns [ErrHeld].
 	Queue bool
-	// Like names the recipe of Conch with as many connections, when that is not the
-	// first: the table has a ratio to it, too.
+	// Like names the Conch recipe with the same number of connections, unless that is the first recipe. The table also
+	// shows the ratio to the named recipe.
 	Like string
-	// Many: a hundred thousand clients can be dialed, over a few connections.
+	// Many is true if a hundred thousand clients can share a few connections.
 	Many bool
 	// API is true if the clients implement [APIClient], and perhaps [Watcher] and [Leaser].
 	API bool
 	// Reconnects is true if every client has its own connection, implements [SessionOwner], and is counted by Fleet.Connections.
 	Reconnects bool
-	// OnlyWorkload limits the recipe to the named workload. If it is empty, the recipe runs all workloads.
+	// OnlyWorkload limits the recipe to the named workload. If OnlyWorkload is empty, the recipe runs all workloads.
 	OnlyWorkload string
 }
 
@@ -86,16 +82,16 @@ func (r Recipe) Runs(workload string) bool {
 	return r.OnlyWorkload == "" || r.OnlyWorkload == workload
 }
 
-// Cluster is servers that run.
+// Cluster is a set of running servers.
 type Cluster interface {
-	// Servers are the processes, in the order of the endpoints.
+	// Servers returns the processes, in the order of the endpoints.
 	Servers() []*process.Process
 	Endpoints() []string
-	// Leader is the index of the server that leads. ErrNotOffered: none does.
+	// Leader returns the index of the leader, or [ErrNotOffered] if the system has no leader.
 	Leader(ctx context.Context) (int, error)
-	// Restart starts a server that was killed and returns when it serves.
+	// Restart starts a killed server again, and returns when the server is ready.
 	Restart(ctx context.Context, server int) error
-	// Close kills the servers. The data stays.
+	// Close kills the servers, and keeps their data.
 	Close()
 }
 
@@ -113,15 +109,14 @@ func LeaderFirst(ctx context.Context, cluster Cluster) ([]string, error) {
 	return slices.Concat(endpoints[leader:], endpoints[:leader]), nil
 }
 
-// Snapshotter is a cluster that can tell of a server whether it is writing a
-// snapshot of its state now.
+// Snapshotter is a cluster that can report whether a server is currently writing a snapshot.
 type Snapshotter interface {
 	Snapshotting(server int) (bool, error)
 }
 
-// Operated is a cluster that tells of its whole state.
+// Operated is a cluster that offers administrative operations on its whole state.
 type Operated interface {
-	// Term counts the elections of a leader.
+	// Term returns the Raft term, which increases with each leader election.
 	Term(ctx context.Context) (uint64, error)
 	// Held counts the locks that are held.
 	Held(ctx context.Context) (int, error)
@@ -131,22 +126,23 @@ type Operated interface {
 	List(ctx context.Context) error
 	// Compact drops the history, with the system's own command.
 	Compact(ctx context.Context) error
-	// Show follows the list of locks at the leader as a tab of the system's page does, until ctx ends.
+	// Show streams the list of locks from the leader, as a tab of the system's web UI does, until ctx ends.
 	Show(ctx context.Context) error
 }
 
-// Fleet is clients that were connected together.
+// Fleet is a group of clients that were connected together.
 type Fleet struct {
 	Clients []Client
-	Close   func() // ends sessions and connections, once
-	// Connections returns how many TCP connections the clients have made so far. It is nil if the system does not count them.
+	Close   func() // closes the sessions and connections; call at most once
+	// Connections returns how many TCP connections the clients have made so far. The field is nil if the system does not
+	// count connections.
 	Connections func() int
 }
 
-// Client is one user of a system. It does one thing at a time.
+// Client is one user of a system. A client runs one operation at a time.
 type Client interface {
-	// Lock takes a lock and returns how to release it. It waits, or answers
-	// ErrHeld when the recipe has no queue.
+	// Lock acquires a lock, and returns the function that releases the lock. If the lock is held, Lock waits, or returns
+	// [ErrHeld] if the recipe has no queue.
 	Lock(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
@@ -156,27 +152,27 @@ type SessionOwner interface {
 	SessionLost() bool
 }
 
-// Sharer is a client that can hold a lock together with others.
+// Sharer is a client that can acquire shared locks.
 type Sharer interface {
-	// Share takes a lock for reading, say, and returns how to release it.
+	// Share acquires a lock in shared mode, and returns the function that releases the lock.
 	Share(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
-// Keeper is a client that can keep a lock between its uses.
+// Keeper is a client that can cache a lock between uses.
 type Keeper interface {
-	// Keep is Lock for a lock that the client will probably want again.
+	// Keep is like Lock, but caches the lock because the client will probably need the lock again.
 	Keep(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
-// Hurrier is a client that need not wait for its releases.
+// Hurrier is a client that can release locks asynchronously.
 type Hurrier interface {
-	// Hurry is Lock, but unlock returns before the release is acknowledged.
+	// Hurry is like Lock, but unlock returns before the release is acknowledged.
 	Hurry(ctx context.Context, name string) (unlock func(context.Context) error, err error)
 }
 
 // KV is a client that reads and writes keys.
 type KV interface {
-	// Get reads a key linearizably, or as near to it as the system comes.
+	// Get reads a key linearizably, or with the strongest consistency that the system offers.
 	Get(ctx context.Context, key string) ([]byte, error)
 	// Put writes a key.
 	Put(ctx context.Context, key string, value []byte) error
@@ -184,16 +180,16 @@ type KV interface {
 
 // Elector is a client that takes part in elections.
 type Elector interface {
-	// Campaign waits until it leads with that value and returns how to resign.
+	// Campaign waits until the client is the leader with the given value, and returns the function that resigns.
 	Campaign(ctx context.Context, election, value string) (resign func(context.Context) error, err error)
 	// Observe calls seen with the value of each leader until ctx ends.
 	Observe(ctx context.Context, election string, seen func(value string)) error
 }
 
-// Sessions are idle sessions.
+// Sessions is a group of idle sessions.
 type Sessions interface {
-	// Lost counts those that are over.
+	// Lost counts the sessions that have ended.
 	Lost(ctx context.Context) (int, error)
-	// Close drops them; the system may take its time to notice.
+	// Close abandons the sessions. The servers may notice only later.
 	Close()
 }

@@ -35,7 +35,7 @@ func (s *Set) JSON(h Header) ([]byte, error) {
 			ratio, _ := s.Compare(r, c) // A missing ratio is zero, and is omitted.
 			like, _ := s.CompareLike(r, c)
 			row.Values[c] = jsonCell{
-				Median: m, Texts: s.texts(r, c), Rounds: s.Rounds(r, c),
+				Median: m, Texts: s.distinctTexts(r, c), Rounds: s.Rounds(r, c),
 				Ratio: ratio.Mean, RatioMargin: ratio.Margin, Like: like.Mean, LikeMargin: like.Margin,
 			}
 		}

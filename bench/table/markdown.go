@@ -9,21 +9,21 @@ import (
 	"strings"
 )
 
-// Header is what belongs to a run besides its values.
+// Header describes the machine and the settings of a run.
 type Header struct {
 	Machine  []string          `json:"machine"`
 	Options  []string          `json:"options"`
 	Settings []SettingsOf      `json:"settings"`
-	Recipes  map[string]string `json:"recipes"` // by column: what it does
+	Recipes  map[string]string `json:"recipes"` // the description of each column's recipe
 }
 
-// SettingsOf is the settings of one system.
+// SettingsOf holds the settings of one system.
 type SettingsOf struct {
 	System string   `json:"system"`
 	Lines  []string `json:"lines"`
 }
 
-// Markdown writes the run as a page.
+// Markdown returns the results as a Markdown document.
 func (s *Set) Markdown(h Header) []byte {
 	var b bytes.Buffer
 	list := func(title string, lines []string) {
@@ -55,13 +55,13 @@ func (s *Set) Markdown(h Header) []byte {
 			fmt.Fprintf(&b, "Of %s, after \"like\", how many times better %s is, which has as many connections.\n\n", c, with)
 		}
 	}
-	s.table(&b)
+	s.writeTable(&b)
 	list("\nEach round:", s.eachRound())
 	list("\nNotes:", s.notes)
 	return b.Bytes()
 }
 
-func (s *Set) table(b *bytes.Buffer) {
+func (s *Set) writeTable(b *bytes.Buffer) {
 	line := func(cells []string) { fmt.Fprintf(b, "| %s |\n", strings.Join(cells, " | ")) }
 	columns := slices.DeleteFunc(slices.Clone(s.columns), func(column string) bool { // Empty columns are left out.
 		return !slices.ContainsFunc(s.rows, func(r Row) bool { return len(s.values[cell{r, column}]) > 0 })
@@ -77,7 +77,7 @@ func (s *Set) table(b *bytes.Buffer) {
 		last = r.Work
 		cells := []string{work, r.heading()}
 		for _, c := range columns {
-			cells = append(cells, s.text(r, c))
+			cells = append(cells, s.formatCell(r, c))
 		}
 		line(cells)
 	}
@@ -90,7 +90,7 @@ func (s *Set) eachRound() []string {
 		for _, column := range s.columns {
 			var values []string
 			for _, v := range s.Rounds(r, column) {
-				values = append(values, r.format(v))
+				values = append(values, r.formatValue(v))
 			}
 			if r.EachRound && len(values) > 0 {
 				lines = append(lines, fmt.Sprintf("%s: %s: %s: %s", column, r.Work, r.heading(), strings.Join(values, " / ")))
@@ -108,21 +108,21 @@ func (r Row) heading() string {
 	return r.Measure + ", " + r.Unit
 }
 
-// format writes a count exactly, and any other value with three significant digits.
-func (r Row) format(v float64) string {
+// formatValue writes a count exactly, and any other value with three significant digits.
+func (r Row) formatValue(v float64) string {
 	if r.Unit == "" && v == math.Trunc(v) {
 		return Whole(int(v))
 	}
 	return Number(v)
 }
 
-// text is a cell.
-func (s *Set) text(r Row, column string) string {
+// formatCell returns the text of a table cell.
+func (s *Set) formatCell(r Row, column string) string {
 	v, ok := s.Median(r, column)
 	if !ok {
 		return "–"
 	}
-	if texts := s.texts(r, column); len(texts) > 0 {
+	if texts := s.distinctTexts(r, column); len(texts) > 0 {
 		return strings.Join(texts, " / ")
 	}
 	var ratios []string
@@ -133,9 +133,9 @@ func (s *Set) text(r Row, column string) string {
 		ratios = append(ratios, "like "+like.String())
 	}
 	if len(ratios) == 0 {
-		return r.format(v)
+		return r.formatValue(v)
 	}
-	return r.format(v) + " (" + strings.Join(ratios, "; ") + ")"
+	return r.formatValue(v) + " (" + strings.Join(ratios, "; ") + ")"
 }
 
 // String writes the ratio with its margin, as in "1.04× ±0.05".
@@ -146,7 +146,7 @@ func (r Ratio) String() string {
 	return fmt.Sprintf("%s× ±%.2f", Number(r.Mean), r.Margin)
 }
 
-// Number writes a value with three digits that count.
+// Number formats a value with three significant digits.
 func Number(v float64) string {
 	if v == 0 || math.IsNaN(v) || math.IsInf(v, 0) {
 		return strconv.FormatFloat(v, 'g', -1, 64)
@@ -159,7 +159,7 @@ func Number(v float64) string {
 	return Whole(int(math.Round(v/scale) * scale))
 }
 
-// Whole writes a whole number with commas between its thousands.
+// Whole formats an integer with commas as thousands separators.
 func Whole(n int) string {
 	whole := strconv.Itoa(n)
 	for i := len(whole) - 3; i > 0 && whole[i-1] != '-'; i -= 3 {

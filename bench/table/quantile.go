@@ -2,7 +2,7 @@ package table
 
 import "time"
 
-// Quantile is what a share of a sorted list does not exceed, in milliseconds.
+// Quantile returns the duration, in milliseconds, that the given share of a sorted list does not exceed.
 func Quantile(sorted []time.Duration, share float64) float64 {
 	if len(sorted) == 0 {
 		return 0

@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// trimShare of the ratios is dropped at each end. Up to four ratios, the result is their median.
+	// trimShare is the share of the ratios that is dropped at each end. With up to four ratios, the result is the median.
 	trimShare = 0.2
 	// minWindowsForMargin is the number of windows below which a margin would itself be noise.
 	minWindowsForMargin = 10
@@ -22,14 +22,16 @@ type Ratio struct {
 
 // Compare compares the first column with another column, window by window, because the speed of a shared machine drifts. It
 // returns false if no window measured both columns, or if a value is not positive.
-func (s *Set) Compare(r Row, column string) (Ratio, bool) { return s.ratio(r, s.columns[0], column) }
+func (s *Set) Compare(r Row, column string) (Ratio, bool) {
+	return s.compareColumns(r, s.columns[0], column)
+}
 
 // CompareLike is like Compare, but starts from the column that was given to [Set.Like].
 func (s *Set) CompareLike(r Row, column string) (Ratio, bool) {
-	return s.ratio(r, s.like[column], column)
+	return s.compareColumns(r, s.like[column], column)
 }
 
-func (s *Set) ratio(r Row, base, column string) (Ratio, bool) {
+func (s *Set) compareColumns(r Row, base, column string) (Ratio, bool) {
 	if column == base {
 		return Ratio{}, false
 	}
@@ -53,14 +55,15 @@ func (s *Set) ratio(r Row, base, column string) (Ratio, bool) {
 	if len(logs) == 0 {
 		return Ratio{}, false
 	}
-	return summarize(logs, rounds), true
+	return summarizeRatios(logs, rounds), true
 }
 
-// summarize takes the logarithm of each window's ratio, and each window's round.
+// summarizeRatios computes a Ratio from the logarithm of each window's ratio, and from each window's round.
 //
-// The standard error of a trimmed mean is that of the winsorized values, divided by the share that is kept. The windows of one round
-// share their clusters and are not independent, so the error is also estimated from the means of the rounds. The larger error counts.
-func summarize(logs []float64, rounds []int) Ratio {
+// The standard error of a trimmed mean is the standard error of the winsorized values, divided by the share that is kept.
+// The windows of one round share their clusters and are not independent, so the error is also estimated from the means of
+// the rounds. The larger error counts.
+func summarizeRatios(logs []float64, rounds []int) Ratio {
 	sorted := slices.Sorted(slices.Values(logs))
 	trim := int(math.Round(trimShare * float64(len(sorted))))
 	kept := sorted[trim : len(sorted)-trim]

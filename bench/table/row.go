@@ -1,20 +1,20 @@
 package table
 
-// Better says which values are the better ones.
+// Better says whether higher or lower values are better.
 type Better string
 
-// The directions.
+// The values of [Better].
 const (
 	More Better = "more"
 	Less Better = "less"
 )
 
-// Row is one thing that is measured.
+// Row identifies a measured quantity, which is one row of the table.
 type Row struct {
-	Kind    string `json:"kind"`    // the workload, as in the flag that chooses
+	Kind    string `json:"kind"`    // the workload's name in the flag -work
 	Work    string `json:"work"`    // what was done, such as "own lock, 64 clients"
-	Measure string `json:"measure"` // what of it was measured, such as "acquire, median"
-	Unit    string `json:"unit"`    // of the values; empty: a number
+	Measure string `json:"measure"` // what was measured, such as "acquire, median"
+	Unit    string `json:"unit"`    // the unit of the values, or empty for a plain number
 	Better  Better `json:"better"`
 	// EachRound lists the value of every round below the Markdown table, because the worst round matters.
 	EachRound bool `json:"-"`

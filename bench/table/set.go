@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// Set is everything measured so far.
+// Set holds all measurements so far.
 type Set struct {
 	kinds   []string
 	columns []string
@@ -14,7 +14,7 @@ type Set struct {
 	round   int
 	window  int
 	notes   []string
-	like    map[string]string // by column: one that it is compared with, too
+	like    map[string]string // maps a column to a second column to compare with
 }
 
 type cell struct {
@@ -22,27 +22,27 @@ type cell struct {
 	column string
 }
 
-// value is what one window of one round measured.
+// value is the measurement of one window of one round.
 type value struct {
 	round, window int
 	value         float64
 	text          string
 }
 
-// New makes an empty set. Rows come in the order of their kinds, then in that in
-// which they were added; the first column is what the others are compared with.
+// New returns an empty set. Rows are ordered by kinds, and then by insertion. All other columns are compared with the
+// first column.
 func New(kinds, columns []string) *Set {
 	return &Set{kinds: kinds, columns: columns, values: make(map[cell][]value), like: make(map[string]string)}
 }
 
-// Like has a column compared with another one, besides the first: one that does
-// what it does in the same way.
+// Like compares column with the equivalent column with, in addition to the first column.
 func (s *Set) Like(column, with string) { s.like[column] = with }
 
-// Round says which round the samples are of that are added from now on.
+// Round sets the round of the samples that are added from now on.
 func (s *Set) Round(n int) { s.round = n }
 
-// Window sets the window, within the round, of the samples that are added from now on. It is 0 for a workload with one window.
+// Window sets the window, within the round, of the samples that are added from now on. The window is 0 for a workload with
+// a single window.
 func (s *Set) Window(n int) { s.window = n }
 
 // Add adds the samples of one column in this round.
@@ -59,14 +59,14 @@ func (s *Set) Add(column string, samples []Sample) {
 	}
 }
 
-// Note adds a remark below the table, once.
+// Note adds a remark below the table, unless the same remark was already added.
 func (s *Set) Note(format string, args ...any) {
 	if text := fmt.Sprintf(format, args...); !slices.Contains(s.notes, text) {
 		s.notes = append(s.notes, text)
 	}
 }
 
-// Rows are all rows in order.
+// Rows returns all rows in order.
 func (s *Set) Rows() []Row {
 	rows := slices.Clone(s.rows)
 	slices.SortStableFunc(rows, func(a, b Row) int {
@@ -75,7 +75,7 @@ func (s *Set) Rows() []Row {
 	return rows
 }
 
-// Rounds are the values of a cell, one for each window of each round.
+// Rounds returns the values of a cell, with one value for each window of each round.
 func (s *Set) Rounds(r Row, column string) []float64 {
 	var l []float64
 	for _, v := range s.values[cell{r, column}] {
@@ -84,8 +84,8 @@ func (s *Set) Rounds(r Row, column string) []float64 {
 	return l
 }
 
-// texts returns the distinct texts of a cell's samples.
-func (s *Set) texts(r Row, column string) []string {
+// distinctTexts returns the distinct texts of a cell's samples.
+func (s *Set) distinctTexts(r Row, column string) []string {
 	var texts []string
 	for _, v := range s.values[cell{r, column}] {
 		if v.text != "" && !slices.Contains(texts, v.text) {
@@ -95,12 +95,11 @@ func (s *Set) texts(r Row, column string) []string {
 	return texts
 }
 
-// Median is the value of a cell; false: it was not measured.
-func (s *Set) Median(r Row, column string) (float64, bool) { return median(s.Rounds(r, column)) }
+// Median returns the median of a cell's values, or false if the cell was not measured.
+func (s *Set) Median(r Row, column string) (float64, bool) { return medianOf(s.Rounds(r, column)) }
 
-// median is the middle one of values, or the mean of the two in the middle;
-// false: there are none.
-func median(values []float64) (float64, bool) {
+// medianOf returns the median of values, or false if values is empty.
+func medianOf(values []float64) (float64, bool) {
 	values = slices.Sorted(slices.Values(values))
 	n := len(values)
 	if n == 0 {

@@ -13,12 +13,12 @@ import (
 )
 
 const (
-	atOnce     = 32 // sessions that are opened at the same time
-	defaultTTL = 10 * time.Second
+	maxConcurrency = 32 // the most sessions that are opened at the same time
+	defaultTTL     = 10 * time.Second
 )
 
-// Dial opens sessions. They end with ctx, too: the library knows no contexts, so
-// that is what ends a call that hangs.
+// Dial opens sessions. The sessions also close when ctx ends, because the library does not support contexts, and only
+// closing the connection ends a hung call.
 func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients int, ttl time.Duration) (*system.Fleet, error) {
 	if ttl == 0 {
 		ttl = defaultTTL
@@ -33,12 +33,12 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 		}
 		workers.Wait()
 	}}
-	err := system.Parallel(ctx, clients, atOnce, func(dialing context.Context, i int) error {
-		conn, err := connect(dialing, endpoints, ttl)
+	err := system.Parallel(ctx, clients, maxConcurrency, func(dialing context.Context, i int) error {
+		conn, err := connectSession(dialing, endpoints, ttl)
 		if err != nil {
 			return err
 		}
-		context.AfterFunc(ctx, conn.Close) // calls of the library cannot be cancelled, but fail then
+		context.AfterFunc(ctx, conn.Close) // Closing makes the library's pending calls fail.
 		all[i] = &client{conn: conn, recipe: recipe, locks: make(map[string]*zk.Lock)}
 		return nil
 	})
@@ -59,9 +59,9 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 	return fleet, nil
 }
 
-// connect returns when the session is there.
-func connect(ctx context.Context, endpoints []string, ttl time.Duration) (*zk.Conn, error) {
-	conn, events, err := zk.Connect(endpoints, ttl, zk.WithLogInfo(false), zk.WithLogger(silent{}))
+// connectSession connects to ZooKeeper, and returns when the session is established.
+func connectSession(ctx context.Context, endpoints []string, ttl time.Duration) (*zk.Conn, error) {
+	conn, events, err := zk.Connect(endpoints, ttl, zk.WithLogInfo(false), zk.WithLogger(discardLogger{}))
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +71,7 @@ func connect(ctx context.Context, endpoints []string, ttl time.Duration) (*zk.Co
 			if e.State != zk.StateHasSession {
 				continue
 			}
-			go func() { // ends when the connection is closed
+			go func() { // The goroutine ends when the connection is closed.
 				for range events {
 				}
 			}()
@@ -83,15 +83,15 @@ func connect(ctx context.Context, endpoints []string, ttl time.Duration) (*zk.Co
 	}
 }
 
-type silent struct{}
+type discardLogger struct{}
 
-func (silent) Printf(string, ...any) {}
+func (discardLogger) Printf(string, ...any) {}
 
-// client is one session.
+// client is a benchmark client with one session.
 type client struct {
 	conn   *zk.Conn
 	recipe int
-	locks  map[string]*zk.Lock // of the sequential recipe, made once
+	locks  map[string]*zk.Lock // the locks of the sequential recipe, which are created once
 }
 
 // Lock waits in the library, and closes the connection when ctx ends.
@@ -99,7 +99,7 @@ func (c *client) Lock(ctx context.Context, name string) (func(context.Context) e
 	stop := context.AfterFunc(ctx, c.conn.Close)
 	defer stop()
 	path := "/locks/" + name
-	if c.recipe == sequential {
+	if c.recipe == recipeSequential {
 		l, ok := c.locks[path]
 		if !ok {
 			l = zk.NewLock(c.conn, path, zk.WorldACL(zk.PermAll))
@@ -107,7 +107,7 @@ func (c *client) Lock(ctx context.Context, name string) (func(context.Context) e
 		}
 		return func(context.Context) error { return l.Unlock() }, l.Lock()
 	}
-	path += ".node" // the other recipe has a folder of that name
+	path += ".node" // The sequential recipe uses the plain name for a parent node.
 	_, err := c.conn.Create(path, nil, zk.FlagEphemeral, zk.WorldACL(zk.PermAll))
 	if errors.Is(err, zk.ErrNodeExists) {
 		return nil, system.ErrHeld
@@ -115,7 +115,7 @@ func (c *client) Lock(ctx context.Context, name string) (func(context.Context) e
 	return func(context.Context) error { return c.conn.Delete(path, -1) }, err
 }
 
-// Get has the server catch up with the leader first.
+// Get syncs the server with the leader, and then reads the key.
 func (c *client) Get(_ context.Context, key string) ([]byte, error) {
 	path := "/keys/" + key
 	if _, err := c.conn.Sync(path); err != nil {

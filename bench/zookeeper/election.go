@@ -7,8 +7,8 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// Campaign creates one ephemeral node with the value, and watches it while it
-// is somebody else's.
+// Campaign creates an ephemeral node with the value. While another client owns the node, Campaign watches the node and
+// retries.
 func (c *client) Campaign(ctx context.Context, election, value string) (func(context.Context) error, error) {
 	path := "/elections/" + election
 	for {
@@ -26,13 +26,13 @@ func (c *client) Campaign(ctx context.Context, election, value string) (func(con
 		if !exists {
 			continue
 		}
-		if err := await(ctx, changed); err != nil {
+		if err := waitForEvent(ctx, changed); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// Observe reads the node and watches it.
+// Observe reads and watches the election's node.
 func (c *client) Observe(ctx context.Context, election string, seen func(value string)) error {
 	path := "/elections/" + election
 	for ctx.Err() == nil {
@@ -48,14 +48,14 @@ func (c *client) Observe(ctx context.Context, election string, seen func(value s
 		if err != nil {
 			return err
 		}
-		if err := await(ctx, changed); err != nil && ctx.Err() == nil {
+		if err := waitForEvent(ctx, changed); err != nil && ctx.Err() == nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func await(ctx context.Context, changed <-chan zk.Event) error {
+func waitForEvent(ctx context.Context, changed <-chan zk.Event) error {
 	select {
 	case e := <-changed:
 		return e.Err

@@ -13,10 +13,10 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// idle is sessions that are spoken to directly: the client library takes 3 MB
-// of buffers for each connection, which would be measured rather than the
-// servers. They ping after a third of the time to live, as the libraries do.
-type idle struct {
+// idleSessions is a set of sessions that use the wire protocol directly. The client library allocates 3 MB of buffers for
+// each connection, so the workload would measure the library instead of the servers. Like the libraries, each session
+// pings after a third of the TTL.
+type idleSessions struct {
 	conns   []net.Conn
 	lost    atomic.Int64
 	closing atomic.Bool
@@ -24,19 +24,19 @@ type idle struct {
 	stop    chan struct{}
 }
 
-// Idle opens sessions. A second recipe would be the same.
+// Idle opens idle sessions. Only the first recipe is measured, because the sessions of both recipes are the same.
 func (s *System) Idle(ctx context.Context, endpoints []string, recipe, sessions int, ttl time.Duration) (system.Sessions, error) {
-	if recipe != sequential {
+	if recipe != recipeSequential {
 		return nil, system.ErrNotOffered
 	}
-	h := &idle{conns: make([]net.Conn, sessions), stop: make(chan struct{})}
-	err := system.Parallel(ctx, sessions, atOnce, func(ctx context.Context, i int) error {
-		conn, err := greet(ctx, endpoints[i%len(endpoints)], ttl)
+	h := &idleSessions{conns: make([]net.Conn, sessions), stop: make(chan struct{})}
+	err := system.Parallel(ctx, sessions, maxConcurrency, func(ctx context.Context, i int) error {
+		conn, err := openRawSession(ctx, endpoints[i%len(endpoints)], ttl)
 		if err != nil {
 			return err
 		}
 		h.conns[i] = conn
-		h.pinging.Go(func() { h.ping(conn, ttl) })
+		h.pinging.Go(func() { h.keepAlive(conn, ttl) })
 		return nil
 	})
 	if err != nil {
@@ -46,18 +46,18 @@ func (s *System) Idle(ctx context.Context, endpoints []string, recipe, sessions 
 	return h, nil
 }
 
-// greet opens a session with the first frame of ZooKeeper's protocol.
-func greet(ctx context.Context, endpoint string, ttl time.Duration) (net.Conn, error) {
+// openRawSession opens a session by sending the connect request of ZooKeeper's protocol.
+func openRawSession(ctx context.Context, endpoint string, ttl time.Duration) (net.Conn, error) {
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", endpoint)
 	if err != nil {
 		return nil, err
 	}
-	request := make([]byte, 48)                               // all else is zero: a new session
-	binary.BigEndian.PutUint32(request, 44)                   // length of what follows
-	binary.BigEndian.PutUint32(request[16:], uint32(ttl/1e6)) // after version and last transaction seen
-	binary.BigEndian.PutUint32(request[28:], 16)              // of the password
-	answer, err := exchange(conn, request)
+	request := make([]byte, 48)                               // The fields that stay zero request a new session.
+	binary.BigEndian.PutUint32(request, 44)                   // the length of the rest of the frame
+	binary.BigEndian.PutUint32(request[16:], uint32(ttl/1e6)) // the TTL follows the version and the last transaction ID
+	binary.BigEndian.PutUint32(request[28:], 16)              // the length of the password
+	answer, err := exchangeFrame(conn, request)
 	if err == nil && len(answer) < 16 {
 		err = fmt.Errorf("an answer of %d bytes", len(answer))
 	}
@@ -73,8 +73,8 @@ func greet(ctx context.Context, endpoint string, ttl time.Duration) (net.Conn, e
 	return conn, nil
 }
 
-// ping keeps a session alive until the end.
-func (h *idle) ping(conn net.Conn, ttl time.Duration) {
+// keepAlive pings a session until Close is called.
+func (h *idleSessions) keepAlive(conn net.Conn, ttl time.Duration) {
 	every := time.NewTicker(ttl / 3)
 	defer every.Stop()
 	request := []byte{0, 0, 0, 8, 0xff, 0xff, 0xff, 0xfe, 0, 0, 0, 11} // length, number -2, operation 11
@@ -84,7 +84,7 @@ func (h *idle) ping(conn net.Conn, ttl time.Duration) {
 			return
 		case <-every.C:
 		}
-		if _, err := exchange(conn, request); err != nil {
+		if _, err := exchangeFrame(conn, request); err != nil {
 			if !h.closing.Load() {
 				h.lost.Add(1)
 			}
@@ -93,8 +93,8 @@ func (h *idle) ping(conn net.Conn, ttl time.Duration) {
 	}
 }
 
-// exchange sends a frame and reads the one that answers it.
-func exchange(conn net.Conn, request []byte) ([]byte, error) {
+// exchangeFrame sends a frame, and returns the response frame.
+func exchangeFrame(conn net.Conn, request []byte) ([]byte, error) {
 	if err := conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
 		return nil, err
 	}
@@ -114,9 +114,9 @@ func exchange(conn net.Conn, request []byte) ([]byte, error) {
 	return answer, err
 }
 
-func (h *idle) Lost(context.Context) (int, error) { return int(h.lost.Load()), nil }
+func (h *idleSessions) Lost(context.Context) (int, error) { return int(h.lost.Load()), nil }
 
-func (h *idle) Close() {
+func (h *idleSessions) Close() {
 	h.closing.Store(true)
 	close(h.stop)
 	for _, c := range h.conns {

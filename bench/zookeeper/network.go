@@ -10,11 +10,11 @@ import (
 
 // ConnectAndLock implements [system.Networked].
 func (s *System) ConnectAndLock(ctx context.Context, endpoint, lock string) (func(), error) {
-	conn, err := connect(ctx, []string{endpoint}, defaultTTL)
+	conn, err := connectSession(ctx, []string{endpoint}, defaultTTL)
 	if err != nil {
 		return nil, err
 	}
-	c := &client{conn: conn, recipe: sequential, locks: make(map[string]*zk.Lock)}
+	c := &client{conn: conn, recipe: recipeSequential, locks: make(map[string]*zk.Lock)}
 	if _, err := c.Lock(ctx, lock); err != nil {
 		conn.Close()
 		return nil, err

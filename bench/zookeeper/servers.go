@@ -13,21 +13,21 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// servers are the members of an ensemble.
+// servers is a running ZooKeeper ensemble.
 type servers struct {
-	all       []*process.Process
+	processes []*process.Process
 	endpoints []string
 }
 
-func (c *servers) Servers() []*process.Process { return slices.Clone(c.all) }
+func (c *servers) Servers() []*process.Process { return slices.Clone(c.processes) }
 func (c *servers) Endpoints() []string         { return slices.Clone(c.endpoints) }
-func (c *servers) Close()                      { process.KillAll(c.all) }
+func (c *servers) Close()                      { process.KillAll(c.processes) }
 
-// Leader asks the servers, each for itself.
+// Leader asks each server whether that server is the leader.
 func (c *servers) Leader(ctx context.Context) (int, error) {
 	var last error
 	for i, endpoint := range c.endpoints {
-		m, err := mode(ctx, endpoint)
+		m, err := fetchMode(ctx, endpoint)
 		if err != nil {
 			last = err
 		} else if m != "follower" {
@@ -38,22 +38,22 @@ func (c *servers) Leader(ctx context.Context) (int, error) {
 }
 
 func (c *servers) Restart(ctx context.Context, server int) error {
-	p, err := c.all[server].Again()
+	p, err := c.processes[server].Again()
 	if err != nil {
 		return err
 	}
-	c.all[server] = p
-	return c.serving(ctx)
+	c.processes[server] = p
+	return c.waitUntilServing(ctx)
 }
 
-// serving waits until every server leads or follows.
-func (c *servers) serving(ctx context.Context) error {
+// waitUntilServing waits until every server is a leader or a follower.
+func (c *servers) waitUntilServing(ctx context.Context) error {
 	err := system.Until(ctx, func(ctx context.Context) error {
 		for i, endpoint := range c.endpoints {
-			if !c.all[i].Running() {
-				return c.all[i].Complaint("it does not serve")
+			if !c.processes[i].Running() {
+				return c.processes[i].Complaint("it does not serve")
 			}
-			if _, err := mode(ctx, endpoint); err != nil {
+			if _, err := fetchMode(ctx, endpoint); err != nil {
 				return err
 			}
 		}
@@ -65,8 +65,8 @@ func (c *servers) serving(ctx context.Context) error {
 	return nil
 }
 
-// mode returns "leader", "follower" or "standalone", from the server's response to srvr.
-func mode(ctx context.Context, endpoint string) (string, error) {
+// fetchMode returns "leader", "follower" or "standalone", from the server's response to srvr.
+func fetchMode(ctx context.Context, endpoint string) (string, error) {
 	var d net.Dialer
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 	defer cancel()

@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	jar = "/usr/share/java/zookeeper.jar" // names in its manifest what else it needs
-	how = "apt-get install zookeeper"
+	jarPath        = "/usr/share/java/zookeeper.jar" // The jar's manifest lists its dependencies.
+	installCommand = "apt-get install zookeeper"
 )
 
-// The recipes.
+// The indexes of the recipes that Recipes returns.
 const (
-	sequential = iota
-	ephemeral
+	recipeSequential = iota
+	recipeEphemeral
 )
 
-// System is ZooKeeper. The zero value is ready for Prepare.
+// System runs ZooKeeper in the benchmark. The zero value is ready for Prepare.
 type System struct {
 	Nodes int // the cluster size; 0 means system.DefaultNodes
 
@@ -36,17 +36,17 @@ type System struct {
 	version string
 }
 
-// Name is zookeeper.
+// Name returns "zookeeper".
 func (s *System) Name() string { return "zookeeper" }
 
-// Prepare finds the package and Java.
+// Prepare finds the installed ZooKeeper package and Java.
 func (s *System) Prepare(ctx context.Context, _ string) error {
-	if _, err := os.Stat(jar); err != nil {
-		return &system.MissingError{What: "ZooKeeper (" + jar + ")", How: how}
+	if _, err := os.Stat(jarPath); err != nil {
+		return &system.MissingError{What: "ZooKeeper (" + jarPath + ")", How: installCommand}
 	}
 	path, err := exec.LookPath("java")
 	if err != nil {
-		return &system.MissingError{What: "java, for ZooKeeper", How: how}
+		return &system.MissingError{What: "java, for ZooKeeper", How: installCommand}
 	}
 	s.java, s.version = path, "ZooKeeper"
 	if out, err := exec.CommandContext(ctx, "dpkg-query", "-W", "-f", "${Version}", "zookeeper").Output(); err == nil {
@@ -59,27 +59,27 @@ func (s *System) Prepare(ctx context.Context, _ string) error {
 	return nil
 }
 
-// Settings are the version and what differs from the defaults.
+// Settings returns the version and the settings that differ from the defaults.
 func (s *System) Settings() []string {
 	return []string{
 		s.version,
-		fmt.Sprintf("%d-node cluster, the values of the package's zoo.cfg; maxClientCnxns=0, as all clients come from one address; admin server off; logs at WARN; the heap that Java chooses", s.nodes()),
+		fmt.Sprintf("%d-node cluster, the values of the package's zoo.cfg; maxClientCnxns=0, as all clients come from one address; admin server off; logs at WARN; the heap that Java chooses", s.nodeCount()),
 	}
 }
 
-// Recipes are the library's lock and the cheapest correct one. A session of
-// ZooKeeper is a connection, so every client has its own.
+// Recipes returns the library's lock recipe and the cheapest correct recipe. A ZooKeeper session is tied to a connection,
+// so every client has its own connection.
 func (s *System) Recipes() []system.Recipe {
 	return []system.Recipe{
-		sequential: {Name: "ZooKeeper", How: "zk.Lock: a sequential ephemeral node, watching the one before; reads are a sync and a get", Queue: true, API: true, Like: system.ConnectionEach},
-		ephemeral:  {Name: "ZooKeeper, cheapest", How: "creating and deleting one ephemeral node; no queue", Like: system.ConnectionEach},
+		recipeSequential: {Name: "ZooKeeper", How: "zk.Lock: a sequential ephemeral node, watching the one before; reads are a sync and a get", Queue: true, API: true, Like: system.ConnectionEach},
+		recipeEphemeral:  {Name: "ZooKeeper, cheapest", How: "creating and deleting one ephemeral node; no queue", Like: system.ConnectionEach},
 	}
 }
 
-// ShortestTTL is two ticks of 2 s: ZooKeeper raises shorter ones.
+// ShortestTTL returns two ticks of 2 s, because ZooKeeper raises a shorter TTL to that value.
 func (s *System) ShortestTTL() time.Duration { return 4 * time.Second }
 
-func (s *System) nodes() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
+func (s *System) nodeCount() int { return cmp.Or(s.Nodes, system.DefaultNodes) }
 
 // Start starts the nodes of a cluster.
 func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) {
@@ -88,7 +88,7 @@ func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) 
 
 // StartOn implements [system.Networked].
 func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
-	nodes := s.nodes()
+	nodes := s.nodeCount()
 	addresses, err := process.Addresses(3 * nodes)
 	if err != nil {
 		return nil, err
@@ -108,22 +108,22 @@ func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network
 			_, election, _ := strings.Cut(addresses[2*nodes+j], ":")
 			fmt.Fprintf(&members, "server.%d=%s:%s\n", j+1, peer, election)
 		}
-		p, err := s.node(dir, i+1, addresses[i], members.String())
+		p, err := s.startNode(dir, i+1, addresses[i], members.String())
 		if err != nil {
 			c.Close()
 			return nil, err
 		}
-		c.all = append(c.all, p)
+		c.processes = append(c.processes, p)
 	}
-	if err := c.serving(ctx); err != nil {
+	if err := c.waitUntilServing(ctx); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-// node writes the configuration of one server and starts it.
-func (s *System) node(dir string, id int, address, members string) (*process.Process, error) {
+// startNode writes the configuration of one server, and starts the server.
+func (s *System) startNode(dir string, id int, address, members string) (*process.Process, error) {
 	name := fmt.Sprintf("n%d", id)
 	data := filepath.Join(dir, name)
 	config := filepath.Join(dir, name+".cfg")
@@ -144,6 +144,6 @@ func (s *System) node(dir string, id int, address, members string) (*process.Pro
 	}
 	return process.Start(process.Spec{
 		Name: "zookeeper " + name, Path: s.java, Log: filepath.Join(dir, name+".log"), Dir: dir,
-		Args: []string{"-cp", dir + ":" + jar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config},
+		Args: []string{"-cp", dir + ":" + jarPath, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config},
 	})
 }

@@ -13,12 +13,12 @@ import (
 	"github.com/conch-lock/conch/bench/system"
 )
 
-// limit bounds the whole suite for one system.
-const limit = 2 * time.Minute
+// suiteTimeout limits the whole suite for one system.
+const suiteTimeout = 2 * time.Minute
 
-// Run runs the suite. A system that is not on this machine is skipped.
+// Run runs the suite. A system that is not installed is skipped.
 func Run(t *testing.T, sys system.System) {
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	ctx, cancel := context.WithTimeout(context.Background(), suiteTimeout)
 	defer cancel()
 	var missing *system.MissingError
 	if err := sys.Prepare(ctx, t.TempDir()); errors.As(err, &missing) {
@@ -30,21 +30,21 @@ func Run(t *testing.T, sys system.System) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { stopped(t, cluster) })
+	t.Cleanup(func() { checkClose(t, cluster) })
 	for i, recipe := range sys.Recipes() {
 		t.Run(recipe.Name, func(t *testing.T) {
-			t.Run("locks", func(t *testing.T) { locks(ctx, t, sys, cluster, i, recipe.Queue) })
-			t.Run("keys", func(t *testing.T) { keys(ctx, t, sys, cluster, i) })
-			t.Run("elections", func(t *testing.T) { elections(ctx, t, sys, cluster, i) })
-			t.Run("sessions", func(t *testing.T) { sessions(ctx, t, sys, cluster, i) })
+			t.Run("locks", func(t *testing.T) { checkLocks(ctx, t, sys, cluster, i, recipe.Queue) })
+			t.Run("keys", func(t *testing.T) { checkKeys(ctx, t, sys, cluster, i) })
+			t.Run("elections", func(t *testing.T) { checkElections(ctx, t, sys, cluster, i) })
+			t.Run("sessions", func(t *testing.T) { checkIdleSessions(ctx, t, sys, cluster, i) })
 		})
 	}
-	t.Run("leader", func(t *testing.T) { leader(ctx, t, sys, cluster) })
+	t.Run("leader", func(t *testing.T) { checkFailover(ctx, t, sys, cluster) })
 }
 
-// locks: two clients never hold the same lock, and do hold different ones.
-func locks(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int, queue bool) {
-	clients := dial(ctx, t, sys, cluster, recipe, 2)
+// checkLocks checks that two clients never hold the same lock, and can hold different locks.
+func checkLocks(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int, queue bool) {
+	clients := dialClients(ctx, t, sys, cluster, recipe, 2)
 	unlock, err := clients[0].Lock(ctx, "suite")
 	if err != nil {
 		t.Fatal(err)
@@ -76,14 +76,14 @@ func locks(ctx context.Context, t *testing.T, sys system.System, cluster system.
 		err    error
 	}
 	granted := make(chan grant, 1)
-	go func() { // ends with the grant or with ctx
+	go func() { // The goroutine ends with the grant or with ctx.
 		unlock, err := clients[1].Lock(ctx, "suite")
 		granted <- grant{unlock, err}
 	}()
 	select {
 	case g := <-granted:
 		t.Fatalf("granted while it was held: %v", g.err)
-	case <-time.After(200 * time.Millisecond): // long enough to be wrong in
+	case <-time.After(200 * time.Millisecond): // This is long enough for a wrong grant to arrive.
 	}
 	if err := unlock(ctx); err != nil {
 		t.Fatal(err)
@@ -97,9 +97,9 @@ func locks(ctx context.Context, t *testing.T, sys system.System, cluster system.
 	}
 }
 
-// keys: what one client wrote, the other reads.
-func keys(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int) {
-	clients := dial(ctx, t, sys, cluster, recipe, 2)
+// checkKeys checks that a client reads what another client wrote.
+func checkKeys(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int) {
+	clients := dialClients(ctx, t, sys, cluster, recipe, 2)
 	writer, ok := clients[0].(system.KV)
 	reader, also := clients[1].(system.KV)
 	if !ok || !also {
@@ -119,9 +119,9 @@ func keys(ctx context.Context, t *testing.T, sys system.System, cluster system.C
 	}
 }
 
-// elections: an observer sees who leads, and who does then.
-func elections(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int) {
-	clients := dial(ctx, t, sys, cluster, recipe, 3)
+// checkElections checks that an observer sees the first leader and then the successor.
+func checkElections(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int) {
+	clients := dialClients(ctx, t, sys, cluster, recipe, 3)
 	var all []system.Elector
 	for _, c := range clients {
 		e, ok := c.(system.Elector)
@@ -159,14 +159,14 @@ func elections(ctx context.Context, t *testing.T, sys system.System, cluster sys
 		err    error
 	}
 	next := make(chan won, 1)
-	go func() { // ends with the campaign or with ctx
+	go func() { // The goroutine ends with the campaign or with ctx.
 		resign, err := all[1].Campaign(ctx, "suite", "leader 1")
 		next <- won{resign, err}
 	}()
 	select {
 	case w := <-next:
 		t.Fatalf("a second leader beside the first: %v", w.err)
-	case <-time.After(200 * time.Millisecond): // long enough to be wrong in
+	case <-time.After(200 * time.Millisecond): // This is long enough for a second leader to be wrongly elected.
 	}
 	if err := resign(ctx); err != nil {
 		t.Fatal(err)
@@ -185,9 +185,9 @@ func elections(ctx context.Context, t *testing.T, sys system.System, cluster sys
 	}
 }
 
-// sessions: idle ones live longer than their time to live.
-func sessions(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int) {
-	ttl := max(sys.ShortestTTL(), 2*time.Second) // a busy machine may hold up the renewal
+// checkIdleSessions checks that idle sessions outlive their TTL.
+func checkIdleSessions(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe int) {
+	ttl := max(sys.ShortestTTL(), 2*time.Second) // A busy machine may delay a keep-alive.
 	open, err := sys.Idle(ctx, cluster.Endpoints(), recipe, 8, ttl)
 	if errors.Is(err, system.ErrNotOffered) {
 		t.Skip(err)
@@ -196,14 +196,14 @@ func sessions(ctx context.Context, t *testing.T, sys system.System, cluster syst
 		t.Fatal(err)
 	}
 	defer open.Close()
-	time.Sleep(ttl + ttl/2) // more than one of them would live without being renewed
+	time.Sleep(ttl + ttl/2) // A session without keep-alives would expire in this time.
 	if lost, err := open.Lost(ctx); err != nil || lost != 0 {
 		t.Fatalf("%d sessions lost, %v", lost, err)
 	}
 }
 
-// leader: the cluster serves without it, and with it again.
-func leader(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster) {
+// checkFailover checks that the cluster serves after the leader is killed, and after the old leader has restarted.
+func checkFailover(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster) {
 	at, err := cluster.Leader(ctx)
 	if errors.Is(err, system.ErrNotOffered) {
 		t.Skip(err)
@@ -228,7 +228,7 @@ func leader(ctx context.Context, t *testing.T, sys system.System, cluster system
 	if err := cluster.Restart(ctx, at); err != nil {
 		t.Fatal(err)
 	}
-	clients := dial(ctx, t, sys, cluster, 0, 1)
+	clients := dialClients(ctx, t, sys, cluster, 0, 1)
 	unlock, err := clients[0].Lock(ctx, "suite-after")
 	if err != nil {
 		t.Fatal(err)
@@ -238,7 +238,7 @@ func leader(ctx context.Context, t *testing.T, sys system.System, cluster system
 	}
 }
 
-func dial(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe, clients int) []system.Client {
+func dialClients(ctx context.Context, t *testing.T, sys system.System, cluster system.Cluster, recipe, clients int) []system.Client {
 	t.Helper()
 	f, err := sys.Dial(ctx, cluster.Endpoints(), recipe, clients, 0)
 	if err != nil {
@@ -251,8 +251,8 @@ func dial(ctx context.Context, t *testing.T, sys system.System, cluster system.C
 	return f.Clients
 }
 
-// stopped: Close leaves no process.
-func stopped(t *testing.T, cluster system.Cluster) {
+// checkClose checks that Close leaves no process running.
+func checkClose(t *testing.T, cluster system.Cluster) {
 	all := cluster.Servers()
 	cluster.Close()
 	for _, p := range all {
