@@ -49,7 +49,8 @@ func TestDescription(t *testing.T) {
 		_, answer := call(t, "GET", node+path, "")
 		schema := map[string]any{"$ref": "#/components/schemas/Error"}
 		if of != "" {
-			ok := served["paths"].(map[string]any)[of].(map[string]any)["get"].(map[string]any)["responses"].(map[string]any)["200"].(map[string]any)
+			get := served["paths"].(map[string]any)[of].(map[string]any)["get"].(map[string]any)
+			ok := get["responses"].(map[string]any)["200"].(map[string]any)
 			schema = ok["content"].(map[string]any)["application/json"].(map[string]any)["schema"].(map[string]any)
 		}
 		if err := conforms(schemas, schema, answer); err != nil {

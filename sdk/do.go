@@ -43,8 +43,11 @@ func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Contex
 	var s *Session
 	if lock != nil {
 		s = lock.session
-	} else if s, err = c.shared.get(ctx, withFirstLock(op, name, opts)); err != nil {
-		return err
+	} else {
+		s, err = c.shared.get(ctx, withFirstLock(op, name, opts))
+		if err != nil {
+			return err
+		}
 	}
 	s.beginFunction(lock)
 	defer s.endFunction()

@@ -52,7 +52,8 @@ import (
 //	   any new cell can start its counters above a given number ([ChangeCell]);
 //	   the history records the identity of an operator who ends a tenure ([locks.Note]);
 //	   a summary of the history that was compacted automatically ([store.Store.MayHaveChanged]);
-//	   resized semaphores ([Resize]); grants that are renewed and released through a [Handle], and their sessions ([sessions.Table.Detach]);
+//	   resized semaphores ([Resize]);
+//	   grants that are renewed and released through a [Handle], and their sessions ([sessions.Table.Detach]);
 //	   sessions that open together with their first claim, and never open again ([OpenSession]);
 //	   closed by version 1.1.0
 //	6  open until version 1.2.0 is released:

@@ -19,11 +19,13 @@ import (
 // TestScripts runs testdata/*.txt. Each block is one step:
 //
 //	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES   before all else
-//	entry [level=N] [later=MS] [corrects=MS] [elapsed=MS] [heard=SESSION:NUMBER,…] [repeat=N] [from=IDENTITY]   one entry of the log; a command a line:
+//	entry [level=N] [later=MS] [corrects=MS] [elapsed=MS] [heard=SESSION:NUMBER,…] [repeat=N] [from=IDENTITY]
+//	    (one entry of the log, followed by its commands, one on each line)
 //	    open NONCE ttl=MS [label=KEY:VALUE]
 //	    lease NONCE ttl=MS [id=SESSION]
 //	    close SESSION | end SESSION REASON
-//	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [keep] [under=TOKEN] [primary=INDEX] [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
+//	    acquire SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [keep] [under=TOKEN] [primary=INDEX]
+//	        [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N] [label=…]
 //	    release SESSION SEQUENCE LOCK TOKEN [acked=N]
 //	    value SESSION SEQUENCE LOCK TOKEN VALUE
 //	    cancel SESSION SEQUENCE CLAIM [acked=N]
@@ -31,7 +33,8 @@ import (
 //	    break LOCK TOKEN REASON
 //	    resize LOCK CAPACITY | forget LOCK
 //	    renew-handle SESSION NONCE LOCK TOKEN [ttl=MS] | release-handle SESSION NONCE LOCK TOKEN
-//	    campaign SESSION SEQUENCE ELECTION VALUE [priority=N] [preempt] [tenure=MS] [aging=MS] [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N]
+//	    campaign SESSION SEQUENCE ELECTION VALUE [priority=N] [preempt] [tenure=MS] [aging=MS]
+//	        [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N]
 //	    proclaim SESSION SEQUENCE ELECTION TOKEN VALUE      these three with session and sequence 0: an operator's
 //	    resign SESSION SEQUENCE ELECTION TOKEN [REASON]
 //	    transfer SESSION SEQUENCE ELECTION TOKEN TO [REASON]

@@ -130,6 +130,8 @@ var pure = []string{
 
 const unaryCalls = "each unary call has a connection of its own, and no client sees an order between them"
 
+const onlyFails = "a check that only fails: which of several defects it names first does not matter"
+
 const sortedWatches = "Changes sorts the watches that it finds"
 
 // mapRanges are the places where a pure package ranges over a map. In each the
@@ -137,15 +139,15 @@ const sortedWatches = "Changes sorts the watches that it finds"
 var mapRanges = map[string]string{
 	"coordinator/cell: *entryTimer.nextHeader: t.keepAlives":           "collects, then sorts",
 	"coordinator/cell: encodeKeepAlives: keepAlives":                   "collects, then sorts",
-	"coordinator/machine: *quotaUsage.check: a.byName":                 "a check that only fails: which of several defects it names first does not matter",
+	"coordinator/machine: *quotaUsage.check: a.byName":                 onlyFails,
 	"coordinator/store: *checker.checkEvents: c.newest":                "a check that only fails; what it found is sorted",
 	"coordinator/store: *engine.applyPending: e.pendingAdds":           "buntdb puts the rows in order",
 	"coordinator/store: *engine.applyPendingDeletes: e.pendingDeletes": "they leave no trace",
-	"elections: *Table.Check: t.byName":                                "a check that only fails: which of several defects it names first does not matter",
-	"locks: *Table.Check: t.byName":                                    "a check that only fails: which of several defects it names first does not matter",
-	"locks: *Table.Check: t.bySession":                                 "a check that only fails: which of several defects it names first does not matter",
-	"locks: *Table.Check: t.gracePeriods":                              "a check that only fails: which of several defects it names first does not matter",
-	"locks: *Table.Check: t.minHoldDelays":                             "a check that only fails: which of several defects it names first does not matter",
+	"elections: *Table.Check: t.byName":                                onlyFails,
+	"locks: *Table.Check: t.byName":                                    onlyFails,
+	"locks: *Table.Check: t.bySession":                                 onlyFails,
+	"locks: *Table.Check: t.gracePeriods":                              onlyFails,
+	"locks: *Table.Check: t.minHoldDelays":                             onlyFails,
 	"locks: *Table.Names: t.byName":                                    "collects, then sorts",
 	"sessions: LabelsOf: m":                                            "collects, then sorts",
 

@@ -124,8 +124,11 @@ func (e *Entry) readChildren(path string, r *api.RangeResponse, names bool) {
 			}
 		}
 		e.Children = len(e.Names)
-	} else if e.Children = int(r.GetCount()); e.counterRevision != 0 {
-		e.Children--
+	} else {
+		e.Children = int(r.GetCount())
+		if e.counterRevision != 0 {
+			e.Children--
+		}
 	}
 	if path == znode.Root {
 		e.Names, e.Children = append(e.Names, znode.System[1:]), e.Children+1

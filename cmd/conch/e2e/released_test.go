@@ -250,10 +250,12 @@ func TestDifferences(t *testing.T) {
 	then := values([]byte(`{"locks":[{"name":"a","mode":"shared","token":5}],"more":false}`))
 	for now, want := range map[string]string{
 		`{"locks":[{"name":"a","mode":"shared","token":7,"new":1}],"more":false,"new":1}`: "",
-		`{"locks":[{"name":"a","mode":"shared","token":"5"}],"more":false}`:               "[0].locks[0].token is \"5\", the release has 5",
-		`{"locks":[{"name":"a","mode":"exclusive","token":5}],"more":false}`:              "[0].locks[0].mode is \"exclusive\", the release has \"shared\"",
-		`{"locks":[{"name":"a","token":5}],"more":false}`:                                 "[0].locks[0].mode is missing",
-		`{"locks":[],"more":false}`:                                                       `[0].locks is [], the release has [{"mode":"shared","name":"a","token":5}]`,
+
+		`{"locks":[{"name":"a","mode":"shared","token":"5"}],"more":false}`:  "[0].locks[0].token is \"5\", the release has 5",
+		`{"locks":[{"name":"a","mode":"exclusive","token":5}],"more":false}`: "[0].locks[0].mode is \"exclusive\", the release has \"shared\"",
+		`{"locks":[{"name":"a","token":5}],"more":false}`:                    "[0].locks[0].mode is missing",
+
+		`{"locks":[],"more":false}`: `[0].locks is [], the release has [{"mode":"shared","name":"a","token":5}]`,
 	} {
 		if got := strings.Join(differences("", any(then), any(values([]byte(now)))), "; "); got != want {
 			t.Errorf("%s: %q, want %q", now, got, want)

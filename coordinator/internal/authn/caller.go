@@ -157,8 +157,11 @@ func (c *Caller) identify(cred *credential, t *rights.Table, now int64) (identit
 		if err = cred.jwt.CheckStillValid(t.Issuers()); err == nil {
 			err = cred.jwt.Revoked(t.RevokedBefore(identity))
 		}
-	} else if identity, err = c.conn.certIdentity(); err == nil {
-		identity = t.OfCertificate(identity)
+	} else {
+		identity, err = c.conn.certIdentity()
+		if err == nil {
+			identity = t.OfCertificate(identity)
+		}
 	}
 	switch {
 	case err != nil:
