@@ -60,7 +60,7 @@ func TestAlerts(t *testing.T) {
 	for _, file := range alertTestFiles(t) {
 		must(t, copyFile(file, filepath.Join(dir, "test-"+filepath.Base(file))))
 	}
-	bash(t, dir, "promtool check rules alerts.yaml && promtool test rules test-*.yaml")
+	runBash(t, dir, "promtool check rules alerts.yaml && promtool test rules test-*.yaml")
 }
 
 // TestAlertCoverage requires for each alert a unit test in which it fires, a unit test in which it does not, and a row in the

@@ -14,9 +14,9 @@ import (
 	"time"
 )
 
-// archive packs a program with its manuals and settings for systems without packages. All is in a folder conch, whatever the
-// version, so that the lines that install it stay the same.
-func archive(r *results, p *program, shared string) error {
+// buildArchive packs a binary with its man pages and configuration files, for systems without packages. The top directory
+// is named conch in every version, so that the installation commands stay the same.
+func buildArchive(r *artifacts, p *builtBinary, shared string) error {
 	parts := [][2]string{{filepath.Join(p.dir, p.file), p.file}, {filepath.Join(p.dir, "NOTICE"), "NOTICE"}, {"../LICENSE", "LICENSE"}, {shared, ""}}
 	if p.os == "linux" {
 		parts = append(parts, [2]string{"files/conch.toml", "conch.toml"}, [2]string{"files/conch.service", "conch.service"},
@@ -26,18 +26,18 @@ func archive(r *results, p *program, shared string) error {
 		parts[i][1] = path.Join("conch", parts[i][1])
 	}
 	if p.os == "windows" {
-		return zipped(r, p.archive(), parts)
+		return writeZip(r, p.archiveName(), parts)
 	}
-	return r.packed(p.archive(), parts...)
+	return r.writeTarball(p.archiveName(), parts...)
 }
 
-// zipped makes an archive for Windows.
-func zipped(r *results, name string, parts [][2]string) error {
+// writeZip writes a zip archive for Windows.
+func writeZip(r *artifacts, name string, parts [][2]string) error {
 	var content bytes.Buffer
 	z := zip.NewWriter(&content)
 	for _, part := range parts {
-		if err := each(part[0], part[1], func(name string, content []byte, mode fs.FileMode) error {
-			header := &zip.FileHeader{Name: name, Method: zip.Deflate, Modified: r.when}
+		if err := forEachFile(part[0], part[1], func(name string, content []byte, mode fs.FileMode) error {
+			header := &zip.FileHeader{Name: name, Method: zip.Deflate, Modified: r.commitTime}
 			header.SetMode(mode)
 			w, err := z.CreateHeader(header)
 			if err == nil {
@@ -51,13 +51,13 @@ func zipped(r *results, name string, parts [][2]string) error {
 	if err := z.Close(); err != nil {
 		return err
 	}
-	return r.write(name, content.Bytes())
+	return r.writeFile(name, content.Bytes())
 }
 
-// pack adds a file or all files of a folder. They belong to root and have the time of the
-// commit, so that the same source gives the same archive.
-func pack(t *tar.Writer, from, to string, when time.Time) error {
-	return each(from, to, func(name string, content []byte, mode fs.FileMode) error {
+// addToTar adds a file, or all files of a directory, to a tar archive. The entries belong to root and have the commit's
+// time, so that the same source gives the same archive.
+func addToTar(t *tar.Writer, from, to string, when time.Time) error {
+	return forEachFile(from, to, func(name string, content []byte, mode fs.FileMode) error {
 		header := &tar.Header{Name: name, Size: int64(len(content)), Mode: int64(mode), ModTime: when, Format: tar.FormatPAX}
 		if err := t.WriteHeader(header); err != nil {
 			return err
@@ -67,8 +67,8 @@ func pack(t *tar.Writer, from, to string, when time.Time) error {
 	})
 }
 
-// each calls add with a file or all files of a folder, as they are called in an archive.
-func each(from, to string, add func(name string, content []byte, mode fs.FileMode) error) error {
+// forEachFile calls add for a file, or for each file of a directory, with the file's name in the archive.
+func forEachFile(from, to string, add func(name string, content []byte, mode fs.FileMode) error) error {
 	return filepath.WalkDir(from, func(name string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {
 			return err
@@ -86,8 +86,8 @@ func each(from, to string, add func(name string, content []byte, mode fs.FileMod
 	})
 }
 
-// tidy removes the results of an earlier run, which may have another version.
-func tidy(out string) error {
+// removeOldArtifacts removes the artifacts of an earlier run, which may have another version.
+func removeOldArtifacts(out string) error {
 	b, err := os.ReadFile(filepath.Join(out, sumsFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -105,11 +105,11 @@ func tidy(out string) error {
 
 const sumsFile = "SHA256SUMS"
 
-// sums writes SHA256SUMS, which `sha256sum --check` reads.
-func (r *results) sums() error {
+// writeChecksums writes SHA256SUMS, which `sha256sum --check` reads.
+func (r *artifacts) writeChecksums() error {
 	var text strings.Builder
 	for _, name := range r.names {
-		sum, err := r.sum(name)
+		sum, err := r.fileSHA256(name)
 		if err != nil {
 			return err
 		}

@@ -13,25 +13,25 @@ import (
 	"time"
 )
 
-// results are the files that a run makes.
-type results struct {
-	out     string // the folder
-	version string
-	when    time.Time // of the commit
-	names   []string
-	built   []*program
+// artifacts tracks the files that a run produces.
+type artifacts struct {
+	out        string // the output directory
+	version    string
+	commitTime time.Time // the timestamp of all packed files
+	names      []string
+	binaries   []*builtBinary
 }
 
-func (r *results) add(name string) { r.names = append(r.names, name) }
+func (r *artifacts) addName(name string) { r.names = append(r.names, name) }
 
-// write makes a file of the results.
-func (r *results) write(name string, content []byte) error {
-	r.add(name)
+// writeFile writes an artifact.
+func (r *artifacts) writeFile(name string, content []byte) error {
+	r.addName(name)
 	return os.WriteFile(filepath.Join(r.out, name), content, 0o644)
 }
 
-// sum is the SHA-256 of a result.
-func (r *results) sum(name string) (string, error) {
+// fileSHA256 returns the SHA-256 checksum of an artifact.
+func (r *artifacts) fileSHA256(name string) (string, error) {
 	f, err := os.Open(filepath.Join(r.out, name))
 	if err != nil {
 		return "", err
@@ -44,18 +44,18 @@ func (r *results) sum(name string) (string, error) {
 	return hex.EncodeToString(hash.Sum(nil)), nil
 }
 
-// packed makes an archive of files: each is one or a folder, with its name in the archive.
-func (r *results) packed(name string, parts ...[2]string) error {
+// writeTarball writes an archive. Each part is the path of a file or directory, followed by the name in the archive.
+func (r *artifacts) writeTarball(name string, parts ...[2]string) error {
 	var content bytes.Buffer
 	gz := gzip.NewWriter(&content)
 	t := tar.NewWriter(gz)
 	for _, part := range parts {
-		if err := pack(t, part[0], part[1], r.when); err != nil {
+		if err := addToTar(t, part[0], part[1], r.commitTime); err != nil {
 			return err
 		}
 	}
 	if err := errors.Join(t.Close(), gz.Close()); err != nil {
 		return err
 	}
-	return r.write(name, content.Bytes())
+	return r.writeFile(name, content.Bytes())
 }

@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// target is a system that programs are built for.
+// target is a platform for which binaries are built.
 type target struct{ os, arch string }
 
 func (t target) String() string { return t.os + "-" + t.arch }
 
-// archive is the name of the archive for the system: `uname -s` and `uname -m` tell it, so one line downloads the right one.
-func (t target) archive() string {
+// archiveName returns the name of the platform's archive. The name follows `uname -s` and `uname -m`, so that one command
+// downloads the right archive.
+func (t target) archiveName() string {
 	machine := map[string]string{"amd64": "x86_64", "arm64": "arm64"}[t.arch]
 	switch {
 	case t.os == "windows":
@@ -27,19 +28,19 @@ func (t target) archive() string {
 	return "conch-" + map[string]string{"linux": "Linux", "darwin": "Darwin"}[t.os] + "-" + machine + ".tar.gz"
 }
 
-// program is a binary with what belongs to it.
-type program struct {
+// builtBinary is a conch binary with its metadata.
+type builtBinary struct {
 	target
-	dir     string // has conch and NOTICE
-	file    string // conch, or conch.exe
-	version string
-	when    time.Time // of the commit
-	info    *debug.BuildInfo
+	dir        string // contains the binary and NOTICE
+	file       string // conch, or conch.exe
+	version    string
+	commitTime time.Time // the timestamp of all packed files
+	info       *debug.BuildInfo
 }
 
-// build compiles conch without cgo, so that it runs on every distribution of its system.
-func build(t target, dir, version string) (*program, error) {
-	p := &program{target: t, dir: dir, file: "conch", version: version}
+// buildBinary compiles conch without cgo, so that the binary runs on every distribution of the platform.
+func buildBinary(t target, dir, version string) (*builtBinary, error) {
+	p := &builtBinary{target: t, dir: dir, file: "conch", version: version}
 	if t.os == "windows" {
 		p.file += ".exe"
 	}
@@ -54,12 +55,12 @@ func build(t target, dir, version string) (*program, error) {
 	if p.info, err = buildinfo.ReadFile(binary); err != nil {
 		return nil, err
 	}
-	committed, err := output("git", "log", "-1", "--format=%cI")
+	committed, err := commandOutput("git", "log", "-1", "--format=%cI")
 	if err == nil {
-		p.when, err = time.Parse(time.RFC3339, committed)
+		p.commitTime, err = time.Parse(time.RFC3339, committed)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("packages are built in a clone of the repository, with git installed: %w", err)
 	}
-	return p, notice(p.info.Deps, filepath.Join(dir, "NOTICE"))
+	return p, writeNotice(p.info.Deps, filepath.Join(dir, "NOTICE"))
 }

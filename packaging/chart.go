@@ -6,8 +6,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// chart packs the Helm chart as `helm package` does. files/kubernetes/conch.yaml is what it makes without settings.
-func chart(r *results, source string) error {
+// buildHelmChart packs the Helm chart as `helm package` does. files/kubernetes/conch.yaml is the chart's output with the
+// default values.
+func buildHelmChart(r *artifacts, source string) error {
 	dir := filepath.Join(source, "packaging", "files", "chart")
 	for file, line := range map[string][2]string{
 		"Chart.yaml":  {"\nversion: " + cli.Release + "\nappVersion: " + cli.Release + "\n", "\nversion: " + r.version + "\nappVersion: " + r.version + "\n"},
@@ -17,5 +18,5 @@ func chart(r *results, source string) error {
 			return err
 		}
 	}
-	return r.packed("conch-"+r.version+".tgz", [2]string{dir, "conch"})
+	return r.writeTarball("conch-"+r.version+".tgz", [2]string{dir, "conch"})
 }

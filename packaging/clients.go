@@ -12,8 +12,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// pythonBuild builds the wheel and the source archive into the directory in its first argument, and prints their names. It calls
-// the build backend of pyproject.toml, which it installs into a temporary directory if Python lacks it.
+// pythonBuild is a script that builds the wheel and the source archive into the directory in the first argument, and
+// prints the file names. The script calls the build backend of pyproject.toml, and installs the backend into a temporary
+// directory if necessary.
 const pythonBuild = `
 import importlib.util, re, subprocess, sys, tempfile
 with tempfile.TemporaryDirectory() as tools:
@@ -25,8 +26,8 @@ with tempfile.TemporaryDirectory() as tools:
     print(build.build_wheel(sys.argv[1]), build.build_sdist(sys.argv[1]))
 `
 
-// pythonClient makes the packages that pip installs.
-func pythonClient(r *results, source string) error {
+// buildPythonClient makes the packages that pip installs.
+func buildPythonClient(r *artifacts, source string) error {
 	dir := filepath.Join(source, "clients", "python")
 	if err := replaceOnce(filepath.Join(dir, "src", "conch", "__init__.py"), `"`+cli.Release+`"`, `"`+pythonVersion(r.version)+`"`); err != nil {
 		return err
@@ -43,18 +44,19 @@ func pythonClient(r *results, source string) error {
 		return fmt.Errorf("python3 needs pip or hatchling to build the client: %w", err)
 	}
 	for _, name := range bytes.Fields(made) {
-		r.add(string(name))
+		r.addName(string(name))
 	}
 	return nil
 }
 
-// pythonVersion spells a version as PEP 440 does: pip takes what follows a hyphen in the name of a wheel for another field.
+// pythonVersion converts a version to the format of PEP 440, because pip treats a hyphen in a wheel's name as a field
+// separator.
 func pythonVersion(version string) string {
 	return strings.NewReplacer("-alpha.", "a", "-beta.", "b", "-rc.", "rc").Replace(version)
 }
 
-// nodeClient makes the package that npm installs: an archive of the files that package.json lists, in the folder package.
-func nodeClient(r *results, source string) error {
+// buildNodeClient builds the npm package, which is an archive of the files that package.json lists, in the directory package.
+func buildNodeClient(r *artifacts, source string) error {
 	dir := filepath.Join(source, "clients", "node")
 	if err := replaceOnce(filepath.Join(dir, "package.json"), `"version": "`+cli.Release+`"`, `"version": "`+r.version+`"`); err != nil {
 		return err
@@ -74,5 +76,5 @@ func nodeClient(r *results, source string) error {
 	for _, name := range append([]string{"package.json"}, about.Files...) {
 		parts = append(parts, [2]string{filepath.Join(dir, name), "package/" + name})
 	}
-	return r.packed(about.Name+"-"+r.version+".tgz", parts...)
+	return r.writeTarball(about.Name+"-"+r.version+".tgz", parts...)
 }

@@ -38,7 +38,7 @@ func composeServices(t *testing.T) map[string]composeService {
 		command = "docker-compose"
 	}
 	var config struct{ Services map[string]composeService }
-	must(t, json.Unmarshal([]byte(bash(t, "files", command+" -f compose.yaml config --format json", "IMAGE=")), &config))
+	must(t, json.Unmarshal([]byte(runBash(t, "files", command+" -f compose.yaml config --format json", "IMAGE=")), &config))
 	return config.Services
 }
 
@@ -63,7 +63,7 @@ func TestComposeCluster(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Skip("this needs root")
 	}
-	services, binary := composeServices(t), filepath.Join(unpacked(t), "conch")
+	services, binary := composeServices(t), filepath.Join(unpackArchive(t), "conch")
 	root := scratchRoot(t)
 	must(t, copyFile(binary, filepath.Join(root, "usr/bin/conch")))
 	script := "chmod 755 /usr/bin/conch; ip link set lo up; trap 'kill $nodes; wait' EXIT\n"
@@ -85,7 +85,7 @@ func TestComposeCluster(t *testing.T) {
 	// The first service listens on 127.0.0.1, which is where the health check connects inside a container.
 	script += "timeout 120 sh -c 'until " + healthChecks[0] + "; do sleep 0.1; done'\n" +
 		"conch lock first --endpoints n2:7654 -- sh -c 'echo token $CONCH_TOKEN'"
-	if out := inside(t, root, script); !strings.Contains(out, "token 1\n") {
+	if out := runInRoot(t, root, script); !strings.Contains(out, "token 1\n") {
 		t.Errorf("the cluster granted no lock:\n%s", out)
 	}
 }

@@ -16,7 +16,7 @@ import (
 func TestCronManifest(t *testing.T) {
 	text, err := os.ReadFile("files/kubernetes/cron.yaml")
 	must(t, err)
-	objects := decoded(t, string(text))
+	objects := decodeManifest(t, string(text))
 	files, template := objects["ConfigMap"].(*core.ConfigMap), objects["Deployment"].(*apps.Deployment).Spec.Template
 	checkRestricted(t, &apps.StatefulSet{Spec: apps.StatefulSetSpec{Template: template}})
 	container, volume := template.Spec.Containers[0], template.Spec.Volumes[0]

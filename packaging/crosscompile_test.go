@@ -26,7 +26,7 @@ func TestOtherSystems(t *testing.T) {
 		}
 		files, checked := token.NewFileSet(), map[string]*types.Package{"unsafe": types.Unsafe}
 		for packages := json.NewDecoder(bytes.NewReader(out)); packages.More(); { // each behind those that it imports
-			p := &listed{checked: checked}
+			p := &listedPackage{checked: checked}
 			must(t, packages.Decode(p))
 			if p.ImportPath == "unsafe" {
 				continue
@@ -49,15 +49,15 @@ func TestOtherSystems(t *testing.T) {
 	}
 }
 
-// listed is a package as go list describes it.
-type listed struct {
+// listedPackage is a package in the output of go list.
+type listedPackage struct {
 	ImportPath, Dir string
 	GoFiles         []string
-	ImportMap       map[string]string // for what the standard library has copies of
+	ImportMap       map[string]string // maps the imports that the standard library vendors
 	checked         map[string]*types.Package
 }
 
-func (p *listed) Import(path string) (*types.Package, error) {
+func (p *listedPackage) Import(path string) (*types.Package, error) {
 	if mapped, ok := p.ImportMap[path]; ok {
 		path = mapped
 	}

@@ -1,6 +1,6 @@
 // Packaging builds the release artifacts: archives of static binaries, Debian and Red Hat packages, a container image, the
-// Helm chart and the client packages. It runs wherever Go runs, and needs neither root nor a daemon. `make package` runs it.
-// `make release` also builds the other files of a release, which parts.go lists.
+// Helm chart and the client packages. The program runs wherever Go runs, and needs neither root nor a daemon. `make
+// package` runs the program. `make release` also builds the other files of a release, which parts.go lists.
 //
 // The tests install only from these artifacts.
 //

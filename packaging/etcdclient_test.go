@@ -34,11 +34,11 @@ func TestBesideEtcdClient(t *testing.T) {
 			t.Run(client+" "+fix, func(t *testing.T) {
 				dir := t.TempDir()
 				must(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(etcdProgram), 0o644))
-				out := bash(t, dir, `go mod init user
+				out := runBash(t, dir, `go mod init user
 go get go.etcd.io/etcd/client/v3@$CLIENT
 go mod edit -require github.com/conch-lock/conch@v0.0.0 -replace "github.com/conch-lock/conch=$CHECKOUT"
 go mod tidy
-`+example(t, "docs/go-client.md", fix)+`go run .
+`+exampleByReason(t, "docs/go-client.md", fix)+`go run .
 go list -m go.etcd.io/etcd/client/v3`, "CLIENT="+client, "CHECKOUT="+checkout)
 				if kept := strings.HasSuffix(out, " "+client+"\n"); kept != strings.HasPrefix(fix, "keeps") {
 					t.Errorf("the program has the wrong version of etcd's client:\n%s", out)

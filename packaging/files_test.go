@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "write files/kubernetes/conch.yaml anew 
 // TestChart: the manifest is what the Helm chart makes without settings.
 func TestChart(t *testing.T) {
 	const manifest = "files/kubernetes/conch.yaml"
-	made := "# kubectl apply -f conch.yaml, or install the Helm chart, of which this is the result.\n" + rendered(t, nil)
+	made := "# kubectl apply -f conch.yaml, or install the Helm chart, of which this is the result.\n" + renderChart(t, nil)
 	if *update {
 		must(t, os.WriteFile(manifest, []byte(made), 0o644))
 	}
@@ -34,13 +34,13 @@ func TestChart(t *testing.T) {
 	if string(b) != made {
 		t.Errorf("%s differs from the chart: go test . -run TestChart -update", manifest)
 	}
-	other := rendered(t, map[string]any{
+	other := renderChart(t, map[string]any{
 		"imagePullSecrets": []map[string]string{{"name": "login"}}, "replicas": 5, "scheme": "HTTPS", "storageClass": "fast", "env": []map[string]string{{"name": "CONCH_CERT", "value": "/tls/tls.crt"}},
 		"volumes": []map[string]any{{"name": "tls", "secret": map[string]string{"secretName": "conch"}}}, "volumeMounts": []map[string]string{{"name": "tls", "mountPath": "/tls"}},
 	})
-	set := decoded(t, other)["StatefulSet"].(*apps.StatefulSet)
+	set := decodeManifest(t, other)["StatefulSet"].(*apps.StatefulSet)
 	checkRestricted(t, set)
-	checkRestricted(t, decoded(t, made)["StatefulSet"].(*apps.StatefulSet))
+	checkRestricted(t, decodeManifest(t, made)["StatefulSet"].(*apps.StatefulSet))
 	pod := set.Spec.Template.Spec
 	if c := pod.Containers[0]; *set.Spec.Replicas != 5 || pod.ImagePullSecrets[0].Name != "login" || c.LivenessProbe.HTTPGet.Scheme != "HTTPS" || c.Env[len(c.Env)-1].Value != "/tls/tls.crt" ||
 		c.VolumeMounts[1].Name != "tls" || pod.Volumes[0].Secret.SecretName != "conch" || *set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName != "fast" {
@@ -60,8 +60,9 @@ func checkRestricted(t *testing.T, set *apps.StatefulSet) {
 	}
 }
 
-// rendered is what Helm makes of the chart as the release conch. Its templates are those of Go with the functions of sprig.
-func rendered(t *testing.T, settings map[string]any) string {
+// renderChart renders the chart as Helm does for the release name conch. Helm's templates are Go templates with the
+// functions of sprig.
+func renderChart(t *testing.T, settings map[string]any) string {
 	t.Helper()
 	text, err := os.ReadFile("files/chart/values.yaml")
 	must(t, err)
@@ -107,14 +108,14 @@ func TestUnitsKeepRestarting(t *testing.T) {
 func TestKubernetes(t *testing.T) {
 	b, err := os.ReadFile("files/kubernetes/conch.yaml")
 	must(t, err)
-	pod := decoded(t, string(b))["StatefulSet"].(*apps.StatefulSet).Spec.Template.Spec.Containers[0]
+	pod := decodeManifest(t, string(b))["StatefulSet"].(*apps.StatefulSet).Spec.Template.Spec.Containers[0]
 	if pod.StartupProbe == nil || pod.StartupProbe.PeriodSeconds*pod.StartupProbe.FailureThreshold < 600 {
 		t.Error("a node that reads a large state is killed")
 	}
 }
 
-// decoded are the objects of a manifest by their kind; of several, the last one.
-func decoded(t *testing.T, manifest string) map[string]any {
+// decodeManifest returns the objects of a manifest by kind. If a kind occurs several times, the last object is returned.
+func decodeManifest(t *testing.T, manifest string) map[string]any {
 	t.Helper()
 	kinds := map[string]func() any{
 		"v1 Service":                               func() any { return &core.Service{} },

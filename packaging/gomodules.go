@@ -12,12 +12,12 @@ import (
 	"golang.org/x/mod/zip"
 )
 
-// required is the version of Conch that a module beside it needs.
-var required = regexp.MustCompile(`github\.com/conch-lock/conch v\S+`)
+// conchRequirement matches the version of Conch that a nested module requires in its go.mod.
+var conchRequirement = regexp.MustCompile(`github\.com/conch-lock/conch v\S+`)
 
-// goModules makes the folder of a Go module proxy with the modules that people import: with it `go get` works where the
-// repository cannot be reached (https://go.dev/ref/mod#goproxy-protocol).
-func goModules(r *results, source string) error {
+// buildGoModules builds a Go module proxy directory with the importable modules. With that directory, `go get` works where
+// the repository is unreachable (https://go.dev/ref/mod#goproxy-protocol).
+func buildGoModules(r *artifacts, source string) error {
 	proxy, version := filepath.Join(filepath.Dir(source), "goproxy"), "v"+r.version
 	for path, below := range map[string]string{"github.com/conch-lock/conch": ".", "github.com/conch-lock/conch/sdk/gocron": "sdk/gocron"} {
 		dir, to := filepath.Join(source, below), filepath.Join(proxy, path, "@v")
@@ -25,7 +25,7 @@ func goModules(r *results, source string) error {
 		if err != nil {
 			return err
 		}
-		mod = required.ReplaceAll(mod, []byte("github.com/conch-lock/conch "+version))
+		mod = conchRequirement.ReplaceAll(mod, []byte("github.com/conch-lock/conch "+version))
 		if err := os.WriteFile(filepath.Join(dir, "go.mod"), mod, 0o644); err != nil {
 			return err
 		}
@@ -33,7 +33,7 @@ func goModules(r *results, source string) error {
 		if err := zip.CreateFromDir(&content, module.Version{Path: path, Version: version}, dir); err != nil {
 			return err
 		}
-		info, err := json.Marshal(map[string]string{"Version": version, "Time": r.when.UTC().Format(time.RFC3339)})
+		info, err := json.Marshal(map[string]string{"Version": version, "Time": r.commitTime.UTC().Format(time.RFC3339)})
 		if err != nil {
 			return err
 		}
@@ -46,5 +46,5 @@ func goModules(r *results, source string) error {
 			}
 		}
 	}
-	return r.packed("conch-"+r.version+"-goproxy.tar.gz", [2]string{proxy, "goproxy"})
+	return r.writeTarball("conch-"+r.version+"-goproxy.tar.gz", [2]string{proxy, "goproxy"})
 }

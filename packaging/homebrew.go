@@ -5,26 +5,27 @@ import (
 	"text/template"
 )
 
-// formula makes the file with which Homebrew installs the archives of this release. It belongs into the repository of a tap.
-func formula(r *results, _ string) error {
+// buildHomebrewFormula writes the formula with which Homebrew installs the archives of this release. The formula belongs
+// in the repository of a tap.
+func buildHomebrewFormula(r *artifacts, _ string) error {
 	type download struct{ URL, Sum string }
 	page := struct {
 		Version, Address string
-		Systems          map[string]map[string]download // by Homebrew's names
-	}{r.version, address, map[string]map[string]download{}}
-	for _, p := range r.built {
+		Systems          map[string]map[string]download // keyed by Homebrew's platform names
+	}{r.version, repositoryURL, map[string]map[string]download{}}
+	for _, p := range r.binaries {
 		system := map[string]string{"darwin": "macos", "linux": "linux"}[p.os]
 		if system == "" {
 			continue
 		}
-		sum, err := r.sum(p.archive())
+		sum, err := r.fileSHA256(p.archiveName())
 		if err != nil {
 			return err
 		}
 		if page.Systems[system] == nil {
 			page.Systems[system] = map[string]download{}
 		}
-		page.Systems[system][map[string]string{"amd64": "intel", "arm64": "arm"}[p.arch]] = download{address + "/releases/download/v" + r.version + "/" + p.archive(), sum}
+		page.Systems[system][map[string]string{"amd64": "intel", "arm64": "arm"}[p.arch]] = download{repositoryURL + "/releases/download/v" + r.version + "/" + p.archiveName(), sum}
 	}
 	var text bytes.Buffer
 	t, err := template.ParseFiles("files/conch.rb")
@@ -34,5 +35,5 @@ func formula(r *results, _ string) error {
 	if err != nil {
 		return err
 	}
-	return r.write("conch.rb", text.Bytes())
+	return r.writeFile("conch.rb", text.Bytes())
 }

@@ -21,13 +21,13 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// nobody is the user that a container runs as. It owns the folder of the data.
-const nobody = 65532
+// containerUID is the user that a container runs as. This user owns the data directory.
+const containerUID = 65532
 
-// image builds an OCI image with a program for each architecture, in one archive that
-// `docker load`, `podman load` and `skopeo copy oci-archive:` read.
-func image(r *results) error {
-	programs := slices.DeleteFunc(slices.Clone(r.built), func(p *program) bool { return p.os != "linux" })
+// buildImageArchive builds an OCI image for each architecture, in one archive that `docker load`, `podman load` and
+// `skopeo copy oci-archive:` read.
+func buildImageArchive(r *artifacts) error {
+	programs := slices.DeleteFunc(slices.Clone(r.binaries), func(p *builtBinary) bool { return p.os != "linux" })
 	if len(programs) == 0 {
 		return nil
 	}
@@ -35,7 +35,7 @@ func image(r *results) error {
 	platforms := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	var saved []savedImage
 	for _, p := range programs {
-		img, err := imageOf(p)
+		img, err := buildImage(p)
 		if err != nil {
 			return err
 		}
@@ -46,12 +46,12 @@ func image(r *results) error {
 		if err != nil {
 			return err
 		}
-		s := savedImage{Config: blob(manifest.Config), RepoTags: []string{name + "-" + p.arch}}
+		s := savedImage{Config: blobPath(manifest.Config), RepoTags: []string{name + "-" + p.arch}}
 		if len(programs) == 1 { // The chart and the Compose file use the name without an architecture.
 			s.RepoTags = append(s.RepoTags, name)
 		}
 		for _, layer := range manifest.Layers {
-			s.Layers = append(s.Layers, blob(layer))
+			s.Layers = append(s.Layers, blobPath(layer))
 		}
 		saved = append(saved, s)
 	}
@@ -79,13 +79,13 @@ func image(r *results) error {
 	}
 	defer f.Close()
 	t := tar.NewWriter(f)
-	if err := pack(t, dir, "", r.when); err != nil {
+	if err := addToTar(t, dir, "", r.commitTime); err != nil {
 		return err
 	}
 	if err := t.Close(); err != nil {
 		return err
 	}
-	r.add(filepath.Base(f.Name()))
+	r.addName(filepath.Base(f.Name()))
 	return f.Close()
 }
 
@@ -97,31 +97,31 @@ type savedImage struct {
 	Layers   []string
 }
 
-// blob is the path of a part of an image.
-func blob(d v1.Descriptor) string { return "blobs/" + d.Digest.Algorithm + "/" + d.Digest.Hex }
+// blobPath returns the path of a blob in the image archive.
+func blobPath(d v1.Descriptor) string { return "blobs/" + d.Digest.Algorithm + "/" + d.Digest.Hex }
 
-// imageOf has conch, its licenses, the public authorities for certificates and an empty folder for the data, and nothing else:
-// no shell, no package manager.
-func imageOf(p *program) (v1.Image, error) {
+// buildImage returns an image with only conch, its licenses, the public CA certificates and an empty data directory. The
+// image has no shell and no package manager.
+func buildImage(p *builtBinary) (v1.Image, error) {
 	var content bytes.Buffer
 	t := tar.NewWriter(&content)
 	for _, folder := range []tar.Header{
-		{Name: "tmp/", Mode: 0o1777}, {Name: "data/", Mode: 0o700, Uid: nobody, Gid: nobody},
+		{Name: "tmp/", Mode: 0o1777}, {Name: "data/", Mode: 0o700, Uid: containerUID, Gid: containerUID},
 	} {
-		folder.Typeflag, folder.ModTime = tar.TypeDir, p.when
+		folder.Typeflag, folder.ModTime = tar.TypeDir, p.commitTime
 		if err := t.WriteHeader(&folder); err != nil {
 			return nil, err
 		}
 	}
-	if err := authorities(filepath.Join(p.dir, "authorities.pem")); err != nil {
+	if err := writeCABundle(filepath.Join(p.dir, "authorities.pem")); err != nil {
 		return nil, err
 	}
 	for _, file := range [][2]string{{"conch", "usr/bin/conch"}, {"NOTICE", "usr/share/doc/conch/NOTICE"}, {"authorities.pem", "etc/ssl/certs/ca-certificates.crt"}} {
-		if err := pack(t, filepath.Join(p.dir, file[0]), file[1], p.when); err != nil {
+		if err := addToTar(t, filepath.Join(p.dir, file[0]), file[1], p.commitTime); err != nil {
 			return nil, err
 		}
 	}
-	if err := errors.Join(pack(t, "../LICENSE", "usr/share/doc/conch/LICENSE", p.when), t.Close()); err != nil {
+	if err := errors.Join(addToTar(t, "../LICENSE", "usr/share/doc/conch/LICENSE", p.commitTime), t.Close()); err != nil {
 		return nil, err
 	}
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(content.Bytes())), nil },
@@ -130,12 +130,12 @@ func imageOf(p *program) (v1.Image, error) {
 		return nil, err
 	}
 	img, err := mutate.ConfigFile(mutate.MediaType(empty.Image, types.OCIManifestSchema1), &v1.ConfigFile{
-		OS: p.os, Architecture: p.arch, Created: v1.Time{Time: p.when}, RootFS: v1.RootFS{Type: "layers"},
+		OS: p.os, Architecture: p.arch, Created: v1.Time{Time: p.commitTime}, RootFS: v1.RootFS{Type: "layers"},
 		Config: v1.Config{
 			Entrypoint: []string{"/usr/bin/conch"},
 			// The node advertises the container's host name, which other containers of its network can resolve.
 			Cmd:          []string{"serve", "--data-dir", "/data", "--listen-client", "0.0.0.0:7654", "--advertise-client", ":7654"},
-			User:         fmt.Sprintf("%d:%[1]d", nobody),
+			User:         fmt.Sprintf("%d:%[1]d", containerUID),
 			Volumes:      map[string]struct{}{"/data": {}},
 			ExposedPorts: map[string]struct{}{"7654/tcp": {}, "7754/tcp": {}},
 			Labels: map[string]string{
@@ -149,12 +149,12 @@ func imageOf(p *program) (v1.Image, error) {
 		return nil, err
 	}
 	img = mutate.ConfigMediaType(img, types.OCIConfigJSON)
-	return mutate.Append(img, mutate.Addendum{Layer: layer, MediaType: types.OCILayer, History: v1.History{Created: v1.Time{Time: p.when}, CreatedBy: "make package"}})
+	return mutate.Append(img, mutate.Addendum{Layer: layer, MediaType: types.OCILayer, History: v1.History{Created: v1.Time{Time: p.commitTime}, CreatedBy: "make package"}})
 }
 
-// authorities writes those that browsers trust, with which conch verifies issuers of tokens and stores of backups. One whose
-// certificates are only trusted up to a date is left out, since a file cannot say that.
-func authorities(file string) error {
+// writeCABundle writes the CA certificates that browsers trust, which conch uses to verify token issuers and backup
+// stores. A CA that is only trusted up to a date is left out, because a PEM file cannot express that constraint.
+func writeCABundle(file string) error {
 	var text bytes.Buffer
 	for root := range bundle.Roots() {
 		if root.Constraint != nil {

@@ -32,13 +32,13 @@ func TestImage(t *testing.T) {
 			t.Fatalf("tar: %v\n%s", err, out)
 		}
 	}
-	archive, err := os.Open(filepath.Join(packed(t), "conch-"+version+"-image.tar"))
+	archive, err := os.Open(filepath.Join(buildTestRelease(t), "conch-"+testVersion+"-image.tar"))
 	must(t, err)
 	defer archive.Close()
 	unpack(filepath.Join(dir, "layout"), archive)
 
-	if saved, err := os.ReadFile(filepath.Join(dir, "layout", "manifest.json")); err != nil || !strings.Contains(string(saved), `"conch:`+version+`"`) {
-		t.Errorf("docker load does not name the image conch:%s: %s, %v", version, saved, err)
+	if saved, err := os.ReadFile(filepath.Join(dir, "layout", "manifest.json")); err != nil || !strings.Contains(string(saved), `"conch:`+testVersion+`"`) {
+		t.Errorf("docker load does not name the image conch:%s: %s, %v", testVersion, saved, err)
 	}
 	index, err := layout.ImageIndexFromPath(filepath.Join(dir, "layout"))
 	must(t, err)

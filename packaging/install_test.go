@@ -19,7 +19,7 @@ func TestInstall(t *testing.T) {
 		t.Skip("this needs dpkg and root")
 	}
 	root := scratchRoot(t)
-	content, err := os.ReadFile(filepath.Join(packed(t), "conch_"+version+"_"+runtime.GOARCH+".deb"))
+	content, err := os.ReadFile(filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"))
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(root, "conch.deb"), content, 0o644))
 	unit := func(name, key string) string {
@@ -29,7 +29,7 @@ func TestInstall(t *testing.T) {
 		value, _, _ := strings.Cut(rest, "\n")
 		return value
 	}
-	in := func(script string) string { t.Helper(); return inside(t, root, script) }
+	in := func(script string) string { t.Helper(); return runInRoot(t, root, script) }
 
 	if out := in("dpkg -i /conch.deb"); !strings.Contains(out, "systemctl enable --now conch") {
 		t.Errorf("installing says: %s", out)
@@ -66,8 +66,8 @@ wait $! $node
 	in("dpkg -P conch && ! test -e /etc/conch.toml && test -d /var/lib/conch/cells")
 }
 
-// inside runs a script in a root, with a network of its own, so that no port is taken.
-func inside(t *testing.T, root, script string) string {
+// runInRoot runs a script in a root file system. The script has its own network namespace, so that all ports are free.
+func runInRoot(t *testing.T, root, script string) string {
 	t.Helper()
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir = "/"
@@ -79,7 +79,7 @@ func inside(t *testing.T, root, script string) string {
 	return string(out)
 }
 
-// scratchRoot is a copy of this system that disappears after the test.
+// scratchRoot returns a copy of this system's root file system, which is removed after the test.
 func scratchRoot(t *testing.T) string {
 	t.Helper()
 	top := t.TempDir()

@@ -16,8 +16,8 @@ var javaModules = []struct{ dir, artifact string }{
 	{".", "conch-parent"}, {"client", "conch-client"}, {"shedlock", "conch-shedlock"}, {"spring-integration", "conch-spring-integration"},
 }
 
-// javaClient makes the jars of the Java client, with their sources and POMs.
-func javaClient(r *results, source string) error {
+// buildJavaClient makes the jars of the Java client, with their sources and POMs.
+func buildJavaClient(r *artifacts, source string) error {
 	root := filepath.Join(source, "clients", "java")
 	for _, module := range javaModules {
 		pom := filepath.Join(root, module.dir, "pom.xml")
@@ -37,7 +37,7 @@ func javaClient(r *results, source string) error {
 			files = append(files, [2]string{built + ".jar", name + ".jar"}, [2]string{built + "-sources.jar", name + "-sources.jar"})
 		}
 		for _, file := range files {
-			r.add(file[1])
+			r.addName(file[1])
 			if err := copyFile(filepath.Join(root, module.dir, file[0]), filepath.Join(r.out, file[1])); err != nil {
 				return err
 			}

@@ -14,9 +14,9 @@ import (
 // TestJavaPackages builds the jars for a pre-release. A class outside the client's package could conflict with an application's.
 func TestJavaPackages(t *testing.T) {
 	requirePrograms(t, "mvn")
-	r, source := &results{out: t.TempDir(), version: "9.0.0-rc.1"}, t.TempDir()
+	r, source := &artifacts{out: t.TempDir(), version: "9.0.0-rc.1"}, t.TempDir()
 	must(t, copySources(source))
-	must(t, javaClient(r, source))
+	must(t, buildJavaClient(r, source))
 	for _, suffix := range []string{".pom", ".jar", "-sources.jar"} {
 		if name := "conch-client-9.0.0-rc.1" + suffix; !slices.Contains(r.names, name) {
 			t.Errorf("%s is not among %q", name, r.names)

@@ -20,9 +20,9 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
-// pods run the container of the manifest as Kubernetes does: with its arguments and environment, the names of the pods, a
-// volume for each, and the account that asks about the StatefulSet.
-type pods struct {
+// podRunner runs the manifest's container as Kubernetes does: with the container's arguments and environment, the pod
+// names, a volume for each pod, and a service account that can read the StatefulSet.
+type podRunner struct {
 	t         *testing.T
 	root      string
 	container core.Container
@@ -30,11 +30,11 @@ type pods struct {
 	running   map[int]*exec.Cmd
 }
 
-func newPods(t *testing.T) *pods {
+func newPodRunner(t *testing.T) *podRunner {
 	text, err := os.ReadFile("files/kubernetes/conch.yaml")
 	must(t, err)
-	p := &pods{t: t, root: scratchRoot(t), running: map[int]*exec.Cmd{}}
-	p.container = decoded(t, string(text))["StatefulSet"].(*apps.StatefulSet).Spec.Template.Spec.Containers[0]
+	p := &podRunner{t: t, root: scratchRoot(t), running: map[int]*exec.Cmd{}}
+	p.container = decodeManifest(t, string(text))["StatefulSet"].(*apps.StatefulSet).Spec.Template.Spec.Containers[0]
 	api := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/apis/apps/v1/namespaces/default/statefulsets/conch" || r.Header.Get("Authorization") != "Bearer secret" {
 			http.Error(w, "forbidden", http.StatusForbidden)
@@ -54,28 +54,28 @@ func newPods(t *testing.T) *pods {
 	}
 	names := ""
 	for i := range 5 {
-		names += fmt.Sprintf("%s conch-%d.conch-nodes conch-%[2]d.conch-nodes.default.svc\n", address4(i), i)
+		names += fmt.Sprintf("%s conch-%d.conch-nodes conch-%[2]d.conch-nodes.default.svc\n", podAddress(i), i)
 	}
 	must(t, os.WriteFile(filepath.Join(p.root, "etc/hosts"), []byte(names), 0o644))
-	copyTo(t, filepath.Join(unpacked(t), "conch"), filepath.Join(p.root, "usr/bin/conch"))
+	copyTo(t, filepath.Join(unpackArchive(t), "conch"), filepath.Join(p.root, "usr/bin/conch"))
 	must(t, os.Chmod(filepath.Join(p.root, "usr/bin/conch"), 0o755))
 	t.Cleanup(func() {
 		for i := range p.running {
 			_ = p.running[i].Process.Kill()
-			_ = p.running[i].Wait() // it was killed
+			_ = p.running[i].Wait() // The process was killed.
 		}
 	})
 	return p
 }
 
-// address4 is the address of a pod, on loopback and used by no other program.
-func address4(pod int) string {
+// podAddress returns a loopback address for a pod, which no other program uses.
+func podAddress(pod int) string {
 	pid := os.Getpid()
 	return fmt.Sprintf("127.%d.%d.%d", 1+pid/250%250, 1+pid%250, pod+1)
 }
 
-// start starts a pod, on its own volume.
-func (p *pods) start(i int) {
+// startPod starts a pod on the pod's own volume.
+func (p *podRunner) startPod(i int) {
 	p.t.Helper()
 	volume := fmt.Sprintf("/volume-%d", i)
 	must(p.t, os.MkdirAll(filepath.Join(p.root, volume), 0o700))
@@ -83,13 +83,13 @@ func (p *pods) start(i int) {
 	values := map[string]string{"metadata.name": fmt.Sprintf("conch-%d", i), "metadata.namespace": "default"}
 	cmd := exec.Command("/usr/bin/conch", p.container.Args...)
 	cmd.Dir, cmd.Env = "/", []string{"GOTRACEBACK=all"}
-	var known []string // names and values, to be put into later ones
+	var known []string // pairs of name and value, which are substituted into later values
 	for _, e := range p.container.Env {
 		value := e.Value
 		if e.ValueFrom != nil {
 			value = values[e.ValueFrom.FieldRef.FieldPath]
 		}
-		value = strings.NewReplacer(append(known, "0.0.0.0", address4(i), "/data", volume)...).Replace(value)
+		value = strings.NewReplacer(append(known, "0.0.0.0", podAddress(i), "/data", volume)...).Replace(value)
 		known = append(known, "$("+e.Name+")", value)
 		cmd.Env = append(cmd.Env, e.Name+"="+value)
 	}
@@ -102,8 +102,8 @@ func (p *pods) start(i int) {
 	p.running[i] = cmd
 }
 
-// stop has Kubernetes end pods at the same time.
-func (p *pods) stop(list ...int) {
+// stopPods stops pods at the same time, as Kubernetes does.
+func (p *podRunner) stopPods(list ...int) {
 	p.t.Helper()
 	for _, i := range list {
 		must(p.t, p.running[i].Process.Signal(syscall.SIGTERM))
@@ -116,13 +116,13 @@ func (p *pods) stop(list ...int) {
 	}
 }
 
-// await waits until the cluster has members with these names, and all are healthy.
-func (p *pods) await(what string, names ...string) {
+// waitForMembers waits until the cluster has members with the given names, and all members are healthy.
+func (p *podRunner) waitForMembers(what string, names ...string) {
 	p.t.Helper()
 	want, said := strings.Join(names, "\n")+"\n", ""
 	for end := time.Now().Add(2 * time.Minute); said != want; time.Sleep(50 * time.Millisecond) {
 		cmd := exec.Command("sh", "-c", `conch members ls -o json | jq -r 'select(.healthy and .awaits_vote != true) | .name'`)
-		cmd.Env = append(os.Environ(), "PATH="+filepath.Join(p.root, "usr/bin")+":"+os.Getenv("PATH"), "CONCH_ENDPOINTS="+address4(0)+":7654")
+		cmd.Env = append(os.Environ(), "PATH="+filepath.Join(p.root, "usr/bin")+":"+os.Getenv("PATH"), "CONCH_ENDPOINTS="+podAddress(0)+":7654")
 		out, err := cmd.CombinedOutput()
 		if said = string(out); time.Now().After(end) {
 			logs, _ := exec.Command("sh", "-c", "tail -n 15 "+p.root+"/log-*").CombinedOutput()
@@ -136,31 +136,31 @@ func TestScaling(t *testing.T) {
 	if _, err := exec.LookPath("jq"); err != nil || os.Getuid() != 0 {
 		t.Skip("this needs jq and root")
 	}
-	p := newPods(t)
+	p := newPodRunner(t)
 	p.replicas.Store(3)
 	for i := range 3 {
-		p.start(i)
+		p.startPod(i)
 	}
 	three := []string{"conch-0", "conch-1", "conch-2"}
-	p.await("the first start", three...)
-	p.stop(2)
-	p.start(2)
-	p.await("a restart, or another machine", three...)
+	p.waitForMembers("the first start", three...)
+	p.stopPods(2)
+	p.startPod(2)
+	p.waitForMembers("a restart, or another machine", three...)
 	p.replicas.Store(0)
-	p.stop(0, 1, 2)
+	p.stopPods(0, 1, 2)
 	p.replicas.Store(3)
 	for i := range 3 {
-		p.start(i)
+		p.startPod(i)
 	}
-	p.await("scaled to 0 and back", three...)
+	p.waitForMembers("scaled to 0 and back", three...)
 	p.replicas.Store(2)
-	p.stop(2)
-	p.await("scaled down", "conch-0", "conch-1")
+	p.stopPods(2)
+	p.waitForMembers("scaled down", "conch-0", "conch-1")
 	p.replicas.Store(4)
-	p.start(2)
-	p.start(3)
-	p.await("scaled up", append(three, "conch-3")...)
+	p.startPod(2)
+	p.startPod(3)
+	p.waitForMembers("scaled up", append(three, "conch-3")...)
 	p.replicas.Store(1)
-	p.stop(1, 2, 3)
-	p.await("scaled down to one", "conch-0")
+	p.stopPods(1, 2, 3)
+	p.waitForMembers("scaled down to one", "conch-0")
 }

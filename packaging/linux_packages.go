@@ -10,8 +10,8 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm"
 )
 
-// system builds the package for the package manager of a distribution, signed if there is a key.
-func system(r *results, p *program, shared, format string, key *signer) error {
+// buildLinuxPackage builds a Debian or Red Hat package, and signs the package if key is set.
+func buildLinuxPackage(r *artifacts, p *builtBinary, shared, format string, key *signer) error {
 	variables := map[string]string{"ARCH": p.arch, "VERSION": p.version, "BUILD": p.dir, "SHARED": shared}
 	config, err := nfpm.ParseFileWithEnvMapping("conch.yaml", func(name string) string { return variables[name] })
 	if err != nil {
@@ -21,7 +21,7 @@ func system(r *results, p *program, shared, format string, key *signer) error {
 	if err != nil {
 		return err
 	}
-	info.MTime = p.when
+	info.MTime = p.commitTime
 	if key != nil {
 		signature := nfpm.PackageSignature{KeyFile: key.file, KeyPassphrase: key.passphrase}
 		info.Deb.Signature.PackageSignature, info.RPM.Signature.PackageSignature = signature, signature
@@ -31,7 +31,7 @@ func system(r *results, p *program, shared, format string, key *signer) error {
 	if err != nil {
 		return err
 	}
-	// GitHub renames a file with the tilde of a pre-release, and SHA256SUMS would not find it.
+	// GitHub renames a file whose name has the tilde of a pre-release, and SHA256SUMS would then not match.
 	name := strings.ReplaceAll(packager.ConventionalFileName(info), "~", "-")
 	f, err := os.Create(filepath.Join(r.out, name))
 	if err != nil {
@@ -41,6 +41,6 @@ func system(r *results, p *program, shared, format string, key *signer) error {
 	if err := packager.Package(info, f); err != nil {
 		return err
 	}
-	r.add(name)
+	r.addName(name)
 	return f.Close()
 }

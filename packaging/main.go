@@ -12,8 +12,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// targets are the systems that archives are built for. Packages and the image exist for
-// those with Linux.
+// targets are the platforms for which archives are built. Packages and the image are built for the Linux targets.
 var targets = []target{
 	{"linux", "amd64"}, {"linux", "arm64"}, {"darwin", "amd64"}, {"darwin", "arm64"}, {"windows", "amd64"}, {"windows", "arm64"},
 }
@@ -24,12 +23,12 @@ func main() {
 	whole := flag.Bool("release", false, "make everything that the page of a release has, for -version or the tag of the clone")
 	version := flag.String("version", "", "version of a release, such as 1.0.0")
 	flag.Parse()
-	wanted, err := choose(*only)
+	wanted, err := selectTargets(*only)
 	if err == nil && *whole {
-		err = committed("..")
+		err = requireCleanTree("..")
 	}
 	if err == nil {
-		err = run(*out, wanted, *whole, *version, checkout)
+		err = buildArtifacts(*out, wanted, *whole, *version, exportCommit)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "packaging:", err)
@@ -37,8 +36,8 @@ func main() {
 	}
 }
 
-// choose returns the targets with the names in a list; all if it is empty.
-func choose(list string) (some []target, err error) {
+// selectTargets returns the targets that a list names, or all targets if the list is empty.
+func selectTargets(list string) (some []target, err error) {
 	if strings.TrimSpace(list) == "" {
 		return targets, nil
 	}
@@ -55,12 +54,12 @@ func choose(list string) (some []target, err error) {
 	return some, nil
 }
 
-func run(out string, targets []target, whole bool, version string, checkout func(dir string) error) (err error) {
-	r := &results{out: out, version: cli.Release}
+func buildArtifacts(out string, targets []target, whole bool, version string, checkout func(dir string) error) (err error) {
+	r := &artifacts{out: out, version: cli.Release}
 	var key *signer
 	if whole {
-		if r.version, err = releasedAs(version); err == nil {
-			key, err = signerOf(os.Getenv)
+		if r.version, err = releaseVersion(version); err == nil {
+			key, err = loadSigner(os.Getenv)
 		}
 		if err != nil {
 			return err
@@ -74,34 +73,34 @@ func run(out string, targets []target, whole bool, version string, checkout func
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return err
 	}
-	if err := tidy(out); err != nil {
+	if err := removeOldArtifacts(out); err != nil {
 		return err
 	}
 	shared := filepath.Join(work, "shared")
 	for i, t := range targets {
-		p, err := build(t, filepath.Join(work, t.String()), r.version)
+		p, err := buildBinary(t, filepath.Join(work, t.String()), r.version)
 		if err != nil {
 			return fmt.Errorf("%s: %w", t, err)
 		}
-		r.when, r.built = p.when, append(r.built, p)
+		r.commitTime, r.binaries = p.commitTime, append(r.binaries, p)
 		if i == 0 {
-			if err := manuals(shared, p.when); err != nil {
+			if err := writeManPages(shared, p.commitTime); err != nil {
 				return fmt.Errorf("manuals: %w", err)
 			}
 		}
-		if err := archive(r, p, shared); err != nil {
+		if err := buildArchive(r, p, shared); err != nil {
 			return fmt.Errorf("archive for %s: %w", t, err)
 		}
 		if t.os != "linux" {
 			continue
 		}
 		for _, format := range []string{"deb", "rpm"} {
-			if err := system(r, p, shared, format, key); err != nil {
+			if err := buildLinuxPackage(r, p, shared, format, key); err != nil {
 				return fmt.Errorf("%s for %s: %w", format, t, err)
 			}
 		}
 	}
-	if err := image(r); err != nil {
+	if err := buildImageArchive(r); err != nil {
 		return fmt.Errorf("image: %w", err)
 	}
 	source := filepath.Join(work, "source")
@@ -116,7 +115,7 @@ func run(out string, targets []target, whole bool, version string, checkout func
 	if err := buildParts(r, source, sourceParts(whole)); err != nil {
 		return err
 	}
-	if err := r.sums(); err != nil || !whole {
+	if err := r.writeChecksums(); err != nil || !whole {
 		return err
 	}
 	if key == nil {
@@ -124,5 +123,5 @@ func run(out string, targets []target, whole bool, version string, checkout func
 		return nil
 	}
 	fmt.Printf("signed by %X\n", key.key.PrimaryKey.Fingerprint)
-	return key.sign(out, sumsFile)
+	return key.signFile(out, sumsFile)
 }

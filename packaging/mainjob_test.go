@@ -17,8 +17,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// Each worker takes the lock "ledger" repeatedly until the file "stop" exists. While it holds the lock, it appends
-// "begin NAME TOKEN" and, after some work, "end NAME TOKEN" to the file "ledger".
+// Each worker acquires the lock "ledger" repeatedly until the file "stop" exists. While holding the lock, the worker
+// appends "begin NAME TOKEN" and, after some work, "end NAME TOKEN" to the file "ledger".
 const (
 	shellWorker = `while [ ! -e stop ]; do
 	conch lock ledger -- sh -c 'echo begin $NAME $CONCH_TOKEN >>ledger; sleep 0.02; echo end $NAME $CONCH_TOKEN >>ledger'
@@ -48,14 +48,14 @@ while (!existsSync("stop")) {
 // the installation. The installations from a git URL use the last commit.
 func TestMainJob(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a release, and installs from a clone of the repository")
-	release, repository := packed(t), "file://"+bareClone(t)
+	release, repository := buildTestRelease(t), "file://"+bareClone(t)
 	const (
 		pip = "python3 -m venv env; env/bin/pip install --quiet --disable-pip-version-check "
 		npm = "npm init -y >/dev/null; npm install --no-audit --no-fund "
 	)
 	// documented returns the line of the installation guide that starts with a command, with the URL of the local repository.
 	documented := func(command string) string {
-		lines := strings.ReplaceAll(example(t, "docs/installation.md", "needs the repository"), address, repository)
+		lines := strings.ReplaceAll(exampleByReason(t, "docs/installation.md", "needs the repository"), repositoryURL, repository)
 		_, rest, ok := strings.Cut("\n"+lines, "\n"+command)
 		if !ok {
 			t.Fatalf("docs/installation.md does not show %q", command)
@@ -70,28 +70,28 @@ func TestMainJob(t *testing.T) {
 		binDir      string // where install puts conch; empty for a client library
 		worker      string
 	}{
-		{"deb", "dpkg-deb", `dpkg-deb -x "$RELEASE"/conch_*.deb root; root/usr/bin/conch version`, version, "root/usr/bin", shellWorker},
-		{"archive", "tar", `tar xzf "$RELEASE"/` + target{runtime.GOOS, runtime.GOARCH}.archive() + "; conch/conch version", version, "conch", shellWorker},
-		{"wheel", "python3", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, version, "", pythonWorker},
-		{"sdist", "python3", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, version, "", pythonWorker},
-		{"npm tarball", "npm", npm + `--offline "$RELEASE"/conch-client-*.tgz; npm ls`, version, "", nodeWorker},
+		{"deb", "dpkg-deb", `dpkg-deb -x "$RELEASE"/conch_*.deb root; root/usr/bin/conch version`, testVersion, "root/usr/bin", shellWorker},
+		{"archive", "tar", `tar xzf "$RELEASE"/` + target{runtime.GOOS, runtime.GOARCH}.archiveName() + "; conch/conch version", testVersion, "conch", shellWorker},
+		{"wheel", "python3", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, testVersion, "", pythonWorker},
+		{"sdist", "python3", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, testVersion, "", pythonWorker},
+		{"npm tarball", "npm", npm + `--offline "$RELEASE"/conch-client-*.tgz; npm ls`, testVersion, "", nodeWorker},
 		{"pip from git", "python3", pip + documented("pip install ") + "\nenv/bin/pip list", cli.Release, "", pythonWorker},
 		{"npm from git", "npm", npm + documented("npm install ") + "\nnpm ls", cli.Release, "", nodeWorker},
-		{"go install from git", "go", "git config --global url." + repository + ".insteadOf " + address +
+		{"go install from git", "go", "git config --global url." + repository + ".insteadOf " + repositoryURL +
 			"\nGOPRIVATE=github.com/conch-lock GOBIN=$PWD/bin go install " + documented("go install ") + "\nbin/conch version", cli.Release, "bin", shellWorker},
 	} {
 		t.Run(way.name, func(t *testing.T) {
 			requirePrograms(t, way.needs)
 			dir, env := t.TempDir(), []string{"RELEASE=" + release, "npm_config_cache=" + t.TempDir(), "npm_config_update_notifier=false"}
 			if way.needs == "go" {
-				env = append(apart(t), "CGO_ENABLED=0") // as in the release, whose compiled packages are in the cache
+				env = append(isolatedGoEnv(t), "CGO_ENABLED=0") // as in the release, whose compiled packages are in the cache
 			}
-			if out := bash(t, dir, way.install, env...); !strings.Contains(out, way.version) {
+			if out := runBash(t, dir, way.install, env...); !strings.Contains(out, way.version) {
 				t.Errorf("the installed version is not %s:\n%s", way.version, out)
 			}
 			binDir := filepath.Join(dir, way.binDir)
 			if way.binDir == "" {
-				binDir = unpacked(t)
+				binDir = unpackArchive(t)
 			}
 			runMainJob(t, dir, binDir, way.worker)
 		})

@@ -13,10 +13,9 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// manuals writes a manual page for each command and the completion of each shell, from
-// the same texts as --help --long. All have the time of the commit, so that the same source gives
-// the same packages.
-func manuals(dir string, when time.Time) error {
+// writeManPages writes a man page for each command and the completion script for each shell, from the same texts as --help
+// --long. All files have the commit's time, so that the same source gives the same packages.
+func writeManPages(dir string, when time.Time) error {
 	pages, completion := filepath.Join(dir, "man1"), filepath.Join(dir, "completion")
 	for _, d := range []string{pages, completion} {
 		if err := os.MkdirAll(d, 0o755); err != nil {
@@ -28,7 +27,7 @@ func manuals(dir string, when time.Time) error {
 	if err := doc.GenManTree(root, &doc.GenManHeader{Date: &when, Section: "1", Source: "Conch", Manual: "Conch"}, pages); err != nil {
 		return err
 	}
-	if err := plainSwitches(pages); err != nil {
+	if err := stripBooleanDefaults(pages); err != nil {
 		return err
 	}
 	if err := root.GenBashCompletionFileV2(filepath.Join(completion, "conch.bash"), true); err != nil {
@@ -45,8 +44,8 @@ func manuals(dir string, when time.Time) error {
 	})
 }
 
-// plainSwitches removes the value that cobra writes behind each flag that takes none.
-func plainSwitches(dir string) error {
+// stripBooleanDefaults removes the value that cobra prints after each flag that takes no value.
+func stripBooleanDefaults(dir string) error {
 	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
 	for _, page := range pages {
 		text, failed := os.ReadFile(page)

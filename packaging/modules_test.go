@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// apart are the variables with which Go keeps the settings and modules of a test in a folder. It begins with the settings of this
-// machine, and takes from its cache what others have downloaded.
-func apart(t *testing.T, proxies ...string) []string {
+// isolatedGoEnv returns environment variables that give a test its own Go settings and module cache. The settings start as
+// a copy of this machine's settings, and the machine's module cache serves as a proxy.
+func isolatedGoEnv(t *testing.T, proxies ...string) []string {
 	t.Helper()
 	home, known := t.TempDir(), map[string]string{}
 	for _, name := range []string{"GOENV", "GOCACHE", "GOMODCACHE", "GOPROXY", "GOFLAGS"} {
@@ -22,7 +22,7 @@ func apart(t *testing.T, proxies ...string) []string {
 		must(t, err)
 		known[name] = strings.TrimSpace(string(value))
 	}
-	settings, _ := os.ReadFile(known["GOENV"]) // none, if it is not there
+	settings, _ := os.ReadFile(known["GOENV"]) // A missing file means no settings.
 	must(t, os.WriteFile(filepath.Join(home, "env"), settings, 0o600))
 	proxies = append(proxies, "file://"+known["GOMODCACHE"]+"/cache/download", known["GOPROXY"])
 	return []string{
@@ -31,8 +31,8 @@ func apart(t *testing.T, proxies ...string) []string {
 	}
 }
 
-// imports uses both modules.
-const imports = `package main
+// importingProgram is a program that imports both modules.
+const importingProgram = `package main
 
 import (
 	"github.com/conch-lock/conch/sdk"
@@ -47,14 +47,14 @@ func main() { println(sdk.ErrInvalid.Error()) }
 // TestGetReleased imports both modules from the release alone.
 func TestGetReleased(t *testing.T) {
 	dir := t.TempDir()
-	bash(t, dir, `tar xzf "$FROM"`, "FROM="+filepath.Join(packed(t), "conch-"+version+"-goproxy.tar.gz"))
+	runBash(t, dir, `tar xzf "$FROM"`, "FROM="+filepath.Join(buildTestRelease(t), "conch-"+testVersion+"-goproxy.tar.gz"))
 	user := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(imports), 0o644))
-	out := bash(t, user, `go mod init user
+	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(importingProgram), 0o644))
+	out := runBash(t, user, `go mod init user
 go get github.com/conch-lock/conch@latest github.com/conch-lock/conch/sdk/gocron@latest
 go run .
-go list -m github.com/conch-lock/conch`, apart(t, "file://"+dir+"/goproxy")...)
-	if !strings.HasSuffix(out, "github.com/conch-lock/conch v"+version+"\n") {
+go list -m github.com/conch-lock/conch`, isolatedGoEnv(t, "file://"+dir+"/goproxy")...)
+	if !strings.HasSuffix(out, "github.com/conch-lock/conch v"+testVersion+"\n") {
 		t.Errorf("%s", out)
 	}
 }
@@ -66,7 +66,7 @@ func bareClone(t *testing.T) string {
 		t.Skip("this needs a clone of the repository")
 	}
 	repository := filepath.Join(t.TempDir(), "conch.git")
-	bash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`, "TO="+repository)
+	runBash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`, "TO="+repository)
 	return repository
 }
 
@@ -75,19 +75,19 @@ func TestGetPrivate(t *testing.T) {
 	tier.Require(t, tier.Full, "builds two programs from a clone of the repository")
 	repository := bareClone(t)
 	const theirs = "https://git.example.com/you/conch"
-	lines := example(t, "docs/go-client.md", "needs the address of your copy")
+	lines := exampleByReason(t, "docs/go-client.md", "needs the address of your copy")
 	if !strings.Contains(lines, theirs) {
 		t.Fatalf("the lines name no copy at %s:\n%s", theirs, lines)
 	}
 	lines = strings.ReplaceAll(lines, theirs, "file://"+repository)
 	user := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstOf(t, "docs/go-client.md", "go")), 0o644))
-	bash(t, user, "go mod init user\n"+lines+"go build", apart(t)...)
+	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstExample(t, "docs/go-client.md", "go")), 0o644))
+	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)
 
 	// This module brings the version of the other one that its go.mod names.
 	lines, user = strings.ReplaceAll(lines, "conch/sdk\n", "conch/sdk/gocron\n"), t.TempDir()
-	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(imports), 0o644))
-	bash(t, user, "go mod init user\n"+lines+"go build", apart(t)...)
+	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(importingProgram), 0o644))
+	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)
 }
 
 // TestRequiredCommit: users of sdk/gocron get the commit of Conch that its go.mod names, and not this one. That commit declares
@@ -95,9 +95,9 @@ func TestGetPrivate(t *testing.T) {
 func TestRequiredCommit(t *testing.T) {
 	mod, err := os.ReadFile("../sdk/gocron/go.mod")
 	must(t, err)
-	commit, err := module.PseudoVersionRev(strings.Fields(string(required.Find(mod)))[1])
+	commit, err := module.PseudoVersionRev(strings.Fields(string(conchRequirement.Find(mod)))[1])
 	if err != nil {
-		commit = strings.Fields(string(required.Find(mod)))[1] // a tag
+		commit = strings.Fields(string(conchRequirement.Find(mod)))[1] // a tag
 	}
 	if err := exec.Command("git", "cat-file", "-e", commit+"^{commit}").Run(); err != nil {
 		if os.Getenv("REQUIRE_HISTORY") != "" {
@@ -105,7 +105,7 @@ func TestRequiredCommit(t *testing.T) {
 		}
 		t.Skip("this needs the history of the repository")
 	}
-	missing := bash(t, "..", `
+	missing := runBash(t, "..", `
 git grep -hoP '\b(sdk|once)\.[A-Z]\w*' -- ':(glob)sdk/gocron/*.go' ':!*_test.go' | sort -u | while IFS=. read -r package name; do
 	[ $package = sdk ] || package=sdk/$package
 	git grep -qP "^(func |type |const |var |\t)$name\b" "$COMMIT" -- ":(glob)$package/*.go" || echo $package.$name

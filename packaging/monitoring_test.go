@@ -37,7 +37,7 @@ func TestMonitoring(t *testing.T) {
 	for _, rule := range alertRules(t) {
 		expect(rule.Alert)
 	}
-	for i, query := range queries(t) {
+	for i, query := range dashboardQueries(t) {
 		name := fmt.Sprintf("Query%d", i)
 		missing = append(missing, object{"alert": name, "expr": "absent(" + query + ")", "annotations": object{"query": query}})
 		expect(name)
@@ -45,13 +45,13 @@ func TestMonitoring(t *testing.T) {
 	write("queries.yaml", object{"groups": []object{{"name": "queries", "rules": missing}}})
 	write("well.yaml", object{
 		"rule_files": []string{"alerts.yaml", "queries.yaml"},
-		"tests":      []object{{"interval": "10s", "input_series": metrics(t), "alert_rule_test": quiet}},
+		"tests":      []object{{"interval": "10s", "input_series": scrapeMetrics(t), "alert_rule_test": quiet}},
 	})
-	bash(t, dir, "promtool test rules well.yaml")
+	runBash(t, dir, "promtool test rules well.yaml")
 }
 
-// queries are those of the dashboard, with its variables set.
-func queries(t *testing.T) (all []string) {
+// dashboardQueries returns the dashboard's queries, with the variables substituted.
+func dashboardQueries(t *testing.T) (all []string) {
 	t.Helper()
 	b, err := os.ReadFile("files/monitoring/dashboard.json")
 	must(t, err)
@@ -76,10 +76,10 @@ type series struct {
 	Values string `json:"values"`
 }
 
-// metrics are those of a cluster that has refused a request and has a memory limit.
-func metrics(t *testing.T) (all []series) {
+// scrapeMetrics returns the metrics of a cluster that has rejected a request and has a memory limit.
+func scrapeMetrics(t *testing.T) (all []series) {
 	t.Helper()
-	c, err := cluster.New(cluster.Config{Binary: filepath.Join(unpacked(t), "conch"), Dir: t.TempDir()})
+	c, err := cluster.New(cluster.Config{Binary: filepath.Join(unpackArchive(t), "conch"), Dir: t.TempDir()})
 	must(t, err)
 	t.Cleanup(c.Close)
 	for _, n := range c.Nodes() {

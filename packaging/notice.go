@@ -10,33 +10,33 @@ import (
 	"strings"
 )
 
-// notice writes the licenses of the modules that are linked, and that of Go itself, as
-// they ask for in binary distributions.
-func notice(modules []*debug.Module, file string) error {
+// writeNotice writes the licenses of the linked modules and of Go itself, as the licenses require for binary
+// distributions.
+func writeNotice(modules []*debug.Module, file string) error {
 	var text bytes.Buffer
 	text.WriteString("Conch is licensed under the Apache License, Version 2.0. It contains the following software.\n")
-	root, err := output("go", "env", "GOROOT")
+	root, err := commandOutput("go", "env", "GOROOT")
 	if err != nil {
 		return err
 	}
-	if err := licenses(&text, "Go", root); err != nil {
+	if err := appendLicenses(&text, "Go", root); err != nil {
 		return err
 	}
 	for _, m := range modules {
-		dir, err := output("go", "list", "-m", "-f", "{{.Dir}}", m.Path)
+		dir, err := commandOutput("go", "list", "-m", "-f", "{{.Dir}}", m.Path)
 		if err != nil {
 			return err
 		}
-		if err := licenses(&text, m.Path+" "+m.Version, dir); err != nil {
+		if err := appendLicenses(&text, m.Path+" "+m.Version, dir); err != nil {
 			return err
 		}
 	}
 	return os.WriteFile(file, text.Bytes(), 0o644)
 }
 
-// licenses appends the license and notice files in a folder. A module without any may
-// not be distributed, so that is an error.
-func licenses(text *bytes.Buffer, name, dir string) error {
+// appendLicenses appends the license and notice files of a directory. A module without such a file may not be distributed,
+// and causes an error.
+func appendLicenses(text *bytes.Buffer, name, dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return err
@@ -60,8 +60,8 @@ func licenses(text *bytes.Buffer, name, dir string) error {
 	return nil
 }
 
-// output is what a command run in the main module prints.
-func output(name string, args ...string) (string, error) {
+// commandOutput runs a command in the main module, and returns the command's output.
+func commandOutput(name string, args ...string) (string, error) {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = ".."
 	cmd.Stderr = os.Stderr

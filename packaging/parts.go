@@ -10,31 +10,31 @@ import (
 // part is an artifact that is built from a copy of the source tree. Its build function may write the version into the copy.
 type part struct {
 	name  string
-	build func(r *results, source string) error
+	build func(r *artifacts, source string) error
 }
 
 // sourceParts returns the parts that make package builds, or, if forRelease is set, the parts that make release builds.
 // Without Python or Maven, make package leaves out their clients, so that Go alone is enough to build the server's packages.
 func sourceParts(forRelease bool) []part {
-	parts := []part{{"the Node client", nodeClient}, {"the Helm chart", chart}}
+	parts := []part{{"the Node client", buildNodeClient}, {"the Helm chart", buildHelmChart}}
 	if _, err := exec.LookPath("python3"); err == nil || forRelease {
-		parts = append(parts, part{"the Python client", pythonClient})
+		parts = append(parts, part{"the Python client", buildPythonClient})
 	} else {
 		fmt.Fprintln(os.Stderr, "packaging: skipping the Python client: install python3 to build its wheel")
 	}
 	if _, err := exec.LookPath("mvn"); err == nil || forRelease {
-		parts = append(parts, part{"the Java client", javaClient})
+		parts = append(parts, part{"the Java client", buildJavaClient})
 	} else {
 		fmt.Fprintln(os.Stderr, "packaging: skipping the Java client: install a JDK and Maven to build its jars")
 	}
 	if forRelease {
-		parts = append(parts, part{"the Go modules", goModules}, part{"the Homebrew formula", formula},
-			part{"the SBOM", components}, part{"the release notes", notes})
+		parts = append(parts, part{"the Go modules", buildGoModules}, part{"the Homebrew formula", buildHomebrewFormula},
+			part{"the SBOM", writeSBOM}, part{"the release notes", writeReleaseNotes})
 	}
 	return parts
 }
 
-func buildParts(r *results, source string, parts []part) error {
+func buildParts(r *artifacts, source string, parts []part) error {
 	for _, p := range parts {
 		if err := p.build(r, source); err != nil {
 			return fmt.Errorf("build %s: %w", p.name, err)

@@ -25,9 +25,9 @@ func requirePrograms(t *testing.T, programs ...string) {
 }
 
 // packageParts builds the parts of make package that need no compiler.
-func packageParts(t *testing.T) *results {
+func packageParts(t *testing.T) *artifacts {
 	t.Helper()
-	r, source := &results{out: t.TempDir(), version: cli.Release}, t.TempDir()
+	r, source := &artifacts{out: t.TempDir(), version: cli.Release}, t.TempDir()
 	must(t, copySources(source))
 	parts := slices.DeleteFunc(sourceParts(false), func(p part) bool { return p.name == "the Java client" })
 	must(t, buildParts(r, source, parts))
@@ -53,9 +53,9 @@ func TestPackageParts(t *testing.T) {
 func TestHelm(t *testing.T) {
 	requirePrograms(t, "helm")
 	dir, archive := packageParts(t).out, "conch-"+cli.Release+".tgz"
-	bash(t, dir, "helm lint --strict "+archive)
-	manifest := bash(t, dir, "helm template locks "+archive+" 2>/dev/null")
-	set := decoded(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet)
+	runBash(t, dir, "helm lint --strict "+archive)
+	manifest := runBash(t, dir, "helm template locks "+archive+" 2>/dev/null")
+	set := decodeManifest(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet)
 	checkRestricted(t, set)
 	if image := set.Spec.Template.Spec.Containers[0].Image; set.Name != "locks" || image != "conch:"+cli.Release {
 		t.Errorf("the release locks has the StatefulSet %q with the image %q", set.Name, image)

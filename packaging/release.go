@@ -11,11 +11,11 @@ import (
 	"strings"
 )
 
-// address is where people find the repository and its releases.
-const address = "https://github.com/conch-lock/conch"
+// repositoryURL is the address of the repository and its releases.
+const repositoryURL = "https://github.com/conch-lock/conch"
 
-// checkout copies what is committed to a folder.
-func checkout(to string) error {
+// exportCommit copies the committed source to a directory.
+func exportCommit(to string) error {
 	top, err := filepath.Abs("..")
 	if err != nil {
 		return err
@@ -26,8 +26,9 @@ func checkout(to string) error {
 	return nil
 }
 
-// committed refuses a clone with changes: the programs would have them, and the clients, the Go modules and the notes would not.
-func committed(clone string) error {
+// requireCleanTree rejects a clone with uncommitted changes. The binaries would include the changes, but the clients, the
+// Go modules and the release notes would not.
+func requireCleanTree(clone string) error {
 	changed, err := exec.Command("git", "-C", clone, "status", "--porcelain", "--untracked-files=no").Output()
 	if err != nil {
 		return fmt.Errorf("a release is made in a clone of the repository, with git installed: %w", err)
@@ -38,12 +39,12 @@ func committed(clone string) error {
 	return nil
 }
 
-// versionForm has the versions that Go, Debian, Red Hat, Helm, npm and pip all take and put into the same order. From 2.0.0 on
-// the Go modules need another path.
-var versionForm = regexp.MustCompile(`^[01](\.(0|[1-9][0-9]*)){2}(-(alpha|beta|rc)\.(0|[1-9][0-9]*))?$`)
+// versionPattern matches the versions that Go, Debian, Red Hat, Helm, npm and pip all accept and sort in the same order.
+// From 2.0.0 on, the Go modules need another path.
+var versionPattern = regexp.MustCompile(`^[01](\.(0|[1-9][0-9]*)){2}(-(alpha|beta|rc)\.(0|[1-9][0-9]*))?$`)
 
-// releasedAs returns the version of a release: the one that was asked for, or else the tag of the clone.
-func releasedAs(wanted string) (string, error) {
+// releaseVersion returns the requested version of a release, or otherwise the version in the clone's tag.
+func releaseVersion(wanted string) (string, error) {
 	if wanted == "" {
 		tag, err := exec.Command("git", "describe", "--tags", "--exact-match", "--match", "v[0-9]*").Output()
 		if err != nil {
@@ -51,18 +52,18 @@ func releasedAs(wanted string) (string, error) {
 		}
 		wanted = strings.TrimSpace(string(tag))
 	}
-	if wanted = strings.TrimPrefix(wanted, "v"); !versionForm.MatchString(wanted) {
+	if wanted = strings.TrimPrefix(wanted, "v"); !versionPattern.MatchString(wanted) {
 		return "", fmt.Errorf("version %q: it is below 2.0.0 and like 1.0.0, or with alpha, beta or rc like 1.0.0-rc.1", wanted)
 	}
 	return wanted, nil
 }
 
-// relativeLink is the end of a link of Markdown to a file of the repository.
+// relativeLink matches the target of a Markdown link to a file of the repository.
 var relativeLink = regexp.MustCompile(`\]\(([^#:)][^:)]*)\)`)
 
-// notes writes the section of the changelog about this version, the one that it is a candidate for, or what is not released
-// yet. Its links work outside of the repository, too.
-func notes(r *results, source string) error {
+// writeReleaseNotes writes the changelog's section for this version. The fallbacks are the section of the final version of
+// a pre-release, and the unreleased section. Relative links are made absolute.
+func writeReleaseNotes(r *artifacts, source string) error {
 	text, err := os.ReadFile(filepath.Join(source, "CHANGELOG.md"))
 	if err != nil {
 		return err
@@ -78,11 +79,11 @@ func notes(r *results, source string) error {
 	if section == "" {
 		return fmt.Errorf("CHANGELOG.md has no section for %s: add one with the heading ## %s, and commit it", r.version, final)
 	}
-	section = relativeLink.ReplaceAllString(section, "]("+address+"/blob/v"+r.version+"/$1)")
-	return r.write("conch-"+r.version+"-changes.md", []byte("# Conch "+r.version+"\n\n"+section+"\n"))
+	section = relativeLink.ReplaceAllString(section, "]("+repositoryURL+"/blob/v"+r.version+"/$1)")
+	return r.writeFile("conch-"+r.version+"-changes.md", []byte("# Conch "+r.version+"\n\n"+section+"\n"))
 }
 
-// replaceOnce replaces a text that a file has exactly once, so that a change of the file is noticed.
+// replaceOnce replaces a text that must occur exactly once in a file, so that a change of the file is noticed.
 func replaceOnce(file, old, by string) error {
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -26,12 +26,12 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// version is that of the release that the tests make. No other place has it.
-const version = "1.2.3"
+// testVersion is the version of the release that the tests build. The version appears nowhere else in the repository.
+const testVersion = "1.2.3"
 
-// made is what `make release` makes for this system. All tests take what they install from there, and none looks into the
-// repository for it.
-var made struct {
+// testRelease caches the output of `make release` for this platform. The tests install only from this output, never from
+// the repository.
+var testRelease struct {
 	sync.Once
 	dir string
 	err error
@@ -40,11 +40,11 @@ var made struct {
 func TestMain(m *testing.M) {
 	testcache.Disable()
 	code := m.Run()
-	_ = os.RemoveAll(made.dir)
+	_ = os.RemoveAll(testRelease.dir)
 	os.Exit(code)
 }
 
-func packed(t *testing.T) string {
+func buildTestRelease(t *testing.T) string {
 	t.Helper()
 	tier.Require(t, tier.Full, "builds a release")
 	if runtime.GOOS != "linux" {
@@ -53,26 +53,26 @@ func packed(t *testing.T) string {
 	if _, err := os.Stat("../.git"); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("this is no clone of the repository")
 	}
-	made.Do(func() {
-		if made.dir, made.err = os.MkdirTemp("", "conch-release-"); made.err != nil {
+	testRelease.Do(func() {
+		if testRelease.dir, testRelease.err = os.MkdirTemp("", "conch-release-"); testRelease.err != nil {
 			return
 		}
 		key := filepath.Join(t.TempDir(), "key")
 		must(t, os.WriteFile(key, newKey(t), 0o600))
 		must(t, os.Setenv("SIGNING_KEY", key))
-		made.err = run(made.dir, []target{{runtime.GOOS, runtime.GOARCH}}, true, version, withNotes)
+		testRelease.err = buildArtifacts(testRelease.dir, []target{{runtime.GOOS, runtime.GOARCH}}, true, testVersion, exportWithNotes)
 		must(t, os.Unsetenv("SIGNING_KEY"))
 	})
-	must(t, made.err)
-	return made.dir
+	must(t, testRelease.err)
+	return testRelease.dir
 }
 
-// withNotes is checkout for a commit whose changelog knows the version of the tests.
-func withNotes(dir string) error {
-	if err := checkout(dir); err != nil {
+// exportWithNotes is like exportCommit, but adds the test version to the changelog.
+func exportWithNotes(dir string) error {
+	if err := exportCommit(dir); err != nil {
 		return err
 	}
-	return replaceOnce(filepath.Join(dir, "CHANGELOG.md"), "# Changelog\n", "# Changelog\n\n## "+version+"\n\n- It is tested.\n")
+	return replaceOnce(filepath.Join(dir, "CHANGELOG.md"), "# Changelog\n", "# Changelog\n\n## "+testVersion+"\n\n- It is tested.\n")
 }
 
 func newKey(t *testing.T) []byte {
@@ -87,8 +87,8 @@ func newKey(t *testing.T) []byte {
 	return text.Bytes()
 }
 
-// bash runs a script in a folder, with further variables.
-func bash(t *testing.T, dir, script string, env ...string) string {
+// runBash runs a script in a directory, with additional environment variables.
+func runBash(t *testing.T, dir, script string, env ...string) string {
 	t.Helper()
 	cmd := exec.Command("bash", "-ec", script)
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
@@ -99,19 +99,19 @@ func bash(t *testing.T, dir, script string, env ...string) string {
 	return string(out)
 }
 
-// example returns the lines of a page that the tests of this package run, by the reason why others do not.
-func example(t *testing.T, page, reason string) string {
+// exampleByReason returns the example of a page that has the given reason for being excluded from the page's normal run.
+func exampleByReason(t *testing.T, page, reason string) string {
 	t.Helper()
-	return find(t, page, func(e docexamples.Example) bool { return e.Reason == reason })
+	return findExample(t, page, func(e docexamples.Example) bool { return e.Reason == reason })
 }
 
-// firstOf returns the first example of a page in a language.
-func firstOf(t *testing.T, page, language string) string {
+// firstExample returns the first example of a page in a language.
+func firstExample(t *testing.T, page, language string) string {
 	t.Helper()
-	return find(t, page, func(e docexamples.Example) bool { return e.Language == language })
+	return findExample(t, page, func(e docexamples.Example) bool { return e.Language == language })
 }
 
-func find(t *testing.T, page string, wanted func(docexamples.Example) bool) string {
+func findExample(t *testing.T, page string, wanted func(docexamples.Example) bool) string {
 	t.Helper()
 	pages, err := docexamples.Pages("..")
 	must(t, err)
@@ -124,8 +124,8 @@ func find(t *testing.T, page string, wanted func(docexamples.Example) bool) stri
 	return ""
 }
 
-// locked has a cluster grant a lock to a command in the path.
-const locked = `
+// lockScript is a script that runs a command under a lock, with the conch on the PATH.
+const lockScript = `
 conch dev --nodes 1 --listen 127.0.0.1:0 >ready & trap 'kill $!; wait' EXIT
 until grep -q ready ready; do sleep 0.1; done
 export CONCH_ENDPOINTS=$(cut -d' ' -f2 ready)
@@ -133,21 +133,21 @@ export CONCH_ENDPOINTS=$(cut -d' ' -f2 ready)
 
 // TestFirstLines runs the download commands of docs/installation.md against this release, and takes a first lock.
 func TestFirstLines(t *testing.T) {
-	server := httptest.NewServer(http.FileServer(http.Dir(packed(t))))
+	server := httptest.NewServer(http.FileServer(http.Dir(buildTestRelease(t))))
 	defer server.Close()
-	lines := strings.ReplaceAll(example(t, "docs/installation.md", "once there is a release"), address+"/releases/latest/download", server.URL)
-	out := bash(t, t.TempDir(), lines+locked+`
+	lines := strings.ReplaceAll(exampleByReason(t, "docs/installation.md", "once there is a release"), repositoryURL+"/releases/latest/download", server.URL)
+	out := runBash(t, t.TempDir(), lines+lockScript+`
 conch version
 conch lock first -- conch locks show first`)
-	if !strings.HasPrefix(out[max(0, strings.Index(out, "conch "+version)):], "conch "+version+" ") || !strings.Contains(out, "first: held, exclusive") {
+	if !strings.HasPrefix(out[max(0, strings.Index(out, "conch "+testVersion)):], "conch "+testVersion+" ") || !strings.Contains(out, "first: held, exclusive") {
 		t.Errorf("the download commands print\n%s", out)
 	}
 }
 
 // TestSums: the files are whole, and the signature is by the key that the variable named.
 func TestSums(t *testing.T) {
-	dir := packed(t)
-	if out := bash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 12 {
+	dir := buildTestRelease(t)
+	if out := runBash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 12 {
 		t.Errorf("the sums of 12 files are checked:\n%s", out)
 	}
 	open := func(name string) *os.File {
@@ -169,7 +169,7 @@ func TestSums(t *testing.T) {
 
 // TestComponents: the list names what is linked.
 func TestComponents(t *testing.T) {
-	f, err := os.Open(filepath.Join(packed(t), "conch-"+version+".cdx.json"))
+	f, err := os.Open(filepath.Join(buildTestRelease(t), "conch-"+testVersion+".cdx.json"))
 	must(t, err)
 	defer f.Close()
 	var bom cyclonedx.BOM
@@ -179,52 +179,52 @@ func TestComponents(t *testing.T) {
 			t.Errorf("%s is missing", name)
 		}
 	}
-	if bom.Metadata.Component.Version != version {
+	if bom.Metadata.Component.Version != testVersion {
 		t.Errorf("it is about version %s", bom.Metadata.Component.Version)
 	}
 }
 
-// unpacked is the folder of the archive with conch.
-func unpacked(t *testing.T) string {
+// unpackArchive unpacks the release archive, and returns the directory that contains conch.
+func unpackArchive(t *testing.T) string {
 	t.Helper()
 	to := t.TempDir()
-	bash(t, to, `tar xzf "$FROM"`, "FROM="+filepath.Join(packed(t), target{runtime.GOOS, runtime.GOARCH}.archive()))
+	runBash(t, to, `tar xzf "$FROM"`, "FROM="+filepath.Join(buildTestRelease(t), target{runtime.GOOS, runtime.GOARCH}.archiveName()))
 	return filepath.Join(to, "conch")
 }
 
 // TestFormula: the formula has the sum of the archive.
 func TestFormula(t *testing.T) {
-	dir := packed(t)
+	dir := buildTestRelease(t)
 	text, err := os.ReadFile(filepath.Join(dir, "conch.rb"))
 	must(t, err)
-	sum, err := (&results{out: dir}).sum(target{runtime.GOOS, runtime.GOARCH}.archive())
+	sum, err := (&artifacts{out: dir}).fileSHA256(target{runtime.GOOS, runtime.GOARCH}.archiveName())
 	must(t, err)
-	if !strings.Contains(string(text), sum) || !strings.Contains(string(text), "/releases/download/v"+version+"/") {
+	if !strings.Contains(string(text), sum) || !strings.Contains(string(text), "/releases/download/v"+testVersion+"/") {
 		t.Errorf("%s", text)
 	}
 	if ruby, err := exec.LookPath("ruby"); err == nil {
-		bash(t, dir, ruby+" -c conch.rb")
+		runBash(t, dir, ruby+" -c conch.rb")
 	}
 }
 
 func TestChangelogHasTheComingRelease(t *testing.T) {
 	for _, coming := range []string{cli.Release, cli.Release + "-rc.1"} {
-		must(t, notes(&results{out: t.TempDir(), version: coming}, ".."))
+		must(t, writeReleaseNotes(&artifacts{out: t.TempDir(), version: coming}, ".."))
 	}
 }
 
 // TestNotes: the section of the changelog stands by itself.
 func TestNotes(t *testing.T) {
 	for changelog, want := range map[string]string{
-		"# Changelog\n\n## Unreleased\n\n- new, see [A](docs/a.md)\n\n## 1.2.2\n\n- old\n": "# Conch 1.2.3\n\n- new, see [A](" + address + "/blob/v1.2.3/docs/a.md)\n",
+		"# Changelog\n\n## Unreleased\n\n- new, see [A](docs/a.md)\n\n## 1.2.2\n\n- old\n": "# Conch 1.2.3\n\n- new, see [A](" + repositoryURL + "/blob/v1.2.3/docs/a.md)\n",
 		"\n## [1.2.3] - 2026-01-02\n\n- it\n\n## 1.2.2\n\n- old\n":                         "# Conch 1.2.3\n\n- it\n",
 		"\n## Unreleased\n\n- next\n\n## 1.2.3\n\n- it\n":                                  "# Conch 1.2.3\n\n- it\n",
-		"\n## 1.2.3\n\n[A](README.md#a) [B](https://b.example) [C](#c)\n":                  "# Conch 1.2.3\n\n[A](" + address + "/blob/v1.2.3/README.md#a) [B](https://b.example) [C](#c)\n",
+		"\n## 1.2.3\n\n[A](README.md#a) [B](https://b.example) [C](#c)\n":                  "# Conch 1.2.3\n\n[A](" + repositoryURL + "/blob/v1.2.3/README.md#a) [B](https://b.example) [C](#c)\n",
 		"\n## 1.2.2\n\n- old\n": "",
 	} {
-		source, r := t.TempDir(), &results{out: t.TempDir(), version: version}
+		source, r := t.TempDir(), &artifacts{out: t.TempDir(), version: testVersion}
 		must(t, os.WriteFile(filepath.Join(source, "CHANGELOG.md"), []byte(changelog), 0o600))
-		err := notes(r, source)
+		err := writeReleaseNotes(r, source)
 		got, _ := os.ReadFile(filepath.Join(r.out, "conch-1.2.3-changes.md"))
 		if string(got) != want || (err == nil) != (want != "") || (err != nil && !strings.Contains(err.Error(), "has no section")) {
 			t.Errorf("%q: %q, %v", changelog, got, err)
@@ -235,7 +235,7 @@ func TestNotes(t *testing.T) {
 func TestReleasedAs(t *testing.T) {
 	for wanted, want := range map[string]string{"0.9.0": "0.9.0", "v1.0.0-rc.1": "1.0.0-rc.1", "1.0": "", "latest": "", "1.0.0; rm": "",
 		"0.09.0": "", "1.0.0-nightly": "", "2.0.0": ""} {
-		got, err := releasedAs(wanted)
+		got, err := releaseVersion(wanted)
 		if got != want || (err == nil) != (want != "") || (err != nil && !strings.Contains(err.Error(), "is below 2.0.0 and like")) {
 			t.Errorf("%q: %q, %v", wanted, got, err)
 		}
@@ -245,18 +245,18 @@ func TestReleasedAs(t *testing.T) {
 // TestPreRelease: the files of a release candidate have names that pip installs and that the page of a release keeps.
 func TestPreRelease(t *testing.T) {
 	work := t.TempDir()
-	r := &results{out: t.TempDir(), version: "1.0.0-rc.1"}
+	r := &artifacts{out: t.TempDir(), version: "1.0.0-rc.1"}
 	for _, name := range []string{"conch", "NOTICE", "man1/conch.1", "completion/conch.bash", "completion/conch.fish", "completion/_conch"} {
 		must(t, os.MkdirAll(filepath.Dir(filepath.Join(work, name)), 0o755))
 		must(t, os.WriteFile(filepath.Join(work, name), nil, 0o644))
 	}
 	for _, format := range []string{"deb", "rpm"} {
-		must(t, system(r, &program{target: target{"linux", "amd64"}, dir: work, version: r.version}, work, format, nil))
+		must(t, buildLinuxPackage(r, &builtBinary{target: target{"linux", "amd64"}, dir: work, version: r.version}, work, format, nil))
 	}
 	want := []string{"conch_1.0.0-rc.1_amd64.deb", "conch-1.0.0-rc.1-1.x86_64.rpm"}
 	if _, err := exec.LookPath("python3"); err == nil {
 		must(t, os.CopyFS(filepath.Join(work, "clients", "python"), os.DirFS("../clients/python")))
-		must(t, pythonClient(r, work))
+		must(t, buildPythonClient(r, work))
 		want = append(want, "conch_client-1.0.0rc1-py3-none-any.whl", "conch_client-1.0.0rc1.tar.gz")
 	}
 	if !slices.Equal(r.names, want) {
@@ -270,10 +270,10 @@ func TestCommitted(t *testing.T) {
 		t.Skip("git is missing")
 	}
 	clone, env := t.TempDir(), []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + os.DevNull}
-	bash(t, clone, "git init --quiet; echo 1 >source; git add source; git -c user.name=a -c user.email=a@example.com commit --quiet -m a; echo >key", env...)
-	must(t, committed(clone))
-	bash(t, clone, "echo 2 >source")
-	if err := committed(clone); err == nil || !strings.Contains(err.Error(), "M source") {
+	runBash(t, clone, "git init --quiet; echo 1 >source; git add source; git -c user.name=a -c user.email=a@example.com commit --quiet -m a; echo >key", env...)
+	must(t, requireCleanTree(clone))
+	runBash(t, clone, "echo 2 >source")
+	if err := requireCleanTree(clone); err == nil || !strings.Contains(err.Error(), "M source") {
 		t.Errorf("a clone with a change: %v", err)
 	}
 }
@@ -284,12 +284,12 @@ func TestSigner(t *testing.T) {
 	getenv := func(name string) string { return map[string]string{"SIGNING_KEY": file}[name] }
 	for content, want := range map[string]string{"": "is no armored key", string(newKey(t)): ""} {
 		must(t, os.WriteFile(file, []byte(content), 0o600))
-		if _, err := signerOf(getenv); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := loadSigner(getenv); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%.20q: %v, want %q", content, err, want)
 		}
 	}
 	must(t, os.Remove(file))
-	if _, err := signerOf(getenv); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := loadSigner(getenv); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a file that is not there: %v", err)
 	}
 }

@@ -11,14 +11,14 @@ import (
 	cyclonedx "github.com/CycloneDX/cyclonedx-go"
 )
 
-// components makes the software bill of materials: what is linked into the programs, as they say themselves.
-func components(r *results, _ string) error {
+// writeSBOM writes the software bill of materials, from the build information that is embedded in the binaries.
+func writeSBOM(r *artifacts, _ string) error {
 	linked := map[string]cyclonedx.Component{}
 	add := func(path, version string) {
 		purl := "pkg:golang/" + path + "@" + version
 		linked[purl] = cyclonedx.Component{BOMRef: purl, Type: cyclonedx.ComponentTypeLibrary, Name: path, Version: version, PackageURL: purl}
 	}
-	for _, p := range r.built {
+	for _, p := range r.binaries {
 		add("std", strings.TrimPrefix(p.info.GoVersion, "go"))
 		for _, m := range p.info.Deps {
 			if m.Replace != nil {
@@ -35,7 +35,7 @@ func components(r *results, _ string) error {
 	}
 	bom := cyclonedx.NewBOM()
 	bom.Metadata = &cyclonedx.Metadata{
-		Timestamp: r.when.UTC().Format(time.RFC3339),
+		Timestamp: r.commitTime.UTC().Format(time.RFC3339),
 		Component: &cyclonedx.Component{
 			BOMRef: self, Type: cyclonedx.ComponentTypeApplication, Name: "conch", Version: r.version, PackageURL: self,
 			Licenses: &cyclonedx.Licenses{{License: &cyclonedx.License{ID: "Apache-2.0"}}},
@@ -46,5 +46,5 @@ func components(r *results, _ string) error {
 	if err := cyclonedx.NewBOMEncoder(&text, cyclonedx.BOMFileFormatJSON).SetPretty(true).Encode(bom); err != nil {
 		return err
 	}
-	return r.write("conch-"+r.version+".cdx.json", text.Bytes())
+	return r.writeFile("conch-"+r.version+".cdx.json", text.Bytes())
 }

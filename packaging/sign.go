@@ -10,15 +10,15 @@ import (
 	"github.com/ProtonMail/go-crypto/openpgp/armor"
 )
 
-// signer has the key with which a release is signed: a private key of OpenPGP in a file that a variable names. No repository
-// has it.
+// signer holds the private OpenPGP key that signs a release. An environment variable names the key's file, which is not in
+// the repository.
 type signer struct {
 	file, passphrase string
 	key              *openpgp.Entity
 }
 
-// signerOf reads the key; nil: the variable is not set.
-func signerOf(getenv func(string) string) (*signer, error) {
+// loadSigner reads the signing key. The result is nil if the environment variable is not set.
+func loadSigner(getenv func(string) string) (*signer, error) {
 	s := &signer{file: getenv("SIGNING_KEY"), passphrase: getenv("SIGNING_PASSPHRASE")}
 	if s.file == "" {
 		return nil, nil
@@ -43,8 +43,8 @@ func signerOf(getenv func(string) string) (*signer, error) {
 	return s, nil
 }
 
-// sign writes a signature beside a file, which `gpg --verify` reads, and the public key.
-func (s *signer) sign(out, name string) error {
+// signFile writes a detached signature for `gpg --verify` next to a file, and writes the public key.
+func (s *signer) signFile(out, name string) error {
 	content, err := os.ReadFile(filepath.Join(out, name))
 	if err != nil {
 		return err

@@ -23,17 +23,17 @@ func TestUpgrade(t *testing.T) {
 	old := released.Newest()
 	binary, source := old.NeedProgram(t), old.NeedSource(t)
 	root := scratchRoot(t)
-	copyTo(t, filepath.Join(packed(t), "conch_"+version+"_"+runtime.GOARCH+".deb"), filepath.Join(root, "new.deb"))
+	copyTo(t, filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"), filepath.Join(root, "new.deb"))
 
 	// The package as it was: its own files and description, around its program.
 	work := t.TempDir()
 	copyTo(t, binary, filepath.Join(work, "conch"))
 	must(t, os.Chmod(filepath.Join(work, "conch"), 0o755))
 	must(t, os.WriteFile(filepath.Join(work, "NOTICE"), nil, 0o644))
-	must(t, manuals(filepath.Join(work, "shared"), time.Unix(0, 0)))
+	must(t, writeManPages(filepath.Join(work, "shared"), time.Unix(0, 0)))
 	t.Chdir(filepath.Join(source, "packaging"))
-	r := &results{out: work}
-	must(t, system(r, &program{target: target{"linux", runtime.GOARCH}, dir: work, version: "0.0.0-20261219120000-" + old.Commit + "00000", when: time.Unix(0, 0)}, filepath.Join(work, "shared"), "deb", nil))
+	r := &artifacts{out: work}
+	must(t, buildLinuxPackage(r, &builtBinary{target: target{"linux", runtime.GOARCH}, dir: work, version: "0.0.0-20261219120000-" + old.Commit + "00000", commitTime: time.Unix(0, 0)}, filepath.Join(work, "shared"), "deb", nil))
 	copyTo(t, filepath.Join(work, r.names[0]), filepath.Join(root, "old.deb"))
 
 	const node = `
@@ -46,20 +46,20 @@ start() {
 }
 export CONCH_ENDPOINTS=127.0.0.1:9654
 `
-	inside(t, root, "dpkg -i /old.deb"+node+`
+	runInRoot(t, root, "dpkg -i /old.deb"+node+`
 sed -i 's/^data-dir.*/data-dir = "\/var\/lib\/conch\/here"\nlisten-client = "127.0.0.1:9654"/' /etc/conch.toml
 install -d -o conch /var/lib/conch
 start
 conch kv put color blue
 kill $node; wait $node`)
-	out := inside(t, root, "dpkg -i /new.deb"+node+`
+	out := runInRoot(t, root, "dpkg -i /new.deb"+node+`
 conch version
 start
 conch kv get color
 conch lock after -- true
 kill $node; wait $node
 ls /etc/conch.toml*`)
-	for _, want := range []string{"conch " + version, "\nblue\n", "\n/etc/conch.toml\n"} {
+	for _, want := range []string{"conch " + testVersion, "\nblue\n", "\n/etc/conch.toml\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is missing after the upgrade:\n%s", want, out)
 		}
