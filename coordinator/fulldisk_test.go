@@ -26,7 +26,7 @@ func TestFullDisks(t *testing.T) {
 
 	full := c.leader()
 	a := connect(t, c.address((full+1)%3))
-	disks[c.nodes[full].Name()].SetRoom(0)
+	disks[c.nodes[full].Name()].SetFreeSpace(0)
 	eventually(t, "another leader", func() bool {
 		if e := write(a); e != nil && e.GetCode() != api.Code_UNKNOWN_OUTCOME {
 			t.Fatalf("one full disk of three: %v", e)
@@ -45,13 +45,13 @@ func TestFullDisks(t *testing.T) {
 	if s := stateOf(t, a, c.nodes[full].Name()); s.GetState() != string(peers.DiskFull) || s.GetHealthy() {
 		t.Errorf("the node without room: %v", s)
 	}
-	disks[c.nodes[full].Name()].SetRoom(-1)
+	disks[c.nodes[full].Name()].SetFreeSpace(-1)
 	eventually(t, "recovery of the node", func() bool { return stateOf(t, a, c.nodes[full].Name()).GetHealthy() })
 
 	session := a.open(30 * time.Second)
 	token := a.granted(session, 1, "held").GetToken()
 	for _, d := range disks {
-		d.SetRoom(0)
+		d.SetFreeSpace(0)
 	}
 	beat := uint64(0)
 	eventually(t, "a refusal", func() bool {
@@ -80,7 +80,7 @@ func TestFullDisks(t *testing.T) {
 		return e == nil
 	})
 	for _, d := range disks {
-		d.SetRoom(-1)
+		d.SetFreeSpace(-1)
 	}
 	eventually(t, "writes", func() bool { return write(a) == nil })
 	for i := written - 10; i < written; i++ {

@@ -16,7 +16,7 @@ func TestFullFollower(t *testing.T) {
 	c := newCluster(t, 60, 3, smallTuning())
 	l := c.leader()
 	f := c.node(l.id%3 + 1)
-	f.fs.SetRoom(0)
+	f.fs.SetFreeSpace(0)
 	for i := range 100 {
 		l.propose(fmt.Sprint(i, strings.Repeat("x", 1000)))
 		c.run(100 * time.Millisecond)
@@ -32,7 +32,7 @@ func TestFullFollower(t *testing.T) {
 	l.crash(memdisk.DropUnsynced(), true)
 	third := c.node(f.id%3 + 1)
 	c.until("an election", 10*time.Second, func() bool { return third.replica.Status().Role == Leader })
-	f.fs.SetRoom(-1)
+	f.fs.SetFreeSpace(-1)
 	c.leader().propose("end")
 	c.everywhere("end")
 	if f.replica.Status().Log.NoSpace {
@@ -46,7 +46,7 @@ func TestAllFull(t *testing.T) {
 	c := newCluster(t, 61, 3, smallTuning())
 	l := c.leader()
 	for _, n := range c.nodes {
-		n.fs.SetRoom(0)
+		n.fs.SetFreeSpace(0)
 	}
 	var acknowledged []string
 	for i := range 100 {
@@ -62,7 +62,7 @@ func TestAllFull(t *testing.T) {
 		if !n.up() {
 			t.Fatalf("node %v ended: %v", n.id, n.err)
 		}
-		n.fs.SetRoom(-1)
+		n.fs.SetFreeSpace(-1)
 	}
 	c.run(2 * diskFullCheckInterval)
 	c.leader().propose("end")

@@ -180,7 +180,7 @@ func TestFullDiskOutlastsNewPeers(t *testing.T) {
 		f := newFleet(t, 1)
 		f.leader()
 		h := f.host[0]
-		f.fs[0].SetRoom(0)
+		f.fs[0].SetFreeSpace(0)
 		if err := h.Admit(2, 22); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("admitting a node whose directory ID cannot be stored: got the error %v", err)
 		}
@@ -191,7 +191,7 @@ func TestFullDiskOutlastsNewPeers(t *testing.T) {
 		if err := f.grp[0].Err(); err != nil {
 			t.Fatalf("the node stopped: %v", err)
 		}
-		f.fs[0].SetRoom(-1)
+		f.fs[0].SetFreeSpace(-1)
 		if err := h.Admit(2, 22); err != nil {
 			t.Fatalf("with free space: %v", err)
 		}

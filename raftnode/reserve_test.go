@@ -34,11 +34,11 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 				c.run(2 * time.Second)
 			}
 			proposeLarge(x.age)
-			f.fs.SetRoom(0)
-			third.fs.SetRoom(0)
+			f.fs.SetFreeSpace(0)
+			third.fs.SetFreeSpace(0)
 			switch x.full {
 			case "all":
-				l.fs.SetRoom(0)
+				l.fs.SetFreeSpace(0)
 			case "one follower, the other is down":
 				third.crash(memdisk.DropUnsynced(), true)
 			}
@@ -54,7 +54,7 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 				commit(v)
 			}
 			for _, n := range c.nodes {
-				n.fs.SetRoom(-1)
+				n.fs.SetFreeSpace(-1)
 			}
 			l.machine.queue = l.machine.queue[:1]
 			c.run(3 * diskFullCheckInterval)

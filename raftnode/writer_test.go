@@ -194,7 +194,7 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 	c := newCluster(t, 64, 3, Tuning{})
 	l := c.leader()
 	f, third := c.node(l.id%3+1), c.node((l.id+1)%3+1)
-	f.fs.SetRoom(0)
+	f.fs.SetFreeSpace(0)
 	for size := 512 << 10; size >= 16; size /= 4 { // until not even a small entry fits
 		for range 20 {
 			l.propose(strings.Repeat("x", size))

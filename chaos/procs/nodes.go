@@ -131,7 +131,7 @@ func (n *nodes) endedAs(i int, after string, may ...ending) {
 		n.history.Violation("after %s: %v", after, err)
 		return
 	}
-	last, err := n.node(i).LastWords()
+	last, err := n.node(i).LastPlainMessage()
 	if err != nil {
 		n.history.Violation("after %s: %v", after, err)
 		return

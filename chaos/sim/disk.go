@@ -50,7 +50,7 @@ func (d *drive) resetLatency() { d.fast, d.slow = 50*time.Microsecond, time.Mill
 // makeRoom ends the fault of a full disk.
 func (d *drive) makeRoom() {
 	d.full = false
-	d.fs.SetRoom(-1)
+	d.fs.SetFreeSpace(-1)
 }
 
 // injectError returns an error for an operation that a fault has selected to fail.

@@ -145,7 +145,7 @@ func (w *world) diskFault(kind Fault, rng *rand.Rand, n *node) bool {
 		}
 		w.logf("the disk of node %v is full", n.id)
 		n.full = true
-		n.fs.SetRoom(rng.Int64N(64 << 10))
+		n.fs.SetFreeSpace(rng.Int64N(64 << 10))
 		w.after(randomDuration(rng, time.Second, 15*time.Second), n.makeRoom)
 	case faultSync:
 		n.failKind, n.failLeft = memdisk.OpSync, 1+rng.IntN(20)

@@ -96,7 +96,7 @@ func TestFullDisk(t *testing.T) {
 		m := memdisk.New()
 		l, _ := open(t, m, small)
 		if early == memdisk.OpWrite {
-			m.SetRoom(5000)
+			m.SetFreeSpace(5000)
 		} else { // a file system that allocates late
 			m.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: preallocFileName, Err: syscall.ENOSPC, Always: true})
 		}
@@ -126,7 +126,7 @@ func TestFullDisk(t *testing.T) {
 			t.Fatalf("%v: %d bytes were half written", early, c.Torn)
 		}
 		must(t, l.Close())
-		m.SetRoom(-1)
+		m.SetFreeSpace(-1)
 		m.ClearFaults()
 		l, c = open(t, m, small)
 		goesOn(t, m, l, small, c)
@@ -137,12 +137,12 @@ func TestFullDisk(t *testing.T) {
 func TestSpaceComesBack(t *testing.T) {
 	m := memdisk.New()
 	l, _ := open(t, m, small)
-	m.SetRoom(100)
+	m.SetFreeSpace(100)
 	must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))
 	if !l.Stats().NoSpace {
 		t.Fatal("no warning")
 	}
-	m.SetRoom(-1)
+	m.SetFreeSpace(-1)
 	must(t, l.Retry())
 	if l.Stats().NoSpace {
 		t.Fatal("the warning stays")
@@ -154,7 +154,7 @@ func TestSpaceComesBack(t *testing.T) {
 func TestReserve(t *testing.T) {
 	m := memdisk.New()
 	l, _ := open(t, m, small)
-	m.SetRoom(1000)
+	m.SetFreeSpace(1000)
 	const need, spare = 400, 3000
 	last := uint64(0)
 	for ; l.Reserve(need + spare); last++ {
@@ -170,7 +170,7 @@ func TestReserve(t *testing.T) {
 		}
 		must(t, l.Append(Batch{State: []byte{byte(term)}, Sync: true})) // goes into the spare part
 	}
-	m.SetRoom(-1)
+	m.SetFreeSpace(-1)
 	must(t, l.Retry())
 	if !l.Reserve(need+spare) || l.Stats().NoSpace {
 		t.Fatal("room was not found")
@@ -184,14 +184,14 @@ func TestReserve(t *testing.T) {
 
 func TestNewLogOnFullDisk(t *testing.T) {
 	m := memdisk.New()
-	m.SetRoom(1000)
+	m.SetFreeSpace(1000)
 	if _, _, err := Open(m, testDir, small); !errors.Is(err, ErrNoSpace) {
 		t.Fatalf("open: %v", err)
 	}
 	if names, _ := m.List(testDir); len(names) != 1 || names[0] != lockName {
 		t.Fatalf("left %v", names)
 	}
-	m.SetRoom(-1)
+	m.SetFreeSpace(-1)
 	if _, c := open(t, m, small); !c.New {
 		t.Fatal("not new")
 	}

@@ -174,7 +174,7 @@ func TestRestoreFromBadBackup(t *testing.T) {
 		_ = cmd.Wait() // the error is the signal
 		must(t, n.Start())
 		code, err := n.Ended(within(t, time.Minute))
-		if said, _ := n.LastWords(); err != nil || code == 0 || !strings.Contains(said, "is unfinished") {
+		if said, _ := n.LastPlainMessage(); err != nil || code == 0 || !strings.Contains(said, "is unfinished") {
 			t.Fatalf("the node ended with %d, %v: %s", code, err, said)
 		}
 	}

@@ -221,7 +221,7 @@ func sameState(t *testing.T, c *cluster.Cluster, client *sdk.Client) {
 // said checks what a node wrote to standard error.
 func said(t *testing.T, n *cluster.Node, wants ...string) {
 	t.Helper()
-	last, err := n.LastWords()
+	last, err := n.LastPlainMessage()
 	if err != nil {
 		t.Fatal(err)
 	}

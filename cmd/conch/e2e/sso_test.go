@@ -75,7 +75,7 @@ func TestLoginElsewhere(t *testing.T) {
 	}
 
 	p.Lock()
-	p.Lasts = 4 * time.Second
+	p.TokenLifetime = 4 * time.Second
 	p.Unlock()
 	run("logged in as work/ann@work.example", "login", "--sso", "--code", "work")
 	waitFor(t, "two renewals of the login", func() bool {
@@ -84,7 +84,7 @@ func TestLoginElsewhere(t *testing.T) {
 	})
 	run("logged out", "logout")
 	run("anonymous", "auth", "whoami")
-	if p.Withdrawn == "" || p.Withdrawn != p.Refresh {
+	if p.Revoked == "" || p.Revoked != p.Refresh {
 		t.Error("the provider has not forgotten the login")
 	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "conch", "logins", "*")); len(left) > 0 {

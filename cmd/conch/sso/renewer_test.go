@@ -99,7 +99,7 @@ func TestExitWaitsForSentRefreshToken(t *testing.T) {
 // TestRenewsWithoutBeingAsked checks that a long-running command keeps its login fresh between two connections.
 func TestRenewsWithoutBeingAsked(t *testing.T) {
 	p, file := savedLogin(t, time.Hour)
-	p.Lasts = 2 * time.Second
+	p.TokenLifetime = 2 * time.Second
 	r := &Renewer{File: file}
 	if _, err := r.Token(); err != nil {
 		t.Fatal(err)

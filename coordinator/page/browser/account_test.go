@@ -19,7 +19,7 @@ func TestAccount(t *testing.T) {
 	w, p, dir := newWorld(t), openid.New(t), t.TempDir()
 	w.beside = []string{p.URL}
 	w.hold("ci-runner-07", "deploy")
-	p.Lasts, p.OfflineAccess = 4*time.Second, true
+	p.TokenLifetime, p.OfflineAccess = 4*time.Second, true
 	authorities := filepath.Join(dir, "ca.pem")
 	if err := os.WriteFile(authorities, []byte(p.Authorities()), 0o600); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Hold connects a client to a node, and returns a lock that it caches. After Unlock, the client keeps it idle for a minute.
+// Hold connects a client to a node, and returns a lock that the client caches. After Unlock, the client keeps the idle
+// lock for a minute.
 func Hold(t testing.TB, address, name string) *sdk.Lock {
 	t.Helper()
 	must := func(err error) {
@@ -22,7 +23,7 @@ func Hold(t testing.TB, address, name string) *sdk.Lock {
 	t.Cleanup(func() { _ = client.Close() })
 	session, err := client.NewSession(t.Context(), sdk.WithTTL(time.Hour))
 	must(err)
-	first, err := session.Lock(t.Context(), name) // only the session that released a lock last may cache it
+	first, err := session.Lock(t.Context(), name) // Only the session that last released a lock may cache the lock.
 	must(err)
 	must(first.Unlock(t.Context()))
 	lock, err := session.Lock(t.Context(), name, sdk.KeepFor(time.Minute))

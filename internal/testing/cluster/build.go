@@ -11,14 +11,12 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
-// BinaryVariable names the environment variable with the path of a conch
-// program that tests use instead of building one, such as one with the race
-// detector in it.
+// BinaryVariable names the environment variable with the path of a prebuilt conch binary, such as a build with the race
+// detector. If the variable is set, tests use that binary and build none.
 const BinaryVariable = "CONCH_BINARY"
 
-// Build builds the conch program into a folder, from the source of the module
-// that this package is of, and returns its path. It can be called in every
-// module that uses this one.
+// Build builds the conch binary into a directory, and returns the binary's path. Build uses the source of the module that
+// contains this package, and works in every module that depends on that module.
 func Build(ctx context.Context, dir string) (string, error) {
 	testcache.Disable()
 	if path := os.Getenv(BinaryVariable); path != "" {

@@ -13,46 +13,44 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// poll is between two looks at something that is waited for.
-const poll = 20 * time.Millisecond
+// pollInterval is the time between two checks of an awaited condition.
+const pollInterval = 20 * time.Millisecond
 
-// Config says what to run. Binary and Dir are needed.
+// Config describes a cluster. Binary and Dir are required.
 type Config struct {
-	// Binary is the path of the conch program.
+	// Binary is the path of the conch binary.
 	Binary string
-	// Dir is an existing folder for the data and the logs of the nodes.
+	// Dir is an existing directory for the data and the logs of the nodes.
 	Dir string
-	// Nodes is how many; 0: three.
+	// Nodes is the number of nodes. The default is three.
 	Nodes int
-	// Args are further arguments of every node's conch serve.
+	// Args are additional arguments of conch serve on every node.
 	Args []string
-	// Hosts are where the nodes run, one each; empty: all on 127.0.0.1, on free
-	// ports.
+	// Hosts has one host for each node. If Hosts is empty, all nodes run on free ports of 127.0.0.1.
 	Hosts []Host
-	// Piped has the nodes write their log to a pipe that is read here and copied
-	// to their LogFile, so that Mute can stop reading.
+	// Piped makes each node write its log to a pipe, which this package copies to the node's LogFile. [Node.Mute] needs
+	// this setting.
 	Piped bool
 }
 
-// Host is a network of its own for a node.
+// Host is a separate network environment for a node, such as a network namespace.
 type Host struct {
 	// Address is where the node listens.
 	Address string
-	// Enter is the command, with arguments, that runs another one there.
+	// Enter is the command prefix that runs a program on the host.
 	Enter []string
 }
 
-// Cluster is nodes of conch, each a process of its own. Its methods may be
-// called from several goroutines.
+// Cluster is a set of conch nodes, each in its own process. The methods are safe for concurrent use.
 type Cluster struct {
 	nodes []*Node
 
 	mu     sync.Mutex
 	ports  []int       // reserved until Close
-	client *sdk.Client // for Status, opened when it is first needed
+	client *sdk.Client // the connection of Status, opened on first use
 }
 
-// New chooses the ports and folders of a cluster. Nothing runs yet.
+// New chooses the ports and directories of a cluster, and does not start any node.
 func New(cfg Config) (*Cluster, error) {
 	if cfg.Nodes == 0 {
 		cfg.Nodes = 3
@@ -71,7 +69,7 @@ func New(cfg Config) (*Cluster, error) {
 		}
 		if len(cfg.Hosts) > 0 {
 			h := cfg.Hosts[i]
-			n.Endpoint, n.Peer, n.enter = h.Address+":7654", h.Address+":7754", h.Enter
+			n.Endpoint, n.Peer, n.hostCommand = h.Address+":7654", h.Address+":7754", h.Enter
 		}
 		n.Data = filepath.Join(cfg.Dir, n.Name)
 		n.LogFile = filepath.Join(cfg.Dir, n.Name+".log")
@@ -79,15 +77,15 @@ func New(cfg Config) (*Cluster, error) {
 		members = append(members, n.Name+"="+n.Peer)
 	}
 	for _, n := range c.nodes {
-		n.Binary, n.Members, n.more = cfg.Binary, strings.Join(members, ","), cfg.Args
+		n.Binary, n.Members, n.extraArgs = cfg.Binary, strings.Join(members, ","), cfg.Args
 		if cfg.Piped {
-			n.reader = newReader()
+			n.stderr = newStderrReader()
 		}
 	}
 	return c, nil
 }
 
-// Start starts every node that does not run and waits until all are ready.
+// Start starts every node that is not running, and waits until all nodes are ready.
 func (c *Cluster) Start(ctx context.Context) error {
 	for _, n := range c.nodes {
 		if n.Running() {
@@ -105,10 +103,10 @@ func (c *Cluster) Start(ctx context.Context) error {
 	return nil
 }
 
-// Nodes are all nodes, running or not.
+// Nodes returns all nodes, including stopped nodes.
 func (c *Cluster) Nodes() []*Node { return c.nodes }
 
-// Endpoints are the client addresses of all nodes.
+// Endpoints returns the client addresses of all nodes.
 func (c *Cluster) Endpoints() []string {
 	var out []string
 	for _, n := range c.nodes {
@@ -117,19 +115,19 @@ func (c *Cluster) Endpoints() []string {
 	return out
 }
 
-// Status asks the cell for its state.
+// Status requests the cluster's status.
 func (c *Cluster) Status(ctx context.Context) (sdk.Status, error) {
-	client, err := c.dial(ctx)
+	client, err := c.statusClient(ctx)
 	if err != nil {
 		return sdk.Status{}, err
 	}
 	return client.Status(ctx)
 }
 
-// Leader waits until the cell is led by a node that runs, and returns it.
+// Leader waits until a running node is the leader, and returns that node.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	var leader *Node
-	err := c.until(ctx, "a leader", func(s sdk.Status) bool {
+	err := c.waitForStatus(ctx, "a leader", func(s sdk.Status) bool {
 		for _, n := range c.nodes {
 			if n.Name == s.Leader && n.Running() {
 				leader = n
@@ -141,10 +139,9 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	return leader, err
 }
 
-// Healthy waits until every node runs, is seen by the one that answers, and
-// follows or leads.
+// Healthy waits until every node is running, is reachable from the responding node, and is a follower or the leader.
 func (c *Cluster) Healthy(ctx context.Context) error {
-	return c.until(ctx, "all nodes to be healthy", func(s sdk.Status) bool {
+	return c.waitForStatus(ctx, "all nodes to be healthy", func(s sdk.Status) bool {
 		healthy := 0
 		for _, n := range s.Nodes {
 			if n.Healthy && n.Role != "unknown" && n.Applied > 0 {
@@ -155,8 +152,8 @@ func (c *Cluster) Healthy(ctx context.Context) error {
 	})
 }
 
-// until asks for the state until it is as wanted.
-func (c *Cluster) until(ctx context.Context, what string, wanted func(sdk.Status) bool) error {
+// waitForStatus polls the cluster's status until wanted returns true.
+func (c *Cluster) waitForStatus(ctx context.Context, what string, wanted func(sdk.Status) bool) error {
 	var last error
 	for {
 		try, cancel := context.WithTimeout(ctx, time.Second)
@@ -173,12 +170,12 @@ func (c *Cluster) until(ctx context.Context, what string, wanted func(sdk.Status
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("waiting for %s: %w: %w", what, ctx.Err(), last)
-		case <-time.After(poll):
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-func (c *Cluster) dial(ctx context.Context) (*sdk.Client, error) {
+func (c *Cluster) statusClient(ctx context.Context) (*sdk.Client, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.client == nil {
@@ -191,19 +188,19 @@ func (c *Cluster) dial(ctx context.Context) (*sdk.Client, error) {
 	return c.client, nil
 }
 
-// KillAll kills all nodes at once with SIGKILL and waits until they are gone.
+// KillAll sends SIGKILL to all nodes together, and waits until the processes have exited.
 func (c *Cluster) KillAll() error {
 	var errs []error
-	for _, n := range c.nodes { // all signals before any waiting
+	for _, n := range c.nodes { // All signals are sent before the first wait.
 		errs = append(errs, n.Signal(os.Kill))
 	}
 	for _, n := range c.nodes {
-		n.wait()
+		n.waitForExit()
 	}
 	return errors.Join(errs...)
 }
 
-// Disconnect closes the cluster's own client connection. A later request opens a new one.
+// Disconnect closes the cluster's own client connection. A later request opens a new connection.
 func (c *Cluster) Disconnect() {
 	c.mu.Lock()
 	client := c.client
@@ -214,7 +211,7 @@ func (c *Cluster) Disconnect() {
 	}
 }
 
-// Close kills what runs. The data stays.
+// Close kills all running nodes, and keeps their data.
 func (c *Cluster) Close() {
 	c.mu.Lock()
 	ports := c.ports
@@ -226,8 +223,8 @@ func (c *Cluster) Close() {
 		}
 	}
 	for _, n := range c.nodes {
-		n.wait()
+		n.waitForExit()
 	}
-	release(ports)
+	releasePorts(ports)
 	c.Disconnect()
 }

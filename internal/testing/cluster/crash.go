@@ -10,27 +10,26 @@ import (
 	"strings"
 )
 
-// mostTold is how many lines of a crash are told.
-const mostTold = 40
+// maxCrashLines is the most lines that are reported for one crash.
+const maxCrashLines = 40
 
-// crashed says whether a line of a node's log tells of a defect: of a panic that
-// ended the process, or was caught on the way, of an end by the runtime, or of a
-// data race.
-func crashed(line string) bool {
+// isCrashLine reports whether a line of a node's log shows a defect: a fatal or recovered panic, a fatal runtime error, or
+// a data race.
+func isCrashLine(line string) bool {
 	for _, begin := range []string{"panic: ", "fatal error: ", "runtime: ", "unexpected fault address ", "WARNING: DATA RACE"} {
 		if strings.HasPrefix(line, begin) {
 			return true
 		}
 	}
-	// What was caught is logged with this field, and quotes in a value are escaped.
+	// A recovered panic is logged with this field. Quotes inside a value are escaped, so a value cannot match.
 	return strings.HasPrefix(line, "{") && strings.Contains(line, `"panic":`)
 }
 
-// crashesIn are the crashes that a log tells of, each with the lines that follow
-// it, and how many bytes of it were read: up to the end of its last whole line.
-func crashesIn(log io.Reader) (found []string, read int64, err error) {
+// findCrashes returns the crashes in a log, each with its following lines. read is the number of bytes consumed, up to the
+// end of the last complete line.
+func findCrashes(log io.Reader) (found []string, read int64, err error) {
 	lines := bufio.NewReader(log)
-	told := mostTold
+	told := maxCrashLines
 	for {
 		line, err := lines.ReadString('\n')
 		if errors.Is(err, io.EOF) {
@@ -41,44 +40,43 @@ func crashesIn(log io.Reader) (found []string, read int64, err error) {
 		}
 		read += int64(len(line))
 		switch {
-		case crashed(line):
+		case isCrashLine(line):
 			found, told = append(found, line), 1
-		case strings.HasPrefix(line, "{"): // the log goes on
-			told = mostTold
-		case told < mostTold:
+		case strings.HasPrefix(line, "{"): // The regular log continues.
+			told = maxCrashLines
+		case told < maxCrashLines:
 			found[len(found)-1] += line
 			told++
 		}
 	}
 }
 
-// Crashes are what the node has logged of panics and data races since it was
-// asked last, which no test is to overlook.
+// Crashes returns the panics and data races that the node has logged since the previous call.
 func (n *Node) Crashes() ([]string, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f, err := os.Open(n.LogFile)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // it was never started
+		return nil, nil // The node was never started.
 	}
 	if err != nil {
 		return nil, fmt.Errorf("node %s: %w", n.Name, err)
 	}
 	defer f.Close()
-	if _, err := f.Seek(n.judged, io.SeekStart); err != nil {
+	if _, err := f.Seek(n.checkedLogBytes, io.SeekStart); err != nil {
 		return nil, fmt.Errorf("node %s: %w", n.Name, err)
 	}
-	found, read, err := crashesIn(f)
-	n.judged += read
+	found, read, err := findCrashes(f)
+	n.checkedLogBytes += read
 	if err != nil {
 		return found, fmt.Errorf("node %s: %w", n.Name, err)
 	}
 	return found, nil
 }
 
-// LastWords is the last message that is no entry of the log: why it ended, or did
-// not start. Empty: there is none.
-func (n *Node) LastWords() (string, error) {
+// LastPlainMessage returns the node's last message that is not a structured log entry, or "". Such a message says why the
+// node exited or failed to start.
+func (n *Node) LastPlainMessage() (string, error) {
 	b, err := os.ReadFile(n.LogFile)
 	if err != nil {
 		return "", fmt.Errorf("node %s: %w", n.Name, err)
@@ -92,8 +90,7 @@ func (n *Node) LastWords() (string, error) {
 	return last, nil
 }
 
-// raceOptions has a node that was built with the race detector end at the first
-// race, with exit status 66.
+// raceOptions returns the GORACE value that makes a race-enabled node exit with code 66 at the first race.
 func raceOptions(was string) string {
 	return "GORACE=" + strings.TrimSpace(was+" halt_on_error=1")
 }

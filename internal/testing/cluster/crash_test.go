@@ -30,7 +30,7 @@ func TestCrashesIn(t *testing.T) {
 		"two":             {"panic: a\ngoroutine 1\n{}\nnot of it\npanic: b\n", []string{"panic: a\ngoroutine 1\n", "panic: b\n"}},
 		"not a whole one": {"panic: bo", nil},
 	} {
-		found, read, err := crashesIn(strings.NewReader(c.log))
+		found, read, err := findCrashes(strings.NewReader(c.log))
 		if err != nil || len(found) != len(c.found) {
 			t.Errorf("%s: %d crashes %q, %v: want %d", name, len(found), found, err, len(c.found))
 			continue
@@ -77,7 +77,7 @@ func TestCrashIsSeen(t *testing.T) {
 		if found, err := n.Crashes(); len(found) != crashes || err != nil {
 			t.Errorf("crashes %q, %v: want %d", found, err, crashes)
 		}
-		if last, err := n.LastWords(); !strings.HasSuffix(last, "halt_on_error=1") || err != nil {
+		if last, err := n.LastPlainMessage(); !strings.HasSuffix(last, "halt_on_error=1") || err != nil {
 			t.Errorf("its last words are %q, %v: a race has to end it", last, err)
 		}
 	}

@@ -14,39 +14,39 @@ import (
 	"syscall"
 )
 
-// Node is one process of a cluster, or none while it is down.
+// Node is a member of a cluster. A node has one process while it is running.
 type Node struct {
 	Name     string
-	Endpoint string   // for clients, host:port
-	Peer     string   // for other nodes, host:port
-	Binary   string   // path of the conch program; may be changed before Start
-	Data     string   // folder of its data; may be changed before Start
-	LogFile  string   // what it writes to standard error, over all its lives
-	Env      []string // NAME=VALUE beside those of this process; may be changed before Start
-	Members  string   // what --initial-cluster says; may be changed before Start
+	Endpoint string   // the client address, as host:port
+	Peer     string   // the peer address, as host:port
+	Binary   string   // the path of the conch binary; may be changed before Start
+	Data     string   // the data directory; may be changed before Start
+	LogFile  string   // the file that collects the standard error of all the node's processes
+	Env      []string // additional environment variables, as NAME=VALUE; may be changed before Start
+	Members  string   // the value of --initial-cluster; may be changed before Start
 
-	more   []string // further arguments
-	enter  []string // the command that runs another one on the node's host
-	reader *reader  // of standard error; nil: the process writes to the log itself
+	extraArgs   []string      // additional arguments of conch serve
+	hostCommand []string      // the command prefix that runs a program on the node's host
+	stderr      *stderrReader // nil if the process writes directly to the log file
 
-	mu     sync.Mutex
-	run    *run  // nil: never started
-	judged int64 // bytes of the log that Crashes has read
+	mu              sync.Mutex
+	process         *nodeProcess // the latest process; nil before the first Start
+	checkedLogBytes int64        // the number of log bytes that Crashes has read
 }
 
-// run is one life of a node's process.
-type run struct {
+// nodeProcess is one process of a node, from start to exit.
+type nodeProcess struct {
 	cmd   *exec.Cmd
-	ready chan struct{} // closed when it said so
-	done  chan struct{} // closed when it has ended and was waited for
-	err   error         // how it ended; valid once done is closed
+	ready chan struct{} // closed when the process reports that it is ready
+	done  chan struct{} // closed when the process has exited and was reaped
+	err   error         // the result of Wait; valid once done is closed
 }
 
-// Start starts the process and does not wait for it to be ready.
+// Start starts the node's process, and does not wait until the node is ready.
 func (n *Node) Start() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.run != nil && !closed(n.run.done) {
+	if n.process != nil && !isClosed(n.process.done) {
 		return fmt.Errorf("node %s runs already", n.Name)
 	}
 	log, err := os.OpenFile(n.LogFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
@@ -55,24 +55,24 @@ func (n *Node) Start() error {
 	}
 	stderr, ended := log, make(chan struct{})
 	read := make(<-chan struct{})
-	if n.reader != nil {
-		if stderr, read, err = n.reader.pipe(log, ended); err != nil {
+	if n.stderr != nil {
+		if stderr, read, err = n.stderr.openPipe(log, ended); err != nil {
 			log.Close()
 			return fmt.Errorf("node %s: %w", n.Name, err)
 		}
 	}
 	closeLog := func() {
 		close(ended)
-		if n.reader != nil {
+		if n.stderr != nil {
 			_ = stderr.Close()
 			<-read
 		}
 		_ = log.Close()
 	}
-	args := slices.Concat(n.enter, []string{
+	args := slices.Concat(n.hostCommand, []string{
 		n.Binary, "serve", "--name", n.Name, "--data-dir", n.Data,
 		"--listen-client", n.Endpoint, "--listen-peer", n.Peer, "--initial-cluster", n.Members,
-	}, n.more)
+	}, n.extraArgs)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stderr = stderr
 	cmd.Env = slices.Concat(os.Environ(), []string{raceOptions(os.Getenv("GORACE"))}, n.Env)
@@ -86,9 +86,9 @@ func (n *Node) Start() error {
 		closeLog()
 		return fmt.Errorf("node %s: start %s: %w", n.Name, n.Binary, err)
 	}
-	r := &run{cmd: cmd, ready: make(chan struct{}), done: make(chan struct{})}
-	n.run = r
-	go func() { // ends when the process does
+	r := &nodeProcess{cmd: cmd, ready: make(chan struct{}), done: make(chan struct{})}
+	n.process = r
+	go func() { // The goroutine ends when the process exits.
 		lines := bufio.NewScanner(out)
 		for said := false; lines.Scan(); {
 			if !said && strings.HasPrefix(lines.Text(), "ready ") {
@@ -104,9 +104,9 @@ func (n *Node) Start() error {
 	return nil
 }
 
-// Ready waits until the process has said that it serves.
+// Ready waits until the process has reported that it serves requests.
 func (n *Node) Ready(ctx context.Context) error {
-	r := n.current()
+	r := n.currentProcess()
 	if r == nil {
 		return fmt.Errorf("node %s was never started", n.Name)
 	}
@@ -114,21 +114,21 @@ func (n *Node) Ready(ctx context.Context) error {
 	case <-r.ready:
 		return nil
 	case <-r.done:
-		return fmt.Errorf("node %s ended before it was ready: %v; it said:\n%s", n.Name, r.err, n.tail())
+		return fmt.Errorf("node %s ended before it was ready: %v; it said:\n%s", n.Name, r.err, n.logTail())
 	case <-ctx.Done():
-		return fmt.Errorf("node %s is not ready: %w; it said:\n%s", n.Name, ctx.Err(), n.tail())
+		return fmt.Errorf("node %s is not ready: %w; it said:\n%s", n.Name, ctx.Err(), n.logTail())
 	}
 }
 
-// Running tells whether the process is there.
+// Running reports whether the node has a running process.
 func (n *Node) Running() bool {
-	r := n.current()
-	return r != nil && !closed(r.done)
+	r := n.currentProcess()
+	return r != nil && !isClosed(r.done)
 }
 
-// Pid is the id of the newest process; 0: it was never started.
+// Pid returns the ID of the latest process, or 0 if the node was never started.
 func (n *Node) Pid() int {
-	r := n.current()
+	r := n.currentProcess()
 	if r == nil {
 		return 0
 	}
@@ -137,7 +137,7 @@ func (n *Node) Pid() int {
 
 // Signal sends a signal to the process.
 func (n *Node) Signal(sig os.Signal) error {
-	r := n.current()
+	r := n.currentProcess()
 	if r == nil {
 		return fmt.Errorf("node %s was never started", n.Name)
 	}
@@ -147,17 +147,16 @@ func (n *Node) Signal(sig os.Signal) error {
 	return nil
 }
 
-// Kill kills the process with SIGKILL and waits until it is gone.
+// Kill sends SIGKILL, and waits until the process has exited.
 func (n *Node) Kill() error {
 	err := n.Signal(os.Kill)
-	n.wait()
+	n.waitForExit()
 	return err
 }
 
-// Ended waits until the process is gone and returns its exit status, 128+n when
-// signal n ended it.
+// Ended waits until the process has exited, and returns the exit code. The code is 128+n if signal n ended the process.
 func (n *Node) Ended(ctx context.Context) (code int, err error) {
-	r := n.current()
+	r := n.currentProcess()
 	if r == nil {
 		return 0, fmt.Errorf("node %s was never started", n.Name)
 	}
@@ -172,20 +171,20 @@ func (n *Node) Ended(ctx context.Context) (code int, err error) {
 	}
 }
 
-func (n *Node) wait() {
-	if r := n.current(); r != nil {
+func (n *Node) waitForExit() {
+	if r := n.currentProcess(); r != nil {
 		<-r.done
 	}
 }
 
-func (n *Node) current() *run {
+func (n *Node) currentProcess() *nodeProcess {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.run
+	return n.process
 }
 
-// tail is the end of the node's log.
-func (n *Node) tail() string {
+// logTail returns the end of the node's log.
+func (n *Node) logTail() string {
 	const most = 4 << 10
 	b, err := os.ReadFile(n.LogFile)
 	if err != nil {
@@ -197,7 +196,7 @@ func (n *Node) tail() string {
 	return string(b)
 }
 
-func closed(c <-chan struct{}) bool {
+func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
 		return true

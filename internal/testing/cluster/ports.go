@@ -8,52 +8,53 @@ import (
 	"sync"
 )
 
-// The ports that nodes get. The system hands out higher ones to outgoing
-// connections, and one of those could take the port of a node that is down.
+// The range of ports for nodes. The kernel assigns higher ports to outgoing connections, which could otherwise take the
+// port of a node that is down.
 const (
 	firstPort = 18000
 	lastPort  = 31999
 )
 
-// reserved maps each TCP port that FreePorts returned to its reservation: a bound UDP socket, whose port is lower by the size
-// of the range. It keeps other processes from choosing the port of a node that is stopped or not started yet.
-var reserved sync.Map // from port to net.PacketConn
+// reservedPorts maps each TCP port that FreePorts returned to its reservation: a bound UDP socket, whose port is lower by
+// the size of the range. The reservation keeps other processes from choosing the port of a node that is stopped or not
+// started yet.
+var reservedPorts sync.Map // from port to net.PacketConn
 
-// FreePorts returns unused TCP ports of 127.0.0.1. They are reserved against other callers until this process exits.
+// FreePorts returns unused TCP ports of 127.0.0.1. The ports are reserved against other callers until this process exits.
 func FreePorts(count int) ([]int, error) {
 	var out []int
 	var last error
 	for range 50 * count {
 		port := firstPort + rand.IntN(lastPort-firstPort+1)
-		if last = reserve(port); last != nil {
+		if last = reservePort(port); last != nil {
 			continue
 		}
 		if out = append(out, port); len(out) == count {
 			return out, nil
 		}
 	}
-	release(out)
+	releasePorts(out)
 	return nil, errors.Join(fmt.Errorf("found %d of %d free ports from %d to %d", len(out), count, firstPort, lastPort), last)
 }
 
-func reserve(port int) error {
+func reservePort(port int) error {
 	token, err := net.ListenPacket("udp", fmt.Sprintf("127.0.0.1:%d", port-(lastPort-firstPort+1)))
 	if err != nil {
 		return err
 	}
-	defer noForks()() // a child would keep the listener open until its program starts
+	defer noForks()() // A forked child would keep the listener open until the child's exec.
 	l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		return errors.Join(err, token.Close())
 	}
-	reserved.Store(port, token)
+	reservedPorts.Store(port, token)
 	return l.Close()
 }
 
-// release ends the reservations of ports.
-func release(ports []int) {
+// releasePorts ends the reservations of ports.
+func releasePorts(ports []int) {
 	for _, port := range ports {
-		if token, ok := reserved.LoadAndDelete(port); ok {
+		if token, ok := reservedPorts.LoadAndDelete(port); ok {
 			_ = token.(net.PacketConn).Close()
 		}
 	}

@@ -14,7 +14,7 @@ func TestPortsAreHandedOutOnce(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer release(ports)
+		defer releasePorts(ports)
 		for _, port := range ports {
 			if seen[port] {
 				t.Fatalf("port %d was handed out twice", port)
@@ -35,12 +35,12 @@ func TestClosedClusterReleasesItsPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	ports := c.ports
-	if reserve(ports[0]) == nil {
+	if reservePort(ports[0]) == nil {
 		t.Fatal("the port of a node that has not started is free")
 	}
 	c.Close()
 	for _, port := range ports {
-		if _, ok := reserved.Load(port); ok {
+		if _, ok := reservedPorts.Load(port); ok {
 			t.Errorf("port %d is still reserved", port)
 		}
 	}

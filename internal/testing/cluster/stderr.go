@@ -9,34 +9,32 @@ import (
 	"sync"
 )
 
-// reader reads what the lives of a node write to standard error, unless it is
-// told not to.
-type reader struct {
+// stderrReader reads the standard error of a node's processes, except while the node is muted.
+type stderrReader struct {
 	mu    sync.Mutex
-	open  chan struct{} // closed while it reads
+	open  chan struct{} // closed while reading is allowed
 	muted bool
-	write *os.File // of the newest life's pipe; nil: there was none
+	write *os.File // the write end of the latest process's pipe; nil before the first process
 }
 
-func newReader() *reader {
-	r := &reader{open: make(chan struct{})}
+func newStderrReader() *stderrReader {
+	r := &stderrReader{open: make(chan struct{})}
 	close(r.open)
 	return r
 }
 
-// filler is what Mute fills a pipe with: lines with nothing in them, which are not
-// copied to the log. Most pipes take 64 KiB.
-var filler = bytes.Repeat([]byte("\n"), 256<<10)
+// pipeFiller is the data with which Mute fills a pipe. The data consists of empty lines, which are not copied to the log.
+// Most pipes hold 64 KiB.
+var pipeFiller = bytes.Repeat([]byte("\n"), 256<<10)
 
-// stuff keeps a pipe full until it is read or closed.
-func stuff(pipe *os.File) {
-	_, _ = pipe.Write(filler) // closed
+// fillPipe keeps a pipe full until the pipe is read or closed.
+func fillPipe(pipe *os.File) {
+	_, _ = pipe.Write(pipeFiller) // An error means that the pipe was closed.
 }
 
-// pipe makes the pipe for a life. What comes out of it is copied until everybody
-// has closed it; then the channel is closed. When the life is over, whoever muted
-// it is not asked any more.
-func (r *reader) pipe(to io.Writer, over <-chan struct{}) (w *os.File, copied <-chan struct{}, err error) {
+// openPipe creates the pipe for a new process, and copies the pipe's output to the writer to. copied is closed when all
+// writers have closed the pipe. Once over is closed, the output is copied even if the node is muted.
+func (r *stderrReader) openPipe(to io.Writer, over <-chan struct{}) (w *os.File, copied <-chan struct{}, err error) {
 	in, w, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err
@@ -45,10 +43,10 @@ func (r *reader) pipe(to io.Writer, over <-chan struct{}) (w *os.File, copied <-
 	r.mu.Lock()
 	r.write = w
 	if r.muted {
-		go stuff(w) // ends with the pipe
+		go fillPipe(w) // The goroutine ends when the pipe is closed.
 	}
 	r.mu.Unlock()
-	go func() { // ends when nobody has the other end
+	go func() { // The goroutine ends when all writers have closed the pipe.
 		defer close(done)
 		defer in.Close()
 		lines := bufio.NewReaderSize(in, 4096)
@@ -62,7 +60,7 @@ func (r *reader) pipe(to io.Writer, over <-chan struct{}) (w *os.File, copied <-
 			}
 			line, err := lines.ReadBytes('\n')
 			if len(line) > 1 || len(line) == 1 && line[0] != '\n' {
-				_, _ = to.Write(line) // a full disk: the log has a hole
+				_, _ = to.Write(line) // If the disk is full, the log has a gap.
 			}
 			if err != nil {
 				return
@@ -72,10 +70,10 @@ func (r *reader) pipe(to io.Writer, over <-chan struct{}) (w *os.File, copied <-
 	return w, done, nil
 }
 
-// Mute has nobody read what the process writes to standard error, and fills the
-// pipe so that it can write nothing more; Unmute reads on. They need Piped.
+// Mute stops reading the process's standard error, and fills the pipe so that the process's next write blocks. Mute needs
+// [Config.Piped].
 func (n *Node) Mute() error {
-	r := n.reader
+	r := n.stderr
 	if r == nil {
 		return fmt.Errorf("node %s does not write to a pipe", n.Name)
 	}
@@ -84,15 +82,15 @@ func (n *Node) Mute() error {
 	if !r.muted {
 		r.muted, r.open = true, make(chan struct{})
 		if r.write != nil {
-			go stuff(r.write) // ends with the pipe, or when everything was read
+			go fillPipe(r.write) // The goroutine ends when the pipe is closed or drained.
 		}
 	}
 	return nil
 }
 
-// Unmute ends Mute.
+// Unmute resumes reading after [Node.Mute].
 func (n *Node) Unmute() {
-	r := n.reader
+	r := n.stderr
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.muted {

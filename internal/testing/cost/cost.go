@@ -4,8 +4,8 @@ package cost
 
 import "testing"
 
-// AtMost fails a test when something costs more than it may, and logs what it
-// costs, so that a bound can follow when it gets less.
+// AtMost fails the test if a cost exceeds the limit most. AtMost also logs the cost, so that the limit can be lowered when
+// the cost falls.
 func AtMost(t testing.TB, what string, got, most float64) {
 	t.Helper()
 	t.Logf("%s: %.2f, at most %.2f", what, got, most)

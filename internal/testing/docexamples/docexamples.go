@@ -18,19 +18,19 @@ import (
 
 // Page is a Markdown file of the repository.
 type Page struct {
-	Name     string // its path in the repository
+	Name     string // the path in the repository
 	Text     string
 	Examples []Example
 }
 
-// Example is a fenced block.
+// Example is a fenced code block.
 type Example struct {
-	Line     int // of its first line, from 1
+	Line     int // the number of the block's first line, from 1
 	Language string
-	// Reason says why it is not run with the others; empty: it is.
+	// Reason says why the example is excluded from the normal run, or is empty.
 	Reason string
 	Text   string
-	// Prints are lines that it prints, among others. … stands for anything.
+	// Prints lists lines that the example's output must include. An ellipsis (…) matches any text.
 	Prints []string
 }
 
@@ -57,15 +57,15 @@ func Pages(root string) (pages []Page, err error) {
 	return pages, err
 }
 
-// fence is the first line of a block, or its last one.
-var fence = regexp.MustCompile("^( *)```([a-z]*)(?: \\((.*)\\))?$")
+// fencePattern matches the opening or closing line of a code block.
+var fencePattern = regexp.MustCompile("^( *)```([a-z]*)(?: \\((.*)\\))?$")
 
 func examples(text string) (all []Example) {
 	var block *Example // the one that is read
 	indent := ""
 	follows := false // nothing stands between the last block and this line
 	for i, line := range strings.Split(text, "\n") {
-		m := fence.FindStringSubmatch(line)
+		m := fencePattern.FindStringSubmatch(line)
 		switch {
 		case block == nil && m != nil:
 			indent, block = m[1], &Example{Line: i + 1, Language: m[2], Reason: m[3]}

@@ -1,6 +1,6 @@
 // Package inproc runs Conch nodes inside the test process.
 //
-// Package conchtest links this package into the tests of users, so it must not import any frontend.
+// Package conchtest links this package into the tests of users, so this package must not import any frontend.
 package inproc
 
 import (
@@ -25,7 +25,7 @@ type Node struct {
 	Local *coordinator.Local
 }
 
-// Start starts a node, which the caller must close. It does not wait until the node is ready.
+// Start starts a node, and does not wait until the node is ready. The caller must close the node.
 func Start(cfg coordinator.Config) (*Node, error) {
 	n := &Node{}
 	cfg.Fronts = append(slices.Clip(cfg.Fronts), func(l *coordinator.Local) coordinator.Frontend {
@@ -74,7 +74,7 @@ func Configs(t testing.TB, size int, frontends ...Frontend) []coordinator.Config
 	return configs
 }
 
-// Run starts a node that is closed when the test ends. It does not wait until the node is ready.
+// Run starts a node, and does not wait until the node is ready. The node is closed when the test ends.
 func Run(t testing.TB, cfg coordinator.Config) *Node {
 	t.Helper()
 	n, err := Start(cfg)

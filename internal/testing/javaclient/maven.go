@@ -15,7 +15,8 @@ type Maven struct {
 	repository string
 }
 
-// Install builds a copy of the Java client in the empty directory dir, and installs it as its README says. root is the root of the source.
+// Install builds a copy of the Java client in the empty directory dir, and installs the client as the client's README
+// says. root is the root of the source.
 func Install(ctx context.Context, root, dir string) (Maven, error) {
 	maven := Maven{repository: filepath.Join(dir, "repository")}
 	for _, path := range []string{"api/conch.proto", "clients/java"} {

@@ -13,8 +13,8 @@ const (
 	maxChunks = 256
 )
 
-// Forward reads until an error, and passes the data of each read to deliver once its delay has elapsed. It calls delay after each
-// read. The end of the stream is delayed too: Forward returns when the end would have arrived.
+// Forward reads until an error, and passes the data of each read to deliver once the delay has elapsed. Forward calls
+// delay after each read. The end of the stream is delayed too: Forward returns when the end would have arrived.
 func Forward(from io.Reader, delay func() time.Duration, deliver func(data []byte)) {
 	type chunk struct {
 		data []byte

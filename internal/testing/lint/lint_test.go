@@ -92,7 +92,7 @@ func TestLinters(t *testing.T) {
 		"oxlint":     {"undefined.test.mjs": "console.log(misspelled);\n"},
 		"shellcheck": {"testdata/run": "#!/bin/sh\nrm $1\n"},
 	}
-	for _, l := range linters(repository) {
+	for _, l := range configuredLinters(repository) {
 		t.Run(l.name(), func(t *testing.T) {
 			if _, err := exec.LookPath(l.command[0]); err != nil && os.Getenv("REQUIRE_LINTERS") == "" {
 				t.Skipf("%s is missing: %s", l.name(), l.install)

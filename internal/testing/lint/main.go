@@ -31,8 +31,8 @@ type linter struct {
 	typeChecker bool
 }
 
-// linters returns the linters with the settings of the repository at root.
-func linters(root string) []linter {
+// configuredLinters returns the linters with the settings of the repository at root.
+func configuredLinters(root string) []linter {
 	config := func(name string) string { return filepath.Join(root, configDir, name) }
 	return []linter{
 		{language: python, command: []string{"ruff", "check", "--quiet", "--no-cache", "--config", config("ruff.toml")}, install: "install it from conda-forge or PyPI"},
@@ -45,7 +45,7 @@ func linters(root string) []linter {
 func main() {
 	root, err := os.Getwd()
 	if err == nil {
-		err = lintRepository(root, linters(root), os.Stdout)
+		err = lintRepository(root, configuredLinters(root), os.Stdout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -61,14 +61,14 @@ func lintRepository(root string, linters []linter, out io.Writer) error {
 	}
 	var errs []error
 	for _, l := range linters {
-		errs = append(errs, l.run(root, files[l.language], out))
+		errs = append(errs, l.checkFiles(root, files[l.language], out))
 	}
 	return errors.Join(errs...)
 }
 
 func (l linter) name() string { return filepath.Base(l.command[0]) }
 
-func (l linter) run(root string, files []string, out io.Writer) error {
+func (l linter) checkFiles(root string, files []string, out io.Writer) error {
 	batches := [][]string{files}
 	if l.typeChecker {
 		files = slices.DeleteFunc(slices.Clone(files), isTest)

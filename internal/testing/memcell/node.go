@@ -14,36 +14,36 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Node is the only node of a cell, with a layer of faults between its clients and that cell. Any goroutine may call its
-// methods.
+// Node is the only node of a cell, with a fault injection layer between the clients and the cell. The methods are safe for
+// concurrent use.
 type Node struct {
 	tb      testing.TB
 	serving sync.WaitGroup
 
-	mu    sync.Mutex
-	cell  *Cell
-	down  bool
-	conns []net.Conn
-	hooks map[protoreflect.Name]func(proto.Message) Fault // by the kind of request
-	asked []proto.Message
+	mu       sync.Mutex
+	cell     *Cell
+	down     bool
+	conns    []net.Conn
+	hooks    map[protoreflect.Name]func(proto.Message) Fault // keyed by request kind
+	requests []proto.Message
 }
 
-// Fault is what happens to a request. The zero value lets it pass.
+// Fault describes what happens to a request. The zero value passes the request to the cell.
 type Fault struct {
-	Delay   time.Duration   // before anything else is done with it
-	Lose    bool            // it has no effect and no answer
-	Answers []proto.Message // in place of the cell's: an *api.Error, or results such as *api.StatusResponse
+	Delay   time.Duration   // delays the request before any other effect
+	Lose    bool            // drops the request without an effect or a response
+	Answers []proto.Message // replace the cell's response: an *api.Error, or results such as *api.StatusResponse
 }
 
-// Answer is the fault that answers in place of the cell. A watch takes several answers.
+// Answer returns a fault that responds instead of the cell. A watch can receive several responses.
 func Answer(answers ...proto.Message) Fault { return Fault{Answers: answers} }
 
-// Refuse is the fault that refuses a request for certain.
+// Refuse returns a fault that rejects a request with a definite error.
 func Refuse(code api.Code, message string) Fault {
 	return Answer(&api.Error{Code: code, Message: message, Definite: true})
 }
 
-// NewNode returns the node of an empty cell whose clock begins at a time. It ends with the test.
+// NewNode returns the node of an empty cell whose clock starts at the given time. The node is closed when the test ends.
 func NewNode(tb testing.TB, at time.Time) *Node {
 	n := &Node{tb: tb, hooks: map[protoreflect.Name]func(proto.Message) Fault{}}
 	n.mu.Lock()
@@ -56,7 +56,7 @@ func NewNode(tb testing.TB, at time.Time) *Node {
 	return n
 }
 
-// Dial connects to the node, whatever the endpoint is. It is for Config.Dial of a client.
+// Dial connects to the node, and ignores the endpoint. Use Dial as a client's Config.Dial.
 func (n *Node) Dial(context.Context, string) (net.Conn, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -69,13 +69,13 @@ func (n *Node) Dial(context.Context, string) (net.Conn, error) {
 		Serve(n.tb, far, func(send func(*api.Response)) (Handler, error) {
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			return &front{n: n, stream: n.cell.Open(send), send: send}, nil
+			return &faultHandler{n: n, stream: n.cell.Open(send), send: send}, nil
 		})
 	})
 	return near, nil
 }
 
-// Down breaks all connections and refuses new ones, or ends that. The time of the cell goes on.
+// Down(true) closes all connections and rejects new connections, until Down(false). The cell's clock keeps running.
 func (n *Node) Down(down bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -87,44 +87,45 @@ func (n *Node) Down(down bool) {
 	}
 }
 
-// Freeze has the cell take turns for requests alone. Nothing expires then, and hours of virtual time cost little.
+// Freeze stops the cell's timer, so that only requests trigger a turn. Nothing expires then, and hours of virtual time are
+// cheap.
 func (n *Node) Freeze() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cell.frozen = true
 }
 
-// On has hook decide the fault of each request of one kind. It may change the request and call the node; later requests
-// of that client wait meanwhile.
+// On installs a hook that chooses the fault for each request of kind Q. The hook may change the request and call the node.
+// Later requests of the same client wait while the hook runs.
 func On[Q proto.Message](n *Node, hook func(Q) Fault) {
 	var q Q
-	n.hook(fieldFor(new(api.Request), q).Name(), func(q proto.Message) Fault { return hook(q.(Q)) })
+	n.setHook(fieldFor(new(api.Request), q).Name(), func(q proto.Message) Fault { return hook(q.(Q)) })
 }
 
-// Fail gives each request of one kind a fault.
+// Fail applies a fault to every request of kind Q.
 func Fail[Q proto.Message](n *Node, f Fault) { On(n, func(Q) Fault { return f }) }
 
-// FailAll gives a fault to all requests but the greeting, unless their kind has its own.
-func (n *Node) FailAll(f Fault) { n.hook("", func(proto.Message) Fault { return f }) }
+// FailAll applies a fault to every request, except for the hello and for request kinds that have their own hook.
+func (n *Node) FailAll(f Fault) { n.setHook("", func(proto.Message) Fault { return f }) }
 
-// Set makes each result, such as an *api.StatusResponse, the answer to all requests of its kind.
+// Set makes each result, such as an *api.StatusResponse, the response to all requests of the matching kind.
 func (n *Node) Set(results ...proto.Message) {
 	for _, r := range results {
-		n.hook(fieldFor(new(api.Response), r).Name(), func(proto.Message) Fault { return Answer(r) })
+		n.setHook(fieldFor(new(api.Response), r).Name(), func(proto.Message) Fault { return Answer(r) })
 	}
 }
 
-func (n *Node) hook(kind protoreflect.Name, hook func(proto.Message) Fault) {
+func (n *Node) setHook(kind protoreflect.Name, hook func(proto.Message) Fault) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.hooks[kind] = hook
 }
 
-// Asked returns the requests of one kind that clients have sent, oldest first.
+// Asked returns the requests of kind Q that clients have sent, oldest first.
 func Asked[Q proto.Message](n *Node) (list []Q) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	for _, m := range n.asked {
+	for _, m := range n.requests {
 		if q, ok := m.(Q); ok {
 			list = append(list, q)
 		}
@@ -132,7 +133,8 @@ func Asked[Q proto.Message](n *Node) (list []Q) {
 	return list
 }
 
-// fieldFor finds the field of a request or response that has the type of m. A request and its result have the same name.
+// fieldFor finds the field of a request or response that has the type of m. A request and its result have the same field
+// name.
 func fieldFor(envelope, m proto.Message) protoreflect.FieldDescriptor {
 	fields, want := envelope.ProtoReflect().Descriptor().Fields(), m.ProtoReflect().Descriptor()
 	for i := range fields.Len() {
@@ -143,28 +145,28 @@ func fieldFor(envelope, m proto.Message) protoreflect.FieldDescriptor {
 	panic("memcell: no request or response has a " + want.Name())
 }
 
-// wrap puts m into its field of a request or response.
-func wrap[E proto.Message](envelope E, m proto.Message) E {
+// wrapInEnvelope puts m into the matching field of a request or response.
+func wrapInEnvelope[E proto.Message](envelope E, m proto.Message) E {
 	envelope.ProtoReflect().Set(fieldFor(envelope, m), protoreflect.ValueOfMessage(proto.Clone(m).ProtoReflect()))
 	return envelope
 }
 
-// front is the stream of a client before the faults.
-type front struct {
+// faultHandler receives a client's requests, applies the faults, and forwards the remaining requests to the cell.
+type faultHandler struct {
 	n      *Node
 	send   func(*api.Response)
-	stream *Stream // nil: it has ended; guarded by n.mu
+	stream *Stream // nil once the stream has ended; guarded by n.mu
 }
 
-func (f *front) Take(requests []*api.Request) {
+func (f *faultHandler) Take(requests []*api.Request) {
 	for _, r := range requests {
-		r = proto.CloneOf(r) // it outlives its frame
+		r = proto.CloneOf(r) // The request outlives its frame.
 		kind, q := opOf(r)
 		f.n.mu.Lock()
 		if open := r.GetOpenSession(); open != nil {
 			f.n.skipHookedClaim(open)
 		}
-		f.n.asked = append(f.n.asked, proto.Clone(q))
+		f.n.requests = append(f.n.requests, proto.Clone(q))
 		hook := f.n.hooks[kind]
 		if hook == nil && r.GetHello() == nil {
 			hook = f.n.hooks[""]
@@ -175,15 +177,15 @@ func (f *front) Take(requests []*api.Request) {
 			fault = hook(q)
 		}
 		if fault.Delay > 0 {
-			time.AfterFunc(fault.Delay, func() { f.pass(r, fault) })
+			time.AfterFunc(fault.Delay, func() { f.forwardRequest(r, fault) })
 		} else {
-			f.pass(r, fault)
+			f.forwardRequest(r, fault)
 		}
 	}
 }
 
-// skipHookedClaim removes a session's first claim if requests of its kind have a hook. The client then sends the claim by itself,
-// and the hook sees it. It needs mu.
+// skipHookedClaim removes a session's first claim if the claim's request kind has a hook. The client then sends the claim
+// separately, so that the hook sees the claim. The caller must hold mu.
 func (n *Node) skipHookedClaim(q *api.OpenSessionRequest) {
 	if n.hooks["acquire"] != nil {
 		q.Acquire = nil
@@ -193,7 +195,7 @@ func (n *Node) skipHookedClaim(q *api.OpenSessionRequest) {
 	}
 }
 
-func (f *front) pass(r *api.Request, fault Fault) {
+func (f *faultHandler) forwardRequest(r *api.Request, fault Fault) {
 	f.n.mu.Lock()
 	defer f.n.mu.Unlock()
 	switch {
@@ -202,12 +204,12 @@ func (f *front) pass(r *api.Request, fault Fault) {
 		f.stream.Take(r)
 	default:
 		for _, answer := range fault.Answers {
-			f.send(wrap(&api.Response{Id: r.GetId()}, answer))
+			f.send(wrapInEnvelope(&api.Response{Id: r.GetId()}, answer))
 		}
 	}
 }
 
-func (f *front) Close() {
+func (f *faultHandler) Close() {
 	f.n.mu.Lock()
 	defer f.n.mu.Unlock()
 	f.stream.Close()

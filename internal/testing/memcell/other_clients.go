@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// What other clients and operators do at the cell of a node, and see there. No fault applies to it.
+// The methods in this file act as other clients and operators of the node's cell. Faults do not apply to these methods.
 
-// Ask is [Cell.Ask].
+// Ask calls [Cell.Ask] with the node's lock held.
 func (n *Node) Ask(request proto.Message) *api.Response {
 	n.tb.Helper()
 	n.mu.Lock()
@@ -20,7 +20,7 @@ func (n *Node) Ask(request proto.Message) *api.Response {
 	return n.cell.Ask(request)
 }
 
-// Look calls f with the state, to be read.
+// Look calls f with the state machine, which f must not modify.
 func (n *Node) Look(f func(*machine.Machine)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -35,7 +35,7 @@ func (n *Node) Session(labels map[string]string) uint64 {
 	return n.Ask(&api.OpenSessionRequest{Nonce: nonce, TtlMs: uint64(24 * time.Hour / time.Millisecond), Labels: labels}).GetOpenSession().GetSession()
 }
 
-// Sessions lists those that are open.
+// Sessions returns the IDs of the open sessions.
 func (n *Node) Sessions() (ids []uint64) {
 	for _, s := range n.Ask(&api.ListSessionsRequest{}).GetListSessions().GetSessions() {
 		ids = append(ids, s.GetId())
@@ -51,10 +51,10 @@ func (n *Node) End(sessions ...uint64) {
 	}
 }
 
-// Claim is what a client has got for a lock or an election.
+// Claim identifies a client's request for a lock or an election.
 type Claim struct {
 	Session uint64
-	Token   uint64 // 0: it waits in line
+	Token   uint64 // 0 while the claim is waiting
 }
 
 // Claim claims an exclusive lock in a new session.
@@ -63,22 +63,23 @@ func (n *Node) Claim(name string) Claim {
 	return n.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: name}}})
 }
 
-// Acquire makes any claim of locks in a new session.
+// Acquire sends any acquire request in a new session.
 func (n *Node) Acquire(q *api.AcquireRequest) Claim {
 	n.tb.Helper()
 	q.Session, q.Sequence = n.Session(q.GetLabels()), 1
-	return Claim{q.Session, n.onStream(q).GetAcquire().GetToken()}
+	return Claim{q.Session, n.firstResponseOnStream(q).GetAcquire().GetToken()}
 }
 
-// Campaign stands as a candidate in a new session.
+// Campaign joins an election in a new session.
 func (n *Node) Campaign(q *api.CampaignRequest) Claim {
 	n.tb.Helper()
 	q.Session, q.Sequence = n.Session(q.GetLabels()), 1
-	return Claim{q.Session, n.onStream(q).GetCampaign().GetToken()}
+	return Claim{q.Session, n.firstResponseOnStream(q).GetCampaign().GetToken()}
 }
 
-// onStream returns the first answer to a request that a unary call would wait with.
-func (n *Node) onStream(q proto.Message) (answer *api.Response) {
+// firstResponseOnStream sends a request on a stream, and returns the first response. A unary call would block while the
+// request waits.
+func (n *Node) firstResponseOnStream(q proto.Message) (answer *api.Response) {
 	n.tb.Helper()
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -86,20 +87,20 @@ func (n *Node) onStream(q proto.Message) (answer *api.Response) {
 		if answer == nil {
 			answer = r
 		}
-	}).Take(wrap(&api.Request{Id: 1}, q))
+	}).Take(wrapInEnvelope(&api.Request{Id: 1}, q))
 	if answer == nil || answer.Error != nil {
 		n.tb.Errorf("memcell: %T %v is answered %v", q, q, answer)
 	}
 	return answer
 }
 
-// Lock shows a lock that has been claimed.
+// Lock returns the state of a lock that has been requested.
 func (n *Node) Lock(name string) *api.LockInfo {
 	n.tb.Helper()
 	return n.Ask(&api.ShowLockRequest{Name: name}).GetShowLock().GetLock()
 }
 
-// Election shows an election that has had a candidate.
+// Election returns the state of an election that has had a candidate.
 func (n *Node) Election(name string) *api.ElectionInfo {
 	n.tb.Helper()
 	return n.Ask(&api.ShowElectionRequest{Name: name}).GetShowElection().GetElection()
@@ -111,19 +112,19 @@ func (n *Node) Break(name string) {
 	n.Ask(&api.BreakLockRequest{Name: name, Token: n.Lock(name).GetToken(), Reason: "a test"})
 }
 
-// Put writes a key, which ends with a session unless that is 0, and returns the revision.
+// Put writes a key, and returns the revision. The key is attached to the session, unless session is 0.
 func (n *Node) Put(key, value string, session uint64) uint64 {
 	n.tb.Helper()
-	return n.do(&api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: []byte(value), Session: session}}})
+	return n.executeOp(&api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: []byte(value), Session: session}}})
 }
 
 // Delete deletes a key, and returns the revision.
 func (n *Node) Delete(key string) uint64 {
 	n.tb.Helper()
-	return n.do(&api.Op{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte(key)}}})
+	return n.executeOp(&api.Op{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte(key)}}})
 }
 
-func (n *Node) do(op *api.Op) uint64 {
+func (n *Node) executeOp(op *api.Op) uint64 {
 	n.tb.Helper()
 	return n.Ask(&api.TxnRequest{Success: []*api.Op{op}}).GetTxn().GetRevision()
 }

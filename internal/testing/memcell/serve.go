@@ -12,19 +12,19 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// maxUnsent is how many responses may wait for a client to read them.
+// maxUnsent is the most responses that may be queued for a client.
 const maxUnsent = 1 << 14
 
-// Handler gets the requests of one stream.
+// Handler receives the requests of one stream.
 type Handler interface {
-	// Take gets those of one frame.
+	// Take receives the requests of one frame.
 	Take([]*api.Request)
 	// Close is called when the stream has ended.
 	Close()
 }
 
-// Serve speaks the wire protocol on the server's end of a connection, until that ends. open makes the handler of a
-// stream, or refuses it. Any goroutine may call send, which does not block.
+// Serve speaks the wire protocol on the server's end of a connection, until the connection ends. open creates the handler
+// of a stream, or rejects the stream. Any goroutine may call send, which does not block.
 func Serve(tb testing.TB, conn net.Conn, open func(send func(*api.Response)) (Handler, error)) {
 	defer conn.Close()
 	const magic = "DRPC!!!1"
@@ -33,21 +33,21 @@ func Serve(tb testing.TB, conn net.Conn, open func(send func(*api.Response)) (Ha
 		return
 	}
 	mux := drpcmux.New()
-	if err := api.DRPCRegisterConch(mux, &server{tb: tb, conn: conn, open: open}); err != nil {
+	if err := api.DRPCRegisterConch(mux, &streamServer{tb: tb, conn: conn, open: open}); err != nil {
 		tb.Error(err)
 	}
-	_ = drpcserver.New(mux).ServeOne(context.Background(), conn) // every connection ends with an error
+	_ = drpcserver.New(mux).ServeOne(context.Background(), conn) // Every connection ends with an error.
 }
 
-// server serves streams. It refuses unary calls, which the Go client does not make.
-type server struct {
+// streamServer serves streams, and rejects unary calls, which the Go client does not make.
+type streamServer struct {
 	api.DRPCConchUnimplementedServer
 	tb   testing.TB
 	conn net.Conn
 	open func(send func(*api.Response)) (Handler, error)
 }
 
-func (s *server) Stream(stream api.DRPCConch_StreamStream) error {
+func (s *streamServer) Stream(stream api.DRPCConch_StreamStream) error {
 	unsent, ended, sent := make(chan *api.Response, maxUnsent), make(chan struct{}), make(chan struct{})
 	h, err := s.open(func(r *api.Response) {
 		select {
@@ -60,7 +60,7 @@ func (s *server) Stream(stream api.DRPCConch_StreamStream) error {
 		return err
 	}
 	defer h.Close()
-	go func() { // ends with the stream
+	go func() { // The goroutine ends with the stream.
 		defer close(sent)
 		for {
 			select {

@@ -13,27 +13,27 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-var kinds = service.Kinds()
+var requestKinds = service.Kinds()
 
-// Stream is the stream of a client at the cell.
+// Stream is the cell's end of a client's stream.
 type Stream struct {
 	c      *Cell
 	stream service.Stream
 }
 
-// Open opens a stream, whose first request must be a hello. send gets its responses, and must not call the cell.
+// Open opens a stream, whose first request must be a hello. send receives the responses, and must not call the cell.
 func (c *Cell) Open(send func(*api.Response)) *Stream {
 	c.opened++
-	return &Stream{c, service.Stream{Number: c.opened, Caller: anonymous{}, Out: outlet(send)}}
+	return &Stream{c, service.Stream{Number: c.opened, Caller: anonymousCaller{}, Out: directOutlet(send)}}
 }
 
-// Take does a request, and sends all responses that are due by then.
+// Take executes a request, and sends all responses that are then due.
 func (st *Stream) Take(r *api.Request) {
 	_, q := opOf(r)
-	st.c.call(q, &st.stream, r.GetId(), st.stream.Out.Push)
+	st.c.submitRequest(q, &st.stream, r.GetId(), st.stream.Out.Push)
 }
 
-// opOf returns the kind of a request, and what it asks.
+// opOf returns the kind and the body of a request.
 func opOf(r *api.Request) (protoreflect.Name, proto.Message) {
 	m := r.ProtoReflect()
 	op := m.WhichOneof(m.Descriptor().Oneofs().ByName("op"))
@@ -43,74 +43,75 @@ func opOf(r *api.Request) (protoreflect.Name, proto.Message) {
 // Close ends the stream.
 func (st *Stream) Close() { st.c.service.Leave(&st.stream) }
 
-// Ask does a request, such as an *api.BreakLockRequest, as a unary call of another client. It fails the test unless that
-// succeeds at once.
+// Ask executes a request, such as an *api.BreakLockRequest, as a unary call of another client. The test fails unless the
+// request succeeds immediately.
 func (c *Cell) Ask(request proto.Message) (answer *api.Response) {
 	c.tb.Helper()
-	c.call(request, nil, 0, func(r *api.Response) { answer = r })
+	c.submitRequest(request, nil, 0, func(r *api.Response) { answer = r })
 	if answer == nil || answer.Error != nil {
 		c.tb.Errorf("memcell: %T %v is answered %v", request, request, answer)
 	}
 	return answer
 }
 
-func (c *Cell) call(request proto.Message, st *service.Stream, id uint64, answer func(*api.Response)) {
-	kind := kinds[slices.IndexFunc(kinds, func(k *service.Kind) bool { return k.Message == request.ProtoReflect().Type() })]
-	call := &service.Call{Client: &client{id: id, answer: answer}, Kind: kind, Caller: anonymous{}, Stream: st, ID: id}
+func (c *Cell) submitRequest(request proto.Message, st *service.Stream, id uint64, answer func(*api.Response)) {
+	kind := requestKinds[slices.IndexFunc(requestKinds, func(k *service.Kind) bool { return k.Message == request.ProtoReflect().Type() })]
+	call := &service.Call{Client: &unaryClient{id: id, answer: answer}, Kind: kind, Caller: anonymousCaller{}, Stream: st, ID: id}
 	it, e := c.service.Prepare(call, request, c.Machine().Rights(), int64(c.Machine().Now()))
 	if e != nil {
 		call.Reject(e)
 		return
 	}
 	c.inbox = append(c.inbox, it)
-	if _, ok := request.(*api.KeepAliveRequest); ok { // it is acknowledged by the next entry, which a command without an effect brings at once
+	// The next log entry acknowledges a keep-alive, so a no-op command is proposed.
+	if _, ok := request.(*api.KeepAliveRequest); ok {
 		c.cell.Submit(c.now(), &machine.Cancel{Request: machine.Request{Session: math.MaxInt64, Sequence: 2}, Claim: 1}, func(machine.Reply, error) {})
 	}
-	c.run()
+	c.runTurns()
 }
 
-// client passes on the one answer to a call.
-type client struct {
+// unaryClient delivers the single response to a unary call.
+type unaryClient struct {
 	id     uint64
 	answer func(*api.Response)
 	over   bool
 }
 
-func (c *client) Respond(r *api.Response) { c.Deliver(r) }
-func (c *client) Over() bool              { return c.over }
-func (c *client) Room(int, func()) bool   { return true }
-func (c *client) Charge(int)              {}
-func (c *client) Tenant() string          { return "" }
+func (c *unaryClient) Respond(r *api.Response) { c.Deliver(r) }
+func (c *unaryClient) Over() bool              { return c.over }
+func (c *unaryClient) Room(int, func()) bool   { return true }
+func (c *unaryClient) Charge(int)              {}
+func (c *unaryClient) Tenant() string          { return "" }
 
-func (c *client) Deliver(r *api.Response) {
+func (c *unaryClient) Deliver(r *api.Response) {
 	if c.Finish(0) {
 		r.Id = c.id
 		c.answer(r)
 	}
 }
 
-func (c *client) Finish(api.Code) (open bool) {
+func (c *unaryClient) Finish(api.Code) (open bool) {
 	open, c.over = !c.over, true
 	return open
 }
 
-// outlet sends responses at once, and always has room.
-type outlet func(*api.Response)
+// directOutlet sends responses immediately, and has no buffer limit.
+type directOutlet func(*api.Response)
 
-func (o outlet) Push(r *api.Response) { o(r) }
-func (o outlet) End(e *api.Error)     { o(&api.Response{Error: e}) }
-func (outlet) Write(bool)             {}
-func (outlet) Room(int) bool          { return true }
-func (outlet) Unwritten() int         { return 0 }
-func (outlet) Holds(bool)             {}
+func (o directOutlet) Push(r *api.Response) { o(r) }
+func (o directOutlet) End(e *api.Error)     { o(&api.Response{Error: e}) }
+func (directOutlet) Write(bool)             {}
+func (directOutlet) Room(int) bool          { return true }
+func (directOutlet) Unwritten() int         { return 0 }
+func (directOutlet) Holds(bool)             {}
 
-// anonymous is a caller without a credential.
-type anonymous struct{}
+// anonymousCaller is a caller without a credential.
+type anonymousCaller struct{}
 
-func (anonymous) Host() string          { return "" }
-func (anonymous) Unproven() error       { return nil }
-func (anonymous) Become(service.Caller) {}
+func (anonymousCaller) Host() string          { return "" }
+func (anonymousCaller) Unproven() error       { return nil }
+func (anonymousCaller) Become(service.Caller) {}
 
-func (anonymous) Under(t *rights.Table, _ int64) *service.Standing {
+func (anonymousCaller) Under(t *rights.Table, _ int64) *service.Standing {
 	return &service.Standing{Identity: rights.Anonymous, Held: t.EffectivePermissions(rights.Anonymous)}
 }

@@ -8,39 +8,36 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// Survival decides what of the unsynced changes outlives a crash. Names and
-// sizes survive in the order in which they changed; sectors independently of
-// each other.
+// Survival decides which unsynced changes survive a crash. Changes of names and sizes survive in order. Sectors survive
+// independently of each other.
 type Survival struct {
-	// Keep is asked once for each thing that has n unsynced changes (a
-	// sector, the size of a file, the names of a directory), in an order that
-	// depends on nothing but the operations before, and returns how many of
-	// them survive, counted from the oldest: 0 to n.
+	// Keep is called once for each sector, file size and directory that has n unsynced changes. Keep returns how many of
+	// the changes survive, from 0 to n, counted from the oldest. The order of the calls depends only on the earlier
+	// operations.
 	Keep func(n int) int
 
-	// Tear, if set, is asked for the last write of all, when it is unsynced:
-	// of its n bytes, which may end within a sector, how many survive.
+	// Tear, if set, is called for the disk's last write if that write is unsynced. Tear returns how many of the write's n
+	// bytes survive. The surviving part may end within a sector.
 	Tear func(n int) int
 }
 
-// DropUnsynced is the crash after which nothing unsynced is left.
+// DropUnsynced describes a crash that loses all unsynced changes.
 func DropUnsynced() Survival {
 	return Survival{Keep: func(int) int { return 0 }}
 }
 
-// KeepUnsynced is the crash that loses nothing: everything was written back
-// just in time, or only the process died.
+// KeepUnsynced describes a crash that loses nothing, as when everything was written back in time or only the process died.
 func KeepUnsynced() Survival {
 	return Survival{Keep: func(n int) int { return n }}
 }
 
-// KeepSome is the crash after which any part of what was unsynced is left.
+// KeepSome describes a crash that keeps a random part of the unsynced changes.
 func KeepSome(rng *rand.Rand) Survival {
 	return Survival{Keep: func(n int) int { return rng.IntN(n + 1) }}
 }
 
-// TearLast is the crash in the middle of the last write: a part of its bytes
-// is left, and everything before it.
+// TearLast describes a crash in the middle of the last write. A prefix of that write survives, and so do all earlier
+// changes.
 func TearLast(rng *rand.Rand) Survival {
 	return Survival{
 		Keep: func(n int) int { return n },
@@ -48,19 +45,18 @@ func TearLast(rng *rand.Rand) Survival {
 	}
 }
 
-// Crash cuts the power: what is not durable is lost, save what s lets survive,
-// which is durable from then on. Open handles and locks are dead; hook, faults
-// and room stay.
+// Crash simulates a power cut. Unsynced changes are lost, except for the changes that s keeps, which become durable. Open
+// handles and locks become invalid. The hook, the faults and the space limit are kept.
 func (m *Disk) Crash(s Survival) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.gen++
 	clear(m.locks)
 
-	before := m.size()
-	nodes := map[uint64]*memNode{}
+	before := m.totalSize()
+	nodes := map[uint64]*inode{}
 	for _, path := range slices.Sorted(maps.Keys(m.dirs)) {
-		m.dirs[path].crash(s.Keep)
+		m.dirs[path].applyCrash(s.Keep)
 		for _, node := range m.dirs[path].files {
 			nodes[node.id] = node
 		}
@@ -70,45 +66,45 @@ func (m *Disk) Crash(s Survival) {
 		if nodes[id] != m.last {
 			tear = nil
 		}
-		nodes[id].crash(s.Keep, tear)
+		nodes[id].applyCrash(s.Keep, tear)
 	}
 	m.last = nil
-	m.grow(m.size() - before)
+	m.useSpace(m.totalSize() - before)
 }
 
-// crash keeps a prefix of the unsynced changes of names.
-func (d *memDir) crash(keep func(int) int) {
+// applyCrash keeps a prefix of the directory's unsynced changes.
+func (d *memDir) applyCrash(keep func(int) int) {
 	if len(d.pending) == 0 {
 		return
 	}
 	for _, c := range slices.Backward(d.pending) {
-		d.undo(c)
+		d.undoChange(c)
 	}
 	for _, c := range d.pending[:keep(len(d.pending))] {
-		d.redo(c)
+		d.applyChange(c)
 	}
 	d.pending = nil
 }
 
-// crash rolls the file back to what is durable and makes again what survives.
-func (f *memNode) crash(keep, tear func(int) int) {
+// applyCrash rolls the file back to its durable state, and reapplies the surviving changes.
+func (f *inode) applyCrash(keep, tear func(int) int) {
 	if len(f.pending) == 0 && len(f.lost) == 0 {
 		return
 	}
 
-	// 1. How many changes there are of each sector and of the size.
+	// 1. Count the changes of each sector and of the size.
 	writes := map[int64]int{}
 	sizes := 0
 	for _, c := range f.pending {
-		for s := range c.sectors() {
+		for s := range c.touchedSectors() {
 			writes[s]++
 		}
-		if c.resizes() {
+		if c.changesSize() {
 			sizes++
 		}
 	}
 
-	// 2. How many of them survive.
+	// 2. Decide how many changes survive.
 	kept := map[int64]int{}
 	for _, s := range slices.Sorted(maps.Keys(writes)) {
 		kept[s] = keep(writes[s])
@@ -117,7 +113,7 @@ func (f *memNode) crash(keep, tear func(int) int) {
 		sizes = keep(sizes)
 	}
 
-	// 3. Back to what is durable.
+	// 3. Roll back to the durable state.
 	wrote := f.rollBack()
 	size := int64(len(f.data))
 	for _, s := range slices.Sorted(maps.Keys(f.lost)) {
@@ -127,16 +123,15 @@ func (f *memNode) crash(keep, tear func(int) int) {
 	}
 	f.lost = nil
 
-	// 4. What survives is made again. The bytes reach the disk whether or not
-	// the size that covers them does.
+	// 4. Reapply the surviving changes. Bytes reach the disk whether or not the size that covers the bytes does.
 	for i, c := range f.pending {
 		n := len(wrote[i])
-		if tear != nil && !c.cut && i == len(f.pending)-1 {
+		if tear != nil && !c.truncated && i == len(f.pending)-1 {
 			n = tear(n)
 		}
-		if c.resizes() && sizes > 0 {
+		if c.changesSize() && sizes > 0 {
 			sizes--
-			if c.cut {
+			if c.truncated {
 				size, f.data = 0, f.data[:0]
 			} else {
 				size = c.off + int64(n)
@@ -147,35 +142,35 @@ func (f *memNode) crash(keep, tear func(int) int) {
 			piece := min(n-at, int(disk.SectorBytes-off%disk.SectorBytes))
 			if s := off / disk.SectorBytes; kept[s] > 0 {
 				kept[s]--
-				f.data = resize(f.data, max(int64(len(f.data)), off+int64(piece)))
+				f.data = resizeBuffer(f.data, max(int64(len(f.data)), off+int64(piece)))
 				copy(f.data[off:], wrote[i][at:at+piece])
 			}
 			at += piece
 		}
 	}
-	f.data = resize(f.data, size)
+	f.data = resizeBuffer(f.data, size)
 	f.pending, f.undo = nil, nil
 }
 
-// resizes reports whether the change changed the size of the file.
-func (c change) resizes() bool {
-	if c.cut {
+// changesSize reports whether the change altered the size of the file.
+func (c fileChange) changesSize() bool {
+	if c.truncated {
 		return c.size > 0
 	}
 	return c.off+int64(c.n) > c.size
 }
 
-// Clone returns a copy of the file system with what is unsynced in it, without
-// hook, faults, handles and locks: to crash the copy and look at what is left.
+// Clone returns a copy of the file system that includes the unsynced changes, but not the hook, faults, handles or locks.
+// A test can crash the copy, and inspect what survives.
 func (m *Disk) Clone() *Disk {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := New()
-	c.ops, c.nodes, c.room = m.ops, m.nodes, m.room
-	copies := map[*memNode]*memNode{nil: nil}
-	clone := func(f *memNode) *memNode {
+	c.ops, c.nodes, c.freeBytes = m.ops, m.nodes, m.freeBytes
+	copies := map[*inode]*inode{nil: nil}
+	clone := func(f *inode) *inode {
 		if _, done := copies[f]; !done {
-			copies[f] = &memNode{
+			copies[f] = &inode{
 				id: f.id, data: slices.Clone(f.data), pending: slices.Clone(f.pending),
 				undo: slices.Clone(f.undo), lost: maps.Clone(f.lost),
 			}

@@ -12,80 +12,76 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// ErrCrashed is returned by handles and locks of a [Disk] from before a crash.
+// ErrCrashed is returned by handles and locks that were opened before a [Disk] crashed.
 var ErrCrashed = errors.New("the machine crashed under this handle")
 
-// Disk is a file system in memory that knows what is durable. It is
-// deterministic: the same calls have the same effects, and all chance is in the
-// [Survival] handed to [Disk.Crash]. Create one with [New].
+// Disk is an in-memory file system that tracks which data is durable. Disk is deterministic: the same calls have the same
+// effects, and all randomness comes from the [Survival] given to [Disk.Crash]. Use [New] to create a Disk.
 //
-// A write costs a copy of its own bytes and of those it replaces; a sync costs
-// nothing. It is safe for use by several goroutines.
+// A write copies the new bytes and the replaced bytes, and a sync copies nothing. Disk is safe for concurrent use.
 type Disk struct {
-	mu     sync.Mutex
-	gen    uint64 // rises with every crash; handles of an older one are dead
-	ops    uint64 // operations so far
-	nodes  uint64 // files made so far: their identities
-	dirs   map[string]*memDir
-	locks  map[string]*memLock
-	hook   func(Op) error
-	faults []*Fault
-	room   int64 // bytes that files may still grow by; negative: any number
-	last   *memNode
+	mu        sync.Mutex
+	gen       uint64 // incremented by each crash; handles of an older generation are invalid
+	ops       uint64 // the number of operations so far
+	nodes     uint64 // the number of files created so far, which is the source of inode IDs
+	dirs      map[string]*memDir
+	locks     map[string]*memLock
+	hook      func(Op) error
+	faults    []*Fault
+	freeBytes int64 // the bytes by which files may still grow; negative means unlimited
+	last      *inode
 }
 
 var _ disk.FS = (*Disk)(nil)
 
-// memDir is a directory: its names as they are, and how to take back what
-// happened to them since they were last synced.
+// memDir is a directory, with its current entries and an undo log of the changes since the last sync.
 type memDir struct {
-	files   map[string]*memNode
+	files   map[string]*inode
 	pending []dirChange
 }
 
-// dirChange is one unsynced change of names. A creation has only to, a removal
-// only from, a rename both.
+// dirChange is one unsynced change of a directory. A creation sets only to, a removal sets only from, and a rename sets
+// both.
 type dirChange struct {
 	from, to string
-	node     *memNode // the file created, removed or renamed
-	replaced *memNode // what to named before
+	node     *inode // the file created, removed or renamed
+	replaced *inode // the file that previously had the name to
 }
 
 // New returns an empty file system of unlimited size.
 func New() *Disk {
 	return &Disk{
-		dirs:  map[string]*memDir{"/": newMemDir(), ".": newMemDir()},
-		locks: map[string]*memLock{},
-		room:  -1,
+		dirs:      map[string]*memDir{"/": newMemDir(), ".": newMemDir()},
+		locks:     map[string]*memLock{},
+		freeBytes: -1,
 	}
 }
 
 func newMemDir() *memDir {
-	return &memDir{files: map[string]*memNode{}}
+	return &memDir{files: map[string]*inode{}}
 }
 
-// SetHook installs a function that is called before every operation, nil for
-// none. An error from it fails the operation, which then has not happened; of
-// a Sync this counts as a failed sync, after which the bytes are lost. The
-// hook may call any method of the Disk, Crash too: then the operation fails
-// with ErrCrashed.
+// SetHook installs a function that is called before every operation. A nil hook removes the function.
+//
+// If the hook returns an error, the operation fails without an effect. For Sync, the error counts as a failed sync, after
+// which the unsynced bytes are lost. The hook may call any method of the Disk. If the hook calls Crash, the operation
+// fails with [ErrCrashed].
 func (m *Disk) SetHook(hook func(Op) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.hook = hook
 }
 
-// Ops is the number of operations so far.
+// Ops returns the number of operations so far.
 func (m *Disk) Ops() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.ops
 }
 
-// begin counts an operation of a handle of generation gen, asks the hook and
-// the faults, and returns with mu held. The fault is nil when the operation is
-// to go on; its Err is what fails it.
-func (m *Disk) begin(gen uint64, op Op) (fault *Fault, err error) {
+// beginOp counts an operation of a handle of generation gen, consults the hook and the faults, and returns with mu held.
+// The fault is nil if the operation may proceed. Otherwise the operation must fail with the fault's Err.
+func (m *Disk) beginOp(gen uint64, op Op) (fault *Fault, err error) {
 	m.mu.Lock()
 	m.ops++
 	op.Seq = m.ops
@@ -100,15 +96,15 @@ func (m *Disk) begin(gen uint64, op Op) (fault *Fault, err error) {
 	if err != nil {
 		return &Fault{Kind: op.Kind, Err: err}, nil
 	}
-	return m.fault(op), nil
+	return m.matchFault(op), nil
 }
 
-// name begins an operation on names and finds the directory.
-func (m *Disk) name(op Op) (*memDir, string, error) {
+// beginDirOp begins an operation on a directory entry, and returns the directory and the base name.
+func (m *Disk) beginDirOp(op Op) (*memDir, string, error) {
 	m.mu.Lock()
 	gen := m.gen
 	m.mu.Unlock()
-	fault, err := m.begin(gen, op)
+	fault, err := m.beginOp(gen, op)
 	if err == nil && fault != nil {
 		err = fault.Err
 	}
@@ -129,24 +125,24 @@ func pathError(kind OpKind, name string, err error) error {
 
 // Create implements [disk.FS].
 func (m *Disk) Create(name string) (disk.File, error) {
-	dir, base, err := m.name(Op{Kind: OpCreate, Name: name})
+	dir, base, err := m.beginDirOp(Op{Kind: OpCreate, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
 		return nil, err
 	}
 	node := dir.files[base]
 	if node != nil {
-		m.grow(-node.empty())
+		m.useSpace(-node.truncateToZero())
 	} else {
-		node = m.add(dir, base)
+		node = m.addFile(dir, base)
 	}
 	return &memFile{m: m, node: node, name: name, gen: m.gen}, nil
 }
 
-// add makes an empty file and notes its unsynced name.
-func (m *Disk) add(dir *memDir, base string) *memNode {
+// addFile creates an empty file, and records the unsynced directory entry.
+func (m *Disk) addFile(dir *memDir, base string) *inode {
 	m.nodes++
-	node := &memNode{id: m.nodes}
+	node := &inode{id: m.nodes}
 	dir.files[base] = node
 	dir.pending = append(dir.pending, dirChange{to: base, node: node})
 	return node
@@ -154,7 +150,7 @@ func (m *Disk) add(dir *memDir, base string) *memNode {
 
 // Open implements [disk.FS].
 func (m *Disk) Open(name string) (disk.File, error) {
-	dir, base, err := m.name(Op{Kind: OpOpen, Name: name})
+	dir, base, err := m.beginDirOp(Op{Kind: OpOpen, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
 		return nil, err
@@ -171,7 +167,7 @@ func (m *Disk) Rename(from, to string) error {
 	if err := disk.SameDir(filepath.Clean(from), filepath.Clean(to)); err != nil {
 		return err
 	}
-	dir, base, err := m.name(Op{Kind: OpRename, Name: from, To: to})
+	dir, base, err := m.beginDirOp(Op{Kind: OpRename, Name: from, To: to})
 	defer m.mu.Unlock()
 	if err != nil {
 		return err
@@ -184,16 +180,16 @@ func (m *Disk) Rename(from, to string) error {
 		return nil
 	}
 	if c.replaced = dir.files[c.to]; c.replaced != nil {
-		m.grow(-int64(len(c.replaced.data)))
+		m.useSpace(-int64(len(c.replaced.data)))
 	}
 	dir.pending = append(dir.pending, c)
-	dir.redo(c)
+	dir.applyChange(c)
 	return nil
 }
 
 // Remove implements [disk.FS].
 func (m *Disk) Remove(name string) error {
-	dir, base, err := m.name(Op{Kind: OpRemove, Name: name})
+	dir, base, err := m.beginDirOp(Op{Kind: OpRemove, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
 		return err
@@ -202,15 +198,15 @@ func (m *Disk) Remove(name string) error {
 	if c.node == nil {
 		return pathError(OpRemove, name, fs.ErrNotExist)
 	}
-	m.grow(-int64(len(c.node.data)))
+	m.useSpace(-int64(len(c.node.data)))
 	dir.pending = append(dir.pending, c)
-	dir.redo(c)
+	dir.applyChange(c)
 	return nil
 }
 
 // List implements [disk.FS].
 func (m *Disk) List(dir string) ([]string, error) {
-	_, _, err := m.name(Op{Kind: OpList, Name: dir})
+	_, _, err := m.beginDirOp(Op{Kind: OpList, Name: dir})
 	defer m.mu.Unlock()
 	if err != nil {
 		return nil, err
@@ -232,7 +228,7 @@ func (m *Disk) MkdirAll(dir string) error {
 	m.mu.Lock()
 	gen := m.gen
 	m.mu.Unlock()
-	fault, err := m.begin(gen, Op{Kind: OpMkdir, Name: dir})
+	fault, err := m.beginOp(gen, Op{Kind: OpMkdir, Name: dir})
 	defer m.mu.Unlock()
 	if err == nil && fault != nil {
 		err = fault.Err
@@ -251,7 +247,7 @@ func (m *Disk) MkdirAll(dir string) error {
 
 // SyncDir implements [disk.FS].
 func (m *Disk) SyncDir(dir string) error {
-	_, _, err := m.name(Op{Kind: OpSyncDir, Name: dir})
+	_, _, err := m.beginDirOp(Op{Kind: OpSyncDir, Name: dir})
 	defer m.mu.Unlock()
 	if err != nil {
 		return err
@@ -267,7 +263,7 @@ func (m *Disk) SyncDir(dir string) error {
 
 // Lock implements [disk.FS]. A crash ends all locks.
 func (m *Disk) Lock(name string) (io.Closer, error) {
-	dir, base, err := m.name(Op{Kind: OpLock, Name: name})
+	dir, base, err := m.beginDirOp(Op{Kind: OpLock, Name: name})
 	defer m.mu.Unlock()
 	if err != nil {
 		return nil, err
@@ -277,7 +273,7 @@ func (m *Disk) Lock(name string) (io.Closer, error) {
 		return nil, fmt.Errorf("lock %s: %w", name, disk.ErrLocked)
 	}
 	if dir.files[base] == nil {
-		m.add(dir, base)
+		m.addFile(dir, base)
 	}
 	lock := &memLock{m: m, path: path}
 	m.locks[path] = lock
@@ -290,7 +286,7 @@ type memLock struct {
 	path string
 }
 
-// Close ends the lock; one that a crash ended is closed already.
+// Close releases the lock. A lock that a crash has released counts as already closed.
 func (l *memLock) Close() error {
 	l.m.mu.Lock()
 	defer l.m.mu.Unlock()
@@ -301,8 +297,8 @@ func (l *memLock) Close() error {
 	return nil
 }
 
-// redo makes a change of names.
-func (d *memDir) redo(c dirChange) {
+// applyChange applies a change to the directory's entries.
+func (d *memDir) applyChange(c dirChange) {
 	if c.from != "" {
 		delete(d.files, c.from)
 	}
@@ -311,8 +307,8 @@ func (d *memDir) redo(c dirChange) {
 	}
 }
 
-// undo takes a change back; those after it have been.
-func (d *memDir) undo(c dirChange) {
+// undoChange reverts a change. All later changes must already be reverted.
+func (d *memDir) undoChange(c dirChange) {
 	if c.to != "" {
 		if c.replaced != nil {
 			d.files[c.to] = c.replaced

@@ -16,22 +16,22 @@ func TestCrashLosesWhatIsNotSynced(t *testing.T) {
 	m := New()
 	f, err := m.Create("/kept")
 	must(t, err)
-	write(t, f, "durable", 0)
+	mustWrite(t, f, "durable", 0)
 	must(t, f.Sync())
 	must(t, m.SyncDir("/"))
-	write(t, f, "DURABLE and more", 0)
-	write(t, f, "xyz", 1)
+	mustWrite(t, f, "DURABLE and more", 0)
+	mustWrite(t, f, "xyz", 1)
 
 	g, err := m.Create("/unnamed")
 	must(t, err)
-	write(t, g, "synced, but its name is not", 0)
+	mustWrite(t, g, "synced, but its name is not", 0)
 	must(t, g.Sync())
 
 	m.Crash(DropUnsynced())
 	if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, ErrCrashed) {
 		t.Fatalf("a handle outlived the crash: %v", err)
 	}
-	if got := read(t, m, "/kept"); got != "durable" {
+	if got := readFile(t, m, "/kept"); got != "durable" {
 		t.Fatalf("after the crash: %q", got)
 	}
 	if _, err := m.ReadFile("/unnamed"); !errors.Is(err, fs.ErrNotExist) {
@@ -51,13 +51,13 @@ func TestCrashTakesBackNames(t *testing.T) {
 	for kept, want := range []string{"a=A b=B c=C", "b=A c=C", "b=A", "c=A"} {
 		c := m.Clone()
 		c.Crash(Survival{Keep: func(n int) int { return kept }})
-		if got := all(t, c); got != want {
+		if got := dumpFiles(t, c); got != want {
 			t.Errorf("%d of 3 changes kept: %s, want %s", kept, got, want)
 		}
 	}
 	must(t, m.SyncDir("/"))
 	m.Crash(DropUnsynced())
-	if got := all(t, m); got != "c=A" {
+	if got := dumpFiles(t, m); got != "c=A" {
 		t.Errorf("after SyncDir: %s", got)
 	}
 }
@@ -66,18 +66,18 @@ func TestCrashTakesBackNames(t *testing.T) {
 // through, whole, and that every version is met.
 func TestCrashKeepsSectors(t *testing.T) {
 	m := New()
-	must(t, m.WriteFile("/f", sectors("aaa")))
+	must(t, m.WriteFile("/f", sectorsOf("aaa")))
 	f, err := m.Open("/f")
 	must(t, err)
-	write(t, f, string(sectors("bb")), 0)
-	write(t, f, string(sectors("c")), disk.SectorBytes/2)
-	write(t, f, string(sectors("dd")), 2*disk.SectorBytes)
+	mustWrite(t, f, string(sectorsOf("bb")), 0)
+	mustWrite(t, f, string(sectorsOf("c")), disk.SectorBytes/2)
+	mustWrite(t, f, string(sectorsOf("dd")), 2*disk.SectorBytes)
 	rng := rand.New(rand.NewPCG(1, 2))
 	seen := map[string]bool{}
 	for range 2000 {
 		c := m.Clone()
 		c.Crash(KeepSome(rng))
-		data := []byte(read(t, c, "/f"))
+		data := []byte(readFile(t, c, "/f"))
 		if len(data) != 3*disk.SectorBytes && len(data) != 4*disk.SectorBytes {
 			t.Fatalf("size %d", len(data))
 		}
@@ -99,7 +99,7 @@ func TestCrashKeepsSectors(t *testing.T) {
 	}
 	k := m.Clone()
 	k.Crash(KeepUnsynced())
-	if read(t, k, "/f") != read(t, m, "/f") {
+	if readFile(t, k, "/f") != readFile(t, m, "/f") {
 		t.Error("KeepUnsynced lost something")
 	}
 }
@@ -109,14 +109,14 @@ func TestCrashTearsTheLastWrite(t *testing.T) {
 	f, err := m.Create("/f")
 	must(t, err)
 	must(t, m.SyncDir("/"))
-	write(t, f, "first", 0)
-	write(t, f, "second", 5)
+	mustWrite(t, f, "first", 0)
+	mustWrite(t, f, "second", 5)
 	rng := rand.New(rand.NewPCG(3, 4))
 	seen := map[string]bool{}
 	for range 200 {
 		c := m.Clone()
 		c.Crash(TearLast(rng))
-		seen[read(t, c, "/f")] = true
+		seen[readFile(t, c, "/f")] = true
 	}
 	for n := range 6 {
 		if !seen["firstsecond"[:5+n]] {
@@ -132,22 +132,22 @@ func TestCrashTearsTheLastWrite(t *testing.T) {
 // what the first one lost, and that writing again does.
 func TestFailedSyncIsNotRepaired(t *testing.T) {
 	m := New()
-	must(t, m.WriteFile("/f", sectors("aa")))
+	must(t, m.WriteFile("/f", sectorsOf("aa")))
 	f, err := m.Open("/f")
 	must(t, err)
-	write(t, f, string(sectors("bb")), 0)
+	mustWrite(t, f, string(sectorsOf("bb")), 0)
 	m.Inject(Fault{Kind: OpSync})
 	if err := f.Sync(); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("sync: %v", err)
 	}
-	write(t, f, "c", disk.SectorBytes)
+	mustWrite(t, f, "c", disk.SectorBytes)
 	must(t, f.Sync())
-	if got := read(t, m, "/f"); got[0] != 'b' {
+	if got := readFile(t, m, "/f"); got[0] != 'b' {
 		t.Fatal("the failed sync changed what is read")
 	}
 	m.Crash(DropUnsynced())
-	want := string(sectors("a")) + "c" + string(sectors("b"))[1:]
-	if read(t, m, "/f") != want {
+	want := string(sectorsOf("a")) + "c" + string(sectorsOf("b"))[1:]
+	if readFile(t, m, "/f") != want {
 		t.Fatal("a second sync made durable what the failed one had lost, or lost what was written again")
 	}
 }
@@ -157,18 +157,18 @@ func TestFaults(t *testing.T) {
 	f, err := m.Create("/f")
 	must(t, err)
 	m.Inject(Fault{Kind: OpWrite, Name: "f", Nth: 2, Short: 3})
-	write(t, f, "hello", 0)
+	mustWrite(t, f, "hello", 0)
 	if n, err := f.WriteAt([]byte("world"), 5); n != 3 || !errors.Is(err, syscall.EIO) {
 		t.Fatalf("short write: %d, %v", n, err)
 	}
-	expect(t, f, "hellowor")
-	m.SetRoom(4)
+	expectContent(t, f, "hellowor")
+	m.SetFreeSpace(4)
 	if n, err := f.WriteAt([]byte("0123456789"), 6); n != 6 || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("write on a full disk: %d, %v", n, err)
 	}
-	write(t, f, "ab", 10) // replaces bytes, for which there is room
-	m.SetRoom(-1)
-	write(t, f, "0123456789", 20)
+	mustWrite(t, f, "ab", 10) // replaces bytes, for which there is room
+	m.SetFreeSpace(-1)
+	mustWrite(t, f, "0123456789", 20)
 
 	m.Inject(Fault{Kind: OpRead, Always: true})
 	for range 2 {
@@ -183,7 +183,7 @@ func TestFaults(t *testing.T) {
 	if err := m.FlipBit("/f", 1000, 0); !errors.Is(err, fs.ErrInvalid) {
 		t.Fatalf("flip past the end: %v", err)
 	}
-	if got := read(t, m, "/f"); got != string(make([]byte, 30)) {
+	if got := readFile(t, m, "/f"); got != string(make([]byte, 30)) {
 		t.Fatalf("zeroed: %q", got)
 	}
 }
@@ -203,7 +203,7 @@ func TestHook(t *testing.T) {
 	})
 	f, err := m.Create("/f")
 	must(t, err)
-	write(t, f, "x", 0)
+	mustWrite(t, f, "x", 0)
 	must(t, m.SyncDir("/"))
 	if err := m.Remove("/f"); !errors.Is(err, syscall.EROFS) {
 		t.Fatalf("remove: %v", err)
@@ -211,7 +211,7 @@ func TestHook(t *testing.T) {
 	if err := f.Sync(); !errors.Is(err, ErrCrashed) {
 		t.Fatalf("sync over a crash: %v", err)
 	}
-	if got := read(t, m, "/f"); got != "" {
+	if got := readFile(t, m, "/f"); got != "" {
 		t.Fatalf("content %q", got)
 	}
 	if want := []string{"create", "write", "syncdir", "remove", "sync"}; !slices.Equal(trace, want) {
@@ -226,7 +226,7 @@ func BenchmarkWriteSync(b *testing.B) {
 	m := New()
 	f, err := m.Create("/f")
 	must(b, err)
-	write(b, f, string(make([]byte, 1<<20)), 0)
+	mustWrite(b, f, string(make([]byte, 1<<20)), 0)
 	must(b, f.Sync())
 	p := make([]byte, 256)
 	b.ReportAllocs()
@@ -240,8 +240,8 @@ func BenchmarkWriteSync(b *testing.B) {
 	}
 }
 
-// sectors is a sector of each letter.
-func sectors(letters string) []byte {
+// sectorsOf returns one sector of each letter.
+func sectorsOf(letters string) []byte {
 	var p []byte
 	for _, c := range []byte(letters) {
 		for range disk.SectorBytes {
@@ -251,19 +251,19 @@ func sectors(letters string) []byte {
 	return p
 }
 
-func read(t testing.TB, m *Disk, name string) string {
+func readFile(t testing.TB, m *Disk, name string) string {
 	t.Helper()
 	p, err := m.ReadFile(name)
 	must(t, err)
 	return string(p)
 }
 
-func all(t testing.TB, m *Disk) string {
+func dumpFiles(t testing.TB, m *Disk) string {
 	names, err := m.List("/")
 	must(t, err)
 	var parts []string
 	for _, name := range names {
-		parts = append(parts, name+"="+read(t, m, "/"+name))
+		parts = append(parts, name+"="+readFile(t, m, "/"+name))
 	}
 	return strings.Join(parts, " ")
 }

@@ -11,17 +11,17 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// Fault is a failure to come: the Nth operation from now of a kind fails.
+// Fault describes an injected failure: the Nth matching operation from now fails.
 type Fault struct {
-	Kind   OpKind // which operations it counts
-	Name   string // only those whose file name contains this; empty: all
-	Nth    int    // which of them fails; 0 and 1: the next
-	Err    error  // nil: EIO
-	Short  int    // of a write: how many bytes are written before it fails
-	Always bool   // all after the Nth fail too
+	Kind   OpKind // the kind of operation that matches
+	Name   string // if set, only files whose name contains this text match
+	Nth    int    // which matching operation fails; 0 and 1 both mean the next
+	Err    error  // the error to return; nil means EIO
+	Short  int    // for a write, the number of bytes that are written before the failure
+	Always bool   // if set, all later matching operations fail too
 }
 
-// Inject adds a fault. Each happens once unless it is an Always.
+// Inject adds a fault. The fault happens once, unless Always is set.
 func (m *Disk) Inject(f Fault) {
 	if f.Err == nil {
 		f.Err = syscall.EIO
@@ -31,15 +31,15 @@ func (m *Disk) Inject(f Fault) {
 	m.faults = append(m.faults, &f)
 }
 
-// ClearFaults takes all faults back.
+// ClearFaults removes all faults.
 func (m *Disk) ClearFaults() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.faults = nil
 }
 
-// fault returns the one that hits op, if any.
-func (m *Disk) fault(op Op) *Fault {
+// matchFault returns the fault that applies to op, or nil.
+func (m *Disk) matchFault(op Op) *Fault {
 	for i, f := range m.faults {
 		if f.Kind != op.Kind || !strings.Contains(op.Name, f.Name) {
 			continue
@@ -55,24 +55,23 @@ func (m *Disk) fault(op Op) *Fault {
 	return nil
 }
 
-// SetRoom lets the files grow by n bytes in all before writes fail with
-// ENOSPC, keeping what fits; shrinking and removing files gives room back.
-// A negative n is no limit.
-func (m *Disk) SetRoom(n int64) {
+// SetFreeSpace lets the files grow by n bytes in total. A write beyond that limit stores the bytes that fit, and fails
+// with ENOSPC. Shrinking or removing a file frees space. A negative n removes the limit.
+func (m *Disk) SetFreeSpace(n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.room = n
+	m.freeBytes = n
 }
 
-// grow takes room for n more bytes, or gives it back.
-func (m *Disk) grow(n int64) {
-	if m.room >= 0 {
-		m.room = max(0, m.room-n)
+// useSpace uses n bytes of free space, or frees space if n is negative.
+func (m *Disk) useSpace(n int64) {
+	if m.freeBytes >= 0 {
+		m.freeBytes = max(0, m.freeBytes-n)
 	}
 }
 
-// size is the length of all files.
-func (m *Disk) size() int64 {
+// totalSize returns the total length of all files.
+func (m *Disk) totalSize() int64 {
 	var n int64
 	for _, dir := range m.dirs {
 		for _, node := range dir.files {
@@ -86,15 +85,15 @@ func (m *Disk) size() int64 {
 func (m *Disk) ReadFile(name string) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	node := m.find(name)
+	node := m.findFile(name)
 	if node == nil {
 		return nil, pathError(OpRead, name, fs.ErrNotExist)
 	}
 	return slices.Clone(node.data), nil
 }
 
-// WriteFile makes data the durable content of a file, whose name is durable
-// too. It is no operation: neither hook nor fault sees it.
+// WriteFile durably creates or replaces a file. The call does not count as an operation, so the hook and the faults do not
+// apply.
 func (m *Disk) WriteFile(name string, data []byte) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -103,28 +102,28 @@ func (m *Disk) WriteFile(name string, data []byte) error {
 		return pathError(OpWrite, name, fs.ErrNotExist)
 	}
 	m.nodes++
-	dir.files[filepath.Base(filepath.Clean(name))] = &memNode{id: m.nodes, data: slices.Clone(data)}
+	dir.files[filepath.Base(filepath.Clean(name))] = &inode{id: m.nodes, data: slices.Clone(data)}
 	clear(dir.pending)
 	dir.pending = dir.pending[:0]
 	return nil
 }
 
-// FlipBit turns over one bit (0 to 7) of the byte at off, on the disk.
+// FlipBit inverts one bit (0 to 7) of the stored byte at off.
 func (m *Disk) FlipBit(name string, off int64, bit uint) error {
-	return m.damage(name, off, 1, func(p []byte) { p[0] ^= 1 << (bit % 8) })
+	return m.corruptBytes(name, off, 1, func(p []byte) { p[0] ^= 1 << (bit % 8) })
 }
 
-// ZeroSector makes all bytes of a sector zero, on the disk.
+// ZeroSector overwrites a stored sector with zeros.
 func (m *Disk) ZeroSector(name string, sector int64) error {
-	return m.damage(name, sector*disk.SectorBytes, disk.SectorBytes, func(p []byte) { clear(p) })
+	return m.corruptBytes(name, sector*disk.SectorBytes, disk.SectorBytes, func(p []byte) { clear(p) })
 }
 
-// damage changes up to n bytes from off. It undoes nothing on a crash, so it
-// is meant for files without unsynced changes there.
-func (m *Disk) damage(name string, off, n int64, change func(p []byte)) error {
+// corruptBytes changes up to n stored bytes from off. A crash does not undo the change, so the range should have no
+// unsynced changes.
+func (m *Disk) corruptBytes(name string, off, n int64, change func(p []byte)) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	node := m.find(name)
+	node := m.findFile(name)
 	if node == nil {
 		return pathError(OpWrite, name, fs.ErrNotExist)
 	}
@@ -136,7 +135,7 @@ func (m *Disk) damage(name string, off, n int64, change func(p []byte)) error {
 	return nil
 }
 
-func (m *Disk) find(name string) *memNode {
+func (m *Disk) findFile(name string) *inode {
 	path := filepath.Clean(name)
 	dir := m.dirs[filepath.Dir(path)]
 	if dir == nil {

@@ -12,16 +12,16 @@ import (
 // memFile is a handle of a file in a [Disk].
 type memFile struct {
 	m      *Disk
-	node   *memNode
+	node   *inode
 	name   string
 	gen    uint64
 	closed bool
 }
 
-// begin starts an operation on the file; mu is held on return.
-func (f *memFile) begin(op Op) (*Fault, error) {
+// beginOp starts an operation on the file, and returns with mu held.
+func (f *memFile) beginOp(op Op) (*Fault, error) {
 	op.Name = f.name
-	fault, err := f.m.begin(f.gen, op)
+	fault, err := f.m.beginOp(f.gen, op)
 	if err == nil && f.closed {
 		err = fs.ErrClosed
 	}
@@ -36,7 +36,7 @@ func (f *memFile) begin(op Op) (*Fault, error) {
 
 // WriteAt implements [disk.File].
 func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
-	fault, err := f.begin(Op{Kind: OpWrite, Offset: off, Length: len(p)})
+	fault, err := f.beginOp(Op{Kind: OpWrite, Offset: off, Length: len(p)})
 	defer f.m.mu.Unlock()
 	if err != nil {
 		return 0, err
@@ -44,13 +44,13 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	if fault != nil {
 		p, err = p[:min(len(p), fault.Short)], fault.Err
 	}
-	if grown := off + int64(len(p)) - int64(len(f.node.data)); f.m.room >= 0 && grown > f.m.room {
-		// What fits is written, as a real disk does.
-		p = p[:max(0, int64(len(p))-(grown-f.m.room))]
+	if grown := off + int64(len(p)) - int64(len(f.node.data)); f.m.freeBytes >= 0 && grown > f.m.freeBytes {
+		// Like a real disk, this disk writes the part that fits.
+		p = p[:max(0, int64(len(p))-(grown-f.m.freeBytes))]
 		err = syscall.ENOSPC
 	}
 	if len(p) > 0 {
-		f.m.grow(f.node.write(p, off))
+		f.m.useSpace(f.node.writeAt(p, off))
 		f.m.last = f.node
 	}
 	if err != nil {
@@ -61,7 +61,7 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 
 // ReadAt implements [disk.File].
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
-	fault, err := f.begin(Op{Kind: OpRead, Offset: off, Length: len(p)})
+	fault, err := f.beginOp(Op{Kind: OpRead, Offset: off, Length: len(p)})
 	defer f.m.mu.Unlock()
 	if err != nil {
 		return 0, err
@@ -81,22 +81,22 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 
 // Sync implements [disk.File].
 func (f *memFile) Sync() error {
-	fault, err := f.begin(Op{Kind: OpSync})
+	fault, err := f.beginOp(Op{Kind: OpSync})
 	defer f.m.mu.Unlock()
 	if err != nil {
 		return err
 	}
 	if fault != nil {
-		f.node.lose()
+		f.node.failSync()
 		return pathError(OpSync, f.name, fault.Err)
 	}
-	f.node.sync()
+	f.node.markDurable()
 	return nil
 }
 
-// WriteSync implements [disk.SyncWriter], and refuses what a disk would not do.
+// WriteSync implements [disk.SyncWriter], and rejects a call that would be unsafe on a real disk.
 func (f *memFile) WriteSync(p []byte, off int64) error {
-	if err := f.end(off + int64(len(p))); err != nil {
+	if err := f.checkWriteSync(off + int64(len(p))); err != nil {
 		return pathError(OpWrite, f.name, err)
 	}
 	if _, err := f.WriteAt(p, off); err != nil {
@@ -105,13 +105,13 @@ func (f *memFile) WriteSync(p []byte, off int64) error {
 	return f.Sync()
 }
 
-// end checks that a WriteSync up to byte end may be: a disk would make nothing
-// else durable with it, and may write zeros over what follows in its block.
-func (f *memFile) end(end int64) error {
+// checkWriteSync checks that a WriteSync up to byte end is safe. A real disk would make no other write durable, and may
+// write zeros over the rest of the last block.
+func (f *memFile) checkWriteSync(end int64) error {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
 	if f.closed || f.gen != f.m.gen {
-		return nil // WriteAt says so
+		return nil // WriteAt reports the error.
 	}
 	if n := len(f.node.pending); n > 0 {
 		return fmt.Errorf("%d changes of the file are not synced: %w", n, fs.ErrInvalid)

@@ -6,76 +6,75 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// maxSpareUndo is how much of an undo buffer is kept for the next changes.
+// maxSpareUndo is the largest undo buffer that is kept for reuse.
 const maxSpareUndo = 1 << 20
 
-// memNode is the content of a file: the bytes as they read now, and how to
-// take back what is not durable.
-type memNode struct {
+// inode is the content of a file, with the bytes that reads return and an undo log of the unsynced changes.
+type inode struct {
 	id      uint64
 	data    []byte
-	pending []change // since the last sync, in order
-	undo    []byte   // the bytes they replaced, in order
+	pending []fileChange // the changes since the last sync, in order
+	undo    []byte       // the bytes that the pending changes replaced, in order
 
-	// lost holds the durable content of sectors whose write-back failed: they
-	// read as written and count as clean, until a crash shows what is there.
+	// lost holds the durable content of sectors whose write-back failed. Such a sector reads as written and counts as
+	// clean, until a crash restores the durable content.
 	lost map[int64][]byte
 }
 
-// change is one unsynced change of a file.
-type change struct {
-	cut  bool  // all bytes were removed; else n bytes were written at off
-	off  int64 //
-	n    int   //
-	size int64 // of the file before
-	undo int   // where the replaced bytes start in undo
+// fileChange is one unsynced change of a file.
+type fileChange struct {
+	truncated bool  // true for a truncation to zero; false for a write of n bytes at off
+	off       int64 //
+	n         int   //
+	size      int64 // the file's size before the change
+	undo      int   // the offset of the replaced bytes in the inode's undo buffer
 }
 
-// write copies p to off and returns by how many bytes the file grew.
-func (f *memNode) write(p []byte, off int64) int64 {
+// writeAt copies p to off, and returns the number of bytes by which the file grew.
+func (f *inode) writeAt(p []byte, off int64) int64 {
 	size, end := int64(len(f.data)), off+int64(len(p))
-	f.pending = append(f.pending, change{off: off, n: len(p), size: size, undo: len(f.undo)})
+	f.pending = append(f.pending, fileChange{off: off, n: len(p), size: size, undo: len(f.undo)})
 	if off < size {
 		f.undo = append(f.undo, f.data[off:min(end, size)]...)
 	}
 	if end > size {
-		f.data = resize(f.data, end)
+		f.data = resizeBuffer(f.data, end)
 	}
 	copy(f.data[off:], p)
 	return max(0, end-size)
 }
 
-// empty removes all bytes and returns how many there were.
-func (f *memNode) empty() int64 {
+// truncateToZero removes all bytes, and returns the previous size.
+func (f *inode) truncateToZero() int64 {
 	size := int64(len(f.data))
-	f.pending = append(f.pending, change{cut: true, size: size, undo: len(f.undo)})
+	f.pending = append(f.pending, fileChange{truncated: true, size: size, undo: len(f.undo)})
 	f.undo = append(f.undo, f.data...)
 	f.data = f.data[:0]
 	return size
 }
 
-// sync makes everything durable, save lost sectors that were not written again.
-func (f *memNode) sync() {
+// markDurable makes all changes durable, except for lost sectors that were not written again.
+func (f *inode) markDurable() {
 	if len(f.lost) > 0 {
 		for _, c := range f.pending {
-			for s := range c.sectors() {
+			for s := range c.touchedSectors() {
 				delete(f.lost, s)
 			}
 		}
 	}
-	f.forget()
+	f.clearUndoLog()
 }
 
-// lose is a sync that failed: what was written reads on as before and counts
-// as clean, but is not on the disk. Sizes are taken to be.
-func (f *memNode) lose() {
-	durable := &memNode{data: slices.Clone(f.data), pending: f.pending, undo: f.undo}
+// failSync simulates a failed sync. The written bytes remain readable and count as clean, but are not on the disk. Size
+// changes count as durable.
+func (f *inode) failSync() {
+	durable := &inode{data: slices.Clone(f.data), pending: f.pending, undo: f.undo}
 	durable.rollBack()
 	if f.lost == nil {
 		f.lost = map[int64][]byte{}
 	}
 	for _, c := range f.pending {
-		for s := range c.sectors() {
+		for s := range c.touchedSectors() {
 			if f.lost[s] == nil {
 				sector := make([]byte, disk.SectorBytes)
 				if at := s * disk.SectorBytes; at < int64(len(durable.data)) {
@@ -85,11 +84,11 @@ func (f *memNode) lose() {
 			}
 		}
 	}
-	f.forget()
+	f.clearUndoLog()
 }
 
-// forget drops the way back.
-func (f *memNode) forget() {
+// clearUndoLog discards the undo log.
+func (f *inode) clearUndoLog() {
 	f.pending = f.pending[:0]
 	f.undo = f.undo[:0]
 	if cap(f.undo) > maxSpareUndo {
@@ -97,16 +96,15 @@ func (f *memNode) forget() {
 	}
 }
 
-// rollBack takes all pending changes back and returns the bytes that each
-// write had put there, so that some can be made again.
-func (f *memNode) rollBack() [][]byte {
+// rollBack reverts all pending changes, and returns the bytes of each write, so that some writes can be reapplied.
+func (f *inode) rollBack() [][]byte {
 	wrote := make([][]byte, len(f.pending))
 	end := len(f.undo)
 	for i, c := range slices.Backward(f.pending) {
-		if !c.cut {
+		if !c.truncated {
 			wrote[i] = slices.Clone(f.data[c.off : c.off+int64(c.n)])
 		}
-		f.data = resize(f.data, c.size)
+		f.data = resizeBuffer(f.data, c.size)
 		if c.off < c.size {
 			copy(f.data[c.off:], f.undo[c.undo:end])
 		}
@@ -115,10 +113,10 @@ func (f *memNode) rollBack() [][]byte {
 	return wrote
 }
 
-// sectors yields the numbers of the sectors that a write touches.
-func (c change) sectors() func(yield func(int64) bool) {
+// touchedSectors yields the numbers of the sectors that a write touches.
+func (c fileChange) touchedSectors() func(yield func(int64) bool) {
 	return func(yield func(int64) bool) {
-		if c.cut || c.n == 0 {
+		if c.truncated || c.n == 0 {
 			return
 		}
 		for s := c.off / disk.SectorBytes; s*disk.SectorBytes < c.off+int64(c.n); s++ {
@@ -129,8 +127,8 @@ func (c change) sectors() func(yield func(int64) bool) {
 	}
 }
 
-// resize returns data with length n, new bytes zero, growing by doubling.
-func resize(data []byte, n int64) []byte {
+// resizeBuffer returns data with length n. New bytes are zero, and the capacity grows by doubling.
+func resizeBuffer(data []byte, n int64) []byte {
 	old := int64(len(data))
 	if n <= old {
 		return data[:n]

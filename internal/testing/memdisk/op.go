@@ -24,7 +24,7 @@ var opNames = [...]string{
 	OpSync: "sync",
 }
 
-// String is the kind in one word.
+// String returns the kind's name.
 func (k OpKind) String() string {
 	if int(k) < len(opNames) && opNames[k] != "" {
 		return opNames[k]
@@ -32,13 +32,13 @@ func (k OpKind) String() string {
 	return "unknown"
 }
 
-// Op is an operation that is about to happen on a [Disk]. Closing and asking
-// for a size are none: nothing can be lost by them.
+// Op is an operation that is about to happen on a [Disk]. Close and Size do not count as operations, because neither can
+// lose data.
 type Op struct {
-	Seq    uint64 // counts the operations of this Disk, from 1
+	Seq    uint64 // the operation's number on this Disk, from 1
 	Kind   OpKind
-	Name   string // file or directory; of a rename: from
-	To     string // of a rename: to
-	Offset int64  // of a read or write
-	Length int    // of a read or write, in bytes
+	Name   string // the file or directory; for a rename, the old name
+	To     string // for a rename, the new name
+	Offset int64  // for a read or write
+	Length int    // for a read or write, in bytes
 }

@@ -43,13 +43,13 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 
 	f, err := fsys.Create(name)
 	must(t, err)
-	write(t, f, "hello", 3)
-	write(t, f, "J", 4)
+	mustWrite(t, f, "hello", 3)
+	mustWrite(t, f, "J", 4)
 	must(t, f.Sync())
 	if size, err := f.Size(); err != nil || size != 8 {
 		t.Fatalf("size %d, %v", size, err)
 	}
-	expect(t, f, "\x00\x00\x00hJllo")
+	expectContent(t, f, "\x00\x00\x00hJllo")
 	buf := make([]byte, 4)
 	if n, err := f.ReadAt(buf, 6); n != 2 || err != io.EOF {
 		t.Fatalf("short read: %d, %v", n, err)
@@ -68,18 +68,18 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 	other := filepath.Join(dir, "e")
 	g, err := fsys.Create(other)
 	must(t, err)
-	write(t, g, "other", 0)
+	mustWrite(t, g, "other", 0)
 	must(t, fsys.Rename(name, other))
-	expect(t, g, "other") // an open handle keeps its file
+	expectContent(t, g, "other") // An open handle keeps its file.
 	must(t, g.Close())
 	must(t, fsys.SyncDir(dir))
 	g, err = fsys.Open(other)
 	must(t, err)
-	expect(t, g, "\x00\x00\x00hJllo")
+	expectContent(t, g, "\x00\x00\x00hJllo")
 	must(t, g.Close())
 	g, err = fsys.Create(other)
 	must(t, err)
-	expect(t, g, "")
+	expectContent(t, g, "")
 	must(t, g.Close())
 	if err := fsys.Rename(other, filepath.Join(root, "e")); !errors.Is(err, fs.ErrInvalid) {
 		t.Fatalf("rename into another directory: %v", err)
@@ -116,7 +116,7 @@ func must(t testing.TB, err error) {
 	}
 }
 
-func write(t testing.TB, f disk.File, s string, off int64) {
+func mustWrite(t testing.TB, f disk.File, s string, off int64) {
 	t.Helper()
 	n, err := f.WriteAt([]byte(s), off)
 	if err != nil || n != len(s) {
@@ -124,7 +124,7 @@ func write(t testing.TB, f disk.File, s string, off int64) {
 	}
 }
 
-func expect(t testing.TB, f disk.File, want string) {
+func expectContent(t testing.TB, f disk.File, want string) {
 	t.Helper()
 	size, err := f.Size()
 	must(t, err)

@@ -26,9 +26,9 @@ func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 	name := filepath.Join(dir, "log")
 	f, err := fsys.Create(name)
 	must(t, err)
-	// Also a size that is no multiple of a block, so that the last block is none.
+	// The size is sometimes not a multiple of the block size, so that the last block is partial.
 	want := make([]byte, (1<<20)+rng.IntN(2)*(8+rng.IntN(5000)))
-	write(t, f, string(want), 0)
+	mustWrite(t, f, string(want), 0)
 	must(t, f.Sync())
 	end := 0
 	for end < len(want) {
@@ -37,19 +37,19 @@ func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 			p[i] = byte(rng.Uint32())
 		}
 		switch rng.IntN(8) {
-		case 0: // in two steps, as where not all is synced
-			write(t, f, string(p), int64(end))
+		case 0: // a write and a separate sync
+			mustWrite(t, f, string(p), int64(end))
 			must(t, f.Sync())
-		case 1: // over bytes that are there
+		case 1: // an overwrite of existing bytes
 			if end > 0 {
 				at := rng.IntN(end)
 				q := p[:min(len(p), end-at)]
-				write(t, f, string(q), int64(at))
+				mustWrite(t, f, string(q), int64(at))
 				must(t, f.Sync())
 				copy(want[at:], q)
 			}
 			continue
-		case 2: // as after a start
+		case 2: // as after a restart
 			must(t, f.Close())
 			f, err = fsys.Open(name)
 			must(t, err)
@@ -60,10 +60,10 @@ func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 		copy(want[end:], p)
 		end += len(p)
 		if rng.IntN(16) == 0 {
-			expect(t, f, string(want))
+			expectContent(t, f, string(want))
 		}
 	}
-	expect(t, f, string(want))
+	expectContent(t, f, string(want))
 	must(t, f.Close())
 	if err := disk.WriteSync(f, []byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
 		t.Fatalf("WriteSync after close: %v", err)
@@ -75,7 +75,7 @@ func TestWriteSyncRefuses(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")
 	must(t, err)
-	write(t, f, "0123456789", 0)
+	mustWrite(t, f, "0123456789", 0)
 	if err := disk.WriteSync(f, []byte("x"), 10); !errors.Is(err, fs.ErrInvalid) {
 		t.Errorf("beside bytes that are not synced: %v", err)
 	}

@@ -19,21 +19,21 @@ import (
 	"golang.org/x/oauth2"
 )
 
-// Provider is an OpenID provider on a loopback address, at which everybody is ann@work.example.
+// Provider is an OpenID provider on a loopback address. Every login succeeds as ann@work.example.
 type Provider struct {
 	*httptest.Server
-	ClientID string // the id of conch
+	ClientID string // the OAuth client ID of conch
 	key      jose.JSONWebKey
 
-	sync.Mutex                          // guards the following
-	Lasts              time.Duration    // of ID tokens
-	Token              http.HandlerFunc // answers requests for tokens instead, if it is set
-	Asked              map[string]int   // how often each kind of grant was asked for
-	Refresh, Withdrawn string           // the refresh token that counts, and the one that was revoked
-	// OfflineAccess makes the provider support the scope offline_access. It then issues a refresh token only for a request with
-	// that scope and prompt=consent, as OpenID Connect Core requires.
+	sync.Mutex                        // guards the following fields
+	TokenLifetime    time.Duration    // the lifetime of ID tokens
+	Token            http.HandlerFunc // if set, replaces the token endpoint
+	Asked            map[string]int   // the number of requests for each grant type
+	Refresh, Revoked string           // the valid refresh token, and the last revoked token
+	// OfflineAccess makes the provider support the scope offline_access. The provider then issues a refresh token only for
+	// a request with that scope and prompt=consent, as OpenID Connect Core requires.
 	OfflineAccess bool
-	// Before, if set, is called with each request before the provider takes its lock. It can delay the response.
+	// Before, if set, is called with each request before the provider takes its lock. The function can delay the response.
 	Before func(*http.Request)
 	// Reused counts the requests with an old refresh token. Each such request revokes the login.
 	Reused           int
@@ -42,26 +42,26 @@ type Provider struct {
 	redirect         string // the address to which the browser was sent back
 }
 
-// New starts a provider, which ends with the test.
+// New starts a provider, which is closed when the test ends.
 func New(t testing.TB) *Provider {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Provider{key: jose.JSONWebKey{Key: key, KeyID: "1"}, ClientID: "conch-at-work", Asked: map[string]int{}, Lasts: time.Hour}
+	p := &Provider{key: jose.JSONWebKey{Key: key, KeyID: "1"}, ClientID: "conch-at-work", Asked: map[string]int{}, TokenLifetime: time.Hour}
 	p.Server = httptest.NewTLSServer(p)
 	t.Cleanup(p.Close)
 	return p
 }
 
-// Authorities certify the server, as PEM.
+// Authorities returns the CA certificates of the server, in PEM format.
 func (p *Provider) Authorities() string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.Certificate().Raw}))
 }
 
 // ServeHTTP implements [http.Handler].
 func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	_ = r.ParseForm() // once the body is read, the context ends with the connection
+	_ = r.ParseForm() // Once the body is read, the context ends with the connection.
 	p.Lock()
 	before := p.Before
 	p.Unlock()
@@ -88,7 +88,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		})
 	case "/keys":
 		answer(http.StatusOK, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{p.key.Public()}})
-	case "/authorize": // ann has just typed her password
+	case "/authorize": // The user has just logged in.
 		q := r.URL.Query()
 		if q.Get("client_id") != p.ClientID || q.Get("code_challenge_method") != "S256" || q.Get("scope") != strings.Join(scopes, " ") {
 			http.Error(w, "wrong request: "+r.URL.RawQuery, http.StatusBadRequest)
@@ -98,14 +98,14 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		p.consented = q.Get("prompt") == "consent"
 		http.Redirect(w, r, p.redirect+"?"+url.Values{"code": {"the-code"}, "state": {q.Get("state")}}.Encode(), http.StatusFound)
 	case "/device":
-		if r.FormValue("code_challenge_method") != "S256" { // as Keycloak does for a client with PKCE
+		if r.FormValue("code_challenge_method") != "S256" { // Keycloak requires the same of a client with PKCE.
 			answer(http.StatusBadRequest, map[string]string{"error": "invalid_request"})
 			return
 		}
 		p.challenge, p.consented = r.FormValue("code_challenge"), r.FormValue("prompt") == "consent"
 		answer(http.StatusOK, map[string]any{"device_code": "d", "user_code": "ABCD-EFGH", "verification_uri": p.URL + "/type", "expires_in": 60, "interval": 1})
 	case "/revoke":
-		p.Withdrawn = r.FormValue("token")
+		p.Revoked = r.FormValue("token")
 	case "/token":
 		kind := r.FormValue("grant_type")
 		if p.Token != nil {
@@ -125,7 +125,7 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 		default:
 			if verified && r.FormValue("device_code") == "d" {
-				ok, problem = p.Asked[kind] > 1, "authorization_pending" // ann takes a second to type the code
+				ok, problem = p.Asked[kind] > 1, "authorization_pending" // The user enters the code after the first poll.
 			}
 		}
 		if !ok {
@@ -149,7 +149,7 @@ func (p *Provider) idToken() string {
 	now := time.Now()
 	payload, _ := json.Marshal(map[string]any{
 		"iss": p.URL, "aud": p.ClientID, "sub": "4711", "email": "ann@work.example", "email_verified": true, "nonce": p.nonce,
-		"iat": now.Unix(), "exp": now.Add(p.Lasts).Unix(), "jti": rand.Text(),
+		"iat": now.Unix(), "exp": now.Add(p.TokenLifetime).Unix(), "jti": rand.Text(),
 	})
 	signed, err := signer.Sign(payload)
 	if err != nil {
@@ -159,7 +159,7 @@ func (p *Provider) idToken() string {
 	return text
 }
 
-// Count returns how often a kind of grant was asked for.
+// Count returns the number of requests for a grant type.
 func (p *Provider) Count(grant string) int {
 	p.Lock()
 	defer p.Unlock()

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Timeout is how long a test waits for something that must happen. It is long enough for a very busy machine.
+// Timeout is how long a test waits for something that must happen. The value is long enough for a very busy machine.
 const Timeout = 3 * time.Minute
 
 // Until calls condition until it returns true or ctx ends. The error names what was awaited.

@@ -11,18 +11,18 @@ import (
 	"strings"
 )
 
-// skip is a test that did not run.
-type skip struct{ pkg, test, reason string }
+// skippedTest is a test that did not run.
+type skippedTest struct{ pkg, test, reason string }
 
-// failure is a package that failed, with its failed top-level tests. There are no tests if the
-// package did not compile, or failed outside a test.
-type failure struct {
+// packageFailure is a package that failed, with its failed top-level tests. There are no tests if the package did not
+// compile, or failed outside a test.
+type packageFailure struct {
 	pkg   string
 	tests []string
 }
 
-// event is a line of go test -json; see go doc test2json.
-type event struct{ Action, Package, Test, Output string }
+// testEvent is a line of go test -json; see go doc test2json.
+type testEvent struct{ Action, Package, Test, Output string }
 
 // eventReader consumes the output of go test -json. It prints one line for each package and the
 // whole output of failed tests, and collects skips and failures.
@@ -31,13 +31,13 @@ type eventReader struct {
 	partial  []byte // the beginning of the next line
 	packages map[string]*packageRun
 
-	skips    []skip
-	failures []failure
+	skips    []skippedTest
+	failures []packageFailure
 }
 
 // packageRun is the state of a package whose tests have not ended.
 type packageRun struct {
-	output map[string][]string // of the tests that have not ended; "" is the package itself
+	output map[string][]string // the output of each unfinished test; "" is the package itself
 	paused map[string]bool     // parallel tests that wait for their turn
 	failed []string
 }
@@ -55,16 +55,16 @@ func (r *eventReader) Write(p []byte) (int, error) {
 			return len(p), nil
 		}
 		r.partial = rest
-		var e event
+		var e testEvent
 		if json.Unmarshal(line, &e) != nil || e.Action == "" {
 			fmt.Fprintf(r.out, "%s\n", line)
 			continue
 		}
-		r.handle(e)
+		r.handleEvent(e)
 	}
 }
 
-func (r *eventReader) handle(e event) {
+func (r *eventReader) handleEvent(e testEvent) {
 	if e.Package == "" { // The compiler's events have no package.
 		fmt.Fprint(r.out, e.Output)
 		return
@@ -92,10 +92,10 @@ func (r *eventReader) handle(e event) {
 	}
 }
 
-func (r *eventReader) endTest(e event, run *packageRun) {
+func (r *eventReader) endTest(e testEvent, run *packageRun) {
 	switch e.Action {
 	case "skip":
-		r.skips = append(r.skips, skip{e.Package, e.Test, skipReason(run.output[e.Test])})
+		r.skips = append(r.skips, skippedTest{e.Package, e.Test, skipReason(run.output[e.Test])})
 	case "fail":
 		fmt.Fprint(r.out, strings.Join(run.output[e.Test], ""))
 		if topLevel, _, _ := strings.Cut(e.Test, "/"); !slices.Contains(run.failed, topLevel) {
@@ -105,7 +105,7 @@ func (r *eventReader) endTest(e event, run *packageRun) {
 	delete(run.output, e.Test)
 }
 
-func (r *eventReader) endPackage(e event, run *packageRun) {
+func (r *eventReader) endPackage(e testEvent, run *packageRun) {
 	delete(r.packages, e.Package)
 	own := run.output[""]
 	switch {
@@ -115,11 +115,11 @@ func (r *eventReader) endPackage(e event, run *packageRun) {
 		// After a timeout or a crash, the tests that were running have no result.
 		for _, test := range slices.Sorted(maps.Keys(run.output)) {
 			if test != "" && !run.paused[test] {
-				r.endTest(event{Action: "fail", Test: test}, run)
+				r.endTest(testEvent{Action: "fail", Test: test}, run)
 			}
 		}
 		fmt.Fprint(r.out, strings.Join(own, ""))
-		r.failures = append(r.failures, failure{e.Package, run.failed})
+		r.failures = append(r.failures, packageFailure{e.Package, run.failed})
 	}
 }
 

@@ -30,8 +30,8 @@ type result struct {
 	err      error
 	wall     time.Duration
 	cpu      time.Duration // includes the child processes that were waited for
-	skips    []skip
-	failures []failure
+	skips    []skippedTest
+	failures []packageFailure
 }
 
 // executor runs steps and prints their progress.
@@ -60,12 +60,12 @@ func (e *executor) runAll(ctx context.Context, steps []step) []result {
 	for i, s := range steps {
 		if s.exclusive {
 			running.Wait()
-			results[i] = e.run(ctx, s)
+			results[i] = e.runStep(ctx, s)
 			continue
 		}
 		slots <- struct{}{}
 		running.Go(func() {
-			results[i] = e.run(ctx, s)
+			results[i] = e.runStep(ctx, s)
 			<-slots
 		})
 	}
@@ -73,7 +73,7 @@ func (e *executor) runAll(ctx context.Context, steps []step) []result {
 	return results
 }
 
-func (e *executor) run(ctx context.Context, s step) result {
+func (e *executor) runStep(ctx context.Context, s step) result {
 	r := result{step: s}
 	if ctx.Err() != nil {
 		r.err = errors.New("not started because of an interrupt")
@@ -93,16 +93,17 @@ func (e *executor) run(ctx context.Context, s step) result {
 	return r
 }
 
-// runCommand prints the output of the command when it has ended, or at once if no other step is running.
+// runCommand runs a step's command. The output is printed when the command has ended, or immediately if no other step is
+// running.
 func (e *executor) runCommand(ctx context.Context, r *result) error {
 	var output bytes.Buffer
-	cmd := e.command(ctx, r.step, r.step.command...)
+	cmd := e.newCommand(ctx, r.step, r.step.command...)
 	cmd.Stdout = &output
 	if r.step.exclusive {
 		cmd.Stdout = e
 	}
 	cmd.Stderr = cmd.Stdout
-	err := r.execute(cmd)
+	err := r.runAndMeasure(cmd)
 	if output.Len() > 0 {
 		fmt.Fprintf(e, "=== output of %s\n%s\n", r.step.name, bytes.TrimRight(output.Bytes(), "\n"))
 	}
@@ -119,16 +120,16 @@ func (e *executor) runTests(ctx context.Context, r *result) error {
 		return err
 	}
 	events := newEventReader(e)
-	cmd := e.command(ctx, r.step, slices.Concat([]string{"go", "test", "-json"}, r.step.flags, packages)...)
+	cmd := e.newCommand(ctx, r.step, slices.Concat([]string{"go", "test", "-json"}, r.step.flags, packages)...)
 	cmd.Stdout, cmd.Stderr = events, events
-	err = r.execute(cmd)
+	err = r.runAndMeasure(cmd)
 	r.skips, r.failures = events.skips, events.failures
 	return err
 }
 
 // listPackages returns the import paths of the packages that a step selects.
 func (e *executor) listPackages(ctx context.Context, s step) ([]string, error) {
-	cmd := e.command(ctx, s, "go", "list", "-e", "-find", "-f", "{{.ImportPath}} {{.Module.Path}}", "./...")
+	cmd := e.newCommand(ctx, s, "go", "list", "-e", "-find", "-f", "{{.ImportPath}} {{.Module.Path}}", "./...")
 	cmd.Stderr = e
 	listed, err := cmd.Output()
 	if err != nil {
@@ -138,7 +139,7 @@ func (e *executor) listPackages(ctx context.Context, s step) ([]string, error) {
 	for line := range strings.Lines(string(listed)) {
 		importPath, module, _ := strings.Cut(strings.TrimSpace(line), " ")
 		dir := filepath.ToSlash(filepath.Clean("." + strings.TrimPrefix(importPath, module)))
-		if s.selects(dir) {
+		if s.selectsPackage(dir) {
 			packages = append(packages, importPath)
 		}
 	}
@@ -148,7 +149,7 @@ func (e *executor) listPackages(ctx context.Context, s step) ([]string, error) {
 	return packages, nil
 }
 
-func (e *executor) command(ctx context.Context, s step, args ...string) *exec.Cmd {
+func (e *executor) newCommand(ctx context.Context, s step, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = filepath.Join(e.root, s.dir)
 	cmd.Env = append(cmd.Environ(), s.env...)
@@ -160,8 +161,8 @@ func (e *executor) command(ctx context.Context, s step, args ...string) *exec.Cm
 	return cmd
 }
 
-// execute runs a command and records its CPU time.
-func (r *result) execute(cmd *exec.Cmd) error {
+// runAndMeasure runs a command and records its CPU time.
+func (r *result) runAndMeasure(cmd *exec.Cmd) error {
 	err := cmd.Run()
 	if state := cmd.ProcessState; state != nil {
 		r.cpu = state.UserTime() + state.SystemTime()

@@ -33,7 +33,7 @@ func main() {
 	if err != nil {
 		exitUsage(err)
 	}
-	steps, err := selectSteps(plan(t), strings.Fields(strings.ReplaceAll(*only, ",", " ")))
+	steps, err := selectSteps(planSteps(t), strings.Fields(strings.ReplaceAll(*only, ",", " ")))
 	if err != nil {
 		exitUsage(err)
 	}

@@ -25,12 +25,12 @@ var withoutRace = append([]string{
 	"raftnode/wal",
 }, slowWithRace...)
 
-// slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier does it.
+// slowWithRace lists the packages that take so long to compile or run with the race detector that only the full tier uses
+// the detector on these packages.
 var slowWithRace = []string{"cmd/conch/backup", "cmd/conch/cli/...", "raftnode", "sdk"}
 
-// plan returns the steps of a tier in the order in which they start. Long steps come first, so that
-// the CPUs are busy until the end.
-func plan(t tier.Tier) []step {
+// planSteps returns the steps of a tier in starting order. Long steps come first, so that the CPUs are busy until the end.
+func planSteps(t tier.Tier) []step {
 	// Concurrent go commands do not share work in progress, so the packages that most steps need are compiled first.
 	build := step{name: "build", command: makeTargets("build"), builds: "bin/conch", exclusive: true}
 	npm := step{name: "npm", command: makeTargets("npm-tools", "compat-clients"), exclusive: true}
@@ -55,7 +55,7 @@ func quickSteps() []step {
 
 func ciSteps() []step {
 	return []step{
-		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excluded(withoutRace)...), "-race", "-p=3"),
+		goTest("race", "", append([]string{"./...", "-" + endToEnd}, excludePatterns(withoutRace)...), "-race", "-p=3"),
 		goTest("end-to-end", "", []string{endToEnd}),
 		goTest("unit", "", withoutRace),
 		goTest("compat", "chaos/compat", []string{"./..."}),
@@ -107,7 +107,7 @@ func makeTargets(targets ...string) []string {
 	return append([]string{"make", "-k", "--no-print-directory"}, targets...)
 }
 
-func excluded(patterns []string) []string {
+func excludePatterns(patterns []string) []string {
 	patterns = slices.Clone(patterns)
 	for i, pattern := range patterns {
 		patterns[i] = "-" + pattern

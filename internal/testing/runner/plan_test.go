@@ -49,11 +49,11 @@ func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 
 // runsWhole reports whether a step of the tier runs all the tests that a package has for this tier.
 func runsWhole(in tier.Tier, p goPackage) bool {
-	return slices.ContainsFunc(plan(in), func(s step) bool {
+	return slices.ContainsFunc(planSteps(in), func(s step) bool {
 		partial := slices.ContainsFunc(s.flags, func(flag string) bool {
 			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip") || flag == "-short" && in != tier.Quick
 		})
-		return path.Clean(s.dir) == p.module && s.selects(p.dir) && !partial
+		return path.Clean(s.dir) == p.module && s.selectsPackage(p.dir) && !partial
 	})
 }
 
@@ -92,10 +92,10 @@ func TestNewModuleBelongsToNoTier(t *testing.T) {
 // A pattern that matches nothing is left over from a move, and the moved package may have lost its step.
 func TestEveryPatternMatches(t *testing.T) {
 	packages := testedPackages(t, os.DirFS("../../.."))
-	for _, s := range plan(tier.Full) {
+	for _, s := range planSteps(tier.Full) {
 		for _, pattern := range s.packages {
 			only := step{packages: []string{strings.TrimPrefix(pattern, "-")}}
-			if !slices.ContainsFunc(packages, func(p goPackage) bool { return p.module == path.Clean(s.dir) && only.selects(p.dir) }) {
+			if !slices.ContainsFunc(packages, func(p goPackage) bool { return p.module == path.Clean(s.dir) && only.selectsPackage(p.dir) }) {
 				t.Errorf("step %s: no package with tests matches %q", s.name, pattern)
 			}
 		}
@@ -103,11 +103,11 @@ func TestEveryPatternMatches(t *testing.T) {
 }
 
 func TestSelectSteps(t *testing.T) {
-	steps, err := selectSteps(plan(tier.CI), []string{"race", "build"})
+	steps, err := selectSteps(planSteps(tier.CI), []string{"race", "build"})
 	if err != nil || len(steps) != 2 || steps[0].name != "build" || steps[1].name != "race" {
 		t.Errorf("got %v, %v", steps, err)
 	}
-	if _, err := selectSteps(plan(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
+	if _, err := selectSteps(planSteps(tier.Quick), []string{"race"}); err == nil || !strings.Contains(err.Error(), "unit") {
 		t.Errorf("the error for an unknown step does not list the steps: %v", err)
 	}
 }

@@ -122,7 +122,7 @@ func TestSummaryOfFailuresAndSkips(t *testing.T) {
 }
 
 func TestRerunCommandKeepsSettings(t *testing.T) {
-	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []failure{{"m/p", []string{"TestA", "TestB"}}}}
+	r := result{step: goTest("race", "", []string{"./..."}, "-race"), failures: []packageFailure{{"m/p", []string{"TestA", "TestB"}}}}
 	got := rerunCommands(r, []string{"RAPID_SEED=5", "HOME=/home", "GOFLAGS=-vet=off -ldflags=-w", "REQUIRE_HISTORY=1", "TEST_FULL="})
 	want := `GOFLAGS='-vet=off -ldflags=-w' RAPID_SEED=5 REQUIRE_HISTORY=1 go test -race -timeout=60m -count=1 -run '^(TestA|TestB)$' m/p`
 	if len(got) != 1 || got[0] != want {

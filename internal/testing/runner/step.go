@@ -16,16 +16,16 @@ type step struct {
 	// packages selects what go test runs: directories relative to dir, where "x/..." includes the
 	// subdirectories of x and a leading "-" excludes. The last matching pattern decides.
 	packages []string
-	flags    []string // of go test
+	flags    []string // the flags of go test
 
-	command []string // runs if there are no packages
+	command []string // the command to run if packages is empty
 
 	exclusive bool   // no other step runs at the same time
 	builds    string // the conch binary that the command writes, which later runs of go test then use
 }
 
-// selects reports whether the step tests the package in a directory, which is relative to the module.
-func (s step) selects(dir string) bool {
+// selectsPackage reports whether the step tests the package in a directory, which is relative to the module.
+func (s step) selectsPackage(dir string) bool {
 	selected := false
 	for _, pattern := range s.packages {
 		pattern, exclude := strings.CutPrefix(pattern, "-")

@@ -18,7 +18,7 @@ const modulePrefix = "github.com/conch-lock/conch/"
 
 // printSummary prints the skipped tests, the steps and the failures, and reports whether all steps passed.
 func printSummary(out io.Writer, t tier.Tier, results []result, elapsed time.Duration) bool {
-	var deferred, unavailable []skip
+	var deferred, unavailable []skippedTest
 	for _, r := range results {
 		for _, s := range r.skips {
 			if strings.HasPrefix(s.reason, tier.CI.SkipPrefix()) || strings.HasPrefix(s.reason, tier.Full.SkipPrefix()) {
@@ -60,7 +60,7 @@ func printSummary(out io.Writer, t tier.Tier, results []result, elapsed time.Dur
 }
 
 // printSkips prints one line for each package and reason.
-func printSkips(out io.Writer, heading string, skips []skip) {
+func printSkips(out io.Writer, heading string, skips []skippedTest) {
 	if len(skips) == 0 {
 		return
 	}
@@ -76,8 +76,8 @@ func printSkips(out io.Writer, heading string, skips []skip) {
 	}
 }
 
-// testSetting matches the environment variables that change what a test does. The binary that the
-// runner has built is not in its environment, so a rerun builds the source as it is then.
+// testSetting matches the environment variables that change what a test does. The binary that the runner has built is not
+// in the runner's environment, so a rerun builds the current source.
 var testSetting = regexp.MustCompile(`^(GOFLAGS|RAPID_\w+|REQUIRE_\w+|TEST_FULL|CONCH_BINARY)=.`)
 
 // rerunCommands returns shell commands, for the root of the repository, that repeat the failures of a step.

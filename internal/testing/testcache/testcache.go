@@ -11,14 +11,12 @@ import (
 	"sync"
 )
 
-// Disable prevents go test from caching the result of the running test binary. Every function that
-// runs the go command for a test calls it. It works in TestMain and in a test, and does nothing in
-// other programs.
+// Disable prevents go test from caching the result of the running test binary. Every function that runs the go command for
+// a test calls Disable. Disable works in TestMain and in a test, and does nothing in other programs.
 func Disable() { disableOnce() }
 
-// go test caches a result only together with the log of the files that the test opened. The testing
-// package creates that log in M.Run: before then, clearing the flag prevents the log, and afterwards
-// removing the file discards it.
+// go test caches a result only together with the log of the files that the test opened. The testing package creates that
+// log in M.Run. Before M.Run, clearing the flag prevents the log. Afterwards, removing the file discards the log.
 var disableOnce = sync.OnceFunc(func() {
 	logFlag := flag.Lookup("test.testlogfile")
 	if logFlag == nil {

@@ -5,14 +5,14 @@ import (
 	"strings"
 )
 
-// ofTests begin the names of variables that are settings of tests, and not of conch.
-var ofTests = []string{"CONCH_BINARY", "CONCH_CHAOS_", "CONCH_CHROMIUM", "CONCH_E2E_", "CONCH_OVERLOAD", "CONCH_PLANTED", "CONCH_SHELL_"}
+// testVariablePrefixes are the prefixes of the environment variables that configure tests, not conch.
+var testVariablePrefixes = []string{"CONCH_BINARY", "CONCH_CHAOS_", "CONCH_CHROMIUM", "CONCH_E2E_", "CONCH_OVERLOAD", "CONCH_PLANTED", "CONCH_SHELL_"}
 
-// Reset gives the processes that a test starts what they would inherit after a plain login.
-// TestMain calls it before it runs the tests.
+// Reset gives child processes the state that a process inherits after a plain login. TestMain calls Reset before running
+// the tests.
 func Reset() {
 	for _, entry := range os.Environ() {
-		if name, _, _ := strings.Cut(entry, "="); disturbs(name) {
+		if name, _, _ := strings.Cut(entry, "="); affectsTests(name) {
 			_ = os.Unsetenv(name)
 		}
 	}
@@ -20,12 +20,11 @@ func Reset() {
 	resetProcess()
 }
 
-// disturbs says whether a variable changes what conch or another program of a test does: a
-// setting of conch, a proxy for the nodes on this machine, another language, or the sign of
-// a systemd service.
-func disturbs(name string) bool {
+// affectsTests reports whether an environment variable changes the behavior of conch or of another program in a test. Such
+// variables are conch settings, proxy settings, locale settings and the variables of a systemd service.
+func affectsTests(name string) bool {
 	if strings.HasPrefix(name, "CONCH_") {
-		for _, begin := range ofTests {
+		for _, begin := range testVariablePrefixes {
 			if strings.HasPrefix(name, begin) {
 				return false
 			}

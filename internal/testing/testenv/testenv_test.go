@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// asTest has the test binary start a shell as a test would.
-const asTest = "SURROUNDINGS_TEST"
+// childTestVariable makes the test binary start a shell as a test would.
+const childTestVariable = "SURROUNDINGS_TEST"
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asTest) != "" {
+	if os.Getenv(childTestVariable) != "" {
 		Reset()
 		out, err := exec.Command("sh", "-c", `trap 'echo heard' HUP; kill -HUP $$; umask; env`).CombinedOutput()
 		fmt.Printf("%s%v\n", out, err)
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 // What is handed on by nohup, a strict umask and a user's environment reaches no process of a test.
 func TestUsual(t *testing.T) {
 	cmd := exec.Command("sh", "-c", `trap '' HUP INT; umask 077; exec "$0"`, os.Args[0])
-	cmd.Env = append(os.Environ(), asTest+"=1",
+	cmd.Env = append(os.Environ(), childTestVariable+"=1",
 		"CONCH_ENDPOINTS=of the user", "CONCH_BINARY=of the test", "http_proxy=of the user", "HTTPS_PROXY=of the user", "LC_ALL=C")
 	b, err := cmd.CombinedOutput()
 	out := string(b)
@@ -37,13 +37,13 @@ func TestUsual(t *testing.T) {
 	}
 }
 
-// recorder is a test that may fail.
-type recorder struct {
+// failureRecorder is a testing.TB that records a failure without failing the test.
+type failureRecorder struct {
 	testing.TB
 	failed bool
 }
 
-func (r *recorder) Errorf(string, ...any) { r.failed = true }
+func (r *failureRecorder) Errorf(string, ...any) { r.failed = true }
 
 // A slow thing is a fault on an idle machine, and not on a busy one.
 func TestStopwatch(t *testing.T) {
@@ -51,20 +51,20 @@ func TestStopwatch(t *testing.T) {
 		w := StartStopwatch(t)
 		time.Sleep(10 * time.Second)
 		fails := func(most time.Duration) bool {
-			r := &recorder{TB: t}
+			r := &failureRecorder{TB: t}
 			w.AtMost(r, most, "it")
 			return r.failed
 		}
 		if fails(11*time.Second) || !fails(9*time.Second) {
 			t.Error("10 s should be more than 9 s, and less than 11 s")
 		}
-		if w.lost.Add(int64(time.Second)); fails(9*time.Second) || !fails(4*time.Second) {
+		if w.schedulingDelay.Add(int64(time.Second)); fails(9*time.Second) || !fails(4*time.Second) {
 			t.Error("a second that the machine was busy should excuse 5 s")
 		}
 		if got := w.Adjusted(); got != 5*time.Second {
 			t.Errorf("Adjusted() = %v, want 5s", got)
 		}
-		if w.lost.Add(int64(time.Minute)); w.Adjusted() != 0 {
+		if w.schedulingDelay.Add(int64(time.Minute)); w.Adjusted() != 0 {
 			t.Errorf("Adjusted() = %v on an overloaded machine, want 0", w.Adjusted())
 		}
 	})

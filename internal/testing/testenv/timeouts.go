@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// Timeout is how long a test waits for what must happen. It is long enough for a machine that is overloaded twentyfold.
+// Timeout is how long a test waits for something that must happen. The value is long enough for a machine that is
+// overloaded twentyfold.
 const Timeout = 3 * time.Minute
 
 // ScaleTimeout returns a timeout for an operation that takes at most d on an idle machine.
@@ -14,13 +15,13 @@ func ScaleTimeout(d time.Duration) time.Duration { return max(d, min(20*d, Timeo
 
 // A Stopwatch measures elapsed time, and discounts delays caused by a busy machine.
 type Stopwatch struct {
-	began time.Time
-	lost  atomic.Int64 // nanoseconds for which a goroutine that wanted to run did not
+	began           time.Time
+	schedulingDelay atomic.Int64 // the total scheduling delay of the sampling goroutine, in nanoseconds
 }
 
 const (
-	lookEvery = 10 * time.Millisecond // how often a Stopwatch asks to run
-	slack     = 2 * time.Millisecond  // how late timers are on an idle machine
+	sampleInterval = 10 * time.Millisecond // how often a Stopwatch samples the scheduling delay
+	timerSlack     = 2 * time.Millisecond  // how late timers fire on an idle machine
 )
 
 // StartStopwatch starts a Stopwatch, which runs until the end of the test.
@@ -32,9 +33,9 @@ func StartStopwatch(t testing.TB) *Stopwatch {
 		for {
 			asked := time.Now()
 			select {
-			case <-time.After(lookEvery):
-				if late := time.Since(asked) - lookEvery; late > slack {
-					w.lost.Add(int64(late))
+			case <-time.After(sampleInterval):
+				if late := time.Since(asked) - sampleInterval; late > timerSlack {
+					w.schedulingDelay.Add(int64(late))
 				}
 			case <-ended:
 				return
@@ -45,19 +46,19 @@ func StartStopwatch(t testing.TB) *Stopwatch {
 	return w
 }
 
-// busyFactor is how often lost time is deducted, because the processes and goroutines of a test wait for each other.
+// busyFactor multiplies the deducted scheduling delay, because the processes and goroutines of a test wait for each other.
 const busyFactor = 5
 
-// Adjusted returns the time since the start, less an allowance for a busy machine. On an idle
-// machine it equals the elapsed time. Use it to limit a statistic of several measurements.
+// Adjusted returns the time since the start, less an allowance for a busy machine. On an idle machine the result equals
+// the elapsed time. Use Adjusted to limit a statistic of several measurements.
 func (w *Stopwatch) Adjusted() time.Duration {
-	return max(0, time.Since(w.began)-busyFactor*time.Duration(w.lost.Load()))
+	return max(0, time.Since(w.began)-busyFactor*time.Duration(w.schedulingDelay.Load()))
 }
 
 // AtMost fails the test if the adjusted time since the start exceeds d.
 func (w *Stopwatch) AtMost(t testing.TB, d time.Duration, what string) {
 	t.Helper()
 	if w.Adjusted() > d {
-		t.Errorf("%s took %v, want at most %v; the machine was busy for %v of that time", what, time.Since(w.began), d, time.Duration(w.lost.Load()))
+		t.Errorf("%s took %v, want at most %v; the machine was busy for %v of that time", what, time.Since(w.began), d, time.Duration(w.schedulingDelay.Load()))
 	}
 }

@@ -48,7 +48,7 @@ func Parse(name string) (Tier, error) {
 	return 0, fmt.Errorf("unknown tier %q: must be quick, ci or full", name)
 }
 
-// Includes reports whether the running tests include tier t. A test uses it to choose the size of its workload.
+// Includes reports whether the running tests include tier t. A test calls Includes to choose the size of its workload.
 func Includes(t Tier) bool {
 	switch {
 	case testing.Short():
