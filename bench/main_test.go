@@ -331,6 +331,11 @@ func TestReportStages(t *testing.T) {
 	if last := stages[len(stages)-1]; !slices.Equal(stages[0].workloads, []string{"network"}) || last.held != 1000 {
 		t.Errorf("the first stage runs %v, and the last stage holds %d locks; want network and 1000", stages[0].workloads, last.held)
 	}
+	for _, stage := range stages {
+		if stage.rounds < 5 {
+			t.Errorf("the stage with %v has %d rounds, want at least 5", stage.workloads, stage.rounds)
+		}
+	}
 	if _, err := parseStages(append(args, "-work", "cycles")); !strings.Contains(fmt.Sprint(err), "-work") {
 		t.Errorf("-report with -work: got the error %v", err)
 	}

@@ -8,16 +8,19 @@ import (
 
 // reportStages are the flags of the stages of -report. Together, the stages produce every figure of docs/performance.md.
 var reportStages = []string{
-	"-systems conch,etcd,zookeeper -work network -rounds 1 -run-in 2s",
-	"-systems conch,etcd,redis -work floor,cycles,background,handover,affinity,observers,kv -clients 1,64,256 -rounds 3 -time 400ms -run-in 500ms",
-	"-systems zookeeper -work cycles -clients 64 -rounds 1 -time 1s -warmup 1s -run-in 8s",
+	"-systems conch,etcd,zookeeper -work network -run-in 2s",
+	"-systems conch,etcd,redis -work floor,cycles,background,handover,affinity,observers,kv -clients 1,64,256 -time 400ms -run-in 500ms",
+	"-systems zookeeper -work cycles -clients 64 -time 1s -warmup 1s -run-in 8s",
 	"-systems conch,etcd -work failover,crash -quick -run-in 500ms",
-	"-systems conch -work reconnect -rounds 3",
-	"-systems conch -work idle -rounds 1",
-	"-systems conch,etcd -work memory -nodes 1 -rounds 1",
-	"-systems conch -work scale -rounds 1 -time 1s",
+	"-systems conch -work reconnect",
+	"-systems conch -work idle",
+	"-systems conch,etcd -work memory -nodes 1",
+	"-systems conch -work scale -time 1s",
 	"-systems conch -work crowd -quick -held 200000",
 }
+
+// reportRounds is the number of rounds of every stage of -report.
+const reportRounds = "5"
 
 // parseStages returns the stages of -report, or otherwise a single stage. The flags in args override the flags of each
 // stage.
@@ -28,7 +31,7 @@ func parseStages(args []string) ([]options, error) {
 	}
 	var stages []options
 	for _, flags := range reportStages {
-		stage, err := parseOptions(slices.Concat(strings.Fields(flags), args))
+		stage, err := parseOptions(slices.Concat(strings.Fields(flags), []string{"-rounds", reportRounds}, args))
 		if err != nil {
 			return nil, err
 		}

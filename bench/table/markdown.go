@@ -48,7 +48,7 @@ func (s *Set) Markdown(h Header) []byte {
 		}
 	}
 	list("Columns:", columns)
-	fmt.Fprintf(&b, "Each figure is a median. The ratio in brackets says how many times better %s is (below 1: worse). It is a trimmed mean over "+
+	fmt.Fprintf(&b, "Each figure is a median, with its range in square brackets. The ratio in parentheses says how many times better %s is (below 1: worse). It is a trimmed mean over "+
 		"all windows, and ± is two standard errors.\n\n", s.columns[0])
 	for _, c := range s.columns {
 		if with := s.like[c]; slices.Contains(s.columns, with) {
@@ -125,6 +125,11 @@ func (s *Set) formatCell(r Row, column string) string {
 	if texts := s.distinctTexts(r, column); len(texts) > 0 {
 		return strings.Join(texts, " / ")
 	}
+	text := r.formatValue(v)
+	values := s.Rounds(r, column)
+	if low, high := r.formatValue(slices.Min(values)), r.formatValue(slices.Max(values)); low != high {
+		text += " [" + low + "–" + high + "]"
+	}
 	var ratios []string
 	if ratio, ok := s.Compare(r, column); ok {
 		ratios = append(ratios, ratio.String())
@@ -133,9 +138,9 @@ func (s *Set) formatCell(r Row, column string) string {
 		ratios = append(ratios, "like "+like.String())
 	}
 	if len(ratios) == 0 {
-		return r.formatValue(v)
+		return text
 	}
-	return r.formatValue(v) + " (" + strings.Join(ratios, "; ") + ")"
+	return text + " (" + strings.Join(ratios, "; ") + ")"
 }
 
 // String writes the ratio with its margin, as in "1.04× ±0.05".

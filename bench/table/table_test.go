@@ -91,8 +91,8 @@ func TestMarkdown(t *testing.T) {
 	want := `| work | measure | Us | Them | Ground |
 | --- | --- | --- | --- | --- |
 | ground | sync, ms | – | – | 0.120 |
-| work | rate, 1/s | 200 | 50.0 (4.00×) | – |
-|  | latency, ms | 2.00 | 1.00 (0.500×) | – |
+| work | rate, 1/s | 200 [100–300] | 50.0 (4.00×) | – |
+|  | latency, ms | 2.00 [1.00–3.00] | 1.00 (0.500×) | – |
 `
 	if !strings.Contains(page, want) {
 		t.Errorf("the page is\n%s", page)
