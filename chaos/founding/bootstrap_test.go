@@ -13,72 +13,73 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// founders are nodes without clients, none of which runs yet.
-type founders struct {
+// testCluster is a set of nodes without clients. The nodes are not started initially.
+type testCluster struct {
 	t     *testing.T
 	nodes []*node
 }
 
-func newFounders(t *testing.T, n int) *founders {
-	f := &founders{t: t}
+func newTestCluster(t *testing.T, n int) *testCluster {
+	f := &testCluster{t: t}
 	way := newNetwork(1)
 	for i := range n {
-		x := newNode(way, fmt.Sprint("n", i+1), nil, 1, &journal{}, t.Errorf)
+		x := newNode(way, fmt.Sprint("n", i+1), nil, 1, &logBuffer{}, t.Errorf)
 		f.nodes = append(f.nodes, x)
 	}
-	f.list("n1", "n2", "n3")
+	f.setInitialCluster("n1", "n2", "n3")
 	return f
 }
 
-// list is what all nodes have for --initial-cluster when they start next.
-func (f *founders) list(names ...string) {
+// setInitialCluster sets --initial-cluster for the next start of all nodes.
+func (f *testCluster) setInitialCluster(names ...string) {
 	for _, x := range f.nodes {
-		x.listed(names...)
+		x.setMembers(names...)
 	}
 }
 
-func (x *node) listed(names ...string) {
-	x.all = nil
+func (x *node) setMembers(names ...string) {
+	x.members = nil
 	for _, name := range names {
-		x.all = append(x.all, coordinator.Member{Name: name, Peer: name + ":2"})
+		x.members = append(x.members, coordinator.Member{Name: name, Peer: name + ":2"})
 	}
 }
 
-func (f *founders) end() {
+func (f *testCluster) stopAll() {
 	for _, x := range f.nodes {
 		x.stop()
-		x.ending.Wait()
+		x.closing.Wait()
 	}
-	time.Sleep(3 * time.Second) // timers of what has ended
+	time.Sleep(3 * time.Second) // Let the timers of the stopped servers fire.
 }
 
-// ready waits until nodes serve, and returns how long that took.
-func (f *founders) ready(nodes ...*node) time.Duration {
+// awaitReady waits until the nodes are ready, and returns how long that took.
+func (f *testCluster) awaitReady(nodes ...*node) time.Duration {
 	f.t.Helper()
 	began := time.Now()
 	for _, x := range nodes {
 		select {
-		case <-x.running().Ready():
+		case <-x.runningServer().Ready():
 		case <-time.After(time.Minute):
-			f.t.Fatalf("%s is not ready: %v\n%s", x.name, x.unready(), strings.Join(x.log.lines, ""))
+			f.t.Fatalf("%s is not ready: %v\n%s", x.name, x.checkReady(), strings.Join(x.log.lines, ""))
 		}
 	}
 	return time.Since(began)
 }
 
-// unready is why a node does not serve; nil: it does.
-func (x *node) unready() error {
+// checkReady returns why a node is not ready, or nil.
+func (x *node) checkReady() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 	defer cancel()
-	return x.running().CheckReady(ctx)
+	return x.runningServer().CheckReady(ctx)
 }
 
-// waits fails the test unless a node says for a minute that it waits, and why, and logs it no more than twice.
-func (f *founders) waits(x *node, why string) {
+// expectWaiting fails the test unless a node reports for a minute that it is waiting for the given reason, and logs the reason once or
+// twice.
+func (f *testCluster) expectWaiting(x *node, why string) {
 	f.t.Helper()
 	for range 60 {
 		time.Sleep(time.Second)
-		if err := x.unready(); err == nil || !strings.Contains(err.Error(), why) {
+		if err := x.checkReady(); err == nil || !strings.Contains(err.Error(), why) {
 			f.t.Fatalf("%s: %v; want %q", x.name, err, why)
 		}
 	}
@@ -93,138 +94,138 @@ func (f *founders) waits(x *node, why string) {
 	}
 }
 
-// oneCell fails the test unless all nodes serve and follow one leader.
-func (f *founders) oneCell() {
+// expectOneCell fails the test unless all nodes are ready and follow the same leader.
+func (f *testCluster) expectOneCell() {
 	f.t.Helper()
-	f.ready(f.nodes...)
+	f.awaitReady(f.nodes...)
 	leaders := map[string]bool{}
 	for _, x := range f.nodes {
-		leaders[x.running().Leader()] = true
+		leaders[x.runningServer().Leader()] = true
 	}
 	if len(leaders) != 1 {
 		f.t.Errorf("the leaders are %v", leaders)
 	}
 }
 
-func founding(t *testing.T, f func(t *testing.T, f *founders)) {
+func withTestCluster(t *testing.T, f func(t *testing.T, f *testCluster)) {
 	synctest.Test(t, func(t *testing.T) {
-		nodes := newFounders(t, 3)
-		defer nodes.end()
+		nodes := newTestCluster(t, 3)
+		defer nodes.stopAll()
 		f(t, nodes)
 	})
 }
 
-// TestFounding: however late the last node comes, the cell begins with it at once.
+// TestFounding checks that the cell bootstraps as soon as the last node starts, however late that is.
 func TestFounding(t *testing.T) {
-	founding(t, func(t *testing.T, f *founders) {
+	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, i := range []int{1, 2, 0} {
 			time.Sleep(7300 * time.Millisecond)
 			f.nodes[i].start()
 		}
-		if took := f.ready(f.nodes...); took > 500*time.Millisecond {
+		if took := f.awaitReady(f.nodes...); took > 500*time.Millisecond {
 			t.Errorf("with the last node it took %v", took)
 		}
-		f.oneCell()
+		f.expectOneCell()
 	})
 }
 
-// TestEditedList: a node that has a cell of its own is started with a list of three.
-// The others must not begin a second cell of that name beside it.
+// TestEditedList starts a node that already has its own cell with a member list of three. The other nodes must not bootstrap a second
+// cell of the same name.
 func TestEditedList(t *testing.T) {
-	founding(t, func(t *testing.T, f *founders) {
+	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
-		n1.listed("n1")
+		n1.setMembers("n1")
 		n1.start()
-		f.ready(n1)
+		f.awaitReady(n1)
 		n1.stop()
-		n1.listed("n1", "n2", "n3")
+		n1.setMembers("n1", "n2", "n3")
 		n2.start()
 		n3.start()
-		f.waits(n2, "waiting for n1 at n1:2: unreachable")
+		f.expectWaiting(n2, "waiting for n1 at n1:2: unreachable")
 		n1.start()
-		f.ready(n1)
+		f.awaitReady(n1)
 		for _, x := range []*node{n2, n3} {
-			f.waits(x, "n1 already belongs to a cluster with the members n1, and this node is not a member")
+			f.expectWaiting(x, "n1 already belongs to a cluster with the members n1, and this node is not a member")
 		}
 		if !strings.Contains(strings.Join(n1.log.lines, ""), `"initial_cluster":"n1, n2, n3","members":"n1"`) {
 			t.Error("n1 does not say that its list does not count")
 		}
-		// To start anew cures it.
+		// Starting over repairs the cluster.
 		n1.stop()
 		n1.disk = memdisk.New()
 		n1.start()
-		f.oneCell()
+		f.expectOneCell()
 	})
 }
 
-// TestOldDirectory: a node whose directory is lost waits, the others go on, and with
-// the directory it is back.
+// TestOldDirectory checks that a node without its data directory waits while the other nodes continue, and rejoins when the directory
+// is back.
 func TestOldDirectory(t *testing.T) {
-	founding(t, func(t *testing.T, f *founders) {
+	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, x := range f.nodes {
 			x.start()
 		}
-		f.oneCell()
+		f.expectOneCell()
 		n3 := f.nodes[2]
 		n3.stop()
 		kept := n3.disk
 		n3.disk = memdisk.New()
 		n3.start()
-		f.waits(n3, "knows this node with a different data directory")
-		f.ready(f.nodes[:2]...)
+		f.expectWaiting(n3, "knows this node with a different data directory")
+		f.awaitReady(f.nodes[:2]...)
 		n3.stop()
 		n3.disk = kept
 		n3.start()
-		f.oneCell()
+		f.expectOneCell()
 	})
 }
 
-// TestAnotherList: nodes with different lists do not begin, and do when the lists
-// are the same.
+// TestAnotherList checks that nodes do not bootstrap until their member lists are the same.
 func TestAnotherList(t *testing.T) {
-	founding(t, func(t *testing.T, f *founders) {
+	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n3 := f.nodes[2]
-		n3.listed("n1", "n3", "n4")
+		n3.setMembers("n1", "n3", "n4")
 		for _, x := range f.nodes {
 			x.start()
 		}
-		f.waits(f.nodes[0], "n3 has n1, n3, n4 in --initial-cluster, but this node has n1, n2, n3")
+		f.expectWaiting(f.nodes[0], "n3 has n1, n3, n4 in --initial-cluster, but this node has n1, n2, n3")
 		n3.stop()
-		n3.listed("n1", "n2", "n3")
+		n3.setMembers("n1", "n2", "n3")
 		n3.start()
-		f.oneCell()
+		f.expectOneCell()
 	})
 }
 
-// TestFoundWithout: two of three nodes wait for the third until --found-without names it. If it starts after that, it joins.
+// TestFoundWithout checks that two of three nodes wait for the third node until --found-without names that node. The third node joins
+// if it starts later.
 func TestFoundWithout(t *testing.T) {
-	founding(t, func(t *testing.T, f *founders) {
+	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
 		n1.start()
 		n2.start()
-		f.waits(n1, "waiting for n3 at n3:2: unreachable; start it, or use --bootstrap-without n3")
+		f.expectWaiting(n1, "waiting for n3 at n3:2: unreachable; start it, or use --bootstrap-without n3")
 		n1.stop()
-		n1.gone = []string{"n3"}
+		n1.bootstrapWithout = []string{"n3"}
 		n1.start()
-		f.ready(n1, n2)
-		// It comes while another one is down, so that the cell needs its vote.
+		f.awaitReady(n1, n2)
+		// The third node starts while another node is down, so the cell needs its vote.
 		n2.stop()
 		n3.start()
-		f.ready(n1, n3)
+		f.awaitReady(n1, n3)
 		n2.start()
-		f.oneCell()
+		f.expectOneCell()
 	})
 }
 
-// TestReleasedCell: two of three nodes began with a released program, which writes no file of founders. The third one starts
-// for the first time when all run today's.
+// TestReleasedCell covers two of three nodes that bootstrapped with a released binary, which writes no file of founders. The third
+// node first starts after all nodes were upgraded.
 func TestReleasedCell(t *testing.T) {
-	founding(t, func(t *testing.T, f *founders) {
+	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2 := f.nodes[0], f.nodes[1]
-		n1.gone = []string{"n3"}
+		n1.bootstrapWithout = []string{"n3"}
 		n1.start()
 		n2.start()
-		f.ready(n1, n2)
+		f.awaitReady(n1, n2)
 		for _, x := range []*node{n1, n2} {
 			x.stop()
 			if err := x.disk.Remove("/data/cells/default/founders"); err != nil {
@@ -233,16 +234,15 @@ func TestReleasedCell(t *testing.T) {
 			x.start()
 		}
 		f.nodes[2].start()
-		f.oneCell()
+		f.expectOneCell()
 	})
 }
 
-// TestFoundingSurvivesCrashes: nodes lose power at any moment of the founding, and
-// there is one cell in the end.
+// TestFoundingSurvivesCrashes cuts the power of nodes at any moment of the bootstrap, and checks that exactly one cell results.
 func TestFoundingSurvivesCrashes(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			founding(t, func(t *testing.T, f *founders) {
+			withTestCluster(t, func(t *testing.T, f *testCluster) {
 				rng := rand.New(rand.NewPCG(seed, 2))
 				for _, x := range f.nodes {
 					x.start()
@@ -251,10 +251,10 @@ func TestFoundingSurvivesCrashes(t *testing.T) {
 					time.Sleep(time.Duration(rng.IntN(12_000)) * time.Microsecond)
 					x := f.nodes[rng.IntN(3)]
 					x.kill(true)
-					x.ending.Wait()
+					x.closing.Wait()
 					x.start()
 				}
-				f.oneCell()
+				f.expectOneCell()
 			})
 		})
 	}

@@ -9,51 +9,51 @@ import (
 	"time"
 )
 
-// conn is one side of a connection. Everything in it is guarded by network.mu.
+// conn is one end of an in-memory connection. network.mu guards all fields.
 type conn struct {
-	host    *host
-	local   addr
-	peer    *conn
-	in      *half // what comes in
-	reading deadline
-	writing deadline
-	closed  bool  // by its user
-	failed  error // why it cannot be used any more
+	host          *host
+	local         addr
+	peer          *conn
+	in            *stream // The incoming direction.
+	readDeadline  deadline
+	writeDeadline deadline
+	closed        bool  // Close was called.
+	failed        error // The error that makes the connection unusable, or nil.
 }
 
-// pair makes both sides of a connection. Needs mu.
-func (n *network) pair(from *host, l *listener) (here, there *conn) {
+// newConnPairLocked creates both ends of a connection.
+func (n *network) newConnPairLocked(from *host, l *listener) (here, there *conn) {
 	here = &conn{host: from, local: addr(from.name + ":0")}
 	there = &conn{host: l.host, local: addr(l.address), peer: here}
 	here.peer = there
 	for _, c := range []*conn{here, there} {
-		c.in = &half{to: c, cond: sync.NewCond(&n.mu), resend: resendFirst}
-		c.reading.cond, c.writing.cond = c.in.cond, sync.NewCond(&n.mu)
+		c.in = &stream{to: c, cond: sync.NewCond(&n.mu), retransmitDelay: minRetransmitDelay}
+		c.readDeadline.cond, c.writeDeadline.cond = c.in.cond, sync.NewCond(&n.mu)
 		n.conns[c] = struct{}{}
 	}
 	return here, there
 }
 
-func (c *conn) net() *network { return c.host.net }
+func (c *conn) hostNetwork() *network { return c.host.net }
 
-// die ends this side for a reason. Needs mu.
-func (c *conn) die(err error) {
+// failLocked makes this end of the connection fail with err.
+func (c *conn) failLocked(err error) {
 	if c.failed != nil {
 		return
 	}
 	c.failed = err
-	c.in.sent, c.in.arrived = nil, nil
-	if c.in.pump != nil {
-		c.in.pump.Stop()
+	c.in.inTransit, c.in.arrived = nil, nil
+	if c.in.timer != nil {
+		c.in.timer.Stop()
 	}
-	c.reading.stop()
-	c.writing.stop()
-	delete(c.net().conns, c)
+	c.readDeadline.stopTimer()
+	c.writeDeadline.stopTimer()
+	delete(c.hostNetwork().conns, c)
 	c.in.cond.Broadcast()
-	c.writing.cond.Broadcast()
+	c.writeDeadline.cond.Broadcast()
 }
 
-func (c *conn) fault(op string, err error) error {
+func (c *conn) opError(op string, err error) error {
 	if err == io.EOF {
 		return err
 	}
@@ -65,31 +65,31 @@ func (c *conn) fault(op string, err error) error {
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
-	n := c.net()
+	n := c.hostNetwork()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for {
 		switch {
 		case c.failed != nil:
-			return 0, c.fault("read", c.failed)
-		case c.reading.expired:
-			return 0, c.fault("read", os.ErrDeadlineExceeded)
+			return 0, c.opError("read", c.failed)
+		case c.readDeadline.expired:
+			return 0, c.opError("read", os.ErrDeadlineExceeded)
 		case len(p) == 0:
 			return 0, nil
 		case len(c.in.arrived) > 0:
 			most := len(p)
-			if n.rng.IntN(8) == 0 { // a message in pieces
+			if n.rng.IntN(8) == 0 { // Return a short read.
 				most = 1 + n.rng.IntN(most)
 			}
 			size := copy(p[:most], c.in.arrived)
 			if c.in.arrived = c.in.arrived[size:]; len(c.in.arrived) == 0 {
 				c.in.arrived = nil
 			}
-			c.in.unheard += size
-			c.in.credit()
+			c.in.unreported += size
+			c.in.updateWindowLocked()
 			return size, nil
-		case c.in.ended != nil:
-			return 0, c.fault("read", c.in.ended)
+		case c.in.readErr != nil:
+			return 0, c.opError("read", c.in.readErr)
 		}
 		c.in.cond.Wait()
 	}
@@ -97,7 +97,7 @@ func (c *conn) Read(p []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
-	n := c.net()
+	n := c.hostNetwork()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	out := c.peer.in
@@ -105,48 +105,48 @@ func (c *conn) Write(p []byte) (int, error) {
 	for {
 		switch {
 		case c.failed != nil:
-			return done, c.fault("write", c.failed)
-		case c.writing.expired:
-			return done, c.fault("write", os.ErrDeadlineExceeded)
+			return done, c.opError("write", c.failed)
+		case c.writeDeadline.expired:
+			return done, c.opError("write", os.ErrDeadlineExceeded)
 		case done == len(p):
 			return done, nil
 		}
-		if room := window - out.unread; room > 0 {
+		if room := windowSize - out.unread; room > 0 {
 			size := min(room, len(p)-done)
 			out.unread += size
-			out.put(append([]byte(nil), p[done:done+size]...), nil)
+			out.sendLocked(append([]byte(nil), p[done:done+size]...), nil)
 			done += size
 			continue
 		}
-		c.writing.cond.Wait()
+		c.writeDeadline.cond.Wait()
 	}
 }
 
-// Close implements net.Conn. What is unread makes it a reset, as in a kernel.
+// Close implements net.Conn. As in TCP, closing a connection with unread data resets the connection.
 func (c *conn) Close() error {
-	n := c.net()
+	n := c.hostNetwork()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if c.closed {
-		return c.fault("close", net.ErrClosed)
+		return c.opError("close", net.ErrClosed)
 	}
 	c.closed = true
 	if c.failed != nil {
 		return nil
 	}
 	if out := c.peer.in; len(c.in.arrived) > 0 {
-		out.abort(syscall.ECONNRESET)
+		out.resetLocked(syscall.ECONNRESET)
 	} else if !out.finished && !out.aborted {
 		out.finished = true
-		out.put(nil, io.EOF)
+		out.sendLocked(nil, io.EOF)
 	}
-	// What comes in from now on is answered by a reset.
+	// From now on, incoming data triggers a reset.
 	c.failed = net.ErrClosed
 	c.in.arrived = nil
-	c.reading.stop()
-	c.writing.stop()
+	c.readDeadline.stopTimer()
+	c.writeDeadline.stopTimer()
 	c.in.cond.Broadcast()
-	c.writing.cond.Broadcast()
+	c.writeDeadline.cond.Broadcast()
 	delete(n.conns, c)
 	return nil
 }
@@ -164,18 +164,18 @@ func (c *conn) SetDeadline(t time.Time) error {
 }
 
 // SetReadDeadline implements net.Conn.
-func (c *conn) SetReadDeadline(t time.Time) error { return c.set(&c.reading, t) }
+func (c *conn) SetReadDeadline(t time.Time) error { return c.applyDeadline(&c.readDeadline, t) }
 
 // SetWriteDeadline implements net.Conn.
-func (c *conn) SetWriteDeadline(t time.Time) error { return c.set(&c.writing, t) }
+func (c *conn) SetWriteDeadline(t time.Time) error { return c.applyDeadline(&c.writeDeadline, t) }
 
-func (c *conn) set(d *deadline, t time.Time) error {
-	n := c.net()
+func (c *conn) applyDeadline(d *deadline, t time.Time) error {
+	n := c.hostNetwork()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if c.failed != nil {
-		return c.fault("set", c.failed)
+		return c.opError("set", c.failed)
 	}
-	d.set(&n.mu, t)
+	d.setLocked(&n.mu, t)
 	return nil
 }

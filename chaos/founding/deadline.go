@@ -5,25 +5,25 @@ import (
 	"time"
 )
 
-// deadline is until when one kind of call waits.
+// deadline is the read or write deadline of a connection.
 type deadline struct {
-	cond    *sync.Cond // of those who wait
+	cond    *sync.Cond // Wakes the blocked calls.
 	timer   *time.Timer
 	at      time.Time
 	expired bool
 }
 
-// set moves it. Needs mu.
-func (d *deadline) set(mu *sync.Mutex, t time.Time) {
+// setLocked changes the deadline. The caller must hold mu.
+func (d *deadline) setLocked(mu *sync.Mutex, t time.Time) {
 	d.at, d.expired = t, false
 	if t.IsZero() {
-		d.stop()
+		d.stopTimer()
 		return
 	}
 	wait := time.Until(t)
 	switch {
 	case wait <= 0:
-		d.stop()
+		d.stopTimer()
 		d.expired = true
 		d.cond.Broadcast()
 	case d.timer != nil:
@@ -40,7 +40,7 @@ func (d *deadline) set(mu *sync.Mutex, t time.Time) {
 	}
 }
 
-func (d *deadline) stop() {
+func (d *deadline) stopTimer() {
 	if d.timer != nil {
 		d.timer.Stop()
 	}

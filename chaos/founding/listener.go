@@ -6,12 +6,12 @@ import (
 	"syscall"
 )
 
-// listener is a port of a host.
+// listener is an in-memory net.Listener on a host.
 type listener struct {
 	host    *host
 	address string
 
-	cond   *sync.Cond // on network.mu
+	cond   *sync.Cond // Uses network.mu.
 	queue  []*conn
 	closed bool
 }
@@ -29,18 +29,18 @@ func (h *host) listen(address string) (net.Listener, error) {
 	return l, nil
 }
 
-// offer hands over a connection. Needs mu.
-func (l *listener) offer(c *conn) {
+// enqueueLocked queues a connection for Accept.
+func (l *listener) enqueueLocked(c *conn) {
 	l.queue = append(l.queue, c)
 	l.cond.Broadcast()
 }
 
-// shut ends it. Needs mu.
-func (l *listener) shut() {
+// closeLocked closes the listener and resets its queued connections.
+func (l *listener) closeLocked() {
 	l.closed = true
 	for _, c := range l.queue {
-		c.die(net.ErrClosed)
-		c.peer.in.abort(syscall.ECONNRESET)
+		c.failLocked(net.ErrClosed)
+		c.peer.in.resetLocked(syscall.ECONNRESET)
 	}
 	l.queue = nil
 	l.cond.Broadcast()
@@ -72,7 +72,7 @@ func (l *listener) Close() error {
 	if n.listeners[l.address] == l {
 		delete(n.listeners, l.address)
 	}
-	l.shut()
+	l.closeLocked()
 	return nil
 }
 

@@ -10,24 +10,24 @@ import (
 	"time"
 )
 
-// network is hosts in memory and what lies between them. As with TCP, what is sent to a host without power is sent again
-// and again, and arrives in order.
+// network is an in-memory network of hosts. As in TCP, data for a host without power is retransmitted, and arrives in order. Methods
+// whose names end in Locked require mu, on all types of the network.
 type network struct {
 	mu        sync.Mutex
 	rng       *rand.Rand
 	hosts     map[string]*host
-	listeners map[string]*listener // by address
-	conns     map[*conn]struct{}   // open ones, each side for itself
+	listeners map[string]*listener // By address.
+	conns     map[*conn]struct{}   // Both ends of each open connection.
 }
 
-// Times of the network.
+// These constants set the timing and flow control of the network.
 const (
-	usualDelay  = 300 * time.Microsecond
-	usualJitter = 400 * time.Microsecond
-	// The pause before what was lost is sent again, doubled each time.
-	resendFirst, resendMost = 200 * time.Millisecond, 3 * time.Second
-	// window is what one side may have sent that the other has not read.
-	window = 256 << 10
+	baseLatency = 300 * time.Microsecond
+	meanJitter  = 400 * time.Microsecond
+	// The delay before a retransmission doubles from the minimum to the maximum.
+	minRetransmitDelay, maxRetransmitDelay = 200 * time.Millisecond, 3 * time.Second
+	// windowSize limits the bytes that one end has sent and the other end has not read.
+	windowSize = 256 << 10
 )
 
 func newNetwork(seed uint64) *network {
@@ -37,16 +37,15 @@ func newNetwork(seed uint64) *network {
 	}
 }
 
-// host is one machine until its process ends or its power is cut. Nothing that an earlier host of the name still sends
-// arrives.
+// host is a machine, until its process exits or its power is cut. Nothing arrives from an earlier host of the same name.
 type host struct {
 	net  *network
 	name string
-	dead bool // guarded by network.mu
+	dead bool // Guarded by network.mu.
 }
 
-// boot makes a new host with a name.
-func (n *network) boot(name string) *host {
+// bootHost creates a new host with the given name.
+func (n *network) bootHost(name string) *host {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h := &host{net: n, name: name}
@@ -54,38 +53,39 @@ func (n *network) boot(name string) *host {
 	return h
 }
 
-// end removes a host. If only its process ended, the kernel resets its connections; without power they fall silent.
-func (n *network) end(h *host, power bool) {
+// stopHost stops a host. If only the process exited, the kernel resets the connections. After a power cut, the connections just stop
+// responding.
+func (n *network) stopHost(h *host, powerCut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	h.dead = true
 	for address, l := range n.listeners {
 		if l.host == h {
 			delete(n.listeners, address)
-			l.shut()
+			l.closeLocked()
 		}
 	}
-	if power && n.hosts[h.name] == h {
+	if powerCut && n.hosts[h.name] == h {
 		delete(n.hosts, h.name)
 	}
 	for c := range n.conns {
 		if c.host == h {
-			c.die(net.ErrClosed)
-			if !power {
-				c.peer.in.abort(syscall.ECONNRESET)
+			c.failLocked(net.ErrClosed)
+			if !powerCut {
+				c.peer.in.resetLocked(syscall.ECONNRESET)
 			}
 		}
 	}
 }
 
-// open reports whether packets get from one host to another. Needs mu.
-func (n *network) open(from, to string) bool {
+// reachableLocked reports whether packets get from one host to another host.
+func (n *network) reachableLocked(from, to string) bool {
 	return n.hosts[to] != nil && n.hosts[from] != nil
 }
 
-// latency is how long one packet takes. Needs mu.
-func (n *network) latency() time.Duration {
-	return usualDelay + time.Duration(n.rng.ExpFloat64()*float64(usualJitter))
+// latencyLocked returns a random latency for one packet.
+func (n *network) latencyLocked() time.Duration {
+	return baseLatency + time.Duration(n.rng.ExpFloat64()*float64(meanJitter))
 }
 
 // dial connects the host to an address.
@@ -98,17 +98,17 @@ func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 	if err != nil {
 		return fail(err)
 	}
-	pause := time.Second // as Linux does with a SYN that is lost
+	pause := time.Second // Linux retransmits a lost SYN after the same time.
 	for {
 		n.mu.Lock()
 		if h.dead {
 			n.mu.Unlock()
 			return fail(net.ErrClosed)
 		}
-		reachable := n.open(h.name, name) && n.open(name, h.name)
+		reachable := n.reachableLocked(h.name, name) && n.reachableLocked(name, h.name)
 		wait := pause
 		if reachable {
-			wait = n.latency() + n.latency()
+			wait = n.latencyLocked() + n.latencyLocked()
 		}
 		n.mu.Unlock()
 		timer := time.NewTimer(wait)
@@ -122,7 +122,7 @@ func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 			return fail(context.Cause(ctx))
 		}
 		if !reachable {
-			pause = min(2*pause, resendMost)
+			pause = min(2*pause, maxRetransmitDelay)
 			continue
 		}
 		n.mu.Lock()
@@ -135,14 +135,14 @@ func (h *host) dial(ctx context.Context, address string) (net.Conn, error) {
 			n.mu.Unlock()
 			return fail(syscall.ECONNREFUSED)
 		}
-		here, there := n.pair(h, l)
-		l.offer(there)
+		here, there := n.newConnPairLocked(h, l)
+		l.enqueueLocked(there)
 		n.mu.Unlock()
 		return here, nil
 	}
 }
 
-// addr is an address of the network.
+// addr is a net.Addr on the in-memory network.
 type addr string
 
 func (addr) Network() string  { return "tcp" }

@@ -18,36 +18,36 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// node is one server: its disk, and its process, if one runs.
+// node is one server: a disk, and a process if the node is running.
 type node struct {
-	name string
-	net  *network
-	disk *memdisk.Disk
-	all  []coordinator.Member
-	gone []string // of them, those without which it may found the cell
-	log  *journal
-	fail func(format string, args ...any)
+	name             string
+	net              *network
+	disk             *memdisk.Disk
+	members          []coordinator.Member
+	bootstrapWithout []string // The members that the node need not wait for at bootstrap.
+	log              *logBuffer
+	fail             func(format string, args ...any)
 
-	mu     sync.Mutex
-	rng    *rand.Rand
-	server *inproc.Node
-	host   *host
-	ending sync.WaitGroup // processes that were killed and have not noticed
+	mu      sync.Mutex
+	rng     *rand.Rand
+	server  *inproc.Node
+	host    *host
+	closing sync.WaitGroup // Killed servers that are still shutting down.
 }
 
-// fsync is about how long one takes.
-const fsync = 200 * time.Microsecond
+// fsyncTime is the approximate duration of an fsync.
+const fsyncTime = 200 * time.Microsecond
 
-func newNode(n *network, name string, all []coordinator.Member, seed uint64, log *journal, fail func(string, ...any)) *node {
+func newNode(n *network, name string, all []coordinator.Member, seed uint64, log *logBuffer, fail func(string, ...any)) *node {
 	x := &node{
-		name: name, net: n, disk: memdisk.New(), all: all, log: log, fail: fail,
+		name: name, net: n, disk: memdisk.New(), members: all, log: log, fail: fail,
 		rng: rand.New(rand.NewPCG(seed, uint64(name[1]))),
 	}
 	x.disk.SetHook(func(op memdisk.Op) error {
-		// Syncs of the host's own files take no time: it holds a mutex then, and
-		// virtual time stands still while a goroutine waits for one.
+		// Syncs outside the cells' directories take no time. The server holds a mutex during those syncs, and virtual time stops while
+		// a goroutine waits for a mutex.
 		if (op.Kind == memdisk.OpSync || op.Kind == memdisk.OpSyncDir) && strings.Contains(op.Name, "/cells/") {
-			time.Sleep(fsync/2 + rand.N(fsync)) // in virtual time
+			time.Sleep(fsyncTime/2 + rand.N(fsyncTime)) // The sleep takes virtual time.
 		}
 		return nil
 	})
@@ -57,9 +57,9 @@ func newNode(n *network, name string, all []coordinator.Member, seed uint64, log
 func (x *node) clientAddress() string { return x.name + ":1" }
 func (x *node) peerAddress() string   { return x.name + ":2" }
 
-// start starts a process with the data on the disk.
+// start starts a server with the data on the node's disk.
 func (x *node) start() {
-	h := x.net.boot(x.name)
+	h := x.net.bootHost(x.name)
 	clients, err := h.listen(x.clientAddress())
 	var peers net.Listener
 	if err == nil {
@@ -70,7 +70,7 @@ func (x *node) start() {
 		return
 	}
 	server, err := inproc.Start(coordinator.Config{
-		Name: x.name, DataDir: "/data", InitialCluster: x.all, FoundWithout: x.gone, FS: x.disk, Version: "test",
+		Name: x.name, DataDir: "/data", InitialCluster: x.members, FoundWithout: x.bootstrapWithout, FS: x.disk, Version: "test",
 		ClientListener: clients, PeerListener: peers, DialPeer: h.dial,
 		Log: x.log, LogLevel: zerolog.DebugLevel,
 		Limits: machine.Limits{Sessions: 10_000, Claims: 10_000, Waiters: 1000},
@@ -83,7 +83,7 @@ func (x *node) start() {
 	x.mu.Lock()
 	x.server, x.host = server, h
 	x.mu.Unlock()
-	go func() { // it ends with the process
+	go func() { // The goroutine ends with the server.
 		<-server.Done()
 		x.mu.Lock()
 		expected := x.server != server
@@ -94,8 +94,8 @@ func (x *node) start() {
 	}()
 }
 
-// take returns the process, which the caller must end; nil: none runs.
-func (x *node) take() (*inproc.Node, *host) {
+// detachServer removes the running server from the node, and returns the server or nil. The caller must stop the server.
+func (x *node) detachServer() (*inproc.Node, *host) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	s := x.server
@@ -103,34 +103,34 @@ func (x *node) take() (*inproc.Node, *host) {
 	return s, x.host
 }
 
-// running is the process; nil: none runs.
-func (x *node) running() *inproc.Node {
+// runningServer returns the running server, or nil.
+func (x *node) runningServer() *inproc.Node {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.server
 }
 
-// kill ends the process at once. With power, unsynced writes are lost in part, too, and connections fall silent.
-func (x *node) kill(power bool) bool {
-	server, h := x.take()
+// kill stops the server abruptly. After a power cut, unsynced writes may be lost too, and connections stop responding.
+func (x *node) kill(powerCut bool) bool {
+	server, h := x.detachServer()
 	if server == nil {
 		return false
 	}
-	x.net.end(h, power)
+	x.net.stopHost(h, powerCut)
 	survival := memdisk.KeepUnsynced()
-	if power {
+	if powerCut {
 		x.mu.Lock()
 		survival = []memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepSome(x.rng), memdisk.TearLast(x.rng)}[x.rng.IntN(3)]
 		x.mu.Unlock()
 	}
-	x.disk.Crash(survival) // also ends the use of it by what still runs
-	x.ending.Go(func() { _ = server.Close() })
+	x.disk.Crash(survival) // This also cuts the killed server off from the disk.
+	x.closing.Go(func() { _ = server.Close() })
 	return true
 }
 
-// stop ends the process in good order.
+// stop shuts the server down cleanly.
 func (x *node) stop() {
-	server, h := x.take()
+	server, h := x.detachServer()
 	if server == nil {
 		return
 	}
@@ -142,23 +142,23 @@ func (x *node) stop() {
 	if ctx.Err() != nil {
 		x.fail("node %s did not stop within 20 s", x.name)
 	}
-	x.net.end(h, false)
+	x.net.stopHost(h, false)
 }
 
-// journal keeps the newest lines that a node logged.
-type journal struct {
+// logBuffer keeps the latest log lines of a node.
+type logBuffer struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-const journalLines = 20_000
+const maxLogLines = 20_000
 
 // Write implements io.Writer.
-func (j *journal) Write(p []byte) (int, error) {
+func (j *logBuffer) Write(p []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if len(j.lines) == journalLines {
-		j.lines = slices.Delete(j.lines, 0, journalLines/4)
+	if len(j.lines) == maxLogLines {
+		j.lines = slices.Delete(j.lines, 0, maxLogLines/4)
 	}
 	j.lines = append(j.lines, string(p))
 	return len(p), nil
