@@ -15,7 +15,7 @@ var (
 	trace = flag.Bool("trace", false, "write what happens")
 )
 
-// situations must all come up in a hundred seeds and a half, or the draws have lost their edge.
+// situations must all occur within 150 seeds. Otherwise the random actions have lost coverage.
 var situations = []string{
 	"a cell comes back to a node", "a cell has to commit without the directory", "a cell is moved back before it has moved",
 	"a crash while a replica starts", "a crash while a stay is added", "a crash while a stay is condemned", "a crash while files are removed",

@@ -9,148 +9,149 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// The judges.
+// These are the invariants, as violations name them.
 const (
-	oneCell    = "a name has one cell that can commit"
-	keeps      = "every committed entry outlives every move"
-	files      = "files go only of a removed member or a deleted cell"
-	stays      = "nothing of an earlier stay counts"
-	tokens     = "tokens of a name rise over its deletion"
-	elects     = "cells need no directory to elect"
-	converges  = "members become the wanted ones, and steps end"
-	starts     = "no step and no replica fails by itself"
-	safeToGoOn = "no cell loses its quorum by a step that the health check allows"
-	allowsWork = "the health check allows the next step in the end"
+	invariantOneCellPerName       = "a name has one cell that can commit"
+	invariantEntriesSurvive       = "every committed entry outlives every move"
+	invariantFileRemoval          = "only the files of a removed member or a deleted cell are removed"
+	invariantIncarnationsIsolated = "no state of an earlier incarnation is used"
+	invariantTokensRise           = "tokens keep rising when a cell's name is reused"
+	invariantIndependentElections = "cells need no directory to elect"
+	invariantConvergence          = "members converge on the directory, and reconciliation stops"
+	invariantNoSpontaneousFailure = "no step and no replica fails by itself"
+	invariantHealthCheckSafe      = "no cell loses its quorum by a step that the health check allows"
+	invariantHealthCheckLive      = "the health check allows the next step in the end"
 )
 
-// cell is what the judges know of one, from the replicas and the operator, and not from the directory.
-type cell struct {
-	name    string
-	token   uint64 // its first
-	deleted bool
-	before  []string // its nodes before the last move
+// cellModel is what the checks know about a cell. The knowledge comes from the replicas and the operator, not from the directory.
+type cellModel struct {
+	name          string
+	firstToken    uint64 // The cell's first fencing token.
+	deleted       bool
+	previousNodes []string // The cell's nodes before the last move.
 
-	log      []uint64 // the values that any replica has applied
-	proposed uint64   // the newest value
-	last     uint64   // the newest one when another cell got its name
-	followed bool     // one has
-	owed     uint64   // a value from this one on has to be committed; 0: none
+	log             []uint64 // The values that any replica has applied.
+	proposed        uint64   // The last value that was proposed.
+	lastBeforeReuse uint64   // The last proposed value at the time when a new cell took over the name.
+	nameReused      bool     // A new cell has taken over the name.
+	mustCommit      uint64   // If not 0, this value or a later value must be committed.
 
-	first   []raftnode.Member
-	leaders map[uint64]raftnode.NodeID // by term
-	begun   map[raftnode.NodeID]bool
-	removed map[raftnode.NodeID]bool
-	failed  raftnode.NodeID // the replica that never runs again
-	hurt    bool            // it has lost one
+	initialMembers []raftnode.Member
+	leaders        map[uint64]raftnode.NodeID // By term.
+	begun          map[raftnode.NodeID]bool
+	removed        map[raftnode.NodeID]bool
+	failed         raftnode.NodeID // The replica that has failed permanently, or 0.
+	degraded       bool            // The cell has lost a replica.
 }
 
-func (w *world) fail(judge, format string, args ...any) {
-	panic(&Violation{judge, fmt.Sprintf("round %d: ", w.round) + fmt.Sprintf(format, args...)})
+func (w *world) failInvariant(invariant, format string, args ...any) {
+	panic(&Violation{invariant, fmt.Sprintf("round %d: ", w.round) + fmt.Sprintf(format, args...)})
 }
 
-// judgeCreation compares the first token of a cell with the most that earlier ones of its name can have given: one for each
-// value, or blocks up to a minute below the watermark, by clocks that are half a minute ahead.
-func (w *world) judgeCreation(row *machine.CellRow) {
+// checkCreation checks that the first token of a new cell is above all tokens that earlier cells of that name can have issued. An
+// earlier cell issues one token for each value, or token blocks up to a minute below the watermark, by clocks that are 30 s ahead.
+func (w *world) checkCreation(row *machine.CellRow) {
 	m, err := machine.InitialState(machine.Limits{}, row)
 	if err != nil {
 		panic(err)
 	}
 	defer m.Close()
-	c := &cell{name: row.Name, token: uint64(m.Token()), leaders: map[uint64]raftnode.NodeID{}, begun: map[raftnode.NodeID]bool{}, removed: map[raftnode.NodeID]bool{}}
-	for _, old := range w.order {
+	c := &cellModel{name: row.Name, firstToken: uint64(m.Token()), leaders: map[uint64]raftnode.NodeID{}, begun: map[raftnode.NodeID]bool{}, removed: map[raftnode.NodeID]bool{}}
+	for _, old := range w.cellList {
 		if old.name != c.name {
 			continue
 		}
-		if most := max(old.token+old.proposed+1, machine.Watermark(w.highest-30_000)); c.token < most {
-			w.fail(tokens, "%s goes on at %d, and may have given %d", c.name, c.token, most)
+		if most := max(old.firstToken+old.proposed+1, machine.Watermark(w.maxWallMillis-30_000)); c.firstToken < most {
+			w.failInvariant(invariantTokensRise, "%s goes on at %d, and may have given %d", c.name, c.firstToken, most)
 		}
-		if !old.followed {
-			w.count("a name is used again")
-			old.followed, old.last = true, old.proposed
+		if !old.nameReused {
+			w.countSituation("a name is used again")
+			old.nameReused, old.lastBeforeReuse = true, old.proposed
 		}
 	}
-	w.cells[raftnode.GroupID(row.Number)], w.order = c, append(w.order, c)
+	w.cells[raftnode.GroupID(row.Number)], w.cellList = c, append(w.cellList, c)
 }
 
-func (w *world) propose(c *cell) uint64 {
+func (w *world) nextValue(c *cellModel) uint64 {
 	c.proposed++
 	return c.proposed
 }
 
-// judgeValue compares the next value of a replica with those that others have applied.
-func (w *world) judgeValue(r *replica, value uint64) {
+// checkAppliedValue compares the next value of a replica with the values that other replicas have applied.
+func (w *world) checkAppliedValue(r *replica, value uint64) {
 	c, at := r.cell, len(r.values)
 	if at < len(c.log) {
 		if c.log[at] != value {
-			w.fail(keeps, "%s on %s has %d as value %d, and another replica %d", c.name, r.n.name, value, at, c.log[at])
+			w.failInvariant(invariantEntriesSurvive, "%s on %s has %d as value %d, and another replica %d", c.name, r.n.name, value, at, c.log[at])
 		}
 		return
 	}
-	if c.followed && value > c.last {
-		w.fail(oneCell, "%s on %s commits after another cell has got its name", c.name, r.n.name)
+	if c.nameReused && value > c.lastBeforeReuse {
+		w.failInvariant(invariantOneCellPerName, "%s on %s commits after another cell has got its name", c.name, r.n.name)
 	}
-	if c.log = append(c.log, value); value >= c.owed {
-		c.owed = 0
+	if c.log = append(c.log, value); value >= c.mustCommit {
+		c.mustCommit = 0
 	}
 }
 
-func (w *world) judgeLeader(r *replica, term uint64) {
+func (w *world) checkLeader(r *replica, term uint64) {
 	if other := r.cell.leaders[term]; other != 0 && other != r.id {
-		w.fail(keeps, "%s has two leaders in term %d", r.cell.name, term)
+		w.failInvariant(invariantEntriesSurvive, "%s has two leaders in term %d", r.cell.name, term)
 	}
 	r.cell.leaders[term] = r.id
 }
 
-// judgeStart: a member that has had data may have voted, and must not begin again without.
-func (w *world) judgeStart(r *replica) {
-	if r.cell.begun[r.id] && !r.stay.Begun {
-		w.fail(stays, "%s begins stay %d of %s again", r.n.name, r.stay.Number, r.cell.name)
+// checkReplicaStart checks that a member that once had data never restarts with an empty state, because the member may have voted.
+func (w *world) checkReplicaStart(r *replica) {
+	if r.cell.begun[r.id] && !r.incarnation.Begun {
+		w.failInvariant(invariantIncarnationsIsolated, "%s bootstraps incarnation %d of %s again", r.n.name, r.incarnation.Number, r.cell.name)
 	}
 	for id := range r.cell.begun {
-		if raftnode.SameNode(id, r.id) && id != r.id && !r.stay.Begun {
-			w.count("a cell comes back to a node")
+		if raftnode.SameNode(id, r.id) && id != r.id && !r.incarnation.Begun {
+			w.countSituation("a cell comes back to a node")
 			return
 		}
 	}
 }
 
-// judgeMembers: all that begin a cell begin with the same members.
-func (w *world) judgeMembers(r *replica, members []raftnode.Member) {
+// checkInitialMembers checks that all replicas that bootstrap a cell use the same members.
+func (w *world) checkInitialMembers(r *replica, members []raftnode.Member) {
 	c := r.cell
 	if c.begun[r.id] = true; r.index != 1 {
 		return
 	}
-	if c.first != nil && !slices.Equal(c.first, members) {
-		w.fail(keeps, "%s begins with %v on %s, and with %v elsewhere", c.name, members, r.n.name, c.first)
+	if c.initialMembers != nil && !slices.Equal(c.initialMembers, members) {
+		w.failInvariant(invariantEntriesSurvive, "%s begins with %v on %s, and with %v elsewhere", c.name, members, r.n.name, c.initialMembers)
 	}
-	c.first = members
+	c.initialMembers = members
 }
 
-func (w *world) judgeRemoval(n *node, x raftnode.Incarnation) {
+func (w *world) checkRemoval(n *node, x raftnode.Incarnation) {
 	if c := w.cells[x.Group]; !c.deleted && !c.removed[raftnode.ReplicaID(n.id, x.Number)] {
-		w.fail(files, "%s gives up stay %d of %s, which is a member or can become one", n.name, x.Number, c.name)
+		w.failInvariant(invariantFileRemoval, "%s removes incarnation %d of %s, which is a member or can become one", n.name, x.Number, c.name)
 	}
 }
 
-// withoutDirectory starts all nodes anew, with nothing but their disks.
-func (w *world) withoutDirectory() {
-	w.calm, w.away = true, true
-	restart := w.one(3)
+// runWithoutDirectory stops the faults and makes the directory unavailable. Every intact cell must still commit, even if all nodes
+// restart with nothing but their disks.
+func (w *world) runWithoutDirectory() {
+	w.faultsOver, w.directoryDown = true, true
+	restart := w.oneIn(3)
 	for _, n := range w.nodes {
 		if n.up && restart {
 			n.crash()
 		}
-		n.view, n.crashIn, n.cutUntil, n.blindUntil, n.backAt = 0, 0, 0, 0, 0
+		n.view, n.crashIn, n.cutUntil, n.staleUntil, n.restartAt = 0, 0, 0, 0, 0
 	}
-	for _, c := range w.order {
-		if len(c.log) > 0 && !c.deleted && !c.hurt {
-			w.count("a cell has to commit without the directory")
-			c.owed = c.proposed + 1
+	for _, c := range w.cellList {
+		if len(c.log) > 0 && !c.deleted && !c.degraded {
+			w.countSituation("a cell has to commit without the directory")
+			c.mustCommit = c.proposed + 1
 		}
 	}
-	w.await(elects, func() string {
-		for _, c := range w.order {
-			if c.owed != 0 {
+	w.stepUntil(invariantIndependentElections, func() string {
+		for _, c := range w.cellList {
+			if c.mustCommit != 0 {
 				return c.name + " commits nothing"
 			}
 		}
@@ -158,35 +159,35 @@ func (w *world) withoutDirectory() {
 	})
 }
 
-// settle gives the nodes the directory back.
-func (w *world) settle() {
-	w.away = false
-	w.await(converges, func() string {
-		w.repair()
-		return w.unsettled()
+// awaitConvergence makes the directory available again, and waits until all cells match the directory.
+func (w *world) awaitConvergence() {
+	w.directoryDown = false
+	w.stepUntil(invariantConvergence, func() string {
+		w.repairFailedReplicas()
+		return w.describeDivergence()
 	})
 	if err := w.directory.Check(); err != nil {
-		w.fail(converges, "%v", err)
+		w.failInvariant(invariantConvergence, "%v", err)
 	}
 }
 
-// await goes on until there is nothing left to wait for.
-func (w *world) await(judge string, left func() string) {
-	for end := w.round + patience; ; w.step() {
-		what := left()
+// stepUntil runs rounds until pending returns "". After maxWaitRounds, it reports a violation of the invariant.
+func (w *world) stepUntil(invariant string, pending func() string) {
+	for end := w.round + maxWaitRounds; ; w.runRound() {
+		what := pending()
 		if what == "" {
 			return
 		}
 		if w.round >= end {
-			w.fail(judge, "%s", what)
+			w.failInvariant(invariant, "%s", what)
 		}
 	}
 }
 
-// unsettled says what is not as the directory wants it; empty: all is.
-func (w *world) unsettled() string {
+// describeDivergence describes a difference between the nodes and the directory, or returns "" if the nodes have converged.
+func (w *world) describeDivergence() string {
 	has := map[*node][]string{}
-	for _, row := range w.latest().Cells {
+	for _, row := range w.latestDirectory().Cells {
 		if len(row.Leaving)+len(row.Left) > 0 {
 			return "seats of " + row.Name + " are still to go"
 		}
@@ -201,7 +202,7 @@ func (w *world) unsettled() string {
 				return row.Name + " wants a node that is gone"
 			}
 			has[n] = append(has[n], row.Name)
-			r := n.replica(raftnode.GroupID(row.Number))
+			r := n.findReplica(raftnode.GroupID(row.Number))
 			if r == nil || r.Replica == nil || r.id != id || len(r.values) < len(r.cell.log) {
 				return n.name + " lacks " + row.Name + ", or some of its values"
 			}
@@ -211,11 +212,11 @@ func (w *world) unsettled() string {
 		}
 	}
 	for _, n := range w.nodes {
-		if list, _ := n.stays.List(); !n.up || n.directory() != w.latest() || len(list) != len(has[n]) || len(n.steps()) > 0 {
-			return n.name + " has other stays, or steps to take"
+		if list, _ := n.incarnations.List(); !n.up || n.visibleDirectory() != w.latestDirectory() || len(list) != len(has[n]) || len(n.nextSteps()) > 0 {
+			return n.name + " has unexpected incarnations or pending steps"
 		}
-		for _, name := range names {
-			if list, _ := n.fs.List(path.Join(n.stays.Dir(name), "log")); len(list) > 0 && !slices.Contains(has[n], name) {
+		for _, name := range cellNames {
+			if list, _ := n.fs.List(path.Join(n.incarnations.Dir(name), "log")); len(list) > 0 && !slices.Contains(has[n], name) {
 				return n.name + " keeps files of " + name
 			}
 		}

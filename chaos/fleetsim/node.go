@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// node does what the keeper of a real one does, with the same list of stays on its disk.
+// node simulates how a real node reconciles its replicas with the directory. It stores the real list of incarnations on its disk.
 type node struct {
 	w     *world
 	id    raftnode.NodeID
@@ -23,14 +23,16 @@ type node struct {
 	voter bool
 	fs    *memdisk.Disk
 
-	up       bool
-	stays    raftnode.Incarnations
-	replicas []*replica
-	view     int // in the history of the directory
+	up           bool
+	incarnations raftnode.Incarnations
+	replicas     []*replica
+	view         int // The index of the directory version that the node sees, in world.history.
 
-	backAt, cutUntil, blindUntil int                // rounds
-	crashIn                      int                // operations of the disk; 0: it does not crash
-	seen                         *machine.Directory // by the last look that found no step; nil: there may be some
+	// The rounds in which the node restarts, reconnects, and sees directory updates again.
+	restartAt, cutUntil, staleUntil int
+	crashIn                         int // The node crashes after this many disk operations. Zero means no crash.
+	// The directory for which the last reconciliation found no step. Nil forces a reconciliation.
+	reconciled *machine.Directory
 }
 
 var errDown = errors.New("the node is down")
@@ -52,124 +54,124 @@ func newNode(w *world, name string, voter bool) *node {
 	return n
 }
 
-// start opens the data directory. The node applies the log of `default` again, and so begins with an older directory.
+// start opens the data directory. The node replays the log of the default cell, and therefore starts with an older directory.
 func (n *node) start() {
-	n.up, n.crashIn, n.seen = true, 0, nil
+	n.up, n.crashIn, n.reconciled = true, 0, nil
 	host, err := raftnode.NewHost(raftnode.HostConfig{
 		Identity: raftnode.Identity{Cluster: 1, Node: n.id, Name: n.name}, Dir: "data", FS: n.fs, Seed: 1, Logger: zerolog.Nop(),
-		Transport: func(raftnode.Identity, raftnode.Receiver) (raftnode.Transport, error) { return unconnected{}, nil },
+		Transport: func(raftnode.Identity, raftnode.Receiver) (raftnode.Transport, error) { return noopTransport{}, nil },
 	})
 	if err != nil {
-		n.w.fail(starts, "%s: %v", n.name, err)
+		n.w.failInvariant(invariantNoSpontaneousFailure, "%s: %v", n.name, err)
 	}
-	n.stays, n.view = host.Incarnations(), n.w.rng.IntN(n.view+1)
+	n.incarnations, n.view = host.Incarnations(), n.w.rng.IntN(n.view+1)
 }
 
-// crash cuts the power.
+// crash cuts the node's power.
 func (n *node) crash() {
-	n.w.say("%s crashes", n.name)
-	n.up, n.replicas, n.backAt = false, nil, n.w.round+1+n.w.rng.IntN(12)
+	n.w.tracef("%s crashes", n.name)
+	n.up, n.replicas, n.restartAt = false, nil, n.w.round+1+n.w.rng.IntN(12)
 	n.fs.Crash(memdisk.Survival{Keep: func(changes int) int { return n.w.rng.IntN(changes + 1) }})
 }
 
-func (n *node) directory() *machine.Directory { return n.w.history[n.view] }
+func (n *node) visibleDirectory() *machine.Directory { return n.w.history[n.view] }
 
-func (n *node) replica(group raftnode.GroupID) *replica {
+func (n *node) findReplica(group raftnode.GroupID) *replica {
 	for _, r := range n.replicas {
-		if r.stay.Group == group {
+		if r.incarnation.Group == group {
 			return r
 		}
 	}
 	return nil
 }
 
-func (n *node) steps() []fleet.Step {
-	stays, seen := n.stays.List()
-	return fleet.NextSteps(n.directory(), fleet.Node{ID: n.id, Stays: stays, Seen: seen, Started: func(x raftnode.Incarnation) bool { return n.replica(x.Group) != nil }})
+func (n *node) nextSteps() []fleet.Step {
+	stays, seen := n.incarnations.List()
+	return fleet.NextSteps(n.visibleDirectory(), fleet.Node{ID: n.id, Stays: stays, Seen: seen, Started: func(x raftnode.Incarnation) bool { return n.findReplica(x.Group) != nil }})
 }
 
-// keep learns of the directory, and takes the steps that follow.
-func (n *node) keep() {
+// reconcileReplicas updates the node's view of the directory, and executes the resulting steps.
+func (n *node) reconcileReplicas() {
 	w := n.w
-	if !n.up && w.round >= n.backAt {
+	if !n.up && w.round >= n.restartAt {
 		n.start()
 	}
 	if !n.up {
 		return
 	}
-	if newest := len(w.history) - 1; !w.away && max(n.blindUntil, n.cutUntil) <= w.round && n.view < newest {
-		if n.view += 1 + w.rng.IntN(newest-n.view); !w.faulty(3) {
+	if newest := len(w.history) - 1; !w.directoryDown && max(n.staleUntil, n.cutUntil) <= w.round && n.view < newest {
+		if n.view += 1 + w.rng.IntN(newest-n.view); !w.faultOneIn(3) {
 			n.view = newest
 		}
 	}
-	for again := true; again && n.up && n.seen != n.directory(); {
-		steps := n.steps()
+	for again := true; again && n.up && n.reconciled != n.visibleDirectory(); {
+		steps := n.nextSteps()
 		if again = false; len(steps) == 0 {
-			n.seen = n.directory()
+			n.reconciled = n.visibleDirectory()
 		}
 		for _, step := range steps {
-			if w.faulty(25) {
+			if w.faultOneIn(25) {
 				n.crashIn = 1 + w.rng.IntN(12)
 			}
-			err := n.take(step)
+			err := n.executeStep(step)
 			if !n.up {
-				w.count([]string{fleet.Add: "a crash while a stay is added", fleet.Start: "a crash while a replica starts", fleet.MarkForRemoval: "a crash while a stay is condemned",
+				w.countSituation([]string{fleet.Add: "a crash while a stay is added", fleet.Start: "a crash while a replica starts", fleet.MarkForRemoval: "a crash while a stay is condemned",
 					fleet.Remove: "a crash while files are removed", fleet.RecordVersion: "a crash while a version is noted", fleet.Gone: ""}[step.Action])
 				return
 			}
 			if err != nil {
-				w.fail(starts, "%s, step %d of %+v: %v", n.name, step.Action, step.Stay, err)
+				w.failInvariant(invariantNoSpontaneousFailure, "%s, step %d of %+v: %v", n.name, step.Action, step.Stay, err)
 			}
-			again = again || step.Action != fleet.Gone && !w.faulty(3)
+			again = again || step.Action != fleet.Gone && !w.faultOneIn(3)
 		}
 	}
 }
 
-func (n *node) take(step fleet.Step) error {
+func (n *node) executeStep(step fleet.Step) error {
 	x := step.Stay
-	n.w.say("%s: step %d of %+v", n.name, step.Action, x)
+	n.w.tracef("%s: step %d of %+v", n.name, step.Action, x)
 	switch step.Action {
 	case fleet.Add:
-		return n.stays.Add(x.Cell, x.Group, x.Number)
+		return n.incarnations.Add(x.Cell, x.Group, x.Number)
 	case fleet.Start:
-		return n.run(x, step.Origin)
+		return n.startReplica(x, step.Origin)
 	case fleet.MarkForRemoval:
-		n.w.judgeRemoval(n, x)
-		if r := n.replica(x.Group); r != nil {
+		n.w.checkRemoval(n, x)
+		if r := n.findReplica(x.Group); r != nil {
 			n.replicas = slices.DeleteFunc(n.replicas, func(other *replica) bool { return other == r })
 			if err := r.close(); err != nil {
 				return err
 			}
 		}
-		return n.stays.MarkForRemoval(x.Group, step.Version)
+		return n.incarnations.MarkForRemoval(x.Group, step.Version)
 	case fleet.Remove:
-		return n.stays.Remove(x.Group)
+		return n.incarnations.Remove(x.Group)
 	case fleet.RecordVersion:
-		return n.stays.RecordVersion(step.Version)
+		return n.incarnations.RecordVersion(step.Version)
 	}
-	n.w.tell(n, &machine.NoteSeat{Number: uint64(x.Group), Stay: x.Number, Gone: true})
+	n.w.sendToDirectory(n, &machine.NoteSeat{Number: uint64(x.Group), Stay: x.Number, Gone: true})
 	return nil
 }
 
-// turn gives turns to the replicas that have something to do; all have in a new round.
-func (n *node) turn(all bool) {
+// turnReplicas runs a turn of each replica that has work. At the start of a round, every replica gets a turn.
+func (n *node) turnReplicas(all bool) {
 	for _, r := range n.replicas {
 		if n.up && r.Replica != nil {
-			r.turn(all)
+			r.runTurn(all)
 		}
 	}
 }
 
-// unconnected is the transport of a host that starts no groups: the simulation drives the replicas itself.
-type unconnected struct{}
+// noopTransport is the transport of a host that starts no groups. The simulation drives the replicas itself.
+type noopTransport struct{}
 
-func (unconnected) Flush()                                                                        {}
-func (unconnected) Send(raftnode.GroupID, *raftpb.Message)                                        {}
-func (unconnected) SendPayload(raftnode.GroupID, raftnode.NodeID, []byte) bool                    { return false }
-func (unconnected) SendSnapshot(raftnode.GroupID, *raftpb.Message, func() (io.ReadCloser, error)) {}
-func (unconnected) SetPeers(map[raftnode.NodeID][]string)                                         {}
-func (unconnected) Close() error                                                                  { return nil }
+func (noopTransport) Flush()                                                                        {}
+func (noopTransport) Send(raftnode.GroupID, *raftpb.Message)                                        {}
+func (noopTransport) SendPayload(raftnode.GroupID, raftnode.NodeID, []byte) bool                    { return false }
+func (noopTransport) SendSnapshot(raftnode.GroupID, *raftpb.Message, func() (io.ReadCloser, error)) {}
+func (noopTransport) SetPeers(map[raftnode.NodeID][]string)                                         {}
+func (noopTransport) Close() error                                                                  { return nil }
 
-func (unconnected) Ask(context.Context, raftnode.GroupID, raftnode.Member, []byte) ([]byte, error) {
+func (noopTransport) Ask(context.Context, raftnode.GroupID, raftnode.Member, []byte) ([]byte, error) {
 	return nil, errDown
 }

@@ -13,65 +13,67 @@ import (
 
 const (
 	maintenanceSteps = 4
-	// A replica tries a linearizable read every readRounds, and has caught up for readValidRounds after the start of one that succeeded.
+	// A replica tries a linearizable read every readRounds. It counts as caught up for readValidRounds after the start of a successful
+	// read.
 	readRounds, readValidRounds = 10, 25
 )
 
-// maintain has an operator replace disks and restart nodes, each in the first round in which the health check allows it.
-func (w *world) maintain() {
+// runMaintenance simulates an operator who replaces disks and restarts nodes, each time as soon as the health check allows.
+func (w *world) runMaintenance() {
 	w.maintaining = true
-	for _, row := range w.latest().Cells { // a smaller cell does not survive the loss of a disk
+	for _, row := range w.latestDirectory().Cells { // A cell with fewer than three nodes does not survive the loss of a disk.
 		if !row.Ended && len(row.Wanted) < 3 {
-			w.apply(&machine.ChangeCell{Change: machine.MoveCell, Name: row.Name, Number: row.Number})
+			w.applyToDirectory(&machine.ChangeCell{Change: machine.MoveCell, Name: row.Name, Number: row.Number})
 		}
 	}
 	for range maintenanceSteps {
-		if i := w.rng.IntN(len(w.nodes)); w.one(2) {
+		if i := w.rng.IntN(len(w.nodes)); w.oneIn(2) {
 			w.replaceDisk(i)
 		} else {
-			w.restart(w.nodes[i])
+			w.restartNode(w.nodes[i])
 		}
 	}
-	w.await(converges, w.unsettled)
+	w.stepUntil(invariantConvergence, w.describeDivergence)
 }
 
-// replaceDisk waits for conch status --check, and replaces a node with an empty one.
+// replaceDisk waits until conch status --check would pass, and replaces a node with an empty node.
 func (w *world) replaceDisk(i int) {
-	w.await(allowsWork, func() string {
-		if problems := w.health().Problems(); len(problems) > 0 {
-			w.count("the health check delays a disk replacement")
+	w.stepUntil(invariantHealthCheckLive, func() string {
+		if problems := w.evaluateHealth().Problems(); len(problems) > 0 {
+			w.countSituation("the health check delays a disk replacement")
 			return problems[0].GetText()
 		}
 		return ""
 	})
 	n := w.nodes[i]
-	w.judgeLoss(n)
-	w.count("the operator replaces a disk")
-	w.say("the operator replaces the disk of %s", n.name)
+	w.checkQuorumWithout(n)
+	w.countSituation("the operator replaces a disk")
+	w.tracef("the operator replaces the disk of %s", n.name)
 	n.crash()
-	w.step() // so that the new node gets another id
+	w.runRound() // Node IDs depend on the round, so the new node gets a different ID.
 	w.nodes[i] = newNode(w, n.name, n.voter)
-	w.notes = append(w.notes, note{w.round + 1 + w.rng.IntN(10), &machine.NoteNodes{}})
+	w.pendingCommands = append(w.pendingCommands, pendingCommand{w.round + 1 + w.rng.IntN(10), &machine.NoteNodes{}})
 }
 
-// restart waits for conch members ok-to-stop, and restarts a node.
-func (w *world) restart(n *node) {
-	w.await(allowsWork, func() string {
-		if stop := w.health().Stop(n.name); len(stop.Blocking) > 0 {
-			w.count("the health check delays a restart")
+// restartNode waits until conch members ok-to-stop would pass, and restarts a node.
+func (w *world) restartNode(n *node) {
+	w.stepUntil(invariantHealthCheckLive, func() string {
+		if stop := w.evaluateHealth().Stop(n.name); len(stop.Blocking) > 0 {
+			w.countSituation("the health check delays a restart")
 			return stop.Reasons[0]
 		}
 		return ""
 	})
 	if n.up {
-		w.judgeLoss(n)
-		w.count("the operator restarts a node")
+		w.checkQuorumWithout(n)
+		w.countSituation("the operator restarts a node")
 		n.crash()
 	}
 }
 
-// health surveys the nodes that are up. The default cell is not simulated: the first running voter leads it.
-func (w *world) health() *health.Report {
+// evaluateHealth runs the health check on the running nodes. The default cell is not simulated: the first running voter counts as its
+// leader.
+func (w *world) evaluateHealth() *health.Report {
 	status := &api.StatusResponse{Level: uint32(machine.Newest)}
 	var replicas []*api.CellReplica
 	for _, n := range w.nodes {
@@ -87,15 +89,15 @@ func (w *world) health() *health.Report {
 		}
 		replicas = append(replicas, first)
 		for _, r := range n.replicas {
-			replicas = append(replicas, r.report())
+			replicas = append(replicas, r.surveyReport())
 		}
 	}
-	return health.Evaluate(status, fleet.Describe(w.latest(), status.GetNodes(), replicas))
+	return health.Evaluate(status, fleet.Describe(w.latestDirectory(), status.GetNodes(), replicas))
 }
 
-// report describes a replica as a real node does in a survey.
-func (r *replica) report() *api.CellReplica {
-	x := &api.CellReplica{Node: r.n.name, Number: uint64(r.stay.Group), Stay: uint32(r.stay.Number)}
+// surveyReport describes a replica as a real node does in a survey.
+func (r *replica) surveyReport() *api.CellReplica {
+	x := &api.CellReplica{Node: r.n.name, Number: uint64(r.incarnation.Group), Stay: uint32(r.incarnation.Number)}
 	if r.Replica == nil {
 		x.Problem = "it has failed"
 		return x
@@ -116,8 +118,8 @@ func (r *replica) report() *api.CellReplica {
 	return x
 }
 
-// read starts a linearizable read if one is due.
-func (r *replica) read() {
+// startReadIfDue starts a linearizable read, unless a read is pending or has succeeded recently.
+func (r *replica) startReadIfDue() {
 	began := r.n.w.round
 	if r.reading || r.readAt != 0 && began-r.readAt < readRounds {
 		return
@@ -130,17 +132,17 @@ func (r *replica) read() {
 	})
 }
 
-// judgeLoss checks that no cell of three or more nodes loses its quorum with a node. It uses the newest Raft configuration that any
-// running replica has applied, and none of the reports that the health check uses.
-func (w *world) judgeLoss(lost *node) {
-	for _, row := range w.latest().Cells {
+// checkQuorumWithout checks that no cell of three or more nodes loses its quorum if a node stops. It uses the newest Raft
+// configuration that any running replica has applied, and none of the reports that the health check uses.
+func (w *world) checkQuorumWithout(lost *node) {
+	for _, row := range w.latestDirectory().Cells {
 		if len(row.Wanted) < 3 {
 			continue
 		}
 		var newest raftnode.Status
 		running := map[raftnode.NodeID]bool{}
 		for _, n := range w.nodes {
-			if r := n.replica(raftnode.GroupID(row.Number)); r != nil && r.Replica != nil {
+			if r := n.findReplica(raftnode.GroupID(row.Number)); r != nil && r.Replica != nil {
 				running[r.id] = n != lost
 				if s := r.Status(); s.Applied > newest.Applied {
 					newest = s
@@ -157,7 +159,7 @@ func (w *world) judgeLoss(lost *node) {
 				}
 			}
 			if 2*before > len(voters) && 2*after <= len(voters) {
-				w.fail(safeToGoOn, "without %s, %s has %d of %d voters", lost.name, row.Name, after, len(voters))
+				w.failInvariant(invariantHealthCheckSafe, "without %s, %s has %d of %d voters", lost.name, row.Name, after, len(voters))
 			}
 		}
 	}

@@ -18,39 +18,39 @@ import (
 
 var tuning = raftnode.Tuning{Tick: tick, ElectionTicks: 4, SegmentBytes: wal.MinSegment, SnapshotPause: -1, ChangeTimeout: 20 * tick, SnapshotHold: 10 * tick}
 
-// replica is a real one, with its machine and its outbox.
+// replica wraps a real Raft replica, and implements its state machine and outbox.
 type replica struct {
-	*raftnode.Replica // nil: it has failed
+	*raftnode.Replica // Nil after the replica has failed.
 	n                 *node
-	cell              *cell
-	stay              raftnode.Incarnation
+	cell              *cellModel
+	incarnation       raftnode.Incarnation
 	id                raftnode.NodeID
 	former            []raftnode.NodeID
 
-	in       raftnode.Inputs
-	busy     bool
-	stepping bool // a change of its leader is under way
-	reading  bool // a linearizable read is under way
-	readAt   int  // the round in which the last successful read began; 0: none
+	in            raftnode.Inputs
+	busy          bool
+	reconfiguring bool // A membership change or leadership transfer is in progress.
+	reading       bool // A linearizable read is in progress.
+	readAt        int  // The round in which the last successful read began, or 0.
 
-	// The machine. Its state is the values that it has applied.
+	// The remaining fields belong to the state machine, whose state is the list of applied values.
 	values      []uint64
 	index, term uint64
 	leads       bool
-	proposal    uint64 // 0: none
+	proposal    uint64 // The next value to propose, or 0.
 }
 
-// run starts the replica of a stay.
-func (n *node) run(x raftnode.Incarnation, origin *machine.CellRow) error {
+// startReplica starts the replica of an incarnation.
+func (n *node) startReplica(x raftnode.Incarnation, origin *machine.CellRow) error {
 	w := n.w
-	r := &replica{n: n, cell: w.cells[x.Group], stay: x, id: raftnode.ReplicaID(n.id, x.Number), busy: true}
-	w.judgeStart(r)
+	r := &replica{n: n, cell: w.cells[x.Group], incarnation: x, id: raftnode.ReplicaID(n.id, x.Number), busy: true}
+	w.checkReplicaStart(r)
 	if r.cell.failed == r.id {
 		n.replicas = append(n.replicas, r)
 		return nil
 	}
 	cfg := raftnode.ReplicaConfig{
-		Cluster: 1, Group: x.Group, Node: r.id, FS: n.fs, Dir: n.stays.Dir(x.Cell), Begun: x.Begun, Machine: r, Outbox: r,
+		Cluster: 1, Group: x.Group, Node: r.id, FS: n.fs, Dir: n.incarnations.Dir(x.Cell), Begun: x.Begun, Machine: r, Outbox: r,
 		MembersChanged: r.membersChanged, Tuning: tuning, Rand: rand.New(rand.NewPCG(w.rng.Uint64(), 1)), Logger: zerolog.Nop(),
 	}
 	if origin != nil {
@@ -76,32 +76,32 @@ func (r *replica) membersChanged(members []raftnode.Member, former []raftnode.No
 	for _, id := range former {
 		r.cell.removed[id] = true
 	}
-	if len(members) > 0 && r.n.stays.Begin(r.stay.Group) == nil {
-		r.n.w.judgeMembers(r, members)
+	if len(members) > 0 && r.n.incarnations.Begin(r.incarnation.Group) == nil {
+		r.n.w.checkInitialMembers(r, members)
 	}
 }
 
-func (r *replica) receive(p packet) {
+func (r *replica) receivePacket(p packet) {
 	from := raftnode.NodeID(p.message.GetFrom())
 	if p.snapshot == nil {
 		r.in.Messages = append(r.in.Messages, raftnode.PeerMessage{From: from, Message: p.message})
 		return
 	}
-	if len(r.in.Snapshots) > 0 { // one at a time, as in a group
+	if len(r.in.Snapshots) > 0 { // A real group also receives one snapshot at a time.
 		return
 	}
-	if path, err := raftnode.Spool(r.n.fs, r.n.stays.Dir(r.stay.Cell), 1, p.group, p.message, bytes.NewReader(p.snapshot)); err == nil {
+	if path, err := raftnode.Spool(r.n.fs, r.n.incarnations.Dir(r.incarnation.Cell), 1, p.group, p.message, bytes.NewReader(p.snapshot)); err == nil {
 		r.in.Snapshots = append(r.in.Snapshots, raftnode.ReceivedSnapshot{From: from, Message: p.message, Path: path})
 	}
 }
 
-func (r *replica) turn(newRound bool) {
+func (r *replica) runTurn(newRound bool) {
 	w := r.n.w
 	if newRound && r.leads {
-		r.lead()
+		r.actAsLeader()
 	}
 	if newRound && w.maintaining {
-		r.read()
+		r.startReadIfDue()
 	}
 	in := r.in
 	if !newRound && !r.busy && len(in.Messages)+len(in.Snapshots)+len(in.SnapshotsSent) == 0 {
@@ -110,36 +110,36 @@ func (r *replica) turn(newRound bool) {
 	r.in = raftnode.Inputs{}
 	out, err := r.Turn(w.now(), in)
 	if r.busy = out.Busy; err != nil && r.n.up {
-		w.fail(starts, "%s: %v", r.n.name, err)
+		w.failInvariant(invariantNoSpontaneousFailure, "%s: %v", r.n.name, err)
 	}
 }
 
-// lead proposes a value now and then, and takes the next step towards the row as this node sees it.
-func (r *replica) lead() {
+// actAsLeader sometimes proposes a value, and takes the next step toward the membership in this node's view of the directory.
+func (r *replica) actAsLeader() {
 	w := r.n.w
-	if w.one(6) || r.cell.owed != 0 {
-		r.proposal = w.propose(r.cell)
+	if w.oneIn(6) || r.cell.mustCommit != 0 {
+		r.proposal = w.nextValue(r.cell)
 	}
-	if r.stepping {
+	if r.reconfiguring {
 		return
 	}
-	row := r.n.directory().Find(uint64(r.stay.Group))
+	row := r.n.visibleDirectory().Find(uint64(r.incarnation.Group))
 	change, ok := fleet.ReconcileMembers(row, r.Status(), r.former)
 	if !ok {
 		return
 	}
-	if row != w.latest().Find(row.Number) {
-		w.count("a leader acts on an old row")
+	if row != w.latestDirectory().Find(row.Number) {
+		w.countSituation("a leader acts on an old row")
 	}
-	w.say("%s leads %d: %+v", r.n.name, row.Number, change)
-	r.stepping = true
+	w.tracef("%s leads %d: %+v", r.n.name, row.Number, change)
+	r.reconfiguring = true
 	done := func(err error) {
-		if r.stepping = false; err == nil && change.Left != 0 && r.n.up {
-			w.tell(r.n, &machine.NoteSeat{Number: row.Number, Stay: change.Left})
+		if r.reconfiguring = false; err == nil && change.Left != 0 && r.n.up {
+			w.sendToDirectory(r.n, &machine.NoteSeat{Number: row.Number, Stay: change.Left})
 		}
 	}
 	if change.HandOver {
-		w.count("a leader hands over to leave")
+		w.countSituation("a leader hands over to leave")
 		r.in.Transfers = append(r.in.Transfers, raftnode.TransferRequest{To: change.To, Done: done})
 		return
 	}
@@ -150,23 +150,24 @@ func (r *replica) lead() {
 // Send implements [raftnode.Outbox].
 func (r *replica) Send(m *raftpb.Message) {
 	if r.n.up {
-		r.n.w.send(packet{group: r.stay.Group, message: m})
+		r.n.w.sendPacket(packet{group: r.incarnation.Group, message: m})
 	}
 }
 
 // Flush implements [raftnode.Outbox].
 func (*replica) Flush() {}
 
-// SendSnapshot implements [raftnode.Outbox]. The sender takes it for received, and finds out by the next rejection if it was not.
+// SendSnapshot implements [raftnode.Outbox]. The sender assumes that the snapshot arrived, and learns of a loss from the next
+// rejection.
 func (r *replica) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, error)) {
 	to, w := raftnode.NodeID(m.GetTo()), r.n.w
 	err := errDown
-	if n := w.nodeOf(to); n != nil && n.replica(r.stay.Group) != nil {
+	if n := w.nodeOf(to); n != nil && n.findReplica(r.incarnation.Group) != nil {
 		var in io.ReadCloser
 		if in, err = open(); err == nil {
 			var content []byte
 			if content, err = io.ReadAll(in); in.Close() == nil && err == nil && r.n.up {
-				w.send(packet{group: r.stay.Group, message: m, snapshot: content})
+				w.sendPacket(packet{group: r.incarnation.Group, message: m, snapshot: content})
 			}
 		}
 	}
@@ -177,15 +178,15 @@ func (r *replica) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, er
 func (r *replica) Apply(entries []raftnode.Entry) error {
 	for _, e := range entries {
 		if r.index, r.term = e.Index, e.Term; e.Data != nil {
-			r.applied(binary.BigEndian.Uint64(e.Data))
+			r.applyValue(binary.BigEndian.Uint64(e.Data))
 		}
 	}
 	return nil
 }
 
-func (r *replica) applied(value uint64) {
+func (r *replica) applyValue(value uint64) {
 	if r.n.up {
-		r.n.w.judgeValue(r, value)
+		r.n.w.checkAppliedValue(r, value)
 	}
 	r.values = append(r.values, value)
 }
@@ -196,7 +197,7 @@ func (r *replica) Applied() (index, term uint64) { return r.index, r.term }
 // Lead implements [raftnode.Machine].
 func (r *replica) Lead(term uint64) {
 	if r.leads = true; r.n.up {
-		r.n.w.judgeLeader(r, term)
+		r.n.w.checkLeader(r, term)
 	}
 }
 
@@ -221,22 +222,22 @@ func (*replica) ProposalDropped([]byte) {}
 func (*replica) Receive(raftnode.NodeID, []byte) {}
 
 // Snapshot implements [raftnode.Machine].
-func (r *replica) Snapshot() raftnode.SnapshotSource { return pinned(r.values) }
+func (r *replica) Snapshot() raftnode.SnapshotSource { return valueSnapshot(r.values) }
 
 // Restore implements [raftnode.Machine].
 func (r *replica) Restore(in io.Reader, index, term uint64) error {
 	b, err := io.ReadAll(in)
 	r.values, r.index, r.term = nil, index, term
 	for ; err == nil && len(b) >= 8; b = b[8:] {
-		r.applied(binary.BigEndian.Uint64(b))
+		r.applyValue(binary.BigEndian.Uint64(b))
 	}
 	return err
 }
 
-// pinned is a state as the source of a snapshot.
-type pinned []uint64
+// valueSnapshot is a list of applied values that implements [raftnode.SnapshotSource].
+type valueSnapshot []uint64
 
-func (p pinned) Next(buf []byte) (chunk []byte, done bool) {
+func (p valueSnapshot) Next(buf []byte) (chunk []byte, done bool) {
 	chunk = buf[:0]
 	for _, value := range p {
 		chunk = binary.BigEndian.AppendUint64(chunk, value)
@@ -244,4 +245,4 @@ func (p pinned) Next(buf []byte) (chunk []byte, done bool) {
 	return chunk, true
 }
 
-func (pinned) Close() {}
+func (valueSnapshot) Close() {}

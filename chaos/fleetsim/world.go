@@ -16,81 +16,81 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// A round is a tick of raft. Messages take hops within it.
+// A round is one Raft tick. Within a round, messages make several hops.
 const (
-	tick        = 100 * time.Millisecond
-	hops        = 4
-	faultRounds = 70
-	patience    = 1500 // rounds, for each later part
+	tick          = 100 * time.Millisecond
+	hops          = 4
+	faultRounds   = 70
+	maxWaitRounds = 1500 // The limit for each wait after the fault phase.
 )
 
-// Violation is something that must not happen.
+// Violation is a broken invariant.
 type Violation struct {
-	Judge, Text string
+	Invariant, Text string
 }
 
-// Error names the judge and what it has found.
-func (v *Violation) Error() string { return v.Judge + ": " + v.Text }
+// Error returns the invariant and the finding.
+func (v *Violation) Error() string { return v.Invariant + ": " + v.Text }
 
-// Tally counts the situations of runs, by name.
+// Tally counts how often runs reached each named situation.
 type Tally map[string]int
 
-// world is one run.
+// world is the state of one run.
 type world struct {
 	rng   *rand.Rand
 	round int
 	tally Tally
-	trace io.Writer // nil: none
+	trace io.Writer // May be nil.
 
-	nodes     []*node
-	directory *machine.Machine
-	history   []*machine.Directory // every one that there was
-	wall      int64                // of the directory, in milliseconds
-	highest   int64                // wall time so far
-	away      bool                 // the directory takes nothing, and no node learns of it
-	calm      bool                 // no more faults
-	mayLose   bool                 // one replica or node may be lost for good; cells then have three nodes
-	lost      bool
-	// maintaining is set once the operator relies on the health check, for which replicas run linearizable reads.
+	nodes         []*node
+	directory     *machine.Machine
+	history       []*machine.Directory // All versions of the directory, oldest first.
+	wallMillis    int64                // The directory's wall clock.
+	maxWallMillis int64                // The highest value of wallMillis so far.
+	directoryDown bool                 // The directory accepts no commands, and nodes receive no updates.
+	faultsOver    bool                 // The fault phase has ended.
+	mayLose       bool                 // One replica or node may be lost permanently. All cells then have three nodes.
+	lost          bool
+	// maintaining is set once the operator relies on the health check, which needs the replicas to run linearizable reads.
 	maintaining bool
 
-	wire  []packet
-	notes []note
-	cells map[raftnode.GroupID]*cell
-	order []*cell // by creation
+	inTransit       []packet
+	pendingCommands []pendingCommand
+	cells           map[raftnode.GroupID]*cellModel
+	cellList        []*cellModel // In order of creation.
 }
 
-// packet is a message of a cell on its way.
+// packet is a Raft message in transit.
 type packet struct {
-	round    int // in which it arrives
+	round    int // The round in which the packet arrives.
 	group    raftnode.GroupID
 	message  *raftpb.Message
 	snapshot []byte
 }
 
-// note is a command on its way to the directory.
-type note struct {
+// pendingCommand is a command in transit to the directory.
+type pendingCommand struct {
 	round int
 	op    machine.Op
 }
 
-// seeded stands for crypto/rand.Reader, from which raft draws its election timeouts.
-type seeded struct{ rng *rand.Rand }
+// seededReader replaces crypto/rand.Reader, from which Raft draws its election timeouts.
+type seededReader struct{ rng *rand.Rand }
 
-func (s seeded) Read(p []byte) (int, error) {
+func (s seededReader) Read(p []byte) (int, error) {
 	for i := 0; i < len(p); i += 8 {
 		copy(p[i:], binary.LittleEndian.AppendUint64(nil, s.rng.Uint64()))
 	}
 	return len(p), nil
 }
 
-// Run runs a seed, adds its situations to tally, and writes what happens to trace unless that is nil. It returns the first
-// violation. Runs of one process must not overlap, as they replace crypto/rand.Reader.
+// Run simulates a seed, adds the situations that occurred to tally, and logs events to trace unless trace is nil. It returns the first
+// violation. Runs in one process must not overlap, because Run replaces crypto/rand.Reader.
 func Run(seed uint64, tally Tally, trace io.Writer) (v *Violation) {
-	w := &world{rng: rand.New(rand.NewPCG(seed, 1)), tally: tally, trace: trace, wall: 1_800_000_000_000, cells: map[raftnode.GroupID]*cell{}}
+	w := &world{rng: rand.New(rand.NewPCG(seed, 1)), tally: tally, trace: trace, wallMillis: 1_800_000_000_000, cells: map[raftnode.GroupID]*cellModel{}}
 	w.directory, w.history = machine.New(machine.Limits{}), []*machine.Directory{{}}
 	reader := crand.Reader
-	crand.Reader = seeded{rand.New(rand.NewPCG(seed, 2))}
+	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 2))}
 	defer func() {
 		crand.Reader = reader
 		w.directory.Close()
@@ -105,29 +105,29 @@ func Run(seed uint64, tally Tally, trace io.Writer) (v *Violation) {
 	for i := range 5 {
 		w.nodes = append(w.nodes, newNode(w, fmt.Sprint("n", i+1), i < 3))
 	}
-	w.mayLose = w.one(2)
-	w.create()
+	w.mayLose = w.oneIn(2)
+	w.createCell()
 	for range faultRounds {
-		w.draw()
-		w.step()
+		w.takeRandomAction()
+		w.runRound()
 	}
-	w.withoutDirectory()
-	w.settle()
+	w.runWithoutDirectory()
+	w.awaitConvergence()
 	if seed%3 == 0 {
-		w.maintain()
+		w.runMaintenance()
 	}
 	return nil
 }
 
-// one is true once in n times.
-func (w *world) one(n int) bool { return w.rng.IntN(n) == 0 }
+// oneIn returns true with a probability of 1/n.
+func (w *world) oneIn(n int) bool { return w.rng.IntN(n) == 0 }
 
-// faulty is one, while there are faults.
-func (w *world) faulty(n int) bool { return !w.calm && w.one(n) }
+// faultOneIn is like oneIn, but always returns false after the fault phase.
+func (w *world) faultOneIn(n int) bool { return !w.faultsOver && w.oneIn(n) }
 
-func (w *world) count(situation string) { w.tally[situation]++ }
+func (w *world) countSituation(situation string) { w.tally[situation]++ }
 
-func (w *world) say(format string, args ...any) {
+func (w *world) tracef(format string, args ...any) {
 	if w.trace != nil {
 		fmt.Fprintf(w.trace, "%4d %s\n", w.round, fmt.Sprintf(format, args...))
 	}
@@ -135,65 +135,65 @@ func (w *world) say(format string, args ...any) {
 
 func (w *world) now() time.Duration { return time.Duration(w.round) * tick }
 
-// step is a round.
-func (w *world) step() {
+// runRound advances the simulation by one round.
+func (w *world) runRound() {
 	w.round++
-	w.wall += tick.Milliseconds()
-	w.highest = max(w.highest, w.wall)
+	w.wallMillis += tick.Milliseconds()
+	w.maxWallMillis = max(w.maxWallMillis, w.wallMillis)
 	var due []machine.Op
-	w.notes = slices.DeleteFunc(w.notes, func(n note) bool {
-		if n.round <= w.round && !w.away {
+	w.pendingCommands = slices.DeleteFunc(w.pendingCommands, func(n pendingCommand) bool {
+		if n.round <= w.round && !w.directoryDown {
 			due = append(due, n.op)
 		}
 		return n.round <= w.round
 	})
 	for _, op := range due {
-		w.apply(op)
+		w.applyToDirectory(op)
 	}
 	for _, n := range w.nodes {
-		n.keep()
+		n.reconcileReplicas()
 	}
 	for hop := range hops {
-		arriving := w.wire
-		w.wire = nil
+		arriving := w.inTransit
+		w.inTransit = nil
 		for _, p := range arriving {
 			if p.round > w.round {
-				w.wire = append(w.wire, p)
+				w.inTransit = append(w.inTransit, p)
 			} else {
-				w.deliver(p)
+				w.deliverPacket(p)
 			}
 		}
 		for _, n := range w.nodes {
-			n.turn(hop == 0)
+			n.turnReplicas(hop == 0)
 		}
 	}
 }
 
-// send puts a message on its way. It may be lost, late, or come twice.
-func (w *world) send(p packet) {
+// sendPacket sends a Raft message, which may be lost, delayed or duplicated.
+func (w *world) sendPacket(p packet) {
 	p.round = w.round
-	if w.faulty(40) {
+	if w.faultOneIn(40) {
 		return
 	}
-	if w.faulty(30) {
+	if w.faultOneIn(30) {
 		late := p
 		late.round += 1 + w.rng.IntN(60)
-		w.wire = append(w.wire, late)
+		w.inTransit = append(w.inTransit, late)
 	}
-	w.wire = append(w.wire, p)
+	w.inTransit = append(w.inTransit, p)
 }
 
-// deliver gives a message to the replica that the node of its recipient has, whichever stay that is.
-func (w *world) deliver(p packet) {
+// deliverPacket passes a message to the cell's replica on the recipient's node, even if that replica is a different incarnation.
+func (w *world) deliverPacket(p packet) {
 	from, to := w.nodeOf(raftnode.NodeID(p.message.GetFrom())), w.nodeOf(raftnode.NodeID(p.message.GetTo()))
 	if from == nil || to == nil || from.cutUntil > w.round || to.cutUntil > w.round {
 		return
 	}
-	if r := to.replica(p.group); r != nil && r.Replica != nil {
+	if r := to.findReplica(p.group); r != nil && r.Replica != nil {
 		if uint64(r.id) != p.message.GetTo() || w.cells[p.group].removed[raftnode.NodeID(p.message.GetFrom())] {
-			w.count("a message of an earlier stay arrives")
+			w.countSituation("a message of an earlier stay arrives")
 		}
-		r.receive(p)
+		r.receivePacket(p)
 	}
 }
 
@@ -206,19 +206,19 @@ func (w *world) nodeOf(id raftnode.NodeID) *node {
 	return nil
 }
 
-// tell sends the directory a note of a node.
-func (w *world) tell(n *node, op machine.Op) {
-	if n.cutUntil > w.round || w.faulty(5) {
+// sendToDirectory sends a node's command to the directory. The command may be lost, delayed or duplicated.
+func (w *world) sendToDirectory(n *node, op machine.Op) {
+	if n.cutUntil > w.round || w.faultOneIn(5) {
 		return
 	}
-	w.notes = append(w.notes, note{w.round + 1, op})
-	if w.faulty(8) {
-		w.notes = append(w.notes, note{w.round + w.rng.IntN(40), op})
+	w.pendingCommands = append(w.pendingCommands, pendingCommand{w.round + 1, op})
+	if w.faultOneIn(8) {
+		w.pendingCommands = append(w.pendingCommands, pendingCommand{w.round + w.rng.IntN(40), op})
 	}
 }
 
-// members lists the nodes as `default` has them.
-func (w *world) members() (list []machine.Node) {
+// listMembers lists the nodes as members of the default cell.
+func (w *world) listMembers() (list []machine.Node) {
 	for _, n := range w.nodes {
 		list = append(list, machine.Node{ID: uint64(n.id), Name: n.name, Voter: n.voter})
 	}
@@ -226,37 +226,37 @@ func (w *world) members() (list []machine.Node) {
 	return list
 }
 
-// apply has the directory apply a command.
-func (w *world) apply(op machine.Op) machine.Reply {
+// applyToDirectory applies a command to the directory's state machine.
+func (w *world) applyToDirectory(op machine.Op) machine.Reply {
 	index, term := w.directory.Applied()
 	switch o := op.(type) {
 	case *machine.ChangeCell:
-		o.Nodes, o.At = w.members(), index+1
+		o.Nodes, o.At = w.listMembers(), index+1
 	case *machine.NoteNodes:
-		o.Nodes, o.At = w.members(), index+1
+		o.Nodes, o.At = w.listMembers(), index+1
 	}
-	h := machine.Header{Level: machine.Newest, Millis: w.wall, Corrects: true}
+	h := machine.Header{Level: machine.Newest, Millis: w.wallMillis, Corrects: true}
 	w.directory.Begin()
 	if err := w.directory.Apply(index+1, max(term, 1), machine.Command{Origin: 1, Request: 1, Op: op}.Append(h.Append(nil))); err != nil {
 		panic(err)
 	}
 	p := w.directory.Commit().Results[0].Reply
-	w.listed()
+	w.recordDirectoryVersion()
 	return p
 }
 
-// listed keeps the directory if it is a new one.
-func (w *world) listed() {
+// recordDirectoryVersion appends the directory to the history if its version is new.
+func (w *world) recordDirectoryVersion() {
 	d := w.directory.Directory()
-	if d.Version == w.latest().Version {
+	if d.Version == w.latestDirectory().Version {
 		return
 	}
 	w.history = append(w.history, d)
 	for _, c := range d.Cells {
 		if c.Changed == d.Version {
-			w.say("row %d %s: wanted %v, leaving %v, left %v, ended %v", c.Number, c.Name, c.Wanted, c.Leaving, c.Left, c.Ended)
+			w.tracef("row %d %s: wanted %v, leaving %v, left %v, ended %v", c.Number, c.Name, c.Wanted, c.Leaving, c.Left, c.Ended)
 		}
 	}
 }
 
-func (w *world) latest() *machine.Directory { return w.history[len(w.history)-1] }
+func (w *world) latestDirectory() *machine.Directory { return w.history[len(w.history)-1] }
