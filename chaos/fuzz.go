@@ -17,27 +17,25 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// least is how long a target that is drawn is run: in less, an engine that has just
-// begun has hardly read the corpus.
-const least = 15 * time.Second
+// minFuzzTime is the shortest time for which a selected target runs. In less time, the fuzzing engine has barely read the corpus.
+const minFuzzTime = 15 * time.Second
 
-// fuzz runs the fuzz targets of all packages, or as many of them, in an order that the
-// seed decides, as can have enough of the time. A target that fails does not keep the
-// others from running.
-func fuzz(args []string) int {
+// runFuzz runs the fuzz targets of all packages. With -for, it runs as many targets as fit into the time, in an order that the seed
+// determines. A failed target does not stop the other targets.
+func runFuzz(args []string) int {
 	f := runs.NewFlags("fuzz")
-	length := f.Duration("for", 0, "how long to run, for as many targets as can have 15 s each")
-	each := f.Duration("each", 0, "run every target for so long, instead")
-	seed := f.Uint64("seed", 1, "which targets are drawn, with -for")
-	parallel := f.Int("parallel", 0, "inputs at a time; 0: as many as there are processors")
-	valid := func() error {
+	length := f.Duration("for", 0, "total duration; runs as many targets as fit at 15s each")
+	each := f.Duration("each", 0, "run every target for this duration, instead of -for")
+	seed := f.Uint64("seed", 1, "seed that selects the targets, with -for")
+	parallel := f.Int("parallel", 0, "number of parallel workers; 0 uses all CPUs")
+	validate := func() error {
 		if *length < 0 || *each < 0 || (*length == 0) == (*each == 0) || *parallel < 0 {
-			return errors.New("either -for or -each is needed, above 0")
+			return errors.New("exactly one of -for and -each must be set to a positive duration")
 		}
 		return nil
 	}
-	return f.Run(args, valid, func(ctx context.Context) (*runs.Tally, error) {
-		all, err := targets(".")
+	return f.Run(args, validate, func(ctx context.Context) (*runs.Tally, error) {
+		all, err := findFuzzTargets(".")
 		if err != nil || len(all) == 0 {
 			return nil, fmt.Errorf("found %d targets: %w", len(all), err)
 		}
@@ -48,33 +46,33 @@ func fuzz(args []string) int {
 		for i, t := range all {
 			d := *each
 			if left := *length - time.Since(began); d == 0 {
-				if i > 0 && left < least {
+				if i > 0 && left < minFuzzTime {
 					break
 				}
-				d = max(least, left/time.Duration(min(len(all)-i, max(1, int(left/least))))).Round(time.Second)
+				d = max(minFuzzTime, left/time.Duration(min(len(all)-i, max(1, int(left/minFuzzTime))))).Round(time.Second)
 			}
 			if ctx.Err() != nil {
 				break
 			}
 			fmt.Printf("=== %v for %v\n", t, d)
-			t.run(ctx, d, *parallel, done)
+			t.runFor(ctx, d, *parallel, done)
 		}
 		done.Print(os.Stdout)
 		return done, ctx.Err()
 	})
 }
 
-// target is a fuzz target.
-type target struct{ folder, name string }
+// fuzzTarget is a fuzz function and the directory of its package.
+type fuzzTarget struct{ dir, name string }
 
-func (t target) String() string { return t.folder + " " + t.name }
+func (t fuzzTarget) String() string { return t.dir + " " + t.name }
 
-// declaration is how a target begins in the source.
-var declaration = regexp.MustCompile(`(?m)^func (Fuzz\w+)\(\w+ \*testing\.F\)`)
+// fuzzDeclaration matches the declaration of a fuzz function.
+var fuzzDeclaration = regexp.MustCompile(`(?m)^func (Fuzz\w+)\(\w+ \*testing\.F\)`)
 
-// targets are all of this module. It reads the sources: building the tests to ask them
-// takes minutes.
-func targets(root string) (all []target, err error) {
+// findFuzzTargets returns the fuzz targets of this module. It searches the source files, because building the tests to list the
+// targets takes minutes.
+func findFuzzTargets(root string) (all []fuzzTarget, err error) {
 	err = filepath.WalkDir(root, func(path string, d os.DirEntry, err error) error {
 		switch {
 		case err != nil:
@@ -88,49 +86,49 @@ func targets(root string) (all []target, err error) {
 			return nil
 		}
 		source, err := os.ReadFile(path)
-		for _, m := range declaration.FindAllSubmatch(source, -1) {
-			all = append(all, target{"./" + filepath.ToSlash(filepath.Dir(path)), string(m[1])})
+		for _, m := range fuzzDeclaration.FindAllSubmatch(source, -1) {
+			all = append(all, fuzzTarget{"./" + filepath.ToSlash(filepath.Dir(path)), string(m[1])})
 		}
 		return err
 	})
 	return all, err
 }
 
-var again = regexp.MustCompile(`(?m)^\s*(go test -run=\S+)`)
+var replayHint = regexp.MustCompile(`(?m)^\s*(go test -run=\S+)`)
 
-// run runs the target, and once more when it only came to its end too late: the engine
-// calls it a failure when an input was under way at the end of the time.
-func (t target) run(ctx context.Context, d time.Duration, parallel int, done *runs.Tally) {
+// runFor fuzzes the target for a duration. The engine reports a failure if an input is still running when the time is up, so that
+// failure is retried once.
+func (t fuzzTarget) runFor(ctx context.Context, d time.Duration, parallel int, done *runs.Tally) {
 	args := []string{"test", "-run", "^$", "-fuzz", "^" + t.name + "$", "-fuzztime", d.String()}
 	if parallel > 0 {
 		args = append(args, "-parallel", fmt.Sprint(parallel))
 	}
 	for attempt := 1; ; attempt++ {
-		var said bytes.Buffer
-		cmd := exec.Command("go", append(args, t.folder)...)
-		cmd.Stdout = io.MultiWriter(os.Stdout, &said)
+		var output bytes.Buffer
+		cmd := exec.Command("go", append(args, t.dir)...)
+		cmd.Stdout = io.MultiWriter(os.Stdout, &output)
 		cmd.Stderr = cmd.Stdout
 		err := runs.Execute(ctx, cmd)
-		done.Counts[runs.Executions] += inputs(said.Bytes())
+		done.Counts[runs.Executions] += countExecutions(output.Bytes())
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		how := again.FindSubmatch(said.Bytes())
+		how := replayHint.FindSubmatch(output.Bytes())
 		switch {
 		case how != nil:
-			done.Found = append(done.Found, runs.Violation{Property: "malformed input is refused", What: fmt.Sprintf("%v: %v", t, err), Replay: string(how[1]) + " " + t.folder})
+			done.Found = append(done.Found, runs.Violation{Property: "malformed input is refused", What: fmt.Sprintf("%v: %v", t, err), Replay: string(how[1]) + " " + t.dir})
 			return
-		case attempt > 1 || !bytes.Contains(said.Bytes(), []byte("context deadline exceeded")):
-			done.Found = append(done.Found, runs.Violation{Property: "malformed input is refused", What: fmt.Sprintf("%v: %v", t, err), Replay: "go test " + t.folder})
+		case attempt > 1 || !bytes.Contains(output.Bytes(), []byte("context deadline exceeded")):
+			done.Found = append(done.Found, runs.Violation{Property: "malformed input is refused", What: fmt.Sprintf("%v: %v", t, err), Replay: "go test " + t.dir})
 			return
 		}
 	}
 }
 
-// inputs is how many inputs a target was run with: its last word on that.
-func inputs(said []byte) uint64 {
-	if i := bytes.LastIndex(said, []byte(" execs: ")); i >= 0 {
-		return sumOf(said[i:], `^ execs: (\d+)`)
+// countExecutions returns the number of inputs that a target ran, from the last progress line of its output.
+func countExecutions(output []byte) uint64 {
+	if i := bytes.LastIndex(output, []byte(" execs: ")); i >= 0 {
+		return sumMatches(output[i:], `^ execs: (\d+)`)
 	}
 	return 0
 }

@@ -19,20 +19,19 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// test is a test of the repository that runs for longer than make test has it, or under
-// more load. It has to be a test, because virtual time, or what it looks into, is open
-// to tests alone.
-type test struct {
+// longTest is a Go test that chaos runs for longer, or under more load, than make test does. Such checks must be Go tests, because
+// only tests have virtual time and access to unexported state.
+type longTest struct {
 	pkg  string
-	name string   // empty: all tests of the package, with args
-	args []string // of go test
-	env  []string // that the test reads
-	// count reads from what the test wrote what it did.
-	count func(said []byte, done *runs.Tally)
+	name string   // If empty, args selects the tests.
+	args []string // Arguments of go test.
+	env  []string // Environment variables that the test reads.
+	// count adds the figures in the test's output to a tally.
+	count func(output []byte, done *runs.Tally)
 }
 
-// positive refuses a length that is none.
-func positive(length *time.Duration) func() error {
+// requirePositive returns a validation function that rejects a duration of 0 or less.
+func requirePositive(length *time.Duration) func() error {
 	return func() error {
 		if *length <= 0 {
 			return fmt.Errorf("-for %v: must be above 0", *length)
@@ -41,86 +40,85 @@ func positive(length *time.Duration) func() error {
 	}
 }
 
-// crashes cuts the power before each operation of a node on its disk.
-func crashes(args []string) int {
+// runCrashes cuts the power before each disk operation of a node.
+func runCrashes(args []string) int {
 	f := runs.NewFlags("crashes")
-	operations := f.Uint("operations", 1000, "operations on the disk")
+	operations := f.Uint("operations", 1000, "number of disk operations")
 	return f.Run(args, func() error { return nil }, func(ctx context.Context) (*runs.Tally, error) {
-		return test{pkg: "./raftnode", name: "TestCrashOfTheWholeDirectory", env: []string{fmt.Sprint("CONCH_CRASH_OPERATIONS=", *operations)}, count: countCrashes}.run(ctx, os.Stdout)
+		return longTest{pkg: "./raftnode", name: "TestCrashOfTheWholeDirectory", env: []string{fmt.Sprint("CONCH_CRASH_OPERATIONS=", *operations)}, count: countCrashes}.runGoTest(ctx, os.Stdout)
 	})
 }
 
-// overload lets hostile clients do what they can, and measures how others are served.
-func overload(args []string) int {
+// runOverload lets abusive clients overload a cluster, and measures how other clients are served.
+func runOverload(args []string) int {
 	f := runs.NewFlags("overload")
-	length := f.Duration("for", 15*time.Second, "how long hostile clients are there")
-	return f.Run(args, positive(length), func(ctx context.Context) (*runs.Tally, error) {
-		return test{pkg: "./coordinator", name: "TestOverloadIsOver", env: []string{"CONCH_OVERLOAD=" + length.String()}}.run(ctx, os.Stdout)
+	length := f.Duration("for", 15*time.Second, "how long the abusive clients run")
+	return f.Run(args, requirePositive(length), func(ctx context.Context) (*runs.Tally, error) {
+		return longTest{pkg: "./coordinator", name: "TestOverloadIsOver", env: []string{"CONCH_OVERLOAD=" + length.String()}}.runGoTest(ctx, os.Stdout)
 	})
 }
 
-// failover kills leaders of servers that are built with the race detector.
-func failover(args []string) int {
+// runFailover kills the leaders of servers that are built with the race detector.
+func runFailover(args []string) int {
 	f := runs.NewFlags("failover")
 	length := f.Duration("for", 10*time.Minute, "how long the longest test kills leaders")
-	tests := f.String("tests", "", "a pattern of the tests to run; empty: all end-to-end tests")
-	return f.Run(args, positive(length), func(ctx context.Context) (*runs.Tally, error) {
+	tests := f.String("tests", "", "pattern of the tests to run (default all end-to-end tests)")
+	return f.Run(args, requirePositive(length), func(ctx context.Context) (*runs.Tally, error) {
 		dir, err := os.MkdirTemp("", "failover-")
 		if err != nil {
 			return nil, err
 		}
 		defer os.RemoveAll(dir)
 		program := filepath.Join(dir, "conch-race")
-		build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build"}, detector(), []string{"-o", program, "./cmd/conch"})...)
-		if said, err := build.CombinedOutput(); err != nil {
-			return nil, fmt.Errorf("build conch: %w\n%s", err, said)
+		build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build"}, raceFlags(), []string{"-o", program, "./cmd/conch"})...)
+		if output, err := build.CombinedOutput(); err != nil {
+			return nil, fmt.Errorf("build conch: %w\n%s", err, output)
 		}
 		// The race detector makes servers several times slower. They need minutes for TestDiskFull, cannot keep up
 		// with the load of TestLongCells, and leave no CPU for more parallel tests.
-		t := test{pkg: "./cmd/conch/e2e", args: []string{"-parallel", "2", "-skip", "^(TestDiskFull|TestLongCells.*)$"}, count: countFailover,
+		t := longTest{pkg: "./cmd/conch/e2e", args: []string{"-parallel", "2", "-skip", "^(TestDiskFull|TestLongCells.*)$"}, count: countFailover,
 			env: []string{"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1"}}
 		if *tests != "" {
 			t.args = append(t.args, "-run", *tests)
 		}
-		return t.run(ctx, os.Stdout)
+		return t.runGoTest(ctx, os.Stdout)
 	})
 }
 
-func countCrashes(said []byte, done *runs.Tally) {
-	done.Counts[runs.Crashes] = sumOf(said, `(\d+) crashes`)
+func countCrashes(output []byte, done *runs.Tally) {
+	done.Counts[runs.Crashes] = sumMatches(output, `(\d+) crashes`)
 }
 
-func countFailover(said []byte, done *runs.Tally) {
-	done.Faults["SIGKILL of the leader"] = sumOf(said, `the leader killed (\d+) times`) + sumOf(said, `to the next grant: median \S+ of (\d+)`)
+func countFailover(output []byte, done *runs.Tally) {
+	done.Faults["SIGKILL of the leader"] = sumMatches(output, `the leader killed (\d+) times`) + sumMatches(output, `to the next grant: median \S+ of (\d+)`)
 }
 
-// sumOf adds up the numbers that a pattern finds.
-func sumOf(said []byte, pattern string) (sum uint64) {
-	for _, m := range regexp.MustCompile(pattern).FindAllSubmatch(said, -1) {
-		n, _ := strconv.ParseUint(string(m[1]), 10, 64) // digits
+// sumMatches adds up the numbers that the first group of a pattern matches in the output.
+func sumMatches(output []byte, pattern string) (sum uint64) {
+	for _, m := range regexp.MustCompile(pattern).FindAllSubmatch(output, -1) {
+		n, _ := strconv.ParseUint(string(m[1]), 10, 64) // The pattern matches only digits.
 		sum += n
 	}
 	return sum
 }
 
-// run runs the test. One that fails, or was not run, which go test alone takes for a
-// success, is a violation.
-func (t test) run(ctx context.Context, out io.Writer) (*runs.Tally, error) {
+// runGoTest runs the test. A failed test is a violation, and so is a test that did not run, which go test reports as a success.
+func (t longTest) runGoTest(ctx context.Context, out io.Writer) (*runs.Tally, error) {
 	args := slices.Concat([]string{"test", "-count=1", "-v", "-timeout", "0"}, t.args)
 	if t.name != "" {
 		args = append(args, "-run", "^"+t.name+"$")
 	}
-	var said bytes.Buffer
+	var output bytes.Buffer
 	cmd := exec.Command("go", append(args, t.pkg)...)
 	cmd.Env = append(os.Environ(), t.env...)
-	cmd.Stdout = io.MultiWriter(out, &said)
+	cmd.Stdout = io.MultiWriter(out, &output)
 	cmd.Stderr = cmd.Stdout
 	err := runs.Execute(ctx, cmd)
 	done := runs.New()
 	if t.count != nil {
-		t.count(said.Bytes(), done)
+		t.count(output.Bytes(), done)
 	}
-	if err == nil && t.name != "" && !bytes.Contains(said.Bytes(), []byte("--- PASS: "+t.name+" ")) {
+	if err == nil && t.name != "" && !bytes.Contains(output.Bytes(), []byte("--- PASS: "+t.name+" ")) {
 		err = errors.New("it was not run")
 	}
 	if err != nil && ctx.Err() == nil {
@@ -130,14 +128,14 @@ func (t test) run(ctx context.Context, out io.Writer) (*runs.Tally, error) {
 	return done, err
 }
 
-// detector is the flag of the race detector, where there is a C compiler.
-func detector() []string {
-	said, err := exec.Command("go", "env", "CGO_ENABLED", "CC").Output()
-	if f := strings.Fields(string(said)); err == nil && len(f) > 1 && f[0] == "1" {
+// raceFlags returns the flag that enables the race detector, or nil if there is no C compiler.
+func raceFlags() []string {
+	output, err := exec.Command("go", "env", "CGO_ENABLED", "CC").Output()
+	if f := strings.Fields(string(output)); err == nil && len(f) > 1 && f[0] == "1" {
 		if _, err := exec.LookPath(f[1]); err == nil {
 			return []string{"-race"}
 		}
 	}
-	fmt.Fprintln(os.Stderr, "there is no C compiler: no race detector")
+	fmt.Fprintln(os.Stderr, "no C compiler found; building without the race detector")
 	return nil
 }

@@ -23,40 +23,40 @@ import (
 	"github.com/conch-lock/conch/chaos/procs"
 )
 
-// kind is one of the kinds of runs. It takes its own flags and returns the exit status.
-type kind struct {
-	name, what string
-	run        func(args []string) int
+// subcommand is one subcommand of chaos. Its run function parses the flags and returns the exit code.
+type subcommand struct {
+	name, summary string
+	run           func(args []string) int
 }
 
-var kinds = []kind{
-	{"sim", "the simulation: whole cells in one goroutine and virtual time", simulation},
-	{"procs", "real processes, killed, stopped, cut off and cut from power", procs.Command},
-	{"failover", "killed leaders, on servers with the race detector", failover},
-	{"overload", "hostile clients, and how soon the cell recovers from them", overload},
-	{"crashes", "a power cut before each operation of a node on its disk", crashes},
-	{"fuzz", "malformed input to every decoder", fuzz},
-	{"planted", "deliberate bugs, each of which must be found", planted.Command},
-	{"all", "all of these but the planted bugs, for minutes or hours, with one report", all},
+var subcommands = []subcommand{
+	{"sim", "deterministic simulation of a cluster in virtual time", runSimulation},
+	{"procs", "real processes with kills, pauses, partitions and power cuts", procs.Command},
+	{"failover", "kill leaders of servers that run with the race detector", runFailover},
+	{"overload", "abusive clients, and the cluster's recovery time", runOverload},
+	{"crashes", "a power cut before each disk operation of a node", runCrashes},
+	{"fuzz", "malformed input to every decoder", runFuzz},
+	{"planted", "check that the tests find each planted bug", planted.Command},
+	{"all", "everything except the planted bugs, with one report", runAllLayers},
 }
 
 func main() {
 	if len(os.Args) > 1 {
-		for _, k := range kinds {
+		for _, k := range subcommands {
 			if k.name == os.Args[1] {
 				os.Exit(k.run(os.Args[2:]))
 			}
 		}
-		fmt.Fprintf(os.Stderr, "chaos: there is no kind of run %q\n", os.Args[1])
+		fmt.Fprintf(os.Stderr, "chaos: unknown command %q\n", os.Args[1])
 	}
-	usage(os.Stderr)
+	printUsage(os.Stderr)
 	os.Exit(2)
 }
 
-func usage(w io.Writer) {
-	fmt.Fprint(w, "usage: go run ./chaos KIND [flags]\n\n")
-	for _, k := range kinds {
-		fmt.Fprintf(w, "  %-10s %s\n", k.name, k.what)
+func printUsage(w io.Writer) {
+	fmt.Fprint(w, "usage: go run ./chaos COMMAND [flags]\n\n")
+	for _, k := range subcommands {
+		fmt.Fprintf(w, "  %-10s %s\n", k.name, k.summary)
 	}
-	fmt.Fprint(w, "\ngo run ./chaos KIND -h lists the flags\n")
+	fmt.Fprint(w, "\ngo run ./chaos COMMAND -h lists the flags\n")
 }

@@ -15,73 +15,70 @@ import (
 	"github.com/conch-lock/conch/chaos/sim"
 )
 
-// nightly is from how many seeds on a run must have met every situation.
-const nightly = 10_000
+// fullCoverageSeeds is the number of seeds from which a batch must have reached every situation.
+const fullCoverageSeeds = 10_000
 
-// garbage is how much gathers before it is collected: a heap is never collected
-// below 4 MiB times the percentage that is set.
-const garbage = 160 << 20
+// gcThreshold is how much garbage accumulates before a collection. The Go runtime never collects a heap below 4 MiB times the GC
+// percentage.
+const gcThreshold = 160 << 20
 
-// simulation runs seeds of the simulation and reports what happened.
+// runSimulation runs seeds of the simulation and reports the results.
 //
 //	go run ./chaos sim -seed 42                        one run, line by line
-//	go run ./chaos sim -seed "42 nodes=3 faults=3,7"   a run that was made smaller
+//	go run ./chaos sim -seed "42 nodes=3 faults=3,7"   a run that was shrunk
 //	go run ./chaos sim -seeds 5000                     many seeds, with a summary
-//	go run ./chaos sim -for 10m -seed 7000 -jobs 2     as many as there is time for
+//	go run ./chaos sim -for 10m -seed 7000 -jobs 2     as many seeds as fit into the time
 //
-// The program builds itself again with the released state machine, which applies the
-// same entries and must come to the same state; -released=false leaves that out, and
-// so does a clone without history.
+// The program rebuilds itself with the released state machines, which apply the same entries and must reach the same state. That step
+// is skipped with -released=false, and in a clone without history.
 //
-// Before many seeds it runs the graveyard: the seeds that failed once. A run that fails
-// is made smaller, and the command that repeats it is printed. A run that takes more
-// than five minutes of real time fails, and is named with the stacks of its goroutines.
-// A batch of 10,000 seeds, or one with -complete, fails when a kind of fault or a
-// situation never occurred.
-func simulation(args []string) int {
+// A batch starts with the regression seeds, which have failed before. A failed run is shrunk, and the command that reproduces the
+// failure is printed. A run that takes more than five minutes of real time fails, and its goroutine stacks are printed. A batch of
+// 10,000 seeds, or a batch with -complete, also fails if a kind of fault or a situation never occurred.
+func runSimulation(args []string) int {
 	fail := func(err error) int {
 		fmt.Fprintln(os.Stderr, "chaos sim:", err)
 		return 2
 	}
-	b, err := parse(args)
+	b, err := parseSimFlags(args)
 	if err != nil {
 		return fail(err)
 	}
-	if b.Released && plain() {
-		code, err := besideRelease(args)
+	if b.Released && isPlainBuild() {
+		code, err := rerunWithReleases(args)
 		if err == nil {
 			return code
 		}
-		fmt.Fprintln(os.Stderr, "chaos sim: with the released state machine beside:", err)
+		fmt.Fprintln(os.Stderr, "chaos sim: cannot compare with the released state machines:", err)
 		if !errors.Is(err, released.ErrNoHistory) {
 			return 2
 		}
 	}
 
-	// A run is short and its garbage small: it is collected when there is a lot.
-	debug.SetGCPercent(garbage / (4 << 20) * 100)
-	debug.SetMemoryLimit(2 * garbage)
-	hugeHeap(garbage)
+	// Runs are short and keep little memory alive, so collect garbage rarely.
+	debug.SetGCPercent(gcThreshold / (4 << 20) * 100)
+	debug.SetMemoryLimit(2 * gcThreshold)
+	adviseHugePages(gcThreshold)
 	if b.Replay != "" {
-		return one(b.Replay)
+		return replaySeed(b.Replay)
 	}
 	start, done := time.Now(), newTally()
-	if n := b.processes(); n > 1 {
-		if done, err = b.shared(n); err != nil {
+	if n := b.processCount(); n > 1 {
+		if done, err = b.runInProcesses(n); err != nil {
 			return fail(err)
 		}
 	} else {
-		b.run(done)
+		b.runSeeds(done)
 	}
 	fmt.Printf("seeds from %d, in %v\n", b.From, time.Since(start).Round(time.Second))
-	done.Print(os.Stdout) // before anything else can go wrong
-	missing := slices.Concat(done.Never(), done.Unjudged())
+	done.Print(os.Stdout) // Print the results before anything else can fail.
+	missing := slices.Concat(done.MissingFaults(), done.MissingCases())
 	if len(missing) > 0 {
 		fmt.Printf("never happened: %q\n", missing)
 	}
-	failed := len(done.Found) > 0 || len(missing) > 0 && (b.Complete || done.Counts[runs.Seeds] >= nightly)
-	if b.Into != "" {
-		if err := done.Write(b.Into); err != nil && !failed {
+	failed := len(done.Found) > 0 || len(missing) > 0 && (b.Complete || done.Counts[runs.Seeds] >= fullCoverageSeeds)
+	if b.ReportFile != "" {
+		if err := done.Write(b.ReportFile); err != nil && !failed {
 			return fail(err)
 		}
 	}
@@ -91,35 +88,35 @@ func simulation(args []string) int {
 	return 0
 }
 
-// parse reads the flags and refuses what makes no sense, before anything runs.
-func parse(args []string) (*batch, error) {
-	b, seed := &batch{}, ""
+// parseSimFlags parses and validates the flags of chaos sim.
+func parseSimFlags(args []string) (*seedBatch, error) {
+	b, seed := &seedBatch{}, ""
 	f := flag.NewFlagSet("chaos sim", flag.ExitOnError)
-	f.StringVar(&seed, "seed", "", "the run to repeat, line by line; with -seeds or -for the first of many seeds")
-	f.Uint64Var(&b.Seeds, "seeds", 200, "how many seeds")
-	f.DurationVar(&b.Budget, "for", 0, "run seeds for so long, and one at least; 0: all that -seeds says")
-	f.StringVar(&b.Into, "report", "", "a file for what was done and found, as JSON")
+	f.StringVar(&seed, "seed", "", "run to replay with a full trace; with -seeds or -for, the first seed")
+	f.Uint64Var(&b.Seeds, "seeds", 200, "number of seeds")
+	f.DurationVar(&b.Budget, "for", 0, "run seeds for this duration, at least one seed; 0 runs all of -seeds")
+	f.StringVar(&b.ReportFile, "report", "", "file for the JSON report")
 	f.DurationVar(&b.Length, "length", sim.Length, "virtual time with faults, for each seed")
-	work := f.String("work", "", "what clients do in all runs, such as exclusive,keys, or the kind of run: crowd, ailing (one node is down or slow, or many locks end), damaged (files) or rights (they and quotas change meanwhile)")
-	f.Uint64Var(&b.Step, "step", 1, "from one seed to the next")
-	f.IntVar(&b.Jobs, "jobs", 1, "processes that share the seeds")
-	f.IntVar(&b.Most, "violations", 1, "stop after so many")
-	f.BoolVar(&b.Graveyard, "graveyard", true, "begin with the seeds that failed once")
-	f.BoolVar(&b.Released, "released", true, "have the released state machine apply the same entries, where the repository's history is there and the build has no tags")
-	f.BoolVar(&b.Complete, "complete", false, "fail when a situation never happened; always so from 10,000 seeds on")
-	_ = f.Parse(args) // it exits on an error
+	work := f.String("work", "", "client workload, such as exclusive,keys, or a kind of run: crowd, ailing (a node is down or slow, or many locks end), damaged (corrupt files) or rights (changing permissions and quotas)")
+	f.Uint64Var(&b.Step, "step", 1, "difference between consecutive seeds")
+	f.IntVar(&b.Jobs, "jobs", 1, "number of parallel processes")
+	f.IntVar(&b.MaxViolations, "violations", 1, "stop after this many violations")
+	f.BoolVar(&b.RegressionSeeds, "graveyard", true, "run the regression seeds first")
+	f.BoolVar(&b.Released, "released", true, "compare with the released state machines; needs the Git history and a build without tags")
+	f.BoolVar(&b.Complete, "complete", false, "fail if a situation never occurred; implied by 10,000 seeds or more")
+	_ = f.Parse(args) // Parse exits on an error.
 	set := map[string]bool{}
 	f.Visit(func(f *flag.Flag) { set[f.Name] = true })
-	delete(set, "released") // it goes with every other
+	delete(set, "released") // This flag can be combined with any other flag.
 	if f.NArg() > 0 {
-		return nil, fmt.Errorf("unexpected argument %q: a run to repeat is -seed %q", f.Arg(0), f.Arg(0))
+		return nil, fmt.Errorf("unexpected argument %q: to replay a run, use -seed %q", f.Arg(0), f.Arg(0))
 	}
 	if set["seed"] && !set["seeds"] && !set["for"] {
 		if len(set) > 1 {
-			return nil, errors.New("-seed repeats one run and no other flag goes with it: what can be chosen stands in it, such as -seed \"42 length=6s\"; many seeds need -seeds or -for")
+			return nil, errors.New("-seed replays one run and takes no other flags: put settings into its value, such as -seed \"42 length=6s\"; for several seeds, add -seeds or -for")
 		}
 		if b.Replay = seed; seed == "" {
-			return nil, errors.New("-seed is empty: a number is needed")
+			return nil, errors.New("-seed must not be empty")
 		}
 		return b, nil
 	}
@@ -127,7 +124,7 @@ func parse(args []string) (*batch, error) {
 	if set["seed"] {
 		var err error
 		if b.From, err = strconv.ParseUint(seed, 10, 64); err != nil {
-			return nil, fmt.Errorf("-seed %q: the first of many seeds is a number", seed)
+			return nil, fmt.Errorf("-seed %q: must be a number when used with -seeds or -for", seed)
 		}
 	}
 	if set["work"] {
@@ -138,21 +135,21 @@ func parse(args []string) (*batch, error) {
 		b.Work = c.Work
 	}
 	if set["for"] && !set["seeds"] {
-		b.Seeds = 1 << 62 // time ends it
+		b.Seeds = 1 << 62 // The time limit ends the batch.
 	}
 	switch {
-	case b.Seeds < 1 || b.Step < 1 || b.Most < 1 || b.Jobs < 1:
-		return nil, fmt.Errorf("-seeds %d -step %d -violations %d -jobs %d: each must be at least 1", b.Seeds, b.Step, b.Most, b.Jobs)
+	case b.Seeds < 1 || b.Step < 1 || b.MaxViolations < 1 || b.Jobs < 1:
+		return nil, fmt.Errorf("-seeds %d -step %d -violations %d -jobs %d: each must be at least 1", b.Seeds, b.Step, b.MaxViolations, b.Jobs)
 	case b.Length <= 0 || b.Budget < 0 || set["for"] && b.Budget == 0:
 		return nil, fmt.Errorf("-length %v -for %v: both must be above 0", b.Length, b.Budget)
-	case b.Into != "":
-		return b, runs.Writable(b.Into)
+	case b.ReportFile != "":
+		return b, runs.CheckWritable(b.ReportFile)
 	}
 	return b, nil
 }
 
-// one runs one seed and prints everything.
-func one(seed string) int {
+// replaySeed runs one seed, prints every event, and returns the exit code.
+func replaySeed(seed string) int {
 	cfg, err := sim.Parse(seed)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos sim:", err)

@@ -14,29 +14,29 @@ import (
 	"github.com/conch-lock/conch/chaos/sim"
 )
 
-// batch is many seeds.
-type batch struct {
+// seedBatch holds the settings for simulating a range of seeds.
+type seedBatch struct {
 	From, Seeds, Step uint64
 	Length, Budget    time.Duration
-	Work              sim.Work // 0: the seed draws it
-	Most              int      // violations
-	Graveyard         bool
-	Released          bool // the released state machine applies the same entries
-	Complete          bool // everything must happen
+	Work              sim.Work // If zero, each seed picks its own workload.
+	MaxViolations     int      // The batch stops after this many violations.
+	RegressionSeeds   bool
+	Released          bool // The released state machines apply the same entries.
+	Complete          bool // Every kind of fault and every situation must occur.
 	Jobs              int
-	Into              string // the file of the report; empty: none
-	Replay            string // the one run to repeat; empty: many seeds
+	ReportFile        string // May be empty.
+	Replay            string // The single run to replay. Empty for a range of seeds.
 }
 
-// What is counted of the simulation alone.
+// These are the names of the counters that only the simulation has.
 const (
-	virtual = "seconds of virtual time"
-	events  = "events"
-	entries = "entries"
-	matched = "entries with the same outcome in the release"
+	virtualSecondsCounter = "seconds of virtual time"
+	eventsCounter         = "events"
+	entriesCounter        = "entries"
+	matchedEntriesCounter = "entries with the same outcome in the release"
 )
 
-// newTally has every fault and situation, none of which has happened.
+// newTally returns a tally with a count of 0 for every kind of fault and every situation.
 func newTally() *runs.Tally {
 	var none sim.Tally
 	t := runs.New()
@@ -44,35 +44,35 @@ func newTally() *runs.Tally {
 	return t
 }
 
-// take adds one run to what was done.
-func take(t *runs.Tally, r *sim.Report) {
+// addToTally adds the counts of one run to a tally.
+func addToTally(t *runs.Tally, r *sim.Report) {
 	one := runs.New()
 	one.Judged, one.Faults = r.Tally.Counts()
 	one.Counts = map[string]uint64{
-		virtual: uint64(r.Virtual.Round(time.Second) / time.Second), events: r.Events, entries: r.Entries, matched: r.Matched,
-		runs.Checked: r.Checked, runs.Crashes: one.Judged["node crashed"], runs.Injections: one.Judged["files of a node damaged"],
+		virtualSecondsCounter: uint64(r.Virtual.Round(time.Second) / time.Second), eventsCounter: r.Events, entriesCounter: r.Entries, matchedEntriesCounter: r.Matched,
+		runs.Checked: r.Checked, runs.Crashes: one.Judged["node crashed"], runs.Corruptions: one.Judged["files of a node damaged"],
 	}
 	t.Add(one)
 }
 
-// run runs them one after the other.
-func (b *batch) run(t *runs.Tally) {
+// runSeeds runs the seeds one after the other in this process.
+func (b *seedBatch) runSeeds(t *runs.Tally) {
 	start := time.Now()
 	watch := watchdog{out: os.Stderr, exit: func(hung runs.Violation) {
-		// The run that hangs is in the other goroutine and adds nothing to it.
-		os.Exit(hangs(t, hung, b.Into, os.Stderr))
+		// The hung run is stuck in another goroutine, and does not modify the tally.
+		os.Exit(reportHang(t, hung, b.ReportFile, os.Stderr))
 	}}
-	if b.Graveyard {
+	if b.RegressionSeeds {
 		for _, g := range sim.RegressionSeeds() {
 			c, err := sim.Parse(g.Run)
 			if err != nil {
 				fmt.Fprintln(os.Stderr, "chaos sim:", err)
 				os.Exit(2)
 			}
-			b.add(t, c, watch)
+			b.runSeed(t, c, watch)
 		}
 	}
-	for i := uint64(0); i < b.Seeds && len(t.Found) < b.Most; i++ {
+	for i := uint64(0); i < b.Seeds && len(t.Found) < b.MaxViolations; i++ {
 		if b.Budget > 0 && i > 0 && time.Since(start) > b.Budget {
 			break
 		}
@@ -80,7 +80,7 @@ func (b *batch) run(t *runs.Tally) {
 		if b.Length != sim.Length {
 			c.Length = b.Length
 		}
-		b.add(t, c, watch)
+		b.runSeed(t, c, watch)
 		t.Counts[runs.Seeds]++
 		if (i+1)%2000 == 0 {
 			fmt.Fprintf(os.Stderr, "%d seeds in %v\n", i+1, time.Since(start).Round(time.Second))
@@ -88,23 +88,23 @@ func (b *batch) run(t *runs.Tally) {
 	}
 }
 
-// add runs one seed, and makes it smaller when it fails.
-func (b *batch) add(t *runs.Tally, c sim.Config, watch watchdog) {
-	done := watch.over("the run of a seed", (&sim.Violation{Config: c}).Replay(), mostOfARun)
+// runSeed runs one seed, and shrinks the run if it fails.
+func (b *seedBatch) runSeed(t *runs.Tally, c sim.Config, watch watchdog) {
+	done := watch.startTimer("the run of a seed", (&sim.Violation{Config: c}).Replay(), runTimeout)
 	r, err := sim.Run(c)
 	done()
-	take(t, &r)
+	addToTally(t, &r)
 	var v *sim.Violation
 	if !errors.As(err, &v) {
-		if err != nil { // there is no such run
+		if err != nil { // The configuration is invalid.
 			fmt.Fprintf(os.Stderr, "chaos sim: %v: %v\n", c, err)
 			os.Exit(2)
 		}
 		return
 	}
-	// At once, and of every process: a long run says the rest when it ends.
-	fmt.Fprintf(os.Stderr, "VIOLATION: %v\nit is made smaller ...\n", v)
-	done = watch.over("making a run smaller that breaks "+string(v.Property), v.Replay(), mostOfAShrink)
+	// Report the violation immediately, because the summary of a long batch comes much later.
+	fmt.Fprintf(os.Stderr, "VIOLATION: %v\nshrinking the run ...\n", v)
+	done = watch.startTimer("shrinking a run that violates "+string(v.Property), v.Replay(), shrinkTimeout)
 	small := sim.Shrinker{}.Shrink(v)
 	done()
 	fmt.Fprintf(os.Stderr, "replay: %s\nas found: %s\n", small.Replay(), v.Replay())
@@ -113,15 +113,15 @@ func (b *batch) add(t *runs.Tally, c sim.Config, watch watchdog) {
 	})
 }
 
-// processes is how many are worth having: each has a seed at least.
-func (b *batch) processes() int { return int(min(uint64(b.Jobs), b.Seeds)) }
+// processCount returns the number of processes to use, so that each process has at least one seed.
+func (b *seedBatch) processCount() int { return int(min(uint64(b.Jobs), b.Seeds)) }
 
 // errInterrupted is the error of a batch that a signal ended.
 var errInterrupted = errors.New("interrupted")
 
-// shared has several processes run the seeds: within one, runs must not overlap.
-// They end when this one is asked to end, and with it.
-func (b *batch) shared(jobs int) (*runs.Tally, error) {
+// runInProcesses divides the seeds among child processes, because runs within one process must not overlap. The children exit when
+// this process is interrupted or exits.
+func (b *seedBatch) runInProcesses(jobs int) (*runs.Tally, error) {
 	total := newTally()
 	self, err := os.Executable()
 	if err != nil {
@@ -132,7 +132,7 @@ func (b *batch) shared(jobs int) (*runs.Tally, error) {
 		return total, err
 	}
 	defer os.RemoveAll(dir)
-	ctx, stop := runs.Context()
+	ctx, stop := runs.SignalContext()
 	defer stop()
 	var wait sync.WaitGroup
 	var mu sync.Mutex
@@ -141,22 +141,22 @@ func (b *batch) shared(jobs int) (*runs.Tally, error) {
 		cmd := exec.Command(self, "sim",
 			"-seed", fmt.Sprint(b.From+j*b.Step), "-step", fmt.Sprint(b.Step*uint64(jobs)),
 			"-seeds", fmt.Sprint((b.Seeds+uint64(jobs)-1-j)/uint64(jobs)), "-length", b.Length.String(),
-			"-violations", fmt.Sprint(b.Most), fmt.Sprint("-graveyard=", b.Graveyard && j == 0), "-released=false", "-report", file)
+			"-violations", fmt.Sprint(b.MaxViolations), fmt.Sprint("-graveyard=", b.RegressionSeeds && j == 0), "-released=false", "-report", file)
 		if b.Work != 0 {
 			cmd.Args = append(cmd.Args, "-work", b.Work.String())
 		}
 		if b.Budget > 0 {
 			cmd.Args = append(cmd.Args, "-for", b.Budget.String())
 		}
-		cmd.Env = environment()
+		cmd.Env = simulationEnv()
 		var out bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &out, os.Stderr
 		wait.Go(func() {
 			err := runs.Execute(ctx, cmd)
-			part, wrong := runs.Read(file)
+			part, fileErr := runs.Read(file)
 			mu.Lock()
 			defer mu.Unlock()
-			if wrong != nil {
+			if fileErr != nil {
 				total.Found = append(total.Found, runs.Violation{
 					Property: string(sim.Harness), What: fmt.Sprintf("a process ended without a report: %v\n%s", err, out.Bytes()),
 				})

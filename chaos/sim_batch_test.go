@@ -9,32 +9,31 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestProcesses: no process is started that would have no seed, which it refuses.
+// TestProcesses checks that a batch starts no process without a seed, because such a process would fail.
 func TestProcesses(t *testing.T) {
 	for _, c := range []struct {
 		seeds uint64
 		jobs  int
 		want  int
 	}{{1, 2, 1}, {1, 1, 1}, {3, 8, 3}, {200, 2, 2}, {1 << 63, 4, 4}} {
-		b := batch{Seeds: c.seeds, Jobs: c.jobs}
-		if got := b.processes(); got != c.want {
+		b := seedBatch{Seeds: c.seeds, Jobs: c.jobs}
+		if got := b.processCount(); got != c.want {
 			t.Errorf("%d seeds and -jobs %d: %d processes, want %d", c.seeds, c.jobs, got, c.want)
 		}
 	}
 }
 
-// TestBudget: one seed is run however little time there is, so that no empty run looks like a success.
+// TestBudget checks that at least one seed runs even without time, so that an empty run cannot look like a success.
 func TestBudget(t *testing.T) {
-	b := batch{From: 1, Seeds: 5, Step: 1, Most: 1, Length: time.Second, Budget: 1}
+	b := seedBatch{From: 1, Seeds: 5, Step: 1, MaxViolations: 1, Length: time.Second, Budget: 1}
 	done := newTally()
-	if b.run(done); done.Counts[runs.Seeds] != 1 || done.Counts[virtual] == 0 {
+	if b.runSeeds(done); done.Counts[runs.Seeds] != 1 || done.Counts[virtualSecondsCounter] == 0 {
 		t.Errorf("%v", done.Counts)
 	}
 }
 
-// TestRefuse: what makes no sense, or cannot be done in the end, is refused before
-// anything runs.
-func TestRefuse(t *testing.T) {
+// TestInvalidSimFlags checks that invalid flags and an unwritable report file are rejected before anything runs.
+func TestInvalidSimFlags(t *testing.T) {
 	dir := t.TempDir()
 	for line, sound := range map[string]bool{
 		"-seed 42":                 true,
@@ -50,16 +49,16 @@ func TestRefuse(t *testing.T) {
 		"42":                 false,
 		"-report " + filepath.Join(dir, "none", "report.json"): false,
 	} {
-		if _, err := parse(strings.Fields(line)); (err == nil) != sound {
+		if _, err := parseSimFlags(strings.Fields(line)); (err == nil) != sound {
 			t.Errorf("%s: %v", line, err)
 		}
 	}
 }
 
-// TestOne: a run that there cannot be is no violation.
-func TestOne(t *testing.T) {
+// TestReplayInvalidSeed checks that an invalid run is not reported as a violation.
+func TestReplayInvalidSeed(t *testing.T) {
 	for _, seed := range []string{"", "42 nodes=0", "42 length=2s faults=999"} {
-		if code := one(seed); code != 2 {
+		if code := replaySeed(seed); code != 2 {
 			t.Errorf("%q: exit status %d", seed, code)
 		}
 	}

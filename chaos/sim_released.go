@@ -14,19 +14,19 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// plain says whether this program was built as it is, without the released state
-// machines, and without tags or a race detector, which building it again would lose.
-func plain() bool {
+// isPlainBuild reports whether this program was built without the released state machines, build tags or the race detector. A rebuild
+// would lose the tags and the race detector.
+func isPlainBuild() bool {
 	info, ok := debug.ReadBuildInfo()
-	return ok && !witness.Here && !slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
+	return ok && !witness.Available && !slices.ContainsFunc(info.Settings, func(s debug.BuildSetting) bool {
 		return s.Key == "-tags" || s.Key == "-race"
 	})
 }
 
-// besideRelease builds this program again, with the released state machines in it,
-// and runs that with the same arguments. It gives the exit status.
-func besideRelease(args []string) (int, error) {
-	ctx, stop := runs.Context()
+// rerunWithReleases rebuilds this program with the released state machines, and runs the new binary with the same arguments. It
+// returns the exit code.
+func rerunWithReleases(args []string) (int, error) {
+	ctx, stop := runs.SignalContext()
 	defer stop()
 	source, err := released.Machines(ctx)
 	if err != nil {
@@ -46,7 +46,7 @@ func besideRelease(args []string) (int, error) {
 		return 0, err
 	}
 	cmd := exec.Command(program, append([]string{"sim"}, args...)...)
-	cmd.Env = environment()
+	cmd.Env = simulationEnv()
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	err = runs.Execute(ctx, cmd)
 	switch {
@@ -58,6 +58,5 @@ func besideRelease(args []string) (int, error) {
 	return cmd.ProcessState.ExitCode(), nil
 }
 
-// environment is that of processes which simulate: a run is one goroutine, which need
-// not be stopped by signals.
-func environment() []string { return append(os.Environ(), "GODEBUG=asyncpreemptoff=1") }
+// simulationEnv returns the environment for simulation processes. A run has a single goroutine, so preemption by signals is disabled.
+func simulationEnv() []string { return append(os.Environ(), "GODEBUG=asyncpreemptoff=1") }

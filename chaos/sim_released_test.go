@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestBesideRelease: the released state machines go through whole runs with the
-// same state as today's, and one reworded reply is found.
+// TestBesideRelease checks that the released state machines match the current state machine in whole runs, and that a reworded reply
+// is detected.
 func TestBesideRelease(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the simulation twice with the released state machines")
 	source := released.NeedMachines(t)
@@ -33,8 +33,8 @@ func TestBesideRelease(t *testing.T) {
 	}
 }
 
-// simulate runs seeds with the released state machine beside.
-func simulate(t *testing.T, source overlay.Source) (said string, err error) {
+// simulate runs seeds in a build that has the released state machines.
+func simulate(t *testing.T, source overlay.Source) (output string, err error) {
 	root, err := overlay.Root(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -11,22 +11,21 @@ import (
 	"github.com/conch-lock/conch/chaos/sim"
 )
 
-// TestWatchdog: a run that hangs is named, with where it hangs, and is in the
-// summary; one that ends in time is not.
+// TestWatchdog checks that a hung run is reported with its stacks and in the summary, and that a run that finishes in time is not.
 func TestWatchdog(t *testing.T) {
 	var out bytes.Buffer
 	ended := make(chan runs.Violation, 1)
 	w := watchdog{out: &out, exit: func(f runs.Violation) { ended <- f }}
-	w.over("a run", "go run ./chaos sim -seed 1", time.Hour)()
+	w.startTimer("a run", "go run ./chaos sim -seed 1", time.Hour)()
 	select {
 	case f := <-ended:
 		t.Fatalf("a run that has ended hangs: %+v", f)
 	default:
 	}
 	replay := (&sim.Violation{Config: sim.Config{Seed: 42}}).Replay()
-	w.over("the run of a seed", replay, time.Millisecond)
+	w.startTimer("the run of a seed", replay, time.Millisecond)
 	f := <-ended
-	for _, want := range []string{`-seed "42"`, "has not come to an end", "TestWatchdog("} {
+	for _, want := range []string{`-seed "42"`, "did not finish", "TestWatchdog("} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it does not say %q:\n%s", want, out.String())
 		}
@@ -34,7 +33,7 @@ func TestWatchdog(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "summary.json")
 	done := newTally()
 	done.Counts[runs.Seeds] = 7
-	if code := hangs(done, f, file, &out); code != 1 {
+	if code := reportHang(done, f, file, &out); code != 1 {
 		t.Errorf("exit status %d", code)
 	}
 	back, err := runs.Read(file)

@@ -5,11 +5,10 @@ import (
 	"syscall"
 )
 
-// hugeHeap asks for huge pages under the next n bytes of the heap. Go asks for
-// none, and a run reaches all over its heap: a tenth of its time went into
-// finding pages. The advice is for addresses and outlives the object that is
-// made to get them. Where it is refused, everything is as without it.
-func hugeHeap(n int) {
+// adviseHugePages requests huge pages for the next n bytes of the heap. The Go runtime does not request them, and a run accesses its
+// whole heap, so TLB misses cost a tenth of the time. The advice applies to the address range, and outlives the temporary allocation.
+// If the kernel rejects the advice, nothing changes.
+func adviseHugePages(n int) {
 	b := make([]byte, n)
 	_ = syscall.Madvise(b, syscall.MADV_HUGEPAGE)
 	runtime.KeepAlive(b)

@@ -2,4 +2,4 @@
 
 package main
 
-func hugeHeap(int) {}
+func adviseHugePages(int) {}

@@ -11,16 +11,16 @@ import (
 	"testing"
 )
 
-// TestSound: nothing is found where nothing is wrong.
-func TestSound(t *testing.T) {
-	h := sound()
-	for _, v := range Judge(h).Violations {
+// TestValidHistory checks that a valid history has no violations.
+func TestValidHistory(t *testing.T) {
+	h := validHistory()
+	for _, v := range RunAll(h).Violations {
 		t.Error(v)
 	}
 }
 
-// find gives the operation of a kind for which is says so.
-func find(h *History, kind Kind, is func(o *Operation) bool) *Operation {
+// findOperation returns the first operation of a kind that satisfies the predicate, which may be nil.
+func findOperation(h *History, kind Kind, is func(o *Operation) bool) *Operation {
 	for i := range h.Operations {
 		if o := &h.Operations[i]; o.Kind == kind && (is == nil || is(o)) {
 			return o
@@ -29,11 +29,11 @@ func find(h *History, kind Kind, is func(o *Operation) bool) *Operation {
 	panic("the sound history has no such operation")
 }
 
-func token(n uint64) func(o *Operation) bool {
+func hasToken(n uint64) func(o *Operation) bool {
 	return func(o *Operation) bool { return o.Token == n && o.Outcome == Done }
 }
 
-func audited(h *History, is func(c *Change) bool) *Change {
+func findChange(h *History, is func(c *Change) bool) *Change {
 	i := slices.IndexFunc(h.Audit, func(c Change) bool { return is(&c) })
 	if i < 0 {
 		panic("the sound history has no such change")
@@ -41,31 +41,31 @@ func audited(h *History, is func(c *Change) bool) *Change {
 	return &h.Audit[i]
 }
 
-func held(h *History, name string, n uint64) *Change {
-	return audited(h, func(c *Change) bool {
-		return c.Space == OfLocks && c.Record.Key == name && slices.ContainsFunc(c.Lock.Holders, func(x Holder) bool { return x.Token == n })
+func findLockChange(h *History, name string, n uint64) *Change {
+	return findChange(h, func(c *Change) bool {
+		return c.Space == SpaceLocks && c.Record.Key == name && slices.ContainsFunc(c.Lock.Holders, func(x Holder) bool { return x.Token == n })
 	})
 }
 
-func keyed(h *History, value string) *Change {
-	return audited(h, func(c *Change) bool { return c.Space == OfKeys && c.Record.Value == value })
+func findKeyChange(h *History, value string) *Change {
+	return findChange(h, func(c *Change) bool { return c.Space == SpaceKeys && c.Record.Value == value })
 }
 
-func writes1(value string) func(o *Operation) bool {
+func writesValue(value string) func(o *Operation) bool {
 	return func(o *Operation) bool {
 		return slices.ContainsFunc(o.Txn.Then, func(x KeyOp) bool { return x.Value == value })
 	}
 }
 
-func reads1(value string) func(o *Operation) bool {
+func readsValue(value string) func(o *Operation) bool {
 	return func(o *Operation) bool {
 		return o.Result != nil && len(o.Result.Results) == 1 && len(o.Result.Results[0].Records) == 1 && o.Result.Results[0].Records[0].Value == value
 	}
 }
 
-func drop[T any](list []T, i int) []T { return slices.Delete(list, i, i+1) }
+func deleteAt[T any](list []T, i int) []T { return slices.Delete(list, i, i+1) }
 
-// TestBroken: every checker finds what it is for.
+// TestBroken checks that each checker finds the violations that it is meant to find.
 func TestBroken(t *testing.T) {
 	for _, c := range []struct {
 		checker, what string
@@ -75,116 +75,120 @@ func TestBroken(t *testing.T) {
 			h.Audit = slices.DeleteFunc(h.Audit, func(c Change) bool { return c.Record.Value == "2" })
 		}},
 		{"audit", "the end is missing", func(h *History) { h.Audit = h.Audit[:len(h.Audit)-1] }},
-		{"audit", "a version is skipped", func(h *History) { keyed(h, "2").Record.Version++ }},
-		{"audit", "another create revision", func(h *History) { keyed(h, "2").Record.Create++ }},
-		{"audit", "what is not there is deleted", func(h *History) { keyed(h, "5").Deleted = true }},
-		{"tokens", "a smaller one later", func(h *History) { held(h, "x", 1).Lock.Holders[0].Token = 50 }},
-		{"tokens", "answered twice", func(h *History) { find(h, Acquire, token(3)).Token = 2 }},
+		{"audit", "a version is skipped", func(h *History) { findKeyChange(h, "2").Record.Version++ }},
+		{"audit", "another create revision", func(h *History) { findKeyChange(h, "2").Record.Create++ }},
+		{"audit", "what is not there is deleted", func(h *History) { findKeyChange(h, "5").Deleted = true }},
+		{"tokens", "a smaller one later", func(h *History) { findLockChange(h, "x", 1).Lock.Holders[0].Token = 50 }},
+		{"tokens", "answered twice", func(h *History) { findOperation(h, Acquire, hasToken(3)).Token = 2 }},
 		{"tokens", "answered in another order than that of revisions", func(h *History) {
-			a, b := find(h, Acquire, token(4)), find(h, Acquire, token(5))
+			a, b := findOperation(h, Acquire, hasToken(4)), findOperation(h, Acquire, hasToken(5))
 			a.Token, b.Token = 5, 4
 		}},
 		{"tokens", "a hold changes hands", func(h *History) {
-			c := audited(h, func(c *Change) bool { return c.Space == OfLocks && len(c.Lock.Holders) == 2 && c.Lock.Mode == Shared })
+			c := findChange(h, func(c *Change) bool {
+				return c.Space == SpaceLocks && len(c.Lock.Holders) == 2 && c.Lock.Mode == Shared
+			})
 			c.Lock.Holders = slices.Clone(c.Lock.Holders)
 			c.Lock.Holders[0].Session = 7
 		}},
 		{"tokens", "one comes back", func(h *History) {
-			c := held(h, "x", 3)
+			c := findLockChange(h, "x", 3)
 			c.Lock.Holders = []Holder{{Session: 1, Token: 1}}
 		}},
 		{"tokens", "smaller though asked for later, with no revisions", func(h *History) {
-			a, b := find(h, Acquire, token(1)), find(h, Acquire, token(4))
+			a, b := findOperation(h, Acquire, hasToken(1)), findOperation(h, Acquire, hasToken(4))
 			a.Token, b.Token = 4, 1
 			a.Revision, b.Revision = 0, 0
 		}},
-		{"exactly once", "written twice", func(h *History) { keyed(h, "4").Record.Value = "2"; keyed(h, "2").Record.Key = "k" }},
-		{"exactly once", "written though it was refused", func(h *History) { find(h, Keys, writes1("4")).Outcome = Refused }},
-		{"grants", "it is not in the audit", func(h *History) { find(h, Acquire, token(3)).Token = 88 }},
-		{"grants", "at another revision", func(h *History) { find(h, Acquire, token(3)).Revision++ }},
-		{"grants", "to another session", func(h *History) { find(h, Acquire, token(3)).Session = 2 }},
-		{"grants", "one of two locks", func(h *History) { o := find(h, Acquire, token(2)); o.Claim = o.Claim[:1] }},
-		{"grants", "in another mode", func(h *History) { find(h, Acquire, token(4)).Claim = []Item{{Name: "s"}} }},
+		{"exactly once", "written twice", func(h *History) { findKeyChange(h, "4").Record.Value = "2"; findKeyChange(h, "2").Record.Key = "k" }},
+		{"exactly once", "written though it was refused", func(h *History) { findOperation(h, Keys, writesValue("4")).Outcome = Refused }},
+		{"grants", "it is not in the audit", func(h *History) { findOperation(h, Acquire, hasToken(3)).Token = 88 }},
+		{"grants", "at another revision", func(h *History) { findOperation(h, Acquire, hasToken(3)).Revision++ }},
+		{"grants", "to another session", func(h *History) { findOperation(h, Acquire, hasToken(3)).Session = 2 }},
+		{"grants", "one of two locks", func(h *History) { o := findOperation(h, Acquire, hasToken(2)); o.Claim = o.Claim[:1] }},
+		{"grants", "in another mode", func(h *History) { findOperation(h, Acquire, hasToken(4)).Claim = []Item{{Name: "s"}} }},
 		{"grants", "without a request", func(h *History) {
 			i := slices.IndexFunc(h.Operations, func(o Operation) bool { return o.Kind == Acquire && o.Token == 3 })
-			h.Operations = drop(h.Operations, i)
+			h.Operations = deleteAt(h.Operations, i)
 		}},
 		{"grants", "without a request of a client that does not know its session", func(h *History) {
 			i := slices.IndexFunc(h.Operations, func(o Operation) bool { return o.Kind == Acquire && o.Session == 0 })
-			h.Operations = drop(h.Operations, i)
+			h.Operations = deleteAt(h.Operations, i)
 		}},
 		{"grants", "one claim, two grants", func(h *History) {
-			find(h, Acquire, token(3)).Outcome = Refused
+			findOperation(h, Acquire, hasToken(3)).Outcome = Refused
 			i := slices.IndexFunc(h.Operations, func(o Operation) bool { return o.Kind == Acquire && o.Outcome == Unknown })
 			h.Operations[i].Claim = []Item{{Name: "x"}, {Name: "y"}}
 		}},
 		{"grants", "the release did not happen", func(h *History) {
-			c := audited(h, func(c *Change) bool { return c.Space == OfLocks && c.Record.Key == "x" && len(c.Lock.Holders) == 0 })
+			c := findChange(h, func(c *Change) bool { return c.Space == SpaceLocks && c.Record.Key == "x" && len(c.Lock.Holders) == 0 })
 			c.Lock.Ended = []Tenure{{Session: 1, Token: 1, Ended: "expired"}}
 		}},
 		{"grants", "the last release did not happen", func(h *History) {
 			c := &h.Audit[len(h.Audit)-1]
 			c.Lock.Holders = []Holder{{Session: 6, Token: c.Lock.Ended[0].Token}}
 		}},
-		{"grants", "a release at another revision", func(h *History) { find(h, Release, token(3)).Revision++ }},
-		{"grants", "a proclamation is lost", func(h *History) { find(h, Proclaim, nil).Value = "nothing" }},
-		{"grants", "another term", func(h *History) { find(h, Campaign, nil).Term++ }},
+		{"grants", "a release at another revision", func(h *History) { findOperation(h, Release, hasToken(3)).Revision++ }},
+		{"grants", "a proclamation is lost", func(h *History) { findOperation(h, Proclaim, nil).Value = "nothing" }},
+		{"grants", "another term", func(h *History) { findOperation(h, Campaign, nil).Term++ }},
 		{"grants", "refused for no holder", func(h *History) {
-			find(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" }).Token = 66
+			findOperation(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" }).Token = 66
 		}},
 		{"grants", "refused for one that had ended before", func(h *History) {
-			o := find(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" })
-			end := find(h, Release, token(2)) // of the holder in its answer
+			o := findOperation(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" })
+			end := findOperation(h, Release, hasToken(2)) // This release ends the holder that the response names.
 			o.Invoke, o.Return = end.Return+ms/4, end.Return+ms/2
 		}},
 		{"grants", "a release is refused to the holder", func(h *History) {
-			o := *find(h, Release, token(3))
-			got := find(h, Acquire, token(3))
+			o := *findOperation(h, Release, hasToken(3))
+			got := findOperation(h, Acquire, hasToken(3))
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 			o.Invoke, o.Return = got.Return+ms/4, got.Return+ms/2
-			seen := Operation{Kind: Keys, Outcome: Done, Session: o.Session, Revision: got.Revision, Invoke: got.Return + ms*5/8, Return: got.Return + ms*3/4}
-			h.Operations = append(h.Operations, o, seen)
+			timeline := Operation{Kind: Keys, Outcome: Done, Session: o.Session, Revision: got.Revision, Invoke: got.Return + ms*5/8, Return: got.Return + ms*3/4}
+			h.Operations = append(h.Operations, o, timeline)
 		}},
 		{"grants", "a proclamation is refused to the leader", func(h *History) {
-			o := *find(h, Proclaim, nil)
-			seen := Operation{Kind: Keys, Outcome: Done, Session: o.Session, Revision: o.Revision, Invoke: o.Return + ms/16, Return: o.Return + ms/8}
+			o := *findOperation(h, Proclaim, nil)
+			timeline := Operation{Kind: Keys, Outcome: Done, Session: o.Session, Revision: o.Revision, Invoke: o.Return + ms/16, Return: o.Return + ms/8}
 			o.Outcome, o.Code, o.Revision, o.Invoke = Refused, "NOT_HOLDER", 0, o.Return
-			h.Operations = append(h.Operations, o, seen)
+			h.Operations = append(h.Operations, o, timeline)
 		}},
 		{"grants", "refused for one that came after", func(h *History) {
-			o := find(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" })
-			first := find(h, Acquire, token(1))
+			o := findOperation(h, Acquire, func(o *Operation) bool { return o.Code == "HELD" })
+			first := findOperation(h, Acquire, hasToken(1))
 			o.Invoke, o.Return = first.Invoke-ms/2, first.Invoke-ms/4
 		}},
-		{"keys", "a stale read", func(h *History) { find(h, Keys, reads1("1")).Revision += 2 }},
-		{"keys", "another value", func(h *History) { find(h, Keys, reads1("7")).Result.Results[0].Records[0].Value = "4" }},
+		{"keys", "a stale read", func(h *History) { findOperation(h, Keys, readsValue("1")).Revision += 2 }},
+		{"keys", "another value", func(h *History) { findOperation(h, Keys, readsValue("7")).Result.Results[0].Records[0].Value = "4" }},
 		{"keys", "a compare is answered wrong", func(h *History) {
-			o := find(h, Keys, writes1("3"))
+			o := findOperation(h, Keys, writesValue("3"))
 			o.Result = &Result{Succeeded: true, Results: []KeyResult{{}}}
 		}},
-		{"keys", "half a transaction", func(h *History) { keyed(h, "5").Record.Key = "m" }},
-		{"keys", "without a writer", func(h *History) { keyed(h, "7").Record.Value = "8" }},
+		{"keys", "half a transaction", func(h *History) { findKeyChange(h, "5").Record.Key = "m" }},
+		{"keys", "without a writer", func(h *History) { findKeyChange(h, "7").Record.Value = "8" }},
 		{"keys", "an acknowledged write is lost", func(h *History) {
-			o := *find(h, Keys, writes1("4"))
+			o := *findOperation(h, Keys, writesValue("4"))
 			o.Revision = 3
 			h.Operations = append(h.Operations, o)
 		}},
-		{"keys", "two of one revision", func(h *History) { find(h, Keys, writes1("2")).Revision = find(h, Keys, writes1("1")).Revision }},
+		{"keys", "two of one revision", func(h *History) {
+			findOperation(h, Keys, writesValue("2")).Revision = findOperation(h, Keys, writesValue("1")).Revision
+		}},
 		{"keys", "an unknown one before it was asked for", func(h *History) {
-			o := find(h, Keys, func(o *Operation) bool { return o.Outcome == Unknown })
+			o := findOperation(h, Keys, func(o *Operation) bool { return o.Outcome == Unknown })
 			o.Invoke = h.Operations[len(h.Operations)-1].Return + ms
 		}},
 		{"keys", "the end of a session leaves one", func(h *History) {
-			c := audited(h, func(c *Change) bool { return c.Deleted && c.Record.Key == "mine" })
+			c := findChange(h, func(c *Change) bool { return c.Deleted && c.Record.Key == "mine" })
 			c.Record.Key = "k"
 		}},
 		{"real time", "an older read after a newer one", func(h *History) {
 			h.Operations[len(h.Operations)-1].Revision = 2
 		}},
 		{"real time", "a write at no new revision", func(h *History) {
-			find(h, Keys, writes1("4")).Revision = find(h, Keys, writes1("2")).Revision
+			findOperation(h, Keys, writesValue("4")).Revision = findOperation(h, Keys, writesValue("2")).Revision
 		}},
-		{"watches", "a change is missing", func(h *History) { h.Watches[0].Deliveries = drop(h.Watches[0].Deliveries, 1) }},
+		{"watches", "a change is missing", func(h *History) { h.Watches[0].Deliveries = deleteAt(h.Watches[0].Deliveries, 1) }},
 		{"watches", "the last is missing", func(h *History) {
 			d := h.Watches[1].Deliveries
 			h.Watches[1].Deliveries = d[:len(d)-2]
@@ -214,16 +218,16 @@ func TestBroken(t *testing.T) {
 		{"watches", "another value", func(h *History) { h.Watches[0].Deliveries[0].Changes[0].Record.Value = "9" }},
 		{"watches", "resumed too late", func(h *History) { h.Watches[1].Deliveries[3].Resumed += 4 }},
 		{"watches", "a bookmark that is not true", func(h *History) { h.Watches[1].Deliveries[0].Revision += 4 }},
-		{"watches", "a leader is missing", func(h *History) { h.Watches[2].Deliveries = drop(h.Watches[2].Deliveries, 1) }},
+		{"watches", "a leader is missing", func(h *History) { h.Watches[2].Deliveries = deleteAt(h.Watches[2].Deliveries, 1) }},
 		{"watches", "another leader", func(h *History) {
 			c := &h.Watches[2].Deliveries[0].Changes[0]
 			e := *c.Election
 			e.Token++
 			c.Election = &e
 		}},
-		{"never early", "its lock went before", func(h *History) { h.Sessions[0].Safe = reported(h, 4) + 6*ms }},
+		{"never early", "its lock went before", func(h *History) { h.Sessions[0].Safe = firstReportedEnd(h, 4) + 6*ms }},
 		{"never early", "its lock went before, by another watcher", func(h *History) {
-			h.Sessions[0].Safe = reported(h, 4)
+			h.Sessions[0].Safe = firstReportedEnd(h, 4)
 			w := h.Watches[1]
 			w.Deliveries = slices.Clone(w.Deliveries)
 			for i := range w.Deliveries {
@@ -231,66 +235,68 @@ func TestBroken(t *testing.T) {
 			}
 			h.Watches = append(h.Watches, w)
 		}},
-		{"never early", "its lead went before", func(h *History) { h.Sessions[1].Safe = reported(h, 7) + 6*ms }},
+		{"never early", "its lead went before", func(h *History) { h.Sessions[1].Safe = firstReportedEnd(h, 7) + 6*ms }},
 		{"never early", "its key went before", func(h *History) {
-			h.Watches = h.Watches[:1] // of keys
-			h.Sessions[0].Safe = reported(h, 4) + 6*ms
+			h.Watches = h.Watches[:1] // Keep only the watch of keys.
+			h.Sessions[0].Safe = firstReportedEnd(h, 4) + 6*ms
 		}},
 		{"never early", "its key went before it was closed", func(h *History) {
-			h.Watches = h.Watches[:1] // of keys
-			h.Sessions[0].Safe, h.Sessions[0].Closed = reported(h, 4)+9*ms, reported(h, 4)+6*ms
+			h.Watches = h.Watches[:1] // Keep only the watch of keys.
+			h.Sessions[0].Safe, h.Sessions[0].Closed = firstReportedEnd(h, 4)+9*ms, firstReportedEnd(h, 4)+6*ms
 		}},
 		{"grants", "a release is refused and took effect", func(h *History) {
-			o := find(h, Release, token(3))
+			o := findOperation(h, Release, hasToken(3))
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 		}},
 		{"grants", "resigning is refused and took effect", func(h *History) {
-			o := find(h, Resign, nil)
+			o := findOperation(h, Resign, nil)
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 		}},
 		{"grants", "handing over is refused and took effect", func(h *History) {
-			o := find(h, Resign, nil)
-			audited(h, func(c *Change) bool { return c.Space == OfElections && c.Election.Leader == nil }).Election.Last.Ended = "transferred"
+			o := findOperation(h, Resign, nil)
+			findChange(h, func(c *Change) bool { return c.Space == SpaceElections && c.Election.Leader == nil }).Election.Last.Ended = "transferred"
 			o.Kind, o.Outcome, o.Code, o.Revision = Transfer, Refused, "NOT_HOLDER", 0
 		}},
 		{"grants", "a proclamation is refused and took effect", func(h *History) {
-			o := find(h, Proclaim, nil)
+			o := findOperation(h, Proclaim, nil)
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 		}},
-		{"beliefs", "two at a time", func(h *History) { find(h, Acquire, token(1)).Until = find(h, Acquire, token(3)).Return + 1 }},
+		{"beliefs", "two at a time", func(h *History) {
+			findOperation(h, Acquire, hasToken(1)).Until = findOperation(h, Acquire, hasToken(3)).Return + 1
+		}},
 		{"beliefs", "exclusive beside shared", func(h *History) {
-			find(h, Acquire, token(4)).Until = find(h, Acquire, token(5)).Return + 1
-			find(h, Acquire, token(5)).Claim = []Item{{Name: "s"}}
+			findOperation(h, Acquire, hasToken(4)).Until = findOperation(h, Acquire, hasToken(5)).Return + 1
+			findOperation(h, Acquire, hasToken(5)).Claim = []Item{{Name: "s"}}
 		}},
 		{"beliefs", "more permits than there are", func(h *History) {
-			find(h, Acquire, token(6)).Until = find(h, Acquire, token(7)).Return + 1
-			find(h, Acquire, token(7)).Claim = []Item{{Name: "many", Mode: Permits, Permits: 4, Capacity: 5}}
+			findOperation(h, Acquire, hasToken(6)).Until = findOperation(h, Acquire, hasToken(7)).Return + 1
+			findOperation(h, Acquire, hasToken(7)).Claim = []Item{{Name: "many", Mode: Permits, Permits: 4, Capacity: 5}}
 		}},
 		{"beliefs", "more permits than after a resize", func(h *History) {
-			find(h, Acquire, token(6)).Until = find(h, Acquire, token(7)).Return + 1
+			findOperation(h, Acquire, hasToken(6)).Until = findOperation(h, Acquire, hasToken(7)).Return + 1
 			h.Resizes[0].Invoke, h.Resizes[0].Return = 0, 0
 		}},
-		{"tokens", "a grant above a resized capacity", func(h *History) { held(h, "many", 7).Lock.Capacity = 1 }},
+		{"tokens", "a grant above a resized capacity", func(h *History) { findLockChange(h, "many", 7).Lock.Capacity = 1 }},
 		{"tokens", "above the capacity without a resize", func(h *History) { h.Resizes[0].Outcome = Refused }},
 		{"resizes", "a resize had no effect", func(h *History) { h.Resizes[0].Capacity = 9 }},
 		{"resizes", "a capacity before its resize", func(h *History) { h.Resizes[0].Revision++ }},
 		{"beliefs", "two leaders", func(h *History) {
-			find(h, Campaign, nil).Until = find(h, Campaign, func(o *Operation) bool { return o.Term == 2 }).Return + 1
+			findOperation(h, Campaign, nil).Until = findOperation(h, Campaign, func(o *Operation) bool { return o.Term == 2 }).Return + 1
 		}},
 		{"beliefs", "in what is taken away a moment later", func(h *History) {
 			x := &h.Interventions[0]
-			x.Invoke = find(h, Acquire, func(o *Operation) bool { return o.Session == 13 }).Return + 1
+			x.Invoke = findOperation(h, Acquire, func(o *Operation) bool { return o.Session == 13 }).Return + 1
 		}},
 		{"interventions", "a break did not happen", func(h *History) { h.Interventions[0].Token++ }},
 		{"interventions", "of another lock", func(h *History) { h.Interventions[0].Name = "x" }},
 		{"interventions", "it ended otherwise", func(h *History) {
-			audited(h, func(c *Change) bool { return c.Space == OfLocks && c.Record.Key == "w" && len(c.Lock.Ended) == 1 }).Lock.Ended[0].Ended = "released"
+			findChange(h, func(c *Change) bool { return c.Space == SpaceLocks && c.Record.Key == "w" && len(c.Lock.Ended) == 1 }).Lock.Ended[0].Ended = "released"
 		}},
 		{"interventions", "it ended later than it was acknowledged", func(h *History) {
 			x := &h.Interventions[0]
-			x.Invoke, x.Return = find(h, Acquire, func(o *Operation) bool { return o.Session == 12 }).Invoke-ms/2, 0
+			x.Invoke, x.Return = findOperation(h, Acquire, func(o *Operation) bool { return o.Session == 12 }).Invoke-ms/2, 0
 		}},
-		{"interventions", "without a request", func(h *History) { h.Interventions = drop(h.Interventions, 0) }},
+		{"interventions", "without a request", func(h *History) { h.Interventions = deleteAt(h.Interventions, 0) }},
 		{"interventions", "it was refused, and happened", func(h *History) {
 			h.Interventions[0].Outcome, h.Interventions[0].Code = Refused, "TOKEN_MISMATCH"
 		}},
@@ -300,12 +306,12 @@ func TestBroken(t *testing.T) {
 		}},
 		{"interventions", "a session that was ended keeps its lock", func(h *History) {
 			i := slices.IndexFunc(h.Audit, func(c Change) bool {
-				return c.Space == OfLocks && c.Record.Key == "w" && len(c.Lock.Ended) == 1 && c.Lock.Ended[0].Ended == "ended"
+				return c.Space == SpaceLocks && c.Record.Key == "w" && len(c.Lock.Ended) == 1 && c.Lock.Ended[0].Ended == "ended"
 			})
-			h.Audit = drop(h.Audit, i)
+			h.Audit = deleteAt(h.Audit, i)
 		}},
 		{"interventions", "a current token is refused", func(h *History) {
-			got := find(h, Acquire, func(o *Operation) bool { return o.Session == 13 })
+			got := findOperation(h, Acquire, func(o *Operation) bool { return o.Session == 13 })
 			x := &h.Interventions[1]
 			x.Token = got.Token
 			x.Invoke, x.Return = got.Return+ms/8, got.Return+ms/4
@@ -321,7 +327,7 @@ func TestBroken(t *testing.T) {
 		{"interventions", "notified without operators", func(h *History) { h.Interventions, h.Notices = nil, h.Notices[1:] }},
 	} {
 		t.Run(c.checker+"/"+c.what, func(t *testing.T) {
-			h := sound()
+			h := validHistory()
 			c.break_(h)
 			for _, k := range Checkers() {
 				if k.Name == c.checker {
@@ -336,8 +342,7 @@ func TestBroken(t *testing.T) {
 	}
 }
 
-// TestEveryCheckerIsTested: a checker without a history that breaks it may be
-// one that finds nothing.
+// TestEveryCheckerIsTested checks that each checker has an invalid history to detect. Otherwise a checker could be unable to fail.
 func TestEveryCheckerIsTested(t *testing.T) {
 	source, err := os.ReadFile("check_test.go")
 	if err != nil {
@@ -350,10 +355,10 @@ func TestEveryCheckerIsTested(t *testing.T) {
 	}
 }
 
-// reported is when a watch first reported the end of a session.
-func reported(h *History, session uint64) Time {
+// firstReportedEnd returns when a watch first reported the end of a session.
+func firstReportedEnd(h *History, session uint64) Time {
 	first := Forever
-	for _, e := range endings(h) {
+	for _, e := range reportedSessionEnds(h) {
 		if e.session == session {
 			first = min(first, e.at)
 		}
@@ -361,26 +366,26 @@ func reported(h *History, session uint64) Time {
 	return first
 }
 
-// TestEveryKindIsJudged: the sound history has something of every kind that is
-// counted, an empty one has nothing, and a checker counts only what it says.
-func TestEveryKindIsJudged(t *testing.T) {
-	for _, c := range Judge(sound()).Idle() {
+// TestEveryCaseKindIsCounted checks that the valid history has cases of every kind, that an empty history has none, and that a checker
+// counts only the kinds that it declares.
+func TestEveryCaseKindIsCounted(t *testing.T) {
+	for _, c := range RunAll(validHistory()).Unexercised() {
 		t.Errorf("the sound history has nothing of it: %v", c)
 	}
-	j := Judge(&History{AuditFrom: 2, AuditTo: 1})
-	if idle := j.Idle(); len(idle) != len(j.Counts) {
+	j := RunAll(&History{AuditFrom: 2, AuditTo: 1})
+	if idle := j.Unexercised(); len(idle) != len(j.Counts) {
 		t.Errorf("of nothing something was judged: %v", j.Counts)
 	}
 	for _, c := range Checkers() {
-		for what := range c.run(sound()).judged {
-			if !slices.Contains(c.Judges, what) {
+		for what := range c.run(validHistory()).cases {
+			if !slices.Contains(c.CaseKinds, what) {
 				t.Errorf("%s counts %q and does not say so", c.Name, what)
 			}
 		}
 	}
 }
 
-// TestExcused: what may be so is not reported.
+// TestExcused checks that unusual but valid histories have no violations.
 func TestExcused(t *testing.T) {
 	for what, change := range map[string]func(h *History){
 		"a watch whose history was compacted": func(h *History) {
@@ -392,34 +397,34 @@ func TestExcused(t *testing.T) {
 			h.Operations = append(h.Operations, Operation{Client: "c9", Kind: Keys, Session: 9, Txn: &x, Outcome: Unknown, Return: Forever})
 		},
 		"a read that may be stale": func(h *History) {
-			o := *find(h, Keys, reads1("1"))
+			o := *findOperation(h, Keys, readsValue("1"))
 			o.Stale = true
 			o.Invoke, o.Return = h.Operations[len(h.Operations)-1].Return+ms, h.Operations[len(h.Operations)-1].Return+2*ms
 			h.Operations = append(h.Operations, o)
 		},
 		"strangers whose claims are not known": func(h *History) {
 			i := slices.IndexFunc(h.Operations, func(o Operation) bool { return o.Kind == Acquire && o.Outcome == Unknown })
-			h.Operations = drop(h.Operations, i)
+			h.Operations = deleteAt(h.Operations, i)
 			h.Strangers = true
 		},
 		"a key that went because its session was closed": func(h *History) {
-			h.Watches = h.Watches[:1] // of keys
-			h.Sessions[0].Safe, h.Sessions[0].Closed = reported(h, 4)+9*ms, reported(h, 4)-ms
+			h.Watches = h.Watches[:1] // Keep only the watch of keys.
+			h.Sessions[0].Safe, h.Sessions[0].Closed = firstReportedEnd(h, 4)+9*ms, firstReportedEnd(h, 4)-ms
 		},
 		"a key of a session that a client deleted": func(h *History) {
-			first := reported(h, 4)
-			h.Watches = h.Watches[:1] // of keys
+			first := firstReportedEnd(h, 4)
+			h.Watches = h.Watches[:1] // Keep only the watch of keys.
 			x := Txn{Then: []KeyOp{{Action: Delete, Key: "mi", End: "mj"}}}
 			h.Operations = append(h.Operations, Operation{Client: "c9", Kind: Keys, Session: 9, Txn: &x, Outcome: Unknown, Return: Forever})
 			h.Sessions[0].Safe = first + 9*ms
 		},
-		"a lead that is reported as the last one long after": func(h *History) { h.Sessions[1].Safe = reported(h, 7) },
+		"a lead that is reported as the last one long after": func(h *History) { h.Sessions[1].Safe = firstReportedEnd(h, 7) },
 		"a break with an unknown outcome": func(h *History) {
 			h.Interventions[0].Outcome, h.Interventions[0].Return = Unknown, Forever
 		},
 		"a claim that was broken before its client heard of the grant": func(h *History) { h.Notices[0].Token = 0 },
 		"a leader that is notified of its own hand-over": func(h *History) {
-			o := find(h, Campaign, nil)
+			o := findOperation(h, Campaign, nil)
 			h.Operations = append(h.Operations, Operation{Client: o.Client, Kind: Transfer, Session: o.Session, Claim: o.Claim, Token: o.Token, Invoke: o.Return, Return: Forever, Outcome: Unknown})
 			h.Notices = append(h.Notices, Notice{Client: o.Client, Session: o.Session, Name: o.Claim[0].Name, Token: o.Token, Ended: "transferred", At: o.Until})
 		},
@@ -430,25 +435,27 @@ func TestExcused(t *testing.T) {
 				Invoke: x.Return, Return: x.Return + ms/4, Outcome: Refused, Code: "NOT_HOLDER"})
 		},
 		"a release refused after another one of unknown outcome": func(h *History) {
-			o := find(h, Release, token(3))
+			o := findOperation(h, Release, hasToken(3))
 			again := *o
 			again.Outcome, again.Revision, again.Return = Unknown, 0, Forever
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 			h.Operations = append(h.Operations, again)
 		},
-		"beliefs that touch": func(h *History) { find(h, Acquire, token(1)).Until = find(h, Acquire, token(2)).Return },
+		"beliefs that touch": func(h *History) {
+			findOperation(h, Acquire, hasToken(1)).Until = findOperation(h, Acquire, hasToken(2)).Return
+		},
 	} {
-		h := sound()
+		h := validHistory()
 		change(h)
-		for _, v := range Judge(h).Violations {
+		for _, v := range RunAll(h).Violations {
 			t.Errorf("%s: %v", what, v)
 		}
 	}
 }
 
-// TestWriteRead: a history survives being written down.
+// TestWriteRead checks that a history is unchanged after encoding and decoding.
 func TestWriteRead(t *testing.T) {
-	h := sound()
+	h := validHistory()
 	var b bytes.Buffer
 	if err := h.Write(&b); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@
 // Properties of the audit itself, such as queue order, are checked by package sim, which sees every claim, including claims
 // without a response.
 //
-// Each checker counts the cases that it examined ([Judge]), because a history without such cases proves nothing.
+// Each checker counts the cases that it examined ([RunAll]), because a history without such cases proves nothing.
 //
 // A recorder must follow these rules:
 //

@@ -8,19 +8,19 @@ import (
 	"time"
 )
 
-// Time is a moment on the clock of the harness, from any starting point.
+// Time is a reading of the harness's clock, which may have any starting point.
 type Time = time.Duration
 
-// Forever is the Return of an operation that never answered.
+// Forever is the Return time of an operation that got no response.
 const Forever Time = math.MaxInt64
 
-// Kind is what an operation asks for.
+// Kind is the type of an operation's request.
 type Kind string
 
-// The kinds of operations.
+// These are the kinds of operations. The comments list the fields of Operation that each kind uses.
 const (
 	Acquire  Kind = "acquire"  // Claim
-	Reuse    Kind = "reuse"    // Claim (one name), Token, Grant: an exclusive tenure that the client has granted
+	Reuse    Kind = "reuse"    // Claim (one name), Token, Grant. The client granted the lock from its cache.
 	Release  Kind = "release"  // Claim (names), Token
 	Campaign Kind = "campaign" // Claim (one name), Value
 	Proclaim Kind = "proclaim" // Claim (one name), Token, Value
@@ -29,15 +29,15 @@ const (
 	Keys     Kind = "keys"     // Txn
 )
 
-// Outcome is what is known of what an operation did.
+// Outcome is what the client knows about the effect of an operation.
 type Outcome string
 
-// The outcomes.
+// These are the outcomes of operations.
 const (
-	Done    Outcome = "done"    // it took effect once, and the answer is here
-	Refused Outcome = "refused" // it had no effect; Code says why
-	// Unknown: it may have taken effect, at any time after Invoke. A claim of
-	// which that is so was withdrawn, or ended with its session.
+	Done    Outcome = "done"    // The operation took effect once, and its response is recorded.
+	Refused Outcome = "refused" // The operation had no effect. Code gives the reason.
+	// Unknown means that the operation may have taken effect at any time after Invoke. A lock request with this outcome was withdrawn,
+	// or ended with its session.
 	Unknown Outcome = "unknown"
 )
 
@@ -45,43 +45,42 @@ const (
 type Operation struct {
 	Client  string
 	Kind    Kind
-	Session uint64 // 0: none, or the client never got to know it
+	Session uint64 // Zero if the operation has no session, or the client never learned the ID.
 	Invoke  Time
 	Return  Time
 	Outcome Outcome
-	Code    string // Refused: the code of the wire, such as HELD
-	// Revision is the one that the operation made, or the one of the state that
-	// it read. 0: unknown.
+	Code    string // The protocol's error code if the outcome is Refused, such as HELD.
+	// Revision is the revision that the operation created or read, or 0 if the revision is unknown.
 	Revision uint64
-	Token    uint64 // that was granted, or is given back; Refused: of the holder
+	Token    uint64 // The token that was granted or released. For a rejected lock request, the holder's token.
 
 	Claim []Item
-	Grant uint64 // Reuse: the token of the cell's grant, with which its block begins
+	Grant uint64 // For Reuse, the token of the cluster's grant, which starts the client's block of tokens.
 	Value string
-	Term  uint64 // Campaign: of the leader; 0: unknown
-	To    uint64 // Transfer: the session that is to lead
-	// Until is how long the client believed that it held the grant: until it
-	// began to give it back, was notified of its end, or its own deadline passed.
+	Term  uint64 // For Campaign, the leader's term, or 0 if the term is unknown.
+	To    uint64 // For Transfer, the session of the next leader.
+	// Until is when the client stopped believing that it held the grant. At that time the client began the release, was notified of
+	// the grant's end, or passed its own deadline.
 	Until  Time
 	Txn    *Txn
 	Result *Result
-	Stale  bool // a read that may be answered from an old revision
+	Stale  bool // The operation is a read that may be served from an old revision.
 }
 
 // Mode is how a lock is held.
 type Mode string
 
-// The modes.
+// These are the lock modes.
 const (
 	Exclusive Mode = "exclusive"
 	Shared    Mode = "shared"
 	Permits   Mode = "permits"
 )
 
-// Item is one lock of a claim, or one election.
+// Item is one lock of a lock request, or one election.
 type Item struct {
 	Name     string
-	Mode     Mode // empty: Exclusive
+	Mode     Mode // Empty means Exclusive.
 	Permits  int
 	Capacity int
 }
@@ -89,21 +88,21 @@ type Item struct {
 // Space is the kind of record that a change is about.
 type Space string
 
-// The spaces.
+// These are the kinds of records.
 const (
-	OfKeys      Space = "keys"
-	OfLocks     Space = "locks"
-	OfElections Space = "elections"
+	SpaceKeys      Space = "keys"
+	SpaceLocks     Space = "locks"
+	SpaceElections Space = "elections"
 )
 
 // Record is one version of a key, a lock or an election.
 type Record struct {
 	Key     string
-	Value   string // of keys alone
+	Value   string // Only keys have a value.
 	Create  uint64
 	Mod     uint64
 	Version uint64
-	Session uint64 // that owns the key
+	Session uint64 // The session that owns the key.
 }
 
 // Change is one change of one record.
@@ -112,8 +111,8 @@ type Change struct {
 	Space    Space
 	Deleted  bool
 	Record   Record
-	Prev     *Record // nil: there was none, or the watch does not ask for it
-	Lock     *Lock   // of locks
+	Prev     *Record // Nil if the record is new, or the watch did not request previous versions.
+	Lock     *Lock   // Set for changes of locks.
 	Election *Election
 }
 
@@ -122,7 +121,7 @@ type Lock struct {
 	Mode     Mode
 	Capacity int
 	Holders  []Holder
-	Ended    []Tenure // in this revision, as far as the record has them
+	Ended    []Tenure // The tenures that ended in this revision, as far as the record lists them.
 }
 
 // Holder is one grant of a lock.
@@ -134,26 +133,26 @@ type Holder struct {
 
 // Election is the content of an election's record.
 type Election struct {
-	Term   uint64 // of the newest leader
-	Token  uint64 // of the newest leader
+	Term   uint64 // The term of the latest leader.
+	Token  uint64 // The token of the latest leader.
 	Leader *Leader
-	Last   *Tenure // that ended last
+	Last   *Tenure // The tenure that ended last.
 }
 
-// Leader leads.
+// Leader is the current leader of an election.
 type Leader struct {
 	Session uint64
 	Token   uint64
 	Value   string
-	Since   uint64 // revision
+	Since   uint64 // The revision at which the leadership began.
 }
 
 // Tenure is a grant that has ended.
 type Tenure struct {
 	Session uint64
 	Token   uint64
-	Ended   string // released, expired, closed, ended, broken, transferred
-	Value   string // of a leader, the last that it proclaimed
+	Ended   string // The reason: released, expired, closed, ended, broken or transferred.
+	Value   string // For a leader, the last value that the leader set.
 }
 
 // Watch is what one consumer of a watch or observer received, over all
@@ -161,22 +160,21 @@ type Tenure struct {
 type Watch struct {
 	Name       string
 	Space      Space
-	Key        string // from Key up to, and without, End
-	End        string // empty: Key alone; "\x00": all from Key on
-	From       uint64 // the first revision that was asked for
-	Prev       bool   // with replaced records
-	Upto       uint64 // its consumer waited for everything up to here; 0: it did not wait
+	Key        string // The watch covers the keys from Key up to End, exclusive.
+	End        string // Empty means only Key, and "\x00" means all keys from Key on.
+	From       uint64 // The first revision that was requested.
+	Prev       bool   // The watch requested previous versions of records.
+	Upto       uint64 // The consumer waited for all changes up to this revision. Zero if the consumer did not wait.
 	Deliveries []Delivery
 }
 
-// Delivery is what a consumer received at once.
+// Delivery is one batch of changes that a consumer received.
 type Delivery struct {
 	At       Time
 	Changes  []Change
-	Revision uint64 // everything up to here has been delivered
-	// Resumed, if not 0, is the revision from which the watch continues after an
-	// interruption; nothing else is set. With Compacted the changes before it may
-	// be missing, and otherwise none may.
+	Revision uint64 // All changes up to this revision have been delivered.
+	// Resumed, if not 0, is the revision from which the watch continues after an interruption. Such a delivery has no changes. Changes
+	// before that revision may be missing only if Compacted is set.
 	Resumed   uint64
 	Compacted bool
 }
@@ -186,30 +184,28 @@ type Session struct {
 	ID     uint64
 	Client string
 	TTL    time.Duration
-	// Safe is until when its client could rely on it: the time when it sent the
-	// last keep-alive that was acknowledged, and the part of the TTL that a client
-	// counts.
+	// Safe is the time until which the client could rely on the session. It is the send time of the last acknowledged keep-alive, plus
+	// the part of the TTL that a client relies on.
 	Safe Time
-	// Closed is when its client asked to close it; 0: it did not. Of one session
-	// there may be several of these: what is known at different times.
+	// Closed is when the client asked to close the session, or 0 if the client did not. A history may have several records of one
+	// session, from different times.
 	Closed Time
 }
 
 // History is everything that was recorded.
 type History struct {
 	Operations []Operation
-	// Audit is the cell's own account of every change of the revisions
-	// AuditFrom to AuditTo, in their order. A history is judged from an empty
-	// cell on: AuditFrom is 2, or 0 when there is no audit.
+	// Audit is the cluster's own record of every change in the revisions AuditFrom to AuditTo, in order. A history starts with an
+	// empty cluster, so AuditFrom is 2, or 0 if there is no audit.
 	Audit              []Change
 	AuditFrom, AuditTo uint64
 	Watches            []Watch
 	Sessions           []Session
-	// Interventions are the requests of operators; nil: there are no operators.
+	// Interventions are the requests of operators. The field is nil if the run had no operator.
 	Interventions []Intervention
-	Notices       []Notice // that clients received about them
-	Resizes       []Resize // of semaphores, by an operator
-	// Strangers: there are clients whose operations are not all recorded.
+	Notices       []Notice // The notifications that clients received about interventions.
+	Resizes       []Resize // The operator's requests to resize semaphores.
+	// Strangers is set if the cluster had clients whose operations are not all recorded.
 	Strangers bool
 }
 
@@ -221,7 +217,7 @@ func (h *History) Write(w io.Writer) error {
 	return nil
 }
 
-// Read reads what Write wrote.
+// Read decodes a history that [History.Write] encoded.
 func Read(r io.Reader) (*History, error) {
 	h := &History{}
 	if err := json.NewDecoder(r).Decode(h); err != nil {
@@ -230,7 +226,7 @@ func Read(r io.Reader) (*History, error) {
 	return h, nil
 }
 
-// String is the operation in one line.
+// String formats the operation as one line.
 func (o *Operation) String() string {
 	s := fmt.Sprintf("%s by %s [%v, ", o.Kind, o.Client, o.Invoke)
 	if o.Return == Forever {

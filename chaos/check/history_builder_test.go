@@ -8,31 +8,31 @@ import (
 
 const ms = time.Millisecond
 
-// scene writes down a sound history: an ideal cell in which every operation
-// takes a millisecond and nothing runs beside it unless a test says so.
-type scene struct {
-	h     *History
-	now   Time
-	rev   uint64
-	token uint64
-	locks map[string]*Lock
-	lrec  map[string]Record
-	elect map[string]*Election
-	erec  map[string]Record
-	model *keyModel
-	times map[uint64]Time // of revisions
+// historyBuilder builds a valid history of an ideal cluster. Every operation takes a millisecond, and operations overlap only if a
+// test says so.
+type historyBuilder struct {
+	h               *History
+	now             Time
+	rev             uint64
+	token           uint64
+	locks           map[string]*Lock
+	lockRecords     map[string]Record
+	elections       map[string]*Election
+	electionRecords map[string]Record
+	model           *keyModel
+	times           map[uint64]Time // The time of each revision.
 }
 
-func newScene() *scene {
-	return &scene{
-		h: &History{AuditFrom: 2}, rev: 1, locks: map[string]*Lock{}, lrec: map[string]Record{},
-		elect: map[string]*Election{}, erec: map[string]Record{}, model: newKeyModel(func(string, uint64, uint64) bool { return false }),
+func newHistoryBuilder() *historyBuilder {
+	return &historyBuilder{
+		h: &History{AuditFrom: 2}, rev: 1, locks: map[string]*Lock{}, lockRecords: map[string]Record{},
+		elections: map[string]*Election{}, electionRecords: map[string]Record{}, model: newKeyModel(func(string, uint64, uint64) bool { return false }),
 		times: map[uint64]Time{},
 	}
 }
 
-// next is a record's next version.
-func (s *scene) next(m map[string]Record, name string) Record {
+// nextRecord returns the next version of a record.
+func (s *historyBuilder) nextRecord(m map[string]Record, name string) Record {
 	s.times[s.rev] = s.now
 	r, ok := m[name]
 	if !ok {
@@ -43,8 +43,8 @@ func (s *scene) next(m map[string]Record, name string) Record {
 	return r
 }
 
-// op adds an operation that takes a millisecond.
-func (s *scene) op(o Operation) *Operation {
+// addOperation adds an operation that takes a millisecond.
+func (s *historyBuilder) addOperation(o Operation) *Operation {
 	o.Invoke, o.Return = s.now, s.now+ms
 	s.now += 2 * ms
 	if o.Outcome == "" {
@@ -54,10 +54,10 @@ func (s *scene) op(o Operation) *Operation {
 	return &s.h.Operations[len(s.h.Operations)-1]
 }
 
-func client(session uint64) string { return fmt.Sprint("c", session) }
+func clientName(session uint64) string { return fmt.Sprint("c", session) }
 
-// acquire grants at once.
-func (s *scene) acquire(session uint64, items ...Item) uint64 {
+// acquire adds a lock request that is granted immediately.
+func (s *historyBuilder) acquire(session uint64, items ...Item) uint64 {
 	s.rev++
 	s.token++
 	for _, x := range items {
@@ -74,13 +74,13 @@ func (s *scene) acquire(session uint64, items ...Item) uint64 {
 		l.Holders = append(slices.Clone(l.Holders), Holder{Session: session, Token: s.token, Permits: x.Permits})
 		s.changeLock(x.Name)
 	}
-	o := s.op(Operation{Client: client(session), Kind: Acquire, Session: session, Claim: items, Token: s.token, Revision: s.rev})
+	o := s.addOperation(Operation{Client: clientName(session), Kind: Acquire, Session: session, Claim: items, Token: s.token, Revision: s.rev})
 	o.Until = o.Return + ms/2
 	return s.token
 }
 
 // resize sets the capacity of a semaphore that has holders.
-func (s *scene) resize(name string, capacity int) {
+func (s *historyBuilder) resize(name string, capacity int) {
 	s.rev++
 	s.locks[name].Capacity, s.locks[name].Ended = capacity, nil
 	s.changeLock(name)
@@ -88,13 +88,13 @@ func (s *scene) resize(name string, capacity int) {
 	s.now += 2 * ms
 }
 
-func (s *scene) changeLock(name string) {
+func (s *historyBuilder) changeLock(name string) {
 	l := *s.locks[name]
-	s.h.Audit = append(s.h.Audit, Change{Revision: s.rev, Space: OfLocks, Record: s.next(s.lrec, name), Lock: &l})
+	s.h.Audit = append(s.h.Audit, Change{Revision: s.rev, Space: SpaceLocks, Record: s.nextRecord(s.lockRecords, name), Lock: &l})
 }
 
-// end ends a grant in the present revision.
-func (s *scene) end(token uint64, why string) (session uint64) {
+// endGrant ends a grant in the current revision.
+func (s *historyBuilder) endGrant(token uint64, why string) (session uint64) {
 	for _, name := range slices.Sorted(keysOf(s.locks)) {
 		l := s.locks[name]
 		i := slices.IndexFunc(l.Holders, func(h Holder) bool { return h.Token == token })
@@ -118,42 +118,42 @@ func keysOf[V any](m map[string]V) func(func(string) bool) {
 	}
 }
 
-func (s *scene) release(token uint64, items ...Item) {
+func (s *historyBuilder) release(token uint64, items ...Item) {
 	s.rev++
-	session := s.end(token, "released")
-	s.op(Operation{Client: client(session), Kind: Release, Session: session, Claim: items, Token: token, Revision: s.rev})
+	session := s.endGrant(token, "released")
+	s.addOperation(Operation{Client: clientName(session), Kind: Release, Session: session, Claim: items, Token: token, Revision: s.rev})
 }
 
-// expire ends a session with all that it has.
-func (s *scene) expire(session uint64) { s.over(session, "expired") }
+// expire makes a session expire, with its locks, leaderships and keys.
+func (s *historyBuilder) expire(session uint64) { s.endSession(session, "expired") }
 
-// over ends it so.
-func (s *scene) over(session uint64, why string) {
+// endSession ends a session for the given reason, with its locks, leaderships and keys.
+func (s *historyBuilder) endSession(session uint64, why string) {
 	s.rev++
 	for _, name := range slices.Sorted(keysOf(s.locks)) {
 		for _, x := range s.locks[name].Holders {
 			if x.Session == session {
-				s.end(x.Token, why)
+				s.endGrant(x.Token, why)
 			}
 		}
 	}
-	for _, name := range slices.Sorted(keysOf(s.elect)) {
-		if e := s.elect[name]; e.Leader != nil && e.Leader.Session == session {
+	for _, name := range slices.Sorted(keysOf(s.elections)) {
+		if e := s.elections[name]; e.Leader != nil && e.Leader.Session == session {
 			e.Last = &Tenure{Session: session, Token: e.Leader.Token, Ended: why, Value: e.Leader.Value}
 			e.Leader = nil
 			s.changeElection(name)
 		}
 	}
 	for _, key := range slices.Sorted(keysOf(s.model.versions)) {
-		if rec := s.model.at(key, s.rev); rec.Version != 0 && rec.Session == session {
-			s.changeKey(Change{Revision: s.rev, Space: OfKeys, Deleted: true, Record: Record{Key: key, Mod: s.rev}})
+		if rec := s.model.recordAt(key, s.rev); rec.Version != 0 && rec.Session == session {
+			s.changeKey(Change{Revision: s.rev, Space: SpaceKeys, Deleted: true, Record: Record{Key: key, Mod: s.rev}})
 		}
 	}
 	s.now += 2 * ms
 }
 
-// intervene adds a request of an operator that was answered at once.
-func (s *scene) intervene(x Intervention) {
+// intervene adds an operator's request that gets an immediate response.
+func (s *historyBuilder) intervene(x Intervention) {
 	x.Invoke, x.Return = s.now, s.now+ms
 	s.now += 2 * ms
 	if x.Outcome == "" {
@@ -162,108 +162,107 @@ func (s *scene) intervene(x Intervention) {
 	s.h.Interventions = append(s.h.Interventions, x)
 }
 
-// unseat ends a leadership as an operator does, and has another one begin in the
-// same revision if there is an heir.
-func (s *scene) unseat(kind Kind, name, why string, heir uint64) {
+// removeLeader ends a leadership as an operator does. If successor is not 0, that session becomes the leader in the same revision.
+func (s *historyBuilder) removeLeader(kind Kind, name, why string, successor uint64) {
 	s.rev++
-	e := s.elect[name]
+	e := s.elections[name]
 	l := e.Leader
 	e.Leader, e.Last = nil, &Tenure{Session: l.Session, Token: l.Token, Ended: why, Value: l.Value}
 	asked := s.now
-	if heir != 0 {
+	if successor != 0 {
 		s.token++
-		e.Term, e.Token, e.Leader = e.Term+1, s.token, &Leader{Session: heir, Token: s.token, Value: "heir", Since: s.rev}
+		e.Term, e.Token, e.Leader = e.Term+1, s.token, &Leader{Session: successor, Token: s.token, Value: "heir", Since: s.rev}
 	}
 	s.changeElection(name)
-	s.intervene(Intervention{Kind: kind, Name: name, Token: l.Token, Session: heir})
-	if heir != 0 {
-		o := s.op(Operation{Client: client(heir), Kind: Campaign, Session: heir, Claim: []Item{{Name: name}}, Value: "heir", Token: e.Token, Term: e.Term, Revision: s.rev})
+	s.intervene(Intervention{Kind: kind, Name: name, Token: l.Token, Session: successor})
+	if successor != 0 {
+		o := s.addOperation(Operation{Client: clientName(successor), Kind: Campaign, Session: successor, Claim: []Item{{Name: name}}, Value: "heir", Token: e.Token, Term: e.Term, Revision: s.rev})
 		o.Invoke, o.Until = asked-ms/2, o.Return+ms/2
 	}
 }
 
-// takeAway adds what operators do, and are refused.
-func (s *scene) takeAway() {
+// addInterventions adds successful and rejected requests of an operator.
+func (s *historyBuilder) addInterventions() {
 	w := Item{Name: "w"}
 	first := s.acquire(12, w)
 	lost := len(s.h.Operations) - 1
 	s.h.Sessions = append(s.h.Sessions, Session{ID: 12, Client: "c12", TTL: 5 * ms, Safe: s.now})
 	s.rev++
-	s.end(first, "broken")
+	s.endGrant(first, "broken")
 	s.intervene(Intervention{Kind: BreakLock, Name: "w", Token: first})
 	s.acquire(13, w)
-	s.h.Operations[lost].Until = s.now // its notice came a little later
+	s.h.Operations[lost].Until = s.now // The notification arrived a little later.
 	s.h.Notices = append(s.h.Notices, Notice{Client: "c12", Session: 12, Name: "w", Token: first, Ended: "broken", At: s.now})
 	s.h.Sessions = append(s.h.Sessions, Session{ID: 13, Client: "c13", TTL: 5 * ms, Safe: s.now})
 	s.intervene(Intervention{Kind: BreakLock, Name: "w", Token: first, Outcome: Refused, Code: "TOKEN_MISMATCH"})
 	asked := s.now
-	s.over(13, "ended")
+	s.endSession(13, "ended")
 	s.h.Interventions = append(s.h.Interventions, Intervention{Kind: EndSession, Session: 13, Invoke: asked, Return: s.now, Outcome: Done})
 	s.h.Notices = append(s.h.Notices, Notice{Client: "c13", Session: 13, Ended: "ended", At: s.now})
 	s.lead(14, "crown", "a")
-	s.unseat(Resign, "crown", "broken", 0)
+	s.removeLeader(Resign, "crown", "broken", 0)
 	s.lead(15, "crown", "b")
-	s.unseat(Transfer, "crown", "transferred", 16)
-	s.unseat(ResignAs, "crown", "released", 0)
+	s.removeLeader(Transfer, "crown", "transferred", 16)
+	s.removeLeader(ResignAs, "crown", "released", 0)
 	s.txn(2, get("k"))
 }
 
-func (s *scene) changeKey(c Change) {
+func (s *historyBuilder) changeKey(c Change) {
 	s.times[s.rev] = s.now
-	s.model.add(&c)
+	s.model.applyChange(&c)
 	s.h.Audit = append(s.h.Audit, c)
 }
 
-func (s *scene) lead(session uint64, name, value string) uint64 {
+func (s *historyBuilder) lead(session uint64, name, value string) uint64 {
 	s.rev++
 	s.token++
-	e := s.elect[name]
+	e := s.elections[name]
 	if e == nil {
 		e = &Election{}
-		s.elect[name] = e
+		s.elections[name] = e
 	}
 	e.Term, e.Token = e.Term+1, s.token
 	e.Leader = &Leader{Session: session, Token: s.token, Value: value, Since: s.rev}
 	s.changeElection(name)
-	o := s.op(Operation{Client: client(session), Kind: Campaign, Session: session, Claim: []Item{{Name: name}}, Value: value, Token: s.token, Term: e.Term, Revision: s.rev})
+	o := s.addOperation(Operation{Client: clientName(session), Kind: Campaign, Session: session, Claim: []Item{{Name: name}}, Value: value, Token: s.token, Term: e.Term, Revision: s.rev})
 	o.Until = o.Return + ms/2
 	return s.token
 }
 
-func (s *scene) changeElection(name string) {
-	e := *s.elect[name]
-	s.h.Audit = append(s.h.Audit, Change{Revision: s.rev, Space: OfElections, Record: s.next(s.erec, name), Election: &e})
+func (s *historyBuilder) changeElection(name string) {
+	e := *s.elections[name]
+	s.h.Audit = append(s.h.Audit, Change{Revision: s.rev, Space: SpaceElections, Record: s.nextRecord(s.electionRecords, name), Election: &e})
 }
 
-func (s *scene) proclaim(name, value string) {
+func (s *historyBuilder) proclaim(name, value string) {
 	s.rev++
-	e := s.elect[name]
+	e := s.elections[name]
 	l := *e.Leader
 	l.Value = value
 	e.Leader = &l
 	s.changeElection(name)
-	s.op(Operation{Client: client(l.Session), Kind: Proclaim, Session: l.Session, Claim: []Item{{Name: name}}, Token: l.Token, Value: value, Revision: s.rev})
+	s.addOperation(Operation{Client: clientName(l.Session), Kind: Proclaim, Session: l.Session, Claim: []Item{{Name: name}}, Token: l.Token, Value: value, Revision: s.rev})
 }
 
-func (s *scene) resign(name string) {
+func (s *historyBuilder) resign(name string) {
 	s.rev++
-	e := s.elect[name]
+	e := s.elections[name]
 	l := e.Leader
 	e.Leader, e.Last = nil, &Tenure{Session: l.Session, Token: l.Token, Ended: "released", Value: l.Value}
 	s.changeElection(name)
-	s.op(Operation{Client: client(l.Session), Kind: Resign, Session: l.Session, Claim: []Item{{Name: name}}, Token: l.Token, Revision: s.rev})
+	s.addOperation(Operation{Client: clientName(l.Session), Kind: Resign, Session: l.Session, Claim: []Item{{Name: name}}, Token: l.Token, Revision: s.rev})
 }
 
-// txn carries out a transaction.
-func (s *scene) txn(session uint64, t Txn) *Operation {
-	result, changes := s.model.run(&t, s.rev)
+// txn executes a transaction.
+func (s *historyBuilder) txn(session uint64, t Txn) *Operation {
+	result, changes := s.model.evalTxn(&t, s.rev)
 	if len(changes) > 0 {
 		s.rev++
 	}
 	for _, c := range changes {
 		s.changeKey(c)
 	}
-	return s.op(Operation{Client: client(session), Kind: Keys, Session: session, Txn: &t, Result: &result, Revision: s.rev})
+	return s.addOperation(Operation{Client: clientName(session), Kind: Keys, Session: session, Txn: &t, Result: &result, Revision: s.rev})
 }
 
 func put(key, value string) Txn {
@@ -275,18 +274,18 @@ func swap(key, from, to string) Txn {
 	return Txn{If: []Compare{{Target: ValueOf, Is: "=", Key: key, Value: from}}, Then: []KeyOp{{Action: Put, Key: key, Value: to}}, Else: []KeyOp{{Action: Get, Key: key}}}
 }
 
-// sound is a history with some of everything, in which nothing is wrong.
-func sound() *History {
-	s := newScene()
+// validHistory returns a history without violations that has cases of every kind.
+func validHistory() *History {
+	s := newHistoryBuilder()
 	x, y, many := Item{Name: "x"}, Item{Name: "y"}, Item{Name: "many", Mode: Permits, Permits: 2, Capacity: 5}
 	both := Item{Name: "s", Mode: Shared}
 	s.release(s.acquire(1, x), x)
 	a := s.acquire(2, x, y)
-	s.op(Operation{Client: "c3", Kind: Acquire, Session: 3, Claim: []Item{y}, Outcome: Refused, Code: "HELD", Token: a})
+	s.addOperation(Operation{Client: "c3", Kind: Acquire, Session: 3, Claim: []Item{y}, Outcome: Refused, Code: "HELD", Token: a})
 	s.release(a, x, y)
 	s.release(s.acquire(3, x), x)
 	b, c := s.acquire(1, both), s.acquire(2, both)
-	s.h.Operations[len(s.h.Operations)-2].Until = s.now // 1 still believed
+	s.h.Operations[len(s.h.Operations)-2].Until = s.now // Session 1 still believed that it held the lock.
 	s.release(b, both)
 	s.release(c, both)
 	d, e := s.acquire(1, many), s.acquire(2, many)
@@ -297,7 +296,7 @@ func sound() *History {
 	s.proclaim("boss", "two")
 	s.resign("boss")
 	s.lead(2, "boss", "three")
-	s.h.Operations[len(s.h.Operations)-1].Term = 0 // its client does not know it
+	s.h.Operations[len(s.h.Operations)-1].Term = 0 // The client does not know the term.
 	s.txn(1, put("k", "1"))
 	s.txn(2, get("k"))
 	s.txn(2, swap("k", "1", "2"))
@@ -314,13 +313,14 @@ func sound() *History {
 	s.expire(7)
 	s.lead(8, "chief", "second")
 	s.txn(8, put("last", "8"))
-	// Asked for, never answered, and done.
+	// This transaction took effect, but got no response.
 	s.rev++
-	s.changeKey(Change{Revision: s.rev, Space: OfKeys, Record: Record{Key: "k", Value: "7", Create: s.model.at("k", s.rev).Create, Mod: s.rev, Version: 4}})
+	s.changeKey(Change{Revision: s.rev, Space: SpaceKeys, Record: Record{Key: "k", Value: "7", Create: s.model.recordAt("k", s.rev).Create, Mod: s.rev, Version: 4}})
 	t := put("k", "7")
-	s.op(Operation{Client: "c5", Kind: Keys, Session: 5, Txn: &t, Outcome: Unknown}).Return = Forever
+	s.addOperation(Operation{Client: "c5", Kind: Keys, Session: 5, Txn: &t, Outcome: Unknown}).Return = Forever
 	s.txn(2, get("k"))
-	// Asked for, never answered, granted, and lost with its session, which the second client never got to know.
+	// These lock requests were granted without a response, and ended with their sessions. The second client never learned its session
+	// ID.
 	for _, x := range [][2]uint64{{5, 5}, {9, 0}} {
 		session, known := x[0], x[1]
 		s.rev++
@@ -328,28 +328,28 @@ func sound() *History {
 		s.locks["x"].Holders = []Holder{{Session: session, Token: s.token}}
 		s.locks["x"].Ended = nil
 		s.changeLock("x")
-		s.op(Operation{Client: "c5", Kind: Acquire, Session: known, Claim: []Item{{Name: "x"}}, Outcome: Unknown}).Return = Forever
+		s.addOperation(Operation{Client: "c5", Kind: Acquire, Session: known, Claim: []Item{{Name: "x"}}, Outcome: Unknown}).Return = Forever
 		s.expire(session)
 	}
 	s.release(s.acquire(6, x), x)
-	s.takeAway()
+	s.addInterventions()
 	s.release(s.acquire(6, x), x)
 	s.txn(2, get("k"))
 	s.h.AuditTo = s.rev
-	s.watch()
+	s.addWatches()
 	return s.h
 }
 
-// watch adds watchers of all spaces.
-func (s *scene) watch() {
-	for _, space := range []Space{OfKeys, OfLocks, OfElections} {
-		w := Watch{Name: string(space), Space: space, End: "\x00", From: 2, Prev: space == OfKeys, Upto: s.rev}
+// addWatches adds a watch for each space.
+func (s *historyBuilder) addWatches() {
+	for _, space := range []Space{SpaceKeys, SpaceLocks, SpaceElections} {
+		w := Watch{Name: string(space), Space: space, End: "\x00", From: 2, Prev: space == SpaceKeys, Upto: s.rev}
 		last := map[string]*Record{}
 		for i := 0; i < len(s.h.Audit); {
 			var d Delivery
 			for rev := s.h.Audit[i].Revision; i < len(s.h.Audit) && s.h.Audit[i].Revision == rev; i++ {
 				if c := s.h.Audit[i]; c.Space == space {
-					if space == OfKeys {
+					if space == SpaceKeys {
 						c.Prev = last[c.Record.Key]
 						if last[c.Record.Key] = &s.h.Audit[i].Record; c.Deleted {
 							last[c.Record.Key] = nil

@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// keyModel is the specification of keys. It has all versions that there ever were; one with a Version of 0 is a deletion.
+// keyModel is the reference model of the key-value store. It keeps every version of every key. A record with Version 0 is a deletion.
 type keyModel struct {
 	versions map[string][]Record
-	names    []string // sorted; all keys that there ever were
+	names    []string // All keys that ever existed, sorted.
 	owned    map[uint64]map[string]bool
 	held     func(lock string, token, revision uint64) bool
 }
@@ -19,8 +19,8 @@ func newKeyModel(held func(lock string, token, revision uint64) bool) *keyModel 
 	return &keyModel{versions: map[string][]Record{}, owned: map[uint64]map[string]bool{}, held: held}
 }
 
-// at is a key as of a revision; a Version of 0: it is not there.
-func (m *keyModel) at(key string, revision uint64) Record {
+// recordAt returns a key's record at a revision. The Version is 0 if the key does not exist at that revision.
+func (m *keyModel) recordAt(key string, revision uint64) Record {
 	list := m.versions[key]
 	i := sort.Search(len(list), func(i int) bool { return list[i].Mod > revision })
 	if i == 0 {
@@ -29,41 +29,41 @@ func (m *keyModel) at(key string, revision uint64) Record {
 	return list[i-1]
 }
 
-// scan is the records of a range as of a revision, in the order of their keys.
-func (m *keyModel) scan(first, end string, revision uint64) []Record {
+// scanRange returns the records of a range at a revision, sorted by key.
+func (m *keyModel) scanRange(first, end string, revision uint64) []Record {
 	var out []Record
 	i, _ := slices.BinarySearch(m.names, first)
-	for ; i < len(m.names) && within(m.names[i], first, end); i++ {
-		if rec := m.at(m.names[i], revision); rec.Version != 0 {
+	for ; i < len(m.names) && inRange(m.names[i], first, end); i++ {
+		if rec := m.recordAt(m.names[i], revision); rec.Version != 0 {
 			out = append(out, rec)
 		}
 	}
 	return out
 }
 
-// add takes a change of the audit.
-func (m *keyModel) add(c *Change) {
+// applyChange applies a change from the audit to the model.
+func (m *keyModel) applyChange(c *Change) {
 	key := c.Record.Key
 	list := m.versions[key]
 	if len(list) == 0 {
 		i, _ := slices.BinarySearch(m.names, key)
 		m.names = slices.Insert(m.names, i, key)
 	} else {
-		m.own(list[len(list)-1].Session, key, false)
+		m.setOwned(list[len(list)-1].Session, key, false)
 	}
 	rec := c.Record
 	if c.Deleted {
 		rec = Record{Key: key, Mod: c.Revision}
 	}
 	if n := len(list); n > 0 && list[n-1].Mod == rec.Mod {
-		list[n-1] = rec // a transaction that deletes a key and puts it again
+		list[n-1] = rec // The transaction deleted the key and put it again.
 	} else {
 		m.versions[key] = append(list, rec)
 	}
-	m.own(rec.Session, key, true)
+	m.setOwned(rec.Session, key, true)
 }
 
-func (m *keyModel) own(session uint64, key string, yes bool) {
+func (m *keyModel) setOwned(session uint64, key string, yes bool) {
 	switch {
 	case session == 0:
 	case !yes:
@@ -76,41 +76,41 @@ func (m *keyModel) own(session uint64, key string, yes bool) {
 	}
 }
 
-// run returns the answer of a transaction at a revision, and its changes, which make the next revision.
-func (m *keyModel) run(t *Txn, revision uint64) (Result, []Change) {
+// evalTxn returns the result of a transaction at a revision, and the changes that form the next revision. The model is not modified.
+func (m *keyModel) evalTxn(t *Txn, revision uint64) (Result, []Change) {
 	result := Result{Succeeded: true}
 	for _, c := range t.If {
-		if !m.holds(c, revision) {
+		if !m.evalCompare(c, revision) {
 			result.Succeeded = false
 			break
 		}
 	}
 	var changes []Change
-	mine := map[string]Record{}
+	pending := map[string]Record{}
 	now := func(key string) Record {
-		if rec, ok := mine[key]; ok {
+		if rec, ok := pending[key]; ok {
 			return rec
 		}
-		return m.at(key, revision)
+		return m.recordAt(key, revision)
 	}
-	for _, op := range t.chosen(result.Succeeded) {
+	for _, op := range t.executedOps(result.Succeeded) {
 		var x KeyResult
 		switch op.Action {
 		case Get:
-			x.Records = m.get(op, revision, mine)
+			x.Records = m.readRange(op, revision, pending)
 		case Put:
 			was := now(op.Key)
 			rec := Record{Key: op.Key, Value: op.Value, Create: revision + 1, Mod: revision + 1, Version: 1, Session: op.Owner}
 			if was.Version != 0 {
 				rec.Create, rec.Version = was.Create, was.Version+1
 			}
-			mine[op.Key] = rec
-			changes = append(changes, Change{Revision: revision + 1, Space: OfKeys, Record: rec})
+			pending[op.Key] = rec
+			changes = append(changes, Change{Revision: revision + 1, Space: SpaceKeys, Record: rec})
 		case Delete:
-			for _, rec := range m.get(op, revision, mine) {
+			for _, rec := range m.readRange(op, revision, pending) {
 				gone := Record{Key: rec.Key, Mod: revision + 1}
-				mine[rec.Key] = gone
-				changes = append(changes, Change{Revision: revision + 1, Space: OfKeys, Deleted: true, Record: gone})
+				pending[rec.Key] = gone
+				changes = append(changes, Change{Revision: revision + 1, Space: SpaceKeys, Deleted: true, Record: gone})
 				x.Deleted++
 			}
 		}
@@ -119,14 +119,14 @@ func (m *keyModel) run(t *Txn, revision uint64) (Result, []Change) {
 	return result, changes
 }
 
-// get is the records of an operation's range, with what the transaction did.
-func (m *keyModel) get(op KeyOp, revision uint64, mine map[string]Record) []Record {
+// readRange returns the records in an operation's range, including the transaction's own earlier writes.
+func (m *keyModel) readRange(op KeyOp, revision uint64, pending map[string]Record) []Record {
 	if op.At != 0 {
-		return m.scan(op.Key, op.End, op.At)
+		return m.scanRange(op.Key, op.End, op.At)
 	}
-	out := slices.DeleteFunc(m.scan(op.Key, op.End, revision), func(r Record) bool { _, changed := mine[r.Key]; return changed })
-	for key, rec := range mine {
-		if rec.Version != 0 && within(key, op.Key, op.End) {
+	out := slices.DeleteFunc(m.scanRange(op.Key, op.End, revision), func(r Record) bool { _, changed := pending[r.Key]; return changed })
+	for key, rec := range pending {
+		if rec.Version != 0 && inRange(key, op.Key, op.End) {
 			out = append(out, rec)
 		}
 	}
@@ -134,16 +134,16 @@ func (m *keyModel) get(op KeyOp, revision uint64, mine map[string]Record) []Reco
 	return out
 }
 
-func (m *keyModel) holds(c Compare, revision uint64) bool {
+func (m *keyModel) evalCompare(c Compare, revision uint64) bool {
 	if c.Target == HeldLock {
 		return m.held(c.Key, c.Number, revision) == (c.Is == "=")
 	}
-	rec := m.at(c.Key, revision)
+	rec := m.recordAt(c.Key, revision)
 	var order int
 	switch c.Target {
 	case ValueOf:
 		if rec.Version == 0 {
-			return false // no comparison of the value of an absent key holds
+			return false // Every comparison with the value of a missing key is false.
 		}
 		order = strings.Compare(rec.Value, c.Value)
 	case VersionOf:

@@ -6,18 +6,18 @@ import (
 	"slices"
 )
 
-// keys replays the audit of keys, and every transaction whose revision is known, against the specification. A change without
-// an answered transaction must come from one with an unknown outcome, or from the end of a session. The revision of such a
-// transaction is then known, and judged by the order in real time.
-func keys(h *History, r *reporter) {
+// checkKeys replays the audit of keys, and every transaction with a known revision, against keyModel. A change without an acknowledged
+// transaction must come from a transaction with an unknown outcome, or from the end of a session. The revision of such a transaction
+// is then known, and is checked for real-time order.
+func checkKeys(h *History, r *reporter) {
 	if h.AuditFrom == 0 {
 		return
 	}
-	l := readLedger(h, nothing)
+	l := indexTenures(h, ignoreFailure)
 	m := newKeyModel(l.heldAt)
-	wrote := map[uint64]*Operation{} // by the revision that it made
+	wrote := map[uint64]*Operation{} // By the revision that the transaction created.
 	var reads []*Operation
-	open := &suspects{byPut: map[string][]*Operation{}, byDelete: nil}
+	open := &unknownTxns{byPut: map[string][]*Operation{}, byDelete: nil}
 	for i := range h.Operations {
 		o := &h.Operations[i]
 		switch {
@@ -25,10 +25,10 @@ func keys(h *History, r *reporter) {
 		case o.Outcome == Unknown:
 			open.add(o)
 		case o.Outcome != Done || o.Revision == 0 || o.Result == nil || o.Revision > h.AuditTo:
-		case !o.wrote():
+		case !o.changedKeys():
 			reads = append(reads, o)
 		case wrote[o.Revision] != nil:
-			r.fail("two transactions made one revision: %v, %v", wrote[o.Revision], o)
+			r.failf("two transactions made one revision: %v, %v", wrote[o.Revision], o)
 		default:
 			wrote[o.Revision] = o
 		}
@@ -39,7 +39,7 @@ func keys(h *History, r *reporter) {
 		var changes []Change
 		others := false
 		for ; i < len(h.Audit) && h.Audit[i].Revision == rev; i++ {
-			if c := h.Audit[i]; c.Space == OfKeys {
+			if c := h.Audit[i]; c.Space == SpaceKeys {
 				c.Prev, c.Lock, c.Election = nil, nil, nil
 				changes = append(changes, c)
 			} else {
@@ -50,54 +50,54 @@ func keys(h *History, r *reporter) {
 		delete(wrote, rev)
 		switch {
 		case o != nil:
-			r.judge(keysWritten)
-			result, want := m.run(o.Txn, rev-1)
+			r.countCase(keysWritten)
+			result, want := m.evalTxn(o.Txn, rev-1)
 			if others || !sameChanges(changes, want) {
-				r.fail("revision %d changed keys to %+v: the transaction changes them to %+v: %v", rev, changes, want, o)
+				r.failf("revision %d changed keys to %+v: the transaction changes them to %+v: %v", rev, changes, want, o)
 			} else if !sameResult(&result, o.Result) {
-				r.fail("the answer is %+v, and should be %+v: %v", *o.Result, result, o)
+				r.failf("the answer is %+v, and should be %+v: %v", *o.Result, result, o)
 			}
 		case len(changes) == 0:
 		default:
-			culprit := open.find(m, rev, changes)
+			cause := open.takeMatching(m, rev, changes)
 			switch {
-			case culprit != nil && !others:
-				r.judge(keysUnanswered)
-				known := *culprit
+			case cause != nil && !others:
+				r.countCase(keysUnanswered)
+				known := *cause
 				known.Outcome, known.Revision, known.Return = Done, rev, Forever
 				resolved = append(resolved, &known)
-			case m.endOf(changes):
-				r.judge(keysOfSessions)
-			case h.Strangers && !open.knows(changes):
+			case m.isSessionCleanup(changes):
+				r.countCase(keysOfSessions)
+			case h.Strangers && !open.writesAnyValue(changes):
 			default:
-				r.fail("revision %d changed keys to %+v, and no request explains it", rev, changes)
+				r.failf("revision %d changed keys to %+v, and no request explains it", rev, changes)
 			}
 		}
 		for j := range changes {
-			m.add(&changes[j])
+			m.applyChange(&changes[j])
 		}
 	}
 	for _, o := range wrote {
-		r.fail("it was acknowledged, and its revision changed no key: %v", o)
+		r.failf("the transaction was acknowledged, but its revision changed no key: %v", o)
 	}
-	// Reads come last: the model knows every revision.
+	// Reads are checked last, when the model has every revision.
 	for _, o := range reads {
-		r.judge(keysRead)
-		result, changes := m.run(o.Txn, o.Revision)
+		r.countCase(keysRead)
+		result, changes := m.evalTxn(o.Txn, o.Revision)
 		if len(changes) > 0 || !sameResult(&result, o.Result) {
-			r.fail("the answer is %+v, and should be %+v: %v", *o.Result, result, o)
+			r.failf("the answer is %+v, and should be %+v: %v", *o.Result, result, o)
 		}
 	}
 	if len(resolved) > 0 {
-		inOrder(append(resolved, h.dated()...), func() {}, r)
+		checkRevisionOrder(append(resolved, h.operationsWithRevision()...), func() {}, r)
 	}
 }
 
-// endOf reports whether changes delete all keys of one session, and nothing else.
-func (m *keyModel) endOf(changes []Change) bool {
+// isSessionCleanup reports whether the changes delete all keys of one session, and nothing else.
+func (m *keyModel) isSessionCleanup(changes []Change) bool {
 	owner := uint64(0)
 	for _, c := range changes {
-		was := m.at(c.Record.Key, c.Revision-1)
+		was := m.recordAt(c.Record.Key, c.Revision-1)
 		if !c.Deleted || was.Session == 0 || owner != 0 && was.Session != owner {
 			return false
 		}
@@ -106,19 +106,19 @@ func (m *keyModel) endOf(changes []Change) bool {
 	return len(changes) == len(m.owned[owner])
 }
 
-// heldAt reports whether a token was a grant of a lock or election at a revision.
-func (l *ledger) heldAt(lock string, token, revision uint64) bool {
+// heldAt reports whether the token belonged to a holder of the lock or election at a revision.
+func (l *tenureIndex) heldAt(lock string, token, revision uint64) bool {
 	t := l.byToken[token]
 	return t != nil && slices.Contains(t.names, lock) && t.from <= revision && (t.to == 0 || revision < t.to)
 }
 
-// suspects are transactions with an unknown outcome.
-type suspects struct {
-	byPut    map[string][]*Operation // by key and value, each under all that it may put
-	byDelete []*Operation            // those that may delete
+// unknownTxns indexes the transactions whose outcome is unknown.
+type unknownTxns struct {
+	byPut    map[string][]*Operation // By key and value. A transaction is listed under every pair that it may put.
+	byDelete []*Operation            // The transactions that may delete keys.
 }
 
-func (s *suspects) add(o *Operation) {
+func (s *unknownTxns) add(o *Operation) {
 	deletes := false
 	for _, list := range [][]KeyOp{o.Txn.Then, o.Txn.Else} {
 		for _, x := range list {
@@ -136,8 +136,8 @@ func (s *suspects) add(o *Operation) {
 	}
 }
 
-// find removes and returns a suspect that explains these changes; nil: there is none.
-func (s *suspects) find(m *keyModel, rev uint64, changes []Change) *Operation {
+// takeMatching removes and returns a transaction that explains the changes, or returns nil.
+func (s *unknownTxns) takeMatching(m *keyModel, rev uint64, changes []Change) *Operation {
 	try := s.byDelete
 	for _, c := range changes {
 		if !c.Deleted {
@@ -146,7 +146,7 @@ func (s *suspects) find(m *keyModel, rev uint64, changes []Change) *Operation {
 		}
 	}
 	for _, o := range try {
-		if _, want := m.run(o.Txn, rev-1); sameChanges(changes, want) {
+		if _, want := m.evalTxn(o.Txn, rev-1); sameChanges(changes, want) {
 			is := func(x *Operation) bool { return x == o }
 			for id, list := range s.byPut {
 				if slices.Contains(list, o) {
@@ -160,8 +160,8 @@ func (s *suspects) find(m *keyModel, rev uint64, changes []Change) *Operation {
 	return nil
 }
 
-// knows reports whether a suspect writes one of these values.
-func (s *suspects) knows(changes []Change) bool {
+// writesAnyValue reports whether a transaction with an unknown outcome writes a value in changes.
+func (s *unknownTxns) writesAnyValue(changes []Change) bool {
 	return slices.ContainsFunc(changes, func(c Change) bool { return len(s.byPut[c.Record.Key+"\x00"+c.Record.Value]) > 0 })
 }
 
@@ -176,7 +176,7 @@ func sameChanges(a, b []Change) bool {
 	})
 }
 
-// sameResult compares answers; an empty list and none are the same.
+// sameResult compares two results. An empty list equals a nil list.
 func sameResult(a, b *Result) bool {
 	if a.Succeeded != b.Succeeded || len(a.Results) != len(b.Results) {
 		return false

@@ -6,25 +6,25 @@ import (
 	"slices"
 )
 
-// beliefs compares the times in which clients believed that they held a lock: from the answer to Operation.Until. Elections
-// count as exclusive locks under a name of their own.
+// checkMutualExclusion compares the intervals in which clients believed that they held a lock. Such a belief lasts from the response
+// to Operation.Until. Elections count as exclusive locks in a separate namespace.
 //
-// A belief counts until an operator may have taken the lock away. From then on only the token protects, and the checker of
-// interventions judges when the holder is notified.
-func beliefs(h *History, r *reporter) {
+// A belief only counts until an operator may have revoked the lock. From then on, only the fencing token protects the resource, and
+// checkInterventions checks the holder's notification.
+func checkMutualExclusion(h *History, r *reporter) {
 	type belief struct {
 		o     *Operation
 		item  Item
 		until Time
 	}
-	taken := readTakings(h)
+	revocations := indexInterventions(h)
 	byName := map[string][]belief{}
 	for i := range h.Operations {
 		o := &h.Operations[i]
 		kind, token := o.Kind, o.Token
 		if o.Kind == Reuse {
 			kind, token = Acquire, o.Grant
-		} else if !o.granted() {
+		} else if !o.wasGranted() {
 			continue
 		}
 		for _, x := range o.Claim {
@@ -32,7 +32,7 @@ func beliefs(h *History, r *reporter) {
 				x.Capacity = h.largestCapacityDuring(o, x)
 			}
 			name := string(kind) + " " + x.Name
-			byName[name] = append(byName[name], belief{o, x, min(o.Until, taken.from(token, o.Session))})
+			byName[name] = append(byName[name], belief{o, x, min(o.Until, revocations.earliestRevocation(token, o.Session))})
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
@@ -45,13 +45,13 @@ func beliefs(h *History, r *reporter) {
 				continue
 			}
 			if len(now) > 0 {
-				r.judge(beliefsBeside)
+				r.countCase(concurrentHolds)
 			}
 			if i > 0 {
-				r.judge(beliefsAfter)
+				r.countCase(sequentialHolds)
 			}
-			if why := together(b.item, now, func(x belief) Item { return x.item }); why != "" {
-				r.fail("%q: %v believed in it until %v, and %d others did, too (%s): %v until %v",
+			if why := describeConflict(b.item, now, func(x belief) Item { return x.item }); why != "" {
+				r.failf("%q: %v believed that it held the lock until %v, and so did %d others (%s): %v until %v",
 					name, b.o, b.until, len(now), why, now[0].o, now[0].until)
 			}
 			now = append(now, b)
@@ -59,8 +59,8 @@ func beliefs(h *History, r *reporter) {
 	}
 }
 
-// together says why an item may not be held beside others, "" if it may.
-func together[T any](x Item, others []T, item func(T) Item) string {
+// describeConflict explains why x cannot be held together with the other items. It returns "" if there is no conflict.
+func describeConflict[T any](x Item, others []T, item func(T) Item) string {
 	if len(others) == 0 {
 		return ""
 	}

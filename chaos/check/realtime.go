@@ -6,14 +6,14 @@ import (
 	"slices"
 )
 
-// realTime checks that an operation has a larger revision than all that had returned before it was invoked, or at least the
-// same one if it only read.
-func realTime(h *History, r *reporter) {
-	inOrder(h.dated(), func() { r.judge(pairsInTime) }, r)
+// checkRealTimeOrder checks that an operation has a higher revision than every operation that returned before its invocation. A read
+// may have the same revision.
+func checkRealTimeOrder(h *History, r *reporter) {
+	checkRevisionOrder(h.operationsWithRevision(), func() { r.countCase(orderedPairs) }, r)
 }
 
-// dated are the operations whose revision is known and current.
-func (h *History) dated() []*Operation {
+// operationsWithRevision returns the successful operations with a known revision, except for stale reads.
+func (h *History) operationsWithRevision() []*Operation {
 	var list []*Operation
 	for i := range h.Operations {
 		if o := &h.Operations[i]; o.Outcome == Done && o.Revision != 0 && !o.Stale {
@@ -23,19 +23,20 @@ func (h *History) dated() []*Operation {
 	return list
 }
 
-// inOrder judges operations with known revisions, and calls judged for each that followed another.
-func inOrder(list []*Operation, judged func(), r *reporter) {
-	afterOthers(list, func(o *Operation) uint64 { return o.Revision }, func(o, latest *Operation) {
-		judged()
-		if o.Revision < latest.Revision || o.Revision == latest.Revision && o.changes() {
-			r.fail("%v was invoked after %v had returned, and has no later revision", o, latest)
+// checkRevisionOrder checks the real-time order of operations with known revisions. It calls onCase for each operation that was
+// invoked after another operation had returned.
+func checkRevisionOrder(list []*Operation, onCase func(), r *reporter) {
+	forEachSuccessor(list, func(o *Operation) uint64 { return o.Revision }, func(o, latest *Operation) {
+		onCase()
+		if o.Revision < latest.Revision || o.Revision == latest.Revision && o.createdRevision() {
+			r.failf("%v was invoked after %v had returned, and has no later revision", o, latest)
 		}
 	})
 }
 
-// afterOthers calls judge for each operation that was invoked after others had returned, with the one of them that has the
-// largest number.
-func afterOthers(list []*Operation, number func(*Operation) uint64, judge func(o, latest *Operation)) {
+// forEachSuccessor calls visit for each operation that was invoked after other operations had returned. The argument latest is the
+// earlier operation with the highest number.
+func forEachSuccessor(list []*Operation, number func(*Operation) uint64, visit func(o, latest *Operation)) {
 	byInvoke := slices.SortedStableFunc(slices.Values(list), func(a, b *Operation) int { return cmp.Compare(a.Invoke, b.Invoke) })
 	byReturn := slices.SortedStableFunc(slices.Values(list), func(a, b *Operation) int { return cmp.Compare(a.Return, b.Return) })
 	var latest *Operation
@@ -47,22 +48,22 @@ func afterOthers(list []*Operation, number func(*Operation) uint64, judge func(o
 			}
 		}
 		if latest != nil {
-			judge(o, latest)
+			visit(o, latest)
 		}
 	}
 }
 
-// changes reports whether an operation made its revision.
-func (o *Operation) changes() bool {
+// createdRevision reports whether the operation created its revision, and did not just read it.
+func (o *Operation) createdRevision() bool {
 	if o.Kind == Keys {
-		return o.Txn != nil && (o.Result == nil && o.Txn.writes() || o.Result != nil && o.wrote())
+		return o.Txn != nil && (o.Result == nil && o.Txn.mayWrite() || o.Result != nil && o.changedKeys())
 	}
 	return true
 }
 
-// wrote reports whether a transaction changed anything: it put a key, or deleted one that was there.
-func (o *Operation) wrote() bool {
-	for i, x := range o.Txn.chosen(o.Result.Succeeded) {
+// changedKeys reports whether a transaction put a key or deleted an existing key.
+func (o *Operation) changedKeys() bool {
+	for i, x := range o.Txn.executedOps(o.Result.Succeeded) {
 		if x.Action == Put || x.Action == Delete && i < len(o.Result.Results) && o.Result.Results[i].Deleted > 0 {
 			return true
 		}
@@ -70,17 +71,17 @@ func (o *Operation) wrote() bool {
 	return false
 }
 
-// seen has the revisions that operations had seen at each time.
-type seen struct {
-	returns []Time   // rising
-	highest []uint64 // of those that had returned by then
-	invokes []Time   // rising
-	lowest  []uint64 // of those that were invoked then or later
+// revisionTimeline bounds the cluster's revision at any time, using the revisions that operations observed.
+type revisionTimeline struct {
+	returns []Time   // Return times, in ascending order.
+	highest []uint64 // For each return time, the highest revision of the operations that had returned.
+	invokes []Time   // Invocation times, in ascending order.
+	lowest  []uint64 // For each invocation time, the lowest revision of the operations invoked then or later.
 }
 
-func readSeen(h *History) *seen {
-	list := h.dated()
-	s := &seen{}
+func newRevisionTimeline(h *History) *revisionTimeline {
+	list := h.operationsWithRevision()
+	s := &revisionTimeline{}
 	slices.SortFunc(list, func(a, b *Operation) int { return cmp.Compare(a.Return, b.Return) })
 	highest := uint64(0)
 	for _, o := range list {
@@ -100,8 +101,8 @@ func readSeen(h *History) *seen {
 	return s
 }
 
-// before is the highest revision that had been seen before a moment.
-func (s *seen) before(t Time) uint64 {
+// highestBefore returns the highest revision of the operations that returned before t.
+func (s *revisionTimeline) highestBefore(t Time) uint64 {
 	i, _ := slices.BinarySearch(s.returns, t)
 	if i == 0 {
 		return 0
@@ -109,8 +110,8 @@ func (s *seen) before(t Time) uint64 {
 	return s.highest[i-1]
 }
 
-// after is the lowest revision that an operation saw that was invoked after a moment.
-func (s *seen) after(t Time) uint64 {
+// lowestAfter returns the lowest revision of the operations that were invoked after t.
+func (s *revisionTimeline) lowestAfter(t Time) uint64 {
 	i := len(s.invokes)
 	if t != Forever {
 		i, _ = slices.BinarySearch(s.invokes, t+1)

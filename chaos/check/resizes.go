@@ -10,7 +10,7 @@ type Resize struct {
 	Invoke   Time
 	Return   Time
 	Outcome  Outcome
-	Revision uint64 // of the response, if the outcome is Done
+	Revision uint64 // The revision of the response, if the outcome is Done.
 }
 
 // resizesOf returns the resizes of a semaphore that may have taken effect, in order.
@@ -43,9 +43,9 @@ func (h *History) largestCapacityDuring(o *Operation, item Item) int {
 	return max(certain, possible)
 }
 
-// resizes checks that every record of a resized semaphore has the capacity of the last acknowledged resize, or that of a
-// resize with an unknown outcome. Before the first acknowledged resize, a capacity that a claim names is valid too.
-func resizes(h *History, r *reporter) {
+// checkResizes checks that every record of a resized semaphore has the capacity of the last acknowledged resize, or of a resize with
+// an unknown outcome. Before the first acknowledged resize, the capacity in a lock request is valid too.
+func checkResizes(h *History, r *reporter) {
 	named := map[Item]bool{}
 	for i := range h.Operations {
 		for _, x := range h.Operations[i].Claim {
@@ -57,7 +57,7 @@ func resizes(h *History, r *reporter) {
 	byName := map[string][]Resize{}
 	for i := range h.Audit {
 		c := &h.Audit[i]
-		if c.Space != OfLocks || c.Lock == nil || c.Lock.Mode != Permits || len(c.Lock.Holders) == 0 {
+		if c.Space != SpaceLocks || c.Lock == nil || c.Lock.Mode != Permits || len(c.Lock.Holders) == 0 {
 			continue
 		}
 		name, got := c.Record.Key, c.Lock.Capacity
@@ -74,8 +74,8 @@ func resizes(h *History, r *reporter) {
 			}
 			unknown = unknown || x.Outcome == Unknown && x.Capacity == got
 		}
-		if r.judge(resizedRecords); !valid && !unknown {
-			r.fail("revision %d: semaphore %q has a capacity of %d, which is not that of its last resize", c.Revision, name, got)
+		if r.countCase(resizedRecords); !valid && !unknown {
+			r.failf("revision %d: semaphore %q has a capacity of %d, which is not that of its last resize", c.Revision, name, got)
 		}
 	}
 }

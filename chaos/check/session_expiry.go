@@ -7,15 +7,15 @@ import (
 	"time"
 )
 
-// allowance is how much too early a session may end: reading the clock and recording takes time.
-const allowance = 5 * time.Millisecond
+// clockTolerance is how much too early a session may appear to end, because reading the clock and recording take time.
+const clockTolerance = 5 * time.Millisecond
 
-// neverEarly checks that no session expires while its client may rely on it. The time of an end is when the first watch
-// reported it, which is later than the end itself.
+// checkSessionExpiry checks that no session expires while its client may rely on the session. The end time is when a watch first
+// reported the end, which is later than the actual end.
 //
-// The end of a lock or of a lead shows that the session expired. A deleted key of a session shows that the session ended,
-// and not why: by then the client could not rely on the session, or had asked to close it.
-func neverEarly(h *History, r *reporter) {
+// The record of a lock or election shows that a session expired. A deleted key only shows that its session ended. In that case the
+// client must have stopped relying on the session, or have asked to close the session.
+func checkSessionExpiry(h *History, r *reporter) {
 	sessions := map[uint64]Session{}
 	for _, s := range h.Sessions {
 		known, again := sessions[s.ID]
@@ -27,54 +27,54 @@ func neverEarly(h *History, r *reporter) {
 		}
 		sessions[s.ID] = s
 	}
-	for _, e := range endings(h) {
+	for _, e := range reportedSessionEnds(h) {
 		s, known := sessions[e.session]
 		if !known {
 			continue
 		}
-		if e.why == goneWithSession {
-			r.judge(expiredKeys)
-			if e.at < s.Safe-allowance && (s.Closed == 0 || e.at < s.Closed-allowance) {
-				r.fail("session %d of %s (TTL %v) had ended with its keys by %v, its client could rely on it until %v, and had not closed it (%v)",
+		if e.reason == reasonKeyDeleted {
+			r.countCase(expiredKeys)
+			if e.at < s.Safe-clockTolerance && (s.Closed == 0 || e.at < s.Closed-clockTolerance) {
+				r.failf("session %d of %s (TTL %v) had ended with its keys by %v, its client could rely on it until %v, and had not closed it (%v)",
 					s.ID, s.Client, s.TTL, e.at, s.Safe, s.Closed)
 			}
 			continue
 		}
-		r.judge(map[Space]string{OfLocks: expiredLocks, OfElections: expiredLeaders}[e.of])
-		if e.at < s.Safe-allowance {
-			r.fail("session %d of %s (TTL %v) had expired by %v, and its client could rely on it until %v", s.ID, s.Client, s.TTL, e.at, s.Safe)
+		r.countCase(map[Space]string{SpaceLocks: expiredLocks, SpaceElections: expiredLeaders}[e.space])
+		if e.at < s.Safe-clockTolerance {
+			r.failf("session %d of %s (TTL %v) had expired by %v, and its client could rely on it until %v", s.ID, s.Client, s.TTL, e.at, s.Safe)
 		}
 	}
 }
 
-// goneWithSession is the reason of an end that only a deleted key shows.
-const goneWithSession = "gone"
+// reasonKeyDeleted is the reason of a session end that only a deleted key reveals.
+const reasonKeyDeleted = "gone"
 
-// ending is the end of a session, as a watch reported it for a lock, an election or a key of the session.
-type ending struct {
-	of      Space
+// sessionEnd is the end of a session, as a watch reported it for a lock, an election or a key of the session.
+type sessionEnd struct {
+	space   Space
 	session uint64
-	why     string
-	at      Time // it had ended by then
+	reason  string
+	at      Time // The session had ended by this time.
 }
 
-// endings are the ends of sessions, with the first report for each session and space.
-func endings(h *History) []ending {
+// reportedSessionEnds returns the first report of a session's end for each session and space.
+func reportedSessionEnds(h *History) []sessionEnd {
 	type name struct {
 		session uint64
 		of      Space
 	}
-	first := map[name]ending{}
-	add := func(e ending) {
-		n := name{e.session, e.of}
+	first := map[name]sessionEnd{}
+	add := func(e sessionEnd) {
+		n := name{e.session, e.space}
 		if was, again := first[n]; !again || e.at < was.at {
 			first[n] = e
 		}
 	}
-	gone := goneWithSessions(h)
+	gone := keysDeletedWithSession(h)
 	expired := func(t *Tenure, of Space, at Time) {
 		if t.Ended == "expired" {
-			add(ending{of, t.Session, t.Ended, at})
+			add(sessionEnd{of, t.Session, t.Ended, at})
 		}
 	}
 	for i := range h.Watches {
@@ -82,33 +82,33 @@ func endings(h *History) []ending {
 			for j := range d.Changes {
 				c := &d.Changes[j]
 				switch {
-				case c.Space == OfLocks && c.Lock != nil:
+				case c.Space == SpaceLocks && c.Lock != nil:
 					for k := range c.Lock.Ended {
-						expired(&c.Lock.Ended[k], OfLocks, d.At)
+						expired(&c.Lock.Ended[k], SpaceLocks, d.At)
 					}
-				case c.Space == OfElections && c.Election != nil && c.Election.Last != nil:
-					expired(c.Election.Last, OfElections, d.At)
-				case c.Space == OfKeys && c.Deleted:
-					if owner := gone[revised{c.Revision, c.Record.Key}]; owner != 0 {
-						add(ending{OfKeys, owner, goneWithSession, d.At})
+				case c.Space == SpaceElections && c.Election != nil && c.Election.Last != nil:
+					expired(c.Election.Last, SpaceElections, d.At)
+				case c.Space == SpaceKeys && c.Deleted:
+					if owner := gone[keyRevision{c.Revision, c.Record.Key}]; owner != 0 {
+						add(sessionEnd{SpaceKeys, owner, reasonKeyDeleted, d.At})
 					}
 				}
 			}
 		}
 	}
-	return slices.SortedFunc(maps.Values(first), func(a, b ending) int {
-		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.session, b.session), cmp.Compare(a.of, b.of))
+	return slices.SortedFunc(maps.Values(first), func(a, b sessionEnd) int {
+		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.session, b.session), cmp.Compare(a.space, b.space))
 	})
 }
 
-type revised struct {
+type keyRevision struct {
 	revision uint64
 	key      string
 }
 
-// goneWithSessions returns the owners of deleted keys, without those that a transaction has deleted or may have.
-func goneWithSessions(h *History) map[revised]uint64 {
-	done := map[revised]bool{}
+// keysDeletedWithSession returns the owner of each deleted key, except for keys that a transaction deleted or may have deleted.
+func keysDeletedWithSession(h *History) map[keyRevision]uint64 {
+	done := map[keyRevision]bool{}
 	var perhaps []KeyOp
 	for i := range h.Operations {
 		o := &h.Operations[i]
@@ -120,17 +120,17 @@ func goneWithSessions(h *History) map[revised]uint64 {
 				switch {
 				case x.Action != Delete:
 				case o.Outcome == Done && o.Revision != 0 && x.End == "":
-					done[revised{o.Revision, x.Key}] = true
+					done[keyRevision{o.Revision, x.Key}] = true
 				default:
 					perhaps = append(perhaps, x)
 				}
 			}
 		}
 	}
-	out, owner := map[revised]uint64{}, map[string]uint64{}
+	out, owner := map[keyRevision]uint64{}, map[string]uint64{}
 	for i := range h.Audit {
 		c := &h.Audit[i]
-		if c.Space != OfKeys {
+		if c.Space != SpaceKeys {
 			continue
 		}
 		key := c.Record.Key
@@ -140,10 +140,10 @@ func goneWithSessions(h *History) map[revised]uint64 {
 		}
 		was := owner[key]
 		delete(owner, key)
-		if was == 0 || done[revised{c.Revision, key}] || slices.ContainsFunc(perhaps, func(x KeyOp) bool { return within(key, x.Key, x.End) }) {
+		if was == 0 || done[keyRevision{c.Revision, key}] || slices.ContainsFunc(perhaps, func(x KeyOp) bool { return inRange(key, x.Key, x.End) }) {
 			continue
 		}
-		out[revised{c.Revision, key}] = was
+		out[keyRevision{c.Revision, key}] = was
 	}
 	return out
 }

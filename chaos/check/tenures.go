@@ -5,25 +5,24 @@ import (
 	"slices"
 )
 
-// tenure is one grant in the audit, from the revision that began it to the one
-// that ended it.
+// tenure is one grant in the audit, from its first revision to the revision that ended the grant.
 type tenure struct {
-	space   Space // OfLocks or OfElections
+	space   Space // SpaceLocks or SpaceElections.
 	token   uint64
 	session uint64
 	names   []string
-	item    map[string]Holder // by name, with the permits
+	item    map[string]Holder // The holder and its permits, by lock name.
 	mode    Mode
 	from    uint64
-	to      uint64 // 0: it has not ended
-	ended   string // why; empty: the audit does not have it
-	term    uint64 // of a leader
-	value   string // the first that it proclaimed
+	to      uint64 // Zero if the tenure has not ended.
+	ended   string // The reason for the end. Empty if the audit does not record the reason.
+	term    uint64 // The term of a leader.
+	value   string // The first value of a leader.
 }
 
-// fits says why holders may not hold a lock together, "" if they may. With shrunk, the holders are from before a resize, and
-// may exceed the capacity.
-func fits(l *Lock, shrunk bool) string {
+// describeHolderConflict explains why the holders cannot hold the lock together, or returns "". If shrunk is set, the holders predate
+// a resize and may exceed the capacity.
+func describeHolderConflict(l *Lock, shrunk bool) string {
 	switch l.Mode {
 	case Exclusive, "":
 		if len(l.Holders) > 1 {
@@ -47,50 +46,50 @@ func fits(l *Lock, shrunk bool) string {
 	return ""
 }
 
-// ledger has every tenure in the audit.
-type ledger struct {
+// tenureIndex holds every tenure in the audit.
+type tenureIndex struct {
 	byToken map[uint64]*tenure
-	byName  map[string][]*tenure // in the order of their beginning
-	list    []*tenure            // in the same order
+	byName  map[string][]*tenure // Each list is ordered by the start of the tenures.
+	list    []*tenure            // Ordered by the start of the tenures.
 }
 
-// readLedger makes the ledger, and reports contradictions with bad.
-func readLedger(h *History, bad func(format string, args ...any)) *ledger {
-	l := &ledger{byToken: map[uint64]*tenure{}, byName: map[string][]*tenure{}}
-	held := map[string]map[uint64]bool{} // by lock, the tokens of its holders
-	leads := map[string]uint64{}         // by election, the token of its leader
+// indexTenures extracts the tenures from the audit, and passes contradictions to fail.
+func indexTenures(h *History, fail func(format string, args ...any)) *tenureIndex {
+	l := &tenureIndex{byToken: map[uint64]*tenure{}, byName: map[string][]*tenure{}}
+	held := map[string]map[uint64]bool{} // The tokens of the holders, by lock.
+	leads := map[string]uint64{}         // The token of the leader, by election.
 	for i := range h.Audit {
 		c := &h.Audit[i]
 		name := c.Record.Key
 		switch {
-		case c.Space == OfLocks:
+		case c.Space == SpaceLocks:
 			now := map[uint64]bool{}
 			var lock Lock
 			if c.Lock != nil && !c.Deleted {
 				lock = *c.Lock
 			}
 			granted := slices.ContainsFunc(lock.Holders, func(x Holder) bool { return !held[name][x.Token] })
-			if why := fits(&lock, lock.Mode == Permits && !granted && h.mayBeResizedTo(name, lock.Capacity)); why != "" {
-				bad("revision %d: lock %q: %s", c.Revision, name, why)
+			if why := describeHolderConflict(&lock, lock.Mode == Permits && !granted && h.mayBeResizedTo(name, lock.Capacity)); why != "" {
+				fail("revision %d: lock %q: %s", c.Revision, name, why)
 			}
 			for _, x := range lock.Holders {
 				if now[x.Token] {
-					bad("revision %d: lock %q is held twice with token %d", c.Revision, name, x.Token)
+					fail("revision %d: lock %q is held twice with token %d", c.Revision, name, x.Token)
 				}
 				now[x.Token] = true
 				if held[name][x.Token] {
-					l.goesOn(c, name, x, bad)
+					l.checkHolderUnchanged(c, name, x, fail)
 				} else {
-					l.begin(c, name, x, lock.Mode, bad)
+					l.beginTenure(c, name, x, lock.Mode, fail)
 				}
 			}
 			for token := range held[name] {
 				if !now[token] {
-					l.end(token, c.Revision, reasonOf(lock.Ended, token))
+					l.endTenure(token, c.Revision, reasonOf(lock.Ended, token))
 				}
 			}
 			held[name] = now
-		case c.Space == OfElections:
+		case c.Space == SpaceElections:
 			var e Election
 			if c.Election != nil && !c.Deleted {
 				e = *c.Election
@@ -104,10 +103,10 @@ func readLedger(h *History, bad func(format string, args ...any)) *ledger {
 				if e.Last != nil && e.Last.Token == was {
 					why = e.Last.Ended
 				}
-				l.end(was, c.Revision, why)
+				l.endTenure(was, c.Revision, why)
 			}
 			if token != 0 && leads[name] != token {
-				l.begin(c, name, Holder{Session: e.Leader.Session, Token: token}, Exclusive, bad)
+				l.beginTenure(c, name, Holder{Session: e.Leader.Session, Token: token}, Exclusive, fail)
 				if t := l.byToken[token]; t != nil {
 					t.term, t.value = e.Term, e.Leader.Value
 				}
@@ -127,9 +126,8 @@ func reasonOf(ended []Tenure, token uint64) string {
 	return ""
 }
 
-// begin takes a holder that was none before. One grant may be of several locks,
-// all in one revision.
-func (l *ledger) begin(c *Change, name string, x Holder, mode Mode, bad func(string, ...any)) {
+// beginTenure records a new holder. One grant may cover several locks, which all change in the same revision.
+func (l *tenureIndex) beginTenure(c *Change, name string, x Holder, mode Mode, fail func(string, ...any)) {
 	if mode == "" {
 		mode = Exclusive
 	}
@@ -139,7 +137,7 @@ func (l *ledger) begin(c *Change, name string, x Holder, mode Mode, bad func(str
 		l.byToken[x.Token] = t
 		l.list = append(l.list, t)
 	} else if t.from != c.Revision || t.session != x.Session || t.space != c.Space {
-		bad("token %d was granted to session %d at revision %d, and again, of %q, to session %d at revision %d",
+		fail("token %d was granted to session %d at revision %d, and again, of %q, to session %d at revision %d",
 			x.Token, t.session, t.from, name, x.Session, c.Revision)
 		return
 	}
@@ -148,18 +146,18 @@ func (l *ledger) begin(c *Change, name string, x Holder, mode Mode, bad func(str
 	l.byName[name] = append(l.byName[name], t)
 }
 
-// goesOn takes a holder that was one before.
-func (l *ledger) goesOn(c *Change, name string, x Holder, bad func(string, ...any)) {
+// checkHolderUnchanged checks that an existing holder keeps its session and permits.
+func (l *tenureIndex) checkHolderUnchanged(c *Change, name string, x Holder, fail func(string, ...any)) {
 	t := l.byToken[x.Token]
 	if t == nil {
-		return // it was reported before
+		return // beginTenure has already reported the contradiction.
 	}
 	if was := t.item[name]; was != x {
-		bad("revision %d: the hold %+v of lock %q has become %+v", c.Revision, was, name, x)
+		fail("revision %d: the hold %+v of lock %q has become %+v", c.Revision, was, name, x)
 	}
 }
 
-func (l *ledger) end(token, revision uint64, why string) {
+func (l *tenureIndex) endTenure(token, revision uint64, why string) {
 	if t := l.byToken[token]; t != nil && t.to == 0 {
 		t.to = revision
 		if why != "" {
@@ -168,5 +166,5 @@ func (l *ledger) end(token, revision uint64, why string) {
 	}
 }
 
-// nothing is for readers of the ledger that leave its contradictions to another checker.
-func nothing(string, ...any) {}
+// ignoreFailure is the callback for callers of indexTenures that leave contradictions to checkTokens.
+func ignoreFailure(string, ...any) {}

@@ -6,56 +6,56 @@ import (
 	"slices"
 )
 
-// tokens judges the tokens in the audit and in answers.
-func tokens(h *History, r *reporter) {
-	// 1. In the audit they rise from revision to revision, also over the ends of
-	// locks and elections. Of one revision they are as many as grants.
-	l := readLedger(h, r.fail)
-	var highest, before uint64 // of all, and of the revisions before this one
+// checkTokens checks the fencing tokens in the audit and in responses.
+func checkTokens(h *History, r *reporter) {
+	//  1. In the audit, tokens rise from revision to revision, even after a lock or election was deleted. Each grant in a revision has
+	//     its own token.
+	l := indexTenures(h, r.failf)
+	var highest, before uint64 // The highest token overall, and the highest token of earlier revisions.
 	var rev uint64
 	for _, t := range l.list {
-		r.judge(tokensGranted)
+		r.countCase(tokensGranted)
 		if t.from != rev {
 			rev, before = t.from, highest
 		}
 		if t.token <= before {
-			r.fail("revision %d: token %d of %q was granted after token %d", t.from, t.token, t.names, before)
+			r.failf("revision %d: token %d of %q was granted after token %d", t.from, t.token, t.names, before)
 		}
 		highest = max(highest, t.token)
 	}
-	// 2. No token is answered twice, and the answers have the order of the audit.
+	//  2. No token is returned twice, and the responses have the same order as the audit.
 	var answered []*Operation
 	for i := range h.Operations {
-		if o := &h.Operations[i]; o.granted() {
+		if o := &h.Operations[i]; o.wasGranted() {
 			answered = append(answered, o)
 		}
 	}
 	slices.SortStableFunc(answered, func(a, b *Operation) int { return cmp.Compare(a.Token, b.Token) })
 	for i, o := range answered {
-		r.judge(tokensSeen)
+		r.countCase(tokensSeen)
 		if i == 0 {
 			continue
 		}
 		switch p := answered[i-1]; {
 		case p.Token == o.Token:
-			r.fail("token %d was granted twice: %v, %v", o.Token, p, o)
+			r.failf("token %d was granted twice: %v, %v", o.Token, p, o)
 		case p.Token < o.Token && o.Revision != 0 && p.Revision > o.Revision:
-			r.fail("the larger token has the smaller revision: %v, %v", p, o)
+			r.failf("the larger token has the smaller revision: %v, %v", p, o)
 		}
 	}
-	// 3. A grant that had returned before another claim was made has the smaller token.
-	afterOthers(answered, func(o *Operation) uint64 { return o.Token }, func(o, latest *Operation) {
-		r.judge(tokensInTime)
+	//  3. A grant that returned before another request was sent has the smaller token.
+	forEachSuccessor(answered, func(o *Operation) uint64 { return o.Token }, func(o, latest *Operation) {
+		r.countCase(orderedGrants)
 		if o.Token <= latest.Token {
-			r.fail("%v was invoked after %v had returned, and has no larger token", o, latest)
+			r.failf("%v was invoked after %v had returned, and has no larger token", o, latest)
 		}
 	})
-	keptTokens(h, answered, r)
+	checkCachedLockTokens(h, answered, r)
 }
 
-// keptTokens judges the tenures that clients have granted. Their tokens lie below that of the cell's next grant, and rise only
-// within their lock. answered are the grants of the cell, by token.
-func keptTokens(h *History, answered []*Operation, r *reporter) {
+// checkCachedLockTokens checks the tenures that clients granted from their lock caches. Such a token must lie below the token of the
+// cluster's next grant, and only has to rise within its lock. answered lists the cluster's grants, sorted by token.
+func checkCachedLockTokens(h *History, answered []*Operation, r *reporter) {
 	byName := map[string][]*Operation{}
 	for i := range h.Operations {
 		o := &h.Operations[i]
@@ -65,7 +65,7 @@ func keptTokens(h *History, answered []*Operation, r *reporter) {
 		byName[o.Claim[0].Name] = append(byName[o.Claim[0].Name], o)
 		next, _ := slices.BinarySearchFunc(answered, o.Grant+1, func(a *Operation, t uint64) int { return cmp.Compare(a.Token, t) })
 		if o.Token <= o.Grant || next < len(answered) && answered[next].Token <= o.Token {
-			r.fail("token %d is not of the block that begins with %d: %v", o.Token, o.Grant, o)
+			r.failf("token %d is not of the block that begins with %d: %v", o.Token, o.Grant, o)
 		}
 	}
 	for _, o := range answered {
@@ -76,16 +76,16 @@ func keptTokens(h *History, answered []*Operation, r *reporter) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		afterOthers(byName[name], func(o *Operation) uint64 { return o.Token }, func(o, latest *Operation) {
-			r.judge(tokensInTime)
+		forEachSuccessor(byName[name], func(o *Operation) uint64 { return o.Token }, func(o, latest *Operation) {
+			r.countCase(orderedGrants)
 			if o.Token <= latest.Token {
-				r.fail("%v was invoked after %v had returned, and has no larger token", o, latest)
+				r.failf("%v was invoked after %v had returned, and has no larger token", o, latest)
 			}
 		})
 	}
 }
 
-// granted reports whether an operation got a token.
-func (o *Operation) granted() bool {
+// wasGranted reports whether the operation received a token from the cluster.
+func (o *Operation) wasGranted() bool {
 	return o.Outcome == Done && (o.Kind == Acquire || o.Kind == Campaign)
 }

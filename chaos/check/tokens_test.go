@@ -2,8 +2,9 @@ package check
 
 import "testing"
 
-// TestTokensOfKeptLocks: tenures that a client grants are compared within their lock, and have tokens that no other grant has.
-func TestTokensOfKeptLocks(t *testing.T) {
+// TestTokensOfCachedLocks checks that tenures from a client's cache are ordered within their lock, and that no other grant has their
+// tokens.
+func TestTokensOfCachedLocks(t *testing.T) {
 	op := func(kind Kind, name string, at Time, token, grant uint64) Operation {
 		return Operation{Kind: kind, Outcome: Done, Session: 1, Claim: []Item{{Name: name}}, Invoke: at, Return: at + 1, Until: at + 5, Token: token, Grant: grant}
 	}
@@ -13,12 +14,12 @@ func TestTokensOfKeptLocks(t *testing.T) {
 		check func(*History, *reporter)
 		sound bool
 	}{
-		"below a grant of another lock": {[]Operation{op(Reuse, "a", 20, 11, 10)}, tokens, true},
-		"twice":                         {[]Operation{op(Reuse, "a", 20, 11, 10), op(Reuse, "a", 30, 11, 10)}, tokens, false},
-		"after the next grant":          {[]Operation{op(Acquire, "a", 20, 301, 0), op(Reuse, "a", 30, 11, 10)}, tokens, false},
-		"beyond its block":              {[]Operation{op(Reuse, "a", 20, 300, 10)}, tokens, false},
-		"one after the other":           {[]Operation{op(Reuse, "a", 20, 11, 10)}, beliefs, true},
-		"beside another tenure":         {[]Operation{op(Reuse, "a", 2, 11, 10)}, beliefs, false},
+		"below a grant of another lock": {[]Operation{op(Reuse, "a", 20, 11, 10)}, checkTokens, true},
+		"twice":                         {[]Operation{op(Reuse, "a", 20, 11, 10), op(Reuse, "a", 30, 11, 10)}, checkTokens, false},
+		"after the next grant":          {[]Operation{op(Acquire, "a", 20, 301, 0), op(Reuse, "a", 30, 11, 10)}, checkTokens, false},
+		"beyond its block":              {[]Operation{op(Reuse, "a", 20, 300, 10)}, checkTokens, false},
+		"one after the other":           {[]Operation{op(Reuse, "a", 20, 11, 10)}, checkMutualExclusion, true},
+		"beside another tenure":         {[]Operation{op(Reuse, "a", 2, 11, 10)}, checkMutualExclusion, false},
 	} {
 		found := Checker{check: tt.check}.Check(&History{Operations: append([]Operation{block, other}, tt.more...)})
 		if len(found) == 0 != tt.sound {

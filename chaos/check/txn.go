@@ -1,30 +1,29 @@
 package check
 
-// Txn is a transaction on keys: a single read, put or delete is one of one
-// operation.
+// Txn is a transaction on keys. A single read, put or delete is a transaction with one operation.
 type Txn struct {
 	If   []Compare
 	Then []KeyOp
 	Else []KeyOp
 }
 
-// Target is what of a key is compared.
+// Target is the attribute of a key that a Compare tests.
 type Target string
 
-// The targets.
+// These are the attributes that a Compare can test.
 const (
 	ValueOf   Target = "value"
 	VersionOf Target = "version"
 	CreateOf  Target = "create"
 	ModOf     Target = "mod"
 	OwnerOf   Target = "owner"
-	HeldLock  Target = "held" // Number is a current grant of the lock Key
+	HeldLock  Target = "held" // Tests whether Number is the token of a current holder of the lock Key.
 )
 
 // Compare is a condition on one key.
 type Compare struct {
 	Target Target
-	Is     string // =, !=, < or >; a lock has = (it is held) and !=
+	Is     string // The operator: =, !=, < or >. For a lock, = means held and != means not held.
 	Key    string
 	Value  string
 	Number uint64
@@ -33,7 +32,7 @@ type Compare struct {
 // Action is what a KeyOp does.
 type Action string
 
-// The actions.
+// These are the actions of a KeyOp.
 const (
 	Get    Action = "get"
 	Put    Action = "put"
@@ -43,36 +42,35 @@ const (
 // KeyOp is one operation of a transaction.
 type KeyOp struct {
 	Action   Action
-	Key, End string // as of a Watch; of Put, one key
-	Value    string // Put
-	Owner    uint64 // Put: the session whose end deletes the key
-	At       uint64 // Get: the revision to read at; 0: now
+	Key, End string // A range, as in Watch. Put uses only Key.
+	Value    string // The value to put.
+	Owner    uint64 // For Put, the session whose end deletes the key.
+	At       uint64 // For Get, the revision to read, or 0 for the current revision.
 }
 
-// Result answers a transaction.
+// Result is the response to a transaction.
 type Result struct {
 	Succeeded bool
 	Results   []KeyResult
 }
 
-// KeyResult answers a KeyOp: the records that were read, in the order of their
-// keys, or how many were deleted.
+// KeyResult is the result of a KeyOp: the records that were read, sorted by key, or the number of deleted keys.
 type KeyResult struct {
 	Records []Record
 	Deleted int
 }
 
-// within reports whether a key is in a range.
-func within(key, first, end string) bool {
+// inRange reports whether a key is in a range.
+func inRange(key, first, end string) bool {
 	if end == "" {
 		return key == first
 	}
 	return key >= first && (end == "\x00" || key < end)
 }
 
-func (t *Txn) writes() bool { return writes(t.Then) || writes(t.Else) }
+func (t *Txn) mayWrite() bool { return containsWrite(t.Then) || containsWrite(t.Else) }
 
-func writes(ops []KeyOp) bool {
+func containsWrite(ops []KeyOp) bool {
 	for i := range ops {
 		if ops[i].Action != Get {
 			return true
@@ -81,8 +79,8 @@ func writes(ops []KeyOp) bool {
 	return false
 }
 
-// chosen are the operations that were carried out.
-func (t *Txn) chosen(succeeded bool) []KeyOp {
+// executedOps returns the operations of the branch that the transaction executed.
+func (t *Txn) executedOps(succeeded bool) []KeyOp {
 	if succeeded {
 		return t.Then
 	}

@@ -6,15 +6,15 @@ import (
 	"sort"
 )
 
-// watches compares every delivery, also those of observers of elections, with the next changes in the audit. One comparison
-// covers what etcd's validators check: filter, order, uniqueness, atomic revisions, bookmarks, resuming, reliability,
-// previous version, and whether a put creates.
-func watches(h *History, r *reporter) {
+// checkWatches compares every delivery to a watch or an election observer with the next changes in the audit. This comparison covers
+// what etcd's validators check: filter, order, uniqueness, atomic revisions, bookmarks, resuming, reliability, previous version, and
+// whether a put creates.
+func checkWatches(h *History, r *reporter) {
 	if h.AuditFrom == 0 {
 		return
 	}
 	last := map[recordName]*Record{}
-	prevs := make([]*Record, len(h.Audit)) // what each change replaced
+	prevs := make([]*Record, len(h.Audit)) // The record that each change replaced.
 	for i := range h.Audit {
 		c := &h.Audit[i]
 		n := recordName{c.Space, c.Record.Key}
@@ -24,7 +24,7 @@ func watches(h *History, r *reporter) {
 		}
 	}
 	for i := range h.Watches {
-		h.follow(&h.Watches[i], prevs, r)
+		h.checkWatch(&h.Watches[i], prevs, r)
 	}
 }
 
@@ -33,14 +33,15 @@ type recordName struct {
 	key   string
 }
 
-// follow walks one watch and the audit side by side.
-func (h *History) follow(w *Watch, prevs []*Record, r *reporter) {
+// checkWatch compares the deliveries of one watch with the audit.
+func (h *History) checkWatch(w *Watch, prevs []*Record, r *reporter) {
 	seek := func(revision uint64) int {
 		return sort.Search(len(h.Audit), func(i int) bool { return h.Audit[i].Revision >= revision })
 	}
-	at, reached := seek(w.From), w.From-1 // the next change of the audit, and the revision up to which the watch has everything
-	wanted := func(c *Change) bool { return c.Space == w.Space && within(c.Record.Key, w.Key, w.End) }
-	skip := func() { // to the next change that is in the range
+	// The index of the next change in the audit, and the revision up to which the watch is complete.
+	at, reached := seek(w.From), w.From-1
+	wanted := func(c *Change) bool { return c.Space == w.Space && inRange(c.Record.Key, w.Key, w.End) }
+	skip := func() { // Advances to the next change in the watched range.
 		for at < len(h.Audit) && !wanted(&h.Audit[at]) {
 			at++
 		}
@@ -48,12 +49,12 @@ func (h *History) follow(w *Watch, prevs []*Record, r *reporter) {
 	for _, d := range w.Deliveries {
 		if d.Resumed != 0 {
 			skip()
-			r.judge(watchesResumed)
+			r.countCase(watchesResumed)
 			if missed := at < len(h.Audit) && h.Audit[at].Revision < d.Resumed; missed && !d.Compacted {
-				r.fail("watch %s resumed at revision %d without the change of revision %d", w.Name, d.Resumed, h.Audit[at].Revision)
+				r.failf("watch %s resumed at revision %d without the change of revision %d", w.Name, d.Resumed, h.Audit[at].Revision)
 			}
 			if d.Resumed <= reached {
-				r.fail("watch %s resumed at revision %d, and had everything up to revision %d", w.Name, d.Resumed, reached)
+				r.failf("watch %s resumed at revision %d, and had everything up to revision %d", w.Name, d.Resumed, reached)
 			}
 			at, reached = seek(d.Resumed), d.Resumed-1
 			continue
@@ -61,40 +62,40 @@ func (h *History) follow(w *Watch, prevs []*Record, r *reporter) {
 		for i := range d.Changes {
 			got := &d.Changes[i]
 			skip()
-			r.judge(changesSeen)
+			r.countCase(changesSeen)
 			if got.Prev != nil {
-				r.judge(prevsSeen)
+				r.countCase(prevsSeen)
 			}
 			switch {
 			case !wanted(got):
-				r.fail("watch %s of %s from %q to %q got %s %q", w.Name, w.Space, w.Key, w.End, got.Space, got.Record.Key)
+				r.failf("watch %s of %s from %q to %q got %s %q", w.Name, w.Space, w.Key, w.End, got.Space, got.Record.Key)
 				continue
 			case got.Revision > h.AuditTo:
-				continue // the audit ends before it
+				continue // The audit ends before this change.
 			case got.Revision <= reached:
-				r.fail("watch %s got revision %d after it had everything up to revision %d", w.Name, got.Revision, reached)
+				r.failf("watch %s got revision %d after it had everything up to revision %d", w.Name, got.Revision, reached)
 			case at == len(h.Audit):
-				r.fail("watch %s got %s %q at revision %d, which did not change it", w.Name, got.Space, got.Record.Key, got.Revision)
+				r.failf("watch %s got %s %q at revision %d, which did not change it", w.Name, got.Space, got.Record.Key, got.Revision)
 				return
 			case !sameChange(got, &h.Audit[at]):
-				r.fail("watch %s got %+v, and %+v was next", w.Name, *got, h.Audit[at])
+				r.failf("watch %s got %+v, and %+v was next", w.Name, *got, h.Audit[at])
 				return
 			case w.Prev && !samePrev(got.Prev, prevs[at]):
-				r.fail("watch %s: revision %d replaced %+v by its delivery, and %+v by the audit", w.Name, got.Revision, got.Prev, prevs[at])
+				r.failf("watch %s: revision %d replaced %+v by its delivery, and %+v by the audit", w.Name, got.Revision, got.Prev, prevs[at])
 			}
 			at++
 		}
 		if n := len(d.Changes); n > 0 {
 			skip()
 			if at < len(h.Audit) && h.Audit[at].Revision == d.Changes[n-1].Revision {
-				r.fail("watch %s got revision %d in parts", w.Name, h.Audit[at].Revision)
+				r.failf("watch %s got revision %d in parts", w.Name, h.Audit[at].Revision)
 			}
 			reached = max(reached, d.Changes[n-1].Revision)
 		}
 		if d.Revision != 0 {
 			skip()
 			if at < len(h.Audit) && h.Audit[at].Revision <= d.Revision {
-				r.fail("watch %s has everything up to revision %d by its delivery, without the change of revision %d", w.Name, d.Revision, h.Audit[at].Revision)
+				r.failf("watch %s has everything up to revision %d by its delivery, without the change of revision %d", w.Name, d.Revision, h.Audit[at].Revision)
 				at = seek(d.Revision + 1)
 			}
 			reached = max(reached, d.Revision)
@@ -102,7 +103,7 @@ func (h *History) follow(w *Watch, prevs []*Record, r *reporter) {
 	}
 	skip()
 	if at < len(h.Audit) && h.Audit[at].Revision <= w.Upto {
-		r.fail("watch %s waited until revision %d and has not got revision %d", w.Name, w.Upto, h.Audit[at].Revision)
+		r.failf("watch %s waited until revision %d and has not got revision %d", w.Name, w.Upto, h.Audit[at].Revision)
 	}
 }
 
@@ -113,7 +114,7 @@ func sameChange(a, b *Change) bool {
 	if a.Deleted {
 		return true
 	}
-	whole := a.Record.Version != 0 // an observer gets the leader without the record
+	whole := a.Record.Version != 0 // An observer receives the leader without the record.
 	if whole && a.Record != b.Record || !reflect.DeepEqual(a.Election, b.Election) || (a.Lock == nil) != (b.Lock == nil) {
 		return false
 	}

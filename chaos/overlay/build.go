@@ -14,42 +14,41 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
-// Source is what differs in one build. Paths are below the root of the module.
+// Source describes the changes to the source for one build. Paths are relative to the module root.
 type Source struct {
-	Module map[string]File   // files that change
-	Added  map[string]string // files that are added
-	Flags  []string          // further arguments of go build
+	Module map[string]File   // The files to modify.
+	Added  map[string]string // The contents of the files to add.
+	Flags  []string          // Additional arguments of go build.
 }
 
-// File is how a file changes.
+// File describes the changes to one file.
 type File struct {
-	Texts []Text
-	Add   string // at its end
+	Replacements []Replacement
+	Append       string // Text to append to the file.
 }
 
-// Text is a text that must be in a file, and what takes its place.
-type Text struct{ From, To string }
+// Replacement replaces the text From, which must occur in the file, with To.
+type Replacement struct{ From, To string }
 
-// apply gives the changed text of a file.
-func (f File) apply(original string) (string, error) {
+// applyTo returns the contents of the file at path original with the changes applied.
+func (f File) applyTo(original string) (string, error) {
 	b, err := os.ReadFile(original)
 	if err != nil {
 		return "", err
 	}
 	text := string(b)
-	for _, t := range f.Texts {
+	for _, t := range f.Replacements {
 		if !strings.Contains(text, t.From) {
 			return "", fmt.Errorf("%s has changed: %q is not in it", original, t.From)
 		}
 		text = strings.ReplaceAll(text, t.From, t.To)
 	}
-	return text + f.Add, nil
+	return text + f.Append, nil
 }
 
-// Build builds the main package in a folder, such as "./cmd/conch" below the
-// root of its module, with what the source changes.
+// Build builds a main package, such as "./cmd/conch" relative to root, with the changes in source. It writes the binary to program.
 func Build(ctx context.Context, root, main, program string, source Source) error {
-	work, err := os.MkdirTemp("", "conch-overlay-") // not where packages are looked for
+	work, err := os.MkdirTemp("", "conch-overlay-") // The directory is outside the module, so that go does not find packages there.
 	if err != nil {
 		return err
 	}
@@ -63,15 +62,14 @@ func Build(ctx context.Context, root, main, program string, source Source) error
 	}
 	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", program}, flags, []string{main})...)
 	cmd.Dir = root
-	if said, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("overlay: build %s: %w\n%s", main, err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("overlay: build %s: %w\n%s", main, err, output)
 	}
 	return nil
 }
 
-// Flags are what go build, test, vet and the like need to see a module, by its root,
-// with what the source changes. The changed files are in the folder work, which stays
-// until the command has ended.
+// Flags returns the flags that make go build, go test or go vet see the module at root with the changes in s. It writes the changed
+// files to the directory work, which must exist until the go command has finished.
 func Flags(root, work string, s Source) ([]string, error) {
 	testcache.Disable()
 	root, err := filepath.Abs(root)
@@ -83,7 +81,7 @@ func Flags(root, work string, s Source) ([]string, error) {
 		texts = map[string]string{}
 	}
 	for name, f := range s.Module {
-		if texts[name], err = f.apply(filepath.Join(root, name)); err != nil {
+		if texts[name], err = f.applyTo(filepath.Join(root, name)); err != nil {
 			return nil, fmt.Errorf("overlay: %w", err)
 		}
 	}
@@ -102,12 +100,12 @@ func Flags(root, work string, s Source) ([]string, error) {
 	return append(slices.Clone(s.Flags), "-overlay", file), os.WriteFile(file, overlay, 0o644)
 }
 
-// Root is the folder of the module that Conch is built from.
+// Root returns the root directory of the Conch module.
 func Root(ctx context.Context) (string, error) {
 	testcache.Disable()
 	root, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/conch-lock/conch").Output()
 	if err != nil {
-		return "", fmt.Errorf("overlay: where the source of conch is: %w", err)
+		return "", fmt.Errorf("overlay: find the Conch module: %w", err)
 	}
 	return strings.TrimSpace(string(root)), nil
 }

@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// TestBuild: files of a module change for one build, in the order that is asked
-// for, and what is not there is not taken for changed.
+// TestBuild checks that replacements apply in order for one build, and that a missing text is an error.
 func TestBuild(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
@@ -24,7 +23,7 @@ func TestBuild(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "hello")
 	greeting := func(from, to string) Source {
 		return Source{
-			Module: map[string]File{"greeting.go": {Texts: []Text{{from, to}}, Add: "\nconst late = true\n"}},
+			Module: map[string]File{"greeting.go": {Replacements: []Replacement{{from, to}}, Append: "\nconst late = true\n"}},
 			Added: map[string]string{
 				"added.go":        "package main\n\nimport \"hello/far/away\"\n\nfunc init() { println(\"added\", late, away.Far) }\n",
 				"far/away/far.go": "package away\n\nconst Far = 7\n",
@@ -34,8 +33,8 @@ func TestBuild(t *testing.T) {
 	if err := Build(t.Context(), root, ".", program, greeting("morning", "night")); err != nil {
 		t.Fatal(err)
 	}
-	if said, err := exec.Command(program).CombinedOutput(); err != nil || string(said) != "added true 7\ngood night\n" {
-		t.Errorf("it says %q, %v", said, err)
+	if output, err := exec.Command(program).CombinedOutput(); err != nil || string(output) != "added true 7\ngood night\n" {
+		t.Errorf("it says %q, %v", output, err)
 	}
 	flags, err := Flags(root, t.TempDir(), greeting("morning", "night"))
 	if err != nil {
@@ -43,8 +42,8 @@ func TestBuild(t *testing.T) {
 	}
 	cmd := exec.Command("go", slices.Concat([]string{"run"}, flags, []string{"."})...)
 	cmd.Dir = root
-	if said, err := cmd.CombinedOutput(); err != nil || string(said) != "added true 7\ngood night\n" {
-		t.Errorf("with the flags alone it says %q, %v", said, err)
+	if output, err := cmd.CombinedOutput(); err != nil || string(output) != "added true 7\ngood night\n" {
+		t.Errorf("with the flags alone it says %q, %v", output, err)
 	}
 	for what, c := range map[string]struct {
 		source Source
@@ -63,14 +62,14 @@ func TestBuild(t *testing.T) {
 	}
 }
 
-// TestFailingSync: it fits the source as it is.
+// TestFailingSync checks that the replacements of FailingSync match the current source.
 func TestFailingSync(t *testing.T) {
 	root, err := Root(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, f := range FailingSync().Module {
-		if _, err := f.apply(filepath.Join(root, name)); err != nil {
+		if _, err := f.applyTo(filepath.Join(root, name)); err != nil {
 			t.Error(err)
 		}
 	}

@@ -1,31 +1,29 @@
 package overlay
 
-// SyncVariable names the environment variable with the path of the order: a file
-// that, while it is there, has the next sync of a file of the log fail, and is
-// gone when that was done.
+// SyncVariable names the environment variable with the path of a trigger file. If the file exists, the next sync of the Raft log fails
+// and the file is removed.
 const SyncVariable = "CONCH_CHAOS_SYNC"
 
-// FailingSync has a sync of the log fail once when it is ordered, and then work
-// again, as disks do that have lost a write. Fail-stop is what must come of it:
-// the kernel reports such an error once, and what was not written stays so.
+// FailingSync returns the changes that make one sync of the Raft log fail on request. Later syncs succeed, as on a disk that has lost
+// a write. The node must stop, because the kernel reports such an error only once and does not retry the write.
 func FailingSync() Source {
 	return Source{Module: map[string]File{
-		"raftnode/disk/osfile.go": {Texts: []Text{{
+		"raftnode/disk/osfile.go": {Replacements: []Replacement{{
 			From: "	if err := f.raw.Control(f.sync); err != nil {\n",
 			To:   "	if chaosFails(f.Name()) {\n		return chaosError(f.Name())\n	}\n	if err := f.raw.Control(f.sync); err != nil {\n",
-		}, { // what was not written stays in the page cache
+		}, { // The data that did not reach the disk stays in the page cache.
 			From: "	if done, err := f.direct.write(f, p, off); done || err != nil {\n",
 			To:   "	if chaosFails(f.Name()) {\n		_, _ = f.WriteAt(p, off)\n		return chaosError(f.Name())\n	}\n	if done, err := f.direct.write(f, p, off); done || err != nil {\n",
-		}}, Add: `
+		}}, Append: `
 func chaosError(name string) error {
 	return &fs.PathError{Op: "sync", Path: name, Err: syscall.EIO}
 }
 
-var chaosOrder = os.Getenv("` + SyncVariable + `")
+var chaosTrigger = os.Getenv("` + SyncVariable + `")
 
-// chaosFails takes the order when there is one.
+// chaosFails reports whether this sync must fail, and consumes the trigger file.
 func chaosFails(name string) bool {
-	return chaosOrder != "" && len(name) > 4 && name[len(name)-4:] == ".wal" && os.Remove(chaosOrder) == nil
+	return chaosTrigger != "" && len(name) > 4 && name[len(name)-4:] == ".wal" && os.Remove(chaosTrigger) == nil
 }
 `},
 	}}

@@ -12,11 +12,12 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// working is how many seeds of one kind of work a bug may survive; those with damaged files are some seven times each.
-const working = 150
+// maxWorkloadSeeds is how many seeds of a specific workload a bug may survive. A seed with corrupt files takes about seven times as
+// long as other seeds.
+const maxWorkloadSeeds = 150
 
-// build builds a command or the tests of a package with all bugs in it.
-func (r *runner) build(args ...string) error {
+// buildWithBugs builds a command or the tests of a package with bugs.diff applied.
+func (r *runner) buildWithBugs(args ...string) error {
 	testcache.Disable()
 	cmd := exec.Command("go", slices.Concat(args[:1], r.flags, args[1:])...)
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -25,46 +26,46 @@ func (r *runner) build(args ...string) error {
 	return nil
 }
 
-// simulation runs seeds, in which clients do certain work or anything.
-func (r *runner) simulation(work string) (*layer, error) {
+// buildSimulationLayer builds the layer that runs seeds of the simulation. If work is empty, each seed picks its own workload.
+func (r *runner) buildSimulationLayer(work string) (*layer, error) {
 	l := &layer{
-		name: "simulation", program: filepath.Join(r.bin, "chaos"), limit: 20 * time.Minute,
-		args:   []string{"sim", "-seeds", fmt.Sprint(r.seeds), "-graveyard=false", "-released=false"},
-		enough: violation, // it would go on and make the run smaller
+		name: "simulation", program: filepath.Join(r.binDir, "chaos"), timeout: 20 * time.Minute,
+		args:        []string{"sim", "-seeds", fmt.Sprint(r.seeds), "-graveyard=false", "-released=false"},
+		stopPattern: violationLine, // Stop before the simulation shrinks the run.
 	}
 	if work != "" {
-		l.name, l.args[2] = work, fmt.Sprint(min(r.seeds, working))
+		l.name, l.args[2] = work, fmt.Sprint(min(r.seeds, maxWorkloadSeeds))
 		l.args = append(l.args, "-work", work)
 	}
-	return l, r.build("build", "-o", l.program, "./chaos")
+	return l, r.buildWithBugs("build", "-o", l.program, "./chaos")
 }
 
-// wider is the layer beside the plain simulation that has what a package is about; nil: there is none.
-func (r *runner) wider(p *pkg) (name string, build func() (*layer, error)) {
-	if path := p.path(); path == "raftnode/wal" || path == "raftnode/snapshot" {
-		return "damage", r.damage
+// extraLayer returns an additional simulation layer that exercises package p. The build function is nil if there is no such layer.
+func (r *runner) extraLayer(p *goPackage) (name string, build func() (*layer, error)) {
+	if path := p.relativePath(); path == "raftnode/wal" || path == "raftnode/snapshot" {
+		return "damage", r.buildCorruptionLayer
 	}
 	return "", nil
 }
 
-// damage runs seeds of the simulation in which files are damaged.
-func (r *runner) damage() (*layer, error) {
-	l, err := r.simulation("damaged")
+// buildCorruptionLayer builds the layer that runs the simulation with corrupt files.
+func (r *runner) buildCorruptionLayer() (*layer, error) {
+	l, err := r.buildSimulationLayer("damaged")
 	l.name = "damage"
 	return l, err
 }
 
-// tests runs the tests of a package. Those with generated inputs get a fixed seed.
-func (r *runner) tests(p *pkg) (*layer, error) {
+// buildTestLayer builds the layer that runs the tests of a package. Property-based tests get a fixed seed.
+func (r *runner) buildTestLayer(p *goPackage) (*layer, error) {
 	l := &layer{
-		name: p.path(), dir: p.Dir, program: filepath.Join(r.bin, strings.ReplaceAll(p.path(), "/", "-")+".test"), limit: 10 * time.Minute,
+		name: p.relativePath(), dir: p.Dir, program: filepath.Join(r.binDir, strings.ReplaceAll(p.relativePath(), "/", "-")+".test"), timeout: 10 * time.Minute,
 		args: []string{"-test.failfast", "-test.timeout", "5m"},
 	}
 	if r.tier == tier.Quick {
 		l.args = append(l.args, "-test.short")
 	}
-	if p.tests("pgregory.net/rapid") {
+	if p.testsImport("pgregory.net/rapid") {
 		l.args = append(l.args, "-rapid.seed", "1", "-rapid.nofailfile", "-rapid.shrinktime", "1s")
 	}
-	return l, r.build("test", "-c", "-o", l.program, p.ImportPath)
+	return l, r.buildWithBugs("test", "-c", "-o", l.program, p.ImportPath)
 }

@@ -17,30 +17,30 @@ import (
 // module is the path of this module, and of its root package.
 const module = "github.com/conch-lock/conch"
 
-// pkg is what is to be known of a package of this module.
-type pkg struct {
+// goPackage is the output of go list for a package of this module.
+type goPackage struct {
 	ImportPath, Dir                    string
 	GoFiles                            []string
 	Imports, TestImports, XTestImports []string
 	TestGoFiles, XTestGoFiles          []string
 }
 
-// path is the package's path below the module.
-func (p *pkg) path() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
+// relativePath returns the package's path relative to the module.
+func (p *goPackage) relativePath() string { return strings.TrimPrefix(p.ImportPath, module+"/") }
 
-// hasTests says whether there is anything to run.
-func (p *pkg) hasTests() bool { return len(p.TestGoFiles)+len(p.XTestGoFiles) > 0 }
+// hasTests reports whether the package has test files.
+func (p *goPackage) hasTests() bool { return len(p.TestGoFiles)+len(p.XTestGoFiles) > 0 }
 
-// imports says whether the package's code, not its tests, imports another.
-func (p *pkg) imports(path string) bool { return slices.Contains(p.Imports, path) }
+// importsPackage reports whether the package's non-test code imports path.
+func (p *goPackage) importsPackage(path string) bool { return slices.Contains(p.Imports, path) }
 
-// tests says whether the package's tests import another.
-func (p *pkg) tests(path string) bool {
+// testsImport reports whether the package's tests import path.
+func (p *goPackage) testsImport(path string) bool {
 	return slices.Contains(p.TestImports, path) || slices.Contains(p.XTestImports, path)
 }
 
-// packages lists those of this module, those before that others import.
-func packages() ([]*pkg, error) {
+// listPackages returns the packages of this module, with each package before its importers.
+func listPackages() ([]*goPackage, error) {
 	testcache.Disable()
 	cmd := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,Imports,TestImports,XTestImports,TestGoFiles,XTestGoFiles", "./...")
 	cmd.Stderr = os.Stderr
@@ -48,9 +48,9 @@ func packages() ([]*pkg, error) {
 	if err != nil {
 		return nil, fmt.Errorf("go list: %w", err)
 	}
-	var all []*pkg
+	var all []*goPackage
 	for dec := json.NewDecoder(bytes.NewReader(out)); ; {
-		p := &pkg{}
+		p := &goPackage{}
 		if err := dec.Decode(p); errors.Is(err, io.EOF) {
 			return all, nil
 		} else if err != nil {
@@ -62,17 +62,17 @@ func packages() ([]*pkg, error) {
 	}
 }
 
-// packageAt finds a package by its path below the module.
-func packageAt(all []*pkg, path string) *pkg {
-	return all[slices.IndexFunc(all, func(p *pkg) bool { return p.path() == path })]
+// packageAt returns the package with a path relative to the module.
+func packageAt(all []*goPackage, path string) *goPackage {
+	return all[slices.IndexFunc(all, func(p *goPackage) bool { return p.relativePath() == path })]
 }
 
-// leaning lists the packages whose code leans on p, the nearest first.
-func leaning(all []*pkg, p *pkg) []*pkg {
-	found := []*pkg{p}
+// transitiveImporters returns the packages whose code depends on p, with the closest importers first.
+func transitiveImporters(all []*goPackage, p *goPackage) []*goPackage {
+	found := []*goPackage{p}
 	for i := 0; i < len(found); i++ {
 		for _, q := range all {
-			if q.imports(found[i].ImportPath) && !slices.Contains(found, q) {
+			if q.importsPackage(found[i].ImportPath) && !slices.Contains(found, q) {
 				found = append(found, q)
 			}
 		}

@@ -11,30 +11,29 @@ import (
 	"github.com/conch-lock/conch/chaos/planted/bug"
 )
 
-// bugsDiff puts all bugs into the source, each behind bug.On. A change that does not
-// fit the source any more is found by a test: mend the hunk, or make the file anew
-// from a tree with the bugs in it (git diff -U2), without the imports of bug.
+// bugsDiff inserts all bugs into the source, each guarded by bug.On. A test fails if a hunk no longer applies. In that case, repair
+// the hunk, or regenerate the file with git diff -U2 from a tree that has the bugs, without the imports of package bug.
 //
 //go:embed bugs.diff
 var bugsDiff string
 
-// importBug adds the import of package bug to a file, which need not have other imports.
-func importBug(file string) overlay.Text {
+// importBug returns the replacement that adds the import of package bug to a file, even if the file has no other imports.
+func importBug(file string) overlay.Replacement {
 	clause := "package " + path.Base(path.Dir(file)) + "\n"
-	return overlay.Text{From: clause, To: clause + "\nimport \"github.com/conch-lock/conch/chaos/planted/bug\"\n"}
+	return overlay.Replacement{From: clause, To: clause + "\nimport \"github.com/conch-lock/conch/chaos/planted/bug\"\n"}
 }
 
-// bugs is the source with all of them, for one build.
-func bugs() (overlay.Source, error) {
+// parseBugsDiff converts bugs.diff to the source changes for one build.
+func parseBugsDiff() (overlay.Source, error) {
 	s := overlay.Source{Module: map[string]overlay.File{}}
 	file, from, to := "", "", ""
 	hunk := func() {
 		if from != "" || to != "" {
 			f := s.Module[file]
-			if f.Texts == nil {
-				f.Texts = []overlay.Text{importBug(file)}
+			if f.Replacements == nil {
+				f.Replacements = []overlay.Replacement{importBug(file)}
 			}
-			f.Texts = append(f.Texts, overlay.Text{From: from, To: to})
+			f.Replacements = append(f.Replacements, overlay.Replacement{From: from, To: to})
 			s.Module[file] = f
 		}
 		from, to = "", ""
@@ -58,7 +57,7 @@ func bugs() (overlay.Source, error) {
 		case kind == "+":
 			to += rest + "\n"
 		default:
-			return s, fmt.Errorf("bugs.diff:%d: %q is no line of a diff", i+1, line)
+			return s, fmt.Errorf("bugs.diff:%d: %q is not a valid diff line", i+1, line)
 		}
 	}
 	hunk()
@@ -67,22 +66,22 @@ func bugs() (overlay.Source, error) {
 
 var useOfBug = regexp.MustCompile(`bug\.On\(bug\.(\w+)\)`)
 
-// places finds the package in which each bug stands, by its path below the module.
-func places(s overlay.Source) (map[bug.Bug]string, error) {
+// locateBugs returns the package that contains each bug, as a path relative to the module.
+func locateBugs(s overlay.Source) (map[bug.Bug]string, error) {
 	byName := map[string]bug.Bug{}
 	for _, b := range bug.All() {
 		byName[strings.ReplaceAll(b.String(), "-", "")] = b
 	}
 	at := map[bug.Bug]string{}
 	for file, f := range s.Module {
-		for _, t := range f.Texts {
+		for _, t := range f.Replacements {
 			for _, use := range useOfBug.FindAllStringSubmatch(t.To, -1) {
 				b, ok := byName[strings.ToLower(use[1])]
 				if !ok {
 					return nil, fmt.Errorf("bugs.diff: %s: there is no bug %s", file, use[1])
 				}
 				if at[b] != "" {
-					return nil, fmt.Errorf("bugs.diff: %s stands in %s and in %s: once is allowed", b, at[b], path.Dir(file))
+					return nil, fmt.Errorf("bugs.diff: %s occurs in %s and in %s, but must occur only once", b, at[b], path.Dir(file))
 				}
 				at[b] = path.Dir(file)
 			}
@@ -90,7 +89,7 @@ func places(s overlay.Source) (map[bug.Bug]string, error) {
 	}
 	for _, b := range bug.All() {
 		if at[b] == "" {
-			return nil, fmt.Errorf("bugs.diff: %s stands nowhere", b)
+			return nil, fmt.Errorf("bugs.diff: %s has no hunk", b)
 		}
 	}
 	return at, nil

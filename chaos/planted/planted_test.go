@@ -12,16 +12,16 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestHandful switches on some bugs that the simulation finds at once.
+// TestHandful enables a few bugs that the simulation finds immediately.
 func TestHandful(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the simulation with the bugs in it")
 	t.Chdir("../..")
 	var out bytes.Buffer
-	r := &runner{bin: t.TempDir(), seeds: 20, alone: true, tier: tier.Full, out: &out, layers: map[string]*layer{}}
-	if err := r.plant(t.Context()); err != nil {
+	r := &runner{binDir: t.TempDir(), seeds: 20, simulationOnly: true, tier: tier.Full, out: &out, layers: map[string]*layer{}}
+	if err := r.prepareBuild(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	results, err := r.all(t.Context(), []bug.Bug{
+	results, err := r.searchForBugs(t.Context(), []bug.Bug{
 		bug.LogNotSynced, bug.ExpiresEarly, bug.TokensAgain, bug.SharedBesideExclusive, bug.TermNotCounted,
 	})
 	if err != nil {
@@ -30,13 +30,13 @@ func TestHandful(t *testing.T) {
 	t.Logf("\n%s", out.Bytes())
 	for _, res := range results {
 		if res.simulation == nil {
-			t.Errorf("%d seeds do not find %s: %s", r.seeds, res.bug, res.bug.Breaks())
+			t.Errorf("%d seeds do not find %s: %s", r.seeds, res.bug, res.bug.Description())
 		}
 	}
 }
 
-// TestHowOf: what failed is read from what a layer prints.
-func TestHowOf(t *testing.T) {
+// TestFailureName checks that the failed seed or test is extracted from a layer's output.
+func TestFailureName(t *testing.T) {
 	for _, c := range []struct{ out, want string }{
 		{"VIOLATION: seed 12, at 3s: two leaders\nreplay: …\n", "seed 12"},
 		{"=== RUN   TestA\n    a_test.go:3: no\n    --- FAIL: TestA/b (0.00s)\n--- FAIL: TestA (0.00s)\n", "TestA/b"},
@@ -46,7 +46,7 @@ func TestHowOf(t *testing.T) {
 		{"fatal error: all goroutines are asleep\n", "panic"},
 		{"ok\n", ""},
 	} {
-		if got := howOf([]byte(c.out)); got != c.want {
+		if got := failureName([]byte(c.out)); got != c.want {
 			t.Errorf("%q: got %q, want %q", c.out, got, c.want)
 		}
 	}
@@ -55,11 +55,11 @@ func TestHowOf(t *testing.T) {
 func TestBugsCompile(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds every package with the bugs in it")
 	t.Chdir("../..")
-	r := &runner{bin: t.TempDir()}
-	if err := r.plant(t.Context()); err != nil {
+	r := &runner{binDir: t.TempDir()}
+	if err := r.prepareBuild(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.build("build", "./..."); err != nil {
+	if err := r.buildWithBugs("build", "./..."); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -67,21 +67,21 @@ func TestBugsCompile(t *testing.T) {
 // TestPlaces checks that every bug fits the source, and that the importers of its package are found, the nearest first.
 func TestPlaces(t *testing.T) {
 	t.Chdir("../..")
-	r := &runner{bin: t.TempDir()}
-	if err := r.plant(t.Context()); err != nil {
+	r := &runner{binDir: t.TempDir()}
+	if err := r.prepareBuild(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if at := r.places[bug.ExpiresEarly]; at != "sessions" {
+	if at := r.bugPackages[bug.ExpiresEarly]; at != "sessions" {
 		t.Errorf("%s stands in %s", bug.ExpiresEarly, at)
 	}
 	var names []string
-	for _, p := range leaning(r.packages, packageAt(r.packages, "sessions")) {
-		names = append(names, p.path())
+	for _, p := range transitiveImporters(r.packages, packageAt(r.packages, "sessions")) {
+		names = append(names, p.relativePath())
 	}
 	for b, want := range map[bug.Bug]string{
 		bug.FrameUnchecked: "damage", bug.SkippedAtLag: "", bug.FenceOpen: "",
 	} {
-		if name, _ := r.wider(packageAt(r.packages, r.places[b])); name != want {
+		if name, _ := r.extraLayer(packageAt(r.packages, r.bugPackages[b])); name != want {
 			t.Errorf("%s meets %q beside the simulation, want %q", b, name, want)
 		}
 	}
@@ -90,7 +90,7 @@ func TestPlaces(t *testing.T) {
 	}
 }
 
-// A layer that also fails without the bug has found nothing.
+// TestFindingNeedsTheBug checks that a layer that also fails without the bug has found nothing.
 func TestFindingNeedsTheBug(t *testing.T) {
 	const bugged = `[ -z "$` + bug.Environment + `" ] && exit 0; `
 	for script, want := range map[string]string{
@@ -101,8 +101,8 @@ func TestFindingNeedsTheBug(t *testing.T) {
 		`echo "panic: x"; exit 1`:                                      "fails without any bug",
 		`[ "$0" = -test.skip ] || { echo "--- FAIL: TestA"; exit 1; }`: "–",
 	} {
-		l := &layer{name: "script", program: "sh", args: []string{"-c", script}, limit: time.Hour}
-		if f, err := l.find(t.Context(), bug.LogNotSynced); !strings.Contains(fmt.Sprint(f, err), want) {
+		l := &layer{name: "script", program: "sh", args: []string{"-c", script}, timeout: time.Hour}
+		if f, err := l.findBug(t.Context(), bug.LogNotSynced); !strings.Contains(fmt.Sprint(f, err), want) {
 			t.Errorf("%s: %v, %v, want %s", script, f, err, want)
 		}
 	}

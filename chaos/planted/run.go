@@ -11,62 +11,62 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// runner goes through the bugs.
+// runner enables the bugs one by one, and runs the layers that may find each bug.
 type runner struct {
-	bin   string    // where programs are built
-	seeds int       // of the simulation, for each bug
-	first bool      // the first finding is enough
-	alone bool      // the simulation runs alone
-	tier  tier.Tier // below the full tier, only the tests of this tier run, and no further seeds of the simulation
-	out   io.Writer
+	binDir         string    // The directory for the built programs.
+	seeds          int       // The number of simulation seeds for each bug.
+	stopAtFirst    bool      // Stop at the first finding for each bug.
+	simulationOnly bool      // Run no package tests.
+	tier           tier.Tier // Below the full tier, only the tests of this tier run, without additional seeds of the simulation.
+	out            io.Writer
 
-	flags    []string // that put the bugs into a build
-	packages []*pkg
-	places   map[bug.Bug]string // paths of packages
-	layers   map[string]*layer
+	flags       []string // The go build flags that apply bugs.diff.
+	packages    []*goPackage
+	bugPackages map[bug.Bug]string // The package path of each bug.
+	layers      map[string]*layer
 }
 
-// plant finds out what stands where, and has builds put the bugs in.
-func (r *runner) plant(ctx context.Context) error {
-	source, err := bugs()
+// prepareBuild locates the bugs, lists the packages, and sets the build flags that apply bugs.diff.
+func (r *runner) prepareBuild(ctx context.Context) error {
+	source, err := parseBugsDiff()
 	if err != nil {
 		return err
 	}
-	if r.places, err = places(source); err != nil {
+	if r.bugPackages, err = locateBugs(source); err != nil {
 		return err
 	}
-	if r.packages, err = packages(); err != nil {
+	if r.packages, err = listPackages(); err != nil {
 		return err
 	}
 	root, err := overlay.Root(ctx)
 	if err != nil {
 		return err
 	}
-	r.flags, err = overlay.Flags(root, r.bin, source)
+	r.flags, err = overlay.Flags(root, r.binDir, source)
 	return err
 }
 
-// result is what became of a bug.
-type result struct {
+// bugResult records which layers found a bug.
+type bugResult struct {
 	bug        bug.Bug
 	simulation *finding
-	met        bool     // another layer ran that has whole cells
-	wider      *finding // by that
+	ranExtra   bool     // The extra simulation layer was run.
+	extra      *finding // The finding of the extra simulation layer.
 	tests      *finding
 }
 
-func (r *result) survived() bool { return r.simulation == nil && r.wider == nil && r.tests == nil }
+func (r *bugResult) survived() bool { return r.simulation == nil && r.extra == nil && r.tests == nil }
 
-// inWider is how what became of it in that layer is printed.
-func (r *result) inWider() string {
-	if !r.met {
+// formatExtra formats the finding of the extra simulation layer, or returns "" if that layer was not run.
+func (r *bugResult) formatExtra() string {
+	if !r.ranExtra {
 		return ""
 	}
-	return r.wider.String()
+	return r.extra.String()
 }
 
-// layer builds a layer once, and runs it with a bug.
-func (r *runner) layer(ctx context.Context, b bug.Bug, name string, build func() (*layer, error)) (*finding, error) {
+// runLayer runs a layer with a bug enabled. The layer is built on first use.
+func (r *runner) runLayer(ctx context.Context, b bug.Bug, name string, build func() (*layer, error)) (*finding, error) {
 	if r.layers[name] == nil {
 		l, err := build()
 		if err != nil {
@@ -74,34 +74,35 @@ func (r *runner) layer(ctx context.Context, b bug.Bug, name string, build func()
 		}
 		r.layers[name] = l
 	}
-	return r.layers[name].find(ctx, b)
+	return r.layers[name].findBug(ctx, b)
 }
 
-// hunt runs what may find a bug, the quickest first.
-func (r *runner) hunt(ctx context.Context, b bug.Bug) (res *result, err error) {
-	res = &result{bug: b}
-	wanted := func() bool { return err == nil && (res.survived() || !r.first) }
-	test := func(p *pkg) {
-		if !r.alone && p.hasTests() {
-			res.tests, err = r.layer(ctx, b, p.path(), func() (*layer, error) { return r.tests(p) })
+// searchForBug runs the layers that may find a bug, starting with the fastest layer.
+func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, err error) {
+	res = &bugResult{bug: b}
+	wanted := func() bool { return err == nil && (res.survived() || !r.stopAtFirst) }
+	test := func(p *goPackage) {
+		if !r.simulationOnly && p.hasTests() {
+			res.tests, err = r.runLayer(ctx, b, p.relativePath(), func() (*layer, error) { return r.buildTestLayer(p) })
 		}
 	}
-	home := packageAt(r.packages, r.places[b])
-	others := leaning(r.packages, home)
-	if test(home); home.path() == "coordinator/fleet" { // it has a simulation of its own
+	home := packageAt(r.packages, r.bugPackages[b])
+	others := transitiveImporters(r.packages, home)
+	if test(home); home.relativePath() == "coordinator/fleet" { // Package fleet has its own simulation.
 		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/fleetsim"))
 	}
 	simulation := packageAt(r.packages, "chaos/sim")
 	simulated, searches := slices.Contains(others, simulation), r.tier == tier.Full
-	if simulated && !searches { // Its tests run some seeds, which find the most.
-		others = slices.Insert(slices.DeleteFunc(others, func(p *pkg) bool { return p == simulation }), 0, simulation)
+	if simulated && !searches { // The simulation's tests run some seeds, which find the most bugs.
+		others = slices.Insert(slices.DeleteFunc(others, func(p *goPackage) bool { return p == simulation }), 0, simulation)
 	}
 	if wanted() && simulated && searches {
-		res.simulation, err = r.layer(ctx, b, "simulation "+b.Work(), func() (*layer, error) { return r.simulation(b.Work()) })
+		res.simulation, err = r.runLayer(ctx, b, "simulation "+b.Workload(), func() (*layer, error) { return r.buildSimulationLayer(b.Workload()) })
 	}
-	if name, build := r.wider(home); wanted() && searches && !r.alone && build != nil && b.Work() == "" { // it does not do that work
-		res.met = true
-		res.wider, err = r.layer(ctx, b, name, build)
+	// The extra layer cannot run a specific workload.
+	if name, build := r.extraLayer(home); wanted() && searches && !r.simulationOnly && build != nil && b.Workload() == "" {
+		res.ranExtra = true
+		res.extra, err = r.runLayer(ctx, b, name, build)
 	}
 	for _, p := range others {
 		if err == nil && res.survived() {
@@ -111,32 +112,32 @@ func (r *runner) hunt(ctx context.Context, b bug.Bug) (res *result, err error) {
 	return res, err
 }
 
-// all hunts bugs and returns what became of each.
-func (r *runner) all(ctx context.Context, bugs []bug.Bug) ([]*result, error) {
-	var results []*result
+// searchForBugs searches for each bug, and prints and returns the results.
+func (r *runner) searchForBugs(ctx context.Context, bugs []bug.Bug) ([]*bugResult, error) {
+	var results []*bugResult
 	for _, b := range bugs {
-		res, err := r.hunt(ctx, b)
+		res, err := r.searchForBug(ctx, b)
 		if err != nil {
 			return results, err
 		}
 		results = append(results, res)
-		fmt.Fprintf(r.out, "%-28s %-32s %-32s %s\n", b, res.simulation, res.inWider(), res.tests)
+		fmt.Fprintf(r.out, "%-28s %-32s %-32s %s\n", b, res.simulation, res.formatExtra(), res.tests)
 	}
 	for name, l := range r.layers {
-		if len(l.noisy) > 0 {
-			fmt.Fprintf(r.out, "%s: %v failed without a bug, too, and did not count\n", name, l.noisy)
+		if len(l.flaky) > 0 {
+			fmt.Fprintf(r.out, "%s: %v failed without a bug, too, and did not count\n", name, l.flaky)
 		}
 	}
 	return results, nil
 }
 
-// String is how the finding is printed.
+// String formats the finding as a column of the result table.
 func (f *finding) String() string {
 	switch {
 	case f == nil:
 		return "–"
 	case f.layer == "simulation":
-		return fmt.Sprintf("%s, %.1f s", f.how, f.took.Seconds())
+		return fmt.Sprintf("%s, %.1f s", f.failure, f.took.Seconds())
 	}
-	return fmt.Sprintf("`%s` %s, %.1f s", f.layer, f.how, f.took.Seconds())
+	return fmt.Sprintf("`%s` %s, %.1f s", f.layer, f.failure, f.took.Seconds())
 }

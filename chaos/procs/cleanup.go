@@ -14,105 +14,104 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// A run that is killed leaves links, namespaces, mounts and folders behind, which the next one removes. Names of links and
-// namespaces have the number of the process that made them, and so has a file in the folder of each run.
+// A killed run leaves links, namespaces, mounts and directories behind, and the next run removes them. The names of links and
+// namespaces contain the PID of the run, and each run directory has a file with the PID.
 
-// ownerFile is that file, in the folder of a run.
+// ownerFile is the file in a run directory that contains the PID of the run.
 const ownerFile = "run.pid"
 
-// own says that a folder is of this process.
-func own(dir string) error {
+// writeOwnerFile marks a directory as belonging to this process.
+func writeOwnerFile(dir string) error {
 	return os.WriteFile(filepath.Join(dir, ownerFile), []byte(strconv.Itoa(os.Getpid())), 0o644)
 }
 
-// folderPattern are the names of the temporary folders of runs. One is removed at the
-// end of its run, unless it has keepFile.
+// runDirPattern matches the temporary directories of runs. A directory is removed at the end of its run, unless it contains keepFile.
 const (
-	folderPattern = "conch-procs-*"
+	runDirPattern = "conch-procs-*"
 	keepFile      = "keep"
 )
 
-// keep has a folder stay, whatever becomes of this process.
-func keep(dir string) { _ = os.WriteFile(filepath.Join(dir, keepFile), nil, 0o600) }
+// preserveDir prevents the removal of a run directory, even if this process is killed.
+func preserveDir(dir string) { _ = os.WriteFile(filepath.Join(dir, keepFile), nil, 0o600) }
 
-// sweepFolders removes the temporary folders of runs that were killed before anything
-// went wrong. Nothing is mounted in them any more.
-func sweepFolders(parent string, remove func(what string, how func() error)) {
-	all, _ := filepath.Glob(filepath.Join(parent, folderPattern, ownerFile)) // the pattern is sound
+// removeOrphanedDirs removes the temporary directories of runs that were killed before they found a problem. The caller must have
+// unmounted the disks in those directories.
+func removeOrphanedDirs(parent string, remove func(what string, how func() error)) {
+	all, _ := filepath.Glob(filepath.Join(parent, runDirPattern, ownerFile)) // The pattern is valid.
 	for _, file := range all {
 		dir := filepath.Dir(file)
 		_, err := os.Stat(filepath.Join(dir, keepFile))
-		if pid, unread := os.ReadFile(file); unread == nil && gone(string(pid)) && os.IsNotExist(err) {
+		if pid, unread := os.ReadFile(file); unread == nil && processExited(string(pid)) && os.IsNotExist(err) {
 			remove("folder "+dir, func() error { return os.RemoveAll(dir) })
 		}
 	}
 }
 
-// ours are the names that a run gives to what it makes.
-var ours = []*regexp.Regexp{
+// resourceNamePatterns match the names of the bridge, ports and namespaces of a run. The first group is the PID.
+var resourceNamePatterns = []*regexp.Regexp{
 	regexp.MustCompile(`^cpb_(\d+)$`), regexp.MustCompile(`^cpp_(\d+)-\d+$`),
 	regexp.MustCompile(`^cpn_(\d+)-\d+$`),
 }
 
-// orphaned reports whether a name belongs to a run whose process is gone.
-func orphaned(name string) bool {
-	for _, r := range ours {
+// isOrphaned reports whether a link or namespace belongs to a run whose process has exited.
+func isOrphaned(name string) bool {
+	for _, r := range resourceNamePatterns {
 		if m := r.FindStringSubmatch(name); m != nil {
-			return gone(m[1])
+			return processExited(m[1])
 		}
 	}
 	return false
 }
 
-// gone reports whether there is no process with this number.
-func gone(pid string) bool {
+// processExited reports whether no process has the PID.
+func processExited(pid string) bool {
 	n, err := strconv.Atoi(strings.TrimSpace(pid))
 	return err == nil && n > 0 && errors.Is(unix.Kill(n, 0), unix.ESRCH)
 }
 
-// sweep removes what runs that are gone have left behind, and says what that was.
-func sweep(root bool) []string {
+// removeLeftovers removes the resources that killed runs left behind, and returns a description of each resource.
+func removeLeftovers(root bool) []string {
 	var out []string
 	remove := func(what string, how func() error) {
 		if err := how(); err != nil {
-			what = fmt.Sprintf("%s (which did not work: %v)", what, err)
+			what = fmt.Sprintf("%s (failed: %v)", what, err)
 		}
 		out = append(out, what)
 	}
 	if root {
-		sweepSystem(remove)
+		removeOrphanedSystemResources(remove)
 	}
-	sweepFolders(os.TempDir(), remove)
+	removeOrphanedDirs(os.TempDir(), remove)
 	return out
 }
 
-// sweepSystem removes links, namespaces and mounts.
-func sweepSystem(remove func(what string, how func() error)) {
-	// The ports before the namespaces with their other ends: see network.close.
+// removeOrphanedSystemResources removes the links, namespaces and mounts of killed runs.
+func removeOrphanedSystemResources(remove func(what string, how func() error)) {
+	// Ports are removed before the namespaces that hold their peer devices. See network.destroyNetwork for the reason.
 	for _, folder := range []string{"/sys/class/net", "/run/netns"} {
-		entries, _ := os.ReadDir(folder) // there need be none
+		entries, _ := os.ReadDir(folder) // The directory may not exist.
 		for _, e := range entries {
 			switch name := e.Name(); {
-			case !orphaned(name):
+			case !isOrphaned(name):
 			case folder == "/run/netns":
-				remove("namespace "+name, func() error { return program("ip", "netns", "del", name) })
+				remove("namespace "+name, func() error { return runProgram("ip", "netns", "del", name) })
 			default:
-				remove("link "+name, func() error { return program("ip", "link", "del", name) })
+				remove("link "+name, func() error { return runProgram("ip", "link", "del", name) })
 			}
 		}
 	}
 	mounts, _ := os.ReadFile("/proc/self/mounts")
 	for _, mount := range orphanedDisks(string(mounts)) {
 		remove("disk "+mount, func() error {
-			d := &supply{mount: mount}
-			_ = d.thaw() // it may have been killed while that was frozen
+			d := &loopDisk{mount: mount}
+			_ = d.thawWrites() // The run may have been killed while the disk was frozen.
 			return unix.Unmount(mount, unix.MNT_DETACH)
 		})
 	}
 }
 
-// orphanedDisks are the disks among mounts, as /proc/self/mounts lists them, whose
-// run is gone. The loop device of one goes with it.
+// orphanedDisks returns the mount points of disks whose run has exited. The argument has the format of /proc/self/mounts. Unmounting a
+// disk also frees its loop device.
 func orphanedDisks(mounts string) []string {
 	var out []string
 	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)
@@ -125,7 +124,7 @@ func orphanedDisks(mounts string) []string {
 		if ok, _ := filepath.Match("n*.disk", filepath.Base(mount)); !ok {
 			continue
 		}
-		if pid, err := os.ReadFile(filepath.Join(filepath.Dir(mount), ownerFile)); err == nil && gone(string(pid)) {
+		if pid, err := os.ReadFile(filepath.Join(filepath.Dir(mount), ownerFile)); err == nil && processExited(string(pid)) {
 			out = append(out, mount)
 		}
 	}

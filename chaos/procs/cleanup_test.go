@@ -14,7 +14,7 @@ import (
 	"testing"
 )
 
-// deadPid is the number of a process that is gone.
+// deadPid returns the PID of a process that has exited.
 func deadPid(t *testing.T) int {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run", "^$")
@@ -24,8 +24,7 @@ func deadPid(t *testing.T) int {
 	return cmd.Process.Pid
 }
 
-// TestOrphaned: what belongs to a process that is gone is known by its name, and
-// nothing else is taken for it.
+// TestOrphaned checks that only the resources of an exited process are recognized as orphaned.
 func TestOrphaned(t *testing.T) {
 	dead, alive := deadPid(t), os.Getpid()
 	for name, want := range map[string]bool{
@@ -34,14 +33,13 @@ func TestOrphaned(t *testing.T) {
 		fmt.Sprintf("cpn_%d-2", dead): true, fmt.Sprintf("cpn_%d-2", alive): false,
 		"cpb_": false, "eth0": false, "lo": false, "cpb_0": false, fmt.Sprintf("cpb%d", dead): false, fmt.Sprintf("xcpb_%d", dead): false,
 	} {
-		if got := orphaned(name); got != want {
+		if got := isOrphaned(name); got != want {
 			t.Errorf("%s: %v: want %v", name, got, want)
 		}
 	}
 }
 
-// TestOrphanedDisks: a disk is one of a run that is gone when the file beside it
-// says so.
+// TestOrphanedDisks checks that a disk is orphaned only if the owner file beside it names an exited process.
 func TestOrphanedDisks(t *testing.T) {
 	root := t.TempDir()
 	folder := func(name string, pid int) string {
@@ -70,8 +68,8 @@ func TestOrphanedDisks(t *testing.T) {
 	}
 }
 
-// TestFolders: folders of runs that were killed are removed, and no others: not those
-// of runs that live, nor of those that found something.
+// TestFolders checks that only the directories of killed runs are removed, and not the directories of live runs or of runs with
+// findings.
 func TestFolders(t *testing.T) {
 	parent, dead := t.TempDir(), deadPid(t)
 	var left, removed []string
@@ -90,11 +88,11 @@ func TestFolders(t *testing.T) {
 			}
 		}
 		if c.keep {
-			keep(dir)
+			preserveDir(dir)
 		}
 		left = append(left, dir)
 	}
-	sweepFolders(parent, func(what string, how func() error) {
+	removeOrphanedDirs(parent, func(what string, how func() error) {
 		if err := how(); err != nil {
 			t.Error(err)
 		}
@@ -107,13 +105,13 @@ func TestFolders(t *testing.T) {
 	}
 }
 
-// TestNoFolder: a run that cannot begin leaves no folder behind.
+// TestNoFolder checks that a run that cannot start leaves no directory behind.
 func TestNoFolder(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	t.Setenv("PATH", "") // root may mount a disk, and has nothing to make one with
-	cfg := config{nodes: 3, seed: 1, out: io.Discard, loopback: true, power: true, binary: filepath.Join(dir, "conch")}
-	if _, err := run(context.Background(), cfg); !strings.Contains(fmt.Sprint(err), "mkfs.ext4") {
+	t.Setenv("PATH", "") // Without mkfs.ext4, even root cannot create a disk.
+	cfg := config{nodes: 3, seed: 1, out: io.Discard, loopback: true, diskFaults: true, binary: filepath.Join(dir, "conch")}
+	if _, err := runChaos(context.Background(), cfg); !strings.Contains(fmt.Sprint(err), "mkfs.ext4") {
 		t.Fatalf("without mkfs: got the error %v", err)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {

@@ -9,26 +9,26 @@ import (
 	"sync"
 )
 
-// gate can break, refuse and hold up the connections of one client.
-type gate struct {
-	mu     sync.Mutex
-	closed bool          // connections are refused
-	opened chan struct{} // closed when bytes pass; nil: they do
-	conns  map[*gated]struct{}
+// clientGate injects network faults into the connections of one client: it can break, reject and stall connections.
+type clientGate struct {
+	mu           sync.Mutex
+	disconnected bool          // New connections are rejected.
+	unblocked    chan struct{} // Closed when traffic resumes. Nil while traffic is not blocked.
+	conns        map[*gatedConn]struct{}
 }
 
-func newGate() *gate { return &gate{conns: map[*gated]struct{}{}} }
+func newClientGate() *clientGate { return &clientGate{conns: map[*gatedConn]struct{}{}} }
 
-var errCut = errors.New("the client's network is cut")
+var errDisconnected = errors.New("the client's network is cut")
 
-func (g *gate) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+func (g *clientGate) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	g.mu.Lock()
-	closed := g.closed
+	closed := g.disconnected
 	g.mu.Unlock()
 	if closed {
-		return nil, errCut
+		return nil, errDisconnected
 	}
-	if err := g.pass(ctx.Done()); err != nil {
+	if err := g.waitUnblocked(ctx.Done()); err != nil {
 		return nil, err
 	}
 	var d net.Dialer
@@ -36,18 +36,18 @@ func (g *gate) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &gated{Conn: conn, gate: g, gone: make(chan struct{})}
+	c := &gatedConn{Conn: conn, gate: g, closed: make(chan struct{})}
 	g.mu.Lock()
 	g.conns[c] = struct{}{}
 	g.mu.Unlock()
 	return c, nil
 }
 
-// cut breaks all connections and refuses new ones.
-func (g *gate) cut() {
+// disconnect breaks all connections, and rejects new connections until heal is called.
+func (g *clientGate) disconnect() {
 	g.mu.Lock()
-	g.closed = true
-	var list []*gated
+	g.disconnected = true
+	var list []*gatedConn
 	for c := range g.conns {
 		list = append(list, c)
 	}
@@ -57,30 +57,30 @@ func (g *gate) cut() {
 	}
 }
 
-// silence holds everything back until heal.
-func (g *gate) silence() {
+// blockTraffic stalls all reads, writes and dials until heal is called.
+func (g *clientGate) blockTraffic() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.opened == nil {
-		g.opened = make(chan struct{})
+	if g.unblocked == nil {
+		g.unblocked = make(chan struct{})
 	}
 }
 
-// heal ends both.
-func (g *gate) heal() {
+// heal undoes disconnect and blockTraffic.
+func (g *clientGate) heal() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.closed = false
-	if g.opened != nil {
-		close(g.opened)
-		g.opened = nil
+	g.disconnected = false
+	if g.unblocked != nil {
+		close(g.unblocked)
+		g.unblocked = nil
 	}
 }
 
-// pass waits until bytes pass, or gives up.
-func (g *gate) pass(giveUp <-chan struct{}) error {
+// waitUnblocked waits until traffic may pass. It returns an error if cancel is closed first.
+func (g *clientGate) waitUnblocked(cancel <-chan struct{}) error {
 	g.mu.Lock()
-	opened := g.opened
+	opened := g.unblocked
 	g.mu.Unlock()
 	if opened == nil {
 		return nil
@@ -88,37 +88,37 @@ func (g *gate) pass(giveUp <-chan struct{}) error {
 	select {
 	case <-opened:
 		return nil
-	case <-giveUp:
-		return errCut
+	case <-cancel:
+		return errDisconnected
 	}
 }
 
-// gated is one connection.
-type gated struct {
+// gatedConn is a connection whose traffic passes through a clientGate.
+type gatedConn struct {
 	net.Conn
-	gate *gate
-	gone chan struct{}
-	once sync.Once
+	gate   *clientGate
+	closed chan struct{}
+	once   sync.Once
 }
 
-func (c *gated) Read(p []byte) (int, error) {
+func (c *gatedConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if held := c.gate.pass(c.gone); held != nil {
+	if held := c.gate.waitUnblocked(c.closed); held != nil {
 		return 0, held
 	}
 	return n, err
 }
 
-func (c *gated) Write(p []byte) (int, error) {
-	if err := c.gate.pass(c.gone); err != nil {
+func (c *gatedConn) Write(p []byte) (int, error) {
+	if err := c.gate.waitUnblocked(c.closed); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)
 }
 
-func (c *gated) Close() error {
+func (c *gatedConn) Close() error {
 	c.once.Do(func() {
-		close(c.gone)
+		close(c.closed)
 		c.gate.mu.Lock()
 		delete(c.gate.conns, c)
 		c.gate.mu.Unlock()

@@ -17,27 +17,27 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// Command breaks a cluster as the flags say and returns the exit status.
+// Command runs "chaos procs" with the given flags, and returns the exit code.
 func Command(args []string) int {
-	if spec := os.Getenv(asClient); spec != "" {
-		return clientProcess(spec) // started by itself, see process.go
+	if spec := os.Getenv(clientSpecVariable); spec != "" {
+		return runClientProcess(spec) // A run started this process as a client. See worker.go.
 	}
 	var cfg config
 	f := flag.NewFlagSet("chaos procs", flag.ExitOnError)
-	cfg.flags(f)
-	_ = f.Parse(args) // it exits on an error
-	if f.NArg() > 0 || cfg.nodes != 3 && cfg.nodes != 5 || cfg.most < 1 || cfg.length <= 0 || cfg.arrival <= 0 || cfg.calm <= 0 || cfg.cuts < 0 {
-		fmt.Fprintln(os.Stderr, "chaos procs: no arguments, 3 or 5 nodes, and durations and counts above 0 are allowed")
+	cfg.registerFlags(f)
+	_ = f.Parse(args) // Parse exits on an error.
+	if f.NArg() > 0 || cfg.nodes != 3 && cfg.nodes != 5 || cfg.maxActiveFaults < 1 || cfg.length <= 0 || cfg.faultInterval <= 0 || cfg.healInterval <= 0 || cfg.powerCuts < 0 {
+		fmt.Fprintln(os.Stderr, "chaos procs: the command takes no arguments, -nodes must be 3 or 5, and durations and counts must be positive")
 		return 2
 	}
-	if cfg.cuts > 0 {
-		cfg.power, cfg.loopback = true, true
+	if cfg.powerCuts > 0 {
+		cfg.diskFaults, cfg.loopback = true, true
 	}
 	if cfg.seed == 0 {
 		cfg.seed = uint64(time.Now().UnixNano()) % 1e9
 	}
-	if cfg.report != "" {
-		if err := runs.Writable(cfg.report); err != nil {
+	if cfg.reportFile != "" {
+		if err := runs.CheckWritable(cfg.reportFile); err != nil {
 			fmt.Fprintln(os.Stderr, "chaos procs:", err)
 			return 2
 		}
@@ -45,14 +45,14 @@ func Command(args []string) int {
 	cfg.out = os.Stdout
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	r, err := run(ctx, cfg)
+	r, err := runChaos(ctx, cfg)
 	if err != nil {
-		fmt.Fprintf(os.Stderr, "chaos procs: %v\nthe same plan again: %s\n", err, cfg.command())
+		fmt.Fprintf(os.Stderr, "chaos procs: %v\nreplay: %s\n", err, cfg.replayCommand())
 		return 2
 	}
 	r.print(os.Stdout)
-	if cfg.report != "" {
-		if err := r.tally().Write(cfg.report); err != nil {
+	if cfg.reportFile != "" {
+		if err := r.toTally().Write(cfg.reportFile); err != nil {
 			fmt.Fprintln(os.Stderr, "chaos procs:", err)
 			return 2
 		}
@@ -60,34 +60,34 @@ func Command(args []string) int {
 	if len(r.violations) > 0 {
 		return 1
 	}
-	if r.broken != nil {
+	if r.abortErr != nil {
 		return 2
 	}
 	return 0
 }
 
-// flags says what can be set, and sets everything to its default.
-func (cfg *config) flags(f *flag.FlagSet) {
-	f.DurationVar(&cfg.length, "for", 5*time.Minute, "how long to break things")
-	f.Uint64Var(&cfg.seed, "seed", 0, "what to break when; 0: from the clock")
-	f.IntVar(&cfg.nodes, "nodes", 3, "nodes, 3 or 5")
-	f.BoolVar(&cfg.power, "power", false, "cut power, too; needs root")
+// registerFlags defines the command's flags, and sets every field to its default.
+func (cfg *config) registerFlags(f *flag.FlagSet) {
+	f.DurationVar(&cfg.length, "for", 5*time.Minute, "how long to inject faults")
+	f.Uint64Var(&cfg.seed, "seed", 0, "seed of the fault plan; 0 picks a seed from the clock")
+	f.IntVar(&cfg.nodes, "nodes", 3, "number of nodes, 3 or 5")
+	f.BoolVar(&cfg.diskFaults, "power", false, "also inject power cuts and disk faults; needs root")
 	f.BoolVar(&cfg.loopback, "loopback", false, "no network namespaces, even as root")
-	f.DurationVar(&cfg.arrival, "arrival", 3*time.Second, "mean time between faults")
-	f.IntVar(&cfg.most, "most", 4, "most faults at a time")
-	f.DurationVar(&cfg.calm, "calm", 30*time.Second, "mean time between moments at which everything heals")
-	f.IntVar(&cfg.cuts, "cuts", 0, "cut power so often, one node or several at once, and do nothing else; needs root")
-	f.StringVar(&cfg.binary, "binary", "", "a conch program to use instead of building one")
-	f.StringVar(&cfg.report, "report", "", "a file for what was done and found, as JSON")
-	f.StringVar(&cfg.dir, "dir", "", "a folder for data and logs that stays; empty: a temporary one, kept after a violation")
+	f.DurationVar(&cfg.faultInterval, "arrival", 3*time.Second, "mean time between faults")
+	f.IntVar(&cfg.maxActiveFaults, "most", 4, "maximum number of concurrent faults")
+	f.DurationVar(&cfg.healInterval, "calm", 30*time.Second, "mean time between the points at which all faults heal")
+	f.IntVar(&cfg.powerCuts, "cuts", 0, "inject this many power cuts, of one or several nodes, and no other faults; needs root")
+	f.StringVar(&cfg.binary, "binary", "", "conch binary to use instead of building one")
+	f.StringVar(&cfg.reportFile, "report", "", "file for the JSON report")
+	f.StringVar(&cfg.dir, "dir", "", "directory for data and logs (default a temporary directory, kept after a violation)")
 }
 
-// command is the command that runs the same plan again. Its files are others.
-func (cfg config) command() string {
+// replayCommand returns a command line that runs the same fault plan again, without the -dir and -report flags.
+func (cfg config) replayCommand() string {
 	all, same := flag.NewFlagSet("", flag.ContinueOnError), config{}
-	same.flags(all)
-	same = cfg // which the flags point to
-	same.dir, same.report = "", ""
+	same.registerFlags(all)
+	same = cfg // The flags point to the fields of same.
+	same.dir, same.reportFile = "", ""
 	line := "go run ./chaos procs"
 	all.VisitAll(func(f *flag.Flag) {
 		switch v := f.Value.String(); {
@@ -95,17 +95,17 @@ func (cfg config) command() string {
 		case v == "true":
 			line += " -" + f.Name
 		default:
-			line += " -" + f.Name + " " + quoted(v)
+			line += " -" + f.Name + " " + shellQuote(v)
 		}
 	})
 	if path := os.Getenv(cluster.BinaryVariable); path != "" && cfg.binary == "" {
-		line = cluster.BinaryVariable + "=" + quoted(path) + " " + line
+		line = cluster.BinaryVariable + "=" + shellQuote(path) + " " + line
 	}
 	return line
 }
 
-// quoted is how a shell takes it for one word.
-func quoted(s string) string {
+// shellQuote quotes s, if necessary, so that a shell reads s as one word.
+func shellQuote(s string) string {
 	if !strings.ContainsFunc(s, func(c rune) bool {
 		return !strings.ContainsRune("-_./:", c) && !unicode.IsLetter(c) && !unicode.IsDigit(c)
 	}) {

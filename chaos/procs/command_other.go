@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// Command says that this is not possible here.
+// Command reports that the faults need Linux, and returns exit code 2.
 func Command([]string) int {
 	fmt.Fprintln(os.Stderr, "procs: its faults need Linux")
 	return 2

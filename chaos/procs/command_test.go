@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// TestCommand: what is printed to run a plan again runs that plan.
+// TestCommand checks that the printed replay command reproduces the configuration.
 func TestCommand(t *testing.T) {
 	t.Setenv("CONCH_BINARY", "")
 	for _, line := range []string{
@@ -23,34 +23,33 @@ func TestCommand(t *testing.T) {
 		var want, got config
 		parse := func(c *config, line string) {
 			f := flag.NewFlagSet("", flag.PanicOnError)
-			c.flags(f)
+			c.registerFlags(f)
 			_ = f.Parse(strings.Fields(line))
 		}
 		parse(&want, line)
 		want.dir = "somewhere"
-		command, ok := strings.CutPrefix(want.command(), "go run ./chaos procs ")
+		command, ok := strings.CutPrefix(want.replayCommand(), "go run ./chaos procs ")
 		if !ok {
-			t.Fatalf("%q", want.command())
+			t.Fatalf("%q", want.replayCommand())
 		}
 		parse(&got, command)
-		want.dir = "" // a run has a folder of its own
+		want.dir = "" // Each run has its own directory.
 		if got != want {
 			t.Errorf("%q became %q: %+v and not %+v", line, command, got, want)
 		}
 	}
 	c := config{binary: "a folder/it's"}
-	if got := c.command(); !strings.Contains(got, `-binary 'a folder/it'\''s'`) {
+	if got := c.replayCommand(); !strings.Contains(got, `-binary 'a folder/it'\''s'`) {
 		t.Errorf("a path with a blank: %s", got)
 	}
 	t.Setenv("CONCH_BINARY", "bin/x")
-	if got := (config{length: time.Minute}).command(); !strings.HasPrefix(got, "CONCH_BINARY=bin/x go run") {
+	if got := (config{length: time.Minute}).replayCommand(); !strings.HasPrefix(got, "CONCH_BINARY=bin/x go run") {
 		t.Errorf("with a program from the environment: %s", got)
 	}
 }
 
-// TestWorthless: the folder of a run stays when it may say what went wrong, and
-// only then.
-func TestWorthless(t *testing.T) {
+// TestCanDiscardDir checks that the directory of a run is kept exactly if it may explain a failure.
+func TestCanDiscardDir(t *testing.T) {
 	ended, end := context.WithCancel(t.Context())
 	end()
 	some := errors.New("some error")
@@ -65,7 +64,7 @@ func TestWorthless(t *testing.T) {
 	}{
 		{what: "all went well", ctx: t.Context(), nodes: true, want: true},
 		{what: "a violation", ctx: t.Context(), nodes: true, r: report{violations: []string{"x"}}},
-		{what: "it could not go on", ctx: t.Context(), nodes: true, r: report{broken: some}},
+		{what: "it could not go on", ctx: t.Context(), nodes: true, r: report{abortErr: some}},
 		{what: "broken off", ctx: ended, nodes: true, err: some, want: true},
 		{what: "broken off after something was seen", ctx: ended, nodes: true, wrong: true, err: some},
 		{what: "a node does not start", ctx: t.Context(), nodes: true, err: some},
@@ -76,7 +75,7 @@ func TestWorthless(t *testing.T) {
 		if c.wrong {
 			r.history.Violation("something")
 		}
-		if got := r.worthless(&c.r, c.err); got != c.want {
+		if got := r.canDiscardDir(&c.r, c.err); got != c.want {
 			t.Errorf("%s: %v, want %v", c.what, got, c.want)
 		}
 	}

@@ -22,10 +22,11 @@ const (
 	commandTimeout = 5 * time.Second
 	// commandPause is the time between two commands.
 	commandPause = 300 * time.Millisecond
-	// maxCommandTime ends a command that hangs, which then counts as failed.
+	// maxCommandTime is how long a command may hang before it is killed and counts as failed.
 	maxCommandTime = time.Minute
-	// commandStallLimit is how long the machine may hold a command up. A failover and the move to another node take the rest.
-	commandStallLimit = commandTimeout - takeover - 1500*time.Millisecond
+	// commandStallLimit is the longest host stall that a command must survive. A failover and the reconnection to another node take
+	// the rest of the command's timeout.
+	commandStallLimit = commandTimeout - failoverTime - 1500*time.Millisecond
 )
 
 // failedCommand is a call of conch that did not run its job, or did not exit with 0.
@@ -41,29 +42,29 @@ func (r *runner) createCommandCell(ctx context.Context) error {
 	defer cancel()
 	endpoints := strings.Join(r.cluster.Endpoints(), ",")
 	for {
-		out, err := r.conch(ctx, "cells", "create", commandCell, "--endpoints", endpoints)
+		out, err := r.runConch(ctx, "cells", "create", commandCell, "--endpoints", endpoints)
 		if err == nil {
 			return nil
 		}
-		if _, err := r.conch(ctx, "locks", "ls", "--cell", commandCell, "--endpoints", endpoints); err == nil {
+		if _, err := r.runConch(ctx, "locks", "ls", "--cell", commandCell, "--endpoints", endpoints); err == nil {
 			return nil // An earlier attempt has created the cell.
 		}
 		if ctx.Err() != nil {
 			return fmt.Errorf("cannot create the cell %s: %w: %s", commandCell, err, out)
 		}
-		recorder.Rest(ctx, commandPause)
+		recorder.Sleep(ctx, commandPause)
 	}
 }
 
-// conch runs a command without the settings of this process's environment, and returns its output.
-func (r *runner) conch(ctx context.Context, args ...string) ([]byte, error) {
+// runConch runs a conch command without the settings in this process's environment, and returns the command's output.
+func (r *runner) runConch(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, r.cluster.Nodes()[0].Binary, args...)
 	cmd.Env, cmd.WaitDelay = []string{"PATH=" + os.Getenv("PATH")}, time.Second
 	return cmd.CombinedOutput()
 }
 
-// runCommands starts conch lock and conch once as cron does: each in a new process, with default flags. Every call has a name of
-// its own and the nodes in a new order. It returns the failed calls when ctx ends.
+// runCommands starts conch lock and conch once as cron does: each in a new process, with default flags. Every call uses a new lock
+// name and shuffles the endpoints. runCommands returns the failed calls when ctx ends.
 func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
 	rng := rand.New(rand.NewPCG(r.cfg.seed, 3))
 	for i := 0; ctx.Err() == nil; i++ {
@@ -77,7 +78,7 @@ func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
 
 		call, cancel := context.WithTimeout(r.ctx, maxCommandTime)
 		from := now()
-		out, err := r.conch(call, args...)
+		out, err := r.runConch(call, args...)
 		cancel()
 		if err == nil && strings.Contains(string(out), "job done") {
 			r.history.Count("conch " + args[0])
@@ -85,15 +86,15 @@ func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
 			r.history.Count("conch " + args[0] + " that failed")
 			failed = append(failed, failedCommand{strings.Join(args, " "), from, now(), fmt.Sprintf("%v: %s", err, out)})
 		}
-		recorder.Rest(ctx, commandPause)
+		recorder.Sleep(ctx, commandPause)
 	}
 	return failed
 }
 
-// checkCommands finds the commands that failed although one quorum was healthy for all their time.
+// checkCommands returns a violation for each command that failed although the same quorum was healthy while the command ran.
 func checkCommands(failed []failedCommand, outages []outage, nodes int) (violations []string) {
 	for _, c := range failed {
-		if quorumHealthy(outages, nodes, c.from, c.to) && stalled(outages, c.from, c.to) <= commandStallLimit {
+		if quorumHealthy(outages, nodes, c.from, c.to) && hostStallTime(outages, c.from, c.to) <= commandStallLimit {
 			violations = append(violations, fmt.Sprintf("conch %s failed at %v after %v, although a quorum was healthy: %s",
 				c.line, c.to, (c.to-c.from).Round(time.Millisecond), c.outcome))
 		}
@@ -101,14 +102,14 @@ func checkCommands(failed []failedCommand, outages []outage, nodes int) (violati
 	return violations
 }
 
-// quorumHealthy reports whether a majority of the nodes had no fault during a time, and had recovered from earlier faults.
+// quorumHealthy reports whether a majority of the nodes had no fault in an interval, and had recovered from earlier faults.
 func quorumHealthy(outages []outage, nodes int, from, to instant) bool {
 	var impaired []string
 	for _, o := range outages {
-		if !o.during(from-settling, to) {
+		if !o.overlapsInterval(from-recoveryTime, to) {
 			continue
 		}
-		if o.cell {
+		if o.delaysAllClients {
 			return false
 		}
 		impaired = append(impaired, o.nodes...)

@@ -31,11 +31,11 @@ func TestCheckCommands(t *testing.T) {
 		"a second node long ago":   {[]outage{node("n1", 90*s, 0), node("n2", 80*s, 90*s)}, true},
 		"a second node afterwards": {[]outage{node("n1", 90*s, 0), node("n2", 106*s, 0)}, true},
 		"another client":           {[]outage{{client: "c", from: 90 * s}}, true},
-		"a short stall":            {[]outage{{stall: true, from: 101 * s, to: 102 * s}}, true},
+		"a short stall":            {[]outage{{hostStall: true, from: 101 * s, to: 102 * s}}, true},
 		"a second node":            {[]outage{node("n1", 90*s, 0), node("n2", 104*s, 0)}, false},
 		"a second node recovers":   {[]outage{node("n1", 90*s, 0), node("n2", 90*s, 99*s)}, false},
-		"packet loss":              {[]outage{{cell: true, from: 90 * s}}, false},
-		"a long stall":             {[]outage{{stall: true, from: 101 * s, to: 104 * s}}, false},
+		"packet loss":              {[]outage{{delaysAllClients: true, from: 90 * s}}, false},
+		"a long stall":             {[]outage{{hostStall: true, from: 101 * s, to: 104 * s}}, false},
 	} {
 		got := strings.Join(checkCommands(failed, c.outages, 3), "\n")
 		if strings.Contains(got, "although a quorum was healthy: exit status 69") != c.rejected {

@@ -15,10 +15,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// Requests to a file system. After ext4Shutdown, EXT4_IOC_SHUTDOWN, it refuses
-// everything; with noLogFlush not even its journal is written: what was not fsynced is
-// gone at the next mount. One that is frozen (FIFREEZE) lets no process write or sync
-// until it is thawed (FITHAW).
+// These are the ioctl requests that inject disk faults. After ext4Shutdown (EXT4_IOC_SHUTDOWN), the file system fails every operation.
+// With noLogFlush, not even the journal is written, so data that was not fsynced is gone at the next mount. After fsFreeze (FIFREEZE),
+// all writes and syncs block until fsThaw (FITHAW).
 const (
 	ext4Shutdown = 0x8004587d
 	noLogFlush   = 2
@@ -26,19 +25,18 @@ const (
 	fsThaw       = 0xc0045878
 )
 
-// supply is a file system in a file, whose power can be cut.
-type supply struct {
+// loopDisk is an ext4 file system on a loop device, which can simulate a power cut.
+type loopDisk struct {
 	image, mount string
 	mounted      bool
-	cuts         atomic.Int64 // how often it lost what was not synced
+	powerCuts    atomic.Int64 // Number of times that the disk lost its unsynced data.
 }
 
-// spareName is that of a disk without a node: how long the machine takes for a sync
-// of such a file system, which is one in a file of another, is measured there.
-const spareName = "n0"
+// probeDiskName names an extra disk that no node uses. The run measures on this disk how long the host takes to sync a loop device.
+const probeDiskName = "n0"
 
-func newSupply(dir, name string) (*supply, error) {
-	d := &supply{image: filepath.Join(dir, name+".ext4"), mount: filepath.Join(dir, name+".disk")}
+func newLoopDisk(dir, name string) (*loopDisk, error) {
+	d := &loopDisk{image: filepath.Join(dir, name+".ext4"), mount: filepath.Join(dir, name+".disk")}
 	if err := os.Mkdir(d.mount, 0o755); err != nil {
 		return nil, err
 	}
@@ -46,10 +44,10 @@ func newSupply(dir, name string) (*supply, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(f.Truncate(512<<20), f.Close()); err != nil { // takes up what is written
+	if err := errors.Join(f.Truncate(512<<20), f.Close()); err != nil { // The file is sparse.
 		return nil, err
 	}
-	if err := program("mkfs.ext4", "-q", "-F", d.image); err != nil {
+	if err := runProgram("mkfs.ext4", "-q", "-F", d.image); err != nil {
 		return nil, err
 	}
 	if err := d.remount(); err != nil {
@@ -59,8 +57,8 @@ func newSupply(dir, name string) (*supply, error) {
 	return d, nil
 }
 
-// control makes a request to the file system.
-func (d *supply) control(request uint, how int) error {
+// ioctl sends an ioctl request to the file system.
+func (d *loopDisk) ioctl(request uint, how int) error {
 	dir, err := os.Open(d.mount)
 	if err != nil {
 		return err
@@ -77,29 +75,28 @@ func (d *supply) control(request uint, how int) error {
 	return nil
 }
 
-func (d *supply) cut() error {
-	if err := d.control(ext4Shutdown, noLogFlush); err != nil {
+func (d *loopDisk) cutPower() error {
+	if err := d.ioctl(ext4Shutdown, noLogFlush); err != nil {
 		return err
 	}
-	d.cuts.Add(1)
+	d.powerCuts.Add(1)
 	return nil
 }
 
-func (d *supply) freeze() error { return d.control(fsFreeze, 0) }
+func (d *loopDisk) freezeWrites() error { return d.ioctl(fsFreeze, 0) }
 
-// thaw ends it; one that is not frozen is none the worse.
-func (d *supply) thaw() error {
-	if err := d.control(fsThaw, 0); err != nil && !errors.Is(err, unix.EINVAL) {
+// thawWrites unfreezes the file system. It does nothing if the file system is not frozen.
+func (d *loopDisk) thawWrites() error {
+	if err := d.ioctl(fsThaw, 0); err != nil && !errors.Is(err, unix.EINVAL) {
 		return err
 	}
 	return nil
 }
 
-// remount mounts the disk, and takes it down before when it is mounted. It is
-// the one whose power was cut, and not a new one, as long as another process has a
-// copy of its mount, which other programs do for moments.
-func (d *supply) remount() error {
-	const soon = 10 * time.Second
+// remount mounts the disk, after unmounting it if necessary. While another process has a copy of the old mount, which happens briefly,
+// mounting returns the file system that was shut down. In that case remount retries.
+func (d *loopDisk) remount() error {
+	const timeout = 10 * time.Second
 	for since := time.Now(); ; time.Sleep(20 * time.Millisecond) {
 		if d.mounted {
 			if err := unix.Unmount(d.mount, 0); err != nil {
@@ -107,25 +104,25 @@ func (d *supply) remount() error {
 			}
 			d.mounted = false
 		}
-		if err := program("mount", "-o", "loop", d.image, d.mount); err != nil {
+		if err := runProgram("mount", "-o", "loop", d.image, d.mount); err != nil {
 			return err
 		}
 		d.mounted = true
 		err := os.WriteFile(filepath.Join(d.mount, "alive"), nil, 0o600)
-		if !errors.Is(err, unix.EIO) || time.Since(since) > soon {
+		if !errors.Is(err, unix.EIO) || time.Since(since) > timeout {
 			return err
 		}
 	}
 }
 
-func (d *supply) close() {
+func (d *loopDisk) close() {
 	if d.mounted {
 		_ = unix.Unmount(d.mount, unix.MNT_DETACH)
 	}
 }
 
-// fill takes all room that is left; empty gives it back.
-func (d *supply) fill() error {
+// fillFreeSpace allocates all free space of the disk. releaseFreeSpace undoes the allocation.
+func (d *loopDisk) fillFreeSpace() error {
 	f, err := os.Create(filepath.Join(d.mount, "filler"))
 	if err != nil {
 		return err
@@ -140,9 +137,9 @@ func (d *supply) fill() error {
 	return nil
 }
 
-// empty makes the removal last: a power cut right after it would bring the file back,
-// and the disk would be full in a fault that is over.
-func (d *supply) empty() error {
+// releaseFreeSpace removes the filler file and syncs the removal. Without the sync, a power cut could bring the file back, and the
+// disk would be full after the fault has ended.
+func (d *loopDisk) releaseFreeSpace() error {
 	if err := os.Remove(filepath.Join(d.mount, "filler")); err != nil {
 		return err
 	}

@@ -9,40 +9,39 @@ import (
 	"syscall"
 )
 
-// ending is a way in which a node may end.
-type ending struct {
-	code int      // its exit status, 128+n after signal n
-	why  []string // its last words contain one of these; empty: any
+// expectedExit describes a way in which a node is allowed to exit.
+type expectedExit struct {
+	code    int      // Exit code, or 128+n after signal n.
+	reasons []string // The last log lines must contain one of these texts. Empty accepts any log.
 }
 
-// The ways in which nodes may end: in good order after SIGTERM, killed, or by themselves with a reason when their disk
-// fails or a resource is used up.
+// A node may exit cleanly after SIGTERM, be killed, or exit with a logged reason when its disk fails or a resource is exhausted.
 var (
-	inOrder = ending{code: 0}
-	byKill  = ending{code: 128 + int(syscall.SIGKILL)}
-	noDisk  = ending{1, []string{"input/output error", "read-only file system"}}
-	noSync  = ending{1, []string{"input/output error"}}
-	noRoom  = ending{1, []string{"no space left on device"}}
-	noFiles = ending{1, []string{"too many open files"}}
+	exitClean        = expectedExit{code: 0}
+	exitKilled       = expectedExit{code: 128 + int(syscall.SIGKILL)}
+	exitDiskFailed   = expectedExit{1, []string{"input/output error", "read-only file system"}}
+	exitSyncFailed   = expectedExit{1, []string{"input/output error"}}
+	exitDiskFull     = expectedExit{1, []string{"no space left on device"}}
+	exitTooManyFiles = expectedExit{1, []string{"too many open files"}}
 )
 
-// wrongEnd says what is wrong with how a node ended; empty: it may end so.
-func wrongEnd(code int, lastWords string, may ...ending) string {
+// describeUnexpectedExit describes what is wrong with a node's exit. It returns "" if the exit matches an allowed exit.
+func describeUnexpectedExit(code int, logTail string, allowed ...expectedExit) string {
 	known := false
-	for _, e := range may {
+	for _, e := range allowed {
 		if e.code != code {
 			continue
 		}
-		if known = true; len(e.why) == 0 || slices.ContainsFunc(e.why, func(w string) bool { return strings.Contains(lastWords, w) }) {
+		if known = true; len(e.reasons) == 0 || slices.ContainsFunc(e.reasons, func(w string) bool { return strings.Contains(logTail, w) }) {
 			return ""
 		}
 	}
 	if known {
-		return fmt.Sprintf("it ended with exit status %d and another reason than there was: %q", code, lastWords)
+		return fmt.Sprintf("it ended with exit status %d and another reason than there was: %q", code, logTail)
 	}
 	var want []int
-	for _, e := range may {
+	for _, e := range allowed {
 		want = append(want, e.code)
 	}
-	return fmt.Sprintf("it ended with exit status %d, and not one of %d: %q", code, want, lastWords)
+	return fmt.Sprintf("it ended with exit status %d, and not one of %d: %q", code, want, logTail)
 }

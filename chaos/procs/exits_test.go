@@ -12,37 +12,37 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// TestWrongEnd: a panic, a race, a signal and a wrong reason are no good ends.
-func TestWrongEnd(t *testing.T) {
+// TestUnexpectedExit checks that a panic, a data race, a signal and a wrong reason are unexpected exits.
+func TestUnexpectedExit(t *testing.T) {
 	const full = "conch: serve: the node ended: write x: no space left on device"
 	for name, c := range map[string]struct {
 		code  int
 		last  string
-		may   []ending
+		may   []expectedExit
 		wrong string
 	}{
-		"in good order":              {0, "", []ending{inOrder}, ""},
-		"asked to, and it failed":    {1, full, []ending{inOrder}, "exit status 1"},
-		"asked to, and it panicked":  {2, "", []ending{inOrder}, "exit status 2"},
-		"asked to, and it had raced": {66, "", []ending{inOrder}, "exit status 66"},
-		"killed":                     {137, "", []ending{byKill}, ""},
-		"it was gone before":         {0, "", []ending{byKill}, "exit status 0"},
-		"a full disk":                {1, full, []ending{noRoom}, ""},
-		"and it went in peace":       {0, full, []ending{noRoom}, "exit status 0"},
-		"and it panicked":            {2, full, []ending{noRoom}, "exit status 2"},
-		"another reason":             {1, "conch: serve: the node ended: the state is odd", []ending{noRoom}, "another reason"},
-		"no reason":                  {1, "", []ending{noRoom}, "another reason"},
-		"no files, or no room":       {1, full, []ending{noFiles, noRoom}, ""},
-		"a segmentation fault":       {139, "", []ending{noFiles, byKill}, "exit status 139"},
+		"in good order":              {0, "", []expectedExit{exitClean}, ""},
+		"asked to, and it failed":    {1, full, []expectedExit{exitClean}, "exit status 1"},
+		"asked to, and it panicked":  {2, "", []expectedExit{exitClean}, "exit status 2"},
+		"asked to, and it had raced": {66, "", []expectedExit{exitClean}, "exit status 66"},
+		"killed":                     {137, "", []expectedExit{exitKilled}, ""},
+		"it was gone before":         {0, "", []expectedExit{exitKilled}, "exit status 0"},
+		"a full disk":                {1, full, []expectedExit{exitDiskFull}, ""},
+		"and it went in peace":       {0, full, []expectedExit{exitDiskFull}, "exit status 0"},
+		"and it panicked":            {2, full, []expectedExit{exitDiskFull}, "exit status 2"},
+		"another reason":             {1, "conch: serve: the node ended: the state is odd", []expectedExit{exitDiskFull}, "another reason"},
+		"no reason":                  {1, "", []expectedExit{exitDiskFull}, "another reason"},
+		"no files, or no room":       {1, full, []expectedExit{exitTooManyFiles, exitDiskFull}, ""},
+		"a segmentation fault":       {139, "", []expectedExit{exitTooManyFiles, exitKilled}, "exit status 139"},
 	} {
-		got := wrongEnd(c.code, c.last, c.may...)
+		got := describeUnexpectedExit(c.code, c.last, c.may...)
 		if (got == "") != (c.wrong == "") || !strings.Contains(got, c.wrong) {
 			t.Errorf("%s: %q: want %q", name, got, c.wrong)
 		}
 	}
 }
 
-// crashRun is a run of one node that is a script.
+// crashRun returns a runner whose only node is a shell script.
 func crashRun(t *testing.T, script string) *runner {
 	t.Helper()
 	dir := t.TempDir()
@@ -67,8 +67,7 @@ func bareRunner(t *testing.T, nodes int) *runner {
 	return newRunner(t.Context(), config{nodes: nodes, seed: 1, length: time.Second, out: os.Stderr, dir: t.TempDir()})
 }
 
-// TestCrashesAreViolations: a node whose log has a panic that was caught, and one
-// that panics when it is asked to end.
+// TestCrashesAreViolations checks that a recovered panic in a node's log, and a panic during shutdown, are violations.
 func TestCrashesAreViolations(t *testing.T) {
 	for name, c := range map[string]struct {
 		script string
@@ -87,7 +86,7 @@ func TestCrashesAreViolations(t *testing.T) {
 		if err := r.terminateAll(); err != nil {
 			t.Fatal(err)
 		}
-		r.crashes()
+		r.checkLogsForCrashes()
 		found := r.history.Violations()
 		if len(found) != len(c.wrong) {
 			t.Errorf("%s: %q: want %q", name, found, c.wrong)
@@ -101,14 +100,13 @@ func TestCrashesAreViolations(t *testing.T) {
 	}
 }
 
-// TestNodeThatDoesNotStart: it is a violation, and not the end of the run without
-// a judgement.
+// TestNodeThatDoesNotStart checks that a node that fails to start is a violation, and does not abort the run unchecked.
 func TestNodeThatDoesNotStart(t *testing.T) {
 	r := crashRun(t, "echo panic: at once >&2; exit 2\n")
 	if _, err := r.node(0).Ended(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.revive(t.Context(), 0); err != nil {
+	if err := r.restartNodes(t.Context(), 0); err != nil {
 		t.Errorf("%v: want a violation", err)
 	}
 	if found := r.history.Violations(); len(found) != 1 || !strings.Contains(found[0], "at once") {

@@ -16,83 +16,82 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// fault is one thing that goes wrong.
+// fault is one injected failure, with the functions that start and heal it.
 type fault struct {
-	choice
-	nodes  []int // that no other fault may have
-	toward int   // the only other node that it keeps them from, plus one; 0: it keeps them from several
-	space  space
-	client *worker // it hurts this one alone; nil: none
-	cell   bool    // it may delay every client
-	mild   bool    // the nodes must work all the same: it excuses nothing, and no other fault hurts them
-	length time.Duration
-	begin  func() error                    // errVain: it had no effect; it is ended all the same
-	end    func(ctx context.Context) error // heals it; may be nil
+	faultKind
+	nodes            []int // The affected nodes. No other fault may use the same target on these nodes.
+	cutPeer          int   // Index plus 1 of the only peer that the nodes cannot reach, or 0 if several peers are unreachable.
+	target           faultTarget
+	client           *worker // The only affected client, or nil.
+	delaysAllClients bool    // The fault may delay every client.
+	mustTolerate     bool    // The nodes must keep working: the fault excuses no failure, and no other fault may affect the nodes.
+	length           time.Duration
+	begin            func() error                    // Starts the fault. After errNoEffect, end is still called.
+	end              func(ctx context.Context) error // Heals the fault. May be nil.
 }
 
-// errVain is the error of a fault that had no effect.
-var errVain = errors.New("without effect")
+// errNoEffect reports that a fault was injected but had no effect.
+var errNoEffect = errors.New("without effect")
 
-// space is what of a node a fault takes. Two faults may hurt a node at a time
-// when one does so to its process and one to its network.
-type space int
+// faultTarget is the part of the system that a fault affects. A node can have a process fault and a network fault at the same time.
+type faultTarget int
 
 const (
-	ofProcess space = iota
-	ofNetwork
-	ofClient
+	targetProcess faultTarget = iota
+	targetNetwork
+	targetClient
 )
 
-// faults draws and makes faults of all kinds. The goroutine that brings them owns it.
-type faults struct {
-	*nodes
+// faultFactory creates faults of all kinds with random parameters. Only the nemesis goroutine uses a faultFactory.
+type faultFactory struct {
+	*nodeSet
 	ctx       context.Context
 	rng       *rand.Rand
 	admin     *sdk.Client
-	outages   *outages
+	outages   *outageLog
 	workers   []*worker
-	processes []*process
+	processes []*clientProcess
 }
 
-type choice struct {
+type faultKind struct {
 	weight int
 	kind   string
-	make   func() *fault
+	create func() *fault
 }
 
-// choices are the kinds of faults and how often each is chosen.
-func (fs *faults) choices() []choice {
-	list := []choice{
-		{8, "SIGKILL", fs.killed}, {4, "SIGTERM", func() *fault { return fs.terminated(fs.victim()) }},
-		{8, "SIGSTOP", func() *fault { return fs.stopped(fs.victim()) }}, {2, "SIGSTOP of all", func() *fault { return fs.stopped(fs.all()...) }},
-		{2, "SIGKILL of all", fs.allKilled}, {5, "leader handed over", fs.handedOver}, {2, "rolling restart", fs.rolling},
-		{5, "client cut", func() *fault { return fs.gated(0, 4*time.Second, (*gate).cut) }},
-		{4, "client silent", func() *fault { return fs.gated(50*time.Millisecond, 8*time.Second, (*gate).silence) }},
-		{5, "client stopped", fs.clientStopped}, {2, "client killed", fs.clientKilled},
-		{3, "few files", fs.fewFiles}, {3, "log not read", fs.logBlocked},
+// availableKinds returns the kinds of faults that this run can inject, with their weights.
+func (fs *faultFactory) availableKinds() []faultKind {
+	list := []faultKind{
+		{8, "SIGKILL", fs.killOneNode}, {4, "SIGTERM", func() *fault { return fs.restartGracefully(fs.pickNode()) }},
+		{8, "SIGSTOP", func() *fault { return fs.pauseNodes(fs.pickNode()) }}, {2, "SIGSTOP of all", func() *fault { return fs.pauseNodes(fs.allIndexes()...) }},
+		{2, "SIGKILL of all", fs.killAllNodes}, {5, "leader handed over", fs.transferLeadership}, {2, "rolling restart", fs.rollingRestart},
+		{5, "client cut", func() *fault { return fs.impairClient(0, 4*time.Second, (*clientGate).disconnect) }},
+		{4, "client silent", func() *fault { return fs.impairClient(50*time.Millisecond, 8*time.Second, (*clientGate).blockTraffic) }},
+		{5, "client stopped", fs.pauseClient}, {2, "client killed", fs.killClient},
+		{3, "few files", fs.limitOpenFiles}, {3, "log not read", fs.blockLogOutput},
 	}
 	if fs.net != nil {
-		list = append(list, choice{6, "isolated", fs.isolated}, choice{5, "one way", fs.oneWay}, choice{4, "peers cut", fs.peersCut},
-			choice{3, "clients cut", fs.clientsCut}, choice{3, "flapping", fs.flapping}, choice{3, "loss", fs.lossy}, choice{4, "ss -K", fs.reset})
+		list = append(list, faultKind{6, "isolated", fs.isolateNode}, faultKind{5, "one way", fs.partitionOneWay}, faultKind{4, "peers cut", fs.isolateFromPeers},
+			faultKind{3, "clients cut", fs.isolateFromClients}, faultKind{3, "flapping", fs.flapLink}, faultKind{3, "loss", fs.dropRandomPackets}, faultKind{4, "ss -K", fs.resetConnections})
 	}
-	if len(fs.orders) > 0 {
-		list = append(list, choice{3, "a sync fails", fs.syncFails})
+	if len(fs.syncTriggers) > 0 {
+		list = append(list, faultKind{3, "a sync fails", fs.failOneSync})
 	}
 	if len(fs.disks) > 0 {
-		list = append(list, choice{6, "power cut", func() *fault { return fs.powerCut(fs.victim()) }}, choice{3, "power cut of all", func() *fault { return fs.powerCut(fs.all()...) }},
-			choice{4, "disk stalled", fs.diskStalled}, choice{4, "disk slow", fs.diskSlow}, choice{4, "disk fails", fs.diskFails}, choice{4, "disk full", fs.diskFull})
+		list = append(list, faultKind{6, "power cut", func() *fault { return fs.cutPower(fs.pickNode()) }}, faultKind{3, "power cut of all", func() *fault { return fs.cutPower(fs.allIndexes()...) }},
+			faultKind{4, "disk stalled", fs.stallDisk}, faultKind{4, "disk slow", fs.slowDownDisk}, faultKind{4, "disk fails", fs.failDisk}, faultKind{4, "disk full", fs.fillDisk})
 	}
 	return list
 }
 
-// span draws a time between the two.
-func (fs *faults) span(from, to time.Duration) time.Duration {
+// randomDuration returns a random duration between from and to, inclusive.
+func (fs *faultFactory) randomDuration(from, to time.Duration) time.Duration {
 	return from + time.Duration(fs.rng.Int64N(int64(to-from)+1))
 }
 
-// victim draws the leader, a follower, or any node.
-func (fs *faults) victim() int {
-	leader := fs.leader()
+// pickNode returns the index of a random node, with a bias toward the leader.
+func (fs *faultFactory) pickNode() int {
+	leader := fs.findLeader()
 	switch fs.rng.IntN(5) {
 	case 0, 1:
 		if leader >= 0 {
@@ -106,8 +105,8 @@ func (fs *faults) victim() int {
 	return fs.rng.IntN(len(fs.down))
 }
 
-// leader is the node that leads, as far as an answer comes at once; -1: unknown.
-func (fs *faults) leader() int {
+// findLeader returns the index of the Raft leader, or -1 if the cluster does not respond quickly.
+func (fs *faultFactory) findLeader() int {
 	ctx, cancel := context.WithTimeout(fs.ctx, 300*time.Millisecond)
 	defer cancel()
 	s, err := fs.admin.Status(ctx)
@@ -117,16 +116,16 @@ func (fs *faults) leader() int {
 	return slices.IndexFunc(fs.cluster.Nodes(), func(n *cluster.Node) bool { return n.Name == s.Leader })
 }
 
-func (fs *faults) killed() *fault {
-	i := fs.victim()
-	return &fault{nodes: []int{i}, length: fs.span(0, 5*time.Second),
-		begin: func() error { fs.down[i].Store(true); return fs.kill(i, "SIGKILL") },
-		end:   func(ctx context.Context) error { return fs.revive(ctx, i) }}
+func (fs *faultFactory) killOneNode() *fault {
+	i := fs.pickNode()
+	return &fault{nodes: []int{i}, length: fs.randomDuration(0, 5*time.Second),
+		begin: func() error { fs.down[i].Store(true); return fs.killNode(i, "SIGKILL") },
+		end:   func(ctx context.Context) error { return fs.restartNodes(ctx, i) }}
 }
 
-func (fs *faults) allKilled() *fault {
-	nodes := fs.all()
-	return &fault{nodes: nodes, length: fs.span(0, 3*time.Second),
+func (fs *faultFactory) killAllNodes() *fault {
+	nodes := fs.allIndexes()
+	return &fault{nodes: nodes, length: fs.randomDuration(0, 3*time.Second),
 		begin: func() error {
 			for i := range fs.down {
 				fs.down[i].Store(true)
@@ -135,23 +134,23 @@ func (fs *faults) allKilled() *fault {
 				return err
 			}
 			for _, i := range nodes {
-				fs.endedAs(i, "SIGKILL of all", byKill)
+				fs.checkExit(i, "SIGKILL of all", exitKilled)
 			}
 			return nil
 		},
-		end: func(ctx context.Context) error { return fs.revive(ctx, nodes...) }}
+		end: func(ctx context.Context) error { return fs.restartNodes(ctx, nodes...) }}
 }
 
-func (fs *faults) terminated(i int) *fault {
-	return &fault{nodes: []int{i}, length: fs.span(0, 3*time.Second),
+func (fs *faultFactory) restartGracefully(i int) *fault {
+	return &fault{nodes: []int{i}, length: fs.randomDuration(0, 3*time.Second),
 		begin: func() error {
 			fs.down[i].Store(true)
-			return fs.terminate(i)
+			return fs.terminateNode(i)
 		},
-		end: func(ctx context.Context) error { return fs.revive(ctx, i) }}
+		end: func(ctx context.Context) error { return fs.restartNodes(ctx, i) }}
 }
 
-func (fs *faults) stopped(nodes ...int) *fault {
+func (fs *faultFactory) pauseNodes(nodes ...int) *fault {
 	signal := func(sig os.Signal) error {
 		for _, i := range nodes {
 			if err := fs.node(i).Signal(sig); err != nil {
@@ -160,43 +159,43 @@ func (fs *faults) stopped(nodes ...int) *fault {
 		}
 		return nil
 	}
-	length := fs.span(50*time.Millisecond, 8*time.Second)
+	length := fs.randomDuration(50*time.Millisecond, 8*time.Second)
 	if fs.rng.IntN(2) == 0 {
-		length = fs.span(50*time.Millisecond, time.Second)
+		length = fs.randomDuration(50*time.Millisecond, time.Second)
 	}
 	return &fault{nodes: nodes, length: length,
 		begin: func() error { return signal(syscall.SIGSTOP) },
 		end:   func(context.Context) error { return signal(syscall.SIGCONT) }}
 }
 
-func (fs *faults) handedOver() *fault {
+func (fs *faultFactory) transferLeadership() *fault {
 	to := fs.rng.IntN(len(fs.down))
-	return &fault{space: ofClient, begin: func() error {
+	return &fault{target: targetClient, begin: func() error {
 		ctx, cancel := context.WithTimeout(fs.ctx, 6*time.Second)
 		defer cancel()
 		if _, err := fs.admin.TransferLeader(ctx, fs.node(to).Name); err != nil {
 			fs.history.Count("hand-over refused")
-			return errVain
+			return errNoEffect
 		}
 		return nil
 	}}
 }
 
-func (fs *faults) isolated() *fault {
-	i := fs.victim()
-	return &fault{nodes: []int{i}, space: ofNetwork, length: fs.span(100*time.Millisecond, 8*time.Second),
-		begin: func() error { return fs.net.silence(i, true) },
-		end:   func(context.Context) error { return fs.net.silence(i, false) }}
+func (fs *faultFactory) isolateNode() *fault {
+	i := fs.pickNode()
+	return &fault{nodes: []int{i}, target: targetNetwork, length: fs.randomDuration(100*time.Millisecond, 8*time.Second),
+		begin: func() error { return fs.net.setPortBlocked(i, true) },
+		end:   func(context.Context) error { return fs.net.setPortBlocked(i, false) }}
 }
 
-// filter applies packet rules to a node.
-func (fs *faults) filter(i int, length time.Duration, input, output []string) *fault {
-	return &fault{nodes: []int{i}, space: ofNetwork, length: length,
-		begin: func() error { return fs.net.rules(i, input, output) },
-		end:   func(context.Context) error { return fs.net.rules(i, nil, nil) }}
+// filterPackets returns a fault that applies nftables rules to a node.
+func (fs *faultFactory) filterPackets(i int, length time.Duration, input, output []string) *fault {
+	return &fault{nodes: []int{i}, target: targetNetwork, length: length,
+		begin: func() error { return fs.net.setPacketRules(i, input, output) },
+		end:   func(context.Context) error { return fs.net.setPacketRules(i, nil, nil) }}
 }
 
-func drop(match string, addresses ...string) []string {
+func dropRules(match string, addresses ...string) []string {
 	var out []string
 	for _, a := range addresses {
 		out = append(out, "ip "+match+" "+a+" drop")
@@ -204,51 +203,51 @@ func drop(match string, addresses ...string) []string {
 	return out
 }
 
-// oneWay drops the packets between a node and the others, or one of them, in one direction.
-func (fs *faults) oneWay() *fault {
-	i := fs.victim()
-	others, toward := fs.net.others(i), 0
+// partitionOneWay returns a fault that drops packets in one direction between a node and one or all of its peers.
+func (fs *faultFactory) partitionOneWay() *fault {
+	i := fs.pickNode()
+	others, toward := fs.net.peerAddresses(i), 0
 	if fs.rng.IntN(2) == 0 {
 		j := (i + 1 + fs.rng.IntN(len(fs.down)-1)) % len(fs.down)
 		others, toward = []string{fs.net.hosts[j].Address}, j+1
 	}
-	length := fs.span(100*time.Millisecond, 8*time.Second)
-	f := fs.filter(i, length, nil, drop("daddr", others...))
+	length := fs.randomDuration(100*time.Millisecond, 8*time.Second)
+	f := fs.filterPackets(i, length, nil, dropRules("daddr", others...))
 	if fs.rng.IntN(2) == 0 {
-		f = fs.filter(i, length, drop("saddr", others...), nil)
+		f = fs.filterPackets(i, length, dropRules("saddr", others...), nil)
 	}
-	f.toward = toward
+	f.cutPeer = toward
 	return f
 }
 
-// peersCut isolates a node from the other nodes. Clients reach it.
-func (fs *faults) peersCut() *fault {
-	i := fs.victim()
-	return fs.filter(i, fs.span(100*time.Millisecond, 8*time.Second), drop("saddr", fs.net.others(i)...), drop("daddr", fs.net.others(i)...))
+// isolateFromPeers returns a fault that isolates a node from the other nodes. Clients still reach the node.
+func (fs *faultFactory) isolateFromPeers() *fault {
+	i := fs.pickNode()
+	return fs.filterPackets(i, fs.randomDuration(100*time.Millisecond, 8*time.Second), dropRules("saddr", fs.net.peerAddresses(i)...), dropRules("daddr", fs.net.peerAddresses(i)...))
 }
 
-// clientsCut isolates a node from clients. The other nodes reach it.
-func (fs *faults) clientsCut() *fault {
-	i := fs.victim()
-	return fs.filter(i, fs.span(100*time.Millisecond, 8*time.Second), drop("saddr", fs.net.gateway), nil)
+// isolateFromClients returns a fault that isolates a node from the clients. The other nodes still reach the node.
+func (fs *faultFactory) isolateFromClients() *fault {
+	i := fs.pickNode()
+	return fs.filterPackets(i, fs.randomDuration(100*time.Millisecond, 8*time.Second), dropRules("saddr", fs.net.gateway), nil)
 }
 
-func (fs *faults) lossy() *fault {
-	i := fs.victim()
+func (fs *faultFactory) dropRandomPackets() *fault {
+	i := fs.pickNode()
 	percent := 1 + fs.rng.IntN(30)
 	rule := []string{fmt.Sprintf("numgen random mod 100 < %d drop", percent)}
-	f := fs.filter(i, fs.span(500*time.Millisecond, 8*time.Second), rule, rule)
-	f.cell = true // a leader stays in office while some of its heartbeats arrive
+	f := fs.filterPackets(i, fs.randomDuration(500*time.Millisecond, 8*time.Second), rule, rule)
+	f.delaysAllClients = true // A leader keeps its leadership as long as some of its heartbeats arrive.
 	return f
 }
 
-func (fs *faults) flapping() *fault {
-	i, length, step := fs.victim(), fs.span(time.Second, 6*time.Second), fs.span(50*time.Millisecond, 300*time.Millisecond)
-	return &fault{nodes: []int{i}, space: ofNetwork,
+func (fs *faultFactory) flapLink() *fault {
+	i, length, step := fs.pickNode(), fs.randomDuration(time.Second, 6*time.Second), fs.randomDuration(50*time.Millisecond, 300*time.Millisecond)
+	return &fault{nodes: []int{i}, target: targetNetwork,
 		begin: func() error {
 			for since := time.Now(); time.Since(since) < length && fs.ctx.Err() == nil; {
-				for _, silent := range []bool{true, false} {
-					if err := fs.net.silence(i, silent); err != nil {
+				for _, blocked := range []bool{true, false} {
+					if err := fs.net.setPortBlocked(i, blocked); err != nil {
 						return err
 					}
 					time.Sleep(step)
@@ -258,29 +257,29 @@ func (fs *faults) flapping() *fault {
 		}}
 }
 
-func (fs *faults) reset() *fault {
-	i := fs.victim()
-	return &fault{nodes: []int{i}, space: ofNetwork, begin: func() error { return fs.net.reset(i) }}
+func (fs *faultFactory) resetConnections() *fault {
+	i := fs.pickNode()
+	return &fault{nodes: []int{i}, target: targetNetwork, begin: func() error { return fs.net.resetConnections(i) }}
 }
 
-// gated closes the gate of a client in this process.
-func (fs *faults) gated(from, to time.Duration, closeGate func(*gate)) *fault {
+// impairClient returns a fault that applies closeGate to the connections of a random in-process client.
+func (fs *faultFactory) impairClient(from, to time.Duration, closeGate func(*clientGate)) *fault {
 	w := fs.workers[fs.rng.IntN(len(fs.workers))]
-	return &fault{space: ofClient, client: w, length: fs.span(from, to),
+	return &fault{target: targetClient, client: w, length: fs.randomDuration(from, to),
 		begin: func() error { closeGate(w.gate); return nil },
 		end:   func(context.Context) error { w.gate.heal(); return nil }}
 }
 
-func (fs *faults) clientStopped() *fault {
+func (fs *faultFactory) pauseClient() *fault {
 	p := fs.processes[fs.rng.IntN(len(fs.processes))]
-	return &fault{space: ofClient, client: p.worker, length: fs.span(50*time.Millisecond, 2*p.worker.TTL+time.Second),
+	return &fault{target: targetClient, client: p.worker, length: fs.randomDuration(50*time.Millisecond, 2*p.worker.TTL+time.Second),
 		begin: func() error { return p.signal(syscall.SIGSTOP) },
 		end:   func(context.Context) error { return p.signal(syscall.SIGCONT) }}
 }
 
-func (fs *faults) clientKilled() *fault {
+func (fs *faultFactory) killClient() *fault {
 	p := fs.processes[fs.rng.IntN(len(fs.processes))]
-	return &fault{space: ofClient, client: p.worker, length: fs.span(0, 2*time.Second),
+	return &fault{target: targetClient, client: p.worker, length: fs.randomDuration(0, 2*time.Second),
 		begin: func() error { p.kill(); return nil },
 		end:   func(context.Context) error { return p.start() }}
 }

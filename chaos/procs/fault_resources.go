@@ -14,15 +14,15 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// rolling restarts one node after the other.
-func (fs *faults) rolling() *fault {
-	return &fault{nodes: fs.all(), begin: func() error {
-		for _, i := range fs.all() {
-			f := fs.terminated(i)
+// rollingRestart returns a fault that restarts the nodes one by one.
+func (fs *faultFactory) rollingRestart() *fault {
+	return &fault{nodes: fs.allIndexes(), begin: func() error {
+		for _, i := range fs.allIndexes() {
+			f := fs.restartGracefully(i)
 			if err := f.begin(); err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(fs.ctx, readyWithin)
+			ctx, cancel := context.WithTimeout(fs.ctx, readyTimeout)
 			err := f.end(ctx)
 			cancel()
 			if err != nil {
@@ -33,19 +33,19 @@ func (fs *faults) rolling() *fault {
 	}}
 }
 
-// fewFiles lets a node open only a few more files and connections.
-func (fs *faults) fewFiles() *fault {
-	i := fs.victim()
+// limitOpenFiles returns a fault that lets a node open only two more file descriptors.
+func (fs *faultFactory) limitOpenFiles() *fault {
+	i := fs.pickNode()
 	var was unix.Rlimit
-	return &fault{nodes: []int{i}, length: fs.span(time.Second, 8*time.Second),
+	return &fault{nodes: []int{i}, length: fs.randomDuration(time.Second, 8*time.Second),
 		begin: func() error {
 			open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", fs.node(i).Pid()))
 			if err != nil {
-				return errVain // it has just ended
+				return errNoEffect // The node has just exited.
 			}
 			fs.down[i].Store(true)
 			if err := unix.Prlimit(fs.node(i).Pid(), unix.RLIMIT_NOFILE, nil, &was); err != nil {
-				return errVain
+				return errNoEffect
 			}
 			return unix.Prlimit(fs.node(i).Pid(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: uint64(len(open) + 2), Max: was.Max}, nil)
 		},
@@ -55,35 +55,36 @@ func (fs *faults) fewFiles() *fault {
 					return err
 				}
 			}
-			return fs.revived(ctx, i, "having few files", noFiles)
+			return fs.restartIfExited(ctx, i, "having few files", exitTooManyFiles)
 		}}
 }
 
-// logBlocked stops reading the log of a node, and breaks its connections, so that it has much to log. It must work on.
-func (fs *faults) logBlocked() *fault {
-	i := fs.victim()
-	const soon = 10 * time.Second
-	return &fault{nodes: []int{i}, mild: true, length: fs.span(time.Second, 8*time.Second),
+// blockLogOutput returns a fault that stops reading a node's log, and resets the node's connections so that the node has much to log.
+// The node must keep serving.
+func (fs *faultFactory) blockLogOutput() *fault {
+	i := fs.pickNode()
+	const timeout = 10 * time.Second
+	return &fault{nodes: []int{i}, mustTolerate: true, length: fs.randomDuration(time.Second, 8*time.Second),
 		begin: func() error {
 			if err := fs.node(i).Mute(); err != nil || fs.net == nil {
 				return err
 			}
-			defer fs.outages.add(outage{nodes: []string{fs.node(i).Name}, from: now()})()
-			return fs.net.reset(i)
+			defer fs.outages.recordOutage(outage{nodes: []string{fs.node(i).Name}, from: now()})()
+			return fs.net.resetConnections(i)
 		},
 		end: func(ctx context.Context) error {
 			defer fs.node(i).Unmute()
-			ask, cancel := context.WithTimeout(ctx, soon)
+			ask, cancel := context.WithTimeout(ctx, timeout)
 			defer cancel()
-			if err := answers(ask, fs.node(i).Endpoint); err != nil && ctx.Err() == nil {
-				fs.history.Violation("node %s has not answered for %v while its log was not read: %v", fs.node(i).Name, soon, err)
+			if err := probeNode(ask, fs.node(i).Endpoint); err != nil && ctx.Err() == nil {
+				fs.history.Violation("node %s has not answered for %v while its log was not read: %v", fs.node(i).Name, timeout, err)
 			}
 			return nil
 		}}
 }
 
-// answers sends a node a request that it can answer without the others.
-func answers(ctx context.Context, endpoint string) error {
+// probeNode sends a node a read that the node can serve without a quorum.
+func probeNode(ctx context.Context, endpoint string) error {
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: []string{endpoint}, Name: "ask", IgnoreLeader: true})
 	if err != nil {
 		return err
@@ -93,19 +94,19 @@ func answers(ctx context.Context, endpoint string) error {
 	return err
 }
 
-func (fs *faults) powerCut(nodes ...int) *fault {
-	return &fault{nodes: nodes, length: fs.span(0, 2*time.Second),
+func (fs *faultFactory) cutPower(nodes ...int) *fault {
+	return &fault{nodes: nodes, length: fs.randomDuration(0, 2*time.Second),
 		begin: func() error {
 			for _, i := range nodes {
 				fs.down[i].Store(true)
 			}
-			for _, i := range nodes { // all disks before any process is gone
-				if err := fs.disks[i].cut(); err != nil {
+			for _, i := range nodes { // All disks lose power before any process is killed.
+				if err := fs.disks[i].cutPower(); err != nil {
 					return err
 				}
 			}
 			for _, i := range nodes {
-				if err := fs.kill(i, "a power cut", noDisk); err != nil {
+				if err := fs.killNode(i, "a power cut", exitDiskFailed); err != nil {
 					return err
 				}
 			}
@@ -117,28 +118,28 @@ func (fs *faults) powerCut(nodes ...int) *fault {
 					return err
 				}
 			}
-			return fs.revive(ctx, nodes...)
+			return fs.restartNodes(ctx, nodes...)
 		}}
 }
 
-// diskStalled holds up all writes and syncs of a node for a while.
-func (fs *faults) diskStalled() *fault {
-	i := fs.victim()
-	return &fault{nodes: []int{i}, length: fs.span(100*time.Millisecond, 5*time.Second),
-		begin: fs.disks[i].freeze,
-		end:   func(context.Context) error { return fs.disks[i].thaw() }}
+// stallDisk returns a fault that blocks all writes and syncs of a node.
+func (fs *faultFactory) stallDisk() *fault {
+	i := fs.pickNode()
+	return &fault{nodes: []int{i}, length: fs.randomDuration(100*time.Millisecond, 5*time.Second),
+		begin: fs.disks[i].freezeWrites,
+		end:   func(context.Context) error { return fs.disks[i].thawWrites() }}
 }
 
-// diskSlow holds up writes and syncs again and again, each time for a part of a second.
-func (fs *faults) diskSlow() *fault {
-	i, length, stall := fs.victim(), fs.span(time.Second, 8*time.Second), fs.span(10*time.Millisecond, 300*time.Millisecond)
+// slowDownDisk returns a fault that repeatedly blocks a node's writes and syncs for a fraction of a second.
+func (fs *faultFactory) slowDownDisk() *fault {
+	i, length, stall := fs.pickNode(), fs.randomDuration(time.Second, 8*time.Second), fs.randomDuration(10*time.Millisecond, 300*time.Millisecond)
 	return &fault{nodes: []int{i}, begin: func() error {
 		for since := time.Now(); time.Since(since) < length && fs.ctx.Err() == nil; {
-			if err := fs.disks[i].freeze(); err != nil {
+			if err := fs.disks[i].freezeWrites(); err != nil {
 				return err
 			}
 			time.Sleep(stall)
-			if err := fs.disks[i].thaw(); err != nil {
+			if err := fs.disks[i].thawWrites(); err != nil {
 				return err
 			}
 			time.Sleep(5 * time.Millisecond)
@@ -147,85 +148,85 @@ func (fs *faults) diskSlow() *fault {
 	}}
 }
 
-// diskFails makes every write and sync of a node fail. A node that writes must end by itself, since it cannot know what is
-// on the disk.
-func (fs *faults) diskFails() *fault {
-	i := fs.victim()
-	const soon = 10 * time.Second
-	return &fault{nodes: []int{i}, length: fs.span(0, 2*time.Second),
+// failDisk returns a fault that makes every write and sync of a node fail. A node that writes must exit, because the node cannot know
+// what is on the disk.
+func (fs *faultFactory) failDisk() *fault {
+	i := fs.pickNode()
+	const timeout = 10 * time.Second
+	return &fault{nodes: []int{i}, length: fs.randomDuration(0, 2*time.Second),
 		begin: func() error {
 			fs.down[i].Store(true)
-			if err := fs.disks[i].cut(); err != nil {
+			if err := fs.disks[i].cutPower(); err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(fs.ctx, soon)
+			ctx, cancel := context.WithTimeout(fs.ctx, timeout)
 			defer cancel()
-			if _, err := fs.node(i).Ended(ctx); err != nil { // cut off from the others, it has nothing to write
+			if _, err := fs.node(i).Ended(ctx); err != nil { // A node that is isolated has nothing to write.
 				fs.history.Count("a node had nothing to write to its failed disk")
-				if err := fs.kill(i, "the failure of its disk", noDisk); err != nil {
+				if err := fs.killNode(i, "the failure of its disk", exitDiskFailed); err != nil {
 					return err
 				}
-				return errVain
+				return errNoEffect
 			}
-			fs.endedAs(i, "the failure of its disk", noDisk)
+			fs.checkExit(i, "the failure of its disk", exitDiskFailed)
 			return nil
 		},
 		end: func(ctx context.Context) error {
 			if err := fs.disks[i].remount(); err != nil {
 				return err
 			}
-			return fs.revive(ctx, i)
+			return fs.restartNodes(ctx, i)
 		}}
 }
 
-// syncFails makes one sync of the log fail, and not the next ones. The node must end by itself all the same: the disk
-// reports lost writes only once.
-func (fs *faults) syncFails() *fault {
-	i := fs.victim()
-	const soon = 10 * time.Second
-	return &fault{nodes: []int{i}, length: fs.span(0, 2*time.Second),
+// failOneSync returns a fault that makes a single sync of the Raft log fail. The node must exit even though later syncs would succeed,
+// because the kernel reports lost writes only once.
+func (fs *faultFactory) failOneSync() *fault {
+	i := fs.pickNode()
+	const timeout = 10 * time.Second
+	return &fault{nodes: []int{i}, length: fs.randomDuration(0, 2*time.Second),
 		begin: func() error {
 			fs.down[i].Store(true)
-			if err := os.WriteFile(fs.orders[i], nil, 0o600); err != nil {
+			if err := os.WriteFile(fs.syncTriggers[i], nil, 0o600); err != nil {
 				return err
 			}
 			since, err := now(), error(nil)
-			for goesOn := true; goesOn; { // time in which the machine held something up does not count
-				ctx, cancel := context.WithTimeout(fs.ctx, soon)
+			for waiting := true; waiting; { // Time in which the host was stalled does not count.
+				ctx, cancel := context.WithTimeout(fs.ctx, timeout)
 				_, err = fs.node(i).Ended(ctx)
 				cancel()
-				_, untaken := os.Stat(fs.orders[i])
+				_, statErr := os.Stat(fs.syncTriggers[i])
 				took := now() - since
-				goesOn = err != nil && untaken != nil && fs.ctx.Err() == nil && took < grantAtLast && took-stalled(fs.outages.seen(), since, now()) < soon
+				waiting = err != nil && statErr != nil && fs.ctx.Err() == nil && took < maxProgressWait && took-hostStallTime(fs.outages.listOutages(), since, now()) < timeout
 			}
-			if os.Remove(fs.orders[i]) == nil { // the node has not taken the order
+			if os.Remove(fs.syncTriggers[i]) == nil { // The node has not consumed the trigger file.
 				fs.history.Count("a node had nothing to sync when a sync should fail")
-				if err := fs.kill(i, "a fault of a sync, without a sync"); err != nil {
+				if err := fs.killNode(i, "a fault of a sync, without a sync"); err != nil {
 					return err
 				}
-				return errVain
+				return errNoEffect
 			}
 			if err != nil {
 				if fs.ctx.Err() == nil {
-					fs.history.Violation("node %s went on for %v after a sync of its log had failed: see %s", fs.node(i).Name, (now() - since).Round(time.Second), fs.node(i).LogFile)
+					fs.history.Violation("node %s kept running for %v after a sync of its log had failed: see %s", fs.node(i).Name, (now() - since).Round(time.Second), fs.node(i).LogFile)
 				}
 				return fs.node(i).Kill()
 			}
-			fs.endedAs(i, "a failed sync of its log", noSync)
+			fs.checkExit(i, "a failed sync of its log", exitSyncFailed)
 			return nil
 		},
-		end: func(ctx context.Context) error { return fs.revive(ctx, i) }}
+		end: func(ctx context.Context) error { return fs.restartNodes(ctx, i) }}
 }
 
-// diskFull fills the disk of a node.
-func (fs *faults) diskFull() *fault {
-	i := fs.victim()
-	return &fault{nodes: []int{i}, length: fs.span(time.Second, 8*time.Second),
-		begin: func() error { fs.down[i].Store(true); return fs.disks[i].fill() },
+// fillDisk returns a fault that fills the disk of a node.
+func (fs *faultFactory) fillDisk() *fault {
+	i := fs.pickNode()
+	return &fault{nodes: []int{i}, length: fs.randomDuration(time.Second, 8*time.Second),
+		begin: func() error { fs.down[i].Store(true); return fs.disks[i].fillFreeSpace() },
 		end: func(ctx context.Context) error {
-			if err := fs.disks[i].empty(); err != nil {
+			if err := fs.disks[i].releaseFreeSpace(); err != nil {
 				return err
 			}
-			return fs.revived(ctx, i, "a full disk", noRoom)
+			return fs.restartIfExited(ctx, i, "a full disk", exitDiskFull)
 		}}
 }

@@ -12,45 +12,45 @@ import (
 	"time"
 )
 
-// nemesis brings faults, up to a number at a time, and heals them. Every second one is drawn by weight. The others come
-// from a deck with every kind once, and wait until the nodes and clients that they need are free. Without the deck, rare
-// faults and those of all nodes would not come in a run of a few minutes.
+// nemesis injects and heals faults, up to a configured number at a time. Every second fault is drawn by weight. The other faults come
+// from a shuffled queue that has each kind once, and wait until their nodes and clients are free. Without the queue, a run of a few
+// minutes would miss rare faults and faults that affect all nodes.
 type nemesis struct {
-	r       *runner
-	faults  *faults
-	choices []choice
+	r      *runner
+	faults *faultFactory
+	kinds  []faultKind
 
-	mu     sync.Mutex
-	deck   []choice        // the next kinds; one without effect goes back
-	taken  map[string]bool // what faults under way need
-	freed  chan struct{}   // closed when one of them is over, and replaced
-	under  int
-	counts map[string]int // of those that took effect
-	vain   map[string]int // of those that did not
-	err    error          // of the first fault that could not be brought or healed
+	mu       sync.Mutex
+	queue    []faultKind     // The kinds to inject next. A kind that had no effect is queued again.
+	inUse    map[string]bool // The resources that active faults use.
+	freed    chan struct{}   // Closed and replaced whenever a fault ends.
+	active   int
+	counts   map[string]int // Faults that took effect, by kind.
+	noEffect map[string]int // Faults that had no effect, by kind.
+	err      error          // The first error from injecting or healing a fault.
 
 	wg sync.WaitGroup
 }
 
-func newNemesis(r *runner, fs *faults, choices []choice) *nemesis {
-	n := &nemesis{r: r, faults: fs, choices: choices, taken: map[string]bool{}, freed: make(chan struct{}), counts: map[string]int{}, vain: map[string]int{}}
-	for _, c := range choices {
+func newNemesis(r *runner, fs *faultFactory, kinds []faultKind) *nemesis {
+	n := &nemesis{r: r, faults: fs, kinds: kinds, inUse: map[string]bool{}, freed: make(chan struct{}), counts: map[string]int{}, noEffect: map[string]int{}}
+	for _, c := range kinds {
 		n.counts[c.kind] = 0
 	}
 	return n
 }
 
-// rage brings faults until the context ends or there is a violation, and returns when all have healed.
-func (n *nemesis) rage(ctx context.Context) error {
+// injectUntilDone injects faults until ctx ends or a violation is found. It returns when all faults have healed.
+func (n *nemesis) injectUntilDone(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for draws := 0; ; draws++ {
-		wait := time.Duration(n.faults.rng.ExpFloat64() * float64(n.r.cfg.arrival))
+		wait := time.Duration(n.faults.rng.ExpFloat64() * float64(n.r.cfg.faultInterval))
 		select {
-		case <-n.r.alarm:
+		case <-n.r.violationFound:
 			cancel()
 		case <-ctx.Done():
-		case <-time.After(min(wait, 4*n.r.cfg.arrival)):
+		case <-time.After(min(wait, 4*n.r.cfg.faultInterval)):
 		}
 		if ctx.Err() != nil {
 			n.wg.Wait()
@@ -59,57 +59,57 @@ func (n *nemesis) rage(ctx context.Context) error {
 			return n.err
 		}
 		if draws%2 == 0 {
-			if c := n.deal(); !n.await(ctx, c.fault()) {
-				n.again(c)
+			if c := n.dequeueKind(); !n.injectWhenFree(ctx, c.newFault()) {
+				n.requeueKind(c)
 			}
 		} else {
-			n.bring(ctx, n.choose().fault())
+			n.tryInject(ctx, n.pickWeightedKind().newFault())
 		}
 	}
 }
 
-// fault makes one of the kind.
-func (c choice) fault() *fault {
-	f := c.make()
-	f.choice = c
+// newFault creates a fault of this kind.
+func (c faultKind) newFault() *fault {
+	f := c.create()
+	f.faultKind = c
 	return f
 }
 
-// deal takes the first kind of the deck. An empty one gets all kinds again.
-func (n *nemesis) deal() choice {
+// dequeueKind takes the next kind from the queue. An empty queue is first refilled with all kinds in random order.
+func (n *nemesis) dequeueKind() faultKind {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.deck) == 0 {
-		n.deck = slices.Clone(n.choices)
-		n.faults.rng.Shuffle(len(n.deck), func(i, j int) { n.deck[i], n.deck[j] = n.deck[j], n.deck[i] })
+	if len(n.queue) == 0 {
+		n.queue = slices.Clone(n.kinds)
+		n.faults.rng.Shuffle(len(n.queue), func(i, j int) { n.queue[i], n.queue[j] = n.queue[j], n.queue[i] })
 	}
-	c := n.deck[0]
-	n.deck = n.deck[1:]
+	c := n.queue[0]
+	n.queue = n.queue[1:]
 	return c
 }
 
-// again puts a kind back into the deck.
-func (n *nemesis) again(c choice) {
+// requeueKind appends a kind to the queue, unless the kind is already queued.
+func (n *nemesis) requeueKind(c faultKind) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !slices.ContainsFunc(n.deck, func(d choice) bool { return d.kind == c.kind }) {
-		n.deck = append(n.deck, c)
+	if !slices.ContainsFunc(n.queue, func(d faultKind) bool { return d.kind == c.kind }) {
+		n.queue = append(n.queue, c)
 	}
 }
 
-// await brings a fault as soon as what it needs is free. It reports false if the context ended or there was a violation
-// before that.
-func (n *nemesis) await(ctx context.Context, f *fault) bool {
+// injectWhenFree injects a fault as soon as the fault's resources are free. It returns false if ctx ends or a violation is found
+// first.
+func (n *nemesis) injectWhenFree(ctx context.Context, f *fault) bool {
 	for {
 		n.mu.Lock()
 		freed := n.freed
 		n.mu.Unlock()
-		if n.bring(ctx, f) {
+		if n.tryInject(ctx, f) {
 			return true
 		}
 		select {
 		case <-freed:
-		case <-n.r.alarm:
+		case <-n.r.violationFound:
 			return false
 		case <-ctx.Done():
 			return false
@@ -117,27 +117,27 @@ func (n *nemesis) await(ctx context.Context, f *fault) bool {
 	}
 }
 
-func (n *nemesis) choose() choice {
+func (n *nemesis) pickWeightedKind() faultKind {
 	sum := 0
-	for _, c := range n.choices {
+	for _, c := range n.kinds {
 		sum += c.weight
 	}
 	at := n.faults.rng.IntN(sum)
-	for _, c := range n.choices {
+	for _, c := range n.kinds {
 		if at -= c.weight; at < 0 {
 			return c
 		}
 	}
-	return n.choices[0]
+	return n.kinds[0]
 }
 
-// needs lists what no other fault may have meanwhile.
-func (f *fault) needs() []string {
+// requiredResources lists the resources that no other fault may use while this fault is active.
+func (f *fault) requiredResources() []string {
 	var out []string
 	for _, i := range f.nodes {
-		out = append(out, fmt.Sprintf("%d of node %d", f.space, i))
-		if f.mild { // no other fault excuses the node
-			out = append(out, fmt.Sprintf("%d of node %d", ofNetwork, i))
+		out = append(out, fmt.Sprintf("%d of node %d", f.target, i))
+		if f.mustTolerate { // No network fault may excuse a failure of the node.
+			out = append(out, fmt.Sprintf("%d of node %d", targetNetwork, i))
 		}
 	}
 	if f.client != nil {
@@ -146,24 +146,24 @@ func (f *fault) needs() []string {
 	return out
 }
 
-// bring starts a fault, and reports false if too many are under way or another one has what it needs.
-func (n *nemesis) bring(ctx context.Context, f *fault) bool {
+// tryInject starts a fault. It returns false if too many faults are active, or if another fault uses a required resource.
+func (n *nemesis) tryInject(ctx context.Context, f *fault) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.under >= n.r.cfg.most || slices.ContainsFunc(f.needs(), func(x string) bool { return n.taken[x] }) {
+	if n.active >= n.r.cfg.maxActiveFaults || slices.ContainsFunc(f.requiredResources(), func(x string) bool { return n.inUse[x] }) {
 		return false
 	}
-	for _, x := range f.needs() {
-		n.taken[x] = true
+	for _, x := range f.requiredResources() {
+		n.inUse[x] = true
 	}
-	n.under++
+	n.active++
 	n.wg.Go(func() {
-		err := n.play(ctx, f)
+		err := n.runFault(ctx, f)
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.under--
-		for _, x := range f.needs() {
-			delete(n.taken, x)
+		n.active--
+		for _, x := range f.requiredResources() {
+			delete(n.inUse, x)
 		}
 		close(n.freed)
 		n.freed = make(chan struct{})
@@ -174,31 +174,31 @@ func (n *nemesis) bring(ctx context.Context, f *fault) bool {
 	return true
 }
 
-// readyWithin is how long a node may take to be ready once all faults are over.
-const readyWithin = 30 * time.Second
+// readyTimeout is how long a node may take to become ready after all faults have healed.
+const readyTimeout = 30 * time.Second
 
-// play begins a fault, lets it last, and ends it: at once when ctx ends.
-func (n *nemesis) play(ctx context.Context, f *fault) error {
-	x := outage{cell: f.cell, from: now()}
+// runFault starts a fault, waits for the fault's duration or the end of ctx, and heals the fault.
+func (n *nemesis) runFault(ctx context.Context, f *fault) error {
+	x := outage{delaysAllClients: f.delaysAllClients, from: now()}
 	if f.client != nil {
 		x.client = f.client.Name
 	}
 	for _, i := range f.nodes {
 		x.nodes = append(x.nodes, n.r.node(i).Name)
 	}
-	if f.toward > 0 {
-		x.toward = n.r.node(f.toward - 1).Name
+	if f.cutPeer > 0 {
+		x.cutPeer = n.r.node(f.cutPeer - 1).Name
 	}
-	n.r.say("%s %v%s for %v", f.kind, x.nodes, x.client, f.length.Round(time.Millisecond))
-	if !f.mild {
-		defer n.r.outages.add(x)()
+	n.r.logf("%s %v%s for %v", f.kind, x.nodes, x.client, f.length.Round(time.Millisecond))
+	if !f.mustTolerate {
+		defer n.r.outages.recordOutage(x)()
 	}
 	err := f.begin()
-	if err != nil && err != errVain {
+	if err != nil && err != errNoEffect {
 		return err
 	}
-	if n.count(f.kind, err == errVain); err == errVain {
-		n.again(f.choice)
+	if n.countFault(f.kind, err == errNoEffect); err == errNoEffect {
+		n.requeueKind(f.faultKind)
 	}
 	if f.end == nil {
 		return nil
@@ -207,32 +207,32 @@ func (n *nemesis) play(ctx context.Context, f *fault) error {
 	case <-ctx.Done():
 	case <-time.After(f.length):
 	}
-	// It may wait for something, such as a majority, that comes only when other faults heal.
+	// Healing may wait for a condition, such as a quorum, that only holds after other faults have healed.
 	heal, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(readyWithin, cancel) })()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(readyTimeout, cancel) })()
 	err = f.end(heal)
 	if errors.Is(err, context.Canceled) {
 		n.r.history.Violation("liveness: %v", err)
 		return nil
 	}
-	n.r.say("healed: %s %v%s", f.kind, x.nodes, x.client)
+	n.r.logf("healed: %s %v%s", f.kind, x.nodes, x.client)
 	return err
 }
 
-func (n *nemesis) count(kind string, vain bool) {
+func (n *nemesis) countFault(kind string, noEffect bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if vain {
-		n.vain[kind]++
+	if noEffect {
+		n.noEffect[kind]++
 	} else {
 		n.counts[kind]++
 	}
 }
 
-// figures counts the faults of each kind that took effect, and those that did not.
-func (n *nemesis) figures() (counts, vain map[string]int) {
+// faultCounts returns, by kind, the number of faults that took effect and the number that had no effect.
+func (n *nemesis) faultCounts() (counts, noEffect map[string]int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return maps.Clone(n.counts), maps.Clone(n.vain)
+	return maps.Clone(n.counts), maps.Clone(n.noEffect)
 }

@@ -13,30 +13,30 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// TestDeck: every kind of fault comes, however small its weight: also one of all nodes, some of which always have another
-// fault, and one without effect at first.
-func TestDeck(t *testing.T) {
+// TestEveryFaultKindIsInjected checks that every kind of fault occurs, however small its weight. This includes a fault that needs all
+// nodes while some node is always busy, and a fault that has no effect at first.
+func TestEveryFaultKindIsInjected(t *testing.T) {
 	c, err := cluster.New(cluster.Config{Binary: "conch", Dir: t.TempDir(), Nodes: 3})
 	if err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		r := newRunner(t.Context(), config{nodes: 3, most: 4, arrival: time.Second, out: io.Discard})
+		r := newRunner(t.Context(), config{nodes: 3, maxActiveFaults: 4, faultInterval: time.Second, out: io.Discard})
 		r.cluster = c
-		fs := &faults{nodes: r.nodes, rng: rand.New(rand.NewPCG(1, 1))}
+		fs := &faultFactory{nodeSet: r.nodeSet, rng: rand.New(rand.NewPCG(1, 1))}
 		tries := 0
 		one := func() *fault {
-			return &fault{nodes: []int{fs.rng.IntN(3)}, length: fs.span(2*time.Second, 6*time.Second), begin: func() error { return nil },
+			return &fault{nodes: []int{fs.rng.IntN(3)}, length: fs.randomDuration(2*time.Second, 6*time.Second), begin: func() error { return nil },
 				end: func(context.Context) error { return nil }}
 		}
-		n := newNemesis(r, fs, []choice{
+		n := newNemesis(r, fs, []faultKind{
 			{1_000_000, "one", one},
-			{1, "all", func() *fault { f := one(); f.nodes = fs.all(); return f }},
+			{1, "all", func() *fault { f := one(); f.nodes = fs.allIndexes(); return f }},
 			{1, "vain at first", func() *fault {
 				f := one()
 				f.begin = func() error {
 					if tries++; tries <= 3 {
-						return errVain
+						return errNoEffect
 					}
 					return nil
 				}
@@ -45,17 +45,17 @@ func TestDeck(t *testing.T) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := n.rage(ctx); err != nil {
+		if err := n.injectUntilDone(ctx); err != nil {
 			t.Fatal(err)
 		}
-		counts, vain := n.figures()
-		for _, c := range n.choices {
+		counts, noEffect := n.faultCounts()
+		for _, c := range n.kinds {
 			if counts[c.kind] == 0 {
-				t.Errorf("%q never took effect: %v, in vain %v", c.kind, counts, vain)
+				t.Errorf("%q never took effect: %v, in vain %v", c.kind, counts, noEffect)
 			}
 		}
-		if vain["vain at first"] != 3 || counts["one"] < 5 {
-			t.Errorf("%v, in vain %v", counts, vain)
+		if noEffect["vain at first"] != 3 || counts["one"] < 5 {
+			t.Errorf("%v, in vain %v", counts, noEffect)
 		}
 	})
 }

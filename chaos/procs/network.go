@@ -12,36 +12,36 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// network is a namespace for each node, whose only way out is a port of one
-// bridge. Clients are outside, at the bridge.
+// network has one network namespace for each node, connected to a port of a shared bridge. Clients run in the host's namespace and use
+// the bridge's address.
 type network struct {
-	hosts   []cluster.Host
-	spaces  []string
-	ports   []string
-	bridge  string
-	gateway string // the clients' address
+	hosts      []cluster.Host
+	namespaces []string
+	ports      []string
+	bridge     string
+	gateway    string // The address of the clients.
 }
 
-// newNetwork makes n namespaces that reach each other and this one.
+// newNetwork creates n namespaces that can reach each other and the host's namespace.
 func newNetwork(n int) (*network, error) {
-	id := os.Getpid() // in names, to recognise leftovers
+	id := os.Getpid() // Names contain the PID, so that a later run can recognize leftovers.
 	subnet := fmt.Sprintf("10.%d.%d", 150+id%10000/250%50, id%10000%250)
 	w := &network{bridge: fmt.Sprintf("cpb_%d", id), gateway: subnet + ".1"}
-	err := commands(
+	err := runCommandLines(
 		"ip link add "+w.bridge+" type bridge",
 		"ip addr add "+w.gateway+"/24 dev "+w.bridge,
 		"ip link set "+w.bridge+" up",
 	)
 	for i := 0; i < n && err == nil; i++ {
 		space, port, address := fmt.Sprintf("cpn_%d-%d", id, i), fmt.Sprintf("cpp_%d-%d", id, i), fmt.Sprintf("%s.%d", subnet, i+2)
-		if err = command1("ip netns add " + space); err != nil {
+		if err = runCommandLine("ip netns add " + space); err != nil {
 			break
 		}
-		// Nothing here is run by ip netns exec, which gives it a copy of all mounts:
-		// a disk whose power was cut lives on as long as there is a copy.
+		// Nodes use nsenter, because ip netns exec would give the process a copy of all mounts. A file system that was shut down stays
+		// alive as long as such a copy exists.
 		w.hosts = append(w.hosts, cluster.Host{Address: address, Enter: []string{"nsenter", "--net=/run/netns/" + space}})
-		w.spaces, w.ports = append(w.spaces, space), append(w.ports, port)
-		err = commands(
+		w.namespaces, w.ports = append(w.namespaces, space), append(w.ports, port)
+		err = runCommandLines(
 			"ip link add "+port+" type veth peer name eth0 netns "+space,
 			"ip link set "+port+" master "+w.bridge+" up",
 			"ip -n "+space+" addr add "+address+"/24 dev eth0",
@@ -50,36 +50,35 @@ func newNetwork(n int) (*network, error) {
 		)
 	}
 	if err != nil {
-		w.close()
+		w.destroyNetwork()
 		return nil, fmt.Errorf("network namespaces: %w", err)
 	}
 	return w, nil
 }
 
-func (w *network) close() {
-	// A namespace is taken down some time after its name is gone, and its end of a
-	// port with it: the port is deleted here, or the next network would find it.
+func (w *network) destroyNetwork() {
+	// The kernel destroys a namespace and its devices some time after the namespace's name is deleted. The ports are deleted
+	// explicitly, so that the next network can reuse their names.
 	for _, p := range w.ports {
-		_ = command1("ip link del " + p)
+		_ = runCommandLine("ip link del " + p)
 	}
-	for _, s := range w.spaces {
-		_ = command1("ip netns del " + s)
+	for _, s := range w.namespaces {
+		_ = runCommandLine("ip netns del " + s)
 	}
-	_ = command1("ip link del " + w.bridge)
+	_ = runCommandLine("ip link del " + w.bridge)
 }
 
-// silence has the port of a node drop every packet, both ways.
-func (w *network) silence(node int, silent bool) error {
+// setPortBlocked sets whether a node's bridge port drops every packet in both directions.
+func (w *network) setPortBlocked(node int, blocked bool) error {
 	state := "3" // forwarding
-	if silent {
+	if blocked {
 		state = "0" // disabled
 	}
-	return command1("bridge link set dev " + w.ports[node] + " state " + state)
+	return runCommandLine("bridge link set dev " + w.ports[node] + " state " + state)
 }
 
-// rules replaces the packet rules of a node's namespace: lines of the chains
-// input and output. No rules: everything passes.
-func (w *network) rules(node int, input, output []string) error {
+// setPacketRules replaces the nftables rules of the input and output chains in a node's namespace. Without rules, all packets pass.
+func (w *network) setPacketRules(node int, input, output []string) error {
 	script := "table ip chaos\ndelete table ip chaos\n"
 	if len(input)+len(output) > 0 {
 		script += "table ip chaos {\n"
@@ -88,7 +87,7 @@ func (w *network) rules(node int, input, output []string) error {
 		}
 		script += "}\n"
 	}
-	cmd := exec.Command("nsenter", "--net=/run/netns/"+w.spaces[node], "nft", "-f", "-")
+	cmd := exec.Command("nsenter", "--net=/run/netns/"+w.namespaces[node], "nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("nft: %w: %s\n%s", err, out, script)
@@ -96,13 +95,13 @@ func (w *network) rules(node int, input, output []string) error {
 	return nil
 }
 
-// reset breaks all connections of a node.
-func (w *network) reset(node int) error {
-	return command1("nsenter --net=/run/netns/" + w.spaces[node] + " ss -K -t state established")
+// resetConnections breaks all TCP connections of a node.
+func (w *network) resetConnections(node int) error {
+	return runCommandLine("nsenter --net=/run/netns/" + w.namespaces[node] + " ss -K -t state established")
 }
 
-// others are the addresses of the other nodes.
-func (w *network) others(node int) []string {
+// peerAddresses returns the addresses of all other nodes.
+func (w *network) peerAddresses(node int) []string {
 	var out []string
 	for i, h := range w.hosts {
 		if i != node {
@@ -112,8 +111,8 @@ func (w *network) others(node int) []string {
 	return out
 }
 
-// networkTools says which program for the faults of the network is missing.
-func networkTools() error {
+// checkNetworkTools returns an error for each missing program that network faults need.
+func checkNetworkTools() error {
 	var errs []error
 	for _, tool := range []string{"ip", "bridge", "nft", "ss", "nsenter"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -123,19 +122,19 @@ func networkTools() error {
 	return errors.Join(errs...)
 }
 
-func commands(lines ...string) error {
+func runCommandLines(lines ...string) error {
 	for _, l := range lines {
-		if err := command1(l); err != nil {
+		if err := runCommandLine(l); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// command1 runs a command whose words have no blanks.
-func command1(line string) error { return program(strings.Fields(line)...) }
+// runCommandLine splits a command line at spaces and runs the command.
+func runCommandLine(line string) error { return runProgram(strings.Fields(line)...) }
 
-func program(args ...string) error {
+func runProgram(args ...string) error {
 	if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, out)
 	}

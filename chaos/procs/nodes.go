@@ -17,23 +17,23 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// nodes are the processes of the cluster, with their network and disks. They judge every end of a process: one that no
-// fault explains is a violation.
-type nodes struct {
-	cluster *cluster.Cluster
-	down    []atomic.Bool // nodes that a fault has ended, or may end
-	net     *network      // nil: all nodes are on the loopback address
-	disks   []*supply     // empty: power is not cut
-	spare   *supply       // a disk like those that no fault touches; nil: none
-	orders  []string      // by node, the file that makes a sync of its log fail; empty: none does
-	history *recorder.Journal
+// nodeSet manages the processes of the cluster, with their network and disks. It checks every process exit, and records a violation if
+// no fault explains the exit.
+type nodeSet struct {
+	cluster      *cluster.Cluster
+	down         []atomic.Bool // By node, whether a fault has stopped the process or may stop it.
+	net          *network      // Nil if all nodes use the loopback address.
+	disks        []*loopDisk   // Empty if the run has no disk faults.
+	probeDisk    *loopDisk     // An extra disk that no fault touches, or nil.
+	syncTriggers []string      // By node, the file whose creation makes a log sync fail. Empty if the binary lacks that hook.
+	history      *recorder.Journal
 }
 
-// create makes the network, the nodes and their disks in a folder.
-func (n *nodes) create(cfg config, binary string) (err error) {
+// createCluster creates the network, the nodes and their disks in the run directory.
+func (n *nodeSet) createCluster(cfg config, binary string) (err error) {
 	c := cluster.Config{Binary: binary, Dir: cfg.dir, Nodes: cfg.nodes, Piped: true}
 	if os.Geteuid() == 0 && !cfg.loopback {
-		if err := networkTools(); err != nil {
+		if err := checkNetworkTools(); err != nil {
 			return fmt.Errorf("%w: install iproute2 and nftables, or leave the network alone with -loopback", err)
 		}
 		if n.net, err = newNetwork(cfg.nodes); err != nil {
@@ -45,11 +45,11 @@ func (n *nodes) create(cfg config, binary string) (err error) {
 		return err
 	}
 	for i, x := range n.cluster.Nodes() {
-		if len(n.orders) > 0 {
-			x.Env = append(x.Env, overlay.SyncVariable+"="+n.orders[i])
+		if len(n.syncTriggers) > 0 {
+			x.Env = append(x.Env, overlay.SyncVariable+"="+n.syncTriggers[i])
 		}
-		if cfg.power {
-			d, err := newSupply(cfg.dir, x.Name)
+		if cfg.diskFaults {
+			d, err := newLoopDisk(cfg.dir, x.Name)
 			if err != nil {
 				return err
 			}
@@ -57,31 +57,31 @@ func (n *nodes) create(cfg config, binary string) (err error) {
 			x.Data = filepath.Join(d.mount, "data")
 		}
 	}
-	if cfg.power {
-		n.spare, err = newSupply(cfg.dir, spareName)
+	if cfg.diskFaults {
+		n.probeDisk, err = newLoopDisk(cfg.dir, probeDiskName)
 	}
 	return err
 }
 
-// remove ends the nodes and removes their disks and network.
-func (n *nodes) remove() {
+// destroyCluster stops the nodes and removes their disks and network.
+func (n *nodeSet) destroyCluster() {
 	if n.cluster != nil {
 		n.cluster.Close()
 	}
-	for _, d := range append(n.disks, n.spare) {
+	for _, d := range append(n.disks, n.probeDisk) {
 		if d != nil {
 			d.close()
 		}
 	}
 	if n.net != nil {
-		n.net.close()
+		n.net.destroyNetwork()
 	}
 }
 
-func (n *nodes) node(i int) *cluster.Node { return n.cluster.Nodes()[i] }
+func (n *nodeSet) node(i int) *cluster.Node { return n.cluster.Nodes()[i] }
 
-// all are the numbers of all nodes.
-func (n *nodes) all() []int {
+// allIndexes returns the indexes of all nodes.
+func (n *nodeSet) allIndexes() []int {
 	out := make([]int, len(n.down))
 	for i := range out {
 		out[i] = i
@@ -89,9 +89,9 @@ func (n *nodes) all() []int {
 	return out
 }
 
-// revive starts nodes again and waits until they are ready, or the context ends: a single node waits for the others. One
-// that ends instead is a violation.
-func (n *nodes) revive(ctx context.Context, list ...int) error {
+// restartNodes starts nodes again, and waits until the nodes are ready or ctx ends. A node only becomes ready when a quorum is up. A
+// node that exits during the wait is a violation.
+func (n *nodeSet) restartNodes(ctx context.Context, list ...int) error {
 	for _, i := range list {
 		if err := n.node(i).Start(); err != nil {
 			return err
@@ -99,7 +99,7 @@ func (n *nodes) revive(ctx context.Context, list ...int) error {
 	}
 	for _, i := range list {
 		err := n.node(i).Ready(ctx)
-		if err != nil && !n.node(i).Running() { // not for lack of time
+		if err != nil && !n.node(i).Running() { // The node exited, so the error is not a timeout.
 			n.history.Violation("%v", err)
 			continue
 		}
@@ -111,19 +111,19 @@ func (n *nodes) revive(ctx context.Context, list ...int) error {
 	return nil
 }
 
-// revived ends a fault under which a node may have ended by itself, in one of these ways.
-func (n *nodes) revived(ctx context.Context, i int, after string, may ...ending) error {
+// restartIfExited heals a fault under which a node may have exited by itself. The exit must match an allowed exit.
+func (n *nodeSet) restartIfExited(ctx context.Context, i int, after string, allowed ...expectedExit) error {
 	if n.node(i).Running() {
 		n.down[i].Store(false)
 		return nil
 	}
-	n.endedAs(i, after, may...)
+	n.checkExit(i, after, allowed...)
 	n.history.Count("a node ended by itself, as it may under such a fault: " + after)
-	return n.revive(ctx, i)
+	return n.restartNodes(ctx, i)
 }
 
-// endedAs judges how a node has ended.
-func (n *nodes) endedAs(i int, after string, may ...ending) {
+// checkExit records a violation unless the node has exited in an allowed way.
+func (n *nodeSet) checkExit(i int, after string, allowed ...expectedExit) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	code, err := n.node(i).Ended(ctx)
@@ -136,49 +136,49 @@ func (n *nodes) endedAs(i int, after string, may ...ending) {
 		n.history.Violation("after %s: %v", after, err)
 		return
 	}
-	if wrong := wrongEnd(code, last, may...); wrong != "" {
+	if wrong := describeUnexpectedExit(code, last, allowed...); wrong != "" {
 		n.history.Violation("node %s after %s: %s: see %s", n.node(i).Name, after, wrong, n.node(i).LogFile)
 	}
 }
 
-// kill kills a node, which runs or has ended in one of these ways.
-func (n *nodes) kill(i int, after string, may ...ending) error {
+// killNode kills a node. If the node has already exited, the exit must match an allowed exit.
+func (n *nodeSet) killNode(i int, after string, allowed ...expectedExit) error {
 	if err := n.node(i).Kill(); err != nil {
 		return err
 	}
-	n.endedAs(i, after, append(may, byKill)...)
+	n.checkExit(i, after, append(allowed, exitKilled)...)
 	return nil
 }
 
-// patience is how long a node may take to end after SIGTERM.
-const patience = 30 * time.Second
+// shutdownTimeout is how long a node may take to exit after SIGTERM.
+const shutdownTimeout = 30 * time.Second
 
-// terminate sends SIGTERM to a node, which must end in good order.
-func (n *nodes) terminate(i int) error {
+// terminateNode sends SIGTERM to a node, which must then exit cleanly.
+func (n *nodeSet) terminateNode(i int) error {
 	if err := n.node(i).Signal(syscall.SIGTERM); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 	defer cancel()
 	if _, err := n.node(i).Ended(ctx); err != nil {
-		n.history.Violation("node %s has not ended %v after SIGTERM", n.node(i).Name, patience)
+		n.history.Violation("node %s has not ended %v after SIGTERM", n.node(i).Name, shutdownTimeout)
 		return n.node(i).Kill()
 	}
-	n.endedAs(i, "SIGTERM", inOrder)
+	n.checkExit(i, "SIGTERM", exitClean)
 	return nil
 }
 
-// terminateAll sends SIGTERM to all nodes that run, at once.
-func (n *nodes) terminateAll() error {
+// terminateAll sends SIGTERM to all running nodes at the same time.
+func (n *nodeSet) terminateAll() error {
 	errs := make(chan error, len(n.down))
 	for i := range n.down {
 		n.down[i].Store(true)
-		go func() { // ends with the node
+		go func() { // The goroutine ends when the node exits.
 			if !n.node(i).Running() {
 				errs <- nil
 				return
 			}
-			errs <- n.terminate(i)
+			errs <- n.terminateNode(i)
 		}()
 	}
 	var all error
@@ -188,8 +188,8 @@ func (n *nodes) terminateAll() error {
 	return all
 }
 
-// crashes finds panics and races in the logs of nodes.
-func (n *nodes) crashes() {
+// checkLogsForCrashes records a violation for each panic and data race in the nodes' logs.
+func (n *nodeSet) checkLogsForCrashes() {
 	for _, x := range n.cluster.Nodes() {
 		found, err := x.Crashes()
 		if err != nil {
@@ -201,20 +201,20 @@ func (n *nodes) crashes() {
 	}
 }
 
-// guard finds nodes that ended without a fault, and panics and races in their logs, until the context ends.
-func (n *nodes) guard(ctx context.Context) {
+// monitorNodes runs until ctx ends. It records a violation for each node that exits without a fault, and for panics and data races.
+func (n *nodeSet) monitorNodes(ctx context.Context) {
 	gone := make([]int, len(n.down))
 	for turn := 0; ctx.Err() == nil; turn++ {
-		recorder.Rest(ctx, 100*time.Millisecond)
+		recorder.Sleep(ctx, 100*time.Millisecond)
 		for i := range n.down {
 			if n.down[i].Load() || n.node(i).Running() {
 				gone[i] = 0
-			} else if gone[i]++; gone[i] == 3 { // it is not just being started
+			} else if gone[i]++; gone[i] == 3 { // Three checks in a row rule out a node that is just being started.
 				n.history.Violation("node %s has ended by itself: see %s", n.node(i).Name, n.node(i).LogFile)
 			}
 		}
 		if turn%10 == 0 {
-			n.crashes()
+			n.checkLogsForCrashes()
 		}
 	}
 }

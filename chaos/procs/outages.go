@@ -17,28 +17,30 @@ import (
 	"github.com/conch-lock/conch/chaos/recorder"
 )
 
-// outage is a time in which nodes, a client or the machine are impaired.
+// outage is an interval in which nodes, a client or the host are impaired.
 type outage struct {
-	nodes  []string
-	toward string // the only other node to which their link is cut; empty: links to several are
-	client string
-	cell   bool // it may delay every client, as a leader does whose packets are lost
-	stall  bool // the machine is to blame
-	from   instant
-	to     instant // 0: it lasts
+	nodes            []string
+	cutPeer          string // The only peer that the nodes cannot reach. Empty if several peers are unreachable.
+	client           string
+	delaysAllClients bool // The outage may delay every client, as when the leader loses packets.
+	hostStall        bool // The host was overloaded. No fault caused the outage.
+	from             instant
+	to               instant // Zero while the outage lasts.
 }
 
-func (o *outage) during(from, to instant) bool { return o.from < to && (o.to == 0 || o.to > from) }
+func (o *outage) overlapsInterval(from, to instant) bool {
+	return o.from < to && (o.to == 0 || o.to > from)
+}
 
-// outages lists what was impaired and when. It also measures how long a busy machine held something up, without asking
-// Conch, so that a defect of Conch does not look like one of the machine.
-type outages struct {
+// outageLog records what was impaired and when. It also measures stalls of a busy host, independently of Conch, so that a bug in Conch
+// is not blamed on the host.
+type outageLog struct {
 	mu   sync.Mutex
 	list []*outage
 }
 
-// add notes the beginning of an outage, and end its end.
-func (o *outages) add(x outage) (end func()) {
+// recordOutage records the start of an outage. The returned function records the end.
+func (o *outageLog) recordOutage(x outage) (end func()) {
 	o.mu.Lock()
 	o.list = append(o.list, &x)
 	o.mu.Unlock()
@@ -51,7 +53,7 @@ func (o *outages) add(x outage) (end func()) {
 	}
 }
 
-func (o *outages) seen() []outage {
+func (o *outageLog) listOutages() []outage {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	out := make([]outage, len(o.list))
@@ -62,18 +64,17 @@ func (o *outages) seen() []outage {
 }
 
 const (
-	// starved is by how much something may be late until it counts as held up.
-	starved = 150 * time.Millisecond
-	// slowSync is from when on a sync of a few bytes counts as held up. Each one holds up all
-	// nodes, because they share the disk, and several together can cost a short session.
-	slowSync = 50 * time.Millisecond
-	// outOfOffice is how long a node must not run until the others may elect another leader: half an election is too
-	// short for that.
-	outOfOffice = 500 * time.Millisecond
+	// minSchedulingStall is the scheduling delay above which the host counts as stalled.
+	minSchedulingStall = 150 * time.Millisecond
+	// minSyncStall is the duration of a small sync above which the host counts as stalled. The nodes share the disk, so a slow sync
+	// delays all nodes, and several slow syncs can make a short session expire.
+	minSyncStall = 50 * time.Millisecond
+	// minLeaderLossStall is how long a node must be stalled before the other nodes may elect a new leader.
+	minLeaderLossStall = 500 * time.Millisecond
 )
 
-// every calls f at intervals until stop is closed.
-func every(step time.Duration, stop <-chan struct{}, f func()) {
+// repeatEvery calls f at intervals until stop is closed.
+func repeatEvery(step time.Duration, stop <-chan struct{}, f func()) {
 	ticker := time.NewTicker(step)
 	defer ticker.Stop()
 	for {
@@ -86,24 +87,23 @@ func every(step time.Duration, stop <-chan struct{}, f func()) {
 	}
 }
 
-// watchSelf notes when this process does not run, and so its clients do not either. It ends with stop.
-func (o *outages) watchSelf(stop <-chan struct{}) {
+// watchSelf records intervals in which this process, and therefore its clients, did not run. It returns when stop is closed.
+func (o *outageLog) watchSelf(stop <-chan struct{}) {
 	const step = 20 * time.Millisecond
 	last := now()
-	every(step, stop, func() {
+	repeatEvery(step, stop, func() {
 		t := now()
-		if t-last-step > starved {
-			o.add(outage{stall: true, from: last, to: t})
+		if t-last-step > minSchedulingStall {
+			o.recordOutage(outage{hostStall: true, from: last, to: t})
 		}
 		last = t
 	})
 }
 
-// watchNode notes when a thread of a node's process has waited for a processor:
-// the kernel counts that. It ends with stop.
-func (o *outages) watchNode(name string, pid func() int, stop <-chan struct{}) {
-	waited := map[string]time.Duration{} // by thread
-	every(100*time.Millisecond, stop, func() {
+// watchNode records intervals in which a thread of a node waited for a CPU, as counted by the kernel. It returns when stop is closed.
+func (o *outageLog) watchNode(name string, pid func() int, stop <-chan struct{}) {
+	waited := map[string]time.Duration{} // By thread.
+	repeatEvery(100*time.Millisecond, stop, func() {
 		t, seen, longest := now(), threadWaits(pid()), time.Duration(0)
 		for thread, w := range seen {
 			if before, ok := waited[thread]; ok {
@@ -111,19 +111,19 @@ func (o *outages) watchNode(name string, pid func() int, stop <-chan struct{}) {
 			}
 		}
 		waited = seen
-		if longest <= starved {
+		if longest <= minSchedulingStall {
 			return
 		}
-		x := outage{stall: true, from: t - longest, to: t}
-		if longest > outOfOffice {
+		x := outage{hostStall: true, from: t - longest, to: t}
+		if longest > minLeaderLossStall {
 			x.nodes = []string{name}
 		}
-		o.add(x)
+		o.recordOutage(x)
 	})
 }
 
-// threadWaits is for how long each thread of a process has waited for a
-// processor; empty when the process is gone or the kernel does not count it.
+// threadWaits returns how long each thread of a process has waited for a CPU. The result is empty if the process has exited or the
+// kernel has no scheduler statistics.
 func threadWaits(pid int) map[string]time.Duration {
 	out := map[string]time.Duration{}
 	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
@@ -141,15 +141,14 @@ func threadWaits(pid int) map[string]time.Duration {
 	return out
 }
 
-// watchDisk notes when the disk that the nodes share takes long for a few bytes.
-// It ends with stop.
-func (o *outages) watchDisk(dir string, stop <-chan struct{}) (err error) {
+// watchDisk records intervals in which a small sync on the nodes' shared disk was slow. It returns when stop is closed.
+func (o *outageLog) watchDisk(dir string, stop <-chan struct{}) (err error) {
 	f, err := os.Create(filepath.Join(dir, "sync-probe"))
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	every(20*time.Millisecond, stop, func() { // so that little of a pause is missed
+	repeatEvery(20*time.Millisecond, stop, func() { // The interval is short, so that most of a stall is measured.
 		if err != nil {
 			return
 		}
@@ -157,20 +156,20 @@ func (o *outages) watchDisk(dir string, stop <-chan struct{}) (err error) {
 		if _, err = f.WriteAt([]byte("x"), 0); err == nil {
 			err = unix.Fdatasync(int(f.Fd()))
 		}
-		if took := now() - t; took > slowSync {
-			o.add(outage{stall: true, from: t, to: t + took})
+		if took := now() - t; took > minSyncStall {
+			o.recordOutage(outage{hostStall: true, from: t, to: t + took})
 		}
 	})
 	return err
 }
 
-// stalled is for how long, within a time, the machine held something up.
-func stalled(outages []outage, from, to instant) time.Duration {
+// hostStallTime returns how long the host was stalled between from and to.
+func hostStallTime(outages []outage, from, to instant) time.Duration {
 	sum, upto := time.Duration(0), from
-	for { // the union of what may overlap, from left to right
+	for { // Stalls may overlap, so the loop sums their union from left to right.
 		next := to
 		for i := range outages {
-			if o := &outages[i]; o.stall && o.to > upto {
+			if o := &outages[i]; o.hostStall && o.to > upto {
 				next = min(next, max(o.from, upto))
 			}
 		}
@@ -179,7 +178,7 @@ func stalled(outages []outage, from, to instant) time.Duration {
 		}
 		end := next
 		for i := range outages {
-			if o := &outages[i]; o.stall && o.from <= next {
+			if o := &outages[i]; o.hostStall && o.from <= next {
 				end = max(end, o.to)
 			}
 		}
@@ -189,72 +188,71 @@ func stalled(outages []outage, from, to instant) time.Duration {
 	}
 }
 
-// shortTTL is below which a session is excused by any fault: a change of the
-// leader alone may take as long as it lives.
+// shortTTL is the TTL below which any fault excuses the loss of a session, because a single failover may take the whole TTL.
 const shortTTL = 4 * time.Second
 
-// settling is how long after a fault its consequences may last.
-const settling = 3 * time.Second
+// recoveryTime is how long the consequences of a fault may last after the fault has healed.
+const recoveryTime = 3 * time.Second
 
-// takeover is how long a change of the leader takes: the old one gives up after at most 1.2 s, and the others begin an
-// election at most 1.2 s after that. The sum of both is too rare to allow for.
-const takeover = 2200 * time.Millisecond
+// failoverTime is how long a leader failover takes. The old leader steps down after at most 1.2 s, and the other nodes start an
+// election at most 1.2 s later. Both maximums together are too rare to allow for.
+const failoverTime = 2200 * time.Millisecond
 
-// spare is how long an interruption must be to cost a session: its client gives it up after nine tenths of the TTL, and the
-// next keep-alive may be due a third of the TTL after the last one that was answered.
-func spare(ttl time.Duration) time.Duration { return ttl*9/10 - ttl/3 }
+// toleratedOutage returns the longest interruption that a session is sure to survive. The client gives the session up after 90 % of
+// the TTL, and the next keep-alive may be due a third of the TTL after the last acknowledged keep-alive.
+func toleratedOutage(ttl time.Duration) time.Duration { return ttl*9/10 - ttl/3 }
 
-// checkLosses finds sessions that were lost although a majority of the nodes and the client were well for all the time in
-// which a keep-alive was possible. It also counts the losses that outages excuse.
+// checkLosses returns a violation for each session that was lost although the client and a quorum were healthy whenever a keep-alive
+// was possible. It also returns the number of losses that outages excuse.
 func checkLosses(losses []recorder.Loss, outages []outage, nodes int) (out []string, excuses int) {
 	for _, l := range losses {
-		if excused(l, outages, nodes) {
+		if isLossExcused(l, outages, nodes) {
 			excuses++
 			continue
 		}
-		out = append(out, fmt.Sprintf("session %d of %s (TTL %v) was lost at %v for no reason, with the machine held up for %v of its time: %s",
-			l.Session, l.Client, l.TTL, l.At, stalled(outages, l.At-l.TTL, l.At).Round(time.Millisecond), l.Reason))
+		out = append(out, fmt.Sprintf("session %d of %s (TTL %v) was lost at %v without a fault that explains it; the host stalled for %v of its TTL: %s",
+			l.Session, l.Client, l.TTL, l.At, hostStallTime(outages, l.At-l.TTL, l.At).Round(time.Millisecond), l.Reason))
 	}
 	return out, excuses
 }
 
-func excused(l recorder.Loss, outages []outage, nodes int) bool {
-	from, to := l.At-l.TTL-settling, l.At
-	left := spare(l.TTL) // what the faults and the machine may take
+func isLossExcused(l recorder.Loss, outages []outage, nodes int) bool {
+	from, to := l.At-l.TTL-recoveryTime, l.At
+	left := toleratedOutage(l.TTL) // The time that host stalls may take.
 	var edges []instant
 	for i := range outages {
 		o := &outages[i]
 		end := o.to
 		if end != 0 {
-			end += settling
+			end += recoveryTime
 		}
-		if (&outage{from: o.from, to: end}).during(from, to) {
-			if o.cell || o.client == l.Client || l.TTL < shortTTL && o.client == "" ||
-				l.Pinned != "" && (slices.Contains(o.nodes, l.Pinned) || o.toward == l.Pinned) {
-				// A client that stays with the node at the other end of a cut link has no way
-				// to a leader at this end, which leads on.
+		if (&outage{from: o.from, to: end}).overlapsInterval(from, to) {
+			if o.delaysAllClients || o.client == l.Client || l.TTL < shortTTL && o.client == "" ||
+				l.Pinned != "" && (slices.Contains(o.nodes, l.Pinned) || o.cutPeer == l.Pinned) {
+				// This includes a client that is pinned to the far end of a cut link. The client cannot reach a leader at the near
+				// end, and that leader keeps its leadership.
 				return true
 			}
 			if len(o.nodes) > 0 {
-				left = spare(l.TTL) - takeover
+				left = toleratedOutage(l.TTL) - failoverTime
 			}
 			edges = append(edges, max(from, o.from))
 		}
 	}
-	if stalled(outages, l.At-l.TTL, l.At) > left {
+	if hostStallTime(outages, l.At-l.TTL, l.At) > left {
 		return true
 	}
-	for _, t := range edges { // impairment is at its worst right after a fault has begun
-		hurt := map[string]bool{}
+	for _, t := range edges { // The number of impaired nodes peaks right after a fault begins.
+		impaired := map[string]bool{}
 		for i := range outages {
 			o := &outages[i]
-			if o.from <= t && (o.to == 0 || o.to+settling > t) {
+			if o.from <= t && (o.to == 0 || o.to+recoveryTime > t) {
 				for _, n := range o.nodes {
-					hurt[n] = true
+					impaired[n] = true
 				}
 			}
 		}
-		if nodes-len(hurt) <= nodes/2 {
+		if nodes-len(impaired) <= nodes/2 {
 			return true
 		}
 	}

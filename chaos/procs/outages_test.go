@@ -19,7 +19,7 @@ func TestCheckLosses(t *testing.T) {
 		return outage{nodes: []string{n}, from: time.Duration(from) * time.Second, to: time.Duration(to) * time.Second}
 	}
 	stall := func(n string, from, to int) outage {
-		o := outage{stall: true, from: time.Duration(from) * time.Millisecond, to: time.Duration(to) * time.Millisecond}
+		o := outage{hostStall: true, from: time.Duration(from) * time.Millisecond, to: time.Duration(to) * time.Millisecond}
 		if n != "" {
 			o.nodes = []string{n}
 		}
@@ -36,14 +36,14 @@ func TestCheckLosses(t *testing.T) {
 		"two, one after the other":                 {nil, []outage{node("n1", 80, 90), node("n2", 97, 99)}, false},
 		"two, long ago":                            {nil, []outage{node("n1", 50, 60), node("n2", 50, 60)}, false},
 		"two, of which one has not ended":          {nil, []outage{node("n1", 50, 0), node("n2", 97, 99)}, true},
-		"packets were lost, at the leader perhaps": {nil, []outage{{nodes: []string{"n1"}, cell: true, from: 95 * time.Second, to: 99 * time.Second}}, true},
+		"packets were lost, at the leader perhaps": {nil, []outage{{nodes: []string{"n1"}, delaysAllClients: true, from: 95 * time.Second, to: 99 * time.Second}}, true},
 		"its client was stopped":                   {nil, []outage{{client: "c", from: 95 * time.Second, to: 99 * time.Second}}, true},
 		"another client was stopped":               {nil, []outage{{client: "d", from: 95 * time.Second, to: 99 * time.Second}}, false},
 		"the only node that it goes to":            {func(l *recorder.Loss) { l.Pinned = "n1" }, []outage{node("n1", 90, 99)}, true},
 		"another one than its only node":           {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{node("n1", 90, 99)}, false},
 		"a short one, with one node of three":      {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 90, 99)}, true},
-		"the only node at the other end of a link": {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{{nodes: []string{"n1"}, toward: "n2", from: 95 * time.Second, to: 97 * time.Second}}, true},
-		"the other end, for who can go elsewhere":  {nil, []outage{{nodes: []string{"n1"}, toward: "n2", from: 95 * time.Second, to: 97 * time.Second}}, false},
+		"the only node at the other end of a link": {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second}}, true},
+		"the other end, for who can go elsewhere":  {nil, []outage{{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second}}, false},
 		"a node that did not run for long counts":  {nil, []outage{node("n1", 90, 99), stall("n2", 97000, 98100)}, true},
 		"one node, and the machine for long":       {nil, []outage{node("n1", 90, 99), stall("", 96000, 96500), stall("", 96400, 96700)}, true},
 		"one node, and the machine for a moment":   {nil, []outage{node("n1", 90, 99), stall("", 96000, 96500)}, false},
@@ -65,20 +65,20 @@ func TestCheckLosses(t *testing.T) {
 	}
 }
 
-// TestStalled: what overlaps counts once, and only what lies within.
-func TestStalled(t *testing.T) {
+// TestHostStallTime checks that overlapping stalls count once, and that only the time inside the interval counts.
+func TestHostStallTime(t *testing.T) {
 	list := []outage{
-		{stall: true, from: 50, to: 60}, {stall: true, from: 10, to: 30}, {stall: true, from: 20, to: 25}, {stall: true, from: 25, to: 40},
-		{from: 60, to: 90}, {stall: true, from: 0, to: 5}, {stall: true, from: 95, to: 200},
+		{hostStall: true, from: 50, to: 60}, {hostStall: true, from: 10, to: 30}, {hostStall: true, from: 20, to: 25}, {hostStall: true, from: 25, to: 40},
+		{from: 60, to: 90}, {hostStall: true, from: 0, to: 5}, {hostStall: true, from: 95, to: 200},
 	}
 	for _, c := range []struct{ from, to, want instant }{{0, 100, 50}, {4, 5, 1}, {5, 10, 0}, {15, 55, 30}, {100, 300, 100}, {60, 95, 0}, {300, 400, 0}} {
-		if got := stalled(list, c.from, c.to); got != c.want {
+		if got := hostStallTime(list, c.from, c.to); got != c.want {
 			t.Errorf("between %d and %d: %d: want %d", c.from, c.to, got, c.want)
 		}
 	}
 }
 
-// TestThreadWaits: the kernel counts how long a thread waits for a processor.
+// TestThreadWaits checks that the kernel reports how long a thread waits for a CPU.
 func TestThreadWaits(t *testing.T) {
 	if _, err := os.Stat("/proc/self/schedstat"); err != nil {
 		t.Skip("/proc has no scheduler statistics: use a kernel with CONFIG_SCHED_INFO")
@@ -91,31 +91,31 @@ func TestThreadWaits(t *testing.T) {
 	}
 }
 
-// TestNoticesReachTheJournal: the notices of a client process are judged.
+// TestNoticesReachTheJournal checks that the notices of a client process are checked.
 func TestNoticesReachTheJournal(t *testing.T) {
 	j := recorder.NewJournal()
-	p := &process{worker: newWorker(spec{}, j)}
+	p := &clientProcess{worker: newWorker(clientSpec{}, j)}
 	var line bytes.Buffer
-	(&output{out: json.NewEncoder(&line)}).Notice(check.Notice{Client: "a", Session: 7, Name: "x", Token: 4, Ended: "broken", At: 5})
-	var m message
+	(&pipeSink{out: json.NewEncoder(&line)}).Notice(check.Notice{Client: "a", Session: 7, Name: "x", Token: 4, Ended: "broken", At: 5})
+	var m clientMessage
 	if err := json.Unmarshal(line.Bytes(), &m); err != nil {
 		t.Fatal(err)
 	}
-	p.take(m, map[int]int{})
-	bad := check.Judge(j.History()).Violations
+	p.recordMessage(m, map[int]int{})
+	bad := check.RunAll(j.History()).Violations
 	if len(bad) != 1 || bad[0].Checker != "interventions" {
 		t.Errorf("a client is notified of what no operator did, and found is %v", bad)
 	}
 }
 
-// TestRefusedHolder: a violation in a client process is one of the run.
+// TestRefusedHolder checks that a violation in a client process is a violation of the run.
 func TestRefusedHolder(t *testing.T) {
 	j := recorder.NewJournal()
-	p := &process{worker: newWorker(spec{}, j)}
+	p := &clientProcess{worker: newWorker(clientSpec{}, j)}
 	var line bytes.Buffer
-	(&output{out: json.NewEncoder(&line)}).Count(recorder.RefusedHolder)
-	p.listen(&line)
-	if found := j.Violations(); len(found) != 1 || found[0] != recorder.RefusedHolder {
+	(&pipeSink{out: json.NewEncoder(&line)}).Count(recorder.HolderRejectedCounter)
+	p.readMessages(&line)
+	if found := j.Violations(); len(found) != 1 || found[0] != recorder.HolderRejectedCounter {
 		t.Errorf("found %q", found)
 	}
 }

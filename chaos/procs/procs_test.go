@@ -17,8 +17,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if spec := os.Getenv(asClient); spec != "" {
-		os.Exit(clientProcess(spec)) // this program is a client process
+	if spec := os.Getenv(clientSpecVariable); spec != "" {
+		os.Exit(runClientProcess(spec)) // This program runs as a client process.
 	}
 	testenv.Reset()
 	os.Exit(m.Run())
@@ -47,10 +47,10 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 	var out bytes.Buffer
 	want := workload{operations: 300, revisions: 200, writes: 50, faultKinds: 3, fault: requiredFault}
 	cfg := config{
-		length: 12 * time.Second, minimum: want, seed: 5, nodes: 3, arrival: 400 * time.Millisecond, most: 4, calm: 10 * time.Second,
+		length: 12 * time.Second, minimum: want, seed: 5, nodes: 3, faultInterval: 400 * time.Millisecond, maxActiveFaults: 4, healInterval: 10 * time.Second,
 		binary: binary, dir: t.TempDir(), out: &out, withoutJava: true,
 	}
-	if err := networkLacks(); err != nil {
+	if err := checkNetworkFaults(); err != nil {
 		if os.Getenv(requireNetwork) != "" {
 			t.Fatalf("%s is set, and the network cannot be broken here: %v", requireNetwork, err)
 		}
@@ -62,22 +62,22 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 			skipPart(t, string(client.language)+" client", "install "+client.program[0], err)
 		}
 	}
-	r, err := run(t.Context(), cfg)
+	r, err := runChaos(t.Context(), cfg)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out.Bytes())
 	}
 	r.print(&out)
-	if len(r.violations) > 0 || r.broken != nil {
+	if len(r.violations) > 0 || r.abortErr != nil {
 		t.Fatalf("%s", out.Bytes())
 	}
 	t.Logf("%s", out.Bytes())
-	if writes := r.operations[protectedWrites]; r.history < want.operations || r.revisions < want.revisions || writes < want.writes {
-		t.Errorf("%d operations, %d revisions and %d writes were checked, want at least %+v", r.history, r.revisions, writes, want)
+	if writes := r.operations[protectedWrites]; r.historySize < want.operations || r.revisions < want.revisions || writes < want.writes {
+		t.Errorf("%d operations, %d revisions and %d writes were checked, want at least %+v", r.historySize, r.revisions, writes, want)
 	}
 	if r.faultKinds() < want.faultKinds || requiredFault != "" && r.faults[requiredFault] == 0 {
 		t.Errorf("the faults were %v, want at least %+v", r.faults, want)
 	}
-	if sum := r.tally(); sum.Counts[runs.Checked] == 0 || sum.Kinds() != uint64(r.faultKinds()) {
+	if sum := r.toTally(); sum.Counts[runs.Checked] == 0 || sum.FaultKinds() != uint64(r.faultKinds()) {
 		t.Errorf("its tally: %+v", sum)
 	}
 }
@@ -87,9 +87,9 @@ func skipPart(t *testing.T, part, remedy string, cause error) {
 	t.Run(part, func(t *testing.T) { t.Skipf("%v: %s", cause, remedy) })
 }
 
-// TestLoopbackPlan: what cannot be done is not chosen.
+// TestLoopbackPlan checks that a run without namespaces or disks does not choose faults that need them.
 func TestLoopbackPlan(t *testing.T) {
-	for _, c := range (&faults{nodes: &nodes{}}).choices() {
+	for _, c := range (&faultFactory{nodeSet: &nodeSet{}}).availableKinds() {
 		switch c.kind {
 		case "isolated", "one way", "flapping", "power cut", "disk full", "disk stalled", "a sync fails":
 			t.Errorf("%q is chosen without a network or disks of its own", c.kind)

@@ -7,14 +7,13 @@ import (
 	"os"
 )
 
-// requireNetwork is the environment variable that makes it a failure when the
-// network of nodes cannot be broken here.
+// requireNetwork names the environment variable that makes the test fail if network faults are not possible.
 const requireNetwork = "REQUIRE_NETWORK"
 
-// networkLacks says what is missing for that; nil: nothing.
-func networkLacks() error {
+// checkNetworkFaults returns why network faults are not possible, or nil.
+func checkNetworkFaults() error {
 	if os.Geteuid() != 0 {
 		return errors.New("only root makes network namespaces")
 	}
-	return networkTools()
+	return checkNetworkTools()
 }

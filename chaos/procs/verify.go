@@ -23,27 +23,27 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// follow begins to watch. The first follower of each space goes where the leader is and records the audit. The others stay
-// with one node, reconnect now and then, and are compared with the audit.
-func (r *runner) follow(ctx context.Context) error {
-	var list []*recorder.Follower
-	add := func(name string, space check.Space, endpoints ...string) (*recorder.Follower, error) {
+// startWatchers starts the watch consumers. The first consumer of each space follows the leader and records the audit. The other
+// consumers are pinned to one node, reconnect at random, and are compared with the audit.
+func (r *runner) startWatchers(ctx context.Context) error {
+	var list []*recorder.Consumer
+	add := func(name string, space check.Space, endpoints ...string) (*recorder.Consumer, error) {
 		c, err := sdk.Dial(ctx, sdk.Config{Endpoints: endpoints, Name: name, IgnoreLeader: len(endpoints) == 1})
 		if err != nil {
 			return nil, err
 		}
-		r.watching = append(r.watching, c)
-		f := recorder.NewFollower(c, name, space)
+		r.watchClients = append(r.watchClients, c)
+		f := recorder.NewConsumer(c, name, space)
 		list = append(list, f)
 		return f, nil
 	}
-	spaces := []check.Space{check.OfKeys, check.OfLocks, check.OfElections}
+	spaces := []check.Space{check.SpaceKeys, check.SpaceLocks, check.SpaceElections}
 	for _, s := range spaces {
 		f, err := add("audit of "+string(s), s, r.cluster.Endpoints()...)
 		if err != nil {
 			return err
 		}
-		f.Audits = true
+		f.RecordsAudit = true
 	}
 	for i, n := range r.cluster.Nodes() {
 		space := spaces[i%len(spaces)]
@@ -51,31 +51,31 @@ func (r *runner) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		f.Prev = space == check.OfKeys
+		f.Prev = space == check.SpaceKeys
 		rng := rand.New(rand.NewPCG(r.cfg.seed, uint64(100+i)))
-		f.Breaks = func() int { return 1 + rng.IntN(200) }
-		f.Rest = func(ctx context.Context) { recorder.Rest(ctx, time.Duration(rng.IntN(500))*time.Millisecond) }
-		o, err := add("observer at "+n.Name, check.OfElections, n.Endpoint)
+		f.RestartAfter = func() int { return 1 + rng.IntN(200) }
+		f.Pause = func(ctx context.Context) { recorder.Sleep(ctx, time.Duration(rng.IntN(500))*time.Millisecond) }
+		o, err := add("observer at "+n.Name, check.SpaceElections, n.Endpoint)
 		if err != nil {
 			return err
 		}
-		o.Observes = true
+		o.UsesObserver = true
 	}
-	r.followers = recorder.Follow(r.ctx, now, list)
+	r.consumers = recorder.StartConsumers(r.ctx, now, list)
 	return nil
 }
 
-// kept is how many revisions compaction leaves.
-const kept = 2000
+// retainedRevisions is how many revisions a compaction keeps.
+const retainedRevisions = 2000
 
-// compact compacts the history now and then, but nothing that the followers of the audit, which may be cut off for a
-// while, have not seen.
-func (r *runner) compact(ctx context.Context) {
+// compactPeriodically compacts the history until ctx ends. It never compacts revisions that the audit's consumers, which may be
+// disconnected for a while, have not yet received.
+func (r *runner) compactPeriodically(ctx context.Context) {
 	for ctx.Err() == nil {
-		recorder.Rest(ctx, 700*time.Millisecond)
-		if upto := r.followers.Audited(); upto > kept {
+		recorder.Sleep(ctx, 700*time.Millisecond)
+		if upto := r.consumers.AuditedRevision(); upto > retainedRevisions {
 			call, cancel := context.WithTimeout(ctx, 2*time.Second)
-			if r.admin.Compact(call, upto-kept) == nil {
+			if r.admin.Compact(call, upto-retainedRevisions) == nil {
 				r.history.Count("compaction")
 			}
 			cancel()
@@ -83,8 +83,8 @@ func (r *runner) compact(ctx context.Context) {
 	}
 }
 
-// clients are those in this process and those in their own.
-func (r *runner) clients() []*worker {
+// allClients returns the in-process clients and the clients that run as separate processes.
+func (r *runner) allClients() []*worker {
 	out := slices.Clone(r.workers)
 	for _, p := range r.processes {
 		out = append(out, p.worker)
@@ -92,47 +92,48 @@ func (r *runner) clients() []*worker {
 	return out
 }
 
-// grantWithin is how long after everything has healed every client must have been served. Time in which the machine held
-// something up does not count.
-const grantWithin = 15 * time.Second
+// progressTimeout is how soon every client must be served after all faults have healed. Host stalls do not count.
+const progressTimeout = 15 * time.Second
 
-// grantAtLast is the limit with that time.
-const grantAtLast = 3 * time.Minute
+// maxProgressWait is the same limit with host stalls included.
+const maxProgressWait = 3 * time.Minute
 
-// tooLate judges how long a client has waited since everything healed; held is the part in which the machine held something
-// up.
-func tooLate(took, held time.Duration) bool { return took-held > grantWithin || took > grantAtLast }
+// progressOverdue reports whether a client has waited too long since all faults healed. stallTime is the part of the wait in which the
+// host was stalled.
+func progressOverdue(took, stallTime time.Duration) bool {
+	return took-stallTime > progressTimeout || took > maxProgressWait
+}
 
-// progress waits until every client has been served since everything healed. If one is not, that is a violation, and the
-// run is stuck.
-func (r *runner) progress(ctx context.Context, report *report, since instant) {
+// awaitProgress waits until every client has been served since all faults healed. After a timeout, awaitProgress records a violation
+// and marks the run as stuck.
+func (r *runner) awaitProgress(ctx context.Context, report *report, since instant) {
 	before := map[*worker]int64{}
-	for _, w := range r.clients() {
-		before[w] = w.by.Served.Load()
+	for _, w := range r.allClients() {
+		before[w] = w.recorder.Served.Load()
 	}
 	for ctx.Err() == nil {
-		waiting, took := r.unserved(before), now()-since
+		waiting, took := r.unservedClients(before), now()-since
 		if len(waiting) == 0 {
-			report.slowest = max(report.slowest, took)
-			r.say("every client was served within %v", took.Round(time.Millisecond))
+			report.slowestRecovery = max(report.slowestRecovery, took)
+			r.logf("every client was served within %v", took.Round(time.Millisecond))
 			return
 		}
-		if held := stalled(r.outages.seen(), since, now()); tooLate(took, held) {
+		if held := hostStallTime(r.outages.listOutages(), since, now()); progressOverdue(took, held) {
 			report.violations = append(report.violations, fmt.Sprintf(
-				"liveness: %v after everything had healed, of which the machine was held up for %v, these clients were not served: %v",
+				"liveness: %v after all faults had healed, with the host stalled for %v, these clients were not served: %v",
 				took.Round(time.Millisecond), held.Round(time.Millisecond), waiting))
 			report.stuck = true
-			r.diagnose()
+			r.dumpDiagnostics()
 			return
 		}
-		recorder.Rest(ctx, 20*time.Millisecond)
+		recorder.Sleep(ctx, 20*time.Millisecond)
 	}
 }
 
-// unserved lists the clients that were not served more often than before.
-func (r *runner) unserved(before map[*worker]int64) (names []string) {
+// unservedClients returns the names of the clients whose count of served requests has not risen above the count in before.
+func (r *runner) unservedClients(before map[*worker]int64) (names []string) {
 	for w, n := range before {
-		if w.by.Served.Load() <= n {
+		if w.recorder.Served.Load() <= n {
 			names = append(names, w.Name)
 		}
 	}
@@ -140,34 +141,35 @@ func (r *runner) unserved(before map[*worker]int64) (names []string) {
 	return names
 }
 
-// cutPowerOften cuts the power of one node, two or all, as often as configured, and waits each time until all clients were
-// served. There are no other faults. The history shows whether anything that was acknowledged is lost.
-func (r *runner) cutPowerOften(ctx context.Context, fs *faults, report *report) error {
-	for report.cuts < r.cfg.cuts && ctx.Err() == nil && len(r.history.Violations()) == 0 {
-		nodes := r.all()
+// cutPowerRepeatedly cuts the power of one, two or all nodes as often as configured, and waits after each cut until all clients are
+// served. The history then shows whether an acknowledged change was lost.
+func (r *runner) cutPowerRepeatedly(ctx context.Context, fs *faultFactory, report *report) error {
+	for report.powerCuts < r.cfg.powerCuts && ctx.Err() == nil && len(r.history.Violations()) == 0 {
+		nodes := r.allIndexes()
 		fs.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		nodes = nodes[:[]int{1, 2, len(nodes), len(nodes)}[fs.rng.IntN(4)]]
 		var names []string
 		for _, i := range nodes {
 			names = append(names, r.node(i).Name)
 		}
-		f, over := fs.powerCut(nodes...), r.outages.add(outage{nodes: names, from: now()})
+		f, over := fs.cutPower(nodes...), r.outages.recordOutage(outage{nodes: names, from: now()})
 		if err := f.begin(); err != nil {
 			return err
 		}
-		heal, cancel := context.WithTimeout(ctx, 4*readyWithin) // disks that are mounted, and three starts, may take long on a busy machine
+		// Mounting the disks and starting the nodes may be slow on a busy host.
+		heal, cancel := context.WithTimeout(ctx, 4*readyTimeout)
 		err := f.end(heal)
 		cancel()
 		over()
 		if err != nil {
-			return fmt.Errorf("after %d power cuts: %w", report.cuts, err)
+			return fmt.Errorf("after %d power cuts: %w", report.powerCuts, err)
 		}
-		report.cuts += len(nodes)
-		report.faults = map[string]int{"power cut": report.cuts}
-		if r.progress(ctx, report, now()); report.stuck {
+		report.powerCuts += len(nodes)
+		report.faults = map[string]int{"power cut": report.powerCuts}
+		if r.awaitProgress(ctx, report, now()); report.stuck {
 			return nil
 		}
-		recorder.Rest(ctx, time.Duration(fs.rng.IntN(100))*time.Millisecond) // not always at the same moment after an election
+		recorder.Sleep(ctx, time.Duration(fs.rng.IntN(100))*time.Millisecond) // Vary the time between an election and the next cut.
 	}
 	return ctx.Err()
 }
@@ -176,71 +178,71 @@ func (r *runner) cutPowerOften(ctx context.Context, fs *faults, report *report) 
 var cancellationWarning = regexp.MustCompile(`(?m)^(\(node:\d+\) ConchWarning: )?` +
 	`the cluster did not confirm the cancellation, so .* may stay held for up to [\d.]+ s\n(\(Use .node --trace-warnings .*\n)?`)
 
-// longRun is the length from which on every kind of fault must have taken effect and every checker must have judged
-// something, unless there are only power cuts.
-const longRun = 5 * time.Minute
+// minFullCoverageRun is the run length from which every kind of fault must take effect and every checker must have cases to check.
+// Runs with -cuts are exempt.
+const minFullCoverageRun = 5 * time.Minute
 
-// judgeGC limits garbage to a quarter of the used memory, since a history of millions of operations takes gigabytes.
-const judgeGC = 25
+// checkGCPercent limits garbage to a quarter of the live heap, because a history of millions of operations takes gigabytes.
+const checkGCPercent = 25
 
-// check judges the history, the losses of sessions, and whether the nodes are equal.
-func (r *runner) check(ctx context.Context, report *report) {
+// verifyRun checks the history, the lost sessions, and that all nodes have the same state.
+func (r *runner) verifyRun(ctx context.Context, report *report) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	add := func(bad ...string) { report.violations = append(report.violations, bad...) }
-	outages, losses := r.outages.seen(), r.history.Losses()
+	outages, losses := r.outages.listOutages(), r.history.Losses()
 	report.losses = len(losses)
 	bad, excused := checkLosses(losses, outages, r.cfg.nodes)
 	add(bad...)
 	add(checkCommands(r.failedCommands, outages, r.cfg.nodes)...)
-	report.excused, report.held = excused, stalled(outages, r.began, now())
+	report.excused, report.hostStallTime = excused, hostStallTime(outages, r.began, now())
 	for _, d := range r.disks {
-		report.power += d.cuts.Load()
+		report.unsyncedDataLosses += d.powerCuts.Load()
 	}
 	report.operations = r.history.Counts()
-	if report.stuck { // the nodes have been ended
+	if report.stuck { // dumpDiagnostics has stopped the nodes.
 		return
 	}
 	for {
 		h, err := r.admin.Hash(ctx)
-		if err = errors.Join(err, recorder.SameState(h, r.cfg.nodes)); err == nil {
+		if err = errors.Join(err, recorder.CheckSameState(h, r.cfg.nodes)); err == nil {
 			break
 		}
 		if ctx.Err() != nil {
 			add(err.Error())
 			break
 		}
-		recorder.Rest(ctx, 100*time.Millisecond)
+		recorder.Sleep(ctx, 100*time.Millisecond)
 	}
-	debug.SetGCPercent(judgeGC)
+	debug.SetGCPercent(checkGCPercent)
 	h := r.history.History()
-	if err := r.followers.Finish(ctx, r.admin, h); err != nil {
-		add(fmt.Sprintf("the end of the history is unknown: %v; %s", err, r.keepHistory(h)))
+	if err := r.consumers.Finish(ctx, r.admin, h); err != nil {
+		add(fmt.Sprintf("the end of the history is unknown: %v; %s", err, r.saveHistory(h)))
 		return
 	}
 	if h.Interventions == nil {
-		h.Interventions = []check.Intervention{} // there were operators, which the checkers must judge
+		h.Interventions = []check.Intervention{} // A non-nil list tells the checkers that the run had an operator.
 	}
-	judgement := check.Judge(h)
-	report.history, report.revisions, report.judged = len(h.Operations), h.AuditTo, judgement.Counts
-	if r.cfg.cuts == 0 && r.cfg.length >= longRun && ctx.Err() == nil && len(report.violations)+len(r.history.Violations()) == 0 {
-		for _, kind := range report.tally().Never() {
-			add(fmt.Sprintf("in a run of %v a fault never took effect: %s (tried %d times)", r.cfg.length, kind, report.vain[kind]))
+	result := check.RunAll(h)
+	report.historySize, report.revisions, report.checked = len(h.Operations), h.AuditTo, result.Counts
+	if r.cfg.powerCuts == 0 && r.cfg.length >= minFullCoverageRun && ctx.Err() == nil && len(report.violations)+len(r.history.Violations()) == 0 {
+		for _, kind := range report.toTally().MissingFaults() {
+			add(fmt.Sprintf("in a run of %v a fault never took effect: %s (tried %d times)", r.cfg.length, kind, report.noEffect[kind]))
 		}
-		for _, c := range judgement.Idle() {
-			add(fmt.Sprintf("a run of %v has nothing to judge: %s: %s", r.cfg.length, c.Checker, c.What))
+		for _, c := range result.Unexercised() {
+			add(fmt.Sprintf("a run of %v had nothing to check: %s: %s", r.cfg.length, c.Checker, c.What))
 		}
 	}
-	for _, v := range judgement.Violations {
+	for _, v := range result.Violations {
 		add(v.String())
 	}
-	if len(judgement.Violations) > 0 {
-		add(r.keepHistory(h))
+	if len(result.Violations) > 0 {
+		add(r.saveHistory(h))
 	}
 }
 
-// keepHistory writes the history to a file, to explain a violation.
-func (r *runner) keepHistory(h *check.History) string {
+// saveHistory writes the history to a file for debugging, and returns a message with the file's path.
+func (r *runner) saveHistory(h *check.History) string {
 	file := filepath.Join(r.cfg.dir, "history.json")
 	f, err := os.Create(file)
 	if err == nil {
@@ -252,9 +254,9 @@ func (r *runner) keepHistory(h *check.History) string {
 	return "the history is in " + file
 }
 
-// diagnose writes the state of a cluster and clients without progress to files: status, locks and sessions of the cell,
-// the metrics of every node, and all goroutines. The last ends the nodes.
-func (r *runner) diagnose() {
+// dumpDiagnostics writes the state of a stuck run to files: the cluster's status, locks and sessions, the metrics of every node, and
+// all goroutine stacks. Dumping the stacks stops the nodes.
+func (r *runner) dumpDiagnostics() {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	put := func(name string, v any, err error) {
@@ -270,7 +272,7 @@ func (r *runner) diagnose() {
 		_ = pprof.Lookup("goroutine").WriteTo(f, 2)
 		_ = f.Close()
 	}
-	r.say("%s", r.keepHistory(&check.History{Operations: r.history.Sofar()}))
+	r.logf("%s", r.saveHistory(&check.History{Operations: r.history.Operations()}))
 	client := http.Client{Timeout: 5 * time.Second}
 	for i, n := range r.cluster.Nodes() {
 		resp, err := client.Get("http://" + n.Endpoint + "/metrics")
@@ -281,31 +283,31 @@ func (r *runner) diagnose() {
 		}
 		put(n.Name+".metrics", string(b), err)
 		r.down[i].Store(true)
-		_ = n.Signal(syscall.SIGQUIT) // all goroutines go to its log, and it ends
+		_ = n.Signal(syscall.SIGQUIT) // The node logs its goroutine stacks and exits.
 	}
-	r.say("diagnostics are in %s: stuck-*, and the goroutines of the nodes at the end of their logs", r.cfg.dir)
+	r.logf("diagnostics are in %s: stuck-*, and the goroutines of the nodes at the end of their logs", r.cfg.dir)
 }
 
-// close ends the nodes in good order, and searches their logs.
-func (r *runner) close(report *report) error {
+// shutDownNodes shuts the nodes down cleanly, and searches the logs of nodes and clients for failures.
+func (r *runner) shutDownNodes(report *report) error {
 	var err error
 	if !report.stuck {
 		err = r.terminateAll()
 	}
-	for i := range r.down { // until their last words are in the log
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+	for i := range r.down { // Wait until each node has written its last log lines.
+		ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
 		if r.node(i).Running() {
 			_, late := r.node(i).Ended(ctx)
 			err = errors.Join(err, late)
 		}
 		cancel()
 	}
-	r.crashes()
+	r.checkLogsForCrashes()
 	for _, p := range r.processes {
-		text, _ := os.ReadFile(p.complaints) // Go clients have no such file.
+		text, _ := os.ReadFile(p.stderrFile) // Go clients have no such file.
 		text = cancellationWarning.ReplaceAll(text, nil)
 		if len(text) > 0 {
-			r.history.Violation("client %s has failed, see %s:\n%s", p.worker.Name, p.complaints, text[:min(len(text), 2000)])
+			r.history.Violation("client %s has failed, see %s:\n%s", p.worker.Name, p.stderrFile, text[:min(len(text), 2000)])
 		}
 	}
 	return err

@@ -26,152 +26,155 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// instant is a moment on the clock that all processes of this machine share
-// and that counts suspension: the one that the SDK goes by.
+// instant is a reading of CLOCK_BOOTTIME, which all processes on the host share and which counts suspended time. The SDK uses the same
+// clock.
 type instant = time.Duration
 
-// now reads it.
-func now() instant { return read(unix.CLOCK_BOOTTIME) }
+// now returns the current instant.
+func now() instant { return readClock(unix.CLOCK_BOOTTIME) }
 
-func read(clock int32) instant {
+func readClock(clock int32) instant {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(clock, &ts); err != nil {
-		panic(err) // every Linux since 2.6.39 has them
+		panic(err) // Linux has had both clocks since 2.6.39.
 	}
 	return time.Duration(ts.Nano())
 }
 
-// spec is a client, its job, and the nodes that it connects to.
-type spec struct {
+// clientSpec describes a client: its job and the nodes that it connects to. Client processes receive the spec as JSON.
+type clientSpec struct {
 	Name      string
 	Job       recorder.Job
 	TTL       time.Duration
 	Endpoints []string
-	Pinned    string // the only node that it connects to; empty: it goes where the leader is
+	Pinned    string // The only node that the client connects to. If empty, the client follows the leader.
 	Seed      uint64
-	Suspended time.Duration // for how long the machine was so far, for clocks that do not count it
+	Suspended time.Duration // How long the host has been suspended, for clients whose clock does not count that time.
 }
 
-// worker is a client at work, in this process or in one of its own.
+// worker is a client that runs a workload, in this process or in a separate process.
 type worker struct {
-	spec
-	by   *recorder.Worker
-	gate *gate
+	clientSpec
+	recorder *recorder.Worker
+	gate     *clientGate
 }
 
-func newWorker(s spec, to recorder.Sink) *worker {
+func newWorker(s clientSpec, to recorder.Sink) *worker {
 	return &worker{s, &recorder.Worker{
 		Client: recorder.Client{Name: s.Name, Sink: to, Now: now}, Rand: rand.New(rand.NewPCG(s.Seed, 0)),
 		TTL: s.TTL, Pace: 12 * time.Millisecond, Pinned: s.Pinned,
-	}, newGate()}
+	}, newClientGate()}
 }
 
-// work goes on until the context ends.
-func (w *worker) work(ctx context.Context) {
+// runWorkload connects to the cluster and repeats the worker's job until ctx ends.
+func (w *worker) runWorkload(ctx context.Context) {
 	for ctx.Err() == nil {
 		c, err := sdk.Dial(ctx, sdk.Config{Endpoints: w.Endpoints, Name: w.Name, IgnoreLeader: w.Pinned != "", Dial: w.gate.dial})
 		if err != nil {
-			recorder.Rest(ctx, 100*time.Millisecond)
+			recorder.Sleep(ctx, 100*time.Millisecond)
 			continue
 		}
 		defer c.Close()
-		w.by.SDK = c
-		w.by.Work(ctx, w.Job)
+		w.recorder.SDK = c
+		w.recorder.Run(ctx, w.Job)
 	}
 }
 
-// asClient names the environment variable that makes this program a client
-// process: a spec as JSON.
-const asClient = "CONCH_CHAOS_CLIENT"
+// clientSpecVariable names the environment variable that makes this program run as a client process. The value is a clientSpec as
+// JSON.
+const clientSpecVariable = "CONCH_CHAOS_CLIENT"
 
-// message is one line of output of a client process.
-type message struct {
+// clientMessage is one line of output of a client process.
+type clientMessage struct {
 	Begin   *check.Operation
 	End     *check.Operation
-	ID      int // of the operation, within this life of the process
+	ID      int // Identifies the operation until the process restarts.
 	Until   check.Time
 	Session *check.Session
 	Notice  *check.Notice
 	Lost    *recorder.Loss
 	Count   string
-	Write   string // the name of the lock, with
+	Write   string // The name of the lock whose resource is written with Token.
 	Token   sdk.Token
 }
 
-// output records by writing to the process that started this one.
-type output struct {
+// pipeSink is a recorder.Sink that sends each record to the parent process.
+type pipeSink struct {
 	mu  sync.Mutex
 	out *json.Encoder
 	ids int
 }
 
-func (o *output) write(m message) {
+func (o *pipeSink) sendMessage(m clientMessage) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	_ = o.out.Encode(m) // when it cannot be read, this process is about to be killed
+	_ = o.out.Encode(m) // If the parent has stopped reading, this process is about to be killed.
 }
 
-func (o *output) Begin(x check.Operation) int {
+func (o *pipeSink) Begin(x check.Operation) int {
 	o.mu.Lock()
 	o.ids++
 	id := o.ids
 	o.mu.Unlock()
-	o.write(message{Begin: &x, ID: id})
+	o.sendMessage(clientMessage{Begin: &x, ID: id})
 	return id
 }
 
-func (o *output) End(id int, x check.Operation)  { o.write(message{End: &x, ID: id}) }
-func (o *output) Until(id int, until check.Time) { o.write(message{Until: until, ID: id}) }
-func (o *output) Session(s check.Session)        { o.write(message{Session: &s}) }
-func (o *output) Notice(x check.Notice)          { o.write(message{Notice: &x}) }
-func (o *output) Lost(l recorder.Loss)           { o.write(message{Lost: &l}) }
-func (o *output) Count(s string)                 { o.write(message{Count: s}) }
-func (o *output) Doomed(uint64, uint64) bool     { return false }
-func (o *output) Write(name string, token sdk.Token) error {
-	o.write(message{Write: name, Token: token})
-	return nil // it does not wait to hear whether the token was refused
+func (o *pipeSink) End(id int, x check.Operation) { o.sendMessage(clientMessage{End: &x, ID: id}) }
+func (o *pipeSink) Until(id int, until check.Time) {
+	o.sendMessage(clientMessage{Until: until, ID: id})
+}
+func (o *pipeSink) Session(s check.Session)          { o.sendMessage(clientMessage{Session: &s}) }
+func (o *pipeSink) Notice(x check.Notice)            { o.sendMessage(clientMessage{Notice: &x}) }
+func (o *pipeSink) Lost(l recorder.Loss)             { o.sendMessage(clientMessage{Lost: &l}) }
+func (o *pipeSink) Count(s string)                   { o.sendMessage(clientMessage{Count: s}) }
+func (o *pipeSink) MayBeRevoked(uint64, uint64) bool { return false }
+func (o *pipeSink) Write(name string, token sdk.Token) error {
+	o.sendMessage(clientMessage{Write: name, Token: token})
+	return nil // The client does not wait to learn whether the token was rejected.
 }
 
-// clientProcess is the main function of a client process.
-func clientProcess(text string) int {
-	var s spec
+// runClientProcess is the main function of a client process.
+func runClientProcess(text string) int {
+	var s clientSpec
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	newWorker(s, &output{out: json.NewEncoder(os.Stdout)}).work(ctx)
+	newWorker(s, &pipeSink{out: json.NewEncoder(os.Stdout)}).runWorkload(ctx)
 	return 0
 }
 
-// process is a client that runs as a process of its own.
-type process struct {
-	worker *worker // its sink takes the messages of the process
-	// program writes them; empty: this one. It runs in dir, and nothing may be in the file of its complaints.
+// clientProcess is a client that runs as a separate process.
+type clientProcess struct {
+	worker *worker // The worker's sink receives the messages of the process.
+	// program is the command line. If program is empty, the client runs this executable. The process runs in dir, and any output in
+	// stderrFile is a violation.
 	program         []string
-	dir, complaints string
+	dir, stderrFile string
 
 	mu   sync.Mutex
 	cmd  *exec.Cmd
 	done chan struct{}
 }
 
-// foreignClient is a client in another language. Its program is below the root of the source.
+// foreignClient is a client in another language. The paths in its command line are relative to the repository root.
 type foreignClient struct {
-	language recorder.Job // what it does is up to the program
+	language recorder.Job // The program itself determines the workload.
 	program  []string
 }
 
-// foreignClients need no build. The Java client joins them once it is built.
+// foreignClients lists the clients that need no build. createClients adds the Java client if that client has been built.
 var foreignClients = []foreignClient{
 	{"python", []string{"python3", "-B", "chaos/procs/client.py"}},
 	{"node", []string{"node", "chaos/procs/client.mjs"}},
 }
 
-// start starts it; it must not run.
-func (p *process) start() error {
-	text, err := json.Marshal(p.worker.spec)
+// start starts the process, which must not be running.
+func (p *clientProcess) start() error {
+	text, err := json.Marshal(p.worker.clientSpec)
 	if err != nil {
 		return err
 	}
@@ -184,14 +187,14 @@ func (p *process) start() error {
 		program = []string{self, "procs"}
 	}
 	cmd := exec.Command(program[0], program[1:]...)
-	cmd.Env = append(os.Environ(), asClient+"="+string(text), "CONCH_ENDPOINTS="+strings.Join(p.worker.Endpoints, ","))
+	cmd.Env = append(os.Environ(), clientSpecVariable+"="+string(text), "CONCH_ENDPOINTS="+strings.Join(p.worker.Endpoints, ","))
 	cmd.SysProcAttr, cmd.Dir = cluster.ProcessAttributes(), p.dir
-	if p.complaints != "" {
-		file, err := os.OpenFile(p.complaints, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if p.stderrFile != "" {
+		file, err := os.OpenFile(p.stderrFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 		if err != nil {
 			return err
 		}
-		defer file.Close() // the process has its own
+		defer file.Close() // The child process has its own descriptor.
 		cmd.Stderr = file
 	}
 	out, err := cmd.StdoutPipe()
@@ -205,36 +208,36 @@ func (p *process) start() error {
 	p.mu.Lock()
 	p.cmd, p.done = cmd, done
 	p.mu.Unlock()
-	go func() { // ends with the process
+	go func() { // The goroutine ends when the process exits.
 		defer close(done)
-		p.listen(out)
+		p.readMessages(out)
 		_ = cmd.Wait()
 	}()
 	return nil
 }
 
-// listen takes the messages of one life of the process.
-func (p *process) listen(out io.Reader) {
-	ids := map[int]int{} // of its operations in the history
+// readMessages records the messages of the process until the process exits.
+func (p *clientProcess) readMessages(out io.Reader) {
+	ids := map[int]int{} // Maps the operation IDs of the process to IDs in the history.
 	lines := bufio.NewScanner(out)
 	lines.Buffer(nil, 1<<20)
 	for lines.Scan() {
-		var m message
+		var m clientMessage
 		if json.Unmarshal(lines.Bytes(), &m) == nil {
-			p.take(m, ids)
+			p.recordMessage(m, ids)
 		}
 	}
 }
 
-func (p *process) take(m message, ids map[int]int) {
-	to := p.worker.by.Sink
+func (p *clientProcess) recordMessage(m clientMessage, ids map[int]int) {
+	to := p.worker.recorder.Sink
 	switch {
 	case m.Begin != nil:
 		ids[m.ID] = to.Begin(*m.Begin)
 	case m.End != nil:
 		to.End(ids[m.ID], *m.End)
 		if k := m.End.Kind; m.End.Outcome == check.Done && (k == check.Acquire || k == check.Reuse || k == check.Campaign || k == check.Keys) {
-			p.worker.by.Served.Add(1)
+			p.worker.recorder.Served.Add(1)
 		}
 	case m.Until != 0:
 		to.Until(ids[m.ID], m.Until)
@@ -251,7 +254,7 @@ func (p *process) take(m message, ids map[int]int) {
 	}
 }
 
-func (p *process) signal(sig os.Signal) error {
+func (p *clientProcess) signal(sig os.Signal) error {
 	p.mu.Lock()
 	cmd := p.cmd
 	p.mu.Unlock()
@@ -264,8 +267,8 @@ func (p *process) signal(sig os.Signal) error {
 	return nil
 }
 
-// kill ends it at once and waits until all its messages are taken.
-func (p *process) kill() {
+// kill kills the process and waits until all of its messages are recorded.
+func (p *clientProcess) kill() {
 	p.mu.Lock()
 	done := p.done
 	p.mu.Unlock()

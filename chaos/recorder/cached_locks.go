@@ -10,49 +10,49 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// keptLocks is how many locks the workers with job KeepLocks have among them.
-const keptLocks = 4
+// cachedLockCount is how many locks the workers with JobCachedLocks share.
+const cachedLockCount = 4
 
-// keepLocks has three goroutines of one session use a lock with sdk.KeepFor, some times each. Tenures that the client grants are
-// recorded as check.Reuse. Releases are not recorded, since most of them never reach the cell.
-func (w *Worker) keepLocks(ctx context.Context) {
-	s := w.current(ctx)
+// useCachedLocks makes three goroutines of one session acquire a lock with sdk.KeepFor several times each. Tenures that the client
+// grants from its cache are recorded as check.Reuse. Releases are not recorded, because most releases never reach the cluster.
+func (w *Worker) useCachedLocks(ctx context.Context) {
+	s := w.currentSession(ctx)
 	if s == nil {
 		return
 	}
-	if w.usual == "" || w.oneOf(10) { // which another worker may have
-		w.usual = named("kept", w.Rand.IntN(keptLocks))
+	if w.cachedLock == "" || w.oneIn(10) { // Another worker may have cached the new lock.
+		w.cachedLock = indexedName("kept", w.Rand.IntN(cachedLockCount))
 	}
 	var all sync.WaitGroup
 	for range 3 {
 		random := rand.New(rand.NewPCG(w.Rand.Uint64(), 0))
 		all.Go(func() {
 			for range 3 {
-				w.reuse(ctx, s, w.usual, time.Duration(random.Int64N(int64(w.Pace/4)+1)))
-				Rest(ctx, time.Duration(random.Int64N(int64(w.Pace)+1)))
+				w.holdCachedLock(ctx, s, w.cachedLock, time.Duration(random.Int64N(int64(w.Pace/4)+1)))
+				Sleep(ctx, time.Duration(random.Int64N(int64(w.Pace)+1)))
 			}
 		})
 	}
 	all.Wait()
 }
 
-// keptTenure is one of a lock with sdk.KeepFor.
-type keptTenure struct {
+// cachedTenure is one tenure of a lock that was acquired with sdk.KeepFor.
+type cachedTenure struct {
 	*sdk.Lock
 	id int
 }
 
-func (t keptTenure) ID() int { return t.id }
+func (t cachedTenure) ID() int { return t.id }
 
-// reuse has one tenure.
-func (w *Worker) reuse(ctx context.Context, s *sdk.Session, name string, hold time.Duration) {
+// holdCachedLock acquires a cached lock, holds the lock for a while, and releases it.
+func (w *Worker) holdCachedLock(ctx context.Context, s *sdk.Session, name string, hold time.Duration) {
 	var l *sdk.Lock
-	id, _, err := w.call(check.Operation{Kind: check.Acquire, Session: uint64(s.ID()), Claim: one(name)}, func(o *check.Operation) (err error) {
+	id, _, err := w.recordCall(check.Operation{Kind: check.Acquire, Session: uint64(s.ID()), Claim: singleItem(name)}, func(o *check.Operation) (err error) {
 		if l, err = s.Lock(ctx, name, sdk.KeepFor(time.Second)); err != nil {
 			return err
 		}
 		o.Token, o.Revision = uint64(l.Token()), l.Revision()
-		if first, again := w.blocks.LoadOrStore(keptGrant{name, l.Revision()}, o.Token); again {
+		if first, again := w.blocks.LoadOrStore(cachedGrantKey{name, l.Revision()}, o.Token); again {
 			o.Kind, o.Revision, o.Grant = check.Reuse, 0, first.(uint64)
 		}
 		return nil
@@ -61,14 +61,14 @@ func (w *Worker) reuse(ctx context.Context, s *sdk.Session, name string, hold ti
 		return
 	}
 	w.Served.Add(1)
-	w.Keep(ctx, keptTenure{l, id}, hold, name)
+	w.Hold(ctx, cachedTenure{l, id}, hold, name)
 	release, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	_ = l.Unlock(release) // it goes on in the background, or the session is over
+	_ = l.Unlock(release) // After an error, the release continues in the background or the session has ended.
 }
 
-// keptGrant names a grant of the cell, which all tenures of a block have in common.
-type keptGrant struct {
+// cachedGrantKey identifies the cluster's grant that all tenures of a token block share.
+type cachedGrantKey struct {
 	name     string
 	revision uint64
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Client makes the calls of one client.
+// Client wraps the calls of one SDK client and records each call.
 type Client struct {
 	Name string
 	Sink Sink
 	Now  func() check.Time
-	Rate float64 // of the client's clock; 0: it is exact
+	Rate float64 // The speed of the client's clock relative to Now. Zero means the same speed.
 }
 
-// moment is when the client's clock will show a time, or has shown it.
-func (c *Client) moment(t time.Time) check.Time {
+// toHistoryTime converts a time on the client's clock to the clock of the history.
+func (c *Client) toHistoryTime(t time.Time) check.Time {
 	left := time.Until(t)
 	if c.Rate != 0 {
 		left = time.Duration(float64(left) / c.Rate)
@@ -26,15 +26,15 @@ func (c *Client) moment(t time.Time) check.Time {
 	return c.Now() + left
 }
 
-// call records an operation before and after do, which adds the answer.
-func (c *Client) call(o check.Operation, do func(o *check.Operation) error) (int, check.Operation, error) {
+// recordCall records an operation before and after calling do, which fills in the response.
+func (c *Client) recordCall(o check.Operation, do func(o *check.Operation) error) (int, check.Operation, error) {
 	o.Client, o.Invoke = c.Name, c.Now()
 	id := c.Sink.Begin(o)
 	err := do(&o)
 	o.Return = c.Now()
 	o.Outcome, o.Code = Outcome(err)
 	if err != nil {
-		o.Revision, o.Token = 0, tokenOf(o, err)
+		o.Revision, o.Token = 0, failedOperationToken(o, err)
 		if o.Outcome == check.Unknown {
 			o.Return = check.Forever
 		}
@@ -46,8 +46,8 @@ func (c *Client) call(o check.Operation, do func(o *check.Operation) error) (int
 	return id, o, err
 }
 
-// Outcome is the outcome of an operation with an error. Only a definite refusal of the cell counts as refused: not the end of
-// a wait, and not the end of the session, which says nothing about what was done before.
+// Outcome classifies the error of an operation. Only a definite rejection by the cluster counts as refused. The end of a wait or of
+// the session has an unknown outcome, because the request may have taken effect earlier.
 func Outcome(err error) (check.Outcome, string) {
 	if err == nil {
 		return check.Done, ""
@@ -64,8 +64,8 @@ func Outcome(err error) (check.Outcome, string) {
 	return check.Refused, string(refused.Code)
 }
 
-// tokenOf is the token of an operation that failed: for a claim that of the holder.
-func tokenOf(o check.Operation, err error) uint64 {
+// failedOperationToken returns the token to record for a failed operation. For a lock request or campaign, that is the holder's token.
+func failedOperationToken(o check.Operation, err error) uint64 {
 	if o.Kind != check.Acquire && o.Kind != check.Campaign {
 		return o.Token
 	}
@@ -83,10 +83,10 @@ type Grant struct {
 	items []check.Item
 }
 
-// ID names the operation that granted it.
+// ID returns the ID of the operation that acquired the lock.
 func (g *Grant) ID() int { return g.id }
 
-// Lock claims locks, all in the mode of the first.
+// Lock acquires the locks in items, all in the mode of the first item.
 func (c *Client) Lock(ctx context.Context, s *sdk.Session, try bool, items []check.Item, opts ...sdk.LockOption) (*Grant, error) {
 	switch x := items[0]; x.Mode {
 	case check.Shared:
@@ -106,7 +106,7 @@ func (c *Client) Lock(ctx context.Context, s *sdk.Session, try bool, items []che
 		claim = s.TryLock
 	}
 	g, o := &Grant{items: items}, check.Operation{Kind: check.Acquire, Session: uint64(s.ID()), Claim: items}
-	id, _, err := c.call(o, func(o *check.Operation) (err error) {
+	id, _, err := c.recordCall(o, func(o *check.Operation) (err error) {
 		if g.Lock, err = claim(ctx, items[0].Name, opts...); err == nil {
 			o.Token, o.Revision = uint64(g.Token()), g.Revision()
 		}
@@ -114,34 +114,34 @@ func (c *Client) Lock(ctx context.Context, s *sdk.Session, try bool, items []che
 	})
 	g.id = id
 	if err != nil {
-		c.TakenAway(s, items[0].Name, 0, err)
+		c.RecordRevocation(s, items[0].Name, 0, err)
 		return nil, err
 	}
 	return g, nil
 }
 
-// Unlock gives it back.
+// Unlock releases a lock.
 func (c *Client) Unlock(ctx context.Context, g *Grant) error {
 	o := check.Operation{Kind: check.Release, Session: uint64(g.Session().ID()), Claim: g.items, Token: uint64(g.Token())}
-	_, _, err := c.call(o, func(*check.Operation) error { return g.Lock.Unlock(ctx) })
+	_, _, err := c.recordCall(o, func(*check.Operation) error { return g.Lock.Unlock(ctx) })
 	return err
 }
 
-// Lead is the lead of an election that was granted.
-type Lead struct {
+// Leadership is an election that the client has won.
+type Leadership struct {
 	*sdk.Leadership
 	id   int
 	item []check.Item
 }
 
-// ID names the operation that granted it.
-func (l *Lead) ID() int { return l.id }
+// ID returns the ID of the operation that won the election.
+func (l *Leadership) ID() int { return l.id }
 
-// Campaign stands in an election.
-func (c *Client) Campaign(ctx context.Context, s *sdk.Session, name, value string, opts ...sdk.CampaignOption) (*Lead, error) {
-	l := &Lead{item: []check.Item{{Name: name}}}
+// Campaign campaigns in an election.
+func (c *Client) Campaign(ctx context.Context, s *sdk.Session, name, value string, opts ...sdk.CampaignOption) (*Leadership, error) {
+	l := &Leadership{item: []check.Item{{Name: name}}}
 	o := check.Operation{Kind: check.Campaign, Session: uint64(s.ID()), Claim: l.item, Value: value}
-	id, _, err := c.call(o, func(o *check.Operation) (err error) {
+	id, _, err := c.recordCall(o, func(o *check.Operation) (err error) {
 		if l.Leadership, err = s.Campaign(ctx, name, []byte(value), opts...); err == nil {
 			o.Token, o.Term, o.Revision = uint64(l.Token()), l.Term(), l.Revision()
 		}
@@ -149,52 +149,52 @@ func (c *Client) Campaign(ctx context.Context, s *sdk.Session, name, value strin
 	})
 	l.id = id
 	if err != nil {
-		c.TakenAway(s, name, 0, err)
+		c.RecordRevocation(s, name, 0, err)
 		return nil, err
 	}
 	return l, nil
 }
 
-func (c *Client) asLeader(l *Lead, kind check.Kind, o check.Operation, do func() error) error {
+func (c *Client) recordLeaderCall(l *Leadership, kind check.Kind, o check.Operation, do func() error) error {
 	o.Kind, o.Session, o.Claim, o.Token = kind, uint64(l.Session().ID()), l.item, uint64(l.Token())
-	_, _, err := c.call(o, func(*check.Operation) error { return do() })
+	_, _, err := c.recordCall(o, func(*check.Operation) error { return do() })
 	return err
 }
 
 // Proclaim replaces the leader's value.
-func (c *Client) Proclaim(ctx context.Context, l *Lead, value string) error {
-	return c.asLeader(l, check.Proclaim, check.Operation{Value: value}, func() error { return l.Leadership.Proclaim(ctx, []byte(value)) })
+func (c *Client) Proclaim(ctx context.Context, l *Leadership, value string) error {
+	return c.recordLeaderCall(l, check.Proclaim, check.Operation{Value: value}, func() error { return l.Leadership.Proclaim(ctx, []byte(value)) })
 }
 
 // Resign ends the leadership.
-func (c *Client) Resign(ctx context.Context, l *Lead) error {
-	return c.asLeader(l, check.Resign, check.Operation{}, func() error { return l.Leadership.Resign(ctx) })
+func (c *Client) Resign(ctx context.Context, l *Leadership) error {
+	return c.recordLeaderCall(l, check.Resign, check.Operation{}, func() error { return l.Leadership.Resign(ctx) })
 }
 
-// Transfer hands it over.
-func (c *Client) Transfer(ctx context.Context, l *Lead, to sdk.SessionID) error {
-	return c.asLeader(l, check.Transfer, check.Operation{To: uint64(to)}, func() error { return l.Leadership.Transfer(ctx, to) })
+// Transfer transfers the leadership to the candidate with the given session.
+func (c *Client) Transfer(ctx context.Context, l *Leadership, to sdk.SessionID) error {
+	return c.recordLeaderCall(l, check.Transfer, check.Operation{To: uint64(to)}, func() error { return l.Leadership.Transfer(ctx, to) })
 }
 
-// Over records the end of a session that its client did not close, and until when the client could rely on it.
-func (c *Client) Over(s *sdk.Session, pinned string) {
-	until := c.moment(s.Deadline())
-	c.TakenAway(s, "", 0, s.Err())
+// RecordSessionEnd records the end of a session that the client did not close, and until when the client could rely on the session.
+func (c *Client) RecordSessionEnd(s *sdk.Session, pinned string) {
+	until := c.toHistoryTime(s.Deadline())
+	c.RecordRevocation(s, "", 0, s.Err())
 	c.Sink.Session(check.Session{ID: uint64(s.ID()), Client: c.Name, TTL: s.TTL(), Safe: until})
 	if err := s.Err(); err != nil && !errors.Is(err, sdk.ErrSessionClosed) {
 		c.Sink.Lost(Loss{Client: c.Name, Session: s.ID(), TTL: s.TTL(), At: min(c.Now(), until), Pinned: pinned, Reason: err.Error()})
 	}
 }
 
-// Close closes a session. Its client stops relying on it before that.
+// Close closes a session, and records that the client stopped relying on the session before the request.
 func (c *Client) Close(ctx context.Context, s *sdk.Session) error {
-	c.Sink.Session(check.Session{ID: uint64(s.ID()), Client: c.Name, TTL: s.TTL(), Safe: c.moment(s.Deadline()), Closed: c.Now()})
+	c.Sink.Session(check.Session{ID: uint64(s.ID()), Client: c.Name, TTL: s.TTL(), Safe: c.toHistoryTime(s.Deadline()), Closed: c.Now()})
 	return s.Close(ctx)
 }
 
-// TakenAway records the notice that an operator ended a grant, a claim (token 0) or a session (no name) of the client. It
-// reports false if err is no such notice.
-func (c *Client) TakenAway(s *sdk.Session, name string, token sdk.Token, err error) bool {
+// RecordRevocation records a notification that an operator ended a grant, a lock request (token 0) or a session (empty name) of the
+// client. It returns false if err is not such a notification.
+func (c *Client) RecordRevocation(s *sdk.Session, name string, token sdk.Token, err error) bool {
 	var ended sdk.EndReason
 	switch {
 	case errors.Is(err, sdk.ErrSessionEnded):

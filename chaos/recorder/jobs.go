@@ -9,131 +9,131 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Job is what a worker does.
+// Job names the workload that a worker repeats.
 type Job string
 
-// The jobs.
+// These are the available workloads.
 const (
-	Contend   Job = "contend" // for one of two locks
-	Share     Job = "share"   // a lock with others, or permits
-	Churn     Job = "churn"   // try, wait a little, claim several locks, give up
-	Short     Job = "short"   // sessions that live for a moment, with a lock, a lead and a key
-	Stand     Job = "stand"   // in an election, lead, proclaim, resign or hand over
-	UseKeys   Job = "keys"    // read, write and compare
-	TakeRisk  Job = "risk"    // hold what operators take away
-	KeepLocks Job = "keep"    // use a lock again and again that stays with the client
+	JobContend       Job = "contend" // Contend for one of two locks.
+	JobShare         Job = "share"   // Acquire shared locks and semaphore permits.
+	JobChurn         Job = "churn"   // Use try-locks, short waits, multi-lock requests and cancellations.
+	JobShortSessions Job = "short"   // Open short-lived sessions with a lock, a leadership and a key.
+	JobCampaign      Job = "stand"   // Campaign, set the leader's value, and resign or transfer.
+	JobKeys          Job = "keys"    // Read, write and compare keys.
+	JobRevocable     Job = "risk"    // Hold the lock and the election that the operator revokes.
+	JobCachedLocks   Job = "keep"    // Re-acquire a lock that the client caches.
 )
 
 var jobs = map[Job]func(*Worker, context.Context){
-	Contend: (*Worker).contend, Share: (*Worker).share, Churn: (*Worker).churn, Short: (*Worker).short,
-	Stand: (*Worker).stand, UseKeys: (*Worker).useKeys, TakeRisk: (*Worker).risk, KeepLocks: (*Worker).keepLocks,
+	JobContend: (*Worker).contendForLock, JobShare: (*Worker).useSharedLocks, JobChurn: (*Worker).churnRequests, JobShortSessions: (*Worker).useShortSession,
+	JobCampaign: (*Worker).runCampaign, JobKeys: (*Worker).useKeys, JobRevocable: (*Worker).holdRevocable, JobCachedLocks: (*Worker).useCachedLocks,
 }
 
-// The lock and the election that operators take away. Until its holder is notified, only the token protects.
+// The operator revokes this lock and this election. Until the holder is notified, only the fencing token protects the resource.
 const (
-	BrittleLock       = "brittle"
-	ContestedElection = "contested"
+	RevocableLock     = "brittle"
+	RevocableElection = "contested"
 )
 
-func named(kind string, i int) string { return fmt.Sprintf("%s/%d", kind, i) }
+func indexedName(kind string, i int) string { return fmt.Sprintf("%s/%d", kind, i) }
 
-func one(name string) []check.Item { return []check.Item{{Name: name}} }
+func singleItem(name string) []check.Item { return []check.Item{{Name: name}} }
 
-// hot is one of two locks that all contend for.
-func (w *Worker) hot() string { return named("hot", w.Rand.IntN(2)) }
+// pickHotLock returns one of the two locks that all workers contend for.
+func (w *Worker) pickHotLock() string { return indexedName("hot", w.Rand.IntN(2)) }
 
-func (w *Worker) contend(ctx context.Context) {
-	s := w.current(ctx)
+func (w *Worker) contendForLock(ctx context.Context) {
+	s := w.currentSession(ctx)
 	if s == nil {
 		return
 	}
-	hold := w.upTo(w.Pace)
-	if w.oneOf(50) { // the session has to be kept alive meanwhile
+	hold := w.randomDuration(w.Pace)
+	if w.oneIn(50) { // A long hold needs keep-alives.
 		hold = 60 * w.Pace
 	}
-	if w.oneOf(4) { // it gives up
+	if w.oneIn(4) { // The worker may cancel the request.
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, w.upTo(3*time.Second))
+		ctx, cancel = context.WithTimeout(ctx, w.randomDuration(3*time.Second))
 		defer cancel()
 	}
-	w.take(ctx, s, hold, false, one(w.hot()))
+	w.lockAndRelease(ctx, s, hold, false, singleItem(w.pickHotLock()))
 }
 
-func (w *Worker) share(ctx context.Context) {
-	s := w.current(ctx)
+func (w *Worker) useSharedLocks(ctx context.Context) {
+	s := w.currentSession(ctx)
 	if s == nil {
 		return
 	}
 	item := check.Item{Name: "shared"}
 	switch w.Rand.IntN(8) {
-	case 0: // alone
+	case 0: // The lock is exclusive.
 	case 1, 2, 3:
 		item = check.Item{Name: "permits", Mode: check.Permits, Permits: 1 + w.Rand.IntN(3), Capacity: 5}
-		if w.oneOf(2) {
+		if w.oneIn(2) {
 			item.Name = resizedSemaphore
 		}
 	default:
 		item.Mode = check.Shared
 	}
-	w.take(ctx, s, w.upTo(w.Pace), w.oneOf(8), []check.Item{item})
+	w.lockAndRelease(ctx, s, w.randomDuration(w.Pace), w.oneIn(8), []check.Item{item})
 }
 
-func (w *Worker) churn(ctx context.Context) {
-	s := w.current(ctx)
+func (w *Worker) churnRequests(ctx context.Context) {
+	s := w.currentSession(ctx)
 	if s == nil {
 		return
 	}
-	hold, soon := w.upTo(w.Pace), sdk.WithWait(time.Millisecond+w.upTo(400*time.Millisecond))
+	hold, shortWait := w.randomDuration(w.Pace), sdk.WithWait(time.Millisecond+w.randomDuration(400*time.Millisecond))
 	switch w.Rand.IntN(5) {
 	case 0:
-		w.take(ctx, s, hold, true, one(w.hot()))
+		w.lockAndRelease(ctx, s, hold, true, singleItem(w.pickHotLock()))
 	case 1, 2:
-		w.take(ctx, s, hold, false, one(w.hot()), soon)
+		w.lockAndRelease(ctx, s, hold, false, singleItem(w.pickHotLock()), shortWait)
 	case 3:
-		w.take(ctx, s, hold, false, []check.Item{{Name: named("hot", 1)}, {Name: named("hot", 0)}}, soon)
+		w.lockAndRelease(ctx, s, hold, false, []check.Item{{Name: indexedName("hot", 1)}, {Name: indexedName("hot", 0)}}, shortWait)
 	default:
-		ctx, cancel := context.WithTimeout(ctx, w.upTo(30*time.Millisecond))
+		ctx, cancel := context.WithTimeout(ctx, w.randomDuration(30*time.Millisecond))
 		defer cancel()
-		w.take(ctx, s, hold, false, one(w.hot()))
+		w.lockAndRelease(ctx, s, hold, false, singleItem(w.pickHotLock()))
 	}
 }
 
-// short closes most of its sessions. The others end without their client.
-func (w *Worker) short(ctx context.Context) {
-	s := w.open(ctx, []time.Duration{500 * time.Millisecond, time.Second, 2 * time.Second}[w.Rand.IntN(3)])
+// useShortSession opens a short-lived session and usually closes it. The remaining sessions expire.
+func (w *Worker) useShortSession(ctx context.Context) {
+	s := w.openSession(ctx, []time.Duration{500 * time.Millisecond, time.Second, 2 * time.Second}[w.Rand.IntN(3)])
 	if s == nil {
 		return
 	}
-	endow, cancel := context.WithTimeout(ctx, time.Second)
-	_, _ = w.Txn(endow, s, check.Txn{Then: []check.KeyOp{{Action: check.Put, Key: "owned/" + w.Name, Value: w.value(), Owner: uint64(s.ID())}}})
-	_, _ = w.Campaign(endow, s, "brief/"+w.Name, w.value(), sdk.WithWait(0))
+	setupCtx, cancel := context.WithTimeout(ctx, time.Second)
+	_, _ = w.Txn(setupCtx, s, check.Txn{Then: []check.KeyOp{{Action: check.Put, Key: "owned/" + w.Name, Value: w.uniqueValue(), Owner: uint64(s.ID())}}})
+	_, _ = w.Campaign(setupCtx, s, "brief/"+w.Name, w.uniqueValue(), sdk.WithWait(0))
 	cancel()
-	w.take(ctx, s, w.upTo(5*w.Pace), false, one("short"), sdk.WithWait(time.Second), w.delay())
+	w.lockAndRelease(ctx, s, w.randomDuration(5*w.Pace), false, singleItem("short"), sdk.WithWait(time.Second), w.randomLockDelay())
 	if s.Err() != nil {
-		w.Over(s, w.Pinned)
+		w.RecordSessionEnd(s, w.Pinned)
 		return
 	}
-	patience := time.Second
-	if w.oneOf(3) { // sometimes too little
-		patience = 5 * time.Millisecond
+	timeout := time.Second
+	if w.oneIn(3) { // Sometimes the timeout is too short for the close.
+		timeout = 5 * time.Millisecond
 	}
-	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 	if w.Close(closing, s) != nil {
 		w.Sink.Count("sessions not closed in time")
 	}
 }
 
-// delay draws a lock delay, which is 0 in two of three cases.
-func (w *Worker) delay() sdk.LockOption {
-	if w.oneOf(3) {
-		return sdk.WithLockDelay(800*time.Millisecond + w.upTo(800*time.Millisecond))
+// randomLockDelay returns a random lock delay, which is 0 in two of three cases.
+func (w *Worker) randomLockDelay() sdk.LockOption {
+	if w.oneIn(3) {
+		return sdk.WithLockDelay(800*time.Millisecond + w.randomDuration(800*time.Millisecond))
 	}
 	return sdk.WithLockDelay(0)
 }
 
-func (w *Worker) stand(ctx context.Context) {
-	s := w.current(ctx)
+func (w *Worker) runCampaign(ctx context.Context) {
+	s := w.currentSession(ctx)
 	if s == nil {
 		return
 	}
@@ -142,33 +142,34 @@ func (w *Worker) stand(ctx context.Context) {
 	claim, cancel := context.WithCancel(ctx)
 	switch w.Rand.IntN(5) {
 	case 0:
-		opts = append(opts, sdk.WithWait(w.upTo(time.Second)))
+		opts = append(opts, sdk.WithWait(w.randomDuration(time.Second)))
 	case 1:
-		claim, cancel = context.WithTimeout(ctx, w.upTo(500*time.Millisecond))
+		claim, cancel = context.WithTimeout(ctx, w.randomDuration(500*time.Millisecond))
 	}
 	defer cancel()
-	l, err := w.Campaign(claim, s, name, w.value(), opts...)
+	l, err := w.Campaign(claim, s, name, w.uniqueValue(), opts...)
 	if err != nil {
 		return
 	}
 	w.Served.Add(1)
-	if w.oneOf(2) {
+	if w.oneIn(2) {
 		proclaim, cancel := context.WithTimeout(ctx, 3*time.Second)
-		_ = w.Proclaim(proclaim, l, w.value())
+		_ = w.Proclaim(proclaim, l, w.uniqueValue())
 		cancel()
 	}
-	w.Keep(ctx, l, w.upTo(3*w.Pace), name)
-	w.leave(ctx, l, w.oneOf(3))
+	w.Hold(ctx, l, w.randomDuration(3*w.Pace), name)
+	w.stepDown(ctx, l, w.oneIn(3))
 }
 
-// leave ends a leadership: it hands over to a candidate, if hand is set and there is one, or resigns.
-func (w *Worker) leave(ctx context.Context, l *Lead, hand bool) {
+// stepDown ends a leadership. If transfer is set and the election has a candidate, stepDown transfers the leadership. Otherwise it
+// resigns.
+func (w *Worker) stepDown(ctx context.Context, l *Leadership, transfer bool) {
 	leave, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	if l.Err() != nil && w.oneOf(2) {
-		_ = l.EndDelay(leave) // it works as the leader no more
+	if l.Err() != nil && w.oneIn(2) {
+		_ = l.EndDelay(leave) // The worker has stopped acting as the leader.
 	}
-	if hand {
+	if transfer {
 		if info, err := w.SDK.ShowElection(leave, l.Name()); err == nil && len(info.Candidates) > 0 &&
 			w.Transfer(leave, l, info.Candidates[w.Rand.IntN(len(info.Candidates))].Session) == nil {
 			return
@@ -177,67 +178,66 @@ func (w *Worker) leave(ctx context.Context, l *Lead, hand bool) {
 	_ = w.Resign(leave, l)
 }
 
-// risk holds what operators take away, for a moment or until its end.
-func (w *Worker) risk(ctx context.Context) {
-	s := w.current(ctx)
+// holdRevocable holds the lock or the election that the operator revokes, either briefly or until the revocation.
+func (w *Worker) holdRevocable(ctx context.Context) {
+	s := w.currentSession(ctx)
 	if s == nil {
 		return
 	}
-	hold := 10 * time.Second // an operator comes every second or so
-	if w.oneOf(3) {
-		hold = w.upTo(time.Second)
+	hold := 10 * time.Second // The operator acts about once a second.
+	if w.oneIn(3) {
+		hold = w.randomDuration(time.Second)
 	}
-	if w.oneOf(2) {
-		w.take(ctx, s, hold, false, one(BrittleLock), w.delay())
+	if w.oneIn(2) {
+		w.lockAndRelease(ctx, s, hold, false, singleItem(RevocableLock), w.randomLockDelay())
 		return
 	}
 	var opts []sdk.CampaignOption
-	if w.oneOf(3) {
-		opts = append(opts, sdk.WithElectionDelay(800*time.Millisecond+w.upTo(800*time.Millisecond)))
+	if w.oneIn(3) {
+		opts = append(opts, sdk.WithElectionDelay(800*time.Millisecond+w.randomDuration(800*time.Millisecond)))
 	}
-	l, err := w.Campaign(ctx, s, ContestedElection, w.value(), opts...)
+	l, err := w.Campaign(ctx, s, RevocableElection, w.uniqueValue(), opts...)
 	if err != nil {
 		return
 	}
 	w.Served.Add(1)
-	w.Keep(ctx, l, hold, ContestedElection)
-	w.leave(ctx, l, false)
+	w.Hold(ctx, l, hold, RevocableElection)
+	w.stepDown(ctx, l, false)
 }
 
-// keyNames is how many keys there are.
-const keyNames = 6
+// keyCount is the number of keys that the workers share.
+const keyCount = 6
 
-// useKeys reads and writes keys: alone and several in one transaction, with and without
-// conditions, in a session (exactly once) and without one.
+// useKeys reads and writes keys: singly or in transactions, with or without conditions, and with a session (exactly once) or without.
 func (w *Worker) useKeys(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 20*time.Millisecond+w.upTo(4*time.Second))
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Millisecond+w.randomDuration(4*time.Second))
 	defer cancel()
-	s := w.current(ctx)
+	s := w.currentSession(ctx)
 	if s == nil {
 		return
 	}
 	var by Transactor = s
-	if w.oneOf(4) {
-		by = w.SDK // the outcome is unknown when a connection breaks
+	if w.oneIn(4) {
+		by = w.SDK // Without a session, the outcome is unknown if the connection breaks.
 	}
-	key, other := named("key", w.Rand.IntN(keyNames)), named("key", w.Rand.IntN(keyNames))
-	put := func(key string) check.KeyOp { return check.KeyOp{Action: check.Put, Key: key, Value: w.value()} }
+	key, other := indexedName("key", w.Rand.IntN(keyCount)), indexedName("key", w.Rand.IntN(keyCount))
+	put := func(key string) check.KeyOp { return check.KeyOp{Action: check.Put, Key: key, Value: w.uniqueValue()} }
 	get := func(key string) check.KeyOp { return check.KeyOp{Action: check.Get, Key: key} }
 	t := check.Txn{Then: []check.KeyOp{put(key)}}
 	switch w.Rand.IntN(16) {
 	case 0, 1, 2, 3, 4:
-		w.read(ctx, key, "", w.oneOf(6))
+		w.readKeys(ctx, key, "", w.oneIn(6))
 		return
 	case 5:
-		w.read(ctx, named("key", 0), named("key", keyNames), false)
+		w.readKeys(ctx, indexedName("key", 0), indexedName("key", keyCount), false)
 		return
-	case 6, 7, 8, 9: // swap what was seen last
+	case 6, 7, 8, 9: // Compare and swap the value that was last seen.
 		t.If = []check.Compare{{Target: check.ValueOf, Is: "=", Key: key, Value: w.seen[key]}}
 		if w.seen[key] == "" {
 			t.If = []check.Compare{{Target: check.VersionOf, Is: "=", Key: key}}
 		}
 		t.Else = []check.KeyOp{get(key)}
-	case 10: // several as a whole
+	case 10: // Access several keys atomically.
 		t.Then = []check.KeyOp{get(key), put(key)}
 		if other != key {
 			t.Then = append(t.Then, put(other), get(other))
@@ -245,10 +245,10 @@ func (w *Worker) useKeys(ctx context.Context) {
 	case 11:
 		t.Then = []check.KeyOp{{Action: check.Delete, Key: key}}
 		by = s
-	case 12: // it goes with its session
-		t.Then = []check.KeyOp{{Action: check.Put, Key: named("owned", w.Rand.IntN(3)), Value: w.value(), Owner: uint64(s.ID())}}
+	case 12: // Put a key that is deleted with its session.
+		t.Then = []check.KeyOp{{Action: check.Put, Key: indexedName("owned", w.Rand.IntN(3)), Value: w.uniqueValue(), Owner: uint64(s.ID())}}
 		by = s
-	case 13: // on several conditions
+	case 13: // Use several conditions.
 		t.If = []check.Compare{{Target: check.VersionOf, Is: ">", Key: key, Number: 1}, {Target: check.ModOf, Is: "<", Key: other, Number: 1 << 40}}
 		t.Else = []check.KeyOp{get(key), get(other)}
 	}
@@ -268,20 +268,20 @@ func (w *Worker) useKeys(ctx context.Context) {
 		case x.Action == check.Delete:
 			delete(w.seen, x.Key)
 		case i < len(result.Results):
-			w.saw(x.Key, result.Results[i].Records)
+			w.rememberValues(x.Key, result.Results[i].Records)
 		}
 	}
 }
 
-func (w *Worker) read(ctx context.Context, key, end string, stale bool) {
+func (w *Worker) readKeys(ctx context.Context, key, end string, stale bool) {
 	records, err := w.Get(ctx, w.SDK, key, end, stale)
 	if err == nil {
 		w.Served.Add(1)
-		w.saw(key, records)
+		w.rememberValues(key, records)
 	}
 }
 
-func (w *Worker) saw(key string, records []check.Record) {
+func (w *Worker) rememberValues(key string, records []check.Record) {
 	delete(w.seen, key)
 	for _, r := range records {
 		w.seen[r.Key] = r.Value

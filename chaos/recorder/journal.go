@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// Sink takes what clients do and see.
+// Sink records the requests and observations of clients.
 type Sink interface {
 	// Begin records an operation before it is invoked, and returns its id.
 	Begin(o check.Operation) int
@@ -21,20 +21,20 @@ type Sink interface {
 	// Until records until when the client believed that it held the grant of an
 	// operation.
 	Until(id int, t check.Time)
-	// Session records a session when it is over for its client.
+	// Session records a session when the client stops using the session.
 	Session(s check.Session)
-	// Notice records that a client was notified of an end by an operator.
+	// Notice records that a client was notified of an operator's revocation.
 	Notice(n check.Notice)
 	// Lost records a session that ended although its client did not close it.
 	Lost(l Loss)
-	// Count counts something that happened.
+	// Count increments the counter of an event.
 	Count(what string)
-	// Write writes to the resource that a lock or an election protects. It returns an
-	// error if the resource refuses the token as stale.
+	// Write writes to the resource that a lock or an election protects. It returns an error if the resource rejects the token as
+	// stale.
 	Write(name string, token sdk.Token) error
-	// Doomed reports whether an operator may have ended the grant with a token, or its
-	// session; with token 0, only the session counts.
-	Doomed(session, token uint64) bool
+	// MayBeRevoked reports whether an operator may have ended the grant with the token, or the session. If token is 0, only the
+	// session is considered.
+	MayBeRevoked(session, token uint64) bool
 }
 
 // Loss is a session that ended although its client did not close it.
@@ -43,26 +43,26 @@ type Loss struct {
 	Session sdk.SessionID
 	TTL     time.Duration
 	At      check.Time
-	Pinned  string // the only node that its client connects to; empty: any
+	Pinned  string // The only node that the client connects to. Empty if the client uses any node.
 	Reason  string
 }
 
-// Journal records a history, and is the resource that the clients write to. It is safe for concurrent use.
+// Journal records a history, and also acts as the protected resource that the clients write to. It is safe for concurrent use.
 type Journal struct {
-	// OnViolation is called at every violation that is known at once; may be nil.
+	// OnViolation is called for every violation that is detected during the run. It may be nil.
 	OnViolation func()
 
-	mu     sync.Mutex
-	h      check.History
-	guard  fence.Guard
-	newest map[string]sdk.Token // the largest token that the resource accepted, by lock
-	owners map[uint64]string    // the clients of sessions
-	counts map[string]int
-	losses []Loss
-	wrong  []string
+	mu         sync.Mutex
+	h          check.History
+	guard      fence.Guard
+	newest     map[string]sdk.Token // The largest token that the resource accepted, by lock.
+	owners     map[uint64]string    // The client's name, by session.
+	counts     map[string]int
+	losses     []Loss
+	violations []string
 }
 
-// NewJournal is an empty one.
+// NewJournal returns an empty journal.
 func NewJournal() *Journal {
 	return &Journal{newest: map[string]sdk.Token{}, owners: map[uint64]string{}, counts: map[string]int{}}
 }
@@ -124,26 +124,26 @@ func (j *Journal) Lost(l Loss) {
 func (j *Journal) Count(what string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.counts[what]++; what == RefusedHolder {
-		j.violation(what)
+	if j.counts[what]++; what == HolderRejectedCounter {
+		j.addViolationLocked(what)
 	}
 }
 
-// Write implements Sink. The guard of package fence must accept exactly the tokens that are no smaller than the largest one.
+// Write implements Sink. It also checks that fence.Guard accepts a token exactly if no larger token was seen.
 func (j *Journal) Write(name string, token sdk.Token) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.counts["writes to what a lock protects"]++
 	err := j.guard.Check(name, token)
 	if fresh := token >= j.newest[name]; fresh != (err == nil) {
-		j.violation(fmt.Sprintf("the fence answers %v to token %d for %q, and the largest token was %d", err, token, name, j.newest[name]))
+		j.addViolationLocked(fmt.Sprintf("the fence answers %v to token %d for %q, and the largest token was %d", err, token, name, j.newest[name]))
 	}
 	j.newest[name] = max(j.newest[name], token)
 	return err
 }
 
-// Doomed implements Sink.
-func (j *Journal) Doomed(session, token uint64) bool {
+// MayBeRevoked implements Sink.
+func (j *Journal) MayBeRevoked(session, token uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.ContainsFunc(j.h.Interventions, func(x check.Intervention) bool {
@@ -152,69 +152,68 @@ func (j *Journal) Doomed(session, token uint64) bool {
 	})
 }
 
-// Violation records a violation that is known without the history.
+// Violation records a violation that was detected during the run, without the checkers.
 func (j *Journal) Violation(format string, args ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.violation(fmt.Sprintf(format, args...))
+	j.addViolationLocked(fmt.Sprintf(format, args...))
 }
 
-// violation needs mu.
-func (j *Journal) violation(text string) {
-	if !slices.Contains(j.wrong, text) {
-		j.wrong = append(j.wrong, text)
+// addViolationLocked records a violation. The caller must hold mu.
+func (j *Journal) addViolationLocked(text string) {
+	if !slices.Contains(j.violations, text) {
+		j.violations = append(j.violations, text)
 	}
 	if j.OnViolation != nil {
 		j.OnViolation()
 	}
 }
 
-// Violations are those that were known without the history.
+// Violations returns the violations that were detected during the run.
 func (j *Journal) Violations() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return slices.Clone(j.wrong)
+	return slices.Clone(j.violations)
 }
 
-// Losses are the sessions that were lost, without those that an operator ended or may
-// have ended.
+// Losses returns the lost sessions, except for sessions that an operator ended or may have ended.
 func (j *Journal) Losses() []Loss {
 	j.mu.Lock()
 	list := slices.Clone(j.losses)
 	j.mu.Unlock()
-	return slices.DeleteFunc(list, func(l Loss) bool { return j.Doomed(uint64(l.Session), 0) })
+	return slices.DeleteFunc(list, func(l Loss) bool { return j.MayBeRevoked(uint64(l.Session), 0) })
 }
 
-// Counts are all counts so far.
+// Counts returns a copy of all counters.
 func (j *Journal) Counts() map[string]int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return maps.Clone(j.counts)
 }
 
-// Owner is the client of a session; empty: it is not known.
+// Owner returns the name of a session's client, or "" if the session is unknown.
 func (j *Journal) Owner(session sdk.SessionID) string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.owners[uint64(session)]
 }
 
-// Sofar is a copy of the operations so far.
-func (j *Journal) Sofar() []check.Operation {
+// Operations returns a copy of the operations that have been recorded so far.
+func (j *Journal) Operations() []check.Operation {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return slices.Clone(j.h.Operations)
 }
 
-// History returns the history. Nothing may be recorded after that.
+// History returns the history. Nothing may be recorded after this call.
 func (j *Journal) History() *check.History {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return &j.h
 }
 
-// asks records the request of an operator before it is sent.
-func (j *Journal) asks(x check.Intervention) (id int) {
+// beginIntervention records an operator's request before the request is sent.
+func (j *Journal) beginIntervention(x check.Intervention) (id int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	x.Outcome, x.Return = check.Unknown, check.Forever
@@ -222,8 +221,8 @@ func (j *Journal) asks(x check.Intervention) (id int) {
 	return len(j.h.Interventions) - 1
 }
 
-// answered records its answer.
-func (j *Journal) answered(id int, x check.Intervention) {
+// endIntervention records the response to an operator's request.
+func (j *Journal) endIntervention(id int, x check.Intervention) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.h.Interventions[id] = x

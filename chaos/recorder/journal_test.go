@@ -10,26 +10,26 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func TestDoomed(t *testing.T) {
+func TestMayBeRevoked(t *testing.T) {
 	j := NewJournal()
-	id := j.asks(check.Intervention{Kind: check.BreakLock, Token: 4})
-	if !j.Doomed(1, 4) {
+	id := j.beginIntervention(check.Intervention{Kind: check.BreakLock, Token: 4})
+	if !j.MayBeRevoked(1, 4) {
 		t.Error("what is not answered yet may have been done")
 	}
-	j.answered(id, check.Intervention{Kind: check.BreakLock, Token: 4, Outcome: check.Refused})
-	j.asks(check.Intervention{Kind: check.Transfer, Token: 5, Session: 9})
-	j.asks(check.Intervention{Kind: check.EndSession, Session: 7})
+	j.endIntervention(id, check.Intervention{Kind: check.BreakLock, Token: 4, Outcome: check.Refused})
+	j.beginIntervention(check.Intervention{Kind: check.Transfer, Token: 5, Session: 9})
+	j.beginIntervention(check.Intervention{Kind: check.EndSession, Session: 7})
 	for _, x := range []struct {
 		session, token uint64
 		doomed         bool
 	}{{1, 4, false}, {1, 5, true}, {1, 0, false}, {9, 0, false}, {9, 6, false}, {7, 4, true}, {7, 0, true}, {0, 0, false}} {
-		if j.Doomed(x.session, x.token) != x.doomed {
+		if j.MayBeRevoked(x.session, x.token) != x.doomed {
 			t.Errorf("an operator may have taken token %d away, or have ended session %d: %v", x.token, x.session, !x.doomed)
 		}
 	}
 }
 
-// fakeGrant is one that is over, or is not.
+// fakeGrant is a grant that has ended if err is set.
 type fakeGrant struct {
 	token    sdk.Token
 	err      error
@@ -51,33 +51,33 @@ func (g fakeGrant) Done() <-chan struct{} {
 	return c
 }
 
-// TestKeep: a belief lasts until its client looks, and not beyond the deadline, however late it looks. It is a violation when
-// the resource refuses the token of a holder, unless it has lost the lock or an operator may have taken the lock away.
-func TestKeep(t *testing.T) {
+// TestHold checks that a client believes in a grant until the client checks the grant, but never beyond the deadline. It also checks
+// that a rejected token of a holder is a violation, unless the holder has lost the lock or an operator may have revoked the lock.
+func TestHold(t *testing.T) {
 	const newest = sdk.Token(5)
 	began, over := time.Now(), errors.New("over")
 	now := func() check.Time { return time.Since(began) + time.Hour }
 	for what, c := range map[string]struct {
 		grant    fakeGrant
-		from, to time.Duration // from now
+		from, to time.Duration // Relative to now.
 		wrong    string
 	}{
 		"held":                         {fakeGrant{token: newest, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
 		"over before its deadline":     {fakeGrant{token: newest - 1, err: over, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
 		"over before its client looks": {fakeGrant{token: newest - 1, err: over, deadline: began.Add(-5 * time.Second)}, -6 * time.Second, -4 * time.Second, ""},
-		"refused, and held":            {fakeGrant{token: newest - 1, deadline: began.Add(time.Hour)}, 0, time.Minute, RefusedHolder},
+		"refused, and held":            {fakeGrant{token: newest - 1, deadline: began.Add(time.Hour)}, 0, time.Minute, HolderRejectedCounter},
 		"refused, and broken":          {fakeGrant{token: newest - 2, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
 	} {
 		j, alarms := NewJournal(), 0
 		j.OnViolation = func() { alarms++ }
-		j.asks(check.Intervention{Kind: check.BreakLock, Token: uint64(newest - 2)})
+		j.beginIntervention(check.Intervention{Kind: check.BreakLock, Token: uint64(newest - 2)})
 		if err := j.Write("y", newest); err != nil {
 			t.Fatal(err)
 		}
 		w := &Worker{Client: Client{Name: "x", Sink: j, Now: now}}
 		j.Begin(check.Operation{})
-		w.Keep(t.Context(), c.grant, time.Millisecond, "y")
-		if until := j.Sofar()[0].Until - time.Hour; until < c.from || until > c.to {
+		w.Hold(t.Context(), c.grant, time.Millisecond, "y")
+		if until := j.Operations()[0].Until - time.Hour; until < c.from || until > c.to {
 			t.Errorf("%s: it believed until %v from now", what, until)
 		}
 		if found := strings.Join(j.Violations(), ""); found != c.wrong || (alarms > 0) != (found != "") {

@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Transactor runs transactions: a client, or a session, which does so exactly once.
+// Transactor runs transactions. Both *sdk.Client and *sdk.Session implement it, and a session runs each transaction exactly once.
 type Transactor interface {
 	Txn(ctx context.Context, t sdk.Txn) (sdk.TxnResult, error)
 }
@@ -19,7 +19,7 @@ func (c *Client) Txn(ctx context.Context, by Transactor, t check.Txn) (*check.Re
 	if s, ok := by.(*sdk.Session); ok {
 		o.Session = uint64(s.ID())
 	}
-	_, o, err := c.call(o, func(o *check.Operation) error {
+	_, o, err := c.recordCall(o, func(o *check.Operation) error {
 		got, err := by.Txn(ctx, txnOf(&t))
 		if err != nil {
 			return err
@@ -30,12 +30,12 @@ func (c *Client) Txn(ctx context.Context, by Transactor, t check.Txn) (*check.Re
 	return o.Result, err
 }
 
-// Get reads a range alone, which is no entry of the log; stale says that it may
-// be answered from an old revision.
+// Get reads a range without a transaction, so the read is not written to the Raft log. If stale is set, the read may be served from an
+// old revision.
 func (c *Client) Get(ctx context.Context, client *sdk.Client, key, end string, stale bool) ([]check.Record, error) {
 	t := check.Txn{Then: []check.KeyOp{{Action: check.Get, Key: key, End: end}}}
 	var out []check.Record
-	_, _, err := c.call(check.Operation{Kind: check.Keys, Txn: &t, Stale: stale}, func(o *check.Operation) error {
+	_, _, err := c.recordCall(check.Operation{Kind: check.Keys, Txn: &t, Stale: stale}, func(o *check.Operation) error {
 		var opts []sdk.RangeOption
 		if stale {
 			opts = append(opts, sdk.Serializable())

@@ -9,28 +9,29 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Operator takes away what clients hold, and records its requests and answers. It is for one goroutine.
+// Operator revokes the locks, leaderships and sessions of clients, and records its requests and responses. It is not safe for
+// concurrent use.
 type Operator struct {
 	SDK     *sdk.Client
 	Journal *Journal
 	Now     func() check.Time
 	Rand    *rand.Rand
-	// Silence isolates a client until heal is called; nil: the client is unknown.
-	Silence func(client string) (heal func())
+	// IsolateClient cuts a client off until heal is called. It returns nil if the client is unknown.
+	IsolateClient func(client string) (heal func())
 }
 
-// Operate takes away the brittle lock and the contested election, again and again, until the context ends. In one case of
-// three the holder is isolated from shortly before until a while after. Operate also resizes a semaphore.
-func (p *Operator) Operate(ctx context.Context) {
+// Run repeatedly revokes RevocableLock and RevocableElection until ctx ends. In one of three cases, the holder is isolated during the
+// revocation. Run also resizes a semaphore.
+func (p *Operator) Run(ctx context.Context) {
 	for ctx.Err() == nil {
-		Rest(ctx, time.Duration(50+p.Rand.IntN(700))*time.Millisecond)
+		Sleep(ctx, time.Duration(50+p.Rand.IntN(700))*time.Millisecond)
 		short, cancel := context.WithTimeout(ctx, 3*time.Second)
-		if x, holder := p.choose(short, BrittleLock, ContestedElection); holder != 0 {
-			p.takeAway(ctx, short, x, holder)
+		if x, holder := p.pickIntervention(short, RevocableLock, RevocableElection); holder != 0 {
+			p.revokeGrant(ctx, short, x, holder)
 		}
 		cancel()
 		if p.Rand.IntN(3) == 0 {
-			p.resize(ctx)
+			p.resizeSemaphore(ctx)
 		}
 	}
 }
@@ -38,8 +39,8 @@ func (p *Operator) Operate(ctx context.Context) {
 // resizedSemaphore is the semaphore that the operator resizes. Its clients always name the same capacity.
 const resizedSemaphore = "resized"
 
-// resize gives the resized semaphore a random capacity.
-func (p *Operator) resize(ctx context.Context) {
+// resizeSemaphore gives the resized semaphore a random capacity.
+func (p *Operator) resizeSemaphore(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	x := check.Resize{Name: resizedSemaphore, Capacity: 1 + p.Rand.IntN(8), Invoke: p.Now()}
@@ -51,28 +52,28 @@ func (p *Operator) resize(ctx context.Context) {
 	}
 }
 
-func (p *Operator) takeAway(ctx, short context.Context, x check.Intervention, holder sdk.SessionID) {
+func (p *Operator) revokeGrant(ctx, short context.Context, x check.Intervention, holder sdk.SessionID) {
 	var heal func()
 	if p.Rand.IntN(3) == 0 {
-		heal = p.Silence(p.Journal.Owner(holder))
+		heal = p.IsolateClient(p.Journal.Owner(holder))
 	}
 	if heal != nil {
 		defer heal()
-		Rest(ctx, time.Duration(p.Rand.IntN(100))*time.Millisecond)
+		Sleep(ctx, time.Duration(p.Rand.IntN(100))*time.Millisecond)
 	}
-	x = p.intervene(short, x)
-	p.Journal.Count(did(x))
+	x = p.sendIntervention(short, x)
+	p.Journal.Count(interventionCounter(x))
 	if heal != nil && x.Outcome == check.Done {
 		p.Journal.Count("taken away while its holder was cut off")
-		Rest(ctx, time.Duration(20+p.Rand.IntN(1500))*time.Millisecond)
+		Sleep(ctx, time.Duration(20+p.Rand.IntN(1500))*time.Millisecond)
 	}
 }
 
-// choose draws how to end the tenure of a lock or an election: break it, resign, hand over, or end the session, now and then
-// with a wrong token. Holder 0: there is no tenure.
-func (p *Operator) choose(ctx context.Context, lock, election string) (x check.Intervention, holder sdk.SessionID) {
+// pickIntervention picks a random way to end the current tenure of the lock or the election: break the lock, resign, transfer, or end
+// the session. Sometimes the request has a wrong token. The returned holder is 0 if there is no tenure.
+func (p *Operator) pickIntervention(ctx context.Context, lock, election string) (x check.Intervention, holder sdk.SessionID) {
 	x = check.Intervention{Kind: check.BreakLock, Name: lock}
-	var heir sdk.SessionID
+	var successor sdk.SessionID
 	if p.Rand.IntN(2) == 0 {
 		info, err := p.SDK.ShowLock(ctx, lock)
 		if err != nil || len(info.Holders) == 0 {
@@ -87,7 +88,7 @@ func (p *Operator) choose(ctx context.Context, lock, election string) (x check.I
 		x.Name, holder, x.Token = election, info.Leader.Session, uint64(info.Leader.Token)
 		x.Kind = []check.Kind{check.Resign, check.Transfer, check.ResignAs}[p.Rand.IntN(3)]
 		if n := len(info.Candidates); n > 0 {
-			heir = info.Candidates[p.Rand.IntN(n)].Session
+			successor = info.Candidates[p.Rand.IntN(n)].Session
 		} else if x.Kind == check.Transfer {
 			x.Kind = check.Resign
 		}
@@ -95,24 +96,24 @@ func (p *Operator) choose(ctx context.Context, lock, election string) (x check.I
 	switch p.Rand.IntN(6) {
 	case 0:
 		x = check.Intervention{Kind: check.EndSession}
-	case 1: // a token that does not exist, or that of another grant
+	case 1: // Use a token that does not exist or belongs to another grant.
 		x.Token += uint64(1 + p.Rand.IntN(3))
 	}
 	switch x.Kind {
 	case check.Transfer:
-		x.Session = uint64(heir)
+		x.Session = uint64(successor)
 	case check.ResignAs, check.EndSession:
 		x.Session = uint64(holder)
 	}
 	return x, holder
 }
 
-// intervene sends the request, and returns it with its outcome.
-func (p *Operator) intervene(ctx context.Context, x check.Intervention) check.Intervention {
+// sendIntervention sends the request, and returns the intervention with its outcome.
+func (p *Operator) sendIntervention(ctx context.Context, x check.Intervention) check.Intervention {
 	name, token := x.Name, sdk.Token(x.Token)
 	const why = "it is late"
 	x.Invoke = p.Now()
-	id := p.Journal.asks(x)
+	id := p.Journal.beginIntervention(x)
 	var err error
 	switch x.Kind {
 	case check.BreakLock:
@@ -130,18 +131,18 @@ func (p *Operator) intervene(ctx context.Context, x check.Intervention) check.In
 	if x.Return = p.Now(); x.Outcome == check.Unknown {
 		x.Return = check.Forever
 	}
-	p.Journal.answered(id, x)
+	p.Journal.endIntervention(id, x)
 	return x
 }
 
-// OperatorDid begins the names under which interventions are counted, before the kind.
-const OperatorDid = "operators: "
+// InterventionCounterPrefix precedes the kind in the counter names of successful interventions.
+const InterventionCounterPrefix = "operators: "
 
-// did is the name under which an intervention is counted.
-func did(x check.Intervention) string {
+// interventionCounter returns the name of the counter for an intervention.
+func interventionCounter(x check.Intervention) string {
 	switch x.Outcome {
 	case check.Done:
-		return OperatorDid + string(x.Kind)
+		return InterventionCounterPrefix + string(x.Kind)
 	case check.Refused:
 		return "operators refused: " + x.Code
 	}

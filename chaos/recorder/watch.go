@@ -10,10 +10,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// watch consumes a watch until it fails, or until take, which gets each delivery, returns false. After a compaction it continues
-// with the first revision that is left. It returns the revision after the last one that it has consumed.
-func watch(ctx context.Context, client *sdk.Client, now func() check.Time, w *check.Watch, from uint64, take func(check.Delivery) bool) (uint64, error) {
-	space := map[check.Space]sdk.Space{check.OfKeys: sdk.Keys, check.OfLocks: sdk.Locks, check.OfElections: sdk.Elections}[w.Space]
+// consumeWatch passes each delivery of a watch to deliver, until the watch fails or deliver returns false. After a compaction, the
+// watch continues at the oldest remaining revision. consumeWatch returns the first revision that it has not consumed.
+func consumeWatch(ctx context.Context, client *sdk.Client, now func() check.Time, w *check.Watch, from uint64, deliver func(check.Delivery) bool) (uint64, error) {
+	space := map[check.Space]sdk.Space{check.SpaceKeys: sdk.Keys, check.SpaceLocks: sdk.Locks, check.SpaceElections: sdk.Elections}[w.Space]
 	for {
 		opts := []sdk.WatchOption{sdk.WatchSpace(space), sdk.FromRevision(from), sdk.WithProgress()}
 		if w.Prev {
@@ -25,7 +25,7 @@ func watch(ctx context.Context, client *sdk.Client, now func() check.Time, w *ch
 				last = err
 				var refused *sdk.Error
 				if errors.Is(err, sdk.ErrLagging) && errors.As(err, &refused) {
-					if !take(check.Delivery{At: now(), Resumed: refused.Revision}) {
+					if !deliver(check.Delivery{At: now(), Resumed: refused.Revision}) {
 						return from, nil
 					}
 					last = nil
@@ -41,7 +41,7 @@ func watch(ctx context.Context, client *sdk.Client, now func() check.Time, w *ch
 				d.Changes = append(d.Changes, c)
 			}
 			from = max(from, batch.Revision+1)
-			if !take(d) {
+			if !deliver(d) {
 				return from, nil
 			}
 		}
@@ -50,14 +50,14 @@ func watch(ctx context.Context, client *sdk.Client, now func() check.Time, w *ch
 			return from, last
 		}
 		from = refused.Revision
-		if !take(check.Delivery{At: now(), Resumed: from, Compacted: true}) {
+		if !deliver(check.Delivery{At: now(), Resumed: from, Compacted: true}) {
 			return from, nil
 		}
 	}
 }
 
-// observe is watch for an observer of all elections. Each change becomes a delivery.
-func observe(ctx context.Context, client *sdk.Client, now func() check.Time, from uint64, take func(check.Delivery) bool) error {
+// observeElections is like consumeWatch, for an observer of all elections. Each change becomes a delivery.
+func observeElections(ctx context.Context, client *sdk.Client, now func() check.Time, from uint64, deliver func(check.Delivery) bool) error {
 	for {
 		var last error
 		for change, err := range client.ObservePrefix(ctx, "", sdk.FromRevision(from)) {
@@ -70,10 +70,10 @@ func observe(ctx context.Context, client *sdk.Client, now func() check.Time, fro
 				e.Leader = &check.Leader{Session: uint64(l.Session), Token: uint64(l.Token), Value: string(l.Value), Since: l.SinceRevision}
 			}
 			d := check.Delivery{At: now(), Changes: []check.Change{
-				{Revision: change.Revision, Space: check.OfElections, Record: check.Record{Key: change.Election}, Election: e},
+				{Revision: change.Revision, Space: check.SpaceElections, Record: check.Record{Key: change.Election}, Election: e},
 			}}
 			from = max(from, change.Revision+1)
-			if !take(d) {
+			if !deliver(d) {
 				return nil
 			}
 		}
@@ -82,7 +82,7 @@ func observe(ctx context.Context, client *sdk.Client, now func() check.Time, fro
 			return last
 		}
 		from = refused.Revision
-		if !take(check.Delivery{At: now(), Resumed: from, Compacted: true}) {
+		if !deliver(check.Delivery{At: now(), Resumed: from, Compacted: true}) {
 			return nil
 		}
 	}
@@ -95,14 +95,14 @@ func tenureOf(p *sdk.Predecessor) *check.Tenure {
 	return &check.Tenure{Session: uint64(p.Session), Token: uint64(p.Token), Ended: string(p.Ended), Value: string(p.Value)}
 }
 
-// changeOf is the change of a watch's event.
+// changeOf converts a watch event to a change.
 func changeOf(space check.Space, e sdk.Event) (check.Change, error) {
 	c := check.Change{Revision: e.KV.ModRevision, Space: space, Deleted: e.Deleted, Record: recordOf(e.KV)}
 	if e.Prev != nil {
 		prev := recordOf(*e.Prev)
 		c.Prev = &prev
 	}
-	if space == check.OfKeys {
+	if space == check.SpaceKeys {
 		return c, nil
 	}
 	c.Record.Value = ""
@@ -110,13 +110,13 @@ func changeOf(space check.Space, e sdk.Event) (check.Change, error) {
 		return c, nil
 	}
 	switch space {
-	case check.OfLocks:
-		var l api.LockInfo // the SDK's LockInfo leaves out which tenures ended
+	case check.SpaceLocks:
+		var l api.LockInfo // The SDK's LockInfo omits the tenures that ended.
 		if err := l.UnmarshalVT(e.KV.Value); err != nil {
 			return c, fmt.Errorf("the record of lock %q: %w", e.KV.Key, err)
 		}
 		c.Lock = lockOf(&l)
-	case check.OfElections:
+	case check.SpaceElections:
 		info, err := sdk.ElectionOf(e.KV)
 		if err != nil {
 			return c, err
@@ -145,13 +145,13 @@ func lockOf(l *api.LockInfo) *check.Lock {
 		out.Holders = append(out.Holders, x)
 	}
 	for _, t := range l.GetEnded() {
-		out.Ended = append(out.Ended, check.Tenure{Session: t.GetSession(), Token: t.GetToken(), Ended: ended[t.GetEnded()]})
+		out.Ended = append(out.Ended, check.Tenure{Session: t.GetSession(), Token: t.GetToken(), Ended: endReasonNames[t.GetEnded()]})
 	}
 	return out
 }
 
-// ended are the words that the SDK uses.
-var ended = map[api.EndReason]string{
+// endReasonNames maps the protocol's end reasons to the SDK's names.
+var endReasonNames = map[api.EndReason]string{
 	api.EndReason_END_RELEASED: string(sdk.ReasonReleased), api.EndReason_END_EXPIRED: string(sdk.ReasonExpired),
 	api.EndReason_END_CLOSED: string(sdk.ReasonClosed), api.EndReason_END_ENDED: string(sdk.ReasonEnded),
 	api.EndReason_END_BROKEN: string(sdk.ReasonBroken), api.EndReason_END_TRANSFERRED: string(sdk.ReasonTransferred),

@@ -13,39 +13,38 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// Worker does one job again and again, such as to contend for a lock. It has a session
-// of its own, and a new one when that is lost.
+// Worker repeats one job, such as contending for a lock. It has its own session, and opens a new session when that session is lost.
 type Worker struct {
 	Client
-	SDK    *sdk.Client
-	Rand   *rand.Rand
-	TTL    time.Duration
-	Pace   time.Duration      // the longest time for which it usually holds something, and rests
-	Pinned string             // the only node that it connects to; empty: any
-	Opened func(*sdk.Session) // called with every new session; may be nil
-	Served atomic.Int64       // grants and answers so far
+	SDK       *sdk.Client
+	Rand      *rand.Rand
+	TTL       time.Duration
+	Pace      time.Duration      // The usual upper limit for holding a lock, and for the pause between jobs.
+	Pinned    string             // The only node that the worker connects to. Empty if the worker uses any node.
+	OnSession func(*sdk.Session) // Called with every new session. May be nil.
+	Served    atomic.Int64       // The number of successful requests so far.
 
-	session *sdk.Session
-	values  int
-	seen    map[string]string // the newest value of each key that it knows
-	usual   string            // the lock that it keeps
-	blocks  sync.Map          // the first token of each keptGrant
+	session    *sdk.Session
+	values     int
+	seen       map[string]string // The last value that the worker saw, by key.
+	cachedLock string            // The lock that the worker caches.
+	blocks     sync.Map          // The first token of each cachedGrantKey.
 }
 
-// Work does a job until the context ends.
-func (w *Worker) Work(ctx context.Context, job Job) {
+// Run repeats a job until ctx ends.
+func (w *Worker) Run(ctx context.Context, job Job) {
 	w.seen = map[string]string{}
 	for ctx.Err() == nil {
 		jobs[job](w, ctx)
-		Rest(ctx, w.upTo(w.Pace))
+		Sleep(ctx, w.randomDuration(w.Pace))
 	}
 	if w.session != nil && w.session.Err() != nil {
-		w.Over(w.session, w.Pinned)
+		w.RecordSessionEnd(w.session, w.Pinned)
 	}
 }
 
-// Rest waits for some time, or until the context ends.
-func Rest(ctx context.Context, d time.Duration) {
+// Sleep waits for d, or until ctx ends.
+func Sleep(ctx context.Context, d time.Duration) {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
@@ -54,34 +53,33 @@ func Rest(ctx context.Context, d time.Duration) {
 	}
 }
 
-// upTo is a time up to a bound, by chance.
-func (w *Worker) upTo(most time.Duration) time.Duration {
-	return time.Duration(w.Rand.Int64N(int64(most) + 1))
+// randomDuration returns a random duration between 0 and limit, inclusive.
+func (w *Worker) randomDuration(limit time.Duration) time.Duration {
+	return time.Duration(w.Rand.Int64N(int64(limit) + 1))
 }
 
-// oneOf returns true once in n times, by chance.
-func (w *Worker) oneOf(n int) bool { return w.Rand.IntN(n) == 0 }
+// oneIn returns true with a probability of 1/n.
+func (w *Worker) oneIn(n int) bool { return w.Rand.IntN(n) == 0 }
 
-// value is unique. It has the process in it, since a client that is killed starts counting again.
-func (w *Worker) value() string {
+// uniqueValue returns a value that no other call returns. The value contains the PID, because a restarted client counts from 0 again.
+func (w *Worker) uniqueValue() string {
 	w.values++
 	return fmt.Sprintf("%s-%d-%d", w.Name, os.Getpid(), w.values)
 }
 
-// current is the worker's session, a new one when the last was lost; nil: none can be
-// opened at the moment.
-func (w *Worker) current(ctx context.Context) *sdk.Session {
+// currentSession returns the worker's session, and opens a new session if the last session was lost. It returns nil if opening fails.
+func (w *Worker) currentSession(ctx context.Context) *sdk.Session {
 	if s := w.session; s != nil {
 		if s.Err() == nil {
 			return s
 		}
-		w.Over(s, w.Pinned)
+		w.RecordSessionEnd(s, w.Pinned)
 	}
-	w.session = w.open(ctx, w.TTL)
+	w.session = w.openSession(ctx, w.TTL)
 	return w.session
 }
 
-func (w *Worker) open(ctx context.Context, ttl time.Duration) *sdk.Session {
+func (w *Worker) openSession(ctx context.Context, ttl time.Duration) *sdk.Session {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	s, err := w.SDK.NewSession(ctx, sdk.WithTTL(ttl))
@@ -90,14 +88,14 @@ func (w *Worker) open(ctx context.Context, ttl time.Duration) *sdk.Session {
 		return nil
 	}
 	w.Sink.Count("sessions opened")
-	if w.Opened != nil {
-		w.Opened(s)
+	if w.OnSession != nil {
+		w.OnSession(s)
 	}
 	return s
 }
 
-// held is a lock or a lead.
-type held interface {
+// heldGrant is a lock or a leadership.
+type heldGrant interface {
 	ID() int
 	Name() string
 	Token() sdk.Token
@@ -107,10 +105,10 @@ type held interface {
 	Deadline() time.Time
 }
 
-// Keep holds a grant for a time, or until it is lost. It writes to the resources that the grant protects, and records until
+// Hold holds a grant for a duration, or until the grant is lost. It writes to the resources that the grant protects, and records until
 // when the client believed that it held the grant.
-func (w *Worker) Keep(ctx context.Context, g held, hold time.Duration, protected ...string) {
-	w.write(g, protected)
+func (w *Worker) Hold(ctx context.Context, g heldGrant, hold time.Duration, protected ...string) {
+	w.writeProtected(g, protected)
 	timer := time.NewTimer(hold)
 	select {
 	case <-timer.C:
@@ -118,51 +116,51 @@ func (w *Worker) Keep(ctx context.Context, g held, hold time.Duration, protected
 	case <-ctx.Done():
 	}
 	timer.Stop()
-	w.write(g, protected)
-	w.Sink.Until(g.ID(), w.believed(g))
+	w.writeProtected(g, protected)
+	w.Sink.Until(g.ID(), w.believedHeldUntil(g))
 	err := g.Err()
 	if err == nil {
 		return
 	}
-	if w.TakenAway(g.Session(), g.Name(), g.Token(), err) {
+	if w.RecordRevocation(g.Session(), g.Name(), g.Token(), err) {
 		w.Sink.Count("notified of an end by an operator")
 	}
-	for _, n := range protected { // like a process that was paused and does not know
+	for _, n := range protected { // Write like a process that was paused and has not noticed the loss.
 		if w.Sink.Write(n, g.Token()) != nil {
 			w.Sink.Count("late writes refused for their token")
 		}
 	}
 }
 
-// believed is until when the client has believed that it holds the grant: until now, or until its deadline, which may have
-// passed while the client was stopped.
-func (w *Worker) believed(g held) check.Time {
+// believedHeldUntil returns until when the client believed that it held the grant. That is now, or the grant's deadline, which may
+// have passed while the client was paused.
+func (w *Worker) believedHeldUntil(g heldGrant) check.Time {
 	until := w.Now()
 	if g.Err() != nil {
-		until = min(until, w.moment(g.Deadline()))
+		until = min(until, w.toHistoryTime(g.Deadline()))
 	}
 	return until
 }
 
-// RefusedHolder is counted when the resource refuses the token of a client that holds the lock before and after its write.
-// That is a violation, unless an operator took the lock away.
-const RefusedHolder = "the resource refused the token of a client that holds the lock"
+// HolderRejectedCounter counts writes that the resource rejected although the client held the lock before and after the write. Such a
+// rejection is a violation, unless an operator revoked the lock.
+const HolderRejectedCounter = "the resource refused the token of a client that holds the lock"
 
-// write writes to what is protected.
-func (w *Worker) write(g held, protected []string) {
+// writeProtected writes to the protected resources with the grant's token.
+func (w *Worker) writeProtected(g heldGrant, protected []string) {
 	for _, n := range protected {
 		switch {
 		case g.Err() != nil || w.Sink.Write(n, g.Token()) == nil || g.Err() != nil:
-		case w.Sink.Doomed(uint64(g.Session().ID()), uint64(g.Token())):
+		case w.Sink.MayBeRevoked(uint64(g.Session().ID()), uint64(g.Token())):
 			w.Sink.Count("writes refused before the holder was notified of an operator")
 		default:
-			w.Sink.Count(RefusedHolder)
+			w.Sink.Count(HolderRejectedCounter)
 		}
 	}
 }
 
-// take claims locks, holds them for a while and gives them back.
-func (w *Worker) take(ctx context.Context, s *sdk.Session, hold time.Duration, try bool, items []check.Item, opts ...sdk.LockOption) {
+// lockAndRelease acquires locks, holds the locks for a while, and releases them.
+func (w *Worker) lockAndRelease(ctx context.Context, s *sdk.Session, hold time.Duration, try bool, items []check.Item, opts ...sdk.LockOption) {
 	g, err := w.Lock(ctx, s, try, items, opts...)
 	if err != nil {
 		return
@@ -172,11 +170,11 @@ func (w *Worker) take(ctx context.Context, s *sdk.Session, hold time.Duration, t
 	if items[0].Mode == "" {
 		protected = g.Names()
 	}
-	w.Keep(ctx, g, hold, protected...)
+	w.Hold(ctx, g, hold, protected...)
 	release, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
-	if g.Err() != nil && w.oneOf(2) {
-		_ = g.EndDelay(release) // it works under the lock no more
+	if g.Err() != nil && w.oneIn(2) {
+		_ = g.EndDelay(release) // The worker has stopped working under the lock.
 	}
-	_ = w.Unlock(release, g) // the history has the outcome
+	_ = w.Unlock(release, g) // The history records the outcome.
 }

@@ -51,7 +51,7 @@ func (r Release) Program(ctx context.Context) (path string, err error) {
 	if err != nil {
 		return "", err
 	}
-	root, err := repository(ctx)
+	root, err := findRepositoryRoot(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -72,14 +72,14 @@ func (r Release) Program(ctx context.Context) (path string, err error) {
 		return "", err
 	}
 	path = filepath.Join(filepath.Dir(source), fmt.Sprintf("conch-%s-%.4x", r, sha256.Sum256(key)))
-	return once(path, func(fresh string) error { return overlay.Build(ctx, source, "./cmd/conch", fresh, change) })
+	return createOnce(path, func(fresh string) error { return overlay.Build(ctx, source, "./cmd/conch", fresh, change) })
 }
 
-// NeedProgram is Program for a test. It skips the test in the quick tier, and as NeedSource does.
+// NeedProgram is like Program, for use in a test. It skips the test in the same cases as NeedSource.
 func (r Release) NeedProgram(t testing.TB) (path string) {
 	t.Helper()
 	tier.Require(t, tier.CI, "it builds a released binary")
 	path, err := r.Program(t.Context())
-	need(t, err)
+	skipOrFail(t, err)
 	return path
 }

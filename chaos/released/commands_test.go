@@ -29,8 +29,8 @@ func TestCommands(t *testing.T) {
 			if len(old) < 400 {
 				t.Fatalf("the released conch has only %d lines", len(old))
 			}
-			for _, line := range missing(old, current) {
-				if !slices.ContainsFunc(r.corrected(), func(c string) bool { return strings.HasPrefix(line, c) }) {
+			for _, line := range missingLines(old, current) {
+				if !slices.ContainsFunc(r.correctedDefaults(), func(c string) bool { return strings.HasPrefix(line, c) }) {
 					t.Errorf("today's conch lacks: %s", line)
 				}
 			}
@@ -38,11 +38,10 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-// corrected are defaults of a release that gave a wrong result, and what is right.
-// The flags are there, and take what they took.
-func (r Release) corrected() []string {
+// correctedDefaults lists the flags whose default in a release gave a wrong result. The flags still exist and accept the same values.
+func (r Release) correctedDefaults() []string {
 	if r == All[0] {
-		return []string{"conch lock --lock-delay "} // none: two commands ran at once after a loss; today long enough to end the first
+		return []string{"conch lock --lock-delay "} // The old default of 0 let two commands run at once after a lost lock.
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ func TestOpenAPI(t *testing.T) {
 		}
 		return openAPIFacts(t, string(text))
 	}
-	for _, r := range All[1:] { // the first release has no such routes
+	for _, r := range All[1:] { // The first release has no such routes.
 		t.Run(r.Commit, func(t *testing.T) {
 			old := read(t, r.NeedSource(t))
 			if len(old) < 500 {
@@ -53,10 +53,10 @@ func TestOpenAPIChangesAreFound(t *testing.T) {
 
 // openAPIChanges returns the differences between two lists of facts that can break a client.
 func openAPIChanges(old, current []string) (changes []string) {
-	for _, fact := range missing(old, current) {
+	for _, fact := range missingLines(old, current) {
 		changes = append(changes, "removed or changed: "+fact)
 	}
-	for _, fact := range missing(current, old) {
+	for _, fact := range missingLines(current, old) {
 		words := strings.Fields(fact)
 		if !strings.HasPrefix(fact, "paths ") || !strings.HasSuffix(fact, " required = true") {
 			continue

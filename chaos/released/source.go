@@ -14,13 +14,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// Release is a commit that clusters, clients and data have to go on from.
+// Release is a released commit, whose clusters, clients and data the current code must stay compatible with.
 type Release struct {
 	Commit string
-	Level  int // the highest level of a cell that its programs know
+	Level  int // The highest feature level that the release supports.
 }
 
-// All are the releases, the first one first. Package witness has a line for each, too.
+// All lists the releases, oldest first. witness/testdata/present.go also has an entry for each release.
 var All = []Release{
 	{Commit: "690a838", Level: 2},
 	{Commit: "c2e00c8", Level: 3},
@@ -28,7 +28,7 @@ var All = []Release{
 	{Commit: "752f373", Level: 5}, // version 1.1.0
 }
 
-// Newest is the latest release.
+// Newest returns the latest release.
 func Newest() Release { return All[len(All)-1] }
 
 // RequireTier leaves a slow comparison to the full tier, unless r is the first or the latest release.
@@ -39,24 +39,23 @@ func (r Release) RequireTier(t testing.TB) {
 	}
 }
 
-// String is the release's commit.
+// String returns the release's commit.
 func (r Release) String() string { return r.Commit }
 
-// ErrNoHistory: this clone does not have the commit of a release.
+// ErrNoHistory reports that this clone does not have the commit of a release.
 var ErrNoHistory = errors.New("the repository's history has no commit")
 
-// Source unpacks the whole released source and returns its folder, which is to be left as it is. It
-// stays in .cache of the repository: the Go build cache knows a package by its folder, so the next build
-// there takes a second.
+// Source unpacks the released source and returns its directory, which the caller must not modify. The directory stays in the
+// repository's .cache. The Go build cache identifies packages by directory, so later builds take only a second.
 func (r Release) Source(ctx context.Context) (folder string, err error) {
-	root, err := repository(ctx)
+	root, err := findRepositoryRoot(ctx)
 	if err != nil {
 		return "", err
 	}
 	if exec.CommandContext(ctx, "git", "-C", root, "cat-file", "-e", r.Commit+"^{commit}").Run() != nil {
 		return "", fmt.Errorf("%w %s", ErrNoHistory, r)
 	}
-	return once(filepath.Join(root, ".cache", "released", r.Commit), func(unpacked string) error {
+	return createOnce(filepath.Join(root, ".cache", "released", r.Commit), func(unpacked string) error {
 		archive := unpacked + ".tar"
 		defer os.Remove(archive)
 		if err := os.Mkdir(unpacked, 0o755); err != nil {
@@ -65,17 +64,17 @@ func (r Release) Source(ctx context.Context) (folder string, err error) {
 		for _, command := range [][]string{
 			{"git", "-C", root, "archive", "-o", archive, r.Commit}, {"tar", "-xf", archive, "-C", unpacked},
 		} {
-			if said, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput(); err != nil {
-				return fmt.Errorf("unpack the source of %s: %w: %s", r, err, said)
+			if output, err := exec.CommandContext(ctx, command[0], command[1:]...).CombinedOutput(); err != nil {
+				return fmt.Errorf("unpack the source of %s: %w: %s", r, err, output)
 			}
 		}
 		return nil
 	})
 }
 
-// once returns a path of the cache. If nothing is there, create puts it at another path first, so that it
-// appears whole. Processes that need the same path at the same time wait for the first one to create it.
-func once(path string, create func(path string) error) (string, error) {
+// createOnce returns a path in the cache, and calls create if the path does not exist. create writes to a temporary path, which is
+// then renamed, so the result appears atomically. Concurrent processes wait for the process that creates the path.
+func createOnce(path string, create func(path string) error) (string, error) {
 	if _, err := os.Stat(path); err == nil {
 		return path, nil
 	}
@@ -108,8 +107,8 @@ func once(path string, create func(path string) error) (string, error) {
 	return path, nil
 }
 
-// repository is the folder of the repository that the test runs in.
-func repository(ctx context.Context) (string, error) {
+// findRepositoryRoot returns the root directory of the current Git repository.
+func findRepositoryRoot(ctx context.Context) (string, error) {
 	top, err := exec.CommandContext(ctx, "git", "rev-parse", "--show-toplevel").Output()
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", ErrNoHistory, err)
@@ -117,17 +116,17 @@ func repository(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(top)), nil
 }
 
-// NeedSource is Source for a test. It skips the test in the quick tier. Without the history it also skips the test, or
-// fails it where REQUIRE_HISTORY is set.
+// NeedSource is like Source, for use in a test. It skips the test in the quick tier. In a clone without history, it also skips the
+// test, or fails the test if REQUIRE_HISTORY is set.
 func (r Release) NeedSource(t testing.TB) (folder string) {
 	t.Helper()
 	tier.Require(t, tier.CI, "it compares with a release")
 	folder, err := r.Source(t.Context())
-	need(t, err)
+	skipOrFail(t, err)
 	return folder
 }
 
-func need(t testing.TB, err error) {
+func skipOrFail(t testing.TB, err error) {
 	t.Helper()
 	if errors.Is(err, ErrNoHistory) && os.Getenv("REQUIRE_HISTORY") == "" {
 		t.Skipf("%v: fetch it (git fetch --unshallow) to compare with the releases", err)

@@ -12,26 +12,26 @@ import (
 	"testing"
 )
 
-// TestMachines: the packages of each release import each other in their new place.
+// TestMachines checks that the packages of each release import each other at their overlay paths.
 func TestMachines(t *testing.T) {
 	added := NeedMachines(t).Added
 	for _, r := range All {
 		for _, name := range []string{"record", "locks", "coordinator/store", "coordinator/machine"} {
 			if !slices.ContainsFunc(slices.Collect(maps.Keys(added)), func(file string) bool {
-				return filepath.ToSlash(filepath.Dir(file)) == r.place()+"/"+name
+				return filepath.ToSlash(filepath.Dir(file)) == r.overlayDir()+"/"+name
 			}) {
 				t.Errorf("%s: nothing of package %s was added", r, name)
 			}
 		}
 		for name, text := range added {
-			if rest := strings.ReplaceAll(text, module+"/"+r.place(), ""); strings.HasPrefix(name, r.place()) && strings.Contains(rest, `"`+module) {
+			if rest := strings.ReplaceAll(text, module+"/"+r.overlayDir(), ""); strings.HasPrefix(name, r.overlayDir()) && strings.Contains(rest, `"`+module) {
 				t.Errorf("%s imports a package of another program", name)
 			}
 		}
 	}
 }
 
-// TestOnce: what is in the cache is not made again, and what was begun and failed is not taken for it.
+// TestOnce checks that a cached path is not created again, and that a failed attempt is not cached.
 func TestOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cache", "thing")
 	calls := 0
@@ -44,11 +44,11 @@ func TestOnce(t *testing.T) {
 			return err
 		}
 	}
-	if _, err := once(path, thing(os.ErrInvalid)); err != os.ErrInvalid {
+	if _, err := createOnce(path, thing(os.ErrInvalid)); err != os.ErrInvalid {
 		t.Errorf("it failed: %v", err)
 	}
 	for range 2 {
-		if got, err := once(path, thing(nil)); got != path || err != nil {
+		if got, err := createOnce(path, thing(nil)); got != path || err != nil {
 			t.Errorf("%s, %v", got, err)
 		}
 	}
@@ -71,7 +71,7 @@ func TestOnceConcurrently(t *testing.T) {
 	for range callers {
 		done.Go(func() {
 			started.Done()
-			_, err := once(path, func(fresh string) error {
+			_, err := createOnce(path, func(fresh string) error {
 				calls.Add(1)
 				started.Wait()
 				return os.WriteFile(fresh, nil, 0o644)

@@ -21,13 +21,13 @@ import (
 	"github.com/conch-lock/conch/etcd/queue"
 )
 
-// TestWire: every method, field and enum value of the released contracts has the
-// number, name, type and cardinality today that it had.
+// TestWire checks that every method, field and enum value of the released contracts still has the same number, name, type and
+// cardinality.
 func TestWire(t *testing.T) {
 	for _, c := range []struct {
-		generated  string // the file with the generated code
+		generated  string // The file with the generated code.
 		current    protoreflect.FileDescriptor
-		sinceLevel int // of the first release that has the contract
+		sinceLevel int // The feature level of the first release that has the contract.
 		minLines   int
 	}{
 		{"api/conch.pb.go", api.File_conch_proto, 2, 500},
@@ -38,28 +38,28 @@ func TestWire(t *testing.T) {
 				continue
 			}
 			t.Run(r.Commit+"/"+c.current.Path(), func(t *testing.T) {
-				old := contract(releasedWire(t, filepath.Join(r.NeedSource(t), c.generated)))
+				old := describeContract(releasedWire(t, filepath.Join(r.NeedSource(t), c.generated)))
 				if len(old) < c.minLines {
 					t.Fatalf("the released contract has only %d lines", len(old))
 				}
-				for _, line := range missing(old, contract(c.current)) {
+				for _, line := range missingLines(old, describeContract(c.current)) {
 					t.Errorf("today's contract lacks: %s", line)
 				}
 			})
 		}
 	}
-	if got := missing([]string{"a = 1", "b = 2"}, []string{"a = 1", "b = 3", "c = 4"}); !slices.Equal(got, []string{"b = 2"}) {
+	if got := missingLines([]string{"a = 1", "b = 2"}, []string{"a = 1", "b = 3", "c = 4"}); !slices.Equal(got, []string{"b = 2"}) {
 		t.Errorf("the comparison finds that %q are missing", got)
 	}
 }
 
-// missing are the lines of one list that another lacks.
-func missing(from, in []string) []string {
+// missingLines returns the lines of from that do not occur in the list in.
+func missingLines(from, in []string) []string {
 	return slices.DeleteFunc(slices.Clone(from), func(line string) bool { return slices.Contains(in, line) })
 }
 
-// contract spells a proto file, one line for each part that a peer depends on.
-func contract(file protoreflect.FileDescriptor) []string {
+// describeContract describes a proto file, with one line for each part that a peer depends on.
+func describeContract(file protoreflect.FileDescriptor) []string {
 	var out []string
 	enums := func(all protoreflect.EnumDescriptors) {
 		for i := range all.Len() {
@@ -75,7 +75,7 @@ func contract(file protoreflect.FileDescriptor) []string {
 			m := all.Get(i)
 			out = append(out, string(m.FullName()))
 			for j := range m.Fields().Len() {
-				out = append(out, field(m.Fields().Get(j)))
+				out = append(out, describeField(m.Fields().Get(j)))
 			}
 			enums(m.Enums())
 			messages(m.Messages())
@@ -94,7 +94,7 @@ func contract(file protoreflect.FileDescriptor) []string {
 	return out
 }
 
-func field(f protoreflect.FieldDescriptor) string {
+func describeField(f protoreflect.FieldDescriptor) string {
 	kind := f.Kind().String()
 	switch {
 	case f.Message() != nil:
@@ -115,8 +115,7 @@ func field(f protoreflect.FieldDescriptor) string {
 	return out
 }
 
-// releasedWire is a released contract. It is read out of the generated code, which
-// has it as one constant of many strings.
+// releasedWire returns a released contract. It reads the descriptor from the string constant in the generated code.
 func releasedWire(t *testing.T, source string) protoreflect.FileDescriptor {
 	t.Helper()
 	parsed, err := parser.ParseFile(token.NewFileSet(), source, nil, 0)

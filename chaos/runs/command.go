@@ -11,44 +11,44 @@ import (
 	"syscall"
 )
 
-// Flags are those of a kind of run.
+// Flags is the flag set of a subcommand.
 type Flags struct {
 	*flag.FlagSet
-	Report string // a file for the tally; empty: none
+	Report string // The file for the tally. May be empty.
 }
 
-// NewFlags has those that every kind of run has.
+// NewFlags returns a flag set with the flags that every subcommand has.
 func NewFlags(kind string) *Flags {
 	f := &Flags{FlagSet: flag.NewFlagSet("chaos "+kind, flag.ExitOnError)}
-	f.StringVar(&f.Report, "report", "", "a file for what was done and found, as JSON")
+	f.StringVar(&f.Report, "report", "", "file for the JSON report")
 	return f
 }
 
-// Run reads the flags, has valid look at them, runs, and writes the report. It returns the
-// exit status: 1 when something was found, 2 when the run was not possible.
-func (f *Flags) Run(args []string, valid func() error, run func(ctx context.Context) (*Tally, error)) int {
+// Run parses the flags, calls validate and run, and writes the report. It returns the exit code: 1 if a violation was found, and 2 if
+// the run was not possible.
+func (f *Flags) Run(args []string, validate func() error, run func(ctx context.Context) (*Tally, error)) int {
 	fail := func(err error) int {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", f.Name(), err)
 		return 2
 	}
-	_ = f.Parse(args) // it exits on an error
+	_ = f.Parse(args) // Parse exits on an error.
 	if f.NArg() > 0 {
 		return fail(fmt.Errorf("unexpected argument %q: only flags are allowed", f.Arg(0)))
 	}
-	if err := valid(); err != nil {
+	if err := validate(); err != nil {
 		return fail(err)
 	}
 	if f.Report != "" {
-		if err := Writable(f.Report); err != nil {
+		if err := CheckWritable(f.Report); err != nil {
 			return fail(err)
 		}
 	}
-	ctx, stop := Context()
+	ctx, stop := SignalContext()
 	defer stop()
 	done, err := run(ctx)
 	if done != nil && f.Report != "" {
-		if wrong := done.Write(f.Report); wrong != nil && err == nil {
-			err = wrong
+		if writeErr := done.Write(f.Report); writeErr != nil && err == nil {
+			err = writeErr
 		}
 	}
 	switch {
@@ -60,10 +60,9 @@ func (f *Flags) Run(args []string, valid func() error, run func(ctx context.Cont
 	return 0
 }
 
-// Context ends when this process is interrupted or terminated. On SIGQUIT, which a
-// process that hangs gets, its cause is [ErrHangs]: what [Execute] started is asked, too.
-// A second signal ends this process at once.
-func Context() (context.Context, func()) {
+// SignalContext returns a context that ends when this process is interrupted or terminated. After SIGQUIT, which a hung process
+// receives, the cause is [ErrHung], and [Execute] forwards the signal. A second signal ends this process immediately.
+func SignalContext() (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT)
@@ -72,7 +71,7 @@ func Context() (context.Context, func()) {
 		case s := <-signals:
 			signal.Stop(signals)
 			if s == syscall.SIGQUIT {
-				cancel(ErrHangs)
+				cancel(ErrHung)
 			}
 			cancel(nil)
 		case <-ctx.Done():

@@ -12,29 +12,27 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// ErrHangs is the cause of a context that ends since a command does not come to an
-// end: its processes say where their goroutines are.
-var ErrHangs = errors.New("it did not come to an end")
+// ErrHung is the cancellation cause for a command that does not finish. The command's processes get SIGQUIT, and print their goroutine
+// stacks.
+var ErrHung = errors.New("the command did not finish")
 
-// ErrEnough is the cause of a context that ends since nothing more is wanted of a
-// command, which is killed.
-var ErrEnough = errors.New("that is enough")
+// ErrNotNeeded is the cancellation cause for a command whose further output is not needed. The command is killed.
+var ErrNotNeeded = errors.New("the command's output is no longer needed")
 
-// patience is how long the processes of a command may take to end after SIGTERM.
-const patience = time.Minute
+// terminateTimeout is how long the processes of a command may take to exit after SIGTERM.
+const terminateTimeout = time.Minute
 
-// Execute runs a command in a process group of its own. The group gets SIGTERM with the
-// end of the context, and what is left of it after a minute, or after the end of the command,
-// is killed. The command itself also ends when this process is killed.
+// Execute runs a command in its own process group. The group gets SIGTERM when ctx ends. Remaining processes are killed a minute
+// later, or when the command exits. The command also exits if this process is killed.
 func Execute(ctx context.Context, cmd *exec.Cmd) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	// The kernel takes the end of the thread that started a process for that of its parent.
+	// The kernel sends the parent-death signal when the thread that started the process exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd.SysProcAttr = cluster.ProcessAttributes()
-	cmd.WaitDelay = patience // what it started may have its output and not end
+	cmd.WaitDelay = terminateTimeout // A child of the command may keep the output open.
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -49,20 +47,20 @@ func Execute(ctx context.Context, cmd *exec.Cmd) error {
 	}
 	how := syscall.SIGTERM
 	switch cause := context.Cause(ctx); {
-	case errors.Is(cause, ErrHangs):
+	case errors.Is(cause, ErrHung):
 		how = syscall.SIGQUIT
-	case errors.Is(cause, ErrEnough):
+	case errors.Is(cause, ErrNotNeeded):
 		how = syscall.SIGKILL
 	}
-	_ = syscall.Kill(group, how) // it may have ended just now
+	_ = syscall.Kill(group, how) // The group may have just exited.
 	select {
 	case err := <-ended:
-		return fmt.Errorf("%w: %w", context.Cause(ctx), errors.Join(err, errEnded))
-	case <-time.After(patience):
+		return fmt.Errorf("%w: %w", context.Cause(ctx), errors.Join(err, errTerminated))
+	case <-time.After(terminateTimeout):
 		_ = syscall.Kill(group, syscall.SIGKILL)
-		return fmt.Errorf("%w: %w", context.Cause(ctx), errors.Join(<-ended, errEnded))
+		return fmt.Errorf("%w: %w", context.Cause(ctx), errors.Join(<-ended, errTerminated))
 	}
 }
 
-// errEnded: the command did not end by itself.
-var errEnded = errors.New("it was ended")
+// errTerminated reports that a command did not exit by itself.
+var errTerminated = errors.New("the command was terminated")

@@ -14,16 +14,16 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestExecute: the child of a child ends with the command, and with the context.
+// TestExecute checks that a grandchild process is killed when the command exits, and when the context ends.
 func TestExecute(t *testing.T) {
 	const child = `sh -c 'exec 3> "$1"; echo up >&3; while :; do sleep 0.1 3>&-; done' sh "$1" & `
 	for name, c := range map[string]struct {
 		script string
-		cancel error // nil: it ends by itself
+		cancel error // If nil, the command exits by itself.
 		says   string
 	}{
 		"terminated":  {child + "wait", context.Canceled, "context canceled"},
-		"hangs":       {child + "wait", runs.ErrHangs, "it did not come to an end"},
+		"hangs":       {child + "wait", runs.ErrHung, "the command did not finish"},
 		"left behind": {child + "read x < \"$2\"", nil, ""},
 	} {
 		t.Run(strings.ReplaceAll(name, " ", "-"), func(t *testing.T) {
@@ -52,10 +52,10 @@ func TestExecute(t *testing.T) {
 			} else if err := os.WriteFile(release, []byte("x\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := <-result; (err != nil) != (c.says != "") || err != nil && !strings.Contains(err.Error(), c.says) || c.cancel == runs.ErrHangs && !errors.Is(err, runs.ErrHangs) {
+			if err := <-result; (err != nil) != (c.says != "") || err != nil && !strings.Contains(err.Error(), c.says) || c.cancel == runs.ErrHung && !errors.Is(err, runs.ErrHung) {
 				t.Errorf("%v: want %q", err, c.says)
 			}
-			if _, err := lines.ReadByte(); err == nil { // the end of the file comes with the child's end
+			if _, err := lines.ReadByte(); err == nil { // The pipe reaches EOF when the child exits.
 				t.Error("it goes on")
 			}
 		})

@@ -11,47 +11,46 @@ import (
 	"slices"
 )
 
-// What is counted, beside faults.
+// These are the keys of Tally.Counts.
 const (
-	// Checked are operations of clients whose answers were compared with the order in
-	// which the cell did them.
+	// Checked counts client operations whose responses were checked against the cell's order of execution.
 	Checked = "operations checked against the order of the cell"
-	// PowerCuts are real file systems that lost what was not synced.
+	// PowerCuts counts real file systems that lost their unsynced data.
 	PowerCuts = "power cuts of real file systems"
-	// Crashes are nodes whose disks in memory lost what was not synced.
+	// Crashes counts nodes whose in-memory disks lost their unsynced data.
 	Crashes = "power cuts in memory"
-	// Injections are damages of files of a node.
-	Injections = "damages of files"
-	// Executions are inputs that fuzz targets were run with.
+	// Corruptions counts how often the files of a node were corrupted.
+	Corruptions = "damages of files"
+	// Executions counts the inputs that fuzz targets ran.
 	Executions = "inputs of fuzz targets"
-	// Seeds are runs in virtual time, each from a seed.
+	// Seeds counts runs of the simulation.
 	Seeds = "seeds in virtual time"
 )
 
-// Tally is what one layer did.
+// Tally records the faults, checks and violations of a run. It is the format of the JSON report.
 type Tally struct {
-	Faults map[string]uint64 // that took effect, by kind; 0: it might have happened and did not
-	Vain   map[string]uint64 // that were tried and came to nothing, by kind
-	Judged map[string]uint64 // cases of what checkers judge, and situations; 0: there was none
-	Counts map[string]uint64 // by what is counted
-	Active float64           // seconds of real time in which faults were brought
+	Faults map[string]uint64 // Faults that took effect, by kind. A count of 0 marks a possible fault that never occurred.
+	Vain   map[string]uint64 // Faults that were tried without effect, by kind.
+	Judged map[string]uint64 // Checked cases and reached situations, by kind. A count of 0 marks a kind that never occurred.
+	Counts map[string]uint64 // Other counters, by name.
+	Active float64           // Seconds of real time in which faults were injected.
 	Found  []Violation
 }
 
-// Violation is a guarantee that was broken, and how to see it again.
+// Violation is a broken guarantee, with the commands that reproduce the failure.
 type Violation struct {
 	Property string
 	What     string
-	Replay   string // a command, of the smallest run that shows it
-	Full     string // the command of the run that found it, if that is another
+	Replay   string // The command for the smallest run that shows the violation.
+	Full     string // The command for the original run, if that run differs.
 }
 
-// New is one in which nothing has happened.
+// New returns an empty tally.
 func New() *Tally {
 	return &Tally{Faults: map[string]uint64{}, Vain: map[string]uint64{}, Judged: map[string]uint64{}, Counts: map[string]uint64{}}
 }
 
-// Add adds another one; nil adds nothing.
+// Add adds the counts and violations of o, which may be nil.
 func (t *Tally) Add(o *Tally) {
 	if o == nil {
 		return
@@ -65,29 +64,29 @@ func (t *Tally) Add(o *Tally) {
 	t.Found = append(t.Found, o.Found...)
 }
 
-// Total is how many faults took effect.
-func (t *Tally) Total() (n uint64) {
+// TotalFaults returns the number of faults that took effect.
+func (t *Tally) TotalFaults() (n uint64) {
 	for _, of := range t.Faults {
 		n += of
 	}
 	return n
 }
 
-// Kinds is of how many kinds they were.
-func (t *Tally) Kinds() (n uint64) {
+// FaultKinds returns the number of kinds of faults that took effect.
+func (t *Tally) FaultKinds() (n uint64) {
 	for _, of := range t.Faults {
 		n += min(of, 1)
 	}
 	return n
 }
 
-// Never are the kinds of faults that might have happened and never took effect.
-func (t *Tally) Never() []string { return zeros(t.Faults) }
+// MissingFaults returns the kinds of possible faults that never took effect.
+func (t *Tally) MissingFaults() []string { return zeroKeys(t.Faults) }
 
-// Unjudged is what might have been judged and never came up.
-func (t *Tally) Unjudged() []string { return zeros(t.Judged) }
+// MissingCases returns the kinds of cases and situations that never occurred.
+func (t *Tally) MissingCases() []string { return zeroKeys(t.Judged) }
 
-func zeros(counts map[string]uint64) (out []string) {
+func zeroKeys(counts map[string]uint64) (out []string) {
 	for _, k := range slices.Sorted(maps.Keys(counts)) {
 		if counts[k] == 0 {
 			out = append(out, k)
@@ -96,12 +95,12 @@ func zeros(counts map[string]uint64) (out []string) {
 	return out
 }
 
-// Print writes it for people.
+// Print writes the tally as text.
 func (t *Tally) Print(w io.Writer) {
 	for _, part := range []struct {
 		what   string
 		counts map[string]uint64
-	}{{"counted", t.Counts}, {"faults that took effect", t.Faults}, {"faults without effect", t.Vain}, {"judged", t.Judged}} {
+	}{{"counted", t.Counts}, {"faults that took effect", t.Faults}, {"faults without effect", t.Vain}, {"cases checked", t.Judged}} {
 		if len(part.counts) == 0 {
 			continue
 		}
@@ -121,7 +120,7 @@ func (t *Tally) Print(w io.Writer) {
 	}
 }
 
-// Write puts it into a file.
+// Write writes the tally to a file as JSON.
 func (t *Tally) Write(file string) error {
 	b, err := json.MarshalIndent(t, "", "  ")
 	if err != nil {
@@ -130,9 +129,9 @@ func (t *Tally) Write(file string) error {
 	return os.WriteFile(file, append(b, '\n'), 0o644)
 }
 
-// Writable says why a file could not be written at the end of a run, for who wants
-// to know it before the run. What the file has stays, and none is left behind.
-func Writable(file string) error {
+// CheckWritable returns an error if the file cannot be written, so that a run can fail before it starts. It neither changes an
+// existing file nor leaves a new file behind.
+func CheckWritable(file string) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
 	if err == nil {
 		return errors.Join(f.Close(), os.Remove(file))
@@ -141,7 +140,7 @@ func Writable(file string) error {
 		return err
 	}
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
-		return nil // a pipe or a device, which opening alone may change
+		return nil // Opening a pipe or a device may have side effects.
 	}
 	if f, err = os.OpenFile(file, os.O_WRONLY, 0); err != nil {
 		return err
@@ -149,7 +148,7 @@ func Writable(file string) error {
 	return f.Close()
 }
 
-// Read reads what Write has written.
+// Read reads a tally that [Tally.Write] wrote.
 func Read(file string) (*Tally, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {

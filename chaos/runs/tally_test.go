@@ -11,8 +11,7 @@ import (
 	"github.com/conch-lock/conch/chaos/runs"
 )
 
-// TestTally: what two layers wrote is added up, and what happened in neither is
-// named.
+// TestTally checks that the reports of two layers add up, and that faults and cases missing from both are listed.
 func TestTally(t *testing.T) {
 	dir := t.TempDir()
 	sum := runs.New()
@@ -31,23 +30,22 @@ func TestTally(t *testing.T) {
 		sum.Add(read)
 	}
 	sum.Add(nil)
-	if sum.Total() != 7 || sum.Faults["kill"] != 3 || sum.Vain["split"] != 3 || sum.Counts[runs.Checked] != 12 || sum.Counts[runs.Crashes] != 1 || sum.Active != 3.5 {
+	if sum.TotalFaults() != 7 || sum.Faults["kill"] != 3 || sum.Vain["split"] != 3 || sum.Counts[runs.Checked] != 12 || sum.Counts[runs.Crashes] != 1 || sum.Active != 3.5 {
 		t.Errorf("%+v", sum)
 	}
-	if never := sum.Never(); !slices.Equal(never, []string{"split"}) || !slices.Equal(sum.Unjudged(), []string{"beliefs"}) || sum.Kinds() != 2 {
-		t.Errorf("never: %q; faults of %d kinds", never, sum.Kinds())
+	if never := sum.MissingFaults(); !slices.Equal(never, []string{"split"}) || !slices.Equal(sum.MissingCases(), []string{"beliefs"}) || sum.FaultKinds() != 2 {
+		t.Errorf("never: %q; faults of %d kinds", never, sum.FaultKinds())
 	}
 	if _, err := runs.Read(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a missing file: got the error %v", err)
 	}
 }
 
-// TestWritable: what cannot be written at the end is known before, and looking
-// leaves nothing behind and takes nothing away.
+// TestWritable checks that an unwritable file is detected in advance, and that the check neither creates nor changes a file.
 func TestWritable(t *testing.T) {
 	dir := t.TempDir()
 	for file, want := range map[string]error{dir: syscall.EISDIR, filepath.Join(dir, "none", "x"): os.ErrNotExist} {
-		if err := runs.Writable(file); !errors.Is(err, want) {
+		if err := runs.CheckWritable(file); !errors.Is(err, want) {
 			t.Errorf("%s: got %v, want %v", file, err, want)
 		}
 	}
@@ -56,7 +54,7 @@ func TestWritable(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range []string{there, filepath.Join(dir, "new"), os.DevNull} {
-		if err := runs.Writable(file); err != nil {
+		if err := runs.CheckWritable(file); err != nil {
 			t.Error(err)
 		}
 	}

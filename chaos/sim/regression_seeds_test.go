@@ -2,8 +2,8 @@ package sim
 
 import "testing"
 
-// TestGraveyard runs the seeds that have found a defect.
-func TestGraveyard(t *testing.T) {
+// TestRegressionSeeds runs the seeds that have found a defect.
+func TestRegressionSeeds(t *testing.T) {
 	for _, g := range RegressionSeeds() {
 		c, err := Parse(g.Run)
 		if err != nil || g.Reason == "" {

@@ -91,7 +91,7 @@ func (x *witness) applyAndCheck(e raftnode.Entry) {
 	rises := len(e.Data) > 0 && machine.Level(e.Data[0]) > x.machine.Level()
 	if rises {
 		x.featureLevel.PrepareRise(x.machine, maps.Keys(x.lifetimes.sessions))
-		x.w.check(AsReleased, x.release.Rise(machine.Level(e.Data[0]), x.machine))
+		x.w.check(AsReleased, x.release.RaiseLevel(machine.Level(e.Data[0]), x.machine))
 	}
 	x.machine.Begin()
 	x.w.check(Harness, x.machine.Apply(e.Index, e.Term, e.Data))

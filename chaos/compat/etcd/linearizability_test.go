@@ -90,7 +90,7 @@ func recordOf(kv *mvccpb.KeyValue) check.Record {
 
 func changesOf(events []*clientv3.Event) (out []check.Change) {
 	for _, e := range events {
-		c := check.Change{Revision: uint64(e.Kv.ModRevision), Space: check.OfKeys, Deleted: e.Type == clientv3.EventTypeDelete, Record: recordOf(e.Kv)}
+		c := check.Change{Revision: uint64(e.Kv.ModRevision), Space: check.SpaceKeys, Deleted: e.Type == clientv3.EventTypeDelete, Record: recordOf(e.Kv)}
 		if e.PrevKv != nil {
 			was := recordOf(e.PrevKv)
 			c.Prev = &was
@@ -142,7 +142,7 @@ func (r *recorder) client(ctx context.Context, t *testing.T, number int, endpoin
 // watch records the events of a watch of all keys, over all reconnects.
 func (r *recorder) watch(t *testing.T, c *clientv3.Client, upto uint64) []check.Change {
 	t.Helper()
-	w := check.Watch{Name: fmt.Sprint("up to ", upto), Space: check.OfKeys, Key: "\x00", End: "\x00", From: 2, Prev: true, Upto: upto}
+	w := check.Watch{Name: fmt.Sprint("up to ", upto), Space: check.SpaceKeys, Key: "\x00", End: "\x00", From: 2, Prev: true, Upto: upto}
 	var all []check.Change
 	answers := c.Watch(within(t), "", clientv3.WithPrefix(), clientv3.WithRev(2), clientv3.WithPrevKV())
 	for last := uint64(0); last < upto; {
@@ -228,7 +228,7 @@ func TestHistory(t *testing.T) {
 		Result: &check.Result{Succeeded: true, Results: []check.KeyResult{{}}},
 	})
 	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = r.watch(t, c, uint64(last)), 2, uint64(last)
-	judged := check.Judge(&r.history)
+	judged := check.RunAll(&r.history)
 	for _, v := range judged.Violations[:min(len(judged.Violations), 10)] {
 		t.Error(v)
 	}

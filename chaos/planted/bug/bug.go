@@ -2,23 +2,23 @@ package bug
 
 import "fmt"
 
-// Environment names the bug that is on in a build with the tag.
+// Environment names the environment variable that selects the enabled bug.
 const Environment = "CONCH_PLANTED"
 
-// BadName is the exit status of a program that is to switch on a bug that there is not.
-const BadName = 97
+// ExitUnknownBug is the exit code of a program that is asked to enable an unknown bug.
+const ExitUnknownBug = 97
 
-// Bug is one that can be switched on.
+// Bug identifies a planted bug.
 type Bug int
 
-// String is its name in the environment and in the table.
+// String returns the bug's name, as used in the environment variable and in reports.
 func (b Bug) String() string { return bugs[b].name }
 
-// Breaks says what is wrong when it is on.
-func (b Bug) Breaks() string { return bugs[b].breaks }
+// Description describes the wrong behavior that the bug causes.
+func (b Bug) Description() string { return bugs[b].breaks }
 
-// Work is what clients have to do in the simulation for the bug to matter; empty: anything will do.
-func (b Bug) Work() string {
+// Workload returns the simulation workload that can expose the bug, or "" if any workload can.
+func (b Bug) Workload() string {
 	switch {
 	case b >= OldRightsCount && b <= QuotaOutwaited:
 		return "rights"
@@ -39,7 +39,7 @@ func All() []Bug {
 	return all
 }
 
-// Find finds the bug of a name.
+// Find returns the bug with the given name.
 func Find(name string) (Bug, error) {
 	for _, b := range All() {
 		if b.String() == name {

@@ -1,8 +1,8 @@
 package bug
 
-// The bugs. What each breaks stands in the table below.
+// These are the planted bugs. The table below describes each bug.
 const (
-	None Bug = iota // no bug is on
+	None Bug = iota // No bug is enabled.
 
 	// The log on disk.
 
@@ -107,7 +107,7 @@ const (
 	CorrectedClockCounts
 	ClocksNotAwaited
 
-	// The level of a cell.
+	// Feature levels.
 
 	LearnersIgnored
 	SilentMemberIgnored
@@ -115,7 +115,7 @@ const (
 	LevelNotAsked
 	LaterFieldsRead
 
-	// Rights.
+	// Access control and quotas.
 
 	OldRightsCount
 	BlockedStillWaits
@@ -124,7 +124,7 @@ const (
 	QuotaOutwaited
 	RangesInLog
 
-	// Kept locks.
+	// Cached locks.
 	CounterDoesNotJump
 	NoticeLost
 
@@ -179,19 +179,19 @@ const (
 var bugs = [...]struct{ name, breaks string }{
 	None: {"none", "nothing"},
 
-	LogNotSynced:         {"log-not-synced", "the log takes its last frames for durable without a sync"},
-	SyncErrorIgnored:     {"sync-error-ignored", "a failed sync of the log is taken for a good one"},
+	LogNotSynced:         {"log-not-synced", "the log treats its last frames as durable without a sync"},
+	SyncErrorIgnored:     {"sync-error-ignored", "a failed sync of the log is treated as successful"},
 	LogNameNotSynced:     {"log-name-not-synced", "the directory is not synced after a new segment of the log got its name"},
-	FrameUnchecked:       {"frame-unchecked", "the checksum of a frame of the log is not looked at"},
+	FrameUnchecked:       {"frame-unchecked", "the checksum of a log frame is not verified"},
 	DurableOffsetIgnored: {"durable-offset-ignored", "damage below what the log knows to be durable is cut off like a torn write"},
 	TornTailLeft:         {"torn-tail-left", "what a crash left of a torn write is not cleared"},
-	LogReleasedTooFar:    {"log-released-too-far", "the log is dropped up to the newest snapshot, so that the older one helps nobody"},
+	LogReleasedTooFar:    {"log-released-too-far", "the log is dropped up to the newest snapshot, so that the older snapshot is useless"},
 	PreparationUnwatched: {"preparation-unwatched", "a sync in the background that failed is noticed with the next append and not before"},
 	FullDiskIgnored:      {"full-disk-ignored", "entries are taken although the disk has no room for them"},
 
 	SnapshotNotSynced:         {"snapshot-not-synced", "a snapshot gets its name before its content is synced"},
 	SnapshotNameNotSynced:     {"snapshot-name-not-synced", "the directory is not synced after a snapshot got its name"},
-	SnapshotBlockUnchecked:    {"snapshot-block-unchecked", "the checksum of a block of a snapshot is not looked at"},
+	SnapshotBlockUnchecked:    {"snapshot-block-unchecked", "the checksum of a snapshot block is not verified"},
 	SnapshotHashUnchecked:     {"snapshot-hash-unchecked", "a follower accepts a received snapshot without comparing its hash"},
 	SnapshotNotMarked:         {"snapshot-not-marked", "a snapshot is not marked in the log, which is dropped all the same"},
 	SnapshotFailureUnreported: {"snapshot-failure-unreported", "raft is not told that a snapshot did not arrive"},
@@ -205,7 +205,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ReadBeforeOwnTerm:  {"read-before-own-term", "a single voter confirms a learner's read before it has committed in its term"},
 	RemovedMemberHeard: {"removed-member-heard", "a node that was removed still takes part"},
 	SlowLeaderStays:    {"slow-leader-stays", "a leader whose disk is slow does not hand over"},
-	FormerLifeBelieved: {"former-life-believed", "who hears from a leader believes in it, though it asks to be elected meanwhile"},
+	FormerLifeBelieved: {"former-life-believed", "a follower keeps trusting a leader that has restarted and is campaigning again"},
 
 	ExpiresEarly:         {"expires-early", "a keep-alive gives three quarters of the TTL"},
 	ExpiresLate:          {"expires-late", "a keep-alive gives three times the TTL"},
@@ -213,13 +213,13 @@ var bugs = [...]struct{ name, breaks string }{
 	RepliesNotSaved:      {"replies-not-saved", "the replies for exactly-once are not in the snapshot"},
 	DeadlinesStale:       {"deadlines-stale", "a snapshot has sessions without the keep-alives since their rows were written"},
 	DeadlinesTorn:        {"deadlines-torn", "a snapshot has keep-alives that came while it was walked"},
-	RepliesIgnored:       {"replies-ignored", "a repeated request is done again"},
+	RepliesIgnored:       {"replies-ignored", "a retried request is executed again"},
 	SessionIDsAgain:      {"session-ids-again", "after a restore session IDs are drawn again from the first"},
 	OpenedTwice:          {"opened-twice", "a repeated opening makes a second session"},
 	NonceNotRemembered:   {"nonce-not-remembered", "a late copy of a request opens its session again, with its first claim, after the session has ended"},
 	DroppedNonceAccepted: {"dropped-nonce-accepted", "a nonce opens a session again once the full table of used nonces has dropped it"},
 	HandleNonceIgnored:   {"handle-nonce-ignored", "a handle is accepted with the wrong nonce"},
-	SessionLeavesClaim:   {"session-leaves-claim", "the end of a session leaves what it waits for in the queue"},
+	SessionLeavesClaim:   {"session-leaves-claim", "a session's waiting lock requests stay queued after the session ends"},
 	SessionLeavesLock:    {"session-leaves-lock", "the end of a session leaves its locks held"},
 	SessionLeavesKeys:    {"session-leaves-keys", "the end of a session leaves its keys"},
 
@@ -231,9 +231,9 @@ var bugs = [...]struct{ name, breaks string }{
 	LastComeFirstServed:   {"last-come-first-served", "a claim is put at the head of the queue"},
 	QueueJumped:           {"queue-jumped", "a new claim that fits is granted past those that wait"},
 	FirstLockDecides:      {"first-lock-decides", "a claim for several locks is granted when the first of them is free"},
-	WaitNeverEnds:         {"wait-never-ends", "the time that a claim is ready to wait is not observed"},
-	HoldNeverEnds:         {"hold-never-ends", "a grant goes on when it has lasted for as long as it may"},
-	OpenedTooEarly:        {"opened-too-early", "a lock that is to be held for a while is granted again as soon as it is released"},
+	WaitNeverEnds:         {"wait-never-ends", "the wait timeout of a lock request is ignored"},
+	HoldNeverEnds:         {"hold-never-ends", "a grant outlasts its maximum hold time"},
+	OpenedTooEarly:        {"opened-too-early", "a lock with a minimum hold time is granted again as soon as it is released"},
 	WaiterNotRestored:     {"waiter-not-restored", "a restored state has no claims that wait"},
 	HolderRowStays:        {"holder-row-stays", "the row of a shared holder stays when its tenure ends"},
 	TenureForgotten:       {"tenure-forgotten", "the last tenures of a lock go with its history"},
@@ -241,20 +241,20 @@ var bugs = [...]struct{ name, breaks string }{
 	RestoreRunsAhead:      {"restore-runs-ahead", "every restore adds a gap to its backup, and so runs ahead of the next restore"},
 	TokenOfEachLock:       {"token-of-each-lock", "every lock counts tokens of its own"},
 	ReleasedByName:        {"released-by-name", "a release, a break and a fence look at the name and not at the token"},
-	CancelledGrantStays:   {"cancelled-grant-stays", "a claim that is granted when it is cancelled stays so"},
+	CancelledGrantStays:   {"cancelled-grant-stays", "a lock request that is granted during its cancellation keeps the lock"},
 	ClaimComesBack:        {"claim-comes-back", "a late copy of an acquire makes a claim after that was released or cancelled"},
 	PredecessorForgotten:  {"predecessor-forgotten", "a new holder or leader is not told of the one before"},
 
 	TermNotCounted:   {"term-not-counted", "a new leader begins no new term"},
-	AnybodyIsLeader:  {"anybody-is-leader", "who proclaims, resigns or hands over need not lead"},
+	AnybodyIsLeader:  {"anybody-is-leader", "a session that is not the leader can set the value, resign or transfer"},
 	ProclamationLost: {"proclamation-lost", "a proclamation is acknowledged and forgotten"},
 	HandoverNotTold:  {"handover-not-told", "a leader is not told that somebody else leads in its place"},
 
 	CompareIgnored:      {"compare-ignored", "a transaction succeeds whatever it compares"},
-	TxnHalfDone:         {"txn-half-done", "a transaction does the first of its operations alone"},
+	TxnHalfDone:         {"txn-half-done", "a transaction executes only its first operation"},
 	FailedCompareCounts: {"failed-compare-counts", "a failed compare that writes nothing takes a revision"},
 	CompactedTooFar:     {"compacted-too-far", "compaction drops history that it was to keep"},
-	HistoryHasGaps:      {"history-has-gaps", "who reads the history in pieces misses a revision between two of them"},
+	HistoryHasGaps:      {"history-has-gaps", "reading the history in pages skips a revision between two pages"},
 
 	AnsweredBeforeCommit: {"answered-before-commit", "the leader answers a release when it has queued it"},
 	AliveBeforeCommit:    {"alive-before-commit", "a keep-alive is acknowledged before the entry that tells of it is committed"},
@@ -272,11 +272,11 @@ var bugs = [...]struct{ name, breaks string }{
 	LevelNotAsked:       {"level-not-asked", "a command that only a higher level knows is taken and proposed"},
 	LaterFieldsRead:     {"later-fields-read", "a command with fields of a higher level is carried out below it"},
 
-	OldRightsCount:      {"old-rights-count", "a command takes effect that was judged before the right to it was taken back"},
+	OldRightsCount:      {"old-rights-count", "a command that was authorized earlier takes effect after its permission was revoked"},
 	BlockedStillWaits:   {"blocked-still-waits", "a claim of an identity that was blocked is granted when its turn comes"},
-	WatchNotJudgedAgain: {"watch-not-judged-again", "a watch goes on when the right to its range is taken back"},
-	FirstNameDecides:    {"first-name-decides", "who may look at the first name of a range may look at all of it"},
-	QuotaOutwaited:      {"quota-outwaited", "who waits again and again comes to hold any number of locks, whatever its quota"},
+	WatchNotJudgedAgain: {"watch-not-judged-again", "a watch continues after the permission for its range was revoked"},
+	FirstNameDecides:    {"first-name-decides", "permission to read the first name of a range allows reading the whole range"},
+	QuotaOutwaited:      {"quota-outwaited", "locks that are granted after a wait can exceed the holder's quota"},
 	RangesInLog:         {"ranges-in-log", "every node reads what a transaction reads while all others wait"},
 
 	CounterDoesNotJump: {"counter-does-not-jump", "the tokens of a block are granted again"},
@@ -285,10 +285,10 @@ var bugs = [...]struct{ name, breaks string }{
 	ResumedOneLate:        {"resumed-one-late", "a watch from a revision begins with the one after it"},
 	SkippedAtLag:          {"skipped-at-lag", "a watch that falls behind goes on with what is new"},
 	PrevDropped:           {"prev-dropped", "a watch that asked for the value before is not told it"},
-	GapNotTold:            {"gap-not-told", "a watch that fell behind what is kept goes on without a word"},
+	GapNotTold:            {"gap-not-told", "a watch that fell behind the compacted history continues without an error"},
 	ProgressTooSoon:       {"progress-too-soon", "a client of etcd is told that it has all changes while a watch is behind"},
 	FragmentsMixed:        {"fragments-mixed", "other responses come between the fragments of a revision, where clients of etcd drop them"},
-	OldStreamAttached:     {"old-stream-attached", "what is read late from a stream that was given up takes the session back to it"},
+	OldStreamAttached:     {"old-stream-attached", "a late message on an abandoned stream moves the session back to that stream"},
 	StaleNodeTrustsLeader: {"stale-node-trusts-leader", "a node that knows a leader keeps its watchers, although no read succeeds"},
 
 	BelievesTooLong:     {"believes-too-long", "a client believes in its session for two times the TTL"},
@@ -300,7 +300,7 @@ var bugs = [...]struct{ name, breaks string }{
 	UnsafeFirstClaim:    {"unsafe-first-claim", "a claim with a long TTL or a minimum hold time opens its session, so a failed call keeps the lock"},
 	GrantsAfterNotice:   {"grants-after-notice", "a client goes on granting a kept lock for which another claim waits"},
 	GrantsInJeopardy:    {"grants-in-jeopardy", "a client grants a kept lock while no notice can reach it"},
-	WaitHidesCircle:     {"wait-hides-circle", "a caller that holds a lock waits for a kept one in its client, where the cell sees no deadlock"},
+	WaitHidesCircle:     {"wait-hides-circle", "a lock holder waits for a cached lock inside its client, which hides a deadlock from the cell"},
 	FenceOpen:           {"fence-open", "a fence lets a smaller token pass"},
 	AtMostFromArrival:   {"at-most-from-arrival", "a client counts AtMost from when the grant arrives"},
 	CloseUnderFunction:  {"close-under-function", "a client closes its session in the cell while a function of Do or Lead still runs"},

@@ -5,23 +5,21 @@ import (
 	"os"
 )
 
-// current is the bug that is on, chosen before anything else runs. There is
-// no other way into the middle of the code.
-var current = chosen(os.Getenv(Environment))
+// enabled is the bug that is enabled. It is a global variable because the patched code has no other way to receive the setting.
+var enabled = mustFind(os.Getenv(Environment))
 
-// chosen finds the bug of a name. A wrong name must not look like a bug that
-// nobody finds.
-func chosen(name string) Bug {
+// mustFind returns the bug with a name. It exits on an unknown name, so that a typo does not look like a surviving bug.
+func mustFind(name string) Bug {
 	if name == "" {
 		return None
 	}
 	b, err := Find(name)
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "%s: %v\n", Environment, err)
-		os.Exit(BadName)
+		os.Exit(ExitUnknownBug)
 	}
 	return b
 }
 
-// On says whether a bug is on.
-func On(b Bug) bool { return b == current }
+// On reports whether a bug is enabled.
+func On(b Bug) bool { return b == enabled }

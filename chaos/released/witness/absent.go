@@ -4,7 +4,7 @@ package witness
 
 import "github.com/conch-lock/conch/coordinator/machine"
 
-// Here says whether this build has the released state machines.
-const Here = false
+// Available reports whether this build has the released state machines.
+const Available = false
 
-var machines map[string]func(machine.Limits) state
+var machines map[string]func(machine.Limits) releasedState

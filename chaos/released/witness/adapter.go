@@ -7,42 +7,44 @@ import (
 	"reflect"
 )
 
-// program is the machine of any release.
-type program[Output any, Walk Snapshot, Rows rows] interface {
+// genericMachine describes the state machine of any release.
+type genericMachine[Output any, Snap Snapshot, Store genericStore] interface {
 	Begin()
 	Apply(index, term uint64, data []byte) error
 	Commit() Output
-	Store() Rows
-	Snapshot() Walk
+	Store() Store
+	Snapshot() Snap
 	Restore(r io.Reader, index, term uint64) error
 }
 
-type rows interface {
+type genericStore interface {
 	Bytes() int64
 	Hash() [32]byte
 }
 
-type adapter[Output any, Walk Snapshot, Rows rows] struct{ program[Output, Walk, Rows] }
-
-func beside[Output any, Walk Snapshot, Rows rows](p program[Output, Walk, Rows]) state {
-	return adapter[Output, Walk, Rows]{p}
+type adapter[Output any, Snap Snapshot, Store genericStore] struct {
+	genericMachine[Output, Snap, Store]
 }
 
-func (a adapter[Output, Walk, Rows]) commit() any        { return a.Commit() }
-func (a adapter[Output, Walk, Rows]) bytes() int64       { return a.Store().Bytes() }
-func (a adapter[Output, Walk, Rows]) hash() [32]byte     { return a.Store().Hash() }
-func (a adapter[Output, Walk, Rows]) snapshot() Snapshot { return a.Snapshot() }
+func newAdapter[Output any, Snap Snapshot, Store genericStore](p genericMachine[Output, Snap, Store]) releasedState {
+	return adapter[Output, Snap, Store]{p}
+}
 
-func (a adapter[Output, Walk, Rows]) close() {
-	if c, ok := a.program.(interface{ Close() }); ok { // the first one has files
+func (a adapter[Output, Snap, Store]) commitOutput() any      { return a.Commit() }
+func (a adapter[Output, Snap, Store]) stateBytes() int64      { return a.Store().Bytes() }
+func (a adapter[Output, Snap, Store]) stateHash() [32]byte    { return a.Store().Hash() }
+func (a adapter[Output, Snap, Store]) openSnapshot() Snapshot { return a.Snapshot() }
+
+func (a adapter[Output, Snap, Store]) close() {
+	if c, ok := a.genericMachine.(interface{ Close() }); ok { // The first release keeps files open.
 		c.Close()
 	}
 }
 
-// like copies the fields that a type of a release has in common with today's.
-func like[Then any](today any) (then Then) {
-	copyFields(reflect.ValueOf(&then).Elem(), reflect.ValueOf(today))
-	return then
+// convertFields returns a value of a release's type, with the fields that the type shares with the current value.
+func convertFields[Old any](current any) (old Old) {
+	copyFields(reflect.ValueOf(&old).Elem(), reflect.ValueOf(current))
+	return old
 }
 
 func copyFields(to, from reflect.Value) {

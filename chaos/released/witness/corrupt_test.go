@@ -6,10 +6,9 @@ import (
 	"strings"
 )
 
-// spoil changes one field of an operation or a header, somewhere in it, to what is likely to be
-// out of bounds.
-func (w *writer) spoil(x any) {
-	fields := leaves(reflect.ValueOf(x), nil)
+// corruptField sets a random field of an operation or a header to a value that is probably out of range.
+func (w *entryGenerator) corruptField(x any) {
+	fields := settableFields(reflect.ValueOf(x), nil)
 	if len(fields) == 0 {
 		return
 	}
@@ -19,9 +18,9 @@ func (w *writer) spoil(x any) {
 		switch n := f.Len(); {
 		case f.Type().Elem().Kind() == reflect.Uint8:
 			f.SetBytes(make([]byte, []int{0, 70_000, 1<<20 + 1}[w.IntN(3)]))
-		case n == 0 || w.one(3):
+		case n == 0 || w.oneIn(3):
 			f.SetZero()
-		default: // one element, as often as is allowed and some more
+		default: // Repeat an element, often beyond the limit.
 			for range []int{1, 20, 130}[w.IntN(3)] {
 				f.Set(reflect.Append(f, f.Index(w.IntN(n))))
 			}
@@ -42,15 +41,15 @@ func (w *writer) spoil(x any) {
 	}
 }
 
-// leaves lists all that can be set in a value.
-func leaves(v reflect.Value, l []reflect.Value) []reflect.Value {
+// settableFields appends all settable values inside v to l.
+func settableFields(v reflect.Value, l []reflect.Value) []reflect.Value {
 	switch v.Kind() {
 	case reflect.Func, reflect.Invalid: // Invalid is the content of a nil interface
 		return l
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() || f.Anonymous {
-				l = leaves(v.Field(i), l)
+				l = settableFields(v.Field(i), l)
 			}
 		}
 		return l
@@ -59,15 +58,15 @@ func leaves(v reflect.Value, l []reflect.Value) []reflect.Value {
 			l = append(l, v)
 		}
 		if !v.IsNil() {
-			l = leaves(v.Elem(), l)
+			l = settableFields(v.Elem(), l)
 		}
 		return l
 	case reflect.Interface:
-		return leaves(v.Elem(), l)
+		return settableFields(v.Elem(), l)
 	case reflect.Slice, reflect.Array:
 		if v.Type().Elem().Kind() != reflect.Uint8 || v.Kind() == reflect.Array {
 			for i := range v.Len() {
-				l = leaves(v.Index(i), l)
+				l = settableFields(v.Index(i), l)
 			}
 		}
 		if v.Kind() == reflect.Array {

@@ -7,15 +7,15 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// situations counts what came up: codes of answers for each kind of command, and
-// those of events. What never came up was not compared.
+// situations counts the reply codes for each kind of command, and the kinds of events. A situation that never occurred was not
+// compared.
 type situations map[string]int
 
-// note counts the answers to the newest operations, whose requests end with last.
-func (s situations) note(ops []machine.Op, last uint64, out machine.Output) {
+// noteOutput counts the replies to the latest operations. The last operation has the request number last.
+func (s situations) noteOutput(ops []machine.Op, last uint64, out machine.Output) {
 	first := last - uint64(len(ops)) + 1
 	for _, r := range out.Results {
-		if i := r.Request - first; i < uint64(len(ops)) { // otherwise it was damaged
+		if i := r.Request - first; i < uint64(len(ops)) { // Otherwise the request number was corrupted.
 			s[fmt.Sprintf("%T %v", ops[i], r.Reply.Code == machine.OK)]++
 			s.noteLevel4(ops[i], r.Reply)
 			s.noteLevel5(ops[i], r.Reply)
@@ -37,45 +37,45 @@ func (s situations) count(what string, occurred bool) {
 	}
 }
 
-// checkLevel4 requires what level 4 added.
+// checkLevel4 checks that the situations of level 4 have occurred.
 func (s situations) checkLevel4(t *testing.T) {
 	for _, op := range []machine.Op{&machine.ChangeCell{}, &machine.NoteSeat{}, &machine.NoteNodes{}, &machine.Adopt{}} {
-		s.must(t, fmt.Sprintf("%T true", op))
+		s.requireOccurred(t, fmt.Sprintf("%T true", op))
 	}
 	for _, c := range []machine.Code{machine.CellNotFound, machine.CellRefused, machine.Deadlock} {
-		s.must(t, fmt.Sprint("code ", c))
+		s.requireOccurred(t, fmt.Sprint("code ", c))
 	}
 	for _, what := range level4Situations {
-		s.must(t, what)
+		s.requireOccurred(t, what)
 	}
 }
 
-// check requires what the levels up to 3 have.
-func (s situations) check(t *testing.T) {
+// checkLevel3 checks that the situations of the levels up to 3 have occurred.
+func (s situations) checkLevel3(t *testing.T) {
 	for _, op := range []machine.Op{
 		&machine.OpenSession{}, &machine.EndSession{}, &machine.Acquire{}, &machine.Release{}, &machine.Cancel{}, &machine.Break{},
 		&machine.Txn{}, &machine.Compact{}, &machine.Campaign{}, &machine.Proclaim{}, &machine.Resign{}, &machine.Transfer{},
 		&machine.Configure{}, &machine.StopGrowth{}, &machine.ChangeRights{}, &machine.ResetRights{}, &machine.Login{}, &machine.RecordAudit{}, &machine.Used{},
 	} {
 		for _, ok := range []bool{true, false} {
-			s.must(t, fmt.Sprintf("%T %v", op, ok))
+			s.requireOccurred(t, fmt.Sprintf("%T %v", op, ok))
 		}
 	}
-	s.must(t, fmt.Sprintf("%T %v", &machine.Hash{}, true))
+	s.requireOccurred(t, fmt.Sprintf("%T %v", &machine.Hash{}, true))
 	for _, c := range []machine.Code{
 		machine.OK, machine.InvalidArgument, machine.SessionNotFound, machine.SequenceTooOld, machine.Held, machine.WaitTimedOut,
 		machine.ClaimCancelled, machine.NotHolder, machine.TokenMismatch, machine.LimitReached, machine.NoSpace, machine.Compacted,
 		machine.FutureRevision, machine.NotFound, machine.CapacityMismatch, machine.ClaimBroken, machine.ClaimTransferred, machine.AgingMismatch,
 		machine.ClaimExpired, machine.PermissionDenied, machine.Outdated,
 	} {
-		s.must(t, fmt.Sprint("code ", c))
+		s.requireOccurred(t, fmt.Sprint("code ", c))
 	}
 	for _, k := range []machine.EventKind{machine.Alive, machine.ClaimGranted, machine.ClaimOver, machine.SessionOver} {
-		s.must(t, fmt.Sprint("event ", k))
+		s.requireOccurred(t, fmt.Sprint("event ", k))
 	}
 }
 
-func (s situations) must(t *testing.T, what string) {
+func (s situations) requireOccurred(t *testing.T, what string) {
 	if s[what] == 0 {
 		t.Errorf("it never came up: %s", what)
 	}

@@ -6,18 +6,16 @@ import (
 	"reflect"
 )
 
-// difference names the first exported field in which a value of the release and
-// today's differ, with both; it is empty when they do not. Fields that the release
-// does not have are left out, and so are those that there are no more today where
-// the release has nothing in them.
-func difference(released, today any) string {
-	return differs(reflect.ValueOf(released), reflect.ValueOf(today))
+// firstDifference describes the first exported field in which a release's value and the current value differ, or returns "". It
+// ignores fields that the release lacks, and removed fields that are zero in the release.
+func firstDifference(released, current any) string {
+	return describeDifference(reflect.ValueOf(released), reflect.ValueOf(current))
 }
 
-func differs(was, is reflect.Value) string {
+func describeDifference(was, is reflect.Value) string {
 	if was.CanInterface() {
 		if s, ok := was.Interface().(Snapshot); ok {
-			was = reflect.ValueOf(sumOf(s))
+			was = reflect.ValueOf(hashSnapshot(s))
 		}
 	}
 	var same bool
@@ -35,7 +33,7 @@ func differs(was, is reflect.Value) string {
 	case was.Kind() == reflect.Slice || was.Kind() == reflect.Array:
 		return elementsDiffer(was, is)
 	case was.Kind() == reflect.Pointer && !was.IsNil() && !is.IsNil():
-		return differs(was.Elem(), is.Elem())
+		return describeDifference(was.Elem(), is.Elem())
 	case was.Kind() == reflect.Pointer:
 		same = was.IsNil() == is.IsNil()
 	case was.Kind() == reflect.String:
@@ -62,13 +60,13 @@ func fieldsDiffer(was, is reflect.Value) string {
 			continue
 		}
 		other := is.FieldByName(f.Name)
-		if !other.IsValid() && (was.Field(i).IsZero() || f.Name == "Hash") { // which is one of the output's Hashes, too
+		if !other.IsValid() && (was.Field(i).IsZero() || f.Name == "Hash") { // The output's Hashes field has the same hash.
 			continue
 		}
 		if !other.IsValid() {
 			return "." + f.Name + ": there is none today"
 		}
-		if d := differs(was.Field(i), other); d != "" {
+		if d := describeDifference(was.Field(i), other); d != "" {
 			return "." + f.Name + d
 		}
 	}
@@ -83,7 +81,7 @@ func elementsDiffer(was, is reflect.Value) string {
 		return ""
 	}
 	for i := range was.Len() {
-		if d := differs(was.Index(i), is.Index(i)); d != "" {
+		if d := describeDifference(was.Index(i), is.Index(i)); d != "" {
 			return fmt.Sprintf("[%d]%s", i, d)
 		}
 	}

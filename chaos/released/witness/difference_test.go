@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestDifference: what differs is named by its place, and fields that the release
-// does not have do not count.
+// TestDifference checks that a difference is reported with its field path, and that fields that the release lacks are ignored.
 func TestDifference(t *testing.T) {
 	type text string
 	type was struct {
@@ -40,7 +39,7 @@ func TestDifference(t *testing.T) {
 			List []*struct{ N int64 }
 		}{"a", one(7)}, ".Sum: there is none today"},
 	} {
-		if got := difference(released, x.today); got != x.want && (x.want == "" || !strings.HasPrefix(got, x.want)) {
+		if got := firstDifference(released, x.today); got != x.want && (x.want == "" || !strings.HasPrefix(got, x.want)) {
 			t.Errorf("%+v: %q, want %q", x.today, got, x.want)
 		}
 	}

@@ -11,19 +11,18 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// writer draws entries as a cell with a handful of clients writes them: mostly
-// sensible, since it reads in the state who holds what, and sometimes repeated,
-// late, out of bounds or damaged.
-type writer struct {
+// entryGenerator generates random log entries, as a cell with a few clients would write them. Most commands are valid, because the
+// generator reads the current holders from the state. Some commands are repeated, late, out of range or corrupted.
+type entryGenerator struct {
 	*rand.Rand
 	machine *machine.Machine
 	millis  int64
 	request uint64
 	newest  map[sessions.ID]sessions.Sequence
 	heard   uint64
-	sent    []machine.Op // for repetitions
-	large   bool         // some values are
-	lasting bool         // there is one session for long, and it acknowledges no reply
+	sent    []machine.Op // Earlier operations, which may be repeated.
+	large   bool         // Some values are large.
+	lasting bool         // A single long-lived session acknowledges no reply.
 	level   machine.Level
 	target  machine.Level    // the level to which the entries rise
 	rises   int              // the number of entries until the next rise
@@ -31,10 +30,10 @@ type writer struct {
 	broken  *machine.Release // for a grant that an operator has just broken
 }
 
-// newWriter returns a writer whose entries begin at the level of the first release. Depending on the seed they rise to the
-// target level at once, half-way, or not at all. Some writers pass through the levels between.
-func newWriter(seed uint64, target machine.Level) *writer {
-	w := &writer{
+// newEntryGenerator returns a generator whose entries begin at the level of the first release. Depending on the seed, the level rises
+// to the target at once, half-way, or not at all. Some generators pass through the levels between.
+func newEntryGenerator(seed uint64, target machine.Level) *entryGenerator {
+	w := &entryGenerator{
 		Rand: rand.New(rand.NewPCG(seed, 0)), newest: map[sessions.ID]sessions.Sequence{}, large: seed%40 == 0, lasting: seed%40 == 1,
 		level: machine.Level(released.All[0].Level), target: target, rises: int(seed%3) * 125,
 	}
@@ -44,8 +43,8 @@ func newWriter(seed uint64, target machine.Level) *writer {
 	return w
 }
 
-// limits draws some that are reached.
-func (w *writer) limits() machine.Limits {
+// randomLimits returns limits that are small enough to be reached.
+func (w *entryGenerator) randomLimits() machine.Limits {
 	pick := func(from ...int) int { return from[w.IntN(len(from))] }
 	l := machine.Limits{Sessions: pick(5, 12), Claims: pick(8, 60), ClaimsOfSession: pick(3, 20), Waiters: pick(4, 30)}
 	l.Store = store.Options{KeepRevisions: uint64(pick(20, 90)), KeepMillis: int64(pick(2000, 20_000))}
@@ -63,17 +62,17 @@ func (w *writer) limits() machine.Limits {
 	return l
 }
 
-// one says yes once in n times.
-func (w *writer) one(n int) bool { return w.IntN(n) == 0 }
+// oneIn returns true with a probability of 1/n.
+func (w *entryGenerator) oneIn(n int) bool { return w.IntN(n) == 0 }
 
-// entry draws an entry, and tells the operations that are in it.
-func (w *writer) entry() ([]byte, []machine.Op) {
-	if w.one(30) {
-		return nil, nil // one of the consensus' own
+// nextEntry returns a random entry, and the operations in the entry.
+func (w *entryGenerator) nextEntry() ([]byte, []machine.Op) {
+	if w.oneIn(30) {
+		return nil, nil // An empty entry, as Raft writes after an election.
 	}
-	h := w.header()
-	if w.one(60) {
-		w.spoil(&h)
+	h := w.nextHeader()
+	if w.oneIn(60) {
+		w.corruptField(&h)
 		h.Level = w.level
 	}
 	b := h.Append(nil)
@@ -83,14 +82,14 @@ func (w *writer) entry() ([]byte, []machine.Op) {
 	}
 	for i := range ops {
 		w.request++
-		ops[i] = w.op()
+		ops[i] = w.nextOp()
 		c := machine.Command{Origin: uint64(w.IntN(3)), Request: w.request, Op: ops[i]}
-		if w.level > 2 || w.one(200) { // malformed below level 3
-			c.Judged, c.Asker = w.judged(), w.asker()
+		if w.level > 2 || w.oneIn(200) { // These fields are malformed below level 3.
+			c.Judged, c.Asker = w.randomAuthRevision(), w.randomAsker()
 		}
 		b = c.Append(b)
 	}
-	if len(ops) > 0 && w.one(20) { // not the version
+	if len(ops) > 0 && w.oneIn(20) { // Corrupt any byte except the version.
 		switch i := 1 + w.IntN(len(b)-1); w.IntN(3) {
 		case 0:
 			b = b[:i]
@@ -103,8 +102,8 @@ func (w *writer) entry() ([]byte, []machine.Op) {
 	return b, ops
 }
 
-// header draws what an entry says of time.
-func (w *writer) header() machine.Header {
+// nextHeader returns a random header, with the entry's time and keep-alives.
+func (w *entryGenerator) nextHeader() machine.Header {
 	w.millis += w.Int64N(100)
 	if w.rises--; w.rises < 0 {
 		w.level = w.target
@@ -116,11 +115,11 @@ func (w *writer) header() machine.Header {
 	if w.level >= 5 {
 		w.enableLevel5Rules(&h)
 	}
-	if w.one(3) {
+	if w.oneIn(3) {
 		h.Elapsed = sessions.Duration(w.IntN(600)) * sessions.Millisecond
 	}
-	for id := sessions.ID(1); id <= w.last()+1; id++ {
-		if w.machine.Sessions().Get(id) != nil && !w.one(3) || w.one(50) {
+	for id := sessions.ID(1); id <= w.lastSession()+1; id++ {
+		if w.machine.Sessions().Get(id) != nil && !w.oneIn(3) || w.oneIn(50) {
 			w.heard++
 			h.Heard = append(h.Heard, machine.KeepAlive{Session: id, Number: w.heard})
 		}
@@ -128,33 +127,32 @@ func (w *writer) header() machine.Header {
 	return h
 }
 
-func (w *writer) op() machine.Op {
-	if len(w.sent) > 0 && w.one(8) {
+func (w *entryGenerator) nextOp() machine.Op {
+	if len(w.sent) > 0 && w.oneIn(8) {
 		return w.sent[max(0, len(w.sent)-1-w.IntN(40))]
 	}
 	var op machine.Op
 	switch {
-	case (w.level >= 5 && w.one(4)) || (w.target >= 5 && w.one(100)):
+	case (w.level >= 5 && w.oneIn(4)) || (w.target >= 5 && w.oneIn(100)):
 		op = w.level5Op()
-	case (w.level >= 4 && w.one(2)) || w.one(100):
+	case (w.level >= 4 && w.oneIn(2)) || w.oneIn(100):
 		op = w.level4Op()
 	default:
-		op = w.sensible()
+		op = w.plausibleOp()
 	}
-	if w.one(8) && !w.lasting {
-		w.spoil(op)
+	if w.oneIn(8) && !w.lasting {
+		w.corruptField(op)
 	}
 	w.sent = append(w.sent, op)
 	return op
 }
 
-// last is the newest session. A lease can have an id far above the others, which clients do not use.
-func (w *writer) last() sessions.ID { return min(w.machine.Sessions().Last(), 400) }
+// lastSession returns the highest session ID that clients use. A lease can have a much higher ID.
+func (w *entryGenerator) lastSession() sessions.ID { return min(w.machine.Sessions().Last(), 400) }
 
-// session draws one of those that there are, or rarely one that is over or has
-// not begun.
-func (w *writer) session() sessions.ID {
-	last := int(w.last())
+// randomSession returns an existing session, or rarely a session that has ended or not yet begun.
+func (w *entryGenerator) randomSession() sessions.ID {
+	last := int(w.lastSession())
 	for range 20 {
 		if id := sessions.ID(1 + w.IntN(last+1)); w.machine.Sessions().Get(id) != nil {
 			return id
@@ -163,14 +161,14 @@ func (w *writer) session() sessions.ID {
 	return sessions.ID(1 + w.IntN(last+2))
 }
 
-// once begins a request of a session, rarely under a sequence that was used before.
-func (w *writer) once(id sessions.ID) machine.Request {
+// nextRequest returns the next request of a session. Rarely, the request reuses an earlier sequence number.
+func (w *entryGenerator) nextRequest(id sessions.ID) machine.Request {
 	w.newest[id]++
 	q := machine.Request{Session: id, Sequence: w.newest[id]}
-	if w.one(40) {
+	if w.oneIn(40) {
 		q.Sequence = 1 + sessions.Sequence(w.Uint64N(uint64(q.Sequence)))
 	}
-	if w.one(2) && !w.lasting {
+	if w.oneIn(2) && !w.lasting {
 		q.Acked = q.Sequence - min(q.Sequence, sessions.Sequence(w.IntN(12)))
 	}
 	return q
@@ -178,11 +176,10 @@ func (w *writer) once(id sessions.ID) machine.Request {
 
 var names = []locks.Name{"a", "a/b", "b", "ü"}
 
-// held draws a grant, or a leadership, of those that there are, and a request of
-// whoever has it; where there is none, both are made up.
-func (w *writer) held(election bool) (machine.Request, locks.Name, locks.Token) {
+// randomGrant returns an existing grant or leadership, and a request of its holder. If there is none, the results are made up.
+func (w *entryGenerator) randomGrant(election bool) (machine.Request, locks.Name, locks.Token) {
 	for range 10 {
-		id := w.session()
+		id := w.randomSession()
 		claims := w.machine.Claims(id)
 		if election {
 			claims = w.machine.Candidacies(id)
@@ -191,88 +188,88 @@ func (w *writer) held(election bool) (machine.Request, locks.Name, locks.Token) 
 			continue
 		}
 		if c := claims[w.IntN(len(claims))]; c.Granted {
-			if w.one(10) {
-				id = w.session()
+			if w.oneIn(10) {
+				id = w.randomSession()
 			}
-			return w.once(id), c.Names[w.IntN(len(c.Names))], c.Token
+			return w.nextRequest(id), c.Names[w.IntN(len(c.Names))], c.Token
 		}
 	}
-	return w.once(w.session()), names[w.IntN(len(names))], locks.Token(1 + w.IntN(9))
+	return w.nextRequest(w.randomSession()), names[w.IntN(len(names))], locks.Token(1 + w.IntN(9))
 }
 
-// sensible draws an operation that a client might ask for.
-func (w *writer) sensible() machine.Op {
-	if w.machine.Sessions().Len() == 0 || w.one(12) {
-		return w.open()
+// plausibleOp returns an operation that a client might send.
+func (w *entryGenerator) plausibleOp() machine.Op {
+	if w.machine.Sessions().Len() == 0 || w.oneIn(12) {
+		return w.openSessionOp()
 	}
-	if w.one(5) && (w.level > 2 || w.one(20)) { // malformed below level 3
-		return w.operator()
+	if w.oneIn(5) && (w.level > 2 || w.oneIn(20)) { // These commands are malformed below level 3.
+		return w.operatorOp()
 	}
 	switch k := w.IntN(40); {
 	case k < 20 && w.large:
-		return w.transaction()
+		return w.randomTxnOp()
 	case k < 1 && !w.lasting:
-		return &machine.EndSession{Session: w.session(), Why: []locks.EndReason{locks.Closed, locks.Ended}[w.IntN(2)], Reason: "maintenance", By: w.by()}
+		return &machine.EndSession{Session: w.randomSession(), Why: []locks.EndReason{locks.Closed, locks.Ended}[w.IntN(2)], Reason: "maintenance", By: w.operatorName()}
 	case k < 10:
-		return w.acquire()
+		return w.acquireOp()
 	case k < 16:
-		q, name, token := w.held(false)
+		q, name, token := w.randomGrant(false)
 		return &machine.Release{Request: q, Name: name, Token: token}
 	case k < 18:
-		q := w.once(w.session())
+		q := w.nextRequest(w.randomSession())
 		return &machine.Cancel{Request: q, Claim: max(1, q.Sequence-min(q.Sequence, sessions.Sequence(1+w.IntN(10))))}
 	case k < 19:
-		_, name, token := w.held(false)
-		return &machine.Break{Name: name, Token: token, Reason: "stuck", By: w.by()}
+		_, name, token := w.randomGrant(false)
+		return &machine.Break{Name: name, Token: token, Reason: "stuck", By: w.operatorName()}
 	case k < 25:
-		return w.transaction()
+		return w.randomTxnOp()
 	case k < 26:
-		return &machine.Compact{Revision: w.revision()}
+		return &machine.Compact{Revision: w.randomRevision()}
 	case k < 27:
 		return &machine.Hash{}
 	case k < 33:
-		return w.campaign()
+		return w.campaignOp()
 	}
-	return w.asLeader()
+	return w.leaderOp()
 }
 
-func (w *writer) open() machine.Op {
-	o := &machine.OpenSession{TTL: uint64(500 + 250*w.IntN(6)), Labels: w.labels()}
-	o.Nonce[0] = byte(1 + w.IntN(200)) // some twice
+func (w *entryGenerator) openSessionOp() machine.Op {
+	o := &machine.OpenSession{TTL: uint64(500 + 250*w.IntN(6)), Labels: w.randomLabels()}
+	o.Nonce[0] = byte(1 + w.IntN(200)) // Some nonces occur twice.
 	if w.lasting {
 		o.TTL = 3_600_000
 	}
-	if w.level > 2 && w.one(2) {
-		o.Opener = w.identity()
+	if w.level > 2 && w.oneIn(2) {
+		o.Opener = w.randomIdentity()
 	}
-	if w.level > 2 && w.one(5) {
+	if w.level > 2 && w.oneIn(5) {
 		o.Lease, o.Labels, o.Wanted = true, nil, sessions.ID(w.IntN(2)*w.IntN(40))
 	}
 	return o
 }
 
-// hold draws bounds for how long something is held: none below level 3.
-func (w *writer) hold() (h machine.Hold) {
-	if w.level > 2 && w.one(4) {
-		h.Least, h.Most = w.wait(), w.wait()
+// randomHold returns limits for the hold time. Levels below 3 have no such limits.
+func (w *entryGenerator) randomHold() (h machine.Hold) {
+	if w.level > 2 && w.oneIn(4) {
+		h.Least, h.Most = w.randomWait(), w.randomWait()
 	}
 	return h
 }
 
-func (w *writer) labels() (l sessions.Labels) {
+func (w *entryGenerator) randomLabels() (l sessions.Labels) {
 	for i := range w.IntN(4) {
 		l = append(l, sessions.Label{Key: fmt.Sprint("key", i), Value: fmt.Sprint(w.IntN(1000))})
 	}
 	return l
 }
 
-// wait draws for how many milliseconds something waits, often for ever.
-func (w *writer) wait() uint64 { return uint64(max(0, w.IntN(8)-3) * 150) }
+// randomWait returns a wait time in milliseconds, or often 0 for no limit.
+func (w *entryGenerator) randomWait() uint64 { return uint64(max(0, w.IntN(8)-3) * 150) }
 
-func (w *writer) acquire() machine.Op {
-	o := &machine.Acquire{Request: w.once(w.session()), Try: w.one(4), Wait: w.wait(), Delay: w.wait(), Labels: w.labels()}
+func (w *entryGenerator) acquireOp() machine.Op {
+	o := &machine.Acquire{Request: w.nextRequest(w.randomSession()), Try: w.oneIn(4), Wait: w.randomWait(), Delay: w.randomWait(), Labels: w.randomLabels()}
 	for _, n := range names {
-		if len(o.Items) > 0 && !w.one(4) {
+		if len(o.Items) > 0 && !w.oneIn(4) {
 			continue
 		}
 		it := locks.Item{Name: n}
@@ -282,53 +279,53 @@ func (w *writer) acquire() machine.Op {
 		case 1:
 			it.Mode, it.Capacity, it.Permits = locks.Permits, 3, uint32(1+w.IntN(2))
 		}
-		if it.Mode == locks.Permits && w.one(8) {
+		if it.Mode == locks.Permits && w.oneIn(8) {
 			it.Capacity = 4
 		}
-		if !w.one(4) {
+		if !w.oneIn(4) {
 			o.Items = append(o.Items, it)
 		}
 	}
 	if o.Items == nil {
 		o.Items = []locks.Item{{Name: names[w.IntN(len(names))]}}
 	}
-	o.Hold = w.hold()
+	o.Hold = w.randomHold()
 	return o
 }
 
-func (w *writer) campaign() machine.Op {
+func (w *entryGenerator) campaignOp() machine.Op {
 	o := &machine.Campaign{
-		Request: w.once(w.session()), Name: names[w.IntN(2)], Value: fmt.Append(nil, "value ", w.IntN(1000)),
-		Priority: int64(w.IntN(4)), Preempt: w.one(3), Tenure: w.wait(), Aging: 1000, Try: w.one(6), Wait: w.wait(), Labels: w.labels(),
+		Request: w.nextRequest(w.randomSession()), Name: names[w.IntN(2)], Value: fmt.Append(nil, "value ", w.IntN(1000)),
+		Priority: int64(w.IntN(4)), Preempt: w.oneIn(3), Tenure: w.randomWait(), Aging: 1000, Try: w.oneIn(6), Wait: w.randomWait(), Labels: w.randomLabels(),
 	}
-	if w.one(10) {
+	if w.oneIn(10) {
 		o.Aging = 2000
 	}
-	if o.Hold = w.hold(); w.level > 2 {
-		o.Delay = w.wait()
+	if o.Hold = w.randomHold(); w.level > 2 {
+		o.Delay = w.randomWait()
 	}
 	return o
 }
 
-// asLeader draws what a leader does, or an operator in its place.
-func (w *writer) asLeader() machine.Op {
-	q, name, token := w.held(true)
+// leaderOp returns an operation of a leader, or of an operator on behalf of the leader.
+func (w *entryGenerator) leaderOp() machine.Op {
+	q, name, token := w.randomGrant(true)
 	as := machine.Leadership{Request: q, Name: name, Token: token}
-	if w.one(6) {
+	if w.oneIn(6) {
 		as.Request = machine.Request{}
 	}
 	switch w.IntN(4) {
 	case 0:
 		return &machine.Proclaim{Leadership: as, Value: make([]byte, w.IntN(200))}
 	case 1:
-		if w.one(4) {
-			as.Request = machine.Request{Session: q.Session} // who acts for the leader
+		if w.oneIn(4) {
+			as.Request = machine.Request{Session: q.Session} // An operator acts on behalf of the leader.
 		}
-		return &machine.Resign{Leadership: as, Reason: "done", By: w.by()}
+		return &machine.Resign{Leadership: as, Reason: "done", By: w.operatorName()}
 	}
-	o := &machine.Transfer{Leadership: as, To: w.session(), Reason: "moved", By: w.by()}
-	for id := range w.last() { // to a candidate, if there is one
-		if l := w.machine.Candidacies(id + 1); len(l) > 0 && l[0].Names[0] == name && !l[0].Granted && !w.one(4) {
+	o := &machine.Transfer{Leadership: as, To: w.randomSession(), Reason: "moved", By: w.operatorName()}
+	for id := range w.lastSession() { // Transfer to a candidate, if there is a candidate.
+		if l := w.machine.Candidacies(id + 1); len(l) > 0 && l[0].Names[0] == name && !l[0].Granted && !w.oneIn(4) {
 			o.To = id + 1
 		}
 	}

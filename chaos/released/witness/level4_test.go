@@ -16,24 +16,24 @@ import (
 // This file draws what level 4 added. Below level 4 these commands are malformed, so they are rare there.
 
 // extendHeader sets the header fields of level 4, and sometimes corrects the wall time in either direction.
-func (w *writer) extendHeader(h *machine.Header) {
+func (w *entryGenerator) extendHeader(h *machine.Header) {
 	h.Digests, h.Losses = true, true
-	if h.Corrects = w.one(12); h.Corrects {
+	if h.Corrects = w.oneIn(12); h.Corrects {
 		w.millis = max(1, w.millis+w.Int64N(40_000)-20_000)
 		h.Millis = w.millis
 	}
 }
 
 // level4Op draws a command of level 4, or adds fields of level 4 to an older command.
-func (w *writer) level4Op() machine.Op {
+func (w *entryGenerator) level4Op() machine.Op {
 	switch w.IntN(16) {
 	case 0, 1, 2:
 		return w.directoryOp()
 	case 3:
-		q, name, token := w.held(false)
+		q, name, token := w.randomGrant(false)
 		return &machine.Proclaim{Leadership: machine.Leadership{Request: q, Name: name, Token: token}, Value: fmt.Append(nil, w.request), OfLock: true}
 	case 4:
-		o := w.acquire().(*machine.Acquire)
+		o := w.acquireOp().(*machine.Acquire)
 		o.Any = true
 		return o
 	case 5, 6:
@@ -48,16 +48,16 @@ func (w *writer) level4Op() machine.Op {
 		return &machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: w.level4Item()}}}
 	}
 	// The commands above leave fewer draws for a login, which succeeds only after its password was set.
-	if w.one(2) {
+	if w.oneIn(2) {
 		password := &rights.Password{Identity: "x", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}
 		return &machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: password}}}
 	}
-	return &machine.Login{Login: rights.Login{ID: w.credential(), Identity: "x", Salt: [16]byte{1}}}
+	return &machine.Login{Login: rights.Login{ID: w.randomCredential(), Identity: "x", Salt: [16]byte{1}}}
 }
 
 // acquireUnder draws a claim of a session that keeps a grant while it waits, which can close a cycle.
-func (w *writer) acquireUnder() machine.Op {
-	q, _, token := w.held(false)
+func (w *entryGenerator) acquireUnder() machine.Op {
+	q, _, token := w.randomGrant(false)
 	return &machine.Acquire{Request: q, Items: []locks.Item{{Name: names[w.IntN(len(names))]}}, Under: []locks.Token{token}}
 }
 
@@ -66,57 +66,57 @@ const cachedName = "cached"
 
 // cachedLockOp draws the next step in the life of a cached lock: a claim that asks to cache it, a claim of another
 // session, or a release with a token of the block.
-func (w *writer) cachedLockOp() machine.Op {
+func (w *entryGenerator) cachedLockOp() machine.Op {
 	if w.machine.Sessions().Get(w.cacher) == nil {
-		w.cacher = w.session()
+		w.cacher = w.randomSession()
 	}
 	items := []locks.Item{{Name: cachedName}}
 	for _, c := range w.machine.Claims(w.cacher) {
 		if !c.Granted || c.Names[0] != cachedName {
 			continue
 		}
-		if c.Kept && w.one(2) {
-			return &machine.Acquire{Request: w.once(w.session()), Items: items, Try: w.one(2), Wait: 150}
+		if c.Kept && w.oneIn(2) {
+			return &machine.Acquire{Request: w.nextRequest(w.randomSession()), Items: items, Try: w.oneIn(2), Wait: 150}
 		}
-		o := &machine.Release{Request: w.once(w.cacher), Name: cachedName, Token: c.Token}
+		o := &machine.Release{Request: w.nextRequest(w.cacher), Name: cachedName, Token: c.Token}
 		if c.Kept {
 			o.Token += locks.Token(w.IntN(4))
 		}
 		return o
 	}
-	return &machine.Acquire{Request: w.once(w.cacher), Items: items, Keep: true, Try: true}
+	return &machine.Acquire{Request: w.nextRequest(w.cacher), Items: items, Keep: true, Try: true}
 }
 
 // endedOp draws the report of a holder or leader that its work has ended, often after an operator broke its grant.
-func (w *writer) endedOp() machine.Op {
+func (w *entryGenerator) endedOp() machine.Op {
 	if b := w.broken; b != nil {
 		w.broken = nil
-		b.Request = w.once(b.Session)
+		b.Request = w.nextRequest(b.Session)
 		return b
 	}
-	election := w.one(3)
-	q, name, token := w.held(election)
+	election := w.oneIn(3)
+	q, name, token := w.randomGrant(election)
 	if election {
 		return &machine.Resign{Leadership: machine.Leadership{Request: q, Name: name, Token: token}, Ended: true}
 	}
 	release := &machine.Release{Request: q, Name: name, Token: token, Ended: true}
-	if w.one(2) {
+	if w.oneIn(2) {
 		return release
 	}
 	w.broken = release
 	return &machine.Break{Name: name, Token: token, Reason: "stuck"}
 }
 
-func (w *writer) level4Txn() machine.Op {
-	o := w.transaction().(*machine.Txn)
+func (w *entryGenerator) level4Txn() machine.Op {
+	o := w.randomTxnOp().(*machine.Txn)
 	switch w.IntN(4) {
 	case 0:
-		put := &store.PutOp{Key: "queue/", Counter: []string{"counter", "k"}[w.IntN(2)], Numbered: !w.one(3)}
+		put := &store.PutOp{Key: "queue/", Counter: []string{"counter", "k"}[w.IntN(2)], Numbered: !w.oneIn(3)}
 		o.Txn = store.Txn{Success: []store.Op{{Put: put}}}
 	case 1:
 		o.Txn.Large = true
 		for range store.MaxOps + 1 {
-			o.Txn.Compares = append(o.Txn.Compares, store.Compare{Key: w.key()})
+			o.Txn.Compares = append(o.Txn.Compares, store.Compare{Key: w.randomKey()})
 		}
 	case 2:
 		return o.WithoutRanges()
@@ -126,15 +126,15 @@ func (w *writer) level4Txn() machine.Op {
 	return o
 }
 
-func (w *writer) level4Item() rights.Item {
+func (w *entryGenerator) level4Item() rights.Item {
 	switch w.IntN(3) {
 	case 0:
 		until := w.machine.Now() + sessions.Time(1+w.IntN(900))*sessions.Millisecond
-		return &rights.Grant{To: w.identity(), Role: "client", Within: w.within(), Until: int64(until)}
+		return &rights.Grant{To: w.randomIdentity(), Role: "client", Within: w.randomNameRange(), Until: int64(until)}
 	case 1:
 		return &rights.Issuer{
 			Name: []string{"k8s", "sso"}[w.IntN(2)], URL: "https://issuer.example", Audience: []string{"conch", "app"}[w.IntN(2)], Claim: "sub",
-			Apart: !w.one(4), Login: w.one(2),
+			Apart: !w.oneIn(4), Login: w.oneIn(2),
 		}
 	}
 	q := &rights.Quota{Of: "y/"}
@@ -143,13 +143,13 @@ func (w *writer) level4Item() rights.Item {
 }
 
 // directoryOp draws a command of the cell directory, mostly for a cell and a replica that exist.
-func (w *writer) directoryOp() machine.Op {
+func (w *entryGenerator) directoryOp() machine.Op {
 	var nodes []machine.Node
 	for i := range 3 + w.IntN(3) {
 		nodes = append(nodes, machine.Node{ID: uint64(i+1) << 20, Name: fmt.Sprint("n", i+1), Voter: i < 3})
 	}
 	nodes[2].ID += uint64(w.IntN(2)) // the node was replaced
-	admin := machine.Key{ID: w.credential(), Hash: [32]byte{byte(w.IntN(2))}}
+	admin := machine.Key{ID: w.randomCredential(), Hash: [32]byte{byte(w.IntN(2))}}
 	row, stay := &machine.CellRow{Number: 2, Name: "a"}, uint16(1)
 	if cells := w.machine.Directory().Cells; len(cells) > 0 {
 		row = cells[w.IntN(len(cells))]
@@ -165,7 +165,7 @@ func (w *writer) directoryOp() machine.Op {
 	case 0:
 		return &machine.NoteNodes{Nodes: nodes, At: w.request}
 	case 1, 2, 3:
-		return &machine.NoteSeat{Number: row.Number, Stay: stay, Gone: w.one(2)}
+		return &machine.NoteSeat{Number: row.Number, Stay: stay, Gone: w.oneIn(2)}
 	case 4:
 		return &machine.Adopt{Number: w.machine.Adopted() + uint64(w.IntN(2)), Administrator: admin}
 	case 5, 6, 7, 8:
@@ -174,7 +174,7 @@ func (w *writer) directoryOp() machine.Op {
 	}
 	o.Change, o.Number, o.Name, o.Nonce = machine.CreateCell, 0, []string{"a", "b", "c"}[w.IntN(3)], uint64(w.IntN(20))
 	o.QuotaBytes = uint64(w.IntN(2)) * machine.MinQuota
-	if w.one(4) {
+	if w.oneIn(4) {
 		o.Backup, o.Above, o.Holder = 7, 1<<40, "n2"
 	}
 	return o

@@ -14,24 +14,24 @@ import (
 // This file draws what level 5 added. Below level 5 these commands are malformed, so they are rare there.
 
 // enableLevel5Rules sets the header flags of level 5.
-func (w *writer) enableLevel5Rules(h *machine.Header) {
+func (w *entryGenerator) enableLevel5Rules(h *machine.Header) {
 	h.LockRules, h.Summarize, h.RecordOperators = true, true, true
-	h.KeepZooKeeperAddresses = w.one(50)
+	h.KeepZooKeeperAddresses = w.oneIn(50)
 }
 
 // level5Op draws a command of level 5, or adds fields of level 5 to an older command.
-func (w *writer) level5Op() machine.Op {
+func (w *entryGenerator) level5Op() machine.Op {
 	switch w.IntN(16) {
 	case 0, 1:
-		return w.resize()
+		return w.resizeOp()
 	case 2, 3:
-		return &machine.RenewHandle{Handle: w.handle(), TTLMillis: uint64(1000 * w.IntN(4)), Detach: w.one(2)}
+		return &machine.RenewHandle{Handle: w.randomHandle(), TTLMillis: uint64(1000 * w.IntN(4)), Detach: w.oneIn(2)}
 	case 4:
-		return &machine.ReleaseHandle{Handle: w.handle()}
+		return &machine.ReleaseHandle{Handle: w.randomHandle()}
 	case 5, 6, 7:
 		return w.openWithClaim()
 	case 8:
-		o := w.acquire().(*machine.Acquire)
+		o := w.acquireOp().(*machine.Acquire)
 		o.Primary = uint8(len(o.Items) - 1)
 		return o
 	case 9:
@@ -40,52 +40,52 @@ func (w *writer) level5Op() machine.Op {
 		return w.level5Txn()
 	case 13:
 		return &machine.Configure{
-			SetsMaxCellQuota: w.one(2), MaxCellQuota: uint64(w.IntN(2)) * machine.MinQuota, ZooKeeperAddresses: machine.Switch(w.IntN(3)),
+			SetsMaxCellQuota: w.oneIn(2), MaxCellQuota: uint64(w.IntN(2)) * machine.MinQuota, ZooKeeperAddresses: machine.Switch(w.IntN(3)),
 		}
 	}
 	return w.level5DirectoryOp()
 }
 
-func (w *writer) resize() machine.Op {
-	o := &machine.Resize{Name: names[w.IntN(len(names))], Forget: w.one(3), Reason: "hardware", By: w.by()}
+func (w *entryGenerator) resizeOp() machine.Op {
+	o := &machine.Resize{Name: names[w.IntN(len(names))], Forget: w.oneIn(3), Reason: "hardware", By: w.operatorName()}
 	if !o.Forget {
 		o.Capacity = uint32(1 + w.IntN(5))
 	}
 	return o
 }
 
-// handle draws the handle of a grant. Some handles have the wrong nonce.
-func (w *writer) handle() machine.Handle {
-	q, name, token := w.held(false)
+// randomHandle returns the handle of a grant. Some handles have the wrong nonce.
+func (w *entryGenerator) randomHandle() machine.Handle {
+	q, name, token := w.randomGrant(false)
 	h := machine.Handle{Name: name, Token: token, Session: q.Session}
-	if s := w.machine.Sessions().Get(q.Session); s != nil && !w.one(10) {
+	if s := w.machine.Sessions().Get(q.Session); s != nil && !w.oneIn(10) {
 		h.Nonce = s.Nonce
 	}
 	return h
 }
 
 // openWithClaim draws the opening of a session with its first claim, by a client whose clock may be wrong.
-func (w *writer) openWithClaim() machine.Op {
-	o := w.open().(*machine.OpenSession)
+func (w *entryGenerator) openWithClaim() machine.Op {
+	o := w.openSessionOp().(*machine.OpenSession)
 	o.Lease, o.Wanted = false, 0
 	skew := []int64{0, 0, 0, 9500, -9500, 10_500}[w.IntN(6)]
 	o.CreatedMillis = uint64(max(1, w.millis+skew))
 	first := machine.Request{Sequence: 1}
-	if w.one(3) {
-		campaign := w.campaign().(*machine.Campaign)
+	if w.oneIn(3) {
+		campaign := w.campaignOp().(*machine.Campaign)
 		campaign.Request = first
 		o.FirstClaim = campaign
 		return o
 	}
-	acquire := w.acquire().(*machine.Acquire)
+	acquire := w.acquireOp().(*machine.Acquire)
 	acquire.Request = first
 	o.FirstClaim = acquire
 	return o
 }
 
 // inUse draws the report that the client with the cached lock is using it.
-func (w *writer) inUse() machine.Op {
-	id := locks.ClaimID{Session: w.session(), Sequence: 1}
+func (w *entryGenerator) inUse() machine.Op {
+	id := locks.ClaimID{Session: w.randomSession(), Sequence: 1}
 	for _, c := range w.machine.Claims(w.cacher) {
 		if c.Kept {
 			id = c.ID
@@ -94,23 +94,23 @@ func (w *writer) inUse() machine.Op {
 	return &machine.InUse{Claim: id}
 }
 
-func (w *writer) level5Txn() machine.Op {
-	o := w.transaction().(*machine.Txn)
+func (w *entryGenerator) level5Txn() machine.Op {
+	o := w.randomTxnOp().(*machine.Txn)
 	switch w.IntN(3) {
 	case 0:
-		o.Renewals = []machine.SessionRenewal{{Session: w.session(), TTLMillis: uint64(1000 * (1 + w.IntN(3))), Labels: w.labels()}}
+		o.Renewals = []machine.SessionRenewal{{Session: w.randomSession(), TTLMillis: uint64(1000 * (1 + w.IntN(3))), Labels: w.randomLabels()}}
 	case 1:
 		// The claim carries the label that an Unlock selects, so a later draw can end its grant.
-		if w.one(2) {
-			claim := w.acquire().(*machine.Acquire)
+		if w.oneIn(2) {
+			claim := w.acquireOp().(*machine.Acquire)
 			claim.Labels = unlockLabels
 			return claim
 		}
-		o.Unlocks = []machine.Unlock{{Name: "a", End: "c", Client: unlockLabels[0].Value, Break: w.one(2)}}
+		o.Unlocks = []machine.Unlock{{Name: "a", End: "c", Client: unlockLabels[0].Value, Break: w.oneIn(2)}}
 	default:
 		o.Txn = store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "once/job"}}}}
 		actions := []machine.Action{machine.ActionPause, machine.ActionResume, machine.ActionRemove}
-		o.JobAudit = machine.JobAudit{Action: actions[w.IntN(len(actions))], Reason: "migration", By: w.by()}
+		o.JobAudit = machine.JobAudit{Action: actions[w.IntN(len(actions))], Reason: "migration", By: w.operatorName()}
 	}
 	return o
 }
@@ -118,10 +118,10 @@ func (w *writer) level5Txn() machine.Op {
 var unlockLabels = sessions.Labels{{Key: "client", Value: "consul"}}
 
 // level5DirectoryOp adds the fields of level 5 to a command of the cell directory.
-func (w *writer) level5DirectoryOp() machine.Op {
+func (w *entryGenerator) level5DirectoryOp() machine.Op {
 	switch o := w.directoryOp().(type) {
 	case *machine.NoteSeat:
-		if w.one(2) {
+		if w.oneIn(2) {
 			return &machine.NoteAuthMode{Number: o.Number, Mode: rights.Mode(w.IntN(3))}
 		}
 		o.SoleVoter = true
@@ -176,13 +176,13 @@ func (s situations) noteLevel5(op machine.Op, reply machine.Reply) {
 // checkLevel5 requires what level 5 added.
 func (s situations) checkLevel5(t *testing.T) {
 	for _, op := range []machine.Op{&machine.InUse{}, &machine.NoteAuthMode{}, &machine.RenewHandle{}} {
-		s.must(t, fmt.Sprintf("%T true", op))
+		s.requireOccurred(t, fmt.Sprintf("%T true", op))
 	}
 	for _, what := range []string{
 		"nonce rejected", "first claim answered", "semaphore resized", "resize forgotten", "session detached", "handle released",
 		"ended handle released", "claim with a primary lock", "transaction with renewals", "transaction with unlocks", "job audited",
 		"maximum cell quota", "ZooKeeper addresses", "sole voter", "named nodes", "empty cell above a counter",
 	} {
-		s.must(t, what)
+		s.requireOccurred(t, what)
 	}
 }

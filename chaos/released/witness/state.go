@@ -2,27 +2,27 @@ package witness
 
 import "io"
 
-// state is a released state machine, as far as a witness uses it. The machines of two releases have types
-// of their own in common with nothing.
-type state interface {
+// releasedState is the part of a released state machine that a Witness uses. The interface hides the types, which differ in every
+// release.
+type releasedState interface {
 	Begin()
 	Apply(index, term uint64, data []byte) error
-	commit() (output any)
-	bytes() int64
-	hash() [32]byte
-	snapshot() Snapshot
+	commitOutput() (output any)
+	stateBytes() int64
+	stateHash() [32]byte
+	openSnapshot() Snapshot
 	Restore(r io.Reader, index, term uint64) error
 	close()
 }
 
 // stateWithCells is the state of a release that has a cell directory.
 type stateWithCells struct {
-	state
-	// firstStateHash returns the hash of the state with which the cell with a number begins.
+	releasedState
+	// firstStateHash returns the hash of the initial state of the cell with the given number.
 	firstStateHash func(number uint64) ([32]byte, error)
 }
 
-// Snapshot is a walk over a state; see [store.Snapshot].
+// Snapshot iterates over an encoded state. See [store.Snapshot].
 type Snapshot interface {
 	Next(buf []byte) (piece []byte, done bool)
 	Close()

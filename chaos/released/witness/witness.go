@@ -10,39 +10,38 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// Witness is the released state machines beside one of today.
-type Witness struct{ beside []past }
+// Witness runs the released state machines alongside the current state machine.
+type Witness struct{ machines []releasedMachine }
 
-// past is the state machine of a release.
-type past struct {
+// releasedMachine is the state machine of a release.
+type releasedMachine struct {
 	released.Release
-	state
+	releasedState
 }
 
-// New makes the witness of a new cell. In a build that has no released state machines, nothing is beside
-// today's.
+// New returns the witness for a new cell. In a build without the released state machines, the witness checks nothing.
 func New(l machine.Limits) *Witness {
 	w := &Witness{}
-	if Here {
+	if Available {
 		for _, r := range released.All {
-			w.beside = append(w.beside, past{r, machines[r.Commit](l)})
+			w.machines = append(w.machines, releasedMachine{r, machines[r.Commit](l)})
 		}
 	}
 	return w
 }
 
-// Releases returns how many releases know the level of the cell.
-func (w *Witness) Releases() int { return len(w.beside) }
+// Releases returns how many releases support the cell's feature level.
+func (w *Witness) Releases() int { return len(w.machines) }
 
-// Rise is to be called before today's machine applies an entry of a higher level. It compares the states
-// with those of the releases that do not know the level for the last time.
-func (w *Witness) Rise(to machine.Level, today *machine.Machine) (err error) {
-	w.beside = slices.DeleteFunc(w.beside, func(p past) bool {
+// RaiseLevel must be called before the current machine applies an entry of a higher feature level. It drops the releases that do not
+// support that level, after comparing their states one last time.
+func (w *Witness) RaiseLevel(to machine.Level, current *machine.Machine) (err error) {
+	w.machines = slices.DeleteFunc(w.machines, func(p releasedMachine) bool {
 		if machine.Level(p.Level) >= to {
 			return false
 		}
 		if err == nil {
-			err = p.compare(today)
+			err = p.compareHash(current)
 		}
 		p.close()
 		return true
@@ -50,60 +49,60 @@ func (w *Witness) Rise(to machine.Level, today *machine.Machine) (err error) {
 	return err
 }
 
-// Apply applies the entry that today's machine applied last, alone, and compares what came of it, and the
-// size of the state.
-func (w *Witness) Apply(data []byte, today *machine.Machine, gave machine.Output) error {
-	if len(w.beside) == 0 {
+// Apply applies the entry that the current machine has just applied in a batch of its own. It compares the outputs and the state
+// sizes.
+func (w *Witness) Apply(data []byte, current *machine.Machine, got machine.Output) error {
+	if len(w.machines) == 0 {
 		return nil
 	}
-	is := output{gave, sums(gave.Hashes)}
-	for _, p := range w.beside {
-		if err := p.apply(data, today, is); err != nil {
+	is := hashedOutput{got, computeHashes(got.Hashes)}
+	for _, p := range w.machines {
+		if err := p.applyAndCompare(data, current, is); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
 	}
 	return nil
 }
 
-func (p past) apply(data []byte, today *machine.Machine, gave output) error {
+func (p releasedMachine) applyAndCompare(data []byte, current *machine.Machine, got hashedOutput) error {
 	p.Begin()
-	index, term := today.Applied()
+	index, term := current.Applied()
 	err := p.Apply(index, term, data)
-	was := p.commit()
+	was := p.commitOutput()
 	if err != nil {
 		return fmt.Errorf("the release cannot apply it: %w", err)
 	}
-	if d := difference(was, gave); d != "" {
+	if d := firstDifference(was, got); d != "" {
 		return fmt.Errorf("the output differs at %s", d)
 	}
-	if was, is := p.bytes(), today.Store().Bytes(); was != is {
+	if was, is := p.stateBytes(), current.Store().Bytes(); was != is {
 		return fmt.Errorf("the state has %d bytes in the release, %d today", was, is)
 	}
 	return nil
 }
 
-// output is an Output whose hashes are computed.
-type output struct {
+// hashedOutput is a machine.Output whose state hashes have been computed.
+type hashedOutput struct {
 	machine.Output
-	Hashes []hash
+	Hashes []outputHash
 }
 
-// hash has the sum of a state under both names that releases have for it.
-type hash struct {
+// outputHash holds a state hash under both field names that releases use.
+type outputHash struct {
 	Index, Revision uint64
 	Sum, State      [sha256.Size]byte
 }
 
-func sums(pinned []machine.HashSnapshot) (list []hash) {
+func computeHashes(pinned []machine.HashSnapshot) (list []outputHash) {
 	for _, p := range pinned {
-		sum := sumOf(p.State)
-		list = append(list, hash{p.Index, p.Revision, sum, sum})
+		sum := hashSnapshot(p.State)
+		list = append(list, outputHash{p.Index, p.Revision, sum, sum})
 	}
 	return list
 }
 
-// sumOf is the hash of a state, which is closed.
-func sumOf(s Snapshot) (sum [sha256.Size]byte) {
+// hashSnapshot returns the hash of a snapshot, and closes the snapshot.
+func hashSnapshot(s Snapshot) (sum [sha256.Size]byte) {
 	defer s.Close()
 	h := sha256.New()
 	for done := false; !done; {
@@ -115,25 +114,25 @@ func sumOf(s Snapshot) (sum [sha256.Size]byte) {
 }
 
 // Compare compares the hashes of the states.
-func (w *Witness) Compare(today *machine.Machine) error {
-	for _, p := range w.beside {
-		if err := p.compare(today); err != nil {
+func (w *Witness) Compare(current *machine.Machine) error {
+	for _, p := range w.machines {
+		if err := p.compareHash(current); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (p past) compare(today *machine.Machine) error {
-	if was, is := p.hash(), today.Store().Hash(); was != is {
+func (p releasedMachine) compareHash(current *machine.Machine) error {
+	if was, is := p.stateHash(), current.Store().Hash(); was != is {
 		return fmt.Errorf("%s: the state has the hash %x in the release, %x today", p, was, is)
 	}
 	return nil
 }
 
-// Restore replaces the released states by what a snapshot of any of the programs holds.
+// Restore restores the released state machines from a snapshot, which any version may have written.
 func (w *Witness) Restore(snapshot []byte, index, term uint64) error {
-	for _, p := range w.beside {
+	for _, p := range w.machines {
 		if err := p.Restore(bytes.NewReader(snapshot), index, term); err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
@@ -143,8 +142,8 @@ func (w *Witness) Restore(snapshot []byte, index, term uint64) error {
 
 // Close frees the states.
 func (w *Witness) Close() {
-	for _, p := range w.beside {
+	for _, p := range w.machines {
 		p.close()
 	}
-	w.beside = nil
+	w.machines = nil
 }

@@ -15,13 +15,12 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// TestSameAsReleased: whatever the entries, the released state machines and today's
-// answer the same and have the same state, byte for byte, also after each went on
-// from another's snapshot. In a plain build it builds itself again with the released
-// ones.
+// TestSameAsReleased checks that the released state machines and the current state machine give the same replies and have the same
+// state, byte for byte, even after restoring each other's snapshots. In a plain build, the test rebuilds itself with the released
+// state machines.
 func TestSameAsReleased(t *testing.T) {
-	if !Here {
-		if said, err := rebuilt(t, released.NeedMachines(t)); err != nil {
+	if !Available {
+		if said, err := runRebuilt(t, released.NeedMachines(t)); err != nil {
 			t.Fatalf("%v\n%s", err, said)
 		}
 		return
@@ -31,11 +30,11 @@ func TestSameAsReleased(t *testing.T) {
 			t.Parallel()
 			met := situations{}
 			for seed := range uint64(40) {
-				if err := compare(seed, machine.Level(r.Level), 250, met); err != nil {
+				if err := compareRandomLog(seed, machine.Level(r.Level), 250, met); err != nil {
 					t.Fatalf("seed %d: %v", seed, err)
 				}
 			}
-			met.check(t)
+			met.checkLevel3(t)
 			if r.Level >= 4 {
 				met.checkLevel4(t)
 			}
@@ -46,9 +45,9 @@ func TestSameAsReleased(t *testing.T) {
 	}
 }
 
-// TestSeesDifference: one changed word or number in a release is found.
+// TestSeesDifference checks that a single changed word or number in a release is detected.
 func TestSeesDifference(t *testing.T) {
-	if Here {
+	if Available {
 		t.Skip("it builds this package itself")
 	}
 	tier.Require(t, tier.Full, "it builds the released state machines once for each change")
@@ -66,14 +65,14 @@ func TestSeesDifference(t *testing.T) {
 		if source.Added[file] = strings.Replace(text, x.was, x.is, 1); source.Added[file] == text {
 			t.Fatalf("%q is not in %s", x.was, file)
 		}
-		if said, err := rebuilt(t, source); err == nil || !strings.Contains(said, x.release+": ") {
+		if said, err := runRebuilt(t, source); err == nil || !strings.Contains(said, x.release+": ") {
 			t.Errorf("%s: it was not found that it has %q: %v\n%s", file, x.is, err, said)
 		}
 	}
 }
 
-// rebuilt runs TestSameAsReleased in a build that has the released state machines.
-func rebuilt(t *testing.T, source overlay.Source) (said string, err error) {
+// runRebuilt runs TestSameAsReleased in a build that has the released state machines.
+func runRebuilt(t *testing.T, source overlay.Source) (said string, err error) {
 	root, err := overlay.Root(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -90,55 +89,55 @@ func rebuilt(t *testing.T, source overlay.Source) (said string, err error) {
 	return string(out), err
 }
 
-// compare applies drawn entries on all sides until they differ.
-func compare(seed uint64, level machine.Level, entries int, met situations) error {
+// compareRandomLog applies random entries to all state machines, and returns the first difference.
+func compareRandomLog(seed uint64, level machine.Level, entries int, met situations) error {
 	met.beginRun()
-	w := newWriter(seed, level)
-	limits := w.limits()
-	today, old := machine.New(limits), New(limits)
-	defer func() { today.Close(); old.Close() }()
-	w.machine = today
+	w := newEntryGenerator(seed, level)
+	limits := w.randomLimits()
+	current, old := machine.New(limits), New(limits)
+	defer func() { current.Close(); old.Close() }()
+	w.machine = current
 	for i := range uint64(entries) {
-		data, ops := w.entry()
+		data, ops := w.nextEntry()
 		err := func() error {
-			if len(data) > 0 && machine.Level(data[0]) > today.Level() {
-				if err := old.Rise(machine.Level(data[0]), today); err != nil {
+			if len(data) > 0 && machine.Level(data[0]) > current.Level() {
+				if err := old.RaiseLevel(machine.Level(data[0]), current); err != nil {
 					return err
 				}
 			}
-			before := observe(today)
-			today.Begin()
-			if err := today.Apply(i+1, 1+i/50, data); errors.Is(err, record.ErrField) {
-				today.Commit()
+			before := observe(current)
+			current.Begin()
+			if err := current.Apply(i+1, 1+i/50, data); errors.Is(err, record.ErrField) {
+				current.Commit()
 				return bothStop(old, i+1, 1+i/50, data)
 			} else if err != nil {
 				return err
 			}
-			out := today.Commit()
-			met.note(ops, w.request, out)
-			if err := old.Apply(data, today, out); err != nil {
+			out := current.Commit()
+			met.noteOutput(ops, w.request, out)
+			if err := old.Apply(data, current, out); err != nil {
 				return err
 			}
-			met.noteState(before, today)
-			for _, row := range today.Directory().Cells {
+			met.noteState(before, current)
+			for _, row := range current.Directory().Cells {
 				if before.directory.Find(row.Number) == nil {
 					if err := compareFirstState(old, limits, row, met); err != nil {
 						return err
 					}
 				}
 			}
-			if w.one(20) {
-				if err := exchange(today, old); err != nil {
+			if w.oneIn(20) {
+				if err := exchangeSnapshots(current, old); err != nil {
 					return err
 				}
 			}
-			return old.Compare(today)
+			return old.Compare(current)
 		}()
 		if errors.Is(err, errStopped) {
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("entry %d: %w\nafter the operations %s", i+1, err, spelt(ops))
+			return fmt.Errorf("entry %d: %w\nafter the operations %s", i+1, err, formatOps(ops))
 		}
 	}
 	return nil
@@ -149,10 +148,10 @@ var errStopped = errors.New("all state machines have stopped")
 
 // bothStop checks that the releases also stop at an entry in which today's machine has found an unknown field.
 func bothStop(old *Witness, index, term uint64, data []byte) error {
-	for _, p := range old.beside {
+	for _, p := range old.machines {
 		p.Begin()
 		err := p.Apply(index, term, data)
-		p.commit()
+		p.commitOutput()
 		if err == nil {
 			return fmt.Errorf("%s: the release applies an entry at which today's machine stops", p)
 		}
@@ -162,39 +161,39 @@ func bothStop(old *Witness, index, term uint64, data []byte) error {
 
 // compareFirstState compares the state with which a new cell begins, which every node computes by itself.
 func compareFirstState(old *Witness, limits machine.Limits, row *machine.CellRow, met situations) error {
-	var today [32]byte
+	var current [32]byte
 	first, todayErr := machine.InitialState(limits, row)
 	if todayErr == nil {
-		today = first.Store().Hash()
+		current = first.Store().Hash()
 		first.Close()
 	}
-	for _, p := range old.beside {
-		hash, err := p.state.(stateWithCells).firstStateHash(row.Number)
-		if hash != today || (err == nil) != (todayErr == nil) {
-			return fmt.Errorf("%s: the first state of cell %q has the hash %x (%v) in the release, %x (%v) today", p, row.Name, hash, err, today, todayErr)
+	for _, p := range old.machines {
+		hash, err := p.releasedState.(stateWithCells).firstStateHash(row.Number)
+		if hash != current || (err == nil) != (todayErr == nil) {
+			return fmt.Errorf("%s: the first state of cell %q has the hash %x (%v) in the release, %x (%v) today", p, row.Name, hash, err, current, todayErr)
 		}
 		met.count("first state compared", err == nil)
 	}
 	return nil
 }
 
-// exchange has each side go on from the snapshot of another.
-func exchange(today *machine.Machine, old *Witness) error {
-	index, term := today.Applied()
-	is := whole(today.Snapshot())
-	for _, p := range old.beside {
-		was := whole(p.snapshot())
+// exchangeSnapshots compares the snapshots of all state machines, and restores each machine from another machine's snapshot.
+func exchangeSnapshots(current *machine.Machine, old *Witness) error {
+	index, term := current.Applied()
+	is := readSnapshot(current.Snapshot())
+	for _, p := range old.machines {
+		was := readSnapshot(p.openSnapshot())
 		if !bytes.Equal(is, was) {
 			return fmt.Errorf("%s: the snapshots differ: %d bytes, and in the release %d", p, len(is), len(was))
 		}
-		if err := today.Restore(bytes.NewReader(was), index, term); err != nil {
+		if err := current.Restore(bytes.NewReader(was), index, term); err != nil {
 			return fmt.Errorf("%s: the snapshot of the release cannot be read: %w", p, err)
 		}
 	}
 	return old.Restore(is, index, term)
 }
 
-func whole(s Snapshot) (all []byte) {
+func readSnapshot(s Snapshot) (all []byte) {
 	defer s.Close()
 	for {
 		piece, done := s.Next(nil)
@@ -204,7 +203,7 @@ func whole(s Snapshot) (all []byte) {
 	}
 }
 
-func spelt(ops []machine.Op) string {
+func formatOps(ops []machine.Op) string {
 	var b strings.Builder
 	for _, op := range ops {
 		fmt.Fprintf(&b, "\n  %.1000s", fmt.Sprintf("%T%+v", op, op))

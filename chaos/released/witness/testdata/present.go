@@ -10,16 +10,16 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// Here says whether this build has the released state machines.
-const Here = true
+// Available reports whether this build has the released state machines.
+const Available = true
 
-var machines = map[string]func(machine.Limits) state{
-	"690a838": func(l machine.Limits) state { return beside(first.New(like[first.Limits](l))) },
-	"c2e00c8": func(l machine.Limits) state { return beside(second.New(like[second.Limits](l))) },
-	"84e56e2": func(l machine.Limits) state {
-		limits := like[third.Limits](l)
+var machines = map[string]func(machine.Limits) releasedState{
+	"690a838": func(l machine.Limits) releasedState { return newAdapter(first.New(convertFields[first.Limits](l))) },
+	"c2e00c8": func(l machine.Limits) releasedState { return newAdapter(second.New(convertFields[second.Limits](l))) },
+	"84e56e2": func(l machine.Limits) releasedState {
+		limits := convertFields[third.Limits](l)
 		m := third.New(limits)
-		return stateWithCells{beside(m), func(number uint64) ([32]byte, error) {
+		return stateWithCells{newAdapter(m), func(number uint64) ([32]byte, error) {
 			cell, err := third.First(limits, m.Directory().Find(number))
 			if err != nil {
 				return [32]byte{}, err
@@ -28,10 +28,10 @@ var machines = map[string]func(machine.Limits) state{
 			return cell.Store().Hash(), nil
 		}}
 	},
-	"752f373": func(l machine.Limits) state {
-		limits := like[fourth.Limits](l)
+	"752f373": func(l machine.Limits) releasedState {
+		limits := convertFields[fourth.Limits](l)
 		m := fourth.New(limits)
-		return stateWithCells{beside(m), func(number uint64) ([32]byte, error) {
+		return stateWithCells{newAdapter(m), func(number uint64) ([32]byte, error) {
 			cell, err := fourth.InitialState(limits, m.Directory().Find(number))
 			if err != nil {
 				return [32]byte{}, err

@@ -33,7 +33,7 @@ func TestSameState(t *testing.T) {
 		"one is missing":                  {hashes("a", "a"), false},
 		"the cell says that they are not": {unequal, false},
 	} {
-		err := SameState(c.got, 3)
+		err := CheckSameState(c.got, 3)
 		if (err == nil) != c.sound || (err != nil && !strings.Contains(fmt.Sprint(err), "have not reported one hash")) {
 			t.Errorf("%s: %v", name, err)
 		}
