@@ -34,33 +34,33 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// house is a cell of one node in this process, with all the ways in that it has.
-type house struct {
+// multiAPINode is an in-process cluster of one node that serves the native, HTTP and etcd APIs.
+type multiAPINode struct {
 	*testing.T
 	endpoint string
 	root     *sdk.Client
 
 	mu     sync.Mutex
-	tokens map[string]string // access tokens, by identity
-	ids    map[string]string // of the tokens
+	tokens map[string]string // Access tokens, by identity.
+	ids    map[string]string // Token IDs, by identity.
 }
 
-// newHouse starts one. Rights are on, or in trial mode.
-func newHouse(t *testing.T, mode sdk.RightsMode, configure ...func(*coordinator.Config)) *house {
+// newMultiAPINode starts a node with access control in the given mode.
+func newMultiAPINode(t *testing.T, mode sdk.RightsMode, configure ...func(*coordinator.Config)) *multiAPINode {
 	t.Helper()
 	configs := inproc.Configs(t, 1, etcd.New, rest.New)
 	for _, f := range configure {
 		f(&configs[0])
 	}
 	s := inproc.Cluster(t, configs)[0]
-	h := &house{T: t, endpoint: s.ClientAddress(), tokens: map[string]string{}, ids: map[string]string{}}
-	h.change(h.dial(""), h.credential("root"), sdk.Give(sdk.RoleGrant{Identity: "root", Role: "admin"}), sdk.SetRightsMode(mode))
-	h.root = h.dial("root")
+	h := &multiAPINode{T: t, endpoint: s.ClientAddress(), tokens: map[string]string{}, ids: map[string]string{}}
+	h.changeRights(h.dialSDK(""), h.newCredential("root"), sdk.Give(sdk.RoleGrant{Identity: "root", Role: "admin"}), sdk.SetRightsMode(mode))
+	h.root = h.dialSDK("root")
 	return h
 }
 
-// credential makes the access token of an identity.
-func (h *house) credential(identity string) sdk.RightsChange {
+// newCredential generates an access token for an identity, and returns the change that registers the token.
+func (h *multiAPINode) newCredential(identity string) sdk.RightsChange {
 	secret, id, change := sdk.NewCredential(identity, 0)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -68,49 +68,49 @@ func (h *house) credential(identity string) sdk.RightsChange {
 	return change
 }
 
-func (h *house) token(identity string) string {
+func (h *multiAPINode) tokenOf(identity string) string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.tokens[identity]
 }
 
-func (h *house) change(c *sdk.Client, changes ...sdk.RightsChange) {
+func (h *multiAPINode) changeRights(c *sdk.Client, changes ...sdk.RightsChange) {
 	h.Helper()
-	if err := c.ChangeRights(within(h.T), changes...); err != nil {
+	if err := c.ChangeRights(timeoutContext(h.T), changes...); err != nil {
 		h.Fatal(err)
 	}
 }
 
-// admit makes an identity with a role for everything.
-func (h *house) admit(identity, role string) {
+// addIdentity creates an identity that has a role for all names.
+func (h *multiAPINode) addIdentity(identity, role string) {
 	h.Helper()
-	h.change(h.root, h.credential(identity), sdk.Give(sdk.RoleGrant{Identity: identity, Role: role}))
+	h.changeRights(h.root, h.newCredential(identity), sdk.Give(sdk.RoleGrant{Identity: identity, Role: role}))
 }
 
-// dial returns a client for an identity; empty: without a credential.
-func (h *house) dial(identity string) *sdk.Client {
+// dialSDK returns a Go client for an identity. An empty identity connects without a credential.
+func (h *multiAPINode) dialSDK(identity string) *sdk.Client {
 	h.Helper()
-	c := must[*sdk.Client](h.T)(sdk.Dial(within(h.T), h.config(identity)))
+	c := must[*sdk.Client](h.T)(sdk.Dial(timeoutContext(h.T), h.sdkConfig(identity)))
 	h.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
-func (h *house) config(identity string) sdk.Config {
+func (h *multiAPINode) sdkConfig(identity string) sdk.Config {
 	cfg := sdk.Config{Endpoints: []string{h.endpoint}}
 	if identity != "" {
-		cfg.GetCredential = func() (string, error) { return h.token(identity), nil }
+		cfg.GetCredential = func() (string, error) { return h.tokenOf(identity), nil }
 	}
 	return cfg
 }
 
-// ask sends a request over HTTP and returns the body of the answer, which ends with ctx.
-func (h *house) ask(ctx context.Context, identity, method, path, body string, headers ...string) (io.ReadCloser, error) {
+// sendHTTP sends an HTTP request, and returns the response body, which stays readable until ctx ends.
+func (h *multiAPINode) sendHTTP(ctx context.Context, identity, method, path, body string, headers ...string) (io.ReadCloser, error) {
 	q, err := http.NewRequestWithContext(ctx, method, "http://"+h.endpoint+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
 	if identity != "" {
-		q.Header.Set("Authorization", "Bearer "+h.token(identity))
+		q.Header.Set("Authorization", "Bearer "+h.tokenOf(identity))
 	}
 	for i := 0; i < len(headers); i += 2 {
 		q.Header.Set(headers[i], headers[i+1])
@@ -127,13 +127,13 @@ func (h *house) ask(ctx context.Context, identity, method, path, body string, he
 	return r.Body, nil
 }
 
-// call makes a call as JSON.
-func (h *house) call(ctx context.Context, identity, method string, fields map[string]any) (answer map[string]any, err error) {
+// callJSON calls a method of the JSON API.
+func (h *multiAPINode) callJSON(ctx context.Context, identity, method string, fields map[string]any) (answer map[string]any, err error) {
 	body, err := json.Marshal(fields)
 	if err != nil {
 		return nil, err
 	}
-	r, err := h.ask(ctx, identity, "POST", "/text/conch.v1.Conch/"+method, string(body))
+	r, err := h.sendHTTP(ctx, identity, "POST", "/text/conch.v1.Conch/"+method, string(body))
 	if err != nil {
 		return nil, err
 	}
@@ -141,55 +141,55 @@ func (h *house) call(ctx context.Context, identity, method string, fields map[st
 	return answer, json.NewDecoder(r).Decode(&answer)
 }
 
-// open opens a session as JSON.
-func (h *house) open(ctx context.Context, identity string) (id string, err error) {
+// openJSONSession opens a session through the JSON API.
+func (h *multiAPINode) openJSONSession(ctx context.Context, identity string) (id string, err error) {
 	nonce := make([]byte, 16)
 	_, _ = rand.Read(nonce)
-	r, err := h.call(ctx, identity, "OpenSession", map[string]any{"nonceBase64": base64.StdEncoding.EncodeToString(nonce), "ttlMs": 20_000})
+	r, err := h.callJSON(ctx, identity, "OpenSession", map[string]any{"nonceBase64": base64.StdEncoding.EncodeToString(nonce), "ttlMs": 20_000})
 	if err != nil {
 		return "", err
 	}
 	return r["session"].(string), nil
 }
 
-// etcd returns a client of etcd for an identity.
-func (h *house) etcd(identity string) *clientv3.Client {
+// dialEtcd returns an etcd client for an identity.
+func (h *multiAPINode) dialEtcd(identity string) *clientv3.Client {
 	h.Helper()
 	c := must[*clientv3.Client](h.T)(clientv3.New(clientv3.Config{
-		Endpoints: []string{h.endpoint}, DialTimeout: patience, Username: identity, Password: h.token(identity), Logger: zap.NewNop(),
+		Endpoints: []string{h.endpoint}, DialTimeout: waitTimeout, Username: identity, Password: h.tokenOf(identity), Logger: zap.NewNop(),
 	}))
 	h.Cleanup(func() { _ = c.Close() })
 	return c
 }
 
-// shows returns a context whose calls over gRPC show the access token of an identity.
-func (h *house) shows(ctx context.Context, identity string) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, h.token(identity))
+// withToken returns a context whose gRPC calls carry the access token of an identity.
+func (h *multiAPINode) withToken(ctx context.Context, identity string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, h.tokenOf(identity))
 }
 
-// use is something that a client does until it is told that it is over.
-type use struct {
-	way   string
-	begun chan struct{} // closed when the cell has what it does
-	over  chan struct{} // closed when it is over
-	err   error         // why; set before over is closed
+// activity is a long-running client operation, such as holding a lock, that continues until the server ends it.
+type activity struct {
+	name  string
+	begun chan struct{} // Closed when the cluster has accepted the operation.
+	over  chan struct{} // Closed when the operation has ended.
+	err   error         // The reason for the end. Set before over is closed.
 }
 
-// wait waits until the use has begun.
-func (u *use) wait(h *house) {
+// awaitStart waits until the activity has begun.
+func (u *activity) awaitStart(h *multiAPINode) {
 	h.Helper()
 	select {
 	case <-u.begun:
 	case <-u.over:
-		h.Fatalf("%s: %v", u.way, u.err)
-	case <-time.After(patience):
-		h.Fatalf("%s: it does not begin", u.way)
+		h.Fatalf("%s: %v", u.name, u.err)
+	case <-time.After(waitTimeout):
+		h.Fatalf("%s: it does not begin", u.name)
 	}
 }
 
-// run begins a use. f returns when it is over; the use has begun once f calls begun.
-func (h *house) run(way string, f func(ctx context.Context, begun func()) error) *use {
-	u := &use{way: way, begun: make(chan struct{}), over: make(chan struct{})}
+// startActivity runs f in the background. The activity begins when f calls begun, and ends when f returns.
+func (h *multiAPINode) startActivity(way string, f func(ctx context.Context, begun func()) error) *activity {
+	u := &activity{name: way, begun: make(chan struct{}), over: make(chan struct{})}
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		defer close(u.over)
@@ -199,16 +199,16 @@ func (h *house) run(way string, f func(ctx context.Context, begun func()) error)
 	return u
 }
 
-// queued waits until another than its holder waits for a lock of the identity root.
-func (h *house) queued(ctx context.Context, name string) error {
+// awaitWaiter waits until a lock has a waiter.
+func (h *multiAPINode) awaitWaiter(ctx context.Context, name string) error {
 	return poll.Until(ctx, "a waiter for "+name, func() bool {
 		l, err := h.root.ShowLock(ctx, name)
 		return err == nil && l.WaiterCount > 0
 	})
 }
 
-// follow reads events from a response until it ends.
-func follow(r io.ReadCloser, err error, begun func()) error {
+// readEvents reads events from a response until the response ends.
+func readEvents(r io.ReadCloser, err error, begun func()) error {
 	if err != nil {
 		return err
 	}
@@ -223,12 +223,13 @@ func follow(r io.ReadCloser, err error, begun func()) error {
 	return errors.Join(errors.New("the response is over: "+last), lines.Err())
 }
 
-// keptAlive keeps a session alive as JSON, with a connection for each call, until that is refused. A call whose connection
-// breaks is repeated, as every client does: a full node may close a new connection before it has read the request.
-func (h *house) keptAlive(ctx context.Context, identity, session string, begun func()) error {
+// keepAliveJSON keeps a session alive through the JSON API, with a new connection for each call, until a call is rejected. Like a real
+// client, it retries a call whose connection breaks, because a node at its connection limit may close a new connection before reading
+// the request.
+func (h *multiAPINode) keepAliveJSON(ctx context.Context, identity, session string, begun func()) error {
 	heard := time.Now()
 	for n := 1; ; n++ {
-		r, err := h.call(ctx, identity, "KeepAlive", map[string]any{"sessions": []any{map[string]any{"session": session, "number": n}}})
+		r, err := h.callJSON(ctx, identity, "KeepAlive", map[string]any{"sessions": []any{map[string]any{"session": session, "number": n}}})
 		broken := errors.Is(err, io.EOF) || errors.As(err, new(*net.OpError))
 		switch {
 		case err != nil && (!broken || time.Since(heard) > 10*time.Second):
@@ -247,11 +248,11 @@ func (h *house) keptAlive(ctx context.Context, identity, session string, begun f
 	}
 }
 
-// holders are the ways to hold a lock of a name; what they return is over when the lock is lost.
-var holders = map[string]func(h *house, identity, name string) *use{
-	"the client for Go": func(h *house, identity, name string) *use {
-		return h.run("the client for Go", func(ctx context.Context, begun func()) error {
-			c, err := sdk.Dial(ctx, h.config(identity))
+// holders has one way to hold a lock for each API. The returned activity ends when the lock is lost.
+var holders = map[string]func(h *multiAPINode, identity, name string) *activity{
+	"the client for Go": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("the client for Go", func(ctx context.Context, begun func()) error {
+			c, err := sdk.Dial(ctx, h.sdkConfig(identity))
 			if err != nil {
 				return err
 			}
@@ -273,27 +274,27 @@ var holders = map[string]func(h *house, identity, name string) *use{
 			}
 		})
 	},
-	"the route for locks": func(h *house, identity, name string) *use {
-		return h.run("the route for locks", func(ctx context.Context, begun func()) error {
-			r, err := h.ask(ctx, identity, "POST", "/locks/"+url.PathEscape(name), "")
-			return follow(r, err, begun)
+	"the route for locks": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("the route for locks", func(ctx context.Context, begun func()) error {
+			r, err := h.sendHTTP(ctx, identity, "POST", "/locks/"+url.PathEscape(name), "")
+			return readEvents(r, err, begun)
 		})
 	},
-	"JSON": func(h *house, identity, name string) *use {
-		return h.run("JSON", func(ctx context.Context, begun func()) error {
-			session, err := h.open(ctx, identity)
+	"JSON": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("JSON", func(ctx context.Context, begun func()) error {
+			session, err := h.openJSONSession(ctx, identity)
 			if err == nil {
-				_, err = h.call(ctx, identity, "Acquire", map[string]any{"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}}})
+				_, err = h.callJSON(ctx, identity, "Acquire", map[string]any{"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}}})
 			}
 			if err != nil {
 				return err
 			}
-			return h.keptAlive(ctx, identity, session, begun)
+			return h.keepAliveJSON(ctx, identity, session, begun)
 		})
 	},
-	"etcd's library": func(h *house, identity, name string) *use {
-		c := h.etcd(identity)
-		return h.run("etcd's library", func(ctx context.Context, begun func()) error {
+	"etcd's library": func(h *multiAPINode, identity, name string) *activity {
+		c := h.dialEtcd(identity)
+		return h.startActivity("etcd's library", func(ctx context.Context, begun func()) error {
 			s, err := concurrency.NewSession(c, concurrency.WithTTL(20), concurrency.WithContext(ctx))
 			if err != nil {
 				return err
@@ -308,37 +309,37 @@ var holders = map[string]func(h *house, identity, name string) *use{
 	},
 }
 
-// waiters are the ways to wait for something that concerns a lock of a name, which another holds.
-var waiters = map[string]func(h *house, identity, name string) *use{
-	"an acquire as JSON": func(h *house, identity, name string) *use {
-		return h.run("an acquire as JSON", func(ctx context.Context, begun func()) error {
-			session, err := h.open(ctx, identity)
+// waiters has the ways to wait for, or watch, a lock that another client holds.
+var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
+	"an acquire as JSON": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("an acquire as JSON", func(ctx context.Context, begun func()) error {
+			session, err := h.openJSONSession(ctx, identity)
 			if err != nil {
 				return err
 			}
 			go func() {
-				if h.queued(ctx, name) == nil {
+				if h.awaitWaiter(ctx, name) == nil {
 					begun()
 				}
 			}()
-			r, err := h.call(ctx, identity, "Acquire", map[string]any{"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}}})
+			r, err := h.callJSON(ctx, identity, "Acquire", map[string]any{"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}}})
 			return errors.Join(err, fmt.Errorf("the answer is %v", r))
 		})
 	},
-	"the route for locks": func(h *house, identity, name string) *use {
-		return h.run("the route for locks", func(ctx context.Context, begun func()) error {
-			r, err := h.ask(ctx, identity, "POST", "/locks/"+url.PathEscape(name), "")
-			return follow(r, err, begun)
+	"the route for locks": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("the route for locks", func(ctx context.Context, begun func()) error {
+			r, err := h.sendHTTP(ctx, identity, "POST", "/locks/"+url.PathEscape(name), "")
+			return readEvents(r, err, begun)
 		})
 	},
-	"a poll for changes": func(h *house, identity, name string) *use {
-		return h.run("a poll for changes", func(ctx context.Context, begun func()) error {
+	"a poll for changes": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("a poll for changes", func(ctx context.Context, begun func()) error {
 			l, err := h.root.ShowLock(ctx, name)
 			if err != nil {
 				return err
 			}
-			time.AfterFunc(100*time.Millisecond, begun) // it says nothing until it is over
-			r, err := h.ask(ctx, identity, "GET", fmt.Sprintf("/locks/%s?after=%d", url.PathEscape(name), l.Revision), "")
+			time.AfterFunc(100*time.Millisecond, begun) // The server sends nothing until the poll ends.
+			r, err := h.sendHTTP(ctx, identity, "GET", fmt.Sprintf("/locks/%s?after=%d", url.PathEscape(name), l.Revision), "")
 			if err == nil {
 				b, _ := io.ReadAll(r)
 				err = fmt.Errorf("the answer is %s", b)
@@ -346,26 +347,26 @@ var waiters = map[string]func(h *house, identity, name string) *use{
 			return err
 		})
 	},
-	"a stream of changes": func(h *house, identity, name string) *use {
-		return h.run("a stream of changes", func(ctx context.Context, begun func()) error {
-			r, err := h.ask(ctx, identity, "GET", "/locks/"+url.PathEscape(name), "", "Accept", "text/event-stream")
-			return follow(r, err, begun)
+	"a stream of changes": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("a stream of changes", func(ctx context.Context, begun func()) error {
+			r, err := h.sendHTTP(ctx, identity, "GET", "/locks/"+url.PathEscape(name), "", "Accept", "text/event-stream")
+			return readEvents(r, err, begun)
 		})
 	},
-	"the page": func(h *house, identity, name string) *use {
-		return h.run("the page", func(ctx context.Context, begun func()) error {
-			r, err := h.ask(ctx, identity, "POST", "/page/stream", `{"view": "locks"}`)
-			return follow(r, err, begun)
+	"the page": func(h *multiAPINode, identity, name string) *activity {
+		return h.startActivity("the page", func(ctx context.Context, begun func()) error {
+			r, err := h.sendHTTP(ctx, identity, "POST", "/page/stream", `{"view": "locks"}`)
+			return readEvents(r, err, begun)
 		})
 	},
-	"etcd's service for locks": func(h *house, identity, name string) *use {
-		name = "etcd/" + name // etcd's locks are keys
-		root := h.etcd("root")
-		if err := concurrency.NewMutex(session(h.T, root), name).Lock(within(h.T)); err != nil {
+	"etcd's service for locks": func(h *multiAPINode, identity, name string) *activity {
+		name = "etcd/" + name // The locks of etcd are keys.
+		root := h.dialEtcd("root")
+		if err := concurrency.NewMutex(newEtcdSession(h.T, root), name).Lock(timeoutContext(h.T)); err != nil {
 			h.Fatal(err)
 		}
-		c := h.etcd(identity)
-		return h.run("etcd's service for locks", func(ctx context.Context, begun func()) error {
+		c := h.dialEtcd(identity)
+		return h.startActivity("etcd's service for locks", func(ctx context.Context, begun func()) error {
 			lease, err := c.Grant(ctx, 60)
 			if err != nil {
 				return err
@@ -378,25 +379,25 @@ var waiters = map[string]func(h *house, identity, name string) *use{
 					begun()
 				}
 			}()
-			r, err := v3lockpb.NewLockClient(c.ActiveConnection()).Lock(h.shows(ctx, identity), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease.ID)})
+			r, err := v3lockpb.NewLockClient(c.ActiveConnection()).Lock(h.withToken(ctx, identity), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease.ID)})
 			return errors.Join(err, fmt.Errorf("the answer is %v", r))
 		})
 	},
-	"etcd's service for elections": func(h *house, identity, name string) *use {
-		c := h.etcd(identity)
-		return h.run("etcd's service for elections", func(ctx context.Context, begun func()) error {
-			s, err := v3electionpb.NewElectionClient(c.ActiveConnection()).Observe(h.shows(ctx, identity), &v3electionpb.LeaderRequest{Name: []byte("leads-" + name)})
+	"etcd's service for elections": func(h *multiAPINode, identity, name string) *activity {
+		c := h.dialEtcd(identity)
+		return h.startActivity("etcd's service for elections", func(ctx context.Context, begun func()) error {
+			s, err := v3electionpb.NewElectionClient(c.ActiveConnection()).Observe(h.withToken(ctx, identity), &v3electionpb.LeaderRequest{Name: []byte("leads-" + name)})
 			if err != nil {
 				return err
 			}
-			time.AfterFunc(100*time.Millisecond, begun) // it says nothing while there is no leader
+			time.AfterFunc(100*time.Millisecond, begun) // The server sends nothing while there is no leader.
 			_, err = s.Recv()
 			return err
 		})
 	},
-	"a watch of etcd": func(h *house, identity, name string) *use {
-		c := h.etcd(identity)
-		return h.run("a watch of etcd", func(ctx context.Context, begun func()) error {
+	"a watch of etcd": func(h *multiAPINode, identity, name string) *activity {
+		c := h.dialEtcd(identity)
+		return h.startActivity("a watch of etcd", func(ctx context.Context, begun func()) error {
 			for r := range c.Watch(ctx, name, clientv3.WithCreatedNotify()) {
 				if r.Err() != nil {
 					return r.Err()

@@ -16,26 +16,26 @@ import (
 // TestRights: a client of etcd logs in with an access token as its password, and is judged as
 // others are.
 func TestRights(t *testing.T) {
-	endpoint := own(t, 1).Endpoints()[0]
-	if r := must[*clientv3.AuthStatusResponse](t)(dial(t, endpoint).AuthStatus(within(t))); r.Enabled {
+	endpoint := startOwnCluster(t, 1).Endpoints()[0]
+	if r := must[*clientv3.AuthStatusResponse](t)(dialEtcd(t, endpoint).AuthStatus(timeoutContext(t))); r.Enabled {
 		t.Error("rights are on at first")
 	}
 	file := filepath.Join(t.TempDir(), "admin.token")
-	if out, err := exec.CommandContext(within(t), must[string](t)(binary()), "auth", "enable", "--now", "--out", file, "--endpoints", endpoint).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "auth", "enable", "--now", "--out", file, "--endpoints", endpoint).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	token := strings.TrimSpace(string(must[[]byte](t)(os.ReadFile(file))))
 	login := func(password string) (*clientv3.Client, error) {
-		return clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: patience, Username: "admin", Password: password, Logger: zap.NewNop()})
+		return clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: waitTimeout, Username: "admin", Password: password, Logger: zap.NewNop()})
 	}
-	stranger := dial(t, endpoint)
-	if _, err := stranger.Put(within(t), "k", "v"); !errors.Is(err, rpctypes.ErrUserEmpty) {
+	stranger := dialEtcd(t, endpoint)
+	if _, err := stranger.Put(timeoutContext(t), "k", "v"); !errors.Is(err, rpctypes.ErrUserEmpty) {
 		t.Errorf("a stranger writes: %v", err)
 	}
-	if r := <-stranger.Watch(within(t), "k"); r.Err() == nil || !strings.Contains(r.Err().Error(), "user name is empty") {
+	if r := <-stranger.Watch(timeoutContext(t), "k"); r.Err() == nil || !strings.Contains(r.Err().Error(), "user name is empty") {
 		t.Errorf("a stranger watches: %v", r.Err())
 	}
-	if r := must[*clientv3.AuthStatusResponse](t)(stranger.AuthStatus(within(t))); !r.Enabled {
+	if r := must[*clientv3.AuthStatusResponse](t)(stranger.AuthStatus(timeoutContext(t))); !r.Enabled {
 		t.Error("rights are off")
 	}
 	if _, err := login("secret"); !errors.Is(err, rpctypes.ErrAuthFailed) {
@@ -43,8 +43,8 @@ func TestRights(t *testing.T) {
 	}
 	admin := must[*clientv3.Client](t)(login(token))
 	defer func() { _ = admin.Close() }()
-	must[*clientv3.PutResponse](t)(admin.Put(within(t), "k", "v"))
-	if e := events(t, admin.Watch(within(t), "k", clientv3.WithRev(2)), 1)[0]; string(e.Kv.Value) != "v" {
+	must[*clientv3.PutResponse](t)(admin.Put(timeoutContext(t), "k", "v"))
+	if e := nextEvents(t, admin.Watch(timeoutContext(t), "k", clientv3.WithRev(2)), 1)[0]; string(e.Kv.Value) != "v" {
 		t.Errorf("event: %v", e)
 	}
 }

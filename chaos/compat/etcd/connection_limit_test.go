@@ -14,12 +14,12 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// connect opens a connection that sends some bytes and is left open.
-func (h *house) connect(first string) net.Conn {
+// openIdleConn opens a connection, sends some bytes, and leaves the connection open.
+func (h *multiAPINode) openIdleConn(first string) net.Conn {
 	h.Helper()
 	c := must[net.Conn](h.T)(net.Dial("tcp", h.endpoint))
 	h.Cleanup(func() { _ = c.Close() })
-	_, _ = io.WriteString(c, first) // the node may have closed it
+	_, _ = io.WriteString(c, first) // The node may have closed the connection.
 	return c
 }
 
@@ -27,20 +27,20 @@ func (h *house) connect(first string) net.Conn {
 // they came in. Then one client takes all places with what it needs them for, and others still get in.
 func TestCrowdedPort(t *testing.T) {
 	const most = 96
-	h := newHouse(t, sdk.RightsOn, func(cfg *coordinator.Config) { cfg.MaxConnections = most })
-	h.admit("team-b/job", "admin")
-	h.admit("team-a/leak", "client")
-	held := must[*sdk.Session](t)(h.root.NewSession(within(t)))
-	must[*sdk.Lock](t)(held.Lock(within(t), "taken"))
-	var all []*use
+	h := newMultiAPINode(t, sdk.RightsOn, func(cfg *coordinator.Config) { cfg.MaxConnections = most })
+	h.addIdentity("team-b/job", "admin")
+	h.addIdentity("team-a/leak", "client")
+	held := must[*sdk.Session](t)(h.root.NewSession(timeoutContext(t)))
+	must[*sdk.Lock](t)(held.Lock(timeoutContext(t), "taken"))
+	var all []*activity
 	for name, hold := range holders {
 		u := hold(h, "team-b/job", "job/"+strings.ReplaceAll(name, " ", "-"))
-		u.wait(h)
+		u.awaitStart(h)
 		all = append(all, u)
 	}
 	for _, wait := range waiters {
 		u := wait(h, "team-b/job", "taken")
-		u.wait(h)
+		u.awaitStart(h)
 		all = append(all, u)
 	}
 	well := func(after string) {
@@ -48,7 +48,7 @@ func TestCrowdedPort(t *testing.T) {
 		for _, u := range all {
 			select {
 			case <-u.over:
-				t.Errorf("%s: %s is over: %v", after, u.way, u.err)
+				t.Errorf("%s: %s is over: %v", after, u.name, u.err)
 			default:
 			}
 		}
@@ -62,7 +62,7 @@ func TestCrowdedPort(t *testing.T) {
 		"probes": "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n", "refused requests": "GET /locks HTTP/1.1\r\nHost: x\r\n\r\n",
 	} {
 		for range 2 * most {
-			h.connect(first)
+			h.openIdleConn(first)
 		}
 		well(what)
 	}
@@ -70,7 +70,7 @@ func TestCrowdedPort(t *testing.T) {
 	// Now one client fills the node with locks that it holds.
 	full := false
 	for i := 0; i < 2*most && !full; i++ {
-		c := h.connect(fmt.Sprintf("POST /locks/leak-%d HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nAuthorization: Bearer %s\r\n\r\n", i, h.token("team-a/leak")))
+		c := h.openIdleConn(fmt.Sprintf("POST /locks/leak-%d HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nAuthorization: Bearer %s\r\n\r\n", i, h.tokenOf("team-a/leak")))
 		r, err := http.ReadResponse(bufio.NewReader(c), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -85,14 +85,14 @@ func TestCrowdedPort(t *testing.T) {
 	if !full {
 		t.Error("the node never gets full")
 	}
-	refused := h.config("team-a/leak")
+	refused := h.sdkConfig("team-a/leak")
 	refused.DialTimeout = time.Second
-	if c, err := sdk.Dial(within(t), refused); err == nil || !strings.Contains(err.Error(), "too many connections") || strings.Contains(err.Error(), "TLS") {
+	if c, err := sdk.Dial(timeoutContext(t), refused); err == nil || !strings.Contains(err.Error(), "too many connections") || strings.Contains(err.Error(), "TLS") {
 		t.Errorf("a client without a place: %v, %v", c, err)
 	}
 	well("locks of another client")
-	must[sdk.Status](t)(h.dial("root").Status(within(t)))
-	s := must[*sdk.Session](t)(h.dial("team-b/job").NewSession(within(t)))
-	must[*sdk.Lock](t)(s.Lock(within(t), "job/new"))
+	must[sdk.Status](t)(h.dialSDK("root").Status(timeoutContext(t)))
+	s := must[*sdk.Session](t)(h.dialSDK("team-b/job").NewSession(timeoutContext(t)))
+	must[*sdk.Lock](t)(s.Lock(timeoutContext(t), "job/new"))
 	well("new clients")
 }

@@ -13,14 +13,14 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// tap is a connection that keeps what is received.
-type tap struct {
+// recordingConn is a connection that records the bytes that it receives.
+type recordingConn struct {
 	net.Conn
 	mu       sync.Mutex
 	received bytes.Buffer
 }
 
-func (t *tap) Read(p []byte) (int, error) {
+func (t *recordingConn) Read(p []byte) (int, error) {
 	n, err := t.Conn.Read(p)
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -28,14 +28,14 @@ func (t *tap) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// frames counts what was received by its type.
-func (t *tap) frames() map[http2.FrameType]int {
+// countFrames counts the received HTTP/2 frames by type.
+func (t *recordingConn) countFrames() map[http2.FrameType]int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	found := map[http2.FrameType]int{}
 	for read := http2.NewFramer(nil, &t.received); ; {
 		f, err := read.ReadFrame()
-		if err != nil { // the end
+		if err != nil { // All frames have been read.
 			return found
 		}
 		if p, ok := f.(*http2.PingFrame); !ok || !p.IsAck() {
@@ -47,8 +47,8 @@ func (t *tap) frames() map[http2.FrameType]int {
 // TestFrames: a node answers calls, and sends nothing beside that: measuring how fast each
 // connection is would take a ping, and its answer, for each call.
 func TestFrames(t *testing.T) {
-	_, endpoint := client(t)
-	var tapped tap
+	_, endpoint := sharedClient(t)
+	var tapped recordingConn
 	conn := must[*grpc.ClientConn](t)(grpc.NewClient("passthrough:///"+endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, address string) (_ net.Conn, err error) {
 			tapped.Conn, err = new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -57,9 +57,9 @@ func TestFrames(t *testing.T) {
 	defer conn.Close()
 	const calls = 20
 	for range calls {
-		must[*etcdserverpb.RangeResponse](t)(etcdserverpb.NewKVClient(conn).Range(within(t), &etcdserverpb.RangeRequest{Key: []byte("frames")}))
+		must[*etcdserverpb.RangeResponse](t)(etcdserverpb.NewKVClient(conn).Range(timeoutContext(t), &etcdserverpb.RangeRequest{Key: []byte("frames")}))
 	}
-	got := tapped.frames()
+	got := tapped.countFrames()
 	if got[http2.FrameData] != calls || got[http2.FrameHeaders] != 2*calls || got[http2.FramePing] != 0 || got[http2.FrameWindowUpdate] > 1 {
 		t.Errorf("%v after %d calls", got, calls)
 	}

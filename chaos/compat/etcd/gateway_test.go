@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// post sends JSON as clients in other languages do, and returns the answer.
-func post(t *testing.T, endpoint, path, body string) (code int, answer map[string]any) {
+// postJSON sends a JSON request, as clients in other languages do, and returns the response.
+func postJSON(t *testing.T, endpoint, path, body string) (code int, answer map[string]any) {
 	t.Helper()
 	r, err := http.Post("http://"+endpoint+path, "application/json", strings.NewReader(body))
 	if err != nil {
@@ -31,20 +31,20 @@ func post(t *testing.T, endpoint, path, body string) (code int, answer map[strin
 func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
 func TestGateway(t *testing.T) {
-	_, endpoint := client(t)
+	_, endpoint := sharedClient(t)
 	key, value := b64("gateway/a"), b64("v")
 	// 1. Numbers are strings, bytes are base64, and names are those of the contract.
-	code, granted := post(t, endpoint, "/v3/lease/grant", `{"TTL": 60}`)
+	code, granted := postJSON(t, endpoint, "/v3/lease/grant", `{"TTL": 60}`)
 	id, _ := granted["ID"].(string)
 	if code != 200 || id == "" || granted["TTL"] != "60" {
 		t.Fatalf("grant: %d, %v", code, granted)
 	}
-	code, put := post(t, endpoint, "/v3/kv/put", `{"key": "`+key+`", "value": "`+value+`", "lease": "`+id+`", "unknown": 1}`)
+	code, put := postJSON(t, endpoint, "/v3/kv/put", `{"key": "`+key+`", "value": "`+value+`", "lease": "`+id+`", "unknown": 1}`)
 	header, _ := put["header"].(map[string]any)
 	if revision, _ := header["revision"].(string); code != 200 || revision == "" || header["cluster_id"] == "" || header["raft_term"] == "" {
 		t.Errorf("put: %d, %v", code, put)
 	}
-	_, found := post(t, endpoint, "/v3/kv/range", `{"key": "`+key+`"}`)
+	_, found := postJSON(t, endpoint, "/v3/kv/range", `{"key": "`+key+`"}`)
 	kvs, _ := found["kvs"].([]any)
 	if len(kvs) != 1 || found["count"] != "1" || found["more"] != nil {
 		t.Fatalf("range: %v", found)
@@ -53,29 +53,29 @@ func TestGateway(t *testing.T) {
 		t.Errorf("record: %v", kv)
 	}
 	// 2. A transaction with names of enumerations.
-	_, txn := post(t, endpoint, "/v3/kv/txn", `{
+	_, txn := postJSON(t, endpoint, "/v3/kv/txn", `{
 		"compare": [{"target": "CREATE", "result": "GREATER", "key": "`+key+`", "create_revision": "0"}],
 		"success": [{"request_delete_range": {"key": "`+key+`"}}]}`)
 	if txn["succeeded"] != true {
 		t.Errorf("txn: %v", txn)
 	}
-	if _, older := post(t, endpoint, "/v3beta/kv/range", `{"key": "`+key+`"}`); older["header"] == nil {
+	if _, older := postJSON(t, endpoint, "/v3beta/kv/range", `{"key": "`+key+`"}`); older["header"] == nil {
 		t.Errorf("range by an older path: %v", older)
 	}
 	// 3. An older path, and an error with all the fields that clients look for.
-	post(t, endpoint, "/v3/kv/lease/revoke", `{"ID": "`+id+`"}`)
-	code, refused := post(t, endpoint, "/v3/lease/revoke", `{"ID": "`+id+`"}`)
+	postJSON(t, endpoint, "/v3/kv/lease/revoke", `{"ID": "`+id+`"}`)
+	code, refused := postJSON(t, endpoint, "/v3/lease/revoke", `{"ID": "`+id+`"}`)
 	if text := "etcdserver: requested lease not found"; code != 404 || refused["error"] != text || refused["message"] != text || refused["code"] != 5.0 {
 		t.Errorf("refusal: %d, %v", code, refused)
 	}
-	if code, _ := post(t, endpoint, "/v3/kv/range", `{"key": 1}`); code != 400 {
+	if code, _ := postJSON(t, endpoint, "/v3/kv/range", `{"key": 1}`); code != 400 {
 		t.Errorf("a key that is a number: %d", code)
 	}
 }
 
 // TestGatewayWatch: the body of the request ends at once, and the watch goes on.
 func TestGatewayWatch(t *testing.T) {
-	_, endpoint := client(t)
+	_, endpoint := sharedClient(t)
 	r, err := http.Post("http://"+endpoint+"/v3/watch", "application/json", strings.NewReader(`{"create_request": {"key": "`+b64("gateway/w")+`"}}`))
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestGatewayWatch(t *testing.T) {
 		t.Error("the first line does not say that the watch was created")
 	}
 	for _, value := range []string{b64("1"), b64("2")} {
-		post(t, endpoint, "/v3/kv/put", `{"key": "`+b64("gateway/w")+`", "value": "`+value+`"}`)
+		postJSON(t, endpoint, "/v3/kv/put", `{"key": "`+b64("gateway/w")+`", "value": "`+value+`"}`)
 		if got := line().Result.Events; len(got) != 1 || got[0].Kv.Value != value {
 			t.Errorf("events: %+v, want %s", got, value)
 		}

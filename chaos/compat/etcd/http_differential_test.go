@@ -20,24 +20,24 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// exchange is a request over HTTP that an etcd and a node of Conch get alike.
-type exchange struct {
-	what, method, path, body string // POST if there is no method
+// httpCase is an HTTP request that is sent to both etcd and Conch.
+type httpCase struct {
+	what, method, path, body string // An empty method means POST.
 	header                   map[string]string
-	token                    map[string]string // by the address of the server
-	lines                    int               // of a stream that does not end; 0: the answer ends
-	differs                  string            // why the texts of the answers are not the same
+	token                    map[string]string // The access token, by server address.
+	lines                    int               // The number of lines to read from an endless stream, or 0 for a normal response.
+	differs                  string            // The reason why the responses are expected to differ. Usually empty.
 }
 
-// ownValues are the values that every cluster has of its own.
-var ownValues = map[string]bool{"cluster_id": true, "member_id": true, "raft_term": true}
+// clusterSpecificFields are the JSON fields whose values differ between any two clusters.
+var clusterSpecificFields = map[string]bool{"cluster_id": true, "member_id": true, "raft_term": true}
 
 // TestExchanges sends the same requests to an etcd and to a node. The node answers with the same status, and with every
 // field that etcd has. Errors also have what older versions of etcd call them.
 func TestExchanges(t *testing.T) {
 	key, value := b64("k"), b64("v")
-	theirs, ours := realEtcd(t), own(t, 1).Endpoints()[0]
-	for _, x := range []exchange{
+	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
+	for _, x := range []httpCase{
 		{what: "health", method: "GET", path: "/health"},
 		{what: "health without a leader", method: "GET", path: "/health?serializable=true"},
 		{what: "health by another method", path: "/health"},
@@ -121,14 +121,14 @@ func TestExchanges(t *testing.T) {
 		{what: "a user without a body", path: "/v3/auth/user/add"},
 		{what: "a keep-alive without a body", path: "/v3/lease/keepalive"},
 	} {
-		t.Run(x.what, func(t *testing.T) { x.compare(t, theirs, ours) })
+		t.Run(x.what, func(t *testing.T) { x.compareResponses(t, theirs, ours) })
 	}
 }
 
 // TestExchangesWithRights is the same with users.
 func TestExchangesWithRights(t *testing.T) {
 	key := b64("k")
-	theirs, ours := realEtcd(t), own(t, 1).Endpoints()[0]
+	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
 	all := map[string]string{theirs: "", ours: ""} // the token of a user who may read one key
 	for endpoint := range all {
 		for _, q := range [][2]string{
@@ -136,14 +136,14 @@ func TestExchangesWithRights(t *testing.T) {
 			{"user/add", `{"name":"ann","password":"secret"}`}, {"role/add", `{"name":"r"}`},
 			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + key + `"}}`}, {"user/grant", `{"user":"ann","role":"r"}`}, {"enable", `{}`},
 		} {
-			if code, answer := post(t, endpoint, "/v3/auth/"+q[0], q[1]); code != http.StatusOK {
+			if code, answer := postJSON(t, endpoint, "/v3/auth/"+q[0], q[1]); code != http.StatusOK {
 				t.Fatalf("%s: %s: %v", endpoint, q, answer)
 			}
 		}
-		_, granted := post(t, endpoint, "/v3/auth/authenticate", `{"name":"ann","password":"secret"}`)
+		_, granted := postJSON(t, endpoint, "/v3/auth/authenticate", `{"name":"ann","password":"secret"}`)
 		all[endpoint], _ = granted["token"].(string)
 	}
-	for _, x := range []exchange{
+	for _, x := range []httpCase{
 		{what: "a wrong password", path: "/v3/auth/authenticate", body: `{"name":"root","password":"x"}`},
 		{what: "an unknown user", path: "/v3/auth/authenticate", body: `{"name":"x","password":"x"}`},
 		{what: "no token", path: "/v3/kv/range", body: `{"key":"` + key + `"}`},
@@ -159,7 +159,7 @@ func TestExchangesWithRights(t *testing.T) {
 		{what: "users", path: "/v3/auth/user/list", token: all},
 		{what: "itself", path: "/v3/auth/user/get", body: `{"name":"ann"}`, token: all},
 	} {
-		t.Run(x.what, func(t *testing.T) { x.compare(t, theirs, ours) })
+		t.Run(x.what, func(t *testing.T) { x.compareResponses(t, theirs, ours) })
 	}
 }
 
@@ -169,47 +169,47 @@ func TestHealthService(t *testing.T) {
 		conn := must[*grpc.ClientConn](t)(grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials())))
 		defer func() { _ = conn.Close() }()
 		c := healthpb.NewHealthClient(conn)
-		list, err := c.List(within(t), &healthpb.HealthListRequest{})
+		list, err := c.List(timeoutContext(t), &healthpb.HealthListRequest{})
 		told = append(told, fmt.Sprint(len(list.GetStatuses()), list.GetStatuses()[""].GetStatus(), err))
 		for _, service := range []string{"", "etcdserverpb.KV"} {
-			one, err := c.Check(within(t), &healthpb.HealthCheckRequest{Service: service})
+			one, err := c.Check(timeoutContext(t), &healthpb.HealthCheckRequest{Service: service})
 			told = append(told, fmt.Sprint(one.GetStatus(), err))
-			s := must[grpc.ServerStreamingClient[healthpb.HealthCheckResponse]](t)(c.Watch(within(t), &healthpb.HealthCheckRequest{Service: service}))
+			s := must[grpc.ServerStreamingClient[healthpb.HealthCheckResponse]](t)(c.Watch(timeoutContext(t), &healthpb.HealthCheckRequest{Service: service}))
 			one, err = s.Recv()
 			told = append(told, fmt.Sprint(one.GetStatus(), err))
 		}
 		return told
 	}
-	_, ours := client(t)
-	if want, got := ask(realEtcd(t)), ask(ours); !slices.Equal(want, got) {
+	_, ours := sharedClient(t)
+	if want, got := ask(startRealEtcd(t)), ask(ours); !slices.Equal(want, got) {
 		t.Errorf("%q, etcd says %q", got, want)
 	}
 }
 
-// compare sends the request to both.
-func (x exchange) compare(t *testing.T, theirs, ours string) {
+// compareResponses sends the request to etcd and Conch, and compares the responses.
+func (x httpCase) compareResponses(t *testing.T, theirs, ours string) {
 	t.Helper()
-	status, want := x.send(t, theirs)
-	got, found := x.send(t, ours)
+	status, want := x.sendTo(t, theirs)
+	got, found := x.sendTo(t, ours)
 	if got != status {
 		t.Errorf("status %d, etcd has %d\nConch: %s\netcd:  %s", got, status, found, want)
 		return
 	}
-	if wrong := differences(want, found); len(wrong) > 0 && x.differs == "" {
+	if wrong := diffResponses(want, found); len(wrong) > 0 && x.differs == "" {
 		t.Errorf("%s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), found, want)
 	} else if len(wrong) == 0 && x.differs != "" {
 		t.Errorf("both say %s: the difference is no more: %s", found, x.differs)
 	}
 }
 
-// send returns the status and the text of an answer.
-func (x exchange) send(t *testing.T, endpoint string) (status int, text string) {
+// sendTo sends the request to a server, and returns the status and body of the response.
+func (x httpCase) sendTo(t *testing.T, endpoint string) (status int, text string) {
 	t.Helper()
 	method := x.method
 	if method == "" {
 		method = http.MethodPost
 	}
-	q := must[*http.Request](t)(http.NewRequestWithContext(within(t), method, "http://"+endpoint+x.path, strings.NewReader(x.body)))
+	q := must[*http.Request](t)(http.NewRequestWithContext(timeoutContext(t), method, "http://"+endpoint+x.path, strings.NewReader(x.body)))
 	for name, value := range x.header {
 		q.Header.Set(name, value)
 	}
@@ -233,9 +233,9 @@ func (x exchange) send(t *testing.T, endpoint string) (status int, text string) 
 	return r.StatusCode, out.String()
 }
 
-// differences lists what an answer lacks of that of etcd, and what it has besides.
-func differences(want, got string) []string {
-	theirs, ours := values(want), values(got)
+// diffResponses lists the differences between etcd's response and Conch's response.
+func diffResponses(want, got string) []string {
+	theirs, ours := decodeJSONValues(want), decodeJSONValues(got)
 	if len(theirs) != len(ours) {
 		return []string{fmt.Sprintf("%d messages instead of %d", len(ours), len(theirs))}
 	}
@@ -246,8 +246,8 @@ func differences(want, got string) []string {
 	return list
 }
 
-// values returns the JSON values of a text, or the text if it is none.
-func values(text string) (list []any) {
+// decodeJSONValues returns the JSON values in a text, or the text itself if it is not JSON.
+func decodeJSONValues(text string) (list []any) {
 	d := json.NewDecoder(strings.NewReader(text))
 	for {
 		var v any
@@ -262,8 +262,8 @@ func values(text string) (list []any) {
 	}
 }
 
-// olderFields are those that errors also have, for clients of older versions of etcd.
-var olderFields = map[string]bool{
+// legacyErrorFields are the additional fields that Conch's errors have for clients of older etcd versions.
+var legacyErrorFields = map[string]bool{
 	".error": true, ".message": true, ".code": true, ".error.grpc_code": true, ".error.http_code": true, ".error.http_status": true,
 }
 
@@ -280,12 +280,12 @@ func compareValues(path string, want, got any) (list []string) {
 		switch found, ok := ours[name]; {
 		case !ok:
 			list = append(list, path+"."+name+" is missing")
-		case !ownValues[name]:
+		case !clusterSpecificFields[name]:
 			list = append(list, compareValues(path+"."+name, value, found)...)
 		}
 	}
 	for name, value := range ours {
-		if _, ok := theirs[name]; !ok && (ours["error"] == nil && ours["grpc_code"] == nil || !olderFields[path+"."+name]) {
+		if _, ok := theirs[name]; !ok && (ours["error"] == nil && ours["grpc_code"] == nil || !legacyErrorFields[path+"."+name]) {
 			list = append(list, fmt.Sprintf("%s.%s is %v, and etcd has none", path, name, value))
 		}
 	}
@@ -297,19 +297,19 @@ func compareValues(path string, want, got any) (list []string) {
 func TestClusterID(t *testing.T) {
 	id := func(c *cluster.Cluster) any {
 		t.Helper()
-		_, answer := post(t, c.Endpoints()[0], "/v3/kv/range", `{"key":"aw=="}`)
+		_, answer := postJSON(t, c.Endpoints()[0], "/v3/kv/range", `{"key":"aw=="}`)
 		header, _ := answer["header"].(map[string]any)
 		return header["cluster_id"]
 	}
-	first := own(t, 1)
+	first := startOwnCluster(t, 1)
 	before := id(first)
-	if err := errors.Join(first.KillAll(), first.Start(within(t))); err != nil {
+	if err := errors.Join(first.KillAll(), first.Start(timeoutContext(t))); err != nil {
 		t.Fatal(err)
 	}
 	if after := id(first); after != before {
 		t.Errorf("the id was %v before a restart, and is %v", before, after)
 	}
-	if err := errors.Join(first.KillAll(), os.RemoveAll(first.Nodes()[0].Data), first.Start(within(t))); err != nil {
+	if err := errors.Join(first.KillAll(), os.RemoveAll(first.Nodes()[0].Data), first.Start(timeoutContext(t))); err != nil {
 		t.Fatal(err)
 	}
 	if anew := id(first); anew == nil || anew == before {

@@ -20,27 +20,27 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// realEtcd starts a server of etcd in this process, and returns its address.
-func realEtcd(t *testing.T) string {
+// startRealEtcd starts an etcd server in this process, and returns its address.
+func startRealEtcd(t *testing.T) string {
 	t.Helper()
 	cfg := etcdConfig(t)
 	runEtcd(t, cfg)
 	return cfg.ListenClientUrls[0].Host
 }
 
-// etcdConfig is that of a server of etcd on ports of its own.
+// etcdConfig returns the configuration of an etcd server on free ports.
 func etcdConfig(t *testing.T) *embed.Config {
 	t.Helper()
 	cfg := embed.NewConfig()
 	cfg.Dir, cfg.UnsafeNoFsync = t.TempDir(), true
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-	ports := must[[]int](t)(cluster.FreePorts(2)) // its gateway calls the address that it is given
+	ports := must[[]int](t)(cluster.FreePorts(2)) // The gateway of etcd dials the configured address, so port 0 would not work.
 	at := func(port int) []url.URL { return []url.URL{{Scheme: "http", Host: fmt.Sprintf("127.0.0.1:%d", port)}} }
 	cfg.ListenClientUrls, cfg.ListenPeerUrls = at(ports[0]), at(ports[1])
 	return cfg
 }
 
-// runEtcd runs a server until the end of the test, or until it is stopped.
+// runEtcd runs a server until the test ends or stop is called.
 func runEtcd(t *testing.T, cfg *embed.Config) (stop func()) {
 	t.Helper()
 	server := must[*embed.Etcd](t)(embed.StartEtcd(cfg))
@@ -52,30 +52,30 @@ func runEtcd(t *testing.T, cfg *embed.Config) (stop func()) {
 
 // TestImport moves from an etcd to Conch while the etcd is written to.
 func TestImport(t *testing.T) {
-	address := realEtcd(t)
-	from := dial(t, address)
-	to, endpoint := client(t)
-	put(t, from, "moved/", 2500, 100)
-	l := must[*clientv3.LeaseGrantResponse](t)(from.Grant(within(t), 600))
-	must[*clientv3.PutResponse](t)(from.Put(within(t), "moved/leased", "v", clientv3.WithLease(l.ID)))
-	must[*clientv3.PutResponse](t)(from.Put(within(t), "other", "v"))
+	address := startRealEtcd(t)
+	from := dialEtcd(t, address)
+	to, endpoint := sharedClient(t)
+	putKeys(t, from, "moved/", 2500, 100)
+	l := must[*clientv3.LeaseGrantResponse](t)(from.Grant(timeoutContext(t), 600))
+	must[*clientv3.PutResponse](t)(from.Put(timeoutContext(t), "moved/leased", "v", clientv3.WithLease(l.ID)))
+	must[*clientv3.PutResponse](t)(from.Put(timeoutContext(t), "other", "v"))
 
 	program := must[string](t)(binary())
 	var out, said bytes.Buffer
-	c := exec.CommandContext(within(t), program, "import", "etcd", "--from", address, "--prefix", "moved/", "--follow", "--endpoints", endpoint, "-o", "json")
+	c := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--prefix", "moved/", "--follow", "--endpoints", endpoint, "-o", "json")
 	c.Stdout, c.Stderr = &out, &said
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
 	poll.Eventually(t, "the first copy", func() bool {
-		r, err := to.Get(within(t), "moved/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		r, err := to.Get(timeoutContext(t), "moved/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		return err == nil && r.Count == 2500
 	})
 	for i := range 200 { // the same key several times, and deletions
-		must[*clientv3.PutResponse](t)(from.Put(within(t), fmt.Sprintf("moved/new/%d", i%20), fmt.Sprint(i)))
+		must[*clientv3.PutResponse](t)(from.Put(timeoutContext(t), fmt.Sprintf("moved/new/%d", i%20), fmt.Sprint(i)))
 	}
-	must[*clientv3.DeleteResponse](t)(from.Delete(within(t), "moved/000", clientv3.WithPrefix()))
-	last := must[*clientv3.PutResponse](t)(from.Put(within(t), "moved/last", "v")).Header.Revision
+	must[*clientv3.DeleteResponse](t)(from.Delete(timeoutContext(t), "moved/000", clientv3.WithPrefix()))
+	last := must[*clientv3.PutResponse](t)(from.Put(timeoutContext(t), "moved/last", "v")).Header.Revision
 	if err := c.Process.Signal(os.Interrupt); err != nil { // at once: what was written before still comes
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestImport(t *testing.T) {
 		t.Errorf("%v: %s, the last revision is %d", err, out.String(), last)
 	}
 	all := func(c *clientv3.Client) (list []string) {
-		for _, kv := range must[*clientv3.GetResponse](t)(c.Get(within(t), "", clientv3.WithPrefix())).Kvs {
+		for _, kv := range must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "", clientv3.WithPrefix())).Kvs {
 			if key := string(kv.Key); strings.HasPrefix(key, "moved/") && key != "moved/leased" || key == "other" {
 				list = append(list, key+"="+string(kv.Value))
 			}
@@ -102,39 +102,39 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// importer is a run of conch import etcd.
-type importer struct {
+// importProcess is a running conch import etcd command.
+type importProcess struct {
 	*exec.Cmd
-	out, said output
+	stdout, stderr syncBuffer
 }
 
-// output can be read while it is written.
-type output struct {
+// syncBuffer is a buffer that can be read while another goroutine writes.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
 // Write implements io.Writer.
-func (o *output) Write(p []byte) (int, error) {
+func (o *syncBuffer) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.Write(p)
 }
 
 // String implements [fmt.Stringer].
-func (o *output) String() string {
+func (o *syncBuffer) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.text.String()
 }
 
-// startImport copies the keys of an etcd to the shared cell.
-func startImport(t *testing.T, from string, args ...string) *importer {
+// startImport starts a command that copies the keys of an etcd server to the shared cluster.
+func startImport(t *testing.T, from string, args ...string) *importProcess {
 	t.Helper()
-	_, endpoint := client(t)
-	i := &importer{}
-	i.Cmd = exec.CommandContext(within(t), must[string](t)(binary()), append([]string{"import", "etcd", "--from", from, "--endpoints", endpoint}, args...)...)
-	i.Stdout, i.Stderr = &i.out, &i.said
+	_, endpoint := sharedClient(t)
+	i := &importProcess{}
+	i.Cmd = exec.CommandContext(timeoutContext(t), must[string](t)(binary()), append([]string{"import", "etcd", "--from", from, "--endpoints", endpoint}, args...)...)
+	i.Stdout, i.Stderr = &i.stdout, &i.stderr
 	if err := i.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -142,23 +142,23 @@ func startImport(t *testing.T, from string, args ...string) *importer {
 	return i
 }
 
-// says waits for a message.
-func (i *importer) says(t *testing.T, text string) {
+// awaitMessage waits until the command has printed a text to stderr.
+func (i *importProcess) awaitMessage(t *testing.T, text string) {
 	t.Helper()
-	poll.Eventually(t, text, func() bool { return strings.Contains(i.said.String(), text) })
+	poll.Eventually(t, text, func() bool { return strings.Contains(i.stderr.String(), text) })
 }
 
-// ends waits for the end, with a status and a message.
-func (i *importer) ends(t *testing.T, status int, text string) {
+// expectExit waits for the command to exit, and checks its exit code and output.
+func (i *importProcess) expectExit(t *testing.T, status int, text string) {
 	t.Helper()
-	_ = i.Wait() // the status says it
-	if all := i.out.String() + i.said.String(); i.ProcessState.ExitCode() != status || !strings.Contains(all, text) {
+	_ = i.Wait() // The exit code is checked below.
+	if all := i.stdout.String() + i.stderr.String(); i.ProcessState.ExitCode() != status || !strings.Contains(all, text) {
 		t.Errorf("status %d, want %d and %q: %s", i.ProcessState.ExitCode(), status, text, all)
 	}
 }
 
-// interrupt asks for the end, as Ctrl-C does.
-func (i *importer) interrupt(t *testing.T) {
+// interrupt sends SIGINT to the command, as Ctrl-C does.
+func (i *importProcess) interrupt(t *testing.T) {
 	t.Helper()
 	if err := i.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
@@ -167,21 +167,21 @@ func (i *importer) interrupt(t *testing.T) {
 
 // TestImportAgain: what was deleted in the etcd between two runs is deleted, and nothing else.
 func TestImportAgain(t *testing.T) {
-	address := realEtcd(t)
-	from := dial(t, address)
-	to, _ := client(t)
+	address := startRealEtcd(t)
+	from := dialEtcd(t, address)
+	to, _ := sharedClient(t)
 	set := func(c *clientv3.Client, key, value string, opts ...clientv3.OpOption) int64 {
 		t.Helper()
-		return must[*clientv3.PutResponse](t)(c.Put(within(t), "again/"+key, value, opts...)).Header.Revision
+		return must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "again/"+key, value, opts...)).Header.Revision
 	}
 	remove := func(key string) {
 		t.Helper()
-		must[*clientv3.DeleteResponse](t)(from.Delete(within(t), "again/"+key))
+		must[*clientv3.DeleteResponse](t)(from.Delete(timeoutContext(t), "again/"+key))
 	}
 	have := func(want string) {
 		t.Helper()
 		var list []string
-		for _, kv := range must[*clientv3.GetResponse](t)(to.Get(within(t), "again/", clientv3.WithPrefix())).Kvs {
+		for _, kv := range must[*clientv3.GetResponse](t)(to.Get(timeoutContext(t), "again/", clientv3.WithPrefix())).Kvs {
 			list = append(list, strings.TrimPrefix(string(kv.Key), "again/"))
 		}
 		if got := strings.Join(list, " "); got != want {
@@ -190,7 +190,7 @@ func TestImportAgain(t *testing.T) {
 	}
 	run := func(text string, args ...string) {
 		t.Helper()
-		startImport(t, address, append(args, "--prefix", "again/")...).ends(t, 0, text)
+		startImport(t, address, append(args, "--prefix", "again/")...).expectExit(t, 0, text)
 	}
 	for _, key := range []string{"a", "changed", "deleted", "leased", "rewritten", "twice", "z-last"} {
 		set(from, key, "old")
@@ -200,14 +200,14 @@ func TestImportAgain(t *testing.T) {
 	set(from, "rewritten", "new")
 	set(to, "changed", "here")
 	set(to, "ours", "v")
-	owned := must[*clientv3.LeaseGrantResponse](t)(to.Grant(within(t), 600)).ID
+	owned := must[*clientv3.LeaseGrantResponse](t)(to.Grant(timeoutContext(t), 600)).ID
 	set(to, "owned", "v", clientv3.WithLease(owned))
 	for _, key := range []string{"changed", "deleted", "rewritten", "twice", "z-last"} {
 		remove(key)
 	}
 	set(from, "twice", "new")
 	remove("twice")
-	set(from, "leased", "v", clientv3.WithLease(must[*clientv3.LeaseGrantResponse](t)(from.Grant(within(t), 600)).ID))
+	set(from, "leased", "v", clientv3.WithLease(must[*clientv3.LeaseGrantResponse](t)(from.Grant(timeoutContext(t), 600)).ID))
 	run("deleted 5", "--dry-run")
 	have("a changed deleted leased ours owned rewritten twice z-last")
 	run("kept 2 keys that are not in etcd, such as again/changed")
@@ -216,7 +216,7 @@ func TestImportAgain(t *testing.T) {
 	set(from, "compacted", "v")
 	run("2 keys of")
 	remove("compacted")
-	must[*clientv3.CompactResponse](t)(from.Compact(within(t), set(from, "a", "new")))
+	must[*clientv3.CompactResponse](t)(from.Compact(timeoutContext(t), set(from, "a", "new")))
 	run("compacted its history")
 	have("a changed compacted ours owned")
 	run("deleted 3", "--delete")
@@ -225,28 +225,28 @@ func TestImportAgain(t *testing.T) {
 
 // TestImportLongKeys: the longest key that fits is copied. A longer one is named for as long as the etcd has it.
 func TestImportLongKeys(t *testing.T) {
-	address := realEtcd(t)
-	from := dial(t, address)
-	to, _ := client(t)
+	address := startRealEtcd(t)
+	from := dialEtcd(t, address)
+	to, _ := sharedClient(t)
 	longest := "long/" + strings.Repeat("k", 4096-len("long/"))
 	for _, key := range []string{longest, longest + "k"} {
-		must[*clientv3.PutResponse](t)(from.Put(within(t), key, "v"))
+		must[*clientv3.PutResponse](t)(from.Put(timeoutContext(t), key, "v"))
 	}
-	follow := func() *importer {
+	follow := func() *importProcess {
 		i := startImport(t, address, "--prefix", "long/", "--follow")
-		i.says(t, "following changes")
+		i.awaitMessage(t, "following changes")
 		return i
 	}
 	i := follow()
 	i.interrupt(t)
-	i.ends(t, 1, "import incomplete: some keys exceed the size limits")
-	if got := must[*clientv3.GetResponse](t)(to.Get(within(t), longest)); got.Count != 1 {
+	i.expectExit(t, 1, "import incomplete: some keys exceed the size limits")
+	if got := must[*clientv3.GetResponse](t)(to.Get(timeoutContext(t), longest)); got.Count != 1 {
 		t.Error("the longest key was not copied")
 	}
 	i = follow()
-	must[*clientv3.DeleteResponse](t)(from.Delete(within(t), longest+"k"))
+	must[*clientv3.DeleteResponse](t)(from.Delete(timeoutContext(t), longest+"k"))
 	i.interrupt(t)
-	i.ends(t, 0, "import complete: all writes to etcd were copied")
+	i.expectExit(t, 0, "import complete: all writes to etcd were copied")
 }
 
 // TestImportEnds: a copy that follows the changes ends when it is interrupted, and says whether everything has arrived.
@@ -254,28 +254,28 @@ func TestImportEnds(t *testing.T) {
 	t.Parallel() // it mostly waits
 	const all, some = "import complete: all writes to etcd were copied", "import incomplete"
 	t.Run("idle", func(t *testing.T) {
-		address := realEtcd(t)
+		address := startRealEtcd(t)
 		i := startImport(t, address, "--prefix", "idle/", "--follow")
-		i.says(t, "following changes")
+		i.awaitMessage(t, "following changes")
 		i.interrupt(t)
-		i.ends(t, 0, all)
+		i.expectExit(t, 0, all)
 	})
 	t.Run("writes elsewhere", func(t *testing.T) {
-		address := realEtcd(t)
+		address := startRealEtcd(t)
 		i := startImport(t, address, "--prefix", "idle/", "--follow")
-		i.says(t, "following changes")
-		put(t, dial(t, address), "elsewhere/", 10, 10)
+		i.awaitMessage(t, "following changes")
+		putKeys(t, dialEtcd(t, address), "elsewhere/", 10, 10)
 		i.interrupt(t)
-		i.ends(t, 0, all)
+		i.expectExit(t, 0, all)
 	})
 	t.Run("a user of one prefix, whose login expires", func(t *testing.T) {
-		address := realEtcd(t)
+		address := startRealEtcd(t)
 		for _, q := range [][2]string{
 			{"user/add", `{"name":"root","password":"secret"}`}, {"user/grant", `{"user":"root","role":"root"}`},
 			{"user/add", `{"name":"ann","password":"secret"}`}, {"role/add", `{"name":"r"}`}, {"user/grant", `{"user":"ann","role":"r"}`},
 			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + b64("user/") + `","range_end":"` + b64("user0") + `"}}`}, {"enable", `{}`},
 		} {
-			if code, answer := post(t, address, "/v3/auth/"+q[0], q[1]); code != 200 {
+			if code, answer := postJSON(t, address, "/v3/auth/"+q[0], q[1]); code != 200 {
 				t.Fatalf("%s: %v", q, answer)
 			}
 		}
@@ -284,47 +284,47 @@ func TestImportEnds(t *testing.T) {
 			t.Fatal(err)
 		}
 		i := startImport(t, address, "--prefix", "user/", "--follow", "--from-user", "ann", "--from-password-file", secret)
-		i.says(t, "following changes")
+		i.awaitMessage(t, "following changes")
 		// A new password, also the same one, ends all logins of a user.
-		_, root := post(t, address, "/v3/auth/authenticate", `{"name":"root","password":"secret"}`)
-		change := exchange{path: "/v3/auth/user/changepw", body: `{"name":"ann","password":"secret"}`, token: map[string]string{address: root["token"].(string)}}
-		if code, answer := change.send(t, address); code != 200 {
+		_, root := postJSON(t, address, "/v3/auth/authenticate", `{"name":"root","password":"secret"}`)
+		change := httpCase{path: "/v3/auth/user/changepw", body: `{"name":"ann","password":"secret"}`, token: map[string]string{address: root["token"].(string)}}
+		if code, answer := change.sendTo(t, address); code != 200 {
 			t.Fatal(answer)
 		}
 		i.interrupt(t)
-		i.ends(t, 0, all)
+		i.expectExit(t, 0, all)
 	})
 	t.Run("away", func(t *testing.T) {
 		cfg := etcdConfig(t)
 		stop := runEtcd(t, cfg)
 		address := cfg.ListenClientUrls[0].Host
 		i := startImport(t, address, "--prefix", "away/", "--follow", "--timeout", "1s")
-		i.says(t, "following changes")
+		i.awaitMessage(t, "following changes")
 		stop()
-		i.says(t, "etcd does not respond")
+		i.awaitMessage(t, "etcd does not respond")
 		stop = runEtcd(t, cfg)
-		to, _ := client(t)
-		put(t, dial(t, address), "away/", 1, 10)
+		to, _ := sharedClient(t)
+		putKeys(t, dialEtcd(t, address), "away/", 1, 10)
 		poll.Eventually(t, "a key that was written after the restart", func() bool {
-			r, err := to.Get(within(t), "away/", clientv3.WithPrefix())
+			r, err := to.Get(timeoutContext(t), "away/", clientv3.WithPrefix())
 			return err == nil && r.Count == 1
 		})
 		stop()
 		i.interrupt(t)
-		i.ends(t, 1, some)
+		i.expectExit(t, 1, some)
 	})
 }
 
 // TestImportWithoutUser: an etcd with users says what is missing.
 func TestImportWithoutUser(t *testing.T) {
-	address := realEtcd(t)
-	from := dial(t, address)
-	must[*clientv3.AuthUserAddResponse](t)(from.UserAdd(within(t), "root", "secret"))
-	must[*clientv3.AuthUserGrantRoleResponse](t)(from.UserGrantRole(within(t), "root", "root"))
-	must[*clientv3.AuthEnableResponse](t)(from.AuthEnable(within(t)))
-	_, endpoint := client(t)
+	address := startRealEtcd(t)
+	from := dialEtcd(t, address)
+	must[*clientv3.AuthUserAddResponse](t)(from.UserAdd(timeoutContext(t), "root", "secret"))
+	must[*clientv3.AuthUserGrantRoleResponse](t)(from.UserGrantRole(timeoutContext(t), "root", "root"))
+	must[*clientv3.AuthEnableResponse](t)(from.AuthEnable(timeoutContext(t)))
+	_, endpoint := sharedClient(t)
 	program := must[string](t)(binary())
-	out, err := exec.CommandContext(within(t), program, "import", "etcd", "--from", address, "--endpoints", endpoint).CombinedOutput()
+	out, err := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--endpoints", endpoint).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "--from-user") {
 		t.Errorf("%v: %s", err, out)
 	}

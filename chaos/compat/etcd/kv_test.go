@@ -14,8 +14,8 @@ import (
 
 // TestRefusals compares what programs compare: the error of a request that is refused.
 func TestRefusals(t *testing.T) {
-	c, _ := client(t)
-	must[*clientv3.PutResponse](t)(c.Put(within(t), "refusals/a", "v"))
+	c, _ := sharedClient(t)
+	must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "refusals/a", "v"))
 	two := []clientv3.Op{clientv3.OpPut("refusals/a", "1"), clientv3.OpPut("refusals/a", "2")}
 	many := make([]clientv3.Op, 129)
 	for i := range many {
@@ -25,14 +25,14 @@ func TestRefusals(t *testing.T) {
 		do   func() error
 		want error
 	}{
-		"no key":            {func() error { _, err := c.Put(within(t), "", "v"); return err }, rpctypes.ErrEmptyKey},
-		"a key twice":       {func() error { _, err := c.Txn(within(t)).Then(two...).Commit(); return err }, rpctypes.ErrDuplicateKey},
-		"129 operations":    {func() error { _, err := c.Txn(within(t)).Then(many...).Commit(); return err }, rpctypes.ErrTooManyOps},
-		"a lease unknown":   {func() error { _, err := c.Put(within(t), "k", "v", clientv3.WithLease(77)); return err }, rpctypes.ErrLeaseNotFound},
-		"a key unknown":     {func() error { _, err := c.Put(within(t), "no", "", clientv3.WithIgnoreValue()); return err }, rpctypes.ErrKeyNotFound},
-		"a future revision": {func() error { _, err := c.Get(within(t), "k", clientv3.WithRev(1<<40)); return err }, rpctypes.ErrFutureRev},
-		"a huge value":      {func() error { _, err := c.Put(within(t), "k", strings.Repeat("v", 1_600_000)); return err }, rpctypes.ErrRequestTooLarge},
-		"a huge key":        {func() error { _, err := c.Put(within(t), strings.Repeat("k", 5000), ""); return err }, rpctypes.ErrRequestTooLarge},
+		"no key":            {func() error { _, err := c.Put(timeoutContext(t), "", "v"); return err }, rpctypes.ErrEmptyKey},
+		"a key twice":       {func() error { _, err := c.Txn(timeoutContext(t)).Then(two...).Commit(); return err }, rpctypes.ErrDuplicateKey},
+		"129 operations":    {func() error { _, err := c.Txn(timeoutContext(t)).Then(many...).Commit(); return err }, rpctypes.ErrTooManyOps},
+		"a lease unknown":   {func() error { _, err := c.Put(timeoutContext(t), "k", "v", clientv3.WithLease(77)); return err }, rpctypes.ErrLeaseNotFound},
+		"a key unknown":     {func() error { _, err := c.Put(timeoutContext(t), "no", "", clientv3.WithIgnoreValue()); return err }, rpctypes.ErrKeyNotFound},
+		"a future revision": {func() error { _, err := c.Get(timeoutContext(t), "k", clientv3.WithRev(1<<40)); return err }, rpctypes.ErrFutureRev},
+		"a huge value":      {func() error { _, err := c.Put(timeoutContext(t), "k", strings.Repeat("v", 1_600_000)); return err }, rpctypes.ErrRequestTooLarge},
+		"a huge key":        {func() error { _, err := c.Put(timeoutContext(t), strings.Repeat("k", 5000), ""); return err }, rpctypes.ErrRequestTooLarge},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := x.do(); !errors.Is(err, x.want) {
@@ -45,16 +45,16 @@ func TestRefusals(t *testing.T) {
 // TestWholeRanges reads more than the cell answers at a time: a client takes an answer without
 // a limit for the whole.
 func TestWholeRanges(t *testing.T) {
-	c, _ := client(t)
+	c, _ := sharedClient(t)
 	const n = 3000 // of 2 KiB: 6 MB
-	put(t, c, "whole/", n, 2048)
+	putKeys(t, c, "whole/", n, 2048)
 	for name, options := range map[string][]clientv3.OpOption{
 		"by key":           nil,
 		"by key, reversed": {clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend)},
 		"by revision":      {clientv3.WithSort(clientv3.SortByModRevision, clientv3.SortAscend)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := must[*clientv3.GetResponse](t)(c.Get(within(t), "whole/", append(options, clientv3.WithPrefix())...))
+			r := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "whole/", append(options, clientv3.WithPrefix())...))
 			if len(r.Kvs) != n || r.Count != n || r.More {
 				t.Fatalf("%d keys of %d, more: %v", len(r.Kvs), r.Count, r.More)
 			}
@@ -67,28 +67,28 @@ func TestWholeRanges(t *testing.T) {
 			}
 		})
 	}
-	if r := must[*clientv3.GetResponse](t)(c.Get(within(t), "whole/", clientv3.WithPrefix(), clientv3.WithLimit(10))); len(r.Kvs) != 10 || !r.More || r.Count != n {
+	if r := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "whole/", clientv3.WithPrefix(), clientv3.WithLimit(10))); len(r.Kvs) != 10 || !r.More || r.Count != n {
 		t.Errorf("10 of them: %d keys of %d, more: %v", len(r.Kvs), r.Count, r.More)
 	}
 }
 
 // TestHeaders: some clients leave a node whose headers do not fit together.
 func TestHeaders(t *testing.T) {
-	c, _ := client(t)
-	p := must[*clientv3.PutResponse](t)(c.Put(within(t), "headers/a", "v"))
-	g := must[*clientv3.GetResponse](t)(c.Get(within(t), "headers/a"))
+	c, _ := sharedClient(t)
+	p := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "headers/a", "v"))
+	g := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "headers/a"))
 	if p.Header.Revision != g.Kvs[0].ModRevision || p.Header.ClusterId == 0 || p.Header.MemberId == 0 || p.Header.RaftTerm == 0 ||
 		g.Header.ClusterId != p.Header.ClusterId || g.Header.Revision < p.Header.Revision {
 		t.Errorf("put: %v, get: %v", p.Header, g.Header)
 	}
-	r := must[*clientv3.TxnResponse](t)(c.Txn(within(t)).If(clientv3.Compare(clientv3.CreateRevision("headers/b"), "=", 0)).Then(
+	r := must[*clientv3.TxnResponse](t)(c.Txn(timeoutContext(t)).If(clientv3.Compare(clientv3.CreateRevision("headers/b"), "=", 0)).Then(
 		clientv3.OpPut("headers/b", "v"), clientv3.OpGet("headers/b")).Commit())
 	if got := r.Responses[1].GetResponseRange(); got.Header.GetRevision() != r.Header.Revision || got.Kvs[0].CreateRevision != r.Header.Revision {
 		t.Errorf("a range within a transaction: %v of %v", got, r.Header)
 	}
 }
 
-func get(t *testing.T, url string, v any) int {
+func getJSON(t *testing.T, url string, v any) int {
 	t.Helper()
 	r, err := http.Get(url)
 	if err != nil {
@@ -106,13 +106,13 @@ func get(t *testing.T, url string, v any) int {
 }
 
 func TestVersionAndHealth(t *testing.T) {
-	_, endpoint := client(t)
+	_, endpoint := sharedClient(t)
 	var version struct{ Etcdserver, Etcdcluster string }
-	if code := get(t, "http://"+endpoint+"/version", &version); code != 200 || version.Etcdserver != "3.6.0" || version.Etcdcluster != "3.6.0" {
+	if code := getJSON(t, "http://"+endpoint+"/version", &version); code != 200 || version.Etcdserver != "3.6.0" || version.Etcdcluster != "3.6.0" {
 		t.Errorf("version: %d, %+v", code, version)
 	}
 	var health struct{ Health string }
-	if code := get(t, "http://"+endpoint+"/health", &health); code != 200 || health.Health != "true" {
+	if code := getJSON(t, "http://"+endpoint+"/health", &health); code != 200 || health.Health != "true" {
 		t.Errorf("health: %d, %+v", code, health)
 	}
 	for _, probe := range []string{"/livez", "/readyz"} {

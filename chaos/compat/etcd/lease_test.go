@@ -13,37 +13,37 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-func grant(t *testing.T, c *clientv3.Client, id, ttl int64) (*etcdserverpb.LeaseGrantResponse, error) {
+func grantLease(t *testing.T, c *clientv3.Client, id, ttl int64) (*etcdserverpb.LeaseGrantResponse, error) {
 	t.Helper()
-	return etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseGrant(within(t), &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl})
+	return etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseGrant(timeoutContext(t), &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl})
 }
 
 // TestChosenLeases: an id can be chosen, also after another one was ended.
 func TestChosenLeases(t *testing.T) {
-	c, _ := client(t)
+	c, _ := sharedClient(t)
 	for _, id := range []int64{4000, 3000, -7, 1 << 62} {
-		l := must[*etcdserverpb.LeaseGrantResponse](t)(grant(t, c, id, 100))
+		l := must[*etcdserverpb.LeaseGrantResponse](t)(grantLease(t, c, id, 100))
 		if l.ID != id || l.TTL != 100 {
 			t.Errorf("lease %d: %v", id, l)
 		}
-		if _, err := grant(t, c, id, 100); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) {
+		if _, err := grantLease(t, c, id, 100); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseExist) {
 			t.Errorf("lease %d, again: %v", id, err)
 		}
-		must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(within(t), clientv3.LeaseID(id)))
-		must[*etcdserverpb.LeaseGrantResponse](t)(grant(t, c, id, 100))
-		must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(within(t), clientv3.LeaseID(id)))
+		must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), clientv3.LeaseID(id)))
+		must[*etcdserverpb.LeaseGrantResponse](t)(grantLease(t, c, id, 100))
+		must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), clientv3.LeaseID(id)))
 	}
-	if _, err := grant(t, c, 0, 9_000_000_001); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseTTLTooLarge) {
+	if _, err := grantLease(t, c, 0, 9_000_000_001); !errors.Is(rpctypes.Error(err), rpctypes.ErrLeaseTTLTooLarge) {
 		t.Errorf("a TTL beyond the largest: %v", err)
 	}
-	if l := must[*etcdserverpb.LeaseGrantResponse](t)(grant(t, c, 0, 9_000_000_000)); l.ID>>53 != 0 || uint32(l.ID) < 1<<30 {
+	if l := must[*etcdserverpb.LeaseGrantResponse](t)(grantLease(t, c, 0, 9_000_000_000)); l.ID>>53 != 0 || uint32(l.ID) < 1<<30 {
 		t.Errorf("lease %d: it is not a number of JSON, or its low half means a short time", l.ID)
 	}
 }
 
 func TestLeaseOfKeys(t *testing.T) {
-	c, _ := client(t)
-	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), 900))
+	c, _ := sharedClient(t)
+	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 900))
 	const n = 2500
 	var want []string
 	for i := 0; i < n; i += 125 {
@@ -53,9 +53,9 @@ func TestLeaseOfKeys(t *testing.T) {
 			want = append(want, key)
 			ops = append(ops, clientv3.OpPut(key, "v", clientv3.WithLease(l.ID)))
 		}
-		must[*clientv3.TxnResponse](t)(c.Txn(within(t)).Then(ops...).Commit())
+		must[*clientv3.TxnResponse](t)(c.Txn(timeoutContext(t)).Then(ops...).Commit())
 	}
-	r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(within(t), l.ID, clientv3.WithAttachedKeys()))
+	r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(timeoutContext(t), l.ID, clientv3.WithAttachedKeys()))
 	var got []string
 	for _, k := range r.Keys {
 		got = append(got, string(k))
@@ -63,19 +63,19 @@ func TestLeaseOfKeys(t *testing.T) {
 	if !slices.Equal(got, want) || r.GrantedTTL != 900 || r.TTL >= 900 || r.TTL < 700 {
 		t.Errorf("TTL %d of %d, %d keys", r.TTL, r.GrantedTTL, len(got))
 	}
-	before := must[*clientv3.GetResponse](t)(c.Get(within(t), "leased/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
-	over := must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(within(t), l.ID))
-	after := must[*clientv3.GetResponse](t)(c.Get(within(t), "leased/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	before := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "leased/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	over := must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), l.ID))
+	after := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "leased/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
 	if before.Count != n || after.Count != 0 || over.Header.Revision != before.Header.Revision+1 {
 		t.Errorf("%d keys at revision %d, %d after %d", before.Count, before.Header.Revision, after.Count, over.Header.Revision)
 	}
-	if r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(within(t), l.ID)); r.TTL != -1 {
+	if r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(timeoutContext(t), l.ID)); r.TTL != -1 {
 		t.Errorf("TTL of a lease that was ended: %d", r.TTL)
 	}
-	if _, err := c.Revoke(within(t), l.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	if _, err := c.Revoke(timeoutContext(t), l.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		t.Errorf("revoked again: %v", err)
 	}
-	if _, err := c.KeepAliveOnce(within(t), l.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+	if _, err := c.KeepAliveOnce(timeoutContext(t), l.ID); !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 		t.Errorf("kept alive after its end: %v", err)
 	}
 }
@@ -83,10 +83,10 @@ func TestLeaseOfKeys(t *testing.T) {
 // TestKeepAlive keeps many leases of a client, which has one stream for all, and lets one end.
 func TestKeepAlive(t *testing.T) {
 	t.Parallel() // it mostly waits
-	c, _ := client(t)
+	c, _ := sharedClient(t)
 	var kept []clientv3.LeaseID
 	for range 200 {
-		l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), 5))
+		l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 5))
 		answers := must[<-chan *clientv3.LeaseKeepAliveResponse](t)(c.KeepAlive(t.Context(), l.ID))
 		go func() { // ends with the client
 			for range answers {
@@ -94,12 +94,12 @@ func TestKeepAlive(t *testing.T) {
 		}()
 		kept = append(kept, l.ID)
 	}
-	left := must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), 5))
+	left := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 5))
 	poll.Eventually(t, "a lease without keep-alives to expire", func() bool {
-		return must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(within(t), left.ID)).TTL == -1
+		return must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(timeoutContext(t), left.ID)).TTL == -1
 	})
 	for _, id := range kept {
-		if r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(within(t), id)); r.TTL < 0 {
+		if r := must[*clientv3.LeaseTimeToLiveResponse](t)(c.TimeToLive(timeoutContext(t), id)); r.TTL < 0 {
 			t.Errorf("lease %d has ended although it was kept alive", id)
 		}
 	}
@@ -107,14 +107,14 @@ func TestKeepAlive(t *testing.T) {
 
 // TestLeaseLeases: those that end next come first.
 func TestLeaseLeases(t *testing.T) {
-	c, _ := client(t)
+	c, _ := sharedClient(t)
 	var want []clientv3.LeaseID
 	for _, ttl := range []int64{3000, 2000, 4000} {
-		want = append(want, must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), ttl)).ID)
+		want = append(want, must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), ttl)).ID)
 	}
 	want[0], want[1] = want[1], want[0]
 	var got []clientv3.LeaseID
-	for _, l := range must[*clientv3.LeaseLeasesResponse](t)(c.Leases(within(t))).Leases {
+	for _, l := range must[*clientv3.LeaseLeasesResponse](t)(c.Leases(timeoutContext(t))).Leases {
 		if slices.Contains(want, l.ID) {
 			got = append(got, l.ID)
 		}
@@ -127,9 +127,9 @@ func TestLeaseLeases(t *testing.T) {
 // TestKeepAliveAgain: a client that sends keep-alives at once after each other gets true answers, also after the end of
 // the lease.
 func TestKeepAliveAgain(t *testing.T) {
-	c, _ := client(t)
-	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), 60))
-	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(within(t)))
+	c, _ := sharedClient(t)
+	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 60))
+	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(timeoutContext(t)))
 	told := func() int64 {
 		t.Helper()
 		if err := s.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: int64(l.ID)}); err != nil {
@@ -142,7 +142,7 @@ func TestKeepAliveAgain(t *testing.T) {
 			t.Fatalf("TTL %d", ttl)
 		}
 	}
-	must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(within(t), l.ID))
+	must[*clientv3.LeaseRevokeResponse](t)(c.Revoke(timeoutContext(t), l.ID))
 	if ttl := told(); ttl != 0 {
 		t.Errorf("TTL %d after the end of the lease", ttl)
 	}
@@ -151,9 +151,9 @@ func TestKeepAliveAgain(t *testing.T) {
 // TestKeepAlivesKeepTheirOrder: a repeated keep-alive, which the node answers by itself, does not overtake one that the cell
 // has to hear.
 func TestKeepAlivesKeepTheirOrder(t *testing.T) {
-	c, _ := client(t)
-	grant := func() int64 { return int64(must[*clientv3.LeaseGrantResponse](t)(c.Grant(within(t), 600)).ID) }
-	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(within(t)))
+	c, _ := sharedClient(t)
+	grant := func() int64 { return int64(must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 600)).ID) }
+	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(timeoutContext(t)))
 	repeated := grant()
 	for range 20 {
 		for _, ids := range [][]int64{{repeated}, {grant(), repeated, repeated}} {

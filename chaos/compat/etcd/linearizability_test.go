@@ -20,7 +20,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// recorder records the requests and answers of clients of etcd.
+// recorder records the requests and responses of etcd clients.
 type recorder struct {
 	begin time.Time
 
@@ -30,10 +30,10 @@ type recorder struct {
 
 func (r *recorder) now() check.Time { return time.Since(r.begin) }
 
-// do sends a transaction and records it. An error leaves open whether it happened.
-func (r *recorder) do(ctx context.Context, who string, c *clientv3.Client, t check.Txn) *check.Result {
+// recordTxn sends a transaction and records it. After an error, the outcome is unknown.
+func (r *recorder) recordTxn(ctx context.Context, who string, c *clientv3.Client, t check.Txn) *check.Result {
 	o := check.Operation{Client: who, Kind: check.Keys, Txn: &t, Invoke: r.now(), Return: check.Forever, Outcome: check.Unknown}
-	answer, err := c.Txn(ctx).If(compares(t.If)...).Then(operations(t.Then)...).Else(operations(t.Else)...).Commit()
+	answer, err := c.Txn(ctx).If(toEtcdCompares(t.If)...).Then(toEtcdOps(t.Then)...).Else(toEtcdOps(t.Else)...).Commit()
 	if err == nil {
 		o.Return, o.Outcome, o.Revision = r.now(), check.Done, uint64(answer.Header.Revision)
 		o.Result = &check.Result{Succeeded: answer.Succeeded}
@@ -47,22 +47,22 @@ func (r *recorder) do(ctx context.Context, who string, c *clientv3.Client, t che
 	return o.Result
 }
 
-// enough says whether the history proves something: much happened, and some of it went wrong.
-func (r *recorder) enough() bool {
+// hasEnoughOperations reports whether the history is meaningful: it has many operations, and some have an unknown outcome.
+func (r *recorder) hasEnoughOperations() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.history.Operations) >= 100 &&
 		slices.ContainsFunc(r.history.Operations, func(o check.Operation) bool { return o.Outcome == check.Unknown })
 }
 
-func compares(list []check.Compare) (out []clientv3.Cmp) {
+func toEtcdCompares(list []check.Compare) (out []clientv3.Cmp) {
 	for _, c := range list {
 		out = append(out, clientv3.Compare(clientv3.ModRevision(c.Key), c.Is, int64(c.Number)))
 	}
 	return out
 }
 
-func operations(list []check.KeyOp) (out []clientv3.Op) {
+func toEtcdOps(list []check.KeyOp) (out []clientv3.Op) {
 	for _, o := range list {
 		switch o.Action {
 		case check.Put:
@@ -100,8 +100,8 @@ func changesOf(events []*clientv3.Event) (out []check.Change) {
 	return out
 }
 
-// client asks for random transactions on few keys until ctx ends.
-func (r *recorder) client(ctx context.Context, t *testing.T, number int, endpoints []string) {
+// runClient sends random transactions on a few keys until ctx ends.
+func (r *recorder) runClient(ctx context.Context, t *testing.T, number int, endpoints []string) {
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 	if err != nil {
 		t.Error(err)
@@ -112,7 +112,7 @@ func (r *recorder) client(ctx context.Context, t *testing.T, number int, endpoin
 	for n := 0; ctx.Err() == nil; n++ {
 		key := fmt.Sprint("k", rng.IntN(4))
 		get := check.KeyOp{Action: check.Get, Key: key}
-		put := check.KeyOp{Action: check.Put, Key: key, Value: fmt.Sprintf("%s-%d", who, n)} // of one attempt alone
+		put := check.KeyOp{Action: check.Put, Key: key, Value: fmt.Sprintf("%s-%d", who, n)} // The value is unique to this attempt.
 		var txn check.Txn
 		switch rng.IntN(6) {
 		case 0, 1:
@@ -121,11 +121,11 @@ func (r *recorder) client(ctx context.Context, t *testing.T, number int, endpoin
 			txn.Then = []check.KeyOp{{Action: check.Delete, Key: key}}
 		case 3:
 			txn.Then = []check.KeyOp{get}
-		default: // a compare-and-swap: it fails when another client has written the key meanwhile
+		default: // This compare-and-swap fails if another client has written the key.
 			txn = check.Txn{If: []check.Compare{{Target: check.ModOf, Is: "=", Key: key, Number: seen[key]}}, Then: []check.KeyOp{put}, Else: []check.KeyOp{get}}
 		}
 		one, cancel := context.WithTimeout(ctx, 3*time.Second)
-		result := r.do(one, who, c, txn)
+		result := r.recordTxn(one, who, c, txn)
 		cancel()
 		if result == nil {
 			continue
@@ -139,14 +139,14 @@ func (r *recorder) client(ctx context.Context, t *testing.T, number int, endpoin
 	}
 }
 
-// watch records the events of a watch of all keys, over all reconnects.
-func (r *recorder) watch(t *testing.T, c *clientv3.Client, upto uint64) []check.Change {
+// recordWatch records the events of a watch on all keys, across reconnects.
+func (r *recorder) recordWatch(t *testing.T, c *clientv3.Client, upto uint64) []check.Change {
 	t.Helper()
 	w := check.Watch{Name: fmt.Sprint("up to ", upto), Space: check.SpaceKeys, Key: "\x00", End: "\x00", From: 2, Prev: true, Upto: upto}
 	var all []check.Change
-	answers := c.Watch(within(t), "", clientv3.WithPrefix(), clientv3.WithRev(2), clientv3.WithPrevKV())
+	answers := c.Watch(timeoutContext(t), "", clientv3.WithPrefix(), clientv3.WithRev(2), clientv3.WithPrevKV())
 	for last := uint64(0); last < upto; {
-		answer := next(t, answers)
+		answer := nextResponse(t, answers)
 		if answer.Err() != nil {
 			t.Fatal(answer.Err())
 		}
@@ -159,12 +159,12 @@ func (r *recorder) watch(t *testing.T, c *clientv3.Client, upto uint64) []check.
 	return all
 }
 
-// trouble kills the node that leads, and stops another one for a while, again and again.
-func trouble(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
+// disruptLeaders alternately kills and pauses the leader until ctx ends.
+func disruptLeaders(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
 	for round := 0; ctx.Err() == nil; round++ {
 		leader, err := nodes.Leader(ctx)
 		if err != nil {
-			return // the time is over
+			return // The context has ended.
 		}
 		if round%2 == 0 {
 			err = leader.Kill()
@@ -198,42 +198,42 @@ func trouble(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
 // TestHistory: the answers to clients of etcd are linearizable while nodes are killed and stopped.
 func TestHistory(t *testing.T) {
 	t.Parallel() // it mostly waits
-	nodes := own(t, 3)
+	nodes := startOwnCluster(t, 3)
 	r := &recorder{begin: time.Now()}
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	all.Go(func() {
-		for time.Since(r.begin) < 15*time.Second || !r.enough() && ctx.Err() == nil { // a busy machine takes longer
+		for time.Since(r.begin) < 15*time.Second || !r.hasEnoughOperations() && ctx.Err() == nil { // a busy machine takes longer
 			time.Sleep(50 * time.Millisecond)
 		}
 		cancel()
 	})
-	all.Go(func() { trouble(ctx, t, nodes) })
+	all.Go(func() { disruptLeaders(ctx, t, nodes) })
 	for i := range 8 {
-		all.Go(func() { r.client(ctx, t, i, nodes.Endpoints()) })
+		all.Go(func() { r.runClient(ctx, t, i, nodes.Endpoints()) })
 	}
 	all.Wait()
-	healthy, stop := context.WithTimeout(t.Context(), patience)
+	healthy, stop := context.WithTimeout(t.Context(), waitTimeout)
 	defer stop()
 	if err := nodes.Healthy(healthy); err != nil {
 		t.Fatal(err)
 	}
-	c := dial(t, nodes.Endpoints()...)
+	c := dialEtcd(t, nodes.Endpoints()...)
 	// A last write, after which nothing that was given up can still happen.
-	last := must[*clientv3.PutResponse](t)(c.Put(within(t), "last", "v")).Header.Revision
+	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "last", "v")).Header.Revision
 	put := &check.Txn{Then: []check.KeyOp{{Action: check.Put, Key: "last", Value: "v"}}}
 	r.history.Operations = append(r.history.Operations, check.Operation{
 		Client: "last", Kind: check.Keys, Txn: put, Invoke: r.now(), Return: r.now(), Outcome: check.Done, Revision: uint64(last),
 		Result: &check.Result{Succeeded: true, Results: []check.KeyResult{{}}},
 	})
-	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = r.watch(t, c, uint64(last)), 2, uint64(last)
+	r.history.Audit, r.history.AuditFrom, r.history.AuditTo = r.recordWatch(t, c, uint64(last)), 2, uint64(last)
 	judged := check.RunAll(&r.history)
 	for _, v := range judged.Violations[:min(len(judged.Violations), 10)] {
 		t.Error(v)
 	}
 	t.Logf("%d operations, %d revisions", len(r.history.Operations), last)
-	if !r.enough() {
+	if !r.hasEnoughOperations() {
 		t.Error("too little happened, or nothing went wrong: it proves little")
 	}
 	if os.Getenv("KEEP_HISTORY") != "" && t.Failed() {

@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 )
 
-func session(t *testing.T, c *clientv3.Client) *concurrency.Session {
+func newEtcdSession(t *testing.T, c *clientv3.Client) *concurrency.Session {
 	t.Helper()
 	s := must[*concurrency.Session](t)(concurrency.NewSession(c, concurrency.WithTTL(20)))
 	t.Cleanup(func() { _ = s.Close() })
@@ -26,7 +26,7 @@ func session(t *testing.T, c *clientv3.Client) *concurrency.Session {
 
 // TestMutex: locks of the library and of the service are one lock.
 func TestMutex(t *testing.T) {
-	c, endpoint := client(t)
+	c, endpoint := sharedClient(t)
 	service := v3lockpb.NewLockClient(c.ActiveConnection())
 	const name = "mutex"
 	var holders, rounds atomic.Int64
@@ -40,28 +40,28 @@ func TestMutex(t *testing.T) {
 	}
 	var all sync.WaitGroup
 	for i := range 6 {
-		s := session(t, dial(t, endpoint))
+		s := newEtcdSession(t, dialEtcd(t, endpoint))
 		all.Go(func() {
 			for range 10 {
 				if i%2 == 0 {
 					m := concurrency.NewMutex(s, name)
-					if err := m.Lock(within(t)); err != nil {
+					if err := m.Lock(timeoutContext(t)); err != nil {
 						t.Error(err)
 						return
 					}
 					hold()
-					if err := m.Unlock(within(t)); err != nil {
+					if err := m.Unlock(timeoutContext(t)); err != nil {
 						t.Error(err)
 					}
 					continue
 				}
-				r, err := service.Lock(within(t), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(s.Lease())})
+				r, err := service.Lock(timeoutContext(t), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(s.Lease())})
 				if err != nil {
 					t.Error(err)
 					return
 				}
 				hold()
-				if _, err := service.Unlock(within(t), &v3lockpb.UnlockRequest{Key: r.Key}); err != nil {
+				if _, err := service.Unlock(timeoutContext(t), &v3lockpb.UnlockRequest{Key: r.Key}); err != nil {
 					t.Error(err)
 				}
 			}
@@ -75,37 +75,37 @@ func TestMutex(t *testing.T) {
 
 // TestLockGivenUp: a caller that goes leaves the queue, and its key does not hold up others.
 func TestLockGivenUp(t *testing.T) {
-	c, endpoint := client(t)
+	c, endpoint := sharedClient(t)
 	service := v3lockpb.NewLockClient(c.ActiveConnection())
 	lock := func(ctx context.Context, s *concurrency.Session) (*v3lockpb.LockResponse, error) {
 		return service.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("given-up"), Lease: int64(s.Lease())})
 	}
-	held := must[*v3lockpb.LockResponse](t)(lock(within(t), session(t, c)))
+	held := must[*v3lockpb.LockResponse](t)(lock(timeoutContext(t), newEtcdSession(t, c)))
 	for ms := range 20 { // some go before they have a place in the queue, or just then
 		short, cancel := context.WithTimeout(t.Context(), time.Duration(ms)*time.Millisecond)
 		defer cancel()
-		if _, err := lock(short, session(t, c)); err == nil {
+		if _, err := lock(short, newEtcdSession(t, c)); err == nil {
 			t.Fatal("two hold the lock")
 		}
 	}
-	out, err := exec.CommandContext(within(t), must[string](t)(binary()), "locks", "keys", "given", "--endpoints", endpoint).Output()
+	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "locks", "keys", "given", "--endpoints", endpoint).Output()
 	if err != nil || !strings.Contains(string(out), "given-up") {
 		t.Errorf("conch locks keys: %v, %s", err, out)
 	}
-	must[*v3lockpb.UnlockResponse](t)(service.Unlock(within(t), &v3lockpb.UnlockRequest{Key: held.Key}))
-	must[*v3lockpb.LockResponse](t)(lock(within(t), session(t, c)))
+	must[*v3lockpb.UnlockResponse](t)(service.Unlock(timeoutContext(t), &v3lockpb.UnlockRequest{Key: held.Key}))
+	must[*v3lockpb.LockResponse](t)(lock(timeoutContext(t), newEtcdSession(t, c)))
 }
 
 func TestElection(t *testing.T) {
-	c, _ := client(t)
+	c, _ := sharedClient(t)
 	service := v3electionpb.NewElectionClient(c.ActiveConnection())
 	name := []byte("election")
-	if _, err := service.Leader(within(t), &v3electionpb.LeaderRequest{Name: name}); !strings.Contains(fmt.Sprint(err), "no leader") {
+	if _, err := service.Leader(timeoutContext(t), &v3electionpb.LeaderRequest{Name: name}); !strings.Contains(fmt.Sprint(err), "no leader") {
 		t.Errorf("before the first campaign: got the error %v", err)
 	}
-	observed := must[v3electionpb.Election_ObserveClient](t)(service.Observe(within(t), &v3electionpb.LeaderRequest{Name: name}))
-	led := must[*v3electionpb.CampaignResponse](t)(service.Campaign(within(t), &v3electionpb.CampaignRequest{
-		Name: name, Value: []byte("first"), Lease: int64(session(t, c).Lease()),
+	observed := must[v3electionpb.Election_ObserveClient](t)(service.Observe(timeoutContext(t), &v3electionpb.LeaderRequest{Name: name}))
+	led := must[*v3electionpb.CampaignResponse](t)(service.Campaign(timeoutContext(t), &v3electionpb.CampaignRequest{
+		Name: name, Value: []byte("first"), Lease: int64(newEtcdSession(t, c).Lease()),
 	}))
 	sees := func(want string) {
 		t.Helper()
@@ -114,18 +114,18 @@ func TestElection(t *testing.T) {
 		}
 	}
 	sees("first")
-	must[*v3electionpb.ProclaimResponse](t)(service.Proclaim(within(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("changed")}))
+	must[*v3electionpb.ProclaimResponse](t)(service.Proclaim(timeoutContext(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("changed")}))
 	sees("changed")
 	// The next one uses the library.
-	e := concurrency.NewElection(session(t, c), string(name))
+	e := concurrency.NewElection(newEtcdSession(t, c), string(name))
 	leads := make(chan error, 1)
-	go func() { leads <- e.Campaign(within(t), "second") }()
-	must[*v3electionpb.ResignResponse](t)(service.Resign(within(t), &v3electionpb.ResignRequest{Leader: led.Leader}))
+	go func() { leads <- e.Campaign(timeoutContext(t), "second") }()
+	must[*v3electionpb.ResignResponse](t)(service.Resign(timeoutContext(t), &v3electionpb.ResignRequest{Leader: led.Leader}))
 	if err := <-leads; err != nil {
 		t.Fatal(err)
 	}
 	sees("second")
-	_, err := service.Proclaim(within(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("late")})
+	_, err := service.Proclaim(timeoutContext(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("late")})
 	if !strings.Contains(fmt.Sprint(err), "not leader") {
 		t.Errorf("a proclamation after resigning: got the error %v", err)
 	}
@@ -133,16 +133,16 @@ func TestElection(t *testing.T) {
 
 // TestLeaderKilled: clients notice no more than a pause when the node that leads is killed.
 func TestLeaderKilled(t *testing.T) {
-	nodes := own(t, 3)
-	c := dial(t, nodes.Endpoints()...)
-	s := session(t, c)
+	nodes := startOwnCluster(t, 3)
+	c := dialEtcd(t, nodes.Endpoints()...)
+	s := newEtcdSession(t, c)
 	m := concurrency.NewMutex(s, "survives")
-	if err := m.Lock(within(t)); err != nil {
+	if err := m.Lock(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	w := c.Watch(clientv3.WithRequireLeader(within(t)), "killed/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	next(t, w)
-	leader, err := nodes.Leader(within(t))
+	w := c.Watch(clientv3.WithRequireLeader(timeoutContext(t)), "killed/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	nextResponse(t, w)
+	leader, err := nodes.Leader(timeoutContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -157,7 +157,7 @@ func TestLeaderKilled(t *testing.T) {
 				}
 			}
 			for { // the outcome of a put may be unknown: it is repeated, and changes nothing by that
-				_, err := c.Put(within(t), fmt.Sprintf("killed/%03d", i), "v")
+				_, err := c.Put(timeoutContext(t), fmt.Sprintf("killed/%03d", i), "v")
 				if err == nil {
 					break
 				}
@@ -171,7 +171,7 @@ func TestLeaderKilled(t *testing.T) {
 	}()
 	seen, last := map[string]bool{}, int64(0)
 	for len(seen) < n {
-		for _, e := range events(t, w, 1) {
+		for _, e := range nextEvents(t, w, 1) {
 			if e.Kv.ModRevision <= last {
 				t.Fatalf("revision %d after %d", e.Kv.ModRevision, last)
 			}
@@ -187,7 +187,7 @@ func TestLeaderKilled(t *testing.T) {
 		t.Error("the session has ended")
 	default:
 	}
-	if r := must[*clientv3.TxnResponse](t)(c.Txn(within(t)).If(m.IsOwner()).Commit()); !r.Succeeded {
+	if r := must[*clientv3.TxnResponse](t)(c.Txn(timeoutContext(t)).If(m.IsOwner()).Commit()); !r.Succeeded {
 		t.Error("the lock was lost")
 	}
 }

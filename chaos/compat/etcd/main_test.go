@@ -16,11 +16,11 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = testenv.Timeout
+// waitTimeout is how long a test waits for an expected event.
+const waitTimeout = testenv.Timeout
 
-// scratch is where the program is built and the cell of most tests has its data.
-var scratch string
+// scratchDir holds the conch binary and the data of the shared cluster.
+var scratchDir string
 
 func TestMain(m *testing.M) {
 	testenv.Reset()
@@ -28,7 +28,7 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	scratch = dir
+	scratchDir = dir
 	code := m.Run()
 	if sharedNodes != nil {
 		sharedNodes.Close()
@@ -37,18 +37,18 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-var binary = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), scratch) })
+var binary = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), scratchDir) })
 
-// shared is a cell of one node for all tests that break nothing.
-var shared = sync.OnceValues(func() (_ *cluster.Cluster, err error) {
-	sharedNodes, err = start(filepath.Join(scratch, "shared"), 1)
+// sharedCluster returns the single-node cluster that all non-destructive tests share.
+var sharedCluster = sync.OnceValues(func() (_ *cluster.Cluster, err error) {
+	sharedNodes, err = startCluster(filepath.Join(scratchDir, "shared"), 1)
 	return sharedNodes, err
 })
 
-// sharedNodes is nil unless a test has called shared.
+// sharedNodes is nil until a test calls sharedCluster.
 var sharedNodes *cluster.Cluster
 
-func start(dir string, nodes int, args ...string) (*cluster.Cluster, error) {
+func startCluster(dir string, nodes int, args ...string) (*cluster.Cluster, error) {
 	path, err := binary()
 	if err != nil {
 		return nil, err
@@ -60,10 +60,10 @@ func start(dir string, nodes int, args ...string) (*cluster.Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	err = c.Start(ctx)
-	for level := 0; err == nil && level < 3; { // it rises within a second
+	for level := 0; err == nil && level < 3; { // The feature level rises within a second.
 		var st sdk.Status
 		st, err = c.Status(ctx)
 		level = int(st.Level)
@@ -75,10 +75,10 @@ func start(dir string, nodes int, args ...string) (*cluster.Cluster, error) {
 	return c, nil
 }
 
-// dial returns a client of etcd.
-func dial(t *testing.T, endpoints ...string) *clientv3.Client {
+// dialEtcd returns an etcd client.
+func dialEtcd(t *testing.T, endpoints ...string) *clientv3.Client {
 	t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: patience, Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: waitTimeout, Logger: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,21 +86,21 @@ func dial(t *testing.T, endpoints ...string) *clientv3.Client {
 	return c
 }
 
-// client returns a client of the shared cell, whose address is the endpoint.
-func client(t *testing.T) (c *clientv3.Client, endpoint string) {
+// sharedClient returns an etcd client for the shared cluster, and the cluster's address.
+func sharedClient(t *testing.T) (c *clientv3.Client, endpoint string) {
 	t.Helper()
-	nodes, err := shared()
+	nodes, err := sharedCluster()
 	if err != nil {
 		t.Fatal(err)
 	}
 	endpoint = nodes.Endpoints()[0]
-	return dial(t, endpoint), endpoint
+	return dialEtcd(t, endpoint), endpoint
 }
 
-// own starts a cell for one test.
-func own(t *testing.T, nodes int, args ...string) *cluster.Cluster {
+// startOwnCluster starts a cluster for a single test.
+func startOwnCluster(t *testing.T, nodes int, args ...string) *cluster.Cluster {
 	t.Helper()
-	c, err := start(t.TempDir(), nodes, args...)
+	c, err := startCluster(t.TempDir(), nodes, args...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,14 +108,14 @@ func own(t *testing.T, nodes int, args ...string) *cluster.Cluster {
 	return c
 }
 
-func within(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// must returns the answer of a call that has to succeed.
+// must returns a function that returns the result of a call, and fails the test if the call fails.
 func must[A any](t *testing.T) func(a A, err error) A {
 	return func(a A, err error) A {
 		t.Helper()
@@ -126,8 +126,8 @@ func must[A any](t *testing.T) func(a A, err error) A {
 	}
 }
 
-// put puts n keys with a prefix and values of a size.
-func put(t *testing.T, c *clientv3.Client, prefix string, n, size int) {
+// putKeys writes n keys with a common prefix and values of the given size.
+func putKeys(t *testing.T, c *clientv3.Client, prefix string, n, size int) {
 	t.Helper()
 	value := string(make([]byte, size))
 	each := max(1, min(100, 1<<20/size))
@@ -136,7 +136,7 @@ func put(t *testing.T, c *clientv3.Client, prefix string, n, size int) {
 		for j := i; j < min(i+each, n); j++ {
 			ops = append(ops, clientv3.OpPut(fmt.Sprintf("%s%06d", prefix, j), value))
 		}
-		if _, err := c.Txn(within(t)).Then(ops...).Commit(); err != nil {
+		if _, err := c.Txn(timeoutContext(t)).Then(ops...).Commit(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -15,14 +15,14 @@ import (
 
 // TestOperators runs what etcdctl and dashboards ask about a cluster.
 func TestOperators(t *testing.T) {
-	nodes := own(t, 3)
-	c := dial(t, nodes.Endpoints()...)
-	put(t, c, "operators/", 3000, 1000)
-	list := must[*clientv3.MemberListResponse](t)(c.MemberList(within(t)))
+	nodes := startOwnCluster(t, 3)
+	c := dialEtcd(t, nodes.Endpoints()...)
+	putKeys(t, c, "operators/", 3000, 1000)
+	list := must[*clientv3.MemberListResponse](t)(c.MemberList(timeoutContext(t)))
 	if len(list.Members) != 3 {
 		t.Fatalf("members: %v", list.Members)
 	}
-	revision := must[*clientv3.GetResponse](t)(c.Get(within(t), "operators/")).Header.Revision
+	revision := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "operators/")).Header.Revision
 	sums := map[uint32]bool{}
 	var leader uint64
 	for _, m := range list.Members {
@@ -30,48 +30,48 @@ func TestOperators(t *testing.T) {
 			t.Errorf("member: %v", m)
 			continue
 		}
-		one := dial(t, m.ClientURLs[0])
-		must[*clientv3.GetResponse](t)(one.Get(within(t), "operators/")) // it has caught up
-		st := must[*clientv3.StatusResponse](t)(one.Status(within(t), m.ClientURLs[0]))
+		one := dialEtcd(t, m.ClientURLs[0])
+		must[*clientv3.GetResponse](t)(one.Get(timeoutContext(t), "operators/")) // it has caught up
+		st := must[*clientv3.StatusResponse](t)(one.Status(timeoutContext(t), m.ClientURLs[0]))
 		if st.Header.MemberId != m.ID || st.Version != "3.6.0" || st.Leader == 0 || leader != 0 && st.Leader != leader || st.DbSize < 3_000_000 || st.RaftIndex == 0 {
 			t.Errorf("status of %s: %v", m.Name, st)
 		}
 		leader = st.Leader
-		h := must[*clientv3.HashKVResponse](t)(one.HashKV(within(t), m.ClientURLs[0], revision))
+		h := must[*clientv3.HashKVResponse](t)(one.HashKV(timeoutContext(t), m.ClientURLs[0], revision))
 		sums[h.Hash] = true
-		must[*clientv3.DefragmentResponse](t)(one.Defragment(within(t), m.ClientURLs[0]))
+		must[*clientv3.DefragmentResponse](t)(one.Defragment(timeoutContext(t), m.ClientURLs[0]))
 	}
 	if len(sums) != 1 {
 		t.Errorf("checksums of the same revision: %v", sums)
 	}
-	put(t, c, "operators/", 1, 1)
-	if h := must[*clientv3.HashKVResponse](t)(c.HashKV(within(t), nodes.Endpoints()[0], 0)); sums[h.Hash] {
+	putKeys(t, c, "operators/", 1, 1)
+	if h := must[*clientv3.HashKVResponse](t)(c.HashKV(timeoutContext(t), nodes.Endpoints()[0], 0)); sums[h.Hash] {
 		t.Error("the checksum is the same after a change")
 	}
 	for _, m := range list.Members {
 		if m.ID == leader {
 			continue
 		}
-		must[*clientv3.MoveLeaderResponse](t)(c.MoveLeader(within(t), m.ID))
-		if st := must[*clientv3.StatusResponse](t)(c.Status(within(t), m.ClientURLs[0])); st.Leader != m.ID {
+		must[*clientv3.MoveLeaderResponse](t)(c.MoveLeader(timeoutContext(t), m.ID))
+		if st := must[*clientv3.StatusResponse](t)(c.Status(timeoutContext(t), m.ClientURLs[0])); st.Leader != m.ID {
 			t.Errorf("%x leads after the move to %x", st.Leader, m.ID)
 		}
 		break
 	}
-	if r := must[*clientv3.AlarmResponse](t)(c.AlarmList(within(t))); len(r.Alarms) != 0 {
+	if r := must[*clientv3.AlarmResponse](t)(c.AlarmList(timeoutContext(t))); len(r.Alarms) != 0 {
 		t.Errorf("alarms: %v", r.Alarms)
 	}
 	// What changes members in another way is refused with the command to use instead.
-	if _, err := c.MemberAdd(within(t), []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch members add") {
+	if _, err := c.MemberAdd(timeoutContext(t), []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch members add") {
 		t.Errorf("add a member: %v", err)
 	}
-	if _, err := c.MemberUpdate(within(t), leader, []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch serve --advertise-peer") {
+	if _, err := c.MemberUpdate(timeoutContext(t), leader, []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch serve --advertise-peer") {
 		t.Errorf("update a member: %v", err)
 	}
-	if _, err := c.MemberPromote(within(t), leader); !errors.Is(err, rpctypes.ErrMemberNotLearner) {
+	if _, err := c.MemberPromote(timeoutContext(t), leader); !errors.Is(err, rpctypes.ErrMemberNotLearner) {
 		t.Errorf("promote a member that has a vote: %v", err)
 	}
-	if r := must[*clientv3.AuthStatusResponse](t)(c.AuthStatus(within(t))); r.Enabled {
+	if r := must[*clientv3.AuthStatusResponse](t)(c.AuthStatus(timeoutContext(t))); r.Enabled {
 		t.Error("users are asked for a password")
 	}
 }
@@ -79,32 +79,32 @@ func TestOperators(t *testing.T) {
 // TestAlarm: at its quota the cell refuses what etcd refuses, and goes on by itself when there
 // is room.
 func TestAlarm(t *testing.T) {
-	c := dial(t, own(t, 1, "--quota=1MiB").Endpoints()...)
+	c := dialEtcd(t, startOwnCluster(t, 1, "--quota=1MiB").Endpoints()...)
 	value, keys := strings.Repeat("v", 50_000), 0
 	fill := func() {
 		var err error
 		for ; err == nil; keys++ {
-			_, err = c.Put(within(t), fmt.Sprint("full/", keys), value)
+			_, err = c.Put(timeoutContext(t), fmt.Sprint("full/", keys), value)
 		}
 		if !errors.Is(err, rpctypes.ErrNoSpace) {
 			t.Fatal(err)
 		}
 	}
 	alarmed := func() bool {
-		r := must[*clientv3.AlarmResponse](t)(c.AlarmList(within(t)))
+		r := must[*clientv3.AlarmResponse](t)(c.AlarmList(timeoutContext(t)))
 		return len(r.Alarms) == 1 && r.Alarms[0].Alarm == etcdserverpb.AlarmType_NOSPACE
 	}
 	poll.Eventually(t, "the alarm", func() bool {
 		fill() // again and again: the cell makes room by dropping history
 		return alarmed()
 	})
-	last := must[*clientv3.DeleteResponse](t)(c.Delete(within(t), "full/", clientv3.WithPrefix())).Header.Revision
-	if _, err := c.Compact(within(t), last); err != nil && !errors.Is(err, rpctypes.ErrCompacted) { // the cell compacts by itself, too
+	last := must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "full/", clientv3.WithPrefix())).Header.Revision
+	if _, err := c.Compact(timeoutContext(t), last); err != nil && !errors.Is(err, rpctypes.ErrCompacted) { // the cell compacts by itself, too
 		t.Fatal(err)
 	}
-	must[*clientv3.AlarmResponse](t)(c.AlarmDisarm(within(t), &clientv3.AlarmMember{}))
+	must[*clientv3.AlarmResponse](t)(c.AlarmDisarm(timeoutContext(t), &clientv3.AlarmMember{}))
 	poll.Eventually(t, "room", func() bool {
-		_, err := c.Put(within(t), "full", "v")
+		_, err := c.Put(timeoutContext(t), "full", "v")
 		return err == nil
 	})
 	poll.Eventually(t, "the end of the alarm", func() bool { return !alarmed() })

@@ -8,47 +8,47 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// withdrawals are the ways to take from an identity what it had.
-var withdrawals = map[string]func(h *house, identity string) sdk.RightsChange{
-	"its access token is revoked": func(h *house, identity string) sdk.RightsChange { return sdk.RevokeCredential(h.ids[identity]) },
-	"all its tokens are revoked": func(_ *house, identity string) sdk.RightsChange {
+// revocations has the ways to revoke the access of an identity.
+var revocations = map[string]func(h *multiAPINode, identity string) sdk.RightsChange{
+	"its access token is revoked": func(h *multiAPINode, identity string) sdk.RightsChange { return sdk.RevokeCredential(h.ids[identity]) },
+	"all its tokens are revoked": func(_ *multiAPINode, identity string) sdk.RightsChange {
 		return sdk.Revoke(identity, time.Now().Add(time.Second))
 	},
-	"its path is revoked": func(_ *house, identity string) sdk.RightsChange {
+	"its path is revoked": func(_ *multiAPINode, identity string) sdk.RightsChange {
 		return sdk.Revoke(strings.Split(identity, "/")[0]+"/", time.Now().Add(time.Second))
 	},
-	"it is blocked": func(_ *house, identity string) sdk.RightsChange {
+	"it is blocked": func(_ *multiAPINode, identity string) sdk.RightsChange {
 		return sdk.SetIdentity(sdk.IdentityRecord{Name: identity, Blocked: true})
 	},
-	"it is removed": func(_ *house, identity string) sdk.RightsChange { return sdk.RemoveIdentity(identity) },
-	"its grant is taken back": func(_ *house, identity string) sdk.RightsChange {
+	"it is removed": func(_ *multiAPINode, identity string) sdk.RightsChange { return sdk.RemoveIdentity(identity) },
+	"its grant is taken back": func(_ *multiAPINode, identity string) sdk.RightsChange {
 		return sdk.Take(sdk.RoleGrant{Identity: identity, Role: "works"})
 	},
-	"its role loses what it allows": func(*house, string) sdk.RightsChange { return sdk.SetRole("works", "read keys under nothing") },
+	"its role loses what it allows": func(*multiAPINode, string) sdk.RightsChange { return sdk.SetRole("works", "read keys under nothing") },
 }
 
 // TestWithdrawn: whatever is taken from an identity, each way in on which it waits or watches ends at once.
 func TestWithdrawn(t *testing.T) {
-	for name, withdraw := range withdrawals {
+	for name, withdraw := range revocations {
 		t.Run(name, func(t *testing.T) {
-			h := newHouse(t, sdk.RightsOn)
-			h.change(h.root, sdk.SetRole("works", "acquire locks everything", "acquire elections everything", "read,write keys everything", "observe cluster"))
-			h.admit("team/job", "works")
-			must[*sdk.Lock](t)(must[*sdk.Session](t)(h.root.NewSession(within(t))).Lock(within(t), "taken"))
-			var all []*use
+			h := newMultiAPINode(t, sdk.RightsOn)
+			h.changeRights(h.root, sdk.SetRole("works", "acquire locks everything", "acquire elections everything", "read,write keys everything", "observe cluster"))
+			h.addIdentity("team/job", "works")
+			must[*sdk.Lock](t)(must[*sdk.Session](t)(h.root.NewSession(timeoutContext(t))).Lock(timeoutContext(t), "taken"))
+			var all []*activity
 			for _, wait := range waiters {
 				u := wait(h, "team/job", "taken")
-				u.wait(h)
+				u.awaitStart(h)
 				all = append(all, u)
 			}
-			h.change(h.root, withdraw(h, "team/job"))
-			limit := time.After(patience / 3)
+			h.changeRights(h.root, withdraw(h, "team/job"))
+			limit := time.After(waitTimeout / 3)
 			for _, u := range all {
 				select {
 				case <-u.over:
-					t.Logf("%s: %v", u.way, u.err)
+					t.Logf("%s: %v", u.name, u.err)
 				case <-limit:
-					t.Errorf("%s goes on", u.way)
+					t.Errorf("%s goes on", u.name)
 					limit = time.After(0)
 				}
 			}
@@ -58,12 +58,12 @@ func TestWithdrawn(t *testing.T) {
 
 // TestTrialEndsNothing: clients without any right go on when requests begin to be judged, and others begin then.
 func TestTrialEndsNothing(t *testing.T) {
-	h := newHouse(t, sdk.RightsOff)
-	h.change(h.root, h.credential("nobody"))
-	root := must[*sdk.Session](t)(h.root.NewSession(within(t)))
-	var all []*use
+	h := newMultiAPINode(t, sdk.RightsOff)
+	h.changeRights(h.root, h.newCredential("nobody"))
+	root := must[*sdk.Session](t)(h.root.NewSession(timeoutContext(t)))
+	var all []*activity
 	begin := func(when string) {
-		must[*sdk.Lock](t)(root.Lock(within(t), when))
+		must[*sdk.Lock](t)(root.Lock(timeoutContext(t), when))
 		for name, hold := range holders {
 			all = append(all, hold(h, "nobody", when+" "+name))
 		}
@@ -71,16 +71,16 @@ func TestTrialEndsNothing(t *testing.T) {
 			all = append(all, wait(h, "nobody", when))
 		}
 		for _, u := range all {
-			u.wait(h)
+			u.awaitStart(h)
 		}
 	}
 	begin("before")
-	h.change(h.root, sdk.SetRightsMode(sdk.RightsTrial))
+	h.changeRights(h.root, sdk.SetRightsMode(sdk.RightsTrial))
 	begin("after")
 	for _, u := range all {
 		select {
 		case <-u.over:
-			t.Errorf("%s is over: %v", u.way, u.err)
+			t.Errorf("%s is over: %v", u.name, u.err)
 		default:
 		}
 	}

@@ -14,13 +14,13 @@ import (
 // TestWatchOnStaleNode checks that a node without a quorum ends its watch streams, and that clientv3 resumes its watches.
 func TestWatchOnStaleNode(t *testing.T) {
 	t.Parallel()
-	nodes := own(t, 2)
-	c := dial(t, nodes.Endpoints()[0])
+	nodes := startOwnCluster(t, 2)
+	c := dialEtcd(t, nodes.Endpoints()[0])
 	plain := c.Watch(t.Context(), "k", clientv3.WithCreatedNotify())
-	next(t, plain)
+	nextResponse(t, plain)
 	strict := c.Watch(clientv3.WithRequireLeader(t.Context()), "k", clientv3.WithCreatedNotify())
-	next(t, strict)
-	raw := must[pb.Watch_WatchClient](t)(pb.NewWatchClient(c.ActiveConnection()).Watch(within(t)))
+	nextResponse(t, strict)
+	raw := must[pb.Watch_WatchClient](t)(pb.NewWatchClient(c.ActiveConnection()).Watch(timeoutContext(t)))
 	if err := raw.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}}); err != nil {
 		t.Fatal(err)
 	}
@@ -33,17 +33,17 @@ func TestWatchOnStaleNode(t *testing.T) {
 	if _, err := raw.Recv(); status.Code(err) != codes.Unavailable {
 		t.Errorf("the stream ended with %v, want Unavailable", err)
 	}
-	if r := next(t, strict); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
+	if r := nextResponse(t, strict); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
 		t.Errorf("the watch that requires a leader ended with %v", r.Err())
 	}
 	if err := other.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := nodes.Healthy(within(t)); err != nil {
+	if err := nodes.Healthy(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	revision := must[*clientv3.PutResponse](t)(c.Put(within(t), "k", "v")).Header.Revision
-	if got := events(t, plain, 1)[0].Kv.ModRevision; got != revision {
+	revision := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "k", "v")).Header.Revision
+	if got := nextEvents(t, plain, 1)[0].Kv.ModRevision; got != revision {
 		t.Errorf("the resumed watch delivered revision %d, want %d", got, revision)
 	}
 }

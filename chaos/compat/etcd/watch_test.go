@@ -11,8 +11,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// next returns the next answer of a watch.
-func next(t *testing.T, w clientv3.WatchChan) clientv3.WatchResponse {
+// nextResponse returns the next response of a watch.
+func nextResponse(t *testing.T, w clientv3.WatchChan) clientv3.WatchResponse {
 	t.Helper()
 	select {
 	case r, ok := <-w:
@@ -20,17 +20,17 @@ func next(t *testing.T, w clientv3.WatchChan) clientv3.WatchResponse {
 			t.Fatal("the watch is over")
 		}
 		return r
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the watch does not answer")
 	}
 	return clientv3.WatchResponse{}
 }
 
-// events returns the next n events of a watch.
-func events(t *testing.T, w clientv3.WatchChan, n int) (list []*clientv3.Event) {
+// nextEvents returns the next n events of a watch.
+func nextEvents(t *testing.T, w clientv3.WatchChan, n int) (list []*clientv3.Event) {
 	t.Helper()
 	for len(list) < n {
-		r := next(t, w)
+		r := nextResponse(t, w)
 		if r.Err() != nil {
 			t.Fatal(r.Err())
 		}
@@ -40,51 +40,51 @@ func events(t *testing.T, w clientv3.WatchChan, n int) (list []*clientv3.Event) 
 }
 
 func TestWatchFromThePast(t *testing.T) {
-	c, _ := client(t)
-	first := must[*clientv3.PutResponse](t)(c.Put(within(t), "past/a", "1")).Header.Revision
-	must[*clientv3.PutResponse](t)(c.Put(within(t), "past/a", "2"))
-	must[*clientv3.DeleteResponse](t)(c.Delete(within(t), "past/a"))
-	w := c.Watch(within(t), "past/", clientv3.WithPrefix(), clientv3.WithRev(first), clientv3.WithPrevKV())
-	list := events(t, w, 3)
+	c, _ := sharedClient(t)
+	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "past/a", "1")).Header.Revision
+	must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "past/a", "2"))
+	must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "past/a"))
+	w := c.Watch(timeoutContext(t), "past/", clientv3.WithPrefix(), clientv3.WithRev(first), clientv3.WithPrevKV())
+	list := nextEvents(t, w, 3)
 	if !list[0].IsCreate() || list[0].Kv.ModRevision != first || !list[1].IsModify() || string(list[1].PrevKv.Value) != "1" ||
 		list[2].Type != clientv3.EventTypeDelete || string(list[2].PrevKv.Value) != "2" || len(list[2].Kv.Value) != 0 || list[2].Kv.CreateRevision != 0 {
 		t.Errorf("events: %v", list)
 	}
-	only := c.Watch(within(t), "past/a", clientv3.WithRev(first), clientv3.WithFilterPut())
-	if e := events(t, only, 1)[0]; e.Type != clientv3.EventTypeDelete {
+	only := c.Watch(timeoutContext(t), "past/a", clientv3.WithRev(first), clientv3.WithFilterPut())
+	if e := nextEvents(t, only, 1)[0]; e.Type != clientv3.EventTypeDelete {
 		t.Errorf("without puts: %v", e)
 	}
 }
 
 // TestWatchTheFuture waits for a revision to come, and sees none before.
 func TestWatchTheFuture(t *testing.T) {
-	c, _ := client(t)
-	now := must[*clientv3.PutResponse](t)(c.Put(within(t), "future/a", "0")).Header.Revision
-	w := c.Watch(within(t), "future/a", clientv3.WithRev(now+3), clientv3.WithCreatedNotify())
-	if r := next(t, w); !r.Created || r.Header.Revision > now {
+	c, _ := sharedClient(t)
+	now := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", "0")).Header.Revision
+	w := c.Watch(timeoutContext(t), "future/a", clientv3.WithRev(now+3), clientv3.WithCreatedNotify())
+	if r := nextResponse(t, w); !r.Created || r.Header.Revision > now {
 		t.Errorf("created: %+v", r)
 	}
 	for i := range 4 {
-		must[*clientv3.PutResponse](t)(c.Put(within(t), "future/a", fmt.Sprint(i+1)))
+		must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", fmt.Sprint(i+1)))
 	}
-	if e := events(t, w, 1)[0]; e.Kv.ModRevision < now+3 || string(e.Kv.Value) < "3" {
+	if e := nextEvents(t, w, 1)[0]; e.Kv.ModRevision < now+3 || string(e.Kv.Value) < "3" {
 		t.Errorf("first event: %v, the watch begins at %d", e, now+3)
 	}
 }
 
 func TestWatchCompacted(t *testing.T) {
-	c, _ := client(t)
-	first := must[*clientv3.PutResponse](t)(c.Put(within(t), "compacted", "1")).Header.Revision
-	last := must[*clientv3.PutResponse](t)(c.Put(within(t), "compacted", "2")).Header.Revision
-	must[*clientv3.CompactResponse](t)(c.Compact(within(t), last))
-	if r := next(t, c.Watch(within(t), "compacted", clientv3.WithRev(first))); !r.Canceled || r.CompactRevision != last || r.Err() != rpctypes.ErrCompacted {
+	c, _ := sharedClient(t)
+	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "1")).Header.Revision
+	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "2")).Header.Revision
+	must[*clientv3.CompactResponse](t)(c.Compact(timeoutContext(t), last))
+	if r := nextResponse(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(first))); !r.Canceled || r.CompactRevision != last || r.Err() != rpctypes.ErrCompacted {
 		t.Errorf("watch from %d: %+v, %v; compacted is %d", first, r, r.Err(), last)
 	}
 	// From the compacted revision on there are events, but what was before it is gone.
-	if e := events(t, c.Watch(within(t), "compacted", clientv3.WithRev(last), clientv3.WithPrevKV()), 1)[0]; e.Kv.ModRevision != last || e.PrevKv != nil {
+	if e := nextEvents(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(last), clientv3.WithPrevKV()), 1)[0]; e.Kv.ModRevision != last || e.PrevKv != nil {
 		t.Errorf("watch from %d: %v", last, e)
 	}
-	if _, err := c.Get(within(t), "compacted", clientv3.WithRev(first)); err != rpctypes.ErrCompacted {
+	if _, err := c.Get(timeoutContext(t), "compacted", clientv3.WithRev(first)); err != rpctypes.ErrCompacted {
 		t.Errorf("get at %d: %v", first, err)
 	}
 }
@@ -92,33 +92,33 @@ func TestWatchCompacted(t *testing.T) {
 // TestWatchLargeRevision: a revision of more than a message of the cell comes as a whole, or in
 // parts for clients that want those.
 func TestWatchLargeRevision(t *testing.T) {
-	c, _ := client(t)
+	c, _ := sharedClient(t)
 	for name, options := range map[string][]clientv3.OpOption{"whole": nil, "in parts": {clientv3.WithFragment()}} {
 		t.Run(name, func(t *testing.T) {
-			put(t, c, "large/", 100, 30_000)
-			w := c.Watch(within(t), "large/", append(options, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())...)
-			next(t, w)
-			must[*clientv3.DeleteResponse](t)(c.Delete(within(t), "large/", clientv3.WithPrefix()))
-			if r := next(t, w); len(r.Events) != 100 {
+			putKeys(t, c, "large/", 100, 30_000)
+			w := c.Watch(timeoutContext(t), "large/", append(options, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())...)
+			nextResponse(t, w)
+			must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "large/", clientv3.WithPrefix()))
+			if r := nextResponse(t, w); len(r.Events) != 100 {
 				t.Errorf("%d events in the first answer: all 100 are of one revision", len(r.Events))
 			}
-			put(t, c, "large/", 34, 30_000)
-			if r := next(t, w); len(r.Events) != 34 {
+			putKeys(t, c, "large/", 34, 30_000)
+			if r := nextResponse(t, w); len(r.Events) != 34 {
 				t.Errorf("%d events of 1 MB in the second answer: all 34 are of one revision", len(r.Events))
 			}
 		})
 	}
 }
 
-// stream is a bare stream of watches, for what the library does by itself.
-func stream(t *testing.T, c *clientv3.Client) etcdserverpb.Watch_WatchClient {
+// openWatchStream opens a raw gRPC watch stream, to test what the client library otherwise handles itself.
+func openWatchStream(t *testing.T, c *clientv3.Client) etcdserverpb.Watch_WatchClient {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
 	return must[etcdserverpb.Watch_WatchClient](t)(etcdserverpb.NewWatchClient(c.ActiveConnection()).Watch(ctx))
 }
 
-func create(t *testing.T, s etcdserverpb.Watch_WatchClient, r *etcdserverpb.WatchCreateRequest) *etcdserverpb.WatchResponse {
+func createWatch(t *testing.T, s etcdserverpb.Watch_WatchClient, r *etcdserverpb.WatchCreateRequest) *etcdserverpb.WatchResponse {
 	t.Helper()
 	if err := s.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_CreateRequest{CreateRequest: r}}); err != nil {
 		t.Fatal(err)
@@ -127,8 +127,8 @@ func create(t *testing.T, s etcdserverpb.Watch_WatchClient, r *etcdserverpb.Watc
 }
 
 func TestWatchIDs(t *testing.T) {
-	c, _ := client(t)
-	s := stream(t, c)
+	c, _ := sharedClient(t)
+	s := openWatchStream(t, c)
 	a := []byte("ids/a")
 	for _, x := range []struct {
 		wanted, got int64
@@ -138,7 +138,7 @@ func TestWatchIDs(t *testing.T) {
 		{wanted: 0, got: 0}, {wanted: 0, got: 1}, {wanted: 2, got: 2}, {wanted: 0, got: 3},
 		{wanted: 2, got: -1, refused: true}, {wanted: 0, end: "ids", got: -1, refused: true}, {wanted: 0, end: "\x00", got: 4},
 	} {
-		r := create(t, s, &etcdserverpb.WatchCreateRequest{Key: a, RangeEnd: []byte(x.end), WatchId: x.wanted})
+		r := createWatch(t, s, &etcdserverpb.WatchCreateRequest{Key: a, RangeEnd: []byte(x.end), WatchId: x.wanted})
 		if r.WatchId != x.got || !r.Created || r.Canceled != x.refused || (r.CancelReason != "") != x.refused {
 			t.Errorf("%+v: %v", x, r)
 		}
@@ -154,12 +154,12 @@ func TestWatchIDs(t *testing.T) {
 
 // TestWatchProgress: an answer for all watches of a stream comes behind all events.
 func TestWatchProgress(t *testing.T) {
-	c, _ := client(t)
-	first := must[*clientv3.PutResponse](t)(c.Put(within(t), "progress/0", "v")).Header.Revision
-	put(t, c, "progress/", 2000, 10)
-	last := must[*clientv3.PutResponse](t)(c.Put(within(t), "progress/1", "v")).Header.Revision
-	s := stream(t, c)
-	create(t, s, &etcdserverpb.WatchCreateRequest{Key: []byte("progress/"), RangeEnd: []byte("progress0"), StartRevision: first})
+	c, _ := sharedClient(t)
+	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "progress/0", "v")).Header.Revision
+	putKeys(t, c, "progress/", 2000, 10)
+	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "progress/1", "v")).Header.Revision
+	s := openWatchStream(t, c)
+	createWatch(t, s, &etcdserverpb.WatchCreateRequest{Key: []byte("progress/"), RangeEnd: []byte("progress0"), StartRevision: first})
 	err := s.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{ProgressRequest: &etcdserverpb.WatchProgressRequest{}}})
 	if err != nil {
 		t.Fatal(err)
@@ -180,12 +180,12 @@ func TestWatchProgress(t *testing.T) {
 // TestWatchProgressNotify: a watch that asks for it hears of its progress while nothing changes.
 func TestWatchProgressNotify(t *testing.T) {
 	t.Parallel() // it mostly waits
-	c, _ := client(t)
-	w := c.Watch(within(t), "quiet", clientv3.WithProgressNotify())
-	last := must[*clientv3.PutResponse](t)(c.Put(within(t), "quiet", "v")).Header.Revision
-	events(t, w, 1)
+	c, _ := sharedClient(t)
+	w := c.Watch(timeoutContext(t), "quiet", clientv3.WithProgressNotify())
+	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "quiet", "v")).Header.Revision
+	nextEvents(t, w, 1)
 	for range 2 {
-		if r := next(t, w); !r.IsProgressNotify() || r.Header.Revision < last {
+		if r := nextResponse(t, w); !r.IsProgressNotify() || r.Header.Revision < last {
 			t.Errorf("%+v, want progress up to %d", r, last)
 		}
 	}
@@ -194,12 +194,12 @@ func TestWatchProgressNotify(t *testing.T) {
 // TestWatchSlowReader: a client that reads slowly misses nothing.
 func TestWatchSlowReader(t *testing.T) {
 	t.Parallel() // it mostly waits
-	c, _ := client(t)
-	s := stream(t, c)
-	create(t, s, &etcdserverpb.WatchCreateRequest{Key: []byte("slow/"), RangeEnd: []byte("slow0")})
+	c, _ := sharedClient(t)
+	s := openWatchStream(t, c)
+	createWatch(t, s, &etcdserverpb.WatchCreateRequest{Key: []byte("slow/"), RangeEnd: []byte("slow0")})
 	const rounds, each = 30, 100 // of 8 KiB: 24 MB, more than waits for a client
 	for range rounds {
-		put(t, c, "slow/", each, 8192)
+		putKeys(t, c, "slow/", each, 8192)
 	}
 	time.Sleep(9 * time.Second) // longer than clients of Conch may take
 	seen, last := 0, int64(0)

@@ -9,10 +9,11 @@ import (
 	"github.com/coder/websocket"
 )
 
-// sayAll opens a WebSocket and returns the answers to messages: as many as it wants, or all until the server closes it.
-func sayAll(t *testing.T, endpoint, path string, protocols, messages []string, want int) string {
+// exchangeMessages sends messages over a new WebSocket, and returns want responses. If want is 0, it reads until the server closes the
+// connection.
+func exchangeMessages(t *testing.T, endpoint, path string, protocols, messages []string, want int) string {
 	t.Helper()
-	c, _, err := websocket.Dial(within(t), "ws://"+endpoint+path, &websocket.DialOptions{Subprotocols: protocols})
+	c, _, err := websocket.Dial(timeoutContext(t), "ws://"+endpoint+path, &websocket.DialOptions{Subprotocols: protocols})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,13 +22,13 @@ func sayAll(t *testing.T, endpoint, path string, protocols, messages []string, w
 		t.Errorf("%s: the protocol is %q", endpoint, c.Subprotocol())
 	}
 	for _, m := range messages {
-		if err := c.Write(within(t), websocket.MessageText, []byte(m)); err != nil {
+		if err := c.Write(timeoutContext(t), websocket.MessageText, []byte(m)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	var told []string
 	for len(told) < want || want == 0 {
-		_, m, err := c.Read(within(t))
+		_, m, err := c.Read(timeoutContext(t))
 		if err != nil && want == 0 {
 			break
 		}
@@ -42,9 +43,9 @@ func sayAll(t *testing.T, endpoint, path string, protocols, messages []string, w
 // TestWebSockets: pages in a browser use the gateway over WebSockets, with the same messages as with etcd.
 func TestWebSockets(t *testing.T) {
 	key := b64("k")
-	theirs, ours := realEtcd(t), own(t, 1).Endpoints()[0]
+	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
 	for _, endpoint := range []string{theirs, ours} {
-		post(t, endpoint, "/v3/kv/put", `{"key":"`+key+`"}`)
+		postJSON(t, endpoint, "/v3/kv/put", `{"key":"`+key+`"}`)
 	}
 	for _, x := range []struct {
 		what, path          string
@@ -60,17 +61,17 @@ func TestWebSockets(t *testing.T) {
 		{"an older path", "/v3beta/lease/keepalive", nil, []string{`{"ID":"5"}`}, 1},
 	} {
 		t.Run(x.what, func(t *testing.T) {
-			want := sayAll(t, theirs, x.path, x.protocols, x.messages, x.answers)
-			got := sayAll(t, ours, x.path, x.protocols, x.messages, x.answers)
-			if wrong := differences(want, got); len(wrong) > 0 {
+			want := exchangeMessages(t, theirs, x.path, x.protocols, x.messages, x.answers)
+			got := exchangeMessages(t, ours, x.path, x.protocols, x.messages, x.answers)
+			if wrong := diffResponses(want, got); len(wrong) > 0 {
 				t.Errorf("%s\nConch: %s\netcd:  %s", strings.Join(wrong, "; "), got, want)
 			}
 		})
 	}
 	// A method with one answer gives it at once, for which etcd waits until the client closes.
 	for _, body := range []string{`{"key":"` + key + `"}`, `{}`, `{"key":1}`} {
-		_, want := exchange{path: "/v3/kv/range", body: body}.send(t, ours)
-		if got := sayAll(t, ours, "/v3/kv/range", nil, []string{body}, 0); got != strings.TrimSpace(want) {
+		_, want := httpCase{path: "/v3/kv/range", body: body}.sendTo(t, ours)
+		if got := exchangeMessages(t, ours, "/v3/kv/range", nil, []string{body}, 0); got != strings.TrimSpace(want) {
 			t.Errorf("%s: %s, want %s", body, got, want)
 		}
 	}
@@ -78,10 +79,10 @@ func TestWebSockets(t *testing.T) {
 
 // TestOtherSites: with --allow-origin '*', pages of other sites may do what they may with etcd.
 func TestOtherSites(t *testing.T) {
-	theirs, ours := realEtcd(t), own(t, 1, "--allow-origin", "*").Endpoints()[0]
+	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1, "--allow-origin", "*").Endpoints()[0]
 	ask := func(endpoint, method string) (status int, headers []string) {
 		t.Helper()
-		q := must[*http.Request](t)(http.NewRequestWithContext(within(t), method, "http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"aw=="}`)))
+		q := must[*http.Request](t)(http.NewRequestWithContext(timeoutContext(t), method, "http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"aw=="}`)))
 		q.Header.Set("Origin", "https://app.example")
 		r := must[*http.Response](t)(http.DefaultClient.Do(q))
 		_ = r.Body.Close()

@@ -14,19 +14,19 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// cell is a cell of real processes, asked over the client library.
-type cell struct {
+// sdkSystem is a real Conch cluster, accessed through the Go client.
+type sdkSystem struct {
 	t *testing.T
 	c *sdk.Client
 }
 
-// binary is built once.
+// binary builds the conch binary once, and returns its path.
 var binary = sync.OnceValues(func() (string, error) {
 	return cluster.Build(context.Background(), binaryDir)
 })
 
-// start starts a cell of one node.
-func start(ctx context.Context, t *testing.T) *cluster.Cluster {
+// startCluster starts a cluster of one node.
+func startCluster(ctx context.Context, t *testing.T) *cluster.Cluster {
 	t.Helper()
 	path, err := binary()
 	if err != nil {
@@ -43,38 +43,38 @@ func start(ctx context.Context, t *testing.T) *cluster.Cluster {
 	return nodes
 }
 
-// newFront is a cell that is asked with the client of etcd.
-func newFront(t *testing.T) *etcd {
+// newEtcdFrontend starts a Conch cluster, accessed through etcd's client.
+func newEtcdFrontend(t *testing.T) *etcdSystem {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	return dialEtcd(t, start(ctx, t).Endpoints()...)
+	return dialEtcd(t, startCluster(ctx, t).Endpoints()...)
 }
 
-func dialEtcd(t *testing.T, endpoints ...string) *etcd {
+func dialEtcd(t *testing.T, endpoints ...string) *etcdSystem {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return &etcd{t, c}
+	return &etcdSystem{t, c}
 }
 
-func newCell(t *testing.T) *cell {
+func newSDKSystem(t *testing.T) *sdkSystem {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	nodes := start(ctx, t)
+	nodes := startCluster(ctx, t)
 	c, err := sdk.Dial(ctx, sdk.Config{Endpoints: nodes.Endpoints(), Name: "etcdmodel"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return &cell{t, c}
+	return &sdkSystem{t, c}
 }
 
-func (s *cell) do(o op) result {
+func (s *sdkSystem) execute(o op) result {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), testenv.Timeout)
 	defer cancel()
@@ -83,18 +83,18 @@ func (s *cell) do(o op) result {
 	case get:
 		r, err := s.c.Range(ctx, keys, rangeOptions(o)...)
 		if err != nil {
-			return s.refusal(err)
+			return s.classifyError(err)
 		}
 		return cellRange(&r, r.Revision)
 	case put:
 		r, err := s.c.Put(ctx, o.key, []byte(o.value), putOptions(o)...)
 		if err != nil {
-			return s.refusal(err)
+			return s.classifyError(err)
 		}
 		return cellPut(&r, r.Revision)
 	case compact:
 		if err := s.c.Compact(ctx, o.rev); err != nil {
-			return s.refusal(err)
+			return s.classifyError(err)
 		}
 		status, err := s.c.Status(ctx)
 		if err != nil {
@@ -102,13 +102,13 @@ func (s *cell) do(o op) result {
 		}
 		return result{revision: status.Revision}
 	}
-	t := sdk.Txn{Then: []sdk.Op{cellOp(o)}} // a delete with what was there, which Delete does not return
+	t := sdk.Txn{Then: []sdk.Op{cellOp(o)}} // A delete uses a transaction, because Delete does not return the previous values.
 	if o.kind == nested {
 		t = cellTxn(o.txn)
 	}
 	r, err := s.c.Txn(ctx, t)
 	if err != nil {
-		return s.refusal(err)
+		return s.classifyError(err)
 	}
 	out := cellResult(&r)
 	if o.kind == del {
@@ -219,9 +219,8 @@ func cellKVs(all []sdk.KeyValue) []kv {
 	return out
 }
 
-// refusal is the word for an error. Over the wire some kinds of refusal share a
-// code, and only the message distinguishes them.
-func (s *cell) refusal(err error) result {
+// classifyError converts an error to a result. In the protocol, some kinds of rejection share a code and differ only in the message.
+func (s *sdkSystem) classifyError(err error) result {
 	s.t.Helper()
 	for word, known := range map[string]error{
 		compacted: sdk.ErrCompacted, future: sdk.ErrFutureRevision, absent: sdk.ErrNotFound, invalid: sdk.ErrInvalid,

@@ -6,16 +6,16 @@ import (
 	"testing"
 )
 
-// difference is where Conch does on purpose what etcd does not.
+// difference is a case in which Conch deliberately differs from etcd.
 type difference struct {
 	name   string
 	op     op
-	etcd   string // the refusal; empty: accepted
+	etcd   string // The rejection by etcd. Empty if etcd accepts the operation.
 	ours   string
 	reason string
 }
 
-func puts(n int) []op {
+func distinctPuts(n int) []op {
 	var out []op
 	for i := range n {
 		out = append(out, op{kind: put, key: strings.Repeat("k", i+1), value: "v"})
@@ -23,14 +23,14 @@ func puts(n int) []op {
 	return out
 }
 
-// crowd is a transaction that reads n times for either outcome.
-func crowd(n int) op {
+// wideTxn returns a transaction with n reads in each branch.
+func wideTxn(n int) op {
 	many := slices.Repeat([]op{{kind: get, key: "k"}}, n)
 	return op{kind: nested, txn: &txn{then: many, orElse: many}}
 }
 
-// deep is a put within so many transactions.
-func deep(levels int) op {
+// nestedPut returns a put inside the given number of nested transactions.
+func nestedPut(levels int) op {
 	o := op{kind: put, key: "deep", value: "v"}
 	for range levels {
 		o = op{kind: nested, txn: &txn{then: []op{o}}}
@@ -50,13 +50,13 @@ var differences = []difference{
 	},
 	{
 		name: "many operations in nested transactions",
-		op:   op{kind: nested, txn: &txn{then: []op{crowd(60), crowd(60), crowd(60), crowd(60), crowd(60)}}},
+		op:   op{kind: nested, txn: &txn{then: []op{wideTxn(60), wideTxn(60), wideTxn(60), wideTxn(60), wideTxn(60)}}},
 		etcd: "", ours: tooMany,
 		reason: "both allow 128 in each list; Conch 512 compares and operations in the whole transaction, those of nested ones too, which bounds what one entry can cost",
 	},
 	{
 		name: "a transaction of 17 levels",
-		op:   deep(17),
+		op:   nestedPut(17),
 		etcd: "", ours: tooDeep,
 		reason: "etcd has no bound of the depth; Conch allows 16 levels, so that what walks a transaction needs no more",
 	},
@@ -64,7 +64,7 @@ var differences = []difference{
 		name:   "a key of 5,000 bytes",
 		op:     op{kind: put, key: strings.Repeat("k", 5000), value: "v"},
 		etcd:   "",
-		ours:   emptyKey, // the same refusal: a key out of its bounds
+		ours:   emptyKey, // An empty key and a long key get the same rejection.
 		reason: "etcd bounds the request (1.5 MiB); Conch a key to 4 KiB and a value to 1,562,624 bytes, each by itself",
 	},
 	{
@@ -82,10 +82,10 @@ func TestDifferences(t *testing.T) {
 	for _, d := range differences {
 		t.Run(d.name, func(t *testing.T) {
 			model, s := startEtcd(t), newStore(t)
-			if got := model.do(d.op); got.refused != d.etcd {
+			if got := model.execute(d.op); got.refused != d.etcd {
 				t.Errorf("etcd: %q, not %q: the difference is gone or another one", got.refused, d.etcd)
 			}
-			if got := s.do(d.op); got.refused != d.ours {
+			if got := s.execute(d.op); got.refused != d.ours {
 				t.Errorf("conch: %q, not %q: the difference is gone or another one", got.refused, d.ours)
 			}
 			if d.reason == "" {

@@ -18,17 +18,17 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// etcd is a server of one node in this process.
-type etcd struct {
+// etcdSystem is a server that is accessed through etcd's client.
+type etcdSystem struct {
 	t *testing.T
 	c *clientv3.Client
 }
 
-func startEtcd(t *testing.T) *etcd {
+func startEtcd(t *testing.T) *etcdSystem {
 	t.Helper()
 	c := v3client.New(serveEtcd(t).Server)
 	t.Cleanup(func() { _ = c.Close() })
-	return &etcd{t, c}
+	return &etcdSystem{t, c}
 }
 
 func serveEtcd(t *testing.T) *embed.Etcd {
@@ -36,7 +36,7 @@ func serveEtcd(t *testing.T) *embed.Etcd {
 	cfg := embed.NewConfig()
 	cfg.Dir = t.TempDir()
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
-	cfg.UnsafeNoFsync = true // it is asked what it does, not whether it keeps it
+	cfg.UnsafeNoFsync = true // The tests do not check durability.
 	anywhere := []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	cfg.ListenClientUrls, cfg.ListenPeerUrls = anywhere, anywhere
 	server, err := embed.StartEtcd(cfg)
@@ -52,29 +52,29 @@ func serveEtcd(t *testing.T) *embed.Etcd {
 	return server
 }
 
-func (e *etcd) do(o op) result {
+func (e *etcdSystem) execute(o op) result {
 	e.t.Helper()
 	ctx, cancel := context.WithTimeout(e.t.Context(), testenv.Timeout)
 	defer cancel()
 	if o.kind == compact {
 		r, err := e.c.Compact(ctx, int64(o.rev))
 		if err != nil {
-			return e.refusal(err)
+			return e.classifyError(err)
 		}
 		return result{revision: uint64(r.Header.Revision)}
 	}
 	if o.kind == nested {
 		r, err := e.c.Txn(ctx).If(etcdCompares(o.txn)...).Then(etcdOps(o.txn.then)...).Else(etcdOps(o.txn.orElse)...).Commit()
 		if err != nil {
-			return e.refusal(err)
+			return e.classifyError(err)
 		}
-		out := e.txn((*etcdserverpb.TxnResponse)(r))
+		out := e.convertTxnResponse((*etcdserverpb.TxnResponse)(r))
 		out.revision = uint64(r.Header.Revision)
 		return out
 	}
 	r, err := e.c.Do(ctx, etcdOp(o))
 	if err != nil {
-		return e.refusal(err)
+		return e.classifyError(err)
 	}
 	switch o.kind {
 	case put:
@@ -153,7 +153,7 @@ func etcdCompares(t *txn) []clientv3.Cmp {
 	return out
 }
 
-func (e *etcd) txn(r *etcdserverpb.TxnResponse) result {
+func (e *etcdSystem) convertTxnResponse(r *etcdserverpb.TxnResponse) result {
 	out := result{succeeded: r.Succeeded}
 	for _, one := range r.Responses {
 		switch {
@@ -164,7 +164,7 @@ func (e *etcd) txn(r *etcdserverpb.TxnResponse) result {
 		case one.GetResponseRange() != nil:
 			out.results = append(out.results, etcdRange(one.GetResponseRange(), 0))
 		case one.GetResponseTxn() != nil:
-			out.results = append(out.results, e.txn(one.GetResponseTxn()))
+			out.results = append(out.results, e.convertTxnResponse(one.GetResponseTxn()))
 		default:
 			e.t.Fatalf("etcd answered %v", one)
 		}
@@ -196,8 +196,8 @@ func etcdKVs(all []*mvccpb.KeyValue) []kv {
 	return out
 }
 
-// refusal is the word for an error of etcd. What is not foreseen ends the test.
-func (e *etcd) refusal(err error) result {
+// classifyError converts an error of etcd to a result. An unexpected error fails the test.
+func (e *etcdSystem) classifyError(err error) result {
 	e.t.Helper()
 	for word, known := range map[string][]error{
 		compacted: {rpctypes.ErrCompacted, rpctypes.ErrGRPCCompacted},

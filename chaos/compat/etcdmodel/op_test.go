@@ -5,35 +5,35 @@ import (
 	"strings"
 )
 
-// kind is what an operation does.
-type kind int
+// opKind is the type of an operation.
+type opKind int
 
 const (
-	get kind = iota
+	get opKind = iota
 	put
 	del
 	nested
-	compact // never within a transaction
+	compact // Never inside a transaction.
 )
 
-// op is one operation, in types of neither system.
+// op is one operation, independent of the types of etcd and Conch.
 type op struct {
-	kind     kind
-	key, end string // end: "" the key alone, "\x00" all from key on
+	kind     opKind
+	key, end string // An empty end means only key, and "\x00" means all keys from key on.
 
-	value     string // put
-	keepValue bool   // put
-	prev      bool   // put, del
+	value     string // For put.
+	keepValue bool   // For put.
+	prev      bool   // For put and del.
 
-	rev                  uint64 // get: 0 for now; compact
+	rev                  uint64 // For get and compact. A get with 0 reads the current revision.
 	limit                uint64
-	order                int // by key, version, create, mod, value
+	order                int // The sort order, from 0 to 4: key, version, create revision, mod revision, value.
 	descending           bool
 	keysOnly, countOnly  bool
 	minMod, maxMod       uint64
 	minCreate, maxCreate uint64
 
-	txn *txn // nested
+	txn *txn // For nested.
 }
 
 type txn struct {
@@ -41,8 +41,7 @@ type txn struct {
 	then, orElse []op
 }
 
-// compare: target value, version, create, mod; relation equal, greater, less,
-// not equal.
+// compare is a condition of a transaction. The relations 0 to 3 mean equal, greater, less and not equal.
 type compare struct {
 	target, relation int
 	key, end         string
@@ -64,10 +63,10 @@ type kv struct {
 	create, mod, version uint64
 }
 
-// result is what an operation answered. Of a refusal there is refused alone.
+// result is the response to an operation. For a rejected operation, only refused is set.
 type result struct {
-	refused   string // a word for the kind of refusal
-	revision  uint64 // of the whole; not within a transaction
+	refused   string // The kind of rejection.
+	revision  uint64 // Set only for top-level operations.
 	kvs       []kv
 	count     uint64
 	more      bool
@@ -75,7 +74,7 @@ type result struct {
 	results   []result
 }
 
-// The refusals.
+// These are the kinds of rejection.
 const (
 	compacted = "compacted"
 	future    = "future revision"
@@ -87,9 +86,9 @@ const (
 	invalid   = "malformed"
 )
 
-// system is what a sequence can be given to.
+// system is a key-value store that can execute operations.
 type system interface {
-	do(o op) result
+	execute(o op) result
 }
 
 func (o op) String() string {

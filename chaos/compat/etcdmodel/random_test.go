@@ -22,22 +22,22 @@ var (
 
 func TestRandomStore(t *testing.T) {
 	for n := range *runs {
-		random(t, *seed+uint64(n), func(t *testing.T) system { return newStore(t) })
+		compareRandomSequence(t, *seed+uint64(n), func(t *testing.T) system { return newStore(t) })
 	}
 }
 
 func TestRandomCell(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
-	random(t, *seed, func(t *testing.T) system { return newCell(t) })
+	compareRandomSequence(t, *seed, func(t *testing.T) system { return newSDKSystem(t) })
 }
 
 // TestRandomFront asks a cell with the client of etcd: it must not differ from etcd.
 func TestRandomFront(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
-	random(t, *seed, func(t *testing.T) system { return newFront(t) })
+	compareRandomSequence(t, *seed, func(t *testing.T) system { return newEtcdFrontend(t) })
 }
 
-// binaryDir is where the program is built.
+// binaryDir is the directory of the conch binary.
 var binaryDir string
 
 func TestMain(m *testing.M) {
@@ -53,25 +53,25 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// coarse is a refusal as the wire has it.
-func coarse(s system, r result) result {
-	if _, ok := s.(*cell); ok && (r.refused == duplicate || r.refused == emptyKey) {
+// coarsenRejection merges the kinds of rejection that Conch's protocol does not distinguish.
+func coarsenRejection(s system, r result) result {
+	if _, ok := s.(*sdkSystem); ok && (r.refused == duplicate || r.refused == emptyKey) {
 		r.refused = invalid
 	}
 	return r
 }
 
-// random gives one sequence to etcd and to another, which began afresh too.
-func random(t *testing.T, seed uint64, other func(*testing.T) system) {
+// compareRandomSequence sends the same random operations to a new etcd server and to another new system, and compares the results.
+func compareRandomSequence(t *testing.T, seed uint64, other func(*testing.T) system) {
 	t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 		model, other := startEtcd(t), other(t)
 		g := &generator{rng: rand.New(rand.NewPCG(seed, 0)), revision: 1}
-		_, g.pointed = other.(*cell) // the client library compares no ranges
+		_, g.singleKeyCompares = other.(*sdkSystem) // The Go client cannot compare ranges.
 		refusals := make(map[string]int)
 		for n := range *steps {
-			o := g.next()
-			want, got := settled(o, model.do(o)), settled(o, other.do(o))
-			if !reflect.DeepEqual(coarse(other, want), got) {
+			o := g.nextOp()
+			want, got := normalizeOrder(o, model.execute(o)), normalizeOrder(o, other.execute(o))
+			if !reflect.DeepEqual(coarsenRejection(other, want), got) {
 				t.Fatalf("seed %d, step %d: %v\netcd:  %+v\nconch: %+v", seed, n, o, want, got)
 			}
 			refusals[want.refused]++
@@ -91,16 +91,16 @@ func random(t *testing.T, seed uint64, other func(*testing.T) system) {
 	})
 }
 
-// settled puts records that an order takes for equal in the order of their keys:
-// etcd promises none.
-func settled(o op, r result) result {
+// normalizeOrder checks the sort order of a result, and then sorts the records by key, because etcd leaves the order of ties
+// unspecified.
+func normalizeOrder(o op, r result) result {
 	if o.kind == nested {
 		branch := o.txn.orElse
 		if r.succeeded {
 			branch = o.txn.then
 		}
 		for i := range r.results {
-			r.results[i] = settled(branch[i], r.results[i])
+			r.results[i] = normalizeOrder(branch[i], r.results[i])
 		}
 		return r
 	}
@@ -124,7 +124,7 @@ func settled(o op, r result) result {
 		}
 		return rank(a, b)
 	})
-	if !inOrder && !(o.keysOnly && o.order == 4) { // the answer lacks the values by which it was sorted
+	if !inOrder && !(o.keysOnly && o.order == 4) { // The response lacks the values that it was sorted by.
 		panic(fmt.Sprintf("%v is not in order: %+v", o, r))
 	}
 	slices.SortFunc(r.kvs, func(a, b kv) int { return strings.Compare(a.key, b.key) })

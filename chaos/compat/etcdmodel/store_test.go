@@ -7,27 +7,26 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// ours is the store, without anything around it.
-type ours struct {
+// storeSystem is Conch's key-value store, accessed directly.
+type storeSystem struct {
 	t *testing.T
 	s *store.Store
 }
 
-func newStore(t *testing.T) *ours {
+func newStore(t *testing.T) *storeSystem {
 	s := store.New(store.Options{})
 	t.Cleanup(s.Close)
-	return &ours{t, s}
+	return &storeSystem{t, s}
 }
 
-// do carries out what changes as the state machine does: everything is a
-// transaction within a revision.
-func (s *ours) do(o op) result {
+// execute runs an operation as the state machine does: every change is a transaction within a revision.
+func (s *storeSystem) execute(o op) result {
 	s.t.Helper()
 	switch o.kind {
 	case get:
 		r, err := s.s.Range(*storeOp(o).Range)
 		if err != nil {
-			return s.refusal(err)
+			return s.classifyError(err)
 		}
 		return storeRange(&r, r.Revision)
 	case compact:
@@ -35,7 +34,7 @@ func (s *ours) do(o op) result {
 		err := tx.Compact(o.rev)
 		tx.Commit()
 		if err != nil {
-			return s.refusal(err)
+			return s.classifyError(err)
 		}
 		return result{revision: s.s.Revision()}
 	}
@@ -49,7 +48,7 @@ func (s *ours) do(o op) result {
 	revision, _ := tx.EndRevision()
 	tx.Commit()
 	if err != nil {
-		return s.refusal(err)
+		return s.classifyError(err)
 	}
 	out := storeResult(&r)
 	if o.kind != nested {
@@ -124,7 +123,7 @@ func storeKVs(all []store.Record) []kv {
 	return out
 }
 
-func (s *ours) refusal(err error) result {
+func (s *storeSystem) classifyError(err error) result {
 	s.t.Helper()
 	for word, known := range map[string]error{
 		compacted: store.ErrCompacted, future: store.ErrFuture, duplicate: store.ErrDuplicateKey, absent: store.ErrKeyNotFound,

@@ -19,7 +19,7 @@ import (
 
 var consulSeeds = flag.Int("consul.seeds", 4, "number of seeds for TestConsulDifferential")
 
-// consulKeys are the keys of a run, and consulTrees their prefixes.
+// consulKeys are the keys that a run uses, and consulTrees are the prefixes.
 var consulKeys, consulTrees = []string{"a", "a/b", "a/c", "ab", "b"}, []string{"a", "a/", "b", "c"}
 
 // consulOp is an operation that means the same on both servers.
@@ -27,25 +27,25 @@ type consulOp struct {
 	verb       consul.KVOp
 	key, value string
 	flags      uint64
-	session    int // a position in consulSide.sessions
-	index      int // 0: none; 1: the key's current index; 2: its previous index
+	session    int // An index into consulSide.sessions.
+	index      int // Selects the CAS index: 0 for none, 1 for the key's current index, 2 for its previous index.
 }
 
 // consulSide runs steps on one server, and describes the outcomes without the server's own IDs and indexes.
 type consulSide struct {
 	t             *testing.T
 	address, root string
-	original      bool // the server is Consul
+	isConsul      bool // The server is a real Consul.
 	client        *consul.Client
 	sessions      [3]string
-	keys          map[string]*consul.KVPair // after the last step
-	previous      map[string]uint64         // the index that each key had before its current one
+	keys          map[string]*consul.KVPair // The keys after the last step.
+	previous      map[string]uint64         // The previous modify index of each key.
 	treeIndex     uint64
 }
 
 func (s *consulSide) send(method, path, body string) (status int, text string, index uint64) {
 	s.t.Helper()
-	q, err := http.NewRequestWithContext(within(s.t), method, "http://"+s.address+"/v1/"+path, strings.NewReader(body))
+	q, err := http.NewRequestWithContext(timeoutContext(s.t), method, "http://"+s.address+"/v1/"+path, strings.NewReader(body))
 	must(s.t, err)
 	r, err := http.DefaultClient.Do(q)
 	must(s.t, err)
@@ -56,11 +56,11 @@ func (s *consulSide) send(method, path, body string) (status int, text string, i
 	return r.StatusCode, string(all), index
 }
 
-// plain sends a request whose response has no IDs or indexes.
-func (s *consulSide) plain(method, path, body string) string {
+// sendAndDescribe sends a request whose response has no IDs or indexes, and returns the status and body.
+func (s *consulSide) sendAndDescribe(method, path, body string) string {
 	status, text, _ := s.send(method, path, body)
 	if status == http.StatusInternalServerError {
-		text, _, _ = strings.Cut(text, `"`) // the rest names the session
+		text, _, _ = strings.Cut(text, `"`) // The rest of the message names the session.
 	}
 	return fmt.Sprint(status, " ", strings.Join(strings.Fields(text), ""))
 }
@@ -84,8 +84,8 @@ func (s *consulSide) indexOf(op consulOp) uint64 {
 	return max(1, s.previous[op.key])
 }
 
-// kv executes an operation through /v1/kv.
-func (s *consulSide) kv(op consulOp) string {
+// runKV executes an operation through /v1/kv.
+func (s *consulSide) runKV(op consulOp) string {
 	request := map[consul.KVOp][2]string{
 		consul.KVSet:        {"PUT", ""},
 		consul.KVCAS:        {"PUT", fmt.Sprint("&cas=", s.indexOf(op))},
@@ -97,12 +97,12 @@ func (s *consulSide) kv(op consulOp) string {
 		consul.KVGet:        {"GET", "&raw"},
 		consul.KVGetTree:    {"GET", "&keys&separator=/"},
 	}[op.verb]
-	return s.plain(request[0], fmt.Sprintf("kv/%s%s?flags=%d%s", s.root, op.key, op.flags, request[1]), op.value)
+	return s.sendAndDescribe(request[0], fmt.Sprintf("kv/%s%s?flags=%d%s", s.root, op.key, op.flags, request[1]), op.value)
 }
 
 var consulIDsAndIndexes = regexp.MustCompile(`[0-9a-f-]{36}|\d+ != \d+`)
 
-func (s *consulSide) txn(ops []consulOp) string {
+func (s *consulSide) runTxn(ops []consulOp) string {
 	var list consul.TxnOps
 	for _, op := range ops {
 		list = append(list, &consul.TxnOp{KV: &consul.KVTxnOp{
@@ -113,12 +113,12 @@ func (s *consulSide) txn(ops []consulOp) string {
 	must(s.t, err)
 	text, last := fmt.Sprint(ok), map[string]uint64{}
 	for _, result := range r.Results {
-		text += "\n  result " + s.content(result.KV)
+		text += "\n  result " + s.formatPair(result.KV)
 		last[result.KV.Key] = result.KV.ModifyIndex
 	}
 	for key, index := range last {
 		// Consul 1.7 reports a new index for a write that changes nothing. Later versions report the stored index.
-		if status, _, stored := s.send("GET", "kv/"+key, ""); status == http.StatusOK && stored != index && !s.original {
+		if status, _, stored := s.send("GET", "kv/"+key, ""); status == http.StatusOK && stored != index && !s.isConsul {
 			text += fmt.Sprintf("\n  the result for %s has the index %d, and the key has %d", key, index, stored)
 		}
 	}
@@ -129,21 +129,22 @@ func (s *consulSide) txn(ops []consulOp) string {
 	return text
 }
 
-// describe says whether the index of a key has changed since the last step. The values of indexes differ between the servers.
-func (s *consulSide) describe(pair *consul.KVPair) string {
+// describePair describes a key, and whether its index has changed since the last step. The indexes themselves differ between the
+// servers.
+func (s *consulSide) describePair(pair *consul.KVPair) string {
 	change := "new"
 	if before := s.keys[strings.TrimPrefix(pair.Key, s.root)]; before != nil && pair.ModifyIndex >= before.ModifyIndex {
 		change = fmt.Sprint("index raised: ", pair.ModifyIndex > before.ModifyIndex)
 	}
-	return s.content(pair) + ", " + change
+	return s.formatPair(pair) + ", " + change
 }
 
-func (s *consulSide) content(pair *consul.KVPair) string {
+func (s *consulSide) formatPair(pair *consul.KVPair) string {
 	return fmt.Sprintf("%s=%q flags %d session %d", pair.Key, pair.Value, pair.Flags, slices.Index(s.sessions[:], pair.Session))
 }
 
-// observe describes all keys after a step, and whether the step has ended blocking queries on a key and on the whole tree.
-func (s *consulSide) observe(key string, watchTree bool) string {
+// describeState describes all keys after a step, and whether the step woke blocking queries on a key and on the whole tree.
+func (s *consulSide) describeState(key string, watchTree bool) string {
 	text := ""
 	if before := s.keys[key]; before != nil {
 		_, _, index := s.send("GET", fmt.Sprintf("kv/%s%s?wait=5ms&index=%d", s.root, key, before.ModifyIndex), "")
@@ -159,7 +160,7 @@ func (s *consulSide) observe(key string, watchTree bool) string {
 	for _, pair := range pairs {
 		name := strings.TrimPrefix(pair.Key, s.root)
 		_, _, index := s.send("GET", "kv/"+pair.Key, "")
-		text += fmt.Sprintf("\n  %s, one index: %v", s.describe(pair), index == pair.ModifyIndex && index <= meta.LastIndex)
+		text += fmt.Sprintf("\n  %s, one index: %v", s.describePair(pair), index == pair.ModifyIndex && index <= meta.LastIndex)
 		if before := s.keys[name]; pair.Session != "" && (before == nil || before.Session == "") && watchTree {
 			text += fmt.Sprint(", lock index raised: ", before == nil || pair.LockIndex > before.LockIndex)
 		}
@@ -174,7 +175,7 @@ func (s *consulSide) observe(key string, watchTree bool) string {
 	return text
 }
 
-// consulRun is one seed on both servers.
+// consulRun runs one seed against Consul and Conch.
 type consulRun struct {
 	t             *testing.T
 	random        *rand.Rand
@@ -183,12 +184,12 @@ type consulRun struct {
 	outcomes      map[string]int // how often each kind of step had each outcome
 }
 
-// step runs an action on both servers, and compares the outcomes.
-func (r *consulRun) step(what, key string, watchTree bool, action func(*consulSide) string) string {
+// compareStep runs an action on both servers, and compares the outcomes.
+func (r *consulRun) compareStep(what, key string, watchTree bool, action func(*consulSide) string) string {
 	r.t.Helper()
 	r.log = append(r.log, what)
 	outcome := action(r.consul)
-	want, got := outcome+r.consul.observe(key, watchTree), action(r.conch)+r.conch.observe(key, watchTree)
+	want, got := outcome+r.consul.describeState(key, watchTree), action(r.conch)+r.conch.describeState(key, watchTree)
 	if got != want {
 		r.t.Fatalf("after\n%s\nConch: %s\nConsul: %s", strings.Join(r.log[max(0, len(r.log)-15):], "\n"), got, want)
 	}
@@ -220,7 +221,8 @@ var (
 	consulTxnVerbs = append([]consul.KVOp{consul.KVCheckIndex, consul.KVCheckSession, consul.KVCheckNotExists, consul.KVSet}, consulKVVerbs...)
 )
 
-// drawTxn draws a transaction without the documented differences: no lock passes to another session within it.
+// drawTxn returns a random transaction that avoids the documented difference: no lock passes to another session within the
+// transaction.
 func (r *consulRun) drawTxn() (ops []consulOp, deletes bool) {
 	freed, locked := false, false
 	for range 1 + r.random.IntN(4) {
@@ -246,57 +248,59 @@ func (r *consulRun) randomStep() {
 	switch i, kind := r.random.IntN(3), r.random.IntN(20); {
 	case kind == 0:
 		key := r.drawOp(consulKVVerbs[:1]).key
-		r.step(fmt.Sprint("destroy session ", i), key, true, func(s *consulSide) string { return s.plain("PUT", "session/destroy/"+s.sessions[i], "") })
+		r.compareStep(fmt.Sprint("destroy session ", i), key, true, func(s *consulSide) string { return s.sendAndDescribe("PUT", "session/destroy/"+s.sessions[i], "") })
 		op := consulOp{verb: consul.KVLock, key: key, session: i}
-		r.step(fmt.Sprintf("kv %+v", op), key, true, func(s *consulSide) string { return s.kv(op) })
-		r.step(fmt.Sprint("create session ", i), key, false, func(s *consulSide) string { return s.openSession(i, "0s") })
+		r.compareStep(fmt.Sprintf("kv %+v", op), key, true, func(s *consulSide) string { return s.runKV(op) })
+		r.compareStep(fmt.Sprint("create session ", i), key, false, func(s *consulSide) string { return s.openSession(i, "0s") })
 	case kind < 9:
 		// Consul also wakes a watch for a key that a transaction creates and deletes again.
 		ops, deletes := r.drawTxn()
-		count("txn", r.step(fmt.Sprintf("txn %+v", ops), ops[0].key, !deletes, func(s *consulSide) string { return s.txn(ops) }))
+		count("txn", r.compareStep(fmt.Sprintf("txn %+v", ops), ops[0].key, !deletes, func(s *consulSide) string { return s.runTxn(ops) }))
 	default:
 		op := r.drawOp(consulKVVerbs)
-		count(op.verb, r.step(fmt.Sprintf("kv %+v", op), op.key, true, func(s *consulSide) string { return s.kv(op) }))
+		count(op.verb, r.compareStep(fmt.Sprintf("kv %+v", op), op.key, true, func(s *consulSide) string { return s.runKV(op) }))
 	}
 }
 
-// lockDelay ends a session with a long lock delay. The delay must also outlast the deletion of the key.
-func (r *consulRun) lockDelay() {
+// checkLockDelay ends a session that has a long lock delay. The delay must also outlast the deletion of the key.
+func (r *consulRun) checkLockDelay() {
 	lock, other := consulOp{verb: consul.KVLock, key: "delayed"}, consulOp{verb: consul.KVLock, key: "delayed", session: 1}
 	for i, action := range []func(*consulSide) string{
-		func(s *consulSide) string { return s.plain("PUT", "session/destroy/"+s.sessions[0], "") },
-		func(s *consulSide) string { return s.openSession(0, "60s") + s.kv(lock) },
-		func(s *consulSide) string { return s.plain("PUT", "session/destroy/"+s.sessions[0], "") },
-		func(s *consulSide) string { return s.kv(other) + s.txn([]consulOp{other}) },
-		func(s *consulSide) string { return s.kv(consulOp{verb: consul.KVDelete, key: "delayed"}) + s.kv(other) },
+		func(s *consulSide) string { return s.sendAndDescribe("PUT", "session/destroy/"+s.sessions[0], "") },
+		func(s *consulSide) string { return s.openSession(0, "60s") + s.runKV(lock) },
+		func(s *consulSide) string { return s.sendAndDescribe("PUT", "session/destroy/"+s.sessions[0], "") },
+		func(s *consulSide) string { return s.runKV(other) + s.runTxn([]consulOp{other}) },
+		func(s *consulSide) string {
+			return s.runKV(consulOp{verb: consul.KVDelete, key: "delayed"}) + s.runKV(other)
+		},
 	} {
-		r.step(fmt.Sprint("lock delay, step ", i), "delayed", true, action)
+		r.compareStep(fmt.Sprint("lock delay, step ", i), "delayed", true, action)
 	}
 }
 
 // TestConsulDifferential runs the same random keys, sessions, locks, transactions and blocking queries on Consul and on Conch.
 // Each seed is a subtest.
 func TestConsulDifferential(t *testing.T) {
-	long(t)
-	original, conch := startConsul(t), start(t, 1).Endpoints()[0]
+	requireFullTier(t)
+	original, conch := startConsul(t), startCluster(t, 1).Endpoints()[0]
 	outcomes, ran := map[string]int{}, 0
 	for seed := range *consulSeeds {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			ran++
 			side := func(address string) *consulSide {
-				s := &consulSide{t: t, address: address, original: address == original, client: consulClient(t, address, ""), root: fmt.Sprintf("seed%d/", seed), previous: map[string]uint64{}}
+				s := &consulSide{t: t, address: address, isConsul: address == original, client: consulClient(t, address, ""), root: fmt.Sprintf("seed%d/", seed), previous: map[string]uint64{}}
 				for i := range s.sessions {
 					s.openSession(i, "0s")
 				}
-				s.kv(consulOp{verb: consul.KVSet, key: "z"}) // Consul gives an empty tree the index of the whole store
-				s.observe("", false)
+				s.runKV(consulOp{verb: consul.KVSet, key: "z"}) // Consul gives an empty tree the index of the whole store
+				s.describeState("", false)
 				return s
 			}
 			r := &consulRun{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), consul: side(original), conch: side(conch), outcomes: outcomes}
 			for range 200 {
 				r.randomStep()
 			}
-			r.lockDelay()
+			r.checkLockDelay()
 		})
 	}
 	for _, kind := range []string{"txn ", "cas 200 ", "lock 200 ", "unlock 200 ", "delete-cas 200 "} {

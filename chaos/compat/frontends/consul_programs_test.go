@@ -10,36 +10,36 @@ import (
 // TestTofuWithConsulBackend runs OpenTofu's consul backend with authentication: it saves a state, excludes a second run, and
 // splits a state that is too large for one transaction.
 func TestTofuWithConsulBackend(t *testing.T) {
-	long(t)
-	need(t, "tofu")
-	c, token := guarded(t, "ann", "consul/team")
-	open := func() *workplace {
-		w := &workplace{t: t, dir: t.TempDir(), env: []string{"CONSUL_HTTP_TOKEN=" + token, "TF_INPUT=0", "TF_CLI_ARGS=-no-color"}}
+	requireFullTier(t)
+	requireProgram(t, "tofu")
+	c, token := startWithAuth(t, "ann", "consul/team")
+	open := func() *terraformDir {
+		w := &terraformDir{t: t, dir: t.TempDir(), env: []string{"CONSUL_HTTP_TOKEN=" + token, "TF_INPUT=0", "TF_CLI_ARGS=-no-color"}}
 		backend := fmt.Sprintf("backend \"consul\" {\naddress = %q\npath = \"team/prod\"\n}", c.Endpoints()[0])
-		w.write("main.tf", strings.Replace(configuration, `backend "http" {}`, backend, 1))
-		w.run("init")
+		w.writeFile("main.tf", strings.Replace(terraformConfig, `backend "http" {}`, backend, 1))
+		w.runTofu("init")
 		return w
 	}
 	first, second := open(), open()
 
-	wait := first.begin("-var", "text=first", "-var", "gate=open")
+	wait := first.startApply("-var", "text=first", "-var", "gate=open")
 	first.awaitBegun()
-	if out, err := second.command("apply", "-auto-approve").CombinedOutput(); err == nil || !strings.Contains(string(out), "Error acquiring the state lock") {
+	if out, err := second.tofuCommand("apply", "-auto-approve").CombinedOutput(); err == nil || !strings.Contains(string(out), "Error acquiring the state lock") {
 		t.Errorf("a second apply while the first one runs: %v: %s", err, out)
 	}
-	first.write("open", "")
+	first.writeFile("open", "")
 	if out, err := wait(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if got := second.run("output", "-raw", "text"); got != "first" {
+	if got := second.runTofu("output", "-raw", "text"); got != "first" {
 		t.Errorf("the saved output is %q", got)
 	}
 
-	second.write("load", strings.Repeat(rand.Text(), 15_000)) // the state has it twice
-	second.run("apply", "-auto-approve", "-var", "text=large")
+	second.writeFile("load", strings.Repeat(rand.Text(), 15_000)) // the state has it twice
+	second.runTofu("apply", "-auto-approve", "-var", "text=large")
 	chunks, _, err := consulClient(t, c.Endpoints()[0], token).KV().Keys("team/prod/tfstate.", "", nil)
 	must(t, err)
-	if got := first.run("output", "-raw", "text"); got != "large" || len(chunks) < 2 {
+	if got := first.runTofu("output", "-raw", "text"); got != "large" || len(chunks) < 2 {
 		t.Errorf("the saved output is %q, in the chunks %q", got, chunks)
 	}
 }

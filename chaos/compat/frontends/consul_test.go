@@ -26,49 +26,50 @@ func consulClient(t *testing.T, address, token string) *consul.Client {
 	return c
 }
 
-// consulLocker is a Lock of the Go client, or with a limit above 1 a Semaphore. Each attempt waits for a moment.
+// consulLocker returns a locker that uses the Lock of Consul's Go client, or its Semaphore if limit is above 1. Each attempt waits
+// briefly.
 func consulLocker(t *testing.T, c *consul.Client, limit int) locker {
 	const wait = 200 * time.Millisecond
 	var give func() error
 	return func(step string) string {
 		if step == "give" {
-			return answer(give(), false)
+			return stepResult(give(), false)
 		}
 		var take func(<-chan struct{}) (<-chan struct{}, error)
 		if limit == 1 {
 			l, err := c.LockOpts(&consul.LockOptions{Key: "jobs/lock", SessionTTL: "10s", LockDelay: time.Second, LockTryOnce: true, LockWaitTime: wait})
 			if err != nil {
-				return answer(err, false)
+				return stepResult(err, false)
 			}
 			take, give = l.Lock, l.Unlock
 		} else {
 			s, err := c.SemaphoreOpts(&consul.SemaphoreOptions{Prefix: "jobs/some", Limit: limit, SessionTTL: "10s", SemaphoreTryOnce: true, SemaphoreWaitTime: wait})
 			if err != nil {
-				return answer(err, false)
+				return stepResult(err, false)
 			}
 			take, give = s.Acquire, s.Release
 		}
 		lost, err := take(t.Context().Done())
-		return answer(err, err == nil && lost == nil)
+		return stepResult(err, err == nil && lost == nil)
 	}
 }
 
 // TestConsulGoClient has clients of all nodes compete for a lock and a semaphore. In the full tier each node is killed.
 func TestConsulGoClient(t *testing.T) {
 	t.Parallel() // it mostly waits
-	c := start(t, 3)
+	c := startCluster(t, 3)
 	for _, limit := range []int{1, 2} {
 		t.Run(fmt.Sprint(limit, " at once"), func(t *testing.T) {
 			contest := newContest(10*time.Second, 80*time.Millisecond) // a loser that misses the holder sleeps for 5 s
 			ctx, end := context.WithCancel(t.Context())
-			defer contest.verdict(t, limit)
+			defer contest.checkExclusion(t, limit)
 			defer end()
 			var all []string
 			for i := range 6 {
 				all = append(all, strconv.Itoa(i))
-				contest.join(ctx, all[i], consulLocker(t, consulClient(t, c.Endpoints()[i%3], ""), limit))
+				contest.addClient(ctx, all[i], consulLocker(t, consulClient(t, c.Endpoints()[i%3], ""), limit))
 			}
-			contest.turns(t, all)
+			contest.awaitTurns(t, all)
 			if contest.mu.Lock(); len(contest.failures) > 0 {
 				t.Errorf("without a fault: %v", contest.failures)
 			}
@@ -77,33 +78,33 @@ func TestConsulGoClient(t *testing.T) {
 				var err error
 				contest.whileHeld(t, func() { err = c.Nodes()[i].Kill() })
 				must(t, err)
-				contest.turns(t, []string{all[(i+1)%3], all[(i+2)%3]})
-				must(t, c.Start(within(t)))
-				must(t, c.Healthy(within(t)))
-				contest.turns(t, all)
+				contest.awaitTurns(t, []string{all[(i+1)%3], all[(i+2)%3]})
+				must(t, c.Start(timeoutContext(t)))
+				must(t, c.Healthy(timeoutContext(t)))
+				contest.awaitTurns(t, all)
 			}
 		})
 	}
 }
 
 func TestConsulHolderLearnsOfABreak(t *testing.T) {
-	c, token := guarded(t, "ann", "consul/jobs")
+	c, token := startWithAuth(t, "ann", "consul/jobs")
 	l, err := consulClient(t, c.Endpoints()[0], token).LockKey("jobs/leader")
 	must(t, err)
 	lost, err := l.Lock(nil)
 	must(t, err)
 	defer l.Unlock()
-	c.conch("", "locks", "break", "consul/jobs/leader", "--token", "1", "--reason", "a test")
+	c.runConch("", "locks", "break", "consul/jobs/leader", "--token", "1", "--reason", "a test")
 	select {
 	case <-lost:
-	case <-within(t).Done():
+	case <-timeoutContext(t).Done():
 		t.Error("the holder goes on")
 	}
 }
 
-// typed runs lines in a shell whose consul talks to an address, and returns what they print.
-func typed(t *testing.T, address, token, dir, lines string) string {
-	cmd := foreign(t, []string{"CONSUL_HTTP_ADDR=" + address, "CONSUL_HTTP_TOKEN=" + token}, "sh", "-c", lines)
+// runConsulScript runs a shell script whose consul commands use the given address, and returns the output.
+func runConsulScript(t *testing.T, address, token, dir, lines string) string {
+	cmd := isolatedCommand(t, []string{"CONSUL_HTTP_ADDR=" + address, "CONSUL_HTTP_TOKEN=" + token}, "sh", "-c", lines)
 	cmd.Dir = dir
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -113,14 +114,14 @@ func typed(t *testing.T, address, token, dir, lines string) string {
 }
 
 func TestConsulLock(t *testing.T) {
-	need(t, "consul")
-	c, token := guarded(t, "ann", "consul/jobs")
+	requireProgram(t, "consul")
+	c, token := startWithAuth(t, "ann", "consul/jobs")
 	for _, limit := range []int{1, 2} {
 		dir := t.TempDir()
 		var all sync.WaitGroup
 		for range 3 {
 			all.Go(func() {
-				typed(t, c.Endpoints()[0], token, dir, fmt.Sprintf(`consul lock -n %d jobs/%[1]d 'echo in >>log; until test $(grep -c in log) -ge %[1]d; do sleep 0.05; done; sleep 0.2; echo out >>log'`, limit))
+				runConsulScript(t, c.Endpoints()[0], token, dir, fmt.Sprintf(`consul lock -n %d jobs/%[1]d 'echo in >>log; until test $(grep -c in log) -ge %[1]d; do sleep 0.05; done; sleep 0.2; echo out >>log'`, limit))
 			})
 		}
 		all.Wait()
@@ -137,8 +138,8 @@ func TestConsulLock(t *testing.T) {
 	}
 }
 
-// session is typed at a Consul and at Conch.
-const session = `exec 2>&1
+// consulScript is run against both Consul and Conch.
+const consulScript = `exec 2>&1
 consul kv put a/b one; consul kv put -flags=7 a/c/d two; consul kv put a/empty; consul kv put "a/with space" three
 consul kv get a/b; consul kv get none; consul kv get -recurse a/; consul kv get -keys a/; consul kv get -keys -separator= ""
 consul kv get -detailed a/c/d
@@ -154,10 +155,10 @@ consul lock job consul lock -timeout 100ms job true; consul lock -child-exit-cod
 // startConsul starts a real Consul, and returns its HTTP address.
 func startConsul(t *testing.T) string {
 	t.Helper()
-	need(t, "consul")
+	requireProgram(t, "consul")
 	ports, err := cluster.FreePorts(3)
 	must(t, err)
-	agent := foreign(t, nil, "consul", "agent", "-dev", "-node", "one", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-hcl", fmt.Sprintf(
+	agent := isolatedCommand(t, nil, "consul", "agent", "-dev", "-node", "one", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-hcl", fmt.Sprintf(
 		"disable_update_check = true\nports { http = %d, server = %d, serf_lan = %d, serf_wan = -1, dns = -1, grpc = -1 }", ports[0], ports[1], ports[2]))
 	must(t, agent.Start())
 	t.Cleanup(func() { _ = agent.Wait() })
@@ -171,11 +172,11 @@ func startConsul(t *testing.T) string {
 
 // TestConsulAnswersAlike compares what the command consul prints for a Consul and for Conch, but for the indexes.
 func TestConsulAnswersAlike(t *testing.T) {
-	long(t)
+	requireFullTier(t)
 	address := startConsul(t)
 	index := regexp.MustCompile(`(Create|Modify)Index +\d+`)
-	want := index.ReplaceAllString(typed(t, address, "", t.TempDir(), session), "index")
-	got := index.ReplaceAllString(typed(t, start(t, 1).Endpoints()[0], "", t.TempDir(), session), "index")
+	want := index.ReplaceAllString(runConsulScript(t, address, "", t.TempDir(), consulScript), "index")
+	got := index.ReplaceAllString(runConsulScript(t, startCluster(t, 1).Endpoints()[0], "", t.TempDir(), consulScript), "index")
 	if got != want || !strings.Contains(got, "Imported: a/with space") {
 		t.Errorf("Conch:\n%s\nConsul:\n%s", got, want)
 	}

@@ -10,20 +10,20 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// tenure is a time in which a client certainly believed that it held the lock: from its answer until it was told to give
-// the lock back, or until its time was over, counted from when it was told to take it.
+// tenure is an interval in which a client certainly believed that it held the lock. The interval starts with the client's response. It
+// ends when the client is told to release the lock, or one TTL after the client was told to acquire the lock.
 type tenure struct {
 	who      string
 	from, to time.Time
 }
 
-// crowded returns the first tenures of which more than most are at once.
-func crowded(all []tenure, most int) []tenure {
+// findOverlap returns the first set of more than limit tenures that overlap, or nil.
+func findOverlap(all []tenure, limit int) []tenure {
 	all = slices.SortedFunc(slices.Values(all), func(a, b tenure) int { return a.from.Compare(b.from) })
 	var held []tenure
 	for _, next := range all {
 		held = slices.DeleteFunc(append(held, next), func(t tenure) bool { return !t.to.After(next.from) })
-		if len(held) > most {
+		if len(held) > limit {
 			return held
 		}
 	}
@@ -33,30 +33,30 @@ func crowded(all []tenure, most int) []tenure {
 func TestJudge(t *testing.T) {
 	at := func(from, to int64) tenure { return tenure{from: time.Unix(from, 0), to: time.Unix(to, 0)} }
 	all := []tenure{at(5, 6), at(0, 9), at(1, 2), at(9, 10)}
-	if len(crowded(all, 1)) != 2 || crowded(all, 2) != nil || crowded([]tenure{at(1, 2), at(2, 3), at(3, 2)}, 1) != nil {
+	if len(findOverlap(all, 1)) != 2 || findOverlap(all, 2) != nil || findOverlap([]tenure{at(1, 2), at(2, 3), at(3, 2)}, 1) != nil {
 		t.Error("the judge misses an overlap, or sees one where there is none")
 	}
 }
 
-// contest has clients compete for a lock, and notes who held when.
-type contest struct {
-	ttl, hold time.Duration // how long the lock lasts, and how long a turn does
+// lockContest makes clients compete for a lock, and records their tenures.
+type lockContest struct {
+	ttl, hold time.Duration // The lock's TTL, and how long each client holds the lock.
 	running   sync.WaitGroup
-	inside    chan func(validUntil time.Time) // what the next holder waits for
+	inside    chan func(validUntil time.Time) // Passes a function that the next holder runs while it holds the lock.
 
 	mu       sync.Mutex
 	tenures  []tenure
-	refused  time.Time // when the newest attempt began that was refused
+	refused  time.Time // The start time of the latest attempt that was rejected.
 	failures map[string]string
 }
 
-func newContest(ttl, hold time.Duration) *contest {
-	return &contest{ttl: ttl, hold: hold, inside: make(chan func(time.Time)), failures: map[string]string{}}
+func newContest(ttl, hold time.Duration) *lockContest {
+	return &lockContest{ttl: ttl, hold: hold, inside: make(chan func(time.Time)), failures: map[string]string{}}
 }
 
-func (c *contest) join(ctx context.Context, who string, do locker) {
+func (c *lockContest) addClient(ctx context.Context, who string, do locker) {
 	c.running.Go(func() {
-		for ; ctx.Err() == nil; time.Sleep(4 * c.hold) { // lets others have a turn
+		for ; ctx.Err() == nil; time.Sleep(4 * c.hold) { // The pause lets other clients acquire the lock.
 			began := time.Now()
 			got := do("take")
 			if got != "yes" {
@@ -81,13 +81,14 @@ func (c *contest) join(ctx context.Context, who string, do locker) {
 			c.mu.Lock()
 			c.tenures = append(c.tenures, t)
 			c.mu.Unlock()
-			do("give") // if that fails, the lock ends by its time
+			do("give") // If the release fails, the lock expires.
 		}
 	})
 }
 
-// whileHeld calls f while a client holds the lock. That client goes on until another one was refused after f, or its time is over.
-func (c *contest) whileHeld(t *testing.T, f func()) {
+// whileHeld calls f while a client holds the lock. That client keeps the lock until another client is rejected after f, or until the
+// TTL ends.
+func (c *lockContest) whileHeld(t *testing.T, f func()) {
 	done := make(chan struct{})
 	inside := func(valid time.Time) {
 		defer close(done)
@@ -101,13 +102,13 @@ func (c *contest) whileHeld(t *testing.T, f func()) {
 	select {
 	case c.inside <- inside:
 		<-done
-	case <-within(t).Done():
+	case <-timeoutContext(t).Done():
 		t.Fatal("no client gets the lock")
 	}
 }
 
-// turns waits until each client has had a further turn.
-func (c *contest) turns(t *testing.T, clients []string) {
+// awaitTurns waits until each client has held the lock once more.
+func (c *lockContest) awaitTurns(t *testing.T, clients []string) {
 	t.Helper()
 	since := time.Now()
 	for _, who := range clients {
@@ -119,12 +120,12 @@ func (c *contest) turns(t *testing.T, clients []string) {
 	}
 }
 
-// verdict is called when the context of the clients has ended.
-func (c *contest) verdict(t *testing.T, most int) {
+// checkExclusion checks that at most limit clients held the lock at once. The clients' context must have ended.
+func (c *lockContest) checkExclusion(t *testing.T, limit int) {
 	t.Helper()
 	c.running.Wait()
 	t.Logf("%d turns; the last failure of each client: %.80v", len(c.tenures), c.failures)
-	if held := crowded(c.tenures, most); held != nil {
-		t.Errorf("more than %d at once: %v", most, held)
+	if held := findOverlap(c.tenures, limit); held != nil {
+		t.Errorf("more than %d at once: %v", limit, held)
 	}
 }

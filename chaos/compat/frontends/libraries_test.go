@@ -17,40 +17,40 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// settings are those of a client. With several addresses it takes them for sentinels.
-type settings struct {
+// lockSettings configures a lock client. Several addresses are treated as Redis sentinels.
+type lockSettings struct {
 	Addresses      []string
 	User, Password string
-	Name           string // of the lock
-	Seconds        int    // for which it is taken
+	Name           string // The name of the lock.
+	Seconds        int    // The TTL of the lock.
 }
 
-func (s settings) ttl() time.Duration { return time.Duration(s.Seconds) * time.Second }
+func (s lockSettings) ttl() time.Duration { return time.Duration(s.Seconds) * time.Second }
 
-// locker does a step, "take", "extend" or "give", once. It answers "yes", "no", or "failed: " and why.
+// locker performs one step on a lock: "take", "extend" or "give". It returns "yes", "no", or "failed: " with the reason.
 type locker func(step string) string
 
-// library makes lockers, or skips the test.
-type library func(t *testing.T, s settings) locker
+// lockerFactory creates a locker that uses one library, or skips the test.
+type lockerFactory func(t *testing.T, s lockSettings) locker
 
-var libraries = map[string]library{
-	"redis-py": inPython, "redsync": withRedsync, "redislock": withRedislock,
-	"redlock": inNode("redlock"), "redis-semaphore's mutex": inNode("mutex"), "redis-semaphore": inNode("semaphore"), "node-redis": inNode("node-redis"),
-	"laravel": inPHP("laravel", "Illuminate/Cache", "Illuminate/Redis"), "symfony": inPHP("symfony", "Symfony/Component/Lock"),
+var libraries = map[string]lockerFactory{
+	"redis-py": pythonLocker, "redsync": withRedsync, "redislock": withRedislock,
+	"redlock": nodeLocker("redlock"), "redis-semaphore's mutex": nodeLocker("mutex"), "redis-semaphore": nodeLocker("semaphore"), "node-redis": nodeLocker("node-redis"),
+	"laravel": phpLocker("laravel", "Illuminate/Cache", "Illuminate/Redis"), "symfony": phpLocker("symfony", "Symfony/Component/Lock"),
 }
 
-// process is a locker in another language.
-func process(t *testing.T, s settings, program, file, name string) locker {
+// startLockerProcess returns a locker that runs a driver in another language.
+func startLockerProcess(t *testing.T, s lockSettings, program, file, name string) locker {
 	text, err := json.Marshal(s)
 	must(t, err)
-	cmd := foreign(t, nil, program, file, name, string(text))
+	cmd := isolatedCommand(t, nil, program, file, name, string(text))
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	must(t, err)
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test has killed it
+	t.Cleanup(func() { _ = cmd.Wait() }) // The end of the test has killed the process.
 	lines := bufio.NewScanner(out)
 	return func(step string) string {
 		if _, err := fmt.Fprintln(in, step); err != nil || !lines.Scan() {
@@ -60,43 +60,43 @@ func process(t *testing.T, s settings, program, file, name string) locker {
 	}
 }
 
-func inPython(t *testing.T, s settings) locker {
-	for _, python := range []string{"/usr/bin/python3", "python3"} { // the system's has the packages of the system
-		if foreign(t, nil, python, "-c", "import redis").Run() == nil {
-			return process(t, s, python, "clients/lock.py", "redis-py")
+func pythonLocker(t *testing.T, s lockSettings) locker {
+	for _, python := range []string{"/usr/bin/python3", "python3"} { // Only the system's Python sees the system's packages.
+		if isolatedCommand(t, nil, python, "-c", "import redis").Run() == nil {
+			return startLockerProcess(t, s, python, "clients/lock.py", "redis-py")
 		}
 	}
-	lacking(t, "python3", "apt-get install python3-redis")
+	skipMissing(t, "python3", "apt-get install python3-redis")
 	return nil
 }
 
-func inNode(name string) library {
-	return func(t *testing.T, s settings) locker {
-		need(t, "node")
+func nodeLocker(name string) lockerFactory {
+	return func(t *testing.T, s lockSettings) locker {
+		requireProgram(t, "node")
 		if _, err := os.Stat("clients/node_modules/redlock"); err != nil {
-			lacking(t, "node", "npm ci --prefix clients")
+			skipMissing(t, "node", "npm ci --prefix clients")
 		}
-		return process(t, s, "node", "clients/lock.mjs", name)
+		return startLockerProcess(t, s, "node", "clients/lock.mjs", name)
 	}
 }
 
-func inPHP(name string, packages ...string) library {
-	return func(t *testing.T, s settings) locker {
+func phpLocker(name string, packages ...string) lockerFactory {
+	return func(t *testing.T, s lockSettings) locker {
 		check := "new Redis(); require '" + strings.Join(packages, "/autoload.php'; require '") + "/autoload.php';"
-		if foreign(t, nil, "php", "-r", check).Run() != nil {
-			lacking(t, "php", "apt-get install php-cli php-redis php-illuminate-cache php-illuminate-redis php-symfony-lock")
+		if isolatedCommand(t, nil, "php", "-r", check).Run() != nil {
+			skipMissing(t, "php", "apt-get install php-cli php-redis php-illuminate-cache php-illuminate-redis php-symfony-lock")
 		}
-		return process(t, s, "php", "clients/lock.php", name)
+		return startLockerProcess(t, s, "php", "clients/lock.php", name)
 	}
 }
 
-type quiet struct{}
+type silentLogger struct{}
 
-func (quiet) Printf(context.Context, string, ...any) {}
+func (silentLogger) Printf(context.Context, string, ...any) {}
 
-func init() { redis.SetLogger(quiet{}) }
+func init() { redis.SetLogger(silentLogger{}) }
 
-func goRedis(t *testing.T, s settings) redis.UniversalClient {
+func goRedis(t *testing.T, s lockSettings) redis.UniversalClient {
 	o := &redis.UniversalOptions{Addrs: s.Addresses, Username: s.User, Password: s.Password, ReadTimeout: 20 * time.Second}
 	if len(s.Addresses) > 1 {
 		o.MasterName = "locks"
@@ -106,7 +106,7 @@ func goRedis(t *testing.T, s settings) redis.UniversalClient {
 	return c
 }
 
-func answer(err error, refused bool) string {
+func stepResult(err error, refused bool) string {
 	switch {
 	case refused:
 		return "no"
@@ -116,19 +116,19 @@ func answer(err error, refused bool) string {
 	return "yes"
 }
 
-func withRedsync(t *testing.T, s settings) locker {
+func withRedsync(t *testing.T, s lockSettings) locker {
 	m := redsync.New(goredis.NewPool(goRedis(t, s))).NewMutex(s.Name, redsync.WithExpiry(s.ttl()), redsync.WithTimeoutFactor(0.5))
 	return func(step string) string {
 		if step == "take" {
 			err := m.TryLock()
-			return answer(err, errors.As(err, new(*redsync.ErrTaken)))
+			return stepResult(err, errors.As(err, new(*redsync.ErrTaken)))
 		}
 		done, err := map[string]func() (bool, error){"extend": m.Extend, "give": m.Unlock}[step]()
-		return answer(err, err == nil && !done)
+		return stepResult(err, err == nil && !done)
 	}
 }
 
-func withRedislock(t *testing.T, s settings) locker {
+func withRedislock(t *testing.T, s lockSettings) locker {
 	client := redislock.New(goRedis(t, s))
 	var lock *redislock.Lock
 	return func(step string) string {
@@ -145,6 +145,6 @@ func withRedislock(t *testing.T, s settings) locker {
 		case "give":
 			err = lock.Release(t.Context())
 		}
-		return answer(err, errors.Is(err, redislock.ErrNotObtained))
+		return stepResult(err, errors.Is(err, redislock.ErrNotObtained))
 	}
 }

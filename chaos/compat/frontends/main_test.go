@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// binary is the conch program.
+// binary is the path of the conch binary.
 var binary string
 
 func TestMain(m *testing.M) {
@@ -41,20 +41,20 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func within(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// long assigns a test to the full tier.
-func long(t *testing.T) {
+// requireFullTier assigns a test to the full tier.
+func requireFullTier(t *testing.T) {
 	t.Helper()
 	tier.Require(t, tier.Full, "runs a slow scenario with a real client")
 }
 
-// lacking skips a test that needs a program, or fails it if that is required.
-func lacking(t *testing.T, program, remedy string) {
+// skipMissing skips a test whose program is missing, or fails the test if REQUIRE_CLIENTS lists the program.
+func skipMissing(t *testing.T, program, remedy string) {
 	t.Helper()
 	if slices.Contains(strings.Fields(os.Getenv("REQUIRE_CLIENTS")), program) {
 		t.Fatalf("%s is required: %s", program, remedy)
@@ -62,16 +62,16 @@ func lacking(t *testing.T, program, remedy string) {
 	t.Skipf("it needs %s: %s", program, remedy)
 }
 
-func need(t *testing.T, program string) {
+func requireProgram(t *testing.T, program string) {
 	t.Helper()
 	if _, err := exec.LookPath(program); err != nil {
-		lacking(t, program, err.Error())
+		skipMissing(t, program, err.Error())
 	}
 }
 
-// foreign returns a command that ends with its test, has no settings of the user, and looks for no updates.
-func foreign(t *testing.T, env []string, program string, args ...string) *exec.Cmd {
-	ctx, cancel := context.WithTimeout(t.Context(), 5*testenv.Timeout) // some serve a whole test
+// isolatedCommand returns a command that is killed when the test ends, ignores the user's settings, and does not check for updates.
+func isolatedCommand(t *testing.T, env []string, program string, args ...string) *exec.Cmd {
+	ctx, cancel := context.WithTimeout(t.Context(), 5*testenv.Timeout) // Some commands run for a whole test.
 	t.Cleanup(cancel)
 	c := exec.CommandContext(ctx, program, args...)
 	c.SysProcAttr = cluster.ProcessAttributes()
@@ -79,14 +79,14 @@ func foreign(t *testing.T, env []string, program string, args ...string) *exec.C
 	return c
 }
 
-// cell is a cluster with all doors open.
-type cell struct {
+// testCluster is a cluster with the Redis, Consul and Terraform frontends enabled.
+type testCluster struct {
 	*cluster.Cluster
 	t     *testing.T
-	admin string // the file with the administrator's access token; empty: rights are off
+	admin string // The file with the administrator's access token. Empty if authentication is disabled.
 }
 
-func start(t *testing.T, nodes int) *cell {
+func startCluster(t *testing.T, nodes int) *testCluster {
 	t.Helper()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: nodes, Args: []string{"--redis-cell", "default", "--consul-cell", "default"}})
 	must(t, err)
@@ -98,14 +98,14 @@ func start(t *testing.T, nodes int) *cell {
 			}
 		}
 	})
-	must(t, c.Start(within(t)))
-	return &cell{Cluster: c, t: t}
+	must(t, c.Start(timeoutContext(t)))
+	return &testCluster{Cluster: c, t: t}
 }
 
-// conch runs a command with an input, and returns its output.
-func (c *cell) conch(input string, args ...string) string {
+// runConch runs a conch command with the given input, and returns its output.
+func (c *testCluster) runConch(input string, args ...string) string {
 	c.t.Helper()
-	cmd := foreign(c.t, []string{"CONCH_ENDPOINTS=" + c.Endpoints()[0], "CONCH_CREDENTIAL_FILE=" + c.admin, "CONCH_TIMEOUT=1m"}, binary, args...)
+	cmd := isolatedCommand(c.t, []string{"CONCH_ENDPOINTS=" + c.Endpoints()[0], "CONCH_CREDENTIAL_FILE=" + c.admin, "CONCH_TIMEOUT=1m"}, binary, args...)
 	cmd.Stdin = strings.NewReader(input)
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -116,16 +116,16 @@ func (c *cell) conch(input string, args ...string) string {
 
 const password = "open-sesame"
 
-// guarded starts a node with rights on, and with an identity that has [password] and is a client under a path. It also
-// returns an access token of that identity.
-func guarded(t *testing.T, identity, under string) (c *cell, token string) {
+// startWithAuth starts a node with authentication enabled. It creates an identity with [password] and the role client under a path,
+// and returns an access token of that identity.
+func startWithAuth(t *testing.T, identity, under string) (c *testCluster, token string) {
 	t.Helper()
-	c, dir := start(t, 1), t.TempDir()
-	c.conch("", "auth", "enable", "--now", "--out", filepath.Join(dir, "admin"))
+	c, dir := startCluster(t, 1), t.TempDir()
+	c.runConch("", "auth", "enable", "--now", "--out", filepath.Join(dir, "admin"))
 	c.admin = filepath.Join(dir, "admin")
-	c.conch(password, "auth", "password", "set", identity)
-	c.conch("", "auth", "grant", "add", "client", identity, "--under", under)
-	c.conch("", "auth", "credential", "create", identity, "--out", filepath.Join(dir, "token"))
+	c.runConch(password, "auth", "password", "set", identity)
+	c.runConch("", "auth", "grant", "add", "client", identity, "--under", under)
+	c.runConch("", "auth", "credential", "create", identity, "--out", filepath.Join(dir, "token"))
 	text, err := os.ReadFile(filepath.Join(dir, "token"))
 	must(t, err)
 	return c, strings.TrimSpace(string(text))

@@ -17,10 +17,10 @@ import (
 
 // TestRedisLibraries has two clients of each library share a lock, with rights on.
 func TestRedisLibraries(t *testing.T) {
-	c, _ := guarded(t, "default", "redis")
+	c, _ := startWithAuth(t, "default", "redis")
 	for name, open := range libraries {
 		t.Run(name, func(t *testing.T) {
-			s := settings{Addresses: c.Endpoints(), User: "default", Password: password, Name: name, Seconds: 600}
+			s := lockSettings{Addresses: c.Endpoints(), User: "default", Password: password, Name: name, Seconds: 600}
 			clients := []locker{open(t, s), open(t, s)}
 			for _, x := range []struct {
 				client     int
@@ -38,13 +38,13 @@ func TestRedisLibraries(t *testing.T) {
 // leader is killed while the lock is held; in the full tier each node is, twice.
 func TestRedisOverKilledNodes(t *testing.T) {
 	t.Parallel() // it mostly waits
-	c := start(t, 3)
-	s := settings{Addresses: c.Endpoints(), Name: "shared", Seconds: 3}
+	c := startCluster(t, 3)
+	s := lockSettings{Addresses: c.Endpoints(), Name: "shared", Seconds: 3}
 	contest := newContest(s.ttl(), 5*time.Millisecond)
 	ctx, end := context.WithCancel(t.Context())
-	defer contest.verdict(t, 1)
+	defer contest.checkExclusion(t, 1)
 	defer end()
-	leader, err := c.Leader(within(t))
+	leader, err := c.Leader(timeoutContext(t))
 	must(t, err)
 	var clients []string
 	for _, name := range []string{"redis-py", "redlock", "redsync", "redislock"} {
@@ -58,31 +58,31 @@ func TestRedisOverKilledNodes(t *testing.T) {
 			own := s
 			own.Addresses = append([]string{first}, slices.DeleteFunc(slices.Clone(s.Addresses), func(a string) bool { return a == first })...)
 			all = append(all, name+" "+strconv.Itoa(i))
-			contest.join(ctx, all[len(all)-1], libraries[name](t, own))
+			contest.addClient(ctx, all[len(all)-1], libraries[name](t, own))
 		}
 	}
 	victims := append(c.Nodes()[:0:0], leader)
 	if tier.Includes(tier.Full) {
 		victims = slices.Concat(victims, c.Nodes(), c.Nodes())
 	}
-	contest.turns(t, all)
+	contest.awaitTurns(t, all)
 	for _, n := range victims {
-		must(t, c.Start(within(t)))
-		must(t, c.Healthy(within(t)))
+		must(t, c.Start(timeoutContext(t)))
+		must(t, c.Healthy(timeoutContext(t)))
 		contest.whileHeld(t, func() { err = n.Kill() })
 		must(t, err)
-		contest.turns(t, all)
+		contest.awaitTurns(t, all)
 	}
 }
 
 // TestRedisAnswersAlike sends the commands of the door's own test to a Redis.
 func TestRedisAnswersAlike(t *testing.T) {
-	need(t, "redis-server")
+	requireProgram(t, "redis-server")
 	dir, err := os.MkdirTemp("", "redis") // the path of a socket is short
 	must(t, err)
 	defer os.RemoveAll(dir)
 	socket := filepath.Join(dir, "socket")
-	server := foreign(t, nil, "redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "")
+	server := isolatedCommand(t, nil, "redis-server", "--port", "0", "--unixsocket", socket, "--dir", dir, "--save", "")
 	must(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
 	poll.Eventually(t, "the socket of Redis", func() bool {

@@ -18,8 +18,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// configuration needs no provider. An apply with a gate says that it has begun, and waits until that file exists.
-const configuration = `
+// terraformConfig is a configuration that needs no provider. An apply creates the file "begun", and then waits until the file named by
+// the variable gate exists.
+const terraformConfig = `
 terraform {
   backend "http" {}
 }
@@ -37,65 +38,65 @@ resource "terraform_data" "load" {
 output "text" { value = terraform_data.thing.triggers_replace }
 `
 
-// workplace is a folder with the configuration, whose state is in a cell.
-type workplace struct {
+// terraformDir is a working directory with terraformConfig, whose state is stored in Conch.
+type terraformDir struct {
 	t   *testing.T
 	dir string
 	env []string
 }
 
-func newWorkplace(t *testing.T, c *cell, secret string) *workplace {
+func newTerraformDir(t *testing.T, c *testCluster, secret string) *terraformDir {
 	t.Helper()
 	address := "http://" + c.Endpoints()[0] + "/terraform/team/prod"
-	w := &workplace{t: t, dir: t.TempDir(), env: []string{
+	w := &terraformDir{t: t, dir: t.TempDir(), env: []string{
 		"TF_HTTP_ADDRESS=" + address, "TF_HTTP_LOCK_ADDRESS=" + address, "TF_HTTP_UNLOCK_ADDRESS=" + address,
 		"TF_HTTP_USERNAME=ann", "TF_HTTP_PASSWORD=" + secret, "TF_INPUT=0", "TF_CLI_ARGS=-no-color",
 	}}
-	w.write("main.tf", configuration)
-	w.run("init")
+	w.writeFile("main.tf", terraformConfig)
+	w.runTofu("init")
 	return w
 }
 
-func (w *workplace) write(file, text string) {
+func (w *terraformDir) writeFile(file, text string) {
 	w.t.Helper()
 	must(w.t, os.WriteFile(filepath.Join(w.dir, file), []byte(text), 0o600))
 }
 
-func (w *workplace) command(args ...string) *exec.Cmd {
-	cmd := foreign(w.t, w.env, "tofu", args...)
+func (w *terraformDir) tofuCommand(args ...string) *exec.Cmd {
+	cmd := isolatedCommand(w.t, w.env, "tofu", args...)
 	cmd.Dir = w.dir
 	return cmd
 }
 
-func (w *workplace) run(args ...string) string {
+func (w *terraformDir) runTofu(args ...string) string {
 	w.t.Helper()
-	out, err := w.command(args...).CombinedOutput()
+	out, err := w.tofuCommand(args...).CombinedOutput()
 	if err != nil {
 		w.t.Fatalf("tofu %v: %v: %.3000s", args, err, out)
 	}
 	return string(out)
 }
 
-// begin starts an apply, and returns a function that waits for its end and returns its output.
-func (w *workplace) begin(args ...string) (wait func() (string, error)) {
+// startApply starts an apply. The returned function waits for the apply to finish, and returns its output.
+func (w *terraformDir) startApply(args ...string) (wait func() (string, error)) {
 	w.t.Helper()
 	var out bytes.Buffer
-	cmd := w.command(append([]string{"apply", "-auto-approve"}, args...)...)
+	cmd := w.tofuCommand(append([]string{"apply", "-auto-approve"}, args...)...)
 	cmd.Stdout, cmd.Stderr = &out, &out
-	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // with its provisioner
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // Kill the provisioner too.
 	must(w.t, cmd.Start())
 	return func() (string, error) { err := cmd.Wait(); return out.String(), err }
 }
 
-func (w *workplace) awaitBegun() {
+func (w *terraformDir) awaitBegun() {
 	w.t.Helper()
 	poll.Eventually(w.t, "the provisioner", func() bool { return os.Remove(filepath.Join(w.dir, "begun")) == nil })
 }
 
-// refused returns the id of the lock that keeps a plan from running.
-func (w *workplace) refused() string {
+// blockingLockID checks that a plan fails because the state is locked, and returns the ID of the lock.
+func (w *terraformDir) blockingLockID() string {
 	w.t.Helper()
-	out, err := w.command("plan").CombinedOutput()
+	out, err := w.tofuCommand("plan").CombinedOutput()
 	id := regexp.MustCompile(`already locked:\s+ID=(\S+)`).FindSubmatch(out)
 	if err == nil || id == nil {
 		w.t.Fatalf("a plan beside an apply: %v: %s", err, out)
@@ -104,91 +105,91 @@ func (w *workplace) refused() string {
 }
 
 func TestTofuRunsAtOnce(t *testing.T) {
-	need(t, "tofu")
-	c, token := guarded(t, "ann", "terraform/team")
-	a, b := newWorkplace(t, c, password), newWorkplace(t, c, token)
-	first := a.begin("-var", "text=first", "-var", "gate=open")
+	requireProgram(t, "tofu")
+	c, token := startWithAuth(t, "ann", "terraform/team")
+	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, token)
+	first := a.startApply("-var", "text=first", "-var", "gate=open")
 	a.awaitBegun()
-	if id, shown := b.refused(), c.conch("", "locks", "show", "terraform/team/prod", "-o", "json"); !strings.Contains(shown, id) {
+	if id, shown := b.blockingLockID(), c.runConch("", "locks", "show", "terraform/team/prod", "-o", "json"); !strings.Contains(shown, id) {
 		t.Errorf("the lock %s is not shown: %s", id, shown)
 	}
-	second := b.begin("-var", "text=second", "-lock-timeout=3m")
-	a.write("open", "")
+	second := b.startApply("-var", "text=second", "-lock-timeout=3m")
+	a.writeFile("open", "")
 	if out, err := first(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	if out, err := second(); err != nil || !strings.Contains(out, `"first" -> "second"`) {
 		t.Fatalf("the second run has not begun with the state of the first: %v: %s", err, out)
 	}
-	if got := c.conch("", "kv", "get", "terraform/team/prod"); !strings.Contains(got, `"second"`) {
+	if got := c.runConch("", "kv", "get", "terraform/team/prod"); !strings.Contains(got, `"second"`) {
 		t.Errorf("the state: %s", got)
 	}
 }
 
 func TestTofuForceUnlock(t *testing.T) {
-	long(t)
-	need(t, "tofu")
-	c := start(t, 1)
-	a, b := newWorkplace(t, c, password), newWorkplace(t, c, password)
-	hanging := a.begin("-var", "text=stale", "-var", "gate=open")
+	requireFullTier(t)
+	requireProgram(t, "tofu")
+	c := startCluster(t, 1)
+	a, b := newTerraformDir(t, c, password), newTerraformDir(t, c, password)
+	hanging := a.startApply("-var", "text=stale", "-var", "gate=open")
 	a.awaitBegun()
-	id := b.refused()
-	if out, err := b.command("force-unlock", "-force", "another-id").CombinedOutput(); err == nil {
+	id := b.blockingLockID()
+	if out, err := b.tofuCommand("force-unlock", "-force", "another-id").CombinedOutput(); err == nil {
 		t.Errorf("unlocked with another id: %s", out)
 	}
-	b.run("force-unlock", "-force", id)
-	b.run("apply", "-auto-approve", "-var", "text=fresh")
-	a.write("open", "")
+	b.runTofu("force-unlock", "-force", id)
+	b.runTofu("apply", "-auto-approve", "-var", "text=fresh")
+	a.writeFile("open", "")
 	if out, err := hanging(); err == nil || !strings.Contains(out, "errored.tfstate") {
 		t.Errorf("the run that has lost its lock: %v: %s", err, out)
 	}
-	if got, audit := b.run("output", "-raw", "text"), c.conch("", "audit"); got != "fresh" || !strings.Contains(audit, "force-unlock of "+id) {
+	if got, audit := b.runTofu("output", "-raw", "text"), c.runConch("", "audit"); got != "fresh" || !strings.Contains(audit, "force-unlock of "+id) {
 		t.Errorf("the state has %q, and the audit %s", got, audit)
 	}
 }
 
 // TestTofuLargeState also takes the state there and back, and over a killed node.
 func TestTofuLargeState(t *testing.T) {
-	long(t)
-	need(t, "tofu")
-	c := start(t, 3)
-	w := newWorkplace(t, c, password)
+	requireFullTier(t)
+	requireProgram(t, "tofu")
+	c := startCluster(t, 3)
+	w := newTerraformDir(t, c, password)
 	noise := make([]byte, 2<<20)
 	_, _ = rand.Read(noise) // never fails
 	load := hex.EncodeToString(noise)
-	w.write("load", load)
-	wait := w.begin("-var", "text=large", "-var", "gate=open")
+	w.writeFile("load", load)
+	wait := w.startApply("-var", "text=large", "-var", "gate=open")
 	w.awaitBegun()
 	must(t, c.Nodes()[0].Kill())
-	must(t, c.Start(within(t)))
-	w.write("open", "")
+	must(t, c.Start(timeoutContext(t)))
+	w.writeFile("open", "")
 	if out, err := wait(); err != nil {
 		t.Fatalf("%v: %.3000s", err, out)
 	}
-	if !strings.HasPrefix(c.conch("", "kv", "get", "terraform/team/prod"), "conch: gzip") {
+	if !strings.HasPrefix(c.runConch("", "kv", "get", "terraform/team/prod"), "conch: gzip") {
 		t.Error("the state is not in parts")
 	}
-	w.write("main.tf", strings.Replace(configuration, `"http"`, `"local"`, 1))
-	w.run("init", "-migrate-state", "-force-copy")
-	c.conch("", "kv", "del", "terraform/team/prod")
-	w.write("main.tf", configuration)
-	w.run("init", "-migrate-state", "-force-copy")
-	if !strings.Contains(newWorkplace(t, c, password).run("state", "pull"), load) {
+	w.writeFile("main.tf", strings.Replace(terraformConfig, `"http"`, `"local"`, 1))
+	w.runTofu("init", "-migrate-state", "-force-copy")
+	c.runConch("", "kv", "del", "terraform/team/prod")
+	w.writeFile("main.tf", terraformConfig)
+	w.runTofu("init", "-migrate-state", "-force-copy")
+	if !strings.Contains(newTerraformDir(t, c, password).runTofu("state", "pull"), load) {
 		t.Error("the state has changed on its way")
 	}
 }
 
 // TestLargestState replaces and deletes a state whose parts are more than one transaction may delete.
 func TestLargestState(t *testing.T) {
-	long(t)
-	c := start(t, 1)
+	requireFullTier(t)
+	c := startCluster(t, 1)
 	noise := make([]byte, 95<<20)
 	_, _ = rand.Read(noise) // never fails
 	state := `{"noise":"` + base64.StdEncoding.EncodeToString(noise) + `"}`
 	for _, step := range []struct{ method, body, want string }{
 		{"POST", state, ""}, {"POST", state + " ", ""}, {"GET", "", state + " "}, {"DELETE", "", ""},
 	} {
-		q, err := http.NewRequestWithContext(within(t), step.method, "http://"+c.Endpoints()[0]+"/terraform/large", strings.NewReader(step.body))
+		q, err := http.NewRequestWithContext(timeoutContext(t), step.method, "http://"+c.Endpoints()[0]+"/terraform/large", strings.NewReader(step.body))
 		must(t, err)
 		r, err := http.DefaultClient.Do(q)
 		must(t, err)
@@ -197,7 +198,7 @@ func TestLargestState(t *testing.T) {
 			t.Fatalf("%s: %s, %v: %.300s", step.method, r.Status, err, got)
 		}
 	}
-	if left := c.conch("", "kv", "get", "terraform/", "--prefix", "--keys-only"); strings.Contains(left, "terraform/") {
+	if left := c.runConch("", "kv", "get", "terraform/", "--prefix", "--keys-only"); strings.Contains(left, "terraform/") {
 		t.Errorf("left: %s", left)
 	}
 }

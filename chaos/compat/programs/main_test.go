@@ -29,8 +29,8 @@ func check(t *testing.T, err error) {
 	}
 }
 
-// require skips the test outside the full tier, or if the program is not installed.
-func require(t *testing.T, program string) {
+// requireProgram skips the test outside the full tier, or if the program is not installed.
+func requireProgram(t *testing.T, program string) {
 	t.Helper()
 	tier.Require(t, tier.Full, "runs "+program+" through two failovers")
 	if _, err := exec.LookPath(program); err != nil {
@@ -38,14 +38,14 @@ func require(t *testing.T, program string) {
 	}
 }
 
-// conch is a cluster of three nodes with all compatible APIs enabled.
-type conch struct {
+// conchCluster is a cluster of three nodes with all compatible APIs enabled.
+type conchCluster struct {
 	*cluster.Cluster
 	leader   *cluster.Node
-	balancer string // the address of a load balancer, for clients that take only one address
+	balancer string // The address of a load balancer, for clients that take only one address.
 }
 
-func startConch(t *testing.T) *conch {
+func startConch(t *testing.T) *conchCluster {
 	ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 	defer cancel()
 	dir := t.TempDir()
@@ -57,11 +57,11 @@ func startConch(t *testing.T) *conch {
 	check(t, nodes.Start(ctx))
 	leader, err := nodes.Leader(ctx)
 	check(t, err)
-	return &conch{nodes, leader, balance(t, append([]string{leader.Endpoint}, nodes.Endpoints()...))}
+	return &conchCluster{nodes, leader, startLoadBalancer(t, append([]string{leader.Endpoint}, nodes.Endpoints()...))}
 }
 
-// balance forwards each connection to the first endpoint that accepts it, and returns its own address.
-func balance(t *testing.T, endpoints []string) string {
+// startLoadBalancer forwards each connection to the first endpoint that accepts the connection. It returns the balancer's address.
+func startLoadBalancer(t *testing.T, endpoints []string) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	t.Cleanup(func() { _ = listener.Close() })
@@ -90,7 +90,7 @@ func balance(t *testing.T, endpoints []string) string {
 // server is a running program under test.
 type server struct {
 	*exec.Cmd
-	url     string // of its HTTP API
+	url     string // The base URL of the server's HTTP API.
 	logFile string
 }
 
@@ -103,17 +103,17 @@ func startServer(t *testing.T, cmd *exec.Cmd, url string) *server {
 	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir}
 	check(t, cmd.Start())
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have exited
+		_ = cmd.Process.Kill() // The process may have exited.
 		_ = cmd.Wait()
-		if text := s.log(); t.Failed() {
+		if text := s.readLog(); t.Failed() {
 			t.Logf("%s:\n%s", url, text[max(0, len(text)-4000):])
 		}
 	})
 	return s
 }
 
-func (s *server) log() string {
-	text, _ := os.ReadFile(s.logFile) // an unreadable log fails the checks of its content
+func (s *server) readLog() string {
+	text, _ := os.ReadFile(s.logFile) // An unreadable log fails the checks of its content.
 	return string(text)
 }
 
@@ -133,8 +133,8 @@ func (s *server) call(method, path, token, body string) (response string, ok boo
 	return string(text), err == nil && r.StatusCode/100 == 2
 }
 
-// passes reports whether a health check succeeds.
-func (s *server) passes(path string) bool {
+// passesCheck reports whether a health check succeeds.
+func (s *server) passesCheck(path string) bool {
 	_, ok := s.call(http.MethodGet, path, "", "")
 	return ok
 }

@@ -18,7 +18,7 @@ import (
 // TestPatroni checks that the primary keeps its role when Conch's leader is killed, and that the replica takes over when the
 // primary's machine dies.
 func TestPatroni(t *testing.T) {
-	require(t, "patroni")
+	requireProgram(t, "patroni")
 	initdb, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if len(initdb) == 0 {
 		t.Skip("PostgreSQL is not installed")
@@ -34,21 +34,21 @@ func TestPatroni(t *testing.T) {
 				store = fmt.Sprintf("consul: {host: %q}", c.balancer)
 			}
 			first := startPatroni(t, "first", store, filepath.Dir(initdb[0]))
-			poll.Eventually(t, "a primary", func() bool { return first.passes("/primary") })
+			poll.Eventually(t, "a primary", func() bool { return first.passesCheck("/primary") })
 			second := startPatroni(t, "second", store, filepath.Dir(initdb[0]))
-			poll.Eventually(t, "a replica", func() bool { return second.passes("/replica") })
+			poll.Eventually(t, "a replica", func() bool { return second.passesCheck("/replica") })
 
 			check(t, c.leader.Kill())
-			renewals := func() int { return strings.Count(first.log(), "the leader with the lock") }
+			renewals := func() int { return strings.Count(first.readLog(), "the leader with the lock") }
 			before := renewals()
 			poll.Eventually(t, "the primary to renew its lock", func() bool { return renewals() >= before+3 })
-			if second.passes("/primary") || strings.Contains(first.log(), "demot") {
+			if second.passesCheck("/primary") || strings.Contains(first.readLog(), "demot") {
 				t.Fatal("the primary lost its role when Conch's leader was killed")
 			}
 
 			check(t, first.Process.Kill())
 			stopPostgres(first.Dir)
-			poll.Eventually(t, "the replica to take over", func() bool { return second.passes("/primary") })
+			poll.Eventually(t, "the replica to take over", func() bool { return second.passesCheck("/primary") })
 		})
 	}
 }
@@ -56,7 +56,7 @@ func TestPatroni(t *testing.T) {
 func startPatroni(t *testing.T, name, store, postgresBin string) *server {
 	ports, err := cluster.FreePorts(2)
 	check(t, err)
-	dir, err := os.MkdirTemp("", "patroni-") // unlike t.TempDir, another user can reach it
+	dir, err := os.MkdirTemp("", "patroni-") // Unlike t.TempDir, this directory is reachable by another user.
 	check(t, err)
 	t.Cleanup(func() {
 		stopPostgres(dir)
@@ -93,9 +93,9 @@ postgresql:
 	return startServer(t, cmd, fmt.Sprint("http://127.0.0.1:", ports[0]))
 }
 
-// stopPostgres stops PostgreSQL immediately. It outlives the Patroni that started it.
+// stopPostgres stops PostgreSQL immediately. PostgreSQL outlives the Patroni process that started it.
 func stopPostgres(dir string) {
-	text, _ := os.ReadFile(filepath.Join(dir, "data", "postmaster.pid")) // missing if it is not running
+	text, _ := os.ReadFile(filepath.Join(dir, "data", "postmaster.pid")) // The file is missing if PostgreSQL is not running.
 	line, _, _ := strings.Cut(string(text), "\n")
 	if pid, _ := strconv.Atoi(line); pid > 1 {
 		_ = syscall.Kill(pid, syscall.SIGQUIT)

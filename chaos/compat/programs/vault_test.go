@@ -17,7 +17,7 @@ import (
 // TestVault checks that secrets survive, and that one server is active, when first Conch's leader and then the active Vault
 // server are killed.
 func TestVault(t *testing.T) {
-	require(t, "vault")
+	requireProgram(t, "vault")
 	for _, backend := range []string{"etcd", "zookeeper", "consul"} {
 		t.Run(backend, func(t *testing.T) {
 			c := startConch(t)
@@ -27,19 +27,19 @@ func TestVault(t *testing.T) {
 				"consul":    `address = "` + c.balancer + `"`,
 			}[backend]
 			storage = fmt.Sprintf("storage %q { %s }", backend, storage)
-			v := &vaults{t: t, servers: []*server{startVault(t, storage), startVault(t, storage)}}
+			v := &vaultPair{t: t, servers: []*server{startVault(t, storage), startVault(t, storage)}}
 			v.initialize()
-			v.call(http.MethodPost, "/v1/sys/mounts/secret", `{"type":"kv"}`)
+			v.callActive(http.MethodPost, "/v1/sys/mounts/secret", `{"type":"kv"}`)
 
-			v.call(http.MethodPut, "/v1/secret/first", `{"value":"before the failover"}`)
+			v.callActive(http.MethodPut, "/v1/secret/first", `{"value":"before the failover"}`)
 			check(t, c.leader.Kill())
-			v.call(http.MethodPut, "/v1/secret/second", `{"value":"after the failover"}`)
+			v.callActive(http.MethodPut, "/v1/secret/second", `{"value":"after the failover"}`)
 
-			killed := v.active()
+			killed := v.awaitActive()
 			check(t, killed.Process.Kill())
-			poll.Eventually(t, "the killed server to stop answering", func() bool { return !killed.passes("/v1/sys/health") })
+			poll.Eventually(t, "the killed server to stop answering", func() bool { return !killed.passesCheck("/v1/sys/health") })
 			for name, want := range map[string]string{"first": "before the failover", "second": "after the failover"} {
-				if got := v.call(http.MethodGet, "/v1/secret/"+name, ""); !strings.Contains(got, want) {
+				if got := v.callActive(http.MethodGet, "/v1/secret/"+name, ""); !strings.Contains(got, want) {
 					t.Errorf("secret %s is %s, want %q", name, got, want)
 				}
 			}
@@ -60,19 +60,19 @@ cluster_addr = "https://127.0.0.1:%[3]d"
 disable_mlock = true
 `, storage, ports[0], ports[1]), 0o600))
 	s := startServer(t, cmd, fmt.Sprint("http://127.0.0.1:", ports[0]))
-	poll.Eventually(t, "Vault to listen", func() bool { return s.passes("/v1/sys/seal-status") })
+	poll.Eventually(t, "Vault to listen", func() bool { return s.passesCheck("/v1/sys/seal-status") })
 	return s
 }
 
-// vaults is a pair of Vault servers that share their storage.
-type vaults struct {
+// vaultPair is a pair of Vault servers that share their storage.
+type vaultPair struct {
 	t       *testing.T
 	servers []*server
 	token   string
 }
 
 // initialize initializes the storage and unseals both servers.
-func (v *vaults) initialize() {
+func (v *vaultPair) initialize() {
 	text, _ := v.servers[0].call(http.MethodPut, "/v1/sys/init", "", `{"secret_shares":1,"secret_threshold":1}`)
 	var secrets struct {
 		Keys      []string
@@ -89,13 +89,13 @@ func (v *vaults) initialize() {
 	}
 }
 
-// active waits for an active server, and fails the test if both are active at once.
-func (v *vaults) active() (active *server) {
+// awaitActive waits for an active server, and fails the test if both servers are active at once.
+func (v *vaultPair) awaitActive() (active *server) {
 	const path = "/v1/sys/health" // a standby responds with 429
 	poll.Eventually(v.t, "an active server", func() bool {
 		for i, s := range v.servers {
-			if s.passes(path) {
-				if v.servers[1-i].passes(path) && s.passes(path) {
+			if s.passesCheck(path) {
+				if v.servers[1-i].passesCheck(path) && s.passesCheck(path) {
 					v.t.Fatal("both servers are active")
 				}
 				active = s
@@ -106,10 +106,10 @@ func (v *vaults) active() (active *server) {
 	return active
 }
 
-// call repeats a request until the active server accepts it.
-func (v *vaults) call(method, path, body string) (response string) {
+// callActive repeats a request until the active server accepts the request.
+func (v *vaultPair) callActive(method, path, body string) (response string) {
 	poll.Eventually(v.t, method+" "+path, func() (ok bool) {
-		response, ok = v.active().call(method, path, v.token, body)
+		response, ok = v.awaitActive().call(method, path, v.token, body)
 		return ok
 	})
 	return response

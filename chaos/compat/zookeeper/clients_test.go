@@ -16,8 +16,8 @@ import (
 
 // TestSameAnswers has clients say the same to Conch and to a ZooKeeper, and compares what they get.
 func TestSameAnswers(t *testing.T) {
-	theirs := zooKeeper(t)
-	ours := addresses(conch(t, 1))
+	theirs := startZooKeeper(t)
+	ours := joinEndpoints(startConch(t, 1))
 	compare := func(t *testing.T, least int, transcript func(address string) []string) {
 		want, got := transcript(theirs), transcript(ours)
 		if len(want) < least || len(got) != len(want) {
@@ -31,23 +31,23 @@ func TestSameAnswers(t *testing.T) {
 	}
 	marked := regexp.MustCompile(`(?m)^> .*`)
 	t.Run("Java", func(t *testing.T) {
-		needs(t, "javac")
+		requirePrograms(t, "javac")
 		compare(t, 25, func(address string) []string {
-			return marked.FindAllString(run(t, "java", java("Calls.java", address)...), -1)
+			return marked.FindAllString(runProgram(t, "java", javaArgs("Calls.java", address)...), -1)
 		})
 	})
 	t.Run("Node", func(t *testing.T) {
-		needs(t, "node", "npm")
+		requirePrograms(t, "node", "npm")
 		dir := t.TempDir()
-		run(t, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", "node-zookeeper-client@1.1.3")
+		runProgram(t, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", "node-zookeeper-client@1.1.3")
 		t.Setenv("NODE_PATH", dir+"/node_modules")
 		compare(t, 10, func(address string) []string {
-			return marked.FindAllString(run(t, "node", "testdata/calls.js", address), -1)
+			return marked.FindAllString(runProgram(t, "node", "testdata/calls.js", address), -1)
 		})
 	})
 	t.Run("zkCli", func(t *testing.T) {
 		compare(t, 12, func(address string) []string {
-			cmd := exec.CommandContext(within(t), "java", "-cp", jars+"slf4j-nop.jar:"+jars+"zookeeper.jar", "org.apache.zookeeper.ZooKeeperMain", "-server", address)
+			cmd := exec.CommandContext(timeoutContext(t), "java", "-cp", jarDir+"slf4j-nop.jar:"+jarDir+"zookeeper.jar", "org.apache.zookeeper.ZooKeeperMain", "-server", address)
 			cmd.Stdin = strings.NewReader("create /cli one\ncreate -s -e /cli/n\ncreate -c /cli/box\nset /cli two\nget /cli\nls -R /cli\nstat /cli\ngetAcl /cli\n" +
 				"delete /cli\ngetAllChildrenNumber /cli\nls /zookeeper\nconfig\ndeleteall /cli\nget /cli\nquit\n")
 			out, _ := cmd.CombinedOutput() // its last command fails
@@ -59,11 +59,11 @@ func TestSameAnswers(t *testing.T) {
 	})
 }
 
-// randomCalls makes calls on a few nodes, with watches, and returns what each has answered and fired.
+// randomCalls makes random calls with watches on a few znodes, and returns the response and the events of each call.
 func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 	var mu sync.Mutex
 	var events []string
-	c := dial(t, address, func(e zk.Event) {
+	c := dialZK(t, address, func(e zk.Event) {
 		mu.Lock()
 		defer mu.Unlock()
 		if e.Type != zk.EventSession {
@@ -84,7 +84,7 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 	write := func() any {
 		switch p := path(); random.IntN(8) {
 		case 0, 1, 2:
-			return &zk.CreateRequest{Path: p, Acl: open, Flags: int32(random.IntN(6) / 5)}
+			return &zk.CreateRequest{Path: p, Acl: openACL, Flags: int32(random.IntN(6) / 5)}
 		case 3, 4, 5:
 			return &zk.DeleteRequest{Path: p, Version: version()}
 		case 6:
@@ -94,8 +94,8 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 		}
 	}
 	for call := range calls {
-		// A multi that changes a node twice fires for the outcome alone, as docs/compatibility/zookeeper.md says. So the first half
-		// has no such multi, and the second no events.
+		// A multi that changes a znode twice fires watches only for the final result (see docs/compatibility/zookeeper.md). The first
+		// half of the calls therefore has no such multi, and the second half ignores events.
 		var line string
 		twice := call >= calls/2
 		switch p := path(); random.IntN(12) {
@@ -109,9 +109,9 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 			names, s, _, err := c.ChildrenW(p)
 			line = fmt.Sprint("children ", p, slices.Sorted(slices.Values(names)), stat(s, err))
 		case 3:
-			line = "acl " + p + " " + stat(c.SetACL(p, open, version()))
+			line = "acl " + p + " " + stat(c.SetACL(p, openACL, version()))
 		case 4:
-			name, err := c.Create("/r/a/s", nil, zk.FlagSequence, open)
+			name, err := c.Create("/r/a/s", nil, zk.FlagSequence, openACL)
 			if line = fmt.Sprint("sequential ", name, err); name > "/r/a/s0000000003" {
 				line += fmt.Sprint(c.Delete(name, 0))
 			}
@@ -147,15 +147,15 @@ func pathOf(request any) string { return reflect.ValueOf(request).Elem().FieldBy
 // TestClientInC has the shell of ZooKeeper's library in C write and read.
 func TestClientInC(t *testing.T) {
 	const shell = "/usr/lib/zookeeper/bin/cli_mt"
-	needs(t, shell)
-	address := addresses(conch(t, 1))
+	requirePrograms(t, shell)
+	address := joinEndpoints(startConch(t, 1))
 	cmd := exec.Command(shell, "-h", address)
 	in, err := cmd.StdinPipe()
 	check(t, err)
-	p := background(t, cmd)
-	p.await(t, "Got a new session id")
+	p := startBackground(t, cmd)
+	p.awaitOutput(t, "Got a new session id")
 	for _, step := range [][2]string{{"create /c", "name = /c"}, {"create +se /c/n", "name = /c/n0000000000"}, {"set /c hello", "version=1"}, {"get /c", "hello"}, {"ls /c", "\tn0000000000"}} {
 		must[int](t)(fmt.Fprintln(in, step[0]))
-		p.await(t, step[1])
+		p.awaitOutput(t, step[1])
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// judge reads the lines "enter CLIENT LOCK NUMBER" and "leave CLIENT LOCK" in the order in which they happened. It
-// returns how many turns each lock had, and an error if two clients held one at once or went before their turn.
-func judge(lines string) (turns map[string]int, err error) {
+// checkTurns checks a log with the lines "enter CLIENT LOCK NUMBER" and "leave CLIENT LOCK". It returns how often each lock was
+// acquired, and an error if two clients held a lock at once or a client jumped the queue.
+func checkTurns(lines string) (turns map[string]int, err error) {
 	turns = map[string]int{}
 	holder, last := map[string]string{}, map[string]string{}
 	for line := range strings.Lines(lines) {
@@ -26,7 +26,7 @@ func judge(lines string) (turns map[string]int, err error) {
 			if holder[w[2]] != "" {
 				return turns, fmt.Errorf("%s has the %s while %s holds it", w[1], w[2], holder[w[2]])
 			}
-			// The numbers begin anew when an empty container has been deleted.
+			// Sequence numbers restart after an empty container has been deleted.
 			if w[3] <= last[w[2]] && w[3] != "0000000000" {
 				return turns, fmt.Errorf("%s has the %s with number %s after %s", w[1], w[2], w[3], last[w[2]])
 			}
@@ -45,26 +45,26 @@ func TestJudge(t *testing.T) {
 		"enter a lock 1\nenter b lock 2\n":                                false,
 		"enter a lock 2\nleave a lock\nenter b lock 1\n":                  false,
 	} {
-		if _, err := judge(lines); (err == nil) != sound {
+		if _, err := checkTurns(lines); (err == nil) != sound {
 			t.Errorf("%q: %v", lines, err)
 		}
 	}
 }
 
-// killInTurn kills each node and starts it again, the leader first. The locks must go on without it, and never have
-// two holders.
+// killInTurn kills and restarts each node, starting with the leader. The locks must stay available meanwhile, and must never have two
+// holders.
 func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...string) {
 	t.Helper()
 	goOn := func() {
 		t.Helper()
-		before := must[map[string]int](t)(judge(lines()))
+		before := must[map[string]int](t)(checkTurns(lines()))
 		for _, lock := range locks {
-			poll.Eventually(t, "more turns of the "+lock, func() bool { return must[map[string]int](t)(judge(lines()))[lock] >= before[lock]+30 })
+			poll.Eventually(t, "more turns of the "+lock, func() bool { return must[map[string]int](t)(checkTurns(lines()))[lock] >= before[lock]+30 })
 		}
 	}
 	goOn()
-	contains(t, run(t, must[string](t)(binary()), "locks", "keys", "--endpoints", addresses(c)), "zk/jobs/turns/")
-	order := []*cluster.Node{must[*cluster.Node](t)(c.Leader(within(t)))}
+	assertContains(t, runProgram(t, must[string](t)(binary()), "locks", "keys", "--endpoints", joinEndpoints(c)), "zk/jobs/turns/")
+	order := []*cluster.Node{must[*cluster.Node](t)(c.Leader(timeoutContext(t)))}
 	for _, n := range c.Nodes() {
 		if n != order[0] {
 			order = append(order, n)
@@ -74,27 +74,27 @@ func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...
 		check(t, n.Kill())
 		goOn()
 		check(t, n.Start())
-		check(t, c.Healthy(within(t)))
+		check(t, c.Healthy(timeoutContext(t)))
 	}
-	t.Logf("turns: %v", must[map[string]int](t)(judge(lines())))
+	t.Logf("turns: %v", must[map[string]int](t)(checkTurns(lines())))
 }
 
 func TestKazooLockWhileNodesDie(t *testing.T) {
-	needs(t, python, "/usr/lib/python3/dist-packages/kazoo")
-	c := conch(t, 3)
-	killInTurn(t, c, background(t, exec.Command(python, "testdata/turns.py", addresses(c))).output, "lock")
+	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
+	c := startConch(t, 3)
+	killInTurn(t, c, startBackground(t, exec.Command(python, "testdata/turns.py", joinEndpoints(c))).output, "lock")
 }
 
 func TestCuratorWhileNodesDie(t *testing.T) {
-	needs(t, "javac", jars+"curator-recipes.jar")
-	c := conch(t, 3)
-	killInTurn(t, c, background(t, exec.Command("java", java("Turns.java", addresses(c))...)).output, "mutex", "latch")
+	requirePrograms(t, "javac", jarDir+"curator-recipes.jar")
+	c := startConch(t, 3)
+	killInTurn(t, c, startBackground(t, exec.Command("java", javaArgs("Turns.java", joinEndpoints(c))...)).output, "mutex", "latch")
 }
 
 // TestGoLockWhileNodesDie: the lock of Go's zk leaves its node behind when a call fails. So a client goes on with a new
 // session then, and the queue waits for the end of the old one.
 func TestGoLockWhileNodesDie(t *testing.T) {
-	c := conch(t, 3)
+	c := startConch(t, 3)
 	var mu sync.Mutex
 	var lines strings.Builder
 	say := func(format string, args ...any) {
@@ -118,16 +118,16 @@ func TestGoLockWhileNodesDie(t *testing.T) {
 	}, "lock")
 }
 
-// takeTurns takes turns with one session, until a call fails.
+// takeTurns acquires and releases a lock with one session until a call fails.
 func takeTurns(t *testing.T, endpoints []string, name string, say func(string, ...any)) {
-	c, _, err := zk.Connect(endpoints, 10*time.Second, zk.WithLogger(silent{}))
+	c, _, err := zk.Connect(endpoints, 10*time.Second, zk.WithLogger(silentLogger{}))
 	if err != nil {
 		t.Error(err)
 		return
 	}
 	defer c.Close()
 	defer context.AfterFunc(t.Context(), c.Close)()
-	for lock := zk.NewLock(c, "/jobs/turns", open); lock.LockWithData([]byte(name)) == nil; {
+	for lock := zk.NewLock(c, "/jobs/turns", openACL); lock.LockWithData([]byte(name)) == nil; {
 		first := "9999999999"
 		names, _, err := c.Children("/jobs/turns")
 		for _, name := range names {
@@ -144,5 +144,5 @@ func takeTurns(t *testing.T, endpoints []string, name string, say func(string, .
 			}
 		}
 	}
-	_, _ = c.Sync("/") // waits for a connection, over which the session is closed
+	_, _ = c.Sync("/") // Wait for a connection, so that the session can be closed.
 }

@@ -16,10 +16,10 @@ import (
 )
 
 var (
-	// goLeftOut maps the tests of Go's zk that do not apply to Conch to the reason.
-	goLeftOut = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig, "GetSetACL": "it sets an ACL of the scheme ip, which is refused"}
-	// goInCI lists the tests of the CI tier. The other tests belong to the full tier.
-	goInCI = []string{"Lock", "Multi", "Auth", "ChildWatch"}
+	// excludedGoTests lists the tests of Go's zk that do not apply to Conch, with the reasons.
+	excludedGoTests = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig, "GetSetACL": "it sets an ACL of the scheme ip, which is refused"}
+	// goTestsInCI lists the tests of the CI tier. The other tests belong to the full tier.
+	goTestsInCI = []string{"Lock", "Multi", "Auth", "ChildWatch"}
 )
 
 // portsPerTest covers the largest cluster of the suite: three servers with three ports each.
@@ -29,24 +29,24 @@ const portsPerTest = 9
 func TestGoSuite(t *testing.T) {
 	dir := t.TempDir()
 	suite := buildGoSuite(t, dir)
-	tests := strings.Fields(run(t, suite, "-test.list", "^TestIntegration_"))
+	tests := strings.Fields(runProgram(t, suite, "-test.list", "^TestIntegration_"))
 	if len(tests) < 28 {
 		t.Fatalf("the suite has only %q", tests)
 	}
 	for _, test := range tests {
 		name := strings.TrimPrefix(test, "TestIntegration_")
 		t.Run(name, func(t *testing.T) {
-			if reason := goLeftOut[name]; reason != "" {
+			if reason := excludedGoTests[name]; reason != "" {
 				t.Skip(reason)
 			}
-			if !slices.Contains(goInCI, name) {
+			if !slices.Contains(goTestsInCI, name) {
 				tier.Require(t, tier.Full, "CI runs a sample of the suite")
 			}
 			t.Parallel()
 			ports := strings.Trim(fmt.Sprint(must[[]int](t)(cluster.FreePorts(portsPerTest))), "[]")
-			cmd := exec.CommandContext(within(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "280s")
+			cmd := exec.CommandContext(timeoutContext(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "280s")
 			cmd.Env = append(os.Environ(), "ZOOKEEPER_BIN_PATH="+dir, "RESERVED_PORTS="+ports, "CONCH_BINARY="+must[string](t)(binary()))
-			p := background(t, cmd)
+			p := startBackground(t, cmd)
 			if <-p.done; !cmd.ProcessState.Success() {
 				t.Fatal(cmd.ProcessState)
 			}
@@ -67,16 +67,16 @@ func reservedPort(i int) (port int) {
 func buildGoSuite(t *testing.T, dir string) string {
 	t.Helper()
 	testcache.Disable()
-	run(t, "go", "build", "-o", filepath.Join(dir, "zkServer.sh"), "./standin")
+	runProgram(t, "go", "build", "-o", filepath.Join(dir, "zkServer.sh"), "./standin")
 
 	source, suite := filepath.Join(dir, "source"), filepath.Join(dir, "zk.test")
-	module := strings.TrimSpace(run(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/go-zookeeper/zk"))
+	module := strings.TrimSpace(runProgram(t, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/go-zookeeper/zk"))
 	check(t, os.CopyFS(source, os.DirFS(module)))
 	helper := string(must[[]byte](t)(os.ReadFile(filepath.Join(source, "server_help_test.go"))))
-	contains(t, helper, "startPort := ", "startPort + ")
+	assertContains(t, helper, "startPort := ", "startPort + ")
 	helper = strings.Replace(helper, "startPort := ", "_ = ", 1)
 	helper = regexp.MustCompile(`startPort \+ ([^,\n]+)`).ReplaceAllString(helper, "reservedPort($1)")
-	file(t, source, "server_help_test.go", "%s", helper+reservedPortSource)
-	run(t, "env", "GOWORK=off", "go", "test", "-C", source, "-vet=off", "-c", "-o", suite) // the copy is in no workspace
+	writeFile(t, source, "server_help_test.go", "%s", helper+reservedPortSource)
+	runProgram(t, "env", "GOWORK=off", "go", "test", "-C", source, "-vet=off", "-c", "-o", suite) // the copy is in no workspace
 	return suite
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// dump returns what an import keeps of a node and all below it.
-func dump(t *testing.T, c *zk.Conn, path string) string {
+// dumpTree describes the data and metadata that an import preserves, for a znode and its descendants.
+func dumpTree(t *testing.T, c *zk.Conn, path string) string {
 	data, s, err := c.Get(path)
 	check(t, err)
 	acl, _, err := c.GetACL(path)
@@ -23,21 +23,21 @@ func dump(t *testing.T, c *zk.Conn, path string) string {
 	check(t, err)
 	text := fmt.Sprintf("%s %#v %v %v\n", path, data, acl, []int64{int64(s.Version), int64(s.Aversion), int64(s.Cversion), s.Ctime, s.Mtime})
 	for _, name := range slices.Sorted(slices.Values(names)) {
-		text += dump(t, c, path+"/"+name)
+		text += dumpTree(t, c, path+"/"+name)
 	}
 	return text
 }
 
-func TestImportFromZooKeeper(t *testing.T) { testImport(t, zooKeeper(t)) }
+func TestImportFromZooKeeper(t *testing.T) { testImport(t, startZooKeeper(t)) }
 
-// TestImportFromConch needs no foreign program: the source is the door of another cluster.
-func TestImportFromConch(t *testing.T) { testImport(t, addresses(conch(t, 1))) }
+// TestImportFromConch needs no ZooKeeper server, because the source is the ZooKeeper frontend of another cluster.
+func TestImportFromConch(t *testing.T) { testImport(t, joinEndpoints(startConch(t, 1))) }
 
 func testImport(t *testing.T, source string) {
-	target := addresses(conch(t, 1))
-	from, to := dial(t, source, nil), dial(t, target, nil)
+	target := joinEndpoints(startConch(t, 1))
+	from, to := dialZK(t, source, nil), dialZK(t, target, nil)
 	create := func(c *zk.Conn, path, data string, flags int32) string {
-		return must[string](t)(c.Create(path, []byte(data), flags, open))
+		return must[string](t)(c.Create(path, []byte(data), flags, openACL))
 	}
 	for _, c := range []*zk.Conn{from, to} {
 		check(t, c.AddAuth("digest", []byte("ann:secret")))
@@ -57,14 +57,14 @@ func testImport(t *testing.T, source string) {
 	if out, err := exec.Command(program, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--from-user") {
 		t.Fatalf("without a user: %v: %s", err, out)
 	}
-	args = append(args, "--from-user", "ann", "--from-password-file", file(t, t.TempDir(), "password", "secret\n"))
-	contains(t, run(t, program, append(args, "--dry-run")...), "156 nodes", "skipped 1 ephemeral", "/app/surplus")
+	args = append(args, "--from-user", "ann", "--from-password-file", writeFile(t, t.TempDir(), "password", "secret\n"))
+	assertContains(t, runProgram(t, program, append(args, "--dry-run")...), "156 nodes", "skipped 1 ephemeral", "/app/surplus")
 	if there, _, _ := to.Exists("/app/own"); there {
 		t.Fatal("a dry run has written")
 	}
 
-	p := background(t, exec.Command(program, append(args, "--follow", "--delete")...))
-	p.await(t, "following changes")
+	p := startBackground(t, exec.Command(program, append(args, "--follow", "--delete")...))
+	p.awaitOutput(t, "following changes")
 	create(from, "/app/new", "", 0)
 	create(from, "/app/new/deep", "followed", 0)
 	poll.Eventually(t, "a change to arrive", func() bool {
@@ -78,13 +78,13 @@ func testImport(t *testing.T, source string) {
 		check(t, from.Delete(path, -1))
 	}
 	create(from, "/app/again", "second", 0)
-	must[*zk.Stat](t)(from.SetACL("/app/new", zk.WorldACL(zk.PermRead|zk.PermAdmin), -1)) // which fires no watch
+	must[*zk.Stat](t)(from.SetACL("/app/new", zk.WorldACL(zk.PermRead|zk.PermAdmin), -1)) // Changing an ACL fires no watch.
 	check(t, p.Process.Signal(os.Interrupt))
-	p.await(t, "import complete")
+	p.awaitOutput(t, "import complete")
 	if <-p.done; !p.ProcessState.Success() {
 		t.Fatal(p.ProcessState)
 	}
-	if got, want := dump(t, to, "/app"), dump(t, from, "/app"); got != want {
+	if got, want := dumpTree(t, to, "/app"), dumpTree(t, from, "/app"); got != want {
 		t.Errorf("the copy:\n%s\nthe source:\n%s", got, want)
 	}
 	if other, _, _ := to.Exists("/other"); other || create(to, "/app/queue/n", "", zk.FlagSequence) != "/app/queue/n0000000150" {
@@ -94,17 +94,17 @@ func testImport(t *testing.T, source string) {
 
 // TestWayBack runs the program of docs/compatibility/zookeeper.md.
 func TestWayBack(t *testing.T) {
-	needs(t, python, "/usr/lib/python3/dist-packages/kazoo")
+	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
 	page := must[[]byte](t)(os.ReadFile("../../../docs/compatibility/zookeeper.md"))
 	_, program, _ := strings.Cut(string(page), "```python (chaos/compat/zookeeper runs it)\n")
 	program, _, _ = strings.Cut(program, "```")
-	ours, theirs := addresses(conch(t, 1)), zooKeeper(t)
-	from, to := dial(t, ours, nil), dial(t, theirs, nil)
+	ours, theirs := joinEndpoints(startConch(t, 1)), startZooKeeper(t)
+	from, to := dialZK(t, ours, nil), dialZK(t, theirs, nil)
 	for _, path := range []string{"/app", "/app/a", "/app/a/b"} {
-		must[string](t)(from.Create(path, []byte(path), 0, open))
+		must[string](t)(from.Create(path, []byte(path), 0, openACL))
 	}
-	must[string](t)(to.Create("/app", []byte("old"), 0, open))
-	run(t, python, "-c", program, ours, theirs, "/app")
+	must[string](t)(to.Create("/app", []byte("old"), 0, openACL))
+	runProgram(t, python, "-c", program, ours, theirs, "/app")
 	if data, _, err := to.Get("/app/a/b"); string(data) != "/app/a/b" {
 		t.Errorf("%q, %v", data, err)
 	}

@@ -21,8 +21,8 @@ const (
 	noSASL     = "clients show a certificate, or a password with the scheme digest"
 )
 
-// kazooLeftOut are the tests of kazoo that have no meaning here, by the beginning of their names.
-var kazooLeftOut = map[string]string{
+// excludedKazooTests lists the name prefixes of kazoo's tests that do not apply to Conch, with the reasons.
+var excludedKazooTests = map[string]string{
 	"test_sasl.py":                         noSASL,
 	"test_client.py::TestReconfig":         noReconfig,
 	"test_build.py":                        "it builds kazoo",
@@ -35,8 +35,8 @@ var kazooLeftOut = map[string]string{
 // Many of them wait for fractions of a second, so the suite needs an idle machine. A failed test is not retried.
 func TestKazooSuite(t *testing.T) {
 	const kazoo = "/usr/lib/python3/dist-packages/kazoo/tests"
-	needs(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest", "/usr/lib/python3/dist-packages/objgraph.py")
-	c := conch(t, 3)
+	requirePrograms(t, python, kazoo, "/usr/lib/python3/dist-packages/pytest", "/usr/lib/python3/dist-packages/objgraph.py")
+	c := startConch(t, 3)
 	control := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		i, _ := strconv.Atoi(r.FormValue("node"))
 		var err error
@@ -55,7 +55,7 @@ func TestKazooSuite(t *testing.T) {
 		defer cancel()
 		cmd := exec.CommandContext(ctx, python, append([]string{"-B", "-m", "pytest", "-p", "conchplugin", "-p", "no:cacheprovider", "-v", "--tb=short", "--rootdir", kazoo}, args...)...)
 		cmd.Dir = kazoo
-		cmd.Env = append(os.Environ(), "PYTHONPATH="+must[string](t)(filepath.Abs("testdata")), "NODES="+addresses(c), "CONTROL="+control.URL, "ZOOKEEPER_VERSION=3.9.3")
+		cmd.Env = append(os.Environ(), "PYTHONPATH="+must[string](t)(filepath.Abs("testdata")), "NODES="+joinEndpoints(c), "CONTROL="+control.URL, "ZOOKEEPER_VERSION=3.9.3")
 		out, err := cmd.CombinedOutput()
 		if _, failures, _ := strings.Cut(string(out), "\n====="); err != nil {
 			t.Logf("%v:\n%s", err, failures[max(0, len(failures)-8000):])
@@ -67,7 +67,7 @@ func TestKazooSuite(t *testing.T) {
 		return outcomes
 	}
 	var args []string
-	for name, reason := range kazooLeftOut {
+	for name, reason := range excludedKazooTests {
 		if strings.Contains(name, "::") {
 			args = append(args, "--deselect", name)
 		} else {

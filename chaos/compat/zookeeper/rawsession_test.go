@@ -52,38 +52,38 @@ type rawSession struct {
 	id       int64
 	password []byte
 	xid      int
-	zxid     int64    // of the last response
-	events   []string // that have arrived and were not taken
+	zxid     int64    // The zxid of the last response.
+	events   []string // Events that have arrived since the last call of takeEvents.
 }
 
 // connect opens a connection. It resumes the session if there is one.
 func (s *rawSession) connect() {
 	s.conn = must[net.Conn](s.t)(net.Dial("tcp", s.address))
-	s.send([]any{0, s.zxid, 40_000, s.id, append(s.password, make([]byte, 16-len(s.password))...), false})
-	r := s.next()
+	s.sendMessages([]any{0, s.zxid, 40_000, s.id, append(s.password, make([]byte, 16-len(s.password))...), false})
+	r := s.readMessage()
 	if _, timeout := r.Int(), r.Int(); timeout != 40_000 {
 		s.t.Fatalf("%s grants a session of %d ms", s.address, timeout)
 	}
 	s.id, s.password = r.Long(), r.Bytes()
 }
 
-// send writes messages at once.
-func (s *rawSession) send(messages ...[]any) {
+// sendMessages sends several messages in a single write.
+func (s *rawSession) sendMessages(messages ...[]any) {
 	var w jute.Writer
 	for _, fields := range messages {
 		w.Begin()
-		encode(&w, fields)
+		encodeFields(&w, fields)
 		w.End()
 	}
-	check(s.t, s.conn.SetDeadline(time.Now().Add(patience)))
+	check(s.t, s.conn.SetDeadline(time.Now().Add(stepTimeout)))
 	must[int](s.t)(s.conn.Write(w.Buffer))
 }
 
-func encode(w *jute.Writer, fields []any) {
+func encodeFields(w *jute.Writer, fields []any) {
 	for _, field := range fields {
 		switch f := field.(type) {
 		case request:
-			encode(w, f)
+			encodeFields(w, f)
 		case int:
 			w.Int(int32(f))
 		case int64:
@@ -99,7 +99,7 @@ func encode(w *jute.Writer, fields []any) {
 		case znode.ACL:
 			w.Int(int32(len(f)))
 			for _, e := range f {
-				encode(w, []any{int(e.Perms), e.Scheme, e.ID})
+				encodeFields(w, []any{int(e.Perms), e.Scheme, e.ID})
 			}
 		default:
 			panic(fmt.Sprintf("cannot encode a %T", f))
@@ -107,7 +107,7 @@ func encode(w *jute.Writer, fields []any) {
 	}
 }
 
-func (s *rawSession) next() *jute.Reader {
+func (s *rawSession) readMessage() *jute.Reader {
 	var length [4]byte
 	must[int](s.t)(io.ReadFull(s.conn, length[:]))
 	message := make([]byte, bin.BigEndian.Uint32(length[:]))
@@ -115,8 +115,8 @@ func (s *rawSession) next() *jute.Reader {
 	return jute.NewReader(message)
 }
 
-// do pipelines requests, and returns their responses.
-func (s *rawSession) do(requests ...request) (responses []string) {
+// roundTrip pipelines requests, and returns their responses.
+func (s *rawSession) roundTrip(requests ...request) (responses []string) {
 	var messages [][]any
 	for _, q := range requests {
 		if s.xid++; q[0] == opAuth {
@@ -125,9 +125,9 @@ func (s *rawSession) do(requests ...request) (responses []string) {
 			messages = append(messages, []any{s.xid, q})
 		}
 	}
-	s.send(messages...)
+	s.sendMessages(messages...)
 	for len(responses) < len(requests) {
-		r := s.next()
+		r := s.readMessage()
 		xid, zxid, code := r.Int(), r.Long(), r.Int()
 		switch {
 		case xid == eventXid:
@@ -137,7 +137,7 @@ func (s *rawSession) do(requests ...request) (responses []string) {
 		case code != 0:
 			responses = append(responses, fmt.Sprint("error ", code))
 		default:
-			responses = append(responses, s.result(requests[len(responses)][0].(int), r))
+			responses = append(responses, s.decodeResult(requests[len(responses)][0].(int), r))
 		}
 		check(s.t, r.Err())
 		s.zxid = max(s.zxid, zxid)
@@ -145,28 +145,28 @@ func (s *rawSession) do(requests ...request) (responses []string) {
 	return responses
 }
 
-// result decodes the body of a successful response.
-func (s *rawSession) result(op int, r *jute.Reader) string {
+// decodeResult decodes the body of a successful response.
+func (s *rawSession) decodeResult(op int, r *jute.Reader) string {
 	switch op {
 	case opCreate, opSync:
 		return r.Text()
 	case opCreate2:
-		return r.Text() + s.stat(r)
+		return r.Text() + s.decodeStat(r)
 	case opExists, opSetData, opSetACL:
-		return s.stat(r)
+		return s.decodeStat(r)
 	case opGetData:
 		data := r.Bytes()
-		return fmt.Sprintf("%q null=%t", data, data == nil) + s.stat(r)
+		return fmt.Sprintf("%q null=%t", data, data == nil) + s.decodeStat(r)
 	case opGetChildren, opGetEphemerals:
 		return fmt.Sprint(slices.Sorted(slices.Values(r.Texts())))
 	case opGetChildren2:
-		return s.result(opGetChildren, r) + s.stat(r)
+		return s.decodeResult(opGetChildren, r) + s.decodeStat(r)
 	case opGetACL:
 		text := ""
 		for range r.Int() {
 			text += fmt.Sprintf("%d:%s:%s ", r.Int(), r.Text(), r.Text())
 		}
-		return text + s.stat(r)
+		return text + s.decodeStat(r)
 	case opCountBelow, opError:
 		return fmt.Sprint(r.Int())
 	case opMulti, opMultiRead:
@@ -175,13 +175,13 @@ func (s *rawSession) result(op int, r *jute.Reader) string {
 			if done || r.Err() != nil {
 				return text
 			}
-			text += fmt.Sprintf("(%d: %s)", part, s.result(part, r))
+			text += fmt.Sprintf("(%d: %s)", part, s.decodeResult(part, r))
 		}
 	}
 	return "ok"
 }
 
-func (s *rawSession) stat(r *jute.Reader) string {
+func (s *rawSession) decodeStat(r *jute.Reader) string {
 	czxid, mzxid, _, _ := r.Long(), r.Long(), r.Long(), r.Long()
 	version, cversion, aversion, owner, length, children, pzxid := r.Int(), r.Int(), r.Int(), r.Long(), r.Int(), r.Int(), r.Long()
 	return fmt.Sprintf(" {version=%d cversion=%d aversion=%d ephemeral=%t own=%t length=%d children=%d ordered=%t}",
@@ -190,7 +190,7 @@ func (s *rawSession) stat(r *jute.Reader) string {
 
 // takeEvents returns the events of all writes that were acknowledged so far, to any client.
 func (s *rawSession) takeEvents() (events []string) {
-	s.do(request{opSync, "/"})
+	s.roundTrip(request{opSync, "/"})
 	events, s.events = s.events, nil
 	return events
 }

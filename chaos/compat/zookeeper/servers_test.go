@@ -23,30 +23,30 @@ import (
 )
 
 const (
-	// patience is how long a foreign program may take for one step.
-	patience = 5 * time.Minute
-	// Where Debian has them.
-	jars   = "/usr/share/java/"
+	// stepTimeout is how long a third-party program may take for one step.
+	stepTimeout = 5 * time.Minute
+	// These are the paths on Debian.
+	jarDir = "/usr/share/java/"
 	python = "/usr/bin/python3"
 )
 
 var (
-	scratch string // a folder for all tests
-	open    = zk.WorldACL(zk.PermAll)
+	scratchDir string // A temporary directory that all tests share.
+	openACL    = zk.WorldACL(zk.PermAll)
 )
 
 func TestMain(m *testing.M) {
 	testenv.Reset()
 	var err error
-	if scratch, err = os.MkdirTemp("", "compat-zookeeper-"); err != nil {
+	if scratchDir, err = os.MkdirTemp("", "compat-zookeeper-"); err != nil {
 		panic(err)
 	}
 	code := m.Run()
-	_ = os.RemoveAll(scratch)
+	_ = os.RemoveAll(scratchDir)
 	os.Exit(code)
 }
 
-var binary = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), scratch) })
+var binary = sync.OnceValues(func() (string, error) { return cluster.Build(context.Background(), scratchDir) })
 
 func must[A any](t testing.TB) func(a A, err error) A {
 	return func(a A, err error) A {
@@ -65,14 +65,14 @@ func check(t testing.TB, err error) {
 	}
 }
 
-func within(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func timeoutContext(t testing.TB) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// needs assigns a test to the full tier, and skips the test if a file or a program on PATH is missing.
-func needs(t testing.TB, names ...string) {
+// requirePrograms assigns a test to the full tier, and skips the test if a file or a program on PATH is missing.
+func requirePrograms(t testing.TB, names ...string) {
 	t.Helper()
 	tier.Require(t, tier.Full, "runs programs of the ZooKeeper ecosystem")
 	for _, name := range names {
@@ -88,26 +88,26 @@ func needs(t testing.TB, names ...string) {
 	}
 }
 
-// conch starts a cluster with the door open.
-func conch(t testing.TB, nodes int) *cluster.Cluster {
+// startConch starts a cluster with the ZooKeeper frontend enabled.
+func startConch(t testing.TB, nodes int) *cluster.Cluster {
 	t.Helper()
 	c := must[*cluster.Cluster](t)(cluster.New(cluster.Config{
 		Binary: must[string](t)(binary()), Dir: t.TempDir(), Nodes: nodes, Args: []string{"--zookeeper-cell", "default"},
 	}))
 	t.Cleanup(c.Close)
-	check(t, c.Start(within(t)))
+	check(t, c.Start(timeoutContext(t)))
 	return c
 }
 
-func addresses(c *cluster.Cluster) string { return strings.Join(c.Endpoints(), ",") }
+func joinEndpoints(c *cluster.Cluster) string { return strings.Join(c.Endpoints(), ",") }
 
-// zooKeeper starts a ZooKeeper, and returns its address.
-func zooKeeper(t testing.TB) string {
+// startZooKeeper starts a ZooKeeper server, and returns its address.
+func startZooKeeper(t testing.TB) string {
 	t.Helper()
-	needs(t, "java", jars+"zookeeper.jar")
+	requirePrograms(t, "java", jarDir+"zookeeper.jar")
 	port := must[[]int](t)(cluster.FreePorts(1))[0]
-	config := file(t, t.TempDir(), "zoo.cfg", "dataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", t.TempDir(), port)
-	background(t, exec.Command("java", "-Dzookeeper.extendedTypesEnabled=true", "-cp", jars+"zookeeper.jar", "org.apache.zookeeper.server.ZooKeeperServerMain", config))
+	config := writeFile(t, t.TempDir(), "zoo.cfg", "dataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", t.TempDir(), port)
+	startBackground(t, exec.Command("java", "-Dzookeeper.extendedTypesEnabled=true", "-cp", jarDir+"zookeeper.jar", "org.apache.zookeeper.server.ZooKeeperServerMain", config))
 	address := fmt.Sprint("127.0.0.1:", port)
 	poll.Eventually(t, "ZooKeeper to serve", func() bool {
 		conn, err := net.Dial("tcp", address)
@@ -116,53 +116,53 @@ func zooKeeper(t testing.TB) string {
 		}
 		defer conn.Close()
 		_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
-		_, _ = io.WriteString(conn, "srvr") // the answer tells
+		_, _ = io.WriteString(conn, "srvr") // A failed write shows in the response.
 		said, _ := io.ReadAll(conn)
 		return strings.Contains(string(said), "Mode: standalone")
 	})
 	return address
 }
 
-func file(t testing.TB, dir, name, format string, args ...any) string {
+func writeFile(t testing.TB, dir, name, format string, args ...any) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	check(t, os.WriteFile(path, fmt.Appendf(nil, format, args...), 0o644))
 	return path
 }
 
-type silent struct{}
+type silentLogger struct{}
 
-func (silent) Printf(string, ...any) {}
+func (silentLogger) Printf(string, ...any) {}
 
-// dial connects Go's client, and waits for its session. It gives events to each, if there is one.
-func dial(t testing.TB, addresses string, each zk.EventCallback) *zk.Conn {
+// dialZK connects Go's zk client and waits for its session. If each is not nil, the client calls it for every event.
+func dialZK(t testing.TB, addresses string, each zk.EventCallback) *zk.Conn {
 	t.Helper()
-	c, _, err := zk.Connect(strings.Split(addresses, ","), 30*time.Second, zk.WithLogger(silent{}), zk.WithEventCallback(each))
+	c, _, err := zk.Connect(strings.Split(addresses, ","), 30*time.Second, zk.WithLogger(silentLogger{}), zk.WithEventCallback(each))
 	check(t, err)
 	t.Cleanup(c.Close)
 	poll.Eventually(t, "a session", func() bool { return c.State() == zk.StateHasSession })
 	return c
 }
 
-// run runs a program to its end, and returns what it has printed.
-func run(t testing.TB, program string, args ...string) string {
+// runProgram runs a program to completion, and returns its output.
+func runProgram(t testing.TB, program string, args ...string) string {
 	t.Helper()
-	out, err := exec.CommandContext(within(t), program, args...).CombinedOutput()
+	out, err := exec.CommandContext(timeoutContext(t), program, args...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s %q: %v\n%s", program, args, err, out)
 	}
 	return string(out)
 }
 
-// process is a program that runs beside its test.
+// process is a program that runs in the background of a test.
 type process struct {
 	*exec.Cmd
 	log  string
 	done chan struct{}
 }
 
-// background starts a program, which is killed with its children when the test ends.
-func background(t testing.TB, cmd *exec.Cmd) *process {
+// startBackground starts a program, which is killed with its children when the test ends.
+func startBackground(t testing.TB, cmd *exec.Cmd) *process {
 	t.Helper()
 	p := &process{Cmd: cmd, log: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
 	log := must[*os.File](t)(os.Create(p.log))
@@ -174,7 +174,7 @@ func background(t testing.TB, cmd *exec.Cmd) *process {
 	check(t, cmd.Start())
 	go func() {
 		defer close(p.done)
-		_ = cmd.Wait() // ProcessState has it
+		_ = cmd.Wait() // ProcessState has the result.
 	}()
 	t.Cleanup(func() {
 		if p.kill(); t.Failed() {
@@ -189,7 +189,7 @@ func (p *process) kill() {
 	select {
 	case <-p.done:
 	default:
-		_ = syscall.Kill(-p.Process.Pid, syscall.SIGKILL) // it may have ended just now
+		_ = syscall.Kill(-p.Process.Pid, syscall.SIGKILL) // The process may have just exited.
 		<-p.done
 	}
 }
@@ -199,13 +199,13 @@ func (p *process) output() string {
 	return string(b)
 }
 
-// await waits until the program has printed a text.
-func (p *process) await(t testing.TB, text string) {
+// awaitOutput waits until the program has printed a text.
+func (p *process) awaitOutput(t testing.TB, text string) {
 	t.Helper()
 	poll.Eventually(t, fmt.Sprintf("%s to print %q", p.Path, text), func() bool {
 		select {
 		case <-p.done:
-			contains(t, p.output(), text)
+			assertContains(t, p.output(), text)
 			return true
 		default:
 			return strings.Contains(p.output(), text)
@@ -213,7 +213,7 @@ func (p *process) await(t testing.TB, text string) {
 	})
 }
 
-func contains(t testing.TB, text string, parts ...string) {
+func assertContains(t testing.TB, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
@@ -222,11 +222,11 @@ func contains(t testing.TB, text string, parts ...string) {
 	}
 }
 
-// java returns the arguments that run a file of testdata with ZooKeeper's client and Curator.
-func java(name string, args ...string) []string {
+// javaArgs returns the arguments of java that run a source file in testdata with ZooKeeper's client and Curator.
+func javaArgs(name string, args ...string) []string {
 	var path []string
 	for _, jar := range []string{"slf4j-nop", "zookeeper", "curator-client", "curator-framework", "curator-recipes", "guava"} {
-		path = append(path, jars+jar+".jar")
+		path = append(path, jarDir+jar+".jar")
 	}
 	return append([]string{"-XX:TieredStopAtLevel=1", "-cp", strings.Join(path, ":"), filepath.Join("testdata", name)}, args...)
 }

@@ -16,17 +16,17 @@ import (
 // the leading node of the cell is killed, and is followed by the other one when it is killed
 // itself. Each does its work with what is stored.
 func TestElection(t *testing.T) {
-	s := shared(t)
-	path := program(t, "kube-controller-manager")
-	s.cached.do(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "work"}}, nil)
+	s := sharedControlPlane(t)
+	path := findProgram(t, "kube-controller-manager")
+	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "work"}}, nil)
 	managers := map[string]*process{}
-	for i, api := range []*server{s.cached, s.plain} {
+	for i, api := range []*apiServer{s.cached, s.uncached} {
 		dir := filepath.Join(s.dir, fmt.Sprint("manager", i))
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		p, err := run(path, filepath.Join(dir, "log"),
-			"--kubeconfig="+s.config(t, api, dir), "--secure-port=0", "--service-account-private-key-file="+s.key(),
+		p, err := startProcess(path, filepath.Join(dir, "log"),
+			"--kubeconfig="+s.writeKubeconfig(t, api, dir), "--secure-port=0", "--service-account-private-key-file="+s.keyFile(),
 			"--leader-elect-lease-duration=8s", "--leader-elect-renew-deadline=6s", "--leader-elect-retry-period=1s",
 			"--leader-elect-resource-name=managers", "-v=2")
 		if err != nil {
@@ -49,44 +49,44 @@ func TestElection(t *testing.T) {
 	}
 	poll.Eventually(t, "a leader", func() bool { return leads() != nil })
 	first := leads()
-	s.deploy(t, "first")
+	s.deployPods(t, "first")
 
-	before := s.lease(t)
-	node, err := s.cell.Leader(within(t))
+	before := s.readLease(t)
+	node, err := s.cell.Leader(timeoutContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := node.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	s.deploy(t, "second")
-	poll.Eventually(t, "the leader to renew its lease", func() bool { return s.lease(t).renewed != before.renewed })
-	if now := s.lease(t); now.holder != before.holder || now.changes != before.changes {
+	s.deployPods(t, "second")
+	poll.Eventually(t, "the leader to renew its lease", func() bool { return s.readLease(t).renewed != before.renewed })
+	if now := s.readLease(t); now.holder != before.holder || now.changes != before.changes {
 		t.Errorf("%+v leads after the end of a node, before that %+v", now, before)
 	}
-	if err := s.cell.Start(within(t)); err != nil {
+	if err := s.cell.Start(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 
 	first.kill()
 	delete(managers, first.log)
 	poll.Eventually(t, "the other one to lead", func() bool { return leads() != nil })
-	if now := s.lease(t); now.holder == before.holder || now.changes != before.changes+1 {
+	if now := s.readLease(t); now.holder == before.holder || now.changes != before.changes+1 {
 		t.Errorf("%+v leads after the end of %+v", now, before)
 	}
-	s.deploy(t, "third")
-	s.cached.do(t, http.MethodDelete, "/api/v1/namespaces/work", nil, nil, nil)
+	s.deployPods(t, "third")
+	s.cached.mustCall(t, http.MethodDelete, "/api/v1/namespaces/work", nil, nil, nil)
 	poll.Eventually(t, "the end of the namespace with all that is in it", func() bool {
-		return code(s.plain.call(within(t), http.MethodGet, "/api/v1/namespaces/work", nil, nil, nil)) == http.StatusNotFound
+		return statusCode(s.uncached.callJSON(timeoutContext(t), http.MethodGet, "/api/v1/namespaces/work", nil, nil, nil)) == http.StatusNotFound
 	})
 }
 
-// config writes how a program reaches a server.
-func (s *site) config(t *testing.T, api *server, dir string) string {
+// writeKubeconfig writes a kubeconfig file for an API server, and returns its path.
+func (s *controlPlane) writeKubeconfig(t *testing.T, api *apiServer, dir string) string {
 	t.Helper()
 	text, err := json.Marshal(map[string]any{
 		"apiVersion": "v1", "kind": "Config", "current-context": "c",
-		"clusters": []any{map[string]any{"name": "c", "cluster": map[string]string{"server": "https://" + api.address, "certificate-authority": api.authority}}},
+		"clusters": []any{map[string]any{"name": "c", "cluster": map[string]string{"server": "https://" + api.address, "certificate-authority": api.certFile}}},
 		"users":    []any{map[string]any{"name": "c", "user": map[string]string{"token": api.token}}},
 		"contexts": []any{map[string]any{"name": "c", "context": map[string]string{"cluster": "c", "user": "c"}}},
 	})
@@ -100,27 +100,28 @@ func (s *site) config(t *testing.T, api *server, dir string) string {
 	return path
 }
 
-// leadership is what a Lease says.
+// leadership is the state of a Lease object.
 type leadership struct {
 	holder, renewed string
 	changes         float64
 }
 
-func (s *site) lease(t *testing.T) leadership {
+func (s *controlPlane) readLease(t *testing.T) leadership {
 	t.Helper()
 	var l object
-	s.plain.do(t, http.MethodGet, "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/managers", nil, nil, &l)
+	s.uncached.mustCall(t, http.MethodGet, "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/managers", nil, nil, &l)
 	holder, _ := l.Spec["holderIdentity"].(string)
 	renewed, _ := l.Spec["renewTime"].(string)
 	changes, _ := l.Spec["leaseTransitions"].(float64)
 	return leadership{holder, renewed, changes}
 }
 
-// deploy asks for three pods, and waits until the leader has made them. No node runs them.
-func (s *site) deploy(t *testing.T, name string) {
+// deployPods creates a Deployment with three replicas, and waits until the leading controller manager has created the pods. No node
+// runs the pods.
+func (s *controlPlane) deployPods(t *testing.T, name string) {
 	t.Helper()
 	labels := map[string]string{"app": name}
-	s.cached.do(t, http.MethodPost, "/apis/apps/v1/namespaces/work/deployments", nil, object{
+	s.cached.mustCall(t, http.MethodPost, "/apis/apps/v1/namespaces/work/deployments", nil, object{
 		Metadata: metadata{Name: name},
 		Spec: map[string]any{
 			"replicas": 3, "selector": map[string]any{"matchLabels": labels},
@@ -131,8 +132,8 @@ func (s *site) deploy(t *testing.T, name string) {
 		},
 	}, nil)
 	poll.Eventually(t, "the pods of "+name, func() bool {
-		var pods list
-		s.plain.do(t, http.MethodGet, "/api/v1/namespaces/work/pods", map[string][]string{"labelSelector": {"app=" + name}}, nil, &pods)
+		var pods objectList
+		s.uncached.mustCall(t, http.MethodGet, "/api/v1/namespaces/work/pods", map[string][]string{"labelSelector": {"app=" + name}}, nil, &pods)
 		return len(pods.Items) == 3
 	})
 }

@@ -20,7 +20,7 @@ import (
 
 const examples = "../../../../examples"
 
-// pod is what a kubelet needs to run one.
+// pod has the fields of a Pod that a kubelet needs to run it.
 type pod struct {
 	Metadata metadata
 	Spec     struct {
@@ -39,8 +39,8 @@ type pod struct {
 // TestExampleManifest applies the manifest of examples/campaign, and runs the pods that Kubernetes makes of it as processes. Each
 // gives numbers, also after the primary was ended as in a rolling update.
 func TestExampleManifest(t *testing.T) {
-	s, dir := shared(t), t.TempDir()
-	manager, err := run(program(t, "kube-controller-manager"), filepath.Join(dir, "log"), "--kubeconfig="+s.config(t, s.cached, dir),
+	s, dir := sharedControlPlane(t), t.TempDir()
+	manager, err := startProcess(findProgram(t, "kube-controller-manager"), filepath.Join(dir, "log"), "--kubeconfig="+s.writeKubeconfig(t, s.cached, dir),
 		"--secure-port=0", "--leader-elect=false", "--controllers=deployment,replicaset,serviceaccount")
 	if err != nil {
 		t.Fatal(err)
@@ -52,11 +52,11 @@ func TestExampleManifest(t *testing.T) {
 	if said, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, said)
 	}
-	s.cached.do(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "example"}}, nil)
-	s.cached.apply(t, "example", examples+"/campaign/kubernetes.yaml")
+	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: "example"}}, nil)
+	s.cached.applyManifest(t, "example", examples+"/campaign/kubernetes.yaml")
 	var pods struct{ Items []pod }
 	poll.Eventually(t, "three pods", func() bool {
-		s.plain.do(t, http.MethodGet, "/api/v1/namespaces/example/pods", nil, nil, &pods)
+		s.uncached.mustCall(t, http.MethodGet, "/api/v1/namespaces/example/pods", nil, nil, &pods)
 		return len(pods.Items) == 3
 	})
 
@@ -67,7 +67,7 @@ func TestExampleManifest(t *testing.T) {
 		t.Helper()
 		n := 0
 		poll.Eventually(t, "a number from "+address, func() bool {
-			n, _ = strconv.Atoi(answer(http.MethodPost, address+"/number"))
+			n, _ = strconv.Atoi(fetchBody(http.MethodPost, address+"/number"))
 			return n != 0
 		})
 		if n <= last {
@@ -80,7 +80,7 @@ func TestExampleManifest(t *testing.T) {
 		c := p.Spec.Containers[0]
 		address := fmt.Sprintf("http://%s:%d", ip, c.Ports[0].ContainerPort)
 		members, addresses = append(members, s.startPod(t, filepath.Join(dir, "campaign"), p, ip)), append(addresses, address)
-		poll.Eventually(t, "a ready pod", func() bool { return answer(http.MethodGet, address+c.ReadinessProbe.HTTPGet.Path) == "" })
+		poll.Eventually(t, "a ready pod", func() bool { return fetchBody(http.MethodGet, address+c.ReadinessProbe.HTTPGet.Path) == "" })
 		next(address)
 	}
 	if err := members[0].Process.Signal(syscall.SIGTERM); err != nil {
@@ -93,8 +93,8 @@ func TestExampleManifest(t *testing.T) {
 	next(addresses[2])
 }
 
-// apply creates the objects of a manifest. The server refuses fields that it does not know.
-func (s *server) apply(t *testing.T, namespace, file string) {
+// applyManifest creates the objects of a manifest. The server rejects unknown fields.
+func (s *apiServer) applyManifest(t *testing.T, namespace, file string) {
 	t.Helper()
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -107,13 +107,13 @@ func (s *server) apply(t *testing.T, namespace, file string) {
 			group = "/api/v1"
 		}
 		address := fmt.Sprintf("https://%s%s/namespaces/%s/%ss?fieldValidation=Strict", s.address, group, namespace, strings.ToLower(head[2]))
-		q, err := http.NewRequestWithContext(within(t), http.MethodPost, address, strings.NewReader(document))
+		q, err := http.NewRequestWithContext(timeoutContext(t), http.MethodPost, address, strings.NewReader(document))
 		if err != nil {
 			t.Fatal(err)
 		}
 		q.Header.Set("Authorization", "Bearer "+s.token)
 		q.Header.Set("Content-Type", "application/yaml")
-		a, err := s.http().Do(q)
+		a, err := s.httpClient().Do(q)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -124,8 +124,9 @@ func (s *server) apply(t *testing.T, namespace, file string) {
 	}
 }
 
-// startPod runs the container of a pod with its arguments and environment. The cell of the site stands for the Service conch.
-func (s *site) startPod(t *testing.T, program string, p pod, ip string) *exec.Cmd {
+// startPod runs the container of a pod as a process, with the pod's arguments and environment. The test's cluster replaces the Service
+// named conch.
+func (s *controlPlane) startPod(t *testing.T, program string, p pod, ip string) *exec.Cmd {
 	t.Helper()
 	c, fields := p.Spec.Containers[0], map[string]string{"metadata.name": p.Metadata.Name, "status.podIP": ip}
 	cmd := exec.Command(program)
@@ -143,18 +144,18 @@ func (s *site) startPod(t *testing.T, program string, p pod, ip string) *exec.Cm
 	}
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
-		_ = cmd.Wait() // it was killed, or has been waited for
+		_ = cmd.Wait() // The process was killed, or the test has already waited for it.
 	})
 	return cmd
 }
 
-// answer is the body of a successful request, or else what went wrong.
-func answer(method, address string) string {
+// fetchBody returns the response body of a successful request, or else a description of the failure.
+func fetchBody(method, address string) string {
 	q, err := http.NewRequest(method, address, nil)
 	if err != nil {
 		return err.Error()
 	}
-	a, err := (&http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}).Do(q)
+	a, err := (&http.Client{Timeout: waitTimeout, Transport: &http.Transport{DisableKeepAlives: true}}).Do(q)
 	if err != nil {
 		return err.Error()
 	}

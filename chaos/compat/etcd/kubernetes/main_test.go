@@ -21,33 +21,33 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// patience is how long a test waits for what must happen.
-const patience = 2 * time.Minute
+// waitTimeout is how long a test waits for an expected event.
+const waitTimeout = 2 * time.Minute
 
-// site is a cell with two API servers on it: one as it is by default, and one that keeps nothing
-// in memory, so that all that is asked of it goes to the storage.
-type site struct {
-	dir           string
-	cell          *cluster.Cluster
-	cached, plain *server
+// controlPlane is a Conch cluster with two API servers. One server has the default settings. The other server has no watch cache, so
+// all of its requests reach the storage.
+type controlPlane struct {
+	dir              string
+	cell             *cluster.Cluster
+	cached, uncached *apiServer
 }
 
-var scratch string
+var scratchDir string
 
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "kubernetes-")
 	if err != nil {
 		panic(err)
 	}
-	scratch = dir
+	scratchDir = dir
 	code := m.Run()
 	stopAll()
 	_ = os.RemoveAll(dir)
 	os.Exit(code)
 }
 
-// program finds a program of Kubernetes.
-func program(t *testing.T, name string) string {
+// findProgram returns the path of a Kubernetes binary, or skips the test.
+func findProgram(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(filepath.Join(os.Getenv("KUBERNETES_BIN"), name))
 	switch {
@@ -60,7 +60,7 @@ func program(t *testing.T, name string) string {
 	return ""
 }
 
-// running has what ends the programs that were started.
+// running holds the functions that stop the started programs.
 var running struct {
 	sync.Mutex
 	stop []func()
@@ -80,14 +80,14 @@ func stopAll() {
 	}
 }
 
-// process is a program of Kubernetes that runs.
+// process is a running Kubernetes program.
 type process struct {
-	log  string // the file with what it says
-	kill func() // ends it at once, and waits until it is gone
+	log  string // The path of the log file.
+	kill func() // Kills the process and waits for it to exit.
 }
 
-// run starts a program, which ends with the tests at the latest.
-func run(path, log string, args ...string) (*process, error) {
+// startProcess starts a program, which is stopped when all tests have finished.
+func startProcess(path, log string, args ...string) (*process, error) {
 	out, err := os.Create(log)
 	if err != nil {
 		return nil, err
@@ -106,19 +106,19 @@ func run(path, log string, args ...string) (*process, error) {
 	return p, nil
 }
 
-// tail is the end of what a program said.
-func (p *process) tail() string {
+// logTail returns the last lines of the program's log.
+func (p *process) logTail() string {
 	said, _ := os.ReadFile(p.log)
 	lines := strings.Split(strings.TrimSpace(string(said)), "\n")
 	return strings.Join(lines[max(0, len(lines)-20):], "\n")
 }
 
-// shared is the site of all tests, which clean up nothing: each has its own names.
-func shared(t *testing.T) *site {
+// sharedControlPlane returns the control plane that all tests share. Each test uses its own names, so no test needs to clean up.
+func sharedControlPlane(t *testing.T) *controlPlane {
 	t.Helper()
 	tier.Require(t, tier.Full, "runs a Kubernetes control plane")
-	path := program(t, "kube-apiserver")
-	s, err := begin(path)
+	path := findProgram(t, "kube-apiserver")
+	s, err := startControlPlaneOnce(path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,23 +127,23 @@ func shared(t *testing.T) *site {
 
 var started struct {
 	sync.Once
-	site *site
+	site *controlPlane
 	err  error
 }
 
-func begin(path string) (*site, error) {
-	started.Do(func() { started.site, started.err = start(path) })
+func startControlPlaneOnce(path string) (*controlPlane, error) {
+	started.Do(func() { started.site, started.err = startControlPlane(path) })
 	return started.site, started.err
 }
 
-func start(path string) (*site, error) {
-	conch, err := cluster.Build(context.Background(), scratch) // without a build cache it takes minutes
+func startControlPlane(path string) (*controlPlane, error) {
+	conch, err := cluster.Build(context.Background(), scratchDir) // Without a build cache, this takes minutes.
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
-	cell, err := cluster.New(cluster.Config{Binary: conch, Dir: scratch})
+	cell, err := cluster.New(cluster.Config{Binary: conch, Dir: scratchDir})
 	if err != nil {
 		return nil, err
 	}
@@ -151,33 +151,33 @@ func start(path string) (*site, error) {
 	if err := cell.Start(ctx); err != nil {
 		return nil, err
 	}
-	s := &site{dir: scratch, cell: cell}
+	s := &controlPlane{dir: scratchDir, cell: cell}
 	if err := s.writeKey(); err != nil {
 		return nil, err
 	}
-	if s.cached, err = s.serve(path, "cached"); err != nil {
+	if s.cached, err = s.startAPIServer(path, "cached"); err != nil {
 		return nil, err
 	}
-	if s.plain, err = s.serve(path, "plain", "--watch-cache=false"); err != nil {
+	if s.uncached, err = s.startAPIServer(path, "plain", "--watch-cache=false"); err != nil {
 		return nil, err
 	}
-	return s, errors.Join(s.cached.ready(ctx), s.plain.ready(ctx))
+	return s, errors.Join(s.cached.awaitReady(ctx), s.uncached.awaitReady(ctx))
 }
 
-// writeKey makes the key with which API servers sign the tokens of service accounts.
-func (s *site) writeKey() error {
+// writeKey creates the key with which the API servers sign service account tokens.
+func (s *controlPlane) writeKey() error {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		return err
 	}
 	text := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
-	return os.WriteFile(s.key(), text, 0o600)
+	return os.WriteFile(s.keyFile(), text, 0o600)
 }
 
-func (s *site) key() string { return filepath.Join(s.dir, "accounts.pem") }
+func (s *controlPlane) keyFile() string { return filepath.Join(s.dir, "accounts.pem") }
 
-// serve starts an API server, which makes its certificate itself.
-func (s *site) serve(path, name string, more ...string) (*server, error) {
+// startAPIServer starts an API server, which generates its own certificate.
+func (s *controlPlane) startAPIServer(path, name string, more ...string) (*apiServer, error) {
 	port, err := freePort()
 	if err != nil {
 		return nil, err
@@ -186,7 +186,7 @@ func (s *site) serve(path, name string, more ...string) (*server, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	api := &server{address: fmt.Sprint("127.0.0.1:", port), authority: filepath.Join(dir, "apiserver.crt"), token: rand.Text()}
+	api := &apiServer{address: fmt.Sprint("127.0.0.1:", port), certFile: filepath.Join(dir, "apiserver.crt"), token: rand.Text()}
 	tokens := filepath.Join(dir, "tokens.csv")
 	if err := os.WriteFile(tokens, []byte(api.token+",tester,1,system:masters\n"), 0o600); err != nil {
 		return nil, err
@@ -195,19 +195,19 @@ func (s *site) serve(path, name string, more ...string) (*server, error) {
 	for _, e := range s.cell.Endpoints() {
 		storage = append(storage, "http://"+e)
 	}
-	api.process, err = run(path, filepath.Join(dir, "log"), append([]string{
+	api.process, err = startProcess(path, filepath.Join(dir, "log"), append([]string{
 		"--etcd-servers=" + strings.Join(storage, ","), "--etcd-compaction-interval=" + compaction.String(),
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", port),
 		"--cert-dir=" + dir, "--token-auth-file=" + tokens, "--authorization-mode=RBAC",
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-signing-key-file=" + s.key(), "--service-account-key-file=" + s.key(),
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-signing-key-file=" + s.keyFile(), "--service-account-key-file=" + s.keyFile(),
 		"--service-cluster-ip-range=10.0.0.0/24",
-		"--endpoint-reconciler-type=none", // it refuses an address of the loopback
+		"--endpoint-reconciler-type=none", // The reconciler rejects loopback addresses.
 		"--event-ttl=" + eventTTL.String(), "--delete-collection-workers=16",
 	}, more...)...)
 	return api, err
 }
 
-// What the API servers do every few seconds instead of minutes.
+// These intervals are shortened from minutes to seconds for the tests.
 const (
 	compaction = 5 * time.Second
 	eventTTL   = 3 * time.Second

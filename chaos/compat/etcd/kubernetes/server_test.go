@@ -17,18 +17,18 @@ import (
 	"time"
 )
 
-// server is an API server, asked over plain HTTP.
-type server struct {
-	address   string
-	authority string // the file of its certificate
-	token     string
-	process   *process
+// apiServer is a Kubernetes API server, which the tests call without a client library.
+type apiServer struct {
+	address  string
+	certFile string // The file with the server's certificate.
+	token    string
+	process  *process
 
 	once   sync.Once
 	client *http.Client
 }
 
-// object is what the tests look at in an object.
+// object has the fields of a Kubernetes object that the tests use.
 type object struct {
 	APIVersion string            `json:"apiVersion,omitempty"`
 	Kind       string            `json:"kind,omitempty"`
@@ -37,11 +37,11 @@ type object struct {
 	Data       map[string]string `json:"data,omitempty"`
 	Status     any               `json:"status,omitempty"`
 
-	Reason  string `json:"reason,omitempty"`  // of an event, and of a status
-	Message string `json:"message,omitempty"` // also
-	Code    int    `json:"code,omitempty"`    // of a status
+	Reason  string `json:"reason,omitempty"`  // Set for an Event or a Status.
+	Message string `json:"message,omitempty"` // Set for an Event or a Status.
+	Code    int    `json:"code,omitempty"`    // Set for a Status.
 
-	InvolvedObject map[string]string `json:"involvedObject,omitempty"` // of an event
+	InvolvedObject map[string]string `json:"involvedObject,omitempty"` // Set for an Event.
 }
 
 type metadata struct {
@@ -52,8 +52,8 @@ type metadata struct {
 	Annotations     map[string]string `json:"annotations,omitempty"`
 }
 
-// list is a page of a list.
-type list struct {
+// objectList is one page of a list response.
+type objectList struct {
 	Metadata struct {
 		ResourceVersion string `json:"resourceVersion"`
 		Continue        string `json:"continue"`
@@ -61,25 +61,25 @@ type list struct {
 	Items []object `json:"items"`
 }
 
-// refused is an answer that is no success.
-type refused struct {
+// statusError is a response with an unsuccessful HTTP status.
+type statusError struct {
 	code int
 	text string
 }
 
-func (e *refused) Error() string { return fmt.Sprintf("status %d: %s", e.code, e.text) }
+func (e *statusError) Error() string { return fmt.Sprintf("status %d: %s", e.code, e.text) }
 
-// code is the status of a refusal; 0: it was none.
-func code(err error) int {
-	var r *refused
+// statusCode returns the HTTP status of a statusError, or 0 for any other error.
+func statusCode(err error) int {
+	var r *statusError
 	if errors.As(err, &r) {
 		return r.code
 	}
 	return 0
 }
 
-// send sends a request. The caller closes the body of the answer.
-func (s *server) send(ctx context.Context, method, path string, query url.Values, body any) (io.ReadCloser, error) {
+// sendRequest sends a request. The caller must close the response body.
+func (s *apiServer) sendRequest(ctx context.Context, method, path string, query url.Values, body any) (io.ReadCloser, error) {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
@@ -91,23 +91,23 @@ func (s *server) send(ctx context.Context, method, path string, query url.Values
 	}
 	q.Header.Set("Authorization", "Bearer "+s.token)
 	q.Header.Set("Content-Type", "application/json")
-	a, err := s.http().Do(q)
+	a, err := s.httpClient().Do(q)
 	if err != nil {
 		return nil, err
 	}
 	if a.StatusCode >= 300 {
 		defer a.Body.Close()
 		said, _ := io.ReadAll(io.LimitReader(a.Body, 4<<10))
-		return nil, &refused{a.StatusCode, string(said)}
+		return nil, &statusError{a.StatusCode, string(said)}
 	}
 	return a.Body, nil
 }
 
-// http returns the client, which trusts the certificate of the server alone. It has to run.
-func (s *server) http() *http.Client {
+// httpClient returns a client that trusts only the server's certificate. The server must be running.
+func (s *apiServer) httpClient() *http.Client {
 	s.once.Do(func() {
 		pool := x509.NewCertPool()
-		if text, err := os.ReadFile(s.authority); err == nil {
+		if text, err := os.ReadFile(s.certFile); err == nil {
 			pool.AppendCertsFromPEM(text)
 		}
 		s.client = &http.Client{Transport: &http.Transport{
@@ -117,9 +117,9 @@ func (s *server) http() *http.Client {
 	return s.client
 }
 
-// call sends a request and decodes the answer, unless answer is nil.
-func (s *server) call(ctx context.Context, method, path string, query url.Values, body, answer any) error {
-	a, err := s.send(ctx, method, path, query, body)
+// callJSON sends a request, and decodes the response into answer unless answer is nil.
+func (s *apiServer) callJSON(ctx context.Context, method, path string, query url.Values, body, answer any) error {
+	a, err := s.sendRequest(ctx, method, path, query, body)
 	if err != nil {
 		return err
 	}
@@ -131,12 +131,12 @@ func (s *server) call(ctx context.Context, method, path string, query url.Values
 	return json.NewDecoder(a).Decode(answer)
 }
 
-// ready waits until the server has begun everything.
-func (s *server) ready(ctx context.Context) error {
+// awaitReady waits until the server passes its readiness check.
+func (s *apiServer) awaitReady(ctx context.Context) error {
 	for {
 		var err error
-		if _, err = os.Stat(s.authority); err == nil {
-			err = s.call(ctx, http.MethodGet, "/readyz", nil, nil, nil)
+		if _, err = os.Stat(s.certFile); err == nil {
+			err = s.callJSON(ctx, http.MethodGet, "/readyz", nil, nil, nil)
 		}
 		if err == nil {
 			return nil
@@ -144,42 +144,42 @@ func (s *server) ready(ctx context.Context) error {
 		select {
 		case <-time.After(200 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("the API server is not ready: %w; it said:\n%s", err, s.process.tail())
+			return fmt.Errorf("the API server is not ready: %w; it said:\n%s", err, s.process.logTail())
 		}
 	}
 }
 
-func within(t *testing.T) context.Context {
+func timeoutContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// do is call for requests that have to succeed.
-func (s *server) do(t *testing.T, method, path string, query url.Values, body, answer any) {
+// mustCall is like callJSON, but fails the test on an error.
+func (s *apiServer) mustCall(t *testing.T, method, path string, query url.Values, body, answer any) {
 	t.Helper()
-	if err := s.call(within(t), method, path, query, body, answer); err != nil {
+	if err := s.callJSON(timeoutContext(t), method, path, query, body, answer); err != nil {
 		t.Fatalf("%s %s: %v", method, path, err)
 	}
 }
 
-// event is a line of a watch.
+// event is one event of a watch.
 type event struct {
 	Type   string `json:"type"`
 	Object object `json:"object"`
 }
 
-// watch reads the events of a list's path. They end with the watch.
-func (s *server) watch(t *testing.T, path string, query url.Values) <-chan event {
+// startWatch watches a collection. The returned channel is closed when the watch ends.
+func (s *apiServer) startWatch(t *testing.T, path string, query url.Values) <-chan event {
 	t.Helper()
 	query.Set("watch", "true")
-	body, err := s.send(t.Context(), http.MethodGet, path, query, nil)
+	body, err := s.sendRequest(t.Context(), http.MethodGet, path, query, nil)
 	if err != nil {
 		t.Fatalf("watch %s: %v", path, err)
 	}
 	events := make(chan event)
-	go func() { // ends with the test
+	go func() { // The goroutine ends with the test.
 		defer close(events)
 		defer body.Close()
 		for lines := json.NewDecoder(body); ; {
@@ -197,13 +197,13 @@ func (s *server) watch(t *testing.T, path string, query url.Values) <-chan event
 	return events
 }
 
-// next returns the next event of a watch; ok is false when it has ended.
-func next(t *testing.T, events <-chan event) (e event, ok bool) {
+// nextEvent returns the next event of a watch. The result ok is false if the watch has ended.
+func nextEvent(t *testing.T, events <-chan event) (e event, ok bool) {
 	t.Helper()
 	select {
 	case e, ok = <-events:
 		return e, ok
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the watch tells nothing")
 	}
 	return e, false

@@ -16,24 +16,24 @@ import (
 )
 
 const (
-	group    = "conch.example"
-	widgets  = "/apis/" + group + "/v1/namespaces/%s/widgets"
-	writers  = 16
-	payload  = 2000 // bytes of an object
-	manyOf   = 5000
-	pageSize = 500
-	parts    = 10 // of the objects, one of which is deleted
+	group        = "conch.example"
+	widgets      = "/apis/" + group + "/v1/namespaces/%s/widgets"
+	writers      = 16
+	payloadBytes = 2000 // The size of an object.
+	objectCount  = 5000
+	pageSize     = 500
+	objectGroups = 10 // The objects are divided into this many groups, and one group is deleted.
 )
 
 var definition sync.Once
 
-// space makes a namespace and, once, the kind Widget. It returns the path of the namespace's
+// createNamespace creates a namespace and, on the first call, the custom resource Widget. It returns the path of the namespace's
 // widgets.
-func (s *site) space(t *testing.T, name string) (path string) {
+func (s *controlPlane) createNamespace(t *testing.T, name string) (path string) {
 	t.Helper()
 	definition.Do(func() {
 		anything := map[string]any{"type": "object", "x-kubernetes-preserve-unknown-fields": true}
-		s.cached.do(t, http.MethodPost, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", nil, object{
+		s.cached.mustCall(t, http.MethodPost, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", nil, object{
 			APIVersion: "apiextensions.k8s.io/v1", Kind: "CustomResourceDefinition", Metadata: metadata{Name: "widgets." + group},
 			Spec: map[string]any{
 				"group": group, "scope": "Namespaced", "names": map[string]string{"plural": "widgets", "singular": "widget", "kind": "Widget"},
@@ -41,20 +41,20 @@ func (s *site) space(t *testing.T, name string) (path string) {
 			},
 		}, nil)
 	})
-	s.cached.do(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: name}}, nil)
+	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: name}}, nil)
 	path = fmt.Sprintf(widgets, name)
-	for _, api := range []*server{s.cached, s.plain} {
-		poll.Eventually(t, "the new kind", func() bool { return api.call(within(t), http.MethodGet, path, nil, nil, nil) == nil })
+	for _, api := range []*apiServer{s.cached, s.uncached} {
+		poll.Eventually(t, "the new kind", func() bool { return api.callJSON(timeoutContext(t), http.MethodGet, path, nil, nil, nil) == nil })
 	}
 	return path
 }
 
-func widget(name string, spec map[string]any) object {
+func newWidget(name string, spec map[string]any) object {
 	return object{APIVersion: group + "/v1", Kind: "Widget", Metadata: metadata{Name: name}, Spec: spec}
 }
 
-// each calls f with the numbers below n, several at a time.
-func each(t *testing.T, n int, f func(i int) error) {
+// forEachParallel calls f for each number below n, from several goroutines.
+func forEachParallel(t *testing.T, n int, f func(i int) error) {
 	t.Helper()
 	numbers := make(chan int)
 	var all sync.WaitGroup
@@ -62,7 +62,7 @@ func each(t *testing.T, n int, f func(i int) error) {
 	for w := range writers {
 		all.Go(func() {
 			for i := range numbers {
-				if errs[w] == nil { // the rest is taken and left
+				if errs[w] == nil { // After an error, the goroutine only drains the channel.
 					errs[w] = f(i)
 				}
 			}
@@ -78,39 +78,38 @@ func each(t *testing.T, n int, f func(i int) error) {
 	}
 }
 
-// TestManyObjects lists many objects in pages, of one revision each time, and deletes some of
-// them by a selector.
+// TestManyObjects lists many objects in pages that all have the same revision, and deletes some objects by a selector.
 func TestManyObjects(t *testing.T) {
-	s := shared(t)
-	path := s.space(t, "many")
-	filler := strings.Repeat("x", payload)
-	each(t, manyOf, func(i int) error {
-		w := widget(fmt.Sprintf("w%05d", i), map[string]any{"filler": filler})
-		w.Metadata.Labels = map[string]string{"part": strconv.Itoa(i % parts)}
-		return s.cached.call(t.Context(), http.MethodPost, path, nil, w, nil)
+	s := sharedControlPlane(t)
+	path := s.createNamespace(t, "many")
+	filler := strings.Repeat("x", payloadBytes)
+	forEachParallel(t, objectCount, func(i int) error {
+		w := newWidget(fmt.Sprintf("w%05d", i), map[string]any{"filler": filler})
+		w.Metadata.Labels = map[string]string{"part": strconv.Itoa(i % objectGroups)}
+		return s.cached.callJSON(t.Context(), http.MethodPost, path, nil, w, nil)
 	})
-	for name, api := range map[string]*server{"cached": s.cached, "plain": s.plain} {
-		poll.Eventually(t, "a list that ends before its revision is compacted", func() bool { return pages(t, api, path, name) })
+	for name, api := range map[string]*apiServer{"cached": s.cached, "plain": s.uncached} {
+		poll.Eventually(t, "a list that ends before its revision is compacted", func() bool { return checkPagination(t, api, path, name) })
 	}
-	s.cached.do(t, http.MethodDelete, path, url.Values{"labelSelector": {"part=0"}}, nil, nil)
-	for _, api := range []*server{s.cached, s.plain} {
-		var l list
-		api.do(t, http.MethodGet, path, url.Values{"labelSelector": {"part"}}, nil, &l)
-		if len(l.Items) != manyOf-manyOf/parts {
-			t.Errorf("%d objects are left of %d after one in %d was deleted", len(l.Items), manyOf, parts)
+	s.cached.mustCall(t, http.MethodDelete, path, url.Values{"labelSelector": {"part=0"}}, nil, nil)
+	for _, api := range []*apiServer{s.cached, s.uncached} {
+		var l objectList
+		api.mustCall(t, http.MethodGet, path, url.Values{"labelSelector": {"part"}}, nil, &l)
+		if len(l.Items) != objectCount-objectCount/objectGroups {
+			t.Errorf("%d objects are left of %d after one in %d was deleted", len(l.Items), objectCount, objectGroups)
 		}
 	}
 }
 
-// pages lists the objects of TestManyObjects in pages, and adds one after each. What comes meanwhile
-// belongs to no page. It reports false if the servers compact the list's revision too early.
-func pages(t *testing.T, api *server, path, name string) bool {
+// checkPagination lists the objects of TestManyObjects in pages, and adds an object after each page. The added objects must not appear
+// in any page. It returns false if the servers compact the list's revision too early.
+func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 	t.Helper()
 	at, old := "", 0
 	for q := (url.Values{"limit": {strconv.Itoa(pageSize)}}); ; {
-		var l list
-		err := api.call(within(t), http.MethodGet, path, q, nil, &l)
-		if code(err) == http.StatusGone {
+		var l objectList
+		err := api.callJSON(timeoutContext(t), http.MethodGet, path, q, nil, &l)
+		if statusCode(err) == http.StatusGone {
 			return false
 		}
 		if err != nil {
@@ -133,13 +132,13 @@ func pages(t *testing.T, api *server, path, name string) bool {
 		if l.Metadata.Continue == "" {
 			break
 		}
-		w := widget("x"+strings.ToLower(rand.Text()), nil)
+		w := newWidget("x"+strings.ToLower(rand.Text()), nil)
 		w.Metadata.Annotations = map[string]string{"after": at}
-		api.do(t, http.MethodPost, path, nil, w, nil)
+		api.mustCall(t, http.MethodPost, path, nil, w, nil)
 		q.Set("continue", l.Metadata.Continue)
 	}
-	if old != manyOf {
-		t.Errorf("%s: %d objects in pages of %d, want %d", name, old, pageSize, manyOf)
+	if old != objectCount {
+		t.Errorf("%s: %d objects in pages of %d, want %d", name, old, pageSize, objectCount)
 	}
 	return true
 }
@@ -147,28 +146,28 @@ func pages(t *testing.T, api *server, path, name string) bool {
 // TestConflicts has many writers change one object, through both servers. No change is lost, and
 // a watch tells of each once, in order.
 func TestConflicts(t *testing.T) {
-	s := shared(t)
-	path := s.space(t, "conflicts")
+	s := sharedControlPlane(t)
+	path := s.createNamespace(t, "conflicts")
 	var made object
-	s.cached.do(t, http.MethodPost, path, nil, widget("counter", map[string]any{"count": 0}), &made)
-	ctx := within(t)
+	s.cached.mustCall(t, http.MethodPost, path, nil, newWidget("counter", map[string]any{"count": 0}), &made)
+	ctx := timeoutContext(t)
 	const changes = 300
 	told := map[string]<-chan event{}
-	for name, api := range map[string]*server{"cached": s.cached, "plain": s.plain} {
-		told[name] = api.watch(t, path, url.Values{"resourceVersion": {made.Metadata.ResourceVersion}})
+	for name, api := range map[string]*apiServer{"cached": s.cached, "plain": s.uncached} {
+		told[name] = api.startWatch(t, path, url.Values{"resourceVersion": {made.Metadata.ResourceVersion}})
 	}
 	var mu sync.Mutex
 	refusals := 0
-	each(t, changes, func(i int) error {
-		api := []*server{s.cached, s.plain}[i%2]
+	forEachParallel(t, changes, func(i int) error {
+		api := []*apiServer{s.cached, s.uncached}[i%2]
 		for {
 			var o object
-			if err := api.call(ctx, http.MethodGet, path+"/counter", nil, nil, &o); err != nil {
+			if err := api.callJSON(ctx, http.MethodGet, path+"/counter", nil, nil, &o); err != nil {
 				return err
 			}
 			o.Spec["count"] = o.Spec["count"].(float64) + 1
-			err := api.call(ctx, http.MethodPut, path+"/counter", nil, o, nil)
-			if code(err) != http.StatusConflict {
+			err := api.callJSON(ctx, http.MethodPut, path+"/counter", nil, o, nil)
+			if statusCode(err) != http.StatusConflict {
 				return err
 			}
 			mu.Lock()
@@ -181,7 +180,7 @@ func TestConflicts(t *testing.T) {
 	}
 	for name, events := range told {
 		for want := 1; want <= changes; want++ {
-			e, ok := next(t, events)
+			e, ok := nextEvent(t, events)
 			if !ok || e.Type != "MODIFIED" || e.Object.Spec["count"] != float64(want) {
 				t.Fatalf("%s: event %d: %+v, the watch goes on: %v", name, want, e, ok)
 			}
@@ -192,12 +191,12 @@ func TestConflicts(t *testing.T) {
 // TestReadsAfterWrites: a list that a server answers from its memory has what another one has
 // written, which it learns from the progress of its watches.
 func TestReadsAfterWrites(t *testing.T) {
-	s := shared(t)
-	path := s.space(t, "reads")
+	s := sharedControlPlane(t)
+	path := s.createNamespace(t, "reads")
 	for i := range 20 {
-		s.plain.do(t, http.MethodPost, path, nil, widget(fmt.Sprint("w", i), nil), nil)
-		var l list
-		s.cached.do(t, http.MethodGet, path, nil, nil, &l)
+		s.uncached.mustCall(t, http.MethodPost, path, nil, newWidget(fmt.Sprint("w", i), nil), nil)
+		var l objectList
+		s.cached.mustCall(t, http.MethodGet, path, nil, nil, &l)
 		if len(l.Items) != i+1 {
 			t.Fatalf("%d objects right after %d were written", len(l.Items), i+1)
 		}
@@ -206,26 +205,26 @@ func TestReadsAfterWrites(t *testing.T) {
 
 // TestBookmarks: a quiet watch hears how far it is, and a watch can begin with all objects.
 func TestBookmarks(t *testing.T) {
-	s := shared(t)
-	path := s.space(t, "bookmarks")
+	s := sharedControlPlane(t)
+	path := s.createNamespace(t, "bookmarks")
 	var made, later object
-	s.cached.do(t, http.MethodPost, path, nil, widget("w", nil), &made)
-	s.cached.do(t, http.MethodPost, "/api/v1/namespaces/bookmarks/configmaps", nil, object{Metadata: metadata{Name: "elsewhere"}}, &later)
+	s.cached.mustCall(t, http.MethodPost, path, nil, newWidget("w", nil), &made)
+	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces/bookmarks/configmaps", nil, object{Metadata: metadata{Name: "elsewhere"}}, &later)
 	// A server sends one before the watch ends.
-	quiet := s.cached.watch(t, path, url.Values{"resourceVersion": {made.Metadata.ResourceVersion}, "allowWatchBookmarks": {"true"}, "timeoutSeconds": {"12"}})
-	if e, ok := next(t, quiet); !ok || e.Type != "BOOKMARK" || revision(t, e.Object) < revision(t, later) {
+	quiet := s.cached.startWatch(t, path, url.Values{"resourceVersion": {made.Metadata.ResourceVersion}, "allowWatchBookmarks": {"true"}, "timeoutSeconds": {"12"}})
+	if e, ok := nextEvent(t, quiet); !ok || e.Type != "BOOKMARK" || revisionOf(t, e.Object) < revisionOf(t, later) {
 		t.Errorf("%+v, %v: want a bookmark at %s or later", e, ok, later.Metadata.ResourceVersion)
 	}
-	all := s.cached.watch(t, path, url.Values{"sendInitialEvents": {"true"}, "resourceVersionMatch": {"NotOlderThan"}, "allowWatchBookmarks": {"true"}})
-	if e, _ := next(t, all); e.Type != "ADDED" || e.Object.Metadata.Name != "w" {
+	all := s.cached.startWatch(t, path, url.Values{"sendInitialEvents": {"true"}, "resourceVersionMatch": {"NotOlderThan"}, "allowWatchBookmarks": {"true"}})
+	if e, _ := nextEvent(t, all); e.Type != "ADDED" || e.Object.Metadata.Name != "w" {
 		t.Errorf("first event: %+v", e)
 	}
-	if e, _ := next(t, all); e.Type != "BOOKMARK" || e.Object.Metadata.Annotations["k8s.io/initial-events-end"] != "true" {
+	if e, _ := nextEvent(t, all); e.Type != "BOOKMARK" || e.Object.Metadata.Annotations["k8s.io/initial-events-end"] != "true" {
 		t.Errorf("after the initial events: %+v", e)
 	}
 }
 
-func revision(t *testing.T, o object) int {
+func revisionOf(t *testing.T, o object) int {
 	t.Helper()
 	n, err := strconv.Atoi(o.Metadata.ResourceVersion)
 	if err != nil {
@@ -237,43 +236,43 @@ func revision(t *testing.T, o object) int {
 // TestCompaction: the servers compact the storage every few seconds. A list goes on after that with
 // a new token, and a watch from before is refused as too old.
 func TestCompaction(t *testing.T) {
-	s := shared(t)
-	path := s.space(t, "compaction")
+	s := sharedControlPlane(t)
+	path := s.createNamespace(t, "compaction")
 	for i := range 4 {
-		s.plain.do(t, http.MethodPost, path, nil, widget(fmt.Sprint("w", i), nil), nil)
+		s.uncached.mustCall(t, http.MethodPost, path, nil, newWidget(fmt.Sprint("w", i), nil), nil)
 	}
-	var first list
-	s.plain.do(t, http.MethodGet, path, url.Values{"limit": {"2"}}, nil, &first)
+	var first objectList
+	s.uncached.mustCall(t, http.MethodGet, path, url.Values{"limit": {"2"}}, nil, &first)
 	rest := url.Values{"limit": {"2"}, "continue": {first.Metadata.Continue}}
-	var old *refused
+	var old *statusError
 	poll.Eventually(t, "the compaction of the first page's revision", func() bool {
-		return errors.As(s.plain.call(within(t), http.MethodGet, path, rest, nil, nil), &old)
+		return errors.As(s.uncached.callJSON(timeoutContext(t), http.MethodGet, path, rest, nil, nil), &old)
 	})
-	var renewed list
+	var renewed objectList
 	if err := json.Unmarshal([]byte(old.text), &renewed); old.code != http.StatusGone || err != nil {
 		t.Fatalf("the second page: %v, %v; want status %d", old, err, http.StatusGone)
 	}
 	rest.Set("continue", renewed.Metadata.Continue)
-	var second list
-	s.plain.do(t, http.MethodGet, path, rest, nil, &second)
+	var second objectList
+	s.uncached.mustCall(t, http.MethodGet, path, rest, nil, &second)
 	if len(second.Items) != 2 || second.Items[0].Metadata.Name != "w2" {
 		t.Errorf("the second page with the new token: %+v", second.Items)
 	}
 	poll.Eventually(t, "the refusal of a watch from there", func() bool {
-		old := s.plain.watch(t, path, url.Values{"resourceVersion": {first.Metadata.ResourceVersion}, "timeoutSeconds": {"1"}})
-		e, told := next(t, old)
+		old := s.uncached.startWatch(t, path, url.Values{"resourceVersion": {first.Metadata.ResourceVersion}, "timeoutSeconds": {"1"}})
+		e, told := nextEvent(t, old)
 		return told && e.Type == "ERROR" && e.Object.Code == http.StatusGone
 	})
 }
 
 // TestLargeObject stores an object of the largest size that Kubernetes allows.
 func TestLargeObject(t *testing.T) {
-	s := shared(t)
+	s := sharedControlPlane(t)
 	const path = "/api/v1/namespaces/default/configmaps"
 	text := strings.Repeat("x", 1<<20)
-	s.cached.do(t, http.MethodPost, path, nil, object{Metadata: metadata{Name: "large"}, Data: map[string]string{"text": text}}, nil)
+	s.cached.mustCall(t, http.MethodPost, path, nil, object{Metadata: metadata{Name: "large"}, Data: map[string]string{"text": text}}, nil)
 	var back object
-	s.plain.do(t, http.MethodGet, path+"/large", nil, nil, &back)
+	s.uncached.mustCall(t, http.MethodGet, path+"/large", nil, nil, &back)
 	if back.Data["text"] != text {
 		t.Errorf("%d bytes came back of %d", len(back.Data["text"]), len(text))
 	}
@@ -281,11 +280,11 @@ func TestLargeObject(t *testing.T) {
 
 // TestEventsEnd: an event has a lease of the storage, and ends with it.
 func TestEventsEnd(t *testing.T) {
-	s := shared(t)
+	s := sharedControlPlane(t)
 	const path = "/api/v1/namespaces/default/events"
-	s.cached.do(t, http.MethodPost, path, nil, object{Metadata: metadata{Name: "short"}, InvolvedObject: map[string]string{"namespace": "default"}}, nil)
-	s.plain.do(t, http.MethodGet, path+"/short", nil, nil, nil)
+	s.cached.mustCall(t, http.MethodPost, path, nil, object{Metadata: metadata{Name: "short"}, InvolvedObject: map[string]string{"namespace": "default"}}, nil)
+	s.uncached.mustCall(t, http.MethodGet, path+"/short", nil, nil, nil)
 	poll.Eventually(t, "the end of the event", func() bool {
-		return code(s.plain.call(within(t), http.MethodGet, path+"/short", nil, nil, nil)) == http.StatusNotFound
+		return statusCode(s.uncached.callJSON(timeoutContext(t), http.MethodGet, path+"/short", nil, nil, nil)) == http.StatusNotFound
 	})
 }

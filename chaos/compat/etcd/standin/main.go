@@ -17,21 +17,21 @@ import (
 	"syscall"
 )
 
-// same are the flags of etcd that have the same value with conch serve.
-var same = map[string]string{
+// equivalentFlags maps etcd flags to the flags of conch serve that take the same value.
+var equivalentFlags = map[string]string{
 	"data-dir": "data-dir", "cert-file": "cert", "key-file": "key", "trusted-ca-file": "cacert",
 	"peer-cert-file": "peer-cert", "peer-key-file": "peer-key", "peer-trusted-ca-file": "peer-cacert",
 }
 
-// without are those that a test can do without: how the log of etcd is cut and named, what conch
-// does anyway, how etcd signs the tokens of logins, and where metrics are, too.
-var without = []string{
+// ignoredFlags lists the etcd flags that no test depends on. These flags tune etcd's log, token signing and metrics address, or
+// request what Conch does anyway.
+var ignoredFlags = []string{
 	"advertise-client-urls", "initial-advertise-peer-urls", "initial-cluster-token", "snapshot-count", "listen-metrics-urls",
 	"strict-reconfig-check", "feature-gates", "max-concurrent-streams", "auth-token", "client-cert-auth", "peer-client-cert-auth", "peer-auto-tls", "watch-progress-notify-interval", "logger", "log-level",
 }
 
 func main() {
-	if err := run(os.Args[1:]); err != nil {
+	if err := runConch(os.Args[1:]); err != nil {
 		var ended *exec.ExitError
 		if errors.As(err, &ended) {
 			os.Exit(ended.ExitCode())
@@ -41,13 +41,13 @@ func main() {
 	}
 }
 
-func run(args []string) error {
-	flags := parse(args)
+func runConch(args []string) error {
+	flags := parseFlags(args)
 	if _, asked := flags["version"]; asked {
 		fmt.Println("etcd Version: 3.6.0")
 		return nil
 	}
-	serve, err := translate(flags)
+	serve, err := translateFlags(flags)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func run(args []string) error {
 	}
 	c := exec.Command(filepath.Join(filepath.Dir(self), "conch"), serve...)
 	c.Stderr = os.Stderr
-	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a suite kills this process alone
+	c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // A suite kills only this process, not its children.
 	out, err := c.StdoutPipe()
 	if err != nil {
 		return err
@@ -67,17 +67,17 @@ func run(args []string) error {
 	if err := c.Start(); err != nil {
 		return err
 	}
-	go func() { // ends with the process
+	go func() { // The goroutine ends with the process.
 		for s := range signals {
 			_ = c.Process.Signal(s)
 		}
 	}()
-	announce(out)
+	announceReady(out)
 	return c.Wait()
 }
 
-// announce says in etcd's words that the node serves.
-func announce(out io.Reader) {
+// announceReady prints etcd's readiness message when the node is ready.
+func announceReady(out io.Reader) {
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		if strings.HasPrefix(lines.Text(), "ready ") {
 			fmt.Println("ready to serve client requests")
@@ -85,8 +85,8 @@ func announce(out io.Reader) {
 	}
 }
 
-// parse reads flags as --name=value, --name value, and --name.
-func parse(args []string) map[string]string {
+// parseFlags parses flags of the forms --name=value, --name value and --name.
+func parseFlags(args []string) map[string]string {
 	flags := map[string]string{}
 	for i := 0; i < len(args); i++ {
 		name, value, given := strings.Cut(strings.TrimLeft(args[i], "-"), "=")
@@ -99,37 +99,37 @@ func parse(args []string) map[string]string {
 	return flags
 }
 
-// translate returns the arguments for conch.
-func translate(flags map[string]string) ([]string, error) {
+// translateFlags converts etcd's flags to the arguments of conch.
+func translateFlags(flags map[string]string) ([]string, error) {
 	serve := []string{"serve"}
 	for name, value := range flags {
-		switch as := same[name]; {
+		switch as := equivalentFlags[name]; {
 		case as != "":
 			serve = append(serve, "--"+as+"="+value)
 		case name == "name":
-			serve = append(serve, "--name="+nameOf(value))
+			serve = append(serve, "--name="+shortenName(value))
 		case name == "listen-client-urls":
-			serve = append(serve, "--listen-client="+address(value))
+			serve = append(serve, "--listen-client="+firstHostPort(value))
 		case name == "listen-peer-urls":
-			serve = append(serve, "--listen-peer="+address(value))
+			serve = append(serve, "--listen-peer="+firstHostPort(value))
 		case name == "initial-cluster":
-			serve = append(serve, "--initial-cluster="+members(value))
+			serve = append(serve, "--initial-cluster="+translateMembers(value))
 		case name == "quota-backend-bytes":
 			if n, err := strconv.ParseInt(value, 10, 64); err == nil && n > 0 {
-				serve = append(serve, fmt.Sprintf("--quota=%d", max(n, 1<<20))) // the smallest that there is
+				serve = append(serve, fmt.Sprintf("--quota=%d", max(n, 1<<20))) // The minimum quota is 1 MiB.
 			}
 		case name == "initial-cluster-state":
 			if value == "existing" {
 				serve = append(serve, "--join")
 			}
-		case !contains(without, name):
+		case !containsFlag(ignoredFlags, name):
 			return nil, fmt.Errorf("--%s has no counterpart", name)
 		}
 	}
 	return serve, nil
 }
 
-func contains(list []string, name string) bool {
+func containsFlag(list []string, name string) bool {
 	for _, x := range list {
 		if x == name || "experimental-"+x == name {
 			return true
@@ -138,8 +138,8 @@ func contains(list []string, name string) bool {
 	return false
 }
 
-// address is the host and port of the first URL.
-func address(urls string) string {
+// firstHostPort returns the host and port of the first URL in a list.
+func firstHostPort(urls string) string {
 	first, _, _ := strings.Cut(urls, ",")
 	if u, err := url.Parse(first); err == nil && u.Host != "" {
 		return u.Host
@@ -147,14 +147,14 @@ func address(urls string) string {
 	return first
 }
 
-func members(list string) string {
+func translateMembers(list string) string {
 	var out []string
 	for _, m := range strings.Split(list, ",") {
 		name, at, _ := strings.Cut(m, "=")
-		out = append(out, nameOf(name)+"="+address(at))
+		out = append(out, shortenName(name)+"="+firstHostPort(at))
 	}
 	return strings.Join(out, ",")
 }
 
-// nameOf keeps the end of a long name, by which the nodes of a test differ.
-func nameOf(name string) string { return name[max(0, len(name)-64):] }
+// shortenName keeps the end of a long node name, because the names in a test differ at the end.
+func shortenName(name string) string { return name[max(0, len(name)-64):] }

@@ -7,19 +7,19 @@ import (
 	"strings"
 )
 
-// tests is where etcd has its suites.
-const tests = "go.etcd.io/etcd/tests/v3/"
+// etcdTestsPrefix is the import path prefix of etcd's test suites.
+const etcdTestsPrefix = "go.etcd.io/etcd/tests/v3/"
 
-// suite is a package of tests.
+// suite is a test package of etcd.
 type suite struct {
 	name  string
-	only  *regexp.Regexp // tests of this kind; nil: all
-	quick *regexp.Regexp // those of the quick part
-	// without are tests that have no meaning here, and why.
-	without []without
+	only  *regexp.Regexp // Selects the tests to run. Nil selects all tests.
+	quick *regexp.Regexp // Selects the tests to run with -quick.
+	// exclusions lists the tests that do not apply to Conch, with the reasons.
+	exclusions []exclusion
 }
 
-type without struct {
+type exclusion struct {
 	names  *regexp.Regexp
 	reason string
 }
@@ -28,7 +28,7 @@ var suites = []suite{
 	{
 		name:  "common",
 		quick: regexp.MustCompile(`^Test(KVPut|KVDelete|LeaseGrantRevoke|TxnSucc|Watch|EndpointHashKV|MemberList|AuthRoleUpdate)$`),
-		without: []without{
+		exclusions: []exclusion{
 			{regexp.MustCompile(`^Test(Auth)?Alarm$`), "it fills a quota of a few KiB with one etcdctl for each, and the smallest quota is 1 MiB"},
 			{regexp.MustCompile(`^Test(Auth)?MemberAdd$`), "a node is added by its name, which etcd's request does not have"},
 			{regexp.MustCompile(`^TestMemberRemove$`), "a part of it wants a refusal in the first seconds of a cluster, when members can be removed here"},
@@ -41,7 +41,7 @@ var suites = []suite{
 		name:  "e2e",
 		only:  regexp.MustCompile(`^Test(CtlV3(Put|Get|Del|Watch|Lock|Elect|Lease|MakeMirror|Auth|RoleAdd|MoveLeader|SerializableRead|LinearizableRead)|Curl|Auth|LeaseRevoke|DeleteEventDrop|StartWatcherFrom|TxnRange|WatchWithLowPermissionUser)`),
 		quick: regexp.MustCompile(`^TestCtlV3(Lock|Elect|WatchInteractive)$`),
-		without: []without{
+		exclusions: []exclusion{
 			{regexp.MustCompile(`CipherSuites|RevokedCRL|AutoTLS`), "certificates are set up in another way"},
 			{regexp.MustCompile(`RoleAddTimeout$`), "it waits for the refusal of a second role root, which every cell has from the start"},
 			{regexp.MustCompile(`MaxStreams_ReachLimit`), "the bound of calls on a connection is fixed"},
@@ -54,9 +54,9 @@ var suites = []suite{
 	},
 }
 
-// reason is why a test is left out; empty: it is run.
-func (s suite) reason(test string) string {
-	for _, w := range s.without {
+// exclusionReason returns why a test is excluded, or "" if the test runs.
+func (s suite) exclusionReason(test string) string {
+	for _, w := range s.exclusions {
 		if w.names.MatchString(test) {
 			return w.reason
 		}
@@ -64,8 +64,8 @@ func (s suite) reason(test string) string {
 	return ""
 }
 
-// list returns the names of the tests in a compiled suite.
-func (s suite) list(ctx context.Context, binary, folder string) (names []string, err error) {
+// listTests returns the names of the selected tests in a compiled suite.
+func (s suite) listTests(ctx context.Context, binary, folder string) (names []string, err error) {
 	c := exec.CommandContext(ctx, binary, "-test.list", ".")
 	c.Dir = folder
 	out, err := c.Output()

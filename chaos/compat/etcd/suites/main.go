@@ -29,8 +29,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testcache"
 )
 
-// patience is how long a test may take.
-const patience = 5 * time.Minute
+// testTimeout is how long a single test may take.
+const testTimeout = 5 * time.Minute
 
 func main() {
 	quick := flag.Bool("quick", false, "run a part of the tests that has some of each kind")
@@ -38,13 +38,13 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if err := run(ctx, *quick, *only); err != nil {
+	if err := runSuites(ctx, *quick, *only); err != nil {
 		fmt.Fprintln(os.Stderr, "suites:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, quick bool, only string) error {
+func runSuites(ctx context.Context, quick bool, only string) error {
 	testcache.Disable()
 	match, err := regexp.Compile(only)
 	if err != nil {
@@ -55,12 +55,12 @@ func run(ctx context.Context, quick bool, only string) error {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(dir) }()
-	if err := programs(ctx, dir); err != nil {
+	if err := buildPrograms(ctx, dir); err != nil {
 		return err
 	}
 	failed, passed := 0, 0
 	if !quick && match.MatchString("answers") {
-		differences, err := answers(ctx, dir)
+		differences, err := compareEtcdctlOutput(ctx, dir)
 		if err != nil {
 			return err
 		}
@@ -75,23 +75,23 @@ func run(ctx context.Context, quick bool, only string) error {
 	}
 	for _, s := range suites {
 		binary := filepath.Join(dir, s.name+".test")
-		if err := command(ctx, "go", "test", "-c", "-tags", "e2e", "-o", binary, tests+s.name); err != nil {
+		if err := runCommand(ctx, "go", "test", "-c", "-tags", "e2e", "-o", binary, etcdTestsPrefix+s.name); err != nil {
 			return err
 		}
-		folder, err := output(ctx, "go", "list", "-f", "{{.Dir}}", tests+s.name)
+		folder, err := commandOutput(ctx, "go", "list", "-f", "{{.Dir}}", etcdTestsPrefix+s.name)
 		if err != nil {
 			return err
 		}
-		names, err := s.list(ctx, binary, folder)
+		names, err := s.listTests(ctx, binary, folder)
 		if err != nil {
 			return err
 		}
 		for _, name := range names {
-			if !match.MatchString(name) || quick && !s.quick.MatchString(name) || s.reason(name) != "" {
+			if !match.MatchString(name) || quick && !s.quick.MatchString(name) || s.exclusionReason(name) != "" {
 				continue
 			}
 			began := time.Now()
-			said, err := test(ctx, binary, folder, dir, name)
+			output, err := runTest(ctx, binary, folder, dir, name)
 			took := time.Since(began).Round(100 * time.Millisecond)
 			if err == nil {
 				passed++
@@ -102,7 +102,7 @@ func run(ctx context.Context, quick bool, only string) error {
 				return ctx.Err()
 			}
 			failed++
-			fmt.Printf("FAIL  %s %s %v: %v\n%s\n", s.name, name, took, err, tail(said))
+			fmt.Printf("FAIL  %s %s %v: %v\n%s\n", s.name, name, took, err, lastLines(output))
 		}
 	}
 	fmt.Printf("%d passed, %d failed\n", passed, failed)
@@ -112,8 +112,8 @@ func run(ctx context.Context, quick bool, only string) error {
 	return nil
 }
 
-// programs builds what the suites start.
-func programs(ctx context.Context, dir string) error {
+// buildPrograms builds the programs that the suites start.
+func buildPrograms(ctx context.Context, dir string) error {
 	testcache.Disable()
 	conch, err := cluster.Build(ctx, dir)
 	if err != nil {
@@ -124,32 +124,32 @@ func programs(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	if err := command(ctx, "go", "build", "-o", filepath.Join(dir, "etcd"), "github.com/conch-lock/conch/chaos/compat/etcd/standin"); err != nil {
+	if err := runCommand(ctx, "go", "build", "-o", filepath.Join(dir, "etcd"), "github.com/conch-lock/conch/chaos/compat/etcd/standin"); err != nil {
 		return err
 	}
-	return command(ctx, "go", "build", "-o", filepath.Join(dir, "etcdctl"), "go.etcd.io/etcd/etcdctl/v3")
+	return runCommand(ctx, "go", "build", "-o", filepath.Join(dir, "etcdctl"), "go.etcd.io/etcd/etcdctl/v3")
 }
 
-func command(ctx context.Context, name string, args ...string) error {
-	_, err := output(ctx, name, args...)
+func runCommand(ctx context.Context, name string, args ...string) error {
+	_, err := commandOutput(ctx, name, args...)
 	return err
 }
 
-func output(ctx context.Context, name string, args ...string) (string, error) {
-	var complaints bytes.Buffer
+func commandOutput(ctx context.Context, name string, args ...string) (string, error) {
+	var stderr bytes.Buffer
 	c := exec.CommandContext(ctx, name, args...)
-	c.Stderr = &complaints
+	c.Stderr = &stderr
 	out, err := c.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, complaints.String())
+		return "", fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, stderr.String())
 	}
 	return strings.TrimSpace(string(out)), nil
 }
 
-// test runs one test. The suites look for goroutines that an earlier one left, so that one
-// failure in a shared process would be many.
-func test(ctx context.Context, binary, folder, programs, name string) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// runTest runs one test in its own process. The suites check for leaked goroutines, so in a shared process one failure would cause
+// many more.
+func runTest(ctx context.Context, binary, folder, programs, name string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, binary, "-bin-dir", programs, "-test.run", "^"+name+"$", "-test.v")
 	c.Dir, c.Env = folder, append(os.Environ(), "E2E_TEST_MINIMAL=1")
@@ -157,8 +157,8 @@ func test(ctx context.Context, binary, folder, programs, name string) ([]byte, e
 	return c.CombinedOutput()
 }
 
-// tail is the end of what a test said.
-func tail(said []byte) string {
-	lines := strings.Split(strings.TrimSpace(string(said)), "\n")
+// lastLines returns the last 60 lines of a test's output.
+func lastLines(output []byte) string {
+	lines := strings.Split(strings.TrimSpace(string(output)), "\n")
 	return strings.Join(lines[max(0, len(lines)-60):], "\n")
 }

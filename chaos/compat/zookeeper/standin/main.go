@@ -13,11 +13,11 @@ import (
 )
 
 func main() {
-	fmt.Fprintln(os.Stderr, "standin:", run(os.Args[len(os.Args)-1]))
+	fmt.Fprintln(os.Stderr, "standin:", execConch(os.Args[len(os.Args)-1]))
 	os.Exit(1)
 }
 
-func run(config string) error {
+func execConch(config string) error {
 	text, err := os.ReadFile(config)
 	if err != nil {
 		return err
@@ -26,7 +26,7 @@ func run(config string) error {
 	for _, line := range strings.Fields(string(text)) {
 		name, value, _ := strings.Cut(line, "=")
 		if id, ok := strings.CutPrefix(name, "server."); ok {
-			value = value[:strings.LastIndex(value, ":")] // without the port for elections
+			value = value[:strings.LastIndex(value, ":")] // Remove the election port.
 			members = append(members, "n"+id+"="+value)
 		}
 		settings[name] = value
@@ -43,7 +43,7 @@ func run(config string) error {
 	if len(members) > 0 {
 		args = append(args, "--listen-peer", settings["server."+id], "--initial-cluster", strings.Join(members, ","))
 	} else {
-		_, others, _ := strings.Cut(os.Getenv("RESERVED_PORTS"), " ") // the first port is the client port
+		_, others, _ := strings.Cut(os.Getenv("RESERVED_PORTS"), " ") // The first port is the client port.
 		peerPort, _, _ := strings.Cut(others, " ")
 		args = append(args, "--listen-peer", "127.0.0.1:"+peerPort)
 	}

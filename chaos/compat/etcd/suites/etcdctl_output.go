@@ -18,14 +18,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// dialogue has a command of the shell in each line.
+// etcdctlScript has one shell command on each line.
 //
 //go:embed answers.txt
-var dialogue string
+var etcdctlScript string
 
-// differ are what two servers never say alike, and what stands for it: ids, durations, and the log of
-// etcdctl.
-var differ = []struct {
+// normalizations replace the output that differs between any two servers: IDs, durations, and the log of etcdctl.
+var normalizations = []struct {
 	text *regexp.Regexp
 	is   string
 }{
@@ -37,10 +36,9 @@ var differ = []struct {
 	{regexp.MustCompile(`took = \S+|took \S+|remaining\(\d+s\)`), "TIME"},
 }
 
-// answers gives etcdctl the same commands for an etcd and for conch serve, and describes where it says
-// something else.
-func answers(ctx context.Context, programs string) (differences []string, err error) {
-	etcd, err := realEtcd(filepath.Join(programs, "answers-etcd"))
+// compareEtcdctlOutput runs the same etcdctl commands against etcd and conch serve, and describes each difference in the output.
+func compareEtcdctlOutput(ctx context.Context, programs string) (differences []string, err error) {
+	etcd, err := startEmbeddedEtcd(filepath.Join(programs, "answers-etcd"))
 	if err != nil {
 		return nil, err
 	}
@@ -57,11 +55,11 @@ func answers(ctx context.Context, programs string) (differences []string, err er
 	if err := conch.Start(ctx); err != nil {
 		return nil, err
 	}
-	for _, line := range strings.Split(dialogue, "\n") {
+	for _, line := range strings.Split(etcdctlScript, "\n") {
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		want, got := says(ctx, programs, etcd.Clients[0].Addr().String(), line), says(ctx, programs, conch.Endpoints()[0], line)
+		want, got := normalizedOutput(ctx, programs, etcd.Clients[0].Addr().String(), line), normalizedOutput(ctx, programs, conch.Endpoints()[0], line)
 		if want != got {
 			differences = append(differences, fmt.Sprintf("%s\n--- etcd\n%s--- conch\n%s", line, want, got))
 		}
@@ -69,8 +67,8 @@ func answers(ctx context.Context, programs string) (differences []string, err er
 	return differences, ctx.Err()
 }
 
-// realEtcd starts a server of etcd in this process.
-func realEtcd(dir string) (*embed.Etcd, error) {
+// startEmbeddedEtcd starts an etcd server in this process.
+func startEmbeddedEtcd(dir string) (*embed.Etcd, error) {
 	cfg := embed.NewConfig()
 	cfg.Dir, cfg.UnsafeNoFsync = dir, true
 	cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.NewNop())
@@ -89,8 +87,8 @@ func realEtcd(dir string) (*embed.Etcd, error) {
 	}
 }
 
-// says runs a command, and returns all that it writes, and how it ends.
-func says(ctx context.Context, programs, endpoint, line string) string {
+// normalizedOutput runs a shell command, and returns its normalized output and exit status.
+func normalizedOutput(ctx context.Context, programs, endpoint, line string) string {
 	c := exec.CommandContext(ctx, "sh", "-c", line)
 	c.Env = append(os.Environ(), "PATH="+programs+":"+os.Getenv("PATH"), "ETCDCTL_ENDPOINTS="+endpoint)
 	out, err := c.CombinedOutput()
@@ -98,7 +96,7 @@ func says(ctx context.Context, programs, endpoint, line string) string {
 	if err != nil {
 		text += err.Error() + "\n"
 	}
-	for _, d := range differ {
+	for _, d := range normalizations {
 		text = d.text.ReplaceAllString(text, d.is)
 	}
 	return text
