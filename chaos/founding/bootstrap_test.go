@@ -46,7 +46,7 @@ func (x *node) setMembers(names ...string) {
 
 func (f *testCluster) stopAll() {
 	for _, x := range f.nodes {
-		x.stop()
+		x.stopServer()
 		x.closing.Wait()
 	}
 	time.Sleep(3 * time.Second) // Let the timers of the stopped servers fire.
@@ -120,7 +120,7 @@ func TestFounding(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, i := range []int{1, 2, 0} {
 			time.Sleep(7300 * time.Millisecond)
-			f.nodes[i].start()
+			f.nodes[i].startServer()
 		}
 		if took := f.awaitReady(f.nodes...); took > 500*time.Millisecond {
 			t.Errorf("with the last node it took %v", took)
@@ -135,14 +135,14 @@ func TestEditedList(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
 		n1.setMembers("n1")
-		n1.start()
+		n1.startServer()
 		f.awaitReady(n1)
-		n1.stop()
+		n1.stopServer()
 		n1.setMembers("n1", "n2", "n3")
-		n2.start()
-		n3.start()
+		n2.startServer()
+		n3.startServer()
 		f.expectWaiting(n2, "waiting for n1 at n1:2: unreachable")
-		n1.start()
+		n1.startServer()
 		f.awaitReady(n1)
 		for _, x := range []*node{n2, n3} {
 			f.expectWaiting(x, "n1 already belongs to a cluster with the members n1, and this node is not a member")
@@ -151,9 +151,9 @@ func TestEditedList(t *testing.T) {
 			t.Error("n1 does not say that its list does not count")
 		}
 		// Starting over repairs the cluster.
-		n1.stop()
+		n1.stopServer()
 		n1.disk = memdisk.New()
-		n1.start()
+		n1.startServer()
 		f.expectOneCell()
 	})
 }
@@ -163,19 +163,19 @@ func TestEditedList(t *testing.T) {
 func TestOldDirectory(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		for _, x := range f.nodes {
-			x.start()
+			x.startServer()
 		}
 		f.expectOneCell()
 		n3 := f.nodes[2]
-		n3.stop()
+		n3.stopServer()
 		kept := n3.disk
 		n3.disk = memdisk.New()
-		n3.start()
+		n3.startServer()
 		f.expectWaiting(n3, "knows this node with a different data directory")
 		f.awaitReady(f.nodes[:2]...)
-		n3.stop()
+		n3.stopServer()
 		n3.disk = kept
-		n3.start()
+		n3.startServer()
 		f.expectOneCell()
 	})
 }
@@ -186,12 +186,12 @@ func TestAnotherList(t *testing.T) {
 		n3 := f.nodes[2]
 		n3.setMembers("n1", "n3", "n4")
 		for _, x := range f.nodes {
-			x.start()
+			x.startServer()
 		}
 		f.expectWaiting(f.nodes[0], "n3 has n1, n3, n4 in --initial-cluster, but this node has n1, n2, n3")
-		n3.stop()
+		n3.stopServer()
 		n3.setMembers("n1", "n2", "n3")
-		n3.start()
+		n3.startServer()
 		f.expectOneCell()
 	})
 }
@@ -201,18 +201,18 @@ func TestAnotherList(t *testing.T) {
 func TestFoundWithout(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2, n3 := f.nodes[0], f.nodes[1], f.nodes[2]
-		n1.start()
-		n2.start()
+		n1.startServer()
+		n2.startServer()
 		f.expectWaiting(n1, "waiting for n3 at n3:2: unreachable; start it, or use --bootstrap-without n3")
-		n1.stop()
+		n1.stopServer()
 		n1.bootstrapWithout = []string{"n3"}
-		n1.start()
+		n1.startServer()
 		f.awaitReady(n1, n2)
 		// The third node starts while another node is down, so the cell needs its vote.
-		n2.stop()
-		n3.start()
+		n2.stopServer()
+		n3.startServer()
 		f.awaitReady(n1, n3)
-		n2.start()
+		n2.startServer()
 		f.expectOneCell()
 	})
 }
@@ -223,17 +223,17 @@ func TestReleasedCell(t *testing.T) {
 	withTestCluster(t, func(t *testing.T, f *testCluster) {
 		n1, n2 := f.nodes[0], f.nodes[1]
 		n1.bootstrapWithout = []string{"n3"}
-		n1.start()
-		n2.start()
+		n1.startServer()
+		n2.startServer()
 		f.awaitReady(n1, n2)
 		for _, x := range []*node{n1, n2} {
-			x.stop()
+			x.stopServer()
 			if err := x.disk.Remove("/data/cells/default/founders"); err != nil {
 				t.Fatal(err)
 			}
-			x.start()
+			x.startServer()
 		}
-		f.nodes[2].start()
+		f.nodes[2].startServer()
 		f.expectOneCell()
 	})
 }
@@ -245,14 +245,14 @@ func TestFoundingSurvivesCrashes(t *testing.T) {
 			withTestCluster(t, func(t *testing.T, f *testCluster) {
 				rng := rand.New(rand.NewPCG(seed, 2))
 				for _, x := range f.nodes {
-					x.start()
+					x.startServer()
 				}
 				for range 6 {
 					time.Sleep(time.Duration(rng.IntN(12_000)) * time.Microsecond)
 					x := f.nodes[rng.IntN(3)]
-					x.kill(true)
+					x.killServer(true)
 					x.closing.Wait()
-					x.start()
+					x.startServer()
 				}
 				f.expectOneCell()
 			})

@@ -57,8 +57,8 @@ func newNode(n *network, name string, all []coordinator.Member, seed uint64, log
 func (x *node) clientAddress() string { return x.name + ":1" }
 func (x *node) peerAddress() string   { return x.name + ":2" }
 
-// start starts a server with the data on the node's disk.
-func (x *node) start() {
+// startServer starts a server with the data on the node's disk.
+func (x *node) startServer() {
 	h := x.net.bootHost(x.name)
 	clients, err := h.listen(x.clientAddress())
 	var peers net.Listener
@@ -110,8 +110,8 @@ func (x *node) runningServer() *inproc.Node {
 	return x.server
 }
 
-// kill stops the server abruptly. After a power cut, unsynced writes may be lost too, and connections stop responding.
-func (x *node) kill(powerCut bool) bool {
+// killServer stops the server abruptly. After a power cut, unsynced writes may be lost too, and connections stop responding.
+func (x *node) killServer(powerCut bool) bool {
 	server, h := x.detachServer()
 	if server == nil {
 		return false
@@ -128,8 +128,8 @@ func (x *node) kill(powerCut bool) bool {
 	return true
 }
 
-// stop shuts the server down cleanly.
-func (x *node) stop() {
+// stopServer shuts the server down cleanly.
+func (x *node) stopServer() {
 	server, h := x.detachServer()
 	if server == nil {
 		return
