@@ -15,14 +15,6 @@ type difference struct {
 	reason string
 }
 
-func distinctPuts(n int) []op {
-	var out []op
-	for i := range n {
-		out = append(out, op{kind: put, key: strings.Repeat("k", i+1), value: "v"})
-	}
-	return out
-}
-
 // wideTxn returns a transaction with n reads in each branch.
 func wideTxn(n int) op {
 	many := slices.Repeat([]op{{kind: get, key: "k"}}, n)
