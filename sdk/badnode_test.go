@@ -15,7 +15,7 @@ import (
 
 // dialName connects a client whose only endpoint is a name with the given addresses.
 func dialName(t *testing.T, f *fakeCell, addresses func() []string) *Client {
-	cfg := f.config()
+	cfg := f.clientConfig()
 	cfg.Endpoints, cfg.IgnoreLeader = []string{"conch.test:1"}, true
 	cfg.lookupHost = func(context.Context, string) ([]string, error) { return addresses(), nil }
 	c, err := Dial(t.Context(), cfg)
@@ -33,9 +33,9 @@ func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
 				addresses.Store([]string{"n1", "n2"})
 				c := dialName(t, f, func() []string { return addresses.Load().([]string) })
 				defer c.Close()
-				l := take(t, open(t, c), "job")
+				l := mustLock(t, mustOpenSession(t, c), "job")
 				addresses.Store(later)
-				f.with(func() { f.nodes["n1:1"].mute = true })
+				f.withLock(func() { f.nodes["n1:1"].dropsTraffic = true })
 				time.Sleep(3 * DefaultTTL)
 				synctest.Wait()
 				if err := l.Err(); err != nil {
@@ -49,7 +49,7 @@ func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
 // A node that is cut off still answers pings, and holds all other requests.
 func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.hook("n1:1", func(r *api.Request) fault {
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetCancelWatch() != nil || r.GetHello() != nil {
 				return fault{}
 			}
@@ -64,8 +64,8 @@ func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
 }
 
 func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
-	cert, pool := certificate(t) // for 127.0.0.1
-	address := listen(t, &tls.Config{Certificates: []tls.Certificate{cert}})
+	cert, pool := newTestCertificate(t) // for 127.0.0.1
+	address := serveOnLoopback(t, &tls.Config{Certificates: []tls.Certificate{cert}})
 	host, port, _ := net.SplitHostPort(address)
 	cfg, err := Config{Endpoints: []string{address}, TLS: &tls.Config{RootCAs: pool}}.withDefaults()
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 func TestManySessions(t *testing.T) {
 	const n, answer = 2*maxBulkInFlight + 10, 100 * time.Millisecond
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.with(func() { f.nodes["n1:1"].slow = answer })
+		f.withLock(func() { f.nodes["n1:1"].responseDelay = answer })
 		begin := time.Now()
 		all, err := c.NewSessions(t.Context(), n, WithTTL(time.Minute))
 		if err != nil || len(all) != n {
@@ -38,9 +38,9 @@ func TestManySessions(t *testing.T) {
 		if took := time.Since(begin); took != 3*answer {
 			t.Errorf("they were closed in %v, want three rounds of %v", took, answer)
 		}
-		f.with(func() {
-			if len(known) != n || f.sessions() != 0 {
-				t.Errorf("%d sessions were opened, and %d are left", len(known), f.sessions())
+		f.withLock(func() {
+			if len(known) != n || f.sessionCount() != 0 {
+				t.Errorf("%d sessions were opened, and %d are left", len(known), f.sessionCount())
 			}
 		})
 		if _, err := c.NewSessions(t.Context(), -1); !strings.Contains(fmt.Sprint(err), "must not be negative") {
@@ -53,17 +53,17 @@ func TestManySessions(t *testing.T) {
 func TestAllSessionsOrNone(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
 		full := &api.Error{Code: api.Code_LIMIT_REACHED, Message: "too many sessions", Definite: true}
-		f.hook("n1:1", nth(30, fault{refuse: full}, isOpen))
+		f.setHook("n1:1", faultOnNth(30, fault{refuse: full}, isOpen))
 		_, err := c.NewSessions(t.Context(), 50)
-		want(t, "a refusal", err, ErrLimitReached)
-		f.hook("n1:1", nth(30, fault{delay: 5 * time.Second}, isOpen))
-		if _, err = c.NewSessions(within(t, time.Second), 50); !errors.Is(err, context.DeadlineExceeded) {
+		wantError(t, "a refusal", err, ErrLimitReached)
+		f.setHook("n1:1", faultOnNth(30, fault{delay: 5 * time.Second}, isOpen))
+		if _, err = c.NewSessions(timeoutContext(t, time.Second), 50); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a late response: got the error %v", err)
 		}
 		time.Sleep(10 * time.Second)
-		f.with(func() {
-			if len(f.nonces) != 49+50 || f.sessions() != 0 {
-				t.Errorf("%d sessions were opened, and %d are left", len(f.nonces), f.sessions())
+		f.withLock(func() {
+			if len(f.nonces) != 49+50 || f.sessionCount() != 0 {
+				t.Errorf("%d sessions were opened, and %d are left", len(f.nonces), f.sessionCount())
 			}
 		})
 	})

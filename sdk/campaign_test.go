@@ -18,7 +18,7 @@ func TestElectionDelay(t *testing.T) {
 		}
 		return fault{}
 	}
-	lost := nth(1, fault{loseReply: true, kill: true}, isCampaign)
+	lost := faultOnNth(1, fault{loseReply: true, kill: true}, isCampaign)
 	for _, x := range []struct {
 		name string
 		hook func(*api.Request) fault
@@ -35,21 +35,21 @@ func TestElectionDelay(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				s := open(t, c)
-				everywhere(f, x.hook)
-				l := lead(t, s, "e", "", WithElectionDelay(asked))
+				s := mustOpenSession(t, c)
+				setHookOnAllNodes(f, x.hook)
+				l := mustLead(t, s, "e", "", WithElectionDelay(asked))
 				if l.Delay() != x.want {
 					t.Errorf("the delay is %v, want %v", l.Delay(), x.want)
 				}
-				f.with(func() {
-					if f.claims(s.ID()) != 1 || f.applied["campaign"] != 1 {
-						t.Errorf("%d candidates stand, of %d that did", f.claims(s.ID()), f.applied["campaign"])
+				f.withLock(func() {
+					if f.claimCount(s.ID()) != 1 || f.applied["campaign"] != 1 {
+						t.Errorf("%d candidates stand, of %d that did", f.claimCount(s.ID()), f.applied["campaign"])
 					}
 				})
 				if err := l.Resign(t.Context()); err != nil {
 					t.Error(err)
 				}
-				if again := lead(t, s, "e", ""); again.Delay() != 0 {
+				if again := mustLead(t, s, "e", ""); again.Delay() != 0 {
 					t.Errorf("without the option the delay is %v", again.Delay())
 				}
 			})

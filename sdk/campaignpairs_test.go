@@ -41,7 +41,7 @@ func TestLeaderHandlerPairs(t *testing.T) {
 		"context canceled": func(s *leadScene) { s.cancel() },
 		"client closed":    func(s *leadScene) { go s.client.Close() },
 		"unhealthy":        func(s *leadScene) { s.health.failing.Store(true) },
-		"removed":          func(s *leadScene) { s.cell.oust("e", "a test") },
+		"removed":          func(s *leadScene) { s.cell.breakLeadership("e", "a test") },
 	}
 	for name, option := range campaignPairOptions {
 		endings, slack := maps.Clone(endings), time.Second
@@ -60,8 +60,8 @@ func TestLeaderHandlerPairs(t *testing.T) {
 // checkDrain lets a new client lead with the option, ends the leadership, and checks when a candidate of rival is elected.
 func checkDrain(t *testing.T, f *fakeCell, rival *Client, option CampaignOption, end func(*leadScene), slack time.Duration) {
 	const delay = 20 * time.Second
-	c, err := Dial(t.Context(), f.config())
-	want(t, "Dial", err, nil)
+	c, err := Dial(t.Context(), f.clientConfig())
+	wantError(t, "Dial", err, nil)
 	defer c.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -76,9 +76,9 @@ func checkDrain(t *testing.T, f *fakeCell, rival *Client, option CampaignOption,
 		case <-s.finish:
 		}
 		return ErrStop
-	}, option, s.health.option(), WithLeaderHandler(&handler), WithElectionDelay(delay))
+	}, option, s.health.campaignOption(), WithLeaderHandler(&handler), WithElectionDelay(delay))
 	l := <-elected
-	next := campaignAsync(t, open(t, rival))
+	next := campaignAsync(t, mustOpenSession(t, rival))
 	during := leaderStatus(&handler)
 	end(s)
 	<-l.Done()

@@ -11,19 +11,20 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// holder opens the next session of the cell for another client, which holds a lock. Needs mu.
-func (f *fakeCell) holder(lock string) SessionID {
-	id := f.stranger()
+// openOtherHolder opens the cell's next session for another client, and acquires a lock in that session. The caller must
+// hold mu.
+func (f *fakeCell) openOtherHolder(lock string) SessionID {
+	id := f.openOtherSession()
 	f.real.Ask(&api.AcquireRequest{Session: id, Sequence: 1, Items: []*api.ClaimItem{{Name: lock}}})
 	return SessionID(id)
 }
 
-// untouched fails the test if a client has done anything in a session that is another one's.
-func (f *fakeCell) untouched(id SessionID) {
+// checkUntouched fails the test if the client under test has sent a request for another client's session.
+func (f *fakeCell) checkUntouched(id SessionID) {
 	f.t.Helper()
-	f.with(func() {
-		if used := f.used[uint64(id)]; used != nil || f.claims(id) != 1 {
-			f.t.Errorf("session %d has %d claims, and was sent %+v", id, f.claims(id), used)
+	f.withLock(func() {
+		if used := f.used[uint64(id)]; used != nil || f.claimCount(id) != 1 {
+			f.t.Errorf("session %d has %d claims, and was sent %+v", id, f.claimCount(id), used)
 		}
 	})
 }
@@ -33,33 +34,33 @@ func (f *fakeCell) untouched(id SessionID) {
 // its deadline, and does nothing in those.
 func TestHolderComesBackToAnotherCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s, waits := open(t, c, WithTTL(time.Minute)), open(t, c, WithTTL(time.Minute))
-		held := take(t, s, "job")
-		got := waiting(t.Context(), waits, "job")
-		released := take(t, open(t, c, WithTTL(time.Minute)), "third")
-		f.hook("n1:1", func(r *api.Request) fault { return fault{lose: r.GetAcquire() != nil || r.GetRelease() != nil} })
-		unanswered := waiting(t.Context(), s, "other")
+		s, waits := mustOpenSession(t, c, WithTTL(time.Minute)), mustOpenSession(t, c, WithTTL(time.Minute))
+		held := mustLock(t, s, "job")
+		got := lockInBackground(t.Context(), waits, "job")
+		released := mustLock(t, mustOpenSession(t, c, WithTTL(time.Minute)), "third")
+		f.setHook("n1:1", func(r *api.Request) fault { return fault{lose: r.GetAcquire() != nil || r.GetRelease() != nil} })
+		unanswered := lockInBackground(t.Context(), s, "other")
 		go func() { _ = released.Unlock(t.Context()) }()
 		synctest.Wait()
 
 		var owners []SessionID
 		whileDisconnected(f, time.Second, func() {
-			f.replace()
+			f.replaceCell()
 			for _, lock := range []string{"job", "b", "c"} {
-				owners = append(owners, f.holder(lock))
+				owners = append(owners, f.openOtherHolder(lock))
 			}
 			for _, n := range f.nodes { // an event of the owner's comes before the answer
 				n.hook = func(r *api.Request) fault {
 					if a := r.GetAttachSession(); a != nil {
 						for st := range n.streams {
 							for seq := range uint64(4) {
-								st.send(&api.Response{Result: &api.Response_Claim{Claim: &api.ClaimEvent{
+								st.sendResponse(&api.Response{Result: &api.Response_Claim{Claim: &api.ClaimEvent{
 									Session: a.GetSession(), Sequence: seq, Granted: &api.AcquireResponse{
 										Session: a.GetSession(), Sequence: seq, State: api.ClaimState_CLAIM_GRANTED, Token: 1, Revision: 2,
 									},
 								}}})
 							}
-							st.send(&api.Response{Result: &api.Response_Alive{Alive: &api.Alive{
+							st.sendResponse(&api.Response{Result: &api.Response_Alive{Alive: &api.Alive{
 								Sessions: []*api.KeepAlive{{Session: a.GetSession(), Number: 1000}},
 							}}})
 						}
@@ -76,14 +77,14 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 		for what, err := range map[string]error{
 			"held": held.Err(), "session": s.Err(), "queued": <-got, "unanswered": <-unanswered, "the session that waited": waits.Err(),
 		} {
-			want(t, what, err, ErrSessionExpired)
-			want(t, what, err, ErrSessionNotFound)
+			wantError(t, what, err, ErrSessionExpired)
+			wantError(t, what, err, ErrSessionNotFound)
 		}
 		time.Sleep(2 * time.Minute)
 		for _, o := range owners {
-			f.untouched(o)
+			f.checkUntouched(o)
 		}
-		if _, err := open(t, c).TryLock(t.Context(), "job"); !errors.Is(err, ErrHeld) {
+		if _, err := mustOpenSession(t, c).TryLock(t.Context(), "job"); !errors.Is(err, ErrHeld) {
 			t.Errorf("a new session gets %v", err)
 		}
 	})
@@ -94,26 +95,26 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 func TestClosesItsOwnSessionsAlone(t *testing.T) {
 	for _, same := range []bool{true, false} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			s := open(t, c)
-			held := take(t, s, "job")
+			s := mustOpenSession(t, c)
+			held := mustLock(t, s, "job")
 			var owner SessionID
 			whileDisconnected(f, DefaultTTL, func() {
 				if same {
 					f.real.Paused = true
 					return
 				}
-				f.replace()
-				owner = f.holder("job")
+				f.replaceCell()
+				owner = f.openOtherHolder("job")
 			})
-			want(t, "lock", held.Err(), ErrSessionExpired)
+			wantError(t, "lock", held.Err(), ErrSessionExpired)
 			time.Sleep(3 * time.Second)
 			if same {
-				if holders, _ := f.queue("job"); holders != 0 {
+				if holders, _ := f.queueSizes("job"); holders != 0 {
 					t.Error("the session that nobody believes in is still there")
 				}
 				return
 			}
-			f.untouched(owner)
+			f.checkUntouched(owner)
 		})
 	}
 }
@@ -122,9 +123,9 @@ func TestClosesItsOwnSessionsAlone(t *testing.T) {
 // session of that number still.
 func TestNumberIsGivenAgain(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		old := open(t, c)
+		old := mustOpenSession(t, c)
 		whileDisconnected(f, 0, func() {
-			f.replace()
+			f.replaceCell()
 			for _, n := range f.nodes {
 				n.hook = func(r *api.Request) fault {
 					if r.GetAttachSession() != nil {
@@ -134,12 +135,12 @@ func TestNumberIsGivenAgain(t *testing.T) {
 				}
 			}
 		})
-		fresh := open(t, c)
+		fresh := mustOpenSession(t, c)
 		if fresh.ID() != old.ID() {
 			t.Fatalf("session %v after %v: not what is meant", fresh.ID(), old.ID())
 		}
-		want(t, "the old one", old.Err(), ErrSessionNotFound)
-		take(t, fresh, "job")
+		wantError(t, "the old one", old.Err(), ErrSessionNotFound)
+		mustLock(t, fresh, "job")
 		time.Sleep(time.Minute)
 		if err := fresh.Err(); err != nil {
 			t.Errorf("the new one: %v", err)
@@ -151,8 +152,8 @@ func TestNumberIsGivenAgain(t *testing.T) {
 // then its deadline stands.
 func TestNothingCountsBeforeTheAttachment(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(10*time.Second))
-		held := take(t, s, "job")
+		s := mustOpenSession(t, c, WithTTL(10*time.Second))
+		held := mustLock(t, s, "job")
 		time.Sleep(time.Minute)
 		whileDisconnected(f, 0, func() {
 			for _, n := range f.nodes {
@@ -160,7 +161,7 @@ func TestNothingCountsBeforeTheAttachment(t *testing.T) {
 			}
 		})
 		deadline := s.Deadline()
-		asked := waiting(t.Context(), s, "other")
+		asked := lockInBackground(t.Context(), s, "other")
 		select {
 		case <-held.Done():
 		case <-time.After(time.Minute):
@@ -169,15 +170,15 @@ func TestNothingCountsBeforeTheAttachment(t *testing.T) {
 		if late := time.Since(deadline); late < 0 || late > time.Millisecond {
 			t.Errorf("it ended %v after its deadline", late)
 		}
-		want(t, "a request", <-asked, ErrSessionExpired)
+		wantError(t, "a request", <-asked, ErrSessionExpired)
 	})
 }
 
 // Released servers compare no nonces: sessions come back there as they always did.
 func TestComesBackToAReleasedServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.released = true
-		held := take(t, open(t, c), "job")
+		f.actsAsReleased = true
+		held := mustLock(t, mustOpenSession(t, c), "job")
 		for range 5 {
 			whileDisconnected(f, time.Second, func() {})
 			time.Sleep(20 * time.Second)
@@ -206,9 +207,9 @@ func TestWatchEndsWithItsCell(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				f.with(func() { f.life = x.before })
+				f.withLock(func() { f.life = x.before })
 				whileDisconnected(f, 0, func() {}) // the client hears of that
-				lead(t, open(t, c), "primary", "a")
+				mustLead(t, mustOpenSession(t, c), "primary", "a")
 				watched, observed := make(chan error, 1), make(chan error, 1)
 				go func() {
 					for _, err := range c.Watch(ctx, Prefix("")) {
@@ -231,11 +232,11 @@ func TestWatchEndsWithItsCell(t *testing.T) {
 				for what, got := range map[string]<-chan error{"watch": watched, "observe": observed} {
 					err := <-got
 					if !x.ends {
-						want(t, what, err, context.Canceled)
+						wantError(t, what, err, context.Canceled)
 						continue
 					}
-					want(t, what, err, ErrCellReplaced)
-					want(t, what, err, ErrCompacted)
+					wantError(t, what, err, ErrCellReplaced)
+					wantError(t, what, err, ErrCompacted)
 					if !strings.HasPrefix(err.Error(), what) {
 						t.Errorf("%s: it says %v", what, err)
 					}

@@ -12,9 +12,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// waiting has a session claim a lock and returns once the claim is queued in the
-// cell; what comes of it is in the channel.
-func waiting(ctx context.Context, s *Session, name string, opts ...LockOption) <-chan error {
+// lockInBackground requests a lock, and returns once the claim is queued in the cell. The channel delivers the result.
+func lockInBackground(ctx context.Context, s *Session, name string, opts ...LockOption) <-chan error {
 	got := make(chan error, 1)
 	go func() {
 		_, err := s.Lock(ctx, name, opts...)
@@ -26,10 +25,10 @@ func waiting(ctx context.Context, s *Session, name string, opts ...LockOption) <
 
 // whileDisconnected disconnects all clients while do runs with the cell's lock held.
 func whileDisconnected(f *fakeCell, d time.Duration, do func()) {
-	f.unplug()
-	f.with(do)
+	f.disconnectAll()
+	f.withLock(do)
 	time.Sleep(d)
-	f.plug()
+	f.restoreNodes()
 }
 
 // What became of a claim that was queued is asked for after a reconnect: the
@@ -38,12 +37,12 @@ func whileDisconnected(f *fakeCell, d time.Duration, do func()) {
 func TestQueuedClaimEndsUnheard(t *testing.T) {
 	t.Run("its wait ran out", func(t *testing.T) {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			a, b := open(t, c), open(t, c)
-			held := take(t, a, "job")
-			got := waiting(within(t, time.Minute), b, "job", WithWait(time.Second))
+			a, b := mustOpenSession(t, c), mustOpenSession(t, c)
+			held := mustLock(t, a, "job")
+			got := lockInBackground(timeoutContext(t, time.Minute), b, "job", WithWait(time.Second))
 			start := time.Now()
 			whileDisconnected(f, 2*time.Second, func() {})
-			want(t, "Lock", <-got, ErrWaitTimedOut)
+			wantError(t, "Lock", <-got, ErrWaitTimedOut)
 			if took := time.Since(start); took > 10*time.Second {
 				t.Errorf("it was told after %v", took)
 			}
@@ -54,15 +53,15 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 	})
 	t.Run("granted and broken", func(t *testing.T) {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			a, b := open(t, c), open(t, c)
-			take(t, a, "job")
-			got := waiting(within(t, time.Minute), b, "job")
+			a, b := mustOpenSession(t, c), mustOpenSession(t, c)
+			mustLock(t, a, "job")
+			got := lockInBackground(timeoutContext(t, time.Minute), b, "job")
 			whileDisconnected(f, 2*time.Second, func() {
 				f.breakLock("job", "the first hung")
 				f.breakLock("job", "the second, too")
 			})
 			err := <-got
-			if want(t, "Lock", err, ErrBroken); err == nil || !strings.Contains(err.Error(), "the second, too") {
+			if wantError(t, "Lock", err, ErrBroken); err == nil || !strings.Contains(err.Error(), "the second, too") {
 				t.Errorf("it is told %v", err)
 			}
 		})
@@ -73,11 +72,11 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 // another reason. A grant that ended unheard is not believed in for that.
 func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s, other := open(t, c), open(t, c)
-		gone, stays := take(t, s, "gone"), take(t, s, "stays")
-		broken, leads := take(t, s, "broken"), lead(t, s, "leads", "")
-		unsure := take(t, s, "unsure")
-		if err := take(t, s, "last").Unlock(t.Context()); err != nil { // acknowledges those before it
+		s, other := mustOpenSession(t, c), mustOpenSession(t, c)
+		gone, stays := mustLock(t, s, "gone"), mustLock(t, s, "stays")
+		broken, leads := mustLock(t, s, "broken"), mustLead(t, s, "leads", "")
+		unsure := mustLock(t, s, "unsure")
+		if err := mustLock(t, s, "last").Unlock(t.Context()); err != nil { // acknowledges those before it
 			t.Fatal(err)
 		}
 		whileDisconnected(f, 0, func() {
@@ -97,13 +96,13 @@ func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 			}
 		})
 		time.Sleep(5 * time.Second)
-		want(t, "broken", broken.Err(), ErrBroken)
-		want(t, "leads", leads.Err(), ErrTransferred)
-		want(t, "gone", gone.Err(), ErrBroken)
+		wantError(t, "broken", broken.Err(), ErrBroken)
+		wantError(t, "leads", leads.Err(), ErrTransferred)
+		wantError(t, "gone", gone.Err(), ErrBroken)
 		if unsure.Err() == nil || stays.Err() != nil || s.Err() != nil {
 			t.Errorf("what cannot be confirmed: %v; what stays: %v; the session: %v", unsure.Err(), stays.Err(), s.Err())
 		}
-		if _, err := other.Lock(within(t, 5*time.Second), "unsure"); err != nil {
+		if _, err := other.Lock(timeoutContext(t, 5*time.Second), "unsure"); err != nil {
 			t.Errorf("what could not be confirmed was not given back: %v", err)
 		}
 		if err := stays.Unlock(t.Context()); err != nil {
@@ -118,15 +117,15 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 	for what, reason := range map[string]string{"lock": "it hung", "lead": "host b is drained"} {
 		t.Run(what, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				a, b := open(t, c), open(t, c)
+				a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 				var got <-chan error
 				if what == "lock" {
-					take(t, a, "job")
-					got = waiting(within(t, 2*time.Second), b, "job")
+					mustLock(t, a, "job")
+					got = lockInBackground(timeoutContext(t, 2*time.Second), b, "job")
 				} else {
-					lead(t, a, "job", "")
+					mustLead(t, a, "job", "")
 					stands := make(chan error, 1)
-					ctx := within(t, 2*time.Second)
+					ctx := timeoutContext(t, 2*time.Second)
 					go func() {
 						_, err := b.Campaign(ctx, "job", []byte("b"))
 						stands <- err
@@ -145,9 +144,9 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 						case r.GetAttachSession().GetSession() == uint64(b.ID()):
 							// It says at once that it lists nothing, and then what it learns.
 							time.AfterFunc(time.Millisecond, func() {
-								f.with(func() {
+								f.withLock(func() {
 									for st := range n.streams {
-										st.send(&api.Response{Result: &api.Response_Claim{Claim: late}})
+										st.sendResponse(&api.Response{Result: &api.Response_Claim{Claim: late}})
 										told++
 									}
 								})
@@ -162,7 +161,7 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 					// 1. It is granted and taken away while the client is not connected.
 					takeAway := f.breakLock
 					if what == "lead" {
-						takeAway = f.oust
+						takeAway = f.breakLeadership
 					}
 					elsewhere := f.real.Open(func(r *api.Response) { late = cmp.Or(late, r.GetClaim()) })
 					elsewhere.Take(&api.Request{Id: 1, Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: uint64(b.ID())}}})
@@ -178,7 +177,7 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 								for _, other := range f.nodes {
 									other.hook = lag(other)
 								}
-								time.AfterFunc(time.Millisecond, func() { f.cut(n.endpoint) }) // the list has arrived
+								time.AfterFunc(time.Millisecond, func() { f.breakConnections(n.endpoint) }) // the list has arrived
 								return fault{lose: true}
 							case r.GetAttachSession() != nil:
 								listed++
@@ -194,7 +193,7 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 				if err == nil {
 					t.Fatal("it believes in a grant that it had been told is gone")
 				}
-				if want(t, what, err, ErrBroken); errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), reason) {
+				if wantError(t, what, err, ErrBroken); errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), reason) {
 					t.Errorf("it is told %v", err)
 				}
 			})

@@ -12,14 +12,13 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// withFakeCell runs a test in virtual time against the real service behind three endpoints. The
-// bubble ends only when every goroutine has, so each test also checks that
-// Close leaves none behind.
+// withFakeCell runs a test in virtual time against the real service behind three endpoints. The synctest bubble ends only
+// when every goroutine has ended, so each test also checks that Close leaks no goroutine.
 func withFakeCell(t *testing.T, change func(*Config), test func(t *testing.T, f *fakeCell, c *Client)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
-		cfg := f.config()
+		cfg := f.clientConfig()
 		if change != nil {
 			change(&cfg)
 		}
@@ -37,7 +36,7 @@ func withFakeCell(t *testing.T, change func(*Config), test func(t *testing.T, f 
 	})
 }
 
-func (f *fakeCell) config() Config {
+func (f *fakeCell) clientConfig() Config {
 	start := time.Now()
 	return Config{
 		Endpoints: []string{"n1:1", "n2:1", "n3:1"},
@@ -46,7 +45,7 @@ func (f *fakeCell) config() Config {
 	}
 }
 
-func open(t *testing.T, c *Client, opts ...SessionOption) *Session {
+func mustOpenSession(t *testing.T, c *Client, opts ...SessionOption) *Session {
 	t.Helper()
 	s, err := c.NewSession(t.Context(), opts...)
 	if err != nil {
@@ -55,7 +54,7 @@ func open(t *testing.T, c *Client, opts ...SessionOption) *Session {
 	return s
 }
 
-func take(t *testing.T, s *Session, name string, opts ...LockOption) *Lock {
+func mustLock(t *testing.T, s *Session, name string, opts ...LockOption) *Lock {
 	t.Helper()
 	l, err := s.Lock(t.Context(), name, opts...)
 	if err != nil {
@@ -64,22 +63,22 @@ func take(t *testing.T, s *Session, name string, opts ...LockOption) *Lock {
 	return l
 }
 
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-func want(t *testing.T, what string, err, target error) {
+func wantError(t *testing.T, what string, err, target error) {
 	t.Helper()
 	if !errors.Is(err, target) {
 		t.Errorf("%s: got error %v, want one that is %q", what, err, target)
 	}
 }
 
-// nth lets the first requests that match pass and does ft to number n (from 1).
-func nth(n int64, ft fault, match func(*api.Request) bool) func(*api.Request) fault {
+// faultOnNth returns a hook that applies ft to the nth matching request, counted from 1.
+func faultOnNth(n int64, ft fault, match func(*api.Request) bool) func(*api.Request) fault {
 	var seen atomic.Int64
 	return func(r *api.Request) fault {
 		if match(r) && seen.Add(1) == n {
@@ -96,12 +95,12 @@ func isOpen(r *api.Request) bool    { return r.GetOpenSession() != nil }
 func TestDialTellsWhyEachEndpointFailed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1")
-		f.nodes["n1:1"].down, f.nodes["n2:1"].mute = true, true
-		cfg := f.config()
+		f.nodes["n1:1"].down, f.nodes["n2:1"].dropsTraffic = true, true
+		cfg := f.clientConfig()
 		start := time.Now()
 		_, err := Dial(t.Context(), cfg)
-		want(t, "Dial", err, ErrUnreachable)
-		want(t, "Dial", err, context.DeadlineExceeded)
+		wantError(t, "Dial", err, ErrUnreachable)
+		wantError(t, "Dial", err, context.DeadlineExceeded)
 		if took := time.Since(start); took != 5*time.Second {
 			t.Errorf("Dial took %v, want the dial timeout", took)
 		}
@@ -128,7 +127,7 @@ func TestDialRefusesBadConfigs(t *testing.T) {
 		"max pending -1":      {Endpoints: []string{"a:1"}, MaxPending: -1},
 	} {
 		_, err := Dial(t.Context(), cfg)
-		want(t, name, err, ErrInvalid)
+		wantError(t, name, err, ErrInvalid)
 		if err != nil && !strings.Contains(err.Error(), name) {
 			t.Errorf("error %q does not say %q", err, name)
 		}
@@ -137,13 +136,13 @@ func TestDialRefusesBadConfigs(t *testing.T) {
 
 func TestLockAndUnlock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		a := take(t, s, "job")
+		s := mustOpenSession(t, c)
+		a := mustLock(t, s, "job")
 		if a.Token() == 0 || a.Name() != "job" || a.Err() != nil || a.Context().Err() != nil {
 			t.Errorf("lock %+v", a)
 		}
 		_, err := s.TryLock(t.Context(), "job")
-		want(t, "TryLock", err, ErrHeld)
+		wantError(t, "TryLock", err, ErrHeld)
 		var e *Error
 		if !errors.As(err, &e) || e.Holder != s.ID() || e.Token != a.Token() || e.Since.IsZero() || !e.Definite {
 			t.Errorf("the refusal does not say who holds it: %+v", e)
@@ -164,17 +163,17 @@ func TestLockAndUnlock(t *testing.T) {
 		if b.Token() <= a.Token() {
 			t.Errorf("token %d after %d", b.Token(), a.Token())
 		}
-		want(t, "the released lock", a.Err(), ErrReleased)
-		want(t, "its context", context.Cause(a.Context()), ErrReleased)
+		wantError(t, "the released lock", a.Err(), ErrReleased)
+		wantError(t, "its context", context.Cause(a.Context()), ErrReleased)
 		if err := a.Unlock(t.Context()); err != nil {
 			t.Errorf("a second Unlock: %v", err)
 		}
 		if err := s.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
-		want(t, "lock after close", b.Err(), ErrSessionClosed)
-		want(t, "unlock after close", b.Unlock(t.Context()), ErrSessionClosed)
-		if h, w := f.queue("job"); h+w != 0 {
+		wantError(t, "lock after close", b.Err(), ErrSessionClosed)
+		wantError(t, "unlock after close", b.Unlock(t.Context()), ErrSessionClosed)
+		if h, w := f.queueSizes("job"); h+w != 0 {
 			t.Errorf("%d holders, %d waiters are left", h, w)
 		}
 	})
@@ -184,15 +183,15 @@ func TestLostRepliesTakeEffectOnce(t *testing.T) {
 	for name, match := range map[string]func(*api.Request) bool{"open": isOpen, "acquire": isAcquire, "release": isRelease} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				f.hook("n1:1", nth(1, fault{loseReply: true, kill: true}, match))
-				s := open(t, c)
-				l := take(t, s, "job")
+				f.setHook("n1:1", faultOnNth(1, fault{loseReply: true, kill: true}, match))
+				s := mustOpenSession(t, c)
+				l := mustLock(t, s, "job")
 				if err := l.Unlock(t.Context()); err != nil {
 					t.Fatalf("Unlock: %v", err)
 				}
-				f.with(func() {
-					if len(f.nonces) != 1 || f.applied["acquire"] != 1 || f.token() != 1 {
-						t.Errorf("%d sessions, %d acquires, token %d; want one each", len(f.nonces), f.applied["acquire"], f.token())
+				f.withLock(func() {
+					if len(f.nonces) != 1 || f.applied["acquire"] != 1 || f.lastToken() != 1 {
+						t.Errorf("%d sessions, %d acquires, token %d; want one each", len(f.nonces), f.applied["acquire"], f.lastToken())
 					}
 					if f.nodes["n2:1"].accepted == 0 {
 						t.Error("it never reconnected: the fault did not happen")
@@ -209,19 +208,19 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				s := open(t, c)
-				held := take(t, s, "job")
-				f.hook("n1:1", nth(1, ft, isAcquire))
-				_, err := s.Lock(within(t, 50*time.Millisecond), "job")
-				want(t, "Lock", err, context.DeadlineExceeded)
+				s := mustOpenSession(t, c)
+				held := mustLock(t, s, "job")
+				f.setHook("n1:1", faultOnNth(1, ft, isAcquire))
+				_, err := s.Lock(timeoutContext(t, 50*time.Millisecond), "job")
+				wantError(t, "Lock", err, context.DeadlineExceeded)
 				time.Sleep(5 * time.Second)
-				if h, w := f.queue("job"); h != 1 || w != 0 {
+				if h, w := f.queueSizes("job"); h != 1 || w != 0 {
 					t.Errorf("%d holders, %d waiters; want the first holder alone", h, w)
 				}
 				if err := held.Unlock(t.Context()); err != nil {
 					t.Error(err)
 				}
-				if h, w := f.queue("job"); h+w != 0 {
+				if h, w := f.queueSizes("job"); h+w != 0 {
 					t.Errorf("%d holders, %d waiters; want none", h, w)
 				}
 				c.mu.Lock()
@@ -236,11 +235,11 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 
 func TestWaitRunsOutInTheCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		take(t, s, "job")
+		s := mustOpenSession(t, c)
+		mustLock(t, s, "job")
 		start := time.Now()
 		_, err := s.Lock(t.Context(), "job", WithWait(3*time.Second))
-		want(t, "Lock", err, ErrWaitTimedOut)
+		wantError(t, "Lock", err, ErrWaitTimedOut)
 		if took := time.Since(start); took != 3*time.Second {
 			t.Errorf("it took %v", took)
 		}
@@ -249,8 +248,8 @@ func TestWaitRunsOutInTheCell(t *testing.T) {
 
 func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		a := take(t, s, "job")
+		s := mustOpenSession(t, c)
+		a := mustLock(t, s, "job")
 		got := make(chan *Lock, 1)
 		go func() {
 			b, err := s.Lock(t.Context(), "job")
@@ -261,29 +260,29 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 		}()
 		synctest.Wait()
 		// The grant happens while the client is not connected.
-		f.with(func() {
+		f.withLock(func() {
 			for _, n := range f.nodes {
 				n.down = true
 			}
 		})
-		f.cut("n1:1")
+		f.breakConnections("n1:1")
 		synctest.Wait()
 		if s.State() != Jeopardy || a.Err() != nil {
 			t.Errorf("state %v, lock %v while disconnected; want jeopardy, and still held", s.State(), a.Err())
 		}
-		f.with(func() {
+		f.withLock(func() {
 			f.breakLock("job", "it hung")
 			for _, n := range f.nodes {
 				n.down = false
 			}
 		})
 		b := <-got
-		if b.Token() != 2 || f.count("acquire") != 2 {
-			t.Errorf("token %d after %d acquires", b.Token(), f.count("acquire"))
+		if b.Token() != 2 || f.requestCount("acquire") != 2 {
+			t.Errorf("token %d after %d acquires", b.Token(), f.requestCount("acquire"))
 		}
 		<-a.Done()
-		want(t, "the lock broken meanwhile", a.Err(), ErrBroken)
-		want(t, "unlocking it", a.Unlock(t.Context()), ErrBroken)
+		wantError(t, "the lock broken meanwhile", a.Err(), ErrBroken)
+		wantError(t, "unlocking it", a.Unlock(t.Context()), ErrBroken)
 		synctest.Wait()
 		if s.State() != Healthy {
 			t.Errorf("state %v after the reconnect", s.State())
@@ -293,24 +292,24 @@ func TestWaitingClaimSurvivesReconnect(t *testing.T) {
 
 func TestUnlockGoesOnWithoutItsContext(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		l := take(t, s, "job")
-		f.hook("n1:1", func(r *api.Request) fault {
+		s := mustOpenSession(t, c)
+		l := mustLock(t, s, "job")
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetRelease() != nil {
 				return fault{refuse: &api.Error{Code: api.Code_UNKNOWN_OUTCOME}}
 			}
 			return fault{}
 		})
-		err := l.Unlock(within(t, 100*time.Millisecond))
-		want(t, "Unlock", err, context.DeadlineExceeded)
-		if h, _ := f.queue("job"); h != 1 {
+		err := l.Unlock(timeoutContext(t, 100*time.Millisecond))
+		wantError(t, "Unlock", err, context.DeadlineExceeded)
+		if h, _ := f.queueSizes("job"); h != 1 {
 			t.Fatal("it is released already")
 		}
-		f.hook("n1:1", nil)
+		f.setHook("n1:1", nil)
 		if err := l.Unlock(t.Context()); err != nil {
 			t.Errorf("the second Unlock: %v", err)
 		}
-		if h, _ := f.queue("job"); h != 0 {
+		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Error("it is not released")
 		}
 	})
@@ -321,9 +320,9 @@ func TestLostRequestOnALiveConnection(t *testing.T) {
 	for name, endpoints := range map[string]int{"one node": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:endpoints] }, func(t *testing.T, f *fakeCell, c *Client) {
-				s := open(t, c)
-				l := take(t, s, "job")
-				f.hook("n1:1", nth(1, fault{lose: true}, isRelease))
+				s := mustOpenSession(t, c)
+				l := mustLock(t, s, "job")
+				f.setHook("n1:1", faultOnNth(1, fault{lose: true}, isRelease))
 				start := time.Now()
 				if err := l.Unlock(t.Context()); err != nil {
 					t.Error(err)
@@ -331,7 +330,7 @@ func TestLostRequestOnALiveConnection(t *testing.T) {
 				if took := time.Since(start); took < 20*time.Second || took > 22*time.Second {
 					t.Errorf("it took %v", took)
 				}
-				if h, _ := f.queue("job"); h != 0 || s.Err() != nil {
+				if h, _ := f.queueSizes("job"); h != 0 || s.Err() != nil {
 					t.Errorf("%d holders, session %v", h, s.Err())
 				}
 			})
@@ -341,41 +340,41 @@ func TestLostRequestOnALiveConnection(t *testing.T) {
 
 func TestUnknownOutcomeIsTold(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		l := take(t, s, "job")
-		f.hook("n1:1", nth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetBreakLock() != nil }))
+		s := mustOpenSession(t, c)
+		l := mustLock(t, s, "job")
+		f.setHook("n1:1", faultOnNth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetBreakLock() != nil }))
 		err := c.BreakLock(t.Context(), "job", l.Token(), "test")
-		want(t, "BreakLock", err, ErrUnknownOutcome)
+		wantError(t, "BreakLock", err, ErrUnknownOutcome)
 		<-l.Done()
-		want(t, "the lock", l.Err(), ErrBroken)
-		if f.count("break_lock") != 1 {
-			t.Errorf("%d breaks", f.count("break_lock"))
+		wantError(t, "the lock", l.Err(), ErrBroken)
+		if f.requestCount("break_lock") != 1 {
+			t.Errorf("%d breaks", f.requestCount("break_lock"))
 		}
 		// A refusal that says that nothing happened is repeated.
-		f.hook("n2:1", nth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
 			t.Errorf("Put: %v", err)
 		}
 		// One that does not is not.
-		f.hook("n2:1", nth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		_, err = c.Put(t.Context(), "k", []byte("v"))
-		want(t, "Put", err, ErrUnknownOutcome)
+		wantError(t, "Put", err, ErrUnknownOutcome)
 		// A cell whose level rises is asked again, and one that waits for an upgrade is not.
 		rises := &api.Error{Code: api.Code_NOT_ENABLED, Definite: true, RetryAfterMs: 100}
-		f.hook("n2:1", nth(1, fault{refuse: rises}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		f.setHook("n2:1", faultOnNth(1, fault{refuse: rises}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
 			t.Errorf("Put: %v", err)
 		}
-		f.hook("n2:1", nth(1, fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		_, err = c.Put(t.Context(), "k", []byte("v"))
-		want(t, "Put", err, ErrNotEnabled)
+		wantError(t, "Put", err, ErrNotEnabled)
 		// With a session it is exactly-once.
-		f.hook("n2:1", nth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetTxn() != nil }))
-		before := f.count("txn")
+		f.setHook("n2:1", faultOnNth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		before := f.requestCount("txn")
 		if _, err := s.Txn(t.Context(), Txn{Then: []Op{PutOp("k", []byte("w"))}}); err != nil {
 			t.Errorf("Txn: %v", err)
 		}
-		if n := f.count("txn") - before; n != 1 {
+		if n := f.requestCount("txn") - before; n != 1 {
 			t.Errorf("the transaction took effect %d times", n)
 		}
 	})
@@ -383,13 +382,13 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 
 func TestNoLeaderIsToldWhenTheWaitEnds(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
-		f.hook("n1:1", func(r *api.Request) fault {
+		f.setHook("n1:1", func(r *api.Request) fault {
 			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Message: "no leader", Definite: true}}
 		})
-		_, err := c.NewSession(within(t, 3*time.Second))
-		want(t, "NewSession", err, ErrNoLeader)
-		want(t, "NewSession", err, context.DeadlineExceeded)
-		f.hook("n1:1", nil)
+		_, err := c.NewSession(timeoutContext(t, 3*time.Second))
+		wantError(t, "NewSession", err, ErrNoLeader)
+		wantError(t, "NewSession", err, context.DeadlineExceeded)
+		f.setHook("n1:1", nil)
 	})
 }
 
@@ -397,9 +396,9 @@ func TestNoLeaderIsToldWhenTheWaitEnds(t *testing.T) {
 // reply lost; that the second was refused does not say that nothing happened.
 func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		first := true
-		f.hook("n1:1", func(r *api.Request) fault {
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetTxn() == nil {
 				return fault{}
 			}
@@ -409,31 +408,31 @@ func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
 			}
 			return fault{refuse: &api.Error{Code: api.Code_UNAVAILABLE, Message: "stopping", Definite: true}}
 		})
-		_, err := s.Txn(within(t, 3*time.Second), Txn{Then: []Op{PutOp("a", nil)}})
+		_, err := s.Txn(timeoutContext(t, 3*time.Second), Txn{Then: []Op{PutOp("a", nil)}})
 		var refused *Error
 		if !errors.As(err, &refused) || refused.Definite {
 			t.Errorf("%v: the refusal of the repetition is called definite", err)
 		}
-		f.with(func() {
+		f.withLock(func() {
 			if f.real.Ask(&api.RangeRequest{Key: []byte("a")}).GetRange().GetCount() == 0 {
 				t.Error("the first attempt had no effect: the test shows nothing")
 			}
 		})
-		f.hook("n1:1", nil)
+		f.setHook("n1:1", nil)
 	})
 }
 
 func TestLeavesANodeThatCannotServe(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.hook("n1:1", func(r *api.Request) fault {
+		f.setHook("n1:1", func(r *api.Request) fault {
 			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}
 		})
 		start := time.Now()
-		open(t, c)
+		mustOpenSession(t, c)
 		if took := time.Since(start); took > 3*time.Second {
 			t.Errorf("it took %v to try another node", took)
 		}
-		f.with(func() {
+		f.withLock(func() {
 			if f.nodes["n2:1"].accepted != 1 {
 				t.Error("it did not go to the next node")
 			}
@@ -443,10 +442,10 @@ func TestLeavesANodeThatCannotServe(t *testing.T) {
 
 func TestLeavesASilentConnection(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		f.with(func() { f.nodes["n1:1"].mute = true })
+		s := mustOpenSession(t, c)
+		f.withLock(func() { f.nodes["n1:1"].dropsTraffic = true })
 		start := time.Now()
-		take(t, s, "job")
+		mustLock(t, s, "job")
 		if took := time.Since(start); took != stallDelay+stallTimeout+recoveryGrace {
 			t.Errorf("a lock took %v with a silent node, want the time of a failed quorum check", took)
 		}
@@ -460,21 +459,21 @@ func TestNoAnswerForWantOfALeader(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			_, err := c.Get(ctx, "key")
-			want(t, "get", err, context.DeadlineExceeded)
+			wantError(t, "get", err, context.DeadlineExceeded)
 			return err
 		}
 		silent := func(r *api.Request) fault { return fault{lose: r.GetRange() != nil} }
 		for _, endpoint := range []string{"n1:1", "n2:1", "n3:1"} {
-			f.hook(endpoint, silent)
+			f.setHook(endpoint, silent)
 		}
 		if err := ask(); strings.Contains(err.Error(), "leader") {
 			t.Errorf("%v: nothing is known of a leader", err)
 		}
-		f.with(func() {
+		f.withLock(func() {
 			for _, n := range f.nodes {
 				n.hint = &api.LeaderHint{}
 				for st := range n.streams {
-					st.send(&api.Response{Result: &api.Response_Leader{Leader: n.hint}})
+					st.sendResponse(&api.Response{Result: &api.Response_Leader{Leader: n.hint}})
 				}
 			}
 		})
@@ -486,25 +485,25 @@ func TestNoAnswerForWantOfALeader(t *testing.T) {
 
 func TestFollowsTheLeaderWithoutFlapping(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		held := take(t, s, "job")
+		s := mustOpenSession(t, c)
+		held := mustLock(t, s, "job")
 		start := time.Now()
 		point := func(to string) {
 			for _, n := range f.nodes {
 				n.hint = &api.LeaderHint{Node: to, Endpoint: to}
 				for st := range n.streams {
-					st.send(&api.Response{Result: &api.Response_Leader{Leader: n.hint}})
+					st.sendResponse(&api.Response{Result: &api.Response_Leader{Leader: n.hint}})
 				}
 			}
 		}
 		// Hints change faster than a client could follow.
 		for i := 0; time.Since(start) < 20*time.Second; i++ {
-			f.with(func() { point([]string{"n2:1", "n3:1", "n1:1"}[i%3]) })
+			f.withLock(func() { point([]string{"n2:1", "n3:1", "n1:1"}[i%3]) })
 			time.Sleep(1100 * time.Millisecond)
 		}
-		f.with(func() { point("n3:1") })
+		f.withLock(func() { point("n3:1") })
 		time.Sleep(10 * time.Second)
-		f.with(func() {
+		f.withLock(func() {
 			total := 0
 			for _, n := range f.nodes {
 				total += n.accepted
@@ -525,15 +524,15 @@ func TestFollowsTheLeaderWithoutFlapping(t *testing.T) {
 func TestEverythingEndsWithTheClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1")
-		c, err := Dial(t.Context(), f.config())
+		c, err := Dial(t.Context(), f.clientConfig())
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := open(t, c)
-		l := take(t, s, "job")
+		s := mustOpenSession(t, c)
+		l := mustLock(t, s, "job")
 		errs := make(chan error, 3)
 		go func() { _, err := s.Lock(t.Context(), "job"); errs <- err }()
-		f.hook("n1:1", nth(1, fault{lose: true}, func(r *api.Request) bool { return r.GetStatus() != nil }))
+		f.setHook("n1:1", faultOnNth(1, fault{lose: true}, func(r *api.Request) bool { return r.GetStatus() != nil }))
 		go func() { _, err := c.Status(t.Context()); errs <- err }()
 		go func() {
 			var last error
@@ -561,10 +560,10 @@ func TestEverythingEndsWithTheClient(t *testing.T) {
 		if closed != 2 {
 			t.Errorf("%d calls ended with ErrClosed, want 2", closed)
 		}
-		want(t, "lock", l.Err(), ErrSessionClosed)
+		wantError(t, "lock", l.Err(), ErrSessionClosed)
 		_, err = c.Status(t.Context())
-		want(t, "a call after Close", err, ErrClosed)
-		if h, _ := f.queue("job"); h != 0 {
+		wantError(t, "a call after Close", err, ErrClosed)
+		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Error("the lock was not released")
 		}
 		f.wg.Wait()

@@ -10,13 +10,13 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// anotherSession opens a session of a second client, which is closed by the returned function.
+// anotherSession opens a session of a second client. The returned function closes that client.
 func anotherSession(t *testing.T, f *fakeCell) (*Session, func() error) {
-	c, err := Dial(t.Context(), f.config())
+	c, err := Dial(t.Context(), f.clientConfig())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return open(t, c), c.Close
+	return mustOpenSession(t, c), c.Close
 }
 
 // The next leader begins when the function of Lead has returned: at once if that is within the grace period of Close, and
@@ -39,11 +39,11 @@ func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
 			if err := c.Close(); err != nil || time.Since(began) != min(drain, closeGrace) {
 				t.Errorf("Close returned %v after %v", err, time.Since(began))
 			}
-			l := lead(t, next, "site", "")
+			l := mustLead(t, next, "site", "")
 			if took := time.Since(began); took < drain || l.Predecessor().Ended != reason {
 				t.Errorf("the next leader began after %v, and found %+v", took, l.Predecessor())
 			}
-			want(t, "Lead", <-result, ErrClosed)
+			wantError(t, "Lead", <-result, ErrClosed)
 		})
 	}
 }
@@ -60,11 +60,11 @@ func TestCloseReleasesWhatHasReturned(t *testing.T) {
 		}
 		synctest.Wait()
 		go c.Do(t.Context(), "slow", doNothing)
-		take(t, open(t, c), "plain")
+		mustLock(t, mustOpenSession(t, c), "plain")
 		synctest.Wait()
-		want(t, "Close", c.Close(), nil)
+		wantError(t, "Close", c.Close(), nil)
 		for name, wanted := range map[string]int{"quick": 0, "plain": 0, "slow": 1} {
-			if holders, waiters := f.queue(name); holders != wanted || waiters != 0 {
+			if holders, waiters := f.queueSizes(name); holders != wanted || waiters != 0 {
 				t.Errorf("%s has %d holders and %d waiters", name, holders, waiters)
 			}
 		}
@@ -75,17 +75,17 @@ func TestCloseReleasesWhatHasReturned(t *testing.T) {
 // A function that has entered the lock of another session keeps that session in the cell, also when it closes it itself.
 func TestSessionCloseInsideAFunction(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		err := c.Do(take(t, s, "a").Context(), "a", func(ctx context.Context, _ Token) error {
-			want(t, "Close", s.Close(context.Background()), nil)
-			if holders, _ := f.queue("a"); holders != 1 || ctx.Err() == nil {
+		s := mustOpenSession(t, c)
+		err := c.Do(mustLock(t, s, "a").Context(), "a", func(ctx context.Context, _ Token) error {
+			wantError(t, "Close", s.Close(context.Background()), nil)
+			if holders, _ := f.queueSizes("a"); holders != 1 || ctx.Err() == nil {
 				t.Errorf("%d holders while the function runs; its context has the error %v", holders, ctx.Err())
 			}
 			return nil
 		}, Reentrant())
-		want(t, "Do", err, ErrSessionClosed)
-		want(t, "second Close", s.Close(t.Context()), nil)
-		if holders, _ := f.queue("a"); holders != 0 {
+		wantError(t, "Do", err, ErrSessionClosed)
+		wantError(t, "second Close", s.Close(t.Context()), nil)
+		if holders, _ := f.queueSizes("a"); holders != 0 {
 			t.Error("the lock is still held")
 		}
 	})
@@ -96,14 +96,14 @@ func TestCloseFollowsARelease(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		next, closeNext := anotherSession(t, f)
 		defer closeNext()
-		l := take(t, open(t, c), "a", WithLockDelay(time.Hour))
-		f.hook("n1:1", nth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}, isRelease))
+		l := mustLock(t, mustOpenSession(t, c), "a", WithLockDelay(time.Hour))
+		f.setHook("n1:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}, isRelease))
 		unlocked := make(chan error, 1)
 		go func() { unlocked <- l.Unlock(t.Context()) }()
 		synctest.Wait()
-		want(t, "Close and Unlock", errors.Join(c.Close(), <-unlocked), nil)
+		wantError(t, "Close and Unlock", errors.Join(c.Close(), <-unlocked), nil)
 		_, err := next.TryLock(t.Context(), "a")
-		want(t, "try", err, nil)
+		wantError(t, "try", err, nil)
 	})
 }
 
@@ -117,19 +117,19 @@ func TestCloseOnASlowConnection(t *testing.T) {
 			return nil
 		}, WithLockDelay(time.Hour))
 		time.Sleep(time.Second)
-		for range crowd {
+		for range manyCommands {
 			go c.Do(t.Context(), "a", doNothing)
 		}
 		time.Sleep(time.Second)
-		f.with(func() { f.nodes["n1:1"].slow = closeGrace * 6 / 5 })
-		want(t, "Close", c.Close(), nil)
-		if _, waiters := f.queue("a"); waiters != 0 {
+		f.withLock(func() { f.nodes["n1:1"].responseDelay = closeGrace * 6 / 5 })
+		wantError(t, "Close", c.Close(), nil)
+		if _, waiters := f.queueSizes("a"); waiters != 0 {
 			t.Errorf("%d waiters stay behind", waiters)
 		}
 		time.Sleep(2 * closeGrace)
-		f.with(func() { f.nodes["n1:1"].slow = 0 })
+		f.withLock(func() { f.nodes["n1:1"].responseDelay = 0 })
 		_, err := next.TryLock(t.Context(), "a")
-		want(t, "try", err, nil)
+		wantError(t, "try", err, nil)
 	})
 }
 
@@ -140,7 +140,7 @@ func TestCloseWaitsForAnInnerFunction(t *testing.T) {
 			go c.Do(ctx, "a", func(ctx context.Context, _ Token) error {
 				<-ctx.Done()
 				time.Sleep(closeGrace / 4)
-				if holders, _ := f.queue("a"); holders != 1 {
+				if holders, _ := f.queueSizes("a"); holders != 1 {
 					t.Error("the lock was released under the inner function")
 				}
 				return nil
@@ -149,10 +149,10 @@ func TestCloseWaitsForAnInnerFunction(t *testing.T) {
 			return nil
 		}, WithLockDelay(time.Hour))
 		synctest.Wait()
-		want(t, "Close", c.Close(), nil)
+		wantError(t, "Close", c.Close(), nil)
 		next, closeNext := anotherSession(t, f)
 		defer closeNext()
 		_, err := next.TryLock(t.Context(), "a")
-		want(t, "try", err, nil)
+		wantError(t, "try", err, nil)
 	})
 }

@@ -17,26 +17,26 @@ import (
 
 // The tests of this file run the client against the real server.
 
-// cell is a cluster at the newest level.
-type cell struct {
+// realCluster is a cluster of real servers at the newest feature level.
+type realCluster struct {
 	*conchtest.Cluster
 	t   testing.TB
 	ctx context.Context
 }
 
-func newCell(t testing.TB, opts ...conchtest.Option) cell {
+func newRealCluster(t testing.TB, opts ...conchtest.Option) realCluster {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	t.Cleanup(cancel)
-	c := cell{conchtest.New(t, opts...), t, ctx}
+	c := realCluster{conchtest.New(t, opts...), t, ctx}
 	client := c.Client()
-	c.until("level 4", func() bool {
+	c.waitUntil("level 4", func() bool {
 		s, err := client.Status(ctx)
 		return err == nil && s.Level >= 4
 	})
 	return c
 }
 
-func (c cell) until(what string, holds func() bool) {
+func (c realCluster) waitUntil(what string, holds func() bool) {
 	c.t.Helper()
 	for !holds() {
 		select {
@@ -47,15 +47,15 @@ func (c cell) until(what string, holds func() bool) {
 	}
 }
 
-func (c cell) must(err error) {
+func (c realCluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// session opens one of a client of its own.
-func (c cell) session(opts ...sdk.SessionOption) (*sdk.Client, *sdk.Session) {
+// newSession opens a session with a new client.
+func (c realCluster) newSession(opts ...sdk.SessionOption) (*sdk.Client, *sdk.Session) {
 	c.t.Helper()
 	client := c.Client()
 	s, err := client.NewSession(c.ctx, append(opts, sdk.WithTTL(testenv.Timeout))...)
@@ -63,40 +63,40 @@ func (c cell) session(opts ...sdk.SessionOption) (*sdk.Client, *sdk.Session) {
 	return client, s
 }
 
-func (c cell) lock(s *sdk.Session, name string, opts ...sdk.LockOption) *sdk.Lock {
+func (c realCluster) mustLock(s *sdk.Session, name string, opts ...sdk.LockOption) *sdk.Lock {
 	c.t.Helper()
 	l, err := s.Lock(c.ctx, name, opts...)
 	c.must(err)
 	return l
 }
 
-// waitFor claims a lock in the background, and returns when the cell has queued the claim.
-func (c cell) waitFor(ctx context.Context, client *sdk.Client, s *sdk.Session, name string, opts ...sdk.LockOption) <-chan *sdk.Lock {
+// lockInBackground requests a lock, and returns when the cell has queued the claim.
+func (c realCluster) lockInBackground(ctx context.Context, client *sdk.Client, s *sdk.Session, name string, opts ...sdk.LockOption) <-chan *sdk.Lock {
 	got := make(chan *sdk.Lock, 1)
 	go func() {
 		l, _ := s.Lock(ctx, name, opts...)
 		got <- l
 	}()
-	c.until("the claim", func() bool {
+	c.waitUntil("the claim", func() bool {
 		info, err := client.ShowLock(c.ctx, name)
 		return err == nil && info.WaiterCount > 0
 	})
 	return got
 }
 
-// keep has a session keep a lock, and returns the first tenure of the block.
-func (c cell) keep(s *sdk.Session, name string) *sdk.Lock {
+// cacheLock makes a session cache a lock, and returns the first tenure of the cached grant.
+func (c realCluster) cacheLock(s *sdk.Session, name string) *sdk.Lock {
 	c.t.Helper()
-	c.must(c.lock(s, name, keepLong).Unlock(c.ctx))
-	return c.lock(s, name, keepLong)
+	c.must(c.mustLock(s, name, keepLong).Unlock(c.ctx))
+	return c.mustLock(s, name, keepLong)
 }
 
 var keepLong = sdk.KeepFor(sdk.MaxKeepFor)
 
 func TestOr(t *testing.T) {
-	c := newCell(t)
-	client, s := c.session()
-	first, second := c.lock(s, "gpu1", sdk.Or("gpu0")), c.lock(s, "gpu1", sdk.Or("gpu0"))
+	c := newRealCluster(t)
+	client, s := c.newSession()
+	first, second := c.mustLock(s, "gpu1", sdk.Or("gpu0")), c.mustLock(s, "gpu1", sdk.Or("gpu0"))
 	if first.Name() != "gpu0" || second.Name() != "gpu1" || len(first.Names()) != 1 {
 		t.Errorf("got %q and %q", first.Names(), second.Names())
 	}
@@ -104,7 +104,7 @@ func TestOr(t *testing.T) {
 		t.Errorf("try: %v", err)
 	}
 	// The caller holds one of them, and can be granted the other.
-	third := c.waitFor(first.Context(), client, s, "gpu0", sdk.Or("gpu1"))
+	third := c.lockInBackground(first.Context(), client, s, "gpu0", sdk.Or("gpu1"))
 	c.must(second.Unlock(c.ctx))
 	l := <-third
 	if info, err := client.ShowLock(c.ctx, "gpu0"); l.Name() != "gpu1" || err != nil || info.WaiterCount != 0 {
@@ -120,12 +120,12 @@ func TestOr(t *testing.T) {
 }
 
 func TestDeadlock(t *testing.T) {
-	c := newCell(t)
-	client, importer := c.session()
-	_, exporter := c.session(sdk.WithLabels(map[string]string{"job": "export"}))
-	c.must(c.keep(importer, "a").Unlock(c.ctx))
-	a, b := c.lock(importer, "a", keepLong), c.lock(exporter, "b")
-	got := c.waitFor(b.Context(), client, exporter, "a")
+	c := newRealCluster(t)
+	client, importer := c.newSession()
+	_, exporter := c.newSession(sdk.WithLabels(map[string]string{"job": "export"}))
+	c.must(c.cacheLock(importer, "a").Unlock(c.ctx))
+	a, b := c.mustLock(importer, "a", keepLong), c.mustLock(exporter, "b")
+	got := c.lockInBackground(b.Context(), client, exporter, "a")
 
 	info, err := client.ShowLock(c.ctx, "b")
 	c.must(err)
@@ -142,7 +142,7 @@ func TestDeadlock(t *testing.T) {
 			t.Errorf("%v\nlacks %s", err, part)
 		}
 	}
-	_, child := c.session()
+	_, child := c.newSession()
 	if _, err := child.Lock(c.ctx, "b", sdk.Under(b.Token())); !errors.Is(err, sdk.ErrDeadlock) {
 		t.Errorf("under the grant of another process: %v", err)
 	}
@@ -153,16 +153,16 @@ func TestDeadlock(t *testing.T) {
 }
 
 func TestValueOfALock(t *testing.T) {
-	c := newCell(t)
-	client, s := c.session()
-	_, next := c.session()
-	l := c.keep(s, "import")
+	c := newRealCluster(t)
+	client, s := c.newSession()
+	_, next := c.newSession()
+	l := c.cacheLock(s, "import")
 	c.must(l.Proclaim(c.ctx, []byte("row 100")))
 	if err := l.Proclaim(c.ctx, make([]byte, sdk.MaxLockValue+1)); !errors.Is(err, sdk.ErrInvalid) {
 		t.Errorf("a large value: %v", err)
 	}
 	c.must(l.Unlock(c.ctx))
-	if l = c.lock(s, "import", keepLong); string(l.Predecessor().Value) != "row 100" {
+	if l = c.mustLock(s, "import", keepLong); string(l.Predecessor().Value) != "row 100" {
 		t.Errorf("the next tenure of the session finds %+v", l.Predecessor())
 	}
 	c.must(l.Proclaim(c.ctx, []byte("row 200")))
@@ -170,7 +170,7 @@ func TestValueOfALock(t *testing.T) {
 		t.Errorf("%+v, %v", info, err)
 	}
 	c.must(client.EndSession(c.ctx, s.ID(), "dead"))
-	reader := c.lock(next, "import", sdk.Shared())
+	reader := c.mustLock(next, "import", sdk.Shared())
 	if p := reader.Predecessor(); string(p.Value) != "row 200" || p.Ended != sdk.ReasonEnded {
 		t.Errorf("the next holder finds %+v", p)
 	}
@@ -181,11 +181,11 @@ func TestValueOfALock(t *testing.T) {
 
 // The cell accepts each token of a block, and the client lets only the tenure that stands write.
 func TestKeptLockFencesKeys(t *testing.T) {
-	c := newCell(t)
-	client, s := c.session()
-	old := c.keep(s, "a")
+	c := newRealCluster(t)
+	client, s := c.newSession()
+	old := c.cacheLock(s, "a")
 	c.must(old.Unlock(c.ctx))
-	l := c.lock(s, "a", keepLong)
+	l := c.mustLock(s, "a", keepLong)
 	for token, want := range map[sdk.Token]bool{old.Token(): false, l.Token(): true, l.Token() + 1: false} {
 		fenced := sdk.Txn{If: []sdk.Compare{sdk.LockHeld("a", token)}, Then: []sdk.Op{sdk.PutOp("k", nil)}}
 		direct, err := s.Txn(c.ctx, fenced)
@@ -208,11 +208,11 @@ func TestKeptLockFencesKeys(t *testing.T) {
 
 // A holder that asks hears of calls of its own session, too.
 func TestContentionOfAKeptLock(t *testing.T) {
-	c := newCell(t)
-	client, s := c.session()
-	l := c.keep(s, "a")
+	c := newRealCluster(t)
+	client, s := c.newSession()
+	l := c.cacheLock(s, "a")
 	contended := l.Contended()
-	got := c.waitFor(c.ctx, client, s, "a", keepLong)
+	got := c.lockInBackground(c.ctx, client, s, "a", keepLong)
 	<-contended
 	c.must(l.Unlock(c.ctx))
 	<-got
@@ -221,7 +221,7 @@ func TestContentionOfAKeptLock(t *testing.T) {
 // Goroutines of several clients use kept locks while clients are cut off and the leader changes: a writer is alone, and has a larger
 // token than all tenures before it.
 func TestKeptLocksUnderFaults(t *testing.T) {
-	c := newCell(t, conchtest.Nodes(3))
+	c := newRealCluster(t, conchtest.Nodes(3))
 	var resources [3]struct {
 		sync.Mutex
 		readers, writers int
@@ -260,7 +260,7 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 	var workers sync.WaitGroup
 	var clients []*sdk.Client
 	for own := range resources {
-		client, s := c.session()
+		client, s := c.newSession()
 		clients = append(clients, client)
 		for g := range 3 {
 			workers.Go(func() {
@@ -281,7 +281,7 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 	defer stop.Store(true)
 	progress := func() {
 		target := all.Load() + 300
-		c.until("300 tenures", func() bool { return all.Load() >= target || t.Failed() })
+		c.waitUntil("300 tenures", func() bool { return all.Load() >= target || t.Failed() })
 	}
 	for _, client := range clients {
 		progress()
@@ -289,15 +289,15 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 	}
 	c.LoseLeader()
 	progress()
-	c.until("tenures that clients grant", func() bool { return local.Load() > 100 || t.Failed() })
+	c.waitUntil("tenures that clients grant", func() bool { return local.Load() > 100 || t.Failed() })
 }
 
 // BenchmarkKeptLock locks and unlocks a lock that no other client wants.
 func BenchmarkKeptLock(b *testing.B) {
 	for _, d := range []time.Duration{0, time.Second} {
 		b.Run(d.String(), func(b *testing.B) {
-			c := newCell(b)
-			_, s := c.session()
+			c := newRealCluster(b)
+			_, s := c.newSession()
 			b.ReportAllocs()
 			for b.Loop() {
 				l, err := s.Lock(c.ctx, "a", sdk.KeepFor(d))

@@ -10,15 +10,16 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// farSession opens a session whose client gets all responses late, and lets it cache some locks. The caller closes the client.
-func farSession(t *testing.T, f *fakeCell, late time.Duration, names ...string) (*Client, *Session) {
+// delayedSession opens a session whose client gets all responses late, and lets the session cache the named locks. The
+// caller closes the client.
+func delayedSession(t *testing.T, f *fakeCell, late time.Duration, names ...string) (*Client, *Session) {
 	t.Helper()
-	cfg := f.config()
+	cfg := f.clientConfig()
 	cfg.Endpoints = []string{"n2:1"}
 	far, err := Dial(t.Context(), cfg)
-	want(t, "dial", err, nil)
-	s := regular(t, f, far, names...)
-	f.with(func() { f.nodes["n2:1"].slow = late })
+	wantError(t, "dial", err, nil)
+	s := sessionAllowedToCache(t, f, far, names...)
+	f.withLock(func() { f.nodes["n2:1"].responseDelay = late })
 	return far, s
 }
 
@@ -39,12 +40,12 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 			for _, state := range []string{"idle", "in use", "silent"} {
 				t.Run(fmt.Sprint(name, "/", roundTrip, "/", state), func(t *testing.T) {
 					withFakeCell(t, func(c *Config) { c.Endpoints = []string{"n1:1"} }, func(t *testing.T, f *fakeCell, c *Client) {
-						client, far := farSession(t, f, roundTrip, "a", "b")
+						client, far := delayedSession(t, f, roundTrip, "a", "b")
 						defer func() { _ = client.Close() }()
-						near := open(t, c)
+						near := mustOpenSession(t, c)
 						for _, lock := range []string{"a", "b"} {
-							if l := take(t, far, lock, kept); state != "in use" {
-								want(t, "unlock", l.Unlock(t.Context()), nil)
+							if l := mustLock(t, far, lock, keepFiveSeconds); state != "in use" {
+								wantError(t, "unlock", l.Unlock(t.Context()), nil)
 							}
 						}
 						expected, limit := claim.refused, roundTrip+250*time.Millisecond
@@ -53,14 +54,14 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 							expected = nil
 						case "silent":
 							limit = maxGrace + 250*time.Millisecond
-							f.with(func() { f.nodes["n2:1"].mute = true })
+							f.withLock(func() { f.nodes["n2:1"].dropsTraffic = true })
 						}
 						began := time.Now()
 						_, err := near.Lock(t.Context(), "a", claim.opts...)
-						if want(t, "lock", err, expected); time.Since(began) > limit {
+						if wantError(t, "lock", err, expected); time.Since(began) > limit {
 							t.Errorf("it took %v, want at most %v", time.Since(began), limit)
 						}
-						f.with(func() { f.nodes["n2:1"].mute, f.nodes["n2:1"].slow = false, 0 })
+						f.withLock(func() { f.nodes["n2:1"].dropsTraffic, f.nodes["n2:1"].responseDelay = false, 0 })
 					})
 				})
 			}
@@ -71,18 +72,18 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 // TestPredecessorIsThatOfName checks that, with And, the predecessor belongs to the lock that the caller named first.
 func TestPredecessorIsThatOfName(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		use(t, s, "a")
-		last := use(t, s, "b")
-		both := take(t, s, "b", And("a"))
+		s := mustOpenSession(t, c)
+		lockAndUnlock(t, s, "a")
+		last := lockAndUnlock(t, s, "b")
+		both := mustLock(t, s, "b", And("a"))
 		if got := both.Predecessor().Token; both.Name() != "b" || got != last {
 			t.Errorf("at once: lock %q follows token %d, want b after %d", both.Name(), got, last)
 		}
-		want(t, "unlock", both.Unlock(t.Context()), nil)
+		wantError(t, "unlock", both.Unlock(t.Context()), nil)
 
-		b := take(t, s, "b")
-		queued := locking(t.Context(), t, s, "b", And("a"))
-		want(t, "unlock", b.Unlock(t.Context()), nil)
+		b := mustLock(t, s, "b")
+		queued := startLock(t.Context(), t, s, "b", And("a"))
+		wantError(t, "unlock", b.Unlock(t.Context()), nil)
 		if got := (<-queued).Predecessor().Token; got != b.Token() {
 			t.Errorf("after waiting: it follows token %d, want %d", got, b.Token())
 		}
@@ -93,8 +94,8 @@ func TestPredecessorIsThatOfName(t *testing.T) {
 func TestHolderPassesClaimForBoth(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var both <-chan *Lock
-		want(t, "do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
-			both = locking(t.Context(), t, open(t, c), "a", And("b"))
+		wantError(t, "do", c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
+			both = startLock(t.Context(), t, mustOpenSession(t, c), "a", And("b"))
 			return c.Do(ctx, "b", func(context.Context, Token) error { return nil })
 		}), nil)
 		if synctest.Wait(); len(both) == 0 {

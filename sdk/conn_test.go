@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
-// bareClient is a client without goroutines, and a connection of it that nothing reads.
+// bareClient returns a client without goroutines, and a connection of that client that nothing reads.
 func bareClient() (*Client, *conn) {
 	start := time.Now()
 	c := newClient(Config{Now: func() time.Duration { return time.Since(start) + time.Hour }})
@@ -92,9 +92,9 @@ func TestQueueIsCompactedSeldom(t *testing.T) {
 // asked without a pause, and one that has recovered is found again soon.
 func TestPausesWhenConnectionsBreak(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		broken := 0
-		f.with(func() {
+		f.withLock(func() {
 			for _, n := range f.nodes {
 				n.hook = func(*api.Request) fault {
 					broken++
@@ -102,9 +102,9 @@ func TestPausesWhenConnectionsBreak(t *testing.T) {
 				}
 			}
 		})
-		f.cut("n1:1")
+		f.breakConnections("n1:1")
 		time.Sleep(5 * time.Second)
-		f.with(func() {
+		f.withLock(func() {
 			if broken < 5 || broken > 50 {
 				t.Errorf("%d connections in 5 s", broken)
 			}
@@ -119,8 +119,8 @@ func TestPausesWhenConnectionsBreak(t *testing.T) {
 	})
 }
 
-// bare is a client on a real socket whose connection has a reader and no writer.
-func bare(t *testing.T, hook func(*api.Request) fault) (*Client, *conn) {
+// clientWithoutWriter returns a client on a real socket, whose connection has a reader goroutine but no writer goroutine.
+func clientWithoutWriter(t *testing.T, hook func(*api.Request) fault) (*Client, *conn) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -130,7 +130,7 @@ func bare(t *testing.T, hook func(*api.Request) fault) (*Client, *conn) {
 	f.nodes["n1:1"].hook = hook
 	f.wg.Go(func() {
 		if conn, err := ln.Accept(); err == nil {
-			f.nodes["n1:1"].serve(conn, &faultConn{Conn: conn, node: f.nodes["n1:1"]})
+			f.nodes["n1:1"].serveConn(conn, &faultConn{Conn: conn, node: f.nodes["n1:1"]})
 		}
 	})
 	cfg, err := Config{Endpoints: []string{ln.Addr().String()}}.withDefaults()
@@ -156,7 +156,7 @@ func bare(t *testing.T, hook func(*api.Request) fault) (*Client, *conn) {
 // TestLonelyRequest: while nothing else is under way, the caller writes its request
 // itself. There is no writer here that could.
 func TestLonelyRequest(t *testing.T) {
-	c, l := bare(t, nil)
+	c, l := clientWithoutWriter(t, nil)
 	for range 3 {
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
 			t.Fatal(err)
@@ -173,7 +173,7 @@ func TestCompany(t *testing.T) {
 	for name, tt := range map[string]struct{ under, large bool }{"company": {under: true}, "large": {large: true}} {
 		t.Run(name, func(t *testing.T) {
 			got := make(chan struct{}, 1)
-			c, l := bare(t, func(*api.Request) fault {
+			c, l := clientWithoutWriter(t, func(*api.Request) fault {
 				got <- struct{}{}
 				return fault{lose: true}
 			})

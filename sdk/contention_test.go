@@ -9,16 +9,16 @@ import (
 // With a server that does not report queues, the channel closes once, and the error says why.
 func TestContentionThatIsNotTold(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		everywhere(f, func(r *api.Request) fault {
+		setHookOnAllNodes(f, func(r *api.Request) fault {
 			if r.GetWatchContention() == nil {
 				return fault{}
 			}
 			return fault{refuse: &api.Error{Code: api.Code_INVALID_ARGUMENT, Message: "it is of an unknown kind", Definite: true}}
 		})
-		l := take(t, open(t, c), "job")
+		l := mustLock(t, mustOpenSession(t, c), "job")
 		<-l.Contended()
 		q, err := l.Contention()
-		want(t, "contention", err, ErrInvalid)
+		wantError(t, "contention", err, ErrInvalid)
 		if q.Waiters != 0 {
 			t.Errorf("%+v", q)
 		}

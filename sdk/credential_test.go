@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// far is a connection to another machine.
-type far struct {
+// remoteConn is a connection whose addresses make the peer look like another machine.
+type remoteConn struct {
 	net.Conn
 	from net.IP
 }
 
-func (f far) LocalAddr() net.Addr { return &net.TCPAddr{IP: f.from, Port: 40000} }
-func (far) RemoteAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7654} }
+func (f remoteConn) LocalAddr() net.Addr { return &net.TCPAddr{IP: f.from, Port: 40000} }
+func (remoteConn) RemoteAddr() net.Addr  { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 7654} }
 
 func TestCredentialFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
@@ -115,13 +115,13 @@ func TestCredentialInPlainText(t *testing.T) {
 		{"no TLS at this time", Config{GetCredential: get, GetTLS: func() *tls.Config { return nil }}, false},
 		{"allowed", Config{GetCredential: get, PlainCredential: true}, true},
 	} {
-		text, err := x.config.Credential(far{})
+		text, err := x.config.Credential(remoteConn{})
 		if (err == nil) != x.sent || (text != "") != x.sent || (err != nil && !strings.Contains(err.Error(), "in plain text")) {
 			t.Errorf("%s: %q, %v", x.what, text, err)
 		}
 	}
 	plain := Config{GetCredential: get}
-	if text, err := plain.Credential(far{from: net.IPv4(192, 0, 2, 1)}); text == "" || err != nil {
+	if text, err := plain.Credential(remoteConn{from: net.IPv4(192, 0, 2, 1)}); text == "" || err != nil {
 		t.Errorf("to an address of this machine: %q, %v", text, err)
 	}
 }
@@ -131,7 +131,7 @@ func TestDialWithAWrongCredential(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		f.credential = "right"
-		cfg := f.config()
+		cfg := f.clientConfig()
 		cfg.GetCredential = func() (string, error) { return "wrong", nil }
 		began := time.Now()
 		if _, err := Dial(t.Context(), cfg); !errors.Is(err, ErrUnauthenticated) || time.Since(began) > time.Second {
@@ -148,12 +148,12 @@ func TestReplacedCredential(t *testing.T) {
 	shown.Store("old")
 	withCredential := func(c *Config) { c.GetCredential = func() (string, error) { return shown.Load().(string), nil } }
 	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
-		l := take(t, open(t, c), "job")
+		l := mustLock(t, mustOpenSession(t, c), "job")
 		f.mu.Lock()
 		f.credential = "new"
 		f.mu.Unlock()
-		f.unplug()
-		f.plug()
+		f.disconnectAll()
+		f.restoreNodes()
 		time.Sleep(3 * time.Second) // of virtual time
 		if l.Err() != nil {
 			t.Fatalf("the lock is given up: %v", l.Err())
@@ -170,7 +170,7 @@ func TestReplacedCredential(t *testing.T) {
 func TestRejectedCredential(t *testing.T) {
 	withCredential := func(c *Config) { c.GetCredential = func() (string, error) { return "old", nil } }
 	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
-		l := take(t, open(t, c), "job")
+		l := mustLock(t, mustOpenSession(t, c), "job")
 		ended := make(chan error, 1)
 		go func() {
 			for _, err := range c.Watch(t.Context(), One("k")) {
@@ -181,8 +181,8 @@ func TestRejectedCredential(t *testing.T) {
 		f.mu.Lock()
 		f.credential = "new"
 		f.mu.Unlock()
-		f.unplug()
-		f.plug()
+		f.disconnectAll()
+		f.restoreNodes()
 		time.Sleep(credentialRetryTimeout - time.Second)
 		if len(ended) > 0 {
 			t.Errorf("the watch ends too early: %v", <-ended)

@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// listen serves a fake node on a real socket of the loopback.
-func listen(t *testing.T, conf *tls.Config) string {
+// serveOnLoopback serves a fake node on a real loopback socket.
+func serveOnLoopback(t *testing.T, conf *tls.Config) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -36,7 +36,7 @@ func listen(t *testing.T, conf *tls.Config) string {
 			if conf != nil {
 				far = tls.Server(conn, conf)
 			}
-			f.wg.Go(func() { f.nodes["n1:1"].serve(far, &faultConn{Conn: far, node: f.nodes["n1:1"]}) })
+			f.wg.Go(func() { f.nodes["n1:1"].serveConn(far, &faultConn{Conn: far, node: f.nodes["n1:1"]}) })
 		}
 	})
 	t.Cleanup(func() {
@@ -46,8 +46,8 @@ func listen(t *testing.T, conf *tls.Config) string {
 	return ln.Addr().String()
 }
 
-// certificate is one for 127.0.0.1, and the pool that trusts it.
-func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
+// newTestCertificate returns a certificate for 127.0.0.1, and a pool that trusts the certificate.
+func newTestCertificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -72,7 +72,7 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 }
 
 func TestRealSockets(t *testing.T) {
-	cert, pool := certificate(t)
+	cert, pool := newTestCertificate(t)
 	server := &tls.Config{Certificates: []tls.Certificate{cert}}
 	for _, tc := range []struct {
 		name           string
@@ -87,7 +87,7 @@ func TestRealSockets(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel() // a refused client tries until the time is up, which is long enough for a slow machine
-			c, err := Dial(t.Context(), Config{Endpoints: []string{listen(t, tc.server)}, TLS: tc.client, DialTimeout: 3 * time.Second})
+			c, err := Dial(t.Context(), Config{Endpoints: []string{serveOnLoopback(t, tc.server)}, TLS: tc.client, DialTimeout: 3 * time.Second})
 			if tc.want != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.want) {
 					t.Errorf("Dial = %v, want an error that says %q", err, tc.want)
@@ -97,8 +97,8 @@ func TestRealSockets(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			s := open(t, c)
-			l := take(t, s, "job")
+			s := mustOpenSession(t, c)
+			l := mustLock(t, s, "job")
 			if err := l.Unlock(t.Context()); err != nil {
 				t.Error(err)
 			}
@@ -123,14 +123,14 @@ func TestHelloRefusals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1")
 		f.nodes["n1:1"].full = true
-		cfg := f.config()
+		cfg := f.clientConfig()
 		cfg.Endpoints = cfg.Endpoints[:1]
 		_, err := Dial(t.Context(), cfg)
-		want(t, "Dial to a node that is stopping", err, ErrUnavailable)
+		wantError(t, "Dial to a node that is stopping", err, ErrUnavailable)
 		f.nodes["n1:1"].full = false
 		cfg.Cell = "other"
 		_, err = Dial(t.Context(), cfg)
-		want(t, "Dial to another cell", err, ErrCellNotFound)
+		wantError(t, "Dial to another cell", err, ErrCellNotFound)
 		f.wg.Wait()
 	})
 }

@@ -14,7 +14,7 @@ import (
 func TestEndDelay(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var ended []string // names
-		f.hook("n1:1", func(r *api.Request) fault {
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetRelease().GetEnded() {
 				ended = append(ended, r.GetRelease().GetName())
 			}
@@ -26,7 +26,7 @@ func TestEndDelay(t *testing.T) {
 		told := func(names ...string) {
 			t.Helper()
 			synctest.Wait()
-			f.with(func() {
+			f.withLock(func() {
 				if len(ended) != len(names) {
 					t.Errorf("the cell was told of %q, not %q", ended, names)
 				}
@@ -45,20 +45,20 @@ func TestEndDelay(t *testing.T) {
 			}
 			synctest.Wait() // the holder hears of it after the operator
 		}
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 
-		l := take(t, s, "a", And("b"), WithLockDelay(time.Second))
-		want(t, "a held lock", l.EndDelay(t.Context()), ErrInvalid)
+		l := mustLock(t, s, "a", And("b"), WithLockDelay(time.Second))
+		wantError(t, "a held lock", l.EndDelay(t.Context()), ErrInvalid)
 		lose("a", l.Token())
-		want(t, "a lost lock", l.EndDelay(t.Context()), nil)
+		wantError(t, "a lost lock", l.EndDelay(t.Context()), nil)
 		told("a", "b")
 
-		l = take(t, s, "a")
+		l = mustLock(t, s, "a")
 		lose("a", l.Token())
-		want(t, "a lock without a delay", l.EndDelay(t.Context()), nil)
-		l = take(t, s, "a", WithLockDelay(time.Second))
-		want(t, "unlock", l.Unlock(t.Context()), nil)
-		want(t, "a released lock", l.EndDelay(t.Context()), nil)
+		wantError(t, "a lock without a delay", l.EndDelay(t.Context()), nil)
+		l = mustLock(t, s, "a", WithLockDelay(time.Second))
+		wantError(t, "unlock", l.Unlock(t.Context()), nil)
+		wantError(t, "a released lock", l.EndDelay(t.Context()), nil)
 		told()
 
 		err := c.Do(t.Context(), "a", func(ctx context.Context, token Token) error {
@@ -67,21 +67,21 @@ func TestEndDelay(t *testing.T) {
 			told()
 			return nil
 		}, WithLockDelay(time.Second))
-		want(t, "Do", err, ErrBroken)
+		wantError(t, "Do", err, ErrBroken)
 		told("a")
 
-		e := lead(t, s, "site", "", WithElectionDelay(time.Second))
+		e := mustLead(t, s, "site", "", WithElectionDelay(time.Second))
 		if err := c.ResignElection(t.Context(), "site", e.Token(), "late"); err != nil {
 			t.Fatal(err)
 		}
 		<-e.Done()
-		want(t, "a lost leadership", e.EndDelay(t.Context()), nil)
+		wantError(t, "a lost leadership", e.EndDelay(t.Context()), nil)
 		told("election site")
-		other := lead(t, open(t, c), "site", "")
+		other := mustLead(t, mustOpenSession(t, c), "site", "")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		go func() { _, _ = s.Campaign(ctx, "site", nil) }()
 		told("election site")
-		want(t, "another leader", other.Err(), nil)
+		wantError(t, "another leader", other.Err(), nil)
 	})
 }

@@ -21,7 +21,7 @@ import (
 	table "github.com/conch-lock/conch/sessions"
 )
 
-// fakeCell is any number of nodes in front of one real cell in memory. Each node has its own way of failing.
+// fakeCell is any number of fake nodes in front of one real in-memory cell. Faults are configured for each node.
 type fakeCell struct {
 	t  testing.TB
 	wg sync.WaitGroup
@@ -30,29 +30,29 @@ type fakeCell struct {
 	real  *memcell.Cell
 	nodes map[string]*fakeNode
 
-	credential string // that clients have to show; empty: any
-	lasts      uint64 // milliseconds for which it is valid; 0: for ever
-	soon       bool   // it expires soon
-	life       uint64 // sent in greetings
-	released   bool   // it compares no nonces, knows neither Keep nor Or, and ignores for how long claims are held
+	credential       string // the credential that clients must present; empty accepts any
+	credentialMillis uint64 // the credential's lifetime in milliseconds; 0 means no expiry
+	expiresSoon      bool   // the credential is about to expire
+	life             uint64 // the cell's incarnation, which hello responses report
+	actsAsReleased   bool   // imitates a released server, which ignores nonces, Keep, Or and hold times
 
-	skip           func(*api.WatchEvent) bool // events that watches do not get
-	partsOf        int                        // a revision is delivered so many events at a time; 0: as a whole
-	breakAfterPart bool                       // once: the connection breaks after a first part
+	dropEvent      func(*api.WatchEvent) bool // selects events to drop from watches
+	eventsPerPart  int                        // the most events in one watch response; 0 sends whole revisions
+	breakAfterPart bool                       // breaks the connection once, after the first part of a revision
 
-	// What has reached the cell.
-	renewals int             // credentials that were shown again
-	nonces   map[string]bool // of sessions
+	// The following fields record the requests that have reached the cell.
+	renewals int             // the number of credential renewals
+	nonces   map[string]bool // the nonces of opened sessions
 	used     map[uint64]*sessionUse
 	ranges   []*api.RangeRequest
-	applied  map[string]int // requests by their kind, without repetitions
+	applied  map[string]int // request counts by kind, without retries
 }
 
-// sessionUse is what clients have sent for a session.
+// sessionUse records what clients have sent for a session.
 type sessionUse struct {
-	number   uint64 // of the newest keep-alive
+	number   uint64 // the number of the newest keep-alive
 	acked    uint64
-	requests map[uint64]*api.Request // by sequence
+	requests map[uint64]*api.Request // keyed by sequence number
 }
 
 type fakeNode struct {
@@ -60,43 +60,43 @@ type fakeNode struct {
 	endpoint string
 
 	// Guarded by cell.mu.
-	down     bool          // refuses connections
-	mute     bool          // swallows everything
-	cutOff   bool          // answers only requests that need no leader, and sends no events
-	full     bool          // ends streams with an error
-	deaf     bool          // hears keep-alives and acknowledges none
-	slow     time.Duration // all of its answers come so late
-	hook     func(*api.Request) fault
-	hint     *api.LeaderHint
-	streams  map[*fakeStream]bool
-	accepted int
-	frames   []int // requests of each frame received
-	beats    []int // sessions of each KeepAlive received
+	down              bool          // rejects connections
+	dropsTraffic      bool          // drops all traffic
+	cutOff            bool          // responds only to requests that need no leader, and sends no events
+	full              bool          // ends streams with an error
+	ignoresKeepAlives bool          // receives keep-alives, but does not acknowledge any
+	responseDelay     time.Duration // the delay of every response
+	hook              func(*api.Request) fault
+	hint              *api.LeaderHint
+	streams           map[*fakeStream]bool
+	accepted          int
+	frameSizes        []int // the number of requests in each received frame
+	keepAliveSizes    []int // the number of sessions in each received KeepAlive
 }
 
-// fault is what a hook does to a request. The zero value lets it pass.
+// fault is what a hook does to a request. The zero value passes the request to the cell.
 type fault struct {
-	refuse    *api.Error    // answer this and do nothing
-	lose      bool          // do nothing and do not answer
-	loseReply bool          // do it and do not answer
-	kill      bool          // then break the connection
-	delay     time.Duration // of the answer
+	refuse    *api.Error    // respond with this error instead of executing the request
+	lose      bool          // drop the request
+	loseReply bool          // execute the request, and drop the response
+	kill      bool          // break the connection afterwards
+	delay     time.Duration // the delay of the response
 }
 
 type fakeStream struct {
-	node *fakeNode
-	conn *faultConn          // the client's end
-	put  func(*api.Response) // sends it now
-	late []*api.Response     // responses of a slow node that are under way, oldest first
+	node    *fakeNode
+	conn    *faultConn          // the client's end
+	sendNow func(*api.Response) // sends a response without delay
+	delayed []*api.Response     // a slow node's responses in flight, oldest first
 
 	real    *memcell.Stream
-	request *api.Request // that the cell is given just now
-	fault   fault        // for its answer
+	request *api.Request // the request that the cell is currently executing
+	fault   fault        // the fault for that request's response
 }
 
 func newFakeCell(t testing.TB, endpoints ...string) *fakeCell {
 	f := &fakeCell{t: t, nodes: map[string]*fakeNode{}, applied: map[string]int{}}
-	f.with(f.replace)
+	f.withLock(f.replaceCell)
 	for _, e := range endpoints {
 		f.nodes[e] = &fakeNode{cell: f, endpoint: e, streams: map[*fakeStream]bool{}}
 	}
@@ -109,14 +109,14 @@ type faultConn struct {
 	node *fakeNode
 }
 
-func (c *faultConn) muted() bool {
+func (c *faultConn) dropsTraffic() bool {
 	c.node.cell.mu.Lock()
 	defer c.node.cell.mu.Unlock()
-	return c.node.mute
+	return c.node.dropsTraffic
 }
 
 func (c *faultConn) Write(p []byte) (int, error) {
-	if c.muted() {
+	if c.dropsTraffic() {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
@@ -125,7 +125,7 @@ func (c *faultConn) Write(p []byte) (int, error) {
 func (c *faultConn) Read(p []byte) (int, error) {
 	for {
 		n, err := c.Conn.Read(p)
-		if err != nil || !c.muted() {
+		if err != nil || !c.dropsTraffic() {
 			return n, err
 		}
 	}
@@ -141,34 +141,34 @@ func (f *fakeCell) dial(ctx context.Context, endpoint string) (net.Conn, error) 
 	n.accepted++
 	near, far := net.Pipe()
 	fc := &faultConn{Conn: near, node: n}
-	f.wg.Go(func() { n.serve(far, fc) })
+	f.wg.Go(func() { n.serveConn(far, fc) })
 	return fc, nil
 }
 
-// unplug disconnects all clients from all nodes, and returns when they have noticed.
-func (f *fakeCell) unplug() {
-	f.with(func() {
+// disconnectAll disconnects all clients from all nodes, and returns when the clients have noticed.
+func (f *fakeCell) disconnectAll() {
+	f.withLock(func() {
 		for _, n := range f.nodes {
 			n.down = true
 		}
 	})
 	for e := range f.nodes {
-		f.cut(e)
+		f.breakConnections(e)
 	}
 	synctest.Wait()
 }
 
-// plug ends that, and whatever else kept nodes from being reached.
-func (f *fakeCell) plug() {
-	f.with(func() {
+// restoreNodes lets all nodes accept connections again.
+func (f *fakeCell) restoreNodes() {
+	f.withLock(func() {
 		for _, n := range f.nodes {
 			n.down = false
 		}
 	})
 }
 
-// serve serves one connection, of which near is the client's end.
-func (n *fakeNode) serve(far net.Conn, near *faultConn) {
+// serveConn serves one connection. far is the server's end, and near is the client's end.
+func (n *fakeNode) serveConn(far net.Conn, near *faultConn) {
 	f := n.cell
 	memcell.Serve(f.t, far, func(put func(*api.Response)) (memcell.Handler, error) {
 		f.mu.Lock()
@@ -176,51 +176,51 @@ func (n *fakeNode) serve(far net.Conn, near *faultConn) {
 		if n.full {
 			return nil, drpcerr.WithCode(errors.New("this node is stopping"), uint64(api.Code_UNAVAILABLE))
 		}
-		st := &fakeStream{node: n, conn: near, put: put}
+		st := &fakeStream{node: n, conn: near, sendNow: put}
 		n.streams[st] = true
-		st.real = f.real.Open(st.respond)
+		st.real = f.real.Open(st.forwardResponse)
 		return st, nil
 	})
 }
 
 func (st *fakeStream) Take(requests []*api.Request) {
-	st.node.cell.with(func() {
-		st.node.frames = append(st.node.frames, len(requests))
+	st.node.cell.withLock(func() {
+		st.node.frameSizes = append(st.node.frameSizes, len(requests))
 		for _, r := range requests {
-			st.handle(r)
+			st.handleRequest(r)
 		}
 	})
 }
 
 func (st *fakeStream) Close() {
-	st.node.cell.with(func() {
+	st.node.cell.withLock(func() {
 		delete(st.node.streams, st)
 		st.real.Close()
 	})
 }
 
-func (st *fakeStream) break_() { _ = st.conn.Conn.Close() }
+func (st *fakeStream) breakConn() { _ = st.conn.Conn.Close() }
 
-// send answers. Needs mu.
-func (st *fakeStream) send(r *api.Response) {
+// sendResponse sends a response, after the node's delay. The caller must hold mu.
+func (st *fakeStream) sendResponse(r *api.Response) {
 	if q := st.request; st.node.cutOff && (q == nil || r.GetId() != q.GetId() || len(r.GetWatch().GetEvents()) > 0) {
 		return
 	}
-	if late := st.node.slow; late > 0 {
-		st.late = append(st.late, r)
-		time.AfterFunc(late, func() { // timers of the same moment run in any order
-			st.node.cell.with(func() {
-				st.put(st.late[0])
-				st.late = st.late[1:]
+	if late := st.node.responseDelay; late > 0 {
+		st.delayed = append(st.delayed, r)
+		time.AfterFunc(late, func() { // Timers that fire at the same time run in any order.
+			st.node.cell.withLock(func() {
+				st.sendNow(st.delayed[0])
+				st.delayed = st.delayed[1:]
 			})
 		})
 		return
 	}
-	st.put(r)
+	st.sendNow(r)
 }
 
-// handle does to a request what its node's hook says, and passes it on to the cell. Needs mu.
-func (st *fakeStream) handle(r *api.Request) {
+// handleRequest applies the node's hook to a request, and passes the request to the cell. The caller must hold mu.
+func (st *fakeStream) handleRequest(r *api.Request) {
 	var ft fault
 	if st.node.hook != nil && r.GetHello() == nil {
 		ft = st.node.hook(r)
@@ -228,45 +228,46 @@ func (st *fakeStream) handle(r *api.Request) {
 	ft.lose = ft.lose || st.node.cutOff && r.GetHello() == nil && r.GetCancelWatch() == nil && r.GetWatch().GetFromRevision() == 0
 	switch {
 	case ft.refuse != nil:
-		st.send(&api.Response{Id: r.GetId(), Error: ft.refuse})
+		st.sendResponse(&api.Response{Id: r.GetId(), Error: ft.refuse})
 	case !ft.lose:
 		st.request, st.fault = r, ft
-		if answer := st.ownAnswer(r); answer != nil {
+		if answer := st.localResponse(r); answer != nil {
 			answer.Id = r.GetId()
-			st.respond(answer)
-		} else if st.node.note(r) {
-			st.real.Take(st.node.cell.alter(proto.CloneOf(r)))
+			st.forwardResponse(answer)
+		} else if st.node.recordRequest(r) {
+			st.real.Take(st.node.cell.rewriteRequest(proto.CloneOf(r)))
 		}
 		st.request, st.fault = nil, fault{}
 	}
 	if ft.kill {
-		st.break_()
+		st.breakConn()
 	}
 }
 
-func refusal(code api.Code, format string) *api.Response {
+func errorResponse(code api.Code, format string) *api.Response {
 	return &api.Response{Error: &api.Error{Code: code, Message: format, Definite: true}}
 }
 
-// ownAnswer is the answer that a node gives without the service, about its cell and credentials; nil: there is none.
-func (st *fakeStream) ownAnswer(r *api.Request) *api.Response {
+// localResponse returns the response that a node gives without the service, about the cell and credentials, or nil.
+func (st *fakeStream) localResponse(r *api.Request) *api.Response {
 	f := st.node.cell
 	switch hello, again := r.GetHello(), r.GetAuthenticate(); {
 	case hello != nil && hello.GetCell() != "default":
-		return refusal(api.Code_CELL_NOT_FOUND, "no cell "+hello.GetCell())
+		return errorResponse(api.Code_CELL_NOT_FOUND, "no cell "+hello.GetCell())
 	case hello != nil && f.credential != "" && hello.GetCredential() != f.credential:
-		return refusal(api.Code_UNAUTHENTICATED, "the access token is wrong")
+		return errorResponse(api.Code_UNAUTHENTICATED, "the access token is wrong")
 	case again != nil:
 		if f.renewals++; again.GetCredential() != f.credential {
-			return refusal(api.Code_UNAUTHENTICATED, "the credential is wrong")
+			return errorResponse(api.Code_UNAUTHENTICATED, "the credential is wrong")
 		}
-		return &api.Response{Result: &api.Response_Authenticate{Authenticate: &api.AuthenticateResponse{ExpiresInMs: f.lasts}}}
+		return &api.Response{Result: &api.Response_Authenticate{Authenticate: &api.AuthenticateResponse{ExpiresInMs: f.credentialMillis}}}
 	}
 	return nil
 }
 
-// note counts a request and checks its numbers. It reports whether the node passes it on.
-func (n *fakeNode) note(r *api.Request) bool {
+// recordRequest counts a request and checks the request's sequence numbers. The result says whether the node forwards the
+// request.
+func (n *fakeNode) recordRequest(r *api.Request) bool {
 	f, m := n.cell, r.ProtoReflect()
 	op := m.WhichOneof(m.Descriptor().Oneofs().ByName("op"))
 	kind := string(op.Name())
@@ -279,11 +280,11 @@ func (n *fakeNode) note(r *api.Request) bool {
 	case *api.RangeRequest:
 		f.ranges = append(f.ranges, q)
 	case *api.KeepAliveRequest:
-		if n.beats = append(n.beats, len(q.GetSessions())); n.deaf {
+		if n.keepAliveSizes = append(n.keepAliveSizes, len(q.GetSessions())); n.ignoresKeepAlives {
 			return false
 		}
 		for _, k := range q.GetSessions() {
-			s := f.use(k.GetSession())
+			s := f.sessionUseOf(k.GetSession())
 			if k.GetNumber() <= s.number {
 				f.t.Errorf("session %d: keep-alive %d after %d", k.GetSession(), k.GetNumber(), s.number)
 			}
@@ -300,10 +301,10 @@ func (n *fakeNode) note(r *api.Request) bool {
 		if q.GetAcked() >= q.GetSequence() {
 			f.t.Errorf("session %d: request %d acknowledges %d", q.GetSession(), q.GetSequence(), q.GetAcked())
 		}
-		s := f.use(q.GetSession())
+		s := f.sessionUseOf(q.GetSession())
 		s.acked = max(s.acked, q.GetAcked())
 		if s.requests[q.GetSequence()] != nil {
-			return true // a repetition
+			return true // The request is a retry.
 		}
 		s.requests[q.GetSequence()] = r
 	}
@@ -311,16 +312,16 @@ func (n *fakeNode) note(r *api.Request) bool {
 	return true
 }
 
-// use is what clients have sent for a session.
-func (f *fakeCell) use(session uint64) *sessionUse {
+// sessionUseOf returns the record of what clients have sent for a session.
+func (f *fakeCell) sessionUseOf(session uint64) *sessionUse {
 	if f.used[session] == nil {
 		f.used[session] = &sessionUse{requests: map[uint64]*api.Request{}}
 	}
 	return f.used[session]
 }
 
-// unacked is how many replies the cell has to remember for a session.
-func (s *sessionUse) unacked() (n int) {
+// countUnacked returns how many replies the cell has to remember for a session.
+func (s *sessionUse) countUnacked() (n int) {
 	for sequence := range s.requests {
 		if sequence > s.acked {
 			n++
@@ -329,12 +330,12 @@ func (s *sessionUse) unacked() (n int) {
 	return n
 }
 
-// alter makes the pages of elections small, and leaves out of a request what a released server does not read.
-func (f *fakeCell) alter(r *api.Request) *api.Request {
+// rewriteRequest reduces the page size of election lists, and removes the fields that a released server ignores.
+func (f *fakeCell) rewriteRequest(r *api.Request) *api.Request {
 	if q := r.GetRange(); q.GetSpace() == api.Space_ELECTIONS {
 		q.Limit = 2
 	}
-	if !f.released {
+	if !f.actsAsReleased {
 		return r
 	}
 	switch q := r.GetOp().(type) {
@@ -348,43 +349,43 @@ func (f *fakeCell) alter(r *api.Request) *api.Request {
 	return r
 }
 
-// respond passes a response of the cell on to the client, with the faults that are due. Needs mu.
-func (st *fakeStream) respond(r *api.Response) {
+// forwardResponse passes a response of the cell to the client, and applies any faults. The caller must hold mu.
+func (st *fakeStream) forwardResponse(r *api.Response) {
 	f := st.node.cell
 	switch x := r.GetResult().(type) {
 	case *api.Response_Hello:
 		h := x.Hello
-		h.Node, h.Leader, h.Life, h.CredentialExpiresInMs, h.CredentialExpiresSoon = st.node.endpoint, st.node.hint, f.life, f.lasts, f.soon
+		h.Node, h.Leader, h.Life, h.CredentialExpiresInMs, h.CredentialExpiresSoon = st.node.endpoint, st.node.hint, f.life, f.credentialMillis, f.expiresSoon
 	case *api.Response_Status:
 		x.Status.Node = st.node.endpoint
 	case *api.Response_Watch:
-		st.inParts(r.GetId(), x.Watch)
+		st.sendInParts(r.GetId(), x.Watch)
 		return
 	}
 	answers := st.request != nil && r.GetId() == st.request.GetId() && r.GetId() != 0 || r.GetAlive() != nil && st.request.GetKeepAlive() != nil
 	switch {
 	case answers && st.fault.loseReply:
 	case answers && st.fault.delay > 0:
-		time.AfterFunc(st.fault.delay, func() { st.put(r) })
+		time.AfterFunc(st.fault.delay, func() { st.sendNow(r) })
 	default:
-		st.send(r)
+		st.sendResponse(r)
 	}
 }
 
-// inParts sends the response of a watch.
-func (st *fakeStream) inParts(id uint64, w *api.WatchResponse) {
+// sendInParts sends a watch response, split as eventsPerPart says.
+func (st *fakeStream) sendInParts(id uint64, w *api.WatchResponse) {
 	f, events := st.node.cell, w.Events
 	send := func(part *api.WatchResponse) {
-		st.send(&api.Response{Id: id, Result: &api.Response_Watch{Watch: part}})
+		st.sendResponse(&api.Response{Id: id, Result: &api.Response_Watch{Watch: part}})
 	}
-	if f.skip != nil {
-		events = slices.DeleteFunc(slices.Clone(events), f.skip)
+	if f.dropEvent != nil {
+		events = slices.DeleteFunc(slices.Clone(events), f.dropEvent)
 	}
-	for ; f.partsOf > 0 && len(events) > f.partsOf; events = events[f.partsOf:] {
-		send(&api.WatchResponse{Revision: events[f.partsOf].GetKv().GetModRevision() - 1, Events: events[:f.partsOf]})
+	for ; f.eventsPerPart > 0 && len(events) > f.eventsPerPart; events = events[f.eventsPerPart:] {
+		send(&api.WatchResponse{Revision: events[f.eventsPerPart].GetKv().GetModRevision() - 1, Events: events[:f.eventsPerPart]})
 		if f.breakAfterPart {
 			f.breakAfterPart = false
-			time.AfterFunc(time.Millisecond, st.break_)
+			time.AfterFunc(time.Millisecond, st.breakConn)
 			return
 		}
 	}
@@ -392,35 +393,35 @@ func (st *fakeStream) inParts(id uint64, w *api.WatchResponse) {
 	send(w)
 }
 
-// with runs f with the cell's lock.
-func (f *fakeCell) with(do func()) {
+// withLock runs do with the cell's lock held.
+func (f *fakeCell) withLock(do func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	do()
 }
 
-// count returns how many requests of a kind the cell has had.
-func (f *fakeCell) count(kind string) (n int) {
-	f.with(func() { n = f.applied[kind] })
+// requestCount returns how many requests of a kind the cell has received.
+func (f *fakeCell) requestCount(kind string) (n int) {
+	f.withLock(func() { n = f.applied[kind] })
 	return n
 }
 
-// cut breaks every connection to a node.
-func (f *fakeCell) cut(endpoint string) {
-	f.with(func() {
+// breakConnections breaks every connection to a node.
+func (f *fakeCell) breakConnections(endpoint string) {
+	f.withLock(func() {
 		for st := range f.nodes[endpoint].streams {
-			st.break_()
+			st.breakConn()
 		}
 	})
 }
 
-// hook sets what a node does to requests; nil: nothing.
-func (f *fakeCell) hook(endpoint string, h func(*api.Request) fault) {
-	f.with(func() { f.nodes[endpoint].hook = h })
+// setHook sets the function that chooses a node's fault for each request. A nil hook removes the function.
+func (f *fakeCell) setHook(endpoint string, h func(*api.Request) fault) {
+	f.withLock(func() { f.nodes[endpoint].hook = h })
 }
 
-// queue returns how many claims hold and await a lock, or an election whose name follows "election ".
-func (f *fakeCell) queue(name string) (holders, waiters int) {
+// queueSizes returns the numbers of holders and waiters of a lock. A name with the prefix "election " selects an election.
+func (f *fakeCell) queueSizes(name string) (holders, waiters int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m := f.real.Machine()
@@ -434,31 +435,31 @@ func (f *fakeCell) queue(name string) (holders, waiters int) {
 	return 0, 0
 }
 
-// The rest is what other clients and operators do at the cell, and what they see there. All of it needs mu.
+// The remaining methods act as other clients and operators of the cell. The caller must hold mu.
 
-// replace begins the cell anew, as with empty directories: everything counts from the beginning again.
-func (f *fakeCell) replace() {
+// replaceCell starts a new cell, as if the data directories were empty. All counters start again.
+func (f *fakeCell) replaceCell() {
 	f.real, f.nonces, f.used = memcell.New(f.t, &f.mu), map[string]bool{}, map[uint64]*sessionUse{}
 	f.life++
 }
 
-func (f *fakeCell) sessions() int    { return f.real.Machine().Sessions().Len() }
-func (f *fakeCell) token() uint64    { return uint64(f.real.Machine().Token()) }
-func (f *fakeCell) revision() uint64 { return f.real.Machine().Store().Revision() }
+func (f *fakeCell) sessionCount() int    { return f.real.Machine().Sessions().Len() }
+func (f *fakeCell) lastToken() uint64    { return uint64(f.real.Machine().Token()) }
+func (f *fakeCell) lastRevision() uint64 { return f.real.Machine().Store().Revision() }
 
-// claims is how many claims and candidacies a session has.
-func (f *fakeCell) claims(id SessionID) int {
+// claimCount returns how many claims and candidacies a session has.
+func (f *fakeCell) claimCount(id SessionID) int {
 	return len(f.real.Machine().Claims(table.ID(id))) + len(f.real.Machine().Candidacies(table.ID(id)))
 }
 
-// stranger opens a session of another client.
-func (f *fakeCell) stranger() uint64 {
+// openOtherSession opens a session of another client.
+func (f *fakeCell) openOtherSession() uint64 {
 	nonce := make([]byte, len(table.Nonce{}))
 	rand.Read(nonce)
 	return f.real.Ask(&api.OpenSessionRequest{Nonce: nonce, TtlMs: uint64(time.Hour.Milliseconds())}).GetOpenSession().GetSession()
 }
 
-func (f *fakeCell) end(id SessionID) {
+func (f *fakeCell) endSession(id SessionID) {
 	f.real.Ask(&api.EndSessionRequest{Session: uint64(id), Reason: "a test"})
 }
 
@@ -472,25 +473,25 @@ func (f *fakeCell) leaderToken(name string) uint64 {
 	return f.real.Ask(&api.ShowElectionRequest{Name: name}).GetShowElection().GetElection().GetLeader().GetToken()
 }
 
-// oust ends a leadership.
-func (f *fakeCell) oust(name, reason string) {
+// breakLeadership ends a leadership as an operator.
+func (f *fakeCell) breakLeadership(name, reason string) {
 	f.real.Ask(&api.ResignRequest{Name: name, Token: f.leaderToken(name), Reason: reason})
 }
 
-// handOver gives a leadership to another client.
+// handOver transfers a leadership to another client.
 func (f *fakeCell) handOver(name, reason string) {
-	to, st := f.stranger(), f.real.Open(func(*api.Response) {})
+	to, st := f.openOtherSession(), f.real.Open(func(*api.Response) {})
 	st.Take(&api.Request{Id: 1, Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: to, Sequence: 1, Name: name}}})
 	f.real.Ask(&api.TransferRequest{Name: name, Token: f.leaderToken(name), To: to, Reason: reason})
 }
 
-// change has the leader proclaim another value.
-func (f *fakeCell) change(name, value string) {
+// setLeaderValue has the leader set another value.
+func (f *fakeCell) setLeaderValue(name, value string) {
 	f.real.Ask(&api.ProclaimRequest{Name: name, Token: f.leaderToken(name), Value: []byte(value)})
 }
 
-// put writes keys in one revision.
-func (f *fakeCell) put(value string, keys ...string) {
+// putKeys writes keys in one revision.
+func (f *fakeCell) putKeys(value string, keys ...string) {
 	q := &api.TxnRequest{}
 	for _, k := range keys {
 		q.Success = append(q.Success, &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(k), Value: []byte(value)}}})
@@ -498,10 +499,10 @@ func (f *fakeCell) put(value string, keys ...string) {
 	f.real.Ask(q)
 }
 
-// compact makes so many revisions, and drops the history before the last one.
-func (f *fakeCell) compact(revisions int) {
+// writeAndCompact creates the given number of revisions, and compacts the history before the last revision.
+func (f *fakeCell) writeAndCompact(revisions int) {
 	for range revisions {
-		f.put("", "elsewhere")
+		f.putKeys("", "elsewhere")
 	}
-	f.real.Ask(&api.CompactRequest{Revision: f.revision()})
+	f.real.Ask(&api.CompactRequest{Revision: f.lastRevision()})
 }

@@ -22,9 +22,9 @@ func withDistantCell(t *testing.T, change func(*fakeCell, *Config), test func(t 
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
 		for _, n := range f.nodes {
-			n.slow = roundTrip
+			n.responseDelay = roundTrip
 		}
-		cfg, began := f.config(), time.Now()
+		cfg, began := f.clientConfig(), time.Now()
 		cfg.ConnectOnFirstUse = true
 		cfg.Dial = func(ctx context.Context, endpoint string) (net.Conn, error) {
 			time.Sleep(roundTrip)
@@ -42,7 +42,7 @@ func withDistantCell(t *testing.T, change func(*fakeCell, *Config), test func(t 
 	})
 }
 
-// changeOpenings makes the first node change each OpenSession request before the cell sees it.
+// changeOpenings makes the first node change each OpenSession request before the cell sees the request.
 func changeOpenings(f *fakeCell, change func(*api.OpenSessionRequest)) {
 	f.nodes["n1:1"].hook = func(r *api.Request) fault {
 		if q := r.GetOpenSession(); q != nil {
@@ -57,8 +57,8 @@ func wantState(t *testing.T, f *fakeCell, sessions, holders, waiters int) {
 	t.Helper()
 	synctest.Wait()
 	var open int
-	f.with(func() { open = f.sessions() })
-	if h, w := f.queue("x"); open != sessions || h != holders || w != waiters {
+	f.withLock(func() { open = f.sessionCount() })
+	if h, w := f.queueSizes("x"); open != sessions || h != holders || w != waiters {
 		t.Errorf("got %d sessions, %d holders and %d waiters, want %d, %d and %d", open, h, w, sessions, holders, waiters)
 	}
 }
@@ -82,7 +82,7 @@ func TestRoundTripsOfTheFirstLock(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			withDistantCell(t, tc.change, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 				err := c.Do(t.Context(), "x", func(context.Context, Token) error {
-					if commits := f.count("open_session") + f.count("acquire"); trips() != tc.trips || commits != tc.commits {
+					if commits := f.requestCount("open_session") + f.requestCount("acquire"); trips() != tc.trips || commits != tc.commits {
 						t.Errorf("got %d round trips and %d commits, want %d and %d", trips(), commits, tc.trips, tc.commits)
 					}
 					wantState(t, f, 1, 1, 0)
@@ -99,8 +99,8 @@ func TestRoundTripsOfTheFirstLock(t *testing.T) {
 func TestRoundTripsOfTheFirstCampaign(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
 		err := c.Lead(t.Context(), "e", func(context.Context, Token) error {
-			if trips() != 2 || f.count("campaign") != 0 {
-				t.Errorf("got %d round trips and %d separate campaigns", trips(), f.count("campaign"))
+			if trips() != 2 || f.requestCount("campaign") != 0 {
+				t.Errorf("got %d round trips and %d separate campaigns", trips(), f.requestCount("campaign"))
 			}
 			return nil
 		}, WithValue([]byte("me")), WithElectionDelay(time.Second))
@@ -113,11 +113,11 @@ func TestRoundTripsOfTheFirstCampaign(t *testing.T) {
 func TestCloseNoWait(t *testing.T) {
 	for _, release := range []bool{true, false} {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
-			s := open(t, c, WithFirstLock("x"))
-			if l := take(t, s, "x"); release {
-				want(t, "unlock", l.Unlock(t.Context()), nil)
+			s := mustOpenSession(t, c, WithFirstLock("x"))
+			if l := mustLock(t, s, "x"); release {
+				wantError(t, "unlock", l.Unlock(t.Context()), nil)
 			}
-			want(t, "close", errors.Join(s.CloseNoWait(t.Context()), c.Close()), nil)
+			wantError(t, "close", errors.Join(s.CloseNoWait(t.Context()), c.Close()), nil)
 			if trips() != 3 { // Without the release, the close is what frees the lock, and needs its response.
 				t.Errorf("release %v: got %d round trips, want 3", release, trips())
 			}
@@ -130,18 +130,18 @@ func TestCloseNoWait(t *testing.T) {
 func TestCloseNoWaitWaitsForTheKeysOfASession(t *testing.T) {
 	for _, campaign := range []bool{false, true} {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
-			s := open(t, c)
+			s := mustOpenSession(t, c)
 			_, err := c.Put(t.Context(), "k", nil, OwnedBy(s.ID()))
-			want(t, "put", err, nil)
+			wantError(t, "put", err, nil)
 			if campaign {
 				l, err := s.Campaign(t.Context(), "e", nil)
-				want(t, "campaign", err, nil)
-				want(t, "resign", l.Resign(t.Context()), nil)
+				wantError(t, "campaign", err, nil)
+				wantError(t, "resign", l.Resign(t.Context()), nil)
 			} else {
-				want(t, "unlock", take(t, s, "x").Unlock(t.Context()), nil)
+				wantError(t, "unlock", mustLock(t, s, "x").Unlock(t.Context()), nil)
 			}
 			before := trips()
-			want(t, "close", s.CloseNoWait(t.Context()), nil)
+			wantError(t, "close", s.CloseNoWait(t.Context()), nil)
 			if n := trips() - before; n != 1 {
 				t.Errorf("campaign %v: the close took %d round trips, want 1", campaign, n)
 			}
@@ -151,41 +151,41 @@ func TestCloseNoWaitWaitsForTheKeysOfASession(t *testing.T) {
 
 func TestFirstLockThatIsHeld(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
-		held := take(t, open(t, c, WithFirstLock("x")), "x")
-		_, err := open(t, c, WithFirstLock("x", WithWait(0))).TryLock(t.Context(), "x")
+		held := mustLock(t, mustOpenSession(t, c, WithFirstLock("x")), "x")
+		_, err := mustOpenSession(t, c, WithFirstLock("x", WithWait(0))).TryLock(t.Context(), "x")
 		if e := (*Error)(nil); !errors.As(err, &e) || e.Code != CodeHeld || e.Op != "try lock" || e.Token != held.Token() {
 			t.Errorf("try-lock: got %v", err)
 		}
-		waiter := open(t, c, WithFirstLock("x"))
+		waiter := mustOpenSession(t, c, WithFirstLock("x"))
 		wantState(t, f, 3, 1, 1)
-		want(t, "unlock", held.Unlock(t.Context()), nil)
-		if take(t, waiter, "x"); trips() != 5 || f.count("acquire") != 0 {
-			t.Errorf("got %d round trips and %d separate lock requests", trips(), f.count("acquire"))
+		wantError(t, "unlock", held.Unlock(t.Context()), nil)
+		if mustLock(t, waiter, "x"); trips() != 5 || f.requestCount("acquire") != 0 {
+			t.Errorf("got %d round trips and %d separate lock requests", trips(), f.requestCount("acquire"))
 		}
 	})
 }
 
 func TestOtherOptionsReplaceTheFirstLock(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
-		s := open(t, c, WithFirstLock("x"))
-		take(t, s, "y")
-		take(t, s, "x", Shared())
-		take(t, s, "x", Shared())
+		s := mustOpenSession(t, c, WithFirstLock("x"))
+		mustLock(t, s, "y")
+		mustLock(t, s, "x", Shared())
+		mustLock(t, s, "x", Shared())
 		wantState(t, f, 1, 2, 0)
 	})
 }
 
 func TestFirstLockExecutesOnce(t *testing.T) {
 	for name, change := range map[string]func(*fakeNode){
-		"another endpoint wins the race": func(n *fakeNode) { n.slow = time.Second },
-		"the connection breaks":          func(n *fakeNode) { n.hook = nth(1, fault{loseReply: true, kill: true}, isOpen) },
+		"another endpoint wins the race": func(n *fakeNode) { n.responseDelay = time.Second },
+		"the connection breaks":          func(n *fakeNode) { n.hook = faultOnNth(1, fault{loseReply: true, kill: true}, isOpen) },
 		"rejected before the hello": func(n *fakeNode) {
-			n.hook = nth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}, isOpen)
+			n.hook = faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}, isOpen)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withDistantCell(t, func(f *fakeCell, _ *Config) { change(f.nodes["n1:1"]) }, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
-				if l := take(t, open(t, c, WithFirstLock("x")), "x"); l.Token() != 1 {
+				if l := mustLock(t, mustOpenSession(t, c, WithFirstLock("x")), "x"); l.Token() != 1 {
 					t.Errorf("got token %v, want the first", l.Token())
 				}
 				wantState(t, f, 1, 1, 0)
@@ -201,9 +201,9 @@ func TestCloseCancelsAFirstLockInFlight(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(roundTrip*3/2, cancel)
 		_, err := c.NewSession(ctx, WithFirstLock("x", WithLockDelay(time.Hour)))
-		want(t, "open", err, context.Canceled)
+		wantError(t, "open", err, context.Canceled)
 		wantState(t, f, 1, 1, 0)
-		want(t, "close", c.Close(), nil)
+		wantError(t, "close", c.Close(), nil)
 		wantState(t, f, 0, 0, 0)
 	})
 }
@@ -218,11 +218,11 @@ func TestAbandonedFirstLockIsNotResent(t *testing.T) {
 			}
 			return fault{}
 		}
-		_, err := c.NewSession(within(t, time.Second), WithFirstLock("x"))
-		want(t, "open", err, context.DeadlineExceeded)
+		_, err := c.NewSession(timeoutContext(t, time.Second), WithFirstLock("x"))
+		wantError(t, "open", err, context.DeadlineExceeded)
 		time.Sleep(4 * time.Second)
 		wantState(t, f, 0, 0, 0)
-		if l := take(t, open(t, c), "x"); l.Token() != 1 {
+		if l := mustLock(t, mustOpenSession(t, c), "x"); l.Token() != 1 {
 			t.Errorf("got token %v, want the first", l.Token())
 		}
 	})
@@ -231,7 +231,7 @@ func TestAbandonedFirstLockIsNotResent(t *testing.T) {
 func TestFirstUseFailsLikeDial(t *testing.T) {
 	for name, change := range map[string]func(*fakeCell, *Config){
 		"unreachable":      func(_ *fakeCell, c *Config) { c.Endpoints = []string{"n4:1"} },
-		"silent":           func(f *fakeCell, c *Config) { f.nodes["n1:1"].mute, c.Endpoints = true, c.Endpoints[:1] },
+		"silent":           func(f *fakeCell, c *Config) { f.nodes["n1:1"].dropsTraffic, c.Endpoints = true, c.Endpoints[:1] },
 		"wrong credential": func(f *fakeCell, _ *Config) { f.credential = "secret" },
 		"unknown cell":     func(_ *fakeCell, c *Config) { c.Cell = "other" },
 	} {
@@ -239,11 +239,11 @@ func TestFirstUseFailsLikeDial(t *testing.T) {
 			withDistantCell(t, change, func(t *testing.T, _ *fakeCell, c *Client, _ func() int) {
 				cfg := c.cfg
 				cfg.ConnectOnFirstUse = false
-				_, dialErr := Dial(within(t, time.Second), cfg)
-				_, openErr := c.NewSession(within(t, time.Second), WithFirstLock("x"))
-				_, readErr := c.ShowLock(within(t, time.Second), "x")
+				_, dialErr := Dial(timeoutContext(t, time.Second), cfg)
+				_, openErr := c.NewSession(timeoutContext(t, time.Second), WithFirstLock("x"))
+				_, readErr := c.ShowLock(timeoutContext(t, time.Second), "x")
 				errs := []error{openErr, readErr}
-				for _, err := range c.Watch(within(t, time.Second), One("k")) {
+				for _, err := range c.Watch(timeoutContext(t, time.Second), One("k")) {
 					errs = append(errs, err)
 				}
 				for _, err := range errs {
@@ -259,16 +259,16 @@ func TestFirstUseFailsLikeDial(t *testing.T) {
 
 func TestNextCallConnectsAfterAFailure(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
-		f.unplug()
+		f.disconnectAll()
 		impatient := make(chan error)
 		go func() {
-			_, err := c.NewSession(within(t, time.Second), WithFirstLock("x"))
+			_, err := c.NewSession(timeoutContext(t, time.Second), WithFirstLock("x"))
 			impatient <- err
 		}()
 		synctest.Wait()
-		time.AfterFunc(2*time.Second, f.plug)
-		open(t, c)
-		want(t, "the first call", <-impatient, ErrUnreachable)
+		time.AfterFunc(2*time.Second, f.restoreNodes)
+		mustOpenSession(t, c)
+		wantError(t, "the first call", <-impatient, ErrUnreachable)
 		wantState(t, f, 1, 0, 0)
 	})
 }

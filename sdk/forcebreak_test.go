@@ -8,18 +8,18 @@ import (
 
 func TestForceBreakIsNeverAPlainBreakOnAnOlderNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		a, b := take(t, s, "a"), take(t, s, "b")
-		want(t, "on a current node", c.ForceBreakLock(t.Context(), "a", a.Token(), "gone"), nil)
+		s := mustOpenSession(t, c)
+		a, b := mustLock(t, s, "a"), mustLock(t, s, "b")
+		wantError(t, "on a current node", c.ForceBreakLock(t.Context(), "a", a.Token(), "gone"), nil)
 		<-a.Done()
-		everywhere(f, func(r *api.Request) fault {
+		setHookOnAllNodes(f, func(r *api.Request) fault {
 			if q := r.GetBreakLock(); q != nil {
 				q.ForceToken = 0
 			}
 			return fault{}
 		})
-		want(t, "on an older node", c.ForceBreakLock(t.Context(), "b", b.Token(), "gone"), ErrNotEnabled)
-		if holders, _ := f.queue("b"); holders != 1 {
+		wantError(t, "on an older node", c.ForceBreakLock(t.Context(), "b", b.Token(), "gone"), ErrNotEnabled)
+		if holders, _ := f.queueSizes("b"); holders != 1 {
 			t.Error("the older node has broken the lock")
 		}
 	})

@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// seedAnswers are answers of every kind, and the events that a server sends.
-func seedAnswers() []*api.Response {
+// seedResponses returns responses of every kind, and the events that a server sends.
+func seedResponses() []*api.Response {
 	kv := &api.KeyValue{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 1}
 	results := []*api.OpResult{{Result: &api.OpResult_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{kv}}}},
 		{Result: &api.OpResult_Put{Put: &api.PutResult{Prev: kv}}}, {Result: &api.OpResult_Txn{Txn: &api.TxnResponse{Results: []*api.OpResult{{}}}}}, {}}
@@ -55,7 +55,7 @@ var messageEnd = []byte("\xff\xffmessage\xff\xff")
 func FuzzServer(f *testing.F) {
 	var every [][]byte
 	shapes := api.NewShapes()
-	for _, r := range seedAnswers() {
+	for _, r := range seedResponses() {
 		b, err := (&api.ServerFrames{Responses: []*api.Response{r}}).MarshalVT()
 		if err != nil {
 			f.Fatal(err)
@@ -74,11 +74,11 @@ func FuzzServer(f *testing.F) {
 			return
 		}
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			s := open(t, c)
-			take(t, s, "a")
-			f.with(func() { // from here on the real one says nothing
+			s := mustOpenSession(t, c)
+			mustLock(t, s, "a")
+			f.withLock(func() { // from here on the real one says nothing
 				for _, n := range f.nodes {
-					n.mute = true
+					n.dropsTraffic = true
 				}
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -147,10 +147,10 @@ func FuzzServer(f *testing.F) {
 func TestSessionOfNothing(t *testing.T) {
 	for _, r := range []*api.OpenSessionResponse{nil, {Session: 5}, {Session: 5, TtlMs: 1 << 63}, {TtlMs: 10_000}, {Session: 1, TtlMs: 10_000}} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			first := open(t, c) // session 1
-			f.with(func() {
+			first := mustOpenSession(t, c) // session 1
+			f.withLock(func() {
 				for _, n := range f.nodes {
-					n.mute = true
+					n.dropsTraffic = true
 				}
 			})
 			answer := make(chan error)

@@ -21,16 +21,16 @@ func TestDetach(t *testing.T) {
 					time.Sleep(40 * time.Second)
 					ttl, err := c.RenewHandle(ctx, h, time.Second)
 					if row.name == "AtMost" {
-						want(t, "RenewHandle after AtMost", err, ErrNotHolder)
+						wantError(t, "RenewHandle after AtMost", err, ErrNotHolder)
 						return
 					}
 					if err != nil || ttl != time.Minute {
 						t.Fatalf("RenewHandle returned %v, %v", ttl, err)
 					}
 				}
-				s := open(t, c)
+				s := mustOpenSession(t, c)
 				_, err := s.TryLock(ctx, h.Name())
-				want(t, "TryLock", err, ErrHeld)
+				wantError(t, "TryLock", err, ErrHeld)
 				if wasHeld, err := c.ReleaseHandle(ctx, h); !wasHeld || err != nil {
 					t.Fatalf("ReleaseHandle returned %v, %v", wasHeld, err)
 				}
@@ -47,14 +47,14 @@ func TestDetach(t *testing.T) {
 // detachFromNewClient detaches the lock "b" with a TTL of a minute, closes its client, and returns the handle as parsed text.
 func detachFromNewClient(t *testing.T, f *fakeCell, opts ...LockOption) Handle {
 	t.Helper()
-	c, err := Dial(t.Context(), f.config())
-	want(t, "Dial", err, nil)
+	c, err := Dial(t.Context(), f.clientConfig())
+	wantError(t, "Dial", err, nil)
 	defer c.Close()
-	l, err := open(t, c).Lock(t.Context(), "b", opts...)
-	want(t, "Lock", err, nil)
+	l, err := mustOpenSession(t, c).Lock(t.Context(), "b", opts...)
+	wantError(t, "Lock", err, nil)
 	h, err := l.Detach(t.Context(), time.Minute)
-	want(t, "Detach", err, nil)
-	want(t, "Unlock", l.Unlock(t.Context()), ErrDetached)
+	wantError(t, "Detach", err, nil)
+	wantError(t, "Unlock", l.Unlock(t.Context()), ErrDetached)
 	parsed, err := ParseHandle(h.String())
 	if err != nil || parsed != h || h.Token() != l.Token() {
 		t.Fatalf("%v is parsed as %v, %v", h, parsed, err)
@@ -66,7 +66,7 @@ func detachFromNewClient(t *testing.T, f *fakeCell, opts ...LockOption) Handle {
 func checkStale(t *testing.T, c *Client, h Handle, next *Lock) {
 	t.Helper()
 	_, err := c.RenewHandle(t.Context(), h, 0)
-	want(t, "RenewHandle", err, ErrNotHolder)
+	wantError(t, "RenewHandle", err, ErrNotHolder)
 	if wasHeld, err := c.ReleaseHandle(t.Context(), h); wasHeld || err != nil {
 		t.Errorf("ReleaseHandle returned %v, %v", wasHeld, err)
 	}
@@ -78,7 +78,7 @@ func checkStale(t *testing.T, c *Client, h Handle, next *Lock) {
 func TestHandleExpires(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		h, began := detachFromNewClient(t, f), time.Now()
-		next := take(t, open(t, c), "b")
+		next := mustLock(t, mustOpenSession(t, c), "b")
 		if took := time.Since(began).Round(time.Second); took != time.Minute || next.Predecessor().Ended != ReasonExpired {
 			t.Errorf("the lock ended after %v: %+v", took, next.Predecessor())
 		}
@@ -88,19 +88,19 @@ func TestHandleExpires(t *testing.T) {
 
 func TestDetachIsRejected(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		ctx, s := t.Context(), open(t, c)
-		first, second := take(t, s, "a"), take(t, s, "b")
+		ctx, s := t.Context(), mustOpenSession(t, c)
+		first, second := mustLock(t, s, "a"), mustLock(t, s, "b")
 		_, err := first.Detach(ctx, time.Minute)
-		want(t, "Detach beside another lock", err, ErrInvalid)
-		want(t, "Unlock", errors.Join(first.Unlock(ctx), second.Unlock(ctx)), nil)
+		wantError(t, "Detach beside another lock", err, ErrInvalid)
+		wantError(t, "Unlock", errors.Join(first.Unlock(ctx), second.Unlock(ctx)), nil)
 		_, err = first.Detach(ctx, time.Minute)
-		want(t, "Detach after Unlock", err, ErrReleased)
+		wantError(t, "Detach after Unlock", err, ErrReleased)
 		cached, err := s.Lock(ctx, "b", KeepFor(time.Minute))
-		want(t, "Lock", err, nil)
+		wantError(t, "Lock", err, nil)
 		_, err = cached.Detach(ctx, time.Minute)
-		want(t, "Detach of a cached lock", err, ErrInvalid)
+		wantError(t, "Detach of a cached lock", err, ErrInvalid)
 		_, err = c.ReleaseHandle(ctx, Handle{cell: "other", name: "b", session: 1, token: 1})
-		want(t, "ReleaseHandle in another cell", err, ErrInvalid)
+		wantError(t, "ReleaseHandle in another cell", err, ErrInvalid)
 	})
 }
 
@@ -115,7 +115,7 @@ func FuzzParseHandle(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		h, err := ParseHandle(text)
 		if err != nil {
-			want(t, "ParseHandle", err, ErrInvalid)
+			wantError(t, "ParseHandle", err, ErrInvalid)
 			return
 		}
 		for i := range text {

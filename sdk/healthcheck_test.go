@@ -13,13 +13,13 @@ import (
 
 var errDiskFull = errors.New("disk full")
 
-// switchedHealth is a health check that fails while failing is true. It runs every second.
+// switchedHealth is a health check that fails while failing is true. The check runs every second.
 type switchedHealth struct {
 	failing atomic.Bool
 	calls   atomic.Int32
 }
 
-func (h *switchedHealth) option() CampaignOption {
+func (h *switchedHealth) campaignOption() CampaignOption {
 	return WithHealthCheck(HealthCheck{Interval: time.Second, Check: func(context.Context) error {
 		if h.calls.Add(1); h.failing.Load() {
 			return errDiskFull
@@ -28,8 +28,8 @@ func (h *switchedHealth) option() CampaignOption {
 	}})
 }
 
-// advance lets virtual time pass, and waits until everything that was due has happened.
-func advance(d time.Duration) {
+// advanceTime lets virtual time pass, and waits until everything that was due has happened.
+func advanceTime(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
 }
@@ -53,13 +53,13 @@ func campaignAsync(t *testing.T, s *Session, opts ...CampaignOption) <-chan *Lea
 
 func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		first, s := lead(t, open(t, c), "e", ""), open(t, c)
+		first, s := mustLead(t, mustOpenSession(t, c), "e", ""), mustOpenSession(t, c)
 		var h switchedHealth
 		h.failing.Store(true)
-		elected := campaignAsync(t, s, h.option())
+		elected := campaignAsync(t, s, h.campaignOption())
 		for i, failing := range []bool{true, false, true} {
 			h.failing.Store(failing)
-			advance(time.Second + time.Millisecond)
+			advanceTime(time.Second + time.Millisecond)
 			if info, err := c.ShowElection(t.Context(), "e"); err != nil || (info.CandidateCount == 0) != failing {
 				t.Fatalf("step %d: failing %t, but %d candidates: %v", i, failing, info.CandidateCount, err)
 			}
@@ -67,7 +67,7 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 		if err := first.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if advance(time.Minute); len(elected) > 0 {
+		if advanceTime(time.Minute); len(elected) > 0 {
 			t.Fatal("an unhealthy candidate was elected")
 		}
 		h.failing.Store(false)
@@ -76,7 +76,7 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 		}
 		synctest.Wait()
 		calls := h.calls.Load()
-		if advance(time.Minute); h.calls.Load() != calls {
+		if advanceTime(time.Minute); h.calls.Load() != calls {
 			t.Error("the checks continue after the leadership has ended")
 		}
 	})
@@ -85,22 +85,22 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 func TestLeaderStepsDownAfterConsecutiveFailures(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
-		l := lead(t, open(t, c), "e", "", h.option())
-		next := campaignAsync(t, open(t, c))
-		advance(time.Second / 2)
+		l := mustLead(t, mustOpenSession(t, c), "e", "", h.campaignOption())
+		next := campaignAsync(t, mustOpenSession(t, c))
+		advanceTime(time.Second / 2)
 		for i, failing := range []bool{true, true, false, true, true, true} {
 			if err := l.Err(); err != nil {
 				t.Fatalf("before check %d: %v", i, err)
 			}
 			h.failing.Store(failing)
-			advance(time.Second)
+			advanceTime(time.Second)
 		}
-		want(t, "leadership", l.Err(), ErrUnhealthy)
-		want(t, "leadership", l.Err(), errDiskFull)
+		wantError(t, "leadership", l.Err(), ErrUnhealthy)
+		wantError(t, "leadership", l.Err(), errDiskFull)
 		if len(next) > 0 {
 			t.Fatal("the next leader began before the work had stopped")
 		}
-		want(t, "Resign", l.Resign(t.Context()), ErrUnhealthy)
+		wantError(t, "Resign", l.Resign(t.Context()), ErrUnhealthy)
 		if synctest.Wait(); len(next) == 0 {
 			t.Error("Resign did not let the next leader begin")
 		}
@@ -113,15 +113,15 @@ func TestHungLeaderStepsDown(t *testing.T) {
 		var calls atomic.Int32
 		release := make(chan struct{})
 		defer close(release)
-		l := lead(t, open(t, c), "e", "", WithHealthCheck(HealthCheck{Check: func(context.Context) error {
+		l := mustLead(t, mustOpenSession(t, c), "e", "", WithHealthCheck(HealthCheck{Check: func(context.Context) error {
 			if calls.Add(1) > 1 {
 				<-release
 			}
 			return nil
 		}}))
 		began := time.Now()
-		<-campaignAsync(t, open(t, c))
-		want(t, "leadership", l.Err(), ErrUnhealthy)
+		<-campaignAsync(t, mustOpenSession(t, c))
+		wantError(t, "leadership", l.Err(), ErrUnhealthy)
 		if took, limit := time.Since(began), DefaultHealthFailures*(DefaultHealthInterval+DefaultHealthTimeout)+defaultStopTimeout; took != limit || calls.Load() != 2 {
 			t.Errorf("replaced after %v and %d checks, want %v and 2", took, calls.Load(), limit)
 		}
@@ -132,24 +132,24 @@ func TestUnhealthyCampaignEnds(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var h switchedHealth
 		h.failing.Store(true)
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		for _, wait := range []time.Duration{0, time.Minute} {
 			began := time.Now()
-			err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return nil }, h.option(), WithWait(wait))
-			if want(t, "Lead", err, ErrUnhealthy); time.Since(began) != wait {
+			err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return nil }, h.campaignOption(), WithWait(wait))
+			if wantError(t, "Lead", err, ErrUnhealthy); time.Since(began) != wait {
 				t.Errorf("returned after %v, want %v", time.Since(began), wait)
 			}
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		_, err := s.Campaign(ctx, "e", nil, h.option())
-		want(t, "Campaign", err, context.DeadlineExceeded)
+		_, err := s.Campaign(ctx, "e", nil, h.campaignOption())
+		wantError(t, "Campaign", err, context.DeadlineExceeded)
 		for _, opt := range []CampaignOption{WithPriority(MaxPriority + 1), WithHealthCheck(HealthCheck{})} {
-			_, err = s.Campaign(t.Context(), "e", nil, h.option(), opt)
-			want(t, "Campaign", err, ErrInvalid)
+			_, err = s.Campaign(t.Context(), "e", nil, h.campaignOption(), opt)
+			wantError(t, "Campaign", err, ErrInvalid)
 		}
-		ended := campaignAsync(t, s, h.option())
-		if f.end(s.ID()); <-ended != nil {
+		ended := campaignAsync(t, s, h.campaignOption())
+		if f.endSession(s.ID()); <-ended != nil {
 			t.Error("a session that has ended was elected")
 		}
 	})
@@ -167,11 +167,11 @@ func TestLeadReturnsAfterRecovery(t *testing.T) {
 			if terms == 1 {
 				h.failing.Store(true)
 				<-ctx.Done()
-				want(t, "cause", context.Cause(ctx), ErrUnhealthy)
+				wantError(t, "cause", context.Cause(ctx), ErrUnhealthy)
 				h.failing.Store(false)
 			}
 			return nil
-		}, h.option(), WithLeaderHandler(&handler), WithElectionDelay(time.Minute))
+		}, h.campaignOption(), WithLeaderHandler(&handler), WithElectionDelay(time.Minute))
 		if err != nil || terms != 2 {
 			t.Errorf("Lead returned %v after %d terms, want 2", err, terms)
 		}
@@ -191,16 +191,16 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 		"resigned":            func(s scene) { _ = s.l.Resign(ctx) },
 		"resigned and closed": func(s scene) { _ = s.l.Resign(ctx); _ = s.l.Session().Close(ctx) },
 		"unhealthy":           func(s scene) { s.health.failing.Store(true) },
-		"removed":             func(s scene) { s.f.oust("e", "a test") },
-		"session ended":       func(s scene) { s.f.end(s.l.Session().ID()) },
+		"removed":             func(s scene) { s.f.breakLeadership("e", "a test") },
+		"session ended":       func(s scene) { s.f.endSession(s.l.Session().ID()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				var h switchedHealth
 				var handler LeaderHandler
 				before := leaderStatus(&handler)
-				l := lead(t, open(t, c), "e", "", h.option(), WithLeaderHandler(&handler), WithElectionDelay(delay))
-				next := campaignAsync(t, open(t, c))
+				l := mustLead(t, mustOpenSession(t, c), "e", "", h.campaignOption(), WithLeaderHandler(&handler), WithElectionDelay(delay))
+				next := campaignAsync(t, mustOpenSession(t, c))
 				during := leaderStatus(&handler)
 				end(scene{f, l, &h})
 				<-l.Done()
@@ -220,12 +220,12 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 func TestHandlerFollowsTheLeadersOwnDeadline(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var handler LeaderHandler
-		l := lead(t, open(t, c), "e", "", WithLeaderHandler(&handler))
-		f.unplug()
-		defer f.plug()
-		advance(time.Until(l.Deadline()) - time.Millisecond)
+		l := mustLead(t, mustOpenSession(t, c), "e", "", WithLeaderHandler(&handler))
+		f.disconnectAll()
+		defer f.restoreNodes()
+		advanceTime(time.Until(l.Deadline()) - time.Millisecond)
 		before := leaderStatus(&handler)
-		if advance(time.Millisecond); before != 200 || leaderStatus(&handler) != 503 {
+		if advanceTime(time.Millisecond); before != 200 || leaderStatus(&handler) != 503 {
 			t.Errorf("status %d before the deadline, and %d at the deadline", before, leaderStatus(&handler))
 		}
 	})

@@ -8,21 +8,21 @@ import (
 	"time"
 )
 
-// Contexts that other libraries make.
+// These types imitate the contexts of other libraries.
 type (
-	embedding struct{ context.Context } // ends with its parent
-	detached  struct{ context.Context } // has only the values of its parent
-	borrowing struct {
+	embeddingContext     struct{ context.Context } // is cancelled with its parent
+	valuesOnlyContext    struct{ context.Context } // has only the values of its parent
+	foreignCancelContext struct {
 		context.Context
 		ends context.Context
-	} // ends with another one
+	} // is cancelled with another context
 )
 
-func (detached) Done() <-chan struct{}           { return nil }
-func (detached) Err() error                      { return nil }
-func (detached) Deadline() (t time.Time, _ bool) { return t, false }
-func (b borrowing) Done() <-chan struct{}        { return b.ends.Done() }
-func (b borrowing) Err() error                   { return b.ends.Err() }
+func (valuesOnlyContext) Done() <-chan struct{}           { return nil }
+func (valuesOnlyContext) Err() error                      { return nil }
+func (valuesOnlyContext) Deadline() (t time.Time, _ bool) { return t, false }
+func (b foreignCancelContext) Done() <-chan struct{}      { return b.ends.Done() }
+func (b foreignCancelContext) Err() error                 { return b.ends.Err() }
 
 // A caller that waits for its own lock is refused, and everyone whose wait can end gets the lock.
 func TestLockOfACallerThatHoldsIt(t *testing.T) {
@@ -38,22 +38,22 @@ func TestLockOfACallerThatHoldsIt(t *testing.T) {
 			return context.WithCancel(context.WithValue(in, leadershipContextKey{}, nil))
 		}, false},
 		"embedding": {func(in, _ context.Context) (context.Context, context.CancelFunc) {
-			return context.WithCancel(&embedding{in})
+			return context.WithCancel(&embeddingContext{in})
 		}, false},
 		"without cancel": {func(in, _ context.Context) (context.Context, context.CancelFunc) {
 			return context.WithTimeout(context.WithoutCancel(in), time.Hour)
 		}, true},
 		"detached": {func(in, _ context.Context) (context.Context, context.CancelFunc) {
-			return context.WithCancel(detached{in})
+			return context.WithCancel(valuesOnlyContext{in})
 		}, true},
 		"borrowing": {func(in, out context.Context) (context.Context, context.CancelFunc) {
-			return context.WithCancel(borrowing{in, out})
+			return context.WithCancel(foreignCancelContext{in, out})
 		}, true},
 	}
 	for name, d := range derive {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				outer := within(t, 2*time.Hour)
+				outer := timeoutContext(t, 2*time.Hour)
 				got := make(chan error, 1)
 				err := c.Do(outer, "a", func(inner context.Context, token Token) error {
 					ctx, cancel := d.from(inner, outer)
@@ -67,7 +67,7 @@ func TestLockOfACallerThatHoldsIt(t *testing.T) {
 					}
 					return nil
 				})
-				want(t, "outer", err, nil)
+				wantError(t, "outer", err, nil)
 				if err := <-got; d.waits && err != nil || !d.waits && !errors.Is(err, ErrDeadlock) {
 					t.Errorf("inner: %v", err)
 				}
@@ -99,30 +99,30 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				held := take(t, open(t, c), "a", tt.held...)
+				held := mustLock(t, mustOpenSession(t, c), "a", tt.held...)
 				ctx, cancel := context.WithTimeout(held.Context(), time.Second)
 				defer cancel()
-				l, err := open(t, c).Lock(ctx, "a", tt.wanted...)
+				l, err := mustOpenSession(t, c).Lock(ctx, "a", tt.wanted...)
 				switch {
 				case tt.refusal != "":
-					if want(t, "lock", err, ErrDeadlock); err != nil && err.Error() != tt.refusal {
+					if wantError(t, "lock", err, ErrDeadlock); err != nil && err.Error() != tt.refusal {
 						t.Errorf("%v\nwant %s", err, tt.refusal)
 					}
 				case errors.Is(err, ErrDeadlock) || l != nil && l.Token() == held.Token():
 					t.Errorf("not a claim like others: %v", err)
 				}
-				if sent := f.count("acquire"); sent != 1 && tt.refusal != "" || sent != 2 && tt.refusal == "" {
+				if sent := f.requestCount("acquire"); sent != 1 && tt.refusal != "" || sent != 2 && tt.refusal == "" {
 					t.Errorf("%d claims were sent", sent)
 				}
 			})
 		})
 	}
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		_, err := s.TryLock(take(t, s, "a").Context(), "a")
-		want(t, "try", err, ErrHeld)
-		gone := take(t, s, "b")
-		f.with(func() { f.breakLock("b", "it hung") })
+		s := mustOpenSession(t, c)
+		_, err := s.TryLock(mustLock(t, s, "a").Context(), "a")
+		wantError(t, "try", err, ErrHeld)
+		gone := mustLock(t, s, "b")
+		f.withLock(func() { f.breakLock("b", "it hung") })
 		<-gone.Done()
 		if _, err := s.Lock(context.WithValue(t.Context(), heldLocksContextKey{}, gone.Context().Value(heldLocksContextKey{})), "b"); err != nil {
 			t.Errorf("after it was lost: %v", err)
@@ -136,7 +136,7 @@ func TestReentrant(t *testing.T) {
 		var deepest *Lock
 		err := c.Do(t.Context(), "a", func(ctx context.Context, outer Token) error {
 			err := c.Do(ctx, "a", func(ctx context.Context, inner Token) error {
-				l, err := open(t, c).TryLock(ctx, "a", Shared(), Reentrant())
+				l, err := mustOpenSession(t, c).TryLock(ctx, "a", Shared(), Reentrant())
 				if err != nil {
 					return err
 				}
@@ -146,25 +146,25 @@ func TestReentrant(t *testing.T) {
 				}
 				return nil
 			}, Reentrant())
-			if holders, waiters := f.queue("a"); holders != 1 || waiters != 0 || ctx.Err() != nil {
+			if holders, waiters := f.queueSizes("a"); holders != 1 || waiters != 0 || ctx.Err() != nil {
 				t.Errorf("after the inner one: %d holders, %d waiters, %v", holders, waiters, ctx.Err())
 			}
-			l, again := open(t, c).Lock(ctx, "a", Reentrant())
+			l, again := mustOpenSession(t, c).Lock(ctx, "a", Reentrant())
 			if again != nil {
 				return again
 			}
 			for range 2 {
-				want(t, "unlock", l.Unlock(ctx), nil)
+				wantError(t, "unlock", l.Unlock(ctx), nil)
 			}
-			want(t, "inner", l.Err(), ErrReleased)
+			wantError(t, "inner", l.Err(), ErrReleased)
 			<-l.Done()
 			return err
 		}, Reentrant())
-		want(t, "outer", err, nil)
+		wantError(t, "outer", err, nil)
 		<-deepest.Done()
-		want(t, "what was not released", deepest.Err(), ErrReleased)
-		if holders, _ := f.queue("a"); holders != 0 || f.count("first_lock") != 1 || f.count("acquire") != 0 {
-			t.Errorf("%d hold it after %d further claims", holders, f.count("acquire"))
+		wantError(t, "what was not released", deepest.Err(), ErrReleased)
+		if holders, _ := f.queueSizes("a"); holders != 0 || f.requestCount("first_lock") != 1 || f.requestCount("acquire") != 0 {
+			t.Errorf("%d hold it after %d further claims", holders, f.requestCount("acquire"))
 		}
 	})
 }
@@ -174,17 +174,17 @@ func TestReentrantLockIsLost(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		err := c.Do(t.Context(), "a", func(outer context.Context, _ Token) error {
 			err := c.Do(outer, "a", func(ctx context.Context, _ Token) error {
-				f.with(func() { f.breakLock("a", "it hung") })
+				f.withLock(func() { f.breakLock("a", "it hung") })
 				<-ctx.Done()
 				return context.Cause(ctx)
 			}, Reentrant())
-			want(t, "inner", err, ErrBroken)
-			if n := f.count("release"); n != 0 {
+			wantError(t, "inner", err, ErrBroken)
+			if n := f.requestCount("release"); n != 0 {
 				t.Errorf("the inner holder sent %d releases", n)
 			}
 			return nil
 		}, WithLockDelay(time.Minute))
-		want(t, "outer", err, ErrBroken)
+		wantError(t, "outer", err, ErrBroken)
 	})
 }
 
@@ -195,11 +195,11 @@ func TestHolderPassesAWaiterThatItBlocks(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				var both <-chan error
 				err := c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {
-					both = waiting(t.Context(), open(t, c), "a", And("b"))
+					both = lockInBackground(t.Context(), mustOpenSession(t, c), "a", And("b"))
 					return c.Do(ctx, "b", doNothing, opts...)
 				})
-				want(t, "the holder of a", err, nil)
-				want(t, "the claim for both", <-both, nil)
+				wantError(t, "the holder of a", err, nil)
+				wantError(t, "the claim for both", <-both, nil)
 			})
 		})
 	}

@@ -12,46 +12,46 @@ import (
 // A holder that is cut off from the cell ends with its time, not with its session.
 func TestAtMostWithoutTheCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(time.Hour))
-		l, e := take(t, s, "job", AtMost(time.Minute)), lead(t, s, "site", "", AtMost(2*time.Minute))
-		free := take(t, s, "free")
+		s := mustOpenSession(t, c, WithTTL(time.Hour))
+		l, e := mustLock(t, s, "job", AtMost(time.Minute)), mustLead(t, s, "site", "", AtMost(2*time.Minute))
+		free := mustLock(t, s, "free")
 		if left := time.Until(l.Deadline()); left > time.Minute || left < time.Minute-time.Second {
 			t.Errorf("the lock can be relied upon for %v", left)
 		}
-		f.unplug()
+		f.disconnectAll()
 		began := time.Now()
 		<-l.Done()
 		if took := time.Since(began); took != time.Minute || e.Err() != nil {
 			t.Errorf("the lock ended after %v, and the leadership with %v", took, e.Err())
 		}
-		want(t, "lock", l.Err(), ErrHoldExpired)
-		want(t, "unlock", l.Unlock(t.Context()), ErrHoldExpired)
+		wantError(t, "lock", l.Err(), ErrHoldExpired)
+		wantError(t, "unlock", l.Unlock(t.Context()), ErrHoldExpired)
 		if got := l.Err().Error(); got != `lock "job": the maximum hold time has passed` {
 			t.Error(got)
 		}
 		<-e.Done()
-		want(t, "leadership", e.Err(), ErrHoldExpired)
+		wantError(t, "leadership", e.Err(), ErrHoldExpired)
 		if s.Err() != nil || free.Err() != nil || len(s.claims.expiring) != 0 {
 			t.Errorf("the session: %v; its other lock: %v; %d grants are looked after", s.Err(), free.Err(), len(s.claims.expiring))
 		}
-		f.plug()
+		f.restoreNodes()
 	})
 }
 
 // A server of the first release grants the lock and ignores for how long: it is given back.
 func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.with(func() { f.released = true })
-		s := open(t, c)
+		f.withLock(func() { f.actsAsReleased = true })
+		s := mustOpenSession(t, c)
 		_, err := s.Lock(t.Context(), "job", AtMost(time.Hour))
-		want(t, "lock", err, ErrNotEnabled)
+		wantError(t, "lock", err, ErrNotEnabled)
 		_, err = s.Campaign(t.Context(), "site", nil, AtLeast(time.Minute))
-		want(t, "campaign", err, ErrNotEnabled)
-		held := take(t, s, "other")
-		want(t, "queued", <-waiting(t.Context(), open(t, c), "other", AtLeast(time.Minute)), ErrNotEnabled)
+		wantError(t, "campaign", err, ErrNotEnabled)
+		held := mustLock(t, s, "other")
+		wantError(t, "queued", <-lockInBackground(t.Context(), mustOpenSession(t, c), "other", AtLeast(time.Minute)), ErrNotEnabled)
 		synctest.Wait()
 		for _, name := range []string{"job", "election site", "other"} {
-			if holders, waiters := f.queue(name); waiters != 0 || holders != 0 && name != "other" {
+			if holders, waiters := f.queueSizes(name); waiters != 0 || holders != 0 && name != "other" {
 				t.Errorf("%s: %d hold it, and %d wait", name, holders, waiters)
 			}
 		}
@@ -63,15 +63,15 @@ func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
 
 func TestBoundsThatAreNotAllowed(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		for _, o := range []ClaimOption{AtLeast(-1), AtLeast(MaxAtLeast + 1), AtMost(-1), AtMost(MaxAtMost + 1)} {
 			_, err := s.Lock(t.Context(), "job", o)
-			want(t, "lock", err, ErrInvalid)
+			wantError(t, "lock", err, ErrInvalid)
 			_, err = s.Campaign(t.Context(), "site", nil, o)
-			want(t, "campaign", err, ErrInvalid)
+			wantError(t, "campaign", err, ErrInvalid)
 		}
 		_, err := s.Lock(t.Context(), "job", Shared(), AtLeast(time.Second))
-		want(t, "shared lock", err, ErrInvalid)
+		wantError(t, "shared lock", err, ErrInvalid)
 	})
 }
 
@@ -80,18 +80,18 @@ func TestBoundsThatAreNotAllowed(t *testing.T) {
 func TestAtMostOfALeaderThatWaited(t *testing.T) {
 	for _, disconnected := range []bool{false, true} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
-			first, s := open(t, c), open(t, c, WithTTL(time.Hour))
-			lead(t, first, "site", "")
+			first, s := mustOpenSession(t, c), mustOpenSession(t, c, WithTTL(time.Hour))
+			mustLead(t, first, "site", "")
 			var granted time.Time
 			time.AfterFunc(time.Minute, func() {
-				grant := func() { f.end(first.ID()); granted = time.Now() }
+				grant := func() { f.endSession(first.ID()); granted = time.Now() }
 				if disconnected {
 					whileDisconnected(f, time.Second, grant)
 				} else {
-					f.with(grant)
+					f.withLock(grant)
 				}
 			})
-			l := lead(t, s, "site", "", AtMost(5*time.Second))
+			l := mustLead(t, s, "site", "", AtMost(5*time.Second))
 			if left := l.Deadline().Sub(granted); left > 5*time.Second || left < 5*time.Second-time.Millisecond {
 				t.Errorf("disconnected %v: the deadline is %v after the grant", disconnected, left)
 			}
@@ -116,7 +116,7 @@ func TestAtMostAfterASlowRequest(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			<-take(t, open(t, c), "job", AtMost(500*time.Millisecond)).Done()
+			<-mustLock(t, mustOpenSession(t, c), "job", AtMost(500*time.Millisecond)).Done()
 			if took := time.Since(start); took != delay+500*time.Millisecond {
 				t.Errorf("with a delay of %v the lock ended after %v", delay, took)
 			}

@@ -14,7 +14,7 @@ import (
 func TestLabels(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.Name = "billing" }, func(t *testing.T, f *fakeCell, c *Client) {
 		sent := map[string]map[string]string{}
-		everywhere(f, func(r *api.Request) fault {
+		setHookOnAllNodes(f, func(r *api.Request) fault {
 			switch {
 			case r.GetOpenSession() != nil:
 				sent["session"] = r.GetOpenSession().GetLabels()
@@ -32,8 +32,8 @@ func TestLabels(t *testing.T) {
 		if _, err := s.Lock(t.Context(), "x", WithLockLabels(map[string]string{"team": "b"})); err != nil {
 			t.Fatal(err)
 		}
-		lead(t, s, "e", "v")
-		f.with(func() {
+		mustLead(t, s, "e", "v")
+		f.withLock(func() {
 			if l := sent["candidate"]; l != nil { // the cell gives it those of the session
 				t.Errorf("the labels of the candidate: %v", l)
 			}

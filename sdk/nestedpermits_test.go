@@ -10,14 +10,14 @@ func TestNestedPermitsFollowAResize(t *testing.T) {
 	for _, capacity := range []int{2, 3, 8} {
 		withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 			_, err := c.ResizeSemaphore(t.Context(), "x", capacity, "")
-			want(t, "resize", err, nil)
+			wantError(t, "resize", err, nil)
 			depth := 0
 			var nest func(ctx context.Context, _ Token) error
 			nest = func(ctx context.Context, _ Token) error {
 				depth++
 				return c.Do(ctx, "x", nest, Permits(1, 2))
 			}
-			want(t, "the request beyond the capacity", c.Do(t.Context(), "x", nest, Permits(1, 2)), ErrDeadlock)
+			wantError(t, "the request beyond the capacity", c.Do(t.Context(), "x", nest, Permits(1, 2)), ErrDeadlock)
 			if depth != capacity {
 				t.Errorf("got %d permits of %d", depth, capacity)
 			}
@@ -27,10 +27,10 @@ func TestNestedPermitsFollowAResize(t *testing.T) {
 
 func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
-		s := open(t, c)
-		outer := take(t, s, "x", Permits(2, 2))
+		s := mustOpenSession(t, c)
+		outer := mustLock(t, s, "x", Permits(2, 2))
 		_, err := c.ResizeSemaphore(t.Context(), "x", 3, "")
-		want(t, "resize", err, nil)
+		wantError(t, "resize", err, nil)
 		inner, err := s.Lock(outer.Context(), "x", Permits(2, 3), Reentrant())
 		if err != nil || inner.Token() != outer.Token() {
 			t.Errorf("the lock was not re-entered: %v", err)
@@ -41,14 +41,14 @@ func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
 // A resize to the capacity in use changes nothing at first, but must outlast the holders like any other resize.
 func TestResizeToTheCapacityInUseStaysInForce(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
-		ctx, s := t.Context(), open(t, c)
-		l := take(t, s, "x", Permits(1, 1))
+		ctx, s := t.Context(), mustOpenSession(t, c)
+		l := mustLock(t, s, "x", Permits(1, 1))
 		_, err := c.ResizeSemaphore(ctx, "x", 1, "")
-		want(t, "resize", err, nil)
-		want(t, "unlock", l.Unlock(ctx), nil)
+		wantError(t, "resize", err, nil)
+		wantError(t, "unlock", l.Unlock(ctx), nil)
 		_, err = s.TryLock(ctx, "x", Permits(4, 4))
-		want(t, "a larger capacity", err, ErrCapacityMismatch)
-		want(t, "forget", c.ForgetResize(ctx, "x", ""), nil)
-		take(t, s, "x", Permits(4, 4))
+		wantError(t, "a larger capacity", err, ErrCapacityMismatch)
+		wantError(t, "forget", c.ForgetResize(ctx, "x", ""), nil)
+		mustLock(t, s, "x", Permits(4, 4))
 	})
 }

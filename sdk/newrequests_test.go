@@ -23,8 +23,8 @@ func TestHandlesAndResizesBeforeAnUpgrade(t *testing.T) {
 		for _, request := range []string{"Detach", "ResizeSemaphore"} {
 			t.Run(name+"/"+request, func(t *testing.T) {
 				withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-					l, began := take(t, open(t, c), "deploy"), time.Now()
-					everywhere(f, func(r *api.Request) fault {
+					l, began := mustLock(t, mustOpenSession(t, c), "deploy"), time.Now()
+					setHookOnAllNodes(f, func(r *api.Request) fault {
 						if r.GetRenewHandle() == nil && r.GetResizeSemaphore() == nil || time.Since(began) >= tt.lasts {
 							return fault{}
 						}
@@ -36,7 +36,7 @@ func TestHandlesAndResizesBeforeAnUpgrade(t *testing.T) {
 					} else {
 						_, err = c.ResizeSemaphore(t.Context(), "pool", 2, "")
 					}
-					if want(t, request, err, tt.want); time.Since(began) > newCellLevelTimeout {
+					if wantError(t, request, err, tt.want); time.Since(began) > newCellLevelTimeout {
 						t.Errorf("returned after %v", time.Since(began))
 					}
 				})

@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// seen gathers the changes that an observer gets, in few words.
-func seen(changes iter.Seq2[LeaderChange, error], into chan<- string) {
+// describeChanges sends a short description of each change that an observer receives.
+func describeChanges(changes iter.Seq2[LeaderChange, error], into chan<- string) {
 	defer close(into)
 	for x, err := range changes {
 		switch {
@@ -31,7 +31,7 @@ func seen(changes iter.Seq2[LeaderChange, error], into chan<- string) {
 	}
 }
 
-func expect(t *testing.T, from <-chan string, want ...string) {
+func expectChanges(t *testing.T, from <-chan string, want ...string) {
 	t.Helper()
 	for i, w := range want {
 		if got := <-from; got != w {
@@ -45,31 +45,31 @@ func TestObserve(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		early := make(chan string, 100)
-		go seen(c.Observe(ctx, "e"), early)
-		expect(t, early, "e vacant 0")
-		s := open(t, c)
-		one := lead(t, s, "e", "one")
-		lead(t, s, "f", "not observed")
+		go describeChanges(c.Observe(ctx, "e"), early)
+		expectChanges(t, early, "e vacant 0")
+		s := mustOpenSession(t, c)
+		one := mustLead(t, s, "e", "one")
+		mustLead(t, s, "f", "not observed")
 		if err := one.Proclaim(t.Context(), []byte("one again")); err != nil {
 			t.Fatal(err)
 		}
-		expect(t, early, "e elected 1 one", "e proclaimed 1 one again")
+		expectChanges(t, early, "e elected 1 one", "e proclaimed 1 one again")
 		late := make(chan string, 100)
-		go seen(c.Observe(ctx, "e"), late)
-		expect(t, late, "e elected 1 one again") // present, and new to this observer
+		go describeChanges(c.Observe(ctx, "e"), late)
+		expectChanges(t, late, "e elected 1 one again") // present, and new to this observer
 		if err := one.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		lead(t, s, "e", "two")
+		mustLead(t, s, "e", "two")
 		for _, o := range []chan string{early, late} {
-			expect(t, o, "e vacant 1", "e elected 2 two")
+			expectChanges(t, o, "e vacant 1", "e elected 2 two")
 		}
 		past := make(chan string, 100)
-		go seen(c.Observe(ctx, "e", FromRevision(1)), past)
-		expect(t, past, "e elected 1 one", "e proclaimed 1 one again", "e vacant 1", "e elected 2 two")
+		go describeChanges(c.Observe(ctx, "e", FromRevision(1)), past)
+		expectChanges(t, past, "e elected 1 one", "e proclaimed 1 one again", "e vacant 1", "e elected 2 two")
 		middle := make(chan string, 100)
-		go seen(c.Observe(ctx, "e", FromRevision(one.Revision()+1)), middle)
-		expect(t, middle, "e proclaimed 1 one again", "e vacant 1")
+		go describeChanges(c.Observe(ctx, "e", FromRevision(one.Revision()+1)), middle)
+		expectChanges(t, middle, "e proclaimed 1 one again", "e vacant 1")
 		cancel()
 		for _, o := range []chan string{early, late, past, middle} {
 			for range o {
@@ -80,8 +80,8 @@ func TestObserve(t *testing.T) {
 
 func TestObserveTellsHowALeaderEnded(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		a, b := open(t, c), open(t, c)
-		one := lead(t, a, "e", "one")
+		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
+		one := mustLead(t, a, "e", "one")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
 		pull := func() LeaderChange {
@@ -94,7 +94,7 @@ func TestObserveTellsHowALeaderEnded(t *testing.T) {
 		if x := pull(); x.Change != Elected || x.Last != nil || !x.Time.IsZero() || x.Leader.Session != a.ID() || x.Token != one.Token() || x.Revision != one.Revision() {
 			t.Errorf("first: %+v", x)
 		}
-		two := stand(t, b, "e", "two")
+		two := campaignInBackground(t, b, "e", "two")
 		if err := one.Transfer(t.Context(), b.ID()); err != nil {
 			t.Fatal(err)
 		}
@@ -116,19 +116,19 @@ func TestObserveOverReconnects(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		const n = 50
 		all := make(chan string, 10*n)
-		go seen(c.ObservePrefix(ctx, "e/"), all)
+		go describeChanges(c.ObservePrefix(ctx, "e/"), all)
 		synctest.Wait()
 		var want []string
 		for i := range n {
 			name := fmt.Sprintf("e/%d", i%3)
-			l := lead(t, s, name, fmt.Sprint(i))
+			l := mustLead(t, s, name, fmt.Sprint(i))
 			want = append(want, fmt.Sprintf("%s elected %d %d", name, i/3+1, i))
 			if i%7 == 0 {
 				for e := range f.nodes {
-					f.cut(e)
+					f.breakConnections(e)
 				}
 			}
 			if err := l.Resign(t.Context()); err != nil {
@@ -136,7 +136,7 @@ func TestObserveOverReconnects(t *testing.T) {
 			}
 			want = append(want, fmt.Sprintf("%s vacant %d", name, i/3+1))
 		}
-		expect(t, all, want...)
+		expectChanges(t, all, want...)
 		cancel()
 		for x := range all {
 			t.Errorf("and then %s", x)
@@ -148,35 +148,35 @@ func TestObservePrefixBeginsWithAll(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		for i := range 5 { // more than a page
-			lead(t, s, fmt.Sprintf("e/%d", i), "v")
+			mustLead(t, s, fmt.Sprintf("e/%d", i), "v")
 		}
-		if err := lead(t, s, "e/5", "").Resign(t.Context()); err != nil {
+		if err := mustLead(t, s, "e/5", "").Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		lead(t, s, "f", "not observed")
+		mustLead(t, s, "f", "not observed")
 		all := make(chan string, 100)
-		go seen(c.ObservePrefix(ctx, "e/"), all)
-		expect(t, all, "e/0 elected 1 v", "e/1 elected 1 v", "e/2 elected 1 v", "e/3 elected 1 v", "e/4 elected 1 v", "e/5 vacant 1")
+		go describeChanges(c.ObservePrefix(ctx, "e/"), all)
+		expectChanges(t, all, "e/0 elected 1 v", "e/1 elected 1 v", "e/2 elected 1 v", "e/3 elected 1 v", "e/4 elected 1 v", "e/5 vacant 1")
 		synctest.Wait()
-		lead(t, s, "e/5", "v")
-		expect(t, all, "e/5 elected 2 v")
+		mustLead(t, s, "e/5", "v")
+		expectChanges(t, all, "e/5 elected 2 v")
 		cancel()
 		for range all {
 		}
 		next, stop := iter.Pull2(c.ObservePrefix(t.Context(), "a\nb"))
 		defer stop()
 		_, err, _ := next()
-		want(t, "bad prefix", err, ErrInvalid)
+		wantError(t, "bad prefix", err, ErrInvalid)
 	})
 }
 
 // A consumer that is slow gets everything, too.
 func TestObserveSlowly(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.WatchBuffer = 2 }, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		l := lead(t, s, "e", "0")
+		s := mustOpenSession(t, c)
+		l := mustLead(t, s, "e", "0")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
 		const n = 20
@@ -200,9 +200,9 @@ func TestObserveSlowly(t *testing.T) {
 
 func TestObserveCompacted(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.with(func() { f.compact(5) })
+		f.withLock(func() { f.writeAndCompact(5) })
 		for _, err := range c.Observe(t.Context(), "e", FromRevision(3)) {
-			want(t, "Observe", err, ErrCompacted)
+			wantError(t, "Observe", err, ErrCompacted)
 			var e *Error
 			if !errors.As(err, &e) || e.Revision != 6 || e.Op != "observe" || e.Name != "e" {
 				t.Errorf("error %+v", e)
@@ -214,15 +214,15 @@ func TestObserveCompacted(t *testing.T) {
 // The observer itself finds changes that the cell has left out.
 func TestObserveFindsGaps(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		one := lead(t, s, "e", "one")
+		s := mustOpenSession(t, c)
+		one := mustLead(t, s, "e", "one")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
 		if _, err, _ := next(); err != nil {
 			t.Fatal(err)
 		}
-		f.with(func() {
-			f.skip = func(e *api.WatchEvent) bool {
+		f.withLock(func() {
+			f.dropEvent = func(e *api.WatchEvent) bool {
 				var info api.ElectionInfo
 				return info.UnmarshalVT(e.GetKv().GetValue()) == nil && info.GetTerm() == 2
 			}
@@ -230,8 +230,8 @@ func TestObserveFindsGaps(t *testing.T) {
 		if err := one.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		want(t, "the second", lead(t, s, "e", "two").Resign(t.Context()), nil)
-		lead(t, s, "e", "three")
+		wantError(t, "the second", mustLead(t, s, "e", "two").Resign(t.Context()), nil)
+		mustLead(t, s, "e", "three")
 		if x, err, _ := next(); err != nil || x.Change != Vacant {
 			t.Fatalf("end: %+v, %v", x, err)
 		}
@@ -248,17 +248,17 @@ func TestObserveFindsGaps(t *testing.T) {
 // An election that the cell has forgotten begins again, and its observer goes on.
 func TestObserveForgotten(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		told := make(chan string, 100)
-		go seen(c.ObservePrefix(t.Context(), "e"), told)
+		go describeChanges(c.ObservePrefix(t.Context(), "e"), told)
 		synctest.Wait()
 		for i := range 3 {
-			if err := lead(t, s, "e1", fmt.Sprint(i)).Resign(t.Context()); err != nil {
+			if err := mustLead(t, s, "e1", fmt.Sprint(i)).Resign(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			f.with(func() { f.compact(3000) }) // the history goes in chunks
-			time.Sleep(time.Second)            // in which the cell drops the history
-			expect(t, told, fmt.Sprintf("e1 elected 1 %d", i), "e1 vacant 1")
+			f.withLock(func() { f.writeAndCompact(3000) }) // the history goes in chunks
+			time.Sleep(time.Second)                        // in which the cell drops the history
+			expectChanges(t, told, fmt.Sprintf("e1 elected 1 %d", i), "e1 vacant 1")
 		}
 	})
 }
@@ -348,7 +348,7 @@ func TestLead(t *testing.T) {
 					t.Error(err)
 				}
 				<-ctx.Done()
-				want(t, "cause", context.Cause(ctx), ErrBroken)
+				wantError(t, "cause", context.Cause(ctx), ErrBroken)
 				return nil
 			case 3: // given up by itself
 				if err := l.Resign(t.Context()); err != nil {
@@ -399,20 +399,20 @@ func TestLeadStops(t *testing.T) {
 		shutdown := errors.New("the service shuts down")
 		cancel(shutdown)
 		for _, got := range []error{<-leads, <-waits} {
-			want(t, "Lead", got, context.Canceled)
-			want(t, "Lead", got, shutdown)
+			wantError(t, "Lead", got, context.Canceled)
+			wantError(t, "Lead", got, shutdown)
 		}
 		synctest.Wait()
-		if holders, waiting := f.queue("election e"); holders+waiting != 0 {
+		if holders, waiting := f.queueSizes("election e"); holders+waiting != 0 {
 			t.Errorf("%d lead and %d wait afterwards", holders, waiting)
 		}
 		// Where there is no use.
 		nothing := func(context.Context, Token) error { t.Error("it leads"); return nil }
-		want(t, "bad name", c.Lead(t.Context(), "", nothing), ErrInvalid)
-		lead(t, open(t, c), "e", "")
-		want(t, "a wait that runs out", c.Lead(t.Context(), "e", nothing, WithWait(time.Second)), ErrWaitTimedOut)
-		everywhere(f, nth(1, fault{refuse: &api.Error{Code: api.Code_AGING_MISMATCH, Definite: true}}, isCampaign))
-		want(t, "another aging", c.Lead(t.Context(), "e", nothing), ErrAgingMismatch)
+		wantError(t, "bad name", c.Lead(t.Context(), "", nothing), ErrInvalid)
+		mustLead(t, mustOpenSession(t, c), "e", "")
+		wantError(t, "a wait that runs out", c.Lead(t.Context(), "e", nothing, WithWait(time.Second)), ErrWaitTimedOut)
+		setHookOnAllNodes(f, faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_AGING_MISMATCH, Definite: true}}, isCampaign))
+		wantError(t, "another aging", c.Lead(t.Context(), "e", nothing), ErrAgingMismatch)
 	})
 }
 
@@ -420,10 +420,10 @@ func TestLeadStops(t *testing.T) {
 // its session stands again in a new one.
 func TestLeadPauses(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.SessionTTL = time.Second }, func(t *testing.T, f *fakeCell, c *Client) {
-		ctx := within(t, 5*time.Minute)
+		ctx := timeoutContext(t, 5*time.Minute)
 		runs := 0
 		err := c.Lead(ctx, "e", func(context.Context, Token) error { runs++; return errors.New("no") })
-		want(t, "Lead", err, context.DeadlineExceeded)
+		wantError(t, "Lead", err, context.DeadlineExceeded)
 		if runs < 10 || runs > 60 {
 			t.Errorf("%d runs in five minutes", runs)
 		}
@@ -438,16 +438,16 @@ func TestLeadPauses(t *testing.T) {
 				t.Errorf("run %d is in the session that was lost", runs)
 			}
 			last = l.Session().ID()
-			f.with(func() {
+			f.withLock(func() {
 				for _, n := range f.nodes {
-					n.mute = true
+					n.dropsTraffic = true
 				}
 			})
 			<-ctx.Done()
-			want(t, "cause", context.Cause(ctx), ErrSessionExpired)
-			f.with(func() {
+			wantError(t, "cause", context.Cause(ctx), ErrSessionExpired)
+			f.withLock(func() {
 				for _, n := range f.nodes {
-					n.mute = false
+					n.dropsTraffic = false
 				}
 			})
 			return ctx.Err()
@@ -469,7 +469,7 @@ func TestLeadPanics(t *testing.T) {
 			}()
 			_ = c.Lead(t.Context(), "e", func(context.Context, Token) error { panic("oh") })
 		}()
-		if holders, _ := f.queue("election e"); holders != 0 {
+		if holders, _ := f.queueSizes("election e"); holders != 0 {
 			t.Error("it still leads")
 		}
 	})
@@ -479,18 +479,18 @@ func TestLeadPanics(t *testing.T) {
 // between two of them.
 func TestObservePrefixOverCompactions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		for i := range 5 { // three pages
-			lead(t, s, fmt.Sprintf("e/%d", i), "v")
+			mustLead(t, s, fmt.Sprintf("e/%d", i), "v")
 		}
 		compacted := 0
-		everywhere(f, func(r *api.Request) fault {
+		setHookOnAllNodes(f, func(r *api.Request) fault {
 			if r.GetRange().GetRevision() == 0 || compacted == 2 {
 				return fault{}
 			}
 			compacted++
-			f.change("e/0", fmt.Sprintf("v%d", compacted))
-			f.compact(1)
+			f.setLeaderValue("e/0", fmt.Sprintf("v%d", compacted))
+			f.writeAndCompact(1)
 			return fault{}
 		})
 		next, stop := iter.Pull2(c.ObservePrefix(t.Context(), "e/"))
@@ -504,7 +504,7 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 				t.Errorf("election %d: %+v", i, x)
 			}
 		}
-		f.with(func() { f.change("e/0", "v3") })
+		f.withLock(func() { f.setLeaderValue("e/0", "v3") })
 		if x, err, _ := next(); err != nil || x.Change != Proclaimed || x.Leader.Value.String() != "v3" {
 			t.Errorf("then: %+v, %v", x, err)
 		}
@@ -515,7 +515,7 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 // election is unchanged, and ends with ErrCompacted if not.
 func TestObserveAwayOverCompactions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		lead(t, open(t, c), "e", "v")
+		mustLead(t, mustOpenSession(t, c), "e", "v")
 		next, stop := iter.Pull2(c.Observe(t.Context(), "e"))
 		defer stop()
 		if x, err, _ := next(); err != nil || x.Leader.Value.String() != "v" {
@@ -523,10 +523,10 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 		}
 		away := func(happens func()) {
 			synctest.Wait()
-			f.unplug()
-			f.with(func() {
+			f.disconnectAll()
+			f.withLock(func() {
 				happens()
-				f.compact(10)
+				f.writeAndCompact(10)
 				for _, n := range f.nodes {
 					n.down = false
 				}
@@ -534,14 +534,14 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 		}
 		for _, value := range []string{"v1", "v2"} {
 			away(func() {})
-			time.AfterFunc(time.Second, func() { f.with(func() { f.change("e", value) }) })
+			time.AfterFunc(time.Second, func() { f.withLock(func() { f.setLeaderValue("e", value) }) })
 			if x, err, _ := next(); err != nil || x.Change != Proclaimed || x.Leader.Value.String() != value {
 				t.Fatalf("%+v, %v: want %s", x, err, value)
 			}
 		}
-		away(func() { f.change("e", "v3") })
+		away(func() { f.setLeaderValue("e", "v3") })
 		_, err, _ := next()
-		want(t, "after a change that was missed", err, ErrCompacted)
+		wantError(t, "after a change that was missed", err, ErrCompacted)
 	})
 }
 
@@ -549,16 +549,16 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 // state.
 func TestObserveWhileItIsCompacted(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		lead(t, open(t, c), "e", "v")
-		everywhere(f, nth(1, fault{delay: 2 * time.Millisecond}, func(r *api.Request) bool {
+		mustLead(t, mustOpenSession(t, c), "e", "v")
+		setHookOnAllNodes(f, faultOnNth(1, fault{delay: 2 * time.Millisecond}, func(r *api.Request) bool {
 			if r.GetRange() == nil {
 				return false
 			}
 			time.AfterFunc(time.Millisecond, func() {
-				f.with(func() {
-					f.change("e", "v1")
-					f.change("e", "v2")
-					f.compact(0)
+				f.withLock(func() {
+					f.setLeaderValue("e", "v1")
+					f.setLeaderValue("e", "v2")
+					f.writeAndCompact(0)
 				})
 			})
 			return true

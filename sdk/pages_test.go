@@ -20,9 +20,9 @@ func TestRangePages(t *testing.T) {
 			names = append(names, fmt.Sprintf("k/%06d", i))
 		}
 		for some := range slices.Chunk(names, 100) {
-			f.put("", some...)
+			f.putKeys("", some...)
 		}
-		revision := f.revision()
+		revision := f.lastRevision()
 		f.mu.Unlock()
 		for limit, pages := range map[int]int{0: 3, 10: 1, keyPageSize: 1, keyPageSize + 1: 2, keys: 3, keys + 1: 3} {
 			f.mu.Lock()
@@ -55,7 +55,7 @@ func TestRangePages(t *testing.T) {
 			}
 		}
 		for _, err := range c.RangePages(t.Context(), Prefix("k/"), SortBy(ByKey, true)) {
-			want(t, "pages from the last key on", err, ErrInvalid)
+			wantError(t, "pages from the last key on", err, ErrInvalid)
 		}
 	})
 }

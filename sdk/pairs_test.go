@@ -20,15 +20,15 @@ const (
 	pairWait      = 4 * time.Second
 	pairAtMost    = 5 * time.Second
 	pairKeepFor   = 30 * time.Second
-	// pairLatency is how late the late responses are.
+	// pairLatency is the delay of the delayed responses.
 	pairLatency = 300 * time.Millisecond
 )
 
-// pairOptions has a row for each lock option, under the name of its function. The lock is "b", so that it is not the first
-// name of a claim that also has "a".
+// pairOptions has a row for each lock option, under the name of the option's function. The lock is "b", so that the lock
+// is not the first name of a claim that also has "a".
 var pairOptions = []struct {
 	name   string
-	option LockOption // nil: the scenario makes a call instead
+	option LockOption // nil if the scenario makes a call instead
 }{
 	{"Shared", Shared()},
 	{"Permits", Permits(2, 3)},
@@ -114,7 +114,7 @@ func checkRejected(t *testing.T, pair [2]string, options []LockOption, reason st
 			}
 			slices.Reverse(options)
 		}
-		if holders, waiters := f.queue("b"); holders+waiters > 0 {
+		if holders, waiters := f.queueSizes("b"); holders+waiters > 0 {
 			t.Errorf("%d holders and %d waiters stay behind", holders, waiters)
 		}
 	})

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// pairScenario is one run of TestOptionPairs. The subject uses the options, on a node whose responses may be late. It
-// follows a previous holder and is followed by a successor, who both use another node and no options.
+// pairScenario is one run of TestOptionPairs. The subject is the client that uses the options, on a node whose responses
+// may be delayed. The subject has a previous holder and a successor, which both use another node and no options.
 type pairScenario struct {
 	*testing.T
 	cell    *fakeCell
@@ -21,12 +21,12 @@ type pairScenario struct {
 	latency time.Duration
 
 	subject *Client
-	ctx     context.Context // of the subject's calls
+	ctx     context.Context // the context of the subject's calls
 	cancel  context.CancelFunc
 	others  *Client
 
 	newest  Token       // the largest token so far
-	working atomic.Bool // the subject's function runs
+	working atomic.Bool // true while the subject's function runs
 }
 
 // The nodes of the subject and of the other clients.
@@ -42,38 +42,38 @@ var pairEndings = []struct {
 	{"client closes at the grant", func(s *pairScenario) { s.waitEndsAtGrant(func() { s.subject.Close() }) }},
 	{"client closes when idle", (*pairScenario).closeWhenIdle},
 	{"try when idle", (*pairScenario).tryWhenIdle},
-	{"release after a wait", func(s *pairScenario) { s.tenure(true, ending{reason: ReasonReleased}) }},
-	{"release", func(s *pairScenario) { s.tenure(false, ending{reason: ReasonReleased}) }},
-	{"long work after a wait", func(s *pairScenario) { s.tenure(true, s.longWork()) }},
-	{"long work", func(s *pairScenario) { s.tenure(false, s.longWork()) }},
+	{"release after a wait", func(s *pairScenario) { s.runTenure(true, tenureEnding{reason: ReasonReleased}) }},
+	{"release", func(s *pairScenario) { s.runTenure(false, tenureEnding{reason: ReasonReleased}) }},
+	{"long work after a wait", func(s *pairScenario) { s.runTenure(true, s.longWork()) }},
+	{"long work", func(s *pairScenario) { s.runTenure(false, s.longWork()) }},
 	{"cancel", func(s *pairScenario) {
-		s.tenure(false, ending{cause: func(*Lock) { s.cancel() }, drain: time.Second, reason: ReasonReleased})
+		s.runTenure(false, tenureEnding{cause: func(*Lock) { s.cancel() }, drain: time.Second, reason: ReasonReleased})
 	}},
 	{"close", func(s *pairScenario) {
-		s.tenure(false, ending{cause: func(*Lock) { go s.closePromptly() }, drain: closeGrace / 4, reason: ReasonReleased, err: ErrSessionClosed})
+		s.runTenure(false, tenureEnding{cause: func(*Lock) { go s.closePromptly() }, drain: closeGrace / 4, reason: ReasonReleased, err: ErrSessionClosed})
 	}},
 	{"close from inside", func(s *pairScenario) {
-		s.tenure(false, ending{cause: func(*Lock) { s.closePromptly() }, drain: time.Second, reason: ReasonExpired, err: ErrSessionClosed})
+		s.runTenure(false, tenureEnding{cause: func(*Lock) { s.closePromptly() }, drain: time.Second, reason: ReasonExpired, err: ErrSessionClosed})
 	}},
 	{"expiry", func(s *pairScenario) {
-		e := ending{cause: func(*Lock) { s.cutOff() }, reason: ReasonExpired, err: ErrSessionExpired}
-		if s.has("AtMost") {
+		e := tenureEnding{cause: func(*Lock) { s.cutOff() }, reason: ReasonExpired, err: ErrSessionExpired}
+		if s.hasOption("AtMost") {
 			e.err = ErrHoldExpired
 		}
-		s.tenure(false, e)
+		s.runTenure(false, e)
 	}},
 	{"break", func(s *pairScenario) {
-		s.tenure(false, ending{cause: func(l *Lock) { s.must(s.others.BreakLock(s.Context(), l.Name(), l.Token(), "a test")) }, reason: ReasonBroken, err: ErrBroken})
+		s.runTenure(false, tenureEnding{cause: func(l *Lock) { s.must(s.others.BreakLock(s.Context(), l.Name(), l.Token(), "a test")) }, reason: ReasonBroken, err: ErrBroken})
 	}},
 }
 
-// ending says how a tenure ends, and what must follow.
-type ending struct {
-	cause  func(*Lock)   // is called in the subject's function, which then waits for the end of its context; nil: it does not wait
+// tenureEnding says how a tenure ends, and what must follow.
+type tenureEnding struct {
+	cause  func(*Lock)   // if set, the subject's function calls cause, and then waits for its context to end
 	work   time.Duration // without a cause: how long the function works, unless its context ends
-	drain  time.Duration // how long the function goes on after that
-	reason EndReason     // that the successor must find
-	err    error         // that Do must return
+	drain  time.Duration // how long the function continues after that
+	reason EndReason     // the reason that the successor must see
+	err    error         // the error that Do must return
 }
 
 func runPair(t *testing.T, pair [2]string, options []LockOption, latency time.Duration, run func(*pairScenario)) {
@@ -81,32 +81,32 @@ func runPair(t *testing.T, pair [2]string, options []LockOption, latency time.Du
 		s := &pairScenario{T: t, cell: f, pair: pair, options: options, latency: latency, subject: c}
 		s.ctx, s.cancel = context.WithTimeout(t.Context(), time.Minute)
 		defer s.cancel()
-		cfg := f.config()
+		cfg := f.clientConfig()
 		cfg.Endpoints = []string{othersNode}
 		var err error
 		s.others, err = Dial(t.Context(), cfg)
 		s.must(err)
 		defer s.others.Close()
 		s.must(c.Do(s.ctx, "opens the session", func(context.Context, Token) error { return nil }))
-		if s.has("ResizeSemaphore") {
-			s.resize("a", 5)
-			s.resize("b", 5)
+		if s.hasOption("ResizeSemaphore") {
+			s.resizeSemaphore("a", 5)
+			s.resizeSemaphore("b", 5)
 		}
-		f.with(func() { f.nodes[subjectNode].slow = latency })
+		f.withLock(func() { f.nodes[subjectNode].responseDelay = latency })
 
 		run(s)
 
 		for _, name := range []string{"a", "b"} {
-			if holders, waiters := f.queue(name); holders > 1 || waiters > 0 {
+			if holders, waiters := f.queueSizes(name); holders > 1 || waiters > 0 {
 				t.Errorf("lock %s ends with %d holders and %d waiters", name, holders, waiters)
 			}
 		}
-		f.with(func() { err = f.real.Machine().Check() })
+		f.withLock(func() { err = f.real.Machine().Check() })
 		s.must(err)
 	})
 }
 
-func (s *pairScenario) has(option string) bool { return slices.Contains(s.pair[:], option) }
+func (s *pairScenario) hasOption(option string) bool { return slices.Contains(s.pair[:], option) }
 
 func (s *pairScenario) must(err error) {
 	s.Helper()
@@ -115,13 +115,13 @@ func (s *pairScenario) must(err error) {
 	}
 }
 
-func (s *pairScenario) resize(name string, capacity int) {
+func (s *pairScenario) resizeSemaphore(name string, capacity int) {
 	_, err := s.others.ResizeSemaphore(s.Context(), name, capacity, "")
 	s.must(err)
 }
 
-// slack is how much later than promised something may happen: the cell's tick, and a few late responses.
-func (s *pairScenario) slack() time.Duration { return 200*time.Millisecond + 2*s.latency }
+// timeTolerance returns how much later than promised something may happen: the cell's tick, and a few delayed responses.
+func (s *pairScenario) timeTolerance() time.Duration { return 200*time.Millisecond + 2*s.latency }
 
 func (s *pairScenario) closePromptly() {
 	began := time.Now()
@@ -131,19 +131,19 @@ func (s *pairScenario) closePromptly() {
 }
 
 func (s *pairScenario) cutOff() {
-	s.cell.with(func() { s.cell.nodes[subjectNode].down = true })
-	s.cell.cut(subjectNode)
+	s.cell.withLock(func() { s.cell.nodes[subjectNode].down = true })
+	s.cell.breakConnections(subjectNode)
 }
 
-// previousHolder takes both locks and gives each its name as its value. crash ends its session.
+// previousHolder acquires both locks, and sets each lock's value to the lock's name. crash ends the holder's session.
 func (s *pairScenario) previousHolder() (tokens map[string]Token, crash func()) {
-	session, tokens := open(s.T, s.others), map[string]Token{}
+	session, tokens := mustOpenSession(s.T, s.others), map[string]Token{}
 	for _, name := range []string{"a", "b"} {
-		l := take(s.T, session, name)
+		l := mustLock(s.T, session, name)
 		s.must(l.Proclaim(s.Context(), []byte(name)))
 		tokens[name], s.newest = l.Token(), l.Token()
 	}
-	return tokens, func() { s.cell.with(func() { s.cell.end(session.ID()) }) }
+	return tokens, func() { s.cell.withLock(func() { s.cell.endSession(session.ID()) }) }
 }
 
 // checkEvidence checks that a holder learns of the previous holder's crash and value.
@@ -155,9 +155,9 @@ func (s *pairScenario) checkEvidence(l *Lock, tokens map[string]Token) {
 
 // checkNothingHappened checks that both locks are free at once, as if the subject had never asked.
 func (s *pairScenario) checkNothingHappened(tokens map[string]Token) {
-	session := open(s.T, s.others)
+	session := mustOpenSession(s.T, s.others)
 	for _, name := range []string{"a", "b"} {
-		l, err := session.Lock(s.Context(), name, WithWait(s.slack()))
+		l, err := session.Lock(s.Context(), name, WithWait(s.timeTolerance()))
 		s.must(err)
 		s.checkEvidence(l, tokens)
 	}
@@ -174,16 +174,16 @@ func (s *pairScenario) waitWithoutGrant(ctx context.Context) error {
 func (s *pairScenario) waitTimesOut() {
 	tokens, crash := s.previousHolder()
 	limit, wanted := pairWait+time.Second, context.DeadlineExceeded
-	ctx := within(s.T, limit)
+	ctx := timeoutContext(s.T, limit)
 	switch {
-	case s.has("WithWait(0)"):
+	case s.hasOption("WithWait(0)"):
 		limit, wanted = 0, ErrHeld
-	case s.has("WithWait"):
+	case s.hasOption("WithWait"):
 		limit, wanted = pairWait, ErrWaitTimedOut
 	}
 	began := time.Now()
-	want(s.T, "Do", s.waitWithoutGrant(ctx), wanted)
-	if took := time.Since(began); took < limit || took > limit+s.slack() {
+	wantError(s.T, "Do", s.waitWithoutGrant(ctx), wanted)
+	if took := time.Since(began); took < limit || took > limit+s.timeTolerance() {
 		s.Errorf("the wait took %v, want %v", took, limit)
 	}
 	synctest.Wait()
@@ -191,7 +191,7 @@ func (s *pairScenario) waitTimesOut() {
 	s.checkNothingHappened(tokens)
 }
 
-// waitEndsAtGrant has the subject give up after the cell has granted the lock, and before the subject hears of it.
+// waitEndsAtGrant has the subject give up after the cell has granted the lock, and before the grant reaches the subject.
 func (s *pairScenario) waitEndsAtGrant(giveUp func()) {
 	tokens, crash := s.previousHolder()
 	var waiter sync.WaitGroup
@@ -201,23 +201,24 @@ func (s *pairScenario) waitEndsAtGrant(giveUp func()) {
 		}
 	})
 	time.Sleep(time.Second)
-	s.cell.with(func() { s.cell.nodes[subjectNode].slow = max(s.latency, time.Millisecond) })
+	s.cell.withLock(func() { s.cell.nodes[subjectNode].responseDelay = max(s.latency, time.Millisecond) })
 	crash()
 	giveUp()
 	waiter.Wait()
 	s.checkNothingHappened(tokens)
 }
 
-// useTwice has the subject hold the lock twice, after which KeepFor has cached it. It returns the name of the lock.
+// useTwice has the subject hold the lock twice, after which KeepFor has cached the lock. The result is the name of the
+// lock.
 func (s *pairScenario) useTwice() (name string) {
 	for range 2 {
 		s.must(s.subject.Do(s.ctx, "b", func(ctx context.Context, _ Token) error {
-			name = s.begin(ctx).Name()
+			name = s.beginTenure(ctx).Name()
 			return nil
 		}, s.options...))
 		time.Sleep(s.latency)
-		if s.has("AtLeast") {
-			time.Sleep(pairAtLeast + s.slack())
+		if s.hasOption("AtLeast") {
+			time.Sleep(pairAtLeast + s.timeTolerance())
 		}
 	}
 	synctest.Wait()
@@ -233,41 +234,41 @@ func (s *pairScenario) closeWhenIdle() {
 func (s *pairScenario) tryWhenIdle() { s.checkIdleLockIsFree(s.useTwice()) }
 
 func (s *pairScenario) checkIdleLockIsFree(name string) {
-	l, err := open(s.T, s.others).TryLock(s.Context(), name)
+	l, err := mustOpenSession(s.T, s.others).TryLock(s.Context(), name)
 	s.must(err)
 	if p := l.Predecessor(); p.Ended != ReasonReleased || l.Token() <= s.newest {
 		s.Errorf("token %d follows %d, and finds the predecessor %+v", l.Token(), s.newest, p)
 	}
 }
 
-// begin checks the token of the subject's function, and uses the options that need a call.
-func (s *pairScenario) begin(ctx context.Context) *Lock {
+// beginTenure checks the token of the subject's function, and uses the options that need a call.
+func (s *pairScenario) beginTenure(ctx context.Context) *Lock {
 	l, _ := HeldLock(ctx)
 	if l.Token() <= s.newest || l.Err() != nil {
 		s.Errorf("token %d follows %d; Err is %v", l.Token(), s.newest, l.Err())
 	}
 	s.newest = l.Token()
-	if s.has("Proclaim") {
+	if s.hasOption("Proclaim") {
 		s.must(l.Proclaim(ctx, []byte("new")))
 	}
-	if s.has("ResizeSemaphore") { // below the subject's permits, which the subject must keep
-		s.resize(l.Name(), 1)
-		s.resize(l.Name(), 3)
+	if s.hasOption("ResizeSemaphore") { // below the subject's permits, which the subject must keep
+		s.resizeSemaphore(l.Name(), 1)
+		s.resizeSemaphore(l.Name(), 3)
 	}
-	if s.has("Reentrant") {
+	if s.hasOption("Reentrant") {
 		s.enterFromSiblings(ctx, l)
 	}
 	return l
 }
 
-// enterFromSiblings has three goroutines enter the lock, and enter it again from within.
+// enterFromSiblings has three goroutines enter the lock, and re-enter the lock from within.
 func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 	var inside, entered atomic.Int32
 	var siblings sync.WaitGroup
 	for range 3 {
 		siblings.Go(func() {
 			err := s.subject.Do(ctx, "b", func(ctx context.Context, _ Token) error {
-				if inside.Add(1) > 1 && !s.has("Shared") {
+				if inside.Add(1) > 1 && !s.hasOption("Shared") {
 					s.Error("two siblings are inside at once")
 				}
 				defer inside.Add(-1)
@@ -279,7 +280,7 @@ func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 					return nil
 				}, s.options...)
 			}, s.options...)
-			if err != nil && !(s.has("WithWait(0)") && errors.Is(err, ErrHeld)) {
+			if err != nil && !(s.hasOption("WithWait(0)") && errors.Is(err, ErrHeld)) {
 				s.Errorf("a sibling: %v", err)
 			}
 		})
@@ -290,29 +291,30 @@ func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 	}
 }
 
-func (s *pairScenario) longWork() ending {
-	if s.has("AtMost") {
-		return ending{work: 2 * pairAtMost, reason: ReasonExpired, err: ErrHoldExpired}
+func (s *pairScenario) longWork() tenureEnding {
+	if s.hasOption("AtMost") {
+		return tenureEnding{work: 2 * pairAtMost, reason: ReasonExpired, err: ErrHoldExpired}
 	}
-	return ending{work: pairAtMost, reason: ReasonReleased}
+	return tenureEnding{work: pairAtMost, reason: ReasonReleased}
 }
 
-// succession is what the successor found at the moment of its grant.
-type succession struct {
+// successorGrant is what the successor saw at the moment of its grant.
+type successorGrant struct {
 	lock       *Lock
 	err        error
 	at         time.Time
 	subjectErr error
-	overlap    bool // the subject's function still ran
+	overlap    bool // the subject's function was still running
 }
 
-// tenure gives the subject the lock, after a wait in the queue or after two earlier tenures. A successor waits behind it.
-func (s *pairScenario) tenure(queued bool, e ending) {
+// runTenure gives the subject the lock, after a wait in the queue or after two earlier tenures. A successor waits behind
+// the subject.
+func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 	var tokens map[string]Token
-	granted := time.Now() // by the cell
+	granted := time.Now() // the time of the cell's grant
 	if queued {
 		var crash func()
-		if tokens, crash = s.previousHolder(); s.has("WithWait(0)") {
+		if tokens, crash = s.previousHolder(); s.hasOption("WithWait(0)") {
 			crash()
 		} else {
 			granted = granted.Add(pairWait / 2)
@@ -323,18 +325,18 @@ func (s *pairScenario) tenure(queued bool, e ending) {
 		granted = time.Now()
 	}
 
-	next, successor := make(chan succession, 1), open(s.T, s.others)
+	next, successor := make(chan successorGrant, 1), mustOpenSession(s.T, s.others)
 	var held *Lock
 	var caused, notified, returned time.Time
 	err := s.subject.Do(s.ctx, "b", func(ctx context.Context, _ Token) error {
 		s.working.Store(true)
 		defer s.working.Store(false)
-		if held = s.begin(ctx); queued {
+		if held = s.beginTenure(ctx); queued {
 			s.checkEvidence(held, tokens)
 		}
 		go func() {
-			l, err := successor.Lock(within(s.T, time.Minute), held.Name())
-			next <- succession{l, err, time.Now(), held.Err(), s.working.Load()}
+			l, err := successor.Lock(timeoutContext(s.T, time.Minute), held.Name())
+			next <- successorGrant{l, err, time.Now(), held.Err(), s.working.Load()}
 		}()
 		synctest.Wait()
 		if caused = time.Now(); e.cause != nil {
@@ -354,14 +356,15 @@ func (s *pairScenario) tenure(queued bool, e ending) {
 	got := <-next
 	s.must(got.err)
 
-	// One holder, who knows first unless an operator intervenes. Tokens increase.
+	// There is one holder at a time, and the holder learns of its loss first unless an operator intervenes. Tokens
+	// increase.
 	if e.reason != ReasonBroken && (got.subjectErr == nil || got.overlap && e.err != ErrHoldExpired) {
 		s.Errorf("when the successor began, the subject's Err was %v; its function ran: %v", got.subjectErr, got.overlap)
 	}
 	if got.lock.Token() <= s.newest {
 		s.Errorf("token %d follows %d", got.lock.Token(), s.newest)
 	}
-	if e.reason == ReasonBroken && notified.Sub(caused) > s.slack() {
+	if e.reason == ReasonBroken && notified.Sub(caused) > s.timeTolerance() {
 		s.Errorf("the subject heard of the break after %v", notified.Sub(caused))
 	}
 	if e.err == ErrHoldExpired && notified.Sub(granted) < pairAtMost {
@@ -370,7 +373,7 @@ func (s *pairScenario) tenure(queued bool, e ending) {
 
 	// The successor learns how the tenure ended.
 	p := got.lock.Predecessor()
-	if max(p.Token, p.LastToken) < held.Token() || p.Token > held.Token() || s.has("Proclaim") != (string(p.Value) == "new") {
+	if max(p.Token, p.LastToken) < held.Token() || p.Token > held.Token() || s.hasOption("Proclaim") != (string(p.Value) == "new") {
 		s.Errorf("the successor of token %d finds %+v", held.Token(), p)
 	}
 	// A holder that stops at the very end of AtMost may still be in time to release.
@@ -380,23 +383,23 @@ func (s *pairScenario) tenure(queued bool, e ending) {
 
 	// The successor waits as long as the options say, and no longer.
 	earliest, latest := caused, returned
-	if e.reason == ReasonExpired && e.cause != nil { // the cell hears nothing more of the subject
+	if e.reason == ReasonExpired && e.cause != nil { // The cell receives nothing more from the subject.
 		latest = caused.Add(DefaultTTL)
-		if s.has("WithLockDelay") {
+		if s.hasOption("WithLockDelay") {
 			earliest, latest = returned.Add(pairLockDelay), latest.Add(pairLockDelay)
 		}
-	} else if s.has("WithLockDelay") {
+	} else if s.hasOption("WithLockDelay") {
 		earliest = returned
 	}
-	if s.has("AtLeast") && e.reason != ReasonBroken {
-		earliest, latest = later(earliest, granted.Add(pairAtLeast)), later(latest, granted.Add(pairAtLeast))
+	if s.hasOption("AtLeast") && e.reason != ReasonBroken {
+		earliest, latest = laterTime(earliest, granted.Add(pairAtLeast)), laterTime(latest, granted.Add(pairAtLeast))
 	}
-	if got.at.Before(earliest) || got.at.After(latest.Add(s.slack())) {
+	if got.at.Before(earliest) || got.at.After(latest.Add(s.timeTolerance())) {
 		s.Errorf("the successor began %v after the grant, want %v to %v", got.at.Sub(granted), earliest.Sub(granted), latest.Sub(granted))
 	}
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if a.After(b) {
 		return a
 	}

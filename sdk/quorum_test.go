@@ -22,24 +22,24 @@ type watchLog struct {
 	lines []string
 }
 
-func (l *watchLog) add(line string) {
+func (l *watchLog) addLine(line string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lines = append(l.lines, line)
 }
 
-func (l *watchLog) option() StartOption {
+func (l *watchLog) connectionOption() StartOption {
 	return OnConnectionChange(func(err error) {
 		if err != nil {
-			l.add("disconnected")
+			l.addLine("disconnected")
 		} else {
-			l.add("connected")
+			l.addLine("connected")
 		}
 	})
 }
 
-// expect lets time pass and compares the lines since the last call, in any order.
-func (l *watchLog) expect(t *testing.T, after time.Duration, want ...string) {
+// expectLines lets time pass, and compares the lines since the last call, in any order.
+func (l *watchLog) expectLines(t *testing.T, after time.Duration, want ...string) {
 	t.Helper()
 	time.Sleep(after)
 	synctest.Wait()
@@ -54,9 +54,9 @@ func (l *watchLog) expect(t *testing.T, after time.Duration, want ...string) {
 func logWatch(t *testing.T, c *Client) *watchLog {
 	l := &watchLog{}
 	go func() {
-		for batch := range c.Watch(t.Context(), One("k"), l.option()) {
+		for batch := range c.Watch(t.Context(), One("k"), l.connectionOption()) {
 			for _, e := range batch.Events {
-				l.add(string(e.KV.Value))
+				l.addLine(string(e.KV.Value))
 			}
 		}
 	}()
@@ -68,29 +68,29 @@ func logWatch(t *testing.T, c *Client) *watchLog {
 func TestLeavesStaleNode(t *testing.T) {
 	faults := map[string]func(*fakeCell){
 		"cut off":     func(f *fakeCell) { f.nodes["n1:1"].cutOff = true },
-		"hung":        func(f *fakeCell) { f.nodes["n1:1"].mute = true },
+		"hung":        func(f *fakeCell) { f.nodes["n1:1"].dropsTraffic = true },
 		"two cut off": func(f *fakeCell) { f.nodes["n1:1"].cutOff, f.nodes["n2:1"].cutOff = true, true },
 		"hung and cut off": func(f *fakeCell) {
-			f.nodes["n1:1"].mute, f.nodes["n2:1"].cutOff = true, true
+			f.nodes["n1:1"].dropsTraffic, f.nodes["n2:1"].cutOff = true, true
 		},
 	}
 	// Each client returns a change, and a function that reports whether the client has learned of the change.
 	clients := map[string]func(*testing.T, *fakeCell, *Client) (change func(), learned func() bool){
 		"watch": func(t *testing.T, f *fakeCell, c *Client) (func(), func() bool) {
 			l := logWatch(t, c)
-			return func() { f.put("new", "k") }, func() bool {
+			return func() { f.putKeys("new", "k") }, func() bool {
 				l.mu.Lock()
 				defer l.mu.Unlock()
 				return slices.Contains(l.lines, "new")
 			}
 		},
 		"holder": func(t *testing.T, f *fakeCell, c *Client) (func(), func() bool) {
-			l := take(t, open(t, c, WithTTL(time.Hour)), "a")
+			l := mustLock(t, mustOpenSession(t, c, WithTTL(time.Hour)), "a")
 			return func() { f.breakLock("a", "a test") }, func() bool { return errors.Is(l.Err(), ErrBroken) }
 		},
 		"waiter": func(t *testing.T, f *fakeCell, c *Client) (func(), func() bool) {
-			take(t, open(t, c, WithTTL(time.Hour)), "a")
-			s, granted := open(t, c, WithTTL(time.Hour)), make(chan error, 1)
+			mustLock(t, mustOpenSession(t, c, WithTTL(time.Hour)), "a")
+			s, granted := mustOpenSession(t, c, WithTTL(time.Hour)), make(chan error, 1)
 			go func() {
 				_, err := s.Lock(t.Context(), "a")
 				granted <- err
@@ -106,7 +106,7 @@ func TestLeavesStaleNode(t *testing.T) {
 					withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 						change, learned := start(t, f, c)
 						time.Sleep(idle)
-						f.with(func() { fault(f); change() })
+						f.withLock(func() { fault(f); change() })
 						time.Sleep(maxStaleness)
 						if synctest.Wait(); !learned() {
 							t.Errorf("after %v idle: the client has not learned of the change within %v", idle, maxStaleness)
@@ -128,8 +128,8 @@ func TestLeavesStaleNodeBehindLoadBalancer(t *testing.T) {
 		}
 	}, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
-		f.with(func() { f.nodes["n1:1"].cutOff = true; f.put("new", "k") })
-		l.expect(t, maxStaleness, "new")
+		f.withLock(func() { f.nodes["n1:1"].cutOff = true; f.putKeys("new", "k") })
+		l.expectLines(t, maxStaleness, "new")
 	})
 }
 
@@ -156,26 +156,26 @@ func TestWatchReportsDisconnect(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				watch, observer := logWatch(t, c), &watchLog{}
 				go func() {
-					for range c.Observe(t.Context(), "e", observer.option()) {
+					for range c.Observe(t.Context(), "e", observer.connectionOption()) {
 					}
 				}()
 				synctest.Wait()
 				for _, n := range f.nodes {
-					f.with(func() { outage.set(n, true) })
+					f.withLock(func() { outage.set(n, true) })
 				}
 				for endpoint := range f.nodes {
 					if outage.dropConns {
-						f.cut(endpoint)
+						f.breakConnections(endpoint)
 					}
 				}
-				watch.expect(t, maxStaleness, "disconnected")
-				watch.expect(t, time.Minute)
-				observer.expect(t, 0, "disconnected")
+				watch.expectLines(t, maxStaleness, "disconnected")
+				watch.expectLines(t, time.Minute)
+				observer.expectLines(t, 0, "disconnected")
 
 				// The change happens before the client is back at n3.
-				f.with(func() { f.put("new", "k"); outage.set(f.nodes["n3:1"], false) })
-				watch.expect(t, maxStaleness, "connected", "new")
-				observer.expect(t, 0, "connected")
+				f.withLock(func() { f.putKeys("new", "k"); outage.set(f.nodes["n3:1"], false) })
+				watch.expectLines(t, maxStaleness, "connected", "new")
+				observer.expectLines(t, 0, "connected")
 			})
 		})
 	}
@@ -185,48 +185,48 @@ func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
 		for endpoint := range f.nodes {
-			f.hook(endpoint, func(r *api.Request) fault { // every probe meets an election
+			f.setHook(endpoint, func(r *api.Request) fault { // every probe meets an election
 				if r.GetWhoAmI() != nil {
 					return fault{delay: quorumTimeout - 100*time.Millisecond}
 				}
 				return fault{}
 			})
 		}
-		l.expect(t, time.Minute)
-		f.with(func() {
+		l.expectLines(t, time.Minute)
+		f.withLock(func() {
 			if n := f.nodes["n1:1"].accepted + f.nodes["n2:1"].accepted + f.nodes["n3:1"].accepted; n != 1 {
 				t.Errorf("the client has opened %d connections, want 1", n)
 			}
 		})
-		f.cut("n1:1") // the client's own node was the leader
-		l.expect(t, time.Minute)
+		f.breakConnections("n1:1") // the client's own node was the leader
+		l.expectLines(t, time.Minute)
 	})
 }
 
 func TestQuorumProbes(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		time.Sleep(quorumInterval / 2)
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		time.Sleep(time.Minute)
-		if n := f.count("who_am_i"); n > 1 {
+		if n := f.requestCount("who_am_i"); n > 1 {
 			t.Errorf("%d probes although keep-alives confirm the quorum", n)
 		}
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		before := f.count("who_am_i")
+		before := f.requestCount("who_am_i")
 		time.Sleep(time.Minute)
-		if n := f.count("who_am_i") - before; n != 0 {
+		if n := f.requestCount("who_am_i") - before; n != 0 {
 			t.Errorf("%d probes from a client without sessions and watches", n)
 		}
 
 		// The first release has no WhoAmI, and no life in its greeting.
-		f.with(func() { f.life = 0 })
-		f.cut("n1:1")
+		f.withLock(func() { f.life = 0 })
+		f.breakConnections("n1:1")
 		logWatch(t, c)
 		time.Sleep(time.Minute)
-		if f.count("who_am_i") != before || f.count("range") == 0 {
-			t.Errorf("probes of an old server: %d WhoAmI and %d Range requests", f.count("who_am_i")-before, f.count("range"))
+		if f.requestCount("who_am_i") != before || f.requestCount("range") == 0 {
+			t.Errorf("probes of an old server: %d WhoAmI and %d Range requests", f.requestCount("who_am_i")-before, f.requestCount("range"))
 		}
 	})
 }

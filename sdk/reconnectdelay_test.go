@@ -27,7 +27,7 @@ func TestReconnectDelayIsLimited(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 				if tc.ttl != 0 {
-					open(t, c, WithTTL(tc.ttl))
+					mustOpenSession(t, c, WithTTL(tc.ttl))
 				}
 				c.mu.Lock()
 				defer c.mu.Unlock()
@@ -53,19 +53,19 @@ func TestReleaseEndsReconnectDelay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for range 10 { // The delay is random.
 				withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-					s := open(t, c)
+					s := mustOpenSession(t, c)
 					lock, err := s.Lock(t.Context(), "x")
 					if err != nil {
 						t.Fatal(err)
 					}
 					time.Sleep(minStableConnTime)
 					askForLongestSpread(s)
-					f.kill("n1:1")
+					f.killNode("n1:1")
 					synctest.Wait()
 
 					began := time.Now()
 					err = release(t.Context(), c, s, lock)
-					if holders, _ := f.queue("x"); err != nil || holders != 0 || time.Since(began) != 0 {
+					if holders, _ := f.queueSizes("x"); err != nil || holders != 0 || time.Since(began) != 0 {
 						t.Errorf("after %v the lock has %d holders, and the error is %v", time.Since(began), holders, err)
 					}
 				})
@@ -76,20 +76,20 @@ func TestReleaseEndsReconnectDelay(t *testing.T) {
 
 func TestReleaseInFlightSkipsReconnectDelay(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		lock, err := s.Lock(t.Context(), "x")
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(minStableConnTime)
 		askForLongestSpread(s)
-		f.with(func() { f.nodes["n1:1"].mute = true })
+		f.withLock(func() { f.nodes["n1:1"].dropsTraffic = true })
 		unlocked := make(chan error)
 		go func() { unlocked <- lock.Unlock(t.Context()) }()
 		synctest.Wait()
 
 		began := time.Now()
-		f.kill("n1:1")
+		f.killNode("n1:1")
 		if err := <-unlocked; err != nil || time.Since(began) != 0 {
 			t.Errorf("Unlock returned %v after %v", err, time.Since(began))
 		}
@@ -99,17 +99,17 @@ func TestReleaseInFlightSkipsReconnectDelay(t *testing.T) {
 func TestReconnectDelayIsNotReportedAsOutage(t *testing.T) {
 	for range 20 { // The delay is random.
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			s := open(t, c)
+			s := mustOpenSession(t, c)
 			watch := logWatch(t, c)
 			time.Sleep(minStableConnTime)
 			askForLongestSpread(s)
-			f.kill("n1:1")
-			watch.expect(t, maxStaleness)
+			f.killNode("n1:1")
+			watch.expectLines(t, maxStaleness)
 
 			askForLongestSpread(s)
-			f.kill("n3:1")
-			f.kill("n2:1")
-			watch.expect(t, maxReconnectSpread+disconnectDelay, "disconnected")
+			f.killNode("n3:1")
+			f.killNode("n2:1")
+			watch.expectLines(t, maxReconnectSpread+disconnectDelay, "disconnected")
 		})
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 // TestBackgroundRelease: nothing waits for a cell that cannot be reached, and the releases arrive once it can.
 func TestBackgroundRelease(t *testing.T) {
-	c := newCell(t, conchtest.Nodes(1))
+	c := newRealCluster(t, conchtest.Nodes(1))
 	client := c.Dial(sdk.Config{SessionTTL: time.Minute})
-	_, other := c.session()
+	_, other := c.newSession()
 	var reconnect func()
 	leave := func(context.Context, sdk.Token) error {
 		reconnect = c.Disconnect(client)
@@ -26,7 +26,7 @@ func TestBackgroundRelease(t *testing.T) {
 		t.Fatalf("the release of a client that is cut off has arrived: %v", err)
 	}
 	reconnect()
-	if ended := c.lock(other, "job").Predecessor().Ended; ended != sdk.ReasonReleased {
+	if ended := c.mustLock(other, "job").Predecessor().Ended; ended != sdk.ReasonReleased {
 		t.Errorf("the lock ended as %q", ended)
 	}
 
@@ -41,10 +41,10 @@ func TestBackgroundRelease(t *testing.T) {
 
 // TestCloseFollowsBackgroundRelease: the lock is released, and does not end with its session.
 func TestCloseFollowsBackgroundRelease(t *testing.T) {
-	c := newCell(t, conchtest.Nodes(1))
-	client, s := c.session()
-	_, other := c.session()
-	l := c.lock(s, "job", sdk.BackgroundRelease(), sdk.WithLockDelay(time.Hour))
+	c := newRealCluster(t, conchtest.Nodes(1))
+	client, s := c.newSession()
+	_, other := c.newSession()
+	l := c.mustLock(s, "job", sdk.BackgroundRelease(), sdk.WithLockDelay(time.Hour))
 	over, cancel := context.WithCancel(c.ctx)
 	cancel()
 
@@ -65,8 +65,8 @@ func TestCloseFollowsBackgroundRelease(t *testing.T) {
 
 // TestBackgroundReleasePrecedesTheNextClaim: a session that tries its own lock again at once finds it free.
 func TestBackgroundReleasePrecedesTheNextClaim(t *testing.T) {
-	c := newCell(t, conchtest.Nodes(1))
-	_, s := c.session()
+	c := newRealCluster(t, conchtest.Nodes(1))
+	_, s := c.newSession()
 	var last sdk.Token
 	for range 50 {
 		l, err := s.TryLock(c.ctx, "job", sdk.BackgroundRelease())

@@ -17,10 +17,10 @@ func TestRenewedCredential(t *testing.T) {
 	}
 	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
 		f.mu.Lock()
-		f.credential, f.lasts = "token", 600_000
+		f.credential, f.credentialMillis = "token", 600_000
 		f.mu.Unlock()
-		f.unplug()
-		f.plug()
+		f.disconnectAll()
+		f.restoreNodes()
 		time.Sleep(5 * time.Second) // of virtual time
 		before := read.Load()
 		time.Sleep(7 * time.Minute)
@@ -54,10 +54,10 @@ func TestCredentialExpires(t *testing.T) {
 			want int
 		}{{true, 1}, {true, 1}, {false, 1}, {true, 2}} {
 			f.mu.Lock()
-			f.lasts, f.soon = 24*3600*1000, x.soon
+			f.credentialMillis, f.expiresSoon = 24*3600*1000, x.soon
 			f.mu.Unlock()
-			f.unplug()
-			f.plug()
+			f.disconnectAll()
+			f.restoreNodes()
 			time.Sleep(5 * time.Second) // of virtual time
 			if len(told) != x.want {
 				t.Errorf("after connection %d: told %d times, want %d", i+1, len(told), x.want)

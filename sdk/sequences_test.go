@@ -31,12 +31,12 @@ func TestSequences(t *testing.T) {
 	}
 }
 
-// crowd is more commands than the cell remembers responses for.
-const crowd = bounds.Replies * 3 / 2
+// manyCommands is more commands than the cell remembers responses for.
+const manyCommands = bounds.Replies * 3 / 2
 
 func doNothing(context.Context, Token) error { return nil }
 
-// inGoroutines calls f in n goroutines, and fails the test once if any of them returns an error.
+// inGoroutines calls f in n goroutines, and fails the test once if any call returns an error.
 func inGoroutines(t *testing.T, n int, f func(i int) error) {
 	t.Helper()
 	var failed atomic.Int32
@@ -58,14 +58,14 @@ func inGoroutines(t *testing.T, n int, f func(i int) error) {
 // withDelayedCell is like withFakeCell, but delays the responses, so that many requests are in flight at once.
 func withDelayedCell(t *testing.T, test func(t *testing.T, f *fakeCell, c *Client)) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
-		f.with(func() { f.nodes["n1:1"].slow = 10 * time.Millisecond })
+		f.withLock(func() { f.nodes["n1:1"].responseDelay = 10 * time.Millisecond })
 		test(t, f, c)
 	})
 }
 
 // Any number of goroutines can share a client, and the cell never rejects one of their commands for lack of room.
 func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
-	n := crowd
+	n := manyCommands
 	if tier.Includes(tier.Full) {
 		n = 50_000
 	}
@@ -78,7 +78,7 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 					}
 					return c.Do(t.Context(), fmt.Sprint("second/", i), doNothing, opts...)
 				})
-				if sent := f.count("first_lock") + f.count("acquire"); sent != 2*n {
+				if sent := f.requestCount("first_lock") + f.requestCount("acquire"); sent != 2*n {
 					t.Errorf("%d claims were sent for %d calls", sent, 2*n)
 				}
 			})
@@ -90,20 +90,20 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 func TestBurstOfCancellations(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
-			take(t, open(t, c), "busy")
-			want(t, "first call", c.Do(t.Context(), "free", doNothing), nil)
-			ctx := within(t, after+time.Millisecond)
-			inGoroutines(t, crowd, func(int) error {
+			mustLock(t, mustOpenSession(t, c), "busy")
+			wantError(t, "first call", c.Do(t.Context(), "free", doNothing), nil)
+			ctx := timeoutContext(t, after+time.Millisecond)
+			inGoroutines(t, manyCommands, func(int) error {
 				if err := c.Do(ctx, "busy", doNothing); ctx.Err() == nil {
 					return fmt.Errorf("Do returned early: %w", err)
 				}
 				return nil
 			})
-			want(t, "a free lock", c.Do(t.Context(), "free", doNothing), nil)
+			wantError(t, "a free lock", c.Do(t.Context(), "free", doNothing), nil)
 			time.Sleep(time.Second)
 			synctest.Wait()
 			q := &c.shared.session.sequences
-			if _, waiters := f.queue("busy"); waiters != 0 || q.acked != q.lastAssigned || q.backlog.Len() != 0 {
+			if _, waiters := f.queueSizes("busy"); waiters != 0 || q.acked != q.lastAssigned || q.backlog.Len() != 0 {
 				t.Errorf("%d waiters; %d of %d commands are acknowledged", waiters, q.acked, q.lastAssigned)
 			}
 		})
@@ -113,8 +113,8 @@ func TestBurstOfCancellations(t *testing.T) {
 // Commands that the cell delays, as under a request quota, neither fail nor hold up releases.
 func TestBurstUnderAQuota(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s, start, admitted := open(t, c), time.Now(), 0
-		f.hook("n1:1", func(r *api.Request) fault {
+		s, start, admitted := mustOpenSession(t, c), time.Now(), 0
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if !isAcquire(r) {
 				return fault{}
 			}
@@ -124,12 +124,12 @@ func TestBurstUnderAQuota(t *testing.T) {
 			admitted++
 			return fault{}
 		})
-		inGoroutines(t, crowd, func(i int) error {
+		inGoroutines(t, manyCommands, func(i int) error {
 			l, err := s.Lock(t.Context(), fmt.Sprint(i))
 			if err != nil {
 				return err
 			}
-			return l.Unlock(within(t, time.Millisecond))
+			return l.Unlock(timeoutContext(t, time.Millisecond))
 		})
 	})
 }
@@ -140,10 +140,10 @@ func TestBurstOfLargeResponses(t *testing.T) {
 	const n = 50
 	for _, reconnect := range []bool{false, true} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
-			s := open(t, c)
-			f.with(func() { f.put(strings.Repeat("x", 200<<10), "large") })
+			s := mustOpenSession(t, c)
+			f.withLock(func() { f.putKeys(strings.Repeat("x", 200<<10), "large") })
 			if reconnect {
-				time.AfterFunc(5*time.Millisecond, func() { f.cut("n1:1") })
+				time.AfterFunc(5*time.Millisecond, func() { f.breakConnections("n1:1") })
 			}
 			inGoroutines(t, 2*n, func(i int) (err error) {
 				if i < n {
@@ -154,8 +154,8 @@ func TestBurstOfLargeResponses(t *testing.T) {
 				}
 				return err
 			})
-			if got, err := c.Range(t.Context(), One("counter")); err != nil || got.KVs[0].Version != n || !reconnect && f.count("txn") == n {
-				t.Errorf("%d transactions were sent, and the counter is %+v, %v", f.count("txn"), got.KVs, err)
+			if got, err := c.Range(t.Context(), One("counter")); err != nil || got.KVs[0].Version != n || !reconnect && f.requestCount("txn") == n {
+				t.Errorf("%d transactions were sent, and the counter is %+v, %v", f.requestCount("txn"), got.KVs, err)
 			}
 		})
 	}
@@ -173,19 +173,19 @@ func TestClaimsThatEndWhileTheClientIsAway(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				holder, s := open(t, c, WithTTL(time.Hour)), open(t, c, WithTTL(time.Hour))
-				take(t, holder, "busy")
+				holder, s := mustOpenSession(t, c, WithTTL(time.Hour)), mustOpenSession(t, c, WithTTL(time.Hour))
+				mustLock(t, holder, "busy")
 				var results []<-chan error
 				for range n {
-					results = append(results, waiting(t.Context(), s, "busy", tt.option))
+					results = append(results, lockInBackground(t.Context(), s, "busy", tt.option))
 				}
 				whileDisconnected(f, 20*time.Second, func() {
 					if tt.wanted == ErrHoldExpired {
-						f.end(holder.ID())
+						f.endSession(holder.ID())
 					}
 				})
 				for _, result := range results {
-					want(t, "lock", <-result, tt.wanted)
+					wantError(t, "lock", <-result, tt.wanted)
 				}
 			})
 		})

@@ -15,8 +15,8 @@ import (
 
 func TestSessionLivesOn(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(MinTTL))
-		l := take(t, s, "job")
+		s := mustOpenSession(t, c, WithTTL(MinTTL))
+		l := mustLock(t, s, "job")
 		time.Sleep(time.Minute)
 		if s.State() != Healthy || s.Err() != nil || l.Err() != nil {
 			t.Errorf("after a minute: %v, %v, %v", s.State(), s.Err(), l.Err())
@@ -31,8 +31,8 @@ func TestSessionLivesOn(t *testing.T) {
 // last acknowledged keep-alive was sent, and before the cell lets go.
 func TestHolderKnowsFirst(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(9*time.Second))
-		l := take(t, s, "job")
+		s := mustOpenSession(t, c, WithTTL(9*time.Second))
+		l := mustLock(t, s, "job")
 		var states []State
 		seen := make(chan struct{})
 		go func() {
@@ -42,28 +42,28 @@ func TestHolderKnowsFirst(t *testing.T) {
 		time.Sleep(3 * time.Second) // a keep-alive is sent and acknowledged now
 		synctest.Wait()
 		acked := time.Now()
-		f.with(func() {
+		f.withLock(func() {
 			for _, n := range f.nodes {
-				n.mute = true
+				n.dropsTraffic = true
 			}
 		})
 		<-l.Done()
 		if took := time.Since(acked); took != 8100*time.Millisecond {
 			t.Errorf("it ended after %v, want 8.1s", took)
 		}
-		f.with(func() {
-			if f.claims(s.ID()) != 1 {
+		f.withLock(func() {
+			if f.claimCount(s.ID()) != 1 {
 				t.Error("the cell let go before the holder knew")
 			}
 			for _, n := range f.nodes {
-				n.mute = false
+				n.dropsTraffic = false
 			}
 		})
 		for what, err := range map[string]error{"session": s.Err(), "lock": l.Err(), "context": context.Cause(l.Context()), "unlock": l.Unlock(t.Context())} {
-			want(t, what, err, ErrSessionExpired)
+			wantError(t, what, err, ErrSessionExpired)
 		}
 		_, err := s.Lock(t.Context(), "job")
-		want(t, "Lock", err, ErrSessionExpired)
+		wantError(t, "Lock", err, ErrSessionExpired)
 		<-seen
 		if !slices.Equal(states, []State{Healthy, Jeopardy, Lost}) {
 			t.Errorf("states %v", states)
@@ -75,8 +75,8 @@ func TestHolderKnowsFirst(t *testing.T) {
 func TestDeadlineCountsFromSending(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
-		s := open(t, c, WithTTL(9*time.Second))
-		f.hook("n1:1", func(r *api.Request) fault {
+		s := mustOpenSession(t, c, WithTTL(9*time.Second))
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetKeepAlive() != nil {
 				return fault{delay: 2 * time.Second}
 			}
@@ -93,8 +93,8 @@ func TestDeadlineCountsFromSending(t *testing.T) {
 // replies of those after it.
 func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		held := take(t, s, "long")
+		s := mustOpenSession(t, c)
+		held := mustLock(t, s, "long")
 		got := make(chan *Lock, 1)
 		go func() {
 			l, err := s.Lock(t.Context(), "long")
@@ -105,12 +105,12 @@ func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 		}()
 		synctest.Wait()
 		for range 50 {
-			if err := take(t, s, "short").Unlock(t.Context()); err != nil {
+			if err := mustLock(t, s, "short").Unlock(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		f.with(func() {
-			if n := f.use(uint64(s.ID())).unacked(); n > 3 {
+		f.withLock(func() {
+			if n := f.sessionUseOf(uint64(s.ID())).countUnacked(); n > 3 {
 				t.Errorf("the cell has to remember %d replies", n)
 			}
 		})
@@ -129,11 +129,11 @@ func TestSuspendedMachine(t *testing.T) {
 		now := c.Now
 		c.Now = func() time.Duration { return now() + time.Duration(suspended.Load()) }
 	}, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		l := take(t, s, "job")
+		s := mustOpenSession(t, c)
+		l := mustLock(t, s, "job")
 		suspended.Store(int64(time.Minute))
-		want(t, "lock", l.Err(), ErrSessionExpired)
-		want(t, "session", s.Err(), ErrSessionExpired)
+		wantError(t, "lock", l.Err(), ErrSessionExpired)
+		wantError(t, "session", s.Err(), ErrSessionExpired)
 		if s.State() != Lost {
 			t.Errorf("state %v", s.State())
 		}
@@ -147,15 +147,15 @@ func TestLateGrantIsNotHandedOut(t *testing.T) {
 		now := c.Now
 		c.Now = func() time.Duration { return now() + time.Duration(suspended.Load()) }
 	}, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		f.hook("n1:1", func(r *api.Request) fault {
+		s := mustOpenSession(t, c)
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetAcquire() != nil {
 				suspended.Store(int64(time.Minute)) // while the reply is under way
 			}
 			return fault{}
 		})
 		_, err := s.Lock(t.Context(), "job")
-		want(t, "Lock", err, ErrSessionExpired)
+		wantError(t, "Lock", err, ErrSessionExpired)
 	})
 }
 
@@ -163,17 +163,17 @@ func TestLateGrantIsNotHandedOut(t *testing.T) {
 // and no others, of which a client of many sessions has many.
 func TestEndsItsOwnCalls(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		a, b := open(t, c), open(t, c)
-		f.hook("n1:1", func(r *api.Request) fault { return fault{lose: r.GetAcquire() != nil} })
+		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
+		f.setHook("n1:1", func(r *api.Request) fault { return fault{lose: r.GetAcquire() != nil} })
 		var over []string
 		for i := range 6 {
 			s := []*Session{a, b}[i%2]
 			go func() {
 				_, err := s.Lock(t.Context(), fmt.Sprint(i))
 				if s == a {
-					want(t, "Lock", err, ErrSessionEnded)
+					wantError(t, "Lock", err, ErrSessionEnded)
 				}
-				f.with(func() { over = append(over, fmt.Sprint(i)) })
+				f.withLock(func() { over = append(over, fmt.Sprint(i)) })
 			}()
 			synctest.Wait()
 		}
@@ -186,10 +186,10 @@ func TestEndsItsOwnCalls(t *testing.T) {
 			}
 		}
 		books(3, 3)
-		f.with(func() { f.end(a.ID()) })
+		f.withLock(func() { f.endSession(a.ID()) })
 		synctest.Wait()
 		books(0, 3)
-		f.with(func() {
+		f.withLock(func() {
 			if slices.Sort(over); !slices.Equal(over, []string{"0", "2", "4"}) {
 				t.Errorf("calls %v are over", over)
 			}
@@ -199,42 +199,42 @@ func TestEndsItsOwnCalls(t *testing.T) {
 
 func TestReasonsAreTyped(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		a, b := open(t, c), open(t, c)
-		la := take(t, a, "a")
+		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
+		la := mustLock(t, a, "a")
 		if err := c.EndSession(t.Context(), a.ID(), "maintenance"); err != nil {
 			t.Fatal(err)
 		}
 		<-la.Done()
-		want(t, "ended session", a.Err(), ErrSessionEnded)
-		want(t, "its lock", la.Err(), ErrSessionEnded)
+		wantError(t, "ended session", a.Err(), ErrSessionEnded)
+		wantError(t, "its lock", la.Err(), ErrSessionEnded)
 		if errors.Is(a.Err(), ErrSessionClosed) || errors.Is(a.Err(), ErrSessionExpired) {
 			t.Error("two reasons at once")
 		}
-		lb := take(t, b, "b")
+		lb := mustLock(t, b, "b")
 		if err := c.BreakLock(t.Context(), "b", lb.Token(), "stuck"); err != nil {
 			t.Fatal(err)
 		}
 		<-lb.Done()
-		want(t, "broken lock", lb.Err(), ErrBroken)
+		wantError(t, "broken lock", lb.Err(), ErrBroken)
 		if b.Err() != nil {
 			t.Errorf("its session: %v", b.Err())
 		}
 		// Ended while not connected: the answer to the attachment has the reason.
-		f.with(func() {
+		f.withLock(func() {
 			for _, n := range f.nodes {
 				n.down = true
 			}
 		})
-		f.cut("n1:1")
+		f.breakConnections("n1:1")
 		synctest.Wait()
-		f.with(func() {
-			f.end(b.ID())
+		f.withLock(func() {
+			f.endSession(b.ID())
 			for _, n := range f.nodes {
 				n.down = false
 			}
 		})
 		<-b.Done()
-		want(t, "session that the cell does not know", b.Err(), ErrSessionExpired)
+		wantError(t, "session that the cell does not know", b.Err(), ErrSessionExpired)
 		if err := a.Close(t.Context()); err != nil {
 			t.Errorf("closing what is over: %v", err)
 		}
@@ -244,32 +244,32 @@ func TestReasonsAreTyped(t *testing.T) {
 // Closing a session that has expired returns at once.
 func TestCloseOfWhatExpired(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		f.unplug()
+		s := mustOpenSession(t, c)
+		f.disconnectAll()
 		<-s.Done()
-		want(t, "session", s.Err(), ErrSessionExpired)
+		wantError(t, "session", s.Err(), ErrSessionExpired)
 		start := time.Now()
 		if err := s.Close(t.Context()); err != nil || time.Since(start) != 0 {
 			t.Errorf("closing it took %v and returned %v", time.Since(start), err)
 		}
-		f.plug()
+		f.restoreNodes()
 	})
 }
 
 func TestKeepAlivesAreBatched(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for range 100 {
-			open(t, c)
+			mustOpenSession(t, c)
 		}
-		f.with(func() { f.nodes["n1:1"].beats = nil })
+		f.withLock(func() { f.nodes["n1:1"].keepAliveSizes = nil })
 		time.Sleep(10 * time.Second)
-		f.with(func() {
+		f.withLock(func() {
 			total := 0
-			for _, n := range f.nodes["n1:1"].beats {
+			for _, n := range f.nodes["n1:1"].keepAliveSizes {
 				total += n
 			}
-			if total < 290 || len(f.nodes["n1:1"].beats) > 4 {
-				t.Errorf("%d keep-alives in %d requests, want some 300 in 3 or 4", total, len(f.nodes["n1:1"].beats))
+			if total < 290 || len(f.nodes["n1:1"].keepAliveSizes) > 4 {
+				t.Errorf("%d keep-alives in %d requests, want some 300 in 3 or 4", total, len(f.nodes["n1:1"].keepAliveSizes))
 			}
 		})
 	})
@@ -278,13 +278,13 @@ func TestKeepAlivesAreBatched(t *testing.T) {
 // A node that answers and acknowledges nothing may be cut off from the others.
 func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		f.with(func() { f.nodes["n1:1"].deaf = true })
+		s := mustOpenSession(t, c)
+		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = true })
 		time.Sleep(30 * time.Second)
 		if s.State() != Healthy {
 			t.Errorf("state %v", s.State())
 		}
-		f.with(func() {
+		f.withLock(func() {
 			if f.nodes["n2:1"].accepted == 0 {
 				t.Error("it stayed with the deaf node")
 			}
@@ -297,25 +297,25 @@ func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
 // what is under way would be lost.
 func TestSlowAnswersLoseNoSession(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(500*time.Millisecond))
+		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		time.Sleep(5 * time.Second)
 		for _, slow := range []time.Duration{100, 150, 200, 250} {
-			f.with(func() {
+			f.withLock(func() {
 				for _, n := range f.nodes {
-					n.slow, n.accepted = slow*time.Millisecond, 0
+					n.responseDelay, n.accepted = slow*time.Millisecond, 0
 				}
 			})
 			time.Sleep(5 * time.Second)
 			if err := s.Err(); err != nil {
 				t.Fatalf("answers are %v ms late: %v", int(slow), err)
 			}
-			f.with(func() {
+			f.withLock(func() {
 				if n := f.nodes["n1:1"].accepted + f.nodes["n2:1"].accepted + f.nodes["n3:1"].accepted; n > 3 {
 					t.Errorf("answers are %v ms late: %d connections in five seconds", int(slow), n)
 				}
 			})
 		}
-		f.with(func() {
+		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 1 {
 				t.Errorf("%d connections with the first node: it was left, or a second one stayed open", len(f.nodes["n1:1"].streams))
 			}
@@ -328,22 +328,22 @@ func TestSlowAnswersLoseNoSession(t *testing.T) {
 func TestMoveLosesNoSession(t *testing.T) {
 	for i := range 12 { // at any time between two keep-alives
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			s := open(t, c, WithTTL(500*time.Millisecond))
+			s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 			time.Sleep(time.Second + time.Duration(i)*14*time.Millisecond)
-			f.with(func() {
+			f.withLock(func() {
 				hint := &api.LeaderHint{Node: "n2:1", Endpoint: "n2:1"}
 				for _, n := range f.nodes {
-					n.hint, n.slow = hint, 160*time.Millisecond
+					n.hint, n.responseDelay = hint, 160*time.Millisecond
 				}
 				for st := range f.nodes["n1:1"].streams {
-					st.send(&api.Response{Result: &api.Response_Leader{Leader: hint}})
+					st.sendResponse(&api.Response{Result: &api.Response_Leader{Leader: hint}})
 				}
 			})
 			time.Sleep(leaderMoveSpread + 5*time.Second)
 			if err := s.Err(); err != nil {
 				t.Error(err)
 			}
-			f.with(func() {
+			f.withLock(func() {
 				if old, now := len(f.nodes["n1:1"].streams), len(f.nodes["n2:1"].streams); old != 0 || now != 1 {
 					t.Errorf("%d connections with the node before and %d with the leader", old, now)
 				}
@@ -356,15 +356,15 @@ func TestMoveLosesNoSession(t *testing.T) {
 // costs the session its life.
 func TestLeavesANodeThatGetsSlower(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(500*time.Millisecond))
+		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		for slow := range 400 {
-			f.with(func() { f.nodes["n1:1"].slow = time.Duration(slow) * time.Millisecond })
+			f.withLock(func() { f.nodes["n1:1"].responseDelay = time.Duration(slow) * time.Millisecond })
 			time.Sleep(10 * time.Millisecond)
 		}
 		if err := s.Err(); err != nil {
 			t.Fatal(err)
 		}
-		f.with(func() {
+		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 0 {
 				t.Error("it is with the slow node yet")
 			}
@@ -376,14 +376,14 @@ func TestLeavesANodeThatGetsSlower(t *testing.T) {
 // client goes to the one that it has found meanwhile.
 func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(500*time.Millisecond))
-		f.with(func() {
-			f.nodes["n1:1"].deaf = true
-			f.nodes["n2:1"].slow, f.nodes["n3:1"].slow = 400*time.Millisecond, 400*time.Millisecond
+		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
+		f.withLock(func() {
+			f.nodes["n1:1"].ignoresKeepAlives = true
+			f.nodes["n2:1"].responseDelay, f.nodes["n3:1"].responseDelay = 400*time.Millisecond, 400*time.Millisecond
 		})
 		time.Sleep(2 * time.Second)
-		want(t, "session", s.Err(), ErrSessionExpired)
-		f.with(func() {
+		wantError(t, "session", s.Err(), ErrSessionExpired)
+		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 0 {
 				t.Error("it is with the deaf node yet")
 			}
@@ -395,24 +395,24 @@ func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
 // client can be closed at once.
 func TestDoubtsTheOnlyNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(500*time.Millisecond))
-		f.with(func() {
-			f.nodes["n1:1"].deaf, f.nodes["n2:1"].down, f.nodes["n3:1"].down = true, true, true
+		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
+		f.withLock(func() {
+			f.nodes["n1:1"].ignoresKeepAlives, f.nodes["n2:1"].down, f.nodes["n3:1"].down = true, true, true
 		})
 		time.Sleep(400 * time.Millisecond) // suspect after 291
-		if _, err := c.Put(within(t, time.Second), "key", []byte("x")); err != nil {
+		if _, err := c.Put(timeoutContext(t, time.Second), "key", []byte("x")); err != nil {
 			t.Errorf("a write while other nodes are tried: %v", err)
 		}
-		f.with(func() { f.nodes["n1:1"].deaf = false })
+		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = false })
 		time.Sleep(10 * time.Second)
 		if err := s.Err(); err != nil {
 			t.Error(err)
 		}
-		f.with(func() {
+		f.withLock(func() {
 			if len(f.nodes["n1:1"].streams) != 1 {
 				t.Error("it left the only node")
 			}
-			f.nodes["n1:1"].deaf = true
+			f.nodes["n1:1"].ignoresKeepAlives = true
 		})
 		time.Sleep(350 * time.Millisecond)
 		start := time.Now()
@@ -430,14 +430,14 @@ func TestDoubtsTheOnlyNode(t *testing.T) {
 func TestLeavesTwoNodesInTime(t *testing.T) {
 	for i := range 10 { // at any time between two keep-alives
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			s := open(t, c, WithTTL(500*time.Millisecond))
+			s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 			time.Sleep(time.Second + time.Duration(i)*17*time.Millisecond)
-			f.with(func() { f.nodes["n1:1"].deaf, f.nodes["n2:1"].mute = true, true })
+			f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives, f.nodes["n2:1"].dropsTraffic = true, true })
 			time.Sleep(5 * time.Second)
 			if err := s.Err(); err != nil {
 				t.Error(err)
 			}
-			f.with(func() {
+			f.withLock(func() {
 				if len(f.nodes["n3:1"].streams) != 1 {
 					t.Errorf("%d connections with the node that serves", len(f.nodes["n3:1"].streams))
 				}
@@ -451,17 +451,17 @@ func TestLeavesTwoNodesInTime(t *testing.T) {
 func TestKeepAliveAgainWhenTheLeaderChanges(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
-		s := open(t, c, WithTTL(9*time.Second))
-		f.with(func() { f.nodes["n1:1"].deaf = true })
+		s := mustOpenSession(t, c, WithTTL(9*time.Second))
+		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = true })
 		time.Sleep(3500 * time.Millisecond) // sent after 3 s, lost with the leader; the next one is due after 4.5 s
-		f.with(func() {
+		f.withLock(func() {
 			n := f.nodes["n1:1"]
-			if len(n.beats) != 1 {
-				t.Fatalf("%d keep-alives before the leader changed, want 1", len(n.beats))
+			if len(n.keepAliveSizes) != 1 {
+				t.Fatalf("%d keep-alives before the leader changed, want 1", len(n.keepAliveSizes))
 			}
-			n.deaf, n.hint = false, &api.LeaderHint{Node: "n1", Endpoint: "n1:1"}
+			n.ignoresKeepAlives, n.hint = false, &api.LeaderHint{Node: "n1", Endpoint: "n1:1"}
 			for st := range n.streams {
-				st.send(&api.Response{Result: &api.Response_Leader{Leader: n.hint}})
+				st.sendResponse(&api.Response{Result: &api.Response_Leader{Leader: n.hint}})
 			}
 		})
 		synctest.Wait()
@@ -473,15 +473,15 @@ func TestKeepAliveAgainWhenTheLeaderChanges(t *testing.T) {
 
 func TestAbandonedOpeningIsClosed(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.hook("n1:1", func(r *api.Request) fault { return fault{loseReply: r.GetOpenSession() != nil} })
-		_, err := c.NewSession(within(t, 100*time.Millisecond))
-		want(t, "NewSession", err, context.DeadlineExceeded)
-		f.hook("n1:1", nil)
-		f.cut("n1:1")
+		f.setHook("n1:1", func(r *api.Request) fault { return fault{loseReply: r.GetOpenSession() != nil} })
+		_, err := c.NewSession(timeoutContext(t, 100*time.Millisecond))
+		wantError(t, "NewSession", err, context.DeadlineExceeded)
+		f.setHook("n1:1", nil)
+		f.breakConnections("n1:1")
 		time.Sleep(time.Second)
-		f.with(func() {
-			if len(f.nonces) != 1 || f.sessions() != 0 {
-				t.Errorf("%d sessions were opened, %d are left; want 1 and none", len(f.nonces), f.sessions())
+		f.withLock(func() {
+			if len(f.nonces) != 1 || f.sessionCount() != 0 {
+				t.Errorf("%d sessions were opened, %d are left; want 1 and none", len(f.nonces), f.sessionCount())
 			}
 		})
 	})
@@ -493,14 +493,14 @@ func TestSlowOpeningProvesItself(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		until := time.Now().Add(1200 * time.Millisecond)
 		for _, e := range []string{"n1:1", "n2:1", "n3:1"} {
-			f.hook(e, func(r *api.Request) fault {
+			f.setHook(e, func(r *api.Request) fault {
 				if r.GetOpenSession() != nil && time.Now().Before(until) {
 					return fault{refuse: &api.Error{Code: api.Code_UNKNOWN_OUTCOME}}
 				}
 				return fault{}
 			})
 		}
-		s := open(t, c, WithTTL(time.Second))
+		s := mustOpenSession(t, c, WithTTL(time.Second))
 		if s.Err() != nil || time.Until(s.Deadline()) < 450*time.Millisecond {
 			t.Errorf("%v, %v left", s.Err(), time.Until(s.Deadline()))
 		}
@@ -518,16 +518,16 @@ func TestSessionOptionsAreChecked(t *testing.T) {
 			WithLabels(map[string]string{"": "x"}),
 		} {
 			_, err := c.NewSession(t.Context(), o)
-			want(t, "NewSession", err, ErrInvalid)
+			wantError(t, "NewSession", err, ErrInvalid)
 		}
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		for _, name := range []string{"", "a\x00b", "\xff", string(make([]byte, 513))} {
 			_, err := s.Lock(t.Context(), name)
-			want(t, "Lock", err, ErrInvalid)
+			wantError(t, "Lock", err, ErrInvalid)
 		}
 		for _, o := range []LockOption{Permits(0, 1), Permits(3, 2), And("job"), WithWait(-1), WithLockDelay(2 * time.Hour)} {
 			_, err := s.Lock(t.Context(), "job", o)
-			want(t, "Lock", err, ErrInvalid)
+			wantError(t, "Lock", err, ErrInvalid)
 		}
 	})
 }
@@ -548,7 +548,7 @@ func TestDo(t *testing.T) {
 		if len(f.nonces) != 1 || len(tokens) != 2 || tokens[1] <= tokens[0] {
 			t.Errorf("%d sessions, tokens %v", len(f.nonces), tokens)
 		}
-		if h, _ := f.queue("job"); h != 0 {
+		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Error("it is not released")
 		}
 		// The lock is lost: the context ends with the reason.
@@ -560,7 +560,7 @@ func TestDo(t *testing.T) {
 			}
 			return nil
 		})
-		want(t, "Do", err, ErrBroken)
+		wantError(t, "Do", err, ErrBroken)
 		// The job's context ends: the release does not depend on it.
 		ctx, cancel := context.WithCancel(t.Context())
 		err = c.Do(ctx, "job", func(ctx context.Context, token Token) error {
@@ -568,8 +568,8 @@ func TestDo(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		want(t, "Do", err, context.Canceled)
-		if h, _ := f.queue("job"); h != 0 {
+		wantError(t, "Do", err, context.Canceled)
+		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Error("it is not released after its context ended")
 		}
 		// A panic passes, and releases.
@@ -577,7 +577,7 @@ func TestDo(t *testing.T) {
 			defer func() { _ = recover() }()
 			_ = c.Do(t.Context(), "job", func(context.Context, Token) error { panic("boom") })
 		}()
-		if h, _ := f.queue("job"); h != 0 {
+		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Error("it is not released after a panic")
 		}
 	})
@@ -599,24 +599,24 @@ func TestSharedSessionIsRefused(t *testing.T) {
 			return fault{refuse: &api.Error{Code: api.Code_LIMIT_REACHED, Definite: true}}
 		}
 		for e := range f.nodes {
-			f.hook(e, hook)
+			f.setHook(e, hook)
 		}
 		do := func(ctx context.Context, into chan<- error) {
 			into <- c.Do(ctx, "job", func(context.Context, Token) error { return nil })
 		}
 		first, others := make(chan error, 1), make(chan error, n)
-		go do(within(t, 100*time.Millisecond), first)
+		go do(timeoutContext(t, 100*time.Millisecond), first)
 		synctest.Wait()
 		for range n {
 			go do(t.Context(), others)
 		}
-		want(t, "Do of who opens", <-first, context.DeadlineExceeded)
-		synctest.Wait() // one of the others asks
-		f.cut("n1:1")   // and is answered when it asks again
+		wantError(t, "Do of who opens", <-first, context.DeadlineExceeded)
+		synctest.Wait()            // one of the others asks
+		f.breakConnections("n1:1") // and is answered when it asks again
 		for range n {
-			want(t, "Do", <-others, ErrLimitReached)
+			wantError(t, "Do", <-others, ErrLimitReached)
 		}
-		f.with(func() {
+		f.withLock(func() {
 			if opens > 5 {
 				t.Errorf("%d callers asked %d times", n+1, opens)
 			}
@@ -626,7 +626,7 @@ func TestSharedSessionIsRefused(t *testing.T) {
 
 func TestManyLocksAtOnce(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		done := make(chan error)
 		inside := atomic.Int32{}
 		const n = 200
@@ -645,20 +645,20 @@ func TestManyLocksAtOnce(t *testing.T) {
 			}()
 		}
 		time.Sleep(50 * time.Millisecond)
-		f.cut("n1:1")
+		f.breakConnections("n1:1")
 		time.Sleep(50 * time.Millisecond)
-		f.cut("n2:1")
+		f.breakConnections("n2:1")
 		for range n {
 			if err := <-done; err != nil {
 				t.Error(err)
 			}
 		}
-		f.with(func() {
-			if f.applied["acquire"] != n || f.token() != n {
-				t.Errorf("%d acquires and %d tokens, want %d each", f.applied["acquire"], f.token(), n)
+		f.withLock(func() {
+			if f.applied["acquire"] != n || f.lastToken() != n {
+				t.Errorf("%d acquires and %d tokens, want %d each", f.applied["acquire"], f.lastToken(), n)
 			}
-			if f.use(uint64(s.ID())).unacked() > 100 {
-				t.Errorf("%d replies are unacknowledged", f.use(uint64(s.ID())).unacked())
+			if f.sessionUseOf(uint64(s.ID())).countUnacked() > 100 {
+				t.Errorf("%d replies are unacknowledged", f.sessionUseOf(uint64(s.ID())).countUnacked())
 			}
 		})
 	})

@@ -17,13 +17,13 @@ func TestBeatsGoTogether(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
 		for range n {
-			all = append(all, open(t, c, WithTTL(ttl)))
+			all = append(all, mustOpenSession(t, c, WithTTL(ttl)))
 			time.Sleep(7 * time.Millisecond)
 		}
 		time.Sleep(ttl)
 		synctest.Wait()
 		since := 0
-		f.with(func() { since = len(f.nodes["n1:1"].beats) })
+		f.withLock(func() { since = len(f.nodes["n1:1"].keepAliveSizes) })
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		for _, s := range all {
@@ -31,8 +31,8 @@ func TestBeatsGoTogether(t *testing.T) {
 				t.Errorf("session %v is %v", s.ID(), s.State())
 			}
 		}
-		f.with(func() {
-			beats := f.nodes["n1:1"].beats[since:]
+		f.withLock(func() {
+			beats := f.nodes["n1:1"].keepAliveSizes[since:]
 			sum := 0
 			for _, b := range beats {
 				sum += b
@@ -53,20 +53,20 @@ func TestBeatsPartAgain(t *testing.T) {
 	const n, slots, ttl = 2100, 4, 10 * time.Second
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for range n {
-			open(t, c, WithTTL(ttl))
+			mustOpenSession(t, c, WithTTL(ttl))
 		}
 		time.Sleep(ttl)
-		f.with(func() {
+		f.withLock(func() {
 			for st := range f.nodes["n1:1"].streams {
-				st.break_()
+				st.breakConn()
 			}
 		})
 		time.Sleep(ttl)
 		synctest.Wait()
-		f.with(func() {
+		f.withLock(func() {
 			most := 0
 			for _, n := range f.nodes { // to whichever it went
-				for _, b := range n.beats[max(0, len(n.beats)-slots):] {
+				for _, b := range n.keepAliveSizes[max(0, len(n.keepAliveSizes)-slots):] {
 					most = max(most, b)
 				}
 			}
@@ -83,7 +83,7 @@ func TestAgenda(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
 		for i := range 40 {
-			all = append(all, open(t, c, WithTTL(MinTTL+time.Duration(i%7)*time.Second)))
+			all = append(all, mustOpenSession(t, c, WithTTL(MinTTL+time.Duration(i%7)*time.Second)))
 		}
 		for i, s := range all {
 			if i%3 == 0 {
@@ -119,7 +119,7 @@ func TestCostOfTending(t *testing.T) {
 	cost.AtMost(t, "allocations of looking after 10,000 sessions", testing.AllocsPerRun(100, func() { c.handleTimersLocked(now) }), 0)
 }
 
-// manySessions is a client with sessions that were all opened now, not connected.
+// manySessions returns an unconnected client with n sessions that were all opened now.
 func manySessions(n int) *Client {
 	c := newClient(Config{Now: func() time.Duration { return time.Hour }})
 	for i := range n {
@@ -151,9 +151,9 @@ func BenchmarkTend(b *testing.B) {
 func TestReleaseSharesAFrame(t *testing.T) {
 	for _, opts := range [][]LockOption{nil, {BackgroundRelease()}} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			s := open(t, c)
+			s := mustOpenSession(t, c)
 			synctest.Wait()
-			f.with(func() { f.nodes["n1:1"].frames = nil })
+			f.withLock(func() { f.nodes["n1:1"].frameSizes = nil })
 			for range 200 {
 				l, err := s.Lock(t.Context(), "job", opts...)
 				if err == nil {
@@ -163,8 +163,8 @@ func TestReleaseSharesAFrame(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			f.with(func() {
-				if frames := f.nodes["n1:1"].frames; slices.Contains(frames, 2) != (opts != nil) {
+			f.withLock(func() {
+				if frames := f.nodes["n1:1"].frameSizes; slices.Contains(frames, 2) != (opts != nil) {
 					t.Errorf("with %d options, the frames have %v requests", len(opts), frames)
 				}
 			})

@@ -13,7 +13,7 @@ import (
 // loseUntil makes every node lose the matching requests and break the connection, until the given time has passed.
 func loseUntil(f *fakeCell, d time.Duration, match func(*api.Request) bool) {
 	end := time.Now().Add(d)
-	everywhere(f, func(r *api.Request) fault {
+	setHookOnAllNodes(f, func(r *api.Request) fault {
 		lost := match(r) && time.Now().Before(end)
 		return fault{lose: lost, kill: lost}
 	})
@@ -46,11 +46,11 @@ func TestOnlyAHarmlessClaimOpensASession(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				everywhere(f, func(r *api.Request) fault { return fault{loseReply: isOpen(r)} })
-				_, err := c.NewSession(within(t, 100*time.Millisecond), tt.opts...)
-				want(t, "open", err, context.DeadlineExceeded)
+				setHookOnAllNodes(f, func(r *api.Request) fault { return fault{loseReply: isOpen(r)} })
+				_, err := c.NewSession(timeoutContext(t, 100*time.Millisecond), tt.opts...)
+				wantError(t, "open", err, context.DeadlineExceeded)
 				var granted bool
-				f.with(func() { granted = f.token() > 0 })
+				f.withLock(func() { granted = f.lastToken() > 0 })
 				if granted != tt.sent {
 					t.Errorf("the claim was granted: %t, want %t", granted, tt.sent)
 				}
@@ -84,8 +84,8 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 						}
 						return err
 					}
-					s, recovery := open(t, c, WithTTL(tt.ttl)), time.Now().Add(11*time.Second)
-					everywhere(f, func(r *api.Request) fault {
+					s, recovery := mustOpenSession(t, c, WithTTL(tt.ttl)), time.Now().Add(11*time.Second)
+					setHookOnAllNodes(f, func(r *api.Request) fault {
 						switch {
 						case time.Now().After(recovery):
 							return fault{}
@@ -94,13 +94,13 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 						}
 						return fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}
 					})
-					err := claim(within(t, tt.timeout), s, AtLeast(tt.atLeast))
-					want(t, kind, err, tt.err)
+					err := claim(timeoutContext(t, tt.timeout), s, AtLeast(tt.atLeast))
+					wantError(t, kind, err, tt.err)
 					u := wantUnconfirmed(t, err, tt.heldFor)
-					if u.Wait(within(t, time.Second)) || !u.Wait(within(t, time.Minute)) {
+					if u.Wait(timeoutContext(t, time.Second)) || !u.Wait(timeoutContext(t, time.Minute)) {
 						t.Error("the cancellation must be confirmed after the outage, and not before")
 					}
-					want(t, "the next claim", claim(t.Context(), open(t, c), WithWait(0)), nil)
+					wantError(t, "the next claim", claim(t.Context(), mustOpenSession(t, c), WithWait(0)), nil)
 				})
 			})
 		}
@@ -110,12 +110,12 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 // The end of a session does not waive the minimum hold time of a grant that its caller never received.
 func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		everywhere(f, func(r *api.Request) fault {
+		s := mustOpenSession(t, c)
+		setHookOnAllNodes(f, func(r *api.Request) fault {
 			return fault{loseReply: r.GetAcquire() != nil, lose: r.GetCancelClaim() != nil}
 		})
-		_, err := s.Lock(within(t, time.Second), "x", AtLeast(time.Hour))
-		f.with(func() { f.end(s.ID()) })
+		_, err := s.Lock(timeoutContext(t, time.Second), "x", AtLeast(time.Hour))
+		f.withLock(func() { f.endSession(s.ID()) })
 		if wantUnconfirmed(t, err, time.Hour).Wait(t.Context()) {
 			t.Error("the cancellation counts as confirmed")
 		}
@@ -124,9 +124,9 @@ func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
 
 func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
-		take(t, open(t, c), "x")
-		_, err := open(t, c).Lock(within(t, time.Second), "x")
-		if want(t, "lock", err, context.DeadlineExceeded); errors.As(err, new(*UnconfirmedError)) {
+		mustLock(t, mustOpenSession(t, c), "x")
+		_, err := mustOpenSession(t, c).Lock(timeoutContext(t, time.Second), "x")
+		if wantError(t, "lock", err, context.DeadlineExceeded); errors.As(err, new(*UnconfirmedError)) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -134,45 +134,45 @@ func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
 
 func TestLeadReportsAnUnconfirmedWithdrawal(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		everywhere(f, func(r *api.Request) fault { return fault{loseReply: r.GetCampaign() != nil} })
-		err := c.Lead(within(t, time.Second), "x", func(context.Context, Token) error { return nil }, AtLeast(time.Hour))
+		setHookOnAllNodes(f, func(r *api.Request) fault { return fault{loseReply: r.GetCampaign() != nil} })
+		err := c.Lead(timeoutContext(t, time.Second), "x", func(context.Context, Token) error { return nil }, AtLeast(time.Hour))
 		wantUnconfirmed(t, err, time.Hour)
 	})
 }
 
-// givingUp lists the ways in which a session gives up "x" without waiting for the cell.
-var givingUp = map[string]func(t *testing.T, s *Session){
+// waysToGiveUp lists the ways in which a session gives up "x" without waiting for the cell.
+var waysToGiveUp = map[string]func(t *testing.T, s *Session){
 	"background release": func(t *testing.T, s *Session) {
-		want(t, "unlock", take(t, s, "x", BackgroundRelease()).Unlock(t.Context()), nil)
+		wantError(t, "unlock", mustLock(t, s, "x", BackgroundRelease()).Unlock(t.Context()), nil)
 	},
 	"release that timed out": func(t *testing.T, s *Session) {
-		want(t, "unlock", take(t, s, "x").Unlock(within(t, time.Millisecond)), context.DeadlineExceeded)
+		wantError(t, "unlock", mustLock(t, s, "x").Unlock(timeoutContext(t, time.Millisecond)), context.DeadlineExceeded)
 	},
 	"resignation behind a load balancer": func(t *testing.T, s *Session) {
 		l, err := s.Campaign(t.Context(), "x", nil, WithLeaderHandler(&LeaderHandler{}), WithElectionDelay(time.Second))
-		want(t, "campaign", err, nil)
-		want(t, "resign", l.Resign(t.Context()), nil)
+		wantError(t, "campaign", err, nil)
+		wantError(t, "resign", l.Resign(t.Context()), nil)
 	},
 }
 
-func givesUp(r *api.Request) bool {
+func isGiveUpRequest(r *api.Request) bool {
 	return r.GetRelease() != nil || r.GetResign() != nil || r.GetCloseSession() != nil
 }
 
 func TestDetachWaitsForEarlierReleases(t *testing.T) {
-	for name, giveUp := range givingUp {
+	for name, giveUp := range waysToGiveUp {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				s := open(t, c, WithTTL(time.Minute))
-				l := take(t, s, "y")
-				loseUntil(f, 3*time.Second, givesUp)
+				s := mustOpenSession(t, c, WithTTL(time.Minute))
+				l := mustLock(t, s, "y")
+				loseUntil(f, 3*time.Second, isGiveUpRequest)
 				giveUp(t, s)
-				_, err := l.Detach(within(t, 500*time.Millisecond), time.Hour)
-				if want(t, "early Detach", err, context.DeadlineExceeded); err == nil || !strings.Contains(err.Error(), `"x"`) {
+				_, err := l.Detach(timeoutContext(t, 500*time.Millisecond), time.Hour)
+				if wantError(t, "early Detach", err, context.DeadlineExceeded); err == nil || !strings.Contains(err.Error(), `"x"`) {
 					t.Fatalf("got %v", err)
 				}
 				_, err = l.Detach(t.Context(), time.Hour)
-				want(t, "Detach", err, nil)
+				wantError(t, "Detach", err, nil)
 				info, err := c.ShowSession(t.Context(), s.ID())
 				if err != nil || len(info.Locks) != 1 || len(info.Elections) != 0 {
 					t.Errorf("the detached session is %+v, %v", info, err)
@@ -183,17 +183,17 @@ func TestDetachWaitsForEarlierReleases(t *testing.T) {
 }
 
 func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
-	for name, giveUp := range givingUp {
+	for name, giveUp := range waysToGiveUp {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-				s := open(t, c, WithTTL(time.Minute))
-				loseUntil(f, 3*time.Second, givesUp)
+				s := mustOpenSession(t, c, WithTTL(time.Minute))
+				loseUntil(f, 3*time.Second, isGiveUpRequest)
 				giveUp(t, s)
 				heldFor := time.Minute
 				if strings.HasPrefix(name, "resignation") {
 					heldFor += time.Second
 				}
-				if u := wantUnconfirmed(t, s.CloseNoWait(within(t, 500*time.Millisecond)), heldFor); !u.Wait(t.Context()) {
+				if u := wantUnconfirmed(t, s.CloseNoWait(timeoutContext(t, 500*time.Millisecond)), heldFor); !u.Wait(t.Context()) {
 					t.Error("the close was never confirmed")
 				}
 				wantState(t, f, 0, 0, 0)
@@ -204,35 +204,37 @@ func TestCloseNoWaitWaitsForEarlierReleases(t *testing.T) {
 
 func TestFailedDetachNamesTheRaisedTTL(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
-		l := take(t, s, "x")
-		everywhere(f, func(r *api.Request) fault { return fault{loseReply: r.GetRenewHandle() != nil, lose: givesUp(r)} })
-		if _, err := l.Detach(within(t, time.Second), time.Hour); err == nil || !strings.Contains(err.Error(), "held for up to 1h") {
+		s := mustOpenSession(t, c)
+		l := mustLock(t, s, "x")
+		setHookOnAllNodes(f, func(r *api.Request) fault {
+			return fault{loseReply: r.GetRenewHandle() != nil, lose: isGiveUpRequest(r)}
+		})
+		if _, err := l.Detach(timeoutContext(t, time.Second), time.Hour); err == nil || !strings.Contains(err.Error(), "held for up to 1h") {
 			t.Errorf("got %v", err)
 		}
-		wantUnconfirmed(t, s.Close(within(t, time.Second)), time.Hour)
+		wantUnconfirmed(t, s.Close(timeoutContext(t, time.Second)), time.Hour)
 	})
 }
 
 func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
-		ctx, s := t.Context(), open(t, c)
-		l := take(t, s, "x", AtLeast(time.Hour))
-		want(t, "discard", l.Discard(ctx), nil)
-		want(t, "after discard", l.Err(), ErrReleased)
+		ctx, s := t.Context(), mustOpenSession(t, c)
+		l := mustLock(t, s, "x", AtLeast(time.Hour))
+		wantError(t, "discard", l.Discard(ctx), nil)
+		wantError(t, "after discard", l.Err(), ErrReleased)
 		l, err := s.TryLock(ctx, "x", AtLeast(time.Hour))
-		want(t, "try after discard", err, nil)
-		want(t, "unlock", l.Unlock(ctx), nil)
+		wantError(t, "try after discard", err, nil)
+		wantError(t, "unlock", l.Unlock(ctx), nil)
 		_, err = s.TryLock(ctx, "x")
-		want(t, "try after unlock", err, ErrHeld)
+		wantError(t, "try after unlock", err, ErrHeld)
 
 		for range 2 {
 			leader, err := s.Campaign(ctx, "x", nil, AtLeast(time.Hour), WithWait(0))
-			want(t, "campaign", err, nil)
-			want(t, "discard", leader.Discard(ctx), nil)
-			want(t, "resign after discard", leader.Resign(ctx), nil)
-			cached := take(t, s, "y", KeepFor(time.Minute))
-			want(t, "discard a cached lock", cached.Discard(ctx), nil)
+			wantError(t, "campaign", err, nil)
+			wantError(t, "discard", leader.Discard(ctx), nil)
+			wantError(t, "resign after discard", leader.Resign(ctx), nil)
+			cached := mustLock(t, s, "y", KeepFor(time.Minute))
+			wantError(t, "discard a cached lock", cached.Discard(ctx), nil)
 		}
 	})
 }
@@ -240,9 +242,9 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 // A release that the cell rejects leaves the lock to the end of the session, which must then be neither skipped nor put off.
 func TestRejectedReleaseIsNotForgotten(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c, WithTTL(time.Hour))
-		x, y := take(t, s, "x"), take(t, s, "y")
-		everywhere(f, func(r *api.Request) fault {
+		s := mustOpenSession(t, c, WithTTL(time.Hour))
+		x, y := mustLock(t, s, "x"), mustLock(t, s, "y")
+		setHookOnAllNodes(f, func(r *api.Request) fault {
 			if r.GetRelease() != nil {
 				return fault{refuse: &api.Error{Code: api.Code_INTERNAL, Definite: true}}
 			}
@@ -254,7 +256,7 @@ func TestRejectedReleaseIsNotForgotten(t *testing.T) {
 		if _, err := y.Detach(t.Context(), time.Hour); err == nil || !strings.Contains(err.Error(), `may still hold "x"`) {
 			t.Errorf("detach: %v", err)
 		}
-		want(t, "discard", y.Discard(t.Context()), nil)
-		wantUnconfirmed(t, s.CloseNoWait(within(t, time.Second)), time.Hour)
+		wantError(t, "discard", y.Discard(t.Context()), nil)
+		wantUnconfirmed(t, s.CloseNoWait(timeoutContext(t, time.Second)), time.Hour)
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-func put(t *testing.T, c *Client, key string) uint64 {
+func mustPut(t *testing.T, c *Client, key string) uint64 {
 	t.Helper()
 	res, err := c.Put(t.Context(), key, []byte("v"))
 	if err != nil {
@@ -25,7 +25,7 @@ func put(t *testing.T, c *Client, key string) uint64 {
 // again and again.
 func TestWatchResumes(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		s := open(t, c)
+		s := mustOpenSession(t, c)
 		put := func(key string) uint64 { // exactly once, whatever breaks
 			res, err := s.Txn(t.Context(), Txn{Then: []Op{PutOp(key, nil)}})
 			if err != nil {
@@ -61,7 +61,7 @@ func TestWatchResumes(t *testing.T) {
 			put("b") // not watched
 			if i%7 == 0 {
 				for e := range f.nodes {
-					f.cut(e)
+					f.breakConnections(e)
 				}
 			}
 		}
@@ -73,7 +73,7 @@ func TestWatchResumes(t *testing.T) {
 
 func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		put(t, c, "a")
+		mustPut(t, c, "a")
 		inPlace, events := make(chan struct{}), make(chan Event, 10)
 		go func() {
 			first := true
@@ -93,10 +93,10 @@ func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
 		}()
 		<-inPlace
 		for e := range f.nodes { // it changes while no client is connected
-			f.cut(e)
+			f.breakConnections(e)
 		}
-		f.with(func() {
-			f.put("w", "a")
+		f.withLock(func() {
+			f.putKeys("w", "a")
 		})
 		if e := <-events; string(e.KV.Value) != "w" || e.Prev == nil || string(e.Prev.Value) != "v" {
 			t.Errorf("got %+v", e)
@@ -147,7 +147,7 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 		}()
 		synctest.Wait() // it is in place, and gets each change by itself
 		for range 20 {
-			put(t, c, "a")
+			mustPut(t, c, "a")
 		}
 		synctest.Wait()
 		close(step)
@@ -162,7 +162,7 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 // whole, also when the connection breaks between two parts.
 func TestWatchYieldsWholeRevisions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		f.with(func() { f.partsOf = 2 })
+		f.withLock(func() { f.eventsPerPart = 2 })
 		batches := make(chan Batch, 10)
 		go func() {
 			for b, err := range c.Watch(t.Context(), Prefix(""), WithProgress()) {
@@ -173,8 +173,8 @@ func TestWatchYieldsWholeRevisions(t *testing.T) {
 			}
 		}()
 		<-batches // in place
-		f.with(func() { f.breakAfterPart = true })
-		s := open(t, c)
+		f.withLock(func() { f.breakAfterPart = true })
+		s := mustOpenSession(t, c)
 		var then []Op
 		for i := range 7 {
 			then = append(then, PutOp(fmt.Sprint(i), nil))
@@ -211,17 +211,17 @@ func TestLockOf(t *testing.T) {
 
 func TestWatchEndsWithAReason(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		put(t, c, "a")
-		f.with(func() { f.compact(3) })
+		mustPut(t, c, "a")
+		f.withLock(func() { f.writeAndCompact(3) })
 		var last error
 		for _, err := range c.Watch(t.Context(), One("a"), FromRevision(2)) {
 			last = err
 		}
-		want(t, "Watch", last, ErrCompacted)
-		for _, err := range c.Watch(within(t, time.Second), One("a")) {
+		wantError(t, "Watch", last, ErrCompacted)
+		for _, err := range c.Watch(timeoutContext(t, time.Second), One("a")) {
 			last = err
 		}
-		want(t, "Watch", last, context.DeadlineExceeded)
+		wantError(t, "Watch", last, context.DeadlineExceeded)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if len(c.watches.all)+len(c.watches.byRequestID) != 0 {
@@ -233,8 +233,8 @@ func TestWatchEndsWithAReason(t *testing.T) {
 func TestKeys(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		_, err := c.Get(t.Context(), "a")
-		want(t, "Get", err, ErrNotFound)
-		rev := put(t, c, "a")
+		wantError(t, "Get", err, ErrNotFound)
+		rev := mustPut(t, c, "a")
 		kv, err := c.Get(t.Context(), "a")
 		if err != nil || string(kv.Value) != "v" || kv.ModRevision != rev {
 			t.Errorf("Get = %+v, %v", kv, err)
@@ -256,7 +256,7 @@ func TestKeys(t *testing.T) {
 			t.Errorf("Delete = %+v, %v", del, err)
 		}
 		_, err = c.Put(t.Context(), "big", make([]byte, 5<<20))
-		want(t, "Put of 5 MiB", err, ErrInvalid)
+		wantError(t, "Put of 5 MiB", err, ErrInvalid)
 	})
 }
 
@@ -277,13 +277,13 @@ func TestPrefix(t *testing.T) {
 func TestQuietWatch(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var last uint64
-		f.with(func() {
+		f.withLock(func() {
 			for range 5 {
-				f.put("", "elsewhere")
+				f.putKeys("", "elsewhere")
 			}
-			last = f.revision()
+			last = f.lastRevision()
 		})
-		for batch, err := range c.Watch(within(t, 30*time.Second), One("here"), FromRevision(2), WithProgress()) {
+		for batch, err := range c.Watch(timeoutContext(t, 30*time.Second), One("here"), FromRevision(2), WithProgress()) {
 			if err != nil {
 				t.Fatalf("it was never said that everything up to revision %d was delivered: %v", last, err)
 			}

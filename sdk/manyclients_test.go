@@ -20,28 +20,29 @@ type dialLog struct {
 }
 
 func (l *dialLog) dial(ctx context.Context, endpoint string) (net.Conn, error) {
-	l.cell.with(func() { l.times[endpoint] = append(l.times[endpoint], time.Since(l.since)) })
+	l.cell.withLock(func() { l.times[endpoint] = append(l.times[endpoint], time.Since(l.since)) })
 	return l.cell.dial(ctx, endpoint)
 }
 
 func (l *dialLog) reset() {
-	l.cell.with(func() { l.since, l.times = time.Now(), map[string][]time.Duration{} })
+	l.cell.withLock(func() { l.since, l.times = time.Now(), map[string][]time.Duration{} })
 }
 
-// of returns the times of the connections to an endpoint since the last reset, in order.
-func (l *dialLog) of(endpoint string) (times []time.Duration) {
-	l.cell.with(func() { times = slices.Clone(l.times[endpoint]) })
+// dialTimes returns the times of the connections to an endpoint since the last reset, in order.
+func (l *dialLog) dialTimes(endpoint string) (times []time.Duration) {
+	l.cell.withLock(func() { times = slices.Clone(l.times[endpoint]) })
 	return times
 }
 
-// withCrowd runs a test in virtual time with n clients. Each has a session and has been connected to n1 for a while.
-func withCrowd(t *testing.T, n int, change func(*Config), test func(f *fakeCell, dials *dialLog, sessions []*Session)) {
+// withManyClients runs a test in virtual time with n clients. Each client has a session, and has been connected to n1 for
+// a while.
+func withManyClients(t *testing.T, n int, change func(*Config), test func(f *fakeCell, dials *dialLog, sessions []*Session)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
 		dials := &dialLog{cell: f}
 		dials.reset()
-		cfg := f.config()
+		cfg := f.clientConfig()
 		cfg.Dial = dials.dial
 		if change != nil {
 			change(&cfg)
@@ -53,7 +54,7 @@ func withCrowd(t *testing.T, n int, change func(*Config), test func(f *fakeCell,
 				t.Fatal(err)
 			}
 			defer c.Close()
-			sessions = append(sessions, open(t, c))
+			sessions = append(sessions, mustOpenSession(t, c))
 		}
 		time.Sleep(2 * minStableConnTime)
 		dials.reset()
@@ -61,10 +62,10 @@ func withCrowd(t *testing.T, n int, change func(*Config), test func(f *fakeCell,
 	})
 }
 
-// kill stops a node: its connections break, and it refuses new ones.
-func (f *fakeCell) kill(endpoint string) {
-	f.with(func() { f.nodes[endpoint].down = true })
-	f.cut(endpoint)
+// killNode stops a node, which breaks the node's connections and rejects new connections.
+func (f *fakeCell) killNode(endpoint string) {
+	f.withLock(func() { f.nodes[endpoint].down = true })
+	f.breakConnections(endpoint)
 }
 
 func wantHealthy(t *testing.T, sessions []*Session) {
@@ -78,11 +79,11 @@ func wantHealthy(t *testing.T, sessions []*Session) {
 
 // A node that responds slowly because of the crowd gets one connection from each client, and no other node gets a second one.
 func TestCrowdConnectsOnceToABusyNode(t *testing.T) {
-	withCrowd(t, 50, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
-		f.with(func() { f.nodes["n2:1"].slow = 800 * time.Millisecond })
-		f.kill("n1:1")
+	withManyClients(t, 50, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		f.withLock(func() { f.nodes["n2:1"].responseDelay = 800 * time.Millisecond })
+		f.killNode("n1:1")
 		time.Sleep(DefaultTTL)
-		if busy, other := len(dials.of("n2:1")), len(dials.of("n3:1")); busy != len(sessions) || other != 0 {
+		if busy, other := len(dials.dialTimes("n2:1")), len(dials.dialTimes("n3:1")); busy != len(sessions) || other != 0 {
 			t.Errorf("%d clients made %d connections to the busy node and %d to the other", len(sessions), busy, other)
 		}
 		wantHealthy(t, sessions)
@@ -91,18 +92,18 @@ func TestCrowdConnectsOnceToABusyNode(t *testing.T) {
 
 // Responses that take longer than the silence timeout make no client of the crowd reconnect again.
 func TestCrowdStaysWithASlowNode(t *testing.T) {
-	withCrowd(t, 20, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
-		f.hook("n2:1", func(r *api.Request) fault {
+	withManyClients(t, 20, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		f.setHook("n2:1", func(r *api.Request) fault {
 			if r.GetHello() != nil {
 				return fault{}
 			}
 			return fault{delay: defaultSilenceTimeout + 200*time.Millisecond}
 		})
-		f.kill("n1:1")
+		f.killNode("n1:1")
 		time.Sleep(2200 * time.Millisecond)
-		f.hook("n2:1", nil)
+		f.setHook("n2:1", nil)
 		time.Sleep(DefaultTTL)
-		if n := len(dials.of("n2:1")) + len(dials.of("n3:1")); n != len(sessions) {
+		if n := len(dials.dialTimes("n2:1")) + len(dials.dialTimes("n3:1")); n != len(sessions) {
 			t.Errorf("%d clients made %d connections", len(sessions), n)
 		}
 		wantHealthy(t, sessions)
@@ -111,12 +112,12 @@ func TestCrowdStaysWithASlowNode(t *testing.T) {
 
 // The clients of a node with many connections return at 2,000 a second.
 func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
-	withCrowd(t, 300, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+	withManyClients(t, 300, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		time.Sleep(DefaultTTL / keepAlivesPerTTL)
 		dials.reset()
-		f.kill("n1:1")
+		f.killNode("n1:1")
 		time.Sleep(time.Second)
-		times := dials.of("n2:1")
+		times := dials.dialTimes("n2:1")
 		if len(times) != len(sessions) {
 			t.Fatalf("%d of %d clients have reconnected", len(times), len(sessions))
 		}
@@ -133,11 +134,11 @@ func TestSecondAttemptsAreSpreadOut(t *testing.T) {
 		{timeout: 2 * time.Second, earliest: 375 * time.Millisecond, latest: 500 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprint("dial timeout ", tc.timeout), func(t *testing.T) {
-			withCrowd(t, 50, func(c *Config) { c.DialTimeout = tc.timeout }, func(f *fakeCell, dials *dialLog, sessions []*Session) {
-				f.with(func() { f.nodes["n2:1"].mute = true })
-				f.kill("n1:1")
+			withManyClients(t, 50, func(c *Config) { c.DialTimeout = tc.timeout }, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+				f.withLock(func() { f.nodes["n2:1"].dropsTraffic = true })
+				f.killNode("n1:1")
 				time.Sleep(DefaultTTL)
-				times := dials.of("n3:1")
+				times := dials.dialTimes("n3:1")
 				if len(times) != len(sessions) {
 					t.Fatalf("%d of %d clients reached the node that responds", len(times), len(sessions))
 				}
@@ -152,22 +153,22 @@ func TestSecondAttemptsAreSpreadOut(t *testing.T) {
 
 // Killed nodes refuse connections, so a client loses no time on them.
 func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
-	withCrowd(t, 1, nil, func(f *fakeCell, dials *dialLog, _ []*Session) {
-		f.kill("n2:1")
-		f.kill("n1:1")
+	withManyClients(t, 1, nil, func(f *fakeCell, dials *dialLog, _ []*Session) {
+		f.killNode("n2:1")
+		f.killNode("n1:1")
 		synctest.Wait()
-		if times := dials.of("n3:1"); !slices.Equal(times, []time.Duration{0}) {
+		if times := dials.dialTimes("n3:1"); !slices.Equal(times, []time.Duration{0}) {
 			t.Errorf("connections to the last node after %v, want one at once", times)
 		}
 	})
 }
 
 func TestCrowdSpreadsItsMovesToANewLeader(t *testing.T) {
-	withCrowd(t, 100, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
-		f.with(func() { f.nodes["n2:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"} })
-		f.kill("n1:1")
+	withManyClients(t, 100, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
+		f.withLock(func() { f.nodes["n2:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"} })
+		f.killNode("n1:1")
 		time.Sleep(2 * DefaultTTL)
-		times := dials.of("n3:1")
+		times := dials.dialTimes("n3:1")
 		if len(times) != len(sessions) {
 			t.Fatalf("%d of %d clients moved to the leader", len(times), len(sessions))
 		}
@@ -185,9 +186,9 @@ func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
-		f.nodes["n1:1"].mute, f.nodes["n2:1"].hint = true, &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"}
+		f.nodes["n1:1"].dropsTraffic, f.nodes["n2:1"].hint = true, &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"}
 		began := time.Now()
-		c, err := Dial(t.Context(), f.config())
+		c, err := Dial(t.Context(), f.clientConfig())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -197,7 +198,7 @@ func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		synctest.Wait()
-		f.with(func() {
+		f.withLock(func() {
 			if n := len(f.nodes["n3:1"].streams); n != 1 {
 				t.Errorf("%d connections to the leader", n)
 			}
@@ -213,16 +214,16 @@ func TestKeepAlivesShareAGrid(t *testing.T) {
 		const clients, interval = 100, DefaultTTL / keepAlivesPerTTL
 		for range clients {
 			time.Sleep(interval / 97)
-			c, err := Dial(t.Context(), f.config())
+			c, err := Dial(t.Context(), f.clientConfig())
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close()
-			open(t, c)
+			mustOpenSession(t, c)
 		}
 		time.Sleep(interval)
 		keepAlives, bursts, last := 0, 0, time.Time{}
-		f.hook("n1:1", func(r *api.Request) fault {
+		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetKeepAlive() != nil {
 				keepAlives++
 				if time.Since(last) > 2*time.Millisecond {
@@ -233,7 +234,7 @@ func TestKeepAlivesShareAGrid(t *testing.T) {
 			return fault{}
 		})
 		time.Sleep(interval)
-		f.with(func() {
+		f.withLock(func() {
 			if keepAlives != clients || bursts != keepAliveGridSteps {
 				t.Errorf("%d keep-alives in %d bursts, want %d in %d", keepAlives, bursts, clients, keepAliveGridSteps)
 			}
