@@ -19,7 +19,7 @@ func TestFrontendsReportTheAdvertisedAddress(t *testing.T) {
 		Args: []string{"--redis-cell", "default", "--zookeeper-cell", "default", "--advertise-client", "localhost:1"},
 	})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	n := c.Nodes()[0]
 	must(t, n.Start())
 	ask := func(request string) string {

@@ -30,12 +30,12 @@ import (
 // tokens are refused.
 func TestRestore(t *testing.T) {
 	t.Parallel()
-	c := start(t)
-	risen(t, c)
-	client := dial(t, c)
-	session, err := client.NewSession(within(t, 10*time.Second))
+	c := startCluster(t)
+	waitForLifeField(t, c)
+	client := dialCluster(t, c)
+	session, err := client.NewSession(timeoutContext(t, 10*time.Second))
 	must(t, err)
-	held, err := session.Lock(within(t, 10*time.Second), "job")
+	held, err := session.Lock(timeoutContext(t, 10*time.Second), "job")
 	must(t, err)
 	watched := make(chan error, 1)
 	go func() {
@@ -48,7 +48,7 @@ func TestRestore(t *testing.T) {
 	}()
 
 	// 1. Under load, a follower gives a backup with all that was acknowledged before.
-	loading, stop := context.WithCancel(within(t, time.Minute))
+	loading, stop := context.WithCancel(timeoutContext(t, time.Minute))
 	var written atomic.Int64
 	loaded := make(chan struct{})
 	go func() {
@@ -60,7 +60,7 @@ func TestRestore(t *testing.T) {
 		}
 	}()
 	waitFor(t, "200 writes", func() bool { return written.Load() >= 200 })
-	status, err := client.Status(within(t, 10*time.Second))
+	status, err := client.Status(timeoutContext(t, 10*time.Second))
 	must(t, err)
 	follower := ""
 	for _, n := range c.Nodes() {
@@ -70,15 +70,15 @@ func TestRestore(t *testing.T) {
 	}
 	least := written.Load()
 	file := filepath.Join(t.TempDir(), "conch.snapshot")
-	run := func(args ...string) outcome {
+	run := func(args ...string) commandResult {
 		t.Helper()
-		o := conch(within(t, time.Minute), "", nil, append([]string{"snapshot", "-o", "json"}, args...)...)
+		o := runConch(timeoutContext(t, time.Minute), "", nil, append([]string{"snapshot", "-o", "json"}, args...)...)
 		if o.code != 0 {
 			t.Fatalf("conch snapshot %q: exit status %d: %s", args, o.code, o.errors)
 		}
 		return o
 	}
-	if o := conch(within(t, time.Minute), "", nil, "kv", "put", "mine", "of the session", "--session", session.ID().String(), endpoints(c)); o.code != 0 {
+	if o := runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "mine", "of the session", "--session", session.ID().String(), endpointsFlag(c)); o.code != 0 {
 		t.Fatalf("conch kv put: exit status %d: %s", o.code, o.errors)
 	}
 	run("save", file, "--endpoints", follower)
@@ -89,7 +89,7 @@ func TestRestore(t *testing.T) {
 	}
 
 	// 2. The cluster grants another lock, which the backup lacks, and is lost.
-	lost, err := session.Lock(within(t, 10*time.Second), "later")
+	lost, err := session.Lock(timeoutContext(t, 10*time.Second), "later")
 	must(t, err)
 	stop()
 	<-loaded
@@ -103,7 +103,7 @@ func TestRestore(t *testing.T) {
 	n1.Data = filepath.Join(t.TempDir(), "restored")
 	backup, err := os.Open(file)
 	must(t, err)
-	restore := exec.CommandContext(within(t, time.Minute), binary, "snapshot", "restore", "-", "-o", "json", "--data-dir", n1.Data, "--name", n1.Name, "--peer", n1.Peer)
+	restore := exec.CommandContext(timeoutContext(t, time.Minute), binary, "snapshot", "restore", "-", "-o", "json", "--data-dir", n1.Data, "--name", n1.Name, "--peer", n1.Peer)
 	restore.Stdin = backup
 	said, err := restore.Output()
 	must(t, errors.Join(err, backup.Close()))
@@ -113,53 +113,53 @@ func TestRestore(t *testing.T) {
 		t.Errorf("%d keys were restored, and the backup has %d, of which one belonged to a session", restored.Keys, saved.Keys)
 	}
 	must(t, n1.Start())
-	must(t, n1.Ready(within(t, time.Minute)))
+	must(t, n1.Ready(timeoutContext(t, time.Minute)))
 	lostData := n3.Data
 	n3.Data = filepath.Join(t.TempDir(), "restored twice")
 	run("restore", file, "--data-dir", n3.Data, "--name", n3.Name, "--peer", n3.Peer)
 	must(t, n3.Start())
-	if code, err := n3.Ended(within(t, time.Minute)); code != 78 || err != nil {
+	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 78 || err != nil {
 		t.Errorf("a second cell from the same backup: exit status %d, %v", code, err)
 	}
 	n3.Data = lostData
 	must(t, n2.Start())
-	waitsFor(t, n2, "") // It is running, and does not serve.
+	waitForNotReady(t, n2, "") // It is running, and does not serve.
 	longerThanElection, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	if err := n2.Ready(longerThanElection); err == nil {
 		t.Error("a node with the data of the lost cluster serves")
 	}
 	must(t, n2.Kill())
-	others, err := sdk.Dial(within(t, 10*time.Second), sdk.Config{Endpoints: []string{n1.Endpoint}})
+	others, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: []string{n1.Endpoint}})
 	must(t, err)
 	defer others.Close()
 	must(t, os.RemoveAll(n2.Data))
 	must(t, n2.Start())
-	waitsFor(t, n2, "conch members add n2")
-	if o := conch(within(t, time.Minute), "", nil, "members", "add", n2.Name, n2.Peer, "--endpoints", n1.Endpoint); o.code != 0 {
+	waitForNotReady(t, n2, "conch members add n2")
+	if o := runConch(timeoutContext(t, time.Minute), "", nil, "members", "add", n2.Name, n2.Peer, "--endpoints", n1.Endpoint); o.code != 0 {
 		t.Fatalf("conch members add: exit status %d: %s", o.code, o.errors)
 	}
-	must(t, n2.Ready(within(t, time.Minute)))
+	must(t, n2.Ready(timeoutContext(t, time.Minute)))
 	must(t, os.RemoveAll(n3.Data))
 	n3.Env = append(n3.Env, "CONCH_REJOIN=true")
 	must(t, n3.Start())
-	must(t, n3.Ready(within(t, time.Minute)))
-	votes(t, others, 3)
+	must(t, n3.Ready(timeoutContext(t, time.Minute)))
+	waitForVoters(t, others, 3)
 	for _, n := range c.Nodes() {
 		waitFor(t, n.Name+" to dial only its two current peers", func() bool { return slices.Equal(peerStates(t, n), []string{"1", "1"}) })
 	}
 
 	// 4. Nobody of the old cluster gets in the way of the new one.
 	watch := testenv.StartStopwatch(t)
-	receive(t, "the old holder to lose its lock", held.Done())
+	mustReceive(t, "the old holder to lose its lock", held.Done())
 	watch.AtMost(t, 20*time.Second, "stopping the old holder")
-	if err := receive(t, "the old watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
+	if err := mustReceive(t, "the old watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
 		t.Errorf("the old watch ended with %v", err)
 	}
-	fresh, err := others.NewSession(within(t, 10*time.Second))
+	fresh, err := others.NewSession(timeoutContext(t, 10*time.Second))
 	must(t, err)
 	for _, name := range []string{"job", "later"} {
-		l, err := fresh.Lock(within(t, 20*time.Second), name)
+		l, err := fresh.Lock(timeoutContext(t, 20*time.Second), name)
 		must(t, err)
 		if err := guard.Check("disk", l.Token()); err != nil {
 			t.Errorf("the new holder of %s is refused: %v", name, err)
@@ -170,16 +170,16 @@ func TestRestore(t *testing.T) {
 			t.Errorf("an old holder writes with token %d: %v", old.Token(), err)
 		}
 	}
-	found, err := others.Get(within(t, 10*time.Second), fmt.Sprintf("key%08d", least))
+	found, err := others.Get(timeoutContext(t, 10*time.Second), fmt.Sprintf("key%08d", least))
 	if err != nil || string(found.Value) != strconv.FormatInt(least, 10) {
 		t.Errorf("key %d: %+v, %v", least, found, err)
 	}
-	sameState(t, c, others)
+	checkSameState(t, c, others)
 }
 
 // peerStates returns the values of a node's metric conch_peer_connected.
 func peerStates(t *testing.T, n *cluster.Node) (values []string) {
-	request, err := http.NewRequestWithContext(within(t, time.Minute), http.MethodGet, "http://"+n.Endpoint+"/metrics", nil)
+	request, err := http.NewRequestWithContext(timeoutContext(t, time.Minute), http.MethodGet, "http://"+n.Endpoint+"/metrics", nil)
 	must(t, err)
 	response, err := http.DefaultClient.Do(request)
 	must(t, err)
@@ -199,14 +199,14 @@ func TestScheduledBackups(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
 	dir := t.TempDir()
 	foreign := filepath.Join(dir, "conch.snapshot")
 	must(t, os.WriteFile(foreign, []byte("mine"), 0o600))
 	read, write, err := os.Pipe()
 	must(t, err)
-	save := exec.CommandContext(within(t, time.Minute), binary, "snapshot", "save", dir, "--every", "1s", "--keep", "2", "--timeout", "1s", endpoints(c))
+	save := exec.CommandContext(timeoutContext(t, time.Minute), binary, "snapshot", "save", dir, "--every", "1s", "--keep", "2", "--timeout", "1s", endpointsFlag(c))
 	save.Stdout, save.Stderr = write, write
 	must(t, save.Start())
 	must(t, write.Close())
@@ -242,7 +242,7 @@ func TestScheduledBackups(t *testing.T) {
 	if len(kept) != 2 || len(all) != 5 { // and the foreign file, the lock, and the order
 		t.Errorf("these files are there: %v", all)
 	}
-	if o := conch(within(t, 30*time.Second), "", nil, "snapshot", "verify", kept[1]); o.code != 0 {
+	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "snapshot", "verify", kept[1]); o.code != 0 {
 		t.Errorf("conch snapshot verify: %+v", o)
 	}
 }

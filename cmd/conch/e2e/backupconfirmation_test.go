@@ -17,9 +17,11 @@ func TestOnlyStoredBackupsCount(t *testing.T) {
 	t.Parallel()
 	storage := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
 	defer storage.Close()
-	c, dir, ctx := start(t), t.TempDir(), within(t, 3*time.Minute)
+	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 3*time.Minute)
 	env := []string{"CONCH_TIMEOUT=30s", "AWS_ENDPOINT_URL=" + storage.URL, "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret"}
-	run := func(args ...string) outcome { return conch(ctx, dir, env, append([]string{endpoints(c)}, args...)...) }
+	run := func(args ...string) commandResult {
+		return runConch(ctx, dir, env, append([]string{endpointsFlag(c)}, args...)...)
+	}
 	waitFor(t, "the cell to be created", func() bool { return run("cells", "create", "billing").code == 0 })
 
 	if o := run("snapshot", "save", "--all-cells", "s3://backups/conch.snapshot"); o.code != 1 {

@@ -20,24 +20,24 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// newSingleNodeFleet starts one node of the given binary.
-func newSingleNodeFleet(t *testing.T, program string) (*fleet, *cluster.Node) {
+// newSingleNodeCluster starts one node of the given binary.
+func newSingleNodeCluster(t *testing.T, program string) (*multiCellCluster, *cluster.Node) {
 	c, err := cluster.New(cluster.Config{Nodes: 1, Binary: program, Dir: t.TempDir()})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	n := c.Nodes()[0]
-	f := &fleet{Cluster: c, t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + n.Endpoint, "CONCH_TIMEOUT=2m"}}
-	f.start(n)
+	f := &multiCellCluster{Cluster: c, t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + n.Endpoint, "CONCH_TIMEOUT=2m"}}
+	f.startNodes(n)
 	return f, n
 }
 
-func (f *fleet) wipe(n *cluster.Node) {
+func (f *multiCellCluster) wipeNode(n *cluster.Node) {
 	must(f.t, n.Kill())
 	must(f.t, os.RemoveAll(n.Data))
 }
 
-func (f *fleet) listBackups() (list []backup.Entry) {
-	for line := range strings.Lines(f.do("snapshot ls backups -o json")) {
+func (f *multiCellCluster) listBackups() (list []backup.Entry) {
+	for line := range strings.Lines(f.mustRun("snapshot ls backups -o json")) {
 		var e backup.Entry
 		must(f.t, json.Unmarshal([]byte(line), &e))
 		list = append(list, e)
@@ -72,13 +72,13 @@ func TestReleasedBackupsSurviveLoss(t *testing.T) {
 
 // testBackupsSurviveLoss has the lost cluster, and the command that saved its backups, run the given binary.
 func testBackupsSurviveLoss(t *testing.T, program, scope string) {
-	f, n := newSingleNodeFleet(t, program)
+	f, n := newSingleNodeCluster(t, program)
 	must(t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
-	f.soon("cells create team --quota 16MiB")
-	f.do("kv put rate 19")
+	f.retryUntilAccepted("cells create team --quota 16MiB")
+	f.mustRun("kv put rate 19")
 	save := "snapshot save backups --keep 2 " + scope
 	waitFor(t, "two backups", func() bool { // version 1.0.0 replaces a backup of the same second
-		cmd := exec.CommandContext(within(t, time.Minute), program, strings.Fields(save)...)
+		cmd := exec.CommandContext(timeoutContext(t, time.Minute), program, strings.Fields(save)...)
 		cmd.Dir, cmd.Env = f.dir, append(os.Environ(), f.env...)
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
@@ -87,52 +87,52 @@ func testBackupsSurviveLoss(t *testing.T, program, scope string) {
 	})
 
 	// 1. The empty cluster's backups are counted separately.
-	f.wipe(n)
+	f.wipeNode(n)
 	n.Binary = binary
-	f.start(n)
+	f.startNodes(n)
 	for range 3 {
-		f.says(0, save, "--keep leaves 2 backups from before the loss")
+		f.expectOutput(0, save, "--keep leaves 2 backups from before the loss")
 	}
-	f.do("snapshot save backups --keep 2 --all-cells")
+	f.mustRun("snapshot save backups --keep 2 --all-cells")
 	list := f.listBackups()
 	if len(list) < 4 || !list[0].BeforeLoss || !list[1].BeforeLoss || list[2].BeforeLoss {
 		t.Fatalf("the backups are %+v", list)
 	}
 	good, empty := list[1].File, list[len(list)-1].File
-	f.says(0, "snapshot ls backups", "before a loss", good, "default")
+	f.expectOutput(0, "snapshot ls backups", "before a loss", good, "default")
 
 	// 2. A restore needs the name of a backup.
-	f.wipe(n)
+	f.wipeNode(n)
 	restore := fmt.Sprintf("snapshot restore --data-dir %s --peer %s ", n.Data, n.Peer)
-	f.says(1, restore+"backups", good, empty)
-	f.says(0, "snapshot verify backups", good, empty, "complete and valid")
-	f.do("%s", restore+good)
-	f.start(n)
-	f.says(0, "kv get rate", "19")
+	f.expectOutput(1, restore+"backups", good, empty)
+	f.expectOutput(0, "snapshot verify backups", good, empty, "complete and valid")
+	f.mustRun("%s", restore+good)
+	f.startNodes(n)
+	f.expectOutput(0, "kv get rate", "19")
 
 	// 3. The restored cluster continues the series.
 	for range 2 {
-		f.do("%s", save)
-		f.do("snapshot save backups --keep 2 --all-cells")
+		f.mustRun("%s", save)
+		f.mustRun("snapshot save backups --keep 2 --all-cells")
 	}
 	for _, e := range f.listBackups() {
 		if e.BeforeLoss || !e.Time.After(list[1].Time) {
 			t.Errorf("after the restore: %+v", e)
 		}
 	}
-	f.says(0, "snapshot restore backups --data-dir again", "with 1 key")
+	f.expectOutput(0, "snapshot restore backups --data-dir again", "with 1 key")
 }
 
 // TestRestoreFromBadBackup restores from a backup with a damaged cell, and after a restore was killed.
 func TestRestoreFromBadBackup(t *testing.T) {
 	t.Parallel()
-	f, n := newSingleNodeFleet(t, binary)
-	f.soon("cells create big --quota 16MiB")
-	f.soon("cells create small --quota 16MiB")
+	f, n := newSingleNodeCluster(t, binary)
+	f.retryUntilAccepted("cells create big --quota 16MiB")
+	f.retryUntilAccepted("cells create small --quota 16MiB")
 	for _, cell := range []string{"default", "big", "small"} {
-		f.do("--cell %s kv put k value-of-%[1]s", cell)
+		f.mustRun("--cell %s kv put k value-of-%[1]s", cell)
 	}
-	f.do("snapshot save --all-cells intact")
+	f.mustRun("snapshot save --all-cells intact")
 	intact, err := os.ReadFile(filepath.Join(f.dir, "intact"))
 	must(t, err)
 	for _, cell := range []string{"default", "big"} {
@@ -142,25 +142,25 @@ func TestRestoreFromBadBackup(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(f.dir, "truncated"), intact[:bytes.Index(intact, []byte("value-of-small"))], 0o600))
 
 	// 1. Damage spoils only its own cell, and is never skipped unless requested.
-	f.says(1, "snapshot verify bad-big", "damaged cells: big; intact cells: default, small")
-	f.says(1, "snapshot restore bad-big --data-dir d", "nothing was restored", "--skip-damaged")
-	f.says(1, "snapshot restore bad-big --data-dir d --skip-cells small", "nothing was restored")
-	f.says(0, "snapshot restore bad-big --data-dir d --skip-cells big", "restored cell small", "not restored: big")
-	f.says(1, "snapshot restore truncated --data-dir e --skip-cells big", "the file is truncated")
-	f.says(0, "snapshot restore truncated --data-dir e --skip-damaged", "restored cell big", "not restored: small")
-	f.says(1, "snapshot restore bad-default --data-dir f --skip-damaged", "a cluster needs its default cell")
-	f.says(1, "cells create copy --from bad-big --from-cell big", "damaged cells: big")
-	f.says(0, "cells create copy --from bad-default --from-cell small", "cell small is intact")
-	f.says(0, "--cell copy kv get k", "value-of-small")
+	f.expectOutput(1, "snapshot verify bad-big", "damaged cells: big; intact cells: default, small")
+	f.expectOutput(1, "snapshot restore bad-big --data-dir d", "nothing was restored", "--skip-damaged")
+	f.expectOutput(1, "snapshot restore bad-big --data-dir d --skip-cells small", "nothing was restored")
+	f.expectOutput(0, "snapshot restore bad-big --data-dir d --skip-cells big", "restored cell small", "not restored: big")
+	f.expectOutput(1, "snapshot restore truncated --data-dir e --skip-cells big", "the file is truncated")
+	f.expectOutput(0, "snapshot restore truncated --data-dir e --skip-damaged", "restored cell big", "not restored: small")
+	f.expectOutput(1, "snapshot restore bad-default --data-dir f --skip-damaged", "a cluster needs its default cell")
+	f.expectOutput(1, "cells create copy --from bad-big --from-cell big", "damaged cells: big")
+	f.expectOutput(0, "cells create copy --from bad-default --from-cell small", "cell small is intact")
+	f.expectOutput(0, "--cell copy kv get k", "value-of-small")
 
 	// 2. A restore is killed while it waits for the first byte, and for the last cell.
 	restore := fmt.Sprintf("snapshot restore --data-dir %s --peer %s ", n.Data, n.Peer)
-	f.wipe(n)
+	f.wipeNode(n)
 	for _, step := range []struct {
 		input   []byte
 		written string
 	}{{nil, raftnode.RestoringFile}, {intact[:bytes.Index(intact, []byte("value-of-small"))], "uploads"}} {
-		cmd := exec.CommandContext(within(t, time.Minute), binary, strings.Fields(restore+"-")...)
+		cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, strings.Fields(restore+"-")...)
 		stdin, err := cmd.StdinPipe()
 		must(t, err)
 		must(t, cmd.Start())
@@ -173,12 +173,12 @@ func TestRestoreFromBadBackup(t *testing.T) {
 		must(t, cmd.Process.Kill())
 		_ = cmd.Wait() // the error is the signal
 		must(t, n.Start())
-		code, err := n.Ended(within(t, time.Minute))
+		code, err := n.Ended(timeoutContext(t, time.Minute))
 		if said, _ := n.LastPlainMessage(); err != nil || code == 0 || !strings.Contains(said, "is unfinished") {
 			t.Fatalf("the node ended with %d, %v: %s", code, err, said)
 		}
 	}
-	f.do("%s", restore+"intact")
-	f.start(n)
-	f.says(0, "--cell small kv get k", "value-of-small")
+	f.mustRun("%s", restore+"intact")
+	f.startNodes(n)
+	f.expectOutput(0, "--cell small kv get k", "value-of-small")
 }

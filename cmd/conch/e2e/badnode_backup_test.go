@@ -20,9 +20,9 @@ func TestStaleBackupSkipsAnEmptiedNode(t *testing.T) {
 	emptied := nodeFaults[slices.IndexFunc(nodeFaults, func(f nodeFault) bool { return f.name == "emptied" })]
 	c := startFaultyCluster(t, emptied, false)
 	emptied.inject(t, c)
-	stored, err := c.operator.Get(within(t, time.Minute), storedKey)
+	stored, err := c.operator.Get(timeoutContext(t, time.Minute), storedKey)
 	must(t, err)
-	o := conch(within(t, time.Minute), "", nil, "snapshot", "save", "--stale", filepath.Join(t.TempDir(), "backup"),
+	o := runConch(timeoutContext(t, time.Minute), "", nil, "snapshot", "save", "--stale", filepath.Join(t.TempDir(), "backup"),
 		"-o", "json", "--timeout", "30s", "--endpoints", strings.Join(c.addresses, ","))
 	must(t, o.err())
 	var saved struct{ Revision uint64 }
@@ -38,9 +38,9 @@ func TestBackupWithACredentialThatACutOffNodeLacks(t *testing.T) {
 	c := startFaultyCluster(t, nodeFault{}, false)
 	dir := t.TempDir()
 	admin, newer := filepath.Join(dir, "admin"), filepath.Join(dir, "newer")
-	run := func(addresses []string, credential string, args ...string) outcome {
+	run := func(addresses []string, credential string, args ...string) commandResult {
 		args = append(args, "--timeout", "30s", "--endpoints", strings.Join(addresses, ","))
-		return conch(within(t, time.Minute), "", []string{"CONCH_CREDENTIAL_FILE=" + credential}, args...)
+		return runConch(timeoutContext(t, time.Minute), "", []string{"CONCH_CREDENTIAL_FILE=" + credential}, args...)
 	}
 	must(t, run(c.addresses[:1], "", "auth", "enable", "--now", "--data-dir", c.bad.Data, "--out", admin).err())
 	c.peerProxy.setMode(proxyDrops)

@@ -22,7 +22,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// nodeFault is a way in which the first node of a cluster goes bad.
+// nodeFault is a way in which the first node of a cluster fails.
 type nodeFault struct {
 	name                  string
 	needsDisk, needsProxy bool // the node has a file system of its own; clients reach the node through a proxy
@@ -40,18 +40,18 @@ var nodeFaults = []nodeFault{
 	}},
 	{name: "catching-up", inject: func(t *testing.T, c *faultyCluster) {
 		must(t, c.bad.Kill())
-		w := &register{client: c.operator, value: incompressible(t, 256<<10)}
+		w := &keyWriter{client: c.operator, value: incompressibleBytes(t, 256<<10)}
 		for range 16 {
-			w.goesOn(t)
+			w.waitForProgress(t)
 		}
 		c.peerProxy.setMode(proxyThrottles)
 		c.restartBadNode(t)
 	}},
 	{name: "full-disk", needsDisk: true, inject: func(t *testing.T, c *faultyCluster) {
-		fill(t, c.disk)
-		w := &register{client: c.operator, value: incompressible(t, 768<<10)}
+		fillDisk(t, c.disk)
+		w := &keyWriter{client: c.operator, value: incompressibleBytes(t, 768<<10)}
 		for range 100 { // more than the log has preallocated
-			w.goesOn(t)
+			w.waitForProgress(t)
 		}
 	}},
 	{name: "hung-disk", needsDisk: true, inject: func(t *testing.T, c *faultyCluster) { freezeDisk(t, c.disk) }},
@@ -60,7 +60,7 @@ var nodeFaults = []nodeFault{
 }
 
 // freezeDisk makes all writes to a disk hang until the test ends.
-func freezeDisk(t *testing.T, d *disk) {
+func freezeDisk(t *testing.T, d *loopDisk) {
 	const freeze, thaw = 0xc0045877, 0xc0045878 // FIFREEZE and FITHAW
 	dir, err := os.Open(d.mount)
 	must(t, err)
@@ -77,17 +77,17 @@ const (
 	storedKey, storedValue = "stored", "before-the-fault" // storedKey is also the name of a lock that is held
 )
 
-// faultyCluster has three nodes on one port of three loopback addresses. The first node is the one that goes bad.
+// faultyCluster has three nodes on one port of three loopback addresses. The fault affects the first node.
 type faultyCluster struct {
 	fault     nodeFault
 	faultyAt  time.Time
 	bad       *cluster.Node
-	addresses []string // at which clients reach the nodes
+	addresses []string // the nodes' client addresses
 	port      string
-	hostsFile string      // gives clusterName all addresses
+	hostsFile string      // resolves clusterName to all addresses
 	operator  *sdk.Client // uses only the good nodes
 
-	disk                   *disk       // of the bad node; nil unless the fault needs it
+	disk                   *loopDisk   // the bad node's disk; nil unless the fault needs a disk
 	clientProxy, peerProxy *faultProxy // in front of the bad node; clientProxy is nil unless the fault needs it
 
 	probeOnce sync.Once
@@ -96,7 +96,7 @@ type faultyCluster struct {
 
 // startFaultyCluster starts a cluster that is still healthy. The bad node leads all cells, or none.
 func startFaultyCluster(t *testing.T, fault nodeFault, badNodeLeads bool) *faultyCluster {
-	nodes := prepare(t)
+	nodes := prepareCluster(t)
 	c := &faultyCluster{fault: fault, bad: nodes.Nodes()[0], hostsFile: filepath.Join(t.TempDir(), "hosts")}
 	_, c.port, _ = net.SplitHostPort(c.bad.Endpoint)
 	c.peerProxy = startFaultProxy(t, "127.0.0.1:0", c.bad.Peer)
@@ -116,13 +116,13 @@ func startFaultyCluster(t *testing.T, fault nodeFault, badNodeLeads bool) *fault
 	}
 	must(t, os.WriteFile(c.hostsFile, []byte(hosts), 0o644))
 	if fault.needsDisk {
-		c.disk = newDisk(t, c.bad.Name)
+		c.disk = newLoopDisk(t, c.bad.Name)
 		c.bad.Data = filepath.Join(c.disk.mount, "data")
 		t.Cleanup(nodes.Close) // before the disk is unmounted
 	}
 	startAll(t, nodes)
 
-	ctx, leader := within(t, time.Minute), nodes.Nodes()[1].Name
+	ctx, leader := timeoutContext(t, time.Minute), nodes.Nodes()[1].Name
 	if badNodeLeads {
 		leader = c.bad.Name
 	}
@@ -130,7 +130,7 @@ func startFaultyCluster(t *testing.T, fault nodeFault, badNodeLeads bool) *fault
 		{"cells", "create", otherCell}, {"leader", "transfer", leader, "--cell", otherCell}, {"leader", "transfer", leader},
 		{"kv", "put", storedKey, storedValue},
 	} {
-		waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return conch(ctx, "", nil, append(args, endpoints(nodes))...).err() })
+		waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return runConch(ctx, "", nil, append(args, endpointsFlag(nodes))...).err() })
 	}
 	var err error
 	c.operator, err = sdk.Dial(ctx, sdk.Config{Endpoints: c.addresses[1:], IgnoreLeader: true})
@@ -154,7 +154,7 @@ func (c *faultyCluster) restartBadNode(t *testing.T) {
 
 // probeHostsFile returns an error if the command wrapper cannot replace /etc/hosts.
 func (c *faultyCluster) probeHostsFile(wrapper []string) error {
-	c.probeOnce.Do(func() { _, c.probeErr = route{wrapper: wrapper}.run(context.Background(), []string{"true"}) })
+	c.probeOnce.Do(func() { _, c.probeErr = route{wrapper: wrapper}.runCaller(context.Background(), []string{"true"}) })
 	return c.probeErr
 }
 
@@ -198,7 +198,7 @@ func startFaultProxy(t *testing.T, address string, backends ...string) *faultPro
 			if err != nil {
 				return
 			}
-			running.Go(func() { p.serve(client, backends[i%len(backends)]) })
+			running.Go(func() { p.serveConn(client, backends[i%len(backends)]) })
 		}
 	})
 	return p
@@ -211,7 +211,7 @@ func (p *faultProxy) setMode(mode proxyMode) {
 	}
 }
 
-func (p *faultProxy) serve(client net.Conn, backend string) {
+func (p *faultProxy) serveConn(client net.Conn, backend string) {
 	defer client.Close()
 	switch proxyMode(p.mode.Load()) {
 	case proxyCloses:
@@ -235,14 +235,14 @@ func (p *faultProxy) serve(client net.Conn, backend string) {
 	var directions sync.WaitGroup
 	for from, to := range map[net.Conn]net.Conn{client: node, node: client} {
 		directions.Go(func() {
-			p.forward(from, to)
+			p.forwardData(from, to)
 			closeBoth()
 		})
 	}
 	directions.Wait()
 }
 
-func (p *faultProxy) forward(from, to net.Conn) {
+func (p *faultProxy) forwardData(from, to net.Conn) {
 	for buffer := make([]byte, 32<<10); ; {
 		n, err := from.Read(buffer)
 		if err != nil {

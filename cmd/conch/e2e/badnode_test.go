@@ -41,8 +41,8 @@ func TestOneBadNode(t *testing.T) {
 // earlyBadNodeRows are the rows that run before the full tier.
 var earlyBadNodeRows = map[string]tier.Tier{"emptied follower": tier.Quick, "hung leader": tier.CI, "cut-off leader": tier.CI}
 
-// runBadNodeRow calls once just after the fault, while the bad node may still believe in its leader. Beyond the quick tier it
-// also has holders, and calls again after their TTL, when the node knows that it is stale.
+// runBadNodeRow makes calls just after the fault, while the bad node may still believe in its leader. Beyond the quick
+// tier, the row also has holders, and calls again after their TTL, when the node knows that it is stale.
 func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	var holders []func()
 	withJava := includesJava(t, tier.Full) // Starting so many JVMs takes too long for CI.
@@ -101,7 +101,7 @@ func newCallers(withJava bool) []newCaller {
 			for _, arg := range args {
 				line = append(line, replacer.Replace(arg))
 			}
-			out, err := r.run(within(t, time.Minute), line)
+			out, err := r.runCaller(timeoutContext(t, time.Minute), line)
 			if err != nil && args[1] == "put" && strings.HasPrefix(name, "early/") && strings.Contains(out, "UNKNOWN_OUTCOME") {
 				return // The write is unsafe to repeat, and may have reached the node before the node knew of its fault.
 			}
@@ -128,20 +128,21 @@ func newCallers(withJava bool) []newCaller {
 		callers = append(callers, newCaller{d.client + " lock", func(t *testing.T, r route, name string) {
 			requirePrograms(t, d.command[0])
 			p := r.startDriver(t, i)
-			expectAnswer(t, p, map[string]any{"do": "lock", "name": name}, "granted")
-			expectAnswer(t, p, map[string]any{"do": "release"}, "released")
+			expectResponse(t, p, map[string]any{"do": "lock", "name": name}, "granted")
+			expectResponse(t, p, map[string]any{"do": "release"}, "released")
 		}})
 		if tier.Includes(tier.CI) {
 			callers = append(callers, newCaller{d.client + " get", func(t *testing.T, r route, _ string) {
 				requirePrograms(t, d.command[0])
-				expectAnswer(t, r.startDriver(t, i), map[string]any{"do": "get", "key": storedKey}, storedValue)
+				expectResponse(t, r.startDriver(t, i), map[string]any{"do": "get", "key": storedKey}, storedValue)
 			}})
 		}
 	}
 	return callers
 }
 
-// holderKind is a process that takes a lock before the fault. hold returns the check that it has kept the lock and can release it.
+// holderKind is a process that acquires a lock before the fault. hold returns a check that the process has kept the lock
+// and can release the lock.
 type holderKind struct {
 	name string
 	hold func(t *testing.T, r route, lock string) (check func(*testing.T))
@@ -150,12 +151,12 @@ type holderKind struct {
 func holderKinds(withJava bool) []holderKind {
 	kinds := []holderKind{{"conch lock", func(t *testing.T, r route, lock string) func(*testing.T) {
 		script := `echo "call granted $CONCH_TOKEN"; read line`
-		p := r.start(t, "conch", []string{"sh", "-c", `"$0" lock "$1" -- sh -c "$2"; echo "call exit $?"`, binary, lock, script}, "")
-		answer, err := p.answer("call")
+		p := r.startCaller(t, "conch", []string{"sh", "-c", `"$0" lock "$1" -- sh -c "$2"; echo "call exit $?"`, binary, lock, script}, "")
+		answer, err := p.readResponse("call")
 		if answer != "granted" {
 			t.Fatalf("conch lock: got %q, %v", answer, err)
 		}
-		return func(t *testing.T) { expectAnswer(t, p, map[string]any{"do": "release"}, "exit 0") }
+		return func(t *testing.T) { expectResponse(t, p, map[string]any{"do": "release"}, "exit 0") }
 	}}}
 	for i, d := range drivers {
 		if d.client == "java" && !withJava {
@@ -166,23 +167,23 @@ func holderKinds(withJava bool) []holderKind {
 		}
 		kinds = append(kinds, holderKind{d.client, func(t *testing.T, r route, lock string) func(*testing.T) {
 			p := r.startDriver(t, i)
-			expectAnswer(t, p, map[string]any{"do": "lock", "name": lock}, "granted")
+			expectResponse(t, p, map[string]any{"do": "lock", "name": lock}, "granted")
 			return func(t *testing.T) {
-				expectAnswer(t, p, map[string]any{"do": "put", "key": lock, "value": "v"}, "done") // The cluster checks the token.
-				expectAnswer(t, p, map[string]any{"do": "release"}, "released")
+				expectResponse(t, p, map[string]any{"do": "put", "key": lock, "value": "v"}, "done") // The cluster checks the token.
+				expectResponse(t, p, map[string]any{"do": "release"}, "released")
 			}
 		}})
 	}
 	return kinds
 }
 
-// expectAnswer sends a request to a driver. The limit is the timeout of conch: the libraries leave timeouts to their callers.
-func expectAnswer(t *testing.T, p *player, q map[string]any, want string) {
+// expectResponse sends a request to a driver. The limit is the timeout of conch: the libraries leave timeouts to their callers.
+func expectResponse(t *testing.T, p *driverProcess, q map[string]any, want string) {
 	t.Helper()
 	const limit = 5 * time.Second
 	watch := testenv.StartStopwatch(t)
-	must(t, p.ask("call", q))
-	if got, err := p.answer("call"); got != want {
+	must(t, p.sendRequest("call", q))
+	if got, err := p.readResponse("call"); got != want {
 		t.Fatalf("%s: got %q, %v; want %q", q["do"], got, err, want)
 	}
 	watch.AtMost(t, limit, fmt.Sprint(q["do"]))
@@ -194,7 +195,7 @@ type route struct {
 	wrapper   []string // the command that runs the caller; may be empty
 }
 
-func (r route) run(ctx context.Context, command []string) (string, error) {
+func (r route) runCaller(ctx context.Context, command []string) (string, error) {
 	command = slices.Concat(r.wrapper, command)
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+strings.Join(r.endpoints, ","))
@@ -202,12 +203,12 @@ func (r route) run(ctx context.Context, command []string) (string, error) {
 	return string(out), err
 }
 
-func (r route) start(t *testing.T, name string, command []string, env string) *player {
-	return play(t, r.endpoints, filepath.Join(repository, "clients"), name, slices.Concat(r.wrapper, command), env)
+func (r route) startCaller(t *testing.T, name string, command []string, env string) *driverProcess {
+	return startDriverProcess(t, r.endpoints, filepath.Join(repository, "clients"), name, slices.Concat(r.wrapper, command), env)
 }
 
-func (r route) startDriver(t *testing.T, i int) *player {
-	return r.start(t, drivers[i].client, drivers[i].command, drivers[i].env)
+func (r route) startDriver(t *testing.T, i int) *driverProcess {
+	return r.startCaller(t, drivers[i].client, drivers[i].command, drivers[i].env)
 }
 
 // endpointForms make the bad node a caller's first choice. route skips the test t if the form is unavailable. The route lasts as

@@ -21,18 +21,18 @@ import (
 func TestEditedList(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
-	c := prepare(t)
+	c := prepareCluster(t)
 	n1, others := c.Nodes()[0], c.Nodes()[1:]
 	all := n1.Members
 	n1.Members = n1.Name + "=" + n1.Peer
 	must(t, n1.Start())
-	must(t, n1.Ready(within(t, time.Minute)))
-	session, err := dial(t, c).NewSession(within(t, 10*time.Second))
+	must(t, n1.Ready(timeoutContext(t, time.Minute)))
+	session, err := dialCluster(t, c).NewSession(timeoutContext(t, 10*time.Second))
 	must(t, err)
-	held, err := session.Lock(within(t, 10*time.Second), "L")
+	held, err := session.Lock(timeoutContext(t, 10*time.Second), "L")
 	must(t, err)
 	must(t, n1.Signal(os.Interrupt))
-	if code, err := n1.Ended(within(t, time.Minute)); code != 0 || err != nil {
+	if code, err := n1.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
 		t.Fatalf("%s was told to stop: exit status %d, %v", n1.Name, code, err)
 	}
 
@@ -40,15 +40,15 @@ func TestEditedList(t *testing.T) {
 	for _, n := range c.Nodes() {
 		must(t, n.Start())
 	}
-	must(t, n1.Ready(within(t, time.Minute)))
+	must(t, n1.Ready(timeoutContext(t, time.Minute)))
 	for _, n := range others {
-		waitsFor(t, n, "n1 already belongs to a cluster with the members n1")
-		o := conch(within(t, 30*time.Second), "", nil, "--timeout=1s", "--endpoints="+n.Endpoint, "lock", "L", "--try", "--", "true")
+		waitForNotReady(t, n, "n1 already belongs to a cluster with the members n1")
+		o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout=1s", "--endpoints="+n.Endpoint, "lock", "L", "--try", "--", "true")
 		if o.code != 69 {
 			t.Errorf("through %s the lock has another holder than token %d: exit status %d: %s", n.Name, held.Token(), o.code, o.errors)
 		}
 	}
-	o := conch(within(t, 30*time.Second), "", nil, "--endpoints="+n1.Endpoint, "lock", "L", "--try", "--", "true")
+	o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--endpoints="+n1.Endpoint, "lock", "L", "--try", "--", "true")
 	if o.code != 75 {
 		t.Errorf("through %s the lock is not held any more: exit status %d: %s", n1.Name, o.code, o.errors)
 	}
@@ -59,31 +59,30 @@ func TestEditedList(t *testing.T) {
 func TestWipedData(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	n3 := c.Nodes()[2]
 	must(t, n3.Kill())
 	kept := n3.Data
 	n3.Data = filepath.Join(t.TempDir(), "empty")
 	must(t, n3.Start())
-	waitsFor(t, n3, "restore the original directory")
-	if o := conch(within(t, 30*time.Second), "", nil, "lock", "meanwhile", endpoints(c), "--", "true"); o.code != 0 {
+	waitForNotReady(t, n3, "restore the original directory")
+	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "lock", "meanwhile", endpointsFlag(c), "--", "true"); o.code != 0 {
 		t.Errorf("the others do not go on: exit status %d: %s", o.code, o.errors)
 	}
 	must(t, n3.Signal(os.Interrupt))
-	if code, err := n3.Ended(within(t, time.Minute)); code != 0 || err != nil {
+	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
 		t.Errorf("%s was told to stop while it waited: exit status %d, %v", n3.Name, code, err)
 	}
 	n3.Data = kept
 	startAll(t, c)
-	sameState(t, c, dial(t, c))
+	checkSameState(t, c, dialCluster(t, c))
 }
 
-// waitsFor waits until a node says, at GET /readyz, that it does not serve for that
-// reason. It fails the test if it serves.
-func waitsFor(t *testing.T, n *cluster.Node, why string) {
+// waitForNotReady waits until GET /readyz reports the given reason. The test fails if the node is ready.
+func waitForNotReady(t *testing.T, n *cluster.Node, why string) {
 	t.Helper()
 	last := ""
-	for ctx := within(t, time.Minute); ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+	for ctx := timeoutContext(t, time.Minute); ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		r, err := http.Get("http://" + n.Endpoint + "/readyz")
 		if err != nil {
 			last = err.Error()
@@ -109,23 +108,23 @@ func waitsFor(t *testing.T, n *cluster.Node, why string) {
 func TestFoundingWithReleasedNodes(t *testing.T) {
 	t.Parallel()
 	old := released.All[0].NeedProgram(t)
-	c := prepare(t)
+	c := prepareCluster(t)
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	n1.Binary = old
 	startAll(t, c)
-	sameState(t, c, dial(t, c))
+	checkSameState(t, c, dialCluster(t, c))
 
 	must(t, n2.Kill())
 	n2.Binary = n1.Binary
 	must(t, n2.Start())
-	must(t, n2.Ready(within(t, time.Minute)))
+	must(t, n2.Ready(timeoutContext(t, time.Minute)))
 	must(t, n3.Kill())
 	n3.Data = filepath.Join(t.TempDir(), "empty")
 	must(t, n3.Start())
-	if code, err := n3.Ended(within(t, time.Minute)); code != 1 || err != nil {
+	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 1 || err != nil {
 		t.Errorf("%s without its data: exit status %d, %v", n3.Name, code, err)
 	}
-	said(t, n3, "different data directory than before", "Restore the original directory")
+	checkStderr(t, n3, "different data directory than before", "Restore the original directory")
 }
 
 // TestBootstrapWithLastRelease checks that a new cluster with a node of the last release stays at that release's level,
@@ -134,12 +133,12 @@ func TestBootstrapWithLastRelease(t *testing.T) {
 	t.Parallel()
 	r := released.Newest()
 	old := r.NeedProgram(t)
-	c := prepare(t)
+	c := prepareCluster(t)
 	c.Nodes()[2].Binary = old
 	startAll(t, c)
-	levelIs(t, c, r.Level, "n3 runs an older version")
+	waitForLevel(t, c, r.Level, "n3 runs an older version")
 	mustRun(t, binary, c.Nodes()[0], "cells create billing")
 	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, "n3 runs an older version")
-	sameState(t, c, dial(t, c))
-	sameState(t, c, dialCell(t, c, "billing"))
+	checkSameState(t, c, dialCluster(t, c))
+	checkSameState(t, c, dialCell(t, c, "billing"))
 }

@@ -25,32 +25,33 @@ import (
 
 var capacity = flag.Bool("capacity", false, "run TestCapacityOfCells, which needs root for its cgroups")
 
-// cyclers take and release locks, each with a session of its own. A session that ends, or a token that does not rise, fails the test.
-type cyclers struct {
-	f       *fleet
+// lockCyclers are clients that acquire and release locks, each with its own session. The test fails if a session ends or a
+// token does not increase.
+type lockCyclers struct {
+	f       *multiCellCluster
 	ctx     context.Context
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
-	cycles  []*atomic.Int64 // of each
-	longest atomic.Int64    // time of a cycle
+	cycles  []*atomic.Int64 // the completed cycles of each client
+	longest atomic.Int64    // the duration of the longest cycle
 }
 
-func (f *fleet) cyclers() *cyclers {
-	cs := &cyclers{f: f}
+func (f *multiCellCluster) newLockCyclers() *lockCyclers {
+	cs := &lockCyclers{f: f}
 	cs.ctx, cs.cancel = context.WithCancel(f.t.Context())
 	return cs
 }
 
-// add starts one, which pauses between its cycles.
-func (cs *cyclers) add(c *sdk.Client, ttl, between time.Duration) {
+// addClient starts a client, which pauses between cycles.
+func (cs *lockCyclers) addClient(c *sdk.Client, ttl, between time.Duration) {
 	t := cs.f.t
-	s, err := c.NewSession(within(t, time.Minute), sdk.WithTTL(ttl))
+	s, err := c.NewSession(timeoutContext(t, time.Minute), sdk.WithTTL(ttl))
 	must(t, err)
 	name, cycles := fmt.Sprint("cycle/", s.ID()), new(atomic.Int64)
 	cs.cycles = append(cs.cycles, cycles)
-	t.Cleanup(func() { cs.stop() }) // before its client is closed
+	t.Cleanup(func() { cs.stopAll() }) // This runs before the client is closed.
 	cs.wg.Go(func() {
-		for last := sdk.Token(0); cs.ctx.Err() == nil; pause(cs.ctx, between) {
+		for last := sdk.Token(0); cs.ctx.Err() == nil; sleepContext(cs.ctx, between) {
 			began := time.Now()
 			l, err := s.Lock(cs.ctx, name)
 			if err == nil && l.Token() <= last {
@@ -71,27 +72,27 @@ func (cs *cyclers) add(c *sdk.Client, ttl, between time.Duration) {
 	})
 }
 
-// goOn waits until each has done two more cycles.
-func (cs *cyclers) goOn() {
+// waitForProgress waits until each client has done two more cycles.
+func (cs *lockCyclers) waitForProgress() {
 	cs.f.t.Helper()
 	var from []int64
 	for _, n := range cs.cycles {
 		from = append(from, n.Load())
 	}
 	for i, n := range cs.cycles {
-		cs.f.until("locks to be taken", func() bool { return n.Load() >= from[i]+2 || cs.f.t.Failed() })
+		cs.f.waitUntil("locks to be taken", func() bool { return n.Load() >= from[i]+2 || cs.f.t.Failed() })
 	}
 }
 
-func (cs *cyclers) sum() (n int64) {
+func (cs *lockCyclers) totalCycles() (n int64) {
 	for _, cycles := range cs.cycles {
 		n += cycles.Load()
 	}
 	return n
 }
 
-// stop returns the longest time of a cycle.
-func (cs *cyclers) stop() time.Duration {
+// stopAll stops the clients, and returns the duration of the longest cycle.
+func (cs *lockCyclers) stopAll() time.Duration {
 	cs.cancel()
 	cs.wg.Wait()
 	return time.Duration(cs.longest.Load()).Round(time.Millisecond)
@@ -100,13 +101,13 @@ func (cs *cyclers) stop() time.Duration {
 // TestLongCellsApart: one cell is flooded, one fills its quota, and one is damaged. No session of another one ends.
 func TestLongCellsApart(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with a flood of writes")
-	f := newFleet(t, cluster.Config{})
+	f := newMultiCellCluster(t, cluster.Config{})
 	for _, how := range []string{"calm", "flooded", "filled --quota 2MiB", "damaged"} {
-		f.do("cells create %s", how)
+		f.mustRun("cells create %s", how)
 	}
-	others := f.cyclers()
+	others := f.newLockCyclers()
 	for _, name := range []string{"default", "calm", "damaged"} {
-		others.add(f.client(name), 10*time.Second, 20*time.Millisecond)
+		others.addClient(f.dialCell(name), 10*time.Second, 20*time.Millisecond)
 	}
 	value := make([]byte, 64<<10)
 	floodUntil := time.Now().Add(12 * time.Second) // Longer than the TTL of the sessions.
@@ -114,7 +115,7 @@ func TestLongCellsApart(t *testing.T) {
 	defer end()
 	var flood sync.WaitGroup
 	var written atomic.Int64
-	flooded := f.client("flooded")
+	flooded := f.dialCell("flooded")
 	for i := range 128 {
 		flood.Go(func() {
 			for flooding.Err() == nil {
@@ -125,61 +126,61 @@ func TestLongCellsApart(t *testing.T) {
 		})
 	}
 	var err error
-	for i, filled := 0, f.client("filled"); err == nil; i++ {
-		_, err = filled.Put(within(t, time.Minute), fmt.Sprint("k", i), value)
+	for i, filled := 0, f.dialCell("filled"); err == nil; i++ {
+		_, err = filled.Put(timeoutContext(t, time.Minute), fmt.Sprint("k", i), value)
 	}
 	if !errors.Is(err, sdk.ErrNoSpace) {
 		t.Errorf("the cell was not filled: %v", err)
 	}
-	f.until("the flood to write 128 values", func() bool { return written.Load() >= 128 && time.Now().After(floodUntil) })
+	f.waitUntil("the flood to write 128 values", func() bool { return written.Load() >= 128 && time.Now().After(floodUntil) })
 	end()
 	flood.Wait()
-	n2 := f.node("n2")
+	n2 := f.nodeNamed("n2")
 	must(t, n2.Kill())
-	f.damage(n2, "damaged")
-	f.start(n2)
-	f.until("the problems to be named", func() bool {
-		all := f.cells()
+	f.corruptLog(n2, "damaged")
+	f.startNodes(n2)
+	f.waitUntil("the problems to be named", func() bool {
+		all := f.listCells()
 		return strings.Contains(all["damaged"].Problem, "failed on n2") && strings.Contains(all["filled"].Problem, "writes that add data are rejected")
 	})
-	f.well("calm", "flooded")
-	others.goOn()
-	t.Logf("%d values of 64 KiB in the flood; the longest cycle in another cell took %v", written.Load(), others.stop())
+	f.waitCellsHealthy("calm", "flooded")
+	others.waitForProgress()
+	t.Logf("%d values of 64 KiB in the flood; the longest cycle in another cell took %v", written.Load(), others.stopAll())
 }
 
 // TestLongCellsKilled: a node is killed while 64 cells are in use, and comes back to all.
 func TestLongCellsKilled(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 64 cells")
-	f := newFleet(t, cluster.Config{})
-	first, all := f.client("default"), f.cyclers()
+	f := newMultiCellCluster(t, cluster.Config{})
+	first, all := f.dialCell("default"), f.newLockCyclers()
 	for i := range 64 {
-		must(t, first.CreateCell(within(t, time.Minute), fmt.Sprint("c", i), sdk.CellConfig{}))
+		must(t, first.CreateCell(timeoutContext(t, time.Minute), fmt.Sprint("c", i), sdk.CellConfig{}))
 	}
 	for i := range 64 {
-		all.add(f.client(fmt.Sprint("c", i)), 10*time.Second, 500*time.Millisecond)
+		all.addClient(f.dialCell(fmt.Sprint("c", i)), 10*time.Second, 500*time.Millisecond)
 	}
-	all.goOn()
+	all.waitForProgress()
 	all.longest.Store(0)
-	must(t, f.node("n1").Kill())
-	all.goOn()
-	f.start(f.node("n1"))
-	f.until("all cells to be well", func() bool {
-		list, err := first.Cells(within(t, time.Minute))
+	must(t, f.nodeNamed("n1").Kill())
+	all.waitForProgress()
+	f.startNodes(f.nodeNamed("n1"))
+	f.waitUntil("all cells to be well", func() bool {
+		list, err := first.Cells(timeoutContext(t, time.Minute))
 		return err == nil && len(list) == 65 && !slices.ContainsFunc(list, func(c sdk.Cell) bool { return !c.Settled || c.Problem != "" })
 	})
-	all.goOn()
-	t.Logf("the longest cycle took %v", all.stop())
+	all.waitForProgress()
+	t.Logf("the longest cycle took %v", all.stopAll())
 }
 
 // TestLongCellsMoved: 10,000 sessions live through a move of their cell, from its leader's node and back.
 func TestLongCellsMoved(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 10,000 sessions")
-	f := newFleet(t, cluster.Config{Nodes: 4})
-	f.do("cells create orders --on n1,n2,n3")
+	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
+	f.mustRun("cells create orders --on n1,n2,n3")
 	sessions := make([]*sdk.Session, 10_000)
 	var opening sync.WaitGroup
 	for part := range slices.Chunk(sessions, 1000) {
-		c, ctx := f.client("orders"), within(t, time.Minute)
+		c, ctx := f.dialCell("orders"), timeoutContext(t, time.Minute)
 		for some := range slices.Chunk(part, 50) {
 			opening.Go(func() {
 				for i := range some {
@@ -195,24 +196,24 @@ func TestLongCellsMoved(t *testing.T) {
 	if opening.Wait(); t.Failed() {
 		return
 	}
-	probe := f.cyclers()
-	probe.add(f.client("orders"), 10*time.Second, 10*time.Millisecond)
-	leader, began := f.cells()["orders"].Leader, time.Now()
-	f.do("cells move orders %s n4", leader)
-	f.do("cells move orders n4 %s", leader)
+	probe := f.newLockCyclers()
+	probe.addClient(f.dialCell("orders"), 10*time.Second, 10*time.Millisecond)
+	leader, began := f.listCells()["orders"].Leader, time.Now()
+	f.mustRun("cells move orders %s n4", leader)
+	f.mustRun("cells move orders n4 %s", leader)
 	took := time.Since(began)
 	safe := time.Now().Add(9 * time.Second) // only a keep-alive that is sent from now on takes a deadline past this
-	f.until("each session to be renewed or over", func() bool {
+	f.waitUntil("each session to be renewed or over", func() bool {
 		return !slices.ContainsFunc(sessions, func(s *sdk.Session) bool { return s.Err() == nil && !s.Deadline().After(safe) })
 	})
-	f.well("orders")
+	f.waitCellsHealthy("orders")
 	if i := slices.IndexFunc(sessions, func(s *sdk.Session) bool { return s.Err() != nil }); i >= 0 {
 		t.Errorf("session %v: %v", sessions[i].ID(), sessions[i].Err())
 	}
-	if got := f.cells()["orders"].Sessions; got != uint64(len(sessions))+1 {
+	if got := f.listCells()["orders"].Sessions; got != uint64(len(sessions))+1 {
 		t.Errorf("the cell has %d sessions", got)
 	}
-	t.Logf("both moves took %v, the longest cycle %v", took.Round(time.Millisecond), probe.stop())
+	t.Logf("both moves took %v, the longest cycle %v", took.Round(time.Millisecond), probe.stopAll())
 }
 
 // TestLongCellsGuide runs the examples of every client in the cell billing. The examples must leave the default cell unchanged.
@@ -241,7 +242,7 @@ curl() { command curl --url-query cell=billing "$@"; }
 		page.Examples = slices.Concat([]docexamples.Example{setup}, page.Examples, []docexamples.Example{check})
 		pages = append(pages, page)
 	}
-	documented(t, repository, pages)
+	runDocExamples(t, repository, pages)
 }
 
 // TestCapacityOfCells prints how many cycles of lock and unlock a fleet does in a second, when each node has 8 % of a core. Cells
@@ -255,37 +256,37 @@ func TestCapacityOfCells(t *testing.T) {
 	for _, size := range [][2]int{{1, 3}, {2, 3}, {4, 3}, {2, 6}, {4, 6}, {4, 12}} {
 		cells, nodes := size[0], size[1]
 		t.Run(fmt.Sprintf("%d-on-%d", cells, nodes), func(t *testing.T) {
-			bind := newGroups(t) // which go after the nodes
+			bind := newCPULimiter(t) // which go after the nodes
 			t.Setenv("GOMAXPROCS", "1")
-			f := newFleet(t, cluster.Config{Nodes: nodes})
+			f := newMultiCellCluster(t, cluster.Config{Nodes: nodes})
 			var clients []*sdk.Client
 			for i := range cells {
 				first := 3*i%nodes + 1
-				f.do("cells create c%d --on n%d,n%d,n%d", i, first, first+1, first+2)
-				f.do("--cell c%d leader transfer n%d", i, first+3*i/nodes%3)
-				clients = append(clients, f.client(fmt.Sprint("c", i), f.node(fmt.Sprint("n", first+3*i/nodes%3))))
+				f.mustRun("cells create c%d --on n%d,n%d,n%d", i, first, first+1, first+2)
+				f.mustRun("--cell c%d leader transfer n%d", i, first+3*i/nodes%3)
+				clients = append(clients, f.dialCell(fmt.Sprint("c", i), f.nodeNamed(fmt.Sprint("n", first+3*i/nodes%3))))
 			}
-			load := f.cyclers()
+			load := f.newLockCyclers()
 			for i := range cells * sessionsOfCell {
-				load.add(clients[i%cells], time.Minute, 0)
+				load.addClient(clients[i%cells], time.Minute, 0)
 			}
 			for _, n := range f.Nodes() {
 				bind(n)
 			}
 			time.Sleep(warmUp)
-			before, began := load.sum(), time.Now()
+			before, began := load.totalCycles(), time.Now()
 			time.Sleep(measured)
-			table += fmt.Sprintf("| %d | %d | %.0f |\n", cells, nodes, float64(load.sum()-before)/time.Since(began).Seconds())
+			table += fmt.Sprintf("| %d | %d | %.0f |\n", cells, nodes, float64(load.totalCycles()-before)/time.Since(began).Seconds())
 		})
 	}
 	fmt.Print(table)
 }
 
-// newGroups returns what binds a node to 8 % of a core, by a cgroup of its own. The groups go at the end of the test.
-// The kernel allows no quota below 1 ms, so the period is 12.5 ms.
-func newGroups(t *testing.T) (bind func(*cluster.Node)) {
+// newCPULimiter returns a function that limits a node to 8 % of a core with a cgroup. The cgroups are removed at the end
+// of the test. The kernel allows no quota below 1 ms, so the period is 12.5 ms.
+func newCPULimiter(t *testing.T) (bind func(*cluster.Node)) {
 	root, limits := "/sys/fs/cgroup", [][2]string{{"cpu.max", "1000 12500"}}
-	if _, err := os.Stat(filepath.Join(root, "cpu", "cpu.cfs_quota_us")); err == nil { // version 1
+	if _, err := os.Stat(filepath.Join(root, "cpu", "cpu.cfs_quota_us")); err == nil { // cgroup version 1
 		root, limits = filepath.Join(root, "cpu"), [][2]string{{"cpu.cfs_period_us", "12500"}, {"cpu.cfs_quota_us", "1000"}}
 	}
 	var made []string

@@ -17,28 +17,28 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// deaf is a client's network that can lose all answers.
-type deaf struct {
-	mended atomic.Pointer[chan struct{}] // closed when it works again; nil: it works
+// lossyNetwork is a client's network that can drop all responses.
+type lossyNetwork struct {
+	recovered atomic.Pointer[chan struct{}] // closed when the network recovers; nil while the network works
 }
 
-// deafConn holds what it reads while its network is deaf, and then breaks.
-type deafConn struct {
+// lossyConn holds back received data while the network drops responses, and then breaks.
+type lossyConn struct {
 	net.Conn
-	of *deaf
+	network *lossyNetwork
 }
 
-func (d *deaf) dial(ctx context.Context, endpoint string) (net.Conn, error) {
+func (d *lossyNetwork) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", endpoint)
 	if err != nil {
 		return nil, err
 	}
-	return deafConn{c, d}, nil
+	return lossyConn{c, d}, nil
 }
 
-func (c deafConn) Read(b []byte) (int, error) {
+func (c lossyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if mended := c.of.mended.Load(); mended != nil {
+	if mended := c.network.recovered.Load(); mended != nil {
 		<-*mended
 		return 0, net.ErrClosed
 	}
@@ -49,9 +49,9 @@ func (c deafConn) Read(b []byte) (int, error) {
 func TestLostAnswersAboutCells(t *testing.T) {
 	tier.Require(t, tier.CI, "starts many commands")
 	t.Parallel()
-	f := newFleet(t, cluster.Config{})
-	ctx, network := within(t, 5*time.Minute), &deaf{}
-	exists := func() bool { return f.cells()["c"].Name != "" }
+	f := newMultiCellCluster(t, cluster.Config{})
+	ctx, network := timeoutContext(t, 5*time.Minute), &lossyNetwork{}
+	exists := func() bool { return f.listCells()["c"].Name != "" }
 	// lose makes a change, waits until it has happened, does more, and then breaks the connection.
 	lose := func(change func(*sdk.Client) error, happened func() bool, meanwhile func()) error {
 		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: f.Endpoints(), Dial: network.dial, DialTimeout: time.Minute})
@@ -62,37 +62,37 @@ func TestLostAnswersAboutCells(t *testing.T) {
 		mended, result := make(chan struct{}), make(chan error, 1)
 		func() {
 			defer close(mended)
-			defer network.mended.Store(nil)
-			network.mended.Store(&mended)
+			defer network.recovered.Store(nil)
+			network.recovered.Store(&mended)
 			go func() { result <- change(client) }()
-			f.until("the change to happen", happened)
+			f.waitUntil("the change to happen", happened)
 			meanwhile()
 		}()
 		return <-result
 	}
-	again := func() { f.soon("cells create c") }
-	anew := func() { f.do("cells delete c --force"); again() }
+	again := func() { f.retryUntilAccepted("cells create c") }
+	anew := func() { f.mustRun("cells delete c --force"); again() }
 
-	err := lose(func(c *sdk.Client) error { return c.CreateCell(ctx, "c", sdk.CellConfig{}) }, exists, func() { f.do("cells delete c --force") })
+	err := lose(func(c *sdk.Client) error { return c.CreateCell(ctx, "c", sdk.CellConfig{}) }, exists, func() { f.mustRun("cells delete c --force") })
 	if err != nil || exists() {
 		t.Fatalf("a repeated creation: %v; the deleted cell is back: %v", err, exists())
 	}
 	again()
 	token, _, _ := sdk.NewCredential(rights.Administrator, 0)
-	administered := func() bool { return strings.Contains(f.run("audit").out, "credential ") }
+	administered := func() bool { return strings.Contains(f.runCommand("audit").out, "credential ") }
 	for _, c := range []struct {
 		name      string
 		change    func(*sdk.Client) error
 		happened  func() bool
 		meanwhile func()
 	}{
-		{"delete", func(c *sdk.Client) error { return c.DeleteCell(ctx, "c", true) }, func() bool { return len(f.cells()) == 1 }, again},
-		{"move", func(c *sdk.Client) error { return c.MoveCell(ctx, "c", sdk.CellMove{On: []string{"n1", "n2", "n3"}}) }, func() bool { c := f.cells()["c"]; return c.Name != "" && !c.Follows }, anew},
+		{"delete", func(c *sdk.Client) error { return c.DeleteCell(ctx, "c", true) }, func() bool { return len(f.listCells()) == 1 }, again},
+		{"move", func(c *sdk.Client) error { return c.MoveCell(ctx, "c", sdk.CellMove{On: []string{"n1", "n2", "n3"}}) }, func() bool { c := f.listCells()["c"]; return c.Name != "" && !c.Follows }, anew},
 		{"admin", func(c *sdk.Client) error { return c.AdministerCell(ctx, "c", token) }, administered, anew},
 	} {
 		if err := lose(c.change, c.happened, c.meanwhile); !errors.Is(err, sdk.ErrUnknownOutcome) {
 			t.Errorf("%s: %v; want an unknown outcome", c.name, err)
 		}
-		f.until("the new cell, unchanged by "+c.name, func() bool { return f.cells()["c"].Follows })
+		f.waitUntil("the new cell, unchanged by "+c.name, func() bool { return f.listCells()["c"].Follows })
 	}
 }

@@ -25,16 +25,16 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// authority signs the certificates of a cluster, in files.
-type authority struct {
+// testCA signs the certificates of a cluster, and writes the certificates to files.
+type testCA struct {
 	t    *testing.T
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-// sign writes the files name.crt and name.key.
-func (a *authority) sign(name string, template x509.Certificate) {
+// signCertificate writes the files name.crt and name.key.
+func (a *testCA) signCertificate(name string, template x509.Certificate) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -59,7 +59,7 @@ func (a *authority) sign(name string, template x509.Certificate) {
 	}
 }
 
-func (a *authority) file(name string) string { return filepath.Join(a.dir, name) }
+func (a *testCA) filePath(name string) string { return filepath.Join(a.dir, name) }
 
 // TestRenewedCertificates: certificates that are replaced on disk in time expire without
 // a restart and without being noticed.
@@ -68,20 +68,20 @@ func TestRenewedCertificates(t *testing.T) {
 	t.Parallel()
 	const valid = 6 * time.Second
 	const renewalMargin = 3 * time.Second // A node reads its certificate files every 2 s.
-	ca := &authority{t: t, dir: t.TempDir()}
-	ca.sign("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
+	ca := &testCA{t: t, dir: t.TempDir()}
+	ca.signCertificate("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
 	node := func(end time.Time) x509.Certificate {
 		return x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: end}
 	}
 	expires := time.Now().Add(valid)
-	ca.sign("node", node(expires))
+	ca.signCertificate("node", node(expires))
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{
-		"--cert", ca.file("node.crt"), "--key", ca.file("node.key"), "--cacert", ca.file("ca.crt"),
+		"--cert", ca.filePath("node.crt"), "--key", ca.filePath("node.key"), "--cacert", ca.filePath("ca.crt"),
 	}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	closing(t, c)
+	closeAtCleanup(t, c)
 	waitForLogs := func(message string) {
 		t.Helper()
 		for _, n := range c.Nodes() {
@@ -104,9 +104,9 @@ func TestRenewedCertificates(t *testing.T) {
 		must(t, err)
 	}
 	waitForLogs("node certificate") // It "expires soon" or "has expired".
-	ca.sign("node", node(time.Now().Add(time.Hour)))
+	ca.signCertificate("node", node(time.Now().Add(time.Hour)))
 	waitForLogs("certificates reloaded")
-	must(t, c.Start(within(t, time.Minute)))
+	must(t, c.Start(timeoutContext(t, time.Minute)))
 	waitFor(t, "the first certificate to expire", func() bool { return time.Now().After(expires) })
 
 	n := c.Nodes()[2]
@@ -116,11 +116,11 @@ func TestRenewedCertificates(t *testing.T) {
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Ready(within(t, 30*time.Second)); err != nil {
+	if err := n.Ready(timeoutContext(t, 30*time.Second)); err != nil {
 		t.Errorf("a node that is started again is not let in: %v", err)
 	}
 	waitForSuccess(t, "three healthy nodes", func() error {
-		got := conch(within(t, 30*time.Second), "", nil, "status", endpoints(c), "--cacert", ca.file("ca.crt"))
+		got := runConch(timeoutContext(t, 30*time.Second), "", nil, "status", endpointsFlag(c), "--cacert", ca.filePath("ca.crt"))
 		if got.code != 0 || !strings.Contains(got.out, "3 of 3 nodes healthy") || !strings.Contains(got.out, "certificates are valid until") {
 			return fmt.Errorf("conch status: %+v", got)
 		}
@@ -132,9 +132,9 @@ func TestRenewedCertificates(t *testing.T) {
 func TestNodeWithoutReaders(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	c := prepare(t) // for its ports
+	c := prepareCluster(t) // for its ports
 	address := c.Endpoints()[0]
-	node := exec.CommandContext(within(t, time.Minute), binary, "serve", "--data-dir", t.TempDir(), "--listen-client", address,
+	node := exec.CommandContext(timeoutContext(t, time.Minute), binary, "serve", "--data-dir", t.TempDir(), "--listen-client", address,
 		"--listen-peer", c.Endpoints()[1], "--log-level", "debug")
 	out, err := node.StdoutPipe()
 	if err != nil {
@@ -159,7 +159,7 @@ func TestNodeWithoutReaders(t *testing.T) {
 		if err := node.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		if got := conch(within(t, 30*time.Second), t.TempDir(), nil, "lock", "a", "--endpoints", address, "--", "true"); got.code != 0 {
+		if got := runConch(timeoutContext(t, 30*time.Second), t.TempDir(), nil, "lock", "a", "--endpoints", address, "--", "true"); got.code != 0 {
 			t.Fatalf("conch lock: %+v", got)
 		}
 	}
@@ -175,7 +175,7 @@ func TestNodeWithoutReaders(t *testing.T) {
 func TestLockWithoutReaders(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	read, write, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -184,7 +184,7 @@ func TestLockWithoutReaders(t *testing.T) {
 	if err := read.Close(); err != nil {
 		t.Fatal(err)
 	}
-	lock := exec.CommandContext(within(t, time.Minute), binary, "lock", "a", endpoints(c), "--", "sh", "-c", "sleep 60 & exit 3")
+	lock := exec.CommandContext(timeoutContext(t, time.Minute), binary, "lock", "a", endpointsFlag(c), "--", "sh", "-c", "sleep 60 & exit 3")
 	lock.Stderr = write
 	if _ = lock.Run(); shellStatus(lock.ProcessState) != 3 {
 		t.Errorf("the status is %d, want that of the command, 3", shellStatus(lock.ProcessState))

@@ -27,8 +27,8 @@ import (
 func TestPythonAndNodeFailedCalls(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for calls to time out")
 	t.Parallel()
-	c := start(t)
-	operator := dial(t, c)
+	c := startCluster(t)
+	operator := dialCluster(t, c)
 	programs := map[string][]string{
 		"python": {"python3", "-c", `import conch, json, sys
 names = {"ttlMs": "ttl", "atLeastMs": "at_least"}
@@ -85,7 +85,7 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 func TestPythonAndNodeResizeAtMostOnce(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	t.Parallel()
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: start(t).Endpoints()[0]})
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: startCluster(t).Endpoints()[0]})
 	programs := map[string][]string{
 		"python": {"python3", "-c", `import conch
 try: print(conch.resize("python", 4) or "done")
@@ -131,7 +131,7 @@ console.log(await conch.resize("node", 4).then(() => "done", (e) => e.code));`},
 }
 
 func runClientProgram(t *testing.T, endpoint string, command []string) string {
-	cmd := exec.CommandContext(within(t, time.Minute), command[0], command[1:]...)
+	cmd := exec.CommandContext(timeoutContext(t, time.Minute), command[0], command[1:]...)
 	cmd.Dir = filepath.Join(repository, "clients")
 	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+endpoint, "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1")
 	out, err := cmd.CombinedOutput()

@@ -46,7 +46,9 @@ func (c *jobCell) Pause(time.Duration) error           { return errors.New("unex
 func (c *jobCell) Token() uint64                       { return c.call.Token }
 func (c *jobCell) Since() time.Time                    { return time.UnixMilli(c.call.Now) }
 func (c *jobCell) Unlock()                             {}
-func (c *jobCell) Clock() once.Clock                   { return once.Clock{Now: c.Since(), Moved: millis(c.call.Moved)} }
+func (c *jobCell) Clock() once.Clock {
+	return once.Clock{Now: c.Since(), Moved: fromMillis(c.call.Moved)}
+}
 
 func (c *jobCell) Write(record []byte) error {
 	c.record = string(record)
@@ -70,7 +72,7 @@ func callJobInGo(t *testing.T, call jobCall) jobOutcome {
 	must(t, err)
 	cell := &jobCell{call: call, record: call.Record}
 	caller := once.Caller{
-		Cell: cell, Schedule: once.Schedule{Every: millis(call.Every), At: at, Zone: zone}, Retry: call.Retry,
+		Cell: cell, Schedule: once.Schedule{Every: fromMillis(call.Every), At: at, Zone: zone}, Retry: call.Retry,
 		Host: "host", User: "user", Now: func() time.Time { return time.UnixMilli(call.Called) },
 	}
 	var skipped *once.Skipped
@@ -97,8 +99,8 @@ func callJobInGo(t *testing.T, call jobCall) jobOutcome {
 	return jobOutcome{result, cell.record}
 }
 
-// randomJobCalls returns the calls of many jobs. They cross changes of daylight saving time, and meet changed schedules,
-// pauses, wrong clocks and corrections of the cluster's clock.
+// randomJobCalls returns the calls of many jobs. The calls cross changes of daylight saving time, and meet changed
+// schedules, pauses, wrong clocks and corrections of the cluster's clock.
 func randomJobCalls(t *testing.T) (calls []jobCall) {
 	const minute, hour, day = int64(60_000), int64(3_600_000), int64(86_400_000)
 	random := rand.New(rand.NewPCG(1, 1))
@@ -142,7 +144,7 @@ func randomJobCalls(t *testing.T) (calls []jobCall) {
 				if earlier := time.UnixMilli(call.Now - pick(0, call.Every)); record.Paused(earlier) && random.IntN(2) == 0 {
 					jobrecord.EndPause(&record, earlier)
 				} else if rarely() {
-					jobrecord.StartPause(&record, earlier, millis(pick(0, call.Every/2, 3*call.Every)), "operator", "maintenance")
+					jobrecord.StartPause(&record, earlier, fromMillis(pick(0, call.Every/2, 3*call.Every)), "operator", "maintenance")
 				}
 				encoded, err := record.Encode()
 				must(t, err)
@@ -155,7 +157,7 @@ func randomJobCalls(t *testing.T) (calls []jobCall) {
 	return calls
 }
 
-// unusualJobCalls returns calls that find records of other writers, or values that are no records.
+// unusualJobCalls returns calls that find records of other writers, or values that are not records.
 func unusualJobCalls() (calls []jobCall) {
 	const run = `{"begin":"2025-03-09T01:00:00.123456789+01:00","end":"2025-03-10T00:00:00Z","attempt":1,"started":"2025-03-09T00:00:01Z"}`
 	const endedPause = `{"begin":"2025-03-07T00:00:00Z","end":"2025-03-07T00:00:00Z","missed":1,"started":"2025-03-03T00:00:00Z","ended":null}`
@@ -214,7 +216,7 @@ func TestClientJobRules(t *testing.T) {
 		t.Run(client, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "calls.json")
 			must(t, os.WriteFile(file, input, 0o600))
-			run(t, filepath.Join(repository, "clients", client), []string{"CALLS=" + file}, command...)
+			mustRunProgram(t, filepath.Join(repository, "clients", client), []string{"CALLS=" + file}, command...)
 			output, err := os.ReadFile(file)
 			must(t, err)
 			var outcomes []jobOutcome
@@ -231,7 +233,8 @@ func TestClientJobRules(t *testing.T) {
 	}
 }
 
-// pythonJobCalls replaces the calls in the file CALLS with their outcomes. It answers the client's requests itself.
+// pythonJobCalls is a script that replaces the calls in the file CALLS with their outcomes. The script responds to the
+// client's requests itself.
 const pythonJobCalls = `
 import conch, json, logging, os, sys, time
 

@@ -13,7 +13,7 @@ import (
 func TestClientsWithOldNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a release")
 	t.Parallel()
-	c := prepare(t)
+	c := prepareCluster(t)
 	for _, n := range c.Nodes() {
 		n.Binary = released.All[1].NeedProgram(t)
 	}

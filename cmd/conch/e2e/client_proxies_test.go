@@ -20,8 +20,8 @@ import (
 var httpProxies = []struct {
 	program string
 	flags   string // followed by the configuration file
-	config  string // with the proxy's address, and the lines of the nodes
-	node    string // with the node's address
+	config  string // a format string for the proxy's address and the lines of the nodes
+	node    string // a format string for the node's address
 }{
 	{
 		program: "nginx",
@@ -64,7 +64,7 @@ func TestClientsBehindProxies(t *testing.T) {
 		t.Run(proxy.program, func(t *testing.T) {
 			requirePrograms(t, proxy.program)
 			t.Parallel()
-			c := start(t)
+			c := startCluster(t)
 			ports, err := cluster.FreePorts(1)
 			must(t, err)
 			address, nodes := fmt.Sprint("127.0.0.1:", ports[0]), ""
@@ -72,8 +72,8 @@ func TestClientsBehindProxies(t *testing.T) {
 				nodes += fmt.Sprintf(proxy.node, endpoint)
 			}
 			startHTTPProxy(t, address, fmt.Sprintf(proxy.config, address, nodes), proxy.program, strings.Fields(proxy.flags))
-			s := &stage{c: c, operator: dial(t, c), endpoints: []string{address}, onlyHTTP: true}
-			s.play(t, clients, basics)
+			s := &clientSuite{c: c, operator: dialCluster(t, c), endpoints: []string{address}, onlyHTTP: true}
+			s.runCases(t, clients, basics)
 		})
 	}
 }

@@ -46,7 +46,7 @@ func (l *requestLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	body, _ := io.ReadAll(r.Body) // The node rejects an incomplete body.
 	method := path.Base(r.URL.Path)
-	fault, stepEnded := l.record(method, r.RemoteAddr)
+	fault, stepEnded := l.recordRPC(method, r.RemoteAddr)
 	if fault == "wrong-clock" {
 		body = createdField.ReplaceAll(body, []byte(`"createdUnixMs":1`))
 	}
@@ -78,8 +78,8 @@ func (l *requestLog) startStep(fault string) string {
 	return entries
 }
 
-// record adds an RPC to the current step, and returns the fault for the RPC.
-func (l *requestLog) record(method, remote string) (fault string, stepEnded <-chan struct{}) {
+// recordRPC adds an RPC to the current step, and returns the fault for the RPC.
+func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if method == "KeepAlive" || method == "ShowSession" {
@@ -102,8 +102,8 @@ func (l *requestLog) record(method, remote string) (fault string, stepEnded <-ch
 // TestClientRoundTrips counts the requests and connections that the callers of the Python and Node clients wait for.
 func TestClientRoundTrips(t *testing.T) {
 	t.Parallel()
-	c := start(t)
-	operator := dial(t, c)
+	c := startCluster(t)
+	operator := dialCluster(t, c)
 	waitFor(t, "the newest feature level", func() bool {
 		status, err := operator.Status(t.Context())
 		return err == nil && status.Level >= 5
@@ -121,7 +121,7 @@ func TestClientRoundTrips(t *testing.T) {
 			proxy := httptest.NewServer(log)
 			defer proxy.Close()
 			defer log.startStep("")
-			run(t, filepath.Join(repository, "clients", client), append(scriptEnv(c), "PROXY="+proxy.Listener.Addr().String()), command...)
+			mustRunProgram(t, filepath.Join(repository, "clients", client), append(scriptEnv(c), "PROXY="+proxy.Listener.Addr().String()), command...)
 		})
 	}
 }

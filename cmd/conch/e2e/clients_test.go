@@ -31,25 +31,25 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// drivers are the programs that play a client's part. clients/README.md says how.
+// drivers are the programs through which the tests control each client library. clients/README.md describes the protocol.
 var drivers = []struct {
 	client  string
-	command []string // below clients/
+	command []string // relative to clients/
 	env     string
 }{
-	{"go", []string{testBinary}, asClient + "=1"},
+	{"go", []string{testBinary}, goDriverVariable + "=1"},
 	{"python", []string{"python3", "python/driver.py"}, "PYTHONDONTWRITEBYTECODE=1"},
 	{"node", []string{"node", "node/driver.mjs"}, ""},
 	{"java", javaclient.Command(".", "Driver"), ""},
 }
 
-// clientPollInterval is the time between two questions to a driver whose state is expected to change.
+// clientPollInterval is the time between two requests to a driver whose state is expected to change.
 const clientPollInterval = 50 * time.Millisecond
 
 // TestClients runs the cases of clients/cases.txt.
 func TestClients(t *testing.T) {
 	t.Parallel()
-	playAll(t, filepath.Join(repository, "clients"), binary)
+	runClientSuite(t, filepath.Join(repository, "clients"), binary)
 }
 
 // TestReleasedClients: what each release has of it works with today's nodes.
@@ -60,7 +60,7 @@ func TestReleasedClients(t *testing.T) {
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
 			t.Parallel()
-			playAll(t, filepath.Join(r.NeedSource(t), "clients"), binary)
+			runClientSuite(t, filepath.Join(r.NeedSource(t), "clients"), binary)
 		})
 	}
 }
@@ -71,7 +71,7 @@ func TestClientsWithReleasedNodes(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All[2:] {
 		t.Run(r.Commit, func(t *testing.T) {
-			playAll(t, filepath.Join(repository, "clients"), r.NeedProgram(t))
+			runClientSuite(t, filepath.Join(repository, "clients"), r.NeedProgram(t))
 		})
 	}
 }
@@ -83,26 +83,26 @@ const (
 	faultStep    = "$fault"
 )
 
-// playAll runs the cases of a folder with its clients, and that for Go, against nodes of the binary server. All sections
-// run at the same time.
-func playAll(t *testing.T, clients, server string) {
+// runClientSuite runs the cases of a directory with that directory's clients and the Go client, against nodes of the
+// binary server. All sections run at the same time.
+func runClientSuite(t *testing.T, clients, server string) {
 	text, err := os.ReadFile(filepath.Join(clients, "cases.txt"))
 	must(t, err)
 	sections := strings.Split(string(text), "\n"+faultHeading)
 	prepared := func(t *testing.T) *cluster.Cluster {
-		c := prepare(t)
+		c := prepareCluster(t)
 		for _, n := range c.Nodes() {
 			n.Binary = server
 		}
 		return c
 	}
-	var running sync.WaitGroup // The sections mostly wait, so they take no turns with other parallel tests.
+	var running sync.WaitGroup // The sections mostly wait, so they do not count against -parallel.
 	defer running.Wait()
 	running.Go(func() {
 		t.Run("basics", func(t *testing.T) {
 			c := prepared(t)
 			startAll(t, c)
-			(&stage{c: c, operator: dial(t, c), endpoints: c.Endpoints()}).play(t, clients, sections[0])
+			(&clientSuite{c: c, operator: dialCluster(t, c), endpoints: c.Endpoints()}).runCases(t, clients, sections[0])
 		})
 	})
 	lines := strings.Count(sections[0], "\n") + 1
@@ -113,17 +113,17 @@ func playAll(t *testing.T, clients, server string) {
 		for fault := range strings.SplitSeq(heading, ", ") {
 			running.Go(func() {
 				t.Run(fault, func(t *testing.T) {
-					relayedStage(t, prepared(t)).play(t, clients, strings.ReplaceAll(cases, faultStep, fault))
+					newRelayedSuite(t, prepared(t)).runCases(t, clients, strings.ReplaceAll(cases, faultStep, fault))
 				})
 			})
 		}
 	}
 }
 
-// relayedStage starts a cluster that clients and nodes reach through relays. Its first node leads, so that all
+// newRelayedSuite starts a cluster that clients and nodes reach through relays. The first node is the leader, so that all
 // clients use that node. The operator uses the other nodes, without relays.
-func relayedStage(t *testing.T, c *cluster.Cluster) *stage {
-	s := &stage{c: c}
+func newRelayedSuite(t *testing.T, c *cluster.Cluster) *clientSuite {
+	s := &clientSuite{c: c}
 	var members []string
 	for _, n := range s.c.Nodes() {
 		client, peer := startRelay(t, n.Endpoint), startRelay(t, n.Peer)
@@ -136,10 +136,10 @@ func relayedStage(t *testing.T, c *cluster.Cluster) *stage {
 	}
 	startAll(t, s.c)
 	var err error
-	s.operator, err = sdk.Dial(within(t, time.Minute), sdk.Config{Endpoints: s.c.Endpoints()[1:], IgnoreLeader: true})
+	s.operator, err = sdk.Dial(timeoutContext(t, time.Minute), sdk.Config{Endpoints: s.c.Endpoints()[1:], IgnoreLeader: true})
 	must(t, err)
 	t.Cleanup(func() { s.operator.Close() })
-	for ctx, first, leader := within(t, time.Minute), s.c.Nodes()[0].Name, ""; leader != first; {
+	for ctx, first, leader := timeoutContext(t, time.Minute), s.c.Nodes()[0].Name, ""; leader != first; {
 		if leader, err = s.operator.TransferLeader(ctx, first); ctx.Err() != nil {
 			t.Fatalf("%s does not become the leader: %v", first, err)
 		}
@@ -147,8 +147,8 @@ func relayedStage(t *testing.T, c *cluster.Cluster) *stage {
 	return s
 }
 
-// play runs cases. Each step is one of all clients at the same time.
-func (s *stage) play(t *testing.T, clients, cases string) {
+// runCases runs cases. All clients execute each step at the same time.
+func (s *clientSuite) runCases(t *testing.T, clients, cases string) {
 	for _, d := range drivers {
 		if s.onlyHTTP && (d.client == "go" || d.client == "java") {
 			continue
@@ -160,27 +160,28 @@ func (s *stage) play(t *testing.T, clients, cases string) {
 			t.Run(d.client, func(t *testing.T) { requirePrograms(t, d.command[0]) }) // Reports the skip.
 			continue
 		}
-		s.players = append(s.players, play(t, s.endpoints, clients, d.client, d.command, d.env))
+		s.drivers = append(s.drivers, startDriverProcess(t, s.endpoints, clients, d.client, d.command, d.env))
 	}
-	// On a busy machine a driver's first request can time out while its runtime loads, so it is not one of the cases.
-	for _, p := range s.players {
-		must(t, p.ask("first", map[string]any{"do": "get", "key": "first"}))
+	// On a busy machine a driver's first request can time out while the runtime loads, so that request is not part of the
+	// cases.
+	for _, p := range s.drivers {
+		must(t, p.sendRequest("first", map[string]any{"do": "get", "key": "first"}))
 	}
-	for _, p := range s.players {
-		_, err := p.answer("first")
+	for _, p := range s.drivers {
+		_, err := p.readResponse("first")
 		must(t, err)
 	}
 	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
-		if answer, err := s.cause(t, d); err != nil {
+		if answer, err := s.runSharedStep(t, d); err != nil {
 			t.Fatalf("%s: %v", d.Pos, err)
 		} else if answer != "" {
 			return answer
 		}
-		answers, same := make([]string, len(s.players)), true
+		answers, same := make([]string, len(s.drivers)), true
 		var all sync.WaitGroup
-		for i, p := range s.players {
+		for i, p := range s.drivers {
 			all.Go(func() {
-				answer, err := s.step(t, p, d)
+				answer, err := s.runClientStep(t, p, d)
 				if p.client == "java" && s.c.Nodes()[0].Binary != binary {
 					answer, err = withoutPlanRun(d, answer, err)
 				}
@@ -192,7 +193,7 @@ func (s *stage) play(t *testing.T, clients, cases string) {
 		}
 		all.Wait()
 		text := ""
-		for i, p := range s.players {
+		for i, p := range s.drivers {
 			same = same && answers[i] == answers[0]
 			text += p.client + ": " + answers[i] + "\n"
 		}
@@ -203,19 +204,20 @@ func (s *stage) play(t *testing.T, clients, cases string) {
 	})
 }
 
-// stage is where the clients play.
-type stage struct {
+// clientSuite is a cluster with the client drivers that run the cases against the cluster.
+type clientSuite struct {
 	c        *cluster.Cluster
 	operator *sdk.Client
-	players  []*player
+	drivers  []*driverProcess
 	onlyHTTP bool // the endpoints do not speak the protocol of the Go client
 
-	endpoints                []string // that the players get
-	clientRelays, peerRelays []*relay // in front of each node; empty: there are none
+	endpoints                []string // the endpoints that the drivers get
+	clientRelays, peerRelays []*relay // in front of each node; empty without relays
 }
 
-// cause does what happens to all clients together; empty: it is a step of each client.
-func (s *stage) cause(t *testing.T, d *datadriven.TestData) (string, error) {
+// runSharedStep runs a step that affects all clients together. The result is empty if each client must run the step
+// itself.
+func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (string, error) {
 	var err error
 	switch strings.TrimSpace(d.Cmd + " " + d.CmdArgs[0].Key) {
 	case "require current":
@@ -224,21 +226,21 @@ func (s *stage) cause(t *testing.T, d *datadriven.TestData) (string, error) {
 		}
 	case "kill leader":
 		var leader *cluster.Node
-		if leader, err = s.c.Leader(within(t, time.Minute)); err == nil {
+		if leader, err = s.c.Leader(timeoutContext(t, time.Minute)); err == nil {
 			err = leader.Kill()
 		}
 	case "hang leader":
 		var leader *cluster.Node
-		if leader, err = s.c.Leader(within(t, time.Minute)); err == nil {
+		if leader, err = s.c.Leader(timeoutContext(t, time.Minute)); err == nil {
 			err = leader.Signal(syscall.SIGSTOP)
 		}
 	case "hang first":
 		err = s.c.Nodes()[0].Signal(syscall.SIGSTOP)
 	case "hang second":
 		err = s.c.Nodes()[1].Signal(syscall.SIGSTOP)
-	case "cut first": // The node hears nothing from the other nodes, and still serves its clients.
+	case "cut first": // The node receives nothing from the other nodes, and still serves its clients.
 		s.peerRelays[0].stalled.Store(math.MaxInt64)
-	case "stall connections": // Those that clients have open carry nothing any more. New ones work.
+	case "stall connections": // The clients' open connections carry no more data. New connections work.
 		for _, r := range s.clientRelays {
 			r.stalled.Store(r.accepted.Load())
 		}
@@ -261,8 +263,8 @@ func (s *stage) cause(t *testing.T, d *datadriven.TestData) (string, error) {
 			}
 		}
 	case "start all":
-		if err = s.c.Start(within(t, time.Minute)); err == nil {
-			err = s.c.Healthy(within(t, time.Minute))
+		if err = s.c.Start(timeoutContext(t, time.Minute)); err == nil {
+			err = s.c.Healthy(timeoutContext(t, time.Minute))
 		}
 	default:
 		if d.Cmd != "pause" {
@@ -273,7 +275,7 @@ func (s *stage) cause(t *testing.T, d *datadriven.TestData) (string, error) {
 			return "", wrong
 		}
 		for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGCONT} {
-			for _, p := range s.players {
+			for _, p := range s.drivers {
 				if err == nil {
 					err = p.process.Signal(signal)
 				}
@@ -286,11 +288,11 @@ func (s *stage) cause(t *testing.T, d *datadriven.TestData) (string, error) {
 	return "done", err
 }
 
-// step does what a line of the script says with one client.
-func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, error) {
+// runClientStep runs a line of the script with one client.
+func (s *clientSuite) runClientStep(t *testing.T, p *driverProcess, d *datadriven.TestData) (string, error) {
 	claim, q := d.CmdArgs[0].Key, map[string]any{"do": d.Cmd}
 	var limit time.Duration
-	waiters := 1 // that the queue must have before a step with "waits" is done
+	waiters := 1 // the queue length at which a step with "waits" is done
 	for _, a := range d.CmdArgs[1:] {
 		value := strings.Join(a.Vals, ",")
 		switch a.Key {
@@ -332,45 +334,45 @@ func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, e
 	}
 	switch {
 	case d.Cmd == "answer":
-		defer p.learned(t, limit, "the grant")
-		return p.answer(claim)
+		defer p.checkLearnedWithin(t, limit, "the grant")
+		return p.readResponse(claim)
 	case d.Cmd == "seen":
-		defer p.learned(t, limit, "the change")
-		return p.seen(claim, strings.TrimSpace(d.Expected))
+		defer p.checkLearnedWithin(t, limit, "the change")
+		return p.waitForValues(claim, strings.TrimSpace(d.Expected))
 	case d.Cmd == "break":
-		defer p.changed(t)
-		return "done", s.operator.BreakLock(within(t, time.Minute), p.claims[claim].name, p.claims[claim].token, "test")
+		defer p.noteChange(t)
+		return "done", s.operator.BreakLock(timeoutContext(t, time.Minute), p.claims[claim].name, p.claims[claim].token, "test")
 	case d.Cmd == "set", d.Cmd == "lead":
-		defer p.changed(t)
-		return "done", s.change(within(t, time.Minute), d.Cmd, p, p.claims[claim], strings.Split(q["value"].(string), ","))
+		defer p.noteChange(t)
+		return "done", s.applyChanges(timeoutContext(t, time.Minute), d.Cmd, p, p.claims[claim], strings.Split(q["value"].(string), ","))
 	case d.Cmd == "names":
-		if err := p.ask(claim, q); err != nil {
+		if err := p.sendRequest(claim, q); err != nil {
 			return "", err
 		}
-		names, err := p.answer(claim)
+		names, err := p.readResponse(claim)
 		return strings.ReplaceAll(names, p.client+"/", ""), err
 	case d.Cmd == "label":
-		return s.holderLabel(within(t, time.Minute), p.claims[claim].name, q["value"].(string))
+		return s.holderLabel(timeoutContext(t, time.Minute), p.claims[claim].name, q["value"].(string))
 	case d.Cmd == "command":
-		return runConchOnce(binary, strings.Join(s.endpoints, ","), wanted{Name: q["name"].(string), EveryMs: once.MaxEvery.Milliseconds()})
+		return runConchOnce(binary, strings.Join(s.endpoints, ","), driverRequest{Name: q["name"].(string), EveryMs: once.MaxEvery.Milliseconds()})
 	case d.Cmd == "runs":
-		return s.describeRuns(within(t, time.Minute), q["name"].(string))
+		return s.describeRuns(timeoutContext(t, time.Minute), q["name"].(string))
 	case d.Cmd == "remaining":
-		if err := p.ask(claim, q); err != nil {
+		if err := p.sendRequest(claim, q); err != nil {
 			return "", err
 		}
-		left, err := p.answer(claim)
+		left, err := p.readResponse(claim)
 		if ms, wrong := strconv.ParseInt(left, 10, 64); wrong == nil && 0 < ms && ms <= limit.Milliseconds() {
 			return "yes", nil
 		}
 		return left, err
 	case d.Cmd == "lost":
-		return "yes", p.lost(t, claim, limit)
+		return "yes", p.waitForLoss(t, claim, limit)
 	case d.HasArg("waits"):
-		if err := p.ask(claim, q); err != nil {
+		if err := p.sendRequest(claim, q); err != nil {
 			return "", err
 		}
-		for ctx := within(t, time.Minute); ; {
+		for ctx := timeoutContext(t, time.Minute); ; {
 			if n, err := s.countWaiters(ctx, d.Cmd, q["name"].(string)); err != nil || n >= waiters {
 				return "waits", err
 			}
@@ -378,11 +380,11 @@ func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, e
 		}
 	}
 	for began := time.Now(); ; {
-		err := p.ask(claim, q)
+		err := p.sendRequest(claim, q)
 		if err != nil {
 			return "", err
 		}
-		answer, err := p.answer(claim)
+		answer, err := p.readResponse(claim)
 		if err != nil || answer != "held" || time.Since(began) >= limit {
 			return answer, err
 		}
@@ -391,7 +393,7 @@ func (s *stage) step(t *testing.T, p *player, d *datadriven.TestData) (string, e
 }
 
 // countWaiters returns the length of the queue of a lock (do is "lock") or an election.
-func (s *stage) countWaiters(ctx context.Context, do, name string) (int, error) {
+func (s *clientSuite) countWaiters(ctx context.Context, do, name string) (int, error) {
 	if do == "lock" {
 		l, err := s.operator.ShowLock(ctx, name)
 		return l.WaiterCount, err
@@ -401,7 +403,7 @@ func (s *stage) countWaiters(ctx context.Context, do, name string) (int, error) 
 }
 
 // holderLabel returns a label of a lock's only holder, which must also have the default labels.
-func (s *stage) holderLabel(ctx context.Context, name, key string) (string, error) {
+func (s *clientSuite) holderLabel(ctx context.Context, name, key string) (string, error) {
 	l, err := s.operator.ShowLock(ctx, name)
 	if err != nil {
 		return "", err
@@ -413,7 +415,7 @@ func (s *stage) holderLabel(ctx context.Context, name, key string) (string, erro
 }
 
 // describeRuns returns the finished runs in a job's record, as the Go package reads them.
-func (s *stage) describeRuns(ctx context.Context, name string) (string, error) {
+func (s *clientSuite) describeRuns(ctx context.Context, name string) (string, error) {
 	kv, err := s.operator.Get(ctx, once.Key(name))
 	if err != nil {
 		return "", err
@@ -428,11 +430,11 @@ func (s *stage) describeRuns(ctx context.Context, name string) (string, error) {
 	return strings.Join(runs, "; "), err
 }
 
-// change has the operator give the key of a watch each value in turn ("set"), or become the leader of an observed
+// applyChanges has the operator give the key of a watch each value in turn ("set"), or become the leader of an observed
 // election with each value in turn ("lead"). The last leader stays.
-func (s *stage) change(ctx context.Context, how string, p *player, c claimed, values []string) error {
+func (s *clientSuite) applyChanges(ctx context.Context, how string, p *driverProcess, c claimInfo, values []string) error {
 	for _, value := range values {
-		session, err := s.operator.NewSession(ctx, sdk.WithTTL(time.Hour)) // Its requests are retried when the leader changes.
+		session, err := s.operator.NewSession(ctx, sdk.WithTTL(time.Hour)) // A session's requests are retried when the leader changes.
 		if err != nil {
 			return err
 		}
@@ -452,28 +454,28 @@ func (s *stage) change(ctx context.Context, how string, p *player, c claimed, va
 	return nil
 }
 
-// player is a client in a process of its own.
-type player struct {
+// driverProcess is a client driver in its own process.
+type driverProcess struct {
 	client  string
 	process *os.Process
 	in      io.Writer
 	lines   chan string
-	early   map[string]string // answers that were not asked for yet, by claim
-	claims  map[string]claimed
-	newest  map[string]sdk.Token // by lock
+	early   map[string]string // responses that arrived before the test asked, by claim
+	claims  map[string]claimInfo
+	newest  map[string]sdk.Token // the newest token of each lock
 
-	leaders     map[string]*sdk.Session // of the operator, by election
+	leaders     map[string]*sdk.Session // the operator's sessions, by election
 	sinceChange *testenv.Stopwatch      // started by the operator's last change
 }
 
-// claimed is what a claim is about.
-type claimed struct {
+// claimInfo holds the name, key and token of a claim.
+type claimInfo struct {
 	name, key string
 	token     sdk.Token
 }
 
-// play starts a driver, which is killed at the end of the test.
-func play(t *testing.T, endpoints []string, clients, client string, command []string, env string) *player {
+// startDriverProcess starts a driver, which is killed at the end of the test.
+func startDriverProcess(t *testing.T, endpoints []string, clients, client string, command []string, env string) *driverProcess {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
 	cmd.Dir = clients
@@ -485,9 +487,9 @@ func play(t *testing.T, endpoints []string, clients, client string, command []st
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
-	p := &player{
+	p := &driverProcess{
 		client: client, process: cmd.Process, in: in,
-		lines: make(chan string, 16), early: map[string]string{}, claims: map[string]claimed{}, newest: map[string]sdk.Token{},
+		lines: make(chan string, 16), early: map[string]string{}, claims: map[string]claimInfo{}, newest: map[string]sdk.Token{},
 		leaders: map[string]*sdk.Session{},
 	}
 	go func() {
@@ -497,10 +499,10 @@ func play(t *testing.T, endpoints []string, clients, client string, command []st
 		}
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
-		for range p.lines {    // until its end
+		_ = cmd.Process.Kill() // The process may have exited.
+		for range p.lines {    // Drain the output.
 		}
-		_ = cmd.Wait() // killed
+		_ = cmd.Wait() // The process was killed.
 		if complaints.Len() > 0 {
 			t.Errorf("the client for %s: %s", client, complaints.String())
 		}
@@ -508,12 +510,12 @@ func play(t *testing.T, endpoints []string, clients, client string, command []st
 	return p
 }
 
-func (p *player) ask(claim string, q map[string]any) error {
+func (p *driverProcess) sendRequest(claim string, q map[string]any) error {
 	q["claim"] = claim
 	if name, ok := q["name"]; ok {
-		p.claims[claim] = claimed{name: name.(string)}
+		p.claims[claim] = claimInfo{name: name.(string)}
 	} else if q["do"] == "watch" {
-		p.claims[claim] = claimed{key: q["key"].(string)}
+		p.claims[claim] = claimInfo{key: q["key"].(string)}
 	}
 	line, err := json.Marshal(q)
 	if err == nil {
@@ -522,8 +524,8 @@ func (p *player) ask(claim string, q map[string]any) error {
 	return err
 }
 
-// answer waits for what is said of a claim. Each grant must have a larger token than those before.
-func (p *player) answer(claim string) (string, error) {
+// readResponse waits for the driver's response about a claim. Each grant must have a larger token than the earlier grants.
+func (p *driverProcess) readResponse(claim string) (string, error) {
 	for p.early[claim] == "" {
 		select {
 		case line, open := <-p.lines:
@@ -550,21 +552,21 @@ func (p *player) answer(claim string) (string, error) {
 	return text, nil
 }
 
-// lost waits until a client reports its claim as lost. A limit other than 0 is the latest time for that.
+// waitForLoss waits until a client reports its claim as lost. A limit other than 0 is the deadline for that report.
 //
-// A client that still holds the claim when it is asked after the limit has failed on any machine. A busy
-// machine only excuses a late response.
-func (p *player) lost(t *testing.T, claim string, limit time.Duration) error {
+// A client that still holds the claim when asked after the limit has failed on any machine. A busy machine only excuses a
+// late response.
+func (p *driverProcess) waitForLoss(t *testing.T, claim string, limit time.Duration) error {
 	if limit == 0 {
 		limit = testenv.Timeout
 	}
 	began, watch := time.Now(), testenv.StartStopwatch(t)
 	for {
 		asked := time.Since(began)
-		if err := p.ask(claim, map[string]any{"do": "remaining"}); err != nil {
+		if err := p.sendRequest(claim, map[string]any{"do": "remaining"}); err != nil {
 			return err
 		}
-		left, err := p.answer(claim)
+		left, err := p.readResponse(claim)
 		switch {
 		case err != nil:
 			return err
@@ -574,27 +576,27 @@ func (p *player) lost(t *testing.T, claim string, limit time.Duration) error {
 		case asked > limit:
 			return fmt.Errorf("after %v the client still relies on its session for %s ms", asked, left)
 		}
-		time.Sleep(min(clientPollInterval, limit-time.Since(began))) // The last question comes right at the limit.
+		time.Sleep(min(clientPollInterval, limit-time.Since(began))) // The last request comes right at the limit.
 	}
 }
 
-// changed notes that the operator has changed something that the client must learn.
-func (p *player) changed(t *testing.T) { p.sinceChange = testenv.StartStopwatch(t) }
+// noteChange records that the operator has changed something that the client must learn.
+func (p *driverProcess) noteChange(t *testing.T) { p.sinceChange = testenv.StartStopwatch(t) }
 
-// learned checks the time since the operator's last change, unless the limit is 0.
-func (p *player) learned(t *testing.T, limit time.Duration, what string) {
+// checkLearnedWithin checks the time since the operator's last change, unless the limit is 0.
+func (p *driverProcess) checkLearnedWithin(t *testing.T, limit time.Duration, what string) {
 	if limit != 0 {
 		p.sinceChange.AtMost(t, limit, "the "+p.client+" client's report of "+what)
 	}
 }
 
-// seen waits until a watch has seen the wanted values, and returns what it has seen by then or after a timeout.
-func (p *player) seen(claim, want string) (string, error) {
+// waitForValues waits until a watch has seen the wanted values, and returns the values seen by then or by the timeout.
+func (p *driverProcess) waitForValues(claim, want string) (string, error) {
 	for end := time.Now().Add(testenv.ScaleTimeout(3 * time.Second)); ; time.Sleep(clientPollInterval) {
-		if err := p.ask(claim, map[string]any{"do": "seen"}); err != nil {
+		if err := p.sendRequest(claim, map[string]any{"do": "seen"}); err != nil {
 			return "", err
 		}
-		if seen, err := p.answer(claim); err != nil || seen == want || time.Now().After(end) {
+		if seen, err := p.readResponse(claim); err != nil || seen == want || time.Now().After(end) {
 			return seen, err
 		}
 	}

@@ -16,10 +16,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// says runs a command, and checks its exit code and that its output contains all texts.
-func (f *fleet) says(code int, command string, texts ...string) string {
+// expectOutput runs a command, and checks the exit code and that the output contains all texts.
+func (f *multiCellCluster) expectOutput(code int, command string, texts ...string) string {
 	f.t.Helper()
-	o := f.run("%s", command)
+	o := f.runCommand("%s", command)
 	said := o.out + o.errors
 	if o.code != code || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(said, text) }) {
 		f.t.Fatalf("conch %s: exit code %d, want %d and %q:\n%s", command, o.code, code, texts, said)
@@ -31,38 +31,38 @@ func (f *fleet) says(code int, command string, texts ...string) string {
 func TestClusterBackup(t *testing.T) {
 	tier.Require(t, tier.Full, "it starts two clusters of five nodes")
 	t.Parallel()
-	f := newFleet(t, cluster.Config{Nodes: 5})
-	n1, n4, n5 := f.node("n1"), f.node("n4"), f.node("n5")
-	f.soon("cells create billing --on n1,n2,n3 --quota 16MiB --history-revisions 77")
-	f.do("cells move billing --follow")
-	f.soon("cells create orders --on n4,n5 --quota 32MiB")
+	f := newMultiCellCluster(t, cluster.Config{Nodes: 5})
+	n1, n4, n5 := f.nodeNamed("n1"), f.nodeNamed("n4"), f.nodeNamed("n5")
+	f.retryUntilAccepted("cells create billing --on n1,n2,n3 --quota 16MiB --history-revisions 77")
+	f.mustRun("cells move billing --follow")
+	f.retryUntilAccepted("cells create orders --on n4,n5 --quota 32MiB")
 	tokens := map[string]uint64{}
 	for _, cell := range []string{"default", "billing", "orders"} {
-		f.do("--cell %s kv put k %[1]s", cell)
+		f.mustRun("--cell %s kv put k %[1]s", cell)
 	}
-	settings := f.do("--cell billing settings -o json")
+	settings := f.mustRun("--cell billing settings -o json")
 
 	// 1. One file has all cells. A plain backup names those that it leaves out.
 	must(t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
 	save := fmt.Sprintf("snapshot save --all-cells --endpoints %s ", n1.Endpoint)
-	f.says(0, save+"backups", "3 cells (default, billing, orders)")
-	f.says(0, "snapshot verify backups", "complete and valid", "orders")
-	f.says(0, "snapshot save plain", "leaves out billing, orders")
-	f.says(0, "snapshot verify plain", "leaves out the cells billing, orders")
+	f.expectOutput(0, save+"backups", "3 cells (default, billing, orders)")
+	f.expectOutput(0, "snapshot verify backups", "complete and valid", "orders")
+	f.expectOutput(0, "snapshot save plain", "leaves out billing, orders")
+	f.expectOutput(0, "snapshot verify plain", "leaves out the cells billing, orders")
 	for _, cell := range []string{"default", "billing", "orders"} {
-		tokens[cell] = uint64(f.hold(f.client(cell), "after the backup").Token())
+		tokens[cell] = uint64(f.holdLock(f.dialCell(cell), "after the backup").Token())
 	}
 
 	// 2. A cell without a quorum is named.
 	must(t, n5.Kill())
-	f.says(1, save+"stale --timeout 3s", "cell orders was saved from a replica")
+	f.expectOutput(1, save+"stale --timeout 3s", "cell orders was saved from a replica")
 	must(t, n4.Kill())
-	f.says(1, save+"stale --timeout 3s", "stale was not replaced", "cell orders")
-	f.says(1, save+"partial --timeout 3s", "cell orders is missing")
-	f.says(1, "snapshot verify partial", "cell orders is missing")
-	f.says(0, "snapshot restore partial --data-dir unused", "These cells were not restored: orders")
-	f.says(0, "snapshot restore stale --data-dir unused2 --skip-cells billing", "These cells were not restored: billing", "restored cell orders")
-	f.says(1, "snapshot save --all-cells stopped --data-dir "+n4.Data, "2 cells (default, orders)", "cell billing is missing")
+	f.expectOutput(1, save+"stale --timeout 3s", "stale was not replaced", "cell orders")
+	f.expectOutput(1, save+"partial --timeout 3s", "cell orders is missing")
+	f.expectOutput(1, "snapshot verify partial", "cell orders is missing")
+	f.expectOutput(0, "snapshot restore partial --data-dir unused", "These cells were not restored: orders")
+	f.expectOutput(0, "snapshot restore stale --data-dir unused2 --skip-cells billing", "These cells were not restored: billing", "restored cell orders")
+	f.expectOutput(1, "snapshot save --all-cells stopped --data-dir "+n4.Data, "2 cells (default, orders)", "cell billing is missing")
 
 	// 3. All machines are lost. The cells serve from the restored node, and return to their nodes.
 	for _, n := range f.Nodes() {
@@ -71,34 +71,34 @@ func TestClusterBackup(t *testing.T) {
 		}
 		must(t, os.RemoveAll(n.Data))
 	}
-	f.says(0, fmt.Sprintf("snapshot restore backups --data-dir %s --name n1 --peer %s", n1.Data, n1.Peer), "conch members add n2 ", "conch members add --learner n4 ")
-	f.start(n1)
-	f.do("--cell orders kv put before joining --endpoints %s", n1.Endpoint)
+	f.expectOutput(0, fmt.Sprintf("snapshot restore backups --data-dir %s --name n1 --peer %s", n1.Data, n1.Peer), "conch members add n2 ", "conch members add --learner n4 ")
+	f.startNodes(n1)
+	f.mustRun("--cell orders kv put before joining --endpoints %s", n1.Endpoint)
 	for i, n := range f.Nodes()[1:] {
 		must(t, n.Start())
-		f.do("members add --learner=%t %s %s --endpoints %s", i >= 2, n.Name, n.Peer, n1.Endpoint)
+		f.mustRun("members add --learner=%t %s %s --endpoints %s", i >= 2, n.Name, n.Peer, n1.Endpoint)
 	}
 	for cell, nodes := range map[string]string{"default": "n1 n2 n3", "billing": "n1 n2 n3", "orders": "n4 n5"} {
-		f.until(cell+" on "+nodes, func() bool { c := f.cells()[cell]; return c.Settled && strings.Join(c.Nodes, " ") == nodes })
-		if got := f.do("--cell %s kv get k --raw", cell); got != cell {
+		f.waitUntil(cell+" on "+nodes, func() bool { c := f.listCells()[cell]; return c.Settled && strings.Join(c.Nodes, " ") == nodes })
+		if got := f.mustRun("--cell %s kv get k --raw", cell); got != cell {
 			t.Errorf("cell %s has the value %q", cell, got)
 		}
-		if token := uint64(f.hold(f.client(cell), "after the backup").Token()); token <= tokens[cell] {
+		if token := uint64(f.holdLock(f.dialCell(cell), "after the backup").Token()); token <= tokens[cell] {
 			t.Errorf("cell %s: token %d after %d", cell, token, tokens[cell])
 		}
 	}
-	f.well("billing", "orders")
-	f.says(0, "--cell orders kv get before", "joining")
-	if !f.cells()["billing"].Follows {
+	f.waitCellsHealthy("billing", "orders")
+	f.expectOutput(0, "--cell orders kv get before", "joining")
+	if !f.listCells()["billing"].Follows {
 		t.Error("billing no longer follows the voters")
 	}
 
 	// 4. One cell comes back from the same file, and both ways keep its settings.
-	f.soon("cells create copy --from backups --from-cell billing")
+	f.retryUntilAccepted("cells create copy --from backups --from-cell billing")
 	for _, cell := range []string{"billing", "copy"} {
 		var got, want map[string]any
 		must(t, json.Unmarshal([]byte(settings), &want))
-		must(t, json.Unmarshal([]byte(f.do("--cell %s settings -o json", cell)), &got))
+		must(t, json.Unmarshal([]byte(f.mustRun("--cell %s settings -o json", cell)), &got))
 		for _, key := range []string{"quota_bytes", "history_revisions"} {
 			if got[key] != want[key] || want[key] == nil {
 				t.Errorf("cell %s has the settings %v, want %v", cell, got, want)
@@ -112,61 +112,61 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Nodes: 1, Binary: binary, Dir: t.TempDir()})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	n1 := c.Nodes()[0]
-	f := &fleet{Cluster: c, t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + n1.Endpoint, "CONCH_TIMEOUT=2m"}}
-	f.start(n1)
+	f := &multiCellCluster{Cluster: c, t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + n1.Endpoint, "CONCH_TIMEOUT=2m"}}
+	f.startNodes(n1)
 	const root, team, job = "--credential-file root ", "--cell team --credential-file admin ", "--credential-file job "
-	f.soon("auth enable --data-dir %s --out root", n1.Data)
-	f.soon(root + "cells create team --quota 16MiB --out admin")
-	f.do(team + "auth credential create job --out job")
-	f.do(team + "auth grant add client job")
-	f.do(team + "kv put secret 42")
+	f.retryUntilAccepted("auth enable --data-dir %s --out root", n1.Data)
+	f.retryUntilAccepted(root + "cells create team --quota 16MiB --out admin")
+	f.mustRun(team + "auth credential create job --out job")
+	f.mustRun(team + "auth grant add client job")
+	f.mustRun(team + "kv put secret 42")
 
 	// 1. The administrator of default saves the cell, the team keeps its token, and both audit logs have the backup.
-	f.says(0, root+"snapshot save --all-cells all", "2 cells")
-	f.says(0, team+"audit -o json", "door/cluster-backup", "authorized in cell default for admin")
-	f.until("the event in default", func() bool { return strings.Contains(f.do(root+"audit -o json"), `"reason":"backup"`) })
-	f.says(1, root+"--cell team snapshot save plain")
-	f.says(1, "--credential-file admin snapshot save --all-cells denied")
+	f.expectOutput(0, root+"snapshot save --all-cells all", "2 cells")
+	f.expectOutput(0, team+"audit -o json", "door/cluster-backup", "authorized in cell default for admin")
+	f.waitUntil("the event in default", func() bool { return strings.Contains(f.mustRun(root+"audit -o json"), `"reason":"backup"`) })
+	f.expectOutput(1, root+"--cell team snapshot save plain")
+	f.expectOutput(1, "--credential-file admin snapshot save --all-cells denied")
 
 	// 2. Neither the permission to save default nor an open default gives access to the cell.
-	f.do(root + "auth credential create timer --out timer")
-	if o := conch(within(t, time.Minute), f.dir, f.env, "--credential-file", "root", "auth", "role", "set", "saver", "read snapshots"); o.code != 0 {
+	f.mustRun(root + "auth credential create timer --out timer")
+	if o := runConch(timeoutContext(t, time.Minute), f.dir, f.env, "--credential-file", "root", "auth", "role", "set", "saver", "read snapshots"); o.code != 0 {
 		t.Fatal(o.errors)
 	}
-	f.do(root + "auth grant add saver timer")
-	f.says(1, "--credential-file timer snapshot save --all-cells partial", "cell team is missing")
-	f.do(root + "auth disable")
-	f.says(1, "snapshot save --all-cells anonymous", "cell team is missing")
-	f.says(0, root+"snapshot save --all-cells open", "2 cells")
-	if o := conch(within(t, time.Minute), f.dir, []string{"CONCH_DATA_DIR=" + n1.Data, "CONCH_LISTEN_CLIENT=" + n1.Endpoint}, "snapshot", "save", "--all-cells", "local"); o.code != 0 {
+	f.mustRun(root + "auth grant add saver timer")
+	f.expectOutput(1, "--credential-file timer snapshot save --all-cells partial", "cell team is missing")
+	f.mustRun(root + "auth disable")
+	f.expectOutput(1, "snapshot save --all-cells anonymous", "cell team is missing")
+	f.expectOutput(0, root+"snapshot save --all-cells open", "2 cells")
+	if o := runConch(timeoutContext(t, time.Minute), f.dir, []string{"CONCH_DATA_DIR=" + n1.Data, "CONCH_LISTEN_CLIENT=" + n1.Endpoint}, "snapshot", "save", "--all-cells", "local"); o.code != 0 {
 		t.Errorf("through the socket in the data directory: %+v", o)
 	}
 
 	// 3. cells create --from has the warnings and options of a restore.
-	f.says(0, root+"cells create same --from all --from-cell team", "conch --cell same auth credential revoke")
-	f.says(0, job+"--cell same kv get secret", "42")
-	f.do(root + "cells create blocked --from all --from-cell team --block job")
-	f.refused("revoked", job+"--cell blocked kv get secret --timeout 1s")
-	f.do(root + "cells create revoked --from all --from-cell team --revoke-credentials new --out new2")
-	f.refused("revoked", job+"--cell revoked kv get secret --timeout 1s")
-	f.says(0, "--credential-file new --cell revoked kv get secret", "42")
+	f.expectOutput(0, root+"cells create same --from all --from-cell team", "conch --cell same auth credential revoke")
+	f.expectOutput(0, job+"--cell same kv get secret", "42")
+	f.mustRun(root + "cells create blocked --from all --from-cell team --block job")
+	f.expectRejected("revoked", job+"--cell blocked kv get secret --timeout 1s")
+	f.mustRun(root + "cells create revoked --from all --from-cell team --revoke-credentials new --out new2")
+	f.expectRejected("revoked", job+"--cell revoked kv get secret --timeout 1s")
+	f.expectOutput(0, "--credential-file new --cell revoked kv get secret", "42")
 
 	// 4. A restore keeps the team's tokens, unless it revokes all.
 	restore := func(flags string, texts ...string) {
 		must(t, n1.Kill())
 		must(t, os.RemoveAll(n1.Data))
-		f.says(0, fmt.Sprintf("snapshot restore all --data-dir %s --peer %s %s", n1.Data, n1.Peer, flags), texts...)
-		f.start(n1)
+		f.expectOutput(0, fmt.Sprintf("snapshot restore all --data-dir %s --peer %s %s", n1.Data, n1.Peer, flags), texts...)
+		f.startNodes(n1)
 	}
 	restore("", "conch --cell team auth credential revoke")
-	f.says(0, team+"kv get secret", "42")
+	f.expectOutput(0, team+"kv get secret", "42")
 	restore("--revoke-credentials root2 --quota 64MiB", "conch cells admin team")
-	f.says(0, "--credential-file root2 settings", "64")
+	f.expectOutput(0, "--credential-file root2 settings", "64")
 	for _, file := range []string{"job", "admin", "root2"} {
-		f.refused("revoked", "--cell team --credential-file %s kv get secret --timeout 1s", file)
+		f.expectRejected("revoked", "--cell team --credential-file %s kv get secret --timeout 1s", file)
 	}
-	f.do("--credential-file root2 cells admin team --out admin2")
-	f.says(0, "--cell team --credential-file admin2 kv get secret", "42")
+	f.mustRun("--credential-file root2 cells admin team --out admin2")
+	f.expectOutput(0, "--cell team --credential-file admin2 kv get secret", "42")
 }

@@ -20,9 +20,9 @@ import (
 func TestClusterDrill(t *testing.T) {
 	tier.Require(t, tier.Full, "replaces every node several times")
 	t.Parallel()
-	f := newFleet(t, cluster.Config{Nodes: 4})
-	f.do("cells create team")
-	f.do("cells create batch --on n2,n3,n4")
+	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
+	f.mustRun("cells create team")
+	f.mustRun("cells create batch --on n2,n3,n4")
 	var writers []*fencedWriter
 	for _, cell := range []string{"default", "team", "batch"} {
 		writers = append(writers, startFencedWriter(f, cell))
@@ -30,76 +30,76 @@ func TestClusterDrill(t *testing.T) {
 	checkWrites := func(writers ...*fencedWriter) {
 		t.Helper()
 		for _, w := range writers {
-			w.check()
+			w.checkWrites()
 		}
 	}
 	wipe := func(names ...string) {
 		for _, name := range names {
-			must(t, f.node(name).Kill())
+			must(t, f.nodeNamed(name).Kill())
 		}
 		for _, name := range names {
-			must(t, os.RemoveAll(f.node(name).Data))
+			must(t, os.RemoveAll(f.nodeNamed(name).Data))
 		}
 	}
 	checkWrites(writers...)
 
 	t.Log("docs/operations.md: replace all disks")
 	for _, n := range f.Nodes() {
-		f.soon("status --check")
-		f.do("members ok-to-stop %s", n.Name)
+		f.retryUntilAccepted("status --check")
+		f.mustRun("members ok-to-stop %s", n.Name)
 		wipe(n.Name)
 		must(t, n.Start())
-		f.do("members replace %s", n.Name)
+		f.mustRun("members replace %s", n.Name)
 	}
 	checkWrites(writers...)
 
 	t.Log("docs/operations.md: rolling restart")
 	for _, n := range f.Nodes() {
-		f.soon("members ok-to-stop %s", n.Name)
+		f.retryUntilAccepted("members ok-to-stop %s", n.Name)
 		stopNode(t, n)
 		must(t, n.Start())
 	}
-	f.soon("status --check")
+	f.retryUntilAccepted("status --check")
 	checkWrites(writers...)
 
 	t.Log("docs/cells.md: recover another cell")
-	replicated := writers[2].acknowledged()
-	f.well("batch") // not a step of the procedure: it shows which writes the surviving replica must have
+	replicated := writers[2].acknowledgedCount()
+	f.waitCellsHealthy("batch") // not a step of the procedure: it shows which writes the surviving replica must have
 	wipe("n3", "n4")
-	if f.run("status --check").code == 0 {
+	if f.runCommand("status --check").code == 0 {
 		t.Fatal("status --check passes although a cell has lost its quorum")
 	}
-	n2 := f.node("n2")
+	n2 := f.nodeNamed("n2")
 	stopNode(t, n2)
 	writers[2].keepWrites(replicated)
-	f.do("--cell batch members recover --data-dir %s", n2.Data)
+	f.mustRun("--cell batch members recover --data-dir %s", n2.Data)
 	must(t, n2.Start())
 	for _, name := range []string{"n3", "n4"} {
-		must(t, f.node(name).Start())
-		f.do("members replace %s", name)
+		must(t, f.nodeNamed(name).Start())
+		f.mustRun("members replace %s", name)
 	}
-	f.soon("status --check")
+	f.retryUntilAccepted("status --check")
 	checkWrites(writers...)
 
 	t.Log("docs/backup.md: restore the cluster")
 	backup, saved := filepath.Join(f.dir, "cluster.snapshot"), make([]int, len(writers))
 	for i, w := range writers {
-		saved[i] = w.acknowledged()
+		saved[i] = w.acknowledgedCount()
 	}
-	f.do("snapshot save --all-cells %s", backup)
-	f.do("snapshot verify %s", backup)
+	f.mustRun("snapshot save --all-cells %s", backup)
+	f.mustRun("snapshot verify %s", backup)
 	wipe("n1", "n2", "n3", "n4")
 	for i, w := range writers {
 		w.keepWrites(saved[i])
 	}
-	n1 := f.node("n1")
-	f.do("snapshot restore %s --data-dir %s --name n1 --peer %s", backup, n1.Data, n1.Peer)
+	n1 := f.nodeNamed("n1")
+	f.mustRun("snapshot restore %s --data-dir %s --name n1 --peer %s", backup, n1.Data, n1.Peer)
 	must(t, n1.Start())
 	for i, n := range f.Nodes()[1:] {
 		must(t, n.Start())
-		f.do("members add %s %s --learner=%v", n.Name, n.Peer, i == 2)
+		f.mustRun("members add %s %s --learner=%v", n.Name, n.Peer, i == 2)
 	}
-	f.soon("status --check")
+	f.retryUntilAccepted("status --check")
 	checkWrites(writers...)
 
 	t.Log("every cell is back on three nodes, and survives the loss of one")
@@ -110,14 +110,15 @@ func TestClusterDrill(t *testing.T) {
 func stopNode(t *testing.T, n *cluster.Node) {
 	t.Helper()
 	must(t, n.Signal(syscall.SIGTERM))
-	if code, err := n.Ended(within(t, time.Minute)); code != 0 || err != nil {
+	if code, err := n.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
 		t.Fatalf("%s stopped with exit code %d: %v", n.Name, code, err)
 	}
 }
 
-// fencedWriter keeps taking a lock in one cell and writing a new key under it. It fails the test if a fencing token does not rise.
+// fencedWriter repeatedly acquires a lock in one cell, and writes a new key under the lock. The test fails if a fencing
+// token does not increase.
 type fencedWriter struct {
-	f      *fleet
+	f      *multiCellCluster
 	cell   string
 	client *sdk.Client
 
@@ -125,21 +126,21 @@ type fencedWriter struct {
 	keys []string // the acknowledged writes that the cell must have
 }
 
-func startFencedWriter(f *fleet, cell string) *fencedWriter {
-	w := &fencedWriter{f: f, cell: cell, client: f.client(cell)}
+func startFencedWriter(f *multiCellCluster, cell string) *fencedWriter {
+	w := &fencedWriter{f: f, cell: cell, client: f.dialCell(cell)}
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var running sync.WaitGroup
 	f.t.Cleanup(func() { cancel(); running.Wait() })
 	running.Go(func() {
-		for last := sdk.Token(0); ctx.Err() == nil; pause(ctx, 10*time.Millisecond) {
-			last = w.write(ctx, last)
+		for last := sdk.Token(0); ctx.Err() == nil; sleepContext(ctx, 10*time.Millisecond) {
+			last = w.tryWrite(ctx, last)
 		}
 	})
 	return w
 }
 
-// write tries to write once, and returns the newest fencing token. Failures are expected during an outage.
-func (w *fencedWriter) write(ctx context.Context, last sdk.Token) sdk.Token {
+// tryWrite tries to write once, and returns the newest fencing token. Failures are expected during an outage.
+func (w *fencedWriter) tryWrite(ctx context.Context, last sdk.Token) sdk.Token {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	session, err := w.client.NewSession(ctx, sdk.WithTTL(3*time.Second))
@@ -163,7 +164,7 @@ func (w *fencedWriter) write(ctx context.Context, last sdk.Token) sdk.Token {
 	return lock.Token()
 }
 
-func (w *fencedWriter) acknowledged() int {
+func (w *fencedWriter) acknowledgedCount() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return len(w.keys)
@@ -176,17 +177,17 @@ func (w *fencedWriter) keepWrites(n int) {
 	w.keys = w.keys[:n]
 }
 
-// check waits for new writes, and then checks that the cell has every acknowledged one.
-func (w *fencedWriter) check() {
+// checkWrites waits for new writes, and then checks that the cell has every acknowledged write.
+func (w *fencedWriter) checkWrites() {
 	t := w.f.t
 	t.Helper()
-	before := w.acknowledged()
-	w.f.until("writes to "+w.cell, func() bool { return w.acknowledged() >= before+10 })
+	before := w.acknowledgedCount()
+	w.f.waitUntil("writes to "+w.cell, func() bool { return w.acknowledgedCount() >= before+10 })
 	w.mu.Lock()
 	keys := w.keys
 	w.mu.Unlock()
 	for _, key := range keys {
-		if _, err := w.client.Get(within(t, time.Minute), key); err != nil {
+		if _, err := w.client.Get(timeoutContext(t, time.Minute), key); err != nil {
 			t.Fatalf("cell %s: acknowledged write %s: %v", w.cell, key, err)
 		}
 	}

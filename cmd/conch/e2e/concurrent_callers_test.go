@@ -57,13 +57,13 @@ import { cli, openClient, shown, times, until } from "./test/helpers.mjs";
 // runPython runs a script with the Python client of the repository.
 func runPython(t *testing.T, c *cluster.Cluster, script string) {
 	t.Helper()
-	run(t, filepath.Join(repository, "clients", "python"), scriptEnv(c), "python3", "-B", "-c", pythonPrelude+script)
+	mustRunProgram(t, filepath.Join(repository, "clients", "python"), scriptEnv(c), "python3", "-B", "-c", pythonPrelude+script)
 }
 
 // runNode runs a script with the Node client of the repository.
 func runNode(t *testing.T, c *cluster.Cluster, script string) {
 	t.Helper()
-	run(t, filepath.Join(repository, "clients", "node"), scriptEnv(c), "node", "--input-type=module", "-e", nodePrelude+script)
+	mustRunProgram(t, filepath.Join(repository, "clients", "node"), scriptEnv(c), "node", "--input-type=module", "-e", nodePrelude+script)
 }
 
 func scriptEnv(c *cluster.Cluster) []string {
@@ -75,8 +75,8 @@ func TestNodeCancelledAtGrant(t *testing.T) {
 	t.Parallel()
 	c := startAtNewestLevel(t)
 	runNode(t, c, nodeCancelledAtGrant)
-	ctx := within(t, time.Minute)
-	session, err := dial(t, c).NewSession(ctx)
+	ctx := timeoutContext(t, time.Minute)
+	session, err := dialCluster(t, c).NewSession(ctx)
 	must(t, err)
 	lock, err := session.Lock(ctx, "granted/node")
 	must(t, err)
@@ -98,10 +98,10 @@ await assert.rejects(waiter, { name: "AbortError" });
 func TestManyCallers(t *testing.T) {
 	tier.Require(t, tier.Full, "takes thousands of locks")
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	t.Run("python", func(t *testing.T) { runPython(t, c, pythonMany) })
 	t.Run("node", func(t *testing.T) {
-		run(t, filepath.Join(repository, "clients", "node"), scriptEnv(c),
+		mustRunProgram(t, filepath.Join(repository, "clients", "node"), scriptEnv(c),
 			"sh", "-c", `ulimit -n 1024 && exec node --input-type=module -e "$0"`, nodePrelude+nodeMany)
 	})
 }

@@ -19,17 +19,16 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// increment is a read-modify-write of one file, as careless as scripts are.
-// The line in the log comes last: whoever is stopped in the middle leaves a
-// counter that is at most too large.
-const increment = `n=$(cat counter) && echo $((n+1)) > new.$$ && mv new.$$ counter && echo "$CONCH_TOKEN $n" >> log`
+// incrementScript is an unprotected read-modify-write of one file. The log line is written last, so a script that is
+// stopped in the middle can only leave the counter too large.
+const incrementScript = `n=$(cat counter) && echo $((n+1)) > new.$$ && mv new.$$ counter && echo "$CONCH_TOKEN $n" >> log`
 
 const competitors = 20
 
 // updatesPerPhase is how many updates must succeed before each kill of the leader, and again before its restart.
 const updatesPerPhase = competitors
 
-// counterWorkload returns how often TestCounter kills the leader, and for how long it runs, both at least.
+// counterWorkload returns the minimum number of leader kills and the minimum duration of TestCounter.
 func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 	minKills = 3
 	if tier.Includes(tier.CI) {
@@ -55,7 +54,7 @@ func TestCounter(t *testing.T) {
 	if minLength == 0 { // A long run saturates the CPU, so it runs alone.
 		t.Parallel()
 	}
-	c, dir := start(t), counterFolder(t)
+	c, dir := startCluster(t), newCounterDir(t)
 	began := time.Now()
 	updates, stop := startIncrements(t, c, dir)
 	waitForUpdates := func() {
@@ -66,12 +65,12 @@ func TestCounter(t *testing.T) {
 	kills := 0
 	for ; (kills < minKills || time.Since(began) < minLength) && !t.Failed(); kills++ {
 		waitForUpdates()
-		leader, err := c.Leader(within(t, time.Minute))
+		leader, err := c.Leader(timeoutContext(t, time.Minute))
 		must(t, err)
 		must(t, leader.Kill())
 		waitForUpdates()
 		must(t, leader.Start())
-		must(t, leader.Ready(within(t, time.Minute)))
+		must(t, leader.Ready(timeoutContext(t, time.Minute)))
 	}
 	stop()
 
@@ -83,7 +82,7 @@ func TestCounter(t *testing.T) {
 	if lines != succeeded || counter != succeeded {
 		t.Errorf("%d commands succeeded, the log has %d lines and the counter is %d: all must be equal", succeeded, lines, counter)
 	}
-	sameState(t, c, dial(t, c))
+	checkSameState(t, c, dialCluster(t, c))
 	// The chaos command reads the number of kills from this line.
 	t.Logf("%d updates by %d competing commands in %v, the leader killed %d times", succeeded, competitors, time.Since(began).Round(time.Second), kills)
 }
@@ -98,7 +97,7 @@ func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *ato
 		wg.Go(func() {
 			for !stopped.Load() {
 				ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
-				o := conch(ctx, dir, nil, "lock", "counter", endpoints(c), "--", "sh", "-c", increment)
+				o := runConch(ctx, dir, nil, "lock", "counter", endpointsFlag(c), "--", "sh", "-c", incrementScript)
 				cancel()
 				if o.code != 0 {
 					t.Errorf("conch lock exited with code %d: %s", o.code, o.errors)
@@ -121,12 +120,12 @@ func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *ato
 func TestCounterWithoutLock(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	dir := counterFolder(t)
+	dir := newCounterDir(t)
 	var wg sync.WaitGroup
 	for token := range competitors {
 		wg.Go(func() {
 			for range 10 {
-				cmd := exec.CommandContext(t.Context(), "sh", "-c", increment)
+				cmd := exec.CommandContext(t.Context(), "sh", "-c", incrementScript)
 				cmd.Dir, cmd.Env = dir, append(os.Environ(), "CONCH_TOKEN="+strconv.Itoa(token+1))
 				if out, err := cmd.CombinedOutput(); err != nil {
 					t.Errorf("%v: %s", err, out)
@@ -140,7 +139,7 @@ func TestCounterWithoutLock(t *testing.T) {
 	}
 }
 
-func counterFolder(t *testing.T) string {
+func newCounterDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "counter"), []byte("0\n"), 0o644); err != nil {
@@ -149,8 +148,7 @@ func counterFolder(t *testing.T) string {
 	return dir
 }
 
-// countUpdates reads what the commands left and says what is wrong with it:
-// two that read the same value are a lost update.
+// countUpdates checks the files that the commands wrote. Two commands that read the same value are a lost update.
 func countUpdates(dir string) (lines, counter int, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, "counter"))
 	if err == nil {

@@ -16,30 +16,30 @@ import (
 // acknowledged is there when they are back.
 func TestKillAll(t *testing.T) {
 	t.Parallel()
-	c := start(t)
-	acknowledgedSurvives(t, c, 3, func() error {
+	c := startCluster(t)
+	checkAcknowledgedSurvives(t, c, 3, func() error {
 		if err := c.KillAll(); err != nil {
 			return err
 		}
-		return c.Start(within(t, time.Minute))
+		return c.Start(timeoutContext(t, time.Minute))
 	})
 }
 
-// acknowledgedSurvives loads a cluster, calls crash in the middle, which brings
-// all nodes down and up again, and checks every acknowledged grant and release.
-func acknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, crash func() error) {
+// checkAcknowledgedSurvives loads a cluster, and calls crash in the middle to take all nodes down and up again. Every
+// acknowledged grant and release must survive.
+func checkAcknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, crash func() error) {
 	const workers = 8
-	client := dial(t, c)
+	client := dialCluster(t, c)
 	var sessions []*sdk.Session
 	for range workers {
-		// Longer than the test: whether the locks survive must not depend on keep-alives.
-		s, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(5*time.Minute))
+		// The TTL is longer than the test, so that the locks survive without keep-alives.
+		s, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(5*time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
 		sessions = append(sessions, s)
 	}
-	all := &acknowledged{granted: map[string]sdk.Token{}, released: map[string]sdk.Token{}}
+	all := &acknowledgedOps{granted: map[string]sdk.Token{}, released: map[string]sdk.Token{}}
 	for round := range rounds {
 		before := all.count()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -47,7 +47,7 @@ func acknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, crash fu
 		for w, s := range sessions {
 			wg.Go(func() {
 				for k := 0; ctx.Err() == nil; k++ {
-					all.work(ctx, t, s, fmt.Sprintf("round%d/worker%d/%d", round, w, k), k%2 == 0)
+					all.lockAndRecord(ctx, t, s, fmt.Sprintf("round%d/worker%d/%d", round, w, k), k%2 == 0)
 				}
 			})
 		}
@@ -58,11 +58,11 @@ func acknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, crash fu
 		err := crash()
 		stop()
 		must(t, err)
-		all.check(t, client)
+		all.checkAgainstCell(t, client)
 	}
 
-	// The sessions outlived it all, and tokens go on above all that were given.
-	lock, err := sessions[0].Lock(within(t, 10*time.Second), "afterwards")
+	// The sessions have survived, and new tokens are above all earlier tokens.
+	lock, err := sessions[0].Lock(timeoutContext(t, 10*time.Second), "afterwards")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,27 +76,27 @@ func acknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, crash fu
 			t.Errorf("session %d: %v", i, err)
 		}
 	}
-	sameState(t, c, client)
+	checkSameState(t, c, client)
 	t.Logf("%d rounds, %d acknowledged grants and %d acknowledged releases are all there", rounds, len(all.granted), len(all.released))
 }
 
-// acknowledged is what the cell has said to have done.
-type acknowledged struct {
-	mu       sync.Mutex
-	granted  map[string]sdk.Token // by lock, each of which is taken once
-	unsure   map[string]bool      // its release was asked for and not acknowledged
-	released map[string]sdk.Token
+// acknowledgedOps records the grants and releases that the cell has acknowledged.
+type acknowledgedOps struct {
+	mu                 sync.Mutex
+	granted            map[string]sdk.Token // by lock; each lock is acquired once
+	releaseUnconfirmed map[string]bool      // locks whose release was sent but not acknowledged
+	released           map[string]sdk.Token
 }
 
-func (a *acknowledged) count() int {
+func (a *acknowledgedOps) count() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return len(a.granted) + len(a.released)
 }
 
-// work takes a lock, and may give it back. What the crash cuts off is not
-// acknowledged, and counts for nothing.
-func (a *acknowledged) work(ctx context.Context, t *testing.T, s *sdk.Session, name string, giveBack bool) {
+// lockAndRecord acquires a lock, and releases the lock if giveBack is set. A request that the crash interrupts is not
+// acknowledged, and is ignored.
+func (a *acknowledgedOps) lockAndRecord(ctx context.Context, t *testing.T, s *sdk.Session, name string, giveBack bool) {
 	lock, err := s.Lock(ctx, name)
 	if err != nil {
 		if !errors.Is(err, context.Canceled) {
@@ -107,10 +107,10 @@ func (a *acknowledged) work(ctx context.Context, t *testing.T, s *sdk.Session, n
 	a.mu.Lock()
 	a.granted[name] = lock.Token()
 	if giveBack {
-		if a.unsure == nil {
-			a.unsure = map[string]bool{}
+		if a.releaseUnconfirmed == nil {
+			a.releaseUnconfirmed = map[string]bool{}
 		}
-		a.unsure[name] = true
+		a.releaseUnconfirmed[name] = true
 	}
 	a.mu.Unlock()
 	if !giveBack {
@@ -124,14 +124,14 @@ func (a *acknowledged) work(ctx context.Context, t *testing.T, s *sdk.Session, n
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.unsure, name)
+	delete(a.releaseUnconfirmed, name)
 	a.released[name] = lock.Token()
 }
 
-// check compares everything with what the cell says now.
-func (a *acknowledged) check(t *testing.T, client *sdk.Client) {
+// checkAgainstCell compares the records with the cell's current state.
+func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 	t.Helper()
-	ctx := within(t, 2*time.Minute)
+	ctx := timeoutContext(t, 2*time.Minute)
 	tokens := map[sdk.Token]string{}
 	now := map[string]sdk.LockInfo{}
 	held, err := client.Locks(ctx, "")
@@ -152,11 +152,11 @@ func (a *acknowledged) check(t *testing.T, client *sdk.Client) {
 		switch {
 		case released && len(holders) > 0:
 			t.Errorf("%q: the acknowledged release of token %d is gone: it is held by %+v", name, token, holders)
-		case !released && !a.unsure[name] && !isHeld:
+		case !released && !a.releaseUnconfirmed[name] && !isHeld:
 			t.Errorf("%q: the acknowledged grant with token %d is gone: its holders are %+v", name, token, holders)
 		}
 	}
-	// The history has them too: a sample, since each is a question.
+	// The history must have the tenures too. Only a sample is checked, because each lock needs a request.
 	n := 0
 	for name, token := range a.released {
 		if n++; n > 50 {

@@ -106,7 +106,7 @@ func recordOldRun(t *testing.T, client *sdk.Client, job string) {
 	r.Put(s, once.Run{Period: s.Period(then), Attempt: 1, Token: 1, Started: then, Ended: &then, Exit: &exit})
 	value, err := r.Encode()
 	must(t, err)
-	_, err = client.Txn(within(t, time.Minute), sdk.Txn{Then: []sdk.Op{sdk.PutOp(once.Key(job), value)}})
+	_, err = client.Txn(timeoutContext(t, time.Minute), sdk.Txn{Then: []sdk.Op{sdk.PutOp(once.Key(job), value)}})
 	must(t, err)
 }
 
@@ -118,8 +118,8 @@ func TestCron(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c, dir, due := start(t), t.TempDir(), anHourAgo()
-	client := dial(t, c)
+	c, dir, due := startCluster(t), t.TempDir(), anHourAgo()
+	client := dialCluster(t, c)
 	for _, job := range []string{"slow", "expired", "added"} {
 		recordOldRun(t, client, job)
 	}
@@ -134,10 +134,10 @@ WORD = "two words"
 ` + due + "echo expired >>runs\n"
 	write := func(name, text string) { must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600)) }
 	write("crontab", text)
-	a := startCron(t, dir, "a", endpoints(c))
+	a := startCron(t, dir, "a", endpointsFlag(c))
 	waitFor(t, "the first run", func() bool { return fileText(dir, "runs") != "" })
 	a.awaitLog(t, "new: waiting for its first due time")
-	b := startCron(t, dir, "b", endpoints(c))
+	b := startCron(t, dir, "b", endpointsFlag(c))
 	waitFor(t, "b to queue for a retry", func() bool {
 		lock, err := client.ShowLock(t.Context(), "slow")
 		return err == nil && len(lock.Waiters) == 1
@@ -163,7 +163,7 @@ WORD = "two words"
 
 	// A new replica takes the second attempt, and its second signal stops the command.
 	must(t, os.Remove(filepath.Join(dir, "finish")))
-	restarted := startCron(t, dir, "c", endpoints(c))
+	restarted := startCron(t, dir, "c", endpointsFlag(c))
 	waitFor(t, "the second attempt", func() bool { return strings.Contains(fileText(dir, "runs"), "c|") })
 	waitFor(t, "a repeated SIGTERM to stop the command", func() bool {
 		_ = restarted.cmd.Process.Signal(syscall.SIGTERM)
@@ -177,11 +177,11 @@ func TestCronWaitsForTheCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c, dir := start(t), t.TempDir()
-	recordOldRun(t, dial(t, c), "late")
+	c, dir := startCluster(t), t.TempDir()
+	recordOldRun(t, dialCluster(t, c), "late")
 	must(t, c.KillAll())
 	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2d\n"+anHourAgo()+"true\n"), 0o600))
-	patient, stopped := startCron(t, dir, "a", endpoints(c), "--timeout", "1s"), startCron(t, dir, "b", endpoints(c))
+	patient, stopped := startCron(t, dir, "a", endpointsFlag(c), "--timeout", "1s"), startCron(t, dir, "b", endpointsFlag(c))
 	must(t, stopped.cmd.Process.Signal(syscall.SIGTERM))
 	stopped.awaitExit(t, 0)
 	stopped.awaitLog(t, "late: stopped waiting")
@@ -197,20 +197,20 @@ func TestCronSurvivesCrashes(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for three due times")
 	requireShell(t)
 	t.Parallel()
-	c, dir := start(t), t.TempDir()
+	c, dir := startCluster(t), t.TempDir()
 	const text = `# conch: tick --attempts 2
 * * * * * echo "$CONCH_PERIOD $REPLICA" >>started; mkdir first 2>/dev/null && sleep 600; echo "$CONCH_PERIOD" >>finished
 `
 	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte(text), 0o600))
 	replicas := map[string]*cronReplica{}
 	for _, name := range []string{"a", "b", "c"} {
-		replicas[name] = startCron(t, dir, name, endpoints(c))
+		replicas[name] = startCron(t, dir, name, endpointsFlag(c))
 	}
 	awaitFinished := func(n int) {
 		waitFor(t, "a run", func() bool { return len(strings.Fields(fileText(dir, "finished"))) >= n })
 	}
 	killLeader := func() {
-		leader, err := c.Leader(within(t, time.Minute))
+		leader, err := c.Leader(timeoutContext(t, time.Minute))
 		must(t, err)
 		must(t, leader.Kill())
 	}
@@ -240,7 +240,7 @@ func TestCronSurvivesCrashes(t *testing.T) {
 	if started, finished := fileText(dir, "started"), fileText(dir, "finished"); finished != want || strings.Count(started, "\n") != 4 {
 		t.Errorf("started:\n%sfinished:\n%swant one more start than:\n%s", started, finished, want)
 	}
-	status := conch(within(t, time.Minute), dir, nil, "once", "ls", "--check", "tick", endpoints(c))
+	status := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "ls", "--check", "tick", endpointsFlag(c))
 	must(t, status.err())
-	t.Log(conch(within(t, time.Minute), dir, nil, "once", "status", "tick", endpoints(c)).out)
+	t.Log(runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "tick", endpointsFlag(c)).out)
 }

@@ -16,7 +16,7 @@ import (
 func TestDamageIsReported(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for the node's periodic check")
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	bad, other := c.Nodes()[2], c.Nodes()[0]
 	awaitPage := func(path string, status int, text string) {
 		t.Helper()
@@ -36,7 +36,7 @@ func TestDamageIsReported(t *testing.T) {
 	awaitCheck := func(code int, text string) {
 		t.Helper()
 		waitForSuccess(t, "the check of another node to say "+text, func() error {
-			got := conch(within(t, time.Minute), "", nil, "status", "--check", "--endpoints="+other.Endpoint)
+			got := runConch(timeoutContext(t, time.Minute), "", nil, "status", "--check", "--endpoints="+other.Endpoint)
 			if got.code != code || !strings.Contains(got.out+got.errors, text) {
 				return fmt.Errorf("%+v", got)
 			}

@@ -49,7 +49,7 @@ func TestDevIsReadySoon(t *testing.T) {
 		if !ok {
 			t.Errorf("conch dev said %q, want ready and the endpoints", lines.Text())
 		}
-		if o := conch(within(t, 20*time.Second), temp, nil, "lock", "first", "--endpoints="+endpoints, "--", "true"); o.code != 0 {
+		if o := runConch(timeoutContext(t, 20*time.Second), temp, nil, "lock", "first", "--endpoints="+endpoints, "--", "true"); o.code != 0 {
 			t.Errorf("after ready, conch lock ended with %d: %s", o.code, o.errors)
 		}
 		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
@@ -65,5 +65,5 @@ func TestDevIsReadySoon(t *testing.T) {
 			t.Errorf("conch dev left %v in the temporary folder (%v)", left, err)
 		}
 	}
-	t.Logf("conch dev with three nodes is ready after %v (median of %v)", median(took), rounded(took))
+	t.Logf("conch dev with three nodes is ready after %v (median of %v)", medianDuration(took), roundDurations(took))
 }

@@ -26,53 +26,53 @@ import (
 func TestDiskFull(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
-	c, disks := onDisks(t)
-	client := dial(t, c)
-	w := &register{client: client, value: incompressible(t, 768<<10)}
-	w.goesOn(t)
+	c, disks := startOnDisks(t)
+	client := dialCluster(t, c)
+	w := &keyWriter{client: client, value: incompressibleBytes(t, 768<<10)}
+	w.waitForProgress(t)
 	var pids []int
 	for _, n := range c.Nodes() {
 		pids = append(pids, n.Pid())
 	}
-	full, err := c.Leader(within(t, 30*time.Second))
+	full, err := c.Leader(timeoutContext(t, 30*time.Second))
 	must(t, err)
-	fill(t, disks[full])
+	fillDisk(t, disks[full])
 	for leader := full; leader == full; {
-		w.goesOn(t)
-		leader, err = c.Leader(within(t, 30*time.Second))
+		w.waitForProgress(t)
+		leader, err = c.Leader(timeoutContext(t, 30*time.Second))
 		must(t, err)
 	}
 	// These writes exceed the space that the log of the full node has preallocated.
 	for range 100 {
-		w.goesOn(t)
+		w.waitForProgress(t)
 	}
-	if o := conch(within(t, 30*time.Second), "", nil, endpoints(c), "status"); !strings.Contains(o.out, "2 of 3 nodes healthy") || !strings.Contains(o.out, "disk-full") {
+	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, endpointsFlag(c), "status"); !strings.Contains(o.out, "2 of 3 nodes healthy") || !strings.Contains(o.out, "disk-full") {
 		t.Errorf("with a full disk, conch status says: %s%s", o.out, o.errors)
 	}
-	empty(t, disks[full])
-	allHealthy(t, endpoints(c))
+	freeDisk(t, disks[full])
+	waitAllHealthy(t, endpointsFlag(c))
 
-	session, err := client.NewSession(within(t, 30*time.Second))
+	session, err := client.NewSession(timeoutContext(t, 30*time.Second))
 	must(t, err)
-	held, err := session.Lock(within(t, 30*time.Second), "held")
+	held, err := session.Lock(timeoutContext(t, 30*time.Second), "held")
 	must(t, err)
 	for _, d := range disks {
-		fill(t, d)
+		fillDisk(t, d)
 	}
 	for refused := false; !refused; {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-		err := w.put(ctx)
+		err := w.putNext(ctx)
 		cancel()
 		refused = errors.Is(err, sdk.ErrOverloaded)
 		if err != nil && !refused && !errors.Is(err, sdk.ErrUnknownOutcome) {
 			t.Fatalf("with full disks: %v", err)
 		}
 	}
-	o := conch(within(t, 30*time.Second), "", nil, "--timeout", "1s", endpoints(c), "kv", "put", "k", "v")
+	o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout", "1s", endpointsFlag(c), "kv", "put", "k", "v")
 	if o.code == 0 || !strings.Contains(o.errors, "no disk space is left on n") {
 		t.Errorf("with full disks: exit status %d: %s", o.code, o.errors)
 	}
-	o = conch(within(t, time.Minute), "", nil, endpoints(c), "snapshot", "save", filepath.Join(t.TempDir(), "backup"))
+	o = runConch(timeoutContext(t, time.Minute), "", nil, endpointsFlag(c), "snapshot", "save", filepath.Join(t.TempDir(), "backup"))
 	if o.code != 0 {
 		t.Errorf("a backup with full disks: exit status %d: %s", o.code, o.errors)
 	}
@@ -82,13 +82,13 @@ func TestDiskFull(t *testing.T) {
 	case <-time.After(15 * time.Second): // longer than its session lives without the cell
 	}
 	for _, d := range disks {
-		empty(t, d)
+		freeDisk(t, d)
 	}
-	w.goesOn(t)
-	must(t, held.Unlock(within(t, 30*time.Second)))
-	allHealthy(t, endpoints(c))
-	w.check(t)
-	sameState(t, c, client)
+	w.waitForProgress(t)
+	must(t, held.Unlock(timeoutContext(t, 30*time.Second)))
+	waitAllHealthy(t, endpointsFlag(c))
+	w.checkKeys(t)
+	checkSameState(t, c, client)
 	for i, n := range c.Nodes() {
 		if n.Pid() != pids[i] {
 			t.Errorf("%s was restarted", n.Name)
@@ -101,48 +101,48 @@ func TestDiskFull(t *testing.T) {
 func TestDiskThatFails(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
-	c, disks := onDisks(t)
-	w := &register{client: dial(t, c), value: []byte("x")}
+	c, disks := startOnDisks(t)
+	w := &keyWriter{client: dialCluster(t, c), value: []byte("x")}
 	for range 50 {
-		must(t, w.put(within(t, 10*time.Second)))
+		must(t, w.putNext(timeoutContext(t, 10*time.Second)))
 	}
-	leader, err := c.Leader(within(t, 30*time.Second))
+	leader, err := c.Leader(timeoutContext(t, 30*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
-	must(t, disks[leader].cut()) // from here on every operation on it is an I/O error
+	must(t, disks[leader].cutPower()) // from here on every operation on it is an I/O error
 	for range 20 {
-		if err := w.put(within(t, 20*time.Second)); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
+		if err := w.putNext(timeoutContext(t, 20*time.Second)); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
 			t.Error(err)
 		}
 	}
-	if code, err := leader.Ended(within(t, 30*time.Second)); code != 1 || err != nil {
+	if code, err := leader.Ended(timeoutContext(t, 30*time.Second)); code != 1 || err != nil {
 		t.Errorf("%s with a broken disk: exit status %d, %v", leader.Name, code, err)
 	}
-	said(t, leader, "the node stopped", "input/output error", leader.Data)
-	w.check(t)
+	checkStderr(t, leader, "the node stopped", "input/output error", leader.Data)
+	w.checkKeys(t)
 	must(t, disks[leader].remount())
 	startAll(t, c)
-	w.check(t)
-	sameState(t, c, w.client)
+	w.checkKeys(t)
+	checkSameState(t, c, w.client)
 }
 
-// onDisks starts three nodes, each on a file system of its own.
-func onDisks(t *testing.T) (*cluster.Cluster, map[*cluster.Node]*disk) {
+// startOnDisks starts three nodes, each on its own file system.
+func startOnDisks(t *testing.T) (*cluster.Cluster, map[*cluster.Node]*loopDisk) {
 	t.Helper()
-	c := prepare(t)
-	disks := make(map[*cluster.Node]*disk)
+	c := prepareCluster(t)
+	disks := make(map[*cluster.Node]*loopDisk)
 	for _, n := range c.Nodes() {
-		disks[n] = newDisk(t, n.Name)
+		disks[n] = newLoopDisk(t, n.Name)
 		n.Data = filepath.Join(disks[n].mount, "data")
 	}
-	t.Cleanup(c.Close) // before the disks are taken down
+	t.Cleanup(c.Close) // This runs before the disks are unmounted.
 	startAll(t, c)
 	return c, disks
 }
 
-// fill leaves no room on a disk.
-func fill(t *testing.T, d *disk) {
+// fillDisk uses up all free space of a disk.
+func fillDisk(t *testing.T, d *loopDisk) {
 	t.Helper()
 	f, err := os.Create(filepath.Join(d.mount, "fill"))
 	if err != nil {
@@ -162,25 +162,25 @@ func fill(t *testing.T, d *disk) {
 	}
 }
 
-// empty gives back what fill took.
-func empty(t *testing.T, d *disk) {
+// freeDisk frees the space that fillDisk used.
+func freeDisk(t *testing.T, d *loopDisk) {
 	t.Helper()
 	must(t, os.Remove(filepath.Join(d.mount, "fill")))
 }
 
-// register writes a few keys again and again and knows what was acknowledged.
-type register struct {
+// keyWriter overwrites a few keys repeatedly, and records the acknowledged writes.
+type keyWriter struct {
 	client *sdk.Client
 	value  []byte
 	next   int
-	acked  map[string]int // key to the write that was acknowledged last
+	acked  map[string]int // the last acknowledged write of each key
 }
 
-func (w *register) key() string { return fmt.Sprint("key", w.next%5) }
+func (w *keyWriter) nextKey() string { return fmt.Sprint("key", w.next%5) }
 
-func (w *register) put(ctx context.Context) error {
+func (w *keyWriter) putNext(ctx context.Context) error {
 	w.next++
-	key := w.key()
+	key := w.nextKey()
 	_, err := w.client.Put(ctx, key, append(fmt.Appendf(nil, "%d ", w.next), w.value...))
 	if err != nil {
 		return fmt.Errorf("write %d: %w", w.next, err)
@@ -192,12 +192,12 @@ func (w *register) put(ctx context.Context) error {
 	return nil
 }
 
-// goesOn waits until a write is acknowledged.
-func (w *register) goesOn(t *testing.T) {
+// waitForProgress waits until a write is acknowledged.
+func (w *keyWriter) waitForProgress(t *testing.T) {
 	t.Helper()
-	ctx := within(t, 30*time.Second)
+	ctx := timeoutContext(t, 30*time.Second)
 	for {
-		err := w.put(ctx)
+		err := w.putNext(ctx)
 		if err == nil {
 			return
 		}
@@ -207,11 +207,11 @@ func (w *register) goesOn(t *testing.T) {
 	}
 }
 
-// check fails the test when a key is older than its last acknowledged write.
-func (w *register) check(t *testing.T) {
+// checkKeys fails the test if a key is older than its last acknowledged write.
+func (w *keyWriter) checkKeys(t *testing.T) {
 	t.Helper()
 	for key, acked := range w.acked {
-		got, err := w.client.Get(within(t, 20*time.Second), key)
+		got, err := w.client.Get(timeoutContext(t, 20*time.Second), key)
 		if err != nil {
 			t.Errorf("%s: %v", key, err)
 			continue

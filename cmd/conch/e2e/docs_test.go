@@ -40,8 +40,8 @@ func newLoopbackSubnet(t *testing.T) loopbackSubnet {
 	return loopbackSubnet(fmt.Sprintf("127.%d.%d.", ports[0]/256, ports[0]%256))
 }
 
-// rewrite moves the addresses 127.0.0.x in a text to the subnet.
-func (s loopbackSubnet) rewrite(text string) string {
+// rewriteAddresses moves the addresses 127.0.0.x in a text to the subnet.
+func (s loopbackSubnet) rewriteAddresses(text string) string {
 	return strings.ReplaceAll(text, "127.0.0.", string(s))
 }
 
@@ -49,7 +49,7 @@ func (s loopbackSubnet) rewrite(text string) string {
 // says how an example is written that cannot run here.
 func TestDocumentation(t *testing.T) {
 	t.Parallel()
-	documented(t, repository, append(markdownPages(t, repository), headers(t, repository), packages(t, repository)))
+	runDocExamples(t, repository, append(markdownPages(t, repository), clientHeaderExamples(t, repository), packageDocExamples(t, repository)))
 }
 
 // TestReleasedDocumentation checks that the examples of each release run with today's binary and Go client,
@@ -58,7 +58,7 @@ func TestReleasedDocumentation(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the examples again for each release")
 	t.Parallel()
 	today := map[string]string{}
-	for _, p := range append(markdownPages(t, repository), packages(t, repository)) {
+	for _, p := range append(markdownPages(t, repository), packageDocExamples(t, repository)) {
 		today[p.Name] = commandsIn(p)
 	}
 	for _, r := range released.All[1:] { // the pages of the first one do not say which examples can run
@@ -68,7 +68,7 @@ func TestReleasedDocumentation(t *testing.T) {
 			source := r.NeedSource(t)
 			pages := markdownPages(t, source)
 			if r.Level >= 4 { // The package comments of earlier releases have no runnable examples.
-				pages = append(pages, packages(t, source))
+				pages = append(pages, packageDocExamples(t, source))
 			}
 			pages = slices.DeleteFunc(pages, func(p docexamples.Page) bool { return commandsIn(p) == today[p.Name] })
 			for _, p := range pages {
@@ -76,7 +76,7 @@ func TestReleasedDocumentation(t *testing.T) {
 					p.Examples[i].Prints = nil // texts for people may change
 				}
 			}
-			documented(t, source, append(pages, headers(t, source)))
+			runDocExamples(t, source, append(pages, clientHeaderExamples(t, source)))
 		})
 	}
 }
@@ -96,19 +96,19 @@ func commandsIn(p docexamples.Page) (all string) {
 	return all
 }
 
-// documented runs the examples of each page in a parallel subtest, with the Python and Node clients below root.
-func documented(t *testing.T, root string, pages []docexamples.Page) {
+// runDocExamples runs the examples of each page in a parallel subtest, with the Python and Node clients below root.
+func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 	requireShell(t)
 	requirePrograms(t, "bash")
 	dir := t.TempDir()
-	steps, subnets := make([][]step, len(pages)), make([]loopbackSubnet, len(pages))
+	steps, subnets := make([][]exampleStep, len(pages)), make([]loopbackSubnet, len(pages))
 	for i, p := range pages {
 		if loose := regexp.MustCompile(`\n\n    (bin/|cd|conch|curl|go|make).*`).FindString(p.Text); loose != "" {
 			t.Errorf("%s: no test finds this example, since it stands in no fenced block: %s", p.Name, loose)
 		}
 		subnets[i] = newLoopbackSubnet(t)
 		for _, e := range p.Examples {
-			if s := (step{example: e, commands: commandsOf(t, dir, subnets[i], p, e)}); s.commands != "" {
+			if s := (exampleStep{example: e, commands: commandsOf(t, dir, subnets[i], p, e)}); s.commands != "" {
 				steps[i] = append(steps[i], s)
 			}
 		}
@@ -123,7 +123,7 @@ func documented(t *testing.T, root string, pages []docexamples.Page) {
 		t.Fatalf("the examples in Go: %v\n%s", err, out)
 	}
 	must(t, os.Symlink(binary, filepath.Join(dir, "conch")))
-	must(t, os.WriteFile(filepath.Join(dir, "make"), []byte("#!/bin/sh\n"), 0o700)) // what it builds is there
+	must(t, os.WriteFile(filepath.Join(dir, "make"), []byte("#!/bin/sh\n"), 0o700)) // The binary is already built.
 
 	clients, err := filepath.Abs(filepath.Join(root, "clients"))
 	must(t, err)
@@ -136,7 +136,7 @@ func documented(t *testing.T, root string, pages []docexamples.Page) {
 		}
 		t.Run(strings.ReplaceAll(p.Name, "/", "-"), func(t *testing.T) {
 			t.Parallel()
-			endpoint := subnets[i].rewrite(defaultEndpoint)
+			endpoint := subnets[i].rewriteAddresses(defaultEndpoint)
 			env := []string{
 				"PATH=" + dir + ":" + os.Getenv("PATH"), "PYTHONPATH=" + clients + "/python", "PYTHONDONTWRITEBYTECODE=1",
 				"CONCH_ENDPOINTS=" + endpoint, "CONCH_LISTEN=" + endpoint, "CONCH_TIMEOUT=1m",
@@ -153,13 +153,13 @@ func documented(t *testing.T, root string, pages []docexamples.Page) {
 			if !strings.Contains(all, "conch dev") {
 				begin += "\ntouch ready\nconch dev --nodes 1 >ready &\nuntil grep -q ready ready; do sleep 0.02; done"
 			}
-			typed(t, t.TempDir(), env, begin, steps[i])
+			runInShell(t, t.TempDir(), env, begin, steps[i])
 		})
 	}
 }
 
-// headers are the examples at the beginning of the clients of one file each.
-func headers(t *testing.T, root string) docexamples.Page {
+// clientHeaderExamples returns the examples in the header comments of the single-file clients.
+func clientHeaderExamples(t *testing.T, root string) docexamples.Page {
 	t.Helper()
 	page := docexamples.Page{Name: "clients"}
 	for _, c := range []struct{ file, language, upload string }{
@@ -168,7 +168,7 @@ func headers(t *testing.T, root string) docexamples.Page {
 	} {
 		text, err := os.ReadFile(filepath.Join(root, c.file))
 		must(t, err)
-		plain := regexp.MustCompile(`(?m)^ \* ?`).ReplaceAllString(string(text), "") // of a comment in JavaScript
+		plain := regexp.MustCompile(`(?m)^ \* ?`).ReplaceAllString(string(text), "") // This strips the prefix of a JavaScript comment.
 		example := regexp.MustCompile(`(?m)^    import .*\n(?:    .*\n|\n)+`).FindString(plain)
 		if example == "" {
 			t.Errorf("%s begins with no example", c.file)
@@ -179,9 +179,9 @@ func headers(t *testing.T, root string) docexamples.Page {
 	return page
 }
 
-// packages are the examples with which the documentation of the Go packages for users begins. That of conchtest is a test, which
-// runs there, and that of sdk/gocron is in a module of its own.
-func packages(t *testing.T, root string) docexamples.Page {
+// packageDocExamples returns the examples in the package comments of the public Go packages. The example of conchtest is a
+// test that runs in that package, and the example of sdk/gocron is in a separate module.
+func packageDocExamples(t *testing.T, root string) docexamples.Page {
 	t.Helper()
 	page := docexamples.Page{Name: "packages"}
 	for i, name := range []string{"sdk", "sdk/fence", "sdk/group", "sdk/once"} {
@@ -201,18 +201,18 @@ func packages(t *testing.T, root string) docexamples.Page {
 	return page
 }
 
-// commandsOf is what a shell runs for an example; empty: nothing. Examples in other languages
-// are written to files in dir.
+// commandsOf returns the shell commands that run an example, or "". Examples in other languages are written to files in
+// dir.
 func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.Page, e docexamples.Example) string {
 	t.Helper()
 	name := regexp.MustCompile(`\W`).ReplaceAllString(p.Name, "_") + fmt.Sprint(e.Line)
-	text := subnet.rewrite(e.Text)
+	text := subnet.rewriteAddresses(e.Text)
 	switch e.Language {
 	case "sh", "python", "js", "go":
 		if e.Reason != "" {
 			return ""
 		}
-	case "toml", "crontab", "ini", "text", "": // package cli has tests of the first three
+	case "toml", "crontab", "ini", "text", "": // Package cli tests the first three.
 		return ""
 	case "java":
 		if e.Reason == "" {
@@ -233,7 +233,7 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		must(t, os.WriteFile(file, []byte(text), 0o600))
 		return "node " + file
 	case "go":
-		must(t, os.WriteFile(filepath.Join(dir, name+".go"), []byte(goSource(name, text, subnet.rewrite(defaultEndpoint))), 0o600))
+		must(t, os.WriteFile(filepath.Join(dir, name+".go"), []byte(goSource(name, text, subnet.rewriteAddresses(defaultEndpoint))), 0o600))
 		return "examples " + name
 	}
 	return text
@@ -249,8 +249,8 @@ var examples = map[string]func(){}
 func main() { examples[os.Args[1]]() }
 `
 
-// goSource makes an example a part of the program. It is a program itself, or what stands in a
-// function that has a context and a client, and returns an error.
+// goSource turns an example into a part of the test program. The example is either a whole program, or the body of a
+// function that has a context and a client and returns an error.
 func goSource(name, text, endpoint string) string {
 	register := "\n\nfunc init() { examples[\"" + name + "\"] = " + name + " }\n"
 	if strings.HasPrefix(text, "package main\n") {
@@ -279,31 +279,31 @@ func goSource(name, text, endpoint string) string {
 	return source + text + register
 }
 
-// step is an example, and the commands that run it.
-type step struct {
+// exampleStep is an example, with the commands that run the example.
+type exampleStep struct {
 	example  docexamples.Example
 	commands string
 }
 
-// typed runs the steps in one shell, and compares what each prints with the page.
-func typed(t *testing.T, dir string, env []string, begin string, steps []step) {
+// runInShell runs the steps in one shell, and compares the output of each step with the page.
+func runInShell(t *testing.T, dir string, env []string, begin string, steps []exampleStep) {
 	t.Helper()
 	const mark = "=== the next step"
 	script := begin + "\necho '" + mark + "'\n"
 	for _, s := range steps {
 		script += s.commands + "\necho '" + mark + "'\n"
 	}
-	shell := exec.CommandContext(within(t, 2*time.Minute), "bash", "-c", script)
+	shell := exec.CommandContext(timeoutContext(t, 2*time.Minute), "bash", "-c", script)
 	shell.Dir, shell.Env = dir, append(os.Environ(), env...)
 	shell.SysProcAttr = cluster.ProcessAttributes()
 	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
-	file := filepath.Join(dir, "printed") // and no pipe, which what runs on in the background would keep open
+	file := filepath.Join(dir, "printed") // A background process would keep a pipe open.
 	out, err := os.Create(file)
 	must(t, err)
 	defer out.Close()
 	shell.Stdout, shell.Stderr = out, out
 	err = shell.Run()
-	if killed := shell.Cancel(); killed != nil && !errors.Is(killed, syscall.ESRCH) { // what runs in the background
+	if killed := shell.Cancel(); killed != nil && !errors.Is(killed, syscall.ESRCH) { // This kills the background processes.
 		t.Error(killed)
 	}
 	printed, readErr := os.ReadFile(file)

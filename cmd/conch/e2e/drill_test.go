@@ -30,20 +30,20 @@ func TestFireDrill(t *testing.T) {
 		nodes = append(nodes, &cluster.Node{Name: name, LogFile: filepath.Join(dir, "drill", name+".log")})
 	}
 	t.Cleanup(func() {
-		judge(t, nodes)
+		checkNoCrashes(t, nodes)
 		_ = unix.Unmount(filepath.Join(dir, "drill", "n3"), unix.MNT_DETACH) // it is not mounted if the drill ended early
 	})
-	typed(t, dir, []string{pathWithConch(t), "OLD=" + released.Newest().NeedProgram(t)}, "", drill(t))
+	runInShell(t, dir, []string{pathWithConch(t), "OLD=" + released.Newest().NeedProgram(t)}, "", readDrillSteps(t))
 }
 
-// drill reads the steps from docs/drill.md.
-func drill(t *testing.T) (steps []step) {
+// readDrillSteps reads the steps from docs/drill.md.
+func readDrillSteps(t *testing.T) (steps []exampleStep) {
 	t.Helper()
 	subnet := newLoopbackSubnet(t)
 	for _, p := range markdownPages(t, repository) {
 		for _, e := range p.Examples {
 			if e.Reason == "TestFireDrill runs it" {
-				steps = append(steps, step{example: e, commands: subnet.rewrite(e.Text)})
+				steps = append(steps, exampleStep{example: e, commands: subnet.rewriteAddresses(e.Text)})
 			}
 		}
 	}

@@ -35,11 +35,11 @@ func TestEnableTLS(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	restarts := documentedTLSRestarts(t)
-	d := &tlsDrill{t: t, cluster: start(t), certs: t.TempDir()}
+	d := &tlsDrill{t: t, cluster: startCluster(t), certs: t.TempDir()}
 	d.cluster.Disconnect()
 	d.run("certs", "create", "--dir", d.certs, "--node", "n1=127.0.0.1", "--node", "n2=127.0.0.1", "--node", "n3=127.0.0.1")
-	d.run("cells", "create", "second", endpoints(d.cluster))
-	counter := counterFolder(t)
+	d.run("cells", "create", "second", endpointsFlag(d.cluster))
+	counter := newCounterDir(t)
 	stopLoad := d.startLoad(counter)
 	releasePlain := d.hold("plain", nil)
 
@@ -62,10 +62,10 @@ func TestEnableTLS(t *testing.T) {
 	if err != nil || lines != succeeded || value != succeeded || succeeded == 0 {
 		t.Errorf("%d commands succeeded, the log has %d lines and the counter is %d: %v", succeeded, lines, value, err)
 	}
-	if status := d.run("status", endpoints(d.cluster)); strings.Contains(status, "PLAIN") {
+	if status := d.run("status", endpointsFlag(d.cluster)); strings.Contains(status, "PLAIN") {
 		t.Errorf("the status still mentions plain connections:\n%s", status)
 	}
-	plain := conch(within(t, time.Minute), "", nil, "status", endpoints(d.cluster), "--timeout", "1s")
+	plain := runConch(timeoutContext(t, time.Minute), "", nil, "status", endpointsFlag(d.cluster), "--timeout", "1s")
 	if plain.code != 69 {
 		t.Errorf("a plain client got %+v, want exit code 69", plain)
 	}
@@ -105,7 +105,7 @@ func (d *tlsDrill) clientTLS() *tls.Config {
 // run runs a command that must succeed, and returns its output.
 func (d *tlsDrill) run(args ...string) string {
 	d.t.Helper()
-	got := conch(within(d.t, time.Minute), "", d.clientEnv(), args...)
+	got := runConch(timeoutContext(d.t, time.Minute), "", d.clientEnv(), args...)
 	must(d.t, got.err())
 	return got.out
 }
@@ -114,7 +114,7 @@ func (d *tlsDrill) run(args ...string) string {
 func (d *tlsDrill) await(args ...string) {
 	d.t.Helper()
 	waitForSuccess(d.t, strings.Join(args, " "), func() error {
-		return conch(within(d.t, time.Minute), "", d.clientEnv(), append(args, endpoints(d.cluster))...).err()
+		return runConch(timeoutContext(d.t, time.Minute), "", d.clientEnv(), append(args, endpointsFlag(d.cluster))...).err()
 	})
 }
 
@@ -122,7 +122,7 @@ func (d *tlsDrill) awaitStatus(pattern string) {
 	d.t.Helper()
 	want := regexp.MustCompile(pattern)
 	waitForSuccess(d.t, "a status that matches "+pattern, func() error {
-		status := d.run("status", endpoints(d.cluster))
+		status := d.run("status", endpointsFlag(d.cluster))
 		if !want.MatchString(status) {
 			return errors.New(status)
 		}
@@ -136,7 +136,7 @@ func (d *tlsDrill) restartAll(flags []string) {
 	for _, n := range d.cluster.Nodes() {
 		d.await("members", "ok-to-stop", n.Name)
 		must(d.t, n.Signal(syscall.SIGTERM))
-		_, err := n.Ended(within(d.t, time.Minute))
+		_, err := n.Ended(timeoutContext(d.t, time.Minute))
 		must(d.t, err)
 		own := filepath.Join(d.certs, n.Name)
 		n.Env = []string{"CONCH_CERT=" + own + ".pem", "CONCH_KEY=" + own + ".key", "CONCH_CACERT=" + d.caFile()}
@@ -156,7 +156,7 @@ func (d *tlsDrill) startLoad(dir string) (stop func() int) {
 	for range 3 {
 		wg.Go(func() {
 			for !stopped.Load() {
-				got := conch(within(d.t, time.Minute), dir, d.clientEnv(), "lock", "counter", endpoints(d.cluster), "--", "sh", "-c", increment)
+				got := runConch(timeoutContext(d.t, time.Minute), dir, d.clientEnv(), "lock", "counter", endpointsFlag(d.cluster), "--", "sh", "-c", incrementScript)
 				if d.t.Context().Err() != nil {
 					return // the test has already failed
 				}
@@ -183,7 +183,7 @@ func (d *tlsDrill) hold(name string, secure *tls.Config) (release func()) {
 	var clients []*sdk.Client
 	var locks []*sdk.Lock
 	for _, cell := range []string{"default", "second"} {
-		ctx := within(d.t, time.Minute)
+		ctx := timeoutContext(d.t, time.Minute)
 		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: d.cluster.Endpoints(), Cell: cell, TLS: secure})
 		must(d.t, err)
 		d.t.Cleanup(func() { client.Close() })
@@ -197,7 +197,7 @@ func (d *tlsDrill) hold(name string, secure *tls.Config) (release func()) {
 		d.t.Helper()
 		for i, lock := range locks {
 			must(d.t, lock.Context().Err())
-			must(d.t, lock.Unlock(within(d.t, time.Minute)))
+			must(d.t, lock.Unlock(timeoutContext(d.t, time.Minute)))
 			clients[i].Close()
 		}
 	}

@@ -32,15 +32,15 @@ func TestFailOver(t *testing.T) {
 	if tier.Includes(tier.CI) {
 		kills = 10
 	}
-	c := start(t)
-	client := dial(t, c)
-	session, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(time.Minute))
+	c := startCluster(t)
+	client := dialCluster(t, c)
+	session, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var known, fresh, adjusted []time.Duration
 	for i := range kills {
-		ctx := within(t, time.Minute)
+		ctx := timeoutContext(t, time.Minute)
 		if err := c.Healthy(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +67,7 @@ func TestFailOver(t *testing.T) {
 			}
 			known = append(known, time.Since(killed))
 		} else {
-			o := conch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout="+testenv.Timeout.String(), endpoints(c), "--", "true")
+			o := runConch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout="+testenv.Timeout.String(), endpointsFlag(c), "--", "true")
 			if o.code != 0 {
 				t.Fatalf("conch lock ended with %d: %s", o.code, o.errors)
 			}
@@ -94,17 +94,17 @@ func TestFailOver(t *testing.T) {
 		t.Errorf("the session was lost on the way: %v", err)
 	}
 	all := slices.Concat(known, fresh)
-	t.Logf("from SIGKILL of the leader to the next grant: median %v of %d", median(all), kills)
-	t.Logf("  by a client that was there: %v", rounded(known))
-	t.Logf("  by a conch lock that was started then, to its end: %v", rounded(fresh))
-	if got := median(adjusted); got > maxMedian {
+	t.Logf("from SIGKILL of the leader to the next grant: median %v of %d", medianDuration(all), kills)
+	t.Logf("  by a client that was there: %v", roundDurations(known))
+	t.Logf("  by a conch lock that was started then, to its end: %v", roundDurations(fresh))
+	if got := medianDuration(adjusted); got > maxMedian {
 		t.Errorf("the median, adjusted for a busy machine, is %v: want at most %v", got, maxMedian)
 	}
 }
 
 func highestTerm(t *testing.T, c *cluster.Cluster) (term uint64) {
 	t.Helper()
-	s, err := c.Status(within(t, 10*time.Second))
+	s, err := c.Status(timeoutContext(t, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,13 +114,13 @@ func highestTerm(t *testing.T, c *cluster.Cluster) (term uint64) {
 	return term
 }
 
-// median is the mean of the two in the middle of an even number.
-func median(all []time.Duration) time.Duration {
+// medianDuration returns the median. For an even count, the median is the mean of the two middle values.
+func medianDuration(all []time.Duration) time.Duration {
 	s := slices.Sorted(slices.Values(all))
 	return ((s[len(s)/2] + s[(len(s)-1)/2]) / 2).Round(time.Millisecond)
 }
 
-func rounded(all []time.Duration) []time.Duration {
+func roundDurations(all []time.Duration) []time.Duration {
 	var out []time.Duration
 	for _, d := range slices.Sorted(slices.Values(all)) {
 		out = append(out, d.Round(time.Millisecond))
@@ -134,7 +134,7 @@ func TestWithoutMajority(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
 	must(t, c.Nodes()[0].Kill())
 	must(t, c.Nodes()[1].Kill())
@@ -145,7 +145,7 @@ func TestWithoutMajority(t *testing.T) {
 		{[]string{"hash"}, "cannot reach the leader"},
 		{[]string{"snapshot", "save", filepath.Join(t.TempDir(), "backup")}, "use --stale"},
 	} {
-		o := conch(within(t, 10*time.Second), "", nil, append(x.args, endpoints(c), "--timeout=3s")...)
+		o := runConch(timeoutContext(t, 10*time.Second), "", nil, append(x.args, endpointsFlag(c), "--timeout=3s")...)
 		if o.code != 69 || !strings.Contains(o.errors, x.says) {
 			t.Errorf("conch %q: exit status %d: %s", x.args, o.code, o.errors)
 		}

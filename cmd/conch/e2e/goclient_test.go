@@ -15,11 +15,12 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// asClient makes this test program the driver of the Go client, see clients/README.md.
-const asClient = "CONCH_E2E_CLIENT"
+// goDriverVariable names the environment variable that makes this test binary the driver of the Go client; see
+// clients/README.md.
+const goDriverVariable = "CONCH_E2E_CLIENT"
 
-// wanted is a request to a driver.
-type wanted struct {
+// driverRequest is a request to a driver.
+type driverRequest struct {
 	Do, Claim, Name, Key, Value, Cron, TimeZone                                  string
 	WaitMs                                                                       *int
 	TTLMs, LockDelayMs, AtLeastMs, AtMostMs, TenureMs, AgingMs, EveryMs, GraceMs int64
@@ -29,12 +30,12 @@ type wanted struct {
 	Shared, Temporary, Preempt, Retry, Fail                                      bool
 }
 
-func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+func fromMillis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
 
-func (q wanted) lockOptions() []sdk.LockOption {
+func (q driverRequest) lockOptions() []sdk.LockOption {
 	options := []sdk.LockOption{
-		sdk.And(q.And...), sdk.Or(q.Or...), sdk.WithLockLabels(q.Labels), sdk.WithLockDelay(millis(q.LockDelayMs)),
-		sdk.AtLeast(millis(q.AtLeastMs)), sdk.AtMost(millis(q.AtMostMs)),
+		sdk.And(q.And...), sdk.Or(q.Or...), sdk.WithLockLabels(q.Labels), sdk.WithLockDelay(fromMillis(q.LockDelayMs)),
+		sdk.AtLeast(fromMillis(q.AtLeastMs)), sdk.AtMost(fromMillis(q.AtMostMs)),
 	}
 	if q.Shared {
 		options = append(options, sdk.Shared())
@@ -43,37 +44,37 @@ func (q wanted) lockOptions() []sdk.LockOption {
 		options = append(options, sdk.Permits(q.Permits, q.Capacity))
 	}
 	if q.WaitMs != nil {
-		options = append(options, sdk.WithWait(millis(int64(*q.WaitMs))))
+		options = append(options, sdk.WithWait(fromMillis(int64(*q.WaitMs))))
 	}
 	return options
 }
 
-func (q wanted) campaignOptions() []sdk.CampaignOption {
+func (q driverRequest) campaignOptions() []sdk.CampaignOption {
 	options := []sdk.CampaignOption{
-		sdk.WithPriority(q.Priority), sdk.WithTenure(millis(q.TenureMs)), sdk.WithAging(millis(q.AgingMs)),
-		sdk.WithCandidateLabels(q.Labels), sdk.WithElectionDelay(millis(q.LockDelayMs)),
-		sdk.AtLeast(millis(q.AtLeastMs)), sdk.AtMost(millis(q.AtMostMs)),
+		sdk.WithPriority(q.Priority), sdk.WithTenure(fromMillis(q.TenureMs)), sdk.WithAging(fromMillis(q.AgingMs)),
+		sdk.WithCandidateLabels(q.Labels), sdk.WithElectionDelay(fromMillis(q.LockDelayMs)),
+		sdk.AtLeast(fromMillis(q.AtLeastMs)), sdk.AtMost(fromMillis(q.AtMostMs)),
 	}
 	if q.Preempt {
 		options = append(options, sdk.WithPreemption())
 	}
 	if q.WaitMs != nil {
-		options = append(options, sdk.WithWait(millis(int64(*q.WaitMs))))
+		options = append(options, sdk.WithWait(fromMillis(int64(*q.WaitMs))))
 	}
 	return options
 }
 
 // runConchOnce serves the request once with the command conch once, and returns the driver's response.
-func runConchOnce(program, endpoints string, q wanted) (string, error) {
+func runConchOnce(program, endpoints string, q driverRequest) (string, error) {
 	const skippedExitCode = 3
 	args := []string{"once", q.Name, "--endpoints", endpoints, "--timeout=1m", "-E", fmt.Sprint(skippedExitCode), "--quiet"}
 	if q.Cron != "" {
 		args = append(args, "--cron", q.Cron, "--tz", q.TimeZone)
 	} else {
-		args = append(args, "--every", millis(q.EveryMs).String())
+		args = append(args, "--every", fromMillis(q.EveryMs).String())
 	}
 	if q.GraceMs != 0 {
-		args = append(args, "--grace", millis(q.GraceMs).String())
+		args = append(args, "--grace", fromMillis(q.GraceMs).String())
 	}
 	if q.Attempts != 0 {
 		args = append(args, "--attempts", fmt.Sprint(q.Attempts))
@@ -93,7 +94,8 @@ func runConchOnce(program, endpoints string, q wanted) (string, error) {
 	return "", fmt.Errorf("conch once: %w: %q", err, out)
 }
 
-// transferTo passes a leadership to the candidate with a value. If there is none, it names the leader's own session.
+// transferTo passes a leadership to the candidate with a value. If no candidate has the value, the request names the
+// leader's own session.
 func transferTo(ctx context.Context, client *sdk.Client, leader *sdk.Leadership, value string) error {
 	election, err := client.ShowElection(ctx, leader.Name())
 	if err != nil {
@@ -108,8 +110,8 @@ func transferTo(ctx context.Context, client *sdk.Client, leader *sdk.Leadership,
 	return leader.Transfer(ctx, to)
 }
 
-// held is a lock or a leadership.
-type held interface {
+// heldClaim is a lock or a leadership.
+type heldClaim interface {
 	Token() sdk.Token
 	Err() error
 	Deadline() time.Time
@@ -118,17 +120,17 @@ type held interface {
 	EndDelay(ctx context.Context) error
 }
 
-func goClient() int {
+func runGoDriver() int {
 	client, err := sdk.Dial(context.Background(), sdk.Config{Endpoints: strings.Split(os.Getenv("CONCH_ENDPOINTS"), ",")})
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	defer client.Close()
-	claims := map[string]chan wanted{}
-	watches := map[string]*watched{}
+	claims := map[string]chan driverRequest{}
+	watches := map[string]*watchState{}
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		var q wanted
+		var q driverRequest
 		if err := json.Unmarshal(lines.Bytes(), &q); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			return 1
@@ -139,26 +141,26 @@ func goClient() int {
 			if errors.Is(err, sdk.ErrNotFound) {
 				kv.Value, err = []byte("none"), nil
 			}
-			say(q.Claim, string(kv.Value), err)
+			printResponse(q.Claim, string(kv.Value), err)
 		case "watch", "observe":
-			w := &watched{state: "connected"}
+			w := &watchState{state: "connected"}
 			watches[q.Claim] = w
-			go w.follow(client, q)
-			say(q.Claim, "started", nil)
+			go w.recordValues(client, q)
+			printResponse(q.Claim, "started", nil)
 		case "once":
 			answer, err := runConchOnce(os.Getenv("CONCH"), os.Getenv("CONCH_ENDPOINTS"), q)
-			say(q.Claim, answer, err)
+			printResponse(q.Claim, answer, err)
 		case "resize":
 			_, err := client.ResizeSemaphore(context.Background(), q.Name, q.Capacity, "")
-			say(q.Claim, "done", err)
+			printResponse(q.Claim, "done", err)
 		case "seen":
-			say(q.Claim, watches[q.Claim].String(), nil)
+			printResponse(q.Claim, watches[q.Claim].String(), nil)
 		case "lock", "elect":
-			requests := make(chan wanted)
+			requests := make(chan driverRequest)
 			claims[q.Claim] = requests
 			go func() {
-				if err := hold(client, q, requests); err != nil {
-					say(q.Claim, "", err)
+				if err := serveClaim(client, q, requests); err != nil {
+					printResponse(q.Claim, "", err)
 				}
 			}()
 		default:
@@ -168,15 +170,15 @@ func goClient() int {
 	return 0
 }
 
-// watched is what a watch or an observer has reported.
-type watched struct {
+// watchState is what a watch or an observer has reported.
+type watchState struct {
 	mu     sync.Mutex
 	state  string
 	values []string
 }
 
-// follow records the values of a key, or of the leaders of an election, until an error.
-func (w *watched) follow(client *sdk.Client, q wanted) {
+// recordValues records the values of a key, or of the leaders of an election, until an error.
+func (w *watchState) recordValues(client *sdk.Client, q driverRequest) {
 	record := func(value []byte, err error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
@@ -209,14 +211,14 @@ func (w *watched) follow(client *sdk.Client, q wanted) {
 	}
 }
 
-func (w *watched) String() string {
+func (w *watchState) String() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return strings.Join(append([]string{w.state}, w.values...), " ")
 }
 
-// hold serves the requests of a claim, also after its release. An error says that it was not granted.
-func hold(client *sdk.Client, q wanted, requests <-chan wanted) error {
+// serveClaim serves the requests about a claim, also after the release. An error means that the claim was not granted.
+func serveClaim(client *sdk.Client, q driverRequest, requests <-chan driverRequest) error {
 	ctx := context.Background()
 	ttl := 10 * time.Second
 	if q.TTLMs != 0 {
@@ -226,8 +228,8 @@ func hold(client *sdk.Client, q wanted, requests <-chan wanted) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = session.Close(ctx) }() // once more after a release
-	var claim held
+	defer func() { _ = session.Close(ctx) }() // After a release, this is a second Close.
+	var claim heldClaim
 	var release func(context.Context) error
 	if q.Do == "lock" {
 		lock, err := session.Lock(ctx, q.Name, q.lockOptions()...)
@@ -242,30 +244,30 @@ func hold(client *sdk.Client, q wanted, requests <-chan wanted) error {
 		}
 		claim, release = leader, leader.Resign
 	}
-	say(q.Claim, fmt.Sprint("granted ", claim.Token()), nil)
-	var late error // a write that the cell has refused
+	printResponse(q.Claim, fmt.Sprint("granted ", claim.Token()), nil)
+	var late error // the error of a write that the cell rejected
 	for r := range requests {
 		switch r.Do {
 		case "check":
-			say(r.Claim, "held", claim.Err())
+			printResponse(r.Claim, "held", claim.Err())
 		case "remaining":
 			left := time.Until(claim.Deadline())
 			if claim.Err() != nil {
 				left = 0
 			}
-			say(r.Claim, fmt.Sprint((max(0, left) + time.Millisecond - 1).Milliseconds()), nil) // 0 means that it is lost
+			printResponse(r.Claim, fmt.Sprint((max(0, left) + time.Millisecond - 1).Milliseconds()), nil) // 0 means that the claim is lost.
 		case "names":
-			say(r.Claim, strings.Join(claim.(*sdk.Lock).Names(), " "), nil)
+			printResponse(r.Claim, strings.Join(claim.(*sdk.Lock).Names(), " "), nil)
 		case "predecessor":
 			answer := "none"
 			if p := claim.Predecessor(); p.Ended != "" {
 				answer = fmt.Sprintf("%s:%s", p.Ended, p.Value)
 			}
-			say(r.Claim, answer, nil)
+			printResponse(r.Claim, answer, nil)
 		case "setValue":
-			say(r.Claim, "done", claim.Proclaim(ctx, []byte(r.Value)))
+			printResponse(r.Claim, "done", claim.Proclaim(ctx, []byte(r.Value)))
 		case "transfer":
-			say(r.Claim, "done", transferTo(ctx, client, claim.(*sdk.Leadership), r.Value))
+			printResponse(r.Claim, "done", transferTo(ctx, client, claim.(*sdk.Leadership), r.Value))
 		case "put":
 			var options []sdk.PutOption
 			if r.Temporary {
@@ -278,20 +280,21 @@ func hold(client *sdk.Client, q wanted, requests <-chan wanted) error {
 				late = sdk.ErrNotHolder
 				err = late
 			}
-			say(r.Claim, "done", err)
+			printResponse(r.Claim, "done", err)
 		case "release":
 			err := errors.Join(late, release(ctx), claim.EndDelay(ctx))
 			if closed := session.Close(ctx); err == nil {
 				err = closed
 			}
-			say(r.Claim, "released", err)
+			printResponse(r.Claim, "released", err)
 		}
 	}
 	return nil
 }
 
-// say answers a request, or with the name that other clients have for the error.
-func say(claim, answer string, err error) {
+// printResponse prints the response to a request. An error is printed with the name that the other clients use for the
+// error.
+func printResponse(claim, answer string, err error) {
 	for _, known := range []struct {
 		err  error
 		name string

@@ -25,26 +25,26 @@ type locksRunner struct {
 }
 
 func newLocksRunner(t *testing.T) *locksRunner {
-	c := start(t)
+	c := startCluster(t)
 	_, newest := coordinator.Levels()
-	levelIs(t, c, newest, "")
-	return &locksRunner{t, c, dial(t, c)}
+	waitForLevel(t, c, newest, "")
+	return &locksRunner{t, c, dialCluster(t, c)}
 }
 
-// run runs a command, checks its exit code, and returns its output.
-func (r *locksRunner) run(code int, command string) string {
+// runCommand runs a command, checks its exit code, and returns its output.
+func (r *locksRunner) runCommand(code int, command string) string {
 	r.Helper()
-	got := conch(within(r.T, testenv.Timeout), "", nil, strings.Fields("locks --timeout=30s "+endpoints(r.cluster)+" "+command)...)
+	got := runConch(timeoutContext(r.T, testenv.Timeout), "", nil, strings.Fields("locks --timeout=30s "+endpointsFlag(r.cluster)+" "+command)...)
 	if got.code != code {
 		r.Fatalf("conch locks %s: %+v, want exit code %d", command, got, code)
 	}
 	return got.out
 }
 
-// enqueue starts conch locks acquire, and waits until the lock has the given number of waiters.
-func (r *locksRunner) enqueue(waiters int, name, flags string) (*exec.Cmd, *bytes.Buffer) {
+// startWaiter starts conch locks acquire, and waits until the lock has the given number of waiters.
+func (r *locksRunner) startWaiter(waiters int, name, flags string) (*exec.Cmd, *bytes.Buffer) {
 	r.Helper()
-	p, output := exec.CommandContext(within(r.T, testenv.Timeout), binary, strings.Fields("locks acquire "+name+" "+flags+" "+endpoints(r.cluster))...), &bytes.Buffer{}
+	p, output := exec.CommandContext(timeoutContext(r.T, testenv.Timeout), binary, strings.Fields("locks acquire "+name+" "+flags+" "+endpointsFlag(r.cluster))...), &bytes.Buffer{}
 	p.SysProcAttr, p.Stdout, p.Stderr = cluster.ProcessAttributes(), output, output
 	must(r.T, p.Start())
 	r.awaitWaiters(name, waiters, testenv.Timeout)
@@ -53,12 +53,12 @@ func (r *locksRunner) enqueue(waiters int, name, flags string) (*exec.Cmd, *byte
 
 func (r *locksRunner) awaitWaiters(name string, waiters int, timeout time.Duration) {
 	r.Helper()
-	for ctx := within(r.T, timeout); ; {
+	for ctx := timeoutContext(r.T, timeout); ; {
 		info, err := r.client.ShowLock(ctx, name)
 		if err == nil && info.WaiterCount == waiters {
 			return
 		}
-		if !pause(ctx, 20*time.Millisecond) {
+		if !sleepContext(ctx, 20*time.Millisecond) {
 			r.Fatalf("lock %s does not have %d waiters after %v: %+v, %v", name, waiters, timeout, info, err)
 		}
 	}
@@ -67,12 +67,12 @@ func (r *locksRunner) awaitWaiters(name string, waiters int, timeout time.Durati
 // killLeader kills the Raft leader, and returns a function that starts it again.
 func (r *locksRunner) killLeader() (restart func()) {
 	r.Helper()
-	leader, err := r.cluster.Leader(within(r.T, testenv.Timeout))
+	leader, err := r.cluster.Leader(timeoutContext(r.T, testenv.Timeout))
 	must(r.T, err)
 	must(r.T, leader.Kill())
 	return func() {
 		must(r.T, leader.Start())
-		must(r.T, r.cluster.Healthy(within(r.T, testenv.Timeout)))
+		must(r.T, r.cluster.Healthy(timeoutContext(r.T, testenv.Timeout)))
 	}
 }
 
@@ -83,25 +83,25 @@ func TestHandlesAcrossFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for a session to expire")
 	t.Parallel()
 	r := newLocksRunner(t)
-	first := firstWord(r.run(0, "acquire deploy --ttl 30m"))
-	killed, _ := r.enqueue(1, "deploy", "--ttl 24h")
-	next, output := r.enqueue(2, "deploy", "--ttl 30m --quiet")
+	first := firstWord(r.runCommand(0, "acquire deploy --ttl 30m"))
+	killed, _ := r.startWaiter(1, "deploy", "--ttl 24h")
+	next, output := r.startWaiter(2, "deploy", "--ttl 30m --quiet")
 	must(t, killed.Process.Kill())
 	_ = killed.Wait() // reports the signal
 	began := time.Now()
 	restart := r.killLeader()
-	r.run(0, "renew "+first)
+	r.runCommand(0, "renew "+first)
 	r.awaitWaiters("deploy", 1, 10*time.Second-time.Since(began))
 	t.Logf("the killed waiter left the queue after %v", time.Since(began))
 	restart()
 
 	defer r.killLeader()()
-	r.run(0, "release "+first)
+	r.runCommand(0, "release "+first)
 	must(t, next.Wait())
-	r.run(0, "release "+first)
-	r.run(70, "renew "+first)
-	r.run(75, "acquire deploy --try")
-	r.run(0, "renew "+firstWord(output.String()))
+	r.runCommand(0, "release "+first)
+	r.runCommand(70, "renew "+first)
+	r.runCommand(75, "acquire deploy --try")
+	r.runCommand(0, "renew "+firstWord(output.String()))
 }
 
 // TestAcquireIntoClosedPipe checks that a lock does not stay held if the reader of its handle has exited, as a missing jq does.
@@ -113,12 +113,12 @@ func TestAcquireIntoClosedPipe(t *testing.T) {
 	must(t, err)
 	defer writer.Close()
 	must(t, reader.Close())
-	p := exec.CommandContext(within(t, testenv.Timeout), binary, "locks", "acquire", "deploy", endpoints(r.cluster))
+	p := exec.CommandContext(timeoutContext(t, testenv.Timeout), binary, "locks", "acquire", "deploy", endpointsFlag(r.cluster))
 	p.Stdout, p.Stderr = writer, writer
 	if err := p.Run(); p.ProcessState.ExitCode() != 1 {
 		t.Errorf("conch locks acquire ended with %v, want exit code 1", err)
 	}
-	r.run(0, "acquire deploy --try")
+	r.runCommand(0, "acquire deploy --try")
 }
 
 // TestResizeAcrossFailover grows and shrinks a semaphore, each time just after the Raft leader was killed.
@@ -126,25 +126,25 @@ func TestResizeAcrossFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "kills the leader twice")
 	t.Parallel()
 	r := newLocksRunner(t)
-	first := firstWord(r.run(0, "acquire render --permits 2 --capacity 2"))
-	small, output := r.enqueue(1, "render", "--permits 1 --capacity 2 --quiet")
-	large, rejection := r.enqueue(2, "render", "--permits 2 --capacity 2")
+	first := firstWord(r.runCommand(0, "acquire render --permits 2 --capacity 2"))
+	small, output := r.startWaiter(1, "render", "--permits 1 --capacity 2 --quiet")
+	large, rejection := r.startWaiter(2, "render", "--permits 2 --capacity 2")
 	restart := r.killLeader()
-	r.run(0, "resize render 3")
+	r.runCommand(0, "resize render 3")
 	must(t, small.Wait())
 	restart()
 
 	restart = r.killLeader()
-	r.run(0, "resize render 1")
+	r.runCommand(0, "resize render 1")
 	if err := large.Wait(); err == nil || !strings.Contains(rejection.String(), "resized to a capacity of 1") {
 		t.Errorf("the waiter for two permits ended with %v: %s", err, rejection)
 	}
-	r.run(0, "renew "+first)
-	r.run(0, "release "+first)
-	r.run(75, "acquire render --permits 1 --capacity 2 --try")
-	r.run(0, "release "+firstWord(output.String()))
-	r.run(0, "acquire render --permits 1 --capacity 2 --try")
-	r.run(75, "acquire render --permits 1 --capacity 3 --try")
+	r.runCommand(0, "renew "+first)
+	r.runCommand(0, "release "+first)
+	r.runCommand(75, "acquire render --permits 1 --capacity 2 --try")
+	r.runCommand(0, "release "+firstWord(output.String()))
+	r.runCommand(0, "acquire render --permits 1 --capacity 2 --try")
+	r.runCommand(75, "acquire render --permits 1 --capacity 3 --try")
 	restart()
-	sameState(t, r.cluster, r.client)
+	checkSameState(t, r.cluster, r.client)
 }

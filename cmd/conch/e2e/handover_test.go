@@ -21,10 +21,10 @@ import (
 func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	_, newest := coordinator.Levels()
-	levelIs(t, c, newest, "")
-	client, ctx := dial(t, c), within(t, testenv.Timeout)
+	waitForLevel(t, c, newest, "")
+	client, ctx := dialCluster(t, c), timeoutContext(t, testenv.Timeout)
 	log := filepath.Join(t.TempDir(), "log")
 	words := func(n int) []string { // that the commands wrote, once there are so many
 		t.Helper()
@@ -33,14 +33,14 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 			if all := strings.Fields(string(text)); len(all) >= n {
 				return all
 			}
-			if !pause(ctx, 10*time.Millisecond) {
+			if !sleepContext(ctx, 10*time.Millisecond) {
 				t.Fatalf("the next command did not begin; the log has %q", text)
 			}
 		}
 	}
 	run := func(args ...string) {
 		t.Helper()
-		p := exec.Command(binary, append(args, endpoints(c), "--lock-delay=1h", "--", "sh", "-c",
+		p := exec.Command(binary, append(args, endpointsFlag(c), "--lock-delay=1h", "--", "sh", "-c",
 			`trap 'sleep 0.2; echo ended >>"$0"; exit' TERM; echo began >>"$0"; while :; do sleep 0.05; done`, log)...)
 		p.SysProcAttr = cluster.ProcessAttributes()
 		if err := p.Start(); err != nil {
@@ -68,7 +68,7 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 		for l.CandidateCount == 0 {
 			l, err = client.ShowElection(ctx, "primary")
 			done(err)
-			if !pause(ctx, 10*time.Millisecond) {
+			if !sleepContext(ctx, 10*time.Millisecond) {
 				t.Fatalf("no candidate waits: %+v", l)
 			}
 		}

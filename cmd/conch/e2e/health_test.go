@@ -16,23 +16,23 @@ import (
 func TestMaintenanceWithSeveralCells(t *testing.T) {
 	tier.Require(t, tier.CI, "replaces and stops nodes")
 	t.Parallel()
-	f := newFleet(t, cluster.Config{})
-	f.soon("cells create team --quota 16MiB")
-	f.do("cells create solo --quota 16MiB --on n3")
-	f.soon("status --check")
+	f := newMultiCellCluster(t, cluster.Config{})
+	f.retryUntilAccepted("cells create team --quota 16MiB")
+	f.mustRun("cells create solo --quota 16MiB --on n3")
+	f.retryUntilAccepted("status --check")
 	expect := func(command string, code int, text string) {
 		t.Helper()
-		if o := f.run("%s", command); o.code != code || !strings.Contains(o.out+o.errors, text) {
+		if o := f.runCommand("%s", command); o.code != code || !strings.Contains(o.out+o.errors, text) {
 			t.Fatalf("conch %s: exit code %d, want %d and %q:\n%s%s", command, o.code, code, text, o.out, o.errors)
 		}
 	}
-	f.soon("members ok-to-stop n3")
-	if o := f.run("members ok-to-stop n3"); !strings.Contains(o.out, "while n3 is down: solo") {
+	f.retryUntilAccepted("members ok-to-stop n3")
+	if o := f.runCommand("members ok-to-stop n3"); !strings.Contains(o.out, "while n3 is down: solo") {
 		t.Fatalf("the small cell is not named: %+v", o)
 	}
 	expect("members ok-to-stop n9", 1, "no node")
 
-	n3 := f.node("n3")
+	n3 := f.nodeNamed("n3")
 	must(t, n3.Kill())
 	expect("members ok-to-stop n2", 1, "cell team")
 	expect("status --check", 1, "cell solo has lost quorum")
@@ -40,11 +40,11 @@ func TestMaintenanceWithSeveralCells(t *testing.T) {
 	must(t, n3.Start())
 	expect("members replace n3 --force", 0, "were skipped: solo")
 
-	must(t, f.node("n2").Kill()) // at once, so that team needs its new replica
-	f.do("--cell team kv put after 1")
+	must(t, f.nodeNamed("n2").Kill()) // at once, so that team needs its new replica
+	f.mustRun("--cell team kv put after 1")
 	must(t, n3.Kill())
-	f.until("the loss of quorum", func() bool {
-		return strings.Contains(f.run("members ok-to-stop n1").out, "already lost quorum: default, solo, team")
+	f.waitUntil("the loss of quorum", func() bool {
+		return strings.Contains(f.runCommand("members ok-to-stop n1").out, "already lost quorum: default, solo, team")
 	})
 	expect("members ok-to-stop n1", 0, "n1 can be stopped")
 }
@@ -53,15 +53,15 @@ func TestMaintenanceWithSeveralCells(t *testing.T) {
 func TestOKToStopAsksAllMembers(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts and stops nodes")
 	t.Parallel()
-	f := newFleet(t, cluster.Config{})
-	n1, n2, n3 := f.node("n1"), f.node("n2"), f.node("n3")
-	f.soon("auth enable --out admin.token")
-	f.do("auth grant add reader viewer --credential-file admin.token")
-	f.do("auth credential create viewer --out reader.token --credential-file admin.token")
+	f := newMultiCellCluster(t, cluster.Config{})
+	n1, n2, n3 := f.nodeNamed("n1"), f.nodeNamed("n2"), f.nodeNamed("n3")
+	f.retryUntilAccepted("auth enable --out admin.token")
+	f.mustRun("auth grant add reader viewer --credential-file admin.token")
+	f.mustRun("auth credential create viewer --out reader.token --credential-file admin.token")
 	expect := func(node string, code int, text string) {
 		t.Helper()
-		f.until(text, func() bool {
-			o := f.run("members ok-to-stop %s --endpoints %s --credential-file reader.token", node, n1.Endpoint)
+		f.waitUntil(text, func() bool {
+			o := f.runCommand("members ok-to-stop %s --endpoints %s --credential-file reader.token", node, n1.Endpoint)
 			if o.code == 0 && code != 0 {
 				t.Fatalf("%s must not stop: %+v", node, o)
 			}
@@ -72,9 +72,9 @@ func TestOKToStopAsksAllMembers(t *testing.T) {
 
 	awaitStoredAddresses(t, n1, n2, n3)
 	must(t, n1.Kill())
-	ca := newAuthority(t) // the other nodes use no TLS
+	ca := newTestCA(t) // the other nodes use no TLS
 	ca.signNode("n1")
-	n1.Env = []string{"CONCH_PEER_CERT=" + ca.file("n1.crt"), "CONCH_PEER_KEY=" + ca.file("n1.key"), "CONCH_PEER_CACERT=" + ca.file("ca.crt")}
+	n1.Env = []string{"CONCH_PEER_CERT=" + ca.filePath("n1.crt"), "CONCH_PEER_KEY=" + ca.filePath("n1.key"), "CONCH_PEER_CACERT=" + ca.filePath("ca.crt")}
 	must(t, n1.Start())
 	expect("n1", 0, "n1 can be stopped")
 	expect("n2", 1, "do not stop n2")
@@ -92,17 +92,17 @@ func TestOKToStopAsksAllMembers(t *testing.T) {
 func TestOKToStopThroughStaleLearner(t *testing.T) {
 	tier.Require(t, tier.CI, "stops nodes")
 	t.Parallel()
-	f := newFleet(t, cluster.Config{Nodes: 4})
-	learner := f.node("n4").Endpoint
-	f.soon("members ok-to-stop n1 --endpoints %s", learner)
+	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
+	learner := f.nodeNamed("n4").Endpoint
+	f.retryUntilAccepted("members ok-to-stop n1 --endpoints %s", learner)
 	for _, name := range []string{"n1", "n2", "n3"} {
-		must(t, f.node(name).Kill())
+		must(t, f.nodeNamed(name).Kill())
 	}
-	f.until("the learner to be stale", func() bool {
-		return strings.Contains(f.run("kv get k --timeout 1s --endpoints %s", learner).errors, "out of sync")
+	f.waitUntil("the learner to be stale", func() bool {
+		return strings.Contains(f.runCommand("kv get k --timeout 1s --endpoints %s", learner).errors, "out of sync")
 	})
-	f.until("the confirmation of the lost quorum", func() bool {
-		o := f.run("members ok-to-stop n4 --timeout 20s --endpoints %s", learner)
+	f.waitUntil("the confirmation of the lost quorum", func() bool {
+		o := f.runCommand("members ok-to-stop n4 --timeout 20s --endpoints %s", learner)
 		return o.code == 0 && strings.Contains(o.out, "already lost quorum: default")
 	})
 }

@@ -42,41 +42,41 @@ func TestRestartWhileIssuerIsDown(t *testing.T) {
 	token, err := signed.CompactSerialize()
 	must(t, err)
 
-	f, n := newSingleNodeFleet(t, binary)
+	f, n := newSingleNodeCluster(t, binary)
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw})
 	must(t, os.WriteFile(filepath.Join(f.dir, "ca"), ca, 0o600))
 	must(t, os.WriteFile(filepath.Join(f.dir, "ann"), []byte(token), 0o600))
-	f.soon("auth enable --data-dir %s --out default", n.Data)
-	f.soon("--credential-file default cells create team --quota 16MiB --out team")
+	f.retryUntilAccepted("auth enable --data-dir %s --out default", n.Data)
+	f.retryUntilAccepted("--credential-file default cells create team --quota 16MiB --out team")
 	add := "--cell %[1]s --credential-file %[1]s auth issuer add ci --audience conch --claim sub --keys-cacert ca --url %[2]s --keys %[2]s/keys"
 	const remove, whoami = "--cell %[1]s --credential-file %[1]s auth issuer rm ci", "--cell %s --credential-file ann auth whoami"
 	cells := []string{"default", "team"}
 	for _, cell := range cells {
-		f.do(add, cell, issuer.URL)
-		f.do(remove, cell) // replaying this removal must not delete the keys that are fetched later
-		f.do(add, cell, issuer.URL)
-		f.says(0, fmt.Sprintf(whoami, cell), "ci/ann")
+		f.mustRun(add, cell, issuer.URL)
+		f.mustRun(remove, cell) // replaying this removal must not delete the keys that are fetched later
+		f.mustRun(add, cell, issuer.URL)
+		f.expectOutput(0, fmt.Sprintf(whoami, cell), "ci/ann")
 	}
 	restart := func() {
 		must(t, n.Kill())
-		f.start(n)
+		f.startNodes(n)
 	}
 
 	down.Store(true)
 	for range 2 {
 		restart()
 		for _, cell := range cells {
-			f.says(0, fmt.Sprintf(whoami, cell), "ci/ann")
+			f.expectOutput(0, fmt.Sprintf(whoami, cell), "ci/ann")
 		}
 	}
 
-	f.do(remove, "team")
+	f.mustRun(remove, "team")
 	waitFor(t, "the keys to be deleted", func() bool {
 		files, err := filepath.Glob(filepath.Join(n.Data, "cells", "team", "issuer-*"))
 		return err == nil && len(files) == 0
 	})
-	f.do(add, "team", issuer.URL)
+	f.mustRun(add, "team", issuer.URL)
 	restart()
-	f.refused("failed to fetch the issuer's signing keys", whoami+" --timeout 2s", "team")
-	f.says(0, fmt.Sprintf(whoami, "default"), "ci/ann")
+	f.expectRejected("failed to fetch the issuer's signing keys", whoami+" --timeout 2s", "team")
+	f.expectOutput(0, fmt.Sprintf(whoami, "default"), "ci/ann")
 }

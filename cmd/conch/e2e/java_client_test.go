@@ -63,7 +63,7 @@ func TestJavaWithReleasedNodes(t *testing.T) {
 	requireJava(t)
 	t.Parallel()
 	program := released.All[3].NeedProgram(t)
-	cmd := exec.CommandContext(within(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test")
+	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test")
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+program, "CONCH_IS_RELEASED=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*RequestsTest`).Match(out) {
@@ -76,7 +76,7 @@ func TestJavaPackage(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
 	requirePrograms(t, "mvn", "java")
 	t.Parallel()
-	ctx, project := within(t, 20*time.Minute), t.TempDir()
+	ctx, project := timeoutContext(t, 20*time.Minute), t.TempDir()
 	maven, err := javaclient.Install(ctx, repository, t.TempDir())
 	must(t, err)
 	must(t, os.CopyFS(project, os.DirFS("testdata/java-project")))
@@ -107,12 +107,12 @@ func TestJavaFindsItsCell(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster and a JVM")
 	requireJava(t)
 	t.Parallel()
-	f := newFleet(t, cluster.Config{})
-	f.soon("cells create solo --quota 16MiB --on n3")
-	f.soon("kv put key value --cell solo")
-	p := play(t, f.Endpoints()[:1], filepath.Join(repository, "clients"), "java", javaclient.Command(".", "Driver"), "CONCH_CELL=solo")
-	must(t, p.ask("call", map[string]any{"do": "get", "key": "key"}))
-	if got, err := p.answer("call"); got != "value" {
+	f := newMultiCellCluster(t, cluster.Config{})
+	f.retryUntilAccepted("cells create solo --quota 16MiB --on n3")
+	f.retryUntilAccepted("kv put key value --cell solo")
+	p := startDriverProcess(t, f.Endpoints()[:1], filepath.Join(repository, "clients"), "java", javaclient.Command(".", "Driver"), "CONCH_CELL=solo")
+	must(t, p.sendRequest("call", map[string]any{"do": "get", "key": "key"}))
+	if got, err := p.readResponse("call"); got != "value" {
 		t.Errorf("got %q, %v; want the value in the cell", got, err)
 	}
 }

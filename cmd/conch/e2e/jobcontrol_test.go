@@ -15,10 +15,10 @@ func TestJobControlAcrossAFailover(t *testing.T) {
 	tier.Require(t, tier.Full, "waits for several periods and a failover")
 	requireShell(t)
 	t.Parallel()
-	c, dir := start(t), t.TempDir()
-	run := func(line string, command ...string) outcome {
-		args := append([]string{endpoints(c)}, strings.Fields(line)...)
-		return conch(within(t, time.Minute), dir, nil, append(args, command...)...)
+	c, dir := startCluster(t), t.TempDir()
+	run := func(line string, command ...string) commandResult {
+		args := append([]string{endpointsFlag(c)}, strings.Fields(line)...)
+		return runConch(timeoutContext(t, time.Minute), dir, nil, append(args, command...)...)
 	}
 	expect := func(code int, output, line string, command ...string) {
 		t.Helper()
@@ -38,7 +38,7 @@ func TestJobControlAcrossAFailover(t *testing.T) {
 
 	// The job pauses itself, so the end of its run must preserve the pause.
 	expect(0, "the current run on", "once tick --every 1s --", binary, "once", "pause", "tick", "--reason", "maintenance")
-	leader, err := c.Leader(within(t, time.Minute))
+	leader, err := c.Leader(timeoutContext(t, time.Minute))
 	must(t, err)
 	must(t, leader.Kill())
 	expect(0, "", "once clock --every 2s -- true")

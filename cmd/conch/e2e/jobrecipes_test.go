@@ -23,7 +23,7 @@ func TestJobRecipes(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	for _, page := range markdownPages(t, repository) {
 		if page.Name != "docs/jobs.md" && page.Name != "README.md" {
 			continue
@@ -44,13 +44,13 @@ func TestJobRecipes(t *testing.T) {
 			}
 			t.Run(filepath.Base(page.Name)+"-"+e.Language, func(t *testing.T) {
 				r := newRecipe(t, c)
-				test(r, r.localize(e.Text))
+				test(r, r.localizeText(e.Text))
 			})
 		}
 		for _, m := range regexp.MustCompile("`(conch [^`\n]* -- (?:CMD|\\./[^`\n]+))`").FindAllStringSubmatch(page.Text, -1) {
 			r := newRecipe(t, c)
 			r.forgetJobs()
-			r.wait(r.shell(r.localize(strings.NewReplacer("CMD", "/srv/cmd", "./", "/srv/").Replace(m[1]))))
+			r.waitForAll(r.startShell(r.localizeText(strings.NewReplacer("CMD", "/srv/cmd", "./", "/srv/").Replace(m[1]))))
 			r.wantCalls(1, m[1])
 		}
 	}
@@ -79,25 +79,26 @@ func newRecipe(t *testing.T, c *cluster.Cluster) *recipe {
 	return r
 }
 
-// write creates an executable file. A shell writes it, because a parallel test's fork could keep it open and make it busy.
-func (r *recipe) write(name, text string) string {
+// writeExecutable creates an executable file. A shell writes the file, because a parallel test's fork could keep the file
+// open and busy.
+func (r *recipe) writeExecutable(name, text string) string {
 	path := filepath.Join(r.dir, name)
 	must(r.T, exec.Command("sh", "-c", `printf %s "$1" >"$0" && chmod +x "$0"`, path, text).Run())
 	return path
 }
 
-// localize replaces the addresses and paths in a recipe by those of the test.
-func (r *recipe) localize(text string) string {
+// localizeText replaces the addresses and paths in a recipe with the test's own.
+func (r *recipe) localizeText(text string) string {
 	text = strings.NewReplacer(
 		"10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654", strings.Join(r.cluster.Endpoints(), ","),
 		"/usr/bin/conch", binary, "PATH=/usr/local/bin", "PATH="+r.dir,
 	).Replace(text)
-	return recipeProgram.ReplaceAllStringFunc(text, func(path string) string { return r.write(filepath.Base(path), recordingProgram) })
+	return recipeProgram.ReplaceAllStringFunc(text, func(path string) string { return r.writeExecutable(filepath.Base(path), recordingProgram) })
 }
 
-// shell starts a script in the recipe's directory.
-func (r *recipe) shell(script string) *exec.Cmd {
-	cmd := exec.CommandContext(within(r.T, time.Minute), "sh", "-c", script)
+// startShell starts a script in the recipe's directory.
+func (r *recipe) startShell(script string) *exec.Cmd {
+	cmd := exec.CommandContext(timeoutContext(r.T, time.Minute), "sh", "-c", script)
 	cmd.Dir, cmd.SysProcAttr, cmd.Stderr = r.dir, cluster.ProcessAttributes(), r.Output()
 	cmd.Env = append(os.Environ(), "PATH="+r.dir+":"+os.Getenv("PATH"), "TZ=UTC", "CONCH_TIMEOUT=1m", "CONCH_TTL=1m",
 		"CONCH_ENDPOINTS="+strings.Join(r.cluster.Endpoints(), ","))
@@ -112,7 +113,7 @@ func (r *recipe) shell(script string) *exec.Cmd {
 	return cmd
 }
 
-func (r *recipe) wait(processes ...*exec.Cmd) {
+func (r *recipe) waitForAll(processes ...*exec.Cmd) {
 	r.Helper()
 	for _, cmd := range processes {
 		if err := cmd.Wait(); err != nil {
@@ -121,33 +122,33 @@ func (r *recipe) wait(processes ...*exec.Cmd) {
 	}
 }
 
-func (r *recipe) forgetJobs() { r.wait(r.shell("conch kv del --prefix once/")) }
+func (r *recipe) forgetJobs() { r.waitForAll(r.startShell("conch kv del --prefix once/")) }
 
-func (r *recipe) calls() []string { return strings.Fields(fileText(r.dir, "calls")) }
+func (r *recipe) recordedCalls() []string { return strings.Fields(fileText(r.dir, "calls")) }
 
 func (r *recipe) awaitCalls(n int) {
 	r.Helper()
-	waitFor(r.T, "the recipe's programs", func() bool { return len(r.calls()) >= n })
+	waitFor(r.T, "the recipe's programs", func() bool { return len(r.recordedCalls()) >= n })
 }
 
 func (r *recipe) wantCalls(n int, text string) {
 	r.Helper()
-	if calls := r.calls(); len(calls) != n {
+	if calls := r.recordedCalls(); len(calls) != n {
 		r.Errorf("got the calls %q, want %d from:\n%s", calls, n, text)
 	}
 }
 
 // runWithConchCron starts two replicas with the command of the packaged unit. A long grace time makes each job due at once.
 func (r *recipe) runWithConchCron(text string) {
-	r.write("crontab", text)
-	r.wait(r.shell("conch cron --check crontab"))
-	r.write("crontab", regexp.MustCompile(`(?m)^# conch:.*`).ReplaceAllString(text, "$0 --grace 366d"))
-	client := dial(r.T, r.cluster)
+	r.writeExecutable("crontab", text)
+	r.waitForAll(r.startShell("conch cron --check crontab"))
+	r.writeExecutable("crontab", regexp.MustCompile(`(?m)^# conch:.*`).ReplaceAllString(text, "$0 --grace 366d"))
+	client := dialCluster(r.T, r.cluster)
 	for _, m := range regexp.MustCompile(`# conch: (\S+)`).FindAllStringSubmatch(text, -1) {
 		recordOldRun(r.T, client, m[1])
 	}
 	unit := strings.ReplaceAll(fileText(repository, "packaging/files/conch-cron.service"), "/etc/conch.crontab", "crontab")
-	replicas := []*exec.Cmd{r.shell(unitScript(unit)), r.shell(unitScript(unit))}
+	replicas := []*exec.Cmd{r.startShell(unitScript(unit)), r.startShell(unitScript(unit))}
 	programs := strings.Count(text, r.dir)
 	r.awaitCalls(programs)
 	for _, replica := range replicas {
@@ -157,7 +158,7 @@ func (r *recipe) runWithConchCron(text string) {
 		_ = replica.Wait() // A replica that is still starting dies from the signal.
 	}
 	r.wantCalls(programs, text)
-	r.wait(r.shell("conch once ls --check >/dev/null"))
+	r.waitForAll(r.startShell("conch once ls --check >/dev/null"))
 }
 
 // runAsSystemCron runs the crontab's line on two machines.
@@ -168,7 +169,7 @@ func (r *recipe) runAsSystemCron(text string) {
 	}
 	r.forgetJobs()
 	script := "set -a\n" + strings.Replace(text, line[0], "{ "+line[2]+"; } >>mail 2>&1", 1)
-	r.wait(r.shell(script), r.shell(script))
+	r.waitForAll(r.startShell(script), r.startShell(script))
 	r.wantCalls(1, text)
 	if mail := fileText(r.dir, "mail"); mail != "" {
 		r.Errorf("cron would mail %q", mail)
@@ -190,22 +191,22 @@ func unitScript(unit string) (script string) {
 
 // runAsUnit starts a service on two machines, and stops one after the other.
 func (r *recipe) runAsUnit(text string) {
-	first := r.shell(unitScript(text))
+	first := r.startShell(unitScript(text))
 	r.awaitCalls(1)
-	second := r.shell(unitScript(text))
+	second := r.startShell(unitScript(text))
 	must(r.T, first.Process.Signal(syscall.SIGTERM))
 	r.awaitCalls(3)
 	must(r.T, second.Process.Signal(syscall.SIGTERM))
-	r.wait(first, second)
-	if calls := r.calls(); !slices.Equal(calls, []string{"app", "stopped", "app", "stopped"}) {
+	r.waitForAll(first, second)
+	if calls := r.recordedCalls(); !slices.Equal(calls, []string{"app", "stopped", "app", "stopped"}) {
 		r.Errorf("got the calls %q", calls)
 	}
 }
 
 // runAsFirstLine runs a script that starts a second copy of itself, which must find the lock held.
 func (r *recipe) runAsFirstLine(text string) {
-	r.wait(r.shell(r.write("script", "#!/bin/sh\n"+text+`echo "$CONCH_LOCK:$*" >>calls; "$0" second; echo $? >>calls`) + " first"))
-	if calls := r.calls(); !slices.Equal(calls, []string{"report:first", "75"}) {
+	r.waitForAll(r.startShell(r.writeExecutable("script", "#!/bin/sh\n"+text+`echo "$CONCH_LOCK:$*" >>calls; "$0" second; echo $? >>calls`) + " first"))
+	if calls := r.recordedCalls(); !slices.Equal(calls, []string{"report:first", "75"}) {
 		r.Errorf("got the calls %q", calls)
 	}
 }

@@ -18,14 +18,14 @@ func TestKeepStderr(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c, dir := start(t), t.TempDir()
+	c, dir := startCluster(t), t.TempDir()
 	const script = `
 (until [ -e go ] || [ ! -e stderr ]; do sleep 0.05; done; echo leftover >&2) >/dev/null &
 echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit 3`
 	stderr, err := os.Create(filepath.Join(dir, "stderr"))
 	must(t, err)
 	defer stderr.Close()
-	cmd := exec.CommandContext(within(t, time.Minute), binary, "once", "dump", endpoints(c), "--every", "8784h", "--timeout", "1m",
+	cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, "once", "dump", endpointsFlag(c), "--every", "8784h", "--timeout", "1m",
 		"--keep-stderr", "--leftovers", "leave", "--", "sh", "-c", script)
 	cmd.Dir, cmd.Stderr = dir, stderr
 	if out, err := cmd.Output(); string(out) != "data\n" || cmd.ProcessState.ExitCode() != 3 {
@@ -38,7 +38,7 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 		return string(text) == written+"leftover\n"
 	})
 	var status struct{ Runs []once.Run }
-	got := conch(within(t, time.Minute), dir, nil, "once", "status", "dump", endpoints(c), "--timeout", "1m", "-o", "json")
+	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	if len(status.Runs) != 1 || status.Runs[0].Stderr != written[len(written)-2048:] {
 		t.Errorf("the record has %s", got.out)
@@ -50,15 +50,15 @@ func TestKeepStderrOfALostRun(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c, dir := start(t), t.TempDir()
+	c, dir := startCluster(t), t.TempDir()
 	const script = `echo 'no response' >&2; "$0" locks break dump --token $CONCH_TOKEN --reason hangs >/dev/null 2>&1; exec sleep 1000`
-	got := conch(within(t, time.Minute), dir, nil, "once", "dump", endpoints(c), "--every", "8784h", "--timeout", "1m", "--keep-stderr",
+	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "dump", endpointsFlag(c), "--every", "8784h", "--timeout", "1m", "--keep-stderr",
 		"--", "sh", "-c", script, binary)
 	if got.code != 70 {
 		t.Fatalf("got %+v", got)
 	}
 	var status struct{ Runs []once.Run }
-	got = conch(within(t, time.Minute), dir, nil, "once", "status", "dump", endpoints(c), "--timeout", "1m", "-o", "json")
+	got = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "dump", endpointsFlag(c), "--timeout", "1m", "-o", "json")
 	must(t, json.Unmarshal([]byte(got.out), &status))
 	if len(status.Runs) != 1 || status.Runs[0].Ended != nil || !strings.HasPrefix(status.Runs[0].Stderr, "no response\n") {
 		t.Errorf("the record has %s", got.out)

@@ -21,17 +21,17 @@ func TestSilentLeader(t *testing.T) {
 	parallelUnlessFull(t)
 	const rounds = 5
 	const maxMedian = 5 * time.Second // The target is 1.5 s.
-	net := networks(t, 3)
+	net := newBridgedNetwork(t, 3)
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Hosts: net.hosts})
 	if err != nil {
 		t.Fatal(err)
 	}
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
-	client := dial(t, c)
+	client := dialCluster(t, c)
 	var took, adjusted []time.Duration
 	for i := range rounds {
-		ctx := within(t, time.Minute)
+		ctx := timeoutContext(t, time.Minute)
 		if err := c.Healthy(ctx); err != nil {
 			t.Fatal(err)
 		}
@@ -53,11 +53,11 @@ func TestSilentLeader(t *testing.T) {
 		if _, err := session.Lock(ctx, fmt.Sprintf("before/%d", i)); err != nil {
 			t.Fatal(err)
 		}
-		net.silence(t, port, true)
+		net.setPortSilent(t, port, true)
 		since, watch := time.Now(), testenv.StartStopwatch(t)
 		_, err = session.Lock(ctx, fmt.Sprintf("silent/%d", i))
 		took, adjusted = append(took, time.Since(since)), append(adjusted, watch.Adjusted())
-		net.silence(t, port, false)
+		net.setPortSilent(t, port, false)
 		if err != nil {
 			t.Fatalf("round %d: no lock after the leader fell silent: %v", i, err)
 		}
@@ -65,20 +65,20 @@ func TestSilentLeader(t *testing.T) {
 			t.Errorf("round %d: the session was lost: %v", i, err)
 		}
 	}
-	t.Logf("from the silence of the leader's network to the next grant: median %v of %v", median(took), rounded(took))
-	if got := median(adjusted); got > maxMedian {
+	t.Logf("from the silence of the leader's network to the next grant: median %v of %v", medianDuration(took), roundDurations(took))
+	if got := medianDuration(adjusted); got > maxMedian {
 		t.Errorf("the median, adjusted for a busy machine, is %v: want at most %v", got, maxMedian)
 	}
 }
 
-// bridged are network namespaces whose only way out is a port of one bridge.
-type bridged struct {
+// bridgedNetwork is a set of network namespaces, each connected only to a port of one bridge.
+type bridgedNetwork struct {
 	hosts []cluster.Host
 	ports []string
 }
 
-// networks makes n namespaces that reach each other and this one.
-func networks(t *testing.T, n int) *bridged {
+// newBridgedNetwork creates n namespaces that can reach each other and the test's namespace.
+func newBridgedNetwork(t *testing.T, n int) *bridgedNetwork {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Skip("network namespaces need root: run the test as root")
@@ -95,20 +95,20 @@ func networks(t *testing.T, n int) *bridged {
 		}
 		t.Skipf("cannot create a network bridge: run the test with CAP_NET_ADMIN: %v: %s", err, out)
 	}
-	t.Cleanup(func() { ip(t, "link", "del", bridge) })
-	ip(t, "addr", "add", subnet+".1/24", "dev", bridge)
-	ip(t, "link", "set", bridge, "up")
-	b := &bridged{}
+	t.Cleanup(func() { runIPCommand(t, "link", "del", bridge) })
+	runIPCommand(t, "addr", "add", subnet+".1/24", "dev", bridge)
+	runIPCommand(t, "link", "set", bridge, "up")
+	b := &bridgedNetwork{}
 	for i := range n {
 		space, port := fmt.Sprintf("cnn%d-%d", id, i), fmt.Sprintf("cnp%d-%d", id, i)
 		address := fmt.Sprintf("%s.%d", subnet, i+2)
-		ip(t, "netns", "add", space)
-		t.Cleanup(func() { ip(t, "netns", "del", space) })
-		ip(t, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", space)
-		ip(t, "link", "set", port, "master", bridge, "up")
-		ip(t, "-n", space, "addr", "add", address+"/24", "dev", "eth0")
-		ip(t, "-n", space, "link", "set", "eth0", "up")
-		ip(t, "-n", space, "link", "set", "lo", "up")
+		runIPCommand(t, "netns", "add", space)
+		t.Cleanup(func() { runIPCommand(t, "netns", "del", space) })
+		runIPCommand(t, "link", "add", port, "type", "veth", "peer", "name", "eth0", "netns", space)
+		runIPCommand(t, "link", "set", port, "master", bridge, "up")
+		runIPCommand(t, "-n", space, "addr", "add", address+"/24", "dev", "eth0")
+		runIPCommand(t, "-n", space, "link", "set", "eth0", "up")
+		runIPCommand(t, "-n", space, "link", "set", "lo", "up")
 		// ip netns exec would copy all mounts, and so keep the disks of parallel tests mounted.
 		b.hosts = append(b.hosts, cluster.Host{Address: address, Enter: []string{"nsenter", "--net=/run/netns/" + space}})
 		b.ports = append(b.ports, port)
@@ -116,8 +116,8 @@ func networks(t *testing.T, n int) *bridged {
 	return b
 }
 
-// silence lets a port of the bridge drop every packet, both ways.
-func (b *bridged) silence(t *testing.T, port int, silent bool) {
+// setPortSilent makes a port of the bridge drop every packet in both directions, or forward packets again.
+func (b *bridgedNetwork) setPortSilent(t *testing.T, port int, silent bool) {
 	t.Helper()
 	state := "3" // forwarding
 	if silent {
@@ -128,7 +128,7 @@ func (b *bridged) silence(t *testing.T, port int, silent bool) {
 	}
 }
 
-func ip(t *testing.T, args ...string) {
+func runIPCommand(t *testing.T, args ...string) {
 	t.Helper()
 	if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
 		t.Fatalf("ip %v: %v: %s", args, err, out)

@@ -29,7 +29,7 @@ type balancedService struct {
 	misrouted int // requests that reached an instance while another was the latest leader
 }
 
-// serviceInstance is an HTTP server that is always up, with conch elect beside it.
+// serviceInstance is an HTTP server that is always up, with a conch elect process.
 type serviceInstance struct {
 	name, address, healthAddress string
 	sickFile                     string // the health check fails while this file exists
@@ -54,9 +54,9 @@ func (s *balancedService) newInstance(t *testing.T, name string) *serviceInstanc
 	return in
 }
 
-// campaign starts the instance's conch elect, and follows its output.
-func (s *balancedService) campaign(t *testing.T, c *cluster.Cluster, in *serviceInstance) {
-	cmd := exec.Command(binary, "elect", "web", endpoints(c), "--listen-health", in.healthAddress, "--lock-delay", "3s", "--health-cmd", "test ! -e "+in.sickFile)
+// startCandidate starts the instance's conch elect, and follows its output.
+func (s *balancedService) startCandidate(t *testing.T, c *cluster.Cluster, in *serviceInstance) {
+	cmd := exec.Command(binary, "elect", "web", endpointsFlag(c), "--listen-health", in.healthAddress, "--lock-delay", "3s", "--health-cmd", "test ! -e "+in.sickFile)
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
@@ -130,19 +130,19 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 	tier.Require(t, tier.Full, "needs HAProxy, and waits for several lock delays")
 	requirePrograms(t, "haproxy")
 	t.Parallel()
-	c := start(t)
-	client := dial(t, c)
+	c := startCluster(t)
+	client := dialCluster(t, c)
 	s := &balancedService{}
 	leader, standby := s.newInstance(t, "a"), s.newInstance(t, "b")
-	s.campaign(t, c, leader)
+	s.startCandidate(t, c, leader)
 	waitFor(t, "the first leader", func() bool { return bodyOrEmpty(t.Context(), "http://"+leader.healthAddress+"/leader") == "leader\n" })
-	s.campaign(t, c, standby)
+	s.startCandidate(t, c, standby)
 	waitFor(t, "the standby's probe", func() bool { return bodyOrEmpty(t.Context(), "http://"+standby.healthAddress+"/healthz") == "ok\n" })
 	url := startHAProxy(t, leader, standby)
 	var load sync.WaitGroup
 	t.Cleanup(load.Wait)
 	load.Go(func() {
-		for pause(t.Context(), 5*time.Millisecond) {
+		for sleepContext(t.Context(), 5*time.Millisecond) {
 			bodyOrEmpty(t.Context(), url)
 		}
 	})
@@ -154,7 +154,7 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 	signal := func(sig syscall.Signal) func(*serviceInstance) {
 		return func(in *serviceInstance) { must(t, in.candidate.Process.Signal(sig)) }
 	}
-	restart := func(in *serviceInstance) { s.campaign(t, c, in) }
+	restart := func(in *serviceInstance) { s.startCandidate(t, c, in) }
 	for _, step := range []struct {
 		name         string
 		fail, repair func(*serviceInstance)
@@ -163,12 +163,12 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 		{"SIGTERM", signal(syscall.SIGTERM), restart},
 		{"failed health check while Conch's leader is killed", func(in *serviceInstance) {
 			must(t, os.WriteFile(in.sickFile, nil, 0o600))
-			node, err := c.Leader(within(t, time.Minute))
+			node, err := c.Leader(timeoutContext(t, time.Minute))
 			must(t, err)
 			must(t, node.Kill())
 		}, func(in *serviceInstance) { must(t, os.Remove(in.sickFile)) }},
 		{"removal by an operator", func(*serviceInstance) {
-			must(t, conch(within(t, time.Minute), "", nil, "elections", "resign", "web", "--reason", "a test", endpoints(c)).err())
+			must(t, runConch(timeoutContext(t, time.Minute), "", nil, "elections", "resign", "web", "--reason", "a test", endpointsFlag(c)).err())
 		}, func(*serviceInstance) {}},
 		{"SIGSTOP", signal(syscall.SIGSTOP), signal(syscall.SIGCONT)},
 		{"SIGKILL", signal(syscall.SIGKILL), restart},
@@ -200,9 +200,9 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 func TestSidecarSaysWhyItLeaves(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	script := `"$0" elect web "$1" >state & until grep -qs leader state; do sleep 0.05; done`
-	starter := exec.CommandContext(within(t, time.Minute), "sh", "-c", script, binary, endpoints(c))
+	starter := exec.CommandContext(timeoutContext(t, time.Minute), "sh", "-c", script, binary, endpointsFlag(c))
 	starter.Dir = t.TempDir()
 	said, err := starter.CombinedOutput() // This also waits for conch, which has the same standard error.
 	if err != nil || !strings.Contains(string(said), "the process that started conch has exited") {

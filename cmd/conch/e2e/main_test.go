@@ -21,18 +21,18 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// binary is the conch program under test.
+// binary is the path of the conch binary under test.
 var binary string
 
 // testBinary is the path of this test binary, which some tests start as a client.
 var testBinary, _ = os.Executable()
 
 func TestMain(m *testing.M) {
-	if os.Getenv(asWriter) != "" {
-		os.Exit(writer()) // this program is the child of a conch lock, see paused_holder_test.go
+	if os.Getenv(writerVariable) != "" {
+		os.Exit(runWriter()) // this program is the child of a conch lock, see paused_holder_test.go
 	}
-	if os.Getenv(asClient) != "" {
-		os.Exit(goClient()) // it plays the part of the Go client, see clients_test.go
+	if os.Getenv(goDriverVariable) != "" {
+		os.Exit(runGoDriver()) // it plays the part of the Go client, see clients_test.go
 	}
 	testenv.Reset()
 	if err := buildAndRun(m); err != nil {
@@ -58,44 +58,43 @@ func buildAndRun(m *testing.M) error {
 	if binary, err = cluster.Build(context.Background(), dir); err != nil {
 		return err
 	}
-	if binary, err = filepath.Abs(binary); err != nil { // Tests run it in other directories.
+	if binary, err = filepath.Abs(binary); err != nil { // Tests run the binary in other directories.
 		return err
 	}
 	m.Run() // The test binary exits with this result when TestMain returns.
 	return nil
 }
 
-// start starts three nodes that are killed at the end of the test. What they
-// logged is shown when it failed.
-func start(t *testing.T) *cluster.Cluster {
+// startCluster starts three nodes that are killed at the end of the test. The nodes' logs are shown if the test fails.
+func startCluster(t *testing.T) *cluster.Cluster {
 	t.Helper()
-	c := prepare(t)
+	c := prepareCluster(t)
 	startAll(t, c)
 	return c
 }
 
-// prepare makes a cluster of which nothing runs yet.
-func prepare(t *testing.T) *cluster.Cluster {
+// prepareCluster creates a cluster, and does not start any node.
+func prepareCluster(t *testing.T) *cluster.Cluster {
 	t.Helper()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	closing(t, c)
+	closeAtCleanup(t, c)
 	return c
 }
 
-// closing kills what runs of a cluster at the end of the test, which fails when a
-// node has panicked or raced, whether anybody noticed or not.
-func closing(t *testing.T, c *cluster.Cluster) {
+// closeAtCleanup kills a cluster's nodes at the end of the test. The test then fails if any node has panicked or had a
+// data race.
+func closeAtCleanup(t *testing.T, c *cluster.Cluster) {
 	t.Cleanup(func() {
 		c.Close()
-		judge(t, c.Nodes())
+		checkNoCrashes(t, c.Nodes())
 	})
 }
 
-// judge fails the test when a node has crashed, and shows the logs when the test failed.
-func judge(t *testing.T, nodes []*cluster.Node) {
+// checkNoCrashes fails the test if a node has crashed, and shows the logs if the test failed.
+func checkNoCrashes(t *testing.T, nodes []*cluster.Node) {
 	for _, n := range nodes {
 		found, err := n.Crashes()
 		if err != nil {
@@ -119,26 +118,26 @@ func judge(t *testing.T, nodes []*cluster.Node) {
 
 func startAll(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	if err := c.Start(within(t, time.Minute)); err != nil {
+	if err := c.Start(timeoutContext(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Healthy(within(t, time.Minute)); err != nil {
+	if err := c.Healthy(timeoutContext(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// within is a context that ends with the test, or earlier. An idle machine does within d
-// what it is for.
-func within(t *testing.T, d time.Duration) context.Context {
+// timeoutContext returns a context for an operation that takes at most d on an idle machine. The context ends with the
+// test at the latest.
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.ScaleTimeout(d))
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// dial is a client of the cluster that is closed at the end of the test.
-func dial(t *testing.T, c *cluster.Cluster) *sdk.Client {
+// dialCluster returns a client of the cluster that is closed at the end of the test.
+func dialCluster(t *testing.T, c *cluster.Cluster) *sdk.Client {
 	t.Helper()
-	client, err := sdk.Dial(within(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e"})
+	client, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -154,22 +153,22 @@ func shellStatus(p *os.ProcessState) int {
 	return p.ExitCode()
 }
 
-// outcome is how a conch command ended.
-type outcome struct {
+// commandResult is the exit code and the output of a conch command.
+type commandResult struct {
 	code        int
 	out, errors string
 }
 
 // err returns nil if the command succeeded, and otherwise its exit code and error output.
-func (o outcome) err() error {
+func (o commandResult) err() error {
 	if o.code != 0 {
 		return fmt.Errorf("exit code %d: %s", o.code, o.errors)
 	}
 	return nil
 }
 
-// conch runs the program to its end.
-func conch(ctx context.Context, dir string, env []string, args ...string) outcome {
+// runConch runs the conch binary, and waits for the process to exit.
+func runConch(ctx context.Context, dir string, env []string, args ...string) commandResult {
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), env...)
@@ -177,9 +176,9 @@ func conch(ctx context.Context, dir string, env []string, args ...string) outcom
 	cmd.Stdout, cmd.Stderr = &out, &complaints
 	err := cmd.Run()
 	if cmd.ProcessState == nil {
-		return outcome{code: -1, errors: err.Error()} // it did not start: the time was over, say
+		return commandResult{code: -1, errors: err.Error()} // The process did not start, for example because ctx had ended.
 	}
-	o := outcome{code: shellStatus(cmd.ProcessState), out: out.String(), errors: complaints.String()}
+	o := commandResult{code: shellStatus(cmd.ProcessState), out: out.String(), errors: complaints.String()}
 	var exit *exec.ExitError
 	if err != nil && !errors.As(err, &exit) {
 		o.code, o.errors = -1, err.Error()
@@ -187,14 +186,15 @@ func conch(ctx context.Context, dir string, env []string, args ...string) outcom
 	return o
 }
 
-// endpoints are the flag that names the nodes.
-func endpoints(c *cluster.Cluster) string { return "--endpoints=" + strings.Join(c.Endpoints(), ",") }
+// endpointsFlag returns the --endpoints flag for the cluster's nodes.
+func endpointsFlag(c *cluster.Cluster) string {
+	return "--endpoints=" + strings.Join(c.Endpoints(), ",")
+}
 
-// sameState waits until every node has told its hash and fails unless all are
-// the same.
-func sameState(t *testing.T, c *cluster.Cluster, client *sdk.Client) {
+// checkSameState waits until every node has reported its state hash, and fails unless all hashes are equal.
+func checkSameState(t *testing.T, c *cluster.Cluster, client *sdk.Client) {
 	t.Helper()
-	ctx := within(t, 30*time.Second)
+	ctx := timeoutContext(t, 30*time.Second)
 	if err := c.Healthy(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -218,8 +218,8 @@ func sameState(t *testing.T, c *cluster.Cluster, client *sdk.Client) {
 	}
 }
 
-// said checks what a node wrote to standard error.
-func said(t *testing.T, n *cluster.Node, wants ...string) {
+// checkStderr checks what a node wrote to standard error.
+func checkStderr(t *testing.T, n *cluster.Node, wants ...string) {
 	t.Helper()
 	last, err := n.LastPlainMessage()
 	if err != nil {

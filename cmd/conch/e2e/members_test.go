@@ -19,7 +19,7 @@ func TestMembers(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 5})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	nodes := c.Nodes()
 	var first []string
 	for _, n := range nodes[:3] {
@@ -30,15 +30,15 @@ func TestMembers(t *testing.T) {
 		must(t, n.Start())
 	}
 	for _, n := range nodes[:3] {
-		must(t, n.Ready(within(t, time.Minute)))
+		must(t, n.Ready(timeoutContext(t, time.Minute)))
 	}
-	client := dial(t, c)
-	session, err := client.NewSession(within(t, 10*time.Second))
+	client := dialCluster(t, c)
+	session, err := client.NewSession(timeoutContext(t, 10*time.Second))
 	must(t, err)
-	held, err := session.Lock(within(t, 10*time.Second), "kept")
+	held, err := session.Lock(timeoutContext(t, 10*time.Second), "kept")
 	must(t, err)
-	change := func(args ...string) outcome {
-		return conch(within(t, time.Minute), "", nil, append([]string{"members", endpoints(c)}, args...)...)
+	change := func(args ...string) commandResult {
+		return runConch(timeoutContext(t, time.Minute), "", nil, append([]string{"members", endpointsFlag(c)}, args...)...)
 	}
 	changed := func(args ...string) {
 		t.Helper()
@@ -51,27 +51,27 @@ func TestMembers(t *testing.T) {
 	n3, n4 := nodes[2], nodes[3]
 	n4.Members = strings.Join(append(first, n4.Name+"="+n4.Peer), ",")
 	must(t, n4.Start())
-	waitsFor(t, n4, "conch members add n4 "+n4.Peer)
+	waitForNotReady(t, n4, "conch members add n4 "+n4.Peer)
 	changed("add", n4.Name, n4.Peer)
-	must(t, n4.Ready(within(t, time.Minute)))
-	votes(t, client, 4)
+	must(t, n4.Ready(timeoutContext(t, time.Minute)))
+	waitForVoters(t, client, 4)
 
 	// 2. The disk of n3 is lost.
 	must(t, n3.Kill())
 	must(t, os.RemoveAll(n3.Data))
 	must(t, n3.Start())
-	waitsFor(t, n3, "conch members replace n3")
+	waitForNotReady(t, n3, "conch members replace n3")
 	changed("replace", n3.Name)
-	must(t, n3.Ready(within(t, time.Minute)))
-	votes(t, client, 4)
+	must(t, n3.Ready(timeoutContext(t, time.Minute)))
+	waitForVoters(t, client, 4)
 
 	// 3. n3 moves. The others have its old address in their configuration.
 	must(t, n3.Kill())
 	spare := nodes[4].Peer
 	n3.Members, n3.Peer = strings.Replace(n3.Members, n3.Peer, spare, 1), spare
 	must(t, n3.Start())
-	must(t, n3.Ready(within(t, time.Minute)))
-	for _, n := range votes(t, client, 4) {
+	must(t, n3.Ready(timeoutContext(t, time.Minute)))
+	for _, n := range waitForVoters(t, client, 4) {
 		if n.Name == n3.Name && n.Peer != spare {
 			t.Errorf("n3 is said to be at %s, and is at %s", n.Peer, spare)
 		}
@@ -80,10 +80,10 @@ func TestMembers(t *testing.T) {
 	// 4. n4 leaves, stops by itself, and does not come back with its data.
 	changed("remove", n4.Name)
 	for range 2 {
-		if code, err := n4.Ended(within(t, time.Minute)); code != 78 || err != nil {
+		if code, err := n4.Ended(timeoutContext(t, time.Minute)); code != 78 || err != nil {
 			t.Errorf("the removed node ended with status %d, %v", code, err)
 		}
-		said(t, n4, "removed from the cluster", "conch members add n4")
+		checkStderr(t, n4, "removed from the cluster", "conch members add n4")
 		must(t, n4.Start())
 	}
 
@@ -98,29 +98,29 @@ func TestMembers(t *testing.T) {
 
 	// 6. The leader leaves, which is the node that was asked, and the last one stays.
 	changed("remove", n3.Name)
-	leader := leads(t, client)
+	leader := leaderName(t, client)
 	changed("remove", leader, "--force")
-	if o := change("remove", leads(t, client), "--force"); o.code != 1 || !strings.Contains(o.errors, "cannot remove the last member") {
+	if o := change("remove", leaderName(t, client), "--force"); o.code != 1 || !strings.Contains(o.errors, "cannot remove the last member") {
 		t.Errorf("remove the last one: exit status %d: %s", o.code, o.errors)
 	}
-	if check, err := client.CheckToken(within(t, 10*time.Second), "kept", held.Token()); err != nil || !check.Current {
+	if check, err := client.CheckToken(timeoutContext(t, 10*time.Second), "kept", held.Token()); err != nil || !check.Current {
 		t.Errorf("the lock was lost: %+v, %v", check, err)
 	}
 }
 
-// leads is the name of the leader.
-func leads(t *testing.T, client *sdk.Client) string {
+// leaderName returns the name of the Raft leader.
+func leaderName(t *testing.T, client *sdk.Client) string {
 	t.Helper()
-	s, err := client.Status(within(t, time.Minute))
+	s, err := client.Status(timeoutContext(t, time.Minute))
 	must(t, err)
 	return s.Leader
 }
 
-// votes waits until there are so many healthy nodes, all with a vote.
-func votes(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus {
+// waitForVoters waits until there are want healthy nodes, all of which are voters.
+func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus {
 	t.Helper()
 	var last string
-	for ctx := within(t, time.Minute); ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+	for ctx := timeoutContext(t, time.Minute); ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		s, err := client.Status(ctx)
 		last = fmt.Sprintf("%+v, %v", s.Nodes, err)
 		have := 0
@@ -145,7 +145,7 @@ func TestRejoin(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4, Args: []string{"--rejoin"}})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	nodes := c.Nodes()
 	all := nodes[0].Members
 	three, _, _ := strings.Cut(all, ",n4=")
@@ -153,24 +153,24 @@ func TestRejoin(t *testing.T) {
 		nodes[i].Members = three
 		must(t, nodes[i].Start())
 		if i != 1 { // The cluster does not form before the last node starts.
-			waitsFor(t, nodes[i], "")
+			waitForNotReady(t, nodes[i], "")
 		}
 	}
 	for _, n := range nodes[:3] {
-		must(t, n.Ready(within(t, time.Minute)))
+		must(t, n.Ready(timeoutContext(t, time.Minute)))
 	}
-	client := dial(t, c)
-	votes(t, client, 3)
+	client := dialCluster(t, c)
+	waitForVoters(t, client, 3)
 	// Twice, so that the second one meets a node with an id of its own.
 	for _, n := range nodes[1:3] {
 		must(t, n.Kill())
 		must(t, os.RemoveAll(n.Data))
 		must(t, n.Start())
-		must(t, n.Ready(within(t, time.Minute)))
-		votes(t, client, 3)
+		must(t, n.Ready(timeoutContext(t, time.Minute)))
+		waitForVoters(t, client, 3)
 	}
 	nodes[3].Members = all
 	must(t, nodes[3].Start())
-	must(t, nodes[3].Ready(within(t, time.Minute)))
-	votes(t, client, 4)
+	must(t, nodes[3].Ready(timeoutContext(t, time.Minute)))
+	waitForVoters(t, client, 4)
 }

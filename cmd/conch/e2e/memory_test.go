@@ -21,13 +21,13 @@ import (
 func TestNodeShortOfMemory(t *testing.T) {
 	tier.Require(t, tier.Full, "writes hundreds of megabytes")
 	t.Parallel()
-	c := prepare(t)
+	c := prepareCluster(t)
 	small := c.Nodes()[1]
 	small.Env = []string{"GOMEMLIMIT=256MiB"}
 	startAll(t, c)
-	client := dial(t, c)
+	client := dialCluster(t, c)
 	put := func(key string) error {
-		_, err := client.Put(within(t, 30*time.Second), key, incompressible(t, 900<<10))
+		_, err := client.Put(timeoutContext(t, 30*time.Second), key, incompressibleBytes(t, 900<<10))
 		return err
 	}
 	var err error
@@ -39,7 +39,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 		t.Fatalf("write %d: %v", written, err)
 	}
 	t.Logf("after %d values of 900 KiB: %v", written, err)
-	if o := conch(within(t, 10*time.Second), "", nil, "status", endpoints(c)); !strings.Contains(o.out, "n2 is LOW ON MEMORY") {
+	if o := runConch(timeoutContext(t, 10*time.Second), "", nil, "status", endpointsFlag(c)); !strings.Contains(o.out, "n2 is LOW ON MEMORY") {
 		t.Errorf("conch status: %s%s", o.out, o.errors)
 	}
 	if log, err := os.ReadFile(small.LogFile); !strings.Contains(string(log), "this node is low on memory") {
@@ -49,7 +49,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 	again := func(passing error, f func() error) {
 		t.Helper()
 		err := f()
-		for ctx := within(t, time.Minute); errors.Is(err, passing) || errors.Is(err, sdk.ErrUnknownOutcome); err = f() {
+		for ctx := timeoutContext(t, time.Minute); errors.Is(err, passing) || errors.Is(err, sdk.ErrUnknownOutcome); err = f() {
 			if ctx.Err() != nil {
 				break
 			}
@@ -59,14 +59,14 @@ func TestNodeShortOfMemory(t *testing.T) {
 	}
 	for i := range written {
 		again(sdk.ErrUnavailable, func() error {
-			_, err := client.Delete(within(t, 30*time.Second), sdk.One(fmt.Sprint("load/", i)))
+			_, err := client.Delete(timeoutContext(t, 30*time.Second), sdk.One(fmt.Sprint("load/", i)))
 			return err
 		})
 	}
-	s, err := client.Status(within(t, 10*time.Second))
+	s, err := client.Status(timeoutContext(t, 10*time.Second))
 	must(t, err)
 	again(sdk.ErrUnavailable, func() error {
-		err := client.Compact(within(t, 10*time.Second), s.Revision)
+		err := client.Compact(timeoutContext(t, 10*time.Second), s.Revision)
 		if errors.Is(err, sdk.ErrCompacted) { // the last attempt has done it
 			return nil
 		}
@@ -76,7 +76,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 	if !small.Running() {
 		t.Error("the small node has ended")
 	}
-	sameState(t, c, client)
+	checkSameState(t, c, client)
 }
 
 // TestMemoryOfState measures what nodes need with a nearly full state, and checks the limit that
@@ -103,7 +103,7 @@ func measureState(t *testing.T, mib uint64) {
 	limit := mib*5/2 + 256 // as in the guide
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{fmt.Sprintf("--quota=%dMiB", mib)}})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	for _, n := range c.Nodes() {
 		n.Env = []string{fmt.Sprintf("GOMEMLIMIT=%dMiB", limit*9/10)} // conch serve derives this from the limit of a cgroup.
 		// A concurrent collector lets the heap grow while it waits for a CPU; a collector that stops the world makes
@@ -113,9 +113,9 @@ func measureState(t *testing.T, mib uint64) {
 		}
 	}
 	startAll(t, c)
-	client := dial(t, c)
+	client := dialCluster(t, c)
 	status := func() sdk.Status {
-		s, err := client.Status(within(t, 30*time.Second))
+		s, err := client.Status(timeoutContext(t, 30*time.Second))
 		must(t, err)
 		return s
 	}
@@ -125,16 +125,16 @@ func measureState(t *testing.T, mib uint64) {
 	write := func() {
 		var puts []sdk.Op
 		for range 128 {
-			puts = append(puts, sdk.PutOp(fmt.Sprintf("key/%08d", next), incompressible(t, 1<<10)))
+			puts = append(puts, sdk.PutOp(fmt.Sprintf("key/%08d", next), incompressibleBytes(t, 1<<10)))
 			next++
 		}
-		_, err := client.Txn(within(t, 30*time.Second), sdk.Txn{Then: puts})
+		_, err := client.Txn(timeoutContext(t, 30*time.Second), sdk.Txn{Then: puts})
 		must(t, err)
 	}
 	for status().Usage.Keys < mib<<20/10*7 {
 		write()
 	}
-	// 2. A node misses so much that it has to take over the state.
+	// 2. A node misses so many entries that it needs a snapshot.
 	late := c.Nodes()[2]
 	must(t, late.Kill())
 	for keys, written := next, 0; written < 160<<20; written += 128 << 10 {
@@ -142,7 +142,7 @@ func measureState(t *testing.T, mib uint64) {
 		write()
 	}
 	must(t, late.Start())
-	must(t, c.Healthy(within(t, 5*time.Minute)))
+	must(t, c.Healthy(timeoutContext(t, 5*time.Minute)))
 	if log, err := os.ReadFile(late.LogFile); !strings.Contains(string(log), "snapshot installed") {
 		t.Errorf("the node has not taken over a state: %v", err)
 	}
@@ -160,7 +160,7 @@ func measureState(t *testing.T, mib uint64) {
 	}
 }
 
-// peakMemory is the most that a process had in memory, in bytes.
+// peakMemory returns the peak resident memory of a process, in bytes.
 func peakMemory(t *testing.T, pid int) uint64 {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
@@ -171,7 +171,7 @@ func peakMemory(t *testing.T, pid int) uint64 {
 	return kib << 10
 }
 
-func incompressible(t *testing.T, size int) []byte {
+func incompressibleBytes(t *testing.T, size int) []byte {
 	t.Helper()
 	b := make([]byte, size)
 	if _, err := rand.Read(b); err != nil {

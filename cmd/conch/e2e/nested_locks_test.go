@@ -12,11 +12,12 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// atLevel4 starts a cluster that has Or and finds deadlocks, and returns the environment of scripts for it.
-func atLevel4(t *testing.T) (*sdk.Client, []string) {
-	c := start(t)
-	client := dial(t, c)
-	for ctx := within(t, time.Minute); ; time.Sleep(10 * time.Millisecond) {
+// startAtLevel4 starts a cluster that supports Or and deadlock detection, and returns a client and the environment for
+// scripts.
+func startAtLevel4(t *testing.T) (*sdk.Client, []string) {
+	c := startCluster(t)
+	client := dialCluster(t, c)
+	for ctx := timeoutContext(t, time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		s, err := client.Status(ctx)
 		if must(t, err); s.Level >= 4 {
 			break
@@ -24,7 +25,7 @@ func atLevel4(t *testing.T) (*sdk.Client, []string) {
 	}
 	return client, []string{
 		"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), pathWithConch(t),
-		"PYTHONDONTWRITEBYTECODE=1", "PYTHONPATH=" + filepath.Join(absolute(t, repository), "clients", "python"),
+		"PYTHONDONTWRITEBYTECODE=1", "PYTHONPATH=" + filepath.Join(absolutePath(t, repository), "clients", "python"),
 	}
 }
 
@@ -32,29 +33,29 @@ func atLevel4(t *testing.T) (*sdk.Client, []string) {
 func TestLocksUnderLocks(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	client, env := atLevel4(t)
-	s, err := client.NewSession(within(t, time.Minute), sdk.WithTTL(5*time.Minute))
+	client, env := startAtLevel4(t)
+	s, err := client.NewSession(timeoutContext(t, time.Minute), sdk.WithTTL(5*time.Minute))
 	must(t, err)
-	_, err = s.Lock(within(t, time.Minute), "a-busy")
+	_, err = s.Lock(timeoutContext(t, time.Minute), "a-busy")
 	must(t, err)
 
 	t.Run("or", func(t *testing.T) {
-		run(t, t.TempDir(), env, "sh", "-exc", `
+		mustRunProgram(t, t.TempDir(), env, "sh", "-exc", `
 test "$(conch lock a-busy --or gpu2 --or gpu1 -- printenv CONCH_LOCK)" = gpu1
 conch lock gpu1 -- conch lock a-busy --or gpu1 --try -- true && exit 1 || test $? = 75`)
 	})
 	t.Run("background", func(t *testing.T) {
-		run(t, t.TempDir(), env, "sh", "-exc", `
+		mustRunProgram(t, t.TempDir(), env, "sh", "-exc", `
 conch lock outer --leftovers leave -- sh -c '
 	conch lock outer -- touch granted &
 	until conch locks show outer | grep -q waiters; do kill -0 $! || exit 1; sleep 0.05; done'
 until test -e granted; do sleep 0.05; done`)
 	})
 	t.Run("deadlock", func(t *testing.T) {
-		if !showsWaits() {
+		if !procShowsWaits() {
 			t.Skip("/proc does not show children and wait channels: use a kernel with CONFIG_PROC_CHILDREN and CONFIG_KALLSYMS")
 		}
-		run(t, t.TempDir(), env, "sh", "-exc", `
+		mustRunProgram(t, t.TempDir(), env, "sh", "-exc", `
 conch lock x -- conch lock y -- sh -c 'conch lock x --quiet -- true; exit' 2> said && exit 1 || test $? = 75
 grep 'deadlock: "x" (held by the caller)' said
 conch lock r --shared -- conch lock r --shared -- true
@@ -67,7 +68,7 @@ grep 'deadlock: "b" (held by session .*job=export.*) -> "a" (held by the caller)
 wait $!`)
 	})
 	t.Run("python", func(t *testing.T) {
-		run(t, t.TempDir(), env, "python3", "-c", `
+		mustRunProgram(t, t.TempDir(), env, "python3", "-c", `
 import conch
 with conch.lock("a-busy", or_=["py2", "py1"]) as lock:
     assert lock.name == "py1", lock.name
@@ -80,7 +81,7 @@ with conch.lock("a-busy", or_=["py2", "py1"]) as lock:
 assert conch.get("py") == "written"`)
 	})
 	t.Run("node", func(t *testing.T) {
-		run(t, filepath.Join(repository, "clients", "node"), env, "node", "--input-type=module", "-e", `
+		mustRunProgram(t, filepath.Join(repository, "clients", "node"), env, "node", "--input-type=module", "-e", `
 import assert from "node:assert";
 import * as conch from "./conch.mjs";
 await conch.lock("a-busy", { or: ["js2", "js1"] }, async (lock) => {
@@ -92,8 +93,8 @@ await assert.rejects(conch.lock("js1", { or: "js2" }), TypeError);`)
 	})
 }
 
-// showsWaits reports whether /proc has the children of a process, and the function in which it waits.
-func showsWaits() bool {
+// procShowsWaits reports whether /proc lists the children of a process, and the kernel function in which a process waits.
+func procShowsWaits() bool {
 	lists, _ := filepath.Glob("/proc/self/task/*/children")
 	waits, _ := filepath.Glob("/proc/self/task/*/wchan")
 	for _, file := range waits {

@@ -21,16 +21,16 @@ import (
 // runNodeTests runs the files of clients/node/test that match a pattern. They use node:test.
 func runNodeTests(t *testing.T, node, pattern string, env []string) {
 	t.Helper()
-	dir := absolute(t, filepath.Join(repository, "clients", "node"))
+	dir := absolutePath(t, filepath.Join(repository, "clients", "node"))
 	files, err := filepath.Glob(filepath.Join(dir, "test", pattern))
 	if err != nil || len(files) == 0 {
 		t.Fatalf("clients/node/test has no files %s: %v", pattern, err)
 	}
-	var running sync.WaitGroup // The files mostly wait, so they take no turns with other parallel tests.
+	var running sync.WaitGroup // The files mostly wait, so they do not count against -parallel.
 	defer running.Wait()
 	for _, file := range files {
 		running.Go(func() {
-			t.Run(filepath.Base(file), func(t *testing.T) { run(t, dir, env, node, file) })
+			t.Run(filepath.Base(file), func(t *testing.T) { mustRunProgram(t, dir, env, node, file) })
 		})
 	}
 }
@@ -52,7 +52,7 @@ func TestNodeWithCluster(t *testing.T) {
 func TestNodeJobsWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
 	t.Parallel()
-	c := prepare(t)
+	c := prepareCluster(t)
 	for _, n := range c.Nodes() {
 		n.Binary = released.All[3].NeedProgram(t)
 	}
@@ -67,8 +67,8 @@ assert((await conch.once("job", { everyMs }, () => {})).ran);
 }
 
 func startAtNewestLevel(t *testing.T) *cluster.Cluster {
-	c := start(t)
-	client := dial(t, c)
+	c := startCluster(t)
+	client := dialCluster(t, c)
 	waitFor(t, "the newest feature level", func() bool {
 		status, err := client.Status(t.Context())
 		return err == nil && status.Level >= 5
@@ -86,13 +86,13 @@ func TestNodeOldestVersion(t *testing.T) {
 	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startAtNewestLevel(t))
 	runNodeTests(t, node, "*.test.mjs", nil)
 	runNodeTests(t, node, "cluster/*.test.mjs", env)
-	run(t, installNodePackage(t), env, node, "program.cjs")
+	mustRunProgram(t, installNodePackage(t), env, node, "program.cjs")
 }
 
-// runInstaller runs a package manager, which may take longer than run allows.
+// runInstaller runs a package manager, which may take longer than mustRunProgram allows.
 func runInstaller(t *testing.T, dir string, command ...string) {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, 10*time.Minute), command[0], command[1:]...)
+	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), command[0], command[1:]...)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", strings.Join(command, " "), err, out)
@@ -106,12 +106,12 @@ func installNodePackage(t *testing.T) string {
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS("testdata/node-project")))
 	env := []string{"HOME=" + t.TempDir()}
-	run(t, dir, env, "npm", "pack", "--silent", absolute(t, filepath.Join(repository, "clients", "node")))
+	mustRunProgram(t, dir, env, "npm", "pack", "--silent", absolutePath(t, filepath.Join(repository, "clients", "node")))
 	packed, err := filepath.Glob(dir + "/conch-client-*.tgz")
 	if err != nil || len(packed) != 1 {
 		t.Fatalf("npm pack made %q, %v", packed, err)
 	}
-	run(t, dir, env, "npm", "install", "--silent", "--offline", "--no-audit", "--no-fund", packed[0])
+	mustRunProgram(t, dir, env, "npm", "install", "--silent", "--offline", "--no-audit", "--no-fund", packed[0])
 	return dir
 }
 
@@ -120,7 +120,7 @@ func TestNodePackage(t *testing.T) {
 	tier.Require(t, tier.CI, "runs npm")
 	t.Parallel()
 	dir := installNodePackage(t)
-	run(t, dir, scriptEnv(start(t)), "node", "program.cjs")
+	mustRunProgram(t, dir, scriptEnv(startCluster(t)), "node", "program.cjs")
 }
 
 // TestNodePackageWithTools checks the installed package with Jest's default setup, and with each module setting of TypeScript.
@@ -131,7 +131,7 @@ func TestNodePackageWithTools(t *testing.T) {
 	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@29.7.0", "typescript@5.9.3", "@types/node@18.19.130")
 	t.Run("jest", func(t *testing.T) {
 		// With this flag, Jest exits only if the client has left nothing that keeps the process alive.
-		run(t, dir, scriptEnv(start(t)), "node", "node_modules/jest/bin/jest.js", "--detectOpenHandles")
+		mustRunProgram(t, dir, scriptEnv(startCluster(t)), "node", "node_modules/jest/bin/jest.js", "--detectOpenHandles")
 	})
 	for _, flags := range []string{"commonjs typed.ts", "node16 typed.ts", "node16 typed.mts", "preserve typed.ts"} {
 		t.Run("tsc "+flags, func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestNodePackageWithTools(t *testing.T) {
 			must(t, err)
 			must(t, os.WriteFile(filepath.Join(dir, "typed.mts"), source, 0o600))
 			command := "node node_modules/typescript/bin/tsc --strict --noEmit --target es2022 --types node --module " + flags
-			run(t, dir, nil, strings.Fields(command)...)
+			mustRunProgram(t, dir, nil, strings.Fields(command)...)
 		})
 	}
 }

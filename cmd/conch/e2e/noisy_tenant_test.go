@@ -28,30 +28,31 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// mostDelay is how much longer than just before others may wait, in the median, beside a careless tenant.
-const mostDelay = 50 * time.Millisecond
+// maxAddedDelay is how much a noisy tenant may increase the median latency of other tenants.
+const maxAddedDelay = 50 * time.Millisecond
 
-// mostSlowed is up to which factor a machine that is busy with other things makes the delay longer.
-const mostSlowed = 10
+// maxSlowdown is the largest factor by which a busy machine may stretch that delay.
+const maxSlowdown = 10
 
-// minSamples is the minimum number of requests behind a median. It keeps a short stall of the machine from deciding the median.
+// minSamples is the minimum number of requests behind a median. The minimum keeps a short stall of the machine from
+// deciding the median.
 const minSamples = 100
 
-// careless are ways to take all that a node gives. Each is done over and over by several clients of one tenant.
-var careless = []struct {
+// noisyWorkloads are ways to use up a node's resources. Several clients of one tenant repeat each workload.
+var noisyWorkloads = []struct {
 	name    string
 	clients int
-	ask     func(c *carelessTenant, ctx context.Context, i int) error
+	ask     func(c *noisyTenant, ctx context.Context, i int) error
 }{
-	{"SDK: a long range", 64, func(c *carelessTenant, ctx context.Context, i int) error {
+	{"SDK: a long range", 64, func(c *noisyTenant, ctx context.Context, i int) error {
 		_, err := c.dialed[i%len(c.dialed)].Range(ctx, sdk.Prefix("team-a/"))
 		return err
 	}},
-	{"SDK: a sorted range", 64, func(c *carelessTenant, ctx context.Context, i int) error {
+	{"SDK: a sorted range", 64, func(c *noisyTenant, ctx context.Context, i int) error {
 		_, err := c.dialed[i%len(c.dialed)].Range(ctx, sdk.Prefix("team-a/small/"), sdk.SortBy(sdk.ByValue, true))
 		return err
 	}},
-	{"SDK: a watch from an old revision", 64, func(c *carelessTenant, ctx context.Context, i int) error {
+	{"SDK: a watch from an old revision", 64, func(c *noisyTenant, ctx context.Context, i int) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		for _, err := range c.dialed[i%len(c.dialed)].Watch(ctx, sdk.Prefix("team-a/"), sdk.FromRevision(c.first)) {
@@ -61,7 +62,7 @@ var careless = []struct {
 		}
 		return nil
 	}},
-	{"SDK: a transaction of sorted ranges", 8, func(c *carelessTenant, ctx context.Context, i int) error {
+	{"SDK: a transaction of sorted ranges", 8, func(c *noisyTenant, ctx context.Context, i int) error {
 		var ops []sdk.Op
 		for n := range 100 {
 			ops = append(ops, sdk.RangeOp(sdk.Prefix(fmt.Sprintf("team-a/small/000%03d", n)), sdk.SortBy(sdk.ByValue, true), sdk.Limit(10)))
@@ -69,7 +70,7 @@ var careless = []struct {
 		_, err := c.dialed[i%len(c.dialed)].Txn(ctx, sdk.Txn{Then: ops})
 		return err
 	}},
-	{"SDK: a transaction that reads much and writes", 8, func(c *carelessTenant, ctx context.Context, i int) error {
+	{"SDK: a transaction that reads much and writes", 8, func(c *noisyTenant, ctx context.Context, i int) error {
 		var ops []sdk.Op
 		for range 10 {
 			ops = append(ops, sdk.RangeOp(sdk.Prefix("team-a/small/"), sdk.SortBy(sdk.ByValue, true), sdk.Limit(10)))
@@ -78,59 +79,59 @@ var careless = []struct {
 		_, err := c.dialed[i%len(c.dialed)].Txn(ctx, sdk.Txn{Then: ops})
 		return err
 	}},
-	{"SDK: thousands of writes", 4000, func(c *carelessTenant, ctx context.Context, i int) error {
+	{"SDK: thousands of writes", 4000, func(c *noisyTenant, ctx context.Context, i int) error {
 		_, err := c.dialed[i%len(c.dialed)].Put(ctx, fmt.Sprint("team-a/own/", i), []byte("value"))
 		return err
 	}},
-	{"SDK: a deletion of 60,000 keys", 1, func(c *carelessTenant, ctx context.Context, i int) error {
-		if err := c.fill(ctx, "team-a/more/"); err != nil {
+	{"SDK: a deletion of 60,000 keys", 1, func(c *noisyTenant, ctx context.Context, i int) error {
+		if err := c.putSmallKeys(ctx, "team-a/more/"); err != nil {
 			return err
 		}
 		_, err := c.dialed[0].Delete(ctx, sdk.Prefix("team-a/more/"))
 		return err
 	}},
-	{"JSON: a long range", 30, func(c *carelessTenant, ctx context.Context, _ int) error {
-		return c.post(ctx, "/conch.v1.Conch/Range", `{"key":"`+text("team-a/")+`","rangeEnd":"`+text("team-a0")+`"}`)
+	{"JSON: a long range", 30, func(c *noisyTenant, ctx context.Context, _ int) error {
+		return c.httpPost(ctx, "/conch.v1.Conch/Range", `{"key":"`+encodeBase64("team-a/")+`","rangeEnd":"`+encodeBase64("team-a0")+`"}`)
 	}},
-	{"JSON: a long range as text", 30, func(c *carelessTenant, ctx context.Context, _ int) error {
-		return c.post(ctx, "/text/conch.v1.Conch/Range", `{"key":"team-a/","rangeEnd":"team-a0"}`)
+	{"JSON: a long range as text", 30, func(c *noisyTenant, ctx context.Context, _ int) error {
+		return c.httpPost(ctx, "/text/conch.v1.Conch/Range", `{"key":"team-a/","rangeEnd":"team-a0"}`)
 	}},
-	{"HTTP: a list of keys", 30, func(c *carelessTenant, ctx context.Context, _ int) error {
-		return c.get(ctx, "/keys?prefix=team-a/")
+	{"HTTP: a list of keys", 30, func(c *noisyTenant, ctx context.Context, _ int) error {
+		return c.httpGet(ctx, "/keys?prefix=team-a/")
 	}},
-	{"HTTP: a large value", 30, func(c *carelessTenant, ctx context.Context, i int) error {
-		return c.get(ctx, fmt.Sprintf("/keys/team-a%%2Flarge%%2F%d", i%largeKeys))
+	{"HTTP: a large value", 30, func(c *noisyTenant, ctx context.Context, i int) error {
+		return c.httpGet(ctx, fmt.Sprintf("/keys/team-a%%2Flarge%%2F%d", i%largeKeys))
 	}},
-	{"HTTP: hundreds of waiting claims", 500, func(c *carelessTenant, ctx context.Context, i int) error {
-		return c.post(ctx, "/locks/team-a%2Fheld", "")
+	{"HTTP: hundreds of waiting claims", 500, func(c *noisyTenant, ctx context.Context, i int) error {
+		return c.httpPost(ctx, "/locks/team-a%2Fheld", "")
 	}},
-	{"etcd: a whole prefix", 12, func(c *carelessTenant, ctx context.Context, _ int) error {
+	{"etcd: a whole prefix", 12, func(c *noisyTenant, ctx context.Context, _ int) error {
 		_, err := c.etcd.Range(ctx, &pb.RangeRequest{Key: []byte("team-a/"), RangeEnd: []byte("team-a0")})
 		return err
 	}},
-	{"etcd: a whole prefix, sorted", 12, func(c *carelessTenant, ctx context.Context, _ int) error {
+	{"etcd: a whole prefix, sorted", 12, func(c *noisyTenant, ctx context.Context, _ int) error {
 		_, err := c.etcd.Range(ctx, &pb.RangeRequest{
 			Key: []byte("team-a/"), RangeEnd: []byte("team-a0"), SortOrder: pb.RangeRequest_DESCEND, SortTarget: pb.RangeRequest_VALUE,
 		})
 		return err
 	}},
-	{"etcd's gateway: a whole prefix", 30, func(c *carelessTenant, ctx context.Context, _ int) error {
-		return c.post(ctx, "/v3/kv/range", `{"key":"`+text("team-a/")+`","range_end":"`+text("team-a0")+`"}`)
+	{"etcd's gateway: a whole prefix", 30, func(c *noisyTenant, ctx context.Context, _ int) error {
+		return c.httpPost(ctx, "/v3/kv/range", `{"key":"`+encodeBase64("team-a/")+`","range_end":"`+encodeBase64("team-a0")+`"}`)
 	}},
-	{"the page: many tabs", 90, func(c *carelessTenant, ctx context.Context, i int) error {
+	{"the page: many tabs", 90, func(c *noisyTenant, ctx context.Context, i int) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		return c.post(ctx, "/page/stream", fmt.Sprintf(`{"view":"locks","search":"%d","rows":200}`, i))
+		return c.httpPost(ctx, "/page/stream", fmt.Sprintf(`{"view":"locks","search":"%d","rows":200}`, i))
 	}},
 }
 
-// The keys of the careless tenant.
+// The numbers of keys of the noisy tenant.
 const (
 	smallKeys = 60_000
 	largeKeys = 30
 )
 
-func text(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
+func encodeBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
 // TestCarelessTenant: whatever way a tenant takes to ask for all it can get, another one keeps its sessions, is
 // refused nothing, and waits little longer than just before.
@@ -138,7 +139,7 @@ func TestCarelessTenant(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU for over a minute")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--quota=128MiB"}})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	node := c.Nodes()[0]
 	node.Env = []string{"GOMEMLIMIT=520MiB"} // 90 % of what the guide advises
 	startAll(t, c)
@@ -146,7 +147,7 @@ func TestCarelessTenant(t *testing.T) {
 	token := func(name string, roles ...string) string {
 		run := func(args ...string) {
 			t.Helper()
-			o := conch(within(t, 30*time.Second), dir, nil, append([]string{endpoints(c), "--credential-file", filepath.Join(dir, "admin")}, args...)...)
+			o := runConch(timeoutContext(t, 30*time.Second), dir, nil, append([]string{endpointsFlag(c), "--credential-file", filepath.Join(dir, "admin")}, args...)...)
 			if o.code != 0 {
 				t.Fatalf("conch %q: %s", args, o.errors)
 			}
@@ -160,26 +161,26 @@ func TestCarelessTenant(t *testing.T) {
 		return path
 	}
 	waitForSuccess(t, "the feature level that has authentication", func() error {
-		return conch(within(t, 30*time.Second), dir, nil, endpoints(c), "auth", "enable", "--now", "--out", filepath.Join(dir, "admin")).err()
+		return runConch(timeoutContext(t, 30*time.Second), dir, nil, endpointsFlag(c), "auth", "enable", "--now", "--out", filepath.Join(dir, "admin")).err()
 	})
 	as := func(path string) *sdk.Client {
-		client, err := sdk.Dial(within(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e", CredentialFile: path})
+		client, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e", CredentialFile: path})
 		must(t, err)
 		t.Cleanup(func() { client.Close() })
 		return client
 	}
-	bad := newCarelessTenant(t, node.Endpoint, token("team-a", "reader"), as)
-	good := newCarefulTenant(t, as(token("team-b")))
+	bad := newNoisyTenant(t, node.Endpoint, token("team-a", "reader"), as)
+	good := newQuietTenant(t, as(token("team-b")))
 	good.node = node.Pid()
-	t.Run("whole answers", bad.whole)
-	for _, way := range careless {
+	t.Run("whole answers", bad.checkFullRange)
+	for _, way := range noisyWorkloads {
 		t.Run(way.name, func(t *testing.T) {
-			before := good.work(t, time.Second, minSamples)
-			stop := bad.begin(t, way.clients, way.ask)
-			during := good.work(t, 3*time.Second, minSamples)
+			before := good.measureLatency(t, time.Second, minSamples)
+			stop := bad.startLoad(t, way.clients, way.ask)
+			during := good.measureLatency(t, 3*time.Second, minSamples)
 			asked := stop()
 			t.Logf("%v; before: %v; the careless one asked %s", during, before, asked)
-			allowed := time.Duration(min(during.slowed, mostSlowed) * float64(mostDelay))
+			allowed := time.Duration(min(during.slowdown, maxSlowdown) * float64(maxAddedDelay))
 			if delay := during.median - before.median; delay > allowed {
 				t.Errorf("the median latency of the other tenant rose by %v, want at most %v", delay, allowed)
 			}
@@ -187,19 +188,19 @@ func TestCarelessTenant(t *testing.T) {
 	}
 }
 
-// carelessTenant is clients of one identity.
-type carelessTenant struct {
+// noisyTenant is a group of clients of one identity.
+type noisyTenant struct {
 	endpoint, token string
 	dialed          []*sdk.Client
 	etcd            pb.KVClient
 	http            http.Client
-	first           uint64 // the revision before its keys
+	first           uint64 // the revision before the tenant's keys were written
 }
 
-func newCarelessTenant(t *testing.T, endpoint, path string, as func(string) *sdk.Client) *carelessTenant {
+func newNoisyTenant(t *testing.T, endpoint, path string, as func(string) *sdk.Client) *noisyTenant {
 	secret, err := os.ReadFile(path)
 	must(t, err)
-	c := &carelessTenant{endpoint: endpoint, token: strings.TrimSpace(string(secret))}
+	c := &noisyTenant{endpoint: endpoint, token: strings.TrimSpace(string(secret))}
 	c.http.Transport = &http.Transport{MaxIdleConnsPerHost: 100}
 	t.Cleanup(c.http.CloseIdleConnections)
 	for range 4 {
@@ -210,19 +211,19 @@ func newCarelessTenant(t *testing.T, endpoint, path string, as func(string) *sdk
 	t.Cleanup(func() { conn.Close() })
 	c.etcd = pb.NewKVClient(conn)
 	for i := range largeKeys {
-		_, err := c.dialed[0].Put(within(t, 30*time.Second), fmt.Sprint("team-a/large/", i), incompressible(t, 1<<20))
+		_, err := c.dialed[0].Put(timeoutContext(t, 30*time.Second), fmt.Sprint("team-a/large/", i), incompressibleBytes(t, 1<<20))
 		must(t, err)
 	}
-	first, err := c.dialed[0].Put(within(t, 30*time.Second), "team-a/first", nil)
+	first, err := c.dialed[0].Put(timeoutContext(t, 30*time.Second), "team-a/first", nil)
 	must(t, err)
 	c.first = first.Revision
-	must(t, c.fill(within(t, time.Minute), "team-a/small/"))
+	must(t, c.putSmallKeys(timeoutContext(t, time.Minute), "team-a/small/"))
 	return c
 }
 
-// whole checks that a client of etcd gets all keys in one answer, in every order.
-func (c *carelessTenant) whole(t *testing.T) {
-	ctx := metadata.AppendToOutgoingContext(within(t, 2*time.Minute), "token", c.token)
+// checkFullRange checks that an etcd client gets all keys in one response, in every sort order.
+func (c *noisyTenant) checkFullRange(t *testing.T) {
+	ctx := metadata.AppendToOutgoingContext(timeoutContext(t, 2*time.Minute), "token", c.token)
 	for _, target := range []pb.RangeRequest_SortTarget{pb.RangeRequest_KEY, pb.RangeRequest_MOD} {
 		r, err := c.etcd.Range(ctx, &pb.RangeRequest{Key: []byte("team-a/"), RangeEnd: []byte("team-a0"), SortOrder: pb.RangeRequest_ASCEND, SortTarget: target})
 		must(t, err)
@@ -241,8 +242,8 @@ func (c *carelessTenant) whole(t *testing.T) {
 	}
 }
 
-// fill puts smallKeys keys, many at a time.
-func (c *carelessTenant) fill(ctx context.Context, prefix string) error {
+// putSmallKeys puts smallKeys keys, many at a time.
+func (c *noisyTenant) putSmallKeys(ctx context.Context, prefix string) error {
 	for i := 0; i < smallKeys; i += 500 {
 		var ops []sdk.Op
 		for n := range 500 {
@@ -255,15 +256,15 @@ func (c *carelessTenant) fill(ctx context.Context, prefix string) error {
 	return nil
 }
 
-func (c *carelessTenant) get(ctx context.Context, path string) error {
-	return c.do(ctx, http.MethodGet, path, "")
+func (c *noisyTenant) httpGet(ctx context.Context, path string) error {
+	return c.httpRequest(ctx, http.MethodGet, path, "")
 }
 
-func (c *carelessTenant) post(ctx context.Context, path, body string) error {
-	return c.do(ctx, http.MethodPost, path, body)
+func (c *noisyTenant) httpPost(ctx context.Context, path, body string) error {
+	return c.httpRequest(ctx, http.MethodPost, path, body)
 }
 
-func (c *carelessTenant) do(ctx context.Context, method, path, body string) error {
+func (c *noisyTenant) httpRequest(ctx context.Context, method, path, body string) error {
 	q, err := http.NewRequestWithContext(ctx, method, "http://"+c.endpoint+path, strings.NewReader(body))
 	if err != nil {
 		return err
@@ -286,9 +287,9 @@ func (c *carelessTenant) do(ctx context.Context, method, path, body string) erro
 	return nil
 }
 
-// begin has clients ask again as soon as they have an answer, also after a refusal. stop ends that, and says how often they
-// asked.
-func (c *carelessTenant) begin(t *testing.T, clients int, ask func(c *carelessTenant, ctx context.Context, i int) error) (stop func() string) {
+// startLoad starts clients that repeat a request immediately after each response, even after a rejection. stop ends the
+// load, and reports the number of requests.
+func (c *noisyTenant) startLoad(t *testing.T, clients int, ask func(c *noisyTenant, ctx context.Context, i int) error) (stop func() string) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), "token", c.token))
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -314,41 +315,42 @@ func (c *carelessTenant) begin(t *testing.T, clients int, ask func(c *carelessTe
 	}
 }
 
-// carefulTenant takes and gives back locks, and reads and writes a key.
-type carefulTenant struct {
+// quietTenant acquires and releases locks, and reads and writes a key.
+type quietTenant struct {
 	client   *sdk.Client
 	sessions []*sdk.Session
-	node     int // the process that it asks
+	node     int // the PID of the node that the tenant uses
 }
 
-func newCarefulTenant(t *testing.T, client *sdk.Client) *carefulTenant {
-	g := &carefulTenant{client: client}
+func newQuietTenant(t *testing.T, client *sdk.Client) *quietTenant {
+	g := &quietTenant{client: client}
 	for range 4 {
-		s, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(30*time.Second))
+		s, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(30*time.Second))
 		must(t, err)
 		g.sessions = append(g.sessions, s)
 	}
 	return g
 }
 
-// waits is how long requests took.
-type waits struct {
-	median, most time.Duration
-	// slowed is how much slower than on an idle machine the node ran: 2 if its threads waited for a processor half of the time.
-	slowed float64
+// latencyStats summarizes the latencies of requests.
+type latencyStats struct {
+	median, longest time.Duration
+	// slowdown is how much slower the node ran than on an idle machine. The value is 2 if the node's threads waited for a
+	// CPU half of the time.
+	slowdown float64
 }
 
-func (w waits) String() string {
-	return fmt.Sprintf("median %v, at most %v, slowed %.1f times", w.median, w.most, w.slowed)
+func (w latencyStats) String() string {
+	return fmt.Sprintf("median %v, at most %v, slowed %.1f times", w.median, w.longest, w.slowdown)
 }
 
-// work does requests for a while, and at least so many.
-func (g *carefulTenant) work(t *testing.T, long time.Duration, least int) (w waits) {
+// measureLatency sends requests for the duration long, and sends at least least requests.
+func (g *quietTenant) measureLatency(t *testing.T, long time.Duration, least int) (w latencyStats) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	var took []time.Duration
-	ran, waited := processorTime(g.node)
+	ran, waited := cpuTimes(g.node)
 	end := time.Now().Add(long)
 	for i := 0; time.Now().Before(end) || len(took) < least; i++ {
 		var lock *sdk.Lock
@@ -370,20 +372,20 @@ func (g *carefulTenant) work(t *testing.T, long time.Duration, least int) (w wai
 		must(t, s.Err())
 	}
 	slices.Sort(took)
-	w.median, w.most = took[len(took)/2], took[len(took)-1]
-	w.slowed = 1
-	if a, b := processorTime(g.node); a > ran {
-		w.slowed = 1 + float64(b-waited)/float64(a-ran)
+	w.median, w.longest = took[len(took)/2], took[len(took)-1]
+	w.slowdown = 1
+	if a, b := cpuTimes(g.node); a > ran {
+		w.slowdown = 1 + float64(b-waited)/float64(a-ran)
 	}
 	return w
 }
 
-// processorTime is for how long the threads of a process ran, and for how long they could and had no processor. It is 0 where the
-// system does not say it.
-func processorTime(pid int) (ran, waited int) {
+// cpuTimes returns how long the threads of a process ran, and how long the threads waited for a CPU. Both are 0 if the
+// system does not report the times.
+func cpuTimes(pid int) (ran, waited int) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
 	for _, path := range threads {
-		text, _ := os.ReadFile(path) // a thread may have ended
+		text, _ := os.ReadFile(path) // A thread may have exited.
 		var on, off int
 		if _, err := fmt.Sscan(string(text), &on, &off); err == nil {
 			ran, waited = ran+on, waited+off

@@ -59,8 +59,8 @@ echo $CONCH_PERIOD >> began`, workload)
 // It returns how often the script wrote each period to the file began.
 func callOnce(t *testing.T, flags []string, script string, workload onceWorkload) map[string]int {
 	requireShell(t)
-	c, dir := start(t), t.TempDir()
-	args := slices.Concat([]string{"once", "job", endpoints(c), "--ttl", "2s", "--kill-after", "100ms"}, flags, []string{"--", "sh", "-c", script})
+	c, dir := startCluster(t), t.TempDir()
+	args := slices.Concat([]string{"once", "job", endpointsFlag(c), "--ttl", "2s", "--kill-after", "100ms"}, flags, []string{"--", "sh", "-c", script})
 	calls, stop := startCallers(t, dir, args)
 	countRuns := func() map[string]int {
 		text, err := os.ReadFile(filepath.Join(dir, "began"))
@@ -77,9 +77,9 @@ func callOnce(t *testing.T, flags []string, script string, workload onceWorkload
 		waitFor(t, fmt.Sprintf("a run in %d periods", periods), func() bool { return len(countRuns()) >= periods })
 	}
 	waitFor(t, fmt.Sprintf("%d calls", workload.calls), func() bool { return calls.Load() >= int64(workload.calls) })
-	var status outcome
+	var status commandResult
 	waitFor(t, "conch once status to show a successful run", func() bool {
-		if status = conch(within(t, time.Minute), dir, nil, "once", "status", "job", endpoints(c)); status.code != 0 {
+		if status = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "job", endpointsFlag(c)); status.code != 0 {
 			t.Fatalf("conch once status exited with code %d: %s", status.code, status.errors)
 		}
 		return strings.Contains(status.out, "succeeded")
@@ -103,7 +103,7 @@ func startCallers(t *testing.T, dir string, args []string) (calls *atomic.Int64,
 		machines.Go(func() {
 			for call := 0; calling.Err() == nil; call++ {
 				next := time.Now().Add(callInterval)
-				cmd := exec.CommandContext(within(t, time.Minute), binary, args...)
+				cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, args...)
 				cmd.Dir = dir
 				if err := cmd.Start(); err != nil {
 					if calling.Err() == nil {
@@ -116,7 +116,7 @@ func startCallers(t *testing.T, dir string, args []string) (calls *atomic.Int64,
 					time.AfterFunc(time.Duration(call*37%200)*time.Millisecond, func() { _ = cmd.Process.Kill() })
 				}
 				_ = cmd.Wait() // Killed and skipped calls fail.
-				pause(calling, time.Until(next))
+				sleepContext(calling, time.Until(next))
 			}
 		})
 	}

@@ -13,7 +13,7 @@ func TestJobThatCallsItselfFails(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	for _, tt := range []struct {
 		outer, inner, schedule string
 		code                   int
@@ -23,7 +23,7 @@ func TestJobThatCallsItselfFails(t *testing.T) {
 		{"c", "c", "--cron=@yearly", 1, "c: not run, because the job calls itself"},
 		{"d", "d", "--every=8784h", 0, "d: skipped, already started"}, // as in version 1.1
 	} {
-		got := conch(within(t, time.Minute), t.TempDir(), nil, "once", tt.outer, tt.schedule, "--tz=UTC", endpoints(c), "--timeout=1m", "--",
+		got := runConch(timeoutContext(t, time.Minute), t.TempDir(), nil, "once", tt.outer, tt.schedule, "--tz=UTC", endpointsFlag(c), "--timeout=1m", "--",
 			binary, "once", tt.inner, tt.schedule, "--tz=UTC", "--timeout=1m", "--", "echo", "the work")
 		if got.code != tt.code || !strings.Contains(got.out+got.errors, tt.says) {
 			t.Errorf("%s in %s: got %+v, want exit code %d and %q", tt.inner, tt.outer, got, tt.code, tt.says)

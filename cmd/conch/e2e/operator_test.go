@@ -34,12 +34,12 @@ func TestHistoryNamesOperator(t *testing.T) {
 	tier.Require(t, tier.CI, "kills the leader of a cluster of real processes")
 	requireShell(t)
 	t.Parallel()
-	c, dir, ctx := start(t), t.TempDir(), within(t, 3*time.Minute)
-	as := func(identity string, args ...string) outcome {
-		return conch(ctx, dir, []string{"CONCH_TIMEOUT=30s"}, append([]string{endpoints(c), "--credential-file", identity}, args...)...)
+	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 3*time.Minute)
+	as := func(identity string, args ...string) commandResult {
+		return runConch(ctx, dir, []string{"CONCH_TIMEOUT=30s"}, append([]string{endpointsFlag(c), "--credential-file", identity}, args...)...)
 	}
 	waitFor(t, "authentication to be enabled", func() bool {
-		return conch(ctx, dir, nil, endpoints(c), "auth", "enable", "--now", "--out", "admin").code == 0
+		return runConch(ctx, dir, nil, endpointsFlag(c), "auth", "enable", "--now", "--out", "admin").code == 0
 	})
 	must(t, as("admin", "auth", "role", "set", "onlooker", "observe locks under team", "observe elections under team").err())
 	for identity, role := range map[string]string{"ann": "admin", "job": "client", "guest": "onlooker"} {

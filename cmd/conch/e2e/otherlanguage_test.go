@@ -19,7 +19,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// rubyWorker uses the recipe. It works until its input closes or the lock is lost, and then notes in a file that it has stopped.
+// rubyWorker is a script that uses the recipe. The script works until its input closes or the lock is lost, and then
+// records in a file that it has stopped.
 const rubyWorker = `
 STDOUT.sync = true
 conch_lock(ARGV[0]) do |token, still_held|
@@ -38,8 +39,8 @@ func TestRubyRecipe(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join(repository, "clients/README.md"))
 	must(t, err)
 	recipe := regexp.MustCompile(`(?s)def conch_lock.*?\nend\n`).Find(page)
-	c := start(t)
-	client := dial(t, c)
+	c := startCluster(t)
+	client := dialCluster(t, c)
 	type worker struct {
 		*exec.Cmd
 		input io.Closer
@@ -63,10 +64,10 @@ func TestRubyRecipe(t *testing.T) {
 			return syscall.Kill(pid, syscall.SIGKILL)
 		}, "exit status 1"},
 		{"killed node", func(w worker) error {
-			leader, err := c.Leader(within(t, testenv.Timeout))
+			leader, err := c.Leader(timeoutContext(t, testenv.Timeout))
 			must(t, err)
 			must(t, leader.Kill())
-			check, err := client.CheckToken(within(t, testenv.Timeout), w.lock, w.token)
+			check, err := client.CheckToken(timeoutContext(t, testenv.Timeout), w.lock, w.token)
 			if err != nil || !check.Current {
 				return fmt.Errorf("the lock was lost: %+v, %w", check, err)
 			}
@@ -75,7 +76,7 @@ func TestRubyRecipe(t *testing.T) {
 	} {
 		stopped := filepath.Join(t.TempDir(), "stopped")
 		w := worker{lock: strings.ReplaceAll(fault.name, " ", "-")}
-		w.Cmd = exec.CommandContext(within(t, testenv.Timeout), "ruby", "-e", string(recipe)+rubyWorker, w.lock, stopped)
+		w.Cmd = exec.CommandContext(timeoutContext(t, testenv.Timeout), "ruby", "-e", string(recipe)+rubyWorker, w.lock, stopped)
 		w.Env = append(os.Environ(), pathWithConch(t), "CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","))
 		w.input, err = w.StdinPipe()
 		must(t, err)
@@ -86,7 +87,7 @@ func TestRubyRecipe(t *testing.T) {
 		must(t, err)
 
 		must(t, fault.inject(w))
-		next := conch(within(t, testenv.Timeout), "", nil, "lock", w.lock, endpoints(c), "--", "test", "-e", stopped)
+		next := runConch(timeoutContext(t, testenv.Timeout), "", nil, "lock", w.lock, endpointsFlag(c), "--", "test", "-e", stopped)
 		if err := next.err(); err != nil && fault.name != "killed program" {
 			t.Errorf("%s: the next holder started before the worker had stopped: %v", fault.name, err)
 		}

@@ -23,20 +23,20 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// asWriter makes this test program the command that runs under a lock. Its
-// value is the address of the resource that it writes to.
-const asWriter = "CONCH_E2E_WRITER"
+// writerVariable names the environment variable that makes this test binary the command that runs under a lock. The value
+// is the address of the protected resource.
+const writerVariable = "CONCH_E2E_WRITER"
 
-// writer asks the resource whether to go on, which it may not be told for a
-// long time, and writes. The exit status says what became of it.
-func writer() int {
-	signal.Ignore(syscall.SIGTERM) // as deaf as a command can be
-	resource, token := os.Getenv(asWriter), os.Getenv("CONCH_TOKEN")
-	if _, err := post(resource + "/begin?token=" + token); err != nil {
+// runWriter waits for the resource's permission, which may take a long time, and then writes. The exit code reports the
+// outcome of the write.
+func runWriter() int {
+	signal.Ignore(syscall.SIGTERM) // This imitates a command that does not stop when asked.
+	resource, token := os.Getenv(writerVariable), os.Getenv("CONCH_TOKEN")
+	if _, err := httpPost(resource + "/begin?token=" + token); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
 	}
-	said, err := post(resource + "/write?token=" + token)
+	said, err := httpPost(resource + "/write?token=" + token)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 2
@@ -45,7 +45,7 @@ func writer() int {
 	return 0
 }
 
-func post(url string) (string, error) {
+func httpPost(url string) (string, error) {
 	resp, err := http.Post(url, "text/plain", nil)
 	if err != nil {
 		return "", err
@@ -55,9 +55,9 @@ func post(url string) (string, error) {
 	return resp.Status + " " + string(body), err
 }
 
-// resource is what the lock protects: it looks at the token of every write.
-type resource struct {
-	began chan sdk.Token // a writer has begun
+// fencedResource is the resource that the lock protects. The resource checks the fencing token of every write.
+type fencedResource struct {
+	began chan sdk.Token // receives the token of each writer that starts
 	gate  chan struct{}  // closed when the first writer may write
 
 	mu       sync.Mutex
@@ -67,7 +67,7 @@ type resource struct {
 	refusals chan error
 }
 
-func (r *resource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+func (r *fencedResource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	n, err := strconv.ParseUint(req.URL.Query().Get("token"), 10, 64)
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -104,19 +104,19 @@ func TestStoppedHolder(t *testing.T) {
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
 		t.Skip("/proc is needed to find the processes of a command: run the test on Linux")
 	}
-	c := start(t)
-	r := &resource{began: make(chan sdk.Token, 4), gate: make(chan struct{}), refusals: make(chan error, 4)}
+	c := startCluster(t)
+	r := &fencedResource{began: make(chan sdk.Token, 4), gate: make(chan struct{}), refusals: make(chan error, 4)}
 	server := httptest.NewServer(r)
 	defer server.Close()
 
 	// 1. The first holder has begun.
 	first := lockWriter(t, c, server.URL, "--ttl=3s", "--kill-after=1m", "--lock-delay=0s")
-	if token := receive(t, "the first holder", r.began); token != 1 {
+	if token := mustReceive(t, "the first holder", r.began); token != 1 {
 		t.Fatalf("the first token of a new cell is %d, want 1", token)
 	}
 
 	// 2. It is stopped: conch, its guard and the command.
-	family := append([]int{first.cmd.Process.Pid}, descendants(t, first.cmd.Process.Pid)...)
+	family := append([]int{first.cmd.Process.Pid}, descendantPIDs(t, first.cmd.Process.Pid)...)
 	if len(family) < 3 {
 		t.Fatalf("the processes of the first holder are %v: want conch, its guard and the command", family)
 	}
@@ -125,11 +125,11 @@ func TestStoppedHolder(t *testing.T) {
 
 	// 3. The next one gets in and writes.
 	second := lockWriter(t, c, server.URL)
-	if token := receive(t, "the second holder", r.began); token != 2 {
+	if token := mustReceive(t, "the second holder", r.began); token != 2 {
 		t.Fatalf("the second token is %d, want 2", token)
 	}
 	t.Logf("the next holder got in %v after the first, with a TTL of 3s, was stopped", time.Since(stopped).Round(time.Millisecond))
-	if code := second.wait(t); code != 0 || !strings.HasPrefix(second.out.String(), "200") {
+	if code := second.waitForExit(t); code != 0 || !strings.HasPrefix(second.out.String(), "200") {
 		t.Errorf("the second ended with %d: %s%s", code, second.out.String(), second.errors.String())
 	}
 
@@ -145,7 +145,7 @@ func TestStoppedHolder(t *testing.T) {
 
 	// 5. Then conch wakes up and says that the lock was lost.
 	signalAll(t, family[:2], syscall.SIGCONT)
-	if code := first.wait(t); code != 70 || !strings.Contains(first.errors.String(), "lost") {
+	if code := first.waitForExit(t); code != 70 || !strings.Contains(first.errors.String(), "lost") {
 		t.Errorf("the first ended with %d, want 70 and a message: %s", code, first.errors.String())
 	}
 	r.mu.Lock()
@@ -155,18 +155,18 @@ func TestStoppedHolder(t *testing.T) {
 	}
 }
 
-// command is a conch that runs.
-type command struct {
+// runningCommand is a running conch process.
+type runningCommand struct {
 	cmd         *exec.Cmd
 	out, errors bytes.Buffer
 }
 
 // lockWriter starts a conch lock whose command is the writer.
-func lockWriter(t *testing.T, c *cluster.Cluster, resource string, flags ...string) *command {
+func lockWriter(t *testing.T, c *cluster.Cluster, resource string, flags ...string) *runningCommand {
 	t.Helper()
-	args := append([]string{"lock", "resource", endpoints(c)}, flags...)
-	l := &command{cmd: exec.Command(binary, append(args, "--", testBinary)...)}
-	l.cmd.Env = append(os.Environ(), asWriter+"="+resource)
+	args := append([]string{"lock", "resource", endpointsFlag(c)}, flags...)
+	l := &runningCommand{cmd: exec.Command(binary, append(args, "--", testBinary)...)}
+	l.cmd.Env = append(os.Environ(), writerVariable+"="+resource)
 	l.cmd.Stdout, l.cmd.Stderr = &l.out, &l.errors
 	l.cmd.SysProcAttr = cluster.ProcessAttributes()
 	if err := l.cmd.Start(); err != nil {
@@ -174,7 +174,7 @@ func lockWriter(t *testing.T, c *cluster.Cluster, resource string, flags ...stri
 	}
 	t.Cleanup(func() {
 		if l.cmd.ProcessState == nil {
-			for _, pid := range append(descendants(t, l.cmd.Process.Pid), l.cmd.Process.Pid) {
+			for _, pid := range append(descendantPIDs(t, l.cmd.Process.Pid), l.cmd.Process.Pid) {
 				_ = syscall.Kill(pid, syscall.SIGKILL)
 			}
 			_ = l.cmd.Wait()
@@ -183,17 +183,17 @@ func lockWriter(t *testing.T, c *cluster.Cluster, resource string, flags ...stri
 	return l
 }
 
-// wait waits for the end and returns the exit status.
-func (l *command) wait(t *testing.T) int {
+// waitForExit waits until the process exits, and returns the exit code.
+func (l *runningCommand) waitForExit(t *testing.T) int {
 	t.Helper()
 	late := time.AfterFunc(testenv.Timeout, func() { _ = l.cmd.Process.Kill() })
 	defer late.Stop()
-	_ = l.cmd.Wait() // the status tells
+	_ = l.cmd.Wait() // The exit code is returned below.
 	return l.cmd.ProcessState.ExitCode()
 }
 
-// descendants are the processes below one, parents before children.
-func descendants(t *testing.T, pid int) []int {
+// descendantPIDs returns the descendants of a process, parents before children.
+func descendantPIDs(t *testing.T, pid int) []int {
 	t.Helper()
 	children := map[int][]int{}
 	stats, err := filepath.Glob("/proc/[0-9]*/stat")
@@ -203,9 +203,9 @@ func descendants(t *testing.T, pid int) []int {
 	for _, file := range stats {
 		text, err := os.ReadFile(file)
 		if err != nil {
-			continue // it has ended
+			continue // The process has exited.
 		}
-		// pid (name) state ppid …, and the name may have anything in it
+		// The format is "pid (name) state ppid …", and the name may contain any character.
 		end := bytes.LastIndexByte(text, ')')
 		fields := strings.Fields(string(text[end+1:]))
 		child, err1 := strconv.Atoi(filepath.Base(filepath.Dir(file)))

@@ -41,7 +41,8 @@ func pipelineSteps(t *testing.T, heading, start string) (steps []pipelineStep) {
 	return steps
 }
 
-// pipelineRun plays a CI runner for one run: it starts a new shell for each step, and passes variables through a file.
+// pipelineRun imitates a CI runner for one run. The runner starts a new shell for each step, and passes variables through
+// a file.
 type pipelineRun struct {
 	t   *testing.T
 	dir string
@@ -60,14 +61,14 @@ func newPipelineRun(r *locksRunner, t *testing.T, resource, deploy string) *pipe
 	}}
 }
 
-func (p *pipelineRun) command(step pipelineStep) *exec.Cmd {
-	cmd := exec.CommandContext(within(p.t, testenv.Timeout), "sh", "-eac", ". ./lock.env\n"+step.script+"\n:")
+func (p *pipelineRun) stepCommand(step pipelineStep) *exec.Cmd {
+	cmd := exec.CommandContext(timeoutContext(p.t, testenv.Timeout), "sh", "-eac", ". ./lock.env\n"+step.script+"\n:")
 	cmd.Dir, cmd.Env = p.dir, p.env
 	return cmd
 }
 
-func (p *pipelineRun) run(step pipelineStep) {
-	if out, err := p.command(step).CombinedOutput(); err != nil {
+func (p *pipelineRun) runStep(step pipelineStep) {
+	if out, err := p.stepCommand(step).CombinedOutput(); err != nil {
 		p.t.Errorf("%s: %v: %s", step.script, err, out)
 	}
 }
@@ -80,7 +81,7 @@ func TestGitHubExample(t *testing.T) {
 	r, steps := newLocksRunner(t), pipelineSteps(t, "GitHub Actions", `(?m)^ +- `)
 	complete := newPipelineRun(r, t, "", `conch token check deploy "$LOCK_TOKEN"`)
 	for _, step := range steps {
-		complete.run(step)
+		complete.runStep(step)
 	}
 
 	resource := filepath.Join(t.TempDir(), "resource")
@@ -88,7 +89,7 @@ func TestGitHubExample(t *testing.T) {
 	for _, step := range steps {
 		switch {
 		case strings.Contains(step.script, "deploy.sh"):
-			shell := cancelled.command(step)
+			shell := cancelled.stepCommand(step)
 			shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 			must(t, shell.Start())
 			defer syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) // The runner ends a step's children only with the job.
@@ -97,11 +98,11 @@ func TestGitHubExample(t *testing.T) {
 			_ = shell.Wait()
 			isCancelled = true
 		case !isCancelled || strings.Contains(step.condition, "always()") || regexp.MustCompile(`(^|[^!])cancelled\(`).MatchString(step.condition):
-			cancelled.run(step)
+			cancelled.runStep(step)
 		}
 	}
-	r.run(75, "acquire deploy --try")
-	info, err := r.client.ShowLock(within(t, testenv.Timeout), "deploy")
+	r.runCommand(75, "acquire deploy --try")
+	info, err := r.client.ShowLock(timeoutContext(t, testenv.Timeout), "deploy")
 	must(t, err)
 	if got := info.Holders[0].Labels["run"]; got != "https://ci.example/team/app/actions/runs/7" {
 		t.Errorf("the lock names the run %q", got)
@@ -126,7 +127,7 @@ func TestGitLabExample(t *testing.T) {
 	runJobs := func(p *pipelineRun, jobs []pipelineStep) {
 		for _, job := range jobs {
 			slots[job.tag].Lock()
-			p.run(job)
+			p.runStep(job)
 			slots[job.tag].Unlock()
 		}
 	}
@@ -145,5 +146,5 @@ func TestGitLabExample(t *testing.T) {
 	if deployed, err := os.ReadFile(resource); err != nil || string(deployed) != "1\n2\n" {
 		t.Errorf("deployed with the tokens %q, want 1 and 2; error %v", deployed, err)
 	}
-	r.run(0, "acquire deploy --try")
+	r.runCommand(0, "acquire deploy --try")
 }

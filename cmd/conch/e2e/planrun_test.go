@@ -19,15 +19,15 @@ func TestPlanRunOverHTTP(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
-	run := func(args ...string) outcome {
-		got := conch(within(t, time.Minute), t.TempDir(), nil, append([]string{endpoints(c)}, args...)...)
+	run := func(args ...string) commandResult {
+		got := runConch(timeoutContext(t, time.Minute), t.TempDir(), nil, append([]string{endpointsFlag(c)}, args...)...)
 		must(t, got.err())
 		return got
 	}
 	send := func(method, path, body string) (plan struct{ Action, Record, State string }) {
-		q, err := http.NewRequestWithContext(within(t, time.Minute), method, "http://"+c.Endpoints()[0]+path, strings.NewReader(body))
+		q, err := http.NewRequestWithContext(timeoutContext(t, time.Minute), method, "http://"+c.Endpoints()[0]+path, strings.NewReader(body))
 		must(t, err)
 		response, err := http.DefaultClient.Do(q)
 		must(t, err)

@@ -14,12 +14,12 @@ const (
 	maxPollInterval = 200 * time.Millisecond
 )
 
-// poll calls done until it returns true. It returns false when the context ends, or after testenv.Timeout.
-func poll(ctx context.Context, done func() bool) bool {
+// pollUntil calls done until it returns true. It returns false when the context ends, or after testenv.Timeout.
+func pollUntil(ctx context.Context, done func() bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, testenv.Timeout)
 	defer cancel()
 	for interval := minPollInterval; !done(); interval = min(2*interval, maxPollInterval) {
-		if !pause(ctx, interval) {
+		if !sleepContext(ctx, interval) {
 			return false
 		}
 	}
@@ -29,7 +29,7 @@ func poll(ctx context.Context, done func() bool) bool {
 // waitFor polls until done returns true, and fails the test on a timeout.
 func waitFor(t *testing.T, what string, done func() bool) {
 	t.Helper()
-	if !poll(t.Context(), done) {
+	if !pollUntil(t.Context(), done) {
 		t.Fatalf("timed out waiting for %s", what)
 	}
 }
@@ -38,13 +38,13 @@ func waitFor(t *testing.T, what string, done func() bool) {
 func waitForSuccess(t *testing.T, what string, check func() error) {
 	t.Helper()
 	var err error
-	if !poll(t.Context(), func() bool { err = check(); return err == nil }) {
+	if !pollUntil(t.Context(), func() bool { err = check(); return err == nil }) {
 		t.Fatalf("timed out waiting for %s: %v", what, err)
 	}
 }
 
-// receive returns the next value from a channel. The test fails after testenv.Timeout.
-func receive[T any](t *testing.T, what string, values <-chan T) (value T) {
+// mustReceive returns the next value from a channel. The test fails after testenv.Timeout.
+func mustReceive[T any](t *testing.T, what string, values <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-values:
@@ -54,8 +54,8 @@ func receive[T any](t *testing.T, what string, values <-chan T) (value T) {
 	return value
 }
 
-// pause sleeps for d. It returns false if the context ends first.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleepContext sleeps for d. It returns false if the context ends first.
+func sleepContext(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false

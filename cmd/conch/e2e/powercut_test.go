@@ -19,13 +19,13 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// requirePowerCut makes it a failure when power cannot be cut here.
+// requirePowerCut names the environment variable that fails the test, instead of skipping, if a power cut cannot be
+// simulated.
 const requirePowerCut = "REQUIRE_POWER_CUT"
 
-// ext4Shutdown is the request EXT4_IOC_SHUTDOWN, _IOR('X', 125, uint32): from
-// then on the file system refuses everything. With noLogFlush not even its
-// journal is written, so that what was not fsynced is gone at the next mount:
-// bytes, sizes, renames and new files, as when the power fails.
+// ext4Shutdown is the ioctl EXT4_IOC_SHUTDOWN, _IOR('X', 125, uint32), after which the file system rejects all operations.
+// With noLogFlush, not even the journal is written. As after a power failure, the next mount then lacks all bytes, sizes,
+// renames and new files that were not fsynced.
 const (
 	ext4Shutdown = 0x8004587d
 	noLogFlush   = 2
@@ -36,23 +36,23 @@ const (
 func TestPowerCut(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
-	c := prepare(t)
-	var disks []*disk
+	c := prepareCluster(t)
+	var disks []*loopDisk
 	for _, n := range c.Nodes() {
-		d := newDisk(t, n.Name)
+		d := newLoopDisk(t, n.Name)
 		n.Data = filepath.Join(d.mount, "data")
 		disks = append(disks, d)
 	}
 	t.Cleanup(c.Close) // before the disks are unmounted
-	proveThatItCuts(t, disks[0])
+	checkPowerCutWorks(t, disks[0])
 	startAll(t, c)
-	acknowledgedSurvives(t, c, 3, func() error { return powerCut(t, c, disks) })
+	checkAcknowledgedSurvives(t, c, 3, func() error { return powerCut(t, c, disks) })
 }
 
-// powerCut takes the power from all nodes and brings them up again.
-func powerCut(t *testing.T, c *cluster.Cluster, disks []*disk) error {
+// powerCut simulates a power failure of all nodes, and starts the nodes again.
+func powerCut(t *testing.T, c *cluster.Cluster, disks []*loopDisk) error {
 	for _, d := range disks {
-		if err := d.cut(); err != nil {
+		if err := d.cutPower(); err != nil {
 			return err
 		}
 	}
@@ -64,12 +64,12 @@ func powerCut(t *testing.T, c *cluster.Cluster, disks []*disk) error {
 			return err
 		}
 	}
-	return c.Start(within(t, time.Minute))
+	return c.Start(timeoutContext(t, time.Minute))
 }
 
-// proveThatItCuts makes sure that the technique works here: a file that was
-// not fsynced is gone, one that was is there.
-func proveThatItCuts(t *testing.T, d *disk) {
+// checkPowerCutWorks checks that the simulation works on this machine: an fsynced file survives, and an unsynced file is
+// lost.
+func checkPowerCutWorks(t *testing.T, d *loopDisk) {
 	t.Helper()
 	safe, unsafe := filepath.Join(d.mount, "fsynced"), filepath.Join(d.mount, "not-fsynced")
 	f, err := os.Create(safe)
@@ -85,7 +85,7 @@ func proveThatItCuts(t *testing.T, d *disk) {
 	if err := os.WriteFile(unsafe, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(d.cut(), d.remount()); err != nil {
+	if err := errors.Join(d.cutPower(), d.remount()); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(safe); err != nil {
@@ -96,17 +96,17 @@ func proveThatItCuts(t *testing.T, d *disk) {
 	}
 }
 
-// disk is a file system in a file.
-type disk struct {
+// loopDisk is a file system in an image file.
+type loopDisk struct {
 	image, mount string
 	mounted      bool
 }
 
-// newDisk makes one and mounts it, or skips the test where that is not allowed.
-func newDisk(t *testing.T, name string) *disk {
+// newLoopDisk creates and mounts a disk, or skips the test if mounting is not allowed.
+func newLoopDisk(t *testing.T, name string) *loopDisk {
 	t.Helper()
 	dir := t.TempDir()
-	d := &disk{image: filepath.Join(dir, name+".ext4"), mount: filepath.Join(dir, name)}
+	d := &loopDisk{image: filepath.Join(dir, name+".ext4"), mount: filepath.Join(dir, name)}
 	t.Cleanup(func() {
 		if d.mounted {
 			_ = unix.Unmount(d.mount, unix.MNT_DETACH)
@@ -123,7 +123,7 @@ func newDisk(t *testing.T, name string) *disk {
 		if err != nil {
 			return err
 		}
-		if err := errors.Join(f.Truncate(512<<20), f.Close()); err != nil { // takes up what is written
+		if err := errors.Join(f.Truncate(512<<20), f.Close()); err != nil { // The image is a sparse file.
 			return err
 		}
 		if out, err := exec.Command("mkfs.ext4", "-q", "-F", d.image).CombinedOutput(); err != nil {
@@ -140,7 +140,7 @@ func newDisk(t *testing.T, name string) *disk {
 	return d
 }
 
-func (d *disk) cut() error {
+func (d *loopDisk) cutPower() error {
 	dir, err := os.Open(d.mount)
 	if err != nil {
 		return err
@@ -156,15 +156,15 @@ func (d *disk) cut() error {
 //
 // Other processes can hold on to the old file system for a moment: a forked child has copies of open files, and
 // ip has copies of all mounts. Then the unmount fails with EBUSY, or the mount returns the file system that was shut down.
-func (d *disk) remount() (err error) {
-	poll(context.Background(), func() bool {
+func (d *loopDisk) remount() (err error) {
+	pollUntil(context.Background(), func() bool {
 		err = d.remountOnce()
 		return !errors.Is(err, unix.EBUSY) && !errors.Is(err, unix.EIO)
 	})
 	return err
 }
 
-func (d *disk) remountOnce() error {
+func (d *loopDisk) remountOnce() error {
 	if d.mounted {
 		if err := unix.Unmount(d.mount, 0); err != nil {
 			return fmt.Errorf("unmount %s: %w", d.mount, err)

@@ -21,7 +21,7 @@ import (
 // runPytest runs the tests in clients/python/tests that have the given markers. They start a node of their own.
 func runPytest(t *testing.T, python, markers string) {
 	t.Helper()
-	cmd := exec.CommandContext(within(t, 15*time.Minute), python, "-B", "-m", "pytest", "-q", "--tb=short", "-m", markers)
+	cmd := exec.CommandContext(timeoutContext(t, 15*time.Minute), python, "-B", "-m", "pytest", "-q", "--tb=short", "-m", markers)
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "python"), append(os.Environ(), "CONCH_BINARY="+binary)
 	cmd.WaitDelay = time.Minute // The node may keep the output open after a timeout.
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -29,10 +29,11 @@ func runPytest(t *testing.T, python, markers string) {
 	}
 }
 
-// pythonWith returns an interpreter that has a module. Without one it skips the test, or fails it if REQUIRE_CLIENTS names Python.
+// pythonWith returns an interpreter that has a module. Otherwise the test is skipped, or fails if REQUIRE_CLIENTS names
+// Python.
 func pythonWith(t *testing.T, module string) string {
 	t.Helper()
-	for _, python := range []string{"python3", "/usr/bin/python3"} { // The system's packages are only for the second one.
+	for _, python := range []string{"python3", "/usr/bin/python3"} { // Only the second interpreter sees the system's packages.
 		if exec.CommandContext(t.Context(), python, "-c", "import "+module).Run() == nil {
 			return python
 		}
@@ -74,7 +75,7 @@ func TestPythonVersions(t *testing.T) {
 func TestPythonJobsWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
 	t.Parallel()
-	c := prepare(t)
+	c := prepareCluster(t)
 	for _, n := range c.Nodes() {
 		n.Binary = released.All[3].NeedProgram(t)
 	}
@@ -95,12 +96,12 @@ func TestPythonPackage(t *testing.T) {
 	requirePrograms(t, "git")
 	t.Parallel()
 	python, dir := pythonWith(t, "pip"), t.TempDir()
-	clone, nodes := filepath.Join(dir, "repository"), scriptEnv(start(t))
+	clone, nodes := filepath.Join(dir, "repository"), scriptEnv(startCluster(t))
 	must(t, os.CopyFS(filepath.Join(clone, "clients", "python"), os.DirFS(filepath.Join(repository, "clients", "python"))))
 	git := []string{"GIT_CONFIG_GLOBAL=" + os.DevNull}
-	run(t, clone, git, "git", "init", "-q")
-	run(t, clone, git, "git", "add", ".")
-	run(t, clone, git, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-qm", "test")
+	mustRunProgram(t, clone, git, "git", "init", "-q")
+	mustRunProgram(t, clone, git, "git", "add", ".")
+	mustRunProgram(t, clone, git, "git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-qm", "test")
 	for name, source := range map[string][]string{
 		"git":      {"git+file://" + clone + "#subdirectory=clients/python"},
 		"editable": {"--editable", filepath.Join(clone, "clients", "python")},
@@ -108,7 +109,7 @@ func TestPythonPackage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			site := filepath.Join(dir, name)
 			runInstaller(t, dir, append([]string{python, "-m", "pip", "install", "-q", "--target", site}, source...)...)
-			run(t, dir, nodes, python, "-B", "-c", pythonPackageCheck, site, cli.Release, name)
+			mustRunProgram(t, dir, nodes, python, "-B", "-c", pythonPackageCheck, site, cli.Release, name)
 		})
 	}
 }

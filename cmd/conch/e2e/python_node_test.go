@@ -15,9 +15,9 @@ import (
 func TestPythonProcess(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
-	run(t, t.TempDir(), []string{
-		"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1", "CONCH=" + binary,
-		"PYTHONPATH=" + filepath.Join(absolute(t, repository), "clients", "python"),
+	mustRunProgram(t, t.TempDir(), []string{
+		"CONCH_ENDPOINTS=" + strings.Join(startCluster(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1", "CONCH=" + binary,
+		"PYTHONPATH=" + filepath.Join(absolutePath(t, repository), "clients", "python"),
 	}, "python3", "-X", "dev", "-W", "error", "-c", `
 import conch, os, pickle, subprocess, sys, threading, time
 lock, inside = conch.lock("shared"), []
@@ -92,9 +92,9 @@ assert next(values) is None and next(leaders) is None
 func TestPythonTasks(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
-	run(t, t.TempDir(), []string{
-		"CONCH_ENDPOINTS=" + strings.Join(start(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1",
-		"PYTHONPATH=" + filepath.Join(absolute(t, repository), "clients", "python"),
+	mustRunProgram(t, t.TempDir(), []string{
+		"CONCH_ENDPOINTS=" + strings.Join(startCluster(t).Endpoints(), ","), "PYTHONDONTWRITEBYTECODE=1",
+		"PYTHONPATH=" + filepath.Join(absolutePath(t, repository), "clients", "python"),
 	}, "python3", "-c", `
 import asyncio, conch, contextlib
 lock, inside = conch.lock("tasks"), []
@@ -142,17 +142,17 @@ asyncio.run(main())
 `)
 }
 
-func absolute(t *testing.T, path string) string {
+func absolutePath(t *testing.T, path string) string {
 	path, err := filepath.Abs(path)
 	must(t, err)
 	return path
 }
 
-// run runs a command that has to succeed. It skips the test if the program is not installed.
-func run(t *testing.T, dir string, env []string, command ...string) {
+// mustRunProgram runs a command that has to succeed. The test is skipped if the program is not installed.
+func mustRunProgram(t *testing.T, dir string, env []string, command ...string) {
 	t.Helper()
 	requirePrograms(t, command[0])
-	cmd := exec.CommandContext(within(t, time.Minute), command[0], command[1:]...)
+	cmd := exec.CommandContext(timeoutContext(t, time.Minute), command[0], command[1:]...)
 	cmd.WaitDelay = time.Minute // A child process may keep the output open after a timeout.
 	cmd.Dir, cmd.Env = dir, append(os.Environ(), env...)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -18,7 +18,7 @@ func TestLostMajority(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 4})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	n1, n2, n3, clone := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2], c.Nodes()[3]
 	members := []string{n1.Name + "=" + n1.Peer, n2.Name + "=" + n2.Peer, n3.Name + "=" + n3.Peer}
 	three := []*cluster.Node{n1, n2, n3}
@@ -28,10 +28,10 @@ func TestLostMajority(t *testing.T) {
 		must(t, n.Start())
 	}
 	for _, n := range three {
-		must(t, n.Ready(within(t, time.Minute)))
+		must(t, n.Ready(timeoutContext(t, time.Minute)))
 	}
-	client := dial(t, c)
-	_, err = client.Put(within(t, 10*time.Second), "key", []byte("value"))
+	client := dialCluster(t, c)
+	_, err = client.Put(timeoutContext(t, 10*time.Second), "key", []byte("value"))
 	must(t, err)
 
 	// 1. The machine of n3 is cloned.
@@ -39,13 +39,13 @@ func TestLostMajority(t *testing.T) {
 	must(t, os.RemoveAll(filepath.Join(n3.Data, "local"))) // its socket
 	must(t, os.CopyFS(clone.Data, os.DirFS(n3.Data)))
 	must(t, n3.Start())
-	must(t, n3.Ready(within(t, time.Minute)))
+	must(t, n3.Ready(timeoutContext(t, time.Minute)))
 	clone.Name, clone.Members = n3.Name, strings.Join(append(members[:2:2], n3.Name+"="+clone.Peer), ",")
 	must(t, clone.Start())
-	if code, err := clone.Ended(within(t, time.Minute)); code != 1 || err != nil {
+	if code, err := clone.Ended(timeoutContext(t, time.Minute)); code != 1 || err != nil {
 		t.Errorf("the copy of n3: exit status %d, %v", code, err)
 	}
-	must(t, n3.Ready(within(t, time.Minute)))
+	must(t, n3.Ready(timeoutContext(t, time.Minute)))
 
 	// 2. A majority loses its disks.
 	awaitStoredAddresses(t, n1, n2, n3)
@@ -54,19 +54,19 @@ func TestLostMajority(t *testing.T) {
 		must(t, os.RemoveAll(n.Data))
 		must(t, n.Start())
 	}
-	waitsFor(t, n2, "conch members recover --data-dir "+n1.Data)
+	waitForNotReady(t, n2, "conch members recover --data-dir "+n1.Data)
 
 	// 3. The cluster goes on with n1.
 	must(t, n1.Kill())
-	if o := conch(within(t, time.Minute), "", nil, "members", "recover", "--data-dir", n1.Data); o.code != 0 {
+	if o := runConch(timeoutContext(t, time.Minute), "", nil, "members", "recover", "--data-dir", n1.Data); o.code != 0 {
 		t.Fatalf("conch members recover: exit status %d: %s", o.code, o.errors)
 	}
 	must(t, n1.Start())
 	for _, n := range three {
-		must(t, n.Ready(within(t, time.Minute)))
+		must(t, n.Ready(timeoutContext(t, time.Minute)))
 	}
-	votes(t, client, 3)
-	if got, err := client.Get(within(t, 10*time.Second), "key"); err != nil || string(got.Value) != "value" {
+	waitForVoters(t, client, 3)
+	if got, err := client.Get(timeoutContext(t, 10*time.Second), "key"); err != nil || string(got.Value) != "value" {
 		t.Errorf("the key: %+v, %v", got, err)
 	}
 }

@@ -21,23 +21,23 @@ import (
 func TestRecoverRefusesWorkingCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for nodes that do not respond")
 	t.Parallel()
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	ca.signNode("node")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{
-		"--cert", ca.file("node.crt"), "--key", ca.file("node.key"), "--cacert", ca.file("ca.crt"),
+		"--cert", ca.filePath("node.crt"), "--key", ca.filePath("node.key"), "--cacert", ca.filePath("ca.crt"),
 	}})
 	must(t, err)
-	closing(t, c)
-	must(t, c.Start(within(t, time.Minute)))
+	closeAtCleanup(t, c)
+	must(t, c.Start(timeoutContext(t, time.Minute)))
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
-	trust, addresses := "--cacert="+ca.file("ca.crt"), filepath.Join(n3.Data, "members")
+	trust, addresses := "--cacert="+ca.filePath("ca.crt"), filepath.Join(n3.Data, "members")
 	waitForSuccess(t, "authentication", func() error {
-		return conch(within(t, time.Minute), "", nil, "auth", "enable", "--out", ca.file("admin.token"), trust, endpoints(c)).err()
+		return runConch(timeoutContext(t, time.Minute), "", nil, "auth", "enable", "--out", ca.filePath("admin.token"), trust, endpointsFlag(c)).err()
 	})
 	awaitStoredAddresses(t, n3, n1, n2)
 	must(t, n3.Kill())
-	recoverN3 := func(flags ...string) outcome {
-		return conch(within(t, time.Minute), "", nil, append([]string{"members", "recover", "--data-dir", n3.Data}, flags...)...)
+	recoverN3 := func(flags ...string) commandResult {
+		return runConch(timeoutContext(t, time.Minute), "", nil, append([]string{"members", "recover", "--data-dir", n3.Data}, flags...)...)
 	}
 	refused := func(reason string, flags ...string) {
 		t.Helper()
@@ -46,7 +46,7 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 		}
 	}
 	waitFor(t, "a leader without n3", func() bool {
-		return conch(within(t, time.Minute), "", nil, "kv", "put", "k", "v", "--credential-file", ca.file("admin.token"), trust, endpoints(c)).code == 0
+		return runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "k", "v", "--credential-file", ca.filePath("admin.token"), trust, endpointsFlag(c)).code == 0
 	})
 	refused("still has a quorum", trust, "--timeout=1m")
 	refused("cannot be asked")
@@ -68,14 +68,14 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 	must(t, recoverN3("--endpoints", n2.Endpoint, "--force").err())
 }
 
-// newAuthority returns a CA whose certificate is the file ca.crt.
-func newAuthority(t *testing.T) *authority {
-	ca := &authority{t: t, dir: t.TempDir()}
-	ca.sign("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().AddDate(1, 0, 0)})
+// newTestCA returns a CA whose certificate is the file ca.crt.
+func newTestCA(t *testing.T) *testCA {
+	ca := &testCA{t: t, dir: t.TempDir()}
+	ca.signCertificate("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().AddDate(1, 0, 0)})
 	return ca
 }
 
 // signNode writes a certificate for a node on the loopback address, which is valid for a week.
-func (a *authority) signNode(name string) {
-	a.sign(name, x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().AddDate(0, 0, 7)})
+func (a *testCA) signNode(name string) {
+	a.signCertificate(name, x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().AddDate(0, 0, 7)})
 }

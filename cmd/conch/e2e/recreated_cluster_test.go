@@ -20,10 +20,10 @@ import (
 // before anybody else gets the lock, and the new owner of its number is left alone.
 func TestClusterBegunAnew(t *testing.T) {
 	t.Parallel()
-	c := start(t)
-	risen(t, c)
+	c := startCluster(t)
+	waitForLifeField(t, c)
 	var away atomic.Bool
-	holder, err := sdk.Dial(within(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
+	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
 		if away.Load() {
 			return nil, errors.New("the holder is away")
 		}
@@ -35,21 +35,21 @@ func TestClusterBegunAnew(t *testing.T) {
 	defer holder.Close()
 	open := func(client *sdk.Client) *sdk.Session {
 		t.Helper()
-		s, err := client.NewSession(within(t, 10*time.Second), sdk.WithTTL(10*time.Minute))
+		s, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(10*time.Minute))
 		if err != nil {
 			t.Fatal(err)
 		}
 		return s
 	}
 	old := open(holder)
-	held, err := old.Lock(within(t, 10*time.Second), "job")
+	held, err := old.Lock(timeoutContext(t, 10*time.Second), "job")
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	put := func(client *sdk.Client) {
 		t.Helper()
-		if _, err := client.Put(within(t, 10*time.Second), "key", nil); err != nil {
+		if _, err := client.Put(timeoutContext(t, 10*time.Second), "key", nil); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -67,7 +67,7 @@ func TestClusterBegunAnew(t *testing.T) {
 			}
 		}
 	}()
-	receive(t, "the watch to start", inPlace)
+	mustReceive(t, "the watch to start", inPlace)
 
 	// 1. The cluster is begun anew, and has as many revisions as the old one had.
 	away.Store(true)
@@ -80,8 +80,8 @@ func TestClusterBegunAnew(t *testing.T) {
 		}
 	}
 	startAll(t, c)
-	risen(t, c)
-	others := dial(t, c)
+	waitForLifeField(t, c)
+	others := dialCluster(t, c)
 	for range 10 {
 		put(others)
 	}
@@ -89,7 +89,7 @@ func TestClusterBegunAnew(t *testing.T) {
 	if owner.ID() != old.ID() {
 		t.Fatalf("the first session has the number %v, and that of the old cluster %v: not what is meant", owner.ID(), old.ID())
 	}
-	kept, err := owner.Lock(within(t, 10*time.Second), "other")
+	kept, err := owner.Lock(timeoutContext(t, 10*time.Second), "other")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,31 +100,31 @@ func TestClusterBegunAnew(t *testing.T) {
 	}
 	watch := testenv.StartStopwatch(t)
 	away.Store(false)
-	receive(t, "the holder to lose its lock", held.Done())
+	mustReceive(t, "the holder to lose its lock", held.Done())
 	watch.AtMost(t, 20*time.Second, "stopping the holder")
 	if err := held.Err(); !errors.Is(err, sdk.ErrSessionNotFound) {
 		t.Errorf("the lock ended with %v", err)
 	}
 
 	watch = testenv.StartStopwatch(t)
-	if err := receive(t, "the watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
+	if err := mustReceive(t, "the watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
 		t.Errorf("the watch ended with %v", err)
 	}
 	watch.AtMost(t, 20*time.Second, "ending the watch")
 
 	// 3. A third one gets the lock; the owner of the number has kept its own.
-	if _, err := open(others).TryLock(within(t, 10*time.Second), "job"); err != nil {
+	if _, err := open(others).TryLock(timeoutContext(t, 10*time.Second), "job"); err != nil {
 		t.Errorf("the lock is not free: %v", err)
 	}
-	if err := kept.Unlock(within(t, 10*time.Second)); err != nil || owner.Err() != nil {
+	if err := kept.Unlock(timeoutContext(t, 10*time.Second)); err != nil || owner.Err() != nil {
 		t.Errorf("the new owner of the number: its lock %v, its session %v", err, owner.Err())
 	}
 }
 
-// risen waits until the cell has the level from which on it tells its life.
-func risen(t *testing.T, c *cluster.Cluster) {
+// waitForLifeField waits until the cell reaches the feature level at which hello responses have the field life.
+func waitForLifeField(t *testing.T, c *cluster.Cluster) {
 	t.Helper()
-	for ctx := within(t, 30*time.Second); ; {
+	for ctx := timeoutContext(t, 30*time.Second); ; {
 		s, err := c.Status(ctx)
 		if err == nil && s.Level >= 3 {
 			return

@@ -15,11 +15,11 @@ import (
 
 // relay forwards TCP connections to one port of a node, and injects network faults.
 type relay struct {
-	address string // where it listens
+	address string // the listen address
 
 	accepted atomic.Int64 // number of connections so far
 	stalled  atomic.Int64 // connections up to this number stay open and carry nothing
-	delay    atomic.Int64 // nanoseconds by which data from the node is late
+	delay    atomic.Int64 // the delay of data from the node, in nanoseconds
 }
 
 // startRelay starts a relay to target that runs until the end of the test.
@@ -44,15 +44,15 @@ func startRelay(t *testing.T, target string) *relay {
 				client.Close()
 				continue
 			}
-			running.Go(func() { r.forward(t, client, node, number, new(atomic.Int64)) })
-			running.Go(func() { r.forward(t, node, client, number, &r.delay) })
+			running.Go(func() { r.forwardData(t, client, node, number, new(atomic.Int64)) })
+			running.Go(func() { r.forwardData(t, node, client, number, &r.delay) })
 		}
 	})
 	return r
 }
 
-// forward copies one direction of a connection, and closes the destination afterwards.
-func (r *relay) forward(t *testing.T, from, to net.Conn, number int64, delay *atomic.Int64) {
+// forwardData copies one direction of a connection, and closes the destination afterwards.
+func (r *relay) forwardData(t *testing.T, from, to net.Conn, number int64, delay *atomic.Int64) {
 	defer context.AfterFunc(t.Context(), func() { from.Close() })()
 	latency.Forward(from, func() time.Duration { return time.Duration(delay.Load()) }, func(data []byte) {
 		if number > r.stalled.Load() {

@@ -30,7 +30,7 @@ func TestReleasedCallersShareACronJob(t *testing.T) {
 			old := r.NeedProgram(t)
 			for name, server := range map[string]string{"released server": old, "today's server": binary} {
 				t.Run(name, func(t *testing.T) {
-					f := newMixedFleet(t, server, old)
+					f := newMixedVersionCallers(t, server, old)
 					f.checkEveryOrder()
 					f.checkDaysWithoutADueTime()
 					f.checkOldManualRun()
@@ -43,8 +43,9 @@ func TestReleasedCallersShareACronJob(t *testing.T) {
 	}
 }
 
-// mixedFleet calls nightly jobs that were due an hour ago. It moves their records into the past instead of waiting for the next night.
-type mixedFleet struct {
+// mixedVersionCallers calls nightly jobs that were due an hour ago. The job records are moved into the past, instead of
+// waiting for the next night.
+type mixedVersionCallers struct {
 	t         *testing.T
 	endpoints string
 	client    *sdk.Client
@@ -53,17 +54,17 @@ type mixedFleet struct {
 	weekdays  string // the last field of the cron expression
 }
 
-func newMixedFleet(t *testing.T, server, old string) *mixedFleet {
+func newMixedVersionCallers(t *testing.T, server, old string) *mixedVersionCallers {
 	c, err := cluster.New(cluster.Config{Binary: server, Dir: t.TempDir(), Nodes: 1})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
-	return &mixedFleet{t: t, endpoints: endpoints(c), client: dial(t, c), old: old, due: time.Now().UTC().Add(-time.Hour), weekdays: "*"}
+	return &mixedVersionCallers{t: t, endpoints: endpointsFlag(c), client: dialCluster(t, c), old: old, due: time.Now().UTC().Add(-time.Hour), weekdays: "*"}
 }
 
-// run runs a conch binary, which must succeed, and returns its output. Any goroutine may call it.
-func (f *mixedFleet) run(program string, args ...string) string {
-	cmd := exec.CommandContext(within(f.t, time.Minute), program, append([]string{f.endpoints}, args...)...)
+// runProgram runs a conch binary, which must succeed, and returns the output. The method is safe for concurrent use.
+func (f *mixedVersionCallers) runProgram(program string, args ...string) string {
+	cmd := exec.CommandContext(timeoutContext(f.t, time.Minute), program, append([]string{f.endpoints}, args...)...)
 	cmd.Env = append(os.Environ(), "TZ=UTC")
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -72,28 +73,28 @@ func (f *mixedFleet) run(program string, args ...string) string {
 	return string(out)
 }
 
-// call makes a program's scheduled call, and returns 1 if the job ran.
-func (f *mixedFleet) call(program, job string) int {
+// callJob makes a program's scheduled call, and returns 1 if the job ran.
+func (f *mixedVersionCallers) callJob(program, job string) int {
 	schedule := []string{"--every", "24h", "--at", f.due.Format("15:04")}
 	if program == binary {
 		schedule = []string{"--cron", fmt.Sprintf("%d %d * * %s", f.due.Minute(), f.due.Hour(), f.weekdays), "--tz", "UTC"}
 	}
-	return strings.Count(f.run(program, slices.Concat([]string{"once", job}, schedule, []string{"--", "echo", "STARTED"})...), "STARTED")
+	return strings.Count(f.runProgram(program, slices.Concat([]string{"once", job}, schedule, []string{"--", "echo", "STARTED"})...), "STARTED")
 }
 
-// expect makes one call after the other, and checks that only the first ran the job.
-func (f *mixedFleet) expect(job, when string, programs ...string) {
+// expectOneRun makes one call after the other, and checks that only the first ran the job.
+func (f *mixedVersionCallers) expectOneRun(job, when string, programs ...string) {
 	f.t.Helper()
 	for i, program := range programs {
-		if ran := f.call(program, job) == 1; ran != (i == 0) {
+		if ran := f.callJob(program, job) == 1; ran != (i == 0) {
 			f.t.Errorf("%s, call %d by %s: ran is %t", when, i+1, program, ran)
 		}
 	}
 }
 
 // moveBack moves the times in a job's record into the past. It preserves the record's other fields, and adds none.
-func (f *mixedFleet) moveBack(job string, by time.Duration) {
-	ctx := within(f.t, time.Minute)
+func (f *mixedVersionCallers) moveBack(job string, by time.Duration) {
+	ctx := timeoutContext(f.t, time.Minute)
 	found, err := f.client.Range(ctx, sdk.One(once.Key(job)))
 	must(f.t, err)
 	var record map[string]any
@@ -112,63 +113,64 @@ func (f *mixedFleet) moveBack(job string, by time.Duration) {
 }
 
 // checkEveryOrder lets each version follow each version, in one night and from one night to the next, and then lets them race.
-func (f *mixedFleet) checkEveryOrder() {
+func (f *mixedVersionCallers) checkEveryOrder() {
 	for night, first := range []string{binary, binary, f.old, f.old, binary} {
-		f.expect("backup", fmt.Sprint("night ", night), first, f.old, binary)
+		f.expectOneRun("backup", fmt.Sprint("night ", night), first, f.old, binary)
 		f.moveBack("backup", 24*time.Hour)
 	}
 	var calls sync.WaitGroup
 	runs := make([]int, 4)
 	for i, program := range []string{binary, f.old, binary, f.old} {
-		calls.Go(func() { runs[i] = f.call(program, "backup") })
+		calls.Go(func() { runs[i] = f.callJob(program, "backup") })
 	}
 	calls.Wait()
 	if slices.Sort(runs); !slices.Equal(runs, []int{0, 0, 0, 1}) {
 		f.t.Errorf("four concurrent calls had %v runs", runs)
 	}
 	for _, program := range []string{binary, f.old} {
-		if listed := f.run(program, "once", "ls", "-o", "json"); !strings.Contains(listed, `"failed":0,"missed":0}`) {
+		if listed := f.runProgram(program, "once", "ls", "-o", "json"); !strings.Contains(listed, `"failed":0,"missed":0}`) {
 			f.t.Errorf("%s lists %s", program, listed)
 		}
 	}
 }
 
 // checkDaysWithoutADueTime has the released version call on the day after a run, which the cron expression leaves out.
-func (f *mixedFleet) checkDaysWithoutADueTime() {
+func (f *mixedVersionCallers) checkDaysWithoutADueTime() {
 	f.weekdays = fmt.Sprintf("%d,%d", f.due.AddDate(0, 0, -1).Weekday(), f.due.Weekday())
-	f.expect("weekdays", "on the last due day", binary)
+	f.expectOneRun("weekdays", "on the last due day", binary)
 	f.weekdays = "*"
 	f.moveBack("weekdays", 24*time.Hour)
-	if f.call(f.old, "weekdays") != 0 {
+	if f.callJob(f.old, "weekdays") != 0 {
 		f.t.Error("the released version ran the job again within its cron period")
 	}
 }
 
-// checkOldManualRun has the released version make up for a missed night. It takes the cron job for a floating one.
-func (f *mixedFleet) checkOldManualRun() {
-	f.expect("manual", "the first night", binary)
+// checkOldManualRun has the released version make up for a missed night. That version treats the cron job as a job with a
+// floating period.
+func (f *mixedVersionCallers) checkOldManualRun() {
+	f.expectOneRun("manual", "the first night", binary)
 	f.moveBack("manual", 24*time.Hour)
-	f.run(f.old, "once", "run", "manual", "--", "true")
-	if f.call(binary, "manual") != 0 {
+	f.runProgram(f.old, "once", "run", "manual", "--", "true")
+	if f.callJob(binary, "manual") != 0 {
 		f.t.Error("the job ran again after a manual run")
 	}
 	f.moveBack("manual", 6*time.Hour) // The manual run was in the evening before the due time.
-	f.expect("manual", "the night after a manual run", binary, f.old, binary)
+	f.expectOneRun("manual", "the night after a manual run", binary, f.old, binary)
 }
 
 // checkOldPause has the released version rewrite the record, which drops the cron expression.
-func (f *mixedFleet) checkOldPause() {
-	f.expect("paused", "the first night", binary)
-	f.run(f.old, "once", "pause", "paused")
-	f.run(f.old, "once", "resume", "paused")
-	if f.call(binary, "paused") != 0 {
+func (f *mixedVersionCallers) checkOldPause() {
+	f.expectOneRun("paused", "the first night", binary)
+	f.runProgram(f.old, "once", "pause", "paused")
+	f.runProgram(f.old, "once", "resume", "paused")
+	if f.callJob(binary, "paused") != 0 {
 		f.t.Error("the job ran again after a pause")
 	}
 	f.moveBack("paused", 24*time.Hour)
-	f.run(f.old, "once", "pause", "paused")
-	if f.call(binary, "paused") != 0 {
+	f.runProgram(f.old, "once", "pause", "paused")
+	if f.callJob(binary, "paused") != 0 {
 		f.t.Error("the paused job ran")
 	}
-	f.run(f.old, "once", "resume", "paused")
-	f.expect("paused", "the night of the pause", binary, f.old, binary)
+	f.runProgram(f.old, "once", "resume", "paused")
+	f.expectOneRun("paused", "the night of the pause", binary, f.old, binary)
 }

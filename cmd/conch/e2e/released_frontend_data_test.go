@@ -48,11 +48,11 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 	c := frontendNode(t, old)
 	n := c.Nodes()[0]
 	startAll(t, c)
-	levelIs(t, c, r.Level, "")
+	waitForLevel(t, c, r.Level, "")
 	mustRun(t, old, n, "cells create "+frontendCell)
 	awaitCellLevel(t, n, frontendCell, r.Level, "")
 	f := &frontends{t: t, node: n}
-	f.write()
+	f.writeData()
 	durable, leased := f.readDurable(), f.readLeased()
 	for _, cell := range cells {
 		mustRun(t, old, n, "--cell "+cell+" snapshot save", filepath.Join(dir, cell+".backup"))
@@ -74,15 +74,15 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 		n.Binary, n.Data = binary, data
 		t.Cleanup(func() { must(t, n.Kill()) })
 		startAll(t, c)
-		levelIs(t, c, newest, "")
+		waitForLevel(t, c, newest, "")
 		return &frontends{t: t, node: n, consulSession: f.consulSession}
 	}
 	for _, source := range []struct{ name, data string }{{"snapshot", n.Data}, {"log", logOnly}} {
 		t.Run(source.name, func(t *testing.T) {
 			f := open(t, source.data)
 			awaitCellLevel(t, n, frontendCell, newest, "")
-			f.compare(durable, f.readDurable())
-			f.compare(leased, f.readLeased())
+			f.compareReads(durable, f.readDurable())
+			f.compareReads(leased, f.readLeased())
 			f.continueWork()
 
 			// A cell from before level 5 lists client addresses until an operator turns that off. The note does not fail the check.
@@ -109,7 +109,7 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 		f := open(t, data)
 		mustRun(t, binary, n, "cells create "+frontendCell+" --from", filepath.Join(dir, frontendCell+".backup"))
 		awaitCellLevel(t, n, frontendCell, newest, "")
-		f.compare(durable, f.readDurable())
+		f.compareReads(durable, f.readDurable())
 	})
 }
 
@@ -121,7 +121,7 @@ func frontendNode(t *testing.T, program string) *cluster.Cluster {
 		Args: []string{"--consul-cell", "default", "--zookeeper-cell", frontendCell, "--redis-cell", frontendCell},
 	})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	return c
 }
 
@@ -133,12 +133,12 @@ func forceSnapshot(t *testing.T, c *cluster.Cluster, cell string) {
 		must(t, err)
 		return names
 	}
-	client, ctx, before := dialCell(t, c, cell), within(t, 30*time.Second), snapshots()
+	client, ctx, before := dialCell(t, c, cell), timeoutContext(t, 30*time.Second), snapshots()
 	for written := 0; slices.Equal(snapshots(), before); written++ {
 		if written < 20 { // a node takes a snapshot after 16 MiB of entries
 			_, err := client.Put(ctx, "filler", make([]byte, 1<<20))
 			must(t, err)
-		} else if !pause(ctx, 20*time.Millisecond) {
+		} else if !sleepContext(ctx, 20*time.Millisecond) {
 			t.Fatalf("cell %s has no new snapshot beside %q", cell, before)
 		}
 	}
@@ -164,31 +164,31 @@ const (
 	etcdLease       = "4711"
 )
 
-func (f *frontends) write() {
-	f.http("POST", "/v3/kv/put", etcdPut("etcd/a", "first", "0"), 200)
-	f.http("POST", "/v3/kv/put", etcdPut("etcd/a", "second", "0"), 200)
-	f.http("POST", "/v3/lease/grant", `{"TTL": 3600, "ID": `+etcdLease+`}`, 200)
-	f.http("POST", "/v3/kv/put", etcdPut("leased/etcd", "leased", etcdLease), 200)
-	f.http("POST", "/v3/lock/lock", `{"name": "`+base64Of("leased/lock")+`", "lease": `+etcdLease+`}`, 200)
+func (f *frontends) writeData() {
+	f.httpRequest("POST", "/v3/kv/put", etcdPut("etcd/a", "first", "0"), 200)
+	f.httpRequest("POST", "/v3/kv/put", etcdPut("etcd/a", "second", "0"), 200)
+	f.httpRequest("POST", "/v3/lease/grant", `{"TTL": 3600, "ID": `+etcdLease+`}`, 200)
+	f.httpRequest("POST", "/v3/kv/put", etcdPut("leased/etcd", "leased", etcdLease), 200)
+	f.httpRequest("POST", "/v3/lock/lock", `{"name": "`+base64Of("leased/lock")+`", "lease": `+etcdLease+`}`, 200)
 
-	f.http("PUT", "/v1/kv/config/limit?flags=42", "twelve", 200)
+	f.httpRequest("PUT", "/v1/kv/config/limit?flags=42", "twelve", 200)
 	var session struct{ ID string }
-	must(f.t, json.Unmarshal([]byte(f.http("PUT", "/v1/session/create", `{"Name": "worker", "TTL": "3600s"}`, 200)), &session))
+	must(f.t, json.Unmarshal([]byte(f.httpRequest("PUT", "/v1/session/create", `{"Name": "worker", "TTL": "3600s"}`, 200)), &session))
 	f.consulSession = session.ID
-	f.http("PUT", "/v1/kv/jobs/report?acquire="+session.ID, "running", 200)
+	f.httpRequest("PUT", "/v1/kv/jobs/report?acquire="+session.ID, "running", 200)
 
-	f.http("POST", terraformState, `{"version": 4, "serial": 7, "lineage": "small"}`, 200)
-	f.http("POST", strings.Replace(terraformState, "prod", "large", 1), largeTerraformState, 200)
-	f.http("LOCK", terraformLocked, terraformRun, 200)
+	f.httpRequest("POST", terraformState, `{"version": 4, "serial": 7, "lineage": "small"}`, 200)
+	f.httpRequest("POST", strings.Replace(terraformState, "prod", "large", 1), largeTerraformState, 200)
+	f.httpRequest("LOCK", terraformLocked, terraformRun, 200)
 
-	f.http("PUT", "/keys/rest%2Fa", "in default", 200)
-	f.http("PUT", "/keys/rest%2Fa?cell="+frontendCell, "in the second cell", 200)
+	f.httpRequest("PUT", "/keys/rest%2Fa", "in default", 200)
+	f.httpRequest("PUT", "/keys/rest%2Fa?cell="+frontendCell, "in the second cell", 200)
 
-	f.redis("SET plain value")
-	f.redis("INCRBY fence 41")
-	f.redis("SET jobs:report holder NX PX 3600000")
+	f.redisCommand("SET plain value")
+	f.redisCommand("INCRBY fence 41")
+	f.redisCommand("SET jobs:report holder NX PX 3600000")
 
-	conn := f.zooKeeper()
+	conn := f.dialZooKeeper()
 	defer conn.Close()
 	acl := zk.WorldACL(zk.PermAll)
 	_, err := conn.Create("/app", []byte("first"), 0, acl)
@@ -207,11 +207,11 @@ var largeTerraformState = `{"version": 4, "lineage": "` + strings.Repeat("large 
 // readDurable reads the data that belongs to no session, and so survives a restore.
 func (f *frontends) readDurable() []frontendRead {
 	f.t.Helper()
-	large := f.http("GET", strings.Replace(terraformState, "prod", "large", 1), "", 200)
+	large := f.httpRequest("GET", strings.Replace(terraformState, "prod", "large", 1), "", 200)
 	if large != largeTerraformState {
 		f.t.Errorf("the large Terraform state has %d bytes, want %d, or other content", len(large), len(largeTerraformState))
 	}
-	conn := f.zooKeeper()
+	conn := f.dialZooKeeper()
 	defer conn.Close()
 	data, stat, err := conn.Get("/app")
 	must(f.t, err)
@@ -219,51 +219,51 @@ func (f *frontends) readDurable() []frontendRead {
 	must(f.t, err)
 	slices.Sort(children)
 	return []frontendRead{
-		f.read("etcd key", f.http("POST", "/v3/kv/range", `{"key": "`+base64Of("etcd/a")+`"}`, 200), base64Of("second")),
-		f.read("Consul key", f.http("GET", "/v1/kv/config/limit", "", 200), base64Of("twelve"), `"Flags":42`),
-		f.read("Terraform state", f.http("GET", terraformState, "", 200), "small"),
-		f.read("REST key", f.http("GET", "/keys/rest%2Fa", "", 200), "in default"),
-		f.read("REST key of a cell", f.http("GET", "/keys/rest%2Fa?cell="+frontendCell, "", 200), "in the second cell"),
-		f.read("Redis string", f.redis("GET plain"), "value"),
-		f.read("Redis counter", f.redis("GET fence"), "41"),
-		f.read("ZooKeeper node", fmt.Sprintf("%s %+v %s", data, *stat, children), "second", "item-0000000001"),
+		f.checkRead("etcd key", f.httpRequest("POST", "/v3/kv/range", `{"key": "`+base64Of("etcd/a")+`"}`, 200), base64Of("second")),
+		f.checkRead("Consul key", f.httpRequest("GET", "/v1/kv/config/limit", "", 200), base64Of("twelve"), `"Flags":42`),
+		f.checkRead("Terraform state", f.httpRequest("GET", terraformState, "", 200), "small"),
+		f.checkRead("REST key", f.httpRequest("GET", "/keys/rest%2Fa", "", 200), "in default"),
+		f.checkRead("REST key of a cell", f.httpRequest("GET", "/keys/rest%2Fa?cell="+frontendCell, "", 200), "in the second cell"),
+		f.checkRead("Redis string", f.redisCommand("GET plain"), "value"),
+		f.checkRead("Redis counter", f.redisCommand("GET fence"), "41"),
+		f.checkRead("ZooKeeper node", fmt.Sprintf("%s %+v %s", data, *stat, children), "second", "item-0000000001"),
 	}
 }
 
 // readLeased reads the data that belongs to sessions.
 func (f *frontends) readLeased() []frontendRead {
 	f.t.Helper()
-	if ttl, err := strconv.Atoi(f.redis("TTL jobs:report")); err != nil || ttl <= 0 || ttl > 3600 {
+	if ttl, err := strconv.Atoi(f.redisCommand("TTL jobs:report")); err != nil || ttl <= 0 || ttl > 3600 {
 		f.t.Errorf("the Redis lock has a TTL of %d s: %v", ttl, err)
 	}
 	return []frontendRead{
-		f.read("etcd keys of a lease", f.http("POST", "/v3/kv/range", `{"key": "`+base64Of("leased/")+`", "range_end": "`+base64Of("leased0")+`"}`, 200), `"count":"2"`, etcdLease),
-		f.read("Consul lock", f.http("GET", "/v1/kv/jobs/report", "", 200), f.consulSession),
-		f.read("Consul session", f.http("GET", "/v1/session/info/"+f.consulSession, "", 200), "worker"),
-		f.read("Terraform lock", f.http("LOCK", terraformLocked, `{"ID": "run-2"}`, http.StatusLocked), "ann@desk"),
-		f.read("Redis lock", f.redis("GET jobs:report"), "holder"),
+		f.checkRead("etcd keys of a lease", f.httpRequest("POST", "/v3/kv/range", `{"key": "`+base64Of("leased/")+`", "range_end": "`+base64Of("leased0")+`"}`, 200), `"count":"2"`, etcdLease),
+		f.checkRead("Consul lock", f.httpRequest("GET", "/v1/kv/jobs/report", "", 200), f.consulSession),
+		f.checkRead("Consul session", f.httpRequest("GET", "/v1/session/info/"+f.consulSession, "", 200), "worker"),
+		f.checkRead("Terraform lock", f.httpRequest("LOCK", terraformLocked, `{"ID": "run-2"}`, http.StatusLocked), "ann@desk"),
+		f.checkRead("Redis lock", f.redisCommand("GET jobs:report"), "holder"),
 	}
 }
 
 // continueWork checks that counters continue, and that the holders can give up the locks that the release granted.
 func (f *frontends) continueWork() {
 	f.t.Helper()
-	f.read("Redis counter", f.redis("INCR fence"), "42")
-	f.read("Redis unlock", f.redis("DEL jobs:report"), "1")
-	f.read("Consul unlock", f.http("PUT", "/v1/kv/jobs/report?release="+f.consulSession, "", 200), "true")
-	f.http("UNLOCK", terraformLocked, terraformRun, 200)
-	f.http("LOCK", terraformLocked, `{"ID": "run-2"}`, 200)
-	f.http("POST", "/v3/lease/revoke", `{"ID": `+etcdLease+`}`, 200)
-	f.http("GET", "/keys/leased%2Fetcd", "", http.StatusNotFound)
-	conn := f.zooKeeper()
+	f.checkRead("Redis counter", f.redisCommand("INCR fence"), "42")
+	f.checkRead("Redis unlock", f.redisCommand("DEL jobs:report"), "1")
+	f.checkRead("Consul unlock", f.httpRequest("PUT", "/v1/kv/jobs/report?release="+f.consulSession, "", 200), "true")
+	f.httpRequest("UNLOCK", terraformLocked, terraformRun, 200)
+	f.httpRequest("LOCK", terraformLocked, `{"ID": "run-2"}`, 200)
+	f.httpRequest("POST", "/v3/lease/revoke", `{"ID": `+etcdLease+`}`, 200)
+	f.httpRequest("GET", "/keys/leased%2Fetcd", "", http.StatusNotFound)
+	conn := f.dialZooKeeper()
 	defer conn.Close()
 	name, err := conn.Create("/app/item-", nil, zk.FlagSequence, zk.WorldACL(zk.PermAll))
 	must(f.t, err)
-	f.read("ZooKeeper sequence", name, "/app/item-0000000002")
+	f.checkRead("ZooKeeper sequence", name, "/app/item-0000000002")
 }
 
-// read checks that a response contains what was written. It drops the revision of the cell, which keeps growing.
-func (f *frontends) read(request, response string, wants ...string) frontendRead {
+// checkRead checks that a response contains what was written. It drops the revision of the cell, which keeps growing.
+func (f *frontends) checkRead(request, response string, wants ...string) frontendRead {
 	f.t.Helper()
 	for _, want := range wants {
 		if !strings.Contains(response, want) {
@@ -282,12 +282,12 @@ func (f *frontends) read(request, response string, wants ...string) frontendRead
 	return frontendRead{request, parsed}
 }
 
-// compare requires every value that the release returned. Additional JSON fields are allowed.
-func (f *frontends) compare(want, got []frontendRead) {
+// compareReads requires every value that the release returned. Additional JSON fields are allowed.
+func (f *frontends) compareReads(want, got []frontendRead) {
 	f.t.Helper()
 	for i, w := range want {
 		if !containsJSON(got[i].response, w.response) {
-			f.t.Errorf("%s: got %s, the release returned %s", w.request, spelt(got[i].response), spelt(w.response))
+			f.t.Errorf("%s: got %s, the release returned %s", w.request, toJSON(got[i].response), toJSON(w.response))
 		}
 	}
 }
@@ -308,10 +308,10 @@ func containsJSON(got, want any) bool {
 	return got == want
 }
 
-// http sends a request that must get a status, and returns the body of the response.
-func (f *frontends) http(method, path, body string, status int) string {
+// httpRequest sends a request that must get a status, and returns the body of the response.
+func (f *frontends) httpRequest(method, path, body string, status int) string {
 	f.t.Helper()
-	request, err := http.NewRequestWithContext(within(f.t, 30*time.Second), method, "http://"+f.node.Endpoint+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(timeoutContext(f.t, 30*time.Second), method, "http://"+f.node.Endpoint+path, strings.NewReader(body))
 	must(f.t, err)
 	request.Close = true // the node is restarted between requests
 	response, err := http.DefaultClient.Do(request)
@@ -325,8 +325,8 @@ func (f *frontends) http(method, path, body string, status int) string {
 	return string(text)
 }
 
-// redis sends a command that must succeed, and returns its string or integer response.
-func (f *frontends) redis(command string) string {
+// redisCommand sends a command that must succeed, and returns its string or integer response.
+func (f *frontends) redisCommand(command string) string {
 	f.t.Helper()
 	conn, err := net.Dial("tcp", f.node.Endpoint)
 	must(f.t, err)
@@ -350,8 +350,8 @@ func (f *frontends) redis(command string) string {
 	return lines.Text()
 }
 
-// zooKeeper connects a client, which the caller must close.
-func (f *frontends) zooKeeper() *zk.Conn {
+// dialZooKeeper connects a client, which the caller must close.
+func (f *frontends) dialZooKeeper() *zk.Conn {
 	f.t.Helper()
 	conn, _, err := zk.Connect([]string{f.node.Endpoint}, time.Minute, zk.WithLogger(log.New(io.Discard, "", 0)))
 	must(f.t, err)

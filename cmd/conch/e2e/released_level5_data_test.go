@@ -30,16 +30,16 @@ func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
 	old := r.NeedProgram(t)
 	c, err := cluster.New(cluster.Config{Binary: old, Dir: t.TempDir(), Nodes: 1})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
-	levelIs(t, c, r.Level, "")
+	waitForLevel(t, c, r.Level, "")
 	n := c.Nodes()[0]
-	u := &user{t: t, program: old, endpoint: n.Endpoint}
+	u := &scriptUser{t: t, program: old, endpoint: n.Endpoint}
 	expect := func(code int, words string, more ...string) {
 		t.Helper()
-		u.does(words, more...)
-		if got := u.saw[len(u.saw)-1]; got.code != code {
-			t.Fatalf("%s: exit code %d, want %d: %v", words, got.code, code, got.said)
+		u.runCommand(words, more...)
+		if got := u.results[len(u.results)-1]; got.code != code {
+			t.Fatalf("%s: exit code %d, want %d: %v", words, got.code, code, got.output)
 		}
 	}
 	cells := []string{"default", "billing"}
@@ -48,7 +48,7 @@ func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
 	handles := map[string]string{}
 	for _, cell := range cells {
 		in := "--cell " + cell + " "
-		handles[cell] = u.acquires("deploy --ttl 30m " + in)
+		handles[cell] = u.acquireHandle("deploy --ttl 30m " + in)
 		expect(0, in+"locks resize render 1")
 		expect(0, in+"once job --every 1s -- true")
 		expect(0, in+"once pause job")
@@ -56,7 +56,7 @@ func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
 	backup := filepath.Join(t.TempDir(), "backup")
 	expect(0, "snapshot save --all-cells", backup)
 	must(t, n.Signal(syscall.SIGKILL))
-	_, err = n.Ended(within(t, time.Minute))
+	_, err = n.Ended(timeoutContext(t, time.Minute))
 	must(t, err)
 
 	_, newest := coordinator.Levels()
@@ -67,7 +67,7 @@ func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
 			awaitCellLevel(t, n, cell, newest, "")
 			expect(0, in+"once job --every 1s -- false") // a paused job does not run
 			expect(1, in+"locks show render")
-			if said := string(spelt(u.saw[len(u.saw)-1].said)); !strings.Contains(said, "resized to a capacity of 1") {
+			if said := string(toJSON(u.results[len(u.results)-1].output)); !strings.Contains(said, "resized to a capacity of 1") {
 				t.Errorf("cell %s has lost the resize: %s", cell, said)
 			}
 		}

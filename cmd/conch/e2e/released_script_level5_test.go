@@ -5,56 +5,56 @@ import (
 	"syscall"
 )
 
-// since5 uses what version 1.1.0 added.
-func (u *user) since5() {
-	u.handles()
-	u.resizes()
+// useLevel5Features uses what version 1.1.0 added.
+func (u *scriptUser) useLevel5Features() {
+	u.useHandles()
+	u.useResize()
 
-	u.does("once pause job --for 2h --reason migration")
-	u.does("once job --every 24h --", "true")
-	u.does("once status job")
-	u.does("once ls")
-	u.does("once resume job")
-	u.does("once rm job")
-	u.does("once ls --check")
+	u.runCommand("once pause job --for 2h --reason migration")
+	u.runCommand("once job --every 24h --", "true")
+	u.runCommand("once status job")
+	u.runCommand("once ls")
+	u.runCommand("once resume job")
+	u.runCommand("once rm job")
+	u.runCommand("once ls --check")
 
-	u.does("members ok-to-stop n1")
-	u.does("members ok-to-stop n9")
-	u.does("settings --max-cell-quota 1GiB --zookeeper-addresses on")
+	u.runCommand("members ok-to-stop n1")
+	u.runCommand("members ok-to-stop n9")
+	u.runCommand("settings --max-cell-quota 1GiB --zookeeper-addresses on")
 	backup := filepath.Join(u.t.TempDir(), "backup")
-	u.does("snapshot save --all-cells", backup)
-	u.does("snapshot status", backup)
+	u.runCommand("snapshot save --all-cells", backup)
+	u.runCommand("snapshot status", backup)
 }
 
-// acquires runs conch locks acquire, and returns the handle.
-func (u *user) acquires(words string) string {
+// acquireHandle runs conch locks acquire, and returns the handle.
+func (u *scriptUser) acquireHandle(words string) string {
 	u.t.Helper()
-	u.does("locks acquire " + words)
-	last := u.saw[len(u.saw)-1]
+	u.runCommand("locks acquire " + words)
+	last := u.results[len(u.results)-1]
 	if last.code != 0 {
-		u.t.Fatalf("locks acquire %s: exit code %d: %v", words, last.code, last.said)
+		u.t.Fatalf("locks acquire %s: exit code %d: %v", words, last.code, last.output)
 	}
-	return last.said.(map[string]any)["out"].([]any)[0].(map[string]any)["handle"].(string)
+	return last.output.(map[string]any)["out"].([]any)[0].(map[string]any)["handle"].(string)
 }
 
-func (u *user) handles() {
-	handle := u.acquires("deploy --ttl 30m --label run=7")
-	u.does("locks acquire deploy --try")
-	u.does("locks show deploy")
-	u.does("locks renew --ttl 1h", handle)
-	u.does("locks release", handle)
-	u.does("locks release", handle)
-	u.does("locks renew", handle)
-	u.does("locks renew nonsense")
+func (u *scriptUser) useHandles() {
+	handle := u.acquireHandle("deploy --ttl 30m --label run=7")
+	u.runCommand("locks acquire deploy --try")
+	u.runCommand("locks show deploy")
+	u.runCommand("locks renew --ttl 1h", handle)
+	u.runCommand("locks release", handle)
+	u.runCommand("locks release", handle)
+	u.runCommand("locks renew", handle)
+	u.runCommand("locks renew nonsense")
 }
 
-func (u *user) resizes() {
-	holder := u.holds("lock render --permits 1 --capacity 2")
-	u.does("locks resize render 1 --reason hardware")
-	u.does("lock render --permits 1 --capacity 2 --try -- true")
-	u.does("locks show render")
-	u.ends(holder, syscall.SIGTERM)
-	u.does("locks show render")
-	u.does("locks resize render --forget")
-	u.does("locks resize render 0")
+func (u *scriptUser) useResize() {
+	holder := u.startHolder("lock render --permits 1 --capacity 2")
+	u.runCommand("locks resize render 1 --reason hardware")
+	u.runCommand("lock render --permits 1 --capacity 2 --try -- true")
+	u.runCommand("locks show render")
+	u.stopProcess(holder, syscall.SIGTERM)
+	u.runCommand("locks show render")
+	u.runCommand("locks resize render --forget")
+	u.runCommand("locks resize render 0")
 }

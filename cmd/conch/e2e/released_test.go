@@ -36,8 +36,8 @@ func TestReleasedScripts(t *testing.T) {
 
 func releasedScript(t *testing.T, r released.Release) {
 	then := r.NeedProgram(t)
-	want := script(t, r, then, then, 0)
-	everyField(t, r, want)
+	want := runCompatScript(t, r, then, then, 0)
+	checkEveryFieldCovered(t, r, want)
 	_, newest := coordinator.Levels()
 	for _, pair := range []struct {
 		name, client, server string
@@ -54,40 +54,40 @@ func releasedScript(t *testing.T, r released.Release) {
 				tier.Require(t, tier.Full, "it repeats the script with another combination of versions")
 			}
 			t.Parallel()
-			got := script(t, r, pair.client, pair.server, pair.level)
+			got := runCompatScript(t, r, pair.client, pair.server, pair.level)
 			if len(got) != len(want) {
 				t.Fatalf("%d answers, not %d", len(got), len(want))
 			}
 			for i, a := range want {
 				if got[i].code != a.code {
-					t.Errorf("%s: status %d, the release has %d: %v", a.to, got[i].code, a.code, got[i].said)
+					t.Errorf("%s: status %d, the release has %d: %v", a.request, got[i].code, a.code, got[i].output)
 				}
-				said := got[i].said
+				said := got[i].output
 				if r.Level < 4 {
-					said = withoutEnds(said)
+					said = withoutBackupEnds(said)
 				}
-				for _, difference := range differences("", a.said, said) {
-					t.Errorf("%s: %s", a.to, difference)
+				for _, difference := range findDifferences("", a.output, said) {
+					t.Errorf("%s: %s", a.request, difference)
 				}
 			}
 		})
 	}
 }
 
-// varies are the paths of values that differ from run to run, and of numbers and
-// texts that mean the same whatever they are: only their type is compared.
-var varies = regexp.MustCompile(`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
+// varyingPaths matches the paths of values of which only the type is compared. Such values differ from run to run, or mean
+// the same whatever their content.
+var varyingPaths = regexp.MustCompile(`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
 	`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
 	`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
 	`\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
 
-// drawn are the ids of access tokens.
-var drawn = regexp.MustCompile(`\b[a-z2-7]{16}\b`)
+// randomTokenID matches the IDs of access tokens.
+var randomTokenID = regexp.MustCompile(`\b[a-z2-7]{16}\b`)
 
-// differences are what a script would miss in now that was there then.
-func differences(at string, then, now any) (out []string) {
+// findDifferences returns what a script would find in then, but miss in now.
+func findDifferences(at string, then, now any) (out []string) {
 	if reflect.TypeOf(then) != reflect.TypeOf(now) {
-		return []string{fmt.Sprintf("%s is %s, the release has %s", at, spelt(now), spelt(then))}
+		return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 	}
 	switch then := then.(type) {
 	case map[string]any:
@@ -97,26 +97,27 @@ func differences(at string, then, now any) (out []string) {
 				out = append(out, fmt.Sprintf("%s.%s is missing", at, name))
 				continue
 			}
-			out = append(out, differences(at+"."+name, value, now[name])...)
+			out = append(out, findDifferences(at+"."+name, value, now[name])...)
 		}
 	case []any:
 		now := now.([]any)
 		if len(now) != len(then) {
-			return []string{fmt.Sprintf("%s is %s, the release has %s", at, spelt(now), spelt(then))}
+			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 		for i := range then {
-			out = append(out, differences(at+"["+strconv.Itoa(i)+"]", then[i], now[i])...)
+			out = append(out, findDifferences(at+"["+strconv.Itoa(i)+"]", then[i], now[i])...)
 		}
 	default:
-		if drawn.ReplaceAllString(fmt.Sprint(then), "") != drawn.ReplaceAllString(fmt.Sprint(now), "") && !varies.MatchString(at) {
-			return []string{fmt.Sprintf("%s is %s, the release has %s", at, spelt(now), spelt(then))}
+		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") && !varyingPaths.MatchString(at) {
+			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 	}
 	return out
 }
 
-// withoutEnds removes the ends of backups from an audit, which the releases before 1.0.0 did not note.
-func withoutEnds(v any) any {
+// withoutBackupEnds removes the events for the ends of backups from an audit log, because releases before 1.0.0 did not
+// record those events.
+func withoutBackupEnds(v any) any {
 	said, _ := v.(map[string]any)
 	if out, ok := said["out"].([]any); ok {
 		said["out"] = slices.DeleteFunc(out, func(v any) bool {
@@ -127,15 +128,15 @@ func withoutEnds(v any) any {
 	return v
 }
 
-func spelt(v any) []byte {
-	text, _ := json.Marshal(v) // it was JSON
+func toJSON(v any) []byte {
+	text, _ := json.Marshal(v) // The value was decoded from JSON.
 	return text
 }
 
-// unseen are fields that need what the script does not have: for the first release a node
-// that does not tell its hash, and for others TLS, several nodes, little memory or disk,
-// years, clients of other systems, or a login provider.
-var unseen = map[released.Release][]string{
+// uncoveredFields are the fields that the script cannot trigger. For the first release, such a field needs a node that
+// does not report its hash. For other releases, the fields need TLS, several nodes, little memory or disk, years of time,
+// clients of other systems, or a login provider.
+var uncoveredFields = map[released.Release][]string{
 	released.All[0]: {"error"},
 	released.All[1]: {
 		"anonymous_sessions", "backup_time", "certificate_expires", "certificates", "data_dir", "differs_index", "error", "expired", "exposed",
@@ -156,10 +157,9 @@ var unseen = map[released.Release][]string{
 	},
 }
 
-// everyField fails unless the answers have every JSON field that the source of the
-// released conch names: what the script does not see is not compared. The fields in
-// unseen must at least still be in today's source.
-func everyField(t *testing.T, r released.Release, answers []answer) {
+// checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an
+// unseen field is not compared. The fields in uncoveredFields must at least still be in today's source.
+func checkEveryFieldCovered(t *testing.T, r released.Release, answers []recordedResult) {
 	t.Helper()
 	seen := make(map[string]bool)
 	var look func(any)
@@ -177,7 +177,7 @@ func everyField(t *testing.T, r released.Release, answers []answer) {
 		}
 	}
 	for _, a := range answers {
-		look(a.said)
+		look(a.output)
 	}
 	var missing []string
 	current := fieldNames(t, "../../..")
@@ -190,13 +190,12 @@ func everyField(t *testing.T, r released.Release, answers []answer) {
 			t.Errorf("the source no longer has the JSON field %q of the release", name)
 		}
 	}
-	if !slices.Equal(missing, unseen[r]) {
+	if !slices.Equal(missing, uncoveredFields[r]) {
 		t.Errorf("the script does not see these fields of the release: %q", missing)
 	}
 }
 
-// fieldNames are the names in the JSON tags of a source tree, and the keys of
-// the maps that it prints.
+// fieldNames returns the names in the JSON tags of a source tree, and the keys of the maps that the source prints.
 func fieldNames(t *testing.T, root string) []string {
 	t.Helper()
 	tag := regexp.MustCompile("json:\"([a-z0-9_]+)")
@@ -247,7 +246,7 @@ func fieldNames(t *testing.T, root string) []string {
 // TestDifferences: what is missing or other than it was is found, however deep, and
 // what was added is none.
 func TestDifferences(t *testing.T) {
-	then := values([]byte(`{"locks":[{"name":"a","mode":"shared","token":5}],"more":false}`))
+	then := parseJSONLines([]byte(`{"locks":[{"name":"a","mode":"shared","token":5}],"more":false}`))
 	for now, want := range map[string]string{
 		`{"locks":[{"name":"a","mode":"shared","token":7,"new":1}],"more":false,"new":1}`: "",
 
@@ -257,7 +256,7 @@ func TestDifferences(t *testing.T) {
 
 		`{"locks":[],"more":false}`: `[0].locks is [], the release has [{"mode":"shared","name":"a","token":5}]`,
 	} {
-		if got := strings.Join(differences("", any(then), any(values([]byte(now)))), "; "); got != want {
+		if got := strings.Join(findDifferences("", any(then), any(parseJSONLines([]byte(now)))), "; "); got != want {
 			t.Errorf("%s: %q, want %q", now, got, want)
 		}
 	}

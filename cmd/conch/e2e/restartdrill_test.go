@@ -40,7 +40,7 @@ var latentFaults = []latentFault{
 	{name: "deleted-directory", warning: "was deleted", plant: func(d *restartDrill) { must(d.t, os.RemoveAll(d.bad.Data)) }},
 	{name: "replaced-directory", warning: "could not start again", plant: func(d *restartDrill) {
 		must(d.t, os.Rename(d.bad.Data, d.bad.Data+".old"))
-		must(d.t, os.RemoveAll(filepath.Join(d.bad.Data+".old", "local"))) // its socket cannot be copied
+		must(d.t, os.RemoveAll(filepath.Join(d.bad.Data+".old", "local"))) // The socket cannot be copied.
 		waitForSuccess(d.t, "a copy of the directory", func() error {
 			must(d.t, os.RemoveAll(d.bad.Data))
 			return os.CopyFS(d.bad.Data, os.DirFS(d.bad.Data+".old"))
@@ -48,7 +48,7 @@ var latentFaults = []latentFault{
 	}},
 	{name: "hung-disk", needsDisk: true, plant: func(d *restartDrill) { freezeDisk(d.t, d.disk) }},
 	{name: "rejected-certificate", warning: "could not start again", plant: func(d *restartDrill) {
-		must(d.t, os.WriteFile(d.ca.file(d.bad.Name+".crt"), []byte("not a certificate"), 0o600))
+		must(d.t, os.WriteFile(d.ca.filePath(d.bad.Name+".crt"), []byte("not a certificate"), 0o600))
 	}},
 	{name: "corrupt-snapshot", plant: func(d *restartDrill) {
 		files, err := filepath.Glob(filepath.Join(d.bad.Data, "cells", "*", "snapshots", "*.snap"))
@@ -66,17 +66,17 @@ var latentFaults = []latentFault{
 		must(d.t, unix.Prlimit(d.bad.Pid(), unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 3, Max: 3}, nil))
 	}},
 	{name: "low-memory", harmless: true, plant: func(d *restartDrill) { d.bad.Env = append(d.bad.Env, "GOMEMLIMIT=8MiB") }},
-	{name: "full-disk", needsDisk: true, warning: "its disk is full", plant: func(d *restartDrill) { fill(d.t, d.disk) }},
+	{name: "full-disk", needsDisk: true, warning: "its disk is full", plant: func(d *restartDrill) { fillDisk(d.t, d.disk) }},
 	{name: "read-only-disk", needsDisk: true, plant: func(d *restartDrill) {
 		// A file system with open files cannot be remounted read-only, but ext4 becomes read-only when it aborts.
 		must(d.t, unix.Mount("", d.disk.mount, "", unix.MS_REMOUNT, "errors=remount-ro,abort"))
 	}},
 	{name: "wrong-peer-certificate", plant: func(d *restartDrill) {
 		// The files are consistent, so the node loads them, and its established connections go on working.
-		other := newAuthority(d.t)
+		other := newTestCA(d.t)
 		other.signNode(d.bad.Name)
 		for from, to := range map[string]string{"ca.crt": "-ca.crt", d.bad.Name + ".crt": ".crt", d.bad.Name + ".key": ".key"} {
-			must(d.t, os.Rename(other.file(from), d.ca.file(d.bad.Name+to)))
+			must(d.t, os.Rename(other.filePath(from), d.ca.filePath(d.bad.Name+to)))
 		}
 		must(d.t, d.bad.Signal(syscall.SIGHUP))
 		waitFor(d.t, "the node to load the certificate", func() bool {
@@ -105,7 +105,7 @@ func TestRollingRestartDrill(t *testing.T) {
 				}
 				d := startRestartDrill(t, fault, position)
 				fault.plant(d)
-				finished, output := d.run(loop)
+				finished, output := d.runLoop(loop)
 				t.Logf("finished: %v; restarted: %v\n%s", finished, d.restarted, output)
 				if fault.harmless && len(d.restarted) != len(d.Nodes()) {
 					t.Errorf("the loop has stopped after %v", d.restarted)
@@ -139,8 +139,8 @@ type restartDrill struct {
 	t         *testing.T
 	fault     latentFault
 	bad       *cluster.Node
-	ca        *authority
-	disk      *disk       // of the bad node; nil unless the fault needs it
+	ca        *testCA
+	disk      *loopDisk   // the bad node's disk; nil unless the fault needs a disk
 	peerProxy *faultProxy // in front of the bad node
 	holders   []drillHolder
 	restarted []string
@@ -154,26 +154,26 @@ type drillHolder struct {
 }
 
 func startRestartDrill(t *testing.T, fault latentFault, position int) *restartDrill {
-	d := &restartDrill{Cluster: prepare(t), t: t, fault: fault, ca: newAuthority(t)}
+	d := &restartDrill{Cluster: prepareCluster(t), t: t, fault: fault, ca: newTestCA(t)}
 	d.bad = d.Nodes()[position]
 	d.peerProxy = startFaultProxy(t, "127.0.0.1:0", d.bad.Peer)
 	for _, n := range d.Nodes() {
 		d.ca.signNode(n.Name)
-		must(t, os.Link(d.ca.file("ca.crt"), d.ca.file(n.Name+"-ca.crt")))
+		must(t, os.Link(d.ca.filePath("ca.crt"), d.ca.filePath(n.Name+"-ca.crt")))
 		n.Members = strings.Replace(n.Members, "="+d.bad.Peer, "="+d.peerProxy.address, 1)
 		n.Env = []string{
-			"CONCH_PEER_CERT=" + d.ca.file(n.Name+".crt"), "CONCH_PEER_KEY=" + d.ca.file(n.Name+".key"), "CONCH_PEER_CACERT=" + d.ca.file(n.Name+"-ca.crt"),
+			"CONCH_PEER_CERT=" + d.ca.filePath(n.Name+".crt"), "CONCH_PEER_KEY=" + d.ca.filePath(n.Name+".key"), "CONCH_PEER_CACERT=" + d.ca.filePath(n.Name+"-ca.crt"),
 		}
 	}
 	if fault.needsDisk {
-		d.disk = newDisk(t, d.bad.Name)
+		d.disk = newLoopDisk(t, d.bad.Name)
 		d.bad.Data = filepath.Join(d.disk.mount, "data")
 		t.Cleanup(d.Close) // before the disk is unmounted
 	}
 	startAll(t, d.Cluster)
-	ctx := within(t, 2*time.Minute)
+	ctx := timeoutContext(t, 2*time.Minute)
 	for _, args := range [][]string{{"cells", "create", otherCell, "--quota", "16MiB"}, {"status", "--check"}} {
-		waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return conch(ctx, "", nil, append(args, endpoints(d.Cluster))...).err() })
+		waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return runConch(ctx, "", nil, append(args, endpointsFlag(d.Cluster))...).err() })
 	}
 	for _, cell := range []string{"default", otherCell} {
 		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: d.Endpoints(), Cell: cell})
@@ -199,15 +199,15 @@ sleep() { command sleep "$@"; ask retry || exit 1; }
 // maxDrillRetries is how often in a row the loop may wait before it counts as stopped. The limit does not apply to a harmless fault.
 const maxDrillRetries = 4
 
-// run runs the loop, and reports whether it has finished.
-func (d *restartDrill) run(loop string) (finished bool, output string) {
+// runLoop runs the loop, and reports whether it has finished.
+func (d *restartDrill) runLoop(loop string) (finished bool, output string) {
 	t := d.t
 	requireShell(t)
 	requests, requestsEnd, err := os.Pipe()
 	must(t, err)
 	defer requests.Close()
 	var printed strings.Builder
-	shell := exec.CommandContext(within(t, 5*time.Minute), "sh", "-c", drillShell+loop)
+	shell := exec.CommandContext(timeoutContext(t, 5*time.Minute), "sh", "-c", drillShell+loop)
 	shell.Env = append(shell.Environ(), pathWithConch(t), "CONCH_ENDPOINTS="+strings.Join(d.Endpoints(), ","))
 	shell.Stdout, shell.Stderr, shell.ExtraFiles = &printed, &printed, []*os.File{requestsEnd}
 	answers, err := shell.StdinPipe()
@@ -219,7 +219,7 @@ func (d *restartDrill) run(loop string) (finished bool, output string) {
 		code := 0
 		if node, isRestart := strings.CutSuffix(lines.Text(), " systemctl restart conch"); isRestart {
 			retries = 0
-			d.restart(node)
+			d.restartNode(node)
 		} else if lines.Text() == "retry" {
 			retries++
 			if retries >= maxDrillRetries && !(d.fault.harmless && len(d.restarted) < len(d.Nodes())) {
@@ -235,8 +235,8 @@ func (d *restartDrill) run(loop string) (finished bool, output string) {
 	return err == nil, printed.String()
 }
 
-// restart stops a node, checks that the other nodes still grant locks, and starts the node without waiting for it.
-func (d *restartDrill) restart(name string) {
+// restartNode stops a node, checks that the other nodes still grant locks, and starts the node without waiting for it.
+func (d *restartDrill) restartNode(name string) {
 	t := d.t
 	n := d.Nodes()[slices.IndexFunc(d.Nodes(), func(n *cluster.Node) bool { return n.Name == name })]
 	d.restarted = append(d.restarted, name)
@@ -245,7 +245,7 @@ func (d *restartDrill) restart(name string) {
 		d.checkLocks()
 		return
 	}
-	_, err := n.Ended(within(t, 2*time.Minute))
+	_, err := n.Ended(timeoutContext(t, 2*time.Minute))
 	must(t, err)
 	d.checkLocks()
 	must(t, n.Start())

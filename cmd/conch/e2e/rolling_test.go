@@ -20,21 +20,21 @@ import (
 func TestRollingRestart(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes with 24 MiB of data")
 	t.Parallel()
-	c := start(t)
-	client := dial(t, c)
-	value := incompressible(t, 1<<20)
+	c := startCluster(t)
+	client := dialCluster(t, c)
+	value := incompressibleBytes(t, 1<<20)
 	for i := range 24 { // to be read at a restart
-		_, err := client.Put(within(t, 30*time.Second), fmt.Sprint("load/", i), value)
+		_, err := client.Put(timeoutContext(t, 30*time.Second), fmt.Sprint("load/", i), value)
 		must(t, err)
 	}
 	for round, how := range []os.Signal{syscall.SIGTERM, os.Kill} {
 		for _, n := range c.Nodes() {
 			must(t, n.Signal(how))
-			_, err := n.Ended(within(t, time.Minute))
+			_, err := n.Ended(timeoutContext(t, time.Minute))
 			must(t, err)
 			must(t, n.Start())
 			begin := time.Now()
-			allHealthy(t, endpoints(c))
+			waitAllHealthy(t, endpointsFlag(c))
 			took := time.Since(begin)
 			r, err := http.Get("http://" + n.Endpoint + "/readyz")
 			if err != nil {
@@ -44,21 +44,21 @@ func TestRollingRestart(t *testing.T) {
 			if r.StatusCode != http.StatusOK {
 				t.Fatalf("round %d: all are healthy after %v, and %s is not ready: %s", round, took, n.Name, r.Status)
 			}
-			if _, err := client.Put(within(t, 10*time.Second), "written", []byte("x")); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
+			if _, err := client.Put(timeoutContext(t, 10*time.Second), "written", []byte("x")); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
 				t.Errorf("round %d: a write after the restart of %s: %v", round, n.Name, err)
 			}
 			t.Logf("%s, %v: all are healthy after %v", n.Name, how, took.Round(time.Millisecond))
 		}
 	}
-	sameState(t, c, client)
+	checkSameState(t, c, client)
 }
 
-// allHealthy runs conch status until it shows that all nodes are.
-func allHealthy(t *testing.T, endpoints string) {
+// waitAllHealthy runs conch status until all nodes are healthy.
+func waitAllHealthy(t *testing.T, endpoints string) {
 	t.Helper()
-	var last outcome
-	for ctx := within(t, time.Minute); ctx.Err() == nil; {
-		last = conch(ctx, "", nil, endpoints, "status")
+	var last commandResult
+	for ctx := timeoutContext(t, time.Minute); ctx.Err() == nil; {
+		last = runConch(ctx, "", nil, endpoints, "status")
 		if strings.Contains(last.out, "3 of 3 nodes healthy") {
 			return
 		}

@@ -25,16 +25,16 @@ import (
 func TestNoSecretLeaks(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	ca := &authority{t: t, dir: t.TempDir()}
-	ca.sign("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
-	ca.sign("node", x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(time.Hour)})
-	secure := []string{"--cert", ca.file("node.crt"), "--key", ca.file("node.key"), "--cacert", ca.file("ca.crt")}
+	ca := &testCA{t: t, dir: t.TempDir()}
+	ca.signCertificate("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
+	ca.signCertificate("node", x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(time.Hour)})
+	secure := []string{"--cert", ca.filePath("node.crt"), "--key", ca.filePath("node.key"), "--cacert", ca.filePath("ca.crt")}
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: append(secure[:6:6], "--log-level", "debug")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	closing(t, c)
-	if err := c.Start(within(t, time.Minute)); err != nil {
+	closeAtCleanup(t, c)
+	if err := c.Start(timeoutContext(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 
@@ -42,7 +42,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	const value = "planted-value-7d1f"
 	outputs := map[string][]byte{}
 	command := func(credential, stdin string, args ...string) *exec.Cmd {
-		all := append([]string{endpoints(c), "--cacert", ca.file("ca.crt"), "--timeout", testenv.Timeout.String()}, args...)
+		all := append([]string{endpointsFlag(c), "--cacert", ca.filePath("ca.crt"), "--timeout", testenv.Timeout.String()}, args...)
 		if credential != "" {
 			all = append([]string{"--credential-file", filepath.Join(dir, credential)}, all...)
 		}
@@ -111,7 +111,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	run(false, "admin.token", "", "snapshot", "save", "backup.snapshot")
 
 	pool := x509.NewCertPool()
-	pool.AddCert(ca.parsed())
+	pool.AddCert(ca.parseCertificate())
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true}, Timeout: testenv.Timeout}
 	for _, path := range []string{"/metrics", "/readyz", "/nothing?token=" + parts[1]} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+c.Endpoints()[0]+path, nil)
@@ -142,7 +142,7 @@ func TestNoSecretLeaks(t *testing.T) {
 		outputs["the log of "+n.Name] = log
 	}
 
-	file, err := os.ReadFile(ca.file("node.key"))
+	file, err := os.ReadFile(ca.filePath("node.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,10 +171,10 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 }
 
-// parsed is the certificate of the authority, read from its file.
-func (a *authority) parsed() *x509.Certificate {
+// parseCertificate reads the CA's certificate from its file.
+func (a *testCA) parseCertificate() *x509.Certificate {
 	a.t.Helper()
-	text, err := os.ReadFile(a.file("ca.crt"))
+	text, err := os.ReadFile(a.filePath("ca.crt"))
 	if err != nil {
 		a.t.Fatal(err)
 	}

@@ -17,12 +17,12 @@ func TestSettings(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{"--quota", "4MiB", "--history-age", "2h"}})
 	must(t, err)
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
 	settings := func(wants string, args ...string) {
 		t.Helper()
 		waitForSuccess(t, fmt.Sprintf("conch settings %q to print %s", args, wants), func() error {
-			o := conch(within(t, 30*time.Second), "", nil, append([]string{"settings", endpoints(c), "-o", "json"}, args...)...)
+			o := runConch(timeoutContext(t, 30*time.Second), "", nil, append([]string{"settings", endpointsFlag(c), "-o", "json"}, args...)...)
 			if o.code == 0 && !strings.Contains(o.out, wants) {
 				return fmt.Errorf("it printed %s", o.out)
 			}
@@ -31,19 +31,19 @@ func TestSettings(t *testing.T) {
 	}
 	settings(`{"history_age_ms":7200000,"history_revisions":500000,"quota_bytes":4194304}`)
 
-	client := dial(t, c)
+	client := dialCluster(t, c)
 	for i := 0; err == nil && i < 50; i++ {
-		_, err = client.Put(within(t, 30*time.Second), fmt.Sprint("k", i), make([]byte, 500<<10))
+		_, err = client.Put(timeoutContext(t, 30*time.Second), fmt.Sprint("k", i), make([]byte, 500<<10))
 	}
 	if !errors.Is(err, sdk.ErrNoSpace) || !strings.Contains(err.Error(), "until it is below 3.8 MiB") || !strings.Contains(err.Error(), "conch settings") {
 		t.Errorf("at the quota: %v", err)
 	}
 	settings(`"quota_bytes":16777216`, "--quota", "16MiB")
-	_, err = client.Put(within(t, 30*time.Second), "k", []byte("x"))
+	_, err = client.Put(timeoutContext(t, 30*time.Second), "k", []byte("x"))
 	must(t, err)
 
 	must(t, c.KillAll())
 	startAll(t, c)
 	settings(`{"history_age_ms":7200000,"history_revisions":500000,"quota_bytes":16777216}`)
-	sameState(t, c, client)
+	checkSameState(t, c, client)
 }

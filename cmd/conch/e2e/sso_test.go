@@ -22,9 +22,9 @@ func TestLoginElsewhere(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for logins to be renewed")
 	requireShell(t)
 	t.Parallel()
-	c, p, dir := start(t), openid.New(t), t.TempDir()
+	c, p, dir := startCluster(t), openid.New(t), t.TempDir()
 	p.OfflineAccess = true
-	ctx := within(t, 3*time.Minute)
+	ctx := timeoutContext(t, 3*time.Minute)
 	if err := os.WriteFile(filepath.Join(dir, "ca.pem"), []byte(p.Authorities()), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +62,7 @@ func TestLoginElsewhere(t *testing.T) {
 	for lines.Scan() {
 		said += lines.Text() + "\n"
 		if _, address, ok := strings.Cut(lines.Text(), "log in at "); ok {
-			browse(ctx, t, p.Client(), address)
+			browseTo(ctx, t, p.Client(), address)
 		}
 	}
 	if err := login.Wait(); err != nil || !strings.Contains(out.String(), "logged in as work/ann@work.example") {
@@ -92,8 +92,8 @@ func TestLoginElsewhere(t *testing.T) {
 	}
 }
 
-// browse does what a browser does, to the end.
-func browse(ctx context.Context, t *testing.T, client *http.Client, address string) {
+// browseTo follows a login address as a browser does, and checks that the login succeeds.
+func browseTo(ctx context.Context, t *testing.T, client *http.Client, address string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {

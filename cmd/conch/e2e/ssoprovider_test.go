@@ -85,9 +85,9 @@ func startRealProvider(ctx context.Context, t *testing.T, webUI string) *realPro
 	return p
 }
 
-// browser returns an HTTP client with an empty cookie jar.
-func (p *realProvider) browser() *http.Client {
-	jar, _ := cookiejar.New(nil) // it cannot fail
+// newBrowser returns an HTTP client with an empty cookie jar.
+func (p *realProvider) newBrowser() *http.Client {
+	jar, _ := cookiejar.New(nil) // New cannot fail.
 	return &http.Client{Transport: p.Client().Transport, Jar: jar}
 }
 
@@ -129,12 +129,12 @@ func TestRealProvider(t *testing.T) {
 		t.Skip("npm is not installed")
 	}
 	t.Parallel()
-	c, dir, ctx := start(t), t.TempDir(), within(t, 8*time.Minute)
+	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 8*time.Minute)
 	webUI := "http://" + c.Endpoints()[0]
 	p := startRealProvider(ctx, t, webUI+"/")
 	must(t, os.WriteFile(filepath.Join(dir, "ca.pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.Certificate().Raw}), 0o600))
 	env := []string{"XDG_CONFIG_HOME=" + dir, "HOME=" + dir, "DISPLAY=", "WAYLAND_DISPLAY=", "CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=30s"}
-	run := func(args ...string) error { return conch(ctx, dir, env, args...).err() }
+	run := func(args ...string) error { return runConch(ctx, dir, env, args...).err() }
 	// background starts a command, and returns its standard error.
 	background := func(args ...string) (*exec.Cmd, io.Reader) {
 		cmd := exec.CommandContext(ctx, binary, args...)
@@ -190,7 +190,7 @@ func TestRealProvider(t *testing.T) {
 
 	t.Log("login with a device code")
 	login, messages := background("login", "--sso", "--code")
-	prompt, browser := awaitLine(t, messages, `open (\S+) on any device, and enter the code (\S+)`), p.browser()
+	prompt, browser := awaitLine(t, messages, `open (\S+) on any device, and enter the code (\S+)`), p.newBrowser()
 	_, page := fetchBody(ctx, t, browser, http.MethodGet, prompt[1], "", nil)
 	form := url.Values{"user_code": {prompt[2]}, "confirm": {"yes"}, "xsrf": {string(regexp.MustCompile(`name="xsrf" value="([^"]+)"`).FindSubmatch(page)[1])}}
 	fetchBody(ctx, t, browser, http.MethodPost, prompt[1], form.Encode(), http.Header{"Content-Type": {"application/x-www-form-urlencoded"}})
@@ -199,7 +199,7 @@ func TestRealProvider(t *testing.T) {
 
 	t.Log("login in a browser")
 	login, messages = background("login", "--sso")
-	browse(ctx, t, p.browser(), awaitLine(t, messages, `log in at (\S+)`)[1])
+	browseTo(ctx, t, p.newBrowser(), awaitLine(t, messages, `log in at (\S+)`)[1])
 	must(t, login.Wait())
 	requireSharedRenewal()
 	requireSharedRenewal()
@@ -245,7 +245,7 @@ func checkWebLogin(ctx context.Context, t *testing.T, p *realProvider, webUI str
 		return result
 	}
 	at, verifier := account(http.StatusOK, ""), oauth2.GenerateVerifier()
-	response, _ := fetchBody(ctx, t, p.browser(), http.MethodGet, at["address"]+"?"+url.Values{
+	response, _ := fetchBody(ctx, t, p.newBrowser(), http.MethodGet, at["address"]+"?"+url.Values{
 		"response_type": {"code"}, "client_id": {at["client"]}, "redirect_uri": {webUI + "/"}, "scope": {at["scope"]}, "prompt": {at["prompt"]},
 		"code_challenge": {oauth2.S256ChallengeFromVerifier(verifier)}, "code_challenge_method": {"S256"},
 	}.Encode(), "", nil)

@@ -21,18 +21,18 @@ func TestRefusedStarts(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node with twelve wrong configurations")
 	requireShell(t)
 	t.Parallel()
-	c := start(t)
-	client := dial(t, c)
-	s, err := client.NewSession(within(t, 10*time.Second))
+	c := startCluster(t)
+	client := dialCluster(t, c)
+	s, err := client.NewSession(timeoutContext(t, 10*time.Second))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 20 { // so that there is a log to damage
-		lock, err := s.Lock(within(t, 10*time.Second), fmt.Sprint("before", i))
+		lock, err := s.Lock(timeoutContext(t, 10*time.Second), fmt.Sprint("before", i))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := lock.Unlock(within(t, 10*time.Second)); err != nil {
+		if err := lock.Unlock(timeoutContext(t, 10*time.Second)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -40,7 +40,7 @@ func TestRefusedStarts(t *testing.T) {
 	if err := n3.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
-	if code, err := n3.Ended(within(t, time.Minute)); code != 0 || err != nil {
+	if code, err := n3.Ended(timeoutContext(t, time.Minute)); code != 0 || err != nil {
 		t.Fatalf("%s was told to stop: exit status %d, %v", n3.Name, code, err)
 	}
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
@@ -74,7 +74,7 @@ func TestRefusedStarts(t *testing.T) {
 			settings["name"], settings["data-dir"] = n1.Name, n1.Data
 		}, []string{"cannot use data directory " + n1.Data, "locked by another process"}},
 		{"a bit of the log", 1, func(t *testing.T, dir string, _ map[string]string) {
-			flip(t, filepath.Join(dir, log), 500)
+			flipBit(t, filepath.Join(dir, log), 500)
 		}, []string{log, "is corrupt at byte ", "nothing was changed", "restore it from an intact copy"}},
 		{"a bit of the snapshot", 1, func(t *testing.T, dir string, _ map[string]string) {
 			files, err := filepath.Glob(filepath.Join(dir, snapshots, "*.snap"))
@@ -82,11 +82,11 @@ func TestRefusedStarts(t *testing.T) {
 				t.Fatalf("no snapshots: %v", err)
 			}
 			for _, f := range files {
-				flip(t, f, 150)
+				flipBit(t, f, 150)
 			}
 		}, []string{snapshots, "is corrupt at byte ", "nothing was changed", "restore it from an intact copy"}},
 		{"a bit of the identity", 1, func(t *testing.T, dir string, _ map[string]string) {
-			flip(t, filepath.Join(dir, "identity"), 20)
+			flipBit(t, filepath.Join(dir, "identity"), 20)
 		}, []string{"identity is corrupt", "restore the file from a copy"}},
 		{"client port in use", 1, func(t *testing.T, _ string, settings map[string]string) {
 			settings["listen-client"] = taken.Addr().String()
@@ -108,14 +108,14 @@ func TestRefusedStarts(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			settings := map[string]string{
-				"name": n3.Name, "data-dir": dir, "listen-client": n3.Endpoint, "listen-peer": n3.Peer, "initial-cluster": members(c),
+				"name": n3.Name, "data-dir": dir, "listen-client": n3.Endpoint, "listen-peer": n3.Peer, "initial-cluster": initialClusterFlag(c),
 			}
 			x.change(t, dir, settings)
 			args := []string{"serve"}
 			for k, v := range settings {
 				args = append(args, "--"+k, v)
 			}
-			o := conch(within(t, 30*time.Second), "", nil, args...)
+			o := runConch(timeoutContext(t, 30*time.Second), "", nil, args...)
 			if o.code != x.code {
 				t.Errorf("exit status %d, want %d", o.code, x.code)
 			}
@@ -130,7 +130,7 @@ func TestRefusedStarts(t *testing.T) {
 			if t.Failed() {
 				t.Logf("it said:\n%s", o.errors)
 			}
-			if o := conch(within(t, 30*time.Second), "", nil, "lock", "meanwhile", endpoints(c), "--", "true"); o.code != 0 {
+			if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "lock", "meanwhile", endpointsFlag(c), "--", "true"); o.code != 0 {
 				t.Errorf("the others do not go on: exit status %d: %s", o.code, o.errors)
 			}
 		})
@@ -138,7 +138,7 @@ func TestRefusedStarts(t *testing.T) {
 
 	// With its own data it is back as if nothing had been.
 	startAll(t, c)
-	sameState(t, c, client)
+	checkSameState(t, c, client)
 }
 
 // TestUnreachable: a client that reaches nobody says whom it tried and why that
@@ -156,7 +156,7 @@ func TestUnreachable(t *testing.T) {
 	closed := fmt.Sprintf("127.0.0.1:%d", ports[0])
 	for _, command := range [][]string{{"locks", "ls"}, {"status"}, {"lock", "x", "--", "true"}, {"lock", "x", "--try"}, {"token", "check", "x", "1"}} {
 		watch := testenv.StartStopwatch(t)
-		o := conch(within(t, 30*time.Second), "", nil,
+		o := runConch(timeoutContext(t, 30*time.Second), "", nil,
 			append([]string{"--timeout", "1s", "--endpoints", closed + "," + silent.Addr().String()}, command...)...)
 		watch.AtMost(t, 4*time.Second, fmt.Sprint(command, ", with a --timeout of 1s,"))
 		if o.code != 69 || o.out != "" {
@@ -170,8 +170,8 @@ func TestUnreachable(t *testing.T) {
 	}
 }
 
-// members is --initial-cluster.
-func members(c *cluster.Cluster) string {
+// initialClusterFlag returns the value of --initial-cluster.
+func initialClusterFlag(c *cluster.Cluster) string {
 	var parts []string
 	for _, n := range c.Nodes() {
 		parts = append(parts, n.Name+"="+n.Peer)
@@ -179,8 +179,8 @@ func members(c *cluster.Cluster) string {
 	return strings.Join(parts, ",")
 }
 
-// flip changes one bit of a file.
-func flip(t *testing.T, file string, at int64) {
+// flipBit changes one bit of a file.
+func flipBit(t *testing.T, file string, at int64) {
 	t.Helper()
 	f, err := os.OpenFile(file, os.O_RDWR, 0)
 	if err != nil {

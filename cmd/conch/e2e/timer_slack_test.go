@@ -17,7 +17,7 @@ import (
 func TestTimerSlack(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to read the timer slack of another process")
 	t.Parallel()
-	c := start(t)
+	c := startCluster(t)
 	pid := c.Nodes()[0].Pid()
 	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
 	if err != nil {

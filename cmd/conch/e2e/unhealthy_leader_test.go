@@ -14,8 +14,8 @@ import (
 // TestUnhealthyLastLeaderIsReported compares a planned stop with a failed health check, after which the service has no primary.
 func TestUnhealthyLastLeaderIsReported(t *testing.T) {
 	t.Parallel()
-	c := start(t)
-	ctx, client := within(t, 2*time.Minute), dial(t, c)
+	c := startCluster(t)
+	ctx, client := timeoutContext(t, 2*time.Minute), dialCluster(t, c)
 	waitFor(t, "the newest feature level", func() bool {
 		status, err := client.Status(ctx)
 		return err == nil && status.Level >= 6
@@ -31,7 +31,7 @@ func TestUnhealthyLastLeaderIsReported(t *testing.T) {
 	}})
 	output := func(args ...string) string {
 		t.Helper()
-		got := conch(ctx, "", nil, append(args, endpoints(c))...)
+		got := runConch(ctx, "", nil, append(args, endpointsFlag(c))...)
 		must(t, got.err())
 		return got.out + got.errors
 	}

@@ -31,34 +31,34 @@ func TestUpgrade(t *testing.T) {
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
 			t.Parallel()
-			upgrade(t, r)
+			runUpgrade(t, r)
 		})
 	}
 }
 
-func upgrade(t *testing.T, r released.Release) {
+func runUpgrade(t *testing.T, r released.Release) {
 	then := r.NeedProgram(t)
 	_, newest := coordinator.Levels()
 	runs := " runs an older version"
-	if r == released.All[0] { // which does not say what level it knows
+	if r == released.All[0] { // This release does not report its highest level.
 		runs = " runs an older version (feature level 2)"
 	}
 	c, err := cluster.New(cluster.Config{Binary: then, Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	closing(t, c)
+	closeAtCleanup(t, c)
 	startAll(t, c)
 	if r != released.All[0] {
-		levelIs(t, c, r.Level, "")
+		waitForLevel(t, c, r.Level, "")
 	}
-	client := dial(t, c)
-	past := pastOf(t, client)
-	loads := []*load{newLoad(t, c, "default", then)}
+	client := dialCluster(t, c)
+	past := readHistory(t, client)
+	loads := []*upgradeLoad{newUpgradeLoad(t, c, "default", then)}
 	var cells *upgradeCells
 	if r.Level >= 4 {
 		cells = newUpgradeCells(t, c, r)
-		loads = append(loads, newLoad(t, c, loadedCell, then))
+		loads = append(loads, newUpgradeLoad(t, c, loadedCell, then))
 	}
 
 	held := fmt.Sprintf("CONCH_MAX_LEVEL=%d", r.Level)
@@ -66,7 +66,7 @@ func upgrade(t *testing.T, r released.Release) {
 		node    int
 		program string
 		env     []string
-		waits   string // for what the level waits then, as the first node says
+		waits   string // the reason why the level cannot rise then, as the first node reports
 	}{
 		{node: 1, program: binary, waits: "n2" + runs + "; n3" + runs},
 		{node: 2, program: binary, waits: "n3" + runs},
@@ -78,62 +78,61 @@ func upgrade(t *testing.T, r released.Release) {
 	} {
 		begin := time.Now()
 		n := c.Nodes()[step.node-1]
-		replace(t, n, step.program, step.env...)
-		if err := c.Healthy(within(t, 30*time.Second)); err != nil {
+		replaceBinary(t, n, step.program, step.env...)
+		if err := c.Healthy(timeoutContext(t, 30*time.Second)); err != nil {
 			t.Fatal(err)
 		}
-		for _, l := range loads { // both programs lead cells of both, and leaders are replaced as well
+		for _, l := range loads { // Each binary leads cells with nodes of both versions, and leaders are replaced too.
 			l.transferLeader(n.Name)
 		}
 		if step.waits != "" {
-			levelIs(t, c, r.Level, step.waits)
+			waitForLevel(t, c, r.Level, step.waits)
 		}
-		if cells != nil && i == 1 { // n1 and n2 are upgraded, and n2 steps back next
+		if cells != nil && i == 1 { // n1 and n2 are upgraded, and n2 is rolled back next.
 			cells.checkMixed()
 		}
 		for _, l := range loads {
-			l.goesOn(t)
-			sameState(t, c, l.client)
+			l.waitForProgress(t)
+			checkSameState(t, c, l.client)
 		}
 		t.Logf("%s runs %s after %v", n.Name, step.program, time.Since(begin).Round(time.Millisecond))
 	}
-	levelIs(t, c, newest, "")
+	waitForLevel(t, c, newest, "")
 	if cells != nil {
 		cells.checkAll(newest, "")
 	}
-	refused(t, c.Nodes()[2], r, then)
+	checkOldBinaryRejectsData(t, c.Nodes()[2], r, then)
 	for _, l := range loads {
-		l.goesOn(t)
-		l.end(t)
-		sameState(t, c, l.client)
+		l.waitForProgress(t)
+		l.stopAndVerify(t)
+		checkSameState(t, c, l.client)
 		t.Logf("%d requests; tokens up to %d", l.done.Load(), l.newest)
 	}
-	if now := pastOf(t, client); !reflect.DeepEqual(now, past) {
+	if now := readHistory(t, client); !reflect.DeepEqual(now, past) {
 		t.Errorf("what the release wrote is read as %+v, not %+v", now, past)
 	}
 }
 
-// replace stops a node as an operator does and starts it with another program.
-func replace(t *testing.T, n *cluster.Node, program string, env ...string) {
+// replaceBinary stops a node as an operator does, and starts the node with another binary.
+func replaceBinary(t *testing.T, n *cluster.Node, program string, env ...string) {
 	t.Helper()
 	if err := n.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if code, err := n.Ended(within(t, 30*time.Second)); err != nil || code != 0 {
+	if code, err := n.Ended(timeoutContext(t, 30*time.Second)); err != nil || code != 0 {
 		t.Fatalf("%s ended with status %d: %v", n.Name, code, err)
 	}
 	n.Binary, n.Env = program, env
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Ready(within(t, 30*time.Second)); err != nil {
+	if err := n.Ready(timeoutContext(t, 30*time.Second)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// levelIs waits until the first node says that the cell has a level, and what keeps
-// it from rising.
-func levelIs(t *testing.T, c *cluster.Cluster, level int, waits string) {
+// waitForLevel waits until the first node reports a level for the cell, and the reason why the level does not rise.
+func waitForLevel(t *testing.T, c *cluster.Cluster, level int, waits string) {
 	t.Helper()
 	awaitCellLevel(t, c.Nodes()[0], "default", level, waits)
 }
@@ -141,25 +140,25 @@ func levelIs(t *testing.T, c *cluster.Cluster, level int, waits string) {
 // awaitCellLevel waits until a node reports a level for a cell, and the reason why the level does not rise.
 func awaitCellLevel(t *testing.T, n *cluster.Node, cell string, level int, waits string) {
 	t.Helper()
-	ctx := within(t, 20*time.Second)
+	ctx := timeoutContext(t, 20*time.Second)
 	last := "nothing"
 	for {
-		o := conch(ctx, "", nil, "status", "-o", "json", "--cell", cell, "--endpoints", n.Endpoint)
+		o := runConch(ctx, "", nil, "status", "-o", "json", "--cell", cell, "--endpoints", n.Endpoint)
 		var s sdk.Status
 		if err := json.Unmarshal([]byte(o.out), &s); err == nil && s.Level == level && s.LevelWaits == waits {
 			return
 		} else if err == nil {
 			last = fmt.Sprintf("level %d, which waits for %q", s.Level, s.LevelWaits)
 		}
-		if !pause(ctx, 50*time.Millisecond) {
+		if !sleepContext(ctx, 50*time.Millisecond) {
 			t.Fatalf("the level of %s is to be %d and to wait for %q; conch status last said %s", cell, level, waits, last)
 		}
 	}
 }
 
-// refused starts the released program on data of a higher level. It has to end at
-// once, say why, and leave the data as it is for the program that wrote it.
-func refused(t *testing.T, n *cluster.Node, r released.Release, then string) {
+// checkOldBinaryRejectsData starts the released binary on data of a higher level. The binary must exit immediately, give
+// the reason, and leave the data unchanged.
+func checkOldBinaryRejectsData(t *testing.T, n *cluster.Node, r released.Release, then string) {
 	t.Helper()
 	status, why := 78, "this program is too old for the data directory"
 	switch {
@@ -172,7 +171,7 @@ func refused(t *testing.T, n *cluster.Node, r released.Release, then string) {
 	if err := n.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	ctx := within(t, 30*time.Second)
+	ctx := timeoutContext(t, 30*time.Second)
 	if _, err := n.Ended(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -201,24 +200,24 @@ func refused(t *testing.T, n *cluster.Node, r released.Release, then string) {
 	}
 }
 
-// past is what stays as it was once it has happened.
-type past struct {
+// storedHistory is the data that an upgrade must not change.
+type storedHistory struct {
 	locks     []sdk.Tenure
 	elections []sdk.LeaderTenure
 	keys      []sdk.KeyValue
 }
 
-// pastOf makes a past when there is none, and reads it.
-func pastOf(t *testing.T, client *sdk.Client) past {
+// readHistory reads the history, and creates the history first if there is none.
+func readHistory(t *testing.T, client *sdk.Client) storedHistory {
 	t.Helper()
-	ctx := within(t, 30*time.Second)
+	ctx := timeoutContext(t, 30*time.Second)
 	keys, err := client.Range(ctx, sdk.Prefix("past/"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	if len(keys.KVs) == 0 {
-		makePast(t, client)
-		return pastOf(t, client)
+		createHistory(t, client)
+		return readHistory(t, client)
 	}
 	locks, err := client.LockHistory(ctx, "past", 0)
 	if err != nil {
@@ -228,13 +227,13 @@ func pastOf(t *testing.T, client *sdk.Client) past {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return past{locks.Tenures, elections.Tenures, keys.KVs}
+	return storedHistory{locks.Tenures, elections.Tenures, keys.KVs}
 }
 
-// makePast has something end in every way that needs no time, and writes keys.
-func makePast(t *testing.T, client *sdk.Client) {
+// createHistory ends tenures in every way that needs no waiting, and writes keys.
+func createHistory(t *testing.T, client *sdk.Client) {
 	t.Helper()
-	ctx := within(t, 30*time.Second)
+	ctx := timeoutContext(t, 30*time.Second)
 	do := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -273,35 +272,35 @@ func makePast(t *testing.T, client *sdk.Client) {
 	}
 }
 
-// load is clients that work while nodes are replaced.
-type load struct {
+// upgradeLoad is a group of clients that work while nodes are replaced.
+type upgradeLoad struct {
 	t      *testing.T
 	client *sdk.Client
 	stop   context.CancelFunc
 	wg     sync.WaitGroup
-	done   atomic.Int64 // requests that were acknowledged
+	done   atomic.Int64 // the number of acknowledged requests
 
 	sessions []*sdk.Session
-	locks    []*sdk.Lock // held all the time, one by each session
+	locks    []*sdk.Lock // held throughout, one by each session
 	leader   *sdk.Leadership
-	commands []*process // conch lock of the release, which hold all the time
+	commands []*backgroundProcess // the release's conch lock processes, which hold their locks throughout
 
-	turns   sync.Mutex // taken under the lock "turn", so that it is always free
+	turns   sync.Mutex // only locked under the lock "turn", so never contended
 	newest  sdk.Token
 	written map[string]string // keys with their acknowledged values
 }
 
 const (
 	upgradeTTL = 5 * time.Second
-	// loadPause is the time between the turns of a session. It leaves CPU time to the tests that run in parallel.
+	// loadPause is the time between the turns of a session. The pause leaves CPU time to the tests that run in parallel.
 	loadPause = 20 * time.Millisecond
 )
 
-func newLoad(t *testing.T, c *cluster.Cluster, cell, then string) *load {
+func newUpgradeLoad(t *testing.T, c *cluster.Cluster, cell, then string) *upgradeLoad {
 	t.Helper()
 	client := dialCell(t, c, cell)
 	ctx, stop := context.WithCancel(t.Context())
-	l := &load{t: t, client: client, stop: stop, written: make(map[string]string)}
+	l := &upgradeLoad{t: t, client: client, stop: stop, written: make(map[string]string)}
 	for i := range 4 {
 		s, err := client.NewSession(ctx, sdk.WithTTL(upgradeTTL))
 		if err != nil {
@@ -318,15 +317,15 @@ func newLoad(t *testing.T, c *cluster.Cluster, cell, then string) *load {
 		t.Fatal(err)
 	}
 	l.leader = leader
-	script := &user{t: t, program: then, endpoint: strings.Join(c.Endpoints(), ",")}
+	script := &scriptUser{t: t, program: then, endpoint: strings.Join(c.Endpoints(), ",")}
 	for i := range 2 {
-		l.commands = append(l.commands, script.holds(fmt.Sprintf("--cell %s lock command/%d --ttl %v", cell, i, upgradeTTL)))
+		l.commands = append(l.commands, script.startHolder(fmt.Sprintf("--cell %s lock command/%d --ttl %v", cell, i, upgradeTTL)))
 	}
 	for i, s := range l.sessions {
 		l.wg.Go(func() {
 			for k := 0; ctx.Err() == nil; k++ {
-				l.turn(s, fmt.Sprintf("written/%d/%d", i, k%500), fmt.Sprint(k))
-				pause(ctx, loadPause)
+				l.writeUnderLock(s, fmt.Sprintf("written/%d/%d", i, k%500), fmt.Sprint(k))
+				sleepContext(ctx, loadPause)
 			}
 		})
 	}
@@ -334,10 +333,10 @@ func newLoad(t *testing.T, c *cluster.Cluster, cell, then string) *load {
 	return l
 }
 
-// turn writes a key under a lock for which all sessions compete.
-func (l *load) turn(s *sdk.Session, key, value string) {
+// writeUnderLock writes a key under a lock for which all sessions compete.
+func (l *upgradeLoad) writeUnderLock(s *sdk.Session, key, value string) {
 	var lock *sdk.Lock
-	if !l.request("lock", func(ctx context.Context) (err error) { lock, err = s.Lock(ctx, "turn"); return err }) {
+	if !l.mustRequest("lock", func(ctx context.Context) (err error) { lock, err = s.Lock(ctx, "turn"); return err }) {
 		return
 	}
 	if !l.turns.TryLock() {
@@ -348,15 +347,15 @@ func (l *load) turn(s *sdk.Session, key, value string) {
 		l.t.Errorf("token %d was given after token %d", lock.Token(), l.newest)
 	}
 	l.newest = lock.Token()
-	if l.request("put", func(ctx context.Context) error { return l.put(ctx, key, value) }) {
+	if l.mustRequest("put", func(ctx context.Context) error { return l.putWithRetry(ctx, key, value) }) {
 		l.written[key] = value
 	}
 	l.turns.Unlock()
-	l.request("unlock", lock.Unlock)
+	l.mustRequest("unlock", lock.Unlock)
 }
 
-// request makes a request that must succeed, and reports whether it did.
-func (l *load) request(what string, send func(context.Context) error) bool {
+// mustRequest makes a request that must succeed, and reports whether the request succeeded.
+func (l *upgradeLoad) mustRequest(what string, send func(context.Context) error) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), testenv.ScaleTimeout(10*time.Second))
 	defer cancel()
 	if err := send(ctx); err != nil {
@@ -367,9 +366,9 @@ func (l *load) request(what string, send func(context.Context) error) bool {
 	return true
 }
 
-// put writes a key. A write without a session has an unknown outcome if its node stops before the response. The
-// contract then leaves it to the caller to send the write again.
-func (l *load) put(ctx context.Context, key, value string) error {
+// putWithRetry writes a key. A write without a session has an unknown outcome if the node stops before the response. The
+// caller must then send the write again.
+func (l *upgradeLoad) putWithRetry(ctx context.Context, key, value string) error {
 	for {
 		if _, err := l.client.Put(ctx, key, []byte(value)); !errors.Is(err, sdk.ErrUnknownOutcome) || ctx.Err() != nil {
 			return err
@@ -378,38 +377,38 @@ func (l *load) put(ctx context.Context, key, value string) error {
 }
 
 // transferLeader waits until a node has caught up and leads the cell.
-func (l *load) transferLeader(node string) {
+func (l *upgradeLoad) transferLeader(node string) {
 	l.t.Helper()
-	ctx := within(l.t, 30*time.Second)
+	ctx := timeoutContext(l.t, 30*time.Second)
 	for {
 		_, err := l.client.TransferLeader(ctx, node)
 		if err == nil {
 			return
 		}
 		l.t.Logf("%s does not lead yet: %v", node, err)
-		if !pause(ctx, 50*time.Millisecond) {
+		if !sleepContext(ctx, 50*time.Millisecond) {
 			l.t.FailNow()
 		}
 	}
 }
 
-// goesOn waits until a hundred more requests were acknowledged.
-func (l *load) goesOn(t *testing.T) {
+// waitForProgress waits until a hundred more requests were acknowledged.
+func (l *upgradeLoad) waitForProgress(t *testing.T) {
 	t.Helper()
-	ctx := within(t, 30*time.Second)
+	ctx := timeoutContext(t, 30*time.Second)
 	for enough := l.done.Load() + 100; l.done.Load() < enough; {
-		if !pause(ctx, 10*time.Millisecond) {
+		if !sleepContext(ctx, 10*time.Millisecond) {
 			t.Fatalf("%d requests were acknowledged, and no more", l.done.Load())
 		}
 	}
 }
 
-// end stops the load and looks whether all that was held and written is there.
-func (l *load) end(t *testing.T) {
+// stopAndVerify stops the load, and checks that all held locks and written keys still exist.
+func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 	t.Helper()
 	l.stop()
 	l.wg.Wait()
-	ctx := within(t, 30*time.Second)
+	ctx := timeoutContext(t, 30*time.Second)
 	for i, lock := range l.locks {
 		info, err := l.client.ShowLock(ctx, lock.Name())
 		if err != nil {
@@ -424,10 +423,10 @@ func (l *load) end(t *testing.T) {
 	}
 	for _, p := range l.commands {
 		if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
-			t.Errorf("%s: %v", p.does, err)
+			t.Errorf("%s: %v", p.description, err)
 		}
 		if _ = p.cmd.Wait(); shellStatus(p.cmd.ProcessState) != 128+int(syscall.SIGTERM) {
-			t.Errorf("%s ended with status %d: %s", p.does, shellStatus(p.cmd.ProcessState), p.errs.String())
+			t.Errorf("%s ended with status %d: %s", p.description, shellStatus(p.cmd.ProcessState), p.errs.String())
 		}
 	}
 	read, err := l.client.Range(ctx, sdk.Prefix("written/"))

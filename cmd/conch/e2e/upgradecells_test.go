@@ -38,8 +38,8 @@ func newUpgradeCells(t *testing.T, c *cluster.Cluster, r released.Release) *upgr
 	return &upgradeCells{t, c, r}
 }
 
-// checkMixed runs while n1 and n2 are upgraded and n3 is not. New cells must work on all three nodes, and no cell may
-// rise, not even the one whose only node is upgraded.
+// checkMixed runs while n1 and n2 are upgraded and n3 is not. New cells must work on all three nodes. No cell's level may
+// rise, even if the cell's only node is upgraded.
 func (u *upgradeCells) checkMixed() {
 	t, n2 := u.t, u.cluster.Nodes()[1]
 	t.Helper()
@@ -57,7 +57,7 @@ func (u *upgradeCells) checkAll(level int, waits string) {
 	t.Helper()
 	for _, cell := range []string{loadedCell, mixedCell, restoredCell} {
 		awaitCellLevel(t, n2, cell, level, waits)
-		sameState(t, u.cluster, dialCell(t, u.cluster, cell))
+		checkSameState(t, u.cluster, dialCell(t, u.cluster, cell))
 	}
 	if waits != "" {
 		waits = fmt.Sprintf("cell default is at feature level %d", level)
@@ -75,7 +75,7 @@ func mustRun(t *testing.T, program string, n *cluster.Node, words string, more .
 	t.Helper()
 	args := append(strings.Fields(words), more...)
 	var stderr strings.Builder
-	cmd := exec.CommandContext(within(t, time.Minute), program, args...)
+	cmd := exec.CommandContext(timeoutContext(t, time.Minute), program, args...)
 	cmd.Env, cmd.Stderr = append(cmd.Environ(), "CONCH_ENDPOINTS="+n.Endpoint, "CONCH_TIMEOUT=2m"), &stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -87,7 +87,7 @@ func mustRun(t *testing.T, program string, n *cluster.Node, words string, more .
 // dialCell returns a client of one cell, which is closed at the end of the test.
 func dialCell(t *testing.T, c *cluster.Cluster, cell string) *sdk.Client {
 	t.Helper()
-	client, err := sdk.Dial(within(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Cell: cell, Name: "e2e"})
+	client, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Cell: cell, Name: "e2e"})
 	must(t, err)
 	t.Cleanup(func() { client.Close() })
 	return client
