@@ -26,10 +26,10 @@ func TestRenamedFlag(t *testing.T) {
 		if err := os.WriteFile(file, []byte(tt.line), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		a, _, errs := runner(nil, nil, map[string]string{tt.variable: "n3"})
+		a, _, errs := newTestApp(nil, nil, map[string]string{tt.variable: "n3"})
 		var nodes []*fakeNode
-		starting(a, &nodes, func(*fakeNode) error { return nil })
-		interrupting(a)
+		useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
+		interruptOnOutput(a)
 		args := strings.Fields("serve --name n1 --data-dir /d --initial-cluster n1=a:1,n2=b:1,n3=c:1,n4=d:1,n5=e:1 " + tt.flag)
 		if code := runCommandLine(a, append(args, "--config", file)); code != 0 {
 			t.Fatalf("%+v: exit code %d: %s", tt, code, errs)

@@ -9,11 +9,10 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// usageMessage runs a command line that is wrong, and returns the first line of
-// what is said about it.
+// usageMessage runs an invalid command line, and returns the first line of the error message.
 func usageMessage(t *testing.T, args ...string) string {
 	t.Helper()
-	a, out, errs := runner(nil, errors.New("a cluster was asked"), nil)
+	a, out, errs := newTestApp(nil, errors.New("a cluster was asked"), nil)
 	code := runCommandLine(a, args)
 	first, _, _ := strings.Cut(errs.String(), "\n")
 	if code != 64 || out.Len() > 0 {
@@ -106,7 +105,7 @@ func FuzzWords(f *testing.F) {
 	for i := range vocabulary {
 		f.Add([]byte{0, byte(i), 4, byte(i), 12, byte(i)})
 	}
-	a, _, _ := runner(nil, nil, nil)
+	a, _, _ := newTestApp(nil, nil, nil)
 	lock, _, err := newRootCommand(a).Find([]string{"lock"})
 	if err != nil {
 		f.Fatal(err)
@@ -119,7 +118,7 @@ func FuzzWords(f *testing.F) {
 		for _, p := range picks {
 			args = append(args, vocabulary[int(p)%len(vocabulary)])
 		}
-		a, _, _ := runner(nil, nil, nil)
+		a, _, _ := newTestApp(nil, nil, nil)
 		lock, _, err := newRootCommand(a).Find([]string{"lock"})
 		if err != nil {
 			t.Fatal(err)

@@ -17,8 +17,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// withRights gives a cell the answers of one whose rights are on trial. It accepts all changes, and makes none.
-func withRights(c *memcell.Node) {
+// withAuthResponses gives a cell the responses of a cluster whose access control is in trial mode. The cell accepts all
+// changes, and applies none.
+func withAuthResponses(c *memcell.Node) {
 	const later = 48 * 3600 * 1000 // milliseconds
 	item := func(text string) *api.RightsItem {
 		x := &api.RightsItem{}
@@ -27,7 +28,7 @@ func withRights(c *memcell.Node) {
 		}
 		return x
 	}
-	created := fmt.Sprint(" created_unix_ms: ", ago(time.Hour))
+	created := fmt.Sprint(" created_unix_ms: ", millisBeforeNoon(time.Hour))
 	items := map[api.RightsItems][]*api.RightsItem{
 		api.RightsItems_RIGHTS_ROLES: {
 			item(`role {name: "reader" rules: ["observe locks everything", "read keys everything"] built_in: true}`),
@@ -42,10 +43,10 @@ func withRights(c *memcell.Node) {
 		},
 		api.RightsItems_RIGHTS_CREDENTIALS: {
 			item(`credential {id: "aaaaaaaaaaaaaaaa" identity: "admin"` + created + `}`),
-			item(fmt.Sprintf(`credential {id: "k5vx7qjc3dzzq2pa" identity: "team-a/cron" %s expires_in_ms: %d last_used_unix_ms: %d last_address: "10.0.0.5"}`, created, later, ago(0))),
+			item(fmt.Sprintf(`credential {id: "k5vx7qjc3dzzq2pa" identity: "team-a/cron" %s expires_in_ms: %d last_used_unix_ms: %d last_address: "10.0.0.5"}`, created, later, millisBeforeNoon(0))),
 			item(`credential {id: "zzzzzzzzzzzzzzzz" identity: "team-a/cron" expired: true` + created + `}`),
 		},
-		api.RightsItems_RIGHTS_REVOCATIONS: {item(fmt.Sprintf(`revocation {identity: "k8s/" before_unix_ms: %d}`, ago(0)))},
+		api.RightsItems_RIGHTS_REVOCATIONS: {item(fmt.Sprintf(`revocation {identity: "k8s/" before_unix_ms: %d}`, millisBeforeNoon(0)))},
 		api.RightsItems_RIGHTS_QUOTAS: {
 			item(`quota {identity: "/" limits {requests_per_second: 5000} used {sessions: 120 locks: 7}}`),
 			item(`quota {identity: "team-a/" limits {sessions: 100 locks: 1000 key_bytes: 0x4000000} used {sessions: 100 locks: 7 key_bytes: 5000}}`),
@@ -64,10 +65,10 @@ func withRights(c *memcell.Node) {
 			{Identity: "team-a/", Limits: &api.RightsAmounts{Sessions: 100, Locks: 1000, KeyBytes: 64 << 20}, Used: &api.RightsAmounts{Sessions: 100, Locks: 7, KeyBytes: 63 << 20}},
 			{Identity: "x", Limits: &api.RightsAmounts{Waiting: 100}, Used: &api.RightsAmounts{Waiting: 90}},
 		}},
-		&api.ReportRefusalsResponse{Node: "n1", SinceUnixMs: ago(time.Hour), Refusals: []*api.Refusals{
-			{Identity: "team-a/cron", Rule: "acquire locks under team-b", Reason: "team-a/cron may not acquire locks exactly team-b/x", Count: 3, LastUnixMs: ago(time.Minute)},
-			{Identity: "anonymous", Rule: "observe cluster", Reason: "anonymous may not observe cluster", Count: 1, LastUnixMs: ago(time.Minute), LastAddress: "10.0.0.5"},
-			{Identity: "team-a/cron", Rule: "read keys exactly k", Reason: "team-a/cron may not read keys exactly k", Count: 1, LastUnixMs: ago(time.Hour)},
+		&api.ReportRefusalsResponse{Node: "n1", SinceUnixMs: millisBeforeNoon(time.Hour), Refusals: []*api.Refusals{
+			{Identity: "team-a/cron", Rule: "acquire locks under team-b", Reason: "team-a/cron may not acquire locks exactly team-b/x", Count: 3, LastUnixMs: millisBeforeNoon(time.Minute)},
+			{Identity: "anonymous", Rule: "observe cluster", Reason: "anonymous may not observe cluster", Count: 1, LastUnixMs: millisBeforeNoon(time.Minute), LastAddress: "10.0.0.5"},
+			{Identity: "team-a/cron", Rule: "read keys exactly k", Reason: "team-a/cron may not read keys exactly k", Count: 1, LastUnixMs: millisBeforeNoon(time.Hour)},
 		}},
 	)
 }
@@ -91,11 +92,11 @@ func TestAuthReports(t *testing.T) {
 		"status", "auth report", "auth report -o json", "auth enable", "auth enable --now", "auth enable --now --out admin.token", "auth disable", "auth disable -o json",
 	} {
 		clitest.AtNoon(t, func(_ *testing.T, c *memcell.Node) {
-			withRights(c)
-			script.WriteString(transcript(line, execute(c, strings.Fields(line)...)))
+			withAuthResponses(c)
+			script.WriteString(formatTranscript(line, execute(c, strings.Fields(line)...)))
 		})
 	}
-	golden(t, "auth.txt", script.String())
+	checkGolden(t, "auth.txt", script.String())
 }
 
 // The first administrator's access token is shown once, or written to a file of its own.

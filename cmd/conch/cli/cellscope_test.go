@@ -21,11 +21,11 @@ import (
 	"github.com/conch-lock/conch/zookeeper"
 )
 
-// cellProbe runs commands, and records which cells they connect to. No connection succeeds.
+// cellProbe runs commands, and records the cells to which the commands connect. No connection succeeds.
 type cellProbe struct {
 	t         *testing.T
-	endpoint  string // of an HTTP server that rejects every request
-	dataDir   string // of a stopped node that has only the default cell
+	endpoint  string // the address of an HTTP server that rejects every request
+	dataDir   string // the directory of a stopped node that has only the default cell
 	zooKeeper string // address of a server to import from
 
 	mu    sync.Mutex
@@ -41,9 +41,9 @@ func newCellProbe(t *testing.T) *cellProbe {
 	p.zooKeeper = inproc.Cluster(t, inproc.Configs(t, 1, zookeeper.Front(app.DefaultCell)))[0].ClientAddress()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.String(), "team") {
-			p.record("team")
+			p.recordCell("team")
 		} else {
-			p.record(app.DefaultCell)
+			p.recordCell(app.DefaultCell)
 		}
 		http.Error(w, `{"code": "PERMISSION_DENIED", "definite": true}`, http.StatusForbidden)
 	}))
@@ -52,7 +52,7 @@ func newCellProbe(t *testing.T) *cellProbe {
 	return p
 }
 
-func (p *cellProbe) record(cell string) {
+func (p *cellProbe) recordCell(cell string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !slices.Contains(p.cells, cell) {
@@ -60,19 +60,19 @@ func (p *cellProbe) record(cell string) {
 	}
 }
 
-// run returns the outcome of a command line, and the cells that it tried to reach.
-func (p *cellProbe) run(env map[string]string, args ...string) (outcome, []string) {
+// runCommand returns the result of a command line, and the cells that the command tried to reach.
+func (p *cellProbe) runCommand(env map[string]string, args ...string) (commandResult, []string) {
 	p.t.Chdir(p.t.TempDir())
-	a, out, errs := runner(nil, nil, env)
+	a, out, errs := newTestApp(nil, nil, env)
 	a.In = strings.NewReader("put a-long-enough password\n") // a transaction, a value or a password
 	a.ConfigDir = func() (string, error) { return ".", nil }
 	unreachable := errors.New("the test has no cluster")
 	a.Dial = func(_ context.Context, cfg sdk.Config) (*sdk.Client, error) {
-		p.record(cfg.Cell)
+		p.recordCell(cfg.Cell)
 		return nil, unreachable
 	}
 	a.Login = func(_ context.Context, cfg sdk.Config, _, _ string) (string, error) {
-		p.record(cfg.Cell)
+		p.recordCell(cfg.Cell)
 		return "", unreachable
 	}
 	code := runCommandLine(a, append([]string{"--endpoints", p.endpoint}, args...))
@@ -80,12 +80,12 @@ func (p *cellProbe) run(env map[string]string, args ...string) (outcome, []strin
 	defer p.mu.Unlock()
 	cells := p.cells
 	p.cells = nil
-	return outcome{code, out.String(), errs.String()}, cells
+	return commandResult{code, out.String(), errs.String()}, cells
 }
 
-// arguments returns a valid command line for a command. That is its first example, unless the example needs a shell, files or
-// another server.
-func (p *cellProbe) arguments(cmd *cobra.Command) []string {
+// validArguments returns a valid command line for a command. That is the command's first example, unless the example needs
+// a shell, files or another server.
+func (p *cellProbe) validArguments(cmd *cobra.Command) []string {
 	path := app.CommandPath(cmd)
 	rest, ok := map[string]string{
 		"auth reset":       "--data-dir " + p.dataDir,
@@ -107,7 +107,7 @@ func (p *cellProbe) arguments(cmd *cobra.Command) []string {
 	}[path]
 	if !ok {
 		_, rest, _ = strings.Cut(cmd.Example, "conch "+path)
-		rest = quoted.ReplaceAllString(rest[:strings.IndexAny(rest+"\n", "\n|#<>")], "text")
+		rest = quotedString.ReplaceAllString(rest[:strings.IndexAny(rest+"\n", "\n|#<>")], "text")
 		rest = exampleHost.ReplaceAllString(rest, "${1}"+p.endpoint)
 	}
 	return strings.Fields(path + " " + rest)
@@ -116,7 +116,7 @@ func (p *cellProbe) arguments(cmd *cobra.Command) []string {
 // teamHandle is a well-formed lock handle of the cell team.
 const teamHandle = "lock1_AAAAAAAAAAAAAAAAAAAAAAEBdGVhbQBkZXBsb3kXXQdd"
 
-var quoted = regexp.MustCompile(`"[^"]*"`)
+var quotedString = regexp.MustCompile(`"[^"]*"`)
 
 // exampleHost matches the addresses in examples, which a test must not contact.
 var exampleHost = regexp.MustCompile(`(://)[^/\s]+|[\w.-]+\.[\w-]+:\d+`)
@@ -140,11 +140,11 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			if app.ScopeOf(cmd) == app.ScopeServer && source == "the file" {
 				continue // the server would start; see TestNodeAcceptsCellInFile
 			}
-			args, isFlag := p.arguments(cmd), env == nil
+			args, isFlag := p.validArguments(cmd), env == nil
 			if isFlag {
 				args = append([]string{"--cell", "team"}, args...)
 			}
-			got, cells := p.run(env, args...)
+			got, cells := p.runCommand(env, args...)
 			only := func(cell string) bool { return slices.Equal(cells, []string{cell}) }
 			var ok bool
 			switch s := app.ScopeOf(cmd); {
@@ -172,7 +172,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			}
 		}
 	}
-	a, _, _ := runner(nil, nil, nil)
+	a, _, _ := newTestApp(nil, nil, nil)
 	root := newRootCommand(a)
 	root.InitDefaultHelpCmd()
 	walk(root)
@@ -193,7 +193,7 @@ func TestSourcesOfTheCell(t *testing.T) {
 		if err := os.WriteFile(file, []byte(tt.file), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		got, cells := p.run(map[string]string{"CONCH_CONFIG": file, "CONCH_CELL": tt.variable}, strings.Fields(tt.line)...)
+		got, cells := p.runCommand(map[string]string{"CONCH_CONFIG": file, "CONCH_CELL": tt.variable}, strings.Fields(tt.line)...)
 		if strings.Join(cells, " ") != tt.want || (got.code == app.ExitUsage) != (tt.want == "") {
 			t.Errorf("%+v: reached %q, exit code %d: %s", tt, cells, got.code, got.err)
 		}
@@ -202,7 +202,7 @@ func TestSourcesOfTheCell(t *testing.T) {
 
 // Logging out of one cell must not use the saved token of another cell.
 func TestSavedLoginOfACell(t *testing.T) {
-	a, _, _ := runner(nil, nil, nil)
+	a, _, _ := newTestApp(nil, nil, nil)
 	a.ConfigDir = func() (string, error) { return "config", nil }
 	a.Global = app.GlobalFlags{Endpoints: []string{app.DefaultEndpoint}, Cell: app.DefaultCell}
 	first, err := a.LoginFile()

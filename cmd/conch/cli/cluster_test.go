@@ -20,21 +20,21 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// deadline bounds every wait for a condition.
-const deadline = testenv.Timeout
+// waitTimeout limits every wait for a condition.
+const waitTimeout = testenv.Timeout
 
-// testCluster is a conch dev in a process of its own.
+// testCluster is a conch dev process.
 type testCluster struct {
 	t         *testing.T
 	cmd       *exec.Cmd
 	endpoints string
-	tmp       string // where its temporary data is
+	tmp       string // the directory of the temporary data
 }
 
 func startCluster(t *testing.T, args ...string) *testCluster {
 	t.Helper()
 	c := &testCluster{t: t, tmp: t.TempDir()}
-	c.cmd = conch(append([]string{"dev", "--listen", "127.0.0.1:0"}, args...)...)
+	c.cmd = conchCommand(append([]string{"dev", "--listen", "127.0.0.1:0"}, args...)...)
 	c.cmd.Env = append(c.cmd.Env, "TMPDIR="+c.tmp)
 	out, err := c.cmd.StdoutPipe()
 	if err != nil {
@@ -45,7 +45,7 @@ func startCluster(t *testing.T, args ...string) *testCluster {
 	if err := c.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.stop(); t.Logf("conch dev said: %s", errs.String()) })
+	t.Cleanup(func() { c.stopAndCheck(); t.Logf("conch dev said: %s", errs.String()) })
 	line := make(chan string, 1)
 	go func() {
 		text, _ := bufio.NewReader(out).ReadString('\n')
@@ -58,19 +58,19 @@ func startCluster(t *testing.T, args ...string) *testCluster {
 			t.Fatalf("conch dev printed %q and said: %s", text, errs.String())
 		}
 		c.endpoints = strings.TrimSpace(endpoints)
-	case <-time.After(deadline):
-		t.Fatalf("conch dev is not ready after %v", deadline)
+	case <-time.After(waitTimeout):
+		t.Fatalf("conch dev is not ready after %v", waitTimeout)
 	}
 	return c
 }
 
-// stop ends it in good order and checks that nothing is left.
-func (c *testCluster) stop() {
+// stopAndCheck stops the cluster gracefully, and checks that nothing is left behind.
+func (c *testCluster) stopAndCheck() {
 	if c.cmd.ProcessState != nil {
 		return
 	}
 	_ = c.cmd.Process.Signal(syscall.SIGTERM)
-	hung := time.AfterFunc(deadline, func() { _ = c.cmd.Process.Signal(syscall.SIGQUIT) }) // shows where
+	hung := time.AfterFunc(waitTimeout, func() { _ = c.cmd.Process.Signal(syscall.SIGQUIT) }) // SIGQUIT prints the stacks.
 	defer hung.Stop()
 	if err := c.cmd.Wait(); err != nil {
 		c.t.Errorf("conch dev: %v", err)
@@ -80,9 +80,8 @@ func (c *testCluster) stop() {
 	}
 }
 
-// conch is a process that plays conch, without the variables of its own that
-// the test may have been started with.
-func conch(args ...string) *exec.Cmd {
+// conchCommand returns a process that acts as conch. The process does not inherit the test's CONCH_ variables.
+func conchCommand(args ...string) *exec.Cmd {
 	cmd := exec.Command("/proc/self/exe", args...)
 	for _, kv := range os.Environ() {
 		if !strings.HasPrefix(kv, "CONCH_") {
@@ -93,30 +92,30 @@ func conch(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// command is one that asks this cluster.
-func (c *testCluster) command(args ...string) *exec.Cmd {
-	cmd := conch(args...)
-	cmd.Env = append(cmd.Env, "CONCH_ENDPOINTS="+c.endpoints, "CONCH_TIMEOUT="+deadline.String())
+// newCommand returns a conch process that connects to this cluster.
+func (c *testCluster) newCommand(args ...string) *exec.Cmd {
+	cmd := conchCommand(args...)
+	cmd.Env = append(cmd.Env, "CONCH_ENDPOINTS="+c.endpoints, "CONCH_TIMEOUT="+waitTimeout.String())
 	return cmd
 }
 
-// does runs a command to its end.
-func (c *testCluster) does(args ...string) outcome {
+// runCommand runs a command, and waits for the process to exit.
+func (c *testCluster) runCommand(args ...string) commandResult {
 	c.t.Helper()
-	return finish(c.t, c.command(args...))
+	return runToExit(c.t, c.newCommand(args...))
 }
 
-func finish(t *testing.T, cmd *exec.Cmd) outcome {
+func runToExit(t *testing.T, cmd *exec.Cmd) commandResult {
 	t.Helper()
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		t.Fatal(err)
 	}
-	return outcome{codeOfProcess(cmd), out.String(), errs.String()}
+	return commandResult{codeOfProcess(cmd), out.String(), errs.String()}
 }
 
-// codeOfProcess is the exit status that a shell gives: 128+n after a death by signal n.
+// codeOfProcess returns the exit code that a shell reports, which is 128+n if signal n ended the process.
 func codeOfProcess(cmd *exec.Cmd) int {
 	if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 		return 128 + int(status.Signal())
@@ -124,33 +123,33 @@ func codeOfProcess(cmd *exec.Cmd) int {
 	return cmd.ProcessState.ExitCode()
 }
 
-// must is does, and fails unless the exit status is 0.
-func (c *testCluster) must(args ...string) string {
+// mustRun is like runCommand, but fails the test unless the exit code is 0.
+func (c *testCluster) mustRun(args ...string) string {
 	c.t.Helper()
-	got := c.does(args...)
+	got := c.runCommand(args...)
 	if got.code != 0 {
 		c.t.Fatalf("conch %s: exit status %d: %s", strings.Join(args, " "), got.code, got.err)
 	}
 	return got.out
 }
 
-// asks is must with JSON.
-func (c *testCluster) asks(into any, args ...string) {
+// mustRunJSON is like mustRun, and decodes the command's JSON output.
+func (c *testCluster) mustRunJSON(into any, args ...string) {
 	c.t.Helper()
-	text := c.must(append([]string{"-o", "json"}, args...)...)
+	text := c.mustRun(append([]string{"-o", "json"}, args...)...)
 	if err := json.Unmarshal([]byte(text), into); err != nil {
 		c.t.Fatalf("conch %s: %v in %s", strings.Join(args, " "), err, text)
 	}
 }
 
-// leader is the endpoint of the node that leads.
-func (c *testCluster) leader() (endpoint string) {
+// leaderEndpoint returns the endpoint of the Raft leader.
+func (c *testCluster) leaderEndpoint() (endpoint string) {
 	c.t.Helper()
-	await(c.t, "a node leads", func() bool {
+	waitUntil(c.t, "a node leads", func() bool {
 		var status struct {
 			Nodes []struct{ Role, Endpoint string }
 		}
-		c.asks(&status, "status")
+		c.mustRunJSON(&status, "status")
 		for _, n := range status.Nodes {
 			if n.Role == "leader" {
 				endpoint = n.Endpoint
@@ -161,40 +160,39 @@ func (c *testCluster) leader() (endpoint string) {
 	return endpoint
 }
 
-// await waits until condition holds.
-func await(t *testing.T, what string, condition func() bool) {
+// waitUntil waits until condition holds.
+func waitUntil(t *testing.T, what string, condition func() bool) {
 	t.Helper()
-	for end := time.Now().Add(deadline); !condition(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !condition(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("waited %v in vain until %s", deadline, what)
+			t.Fatalf("waited %v in vain until %s", waitTimeout, what)
 		}
 	}
 }
 
-// holder is a conch lock whose command has started and goes on until told.
-type holder struct {
+// holderProcess is a conch lock process whose command runs until the test stops the command.
+type holderProcess struct {
 	t    *testing.T
 	cmd  *exec.Cmd
 	errs *bytes.Buffer
-	pid  int // of the command
+	pid  int // the PID of the wrapped command
 	dir  string
 }
 
-// hold starts conch lock NAME flags… with a command that runs for ever, and
-// waits until it runs.
-func (c *testCluster) hold(name string, flags ...string) *holder {
+// holdLock starts conch lock with a command that runs forever, and waits until the command is running.
+func (c *testCluster) holdLock(name string, flags ...string) *holderProcess {
 	c.t.Helper()
-	h := c.start("lock", name, flags...)
-	h.runs()
+	h := c.startHolder("lock", name, flags...)
+	h.waitForCommand()
 	return h
 }
 
-// start starts conch lock or conch elect with a command that runs for ever.
-func (c *testCluster) start(command, name string, flags ...string) *holder {
+// startHolder starts conch lock or conch elect with a command that runs forever.
+func (c *testCluster) startHolder(command, name string, flags ...string) *holderProcess {
 	c.t.Helper()
-	h := &holder{t: c.t, errs: &bytes.Buffer{}, dir: c.t.TempDir()}
+	h := &holderProcess{t: c.t, errs: &bytes.Buffer{}, dir: c.t.TempDir()}
 	args := append([]string{command, name}, flags...)
-	h.cmd = c.command(append(args, "--", "sh", "-c",
+	h.cmd = c.newCommand(append(args, "--", "sh", "-c",
 		`env | grep ^CONCH_ > env; echo $$ > pid.new; mv pid.new pid; while [ ! -e end ]; do sleep 0.05; done`)...)
 	h.cmd.Dir, h.cmd.Stderr = h.dir, h.errs
 	if err := h.cmd.Start(); err != nil {
@@ -209,12 +207,12 @@ func (c *testCluster) start(command, name string, flags ...string) *holder {
 	return h
 }
 
-// runs waits until its command runs, and, if it ran before, until it does so
-// again.
-func (h *holder) runs() {
+// waitForCommand waits until the wrapped command is running. If the command ran before, waitForCommand waits for a new
+// run.
+func (h *holderProcess) waitForCommand() {
 	h.t.Helper()
 	before := h.pid
-	await(h.t, "the command of "+strings.Join(h.cmd.Args[1:3], " ")+" runs", func() bool {
+	waitUntil(h.t, "the command of "+strings.Join(h.cmd.Args[1:3], " ")+" runs", func() bool {
 		text, err := os.ReadFile(filepath.Join(h.dir, "pid"))
 		if err != nil {
 			return false
@@ -224,8 +222,8 @@ func (h *holder) runs() {
 	})
 }
 
-// env is a variable of its command.
-func (h *holder) env(name string) string {
+// commandEnv returns an environment variable of the wrapped command.
+func (h *holderProcess) commandEnv(name string) string {
 	text, _ := os.ReadFile(filepath.Join(h.dir, "env"))
 	for _, kv := range strings.Split(string(text), "\n") {
 		if value, ok := strings.CutPrefix(kv, name+"="); ok {
@@ -235,16 +233,16 @@ func (h *holder) env(name string) string {
 	return ""
 }
 
-// exit waits for its end.
-func (h *holder) exit() outcome {
+// waitForExit waits until the conch process exits.
+func (h *holderProcess) waitForExit() commandResult {
 	h.t.Helper()
-	end := time.AfterFunc(deadline, func() { _ = h.cmd.Process.Kill() })
+	end := time.AfterFunc(waitTimeout, func() { _ = h.cmd.Process.Kill() })
 	defer end.Stop()
 	_ = h.cmd.Wait()
-	return outcome{code: codeOfProcess(h.cmd), err: h.errs.String()}
+	return commandResult{code: codeOfProcess(h.cmd), err: h.errs.String()}
 }
 
-func (h *holder) alive() bool {
+func (h *holderProcess) isAlive() bool {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", h.pid))
 	return err == nil && !strings.Contains(string(text), ") Z ")
 }
@@ -276,82 +274,82 @@ func TestCluster(t *testing.T) {
 	t.Logf("ready after %v", time.Since(begin))
 
 	t.Run("a lock from acquire to history", func(t *testing.T) {
-		h := c.hold("backup", "--label", "job=nightly")
+		h := c.holdLock("backup", "--label", "job=nightly")
 		var lock lockJSON
-		c.asks(&lock, "locks", "show", "backup")
+		c.mustRunJSON(&lock, "locks", "show", "backup")
 		if len(lock.Holders) != 1 || lock.Holders[0].Labels["job"] != "nightly" || lock.Holders[0].Labels["pid"] != strconv.Itoa(h.cmd.Process.Pid) {
 			t.Errorf("locks show: %+v", lock)
 		}
 		token := strconv.FormatUint(lock.Token, 10)
-		if got := c.does("token", "check", "backup", token); got.code != 0 {
+		if got := c.runCommand("token", "check", "backup", token); got.code != 0 {
 			t.Errorf("token check: exit status %d: %s%s", got.code, got.out, got.err)
 		}
-		if got := c.does("token", "check", "backup", "999999"); got.code != 1 {
+		if got := c.runCommand("token", "check", "backup", "999999"); got.code != 1 {
 			t.Errorf("token check of a wrong one: exit status %d: %s%s", got.code, got.out, got.err)
 		}
-		if out := c.must("locks", "ls"); !strings.Contains(out, "backup") {
+		if out := c.mustRun("locks", "ls"); !strings.Contains(out, "backup") {
 			t.Errorf("locks ls: %s", out)
 		}
-		got := c.does("lock", "backup", "--try", "--", "true")
+		got := c.runCommand("lock", "backup", "--try", "--", "true")
 		if got.code != 75 || !strings.Contains(got.err, "backup is held by session ") || !strings.Contains(got.err, "token "+token+", you would be 1st") {
 			t.Errorf("try: exit status %d: %s", got.code, got.err)
 		}
-		if got := c.does("lock", "backup", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 || !strings.Contains(got.err, "held by session ") {
+		if got := c.runCommand("lock", "backup", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 || !strings.Contains(got.err, "held by session ") {
 			t.Errorf("wait: exit status %d: %s", got.code, got.err)
 		}
 		if err := os.WriteFile(filepath.Join(h.dir, "end"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := h.exit(); got.code != 0 || got.err != "" {
+		if got := h.waitForExit(); got.code != 0 || got.err != "" {
 			t.Errorf("holder: exit status %d: %s", got.code, got.err)
 		}
 		var history struct{ Tenures []struct{ Ended string } }
-		c.asks(&history, "locks", "history", "backup")
+		c.mustRunJSON(&history, "locks", "history", "backup")
 		if len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
 			t.Errorf("history: %+v", history)
 		}
-		if got := c.does("token", "check", "backup", token); got.code != 1 {
+		if got := c.runCommand("token", "check", "backup", token); got.code != 1 {
 			t.Errorf("token check after the release: exit status %d: %s%s", got.code, got.out, got.err)
 		}
 	})
 
 	t.Run("what others and the log are told", func(t *testing.T) {
 		for flags, want := range map[string]string{"": "sh", "--show-args": "sh -c env | grep ^CONCH_ > env; "} {
-			h := c.hold("told"+flags, append([]string{"--label", "job=nightly"}, strings.Fields(flags)...)...)
+			h := c.holdLock("told"+flags, append([]string{"--label", "job=nightly"}, strings.Fields(flags)...)...)
 			var lock lockJSON
-			c.asks(&lock, "locks", "show", "told"+flags)
+			c.mustRunJSON(&lock, "locks", "show", "told"+flags)
 			if got := lock.Holders[0].Labels["cmd"]; !strings.HasPrefix(got, want) || flags == "" && got != want {
 				t.Errorf("%s: the command is shown as %q, want %q", flags, got, want)
 			}
-			if got := c.does("lock", "told"+flags, "--try", "-E", "0", "--quiet", "--", "true"); got != (outcome{}) {
+			if got := c.runCommand("lock", "told"+flags, "--try", "-E", "0", "--quiet", "--", "true"); got != (commandResult{}) {
 				t.Errorf("held, with --quiet: %+v", got)
 			}
 			_ = h.cmd.Process.Signal(syscall.SIGTERM)
-			h.exit()
+			h.waitForExit()
 		}
-		if got := c.does("lock", "told", "--quiet", "--", "sh", "-c", "echo out; echo wrong >&2; exit 3"); got != (outcome{3, "out\n", "wrong\n"}) {
+		if got := c.runCommand("lock", "told", "--quiet", "--", "sh", "-c", "echo out; echo wrong >&2; exit 3"); got != (commandResult{3, "out\n", "wrong\n"}) {
 			t.Errorf("the output of a command under --quiet: %+v", got)
 		}
 	})
 
 	t.Run("exit status", func(t *testing.T) {
 		for script, want := range map[string]int{"exit 3": 3, "kill -KILL $$": 137} {
-			if got := c.does("lock", "x", "--", "sh", "-c", script); got.code != want {
+			if got := c.runCommand("lock", "x", "--", "sh", "-c", script); got.code != want {
 				t.Errorf("%s: exit status %d, want %d: %s", script, got.code, want, got.err)
 			}
 		}
 	})
 
 	t.Run("exit status without a reader of messages", func(t *testing.T) {
-		h := c.hold("unread")
-		defer func() { _ = h.cmd.Process.Signal(syscall.SIGTERM); h.exit() }()
+		h := c.holdLock("unread")
+		defer func() { _ = h.cmd.Process.Signal(syscall.SIGTERM); h.waitForExit() }()
 		read, write, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
 		}
 		read.Close()
 		defer write.Close()
-		cmd := c.command("lock", "unread", "--try", "--", "true")
+		cmd := c.newCommand("lock", "unread", "--try", "--", "true")
 		cmd.Stderr = write
 		_ = cmd.Run()
 		if code := codeOfProcess(cmd); code != 75 {
@@ -360,66 +358,66 @@ func TestCluster(t *testing.T) {
 	})
 
 	t.Run("broken", func(t *testing.T) {
-		h := c.hold("broken")
+		h := c.holdLock("broken")
 		var lock lockJSON
-		c.asks(&lock, "locks", "show", "broken")
-		if got := c.does("locks", "break", "broken", "--token", "999999", "--reason", "test"); got.code != 1 || !h.alive() {
+		c.mustRunJSON(&lock, "locks", "show", "broken")
+		if got := c.runCommand("locks", "break", "broken", "--token", "999999", "--reason", "test"); got.code != 1 || !h.isAlive() {
 			t.Errorf("break with a wrong token: exit status %d, %s", got.code, got.err)
 		}
-		c.must("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
-		if got := h.exit(); got.code != 70 || !strings.Contains(got.err, "lost lock broken") || h.alive() {
+		c.mustRun("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
+		if got := h.waitForExit(); got.code != 70 || !strings.Contains(got.err, "lost lock broken") || h.isAlive() {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
 
 	t.Run("session ended", func(t *testing.T) {
-		h := c.hold("ended", "--endpoints", c.leader()) // a client that is moving there is not told the reason
+		h := c.holdLock("ended", "--endpoints", c.leaderEndpoint()) // a client that is moving there is not told the reason
 		var lock lockJSON
-		c.asks(&lock, "locks", "show", "ended")
-		c.must("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
-		if got := h.exit(); got.code != 70 || h.alive() || !regexp.MustCompile(`: session \d+ was ended by an operator \(\S+@\S+\): test; `).MatchString(got.err) {
+		c.mustRunJSON(&lock, "locks", "show", "ended")
+		c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
+		if got := h.waitForExit(); got.code != 70 || h.isAlive() || !regexp.MustCompile(`: session \d+ was ended by an operator \(\S+@\S+\): test; `).MatchString(got.err) {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
 
 	t.Run("killed", func(t *testing.T) {
-		h := c.hold("killed", "--ttl", "3s")
+		h := c.holdLock("killed", "--ttl", "3s")
 		if err := h.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		h.exit()
-		await(t, "the command is gone", func() bool { return !h.alive() })
-		if got := c.does("lock", "killed", "--wait", "3m", "--", "true"); got.code != 0 {
+		h.waitForExit()
+		waitUntil(t, "the command is gone", func() bool { return !h.isAlive() })
+		if got := c.runCommand("lock", "killed", "--wait", "3m", "--", "true"); got.code != 0 {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
 
 	t.Run("stopped past its time to live", func(t *testing.T) {
-		h := c.hold("stopped", "--ttl", "3s")
+		h := c.holdLock("stopped", "--ttl", "3s")
 		if err := h.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
 		}
-		await(t, "the guard stops the command", func() bool { return !h.alive() })
-		if got := c.does("lock", "stopped", "--wait", "3m", "--", "true"); got.code != 0 {
+		waitUntil(t, "the guard stops the command", func() bool { return !h.isAlive() })
+		if got := c.runCommand("lock", "stopped", "--wait", "3m", "--", "true"); got.code != 0 {
 			t.Errorf("next one: exit status %d: %s", got.code, got.err)
 		}
 		if err := h.cmd.Process.Signal(syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
-		if got := h.exit(); got.code != 70 {
+		if got := h.waitForExit(); got.code != 70 {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
 
 	t.Run("interrupted while waiting", func(t *testing.T) {
-		h := c.hold("busy")
-		waiter := c.command("lock", "busy", "--", "true")
+		h := c.holdLock("busy")
+		waiter := c.newCommand("lock", "busy", "--", "true")
 		if err := waiter.Start(); err != nil {
 			t.Fatal(err)
 		}
-		await(t, "it is in line", func() bool {
+		waitUntil(t, "it is in line", func() bool {
 			var lock lockJSON
-			c.asks(&lock, "locks", "show", "busy")
+			c.mustRunJSON(&lock, "locks", "show", "busy")
 			return len(lock.Waiters) == 1
 		})
 		_ = waiter.Process.Signal(syscall.SIGINT)
@@ -428,31 +426,31 @@ func TestCluster(t *testing.T) {
 			t.Errorf("exit status %d, want 130", code)
 		}
 		var lock lockJSON
-		c.asks(&lock, "locks", "show", "busy")
-		if len(lock.Waiters) != 0 || !h.alive() {
+		c.mustRunJSON(&lock, "locks", "show", "busy")
+		if len(lock.Waiters) != 0 || !h.isAlive() {
 			t.Errorf("it is still in line: %+v", lock)
 		}
 	})
 
 	t.Run("several locks at once", func(t *testing.T) {
-		h := c.hold("left", "--and", "right")
+		h := c.holdLock("left", "--and", "right")
 		for _, name := range []string{"left", "right"} {
-			if got := c.does("lock", name, "--try", "--", "true"); got.code != 75 {
+			if got := c.runCommand("lock", name, "--try", "--", "true"); got.code != 75 {
 				t.Errorf("%s: exit status %d: %s", name, got.code, got.err)
 			}
 		}
 		_ = h.cmd.Process.Signal(syscall.SIGTERM)
-		if got := h.exit(); got.code != 143 {
+		if got := h.waitForExit(); got.code != 143 {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
 
 	t.Run("shared", func(t *testing.T) {
-		c.hold("doc", "--shared")
-		if got := c.does("lock", "doc", "--shared", "--try", "--", "true"); got.code != 0 {
+		c.holdLock("doc", "--shared")
+		if got := c.runCommand("lock", "doc", "--shared", "--try", "--", "true"); got.code != 0 {
 			t.Errorf("shared beside shared: exit status %d: %s", got.code, got.err)
 		}
-		if got := c.does("lock", "doc", "--try", "--", "true"); got.code != 75 {
+		if got := c.runCommand("lock", "doc", "--try", "--", "true"); got.code != 75 {
 			t.Errorf("exclusive beside shared: exit status %d: %s", got.code, got.err)
 		}
 	})
@@ -465,7 +463,7 @@ func TestCluster(t *testing.T) {
 		var all sync.WaitGroup
 		for range 10 {
 			all.Go(func() {
-				got := finish(t, c.command("lock", "count", "--", "sh", "-c", `n=$(cat "$0"); sleep 0.01; echo $((n+1)) > "$0"; echo $CONCH_TOKEN >> "$0.tokens"`, file))
+				got := runToExit(t, c.newCommand("lock", "count", "--", "sh", "-c", `n=$(cat "$0"); sleep 0.01; echo $((n+1)) > "$0"; echo $CONCH_TOKEN >> "$0.tokens"`, file))
 				if got.code != 0 {
 					t.Errorf("exit status %d: %s", got.code, got.err)
 				}
@@ -488,7 +486,7 @@ func TestCluster(t *testing.T) {
 	})
 
 	t.Run("watch", func(t *testing.T) {
-		watch := c.command("locks", "watch", "seen", "--from-revision", "1")
+		watch := c.newCommand("locks", "watch", "seen", "--from-revision", "1")
 		out, err := watch.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -496,7 +494,7 @@ func TestCluster(t *testing.T) {
 		if err := watch.Start(); err != nil {
 			t.Fatal(err)
 		}
-		c.must("lock", "seen", "--", "true")
+		c.mustRun("lock", "seen", "--", "true")
 		lines := bufio.NewScanner(out)
 		for _, want := range []string{"granted exclusive to session ", "released by session "} {
 			if !lines.Scan() || !strings.Contains(lines.Text(), want) {
@@ -510,7 +508,7 @@ func TestCluster(t *testing.T) {
 	})
 
 	t.Run("an election from standing to history", func(t *testing.T) {
-		observe := c.command("elections", "observe", "primary")
+		observe := c.newCommand("elections", "observe", "primary")
 		out, err := observe.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -528,37 +526,37 @@ func TestCluster(t *testing.T) {
 		next("no leader")
 
 		// 1. One leads, two wait.
-		a := c.start("elect", "primary", "--value", "a", "--ttl", "30s", "--kill-after", "100ms")
-		a.runs()
+		a := c.startHolder("elect", "primary", "--value", "a", "--ttl", "30s", "--kill-after", "100ms")
+		a.waitForCommand()
 		standing := func(n int) electionJSON {
 			t.Helper()
 			var e electionJSON
-			await(t, fmt.Sprintf("%d wait", n), func() bool {
-				c.asks(&e, "elections", "show", "primary")
+			waitUntil(t, fmt.Sprintf("%d wait", n), func() bool {
+				c.mustRunJSON(&e, "elections", "show", "primary")
 				return len(e.Candidates) == n
 			})
 			return e
 		}
 		standing(0)
-		b := c.start("elect", "primary", "--value", "b", "--quiet", "--ttl", "30s", "--kill-after", "100ms")
+		b := c.startHolder("elect", "primary", "--value", "b", "--quiet", "--ttl", "30s", "--kill-after", "100ms")
 		standing(1)
-		d := c.start("elect", "primary", "--value", "d", "--ttl", "6s", "--kill-after", "100ms")
+		d := c.startHolder("elect", "primary", "--value", "d", "--ttl", "6s", "--kill-after", "100ms")
 		e := standing(2)
-		if e.Leader.Value != "a" || a.env("CONCH_TOKEN") != strconv.FormatUint(e.Token, 10) || a.env("CONCH_SESSION") != strconv.FormatUint(e.Leader.Session, 10) || a.env("CONCH_ELECTION") != "primary" {
-			t.Errorf("elections show: %+v; the command has token %s of session %s", e, a.env("CONCH_TOKEN"), a.env("CONCH_SESSION"))
+		if e.Leader.Value != "a" || a.commandEnv("CONCH_TOKEN") != strconv.FormatUint(e.Token, 10) || a.commandEnv("CONCH_SESSION") != strconv.FormatUint(e.Leader.Session, 10) || a.commandEnv("CONCH_ELECTION") != "primary" {
+			t.Errorf("elections show: %+v; the command has token %s of session %s", e, a.commandEnv("CONCH_TOKEN"), a.commandEnv("CONCH_SESSION"))
 		}
 		next("  a")
-		if got := c.does("elect", "primary", "--try", "--", "true"); got.code != 75 || !strings.Contains(got.err, "primary is led by session ") {
+		if got := c.runCommand("elect", "primary", "--try", "--", "true"); got.code != 75 || !strings.Contains(got.err, "primary is led by session ") {
 			t.Errorf("try: exit status %d: %s", got.code, got.err)
 		}
-		if got := c.does("elect", "primary", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 || !strings.Contains(got.err, "led by session ") {
+		if got := c.runCommand("elect", "primary", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 || !strings.Contains(got.err, "led by session ") {
 			t.Errorf("wait: exit status %d: %s", got.code, got.err)
 		}
 
 		// 2. A command under the leadership proclaims for it.
-		proclaim := c.command("elections", "proclaim", "primary", "a, ready")
-		proclaim.Env = append(proclaim.Env, "CONCH_ELECTION=primary", "CONCH_TOKEN="+a.env("CONCH_TOKEN"))
-		if got := finish(t, proclaim); got.code != 0 {
+		proclaim := c.newCommand("elections", "proclaim", "primary", "a, ready")
+		proclaim.Env = append(proclaim.Env, "CONCH_ELECTION=primary", "CONCH_TOKEN="+a.commandEnv("CONCH_TOKEN"))
+		if got := runToExit(t, proclaim); got.code != 0 {
 			t.Errorf("proclaim: exit status %d: %s", got.code, got.err)
 		}
 		next("  a, ready")
@@ -572,21 +570,21 @@ func TestCluster(t *testing.T) {
 			"no history of an election":           {"elections", "history", "nobody-ever-led"},
 			"no history of a lock":                {"locks", "history", "nobody-ever-held"},
 		} {
-			if got := c.does(args...); got.code != 1 {
+			if got := c.runCommand(args...); got.code != 1 {
 				t.Errorf("%q: exit status %d: %s (%s)", args, got.code, got.err, says)
 			}
 		}
 
 		// 4. Handed over to the last in line, once the command of the old leader has
 		// ended, which stands again.
-		c.must("elections", "transfer", "primary", "--to", "d", "--reason", "test")
-		d.runs()
+		c.mustRun("elections", "transfer", "primary", "--to", "d", "--reason", "test")
+		d.waitForCommand()
 		next("no leader, the last one transferred")
 		next("  d")
-		if d.env("CONCH_PREDECESSOR_ENDED") != "transferred" || d.env("CONCH_PREDECESSOR_VALUE") != "a, ready" || d.env("CONCH_PREDECESSOR_TOKEN") != a.env("CONCH_TOKEN") {
-			t.Errorf("d was told of its predecessor: %s, %q, %s", d.env("CONCH_PREDECESSOR_ENDED"), d.env("CONCH_PREDECESSOR_VALUE"), d.env("CONCH_PREDECESSOR_TOKEN"))
+		if d.commandEnv("CONCH_PREDECESSOR_ENDED") != "transferred" || d.commandEnv("CONCH_PREDECESSOR_VALUE") != "a, ready" || d.commandEnv("CONCH_PREDECESSOR_TOKEN") != a.commandEnv("CONCH_TOKEN") {
+			t.Errorf("d was told of its predecessor: %s, %q, %s", d.commandEnv("CONCH_PREDECESSOR_ENDED"), d.commandEnv("CONCH_PREDECESSOR_VALUE"), d.commandEnv("CONCH_PREDECESSOR_TOKEN"))
 		}
-		await(t, "the command of a is gone", func() bool { return !a.alive() })
+		waitUntil(t, "the command of a is gone", func() bool { return !a.isAlive() })
 		standing(2)
 
 		// 5. The leader is killed: the next in line leads, and was told how.
@@ -594,26 +592,26 @@ func TestCluster(t *testing.T) {
 		if err := d.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		d.exit()
-		b.runs()
+		d.waitForExit()
+		b.waitForCommand()
 		t.Logf("b runs %v after d was killed", time.Since(begin))
 		next("no leader, the last one expired")
 		next("  b")
-		if b.env("CONCH_PREDECESSOR_ENDED") != "expired" || b.env("CONCH_PREDECESSOR_VALUE") != "d" {
-			t.Errorf("b was told of its predecessor: %s, %q", b.env("CONCH_PREDECESSOR_ENDED"), b.env("CONCH_PREDECESSOR_VALUE"))
+		if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "expired" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
+			t.Errorf("b was told of its predecessor: %s, %q", b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
 		}
 
 		// 6. The command of b ends by itself, and a leads again.
 		if err := os.WriteFile(filepath.Join(b.dir, "end"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got := b.exit(); got.code != 0 || got.err != "" {
+		if got := b.waitForExit(); got.code != 0 || got.err != "" {
 			t.Errorf("b: exit status %d: %s", got.code, got.err)
 		}
-		a.runs()
+		a.waitForCommand()
 		next("  a")
 		_ = a.cmd.Process.Signal(syscall.SIGTERM)
-		if got := a.exit(); got.code != 143 || !strings.Contains(got.err, "lost leadership of primary: ") || !strings.Contains(got.err, "; campaigning again\n") {
+		if got := a.waitForExit(); got.code != 143 || !strings.Contains(got.err, "lost leadership of primary: ") || !strings.Contains(got.err, "; campaigning again\n") {
 			t.Errorf("a: exit status %d: %s", got.code, got.err)
 		}
 		next("no leader, the last one released")
@@ -628,7 +626,7 @@ func TestCluster(t *testing.T) {
 				Value, Ended string
 			}
 		}
-		c.asks(&history, "elections", "history", "primary")
+		c.mustRunJSON(&history, "elections", "history", "primary")
 		told := ""
 		for i, x := range history.Tenures {
 			told += x.Value + " " + x.Ended + "; "
@@ -639,49 +637,49 @@ func TestCluster(t *testing.T) {
 		if told != "a, ready transferred; d expired; b released; a released; " {
 			t.Errorf("history: %s", told)
 		}
-		if out := c.must("elections", "ls", "prim"); !strings.Contains(out, "primary  4 ") {
+		if out := c.mustRun("elections", "ls", "prim"); !strings.Contains(out, "primary  4 ") {
 			t.Errorf("elections ls: %s", out)
 		}
 	})
 
 	t.Run("elect once", func(t *testing.T) {
-		h := c.start("elect", "short", "--once")
-		h.runs()
-		c.must("elections", "resign", "short", "--reason", "test")
-		if got := h.exit(); got.code != 70 || !strings.Contains(got.err, "lost leadership of short") || h.alive() {
+		h := c.startHolder("elect", "short", "--once")
+		h.waitForCommand()
+		c.mustRun("elections", "resign", "short", "--reason", "test")
+		if got := h.waitForExit(); got.code != 70 || !strings.Contains(got.err, "lost leadership of short") || h.isAlive() {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
 
 	t.Run("resigned by its own command", func(t *testing.T) {
-		h := c.start("elect", "own", "--once")
-		h.runs()
-		cmd := c.command("elections", "resign", "own", "--reason", "enough")
+		h := c.startHolder("elect", "own", "--once")
+		h.waitForCommand()
+		cmd := c.newCommand("elections", "resign", "own", "--reason", "enough")
 		for _, name := range []string{"CONCH_ELECTION", "CONCH_TOKEN", "CONCH_SESSION"} {
-			cmd.Env = append(cmd.Env, name+"="+h.env(name))
+			cmd.Env = append(cmd.Env, name+"="+h.commandEnv(name))
 		}
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
-		if got := h.exit(); got.code != 70 || !strings.Contains(got.err, "enough") || h.alive() {
+		if got := h.waitForExit(); got.code != 70 || !strings.Contains(got.err, "enough") || h.isAlive() {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 		var history struct{ Tenures []struct{ Ended string } }
-		if c.asks(&history, "elections", "history", "own"); len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
+		if c.mustRunJSON(&history, "elections", "history", "own"); len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
 			t.Errorf("history: %+v", history)
 		}
 	})
 
 	t.Run("priority", func(t *testing.T) {
-		low := c.start("elect", "ranked", "--value", "low")
-		low.runs()
-		high := c.start("elect", "ranked", "--value", "high", "--priority", "5", "--preempt")
-		high.runs()
-		await(t, "the command of low is gone", func() bool { return !low.alive() })
+		low := c.startHolder("elect", "ranked", "--value", "low")
+		low.waitForCommand()
+		high := c.startHolder("elect", "ranked", "--value", "high", "--priority", "5", "--preempt")
+		high.waitForCommand()
+		waitUntil(t, "the command of low is gone", func() bool { return !low.isAlive() })
 	})
 
 	t.Run("standings", func(t *testing.T) {
-		stand := c.command("elect", "watched", "-o", "json", "--value", "v")
+		stand := c.newCommand("elect", "watched", "-o", "json", "--value", "v")
 		out, err := stand.StdoutPipe()
 		if err != nil {
 			t.Fatal(err)
@@ -695,7 +693,7 @@ func TestCluster(t *testing.T) {
 				t.Errorf("line %q, want %s", lines.Text(), want)
 			}
 			if i == 1 {
-				c.must("elections", "resign", "watched")
+				c.mustRun("elections", "resign", "watched")
 			}
 		}
 		_ = stand.Process.Signal(syscall.SIGINT)
@@ -715,8 +713,8 @@ func TestCluster(t *testing.T) {
 				Healthy bool
 			}
 		}
-		await(t, "three nodes are healthy", func() bool {
-			c.asks(&status, "status")
+		waitUntil(t, "three nodes are healthy", func() bool {
+			c.mustRunJSON(&status, "status")
 			healthy := 0
 			for _, n := range status.Nodes {
 				if n.Healthy {
@@ -729,78 +727,78 @@ func TestCluster(t *testing.T) {
 		if status.Leader == "n1" {
 			other = "n2"
 		}
-		if out := c.must("leader", "transfer", other); out != "led by "+other+"\n" {
+		if out := c.mustRun("leader", "transfer", other); out != "led by "+other+"\n" {
 			t.Errorf("leader transfer: %s", out)
 		}
-		if out := c.must("hash"); !strings.HasSuffix(out, "all equal\n") {
+		if out := c.mustRun("hash"); !strings.HasSuffix(out, "all equal\n") {
 			t.Errorf("hash: %s", out)
 		}
-		c.must("sessions", "ls")
+		c.mustRun("sessions", "ls")
 	})
 
 	t.Run("keys", func(t *testing.T) {
-		c.must("kv", "put", "k", "1", "--if-absent")
-		if got := c.does("kv", "put", "k", "2", "--if-absent"); got.code != 1 {
+		c.mustRun("kv", "put", "k", "1", "--if-absent")
+		if got := c.runCommand("kv", "put", "k", "2", "--if-absent"); got.code != 1 {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
-		if out := c.must("kv", "get", "k"); out != "1\n" {
+		if out := c.mustRun("kv", "get", "k"); out != "1\n" {
 			t.Errorf("kv get: %q", out)
 		}
-		txn := c.command("kv", "txn")
+		txn := c.newCommand("kv", "txn")
 		txn.Stdin = strings.NewReader("if value k = 1\nput k 3\nget k\n")
-		if got := finish(t, txn); got.code != 0 {
+		if got := runToExit(t, txn); got.code != 0 {
 			t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
 		}
-		c.must("kv", "del", "k", "--if-value", "3")
-		if got := c.does("kv", "get", "k"); got.code != 1 {
+		c.mustRun("kv", "del", "k", "--if-value", "3")
+		if got := c.runCommand("kv", "get", "k"); got.code != 1 {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
-		if out := c.must("kv", "history", "k"); strings.Count(out, "\n") != 3 || !strings.HasSuffix(out, "delete k\n") {
+		if out := c.mustRun("kv", "history", "k"); strings.Count(out, "\n") != 3 || !strings.HasSuffix(out, "delete k\n") {
 			t.Errorf("history: %s", out)
 		}
-		txn = c.command("kv", "txn", "-o", "json")
+		txn = c.newCommand("kv", "txn", "-o", "json")
 		txn.Stdin = strings.NewReader("if version dir/a = 0\nput dir/a 1\nput dir/b 2\nget prefix dir/\n")
-		if got := finish(t, txn); got.code != 0 || !strings.Contains(got.out, `"keys":[{"key":"dir/a"`) {
+		if got := runToExit(t, txn); got.code != 0 || !strings.Contains(got.out, `"keys":[{"key":"dir/a"`) {
 			t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
 		}
-		txn = c.command("kv", "txn", "-o", "json")
+		txn = c.newCommand("kv", "txn", "-o", "json")
 		txn.Stdin = strings.NewReader("del prefix dir/\n")
-		if got := finish(t, txn); got.code != 0 || !strings.Contains(got.out, `"deleted":2`) {
+		if got := runToExit(t, txn); got.code != 0 || !strings.Contains(got.out, `"deleted":2`) {
 			t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
 		}
 		for _, k := range []string{"s/1", "s/2", "s/3"} {
-			c.must("kv", "put", k, "v")
+			c.mustRun("kv", "put", k, "v")
 		}
-		if out := c.must("kv", "get", "s/", "--prefix", "--count-only"); out != "3\n" {
+		if out := c.mustRun("kv", "get", "s/", "--prefix", "--count-only"); out != "3\n" {
 			t.Errorf("count: %q", out)
 		}
-		if out := c.must("kv", "get", "s/", "--prefix", "--keys-only", "--descending", "--limit", "2"); out != "s/3\ns/2\n" {
+		if out := c.mustRun("kv", "get", "s/", "--prefix", "--keys-only", "--descending", "--limit", "2"); out != "s/3\ns/2\n" {
 			t.Errorf("descending: %q", out)
 		}
-		c.must("kv", "compact")
-		if got := c.does("kv", "watch", "k", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
+		c.mustRun("kv", "compact")
+		if got := c.runCommand("kv", "watch", "k", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
 			t.Errorf("watch of what is gone: exit status %d: %s%s", got.code, got.out, got.err)
 		}
 	})
 
-	t.Run("values as typed", func(t *testing.T) { valuesAsTyped(t, c) })
-	t.Run("a put over a lost answer", func(t *testing.T) { putOverALostAnswer(t, c) })
-	t.Run("keys of a user", func(t *testing.T) { keysOfAUser(t, c) })
+	t.Run("values as typed", func(t *testing.T) { checkValuesRoundTrip(t, c) })
+	t.Run("a put over a lost answer", func(t *testing.T) { checkPutWithLostResponse(t, c) })
+	t.Run("keys of a user", func(t *testing.T) { checkKVEdgeCases(t, c) })
 
 	t.Run("a command for each change of a key", func(t *testing.T) {
 		dir := t.TempDir()
 		var first struct{ Revision uint64 }
-		c.asks(&first, "kv", "put", "w", "1")
-		c.must("kv", "put", "w", "2")
-		c.must("kv", "del", "w")
-		watch := c.command("kv", "watch", "w", "--prev", "--from-revision", strconv.FormatUint(first.Revision, 10), "--",
+		c.mustRunJSON(&first, "kv", "put", "w", "1")
+		c.mustRun("kv", "put", "w", "2")
+		c.mustRun("kv", "del", "w")
+		watch := c.newCommand("kv", "watch", "w", "--prev", "--from-revision", strconv.FormatUint(first.Revision, 10), "--",
 			"sh", "-c", `echo "$CONCH_EVENT ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none}" >> seen; test "${CONCH_VALUE-none}" != last || exit 5`)
 		var errs bytes.Buffer
 		watch.Dir, watch.Stderr = dir, &errs
 		if err := watch.Start(); err != nil {
 			t.Fatal(err)
 		}
-		c.must("kv", "put", "w", "last")
+		c.mustRun("kv", "put", "w", "last")
 		_ = watch.Wait()
 		seen, _ := os.ReadFile(filepath.Join(dir, "seen"))
 		if want := "put 1 none\nput 2 1\ndelete none 2\nput last none\n"; string(seen) != want || watch.ProcessState.ExitCode() != 5 {
@@ -810,13 +808,13 @@ func TestCluster(t *testing.T) {
 
 	t.Run("bench", func(t *testing.T) {
 		for _, load := range []string{"own", "contended", "kv"} {
-			out := c.must("bench", load, "--clients", "4", "--duration", "300ms")
+			out := c.mustRun("bench", load, "--clients", "4", "--duration", "300ms")
 			t.Log(strings.ReplaceAll(out, "\n", " "))
 		}
 	})
 
-	c.stop()
-	if got := c.does("status", "--timeout", "500ms"); got.code != 69 {
+	c.stopAndCheck()
+	if got := c.runCommand("status", "--timeout", "500ms"); got.code != 69 {
 		t.Errorf("status without a cluster: exit status %d: %s", got.code, got.err)
 	}
 }
@@ -827,10 +825,10 @@ func TestDevKeepsItsData(t *testing.T) {
 	port := freePort(t)
 	args := []string{"--data-dir", dir, "--nodes", "1", "--listen", "127.0.0.1:" + strconv.Itoa(port)}
 	c := startCluster(t, args...)
-	c.must("kv", "put", "k", "kept")
-	c.stop()
+	c.mustRun("kv", "put", "k", "kept")
+	c.stopAndCheck()
 	c = startCluster(t, args...)
-	if out := c.must("kv", "get", "k"); out != "kept\n" {
+	if out := c.mustRun("kv", "get", "k"); out != "kept\n" {
 		t.Errorf("kv get: %q", out)
 	}
 }

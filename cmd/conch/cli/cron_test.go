@@ -8,11 +8,11 @@ import (
 )
 
 // checkCrontab runs conch cron --check on a text, without a cluster.
-func checkCrontab(text string, flags ...string) outcome {
-	a, out, errs := runner(nil, nil, map[string]string{"TZ": "UTC"})
+func checkCrontab(text string, flags ...string) commandResult {
+	a, out, errs := newTestApp(nil, nil, map[string]string{"TZ": "UTC"})
 	a.In = strings.NewReader(text)
 	code := runCommandLine(a, append([]string{"cron", "--check", "-"}, flags...))
-	return outcome{code, out.String(), errs.String()}
+	return commandResult{code, out.String(), errs.String()}
 }
 
 func TestCronCheck(t *testing.T) {
@@ -26,10 +26,10 @@ CRON_TZ=Europe/Berlin
 0 9 1 * * true
 `
 	invalid := "# conch: a --atempts 3\n@daily true\n@daily true\n"
-	golden(t, "cron.txt", transcript("cron --check -", checkCrontab(text))+
-		transcript("cron --check - -o json", checkCrontab(text, "-o", "json"))+
-		transcript("cron --check -", checkCrontab(invalid))+
-		transcript("cron --check - -o json", checkCrontab(invalid, "-o", "json")))
+	checkGolden(t, "cron.txt", formatTranscript("cron --check -", checkCrontab(text))+
+		formatTranscript("cron --check - -o json", checkCrontab(text, "-o", "json"))+
+		formatTranscript("cron --check -", checkCrontab(invalid))+
+		formatTranscript("cron --check - -o json", checkCrontab(invalid, "-o", "json")))
 }
 
 func TestCronChecksTheFlagsOfAJob(t *testing.T) {

@@ -15,10 +15,10 @@ func TestWatchCommandsReportDisconnect(t *testing.T) {
 		c := clitest.NewCell(t)
 		c.Put("k", "v", 0)
 		c.Campaign(&api.CampaignRequest{Name: "e"})
-		a, out, errs := runner(c, nil, nil)
+		a, out, errs := newTestApp(c, nil, nil)
 		disconnect, stop := sync.OnceFunc(func() { c.Down(true) }), signalOnce(syscall.SIGTERM)
-		a.Out = after(out, func(string) { disconnect() })
-		a.Err = after(errs, func(line string) {
+		a.Out = afterEachWrite(out, func(string) { disconnect() })
+		a.Err = afterEachWrite(errs, func(line string) {
 			if c.Down(false); strings.Contains(line, "reconnected") {
 				stop()
 			}

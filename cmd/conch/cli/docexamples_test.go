@@ -23,8 +23,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// recorder is a conch that records its arguments and its input. It prints only the handle of conch locks acquire.
-const recorder = `#!/bin/bash
+// recordingConch is a script that replaces conch, and records its arguments and input. The script prints only the handle
+// of conch locks acquire.
+const recordingConch = `#!/bin/bash
 trap '' TERM # an example may end it before it has written
 IFS= read -r -d '' input
 printf '%s\0' "$input" "$@" > "$RECORDED/$$"
@@ -34,33 +35,33 @@ printf '%s\0' "$input" "$@" > "$RECORDED/$$"
 // exampleHandle is a well-formed lock handle of the default cell.
 const exampleHandle = "lock1_AAAAAAAAAAAAAAAAAAAAAAEBZGVmYXVsdABkZXBsb3l_1czk"
 
-// prelude prepares the shell for an example. A polling loop ends at its first sleep, because its condition never changes here.
-const prelude = `fpath=(- .)
+// shellPrelude prepares the shell for an example. A polling loop ends at the first sleep, because the loop's condition
+// never changes here.
+const shellPrelude = `fpath=(- .)
 shopt -s expand_aliases
 cat() { [[ $1 == reboot.handle ]] && echo "$HANDLE"; }
 alias sleep='break; :'
 `
 
-// example is what a user is shown to be typed or pasted into a shell.
-type example struct{ where, text string }
+// shellExample is text that the documentation tells a user to type or paste into a shell.
+type shellExample struct{ where, text string }
 
-// allShown are the examples of all helps, a line each, and of the Markdown files the
-// blocks for a shell, crontabs, and what stands in a sentence or a table and runs a
-// command.
-func allShown(t *testing.T) (out []example) {
+// allShellExamples returns each example line of the help texts. From the Markdown files, the result has the shell blocks,
+// the crontabs, and the commands in sentences and tables.
+func allShellExamples(t *testing.T) (out []shellExample) {
 	t.Helper()
-	a, _, _ := runner(nil, nil, nil)
+	a, _, _ := newTestApp(nil, nil, nil)
 	var walk func(*cobra.Command)
 	walk = func(c *cobra.Command) {
 		for line := range strings.Lines(strings.ReplaceAll(c.Example, "\\\n", " ")) {
-			out = append(out, example{c.CommandPath() + " --help", line})
+			out = append(out, shellExample{c.CommandPath() + " --help", line})
 		}
 		for _, below := range c.Commands() {
 			walk(below)
 		}
 	}
 	walk(newRootCommand(a))
-	for _, page := range pages(t) {
+	for _, page := range documentationPages(t) {
 		var blocks []string
 		for _, e := range page.Examples {
 			switch e.Language {
@@ -68,10 +69,10 @@ func allShown(t *testing.T) (out []example) {
 				blocks = append(blocks, e.Text)
 			case "crontab":
 				if strings.Contains(e.Text, "# conch:") {
-					continue // TestJobRecipes in package e2e runs it
+					continue // TestJobRecipes in package e2e runs this example.
 				}
 				blocks = append(blocks, regexp.MustCompile(`(?m)^((\S+ +){5}|[A-Z_]+=.*$)`).ReplaceAllString(e.Text, ""))
-			case "ini": // a unit of systemd
+			case "ini": // a systemd unit
 				for _, m := range regexp.MustCompile(`(?m)^ExecStart=\S*/(conch .*)$`).FindAllStringSubmatch(e.Text, -1) {
 					blocks = append(blocks, m[1])
 				}
@@ -82,15 +83,15 @@ func allShown(t *testing.T) (out []example) {
 		}
 		for _, block := range blocks {
 			if regexp.MustCompile(`(?m)(^|\s)conch [a-z]`).MatchString(block) {
-				out = append(out, example{page.Name, block})
+				out = append(out, shellExample{page.Name, block})
 			}
 		}
 	}
 	return out
 }
 
-// pages are those of the documentation.
-func pages(t *testing.T) []docexamples.Page {
+// documentationPages returns the pages of the documentation.
+func documentationPages(t *testing.T) []docexamples.Page {
 	t.Helper()
 	all, err := docexamples.Pages("../../..")
 	if err != nil || len(all) == 0 {
@@ -107,7 +108,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 		t.Skip("bash is missing")
 	}
 	home := t.TempDir()
-	if err := os.WriteFile(filepath.Join(home, "conch"), []byte(recorder), 0o700); err != nil {
+	if err := os.WriteFile(filepath.Join(home, "conch"), []byte(recordingConch), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range []string{"state.json", "motd.txt", "reboot.handle"} { // that examples read
@@ -122,7 +123,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 	if err := os.WriteFile(settings, []byte(`data-dir = "/var/lib/conch"`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	all := allShown(t)
+	all := allShellExamples(t)
 	if len(all) < 80 {
 		t.Fatalf("%d examples: some are not found", len(all))
 	}
@@ -130,7 +131,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 	for _, it := range all {
 		recorded := t.TempDir()
 		// No program but conch is there: what else a line would do is not done.
-		shell := exec.Command(bash, "-c", prelude+it.text+"\nwait")
+		shell := exec.Command(bash, "-c", shellPrelude+it.text+"\nwait")
 		shell.Dir, shell.Env = home, []string{"PATH=" + home, "HOME=" + home, "RECORDED=" + recorded, "CONCH_TOKEN=91", "HANDLE=" + exampleHandle}
 		said, _ := shell.CombinedOutput() // jq and others are missing
 		calls, err := os.ReadDir(recorded)
@@ -146,19 +147,19 @@ func TestShownCommandsAreRight(t *testing.T) {
 			if i := slices.Index(words, "/etc/conch.toml"); i > 0 {
 				words[i] = settings
 			}
-			if code, errs := understands(t, words[0], words[1:]); code == app.ExitUsage && !strings.Contains(errs, "missing S3 credentials") {
+			if code, errs := runAgainstRejectingCluster(t, words[0], words[1:]); code == app.ExitUsage && !strings.Contains(errs, "missing S3 credentials") {
 				t.Errorf("%s: %s\n%s", it.where, it.text, errs)
 			}
 		}
 	}
 }
 
-// understands runs a command line against a cluster and servers that refuse
-// everything: what is wrong with the line itself is found before.
-func understands(t *testing.T, input string, args []string) (code int, errs string) {
+// runAgainstRejectingCluster runs a command line against a cluster and servers that reject everything. Errors in the
+// command line itself are reported before any request.
+func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code int, errs string) {
 	t.Helper()
 	c := clitest.NewCell(t)
-	c.Freeze() // there are hundreds of them until the test ends
+	c.Freeze() // Hundreds of cells exist until the test ends.
 	c.FailAll(memcell.Refuse(api.Code_HELD, ""))
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_TIMEOUT": "", "CONCH_TTL": ""}
 	if slices.Contains(args, "import") || slices.Contains(args, "snapshot") || slices.Contains(args, "ui") { // these dial by themselves
@@ -169,7 +170,7 @@ func understands(t *testing.T, input string, args []string) (code int, errs stri
 			args[i] = regexp.MustCompile(`[\w.-]+:\d{4}\b`).ReplaceAllString(args[i], env["CONCH_ENDPOINTS"])
 		}
 	}
-	a, _, said := runner(c, nil, env)
+	a, _, said := newTestApp(c, nil, env)
 	a.In = strings.NewReader(cmp.Or(input, "typed at the terminal\n"))
 	a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
 	if args[0] == "cron" { // would run until a signal; TestJobRecipes in package e2e runs the files
@@ -189,7 +190,7 @@ func understands(t *testing.T, input string, args []string) (code int, errs stri
 // The settings that the documentation shows are those of a node.
 func TestShownSettingsAreRight(t *testing.T) {
 	found := 0
-	for _, page := range pages(t) {
+	for _, page := range documentationPages(t) {
 		for _, e := range page.Examples {
 			if e.Language != "toml" {
 				continue
@@ -199,7 +200,7 @@ func TestShownSettingsAreRight(t *testing.T) {
 			if err := os.WriteFile(path, []byte(e.Text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if code, errs := understands(t, "", []string{"serve", "--config", path}); code != app.ExitFailed || !strings.Contains(errs, "not started") {
+			if code, errs := runAgainstRejectingCluster(t, "", []string{"serve", "--config", path}); code != app.ExitFailed || !strings.Contains(errs, "not started") {
 				t.Errorf("%s:%d: exit status %d, %s", page.Name, e.Line, code, errs)
 			}
 		}

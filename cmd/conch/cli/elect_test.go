@@ -22,9 +22,9 @@ func TestElectRunsTheCommand(t *testing.T) {
 	c.End(before.Session)
 	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_LOCK": "of an outer command", "CONCH_TOKEN": "an older one"},
 		"elect", "primary", "--", "sh", "-c", `env | grep ^CONCH_ | grep -v ^CONCH_UNDER= | sort > "$0"; exit 3`, file)
-	led := terms(c, "primary")
-	if got.code != 3 || got.err != "" || ends(led) != "ended released" {
-		t.Fatalf("exit status %d, stderr %s, terms: %s", got.code, got.err, ends(led))
+	led := leaderTenures(c, "primary")
+	if got.code != 3 || got.err != "" || describeEndReasons(led) != "ended released" {
+		t.Fatalf("exit status %d, stderr %s, terms: %s", got.code, got.err, describeEndReasons(led))
 	}
 	env, _ := os.ReadFile(file)
 	want := fmt.Sprintf("CONCH_ELECTION=primary\nCONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_PREDECESSOR_ENDED=ended\nCONCH_PREDECESSOR_REASON=a test\n"+
@@ -35,26 +35,26 @@ func TestElectRunsTheCommand(t *testing.T) {
 	awaitSessions(t, c)
 }
 
-// handOver gives the leadership of x to another candidate, which leaves at once.
+// handOver transfers the leadership of x to another candidate, which leaves immediately.
 func handOver(c *memcell.Node) {
 	other := c.Campaign(&api.CampaignRequest{Name: "x"})
 	c.Ask(&api.TransferRequest{Name: "x", Token: c.Election("x").GetToken(), To: other.Session, Reason: "a test"})
 	c.End(other.Session)
 }
 
-// counting is a command that appends to the file runs, and goes on until it is
-// stopped unless it is the last of n.
-const counting = `cd "$0"; trap "exit 0" TERM; echo x >> runs; touch "run$(wc -l < runs | tr -d ' ')"; [ $(wc -l < runs) -lt $1 ] || exit 4; while :; do sleep 0.05; done`
+// countRunsScript is a command that appends a line to the file runs. The command then runs until stopped, except in the
+// last of n runs.
+const countRunsScript = `cd "$0"; trap "exit 0" TERM; echo x >> runs; touch "run$(wc -l < runs | tr -d ' ')"; [ $(wc -l < runs) -lt $1 ] || exit 4; while :; do sleep 0.05; done`
 
 func TestElectStandsAgain(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
-	when(t, filepath.Join(dir, "run1"), func() { handOver(c) })
-	got := execute(c, "elect", "x", "--kill-after", deadline.String(), "--", "sh", "-c", counting, dir, "2")
+	whenFileExists(t, filepath.Join(dir, "run1"), func() { handOver(c) })
+	got := execute(c, "elect", "x", "--kill-after", waitTimeout.String(), "--", "sh", "-c", countRunsScript, dir, "2")
 	if got.code != 4 || !strings.HasPrefix(got.err, "conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
-	led := terms(c, "x")
-	if ended := ends(led); !strings.HasPrefix(ended, "transferred") || !strings.HasSuffix(ended, " released") {
+	led := leaderTenures(c, "x")
+	if ended := describeEndReasons(led); !strings.HasPrefix(ended, "transferred") || !strings.HasSuffix(ended, " released") {
 		t.Fatalf("terms: %s", ended)
 	}
 	if slices.ContainsFunc(memcell.Asked[*api.ResignRequest](c), func(q *api.ResignRequest) bool { return q.Token == led[0].Token && !q.Ended }) {
@@ -64,8 +64,8 @@ func TestElectStandsAgain(t *testing.T) {
 
 func TestElectOnce(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
-	when(t, filepath.Join(dir, "run1"), func() { c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"}) })
-	got := execute(c, "elect", "x", "--once", "--", "sh", "-c", counting, dir, "2")
+	whenFileExists(t, filepath.Join(dir, "run1"), func() { c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"}) })
+	got := execute(c, "elect", "x", "--once", "--", "sh", "-c", countRunsScript, dir, "2")
 	if got.code != 70 || !strings.Contains(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
@@ -75,8 +75,8 @@ func TestElectOnce(t *testing.T) {
 // lost before the command has ended.
 func TestElectTerminatedAndLost(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
-	when(t, filepath.Join(dir, "runs"), signalOnce(syscall.SIGTERM))
-	when(t, filepath.Join(dir, "told"), func() { c.End(c.Sessions()...) })
+	whenFileExists(t, filepath.Join(dir, "runs"), signalOnce(syscall.SIGTERM))
+	whenFileExists(t, filepath.Join(dir, "told"), func() { c.End(c.Sessions()...) })
 	got := execute(c, "elect", "x", "--kill-after", "1h", "--lock-delay", "0s", "--", "sh", "-c",
 		`cd "$0"; trap "touch told" TERM; echo x >> runs; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || !strings.HasPrefix(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
@@ -89,7 +89,7 @@ func TestElectTerminatedAndLost(t *testing.T) {
 func TestElectAfterALostSession(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	var refused atomic.Bool
-	when(t, filepath.Join(dir, "run1"), func() {
+	whenFileExists(t, filepath.Join(dir, "run1"), func() {
 		memcell.On(c, func(*api.OpenSessionRequest) memcell.Fault {
 			if refused.Swap(true) {
 				return memcell.Fault{}
@@ -98,8 +98,8 @@ func TestElectAfterALostSession(t *testing.T) {
 		})
 		c.End(c.Sessions()...)
 	})
-	got := execute(c, "elect", "x", "--lock-delay", "0s", "--", "sh", "-c", counting, dir, "2")
-	if ended := ends(terms(c, "x")); got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "campaigning again") != 1 {
+	got := execute(c, "elect", "x", "--lock-delay", "0s", "--", "sh", "-c", countRunsScript, dir, "2")
+	if ended := describeEndReasons(leaderTenures(c, "x")); got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "campaigning again") != 1 {
 		t.Errorf("exit status %d, terms: %s, stderr %s", got.code, ended, got.err)
 	}
 }
@@ -115,11 +115,11 @@ func TestElectExitStatus(t *testing.T) {
 		{"led", nil, "x --try -- true", 75, "conch: x is led by session $S (host=a) since 12:00:00, token $T"},
 		{"led, as success", nil, "x --try -E 0 -- true", 0, "is led by"},
 		{"wait ran out", nil, "x --wait 1s -- true", 75, "x: timed out waiting for the leadership: led by session $S"},
-		{"wait ran out, without a leader", refusing(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "timed out"},
+		{"wait ran out, without a leader", rejectClaims(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "timed out"},
 		{"another interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) }, "y --aging 2m -- true", 1, "aging"},
 		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
 		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "set --endpoints or CONCH_ENDPOINTS"},
-		{"no session", leaderless, "x -- true", 69, "no leader"},
+		{"no session", makeLeaderless, "x -- true", 69, "no leader"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
@@ -127,7 +127,7 @@ func TestElectExitStatus(t *testing.T) {
 				if tt.fault != nil {
 					tt.fault(c)
 				}
-				got, says := execute(c, strings.Fields("elect "+tt.args)...), naming(leader, tt.says)
+				got, says := execute(c, strings.Fields("elect "+tt.args)...), expandClaim(leader, tt.says)
 				if got.code != tt.code || !strings.Contains(got.err, says) || got.out != "" {
 					t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, says)
 				}
@@ -164,9 +164,9 @@ func TestStandings(t *testing.T) {
 		},
 	} {
 		c := clitest.NewCell(t)
-		a, out, _ := runner(c, nil, nil)
+		a, out, _ := newTestApp(c, nil, nil)
 		var led []memcell.Claim
-		a.Out = after(out, func(line string) {
+		a.Out = afterEachWrite(out, func(line string) {
 			if !strings.HasPrefix(line, "x leader") && !strings.Contains(line, `"leader"`) {
 				return
 			}
@@ -178,7 +178,7 @@ func TestStandings(t *testing.T) {
 			}
 		})
 		code := runCommandLine(a, []string{"elect", "x", "--value", "v", "-o", format})
-		if ended := ends(terms(c, "x")); code != 0 || ended != "transferred ended released" || out.String() != naming(led[0], want[0])+naming(led[1], want[1]) {
+		if ended := describeEndReasons(leaderTenures(c, "x")); code != 0 || ended != "transferred ended released" || out.String() != expandClaim(led[0], want[0])+expandClaim(led[1], want[1]) {
 			t.Errorf("exit status %d, terms: %s, stdout\n%swant\n%s", code, ended, out, want)
 		}
 	}
@@ -215,13 +215,13 @@ func TestActsForTheLeader(t *testing.T) {
 				all = append(all, c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte{byte(value)}}))
 			}
 			env := map[string]string{}
-			for _, variable := range strings.Fields(naming(all[0], tt.env)) {
+			for _, variable := range strings.Fields(expandClaim(all[0], tt.env)) {
 				name, value, _ := strings.Cut(variable, "=")
 				env[name] = value
 			}
-			args := strings.ReplaceAll(naming(all[0], tt.args), "LAST", fmt.Sprint(all[4].Session))
-			got, led := executeWith(c, env, strings.Fields("elections "+args)...), terms(c, "primary")
-			then := strings.TrimSpace(fmt.Sprintf("%s: %s %s", c.Election("primary").GetLeader().GetValue(), ends(led), led[0].Reason))
+			args := strings.ReplaceAll(expandClaim(all[0], tt.args), "LAST", fmt.Sprint(all[4].Session))
+			got, led := executeWith(c, env, strings.Fields("elections "+args)...), leaderTenures(c, "primary")
+			then := strings.TrimSpace(fmt.Sprintf("%s: %s %s", c.Election("primary").GetLeader().GetValue(), describeEndReasons(led), led[0].Reason))
 			if got.code != tt.code || then != tt.then || !strings.Contains(got.err, tt.says) {
 				t.Errorf("%s %s: exit status %d, then %q, want %q; %s", tt.env, tt.args, got.code, then, tt.then, got.err)
 			}
@@ -236,7 +236,7 @@ func TestObserveEndsWithTheReason(t *testing.T) {
 		if got := execute(c, "elections", "observe", "x", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
 			t.Errorf("exit status %d, %s", got.code, got.err)
 		}
-		leaderless(c)
+		makeLeaderless(c)
 		if got := execute(c, "elections", "ls"); got.code != 69 {
 			t.Errorf("exit status %d, %s", got.code, got.err)
 		}
@@ -249,7 +249,7 @@ func TestObserveOfAnUnknownElection(t *testing.T) {
 	if got := execute(clitest.NewCell(t), "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := follow(clitest.NewCell(t), 1, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
+	if got := executeAndFollow(clitest.NewCell(t), 1, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
 	if got := execute(clitest.NewCell(t), "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {

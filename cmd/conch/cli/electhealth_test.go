@@ -19,7 +19,7 @@ func TestElectFollowsTheHealthCommand(t *testing.T) {
 	// The check fails from the first run until the leadership has ended, which the check sees in CONCH_TOKEN.
 	check := `cd "$DIR"; [ "$CONCH_ELECTION" = x ] || exit 9; [ -n "$CONCH_TOKEN" ] || rm -f run1; [ ! -e run1 ] || { echo disk full; exit 2; }`
 	got := executeWith(c, map[string]string{"DIR": dir, "PATH": os.Getenv("PATH")}, "elect", "x", "--health-cmd", check, "--health-interval", "10ms",
-		"--health-timeout", "1m", "--health-failures", "2", "--kill-after", "1m", "--", "sh", "-c", counting, dir, "2")
+		"--health-timeout", "1m", "--health-failures", "2", "--kill-after", "1m", "--", "sh", "-c", countRunsScript, dir, "2")
 	for _, want := range []string{
 		"conch: election x: --health-cmd failed (resigning after 2 in a row): exit code 2: disk full\n",
 		"conch: lost leadership of x: the health check failed: exit code 2: disk full; stopped sh; campaigning again\n",
@@ -29,15 +29,15 @@ func TestElectFollowsTheHealthCommand(t *testing.T) {
 			t.Errorf("stderr lacks %q:\n%s", want, got.err)
 		}
 	}
-	if ended := ends(terms(c, "x")); got.code != 4 || ended != "released released" {
+	if ended := describeEndReasons(leaderTenures(c, "x")); got.code != 4 || ended != "released released" {
 		t.Errorf("exit code %d, terms: %s", got.code, ended)
 	}
 }
 
 func TestUnhealthyCandidateReportsItsState(t *testing.T) {
 	healthy, c := filepath.Join(t.TempDir(), "healthy"), clitest.NewCell(t)
-	a, out, _ := runner(c, nil, map[string]string{"HEALTHY": healthy})
-	a.Out = after(out, func(line string) {
+	a, out, _ := newTestApp(c, nil, map[string]string{"HEALTHY": healthy})
+	a.Out = afterEachWrite(out, func(line string) {
 		if strings.HasPrefix(line, "x unhealthy") {
 			_ = os.WriteFile(healthy, nil, 0o600)
 		} else if strings.HasPrefix(line, "x leader") {

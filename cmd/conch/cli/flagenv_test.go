@@ -23,12 +23,12 @@ func TestMistypedVariables(t *testing.T) {
 		if meant != "" {
 			want = "conch: " + variable + " has no effect: did you mean " + meant + "?\n"
 		}
-		a, _, errs := runner(nil, nil, map[string]string{variable: "1"})
+		a, _, errs := newTestApp(nil, nil, map[string]string{variable: "1"})
 		if code := runCommandLine(a, []string{"version"}); code != 0 || errs.String() != want {
 			t.Errorf("%s: exit status %d, it says %q, want %q", variable, code, errs, want)
 		}
 	}
-	a, _, errs := runner(clitest.NewCell(t), nil, map[string]string{"CONCH_ENDPOINT": "a:1"})
+	a, _, errs := newTestApp(clitest.NewCell(t), nil, map[string]string{"CONCH_ENDPOINT": "a:1"})
 	if code := runCommandLine(a, []string{"lock", "x", "--quiet", "--", "true"}); code != 0 || errs.Len() > 0 {
 		t.Errorf("with --quiet: exit status %d, it says %q", code, errs)
 	}

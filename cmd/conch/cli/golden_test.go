@@ -22,14 +22,14 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// golden compares text with a file of testdata.
-func golden(t *testing.T, name, text string) {
+// checkGolden compares text with a file in testdata.
+func checkGolden(t *testing.T, name, text string) {
 	t.Helper()
-	goldenFile(t, filepath.Join("testdata", name), text)
+	checkGoldenFile(t, filepath.Join("testdata", name), text)
 }
 
-// goldenFile compares text with the file at path, or writes the file with -update.
-func goldenFile(t *testing.T, path, text string) {
+// checkGoldenFile compares text with the file at path, or writes the file with -update.
+func checkGoldenFile(t *testing.T, path, text string) {
 	t.Helper()
 	if *update {
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -51,7 +51,7 @@ func goldenFile(t *testing.T, path, text string) {
 
 // Every command has help with an example, and only known commands are there.
 func TestHelp(t *testing.T) {
-	a, _, _ := runner(nil, nil, nil)
+	a, _, _ := newTestApp(nil, nil, nil)
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Name() == "help" {
@@ -67,7 +67,7 @@ func TestHelp(t *testing.T) {
 			if got.code != 0 || got.err != "" {
 				t.Errorf("exit status %d, stderr %s", got.code, got.err)
 			}
-			golden(t, filepath.Join("help", name+".txt"), got.out)
+			checkGolden(t, filepath.Join("help", name+".txt"), got.out)
 		})
 		for _, below := range c.Commands() {
 			walk(below)
@@ -76,49 +76,49 @@ func TestHelp(t *testing.T) {
 	walk(newRootCommand(a))
 }
 
-// change is the event of a watch for the record of a lock or an election.
-func change(name string, revision uint64, at time.Time, record proto.Message) *api.WatchEvent {
-	value, _ := proto.Marshal(record) // it fails for invalid UTF-8 alone
+// recordEvent returns the watch event for a change of the record of a lock or an election.
+func recordEvent(name string, revision uint64, at time.Time, record proto.Message) *api.WatchEvent {
+	value, _ := proto.Marshal(record) // Marshal fails only for invalid UTF-8.
 	return &api.WatchEvent{Kv: &api.KeyValue{Key: []byte(name), Value: value, ModRevision: revision}, UnixMs: at.UnixMilli()}
 }
 
-// ago is a time before noon as the wire has it.
-func ago(d time.Duration) int64 { return clitest.Noon.Add(-d).UnixMilli() }
+// millisBeforeNoon returns the time d before noon, in Unix milliseconds.
+func millisBeforeNoon(d time.Duration) int64 { return clitest.Noon.Add(-d).UnixMilli() }
 
-// sample gives a cell keys, and set answers with something of everything else, also with what takes several nodes or
-// days, or what no node should send.
-func sample(c *memcell.Node) {
+// addSampleData gives a cell keys, and fixed responses for all other requests. The responses include states that need
+// several nodes or days, and values that no node should send.
+func addSampleData(c *memcell.Node) {
 	const later = 25_000 // milliseconds
 	labels, b := map[string]string{"host": "a", "pid": "123", "user": "ann", "cmd": "./backup.sh /srv"}, map[string]string{"host": "b"}
-	since, began, ended := ago(252*time.Second), ago(3*time.Hour), ago(time.Hour)
+	since, began, ended := millisBeforeNoon(252*time.Second), millisBeforeNoon(3*time.Hour), millisBeforeNoon(time.Hour)
 	locks := []*api.LockInfo{
 		{
 			Name: "backup", Token: 91, Revision: 402, WaiterCount: 3,
 			Holders: []*api.LockHolder{{Session: 17, Token: 91, SinceUnixMs: since, SinceRevision: 402, Labels: labels, AtMostMs: later}},
 			Waiters: []*api.LockWaiter{
-				{Session: 18, Position: 1, SinceUnixMs: ago(90 * time.Second), Labels: b},
-				{Session: 21, Position: 2, SinceUnixMs: ago(3 * time.Second), DeadlineMs: later, Mode: api.Mode_SHARED},
+				{Session: 18, Position: 1, SinceUnixMs: millisBeforeNoon(90 * time.Second), Labels: b},
+				{Session: 21, Position: 2, SinceUnixMs: millisBeforeNoon(3 * time.Second), DeadlineMs: later, Mode: api.Mode_SHARED},
 			},
 		},
 		{Name: "empty", Token: 7, Revision: 12, DelayedMs: later},
 		{
 			Name: "render", Mode: api.Mode_PERMITS, Capacity: 4, Token: 88, Revision: 399,
 			Holders: []*api.LockHolder{
-				{Session: 5, Token: 80, SinceUnixMs: ago(26 * time.Hour), Permits: 1, Labels: map[string]string{"job": "nightly run"}},
-				{Session: 6, Token: 88, SinceUnixMs: ago(time.Second), Permits: 2, Waits: []*api.HolderWait{
-					{Names: []string{"gpu0", ""}, Any: true, Session: 6, SinceUnixMs: ago(time.Second), Under: true},
+				{Session: 5, Token: 80, SinceUnixMs: millisBeforeNoon(26 * time.Hour), Permits: 1, Labels: map[string]string{"job": "nightly run"}},
+				{Session: 6, Token: 88, SinceUnixMs: millisBeforeNoon(time.Second), Permits: 2, Waits: []*api.HolderWait{
+					{Names: []string{"gpu0", ""}, Any: true, Session: 6, SinceUnixMs: millisBeforeNoon(time.Second), Under: true},
 				}},
 			},
 		},
-		{Name: "tricky\x1b[31m", Mode: api.Mode_SHARED, Token: 90, Revision: 400, Holders: []*api.LockHolder{{Session: 9, Token: 90, SinceUnixMs: ago(0), Kept: true}}},
+		{Name: "tricky\x1b[31m", Mode: api.Mode_SHARED, Token: 90, Revision: 400, Holders: []*api.LockHolder{{Session: 9, Token: 90, SinceUnixMs: millisBeforeNoon(0), Kept: true}}},
 	}
 	elections := []*api.ElectionInfo{
 		{
 			Name: "primary", Term: 3, Token: 91, Revision: 402, CreateRevision: 120, CandidateCount: 3, AgingMs: 60000, PreemptMs: later,
 			Leader: &api.Leader{Session: 17, Token: 91, Value: []byte("10.0.0.7:5432"), SinceUnixMs: since, SinceRevision: 402, Labels: labels},
 			Candidates: []*api.Candidate{
-				{Session: 18, Position: 1, Priority: 10, Effective: 11, Preempt: true, SinceUnixMs: ago(90 * time.Second), Value: []byte("10.0.0.8:5432"), Labels: b},
-				{Session: 21, Position: 2, SinceUnixMs: ago(3 * time.Second), DeadlineMs: later, Value: []byte("two\nlines")},
+				{Session: 18, Position: 1, Priority: 10, Effective: 11, Preempt: true, SinceUnixMs: millisBeforeNoon(90 * time.Second), Value: []byte("10.0.0.8:5432"), Labels: b},
+				{Session: 21, Position: 2, SinceUnixMs: millisBeforeNoon(3 * time.Second), DeadlineMs: later, Value: []byte("two\nlines")},
 			},
 			Last: &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")},
 		},
@@ -135,7 +135,7 @@ func sample(c *memcell.Node) {
 		}
 		return memcell.Fault{}
 	})
-	memcell.On(c, func(q *api.ListLocksRequest) memcell.Fault { // one a page
+	memcell.On(c, func(q *api.ListLocksRequest) memcell.Fault { // Each page has one lock.
 		i := slices.IndexFunc(locks, func(l *api.LockInfo) bool { return l.Name > q.After })
 		return memcell.Answer(&api.ListLocksResponse{Locks: locks[i : i+1], More: i+1 < len(locks)})
 	})
@@ -184,17 +184,17 @@ func sample(c *memcell.Node) {
 	c.Put("config/limit", "12", 0)
 }
 
-// leaders answers observers with a leader, and three changes after it.
-func leaders(c *memcell.Node) {
+// addSampleLeaders responds to observers with a leader, followed by three changes.
+func addSampleLeaders(c *memcell.Node) {
 	began, ended := clitest.Noon.Add(-3*time.Hour), clitest.Noon.Add(-time.Hour)
 	second := func(value string) *api.ElectionInfo {
 		return &api.ElectionInfo{Term: 2, Token: 60, Leader: &api.Leader{Session: 3, Token: 60, Value: []byte(value), SinceUnixMs: began.UnixMilli(), SinceRevision: 120}}
 	}
-	c.Set(&api.RangeResponse{Revision: 120, Kvs: []*api.KeyValue{change("primary", 120, began, second("")).Kv}})
+	c.Set(&api.RangeResponse{Revision: 120, Kvs: []*api.KeyValue{recordEvent("primary", 120, began, second("")).Kv}})
 	memcell.Fail[*api.WatchRequest](c, memcell.Answer(&api.WatchResponse{Started: true, Revision: 120}, &api.WatchResponse{Revision: 402, Events: []*api.WatchEvent{
-		change("primary", 130, began, second("10.0.0.6:5432")),
-		change("primary", 140, ended, &api.ElectionInfo{Term: 2, Token: 60, Last: &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")}}),
-		change("primary", 402, ended, &api.ElectionInfo{Term: 3, Token: 91, Leader: &api.Leader{
+		recordEvent("primary", 130, began, second("10.0.0.6:5432")),
+		recordEvent("primary", 140, ended, &api.ElectionInfo{Term: 2, Token: 60, Last: &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")}}),
+		recordEvent("primary", 402, ended, &api.ElectionInfo{Term: 3, Token: 91, Leader: &api.Leader{
 			Session: 17, Token: 91, Value: []byte("10.0.0.7:5432"), SinceUnixMs: ended.UnixMilli(), SinceRevision: 402,
 			Labels: map[string]string{"host": "a", "pid": "123", "user": "ann", "cmd": "./backup.sh /srv"},
 		}}),
@@ -225,17 +225,17 @@ func TestReports(t *testing.T) {
 	for _, line := range commands {
 		if args := strings.Fields(line); slices.Contains(args, "observe") {
 			c := clitest.NewCell(t)
-			sample(c)
-			leaders(c)
-			script.WriteString(transcript(line, follow(c, 4, args...)))
+			addSampleData(c)
+			addSampleLeaders(c)
+			script.WriteString(formatTranscript(line, executeAndFollow(c, 4, args...)))
 		} else {
 			clitest.AtNoon(t, func(_ *testing.T, c *memcell.Node) {
-				sample(c)
-				script.WriteString(transcript(line, execute(c, args...)))
+				addSampleData(c)
+				script.WriteString(formatTranscript(line, execute(c, args...)))
 			})
 		}
 	}
-	golden(t, "reports.txt", script.String())
+	checkGolden(t, "reports.txt", script.String())
 }
 
 func TestNothingToReport(t *testing.T) {
@@ -281,20 +281,20 @@ func TestLocksWatch(t *testing.T) {
 	c, at := clitest.NewCell(t), clitest.Noon.Add(-time.Minute)
 	c.Set(&api.WatchResponse{Revision: 12, Events: []*api.WatchEvent{
 		{Deleted: true, Kv: &api.KeyValue{Key: []byte("backup"), ModRevision: 7}},
-		change("backup", 8, at, &api.LockInfo{
+		recordEvent("backup", 8, at, &api.LockInfo{
 			Name: "backup", Token: 1, Holders: []*api.LockHolder{{Session: 17, Token: 1, SinceRevision: 8, Labels: map[string]string{"host": "a"}}},
 		}),
-		change("backup", 10, at.Add(time.Second), &api.LockInfo{
+		recordEvent("backup", 10, at.Add(time.Second), &api.LockInfo{
 			Name: "backup", Token: 3, Mode: api.Mode_SHARED,
 			Holders: []*api.LockHolder{{Session: 18, Token: 2, SinceRevision: 9}, {Session: 19, Token: 3, SinceRevision: 10}},
 			Ended:   []*api.Predecessor{{Token: 1, Session: 17, Ended: api.EndReason_END_EXPIRED}},
 		}),
-		change("backup", 11, at.Add(2*time.Second), &api.LockInfo{Name: "backup", Token: 3, Ended: []*api.Predecessor{
+		recordEvent("backup", 11, at.Add(2*time.Second), &api.LockInfo{Name: "backup", Token: 3, Ended: []*api.Predecessor{
 			{Token: 2, Session: 18, Ended: api.EndReason_END_RELEASED}, {Token: 3, Session: 19, Ended: api.EndReason_END_BROKEN},
 		}}),
 	}})
-	got := follow(c, 5, "locks", "watch")
-	golden(t, "watch.txt", got.out+got.err+follow(c, 5, "locks", "watch", "backup", "-o", "json").out)
+	got := executeAndFollow(c, 5, "locks", "watch")
+	checkGolden(t, "watch.txt", got.out+got.err+executeAndFollow(c, 5, "locks", "watch", "backup", "-o", "json").out)
 }
 
 func TestKeyWatchAndHistory(t *testing.T) {
@@ -328,7 +328,7 @@ func TestKeyWatchAndHistory(t *testing.T) {
 			t.Errorf("watch %s: exit status %d, %q want %q; stderr %s", prev, got.code, seen, want, got.err)
 		}
 	}
-	got := follow(c, 1, "kv", "watch", "k", from, "--prev", "-o", "json")
+	got := executeAndFollow(c, 1, "kv", "watch", "k", from, "--prev", "-o", "json")
 	head, tail := fmt.Sprintf(`{"event":"put","revision":%d,"time":"2026-03-14T12:`, put),
 		fmt.Sprintf(`Z","key":"k","value":"new","create_revision":%d,"mod_revision":%d,"version":2,"session":0,`+
 			`"prev":{"key":"k","value":"old","create_revision":%[1]d,"mod_revision":%[1]d,"version":1,"session":0}}`, old, put)
@@ -347,7 +347,7 @@ func TestWatchFallsBehind(t *testing.T) {
 		}
 		return memcell.Fault{}
 	})
-	got := follow(c, 1, "kv", "watch", "k")
+	got := executeAndFollow(c, 1, "kv", "watch", "k")
 	if got.code != 0 || !strings.HasSuffix(got.out, fmt.Sprintf("  %d  put k = v\n", put)) || got.err != fmt.Sprintf("conch: the watch fell behind; resuming at revision %d\n", put) {
 		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
 	}
@@ -376,7 +376,7 @@ func TestErrorsOfTheCell(t *testing.T) {
 			c = clitest.NewCell(t)
 			memcell.Fail[*api.BreakLockRequest](c, memcell.Answer(tt.refusal))
 		}
-		a, _, errs := runner(c, tt.dialErr, nil)
+		a, _, errs := newTestApp(c, tt.dialErr, nil)
 		if code := runCommandLine(a, strings.Fields("locks break x --token 5 --reason r -o json")); code != tt.code || errs.String() != tt.json+"\n" {
 			t.Errorf("exit status %d, %s\nwant %d, %s", code, errs, tt.code, tt.json)
 		}
@@ -413,7 +413,7 @@ func TestCompletion(t *testing.T) {
 func TestVersion(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
 		want := execute(nil, "version", "-o", format)
-		a, out, errs := runner(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // as images of containers have it
+		a, out, errs := newTestApp(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // as images of containers have it
 		if code := runCommandLine(a, []string{"--version", "-o", format}); code != 0 || out.String() != want.out || !strings.Contains(want.out, "conch ") && format == "text" {
 			t.Errorf("exit status %d, %s%s, want %s", code, out, errs, want.out)
 		}

@@ -47,7 +47,7 @@ func TestWelcome(t *testing.T) {
 	for err, says := range map[error]string{
 		sdk.ErrUnreachable: "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev", sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",
 	} {
-		a, out, errs := runner(nil, err, nil)
+		a, out, errs := newTestApp(nil, err, nil)
 		if code := runCommandLine(a, []string{}); code != 0 || errs.Len() > 0 || !strings.Contains(out.String(), says) {
 			t.Errorf("%v: status %d\n%s%s", err, code, out, errs)
 		}
@@ -58,24 +58,24 @@ func TestWelcome(t *testing.T) {
 func TestNamesCompleted(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	for _, name := range []string{"backup", "back/größe", "back$(echo)", "back up", "deploy"} {
-		c.must("lock", name, "--", "true")
+		c.mustRun("lock", name, "--", "true")
 	}
-	c.must("elect", "primary", "--once", "--", "true")
-	c.must("once", "report", "--every", "24h", "--", "true")
+	c.mustRun("elect", "primary", "--once", "--", "true")
+	c.mustRun("once", "report", "--every", "24h", "--", "true")
 	for typed, want := range map[string]string{
 		"lock ba": "back/größe backup :4", "locks show --endpoints " + c.endpoints + " d": "deploy :4", "elections show ": "primary :4",
 		"once status ": "report :4", "kv get o": "once/report :4", "members remove ": "n1 :4", "locks show x ": ":4", "lock x -- ": ":0",
 	} {
-		cmd := c.command(append([]string{"__complete"}, strings.Split(typed, " ")...)...)
+		cmd := c.newCommand(append([]string{"__complete"}, strings.Split(typed, " ")...)...)
 		cmd.Env = append(cmd.Env, "CONCH_TIMEOUT=2m")
-		if got := finish(t, cmd); got.code != 0 || strings.Join(strings.Fields(got.out), " ") != want {
+		if got := runToExit(t, cmd); got.code != 0 || strings.Join(strings.Fields(got.out), " ") != want {
 			t.Errorf("conch %s: %+v, want %s", typed, got, want)
 		}
 	}
-	if got := c.must("--timeout", "2m"); !strings.Contains(got, "1 of 1 nodes healthy") || !strings.Contains(got, "conch lock NAME") {
+	if got := c.mustRun("--timeout", "2m"); !strings.Contains(got, "1 of 1 nodes healthy") || !strings.Contains(got, "conch lock NAME") {
 		t.Errorf("conch alone: %s", got)
 	}
-	a, out, _ := runner(nil, sdk.ErrUnreachable, nil)
+	a, out, _ := newTestApp(nil, sdk.ErrUnreachable, nil)
 	if code := runCommandLine(a, []string{"__complete", "lock", ""}); code != 0 || out.String() != ":4\n" {
 		t.Errorf("without a cluster: status %d, %s", code, out)
 	}

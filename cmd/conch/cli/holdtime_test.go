@@ -23,11 +23,11 @@ func TestAtMost(t *testing.T) {
 		if command == "elect" {
 			args = append(args, "--once")
 		}
-		got := c.does(append(args, "--", "sleep", "1000")...)
+		got := c.runCommand(append(args, "--", "sleep", "1000")...)
 		if got.code != 70 || !strings.Contains(got.err, "hangs: the maximum hold time has passed; ") {
 			t.Errorf("%s: exit status %d: %s", command, got.code, got.err)
 		}
-		c.must(command, "hangs", "--", "true")
+		c.mustRun(command, "hangs", "--", "true")
 	}
 }
 
@@ -39,42 +39,42 @@ func TestAtLeast(t *testing.T) {
 	for _, tt := range []struct{ command, history string }{{"lock", "locks"}, {"elect", "elections"}} {
 		t.Run(tt.command, func(t *testing.T) {
 			began := time.Now()
-			c.must(tt.command, "short", "--at-least", "1h", "--", "true")
-			if took := time.Since(began); took > deadline {
+			c.mustRun(tt.command, "short", "--at-least", "1h", "--", "true")
+			if took := time.Since(began); took > waitTimeout {
 				t.Errorf("it took %v, and should not stay", took)
 			}
-			if got := c.does(tt.command, "short", "--try", "-E", "9", "--", "true"); got.code != 9 {
+			if got := c.runCommand(tt.command, "short", "--try", "-E", "9", "--", "true"); got.code != 9 {
 				t.Errorf("a try within the hour: exit status %d, %s", got.code, got.err)
 			}
 
-			c.must(tt.command, "next", "--at-least", least.String(), "--", "sleep", "0.5")
-			c.must(tt.command, "next", "--", "true")
+			c.mustRun(tt.command, "next", "--at-least", least.String(), "--", "sleep", "0.5")
+			c.mustRun(tt.command, "next", "--", "true")
 			var h historyJSON
-			c.asks(&h, tt.history, "history", "next")
+			c.mustRunJSON(&h, tt.history, "history", "next")
 			if n := len(h.Tenures); n != 2 || h.Tenures[0].Ended != "released" || h.Tenures[1].FromTime.Sub(h.Tenures[0].FromTime) < shown {
 				t.Errorf("the next one should begin %v later: %+v", least, h)
 			}
 		})
 
 		t.Run(tt.command+" with others in line", func(t *testing.T) {
-			first := c.start(tt.command, "line", "--at-least", least.String())
-			first.runs()
-			second := c.start(tt.command, "line")
-			await(t, "another one waits", func() bool {
+			first := c.startHolder(tt.command, "line", "--at-least", least.String())
+			first.waitForCommand()
+			second := c.startHolder(tt.command, "line")
+			waitUntil(t, "another one waits", func() bool {
 				var at struct{ Waiters, Candidates []any }
-				c.asks(&at, tt.history, "show", "line")
+				c.mustRunJSON(&at, tt.history, "show", "line")
 				return len(at.Waiters)+len(at.Candidates) == 1
 			})
-			for _, h := range []*holder{first, second} {
+			for _, h := range []*holderProcess{first, second} {
 				if err := os.WriteFile(filepath.Join(h.dir, "end"), nil, 0o600); err != nil {
 					t.Fatal(err)
 				}
-				if got := h.exit(); got.code != 0 {
+				if got := h.waitForExit(); got.code != 0 {
 					t.Errorf("exit status %d: %s", got.code, got.err)
 				}
 			}
 			var h historyJSON
-			c.asks(&h, tt.history, "history", "line")
+			c.mustRunJSON(&h, tt.history, "history", "line")
 			if n := len(h.Tenures); n < 2 || h.Tenures[n-1].FromTime.Sub(h.Tenures[0].FromTime) < shown {
 				t.Errorf("the next one should begin %v later: %+v", least, h)
 			}

@@ -37,7 +37,7 @@ func TestLongListing(t *testing.T) {
 					q.Limit = 1
 					return memcell.Fault{Delay: tc.pause}
 				})
-				a, out, errs := runner(c, nil, nil)
+				a, out, errs := newTestApp(c, nil, nil)
 				a.Now = time.Now
 				a.ErrTerminal, a.OutTerminal = strings.Contains(tc.terminals, "e"), strings.Contains(tc.terminals, "o")
 				code := runCommandLine(a, strings.Fields("locks ls"+tc.args))

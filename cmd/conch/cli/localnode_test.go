@@ -21,13 +21,13 @@ func TestNodeHere(t *testing.T) {
 		t.Fatal(err)
 	}
 	here := func(args ...string) *exec.Cmd {
-		cmd := conch(args...)
+		cmd := conchCommand(args...)
 		cmd.Env = append(cmd.Env, "CONCH_CONFIG="+settings, "XDG_CONFIG_HOME="+dir)
 		return cmd
 	}
 	must := func(args ...string) string {
 		t.Helper()
-		got := finish(t, here(args...))
+		got := runToExit(t, here(args...))
 		if got.code != 0 {
 			t.Fatalf("conch %s: exit status %d: %s", strings.Join(args, " "), got.code, got.err)
 		}
@@ -58,7 +58,7 @@ func TestNodeHere(t *testing.T) {
 		t.Errorf("conch status: %s", status)
 	}
 	first, second := filepath.Join(dir, "first"), filepath.Join(dir, "second")
-	if got := finish(t, here("auth", "enable", "--out", first)); got.code != 0 || !strings.Contains(got.err, "--listen-metrics") {
+	if got := runToExit(t, here("auth", "enable", "--out", first)); got.code != 0 || !strings.Contains(got.err, "--listen-metrics") {
 		t.Fatalf("conch auth enable: exit status %d: %s", got.code, got.err)
 	}
 	if who := must("auth", "whoami", "--credential-file", first); !strings.Contains(who, "admin, ") {
@@ -68,8 +68,8 @@ func TestNodeHere(t *testing.T) {
 	must("auth", "reset", "--out", second)
 	stop = serve()
 	defer stop()
-	await(t, "the reset is over", func() bool { return finish(t, here("auth", "whoami", "--credential-file", second)).code == 0 })
-	if got := finish(t, here("auth", "whoami", "--credential-file", first)); got.code == 0 {
+	waitUntil(t, "the reset is over", func() bool { return runToExit(t, here("auth", "whoami", "--credential-file", second)).code == 0 })
+	if got := runToExit(t, here("auth", "whoami", "--credential-file", first)); got.code == 0 {
 		t.Errorf("the old access token is accepted: %s", got.out)
 	}
 }

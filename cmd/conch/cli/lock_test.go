@@ -22,9 +22,9 @@ func TestLockRunsTheCommand(t *testing.T) {
 	c.Ask(&api.BreakLockRequest{Name: "backup", Token: before.Token, Reason: "host b\tis \"gone\"", By: "root@a"})
 	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_TOKEN": "an older one"},
 		"lock", "backup", "--", "sh", "-c", `env | grep ^CONCH_ | sed 's/^CONCH_UNDER=.* /CONCH_UNDER=/' | sort > "$0"; exit 3`, file)
-	held := tenures(c, "backup")
-	if got.code != 3 || got.err != "" || ends(held) != "broken released" {
-		t.Fatalf("exit status %d, stderr %s, grants: %s", got.code, got.err, ends(held))
+	held := lockTenures(c, "backup")
+	if got.code != 3 || got.err != "" || describeEndReasons(held) != "broken released" {
+		t.Fatalf("exit status %d, stderr %s, grants: %s", got.code, got.err, describeEndReasons(held))
 	}
 	env, _ := os.ReadFile(file)
 	want := fmt.Sprintf("CONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_LOCK=backup\nCONCH_PREDECESSOR_BY=root@a\nCONCH_PREDECESSOR_ENDED=broken\n"+
@@ -44,8 +44,8 @@ func TestOuterSessions(t *testing.T) {
 		{nil, "-"}, {map[string]string{"CONCH_SESSION": "55"}, "55"}, {map[string]string{"CONCH_SESSION": "55", "CONCH_OUTER_SESSIONS": "53 54"}, "53 54 55"},
 	} {
 		for command, own := range map[string]func(*memcell.Node) uint64{
-			"lock":  func(c *memcell.Node) uint64 { return tenures(c, "x")[0].Session },
-			"elect": func(c *memcell.Node) uint64 { return terms(c, "x")[0].Session },
+			"lock":  func(c *memcell.Node) uint64 { return lockTenures(c, "x")[0].Session },
+			"elect": func(c *memcell.Node) uint64 { return leaderTenures(c, "x")[0].Session },
 		} {
 			file, c := filepath.Join(t.TempDir(), "env"), clitest.NewCell(t)
 			got := executeWith(c, tt.env, command, "x", "--", "sh", "-c", `echo "$CONCH_SESSION ${CONCH_OUTER_SESSIONS--}" > "$0"`, file)
@@ -56,8 +56,8 @@ func TestOuterSessions(t *testing.T) {
 	}
 }
 
-// by is how messages name a client without labels that has had a grant since noon.
-func by(holder memcell.Claim) string {
+// describeHolder returns how messages name a client without labels that has held a grant since noon.
+func describeHolder(holder memcell.Claim) string {
 	return fmt.Sprintf("by session %d since 12:00:00, token %d", holder.Session, holder.Token)
 }
 
@@ -65,7 +65,7 @@ func by(holder memcell.Claim) string {
 func TestWhichOfSeveralLocks(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		y, z := c.Claim("y"), c.Claim("z")
-		for said, want := range map[uint64]string{0: "y is held " + by(y), z.Session: "z is held " + by(z)} {
+		for said, want := range map[uint64]string{0: "y is held " + describeHolder(y), z.Session: "z is held " + describeHolder(z)} {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_HELD, Definite: true, Holder: said, Position: 1}))
 			if got := execute(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true"); got.code != 75 || got.err != "conch: "+want+", you would be 1st in line\n" {
 				t.Errorf("exit status %d, %s, want %s", got.code, got.err, want)
@@ -92,10 +92,10 @@ func TestLockExitStatus(t *testing.T) {
 		{"wait ran out, with the place", func(c *memcell.Node) {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_WAIT_TIMED_OUT, Definite: true, Position: 3}))
 		}, "--wait 1s -- true", 75, "conch: backup: timed out waiting for the lock: " + held + ", you were 3rd in line\n"},
-		{"no leader", leaderless, "-- true", 69, "no leader"},
-		{"refused by the server", refusing(api.Code_INVALID_ARGUMENT, "permits: not yet"), "--permits 1 --capacity 2 -- true", 64, "permits: not yet"},
-		{"a limit", refusing(api.Code_LIMIT_REACHED, "too much"), "-- true", 1, "too much"},
-		{"overloaded", refusing(api.Code_OVERLOADED, "too much"), "--try -- true", 69, "too much"},
+		{"no leader", makeLeaderless, "-- true", 69, "no leader"},
+		{"refused by the server", rejectClaims(api.Code_INVALID_ARGUMENT, "permits: not yet"), "--permits 1 --capacity 2 -- true", 64, "permits: not yet"},
+		{"a limit", rejectClaims(api.Code_LIMIT_REACHED, "too much"), "-- true", 1, "too much"},
+		{"overloaded", rejectClaims(api.Code_OVERLOADED, "too much"), "--try -- true", 69, "too much"},
 		{"unknown command", nil, "-- no-such-command-of-conch", 127, "no-such-command-of-conch"},
 		{"unknown command, as JSON", nil, "-o json -- no-such-command-of-conch", 127, `"definite":true}`},
 		{"not executable", nil, "-- /etc/passwd", 126, "/etc/passwd"},
@@ -108,7 +108,7 @@ func TestLockExitStatus(t *testing.T) {
 				if tt.fault != nil {
 					tt.fault(c)
 				}
-				got, says := execute(c, strings.Fields("lock backup "+tt.args)...), naming(holder, tt.says)
+				got, says := execute(c, strings.Fields("lock backup "+tt.args)...), expandClaim(holder, tt.says)
 				if got.code != tt.code || !strings.Contains(got.err, says) || got.out != "" {
 					t.Errorf("exit status %d, stdout %q, stderr %s\nwant %d, %s", got.code, got.out, got.err, tt.code, says)
 				}
@@ -122,16 +122,16 @@ func TestLockExitStatus(t *testing.T) {
 	}
 }
 
-// naming puts the session of a claim for $S, and its token for $T.
-func naming(c memcell.Claim, text string) string {
+// expandClaim replaces $S in a text with the claim's session, and $T with the claim's token.
+func expandClaim(c memcell.Claim, text string) string {
 	return strings.NewReplacer("$S", fmt.Sprint(c.Session), "$T", fmt.Sprint(c.Token)).Replace(text)
 }
 
-// leaderless has a node refuse everything for want of a leader.
-func leaderless(c *memcell.Node) { c.FailAll(memcell.Refuse(api.Code_NO_LEADER, "")) }
+// makeLeaderless makes a node reject every request with NO_LEADER.
+func makeLeaderless(c *memcell.Node) { c.FailAll(memcell.Refuse(api.Code_NO_LEADER, "")) }
 
-// refusing has a node refuse all claims and candidacies.
-func refusing(code api.Code, message string) func(*memcell.Node) {
+// rejectClaims returns a function that makes a node reject all claims and candidacies.
+func rejectClaims(code api.Code, message string) func(*memcell.Node) {
 	return func(c *memcell.Node) {
 		memcell.Fail[*api.AcquireRequest](c, memcell.Refuse(code, message))
 		memcell.Fail[*api.CampaignRequest](c, memcell.Refuse(code, message))
@@ -149,16 +149,16 @@ func TestLockUnreachable(t *testing.T) {
 
 func TestLossStopsTheCommand(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
-	when(t, filepath.Join(dir, "runs"), func() { c.Break("x") })
+	whenFileExists(t, filepath.Join(dir, "runs"), func() { c.Break("x") })
 	got := execute(c, "lock", "x", "--kill-after", "1h", "--", "sh", "-c",
 		`cd "$0"; trap "touch stopped; exit 0" TERM; touch runs; while :; do sleep 0.01; done`, dir)
 	if got.code != 70 || got.err != "conch: lost lock x: broken by an operator: a test; stopped sh\n" {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
-	if !there(dir, "stopped") {
+	if !fileExists(dir, "stopped") {
 		t.Error("the command did not get SIGTERM")
 	}
-	await(t, "the lock delay of an hour is ended", func() bool { return len(c.Ask(&api.ListLocksRequest{}).GetListLocks().GetLocks()) == 0 })
+	waitUntil(t, "the lock delay of an hour is ended", func() bool { return len(c.Ask(&api.ListLocksRequest{}).GetListLocks().GetLocks()) == 0 })
 	if asked := memcell.Asked[*api.ReleaseRequest](c); len(asked) == 0 || slices.ContainsFunc(asked, func(q *api.ReleaseRequest) bool { return !q.Ended }) {
 		t.Errorf("a lost lock was released, or its delay not ended: %v", asked)
 	}
@@ -203,7 +203,7 @@ func TestSignalEndsTheRelease(t *testing.T) {
 	})
 	began := time.Now()
 	got := execute(c, "lock", "x", "--timeout", "1h", "--", "true")
-	if got.code != 130 || !strings.Contains(got.err, "did not confirm the release") || time.Since(began) > deadline {
+	if got.code != 130 || !strings.Contains(got.err, "did not confirm the release") || time.Since(began) > waitTimeout {
 		t.Errorf("exit status %d after %v, stderr %s", got.code, time.Since(began), got.err)
 	}
 }
@@ -232,17 +232,17 @@ func TestSignalEndsTheWait(t *testing.T) {
 func TestHoldWithoutACommand(t *testing.T) {
 	for format, want := range map[string]string{"text": "x y $T\n", "json": `{"name":"x","names":["y"],"token":$T,"session":$S}` + "\n"} {
 		c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
-		a, out, _ := runner(c, nil, nil)
+		a, out, _ := newTestApp(c, nil, nil)
 		var held memcell.Claim
-		a.Out = after(out, func(string) { // interrupted once it has said that it holds
+		a.Out = afterEachWrite(out, func(string) { // interrupted once it has said that it holds
 			for _, h := range c.Lock("y").GetHolders() {
 				held = memcell.Claim{Session: h.Session, Token: h.Token}
 			}
 			interrupt()
 		})
 		code := runCommandLine(a, []string{"lock", "x", "--and", "y", "-o", format})
-		if ended := ends(slices.Concat(tenures(c, "x"), tenures(c, "y"))); code != 0 || out.String() != naming(held, want) || ended != "released released" {
-			t.Errorf("exit status %d, stdout %q want %q, grants: %s", code, out, naming(held, want), ended)
+		if ended := describeEndReasons(slices.Concat(lockTenures(c, "x"), lockTenures(c, "y"))); code != 0 || out.String() != expandClaim(held, want) || ended != "released released" {
+			t.Errorf("exit status %d, stdout %q want %q, grants: %s", code, out, expandClaim(held, want), ended)
 		}
 	}
 }
@@ -263,10 +263,10 @@ func TestTellsWhomItWaitsFor(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		holder := c.Claim("x")
 		c.Claim("x")
-		a, _, errs := runner(c, nil, nil)
+		a, _, errs := newTestApp(c, nil, nil)
 		a.ErrTerminal = true
 		code := runCommandLine(a, []string{"lock", "x", "--wait", "2s", "--", "true"})
-		if code != 75 || !strings.HasPrefix(errs.String(), "conch: waiting, 2nd in line: x is held "+by(holder)+"\nconch: x: timed out waiting for the lock") {
+		if code != 75 || !strings.HasPrefix(errs.String(), "conch: waiting, 2nd in line: x is held "+describeHolder(holder)+"\nconch: x: timed out waiting for the lock") {
 			t.Errorf("exit status %d, stderr %s", code, errs)
 		}
 	})

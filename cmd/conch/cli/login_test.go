@@ -16,9 +16,9 @@ import (
 func TestLogin(t *testing.T) {
 	dir := t.TempDir()
 	var shown []string
-	at := func(stdin string, args ...string) outcome {
+	at := func(stdin string, args ...string) commandResult {
 		t.Helper()
-		a, out, errs := runner(clitest.NewCell(t), nil, nil)
+		a, out, errs := newTestApp(clitest.NewCell(t), nil, nil)
 		a.In = strings.NewReader(stdin)
 		a.ConfigDir = func() (string, error) { return dir, nil }
 		dial := a.Dial
@@ -36,7 +36,7 @@ func TestLogin(t *testing.T) {
 			}
 			return "conch_of_" + identity, nil
 		}
-		return outcome{runCommandLine(a, args), out.String(), errs.String()}
+		return commandResult{runCommandLine(a, args), out.String(), errs.String()}
 	}
 	if got := at("right horse\r\n", "login", "ann"); got.code != 0 || !strings.Contains(got.out, "logged in as ann") || strings.Contains(got.out+got.err, "conch_of") {
 		t.Fatalf("%+v", got)

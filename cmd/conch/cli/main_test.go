@@ -38,15 +38,15 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// outcome is what a command line came to.
-type outcome struct {
+// commandResult is the exit code and the output of a command line.
+type commandResult struct {
 	code     int
 	out, err string
 }
 
-// runner is an App on buffers with the environment env. It reaches c, or without one fails with dialErr. In real time
-// no session or timeout runs out unless the test says so.
-func runner(c *memcell.Node, dialErr error, env map[string]string) (*app.App, *bytes.Buffer, *bytes.Buffer) {
+// newTestApp returns an App that writes to buffers and has the environment env. The App connects to c, or fails with
+// dialErr if c is nil. In real time, no session or timeout expires unless the test arranges that.
+func newTestApp(c *memcell.Node, dialErr error, env map[string]string) (*app.App, *bytes.Buffer, *bytes.Buffer) {
 	var out bytes.Buffer
 	patient := c != nil && !memcell.Virtual()
 	a, errs := clitest.NewApp(env)
@@ -67,29 +67,29 @@ func runner(c *memcell.Node, dialErr error, env map[string]string) (*app.App, *b
 	return a, &out, errs
 }
 
-func execute(c *memcell.Node, args ...string) outcome { return executeWith(c, nil, args...) }
+func execute(c *memcell.Node, args ...string) commandResult { return executeWith(c, nil, args...) }
 
-func executeWith(c *memcell.Node, env map[string]string, args ...string) outcome {
-	a, out, errs := runner(c, nil, env)
+func executeWith(c *memcell.Node, env map[string]string, args ...string) commandResult {
+	a, out, errs := newTestApp(c, nil, env)
 	code := runCommandLine(a, args)
-	return outcome{code, out.String(), errs.String()}
+	return commandResult{code, out.String(), errs.String()}
 }
 
-// follow executes a command that goes on until it is stopped, and stops it after so many lines.
-func follow(c *memcell.Node, lines int, args ...string) outcome {
-	a, out, errs := runner(c, nil, nil)
+// executeAndFollow executes a command that runs until stopped, and stops the command after the given number of lines.
+func executeAndFollow(c *memcell.Node, lines int, args ...string) commandResult {
+	a, out, errs := newTestApp(c, nil, nil)
 	stop := signalOnce(syscall.SIGTERM)
-	a.Out = after(out, func(string) {
+	a.Out = afterEachWrite(out, func(string) {
 		if strings.Count(out.String(), "\n") >= lines {
 			stop()
 		}
 	})
 	code := runCommandLine(a, args)
-	return outcome{code, out.String(), errs.String()}
+	return commandResult{code, out.String(), errs.String()}
 }
 
-// transcript is a command line and what it came to, as golden files have it.
-func transcript(line string, got outcome) string {
+// formatTranscript formats a command line and its result for a golden file.
+func formatTranscript(line string, got commandResult) string {
 	text := "$ conch " + line + "\n" + got.out + got.err
 	if got.code != 0 {
 		text += fmt.Sprintf("(exit status %d)\n", got.code)
@@ -106,16 +106,16 @@ type writerFunc func(p []byte) (int, error)
 
 func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
 
-// after calls f after each write to w.
-func after(w io.Writer, f func(written string)) io.Writer {
+// afterEachWrite returns a writer that calls f after each write to w.
+func afterEachWrite(w io.Writer, f func(written string)) io.Writer {
 	return writerFunc(func(p []byte) (int, error) {
 		defer f(string(p))
 		return w.Write(p)
 	})
 }
 
-// when calls f in the background once a file is there.
-func when(t *testing.T, file string, f func()) {
+// whenFileExists calls f in the background once a file exists.
+func whenFileExists(t *testing.T, file string, f func()) {
 	done := make(chan struct{})
 	t.Cleanup(func() { <-done })
 	go func() {
@@ -129,18 +129,18 @@ func when(t *testing.T, file string, f func()) {
 	}()
 }
 
-// tenures are the grants of a lock so far.
-func tenures(c *memcell.Node, name string) []*api.LockTenure {
+// lockTenures returns the tenures of a lock so far.
+func lockTenures(c *memcell.Node, name string) []*api.LockTenure {
 	return c.Ask(&api.LockHistoryRequest{Name: name}).GetLockHistory().GetTenures()
 }
 
-// terms are the leaderships of an election so far.
-func terms(c *memcell.Node, name string) []*api.LeaderTenure {
+// leaderTenures returns the leaderships of an election so far.
+func leaderTenures(c *memcell.Node, name string) []*api.LeaderTenure {
 	return c.Ask(&api.ElectionHistoryRequest{Name: name}).GetElectionHistory().GetTenures()
 }
 
-// ends words how tenures or terms have ended, such as "broken released".
-func ends[T interface{ GetEnded() api.EndReason }](list []T) string {
+// describeEndReasons lists how tenures have ended, such as "broken released".
+func describeEndReasons[T interface{ GetEnded() api.EndReason }](list []T) string {
 	var words []string
 	for _, x := range list {
 		words = append(words, strings.ToLower(strings.TrimPrefix(x.GetEnded().String(), "END_")))
@@ -148,8 +148,8 @@ func ends[T interface{ GetEnded() api.EndReason }](list []T) string {
 	return strings.Join(words, " ")
 }
 
-// awaitSessions waits until just these sessions are open.
+// awaitSessions waits until exactly the given sessions are open.
 func awaitSessions(t *testing.T, c *memcell.Node, others ...uint64) {
 	t.Helper()
-	await(t, "conch has closed its sessions", func() bool { return slices.Equal(c.Sessions(), others) })
+	waitUntil(t, "conch has closed its sessions", func() bool { return slices.Equal(c.Sessions(), others) })
 }

@@ -62,7 +62,7 @@ func TestMemberChangeSkipsAnEmptyNode(t *testing.T) {
 		member.Set(&api.StatusResponse{Leader: "n2", Nodes: []*api.NodeStatus{{Id: id, Name: "n1"}}})
 		memcell.Fail[*api.ChangeMemberRequest](member, memcell.Answer(&api.ChangeMemberResponse{Id: id}))
 		nodes := map[string]*memcell.Node{"127.0.0.1:1": empty, "127.0.0.1:2": member}
-		a, out, errs := runner(member, nil, nil)
+		a, out, errs := newTestApp(member, nil, nil)
 		a.Dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
 			return clitest.Dial(ctx, nodes[cfg.Endpoints[0]], cfg)
 		}

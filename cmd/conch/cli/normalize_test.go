@@ -46,10 +46,10 @@ func TestSettingsAsTyped(t *testing.T) {
 		args []string
 		env  map[string]string
 	}{"flags": {args, nil}, "environment": {[]string{"serve"}, env}, "file": {[]string{"serve", "--config", file}, nil}} {
-		a, _, errs := runner(nil, nil, tt.env)
+		a, _, errs := newTestApp(nil, nil, tt.env)
 		var nodes []*fakeNode
-		starting(a, &nodes, func(*fakeNode) error { return nil })
-		interrupting(a)
+		useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
+		interruptOnOutput(a)
 		if code := runCommandLine(a, tt.args); code != 0 {
 			t.Errorf("%s: exit status %d: %s", where, code, errs)
 			continue
@@ -70,7 +70,7 @@ func TestFlagsAsTyped(t *testing.T) {
 		{[]string{"status"}, map[string]string{"CONCH_ENDPOINTS": "\"a:1;http://b:2/\"", "CONCH_TIMEOUT": "60s ", "CONCH_OUTPUT": " JSON\r"}},
 	} {
 		c := clitest.NewCell(t)
-		a, out, errs := runner(nil, nil, tt.env)
+		a, out, errs := newTestApp(nil, nil, tt.env)
 		var dialled sdk.Config
 		a.Dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
 			dialled = cfg
@@ -82,58 +82,58 @@ func TestFlagsAsTyped(t *testing.T) {
 	}
 }
 
-// valuesAsTyped is a part of TestCluster: what is put comes out again.
-func valuesAsTyped(t *testing.T, c *testCluster) {
+// checkValuesRoundTrip is the part of TestCluster that checks that get returns exactly what put stored.
+func checkValuesRoundTrip(t *testing.T, c *testCluster) {
 	for _, tt := range []struct{ args, key, value string }{
 		{"typed -5", "typed", "-5"}, {"typed -5 --session 0", "typed", "-5"}, {"--timeout 20s typed -.5e3", "typed", "-.5e3"}, {"typed -- -x", "typed", "-x"}, {"-7 -8", "-7", "-8"},
 	} {
-		c.must(append([]string{"kv", "put"}, strings.Fields(tt.args)...)...)
-		if got := c.must("kv", "get", "--raw", tt.key); got != tt.value {
+		c.mustRun(append([]string{"kv", "put"}, strings.Fields(tt.args)...)...)
+		if got := c.mustRun("kv", "get", "--raw", tt.key); got != tt.value {
 			t.Errorf("kv put %s: %q came out", tt.args, got)
 		}
 	}
 	for _, value := range []string{"no line end", "line end\n", "", "\x00\xff\ufeff\r\n"} {
-		if got := c.feeds(value, "kv", "put", "bytes", "-"); got.code != 0 {
+		if got := c.runWithInput(value, "kv", "put", "bytes", "-"); got.code != 0 {
 			t.Fatal(got.err)
 		}
-		if got := c.must("kv", "get", "bytes", "--raw", "-o", "json"); got != value {
+		if got := c.mustRun("kv", "get", "bytes", "--raw", "-o", "json"); got != value {
 			t.Errorf("%q came out as %q", value, got)
 		}
 	}
-	if got := c.feeds("\ufeffput 'x y' 1\r\nput z 2\r\n", "kv", "txn"); got.code != 0 || c.must("kv", "get", "x y") != "1\n" {
+	if got := c.runWithInput("\ufeffput 'x y' 1\r\nput z 2\r\n", "kv", "txn"); got.code != 0 || c.mustRun("kv", "get", "x y") != "1\n" {
 		t.Errorf("a transaction from an editor: exit status %d: %s", got.code, got.err)
 	}
 }
 
-// putOverALostAnswer is a part of TestCluster: a put whose answer was lost with its
-// connection is repeated, and takes effect once.
-func putOverALostAnswer(t *testing.T, c *testCluster) {
+// checkPutWithLostResponse is the part of TestCluster that checks that a put is retried after a lost response, and takes
+// effect once.
+func checkPutWithLostResponse(t *testing.T, c *testCluster) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
 	var lost atomic.Bool
-	go func() { // ends with the listener
+	go func() { // The goroutine ends when the listener is closed.
 		for {
 			client, err := l.Accept()
 			if err != nil {
 				return
 			}
-			go loseAnswer(client, c.endpoints, "a value to lose", &lost)
+			go forwardAndDropResponse(client, c.endpoints, "a value to lose", &lost)
 		}
 	}()
-	got := finish(t, conch("kv", "put", "lost", "a value to lose", "--endpoints", l.Addr().String(), "--timeout", "20s"))
+	got := runToExit(t, conchCommand("kv", "put", "lost", "a value to lose", "--endpoints", l.Addr().String(), "--timeout", "20s"))
 	var key struct{ Version uint64 }
-	c.asks(&key, "kv", "get", "lost", "-o", "json")
+	c.mustRunJSON(&key, "kv", "get", "lost", "-o", "json")
 	if got.code != 0 || !lost.Load() || key.Version != 1 {
 		t.Errorf("exit status %d, an answer was lost: %v, version %d: %s", got.code, lost.Load(), key.Version, got.err)
 	}
 }
 
-// loseAnswer forwards a connection to the first of endpoints, until the marked request
-// was sent for the first time. Then it ends with the server's next word.
-func loseAnswer(client net.Conn, endpoints, mark string, lost *atomic.Bool) {
+// forwardAndDropResponse forwards a connection to the first endpoint. After the marked request was sent for the first
+// time, the connection is closed instead of delivering the server's next data.
+func forwardAndDropResponse(client net.Conn, endpoints, mark string, lost *atomic.Bool) {
 	defer client.Close()
 	address, _, _ := strings.Cut(endpoints, ",")
 	server, err := net.Dial("tcp", address)

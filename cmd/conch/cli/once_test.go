@@ -20,8 +20,8 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// recorded is a cell with the record of the runs of the job backup.
-func recorded(t *testing.T, runs ...once.Run) *memcell.Node {
+// cellWithRuns returns a cell with a record of the given runs of the job backup.
+func cellWithRuns(t *testing.T, runs ...once.Run) *memcell.Node {
 	t.Helper()
 	value, err := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: runs})
 	if err != nil {
@@ -32,8 +32,8 @@ func recorded(t *testing.T, runs ...once.Run) *memcell.Node {
 	return c
 }
 
-// nightly is a run of the day that begins so many days before the tests, at midnight.
-func nightly(daysAgo, exit int) once.Run {
+// nightlyRun returns the run of the day that begins at midnight, daysAgo days before the tests' time.
+func nightlyRun(daysAgo, exit int) once.Run {
 	begin := clitest.Noon.Add(-12*time.Hour).AddDate(0, 0, -daysAgo)
 	r := once.Run{Period: once.Period{Begin: begin, End: begin.AddDate(0, 0, 1)}, Attempt: 1, Token: 80, Host: "a", User: "ann", Started: begin.Add(time.Second)}
 	if exit >= 0 {
@@ -52,25 +52,25 @@ func TestOnce(t *testing.T) {
 		ran   bool
 		says  string
 	}{
-		{"yesterday's run does not count", nightly(1, 0), "", 3, true, ""},
-		{"today's does", nightly(0, 0), "", 0, false, "backup: skipped, already ran on a at 00:00:01"},
-		{"and -E tells", nightly(0, 0), "-E 7 --quiet", 7, false, ""},
-		{"also when it failed", nightly(0, 1), "", 0, false, "and failed with exit code 1"},
-		{"or was lost", nightly(0, -1), "", 0, false, "skipped, already started"},
-		{"a day begins at --at", nightly(0, 0), "--at 11:30", 0, false, "skipped, already ran"},
+		{"yesterday's run does not count", nightlyRun(1, 0), "", 3, true, ""},
+		{"today's does", nightlyRun(0, 0), "", 0, false, "backup: skipped, already ran on a at 00:00:01"},
+		{"and -E tells", nightlyRun(0, 0), "-E 7 --quiet", 7, false, ""},
+		{"also when it failed", nightlyRun(0, 1), "", 0, false, "and failed with exit code 1"},
+		{"or was lost", nightlyRun(0, -1), "", 0, false, "skipped, already started"},
+		{"a day begins at --at", nightlyRun(0, 0), "--at 11:30", 0, false, "skipped, already ran"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "ran")
-			c := recorded(t, tt.run)
+			c := cellWithRuns(t, tt.run)
 			args := append(strings.Fields("once backup --every 24h "+tt.flags), "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_TOKEN $CONCH_PERIOD" > "$0"; exit 3`, file)
 			got := execute(c, args...)
 			ran, _ := os.ReadFile(file)
 			if got.code != tt.code || (len(ran) > 0) != tt.ran || !strings.Contains(got.err, tt.says) || tt.says == "" && got.err != "" {
 				t.Errorf("exit status %d, ran %q, said %q", got.code, ran, got.err)
 			}
-			held := tenures(c, "backup")
-			if ends(held) != "released" {
-				t.Fatalf("grants: %s", ends(held))
+			held := lockTenures(c, "backup")
+			if describeEndReasons(held) != "released" {
+				t.Fatalf("grants: %s", describeEndReasons(held))
 			}
 			if tt.ran && string(ran) != fmt.Sprintf("backup %d 2026-03-14T00:00:00Z\n", held[0].Token) {
 				t.Errorf("the command saw %q", ran)
@@ -82,7 +82,7 @@ func TestOnce(t *testing.T) {
 // A call that has lost the lock before its run is written down starts nothing.
 func TestOnceLostBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
-	c := recorded(t, nightly(1, 0))
+	c := cellWithRuns(t, nightlyRun(1, 0))
 	breakOnce := sync.OnceFunc(func() { c.Break("backup") })
 	memcell.On(c, func(*api.TxnRequest) memcell.Fault {
 		breakOnce()
@@ -97,10 +97,10 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 // Ctrl-C ends the call also when the command handles it and exits with a status of its own, as
 // rsync does.
 func TestOnceInterruptedIsNotRepeated(t *testing.T) {
-	c := recorded(t, nightly(1, 0))
+	c := cellWithRuns(t, nightlyRun(1, 0))
 	script := `[ ! -e "$1" ] || exit 0; touch "$1"; trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
 	got := execute(c, "once", "backup", "--every", "24h", "--retry", "--", "sh", "-c", script, strconv.Itoa(os.Getpid()), filepath.Join(t.TempDir(), "ran"))
-	if claims := len(tenures(c, "backup")); got.code != 20 || claims != 1 {
+	if claims := len(lockTenures(c, "backup")); got.code != 20 || claims != 1 {
 		t.Errorf("exit status %d after %d claims of the lock, %s; want that of the interrupted command, 20, after one", got.code, claims, got.err)
 	}
 }
@@ -108,7 +108,7 @@ func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 // An extra run is for the present period, and needs to know the periods.
 func TestOnceRun(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
-	c := recorded(t, nightly(0, 1))
+	c := cellWithRuns(t, nightlyRun(0, 1))
 	got := execute(c, "once", "run", "backup", "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_PERIOD" > "$0"`, file)
 	if ran, err := os.ReadFile(file); got.code != 0 || string(ran) != "backup 2026-03-14T00:00:00Z\n" {
 		t.Errorf("exit status %d, the command saw %q, %v, %s", got.code, ran, err, got.err)
@@ -121,7 +121,7 @@ func TestOnceRun(t *testing.T) {
 }
 
 func TestOnceSaysWhyItRepeats(t *testing.T) {
-	c := recorded(t, nightly(1, 0))
+	c := cellWithRuns(t, nightlyRun(1, 0))
 	got := execute(c, "once", "backup", "--every", "1s", "--retry", "--", "sh", "-c", "exit 3")
 	if want := "backup, attempt 1: exit code 3; retrying in this period"; got.code != 3 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d, %s; want %s", got.code, got.err, want)
@@ -140,7 +140,7 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 		{"UTC", "24h", 0},
 		{"", "24h", 0},
 	} {
-		a, _, errs := runner(recorded(t, nightly(1, 0)), nil, map[string]string{"TZ": tt.tz})
+		a, _, errs := newTestApp(cellWithRuns(t, nightlyRun(1, 0)), nil, map[string]string{"TZ": tt.tz})
 		code := runCommandLine(a, []string{"once", "backup", "--every", tt.every, "--", "true"})
 		if code != tt.code || code != 0 && !strings.Contains(errs.String(), "unknown time zone TZ="+tt.tz) {
 			t.Errorf("TZ=%s, every %s: exit status %d, %s; want %d", tt.tz, tt.every, code, errs, tt.code)
@@ -149,20 +149,20 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 }
 
 func TestOnceStatus(t *testing.T) {
-	failed := nightly(2, 3)
+	failed := nightlyRun(2, 3)
 	failed.Attempt, failed.Missed = 2, 1
-	c := recorded(t, nightly(4, 0), failed, nightly(1, -1), nightly(0, -1))
+	c := cellWithRuns(t, nightlyRun(4, 0), failed, nightlyRun(1, -1), nightlyRun(0, -1))
 	c.Set(&api.CheckTokenResponse{Current: true})
 	var script strings.Builder
 	script.WriteString(execute(c, "once", "status", "backup").out)
 	script.WriteString(execute(c, "once", "status", "backup", "-o", "json").out)
 	script.WriteString(execute(c, "once", "ls").out)
 	script.WriteString(execute(c, "once", "ls", "-o", "json").out)
-	c = recorded(t, nightly(4, 0))
+	c = cellWithRuns(t, nightlyRun(4, 0))
 	script.WriteString(execute(c, "once", "status", "backup").out)
-	c = recorded(t)
+	c = cellWithRuns(t)
 	script.WriteString(execute(c, "once", "status", "backup").out)
-	golden(t, "once.txt", script.String())
+	checkGolden(t, "once.txt", script.String())
 	c.Put(once.Key("backup"), "nonsense", 0)
 	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
 		if got := execute(c, strings.Fields(line)...); got.code != app.ExitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
@@ -174,7 +174,7 @@ func TestOnceStatus(t *testing.T) {
 // With --every the word after once is a job, also where it is a command without that.
 func TestOnceJobNamedLikeACommand(t *testing.T) {
 	names := []string{"help", "ls", "run"}
-	a, _, _ := runner(nil, nil, nil)
+	a, _, _ := newTestApp(nil, nil, nil)
 	once, _, err := newRootCommand(a).Find([]string{"once"})
 	if err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 	for _, name := range names {
 		for _, line := range []string{"once " + name + " --every 24h", "once --every=24h " + name, "--timeout 9s once --every 24h " + name + " --quiet"} {
 			file := filepath.Join(t.TempDir(), "ran")
-			got := execute(recorded(t, nightly(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
+			got := execute(cellWithRuns(t, nightlyRun(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
 			if ran, _ := os.ReadFile(file); got.code != 0 || string(ran) != name+"\n" {
 				t.Errorf("conch %s: exit status %d, ran as %q: %s", line, got.code, ran, got.err)
 			}
@@ -206,7 +206,7 @@ func TestOnceRunWithASchedule(t *testing.T) {
 func TestOnceForeignKey(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
 		for line, want := range map[string]int{"once ls": 0, "once backup --every 1h -- true": 1, "once run backup -- true": 1, "once status backup": 1} {
-			c := recorded(t)
+			c := cellWithRuns(t)
 			c.Put(once.Key("backup"), value, 0)
 			if got := execute(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a job record") {
 				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)

@@ -15,7 +15,7 @@ import (
 
 // TestOnceControl follows one job through a failure, a pause and its removal.
 func TestOnceControl(t *testing.T) {
-	c := recorded(t, nightly(1, 3))
+	c := cellWithRuns(t, nightlyRun(1, 3))
 	c.Set(&api.StatusResponse{Level: 5})
 	for _, step := range []struct {
 		line   string
@@ -52,7 +52,7 @@ func TestOnceControl(t *testing.T) {
 
 // TestOnceControlNeedsAnUpgradedCluster checks that no change reaches a node that would not audit it.
 func TestOnceControlNeedsAnUpgradedCluster(t *testing.T) {
-	c := recorded(t, nightly(1, 0))
+	c := cellWithRuns(t, nightlyRun(1, 0))
 	c.Set(&api.StatusResponse{Level: 4})
 	if got := execute(c, "once", "pause", "backup"); got.code != app.ExitFailed || !strings.Contains(got.err, "upgrade the nodes") {
 		t.Errorf("exit code %d, %s", got.code, got.err)
@@ -69,7 +69,7 @@ func TestStatusCheckIgnoresJobs(t *testing.T) {
 
 // TestOnceRmRemovesAnEmptyRecord checks that rm removes every job that ls lists.
 func TestOnceRmRemovesAnEmptyRecord(t *testing.T) {
-	c := recorded(t)
+	c := cellWithRuns(t)
 	c.Set(&api.StatusResponse{Level: 5})
 	if got := execute(c, "once", "rm", "backup"); got.code != 0 || strings.Contains(execute(c, "once", "ls").out, "backup") {
 		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
@@ -90,7 +90,7 @@ func TestOnceRmRemovesTheLastTick(t *testing.T) {
 	} {
 		c := clitest.NewCell(t)
 		c.Set(&api.StatusResponse{Level: 5})
-		record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, AtMillis: tt.at, Runs: []once.Run{nightly(1, 0)}})
+		record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, AtMillis: tt.at, Runs: []once.Run{nightlyRun(1, 0)}})
 		c.Put(once.Key("backup"), string(record), 0)
 		c.Put("backup/last", tt.value, 0)
 		got := execute(c, "once", "rm", "backup")
@@ -103,13 +103,13 @@ func TestOnceRmRemovesTheLastTick(t *testing.T) {
 // TestPauseSurvivesTheStartOfAnOldRun pauses a job after a caller of version 1.0 has acquired the lock and read the record. That
 // caller then writes its own copy of the record twice: at the start of its run, and at the end.
 func TestPauseSurvivesTheStartOfAnOldRun(t *testing.T) {
-	c := recorded(t, nightly(1, 0))
+	c := cellWithRuns(t, nightlyRun(1, 0))
 	c.Set(&api.StatusResponse{Level: 5})
 	c.Claim("backup")
 	writeRun := func(exit int, token uint64) {
-		run := nightly(0, exit)
+		run := nightlyRun(0, exit)
 		run.Token = token
-		value, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightly(1, 0), run}})
+		value, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightlyRun(1, 0), run}})
 		c.Put(once.Key("backup"), string(value), 0)
 	}
 	token := c.Lock("backup").GetToken()

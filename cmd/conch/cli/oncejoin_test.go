@@ -22,16 +22,16 @@ func TestOnceJoinExitCodes(t *testing.T) {
 		code   int
 		says   string
 	}{
-		{"success", nightly(0, 0), false, "-E 9", 0, "already ran on a"},
-		{"failure", nightly(0, 3), false, "", 3, "failed with exit code 3"},
-		{"a code that no process can have", nightly(0, 256), false, "", 1, "failed with exit code 256"},
-		{"lost", nightly(0, -1), false, "", run.ExitLost, "and lost its lock"},
-		{"no attempt is left", nightly(0, 3), false, "--attempts 1", 3, "failed with exit code 3"},
-		{"paused", nightly(0, 0), true, "", app.ExitNotAcquired, "paused by"},
-		{"paused with -E", nightly(0, 0), true, "-E 0", 0, "paused by"},
-		{"no attempts at all", nightly(0, 0), false, "--attempts 0", app.ExitUsage, "--attempts must be at least 1"},
+		{"success", nightlyRun(0, 0), false, "-E 9", 0, "already ran on a"},
+		{"failure", nightlyRun(0, 3), false, "", 3, "failed with exit code 3"},
+		{"a code that no process can have", nightlyRun(0, 256), false, "", 1, "failed with exit code 256"},
+		{"lost", nightlyRun(0, -1), false, "", run.ExitLost, "and lost its lock"},
+		{"no attempt is left", nightlyRun(0, 3), false, "--attempts 1", 3, "failed with exit code 3"},
+		{"paused", nightlyRun(0, 0), true, "", app.ExitNotAcquired, "paused by"},
+		{"paused with -E", nightlyRun(0, 0), true, "-E 0", 0, "paused by"},
+		{"no attempts at all", nightlyRun(0, 0), false, "--attempts 0", app.ExitUsage, "--attempts must be at least 1"},
 	} {
-		c := recorded(t, tt.run)
+		c := cellWithRuns(t, tt.run)
 		c.Set(&api.StatusResponse{Level: 5})
 		if tt.paused {
 			execute(c, "once", "pause", "backup")
@@ -55,9 +55,9 @@ func TestOnceAttempts(t *testing.T) {
 }
 
 func TestOnceStatusEscapesStderr(t *testing.T) {
-	failed := nightly(0, 3)
+	failed := nightlyRun(0, 3)
 	failed.Stderr = "disk\tfull\r\n\x1b[2Jgone"
-	got := execute(recorded(t, failed), "once", "status", "backup")
+	got := execute(cellWithRuns(t, failed), "once", "status", "backup")
 	if want := "standard error of the run started at 00:00:01:\n  | disk    full\n  | \\x1b[2Jgone\n"; !strings.HasSuffix(got.out, want) {
 		t.Errorf("got %s, want the end %s", got.out, want)
 	}

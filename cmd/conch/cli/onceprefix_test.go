@@ -17,7 +17,7 @@ import (
 func withJobs(t *testing.T, names ...string) *memcell.Node {
 	c := clitest.NewCell(t)
 	c.Set(&api.StatusResponse{Level: 5})
-	record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightly(1, 0)}})
+	record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightlyRun(1, 0)}})
 	for _, name := range names {
 		c.Put(once.Key(name), string(record), 0)
 	}

@@ -50,7 +50,7 @@ func TestOnceCronPeriodAndZone(t *testing.T) {
 }
 
 func TestOnceRejectsSchedules(t *testing.T) {
-	call := func(flags string) outcome {
+	call := func(flags string) commandResult {
 		args := slices.Concat([]string{"once", "backup"}, strings.Split(flags, "|"), []string{"--", "true"})
 		return executeWith(clitest.NewCell(t), map[string]string{"TZ": "UTC"}, args...)
 	}
@@ -76,11 +76,11 @@ func TestOnceRejectsSchedules(t *testing.T) {
 }
 
 func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
-	run := nightly(1, 0)
+	run := nightlyRun(1, 0)
 	run.Cron, run.Zone = "@daily", "UTC"
-	check := func(grace time.Duration, args ...string) outcome {
+	check := func(grace time.Duration, args ...string) commandResult {
 		run.GraceMillis = grace.Milliseconds()
-		return execute(recorded(t, run), append([]string{"once"}, args...)...)
+		return execute(cellWithRuns(t, run), append([]string{"once"}, args...)...)
 	}
 	if got := check(13*time.Hour, "ls", "--check", "back"); got.code != 0 || !strings.Contains(got.out, "@daily (UTC)") {
 		t.Errorf("within the grace time: %+v", got)

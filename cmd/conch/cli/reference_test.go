@@ -16,94 +16,94 @@ import (
 func TestReference(t *testing.T) {
 	root := newRootCommand(&app.App{})
 	var page reference
-	page.block("# Command reference")
-	page.block("<!-- Generated from the commands: go test ./cmd/conch/cli -run TestReference -update -->")
-	page.block("This page has the same text as `conch COMMAND --help --long`. See also the [exit codes](#exit-codes) and the\n[global flags](#global-flags).")
+	page.addBlock("# Command reference")
+	page.addBlock("<!-- Generated from the commands: go test ./cmd/conch/cli -run TestReference -update -->")
+	page.addBlock("This page has the same text as `conch COMMAND --help --long`. See also the [exit codes](#exit-codes) and the\n[global flags](#global-flags).")
 	for _, group := range root.Groups() {
-		page.block("**" + strings.TrimSuffix(group.Title, ":") + "**")
-		page.commands(root, group.ID)
+		page.addBlock("**" + strings.TrimSuffix(group.Title, ":") + "**")
+		page.addSubcommands(root, group.ID)
 	}
-	page.block("## Conventions")
-	page.description(strings.TrimSuffix(root.Long, app.ExitCodesHelp()))
-	page.block("## Exit codes")
+	page.addBlock("## Conventions")
+	page.addDescription(strings.TrimSuffix(root.Long, app.ExitCodesHelp()))
+	page.addBlock("## Exit codes")
 	var rows []string
 	for _, e := range app.ExitCodes {
-		rows = append(rows, e.Code+" | "+markdown(e.Meaning))
+		rows = append(rows, e.Code+" | "+toMarkdown(e.Meaning))
 	}
-	page.table("exit code | meaning", rows)
-	page.block("## Global flags")
-	page.flags(root.PersistentFlags())
+	page.addTable("exit code | meaning", rows)
+	page.addBlock("## Global flags")
+	page.addFlags(root.PersistentFlags())
 	for _, group := range root.Groups() {
 		for _, c := range root.Commands() {
 			if c.GroupID == group.ID {
-				page.command(c, "##")
+				page.addCommand(c, "##")
 			}
 		}
 	}
-	goldenFile(t, "../../../docs/commands.md", strings.Join(page.blocks, "\n\n")+"\n")
+	checkGoldenFile(t, "../../../docs/commands.md", strings.Join(page.blocks, "\n\n")+"\n")
 }
 
 // reference is the Markdown of the command reference, as a list of paragraphs, tables and code blocks.
 type reference struct{ blocks []string }
 
-func (r *reference) block(text string) { r.blocks = append(r.blocks, text) }
+func (r *reference) addBlock(text string) { r.blocks = append(r.blocks, text) }
 
-// code adds a code block of help lines, without their indentation.
-func (r *reference) code(lines string) {
-	r.block("```text\n" + regexp.MustCompile(`(?m)^  `).ReplaceAllString(strings.TrimRight(lines, "\n"), "") + "\n```")
+// addCode adds a code block of help lines, without the indentation.
+func (r *reference) addCode(lines string) {
+	r.addBlock("```text\n" + regexp.MustCompile(`(?m)^  `).ReplaceAllString(strings.TrimRight(lines, "\n"), "") + "\n```")
 }
 
-func (r *reference) table(headings string, rows []string) {
+func (r *reference) addTable(headings string, rows []string) {
 	if len(rows) > 0 {
 		rule := "---" + strings.Repeat(" | ---", strings.Count(headings, "|"))
-		r.block("| " + strings.Join(append([]string{headings, rule}, rows...), " |\n| ") + " |")
+		r.addBlock("| " + strings.Join(append([]string{headings, rule}, rows...), " |\n| ") + " |")
 	}
 }
 
-// command adds the section of c, and those of its subcommands.
-func (r *reference) command(c *cobra.Command, heading string) {
-	r.block(heading + " " + c.CommandPath())
-	summary := markdown(c.Short) + "."
+// addCommand adds the sections of c and of c's subcommands.
+func (r *reference) addCommand(c *cobra.Command, heading string) {
+	r.addBlock(heading + " " + c.CommandPath())
+	summary := toMarkdown(c.Short) + "."
 	for _, alias := range c.Aliases {
 		summary += fmt.Sprintf(" Alias: `%s`.", alias)
 	}
-	r.block(summary)
+	r.addBlock(summary)
 	if !c.HasSubCommands() || app.TakesCommand(c) {
-		r.code("Usage: " + c.UseLine() + "\n\n" + c.Example)
+		r.addCode("Usage: " + c.UseLine() + "\n\n" + c.Example)
 	}
-	r.description(c.Long)
-	r.flags(c.LocalNonPersistentFlags())
-	r.commands(c, "")
+	r.addDescription(c.Long)
+	r.addFlags(c.LocalNonPersistentFlags())
+	r.addSubcommands(c, "")
 	for _, below := range c.Commands() {
-		r.command(below, "###")
+		r.addCommand(below, "###")
 	}
 }
 
-// commands adds a table of links to the subcommands of c that are in the given group.
-func (r *reference) commands(c *cobra.Command, group string) {
+// addSubcommands adds a table of links to the subcommands of c that are in the given group.
+func (r *reference) addSubcommands(c *cobra.Command, group string) {
 	var rows []string
 	for _, below := range c.Commands() {
 		if path := below.CommandPath(); below.GroupID == group {
-			rows = append(rows, fmt.Sprintf("[`%s`](#%s) | %s", path, strings.ReplaceAll(path, " ", "-"), markdown(below.Short)))
+			rows = append(rows, fmt.Sprintf("[`%s`](#%s) | %s", path, strings.ReplaceAll(path, " ", "-"), toMarkdown(below.Short)))
 		}
 	}
-	r.table("command | description", rows)
+	r.addTable("command | description", rows)
 }
 
-// description adds a long help text. Its indented paragraphs become code blocks, unless they are lists.
-func (r *reference) description(text string) {
+// addDescription adds a long help text. Indented paragraphs become code blocks, except for lists.
+func (r *reference) addDescription(text string) {
 	for paragraph := range strings.SplitSeq(text, "\n\n") {
 		switch {
 		case paragraph == "":
 		case strings.HasPrefix(paragraph, "  ") && !regexp.MustCompile(`^  (-|1\.) `).MatchString(paragraph):
-			r.code(paragraph)
+			r.addCode(paragraph)
 		default:
-			r.block(markdown(paragraph))
+			r.addBlock(toMarkdown(paragraph))
 		}
 	}
 }
 
-func (r *reference) flags(flags *pflag.FlagSet) {
+func (r *reference) addFlags(flags *pflag.FlagSet) {
 	var rows []string
 	flags.VisitAll(func(f *pflag.Flag) {
 		if f.Hidden || f.Name == "help" || f.Name == app.LongFlag {
@@ -117,7 +117,7 @@ func (r *reference) flags(flags *pflag.FlagSet) {
 		if f.Shorthand != "" {
 			name = "-" + f.Shorthand + ", " + name
 		}
-		text = markdown(strings.TrimSuffix(text, " ["+app.EnvVarName(f)+"]"))
+		text = toMarkdown(strings.TrimSuffix(text, " ["+app.EnvVarName(f)+"]"))
 		switch value := strings.Trim(f.DefValue, "[]"); value {
 		case "", "0", "0s", "false":
 		default:
@@ -126,13 +126,13 @@ func (r *reference) flags(flags *pflag.FlagSet) {
 		escape := strings.NewReplacer("|", `\|`).Replace
 		rows = append(rows, fmt.Sprintf("`%s` | %s | `%s`", escape(name), escape(text), app.EnvVarName(f)))
 	})
-	r.table("flag | description | environment variable", rows)
+	r.addTable("flag | description | environment variable", rows)
 }
 
-// literal matches the flags, variables and metrics in a help text.
-var literal = regexp.MustCompile(`\B--[a-z][a-z-]*|\bCONCH_[A-Z_]*|\bconch_[a-z_]+`)
+// literalPattern matches the flags, variables and metrics in a help text.
+var literalPattern = regexp.MustCompile(`\B--[a-z][a-z-]*|\bCONCH_[A-Z_]*|\bconch_[a-z_]+`)
 
-// markdown formats help text as Markdown prose.
-func markdown(text string) string {
-	return literal.ReplaceAllString(strings.NewReplacer("*", `\*`, "<", `\<`).Replace(text), "`$0`")
+// toMarkdown formats help text as Markdown prose.
+func toMarkdown(text string) string {
+	return literalPattern.ReplaceAllString(strings.NewReplacer("*", `\*`, "<", `\<`).Replace(text), "`$0`")
 }

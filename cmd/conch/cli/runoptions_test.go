@@ -56,7 +56,7 @@ func TestQuiet(t *testing.T) {
 		{"held", "lock x --try -E 0 -- true", taken, 0, ""},
 		{"held, as JSON", "lock x --try -o json -- true", taken, 75, ""},
 		{"led", "elect x --try -- true", taken, 75, ""},
-		{"no leader", "lock x --timeout 10ms -- true", leaderless, 69, "leader"},
+		{"no leader", "lock x --timeout 10ms -- true", makeLeaderless, 69, "leader"},
 		{"not released", "lock x -- true", unreleased, 0, ""},
 		{"left behind", "lock x -- sh -c sleep${IFS}1000&exit${IFS}2", nil, 2, ""},
 		{"lost", "lock x --on-contention USR1 -- sleep 1000", lost, 70, ""},
@@ -68,7 +68,7 @@ func TestQuiet(t *testing.T) {
 
 		{"wrong flag", "lock x --tty 1s -- true", nil, 64, "unknown flag: --tty"},
 		{"wrong value", "lock x --ttl 1ms -- true", nil, 64, "--ttl must be between"},
-		{"refused as wrong", "lock x -- true", refusing(api.Code_INVALID_ARGUMENT, "not like this"), 64, "not like this"},
+		{"refused as wrong", "lock x -- true", rejectClaims(api.Code_INVALID_ARGUMENT, "not like this"), 64, "not like this"},
 		{"no --", "lock x df -h", nil, 64, "put -- before the command"},
 		{"no such program", "lock x -- no-such-command-of-conch", nil, 127, "cannot run no-such-command-of-conch"},
 	} {
@@ -112,7 +112,7 @@ func TestTryUnderItself(t *testing.T) {
 			outer       memcell.Claim
 		}{{"lock", "held", c.Claim("x")}, {"elect", "led", c.Campaign(&api.CampaignRequest{Name: "x"})}} {
 			got := executeWith(c, map[string]string{"CONCH_SESSION": fmt.Sprint(tt.outer.Session)}, tt.command, "x", "--try", "-E", "0", "--quiet", "--", "true")
-			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+by(tt.outer)+", you would be 1st in line: this command already runs under that holder\n" {
+			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+describeHolder(tt.outer)+", you would be 1st in line: this command already runs under that holder\n" {
 				t.Errorf("%s: exit status %d, %s", tt.command, got.code, got.err)
 			}
 		}
@@ -123,51 +123,51 @@ func TestTryUnderItself(t *testing.T) {
 // lock was lost.
 func TestNeverTwoAtOnce(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
-	await(t, "the cell keeps delays of elections", func() bool {
+	waitUntil(t, "the cell keeps delays of elections", func() bool {
 		var status struct{ Level int }
-		c.asks(&status, "status")
+		c.mustRunJSON(&status, "status")
 		return status.Level >= 3
 	})
-	stopped := func(h *holder, _ lockJSON) { _ = h.cmd.Process.Signal(syscall.SIGSTOP) }
+	stopped := func(h *holderProcess, _ lockJSON) { _ = h.cmd.Process.Signal(syscall.SIGSTOP) }
 	for name, tt := range map[string]struct {
 		command, flags string
-		lose           func(h *holder, lock lockJSON)
+		lose           func(h *holderProcess, lock lockJSON)
 	}{
-		"broken": {"lock", "--kill-after 1s", func(_ *holder, lock lockJSON) {
-			c.must("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
+		"broken": {"lock", "--kill-after 1s", func(_ *holderProcess, lock lockJSON) {
+			c.mustRun("locks", "break", "broken", "--token", strconv.FormatUint(lock.Token, 10), "--reason", "test")
 		}},
-		"ended": {"lock", "--kill-after 1s", func(_ *holder, lock lockJSON) {
-			c.must("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
+		"ended": {"lock", "--kill-after 1s", func(_ *holderProcess, lock lockJSON) {
+			c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
 		}},
 		"expired":                 {"lock", "--kill-after 1s --ttl 2s", stopped},
 		"expired, no delay":       {"lock", "--kill-after 1m --ttl 8s --lock-delay 0s", stopped},
 		"expired, of an election": {"elect", "--kill-after 1s --ttl 2s --once", stopped},
-		"pre-empted":              {"elect", "--kill-after 1s --once", func(*holder, lockJSON) {}},
-		"resigned": {"elect", "--kill-after 1s --once", func(*holder, lockJSON) {
-			c.must("elections", "resign", "resigned", "--reason", "test")
+		"pre-empted":              {"elect", "--kill-after 1s --once", func(*holderProcess, lockJSON) {}},
+		"resigned": {"elect", "--kill-after 1s --once", func(*holderProcess, lockJSON) {
+			c.mustRun("elections", "resign", "resigned", "--reason", "test")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			first := c.command(append(append([]string{tt.command, name}, strings.Fields(tt.flags)...), "--",
+			first := c.newCommand(append(append([]string{tt.command, name}, strings.Fields(tt.flags)...), "--",
 				"sh", "-c", `trap "" TERM; echo $$ > pid.new; mv pid.new pid; while :; do sleep 0.01; done`)...)
-			h := &holder{t: t, cmd: first, dir: t.TempDir()}
+			h := &holderProcess{t: t, cmd: first, dir: t.TempDir()}
 			first.Dir = h.dir
 			if err := first.Start(); err != nil {
 				t.Fatal(err)
 			}
 			defer func() { _ = first.Process.Kill(); _ = first.Wait() }()
-			h.runs()
+			h.waitForCommand()
 			var lock lockJSON
 			if tt.command == "lock" {
-				c.asks(&lock, "locks", "show", name)
+				c.mustRunJSON(&lock, "locks", "show", name)
 			}
 			tt.lose(h, lock)
 			next := []string{tt.command, name, "--wait", "3m"}
 			if name == "pre-empted" {
 				next = append(next, "--priority", "1", "--preempt")
 			}
-			got := c.does(append(next, "--", "sh", "-c", `if kill -0 "$0" 2>/dev/null; then echo both run; fi`, strconv.Itoa(h.pid))...)
+			got := c.runCommand(append(next, "--", "sh", "-c", `if kill -0 "$0" 2>/dev/null; then echo both run; fi`, strconv.Itoa(h.pid))...)
 			if got.code != 0 || got.out != "" {
 				t.Errorf("the next one: exit status %d, %s%s", got.code, got.out, got.err)
 			}

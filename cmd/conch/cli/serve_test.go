@@ -19,7 +19,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/host"
 )
 
-// fakeNode is ready at once and ends when it is told to, or by itself.
+// fakeNode is a node that is ready immediately, and ends on request or by itself.
 type fakeNode struct {
 	spec  host.Spec
 	ready chan struct{}
@@ -27,7 +27,7 @@ type fakeNode struct {
 	err   error
 	log   zerolog.Logger
 	level atomic.Int32
-	hangs atomic.Bool // its loop stands still
+	hangs atomic.Bool // simulates a stuck event loop
 }
 
 func (n *fakeNode) ClientAddress() string            { return n.spec.ListenClient }
@@ -53,8 +53,8 @@ func (n *fakeNode) Close() error {
 	return nil
 }
 
-// starting has an App start fake nodes, which are collected.
-func starting(a *app.App, nodes *[]*fakeNode, then func(*fakeNode) error) {
+// useFakeNodes makes an App start fake nodes, and collects the nodes.
+func useFakeNodes(a *app.App, nodes *[]*fakeNode, then func(*fakeNode) error) {
 	a.StartNode = func(s host.Spec) (host.Node, error) {
 		n := &fakeNode{spec: s, ready: make(chan struct{}), done: make(chan struct{})}
 		close(n.ready)
@@ -66,8 +66,8 @@ func starting(a *app.App, nodes *[]*fakeNode, then func(*fakeNode) error) {
 	}
 }
 
-// interrupting tells the process to stop when something is printed.
-func interrupting(a *app.App) {
+// interruptOnOutput signals the process to stop when the App prints something.
+func interruptOnOutput(a *app.App) {
 	out := a.Out
 	a.Out = writerFunc(func(p []byte) (int, error) {
 		defer func() { _ = syscall.Kill(os.Getpid(), syscall.SIGTERM) }()
@@ -90,10 +90,10 @@ n2 = "127.0.0.1:3"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	a, out, errs := runner(nil, nil, map[string]string{"CONCH_DATA_DIR": "/from/env", "CONCH_NAME": "n3", "CONCH_CONFIG": file})
+	a, out, errs := newTestApp(nil, nil, map[string]string{"CONCH_DATA_DIR": "/from/env", "CONCH_NAME": "n3", "CONCH_CONFIG": file})
 	var nodes []*fakeNode
-	starting(a, &nodes, func(*fakeNode) error { return nil })
-	interrupting(a)
+	useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
+	interruptOnOutput(a)
 	if code := runCommandLine(a, []string{"serve", "--name", "n1"}); code != 0 {
 		t.Fatalf("exit status %d, stderr %s", code, errs)
 	}
@@ -121,10 +121,10 @@ func TestServeSingleNode(t *testing.T) {
 		{"--data-dir /d --join", "n1=127.0.0.1:7754"},
 		{"--name n1", ""},
 	} {
-		a, _, errs := runner(nil, nil, nil)
+		a, _, errs := newTestApp(nil, nil, nil)
 		var nodes []*fakeNode
-		starting(a, &nodes, func(*fakeNode) error { return nil })
-		interrupting(a)
+		useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
+		interruptOnOutput(a)
 		code, cluster := runCommandLine(a, append([]string{"serve"}, strings.Fields(tt.args)...)), ""
 		for _, n := range nodes {
 			for _, m := range n.spec.InitialCluster {
@@ -166,7 +166,7 @@ func TestServeNamesTheSource(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			write(tt.file)
-			a, _, errs := runner(nil, nil, tt.env)
+			a, _, errs := newTestApp(nil, nil, tt.env)
 			a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("it was started") }
 			if code := runCommandLine(a, append(slices.Clone(base), tt.args...)); code != 64 || !strings.Contains(errs.String(), tt.says) {
 				t.Errorf("exit status %d, stderr %s\nwant 64, %s", code, errs, tt.says)
@@ -177,9 +177,9 @@ func TestServeNamesTheSource(t *testing.T) {
 
 func TestServeReportsItsEnd(t *testing.T) {
 	args := []string{"serve", "--name", "n1", "--data-dir", "/d", "--initial-cluster", "n1=127.0.0.1:2"}
-	a, _, errs := runner(nil, nil, nil)
+	a, _, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
-	starting(a, &nodes, func(n *fakeNode) error {
+	useFakeNodes(a, &nodes, func(n *fakeNode) error {
 		n.err = errors.New("the disk is full")
 		close(n.done)
 		return nil
@@ -187,8 +187,8 @@ func TestServeReportsItsEnd(t *testing.T) {
 	if code := runCommandLine(a, args); code != 1 || !strings.Contains(errs.String(), "the node stopped: the disk is full") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
-	a, _, errs = runner(nil, nil, nil)
-	starting(a, &nodes, func(*fakeNode) error { return errors.New("the data is another node's") })
+	a, _, errs = newTestApp(nil, nil, nil)
+	useFakeNodes(a, &nodes, func(*fakeNode) error { return errors.New("the data is another node's") })
 	if code := runCommandLine(a, args); code != 1 || !strings.Contains(errs.String(), "the data is another node's") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
@@ -196,10 +196,10 @@ func TestServeReportsItsEnd(t *testing.T) {
 
 func TestDev(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	a, out, errs := runner(nil, nil, nil)
+	a, out, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
-	starting(a, &nodes, func(n *fakeNode) error { return os.MkdirAll(n.spec.DataDir, 0o700) })
-	interrupting(a)
+	useFakeNodes(a, &nodes, func(n *fakeNode) error { return os.MkdirAll(n.spec.DataDir, 0o700) })
+	interruptOnOutput(a)
 	if code := runCommandLine(a, []string{"dev", "--nodes", "2", "--listen", "127.0.0.1:0"}); code != 0 {
 		t.Fatalf("exit status %d, stderr %s", code, errs)
 	}
@@ -221,9 +221,9 @@ func TestDev(t *testing.T) {
 // An error of a later node stops the earlier ones, and nothing is left.
 func TestDevStopsWhatItStarted(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	a, out, errs := runner(nil, nil, nil)
+	a, out, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
-	starting(a, &nodes, func(n *fakeNode) error {
+	useFakeNodes(a, &nodes, func(n *fakeNode) error {
 		if n.spec.Name == "n2" {
 			return errors.New("no room")
 		}
@@ -244,7 +244,7 @@ func TestDevPortInUse(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	a, _, errs := runner(nil, nil, nil)
+	a, _, errs := newTestApp(nil, nil, nil)
 	if code := runCommandLine(a, []string{"dev", "--listen", l.Addr().String()}); code != 1 ||
 		!strings.Contains(errs.String(), "dev: node n1: listen tcp "+l.Addr().String()+": bind: address already in use") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
@@ -252,9 +252,9 @@ func TestDevPortInUse(t *testing.T) {
 }
 
 func TestDevNodeEnds(t *testing.T) {
-	a, _, errs := runner(nil, nil, nil)
+	a, _, errs := newTestApp(nil, nil, nil)
 	var nodes []*fakeNode
-	starting(a, &nodes, func(n *fakeNode) error {
+	useFakeNodes(a, &nodes, func(n *fakeNode) error {
 		if n.spec.Name == "n3" {
 			n.err = errors.New("fsync failed")
 			close(n.done)

@@ -31,7 +31,7 @@ func TestBackupThatCannotBeRead(t *testing.T) {
 			{"- --timeout 10ms", silent, app.ExitFailed, "cannot read standard input: received no data for 10ms"},
 			{"gs://backups/one", nil, app.ExitUsage, "must be a file, s3://BUCKET/NAME or -"},
 		} {
-			a, _, said := runner(nil, nil, nil)
+			a, _, said := newTestApp(nil, nil, nil)
 			a.In = tt.in
 			if code := runCommandLine(a, strings.Fields("snapshot "+command+" "+tt.args)); code != tt.code || !strings.Contains(said.String(), tt.says) {
 				t.Errorf("%s %s: exit status %d, %s", command, tt.args, code, said)

@@ -49,12 +49,12 @@ func TestStatusCheck(t *testing.T) {
 // An abandoned election is shown without failing the check, until it is cleared or its loss leaves the history.
 func TestStatusOfACluster(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
-	if got := c.does("status", "--check"); got.code != 0 {
+	if got := c.runCommand("status", "--check"); got.code != 0 {
 		t.Errorf("a cluster that has just begun: %d %s", got.code, got.out)
 	}
 	const warning = "election primary has had no leader"
 	for _, remedy := range [][]string{{"elect", "primary", "--", "true"}, {"kv", "compact"}} {
-		leader := c.command("elect", "primary", "--ttl", "1s")
+		leader := c.newCommand("elect", "primary", "--ttl", "1s")
 		out, err := leader.StdoutPipe()
 		if err == nil {
 			err = leader.Start()
@@ -68,7 +68,7 @@ func TestStatusOfACluster(t *testing.T) {
 		_ = leader.Wait() // it was killed
 		awaitWarning := func(want bool) {
 			for end := time.Now().Add(time.Minute); ; {
-				got := c.does("status", "--check")
+				got := c.runCommand("status", "--check")
 				if got.code == 0 && strings.Contains(got.out, warning) == want {
 					return
 				}
@@ -78,7 +78,7 @@ func TestStatusOfACluster(t *testing.T) {
 			}
 		}
 		awaitWarning(true)
-		if got := c.does(remedy...); got.code != 0 {
+		if got := c.runCommand(remedy...); got.code != 0 {
 			t.Fatalf("conch %v: %s", remedy, got.err)
 		}
 		awaitWarning(false)

@@ -28,23 +28,23 @@ func TestOnContention(t *testing.T) {
 	for _, command := range []string{"lock", "elect"} {
 		t.Run(command, func(t *testing.T) {
 			dir := t.TempDir()
-			first := make(chan outcome, 1)
+			first := make(chan commandResult, 1)
 			go func() {
-				first <- c.does(command, "busy", "--on-contention", "usr1", "--", "sh", "-c", `
+				first <- c.runCommand(command, "busy", "--on-contention", "usr1", "--", "sh", "-c", `
 trap 'echo > `+dir+`/gaveway; exit 3' USR1
 echo > `+dir+`/runs
 while :; do sleep 0.05; done`)
 			}()
-			await(t, "the first one runs", func() bool { return there(dir, "runs") })
-			c.must(command, "busy", "--", "true")
-			if got := <-first; got.code != 3 || !there(dir, "gaveway") {
+			waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
+			c.mustRun(command, "busy", "--", "true")
+			if got := <-first; got.code != 3 || !fileExists(dir, "gaveway") {
 				t.Errorf("the first one: exit status %d: %s", got.code, got.err)
 			}
 		})
 	}
 }
 
-func there(dir, name string) bool {
+func fileExists(dir, name string) bool {
 	_, err := os.Stat(filepath.Join(dir, name))
 	return err == nil
 }
@@ -53,8 +53,8 @@ func there(dir, name string) bool {
 func TestContentionIsNotTold(t *testing.T) {
 	c, said := clitest.NewCell(t), filepath.Join(t.TempDir(), "said")
 	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
-	a, _, errs := runner(c, nil, nil)
-	a.Err = after(errs, func(string) { _ = os.WriteFile(said, nil, 0o600) })
+	a, _, errs := newTestApp(c, nil, nil)
+	a.Err = afterEachWrite(errs, func(string) { _ = os.WriteFile(said, nil, 0o600) })
 	code := runCommandLine(a, []string{"lock", "x", "--on-contention", "TERM", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, said})
 	if code != 0 || errs.String() != `conch: lock x: --on-contention has no effect: watch contention "x": upgrade it`+"\n" {
 		t.Errorf("exit status %d: %s", code, errs)
@@ -67,7 +67,7 @@ func TestWatchFile(t *testing.T) {
 	const stale = 1500 * time.Millisecond
 	file := filepath.Join(t.TempDir(), "progress")
 	began := time.Now()
-	got := c.does("lock", "hangs", "--watch-file", file, "--stale", stale.String(), "--", "sh", "-c",
+	got := c.runCommand("lock", "hangs", "--watch-file", file, "--stale", stale.String(), "--", "sh", "-c",
 		fmt.Sprintf(`for i in 1 2 3 4 5 6 7 8; do echo $i >> %s; sleep 0.2; done; exec sleep 1000`, file))
 	if want := fmt.Sprintf("lost lock hangs: %s was not modified for %v; stopped sh", file, stale); got.code != 70 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d: %s; want %s", got.code, got.err, want)
@@ -75,7 +75,7 @@ func TestWatchFile(t *testing.T) {
 	if took := time.Since(began); took < 7*200*time.Millisecond+stale/2 { // the last change is 1.4 s after the start
 		t.Errorf("it was stopped after %v, while it made progress", took)
 	}
-	c.must("lock", "hangs", "--", "true")
+	c.mustRun("lock", "hangs", "--", "true")
 }
 
 // A file that is not there is told from one that does not change, before the lock is lost and then.
@@ -92,9 +92,9 @@ func TestWatchFileThatIsNotThere(t *testing.T) {
 		"below a file":          {"plain/jbo.log", `echo > plain; exec sleep 1000`, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cmd := c.command("lock", "hangs", "--watch-file", tt.file, "--stale", "2s", "--", "sh", "-c", tt.script)
+			cmd := c.newCommand("lock", "hangs", "--watch-file", tt.file, "--stale", "2s", "--", "sh", "-c", tt.script)
 			cmd.Dir = dir
-			got, absent := finish(t, cmd), absent
+			got, absent := runToExit(t, cmd), absent
 			if tt.file != "jbo.log" {
 				absent = "cannot access " + filepath.Join(dir, tt.file) + ": not a directory"
 			}
@@ -114,9 +114,9 @@ func TestContentionFromTheStart(t *testing.T) {
 	requireHandlerDetection(t)
 	c := startCluster(t)
 	dir := t.TempDir()
-	first := make(chan outcome, 1)
+	first := make(chan commandResult, 1)
 	go func() {
-		cmd := c.command("lock", "busy", "--on-contention", "USR1", "--", "sh", "-c", `
+		cmd := c.newCommand("lock", "busy", "--on-contention", "USR1", "--", "sh", "-c", `
 echo > runs
 sleep 1.5 # as the imports of a program
 trap 'echo > gaveway' USR1
@@ -124,12 +124,12 @@ while [ ! -e gaveway ]; do
 	sh -c 'sleep 0.3' || echo > disturbed
 done`)
 		cmd.Dir = dir
-		first <- finish(t, cmd)
+		first <- runToExit(t, cmd)
 	}()
-	await(t, "the first one runs", func() bool { return there(dir, "runs") })
-	c.must("lock", "busy", "--", "true")
-	if got := <-first; got.code != 0 || !there(dir, "gaveway") || there(dir, "disturbed") {
-		t.Errorf("exit status %d, gave way: %v, a step was ended: %v: %s", got.code, there(dir, "gaveway"), there(dir, "disturbed"), got.err)
+	waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
+	c.mustRun("lock", "busy", "--", "true")
+	if got := <-first; got.code != 0 || !fileExists(dir, "gaveway") || fileExists(dir, "disturbed") {
+		t.Errorf("exit status %d, gave way: %v, a step was ended: %v: %s", got.code, fileExists(dir, "gaveway"), fileExists(dir, "disturbed"), got.err)
 	}
 }
 
@@ -138,14 +138,14 @@ func TestContentionThatIsNotHandled(t *testing.T) {
 	requireHandlerDetection(t)
 	c := startCluster(t)
 	dir := t.TempDir()
-	first := make(chan outcome, 1)
+	first := make(chan commandResult, 1)
 	go func() {
-		first <- c.does("lock", "busy", "--on-contention", "TERM", "--", "sh", "-c", `echo > "$0/runs"; sleep 1.5; echo > "$0/worked"; sleep 1000; :`, dir)
+		first <- c.runCommand("lock", "busy", "--on-contention", "TERM", "--", "sh", "-c", `echo > "$0/runs"; sleep 1.5; echo > "$0/worked"; sleep 1000; :`, dir)
 	}()
-	await(t, "the first one runs", func() bool { return there(dir, "runs") })
-	c.must("lock", "busy", "--", "true")
-	if got := <-first; got.code != 128+15 || !there(dir, "worked") {
-		t.Errorf("exit status %d, worked: %v: %s", got.code, there(dir, "worked"), got.err)
+	waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
+	c.mustRun("lock", "busy", "--", "true")
+	if got := <-first; got.code != 128+15 || !fileExists(dir, "worked") {
+		t.Errorf("exit status %d, worked: %v: %s", got.code, fileExists(dir, "worked"), got.err)
 	}
 }
 
@@ -153,9 +153,9 @@ func TestContentionThatIsNotHandled(t *testing.T) {
 func TestContentionAmongCalls(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()
-	calls := make(chan outcome, 2)
+	calls := make(chan commandResult, 2)
 	call := func() {
-		calls <- c.does("once", "job", "--every", "24h", "--retry", "--on-contention", "TERM", "--", "sh", "-c", `
+		calls <- c.runCommand("once", "job", "--every", "24h", "--retry", "--on-contention", "TERM", "--", "sh", "-c", `
 trap 'echo > "$0/gaveway"; exit 0' TERM
 echo >> "$0/begun"
 sleep 2.5 & wait
@@ -163,19 +163,19 @@ echo > "$0/undisturbed"
 while :; do sleep 0.05; done`, dir)
 	}
 	go call()
-	await(t, "the job runs", func() bool { return there(dir, "begun") })
+	waitUntil(t, "the job runs", func() bool { return fileExists(dir, "begun") })
 	go call()
-	await(t, "the job has gone on for a while", func() bool { return there(dir, "undisturbed") || there(dir, "gaveway") })
-	if there(dir, "gaveway") {
+	waitUntil(t, "the job has gone on for a while", func() bool { return fileExists(dir, "undisturbed") || fileExists(dir, "gaveway") })
+	if fileExists(dir, "gaveway") {
 		t.Fatal("the job gave way to another call for it")
 	}
-	c.must("lock", "job", "--", "true")
+	c.mustRun("lock", "job", "--", "true")
 	for range 2 {
 		if got := <-calls; got.code != 0 {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	}
-	if begun, _ := os.ReadFile(filepath.Join(dir, "begun")); string(begun) != "\n" || !there(dir, "gaveway") {
-		t.Errorf("begun %d times, gave way: %v", len(begun), there(dir, "gaveway"))
+	if begun, _ := os.ReadFile(filepath.Join(dir, "begun")); string(begun) != "\n" || !fileExists(dir, "gaveway") {
+		t.Errorf("begun %d times, gave way: %v", len(begun), fileExists(dir, "gaveway"))
 	}
 }

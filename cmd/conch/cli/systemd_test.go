@@ -15,14 +15,14 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// managed is a service manager that hears what conch serve says.
-type managed struct {
+// fakeSystemd is a service manager that receives the notifications of conch serve.
+type fakeSystemd struct {
 	t    *testing.T
 	conn *net.UnixConn
 	env  map[string]string
 }
 
-func newManaged(t *testing.T) *managed {
+func newFakeSystemd(t *testing.T) *fakeSystemd {
 	t.Helper()
 	address := filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: address, Net: "unixgram"})
@@ -30,11 +30,11 @@ func newManaged(t *testing.T) *managed {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	return &managed{t, conn, map[string]string{"NOTIFY_SOCKET": address}}
+	return &fakeSystemd{t, conn, map[string]string{"NOTIFY_SOCKET": address}}
 }
 
-// next is the next message; empty: none comes for a while.
-func (m *managed) next(patience time.Duration) string {
+// nextMessage returns the next notification, or "" if none arrives within the timeout.
+func (m *fakeSystemd) nextMessage(patience time.Duration) string {
 	m.t.Helper()
 	b := make([]byte, 1000)
 	if err := m.conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
@@ -57,15 +57,15 @@ func TestHangup(t *testing.T) {
 		}
 	}
 	write("log-level = \"warn\"\n")
-	m := newManaged(t)
-	a, _, errs := runner(nil, nil, m.env)
+	m := newFakeSystemd(t)
+	a, _, errs := newTestApp(nil, nil, m.env)
 	var nodes []*fakeNode
-	starting(a, &nodes, func(*fakeNode) error { return nil })
+	useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
 	ended := make(chan int, 1)
 	go func() { ended <- runCommandLine(a, []string{"serve", "--data-dir", "/d", "--config", file}) }()
 	hear := func(want string) {
 		t.Helper()
-		if got := m.next(10 * time.Second); !strings.HasPrefix(got, want) {
+		if got := m.nextMessage(10 * time.Second); !strings.HasPrefix(got, want) {
 			t.Fatalf("heard %q, want %q; %s", got, want, errs)
 		}
 	}
@@ -102,9 +102,9 @@ func TestHangup(t *testing.T) {
 // `systemctl enable --now` goes on to the next machine.
 func TestFirstMachine(t *testing.T) {
 	t.Parallel()
-	m := newManaged(t)
+	m := newFakeSystemd(t)
 	port := freePort(t)
-	node := conch("serve", "--data-dir", t.TempDir(), "--name", "n1", "--listen-client", fmt.Sprintf("127.0.0.1:%d", port), "--listen-peer", "127.0.0.1:"+strconv.Itoa(port+100),
+	node := conchCommand("serve", "--data-dir", t.TempDir(), "--name", "n1", "--listen-client", fmt.Sprintf("127.0.0.1:%d", port), "--listen-peer", "127.0.0.1:"+strconv.Itoa(port+100),
 		"--initial-cluster", fmt.Sprintf("n1=127.0.0.1:%d,n2=127.0.0.1:1,n3=127.0.0.1:2", port+100))
 	node.Env = append(node.Env, "NOTIFY_SOCKET="+m.env["NOTIFY_SOCKET"])
 	if err := node.Start(); err != nil {
@@ -113,7 +113,7 @@ func TestFirstMachine(t *testing.T) {
 	defer func() { _ = node.Process.Kill(); _ = node.Wait() }()
 	heard := ""
 	for !strings.Contains(heard, "READY=1") {
-		next := m.next(deadline)
+		next := m.nextMessage(waitTimeout)
 		if next == "" {
 			t.Fatalf("systemd still waits, and heard %s", heard)
 		}
@@ -126,25 +126,25 @@ func TestFirstMachine(t *testing.T) {
 
 // A node whose loop stands still gives no sign of life.
 func TestWatchdog(t *testing.T) {
-	m := newManaged(t)
+	m := newFakeSystemd(t)
 	m.env["WATCHDOG_USEC"] = "60000"
-	a, _, errs := runner(nil, nil, m.env)
+	a, _, errs := newTestApp(nil, nil, m.env)
 	var nodes []*fakeNode
-	starting(a, &nodes, func(*fakeNode) error { return nil })
+	useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
 	ended := make(chan int, 1)
 	go func() { ended <- runCommandLine(a, []string{"serve", "--data-dir", "/d"}) }()
-	got := m.next(10 * time.Second)
+	got := m.nextMessage(10 * time.Second)
 	for strings.HasPrefix(got, "READY=1") {
-		got = m.next(10 * time.Second)
+		got = m.nextMessage(10 * time.Second)
 	}
 	if got != "WATCHDOG=1" {
 		t.Fatalf("heard %q", got)
 	}
 	nodes[0].hangs.Store(true)
-	for m.next(200*time.Millisecond) != "" { // those that were under way
+	for m.nextMessage(200*time.Millisecond) != "" { // those that were under way
 	}
 	nodes[0].hangs.Store(false)
-	if got := m.next(10 * time.Second); got != "WATCHDOG=1" {
+	if got := m.nextMessage(10 * time.Second); got != "WATCHDOG=1" {
 		t.Errorf("heard %q after it went on", got)
 	}
 	if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {

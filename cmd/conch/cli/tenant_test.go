@@ -14,19 +14,19 @@ func TestNarrowRights(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	c.must("auth", "enable", "--out", file("admin"))
+	c.mustRun("auth", "enable", "--out", file("admin"))
 	as := func(who string, args ...string) []string {
 		return append([]string{"--credential-file", file(who)}, args...)
 	}
 	for _, who := range []string{"team", "keeper"} {
-		c.must(as("admin", "auth", "credential", "create", who, "--out", file(who))...)
+		c.mustRun(as("admin", "auth", "credential", "create", who, "--out", file(who))...)
 	}
-	c.must(as("admin", "auth", "role", "set", "keeper", "admin cluster")...)
-	c.must(as("admin", "auth", "grant", "add", "keeper", "keeper")...)
-	c.must(as("admin", "auth", "grant", "add", "client", "team", "--under", "team")...)
+	c.mustRun(as("admin", "auth", "role", "set", "keeper", "admin cluster")...)
+	c.mustRun(as("admin", "auth", "grant", "add", "keeper", "keeper")...)
+	c.mustRun(as("admin", "auth", "grant", "add", "client", "team", "--under", "team")...)
 
-	c.must(as("team", "kv", "put", "team/k", "first")...)
-	c.must(as("team", "kv", "put", "team/k", "second")...)
+	c.mustRun(as("team", "kv", "put", "team/k", "first")...)
+	c.mustRun(as("team", "kv", "put", "team/k", "second")...)
 	for _, x := range []struct{ who, command, shows string }{
 		{"team", "kv history team/k", "first"},
 		{"team", "settings", "2.0 GiB"},
@@ -35,11 +35,11 @@ func TestNarrowRights(t *testing.T) {
 		{"keeper", "kv compact", "compacted up to revision 3"},
 		{"team", "kv history team/k", "second"},
 	} {
-		if got := c.must(as(x.who, strings.Fields(x.command)...)...); !strings.Contains(got, x.shows) {
+		if got := c.mustRun(as(x.who, strings.Fields(x.command)...)...); !strings.Contains(got, x.shows) {
 			t.Errorf("conch %s as %s does not show %q: %s", x.command, x.who, x.shows, got)
 		}
 	}
-	if got := c.does(as("team", "hash")...); !strings.Contains(got.err, "conch: hash: team may not") {
+	if got := c.runCommand(as("team", "hash")...); !strings.Contains(got.err, "conch: hash: team may not") {
 		t.Errorf("conch hash without the right to it: %s", got.err)
 	}
 }

@@ -29,8 +29,8 @@ func TestHoldingIsExplained(t *testing.T) {
 		{"elect ls --once", false, "; did you mean conch elections ls?\n"},
 	} {
 		c := clitest.NewCell(t)
-		a, out, errs := runner(c, nil, nil)
-		a.Out = after(out, func(line string) { // it ends when it holds or leads
+		a, out, errs := newTestApp(c, nil, nil)
+		a.Out = afterEachWrite(out, func(line string) { // it ends when it holds or leads
 			if !strings.Contains(line, "candidate") {
 				c.End(c.Sessions()...)
 			}
@@ -47,7 +47,7 @@ func TestHoldingIsExplained(t *testing.T) {
 // the environment is that of an earlier holder, or of one that still holds the lock.
 func TestScriptThatLocksItself(t *testing.T) {
 	var line string
-	for _, page := range pages(t) {
+	for _, page := range documentationPages(t) {
 		for _, e := range page.Examples {
 			if strings.Contains(e.Text, "|| exec conch lock report") {
 				line = e.Text
@@ -73,17 +73,17 @@ func TestScriptThatLocksItself(t *testing.T) {
 	path := "PATH=" + dir + ":" + os.Getenv("PATH")
 
 	const old = "7777"
-	inherited := c.command()
+	inherited := c.newCommand()
 	inherited.Path, inherited.Args = script, []string{script, "a b", ""}
 	inherited.Env = append(inherited.Env, path, "CONCH_LOCK=report", "CONCH_TOKEN="+old, "CONCH_SESSION=1")
-	got := finish(t, inherited)
+	got := runToExit(t, inherited)
 	if token, ok := strings.CutSuffix(got.out, "<a b><>"); got.code != 0 || !ok || token == "<"+old+">" {
 		t.Errorf("with the environment of an earlier run: exit status %d, it printed %q: %s", got.code, got.out, got.err)
 	}
 
-	within := c.command("lock", "report", "--", script)
+	within := c.newCommand("lock", "report", "--", script)
 	within.Env = append(within.Env, path)
-	if got := finish(t, within); got.code != app.ExitNotAcquired || got.out != "" {
+	if got := runToExit(t, within); got.code != app.ExitNotAcquired || got.out != "" {
 		t.Errorf("beside a holder whose environment it has: exit status %d, it printed %q: %s", got.code, got.out, got.err)
 	}
 }

@@ -157,7 +157,7 @@ func TestUsageErrors(t *testing.T) {
 	for _, tt := range tests {
 		name := strings.Join(tt.args, " ")
 		t.Run(name[:min(len(name), 60)], func(t *testing.T) {
-			a, out, errs := runner(nil, errors.New("a cluster was asked"), nil)
+			a, out, errs := newTestApp(nil, errors.New("a cluster was asked"), nil)
 			if code := runCommandLine(a, tt.args); code != 64 || !strings.Contains(errs.String(), tt.says) || out.Len() > 0 {
 				t.Errorf("exit status %d, stdout %q, stderr %s\nwant 64, %s", code, out, errs, tt.says)
 			}
@@ -170,7 +170,7 @@ func TestUsageErrors(t *testing.T) {
 
 func TestUsageErrorAsJSON(t *testing.T) {
 	for _, a := range [][]string{{"-o", "json", "locks", "show"}, {"locks", "show"}} {
-		app, _, errs := runner(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})
+		app, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})
 		if code := runCommandLine(app, a); code != 64 || errs.String() != `{"code":"USAGE","message":"NAME is missing","definite":true}`+"\n" {
 			t.Errorf("%q: exit status %d, stderr %s", a, code, errs)
 		}
@@ -183,7 +183,7 @@ func TestEnvironment(t *testing.T) {
 		"CONCH_TTL": "3s", "CONCH_LABEL": "a=1,b=2", "CONCH_TRY": "true", "CONCH_CONFLICT_EXIT_CODE": "7",
 		"CONCH_TOKEN": "5", "CONCH_TIMEOUT": "",
 	}
-	a, _, _ := runner(nil, nil, env)
+	a, _, _ := newTestApp(nil, nil, env)
 	cmd := newRootCommand(a)
 	lock, _, err := cmd.Find([]string{"lock"})
 	if err != nil {
@@ -202,7 +202,7 @@ func TestEnvironment(t *testing.T) {
 			t.Errorf("--%s is %s, want %s", flag, got, want)
 		}
 	}
-	a, _, errs := runner(nil, nil, map[string]string{"CONCH_TTL": "often"})
+	a, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_TTL": "often"})
 	if code := runCommandLine(a, []string{"lock", "x"}); code != 64 || !strings.Contains(errs.String(), `CONCH_TTL="often": `) {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
@@ -212,7 +212,7 @@ func TestEnvironment(t *testing.T) {
 // the conch commands that it runs.
 func TestChildEnvironmentIsNoFlag(t *testing.T) {
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_SESSION": "17", "CONCH_LOCK": "x"}
-	a, _, errs := runner(nil, nil, env)
+	a, _, errs := newTestApp(nil, nil, env)
 	if code := runCommandLine(a, []string{"locks", "break", "y", "--reason", "r"}); code != 64 || !strings.Contains(errs.String(), "--token is required") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}

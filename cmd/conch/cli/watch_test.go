@@ -16,7 +16,7 @@ func TestWatchUnderNohup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := c.command()
+	cmd := c.newCommand()
 	cmd.Path, cmd.Args = "/bin/sh", []string{"sh", "-c", `trap "" HUP; exec "$0" kv watch key --from-revision 1`, self}
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -25,10 +25,10 @@ func TestWatchUnderNohup(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer time.AfterFunc(deadline, func() { _ = cmd.Process.Kill() }).Stop()
+	defer time.AfterFunc(waitTimeout, func() { _ = cmd.Process.Kill() }).Stop()
 	lines := bufio.NewReader(out)
 	for _, sig := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM} {
-		c.must("kv", "put", "key", "value")
+		c.mustRun("kv", "put", "key", "value")
 		if _, err := lines.ReadString('\n'); err != nil {
 			t.Fatalf("before %v: %v", sig, err)
 		}
