@@ -16,20 +16,20 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// logged is a machine whose entries are kept. Each command is an entry of its own.
-type logged struct {
+// recordingMachine is a machine whose log entries are recorded. Each command is a separate entry.
+type recordingMachine struct {
 	t     *testing.T
 	m     *Machine
 	h     Header
-	lines []line
+	lines []logLine
 	n     uint64
 }
 
-func newLogged(t *testing.T, l Limits) *logged {
-	return &logged{t: t, m: New(l), h: Header{Level: Newest, Elapsed: sessions.Millisecond, Millis: 1_790_000_000_000}}
+func newRecordingMachine(t *testing.T, l Limits) *recordingMachine {
+	return &recordingMachine{t: t, m: New(l), h: Header{Level: Newest, Elapsed: sessions.Millisecond, Millis: 1_790_000_000_000}}
 }
 
-func (x *logged) do(asker string, op Op) Reply {
+func (x *recordingMachine) applyOp(asker string, op Op) Reply {
 	x.t.Helper()
 	x.n++
 	x.h.Millis++
@@ -43,16 +43,16 @@ func (x *logged) do(asker string, op Op) Reply {
 		x.t.Fatal(err)
 	}
 	r := x.m.Commit().Results[0].Reply
-	x.lines = append(x.lines, line{entry, stateAfter(x.m)})
+	x.lines = append(x.lines, logLine{entry, stateAfter(x.m)})
 	if r.Code != OK {
 		x.t.Fatalf("%+v is answered %+v", op, r)
 	}
 	return r
 }
 
-// keep records the log, unless there is one of that name.
-func (x *logged) keep(name string) {
-	path := filepath.Join(recorded, name+".txt")
+// saveLog saves the log as a recorded log, unless a log of that name exists.
+func (x *recordingMachine) saveLog(name string) {
+	path := filepath.Join(recordedDir, name+".txt")
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -60,19 +60,19 @@ func (x *logged) keep(name string) {
 	x.t.Errorf("%s is new: commit it, and never change it", path)
 }
 
-func (x *logged) open(nonce byte, owner string) sessions.ID {
-	return x.do(owner, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 3_600_000, Opener: owner}).Session
+func (x *recordingMachine) openSession(nonce byte, owner string) sessions.ID {
+	return x.applyOp(owner, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 3_600_000, Opener: owner}).Session
 }
 
 // Who held a lock is known by the identity that opened the session, also when the session and the history of the lock are gone.
 func TestIdentitiesOfTenures(t *testing.T) {
-	x := newLogged(t, recordedLimits)
-	x.do("", &Configure{QuotaBytes: 64 << 20, KeepRevisions: 5})
-	thief, nobody := x.open(1, "prod/thief"), x.open(2, "")
+	x := newRecordingMachine(t, recordedLimits)
+	x.applyOp("", &Configure{QuotaBytes: 64 << 20, KeepRevisions: 5})
+	thief, nobody := x.openSession(1, "prod/thief"), x.openSession(2, "")
 	labels := sessions.Labels{{Key: "user", Value: "backup"}}
 	for sequence, how := range []locks.Item{{Name: "db"}, {Name: "pool", Mode: locks.Permits, Permits: 1, Capacity: 2}, {Name: "log", Mode: locks.Shared}} {
 		q := sessions.Sequence(sequence + 1)
-		token := x.do("", &Acquire{Request: Request{thief, q, 0}, Items: []locks.Item{how}, Labels: labels}).Claim.Token
+		token := x.applyOp("", &Acquire{Request: Request{thief, q, 0}, Items: []locks.Item{how}, Labels: labels}).Claim.Token
 		rec, _ := x.m.Store().Get(store.Locks, string(how.Name))
 		if how.Mode == locks.Exclusive {
 			if r, err := locks.ReadRecord([]byte(rec.Value)); err != nil || r.Holders[0].Identity != "prod/thief" {
@@ -80,19 +80,19 @@ func TestIdentitiesOfTenures(t *testing.T) {
 			}
 		}
 		if how.Name == "db" {
-			x.do("ann", &Break{Name: how.Name, Token: token, Reason: "it hangs"})
+			x.applyOp("ann", &Break{Name: how.Name, Token: token, Reason: "it hangs"})
 		}
 	}
-	x.do("", &Campaign{Request: Request{thief, 4, 0}, Name: "primary", Value: []byte("one"), Labels: labels})
+	x.applyOp("", &Campaign{Request: Request{thief, 4, 0}, Name: "primary", Value: []byte("one"), Labels: labels})
 	rec, _ := x.m.Store().Get(store.Elections, "primary")
 	if r, err := elections.ReadRecord([]byte(rec.Value)); err != nil || r.Leader.Identity != "prod/thief" {
 		t.Errorf("the record of the election: %+v, %v", r.Leader, err)
 	}
-	x.do("", &EndSession{Session: thief, Why: locks.Closed})
-	x.do("", &Acquire{Request: Request{nobody, 1, 0}, Items: []locks.Item{{Name: "other"}}})
-	x.do("", &Release{Request: Request{nobody, 2, 1}, Name: "other", Token: x.m.Token()})
+	x.applyOp("", &EndSession{Session: thief, Why: locks.Closed})
+	x.applyOp("", &Acquire{Request: Request{nobody, 1, 0}, Items: []locks.Item{{Name: "other"}}})
+	x.applyOp("", &Release{Request: Request{nobody, 2, 1}, Name: "other", Token: x.m.Token()})
 	for range 100 { // until the history of those locks is gone
-		x.do("", &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
+		x.applyOp("", &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
 	}
 	if _, ok := x.m.Store().Row(tableTenure, []byte("db")); !ok {
 		t.Error("the history of the first lock is not gone")
@@ -107,23 +107,23 @@ func TestIdentitiesOfTenures(t *testing.T) {
 			t.Errorf("%s has no tenures", name)
 		}
 	}
-	x.keep("identities")
+	x.saveLog("identities")
 }
 
 // Who fills the audit loses the own events first: not what an operator did, nor the few of other teams.
 func TestAuditIsShared(t *testing.T) {
-	x := newLogged(t, recordedLimits)
-	x.do("", &Configure{QuotaBytes: 1 << 20, KeepRevisions: 50}) // the audit has room for 20 events
-	session := x.open(1, "team-b/job")
+	x := newRecordingMachine(t, recordedLimits)
+	x.applyOp("", &Configure{QuotaBytes: 1 << 20, KeepRevisions: 50}) // the audit has room for 20 events
+	session := x.openSession(1, "team-b/job")
 	deletes := func(identity string, n int) {
 		for range n {
-			x.do(identity, &RecordAudit{Action: ActionDelete, Kind: rights.Keys, Name: "under " + identity, Outcome: Done})
+			x.applyOp(identity, &RecordAudit{Action: ActionDelete, Kind: rights.Keys, Name: "under " + identity, Outcome: Done})
 		}
 	}
 	deletes("team-c/cron", 3)
 	for i := range 3 {
-		token := x.do("", &Acquire{Request: Request{session, sessions.Sequence(i + 1), 0}, Items: []locks.Item{{Name: "production"}}}).Claim.Token
-		x.do("team-a/oncall", &Break{Name: "production", Token: token, Reason: "incident 42"})
+		token := x.applyOp("", &Acquire{Request: Request{session, sessions.Sequence(i + 1), 0}, Items: []locks.Item{{Name: "production"}}}).Claim.Token
+		x.applyOp("team-a/oncall", &Break{Name: "production", Token: token, Reason: "incident 42"})
 	}
 	deletes("team-a/cron", 30) // of the same team
 	deletes("k8s/team-a/cron", 30)
@@ -147,15 +147,15 @@ func TestAuditIsShared(t *testing.T) {
 	if err := x.m.Check(); err != nil {
 		t.Error(err)
 	}
-	x.keep("audit")
+	x.saveLog("audit")
 }
 
 // Below level 4 the oldest event goes first, whose ever it is.
 func TestAuditBelowLevel4(t *testing.T) {
-	x := newLogged(t, Limits{Audit: 10})
+	x := newRecordingMachine(t, Limits{Audit: 10})
 	x.h.Level = 3
 	for i := range 30 {
-		x.do([]string{"ann", "bob", "bob"}[i%3], &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
+		x.applyOp([]string{"ann", "bob", "bob"}[i%3], &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
 	}
 	var left []uint64
 	note := func(_ string, e *AuditEvent) bool {
@@ -167,7 +167,7 @@ func TestAuditBelowLevel4(t *testing.T) {
 	}
 	x.h.Level = 4 // from here on the team with most events
 	for i := range 20 {
-		x.do("bob", &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
+		x.applyOp("bob", &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
 	}
 	left = nil
 	if x.m.Audit("", note); !slices.Equal(left, []uint64{22, 25, 28, 44, 45, 46, 47, 48, 49, 50}) {

@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// enforced returns a machine in which identities under a/ may do everything.
-func enforced(t *testing.T) *replica {
-	r := limited(t)
+// newEnforcingReplica returns a machine in which identities under a/ may do everything.
+func newEnforcingReplica(t *testing.T) *replica {
+	r := newQuotaReplica(t)
 	var changes []rights.Change
 	for _, x := range []rights.Item{
 		&rights.Credential{ID: "root", Identity: "root"}, &rights.Grant{To: "root", Role: "admin"},
@@ -17,14 +17,14 @@ func enforced(t *testing.T) *replica {
 	} {
 		changes = append(changes, rights.Change{Item: x})
 	}
-	if p := give(t, r.m, &ChangeRights{Near: true, Changes: changes}); p[0].Code != OK {
+	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: changes}); p[0].Code != OK {
 		t.Fatal(p[0].Message)
 	}
 	return r
 }
 
-// judged applies a command that was judged by the rights of a restriction.
-func (r *replica) judged(t *testing.T, at uint64, op Op) Reply {
+// applyAuthorizedAt applies a command that was authorized with the permissions of the revision at.
+func (r *replica) applyAuthorizedAt(t *testing.T, at uint64, op Op) Reply {
 	t.Helper()
 	index, term := r.m.Applied()
 	r.m.Begin()
@@ -36,37 +36,37 @@ func (r *replica) judged(t *testing.T, at uint64, op Op) Reply {
 
 // TestJudgedBefore: a command that was judged before the newest restriction does nothing.
 func TestJudgedBefore(t *testing.T) {
-	r := enforced(t)
+	r := newEnforcingReplica(t)
 	old := r.m.Rights().AuthRevision()
-	if p := r.judged(t, old, open(1, "a/x")); p.Code != OK {
+	if p := r.applyAuthorizedAt(t, old, openSessionOp(1, "a/x")); p.Code != OK {
 		t.Fatalf("code %d: %s", p.Code, p.Message)
 	}
 	restrict := &ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Grant{To: "a/", Role: "client"}, Remove: true}}}
-	if p := r.judged(t, old, restrict); p.Code != OK {
+	if p := r.applyAuthorizedAt(t, old, restrict); p.Code != OK {
 		t.Fatalf("code %d: %s", p.Code, p.Message)
 	}
 	claim := &Acquire{Request: Request{Session: 1, Sequence: 1}, Items: []locks.Item{{Name: "l"}}}
-	if p := r.judged(t, old, claim); p.Code != Outdated || r.m.Locks().Get("l") != nil {
+	if p := r.applyAuthorizedAt(t, old, claim); p.Code != Outdated || r.m.Locks().Get("l") != nil {
 		t.Errorf("code %d, and the lock is %v", p.Code, r.m.Locks().Get("l"))
 	}
 }
 
 // TestBlockedWaits: the waiting claims of an identity end when it is blocked, and what it holds stays.
 func TestBlockedWaits(t *testing.T) {
-	r := enforced(t)
+	r := newEnforcingReplica(t)
 	now := r.m.Rights().AuthRevision()
-	mine, other := r.judged(t, now, open(1, "a/x")).Session, r.judged(t, now, open(2, "a/y")).Session
+	mine, other := r.applyAuthorizedAt(t, now, openSessionOp(1, "a/x")).Session, r.applyAuthorizedAt(t, now, openSessionOp(2, "a/y")).Session
 	held := &Acquire{Request: Request{Session: mine, Sequence: 1}, Items: []locks.Item{{Name: "mine"}}}
 	taken := &Acquire{Request: Request{Session: other, Sequence: 1}, Items: []locks.Item{{Name: "taken"}}}
 	awaited := &Acquire{Request: Request{Session: mine, Sequence: 2}, Items: []locks.Item{{Name: "taken"}}}
 	stands := &Campaign{Request: Request{Session: mine, Sequence: 3}, Name: "e"}
 	for _, op := range []Op{held, taken, &Campaign{Request: Request{Session: other, Sequence: 2}, Name: "e"}, awaited, stands} {
-		if p := r.judged(t, now, op); p.Code != OK {
+		if p := r.applyAuthorizedAt(t, now, op); p.Code != OK {
 			t.Fatalf("code %d: %s", p.Code, p.Message)
 		}
 	}
 	block := &ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Identity{Name: "a/x", Blocked: true}}}}
-	if p := r.judged(t, now, block); p.Code != OK {
+	if p := r.applyAuthorizedAt(t, now, block); p.Code != OK {
 		t.Fatalf("code %d: %s", p.Code, p.Message)
 	}
 	id := func(q Request) locks.ClaimID { return locks.ClaimID{Session: q.Session, Sequence: q.Sequence} }

@@ -13,9 +13,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// processor returns the CPU time of this process in nanoseconds. On a busy machine it is a better
-// measure than the time that passed.
-func processor() int64 {
+// cpuNanos returns the CPU time of this process in nanoseconds. On a busy machine, CPU time is a better measure than
+// elapsed time.
+func cpuNanos() int64 {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
 		return 0
@@ -23,16 +23,16 @@ func processor() int64 {
 	return u.Utime.Nano() + u.Stime.Nano()
 }
 
-// measure resets the timer. The function that it returns reports the CPU time since then.
-func measure(b *testing.B) func() {
+// startCPUTimer resets the timer. The returned function reports the CPU time since the reset.
+func startCPUTimer(b *testing.B) func() {
 	b.ReportAllocs()
 	b.ResetTimer()
-	start := processor()
-	return func() { b.ReportMetric(float64(processor()-start)/float64(b.N), "cpu-ns/op") }
+	start := cpuNanos()
+	return func() { b.ReportMetric(float64(cpuNanos()-start)/float64(b.N), "cpu-ns/op") }
 }
 
-// populated returns a machine with n sessions.
-func populated(b testing.TB, n int) *Machine {
+// machineWithSessions returns a machine with n sessions.
+func machineWithSessions(b testing.TB, n int) *Machine {
 	m := New(Limits{})
 	b.Cleanup(m.Close)
 	for id := 0; id < n; {
@@ -58,7 +58,7 @@ func populated(b testing.TB, n int) *Machine {
 func BenchmarkClaim(b *testing.B) {
 	for _, batch := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {
-			m := populated(b, 100)
+			m := machineWithSessions(b, 100)
 			var sequence [101]sessions.Sequence
 			names := make([]locks.Name, 10_000)
 			for i := range names {
@@ -79,7 +79,7 @@ func BenchmarkClaim(b *testing.B) {
 				return m.Commit()
 			}
 			items := make([]locks.Item, batch)
-			defer measure(b)()
+			defer startCPUTimer(b)()
 			for done := 0; done < b.N; done += batch {
 				h.Millis++
 				e = h.Append(e[:0])
@@ -115,7 +115,7 @@ func BenchmarkClaim(b *testing.B) {
 func BenchmarkHandOver(b *testing.B) {
 	for _, batch := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("batch=%d", batch), func(b *testing.B) {
-			m := populated(b, 1000)
+			m := machineWithSessions(b, 1000)
 			h := Header{Level: Newest, Digests: true}
 			index, _ := m.Applied()
 			e := h.Append(nil)
@@ -130,7 +130,7 @@ func BenchmarkHandOver(b *testing.B) {
 			_ = m.Apply(index, 1, e)
 			m.Commit()
 			holders := make([]*locks.Claim, batch)
-			defer measure(b)()
+			defer startCPUTimer(b)()
 			for done := 0; done < b.N; done += batch {
 				h.Millis++
 				e = h.Append(e[:0])
@@ -160,11 +160,11 @@ func BenchmarkHandOver(b *testing.B) {
 func BenchmarkTick(b *testing.B) {
 	for _, heard := range []int{0, 1000, 10_000} {
 		b.Run(fmt.Sprintf("heard=%d", heard), func(b *testing.B) {
-			m := populated(b, 10_000)
+			m := machineWithSessions(b, 10_000)
 			index, _ := m.Applied()
 			h := Header{Elapsed: 100 * sessions.Millisecond}
 			var e []byte
-			defer measure(b)()
+			defer startCPUTimer(b)()
 			for i := range b.N {
 				h.Heard = h.Heard[:0]
 				for id := range heard {
@@ -182,9 +182,9 @@ func BenchmarkTick(b *testing.B) {
 	}
 }
 
-// held returns a machine whose sessions hold ten locks each.
-func held(b testing.TB, n int) *Machine {
-	m := populated(b, n/10)
+// machineWithLocks returns a machine whose sessions hold ten locks each.
+func machineWithLocks(b testing.TB, n int) *Machine {
+	m := machineWithSessions(b, n/10)
 	for i := 0; i < n; {
 		e := (&Header{Elapsed: 1}).Append(nil)
 		for range 100 {
@@ -202,8 +202,8 @@ func held(b testing.TB, n int) *Machine {
 	return m
 }
 
-// written returns the bytes of a snapshot.
-func written(m *Machine) []byte {
+// snapshotBytes returns the bytes of a snapshot.
+func snapshotBytes(m *Machine) []byte {
 	var all []byte
 	s := m.Snapshot()
 	defer s.Close()
@@ -219,13 +219,13 @@ func written(m *Machine) []byte {
 // BenchmarkRestore loads a snapshot in memory with a million locks that a hundred thousand
 // sessions hold.
 func BenchmarkRestore(b *testing.B) {
-	m := held(b, 1_000_000)
-	all := written(m)
+	m := machineWithLocks(b, 1_000_000)
+	all := snapshotBytes(m)
 	index, term := m.Applied()
 	fresh := New(Limits{})
 	b.Cleanup(fresh.Close)
 	b.SetBytes(int64(len(all)))
-	defer measure(b)()
+	defer startCPUTimer(b)()
 	for b.Loop() {
 		if err := fresh.Restore(bytes.NewReader(all), index, term); err != nil {
 			b.Fatal(err)
@@ -236,7 +236,7 @@ func BenchmarkRestore(b *testing.B) {
 // BenchmarkSnapshot takes a snapshot of a million held locks as a replica does: a piece
 // between two entries of 128 requests. It reports the time that the piece adds.
 func BenchmarkSnapshot(b *testing.B) {
-	m := held(b, 1_000_000)
+	m := machineWithLocks(b, 1_000_000)
 	index, _ := m.Applied()
 	e := (&Header{}).Append(nil)
 	for i := range 128 {
@@ -271,7 +271,7 @@ func BenchmarkChurn(b *testing.B) {
 	for _, n := range []int{2_000, 20_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			const batch = 200
-			m := populated(b, batch)
+			m := machineWithSessions(b, batch)
 			index, _ := m.Applied()
 			next, sequence := 0, sessions.Sequence(0)
 			apply := func(op func(i int) Op) Output {
@@ -303,7 +303,7 @@ func BenchmarkChurn(b *testing.B) {
 			for m.Store().Revision() < 600_000 {
 				cycles()
 			}
-			defer measure(b)()
+			defer startCPUTimer(b)()
 			for b.Loop() {
 				cycles()
 			}
@@ -315,7 +315,7 @@ func BenchmarkChurn(b *testing.B) {
 // BenchmarkEnd measures the end of a session with ten thousand locks, in one revision.
 func BenchmarkEnd(b *testing.B) {
 	const n = 10_000
-	m := populated(b, 1)
+	m := machineWithSessions(b, 1)
 	apply := func(op Op) Output {
 		index, _ := m.Applied()
 		m.Begin()

@@ -8,14 +8,14 @@ import (
 
 // The authentication mode of a cell and the maximum quota are read back from the stored rows.
 func TestPlatformSettingsAreStored(t *testing.T) {
-	l := newLister(t)
-	number := l.must(&ChangeCell{Change: CreateCell, Name: "team"}).Number
+	l := newDirectoryDriver(t)
+	number := l.mustChange(&ChangeCell{Change: CreateCell, Name: "team"}).Number
 	for i, mode := range []rights.Mode{rights.On, rights.Off} {
 		quota := uint64(1-i) * MinQuota
-		l.do(&NoteAuthMode{Number: number, Mode: mode})
-		l.do(&Configure{SetsMaxCellQuota: true, MaxCellQuota: quota})
+		l.applyOp(&NoteAuthMode{Number: number, Mode: mode})
+		l.applyOp(&Configure{SetsMaxCellQuota: true, MaxCellQuota: quota})
 		r := &replica{m: l.m}
-		r.restart(t)
+		r.reloadSnapshot(t)
 		l.m = r.m
 		if got := l.m.Directory().Find(number).AuthMode(); got != mode || l.m.MaxCellQuota() != quota {
 			t.Errorf("got mode %v and maximum %d, want %v and %d", got, l.m.MaxCellQuota(), mode, quota)

@@ -11,50 +11,50 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// someNodes are three voters and two nodes without a vote.
+// someNodes are three voters and two non-voters.
 var someNodes = []Node{{1 << 20, "n1", true}, {2 << 20, "n2", true}, {3 << 20, "n3", true}, {4 << 20, "n4", false}, {5 << 20, "n5", false}}
 
-// aboutCells draws a command of the directory.
-func (w *writer) aboutCells() Op {
-	nodes, number, stay := slices.Clone(someNodes[:3+w.draw(3, "nodes")]), uint64(2+w.draw(2, "number")), uint16(1+w.draw(4, "stay"))
-	nodes[2].ID += uint64(w.draw(2, "replaced"))
-	key := Key{ID: fmt.Sprint("k", w.draw(3, "key")), Hash: [32]byte{1}}
-	switch w.draw(8, "about") {
+// drawCellOp draws a command for the cell directory.
+func (w *entryGenerator) drawCellOp() Op {
+	nodes, number, stay := slices.Clone(someNodes[:3+w.drawInt(3, "nodes")]), uint64(2+w.drawInt(2, "number")), uint16(1+w.drawInt(4, "stay"))
+	nodes[2].ID += uint64(w.drawInt(2, "replaced"))
+	key := Key{ID: fmt.Sprint("k", w.drawInt(3, "key")), Hash: [32]byte{1}}
+	switch w.drawInt(8, "about") {
 	case 0:
 		return &NoteNodes{Nodes: nodes, At: w.request}
 	case 1:
-		return &NoteSeat{Number: number, Stay: stay, Gone: w.draw(2, "gone") == 0, SoleVoter: w.level >= 5 && w.draw(2, "sole") == 0}
+		return &NoteSeat{Number: number, Stay: stay, Gone: w.drawInt(2, "gone") == 0, SoleVoter: w.level >= 5 && w.drawInt(2, "sole") == 0}
 	case 2:
 		return &Adopt{Number: uint64(stay), Administrator: key}
 	}
-	o := &ChangeCell{Change: CellChange(max(1, w.draw(7, "change")-1)), Name: "c", Number: number, Nodes: nodes, At: w.request, Stay: stay, Administrator: key}
-	o.On = [][]string{nil, {"n1"}, {"n2", "n3", "n4"}}[w.draw(3, "on")]
-	if o.Change == CreateCell && w.draw(4, "backup") == 0 {
+	o := &ChangeCell{Change: CellChange(max(1, w.drawInt(7, "change")-1)), Name: "c", Number: number, Nodes: nodes, At: w.request, Stay: stay, Administrator: key}
+	o.On = [][]string{nil, {"n1"}, {"n2", "n3", "n4"}}[w.drawInt(3, "on")]
+	if o.Change == CreateCell && w.drawInt(4, "backup") == 0 {
 		o.Backup, o.Above, o.Holder = 7, 1<<40, "n2"
 	}
-	if w.level >= 5 && w.draw(3, "named") == 0 {
+	if w.level >= 5 && w.drawInt(3, "named") == 0 {
 		o.Named = []string{"n2"}
-		if w.draw(2, "drain") == 0 {
+		if w.drawInt(2, "drain") == 0 {
 			o.Change = DrainNodes
 		}
 	}
 	return o
 }
 
-// lister is the state of `default`, which gets one command in each entry.
-type lister struct {
+// directoryDriver applies commands to the state of the default cell, one command in each entry.
+type directoryDriver struct {
 	t      *testing.T
 	m      *Machine
 	millis int64
 }
 
-func newLister(t *testing.T) *lister {
-	l := &lister{t, New(Limits{}), 1_800_000_000_000}
+func newDirectoryDriver(t *testing.T) *directoryDriver {
+	l := &directoryDriver{t, New(Limits{}), 1_800_000_000_000}
 	t.Cleanup(func() { l.m.Close() })
 	return l
 }
 
-func (l *lister) do(op Op) Reply {
+func (l *directoryDriver) applyOp(op Op) Reply {
 	l.t.Helper()
 	index, term := l.m.Applied()
 	if o, ok := op.(*ChangeCell); ok && o.Nodes == nil {
@@ -72,29 +72,29 @@ func (l *lister) do(op Op) Reply {
 	return p
 }
 
-// must applies a change, and returns the row of its cell.
-func (l *lister) must(o *ChangeCell) *CellRow {
+// mustChange applies a change, and returns the row of the changed cell.
+func (l *directoryDriver) mustChange(o *ChangeCell) *CellRow {
 	l.t.Helper()
-	p := l.do(o)
+	p := l.applyOp(o)
 	if p.Code != OK {
 		l.t.Fatalf("%+v: %d %s", o, p.Code, p.Message)
 	}
 	return l.m.Directory().Find(p.Number)
 }
 
-// refuses fails unless a change is refused for a reason, and leaves the directory as it was.
-func (l *lister) refuses(o *ChangeCell, code Code, reason string) {
+// expectRejected fails unless a change is rejected for the given reason, and leaves the directory unchanged.
+func (l *directoryDriver) expectRejected(o *ChangeCell, code Code, reason string) {
 	l.t.Helper()
 	was := l.m.Directory()
-	if p := l.do(o); p.Code != code || !strings.Contains(p.Message, reason) || l.m.Directory() != was {
+	if p := l.applyOp(o); p.Code != code || !strings.Contains(p.Message, reason) || l.m.Directory() != was {
 		l.t.Errorf("%+v: %d %q; want %d with %q, and no change", o, p.Code, p.Message, code, reason)
 	}
 }
 
-// remove deletes a cell, whose nodes then remove their files.
-func (l *lister) remove(c *CellRow) {
-	for _, s := range l.must(&ChangeCell{Change: DeleteCell, Name: c.Name, Number: c.Number}).Left {
-		l.do(&NoteSeat{Number: c.Number, Stay: s.Stay, Gone: true})
+// removeCell deletes a cell, and reports that the cell's nodes have removed their files.
+func (l *directoryDriver) removeCell(c *CellRow) {
+	for _, s := range l.mustChange(&ChangeCell{Change: DeleteCell, Name: c.Name, Number: c.Number}).Left {
+		l.applyOp(&NoteSeat{Number: c.Number, Stay: s.Stay, Gone: true})
 	}
 }
 
@@ -110,12 +110,12 @@ func seatsOf(c *CellRow) string {
 
 // TestSeats: a seat is wanted, leaves, has left and is gone, and a node that is wanted again gets another one.
 func TestSeats(t *testing.T) {
-	l := newLister(t)
-	l.do(&NoteNodes{Nodes: someNodes, At: 1})
+	l := newDirectoryDriver(t)
+	l.applyOp(&NoteNodes{Nodes: someNodes, At: 1})
 	if d := l.m.Directory(); !reflect.DeepEqual(d, &Directory{}) {
 		t.Fatalf("without another cell, the directory has %+v", d)
 	}
-	n := l.must(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 9}).Number
+	n := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 9}).Number
 	replaced := slices.Clone(someNodes)
 	replaced[1].ID++
 	move := func(on ...string) Op { return &ChangeCell{Change: MoveCell, Name: "c", Number: n, On: on} }
@@ -136,12 +136,12 @@ func TestSeats(t *testing.T) {
 		{&NoteSeat{Number: n, Stay: 2}, "wanted n1/6 n2/7 n3/5, leaving n1/1 n4/4, left"},
 		{move("n1"), "wanted n1/1, leaving n4/4 n3/5 n1/6 n2/7, left"},
 	} {
-		if p := l.do(step.op); p.Code != OK || seatsOf(l.m.Directory().Find(n)) != step.want {
+		if p := l.applyOp(step.op); p.Code != OK || seatsOf(l.m.Directory().Find(n)) != step.want {
 			t.Fatalf("after %+v: %q: %s; want %s", step.op, p.Message, seatsOf(l.m.Directory().Find(n)), step.want)
 		}
 		again := New(Limits{})
 		index, term := l.m.Applied()
-		if err := again.Restore(bytes.NewReader(everything(l.m)), index, term); err != nil || !bytes.Equal(again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded()) {
+		if err := again.Restore(bytes.NewReader(snapshotOf(l.m)), index, term); err != nil || !bytes.Equal(again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded()) {
 			t.Fatalf("after %+v and a restart: %v", step.op, err)
 		}
 		again.Close()
@@ -149,41 +149,41 @@ func TestSeats(t *testing.T) {
 }
 
 func TestRefusedCells(t *testing.T) {
-	l := newLister(t)
-	c := l.must(&ChangeCell{Change: CreateCell, Name: "c"})
+	l := newDirectoryDriver(t)
+	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	for _, name := range []string{"", "default", "none", "Billing", "-x", "a/b", "..", strings.Repeat("x", 64)} {
-		l.refuses(&ChangeCell{Change: CreateCell, Name: name}, InvalidArgument, "name")
+		l.expectRejected(&ChangeCell{Change: CreateCell, Name: name}, InvalidArgument, "name")
 	}
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "exists")
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n1", "n1"}}, InvalidArgument, "twice")
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n9"}}, NotFound, "n9")
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "d", QuotaBytes: 1}, InvalidArgument, "quota")
-	l.refuses(&ChangeCell{Change: MoveCell, Name: "other", Number: c.Number}, CellNotFound, "other")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "exists")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n1", "n1"}}, InvalidArgument, "twice")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n9"}}, NotFound, "n9")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d", QuotaBytes: 1}, InvalidArgument, "quota")
+	l.expectRejected(&ChangeCell{Change: MoveCell, Name: "other", Number: c.Number}, CellNotFound, "other")
 
 	// A name is free once fewer than a majority may still run its cell.
-	l.must(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number})
-	l.do(&NoteSeat{Number: c.Number, Stay: 1, Gone: true})
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "n2, n3")
-	l.do(&NoteSeat{Number: c.Number, Stay: 2, Gone: true})
-	next := l.must(&ChangeCell{Change: CreateCell, Name: "c"})
-	if l.must(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number}); l.m.Directory().Named("c") != next {
+	l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number})
+	l.applyOp(&NoteSeat{Number: c.Number, Stay: 1, Gone: true})
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "n2, n3")
+	l.applyOp(&NoteSeat{Number: c.Number, Stay: 2, Gone: true})
+	next := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
+	if l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number}); l.m.Directory().Named("c") != next {
 		t.Error("a late deletion has reached the next cell of the name")
 	}
 
 	for i := 2; i < MaxReplicas; i++ {
-		l.must(&ChangeCell{Change: CreateCell, Name: fmt.Sprint("c", i), On: []string{"n1"}})
+		l.mustChange(&ChangeCell{Change: CreateCell, Name: fmt.Sprint("c", i), On: []string{"n1"}})
 	}
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "d"}, LimitReached, "node n1 has 100 cells")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d"}, LimitReached, "node n1 has 100 cells")
 }
 
 // TestRepeatedCreation has no effect, whether its cell lives, has ended, or has a successor.
 func TestRepeatedCreation(t *testing.T) {
-	l := newLister(t)
-	c := l.must(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
-	for i, meanwhile := range []func(){func() {}, func() { l.remove(c) }, func() { l.must(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 8}) }} {
+	l := newDirectoryDriver(t)
+	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
+	for i, meanwhile := range []func(){func() {}, func() { l.removeCell(c) }, func() { l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 8}) }} {
 		meanwhile()
 		was := l.m.Directory()
-		if p := l.do(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7}); p.Code != OK || p.Number != c.Number || l.m.Directory() != was {
+		if p := l.applyOp(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7}); p.Code != OK || p.Number != c.Number || l.m.Directory() != was {
 			t.Errorf("step %d: cell %d, %q; want cell %d, and no change", i, p.Number, p.Message, c.Number)
 		}
 	}
@@ -191,9 +191,9 @@ func TestRepeatedCreation(t *testing.T) {
 
 // TestTokensOfAName rise over its deletion, also at once, with a clock that was set back, and when its row was dropped.
 func TestTokensOfAName(t *testing.T) {
-	l, highest := newLister(t), uint64(0)
+	l, highest := newDirectoryDriver(t), uint64(0)
 	create := func(name string) *CellRow {
-		c := l.must(&ChangeCell{Change: CreateCell, Name: name, On: []string{"n1"}})
+		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: name, On: []string{"n1"}})
 		if name == "c" {
 			m, err := InitialState(Limits{}, c)
 			if err != nil || uint64(m.Token()) < highest || m.Check() != nil {
@@ -207,10 +207,10 @@ func TestTokensOfAName(t *testing.T) {
 	for _, by := range []int64{0, 0, 400, 86_400_000, -86_400_000, 0} {
 		c := create("c")
 		l.millis += by
-		l.remove(c)
+		l.removeCell(c)
 	}
 	for i := range maxDeletedCellRows {
-		l.remove(create(fmt.Sprint("x", i%5)))
+		l.removeCell(create(fmt.Sprint("x", i%5)))
 	}
 	if d := l.m.Directory(); len(d.Cells) != maxDeletedCellRows || slices.ContainsFunc(d.Cells, func(c *CellRow) bool { return c.Name == "c" }) {
 		t.Fatalf("%d rows are kept", len(d.Cells))
@@ -220,21 +220,21 @@ func TestTokensOfAName(t *testing.T) {
 
 // TestFirstState has the rights and the quota, is the same on every node, and adopts each administrator once.
 func TestFirstState(t *testing.T) {
-	l, key := newLister(t), Key{ID: "first", Hash: [32]byte{1}}
-	l.do(&ResetRights{ID: "root"})
-	l.do(&ChangeRights{By: rights.Administrator, Changes: []rights.Change{{Item: &rights.Settings{Mode: rights.On}}}})
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "c"}, InvalidArgument, "needs an administrator")
-	row := l.must(&ChangeCell{Change: CreateCell, Name: "c", QuotaBytes: 5 << 20, Administrator: key})
+	l, key := newDirectoryDriver(t), Key{ID: "first", Hash: [32]byte{1}}
+	l.applyOp(&ResetRights{ID: "root"})
+	l.applyOp(&ChangeRights{By: rights.Administrator, Changes: []rights.Change{{Item: &rights.Settings{Mode: rights.On}}}})
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, InvalidArgument, "needs an administrator")
+	row := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", QuotaBytes: 5 << 20, Administrator: key})
 	var states [2][]byte
 	for i := range states {
 		m, err := InitialState(Limits{}, row)
 		if err != nil {
 			t.Fatal(err)
 		}
-		states[i] = everything(m)
+		states[i] = snapshotOf(m)
 		m.Close()
 	}
-	c := newLister(t)
+	c := newDirectoryDriver(t)
 	if err := c.m.Restore(bytes.NewReader(states[0]), 1, 1); err != nil || !bytes.Equal(states[0], states[1]) {
 		t.Fatalf("the first states differ, or cannot be loaded: %v", err)
 	}
@@ -244,7 +244,7 @@ func TestFirstState(t *testing.T) {
 	}
 	second, third := Key{ID: "second"}, Key{ID: "third"}
 	for _, op := range []Op{&Adopt{Number: 1, Administrator: second}, &Adopt{Number: 2, Administrator: third}, &Adopt{Number: 1, Administrator: second}} {
-		c.do(op)
+		c.applyOp(op)
 	}
 	if valid(key) || valid(second) || !valid(third) {
 		t.Error("an earlier administrator is back")
@@ -254,16 +254,16 @@ func TestFirstState(t *testing.T) {
 // TestRenewedDirectory: a restore ends the other cells, and a recovery in place keeps them on their nodes.
 func TestRenewedDirectory(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
-		l := newLister(t)
-		c := l.must(&ChangeCell{Change: CreateCell, Name: "c"})
+		l := newDirectoryDriver(t)
+		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 		if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: inPlace}); err != nil {
 			t.Fatal(err)
 		}
-		l.do(&NoteNodes{Nodes: []Node{{1 << 20, "n1", false}, {2 << 20, "n2", false}, {3 << 20, "n3", false}, {4 << 20, "n4", true}}, At: 3})
+		l.applyOp(&NoteNodes{Nodes: []Node{{1 << 20, "n1", false}, {2 << 20, "n2", false}, {3 << 20, "n3", false}, {4 << 20, "n4", true}}, At: 3})
 		if got := l.m.Directory().Named("c"); inPlace && seatsOf(got) != seatsOf(c) || !inPlace && got != nil {
 			t.Errorf("in place: %v: %+v", inPlace, got)
 		}
-		if next := l.must(&ChangeCell{Change: CreateCell, Name: "unknown"}); next.Number <= c.Number+1 || next.Above == 0 {
+		if next := l.mustChange(&ChangeCell{Change: CreateCell, Name: "unknown"}); next.Number <= c.Number+1 || next.Above == 0 {
 			t.Errorf("a cell that the renewed directory may not know of gets number %d, and tokens above %d", next.Number, next.Above)
 		}
 	}

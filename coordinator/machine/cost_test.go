@@ -12,28 +12,28 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// Allocations and bytes of frequent requests. A change that needs more gives its reason here, and one
-// that needs less lowers the figure. Benchmarks measure times.
+// The limits on allocations and bytes of frequent requests. A change that needs more must give the reason here, and a
+// change that needs less should lower the limit. Benchmarks measure times.
 const (
-	allocsOfCycle    = 10.6 // an acquire that is granted, and its release
-	allocsOfHandOver = 10.2 // a release that grants the next claim, and a new claim in the queue, in one entry
-	allocsOfHeard    = 0.1  // a keep-alive
-	allocsOfOpening  = 6.9  // a session, however many there are, with its place among the rows
-	allocsOfRestored = 7.6  // a held lock from a snapshot, with a tenth of its session
-	allocsOfPiece    = 13.5 // 64 KiB of a snapshot, read into reused memory in three transactions
-	bytesOfSession   = 428  // in memory, of an idle session, with its place among the deadlines
-	bytesOfAcquire   = 44   // in the log, with a name of 12 bytes
+	allocsOfCycle     = 10.6 // an acquire that is granted, and its release
+	allocsOfHandOver  = 10.2 // a release that grants the next claim, and a new claim in the queue, in one entry
+	allocsOfKeepAlive = 0.1  // a keep-alive
+	allocsOfOpening   = 6.9  // opening a session and adding its row, for any number of sessions
+	allocsOfRestored  = 7.6  // a held lock from a snapshot, with a tenth of its session
+	allocsOfPiece     = 13.5 // 64 KiB of a snapshot, read into reused memory in three transactions
+	bytesOfSession    = 428  // the memory of an idle session, with its deadline entry
+	bytesOfAcquire    = 44   // in the log, with a name of 12 bytes
 )
 
-// applier applies entries to a machine, one after the other.
-type applier struct {
+// entryApplier applies consecutive entries to a machine.
+type entryApplier struct {
 	m     *Machine
 	index uint64
 	entry []byte
 	h     Header
 }
 
-func (a *applier) apply(t *testing.T) Output {
+func (a *entryApplier) applyEntry(t *testing.T) Output {
 	a.index++
 	a.m.Begin()
 	if err := a.m.Apply(a.index, 1, a.entry); err != nil {
@@ -42,8 +42,8 @@ func (a *applier) apply(t *testing.T) Output {
 	return a.m.Commit()
 }
 
-func newApplier(t *testing.T, n int) *applier {
-	a := &applier{m: New(Limits{})}
+func newEntryApplier(t *testing.T, n int) *entryApplier {
+	a := &entryApplier{m: New(Limits{})}
 	t.Cleanup(func() { a.m.Close() })
 	for id := 0; id < n; {
 		a.entry = a.h.Append(a.entry[:0])
@@ -53,14 +53,14 @@ func newApplier(t *testing.T, n int) *applier {
 			a.entry = Command{Op: o}.Append(a.entry)
 			id++
 		}
-		a.apply(t)
+		a.applyEntry(t)
 	}
 	return a
 }
 
 func TestCostOfCycle(t *testing.T) {
 	const batch = 128
-	a := newApplier(t, batch)
+	a := newEntryApplier(t, batch)
 	var acquires [batch]Acquire
 	var releases [batch]Release
 	items := make([]locks.Item, batch)
@@ -77,7 +77,7 @@ func TestCostOfCycle(t *testing.T) {
 			a.entry = Command{Origin: 1 << 60, Request: 1 << 40, Op: &acquires[i]}.Append(a.entry)
 		}
 		size = (len(a.entry) - before) / batch
-		out := a.apply(t)
+		out := a.applyEntry(t)
 		if len(out.Results) != batch {
 			t.Fatalf("%d results", len(out.Results))
 		}
@@ -86,7 +86,7 @@ func TestCostOfCycle(t *testing.T) {
 			releases[i] = Release{Request: Request{sessions.ID(i + 1), sequence + 2, sequence + 1}, Name: items[i].Name, Token: r.Reply.Claim.Token}
 			a.entry = Command{Origin: 1 << 60, Request: 1 << 40, Op: &releases[i]}.Append(a.entry)
 		}
-		for _, r := range a.apply(t).Results {
+		for _, r := range a.applyEntry(t).Results {
 			if r.Reply.Code != OK {
 				t.Fatal(r.Reply)
 			}
@@ -101,12 +101,12 @@ func TestCostOfCycle(t *testing.T) {
 }
 
 func TestCostOfHandOver(t *testing.T) {
-	a := newApplier(t, 64)
+	a := newEntryApplier(t, 64)
 	a.entry = a.h.Append(a.entry[:0])
 	for id := range sessions.ID(64) {
 		a.entry = Command{Op: &Acquire{Request: Request{id + 1, 1, 0}, Items: []locks.Item{{Name: "contended"}}}}.Append(a.entry)
 	}
-	a.apply(t)
+	a.applyEntry(t)
 	n := sessions.ID(0)
 	items := []locks.Item{{Name: "contended"}}
 	var release Release
@@ -123,7 +123,7 @@ func TestCostOfHandOver(t *testing.T) {
 		a.entry = a.h.Append(a.entry[:0])
 		a.entry = Command{Origin: 1, Request: 1, Op: &release}.Append(a.entry)
 		a.entry = Command{Origin: 1, Request: 2, Op: &acquire}.Append(a.entry)
-		if out := a.apply(t); len(out.Events) != 1 || out.Events[0].Kind != ClaimGranted {
+		if out := a.applyEntry(t); len(out.Events) != 1 || out.Events[0].Kind != ClaimGranted {
 			t.Fatalf("%+v", out.Events)
 		}
 		n++
@@ -134,7 +134,7 @@ func TestCostOfHandOver(t *testing.T) {
 
 func TestCostOfKeepAlives(t *testing.T) {
 	const n = 10_000
-	a := newApplier(t, n)
+	a := newEntryApplier(t, n)
 	beat := uint64(0)
 	revision := a.m.Store().Revision()
 	allocs := testing.AllocsPerRun(5, func() {
@@ -144,11 +144,11 @@ func TestCostOfKeepAlives(t *testing.T) {
 			a.h.Heard = append(a.h.Heard, KeepAlive{Session: id + 1, Number: beat})
 		}
 		a.entry = a.h.Append(a.entry[:0])
-		if out := a.apply(t); len(out.Events) != n {
+		if out := a.applyEntry(t); len(out.Events) != n {
 			t.Fatalf("%d events", len(out.Events))
 		}
 	}) / n
-	cost.AtMost(t, "allocations of a keep-alive", allocs, allocsOfHeard)
+	cost.AtMost(t, "allocations of a keep-alive", allocs, allocsOfKeepAlive)
 	if a.m.Store().Revision() != revision {
 		t.Error("keep-alives have a revision")
 	}
@@ -158,7 +158,7 @@ func TestCostOfKeepAlives(t *testing.T) {
 func TestCostOfOpening(t *testing.T) {
 	const batch = 100
 	for _, others := range []int{100, 10_000} {
-		a := newApplier(t, others)
+		a := newEntryApplier(t, others)
 		a.h = Header{Level: Newest}
 		n := uint32(0)
 		revision := a.m.Store().Revision()
@@ -170,7 +170,7 @@ func TestCostOfOpening(t *testing.T) {
 				binary.BigEndian.PutUint32(o.Nonce[8:], n)
 				a.entry = Command{Origin: 1, Request: 1, Op: o}.Append(a.entry)
 			}
-			if out := a.apply(t); len(out.Results) != batch || out.Results[batch-1].Reply.Session == 0 {
+			if out := a.applyEntry(t); len(out.Results) != batch || out.Results[batch-1].Reply.Session == 0 {
 				t.Fatalf("%+v", out.Results)
 			}
 		}) / batch
@@ -183,8 +183,8 @@ func TestCostOfOpening(t *testing.T) {
 
 func TestCostOfRestore(t *testing.T) {
 	const n = 10_000
-	m := held(t, n)
-	all := written(m)
+	m := machineWithLocks(t, n)
+	all := snapshotBytes(m)
 	index, term := m.Applied()
 	fresh := New(Limits{})
 	t.Cleanup(fresh.Close)
@@ -197,7 +197,7 @@ func TestCostOfRestore(t *testing.T) {
 }
 
 func TestCostOfSnapshot(t *testing.T) {
-	m := held(t, 10_000)
+	m := machineWithLocks(t, 10_000)
 	buf := make([]byte, 0, 128<<10)
 	pieces := 0
 	allocs := testing.AllocsPerRun(3, func() {
@@ -225,19 +225,19 @@ func TestCostOfIdleSession(t *testing.T) {
 		return float64(s.HeapAlloc)
 	}
 	empty := live()
-	a := newApplier(t, n)
+	a := newEntryApplier(t, n)
 	for beat := range uint64(3) {
 		a.h = Header{Elapsed: 1}
 		for id := range sessions.ID(n) {
 			a.h.Heard = append(a.h.Heard, KeepAlive{Session: id + 1, Number: beat + 1})
 		}
 		a.entry = a.h.Append(nil)
-		a.apply(t)
+		a.applyEntry(t)
 	}
 	for range 2 { // small entries follow, which need less
 		a.h = Header{Elapsed: 1}
 		a.entry = a.h.Append(nil)
-		a.apply(t)
+		a.applyEntry(t)
 	}
 	cost.AtMost(t, "bytes of an idle session", (live()-empty)/n, bytesOfSession)
 	runtime.KeepAlive(a)

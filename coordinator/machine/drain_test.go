@@ -6,12 +6,12 @@ import (
 	"testing"
 )
 
-// restart replaces the state with a copy that was loaded from a snapshot.
-func (l *lister) restart() {
+// reloadSnapshot replaces the state with a copy that was loaded from a snapshot.
+func (l *directoryDriver) reloadSnapshot() {
 	l.t.Helper()
 	again := New(Limits{})
 	index, term := l.m.Applied()
-	if err := again.Restore(bytes.NewReader(everything(l.m)), index, term); err != nil {
+	if err := again.Restore(bytes.NewReader(snapshotOf(l.m)), index, term); err != nil {
 		l.t.Fatal(err)
 	}
 	l.m.Close()
@@ -19,32 +19,34 @@ func (l *lister) restart() {
 }
 
 // noteNodes reports someNodes with the given voters, and without the removed node.
-func (l *lister) noteNodes(removed string, voters ...string) {
+func (l *directoryDriver) noteNodes(removed string, voters ...string) {
 	nodes := slices.DeleteFunc(slices.Clone(someNodes), func(n Node) bool { return n.Name == removed })
 	for i := range nodes {
 		nodes[i].Voter = slices.Contains(voters, nodes[i].Name)
 	}
 	index, _ := l.m.Applied()
-	l.do(&NoteNodes{Nodes: nodes, At: index})
+	l.applyOp(&NoteNodes{Nodes: nodes, At: index})
 }
 
 func TestDrainedUntilNamed(t *testing.T) {
 	for name, tt := range map[string]struct {
-		then    func(l *lister)
+		then    func(l *directoryDriver)
 		drained bool
 	}{
-		"restart":      {(*lister).restart, true},
-		"other cell":   {func(l *lister) { l.must(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n1"}}) }, true},
-		"other node":   {func(l *lister) { l.noteNodes("n5", "n1", "n2", "n3") }, true},
-		"failed named": {func(l *lister) { l.do(&ChangeCell{Change: CreateCell, Name: "c", Named: []string{"n4"}}) }, true},
-		"named":        {func(l *lister) { l.must(&ChangeCell{Change: MoveCell, Name: "c", Number: 2, Named: []string{"n4"}}) }, false},
-		"promoted":     {func(l *lister) { l.noteNodes("", "n1", "n2", "n3", "n4") }, false},
-		"added again":  {func(l *lister) { l.noteNodes("n4", "n1", "n2", "n3"); l.noteNodes("", "n1", "n2", "n3") }, false},
+		"restart":      {(*directoryDriver).reloadSnapshot, true},
+		"other cell":   {func(l *directoryDriver) { l.mustChange(&ChangeCell{Change: CreateCell, Name: "d", On: []string{"n1"}}) }, true},
+		"other node":   {func(l *directoryDriver) { l.noteNodes("n5", "n1", "n2", "n3") }, true},
+		"failed named": {func(l *directoryDriver) { l.applyOp(&ChangeCell{Change: CreateCell, Name: "c", Named: []string{"n4"}}) }, true},
+		"named": {func(l *directoryDriver) {
+			l.mustChange(&ChangeCell{Change: MoveCell, Name: "c", Number: 2, Named: []string{"n4"}})
+		}, false},
+		"promoted":    {func(l *directoryDriver) { l.noteNodes("", "n1", "n2", "n3", "n4") }, false},
+		"added again": {func(l *directoryDriver) { l.noteNodes("n4", "n1", "n2", "n3"); l.noteNodes("", "n1", "n2", "n3") }, false},
 	} {
-		l := newLister(t)
-		l.must(&ChangeCell{Change: DrainNodes, Named: []string{"n4"}}) // before the first cell exists
-		l.refuses(&ChangeCell{Change: DrainNodes, Named: []string{"n9"}}, NotFound, "n9")
-		l.must(&ChangeCell{Change: CreateCell, Name: "c"})
+		l := newDirectoryDriver(t)
+		l.mustChange(&ChangeCell{Change: DrainNodes, Named: []string{"n4"}}) // before the first cell exists
+		l.expectRejected(&ChangeCell{Change: DrainNodes, Named: []string{"n9"}}, NotFound, "n9")
+		l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 		tt.then(l)
 		if d := l.m.Directory(); d.IsDrained("n4") != tt.drained || d.IsDrained("n1") {
 			t.Errorf("%s: the drained nodes are %v", name, d.Drained)
@@ -53,8 +55,8 @@ func TestDrainedUntilNamed(t *testing.T) {
 }
 
 func TestFormerVoters(t *testing.T) {
-	l := newLister(t)
-	l.must(&ChangeCell{Change: CreateCell, Name: "c"})
+	l := newDirectoryDriver(t)
+	l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	for _, step := range []struct {
 		recovers     bool
 		voters, want []string
@@ -70,7 +72,7 @@ func TestFormerVoters(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l.restart()
+		l.reloadSnapshot()
 		l.noteNodes("", step.voters...)
 		if got := l.m.Directory().FormerVoters; !slices.Equal(got, step.want) {
 			t.Fatalf("with the voters %v, the former voters are %v, want %v", step.voters, got, step.want)
@@ -80,8 +82,8 @@ func TestFormerVoters(t *testing.T) {
 
 // A recovered cell must not accept an access token again that it has adopted and revoked.
 func TestRecoveryKeepsAdoptions(t *testing.T) {
-	l := newLister(t)
-	l.do(&Adopt{Number: 1, Administrator: Key{ID: "old"}})
+	l := newDirectoryDriver(t)
+	l.applyOp(&Adopt{Number: 1, Administrator: Key{ID: "old"}})
 	if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.Adopted() != 1 {
 		t.Errorf("%d adoptions after a recovery, want 1: %v", l.m.Adopted(), err)
 	}
@@ -89,13 +91,13 @@ func TestRecoveryKeepsAdoptions(t *testing.T) {
 
 // A recovered replica can commit alone, so its cell's name is not free while its node may run it.
 func TestRecoveredCellLingers(t *testing.T) {
-	l := newLister(t)
-	c := l.must(&ChangeCell{Change: CreateCell, Name: "c"})
-	l.do(&NoteSeat{Number: c.Number, Stay: 2, SoleVoter: true})
-	for _, s := range l.must(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number}).Left {
+	l := newDirectoryDriver(t)
+	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
+	l.applyOp(&NoteSeat{Number: c.Number, Stay: 2, SoleVoter: true})
+	for _, s := range l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number}).Left {
 		if s.Name != "n1" {
-			l.do(&NoteSeat{Number: c.Number, Stay: s.Stay, Gone: true})
+			l.applyOp(&NoteSeat{Number: c.Number, Stay: s.Stay, Gone: true})
 		}
 	}
-	l.refuses(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "on n1:")
+	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "on n1:")
 }

@@ -9,15 +9,15 @@ import (
 )
 
 // addFirstClaim gives a random OpenSession command a creation time, which may be too far off, and usually a claim.
-func (w *writer) addFirstClaim(o *OpenSession) {
-	o.CreatedMillis = uint64(max(1, w.now+[]int64{0, 0, -40, 9000, 11_000, -11_000}[w.draw(6, "skew")]))
-	name, try := names[w.draw(len(names), "first")], w.draw(3, "try") == 0
-	switch w.draw(4, "claim") {
+func (w *entryGenerator) addFirstClaim(o *OpenSession) {
+	o.CreatedMillis = uint64(max(1, w.now+[]int64{0, 0, -40, 9000, 11_000, -11_000}[w.drawInt(6, "skew")]))
+	name, try := lockNames[w.drawInt(len(lockNames), "first")], w.drawInt(3, "try") == 0
+	switch w.drawInt(4, "claim") {
 	case 0:
 	case 1:
 		o.FirstClaim = &Campaign{Name: name, Value: []byte("first"), Try: try}
 	default:
-		o.FirstClaim = &Acquire{Items: []locks.Item{w.item(name)}, Try: try}
+		o.FirstClaim = &Acquire{Items: []locks.Item{w.drawItem(name)}, Try: try}
 	}
 }
 
@@ -25,7 +25,7 @@ const openingMillis = 1_000_000
 
 // openWithLock opens the nth session of a test with a claim for the lock "x".
 func openWithLock(n byte, createdMillis uint64) *OpenSession {
-	o := open(n, "")
+	o := openSessionOp(n, "")
 	o.CreatedMillis, o.FirstClaim = createdMillis, &Acquire{Items: []locks.Item{{Name: "x"}}}
 	return o
 }
@@ -52,24 +52,24 @@ func newOpeningReplica(t *testing.T, maxNonces int) *replica {
 func TestFirstClaimExecutesOnce(t *testing.T) {
 	r := newOpeningReplica(t, 0)
 	holder, waiter := openWithLock(1, openingMillis), openWithLock(2, openingMillis)
-	first := give(t, r.m, holder, waiter)
+	first := applyOps(t, r.m, holder, waiter)
 	token := first[0].FirstClaim.Claim.Token
 	if token == 0 || first[1].FirstClaim.Claim.Position != 1 {
 		t.Fatalf("got %+v and %+v, want a grant and a waiter", first[0].FirstClaim, first[1].FirstClaim)
 	}
-	r.restart(t)
-	again := give(t, r.m, holder, holder.FirstClaimOf(first[0].Session))
+	r.reloadSnapshot(t)
+	again := applyOps(t, r.m, holder, holder.FirstClaimOf(first[0].Session))
 	if again[0].Session != first[0].Session || again[0].FirstClaim.Claim.Token != token || again[1].Claim.Token != token {
 		t.Errorf("the retries got %+v and %+v, want token %d", again[0].FirstClaim, again[1], token)
 	}
 	release := &Release{Request: Request{Session: first[0].Session, Sequence: 2, Acked: 1}, Name: "x", Token: token}
-	again = give(t, r.m, release, holder, waiter)
+	again = applyOps(t, r.m, release, holder, waiter)
 	if again[1].FirstClaim.Claim != nil || !again[2].FirstClaim.Claim.Granted || r.m.Locks().Waiting() != 0 {
 		t.Errorf("after the release, the retries got %+v and %+v", again[1].FirstClaim, again[2].FirstClaim)
 	}
-	give(t, r.m, &EndSession{Session: first[0].Session, Why: locks.Closed})
-	r.restart(t)
-	if p := give(t, r.m, holder)[0]; p.Code != SessionNotFound || r.m.Sessions().Len() != 1 {
+	applyOps(t, r.m, &EndSession{Session: first[0].Session, Why: locks.Closed})
+	r.reloadSnapshot(t)
+	if p := applyOps(t, r.m, holder)[0]; p.Code != SessionNotFound || r.m.Sessions().Len() != 1 {
 		t.Errorf("after the session's end, a copy got %+v, and %d sessions are open", p, r.m.Sessions().Len())
 	}
 }
@@ -80,17 +80,17 @@ func TestForgottenNoncesOpenNoSession(t *testing.T) {
 	openAndClose := func(createdMillis uint64) {
 		t.Helper()
 		o := openWithLock(byte(len(ended)+1), createdMillis)
-		p := give(t, r.m, o)[0]
+		p := applyOps(t, r.m, o)[0]
 		if p.Code != OK {
 			t.Fatal(p.Message)
 		}
-		give(t, r.m, &EndSession{Session: p.Session, Why: locks.Closed})
+		applyOps(t, r.m, &EndSession{Session: p.Session, Why: locks.Closed})
 		ended = append(ended, o)
 	}
 	wantRejected := func(when string, nonces int) {
 		t.Helper()
-		r.restart(t)
-		if give(t, r.m, ended...); r.m.Sessions().Len() != 0 || r.m.usedNonces.count != nonces {
+		r.reloadSnapshot(t)
+		if applyOps(t, r.m, ended...); r.m.Sessions().Len() != 0 || r.m.usedNonces.count != nonces {
 			t.Errorf("%s: %d sessions and %d nonces, want 0 and %d", when, r.m.Sessions().Len(), r.m.usedNonces.count, nonces)
 		}
 	}
@@ -118,22 +118,22 @@ func TestOpeningNeedsARecentNonce(t *testing.T) {
 		{1<<64 - 1, SessionNotFound},
 		{0, InvalidArgument},
 	} {
-		if p := give(t, r.m, openWithLock(byte(i+1), c.createdMillis))[0]; p.Code != c.want {
+		if p := applyOps(t, r.m, openWithLock(byte(i+1), c.createdMillis))[0]; p.Code != c.want {
 			t.Errorf("created at %d: got code %d, want %d", c.createdMillis, p.Code, c.want)
 		}
 	}
 }
 
 func TestFirstClaimHasTheOwnerAndLabelsOfItsSession(t *testing.T) {
-	r := limited(t, &rights.Quota{Of: "ann", Limits: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}})
+	r := newQuotaReplica(t, &rights.Quota{Of: "ann", Limits: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}})
 	setWallTime(t, r.m, openingMillis)
 	var ops []Op
-	for i, name := range names[:3] {
+	for i, name := range lockNames[:3] {
 		o := openWithLock(byte(i+1), openingMillis)
 		o.Opener, o.Labels, o.FirstClaim = "ann", sessions.Labels{{Key: "host", Value: "h"}}, &Acquire{Items: []locks.Item{{Name: name}}}
 		ops = append(ops, o)
 	}
-	p := give(t, r.m, ops...)
+	p := applyOps(t, r.m, ops...)
 	if s := r.m.Sessions().Get(p[0].Session); s.Owner() != "ann" || s.Labels.Map()["host"] != "h" || !p[0].FirstClaim.Claim.Granted {
 		t.Errorf("got session %+v with claim %+v", s, p[0].FirstClaim)
 	}
@@ -150,7 +150,7 @@ func TestFirstClaimNeedsLevel5(t *testing.T) {
 	if got := MinLevel(o); got != 5 {
 		t.Errorf("got level %d, want 5", got)
 	}
-	if !DowngradeToLevel(o, 4) || string(Command{Op: o}.Append(nil)) != string(Command{Op: open(1, "")}.Append(nil)) {
+	if !DowngradeToLevel(o, 4) || string(Command{Op: o}.Append(nil)) != string(Command{Op: openSessionOp(1, "")}.Append(nil)) {
 		t.Errorf("at level 4 the command is %+v, want an ordinary one", o)
 	}
 }
@@ -162,20 +162,20 @@ func TestEarlyNonceStaysRejected(t *testing.T) {
 	const early = openingMillis + 15_000
 	for n := range byte(4) { // more than the table takes
 		for range 2 {
-			if p := applied(t, m, openingMillis, openWithLock(1+n, early)); p.Code != SessionNotFound {
+			if p := applyAt(t, m, openingMillis, openWithLock(1+n, early)); p.Code != SessionNotFound {
 				t.Fatalf("early nonce %d: got %v, want SessionNotFound", n, p.Code)
 			}
 		}
 	}
 	for n := range byte(8) {
-		if p := applied(t, m, openingMillis+int64(n), openWithLock(10+n, openingMillis+uint64(n))); p.Code != OK {
+		if p := applyAt(t, m, openingMillis+int64(n), openWithLock(10+n, openingMillis+uint64(n))); p.Code != OK {
 			t.Fatalf("early nonces have displaced the nonce of a correct clock: %v", p.Message)
 		}
 	}
-	if p := applied(t, m, early, openWithLock(1, early)); p.Code != SessionNotFound {
+	if p := applyAt(t, m, early, openWithLock(1, early)); p.Code != SessionNotFound {
 		t.Errorf("the late copy got %v, want SessionNotFound", p.Code)
 	}
-	if p := applied(t, m, early, openWithLock(9, early)); p.Code != OK {
+	if p := applyAt(t, m, early, openWithLock(9, early)); p.Code != OK {
 		t.Errorf("another nonce of the same time was rejected: %v", p.Message)
 	}
 	if err := m.Check(); err != nil {

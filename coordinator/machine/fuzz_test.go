@@ -14,17 +14,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// seeds returns well-formed entries with commands of all kinds.
-func seeds() (entries, commands [][]byte) {
+// fuzzSeeds returns well-formed entries with commands of all kinds.
+func fuzzSeeds() (entries, commands [][]byte) {
 	for i := range 40 {
 		w := rapid.Custom(func(t *rapid.T) [][]byte {
-			w := newWriter(t)
+			w := newEntryGenerator(t)
 			var l [][]byte
 			for range 6 {
-				h := w.header()
+				h := w.drawHeader()
 				b := h.Append(nil)
 				for range 4 {
-					c := Command{Origin: 1, Request: 2, Op: w.op()}.Append(nil)
+					c := Command{Origin: 1, Request: 2, Op: w.drawOp()}.Append(nil)
 					b = append(b, c...)
 					commands = append(commands, c[4:])
 				}
@@ -40,7 +40,7 @@ func seeds() (entries, commands [][]byte) {
 // FuzzApply: no entry causes a panic or breaks an invariant, and two machines give the same
 // results. Only an unknown level is an error. Zero bytes in a row divide an input into entries.
 func FuzzApply(f *testing.F) {
-	entries, _ := seeds()
+	entries, _ := fuzzSeeds()
 	for i := range entries {
 		f.Add(bytes.Join(entries[i:min(i+4, len(entries))], separator))
 	}
@@ -71,7 +71,7 @@ func FuzzApply(f *testing.F) {
 		for i, e := range log {
 			a.Begin()
 			err := a.Apply(uint64(i+1), 1, e)
-			said = append(said, kept(a.Commit())...)
+			said = append(said, formatOutput(a.Commit())...)
 			if err2 := b.Apply(uint64(i+1), 1, e); (err == nil) != (err2 == nil) {
 				t.Fatal(err, err2)
 			}
@@ -83,8 +83,8 @@ func FuzzApply(f *testing.F) {
 				return
 			}
 		}
-		said2 = kept(b.Commit())
-		if !slices.Equal(group(said), group(said2)) {
+		said2 = formatOutput(b.Commit())
+		if !slices.Equal(groupByKind(said), groupByKind(said2)) {
 			t.Fatalf("one says\n%q, the other\n%q", said, said2)
 		}
 		if a.Store().Hash() != b.Store().Hash() {
@@ -101,7 +101,7 @@ var separator = []byte("\xffnext\xff")
 // FuzzDecode: a command that can be read has the same fields when it is encoded and read again, and
 // reading takes memory in proportion to its size.
 func FuzzDecode(f *testing.F) {
-	_, commands := seeds()
+	_, commands := fuzzSeeds()
 	for _, c := range commands {
 		f.Add(c)
 	}
@@ -158,11 +158,11 @@ func FuzzRecords(f *testing.F) {
 	w := rapid.Custom(func(t *rapid.T) [][]byte {
 		m := New(testLimits(0))
 		defer m.Close()
-		w := newWriter(t)
+		w := newEntryGenerator(t)
 		var l [][]byte
 		for i := range 30 {
 			m.Begin()
-			if m.Apply(uint64(i+1), 1, w.entry()) != nil {
+			if m.Apply(uint64(i+1), 1, w.drawEntry()) != nil {
 				break
 			}
 			m.Commit()

@@ -11,19 +11,19 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// bytesOfSharedHold is how much an acquire and a release of a shared lock write into the state and its history, however many
-// others hold the lock.
+// bytesOfSharedHold is how many bytes an acquire and a release of a shared lock write into the state and the history, for
+// any number of other holders.
 const bytesOfSharedHold = 210
 
-// share has one session hold a lock many times.
-func (a *applier) share(t *testing.T, from, to int, how locks.Item) {
+// holdRepeatedly has one session hold a lock many times.
+func (a *entryApplier) holdRepeatedly(t *testing.T, from, to int, how locks.Item) {
 	t.Helper()
 	a.entry = a.h.Append(a.entry[:0])
 	for i := from; i < to; i++ {
 		q := Request{Session: 1, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i)}
 		a.entry = Command{Origin: 1, Request: uint64(i), Op: &Acquire{Request: q, Items: []locks.Item{how}}}.Append(a.entry)
 	}
-	for _, r := range a.apply(t).Results {
+	for _, r := range a.applyEntry(t).Results {
 		if r.Reply.Claim == nil || !r.Reply.Claim.Granted {
 			t.Fatalf("%+v", r.Reply)
 		}
@@ -34,13 +34,13 @@ func (a *applier) share(t *testing.T, from, to int, how locks.Item) {
 func TestCostOfSharedHolders(t *testing.T) {
 	for _, how := range []locks.Item{{Name: "many", Mode: locks.Shared}, {Name: "many", Mode: locks.Permits, Permits: 1, Capacity: 2000}} {
 		for _, others := range []int{1, 100, 1000} {
-			a := newApplier(t, 2)
+			a := newEntryApplier(t, 2)
 			a.h.Level = Newest
-			a.share(t, 0, others, how)
+			a.holdRepeatedly(t, 0, others, how)
 			written := 0
 			do := func(op Op) Reply {
 				a.entry = Command{Origin: 1, Request: 1, Op: op}.Append(a.h.Append(a.entry[:0]))
-				out := a.apply(t)
+				out := a.applyEntry(t)
 				for i := range out.Changes {
 					e := &out.Changes[i]
 					written += 2*len(e.Record.Key) + 2*len(e.Record.Value) + len(e.Prev.Value) // the record and the event
@@ -63,15 +63,15 @@ func TestCostOfSharedHolders(t *testing.T) {
 // of the lock. A snapshot restores both forms.
 func TestHoldersGetRows(t *testing.T) {
 	const many = 50
-	a := newApplier(t, 1)
-	a.share(t, 0, many, locks.Item{Name: "many", Mode: locks.Shared})
-	a.share(t, many, many+1, locks.Item{Name: "alone"})
+	a := newEntryApplier(t, 1)
+	a.holdRepeatedly(t, 0, many, locks.Item{Name: "many", Mode: locks.Shared})
+	a.holdRepeatedly(t, many, many+1, locks.Item{Name: "alone"})
 	check := func(rows uint64, holders int) {
 		t.Helper()
 		if n := a.m.Store().Len(store.Holders); n != rows {
 			t.Fatalf("%d rows of holders, want %d", n, rows)
 		}
-		all := everything(a.m)
+		all := snapshotOf(a.m)
 		index, term := a.m.Applied()
 		fresh := New(Limits{})
 		if err := fresh.Restore(bytes.NewReader(all), index, term); err != nil {
@@ -80,7 +80,7 @@ func TestHoldersGetRows(t *testing.T) {
 		if err := fresh.Check(); err != nil {
 			t.Fatal(err)
 		}
-		if n := fresh.Locks().Get("many").Holders(); n != holders || !bytes.Equal(everything(fresh), all) {
+		if n := fresh.Locks().Get("many").Holders(); n != holders || !bytes.Equal(snapshotOf(fresh), all) {
 			t.Fatalf("%d holders after a restore, want %d; or another state", n, holders)
 		}
 		a.m.Close()
@@ -89,16 +89,16 @@ func TestHoldersGetRows(t *testing.T) {
 	check(0, many)
 	a.h.Level = Newest
 	a.entry = a.h.Append(a.entry[:0])
-	a.apply(t)
+	a.applyEntry(t)
 	check(0, many) // nothing is rewritten at once
 	first := a.m.Locks().Get("many").Holder().Token
 	a.entry = Command{Op: &Release{Request: Request{Session: 1, Sequence: many + 2}, Name: "many", Token: first}}.Append(a.h.Append(a.entry[:0]))
-	a.apply(t)
+	a.applyEntry(t)
 	check(many-1, many-1)
-	a.share(t, many+2, many+3, locks.Item{Name: "many", Mode: locks.Shared})
+	a.holdRepeatedly(t, many+2, many+3, locks.Item{Name: "many", Mode: locks.Shared})
 	check(many, many)
 	a.entry = Command{Op: &EndSession{Session: 1, Why: locks.Closed}}.Append(a.h.Append(a.entry[:0]))
-	a.apply(t)
+	a.applyEntry(t)
 	if n := a.m.Store().Len(store.Holders); n != 0 {
 		t.Fatalf("%d rows of holders that are gone", n)
 	}

@@ -119,16 +119,16 @@ func TestClosedTables(t *testing.T) {
 	}
 	for seed := range 10 {
 		rapid.Custom(func(rt *rapid.T) bool {
-			m, w := New(recordedLimits), newWriter(rt)
+			m, w := New(recordedLimits), newEntryGenerator(rt)
 			defer m.Close()
 			w.level, w.maxLevel = closedLevel, closedLevel
 			for i := range uint64(100) {
 				m.Begin()
-				if err := m.Apply(i+1, 1, w.entry()); err != nil {
+				if err := m.Apply(i+1, 1, w.drawEntry()); err != nil {
 					break // a damaged entry has an unknown field
 				}
 				m.Commit()
-				w.learn(m)
+				w.learnHolders(m)
 				for table := range byte(math.MaxUint8) {
 					if strings.IndexByte(closedTables, table) < 0 {
 						m.Store().Rows(store.Table(table), nil, func(string, string) bool {
@@ -196,7 +196,7 @@ func TestBecomeLevel(t *testing.T) {
 		if err == nil {
 			loaded := New(Limits{})
 			index, term := m.Applied()
-			if err := loaded.Restore(bytes.NewReader(everything(m)), index, term); err != nil || loaded.Level() != test.row {
+			if err := loaded.Restore(bytes.NewReader(snapshotOf(m)), index, term); err != nil || loaded.Level() != test.row {
 				t.Errorf("%+v: the first state has level %d: %v", test, loaded.Level(), err)
 			}
 			loaded.Close()

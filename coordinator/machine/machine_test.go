@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// give applies one entry with commands and returns the replies.
-func give(t *testing.T, m *Machine, ops ...Op) []Reply {
+// applyOps applies one entry with commands, and returns the replies.
+func applyOps(t *testing.T, m *Machine, ops ...Op) []Reply {
 	t.Helper()
 	b := (&Header{}).Append(nil)
 	for i, op := range ops {
@@ -38,7 +38,7 @@ func give(t *testing.T, m *Machine, ops ...Op) []Reply {
 func newMachine(t *testing.T) *Machine {
 	m := New(Limits{})
 	t.Cleanup(func() { m.Close() })
-	give(t, m, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000})
+	applyOps(t, m, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000})
 	return m
 }
 
@@ -60,9 +60,9 @@ func TestVersion(t *testing.T) {
 // release, and takes effect from that level on.
 func TestLaterFields(t *testing.T) {
 	m := newMachine(t)
-	give(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
+	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
 	o := &Break{Name: "a", Token: 1, Reason: "x", By: "root"}
-	if p := give(t, m, o); p[0].Code != InvalidArgument || m.Malformed() != 1 || m.Locks().Held("a", 1) == nil {
+	if p := applyOps(t, m, o); p[0].Code != InvalidArgument || m.Malformed() != 1 || m.Locks().Held("a", 1) == nil {
 		t.Fatalf("below its level: %+v, %d malformed", p[0], m.Malformed())
 	}
 	m.Begin()
@@ -71,7 +71,7 @@ func TestLaterFields(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Commit()
-	if p := give(t, m, o); p[0].Code != OK || m.Locks().Held("a", 1) != nil {
+	if p := applyOps(t, m, o); p[0].Code != OK || m.Locks().Held("a", 1) != nil {
 		t.Fatalf("at its level: %+v", p[0])
 	}
 }
@@ -108,13 +108,13 @@ func TestNewState(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := b.Restore(bytes.NewReader(everything(a)), at, at); err != nil {
+		if err := b.Restore(bytes.NewReader(snapshotOf(a)), at, at); err != nil {
 			t.Fatal(err)
 		}
 		if a.Store().Hash() != b.Store().Hash() {
 			t.Fatal("two states")
 		}
-		if err := b.Restore(bytes.NewReader(everything(a)), at+1, at); !strings.Contains(fmt.Sprint(err), "the state is that of entry") {
+		if err := b.Restore(bytes.NewReader(snapshotOf(a)), at+1, at); !strings.Contains(fmt.Sprint(err), "the state is that of entry") {
 			t.Fatalf("the state of another entry: got the error %v", err)
 		}
 	}
@@ -125,11 +125,11 @@ func TestNewState(t *testing.T) {
 func TestLargeReply(t *testing.T) {
 	m := newMachine(t)
 	big := store.Op{Put: &store.PutOp{Key: "big", Value: make([]byte, 300<<10)}}
-	give(t, m, &Txn{Txn: store.Txn{Success: []store.Op{big}}})
+	applyOps(t, m, &Txn{Txn: store.Txn{Success: []store.Op{big}}})
 	o := &Txn{Request: Request{1, 1, 0}, Txn: store.Txn{Success: []store.Op{
 		{Range: &store.Query{Key: "big"}}, {Put: &store.PutOp{Key: "k"}},
 	}}}
-	p := give(t, m, o, o)
+	p := applyOps(t, m, o, o)
 	if p[0].Code != OK || len(p[0].Txn.Results[0].Range.Records[0].Value) != 300<<10 {
 		t.Fatal(p[0].Code)
 	}
@@ -145,13 +145,13 @@ func TestTransactionBudget(t *testing.T) {
 	var gets []store.Op
 	for i := range 3 {
 		key := string(rune('a' + i))
-		give(t, m, &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: key, Value: make([]byte, store.MaxReturned/3)}}}}})
+		applyOps(t, m, &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: key, Value: make([]byte, store.MaxReturned/3)}}}}})
 		gets = append(gets, store.Op{Range: &store.Query{Key: key}})
 	}
 	revision := m.Store().Revision()
 	put := store.Op{Put: &store.PutOp{Key: "d"}}
 	o := &Txn{Request: Request{1, 1, 0}, Txn: store.Txn{Success: append([]store.Op{put}, gets...)}}
-	for _, p := range give(t, m, o, o) {
+	for _, p := range applyOps(t, m, o, o) {
 		if p.Code != LimitReached || !strings.Contains(p.Message, "at most") || !strings.Contains(p.Message, "nothing happened") {
 			t.Errorf("%v: %s", p.Code, p.Message)
 		}
@@ -160,7 +160,7 @@ func TestTransactionBudget(t *testing.T) {
 		t.Errorf("revision %d, want %d", now, revision)
 	}
 	o = &Txn{Request: Request{1, 2, 0}, Txn: store.Txn{Success: append([]store.Op{put}, gets[:2]...)}}
-	if p := give(t, m, o); p[0].Code != OK || p[0].Revision != revision+1 {
+	if p := applyOps(t, m, o); p[0].Code != OK || p[0].Revision != revision+1 {
 		t.Errorf("%+v", p[0])
 	}
 }
@@ -188,13 +188,13 @@ func TestReleaseNeverRefused(t *testing.T) {
 	q := sessions.Sequence(0)
 	next := func() Request { q++; return Request{1, q, 0} }
 	for range 3 {
-		p := give(t, m, &Acquire{Request: next(), Items: []locks.Item{{Name: locks.Name(rune('a' + q))}}})
+		p := applyOps(t, m, &Acquire{Request: next(), Items: []locks.Item{{Name: locks.Name(rune('a' + q))}}})
 		if p[0].Code != OK {
 			t.Fatal(p[0])
 		}
 	}
 	for range sessions.MaxReplies {
-		give(t, m, &Release{Request: next(), Name: "z", Token: 99})
+		applyOps(t, m, &Release{Request: next(), Name: "z", Token: 99})
 	}
 	for i, x := range []struct {
 		op   Op
@@ -208,7 +208,7 @@ func TestReleaseNeverRefused(t *testing.T) {
 		{&Cancel{Request: next(), Claim: 3}, OK},
 		{&Release{Request: Request{1, q + 1, q - 1}, Name: "z", Token: 99}, NotHolder},
 	} {
-		if p := give(t, m, x.op); p[0].Code != x.want {
+		if p := applyOps(t, m, x.op); p[0].Code != x.want {
 			t.Fatalf("%d: %+v, code %d is wanted", i, p[0], x.want)
 		}
 	}
@@ -218,18 +218,18 @@ func TestReleaseNeverRefused(t *testing.T) {
 // outcomes. A late copy of such a claim takes no effect.
 func TestManyUnacknowledged(t *testing.T) {
 	m := newMachine(t)
-	give(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
+	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
 	var ops []Op
 	for q := sessions.Sequence(2); q < 300; q++ {
 		ops = append(ops, &Acquire{Request: Request{1, q, 0}, Items: []locks.Item{{Name: "a"}}, Wait: 100})
 	}
-	give(t, m, ops...)
+	applyOps(t, m, ops...)
 	m.Begin()
 	if err := m.Apply(4, 1, (&Header{Elapsed: sessions.Second}).Append(nil)); err != nil {
 		t.Fatal(err)
 	}
 	m.Commit()
-	for _, p := range give(t, m, ops...) {
+	for _, p := range applyOps(t, m, ops...) {
 		if p.Code != WaitTimedOut {
 			t.Fatalf("%+v", p)
 		}
@@ -241,12 +241,12 @@ func TestManyUnacknowledged(t *testing.T) {
 
 // TestSessionsAfter: pages have all open sessions in order, and there is none after the largest id.
 func TestSessionsAfter(t *testing.T) {
-	a := newApplier(t, 300)
+	a := newEntryApplier(t, 300)
 	a.entry = a.h.Append(a.entry[:0])
 	for id := sessions.ID(1); id <= 300; id += 3 {
 		a.entry = Command{Op: &EndSession{Session: id, Why: locks.Closed}}.Append(a.entry)
 	}
-	a.apply(t)
+	a.applyEntry(t)
 	var got []sessions.ID
 	for after := sessions.ID(0); ; after = got[len(got)-1] {
 		page := a.m.SessionsAfter(after, 7)

@@ -12,12 +12,12 @@ import (
 func TestBreakAfterRestore(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
-	id := applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000}).Session
-	grant := applied(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}, Hold: Hold{Least: 3_600_000}})
+	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000}).Session
+	grant := applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}, Hold: Hold{Least: 3_600_000}})
 	if err := m.Renew(Renewal{Life: 1, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
-	if p := applied(t, m, year2027, &Break{Name: "a", Token: grant.Claim.Token, Reason: "repaired"}); p.Code != OK {
+	if p := applyAt(t, m, year2027, &Break{Name: "a", Token: grant.Claim.Token, Reason: "repaired"}); p.Code != OK {
 		t.Fatalf("the break was rejected: %s", p.Message)
 	}
 	if left := m.Locks().Get("a").Delayed() - m.Now(); left != 10*sessions.Second {

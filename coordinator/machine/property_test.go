@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// testLimits are small, so that random commands reach them.
+// testLimits returns limits that are small enough for random commands to reach.
 func testLimits(quota int64) Limits {
 	return Limits{
 		Sessions: 12, Claims: 60, ClaimsOfSession: 12, Waiters: 8, Audit: 5,
@@ -28,7 +28,7 @@ type replica struct {
 	from  int // the next entry to apply
 }
 
-// catchUp applies entries in groups of random size, and returns their output.
+// catchUp applies entries in batches of random size, and returns the output.
 func (r *replica) catchUp(t *rapid.T, log [][]byte) []string {
 	var out []string
 	var changes []string
@@ -42,23 +42,23 @@ func (r *replica) catchUp(t *rapid.T, log [][]byte) []string {
 			r.from++
 		}
 		o := r.m.Commit()
-		out = append(out, kept(o)...)
+		out = append(out, formatOutput(o)...)
 		for _, c := range o.Changes {
 			changes = append(changes, fmt.Sprintf("change %+v", c))
 		}
 	}
-	return append(group(out), changes...)
+	return append(groupByKind(out), changes...)
 }
 
-// group lists results, events and hashes separately: which of them are in one Output depends on the
-// entries that were applied together.
-func group(l []string) []string {
+// groupByKind lists results, events and hashes separately, because the content of one Output depends on which entries were
+// applied together.
+func groupByKind(l []string) []string {
 	slices.SortStableFunc(l, func(a, b string) int { return int(a[0]) - int(b[0]) })
 	return l
 }
 
-func (r *replica) restart(t rapid.TB) {
-	all := everything(r.m)
+func (r *replica) reloadSnapshot(t rapid.TB) {
+	all := snapshotOf(r.m)
 	index, term := r.m.Applied()
 	fresh := New(r.limit)
 	if err := fresh.Restore(bytes.NewReader(all), index, term); err != nil {
@@ -66,7 +66,7 @@ func (r *replica) restart(t rapid.TB) {
 	}
 	r.m.Close()
 	r.m = fresh
-	if again := everything(fresh); !bytes.Equal(all, again) {
+	if again := snapshotOf(fresh); !bytes.Equal(all, again) {
 		t.Fatal("the restored state writes another snapshot")
 	}
 }
@@ -84,11 +84,11 @@ func TestReplicasAgree(t *testing.T) {
 			replicas[i] = &replica{m: New(limits), limit: limits}
 			defer func() { replicas[i].m.Close() }()
 		}
-		w := newWriter(rt)
+		w := newEntryGenerator(rt)
 		var log [][]byte
 		for range rapid.IntRange(1, 25).Draw(rt, "rounds") {
 			for range rapid.IntRange(1, 6).Draw(rt, "entries") {
-				log = append(log, w.entry())
+				log = append(log, w.drawEntry())
 			}
 			var first []string
 			for i, r := range replicas {
@@ -105,25 +105,25 @@ func TestReplicasAgree(t *testing.T) {
 					rt.Fatalf("replica %d has another state at entry %d", i, len(log))
 				}
 			}
-			w.learn(replicas[0].m)
+			w.learnHolders(replicas[0].m)
 			if rapid.IntRange(0, 3).Draw(rt, "restart") == 0 {
-				replicas[2].restart(rt)
+				replicas[2].reloadSnapshot(rt)
 			}
 		}
 	})
 }
 
-// learn gives the writer the present holders.
-func (w *writer) learn(m *Machine) {
+// learnHolders gives the generator the current holders.
+func (w *entryGenerator) learnHolders(m *Machine) {
 	for id := sessions.ID(1); id <= m.Sessions().Last(); id++ {
 		for _, c := range append(m.Claims(id), m.Candidacies(id)...) {
-			w.saw(Output{Results: []Result{{Reply: Reply{Claim: c}}}})
+			w.recordGrants(Output{Results: []Result{{Reply: Reply{Claim: c}}}})
 		}
 	}
 }
 
-// visible returns what users see: the revisioned spaces.
-func visible(m *Machine) string {
+// visibleState returns the state that users see, which is the revisioned key spaces.
+func visibleState(m *Machine) string {
 	var b []byte
 	for _, space := range []store.Space{store.Keys, store.Locks, store.Elections, store.Holders} {
 		m.Store().Visit(store.Query{Space: space, End: store.Everything}, func(r store.Record) bool {
@@ -134,8 +134,8 @@ func visible(m *Machine) string {
 	return string(b)
 }
 
-// alone applies one command and returns the reply.
-func alone(t *rapid.T, m *Machine, op Op) Reply {
+// applyAlone applies one command in a separate entry, and returns the reply.
+func applyAlone(t *rapid.T, m *Machine, op Op) Reply {
 	index, term := m.Applied()
 	b := (&Header{Level: m.Level(), Digests: m.Level() >= 4, Losses: m.Level() >= 4}).Append(nil)
 	m.Begin()
@@ -153,14 +153,14 @@ func TestExactlyOnce(t *testing.T) {
 		m := New(limits)
 		r := &replica{m: m, limit: limits}
 		defer func() { r.m.Close() }()
-		w := newWriter(rt)
-		w.lawless = true // a command that was judged too early is not answered as before
+		w := newEntryGenerator(rt)
+		w.noAuthChanges = true // a command that was judged too early is not answered as before
 		w.level = rapid.SampledFrom([]Level{Released, 4, Newest}).Draw(rt, "level")
-		taken := sequences{}
+		taken := sequenceUses{}
 		for range rapid.IntRange(1, 80).Draw(rt, "entries") {
 			m := r.m
-			h := w.header()
-			op := w.op()
+			h := w.drawHeader()
+			op := w.drawOp()
 			var wanted sessions.ID
 			if o, ok := op.(*OpenSession); ok {
 				wanted = o.Wanted
@@ -172,27 +172,27 @@ func TestExactlyOnce(t *testing.T) {
 				rt.Fatal(err)
 			}
 			out := m.Commit()
-			w.saw(out)
+			w.recordGrants(out)
 			if m.Sessions().Get(wanted) != was { // a lease whose id comes back is another session
-				maps.DeleteFunc(taken, func(id locks.ClaimID, _ use) bool { return id.Session == wanted })
+				maps.DeleteFunc(taken, func(id locks.ClaimID, _ sequenceUse) bool { return id.Session == wanted })
 			}
-			taken.note(rt, op, out.Results[0].Reply, w.level)
+			taken.checkReply(rt, op, out.Results[0].Reply, w.level)
 			if p := out.Results[0].Reply; p.FirstClaim != nil {
-				taken.note(rt, op.(*OpenSession).FirstClaimOf(p.Session), *p.FirstClaim, w.level)
+				taken.checkReply(rt, op.(*OpenSession).FirstClaimOf(p.Session), *p.FirstClaim, w.level)
 			}
 			if rapid.IntRange(0, 5).Draw(rt, "restart") == 0 {
-				r.restart(rt)
+				r.reloadSnapshot(rt)
 			}
 			again := w.sent[rapid.IntRange(0, len(w.sent)-1).Draw(rt, "again")]
 			if _, known := taken[idOf(again)]; !known {
 				continue
 			}
-			before, token := visible(r.m), r.m.Token()
-			p := alone(rt, r.m, again)
-			if visible(r.m) != before || r.m.Token() != token {
+			before, token := visibleState(r.m), r.m.Token()
+			p := applyAlone(rt, r.m, again)
+			if visibleState(r.m) != before || r.m.Token() != token {
 				rt.Fatalf("%T %+v took effect again", again, again)
 			}
-			taken.note(rt, again, p, w.level)
+			taken.checkReply(rt, again, p, w.level)
 			if err := r.m.Check(); err != nil {
 				rt.Fatal(err)
 			}
@@ -200,13 +200,13 @@ func TestExactlyOnce(t *testing.T) {
 	})
 }
 
-// sequences has the request that each sequence was used for first.
-type sequences map[locks.ClaimID]use
+// sequenceUses maps each sequence number to the first request that used the number.
+type sequenceUses map[locks.ClaimID]sequenceUse
 
-type use struct {
+type sequenceUse struct {
 	op    Op
 	reply Reply
-	level Level // at which it was answered
+	level Level // the level at which the request was applied
 }
 
 func idOf(op Op) locks.ClaimID {
@@ -214,32 +214,32 @@ func idOf(op Op) locks.ClaimID {
 	return locks.ClaimID{Session: q.Session, Sequence: q.Sequence}
 }
 
-// note judges the reply to a request whose sequence was used before, and remembers one that is new.
-func (s sequences) note(t *rapid.T, op Op, p Reply, l Level) {
-	if _, err := Decode(Command{Op: op}.Append(nil)[4:]); err != nil { // it does not reach its session, and takes no sequence
+// checkReply checks the reply to a request whose sequence number was used before, and records a request with a new number.
+func (s sequenceUses) checkReply(t *rapid.T, op Op, p Reply, l Level) {
+	if _, err := Decode(Command{Op: op}.Append(nil)[4:]); err != nil { // A malformed command uses no sequence number.
 		if p.Code != InvalidArgument {
-			t.Fatalf("%T %+v is malformed (%v), and was answered %s", op, op, err, spelt(p))
+			t.Fatalf("%T %+v is malformed (%v), and was answered %s", op, op, err, formatFullReply(p))
 		}
 		return
 	}
 	id := idOf(op)
 	first, known := s[id]
-	p.Audit = nil                                               // a repeated one adds none
-	absent := p.Code == SessionNotFound && p.Key == ""          // and not the owner of a key
-	if id.Sequence == 0 || absent || p.Code == SequenceTooOld { // the first copy may have come before its session
+	p.Audit = nil                                               // A retry adds no audit event.
+	absent := p.Code == SessionNotFound && p.Key == ""          // The missing session is not a key's owner.
+	if id.Sequence == 0 || absent || p.Code == SequenceTooOld { // The first copy may precede its session.
 		return
 	}
 	if !known {
-		s[id] = use{op, p, l}
+		s[id] = sequenceUse{op, p, l}
 		return
 	}
 	same := bytes.Equal(withoutAcked(first.op), withoutAcked(op))
-	if !same && (first.level < 4 || first.reply.Code == ClaimCancelled) { // answered as a claim that was cancelled before it came
+	if !same && (first.level < 4 || first.reply.Code == ClaimCancelled) { // The claim was cancelled before it arrived.
 		return
 	}
 	refused := p.Code == InvalidArgument && (first.reply.Code != InvalidArgument || p.Message == sequenceReusedReply(requestOf(op)).Message)
-	if same && !sameOutcome(first.reply, p) || !same && !refused && !alike(first.op, op) {
-		t.Fatalf("%T %+v was answered %s, and then %T %+v %s", first.op, first.op, spelt(first.reply), op, op, spelt(p))
+	if same && !sameOutcome(first.reply, p) || !same && !refused && !mayCountAsRetry(first.op, op) {
+		t.Fatalf("%T %+v was answered %s, and then %T %+v %s", first.op, first.op, formatFullReply(first.reply), op, op, formatFullReply(p))
 	}
 }
 
@@ -250,9 +250,9 @@ func withoutAcked(op Op) []byte {
 	return Command{Op: op}.Append(nil)
 }
 
-// alike reports whether a cell may take a request for a repetition of the first, although they differ: both are claims
-// for the same.
-func alike(first, again Op) bool {
+// mayCountAsRetry reports whether a cell may treat a different request as a retry of the first, because both requests
+// claim the same thing.
+func mayCountAsRetry(first, again Op) bool {
 	switch a := first.(type) {
 	case *Acquire:
 		b, ok := again.(*Acquire)
@@ -286,21 +286,21 @@ func requestOf(op Op) Request {
 	return Request{}
 }
 
-// sameOutcome reports whether a repeated request has the same reply, the later state of the same claim,
-// or a refusal because the reply or the session is gone.
+// sameOutcome reports whether a repeated request has the same reply, the later state of the same claim, or a rejection
+// because the reply or the session is gone.
 func sameOutcome(first, again Reply) bool {
 	if again.Code == SequenceTooOld || again.Code == SessionNotFound {
 		return true
 	}
 	if first.Claim == nil {
-		return spelt(first) == spelt(again)
+		return formatFullReply(first) == formatFullReply(again)
 	}
-	if again.Claim == nil { // it has ended since
+	if again.Claim == nil { // The claim has ended since.
 		return again.Code == ClaimCancelled || again.Code == WaitTimedOut || again.Code == ClaimBroken || again.Code == ClaimTransferred || again.Code == ClaimExpired ||
-			again.Code == Held && !first.Claim.Granted // it waited for a kept lock
+			again.Code == Held && !first.Claim.Granted // The claim waited for a cached lock.
 	}
 	a, b := *first.Claim, *again.Claim
-	a.Left, b.Left = 0, 0 // time passes
+	a.Left, b.Left = 0, 0 // The remaining time differs.
 	if !a.Granted {
 		return a.ID == b.ID && (slices.Equal(a.Names, b.Names) || a.Any && b.Granted && len(b.Names) == 1 && slices.Contains(a.Names, b.Names[0]))
 	}
@@ -310,9 +310,9 @@ func sameOutcome(first, again Reply) bool {
 // TestCommandsRoundTrip: Decode reads what Append has written.
 func TestCommandsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newWriter(rt)
+		w := newEntryGenerator(rt)
 		for range 20 {
-			c := Command{Origin: rapid.Uint64().Draw(rt, "origin"), Request: rapid.Uint64().Draw(rt, "request"), Op: w.op()}
+			c := Command{Origin: rapid.Uint64().Draw(rt, "origin"), Request: rapid.Uint64().Draw(rt, "request"), Op: w.drawOp()}
 			b := c.Append(nil)
 			one, rest, err := Split(b)
 			if err != nil || len(rest) != 0 {
@@ -326,7 +326,7 @@ func TestCommandsRoundTrip(t *testing.T) {
 				rt.Fatalf("%+v became %+v", c, d)
 			}
 		}
-		h := w.header()
+		h := w.drawHeader()
 		got, rest, err := ReadHeader(append(h.Append(nil), 0, 7))
 		if err != nil || !bytes.Equal(rest, []byte{0, 7}) || got.Millis != h.Millis || got.Elapsed != h.Elapsed || !slices.Equal(got.Heard, h.Heard) {
 			rt.Fatalf("%+v became %+v, %v, %v", h, got, rest, err)

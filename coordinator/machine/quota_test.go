@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// limited is a machine with quotas.
-func limited(t *testing.T, list ...*rights.Quota) *replica {
+// newQuotaReplica returns a machine with quotas.
+func newQuotaReplica(t *testing.T, list ...*rights.Quota) *replica {
 	r := &replica{m: New(Limits{})}
 	t.Cleanup(func() { r.m.Close() })
 	r.m.Begin()
@@ -20,25 +20,25 @@ func limited(t *testing.T, list ...*rights.Quota) *replica {
 	}
 	r.m.Commit()
 	for _, q := range list {
-		r.set(t, q)
+		r.setQuota(t, q)
 	}
 	return r
 }
 
-func (r *replica) set(t *testing.T, q *rights.Quota) {
+func (r *replica) setQuota(t *testing.T, q *rights.Quota) {
 	t.Helper()
-	if p := give(t, r.m, &ChangeRights{Near: true, Changes: []rights.Change{{Item: q}}}); p[0].Code != OK {
+	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: []rights.Change{{Item: q}}}); p[0].Code != OK {
 		t.Fatal(p[0].Message)
 	}
 }
 
-// open opens the nth session of a test.
-func open(n byte, owner string) *OpenSession {
+// openSessionOp returns the command that opens the nth session of a test.
+func openSessionOp(n byte, owner string) *OpenSession {
 	return &OpenSession{Nonce: sessions.Nonce{n}, TTL: 10_000, Opener: owner}
 }
 
-// outcome returns the quota that refused a command; empty: none did.
-func outcome(p Reply) string {
+// exceededQuota returns the quota that rejected a command, or "".
+func exceededQuota(p Reply) string {
 	switch {
 	case p.Code == LimitReached:
 		return fmt.Sprintf("%s: %d of %d %v", p.Key, p.Number, p.Limit, p.Resource)
@@ -48,46 +48,46 @@ func outcome(p Reply) string {
 	return ""
 }
 
-func expect(t *testing.T, p Reply, want string) {
+func expectQuotaResult(t *testing.T, p Reply, want string) {
 	t.Helper()
-	if got := outcome(p); got != want {
+	if got := exceededQuota(p); got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
 
 // Sessions count for the identity that opened them and for every path above it.
 func TestQuotaOfSessions(t *testing.T) {
-	r := limited(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{Of: "a/x", Limits: rights.Amounts{rights.OpenSessions: 2}})
-	p := give(t, r.m, open(1, "a/x"), open(2, "a/x"), open(3, "a/x"), open(4, "a/y"), open(5, "a/y"), open(6, "b"), open(7, ""), open(1, "a/x"))
+	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{Of: "a/x", Limits: rights.Amounts{rights.OpenSessions: 2}})
+	p := applyOps(t, r.m, openSessionOp(1, "a/x"), openSessionOp(2, "a/x"), openSessionOp(3, "a/x"), openSessionOp(4, "a/y"), openSessionOp(5, "a/y"), openSessionOp(6, "b"), openSessionOp(7, ""), openSessionOp(1, "a/x"))
 	for i, want := range []string{"", "", "a/x: 2 of 2 sessions", "", "a/: 3 of 3 sessions", "", "", ""} {
-		expect(t, p[i], want)
+		expectQuotaResult(t, p[i], want)
 	}
 	if p[7].Session != p[0].Session {
 		t.Error("a repeated opening counts again")
 	}
-	r.restart(t)
-	expect(t, give(t, r.m, open(8, "a/z"))[0], "a/: 3 of 3 sessions")
-	expect(t, give(t, r.m, &EndSession{Session: p[0].Session, Why: locks.Closed})[0], "")
-	expect(t, give(t, r.m, open(8, "a/z"))[0], "")
+	r.reloadSnapshot(t)
+	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(8, "a/z"))[0], "a/: 3 of 3 sessions")
+	expectQuotaResult(t, applyOps(t, r.m, &EndSession{Session: p[0].Session, Why: locks.Closed})[0], "")
+	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(8, "a/z"))[0], "")
 
 	// A lowered quota takes nothing away.
-	r.set(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
+	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
 	if used := r.m.Used("a/")[rights.OpenSessions]; used != 3 {
 		t.Errorf("%d sessions", used)
 	}
-	expect(t, give(t, r.m, open(9, "a/z"))[0], "a/: 3 of 1 sessions")
+	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(9, "a/z"))[0], "a/: 3 of 1 sessions")
 }
 
 // While rights are off, every client is anonymous, and the quota of all identities applies to it.
 func TestQuotaOfEverybody(t *testing.T) {
-	r := limited(t, &rights.Quota{Of: rights.Everybody, Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{Of: rights.Anonymous, Limits: rights.Amounts{rights.OpenSessions: 2}})
-	p := give(t, r.m, open(1, ""), open(2, ""), open(3, ""), open(4, "a/x"), open(5, "a/x"))
+	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{Of: rights.Anonymous, Limits: rights.Amounts{rights.OpenSessions: 2}})
+	p := applyOps(t, r.m, openSessionOp(1, ""), openSessionOp(2, ""), openSessionOp(3, ""), openSessionOp(4, "a/x"), openSessionOp(5, "a/x"))
 	for i, want := range []string{"", "", "anonymous: 2 of 2 sessions", "", "/: 3 of 3 sessions"} {
-		expect(t, p[i], want)
+		expectQuotaResult(t, p[i], want)
 	}
 	// The session becomes that of the identity that shows its nonce, with what it holds.
-	expect(t, give(t, r.m, &Acquire{Request: Request{Session: p[0].Session, Sequence: 1}, Items: []locks.Item{{Name: "l"}}})[0], "")
-	expect(t, give(t, r.m, open(1, "b/x"))[0], "")
+	expectQuotaResult(t, applyOps(t, r.m, &Acquire{Request: Request{Session: p[0].Session, Sequence: 1}, Items: []locks.Item{{Name: "l"}}})[0], "")
+	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(1, "b/x"))[0], "")
 	if used := r.m.Used("b/"); used[rights.OpenSessions] != 1 || used[rights.HeldLocks] != 1 {
 		t.Errorf("%v", used)
 	}
@@ -99,8 +99,8 @@ func TestQuotaOfEverybody(t *testing.T) {
 // A claim that is granted at once needs room in the quota of held locks, and one that waits in that of
 // waiting claims. A release is never refused.
 func TestQuotaOfClaims(t *testing.T) {
-	r := limited(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.HeldLocks: 2, rights.WaitingClaims: 1}})
-	a, b := give(t, r.m, open(1, "a/x"))[0].Session, give(t, r.m, open(2, "b"))[0].Session
+	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.HeldLocks: 2, rights.WaitingClaims: 1}})
+	a, b := applyOps(t, r.m, openSessionOp(1, "a/x"))[0].Session, applyOps(t, r.m, openSessionOp(2, "b"))[0].Session
 	sequence := map[sessions.ID]sessions.Sequence{}
 	ask := func(id sessions.ID, try bool, names ...locks.Name) Reply {
 		sequence[id]++
@@ -108,56 +108,56 @@ func TestQuotaOfClaims(t *testing.T) {
 		for _, n := range names {
 			o.Items = append(o.Items, locks.Item{Name: n})
 		}
-		return give(t, r.m, o)[0]
+		return applyOps(t, r.m, o)[0]
 	}
 	stand := func(id sessions.ID, name locks.Name) Reply {
 		sequence[id]++
-		return give(t, r.m, &Campaign{Request: Request{Session: id, Sequence: sequence[id]}, Name: name})[0]
+		return applyOps(t, r.m, &Campaign{Request: Request{Session: id, Sequence: sequence[id]}, Name: name})[0]
 	}
-	expect(t, ask(b, false, "1", "2", "3"), "")
-	expect(t, ask(a, false, "4", "5", "6"), "a/: 0 of 2 locks")
-	expect(t, ask(a, false, "1", "4"), "a/: 0 of 1 places in queues")
+	expectQuotaResult(t, ask(b, false, "1", "2", "3"), "")
+	expectQuotaResult(t, ask(a, false, "4", "5", "6"), "a/: 0 of 2 locks")
+	expectQuotaResult(t, ask(a, false, "1", "4"), "a/: 0 of 1 places in queues")
 	held := ask(a, false, "4")
-	expect(t, held, "")
-	expect(t, stand(a, "e"), "")
-	expect(t, stand(a, "f"), "a/: 2 of 2 locks")
-	expect(t, ask(a, false, "1"), "") // waits
-	expect(t, ask(a, false, "2"), "a/: 1 of 1 places in queues")
-	expect(t, stand(a, "e"), "a/: 1 of 1 places in queues")
+	expectQuotaResult(t, held, "")
+	expectQuotaResult(t, stand(a, "e"), "")
+	expectQuotaResult(t, stand(a, "f"), "a/: 2 of 2 locks")
+	expectQuotaResult(t, ask(a, false, "1"), "") // waits
+	expectQuotaResult(t, ask(a, false, "2"), "a/: 1 of 1 places in queues")
+	expectQuotaResult(t, stand(a, "e"), "a/: 1 of 1 places in queues")
 	if p := ask(a, true, "2"); p.Code != Held {
-		t.Errorf("a try does not wait: %s", outcome(p))
+		t.Errorf("a try does not wait: %s", exceededQuota(p))
 	}
-	r.restart(t)
-	expect(t, ask(a, false, "5"), "a/: 2 of 2 locks")
+	r.reloadSnapshot(t)
+	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 
 	// Its turn comes, although two locks are held.
-	expect(t, give(t, r.m, &EndSession{Session: b, Why: locks.Closed})[0], "")
+	expectQuotaResult(t, applyOps(t, r.m, &EndSession{Session: b, Why: locks.Closed})[0], "")
 	if used := r.m.Used("a/"); used[rights.HeldLocks] != 3 || used[rights.WaitingClaims] != 0 {
 		t.Errorf("%v", used)
 	}
-	expect(t, ask(a, false, "4"), "a/: 3 of 2 locks") // waiting again, it would come to hold four
+	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // waiting again, it would come to hold four
 	sequence[a]++
-	expect(t, give(t, r.m, &Release{Request: Request{Session: a, Sequence: sequence[a]}, Name: "4", Token: held.Claim.Token})[0], "")
-	expect(t, ask(a, false, "5"), "a/: 2 of 2 locks")
+	expectQuotaResult(t, applyOps(t, r.m, &Release{Request: Request{Session: a, Sequence: sequence[a]}, Name: "4", Token: held.Claim.Token})[0], "")
+	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 }
 
 // All keys under a path count, also those of other identities and those from before the quota. A command that
 // leaves fewer or smaller keys is never refused.
 func TestQuotaOfKeys(t *testing.T) {
-	r := limited(t)
+	r := newQuotaReplica(t)
 	r.m.limits.Counted = 2
 	put := func(key string, size int) store.Op {
 		return store.Op{Put: &store.PutOp{Key: key, Value: make([]byte, size)}}
 	}
-	do := func(ops ...store.Op) Reply { return give(t, r.m, &Txn{Txn: store.Txn{Success: ops}})[0] }
-	expect(t, do(put("a/1", 7), put("a/2", 7), put("a/3", 7), put("a/b/4", 5), put("a2", 100)), "")
-	r.set(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 5, rights.KeyBytes: 60}})
+	do := func(ops ...store.Op) Reply { return applyOps(t, r.m, &Txn{Txn: store.Txn{Success: ops}})[0] }
+	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7), put("a/3", 7), put("a/b/4", 5), put("a2", 100)), "")
+	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 5, rights.KeyBytes: 60}})
 	if at, more := r.m.NextDue(); !more || at != r.m.Now() {
 		t.Error("the cell does not go on counting by itself")
 	}
-	r.restart(t)
+	r.reloadSnapshot(t)
 	for range 3 {
-		give(t, r.m)
+		applyOps(t, r.m)
 	}
 	if _, more := r.m.NextDue(); more {
 		t.Error("the cell counts for ever")
@@ -165,34 +165,34 @@ func TestQuotaOfKeys(t *testing.T) {
 	if used := r.m.Used("a/"); used[rights.StoredKeys] != 4 || used[rights.KeyBytes] != 40 {
 		t.Errorf("%v", used)
 	}
-	expect(t, do(put("a/5", 0), put("a/6", 0)), "a/: 4 of 5 keys")
-	expect(t, do(put("a/5", 20)), "a/: 40 of 60 bytes of keys and values")
-	expect(t, do(put("a/5", 0), put("b", 1000)), "")
-	expect(t, do(put("a/6", 0)), "a/: 5 of 5 keys")
-	r.set(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 1}})
-	expect(t, do(put("a/1", 7), put("a/2", 3)), "") // as large, and smaller
-	expect(t, do(put("a/2", 4)), "a/: 39 of 1 bytes of keys and values")
-	expect(t, do(store.Op{Delete: &store.DeleteOp{Key: "a/", End: "a0"}}), "")
+	expectQuotaResult(t, do(put("a/5", 0), put("a/6", 0)), "a/: 4 of 5 keys")
+	expectQuotaResult(t, do(put("a/5", 20)), "a/: 40 of 60 bytes of keys and values")
+	expectQuotaResult(t, do(put("a/5", 0), put("b", 1000)), "")
+	expectQuotaResult(t, do(put("a/6", 0)), "a/: 5 of 5 keys")
+	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 1}})
+	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 3)), "") // as large, and smaller
+	expectQuotaResult(t, do(put("a/2", 4)), "a/: 39 of 1 bytes of keys and values")
+	expectQuotaResult(t, do(store.Op{Delete: &store.DeleteOp{Key: "a/", End: "a0"}}), "")
 	if used := r.m.Used("a/"); used[rights.StoredKeys] != 0 || used[rights.KeyBytes] != 0 {
 		t.Errorf("%v", used)
 	}
-	r.set(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
-	expect(t, do(put("a/1", 7), put("a/2", 7)), "")
+	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
+	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7)), "")
 }
 
 // TestQuotaOfEach: an identity is refused what it would have beyond what each may have, beside others that are not.
 func TestQuotaOfEach(t *testing.T) {
-	r := limited(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}}, &rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
-	p := give(t, r.m, open(1, "a"), open(2, "a"), open(3, "a"), open(4, "b"), open(5, "big"), open(6, "big"), open(7, "big"), open(8, "big"), open(9, ""), open(10, ""), open(11, ""))
+	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}}, &rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
+	p := applyOps(t, r.m, openSessionOp(1, "a"), openSessionOp(2, "a"), openSessionOp(3, "a"), openSessionOp(4, "b"), openSessionOp(5, "big"), openSessionOp(6, "big"), openSessionOp(7, "big"), openSessionOp(8, "big"), openSessionOp(9, ""), openSessionOp(10, ""), openSessionOp(11, ""))
 	for i, want := range []string{"", "", "a: 2 of 2 sessions", "", "", "", "", "big: 3 of 3 sessions", "", "", ""} {
-		expect(t, p[i], want)
+		expectQuotaResult(t, p[i], want)
 	}
 	lock := func(s sessions.ID, n sessions.Sequence, name string) *Acquire {
 		return &Acquire{Request: Request{Session: s, Sequence: n}, Items: []locks.Item{{Name: locks.Name(name)}}}
 	}
-	p = give(t, r.m, lock(1, 1, "x"), lock(2, 1, "y"), lock(3, 1, "y"))
+	p = applyOps(t, r.m, lock(1, 1, "x"), lock(2, 1, "y"), lock(3, 1, "y"))
 	for i, want := range []string{"", "a: 1 of 1 locks", ""} {
-		expect(t, p[i], want)
+		expectQuotaResult(t, p[i], want)
 	}
 }
 

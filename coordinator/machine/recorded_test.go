@@ -18,13 +18,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// recorded has logs that every later program must apply with the same result. Each line has the
-// beginning of the hash of the state after an entry, and the entry. The state has the replies that it remembers, too.
-const recorded = "testdata/recorded"
+// recordedDir has logs that every later version must apply with the same result. Each line has a prefix of the state hash
+// after an entry, followed by the entry. The hash also covers the remembered replies.
+const recordedDir = "testdata/recorded"
 
 var recordAs = flag.String("record", "", "record a log under a new name, with the additions to the newest level that no recorded log has")
 
-// recordedLimits are those of all recorded logs, and stay as they are.
+// recordedLimits are the limits of all recorded logs, and must not change.
 var recordedLimits = Limits{
 	Sessions: 12, Claims: 60, ClaimsOfSession: 12, Waiters: 8, Together: 3, Piece: 2, Tenures: 20, Audit: 20, Counted: 2,
 	Store: store.Options{QuotaBytes: 40_000, KeepRevisions: 90, KeepMillis: 20_000, DropEvents: 40},
@@ -34,20 +34,20 @@ var recordedLimits = Limits{
 // recorded, also when the machine is restored from a snapshot on the way.
 func TestRecorded(t *testing.T) {
 	if *recordAs != "" {
-		recordLog(t, filepath.Join(recorded, *recordAs+".txt"))
+		recordLog(t, filepath.Join(recordedDir, *recordAs+".txt"))
 	}
 	for _, name := range recordedLogs(t) {
 		for _, every := range []int{0, 7} { // entries between restarts
-			t.Run(fmt.Sprintf("%s/%d", filepath.Base(name), every), func(t *testing.T) { replay(t, name, every) })
+			t.Run(fmt.Sprintf("%s/%d", filepath.Base(name), every), func(t *testing.T) { replayLog(t, name, every) })
 		}
 	}
 }
 
-func replay(t *testing.T, name string, every int) {
+func replayLog(t *testing.T, name string, every int) {
 	r := &replica{m: New(recordedLimits), limit: recordedLimits}
 	for i, line := range readRecorded(t, name) {
 		if every > 0 && i%every == every-1 {
-			r.restart(t)
+			r.reloadSnapshot(t)
 		}
 		r.m.Begin()
 		if err := r.m.Apply(uint64(i+1), 1, line.entry); err != nil {
@@ -64,7 +64,7 @@ func replay(t *testing.T, name string, every int) {
 	}
 }
 
-// stateAfter is the beginning of the hash of a state.
+// stateAfter returns a prefix of the hash of a state.
 func stateAfter(m *Machine) string {
 	sum := m.Store().Hash()
 	return fmt.Sprintf("%x", sum[:6])
@@ -72,20 +72,20 @@ func stateAfter(m *Machine) string {
 
 // TestAdditionsAreRecorded: whatever random commands use of a level that no release has is in a recorded log.
 func TestAdditionsAreRecorded(t *testing.T) {
-	if missing := unrecorded(t); len(missing) > 0 {
+	if missing := unrecordedAdditions(t); len(missing) > 0 {
 		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestRecorded -record NAME records one", missing)
 	}
 }
 
-// unrecorded lists what drawn logs use of the newest level and no recorded log has.
-func unrecorded(t *testing.T) []string {
+// unrecordedAdditions lists the additions of the newest level that random logs use and no recorded log contains.
+func unrecordedAdditions(t *testing.T) []string {
 	missing := map[string]bool{}
 	for i := range 30 {
 		maps.Copy(missing, drawLog(i).used)
 	}
 	for _, name := range recordedLogs(t) {
 		for _, line := range readRecorded(t, name) {
-			for _, used := range additions(line.entry) {
+			for _, used := range additionsIn(line.entry) {
 				for _, addition := range used {
 					delete(missing, addition)
 				}
@@ -95,14 +95,14 @@ func unrecorded(t *testing.T) []string {
 	return slices.Sorted(maps.Keys(missing))
 }
 
-// recordLog writes the liveliest of many drawn logs in which all that is not recorded yet takes effect.
+// recordLog draws many logs in which every unrecorded addition takes effect, and writes the most active log.
 func recordLog(t *testing.T, name string) {
 	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("%s is there, and a recorded log never changes: record under another name (%v)", name, err)
 	}
-	missing, best := unrecorded(t), log{}
+	missing, best := unrecordedAdditions(t), drawnLog{}
 	const seeds = 200
-	for i := range seeds { // others than before, also when nothing is missing
+	for i := range seeds { // The seeds differ from earlier runs, even if nothing is missing.
 		l := drawLog(i + seeds*len(recordedLogs(t)))
 		if !slices.ContainsFunc(missing, func(addition string) bool { return !l.used[addition] }) && l.revision > best.revision {
 			best = l
@@ -115,48 +115,48 @@ func recordLog(t *testing.T, name string) {
 	t.Logf("%s has %q, which no other log has", name, missing)
 }
 
-// log is a drawn log.
-type log struct {
-	lines    []line
-	used     map[string]bool // additions to the newest level that had success
-	revision uint64          // at its end
+// drawnLog is a randomly drawn log.
+type drawnLog struct {
+	lines    []logLine
+	used     map[string]bool // the additions of the newest level that succeeded
+	revision uint64          // the final revision
 }
 
-// line is an entry, and the beginning of the hash of the state after it.
-type line struct {
+// logLine is an entry, with a prefix of the state hash after the entry.
+type logLine struct {
 	entry []byte
 	state string
 }
 
 // drawLog draws a log at the newest level.
-func drawLog(seed int) log {
-	return rapid.Custom(func(t *rapid.T) log {
-		m, w, l := New(recordedLimits), newWriter(t), log{used: map[string]bool{}}
+func drawLog(seed int) drawnLog {
+	return rapid.Custom(func(t *rapid.T) drawnLog {
+		m, w, l := New(recordedLimits), newEntryGenerator(t), drawnLog{used: map[string]bool{}}
 		w.level = Newest
 		for i := range 200 {
-			entry := w.entry()
+			entry := w.drawEntry()
 			m.Begin()
 			if err := m.Apply(uint64(i+1), 1, entry); err != nil {
-				break // damage made a field that no program knows
+				break // The corruption produced a field that no version knows.
 			}
 			results := m.Commit().Results
-			for request, list := range additions(entry) {
+			for request, list := range additionsIn(entry) {
 				if slices.ContainsFunc(results, func(r Result) bool { return r.Request == request && r.Reply.Code == OK }) {
 					for _, addition := range list {
 						l.used[addition] = true
 					}
 				}
 			}
-			l.lines, l.revision = append(l.lines, line{entry, stateAfter(m)}), m.Store().Revision()
-			w.learn(m)
+			l.lines, l.revision = append(l.lines, logLine{entry, stateAfter(m)}), m.Store().Revision()
+			w.learnHolders(m)
 		}
 		return l
 	}).Example(seed)
 }
 
-// additions lists the kinds of commands and the fields in an entry that the last release does not know, by the
+// additionsIn lists the kinds of commands and the fields in an entry that the last release does not know, by the
 // number of the request.
-func additions(entry []byte) map[uint64][]string {
+func additionsIn(entry []byte) map[uint64][]string {
 	all := map[uint64][]string{}
 	h, _, _ := ReadHeader(entry)
 	eachCommand(entry, func(c Command) {
@@ -172,7 +172,7 @@ func additions(entry []byte) map[uint64][]string {
 			all[c.Request] = append(all[c.Request], fmt.Sprintf("commands of kind %d", c.Op.kind()))
 		}
 		var note func(f record.Field, value *record.Reader) bool
-		note = func(f record.Field, value *record.Reader) bool { // reads what was just written
+		note = func(f record.Field, value *record.Reader) bool { // This reads what was just written.
 			if f != record.RightsFields {
 				value.Rest()
 				all[c.Request] = append(all[c.Request], fmt.Sprintf("field %d", f))
@@ -211,14 +211,14 @@ func commandsOf(entry []byte) string {
 
 func recordedLogs(t *testing.T) []string {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(recorded, "*.txt"))
+	names, err := filepath.Glob(filepath.Join(recordedDir, "*.txt"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return names
 }
 
-func readRecorded(t *testing.T, name string) (lines []line) {
+func readRecorded(t *testing.T, name string) (lines []logLine) {
 	t.Helper()
 	text, err := os.ReadFile(name)
 	if err != nil {
@@ -230,12 +230,12 @@ func readRecorded(t *testing.T, name string) (lines []line) {
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		lines = append(lines, line{data, state})
+		lines = append(lines, logLine{data, state})
 	}
 	return lines
 }
 
-func writeRecorded(t *testing.T, name string, lines []line) {
+func writeRecorded(t *testing.T, name string, lines []logLine) {
 	t.Helper()
 	var b strings.Builder
 	for _, l := range lines {

@@ -19,12 +19,12 @@ func TestRenewAny(t *testing.T) {
 		limits := testLimits(0)
 		r := &replica{m: New(limits), limit: limits}
 		defer func() { r.m.Close() }()
-		w := newWriter(rt)
+		w := newEntryGenerator(rt)
 		var log [][]byte
 		for range rapid.IntRange(0, 60).Draw(rt, "entries") {
-			log = append(log, w.entry())
+			log = append(log, w.drawEntry())
 			r.catchUp(rt, log)
-			w.learn(r.m)
+			w.learnHolders(r.m)
 		}
 		m := r.m
 		token, last, revision, now := uint64(m.Token()), uint64(m.Sessions().Last()), m.Store().Revision(), m.Now()
@@ -67,7 +67,7 @@ func TestRenewAny(t *testing.T) {
 			}
 			return true
 		})
-		r.restart(rt)
+		r.reloadSnapshot(rt)
 		// The new cell applies entries.
 		r.m.Begin()
 		index, term := r.m.Applied()
@@ -119,8 +119,8 @@ func TestRenewNumbers(t *testing.T) {
 	}
 }
 
-// applied applies commands as one entry of the newest level, and returns the reply to the last one.
-func applied(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
+// applyAt applies commands as one entry of the newest level, and returns the reply to the last command.
+func applyAt(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
 	t.Helper()
 	b := (&Header{Level: Newest, LockRules: true, Millis: millis}).Append(nil)
 	for _, op := range ops {
@@ -138,8 +138,8 @@ func applied(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
 func TestRenewLongLease(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
-	id := applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, Lease: true, TTL: 30 * 24 * 3_600_000}).Session
-	applied(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}})
+	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, Lease: true, TTL: 30 * 24 * 3_600_000}).Session
+	applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}})
 	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
@@ -156,14 +156,14 @@ func TestBlocksStayBelowTheNextRenewal(t *testing.T) {
 	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}
-	q := Request{Session: applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}).Session}
+	q := Request{Session: applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}).Session}
 	for _, later := range []int64{0, 0, maxClockLagMillis, maxClockLagMillis + 1000} {
 		q.Sequence++
-		c := applied(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
+		c := applyAt(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
 		if c.Kept != (later > maxClockLagMillis) {
 			t.Errorf("%d ms after the restore: %+v", later, c)
 		}
 		q.Sequence++
-		applied(t, m, year2027+later, &Release{Request: q, Name: "a", Token: c.Token})
+		applyAt(t, m, year2027+later, &Release{Request: q, Name: "a", Token: c.Token})
 	}
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// holdFor opens a session with a TTL of a day, and gives it the items.
+// holdFor opens a session with a TTL of a day, and acquires the items in that session.
 func holdFor(t *testing.T, m *Machine, nonce byte, delayMillis uint64, items ...locks.Item) locks.Token {
 	t.Helper()
-	id := applied(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 24 * 3_600_000}).Session
-	p := applied(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: items, Delay: delayMillis, Try: true})
+	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 24 * 3_600_000}).Session
+	p := applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: items, Delay: delayMillis, Try: true})
 	if p.Code != OK {
 		t.Fatalf("acquiring %v: %+v", items, p)
 	}
@@ -41,7 +41,7 @@ func TestForcedBreakEndsTheWaitAfterARestore(t *testing.T) {
 		{Break{Name: "b", Token: both, Force: true}, OK, "", "other pool"},
 		{Break{Name: "pool", Token: firstPermit, Force: true}, OK, "", "other"},
 	} {
-		p := applied(t, m, year2027, &step.op)
+		p := applyAt(t, m, year2027, &step.op)
 		var waiting []string
 		for _, n := range []locks.Name{"a", "b", "other", "pool"} {
 			if l := m.Locks().Get(n); l != nil && l.Delayed() != 0 {
@@ -64,7 +64,7 @@ func TestForcedBreakKeepsAnOrdinaryLockDelay(t *testing.T) {
 	m := newMachine(t)
 	force := &Break{Name: "a", Token: holdFor(t, m, 1, 60_000, locks.Item{Name: "a"}), Force: true}
 	for _, want := range []Code{OK, TokenMismatch} {
-		if p := applied(t, m, year2027, force); p.Code != want || m.Locks().Get("a").Delayed() == 0 {
+		if p := applyAt(t, m, year2027, force); p.Code != want || m.Locks().Get("a").Delayed() == 0 {
 			t.Errorf("got code %d, want %d and a lock delay", p.Code, want)
 		}
 	}

@@ -7,81 +7,81 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// judgedAt draws a Judged, mostly newer than all restrictions. It is malformed below level 3.
-func (w *writer) judgedAt() uint64 {
-	if w.level < 4 || w.draw(3, "judged") == 0 {
+// judgedAt draws a Judged, which is usually newer than all restrictions. The field is malformed below level 3.
+func (w *entryGenerator) judgedAt() uint64 {
+	if w.level < 4 || w.drawInt(3, "judged") == 0 {
 		return 0
 	}
-	return uint64(w.draw(4, "early")) * 1000
+	return uint64(w.drawInt(4, "early")) * 1000
 }
 
-// asker draws the sender of a command, which is malformed below level 3.
-func (w *writer) asker() *Asker {
-	if w.level < 4 || w.draw(2, "asker") == 0 {
+// drawAsker draws the sender of a command, which is malformed below level 3.
+func (w *entryGenerator) drawAsker() *Asker {
+	if w.level < 4 || w.drawInt(2, "asker") == 0 {
 		return nil
 	}
-	return &Asker{Identity: w.owner(), Address: "10.0.0.1:5", Node: "n1"}
+	return &Asker{Identity: w.drawOwner(), Address: "10.0.0.1:5", Node: "n1"}
 }
 
-// changeRights draws a change by an administrator, who is there from the first one on.
-func (w *writer) changeRights() Op {
+// changeRights draws a change by an administrator, who exists from the first change on.
+func (w *entryGenerator) changeRights() Op {
 	o := &ChangeRights{By: "root", Near: true}
 	set := func(x rights.Item) {
-		o.Changes = append(o.Changes, rights.Change{Item: x, Remove: w.draw(3, "remove") == 0})
+		o.Changes = append(o.Changes, rights.Change{Item: x, Remove: w.drawInt(3, "remove") == 0})
 	}
-	if w.draw(8, "used") == 0 {
-		return &Used{Tokens: []UsedToken{{w.owner(), "10.0.0.1"}, {"l1", "10.0.0.2"}}}
+	if w.drawInt(8, "used") == 0 {
+		return &Used{Tokens: []UsedToken{{w.drawOwner(), "10.0.0.1"}, {"l1", "10.0.0.2"}}}
 	}
-	if w.draw(3, "login") == 0 {
-		l := rights.Login{ID: []string{"l1", "l2"}[w.draw(2, "id")], Salt: [16]byte{1}}
-		if w.draw(3, "used") > 0 {
-			l.Identity = w.owner()
+	if w.drawInt(3, "login") == 0 {
+		l := rights.Login{ID: []string{"l1", "l2"}[w.drawInt(2, "id")], Salt: [16]byte{1}}
+		if w.drawInt(3, "used") > 0 {
+			l.Identity = w.drawOwner()
 		}
 		return &Login{Login: l}
 	}
-	switch w.draw(8, "change") {
+	switch w.drawInt(8, "change") {
 	case 4:
-		set(&rights.Password{Identity: w.owner(), KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}})
+		set(&rights.Password{Identity: w.drawOwner(), KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}})
 	case 0:
 		o.Changes = []rights.Change{
 			{Item: &rights.Credential{ID: "r", Identity: "root"}}, {Item: &rights.Grant{To: "root", Role: "admin"}},
-			{Item: &rights.Settings{Mode: rights.Mode(w.draw(3, "mode"))}},
+			{Item: &rights.Settings{Mode: rights.Mode(w.drawInt(3, "mode"))}},
 		}
 	case 1:
-		set(&rights.Grant{To: w.owner(), Role: "client", Within: rights.Exactly("a")})
+		set(&rights.Grant{To: w.drawOwner(), Role: "client", Within: rights.Exactly("a")})
 	case 2:
-		g := &rights.Grant{To: w.owner(), Role: "client"}
+		g := &rights.Grant{To: w.drawOwner(), Role: "client"}
 		if w.level >= 4 {
-			g.Until = int64(w.draw(3, "until")) * int64(100*sessions.Millisecond)
+			g.Until = int64(w.drawInt(3, "until")) * int64(100*sessions.Millisecond)
 		}
 		set(g)
 	case 3:
-		set(&rights.Credential{ID: w.owner(), Identity: w.owner(), Expires: int64(100 * sessions.Millisecond)})
+		set(&rights.Credential{ID: w.drawOwner(), Identity: w.drawOwner(), Expires: int64(100 * sessions.Millisecond)})
 	case 5:
-		i := &rights.Issuer{Name: w.owner()[:1], URL: "https://x", Audience: []string{"conch", "app"}[w.draw(2, "audience")], Claim: "sub"}
+		i := &rights.Issuer{Name: w.drawOwner()[:1], URL: "https://x", Audience: []string{"conch", "app"}[w.drawInt(2, "audience")], Claim: "sub"}
 		if w.level >= 4 {
-			i.Apart, i.Login = w.draw(4, "apart") > 0, w.draw(2, "login") == 0
+			i.Apart, i.Login = w.drawInt(4, "apart") > 0, w.drawInt(2, "login") == 0
 		}
 		set(i)
 	default:
-		set(w.quota())
+		set(w.drawQuota())
 	}
 	return o
 }
 
-// quota draws small limits of a few resources.
-func (w *writer) quota() *rights.Quota {
-	q := &rights.Quota{Of: []string{rights.Everybody, rights.Anonymous, "x", "y/", "y/z"}[w.draw(5, "of")]}
+// drawQuota draws small limits of a few resources.
+func (w *entryGenerator) drawQuota() *rights.Quota {
+	q := &rights.Quota{Of: []string{rights.Everybody, rights.Anonymous, "x", "y/", "y/z"}[w.drawInt(5, "of")]}
 	for _, r := range []rights.Resource{rights.OpenSessions, rights.HeldLocks, rights.WaitingClaims} {
-		q.Limits[r] = uint64(w.draw(6, "limit"))
+		q.Limits[r] = uint64(w.drawInt(6, "limit"))
 	}
 	if strings.HasSuffix(q.Of, "/") {
-		q.Limits[rights.StoredKeys], q.Limits[rights.KeyBytes] = uint64(w.draw(4, "keys")), uint64(w.draw(400, "bytes"))
-		if w.level >= 4 && w.draw(2, "of each") == 0 {
-			q.Each[rights.OpenSessions], q.Each[rights.HeldLocks] = uint64(w.draw(4, "each")), uint64(w.draw(4, "each"))
+		q.Limits[rights.StoredKeys], q.Limits[rights.KeyBytes] = uint64(w.drawInt(4, "keys")), uint64(w.drawInt(400, "bytes"))
+		if w.level >= 4 && w.drawInt(2, "of each") == 0 {
+			q.Each[rights.OpenSessions], q.Each[rights.HeldLocks] = uint64(w.drawInt(4, "each")), uint64(w.drawInt(4, "each"))
 		}
 	}
 	return q
 }
 
-func (w *writer) owner() string { return []string{"x", "y/z"}[w.draw(2, "owner")] }
+func (w *entryGenerator) drawOwner() string { return []string{"x", "y/z"}[w.drawInt(2, "owner")] }

@@ -57,11 +57,11 @@ func TestScripts(t *testing.T) {
 	}
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) {
-			s := &script{}
+			s := &scriptRunner{}
 			s.m = New(s.limits)
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				s.t = t
-				out := s.step(d)
+				out := s.runStep(d)
 				if err := s.m.Check(); err != nil {
 					t.Fatalf("%s: %v", d.Pos, err)
 				}
@@ -71,31 +71,31 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-type script struct {
+type scriptRunner struct {
 	t      *testing.T
 	m      *Machine
 	limits Limits
 	index  uint64
 	n      uint64
-	ahead  int64 // of the wall time: what has passed or was corrected beside 100 ms for each entry
+	ahead  int64 // the offset of the wall time, in addition to 100 ms for each entry
 }
 
-func (s *script) step(d *datadriven.TestData) string {
+func (s *scriptRunner) runStep(d *datadriven.TestData) string {
 	switch d.Cmd {
 	case "limits":
 		s.limits = Limits{
-			Sessions: argument(d, "sessions"), Claims: argument(d, "claims"),
-			ClaimsOfSession: argument(d, "of-session"), Waiters: argument(d, "waiters"), Audit: argument(d, "audit"),
-			Store: store.Options{QuotaBytes: int64(argument(d, "quota"))},
+			Sessions: intArgument(d, "sessions"), Claims: intArgument(d, "claims"),
+			ClaimsOfSession: intArgument(d, "of-session"), Waiters: intArgument(d, "waiters"), Audit: intArgument(d, "audit"),
+			Store: store.Options{QuotaBytes: int64(intArgument(d, "quota"))},
 		}
 		s.m = New(s.limits)
 		return ""
 	case "entry":
-		return s.entry(d)
+		return s.applyEntry(d)
 	case "restart":
 		index, term := s.m.Applied()
 		fresh := New(s.limits)
-		if err := fresh.Restore(bytes.NewReader(everything(s.m)), index, term); err != nil {
+		if err := fresh.Restore(bytes.NewReader(snapshotOf(s.m)), index, term); err != nil {
 			s.t.Fatal(err)
 		}
 		s.m = fresh
@@ -105,10 +105,10 @@ func (s *script) step(d *datadriven.TestData) string {
 	case "wall":
 		return fmt.Sprintf("%d ms, moved by %d ms, latest %d ms; history from revision %d on\n", s.m.Wall(), s.m.Moved(), s.m.maxWallMillis, max(1, s.m.Store().Compacted()))
 	case "show":
-		return s.show()
+		return s.formatState()
 	case "audit":
 		var l strings.Builder
-		s.m.Audit(AuditKey(uint64(argument(d, "revision"))), func(_ string, e *AuditEvent) bool {
+		s.m.Audit(AuditKey(uint64(intArgument(d, "revision"))), func(_ string, e *AuditEvent) bool {
 			fmt.Fprintf(&l, "%d: %+v\n", e.Number, *e)
 			return true
 		})
@@ -118,7 +118,7 @@ func (s *script) step(d *datadriven.TestData) string {
 	return ""
 }
 
-func argument(d *datadriven.TestData, key string) (n int) {
+func intArgument(d *datadriven.TestData, key string) (n int) {
 	for _, a := range d.CmdArgs {
 		if a.Key == key {
 			n, _ = strconv.Atoi(a.Vals[0])
@@ -127,19 +127,19 @@ func argument(d *datadriven.TestData, key string) (n int) {
 	return n
 }
 
-func (s *script) entry(d *datadriven.TestData) string {
-	h := Header{Level: Level(argument(d, "level")), Millis: 1_000_000 + int64(s.index)*100, Elapsed: sessions.Duration(argument(d, "elapsed")) * sessions.Millisecond}
+func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
+	h := Header{Level: Level(intArgument(d, "level")), Millis: 1_000_000 + int64(s.index)*100, Elapsed: sessions.Duration(intArgument(d, "elapsed")) * sessions.Millisecond}
 	h.Digests, h.Losses = h.Level >= 4, h.Level >= 4
 	h.LockRules, h.Summarize = h.Level >= 5, h.Level >= 5
 	h.RecordOperators = h.Level >= 5
-	by := argument(d, "corrects") // the wall time from then on
-	h.Corrects, s.ahead = by != 0, s.ahead+int64(by+argument(d, "later"))
+	by := intArgument(d, "corrects") // corrects the wall time from this entry on
+	h.Corrects, s.ahead = by != 0, s.ahead+int64(by+intArgument(d, "later"))
 	h.Millis += s.ahead
 	for _, a := range d.CmdArgs {
 		if a.Key == "heard" {
 			for _, v := range a.Vals {
 				id, n, _ := strings.Cut(v, ":")
-				h.Heard = append(h.Heard, KeepAlive{sessions.ID(number(id)), number(n)})
+				h.Heard = append(h.Heard, KeepAlive{sessions.ID(parseNumber(id)), parseNumber(n)})
 			}
 		}
 	}
@@ -151,7 +151,7 @@ func (s *script) entry(d *datadriven.TestData) string {
 	}
 	b := h.Append(nil)
 	first := s.n
-	for _, line := range slices.Repeat(strings.Split(strings.TrimSpace(d.Input), "\n"), max(1, argument(d, "repeat"))) {
+	for _, line := range slices.Repeat(strings.Split(strings.TrimSpace(d.Input), "\n"), max(1, intArgument(d, "repeat"))) {
 		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}
@@ -160,7 +160,7 @@ func (s *script) entry(d *datadriven.TestData) string {
 			b = append(b, 0, 0, 0, 3, 99, 1, byte(s.n))
 			continue
 		}
-		b = Command{Origin: 1, Request: s.n, Asker: from, Op: parse(strings.Fields(line))}.Append(b)
+		b = Command{Origin: 1, Request: s.n, Asker: from, Op: parseOp(strings.Fields(line))}.Append(b)
 	}
 	s.index++
 	s.m.Begin()
@@ -173,10 +173,10 @@ func (s *script) entry(d *datadriven.TestData) string {
 	}
 	var l strings.Builder
 	for _, r := range out.Results {
-		fmt.Fprintf(&l, "%d: %s\n", r.Request-first, reply(r.Reply))
+		fmt.Fprintf(&l, "%d: %s\n", r.Request-first, formatReply(r.Reply))
 	}
 	for _, e := range out.Events {
-		fmt.Fprintf(&l, "→ session %d: %s\n", e.Session, event(e))
+		fmt.Fprintf(&l, "→ session %d: %s\n", e.Session, formatEvent(e))
 	}
 	for _, x := range out.Wanted {
 		if x.Kept {
@@ -186,13 +186,13 @@ func (s *script) entry(d *datadriven.TestData) string {
 	return l.String()
 }
 
-func number(s string) uint64 {
+func parseNumber(s string) uint64 {
 	n, _ := strconv.ParseUint(s, 10, 64)
 	return n
 }
 
-// options removes key=value words and flags from words, and returns them.
-func options(words []string) (rest []string, o map[string]string) {
+// splitOptions removes key=value words and flags from words, and returns the removed options.
+func splitOptions(words []string) (rest []string, o map[string]string) {
 	o = map[string]string{}
 	for _, w := range words {
 		if key, value, ok := strings.Cut(w, "="); ok || w == "try" || w == "preempt" || w == "initial" || w == "ended" || w == "any" || w == "keep" {
@@ -204,29 +204,29 @@ func options(words []string) (rest []string, o map[string]string) {
 	return rest, o
 }
 
-func parse(words []string) Op {
-	w, o := options(words)
+func parseOp(words []string) Op {
+	w, o := splitOptions(words)
 	at := func(i int) uint64 {
 		if i < len(w) {
-			return number(w[i])
+			return parseNumber(w[i])
 		}
 		return 0
 	}
 	request := func() Request {
-		return Request{Session: sessions.ID(at(1)), Sequence: sessions.Sequence(at(2)), Acked: sessions.Sequence(number(o["acked"]))}
+		return Request{Session: sessions.ID(at(1)), Sequence: sessions.Sequence(at(2)), Acked: sessions.Sequence(parseNumber(o["acked"]))}
 	}
 	var labels sessions.Labels
 	if key, value, ok := strings.Cut(o["label"], ":"); ok {
 		labels = sessions.Labels{{Key: key, Value: value}}
 	}
-	hold := Hold{Least: number(o["least"]), Most: number(o["most"])}
+	hold := Hold{Least: parseNumber(o["least"]), Most: parseNumber(o["most"])}
 	switch w[0] {
 	case "open":
-		op := &OpenSession{TTL: number(o["ttl"]), Labels: labels}
+		op := &OpenSession{TTL: parseNumber(o["ttl"]), Labels: labels}
 		copy(op.Nonce[:], w[1])
 		return op
 	case "lease":
-		op := &OpenSession{TTL: number(o["ttl"]), Lease: true, Wanted: sessions.ID(number(o["id"]))}
+		op := &OpenSession{TTL: parseNumber(o["ttl"]), Lease: true, Wanted: sessions.ID(parseNumber(o["id"]))}
 		copy(op.Nonce[:], w[1])
 		return op
 	case "close":
@@ -235,15 +235,15 @@ func parse(words []string) Op {
 		return &EndSession{Session: sessions.ID(at(1)), Why: locks.Ended, Reason: strings.Join(w[2:], " ")}
 	case "acquire":
 		_, try := o["try"]
-		op := &Acquire{Request: request(), Try: try, Wait: number(o["wait"]), Delay: number(o["delay"]), Labels: labels, Hold: hold}
-		op.Primary = uint8(number(o["primary"]))
+		op := &Acquire{Request: request(), Try: try, Wait: parseNumber(o["wait"]), Delay: parseNumber(o["delay"]), Labels: labels, Hold: hold}
+		op.Primary = uint8(parseNumber(o["primary"]))
 		_, op.Any = o["any"]
 		_, op.Keep = o["keep"]
-		if t := number(o["under"]); t != 0 {
+		if t := parseNumber(o["under"]); t != 0 {
 			op.Under = []locks.Token{locks.Token(t)}
 		}
 		for _, x := range w[3:] {
-			op.Items = append(op.Items, item(x))
+			op.Items = append(op.Items, parseItem(x))
 		}
 		return op
 	case "release":
@@ -262,10 +262,10 @@ func parse(words []string) Op {
 		if copy(h.Nonce[:], w[2]); w[0] == "release-handle" {
 			return &ReleaseHandle{Handle: h}
 		}
-		return &RenewHandle{Handle: h, TTLMillis: number(o["ttl"])}
+		return &RenewHandle{Handle: h, TTLMillis: parseNumber(o["ttl"])}
 	case "campaign":
 		op := &Campaign{
-			Request: request(), Name: locks.Name(w[3]), Value: []byte(w[4]), Tenure: number(o["tenure"]), Aging: number(o["aging"]), Wait: number(o["wait"]), Delay: number(o["delay"]), Hold: hold,
+			Request: request(), Name: locks.Name(w[3]), Value: []byte(w[4]), Tenure: parseNumber(o["tenure"]), Aging: parseNumber(o["aging"]), Wait: parseNumber(o["wait"]), Delay: parseNumber(o["delay"]), Hold: hold,
 		}
 		op.Priority, _ = strconv.ParseInt(o["priority"], 10, 64)
 		_, op.Try = o["try"]
@@ -280,9 +280,9 @@ func parse(words []string) Op {
 		return &Transfer{Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))}, To: sessions.ID(at(5)), Reason: strings.Join(w[6:], " ")}
 	case "put":
 		op := &Txn{Request: request()}
-		op.Txn.Success = []store.Op{{Put: &store.PutOp{Key: w[3], Value: []byte(w[4]), Session: number(o["owner"])}}}
+		op.Txn.Success = []store.Op{{Put: &store.PutOp{Key: w[3], Value: []byte(w[4]), Session: parseNumber(o["owner"])}}}
 		if lock, token, ok := strings.Cut(o["if"], ":"); ok {
-			op.Txn.Compares = []store.Compare{{Target: store.TargetHeldLock, Key: lock, Number: number(token)}}
+			op.Txn.Compares = []store.Compare{{Target: store.TargetHeldLock, Key: lock, Number: parseNumber(token)}}
 		}
 		return op
 	case "delete":
@@ -295,21 +295,21 @@ func parse(words []string) Op {
 		return &StopGrowth{Node: strings.Join(w[1:], "")}
 	case "configure":
 		_, initial := o["initial"]
-		return &Configure{QuotaBytes: number(o["quota"]), KeepRevisions: number(o["revisions"]), KeepMillis: number(o["age"]), Initial: initial}
+		return &Configure{QuotaBytes: parseNumber(o["quota"]), KeepRevisions: parseNumber(o["revisions"]), KeepMillis: parseNumber(o["age"]), Initial: initial}
 	case "hash":
 		return &Hash{}
 	}
 	panic(fmt.Sprintf("%q is no command", words))
 }
 
-func item(s string) locks.Item {
+func parseItem(s string) locks.Item {
 	n, how, _ := strings.Cut(s, ":")
 	it := locks.Item{Name: locks.Name(n)}
 	switch permits, capacity, ok := strings.Cut(how, "/"); {
 	case how == "shared":
 		it.Mode = locks.Shared
 	case ok:
-		it.Mode, it.Permits, it.Capacity = locks.Permits, uint32(number(permits)), uint32(number(capacity))
+		it.Mode, it.Permits, it.Capacity = locks.Permits, uint32(parseNumber(permits)), uint32(parseNumber(capacity))
 	}
 	return it
 }
@@ -322,7 +322,7 @@ var codes = map[Code]string{
 	ClaimTransferred: "CLAIM_TRANSFERRED", AgingMismatch: "AGING_MISMATCH", ClaimExpired: "CLAIM_EXPIRED", Deadlock: "DEADLOCK",
 }
 
-func reply(p Reply) string {
+func formatReply(p Reply) string {
 	var l []string
 	add := func(ok bool, format string, a ...any) {
 		if ok {
@@ -338,7 +338,7 @@ func reply(p Reply) string {
 			add(true, "%q (%s);", step.Name, step.Who())
 		}
 	case p.Claim != nil:
-		add(true, "%s;", claimed(p.Claim))
+		add(true, "%s;", formatClaim(p.Claim))
 	case p.Txn != nil:
 		add(true, "succeeded %v;", p.Txn.Succeeded)
 	case p.TTL > 0:
@@ -353,7 +353,7 @@ func reply(p Reply) string {
 	return strings.Join(l, " ")
 }
 
-func claimed(c *ClaimState) string {
+func formatClaim(c *ClaimState) string {
 	if !c.Granted {
 		return fmt.Sprintf("queued %v, place %d", c.Names, c.Position) + heldFor(c)
 	}
@@ -386,12 +386,12 @@ func heldFor(c *ClaimState) (s string) {
 	return s
 }
 
-func event(e Event) string {
+func formatEvent(e Event) string {
 	switch e.Kind {
 	case Alive:
 		return fmt.Sprintf("keep-alive %d was heard; revision %d", e.Number, e.Revision)
 	case ClaimGranted, ClaimOver:
-		return fmt.Sprintf("claim %d: %s", e.Sequence, reply(*e.Reply))
+		return fmt.Sprintf("claim %d: %s", e.Sequence, formatReply(*e.Reply))
 	}
 	if e.Why == locks.NotEnded {
 		return fmt.Sprintf("not known; revision %d", e.Revision)
@@ -399,7 +399,7 @@ func event(e Event) string {
 	return strings.TrimSpace(fmt.Sprintf("over, %v; revision %d %s", e.Why, e.Revision, e.Reason))
 }
 
-func (s *script) show() string {
+func (s *scriptRunner) formatState() string {
 	var l strings.Builder
 	fmt.Fprintf(&l, "cluster time %d ms, revision %d, token %d\n", s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.Token())
 	for _, x := range s.m.SessionsAfter(0, 100) {

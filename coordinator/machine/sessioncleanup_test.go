@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// large gives a session locks and keys, and another session a place in the queue of each hundredth lock.
-func large(t *testing.T, each int) *applier {
-	a := newApplier(t, 2)
+// newLargeSession gives a session locks and keys, and queues another session for every hundredth lock.
+func newLargeSession(t *testing.T, each int) *entryApplier {
+	a := newEntryApplier(t, 2)
 	a.h.Level = Newest
 	for i := 0; i < each; {
 		a.entry = a.h.Append(a.entry[:0])
@@ -24,7 +24,7 @@ func large(t *testing.T, each int) *applier {
 			a.entry = Command{Op: &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key/" + name, Session: 1}}}}}}.Append(a.entry)
 			i++
 		}
-		a.apply(t)
+		a.applyEntry(t)
 	}
 	return a
 }
@@ -37,10 +37,10 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 		whole      bool
 	}{{4_000, 8_000 + 40, true}, {30_000, 2 * 25, false}} {
 		t.Run(fmt.Sprint(x.each), func(t *testing.T) {
-			a := large(t, x.each)
+			a := newLargeSession(t, x.each)
 			before := a.m.Store().Revision()
 			a.entry = Command{Origin: 1, Request: 1, Op: &EndSession{Session: 1, Why: locks.Closed}}.Append(a.h.Append(a.entry[:0]))
-			out := a.apply(t)
+			out := a.applyEntry(t)
 			if len(out.Results) != 1 || out.Results[0].Reply.Code != OK || a.m.Sessions().Get(1) != nil {
 				t.Fatalf("%+v", out.Results)
 			}
@@ -63,7 +63,7 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 				a.h.Heard = []KeepAlive{{Session: 2, Number: uint64(entries + 1)}}
 				free := locks.Name(fmt.Sprint("free/", entries))
 				a.entry = Command{Origin: 1, Request: 1, Op: &Acquire{Request: Request{Session: 2, Sequence: sessions.Sequence(1_000_000 + entries), Acked: 999_999}, Items: []locks.Item{{Name: free}}}}.Append(a.h.Append(a.entry[:0]))
-				out = a.apply(t)
+				out = a.applyEntry(t)
 				if c := out.Results[0].Reply.Claim; c == nil || !c.Granted {
 					t.Fatalf("entry %d: %+v", entries, out.Results[0])
 				}
@@ -86,19 +86,19 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 // TestManyEndAtOnce: sessions whose time runs out together end in several entries, and so do waits.
 func TestManyEndAtOnce(t *testing.T) {
 	const n = 3000
-	a := newApplier(t, n+1)
+	a := newEntryApplier(t, n+1)
 	a.h.Level = Newest
 	a.entry = Command{Op: &Acquire{Request: Request{Session: n + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}}}.Append(a.h.Append(a.entry[:0]))
 	for id := range sessions.ID(n) {
 		a.entry = Command{Op: &Acquire{Request: Request{Session: id + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}, Wait: 1000}}.Append(a.entry)
 	}
-	a.apply(t)
+	a.applyEntry(t)
 	for _, elapsed := range []sessions.Duration{2 * sessions.Second, MaxElapsed} {
 		a.h.Elapsed = elapsed
 		ended := 0
 		for ended < n {
 			a.entry = a.h.Append(a.entry[:0])
-			out := a.apply(t)
+			out := a.applyEntry(t)
 			if len(out.Events) == 0 || len(out.Events) > 2*a.m.limits.Piece {
 				t.Fatalf("%d ended, and then %d in one entry", ended, len(out.Events))
 			}
@@ -130,7 +130,7 @@ func TestShare(t *testing.T) {
 // TestManySessionsEndInPieces: sessions that are closed together end in as few entries as one session with all their locks.
 func TestManySessionsEndInPieces(t *testing.T) {
 	const n, each = 300, 100
-	a := newApplier(t, n)
+	a := newEntryApplier(t, n)
 	a.h.Level = Newest
 	for id := range sessions.ID(n) {
 		a.entry = a.h.Append(a.entry[:0])
@@ -138,13 +138,13 @@ func TestManySessionsEndInPieces(t *testing.T) {
 			name := locks.Name(fmt.Sprint("lock/", id, "/", i))
 			a.entry = Command{Op: &Acquire{Request: Request{Session: id + 1, Sequence: i + 1, Acked: i}, Items: []locks.Item{{Name: name}}}}.Append(a.entry)
 		}
-		a.apply(t)
+		a.applyEntry(t)
 	}
 	a.entry = a.h.Append(a.entry[:0])
 	for id := range sessions.ID(n) {
 		a.entry = Command{Op: &EndSession{Session: id + 1, Why: locks.Closed}}.Append(a.entry)
 	}
-	if first := len(a.apply(t).Changes); first != a.m.limits.Together/10 || a.m.Sessions().Len() != 0 {
+	if first := len(a.applyEntry(t).Changes); first != a.m.limits.Together/10 || a.m.Sessions().Len() != 0 {
 		t.Fatalf("%d records ended at once, %d sessions are left", first, a.m.Sessions().Len())
 	}
 	entries := 0
@@ -154,7 +154,7 @@ func TestManySessionsEndInPieces(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.entry = a.h.Append(a.entry[:0])
-		if ended := len(a.apply(t).Changes); ended != a.m.limits.Piece {
+		if ended := len(a.applyEntry(t).Changes); ended != a.m.limits.Piece {
 			t.Fatalf("entry %d ended %d records, %d are right", entries, ended, a.m.limits.Piece)
 		}
 	}
@@ -168,13 +168,13 @@ func TestManySessionsEndInPieces(t *testing.T) {
 
 // TestLeaseWhoseRecordsEnd: no new lease gets the id of one whose records have not ended.
 func TestLeaseWhoseRecordsEnd(t *testing.T) {
-	a := &applier{m: New(Limits{Together: 1, Piece: 1})}
+	a := &entryApplier{m: New(Limits{Together: 1, Piece: 1})}
 	t.Cleanup(func() { a.m.Close() })
 	a.h.Level = Newest
 	const wanted = 1 << 40
 	do := func(op Op) Reply {
 		a.entry = Command{Origin: 1, Request: 1, Op: op}.Append(a.h.Append(a.entry[:0]))
-		return a.apply(t).Results[0].Reply
+		return a.applyEntry(t).Results[0].Reply
 	}
 	open := func(nonce byte) Reply {
 		return do(&OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 60_000, Lease: true, Wanted: wanted})

@@ -9,18 +9,18 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// labelled returns a machine with n sessions whose rows have a kilobyte each, so that a snapshot has
-// several pieces.
-func labelled(t *testing.T, n int) *applier {
-	a := &applier{m: New(Limits{})}
+// newLabelledSessions returns a machine with n sessions whose rows have a kilobyte each, so that a snapshot has several
+// pieces.
+func newLabelledSessions(t *testing.T, n int) *entryApplier {
+	a := &entryApplier{m: New(Limits{})}
 	t.Cleanup(func() { a.m.Close() })
-	a.open(0, n)
-	a.apply(t)
+	a.addOpenSessions(0, n)
+	a.applyEntry(t)
 	return a
 }
 
-// open begins an entry that opens n sessions.
-func (a *applier) open(from, n int) {
+// addOpenSessions begins an entry that opens n sessions.
+func (a *entryApplier) addOpenSessions(from, n int) {
 	a.h = Header{Elapsed: sessions.Millisecond}
 	a.entry = a.h.Append(a.entry[:0])
 	for id := from; id < from+n; id++ {
@@ -33,21 +33,21 @@ func (a *applier) open(from, n int) {
 	}
 }
 
-// walk reads a snapshot piece by piece.
-type walk struct {
+// snapshotReader reads a snapshot piece by piece.
+type snapshotReader struct {
 	w    *store.Snapshot
-	want []byte // all the state at the beginning of the walk
+	want []byte // the whole state when the snapshot began
 	got  []byte
 	done bool
 }
 
-func (a *applier) walk(t *testing.T) *walk {
-	w := &walk{w: a.m.Snapshot(), want: everything(a.m)}
+func (a *entryApplier) startSnapshot(t *testing.T) *snapshotReader {
+	w := &snapshotReader{w: a.m.Snapshot(), want: snapshotOf(a.m)}
 	t.Cleanup(w.w.Close)
 	return w
 }
 
-func (w *walk) read(pieces int) {
+func (w *snapshotReader) readPieces(pieces int) {
 	for ; pieces > 0 && !w.done; pieces-- {
 		var piece []byte
 		piece, w.done = w.w.Next(nil)
@@ -61,7 +61,7 @@ func (w *walk) read(pieces int) {
 func TestSnapshotBesideChanges(t *testing.T) {
 	const n = 200
 	for read := range 6 {
-		a := labelled(t, n)
+		a := newLabelledSessions(t, n)
 		number := uint64(0)
 		hear := func(step sessions.ID) {
 			number++
@@ -75,16 +75,16 @@ func TestSnapshotBesideChanges(t *testing.T) {
 		long := &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k", Value: make([]byte, 100<<10)}}}}}
 		get := &Txn{Request: Request{Session: 150, Sequence: 1}, Txn: store.Txn{Success: []store.Op{{Range: &store.Query{Key: "k"}}}}}
 		a.entry = Command{Op: get}.Append(Command{Op: long}.Append(a.entry)) // a row of more than a piece
-		a.apply(t)
+		a.applyEntry(t)
 		hear(1)
-		a.apply(t)
+		a.applyEntry(t)
 
-		first := a.walk(t)
-		first.read(read)
+		first := a.startSnapshot(t)
+		first.readPieces(read)
 		hear(2)
-		a.apply(t)
-		second := a.walk(t)
-		second.read(5 - read)
+		a.applyEntry(t)
+		second := a.startSnapshot(t)
+		second.readPieces(5 - read)
 		hear(3)
 		for id := sessions.ID(1); id <= n; id += 5 {
 			a.entry = Command{Op: &Acquire{Request: Request{Session: id, Sequence: 2, Acked: sessions.Sequence(id % 2)}, Items: []locks.Item{{Name: "a"}}, Wait: 1000}}.Append(a.entry)
@@ -93,20 +93,20 @@ func TestSnapshotBesideChanges(t *testing.T) {
 		for id := sessions.ID(1); id <= n; id += 7 {
 			a.entry = Command{Op: &EndSession{Session: id, Why: locks.Closed}}.Append(a.entry)
 		}
-		a.apply(t)
-		a.open(n, 10)
-		a.apply(t)
-		for i, w := range []*walk{first, second} {
-			w.read(100)
+		a.applyEntry(t)
+		a.addOpenSessions(n, 10)
+		a.applyEntry(t)
+		for i, w := range []*snapshotReader{first, second} {
+			w.readPieces(100)
 			if !w.done || !bytes.Equal(w.got, w.want) {
 				t.Errorf("%d pieces: walk %d has %d bytes and not the %d of the state that it was begun with", read, i+1, len(w.got), len(w.want))
 			}
-			if bytes.Equal(everything(a.m), w.want) {
+			if bytes.Equal(snapshotOf(a.m), w.want) {
 				t.Fatal("nothing has changed")
 			}
 		}
 		r := replica{m: a.m}
-		r.restart(t)
+		r.reloadSnapshot(t)
 		a.m = r.m
 		if err := r.m.Check(); err != nil {
 			t.Error(err)
@@ -117,7 +117,7 @@ func TestSnapshotBesideChanges(t *testing.T) {
 // TestSizeOfHeard: the size of the state does not depend on keep-alives. They are not written, but restored
 // nodes have the newest ones in their rows, and must refuse the same commands for the quota.
 func TestSizeOfHeard(t *testing.T) {
-	a := newApplier(t, 10)
+	a := newEntryApplier(t, 10)
 	bytesOf := func() int64 { return a.m.Store().Bytes() }
 	for _, elapsed := range []sessions.Duration{1, sessions.Second, 1000 * sessions.Second} {
 		a.h = Header{Elapsed: elapsed}
@@ -125,10 +125,10 @@ func TestSizeOfHeard(t *testing.T) {
 			a.h.Heard = append(a.h.Heard, KeepAlive{Session: id, Number: uint64(elapsed)})
 		}
 		a.entry = a.h.Append(a.entry[:0])
-		a.apply(t)
+		a.applyEntry(t)
 		after := bytesOf()
 		r := replica{m: a.m}
-		r.restart(t)
+		r.reloadSnapshot(t)
 		a.m = r.m
 		if restored := bytesOf(); restored != after {
 			t.Errorf("after %v: %d bytes, restored %d", elapsed, after, restored)

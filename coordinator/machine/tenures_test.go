@@ -15,74 +15,74 @@ import (
 // bytesOfTenure is the size of a tenure whose history is gone, with a name of 12 bytes.
 const bytesOfTenure = 320
 
-// tenant holds and releases locks, one entry each, and lists the tenures.
-type tenant struct {
-	*applier
+// tenureRecorder acquires and releases locks, with one entry for each command, and records the tenures.
+type tenureRecorder struct {
+	*entryApplier
 	t        *testing.T
 	sequence sessions.Sequence
-	held     map[locks.Name][]PastTenure // in the order of their ends
+	held     map[locks.Name][]PastTenure // in the order in which the tenures ended
 }
 
-// newTenant returns one with a cell that keeps the history of a hundred revisions.
-func newTenant(t *testing.T, l Limits) *tenant {
+// newTenureRecorder returns a recorder whose cell keeps the history of a hundred revisions.
+func newTenureRecorder(t *testing.T, l Limits) *tenureRecorder {
 	l.Store.KeepRevisions = 100
-	a := &applier{m: New(l)}
+	a := &entryApplier{m: New(l)}
 	t.Cleanup(func() { a.m.Close() })
 	a.h = Header{Level: Newest, Millis: 1_000_000}
-	x := &tenant{applier: a, t: t, held: map[locks.Name][]PastTenure{}}
-	x.do(&OpenSession{Nonce: sessions.Nonce{1}, TTL: 3_600_000})
+	x := &tenureRecorder{entryApplier: a, t: t, held: map[locks.Name][]PastTenure{}}
+	x.applyOp(&OpenSession{Nonce: sessions.Nonce{1}, TTL: 3_600_000})
 	return x
 }
 
-func (x *tenant) do(op Op) Reply {
+func (x *tenureRecorder) applyOp(op Op) Reply {
 	x.t.Helper()
 	x.h.Millis += 10
 	x.entry = Command{Origin: 1, Request: 1, Op: op}.Append(x.h.Append(x.entry[:0]))
-	r := x.apply(x.t).Results[0].Reply
+	r := x.applyEntry(x.t).Results[0].Reply
 	if r.Code != OK {
 		x.t.Fatalf("%+v is answered %+v", op, r)
 	}
 	return r
 }
 
-func (x *tenant) request() Request {
+func (x *tenureRecorder) nextRequest() Request {
 	x.sequence++
 	return Request{Session: 1, Sequence: x.sequence, Acked: x.sequence - 1}
 }
 
-func (x *tenant) acquire(how locks.Item) PastTenure {
+func (x *tenureRecorder) acquireLock(how locks.Item) PastTenure {
 	x.t.Helper()
 	labels := sessions.Labels{{Key: "run", Value: fmt.Sprint(x.sequence)}}
-	c := x.do(&Acquire{Request: x.request(), Items: []locks.Item{how}, Labels: labels}).Claim
+	c := x.applyOp(&Acquire{Request: x.nextRequest(), Items: []locks.Item{how}, Labels: labels}).Claim
 	return PastTenure{Tenure: locks.Tenure{Token: c.Token, Session: 1}, Labels: labels, From: c.Revision, Since: c.Since}
 }
 
-// end ends a tenure. A broken one gets a note.
-func (x *tenant) end(n locks.Name, p PastTenure, broken bool) {
+// endTenure ends a tenure. A broken tenure gets a note.
+func (x *tenureRecorder) endTenure(n locks.Name, p PastTenure, broken bool) {
 	x.t.Helper()
 	if p.Ended = locks.Released; broken {
 		p.Ended, p.Note = locks.Broken, &locks.Note{Reason: "it is late", By: "ann"}
-		p.To = x.do(&Break{Name: n, Token: p.Token, Reason: p.Note.Reason, By: p.Note.By}).Revision
+		p.To = x.applyOp(&Break{Name: n, Token: p.Token, Reason: p.Note.Reason, By: p.Note.By}).Revision
 	} else {
-		p.To = x.do(&Release{Request: x.request(), Name: n, Token: p.Token}).Revision
+		p.To = x.applyOp(&Release{Request: x.nextRequest(), Name: n, Token: p.Token}).Revision
 	}
 	p.Until = x.h.Millis
 	x.held[n] = append(x.held[n], p)
 }
 
-// check compares the last tenures of a lock with those of the list.
-func (x *tenant) check(n locks.Name) {
+// checkTenures compares the last tenures of a lock with the recorded tenures.
+func (x *tenureRecorder) checkTenures(n locks.Name) {
 	x.t.Helper()
 	want := x.held[n]
 	want = want[max(0, len(want)-TenuresOfLock):]
 	got := x.m.Tenures(n)
-	if fmt.Sprintf("%+v", readable(got)) != fmt.Sprintf("%+v", readable(want)) {
-		x.t.Fatalf("lock %q had the tenures\n%+v, want\n%+v", n, readable(got), readable(want))
+	if fmt.Sprintf("%+v", formatTenures(got)) != fmt.Sprintf("%+v", formatTenures(want)) {
+		x.t.Fatalf("lock %q had the tenures\n%+v, want\n%+v", n, formatTenures(got), formatTenures(want))
 	}
 }
 
-// readable prints tenures with their notes, which are pointers.
-func readable(l []PastTenure) (out []string) {
+// formatTenures formats tenures with their notes, which are pointers.
+func formatTenures(l []PastTenure) (out []string) {
 	for _, t := range l {
 		note := t.Note.String()
 		t.Note = nil
@@ -94,34 +94,34 @@ func readable(l []PastTenure) (out []string) {
 // TestTenuresOutliveHistory: the machine has the last tenures of a lock before, while and after its history is dropped, for all
 // modes and ends, and after a restart.
 func TestTenuresOutliveHistory(t *testing.T) {
-	x := newTenant(t, Limits{})
+	x := newTenureRecorder(t, Limits{})
 	names := []locks.Name{"alone", "shared", "permits"}
 	var open []PastTenure
 	for i := range 30 {
-		x.end("alone", x.acquire(locks.Item{Name: "alone"}), i%7 == 0)
-		open = append(open, x.acquire(locks.Item{Name: "shared", Mode: locks.Shared}))
+		x.endTenure("alone", x.acquireLock(locks.Item{Name: "alone"}), i%7 == 0)
+		open = append(open, x.acquireLock(locks.Item{Name: "shared", Mode: locks.Shared}))
 		if i > 5 {
 			k := i % len(open) // not in the order of their begins
-			x.end("shared", open[k], i%5 == 0)
+			x.endTenure("shared", open[k], i%5 == 0)
 			open = slices.Delete(open, k, k+1)
 		}
-		x.end("permits", x.acquire(locks.Item{Name: "permits", Mode: locks.Permits, Permits: 2, Capacity: 3}), false)
+		x.endTenure("permits", x.acquireLock(locks.Item{Name: "permits", Mode: locks.Permits, Permits: 2, Capacity: 3}), false)
 		for _, n := range names {
-			x.check(n)
+			x.checkTenures(n)
 		}
 	}
 	for i := range 300 {
-		x.end("other", x.acquire(locks.Item{Name: "other"}), false)
+		x.endTenure("other", x.acquireLock(locks.Item{Name: "other"}), false)
 		if i%20 == 0 {
 			for _, n := range names {
-				x.check(n)
+				x.checkTenures(n)
 			}
 		}
 	}
 	if _, ok := x.m.Store().Get(store.Locks, "alone"); ok || len(x.m.Store().ChangesAt(x.held["alone"][29].To)) > 0 {
 		t.Fatal("the history of a lock is still there")
 	}
-	all := everything(x.m)
+	all := snapshotOf(x.m)
 	index, term := x.m.Applied()
 	fresh := New(x.m.limits)
 	if err := fresh.Restore(bytes.NewReader(all), index, term); err != nil {
@@ -130,7 +130,7 @@ func TestTenuresOutliveHistory(t *testing.T) {
 	x.m.Close()
 	x.m = fresh
 	for _, n := range append(names, "other") {
-		x.check(n)
+		x.checkTenures(n)
 	}
 	if err := x.m.Check(); err != nil {
 		t.Fatal(err)
@@ -138,8 +138,8 @@ func TestTenuresOutliveHistory(t *testing.T) {
 	if err := x.m.Renew(Renewal{Life: 1, Millis: x.h.Millis + 1000}); err != nil {
 		t.Fatal(err)
 	}
-	x.check("other")
-	x.check("alone")
+	x.checkTenures("other")
+	x.checkTenures("alone")
 	if err := x.m.Check(); err != nil {
 		t.Fatal(err)
 	}
@@ -148,23 +148,23 @@ func TestTenuresOutliveHistory(t *testing.T) {
 // TestTenuresAreBounded: past a number, a size or an age, the oldest rows are dropped. A lock that changes hands often has none.
 func TestTenuresAreBounded(t *testing.T) {
 	name := func(i int) locks.Name { return locks.Name(fmt.Sprintf("job/%08d", i)) }
-	run := func(x *tenant, n int) {
+	run := func(x *tenureRecorder, n int) {
 		t.Helper()
 		for i := range n {
-			x.end(name(i), x.acquire(locks.Item{Name: name(i)}), false)
+			x.endTenure(name(i), x.acquireLock(locks.Item{Name: name(i)}), false)
 		}
 	}
-	many := newTenant(t, Limits{Tenures: 50})
+	many := newTenureRecorder(t, Limits{Tenures: 50})
 	run(many, 400)
 	if n := many.m.tenureArchive.totals.tenures; n != 50 {
 		t.Errorf("%d tenures are kept, want 50", n)
 	}
-	small := newTenant(t, Limits{Store: store.Options{QuotaBytes: 1 << 20}})
+	small := newTenureRecorder(t, Limits{Store: store.Options{QuotaBytes: 1 << 20}})
 	run(small, 400)
 	if n := small.m.tenureArchive.totals.bytes; n > 1<<20/tenureQuotaDivisor || n < 1<<20/tenureQuotaDivisor/2 {
 		t.Errorf("tenures of %d bytes are kept, of a quota of 1 MiB", n)
 	}
-	for _, x := range []*tenant{many, small} {
+	for _, x := range []*tenureRecorder{many, small} {
 		if gone, kept := x.m.Tenures(name(0)), x.m.Tenures(name(399-51)); len(gone) != 0 || len(kept) != 1 {
 			t.Errorf("the oldest lock has %d tenures, a later one %d", len(gone), len(kept))
 		}
@@ -173,7 +173,7 @@ func TestTenuresAreBounded(t *testing.T) {
 		}
 	}
 
-	old := newTenant(t, Limits{})
+	old := newTenureRecorder(t, Limits{})
 	run(old, 400)
 	cost.AtMost(t, "bytes of a tenure whose history is gone", float64(old.m.tenureArchive.totals.bytes)/float64(old.m.tenureArchive.totals.tenures), bytesOfTenure)
 	old.h.Millis += (maxTenureAgeHours + 1) * 3_600_000
@@ -181,30 +181,30 @@ func TestTenuresAreBounded(t *testing.T) {
 		t.Error("a tenure is shown after 30 days, or a new one is not")
 	}
 	for range 100 {
-		old.end("hot", old.acquire(locks.Item{Name: "hot"}), false)
+		old.endTenure("hot", old.acquireLock(locks.Item{Name: "hot"}), false)
 	}
 	if n := old.m.tenureArchive.totals.tenures; n > 100 {
 		t.Errorf("%d tenures are kept", n)
 	}
-	old.check("hot")
+	old.checkTenures("hot")
 }
 
 // TestTenuresWhileARevisionIsDropped: while the end of a session with many locks is dropped in parts, each lock has the same
 // tenures as before, also after a restart.
 func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 	limits := Limits{Store: store.Options{DropEvents: 3}}
-	x := newTenant(t, limits)
-	x.do(&OpenSession{Nonce: sessions.Nonce{2}, TTL: 3_600_000})
+	x := newTenureRecorder(t, limits)
+	x.applyOp(&OpenSession{Nonce: sessions.Nonce{2}, TTL: 3_600_000})
 	var names []locks.Name
 	for i := range sessions.Sequence(40) {
 		how := locks.Item{Name: locks.Name(fmt.Sprint("lock", i)), Mode: []locks.Mode{locks.Exclusive, locks.Shared}[i%2]}
 		names = append(names, how.Name)
-		x.do(&Acquire{Request: Request{Session: 2, Sequence: i + 1, Acked: i}, Items: []locks.Item{how}})
+		x.applyOp(&Acquire{Request: Request{Session: 2, Sequence: i + 1, Acked: i}, Items: []locks.Item{how}})
 		if how.Mode == locks.Shared {
-			x.acquire(how)
+			x.acquireLock(how)
 		}
 	}
-	last := x.do(&EndSession{Session: 2, Why: locks.Closed}).Revision
+	last := x.applyOp(&EndSession{Session: 2, Why: locks.Closed}).Revision
 	for _, n := range names {
 		if x.held[n] = x.m.Tenures(n); len(x.held[n]) != 1 || x.held[n][0].From == 0 {
 			t.Fatalf("lock %q had the tenures %+v", n, x.held[n])
@@ -212,7 +212,7 @@ func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 	}
 	parts := 0
 	for left := -1; left != 0; {
-		x.do(&Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key"}}}}})
+		x.applyOp(&Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key"}}}}})
 		was := left
 		if left = len(x.m.Store().ChangesAt(last)); was > left {
 			parts++
@@ -220,13 +220,13 @@ func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 		if parts%5 == 2 {
 			m := New(limits)
 			index, term := x.m.Applied()
-			if err := m.Restore(bytes.NewReader(everything(x.m)), index, term); err != nil {
+			if err := m.Restore(bytes.NewReader(snapshotOf(x.m)), index, term); err != nil {
 				t.Fatal(err)
 			}
 			x.m = m
 		}
 		for _, n := range names {
-			x.check(n)
+			x.checkTenures(n)
 		}
 	}
 	if parts < 10 {

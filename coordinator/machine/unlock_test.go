@@ -12,12 +12,12 @@ import (
 )
 
 func TestUnlocks(t *testing.T) {
-	m := limited(t).m
-	id := give(t, m, open(1, ""))[0].Session
+	m := newQuotaReplica(t).m
+	id := applyOps(t, m, openSessionOp(1, ""))[0].Session
 	var sequence sessions.Sequence
 	acquire := func(name locks.Name, client string, mode locks.Mode) {
 		sequence++
-		give(t, m, &Acquire{
+		applyOps(t, m, &Acquire{
 			Request: Request{Session: id, Sequence: sequence}, Items: []locks.Item{{Name: name, Mode: mode}},
 			Labels: sessions.Labels{{Key: "client", Value: client}}, Delay: 5000,
 		})
@@ -33,17 +33,17 @@ func TestUnlocks(t *testing.T) {
 		Unlocks: []Unlock{{Name: "a/", End: "a0", Client: "consul"}, {Name: "a/1", Client: "consul"}},
 	}
 	before := m.Store().Revision()
-	if p := give(t, m, op)[0]; p.Txn.Succeeded || m.Store().Revision() != before {
+	if p := applyOps(t, m, op)[0]; p.Txn.Succeeded || m.Store().Revision() != before {
 		t.Fatalf("a failed compare has changed the state: %+v", p)
 	}
 
 	op.Txn.Compares, m.limits.Together = nil, 1
-	if p := give(t, m, op)[0]; p.Code != LimitReached || m.Store().Revision() != before {
+	if p := applyOps(t, m, op)[0]; p.Code != LimitReached || m.Store().Revision() != before {
 		t.Fatalf("with too many grants: %+v", p)
 	}
 
 	m.limits.Together = 2
-	if p := give(t, m, op)[0]; p.Code != OK || p.Revision != before+1 || m.Store().Revision() != before+1 {
+	if p := applyOps(t, m, op)[0]; p.Code != OK || p.Revision != before+1 || m.Store().Revision() != before+1 {
 		t.Fatalf("the key and the locks must change in revision %d: %+v", before+1, p)
 	}
 	if l := m.Locks().Get("a/1"); l != nil {

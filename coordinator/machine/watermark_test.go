@@ -16,12 +16,12 @@ type savedState struct {
 	index, term uint64
 }
 
-func save(m *Machine) savedState {
+func saveState(m *Machine) savedState {
 	index, term := m.Applied()
-	return savedState{everything(m), index, term}
+	return savedState{snapshotOf(m), index, term}
 }
 
-func (s savedState) load(t *testing.T) *Machine {
+func (s savedState) loadMachine(t *testing.T) *Machine {
 	t.Helper()
 	m := New(Limits{})
 	t.Cleanup(m.Close)
@@ -35,25 +35,26 @@ func lowestCounter(m *Machine) uint64 {
 	return min(uint64(m.Token()), uint64(m.Sessions().Last()), m.Store().Revision())
 }
 
-// restoreHistory is a cluster with at most one other cell, both of which are backed up and restored at random. All clocks are correct.
+// restoreHistory is a cluster with the default cell and at most one other cell. Both cells are backed up and restored at
+// random. All clocks are correct.
 type restoreHistory struct {
-	*lister // the default cell, and the time
-	rng     *rand.Rand
-	level   Level    // decides how far blocks of tokens reach
-	cell    *Machine // nil: the cluster has no other cell
-	backups []savedState
-	highest uint64 // counter that any cell has used
+	*directoryDriver // the default cell, and the time
+	rng              *rand.Rand
+	level            Level    // decides how far blocks of tokens reach
+	cell             *Machine // nil if the cluster has no other cell
+	backups          []savedState
+	highest          uint64 // the highest counter that any cell has used
 }
 
-// work lets time pass, in which the cells count as fast as they can and may be backed up.
-func (h *restoreHistory) work() {
+// simulateWork lets time pass, in which the cells count at the maximum rate and may be backed up.
+func (h *restoreHistory) simulateWork() {
 	elapsed := 1 + h.rng.Int64N([]int64{1, 1000, 100_000, 10_000_000}[h.rng.IntN(4)])
 	h.millis += elapsed
 	for _, m := range []*Machine{h.m, h.cell} {
 		if m == nil {
 			continue
 		}
-		if h.rng.IntN(4) > 0 { // otherwise the cell is idle, and a new one has no wall time yet
+		if h.rng.IntN(4) > 0 { // Otherwise the cell is idle, and a new cell has no wall time yet.
 			m.lastToken += locks.Token(h.rng.Int64N(elapsed * watermarkRatePerSec / 2000))
 			if h.rng.IntN(4) == 0 {
 				m.lastToken = max(m.lastToken, cachedTokenCeiling(h.level >= 5, h.millis))
@@ -62,22 +63,22 @@ func (h *restoreHistory) work() {
 			for i := range open.Nonce {
 				open.Nonce[i] = byte(h.rng.Uint32())
 			}
-			id := applied(h.t, m, h.millis, open).Session
-			applied(h.t, m, h.millis, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: locks.Name(fmt.Sprint(id))}}})
+			id := applyAt(h.t, m, h.millis, open).Session
+			applyAt(h.t, m, h.millis, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: locks.Name(fmt.Sprint(id))}}})
 		}
 		h.highest = max(h.highest, m.highestCounter())
 		if len(h.backups) == 0 || h.rng.IntN(2) == 0 {
-			h.backups = append(h.backups, save(m))
+			h.backups = append(h.backups, saveState(m))
 		}
 	}
 	h.millis++
 }
 
 func (h *restoreHistory) anyBackup() *Machine {
-	return h.backups[max(0, len(h.backups)-1-h.rng.IntN([]int{2, len(h.backups)}[h.rng.IntN(2)]))].load(h.t)
+	return h.backups[max(0, len(h.backups)-1-h.rng.IntN([]int{2, len(h.backups)}[h.rng.IntN(2)]))].loadMachine(h.t)
 }
 
-func (h *restoreHistory) check(err error) {
+func (h *restoreHistory) checkNoError(err error) {
 	h.t.Helper()
 	if err != nil {
 		h.t.Fatal(err)
@@ -87,22 +88,22 @@ func (h *restoreHistory) check(err error) {
 // restoreAsReleased restores the cluster as versions up to 1.0.0 do.
 func (h *restoreHistory) restoreAsReleased() {
 	h.m = h.anyBackup()
-	h.check(h.m.renewWith(Renewal{Life: 1, Millis: h.millis}, func(n uint64) uint64 { return max(n+restoreCounterGap, level4Watermark(h.millis)) }))
+	h.checkNoError(h.m.renewWith(Renewal{Life: 1, Millis: h.millis}, func(n uint64) uint64 { return max(n+restoreCounterGap, level4Watermark(h.millis)) }))
 }
 
 // restoreCluster restores a backup of the default cell that lists the other cell, with any backup as the state of that cell.
 func (h *restoreHistory) restoreCluster(m *Machine) {
 	row := m.Directory().Named("c")
 	h.m, h.cell = m, h.anyBackup()
-	h.check(m.Renew(Renewal{Life: 1, Millis: h.millis}))
+	h.checkNoError(m.Renew(Renewal{Life: 1, Millis: h.millis}))
 	rows, err := m.RestoreCells(someNodes[0], []SavedCell{{Row: row, Backup: 7, Level: h.cell.Level(), Above: h.cell.MinCounterAfterRestore(h.millis)}})
-	h.check(err)
-	h.check(save(m).load(h.t).Check())
-	h.check(h.cell.InitFromBackup(rows[0]))
+	h.checkNoError(err)
+	h.checkNoError(saveState(m).loadMachine(h.t).Check())
+	h.checkNoError(h.cell.InitFromBackup(rows[0]))
 }
 
-// restore performs one kind of restore, and returns its name and the new state.
-func (h *restoreHistory) restore() (string, *Machine) {
+// restoreAtRandom performs one kind of restore, and returns the kind's name and the new state.
+func (h *restoreHistory) restoreAtRandom() (string, *Machine) {
 	switch h.rng.IntN(5) {
 	case 4:
 		if m := h.anyBackup(); m.Directory().Named("c") != nil {
@@ -111,19 +112,19 @@ func (h *restoreHistory) restore() (string, *Machine) {
 		}
 	case 0:
 		h.m, h.cell = h.anyBackup(), nil
-		h.check(h.m.Renew(Renewal{Life: 1, Millis: h.millis}))
+		h.checkNoError(h.m.Renew(Renewal{Life: 1, Millis: h.millis}))
 		return "snapshot restore", h.m
 	case 1:
-		h.check(h.m.Renew(Renewal{Life: 1, Millis: h.millis, InPlace: true}))
+		h.checkNoError(h.m.Renew(Renewal{Life: 1, Millis: h.millis, InPlace: true}))
 		return "members recover", h.m
 	}
 	old := h.m.Directory().Named("c")
 	if old != nil {
-		h.remove(old)
+		h.removeCell(old)
 	}
 	if (old != nil || h.m.Token() >= restoreCounterGap) && h.rng.IntN(2) == 0 {
-		m, err := InitialState(Limits{}, h.must(&ChangeCell{Change: CreateCell, Name: "c"}))
-		h.check(err)
+		m, err := InitialState(Limits{}, h.mustChange(&ChangeCell{Change: CreateCell, Name: "c"}))
+		h.checkNoError(err)
 		h.t.Cleanup(m.Close)
 		h.cell = m
 		return "cells create", m
@@ -131,7 +132,7 @@ func (h *restoreHistory) restore() (string, *Machine) {
 	h.cell = h.anyBackup()
 	create := &ChangeCell{Change: CreateCell, Name: "c", Backup: 7, Holder: "n1", Above: h.cell.MinCounterAfterRestore(h.millis)}
 	h.millis += h.rng.Int64N(2000)
-	h.check(h.cell.InitFromBackup(h.must(create)))
+	h.checkNoError(h.cell.InitFromBackup(h.mustChange(create)))
 	return "cells create --from", h.cell
 }
 
@@ -140,16 +141,16 @@ func (h *restoreHistory) restore() (string, *Machine) {
 func TestCountersRiseOverAnyRestores(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			h := &restoreHistory{lister: newLister(t), rng: rand.New(rand.NewPCG(seed, 1)), level: 4}
-			h.do(&NoteNodes{Nodes: someNodes})
+			h := &restoreHistory{directoryDriver: newDirectoryDriver(t), rng: rand.New(rand.NewPCG(seed, 1)), level: 4}
+			h.applyOp(&NoteNodes{Nodes: someNodes})
 			for range h.rng.IntN(2) * h.rng.IntN(16) {
-				h.work()
+				h.simulateWork()
 				h.restoreAsReleased()
 			}
 			h.level = Newest
 			for step := range 25 {
-				h.work()
-				kind, m := h.restore()
+				h.simulateWork()
+				kind, m := h.restoreAtRandom()
 				if got := lowestCounter(m); got < h.highest {
 					t.Fatalf("step %d, %s: a counter continues at %d, but %d was used before", step, kind, got, h.highest)
 				}
@@ -185,7 +186,7 @@ func TestRestoreWithWrongClock(t *testing.T) {
 				t.Fatal(err)
 			}
 			restoreAt := func(millis int64) *Machine {
-				m := save(lost).load(t)
+				m := saveState(lost).loadMachine(t)
 				if err := m.Renew(Renewal{Life: 2, Millis: millis, Above: test.above}); err != nil {
 					t.Fatal(err)
 				}
@@ -205,11 +206,11 @@ func TestRestoreWithWrongClock(t *testing.T) {
 // TestNewCellAbove checks that a name that was never used begins above a requested number, and so does its successor.
 func TestNewCellAbove(t *testing.T) {
 	const above = 1 << 50
-	l := newLister(t)
-	first := l.must(&ChangeCell{Change: CreateCell, Name: "c", Above: above})
-	l.remove(first)
+	l := newDirectoryDriver(t)
+	first := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Above: above})
+	l.removeCell(first)
 	l.millis++
-	if second := l.must(&ChangeCell{Change: CreateCell, Name: "c"}); first.Above != above || second.Above <= above {
+	if second := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"}); first.Above != above || second.Above <= above {
 		t.Errorf("the cells begin at %d and %d, want %d and more", first.Above, second.Above, above)
 	}
 }

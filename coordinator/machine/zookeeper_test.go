@@ -31,7 +31,7 @@ func TestZooKeeperAddresses(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.m.Commit()
-			if r.restart(t); r.m.ZooKeeperAddresses() != s.want {
+			if r.reloadSnapshot(t); r.m.ZooKeeperAddresses() != s.want {
 				t.Errorf("%s cell, entry %d: the setting is %v, want %v", name, i+1, r.m.ZooKeeperAddresses(), s.want)
 			}
 		}
