@@ -12,18 +12,18 @@ import (
 // TestReset: somebody with the disk of a stopped node gets in again, once, and the lost access token
 // is of no more use.
 func TestReset(t *testing.T) {
-	c := newCluster(t, 1, nil)
+	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
-	changeOver(t, connect(t, c.address(0)), credentialChange("admin"), grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
+	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("admin"), grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
 	dir, token := c.nodes[0].cfg.DataDir, tokenOf("new")
 	if err := ResetAdministrator(dir, token.ID(), token.Hash()); err == nil || !strings.Contains(err.Error(), "while a node is using it") {
 		t.Fatalf("of a node that runs: %v", err)
 	}
-	c.kill(0)
+	c.killNode(0)
 	if err := ResetAdministrator(dir, token.ID(), token.Hash()); err != nil {
 		t.Fatal(err)
 	}
-	s := c.start(0, nil)
+	s := c.startNode(0, nil)
 	waitReady(t, s)
 	eventually(t, "the new administrator", func() bool { return s.defaultCell.auth.Table().Credential(token.ID()) != nil })
 	table := s.defaultCell.auth.Table()

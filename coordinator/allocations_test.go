@@ -11,11 +11,11 @@ import (
 	"github.com/conch-lock/conch/internal/wire"
 )
 
-// What answers and requests may allocate on their way between the loop and the
-// connection. Whoever needs more says why, and whoever needs less lowers the figure.
+// The allocation limits for responses and requests between the event loop and the connection. A change that needs more
+// must give the reason, and a change that needs less should lower the limit.
 const (
-	allocsOfAnswers  = 0   // a frame of answers, encoded and written
-	allocsOfRequests = 6.2 // each request of a frame that is decoded: it, what it asks for, its lock and that's name
+	allocsOfResponses = 0   // for encoding and writing a frame of responses
+	allocsOfRequests  = 6.2 // for decoding one request: the request, its body, its lock and the lock's name
 )
 
 // TestCostOfAnswers: who writes answers to a client uses the memory of the frame
@@ -41,7 +41,7 @@ func TestCostOfAnswers(t *testing.T) {
 			t.Fatal(wrote, err)
 		}
 	})
-	cost.AtMost(t, fmt.Sprintf("allocations of a frame of %d answers", n), allocs, allocsOfAnswers)
+	cost.AtMost(t, fmt.Sprintf("allocations of a frame of %d answers", n), allocs, allocsOfResponses)
 	if written < 101*n*8 {
 		t.Errorf("%d bytes were written", written)
 	}
@@ -52,7 +52,7 @@ func TestCostOfRequests(t *testing.T) {
 	const n = 64
 	var frame api.ClientFrames
 	for i := range uint64(n) {
-		frame.Requests = append(frame.Requests, &api.Request{Id: i + 1, Op: &api.Request_Acquire{Acquire: acquire(77, i+1, fmt.Sprint("job/", i+10_000_000))}})
+		frame.Requests = append(frame.Requests, &api.Request{Id: i + 1, Op: &api.Request_Acquire{Acquire: acquireRequest(77, i+1, fmt.Sprint("job/", i+10_000_000))}})
 	}
 	b, err := frame.MarshalVT()
 	if err != nil {

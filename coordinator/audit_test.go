@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// readAudit is a request for the events from a revision on.
+// readAudit returns a request for the audit events from a revision on.
 func readAudit(id, from uint64, wait time.Duration) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_Audit{Audit: &api.AuditRequest{FromRevision: from, WaitMs: uint32(wait.Milliseconds())}}}
 }
@@ -21,11 +21,11 @@ func readAudit(id, from uint64, wait time.Duration) *api.Request {
 // TestAudit: what an administrator does to others stands in the audit with who it was, and what is refused
 // does not.
 func TestAudit(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	mine, foreign := b.open("me"), b.open("other")
-	st, root := b.login("me"), b.login("root")
-	st.who.Address, root.who.Address = nil, address("10.0.0.5:4711")
-	b.ask(st, acquireOf(mine, 1, "x"))
+	b := newAuthHarness(t, rights.On, "client")
+	mine, foreign := b.openSession("me"), b.openSession("other")
+	st, root := b.loginAs("me"), b.loginAs("root")
+	st.who.Address, root.who.Address = nil, clientAddress("10.0.0.5:4711")
+	b.sendRequest(st, acquireOf(mine, 1, "x"))
 	from := b.server.cell.Machine().Store().Revision()
 	for i, q := range []*api.Request{
 		{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "x", Token: 1, Reason: "it hangs", By: "ann@laptop"}}},
@@ -34,15 +34,15 @@ func TestAudit(t *testing.T) {
 		{Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{Changes: []*api.RightsChange{grantChange("me", "reader")}}}},
 	} {
 		q.Id = uint64(10 + i)
-		if r := b.ask(st, q); r.GetError() == nil {
+		if r := b.sendRequest(st, q); r.GetError() == nil {
 			t.Errorf("a client may do this: %v", r)
 		}
-		if r := b.ask(root, q); r.GetError() != nil {
+		if r := b.sendRequest(root, q); r.GetError() != nil {
 			t.Error(r)
 		}
 	}
 	var got []string
-	for _, e := range b.ask(root, readAudit(20, from, 0)).GetAudit().GetEvents() {
+	for _, e := range b.sendRequest(root, readAudit(20, from, 0)).GetAudit().GetEvents() {
 		if e.GetIdentity() == "root" {
 			got = append(got, fmt.Sprintf("%s %s at %s %s: %s %s %s of %s, %s", e.GetIdentity(), e.GetBy(), e.GetAddress(), e.GetNode(), e.GetAction(), e.GetKind(), e.GetName(), e.GetOwner(), e.GetReason()))
 		}
@@ -59,99 +59,99 @@ func TestAudit(t *testing.T) {
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("the audit has\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	b.end(st, root)
+	b.stopAndCheck(st, root)
 }
 
-// address is that of a client.
-type address string
+// clientAddress is a net.Addr of a client.
+type clientAddress string
 
-func (address) Network() string  { return "tcp" }
-func (a address) String() string { return string(a) }
+func (clientAddress) Network() string  { return "tcp" }
+func (a clientAddress) String() string { return string(a) }
 
 // TestAuditFollowed: a request waits for the next event, and for no longer than it wants. One whose sender
 // loses the right to it meanwhile is refused.
 func TestAuditFollowed(t *testing.T) {
-	b := withRights(t, rights.On, "operator")
-	st, root := b.login("me"), b.login("root")
-	next := b.ask(st, readAudit(2, 0, time.Second)).GetAudit().GetNext()
+	b := newAuthHarness(t, rights.On, "operator")
+	st, root := b.loginAs("me"), b.loginAs("root")
+	next := b.sendRequest(st, readAudit(2, 0, time.Second)).GetAudit().GetNext()
 	if len(next) == 0 {
 		t.Fatal("no events of how rights were switched on")
 	}
 	wait := func(on *stream, id uint64, d time.Duration) *api.Response {
 		q := readAudit(id, 0, d)
 		q.GetAudit().After = next
-		return b.ask(on, q)
+		return b.sendRequest(on, q)
 	}
 	if r := wait(st, 3, time.Minute); r != nil {
 		t.Fatalf("answered before there is an event: %v", r)
 	}
-	b.mustDo(&machine.Configure{KeepRevisions: 11})
-	list, _ := told(st, 3)
+	b.mustApplyOp(&machine.Configure{KeepRevisions: 11})
+	list, _ := responsesForID(st, 3)
 	if len(list) != 1 || len(list[0].GetAudit().GetEvents()) != 1 || list[0].GetAudit().GetEvents()[0].GetAction() != "configure" {
 		t.Fatalf("after an event: %v", list)
 	}
 	next = list[0].GetAudit().GetNext()
 	wait(root, 4, time.Minute)
-	b.later(time.Minute)
+	b.advanceClock(time.Minute)
 	_ = b.Do(b.server.tick)
-	if list, _ := told(root, 4); len(list) != 1 || list[0].GetError() != nil || len(list[0].GetAudit().GetEvents()) != 0 || string(list[0].GetAudit().GetNext()) != string(next) {
+	if list, _ := responsesForID(root, 4); len(list) != 1 || list[0].GetError() != nil || len(list[0].GetAudit().GetEvents()) != 0 || string(list[0].GetAudit().GetNext()) != string(next) {
 		t.Errorf("after the wait: %v", list)
 	}
 	wait(st, 5, time.Minute)
-	b.restrict(takeBack("me", "operator"))
-	if list, _ := told(st, 5); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
+	b.changeAsAdmin(revokeRole("me", "operator"))
+	if list, _ := responsesForID(st, 5); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("after the right was taken back: %v", list)
 	}
-	if r := b.ask(root, readAudit(6, 0, time.Hour)); r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
+	if r := b.sendRequest(root, readAudit(6, 0, time.Hour)); r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("a wait of an hour: %v", r)
 	}
-	b.end(st, root)
+	b.stopAndCheck(st, root)
 }
 
 // TestReusedLease: a command that was judged while the lease was its sender's does nothing to the next
 // owner of the same id.
 func TestReusedLease(t *testing.T) {
-	b := withRights(t, rights.On, "client")
+	b := newAuthHarness(t, rights.On, "client")
 	const wanted = 1 << 40
 	open := func(nonce byte, owner string) {
-		b.mustDo(&machine.OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 60_000, Lease: true, Wanted: wanted, Opener: owner})
+		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 60_000, Lease: true, Wanted: wanted, Opener: owner})
 	}
 	open(1, "me")
-	st := b.login("me")
+	st := b.loginAs("me")
 	judged := b.server.cell.Machine().Rights().AuthRevision()
 	_ = b.Do(func() { // all of this gets into one entry, and the acquire is judged before it
 		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: judged, Op: &machine.EndSession{Session: wanted, Why: locks.Ended}}, func(machine.Reply, error) {})
 		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: judged, Op: &machine.OpenSession{
 			Nonce: sessions.Nonce{2}, TTL: 60_000, Lease: true, Wanted: wanted, Opener: "other",
 		}}, func(machine.Reply, error) {})
-		b.ask(st, acquireOf(wanted, 1, "x"))
+		b.sendRequest(st, acquireOf(wanted, 1, "x"))
 		b.runQueued()
 	})
 	if s := b.server.cell.Machine().Sessions().Get(wanted); s == nil || s.Owner() != "other" {
 		t.Fatalf("the lease was not opened again: %v", s)
 	}
-	if list, _ := told(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
+	if list, _ := responsesForID(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
 		t.Errorf("the former owner is answered %v", list)
 	}
 	if b.server.cell.Machine().Locks().Get("x") != nil {
 		t.Error("the lease of another identity holds a lock")
 	}
-	b.end(st)
+	b.stopAndCheck(st)
 }
 
 // TestAuditPicked: events are picked on the node, by what they are about, who did it and when.
 func TestAuditPicked(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	mine, me, root := b.open("me"), b.login("me"), b.login("root")
+	b := newAuthHarness(t, rights.On, "client")
+	mine, me, root := b.openSession("me"), b.loginAs("me"), b.loginAs("root")
 	for i, name := range []string{"db/primary", "db/replica", "cache"} {
-		b.ask(me, acquireOf(mine, uint64(i+1), name))
-		b.ask(root, &api.Request{Id: uint64(10 + i), Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: name, Token: uint64(i + 1), Reason: name}}})
+		b.sendRequest(me, acquireOf(mine, uint64(i+1), name))
+		b.sendRequest(root, &api.Request{Id: uint64(10 + i), Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: name, Token: uint64(i + 1), Reason: name}}})
 	}
-	b.ask(root, &api.Request{Id: 20, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
+	b.sendRequest(root, &api.Request{Id: 20, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
 		{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("db/a")}}}}}}})
-	b.ask(root, &api.Request{Id: 21, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
+	b.sendRequest(root, &api.Request{Id: 21, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
 		{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("db/"), RangeEnd: []byte("db0")}}}}}}})
-	b.limit("team/a", rights.Amounts{rights.OpenSessions: 5})
+	b.setQuota("team/a", rights.Amounts{rights.OpenSessions: 5})
 	id := uint64(30)
 	for want, q := range map[string]*api.AuditRequest{
 		"break db/primary": {Name: "db/primary"},
@@ -162,12 +162,12 @@ func TestAuditPicked(t *testing.T) {
 	} {
 		var got []string
 		id++
-		for _, e := range b.ask(root, &api.Request{Id: id, Op: &api.Request_Audit{Audit: q}}).GetAudit().GetEvents() {
+		for _, e := range b.sendRequest(root, &api.Request{Id: id, Op: &api.Request_Audit{Audit: q}}).GetAudit().GetEvents() {
 			got = append(got, e.GetAction()+" "+e.GetName())
 		}
 		if strings.Join(got, ", ") != strings.TrimSpace(want) {
 			t.Errorf("%v picks %q, want %q", q, got, want)
 		}
 	}
-	b.end(me, root)
+	b.stopAndCheck(me, root)
 }

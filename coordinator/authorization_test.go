@@ -18,14 +18,14 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// tokenOf is the access token of an identity in the tests.
+// tokenOf returns the access token of an identity in the tests.
 func tokenOf(identity string) accesstoken.Token {
 	var random [accesstoken.Random]byte
 	copy(random[:], identity)
 	return accesstoken.New(random)
 }
 
-// withIdentity are the changes that make an identity with a role; an empty role: none.
+// withIdentity returns the changes that create an identity with a role. An empty role grants nothing.
 func withIdentity(name, role string) []rights.Change {
 	token := tokenOf(name)
 	list := []rights.Change{{Item: &rights.Credential{ID: token.ID(), Identity: name, Hash: token.Hash()}}}
@@ -35,8 +35,8 @@ func withIdentity(name, role string) []rights.Change {
 	return list
 }
 
-// do applies a command of the test's own, and returns its reply.
-func (b *bench) do(op machine.Op) machine.Reply {
+// applyOp applies a command directly, and returns the reply.
+func (b *cellHarness) applyOp(op machine.Op) machine.Reply {
 	b.tb.Helper()
 	var reply machine.Reply
 	answered := false
@@ -55,55 +55,55 @@ func (b *bench) do(op machine.Op) machine.Reply {
 	return reply
 }
 
-func (b *bench) mustDo(op machine.Op) machine.Reply {
+func (b *cellHarness) mustApplyOp(op machine.Op) machine.Reply {
 	b.tb.Helper()
-	p := b.do(op)
+	p := b.applyOp(op)
 	if p.Code != machine.OK {
 		b.tb.Fatalf("%T: %d %s", op, p.Code, p.Message)
 	}
 	return p
 }
 
-// withRights is a bench in a mode, with an identity "me" that has a role, and one of an
-// administrator.
-func withRights(tb testing.TB, mode rights.Mode, role string) *bench {
-	b := newBench(tb)
-	b.apply((&machine.Header{Level: machine.Newest}).Append(nil))
+// newAuthHarness returns a harness in the given access control mode, with an administrator and an identity "me" that has
+// the given role.
+func newAuthHarness(tb testing.TB, mode rights.Mode, role string) *cellHarness {
+	b := newCellHarness(tb)
+	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", role), withIdentity("other", "client"))
-	b.mustDo(&machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}})})
+	b.mustApplyOp(&machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}})})
 	return b
 }
 
-// open opens a session that belongs to an identity.
-func (b *bench) open(owner string) uint64 {
+// openSession opens a session that belongs to an identity.
+func (b *cellHarness) openSession(owner string) uint64 {
 	b.tb.Helper()
 	nonce := sessions.Nonce{}
 	copy(nonce[:], "n"+owner)
-	return uint64(b.mustDo(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: owner}).Session)
+	return uint64(b.mustApplyOp(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: owner}).Session)
 }
 
-// login opens a stream that shows the access token of an identity; empty: none.
-func (b *bench) login(identity string) *stream {
+// loginAs opens a stream that presents the access token of an identity, or no token if identity is empty.
+func (b *cellHarness) loginAs(identity string) *stream {
 	b.tb.Helper()
 	st := b.newStream()
 	hello := &api.Hello{}
 	if identity != "" {
 		hello.Credential = tokenOf(identity).Reveal()
 	}
-	if r := b.ask(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: hello}}); r.GetError() != nil {
+	if r := b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: hello}}); r.GetError() != nil {
 		b.tb.Fatal(r)
 	}
 	return st
 }
 
-// ask sends a request and returns its first answer; nil: there is none yet.
-func (b *bench) ask(st *stream, q *api.Request) *api.Response {
+// sendRequest sends a request and returns the first response, or nil if there is no response yet.
+func (b *cellHarness) sendRequest(st *stream, q *api.Request) *api.Response {
 	b.tb.Helper()
 	frame, err := (&api.ClientFrames{Requests: []*api.Request{q}}).MarshalVT()
 	if err != nil {
 		b.tb.Fatal(err)
 	}
-	if err := st.readLoop(context.Background(), &frames{frame}); err != io.EOF {
+	if err := st.readLoop(context.Background(), &frameList{frame}); err != io.EOF {
 		if e := apierror.Find(err); e != nil {
 			return &api.Response{Error: e}
 		}
@@ -117,8 +117,8 @@ func (b *bench) ask(st *stream, q *api.Request) *api.Response {
 	return nil
 }
 
-// refusedFor says for which right a request was refused; empty: for none.
-func refusedFor(r *api.Response) string {
+// missingPermission returns the permission for whose lack a request was rejected, or "".
+func missingPermission(r *api.Response) string {
 	switch e := r.GetError(); e.GetCode() {
 	case api.Code_UNAUTHENTICATED, api.Code_PERMISSION_DENIED, api.Code_SESSION_NOT_FOUND:
 		return e.GetMessage()
@@ -126,9 +126,9 @@ func refusedFor(r *api.Response) string {
 	return ""
 }
 
-// judgedRequests are the requests of the golden table: one of each kind at least. Those with a
-// session are for one of the sender's own, and again for one of somebody else.
-func judgedRequests(mine, foreign, third uint64) (names []string, list []*api.Request) {
+// authorizationRequests returns the requests of the golden table, with at least one request of each kind. A request with a
+// session occurs once for the sender's own session, and once for another identity's session.
+func authorizationRequests(mine, foreign, third uint64) (names []string, list []*api.Request) {
 	add := func(note string, q *api.Request) {
 		k, _ := kindOf(q)
 		names, list = append(names, strings.TrimSpace(k.Name+" "+note)), append(list, q)
@@ -222,15 +222,15 @@ func TestRightsOfRequests(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rights.txt", func(t *testing.T, d *datadriven.TestData) string {
 		mode := map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[d.Cmd]
 		roles := []string{"anonymous", "none", "reader", "client", "operator", "admin"}
-		names, list := judgedRequests(0, 0, 0)
+		names, list := authorizationRequests(0, 0, 0)
 		checkComplete(t, list)
 		allowed := make([][]string, len(names))
 		for _, role := range roles {
-			b, who, granted := (*bench)(nil), "me", role
+			b, who, granted := (*cellHarness)(nil), "me", role
 			if role == "anonymous" || role == "none" {
 				granted = ""
 			}
-			b = withRights(t, mode, granted)
+			b = newAuthHarness(t, mode, granted)
 			if role == "anonymous" {
 				who = ""
 			}
@@ -241,23 +241,23 @@ func TestRightsOfRequests(t *testing.T) {
 			if mode == rights.Off {
 				owner = ""
 			}
-			_, list := judgedRequests(b.open(owner), b.open("other"), b.open("third"))
+			_, list := authorizationRequests(b.openSession(owner), b.openSession("other"), b.openSession("third"))
 			var open []*stream
 			for i, q := range list {
 				st := b.newStream()
 				if k, _ := kindOf(q); !k.Greets {
-					st = b.login(who)
+					st = b.loginAs(who)
 				}
 				open = append(open, st)
 				q.Id = 2
-				r := b.ask(st, q)
+				r := b.sendRequest(st, q)
 				word := "yes"
-				if why := refusedFor(r); why != "" || endedSession(st) {
+				if why := missingPermission(r); why != "" || endedSession(st) {
 					word = "-"
 				}
 				allowed[i] = append(allowed[i], word)
 			}
-			b.end(open...)
+			b.stopAndCheck(open...)
 		}
 		out := fmt.Sprintf("%-42s", "")
 		for _, role := range roles {
@@ -275,15 +275,14 @@ func TestRightsOfRequests(t *testing.T) {
 	})
 }
 
-// endedSession reports whether a stream was told that a session does not exist, which is the
-// answer to its keep-alive.
+// endedSession reports whether a stream's keep-alive got the response that the session does not exist.
 func endedSession(st *stream) bool {
 	return slices.ContainsFunc(responsesOf(st), func(r *api.Response) bool {
 		return r.GetSessionEnded() != nil && r.GetSessionEnded().GetReason() == api.EndReason_END_NONE
 	})
 }
 
-// checkComplete fails unless there is a request of each kind in the contract.
+// checkComplete fails unless the list has a request of each kind in the protocol.
 func checkComplete(t *testing.T, list []*api.Request) {
 	t.Helper()
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()

@@ -22,7 +22,7 @@ import (
 	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
-// readBackup reads a backup of a node, and the reason if it was given up.
+// readBackup downloads a backup from a node. givenUp is the reason if the node aborted the backup.
 func readBackup(t *testing.T, client *http.Client, address, query string) (status int, body []byte, givenUp string) {
 	t.Helper()
 	resp, err := client.Post("http://"+address+"/snapshot"+query, "", nil)
@@ -37,7 +37,7 @@ func readBackup(t *testing.T, client *http.Client, address, query string) (statu
 	return resp.StatusCode, body, resp.Trailer.Get(BackupError)
 }
 
-func read(t *testing.T, file []byte) *Backup {
+func parseBackup(t *testing.T, file []byte) *Backup {
 	t.Helper()
 	b, err := ReadBackup("test", bytes.NewReader(file))
 	if err != nil {
@@ -51,10 +51,10 @@ func read(t *testing.T, file []byte) *Backup {
 // which the old client, its lock and its token are unknown. All nodes record the time of the backup.
 func TestBackup(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	c := newCluster(t, 3, nil)
-	old := connect(t, c.address(c.leader()))
+	c := newTestCluster(t, 3, nil)
+	old := connectClient(t, c.addressOf(c.waitForLeader()))
 	for i := range 300 {
-		old.put(fmt.Sprintf("key%d", i), strings.Repeat("x", 3000))
+		old.mustPut(fmt.Sprintf("key%d", i), strings.Repeat("x", 3000))
 	}
 	atNewestLevel(t, c.nodes[0])
 	age := func(s *Server) time.Time {
@@ -69,18 +69,18 @@ func TestBackup(t *testing.T) {
 			t.Errorf("%s knows of a backup at %v", s.Name(), at)
 		}
 	}
-	session := old.open(5 * time.Second) // nothing keeps it alive
-	held := old.granted(session, 1, "held")
-	last := old.put("last", "value")
+	session := old.openSession(5 * time.Second) // nothing keeps it alive
+	held := old.mustAcquire(session, 1, "held")
+	last := old.mustPut("last", "value")
 	begun := time.Now()
-	status, file, givenUp := readBackup(t, http.DefaultClient, c.address(c.follower()), "")
+	status, file, givenUp := readBackup(t, http.DefaultClient, c.addressOf(c.anyFollower()), "")
 	if status != 200 || givenUp != "" {
 		t.Fatalf("status %d, %s, %.500s", status, givenUp, file)
 	}
 	for _, s := range c.nodes {
 		eventually(t, s.Name()+" knows of the backup", func() bool { return age(s).After(begun.Add(-time.Minute)) })
 	}
-	b := read(t, file)
+	b := parseBackup(t, file)
 	if b.Revision < last || b.Keys != 301 || b.Locks != 1 || b.Sessions != 1 || b.Token != held.Token || b.LongestHold != 5*time.Second || b.Stale {
 		t.Errorf("%+v", b)
 	}
@@ -91,7 +91,7 @@ func TestBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := read(t, file).Restore(cfg); !errors.Is(err, raftnode.ErrNotEmpty) {
+	if _, err := parseBackup(t, file).Restore(cfg); !errors.Is(err, raftnode.ErrNotEmpty) {
 		t.Errorf("restored into a directory with data: %v", err)
 	}
 	s, err := Start(Config{
@@ -101,15 +101,15 @@ func TestBackup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { stop(t, s) })
+	t.Cleanup(func() { stopServer(t, s) })
 	waitReady(t, s)
-	client := connect(t, s.ClientAddress())
-	if r := client.release(session, 2, "held", held.Token); r.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
+	client := connectClient(t, s.ClientAddress())
+	if r := client.callRelease(session, 2, "held", held.Token); r.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
 		t.Errorf("the old session releases its lock: %v", r)
 	}
 	began := time.Now()
-	again := client.open(time.Minute)
-	next := client.acquire(acquire(again, 1, "held")).GetAcquire()
+	again := client.openSession(time.Minute)
+	next := client.callAcquire(acquireRequest(again, 1, "held")).GetAcquire()
 	if next.GetState() != api.ClaimState_CLAIM_QUEUED {
 		t.Fatalf("the lock of the lost holder is granted at once: %v", next)
 	}
@@ -123,10 +123,10 @@ func TestBackup(t *testing.T) {
 // rows. It is told why its backup ends.
 func TestBackupSlowReader(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.maxBackupMemory, cfg.WriteTimeout = 1<<20, time.Minute })
-	client := node.connect()
+	client := node.connectClient()
 	write := func(keys int) {
 		for i := range keys {
-			client.put(fmt.Sprintf("key%03d", i), strings.Repeat("x", 900_000))
+			client.mustPut(fmt.Sprintf("key%03d", i), strings.Repeat("x", 900_000))
 		}
 	}
 	write(30) // more than a connection buffers
@@ -150,26 +150,26 @@ func TestBackupSlowReader(t *testing.T) {
 // TestBackupStopped: the directory of a stopped node gives a backup with all that it has, and stays as
 // it is. That of a node that runs is refused.
 func TestBackupStopped(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	client := connect(t, c.address(0))
+	c := newTestCluster(t, 1, nil)
+	client := connectClient(t, c.addressOf(0))
 	var last uint64
 	for i := range 100 {
-		last = client.put(fmt.Sprintf("key%d", i), "value")
+		last = client.mustPut(fmt.Sprintf("key%d", i), "value")
 	}
 	dir := filepath.Join(c.dir, "n1")
 	if err := BackupStopped(dir, "conch", io.Discard); !errors.Is(err, disk.ErrLocked) {
 		t.Errorf("a node that runs: %v", err)
 	}
-	c.kill(0)
-	before := contents(t, dir)
+	c.killNode(0)
+	before := hashFiles(t, dir)
 	var file bytes.Buffer
 	if err := BackupStopped(dir, "conch", &file); err != nil {
 		t.Fatal(err)
 	}
-	if b := read(t, file.Bytes()); b.Revision != last || b.Keys != 100 || !b.Stale || b.Node != "n1" {
+	if b := parseBackup(t, file.Bytes()); b.Revision != last || b.Keys != 100 || !b.Stale || b.Node != "n1" {
 		t.Errorf("%+v, want revision %d", b, last)
 	}
-	if after := contents(t, dir); !maps.Equal(before, after) {
+	if after := hashFiles(t, dir); !maps.Equal(before, after) {
 		t.Errorf("the directory has changed: %d files, and %d before", len(after), len(before))
 	}
 	if err := BackupStopped(dir, "other", io.Discard); err == nil || !strings.Contains(err.Error(), "--cluster") {
@@ -180,8 +180,8 @@ func TestBackupStopped(t *testing.T) {
 	}
 }
 
-// contents hashes the files in a directory, except locks, which name a process.
-func contents(t *testing.T, dir string) map[string][32]byte {
+// hashFiles hashes the files in a directory, except for lock files, which name a process.
+func hashFiles(t *testing.T, dir string) map[string][32]byte {
 	t.Helper()
 	out := map[string][32]byte{}
 	err := filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
@@ -202,10 +202,10 @@ func contents(t *testing.T, dir string) map[string][32]byte {
 // told.
 func TestBackupRefusals(t *testing.T) {
 	node := newMemNode(t, nil)
-	client := node.connect()
-	client.put("key", "value")
+	client := node.connectClient()
+	client.mustPut("key", "value")
 	status, file, _ := readBackup(t, node.httpClient, memNodeAddress, "?stale")
-	if status != 200 || !read(t, file).Stale {
+	if status != 200 || !parseBackup(t, file).Stale {
 		t.Fatalf("status %d", status)
 	}
 	for what, damaged := range map[string][]byte{
@@ -233,7 +233,7 @@ func TestBackupRefusals(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(dir, "thing"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := read(t, file).Restore(RestoreConfig{DataDir: dir, Name: "n", Peer: "127.0.0.1:1"}); !errors.Is(err, raftnode.ErrNotEmpty) {
+	if _, err := parseBackup(t, file).Restore(RestoreConfig{DataDir: dir, Name: "n", Peer: "127.0.0.1:1"}); !errors.Is(err, raftnode.ErrNotEmpty) {
 		t.Errorf("restored beside a thing: %v", err)
 	}
 }
@@ -241,16 +241,16 @@ func TestBackupRefusals(t *testing.T) {
 // TestRestoredAccessTokens: a restore names the access tokens that are valid again, unless all have ended.
 func TestRestoredAccessTokens(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	c := newCluster(t, 1, nil)
+	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
-	changeOver(t, connect(t, c.address(0)), credentialChange("cron"))
-	_, file, _ := readBackup(t, http.DefaultClient, c.address(0), "")
+	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("cron"))
+	_, file, _ := readBackup(t, http.DefaultClient, c.addressOf(0), "")
 	token := tokenOf("new")
 	for _, x := range []struct {
 		administrator *accesstoken.Token
 		want          []AccessToken
 	}{{nil, []AccessToken{{ID: tokenOf("cron").ID(), Identity: "cron"}}}, {&token, nil}} {
-		r, err := read(t, file).Restore(RestoreConfig{DataDir: filepath.Join(t.TempDir(), "new"), Name: "r1", Peer: "127.0.0.1:1", Administrator: x.administrator})
+		r, err := parseBackup(t, file).Restore(RestoreConfig{DataDir: filepath.Join(t.TempDir(), "new"), Name: "r1", Peer: "127.0.0.1:1", Administrator: x.administrator})
 		if err != nil || !slices.Equal(r.AccessTokens, x.want) {
 			t.Errorf("%v, %v, want %v", r.AccessTokens, err, x.want)
 		}

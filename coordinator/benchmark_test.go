@@ -51,7 +51,7 @@ func BenchmarkAcquireRelease(b *testing.B) {
 		acked := max(sequence, 2*window) - 2*window
 		name := fmt.Sprint("lock", lock)
 		if token == 0 {
-			q := acquire(session, sequence, name)
+			q := acquireRequest(session, sequence, name)
 			q.Acked = acked
 			return &api.Request{Id: uint64(lock + 10), Op: &api.Request_Acquire{Acquire: q}}
 		}

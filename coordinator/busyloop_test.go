@@ -10,7 +10,7 @@ import (
 
 // busyGroup is a group whose queue is full, or that has ended, while err is set.
 type busyGroup struct {
-	*bench
+	*cellHarness
 	err error
 }
 
@@ -18,14 +18,14 @@ func (g *busyGroup) Do(f func()) error {
 	if g.err != nil {
 		return g.err
 	}
-	return g.bench.Do(f)
+	return g.cellHarness.Do(f)
 }
 
 // TestBusyGroup: what comes while the queue of the group is full is refused as
 // overload, and what comes afterwards is served; after the group's end nothing is.
 func TestBusyGroup(t *testing.T) {
-	b := newBench(t)
-	g := &busyGroup{bench: b}
+	b := newCellHarness(t)
+	g := &busyGroup{cellHarness: b}
 	b.server.loop.Group = g
 	handled := 0
 	submit := func() (refused *api.Error) {
@@ -51,8 +51,8 @@ func TestBusyGroup(t *testing.T) {
 		}
 	}
 	// The queue becomes full while there is more to do than one turn does.
-	b = newBench(t)
-	g = &busyGroup{bench: b}
+	b = newCellHarness(t)
+	g = &busyGroup{cellHarness: b}
 	b.server.loop.Group = g
 	handled = 0
 	var refused int

@@ -16,7 +16,7 @@ func TestLowMemoryStopsOneCell(t *testing.T) {
 		eventually(t, "the cell to serve", func() bool { return putInCell(t, s, name) == nil })
 	}
 	put := &api.PutOp{Key: []byte("large"), Value: make([]byte, 500<<10)}
-	if _, e := inCell(t, s, "big", &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: put}}}}); e != nil {
+	if _, e := callInCell(t, s, "big", &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: put}}}}); e != nil {
 		t.Fatal(e)
 	}
 	const limit = 10 << 20
@@ -35,7 +35,7 @@ func TestLowMemoryStopsOneCell(t *testing.T) {
 		}
 	}
 	eventually(t, "the status of default to name the node", func() bool {
-		status, _ := inCell(t, s, "", &api.StatusRequest{Look: true})
+		status, _ := callInCell(t, s, "", &api.StatusRequest{Look: true})
 		return slices.ContainsFunc(status.(*api.StatusResponse).GetLooks(), func(l *api.Look) bool {
 			return l.GetWhat() == "memory" && strings.Contains(l.GetText(), "n1 is LOW ON MEMORY")
 		})

@@ -8,17 +8,17 @@ import (
 
 // A cell enforces the maximum quota also while `default` has no quorum.
 func TestMaxCellQuota(t *testing.T) {
-	c := newCluster(t, 3, nil)
+	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	configure := func(cell string, q *api.ConfigureRequest, want api.Code) {
 		t.Helper()
-		if _, e := inCell(t, s, cell, q); e.GetCode() != want {
+		if _, e := callInCell(t, s, cell, q); e.GetCode() != want {
 			t.Fatalf("%v in %s: got %v, want %v", q, cell, e, want)
 		}
 	}
 	const allowed = api.Code(0)
 	eventually(t, "the cell to be created", func() bool {
-		_, e := inCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "team", On: []string{"n1"}, QuotaBytes: 64 << 20, Nonce: 1})
+		_, e := callInCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "team", On: []string{"n1"}, QuotaBytes: 64 << 20, Nonce: 1})
 		return e == nil
 	})
 	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "team") == nil })
@@ -32,8 +32,8 @@ func TestMaxCellQuota(t *testing.T) {
 	configure("team", &api.ConfigureRequest{QuotaBytes: 65 << 20}, allowed)
 	configure("", &api.ConfigureRequest{MaxCellQuotaBytes: 100 << 20}, allowed)
 
-	c.kill(1)
-	c.kill(2)
+	c.killNode(1)
+	c.killNode(2)
 	configure("team", &api.ConfigureRequest{QuotaBytes: 100<<20 + 1}, api.Code_CELL_REFUSED)
 	configure("team", &api.ConfigureRequest{QuotaBytes: 100 << 20}, allowed)
 }

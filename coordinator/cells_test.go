@@ -13,11 +13,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// inCell sends a request to a cell on a node, until that is not told to try again.
-func inCell(t *testing.T, s *Server, cell string, q any) (answer any, e *api.Error) {
+// callInCell sends a request to a cell on a node, and repeats the request while the node asks for a retry.
+func callInCell(t *testing.T, s *Server, cell string, q any) (answer any, e *api.Error) {
 	t.Helper()
 	eventually(t, "an answer of "+cell, func() bool {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		answer, e = (&Local{server: s}).Do(ctx, Caller{Cell: cell}, q)
 		switch e.GetCode() {
@@ -32,7 +32,7 @@ func inCell(t *testing.T, s *Server, cell string, q any) (answer any, e *api.Err
 func createCells(t *testing.T, s *Server, names ...string) {
 	t.Helper()
 	for _, name := range names {
-		if _, e := inCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: name, Nonce: 1}); e != nil {
+		if _, e := callInCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: name, Nonce: 1}); e != nil {
 			t.Fatal(e)
 		}
 	}
@@ -40,13 +40,13 @@ func createCells(t *testing.T, s *Server, names ...string) {
 
 func putInCell(t *testing.T, s *Server, cell string) *api.Error {
 	t.Helper()
-	_, e := inCell(t, s, cell, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}})
+	_, e := callInCell(t, s, cell, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}})
 	return e
 }
 
 // TestFailureOfOneCell: a panic, and a state that differs, end one cell on one node. Its other nodes and the other cells go on.
 func TestFailureOfOneCell(t *testing.T) {
-	c := newCluster(t, 3, nil)
+	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	createCells(t, s, "panics", "differs", "well")
 	for name, fail := range map[string]func(*cellServer){
@@ -58,7 +58,7 @@ func TestFailureOfOneCell(t *testing.T) {
 		eventually(t, "the cell to serve", func() bool { return putInCell(t, s, name) == nil })
 		fail(s.cells.lookup(name))
 		eventually(t, "the reason to be listed", func() bool {
-			list, _ := inCell(t, c.nodes[1], "", &api.ListCellsRequest{})
+			list, _ := callInCell(t, c.nodes[1], "", &api.ListCellsRequest{})
 			for _, info := range list.(*api.ListCellsResponse).GetCells() {
 				if _, reason, _ := strings.Cut(info.GetProblem(), "failed on n1: "); info.GetName() == name {
 					return strings.Contains(strings.Split(reason, ";")[0], name)
@@ -70,8 +70,8 @@ func TestFailureOfOneCell(t *testing.T) {
 		eventually(t, "another node to serve", func() bool { return putInCell(t, c.nodes[1], name) == nil })
 	}
 	eventually(t, "the other cells to serve", func() bool { return putInCell(t, s, "well") == nil && putInCell(t, s, "") == nil })
-	stop(t, s)
-	s = c.start(0, nil)
+	stopServer(t, s)
+	s = c.startNode(0, nil)
 	eventually(t, "a restart to end the panic, and not the distrust", func() bool {
 		r := s.cells.replicas()["differs"]
 		return r != nil && strings.Contains(r.failure, "at entry 7") && putInCell(t, s, "panics") == nil
@@ -102,7 +102,7 @@ func TestFailedSyncOfACell(t *testing.T) {
 
 // TestQuotaWithinMemory: a cell's quota does not rise beyond the memory of its node, and rises within it while `default` is away.
 func TestQuotaWithinMemory(t *testing.T) {
-	c := newCluster(t, 3, nil)
+	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	s.defaultCell.loop.Do(t.Context(), func() { s.defaultCell.cfg.measureMemory = func() (uint64, uint64) { return 1, 1 << 30 } })
 	eventually(t, "the limit to be measured", func() bool {
@@ -112,7 +112,7 @@ func TestQuotaWithinMemory(t *testing.T) {
 	})
 	quota := func(cell string, mib uint64, want api.Code) {
 		t.Helper()
-		if _, e := inCell(t, s, cell, &api.ConfigureRequest{QuotaBytes: mib << 20}); e.GetCode() != want {
+		if _, e := callInCell(t, s, cell, &api.ConfigureRequest{QuotaBytes: mib << 20}); e.GetCode() != want {
 			t.Fatalf("%d MiB for %s: %v; want %v", mib, cell, e, want)
 		}
 	}
@@ -121,13 +121,13 @@ func TestQuotaWithinMemory(t *testing.T) {
 	quota("default", 4096, allowed) // it is the only cell
 	quota("default", 512, allowed)
 	eventually(t, "the cell to be created", func() bool {
-		_, e := inCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "billing", On: []string{"n1"}, Nonce: 1})
+		_, e := callInCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "billing", On: []string{"n1"}, Nonce: 1})
 		return e == nil
 	})
 	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })
 	quota("default", 769, api.Code_CELL_REFUSED)
-	c.kill(1)
-	c.kill(2)
+	c.killNode(1)
+	c.killNode(2)
 	quota("billing", 513, api.Code_CELL_REFUSED)
 	quota("billing", 512, allowed)
 }

@@ -16,28 +16,27 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// client is a client of the tests: one stream, whose answers are kept until
-// somebody asks for them.
-type client struct {
+// testClient is a client with one stream. Responses are kept until the test asks for them.
+type testClient struct {
 	t      *testing.T
 	conn   *drpcconn.Conn
 	stream api.DRPCConch_StreamClient
 	hello  *api.HelloResponse
 
-	mu      sync.Mutex
-	id      uint64
-	answers map[uint64][]*api.Response
-	pushed  []*api.Response
-	err     error
-	changed chan struct{} // closed and replaced with every change
+	mu        sync.Mutex
+	id        uint64
+	responses map[uint64][]*api.Response
+	pushed    []*api.Response
+	err       error
+	changed   chan struct{} // closed and replaced at every change
 }
 
-// patience is how long a test waits for what must happen.
-const patience = testenv.Timeout
+// waitTimeout is how long a test waits for something that must happen.
+const waitTimeout = testenv.Timeout
 
 func dialDRPC(t testing.TB, address string) *drpcconn.Conn {
 	t.Helper()
-	raw, err := net.DialTimeout("tcp", address, patience)
+	raw, err := net.DialTimeout("tcp", address, waitTimeout)
 	if err != nil {
 		t.Fatalf("dial %s: %v", address, err)
 	}
@@ -46,25 +45,25 @@ func dialDRPC(t testing.TB, address string) *drpcconn.Conn {
 	return conn
 }
 
-// connect opens a stream and says hello.
-func connect(t *testing.T, address string) *client {
+// connectClient opens a stream and sends the hello.
+func connectClient(t *testing.T, address string) *testClient {
 	t.Helper()
-	return greet(t, dialDRPC(t, address))
+	return sendHello(t, dialDRPC(t, address))
 }
 
-func greet(t *testing.T, conn *drpcconn.Conn) *client {
+func sendHello(t *testing.T, conn *drpcconn.Conn) *testClient {
 	t.Helper()
-	c := &client{t: t, conn: conn, answers: map[uint64][]*api.Response{}, changed: make(chan struct{})}
+	c := &testClient{t: t, conn: conn, responses: map[uint64][]*api.Response{}, changed: make(chan struct{})}
 	var err error
 	if c.stream, err = api.NewDRPCConchClient(c.conn).Stream(context.Background()); err != nil {
 		t.Fatalf("open a stream: %v", err)
 	}
-	go c.read() // ends with the connection
-	c.hello = c.must(&api.Request{Op: &api.Request_Hello{Hello: &api.Hello{Client: "test"}}}).GetHello()
+	go c.readLoop() // The goroutine ends when the connection is closed.
+	c.hello = c.mustCall(&api.Request{Op: &api.Request_Hello{Hello: &api.Hello{Client: "test"}}}).GetHello()
 	return c
 }
 
-func (c *client) read() {
+func (c *testClient) readLoop() {
 	for {
 		frames, err := c.stream.Recv()
 		c.mu.Lock()
@@ -72,7 +71,7 @@ func (c *client) read() {
 			if r.GetId() == 0 {
 				c.pushed = append(c.pushed, r)
 			} else {
-				c.answers[r.GetId()] = append(c.answers[r.GetId()], r)
+				c.responses[r.GetId()] = append(c.responses[r.GetId()], r)
 			}
 		}
 		if err != nil {
@@ -87,10 +86,10 @@ func (c *client) read() {
 	}
 }
 
-// await waits until f, which is called with the lock held, says true.
-func (c *client) await(what string, f func() bool) {
+// waitUntil waits until f returns true. f is called with the lock held.
+func (c *testClient) waitUntil(what string, f func() bool) {
 	c.t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for {
 		c.mu.Lock()
 		ok, err, changed := f(), c.err, c.changed
@@ -109,8 +108,8 @@ func (c *client) await(what string, f func() bool) {
 	}
 }
 
-// send sends a request and returns its id.
-func (c *client) send(req *api.Request) uint64 {
+// sendRequest sends a request and returns the request's ID.
+func (c *testClient) sendRequest(req *api.Request) uint64 {
 	c.t.Helper()
 	c.mu.Lock()
 	c.id++
@@ -122,37 +121,37 @@ func (c *client) send(req *api.Request) uint64 {
 	return req.Id
 }
 
-// answer waits for the next answer to a request.
-func (c *client) answer(id uint64) (r *api.Response) {
+// awaitResponse waits for the next response to a request.
+func (c *testClient) awaitResponse(id uint64) (r *api.Response) {
 	c.t.Helper()
-	c.await("an answer", func() bool {
-		if list := c.answers[id]; len(list) > 0 {
-			r, c.answers[id] = list[0], list[1:]
+	c.waitUntil("an answer", func() bool {
+		if list := c.responses[id]; len(list) > 0 {
+			r, c.responses[id] = list[0], list[1:]
 		}
 		return r != nil
 	})
 	return r
 }
 
-func (c *client) call(req *api.Request) *api.Response {
+func (c *testClient) callAndWait(req *api.Request) *api.Response {
 	c.t.Helper()
-	return c.answer(c.send(req))
+	return c.awaitResponse(c.sendRequest(req))
 }
 
-// must is call for a request that must not be refused.
-func (c *client) must(req *api.Request) *api.Response {
+// mustCall is like callAndWait, but fails the test if the request is rejected.
+func (c *testClient) mustCall(req *api.Request) *api.Response {
 	c.t.Helper()
-	r := c.call(req)
+	r := c.callAndWait(req)
 	if r.GetError() != nil {
 		c.t.Fatalf("%T refused: %v", req.GetOp(), r.GetError())
 	}
 	return r
 }
 
-// event waits for the first pushed response that f accepts, and takes it.
-func (c *client) event(what string, f func(*api.Response) bool) (found *api.Response) {
+// awaitEvent waits for the first pushed response that f accepts, and removes that response.
+func (c *testClient) awaitEvent(what string, f func(*api.Response) bool) (found *api.Response) {
 	c.t.Helper()
-	c.await(what, func() bool {
+	c.waitUntil(what, func() bool {
 		for i, r := range c.pushed {
 			if f(r) {
 				found = r
@@ -165,10 +164,10 @@ func (c *client) event(what string, f func(*api.Response) bool) (found *api.Resp
 	return found
 }
 
-// over waits for the end of the stream.
-func (c *client) over() error {
+// awaitStreamEnd waits for the end of the stream.
+func (c *testClient) awaitStreamEnd() error {
 	c.t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for {
 		c.mu.Lock()
 		err, changed := c.err, c.changed
@@ -184,25 +183,25 @@ func (c *client) over() error {
 	}
 }
 
-func (c *client) open(ttl time.Duration) uint64 {
+func (c *testClient) openSession(ttl time.Duration) uint64 {
 	c.t.Helper()
 	return c.openNonce(newNonce(), ttl)
 }
 
 func newNonce() []byte {
 	nonce := make([]byte, 16)
-	_, _ = rand.Read(nonce) // never fails
+	_, _ = rand.Read(nonce) // Read never fails.
 	return nonce
 }
 
-func (c *client) openNonce(nonce []byte, ttl time.Duration) uint64 {
+func (c *testClient) openNonce(nonce []byte, ttl time.Duration) uint64 {
 	c.t.Helper()
-	return c.must(&api.Request{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{
+	return c.mustCall(&api.Request{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{
 		Nonce: nonce, TtlMs: uint64(ttl.Milliseconds()), Labels: map[string]string{"who": "test"},
 	}}}).GetOpenSession().GetSession()
 }
 
-func acquire(session, sequence uint64, names ...string) *api.AcquireRequest {
+func acquireRequest(session, sequence uint64, names ...string) *api.AcquireRequest {
 	q := &api.AcquireRequest{Session: session, Sequence: sequence}
 	for _, n := range names {
 		q.Items = append(q.Items, &api.ClaimItem{Name: n})
@@ -210,29 +209,29 @@ func acquire(session, sequence uint64, names ...string) *api.AcquireRequest {
 	return q
 }
 
-func (c *client) acquire(q *api.AcquireRequest) *api.Response {
+func (c *testClient) callAcquire(q *api.AcquireRequest) *api.Response {
 	c.t.Helper()
-	return c.call(&api.Request{Op: &api.Request_Acquire{Acquire: q}})
+	return c.callAndWait(&api.Request{Op: &api.Request_Acquire{Acquire: q}})
 }
 
-// granted acquires and insists on a grant at once.
-func (c *client) granted(session, sequence uint64, names ...string) *api.AcquireResponse {
+// mustAcquire acquires locks, and fails the test unless the grant is immediate.
+func (c *testClient) mustAcquire(session, sequence uint64, names ...string) *api.AcquireResponse {
 	c.t.Helper()
-	r := c.acquire(acquire(session, sequence, names...)).GetAcquire()
+	r := c.callAcquire(acquireRequest(session, sequence, names...)).GetAcquire()
 	if r.GetState() != api.ClaimState_CLAIM_GRANTED {
 		c.t.Fatalf("acquire %v: %v, want a grant", names, r)
 	}
 	return r
 }
 
-func (c *client) release(session, sequence uint64, name string, token uint64) *api.Response {
+func (c *testClient) callRelease(session, sequence uint64, name string, token uint64) *api.Response {
 	c.t.Helper()
-	return c.call(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{
+	return c.callAndWait(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{
 		Session: session, Sequence: sequence, Name: name, Token: token,
 	}}})
 }
 
-func (c *client) beat(session, number uint64) {
+func (c *testClient) sendKeepAlive(session, number uint64) {
 	c.t.Helper()
 	err := c.stream.Send(&api.ClientFrames{Requests: []*api.Request{{Op: &api.Request_KeepAlive{KeepAlive: &api.KeepAliveRequest{
 		Sessions: []*api.KeepAlive{{Session: session, Number: number}},
@@ -242,16 +241,16 @@ func (c *client) beat(session, number uint64) {
 	}
 }
 
-func (c *client) claimEvent(session, sequence uint64) *api.ClaimEvent {
+func (c *testClient) claimEvent(session, sequence uint64) *api.ClaimEvent {
 	c.t.Helper()
-	return c.event("the event of a claim", func(r *api.Response) bool {
+	return c.awaitEvent("the event of a claim", func(r *api.Response) bool {
 		return r.GetClaim().GetSession() == session && r.GetClaim().GetSequence() == sequence
 	}).GetClaim()
 }
 
-func (c *client) put(key, value string) uint64 {
+func (c *testClient) mustPut(key, value string) uint64 {
 	c.t.Helper()
-	return c.must(putRequest(key, value)).GetTxn().GetRevision()
+	return c.mustCall(putRequest(key, value)).GetTxn().GetRevision()
 }
 
 func putRequest(key, value string) *api.Request {
@@ -260,11 +259,11 @@ func putRequest(key, value string) *api.Request {
 	}}}}}}
 }
 
-// gatedConn is a connection whose reads stop while it is shut.
+// gatedConn is a connection whose reads block while shut is set.
 type gatedConn struct {
 	net.Conn
 	shut atomic.Bool
-	open chan struct{} // closed when it opens again
+	open chan struct{} // closed when reads may continue
 }
 
 func (g *gatedConn) Read(p []byte) (int, error) {

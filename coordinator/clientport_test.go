@@ -16,8 +16,8 @@ import (
 
 // TestRandomBytes throws bytes at the client port in all the ways there are.
 func TestRandomBytes(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.idleTimeout = 500 * time.Millisecond })
-	good := connect(t, c.address(0))
+	c := newTestCluster(t, 1, func(cfg *Config) { cfg.idleTimeout = 500 * time.Millisecond })
+	good := connectClient(t, c.addressOf(0))
 	rng := rand.New(rand.NewPCG(1, 2))
 	junk := func(n int) []byte {
 		b := make([]byte, n)
@@ -28,7 +28,7 @@ func TestRandomBytes(t *testing.T) {
 	}
 	hello, _ := (&api.ClientFrames{Requests: []*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}}).MarshalVT()
 	for i := range 200 {
-		raw, err := net.Dial("tcp", c.address(0))
+		raw, err := net.Dial("tcp", c.addressOf(0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -55,7 +55,7 @@ func TestRandomBytes(t *testing.T) {
 		_, _ = raw.Write(b.Bytes()) // it may be closed already
 		_ = raw.Close()
 	}
-	good.put("k", "v")
+	good.mustPut("k", "v")
 	eventually(t, "the connections to be closed", func() bool { return c.nodes[0].listener.Stats().Connections == 1 })
 }
 
@@ -63,7 +63,7 @@ func TestRandomBytes(t *testing.T) {
 func TestAcceptSurvives(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.ClientListener = &failingListener{Listener: cfg.ClientListener, failures: 5} })
-		node.connect().put("k", "v")
+		node.connectClient().mustPut("k", "v")
 		if n := node.listener.Stats().Failures; n != 5 {
 			t.Errorf("%d failures, want 5", n)
 		}
@@ -85,10 +85,10 @@ func (l *failingListener) Accept() (net.Conn, error) {
 
 func TestConnectionCap(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxConnections = 2 })
-	a := node.connect()
-	b := node.connect()
-	raw := node.dial()
-	_ = raw.SetReadDeadline(time.Now().Add(patience))
+	a := node.connectClient()
+	b := node.connectClient()
+	raw := node.dialPipe()
+	_ = raw.SetReadDeadline(time.Now().Add(waitTimeout))
 	if n, err := raw.Read(make([]byte, 1)); err == nil || n != 0 || errors.Is(err, net.ErrClosed) {
 		t.Errorf("the third connection of two: %d bytes, %v", n, err)
 	} else if ne := net.Error(nil); errors.As(err, &ne) && ne.Timeout() {
@@ -96,16 +96,16 @@ func TestConnectionCap(t *testing.T) {
 	}
 	_ = b.conn.Close()
 	eventually(t, "evicted for another", func() bool { return node.listener.Stats().Connections == 1 })
-	node.connect().put("k", "v")
-	a.put("k", "w")
+	node.connectClient().mustPut("k", "v")
+	a.mustPut("k", "w")
 }
 
 // TestStrangersMakeRoom: connections that ask for nothing do not keep clients out.
 func TestStrangersMakeRoom(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
-	good := connect(t, c.address(0))
+	c := newTestCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
+	good := connectClient(t, c.addressOf(0))
 	for i := range 12 {
-		raw, err := net.Dial("tcp", c.address(0))
+		raw, err := net.Dial("tcp", c.addressOf(0))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -114,9 +114,9 @@ func TestStrangersMakeRoom(t *testing.T) {
 			_, _ = raw.Write([]byte(drpcmigrate.DRPCHeader[:i%3*4]))
 		}
 	}
-	another := connect(t, c.address(0))
-	another.put("k", "v")
-	good.put("k", "w")
+	another := connectClient(t, c.addressOf(0))
+	another.mustPut("k", "v")
+	good.mustPut("k", "w")
 	if n := c.nodes[0].listener.Stats().Limited; n < 9 {
 		t.Errorf("%d strangers were closed, want at least 9", n)
 	}

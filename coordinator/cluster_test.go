@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// cluster is nodes in this process, over loopback.
-type cluster struct {
+// testCluster is a cluster of nodes in this process, connected over loopback.
+type testCluster struct {
 	t       *testing.T
 	dir     string
 	members []Member
@@ -21,12 +21,11 @@ type cluster struct {
 	change  func(*Config)
 }
 
-// newCluster starts n nodes and waits until all are ready. change adjusts their
-// configuration.
-func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
+// newTestCluster starts n nodes and waits until all nodes are ready. change adjusts each node's configuration.
+func newTestCluster(t *testing.T, n int, change func(*Config)) *testCluster {
 	t.Helper()
 	checkGoroutines(t)
-	c := &cluster{t: t, dir: t.TempDir(), change: change}
+	c := &testCluster{t: t, dir: t.TempDir(), change: change}
 	var listeners []net.Listener
 	for i := range n {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -45,7 +44,7 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 		}
 	})
 	for i, l := range listeners {
-		c.start(i, l)
+		c.startNode(i, l)
 	}
 	for _, s := range c.nodes {
 		waitReady(t, s)
@@ -53,8 +52,8 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 	return c
 }
 
-// start starts a node; without a listener it takes the peer address that it had.
-func (c *cluster) start(i int, peer net.Listener) *Server {
+// startNode starts a node. If peer is nil, the node listens on its previous peer address.
+func (c *testCluster) startNode(i int, peer net.Listener) *Server {
 	c.t.Helper()
 	cfg := Config{
 		Name: c.members[i].Name, DataDir: filepath.Join(c.dir, c.members[i].Name), InitialCluster: c.members,
@@ -87,7 +86,7 @@ func waitReady(t *testing.T, s *Server) {
 	case <-s.Ready():
 	case <-s.Done():
 		t.Fatalf("node %s ended: %v", s.Name(), s.Err())
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatalf("node %s is not ready", s.Name())
 	}
 }
@@ -95,7 +94,7 @@ func waitReady(t *testing.T, s *Server) {
 // eventually waits for a condition.
 func eventually(t *testing.T, what string, f func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for !f() {
 		if time.Now().After(deadline) {
 			t.Fatalf("waiting for %s: it did not happen", what)
@@ -104,8 +103,8 @@ func eventually(t *testing.T, what string, f func() bool) {
 	}
 }
 
-// leader waits until all running nodes agree on a leader, and returns its index.
-func (c *cluster) leader() (index int) {
+// waitForLeader waits until all running nodes agree on a leader, and returns the leader's index.
+func (c *testCluster) waitForLeader() (index int) {
 	c.t.Helper()
 	eventually(c.t, "a leader", func() bool {
 		name := ""
@@ -130,9 +129,9 @@ func (c *cluster) leader() (index int) {
 	return index
 }
 
-// follower is a running node that does not lead.
-func (c *cluster) follower() int {
-	leader := c.leader()
+// anyFollower returns the index of a running node that is not the leader.
+func (c *testCluster) anyFollower() int {
+	leader := c.waitForLeader()
 	for i, s := range c.nodes {
 		if s != nil && i != leader {
 			return i
@@ -142,8 +141,8 @@ func (c *cluster) follower() int {
 	return 0
 }
 
-// kill ends a node without handing over.
-func (c *cluster) kill(i int) {
+// killNode stops a node without a leadership transfer.
+func (c *testCluster) killNode(i int) {
 	c.t.Helper()
 	if err := c.nodes[i].Close(); err != nil {
 		c.t.Fatal(err)
@@ -151,15 +150,15 @@ func (c *cluster) kill(i int) {
 	c.nodes[i] = nil
 }
 
-func (c *cluster) address(i int) string { return c.nodes[i].ClientAddress() }
+func (c *testCluster) addressOf(i int) string { return c.nodes[i].ClientAddress() }
 
-// checkGoroutines fails a test that leaves goroutines of the nodes behind. It does not wait for those of stores, which take a second
-// to end.
+// checkGoroutines fails a test that leaks goroutines of the nodes. The check ignores the goroutines of stores, which take
+// a second to end.
 func checkGoroutines(t *testing.T) {
-	before := runtime.NumGoroutine() - ofStores()
+	before := runtime.NumGoroutine() - countStoreGoroutines()
 	t.Cleanup(func() {
-		deadline := time.Now().Add(patience)
-		for runtime.NumGoroutine() > before && runtime.NumGoroutine()-ofStores() > before {
+		deadline := time.Now().Add(waitTimeout)
+		for runtime.NumGoroutine() > before && runtime.NumGoroutine()-countStoreGoroutines() > before {
 			if time.Now().After(deadline) {
 				buf := make([]byte, 1<<20)
 				t.Errorf("%d goroutines before the test, %d after it:\n%s", before, runtime.NumGoroutine(), buf[:runtime.Stack(buf, true)])
@@ -170,15 +169,15 @@ func checkGoroutines(t *testing.T) {
 	})
 }
 
-// ofStores counts the goroutines of stores that are open, or have just been closed.
-func ofStores() int {
+// countStoreGoroutines counts the goroutines of stores that are open, or have just been closed.
+func countStoreGoroutines() int {
 	buf := make([]byte, 4<<20)
 	return bytes.Count(buf[:runtime.Stack(buf, true)], []byte("created by github.com/tidwall/buntdb.Open"))
 }
 
-func stop(t *testing.T, s *Server) {
+func stopServer(t *testing.T, s *Server) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := s.Stop(ctx); err != nil {
 		t.Fatalf("stop %s: %v", s.Name(), err)

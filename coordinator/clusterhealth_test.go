@@ -13,7 +13,7 @@ import (
 
 func warningsOf(t *testing.T, s *Server, cell string) string {
 	t.Helper()
-	status, e := inCell(t, s, cell, &api.StatusRequest{Look: true})
+	status, e := callInCell(t, s, cell, &api.StatusRequest{Look: true})
 	if e != nil {
 		t.Fatal(e)
 	}
@@ -26,12 +26,12 @@ func warningsOf(t *testing.T, s *Server, cell string) string {
 
 // The status, the metrics and the probes agree about a cell that fails, and the nodes stay ready.
 func TestHealthOfAllCells(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.Doors = "redis-cell=team" })
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Doors = "redis-cell=team" })
 	s := c.nodes[0]
 	expect := func(node int, path string, code int, text string) {
 		t.Helper()
 		eventually(t, path+" to show "+text, func() bool {
-			got, body := get(t, "http://"+c.address(node)+path)
+			got, body := httpGet(t, "http://"+c.addressOf(node)+path)
 			return got == code && strings.Contains(body, text)
 		})
 	}
@@ -58,8 +58,8 @@ func TestHealthOfAllCells(t *testing.T) {
 	expect(0, "/metrics", http.StatusOK, `conch_cell_healthy{cell="team"} 0`)
 	expect(1, "/cells/team/readyz", http.StatusServiceUnavailable, "no voting replica")
 	expect(1, "/readyz?cell=other", http.StatusOK, "ok")
-	stop(t, s)
-	c.start(0, nil)
+	stopServer(t, s)
+	c.startNode(0, nil)
 	for i := range c.nodes {
 		expect(i, "/readyz", http.StatusOK, "ok")
 	}
@@ -69,7 +69,7 @@ func TestHealthOfAllCells(t *testing.T) {
 func TestReadinessWaitsForReplicas(t *testing.T) {
 	var slow atomic.Bool
 	proceed, disks := make(chan struct{}), map[string]*memdisk.Disk{"n1": memdisk.New(), "n2": memdisk.New(), "n3": memdisk.New()}
-	c := newCluster(t, 3, func(cfg *Config) {
+	c := newTestCluster(t, 3, func(cfg *Config) {
 		if cfg.FS = disks[cfg.Name]; slow.Load() {
 			cfg.FS = slowCellFS{disks[cfg.Name], proceed}
 		}
@@ -78,11 +78,11 @@ func TestReadinessWaitsForReplicas(t *testing.T) {
 	t.Cleanup(release)
 	createCells(t, c.nodes[0], "team")
 	eventually(t, "a healthy cluster", func() bool { return warningsOf(t, c.nodes[0], "") == "" })
-	c.kill(2)
+	c.killNode(2)
 	slow.Store(true)
-	waitReady(t, c.start(2, nil))
+	waitReady(t, c.startNode(2, nil))
 	eventually(t, "the reason", func() bool {
-		code, body := get(t, "http://"+c.address(2)+"/readyz")
+		code, body := httpGet(t, "http://"+c.addressOf(2)+"/readyz")
 		if code == http.StatusOK {
 			t.Fatal("the node is ready without its replica")
 		}
@@ -90,7 +90,7 @@ func TestReadinessWaitsForReplicas(t *testing.T) {
 	})
 	release()
 	eventually(t, "readiness", func() bool {
-		code, _ := get(t, "http://"+c.address(2)+"/readyz")
+		code, _ := httpGet(t, "http://"+c.addressOf(2)+"/readyz")
 		return code == http.StatusOK
 	})
 }

@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	readsOfCycle           = 2.1 // of an acquire and its release, by a client that waits for each answer
+	readsOfCycle           = 2.1 // for an acquire and its release, by a client that waits for each response
 	writesOfCycle          = 2.1
-	goroutinesOfConnection = 3.5 // of a client with a stream
+	goroutinesOfConnection = 3.5 // for a client with a stream
 )
 
 // countingListener counts the reads and writes of all its connections.
@@ -51,22 +51,22 @@ func TestCostOfConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := &countingListener{Listener: base}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.ClientListener = l })
-	connect(t, c.address(0)).open(time.Hour) // whatever a node starts once, it has started
+	c := newTestCluster(t, 1, func(cfg *Config) { cfg.ClientListener = l })
+	connectClient(t, c.addressOf(0)).openSession(time.Hour) // whatever a node starts once, it has started
 	before := runtime.NumGoroutine()
-	var all []*client
+	var all []*testClient
 	var sessions []uint64
 	for range clients {
-		a := connect(t, c.address(0))
-		all, sessions = append(all, a), append(sessions, a.open(time.Hour))
+		a := connectClient(t, c.addressOf(0))
+		all, sessions = append(all, a), append(sessions, a.openSession(time.Hour))
 	}
 	const ofClient = 2 // the test's own
 	cost.AtMost(t, "goroutines of a connection", float64(runtime.NumGoroutine()-before)/clients-ofClient, goroutinesOfConnection)
 	reads, writes := l.reads.Load(), l.writes.Load()
 	for i := range uint64(cycles) {
 		for j, a := range all {
-			g := a.granted(sessions[j], 2*i+1, "own")
-			a.release(sessions[j], 2*i+2, "own", g.GetToken())
+			g := a.mustAcquire(sessions[j], 2*i+1, "own")
+			a.callRelease(sessions[j], 2*i+2, "own", g.GetToken())
 		}
 	}
 	cost.AtMost(t, "reads of a cycle", float64(l.reads.Load()-reads)/clients/cycles, readsOfCycle)

@@ -18,26 +18,26 @@ func watchContention(session, sequence uint64) *api.Request {
 func TestContention(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, nil)
-		holder, quiet, other := node.connect(), node.connect(), node.connect()
-		mine, theirs := holder.open(time.Minute), other.open(time.Minute)
-		holder.granted(mine, 1, "asked")
-		quiet.granted(quiet.open(time.Minute), 1, "quiet")
-		if r := holder.must(watchContention(mine, 1)).GetContention(); r.GetWaiters() != 0 || r.GetSequence() != 1 {
+		holder, quiet, other := node.connectClient(), node.connectClient(), node.connectClient()
+		mine, theirs := holder.openSession(time.Minute), other.openSession(time.Minute)
+		holder.mustAcquire(mine, 1, "asked")
+		quiet.mustAcquire(quiet.openSession(time.Minute), 1, "quiet")
+		if r := holder.mustCall(watchContention(mine, 1)).GetContention(); r.GetWaiters() != 0 || r.GetSequence() != 1 {
 			t.Fatalf("without others: %v", r)
 		}
 		wait := func(sequence uint64, name string) {
-			q := acquire(theirs, sequence, name)
+			q := acquireRequest(theirs, sequence, name)
 			q.Labels = map[string]string{"host": "b"}
-			if r := other.acquire(q).GetAcquire(); r.GetState() != api.ClaimState_CLAIM_QUEUED {
+			if r := other.callAcquire(q).GetAcquire(); r.GetState() != api.ClaimState_CLAIM_QUEUED {
 				t.Fatalf("acquire %s: %v", name, r)
 			}
 		}
 		cancel := func(sequence, claim uint64) {
-			other.must(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: theirs, Sequence: sequence, ClaimSequence: claim}}})
+			other.mustCall(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: theirs, Sequence: sequence, ClaimSequence: claim}}})
 		}
 		told := func(waiters uint32) *api.Contention {
 			t.Helper()
-			return holder.event("the contention", func(r *api.Response) bool {
+			return holder.awaitEvent("the contention", func(r *api.Response) bool {
 				return r.GetId() == 0 && r.GetContention().GetSequence() == 1 && r.GetContention().GetWaiters() == waiters
 			}).GetContention()
 		}
@@ -54,7 +54,7 @@ func TestContention(t *testing.T) {
 		cancel(1003, 1001)
 		cancel(1004, 1002)
 		told(0)
-		quiet.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}) // comes after whatever was pushed before
+		quiet.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}) // comes after whatever was pushed before
 		quiet.mu.Lock()
 		for _, r := range quiet.pushed {
 			if r.GetLeader() == nil {
@@ -64,7 +64,7 @@ func TestContention(t *testing.T) {
 		quiet.mu.Unlock()
 
 		for what, x := range map[string]struct {
-			by   *client
+			by   *testClient
 			q    *api.Request
 			want api.Code
 		}{
@@ -72,7 +72,7 @@ func TestContention(t *testing.T) {
 			"the session of somebody else":   {other, watchContention(mine, 1), api.Code_INVALID_ARGUMENT},
 			"a session that is not attached": {other, watchContention(mine+1000, 1), api.Code_INVALID_ARGUMENT},
 		} {
-			if e := x.by.call(x.q).GetError(); e.GetCode() != x.want {
+			if e := x.by.callAndWait(x.q).GetError(); e.GetCode() != x.want {
 				t.Errorf("%s: %v", what, e)
 			}
 		}
@@ -81,8 +81,8 @@ func TestContention(t *testing.T) {
 
 // TestContended checks that the SDK reports contention for locks and elections to a holder at a follower.
 func TestContended(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	first := dialSDK(t, []string{c.address(c.follower()), c.address(c.leader())})
+	c := newTestCluster(t, 3, nil)
+	first := dialSDK(t, []string{c.addressOf(c.anyFollower()), c.addressOf(c.waitForLeader())})
 	s, err := first.NewSession(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func TestContended(t *testing.T) {
 		t.Error("nobody waits, and the channel is closed")
 	case <-time.After(3 * tickInterval):
 	}
-	other, err := dialSDK(t, []string{c.address(0)}).NewSession(t.Context())
+	other, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

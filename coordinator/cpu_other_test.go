@@ -4,7 +4,7 @@ package coordinator
 
 import "time"
 
-// cpuTime is what this process would have had with all of two processors.
+// cpuTime estimates the CPU time of this process, as if two CPUs were fully used.
 func cpuTime() time.Duration { return 2 * time.Since(cpuBegan) }
 
 var cpuBegan = time.Now()

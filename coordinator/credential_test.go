@@ -17,25 +17,25 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// written keeps what is written, for a search.
-type written struct {
+// syncBuffer collects output for a later search, and is safe for concurrent use.
+type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (r *written) Write(p []byte) (int, error) {
+func (r *syncBuffer) Write(p []byte) (int, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.text.Write(p)
 }
 
-func (r *written) String() string {
+func (r *syncBuffer) String() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.text.String()
 }
 
-// atNewestLevel waits until a cell can have rights.
+// atNewestLevel waits until the cell is at the newest feature level, which supports access control.
 func atNewestLevel(t *testing.T, s *Server) {
 	t.Helper()
 	eventually(t, "level 3", func() bool {
@@ -44,10 +44,10 @@ func atNewestLevel(t *testing.T, s *Server) {
 	})
 }
 
-// change makes changes of rights over a connection from this machine.
-func changeOver(t *testing.T, c *client, changes ...*api.RightsChange) {
+// changePermissions applies access control changes over a local connection.
+func changePermissions(t *testing.T, c *testClient, changes ...*api.RightsChange) {
 	t.Helper()
-	c.must(&api.Request{Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{Changes: changes}}})
+	c.mustCall(&api.Request{Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{Changes: changes}}})
 }
 
 func credentialChange(identity string) *api.RightsChange {
@@ -67,15 +67,15 @@ func modeChange(m api.RightsMode) *api.RightsChange {
 // TestRightsOverHTTP: every path of the port is judged, by the header Authorization alone, and no
 // secret is in a log, a metric or a backup.
 func TestRightsOverHTTP(t *testing.T) {
-	log := &written{}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.Log = log })
+	log := &syncBuffer{}
+	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
-	changeOver(t, connect(t, c.address(0)), credentialChange("root"), grantChange("root", "admin"), credentialChange("cron"), grantChange("cron", "client"), modeChange(api.RightsMode_RIGHTS_ON))
+	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("root"), grantChange("root", "admin"), credentialChange("cron"), grantChange("cron", "client"), modeChange(api.RightsMode_RIGHTS_ON))
 	secret := tokenOf("root").Reveal()
 	seen := &bytes.Buffer{}
 	ask := func(method, path, authorization, cookie string) (int, string) {
 		t.Helper()
-		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.address(0)+path, strings.NewReader("{}"))
+		req, err := http.NewRequestWithContext(t.Context(), method, "http://"+c.addressOf(0)+path, strings.NewReader("{}"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,10 +136,10 @@ func TestRightsOverHTTP(t *testing.T) {
 // TestClientCertificate: a certificate of the clients' authority is an identity, and others are
 // refused with a reason once rights are on.
 func TestClientCertificate(t *testing.T) {
-	nodes, clients, strangers := newAuthority(t), newAuthority(t), newAuthority(t)
-	serverCert, serverKey := nodes.sign(t, &x509.Certificate{DNSNames: []string{"localhost"}})
-	c := newCluster(t, 1, func(cfg *Config) {
-		cfg.ClientTLS = always(&tls.Config{
+	nodes, clients, strangers := newTestCA(t), newTestCA(t), newTestCA(t)
+	serverCert, serverKey := nodes.signCertificate(t, &x509.Certificate{DNSNames: []string{"localhost"}})
+	c := newTestCluster(t, 1, func(cfg *Config) {
+		cfg.ClientTLS = staticTLS(&tls.Config{
 			Certificates: []tls.Certificate{{Certificate: [][]byte{serverCert.Raw}, PrivateKey: serverKey}}, ClientCAs: clients.pool, ClientAuth: tls.RequestClientCert,
 		})
 	})
@@ -149,16 +149,16 @@ func TestClientCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	post := func(a *authority, template *x509.Certificate, method, body string) (int, string) {
+	post := func(a *testCA, template *x509.Certificate, method, body string) (int, string) {
 		t.Helper()
 		cfg := &tls.Config{RootCAs: nodes.pool, ServerName: "localhost"}
 		if a != nil {
-			cert, key := a.sign(t, template)
+			cert, key := a.signCertificate(t, template)
 			pair := tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
 			cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil } // also one that is not asked for
 		}
 		client := &http.Client{Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}, Timeout: 10 * time.Second}
-		resp, err := client.Post("https://"+c.address(0)+"/conch.v1.Conch/"+method, "application/json", strings.NewReader(body))
+		resp, err := client.Post("https://"+c.addressOf(0)+"/conch.v1.Conch/"+method, "application/json", strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -178,7 +178,7 @@ func TestClientCertificate(t *testing.T) {
 	}
 	for _, x := range []struct {
 		what     string
-		by       *authority
+		by       *testCA
 		template *x509.Certificate
 		status   int
 		want     string

@@ -12,49 +12,49 @@ import (
 
 // TestCircleOfLocksThatAreHidden: a deadlock and the waits of a holder name only locks that the caller may know.
 func TestCircleOfLocksThatAreHidden(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	b.restrict(rights.Change{Item: &rights.Grant{To: "me", Role: "client", Within: rights.Under("my")}}, takeBack("me", "client"))
-	mine, foreign := b.open("me"), b.open("other")
-	st, other := b.login("me"), b.login("other")
+	b := newAuthHarness(t, rights.On, "client")
+	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "client", Within: rights.Under("my")}}, revokeRole("me", "client"))
+	mine, foreign := b.openSession("me"), b.openSession("other")
+	st, other := b.loginAs("me"), b.loginAs("other")
 	under := func(q *api.Request, token uint64) *api.Request {
 		q.GetAcquire().Under = []uint64{token}
 		return q
 	}
-	b.ask(st, acquireOf(mine, 1, "my/a"))
-	b.ask(other, acquireOf(foreign, 1, "my/b"))
-	b.ask(other, acquireOf(foreign, 2, "secret"))
-	b.ask(other, under(acquireOf(foreign, 3, "secret"), 2))
-	b.ask(other, under(acquireOf(foreign, 4, "my/a"), 3))
+	b.sendRequest(st, acquireOf(mine, 1, "my/a"))
+	b.sendRequest(other, acquireOf(foreign, 1, "my/b"))
+	b.sendRequest(other, acquireOf(foreign, 2, "secret"))
+	b.sendRequest(other, under(acquireOf(foreign, 3, "secret"), 2))
+	b.sendRequest(other, under(acquireOf(foreign, 4, "my/a"), 3))
 
-	e := b.ask(st, under(acquireOf(mine, 2, "my/b"), 1)).GetError()
+	e := b.sendRequest(st, under(acquireOf(mine, 2, "my/b"), 1)).GetError()
 	want := fmt.Sprintf(`deadlock: "my/b" (held by session %d) -> another lock -> "my/a" (held by the caller)`, foreign)
 	if e.GetCode() != api.Code_DEADLOCK || e.GetMessage() != want || e.GetCircleLength() != 3 || e.GetCircle()[1].SizeVT() != 0 {
 		t.Errorf("%v\nwant %s", e, want)
 	}
 	for from, name := range map[*stream]string{st: "", other: "secret"} {
-		r := b.ask(from, &api.Request{Id: 50, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "my/b"}}})
+		r := b.sendRequest(from, &api.Request{Id: 50, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "my/b"}}})
 		if w := r.GetShowLock().GetLock().GetHolders()[0].GetWaits(); len(w) != 1 || !w[0].GetUnder() || !slices.Equal(w[0].GetNames(), []string{name}) {
 			t.Errorf("the holder waits for %v, want %q", w, name)
 		}
 	}
-	b.end(st, other)
+	b.stopAndCheck(st, other)
 }
 
 // TestKeptLockOfAWithdrawnRight: the holder is asked to give it back, since it would otherwise use the lock without the cell.
 func TestKeptLockOfAWithdrawnRight(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	b.restrict(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
-	mine, st := b.open("me"), b.login("me")
-	b.ask(st, acquireOf(mine, 1, "x"))
-	b.ask(st, &api.Request{Id: 50, Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: mine, Sequence: 2, Name: "x", Token: 1}}})
+	b := newAuthHarness(t, rights.On, "client")
+	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
+	mine, st := b.openSession("me"), b.loginAs("me")
+	b.sendRequest(st, acquireOf(mine, 1, "x"))
+	b.sendRequest(st, &api.Request{Id: 50, Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: mine, Sequence: 2, Name: "x", Token: 1}}})
 	again := acquireOf(mine, 3, "x")
 	again.GetAcquire().Keep = true
-	if r := b.ask(st, again); r.GetAcquire().GetTokens() != locks.TokenBlockSize {
+	if r := b.sendRequest(st, again); r.GetAcquire().GetTokens() != locks.TokenBlockSize {
 		t.Fatalf("no block: %v", r)
 	}
-	b.restrict(takeBack("me", "client"))
-	if pushed, _ := told(st, 0); !slices.ContainsFunc(pushed, func(r *api.Response) bool { return r.GetContention().GetGiveBack() }) {
+	b.changeAsAdmin(revokeRole("me", "client"))
+	if pushed, _ := responsesForID(st, 0); !slices.ContainsFunc(pushed, func(r *api.Response) bool { return r.GetContention().GetGiveBack() }) {
 		t.Errorf("the holder was told %v", pushed)
 	}
-	b.end(st)
+	b.stopAndCheck(st)
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// deepTxn is a frame with a transaction in a transaction and so on, size bytes.
+// deepTxn returns a frame of size bytes with deeply nested transactions.
 func deepTxn(size int) []byte {
 	buf := make([]byte, size)
 	at := size
@@ -38,8 +38,8 @@ func deepTxn(size int) []byte {
 	return buf[at:]
 }
 
-// flat is a frame with as many empty requests as go into size bytes.
-func flat(size int) []byte {
+// frameOfEmptyRequests returns a frame with as many empty requests as fit into size bytes.
+func frameOfEmptyRequests(size int) []byte {
 	b := make([]byte, 0, size)
 	for len(b)+2 <= size {
 		b = append(b, 0x0a, 0)
@@ -47,7 +47,7 @@ func flat(size int) []byte {
 	return b
 }
 
-// fullTxns is the most that a frame of a correct client has in it.
+// fullTxns returns the largest frame that a correct client sends.
 func fullTxns() *api.ClientFrames {
 	ops := make([]*api.Op, 128)
 	for i := range ops {
@@ -60,8 +60,8 @@ func fullTxns() *api.ClientFrames {
 	return f
 }
 
-// taken is how many bytes f allocates, and how large the stacks are afterwards.
-func taken(f func()) (heap, stacks uint64) {
+// measureMemory returns how many bytes f allocates, and the size of the stacks afterwards.
+func measureMemory(f func()) (heap, stacks uint64) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	f()
@@ -73,7 +73,7 @@ func taken(f func()) (heap, stacks uint64) {
 // whatever a correct client can say is not.
 func TestMeasure(t *testing.T) {
 	s := api.NewShapes()
-	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": flat(4 << 20), "no message": bytes.Repeat([]byte{0xff}, 1000), "a group": bytes.Repeat([]byte{0x0b, 0x0c}, 1000)} {
+	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": frameOfEmptyRequests(4 << 20), "no message": bytes.Repeat([]byte{0xff}, 1000), "a group": bytes.Repeat([]byte{0x0b, 0x0c}, 1000)} {
 		if name == "deep" {
 			// The input is what it is meant to be: a small one decodes, and goes deep.
 			var f api.ClientFrames
@@ -81,7 +81,7 @@ func TestMeasure(t *testing.T) {
 				t.Fatalf("no deep transaction: %v, %v", &f, err)
 			}
 		}
-		heap, _ := taken(func() {
+		heap, _ := measureMemory(func() {
 			if e := (*api.BoundsError)(nil); !errors.As(s.Measure(&api.ClientFrames{}, b, api.MaxClientParts), &e) {
 				t.Errorf("%s: not refused", name)
 			}
@@ -97,7 +97,7 @@ func TestMeasure(t *testing.T) {
 	if e := s.Measure(&api.ClientFrames{}, b, api.MaxClientParts); e != nil {
 		t.Errorf("the most that a client says: %v", e)
 	}
-	heap, _ := taken(func() {
+	heap, _ := measureMemory(func() {
 		if err := new(api.ClientFrames).UnmarshalVT(b); err != nil {
 			t.Error(err)
 		}
@@ -107,7 +107,7 @@ func TestMeasure(t *testing.T) {
 	}
 }
 
-// sendRaw opens a stream and sends one message of it.
+// sendRaw opens a stream and sends one raw message.
 func sendRaw(t *testing.T, raw net.Conn, message []byte) net.Conn {
 	t.Helper()
 	b := []byte(drpcmigrate.DRPCHeader)
@@ -118,8 +118,8 @@ func sendRaw(t *testing.T, raw net.Conn, message []byte) net.Conn {
 		}
 		b = drpcwire.AppendFrame(b, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: uint64(i + 1)}, Kind: kind, Data: data, Done: true})
 	}
-	_ = raw.SetWriteDeadline(time.Now().Add(patience))
-	_, _ = raw.Write(b) // it may be closed already
+	_ = raw.SetWriteDeadline(time.Now().Add(waitTimeout))
+	_, _ = raw.Write(b) // The connection may already be closed.
 	return raw
 }
 
@@ -127,12 +127,12 @@ func sendRaw(t *testing.T, raw net.Conn, message []byte) net.Conn {
 // and takes little for it.
 func TestMeasuredFrames(t *testing.T) {
 	node := newMemNode(t, nil)
-	good := node.connect()
-	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": flat(4 << 20)} {
-		_, before := taken(func() {})
+	good := node.connectClient()
+	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": frameOfEmptyRequests(4 << 20)} {
+		_, before := measureMemory(func() {})
 		for range 4 {
-			raw := sendRaw(t, node.dial(), b)
-			_ = raw.SetReadDeadline(time.Now().Add(patience))
+			raw := sendRaw(t, node.dialPipe(), b)
+			_ = raw.SetReadDeadline(time.Now().Add(waitTimeout))
 			r := drpcwire.NewReader(raw)
 			last := ""
 			for {
@@ -148,7 +148,7 @@ func TestMeasuredFrames(t *testing.T) {
 				t.Errorf("%s: the stream ended with %q", name, last)
 			}
 		}
-		if _, after := taken(func() {}); after > before+16<<20 {
+		if _, after := measureMemory(func() {}); after > before+16<<20 {
 			t.Errorf("%s: the stacks grew from %d to %d bytes", name, before, after)
 		}
 	}
@@ -157,8 +157,8 @@ func TestMeasuredFrames(t *testing.T) {
 		"deep": `{"success":[` + strings.Repeat(`{"txn":{"success":[`, 200_000),
 		"flat": `{"success":[` + strings.Repeat(`{},`, 1_000_000),
 	} {
-		heap, _ := taken(func() {
-			if code, r := node.post("Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
+		heap, _ := measureMemory(func() {
+			if code, r := node.httpPost("Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
 				t.Errorf("%s as JSON: %d %v", name, code, r)
 			}
 		})
@@ -174,7 +174,7 @@ func TestMeasuredFrames(t *testing.T) {
 	if resp.StatusCode != 400 {
 		t.Errorf("protobuf over HTTP: %s", resp.Status)
 	}
-	good.put("k", "v")
+	good.mustPut("k", "v")
 }
 
 // TestWeight: what a request is reckoned with is at least about what it takes.
@@ -195,7 +195,7 @@ func TestWeight(t *testing.T) {
 		b, _ := req.MarshalVT()
 		const times = 100
 		kept := make([]*api.Request, times)
-		heap, _ := taken(func() {
+		heap, _ := measureMemory(func() {
 			for i := range kept {
 				kept[i] = new(api.Request)
 				_ = kept[i].UnmarshalVT(b)
@@ -210,9 +210,9 @@ func TestWeight(t *testing.T) {
 // TestIntake: unfinished messages are kept within a bound. The connection that
 // stands still the longest goes first, and whoever keeps to little is not touched.
 func TestIntake(t *testing.T) {
-	c := newCluster(t, 1, func(cfg *Config) { cfg.maxInboundBytes, cfg.inboundGracePeriod = 8<<20, time.Nanosecond })
+	c := newTestCluster(t, 1, func(cfg *Config) { cfg.maxInboundBytes, cfg.inboundGracePeriod = 8<<20, time.Nanosecond })
 	port := c.nodes[0].listener
-	good := connect(t, c.address(0))
+	good := connectClient(t, c.addressOf(0))
 	half := make([]byte, 3<<20) // of a message of 4 MiB
 	frame := drpcwire.AppendFrame([]byte(drpcmigrate.DRPCHeader), drpcwire.Frame{
 		ID: drpcwire.ID{Stream: 1, Message: 1}, Kind: drpcwire.KindInvoke, Data: []byte(streamMethod), Done: true,
@@ -221,13 +221,13 @@ func TestIntake(t *testing.T) {
 	frame = append(frame, whole[:len(half)]...)
 	var conns []net.Conn
 	for range 8 {
-		raw, err := net.Dial("tcp", c.address(0))
+		raw, err := net.Dial("tcp", c.addressOf(0))
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = raw.Close() })
 		conns = append(conns, raw)
-		_ = raw.SetWriteDeadline(time.Now().Add(patience))
+		_ = raw.SetWriteDeadline(time.Now().Add(waitTimeout))
 		if _, err := raw.Write(frame); err != nil {
 			t.Fatal(err)
 		}
@@ -236,15 +236,15 @@ func TestIntake(t *testing.T) {
 		}
 	}
 	eventually(t, "six to be closed", func() bool { return port.Stats().CrowdedOut >= 6 })
-	_ = conns[0].SetReadDeadline(time.Now().Add(patience))
+	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("the first connection: %v", err)
 	}
-	good.put("k", "v")
+	good.mustPut("k", "v")
 	// What ended is not reckoned any more.
 	for _, raw := range conns {
 		_ = raw.Close()
 	}
 	eventually(t, "room", func() bool { return port.Stats().Unfinished == 0 })
-	good.put("large", strings.Repeat("v", 1<<20))
+	good.mustPut("large", strings.Repeat("v", 1<<20))
 }

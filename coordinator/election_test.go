@@ -12,38 +12,38 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func campaign(session, sequence uint64, name, value string) *api.CampaignRequest {
+func campaignRequest(session, sequence uint64, name, value string) *api.CampaignRequest {
 	return &api.CampaignRequest{Session: session, Sequence: sequence, Name: name, Value: []byte(value)}
 }
 
-func (c *client) campaign(q *api.CampaignRequest) *api.Response {
+func (c *testClient) callCampaign(q *api.CampaignRequest) *api.Response {
 	c.t.Helper()
-	return c.call(&api.Request{Op: &api.Request_Campaign{Campaign: q}})
+	return c.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: q}})
 }
 
-// leads campaigns and insists on leading at once.
-func (c *client) leads(session, sequence uint64, name, value string) *api.CampaignResponse {
+// mustLead campaigns, and fails the test unless the candidate is elected immediately.
+func (c *testClient) mustLead(session, sequence uint64, name, value string) *api.CampaignResponse {
 	c.t.Helper()
-	r := c.campaign(campaign(session, sequence, name, value)).GetCampaign()
+	r := c.callCampaign(campaignRequest(session, sequence, name, value)).GetCampaign()
 	if r.GetState() != api.ClaimState_CLAIM_GRANTED {
 		c.t.Fatalf("campaign for %s: %v, want to lead", name, r)
 	}
 	return r
 }
 
-// stands campaigns and insists on waiting.
-func (c *client) stands(session, sequence uint64, name, value string) *api.CampaignResponse {
+// mustQueue campaigns, and fails the test unless the candidate has to wait.
+func (c *testClient) mustQueue(session, sequence uint64, name, value string) *api.CampaignResponse {
 	c.t.Helper()
-	r := c.campaign(campaign(session, sequence, name, value)).GetCampaign()
+	r := c.callCampaign(campaignRequest(session, sequence, name, value)).GetCampaign()
 	if r.GetState() != api.ClaimState_CLAIM_QUEUED {
 		c.t.Fatalf("campaign for %s: %v, want to wait", name, r)
 	}
 	return r
 }
 
-func (c *client) election(name string) *api.ElectionInfo {
+func (c *testClient) electionInfo(name string) *api.ElectionInfo {
 	c.t.Helper()
-	return c.must(showElection(name)).GetShowElection().GetElection()
+	return c.mustCall(showElection(name)).GetShowElection().GetElection()
 }
 
 func showElection(name string) *api.Request {
@@ -54,13 +54,13 @@ func electionHistory(name string) *api.Request {
 	return &api.Request{Op: &api.Request_ElectionHistory{ElectionHistory: &api.ElectionHistoryRequest{Name: name}}}
 }
 
-func proclaim(session, sequence uint64, name string, token uint64, value string) *api.Request {
+func proclaimRequest(session, sequence uint64, name string, token uint64, value string) *api.Request {
 	return &api.Request{Op: &api.Request_Proclaim{Proclaim: &api.ProclaimRequest{
 		Session: session, Sequence: sequence, Name: name, Token: token, Value: []byte(value),
 	}}}
 }
 
-func resign(session, sequence uint64, name string, token uint64) *api.Request {
+func resignRequest(session, sequence uint64, name string, token uint64) *api.Request {
 	return &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{
 		Session: session, Sequence: sequence, Name: name, Token: token, Reason: "test",
 	}}}
@@ -91,13 +91,13 @@ func infoOf(t *testing.T, kv *api.KeyValue) *api.ElectionInfo {
 // about, and nothing happens. The level is held: the sentences differ between levels.
 func TestElectionRefusals(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
-	a := node.connect()
-	leader, waiter, other := a.open(time.Minute), a.open(time.Minute), a.open(time.Minute)
-	leads := a.leads(leader, 1, "e", "v")
-	a.stands(waiter, 1, "e", "w")
-	before := a.election("e")
+	a := node.connectClient()
+	leader, waiter, other := a.openSession(time.Minute), a.openSession(time.Minute), a.openSession(time.Minute)
+	leads := a.mustLead(leader, 1, "e", "v")
+	a.mustQueue(waiter, 1, "e", "w")
+	before := a.electionInfo("e")
 	token := leads.GetToken()
-	aging := campaign(other, 9, "e", "")
+	aging := campaignRequest(other, 9, "e", "")
 	aging.AgingMs = 5000
 	for i, x := range []struct {
 		name string
@@ -107,48 +107,48 @@ func TestElectionRefusals(t *testing.T) {
 	}{
 		{"show of an unknown election", showElection("nowhere"), api.Code_NOT_FOUND, `election "nowhere"`},
 		{"history of an unknown election", electionHistory("nowhere"), api.Code_NOT_FOUND, `election "nowhere"`},
-		{"proclaim in an unknown election", proclaim(0, 0, "nowhere", 7, "x"), api.Code_TOKEN_MISMATCH, `election "nowhere", token 7`},
-		{"proclaim by a candidate", proclaim(waiter, 2, "e", token, "x"), api.Code_NOT_HOLDER, fmt.Sprintf("session %d", waiter)},
-		{"proclaim with an old token", proclaim(leader, 2, "e", token+1, "x"), api.Code_NOT_HOLDER, `election "e"`},
-		{"proclaim for another token", proclaim(0, 0, "e", token+1, "x"), api.Code_TOKEN_MISMATCH, fmt.Sprintf("which is %d", token)},
-		{"resign by another", resign(other, 1, "e", token), api.Code_NOT_HOLDER, `election "e"`},
-		{"resign in an unknown election", resign(leader, 3, "nowhere", token), api.Code_NOT_HOLDER, `election "nowhere"`},
+		{"proclaim in an unknown election", proclaimRequest(0, 0, "nowhere", 7, "x"), api.Code_TOKEN_MISMATCH, `election "nowhere", token 7`},
+		{"proclaim by a candidate", proclaimRequest(waiter, 2, "e", token, "x"), api.Code_NOT_HOLDER, fmt.Sprintf("session %d", waiter)},
+		{"proclaim with an old token", proclaimRequest(leader, 2, "e", token+1, "x"), api.Code_NOT_HOLDER, `election "e"`},
+		{"proclaim for another token", proclaimRequest(0, 0, "e", token+1, "x"), api.Code_TOKEN_MISMATCH, fmt.Sprintf("which is %d", token)},
+		{"resign by another", resignRequest(other, 1, "e", token), api.Code_NOT_HOLDER, `election "e"`},
+		{"resign in an unknown election", resignRequest(leader, 3, "nowhere", token), api.Code_NOT_HOLDER, `election "nowhere"`},
 		{"transfer to nobody", transferTo(leader, 4, "e", token, 99), api.Code_NOT_FOUND, `election "e", session 99`},
 		{"transfer to no candidate", transferTo(leader, 5, "e", token, other), api.Code_NOT_FOUND, fmt.Sprintf("session %d", other)},
 		{"transfer to the leader", transferTo(leader, 6, "e", token, leader), api.Code_NOT_FOUND, fmt.Sprintf("session %d", leader)},
 		{"transfer by an operator to nobody", transferTo(0, 0, "e", token, 99), api.Code_NOT_FOUND, "session 99"},
 		{"another aging interval", &api.Request{Op: &api.Request_Campaign{Campaign: aging}}, api.Code_AGING_MISMATCH, "60000 ms, not 5000"},
-		{"campaign without a session", &api.Request{Op: &api.Request_Campaign{Campaign: campaign(999, 1, "e", "")}}, api.Code_SESSION_NOT_FOUND, "session 999"},
+		{"campaign without a session", &api.Request{Op: &api.Request_Campaign{Campaign: campaignRequest(999, 1, "e", "")}}, api.Code_SESSION_NOT_FOUND, "session 999"},
 	} {
-		e := a.call(x.req).GetError()
+		e := a.callAndWait(x.req).GetError()
 		if e.GetCode() != x.code || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
 			t.Errorf("%d. %s: %v, want %v with %q", i, x.name, e, x.code, x.want)
 		}
 	}
 	// A sequence is of a lock or of a candidacy.
-	if e := a.acquire(acquire(leader, 1, "x")).GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "candidacy") {
+	if e := a.callAcquire(acquireRequest(leader, 1, "x")).GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "candidacy") {
 		t.Errorf("a lock with the sequence of a candidacy: %v", e)
 	}
-	after := a.election("e")
+	after := a.electionInfo("e")
 	if before.GetRevision() != after.GetRevision() || !bytes.Equal(after.GetLeader().GetValue(), []byte("v")) || after.GetCandidateCount() != 1 {
 		t.Errorf("after all the refusals: %v", after)
 	}
 	// A candidate that is dead is one no more.
-	a.must(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: waiter}}})
-	if e := a.call(transferTo(leader, 7, "e", token, waiter)).GetError(); e.GetCode() != api.Code_NOT_FOUND || !e.GetDefinite() {
+	a.mustCall(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: waiter}}})
+	if e := a.callAndWait(transferTo(leader, 7, "e", token, waiter)).GetError(); e.GetCode() != api.Code_NOT_FOUND || !e.GetDefinite() {
 		t.Errorf("transfer to a dead candidate: %v", e)
 	}
-	if info := a.election("e"); info.GetLeader().GetSession() != leader {
+	if info := a.electionInfo("e"); info.GetLeader().GetSession() != leader {
 		t.Errorf("after a transfer to a dead candidate: %v", info)
 	}
 }
 
 func TestElectionBounds(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
-	s := a.open(time.Minute)
+	a := node.connectClient()
+	s := a.openSession(time.Minute)
 	stand := func(change func(*api.CampaignRequest)) *api.Request {
-		q := campaign(s, 1, "e", "v")
+		q := campaignRequest(s, 1, "e", "v")
 		change(q)
 		return &api.Request{Op: &api.Request_Campaign{Campaign: q}}
 	}
@@ -169,32 +169,32 @@ func TestElectionBounds(t *testing.T) {
 		{"long aging", stand(func(q *api.CampaignRequest) { q.AgingMs = 31_536_000_001 }), "an aging interval of 31536000001 ms: 1000 to 31536000000 are allowed, and 0"},
 		{"long wait", stand(func(q *api.CampaignRequest) { q.WaitMs = 1 << 40 }), "a wait of 1099511627776 ms: 0 to 31536000000 are allowed, and 0"},
 		{"long label", stand(func(q *api.CampaignRequest) { q.Labels = map[string]string{"k": strings.Repeat("v", 257)} }), "labels: "},
-		{"large proclamation", proclaim(s, 1, "e", 1, large), "a value of 65537 bytes: at most 65536 are allowed"},
-		{"no token", proclaim(s, 1, "e", 0, ""), "the token is missing: 0 is no token"},
-		{"half a sequence", proclaim(s, 0, "e", 1, ""), "the sequence is missing: sequences of a session count from 1"},
-		{"the other half", resign(0, 1, "e", 1), "the session is missing: 0 is no session"},
-		{"control character", resign(s, 1, "a\nb", 1), "control character U+000A"},
+		{"large proclamation", proclaimRequest(s, 1, "e", 1, large), "a value of 65537 bytes: at most 65536 are allowed"},
+		{"no token", proclaimRequest(s, 1, "e", 0, ""), "the token is missing: 0 is no token"},
+		{"half a sequence", proclaimRequest(s, 0, "e", 1, ""), "the sequence is missing: sequences of a session count from 1"},
+		{"the other half", resignRequest(0, 1, "e", 1), "the session is missing: 0 is no session"},
+		{"control character", resignRequest(s, 1, "a\nb", 1), "control character U+000A"},
 		{"no heir", transferTo(s, 1, "e", 1, 0), "the candidate is missing: 0 is no session"},
 		{"long reason", &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Name: "e", Token: 1, Reason: strings.Repeat("r", 257)}}}, "the reason has 257 bytes: at most 256 bytes of UTF-8 are allowed"},
 		{"no election", showElection(""), "name: the name is empty"},
 		{"history of none", electionHistory(""), "name: the name is empty"},
 		{"long page", &api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Limit: 10_001}}}, "limit: got 10001: must be at most 10000"},
 	} {
-		e := a.call(x.req).GetError()
+		e := a.callAndWait(x.req).GetError()
 		if e.GetCode() != api.Code_INVALID_ARGUMENT || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
 			t.Errorf("%s: %v, want INVALID_ARGUMENT with %q", x.name, e, x.want)
 		}
 	}
 	// What is just within bounds is accepted.
-	q := campaign(s, 1, "e", large[1:])
+	q := campaignRequest(s, 1, "e", large[1:])
 	q.Priority, q.TenureMs, q.AgingMs = -1000, 2_592_000_000, 31_536_000_000
-	if r := a.campaign(q); r.GetCampaign().GetState() != api.ClaimState_CLAIM_GRANTED {
+	if r := a.callCampaign(q); r.GetCampaign().GetState() != api.ClaimState_CLAIM_GRANTED {
 		t.Errorf("at the bounds: %v", r.GetError())
 	}
 }
 
-func delayed(session, sequence uint64, name string, delay time.Duration) *api.CampaignRequest {
-	q := campaign(session, sequence, name, "")
+func campaignWithDelay(session, sequence uint64, name string, delay time.Duration) *api.CampaignRequest {
+	q := campaignRequest(session, sequence, name, "")
 	q.LockDelayMs = uint64(delay.Milliseconds())
 	return q
 }
@@ -207,9 +207,9 @@ func TestElectionDelayBelowItsLevel(t *testing.T) {
 		want  time.Duration
 	}{{machine.Released, 0}, {machine.Newest, 2 * time.Second}} {
 		node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(x.level) })
-		a := node.connect()
+		a := node.connectClient()
 		if x.level != machine.Newest {
-			if e := a.campaign(delayed(a.open(time.Minute), 1, "e", time.Second)).GetError(); e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
+			if e := a.callCampaign(campaignWithDelay(a.openSession(time.Minute), 1, "e", time.Second)).GetError(); e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
 				t.Errorf("level %d: a campaign with a delay: %v", x.level, e)
 			}
 		}
@@ -230,20 +230,20 @@ func TestElectionDelayBelowItsLevel(t *testing.T) {
 // TestElectionPages: large values do not make an answer too large.
 func TestElectionPages(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	const n = 60 // times 64 KiB is more than an answer may have
 	large := strings.Repeat("v", 64<<10)
 	var s [n]uint64
 	for i := range s {
-		s[i] = a.open(time.Minute)
+		s[i] = a.openSession(time.Minute)
 	}
 	for i := range s {
-		a.leads(s[i], 1, fmt.Sprintf("e%02d", i), large)
+		a.mustLead(s[i], 1, fmt.Sprintf("e%02d", i), large)
 	}
 	seen, after, pages := 0, "", 0
 	for {
 		pages++
-		r := a.must(&api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Prefix: "e", After: after}}}).GetListElections()
+		r := a.mustCall(&api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Prefix: "e", After: after}}}).GetListElections()
 		for _, x := range r.GetElections() {
 			if x.GetName() <= after || len(x.GetLeader().GetValue()) != len(large) {
 				t.Fatalf("election %q after %q", x.GetName(), after)
@@ -259,21 +259,21 @@ func TestElectionPages(t *testing.T) {
 		t.Errorf("%d elections on %d pages, want %d on some", seen, pages, n)
 	}
 	// Candidates: as many as fit, the first ones.
-	leads := a.leads(s[0], 2, "x", large)
+	leads := a.mustLead(s[0], 2, "x", large)
 	for i := 1; i < n; i++ {
-		a.stands(s[i], 2, "x", large)
+		a.mustQueue(s[i], 2, "x", large)
 	}
-	info := a.election("x")
+	info := a.electionInfo("x")
 	if l := info.GetCandidates(); info.GetCandidateCount() != n-1 || len(l) == 0 || len(l) >= n-1 || l[0].GetSession() != s[1] {
 		t.Errorf("%d candidates shown of %d counted", len(l), info.GetCandidateCount())
 	}
 	// The history: the newest tenures that fit.
 	token := leads.GetToken()
 	for i := range n - 1 {
-		a.must(resign(s[i], 3, "x", token))
+		a.mustCall(resignRequest(s[i], 3, "x", token))
 		token = a.claimEvent(s[i+1], 2).GetLeads().GetToken()
 	}
-	l := a.must(electionHistory("x")).GetElectionHistory().GetTenures()
+	l := a.mustCall(electionHistory("x")).GetElectionHistory().GetTenures()
 	if len(l) == 0 || len(l) >= n || l[len(l)-1].GetTerm() != n || l[0].GetTerm() != uint64(n-len(l)+1) {
 		t.Errorf("%d tenures of %d, from term %d to %d", len(l), n, l[0].GetTerm(), l[len(l)-1].GetTerm())
 	}

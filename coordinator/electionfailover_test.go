@@ -15,7 +15,7 @@ import (
 // takes over, and is told what its predecessor did last.
 func TestLeadOverLeaderKill(t *testing.T) {
 	endpoints, change := fixedPorts(t, "n1", "n2", "n3")
-	c := newCluster(t, 3, change)
+	c := newTestCluster(t, 3, change)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	type reign struct {
@@ -51,10 +51,10 @@ func TestLeadOverLeaderKill(t *testing.T) {
 		info, err := clients[0].ShowElection(ctx, "worker")
 		return err == nil && info.CandidateCount == 2
 	})
-	killed := c.leader()
-	c.kill(killed)
-	waitReady(t, c.start(killed, nil))
-	c.leader()
+	killed := c.waitForLeader()
+	c.killNode(killed)
+	waitReady(t, c.startNode(killed, nil))
+	c.waitForLeader()
 	if err := first.l.Err(); err != nil {
 		t.Fatalf("the leader was lost with the cell's: %v", err)
 	}

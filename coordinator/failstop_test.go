@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// failingFS is the machine's file system, until the log's next fsync or write
-// fails. It counts what happens to files of the log afterwards.
+// failingFS is the real file system, but can fail the log's next fsync or write. The file system counts the operations on
+// log files after the failure.
 type failingFS struct {
 	disk.FS
 	arm    atomic.Int32 // 1: the next fsync, 2: the next write
@@ -21,10 +21,12 @@ type failingFS struct {
 	after  atomic.Int32 // fsyncs and writes of the log after the failure
 }
 
-func (f *failingFS) Create(name string) (disk.File, error) { return f.wrap(name)(f.FS.Create(name)) }
-func (f *failingFS) Open(name string) (disk.File, error)   { return f.wrap(name)(f.FS.Open(name)) }
+func (f *failingFS) Create(name string) (disk.File, error) {
+	return f.wrapFile(name)(f.FS.Create(name))
+}
+func (f *failingFS) Open(name string) (disk.File, error) { return f.wrapFile(name)(f.FS.Open(name)) }
 
-func (f *failingFS) wrap(name string) func(disk.File, error) (disk.File, error) {
+func (f *failingFS) wrapFile(name string) func(disk.File, error) (disk.File, error) {
 	return func(file disk.File, err error) (disk.File, error) {
 		if err != nil || !strings.Contains(name, "/log/") {
 			return file, err
@@ -33,8 +35,8 @@ func (f *failingFS) wrap(name string) func(disk.File, error) (disk.File, error) 
 	}
 }
 
-// fails says whether this operation is the one.
-func (f *failingFS) fails(kind int32) bool {
+// shouldFail reports whether this operation is the armed operation.
+func (f *failingFS) shouldFail(kind int32) bool {
 	if f.failed.Load() {
 		f.after.Add(1)
 	}
@@ -51,14 +53,14 @@ type failingFile struct {
 }
 
 func (f failingFile) Sync() error {
-	if f.fs.fails(1) {
+	if f.fs.shouldFail(1) {
 		return syscall.EIO
 	}
 	return f.File.Sync()
 }
 
 func (f failingFile) WriteAt(p []byte, off int64) (int, error) {
-	if f.fs.fails(2) {
+	if f.fs.shouldFail(2) {
 		return 0, syscall.EIO
 	}
 	return f.File.WriteAt(p, off)
@@ -71,11 +73,11 @@ func TestFailStop(t *testing.T) {
 	for kind, what := range map[int32]string{1: "fsync", 2: "write"} {
 		t.Run(what, func(t *testing.T) {
 			fs := &failingFS{FS: disk.OS{}}
-			c := newCluster(t, 1, func(cfg *Config) { cfg.FS = fs })
-			a := connect(t, c.address(0))
+			c := newTestCluster(t, 1, func(cfg *Config) { cfg.FS = fs })
+			a := connectClient(t, c.addressOf(0))
 			var last uint64
 			for i := range 20 {
-				last = a.put(fmt.Sprint("k", i), "v")
+				last = a.mustPut(fmt.Sprint("k", i), "v")
 			}
 			fs.arm.Store(kind)
 			// Many at once, so that some are behind the one that fails.
@@ -95,13 +97,13 @@ func TestFailStop(t *testing.T) {
 			if err := c.nodes[0].Err(); !errors.Is(err, syscall.EIO) {
 				t.Errorf("it ended with %v", err)
 			}
-			a.over()
+			a.awaitStreamEnd()
 			// No entry was applied after the one that failed, and there is one voter:
 			// what was acknowledged is what is in the log below.
 			acked := map[string]uint64{}
 			a.mu.Lock()
 			for i, id := range ids {
-				for _, r := range a.answers[id] {
+				for _, r := range a.responses[id] {
 					if r.GetError() == nil {
 						acked[fmt.Sprint("doomed", i)] = r.GetTxn().GetRevision()
 					}
@@ -116,9 +118,9 @@ func TestFailStop(t *testing.T) {
 			}
 			_ = c.nodes[0].Close()
 			fs.failed.Store(false)
-			waitReady(t, c.start(0, nil))
-			b := connect(t, c.address(0))
-			r := b.must(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}}}).GetRange()
+			waitReady(t, c.startNode(0, nil))
+			b := connectClient(t, c.addressOf(0))
+			r := b.mustCall(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}}}).GetRange()
 			found := map[string]uint64{}
 			for _, kv := range r.GetKvs() {
 				found[string(kv.GetKey())] = kv.GetModRevision()

@@ -23,31 +23,31 @@ func TestFloods(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.Limits.Sessions, cfg.Limits.Waiters, cfg.Limits.ClaimsOfSession = 500, 300, 1000
 	})
-	good := node.connect()
-	session := good.open(time.Minute)
+	good := node.connectClient()
+	session := good.openSession(time.Minute)
 	sequence := uint64(0)
 	served := func() {
 		t.Helper()
 		sequence += 2
-		grant := good.granted(session, sequence-1, "own")
-		if r := good.release(session, sequence, "own", grant.GetToken()); r.GetError() != nil {
+		grant := good.mustAcquire(session, sequence-1, "own")
+		if r := good.callRelease(session, sequence, "own", grant.GetToken()); r.GetError() != nil {
 			t.Fatalf("release: %v", r)
 		}
 	}
-	bad := node.connect()
+	bad := node.connectClient()
 	// send sends requests until one is refused, at most most of them.
 	flood := func(what string, most int, want api.Code, request func(i int) *api.Request) {
 		t.Helper()
 		var ids []uint64
 		for i := range most {
-			ids = append(ids, bad.send(request(i)))
+			ids = append(ids, bad.sendRequest(request(i)))
 			if i%100 == 0 {
 				served()
 			}
 		}
 		refused := 0
 		for _, id := range ids {
-			if e := bad.answer(id).GetError(); e.GetCode() == want {
+			if e := bad.awaitResponse(id).GetError(); e.GetCode() == want {
 				refused++
 				if !e.GetDefinite() || e.GetMessage() == "" {
 					t.Errorf("%s: %v", what, e)
@@ -61,23 +61,23 @@ func TestFloods(t *testing.T) {
 		}
 		served()
 	}
-	own := bad.open(time.Minute)
+	own := bad.openSession(time.Minute)
 	flood("sessions", 700, api.Code_LIMIT_REACHED, func(int) *api.Request {
 		return &api.Request{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 60_000}}}
 	})
 	flood("claims of one lock", 400, api.Code_LIMIT_REACHED, func(i int) *api.Request {
-		return &api.Request{Op: &api.Request_Acquire{Acquire: acquire(own, uint64(i+1), "x")}}
+		return &api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(own, uint64(i+1), "x")}}
 	})
 	flood("claims of one session", 1000, api.Code_LIMIT_REACHED, func(i int) *api.Request {
-		return &api.Request{Op: &api.Request_Acquire{Acquire: acquire(own, uint64(i+1001), fmt.Sprint("y", i))}}
+		return &api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(own, uint64(i+1001), fmt.Sprint("y", i))}}
 	})
 	flood("watches", watch.MaxWatches+100, api.Code_LIMIT_REACHED, func(i int) *api.Request {
 		return &api.Request{Op: &api.Request_Watch{Watch: watchKeys(fmt.Sprint("k", i), "", 0)}}
 	})
 	// What is refused for a limit does not hold up what makes the load smaller.
-	bad.beat(own, 1)
-	bad.event("that the session is alive", func(r *api.Response) bool { return r.GetAlive() != nil })
-	if r := bad.call(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: own}}}); r.GetError() != nil {
+	bad.sendKeepAlive(own, 1)
+	bad.awaitEvent("that the session is alive", func(r *api.Response) bool { return r.GetAlive() != nil })
+	if r := bad.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: own}}}); r.GetError() != nil {
 		t.Errorf("close: %v", r)
 	}
 	served()
@@ -88,21 +88,21 @@ func TestFloods(t *testing.T) {
 // sessions are carried out.
 func TestReliefIsNeverRefused(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
-	a, b := node.connect(), node.connect()
-	session, other := a.open(time.Minute), b.open(time.Minute)
-	held := a.granted(session, 1, "held")
-	if r := a.call(&api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}}}); r.GetError() != nil {
+	a, b := node.connectClient(), node.connectClient()
+	session, other := a.openSession(time.Minute), b.openSession(time.Minute)
+	held := a.mustAcquire(session, 1, "held")
+	if r := a.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}}}); r.GetError() != nil {
 		t.Fatal(r)
 	}
-	term := a.must(&api.Request{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}).GetShowElection().GetElection().GetToken()
-	waits := b.call(&api.Request{Op: &api.Request_Acquire{Acquire: acquire(other, 1, "held")}})
+	term := a.mustCall(&api.Request{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}).GetShowElection().GetElection().GetToken()
+	waits := b.callAndWait(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(other, 1, "held")}})
 	if waits.GetAcquire().GetState() != api.ClaimState_CLAIM_QUEUED {
 		t.Fatal(waits)
 	}
 	// 1. The quota.
 	full := false
 	for i := 0; i < 100 && !full; i++ {
-		e := a.call(putRequest(fmt.Sprint("fill", i), strings.Repeat("v", 200<<10))).GetError()
+		e := a.callAndWait(putRequest(fmt.Sprint("fill", i), strings.Repeat("v", 200<<10))).GetError()
 		full = e.GetCode() == api.Code_NO_SPACE
 		if e != nil && !full {
 			t.Fatal(e)
@@ -119,65 +119,65 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	var refused *api.Error
 	var reads []uint64
 	for range 8 {
-		reads = append(reads, a.send(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}))
+		reads = append(reads, a.sendRequest(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}))
 	}
 	relief := []uint64{
-		a.send(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: 3, Name: "held", Token: held.GetToken()}}}),
-		a.send(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: other, Sequence: 2, ClaimSequence: 1}}}),
-		a.send(&api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: session, Sequence: 4, Name: "e", Token: term}}}),
+		a.sendRequest(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: 3, Name: "held", Token: held.GetToken()}}}),
+		a.sendRequest(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: other, Sequence: 2, ClaimSequence: 1}}}),
+		a.sendRequest(&api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: session, Sequence: 4, Name: "e", Token: term}}}),
 	}
-	a.beat(session, 7)
+	a.sendKeepAlive(session, 7)
 	relief = append(relief,
-		a.send(&api.Request{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: other, Reason: "test"}}}))
+		a.sendRequest(&api.Request{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: other, Reason: "test"}}}))
 	// Those past the bound are refused at once, by who reads them: the loop still stands.
-	refused = a.answer(reads[7]).GetError()
+	refused = a.awaitResponse(reads[7]).GetError()
 	if refused.GetCode() != api.Code_OVERLOADED || refused.GetRetryAfterMs() == 0 || !refused.GetDefinite() {
 		t.Errorf("the eighth of four: %v", refused)
 	}
 	close(gate)
 	for i, id := range relief {
-		if e := a.answer(id).GetError(); e != nil {
+		if e := a.awaitResponse(id).GetError(); e != nil {
 			t.Errorf("relief %d: %v", i, e)
 		}
 	}
-	a.event("that the session is alive", func(r *api.Response) bool {
+	a.awaitEvent("that the session is alive", func(r *api.Response) bool {
 		return len(r.GetAlive().GetSessions()) > 0 && r.GetAlive().GetSessions()[0].GetNumber() == 7
 	})
-	if r := a.call(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}}); r.GetError() != nil {
+	if r := a.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}}); r.GetError() != nil {
 		t.Errorf("close: %v", r)
 	}
 }
 
 func TestOverload(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second }) // requests time out before the node is stale
-	follower := c.follower()
-	a := connect(t, c.address(follower))
-	session := a.open(time.Minute)
-	grant := a.granted(session, 1, "held")
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second }) // requests time out before the node is stale
+	follower := c.anyFollower()
+	a := connectClient(t, c.addressOf(follower))
+	session := a.openSession(time.Minute)
+	grant := a.mustAcquire(session, 1, "held")
 	for i := range c.nodes {
 		if i != follower {
-			c.kill(i)
+			c.killNode(i)
 		}
 	}
 	eventually(t, "the loss of the leader", func() bool { return c.nodes[follower].Leader() == "" })
 	// Nothing is answered now, so requests pile up.
 	var ids []uint64
 	for i := range 5 {
-		ids = append(ids, a.send(&api.Request{Op: &api.Request_Acquire{Acquire: acquire(session, uint64(2+i), "x")}}))
+		ids = append(ids, a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(2+i), "x")}}))
 	}
-	e := a.answer(ids[4]).GetError()
+	e := a.awaitResponse(ids[4]).GetError()
 	if e.GetCode() != api.Code_OVERLOADED || e.GetRetryAfterMs() == 0 || !e.GetDefinite() {
 		t.Errorf("the fifth of four: %v", e)
 	}
 	// A release is not refused for it.
-	r := a.release(session, 20, "held", grant.GetToken())
+	r := a.callRelease(session, 20, "held", grant.GetToken())
 	if r.GetError().GetCode() != api.Code_NO_LEADER && r.GetError().GetCode() != api.Code_UNKNOWN_OUTCOME {
 		t.Errorf("release: %v", r)
 	}
 }
 
-// junkOf is bytes of all kinds that are no conversation.
-func junkOf(rng *rand.Rand) []byte {
+// randomJunk returns various bytes that are not a valid protocol exchange.
+func randomJunk(rng *rand.Rand) []byte {
 	b := make([]byte, 1+rng.IntN(2000))
 	for i := range b {
 		b[i] = byte(rng.Uint32())
@@ -187,7 +187,7 @@ func junkOf(rng *rand.Rand) []byte {
 		return append([]byte(drpcmigrate.DRPCHeader), b...)
 	case 1:
 		return append([]byte("GET /metrics HTTP/1.1\r\nHost: "), b...)
-	case 2: // a TLS record that promises more
+	case 2: // a truncated TLS record
 		return append([]byte{22, 3, 1, 0x40, 0}, b...)
 	}
 	return b
@@ -196,24 +196,24 @@ func junkOf(rng *rand.Rand) []byte {
 // TestRandomBytesWithTLS throws bytes at both ports of a cluster that talks TLS,
 // within it and without. Clients and nodes do not notice.
 func TestRandomBytesWithTLS(t *testing.T) {
-	cert, _ := certificate(t)
+	cert, _ := newTestCertificate(t)
 	insecure := &tls.Config{InsecureSkipVerify: true}
-	c := newCluster(t, 3, func(cfg *Config) {
+	c := newTestCluster(t, 3, func(cfg *Config) {
 		server := &tls.Config{Certificates: []tls.Certificate{cert}}
-		cfg.ClientTLS, cfg.PeerServerTLS, cfg.PeerClientTLS = always(server), always(server), always(insecure)
+		cfg.ClientTLS, cfg.PeerServerTLS, cfg.PeerClientTLS = staticTLS(server), staticTLS(server), staticTLS(insecure)
 		cfg.idleTimeout = time.Second
 	})
-	raw, err := tls.Dial("tcp", c.address(0), insecure)
+	raw, err := tls.Dial("tcp", c.addressOf(0), insecure)
 	if err != nil {
 		t.Fatal(err)
 	}
 	conn := drpcconn.New(drpcmigrate.NewHeaderConn(raw, drpcmigrate.DRPCHeader))
 	t.Cleanup(func() { _ = conn.Close() })
-	good := greet(t, conn)
-	good.put("k", "v")
+	good := sendHello(t, conn)
+	good.mustPut("k", "v")
 	rng := rand.New(rand.NewPCG(3, 4))
 	for i := range 120 {
-		address := c.address(i % 3)
+		address := c.addressOf(i % 3)
 		if i%2 == 0 {
 			address = c.nodes[i%3].PeerAddress()
 		}
@@ -225,18 +225,18 @@ func TestRandomBytesWithTLS(t *testing.T) {
 		conn := raw
 		if i%4 < 2 {
 			secured := tls.Client(raw, insecure)
-			_ = secured.SetDeadline(time.Now().Add(patience))
+			_ = secured.SetDeadline(time.Now().Add(waitTimeout))
 			if secured.Handshake() == nil {
 				conn = secured
 			}
 		}
-		_, _ = conn.Write(junkOf(rng)) // it may be closed already
+		_, _ = conn.Write(randomJunk(rng)) // it may be closed already
 		if i%3 == 0 {
 			_ = raw.Close()
 		}
 	}
 	for i := range 5 {
-		good.put(fmt.Sprint("k", i), "v")
+		good.mustPut(fmt.Sprint("k", i), "v")
 	}
 	for _, s := range c.nodes {
 		if p := s.transport.Stats().Panics; p > 0 {

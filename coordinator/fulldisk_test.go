@@ -14,24 +14,24 @@ import (
 // TestFullDisks fills the leader's disk and then all of them.
 func TestFullDisks(t *testing.T) {
 	disks := map[string]*memdisk.Disk{"n1": memdisk.New(), "n2": memdisk.New(), "n3": memdisk.New()}
-	c := newCluster(t, 3, func(cfg *Config) { cfg.FS = disks[cfg.Name] })
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.FS = disks[cfg.Name] })
 	value, written := strings.Repeat("x", 50<<10), 0
-	write := func(a *client) *api.Error {
-		r := a.call(putRequest(fmt.Sprint("k", written%10), fmt.Sprint(written, value)))
+	write := func(a *testClient) *api.Error {
+		r := a.callAndWait(putRequest(fmt.Sprint("k", written%10), fmt.Sprint(written, value)))
 		if r.GetError() == nil {
 			written++
 		}
 		return r.GetError()
 	}
 
-	full := c.leader()
-	a := connect(t, c.address((full+1)%3))
+	full := c.waitForLeader()
+	a := connectClient(t, c.addressOf((full+1)%3))
 	disks[c.nodes[full].Name()].SetFreeSpace(0)
 	eventually(t, "another leader", func() bool {
 		if e := write(a); e != nil && e.GetCode() != api.Code_UNKNOWN_OUTCOME {
 			t.Fatalf("one full disk of three: %v", e)
 		}
-		return c.leader() != full
+		return c.waitForLeader() != full
 	})
 	for range 60 { // more than its log has room for
 		eventually(t, "a write, which is repeated while the leader changes", func() bool {
@@ -48,15 +48,15 @@ func TestFullDisks(t *testing.T) {
 	disks[c.nodes[full].Name()].SetFreeSpace(-1)
 	eventually(t, "recovery of the node", func() bool { return stateOf(t, a, c.nodes[full].Name()).GetHealthy() })
 
-	session := a.open(30 * time.Second)
-	token := a.granted(session, 1, "held").GetToken()
+	session := a.openSession(30 * time.Second)
+	token := a.mustAcquire(session, 1, "held").GetToken()
 	for _, d := range disks {
 		d.SetFreeSpace(0)
 	}
 	beat := uint64(0)
 	eventually(t, "a refusal", func() bool {
 		beat++
-		a.beat(session, beat)
+		a.sendKeepAlive(session, beat)
 		e := write(a)
 		if e == nil || e.GetCode() == api.Code_UNKNOWN_OUTCOME { // it was under way when the disks were full
 			return false
@@ -69,11 +69,11 @@ func TestFullDisks(t *testing.T) {
 	// Locks are kept and released meanwhile.
 	for range 30 {
 		beat++
-		a.beat(session, beat)
+		a.sendKeepAlive(session, beat)
 		time.Sleep(100 * time.Millisecond)
 	}
 	eventually(t, "the release, which is repeated while the leader changes", func() bool {
-		e := a.release(session, 2, "held", token).GetError()
+		e := a.callRelease(session, 2, "held", token).GetError()
 		if c := e.GetCode(); e != nil && c != api.Code_UNKNOWN_OUTCOME && c != api.Code_NO_LEADER {
 			t.Fatalf("release: %v", e)
 		}
@@ -85,7 +85,7 @@ func TestFullDisks(t *testing.T) {
 	eventually(t, "writes", func() bool { return write(a) == nil })
 	for i := written - 10; i < written; i++ {
 		read := &api.RangeRequest{Key: fmt.Append(nil, "k", i%10)}
-		got := a.must(&api.Request{Op: &api.Request_Range{Range: read}}).GetRange().GetKvs()
+		got := a.mustCall(&api.Request{Op: &api.Request_Range{Range: read}}).GetRange().GetKvs()
 		if len(got) != 1 || !strings.HasPrefix(string(got[0].GetValue()), fmt.Sprint(i, "x")) {
 			t.Errorf("%s: write %d was acknowledged, and is gone", read.GetKey(), i)
 		}

@@ -33,47 +33,46 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// bench is a server of a cell without network, disk and goroutines: whatever is
-// proposed is applied at once.
-type bench struct {
-	tb      testing.TB
-	server  *cellServer
-	index   uint64
-	queue   []func()
-	running bool
-	turns   int                         // taken so far
-	beside  func(func(context.Context)) // does what the server has done beside its turns; nil: nothing does
+// cellHarness is a cell's server without network, disk or goroutines. Every proposal is applied immediately.
+type cellHarness struct {
+	tb               testing.TB
+	server           *cellServer
+	index            uint64
+	queue            []func()
+	running          bool
+	turns            int                         // the number of event loop turns so far
+	backgroundRunner func(func(context.Context)) // runs the server's background work; if nil, the work does not run
 }
 
-// complaint fails the test for what the server calls a defect of its own.
-type complaint struct{ tb testing.TB }
+// defectLog is a log writer that fails the test when the server logs a defect.
+type defectLog struct{ tb testing.TB }
 
-func (c complaint) Write(p []byte) (int, error) {
+func (c defectLog) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte(`"panic"`)) {
 		c.tb.Errorf("%s", p)
 	}
 	return len(p), nil
 }
 
-var benchMetrics = metrics.NewRequests() // many counters, that no test looks at
+var harnessMetrics = metrics.NewRequests() // shared, because no test reads these counters
 
-func newBench(tb testing.TB) *bench { return newBenchOf(tb, 1<<20, 0) }
+func newCellHarness(tb testing.TB) *cellHarness { return newHarnessWithLimits(tb, 1<<20, 0) }
 
-// newBenchOf is a bench that has room for so many bytes of keys, and for so many
-// that wait for a client; 0: as many as by default.
-func newBenchOf(tb testing.TB, quota int64, queue int) *bench {
-	return newBenchWith(tb, quota, Config{MaxQueueBytes: queue})
+// newHarnessWithLimits returns a harness with a quota for keys, and a limit on the bytes queued for a client. 0 selects
+// the default.
+func newHarnessWithLimits(tb testing.TB, quota int64, queue int) *cellHarness {
+	return newHarnessWithConfig(tb, quota, Config{MaxQueueBytes: queue})
 }
 
-func newBenchWith(tb testing.TB, quota int64, cfg Config) *bench {
-	b := &bench{tb: tb}
+func newHarnessWithConfig(tb testing.TB, quota int64, cfg Config) *cellHarness {
+	b := &cellHarness{tb: tb}
 	cfg = cfg.withDefaults()
 	cfg.Limits.Store.QuotaBytes = quota
-	cfg.maxRecheckBurst = math.MaxInt // the tests refuse much in no time
+	cfg.maxRecheckBurst = math.MaxInt // The tests cause many rejections in no time.
 	cfg.Name, cfg.Version = "n1", "test"
 	b.server = newCellServer(cellConfig{
-		cellSettings: cfg.cellSettings(), counters: benchMetrics, cellName: DefaultCell, self: 1, bootCount: 1, log: zerolog.New(complaint{tb}),
-		load: admission.NewLoad(cfg.MaxInFlight), host: loneHost{}, hostNow: func() time.Duration { return 0 }, background: b.background, certExpiry: func() int64 { return 0 }, certRenewal: func() int64 { return 0 },
+		cellSettings: cfg.cellSettings(), counters: harnessMetrics, cellName: DefaultCell, self: 1, bootCount: 1, log: zerolog.New(defectLog{tb}),
+		load: admission.NewLoad(cfg.MaxInFlight), host: singleNodeHost{}, hostNow: func() time.Duration { return 0 }, background: b.runInBackground, certExpiry: func() int64 { return 0 }, certRenewal: func() int64 { return 0 },
 		connectionLosses: func(raftnode.NodeID) uint64 { return 0 }, disk: &sysinfo.DiskMonitor{}, measureMemory: func() (needed, limit uint64) { return 1 << 20, 0 },
 		plainText: func() *api.PlainText { return nil },
 	})
@@ -81,30 +80,32 @@ func newBenchWith(tb testing.TB, quota int64, cfg Config) *bench {
 	b.server.peers.Join(b)
 	over, end := context.WithCancel(context.Background())
 	end()
-	b.server.passwords.Go = func(f func(context.Context)) { f(over) } // no password is hashed
+	b.server.passwords.Go = func(f func(context.Context)) { f(over) } // No password is hashed.
 	b.server.planner.background = func(f func(context.Context)) { f(context.Background()) }
 	tb.Cleanup(b.server.cell.Machine().Close)
-	b.apply(nil)
+	b.applyEntry(nil)
 	b.server.cell.Lead(1)
 	return b
 }
 
-func (b *bench) background(f func(context.Context)) {
-	if b.beside != nil {
-		b.beside(f)
+func (b *cellHarness) runInBackground(f func(context.Context)) {
+	if b.backgroundRunner != nil {
+		b.backgroundRunner(f)
 	}
 }
 
-// later moves the clock of the server ahead.
-func (b *bench) later(by time.Duration) { b.server.loop.Started = b.server.loop.Started.Add(-by) }
+// advanceClock moves the server's clock ahead.
+func (b *cellHarness) advanceClock(by time.Duration) {
+	b.server.loop.Started = b.server.loop.Started.Add(-by)
+}
 
-func (b *bench) apply(p []byte) {
+func (b *cellHarness) applyEntry(p []byte) {
 	b.index++
 	b.server.cell.Apply([]raftnode.Entry{{Index: b.index, Term: 1, Data: p}})
 }
 
 // Do implements group.
-func (b *bench) Do(f func()) error {
+func (b *cellHarness) Do(f func()) error {
 	b.queue = append(b.queue, f)
 	if b.running {
 		return nil
@@ -121,14 +122,14 @@ func (b *bench) Do(f func()) error {
 		}
 		payloads, _ := b.server.raftMachine().Propose(b.server.loop.Now(), 1<<20)
 		for _, p := range payloads {
-			b.apply(p)
+			b.applyEntry(p)
 		}
 	}
 	return nil
 }
 
-// runQueued runs the functions that wait in the queue, without proposing the commands that they submit.
-func (b *bench) runQueued() {
+// runQueued runs the queued functions, without proposing the commands that the functions submit.
+func (b *cellHarness) runQueued() {
 	queued := b.queue
 	b.queue = nil
 	for _, f := range queued {
@@ -137,44 +138,44 @@ func (b *bench) runQueued() {
 }
 
 // ReadIndex implements group.
-func (b *bench) ReadIndex(done func(error)) error { return b.Do(func() { done(nil) }) }
+func (b *cellHarness) ReadIndex(done func(error)) error { return b.Do(func() { done(nil) }) }
 
 // Send implements group.
-func (b *bench) Send(raftnode.NodeID, []byte) bool { return true }
+func (b *cellHarness) Send(raftnode.NodeID, []byte) bool { return true }
 
 // ID and ChangeMembers implement group.
-func (b *bench) ID() raftnode.GroupID { return 1 }
+func (b *cellHarness) ID() raftnode.GroupID { return 1 }
 
-func (b *bench) ChangeMembers(context.Context, raftnode.ChangeRequest) error {
+func (b *cellHarness) ChangeMembers(context.Context, raftnode.ChangeRequest) error {
 	return raftnode.ErrNotLeader
 }
 
-// loneHost is the host of a node that has no others.
-type loneHost struct{}
+// singleNodeHost is the host of a node without peers.
+type singleNodeHost struct{}
 
-func (loneHost) Floor() int                                { return 0 }
-func (loneHost) Distrust(uint64)                           {}
-func (loneHost) RaiseFloor(int) error                      { return nil }
-func (loneHost) Known(raftnode.NodeID) raftnode.Member     { return raftnode.Member{} }
-func (loneHost) AddressOf(m raftnode.Member) string        { return m.Address }
-func (loneHost) Whereabouts() []raftnode.AdvertisedAddress { return nil }
-func (loneHost) Moved([]raftnode.AdvertisedAddress) error  { return nil }
-func (loneHost) AwaitsVote() bool                          { return false }
-func (loneHost) Invite(context.Context, raftnode.GroupID, raftnode.Invitation) (raftnode.Member, error) {
+func (singleNodeHost) Floor() int                                { return 0 }
+func (singleNodeHost) Distrust(uint64)                           {}
+func (singleNodeHost) RaiseFloor(int) error                      { return nil }
+func (singleNodeHost) Known(raftnode.NodeID) raftnode.Member     { return raftnode.Member{} }
+func (singleNodeHost) AddressOf(m raftnode.Member) string        { return m.Address }
+func (singleNodeHost) Whereabouts() []raftnode.AdvertisedAddress { return nil }
+func (singleNodeHost) Moved([]raftnode.AdvertisedAddress) error  { return nil }
+func (singleNodeHost) AwaitsVote() bool                          { return false }
+func (singleNodeHost) Invite(context.Context, raftnode.GroupID, raftnode.Invitation) (raftnode.Member, error) {
 	return raftnode.Member{}, raftnode.ErrBadChange
 }
 
 // Status implements group.
-func (b *bench) Status() raftnode.Status {
+func (b *cellHarness) Status() raftnode.Status {
 	return raftnode.Status{Role: raftnode.Leader, Leader: 1, Members: []raftnode.Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}}}
 }
 
 // Members implements group.
-func (b *bench) Members() ([]raftnode.NodeID, bool) { return []raftnode.NodeID{1}, false }
+func (b *cellHarness) Members() ([]raftnode.NodeID, bool) { return []raftnode.NodeID{1}, false }
 
-// newStream is a stream on which nothing is written.
-func (b *bench) newStream() *stream {
-	pipe, _ := net.Pipe() // on which every write may block
+// newStream returns a stream whose responses are never written to a connection.
+func (b *cellHarness) newStream() *stream {
+	pipe, _ := net.Pipe() // Every write to a pipe may block.
 	conn := &clientport.Conn{Conn: pipe, Sender: wire.NewSender(pipe, pipe, nil)}
 	st := b.server.newStream(Caller{Address: pipe.RemoteAddr()})
 	st.conn, st.packets = conn, wire.NewWriter(conn)
@@ -182,11 +183,12 @@ func (b *bench) newStream() *stream {
 	return st
 }
 
-// takenResponses maps each stream of a bench to the responses that drain has taken from its outbox.
+// takenResponses maps each stream of a harness to the responses that drainResponses has taken from the stream's outbox.
 var takenResponses sync.Map
 
-// drain returns all responses that a stream has been sent, and the reason for its end, if any. The responses still count as unread.
-func drain(st *stream) (all []*api.Response, ended *api.Error) {
+// drainResponses returns all responses that a stream has been sent, and the reason for the stream's end, if any. The
+// responses still count as unread.
+func drainResponses(st *stream) (all []*api.Response, ended *api.Error) {
 	earlier, _ := takenResponses.Load(st)
 	all, _ = earlier.([]*api.Response)
 	for n := -1; n < len(all); {
@@ -198,21 +200,21 @@ func drain(st *stream) (all []*api.Response, ended *api.Error) {
 }
 
 func responsesOf(st *stream) []*api.Response {
-	all, _ := drain(st)
+	all, _ := drainResponses(st)
 	return all
 }
 
 // TransferLeader implements group.
-func (b *bench) TransferLeader(context.Context, raftnode.NodeID) error { return nil }
+func (b *cellHarness) TransferLeader(context.Context, raftnode.NodeID) error { return nil }
 
 // Done implements group.
-func (b *bench) Done() <-chan struct{} { return nil }
+func (b *cellHarness) Done() <-chan struct{} { return nil }
 
 // Err implements group.
-func (b *bench) Err() error { return nil }
+func (b *cellHarness) Err() error { return nil }
 
-// end ends the server and checks that everything was answered, with no defect.
-func (b *bench) end(streams ...*stream) {
+// stopAndCheck stops the server, and checks that every request got a response and that no defect was logged.
+func (b *cellHarness) stopAndCheck(streams ...*stream) {
 	b.tb.Helper()
 	_ = b.Do(b.server.tick)
 	for _, st := range streams {
@@ -236,11 +238,11 @@ func (b *bench) end(streams ...*stream) {
 	}
 }
 
-// frames is a client's stream of given messages.
-type frames [][]byte
+// frameList is a client's stream that consists of the given messages.
+type frameList [][]byte
 
 // next implements messages.
-func (f *frames) next() ([]byte, error) {
+func (f *frameList) next() ([]byte, error) {
 	if len(*f) == 0 {
 		return nil, io.EOF
 	}
@@ -249,7 +251,7 @@ func (f *frames) next() ([]byte, error) {
 	return b, nil
 }
 
-// seedRequests are requests of every kind that are in order.
+// seedRequests returns valid requests of every kind.
 func seedRequests() []*api.Request {
 	put := &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k"), Value: []byte("v"), Prev: true}}}
 	all := &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}
@@ -311,22 +313,22 @@ func FuzzStream(f *testing.F) {
 	}
 	f.Add(b)
 	f.Add(deepTxn(2000))
-	s := newBench(f)
+	s := newCellHarness(f)
 	st := s.newStream()
-	_ = st.readLoop(f.Context(), &frames{b}) // It ends with the frames.
+	_ = st.readLoop(f.Context(), &frameList{b}) // It ends with the frames.
 	if !slices.ContainsFunc(responsesOf(st), func(r *api.Response) bool { return r.GetAcquire().GetToken() != 0 }) {
 		f.Fatalf("the valid seed was granted no lock: %v", responsesOf(st))
 	}
-	s.end(st)
+	s.stopAndCheck(st)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > 1<<16 {
 			return
 		}
-		s := newBench(t)
+		s := newCellHarness(t)
 		st := s.newStream()
-		in := frames(bytes.Split(data, frameEnd))
+		in := frameList(bytes.Split(data, frameEnd))
 		for _, b := range in {
-			heap, _ := taken(func() {
+			heap, _ := measureMemory(func() {
 				if release, err := s.server.decoder.Decode(b, new(api.ClientFrames)); err == nil {
 					release()
 				}
@@ -336,15 +338,15 @@ func FuzzStream(f *testing.F) {
 			}
 		}
 		_ = st.readLoop(context.Background(), &in)
-		s.end(st)
+		s.stopAndCheck(st)
 	})
 }
 
 // TestSeedRequests: what the targets begin with is in order, so that they get
 // behind the checks.
 func TestSeedRequests(t *testing.T) {
-	s := newBench(t)
-	s.apply((&machine.Header{Level: machine.Newest}).Append(nil))
+	s := newCellHarness(t)
+	s.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	st := s.newStream()
 	list := []*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}
 	for i, q := range seedRequests() {
@@ -353,7 +355,7 @@ func TestSeedRequests(t *testing.T) {
 	}
 	first, _ := (&api.ClientFrames{Requests: list[:len(list)-2]}).MarshalVT()
 	last, _ := (&api.ClientFrames{Requests: list[len(list)-2:]}).MarshalVT() // the end of the session
-	if err := st.readLoop(context.Background(), &frames{first, last}); err != io.EOF {
+	if err := st.readLoop(context.Background(), &frameList{first, last}); err != io.EOF {
 		t.Fatal(err)
 	}
 	fine := 0
@@ -367,13 +369,13 @@ func TestSeedRequests(t *testing.T) {
 	if fine < len(list)*3/4 {
 		t.Errorf("%d of %d requests were answered with success", fine, len(list))
 	}
-	s.end(st)
+	s.stopAndCheck(st)
 }
 
 // textBody is added to the number of a method whose body has text instead of base64.
 const textBody = 128
 
-// checkText fails when a message is another one after it was written with text.
+// checkText fails if a message changes in a round trip through the encoding with text fields.
 func checkText(t *testing.T, msg proto.Message) {
 	t.Helper()
 	var plain, text bytes.Buffer
@@ -422,7 +424,7 @@ func FuzzJSON(f *testing.F) {
 		msg := req.ProtoReflect().NewField(fd).Message()
 		req.ProtoReflect().Set(fd, protoreflect.ValueOfMessage(msg))
 		var err error
-		heap, _ := taken(func() {
+		heap, _ := measureMemory(func() {
 			err = decodeJSON(admission.NewDecoder(), strings.NewReader(body), which >= textBody, msg.Interface())
 		})
 		if heap > uint64(500*len(body)+256<<10) {
@@ -432,7 +434,7 @@ func FuzzJSON(f *testing.F) {
 			return
 		}
 		checkText(t, msg.Interface())
-		s := newBench(t)
+		s := newCellHarness(t)
 		k, q := kindOf(req)
 		answers := 0
 		c := s.server.newCall(k, Caller{}, s.server.callerFor(t.Context(), Caller{}), time.Now())
@@ -453,7 +455,7 @@ func FuzzJSON(f *testing.F) {
 			s.server.loop.Submit(it)
 		}
 		c.ticket.DetachResponse().Free() // as a unary call does when it returns
-		s.end()
+		s.stopAndCheck()
 		if answers > 1 {
 			t.Fatalf("%d answers", answers)
 		}
@@ -473,18 +475,18 @@ func FuzzPeerPayload(f *testing.F) {
 	f.Add(byte(2), command.Append([]byte{1}))
 	f.Add(byte(2), []byte{2, 2, 1, 9, 2, 9})
 	f.Add(byte(2), []byte{3, 1, 9})
-	s := newBench(f)
-	s.later(time.Hour)
+	s := newCellHarness(f)
+	s.advanceClock(time.Hour)
 	_ = s.Do(func() { s.server.raftMachine().Receive(2, reportFrom("n2", "serving")) })
 	if heard, other := s.server.peers.TimeSinceReport(2), s.server.peers.TimeSinceReport(3); heard > time.Minute || other < time.Minute {
 		f.Fatalf("after the valid seed, its sender has been silent for %v, and another node for %v", heard, other)
 	}
-	s.end()
+	s.stopAndCheck()
 	f.Fuzz(func(t *testing.T, from byte, payload []byte) {
 		if len(payload) > 1<<16 {
 			return
 		}
-		s := newBench(t)
+		s := newCellHarness(t)
 		st := s.newStream()
 		var requests []*api.Request
 		for _, q := range seedRequests() {
@@ -495,8 +497,8 @@ func FuzzPeerPayload(f *testing.F) {
 			}
 		}
 		b, _ := (&api.ClientFrames{Requests: append([]*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}, requests...)}).MarshalVT()
-		_ = st.readLoop(context.Background(), &frames{b})
-		heap, _ := taken(func() {
+		_ = st.readLoop(context.Background(), &frameList{b})
+		heap, _ := measureMemory(func() {
 			for range 3 { // it may come more than once
 				_ = s.Do(func() { s.server.raftMachine().Receive(raftnode.NodeID(from), payload) })
 			}
@@ -504,6 +506,6 @@ func FuzzPeerPayload(f *testing.F) {
 		if heap > uint64(2000*len(payload)+4<<20) {
 			t.Fatalf("%d bytes took %d", len(payload), heap)
 		}
-		s.end(st)
+		s.stopAndCheck(st)
 	})
 }

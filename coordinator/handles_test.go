@@ -27,25 +27,25 @@ func TestHandleNeedsThePermissionForEveryLock(t *testing.T) {
 		"dry run, only the named one": {rights.Trial, "root", "me", "a/x", true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := withRights(t, tt.mode, "")
+			b := newAuthHarness(t, tt.mode, "")
 			onlyA := &rights.Grant{To: "me", Role: "client", Within: rights.Beginning("a/")}
-			b.mustDo(&machine.ChangeRights{By: "root", Changes: []rights.Change{{Item: onlyA}}})
+			b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{{Item: onlyA}}})
 			nonce := sessions.Nonce{7}
-			id := b.mustDo(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: tt.owner}).Session
-			token := b.mustDo(&machine.Acquire{
+			id := b.mustApplyOp(&machine.OpenSession{Nonce: nonce, TTL: 60_000, Opener: tt.owner}).Session
+			token := b.mustApplyOp(&machine.Acquire{
 				Request: machine.Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a/x"}, {Name: "b/x"}},
 			}).Claim.Token
-			h, st := &api.LockHandle{Name: tt.named, Token: uint64(token), Session: uint64(id), Nonce: nonce[:]}, b.login(tt.sender)
+			h, st := &api.LockHandle{Name: tt.named, Token: uint64(token), Session: uint64(id), Nonce: nonce[:]}, b.loginAs(tt.sender)
 
-			renewed := b.ask(st, &api.Request{Id: 2, Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{Handle: h}}})
-			if (renewed.GetRenewHandle() != nil) != tt.mayRenew || (refusedFor(renewed) == "") != tt.mayRenew {
+			renewed := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{Handle: h}}})
+			if (renewed.GetRenewHandle() != nil) != tt.mayRenew || (missingPermission(renewed) == "") != tt.mayRenew {
 				t.Errorf("the renewal: %v", renewed)
 			}
-			released := b.ask(st, &api.Request{Id: 3, Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: h}}})
-			if released.GetReleaseHandle().GetWasHeld() != tt.mayRelease || (refusedFor(released) == "") != tt.mayRelease {
+			released := b.sendRequest(st, &api.Request{Id: 3, Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: h}}})
+			if released.GetReleaseHandle().GetWasHeld() != tt.mayRelease || (missingPermission(released) == "") != tt.mayRelease {
 				t.Errorf("the release: %v", released)
 			}
-			if why := refusedFor(renewed); tt.sender == "me" && !tt.mayRenew && !strings.Contains(why, "b/x") {
+			if why := missingPermission(renewed); tt.sender == "me" && !tt.mayRenew && !strings.Contains(why, "b/x") {
 				t.Errorf("the denial does not name the lock: %s", why)
 			}
 		})

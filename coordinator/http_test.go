@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// post calls a method as curl would.
-func (n *memNode) post(method, body string) (int, map[string]any) {
+// httpPost calls a method as curl would.
+func (n *memNode) httpPost(method, body string) (int, map[string]any) {
 	n.t.Helper()
 	resp, err := n.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/"+method, "application/x-www-form-urlencoded", strings.NewReader(body))
 	if err != nil {
@@ -26,12 +26,12 @@ func (n *memNode) post(method, body string) (int, map[string]any) {
 	return resp.StatusCode, out
 }
 
-func get(t *testing.T, url string) (int, string) {
+func httpGet(t *testing.T, url string) (int, string) {
 	t.Helper()
-	return getWith(t, http.DefaultClient, url)
+	return httpGetWith(t, http.DefaultClient, url)
 }
 
-func getWith(t *testing.T, client *http.Client, url string) (int, string) {
+func httpGetWith(t *testing.T, client *http.Client, url string) (int, string) {
 	t.Helper()
 	resp, err := client.Get(url)
 	if err != nil {
@@ -48,20 +48,20 @@ func getWith(t *testing.T, client *http.Client, url string) (int, string) {
 func TestHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	nonce := base64.StdEncoding.EncodeToString(newNonce())
-	code, r := node.post("OpenSession", fmt.Sprintf(`{"nonce":%q,"ttlMs":60000}`, nonce))
+	code, r := node.httpPost("OpenSession", fmt.Sprintf(`{"nonce":%q,"ttlMs":60000}`, nonce))
 	if code != 200 || r["session"] != "1" {
 		t.Fatalf("open: %d %v", code, r)
 	}
-	code, r = node.post("Acquire", `{"session":"1","sequence":1,"items":[{"name":"x"}]}`)
+	code, r = node.httpPost("Acquire", `{"session":"1","sequence":1,"items":[{"name":"x"}]}`)
 	if code != 200 || r["state"] != "CLAIM_GRANTED" || r["token"] != "1" {
 		t.Fatalf("acquire: %d %v", code, r)
 	}
-	code, r = node.post("Acquire", `{"session":"1","sequence":2,"items":[{"name":"x"}],"try":true}`)
+	code, r = node.httpPost("Acquire", `{"session":"1","sequence":2,"items":[{"name":"x"}],"try":true}`)
 	if code != 409 || r["code"] != "HELD" || r["definite"] != true || r["holder"] != 1.0 || r["token"] != 1.0 || r["position"] != 1.0 ||
 		!strings.Contains(fmt.Sprint(r["message"]), "held by session 1") {
 		t.Errorf("try: %d %v", code, r)
 	}
-	code, r = node.post("KeepAlive", `{"sessions":[{"session":1,"number":1},{"session":77,"number":1}]}`)
+	code, r = node.httpPost("KeepAlive", `{"sessions":[{"session":1,"number":1},{"session":77,"number":1}]}`)
 	if code != 200 || len(r["alive"].([]any)) != 1 || len(r["ended"].([]any)) != 1 {
 		t.Errorf("keep-alive: %d %v", code, r)
 	}
@@ -76,18 +76,18 @@ func TestHTTP(t *testing.T) {
 		{"Acquire", `{"session":"1","sequence":3}`, 400, "INVALID_ARGUMENT", "items: got 0 locks"},
 		{"Nothing", ``, 404, "INVALID_ARGUMENT", "unknown rpc"},
 	} {
-		code, r := node.post(x.method, x.body)
+		code, r := node.httpPost(x.method, x.body)
 		if code != x.status || r["code"] != x.code || !strings.Contains(fmt.Sprint(r["message"]), x.text) {
 			t.Errorf("%s %s: %d %v, want %d %s %q", x.method, x.body, code, r, x.status, x.code, x.text)
 		}
 	}
-	if code, body := node.get("/healthz"); code != 200 || body != "ok\n" {
+	if code, body := node.httpGet("/healthz"); code != 200 || body != "ok\n" {
 		t.Errorf("healthz: %d %q", code, body)
 	}
-	if code, body := node.get("/readyz"); code != 200 || body != "ok\n" {
+	if code, body := node.httpGet("/readyz"); code != 200 || body != "ok\n" {
 		t.Errorf("readyz: %d %q", code, body)
 	}
-	code, body := node.get("/metrics")
+	code, body := node.httpGet("/metrics")
 	for _, want := range []string{
 		"conch_locks 1", "conch_sessions 1", `conch_raft_role{role="leader"} 1`, "conch_fsync_seconds_count", "conch_state_bytes",
 		`conch_requests_total{code="HELD",method="acquire"} 1`, `conch_request_seconds_bucket{method="acquire"`, "conch_wal_syncs_total",
@@ -122,7 +122,7 @@ func TestTextOverHTTP(t *testing.T) {
 			t.Errorf("range: %s, without %s", got, want)
 		}
 	}
-	if _, r := node.post("Range", `{"key":"YS8x"}`); fmt.Sprint(r["kvs"].([]any)[0].(map[string]any)["key"]) != "YS8x" {
+	if _, r := node.httpPost("Range", `{"key":"YS8x"}`); fmt.Sprint(r["kvs"].([]any)[0].(map[string]any)["key"]) != "YS8x" {
 		t.Errorf("without /text: %v", r)
 	}
 	for body, says := range map[string]string{

@@ -10,13 +10,13 @@ import (
 // TestIdentitiesOfHolders: who holds a lock or waits for it is known by the identity that opened the session, to itself and to
 // those who may see its sessions. The history keeps it when the session is over.
 func TestIdentitiesOfHolders(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	mine, next := b.open("me"), b.open("other")
-	me, other, root := b.login("me"), b.login("other"), b.login("root")
-	b.ask(me, acquireOf(mine, 1, "x"))
-	b.ask(other, acquireOf(next, 1, "x"))
+	b := newAuthHarness(t, rights.On, "client")
+	mine, next := b.openSession("me"), b.openSession("other")
+	me, other, root := b.loginAs("me"), b.loginAs("other"), b.loginAs("root")
+	b.sendRequest(me, acquireOf(mine, 1, "x"))
+	b.sendRequest(other, acquireOf(next, 1, "x"))
 	show := func(st *stream) (holder, waiter string) {
-		l := b.ask(st, &api.Request{Id: 5, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).GetShowLock().GetLock()
+		l := b.sendRequest(st, &api.Request{Id: 5, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).GetShowLock().GetLock()
 		return l.GetHolders()[0].GetIdentity(), l.GetWaiters()[0].GetIdentity()
 	}
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
@@ -24,12 +24,12 @@ func TestIdentitiesOfHolders(t *testing.T) {
 			t.Errorf("it is held by %q, and %q waits: want %q", holder, waiter, want)
 		}
 	}
-	b.ask(root, &api.Request{Id: 6, Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: mine, Reason: "gone"}}})
+	b.sendRequest(root, &api.Request{Id: 6, Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: mine, Reason: "gone"}}})
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
-		past := b.ask(who, &api.Request{Id: 7, Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory().GetTenures()
+		past := b.sendRequest(who, &api.Request{Id: 7, Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory().GetTenures()
 		if len(past) != 2 || past[0].GetIdentity() != want[0] || past[1].GetIdentity() != want[1] {
 			t.Errorf("the history has %v, want %q", past, want)
 		}
 	}
-	b.end(me, other, root)
+	b.stopAndCheck(me, other, root)
 }

@@ -12,13 +12,13 @@ import (
 // TestJobMetrics: the record of a job is in the metrics. What conch did not write is left out, and breaks nothing.
 func TestJobMetrics(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
-	a.put("once/nightly/backup", `{"every_ms":86400000,"at_ms":0,"runs":[`+
+	a := node.connectClient()
+	a.mustPut("once/nightly/backup", `{"every_ms":86400000,"at_ms":0,"runs":[`+
 		`{"begin":"2026-03-10T00:00:00Z","end":"2026-03-11T00:00:00Z","missed":0,"started":"2026-03-10T00:00:01Z","ended":null,"exit":null},`+
 		`{"begin":"2026-03-13T00:00:00Z","end":"2026-03-14T00:00:00Z","missed":2,"started":"2026-03-13T00:00:01.5Z","ended":"2026-03-13T00:05:00Z","exit":3}]}`)
-	a.put("once/other", "no record")
-	a.put("once/\xff", `{"every_ms":1000,"runs":[{"end":"2026-03-14T00:00:00Z"}]}`)
-	_, body := node.get("/metrics")
+	a.mustPut("once/other", "no record")
+	a.mustPut("once/\xff", `{"every_ms":1000,"runs":[{"end":"2026-03-14T00:00:00Z"}]}`)
+	_, body := node.httpGet("/metrics")
 	for _, line := range []string{
 		`conch_job_period_seconds{name="nightly/backup"} 86400`,
 		`conch_job_next_period_timestamp_seconds{name="nightly/backup"} 1.7734464e+09`,
@@ -34,13 +34,13 @@ func TestJobMetrics(t *testing.T) {
 	if n := strings.Count(body, "conch_job_period_seconds{"); n != 1 {
 		t.Errorf("%d jobs have metrics, want 1", n)
 	}
-	a.put("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-15T00:00:00Z","started":"2026-03-14T00:00:00Z","exit":0}]}`)
-	if _, body := node.get("/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
+	a.mustPut("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-15T00:00:00Z","started":"2026-03-14T00:00:00Z","exit":0}]}`)
+	if _, body := node.httpGet("/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
 		t.Error("the metrics do not follow the record")
 	}
 	// The machine of a run has died: the run has no end, and its token is over.
-	a.put("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
-	_, body = node.get("/metrics")
+	a.mustPut("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
+	_, body = node.httpGet("/metrics")
 	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) || !strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
 		t.Error("a lost run does not count as failed")
 	}
@@ -48,22 +48,22 @@ func TestJobMetrics(t *testing.T) {
 
 func TestLateJobIsInMetricsAndStatus(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	due := time.Now().UTC().Add(-time.Hour).Truncate(time.Minute)
 	record := func(grace time.Duration) string {
 		return fmt.Sprintf(`{"version":2,"every_ms":86400000,"runs":[{"begin":%[1]q,"started":%[1]q,"end":%q,"exit":0,`+
 			`"cron":"%d %d * * *","tz":"UTC","grace_ms":%d}]}`,
 			due.AddDate(0, 0, -1).Format(time.RFC3339), due.Format(time.RFC3339), due.Minute(), due.Hour(), grace.Milliseconds())
 	}
-	a.put("once/strict", record(10*time.Minute))
-	a.put("once/tolerant", record(3*time.Hour))
-	_, body := node.get("/metrics")
+	a.mustPut("once/strict", record(10*time.Minute))
+	a.mustPut("once/tolerant", record(3*time.Hour))
+	_, body := node.httpGet("/metrics")
 	for _, line := range []string{`conch_job_late{name="strict"} 1`, `conch_job_late{name="tolerant"} 0`} {
 		if !strings.Contains(body, line+"\n") {
 			t.Errorf("the metrics lack %s", line)
 		}
 	}
-	status := a.call(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}}).GetStatus()
+	status := a.callAndWait(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}}).GetStatus()
 	want := "job strict is late for its run of " + due.Format(time.DateTime) + " UTC"
 	if list := status.GetJobWarnings(); len(list) != 1 || !strings.HasPrefix(list[0].GetText(), want) {
 		t.Errorf("the job warnings are %v, want only %q", list, want)
@@ -73,20 +73,20 @@ func TestLateJobIsInMetricsAndStatus(t *testing.T) {
 // TestPlanRun follows a plan on the stream, and asks again as a unary call.
 func TestPlanRun(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	q := &api.PlanRunRequest{Name: "backup", Cron: "0 0 29 2 *", Token: 7, Host: "a"}
-	plan := a.must(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetPlanRun()
+	plan := a.mustCall(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetPlanRun()
 	if plan.GetAction() != api.PlanRunResponse_RUN || plan.GetModRevision() != 0 {
 		t.Fatalf("the first plan is %v", plan)
 	}
-	revision := a.put("once/backup", string(plan.GetRecord()))
+	revision := a.mustPut("once/backup", string(plan.GetRecord()))
 	jobs := api.NewDRPCJobsClient(node.dialDRPC())
 	plan, err := jobs.PlanRun(t.Context(), q)
 	if err != nil || plan.GetAction() != api.PlanRunResponse_DONE || plan.GetModRevision() != revision || plan.GetRun().GetHost() != "a" {
 		t.Errorf("the second plan is %v, %v", plan, err)
 	}
 	q.Cron = "0 0 30 2 *"
-	e := a.call(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetError()
+	e := a.callAndWait(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetError()
 	if e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "never due") {
 		t.Errorf("an invalid expression gives %v", e)
 	}

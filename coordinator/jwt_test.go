@@ -15,7 +15,8 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// newIssuer is an issuer of the name ci, which signs tokens with the claims of a job and others.
+// newIssuer creates an issuer named ci. sign signs a token with the claims of a CI job, and trust is the change that
+// trusts the issuer.
 func newIssuer(t *testing.T) (sign func(subject string, lasts time.Duration, issued any) string, trust rights.Change) {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -52,11 +53,11 @@ func newIssuer(t *testing.T) (sign func(subject string, lasts time.Duration, iss
 	return sign, rights.Change{Item: &rights.Issuer{Name: "ci", URL: "https://issuer.example", Audience: "conch", Claim: "sub", Keys: string(keys)}}
 }
 
-// show opens a stream that shows a credential.
-func (b *bench) show(credential string) (*stream, *api.Response) {
+// presentCredential opens a stream that presents a credential.
+func (b *cellHarness) presentCredential(credential string) (*stream, *api.Response) {
 	b.tb.Helper()
 	st := b.newStream()
-	return st, b.ask(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: credential}}})
+	return st, b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: credential}}})
 }
 
 // TestIssuedTokens: a stream with a token of a trusted issuer goes on with a newer one of the same
@@ -64,12 +65,12 @@ func (b *bench) show(credential string) (*stream, *api.Response) {
 func TestIssuedTokens(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
-	b := withRights(t, rights.On, "client")
-	b.mustDo(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer, {Item: &rights.Grant{To: "ci/", Role: "client"}}}})
-	if _, r := b.show(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || !strings.Contains(r.GetError().GetMessage(), "this node's clock") {
+	b := newAuthHarness(t, rights.On, "client")
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer, {Item: &rights.Grant{To: "ci/", Role: "client"}}}})
+	if _, r := b.presentCredential(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || !strings.Contains(r.GetError().GetMessage(), "this node's clock") {
 		t.Errorf("an expired token: %v", r)
 	}
-	st, r := b.show(token("job", time.Minute))
+	st, r := b.presentCredential(token("job", time.Minute))
 	if ms := r.GetHello().GetCredentialExpiresInMs(); ms < 50_000 || ms > 60_000 {
 		t.Fatalf("%v", r)
 	}
@@ -78,7 +79,7 @@ func TestIssuedTokens(t *testing.T) {
 		t.Helper()
 		id++
 		op.Id = id
-		return b.ask(st, op)
+		return b.sendRequest(st, op)
 	}
 	show := func(credential string) *api.Response {
 		t.Helper()
@@ -98,7 +99,7 @@ func TestIssuedTokens(t *testing.T) {
 		t.Errorf("%v", who)
 	}
 	issuer.Remove = true
-	b.mustDo(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer}})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer}})
 	if _, ended := st.out.Take(nil); ended.GetCode() != api.Code_UNAUTHENTICATED {
 		if _, ended = st.out.Take(nil); ended.GetCode() != api.Code_UNAUTHENTICATED {
 			t.Errorf("the stream outlives the trust in its issuer: %v", ended)
@@ -110,12 +111,12 @@ func TestIssuedTokens(t *testing.T) {
 // accepted, and those of others do not matter.
 func TestRevocationByTime(t *testing.T) {
 	sign, issuer := newIssuer(t)
-	b := withRights(t, rights.On, "client")
-	b.restrict(issuer, rights.Change{Item: &rights.Grant{To: "ci/", Role: "client"}})
+	b := newAuthHarness(t, rights.On, "client")
+	b.changeAsAdmin(issuer, rights.Change{Item: &rights.Grant{To: "ci/", Role: "client"}})
 	now := time.Now().Unix()
 	accepted := func(credential string) (*stream, bool) {
 		t.Helper()
-		st, r := b.show(credential)
+		st, r := b.presentCredential(credential)
 		if e := r.GetError(); e != nil && e.GetCode() != api.Code_UNAUTHENTICATED {
 			t.Fatal(e)
 		}
@@ -126,23 +127,23 @@ func TestRevocationByTime(t *testing.T) {
 	newer, _ := accepted(sign("job", time.Hour, now-10))
 	ended := func() (list []bool) {
 		for _, st := range []*stream{job, other, newer} {
-			_, e := told(st, 0)
+			_, e := responsesForID(st, 0)
 			list = append(list, e.GetCode() == api.Code_UNAUTHENTICATED)
 		}
 		return list
 	}
-	b.restrict(rights.Change{Item: &rights.Revocation{Of: "ci/job", Before: (now - 50) * 1000}})
+	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/job", Before: (now - 50) * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, false, false}) {
 		t.Errorf("old tokens of one identity: %v", got)
 	}
 	if _, ok := accepted(sign("job", time.Hour, nil)); ok {
 		t.Error("a token that does not tell when it was issued is accepted")
 	}
-	b.restrict(rights.Change{Item: &rights.Revocation{Of: "ci/", Before: now * 1000}})
+	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/", Before: now * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, true, true}) {
 		t.Errorf("old tokens of an issuer: %v", got)
 	}
-	_, r := b.show(sign("job", time.Hour, now-10))
+	_, r := b.presentCredential(sign("job", time.Hour, now-10))
 	if !strings.Contains(r.GetError().GetMessage(), "revoked: get a new token") {
 		t.Errorf("%v", r)
 	}
@@ -152,7 +153,7 @@ func TestRevocationByTime(t *testing.T) {
 	if _, ok := accepted(tokenOf("me").Reveal()); !ok {
 		t.Error("a stranger's token is refused")
 	}
-	b.restrict(rights.Change{Item: &rights.Revocation{Of: "ci/"}, Remove: true}, rights.Change{Item: &rights.Revocation{Of: "ci/job"}, Remove: true})
+	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/"}, Remove: true}, rights.Change{Item: &rights.Revocation{Of: "ci/job"}, Remove: true})
 	if _, ok := accepted(sign("job", time.Hour, now-100)); !ok {
 		t.Error("a token is refused after its revocation was lifted")
 	}

@@ -20,10 +20,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// delayingNetwork holds back the next request of one kind, and breaks the connection on which the client has sent it.
+// delayingNetwork holds back the next request of one kind, and breaks the connection on which the client sent the request.
 type delayingNetwork struct {
 	mu     sync.Mutex
-	kind   string        // the field name in api.Request; empty until the test sets it
+	kind   string        // the field name in api.Request; empty until the test sets a kind
 	held   proto.Message // the first request of that kind
 	copies int           // how many requests of that kind the client has sent
 }
@@ -48,8 +48,8 @@ func (n *delayingNetwork) dial(ctx context.Context, endpoint string) (net.Conn, 
 	return &delayingConn{Conn: conn, network: n}, nil
 }
 
-// intercept reports whether a write contains the request to hold back.
-func (n *delayingNetwork) intercept(data []byte) (hold bool) {
+// shouldHold reports whether a write contains the request to hold back.
+func (n *delayingNetwork) shouldHold(data []byte) (hold bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for {
@@ -82,14 +82,14 @@ type delayingConn struct {
 }
 
 func (c *delayingConn) Write(data []byte) (int, error) {
-	if c.network.intercept(data) {
+	if c.network.shouldHold(data) {
 		return len(data), c.Close()
 	}
 	return c.Conn.Write(data)
 }
 
-// deliver sends a request to a node as a unary call, and returns when the node has handled it.
-func deliver(t *testing.T, address string, request proto.Message) {
+// deliverRequest sends a request to a node as a unary call, and returns when the node has handled it.
+func deliverRequest(t *testing.T, address string, request proto.Message) {
 	t.Helper()
 	method := protoreflect.Name(strings.TrimSuffix(string(request.ProtoReflect().Descriptor().Name()), "Request"))
 	services := api.File_conch_proto.Services()
@@ -99,7 +99,7 @@ func deliver(t *testing.T, address string, request proto.Message) {
 			service = services.Get(i).FullName()
 		}
 	}
-	body := bytes.NewReader(need(protojson.Marshal(request)))
+	body := bytes.NewReader(mustValue(protojson.Marshal(request)))
 	response, err := http.Post(fmt.Sprintf("http://%s/%s/%s", address, service, method), "application/json", body)
 	if err != nil {
 		t.Fatal(err)
@@ -118,27 +118,27 @@ func visibleState(t *testing.T, c *sdk.Client) string {
 	t.Helper()
 	ctx := t.Context()
 	var b bytes.Buffer
-	for _, l := range need(c.Locks(ctx, "")) {
+	for _, l := range mustValue(c.Locks(ctx, "")) {
 		fmt.Fprintln(&b, "lock", l.Name, l.Capacity, len(l.Holders), l.WaiterCount)
 	}
-	for _, e := range need(c.Elections(ctx, "")) {
+	for _, e := range mustValue(c.Elections(ctx, "")) {
 		if e.Leader != nil {
 			fmt.Fprintln(&b, "leader", e.Name, e.Leader.Token, string(e.Leader.Value))
 		}
 	}
-	for _, s := range need(c.Sessions(ctx)) {
+	for _, s := range mustValue(c.Sessions(ctx)) {
 		fmt.Fprintln(&b, "session", s.ID)
 	}
-	for _, cell := range need(c.Cells(ctx)) {
+	for _, cell := range mustValue(c.Cells(ctx)) {
 		fmt.Fprintln(&b, "cell", cell.Name)
 	}
-	fmt.Fprintln(&b, "settings", need(c.Configure(ctx, sdk.Settings{})))
-	fmt.Fprintln(&b, "revision", need(c.Range(ctx, sdk.Prefix(""))).Revision)
+	fmt.Fprintln(&b, "settings", mustValue(c.Configure(ctx, sdk.Settings{})))
+	fmt.Fprintln(&b, "revision", mustValue(c.Range(ctx, sdk.Prefix(""))).Revision)
 	return b.String()
 }
 
-// need returns a value, and panics with an error. It keeps the steps that prepare a late copy short.
-func need[T any](value T, err error) T {
+// mustValue returns value, or panics if err is not nil. The function keeps the steps that prepare a late copy short.
+func mustValue[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
 	}

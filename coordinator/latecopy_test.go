@@ -28,7 +28,7 @@ type lateCopyCase struct {
 	kind, variant string
 	before        func(s *lateCopyScene) error // optional
 	write         func(s *lateCopyScene) error
-	// opposite reverses the write. It is nil for a write that the client must not repeat.
+	// opposite reverses the write. The field is nil for a write that the client must not repeat.
 	opposite func(s *lateCopyScene) error
 }
 
@@ -45,12 +45,12 @@ func errorOf[T any](_ T, err error) error { return err }
 func (s *lateCopyScene) lockAgain() error     { return errorOf(s.session.Lock(s.ctx, "held")) }
 func (s *lateCopyScene) campaignAgain() error { return errorOf(s.session.Campaign(s.ctx, "led", nil)) }
 
-func (s *lateCopyScene) put(value string) error {
+func (s *lateCopyScene) putValue(value string) error {
 	return errorOf(s.session.Txn(s.ctx, sdk.Txn{Then: []sdk.Op{sdk.PutOp("once/job", []byte(value))}}))
 }
 
 func (s *lateCopyScene) detach() (err error) {
-	s.handle, err = need(need(s.client.NewSession(s.ctx)).Lock(s.ctx, "detached")).Detach(s.ctx, time.Minute)
+	s.handle, err = mustValue(mustValue(s.client.NewSession(s.ctx)).Lock(s.ctx, "detached")).Detach(s.ctx, time.Minute)
 	return err
 }
 
@@ -72,9 +72,11 @@ var lateCopyCases = []lateCopyCase{
 		opposite: func(s *lateCopyScene) error { return s.session.Close(s.ctx) },
 	},
 	{
-		kind:     "close_session",
-		write:    func(s *lateCopyScene) error { return s.session.Close(s.ctx) },
-		opposite: func(s *lateCopyScene) error { return errorOf(need(s.client.NewSession(s.ctx)).Lock(s.ctx, "held")) },
+		kind:  "close_session",
+		write: func(s *lateCopyScene) error { return s.session.Close(s.ctx) },
+		opposite: func(s *lateCopyScene) error {
+			return errorOf(mustValue(s.client.NewSession(s.ctx)).Lock(s.ctx, "held"))
+		},
 	},
 	{
 		kind: "acquire",
@@ -88,11 +90,11 @@ var lateCopyCases = []lateCopyCase{
 	{
 		kind: "cancel_claim",
 		write: func(s *lateCopyScene) error {
-			waiter := need(s.client.NewSession(s.ctx))
+			waiter := mustValue(s.client.NewSession(s.ctx))
 			ctx, cancel := context.WithCancel(s.ctx)
 			go func() {
 				defer cancel()
-				for s.ctx.Err() == nil && need(s.client.ShowLock(s.ctx, "held")).WaiterCount == 0 {
+				for s.ctx.Err() == nil && mustValue(s.client.ShowLock(s.ctx, "held")).WaiterCount == 0 {
 				}
 			}()
 			if _, err := waiter.Lock(ctx, "held"); !errors.Is(err, context.Canceled) {
@@ -119,12 +121,12 @@ var lateCopyCases = []lateCopyCase{
 	{kind: "resign", write: func(s *lateCopyScene) error { return s.leadership.Resign(s.ctx) }, opposite: (*lateCopyScene).campaignAgain},
 	{
 		kind:     "txn",
-		write:    func(s *lateCopyScene) error { return s.put("first") },
-		opposite: func(s *lateCopyScene) error { return s.put("second") },
+		write:    func(s *lateCopyScene) error { return s.putValue("first") },
+		opposite: func(s *lateCopyScene) error { return s.putValue("second") },
 	},
 	{
 		kind: "txn", variant: "job",
-		before:   func(s *lateCopyScene) error { return s.put("record") },
+		before:   func(s *lateCopyScene) error { return s.putValue("record") },
 		write:    func(s *lateCopyScene) error { return s.changeJob(sdk.PauseJob) },
 		opposite: func(s *lateCopyScene) error { return s.changeJob(sdk.ResumeJob) },
 	},
@@ -180,10 +182,10 @@ func TestLateCopies(t *testing.T) {
 		}
 	}
 	defer http.DefaultClient.CloseIdleConnections()
-	address := newCluster(t, 1, nil).address(0)
+	address := newTestCluster(t, 1, nil).addressOf(0)
 	observer := dialSDK(t, []string{address})
 	_, newest := Levels()
-	eventually(t, "the newest level", func() bool { return need(observer.Status(t.Context())).Level == newest })
+	eventually(t, "the newest level", func() bool { return mustValue(observer.Status(t.Context())).Level == newest })
 	for _, c := range lateCopyCases {
 		t.Run(c.kind+"/"+c.variant, func(t *testing.T) { c.run(t, address, observer) })
 	}
@@ -193,17 +195,17 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	network := &delayingNetwork{}
-	s := &lateCopyScene{ctx: ctx, client: need(sdk.Dial(ctx, sdk.Config{Endpoints: []string{address}, Dial: network.dial}))}
+	s := &lateCopyScene{ctx: ctx, client: mustValue(sdk.Dial(ctx, sdk.Config{Endpoints: []string{address}, Dial: network.dial}))}
 	defer func() {
 		_ = s.client.Close()
-		for _, left := range need(observer.Sessions(ctx)) {
-			_ = observer.EndSession(ctx, left.ID, "") // It may have ended meanwhile.
+		for _, left := range mustValue(observer.Sessions(ctx)) {
+			_ = observer.EndSession(ctx, left.ID, "") // The session may have ended meanwhile.
 		}
-		need(observer.Delete(ctx, sdk.One("once/job")))
+		mustValue(observer.Delete(ctx, sdk.One("once/job")))
 	}()
-	s.session = need(s.client.NewSession(ctx))
-	s.lock = need(s.session.Lock(ctx, "held"))
-	s.leadership = need(s.session.Campaign(ctx, "led", nil))
+	s.session = mustValue(s.client.NewSession(ctx))
+	s.lock = mustValue(s.session.Lock(ctx, "held"))
+	s.leadership = mustValue(s.session.Campaign(ctx, "led", nil))
 	if c.before != nil {
 		if err := c.before(s); err != nil {
 			t.Fatal(err)
@@ -229,7 +231,7 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 		t.Fatalf("the client has sent %d copies, want the held one and a retry", copies)
 	}
 	before := visibleState(t, observer)
-	deliver(t, address, held)
+	deliverRequest(t, address, held)
 	if after := visibleState(t, observer); after != before {
 		t.Errorf("the late copy changed the state from\n%s\nto\n%s", before, after)
 	}

@@ -13,13 +13,13 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// echo is a front that answers each connection of HTTP/2 with its first line.
-type echo struct {
+// echoFrontend is a frontend that responds to each HTTP/2 connection with the connection's first line.
+type echoFrontend struct {
 	local   *Local
 	stopped chan struct{}
 }
 
-func (e *echo) open(l *Local) Frontend {
+func (e *echoFrontend) open(l *Local) Frontend {
 	e.local, e.stopped = l, make(chan struct{})
 	return Frontend{
 		Routes: map[string]http.Handler{"GET /front": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "here") })},
@@ -40,15 +40,15 @@ func (e *echo) open(l *Local) Frontend {
 	}
 }
 
-func newFront(t *testing.T) (*echo, *cluster) {
+func newEchoFrontend(t *testing.T) (*echoFrontend, *testCluster) {
 	t.Helper()
-	e := &echo{}
-	return e, newCluster(t, 1, func(cfg *Config) { cfg.Fronts = []func(*Local) Frontend{e.open} })
+	e := &echoFrontend{}
+	return e, newTestCluster(t, 1, func(cfg *Config) { cfg.Fronts = []func(*Local) Frontend{e.open} })
 }
 
 // TestPort: a connection goes to the server of its protocol, however its first bytes arrive.
 func TestPort(t *testing.T) {
-	e, c := newFront(t)
+	e, c := newEchoFrontend(t)
 	for first, want := range map[string]string{
 		"PRI * HTTP/2.0\r\n":               "PRI * HTTP/2.0",
 		"GET /front HTTP/1.0\r\n\r\n":      "HTTP/1.0 200 OK",
@@ -58,11 +58,11 @@ func TestPort(t *testing.T) {
 		"DRIVE /front HTTP/1.0\r\n\r\n":                "HTTP/1.0 405 Method Not Allowed",
 	} {
 		for _, at := range []int{0, 1, 2, min(9, len(first))} {
-			conn, err := net.Dial("tcp", c.address(0))
+			conn, err := net.Dial("tcp", c.addressOf(0))
 			if err != nil {
 				t.Fatal(err)
 			}
-			_ = conn.SetDeadline(time.Now().Add(patience))
+			_ = conn.SetDeadline(time.Now().Add(waitTimeout))
 			for _, part := range []string{first[:min(at, len(first))], first[min(at, len(first)):]} {
 				if _, err := io.WriteString(conn, part); err != nil {
 					t.Fatal(err)
@@ -78,8 +78,8 @@ func TestPort(t *testing.T) {
 			_ = conn.Close()
 		}
 	}
-	connect(t, c.address(0)).put("k", "v")
-	stop(t, c.nodes[0])
+	connectClient(t, c.addressOf(0)).mustPut("k", "v")
+	stopServer(t, c.nodes[0])
 	select {
 	case <-e.stopped:
 	default:
@@ -88,7 +88,7 @@ func TestPort(t *testing.T) {
 }
 
 func TestOneFrontServesHTTP2(t *testing.T) {
-	a, b := &echo{}, &echo{}
+	a, b := &echoFrontend{}, &echoFrontend{}
 	s, err := Start(Config{
 		Name: "n1", DataDir: t.TempDir(), InitialCluster: []Member{{Name: "n1", Peer: "127.0.0.1:7754"}}, ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0",
 		Fronts: []func(*Local) Frontend{a.open, b.open},
@@ -105,9 +105,9 @@ func TestOneFrontServesHTTP2(t *testing.T) {
 // TestLocal: a client in the process is served as others are, and what one does another one
 // sees.
 func TestLocal(t *testing.T) {
-	e, c := newFront(t)
-	remote := connect(t, c.address(0))
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	e, c := newEchoFrontend(t)
+	remote := connectClient(t, c.addressOf(0))
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	put := func(key, value string) uint64 {
 		t.Helper()
@@ -134,8 +134,8 @@ func TestLocal(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	remote.put("k", "1")
-	last := remote.put("k", "2")
+	remote.mustPut("k", "1")
+	last := remote.mustPut("k", "2")
 	values, refused, confirmed := map[uint64]string{}, api.Code_OK, uint64(0)
 	for confirmed < last {
 		if refused != api.Code_OK && len(values[1]) == 3 {

@@ -19,8 +19,8 @@ import (
 // firstAdministrator makes cert/first the first administrator.
 const firstAdministrator = `{"changes":[{"item":{"grant":{"identity":"cert/first","role":"admin"}}}]}`
 
-// first tries to make the first administrator over connections that dial makes.
-func first(t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error), headers ...string) (status int, answer string) {
+// createFirstAdmin tries to create the first administrator over connections that dial makes.
+func createFirstAdmin(t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error), headers ...string) (status int, answer string) {
 	t.Helper()
 	r, err := http.NewRequest(http.MethodPost, "http://node/conch.v1.Conch/ChangeRights", strings.NewReader(firstAdministrator))
 	if err != nil {
@@ -29,7 +29,7 @@ func first(t *testing.T, dial func(ctx context.Context, network, address string)
 	for _, h := range headers {
 		r.Header.Set(h, "203.0.113.9")
 	}
-	client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: patience}
+	client := &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: waitTimeout}
 	resp, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -47,10 +47,10 @@ func first(t *testing.T, dial func(ctx context.Context, network, address string)
 func TestFirstAdministrator(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		t.Run(fmt.Sprintf("AdminBySocket=%v", alone), func(t *testing.T) {
-			c := newCluster(t, 1, func(cfg *Config) { cfg.AdminBySocket = alone })
+			c := newTestCluster(t, 1, func(cfg *Config) { cfg.AdminBySocket = alone })
 			atNewestLevel(t, c.nodes[0])
 			port := func(ctx context.Context, _, _ string) (net.Conn, error) {
-				return new(net.Dialer).DialContext(ctx, "tcp", c.address(0))
+				return new(net.Dialer).DialContext(ctx, "tcp", c.addressOf(0))
 			}
 			refused := func(what, why string, status int, answer string) {
 				t.Helper()
@@ -59,15 +59,15 @@ func TestFirstAdministrator(t *testing.T) {
 				}
 			}
 			for _, header := range []string{"X-Forwarded-For", "Forwarded", "Via", "X-Real-IP", "X-Forwarded-Proto", "X-Envoy-External-Address", "CF-Connecting-IP"} {
-				status, answer := first(t, port, header)
+				status, answer := createFirstAdmin(t, port, header)
 				refused(header, "proxy", status, answer)
 			}
 			if alone {
-				status, answer := first(t, port)
+				status, answer := createFirstAdmin(t, port)
 				refused("the client port", "socket", status, answer)
 			}
 			if os.Getuid() == 0 && !alone {
-				status, answer := first(t, func(ctx context.Context, network, address string) (net.Conn, error) {
+				status, answer := createFirstAdmin(t, func(ctx context.Context, network, address string) (net.Conn, error) {
 					runtime.LockOSThread()
 					defer runtime.UnlockOSThread()
 					defer func() { _ = syscall.Setfsuid(0) }()
@@ -85,7 +85,7 @@ func TestFirstAdministrator(t *testing.T) {
 					return DialSocket(ctx, filepath.Join(c.dir, "n1"))
 				}
 			}
-			if status, answer := first(t, dial); status != http.StatusOK {
+			if status, answer := createFirstAdmin(t, dial); status != http.StatusOK {
 				t.Errorf("%d %s", status, answer)
 			}
 			eventually(t, "the administrator", func() bool { return c.nodes[0].defaultCell.auth.Table().Administers("cert/first") })

@@ -14,30 +14,30 @@ import (
 // compacted.
 func TestTenuresAfterCompaction(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
-	session := a.open(time.Minute)
+	a := node.connectClient()
+	session := a.openSession(time.Minute)
 	history := func() *api.LockHistoryResponse {
-		return a.must(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
+		return a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
 	}
 	var tokens []uint64
 	for i := range uint64(25) {
-		tokens = append(tokens, a.granted(session, 2*i+1, "x").GetToken())
+		tokens = append(tokens, a.mustAcquire(session, 2*i+1, "x").GetToken())
 		if i == 24 {
-			a.must(&api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "x", Token: tokens[i], Reason: "it hangs", By: "ann"}}})
+			a.mustCall(&api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "x", Token: tokens[i], Reason: "it hangs", By: "ann"}}})
 			break
 		}
-		a.release(session, 2*i+2, "x", tokens[i])
+		a.callRelease(session, 2*i+2, "x", tokens[i])
 	}
 	if n := len(history().GetTenures()); n != 25 {
 		t.Fatalf("%d tenures before the compaction, want 25", n)
 	}
 	last := uint64(0)
 	for i := range 200 { // so that the changes of the lock are in parts of the history that can go
-		last = a.put("k", fmt.Sprint(i))
+		last = a.mustPut("k", fmt.Sprint(i))
 	}
-	a.must(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
+	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
 	eventually(t, "the end of the compaction", func() bool {
-		a.put("k", "")
+		a.mustPut("k", "")
 		h := history()
 		if len(h.GetTenures()) != 20 {
 			t.Fatalf("%d tenures, want the last 20: %v", len(h.GetTenures()), h)
@@ -50,11 +50,11 @@ func TestTenuresAfterCompaction(t *testing.T) {
 				t.Fatalf("tenure %d: %v", i, x)
 			}
 		}
-		r := a.call(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("x")}}})
+		r := a.callAndWait(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("x")}}})
 		return len(r.GetRange().GetKvs()) == 0 // the lock's own record goes with its history
 	})
-	held := a.granted(session, 100, "x").GetToken()
-	show := a.must(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).GetShowLock()
+	held := a.mustAcquire(session, 100, "x").GetToken()
+	show := a.mustCall(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).GetShowLock()
 	if ms := show.GetUsualHoldMs(); ms == 0 || ms > uint64(time.Minute.Milliseconds()) {
 		t.Errorf("usually held for %d ms", ms)
 	}
@@ -68,17 +68,17 @@ func TestTenuresAfterCompaction(t *testing.T) {
 func TestHistoryThatHasAged(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.Settings = store.Settings{KeepMillis: 1000} })
-		a := node.connect()
-		token := a.granted(a.open(time.Minute), 1, "x").GetToken()
-		last := a.put("k", strings.Repeat("v", 20<<10)) // which closes a part of the history
+		a := node.connectClient()
+		token := a.mustAcquire(a.openSession(time.Minute), 1, "x").GetToken()
+		last := a.mustPut("k", strings.Repeat("v", 20<<10)) // which closes a part of the history
 		eventually(t, "the end of the history", func() bool {
-			return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetCompactedRevision() == last
+			return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetCompactedRevision() == last
 		})
-		h := a.must(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
+		h := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
 		if l := h.GetTenures(); len(l) != 1 || l[0].GetToken() != token {
 			t.Errorf("tenures: %v, want that of token %d", l, token)
 		}
-		if e := a.call(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError(); e.GetCode() != api.Code_COMPACTED {
+		if e := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError(); e.GetCode() != api.Code_COMPACTED {
 			t.Errorf("watch from revision %d: %v", last, e)
 		}
 	})

@@ -9,8 +9,8 @@ import (
 
 // TestLockTimesOfACell: of three nodes the leader counts alone.
 func TestLockTimesOfACell(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	s, err := dialSDK(t, []string{c.address(0)}).NewSession(t.Context())
+	c := newTestCluster(t, 3, nil)
+	s, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestLockTimesOfACell(t *testing.T) {
 	}
 	counted := 0
 	for i := range c.nodes {
-		r, err := http.Get("http://" + c.address(i) + "/metrics")
+		r, err := http.Get("http://" + c.addressOf(i) + "/metrics")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,10 +20,10 @@ func passwordChange(identity, text string) *api.RightsChange {
 
 // TestLogin: a login at one node is good at the others, and a wrong one says nothing of what is wrong.
 func TestLogin(t *testing.T) {
-	log := &written{}
-	c := newCluster(t, 3, func(cfg *Config) { cfg.Log = log })
+	log := &syncBuffer{}
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
-	changeOver(t, connect(t, c.address(0)), passwordChange("admin", "right horse"), grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
+	changePermissions(t, connectClient(t, c.addressOf(0)), passwordChange("admin", "right horse"), grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
 	for _, s := range c.nodes {
 		eventually(t, "rights are on", func() bool { return s.defaultCell.auth.Table().Mode() == rights.On })
 	}
@@ -58,17 +58,17 @@ func TestLogin(t *testing.T) {
 
 // TestLoginInUse: each use renews a login, but not each time.
 func TestLoginInUse(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	b.mustDo(&machine.ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Password{Identity: "me", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}}}})
+	b := newAuthHarness(t, rights.On, "client")
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Password{Identity: "me", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}}}})
 	token := tokenOf("login of me")
-	b.mustDo(&machine.Login{Login: rights.Login{ID: token.ID(), Identity: "me", Hash: token.Hash(), Salt: [16]byte{1}}})
+	b.mustApplyOp(&machine.Login{Login: rights.Login{ID: token.ID(), Identity: "me", Hash: token.Hash(), Salt: [16]byte{1}}})
 	use := func() int64 {
 		t.Helper()
 		st := b.newStream()
-		if r := b.ask(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: token.Reveal()}}}); r.GetError() != nil {
+		if r := b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: token.Reveal()}}}); r.GetError() != nil {
 			t.Fatal(r)
 		}
-		if r := b.ask(st, &api.Request{Id: 2, Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{}}}); r.GetError() != nil {
+		if r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{}}}); r.GetError() != nil {
 			t.Fatal(r)
 		}
 		return b.server.cell.Machine().Rights().Credential(token.ID()).Expires
@@ -78,7 +78,7 @@ func TestLoginInUse(t *testing.T) {
 		wait    sessions.Duration
 		renewed bool
 	}{{600 * sessions.Second, false}, {600 * sessions.Second, true}, {sessions.Second, false}, {3000 * sessions.Second, true}} {
-		b.apply((&machine.Header{Level: machine.Newest, Elapsed: x.wait}).Append(nil))
+		b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: x.wait}).Append(nil))
 		if now := use(); (now > first) != x.renewed {
 			t.Errorf("after %d s more it is renewed: %v", x.wait/sessions.Second, !x.renewed)
 		} else {
@@ -89,11 +89,11 @@ func TestLoginInUse(t *testing.T) {
 
 // TestManyHashes: a node refuses logins when too many different ones wait for their hash.
 func TestManyHashes(t *testing.T) {
-	b := newBench(t)
+	b := newCellHarness(t)
 	waiting := 0
 	b.server.passwords.Go = func(func(context.Context)) { waiting++ }
 	for i := range authn.MaxConcurrentHashes + authn.MaxQueuedHashes + 1 {
-		r := b.ask(b.login(""), &api.Request{Id: 2, Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "x", Password: strconv.Itoa(i)}}})
+		r := b.sendRequest(b.loginAs(""), &api.Request{Id: 2, Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "x", Password: strconv.Itoa(i)}}})
 		if refused := r.GetError().GetCode() == api.Code_OVERLOADED; refused != (i == authn.MaxConcurrentHashes+authn.MaxQueuedHashes) {
 			t.Fatalf("login %d: %v", i+1, r)
 		}

@@ -16,12 +16,14 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// memNodeAddress is the address that a memNode advertises. Nothing resolves it: clients connect through [memNode.dial].
+// memNodeAddress is the address that a memNode advertises. The address is never resolved, because clients connect through
+// [memNode.dialPipe].
 const memNodeAddress = "n1.test:7753"
 
-// memNode is a single node whose disk and connections are in memory, so that it also runs in virtual time.
+// memNode is a single node whose disk and connections are in memory, so that the node also runs in virtual time.
 //
-// Use it for what a script in testdata/streams cannot express: generated or large requests, the SDK, HTTP, or a configuration.
+// Use a memNode for what a script in testdata/streams cannot express: generated or large requests, the SDK, HTTP, or a
+// configuration.
 type memNode struct {
 	*Server
 	t          *testing.T
@@ -59,7 +61,7 @@ func newMemNode(t *testing.T, change func(*Config)) *memNode {
 	// From level 3 on, the leader also writes the settings to the log.
 	level := cmp.Or(machine.Level(cfg.MaxLevel), machine.Newest)
 	eventually(t, "the feature level", func() (reached bool) {
-		n.do(func() {
+		n.runOnLoop(func() {
 			n.defaultCell.tick() // raises the level without waiting for the ticker
 			m := n.defaultCell.cell.Machine()
 			reached = m.Level() >= level && (level < 3 || m.Configured())
@@ -69,16 +71,16 @@ func newMemNode(t *testing.T, change func(*Config)) *memNode {
 	return n
 }
 
-// do runs f on the event loop, and waits for it.
-func (n *memNode) do(f func()) {
+// runOnLoop runs f on the event loop, and waits until f returns.
+func (n *memNode) runOnLoop(f func()) {
 	n.t.Helper()
 	if !n.defaultCell.loop.Do(n.t.Context(), f) {
 		n.t.Fatal("the event loop has ended")
 	}
 }
 
-// dial opens a connection that is closed when the test ends.
-func (n *memNode) dial() net.Conn {
+// dialPipe opens a connection that is closed when the test ends.
+func (n *memNode) dialPipe() net.Conn {
 	n.t.Helper()
 	conn, err := n.pipes.dial(n.t.Context())
 	if err != nil {
@@ -90,15 +92,15 @@ func (n *memNode) dial() net.Conn {
 
 func (n *memNode) dialDRPC() *drpcconn.Conn {
 	n.t.Helper()
-	conn := drpcconn.New(drpcmigrate.NewHeaderConn(n.dial(), drpcmigrate.DRPCHeader))
+	conn := drpcconn.New(drpcmigrate.NewHeaderConn(n.dialPipe(), drpcmigrate.DRPCHeader))
 	n.t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
-// connect opens a stream and sends the hello.
-func (n *memNode) connect() *client {
+// connectClient opens a stream and sends the hello.
+func (n *memNode) connectClient() *testClient {
 	n.t.Helper()
-	return greet(n.t, n.dialDRPC())
+	return sendHello(n.t, n.dialDRPC())
 }
 
 func (n *memNode) dialSDK() *sdk.Client {
@@ -123,10 +125,10 @@ func (n *memNode) newSession() *sdk.Session {
 	return s
 }
 
-// get returns the status and the body of a GET request.
-func (n *memNode) get(path string) (int, string) {
+// httpGet returns the status and the body of a GET request.
+func (n *memNode) httpGet(path string) (int, string) {
 	n.t.Helper()
-	return getWith(n.t, n.httpClient, "http://"+memNodeAddress+path)
+	return httpGetWith(n.t, n.httpClient, "http://"+memNodeAddress+path)
 }
 
 // pipeListener is a listener whose connections are unbuffered in-memory pipes.

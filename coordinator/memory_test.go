@@ -15,8 +15,8 @@ import (
 // While a follower is short of memory, the cell refuses what makes its state grow, also when the
 // leader changes, and takes it again when the follower has room or is gone.
 func TestShortOfMemory(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	small := c.follower()
+	c := newTestCluster(t, 3, nil)
+	small := c.anyFollower()
 	var needed atomic.Uint64
 	limit := func(i int) {
 		s := c.nodes[i].defaultCell
@@ -24,16 +24,16 @@ func TestShortOfMemory(t *testing.T) {
 	}
 	limit(small)
 	name := c.members[small].Name
-	a := connect(t, c.address(c.leader()))
-	refused := func(a *client) bool {
-		e := a.call(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}}}}).GetError()
+	a := connectClient(t, c.addressOf(c.waitForLeader()))
+	refused := func(a *testClient) bool {
+		e := a.callAndWait(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}}}}).GetError()
 		if e != nil && (e.GetCode() != api.Code_NO_SPACE || !strings.Contains(e.GetMessage(), "node "+name+" is close to its memory limit")) {
 			t.Fatalf("a write: %v", e)
 		}
 		return e != nil
 	}
 	status := func() *api.StatusResponse {
-		return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
+		return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
 	}
 	needed.Store(840)
 	eventually(t, "what it needs", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 840 })
@@ -46,7 +46,7 @@ func TestShortOfMemory(t *testing.T) {
 		t.Errorf("the status: %v", s)
 	}
 	eventually(t, "the state read-only", func() bool { return stateOf(t, a, name).GetState() == string(peers.ReadOnly) })
-	a.must(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
+	a.mustCall(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
 
 	needed.Store(760) // some room, but not enough
 	eventually(t, "what it needs", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 760 })
@@ -58,7 +58,7 @@ func TestShortOfMemory(t *testing.T) {
 
 	needed.Store(999)
 	eventually(t, "a refusal", func() bool { return refused(a) })
-	c.kill(small)
+	c.killNode(small)
 	eventually(t, "growth without the node", func() bool { return !refused(a) })
 }
 

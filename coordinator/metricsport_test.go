@@ -18,7 +18,7 @@ func TestMetricsPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newCluster(t, 1, func(cfg *Config) { cfg.MetricsListener = l })
+	c := newTestCluster(t, 1, func(cfg *Config) { cfg.MetricsListener = l })
 	atNewestLevel(t, c.nodes[0])
 	enabled := make(chan machine.Reply, 1)
 	s := c.nodes[0].defaultCell
@@ -35,7 +35,7 @@ func TestMetricsPort(t *testing.T) {
 		address, path string
 		status        int
 	}{
-		{c.address(0), "/metrics", http.StatusForbidden},
+		{c.addressOf(0), "/metrics", http.StatusForbidden},
 		{l.Addr().String(), "/metrics", http.StatusOK},
 		{l.Addr().String(), "/healthz", http.StatusOK},
 		{l.Addr().String(), "/readyz", http.StatusOK},
@@ -53,7 +53,7 @@ func TestMetricsPort(t *testing.T) {
 			t.Errorf("%s%s: %d %.100s", x.address, x.path, resp.StatusCode, text)
 		}
 	}
-	r, err := http.NewRequest(http.MethodGet, "http://"+c.address(0)+"/metrics", http.NoBody)
+	r, err := http.NewRequest(http.MethodGet, "http://"+c.addressOf(0)+"/metrics", http.NoBody)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,14 +8,14 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// behind is a node that lacks the newest changes of rights until it asks the leader.
-type behind struct {
-	*bench
+// laggingNode is a node that lacks the newest access control changes until the node asks the leader.
+type laggingNode struct {
+	*cellHarness
 	missing []rights.Change
 	asked   int
 }
 
-func (n *behind) ReadIndex(done func(error)) error {
+func (n *laggingNode) ReadIndex(done func(error)) error {
 	n.asked++
 	if changes := n.missing; changes != nil {
 		n.missing = nil
@@ -29,7 +29,7 @@ func (n *behind) ReadIndex(done func(error)) error {
 			n.server.cell.Flush()
 		})
 	}
-	return n.bench.ReadIndex(done)
+	return n.cellHarness.ReadIndex(done)
 }
 
 // TestRightOverAnotherNode: a node that has not applied a new right yet catches up before it refuses a request.
@@ -49,32 +49,32 @@ func TestRightOverAnotherNode(t *testing.T) {
 		{"rights are off", []rights.Change{{Item: &rights.Settings{Mode: rights.Off}}}, func(uint64, uint64) *api.Request { return status }},
 	} {
 		t.Run(x.what, func(t *testing.T) {
-			b := withRights(t, rights.On, "")
-			mine, foreign, st := b.open("me"), b.open("other"), b.login("me")
-			b.server.loop.Group = &behind{bench: b, missing: x.missing}
-			if r := b.ask(st, x.ask(mine, foreign)); r.GetResult() == nil {
+			b := newAuthHarness(t, rights.On, "")
+			mine, foreign, st := b.openSession("me"), b.openSession("other"), b.loginAs("me")
+			b.server.loop.Group = &laggingNode{cellHarness: b, missing: x.missing}
+			if r := b.sendRequest(st, x.ask(mine, foreign)); r.GetResult() == nil {
 				t.Errorf("got %v", r)
 			}
 			if n := len(b.server.auth.Denials().Report().GetRefusals()); n != 0 {
 				t.Errorf("%d refusals are counted", n)
 			}
-			b.end(st)
+			b.stopAndCheck(st)
 		})
 	}
 	t.Run("a credential", func(t *testing.T) {
-		b := withRights(t, rights.On, "client")
-		b.restrict(rights.Change{Item: &rights.Identity{Name: "me", Blocked: true}})
-		b.server.loop.Group = &behind{bench: b, missing: []rights.Change{{Item: &rights.Identity{Name: "me"}}}}
-		b.end(b.login("me"))
+		b := newAuthHarness(t, rights.On, "client")
+		b.changeAsAdmin(rights.Change{Item: &rights.Identity{Name: "me", Blocked: true}})
+		b.server.loop.Group = &laggingNode{cellHarness: b, missing: []rights.Change{{Item: &rights.Identity{Name: "me"}}}}
+		b.stopAndCheck(b.loginAs("me"))
 	})
 	t.Run("trial", func(t *testing.T) {
-		b := withRights(t, rights.Trial, "")
-		st := b.login("me")
-		b.server.loop.Group = &behind{bench: b, missing: grant("reader")}
-		b.ask(st, status)
+		b := newAuthHarness(t, rights.Trial, "")
+		st := b.loginAs("me")
+		b.server.loop.Group = &laggingNode{cellHarness: b, missing: grant("reader")}
+		b.sendRequest(st, status)
 		if n := len(b.server.auth.Denials().Report().GetRefusals()); n != 0 {
 			t.Errorf("%d refusals are counted", n)
 		}
-		b.end(st)
+		b.stopAndCheck(st)
 	})
 }

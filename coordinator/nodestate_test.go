@@ -8,10 +8,10 @@ import (
 	"github.com/conch-lock/conch/coordinator/peers"
 )
 
-// stateOf is what a node's status says of a member.
-func stateOf(t *testing.T, a *client, name string) *api.NodeStatus {
+// stateOf returns a member's entry in a node's status.
+func stateOf(t *testing.T, a *testClient, name string) *api.NodeStatus {
 	t.Helper()
-	for _, n := range a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
+	for _, n := range a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
 		if n.GetName() == name {
 			return n
 		}
@@ -22,9 +22,9 @@ func stateOf(t *testing.T, a *client, name string) *api.NodeStatus {
 
 // TestStatesOfNodes: every node knows the state and the free disk space of all nodes.
 func TestStatesOfNodes(t *testing.T) {
-	c := newCluster(t, 3, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
 	stays, stops := 0, []int{1, 2}
-	a := connect(t, c.address(stays))
+	a := connectClient(t, c.addressOf(stays))
 	all := func(state peers.State, healthy bool) {
 		t.Helper()
 		eventually(t, "all nodes in state "+string(state), func() bool {
@@ -43,23 +43,23 @@ func TestStatesOfNodes(t *testing.T) {
 			return n.GetDiskBytes() > 0 && n.GetDiskFreeBytes() <= n.GetDiskBytes()
 		})
 	}
-	if _, body := get(t, "http://"+c.address(stays)+"/metrics"); !strings.Contains(body, `conch_node_state{state="serving"} 1`) {
+	if _, body := httpGet(t, "http://"+c.addressOf(stays)+"/metrics"); !strings.Contains(body, `conch_node_state{state="serving"} 1`) {
 		t.Error("the metric of the state is missing")
 	}
 
-	a.put("k", strings.Repeat("x", 600<<10)) // once as a record, and once in the history
+	a.mustPut("k", strings.Repeat("x", 600<<10)) // once as a record, and once in the history
 	all(peers.ReadOnly, true)
 
 	// A node that was restarted is not judged by what it said before.
-	c.kill(stops[0])
+	c.killNode(stops[0])
 	eventually(t, "the loss of a node", func() bool { return !stateOf(t, a, c.members[stops[0]].Name).GetHealthy() })
 	if heard := stateOf(t, a, c.members[stops[0]].Name).GetHeardMs(); heard > 1000 {
 		t.Errorf("the loss was noticed %d ms after the last report", heard)
 	}
-	stop(t, c.nodes[stops[1]])
+	stopServer(t, c.nodes[stops[1]])
 	c.nodes[stops[1]] = nil
 	eventually(t, "the loss of the leader", func() bool { return stateOf(t, a, c.members[stays].Name).GetState() == string(peers.Leaderless) })
-	if code, body := get(t, "http://"+c.address(stays)+"/readyz"); code != 503 || !strings.HasPrefix(body, "leaderless: ") {
+	if code, body := httpGet(t, "http://"+c.addressOf(stays)+"/readyz"); code != 503 || !strings.HasPrefix(body, "leaderless: ") {
 		t.Errorf("readyz without a leader: %d %q", code, body)
 	}
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// fixedPorts keeps the nodes' client addresses over restarts, so that clients
-// find them again.
+// fixedPorts keeps the nodes' client addresses over restarts, so that clients can reconnect.
 func fixedPorts(t *testing.T, names ...string) (endpoints []string, change func(*Config)) {
 	t.Helper()
 	byName := map[string]string{}
@@ -25,7 +24,7 @@ func fixedPorts(t *testing.T, names ...string) (endpoints []string, change func(
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer l.Close() // after all of them are chosen
+		defer l.Close() // The listeners stay open until all ports are chosen.
 		byName[n] = l.Addr().String()
 		endpoints = append(endpoints, byName[n])
 	}
@@ -42,8 +41,8 @@ func dialSDK(t *testing.T, endpoints []string) *sdk.Client {
 	return c
 }
 
-// spell writes a change so that two observers of the same write the same.
-func spell(x sdk.LeaderChange) string {
+// formatChange formats a leader change so that the same change gives the same text for every observer.
+func formatChange(x sdk.LeaderChange) string {
 	who := "nobody"
 	if x.Leader != nil {
 		who = fmt.Sprintf("%d %q since %d", x.Leader.Session, x.Leader.Value, x.Leader.SinceRevision)
@@ -55,16 +54,16 @@ func spell(x sdk.LeaderChange) string {
 	return fmt.Sprintf("%d %s %s term %d token %d: %s, %s", x.Revision, x.Election, x.Change, x.Term, x.Token, who, last)
 }
 
-// observed is what one observer saw, until a leader proclaimed the end.
-type observed struct {
+// observerLog is what one observer saw, until a leader set the value finalValue.
+type observerLog struct {
 	changes []string
-	terms   []uint64 // of new leaders
+	terms   []uint64 // the terms of new leaders
 	err     error
 }
 
-const theEnd = "the end"
+const finalValue = "the end"
 
-func observe(ctx context.Context, changes func(context.Context) func(func(sdk.LeaderChange, error) bool), ready func()) (o observed) {
+func observeUntilEnd(ctx context.Context, changes func(context.Context) func(func(sdk.LeaderChange, error) bool), ready func()) (o observerLog) {
 	for x, err := range changes(ctx) {
 		if err != nil {
 			o.err = err
@@ -74,11 +73,11 @@ func observe(ctx context.Context, changes func(context.Context) func(func(sdk.Le
 			ready()
 			continue
 		}
-		o.changes = append(o.changes, spell(x))
+		o.changes = append(o.changes, formatChange(x))
 		if x.Change == sdk.Elected {
 			o.terms = append(o.terms, x.Term)
 		}
-		if x.Leader != nil && string(x.Leader.Value) == theEnd {
+		if x.Leader != nil && string(x.Leader.Value) == finalValue {
 			return o
 		}
 	}
@@ -96,7 +95,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 		count = leaders / 10
 	}
 	endpoints, change := fixedPorts(t, "n1", "n2", "n3")
-	c := newCluster(t, 3, func(cfg *Config) {
+	c := newTestCluster(t, 3, func(cfg *Config) {
 		change(cfg)
 		cfg.Log = nil // hundreds of connections come and go
 	})
@@ -108,7 +107,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 	// from now, from a revision, and of a prefix. Those from now have seen that
 	// nobody leads before it begins.
 	var watching, ready sync.WaitGroup
-	seen := make([]observed, observers)
+	seen := make([]observerLog, observers)
 	for i := range observers {
 		client := dialSDK(t, []string{endpoints[i%3], endpoints[(i+1)%3], endpoints[(i+2)%3]})
 		kind := i % 3
@@ -116,7 +115,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 			ready.Add(1)
 		}
 		watching.Go(func() {
-			seen[i] = observe(ctx, func(ctx context.Context) func(func(sdk.LeaderChange, error) bool) {
+			seen[i] = observeUntilEnd(ctx, func(ctx context.Context) func(func(sdk.LeaderChange, error) bool) {
 				switch kind {
 				case 0:
 					return client.Observe(ctx, "e/main")
@@ -176,10 +175,10 @@ func TestObserversOverLeaderKills(t *testing.T) {
 		if term%(count/kills) == count/kills/2 {
 			// The one killed before comes back, so that there is a majority.
 			for _, i := range down {
-				waitReady(t, c.start(i, nil))
+				waitReady(t, c.startNode(i, nil))
 			}
-			i := c.leader()
-			c.kill(i)
+			i := c.waitForLeader()
+			c.killNode(i)
 			down = []int{i}
 		}
 		heir := sessions[term%len(sessions)]
@@ -214,7 +213,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 			t.Fatalf("after term %d: %v", term, err)
 		}
 	}
-	if err := leads.Proclaim(ctx, []byte(theEnd)); err != nil {
+	if err := leads.Proclaim(ctx, []byte(finalValue)); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("%d leaders with %d kills in %v", count, kills, time.Since(began).Round(time.Millisecond))

@@ -22,38 +22,36 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// overload is how long TestOverloadIsOver loads the cluster; it is not run
-// without.
-const overload = "CONCH_OVERLOAD"
+// overloadVariable names the environment variable with the duration of the load in TestOverloadIsOver. The test only runs
+// if the variable is set.
+const overloadVariable = "CONCH_OVERLOAD"
 
-// What a process of TestOverloadIsOver is besides the servers and their clients.
+// The roles of the helper processes of TestOverloadIsOver.
 const (
-	asControl = "control"
-	asHostile = "hostile"
+	roleControl = "control"
+	roleHostile = "hostile"
 )
 
-// Of each bad kind there are badOfKind clients.
-const badOfKind = 12
+// hostileClientsPerKind is the number of hostile clients of each kind.
+const hostileClientsPerKind = 12
 
-// What the hostile ones can make the state hold at most. They get there in a few
-// seconds.
+// The most state that the hostile clients can create. The clients reach these limits in a few seconds.
 const (
-	mostSessions = 10_000
-	mostClaims   = 20_000 // of the one session that they use
+	maxHostileSessions = 10_000
+	maxHostileClaims   = 20_000 // in the single session that the clients use
 )
 
-// mostMemory is what the three nodes and the 16 clients may take together, all in
-// one process: by what docs/limits.md allows for each hostile client and
-// docs/performance.md says of sessions and locks, and as much again that is garbage
-// and not collected yet.
-const mostMemory = 2 * (2*badOfKind*(16<<20) + // answers that are not read, of ranges and of watches
-	badOfKind*(4<<20) + // half messages
-	badOfKind*(8<<20) + // messages that are too deep or too many, until they are refused
-	3*(mostSessions*2000+mostClaims*1300) + 32<<20)
+// maxOverloadMemory is the memory that the three nodes and the 16 clients may use together in one process. The limit
+// follows from docs/limits.md for each hostile client, and from docs/performance.md for sessions and locks. The sum is
+// doubled to allow for uncollected garbage.
+const maxOverloadMemory = 2 * (2*hostileClientsPerKind*(16<<20) + // unread responses of ranges and watches
+	hostileClientsPerKind*(4<<20) + // incomplete messages
+	hostileClientsPerKind*(8<<20) + // too deep or too many messages, until the rejection
+	3*(maxHostileSessions*2000+maxHostileClaims*1300) + 32<<20)
 
-// leastServed is how many cycles the 16 do together at the least for each second of
-// processor time of the overload, of which the hostile ones have most.
-const leastServed = 2.0
+// minCyclesPerCPUSecond is the fewest cycles that the 16 clients must complete together for each second of CPU time during
+// the overload. The hostile clients use most of that time.
+const minCyclesPerCPUSecond = 2.0
 
 // TestOverloadIsOver measures: 16 clients take and give back locks of three nodes,
 // then hostile ones do what they can for a while, then they are gone. Memory
@@ -64,19 +62,19 @@ const leastServed = 2.0
 // each second is held against one of a control: the same nodes and clients in
 // another process, which nobody is hostile to and which have turns with these.
 func TestOverloadIsOver(t *testing.T) {
-	text := os.Getenv(overload)
+	text := os.Getenv(overloadVariable)
 	switch text {
 	case "":
-		t.Skipf("it measures, for a minute of real time, and takes the whole machine: go run ./chaos overload runs it (%s=15s)", overload)
-	case asHostile:
-		beHostile(t)
+		t.Skipf("it measures, for a minute of real time, and takes the whole machine: go run ./chaos overload runs it (%s=15s)", overloadVariable)
+	case roleHostile:
+		runHostileClients(t)
 		return
 	}
-	c := newCluster(t, 3, func(cfg *Config) {
-		cfg.Limits.Sessions, cfg.Limits.ClaimsOfSession = mostSessions, mostClaims
+	c := newTestCluster(t, 3, func(cfg *Config) {
+		cfg.Limits.Sessions, cfg.Limits.ClaimsOfSession = maxHostileSessions, maxHostileClaims
 	})
-	w := newCyclers(t, c)
-	if text == asControl {
+	w := newLockCyclers(t, c)
+	if text == roleControl {
 		w.serveTurns()
 		return
 	}
@@ -84,11 +82,11 @@ func TestOverloadIsOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := startAs(t, asControl)
+	other := startHelper(t, roleControl)
 	// both is what the two do in a second, one after the other.
 	both := func() (here, there float64) {
-		here = w.turn()
-		there, err := strconv.ParseFloat(other.ask(""), 64)
+		here = w.runOneSecond()
+		there, err := strconv.ParseFloat(other.sendLine(""), 64)
 		if err != nil {
 			t.Fatalf("the control: %v", err)
 		}
@@ -96,19 +94,19 @@ func TestOverloadIsOver(t *testing.T) {
 	}
 	both() // begins the sessions
 	before, beforeThere := 0.0, 0.0
-	for range seconds {
+	for range baselineSeconds {
 		here, there := both()
-		before, beforeThere = before+here/seconds, beforeThere+there/seconds
+		before, beforeThere = before+here/baselineSeconds, beforeThere+there/baselineSeconds
 	}
-	bad := startAs(t, asHostile)
-	relieve := w.burden(bad)
+	bad := startHelper(t, roleHostile)
+	relieve := w.startOverload(bad)
 	var memory uint64
 	w.gate.Unlock()
 	processor := cpuTime()
-	during := w.rate(length, &memory)
+	during := w.measureRate(length, &memory)
 	processor = cpuTime() - processor
 	served := during * length.Seconds() / max(processor.Seconds(), 0.1)
-	bad.end()
+	bad.closeAndWait()
 	relieve()
 	over := time.Now()
 	w.gate.Lock()
@@ -120,38 +118,40 @@ func TestOverloadIsOver(t *testing.T) {
 	took := time.Since(over)
 	w.close()
 	t.Logf("cycles a second (of the control): %.0f (%.0f) before, %.1f during %v of overload (%.2f for a second of processor time), %.0f (%.0f) %.1f s after it; heap at most %d of %d MiB",
-		before, beforeThere, during, length, served, after, afterThere, took.Seconds(), memory>>20, mostMemory>>20)
-	if served < leastServed {
-		t.Errorf("%.2f cycles for a second of processor time were done during the overload, %.2f are the least", served, leastServed)
+		before, beforeThere, during, length, served, after, afterThere, took.Seconds(), memory>>20, maxOverloadMemory>>20)
+	if served < minCyclesPerCPUSecond {
+		t.Errorf("%.2f cycles for a second of processor time were done during the overload, %.2f are the least", served, minCyclesPerCPUSecond)
 	}
 	if !recovered() {
 		t.Errorf("%.0f cycles a second 10 s after the overload, and %.0f of the control: before it were %.0f and %.0f", after, afterThere, before, beforeThere)
 	}
-	if memory > mostMemory {
-		t.Errorf("the heap grew to %d MiB, at most %d are allowed", memory>>20, mostMemory>>20)
+	if memory > maxOverloadMemory {
+		t.Errorf("the heap grew to %d MiB, at most %d are allowed", memory>>20, maxOverloadMemory>>20)
 	}
 }
 
-// seconds is for how many TestOverloadIsOver measures before the overload.
-const seconds = 5
+// baselineSeconds is how long TestOverloadIsOver measures before the overload.
+const baselineSeconds = 5
 
-// returningClient reconnects when its node sends it away for being stale, which an overloaded follower must do once it is seconds
-// behind the leader. The client returns to the same node, so that the rates before and after the overload are comparable.
+// returningClient reconnects when its node closes the stream for being stale, which an overloaded follower must do when
+// seconds behind the leader. The client returns to the same node, so that the rates before and after the overload are
+// comparable.
 type returningClient struct {
-	*client
+	*testClient
 	address string
 }
 
-// call repeats the request on a new connection until it gets a response. Any other end of the stream fails the test.
-func (c *returningClient) call(req *api.Request) (r *api.Response) {
+// callWithReconnect repeats the request on a new connection until a response arrives. Any other end of the stream fails
+// the test.
+func (c *returningClient) callWithReconnect(req *api.Request) (r *api.Response) {
 	for {
 		c.id++
 		req.Id = c.id
 		_ = c.stream.Send(&api.ClientFrames{Requests: []*api.Request{req}}) // The reader gets the reason for a failure.
-		c.await("a response", func() bool {
-			if responses := c.answers[req.Id]; len(responses) > 0 {
+		c.waitUntil("a response", func() bool {
+			if responses := c.responses[req.Id]; len(responses) > 0 {
 				r = responses[0]
-				delete(c.answers, req.Id)
+				delete(c.responses, req.Id)
 			}
 			return r != nil || c.err != nil && strings.Contains(c.err.Error(), "out of sync with a leader")
 		})
@@ -161,29 +161,28 @@ func (c *returningClient) call(req *api.Request) (r *api.Response) {
 		c.t.Logf("reconnecting to the stale node %s", c.address)
 		_ = c.conn.Close()
 		time.Sleep(250 * time.Millisecond)
-		c.client = connect(c.t, c.address)
+		c.testClient = connectClient(c.t, c.address)
 	}
 }
 
-// cyclers are 16 clients that take a lock each and give it back, over and over, as
-// long as they are let.
-type cyclers struct {
+// lockCyclers are 16 clients that each acquire and release a lock in a loop, while the gate is open.
+type lockCyclers struct {
 	t    *testing.T
-	c    *cluster
-	gate sync.RWMutex // read by a cycle; written by who does not let them
+	c    *testCluster
+	gate sync.RWMutex // read-locked during a cycle; write-locked to pause the clients
 	stop chan struct{}
 	done atomic.Int64
 	all  sync.WaitGroup
 }
 
-func newCyclers(t *testing.T, c *cluster) *cyclers {
-	w := &cyclers{t: t, c: c, stop: make(chan struct{})}
+func newLockCyclers(t *testing.T, c *testCluster) *lockCyclers {
+	w := &lockCyclers{t: t, c: c, stop: make(chan struct{})}
 	w.gate.Lock()
 	for i := range 16 {
-		a := &returningClient{connect(t, c.address(i%3)), c.address(i % 3)}
-		session := a.open(10 * time.Minute)
+		a := &returningClient{connectClient(t, c.addressOf(i%3)), c.addressOf(i % 3)}
+		session := a.openSession(10 * time.Minute)
 		w.all.Go(func() {
-			for n := uint64(1); w.cycle(a, session, n, fmt.Sprint("lock", i)); n += 2 {
+			for n := uint64(1); w.runCycle(a, session, n, fmt.Sprint("lock", i)); n += 2 {
 				w.done.Add(1)
 			}
 		})
@@ -191,25 +190,25 @@ func newCyclers(t *testing.T, c *cluster) *cyclers {
 	return w
 }
 
-// cycle is one of them, with two numbers of the session. False is returned when
-// there shall be no other.
-func (w *cyclers) cycle(a *returningClient, session, n uint64, name string) bool {
+// runCycle acquires and releases a lock, with two sequence numbers of the session. The result is false if the client must
+// stop.
+func (w *lockCyclers) runCycle(a *returningClient, session, n uint64, name string) bool {
 	w.gate.RLock()
 	defer w.gate.RUnlock()
-	q := acquire(session, n, name)
+	q := acquireRequest(session, n, name)
 	q.Acked = n - 1
-	r := w.until(func() *api.Response { return a.call(&api.Request{Op: &api.Request_Acquire{Acquire: q}}) })
+	r := w.retryUntilDone(func() *api.Response { return a.callWithReconnect(&api.Request{Op: &api.Request_Acquire{Acquire: q}}) })
 	token := r.GetAcquire().GetToken()
 	if token == 0 {
 		return false
 	}
-	if n%64 == 1 { // If the stream has ended, the release finds out why.
+	if n%64 == 1 { // If the stream has ended, the release reports the reason.
 		_ = a.stream.Send(&api.ClientFrames{Requests: []*api.Request{{Op: &api.Request_KeepAlive{KeepAlive: &api.KeepAliveRequest{
 			Sessions: []*api.KeepAlive{{Session: session, Number: n}},
 		}}}}})
 	}
-	return w.until(func() *api.Response {
-		r := a.call(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: n + 1, Name: name, Token: token}}})
+	return w.retryUntilDone(func() *api.Response {
+		r := a.callWithReconnect(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: n + 1, Name: name, Token: token}}})
 		if code := r.GetError().GetCode(); code == api.Code_OVERLOADED || code == api.Code_NO_SPACE {
 			w.t.Errorf("a release was refused for load: %v", r)
 		}
@@ -217,9 +216,9 @@ func (w *cyclers) cycle(a *returningClient, session, n uint64, name string) bool
 	}) != nil
 }
 
-// until asks again, unchanged, until the answer is one. Nil is none: it was wrong,
-// or all is over.
-func (w *cyclers) until(ask func() *api.Response) *api.Response {
+// retryUntilDone repeats a request unchanged until the response is final. The result is nil after a wrong response, or
+// when the test is over.
+func (w *lockCyclers) retryUntilDone(ask func() *api.Response) *api.Response {
 	for {
 		select {
 		case <-w.stop:
@@ -243,16 +242,15 @@ func (w *cyclers) until(ask func() *api.Response) *api.Response {
 	}
 }
 
-// turn lets them for a second and says how many cycles they did in it.
-func (w *cyclers) turn() float64 {
+// runOneSecond lets the clients run for a second, and returns the number of cycles.
+func (w *lockCyclers) runOneSecond() float64 {
 	w.gate.Unlock()
 	defer w.gate.Lock()
-	return w.rate(time.Second, new(uint64))
+	return w.measureRate(time.Second, new(uint64))
 }
 
-// rate watches those that are let for a while and says how many cycles they did in
-// a second, and the largest heap meanwhile.
-func (w *cyclers) rate(d time.Duration, memory *uint64) float64 {
+// measureRate returns the running clients' cycles per second over the duration d, and stores the peak heap size in memory.
+func (w *lockCyclers) measureRate(d time.Duration, memory *uint64) float64 {
 	begin, at := w.done.Load(), time.Now()
 	for time.Since(at) < d {
 		time.Sleep(min(50*time.Millisecond, d-time.Since(at)))
@@ -263,62 +261,60 @@ func (w *cyclers) rate(d time.Duration, memory *uint64) float64 {
 	return float64(w.done.Load()-begin) / time.Since(at).Seconds()
 }
 
-func (w *cyclers) close() {
+func (w *lockCyclers) close() {
 	close(w.stop)
 	w.gate.Unlock()
 	w.all.Wait()
 }
 
-// serveTurns is the control: a line that comes is a turn, and one with the rate is
-// the answer.
-func (w *cyclers) serveTurns() {
+// serveTurns runs the control process. For each input line, the clients run for a second, and the rate is printed.
+func (w *lockCyclers) serveTurns() {
 	defer w.close()
-	answer("")
+	printResponse("")
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-		answer(fmt.Sprint(w.turn()))
+		printResponse(fmt.Sprint(w.runOneSecond()))
 	}
 }
 
-// burden prepares the cluster for the hostile ones and tells them where it is. The
-// function it returns takes back what they did in the name of the session they
-// were told.
-func (w *cyclers) burden(bad *part) (relieve func()) {
-	seed := connect(w.t, w.c.address(0))
+// startOverload prepares the cluster for the hostile clients, and sends the addresses to the hostile process. The returned
+// function undoes what the hostile clients did in their session.
+func (w *lockCyclers) startOverload(bad *helperProcess) (relieve func()) {
+	seed := connectClient(w.t, w.c.addressOf(0))
 	for i := range 3 {
-		seed.put(fmt.Sprint("big", i), strings.Repeat("v", 1<<20))
+		seed.mustPut(fmt.Sprint("big", i), strings.Repeat("v", 1<<20))
 	}
-	claimant := seed.open(time.Minute)
+	claimant := seed.openSession(time.Minute)
 	line := fmt.Sprint(claimant)
 	for i := range w.c.nodes {
-		line += " " + w.c.address(i) + " " + w.c.nodes[i].PeerAddress()
+		line += " " + w.c.addressOf(i) + " " + w.c.nodes[i].PeerAddress()
 	}
-	bad.ask(line)
+	bad.sendLine(line)
 	return func() {
-		if r := seed.call(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: claimant}}}); r.GetError() != nil {
+		if r := seed.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: claimant}}}); r.GetError() != nil {
 			w.t.Errorf("the end of the session with all the claims: %v", r)
 		}
 	}
 }
 
-// A part is TestOverloadIsOver in another process, as something else than itself.
-// It is asked by lines and answers with lines; without more of them it ends.
-type part struct {
-	t    *testing.T
-	as   string
-	cmd  *exec.Cmd
-	in   io.WriteCloser
-	said *bufio.Scanner
+// helperProcess is TestOverloadIsOver in another process, with another role. The process reads requests and writes
+// responses as lines, and exits at the end of the input.
+type helperProcess struct {
+	t      *testing.T
+	role   string
+	cmd    *exec.Cmd
+	in     io.WriteCloser
+	output *bufio.Scanner
 }
 
-// answers begins the lines of a part that are not of the test's own output.
-const answers = "answer:"
+// responsePrefix marks a helper process's response lines, to distinguish those lines from test output.
+const responsePrefix = "answer:"
 
-func answer(text string) { fmt.Println(answers, text) }
+func printResponse(text string) { fmt.Println(responsePrefix, text) }
 
-// startAs starts one; it is ready when it has answered for the first time.
-func startAs(t *testing.T, as string) *part {
-	p := &part{t: t, as: as, cmd: exec.Command(os.Args[0], "-test.run=^TestOverloadIsOver$")}
-	p.cmd.Env = append(os.Environ(), overload+"="+as)
+// startHelper starts a helper process with a role. The process is ready after its first response.
+func startHelper(t *testing.T, as string) *helperProcess {
+	p := &helperProcess{t: t, role: as, cmd: exec.Command(os.Args[0], "-test.run=^TestOverloadIsOver$")}
+	p.cmd.Env = append(os.Environ(), overloadVariable+"="+as)
 	p.cmd.Stderr = os.Stderr
 	var err error
 	if p.in, err = p.cmd.StdinPipe(); err != nil {
@@ -328,56 +324,55 @@ func startAs(t *testing.T, as string) *part {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.said = bufio.NewScanner(said)
+	p.output = bufio.NewScanner(said)
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(p.end)
-	p.hear()
+	t.Cleanup(p.closeAndWait)
+	p.readResponse()
 	return p
 }
 
-// end lets it end and waits for that.
-func (p *part) end() {
+// closeAndWait closes the process's input, and waits until the process exits.
+func (p *helperProcess) closeAndWait() {
 	if p.cmd == nil {
 		return
 	}
 	_ = p.in.Close()
-	for p.said.Scan() {
-		p.t.Logf("%s: %s", p.as, p.said.Text())
+	for p.output.Scan() {
+		p.t.Logf("%s: %s", p.role, p.output.Text())
 	}
 	if err := p.cmd.Wait(); err != nil {
-		p.t.Errorf("%s: %v", p.as, err)
+		p.t.Errorf("%s: %v", p.role, err)
 	}
 	p.cmd = nil
 }
 
-// ask sends a line and returns the answer.
-func (p *part) ask(line string) string {
+// sendLine sends a line and returns the response.
+func (p *helperProcess) sendLine(line string) string {
 	p.t.Helper()
 	if _, err := fmt.Fprintln(p.in, line); err != nil {
-		p.t.Fatalf("%s: %v", p.as, err)
+		p.t.Fatalf("%s: %v", p.role, err)
 	}
-	return p.hear()
+	return p.readResponse()
 }
 
-func (p *part) hear() string {
+func (p *helperProcess) readResponse() string {
 	p.t.Helper()
-	for p.said.Scan() {
-		if text, ok := strings.CutPrefix(p.said.Text(), answers); ok {
+	for p.output.Scan() {
+		if text, ok := strings.CutPrefix(p.output.Text(), responsePrefix); ok {
 			return strings.TrimSpace(text)
 		}
-		p.t.Logf("%s: %s", p.as, p.said.Text())
+		p.t.Logf("%s: %s", p.role, p.output.Text())
 	}
-	p.t.Fatalf("%s has ended: %v", p.as, p.said.Err())
+	p.t.Fatalf("%s has ended: %v", p.role, p.output.Err())
 	return ""
 }
 
-// beHostile is clients of all bad kinds, against the nodes that a line names, until
-// there are no more lines.
-func beHostile(t *testing.T) {
+// runHostileClients runs hostile clients of all kinds against the nodes that an input line names, until the input ends.
+func runHostileClients(t *testing.T) {
 	lines := bufio.NewScanner(os.Stdin)
-	answer("")
+	printResponse("")
 	lines.Scan()
 	words := strings.Fields(lines.Text())
 	claimant, err := strconv.ParseUint(words[0], 10, 64)
@@ -404,25 +399,25 @@ func beHostile(t *testing.T) {
 	})
 	opening = append(opening, message(2, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}})...)
 	kinds := []func(raw net.Conn, rng *rand.Rand, n uint64) error{
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // silence
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // sends nothing
 			time.Sleep(100 * time.Millisecond)
 			return nil
 		},
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // junk
-			_, err := raw.Write(junkOf(rng))
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // sends junk
+			_, err := raw.Write(randomJunk(rng))
 			return err
 		},
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // asks for much and reads nothing
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // requests much data and reads nothing
 			_, err := raw.Write(message(n, &api.Request{Id: n, Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("big0"), RangeEnd: []byte("big9")}}}))
 			return err
 		},
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // half a message
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // sends half a message
 			whole := message(n, putRequest("k", strings.Repeat("v", 1<<20)))
 			_, err := raw.Write(whole[:len(whole)-1])
 			time.Sleep(time.Second)
 			return err
 		},
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // sessions without end
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // opens sessions endlessly
 			var list []*api.Request
 			for i := range uint64(200) {
 				list = append(list, &api.Request{Id: n*1000 + i, Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 500}}})
@@ -430,24 +425,24 @@ func beHostile(t *testing.T) {
 			_, err := raw.Write(message(n, list...))
 			return err
 		},
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // claims without end, of locks that others hold and of new ones
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // claims held and new locks endlessly
 			var list []*api.Request
 			for i := range uint64(200) {
-				q := acquire(claimant, claims.Add(1), fmt.Sprint("flooded", rng.IntN(1000)))
+				q := acquireRequest(claimant, claims.Add(1), fmt.Sprint("flooded", rng.IntN(1000)))
 				list = append(list, &api.Request{Id: n*1000 + i, Op: &api.Request_Acquire{Acquire: q}})
 			}
 			_, err := raw.Write(message(n, list...))
 			return err
 		},
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // too deep, and too many
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // sends too deep and too many messages
 			b := deepTxn(1 << 20)
 			if rng.IntN(2) == 0 {
-				b = flat(4 << 20)
+				b = frameOfEmptyRequests(4 << 20)
 			}
 			_, err := raw.Write(drpcwire.AppendFrame(nil, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: n}, Kind: drpcwire.KindMessage, Data: b, Done: true}))
 			return err
 		},
-		func(raw net.Conn, rng *rand.Rand, n uint64) error { // watches without end
+		func(raw net.Conn, rng *rand.Rand, n uint64) error { // opens watches endlessly
 			var list []*api.Request
 			for i := range uint64(200) {
 				list = append(list, &api.Request{Id: n*1000 + i, Op: &api.Request_Watch{Watch: watchKeys("a", "z", 1)}})
@@ -457,7 +452,7 @@ func beHostile(t *testing.T) {
 		},
 	}
 	for k, kind := range kinds {
-		for i := range badOfKind {
+		for i := range hostileClientsPerKind {
 			wg.Go(func() {
 				rng := rand.New(rand.NewPCG(uint64(k), uint64(i)))
 				for !over() {
@@ -475,7 +470,7 @@ func beHostile(t *testing.T) {
 			})
 		}
 	}
-	answer("")
+	printResponse("")
 	for lines.Scan() {
 	}
 	close(end)

@@ -18,23 +18,23 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// authority signs certificates of nodes and clients.
-type authority struct {
+// testCA signs certificates of nodes and clients.
+type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 	pool *x509.CertPool
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	a := &authority{pool: x509.NewCertPool()}
-	a.cert, a.key = a.sign(t, &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
+	a := &testCA{pool: x509.NewCertPool()}
+	a.cert, a.key = a.signCertificate(t, &x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign})
 	a.pool.AddCert(a.cert)
 	return a
 }
 
-// sign makes a certificate; the first one signs itself.
-func (a *authority) sign(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
+// signCertificate creates a certificate. The first certificate is self-signed.
+func (a *testCA) signCertificate(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -57,22 +57,22 @@ func (a *authority) sign(t *testing.T, template *x509.Certificate) (*x509.Certif
 	return cert, key
 }
 
-// secure has a node use a certificate on both ports, as conch serve does.
-func (a *authority) secure(t *testing.T, cfg *Config, template x509.Certificate) {
+// configureTLS makes a node use a certificate on both ports, as conch serve does.
+func (a *testCA) configureTLS(t *testing.T, cfg *Config, template x509.Certificate) {
 	t.Helper()
-	cert, key := a.sign(t, &template)
+	cert, key := a.signCertificate(t, &template)
 	pair := []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}}
-	cfg.PeerClientTLS = always(&tls.Config{Certificates: pair, RootCAs: a.pool})
-	cfg.PeerServerTLS = always(&tls.Config{Certificates: pair, ClientCAs: a.pool, ClientAuth: tls.RequireAndVerifyClientCert})
+	cfg.PeerClientTLS = staticTLS(&tls.Config{Certificates: pair, RootCAs: a.pool})
+	cfg.PeerServerTLS = staticTLS(&tls.Config{Certificates: pair, ClientCAs: a.pool, ClientAuth: tls.RequireAndVerifyClientCert})
 }
 
-// always is TLS with certificates that are never renewed.
-func always(cfg *tls.Config) func() *tls.Config {
+// staticTLS returns a source of a TLS configuration whose certificates are never renewed.
+func staticTLS(cfg *tls.Config) func() *tls.Config {
 	return func() *tls.Config { return cfg }
 }
 
 func TestCertificateOfANode(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	uri := func(text string) []*url.URL {
 		u, err := url.Parse(text)
 		if err != nil {
@@ -108,8 +108,8 @@ func TestCertificateOfANode(t *testing.T) {
 		{"no address is known", "", x509.Certificate{DNSNames: []string{"n2.example"}}, `node "n2": its address is unknown`},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			cert, _ := ca.sign(t, &x.cert)
-			c := certs.PeerVerifier{Cluster: "prod", DialConfig: always(&tls.Config{RootCAs: ca.pool}), Member: func(raftnode.NodeID) raftnode.Member { return raftnode.Member{Name: "n2"} }}
+			cert, _ := ca.signCertificate(t, &x.cert)
+			c := certs.PeerVerifier{Cluster: "prod", DialConfig: staticTLS(&tls.Config{RootCAs: ca.pool}), Member: func(raftnode.NodeID) raftnode.Member { return raftnode.Member{Name: "n2"} }}
 			err := c.Verify(2, x.address, tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}})
 			if x.refused == "" && err != nil || x.refused != "" && (err == nil || !strings.Contains(err.Error(), x.refused)) {
 				t.Errorf("got %v, want %q", err, x.refused)
@@ -121,14 +121,14 @@ func TestCertificateOfANode(t *testing.T) {
 // A certificate that a client has from the authority of the nodes does not make
 // it one of them.
 func TestNodeWithTheCertificateOfAClient(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	shared := x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
-	c := newCluster(t, 3, func(cfg *Config) { ca.secure(t, cfg, shared) })
-	leader := c.leader()
+	c := newTestCluster(t, 3, func(cfg *Config) { ca.configureTLS(t, cfg, shared) })
+	leader := c.waitForLeader()
 	intruder := (leader + 1) % 3
-	c.kill(intruder)
-	c.change = func(cfg *Config) { ca.secure(t, cfg, x509.Certificate{Subject: pkix.Name{CommonName: "job"}}) }
-	s := c.start(intruder, nil)
+	c.killNode(intruder)
+	c.change = func(cfg *Config) { ca.configureTLS(t, cfg, x509.Certificate{Subject: pkix.Name{CommonName: "job"}}) }
+	s := c.startNode(intruder, nil)
 	eventually(t, "the refusals of both other nodes", func() bool {
 		refused := 0
 		for _, p := range s.transport.Stats().Peers {
@@ -138,7 +138,7 @@ func TestNodeWithTheCertificateOfAClient(t *testing.T) {
 		}
 		return refused == 2
 	})
-	c.kill(intruder)
-	c.change = func(cfg *Config) { ca.secure(t, cfg, shared) }
-	waitReady(t, c.start(intruder, nil))
+	c.killNode(intruder)
+	c.change = func(cfg *Config) { ca.configureTLS(t, cfg, shared) }
+	waitReady(t, c.startNode(intruder, nil))
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// namesOf lists what records are about, with the roles of grants.
+// namesOf lists the subjects of access control records, with the roles of grants.
 func namesOf(list []*api.RightsItem) (names []string) {
 	for _, x := range list {
 		switch i := x.GetItem().(type) {
@@ -33,11 +33,11 @@ func namesOf(list []*api.RightsItem) (names []string) {
 
 // TestAdministratorOfAPath: the lists of such a one have what lies inside its path, and no sign of anything else.
 func TestAdministratorOfAPath(t *testing.T) {
-	b := withRights(t, rights.On, "")
+	b := newAuthHarness(t, rights.On, "")
 	set := func(items ...rights.Item) {
 		t.Helper()
 		for _, x := range items {
-			b.restrict(rights.Change{Item: x})
+			b.changeAsAdmin(rights.Change{Item: x})
 		}
 	}
 	everywhere := rights.Range{}
@@ -52,12 +52,12 @@ func TestAdministratorOfAPath(t *testing.T) {
 			set(&rights.Identity{Name: who, Blocked: true}, &rights.Credential{ID: token.ID(), Identity: who, Hash: token.Hash()})
 		}
 	}
-	st, stranger := b.login("me"), b.login("other")
+	st, stranger := b.loginAs("me"), b.loginAs("other")
 	list := func(st *stream, items api.RightsItems, name string, limit uint32) (names []string, refused api.Code) {
 		t.Helper()
 		for after := []byte(nil); ; {
-			r := b.ask(st, &api.Request{Id: b.index + 100, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: items, Name: name, After: after, Limit: limit}}})
-			b.apply(nil) // another id for the next request
+			r := b.sendRequest(st, &api.Request{Id: b.index + 100, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: items, Name: name, After: after, Limit: limit}}})
+			b.applyEntry(nil) // another id for the next request
 			if r.GetError() != nil {
 				return nil, r.GetError().GetCode()
 			}
@@ -101,9 +101,9 @@ func TestAdministratorOfAPath(t *testing.T) {
 	for _, who := range []string{"jobs/a", "pay/a", service.Others} {
 		b.server.auth.Denials().Note(false, who, "", "", "no")
 	}
-	report := b.ask(st, &api.Request{Id: 5, Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}}).GetReportRefusals()
+	report := b.sendRequest(st, &api.Request{Id: 5, Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}}).GetReportRefusals()
 	if list := report.GetRefusals(); len(list) != 1 || list[0].GetIdentity() != "jobs/a" {
 		t.Errorf("the refusals: %v", list)
 	}
-	b.end(st, stranger)
+	b.stopAndCheck(st, stranger)
 }

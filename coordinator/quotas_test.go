@@ -15,13 +15,13 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// limit sets a quota.
-func (b *bench) limit(of string, limits rights.Amounts) {
+// setQuota sets a quota.
+func (b *cellHarness) setQuota(of string, limits rights.Amounts) {
 	b.tb.Helper()
-	b.mustDo(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Quota{Of: of, Limits: limits}}}})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Quota{Of: of, Limits: limits}}}})
 }
 
-// inVirtualTime runs a test with a bench. The store's goroutine ends a second after the bench.
+// inVirtualTime runs a test that uses a harness in virtual time. The store's goroutine ends a second after the harness.
 func inVirtualTime(t *testing.T, f func(t *testing.T)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(2 * time.Second) })
@@ -29,8 +29,8 @@ func inVirtualTime(t *testing.T, f func(t *testing.T)) {
 	})
 }
 
-// showing is a request that is not free.
-func showing(id uint64) *api.Request {
+// meteredRequest returns a request that counts against the quota.
+func meteredRequest(id uint64) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}
 }
 
@@ -38,29 +38,29 @@ func showing(id uint64) *api.Request {
 // in as many turns as if it were alone, and so is whatever gives something back.
 func TestGreedyTenant(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := withRights(t, rights.On, "client")
-		b.limit("me", rights.Amounts{rights.RequestRate: 10})
-		greedy, calm := b.login("me"), b.login("other")
-		session := b.open("me")
+		b := newAuthHarness(t, rights.On, "client")
+		b.setQuota("me", rights.Amounts{rights.RequestRate: 10})
+		greedy, calm := b.loginAs("me"), b.loginAs("other")
+		session := b.openSession("me")
 		turnsOf := func(st *stream, q *api.Request) (int, *api.Response) {
 			before := b.turns
-			r := b.ask(st, q)
+			r := b.sendRequest(st, q)
 			return b.turns - before, r
 		}
-		alone, r := turnsOf(calm, showing(2))
+		alone, r := turnsOf(calm, meteredRequest(2))
 		if r.GetError().GetCode() == api.Code_OVERLOADED {
 			t.Fatal(r)
 		}
 		served := 0
 		for i := range uint64(1000) {
-			switch turns, r := turnsOf(greedy, showing(10+i)); {
+			switch turns, r := turnsOf(greedy, meteredRequest(10+i)); {
 			case r.GetError().GetCode() != api.Code_OVERLOADED:
 				served++
 			case turns != 0 || !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < refusal.RetryOverload:
 				t.Fatalf("%d turns for %v", turns, r)
 			}
 			if i%100 == 0 {
-				if turns, r := turnsOf(calm, showing(10+i)); turns != alone || r.GetError().GetCode() == api.Code_OVERLOADED {
+				if turns, r := turnsOf(calm, meteredRequest(10+i)); turns != alone || r.GetError().GetCode() == api.Code_OVERLOADED {
 					t.Fatalf("the other tenant: %d turns, alone %d: %v", turns, alone, r)
 				}
 			}
@@ -75,15 +75,15 @@ func TestGreedyTenant(t *testing.T) {
 			{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}},
 		} {
 			q.Id = uint64(5000 + i)
-			if r := b.ask(greedy, q); r.GetError().GetCode() == api.Code_OVERLOADED {
+			if r := b.sendRequest(greedy, q); r.GetError().GetCode() == api.Code_OVERLOADED {
 				t.Errorf("%v: %v", q, r)
 			}
 		}
 		// An administrator can change a quota that is used up.
-		admin := b.login("root")
-		b.limit("root", rights.Amounts{rights.RequestRate: 1})
+		admin := b.loginAs("root")
+		b.setQuota("root", rights.Amounts{rights.RequestRate: 1})
 		for i := range uint64(5) {
-			if r := b.ask(admin, &api.Request{Id: 5100 + i, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
+			if r := b.sendRequest(admin, &api.Request{Id: 5100 + i, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
 				Changes: []*api.RightsChange{{Item: &api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: "x", Limits: &api.RightsAmounts{Locks: i + 1}}}}}},
 			}}}); r.GetError() != nil {
 				t.Error(r)
@@ -92,26 +92,26 @@ func TestGreedyTenant(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		served = 0
 		for i := range uint64(20) {
-			if b.ask(greedy, showing(6000+i)).GetError().GetCode() != api.Code_OVERLOADED {
+			if b.sendRequest(greedy, meteredRequest(6000+i)).GetError().GetCode() != api.Code_OVERLOADED {
 				served++
 			}
 		}
 		if served != 5 {
 			t.Errorf("%d requests were served after half a second, of 10 a second", served)
 		}
-		b.end(greedy, calm, admin)
+		b.stopAndCheck(greedy, calm, admin)
 	})
 }
 
 // TestProbeAllowance checks that a tenant gets one free probe per open session and period, and no other free read.
 func TestProbeAllowance(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := withRights(t, rights.On, "client")
-		b.limit("me", rights.Amounts{rights.RequestRate: 1})
-		b.open("other")
+		b := newAuthHarness(t, rights.On, "client")
+		b.setQuota("me", rights.Amounts{rights.RequestRate: 1})
+		b.openSession("other")
 		var mine []uint64
 		for i := range byte(3) {
-			mine = append(mine, uint64(b.mustDo(&machine.OpenSession{Nonce: sessions.Nonce{i + 1}, TTL: 60_000, Opener: "me"}).Session))
+			mine = append(mine, uint64(b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{i + 1}, TTL: 60_000, Opener: "me"}).Session))
 		}
 		show := func(session uint64) *api.Request {
 			return &api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}
@@ -121,7 +121,7 @@ func TestProbeAllowance(t *testing.T) {
 				Compares: []*api.Compare{{Target: target, Key: []byte("x"), Number: 1}}, Success: ops,
 			}}}
 		}
-		st, id := b.login("me"), uint64(1)
+		st, id := b.loginAs("me"), uint64(1)
 		for range 2 {
 			b.server.tick()
 			for _, step := range []struct {
@@ -130,7 +130,7 @@ func TestProbeAllowance(t *testing.T) {
 				served bool
 			}{
 				{"a probe", show(mine[0]), true},
-				{"the one request of the quota", showing(0), true},
+				{"the one request of the quota", meteredRequest(0), true},
 				{"a second probe of the same session", show(mine[0]), false},
 				{"a comparison of a key", compare(api.Compare_VERSION), false},
 				{"a token check with an operation", compare(api.Compare_HELD_LOCK, &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}), false},
@@ -140,56 +140,56 @@ func TestProbeAllowance(t *testing.T) {
 			} {
 				id++
 				step.q.Id = id
-				if r := b.ask(st, step.q); (r.GetError().GetCode() != api.Code_OVERLOADED) != step.served {
+				if r := b.sendRequest(st, step.q); (r.GetError().GetCode() != api.Code_OVERLOADED) != step.served {
 					t.Errorf("%s: got %v, want served = %t", step.what, r, step.served)
 				}
 			}
 			time.Sleep(admission.ProbePeriod)
 		}
-		b.end(st)
+		b.stopAndCheck(st)
 	})
 }
 
 // All quotas that apply must have room, and one that has none takes nothing from the others.
 func TestNestedRates(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := withRights(t, rights.Off, "client") // all are anonymous
-		b.limit(rights.Everybody, rights.Amounts{rights.RequestRate: 15})
-		b.limit(rights.Anonymous, rights.Amounts{rights.RequestRate: 10})
+		b := newAuthHarness(t, rights.Off, "client") // all are anonymous
+		b.setQuota(rights.Everybody, rights.Amounts{rights.RequestRate: 15})
+		b.setQuota(rights.Anonymous, rights.Amounts{rights.RequestRate: 10})
 		count := func(st *stream, n int) (served int) {
 			for i := range n {
-				if b.ask(st, showing(uint64(10+i))).GetError().GetCode() != api.Code_OVERLOADED {
+				if b.sendRequest(st, meteredRequest(uint64(10+i))).GetError().GetCode() != api.Code_OVERLOADED {
 					served++
 				}
 			}
 			return served
 		}
-		st := b.login("")
+		st := b.loginAs("")
 		if n := count(st, 100); n != 10 {
 			t.Errorf("%d requests were served: the narrower quota has 10", n)
 		}
-		b.limit(rights.Anonymous, rights.Amounts{rights.RequestRate: 100})
+		b.setQuota(rights.Anonymous, rights.Amounts{rights.RequestRate: 100})
 		time.Sleep(time.Second)
-		other := b.login("")
+		other := b.loginAs("")
 		if n := count(other, 100); n != 15 {
 			t.Errorf("%d requests were served: the wider quota has 15", n)
 		}
-		b.end(st, other)
+		b.stopAndCheck(st, other)
 	})
 }
 
 // What a quota limits is shown with what is used, and a refusal says what to do.
 func TestQuotaOverTheWire(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	admin, me := b.login("root"), b.login("me")
+	b := newAuthHarness(t, rights.On, "client")
+	admin, me := b.loginAs("root"), b.loginAs("me")
 	set := &api.RightsQuota{Identity: "me", Limits: &api.RightsAmounts{Sessions: 1, Locks: 5}}
-	if r := b.ask(admin, &api.Request{Id: 2, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
+	if r := b.sendRequest(admin, &api.Request{Id: 2, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
 		Changes: []*api.RightsChange{{Item: &api.RightsItem{Item: &api.RightsItem_Quota{Quota: set}}}},
 	}}}); r.GetError() != nil {
 		t.Fatal(r)
 	}
 	openAs := func(id uint64) *api.Response {
-		return b.ask(me, &api.Request{Id: id, Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{
+		return b.sendRequest(me, &api.Request{Id: id, Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{
 			Nonce: fmt.Appendf(nil, "%016d", id), TtlMs: 10_000,
 		}}})
 	}
@@ -200,18 +200,18 @@ func TestQuotaOverTheWire(t *testing.T) {
 	if e := openAs(4).GetError(); e.GetCode() != api.Code_LIMIT_REACHED || e.GetMessage() != want {
 		t.Errorf("%v", e)
 	}
-	r := b.ask(admin, &api.Request{Id: 5, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}}})
+	r := b.sendRequest(admin, &api.Request{Id: 5, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}}})
 	if list := r.GetListRights().GetItems(); len(list) != 1 || list[0].GetQuota().GetUsed().GetSessions() != 1 || list[0].GetQuota().GetLimits().GetLocks() != 5 {
 		t.Errorf("%v", r)
 	}
-	if r := b.ask(me, &api.Request{Id: 6, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
+	if r := b.sendRequest(me, &api.Request{Id: 6, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
 		Changes: []*api.RightsChange{{Remove: true, Item: &api.RightsItem{Item: &api.RightsItem_Quota{Quota: set}}}},
 	}}}); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("%v", r)
 	}
-	b.limit("k/", rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 100})
+	b.setQuota("k/", rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 100})
 	put := func(id uint64, key string, size int) *api.Response {
-		return b.ask(me, &api.Request{Id: id, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: make([]byte, size)}}}}}}})
+		return b.sendRequest(me, &api.Request{Id: id, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: make([]byte, size)}}}}}}})
 	}
 	for i, x := range []struct {
 		key  string
@@ -226,19 +226,19 @@ func TestQuotaOverTheWire(t *testing.T) {
 			t.Errorf("%v, want %q", e, x.want)
 		}
 	}
-	b.end(admin, me)
+	b.stopAndCheck(admin, me)
 }
 
 // TestScarceQuotas: the status of a cell names the quotas that are nearly used up, and to a tenant only its own.
 func TestScarceQuotas(t *testing.T) {
-	b := withRights(t, rights.On, "client")
+	b := newAuthHarness(t, rights.On, "client")
 	for _, of := range []string{"me", "other", rights.Everybody} {
-		b.limit(of, rights.Amounts{rights.OpenSessions: 3, rights.RequestRate: 100_000})
+		b.setQuota(of, rights.Amounts{rights.OpenSessions: 3, rights.RequestRate: 100_000})
 	}
 	id := uint64(1)
 	named := func(who string) (list []string) {
 		id++
-		r := b.ask(b.login(who), &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
+		r := b.sendRequest(b.loginAs(who), &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
 		for _, q := range r.GetStatus().GetQuotas() {
 			list = append(list, fmt.Sprint(q.GetIdentity(), " ", q.GetUsed().GetSessions()))
 		}
@@ -248,11 +248,11 @@ func TestScarceQuotas(t *testing.T) {
 		t.Errorf("nothing is used: %v", list)
 	}
 	open := func(owner string, n byte) {
-		b.mustDo(&machine.OpenSession{Nonce: sessions.Nonce{n}, TTL: 60_000, Opener: owner})
+		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{n}, TTL: 60_000, Opener: owner})
 	}
 	open("other", 1)
 	open("other", 2)
-	b.limit("other", rights.Amounts{rights.OpenSessions: 2})
+	b.setQuota("other", rights.Amounts{rights.OpenSessions: 2})
 	open("me", 3)
 	for who, want := range map[string][]string{"root": {"/ 3", "other 2"}, "other": {"/ 3", "other 2"}, "me": {"/ 3"}} {
 		if list := named(who); !slices.Equal(list, want) {

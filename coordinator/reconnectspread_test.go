@@ -15,12 +15,12 @@ func TestReconnectSpreadCountsRemoteClientsOfAllCells(t *testing.T) {
 	const clients = 300
 	n := newMemNode(t, nil)
 	createCells(t, n.Server, "other")
-	c := n.connect()
-	session, keepAlives := c.open(time.Minute), uint64(0)
+	c := n.connectClient()
+	session, keepAlives := c.openSession(time.Minute), uint64(0)
 	spreadMillis := func() uint32 {
 		keepAlives++
-		c.beat(session, keepAlives)
-		return c.event("the acknowledgement", func(r *api.Response) bool { return r.GetAlive() != nil }).GetAlive().GetReconnectSpreadMs()
+		c.sendKeepAlive(session, keepAlives)
+		return c.awaitEvent("the acknowledgement", func(r *api.Response) bool { return r.GetAlive() != nil }).GetAlive().GetReconnectSpreadMs()
 	}
 
 	local := &Local{server: n.Server}

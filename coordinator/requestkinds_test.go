@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/service"
 )
 
-// kindNamed is a kind of request.
+// kindNamed returns the request kind with the given name.
 func kindNamed(name string) *service.Kind {
 	for _, k := range allKinds {
 		if k.Name == name {

@@ -13,14 +13,14 @@ import (
 // allowed in the message.
 func TestBounds(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
-	s := a.open(time.Minute)
+	a := node.connectClient()
+	s := a.openSession(time.Minute)
 	many := map[string]string{}
 	for i := range 17 {
 		many[fmt.Sprint(i)] = ""
 	}
 	claim := func(change func(*api.AcquireRequest)) *api.Request {
-		q := acquire(s, 1, "x")
+		q := acquireRequest(s, 1, "x")
 		change(q)
 		return &api.Request{Op: &api.Request_Acquire{Acquire: q}}
 	}
@@ -65,17 +65,17 @@ func TestBounds(t *testing.T) {
 		{"nothing", &api.Request{}, "is empty or of an unknown kind"},
 		{"bad node", &api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: "a b"}}}, `node: invalid name "a b"`},
 	} {
-		e := a.call(x.req).GetError()
+		e := a.callAndWait(x.req).GetError()
 		if e.GetCode() != api.Code_INVALID_ARGUMENT || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
 			t.Errorf("%s: %v, want INVALID_ARGUMENT with %q", x.name, e, x.want)
 		}
 	}
-	r := a.call(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Cell: "other", Name: "x"}}})
+	r := a.callAndWait(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Cell: "other", Name: "x"}}})
 	if r.GetError().GetCode() != api.Code_CELL_NOT_FOUND {
 		t.Errorf("another cell: %v", r)
 	}
 	// Items are sorted here, so a claim in any order is one claim.
-	if got := a.granted(s, 1, "c", "a", "b").GetNames(); strings.Join(got, "") != "abc" {
+	if got := a.mustAcquire(s, 1, "c", "a", "b").GetNames(); strings.Join(got, "") != "abc" {
 		t.Errorf("names: %v", got)
 	}
 }
@@ -83,18 +83,18 @@ func TestBounds(t *testing.T) {
 // TestLargeAnswers: a range is cut, a transaction's answer is refused.
 func TestLargeAnswers(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	for i := range 5 {
-		a.put(fmt.Sprint("k", i), strings.Repeat("v", 900<<10))
+		a.mustPut(fmt.Sprint("k", i), strings.Repeat("v", 900<<10))
 	}
 	q := &api.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
-	r := a.must(&api.Request{Op: &api.Request_Range{Range: q}}).GetRange()
+	r := a.mustCall(&api.Request{Op: &api.Request_Range{Range: q}}).GetRange()
 	if len(r.GetKvs()) != 2 || !r.GetMore() || r.GetCount() != 5 {
 		t.Errorf("range: %d records, more %v, count %d", len(r.GetKvs()), r.GetMore(), r.GetCount())
 	}
-	e := a.call(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Range{Range: q}}}}}}).GetError()
+	e := a.callAndWait(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Range{Range: q}}}}}}).GetError()
 	if e.GetCode() != api.Code_LIMIT_REACHED || !e.GetDefinite() {
 		t.Errorf("txn: %v", e)
 	}
-	a.put("k", "v")
+	a.mustPut("k", "v")
 }

@@ -14,15 +14,15 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// restrict changes rights in the name of the administrator.
-func (b *bench) restrict(changes ...rights.Change) {
+// changeAsAdmin applies access control changes as the administrator.
+func (b *cellHarness) changeAsAdmin(changes ...rights.Change) {
 	b.tb.Helper()
-	b.mustDo(&machine.ChangeRights{By: "root", Changes: changes})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: changes})
 }
 
-// told returns the responses that wait for a stream with an id, and why it has ended.
-func told(st *stream, id uint64) (list []*api.Response, ended *api.Error) {
-	all, ended := drain(st)
+// responsesForID returns a stream's queued responses with the given ID, and the reason for the stream's end.
+func responsesForID(st *stream, id uint64) (list []*api.Response, ended *api.Error) {
+	all, ended := drainResponses(st)
 	for _, r := range all {
 		if r.GetId() == id {
 			list = append(list, r)
@@ -35,24 +35,24 @@ func acquireOf(session uint64, sequence uint64, name string) *api.Request {
 	return &api.Request{Id: 100 + sequence, Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: session, Sequence: sequence, Items: []*api.ClaimItem{{Name: name}}}}}
 }
 
-func takeBack(to, role string) rights.Change {
+func revokeRole(to, role string) rights.Change {
 	return rights.Change{Item: &rights.Grant{To: to, Role: role}, Remove: true}
 }
 
 // TestRevokedCredential: its stream ends at once, its session stays for its TTL, and the access
 // token is refused from then on.
 func TestRevokedCredential(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	mine := b.open("me")
-	st, other := b.login("me"), b.login("other")
-	if r := b.ask(st, acquireOf(mine, 1, "x")); r.GetAcquire().GetToken() == 0 {
+	b := newAuthHarness(t, rights.On, "client")
+	mine := b.openSession("me")
+	st, other := b.loginAs("me"), b.loginAs("other")
+	if r := b.sendRequest(st, acquireOf(mine, 1, "x")); r.GetAcquire().GetToken() == 0 {
 		t.Fatal(r)
 	}
-	b.restrict(rights.Change{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true})
-	if _, ended := told(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
+	b.changeAsAdmin(rights.Change{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true})
+	if _, ended := responsesForID(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
 		t.Errorf("the stream of a revoked credential: %v", ended)
 	}
-	if _, ended := told(other, 0); ended != nil {
+	if _, ended := responsesForID(other, 0); ended != nil {
 		t.Errorf("another stream: %v", ended)
 	}
 	if b.server.cell.Machine().Sessions().Get(sessions.ID(mine)) == nil || b.server.cell.Machine().Locks().Get("x") == nil {
@@ -60,36 +60,36 @@ func TestRevokedCredential(t *testing.T) {
 	}
 	again := b.newStream()
 	hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: tokenOf("me").Reveal()}}}
-	if r := b.ask(again, hello); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || strings.Contains(r.GetError().GetMessage(), tokenOf("me").Reveal()[25:]) {
+	if r := b.sendRequest(again, hello); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || strings.Contains(r.GetError().GetMessage(), tokenOf("me").Reveal()[25:]) {
 		t.Errorf("a revoked access token: %v", r)
 	}
-	b.end(st, other, again)
+	b.stopAndCheck(st, other, again)
 }
 
 // TestNarrowerRole: watches and waiting claims that are no longer allowed end, and what is held
 // stays.
 func TestNarrowerRole(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	b.restrict(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
-	mine, foreign := b.open("me"), b.open("other")
-	st, other := b.login("me"), b.login("other")
+	b := newAuthHarness(t, rights.On, "client")
+	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
+	mine, foreign := b.openSession("me"), b.openSession("other")
+	st, other := b.loginAs("me"), b.loginAs("other")
 	watch := func(id uint64, key string) *api.Request {
 		return &api.Request{Id: id, Op: &api.Request_Watch{Watch: &api.WatchRequest{Key: []byte(key)}}}
 	}
-	b.ask(st, watch(7, "a/k"))
-	b.ask(st, watch(8, "b/k"))
-	b.ask(st, acquireOf(mine, 1, "held"))
-	b.ask(other, acquireOf(foreign, 1, "taken"))
-	b.ask(st, acquireOf(mine, 2, "taken"))
-	b.restrict(takeBack("me", "client"))
+	b.sendRequest(st, watch(7, "a/k"))
+	b.sendRequest(st, watch(8, "b/k"))
+	b.sendRequest(st, acquireOf(mine, 1, "held"))
+	b.sendRequest(other, acquireOf(foreign, 1, "taken"))
+	b.sendRequest(st, acquireOf(mine, 2, "taken"))
+	b.changeAsAdmin(revokeRole("me", "client"))
 
-	if list, _ := told(st, 7); len(list) != 1 {
+	if list, _ := responsesForID(st, 7); len(list) != 1 {
 		t.Errorf("the watch that is still allowed: %v", list)
 	}
-	if list, _ := told(st, 8); len(list) != 2 || list[1].GetError().GetCode() != api.Code_PERMISSION_DENIED {
+	if list, _ := responsesForID(st, 8); len(list) != 2 || list[1].GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("the watch that is not allowed any more: %v", list)
 	}
-	pushed, ended := told(st, 0)
+	pushed, ended := responsesForID(st, 0)
 	denied := slices.ContainsFunc(pushed, func(r *api.Response) bool {
 		return r.GetClaim().GetSequence() == 2 && r.GetClaim().GetError().GetCode() == api.Code_PERMISSION_DENIED
 	})
@@ -99,22 +99,22 @@ func TestNarrowerRole(t *testing.T) {
 	if b.server.cell.Machine().Locks().Held("held", 1) == nil {
 		t.Error("a lock that was held is gone")
 	}
-	if r := b.ask(st, acquireOf(mine, 3, "free")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
+	if r := b.sendRequest(st, acquireOf(mine, 3, "free")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("a new claim: %v", r)
 	}
 	if err := b.server.cell.Machine().Check(); err != nil {
 		t.Error(err)
 	}
-	b.end(st, other)
+	b.stopAndCheck(st, other)
 }
 
 // TestBackupOfAFormerReader: a backup that is under way ends with the right to it, and says why.
 func TestBackupOfAFormerReader(t *testing.T) {
-	b := withRights(t, rights.On, "admin")
-	writer := b.login("me")
+	b := newAuthHarness(t, rights.On, "admin")
+	writer := b.loginAs("me")
 	for i := range 12 {
 		put := &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Append(nil, "k", i), Value: make([]byte, 50_000)}}}
-		if r := b.ask(writer, &api.Request{Id: uint64(2 + i), Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}}); r.GetError() != nil {
+		if r := b.sendRequest(writer, &api.Request{Id: uint64(2 + i), Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}}); r.GetError() != nil {
 			t.Fatal(r)
 		}
 	}
@@ -125,7 +125,7 @@ func TestBackupOfAFormerReader(t *testing.T) {
 	written := 0
 	size, err := stream.WriteTo(writerFunc(func(p []byte) (int, error) {
 		if written < 50_000 && written+len(p) >= 50_000 {
-			b.restrict(takeBack("me", "admin"))
+			b.changeAsAdmin(revokeRole("me", "admin"))
 		}
 		written += len(p)
 		return len(p), nil
@@ -133,115 +133,115 @@ func TestBackupOfAFormerReader(t *testing.T) {
 	if err == nil || size == 0 || size >= 12*50_000 || !strings.Contains(err.Error(), "me may not read snapshots") {
 		t.Errorf("got %d bytes and the error %v, want part of the state and a denial", size, err)
 	}
-	b.end(writer)
+	b.stopAndCheck(writer)
 }
 
 // TestCommandJudgedBeforeARestriction: it is judged again when it is applied, and only refused if
 // the restriction concerns it.
 func TestCommandJudgedBeforeARestriction(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	mine, foreign := b.open("me"), b.open("other")
-	st, other := b.login("me"), b.login("other")
+	b := newAuthHarness(t, rights.On, "client")
+	mine, foreign := b.openSession("me"), b.openSession("other")
+	st, other := b.loginAs("me"), b.loginAs("other")
 	old := b.server.cell.Machine().Rights().AuthRevision()
 	_ = b.Do(func() { // all of this gets into one entry
-		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: old, Op: &machine.ChangeRights{By: "root", Changes: []rights.Change{takeBack("me", "client")}}}, func(machine.Reply, error) {})
-		b.ask(st, acquireOf(mine, 1, "x"))
-		b.ask(other, acquireOf(foreign, 1, "y"))
+		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: old, Op: &machine.ChangeRights{By: "root", Changes: []rights.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
+		b.sendRequest(st, acquireOf(mine, 1, "x"))
+		b.sendRequest(other, acquireOf(foreign, 1, "y"))
 		b.runQueued()
 	})
 	if now := b.server.cell.Machine().Rights().AuthRevision(); now <= old {
 		t.Fatalf("judged at %d, then at %d", old, now)
 	}
-	if list, _ := told(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
+	if list, _ := responsesForID(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("the command that is not allowed any more: %v", list)
 	}
-	if list, _ := told(other, 101); len(list) != 1 || list[0].GetAcquire().GetToken() == 0 {
+	if list, _ := responsesForID(other, 101); len(list) != 1 || list[0].GetAcquire().GetToken() == 0 {
 		t.Errorf("the command of somebody else: %v", list)
 	}
 	if b.server.cell.Machine().Locks().Get("x") != nil {
 		t.Error("the forbidden command took effect")
 	}
-	b.end(st, other)
+	b.stopAndCheck(st, other)
 }
 
 // TestSessionsFromBefore: those that were opened while rights were off go on, take nothing new, and
 // become the client's that shows their nonce.
 func TestSessionsFromBefore(t *testing.T) {
-	b := withRights(t, rights.Off, "client")
-	mine := b.open("")
-	early := b.login("")
-	b.ask(early, acquireOf(mine, 1, "x"))
-	b.restrict(rights.Change{Item: &rights.Settings{Mode: rights.On}})
-	if _, ended := told(early, 0); ended.GetCode() != api.Code_UNAVAILABLE {
+	b := newAuthHarness(t, rights.Off, "client")
+	mine := b.openSession("")
+	early := b.loginAs("")
+	b.sendRequest(early, acquireOf(mine, 1, "x"))
+	b.changeAsAdmin(rights.Change{Item: &rights.Settings{Mode: rights.On}})
+	if _, ended := responsesForID(early, 0); ended.GetCode() != api.Code_UNAVAILABLE {
 		t.Errorf("a stream from before: %v", ended)
 	}
-	st := b.login("me")
+	st := b.loginAs("me")
 	attach := &api.AttachSessionRequest{Session: mine}
-	if r := b.ask(st, &api.Request{Id: 2, Op: &api.Request_AttachSession{AttachSession: attach}}); len(r.GetAttachSession().GetClaims()) != 1 {
+	if r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_AttachSession{AttachSession: attach}}); len(r.GetAttachSession().GetClaims()) != 1 {
 		t.Errorf("attached without the nonce: %v", r)
 	}
-	if r := b.ask(st, acquireOf(mine, 2, "y")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
+	if r := b.sendRequest(st, acquireOf(mine, 2, "y")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("a new claim of a session without an owner: %v", r)
 	}
 	nonce := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Nonce
 	attach.Nonce = nonce[:]
-	if r := b.ask(st, &api.Request{Id: 3, Op: &api.Request_AttachSession{AttachSession: attach}}); len(r.GetAttachSession().GetClaims()) != 1 {
+	if r := b.sendRequest(st, &api.Request{Id: 3, Op: &api.Request_AttachSession{AttachSession: attach}}); len(r.GetAttachSession().GetClaims()) != 1 {
 		t.Errorf("attached with the nonce: %v", r)
 	}
 	if owner := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Owner(); owner != "me" {
 		t.Errorf("the session belongs to %q", owner)
 	}
-	if r := b.ask(st, acquireOf(mine, 3, "y")); r.GetAcquire().GetToken() == 0 {
+	if r := b.sendRequest(st, acquireOf(mine, 3, "y")); r.GetAcquire().GetToken() == 0 {
 		t.Errorf("a new claim: %v", r)
 	}
-	b.end(early, st)
+	b.stopAndCheck(early, st)
 }
 
 // TestExpiredCredential: the stream ends when cluster time reaches the end of its credential.
 func TestExpiredCredential(t *testing.T) {
-	b := withRights(t, rights.On, "client")
+	b := newAuthHarness(t, rights.On, "client")
 	token := tokenOf("brief")
-	b.restrict(rights.Change{Item: &rights.Credential{ID: token.ID(), Identity: "brief", Hash: token.Hash(), Expires: int64(10 * sessions.Second)}})
-	st := b.login("brief")
-	b.apply((&machine.Header{Level: machine.Newest, Elapsed: 9 * sessions.Second}).Append(nil))
+	b.changeAsAdmin(rights.Change{Item: &rights.Credential{ID: token.ID(), Identity: "brief", Hash: token.Hash(), Expires: int64(10 * sessions.Second)}})
+	st := b.loginAs("brief")
+	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 9 * sessions.Second}).Append(nil))
 	_ = b.Do(b.server.tick)
-	if _, ended := told(st, 0); ended != nil {
+	if _, ended := responsesForID(st, 0); ended != nil {
 		t.Errorf("before the end: %v", ended)
 	}
-	b.apply((&machine.Header{Level: machine.Newest, Elapsed: 2 * sessions.Second}).Append(nil))
-	b.later(time.Second)
+	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 2 * sessions.Second}).Append(nil))
+	b.advanceClock(time.Second)
 	_ = b.Do(b.server.tick)
-	if _, ended := told(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
+	if _, ended := responsesForID(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
 		t.Errorf("after the end: %v", ended)
 	}
-	b.end(st)
+	b.stopAndCheck(st)
 }
 
 // TestFirstAdministratorIsMadeNearby: a stranger on the network cannot be first.
 func TestFirstAdministratorIsMadeNearby(t *testing.T) {
-	b := newBench(t)
-	b.apply((&machine.Header{Level: machine.Newest}).Append(nil))
+	b := newCellHarness(t)
+	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	changes := append(withIdentity("thief", "admin"), rights.Change{Item: &rights.Settings{Mode: rights.On}})
-	if p := b.do(&machine.ChangeRights{By: rights.Anonymous, Changes: changes}); p.Code != machine.PermissionDenied || !strings.Contains(p.Message, "loopback") {
+	if p := b.applyOp(&machine.ChangeRights{By: rights.Anonymous, Changes: changes}); p.Code != machine.PermissionDenied || !strings.Contains(p.Message, "loopback") {
 		t.Errorf("%d %s", p.Code, p.Message)
 	}
 	if b.server.cell.Machine().Rights().Mode() != rights.Off {
 		t.Error("rights are on")
 	}
-	b.end()
+	b.stopAndCheck()
 }
 
 // TestClaimsThatStay: a restriction ends the waiting claims of several locks without granting
 // others that it forbids as well.
 func TestClaimsThatStay(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	mine, foreign := b.open("me"), b.open("other")
+	b := newAuthHarness(t, rights.On, "client")
+	mine, foreign := b.openSession("me"), b.openSession("other")
 	claim := func(session uint64, sequence sessions.Sequence, names ...locks.Name) machine.Reply {
 		op := &machine.Acquire{Request: machine.Request{Session: sessions.ID(session), Sequence: sequence}}
 		for _, n := range names {
 			op.Items = append(op.Items, locks.Item{Name: n})
 		}
-		return b.mustDo(op)
+		return b.mustApplyOp(op)
 	}
 	claim(foreign, 1, "a")
 	claim(mine, 1, "a", "b")
@@ -250,42 +250,42 @@ func TestClaimsThatStay(t *testing.T) {
 	if last.Claim.Granted {
 		t.Fatal("granted ahead of others")
 	}
-	b.restrict(takeBack("me", "client"))
+	b.changeAsAdmin(revokeRole("me", "client"))
 	if c := b.server.cell.Machine().Locks().Find(last.Claim.ID); c == nil || !c.Granted() {
 		t.Error("the next in the queue is not granted")
 	}
 	if n := len(b.server.cell.Machine().Claims(sessions.ID(mine))); n != 0 {
 		t.Errorf("%d claims are left", n)
 	}
-	b.end()
+	b.stopAndCheck()
 }
 
 // TestSessionsOfOthers: the list of one's own sessions has no others, and the names in another's
 // session are for those who may see them.
 func TestSessionsOfOthers(t *testing.T) {
-	b := withRights(t, rights.On, "client")
-	mine, foreign := b.open("me"), b.open("other")
-	st, other, root := b.login("me"), b.login("other"), b.login("root")
-	b.ask(other, acquireOf(foreign, 1, "secret"))
-	b.ask(other, acquireOf(foreign, 2, "shown"))
+	b := newAuthHarness(t, rights.On, "client")
+	mine, foreign := b.openSession("me"), b.openSession("other")
+	st, other, root := b.loginAs("me"), b.loginAs("other"), b.loginAs("root")
+	b.sendRequest(other, acquireOf(foreign, 1, "secret"))
+	b.sendRequest(other, acquireOf(foreign, 2, "shown"))
 	list := func(id uint64, owner string) *api.Request {
 		return &api.Request{Id: id, Op: &api.Request_ListSessions{ListSessions: &api.ListSessionsRequest{Owner: owner}}}
 	}
-	if l := b.ask(st, list(2, "me")).GetListSessions().GetSessions(); len(l) != 1 || l[0].GetId() != mine {
+	if l := b.sendRequest(st, list(2, "me")).GetListSessions().GetSessions(); len(l) != 1 || l[0].GetId() != mine {
 		t.Errorf("my own: %v", l)
 	}
-	if r := b.ask(st, list(3, "other")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
+	if r := b.sendRequest(st, list(3, "other")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
 		t.Errorf("those of another: %v", r)
 	}
-	if l := b.ask(root, list(2, "")).GetListSessions().GetSessions(); len(l) != 2 || len(l[1].GetLocks()) != 2 {
+	if l := b.sendRequest(root, list(2, "")).GetListSessions().GetSessions(); len(l) != 2 || len(l[1].GetLocks()) != 2 {
 		t.Errorf("all: %v", l)
 	}
-	b.restrict(rights.Change{Item: &rights.Role{Name: "some", Rules: []rights.Rule{
+	b.changeAsAdmin(rights.Change{Item: &rights.Role{Name: "some", Rules: []rights.Rule{
 		{Kind: rights.Sessions, Verbs: rights.Observe}, {Kind: rights.Locks, Verbs: rights.Observe, Names: rights.Exactly("shown")},
-	}}}, rights.Change{Item: &rights.Grant{To: "me", Role: "some"}}, takeBack("me", "client"))
+	}}}, rights.Change{Item: &rights.Grant{To: "me", Role: "some"}}, revokeRole("me", "client"))
 	show := &api.Request{Id: 4, Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: foreign}}}
-	if s := b.ask(st, show).GetShowSession().GetSession(); !slices.Equal(s.GetLocks(), []string{"shown"}) || s.GetLockCount() != 2 {
+	if s := b.sendRequest(st, show).GetShowSession().GetSession(); !slices.Equal(s.GetLocks(), []string{"shown"}) || s.GetLockCount() != 2 {
 		t.Errorf("another's session: %v", s)
 	}
-	b.end(st, other, root)
+	b.stopAndCheck(st, other, root)
 }

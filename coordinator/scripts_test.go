@@ -46,30 +46,30 @@ import (
 func TestStreams(t *testing.T) {
 	datadriven.Walk(t, "testdata/streams", func(t *testing.T, path string) {
 		inVirtualTime(t, func(t *testing.T) {
-			var s *script
+			var s *scriptRunner
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				if d.Cmd == "begin" {
 					mode, queue := "off", 0
 					d.MaybeScanArgs(t, "rights", &mode)
 					d.MaybeScanArgs(t, "queue", &queue)
-					s = newScript(t, map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[mode], queue)
+					s = newScriptRunner(t, map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[mode], queue)
 					d.MaybeScanArgs(t, "decode", &s.decode)
 				} else {
-					s.step(t, d)
+					s.runStep(t, d)
 				}
 				synctest.Wait()
-				return s.told()
+				return s.takeOutput()
 			})
-			s.end()
+			s.finishScript()
 		})
 	})
 }
 
-// script is a node with its clients, and the group that gives it its turns.
-type script struct {
-	*bench
+// scriptRunner is a node with its clients, and acts as the Raft group that runs the node's turns.
+type scriptRunner struct {
+	*cellHarness
 	leader  raftnode.NodeID
-	clients []*scripted
+	clients []*scriptClient
 	decode  string // "locks" or "elections": the kind of the records that show decodes
 	sent    []byte // the last hash that went to another node
 
@@ -79,25 +79,25 @@ type script struct {
 	ended chan struct{}
 }
 
-// scripted is a client.
-type scripted struct {
-	name   string
-	stream *stream // nil: it makes one call
-	number uint64  // of its last request
-	deaf   bool
-	got    strings.Builder // what was not shown yet
+// scriptClient is a client in a script.
+type scriptClient struct {
+	name         string
+	stream       *stream // nil for a client that makes one unary call
+	number       uint64  // the number of the last request
+	stopsReading bool
+	got          strings.Builder // output that has not been printed yet
 }
 
-func newScript(t *testing.T, mode rights.Mode, queue int) *script {
-	s := &script{leader: 1, wake: make(chan struct{}, 1), ended: make(chan struct{})}
-	s.bench = newBenchOf(t, 1<<20, queue)
-	s.apply((&machine.Header{Level: machine.Newest, Millis: time.Now().UnixMilli()}).Append(nil))
+func newScriptRunner(t *testing.T, mode rights.Mode, queue int) *scriptRunner {
+	s := &scriptRunner{leader: 1, wake: make(chan struct{}, 1), ended: make(chan struct{})}
+	s.cellHarness = newHarnessWithLimits(t, 1<<20, queue)
+	s.applyEntry((&machine.Header{Level: machine.Newest, Millis: time.Now().UnixMilli()}).Append(nil))
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", "client"), withIdentity("other", "client"))
-	s.mustDo(&machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}})})
+	s.mustApplyOp(&machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}})})
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
-	s.beside = func(f func(context.Context)) { go f(ctx) }
-	s.server.passwords.Go = s.beside
+	s.backgroundRunner = func(f func(context.Context)) { go f(ctx) }
+	s.server.passwords.Go = s.backgroundRunner
 	s.server.attachGroup(s)
 	go func() {
 		defer close(s.ended)
@@ -107,27 +107,27 @@ func newScript(t *testing.T, mode rights.Mode, queue int) *script {
 			s.todo = nil
 			s.mu.Unlock()
 			for _, f := range todo {
-				_ = s.bench.Do(f)
+				_ = s.cellHarness.Do(f)
 			}
 		}
 	}()
-	s.pass(time.Second)
+	s.passTime(time.Second)
 	return s
 }
 
-// pass lets time pass.
-func (s *script) pass(length time.Duration) {
+// passTime lets time pass.
+func (s *scriptRunner) passTime(length time.Duration) {
 	for range length / tickInterval {
 		time.Sleep(tickInterval)
-		s.turn(s.server.tick)
+		s.runTurn(s.server.tick)
 		for _, c := range s.clients {
-			s.read(c)
+			s.readResponses(c)
 		}
 	}
 }
 
 // Do implements group.
-func (s *script) Do(f func()) error {
+func (s *scriptRunner) Do(f func()) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.todo = append(s.todo, f)
@@ -139,7 +139,7 @@ func (s *script) Do(f func()) error {
 }
 
 // ReadIndex implements group.
-func (s *script) ReadIndex(done func(error)) error {
+func (s *scriptRunner) ReadIndex(done func(error)) error {
 	return s.Do(func() {
 		if s.leader == 0 {
 			done(raftnode.ErrReadTimeout)
@@ -150,7 +150,7 @@ func (s *script) ReadIndex(done func(error)) error {
 }
 
 // Send implements group.
-func (s *script) Send(_ raftnode.NodeID, payload []byte) bool {
+func (s *scriptRunner) Send(_ raftnode.NodeID, payload []byte) bool {
 	if payload[0] == 0x81 {
 		s.sent = payload
 	}
@@ -158,7 +158,7 @@ func (s *script) Send(_ raftnode.NodeID, payload []byte) bool {
 }
 
 // Status implements group.
-func (s *script) Status() raftnode.Status {
+func (s *scriptRunner) Status() raftnode.Status {
 	st := raftnode.Status{Role: raftnode.Follower, Leader: s.leader}
 	for i := range 3 {
 		st.Members = append(st.Members, raftnode.Member{ID: raftnode.NodeID(i + 1), Name: fmt.Sprint("n", i+1), Address: fmt.Sprintf("h%d:7", i+1)})
@@ -166,13 +166,13 @@ func (s *script) Status() raftnode.Status {
 	return st
 }
 
-func (s *script) turn(f func()) {
+func (s *scriptRunner) runTurn(f func()) {
 	_ = s.Do(f)
 	synctest.Wait()
 }
 
-// step does one command of a script.
-func (s *script) step(t *testing.T, d *datadriven.TestData) {
+// runStep runs one command of a script.
+func (s *scriptRunner) runStep(t *testing.T, d *datadriven.TestData) {
 	identity := ""
 	d.MaybeScanArgs(t, "as", &identity)
 	if identity != "" {
@@ -186,28 +186,28 @@ func (s *script) step(t *testing.T, d *datadriven.TestData) {
 	}
 	switch d.Cmd {
 	case "hello":
-		c := &scripted{name: arg(), stream: s.newStream()}
+		c := &scriptClient{name: arg(), stream: s.newStream()}
 		s.clients = append(s.clients, c)
-		s.say(t, c, &api.Request{Op: &api.Request_Hello{Hello: &api.Hello{Credential: identity}}})
+		s.sendFrame(t, c, &api.Request{Op: &api.Request_Hello{Hello: &api.Hello{Credential: identity}}})
 	case "call":
-		c, q := &scripted{name: arg()}, requestsOf(t, d.Input)[0]
+		c, q := &scriptClient{name: arg()}, requestsOf(t, d.Input)[0]
 		s.clients = append(s.clients, c)
 		go func() {
 			answer, e := s.server.serveUnary(context.Background(), Caller{Credential: identity}, unwrapOneof(q.GetOp()))
 			if e != nil {
 				answer = e
 			}
-			s.show(c, "", answer.(proto.Message))
+			s.showMessage(c, "", answer.(proto.Message))
 		}()
 	case "pass":
 		length, err := time.ParseDuration(arg())
 		if err != nil {
 			d.Fatalf(t, "%v", err)
 		}
-		s.pass(length)
+		s.passTime(length)
 	case "leader":
 		s.leader = nodeOf(arg())
-		s.turn(func() {
+		s.runTurn(func() {
 			if s.leader == 1 {
 				s.server.cell.Lead(2)
 			} else {
@@ -217,34 +217,34 @@ func (s *script) step(t *testing.T, d *datadriven.TestData) {
 	case "report":
 		state := "serving"
 		d.MaybeScanArgs(t, "state", &state)
-		s.turn(func() { s.server.raftMachine().Receive(nodeOf(arg()), reportFrom(arg(), state)) })
+		s.runTurn(func() { s.server.raftMachine().Receive(nodeOf(arg()), reportFrom(arg(), state)) })
 	case "echo":
-		s.turn(func() { s.server.raftMachine().Receive(nodeOf(arg()), s.sent) })
+		s.runTurn(func() { s.server.raftMachine().Receive(nodeOf(arg()), s.sent) })
 	case "deaf":
-		s.client(arg()).deaf = true
+		s.clientNamed(arg()).stopsReading = true
 	case "listen":
-		s.client(arg()).deaf = false
+		s.clientNamed(arg()).stopsReading = false
 	case "leave":
-		c := s.client(arg())
-		s.turn(func() { s.server.service.Leave(&c.stream.Stream) })
+		c := s.clientNamed(arg())
+		s.runTurn(func() { s.server.service.Leave(&c.stream.Stream) })
 	case "restored":
-		s.turn(s.server.onSnapshotRestored)
+		s.runTurn(s.server.onSnapshotRestored)
 	case "stop":
-		s.turn(func() {
+		s.runTurn(func() {
 			s.server.endCalls()
 			s.server.service.EndStreams(errStoppingNode)
 		})
 	default:
-		s.say(t, s.client(d.Cmd), requestsOf(t, d.Input)...)
+		s.sendFrame(t, s.clientNamed(d.Cmd), requestsOf(t, d.Input)...)
 	}
 }
 
-// nodeOf returns the node of a name; 0: none.
+// nodeOf returns the ID of the named node, or 0.
 func nodeOf(name string) raftnode.NodeID {
 	return raftnode.NodeID(strings.IndexByte("123", name[1]) + 1)
 }
 
-// reportFrom is what a node of this version says about itself, byte for byte.
+// reportFrom returns the status report that a node of this version sends, byte for byte.
 func reportFrom(node, state string) []byte {
 	b := record.AppendString([]byte{0x80}, node+":1")
 	b = record.AppendString(b, "test")
@@ -252,15 +252,15 @@ func reportFrom(node, state string) []byte {
 	for range 2 { // the term and the last entry
 		b = record.AppendUint(b, uint64(1))
 	}
-	b = record.AppendBool(b, false)     // it has its vote
-	b = record.AppendString(b, "")      // it knows no addresses
+	b = record.AppendBool(b, false)     // the node is a voter
+	b = record.AppendString(b, "")      // no known addresses
 	b = record.AppendUint(b, uint64(0)) // no certificate expires
 	b = record.AppendBool(b, state == "serving")
 	b = record.AppendString(b, state)
 	return record.AppendUint(b, uint64(time.Now().UnixMilli()))
 }
 
-func (s *script) client(name string) *scripted {
+func (s *scriptRunner) clientNamed(name string) *scriptClient {
 	for _, c := range slices.Backward(s.clients) {
 		if c.name == name {
 			return c
@@ -286,8 +286,8 @@ func requestsOf(t *testing.T, input string) (list []*api.Request) {
 	return list
 }
 
-// say has a client send requests in one frame. Those that need a number get one.
-func (s *script) say(t *testing.T, c *scripted, list ...*api.Request) {
+// sendFrame has a client send requests in one frame. A request that needs a number gets the next number.
+func (s *scriptRunner) sendFrame(t *testing.T, c *scriptClient, list ...*api.Request) {
 	for _, q := range list {
 		if k, _ := kindOf(q); q.Id == 0 && (k == nil || !k.Unnumbered) {
 			c.number++
@@ -298,58 +298,58 @@ func (s *script) say(t *testing.T, c *scripted, list ...*api.Request) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if e := apierror.Find(c.stream.readLoop(context.Background(), &frames{frame})); e != nil {
+	if e := apierror.Find(c.stream.readLoop(context.Background(), &frameList{frame})); e != nil {
 		c.stream.out.End(e)
 	}
 	synctest.Wait()
 }
 
-// told returns what all clients got since the last time.
-func (s *script) told() (all string) {
+// takeOutput returns what all clients have received since the previous call.
+func (s *scriptRunner) takeOutput() (all string) {
 	for _, c := range s.clients {
-		s.read(c)
+		s.readResponses(c)
 		all += c.got.String()
 		c.got.Reset()
 	}
 	return all
 }
 
-// read has a client read what it was sent. The end of its stream is shown once.
-func (s *script) read(c *scripted) {
-	for c.stream != nil && !c.deaf {
+// readResponses has a client read its responses. The end of the stream is shown once.
+func (s *scriptRunner) readResponses(c *scriptClient) {
+	for c.stream != nil && !c.stopsReading {
 		list, ended := c.stream.out.Take(nil)
 		for _, r := range list {
-			s.show(c, "", r)
+			s.showMessage(c, "", r)
 		}
 		if ended != nil {
-			s.show(c, " ends", ended)
-			c.deaf = true
+			s.showMessage(c, " ends", ended)
+			c.stopsReading = true
 		}
 		if len(list) == 0 {
 			return
 		}
 		if c.stream.out.Written() {
-			s.turn(c.stream.CatchUp)
+			s.runTurn(c.stream.CatchUp)
 		}
 	}
 }
 
-// show notes a line for a client.
-func (s *script) show(c *scripted, what string, m proto.Message) {
+// showMessage adds a message to a client's output.
+func (s *scriptRunner) showMessage(c *scriptClient, what string, m proto.Message) {
 	if r, ok := m.(*api.Response); ok && s.decode != "" {
 		r = proto.CloneOf(r)
 		records := s.takeRecords(r)
-		s.print(c, what, r)
+		s.printMessage(c, what, r)
 		for _, record := range records {
-			s.print(c, " record", record)
+			s.printMessage(c, " record", record)
 		}
 		return
 	}
-	s.print(c, what, m)
+	s.printMessage(c, what, m)
 }
 
-// takeRecords removes the values from a response, and returns them decoded.
-func (s *script) takeRecords(r *api.Response) (records []proto.Message) {
+// takeRecords removes the values from a response, and returns the decoded values.
+func (s *scriptRunner) takeRecords(r *api.Response) (records []proto.Message) {
 	kvs := slices.Clone(r.GetRange().GetKvs())
 	for _, e := range r.GetWatch().GetEvents() {
 		kvs = append(kvs, e.GetKv())
@@ -367,7 +367,7 @@ func (s *script) takeRecords(r *api.Response) (records []proto.Message) {
 	return records
 }
 
-func (s *script) print(c *scripted, what string, m proto.Message) {
+func (s *scriptRunner) printMessage(c *scriptClient, what string, m proto.Message) {
 	var b bytes.Buffer
 	if err := WithText.Write(&b, m); err != nil {
 		s.tb.Error(err)
@@ -375,8 +375,8 @@ func (s *script) print(c *scripted, what string, m proto.Message) {
 	fmt.Fprintf(&c.got, "%s%s: %s\n", c.name, what, strings.TrimSpace(b.String()))
 }
 
-// end checks that everything was answered.
-func (s *script) end() {
+// finishScript checks that every request got a response.
+func (s *scriptRunner) finishScript() {
 	close(s.wake)
 	<-s.ended
 	var open []*stream
@@ -385,7 +385,7 @@ func (s *script) end() {
 			open = append(open, c.stream)
 		}
 	}
-	s.server.loop.Group = s.bench
-	s.server.peers.Join(s.bench)
-	s.bench.end(open...)
+	s.server.loop.Group = s.cellHarness
+	s.server.peers.Join(s.cellHarness)
+	s.cellHarness.stopAndCheck(open...)
 }

@@ -15,7 +15,7 @@ import (
 // were changed over a restart.
 func TestSettingsAreTheCells(t *testing.T) {
 	n := int64(0)
-	c := newCluster(t, 3, func(cfg *Config) {
+	c := newTestCluster(t, 3, func(cfg *Config) {
 		n++
 		cfg.Settings = store.Settings{QuotaBytes: n << 24, KeepMillis: 1000 * n}
 	})
@@ -40,18 +40,18 @@ func TestSettingsAreTheCells(t *testing.T) {
 	eventually(t, "equal settings", func() bool {
 		return same(func(s store.Settings) bool { return s.QuotaBytes>>24 == s.KeepMillis/1000 && s.KeepMillis > 0 })
 	})
-	a := connect(t, c.address(c.leader()))
-	r := a.must(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 5 << 20, HistoryRevisions: 77}}}).GetConfigure()
+	a := connectClient(t, c.addressOf(c.waitForLeader()))
+	r := a.mustCall(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 5 << 20, HistoryRevisions: 77}}}).GetConfigure()
 	if r.GetQuotaBytes() != 5<<20 || r.GetHistoryRevisions() != 77 || r.GetHistoryAgeMs() == 0 {
 		t.Errorf("changed to %v", r)
 	}
 	changed := func(s store.Settings) bool { return s.QuotaBytes == 5<<20 && s.KeepRevisions == 77 }
 	eventually(t, "the change on all nodes", func() bool { return same(changed) })
-	i := c.follower()
-	c.kill(i)
-	waitReady(t, c.start(i, nil))
+	i := c.anyFollower()
+	c.killNode(i)
+	waitReady(t, c.startNode(i, nil))
 	eventually(t, "the change after a restart", func() bool { return same(changed) })
-	if e := a.call(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 7}}}).GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT {
+	if e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 7}}}).GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("a quota of 7 bytes: %v", e)
 	}
 }
@@ -59,12 +59,12 @@ func TestSettingsAreTheCells(t *testing.T) {
 // A cell below level 3 has the defaults, and says which node keeps it from having others.
 func TestSettingsNeedLevel(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel, cfg.Settings.QuotaBytes = 2, 4<<20 })
-	a := node.connect()
-	e := a.call(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}}).GetError()
+	a := node.connectClient()
+	e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}}).GetError()
 	if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() || !strings.Contains(e.GetMessage(), "--max-level 2 on n1") {
 		t.Errorf("a change: %v", e)
 	}
-	if s := a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus(); s.GetQuotaBytes() != datadir.DefaultQuota {
+	if s := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus(); s.GetQuotaBytes() != datadir.DefaultQuota {
 		t.Errorf("the quota is %d", s.GetQuotaBytes())
 	}
 }
@@ -73,9 +73,9 @@ func TestSettingsNeedLevel(t *testing.T) {
 // the quota is raised.
 func TestFullState(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Settings.QuotaBytes = 4 << 20 })
-	a := node.connect()
+	a := node.connectClient()
 	put := func(i int) *api.Error {
-		return a.call(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
+		return a.callAndWait(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
 			{Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Appendf(nil, "k%d", i), Value: make([]byte, 100<<10)}}},
 		}}}}).GetError()
 	}
@@ -88,11 +88,11 @@ func TestFullState(t *testing.T) {
 			t.Errorf("want %q: %v", part, e)
 		}
 	}
-	a.must(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}})
+	a.mustCall(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}})
 	if e := put(0); e != nil {
 		t.Errorf("with a larger quota: %v", e)
 	}
-	s := a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
+	s := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
 	if s.GetQuotaBytes() != 8<<20 || s.GetHistoryAgeMs() != uint64(time.Hour.Milliseconds()) ||
 		s.GetKeysBytes()+s.GetHistoryBytes()+s.GetLocksBytes()+s.GetElectionsBytes()+s.GetSessionsBytes() != s.GetStateBytes() {
 		t.Errorf("status: %v", s)

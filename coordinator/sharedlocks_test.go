@@ -12,20 +12,20 @@ import (
 // a record of its own.
 func TestSharedHoldersAreListed(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	whole := func(from uint64, prev bool) *api.WatchRequest {
 		return &api.WatchRequest{Space: api.Space_LOCKS, Key: []byte("a"), RangeEnd: []byte("z"), FromRevision: from, Prev: prev}
 	}
-	live := a.watch(whole(0, true))
-	session := a.open(time.Minute)
-	first := a.put("before", "")
+	live := a.startWatch(whole(0, true))
+	session := a.openSession(time.Minute)
+	first := a.mustPut("before", "")
 	var tokens []uint64
 	const holders = 20
 	lock := func(sequence uint64) {
 		t.Helper()
-		q := acquire(session, sequence, "index")
+		q := acquireRequest(session, sequence, "index")
 		q.Items[0].Mode = api.Mode_SHARED
-		r := a.acquire(q).GetAcquire()
+		r := a.callAcquire(q).GetAcquire()
 		if r.GetState() != api.ClaimState_CLAIM_GRANTED {
 			t.Fatalf("acquire: %v", r)
 		}
@@ -38,11 +38,11 @@ func TestSharedHoldersAreListed(t *testing.T) {
 	}
 	for i := range holders / 2 {
 		sequence++
-		a.release(session, sequence, "index", tokens[2*i])
+		a.callRelease(session, sequence, "index", tokens[2*i])
 	}
 	const changes = holders + holders/2
-	told := a.events(live, changes)
-	read := a.events(a.watch(whole(first+1, true)), changes)
+	told := a.collectEvents(live, changes)
+	read := a.collectEvents(a.startWatch(whole(first+1, true)), changes)
 	var before []byte
 	for i, e := range told {
 		if got := read[i].String(); got != e.String() {
@@ -65,8 +65,8 @@ func TestSharedHoldersAreListed(t *testing.T) {
 		}
 		// The same at its revision, by a range and in a transaction.
 		q := &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("index"), Revision: e.GetKv().GetModRevision()}
-		at := a.must(&api.Request{Op: &api.Request_Range{Range: q}}).GetRange()
-		txn := a.must(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Range{Range: q}}}}}}).GetTxn()
+		at := a.mustCall(&api.Request{Op: &api.Request_Range{Range: q}}).GetRange()
+		txn := a.mustCall(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Range{Range: q}}}}}}).GetTxn()
 		for _, kvs := range [][]*api.KeyValue{at.GetKvs(), txn.GetResults()[0].GetRange().GetKvs()} {
 			if len(kvs) != 1 || !bytes.Equal(kvs[0].GetValue(), before) {
 				t.Fatalf("event %d: read at its revision %v, want %v", i, kvs, e.GetKv())
@@ -74,8 +74,8 @@ func TestSharedHoldersAreListed(t *testing.T) {
 		}
 	}
 	// The history of the lock is told with every tenure, also if it began before what is kept.
-	a.must(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: told[holders].GetKv().GetModRevision()}}})
-	r := a.must(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "index"}}}).GetLockHistory()
+	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: told[holders].GetKv().GetModRevision()}}})
+	r := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "index"}}}).GetLockHistory()
 	if len(r.GetTenures()) != holders {
 		t.Fatalf("%d tenures, want %d", len(r.GetTenures()), holders)
 	}

@@ -18,33 +18,33 @@ import (
 // TestStopEndsWhatIsUnderWay: a unary call that waits is answered, the port is
 // closed, and the state is there again after a start.
 func TestStopEndsWhatIsUnderWay(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	a := connect(t, c.address(0))
-	session := a.open(time.Minute)
-	grant := a.granted(session, 1, "x")
-	unary := api.NewDRPCConchClient(dialDRPC(t, c.address(0)))
+	c := newTestCluster(t, 1, nil)
+	a := connectClient(t, c.addressOf(0))
+	session := a.openSession(time.Minute)
+	grant := a.mustAcquire(session, 1, "x")
+	unary := api.NewDRPCConchClient(dialDRPC(t, c.addressOf(0)))
 	ended := make(chan error, 1)
 	go func() {
-		_, err := unary.Acquire(context.Background(), acquire(session, 2, "x"))
+		_, err := unary.Acquire(context.Background(), acquireRequest(session, 2, "x"))
 		ended <- err
 	}()
 	eventually(t, "a waiter", func() bool {
-		return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
+		return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
 	})
-	stop(t, c.nodes[0])
+	stopServer(t, c.nodes[0])
 	if err := <-ended; !strings.Contains(fmt.Sprint(err), "the claim is still waiting") {
 		t.Errorf("a waiting call: got the error %v", err)
 	}
 	if err := c.nodes[0].Err(); err != nil {
 		t.Errorf("after a stop: %v", err)
 	}
-	if _, err := net.Dial("tcp", c.address(0)); !errors.Is(err, syscall.ECONNREFUSED) {
+	if _, err := net.Dial("tcp", c.addressOf(0)); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a connection after the stop: got the error %v", err)
 	}
-	s := c.start(0, nil)
+	s := c.startNode(0, nil)
 	waitReady(t, s)
-	b := connect(t, s.ClientAddress())
-	if again := b.granted(session, 1, "x"); again.GetToken() != grant.GetToken() {
+	b := connectClient(t, s.ClientAddress())
+	if again := b.mustAcquire(session, 1, "x"); again.GetToken() != grant.GetToken() {
 		t.Errorf("token %d after the restart, want %d", again.GetToken(), grant.GetToken())
 	}
 }
@@ -56,21 +56,21 @@ func TestFailedSync(t *testing.T) {
 	var broken brokenSync
 	broken.err = boom
 	node := newMemNode(t, func(cfg *Config) { cfg.FS, cfg.DataDir = &broken, t.TempDir() })
-	a := node.connect()
-	session := a.open(time.Minute)
+	a := node.connectClient()
+	session := a.openSession(time.Minute)
 	broken.arm()
-	id := a.send(&api.Request{Op: &api.Request_Acquire{Acquire: acquire(session, 1, "x")}})
+	id := a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, 1, "x")}})
 	select {
 	case <-node.Done():
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the node goes on without a log")
 	}
 	if err := node.Err(); !errors.Is(err, boom) {
 		t.Errorf("it ended with %v, want %v", err, boom)
 	}
-	a.over()
+	a.awaitStreamEnd()
 	a.mu.Lock()
-	for _, r := range a.answers[id] {
+	for _, r := range a.responses[id] {
 		if r.GetError() == nil {
 			t.Errorf("answered %v, which is not on disk", r)
 		}
@@ -78,7 +78,7 @@ func TestFailedSync(t *testing.T) {
 	a.mu.Unlock()
 }
 
-// brokenSync is a file system whose syncs fail once it is armed.
+// brokenSync is a file system whose syncs fail once armed.
 type brokenSync struct {
 	disk.OS
 	err error

@@ -19,32 +19,32 @@ import (
 // another one does not notice.
 func TestSlowReader(t *testing.T) {
 	t.Run("too much waits", func(t *testing.T) {
-		slowReader(t, 64, func(cfg *Config) {
+		checkSlowReader(t, 64, func(cfg *Config) {
 			cfg.MaxQueueBytes = 8 << 20
 			cfg.WriteTimeout = 30 * time.Second // it is the queue that has to be full
 		})
 	})
 	t.Run("it waits too long", func(t *testing.T) {
-		slowReader(t, 16, func(cfg *Config) {
+		checkSlowReader(t, 16, func(cfg *Config) {
 			cfg.MaxQueueBytes = 256 << 20
 			cfg.WriteTimeout = 300 * time.Millisecond
 		})
 	})
 }
 
-func slowReader(t *testing.T, ranges uint64, configure func(*Config)) {
-	c := newCluster(t, 1, configure)
-	good := connect(t, c.address(0))
+func checkSlowReader(t *testing.T, ranges uint64, configure func(*Config)) {
+	c := newTestCluster(t, 1, configure)
+	good := connectClient(t, c.addressOf(0))
 	big := strings.Repeat("v", 1<<20)
 	for i := range 3 {
-		good.put(fmt.Sprintf("big%d", i), big)
+		good.mustPut(fmt.Sprintf("big%d", i), big)
 	}
-	raw, err := net.Dial("tcp", c.address(0))
+	raw, err := net.Dial("tcp", c.addressOf(0))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	_ = raw.(*net.TCPConn).SetReadBuffer(4096) // smaller buffers only make it quicker
+	_ = raw.(*net.TCPConn).SetReadBuffer(4096) // A small buffer only makes the test faster.
 	w := drpcwire.NewWriter(drpcmigrate.NewHeaderConn(raw, drpcmigrate.DRPCHeader), 0)
 	send := func(message uint64, kind drpcwire.Kind, data []byte) error {
 		err := w.WriteFrame(drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: message}, Kind: kind, Data: data, Done: true})
@@ -65,14 +65,14 @@ func slowReader(t *testing.T, ranges uint64, configure func(*Config)) {
 			Key: []byte("big0"), RangeEnd: []byte("big9"),
 		}}}}}).MarshalVT()
 		if send(3+i, drpcwire.KindMessage, b) != nil {
-			break // cut off already
+			break // The node has already closed the stream.
 		}
 	}
 	eventually(t, "the slow client to be cut off", func() bool {
-		_, body := get(t, "http://"+c.address(0)+"/metrics")
+		_, body := httpGet(t, "http://"+c.addressOf(0)+"/metrics")
 		return strings.Contains(body, "conch_streams_cut_off_total 1") && strings.Contains(body, "conch_streams 1")
 	})
-	good.put("k", "v")
+	good.mustPut("k", "v")
 }
 
 // TestSlowWatcher: a watcher that does not read is told LAGGING and where to go
@@ -84,19 +84,19 @@ func TestSlowWatcher(t *testing.T) {
 			cfg.WatchStall = 300 * time.Millisecond
 			cfg.WriteTimeout = 30 * time.Second
 		})
-		good := node.connect()
+		good := node.connectClient()
 		gate := &gatedConn{open: make(chan struct{})}
-		slow := connectThrough(t, node.dial(), gate)
-		w := slow.watch(watchKeys("k", "", 0))
+		slow := connectThrough(t, node.dialPipe(), gate)
+		w := slow.startWatch(watchKeys("k", "", 0))
 		gate.shut.Store(true)
 		value := strings.Repeat("v", 512<<10)
-		first := good.put("k", value)
+		first := good.mustPut("k", value)
 		last := first
 		for range 40 {
-			last = good.put("k", value)
+			last = good.mustPut("k", value)
 		}
 		lagging := func() bool {
-			_, body := node.get("/metrics")
+			_, body := node.httpGet("/metrics")
 			return strings.Contains(body, "conch_watches_lagging_total 1")
 		}
 		eventually(t, "the watch to be ended", lagging)
@@ -107,10 +107,10 @@ func TestSlowWatcher(t *testing.T) {
 			t.Fatal("the watch missed nothing: it was not slow")
 		}
 		// It goes on where it was told to, more than once where the machine is slow.
-		for again := slow.watch(watchKeys("k", "", next)); next <= last; {
-			r := slow.answer(again)
+		for again := slow.startWatch(watchKeys("k", "", next)); next <= last; {
+			r := slow.awaitResponse(again)
 			if e := r.GetError(); e.GetCode() == api.Code_LAGGING && e.GetRevision() == next {
-				again = slow.watch(watchKeys("k", "", next))
+				again = slow.startWatch(watchKeys("k", "", next))
 				continue
 			}
 			for _, e := range r.GetWatch().GetEvents() {
@@ -126,12 +126,12 @@ func TestSlowWatcher(t *testing.T) {
 	})
 }
 
-// untilLagging reads a watch: what was delivered comes first, from revision next
-// on and without a gap, then the word LAGGING with the revision that follows.
-func untilLagging(c *client, watch, next uint64) uint64 {
+// untilLagging reads a watch until the error LAGGING. The events must start at revision next and have no gap, and the
+// error must name the following revision.
+func untilLagging(c *testClient, watch, next uint64) uint64 {
 	c.t.Helper()
 	for {
-		r := c.answer(watch)
+		r := c.awaitResponse(watch)
 		if e := r.GetError(); e != nil {
 			if e.GetCode() != api.Code_LAGGING || e.GetRevision() != next {
 				c.t.Fatalf("ended with %v, want LAGGING at revision %d", e, next)
@@ -155,18 +155,18 @@ func TestWatcherBehindCompaction(t *testing.T) {
 		cfg.WatchStall = time.Minute
 		cfg.WriteTimeout = 30 * time.Second
 	})
-	good := node.connect()
+	good := node.connectClient()
 	gate := &gatedConn{open: make(chan struct{})}
-	slow := connectThrough(t, node.dial(), gate)
-	w := slow.watch(watchKeys("k", "", 0))
+	slow := connectThrough(t, node.dialPipe(), gate)
+	w := slow.startWatch(watchKeys("k", "", 0))
 	gate.shut.Store(true)
 	value := strings.Repeat("v", 512<<10)
-	first := good.put("k", value)
+	first := good.mustPut("k", value)
 	last := first
 	for range 40 {
-		last = good.put("k", value)
+		last = good.mustPut("k", value)
 	}
-	good.must(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
+	good.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
 	gate.shut.Store(false)
 	close(gate.open)
 	if next := untilLagging(slow, w, first); next >= last {
@@ -174,13 +174,13 @@ func TestWatcherBehindCompaction(t *testing.T) {
 	}
 }
 
-// connectThrough is connect over a connection that the test holds.
-func connectThrough(t *testing.T, raw net.Conn, gate *gatedConn) *client {
+// connectThrough is like connectClient, over a connection that the test controls.
+func connectThrough(t *testing.T, raw net.Conn, gate *gatedConn) *testClient {
 	t.Helper()
 	gate.Conn = raw
 	conn := drpcconn.NewWithOptions(drpcmigrate.NewHeaderConn(gate, drpcmigrate.DRPCHeader), drpcconn.Options{
 		Manager: drpcmanager.Options{Reader: drpcwire.ReaderOptions{MaximumBufferSize: 8 << 20}},
 	})
 	t.Cleanup(func() { _ = conn.Close() })
-	return greet(t, conn)
+	return sendHello(t, conn)
 }

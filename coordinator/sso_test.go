@@ -19,15 +19,15 @@ import (
 // TestAccounts: the node gets tokens for a code at the issuer alone, and says in time what is wrong.
 func TestAccounts(t *testing.T) {
 	p := openid.New(t)
-	c := newCluster(t, 1, nil)
+	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
 	issuer := func(name string, login bool) *api.RightsChange {
 		return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Issuer{Issuer: &api.RightsIssuer{
 			Name: name, Url: p.URL, Audience: p.ClientID, Claim: "email", Authorities: p.Authorities(), Login: login,
 		}}}}
 	}
-	changeOver(t, connect(t, c.address(0)), issuer("work", true))
-	home := "http://" + c.address(0)
+	changePermissions(t, connectClient(t, c.addressOf(0)), issuer("work", true))
+	home := "http://" + c.addressOf(0)
 	ask := func(origin, body string) (int, string) {
 		t.Helper()
 		q, err := http.NewRequestWithContext(t.Context(), http.MethodPost, home+"/page/account", strings.NewReader(body))
@@ -129,7 +129,7 @@ func TestAccounts(t *testing.T) {
 	if status, text := ask(home, good); status != 503 || !strings.Contains(text, "no valid response") {
 		t.Errorf("a provider that is away: %d %s", status, text)
 	}
-	changeOver(t, connect(t, c.address(0)), issuer("work", false))
+	changePermissions(t, connectClient(t, c.addressOf(0)), issuer("work", false))
 	if status, text := ask(home, good); status != 400 {
 		t.Errorf("an issuer without logins: %d %s", status, text)
 	}

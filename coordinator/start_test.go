@@ -58,8 +58,8 @@ func TestConfig(t *testing.T) {
 // TestStartedNode checks that a started node advertises its address, handles join requests, and keeps its port and its data
 // directory from other nodes.
 func TestStartedNode(t *testing.T) {
-	c := newCluster(t, 1, nil)
-	if h := connect(t, c.address(0)).hello; h.GetNode() != "n1" || h.GetCell() != "default" || h.GetVersion() != "test" || h.GetLeader().GetEndpoint() != c.address(0) {
+	c := newTestCluster(t, 1, nil)
+	if h := connectClient(t, c.addressOf(0)).hello; h.GetNode() != "n1" || h.GetCell() != "default" || h.GetVersion() != "test" || h.GetLeader().GetEndpoint() != c.addressOf(0) {
 		t.Errorf("hello: %v", h)
 	}
 	started := c.nodes[0]
@@ -70,10 +70,10 @@ func TestStartedNode(t *testing.T) {
 		t.Error("a started node has no cell")
 	}
 	_, err := Start(Config{
-		Name: "n9", DataDir: t.TempDir(), ListenClient: c.address(0), ListenPeer: "127.0.0.1:0",
+		Name: "n9", DataDir: t.TempDir(), ListenClient: c.addressOf(0), ListenPeer: "127.0.0.1:0",
 		InitialCluster: []Member{{"n9", "127.0.0.1:7009"}},
 	})
-	if err == nil || !strings.Contains(err.Error(), "cannot open the client port on "+c.address(0)) {
+	if err == nil || !strings.Contains(err.Error(), "cannot open the client port on "+c.addressOf(0)) {
 		t.Errorf("a port in use: %v", err)
 	}
 	_, err = Start(Config{
@@ -105,9 +105,9 @@ func TestStatusBeforeTheCellBegins(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	a := connect(t, s.ClientAddress())
+	a := connectClient(t, s.ClientAddress())
 	eventually(t, "the status names the node that is missing", func() bool {
-		waits := a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevelWaits()
+		waits := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevelWaits()
 		return strings.HasPrefix(waits, "the cluster is not formed yet on n1: waiting for n2 at "+free.Addr().String())
 	})
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// spoil changes the state of a node beside the log, as a defect would.
-func spoil(t *testing.T, s *Server) {
+// corruptState changes the state of a node outside the log, as a defect would.
+func corruptState(t *testing.T, s *Server) {
 	t.Helper()
 	if !s.defaultCell.loop.Do(t.Context(), func() {
 		tx := s.defaultCell.cell.Machine().Store().Begin()
@@ -25,17 +25,17 @@ func spoil(t *testing.T, s *Server) {
 // A node whose state differs from that of the majority ends, says so, and does not start
 // again with its data. The others name it in their status.
 func TestDifferingNodeEnds(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	wrong := c.leader()
+	c := newTestCluster(t, 3, nil)
+	wrong := c.waitForLeader()
 	node := c.nodes[wrong]
-	a := connect(t, c.address(c.follower()))
-	spoil(t, node)
-	if h := a.must(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash(); h.GetEqual() {
+	a := connectClient(t, c.addressOf(c.anyFollower()))
+	corruptState(t, node)
+	if h := a.mustCall(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash(); h.GetEqual() {
 		t.Errorf("one state differs, and all are called equal: %v", h)
 	}
 	select {
 	case <-node.Done():
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the node with another state goes on")
 	}
 	advice := "conch members replace " + node.Name()
@@ -43,8 +43,8 @@ func TestDifferingNodeEnds(t *testing.T) {
 		t.Errorf("it ended with: %v", err)
 	}
 	c.nodes[wrong] = nil
-	c.leader()
-	for _, n := range a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
+	c.waitForLeader()
+	for _, n := range a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
 		if (n.GetDiffersIndex() != 0) != (n.GetName() == node.Name()) {
 			t.Errorf("%s differs, and the status has %v", node.Name(), n)
 		}
@@ -59,16 +59,16 @@ func TestDifferingNodeEnds(t *testing.T) {
 // While a state is hashed, the node goes on with its other work.
 func TestHashingBesideTheTurns(t *testing.T) {
 	node := newMemNode(t, nil)
-	node.do(func() {
+	node.runOnLoop(func() {
 		tx := node.defaultCell.cell.Machine().Store().Begin()
 		for i := range 400 {
 			tx.Set('x', []byte{byte(i >> 8), byte(i)}, make([]byte, 64<<10))
 		}
 		tx.Commit()
 	})
-	a, b := node.connect(), node.connect()
+	a, b := node.connectClient(), node.connectClient()
 	hashed := make(chan *api.Response, 1)
-	go func() { hashed <- a.call(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}) }()
+	go func() { hashed <- a.callAndWait(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}) }()
 	meanwhile := 0
 	for {
 		select {
@@ -78,7 +78,7 @@ func TestHashingBesideTheTurns(t *testing.T) {
 			}
 			return
 		default:
-			b.open(time.Minute)
+			b.openSession(time.Minute)
 			meanwhile++
 		}
 	}

@@ -29,21 +29,21 @@ func TestFirstRequestIsHello(t *testing.T) {
 
 func TestOversizedFrame(t *testing.T) {
 	node := newMemNode(t, nil)
-	good, bad := node.connect(), node.connect()
+	good, bad := node.connectClient(), node.connectClient()
 	err := bad.stream.Send(&api.ClientFrames{Requests: []*api.Request{putRequest("k", strings.Repeat("v", 5<<20))}})
 	if err == nil {
-		err = bad.over()
+		err = bad.awaitStreamEnd()
 	}
 	if err == nil {
 		t.Error("a frame of 5 MiB was taken")
 	}
 	// Within the frame's bound and over the value's: refused, and the stream lives.
-	r := good.call(putRequest("k", strings.Repeat("v", 2<<20)))
+	r := good.callAndWait(putRequest("k", strings.Repeat("v", 2<<20)))
 	if r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("a value of 2 MiB: %v", r)
 	}
 	// Too many requests at once: the stream is told, and ends.
-	many := node.connect()
+	many := node.connectClient()
 	frame := &api.ClientFrames{}
 	for range maxRequestsPerFrame + 1 {
 		frame.Requests = append(frame.Requests, &api.Request{Id: 9, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
@@ -51,25 +51,25 @@ func TestOversizedFrame(t *testing.T) {
 	if err := many.stream.Send(frame); err != nil {
 		t.Fatal(err)
 	}
-	many.over()
-	many.event("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_INVALID_ARGUMENT })
-	good.put("k", "v")
+	many.awaitStreamEnd()
+	many.awaitEvent("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_INVALID_ARGUMENT })
+	good.mustPut("k", "v")
 }
 
 // TestRestored: when the state was replaced, clients have to ask again.
 func TestRestored(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
-	node.do(node.defaultCell.onSnapshotRestored)
-	a.over()
-	a.event("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_UNAVAILABLE })
-	node.connect().put("k", "v")
+	a := node.connectClient()
+	node.runOnLoop(node.defaultCell.onSnapshotRestored)
+	a.awaitStreamEnd()
+	a.awaitEvent("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_UNAVAILABLE })
+	node.connectClient().mustPut("k", "v")
 }
 
 // TestPanic: a defect in serving one request is that request's end alone.
 func TestPanic(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	l := node.defaultCell
 	answered := make(chan *api.Response, 1)
 	broken := l.admittedCall(t, func(r *api.Response) { answered <- r })
@@ -77,5 +77,5 @@ func TestPanic(t *testing.T) {
 	if e := (<-answered).GetError(); e.GetCode() != api.Code_INTERNAL || e.GetDefinite() || !strings.Contains(e.GetMessage(), "a test") {
 		t.Errorf("answer: %v", e)
 	}
-	a.put("k", "v")
+	a.mustPut("k", "v")
 }

@@ -12,20 +12,20 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// counters are the fields that show how busy others are, and times.
-var counters = map[protoreflect.Name]bool{
+// counterFields are the fields that hold times, or that reveal how busy other tenants are.
+var counterFields = map[protoreflect.Name]bool{
 	"revision": true, "token": true, "create_revision": true, "mod_revision": true, "created_revision": true, "since_revision": true,
 	"from_revision": true, "to_revision": true, "since_unix_ms": true, "from_unix_ms": true, "to_unix_ms": true, "remaining_ms": true,
 	"unix_ms": true, "current_token": true, "leader_since_unix_ms": true, "heard_ms": true,
 }
 
-// withoutCounters is a message as text, without them.
+// withoutCounters formats a message without the counterFields.
 func withoutCounters(m protoreflect.Message) string {
 	var clear func(protoreflect.Message)
 	clear = func(m protoreflect.Message) {
 		m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			switch {
-			case counters[f.Name()]:
+			case counterFields[f.Name()]:
 				m.Clear(f)
 			case f.IsList() && f.Message() != nil:
 				for i := range v.List().Len() {
@@ -42,17 +42,17 @@ func withoutCounters(m protoreflect.Message) string {
 	if err != nil {
 		return err.Error()
 	}
-	return numbers.ReplaceAllString(string(b), "$1")
+	return counterInText.ReplaceAllString(string(b), "$1")
 }
 
-// numbers are counters within sentences.
-var numbers = regexp.MustCompile(`(token|revision) \d+`)
+// counterInText matches counters within sentences.
+var counterInText = regexp.MustCompile(`(token|revision) \d+`)
 
-// tenant draws requests of a client about its own names and those of others. Sessions 1 and 2 are
-// those of the tenants a and b.
-type tenant struct{ sequence uint64 }
+// tenantGenerator draws a client's requests about the client's own names and other tenants' names. Sessions 1 and 2 belong
+// to the tenants a and b.
+type tenantGenerator struct{ sequence uint64 }
 
-func (x *tenant) request(t *rapid.T) *api.Request {
+func (x *tenantGenerator) drawRequest(t *rapid.T) *api.Request {
 	name := rapid.SampledFrom([]string{"a/x", "a/x", "b/x", "b/x", "a", "c"}).Draw(t, "name")
 	end := rapid.SampledFrom([]string{"", "", "", "a0", "\x00"}).Draw(t, "end")
 	session := uint64(rapid.IntRange(1, 3).Draw(t, "session"))
@@ -94,34 +94,34 @@ func (x *tenant) request(t *rapid.T) *api.Request {
 // exists, apart from counters.
 func TestTenantsDoNotSeeEachOther(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		alone, shared := withTenants(t), withTenants(t)
-		me, beside := alone.login("tenant/a"), shared.login("tenant/a")
-		other := shared.login("tenant/b")
-		alone.open("tenant/a")
-		shared.open("tenant/a")
-		shared.open("tenant/b")
-		var mine, theirs tenant
+		alone, shared := newTenantHarness(t), newTenantHarness(t)
+		me, beside := alone.loginAs("tenant/a"), shared.loginAs("tenant/a")
+		other := shared.loginAs("tenant/b")
+		alone.openSession("tenant/a")
+		shared.openSession("tenant/a")
+		shared.openSession("tenant/b")
+		var mine, theirs tenantGenerator
 		for range rapid.IntRange(1, 25).Draw(rt, "steps") {
 			for range rapid.IntRange(0, 3).Draw(rt, "of the other") {
-				shared.ask(other, theirs.request(rt))
+				shared.sendRequest(other, theirs.drawRequest(rt))
 			}
-			q := mine.request(rt)
-			one, two := alone.ask(me, q), shared.ask(beside, q)
+			q := mine.drawRequest(rt)
+			one, two := alone.sendRequest(me, q), shared.sendRequest(beside, q)
 			if a, b := withoutCounters(one.ProtoReflect()), withoutCounters(two.ProtoReflect()); a != b {
 				rt.Fatalf("%v\nis answered  %s\nand beside others  %s", q, a, b)
 			}
 		}
-		alone.end(me)
-		shared.end(beside, other)
+		alone.stopAndCheck(me)
+		shared.stopAndCheck(beside, other)
 	})
 }
 
-// withTenants is a bench whose rights are on, for two tenants with a path each.
-func withTenants(t *testing.T) *bench {
-	b := withRights(t, rights.On, "")
+// newTenantHarness returns a harness with access control enabled, and two tenants with a path each.
+func newTenantHarness(t *testing.T) *cellHarness {
+	b := newAuthHarness(t, rights.On, "")
 	for _, name := range []string{"a", "b"} {
 		changes := withIdentity("tenant/"+name, "")
-		b.restrict(append(changes, rights.Change{Item: &rights.Grant{To: "tenant/" + name, Role: "client", Within: rights.Under(name)}})...)
+		b.changeAsAdmin(append(changes, rights.Change{Item: &rights.Grant{To: "tenant/" + name, Role: "client", Within: rights.Under(name)}})...)
 	}
 	return b
 }

@@ -18,16 +18,16 @@ import (
 // TestTenantSeesItsPart: an identity that is limited to a path learns how the cell is, its settings, what it has, and
 // which quotas apply to it, and nothing of others. A client without a credential is refused.
 func TestTenantSeesItsPart(t *testing.T) {
-	b := withTenants(t)
+	b := newTenantHarness(t)
 	for _, of := range []string{"tenant/", "tenant/a", "tenant/b", "other/"} {
-		b.limit(of, rights.Amounts{rights.OpenSessions: 5})
+		b.setQuota(of, rights.Amounts{rights.OpenSessions: 5})
 	}
 	for i, owner := range []string{"tenant/a", "tenant/b", "tenant/b"} {
-		b.mustDo(&machine.OpenSession{Nonce: sessions.Nonce{byte(i + 1)}, TTL: 60_000, Opener: owner})
+		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{byte(i + 1)}, TTL: 60_000, Opener: owner})
 	}
-	me, stranger, root := b.login("tenant/a"), b.login(""), b.login("root")
+	me, stranger, root := b.loginAs("tenant/a"), b.loginAs(""), b.loginAs("root")
 	status := func(st *stream, id uint64) *api.Response {
-		return b.ask(st, &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
+		return b.sendRequest(st, &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
 	}
 	s := status(me, 2).GetStatus()
 	if !s.GetOwn() || s.GetSessions() != 1 || s.GetCell() == "" || s.GetStateBytes() != 0 || s.GetQuotaBytes() == 0 || s.GetHistoryRevisions() == 0 {
@@ -45,26 +45,26 @@ func TestTenantSeesItsPart(t *testing.T) {
 		t.Errorf("a client without a credential gets %v", e)
 	}
 	var quotas []string
-	r := b.ask(me, &api.Request{Id: 3, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}}})
+	r := b.sendRequest(me, &api.Request{Id: 3, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}}})
 	for _, x := range r.GetListRights().GetItems() {
 		quotas = append(quotas, x.GetQuota().GetIdentity())
 	}
 	if !slices.Equal(quotas, []string{"tenant/", "tenant/a"}) {
 		t.Errorf("%q: %v", quotas, r.GetError())
 	}
-	b.end(me, stranger, root)
+	b.stopAndCheck(me, stranger, root)
 }
 
 // TestOwnShareIsScarce: the status tells those who have nearly all that each identity may have, and nobody else.
 func TestOwnShareIsScarce(t *testing.T) {
-	b := withTenants(t)
+	b := newTenantHarness(t)
 	each := &rights.Quota{Of: "tenant/", Each: rights.Amounts{rights.OpenSessions: 1}}
-	b.mustDo(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: each}}})
-	b.mustDo(&machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 60_000, Opener: "tenant/a"})
+	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: each}}})
+	b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 60_000, Opener: "tenant/a"})
 	var streams []*stream
 	for who, want := range map[string]string{"tenant/a": "tenant/a 1 of 1", "tenant/b": "", "root": ""} {
-		st, got := b.login(who), ""
-		for _, q := range b.ask(st, &api.Request{Id: 2, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetQuotas() {
+		st, got := b.loginAs(who), ""
+		for _, q := range b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetQuotas() {
 			got += fmt.Sprintf("%s %d of %d", q.GetIdentity(), q.GetUsed().GetSessions(), q.GetLimits().GetSessions())
 		}
 		if got != want {
@@ -72,15 +72,15 @@ func TestOwnShareIsScarce(t *testing.T) {
 		}
 		streams = append(streams, st)
 	}
-	b.end(streams...)
+	b.stopAndCheck(streams...)
 }
 
 // TestPageOfATenant: the page shows a tenant what its rights cover, a reader all but sessions, and others nothing.
 func TestPageOfATenant(t *testing.T) {
-	b := withTenants(t)
-	b.restrict(append(withIdentity("ann", ""), rights.Change{Item: &rights.Grant{To: "ann", Role: "reader"}})...)
+	b := newTenantHarness(t)
+	b.changeAsAdmin(append(withIdentity("ann", ""), rights.Change{Item: &rights.Grant{To: "ann", Role: "reader"}})...)
 	for i, owner := range []string{"tenant/a", "tenant/b"} {
-		b.mustDo(&machine.OpenSession{Nonce: sessions.Nonce{byte(i + 1)}, TTL: 60_000, Opener: owner})
+		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{byte(i + 1)}, TTL: 60_000, Opener: owner})
 	}
 	g := b.server
 	var streams []*stream
@@ -94,7 +94,7 @@ func TestPageOfATenant(t *testing.T) {
 		{"ann", false, "", "", map[string]bool{"overview": true, "sessions": false}},
 		{"", true, "", "", map[string]bool{"overview": false, "locks": false}},
 	} {
-		st := b.login(x.who)
+		st := b.loginAs(x.who)
 		streams = append(streams, st)
 		r := httptest.NewRequest(http.MethodPost, "/page/stream", nil)
 		r = r.WithContext(context.WithValue(r.Context(), callerKey{}, Caller{parsed: st.caller()}))
@@ -118,5 +118,5 @@ func TestPageOfATenant(t *testing.T) {
 			}
 		}
 	}
-	b.end(streams...)
+	b.stopAndCheck(streams...)
 }

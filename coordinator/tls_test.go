@@ -18,18 +18,18 @@ import (
 )
 
 func TestTLS(t *testing.T) {
-	cert, pool := certificate(t)
-	c := newCluster(t, 1, func(cfg *Config) { cfg.ClientTLS = always(&tls.Config{Certificates: []tls.Certificate{cert}}) })
-	raw, err := tls.Dial("tcp", c.address(0), &tls.Config{RootCAs: pool})
+	cert, pool := newTestCertificate(t)
+	c := newTestCluster(t, 1, func(cfg *Config) { cfg.ClientTLS = staticTLS(&tls.Config{Certificates: []tls.Certificate{cert}}) })
+	raw, err := tls.Dial("tcp", c.addressOf(0), &tls.Config{RootCAs: pool})
 	if err != nil {
 		t.Fatal(err)
 	}
 	conn := drpcconn.New(drpcmigrate.NewHeaderConn(raw, drpcmigrate.DRPCHeader))
 	t.Cleanup(func() { _ = conn.Close() })
-	greet(t, conn).put("k", "v")
+	sendHello(t, conn).mustPut("k", "v")
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, ForceAttemptHTTP2: true}
 	defer transport.CloseIdleConnections()
-	resp, err := (&http.Client{Transport: transport}).Get("https://" + c.address(0) + "/readyz")
+	resp, err := (&http.Client{Transport: transport}).Get("https://" + c.addressOf(0) + "/readyz")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
+func newTestCertificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -13,25 +13,25 @@ import (
 // The status of a cell names access tokens that are in use and expire soon, and to a client only its own.
 func TestExpiringTokens(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := withRights(t, rights.On, "client")
+		b := newAuthHarness(t, rights.On, "client")
 		time.Sleep(time.Minute) // the next entry tells the cell what time it is
 		for _, who := range []string{"job", "idle"} {
-			b.mustDo(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Credential{
+			b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Credential{
 				ID: tokenOf(who).ID(), Identity: who, Hash: tokenOf(who).Hash(), Expires: time.Hour.Microseconds(),
 			}}}})
 		}
 		id := uint64(1)
 		named := func(who string) (first string, n int) {
 			id++
-			list := b.ask(b.login(who), &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetExpiring()
+			list := b.sendRequest(b.loginAs(who), &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetExpiring()
 			if len(list) > 0 {
 				first = list[0].GetIdentity()
 			}
 			return first, len(list)
 		}
 		use := func(who string) {
-			b.login(who)
-			b.later(authn.UsageFlushInterval)
+			b.loginAs(who)
+			b.advanceClock(authn.UsageFlushInterval)
 			_ = b.Do(func() { b.server.auth.RecordTokenUse(); b.server.cell.Flush() })
 		}
 		use("job")

@@ -16,14 +16,14 @@ func TestLastUse(t *testing.T) {
 	for _, mode := range []rights.Mode{rights.Off, rights.Trial, rights.On} {
 		t.Run(mode.String(), func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
-				b := withRights(t, mode, "client")
+				b := newAuthHarness(t, mode, "client")
 				sweep := func() {
-					b.later(authn.UsageFlushInterval)
+					b.advanceClock(authn.UsageFlushInterval)
 					_ = b.Do(func() { b.server.auth.RecordTokenUse(); b.server.cell.Flush() })
 				}
 				used := func(identity string) int64 {
 					t.Helper()
-					r := b.ask(b.login("root"), &api.Request{Id: 2, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_CREDENTIALS}}})
+					r := b.sendRequest(b.loginAs("root"), &api.Request{Id: 2, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_CREDENTIALS}}})
 					for _, x := range r.GetListRights().GetItems() {
 						if x.GetCredential().GetIdentity() == identity {
 							return x.GetCredential().GetLastUsedUnixMs()
@@ -32,7 +32,7 @@ func TestLastUse(t *testing.T) {
 					t.Fatal(r)
 					return 0
 				}
-				b.login("me")
+				b.loginAs("me")
 				for range 3 {
 					time.Sleep(time.Hour)
 					sweep()
@@ -41,7 +41,7 @@ func TestLastUse(t *testing.T) {
 					}
 					index := b.index
 					for range 100 {
-						b.login("me")
+						b.loginAs("me")
 						time.Sleep(time.Second)
 						sweep()
 					}
@@ -52,7 +52,7 @@ func TestLastUse(t *testing.T) {
 				if at := used("other"); at != 0 {
 					t.Errorf("a token that was never used: %d", at)
 				}
-				b.mustDo(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true}}})
+				b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true}}})
 				if u := b.server.cell.Machine().LastUse(tokenOf("me").ID()); u != (machine.Use{}) {
 					t.Errorf("a token that is gone: %+v", u)
 				}

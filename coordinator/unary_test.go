@@ -14,29 +14,29 @@ import (
 
 func TestUnary(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	unary := api.NewDRPCConchClient(node.dialDRPC())
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	opened, err := unary.OpenSession(ctx, &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 60_000})
 	if err != nil {
 		t.Fatal(err)
 	}
-	holder := a.open(time.Minute)
-	grant := a.granted(holder, 1, "x")
+	holder := a.openSession(time.Minute)
+	grant := a.mustAcquire(holder, 1, "x")
 	// It waits for the decision.
 	decided := make(chan *api.AcquireResponse, 1)
 	go func() {
-		r, err := unary.Acquire(ctx, acquire(opened.GetSession(), 1, "x"))
+		r, err := unary.Acquire(ctx, acquireRequest(opened.GetSession(), 1, "x"))
 		if err != nil {
 			t.Error(err)
 		}
 		decided <- r
 	}()
 	eventually(t, "a waiter", func() bool {
-		return a.must(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
+		return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetWaiters() == 1
 	})
-	a.release(holder, 2, "x", grant.GetToken())
+	a.callRelease(holder, 2, "x", grant.GetToken())
 	if r := <-decided; r.GetState() != api.ClaimState_CLAIM_GRANTED {
 		t.Errorf("acquire: %v", r)
 	}
@@ -52,11 +52,11 @@ func TestUnary(t *testing.T) {
 	check("check token", err)
 	_, err = unary.CancelClaim(ctx, &api.CancelClaimRequest{Session: s, Sequence: 2, ClaimSequence: 1})
 	check("cancel", err)
-	got, err := unary.Acquire(ctx, acquire(s, 3, "y"))
+	got, err := unary.Acquire(ctx, acquireRequest(s, 3, "y"))
 	check("acquire", err)
 	_, err = unary.Release(ctx, &api.ReleaseRequest{Session: s, Sequence: 4, Name: "y", Token: got.GetToken()})
 	check("release", err)
-	got, err = unary.Acquire(ctx, acquire(s, 5, "z"))
+	got, err = unary.Acquire(ctx, acquireRequest(s, 5, "z"))
 	check("acquire", err)
 	_, err = unary.BreakLock(ctx, &api.BreakLockRequest{Name: "z", Token: got.GetToken(), Reason: "test"})
 	check("break", err)
@@ -84,7 +84,7 @@ func TestUnary(t *testing.T) {
 	check("hash", err)
 	_, err = unary.EndSession(ctx, &api.EndSessionRequest{Session: holder, Reason: "test"})
 	check("end session", err)
-	ended := a.event("the end", func(r *api.Response) bool { return r.GetSessionEnded() != nil }).GetSessionEnded()
+	ended := a.awaitEvent("the end", func(r *api.Response) bool { return r.GetSessionEnded() != nil }).GetSessionEnded()
 	if ended.GetReason() != api.EndReason_END_ENDED || !strings.Contains(ended.GetMessage(), "test") {
 		t.Errorf("ended: %v", ended)
 	}
@@ -99,12 +99,12 @@ func TestUnary(t *testing.T) {
 func TestElectionUnary(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, nil)
-		a := node.connect()
-		leader, waiter := a.open(time.Minute), a.open(time.Minute)
+		a := node.connectClient()
+		leader, waiter := a.openSession(time.Minute), a.openSession(time.Minute)
 		rpc := api.NewDRPCConchClient(node.dialDRPC())
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
-		leads, err := rpc.Campaign(ctx, campaign(leader, 1, "e", "one"))
+		leads, err := rpc.Campaign(ctx, campaignRequest(leader, 1, "e", "one"))
 		if err != nil || leads.GetTerm() != 1 {
 			t.Fatalf("campaign: %v, %v", leads, err)
 		}
@@ -115,17 +115,17 @@ func TestElectionUnary(t *testing.T) {
 		waited := make(chan outcome, 1)
 		waiting := api.NewDRPCConchClient(node.dialDRPC())
 		go func() {
-			r, err := waiting.Campaign(ctx, campaign(waiter, 1, "e", "two"))
+			r, err := waiting.Campaign(ctx, campaignRequest(waiter, 1, "e", "two"))
 			waited <- outcome{r, err}
 		}()
-		eventually(t, "the candidate", func() bool { return a.election("e").GetCandidateCount() == 1 })
-		if _, err := rpc.Proclaim(ctx, proclaim(leader, 2, "e", leads.GetToken(), "still one").GetProclaim()); err != nil {
+		eventually(t, "the candidate", func() bool { return a.electionInfo("e").GetCandidateCount() == 1 })
+		if _, err := rpc.Proclaim(ctx, proclaimRequest(leader, 2, "e", leads.GetToken(), "still one").GetProclaim()); err != nil {
 			t.Error(err)
 		}
 		if r, err := rpc.ShowElection(ctx, &api.ShowElectionRequest{Name: "e"}); err != nil || string(r.GetElection().GetLeader().GetValue()) != "still one" {
 			t.Errorf("show: %v, %v", r, err)
 		}
-		if _, err := rpc.Resign(ctx, resign(leader, 3, "e", leads.GetToken()).GetResign()); err != nil {
+		if _, err := rpc.Resign(ctx, resignRequest(leader, 3, "e", leads.GetToken()).GetResign()); err != nil {
 			t.Error(err)
 		}
 		got := <-waited
@@ -138,12 +138,12 @@ func TestElectionUnary(t *testing.T) {
 		if r, err := rpc.ElectionHistory(ctx, &api.ElectionHistoryRequest{Name: "e"}); err != nil || len(r.GetTenures()) != 2 {
 			t.Errorf("history: %v, %v", r, err)
 		}
-		short := campaign(leader, 4, "e", "")
+		short := campaignRequest(leader, 4, "e", "")
 		short.WaitMs = 20
 		if r, err := rpc.Campaign(ctx, short); err == nil || drpcerr.Code(err) != uint64(api.Code_WAIT_TIMED_OUT) {
 			t.Errorf("a short wait: %v, %v", r, err)
 		}
-		a.stands(leader, 5, "e", "heir")
+		a.mustQueue(leader, 5, "e", "heir")
 		if r, err := rpc.Transfer(ctx, transferTo(waiter, 2, "e", got.r.GetToken(), leader).GetTransfer()); err != nil || r.GetToken() <= got.r.GetToken() {
 			t.Errorf("transfer: %v, %v", r, err)
 		}

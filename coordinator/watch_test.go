@@ -11,20 +11,20 @@ func watchKeys(key, end string, from uint64) *api.WatchRequest {
 	return &api.WatchRequest{Key: []byte(key), RangeEnd: []byte(end), FromRevision: from}
 }
 
-func (c *client) watch(q *api.WatchRequest) uint64 {
+func (c *testClient) startWatch(q *api.WatchRequest) uint64 {
 	c.t.Helper()
-	id := c.send(&api.Request{Op: &api.Request_Watch{Watch: q}})
-	if r := c.answer(id); !r.GetWatch().GetStarted() {
+	id := c.sendRequest(&api.Request{Op: &api.Request_Watch{Watch: q}})
+	if r := c.awaitResponse(id); !r.GetWatch().GetStarted() {
 		c.t.Fatalf("watch: %v", r)
 	}
 	return id
 }
 
-// events gathers n events of a watch.
-func (c *client) events(id uint64, n int) (list []*api.WatchEvent) {
+// collectEvents collects n events of a watch.
+func (c *testClient) collectEvents(id uint64, n int) (list []*api.WatchEvent) {
 	c.t.Helper()
 	for len(list) < n {
-		r := c.answer(id)
+		r := c.awaitResponse(id)
 		if r.GetError() != nil {
 			c.t.Fatalf("watch ended after %d of %d events: %v", len(list), n, r.GetError())
 		}
@@ -44,34 +44,34 @@ func checkValues(t *testing.T, list []*api.WatchEvent, first int) {
 
 func TestWatch(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
-	first := a.put("k", "0")
+	a := node.connectClient()
+	first := a.mustPut("k", "0")
 	for i := 1; i < 10; i++ {
-		a.put("k", fmt.Sprint(i))
+		a.mustPut("k", fmt.Sprint(i))
 	}
-	past := a.watch(watchKeys("k", "", first))
-	live := a.watch(watchKeys("a", "z", 0))
-	next := a.watch(watchKeys("k", "", first+10))
-	checkValues(t, a.events(past, 10), 0)
-	prev := a.watch(&api.WatchRequest{Key: []byte("k"), Prev: true, NoPut: true})
+	past := a.startWatch(watchKeys("k", "", first))
+	live := a.startWatch(watchKeys("a", "z", 0))
+	next := a.startWatch(watchKeys("k", "", first+10))
+	checkValues(t, a.collectEvents(past, 10), 0)
+	prev := a.startWatch(&api.WatchRequest{Key: []byte("k"), Prev: true, NoPut: true})
 	for i := 10; i < 15; i++ {
-		a.put("k", fmt.Sprint(i))
+		a.mustPut("k", fmt.Sprint(i))
 	}
-	checkValues(t, a.events(past, 5), 10)
-	checkValues(t, a.events(live, 5), 10)
-	checkValues(t, a.events(next, 5), 10)
+	checkValues(t, a.collectEvents(past, 5), 10)
+	checkValues(t, a.collectEvents(live, 5), 10)
+	checkValues(t, a.collectEvents(next, 5), 10)
 	// Deletes, values before, filters.
-	a.must(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
-	e := a.events(prev, 1)[0]
+	a.mustCall(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
+	e := a.collectEvents(prev, 1)[0]
 	if !e.GetDeleted() || string(e.GetPrev().GetValue()) != "14" || e.GetUnixMs() == 0 {
 		t.Errorf("delete: %v", e)
 	}
 	// A watch that was cancelled tells nothing any more.
-	a.call(&api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: live}}})
-	a.put("k", "15")
-	a.events(past, 2)
+	a.callAndWait(&api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: live}}})
+	a.mustPut("k", "15")
+	a.collectEvents(past, 2)
 	a.mu.Lock()
-	for _, r := range a.answers[live] {
+	for _, r := range a.responses[live] {
 		for _, e := range r.GetWatch().GetEvents() {
 			if string(e.GetKv().GetValue()) == "15" {
 				t.Errorf("a cancelled watch told %v", e)
@@ -80,8 +80,8 @@ func TestWatch(t *testing.T) {
 	}
 	a.mu.Unlock()
 	// History that is gone is said to be gone.
-	a.must(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: first + 5}}})
-	r := a.call(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", first)}})
+	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: first + 5}}})
+	r := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", first)}})
 	if e := r.GetError(); e.GetCode() != api.Code_COMPACTED || e.GetRevision() != first+5 {
 		t.Errorf("watch from compacted history: %v", r)
 	}
@@ -89,9 +89,9 @@ func TestWatch(t *testing.T) {
 
 func TestManyWatches(t *testing.T) {
 	node := newMemNode(t, nil)
-	a := node.connect()
+	a := node.connectClient()
 	const n = 2000
-	first := a.put("k0", "0")
+	first := a.mustPut("k0", "0")
 	var ids []uint64
 	var reqs []*api.Request
 	for i := range n {
@@ -111,27 +111,27 @@ func TestManyWatches(t *testing.T) {
 		reqs = reqs[k:]
 	}
 	for _, id := range ids {
-		if r := a.answer(id); !r.GetWatch().GetStarted() {
+		if r := a.awaitResponse(id); !r.GetWatch().GetStarted() {
 			t.Fatalf("watch %d: %v", id, r)
 		}
 	}
-	a.put("k0", "1")
+	a.mustPut("k0", "1")
 	for i, id := range ids {
 		if i%2 == 1 {
-			checkValues(t, a.events(id, 2), 0)
+			checkValues(t, a.collectEvents(id, 2), 0)
 		}
 	}
-	checkValues(t, a.events(ids[0], 1), 1)
+	checkValues(t, a.collectEvents(ids[0], 1), 1)
 }
 
 func TestWatchFromTheFuture(t *testing.T) {
-	c := newCluster(t, 3, nil)
-	a := connect(t, c.address(0))
-	newest := a.put("k", "1")
+	c := newTestCluster(t, 3, nil)
+	a := connectClient(t, c.addressOf(0))
+	newest := a.mustPut("k", "1")
 	for i := range 3 { // a node that is late for that revision does not refuse the next one
-		b := connect(t, c.address(i))
-		b.watch(watchKeys("k", "", newest+1))
-		r := b.answer(b.send(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", newest+2)}}))
+		b := connectClient(t, c.addressOf(i))
+		b.startWatch(watchKeys("k", "", newest+1))
+		r := b.awaitResponse(b.sendRequest(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", newest+2)}}))
 		if e := r.GetError(); e.GetCode() != api.Code_FUTURE_REVISION || !e.GetDefinite() || e.GetRevision() != newest {
 			t.Errorf("node %d, a watch from revision %d of %d: %v", i, newest+2, newest, r)
 		}

@@ -12,11 +12,11 @@ import (
 // TestPage: a node serves the page, and a stream that tells of locks and queues and ends with the node.
 func TestPage(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
-	c := newCluster(t, 3, nil)
-	if code, body := get(t, "http://"+c.address(0)+"/"); code != 200 || !strings.Contains(body, "/page/main.js") {
+	c := newTestCluster(t, 3, nil)
+	if code, body := httpGet(t, "http://"+c.addressOf(0)+"/"); code != 200 || !strings.Contains(body, "/page/main.js") {
 		t.Errorf("the page: %d %s", code, body)
 	}
-	resp, err := http.Post("http://"+c.address(0)+"/page/stream", "application/json", strings.NewReader(`{"view":"locks"}`))
+	resp, err := http.Post("http://"+c.addressOf(0)+"/page/stream", "application/json", strings.NewReader(`{"view":"locks"}`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestPage(t *testing.T) {
 	}()
 	sees := func(what string) {
 		t.Helper()
-		for late := time.After(patience); ; {
+		for late := time.After(waitTimeout); ; {
 			select {
 			case line, open := <-lines:
 				if !open {
@@ -45,14 +45,14 @@ func TestPage(t *testing.T) {
 		}
 	}
 	sees(`"leader":"n`)
-	a := connect(t, c.address(1))
-	holder, waiter := a.open(time.Minute), a.open(time.Minute)
-	a.granted(holder, 1, "deploy")
+	a := connectClient(t, c.addressOf(1))
+	holder, waiter := a.openSession(time.Minute), a.openSession(time.Minute)
+	a.mustAcquire(holder, 1, "deploy")
 	sees(`"deploy":{"name":"deploy","mode":"exclusive","holders":1`)
-	a.acquire(acquire(waiter, 1, "deploy"))
+	a.callAcquire(acquireRequest(waiter, 1, "deploy"))
 	sees(`"waiting":1`)
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	if err := c.nodes[0].Stop(ctx); err != nil {
 		t.Error(err)
