@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// listOf makes nodes 1, 2, ... with names and addresses after their ids.
+// listOf returns members with the given IDs, and with names and addresses derived from the IDs.
 func listOf(ids ...int) []Member {
 	var out []Member
 	for _, id := range ids {
@@ -96,8 +96,8 @@ func TestDecide(t *testing.T) {
 	}
 }
 
-// founder is a node of a small model: what its directory says and what its process knows.
-type founder struct {
+// bootstrapModelNode is a node in a small model of bootstrapping, with its stored state and its in-memory state.
+type bootstrapModelNode struct {
 	agreed, begun []Member
 	joined        bool
 	bootstrapState
@@ -110,11 +110,11 @@ func TestFoundingIsUnique(t *testing.T) {
 	foundings := map[int]int{} // by the number of their nodes
 	for seed := range uint64(5_000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
-		nodes := map[NodeID]*founder{}
+		nodes := map[NodeID]*bootstrapModelNode{}
 		start := func(id NodeID) {
 			n := nodes[id]
 			if n == nil {
-				n = &founder{}
+				n = &bootstrapModelNode{}
 				nodes[id] = n
 			}
 			var list []Member
@@ -129,7 +129,7 @@ func TestFoundingIsUnique(t *testing.T) {
 				n.begun = list // it need not ask
 			}
 		}
-		says := func(n *founder, to NodeID) probeResponse {
+		says := func(n *bootstrapModelNode, to NodeID) probeResponse {
 			switch {
 			case n.joined:
 				return probeResponse{Stage: stageJoining}

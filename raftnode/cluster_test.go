@@ -22,45 +22,45 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// cluster runs replicas in virtual time on one goroutine: messages take time, can be cut off, lost and doubled, and
-// everything is a function of the seed.
-type cluster struct {
-	t      testing.TB
-	now    time.Duration
-	rng    *rand.Rand
-	tuning Tuning
-	nodes  []*simNode
-	mail   []letter // by time of arrival
-	sent   uint64
+// simCluster runs replicas in virtual time on one goroutine. Messages take time, and can be blocked, lost and duplicated.
+// The seed determines the whole run.
+type simCluster struct {
+	t        testing.TB
+	now      time.Duration
+	rng      *rand.Rand
+	tuning   Tuning
+	nodes    []*simNode
+	inFlight []delivery // the messages in flight, by arrival time
+	sent     uint64
 
-	onSend    func(from *simNode, m *raftpb.Message) // when set, sees every message first
-	cut       map[[2]NodeID]bool                     // from, to
+	onSend    func(from *simNode, m *raftpb.Message) // if set, called first with every message
+	blocked   map[[2]NodeID]bool                     // the blocked links, as from and to
 	loss      float64
-	committed map[uint64]string // what the first replica to apply an index applied there
+	committed map[uint64]string // the entry that the first replica applied at each index
 	trace     hash.Hash64
 }
 
 type simNode struct {
-	c       *cluster
+	c       *simCluster
 	id      NodeID
 	initial []Member
 	fs      *memdisk.Disk
-	machine *tally
+	machine *recordingMachine
 	replica *Replica
 	in      Inputs
 	due     time.Duration
-	err     error // why it is down
+	err     error // the reason why the node is down
 	members []Member
 	paused  bool
-	slow    time.Duration // how much longer than usual a write of its log takes
-	write   func()        // the write under way
-	ends    time.Duration // when that ends
-	busy    time.Duration // until when the last turn waits for it
+	slow    time.Duration // the extra duration of a log write
+	write   func()        // the write in progress
+	ends    time.Duration // when the write in progress ends
+	busy    time.Duration // until when the last turn waits for that write
 
-	failSnapshots int // so many of the snapshots that it sends do not arrive
+	failSnapshots int // the number of outgoing snapshots to drop
 }
 
-type letter struct {
+type delivery struct {
 	at      time.Duration
 	order   uint64
 	to      NodeID
@@ -71,46 +71,46 @@ func smallTuning() Tuning {
 	return Tuning{SegmentBytes: 16 << 10, SnapshotEntries: 1 << 40, SnapshotBytes: 1 << 40}
 }
 
-// seeded reads random bytes that are always the same; raft takes its election timeouts from here.
-type seeded struct{ r *rand.Rand }
+// seededReader returns deterministic random bytes, from which raft draws its election timeouts.
+type seededReader struct{ r *rand.Rand }
 
-func (s seeded) Read(p []byte) (int, error) {
+func (s seededReader) Read(p []byte) (int, error) {
 	for i := range p {
 		p[i] = byte(s.r.Uint32())
 	}
 	return len(p), nil
 }
 
-func newCluster(t testing.TB, seed uint64, n int, tuning Tuning) *cluster {
+func newSimCluster(t testing.TB, seed uint64, n int, tuning Tuning) *simCluster {
 	old := crand.Reader
-	crand.Reader = seeded{rand.New(rand.NewPCG(seed, 99))}
+	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 99))}
 	t.Cleanup(func() { crand.Reader = old })
-	c := &cluster{
+	c := &simCluster{
 		t: t, rng: rand.New(rand.NewPCG(seed, 1)), tuning: tuning,
-		cut: map[[2]NodeID]bool{}, committed: map[uint64]string{}, trace: fnv.New64a(),
+		blocked: map[[2]NodeID]bool{}, committed: map[uint64]string{}, trace: fnv.New64a(),
 	}
 	var initial []Member
 	for i := range n {
 		initial = append(initial, Member{ID: NodeID(i + 1), Name: fmt.Sprintf("n%d", i+1), Address: fmt.Sprintf("n%d:1", i+1)})
 	}
 	for i := range n {
-		c.add(NodeID(i+1), initial)
+		c.addNode(NodeID(i+1), initial)
 	}
 	return c
 }
 
-// add makes a node and starts it.
-func (c *cluster) add(id NodeID, initial []Member) *simNode {
+// addNode creates and starts a node.
+func (c *simCluster) addNode(id NodeID, initial []Member) *simNode {
 	n := &simNode{c: c, id: id, initial: initial, fs: memdisk.New()}
 	c.nodes = append(c.nodes, n)
-	n.start()
+	n.startReplica()
 	if n.err != nil {
 		c.t.Fatalf("node %v does not start: %v", id, n.err)
 	}
 	return n
 }
 
-func (c *cluster) node(id NodeID) *simNode {
+func (c *simCluster) nodeByID(id NodeID) *simNode {
 	for _, n := range c.nodes {
 		if n.id == id {
 			return n
@@ -119,8 +119,8 @@ func (c *cluster) node(id NodeID) *simNode {
 	return nil
 }
 
-func (n *simNode) start() {
-	n.machine = &tally{onApply: n.applied}
+func (n *simNode) startReplica() {
+	n.machine = &recordingMachine{onApply: n.checkApplied}
 	n.in, n.write = Inputs{}, nil
 	n.replica, n.err = NewReplica(ReplicaConfig{
 		Cluster: 7, Group: 1, Node: n.id, FS: n.fs, Dir: "/data/g", Initial: n.initial, Machine: n.machine, Outbox: n, Writer: n,
@@ -133,8 +133,8 @@ func (n *simNode) start() {
 	}
 }
 
-// applied checks that all replicas apply the same at every index.
-func (n *simNode) applied(e Entry) {
+// checkApplied checks that all replicas apply the same entry at every index.
+func (n *simNode) checkApplied(e Entry) {
 	what := fmt.Sprintf("%d:%s", e.Term, e.Data)
 	if first, ok := n.c.committed[e.Index]; !ok {
 		n.c.committed[e.Index] = what
@@ -144,10 +144,10 @@ func (n *simNode) applied(e Entry) {
 	fmt.Fprintf(n.c.trace, "%v/%v/%d/%s\n", n.c.now, n.id, e.Index, what)
 }
 
-func (n *simNode) up() bool { return n.replica != nil }
+func (n *simNode) isUp() bool { return n.replica != nil }
 
-// crash ends the node as a power cut does; others see their connections to it break when broken is set.
-func (n *simNode) crash(s memdisk.Survival, broken bool) {
+// crashNode stops the node as a power cut does. If broken is set, the other nodes see their connections to the node break.
+func (n *simNode) crashNode(s memdisk.Survival, broken bool) {
 	n.fs.SetHook(nil)
 	n.fs.Crash(s)
 	n.replica, n.err = nil, errors.New("crashed")
@@ -155,15 +155,15 @@ func (n *simNode) crash(s memdisk.Survival, broken bool) {
 		return
 	}
 	for _, other := range n.c.nodes {
-		if other.up() && other != n {
-			n.c.post(n.id, other.id, func(o *simNode) { o.in.Lost = append(o.in.Lost, n.id) })
+		if other.isUp() && other != n {
+			n.c.sendDelayed(n.id, other.id, func(o *simNode) { o.in.Lost = append(o.in.Lost, n.id) })
 		}
 	}
 }
 
-// post has something happen at a node after a delay, unless the way is cut then or it is lost.
-func (c *cluster) post(from, to NodeID, deliver func(*simNode)) {
-	if c.cut[[2]NodeID{from, to}] || c.rng.Float64() < c.loss {
+// sendDelayed calls deliver at a node after a delay, unless the link is blocked by then or the message is lost.
+func (c *simCluster) sendDelayed(from, to NodeID, deliver func(*simNode)) {
+	if c.blocked[[2]NodeID{from, to}] || c.rng.Float64() < c.loss {
 		return
 	}
 	copies := 1
@@ -175,27 +175,27 @@ func (c *cluster) post(from, to NodeID, deliver func(*simNode)) {
 		if c.loss > 0 && c.rng.IntN(100) == 0 {
 			delay += time.Duration(c.rng.Int64N(int64(300 * time.Millisecond)))
 		}
-		c.mailAt(c.now+delay, to, deliver)
+		c.deliverAt(c.now+delay, to, deliver)
 	}
 }
 
-// mailAt has something happen at a node at a certain time.
-func (c *cluster) mailAt(when time.Duration, to NodeID, deliver func(*simNode)) {
+// deliverAt calls deliver at a node at the given time.
+func (c *simCluster) deliverAt(when time.Duration, to NodeID, deliver func(*simNode)) {
 	c.sent++
-	l := letter{when, c.sent, to, deliver}
-	at, _ := slices.BinarySearchFunc(c.mail, l, func(a, b letter) int {
+	l := delivery{when, c.sent, to, deliver}
+	at, _ := slices.BinarySearchFunc(c.inFlight, l, func(a, b delivery) int {
 		return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.order, b.order))
 	})
-	c.mail = slices.Insert(c.mail, at, l)
+	c.inFlight = slices.Insert(c.inFlight, at, l)
 }
 
-// writeTakes is how long a write of the log takes.
-const writeTakes = 300 * time.Microsecond
+// writeDuration is how long a write of the log takes.
+const writeDuration = 300 * time.Microsecond
 
 // Start implements Writer. A write that follows an awaited write in the same turn starts when that write has ended.
 func (n *simNode) Start(write func()) {
-	n.write, n.ends = write, max(n.c.now, n.busy)+writeTakes+n.slow
-	n.c.mailAt(n.ends, n.id, func(*simNode) {
+	n.write, n.ends = write, max(n.c.now, n.busy)+writeDuration+n.slow
+	n.c.deliverAt(n.ends, n.id, func(*simNode) {
 		if n.write != nil && n.ends <= n.c.now {
 			n.Wait()
 		}
@@ -207,13 +207,13 @@ func (n *simNode) Wait() {
 	write := n.write
 	n.write, n.busy = nil, n.ends
 	write()
-	n.in.Synced += writeTakes + n.slow
+	n.in.Synced += writeDuration + n.slow
 }
 
 // Flush implements Outbox.
 func (n *simNode) Flush() {}
 
-// Send implements Outbox; messages are encoded, as on a wire, so that nothing is shared.
+// Send implements Outbox. Messages are encoded as on the wire, so that no memory is shared.
 func (n *simNode) Send(m *raftpb.Message) {
 	if from := NodeID(m.GetFrom()); from != n.id {
 		n.c.t.Errorf("node %v sends a %v in the name of node %v: the other side would close the connection", n.id, m.GetType(), from)
@@ -225,7 +225,7 @@ func (n *simNode) Send(m *raftpb.Message) {
 	if err != nil {
 		n.c.t.Fatal(err)
 	}
-	n.c.post(n.id, NodeID(m.GetTo()), func(o *simNode) {
+	n.c.sendDelayed(n.id, NodeID(m.GetTo()), func(o *simNode) {
 		m := &raftpb.Message{}
 		if err := proto.Unmarshal(b, m); err != nil {
 			n.c.t.Fatal(err)
@@ -234,12 +234,12 @@ func (n *simNode) Send(m *raftpb.Message) {
 	})
 }
 
-// SendSnapshot implements Outbox: whatever happens, the outcome comes back once.
+// SendSnapshot implements Outbox. The outcome is always reported exactly once.
 func (n *simNode) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, error)) {
 	c, to, index := n.c, NodeID(m.GetTo()), m.GetSnapshot().GetMetadata().GetIndex()
 	reported := false
 	result := func(err error) {
-		if reported || !n.up() {
+		if reported || !n.isUp() {
 			return
 		}
 		reported = true
@@ -251,8 +251,8 @@ func (n *simNode) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, er
 		result(errors.New("the connection broke"))
 		return
 	}
-	// The time limit of the transport.
-	c.mailAt(c.now+time.Second, n.id, func(*simNode) { result(errors.New("no answer")) })
+	// This imitates the transport's timeout.
+	c.deliverAt(c.now+time.Second, n.id, func(*simNode) { result(errors.New("no answer")) })
 	r, err := open()
 	if err != nil {
 		return
@@ -263,7 +263,7 @@ func (n *simNode) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, er
 		return
 	}
 	b, _ := proto.Marshal(m)
-	c.post(n.id, to, func(o *simNode) {
+	c.sendDelayed(n.id, to, func(o *simNode) {
 		m := &raftpb.Message{}
 		if err := proto.Unmarshal(b, m); err != nil {
 			c.t.Fatal(err)
@@ -273,13 +273,13 @@ func (n *simNode) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, er
 			return
 		}
 		o.in.Snapshots = append(o.in.Snapshots, ReceivedSnapshot{From: n.id, Message: m, Path: path, Done: func(err error) {
-			c.post(o.id, n.id, func(*simNode) { result(err) })
+			c.sendDelayed(o.id, n.id, func(*simNode) { result(err) })
 		}})
 	})
 }
 
-// turn gives the node a turn.
-func (n *simNode) turn() {
+// runTurn runs one turn of the node's replica.
+func (n *simNode) runTurn() {
 	in := n.in
 	n.in = Inputs{}
 	out, err := n.replica.Turn(n.c.now, in)
@@ -292,7 +292,7 @@ func (n *simNode) turn() {
 		n.due = n.c.now
 	}
 	n.due = max(n.due, n.busy)
-	for _, trouble := range n.machine.trouble {
+	for _, trouble := range n.machine.violations {
 		n.c.t.Fatalf("node %v: %s", n.id, trouble)
 	}
 	if n.due < n.c.now {
@@ -300,48 +300,48 @@ func (n *simNode) turn() {
 	}
 }
 
-// step lets the next thing happen, at most a tick from now.
-func (c *cluster) step() {
+// runNextEvent advances to the next event, by at most a tick.
+func (c *simCluster) runNextEvent() {
 	next := c.now + 50*time.Millisecond
-	if len(c.mail) > 0 {
-		next = c.mail[0].at
+	if len(c.inFlight) > 0 {
+		next = c.inFlight[0].at
 	}
 	for _, n := range c.nodes {
-		if n.up() && !n.paused {
+		if n.isUp() && !n.paused {
 			next = min(next, n.due)
 		}
 	}
 	c.now = max(c.now, next)
-	for len(c.mail) > 0 && c.mail[0].at <= c.now {
-		l := c.mail[0]
-		c.mail = c.mail[1:]
-		if n := c.node(l.to); n != nil && n.up() {
+	for len(c.inFlight) > 0 && c.inFlight[0].at <= c.now {
+		l := c.inFlight[0]
+		c.inFlight = c.inFlight[1:]
+		if n := c.nodeByID(l.to); n != nil && n.isUp() {
 			l.deliver(n)
 			n.due = max(c.now, n.busy)
 		}
 	}
 	for _, n := range c.nodes {
-		if n.up() && !n.paused && n.due <= c.now {
-			n.turn()
+		if n.isUp() && !n.paused && n.due <= c.now {
+			n.runTurn()
 		}
 	}
 }
 
-// run lets time pass.
-func (c *cluster) run(d time.Duration) {
+// runFor lets time pass.
+func (c *simCluster) runFor(d time.Duration) {
 	for end := c.now + d; c.now < end; {
-		c.step()
+		c.runNextEvent()
 	}
 }
 
-// until lets time pass until a condition holds.
-func (c *cluster) until(what string, limit time.Duration, holds func() bool) time.Duration {
+// runUntil lets time pass until a condition holds.
+func (c *simCluster) runUntil(what string, limit time.Duration, holds func() bool) time.Duration {
 	c.t.Helper()
 	begin := c.now
 	for !holds() {
 		if c.now-begin > limit {
 			for _, n := range c.nodes {
-				if n.up() {
+				if n.isUp() {
 					s := n.replica.Status()
 					c.t.Logf("node %v: %v term %d leader %v leading %v last %d commit %d applied %d followers %+v", n.id, s.Role, s.Term, s.Leader, s.Leading, s.Last, s.Commit, s.Applied, s.Followers)
 				} else {
@@ -350,19 +350,19 @@ func (c *cluster) until(what string, limit time.Duration, holds func() bool) tim
 			}
 			c.t.Fatalf("after %v: %s did not happen", limit, what)
 		}
-		c.step()
+		c.runNextEvent()
 	}
 	return c.now - begin
 }
 
-// leader waits for a node that leads.
-func (c *cluster) leader() *simNode {
+// waitForLeader waits until a node is the leader, and returns that node.
+func (c *simCluster) waitForLeader() *simNode {
 	c.t.Helper()
 	var found *simNode
-	c.until("an election", 10*time.Second, func() bool {
+	c.runUntil("an election", 10*time.Second, func() bool {
 		found = nil
 		for _, n := range c.nodes {
-			if n.up() && n.machine.leads != 0 && (found == nil || n.machine.leads > found.machine.leads) {
+			if n.isUp() && n.machine.leaderTerm != 0 && (found == nil || n.machine.leaderTerm > found.machine.leaderTerm) {
 				found = n
 			}
 		}
@@ -371,20 +371,20 @@ func (c *cluster) leader() *simNode {
 	return found
 }
 
-// propose has a node propose values.
-func (n *simNode) propose(values ...string) {
+// proposeValues has a node propose values.
+func (n *simNode) proposeValues(values ...string) {
 	for _, v := range values {
 		n.machine.queue = append(n.machine.queue, []byte(v))
 	}
 	n.due = max(n.c.now, n.busy)
 }
 
-// everywhere waits until all running nodes have applied what one has.
-func (c *cluster) everywhere(value string) {
+// waitAppliedEverywhere waits until all running nodes have applied a value.
+func (c *simCluster) waitAppliedEverywhere(value string) {
 	c.t.Helper()
-	c.until(fmt.Sprintf("applying %q everywhere", value), 10*time.Second, func() bool {
+	c.runUntil(fmt.Sprintf("applying %q everywhere", value), 10*time.Second, func() bool {
 		for _, n := range c.nodes {
-			if n.up() && !slices.Contains(n.machine.values, value) {
+			if n.isUp() && !slices.Contains(n.machine.values, value) {
 				return false
 			}
 		}
@@ -392,15 +392,15 @@ func (c *cluster) everywhere(value string) {
 	})
 }
 
-func (c *cluster) partition(a NodeID, others ...NodeID) {
+func (c *simCluster) blockLinks(a NodeID, others ...NodeID) {
 	for _, b := range others {
-		c.cut[[2]NodeID{a, b}], c.cut[[2]NodeID{b, a}] = true, true
+		c.blocked[[2]NodeID{a, b}], c.blocked[[2]NodeID{b, a}] = true, true
 	}
 }
 
-func (c *cluster) heal() { clear(c.cut) }
+func (c *simCluster) unblockLinks() { clear(c.blocked) }
 
-func numbered(prefix string, n int) []string {
+func numberedValues(prefix string, n int) []string {
 	var list []string
 	for i := range n {
 		list = append(list, fmt.Sprintf("%s%d", prefix, i))
@@ -408,8 +408,8 @@ func numbered(prefix string, n int) []string {
 	return list
 }
 
-// stream returns the newest snapshot of a node as it would be sent.
-func (n *simNode) stream(t testing.TB) (*raftpb.Message, []byte) {
+// snapshotStream returns the newest snapshot of a node, as the node would send the snapshot.
+func (n *simNode) snapshotStream(t testing.TB) (*raftpb.Message, []byte) {
 	s := n.replica.log.snapshot
 	r, err := openStream(n.fs, n.replica.snapshots.files[0].path, metaOf(n.replica.cfg.Cluster, n.replica.cfg.Group, s))
 	if err != nil {
@@ -424,5 +424,5 @@ func (n *simNode) stream(t testing.TB) (*raftpb.Message, []byte) {
 	return &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: new(uint64(n.id)), To: new(uint64(2)), Term: &term, Snapshot: s}, b
 }
 
-// errNoSpace is what a full disk says.
+// errNoSpace is the error of a full disk.
 var errNoSpace error = syscall.ENOSPC

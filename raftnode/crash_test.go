@@ -15,14 +15,14 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// crashOperations says how long the trace is in operations on the disk, and
-// crashSeeds how many there are. 1000 operations is a long run.
+// These environment variables set the length of the trace in disk operations, and the number of seeds. 1000 operations is
+// a long run.
 const (
 	crashOperations = "CONCH_CRASH_OPERATIONS"
 	crashSeeds      = "CONCH_CRASH_SEEDS"
 )
 
-func setting(t *testing.T, name string, otherwise int) int {
+func intFromEnv(t *testing.T, name string, otherwise int) int {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {
@@ -35,34 +35,33 @@ func setting(t *testing.T, name string, otherwise int) int {
 	return n
 }
 
-// acknowledged is what a node has been told, or has told others, to be on disk.
-type acknowledged struct {
-	directory uint64            // number of the data directory; 0: not drawn yet
-	peers     map[NodeID]uint64 // directories of others
-	begun     bool              // the cell has data here
-	applied   []string          // by a group of one voter: committed, so that clients were answered
+// acknowledgedState is the state that a node has been told, or has told others, is on disk.
+type acknowledgedState struct {
+	directory uint64            // the data directory's number; 0 until the number is drawn
+	peers     map[NodeID]uint64 // the directory numbers of other nodes
+	begun     bool              // the cell has data on this node
+	applied   []string          // the values that a single voter has committed and acknowledged
 	term      uint64
 }
 
-// storage is everything of a node on disk, as a host has it: the small files of
-// the data directory, and a group's log and snapshots.
-type storage struct {
+// nodeStorage is all of a node's data on disk: the small files of the data directory, and a group's log and snapshots.
+type nodeStorage struct {
 	t       *testing.T
 	fs      *memdisk.Disk
 	dir     *dataDir
 	known   *peerRegistry
-	machine *tally
+	machine *recordingMachine
 	replica *Replica
-	begun   bool // the cell had begun before open
+	begun   bool // the cell was bootstrapped before openAll
 }
 
 const crashDir = "/data"
 
 var crashSelf = Identity{Cluster: 7, Node: 1, Name: "n1"}
 
-// open brings a node up in the order of NewHost and StartGroup; told is called
-// after each thing that is on disk from then on.
-func (s *storage) open(told func()) error {
+// openAll opens a node's storage in the order of NewHost and StartGroup. told is called after each step whose result is
+// durable.
+func (s *nodeStorage) openAll(told func()) error {
 	var err error
 	if err = s.fs.MkdirAll(crashDir); err != nil {
 		return err
@@ -74,10 +73,10 @@ func (s *storage) open(told func()) error {
 	if s.known, err = openPeerRegistry(s.fs, crashDir); err != nil {
 		return err
 	}
-	s.machine, s.begun = &tally{}, s.dir.cellInitialized("g")
+	s.machine, s.begun = &recordingMachine{}, s.dir.cellInitialized("g")
 	s.replica, err = NewReplica(ReplicaConfig{
 		Cluster: 7, Group: 1, Node: 1, FS: s.fs, Dir: crashDir + "/cells/g", Begun: s.begun,
-		Initial: []Member{{ID: 1, Name: "n1", Address: "n1:1"}}, Machine: s.machine, Outbox: &simNode{c: &cluster{t: s.t}, id: 1},
+		Initial: []Member{{ID: 1, Name: "n1", Address: "n1:1"}}, Machine: s.machine, Outbox: &simNode{c: &simCluster{t: s.t}, id: 1},
 		Tuning: snapshotTuning(), Rand: rand.New(rand.NewPCG(1, 2)), Logger: zerolog.Nop(),
 	})
 	if err != nil {
@@ -92,9 +91,9 @@ func (s *storage) open(told func()) error {
 	return nil
 }
 
-// lead gives turns until everything in the log is applied.
-func (s *storage) lead() error {
-	for now := time.Duration(0); s.machine.leads == 0; now += 50 * time.Millisecond {
+// runUntilApplied runs turns until every entry in the log is applied.
+func (s *nodeStorage) runUntilApplied() error {
+	for now := time.Duration(0); s.machine.leaderTerm == 0; now += 50 * time.Millisecond {
 		if _, err := s.replica.Turn(now, Inputs{}); err != nil {
 			return err
 		}
@@ -105,10 +104,10 @@ func (s *storage) lead() error {
 	return nil
 }
 
-// check looks at what a crash left of the acknowledged.
-func (a *acknowledged) check(t *testing.T, fs *memdisk.Disk, goOn bool) error {
-	s := &storage{t: t, fs: fs}
-	if err := s.open(func() {}); err != nil {
+// checkSurvived checks that the acknowledged state has survived a crash.
+func (a *acknowledgedState) checkSurvived(t *testing.T, fs *memdisk.Disk, goOn bool) error {
+	s := &nodeStorage{t: t, fs: fs}
+	if err := s.openAll(func() {}); err != nil {
 		return fmt.Errorf("it does not start: %w", err)
 	}
 	defer func() { _ = s.replica.Close() }()
@@ -126,7 +125,7 @@ func (a *acknowledged) check(t *testing.T, fs *memdisk.Disk, goOn bool) error {
 	if term := s.replica.log.hardState.GetTerm(); term < a.term {
 		return fmt.Errorf("term %d: it was %d", term, a.term)
 	}
-	if err := s.lead(); err != nil {
+	if err := s.runUntilApplied(); err != nil {
 		return err
 	}
 	if n := len(a.applied); len(s.machine.values) < n || !slices.Equal(s.machine.values[:n], a.applied) {
@@ -147,9 +146,9 @@ func (a *acknowledged) check(t *testing.T, fs *memdisk.Disk, goOn bool) error {
 	return nil
 }
 
-// few keeps of all that is unsynced just the things whose turn it is: any subset
-// of at most three blocks, sizes and lists of names.
-func few(keep ...int) memdisk.Survival {
+// keepOnly returns a crash that keeps only the unsynced items with the given indexes. An item is a block, a file size or a
+// directory.
+func keepOnly(keep ...int) memdisk.Survival {
 	at := -1
 	return memdisk.Survival{Keep: func(n int) int {
 		if at++; slices.Contains(keep, at) {
@@ -159,44 +158,44 @@ func few(keep ...int) memdisk.Survival {
 	}}
 }
 
-// unsynced counts the things that a crash may keep or lose.
-func unsynced(fs *memdisk.Disk) (n int) {
+// countUnsynced counts the items that a crash may keep or lose.
+func countUnsynced(fs *memdisk.Disk) (n int) {
 	fs.Clone().Crash(memdisk.Survival{Keep: func(int) int { n++; return 0 }})
 	return n
 }
 
-// survivals are the crashes to try at one place: nothing kept, all kept, the last
-// write torn at a sector or anywhere, any part, and subsets of up to three
-// things: all of them where they are few, some where there are many.
-func survivals(rng *rand.Rand, things int) []memdisk.Survival {
+// crashVariants returns the crashes to try at one point: nothing kept, everything kept, the last write torn at a sector or
+// anywhere, a random part kept, and subsets of up to three items kept. All subsets are tried if there are few items, and
+// otherwise a sample.
+func crashVariants(rng *rand.Rand, things int) []memdisk.Survival {
 	list := []memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(rng), memdisk.KeepSome(rng), {
 		Keep: func(n int) int { return n },
 		Tear: func(n int) int { return rng.IntN(n/disk.SectorBytes+1) * disk.SectorBytes },
 	}}
 	if things > 6 {
 		for size := 1; size <= 3; size++ {
-			list = append(list, few(rng.Perm(things)[:size]...))
+			list = append(list, keepOnly(rng.Perm(things)[:size]...))
 		}
 		return list
 	}
 	for a := range things {
-		list = append(list, few(a))
+		list = append(list, keepOnly(a))
 		for b := range a {
-			list = append(list, few(a, b))
+			list = append(list, keepOnly(a, b))
 			for c := range b {
-				list = append(list, few(a, b, c))
+				list = append(list, keepOnly(a, b, c))
 			}
 		}
 	}
 	return list
 }
 
-// crashTrace lets a node work until its disk has seen operations, and crashes a
-// copy of the disk before each of them, in many ways.
-func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowledged)) (crashes int, failure error) {
+// crashTrace runs a node for the given number of disk operations. Before each operation, a copy of the disk is crashed in
+// many ways.
+func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowledgedState)) (crashes int, failure error) {
 	rng := rand.New(rand.NewPCG(seed, 7))
-	s := &storage{t: t, fs: memdisk.New()}
-	told := &acknowledged{peers: map[NodeID]uint64{}}
+	s := &nodeStorage{t: t, fs: memdisk.New()}
+	told := &acknowledgedState{peers: map[NodeID]uint64{}}
 	tell := func() {
 		told.directory = s.dir.self.Directory
 		if s.replica != nil {
@@ -209,25 +208,25 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 	s.fs.SetHook(func(op memdisk.Op) error {
 		switch op.Kind {
 		case memdisk.OpRead, memdisk.OpList, memdisk.OpOpen, memdisk.OpLock:
-			return nil // nothing changed since the operation before
+			return nil // Nothing has changed since the previous operation.
 		}
 		changes++
 		expected := told
 		if wrong != nil {
-			expected = &acknowledged{directory: told.directory, peers: told.peers, begun: told.begun, applied: told.applied, term: told.term}
+			expected = &acknowledgedState{directory: told.directory, peers: told.peers, begun: told.begun, applied: told.applied, term: told.term}
 			wrong(expected)
 		}
-		for i, survival := range survivals(rng, unsynced(s.fs)) {
+		for i, survival := range crashVariants(rng, countUnsynced(s.fs)) {
 			c := s.fs.Clone()
 			c.Crash(survival)
 			crashes++
-			if err := expected.check(t, c, rng.IntN(8) == 0); err != nil && failure == nil {
+			if err := expected.checkSurvived(t, c, rng.IntN(8) == 0); err != nil && failure == nil {
 				failure = fmt.Errorf("crash %d before operation %d, %v of %s at %d: %w", i, changes, op.Kind, op.Name, op.Offset, err)
 			}
 		}
 		return nil
 	})
-	if err := s.open(tell); err != nil {
+	if err := s.openAll(tell); err != nil {
 		t.Fatal(err)
 	}
 	s.machine.onApply = func(Entry) {}
@@ -256,7 +255,7 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 				t.Fatal(err)
 			}
 			s.replica = nil
-			if err := s.open(tell); err != nil {
+			if err := s.openAll(tell); err != nil {
 				t.Fatal(err)
 			}
 			now = 0
@@ -275,7 +274,7 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 // removal of what is not needed any more. What it told anybody is there
 // afterwards.
 func TestCrashOfTheWholeDirectory(t *testing.T) {
-	operations, seeds := setting(t, crashOperations, 250), setting(t, crashSeeds, 1)
+	operations, seeds := intFromEnv(t, crashOperations, 250), intFromEnv(t, crashSeeds, 1)
 	for seed := range uint64(seeds) {
 		crashes, err := crashTrace(t, seed, operations, nil)
 		if err != nil {
@@ -291,15 +290,15 @@ func TestCrashOfTheWholeDirectory(t *testing.T) {
 // TestCrashTraceFindsLosses: the enumeration finds what it is for. Each change
 // claims that a bit more was acknowledged than is on disk.
 func TestCrashTraceFindsLosses(t *testing.T) {
-	if _, err := crashTrace(t, 3, 250, func(*acknowledged) {}); err != nil {
+	if _, err := crashTrace(t, 3, 250, func(*acknowledgedState) {}); err != nil {
 		t.Fatalf("without a loss: %v", err)
 	}
-	for want, wrong := range map[string]func(*acknowledged){
-		"acknowledged were":            func(a *acknowledged) { a.applied = append(slices.Clone(a.applied), "lost") },
-		"it was admitted with":         func(a *acknowledged) { a.peers = map[NodeID]uint64{99: 1} },
-		"the directory has the number": func(a *acknowledged) { a.directory |= 1 << 40; a.directory ^= 2 },
-		"not known to have begun":      func(a *acknowledged) { a.begun = true },
-		"it was 1048576":               func(a *acknowledged) { a.term += 1 << 20 },
+	for want, wrong := range map[string]func(*acknowledgedState){
+		"acknowledged were":            func(a *acknowledgedState) { a.applied = append(slices.Clone(a.applied), "lost") },
+		"it was admitted with":         func(a *acknowledgedState) { a.peers = map[NodeID]uint64{99: 1} },
+		"the directory has the number": func(a *acknowledgedState) { a.directory |= 1 << 40; a.directory ^= 2 },
+		"not known to have begun":      func(a *acknowledgedState) { a.begun = true },
+		"it was 1048576":               func(a *acknowledgedState) { a.term += 1 << 20 },
 	} {
 		_, err := crashTrace(t, 3, 120, wrong)
 		wantError(t, "a loss", err, want)

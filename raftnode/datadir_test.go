@@ -11,13 +11,13 @@ import (
 )
 
 func TestDataDirectoryIsOneNodes(t *testing.T) {
-	f := &fleet{t: t, net: newNetwork(), fs: []*memdisk.Disk{memdisk.New()}}
-	h, err := NewHost(f.config(0))
+	f := &hostCluster{t: t, net: newMemNetwork(), fs: []*memdisk.Disk{memdisk.New()}}
+	h, err := NewHost(f.hostConfig(0))
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Not twice at a time.
-	if _, err := NewHost(f.config(0)); !errors.Is(err, disk.ErrLocked) {
+	if _, err := NewHost(f.hostConfig(0)); !errors.Is(err, disk.ErrLocked) {
 		t.Errorf("a second host in the same directory: %v", err)
 	}
 	if err := h.Close(); err != nil {
@@ -27,7 +27,7 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 	for _, change := range []func(*Identity){
 		func(id *Identity) { id.Node = 2 }, func(id *Identity) { id.Cluster = 8 },
 	} {
-		cfg := f.config(0)
+		cfg := f.hostConfig(0)
 		change(&cfg.Identity)
 		if _, err := NewHost(cfg); !errors.Is(err, ErrWrongDir) {
 			t.Errorf("as %+v: %v", cfg.Identity, err)
@@ -37,18 +37,18 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 	if err := f.fs[0].FlipBit("/data/identity", 20, 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := NewHost(f.config(0)); err == nil || !strings.Contains(err.Error(), "corrupt") {
+	if _, err := NewHost(f.hostConfig(0)); err == nil || !strings.Contains(err.Error(), "corrupt") {
 		t.Errorf("with a damaged identity: %v", err)
 	}
 	if err := f.fs[0].FlipBit("/data/identity", 20, 1); err != nil {
 		t.Fatal(err)
 	}
-	h, err = NewHost(f.config(0))
+	h, err = NewHost(f.hostConfig(0))
 	if err != nil {
 		t.Fatalf("with everything as it was: %v", err)
 	}
 	for _, cell := range []string{"", "Default", "a/b", "..", strings.Repeat("x", 64)} {
-		_, err := h.StartGroup(GroupConfig{ID: 1, Cell: cell, Machine: &tally{}})
+		_, err := h.StartGroup(GroupConfig{ID: 1, Cell: cell, Machine: &recordingMachine{}})
 		if !strings.Contains(fmt.Sprint(err), "invalid cell name") {
 			t.Errorf("cell name %q: got the error %v", cell, err)
 		}

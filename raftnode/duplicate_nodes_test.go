@@ -13,15 +13,15 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// witness is the transport of a node to another one, which has seen what the test says.
-type witness struct {
+// duplicateReportingPeer is a transport to a peer that reports the duplicate node that the test chooses.
+type duplicateReportingPeer struct {
 	Transport
 	seen func() *duplicateNode
 }
 
-func (witness) SetPeers(map[NodeID][]string) {}
-func (witness) Close() error                 { return nil }
-func (w witness) Ask(_ context.Context, _ GroupID, _ Member, b []byte) ([]byte, error) {
+func (duplicateReportingPeer) SetPeers(map[NodeID][]string) {}
+func (duplicateReportingPeer) Close() error                 { return nil }
+func (w duplicateReportingPeer) Ask(_ context.Context, _ GroupID, _ Member, b []byte) ([]byte, error) {
 	var q probeRequest
 	if err := json.Unmarshal(b, &q); err != nil || q.Process == nil {
 		return nil, errors.New("an unexpected question")
@@ -65,7 +65,7 @@ func TestSingle(t *testing.T) {
 					return NewHost(HostConfig{
 						Identity: Identity{Cluster: 7, Node: 1, Name: "n1"}, Dir: "/data", FS: fs, Logger: zerolog.Nop(),
 						Contacts:  []Member{{ID: 2, Name: "n2", Address: "10.0.0.2:7754"}},
-						Transport: func(Identity, Receiver) (Transport, error) { return witness{seen: seen}, nil },
+						Transport: func(Identity, Receiver) (Transport, error) { return duplicateReportingPeer{seen: seen}, nil },
 					})
 				}
 				h, err := open(func() *duplicateNode { t.Error("a node without data asks"); return nil })

@@ -45,14 +45,14 @@ func TestFailStopAtEveryOperation(t *testing.T) {
 	t.Logf("%v", ended)
 }
 
-// failOperation runs one; it returns the empty string when the node went on to
-// the end, because it does not do as many.
+// failOperation runs a node whose nth operation of a kind fails. The result is empty if the run ends before that
+// operation.
 func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string {
 	t.Helper()
-	c := newCluster(t, 40, 3, snapshotTuning())
-	n := c.leader()
+	c := newSimCluster(t, 40, 3, snapshotTuning())
+	n := c.waitForLeader()
 	if !lead {
-		n = c.node(n.id%3 + 1)
+		n = c.nodeByID(n.id%3 + 1)
 	}
 	left, failed, ofLog := nth, false, false
 	var after []string
@@ -76,34 +76,34 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 		if ofLog {
 			t.Errorf("%v %d: entry %d was applied after the failure", kind, nth, e.Index)
 		}
-		n.applied(e)
+		n.checkApplied(e)
 	}
 	n.c.onSend = func(from *simNode, m *raftpb.Message) {
-		if from == n && ofLog && promises(m) {
+		if from == n && ofLog && reliesOnDisk(m) {
 			t.Errorf("%v %d: a %v was sent after the failure", kind, nth, m.GetType())
 		}
 	}
 	var acknowledged []string
 	for i := range 60 {
 		for _, x := range c.nodes {
-			if x.up() && x.machine.leads != 0 {
-				x.propose(fmt.Sprintf("v%d-%v", i, x.id))
+			if x.isUp() && x.machine.leaderTerm != 0 {
+				x.proposeValues(fmt.Sprintf("v%d-%v", i, x.id))
 			}
 		}
-		c.run(20 * time.Millisecond)
+		c.runFor(20 * time.Millisecond)
 		for _, x := range c.nodes {
-			if x.up() && len(x.machine.values) > len(acknowledged) {
+			if x.isUp() && len(x.machine.values) > len(acknowledged) {
 				acknowledged = slices.Clone(x.machine.values)
 			}
 		}
-		if !n.up() {
+		if !n.isUp() {
 			break
 		}
 	}
 	if !failed {
 		return ""
 	}
-	if n.up() {
+	if n.isUp() {
 		t.Errorf("%v %d of a leader %v: the node goes on", kind, nth, lead)
 		return "went on"
 	}
@@ -116,17 +116,17 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 	if len(after) > 0 {
 		t.Errorf("%v %d: afterwards it did %v", kind, nth, after)
 	}
-	// The others go on, and it comes up again with all that it had promised.
+	// The other nodes continue, and the failed node restarts with everything that it had acknowledged.
 	c.onSend = nil
 	n.fs.SetHook(nil)
 	n.fs.Crash(memdisk.DropUnsynced())
-	n.start()
+	n.startReplica()
 	if n.err != nil {
 		t.Errorf("%v %d: it does not start again: %v", kind, nth, n.err)
 		return "did not start"
 	}
-	c.leader().propose("end")
-	c.everywhere("end")
+	c.waitForLeader().proposeValues("end")
+	c.waitAppliedEverywhere("end")
 	for _, x := range c.nodes {
 		if len(x.machine.values) < len(acknowledged) || !slices.Equal(x.machine.values[:len(acknowledged)], acknowledged) {
 			t.Errorf("%v %d: node %v lost what was acknowledged", kind, nth, x.id)
@@ -135,7 +135,7 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 	return "ended"
 }
 
-// promises reports whether a message relies on its sender's disk.
-func promises(m *raftpb.Message) bool {
+// reliesOnDisk reports whether a message relies on the sender's disk.
+func reliesOnDisk(m *raftpb.Message) bool {
 	return m.GetType() == raftpb.MsgAppResp || m.GetType() == raftpb.MsgVoteResp || m.GetType() == raftpb.MsgPreVoteResp
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// forger makes messages out of bytes: mostly ones that nearly fit the replica
-// they are for, since those get furthest.
-type forger struct {
+// messageFuzzer builds messages from fuzz input. Most messages are nearly valid for the receiving replica, because such
+// messages reach the most code.
+type messageFuzzer struct {
 	b []byte
 	n *simNode
 }
 
-func (f *forger) byte() byte {
+func (f *messageFuzzer) nextByte() byte {
 	if len(f.b) == 0 {
 		return 0
 	}
@@ -32,9 +32,9 @@ func (f *forger) byte() byte {
 	return v
 }
 
-// near is a number close to v, or, rarely, a wild one.
-func (f *forger) near(v uint64) *uint64 {
-	switch d := f.byte(); {
+// numberNear returns a number close to v, or rarely an arbitrary number.
+func (f *messageFuzzer) numberNear(v uint64) *uint64 {
+	switch d := f.nextByte(); {
 	case d < 0x70:
 		return new(v + uint64(d%8))
 	case d < 0xe0:
@@ -42,43 +42,43 @@ func (f *forger) near(v uint64) *uint64 {
 	case d < 0xe8:
 		return nil
 	case d < 0xf0:
-		return new(uint64(1) << (f.byte() % 64))
+		return new(uint64(1) << (f.nextByte() % 64))
 	default:
-		return new(^uint64(0) - uint64(f.byte()))
+		return new(^uint64(0) - uint64(f.nextByte()))
 	}
 }
 
-func (f *forger) message() PeerMessage {
+func (f *messageFuzzer) nextMessage() PeerMessage {
 	r := f.n.replica
-	from := NodeID(f.byte()%4 + 1)
+	from := NodeID(f.nextByte()%4 + 1)
 	m := &raftpb.Message{
-		Type: raftpb.MessageType(f.byte() % 25).Enum(),
-		From: new(uint64(from)), To: new(uint64(f.n.id)), Term: f.near(r.log.hardState.GetTerm()),
-		Index: f.near(r.log.lastIndex()), LogTerm: f.near(r.log.hardState.GetTerm()), Commit: f.near(r.log.hardState.GetCommit()),
+		Type: raftpb.MessageType(f.nextByte() % 25).Enum(),
+		From: new(uint64(from)), To: new(uint64(f.n.id)), Term: f.numberNear(r.log.hardState.GetTerm()),
+		Index: f.numberNear(r.log.lastIndex()), LogTerm: f.numberNear(r.log.hardState.GetTerm()), Commit: f.numberNear(r.log.hardState.GetCommit()),
 	}
-	flags := f.byte()
+	flags := f.nextByte()
 	if flags&1 != 0 {
-		m.Reject, m.RejectHint = new(true), f.near(r.log.lastIndex())
+		m.Reject, m.RejectHint = new(true), f.numberNear(r.log.lastIndex())
 	}
 	if flags&2 != 0 {
-		m.Context = binary.LittleEndian.AppendUint64(nil, *cmpOr(f.near(r.lastHeartbeat)))
+		m.Context = binary.LittleEndian.AppendUint64(nil, *pointerOrZero(f.numberNear(r.lastHeartbeat)))
 	}
 	if flags&4 != 0 {
 		m.Context = []byte(transferContext)
 	}
-	for i := range uint64(f.byte() % 4) {
-		e := &raftpb.Entry{Index: new(m.GetIndex() + 1 + i), Term: f.near(m.GetLogTerm()), Data: []byte{f.byte()}}
-		switch f.byte() % 8 {
+	for i := range uint64(f.nextByte() % 4) {
+		e := &raftpb.Entry{Index: new(m.GetIndex() + 1 + i), Term: f.numberNear(m.GetLogTerm()), Data: []byte{f.nextByte()}}
+		switch f.nextByte() % 8 {
 		case 0:
-			e.Index = f.near(m.GetIndex())
+			e.Index = f.numberNear(m.GetIndex())
 		case 1:
-			kind := raftpb.EntryType(f.byte() % 4)
+			kind := raftpb.EntryType(f.nextByte() % 4)
 			e.Type = &kind
-		case 2: // a change of members that can be read
+		case 2: // a well-formed membership change
 			kind := raftpb.EntryConfChangeV2
 			e.Type = &kind
 			cc := &raftpb.ConfChangeV2{Changes: []*raftpb.ConfChangeSingle{{
-				Type: raftpb.ConfChangeType(f.byte() % 4).Enum(), NodeId: new(uint64(f.byte() % 6)),
+				Type: raftpb.ConfChangeType(f.nextByte() % 4).Enum(), NodeId: new(uint64(f.nextByte() % 6)),
 			}}}
 			e.Data, _ = proto.Marshal(cc)
 		}
@@ -89,17 +89,17 @@ func (f *forger) message() PeerMessage {
 		m.Term = nil
 	}
 	if flags&16 != 0 {
-		m.Snapshot = raftSnapshot(*cmpOr(f.near(r.log.lastIndex())), *cmpOr(f.near(r.log.hardState.GetTerm())), r.applied.members)
+		m.Snapshot = raftSnapshot(*pointerOrZero(f.numberNear(r.log.lastIndex())), *pointerOrZero(f.numberNear(r.log.hardState.GetTerm())), r.applied.members)
 	}
-	if flags&32 != 0 && len(f.b) > 0 { // what was left out, and lists with nothing in them
-		n := int(f.byte())
+	if flags&32 != 0 && len(f.b) > 0 { // omitted fields and empty lists
+		n := int(f.nextByte())
 		_ = proto.UnmarshalOptions{Merge: true}.Unmarshal(f.b[:min(len(f.b), n)], m)
 	}
 	return PeerMessage{From: from, Message: m}
 }
 
-// cmpOr is p, or a pointer to 0.
-func cmpOr(p *uint64) *uint64 {
+// pointerOrZero returns p, or a pointer to 0 if p is nil.
+func pointerOrZero(p *uint64) *uint64 {
 	if p == nil {
 		return new(uint64)
 	}
@@ -112,20 +112,20 @@ func cmpOr(p *uint64) *uint64 {
 // lies: nodes are trusted not to tell any.
 func FuzzStep(f *testing.F) {
 	f.Add([]byte{0})
-	c := newCluster(f, 77, 3, snapshotTuning())
-	l := c.leader()
-	l.propose("a", "b", "c")
-	c.everywhere("c")
+	c := newSimCluster(f, 77, 3, snapshotTuning())
+	l := c.waitForLeader()
+	l.proposeValues("a", "b", "c")
+	c.waitAppliedEverywhere("c")
 	// fromLeader returns the input for one message to a follower, which continues the follower's log with one entry.
 	fromLeader := func(kind raftpb.MessageType) []byte {
 		return []byte{1, 0, byte(l.id - 1), byte(kind), 0, 0, 0, 0, 0, 1, 0, 'x', 3, 1}
 	}
-	follower := c.node(l.id%3 + 1)
+	follower := c.nodeByID(l.id%3 + 1)
 	last := follower.replica.log.lastIndex()
-	valid := (&forger{b: fromLeader(raftpb.MsgApp)[2:], n: follower}).message()
+	valid := (&messageFuzzer{b: fromLeader(raftpb.MsgApp)[2:], n: follower}).nextMessage()
 	follower.in.Messages = append(follower.in.Messages, valid)
-	follower.turn()
-	if !follower.up() || follower.replica.log.lastIndex() != last+1 {
+	follower.runTurn()
+	if !follower.isUp() || follower.replica.log.lastIndex() != last+1 {
 		f.Fatalf("the entry of the valid seed was not appended: %v, %v", valid.Message, follower.err)
 	}
 	for kind := range byte(25) {
@@ -140,24 +140,24 @@ func FuzzStep(f *testing.F) {
 		if len(b) > 1024 {
 			return
 		}
-		c := newCluster(t, 77, 3, snapshotTuning())
-		l := c.leader()
-		l.propose("a", "b", "c")
-		c.everywhere("c")
+		c := newSimCluster(t, 77, 3, snapshotTuning())
+		l := c.waitForLeader()
+		l.proposeValues("a", "b", "c")
+		c.waitAppliedEverywhere("c")
 		n := l
 		if len(b) > 0 && b[0]&1 != 0 {
-			n = c.node(l.id%3 + 1)
+			n = c.nodeByID(l.id%3 + 1)
 			b = b[1:]
 		}
 		n.machine.onApply = nil // entries may be forged
-		forge := &forger{b: b, n: n}
+		forge := &messageFuzzer{b: b, n: n}
 		turns := 0
-		for len(forge.b) > 0 && n.up() {
+		for len(forge.b) > 0 && n.isUp() {
 			var in Inputs
-			for range forge.byte()%3 + 1 {
-				in.Messages = append(in.Messages, forge.message())
+			for range forge.nextByte()%3 + 1 {
+				in.Messages = append(in.Messages, forge.nextMessage())
 			}
-			c.now += time.Duration(forge.byte()) * time.Millisecond
+			c.now += time.Duration(forge.nextByte()) * time.Millisecond
 			for range 50 {
 				out, err := n.replica.Turn(c.now, in)
 				if err != nil {
@@ -172,12 +172,12 @@ func FuzzStep(f *testing.F) {
 				}
 			}
 		}
-		if !n.up() {
+		if !n.isUp() {
 			return
 		}
 		// It comes up again with what it took in.
 		n.fs.Crash(memdisk.DropUnsynced())
-		n.start()
+		n.startReplica()
 		if n.err != nil {
 			t.Fatalf("it does not start with what it took in: %v", n.err)
 		}
@@ -188,11 +188,11 @@ func FuzzStep(f *testing.F) {
 // FuzzSpool: a snapshot that arrives as any bytes under any message is refused or
 // is whole; an incomplete one leaves no file.
 func FuzzSpool(f *testing.F) {
-	c := newCluster(f, 16, 1, snapshotTuning())
-	n := c.leader()
-	n.propose(numbered("value", 40)...)
-	c.until("a snapshot", 5*time.Second, func() bool { return n.replica.Status().Snapshot > 20 })
-	m, content := n.stream(f)
+	c := newSimCluster(f, 16, 1, snapshotTuning())
+	n := c.waitForLeader()
+	n.proposeValues(numberedValues("value", 40)...)
+	c.runUntil("a snapshot", 5*time.Second, func() bool { return n.replica.Status().Snapshot > 20 })
+	m, content := n.snapshotStream(f)
 	message, err := proto.Marshal(m)
 	if err != nil {
 		f.Fatal(err)

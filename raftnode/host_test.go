@@ -15,33 +15,33 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// fleet is some hosts with one group each, with real goroutines.
-type fleet struct {
-	t    *testing.T
-	net  *network
-	fs   []*memdisk.Disk
-	host []*Host
-	mach []*tally
-	grp  []*Group
+// hostCluster is a set of hosts with one group each, which run on real goroutines.
+type hostCluster struct {
+	t        *testing.T
+	net      *memNetwork
+	fs       []*memdisk.Disk
+	hosts    []*Host
+	machines []*recordingMachine
+	groups   []*Group
 }
 
-func newFleet(t *testing.T, n int) *fleet {
-	f := &fleet{t: t, net: newNetwork(), fs: make([]*memdisk.Disk, n), host: make([]*Host, n), mach: make([]*tally, n), grp: make([]*Group, n)}
+func newHostCluster(t *testing.T, n int) *hostCluster {
+	f := &hostCluster{t: t, net: newMemNetwork(), fs: make([]*memdisk.Disk, n), hosts: make([]*Host, n), machines: make([]*recordingMachine, n), groups: make([]*Group, n)}
 	for i := range n {
 		f.fs[i] = memdisk.New()
 	}
 	for i := range n {
-		f.start(i, f.initial())
+		f.startHost(i, f.initialMembers())
 	}
 	t.Cleanup(func() {
-		for i := range f.host {
-			f.stop(i)
+		for i := range f.hosts {
+			f.stopHost(i)
 		}
 	})
 	return f
 }
 
-func (f *fleet) initial() []Member {
+func (f *hostCluster) initialMembers() []Member {
 	var list []Member
 	for i := range f.fs {
 		list = append(list, Member{ID: NodeID(i + 1), Name: fmt.Sprint("n", i+1), Address: fmt.Sprint("n", i+1)})
@@ -49,37 +49,37 @@ func (f *fleet) initial() []Member {
 	return list
 }
 
-func (f *fleet) config(i int) HostConfig {
+func (f *hostCluster) hostConfig(i int) HostConfig {
 	return HostConfig{
 		Identity: Identity{Cluster: 7, Node: NodeID(i + 1), Name: fmt.Sprint("n", i+1)},
 		Dir:      "/data", FS: f.fs[i], Transport: f.net.connect, Seed: uint64(i + 1), Logger: zerolog.Nop(),
 	}
 }
 
-func (f *fleet) start(i int, initial []Member) {
+func (f *hostCluster) startHost(i int, initial []Member) {
 	f.t.Helper()
 	var err error
-	if f.host[i], err = NewHost(f.config(i)); err != nil {
+	if f.hosts[i], err = NewHost(f.hostConfig(i)); err != nil {
 		f.t.Fatal(err)
 	}
-	f.mach[i] = &tally{}
-	f.grp[i], err = f.host[i].StartGroup(GroupConfig{ID: 1, Cell: "default", Initial: initial, Machine: f.mach[i], Tuning: snapshotTuning()})
+	f.machines[i] = &recordingMachine{}
+	f.groups[i], err = f.hosts[i].StartGroup(GroupConfig{ID: 1, Cell: "default", Initial: initial, Machine: f.machines[i], Tuning: snapshotTuning()})
 	if err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-func (f *fleet) stop(i int) {
-	if f.host[i] != nil {
-		if err := f.host[i].Close(); err != nil {
+func (f *hostCluster) stopHost(i int) {
+	if f.hosts[i] != nil {
+		if err := f.hosts[i].Close(); err != nil {
 			f.t.Error(err)
 		}
-		f.host[i] = nil
+		f.hosts[i] = nil
 	}
 }
 
-// until waits for a condition; in a bubble the waiting costs nothing.
-func (f *fleet) until(what string, holds func() bool) {
+// waitUntil waits for a condition. In a synctest bubble, the wait takes no real time.
+func (f *hostCluster) waitUntil(what string, holds func() bool) {
 	f.t.Helper()
 	for begin := time.Now(); !holds(); time.Sleep(5 * time.Millisecond) {
 		if time.Since(begin) > 20*time.Second {
@@ -88,12 +88,12 @@ func (f *fleet) until(what string, holds func() bool) {
 	}
 }
 
-func (f *fleet) leader() int {
+func (f *hostCluster) waitForLeader() int {
 	f.t.Helper()
 	found := -1
-	f.until("an election", func() bool {
-		for i, g := range f.grp {
-			if f.host[i] != nil && g.Status().Leading {
+	f.waitUntil("an election", func() bool {
+		for i, g := range f.groups {
+			if f.hosts[i] != nil && g.Status().Leading {
 				found = i
 			}
 		}
@@ -102,9 +102,9 @@ func (f *fleet) leader() int {
 	return found
 }
 
-func (f *fleet) propose(i int, v string) {
+func (f *hostCluster) proposeValue(i int, v string) {
 	f.t.Helper()
-	if err := f.grp[i].Do(func() { f.mach[i].queue = append(f.mach[i].queue, []byte(v)) }); err != nil {
+	if err := f.groups[i].Do(func() { f.machines[i].queue = append(f.machines[i].queue, []byte(v)) }); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -112,8 +112,8 @@ func (f *fleet) propose(i int, v string) {
 // A real host measures its disk: with one that has become slow it does not lead on.
 func TestHostWithASlowDiskHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3)
-		l := f.leader()
+		f := newHostCluster(t, 3)
+		l := f.waitForLeader()
 		f.fs[l].SetHook(func(op memdisk.Op) error {
 			if op.Kind == memdisk.OpSync {
 				time.Sleep(100 * time.Millisecond)
@@ -121,31 +121,31 @@ func TestHostWithASlowDiskHandsOver(t *testing.T) {
 			return nil
 		})
 		n := 0
-		f.until("a hand-over", func() bool {
+		f.waitUntil("a hand-over", func() bool {
 			n++
-			f.propose(f.leader(), fmt.Sprint("v", n))
-			return f.leader() != l
+			f.proposeValue(f.waitForLeader(), fmt.Sprint("v", n))
+			return f.waitForLeader() != l
 		})
 		f.fs[l].SetHook(nil)
-		f.propose(f.leader(), "the end")
-		f.everywhere("the end")
+		f.proposeValue(f.waitForLeader(), "the end")
+		f.waitAppliedEverywhere("the end")
 	})
 }
 
-// has tells, by way of the group's goroutine, whether a value was applied at a node.
-func (f *fleet) has(i int, v string) bool {
+// hasApplied reports whether a node has applied a value. The check runs on the group's goroutine.
+func (f *hostCluster) hasApplied(i int, v string) bool {
 	result := make(chan bool, 1)
-	if err := f.grp[i].Do(func() { result <- slices.Contains(f.mach[i].values, v) }); err != nil {
+	if err := f.groups[i].Do(func() { result <- slices.Contains(f.machines[i].values, v) }); err != nil {
 		return false
 	}
 	return <-result
 }
 
-func (f *fleet) everywhere(v string) {
+func (f *hostCluster) waitAppliedEverywhere(v string) {
 	f.t.Helper()
-	f.until("applying "+v, func() bool {
-		for i := range f.grp {
-			if f.host[i] != nil && !f.has(i, v) {
+	f.waitUntil("applying "+v, func() bool {
+		for i := range f.groups {
+			if f.hosts[i] != nil && !f.hasApplied(i, v) {
 				return false
 			}
 		}
@@ -155,16 +155,16 @@ func (f *fleet) everywhere(v string) {
 
 func TestGroupsReplicate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3)
-		l := f.leader()
+		f := newHostCluster(t, 3)
+		l := f.waitForLeader()
 		for i := range 50 {
-			f.propose(l, fmt.Sprint("v", i))
+			f.proposeValue(l, fmt.Sprint("v", i))
 		}
-		f.everywhere("v49")
+		f.waitAppliedEverywhere("v49")
 
 		// A read on a follower sees it.
 		read := make(chan error, 1)
-		if err := f.grp[(l+1)%3].ReadIndex(func(err error) { read <- err }); err != nil {
+		if err := f.groups[(l+1)%3].ReadIndex(func(err error) { read <- err }); err != nil {
 			t.Fatal(err)
 		}
 		if err := <-read; err != nil {
@@ -172,58 +172,58 @@ func TestGroupsReplicate(t *testing.T) {
 		}
 		// Application messages arrive, at home too.
 		for i := range 3 {
-			if !f.grp[l].Send(NodeID(i+1), []byte("hello")) {
+			if !f.groups[l].Send(NodeID(i+1), []byte("hello")) {
 				t.Errorf("a message to node %d was refused", i+1)
 			}
-			f.until("the message", func() bool {
+			f.waitUntil("the message", func() bool {
 				got := make(chan int, 1)
-				_ = f.grp[i].Do(func() { got <- len(f.mach[i].received) })
+				_ = f.groups[i].Do(func() { got <- len(f.machines[i].received) })
 				return <-got == 1
 			})
 		}
-		if f.grp[l].Send(9, []byte("nobody")) {
+		if f.groups[l].Send(9, []byte("nobody")) {
 			t.Error("a message to nobody was accepted")
 		}
 		// Leadership goes where it is told to.
 		to := NodeID((l+1)%3 + 1)
-		if err := f.grp[l].TransferLeader(context.Background(), to); err != nil {
+		if err := f.groups[l].TransferLeader(context.Background(), to); err != nil {
 			t.Errorf("transfer: %v", err)
 		}
-		if f.leader(); f.grp[l].Status().Leader != to {
-			t.Errorf("%v leads instead of %v", f.grp[l].Status().Leader, to)
+		if f.waitForLeader(); f.groups[l].Status().Leader != to {
+			t.Errorf("%v leads instead of %v", f.groups[l].Status().Leader, to)
 		}
 	})
 }
 
 func TestHostStopsAndStartsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3)
-		l := f.leader()
+		f := newHostCluster(t, 3)
+		l := f.waitForLeader()
 		for i := range 30 {
-			f.propose(l, fmt.Sprint("v", i))
+			f.proposeValue(l, fmt.Sprint("v", i))
 			time.Sleep(10 * time.Millisecond)
 		}
-		f.everywhere("v29")
+		f.waitAppliedEverywhere("v29")
 		begin := time.Now()
-		f.stop(l)
-		next := f.leader()
+		f.stopHost(l)
+		next := f.waitForLeader()
 		if d := time.Since(begin); d > 500*time.Millisecond {
 			t.Errorf("without the leader it took %v to get another", d)
 		}
 		for i := range 40 {
-			f.propose(next, fmt.Sprint("w", i))
+			f.proposeValue(next, fmt.Sprint("w", i))
 			time.Sleep(10 * time.Millisecond)
 		}
-		f.start(l, f.initial())
-		f.everywhere("w39")
-		if err := f.grp[l].Err(); err != nil {
+		f.startHost(l, f.initialMembers())
+		f.waitAppliedEverywhere("w39")
+		if err := f.groups[l].Err(); err != nil {
 			t.Error(err)
 		}
-		f.stop(l)
-		if err := f.grp[l].Err(); !errors.Is(err, ErrStopped) {
+		f.stopHost(l)
+		if err := f.groups[l].Err(); !errors.Is(err, ErrStopped) {
 			t.Errorf("a stopped group says %v", err)
 		}
-		if err := f.grp[l].Do(func() {}); !errors.Is(err, ErrStopped) {
+		if err := f.groups[l].Do(func() {}); !errors.Is(err, ErrStopped) {
 			t.Errorf("a stopped group takes work: %v", err)
 		}
 	})
@@ -231,28 +231,28 @@ func TestHostStopsAndStartsAgain(t *testing.T) {
 
 func TestNewMemberJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3)
-		l := f.leader()
-		f.propose(l, "before")
-		f.everywhere("before")
-		f.fs, f.host = append(f.fs, memdisk.New()), append(f.host, nil)
-		f.mach, f.grp = append(f.mach, nil), append(f.grp, nil)
-		f.start(3, nil)
+		f := newHostCluster(t, 3)
+		l := f.waitForLeader()
+		f.proposeValue(l, "before")
+		f.waitAppliedEverywhere("before")
+		f.fs, f.hosts = append(f.fs, memdisk.New()), append(f.hosts, nil)
+		f.machines, f.groups = append(f.machines, nil), append(f.groups, nil)
+		f.startHost(3, nil)
 		ctx := context.Background()
 		m := Member{ID: 4, Name: "n4", Address: "n4"}
-		if err := f.grp[l].ChangeMembers(ctx, ChangeRequest{Kind: AddLearner, Member: m}); err != nil {
+		if err := f.groups[l].ChangeMembers(ctx, ChangeRequest{Kind: AddLearner, Member: m}); err != nil {
 			t.Fatal(err)
 		}
-		f.everywhere("before")
-		f.until("catching up", func() bool {
-			err := f.grp[l].ChangeMembers(ctx, ChangeRequest{Kind: Promote, Member: m})
+		f.waitAppliedEverywhere("before")
+		f.waitUntil("catching up", func() bool {
+			err := f.groups[l].ChangeMembers(ctx, ChangeRequest{Kind: Promote, Member: m})
 			if err != nil && !errors.Is(err, ErrNotCaughtUp) {
 				t.Fatal(err)
 			}
 			return err == nil
 		})
-		f.until("four voters", func() bool {
-			s := f.grp[3].Status()
+		f.waitUntil("four voters", func() bool {
+			s := f.groups[3].Status()
 			return len(s.Members) == 4 && s.Role == Follower && !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Learner })
 		})
 	})
@@ -260,18 +260,18 @@ func TestNewMemberJoins(t *testing.T) {
 
 func TestFailedGroupSaysWhy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 1)
-		l := f.leader()
+		f := newHostCluster(t, 1)
+		l := f.waitForLeader()
 		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Always: true})
-		f.propose(l, "doomed")
+		f.proposeValue(l, "doomed")
 		read := make(chan error, 1)
-		if err := f.grp[0].ReadIndex(func(err error) { read <- err }); errors.Is(err, ErrStopped) {
+		if err := f.groups[0].ReadIndex(func(err error) { read <- err }); errors.Is(err, ErrStopped) {
 			read <- err // it has stopped by now
 		} else if err != nil {
 			t.Fatal(err)
 		}
-		<-f.grp[0].Done()
-		if err := f.grp[0].Err(); err == nil || errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "log") {
+		<-f.groups[0].Done()
+		if err := f.groups[0].Err(); err == nil || errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "log") {
 			t.Errorf("the group ended with %v", err)
 		}
 		<-read

@@ -15,21 +15,21 @@ import (
 
 func TestBrokenConnectionFindsNewLeaderSoon(t *testing.T) {
 	for seed := range uint64(20) {
-		c := newCluster(t, seed, 3, smallTuning())
-		l := c.leader()
-		c.run(time.Second)
-		l.crash(memdisk.DropUnsynced(), true)
-		if d := c.until("another leader", 5*time.Second, func() bool { return c.leader() != nil }); d > 400*time.Millisecond {
+		c := newSimCluster(t, seed, 3, smallTuning())
+		l := c.waitForLeader()
+		c.runFor(time.Second)
+		l.crashNode(memdisk.DropUnsynced(), true)
+		if d := c.runUntil("another leader", 5*time.Second, func() bool { return c.waitForLeader() != nil }); d > 400*time.Millisecond {
 			t.Errorf("seed %d: it took %v", seed, d)
 		}
 	}
 }
 
 func TestBrokenConnectionOfOneFollowerDisturbsNobody(t *testing.T) {
-	c := newCluster(t, 2, 3, smallTuning())
-	l := c.leader()
-	c.run(time.Second)
-	term := l.machine.leads
+	c := newSimCluster(t, 2, 3, smallTuning())
+	l := c.waitForLeader()
+	c.runFor(time.Second)
+	term := l.machine.leaderTerm
 	for _, n := range c.nodes {
 		if n != l {
 			n.in.Lost = append(n.in.Lost, l.id)
@@ -37,34 +37,34 @@ func TestBrokenConnectionOfOneFollowerDisturbsNobody(t *testing.T) {
 			break
 		}
 	}
-	c.run(3 * time.Second)
-	if l.machine.leads != term {
-		t.Errorf("the leader of term %d leads in term %d", term, l.machine.leads)
+	c.runFor(3 * time.Second)
+	if l.machine.leaderTerm != term {
+		t.Errorf("the leader of term %d leads in term %d", term, l.machine.leaderTerm)
 	}
 }
 
 func TestSilentLeaderIsReplaced(t *testing.T) {
-	c := newCluster(t, 3, 3, smallTuning())
-	l := c.leader()
-	l.propose("before")
-	c.everywhere("before")
+	c := newSimCluster(t, 3, 3, smallTuning())
+	l := c.waitForLeader()
+	l.proposeValues("before")
+	c.waitAppliedEverywhere("before")
 	for _, n := range c.nodes {
 		if n != l {
-			c.partition(l.id, n.id)
+			c.blockLinks(l.id, n.id)
 		}
 	}
-	l.propose("lost")
-	c.until("another leader", 5*time.Second, func() bool {
-		return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n != l && n.machine.leads != 0 })
+	l.proposeValues("lost")
+	c.runUntil("another leader", 5*time.Second, func() bool {
+		return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n != l && n.machine.leaderTerm != 0 })
 	})
-	c.until("the old leader stepping down", 5*time.Second, func() bool { return l.machine.leads == 0 })
+	c.runUntil("the old leader stepping down", 5*time.Second, func() bool { return l.machine.leaderTerm == 0 })
 	if !slices.Equal(l.machine.unknown, []string{"lost"}) {
 		t.Errorf("the outcome of %q is unknown", l.machine.unknown)
 	}
-	c.heal()
-	c.until("one leader", 5*time.Second, func() bool { return l.machine.leader != 0 })
-	c.leader().propose("after")
-	c.everywhere("after")
+	c.unblockLinks()
+	c.runUntil("one leader", 5*time.Second, func() bool { return l.machine.leader != 0 })
+	c.waitForLeader().proposeValues("after")
+	c.waitAppliedEverywhere("after")
 	if slices.Contains(l.machine.values, "lost") {
 		t.Error("what only the cut off leader had was applied")
 	}
@@ -74,17 +74,17 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 // sent before, and is still on its way, must not keep them from voting for it.
 func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 	for seed := range uint64(10) {
-		c := newCluster(t, seed, 3, smallTuning())
-		l := c.leader()
-		l.propose("before")
-		c.everywhere("before")
+		c := newSimCluster(t, seed, 3, smallTuning())
+		l := c.waitForLeader()
+		l.proposeValues("before")
+		c.waitAppliedEverywhere("before")
 		var alive []byte // a sign of life
 		c.onSend = func(from *simNode, m *raftpb.Message) {
 			if from == l && m.GetType() == raftpb.MsgHeartbeat {
 				alive, _ = proto.Marshal(m)
 			}
 		}
-		c.until("a heartbeat", time.Second, func() bool { return alive != nil })
+		c.runUntil("a heartbeat", time.Second, func() bool { return alive != nil })
 		c.onSend = nil
 		var other *simNode
 		for _, n := range c.nodes {
@@ -94,13 +94,13 @@ func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			if n != l && n != other {
-				n.crash(memdisk.DropUnsynced(), false)
+				n.crashNode(memdisk.DropUnsynced(), false)
 			}
 		}
-		l.crash(memdisk.DropUnsynced(), false)
-		l.start()
+		l.crashNode(memdisk.DropUnsynced(), false)
+		l.startReplica()
 		for at := range 100 {
-			c.mailAt(c.now+time.Duration(at)*100*time.Millisecond, other.id, func(o *simNode) {
+			c.deliverAt(c.now+time.Duration(at)*100*time.Millisecond, other.id, func(o *simNode) {
 				m := &raftpb.Message{}
 				if err := proto.Unmarshal(alive, m); err != nil {
 					t.Fatal(err)
@@ -111,7 +111,7 @@ func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 				}
 			})
 		}
-		if d := c.until("a leader", 10*time.Second, func() bool { return l.machine.leads != 0 }); d > 3*time.Second {
+		if d := c.runUntil("a leader", 10*time.Second, func() bool { return l.machine.leaderTerm != 0 }); d > 3*time.Second {
 			t.Errorf("seed %d: it took %v", seed, d)
 		}
 	}
@@ -119,19 +119,19 @@ func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 
 // A request for a vote that comes after what its sender did when it had been elected is no news.
 func TestRequestForAVoteThatComesLate(t *testing.T) {
-	c := newCluster(t, 1, 3, smallTuning())
-	l := c.leader()
-	l.propose("before")
-	c.everywhere("before")
+	c := newSimCluster(t, 1, 3, smallTuning())
+	l := c.waitForLeader()
+	l.proposeValues("before")
+	c.waitAppliedEverywhere("before")
 	var f, x *simNode
 	for _, n := range c.nodes {
 		if n != l {
 			f, x = n, f
 		}
 	}
-	c.partition(f.id, l.id)
-	c.partition(f.id, x.id)
-	term, last := l.machine.leads, f.replica.log.lastIndex()
+	c.blockLinks(f.id, l.id)
+	c.blockLinks(f.id, x.id)
+	term, last := l.machine.leaderTerm, f.replica.log.lastIndex()
 	for _, m := range []*raftpb.Message{
 		{Type: raftpb.MsgHeartbeat.Enum(), Term: new(term + 1)},
 		{Type: raftpb.MsgVote.Enum(), Term: new(term + 1), Index: new(last), LogTerm: new(term)},
@@ -140,7 +140,7 @@ func TestRequestForAVoteThatComesLate(t *testing.T) {
 		f.in.Messages = append(f.in.Messages, PeerMessage{From: x.id, Message: m, At: c.now})
 	}
 	f.due = c.now
-	c.run(time.Millisecond)
+	c.runFor(time.Millisecond)
 	if s := f.replica.Status(); s.Term != term+1 || s.Leader != x.id {
 		t.Errorf("term %d, leader %v: want %d and %v", s.Term, s.Leader, term+1, x.id)
 	}
@@ -148,21 +148,21 @@ func TestRequestForAVoteThatComesLate(t *testing.T) {
 
 // A node that did not run for a while finds the messages of its leader and does not call an election over its own pause.
 func TestPausedFollowerDoesNotDisturb(t *testing.T) {
-	c := newCluster(t, 4, 3, smallTuning())
-	l := c.leader()
-	c.run(time.Second)
-	term := l.machine.leads
+	c := newSimCluster(t, 4, 3, smallTuning())
+	l := c.waitForLeader()
+	c.runFor(time.Second)
+	term := l.machine.leaderTerm
 	n := c.nodes[int(l.id)%3]
 	n.paused = true
-	c.run(5 * time.Second)
+	c.runFor(5 * time.Second)
 	n.paused = false
-	n.turn()
+	n.runTurn()
 	if n.replica.leadership.role != Follower {
 		t.Errorf("after its pause the follower is a %v", n.replica.leadership.role)
 	}
-	c.run(3 * time.Second)
-	if l.machine.leads != term {
-		t.Errorf("the leader of term %d leads in term %d", term, l.machine.leads)
+	c.runFor(3 * time.Second)
+	if l.machine.leaderTerm != term {
+		t.Errorf("the leader of term %d leads in term %d", term, l.machine.leaderTerm)
 	}
 	if s := n.replica.Status(); s.Late == 0 {
 		t.Error("the pause was not noticed")
@@ -173,43 +173,43 @@ func TestPausedFollowerDoesNotDisturb(t *testing.T) {
 // does not wait for another election time before it asks again.
 func TestElectionRefusedForItsTerm(t *testing.T) {
 	for seed := range uint64(10) {
-		c := newCluster(t, seed, 3, smallTuning())
-		l := c.leader()
-		whole, short := c.node(l.id%3+1), c.node((l.id+1)%3+1)
-		c.partition(short.id, l.id, whole.id)
-		l.propose("what one follower has")
-		c.until("the write", 5*time.Second, func() bool { return slices.Contains(l.machine.values, "what one follower has") })
+		c := newSimCluster(t, seed, 3, smallTuning())
+		l := c.waitForLeader()
+		whole, short := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
+		c.blockLinks(short.id, l.id, whole.id)
+		l.proposeValues("what one follower has")
+		c.runUntil("the write", 5*time.Second, func() bool { return slices.Contains(l.machine.values, "what one follower has") })
 		term := l.replica.log.hardState.GetTerm() + 2
-		l.crash(memdisk.KeepUnsynced(), false)
+		l.crashNode(memdisk.KeepUnsynced(), false)
 		short.in.Messages = append(short.in.Messages, PeerMessage{From: l.id, Message: &raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(l.id)), To: new(uint64(short.id)), Term: new(term),
 		}})
 		short.due = c.now
-		c.run(time.Millisecond)
-		c.heal()
-		c.until("the refusal", 10*time.Second, func() bool { return whole.replica.log.hardState.GetTerm() == term })
+		c.runFor(time.Millisecond)
+		c.unblockLinks()
+		c.runUntil("the refusal", 10*time.Second, func() bool { return whole.replica.log.hardState.GetTerm() == term })
 		election := whole.replica.leadership.electionTimeout()
-		if took := c.until("a leader", 10*time.Second, func() bool { return whole.replica.leadership.leading }); took > election {
+		if took := c.runUntil("a leader", 10*time.Second, func() bool { return whole.replica.leadership.leading }); took > election {
 			t.Errorf("seed %d: a leader %v after the refusal, an election time is %v", seed, took, election)
 		}
 	}
 }
 
 func TestTransfer(t *testing.T) {
-	c := newCluster(t, 6, 3, smallTuning())
-	l := c.leader()
-	c.run(time.Second)
+	c := newSimCluster(t, 6, 3, smallTuning())
+	l := c.waitForLeader()
+	c.runFor(time.Second)
 	to := l.id%3 + 1
 	result := errors.New("no answer")
 	l.in.Transfers = []TransferRequest{{To: to, Done: func(err error) { result = err }}}
 	l.due = c.now
-	c.until("the new leader", 5*time.Second, func() bool { return c.node(to).machine.leads != 0 && l.machine.leader == to })
+	c.runUntil("the new leader", 5*time.Second, func() bool { return c.nodeByID(to).machine.leaderTerm != 0 && l.machine.leader == to })
 	if result != nil {
 		t.Errorf("transfer: %v", result)
 	}
 	// Only the leader can do this.
 	l.in.Transfers = []TransferRequest{{To: 0, Done: func(err error) { result = err }}}
-	l.turn()
+	l.runTurn()
 	if !errors.Is(result, ErrNotLeader) {
 		t.Errorf("transfer by a follower: %v", result)
 	}
@@ -218,11 +218,11 @@ func TestTransfer(t *testing.T) {
 // Raft takes no proposal while it hands over. Whoever asks for a hand-over to a node that is cut off, again and again,
 // must not stop the group with it.
 func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
-	c := newCluster(t, 7, 3, smallTuning())
-	l := c.leader()
+	c := newSimCluster(t, 7, 3, smallTuning())
+	l := c.waitForLeader()
 	to := l.id%3 + 1
-	c.node(to).crash(memdisk.KeepUnsynced(), true)
-	c.run(3 * time.Second)
+	c.nodeByID(to).crashNode(memdisk.KeepUnsynced(), true)
+	c.runFor(3 * time.Second)
 	refused := 0
 	for i := range 5 {
 		answered := false
@@ -232,15 +232,15 @@ func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
 			}
 		}}}
 		l.due = c.now
-		c.run(10 * time.Millisecond)
+		c.runFor(10 * time.Millisecond)
 		before := l.machine.index
-		l.propose(fmt.Sprintf("meanwhile %d", i))
+		l.proposeValues(fmt.Sprintf("meanwhile %d", i))
 		l.due = c.now
-		c.until("a proposal", 100*time.Millisecond, func() bool { return l.machine.index > before })
+		c.runUntil("a proposal", 100*time.Millisecond, func() bool { return l.machine.index > before })
 		if answered {
 			t.Error("the hand-over ended before the proposal did: it proves nothing")
 		}
-		c.until("an answer", 5*time.Second, func() bool { return answered })
+		c.runUntil("an answer", 5*time.Second, func() bool { return answered })
 	}
 	if refused != 5 {
 		t.Errorf("%d of 5 hand-overs were refused because the node was not heard of", refused)
@@ -250,23 +250,23 @@ func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
 // A hand-over that has not begun, and turns out not to be needed, got what it wanted.
 func TestTransferOfALeadThatIsLost(t *testing.T) {
 	for _, anybody := range []bool{false, true} {
-		c := newCluster(t, 9, 3, smallTuning())
-		l := c.leader()
-		c.run(time.Second)
-		w := c.node(l.id%3 + 1)
+		c := newSimCluster(t, 9, 3, smallTuning())
+		l := c.waitForLeader()
+		c.runFor(time.Second)
+		w := c.nodeByID(l.id%3 + 1)
 		result, answered := error(nil), false
 		req := TransferRequest{To: w.id, Done: func(err error) { result, answered = err, true }}
 		if anybody {
 			req.To = 0
 		}
 		l.replica.leadership.transfer = &leaderTransfer{to: req.To, done: req.Done, deadline: c.now + time.Minute}
-		c.post(w.id, l.id, func(n *simNode) {
+		c.sendDelayed(w.id, l.id, func(n *simNode) {
 			n.in.Messages = append(n.in.Messages, PeerMessage{From: w.id, Message: &raftpb.Message{
 				Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(uint64(w.id)), To: proto.Uint64(uint64(n.id)),
 				Term: proto.Uint64(n.replica.log.hardState.GetTerm() + 1),
 			}})
 		})
-		c.until("an answer", 5*time.Second, func() bool { return answered })
+		c.runUntil("an answer", 5*time.Second, func() bool { return answered })
 		if result != nil {
 			t.Errorf("anybody %v: %v", anybody, result)
 		}
@@ -274,27 +274,27 @@ func TestTransferOfALeadThatIsLost(t *testing.T) {
 }
 
 func TestTransferToADeadNodeFails(t *testing.T) {
-	c := newCluster(t, 7, 3, smallTuning())
-	l := c.leader()
+	c := newSimCluster(t, 7, 3, smallTuning())
+	l := c.waitForLeader()
 	to := l.id%3 + 1
-	c.node(to).crash(memdisk.KeepUnsynced(), true)
+	c.nodeByID(to).crashNode(memdisk.KeepUnsynced(), true)
 	result := error(nil)
 	l.in.Transfers = []TransferRequest{{To: to, Done: func(err error) { result = err }}}
 	l.due = c.now
-	c.until("an answer", 5*time.Second, func() bool { return result != nil })
+	c.runUntil("an answer", 5*time.Second, func() bool { return result != nil })
 	if !errors.Is(result, ErrTransferFailed) {
 		t.Errorf("transfer: %v", result)
 	}
-	l.propose("after")
-	c.everywhere("after")
+	l.proposeValues("after")
+	c.waitAppliedEverywhere("after")
 }
 
 // A wish to hand over that comes in the turn in which the node loses the lead is not passed on to the new leader, in
 // the name of who was to lead.
 func TestTransfersAreNotPassedOn(t *testing.T) {
-	c := newCluster(t, 9, 3, smallTuning())
-	l := c.leader()
-	c.run(time.Second)
+	c := newSimCluster(t, 9, 3, smallTuning())
+	l := c.waitForLeader()
+	c.runFor(time.Second)
 	var followers []*simNode
 	for _, n := range c.nodes {
 		if n != l {
@@ -303,14 +303,14 @@ func TestTransfersAreNotPassedOn(t *testing.T) {
 	}
 	newer, wanted := followers[0], followers[1]
 	var result error
-	c.post(newer.id, l.id, func(n *simNode) {
+	c.sendDelayed(newer.id, l.id, func(n *simNode) {
 		n.in.Messages = append(n.in.Messages, PeerMessage{From: newer.id, Message: &raftpb.Message{
 			Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(uint64(newer.id)), To: proto.Uint64(uint64(n.id)),
 			Term: proto.Uint64(n.replica.log.hardState.GetTerm() + 1),
 		}})
 		n.in.Transfers = append(n.in.Transfers, TransferRequest{To: wanted.id, Done: func(err error) { result = err }})
 	})
-	c.until("the end of the transfer", 5*time.Second, func() bool { return result != nil })
+	c.runUntil("the end of the transfer", 5*time.Second, func() bool { return result != nil })
 	if !errors.Is(result, ErrTransferFailed) {
 		t.Errorf("a transfer asked for while the lead is lost: %v", result)
 	}
@@ -330,19 +330,19 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 		{"all", 3, 3, false},
 		{"none", 0, 3, false},
 	} {
-		c := newCluster(t, 11, slow.members, smallTuning())
-		l := c.leader()
+		c := newSimCluster(t, 11, slow.members, smallTuning())
+		l := c.waitForLeader()
 		for i := range slow.nodes {
-			c.node((l.id+NodeID(i)-1)%NodeID(slow.members) + 1).slow = 100 * time.Millisecond
+			c.nodeByID((l.id+NodeID(i)-1)%NodeID(slow.members) + 1).slow = 100 * time.Millisecond
 		}
 		for i := range 100 {
-			c.leader().propose(fmt.Sprint(slow.name, i))
-			c.run(150 * time.Millisecond)
+			c.waitForLeader().proposeValues(fmt.Sprint(slow.name, i))
+			c.runFor(150 * time.Millisecond)
 		}
-		if moved := c.leader() != l; moved != slow.moves {
+		if moved := c.waitForLeader() != l; moved != slow.moves {
 			t.Errorf("%s slow: the lead moved: %v", slow.name, moved)
 		}
-		if slow.moves && c.leader().slow != 0 {
+		if slow.moves && c.waitForLeader().slow != 0 {
 			t.Errorf("%s slow: a slow one leads", slow.name)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 
 // fixedState is a machine whose snapshots have a given size, and whose entries each hold a given number of requests.
 type fixedState struct {
-	*tally
+	*recordingMachine
 	bytes    int
 	requests uint64
 }
@@ -42,14 +42,14 @@ func TestLogFollowsState(t *testing.T) {
 		{"many requests", fixedState{bytes: 8 << 20, requests: maxReplayRequests / 32}, 4 << 20, 6},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			c := newCluster(t, 65, 1, Tuning{SnapshotPause: -1})
-			n := c.leader()
-			n.machine.onApply, x.state.tally = nil, n.machine
+			c := newSimCluster(t, 65, 1, Tuning{SnapshotPause: -1})
+			n := c.waitForLeader()
+			n.machine.onApply, x.state.recordingMachine = nil, n.machine
 			n.replica.cfg.Machine = x.state
 			seen := map[uint64]bool{}
 			for i := range entries {
-				n.propose(string(make([]byte, entry)))
-				c.run(10 * time.Millisecond)
+				n.proposeValues(string(make([]byte, entry)))
+				c.runFor(10 * time.Millisecond)
 				seen[n.replica.Status().Snapshot] = true
 				// The margin is for the entries that arrive while a snapshot is written.
 				if size := entryBytes(n.replica.log.entries); size > x.maxMemory+x.maxMemory/4 {
@@ -62,9 +62,9 @@ func TestLogFollowsState(t *testing.T) {
 			if x.state.bytes > minLogBudget {
 				return
 			}
-			n.crash(memdisk.DropUnsynced(), false)
-			n.start()
-			c.leader()
+			n.crashNode(memdisk.DropUnsynced(), false)
+			n.startReplica()
+			c.waitForLeader()
 			if size := entryBytes(n.replica.log.entries); size > x.maxMemory {
 				t.Errorf("after a restart, the log has %d bytes in memory", size)
 			}
@@ -76,33 +76,33 @@ func TestLogFollowsState(t *testing.T) {
 func TestTrimLogWithLaggingFollower(t *testing.T) {
 	for name, cutOff := range map[string]bool{"slow follower": false, "cut-off follower": true} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, 66, 3, Tuning{SnapshotPause: -1})
-			leader := c.leader()
-			leader.propose("first")
-			c.everywhere("first")
+			c := newSimCluster(t, 66, 3, Tuning{SnapshotPause: -1})
+			leader := c.waitForLeader()
+			leader.proposeValues("first")
+			c.waitAppliedEverywhere("first")
 			follower := c.nodes[(slices.Index(c.nodes, leader)+1)%3]
 			log, needed := &leader.replica.log, follower.replica.log.lastIndex()+1
 			follower.slow = livenessWindow * 3 / 4
 			if cutOff {
-				c.partition(leader.id, follower.id)
+				c.blockLinks(leader.id, follower.id)
 			}
 			for range minLogBudget/(64<<10) + 1 {
-				leader.propose(string(make([]byte, 64<<10)))
-				c.run(10 * time.Millisecond)
+				leader.proposeValues(string(make([]byte, 64<<10)))
+				c.runFor(10 * time.Millisecond)
 			}
-			c.run(100 * time.Millisecond)
+			c.runFor(100 * time.Millisecond)
 			trimIndex := leader.replica.snapshots.trimIndex
 			if trimIndex <= needed || log.baseIndex >= needed {
 				t.Fatalf("the budget ends at %d and the log starts after %d, but the follower needs entry %d", trimIndex, log.baseIndex, needed)
 			}
-			c.until("trimming the log", 10*time.Second, func() bool { return log.baseIndex >= trimIndex })
+			c.runUntil("trimming the log", 10*time.Second, func() bool { return log.baseIndex >= trimIndex })
 			if hasTrimmed := follower.replica.log.lastIndex() >= trimIndex; hasTrimmed == cutOff {
 				t.Errorf("the log was trimmed up to %d while the follower had %d entries", trimIndex, follower.replica.log.lastIndex())
 			}
 			follower.slow = 0
-			c.heal()
-			c.leader().propose("last")
-			c.everywhere("last")
+			c.unblockLinks()
+			c.waitForLeader().proposeValues("last")
+			c.waitAppliedEverywhere("last")
 		})
 	}
 }

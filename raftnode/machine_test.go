@@ -9,41 +9,41 @@ import (
 	"time"
 )
 
-// tally is a machine that remembers every payload applied.
-type tally struct {
-	index, term uint64
-	values      []string
-	queue       [][]byte // to propose
-	proposed    []string // handed to raft as leader and not yet applied, dropped or given up
-	dropped     []string
-	unknown     []string // proposed when leadership was lost
-	leads       uint64   // term in which it was told to lead; 0: it was told not to
-	leader      NodeID   // as told by Unlead
-	received    []string
-	restores    int
-	patient     NodeID        // need not hear of commits at once
-	again       time.Duration // when it wants to be asked for proposals again
-	onApply     func(Entry)
-	trouble     []string
-	paced       bool // it proposes one payload at a time, and no large payload while disksFull is set
-	disksFull   bool
+// recordingMachine is a state machine that records every applied payload.
+type recordingMachine struct {
+	index, term  uint64
+	values       []string
+	queue        [][]byte // the payloads to propose
+	proposed     []string // handed to raft as leader, and not yet applied, dropped or abandoned
+	dropped      []string
+	unknown      []string // the payloads in flight when the leadership was lost
+	leaderTerm   uint64   // the term given to Lead, or 0 after Unlead
+	leader       NodeID   // the leader given to Unlead
+	received     []string
+	restores     int
+	lazyFollower NodeID        // the node that need not learn of commits immediately
+	proposeAgain time.Duration // when Propose wants to be called again
+	onApply      func(Entry)
+	violations   []string
+	paced        bool // propose one payload at a time, and no large payload while disksFull is set
+	disksFull    bool
 }
 
-func (m *tally) Apply(entries []Entry) error {
+func (m *recordingMachine) Apply(entries []Entry) error {
 	for _, e := range entries {
 		if e.Index != m.index+1 {
-			m.trouble = append(m.trouble, fmt.Sprintf("entry %d applied after %d", e.Index, m.index))
+			m.violations = append(m.violations, fmt.Sprintf("entry %d applied after %d", e.Index, m.index))
 		}
-		if m.leads != 0 && e.Term > m.leads {
-			m.trouble = append(m.trouble, fmt.Sprintf("leads in term %d and applies entry %d of term %d", m.leads, e.Index, e.Term))
+		if m.leaderTerm != 0 && e.Term > m.leaderTerm {
+			m.violations = append(m.violations, fmt.Sprintf("leads in term %d and applies entry %d of term %d", m.leaderTerm, e.Index, e.Term))
 		}
 		m.index, m.term = e.Index, e.Term
 		if e.Data != nil {
 			m.values = append(m.values, string(e.Data))
 			if len(m.proposed) > 0 && m.proposed[0] == string(e.Data) {
 				m.proposed = m.proposed[1:]
-			} else if len(m.proposed) > 0 && m.leads == e.Term {
-				m.trouble = append(m.trouble, fmt.Sprintf("applied %q while %q was expected", e.Data, m.proposed[0]))
+			} else if len(m.proposed) > 0 && m.leaderTerm == e.Term {
+				m.violations = append(m.violations, fmt.Sprintf("applied %q while %q was expected", e.Data, m.proposed[0]))
 			}
 		}
 		if m.onApply != nil {
@@ -53,24 +53,24 @@ func (m *tally) Apply(entries []Entry) error {
 	return nil
 }
 
-func (m *tally) Applied() (uint64, uint64) { return m.index, m.term }
+func (m *recordingMachine) Applied() (uint64, uint64) { return m.index, m.term }
 
-func (m *tally) Lead(term uint64) {
+func (m *recordingMachine) Lead(term uint64) {
 	if m.term != term {
-		m.trouble = append(m.trouble, fmt.Sprintf("leads in term %d having applied term %d", term, m.term))
+		m.violations = append(m.violations, fmt.Sprintf("leads in term %d having applied term %d", term, m.term))
 	}
-	m.leads = term
+	m.leaderTerm = term
 }
 
-func (m *tally) Unlead(leader NodeID) {
-	m.leads, m.leader = 0, leader
+func (m *recordingMachine) Unlead(leader NodeID) {
+	m.leaderTerm, m.leader = 0, leader
 	m.unknown = append(m.unknown, m.proposed...)
 	m.proposed = nil
 }
 
-func (m *tally) Propose(now time.Duration, maxBytes int) ([][]byte, time.Duration) {
-	if m.leads == 0 {
-		m.trouble = append(m.trouble, "asked for proposals while not leading")
+func (m *recordingMachine) Propose(now time.Duration, maxBytes int) ([][]byte, time.Duration) {
+	if m.leaderTerm == 0 {
+		m.violations = append(m.violations, "asked for proposals while not leading")
 	}
 	q := m.queue
 	m.queue = nil
@@ -78,21 +78,21 @@ func (m *tally) Propose(now time.Duration, maxBytes int) ([][]byte, time.Duratio
 		i := slices.IndexFunc(q, func(p []byte) bool { return !m.disksFull || len(p) < 100 })
 		if i < 0 {
 			m.queue = q
-			return nil, m.again
+			return nil, m.proposeAgain
 		}
 		q, m.queue = q[i:i+1], slices.Delete(slices.Clone(q), i, i+1)
 	}
 	for _, p := range q {
 		m.proposed = append(m.proposed, string(p))
 	}
-	return q, m.again
+	return q, m.proposeAgain
 }
 
-func (m *tally) SetDisksFull(full bool) { m.disksFull = full }
+func (m *recordingMachine) SetDisksFull(full bool) { m.disksFull = full }
 
-func (m *tally) Eager(node NodeID) bool { return node != m.patient }
+func (m *recordingMachine) Eager(node NodeID) bool { return node != m.lazyFollower }
 
-func (m *tally) ProposalDropped(p []byte) {
+func (m *recordingMachine) ProposalDropped(p []byte) {
 	m.dropped = append(m.dropped, string(p))
 	for i, v := range m.proposed {
 		if v == string(p) {
@@ -102,19 +102,19 @@ func (m *tally) ProposalDropped(p []byte) {
 	}
 }
 
-func (m *tally) Receive(from NodeID, payload []byte) {
+func (m *recordingMachine) Receive(from NodeID, payload []byte) {
 	m.received = append(m.received, fmt.Sprintf("%v:%s", from, payload))
 }
 
-func (m *tally) Snapshot() SnapshotSource {
+func (m *recordingMachine) Snapshot() SnapshotSource {
 	var b []byte
 	for _, v := range m.values {
 		b = append(binary.AppendUvarint(b, uint64(len(v))), v...)
 	}
-	return &tallySource{rest: b}
+	return &recordingSource{rest: b}
 }
 
-func (m *tally) Restore(r io.Reader, index, term uint64) error {
+func (m *recordingMachine) Restore(r io.Reader, index, term uint64) error {
 	b, err := io.ReadAll(r)
 	if err != nil {
 		return err
@@ -136,15 +136,15 @@ func (m *tally) Restore(r io.Reader, index, term uint64) error {
 	return nil
 }
 
-type tallySource struct {
+type recordingSource struct {
 	rest   []byte
 	closed bool
 }
 
-func (s *tallySource) Next(buf []byte) ([]byte, bool) {
+func (s *recordingSource) Next(buf []byte) ([]byte, bool) {
 	n := copy(buf[:min(len(buf), 100)], s.rest)
 	s.rest = s.rest[n:]
 	return buf[:n], len(s.rest) == 0
 }
 
-func (s *tallySource) Close() { s.closed = true }
+func (s *recordingSource) Close() { s.closed = true }

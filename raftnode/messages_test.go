@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// badMessages are messages no correct peer sends, from node 2 to a node 1 whose log ends soon.
+// badMessages returns messages that no correct peer sends, from node 2 to a node 1 with a short log.
 func badMessages() map[string]*raftpb.Message {
 	msg := func(kind raftpb.MessageType, change func(*raftpb.Message)) *raftpb.Message {
 		m := &raftpb.Message{Type: kind.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(50))}
@@ -90,11 +90,11 @@ func badMessages() map[string]*raftpb.Message {
 func TestBadMessagesAreRefused(t *testing.T) {
 	for name, m := range badMessages() {
 		for _, lead := range []bool{true, false} {
-			c := newCluster(t, 30, 3, smallTuning())
-			l := c.leader()
+			c := newSimCluster(t, 30, 3, smallTuning())
+			l := c.waitForLeader()
 			n := l
 			if !lead {
-				n = c.node(l.id%3 + 1)
+				n = c.nodeByID(l.id%3 + 1)
 			}
 			from := NodeID(2)
 			if m != nil {
@@ -125,7 +125,7 @@ func TestBadMessagesAreRefused(t *testing.T) {
 			}
 			before := n.replica.Status()
 			n.in.Messages = append(n.in.Messages, PeerMessage{From: from, Message: m})
-			n.turn()
+			n.runTurn()
 			if after := n.replica.Status(); after.Term != before.Term || after.Role != before.Role || after.Last != before.Last {
 				t.Errorf("%s: it had an effect: %+v, then %+v", name, before, after)
 			}
@@ -139,7 +139,7 @@ func TestBadMessagesAreRefused(t *testing.T) {
 
 // A replica that has not begun knows no members. What they send it is dropped, and is not counted.
 func TestMessagesBeforeTheFirstMembers(t *testing.T) {
-	l := newCluster(t, 5, 3, smallTuning()).leader()
+	l := newSimCluster(t, 5, 3, smallTuning()).waitForLeader()
 	r, from := l.replica, l.id%3+1
 	r.applied.members = membership{}
 	for _, kind := range []raftpb.MessageType{raftpb.MsgTimeoutNow, raftpb.MsgPreVoteResp, raftpb.MsgAppResp, raftpb.MsgHeartbeatResp} {
@@ -152,7 +152,7 @@ func TestMessagesBeforeTheFirstMembers(t *testing.T) {
 
 // A sender is who the connection says it is.
 func TestSenderIsTheConnection(t *testing.T) {
-	c := newCluster(t, 31, 3, smallTuning())
+	c := newSimCluster(t, 31, 3, smallTuning())
 	m := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2))}
 	if c.nodes[0].replica.validateMessage(3, m) {
 		t.Error("node 3 speaks for node 2")
@@ -165,12 +165,12 @@ func TestSenderIsTheConnection(t *testing.T) {
 // What raft itself sends always passes; all other tests rest on that.
 func TestGoodMessagesPass(t *testing.T) {
 	for seed := range uint64(5) {
-		c := newCluster(t, seed, 3, snapshotTuning())
+		c := newSimCluster(t, seed, 3, snapshotTuning())
 		c.loss = 0.1
 		for range 30 {
-			c.leader().propose("x", "y")
-			c.run(200e6)
-			l := c.leader()
+			c.waitForLeader().proposeValues("x", "y")
+			c.runFor(200e6)
+			l := c.waitForLeader()
 			l.in.Reads = append(l.in.Reads, func(error) {})
 			l.in.Transfers = []TransferRequest{{Done: func(error) {}}}
 		}

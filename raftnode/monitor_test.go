@@ -12,15 +12,15 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// followed is a transport that keeps the peers.
-type followed struct {
+// peerRecorder is a transport that records the peers that SetPeers receives.
+type peerRecorder struct {
 	Transport
 	peers map[NodeID][]string
 }
 
-func (f *followed) SetPeers(peers map[NodeID][]string) { f.peers = peers }
-func (*followed) Close() error                         { return nil }
-func (*followed) Ask(context.Context, GroupID, Member, []byte) ([]byte, error) {
+func (f *peerRecorder) SetPeers(peers map[NodeID][]string) { f.peers = peers }
+func (*peerRecorder) Close() error                         { return nil }
+func (*peerRecorder) Ask(context.Context, GroupID, Member, []byte) ([]byte, error) {
 	return nil, syscall.ECONNREFUSED
 }
 
@@ -28,7 +28,7 @@ func (*followed) Ask(context.Context, GroupID, Member, []byte) ([]byte, error) {
 func TestFollow(t *testing.T) {
 	fs := memdisk.New()
 	for range 2 {
-		transport := &followed{}
+		transport := &peerRecorder{}
 		h, err := NewHost(HostConfig{
 			Identity: Identity{Cluster: 7, Node: 1, Name: "n1"}, Dir: "/data", FS: fs, Logger: zerolog.Nop(),
 			Transport: func(Identity, Receiver) (Transport, error) { return transport, nil },

@@ -13,17 +13,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// network connects hosts of one process, each with a goroutine that delivers what is sent to it.
-type network struct {
+// memNetwork connects hosts of one process. Each host has a goroutine that delivers the host's messages.
+type memNetwork struct {
 	mu    sync.Mutex
-	ports map[NodeID]*port
+	ports map[NodeID]*memTransport
 }
 
-// port is a Transport of a network.
-type port struct {
-	net  *network
+// memTransport is a host's Transport on a memNetwork.
+type memTransport struct {
+	net  *memNetwork
 	self NodeID
-	name string // its address, too
+	name string // also serves as the address
 	// directory is the number of the node's data directory.
 	directory uint64
 
@@ -33,10 +33,10 @@ type port struct {
 	work sync.WaitGroup
 }
 
-func newNetwork() *network { return &network{ports: map[NodeID]*port{}} }
+func newMemNetwork() *memNetwork { return &memNetwork{ports: map[NodeID]*memTransport{}} }
 
-func (n *network) connect(self Identity, r Receiver) (Transport, error) {
-	p := &port{net: n, self: self.Node, name: self.Name, directory: self.Directory, r: r, in: make(chan func(Receiver), 4096), stop: make(chan struct{})}
+func (n *memNetwork) connect(self Identity, r Receiver) (Transport, error) {
+	p := &memTransport{net: n, self: self.Node, name: self.Name, directory: self.Directory, r: r, in: make(chan func(Receiver), 4096), stop: make(chan struct{})}
 	n.mu.Lock()
 	n.ports[self.Node] = p
 	n.mu.Unlock()
@@ -53,8 +53,8 @@ func (n *network) connect(self Identity, r Receiver) (Transport, error) {
 	return p, nil
 }
 
-// at is the node that is at an address; 0: none.
-func (n *network) at(address string) NodeID {
+// nodeAt returns the node at an address, or 0.
+func (n *memNetwork) nodeAt(address string) NodeID {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for id, p := range n.ports {
@@ -65,8 +65,8 @@ func (n *network) at(address string) NodeID {
 	return 0
 }
 
-// to runs f at another node; it reports false when that is not there or has too much to do.
-func (p *port) to(id NodeID, f func(Receiver)) bool {
+// deliverTo runs f at another node. The result is false if that node is absent or its queue is full.
+func (p *memTransport) deliverTo(id NodeID, f func(Receiver)) bool {
 	p.net.mu.Lock()
 	other := p.net.ports[id]
 	p.net.mu.Unlock()
@@ -81,14 +81,14 @@ func (p *port) to(id NodeID, f func(Receiver)) bool {
 	}
 }
 
-func (p *port) Flush() {}
+func (p *memTransport) Flush() {}
 
-func (p *port) Send(group GroupID, m *raftpb.Message) {
+func (p *memTransport) Send(group GroupID, m *raftpb.Message) {
 	b, err := proto.Marshal(m)
 	if err != nil {
 		panic(err)
 	}
-	sent := p.to(NodeID(m.GetTo()), func(r Receiver) {
+	sent := p.deliverTo(NodeID(m.GetTo()), func(r Receiver) {
 		m := &raftpb.Message{}
 		if err := proto.Unmarshal(b, m); err != nil {
 			panic(err)
@@ -96,15 +96,15 @@ func (p *port) Send(group GroupID, m *raftpb.Message) {
 		r.ReceiveMessage(group, p.self, m)
 	})
 	if !sent {
-		p.to(p.self, func(r Receiver) { r.Unreachable(group, NodeID(m.GetTo())) })
+		p.deliverTo(p.self, func(r Receiver) { r.Unreachable(group, NodeID(m.GetTo())) })
 	}
 }
 
-func (p *port) SendPayload(group GroupID, to NodeID, payload []byte) bool {
-	return p.to(to, func(r Receiver) { r.ReceivePayload(group, p.self, payload) })
+func (p *memTransport) SendPayload(group GroupID, to NodeID, payload []byte) bool {
+	return p.deliverTo(to, func(r Receiver) { r.ReceivePayload(group, p.self, payload) })
 }
 
-func (p *port) SendSnapshot(group GroupID, m *raftpb.Message, open func() (io.ReadCloser, error)) {
+func (p *memTransport) SendSnapshot(group GroupID, m *raftpb.Message, open func() (io.ReadCloser, error)) {
 	p.work.Go(func() {
 		err := func() error {
 			p.net.mu.Lock()
@@ -124,18 +124,18 @@ func (p *port) SendSnapshot(group GroupID, m *raftpb.Message, open func() (io.Re
 	})
 }
 
-func (p *port) SetPeers(map[NodeID][]string) {}
+func (p *memTransport) SetPeers(map[NodeID][]string) {}
 
-func (p *port) Ask(ctx context.Context, group GroupID, to Member, question []byte) ([]byte, error) {
+func (p *memTransport) Ask(ctx context.Context, group GroupID, to Member, question []byte) ([]byte, error) {
 	type reply struct {
 		answer []byte
 		err    error
 	}
 	replies := make(chan reply, 1)
 	if to.ID == 0 {
-		to.ID = p.net.at(to.Address)
+		to.ID = p.net.nodeAt(to.Address)
 	}
-	if !p.to(to.ID, func(r Receiver) {
+	if !p.deliverTo(to.ID, func(r Receiver) {
 		b, err := r.Asked(group, p.self, p.directory, question)
 		replies <- reply{b, err}
 	}) {
@@ -151,16 +151,16 @@ func (p *port) Ask(ctx context.Context, group GroupID, to Member, question []byt
 	}
 }
 
-func (p *port) Close() error {
+func (p *memTransport) Close() error {
 	p.net.mu.Lock()
 	delete(p.net.ports, p.self)
-	others := make([]*port, 0, len(p.net.ports))
+	others := make([]*memTransport, 0, len(p.net.ports))
 	for _, o := range p.net.ports {
 		others = append(others, o)
 	}
 	p.net.mu.Unlock()
 	for _, o := range others {
-		p.to(o.self, func(r Receiver) { r.PeerLost(p.self) })
+		p.deliverTo(o.self, func(r Receiver) { r.PeerLost(p.self) })
 	}
 	close(p.stop)
 	p.work.Wait()

@@ -53,12 +53,12 @@ func TestAdmissionRemembers(t *testing.T) {
 // may see several directory IDs for one peer, and the last ID counts.
 func TestFoundersKnowEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3)
-		f.propose(f.leader(), "x")
-		f.everywhere("x")
-		for i, h := range f.host {
+		f := newHostCluster(t, 3)
+		f.proposeValue(f.waitForLeader(), "x")
+		f.waitAppliedEverywhere("x")
+		for i, h := range f.hosts {
 			others := 0
-			for j, other := range f.host {
+			for j, other := range f.hosts {
 				number, known := h.registry.directoryIDOf(NodeID(j + 1))
 				if known && (i == j || number != other.cfg.Identity.Directory) {
 					t.Errorf("node %d knows node %d with directory %x", i+1, j+1, number)
@@ -114,27 +114,27 @@ func TestAdmissionIsDurable(t *testing.T) {
 // An emptied node that is started with --join has the id of the member that it is to replace.
 func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3)
-		f.leader()
+		f := newHostCluster(t, 3)
+		f.waitForLeader()
 		for i := range 3 {
-			f.stop(i)
+			f.stopHost(i)
 		}
 		f.fs[2] = memdisk.New()
-		f.start(2, nil)
-		h := f.host[2]
+		f.startHost(2, nil)
+		h := f.hosts[2]
 		h.Expelled(1, ErrOtherDirectory)
 		synctest.Wait()
-		if err := f.grp[2].Err(); err != nil {
+		if err := f.groups[2].Err(); err != nil {
 			t.Fatalf("the node stopped: %v", err)
 		}
 		if g, _ := h.resolveSender(1, 2); g != nil {
 			t.Error("the node still receives messages under the old member's id")
 		}
-		if a := h.handleInvite(f.grp[2], &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
+		if a := h.handleInvite(f.groups[2], &inviteRequest{Name: "n3"}); a.Stage != stageJoining || a.RejectReason != "" {
 			t.Errorf("the invitation got %+v", a)
 		}
-		<-f.grp[2].Done()
-		if err := f.grp[2].Err(); !errors.Is(err, ErrInvited) {
+		<-f.groups[2].Done()
+		if err := f.groups[2].Err(); !errors.Is(err, ErrInvited) {
 			t.Errorf("the node stopped with: %v", err)
 		}
 	})
@@ -142,33 +142,33 @@ func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
 
 func TestExpelledNodeEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 3)
-		f.leader()
-		f.host[0].Expelled(2, errors.New("node 2 says so"))
-		<-f.grp[0].Done()
-		if err := f.grp[0].Err(); !errors.Is(err, ErrOtherDirectory) || !strings.Contains(err.Error(), "node 2 says so") {
+		f := newHostCluster(t, 3)
+		f.waitForLeader()
+		f.hosts[0].Expelled(2, errors.New("node 2 says so"))
+		<-f.groups[0].Done()
+		if err := f.groups[0].Err(); !errors.Is(err, ErrOtherDirectory) || !strings.Contains(err.Error(), "node 2 says so") {
 			t.Errorf("it ended with: %v", err)
 		}
 		// Nor does another group run there any more.
-		if _, err := f.host[0].StartGroup(GroupConfig{ID: 2, Cell: "other", Initial: f.initial(), Machine: &tally{}}); !errors.Is(err, ErrOtherDirectory) {
+		if _, err := f.hosts[0].StartGroup(GroupConfig{ID: 2, Cell: "other", Initial: f.initialMembers(), Machine: &recordingMachine{}}); !errors.Is(err, ErrOtherDirectory) {
 			t.Errorf("another group: %v", err)
 		}
-		f.stop(0)
-		f.propose(f.leader(), "x")
-		f.everywhere("x")
+		f.stopHost(0)
+		f.proposeValue(f.waitForLeader(), "x")
+		f.waitAppliedEverywhere("x")
 	})
 }
 
 func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 1)
-		f.leader()
+		f := newHostCluster(t, 1)
+		f.waitForLeader()
 		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: "peers"})
-		if err := f.host[0].Admit(2, 22); !strings.Contains(fmt.Sprint(err), "cannot write /data/peers") {
+		if err := f.hosts[0].Admit(2, 22); !strings.Contains(fmt.Sprint(err), "cannot write /data/peers") {
 			t.Errorf("a failed sync: got the error %v", err)
 		}
-		<-f.grp[0].Done()
-		if err := f.grp[0].Err(); errors.Is(err, ErrStopped) {
+		<-f.groups[0].Done()
+		if err := f.groups[0].Err(); errors.Is(err, ErrStopped) {
 			t.Errorf("it ended with: %v", err)
 		}
 	})
@@ -177,9 +177,9 @@ func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
 // TestFullDiskOutlastsNewPeers checks that a node with a full disk keeps running when a node joins the cluster or changes its address.
 func TestFullDiskOutlastsNewPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := newFleet(t, 1)
-		f.leader()
-		h := f.host[0]
+		f := newHostCluster(t, 1)
+		f.waitForLeader()
+		h := f.hosts[0]
 		f.fs[0].SetFreeSpace(0)
 		if err := h.Admit(2, 22); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("admitting a node whose directory ID cannot be stored: got the error %v", err)
@@ -188,7 +188,7 @@ func TestFullDiskOutlastsNewPeers(t *testing.T) {
 			t.Errorf("a new address: %v", err)
 		}
 		synctest.Wait()
-		if err := f.grp[0].Err(); err != nil {
+		if err := f.groups[0].Err(); err != nil {
 			t.Fatalf("the node stopped: %v", err)
 		}
 		f.fs[0].SetFreeSpace(-1)
@@ -235,13 +235,13 @@ func TestLostDataIsNotBegunAgain(t *testing.T) {
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(t, 1)
-				f.leader()
-				f.stop(0)
+				f := newHostCluster(t, 1)
+				f.waitForLeader()
+				f.stopHost(0)
 				x.lose(t, f.fs[0])
-				h, err := NewHost(f.config(0))
+				h, err := NewHost(f.hostConfig(0))
 				if err == nil {
-					_, err = h.StartGroup(GroupConfig{ID: 1, Cell: "default", Initial: f.initial(), Machine: &tally{}, Tuning: snapshotTuning()})
+					_, err = h.StartGroup(GroupConfig{ID: 1, Cell: "default", Initial: f.initialMembers(), Machine: &recordingMachine{}, Tuning: snapshotTuning()})
 					_ = h.Close()
 				}
 				if err == nil || !strings.Contains(err.Error(), x.want) {

@@ -48,7 +48,7 @@ func TestProbeStopsNode(t *testing.T) {
 					Identity: Identity{Cluster: 7, Node: self.ID, Name: self.Name}, Dir: "/data", FS: memdisk.New(), Logger: zerolog.Nop(),
 					Contacts: []Member{peer},
 					Transport: func(id Identity, r Receiver) (Transport, error) {
-						port, err := newNetwork().connect(id, r)
+						port, err := newMemNetwork().connect(id, r)
 						return scriptedPeer{port, tt.response}, err
 					},
 				})
@@ -56,7 +56,7 @@ func TestProbeStopsNode(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer h.Close()
-				cfg := GroupConfig{ID: 1, Cell: "default", Initial: []Member{self}, Machine: &tally{}, Tuning: smallTuning()}
+				cfg := GroupConfig{ID: 1, Cell: "default", Initial: []Member{self}, Machine: &recordingMachine{}, Tuning: smallTuning()}
 				if !tt.leaderless {
 					cfg.Listed = []Member{self, peer}
 				}

@@ -64,12 +64,12 @@ func TestReadRounds(t *testing.T) {
 }
 
 func TestReadsSeeEverythingBefore(t *testing.T) {
-	c := newCluster(t, 8, 3, smallTuning())
+	c := newSimCluster(t, 8, 3, smallTuning())
 	for round := range 5 {
-		l := c.leader()
+		l := c.waitForLeader()
 		value := fmt.Sprint("v", round)
-		l.propose(value)
-		c.until("the write", 5*time.Second, func() bool { return slices.Contains(l.machine.values, value) })
+		l.proposeValues(value)
+		c.runUntil("the write", 5*time.Second, func() bool { return slices.Contains(l.machine.values, value) })
 		answered := 0
 		for _, n := range c.nodes {
 			n.in.Reads = append(n.in.Reads, func(err error) {
@@ -82,11 +82,11 @@ func TestReadsSeeEverythingBefore(t *testing.T) {
 			})
 			n.due = c.now
 		}
-		c.until("the reads", 5*time.Second, func() bool { return answered == 3 })
+		c.runUntil("the reads", 5*time.Second, func() bool { return answered == 3 })
 		// The next round reads right after a change of leader.
 		l.in.Transfers = []TransferRequest{{Done: func(error) {}}}
 		l.due = c.now
-		c.until("another leader", 5*time.Second, func() bool { return l.machine.leads == 0 })
+		c.runUntil("another leader", 5*time.Second, func() bool { return l.machine.leaderTerm == 0 })
 	}
 }
 
@@ -94,23 +94,23 @@ func TestReadsSeeEverythingBefore(t *testing.T) {
 func TestReadsOfACutOffLeaderFail(t *testing.T) {
 	tuning := smallTuning()
 	tuning.ReadTimeout = 3 * time.Second
-	c := newCluster(t, 9, 3, tuning)
-	l := c.leader()
-	c.run(time.Second)
-	c.partition(l.id, 1, 2, 3)
+	c := newSimCluster(t, 9, 3, tuning)
+	l := c.waitForLeader()
+	c.runFor(time.Second)
+	c.blockLinks(l.id, 1, 2, 3)
 	result := errors.New("no answer")
 	l.in.Reads = append(l.in.Reads, func(err error) { result = err })
 	l.due = c.now
-	c.until("a new value", 10*time.Second, func() bool {
+	c.runUntil("a new value", 10*time.Second, func() bool {
 		for _, n := range c.nodes {
-			if n != l && n.machine.leads != 0 {
-				n.propose("new")
+			if n != l && n.machine.leaderTerm != 0 {
+				n.proposeValues("new")
 				return true
 			}
 		}
 		return false
 	})
-	c.until("an answer", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
+	c.runUntil("an answer", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
 	if !errors.Is(result, ErrReadTimeout) {
 		t.Errorf("read of a cut off leader: %v", result)
 	}
@@ -122,32 +122,32 @@ func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 	for seed := range uint64(10) {
 		tuning := smallTuning()
 		tuning.ReadTimeout = 3 * time.Second
-		c := newCluster(t, seed, 3, tuning)
-		l := c.leader()
-		l.propose("old")
-		c.everywhere("old")
+		c := newSimCluster(t, seed, 3, tuning)
+		l := c.waitForLeader()
+		l.proposeValues("old")
+		c.waitAppliedEverywhere("old")
 		for _, n := range c.nodes {
 			if n != l {
-				c.partition(l.id, n.id)
+				c.blockLinks(l.id, n.id)
 				n.in.Lost = append(n.in.Lost, l.id)
 				n.due = c.now
 			}
 		}
-		c.until("a new value", time.Second, func() bool {
+		c.runUntil("a new value", time.Second, func() bool {
 			for _, n := range c.nodes {
-				if n != l && n.machine.leads != 0 && len(n.machine.values) == 1 && len(n.machine.queue) == 0 {
-					n.propose("new")
+				if n != l && n.machine.leaderTerm != 0 && len(n.machine.values) == 1 && len(n.machine.queue) == 0 {
+					n.proposeValues("new")
 				}
 			}
 			return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return slices.Contains(n.machine.values, "new") })
 		})
-		if l.machine.leads == 0 || slices.Contains(l.machine.values, "new") {
-			t.Fatalf("seed %d: node %v leads term %d and has %q: it was to have noticed nothing", seed, l.id, l.machine.leads, l.machine.values)
+		if l.machine.leaderTerm == 0 || slices.Contains(l.machine.values, "new") {
+			t.Fatalf("seed %d: node %v leads term %d and has %q: it was to have noticed nothing", seed, l.id, l.machine.leaderTerm, l.machine.values)
 		}
 		result := errors.New("no answer")
 		l.in.Reads = append(l.in.Reads, func(err error) { result = err })
 		l.due = c.now
-		c.until("an answer", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
+		c.runUntil("an answer", 5*time.Second, func() bool { return result == nil || errors.Is(result, ErrReadTimeout) })
 		if result == nil {
 			t.Errorf("seed %d: the old leader answered a read from %q: another one had written %q before", seed, l.machine.values, "new")
 		}
@@ -157,9 +157,9 @@ func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 // A read that reaches a node after it has lost the lead is not passed on in the
 // name of who asked, which no peer takes; who asked asks again.
 func TestReadsAreNotPassedOn(t *testing.T) {
-	c := newCluster(t, 9, 3, smallTuning())
-	l := c.leader()
-	c.run(time.Second)
+	c := newSimCluster(t, 9, 3, smallTuning())
+	l := c.waitForLeader()
+	c.runFor(time.Second)
 	var followers []*simNode
 	for _, n := range c.nodes {
 		if n != l {
@@ -167,16 +167,16 @@ func TestReadsAreNotPassedOn(t *testing.T) {
 		}
 	}
 	asks, asked := followers[0], followers[1]
-	c.post(asks.id, asked.id, func(n *simNode) {
+	c.sendDelayed(asks.id, asked.id, func(n *simNode) {
 		n.in.Messages = append(n.in.Messages, PeerMessage{From: asks.id, Message: &raftpb.Message{
 			Type: raftpb.MsgReadIndex.Enum(), From: proto.Uint64(uint64(asks.id)), To: proto.Uint64(uint64(asked.id)),
 			Entries: []*raftpb.Entry{{Data: make([]byte, readContextBytes)}},
 		}})
 	})
-	c.run(time.Second)
+	c.runFor(time.Second)
 	result := errors.New("no answer")
 	asks.in.Reads = append(asks.in.Reads, func(err error) { result = err })
-	c.until("a read of the node that asked", 5*time.Second, func() bool { return result == nil })
+	c.runUntil("a read of the node that asked", 5*time.Second, func() bool { return result == nil })
 }
 
 // TestReadsAfterRestartOfSingleVoter restarts the only voter after it has acknowledged a write, but before its disk or the
@@ -186,28 +186,28 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 		for _, slowSync := range []time.Duration{0, 5 * time.Millisecond, 20 * time.Millisecond} {
 			for seed := range uint64(10) {
 				t.Run(fmt.Sprintf("n%d/%v/%d", reader, slowSync, seed), func(t *testing.T) {
-					c := newCluster(t, seed, 1, snapshotTuning())
-					voter := c.leader()
-					voter.propose(numbered("v", 30)...)
-					c.everywhere("v29")
-					c.add(2, nil)
-					if err := voter.change(AddLearner, Member{ID: 2, Name: "n2", Address: "n2:1"}); err != nil {
+					c := newSimCluster(t, seed, 1, snapshotTuning())
+					voter := c.waitForLeader()
+					voter.proposeValues(numberedValues("v", 30)...)
+					c.waitAppliedEverywhere("v29")
+					c.addNode(2, nil)
+					if err := voter.changeMembers(AddLearner, Member{ID: 2, Name: "n2", Address: "n2:1"}); err != nil {
 						t.Fatal(err)
 					}
-					voter.propose("old")
-					c.everywhere("old")
-					c.run(2 * time.Second)
+					voter.proposeValues("old")
+					c.waitAppliedEverywhere("old")
+					c.runFor(2 * time.Second)
 
 					voter.slow = slowSync
-					c.partition(1, 2)
-					voter.propose("new")
-					c.until("the write is acknowledged", time.Second, func() bool { return slices.Contains(voter.machine.values, "new") })
-					voter.crash(memdisk.KeepUnsynced(), false)
-					c.run(100*time.Millisecond + time.Duration(seed)*20*time.Millisecond)
-					c.heal()
-					voter.start()
+					c.blockLinks(1, 2)
+					voter.proposeValues("new")
+					c.runUntil("the write is acknowledged", time.Second, func() bool { return slices.Contains(voter.machine.values, "new") })
+					voter.crashNode(memdisk.KeepUnsynced(), false)
+					c.runFor(100*time.Millisecond + time.Duration(seed)*20*time.Millisecond)
+					c.unblockLinks()
+					voter.startReplica()
 
-					n, done := c.node(reader), false
+					n, done := c.nodeByID(reader), false
 					n.in.Reads = append(n.in.Reads, func(err error) {
 						done = true
 						if err != nil || !slices.Contains(n.machine.values, "new") {
@@ -215,7 +215,7 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 						}
 					})
 					n.due = c.now
-					c.until("the read returns", 150*time.Millisecond, func() bool { return done })
+					c.runUntil("the read returns", 150*time.Millisecond, func() bool { return done })
 				})
 			}
 		}
@@ -225,7 +225,7 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 func TestReadsAreBounded(t *testing.T) {
 	tuning := smallTuning()
 	tuning.MaxReads = 10
-	c := newCluster(t, 9, 3, tuning)
+	c := newSimCluster(t, 9, 3, tuning)
 	busy := 0
 	for range 15 {
 		c.nodes[0].in.Reads = append(c.nodes[0].in.Reads, func(err error) {
@@ -234,7 +234,7 @@ func TestReadsAreBounded(t *testing.T) {
 			}
 		})
 	}
-	c.nodes[0].turn()
+	c.nodes[0].runTurn()
 	if busy != 5 {
 		t.Errorf("%d of 15 reads were refused; expected were 5", busy)
 	}

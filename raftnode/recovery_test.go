@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// snapshotTuning takes snapshots all the time and keeps little of the log.
+// snapshotTuning returns a tuning that takes snapshots very often, and keeps few log entries.
 func snapshotTuning() Tuning {
 	t := smallTuning()
 	t.SnapshotEntries, t.TrailingEntries, t.SnapshotSlices, t.SnapshotPause = 10, 3, 1, -1
@@ -21,11 +21,11 @@ func snapshotTuning() Tuning {
 }
 
 func TestSnapshotsAreTheSameEverywhere(t *testing.T) {
-	c := newCluster(t, 12, 3, snapshotTuning())
-	l := c.leader()
+	c := newSimCluster(t, 12, 3, snapshotTuning())
+	l := c.waitForLeader()
 	for i := range 30 {
-		l.propose(fmt.Sprint("v", i))
-		c.run(100 * time.Millisecond)
+		l.proposeValues(fmt.Sprint("v", i))
+		c.runFor(100 * time.Millisecond)
 	}
 	files := map[string]string{}
 	compared := 0
@@ -53,13 +53,13 @@ func TestSnapshotsAreTheSameEverywhere(t *testing.T) {
 }
 
 func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
-	c := newCluster(t, 13, 1, snapshotTuning())
-	n := c.leader()
+	c := newSimCluster(t, 13, 1, snapshotTuning())
+	n := c.waitForLeader()
 	// Large enough to fill several files of the log.
-	want := numbered(strings.Repeat("x", 3000), 35)
+	want := numberedValues(strings.Repeat("x", 3000), 35)
 	for _, v := range want {
-		n.propose(v)
-		c.run(100 * time.Millisecond)
+		n.proposeValues(v)
+		c.runFor(100 * time.Millisecond)
 	}
 	if names, err := n.fs.List("/data/g/log"); err != nil || slices.Contains(names, "0000000000000001.wal") {
 		t.Fatalf("nothing was removed from the log: %q, %v", names, err)
@@ -68,29 +68,29 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	if len(files) != 2 {
 		t.Fatalf("%d snapshots", len(files))
 	}
-	n.crash(memdisk.KeepUnsynced(), false)
+	n.crashNode(memdisk.KeepUnsynced(), false)
 	if err := n.fs.FlipBit(files[0].path, 200, 3); err != nil {
 		t.Fatal(err)
 	}
-	n.start()
+	n.startReplica()
 	if n.err != nil {
 		t.Fatalf("with a whole snapshot before the damaged one: %v", n.err)
 	}
-	c.leader()
+	c.waitForLeader()
 	if !slices.Equal(n.machine.values, want) {
 		t.Errorf("restored %d values", len(n.machine.values))
 	}
 	// With both damaged the start is refused, and says which files. The node may have made a new snapshot meanwhile.
-	c.run(time.Second)
+	c.runFor(time.Second)
 	files = slices.Clone(n.replica.snapshots.files)
-	n.crash(memdisk.KeepUnsynced(), false)
+	n.crashNode(memdisk.KeepUnsynced(), false)
 	for _, f := range files {
 		if b, err := n.fs.ReadFile(f.path); err == nil {
 			b[len(b)-50] ^= 1
 			_ = n.fs.WriteFile(f.path, b)
 		}
 	}
-	n.start()
+	n.startReplica()
 	if n.err == nil || !strings.Contains(n.err.Error(), files[1].path) {
 		t.Errorf("without any whole snapshot: %v", n.err)
 	}
@@ -121,13 +121,13 @@ func TestCrashAtEveryDiskOperation(t *testing.T) {
 	}
 }
 
-// crashAt runs a group of one until the operation with that number, cuts the power there, and starts again. It reports
-// false when the run ends before.
+// crashAt runs a single-node group until the disk operation with the given number, simulates a power cut there, and
+// restarts the node. The result is false if the run ends before that operation.
 func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 	t.Helper()
-	c := newCluster(t, 14, 1, snapshotTuning())
+	c := newSimCluster(t, 14, 1, snapshotTuning())
 	n := c.nodes[0]
-	// The node began already; begin anew on a disk that crashes.
+	// The node has already bootstrapped, so it starts again on a new disk that will crash.
 	n.fs = memdisk.New()
 	c.committed = map[uint64]string{}
 	crashed := false
@@ -139,11 +139,11 @@ func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 		}
 		return nil
 	})
-	n.start()
-	for i := 0; i < 25 && n.up() && !crashed; i++ {
-		n.propose(fmt.Sprint("v", i))
-		for end := c.now + 60*time.Millisecond; c.now < end && n.up() && !crashed; {
-			c.step()
+	n.startReplica()
+	for i := 0; i < 25 && n.isUp() && !crashed; i++ {
+		n.proposeValues(fmt.Sprint("v", i))
+		for end := c.now + 60*time.Millisecond; c.now < end && n.isUp() && !crashed; {
+			c.runNextEvent()
 		}
 	}
 	if !crashed {
@@ -151,19 +151,19 @@ func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 	}
 	applied := slices.Clone(n.machine.values)
 	n.fs.SetHook(nil)
-	n.start()
+	n.startReplica()
 	if n.err != nil {
 		t.Fatalf("crash at operation %d: the replica does not start: %v", at, n.err)
 	}
 	if s := n.replica.Status(); s.Snapshot > s.Log.Base {
 		t.Fatalf("crash at operation %d: the snapshot at %d is used, the log knows the one at %d", at, s.Snapshot, s.Log.Base)
 	}
-	c.leader()
+	c.waitForLeader()
 	if len(n.machine.values) < len(applied) || !slices.Equal(n.machine.values[:len(applied)], applied) {
 		t.Fatalf("crash at operation %d: applied was %q, after it %q", at, applied, n.machine.values)
 	}
-	n.propose("after")
-	c.everywhere("after")
+	n.proposeValues("after")
+	c.waitAppliedEverywhere("after")
 	return true
 }
 
@@ -175,27 +175,27 @@ func TestChaos(t *testing.T) {
 		seeds = 5
 	}
 	for seed := range seeds {
-		chaos(t, seed)
+		runRandomFaults(t, seed)
 	}
 }
 
-func chaos(t *testing.T, seed uint64) {
-	c := newCluster(t, seed, 3+2*int(seed%2), snapshotTuning())
+func runRandomFaults(t *testing.T, seed uint64) {
+	c := newSimCluster(t, seed, 3+2*int(seed%2), snapshotTuning())
 	c.loss = 0.03
 	var acknowledged []string
 	for i := range 150 {
 		for _, n := range c.nodes {
-			if n.up() && n.machine.leads != 0 {
-				n.propose(fmt.Sprintf("s%d-%d-%v", seed, i, n.id))
+			if n.isUp() && n.machine.leaderTerm != 0 {
+				n.proposeValues(fmt.Sprintf("s%d-%d-%v", seed, i, n.id))
 			}
 		}
-		c.run(time.Duration(c.rng.Int64N(int64(60 * time.Millisecond))))
+		c.runFor(time.Duration(c.rng.Int64N(int64(60 * time.Millisecond))))
 		for _, n := range c.nodes {
-			if n.up() && len(n.machine.values) > len(acknowledged) {
+			if n.isUp() && len(n.machine.values) > len(acknowledged) {
 				acknowledged = slices.Clone(n.machine.values)
 			}
-			if !n.up() && n.err != nil && c.rng.IntN(4) == 0 {
-				n.start()
+			if !n.isUp() && n.err != nil && c.rng.IntN(4) == 0 {
+				n.startReplica()
 				if n.err != nil && !errors.Is(n.err, memdisk.ErrCrashed) {
 					t.Fatalf("seed %d: node %v does not start: %v", seed, n.id, n.err)
 				}
@@ -203,11 +203,11 @@ func chaos(t *testing.T, seed uint64) {
 		}
 		switch n := c.nodes[c.rng.IntN(len(c.nodes))]; c.rng.IntN(12) {
 		case 0:
-			if n.up() {
-				n.crash(memdisk.KeepSome(c.rng), c.rng.IntN(2) == 0)
+			if n.isUp() {
+				n.crashNode(memdisk.KeepSome(c.rng), c.rng.IntN(2) == 0)
 			}
 		case 1:
-			if n.up() { // crash in the middle of what it does next
+			if n.isUp() { // The node crashes in the middle of its next work.
 				left := c.rng.IntN(30)
 				n.fs.SetHook(func(memdisk.Op) error {
 					if left--; left < 0 {
@@ -219,40 +219,40 @@ func chaos(t *testing.T, seed uint64) {
 				})
 			}
 		case 2:
-			c.partition(n.id, c.nodes[c.rng.IntN(len(c.nodes))].id)
+			c.blockLinks(n.id, c.nodes[c.rng.IntN(len(c.nodes))].id)
 		case 3:
 			other := c.nodes[c.rng.IntN(len(c.nodes))]
-			c.cut[[2]NodeID{n.id, other.id}] = true
+			c.blocked[[2]NodeID{n.id, other.id}] = true
 		case 4, 5:
-			c.heal()
+			c.unblockLinks()
 		case 6:
 			n.paused = !n.paused
 		}
 	}
-	c.heal()
+	c.unblockLinks()
 	c.loss = 0
 	for _, n := range c.nodes {
 		n.paused = false
 		n.fs.SetHook(nil)
-		if n.up() && len(n.in.Messages) > 100 {
+		if n.isUp() && len(n.in.Messages) > 100 {
 			n.in.Messages = n.in.Messages[:100]
 		}
 		n.due = c.now
-		if !n.up() {
-			n.start()
+		if !n.isUp() {
+			n.startReplica()
 			if n.err != nil {
 				t.Fatalf("seed %d: node %v does not start: %v", seed, n.id, n.err)
 			}
 		}
 	}
-	c.run(3 * time.Second)
+	c.runFor(3 * time.Second)
 	for _, n := range c.nodes {
-		if !n.up() {
-			n.start()
+		if !n.isUp() {
+			n.startReplica()
 		}
 	}
-	c.leader().propose("end")
-	c.everywhere("end")
+	c.waitForLeader().proposeValues("end")
+	c.waitAppliedEverywhere("end")
 	for _, n := range c.nodes {
 		if !slices.Equal(n.machine.values[:len(acknowledged)], acknowledged) {
 			t.Fatalf("seed %d: node %v has lost what was applied before", seed, n.id)

@@ -11,12 +11,12 @@ import (
 )
 
 func TestElectsAndReplicates(t *testing.T) {
-	c := newCluster(t, 1, 3, smallTuning())
-	l := c.leader()
-	l.propose(numbered("v", 100)...)
-	c.everywhere("v99")
+	c := newSimCluster(t, 1, 3, smallTuning())
+	l := c.waitForLeader()
+	l.proposeValues(numberedValues("v", 100)...)
+	c.waitAppliedEverywhere("v99")
 	for _, n := range c.nodes {
-		if want := numbered("v", 100); !slices.Equal(n.machine.values, want) {
+		if want := numberedValues("v", 100); !slices.Equal(n.machine.values, want) {
 			t.Errorf("node %v applied %q", n.id, n.machine.values)
 		}
 		if n != l && n.machine.leader != l.id {
@@ -26,19 +26,19 @@ func TestElectsAndReplicates(t *testing.T) {
 }
 
 func TestOneVoterLeadsAtOnce(t *testing.T) {
-	c := newCluster(t, 1, 1, smallTuning())
-	if d := c.until("leading", time.Second, func() bool { return c.nodes[0].machine.leads != 0 }); d > 2*writeTakes { // its vote, and its first entry
+	c := newSimCluster(t, 1, 1, smallTuning())
+	if d := c.runUntil("leading", time.Second, func() bool { return c.nodes[0].machine.leaderTerm != 0 }); d > 2*writeDuration { // its vote, and its first entry
 		t.Errorf("it took %v", d)
 	}
 }
 
 func TestSameSeedSameHistory(t *testing.T) {
 	history := func() uint64 {
-		c := newCluster(t, 5, 3, smallTuning())
+		c := newSimCluster(t, 5, 3, smallTuning())
 		c.loss = 0.05
 		for i := range 20 {
-			c.leader().propose(fmt.Sprint("v", i))
-			c.run(100 * time.Millisecond)
+			c.waitForLeader().proposeValues(fmt.Sprint("v", i))
+			c.runFor(100 * time.Millisecond)
 		}
 		return c.trace.Sum64()
 	}
@@ -48,24 +48,24 @@ func TestSameSeedSameHistory(t *testing.T) {
 }
 
 func TestFailStopOnSync(t *testing.T) {
-	c := newCluster(t, 10, 3, smallTuning())
-	l := c.leader()
+	c := newSimCluster(t, 10, 3, smallTuning())
+	l := c.waitForLeader()
 	read := errors.New("no answer")
 	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync})
-	l.propose("doomed")
+	l.proposeValues("doomed")
 	l.in.Reads = append(l.in.Reads, func(err error) { read = err })
 	r := l.replica
-	c.until("the failure", time.Second, func() bool { return !l.up() })
+	c.runUntil("the failure", time.Second, func() bool { return !l.isUp() })
 	first := l.err
 	if _, err := r.Turn(c.now+time.Second, Inputs{}); !errors.Is(err, first) {
 		t.Errorf("a later turn returns %v, the first returned %v", err, first)
 	}
-	if read == nil || l.machine.leads != 0 || !slices.Equal(l.machine.unknown, []string{"doomed"}) {
-		t.Errorf("after the failure: read %v, leads %d, unknown %q", read, l.machine.leads, l.machine.unknown)
+	if read == nil || l.machine.leaderTerm != 0 || !slices.Equal(l.machine.unknown, []string{"doomed"}) {
+		t.Errorf("after the failure: read %v, leads %d, unknown %q", read, l.machine.leaderTerm, l.machine.unknown)
 	}
 	if slices.Contains(l.machine.values, "doomed") {
 		t.Error("an entry was applied that may not be on disk")
 	}
-	c.leader().propose("after")
-	c.everywhere("after")
+	c.waitForLeader().proposeValues("after")
+	c.waitAppliedEverywhere("after")
 }

@@ -19,10 +19,10 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 		full string
 	}{{0, "followers"}, {0, "all"}, {3, "one follower, the other is down"}, {5, "followers"}} {
 		t.Run(fmt.Sprint(x.age, " ", x.full), func(t *testing.T) {
-			c := newCluster(t, 62, 3, Tuning{MaxProposal: 2 << 20})
-			l := c.leader()
+			c := newSimCluster(t, 62, 3, Tuning{MaxProposal: 2 << 20})
+			l := c.waitForLeader()
 			l.machine.paced = true
-			f, third := c.node(l.id%3+1), c.node((l.id+1)%3+1)
+			f, third := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
 			for _, n := range c.nodes {
 				n.machine.onApply = nil         // comparing large entries takes long
 				n.replica.snapshots.files = nil // so do snapshots, none of which is due without a previous one
@@ -31,7 +31,7 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 				for range n {
 					l.machine.queue = append(l.machine.queue, large())
 				}
-				c.run(2 * time.Second)
+				c.runFor(2 * time.Second)
 			}
 			proposeLarge(x.age)
 			f.fs.SetFreeSpace(0)
@@ -40,26 +40,26 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 			case "all":
 				l.fs.SetFreeSpace(0)
 			case "one follower, the other is down":
-				third.crash(memdisk.DropUnsynced(), true)
+				third.crashNode(memdisk.DropUnsynced(), true)
 			}
 			proposeLarge(writes)
 			if !f.replica.Status().Log.NoSpace || len(l.machine.queue) == 0 {
 				t.Errorf("full disk reported: %v; %d large entries wait", f.replica.Status().Log.NoSpace, len(l.machine.queue))
 			}
 			commit := func(v string) {
-				l.propose(v)
-				c.until("the commit of "+v, time.Second, func() bool { return slices.Contains(l.machine.values, v) })
+				l.proposeValues(v)
+				c.runUntil("the commit of "+v, time.Second, func() bool { return slices.Contains(l.machine.values, v) })
 			}
-			for _, v := range numbered("keep-alive ", 100) {
+			for _, v := range numberedValues("keep-alive ", 100) {
 				commit(v)
 			}
 			for _, n := range c.nodes {
 				n.fs.SetFreeSpace(-1)
 			}
 			l.machine.queue = l.machine.queue[:1]
-			c.run(3 * diskFullCheckInterval)
+			c.runFor(3 * diskFullCheckInterval)
 			commit("last keep-alive")
-			c.until("the large entry", 5*time.Second, func() bool { return len(l.machine.queue)+len(l.machine.proposed) == 0 })
+			c.runUntil("the large entry", 5*time.Second, func() bool { return len(l.machine.queue)+len(l.machine.proposed) == 0 })
 		})
 	}
 }

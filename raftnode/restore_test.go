@@ -24,7 +24,7 @@ func TestInterruptedRestore(t *testing.T) {
 	})
 	cfg := RestoreConfig{Identity: self, FS: fs, Dir: "/d", Group: 1, Cell: "default", Index: 5, Term: 2}
 	err := RestoreWith(cfg, func(NodeID) (SnapshotSource, int, error) {
-		return (&tally{values: []string{"a"}}).Snapshot(), 0, fs.MkdirAll("/d/" + uploadsDir)
+		return (&recordingMachine{values: []string{"a"}}).Snapshot(), 0, fs.MkdirAll("/d/" + uploadsDir)
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -49,35 +49,35 @@ func TestLeaderReplacesItsDamagedSnapshot(t *testing.T) {
 	for name, damage := range snapshotDamages {
 		for _, entriesAfter := range []int{0, 2} {
 			t.Run(fmt.Sprintf("%s, %d entries after it", name, entriesAfter), func(t *testing.T) {
-				c := newCluster(t, 11, 3, snapshotTuning())
-				l := c.leader()
-				behind, store := c.node(l.id%3+1), &l.replica.snapshots
-				c.partition(behind.id, 1, 2, 3)
+				c := newSimCluster(t, 11, 3, snapshotTuning())
+				l := c.waitForLeader()
+				behind, store := c.nodeByID(l.id%3+1), &l.replica.snapshots
+				c.blockLinks(behind.id, 1, 2, 3)
 				count := 0
 				for ; count < 50 || l.replica.applied.index != store.files[0].index+uint64(entriesAfter); count++ {
-					l.propose(fmt.Sprint("v", count))
-					c.run(300 * time.Millisecond)
+					l.proposeValues(fmt.Sprint("v", count))
+					c.runFor(300 * time.Millisecond)
 				}
 				if err := damage(store.cfg.FS, store.files); err != nil {
 					t.Fatal(err)
 				}
-				c.heal()
-				c.everywhere(fmt.Sprint("v", count-1))
-				if c.leader() != l || behind.machine.restores < 2 {
-					t.Fatalf("the follower restored %d snapshots, and the leader changed from %v to %v", behind.machine.restores, l.id, c.leader().id)
+				c.unblockLinks()
+				c.waitAppliedEverywhere(fmt.Sprint("v", count-1))
+				if c.waitForLeader() != l || behind.machine.restores < 2 {
+					t.Fatalf("the follower restored %d snapshots, and the leader changed from %v to %v", behind.machine.restores, l.id, c.waitForLeader().id)
 				}
 				if left, err := snapshot.List(store.cfg.FS, store.dir()); err != nil || len(left) != 1 {
 					t.Errorf("the leader has the snapshots %v (%v), want only the new one", left, err)
 				}
-				l.crash(memdisk.DropUnsynced(), true)
-				l.start()
+				l.crashNode(memdisk.DropUnsynced(), true)
+				l.startReplica()
 				if l.err != nil {
 					t.Fatalf("the leader cannot start from its new snapshot: %v", l.err)
 				}
-				c.leader().propose("again")
-				c.everywhere("again")
+				c.waitForLeader().proposeValues("again")
+				c.waitAppliedEverywhere("again")
 				for _, n := range []*simNode{l, behind} {
-					if want := append(numbered("v", count), "again"); !slices.Equal(n.machine.values, want) {
+					if want := append(numberedValues("v", count), "again"); !slices.Equal(n.machine.values, want) {
 						t.Errorf("node %v has %q, want %q", n.id, n.machine.values, want)
 					}
 				}

@@ -18,63 +18,63 @@ import (
 )
 
 func TestLaggingFollowerGetsSnapshot(t *testing.T) {
-	c := newCluster(t, 11, 3, snapshotTuning())
-	l := c.leader()
-	behind := c.node(l.id%3 + 1)
-	c.partition(behind.id, 1, 2, 3)
+	c := newSimCluster(t, 11, 3, snapshotTuning())
+	l := c.waitForLeader()
+	behind := c.nodeByID(l.id%3 + 1)
+	c.blockLinks(behind.id, 1, 2, 3)
 	for i := range 50 {
-		l.propose(fmt.Sprint("v", i))
-		c.run(20 * time.Millisecond)
+		l.proposeValues(fmt.Sprint("v", i))
+		c.runFor(20 * time.Millisecond)
 	}
 	if s := l.replica.Status(); s.First < 20 || s.Snapshot < 20 {
 		t.Fatalf("the log was not compacted: %+v", s)
 	}
-	c.heal()
-	c.everywhere("v49")
+	c.unblockLinks()
+	c.waitAppliedEverywhere("v49")
 	if behind.machine.restores < 2 { // the first is the start
 		t.Errorf("the follower restored %d snapshots", behind.machine.restores)
 	}
-	if want := numbered("v", 50); !slices.Equal(behind.machine.values, want) {
+	if want := numberedValues("v", 50); !slices.Equal(behind.machine.values, want) {
 		t.Errorf("after the snapshot the follower has %q", behind.machine.values)
 	}
-	c.until("the holds to end", 5*time.Second, func() bool { return len(l.replica.snapshotSends.holds) == 0 })
+	c.runUntil("the holds to end", 5*time.Second, func() bool { return len(l.replica.snapshotSends.holds) == 0 })
 	// It starts again from the snapshot it was sent.
-	behind.crash(memdisk.DropUnsynced(), true)
-	behind.start()
+	behind.crashNode(memdisk.DropUnsynced(), true)
+	behind.startReplica()
 	if behind.err != nil {
 		t.Fatal(behind.err)
 	}
-	c.leader().propose("again")
-	c.everywhere("again")
-	if want := append(numbered("v", 50), "again"); !slices.Equal(behind.machine.values, want) {
+	c.waitForLeader().proposeValues("again")
+	c.waitAppliedEverywhere("again")
+	if want := append(numberedValues("v", 50), "again"); !slices.Equal(behind.machine.values, want) {
 		t.Errorf("after the restart the follower has %q", behind.machine.values)
 	}
 }
 
 // A snapshot that does not arrive is sent again.
 func TestFailedSnapshotIsSentAgain(t *testing.T) {
-	c := newCluster(t, 13, 3, snapshotTuning())
-	l := c.leader()
-	behind := c.node(l.id%3 + 1)
-	c.partition(behind.id, 1, 2, 3)
+	c := newSimCluster(t, 13, 3, snapshotTuning())
+	l := c.waitForLeader()
+	behind := c.nodeByID(l.id%3 + 1)
+	c.blockLinks(behind.id, 1, 2, 3)
 	for i := range 50 {
-		l.propose(fmt.Sprint("v", i))
-		c.run(20 * time.Millisecond)
+		l.proposeValues(fmt.Sprint("v", i))
+		c.runFor(20 * time.Millisecond)
 	}
 	l.failSnapshots = 2
-	c.heal()
-	c.everywhere("v49")
+	c.unblockLinks()
+	c.waitAppliedEverywhere("v49")
 	if l.failSnapshots != 0 {
 		t.Errorf("%d of two snapshots were not sent", l.failSnapshots)
 	}
 }
 
 func TestDamagedStreamIsRefused(t *testing.T) {
-	c := newCluster(t, 16, 1, snapshotTuning())
-	n := c.leader()
-	n.propose(numbered("value", 40)...)
-	c.until("a snapshot", 5*time.Second, func() bool { return n.replica.Status().Snapshot > 20 })
-	m, content := n.stream(t)
+	c := newSimCluster(t, 16, 1, snapshotTuning())
+	n := c.waitForLeader()
+	n.proposeValues(numberedValues("value", 40)...)
+	c.runUntil("a snapshot", 5*time.Second, func() bool { return n.replica.Status().Snapshot > 20 })
+	m, content := n.snapshotStream(t)
 	spool := func(m *raftpb.Message, content []byte) error {
 		fs := newSpoolDisk(t)
 		_, err := Spool(fs, spoolDir, 7, 1, m, bytes.NewReader(content))
@@ -120,24 +120,24 @@ func newSpoolDisk(t testing.TB) *memdisk.Disk {
 func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SnapshotEntries = 1 << 40
-	c := newCluster(t, 18, 3, tuning)
-	l := c.leader()
-	n := c.node(l.id%3 + 1)
-	l.propose(numbered("v", 40)...)
-	c.everywhere("v39")
-	c.until("the same end", 5*time.Second, func() bool { return n.replica.applied.index == l.replica.applied.index })
+	c := newSimCluster(t, 18, 3, tuning)
+	l := c.waitForLeader()
+	n := c.nodeByID(l.id%3 + 1)
+	l.proposeValues(numberedValues("v", 40)...)
+	c.waitAppliedEverywhere("v39")
+	c.runUntil("the same end", 5*time.Second, func() bool { return n.replica.applied.index == l.replica.applied.index })
 	index := l.replica.applied.index
 	if err := l.replica.snapshots.begin(c.now); err != nil {
 		t.Fatal(err)
 	}
-	c.until("the leader's snapshot", 5*time.Second, func() bool { return l.replica.Status().Snapshot == index })
+	c.runUntil("the leader's snapshot", 5*time.Second, func() bool { return l.replica.Status().Snapshot == index })
 	if n.replica.applied.index != index {
 		t.Fatalf("the other node is at %d, not at %d", n.replica.applied.index, index)
 	}
 	if err := n.replica.snapshots.begin(c.now); err != nil {
 		t.Fatal(err)
 	}
-	m, content := l.stream(t)
+	m, content := l.snapshotStream(t)
 	m.To = new(uint64(n.id))
 	path, err := Spool(n.fs, "/data/g", 7, 1, m, strings.NewReader(string(content)))
 	if err != nil {
@@ -145,8 +145,8 @@ func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
 	}
 	n.in.Snapshots = append(n.in.Snapshots, ReceivedSnapshot{From: l.id, Message: m, Path: path})
 	n.due = c.now
-	c.until("the node's own snapshot", 5*time.Second, func() bool { return !n.up() || n.replica.Status().Snapshot == index })
-	if !n.up() {
+	c.runUntil("the node's own snapshot", 5*time.Second, func() bool { return !n.isUp() || n.replica.Status().Snapshot == index })
+	if !n.isUp() {
 		t.Fatalf("the node stopped: %v", n.err)
 	}
 	file, err := snapshot.Open(n.fs, n.replica.snapshots.files[0].path)
@@ -165,16 +165,16 @@ func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
 func TestSnapshotIsTriedAgain(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SnapshotEntries, tuning.SnapshotBytes = 1<<40, 4<<10
-	c := newCluster(t, 19, 1, tuning)
-	l := c.leader()
+	c := newSimCluster(t, 19, 1, tuning)
+	l := c.waitForLeader()
 	l.fs.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: ".snap.tmp", Err: errNoSpace})
 	for i := 0; !l.replica.snapshots.diskFull; i++ {
 		if i == 1000 {
 			t.Fatal("no snapshot was refused")
 		}
-		l.propose(fmt.Sprintf("v%d %x", i, make([]byte, 100)))
-		c.run(10 * time.Millisecond)
+		l.proposeValues(fmt.Sprintf("v%d %x", i, make([]byte, 100)))
+		c.runFor(10 * time.Millisecond)
 	}
 	before := l.replica.Status().Snapshot
-	c.until("a snapshot", 2*diskFullRetryDelay, func() bool { return l.replica.Status().Snapshot > before })
+	c.runUntil("a snapshot", 2*diskFullRetryDelay, func() bool { return l.replica.Status().Snapshot > before })
 }

@@ -14,38 +14,38 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// taker is a node of its own that takes snapshots of a few pieces when it is told to. What it does beside its turns waits in
-// background.
-type taker struct {
+// snapshotNode is a single node that takes snapshots of a few pieces on request. The node's background work is queued in
+// the field background.
+type snapshotNode struct {
 	*Replica
 	fs         *memdisk.Disk
-	machine    *tally
+	machine    *recordingMachine
 	background []func()
 	now        time.Duration
 }
 
-func newTaker(t *testing.T, pause time.Duration, syncEvery int64) *taker {
+func newSnapshotNode(t *testing.T, pause time.Duration, syncEvery int64) *snapshotNode {
 	t.Helper()
-	k := &taker{fs: memdisk.New(), machine: &tally{}}
+	k := &snapshotNode{fs: memdisk.New(), machine: &recordingMachine{}}
 	tuning := smallTuning()
 	tuning.SnapshotBytes, tuning.SnapshotPause, tuning.SnapshotSync = 10<<20, pause, syncEvery
 	var err error
 	k.Replica, err = NewReplica(ReplicaConfig{
 		Cluster: 7, Group: 1, Node: 1, FS: k.fs, Dir: "/data/g", Initial: []Member{{ID: 1, Name: "n1", Address: "n1:1"}},
-		Machine: k.machine, Outbox: &simNode{c: &cluster{t: t}, id: 1}, Background: func(f func()) { k.background = append(k.background, f) },
+		Machine: k.machine, Outbox: &simNode{c: &simCluster{t: t}, id: 1}, Background: func(f func()) { k.background = append(k.background, f) },
 		Tuning: tuning, Rand: rand.New(rand.NewPCG(1, 2)), Logger: zerolog.Nop(),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for k.machine.leads == 0 {
-		k.turn(t, 50*time.Millisecond)
+	for k.machine.leaderTerm == 0 {
+		k.runTurn(t, 50*time.Millisecond)
 	}
 	for range 8 {
 		k.machine.queue = append(k.machine.queue, []byte(strings.Repeat("x", snapshotChunkBytes)))
 	}
 	for len(k.machine.values) < 8 {
-		k.turn(t, time.Millisecond)
+		k.runTurn(t, time.Millisecond)
 	}
 	k.snapshots.bytesSinceSnapshot = 0
 	if err := k.snapshots.begin(k.now); err != nil {
@@ -54,7 +54,7 @@ func newTaker(t *testing.T, pause time.Duration, syncEvery int64) *taker {
 	return k
 }
 
-func (k *taker) turn(t *testing.T, later time.Duration) Outputs {
+func (k *snapshotNode) runTurn(t *testing.T, later time.Duration) Outputs {
 	t.Helper()
 	k.now += later
 	out, err := k.Turn(k.now, Inputs{})
@@ -64,8 +64,8 @@ func (k *taker) turn(t *testing.T, later time.Duration) Outputs {
 	return out
 }
 
-// work does what waits beside the turns.
-func (k *taker) work() {
+// runBackground runs the queued background work.
+func (k *snapshotNode) runBackground() {
 	work := k.background
 	k.background = nil
 	for _, f := range work {
@@ -73,7 +73,7 @@ func (k *taker) work() {
 	}
 }
 
-func (k *taker) temporary(t *testing.T) bool {
+func (k *snapshotNode) hasTemporaryFile(t *testing.T) bool {
 	t.Helper()
 	names, err := k.fs.List("/data/g/snapshots")
 	if err != nil {
@@ -86,8 +86,8 @@ func (k *taker) temporary(t *testing.T) bool {
 // snapshot comes nearer.
 func TestPiecesAreApart(t *testing.T) {
 	const pause = 10 * time.Millisecond
-	k := newTaker(t, pause, 1<<30)
-	out := k.turn(t, 0)
+	k := newSnapshotNode(t, pause, 1<<30)
+	out := k.runTurn(t, 0)
 	one := k.snapshots.writer.unsyncedBytes
 	if one == 0 {
 		t.Fatal("nothing was written in the first turn")
@@ -96,12 +96,12 @@ func TestPiecesAreApart(t *testing.T) {
 		if out.Busy || out.Next != k.now+pause {
 			t.Fatalf("it is %v: the next turn is to be at %v, at once: %v", k.now, out.Next, out.Busy)
 		}
-		if out = k.turn(t, 0); k.snapshots.writer.unsyncedBytes != one {
+		if out = k.runTurn(t, 0); k.snapshots.writer.unsyncedBytes != one {
 			t.Fatalf("%d bytes were written in one pause, the first time %d", k.snapshots.writer.unsyncedBytes, one)
 		}
 	}
 	k.snapshots.bytesSinceSnapshot = k.snapshots.logBudget() * 3 / 4
-	out = k.turn(t, pause)
+	out = k.runTurn(t, pause)
 	if k.snapshots.writer.unsyncedBytes <= one {
 		t.Fatal("nothing was written after the pause")
 	}
@@ -109,23 +109,23 @@ func TestPiecesAreApart(t *testing.T) {
 		t.Errorf("with three quarters of the next snapshot's entries applied the next piece is due at %v, not at %v", out.Next, want)
 	}
 	k.snapshots.bytesSinceSnapshot = 2 * k.cfg.Tuning.SnapshotBytes
-	if out = k.turn(t, pause); !out.Busy {
+	if out = k.runTurn(t, pause); !out.Busy {
 		t.Errorf("the next snapshot is due, and this one waits until %v", out.Next)
 	}
 }
 
 // A long snapshot is synced now and then, beside the turns, and goes on when that has ended.
 func TestPartsAreSynced(t *testing.T) {
-	k := newTaker(t, -1, 3*snapshotChunkBytes)
+	k := newSnapshotNode(t, -1, 3*snapshotChunkBytes)
 	syncs := 0
 	for k.snapshots.writer != nil {
-		out := k.turn(t, 0)
+		out := k.runTurn(t, 0)
 		if k.snapshots.writer != nil && k.snapshots.writer.syncing != nil {
 			syncs++
-			if out = k.turn(t, 0); out.Busy {
+			if out = k.runTurn(t, 0); out.Busy {
 				t.Fatal("it asks for turns while it waits for the disk")
 			}
-			k.work()
+			k.runBackground()
 		}
 		if syncs > 100 {
 			t.Fatal("it does not end")
@@ -142,10 +142,10 @@ func TestPartsAreSynced(t *testing.T) {
 // The pause goes on while a part is synced, and after it.
 func TestSyncEndsNoPause(t *testing.T) {
 	const pause = 10 * time.Millisecond
-	k := newTaker(t, pause, 1)
-	k.turn(t, 0)
-	k.work()
-	out := k.turn(t, pause/2)
+	k := newSnapshotNode(t, pause, 1)
+	k.runTurn(t, 0)
+	k.runBackground()
+	out := k.runTurn(t, pause/2)
 	if want := k.now + pause/2; out.Busy || out.Next != want || k.snapshots.writer.syncing != nil {
 		t.Errorf("the next turn is to be at %v, at once: %v: want %v", out.Next, out.Busy, want)
 	}
@@ -154,17 +154,17 @@ func TestSyncEndsNoPause(t *testing.T) {
 // A snapshot that is given up while a part of it is synced leaves no file, whether the sync has ended or not.
 func TestGivenUpWhileItSyncs(t *testing.T) {
 	for _, ended := range []bool{false, true} {
-		k := newTaker(t, -1, 1)
-		k.turn(t, 0)
+		k := newSnapshotNode(t, -1, 1)
+		k.runTurn(t, 0)
 		if k.snapshots.writer.syncing == nil {
 			t.Fatal("no sync is under way")
 		}
 		if ended {
-			k.work()
+			k.runBackground()
 		}
 		k.snapshots.abort()
-		k.work()
-		if k.temporary(t) || k.snapshots.writer != nil {
+		k.runBackground()
+		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {
 			t.Errorf("with the sync ended before: %v: it is still there", ended)
 		}
 	}
@@ -173,40 +173,40 @@ func TestGivenUpWhileItSyncs(t *testing.T) {
 // A sync of a part that finds the disk full puts the snapshot off, as one of the whole does; another error ends the node.
 func TestFailedSyncOfAPart(t *testing.T) {
 	for _, failure := range []error{syscall.ENOSPC, syscall.EIO} {
-		k := newTaker(t, -1, 1)
-		k.turn(t, 0)
+		k := newSnapshotNode(t, -1, 1)
+		k.runTurn(t, 0)
 		k.fs.SetHook(func(op memdisk.Op) error {
 			if op.Kind == memdisk.OpSync {
 				return failure
 			}
 			return nil
 		})
-		k.work()
+		k.runBackground()
 		k.fs.SetHook(nil)
 		_, err := k.Turn(k.now, Inputs{})
 		if full := failure == syscall.ENOSPC; full != (err == nil) || !full && !errors.Is(err, failure) {
 			t.Fatalf("%v ends in %v", failure, err)
 		}
-		if k.temporary(t) || k.snapshots.writer != nil {
+		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {
 			t.Errorf("after %v the file is still there", failure)
 		}
 	}
 }
 
 func TestNoRoomForSnapshotIsNoFailure(t *testing.T) {
-	c := newCluster(t, 15, 1, snapshotTuning())
-	n := c.leader()
+	c := newSimCluster(t, 15, 1, snapshotTuning())
+	n := c.waitForLeader()
 	n.fs.Inject(memdisk.Fault{Kind: memdisk.OpWrite, Name: "snapshots", Err: errNoSpace, Always: true})
-	n.propose(numbered("v", 40)...)
-	c.run(5 * time.Second)
-	if !n.up() {
+	n.proposeValues(numberedValues("v", 40)...)
+	c.runFor(5 * time.Second)
+	if !n.isUp() {
 		t.Fatalf("the replica stopped: %v", n.err)
 	}
 	if s := n.replica.Status(); s.Snapshot != firstIndex {
 		t.Fatalf("a snapshot at %d", s.Snapshot)
 	}
 	n.fs.ClearFaults()
-	c.until("a snapshot", time.Minute, func() bool { return n.replica.Status().Snapshot > firstIndex })
+	c.runUntil("a snapshot", time.Minute, func() bool { return n.replica.Status().Snapshot > firstIndex })
 }
 
 // A node that lost its newest snapshot continues from the one before it. While it applies the log again, it takes no
@@ -214,28 +214,28 @@ func TestNoRoomForSnapshotIsNoFailure(t *testing.T) {
 func TestNoSnapshotBelowTheMarkOfTheLog(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SegmentBytes, tuning.SnapshotEntries = 1<<20, 25
-	c := newCluster(t, 19, 1, tuning)
-	n := c.leader()
-	for _, v := range numbered(strings.Repeat("x", 100<<10), 60) { // a turn applies about 1 MiB
-		n.propose(v)
-		c.run(100 * time.Millisecond)
+	c := newSimCluster(t, 19, 1, tuning)
+	n := c.waitForLeader()
+	for _, v := range numberedValues(strings.Repeat("x", 100<<10), 60) { // a turn applies about 1 MiB
+		n.proposeValues(v)
+		c.runFor(100 * time.Millisecond)
 	}
 	newest, mark := n.replica.snapshots.files[0], n.replica.log.disk.Stats().Base
-	n.crash(memdisk.KeepUnsynced(), false)
+	n.crashNode(memdisk.KeepUnsynced(), false)
 	if err := n.fs.FlipBit(newest.path, 200, 3); err != nil {
 		t.Fatal(err)
 	}
 	c.tuning.SnapshotEntries = 2
-	n.start()
+	n.startReplica()
 	turns := 0
-	for ; n.up() && n.replica.applied.index < mark; turns++ {
-		c.step()
+	for ; n.isUp() && n.replica.applied.index < mark; turns++ {
+		c.runNextEvent()
 	}
 	if turns < 2 {
 		t.Fatalf("%d turns applied the log up to its mark: no snapshot could be due before that", turns)
 	}
-	c.until("a snapshot after the mark", time.Second, func() bool { return !n.up() || n.replica.snapshots.files[0].index > mark })
-	if !n.up() {
+	c.runUntil("a snapshot after the mark", time.Second, func() bool { return !n.isUp() || n.replica.snapshots.files[0].index > mark })
+	if !n.isUp() {
 		t.Errorf("the node stopped: %v", n.err)
 	}
 }

@@ -50,7 +50,7 @@ func TestRestoreNeedsEmptyDirectory(t *testing.T) {
 	restore := func(fs disk.FS) error {
 		return Restore(RestoreConfig{
 			Identity: Identity{Cluster: 7, Name: "n1"}, FS: fs, Dir: "/d", Group: 1, Cell: "default", Index: 5, Term: 2,
-			State: (&tally{values: []string{"a"}}).Snapshot(),
+			State: (&recordingMachine{values: []string{"a"}}).Snapshot(),
 		})
 	}
 	restored := memdisk.New()
@@ -65,17 +65,17 @@ func TestRestoreNeedsEmptyDirectory(t *testing.T) {
 }
 
 // laggingMachine restores the state of the entry before the requested entry.
-type laggingMachine struct{ *tally }
+type laggingMachine struct{ *recordingMachine }
 
 func (m laggingMachine) Restore(r io.Reader, index, term uint64) error {
-	return m.tally.Restore(r, index-1, term)
+	return m.recordingMachine.Restore(r, index-1, term)
 }
 
 func TestLoadedSnapshotMustMatchLog(t *testing.T) {
-	c := newCluster(t, 16, 1, snapshotTuning())
-	n := c.leader()
-	n.propose(numbered("value", 40)...)
-	c.until("a snapshot", 5*time.Second, func() bool { return n.replica.Status().Snapshot > 20 })
+	c := newSimCluster(t, 16, 1, snapshotTuning())
+	n := c.waitForLeader()
+	n.proposeValues(numberedValues("value", 40)...)
+	c.runUntil("a snapshot", 5*time.Second, func() bool { return n.replica.Status().Snapshot > 20 })
 	store, meta := n.replica.snapshots, n.replica.log.snapshot.GetMetadata()
 	file, index, term := store.files[0].path, meta.GetIndex(), meta.GetTerm()
 	original := *store.cfg
@@ -90,7 +90,7 @@ func TestLoadedSnapshotMustMatchLog(t *testing.T) {
 	}{
 		"another cluster": {func(c *ReplicaConfig) { c.Cluster++ }, foreign},
 		"another group":   {func(c *ReplicaConfig) { c.Group++ }, foreign},
-		"another state":   {func(c *ReplicaConfig) { c.Machine = laggingMachine{&tally{}} }, fmt.Sprintf("is at index %d", index-1)},
+		"another state":   {func(c *ReplicaConfig) { c.Machine = laggingMachine{&recordingMachine{}} }, fmt.Sprintf("is at index %d", index-1)},
 	} {
 		*store.cfg = original
 		tt.change(store.cfg)

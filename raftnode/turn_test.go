@@ -14,25 +14,25 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// diary writes down what a replica does, in order.
-type diary struct{ lines []string }
+// actionLog records a replica's actions in order.
+type actionLog struct{ lines []string }
 
-func (d *diary) Send(m *raftpb.Message) {
+func (d *actionLog) Send(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVoteResp, raftpb.MsgVote:
 		d.lines = append(d.lines, "send "+m.GetType().String())
 	}
 }
 
-func (d *diary) Flush() {}
+func (d *actionLog) Flush() {}
 
-func (d *diary) SendSnapshot(*raftpb.Message, func() (io.ReadCloser, error)) {}
+func (d *actionLog) SendSnapshot(*raftpb.Message, func() (io.ReadCloser, error)) {}
 
-// diarist is a replica of three that writes a diary.
-func diarist(t *testing.T) (*Replica, *diary, *tally) {
-	d := &diary{}
+// newLoggedReplica returns a replica in a group of three, whose actions are logged.
+func newLoggedReplica(t *testing.T) (*Replica, *actionLog, *recordingMachine) {
+	d := &actionLog{}
 	fs := memdisk.New()
-	m := &tally{onApply: func(e Entry) {
+	m := &recordingMachine{onApply: func(e Entry) {
 		if e.Data != nil {
 			d.lines = append(d.lines, "apply "+string(e.Data))
 		}
@@ -53,7 +53,7 @@ func diarist(t *testing.T) (*Replica, *diary, *tally) {
 	return r, d, m
 }
 
-func (d *diary) expect(t *testing.T, what string, want ...string) {
+func (d *actionLog) expectActions(t *testing.T, what string, want ...string) {
 	t.Helper()
 	if !slices.Equal(d.lines, want) {
 		t.Errorf("%s:\n did %q\nwant %q", what, d.lines, want)
@@ -62,7 +62,7 @@ func (d *diary) expect(t *testing.T, what string, want ...string) {
 }
 
 func TestOrderOfAFollowersTurn(t *testing.T) {
-	r, d, _ := diarist(t)
+	r, d, _ := newLoggedReplica(t)
 	// One message brings entries and tells that they are committed.
 	m := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)),
@@ -75,7 +75,7 @@ func TestOrderOfAFollowersTurn(t *testing.T) {
 	if _, err := r.Turn(0, Inputs{Messages: []PeerMessage{{From: 2, Message: m}}}); err != nil {
 		t.Fatal(err)
 	}
-	d.expect(t, "entries", "sync", "send MsgAppResp", "apply a", "apply b")
+	d.expectActions(t, "entries", "sync", "send MsgAppResp", "apply a", "apply b")
 
 	vote := &raftpb.Message{
 		Type: raftpb.MsgVote.Enum(), From: new(uint64(3)), To: new(uint64(1)), Term: new(uint64(3)),
@@ -84,11 +84,11 @@ func TestOrderOfAFollowersTurn(t *testing.T) {
 	if _, err := r.Turn(0, Inputs{Messages: []PeerMessage{{From: 3, Message: vote}}}); err != nil {
 		t.Fatal(err)
 	}
-	d.expect(t, "a vote", "sync", "send MsgVoteResp")
+	d.expectActions(t, "a vote", "sync", "send MsgVoteResp")
 }
 
 func TestOrderOfALeadersTurn(t *testing.T) {
-	r, d, m := diarist(t)
+	r, d, m := newLoggedReplica(t)
 	turn := func(messages ...*raftpb.Message) {
 		t.Helper()
 		var in Inputs
@@ -101,17 +101,17 @@ func TestOrderOfALeadersTurn(t *testing.T) {
 		}
 	}
 	turn(&raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), Term: new(uint64(1))})
-	d.expect(t, "a campaign", "send MsgVote", "send MsgVote", "sync")
+	d.expectActions(t, "a campaign", "send MsgVote", "send MsgVote", "sync")
 	turn(&raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), Term: new(uint64(2))})
 	turn(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(uint64(2))})
-	if m.leads != 2 {
-		t.Fatalf("it leads in term %d", m.leads)
+	if m.leaderTerm != 2 {
+		t.Fatalf("it leads in term %d", m.leaderTerm)
 	}
 	d.lines = nil
 	m.queue = [][]byte{[]byte("a"), []byte("b")}
 	turn()
 	// One message and one sync for both, and the message first.
-	d.expect(t, "proposals", "send MsgApp", "sync")
+	d.expectActions(t, "proposals", "send MsgApp", "sync")
 	turn(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(uint64(4))})
 	// Nobody has to write: whoever waits for the two is answered before others are told.
 	if len(d.lines) < 2 || d.lines[0] != "apply a" || d.lines[1] != "apply b" || slices.Contains(d.lines, "sync") {
@@ -124,7 +124,7 @@ func TestOrderOfALeadersTurn(t *testing.T) {
 	turn()
 	d.lines = nil
 	m.onApply = func(e Entry) {
-		if m.leads != 0 || !slices.Equal(m.unknown, []string{"late"}) {
+		if m.leaderTerm != 0 || !slices.Equal(m.unknown, []string{"late"}) {
 			t.Errorf("entry %d of term %d is applied before the loss is known", e.Index, e.Term)
 		}
 		d.lines = append(d.lines, "apply "+string(e.Data))
@@ -133,12 +133,12 @@ func TestOrderOfALeadersTurn(t *testing.T) {
 		Type: raftpb.MsgApp.Enum(), Term: new(uint64(5)), Index: new(uint64(4)), LogTerm: new(uint64(2)), Commit: new(uint64(5)),
 		Entries: []*raftpb.Entry{{Index: new(uint64(5)), Term: new(uint64(5)), Data: []byte("other")}},
 	})
-	d.expect(t, "a new leader", "sync", "send MsgAppResp", "apply other")
+	d.expectActions(t, "a new leader", "sync", "send MsgAppResp", "apply other")
 }
 
-// leading makes the diarist of three the leader of term 2 with nothing under way.
-func leading(t *testing.T) (*Replica, *diary, *tally, func(now time.Duration, messages ...*raftpb.Message) Outputs) {
-	r, d, m := diarist(t)
+// newLoggedLeader makes a logged replica the leader of term 2, with nothing in flight.
+func newLoggedLeader(t *testing.T) (*Replica, *actionLog, *recordingMachine, func(now time.Duration, messages ...*raftpb.Message) Outputs) {
+	r, d, m := newLoggedReplica(t)
 	turn := func(now time.Duration, messages ...*raftpb.Message) Outputs {
 		t.Helper()
 		var in Inputs
@@ -154,26 +154,26 @@ func leading(t *testing.T) (*Replica, *diary, *tally, func(now time.Duration, me
 	}
 	turn(0, &raftpb.Message{Type: raftpb.MsgTimeoutNow.Enum(), Term: new(uint64(1))})
 	turn(0, &raftpb.Message{Type: raftpb.MsgVoteResp.Enum(), Term: new(uint64(2))})
-	turn(0, acked(2))
-	if m.leads != 2 {
-		t.Fatalf("it leads in term %d", m.leads)
+	turn(0, ackMessage(2))
+	if m.leaderTerm != 2 {
+		t.Fatalf("it leads in term %d", m.leaderTerm)
 	}
 	d.lines = nil
 	return r, d, m, turn
 }
 
-func acked(index uint64) *raftpb.Message {
+func ackMessage(index uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(index)}
 }
 
 // TestRoundsGather: what comes while a large round is under way waits for its commit, and then goes out in the very turn
 // that learns of it, before the write begins.
 func TestRoundsGather(t *testing.T) {
-	_, d, m, turn := leading(t)
+	_, d, m, turn := newLoggedLeader(t)
 	big := strings.Repeat("a", largeBatchBytes)
 	m.queue = [][]byte{[]byte(big)}
 	turn(0)
-	d.expect(t, "the first round", "send MsgApp", "sync")
+	d.expectActions(t, "the first round", "send MsgApp", "sync")
 
 	m.queue = [][]byte{[]byte("b")}
 	if out := turn(time.Microsecond); out.Next > time.Millisecond {
@@ -181,12 +181,12 @@ func TestRoundsGather(t *testing.T) {
 	}
 	m.queue = append(m.queue, []byte("c"))
 	turn(2 * time.Microsecond)
-	d.expect(t, "while it is under way")
+	d.expectActions(t, "while it is under way")
 
 	// Node 2 has it: the news of that travels with the second round, not on its own. Node 3 is being probed and hears
 	// nothing before it has answered.
-	turn(3*time.Microsecond, acked(3))
-	d.expect(t, "its commit", "send MsgApp", "sync", "apply "+big)
+	turn(3*time.Microsecond, ackMessage(3))
+	d.expectActions(t, "its commit", "send MsgApp", "sync", "apply "+big)
 	if want := []string{"b", "c"}; !slices.Equal(m.proposed, want) {
 		t.Errorf("proposed %q, want %q", m.proposed, want)
 	}
@@ -194,7 +194,7 @@ func TestRoundsGather(t *testing.T) {
 
 // TestGatheringEnds: a round that is not committed in time does not hold others up.
 func TestGatheringEnds(t *testing.T) {
-	_, d, m, turn := leading(t)
+	_, d, m, turn := newLoggedLeader(t)
 	m.queue = [][]byte{[]byte(strings.Repeat("a", largeBatchBytes))}
 	turn(0)
 	m.queue = [][]byte{[]byte("b")}
@@ -204,27 +204,27 @@ func TestGatheringEnds(t *testing.T) {
 	}
 	d.lines = nil
 	turn(time.Millisecond)
-	d.expect(t, "after the time to gather", "send MsgApp", "sync")
+	d.expectActions(t, "after the time to gather", "send MsgApp", "sync")
 }
 
 // TestSmallRoundsOverlap: a round of few requests holds nobody up.
 func TestSmallRoundsOverlap(t *testing.T) {
-	_, d, m, turn := leading(t)
+	_, d, m, turn := newLoggedLeader(t)
 	for range 3 {
 		m.queue = [][]byte{[]byte("a")}
 		turn(0)
-		d.expect(t, "a small round", "send MsgApp", "sync")
+		d.expectActions(t, "a small round", "send MsgApp", "sync")
 	}
 }
 
 // TestTurnForTheMachine: there is a turn when the machine wants to propose more.
 func TestTurnForTheMachine(t *testing.T) {
-	_, _, m, turn := leading(t)
-	m.again = 3 * time.Millisecond
-	if out := turn(0); out.Next != m.again {
-		t.Errorf("the next turn is at %v, want %v", out.Next, m.again)
+	_, _, m, turn := newLoggedLeader(t)
+	m.proposeAgain = 3 * time.Millisecond
+	if out := turn(0); out.Next != m.proposeAgain {
+		t.Errorf("the next turn is at %v, want %v", out.Next, m.proposeAgain)
 	}
-	if out := turn(m.again); out.Next <= m.again {
+	if out := turn(m.proposeAgain); out.Next <= m.proposeAgain {
 		t.Errorf("after it, the next turn is at %v", out.Next)
 	}
 }
@@ -255,32 +255,32 @@ func TestSuperseded(t *testing.T) {
 
 // TestNewsWaits: a peer that nobody waits on hears of a commit with the next round, or when the delay is over.
 func TestNewsWaits(t *testing.T) {
-	_, d, m, turn := leading(t)
-	m.patient = 2
+	_, d, m, turn := newLoggedLeader(t)
+	m.lazyFollower = 2
 	m.queue = [][]byte{[]byte("a")}
 	turn(0)
-	d.expect(t, "a round", "send MsgApp", "sync")
-	out := turn(time.Microsecond, acked(3))
-	d.expect(t, "its commit", "apply a")
+	d.expectActions(t, "a round", "send MsgApp", "sync")
+	out := turn(time.Microsecond, ackMessage(3))
+	d.expectActions(t, "its commit", "apply a")
 	if want := time.Microsecond + time.Millisecond; out.Next != want {
 		t.Errorf("the next turn is at %v, want %v", out.Next, want)
 	}
 	turn(out.Next - 1)
-	d.expect(t, "too early")
+	d.expectActions(t, "too early")
 	turn(out.Next)
-	d.expect(t, "when the delay is over", "send MsgApp")
+	d.expectActions(t, "when the delay is over", "send MsgApp")
 
 	m.queue = [][]byte{[]byte("b")}
 	turn(out.Next)
-	turn(out.Next, acked(4))
+	turn(out.Next, ackMessage(4))
 	m.queue = [][]byte{[]byte("c")}
 	d.lines = nil
 	turn(out.Next + time.Microsecond)
-	d.expect(t, "the next round brings it", "send MsgApp", "sync")
+	d.expectActions(t, "the next round brings it", "send MsgApp", "sync")
 	turn(out.Next + 2*time.Millisecond)
-	d.expect(t, "nothing is left to tell")
+	d.expectActions(t, "nothing is left to tell")
 
-	m.patient = 0
-	turn(out.Next+2*time.Millisecond, acked(5))
-	d.expect(t, "an eager peer", "apply c", "send MsgApp")
+	m.lazyFollower = 0
+	turn(out.Next+2*time.Millisecond, ackMessage(5))
+	d.expectActions(t, "an eager peer", "apply c", "send MsgApp")
 }

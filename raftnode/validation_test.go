@@ -49,7 +49,7 @@ func TestReplicaValidatesTuning(t *testing.T) {
 	for ticks, want := range map[int]string{4: "", 3: "election ticks is 3"} {
 		cfg := ReplicaConfig{
 			Cluster: 7, Group: 1, Node: 1, FS: memdisk.New(), Dir: "/g", Initial: []Member{{ID: 1}},
-			Machine: &tally{}, Outbox: &diary{}, Tuning: smallTuning(), Rand: rand.New(rand.NewPCG(1, 1)), Logger: zerolog.Nop(),
+			Machine: &recordingMachine{}, Outbox: &actionLog{}, Tuning: smallTuning(), Rand: rand.New(rand.NewPCG(1, 1)), Logger: zerolog.Nop(),
 		}
 		cfg.Tuning.ElectionTicks = ticks
 		r, err := NewReplica(cfg)
@@ -70,7 +70,7 @@ func TestHostIdentityIsValidated(t *testing.T) {
 			{Cluster: 7, Node: maxNodeID}:                    "invalid identity",
 			{Cluster: 7, Node: 1, Name: longest + "n"}:       "invalid identity",
 		} {
-			h, err := NewHost(HostConfig{Identity: identity, Dir: "/data", FS: memdisk.New(), Transport: newNetwork().connect, Logger: zerolog.Nop()})
+			h, err := NewHost(HostConfig{Identity: identity, Dir: "/data", FS: memdisk.New(), Transport: newMemNetwork().connect, Logger: zerolog.Nop()})
 			if err == nil {
 				err = h.Close()
 			}
@@ -81,7 +81,7 @@ func TestHostIdentityIsValidated(t *testing.T) {
 
 func TestIncarnationNumbersAreValidated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		list := newFleet(t, 1).host[0].Incarnations()
+		list := newHostCluster(t, 1).hosts[0].Incarnations()
 		wantError(t, "the highest group ID", list.Add("a", maxIncarnationGroupID, 1), "")
 		const invalid = "invalid replica number"
 		wantError(t, "a higher group ID", list.Add("b", maxIncarnationGroupID+1, 1), invalid)
@@ -121,8 +121,8 @@ func TestInboxLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := newFleet(t, 1)
-				g := f.grp[f.leader()]
+				f := newHostCluster(t, 1)
+				g := f.groups[f.waitForLeader()]
 				resume := make(chan struct{})
 				defer close(resume)
 				wantError(t, "blocking the group", g.Do(func() { <-resume }), "")
@@ -159,29 +159,29 @@ func TestPreviousEntryOfAppend(t *testing.T) {
 }
 
 func TestTransferNeedsAnotherVoter(t *testing.T) {
-	c := newCluster(t, 21, 1, smallTuning())
-	l := c.leader()
+	c := newSimCluster(t, 21, 1, smallTuning())
+	l := c.waitForLeader()
 	transfer := func(to NodeID) (result error) {
 		done := false
 		l.in.Transfers = append(l.in.Transfers, TransferRequest{To: to, Done: func(err error) { result, done = err, true }})
 		l.due = c.now
-		c.until("the end of the transfer", 30*time.Second, func() bool { return done })
+		c.runUntil("the end of the transfer", 30*time.Second, func() bool { return done })
 		return result
 	}
-	c.add(2, nil)
-	wantError(t, "adding a learner", l.change(AddLearner, Member{ID: 2}), "")
-	c.run(time.Second)
+	c.addNode(2, nil)
+	wantError(t, "adding a learner", l.changeMembers(AddLearner, Member{ID: 2}), "")
+	c.runFor(time.Second)
 	wantError(t, "to any voter", transfer(0), "there is no other voter")
 	wantError(t, "to the learner", transfer(2), "is not a voter")
 	wantError(t, "to an unknown node", transfer(9), "is not a voter")
-	wantError(t, "promoting the learner", l.change(Promote, Member{ID: 2}), "")
+	wantError(t, "promoting the learner", l.changeMembers(Promote, Member{ID: 2}), "")
 	wantError(t, "to the new voter", transfer(2), "")
 }
 
 func TestMemberChangeLimits(t *testing.T) {
-	c := newCluster(t, 22, 3, smallTuning())
-	changes := c.leader().replica.changes
-	c.run(time.Second) // The leader hears from all voters.
+	c := newSimCluster(t, 22, 3, smallTuning())
+	changes := c.waitForLeader().replica.changes
+	c.runFor(time.Second) // The leader hears from all voters.
 	check := func(kind ChangeKind, id NodeID) error {
 		return changes.checkAllowed(c.now, ChangeRequest{Kind: kind, Member: Member{ID: id}, Force: true})
 	}
@@ -202,9 +202,9 @@ func TestMemberChangeLimits(t *testing.T) {
 
 // The caller learns of the lost leadership at once, and not after the timeout of the change.
 func TestChangeEndsWithLeadership(t *testing.T) {
-	c := newCluster(t, 23, 3, smallTuning())
-	l := c.leader()
-	wantError(t, "with a quorum", l.change(AddLearner, Member{ID: 4}), "")
-	c.partition(l.id, 1, 2, 3)
-	wantError(t, "without a quorum", l.change(AddLearner, Member{ID: 5}), "lost leadership during the change")
+	c := newSimCluster(t, 23, 3, smallTuning())
+	l := c.waitForLeader()
+	wantError(t, "with a quorum", l.changeMembers(AddLearner, Member{ID: 4}), "")
+	c.blockLinks(l.id, 1, 2, 3)
+	wantError(t, "without a quorum", l.changeMembers(AddLearner, Member{ID: 5}), "lost leadership during the change")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// heldWriter runs a write only when the test or the replica waits for it.
+// heldWriter runs a write only when the test or the replica waits for the write.
 type heldWriter struct{ write func() }
 
 func (w *heldWriter) Start(write func()) { w.write = write }
@@ -26,9 +26,10 @@ func (w *heldWriter) Wait() {
 	write()
 }
 
-// heldFollower is a diarist that follows node 2 in term 2, and whose writes are held. Its turn gets messages.
-func heldFollower(t *testing.T) (r *Replica, d *diary, w *heldWriter, turn func(...*raftpb.Message) error) {
-	r, d, _ = diarist(t)
+// heldFollower returns a logged replica that follows node 2 in term 2, and whose writes are held. turn runs a turn with
+// the given messages.
+func heldFollower(t *testing.T) (r *Replica, d *actionLog, w *heldWriter, turn func(...*raftpb.Message) error) {
+	r, d, _ = newLoggedReplica(t)
 	w = &heldWriter{}
 	r.log.disk.writer = w
 	turn = func(messages ...*raftpb.Message) error {
@@ -39,15 +40,15 @@ func heldFollower(t *testing.T) (r *Replica, d *diary, w *heldWriter, turn func(
 		_, err := r.Turn(0, in)
 		return err
 	}
-	if err := turn(appending(2, 2, 1, 1, 1)); err != nil {
+	if err := turn(appendMessage(2, 2, 1, 1, 1)); err != nil {
 		t.Fatal(err)
 	}
-	d.expect(t, "a new term", "sync", "send MsgAppResp")
+	d.expectActions(t, "a new term", "sync", "send MsgAppResp")
 	return r, d, w, turn
 }
 
-// appending is a leader's message with entries that follow the one at an index.
-func appending(from, term, index, logTerm, commit uint64, values ...string) *raftpb.Message {
+// appendMessage returns a leader's message with the entries that follow the given index.
+func appendMessage(from, term, index, logTerm, commit uint64, values ...string) *raftpb.Message {
 	m := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: &from, To: new(uint64(1)), Term: &term, Index: &index, LogTerm: &logTerm, Commit: &commit,
 	}
@@ -68,17 +69,17 @@ func TestPromisesWaitForTheirOwnSync(t *testing.T) {
 		if err := turn(messages...); err != nil {
 			t.Fatal(err)
 		}
-		d.expect(t, what, want...)
+		d.expectActions(t, what, want...)
 	}
-	step("an entry", appending(2, 2, 1, 1, 1, "a"))
-	step("its commit, before it is on this disk", appending(2, 2, 2, 2, 2))
-	step("one more", appending(2, 2, 2, 2, 2, "b"))
-	step("and a third", appending(2, 2, 3, 2, 3, "c"))
+	step("an entry", appendMessage(2, 2, 1, 1, 1, "a"))
+	step("its commit, before it is on this disk", appendMessage(2, 2, 2, 2, 2))
+	step("one more", appendMessage(2, 2, 2, 2, 2, "b"))
+	step("and a third", appendMessage(2, 2, 3, 2, 3, "c"))
 	w.Wait()
 	step("the first write has ended", nil, "sync", "send MsgAppResp", "send MsgAppResp", "apply a")
 	w.Wait()
 	step("the second one has both other entries", nil, "sync", "send MsgAppResp", "send MsgAppResp", "apply b")
-	step("a commit alone", appending(2, 2, 4, 2, 4), "send MsgAppResp", "apply c")
+	step("a commit alone", appendMessage(2, 2, 4, 2, 4), "send MsgAppResp", "apply c")
 	if w.write != nil {
 		t.Error("a commit alone is written")
 	}
@@ -88,11 +89,11 @@ func TestPromisesWaitForTheirOwnSync(t *testing.T) {
 func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
 	r, d, _, turn := heldFollower(t)
 	err := errors.Join(
-		turn(appending(2, 2, 1, 1, 1, "a", "lost")), turn(appending(2, 2, 3, 2, 1, "lost too")), turn(appending(3, 3, 2, 2, 3, "b")), turn())
+		turn(appendMessage(2, 2, 1, 1, 1, "a", "lost")), turn(appendMessage(2, 2, 3, 2, 1, "lost too")), turn(appendMessage(3, 3, 2, 2, 3, "b")), turn())
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.expect(t, "the turn waits for a new term", "sync", "send MsgAppResp", "sync", "send MsgAppResp", "send MsgAppResp", "apply a", "apply b")
+	d.expectActions(t, "the turn waits for a new term", "sync", "send MsgAppResp", "sync", "send MsgAppResp", "send MsgAppResp", "apply a", "apply b")
 	r.cfg.FS.(*memdisk.Disk).Crash(memdisk.DropUnsynced())
 	opened, err := openLog(r.cfg)
 	if err != nil {
@@ -109,7 +110,7 @@ func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
 
 func TestNothingIsPromisedAfterAFailedWrite(t *testing.T) {
 	r, d, w, turn := heldFollower(t)
-	if err := errors.Join(turn(appending(2, 2, 1, 1, 2, "a")), turn(appending(2, 2, 2, 2, 3, "b"))); err != nil {
+	if err := errors.Join(turn(appendMessage(2, 2, 1, 1, 2, "a")), turn(appendMessage(2, 2, 2, 2, 3, "b"))); err != nil {
 		t.Fatal(err)
 	}
 	r.cfg.FS.(*memdisk.Disk).SetHook(func(memdisk.Op) error { return syscall.EIO })
@@ -117,22 +118,22 @@ func TestNothingIsPromisedAfterAFailedWrite(t *testing.T) {
 	if err := turn(); !errors.Is(err, syscall.EIO) || w.write != nil {
 		t.Errorf("the turn after a failed write: %v; it began another one: %v", err, w.write != nil)
 	}
-	d.expect(t, "after a failed write")
+	d.expectActions(t, "after a failed write")
 }
 
 // TestLeaderWithAHungDiskIsReplaced: it could go on sending heartbeats, but would never apply anything again.
 func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
-	c := newCluster(t, 62, 3, smallTuning())
-	l := c.leader()
+	c := newSimCluster(t, 62, 3, smallTuning())
+	l := c.waitForLeader()
 	l.slow = time.Hour
-	l.propose("stuck")
-	c.until("another leader", 3*time.Second, func() bool { return c.leader() != l })
+	l.proposeValues("stuck")
+	c.runUntil("another leader", 3*time.Second, func() bool { return c.waitForLeader() != l })
 }
 
 func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
-	c := newCluster(t, 63, 3, Tuning{})
-	l := c.leader()
-	c.run(2 * sealAfter)
+	c := newSimCluster(t, 63, 3, Tuning{})
+	l := c.waitForLeader()
+	c.runFor(2 * sealAfter)
 	syncs := map[NodeID]int{}
 	for _, n := range c.nodes {
 		n.fs.SetHook(func(op memdisk.Op) error {
@@ -143,8 +144,8 @@ func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
 		})
 	}
 	for i := range 20 {
-		l.propose(fmt.Sprint("heard ", i))
-		c.run(500 * time.Millisecond)
+		l.proposeValues(fmt.Sprint("heard ", i))
+		c.runFor(500 * time.Millisecond)
 	}
 	for _, n := range c.nodes {
 		if syncs[n.id] != 20 {
@@ -155,26 +156,26 @@ func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
 
 // TestLogIsSealed: after a silence, and by Close, damage of the last entry is noticed.
 func TestLogIsSealed(t *testing.T) {
-	for name, seal := range map[string]func(*cluster, *simNode){
-		"silence": func(c *cluster, n *simNode) {
-			c.run(sealAfter + 200*time.Millisecond)
+	for name, seal := range map[string]func(*simCluster, *simNode){
+		"silence": func(c *simCluster, n *simNode) {
+			c.runFor(sealAfter + 200*time.Millisecond)
 			frames := n.replica.Status().Log.Frames
-			if c.run(3 * sealAfter); n.replica.Status().Log.Frames != frames {
+			if c.runFor(3 * sealAfter); n.replica.Status().Log.Frames != frames {
 				t.Error("a sealed log is sealed again")
 			}
 		},
-		"Close": func(_ *cluster, n *simNode) {
+		"Close": func(_ *simCluster, n *simNode) {
 			if err := n.replica.Close(); err != nil {
 				t.Fatal(err)
 			}
 		},
 	} {
-		c := newCluster(t, 17, 1, smallTuning())
-		n := c.leader()
-		n.propose("the last value")
-		c.everywhere("the last value")
+		c := newSimCluster(t, 17, 1, smallTuning())
+		n := c.waitForLeader()
+		n.proposeValues("the last value")
+		c.waitAppliedEverywhere("the last value")
 		seal(c, n)
-		n.crash(memdisk.DropUnsynced(), false)
+		n.crashNode(memdisk.DropUnsynced(), false)
 		const segment = "/data/g/log/0000000000000001.wal"
 		data, err := n.fs.ReadFile(segment)
 		if err == nil {
@@ -183,7 +184,7 @@ func TestLogIsSealed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n.start(); n.err == nil || !strings.Contains(n.err.Error(), "is corrupt") {
+		if n.startReplica(); n.err == nil || !strings.Contains(n.err.Error(), "is corrupt") {
 			t.Errorf("%s: a start with a damaged last entry: %v", name, n.err)
 		}
 	}
@@ -191,14 +192,14 @@ func TestLogIsSealed(t *testing.T) {
 
 // TestVotesFitIntoAFullFirstSegment: the disk fills while the log has its first segment.
 func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
-	c := newCluster(t, 64, 3, Tuning{})
-	l := c.leader()
-	f, third := c.node(l.id%3+1), c.node((l.id+1)%3+1)
+	c := newSimCluster(t, 64, 3, Tuning{})
+	l := c.waitForLeader()
+	f, third := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
 	f.fs.SetFreeSpace(0)
 	for size := 512 << 10; size >= 16; size /= 4 { // until not even a small entry fits
 		for range 20 {
-			l.propose(strings.Repeat("x", size))
-			c.run(5 * time.Millisecond)
+			l.proposeValues(strings.Repeat("x", size))
+			c.runFor(5 * time.Millisecond)
 		}
 	}
 	if s := f.replica.Status(); !s.Log.NoSpace || s.Log.Active > 8<<20 || s.Last >= l.replica.Status().Last {
@@ -207,11 +208,11 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 	before := f.replica.Status().Term
 	for range 50 {
 		l.in.Transfers, l.due = []TransferRequest{{To: third.id, Done: func(error) {}}}, c.now
-		c.until("a transfer", 5*time.Second, func() bool { return c.leader() == third })
-		c.run(100 * time.Millisecond)
+		c.runUntil("a transfer", 5*time.Second, func() bool { return c.waitForLeader() == third })
+		c.runFor(100 * time.Millisecond)
 		l, third = third, l
 	}
-	if !f.up() || f.replica.Status().Term < before+50 {
+	if !f.isUp() || f.replica.Status().Term < before+50 {
 		t.Errorf("the full node did not follow 50 elections: %v", f.err)
 	}
 }
