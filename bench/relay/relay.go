@@ -108,8 +108,8 @@ type halfCloser interface {
 	CloseWrite() error
 }
 
-// forwardBothWays forwards both directions of a connection whose SYN was sent at the time opened. The caller can send after two delays (SYN,
-// SYN-ACK), and the node after three (ACK).
+// forwardBothWays forwards both directions of a connection whose SYN was sent at the time opened.
+// The caller can send after two delays (SYN, SYN-ACK), and the node after three (ACK).
 func forwardBothWays(caller, node halfCloser, opened time.Time, delay func() time.Duration) {
 	var directions sync.WaitGroup
 	directions.Go(func() { forwardDelayed(caller, node, opened.Add(2*delay()), delay) })
