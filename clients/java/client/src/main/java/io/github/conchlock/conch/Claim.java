@@ -32,6 +32,8 @@ final class Claim {
   Grant grant; // null until the cluster grants the claim
   /** The thread that works under the lock, and will release it; null if the lock belongs to no thread. */
   Thread user;
+  /** No other thread than the user can release the lock. */
+  boolean endsWithUser;
   /** The cluster may have a queued or granted claim. */
   boolean mayExist;
   /** Closing the session is not enough, because it would not count as a release. */
@@ -178,7 +180,11 @@ final class Claim {
   /** Ends the claim if its time is over, and returns the next time at which that can happen. */
   long tick(long now) {
     expireIfDue(now);
-    if (isClosing() || session == null) {
+    if (endsWithUser && user != null && !user.isAlive()) {
+      end(new ConchException(Code.NOT_HOLDER, "the thread " + user.getName() + " has ended without unlocking it"));
+      release();
+    }
+    if (isClosing() || (session == null && opener.isSending())) {
       return Clock.NEVER;
     }
     // The cluster enforces the timeout of a wait, unless it is away.
@@ -207,7 +213,7 @@ final class Claim {
       granted.completeExceptionally(reason);
       release();
     } else if (!isGivenUp) {
-      core.runCallback(() -> Core.LOG.log(Level.WARNING, "lost {0}", reason.getMessage()));
+      core.workers.log(Level.WARNING, "lost " + reason.getMessage());
     }
   }
 

@@ -46,7 +46,7 @@ public abstract sealed class ClaimBuilder<B extends ClaimBuilder<B>> permits Loc
     return self();
   }
 
-  /** Sets a maximum hold time, after which the lock is lost. */
+  /** Sets a maximum hold time, after which the lock is lost. Zero, the default, means no limit. */
   public B atMost(Duration duration) {
     atMostMillis = Clock.toMillis("atMost", duration);
     return self();

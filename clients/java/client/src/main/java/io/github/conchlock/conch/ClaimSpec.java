@@ -17,16 +17,23 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
   static final long DEFAULT_TTL_MILLIS = 10_000;
   /** The cluster's limit for a timeout. */
   private static final long MAX_WAIT_MILLIS = Duration.ofDays(365).toMillis();
+  private static final int MAX_NAME_BYTES = 512;
   private static final int MAX_UNDER = 64;
 
   ClaimSpec {
-    if (name.isEmpty()) {
-      throw ConchException.invalid("the name must not be empty");
+    checkName(name);
+    template.getAcquire().getItemsList().stream().skip(1).forEach(item -> checkName(item.getName()));
+    waitMillis = waitMillis > MAX_WAIT_MILLIS ? Clock.NEVER : waitMillis;
+  }
+
+  private static void checkName(String name) {
+    byte[] bytes = name.getBytes(StandardCharsets.UTF_8);
+    if (bytes.length < 1 || bytes.length > MAX_NAME_BYTES) {
+      throw ConchException.invalid("a name must have 1 to " + MAX_NAME_BYTES + " bytes of UTF-8, got " + bytes.length);
     }
-    if (!StandardCharsets.UTF_8.newEncoder().canEncode(name)) {
+    if (!name.equals(new String(bytes, StandardCharsets.UTF_8))) {
       throw ConchException.invalid(name + ": the name must not contain an unpaired surrogate");
     }
-    waitMillis = waitMillis > MAX_WAIT_MILLIS ? Clock.NEVER : waitMillis;
   }
 
   boolean isElection() {

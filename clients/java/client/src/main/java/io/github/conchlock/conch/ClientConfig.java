@@ -11,10 +11,14 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Function;
 import java.util.function.Supplier;
+import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
 
 /** Where a client connects, and how it authenticates. Files are read again for each connection, so they can be renewed. */
 public final class ClientConfig {
+  /** Matches an access token, a JWT or a private key, which must not appear in errors. */
+  private static final Pattern SECRET = Pattern.compile("(?s)\\s*(conch_|eyJ).{50,}|.*PRIVATE KEY-----.*");
+
   final List<Endpoint> endpoints;
   final String cell;
   final boolean insecure;
@@ -78,11 +82,21 @@ public final class ClientConfig {
   }
 
   static String readText(Path file) {
+    String text;
     try {
-      return new String(Files.readAllBytes(file), StandardCharsets.UTF_8).replace("\uFEFF", "").strip();
+      text = new String(Files.readAllBytes(file), StandardCharsets.UTF_8).replace("\uFEFF", "").strip();
     } catch (IOException e) {
-      throw ConchException.invalid("cannot read " + file + ": " + e);
+      boolean isSecret = SECRET.matcher(file.toString()).matches();
+      throw ConchException.invalid(isSecret ? "expected a file name, but got the token or key itself: write it to a private file"
+          : "cannot read " + file + ": " + e);
     }
+    if (text.isEmpty()) { // An empty token would make the client anonymous, which costs it its locks.
+      throw ConchException.invalid(file + " is empty");
+    }
+    if (text.contains("\0")) {
+      throw ConchException.invalid(file + " is binary or UTF-16: save it as UTF-8 text");
+    }
+    return text;
   }
 
   /** Builds a {@link ClientConfig}. */

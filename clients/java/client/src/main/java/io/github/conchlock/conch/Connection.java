@@ -87,22 +87,22 @@ final class Connection {
   }
 
   /** Starts the two threads. onFailure runs when the connection ends, possibly twice. */
-  void start(Consumer<List<Response>> onResponses, Consumer<Exception> onFailure) {
-    Core.newDaemon("conch-reader", () -> {
+  void start(Consumer<List<Response>> onResponses, Consumer<Throwable> onFailure) {
+    Workers.newDaemon("conch-reader", () -> {
       try {
         while (true) {
           onResponses.accept(read());
         }
-      } catch (IOException | RuntimeException e) {
+      } catch (IOException | RuntimeException | Error e) {
         onFailure.accept(e);
       }
     }).start();
-    Core.newDaemon("conch-writer", () -> {
+    Workers.newDaemon("conch-writer", () -> {
       try {
         while (true) {
           drpc.write(Drpc.MESSAGE, takeBatch().toByteArray());
         }
-      } catch (IOException | InterruptedException e) {
+      } catch (IOException | InterruptedException | Error e) {
         onFailure.accept(e);
       }
     }).start();

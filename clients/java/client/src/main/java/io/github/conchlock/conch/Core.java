@@ -10,7 +10,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Executor;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
@@ -30,12 +30,11 @@ final class Core {
   /** The claims from their request until their session is closed or has expired. */
   final Set<Claim> claims = new LinkedHashSet<>();
   final Set<Watch> watches = new HashSet<>();
-  /** Runs connection attempts, and the application's callbacks. Its threads end when they are idle. */
-  final Executor executor = new java.util.concurrent.ThreadPoolExecutor(0, Integer.MAX_VALUE, 5, TimeUnit.SECONDS,
-      new java.util.concurrent.SynchronousQueue<>(), task -> newDaemon("conch-worker", task));
+  final Workers workers = new Workers();
 
-  private final CompletableFuture<Void> closed = new CompletableFuture<>();
-  private final Thread timer = newDaemon("conch-timer", this::runTimer);
+  private final CountDownLatch closed = new CountDownLatch(1);
+  private final Thread timer = Workers.newDaemon("conch-timer", this::runTimer);
+  private long closedAt = Clock.NEVER;
   private boolean shutDown;
 
   private Core(ClientConfig config) {
@@ -51,27 +50,8 @@ final class Core {
     return core;
   }
 
-  static Thread newDaemon(String name, Runnable task) {
-    Thread thread = new Thread(task, name);
-    thread.setDaemon(true);
-    return thread;
-  }
-
-  /** Runs code of the application on another thread. */
-  void runCallback(Runnable callback) {
-    executor.execute(() -> runLogged(callback));
-  }
-
-  static void runLogged(Runnable callback) {
-    try {
-      callback.run();
-    } catch (RuntimeException e) {
-      LOG.log(Level.WARNING, "a callback has failed", e);
-    }
-  }
-
   synchronized void checkOpen() {
-    if (closed.isDone()) {
+    if (closed.getCount() == 0) {
       throw ConchException.closed();
     }
   }
@@ -97,7 +77,7 @@ final class Core {
 
   /** Sleeps, and throws if the client is closed meanwhile. */
   void sleep(long millis) throws InterruptedException {
-    Futures.awaitDone(closed, millis);
+    closed.await(millis, TimeUnit.MILLISECONDS);
     checkOpen();
   }
 
@@ -112,11 +92,12 @@ final class Core {
   void close() {
     List<CompletableFuture<?>> pending = new ArrayList<>();
     synchronized (this) {
-      closed.complete(null);
+      closed.countDown();
+      closedAt = Math.min(closedAt, Clock.now());
       List.copyOf(watches).forEach(Watch::close);
       for (Claim claim : List.copyOf(claims)) {
         claim.onClientClosed();
-        if (claim.user != Thread.currentThread()) {
+        if (claim.user != Thread.currentThread() && !shutDown) {
           pending.add(claim.finished);
         }
       }
@@ -128,29 +109,46 @@ final class Core {
     }
   }
 
+  /** The timer outlasts errors, such as a moment without free memory. Otherwise no holder would learn that its lock has expired. */
   private void runTimer() {
+    Throwable failure = null;
     while (true) {
-      long next;
-      synchronized (this) {
-        long now = Clock.now();
-        if (shutDownIfUnused(now)) {
-          return;
+      long next = Clock.now() + TICK_MILLIS;
+      try {
+        synchronized (this) {
+          if (shutDownIfUnused(Clock.now())) {
+            return;
+          }
+          next = Math.min(next, tick(Clock.now()));
         }
-        next = now + TICK_MILLIS;
-        for (Claim claim : List.copyOf(claims)) {
-          next = Math.min(next, claim.tick(now));
+        if (failure != null) {
+          workers.log(Level.WARNING, "the timer has recovered from " + failure);
+          failure = null;
         }
-        next = Math.min(next, sessions.renew(now));
-        transport.tick(now);
-        List.copyOf(watches).forEach(watch -> watch.tick(now));
+      } catch (RuntimeException | Error e) {
+        failure = e;
       }
       LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(Math.max(1, next - Clock.now())));
     }
   }
 
+  /** Returns the next deadline of a claim or a keep-alive. */
+  private long tick(long now) {
+    long next = Clock.NEVER;
+    for (Claim claim : List.copyOf(claims)) {
+      next = Math.min(next, claim.tick(now));
+    }
+    next = Math.min(next, sessions.renew(now));
+    transport.tick(now);
+    List.copyOf(watches).forEach(watch -> watch.tick(now));
+    return next;
+  }
+
   /** Ends the connection of a closed client, unless a lock is in use or a release may still succeed. */
   private boolean shutDownIfUnused(long now) {
-    boolean isNeeded = !closed.isDone() || claims.stream().anyMatch(claim -> claim.needsConnection(now, CLOSE_TIMEOUT_MILLIS));
+    boolean isClosing = now - closedAt < CLOSE_TIMEOUT_MILLIS;
+    boolean isNeeded = closed.getCount() > 0
+        || claims.stream().anyMatch(claim -> isClosing || claim.needsConnection(now, CLOSE_TIMEOUT_MILLIS));
     if (!isNeeded && !shutDown) {
       shutDown = true;
       transport.stopDialing();

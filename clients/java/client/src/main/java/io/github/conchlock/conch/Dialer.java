@@ -1,7 +1,6 @@
 package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.Code;
-import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.UnknownHostException;
@@ -9,7 +8,7 @@ import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
@@ -30,7 +29,7 @@ final class Dialer {
   private final InetSocketAddress avoided;
   private final Set<Connection> attempts = new HashSet<>(); // guarded by core
   private final Semaphore failures = new Semaphore(0);
-  private final CompletableFuture<Void> stopped = new CompletableFuture<>();
+  private final CountDownLatch stopped = new CountDownLatch(1);
   /** The nodes that host the cell, if a node has named them. */
   private volatile List<Endpoint> redirects = List.of();
   private volatile long retryAfterMillis;
@@ -41,25 +40,36 @@ final class Dialer {
     this.avoided = avoided;
   }
 
-  void start() {
-    core.executor.execute(() -> {
+  Dialer start() {
+    core.workers.run(() -> {
       try {
-        for (int round = 1; !stopped.isDone(); round++) {
+        for (int round = 1; !isStopped(); round++) {
           runRound(round == 1 ? FIRST_STAGGER_MILLIS : STAGGER_MILLIS);
-          Futures.awaitDone(stopped, retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS)));
+          stopped.await(retryAfterMillis + Clock.jitter(Math.min(round * MIN_PAUSE_MILLIS, MAX_PAUSE_MILLIS)), TimeUnit.MILLISECONDS);
           retryAfterMillis = 0;
         }
       } catch (InterruptedException e) {
         Thread.currentThread().interrupt();
+      } finally {
+        synchronized (core) {
+          if (!isStopped()) { // After an error, the timer starts another dialer.
+            transport.stopDialing();
+          }
+        }
       }
     });
+    return this;
   }
 
   /** Ends all attempts. The caller holds the lock of the core. */
   void stop() {
-    stopped.complete(null);
+    stopped.countDown();
     failures.release();
     attempts.forEach(Connection::close);
+  }
+
+  private boolean isStopped() {
+    return stopped.getCount() == 0;
   }
 
   private void runRound(long staggerMillis) throws InterruptedException {
@@ -82,7 +92,7 @@ final class Dialer {
 
   private List<InetAddress> resolve(Endpoint endpoint) {
     try {
-      return stopped.isDone() ? List.of() : List.of(InetAddress.getAllByName(endpoint.host()));
+      return isStopped() ? List.of() : List.of(InetAddress.getAllByName(endpoint.host()));
     } catch (UnknownHostException e) {
       synchronized (core) {
         transport.onDialFailed(endpoint, e);
@@ -93,37 +103,37 @@ final class Dialer {
 
   private void launch(Connection connection, long staggerMillis) throws InterruptedException {
     synchronized (core) {
-      if (stopped.isDone()) {
+      if (isStopped()) {
         return;
       }
       failures.drainPermits();
       attempts.add(connection);
-      core.executor.execute(() -> attempt(connection));
+      core.workers.run(() -> attempt(connection));
     }
     failures.tryAcquire(staggerMillis, TimeUnit.MILLISECONDS);
   }
 
   private void attempt(Connection connection) {
-    Exception failure = null;
+    Throwable failure = null;
     try {
       connection.handshake(core.config, transport::noteContact);
-    } catch (IOException | RuntimeException e) {
+    } catch (Exception | Error e) {
       failure = e;
     }
     synchronized (core) {
       attempts.remove(connection);
-      if (failure == null && !stopped.isDone()) {
+      if (failure == null && !isStopped()) {
         transport.onConnected(connection);
         return;
       }
       connection.close();
-      if (!stopped.isDone()) {
+      if (!isStopped()) {
         handleFailure(connection.endpoint, failure);
       }
     }
   }
 
-  private void handleFailure(Endpoint endpoint, Exception failure) {
+  private void handleFailure(Endpoint endpoint, Throwable failure) {
     if (failure instanceof ConchException error && error.details != null) {
       retryAfterMillis = Math.min(error.details.getRetryAfterMs(), STAGGER_MILLIS);
       if (error.is(Code.CELL_ELSEWHERE) && error.details.getEndpointsCount() > 0) {

@@ -10,7 +10,8 @@ import java.util.concurrent.locks.ReentrantLock;
  * front of one lease. Two objects with the same name exclude each other like two processes.
  *
  * <p>A thread that loses the lock is not interrupted: call {@link #check} between steps, and pass {@link #token} to the resource.
- * The methods throw {@link ConchException} if the cluster is unreachable.
+ * The methods throw {@link ConchException} if the cluster is unreachable. If a thread ends without unlocking, the client releases the
+ * lease, but this object stays locked.
  */
 public final class FencedLock implements Lock {
   private final Core core;
@@ -123,6 +124,9 @@ public final class FencedLock implements Lock {
     try {
       if (local.getHoldCount() == 1) {
         lease = new Lease(source.acquire());
+        synchronized (core) {
+          lease.claim.endsWithUser = true;
+        }
       } else {
         lease.check();
       }

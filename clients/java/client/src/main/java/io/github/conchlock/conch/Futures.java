@@ -1,7 +1,8 @@
 package io.github.conchlock.conch;
 
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.ExecutionException;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.Phaser;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 
@@ -10,29 +11,28 @@ final class Futures {
   private Futures() {}
 
   static <T> T await(CompletableFuture<T> future) throws InterruptedException {
-    try {
-      return future.get();
-    } catch (ExecutionException e) {
-      throw ((ConchException) e.getCause()).copy();
-    }
+    awaitDone(future, Clock.NEVER);
+    return resultOf(future);
   }
 
   /** Is await, but ignores interrupts, and keeps the interrupt flag. */
   static <T> T join(CompletableFuture<T> future) {
-    try {
-      return future.join();
-    } catch (java.util.concurrent.CompletionException e) {
-      throw ((ConchException) e.getCause()).copy();
-    }
+    joinDone(future, Clock.NEVER);
+    return resultOf(future);
   }
 
-  /** Waits until the future is done, or for the timeout. Reports whether the future is done. */
-  static boolean awaitDone(CompletableFuture<?> future, long timeoutMillis) throws InterruptedException {
+  /**
+   * Waits until the future is done, or for the timeout. Reports whether the future is done. In the common pool, the future's own methods
+   * would run other tasks of the application on this thread, and so inside the locks that the thread holds.
+   */
+  private static boolean awaitDone(CompletableFuture<?> future, long timeoutMillis) throws InterruptedException {
+    Phaser done = new Phaser(1); // Unlike a latch, a phaser lets a pool replace the waiting thread.
+    future.whenComplete((result, error) -> done.arrive());
     try {
-      future.get(timeoutMillis, TimeUnit.MILLISECONDS);
+      done.awaitAdvanceInterruptibly(0, timeoutMillis, TimeUnit.MILLISECONDS);
       return true;
-    } catch (ExecutionException | TimeoutException e) {
-      return future.isDone();
+    } catch (TimeoutException e) {
+      return false;
     }
   }
 
@@ -52,6 +52,14 @@ final class Futures {
       if (interrupted) {
         Thread.currentThread().interrupt();
       }
+    }
+  }
+
+  private static <T> T resultOf(CompletableFuture<T> done) {
+    try {
+      return done.join();
+    } catch (CompletionException e) {
+      throw ((ConchException) e.getCause()).copy();
     }
   }
 }

@@ -89,7 +89,7 @@ public sealed class Lease implements AutoCloseable permits Leadership {
     synchronized (core) {
       claim.ended.thenAccept(reason -> {
         boolean wasReleased = claim.wasReleasedWhileHeld;
-        core.runCallback(wasReleased ? () -> lost.cancel(false) : () -> lost.complete((LockLostException) reason));
+        core.workers.run(wasReleased ? () -> lost.cancel(false) : () -> lost.complete((LockLostException) reason));
       });
     }
     return lost;

@@ -10,7 +10,7 @@ final class LockScope {
   private final Claim claim;
   private final Thread thread = Thread.currentThread();
   private final LockScope outer = INNERMOST.get();
-  private boolean running = true; // guarded by the claim's core
+  private volatile boolean running = true; // changes under the monitor of this object
   /** The thread's interrupt flag was set by this scope, and not by someone else. */
   private volatile boolean ownsInterrupt;
   private volatile boolean lost;
@@ -76,15 +76,28 @@ final class LockScope {
         if (running && !claim.wasReleasedWhileHeld && !claim.transferring) {
           lost = true;
           ownsInterrupt = !thread.isInterrupted();
-          thread.interrupt();
+          if (ownsInterrupt && thread == Thread.currentThread()) {
+            thread.interrupt();
+          } else if (ownsInterrupt) {
+            claim.core.workers.run(this::interruptIfRunning);
+          }
         }
       });
     }
   }
 
+  /** It runs without the lock of the core, because interrupting a thread in a FileChannel blocks until its system call returns. */
+  private synchronized void interruptIfRunning() {
+    if (running) {
+      thread.interrupt();
+    }
+  }
+
   private void exit() {
-    synchronized (claim.core) {
+    synchronized (this) {
       running = false;
+    }
+    synchronized (claim.core) {
       if (ownsInterrupt) {
         Thread.interrupted();
       }

@@ -11,7 +11,16 @@ public final class Schedule {
   final PlanRunRequest template;
 
   private Schedule(PlanRunRequest.Builder request, ZoneId zone) {
-    template = request.setTz(zone.normalized().equals(ZoneOffset.UTC) ? "UTC" : zone.getId()).build();
+    template = request.setTz(nameOf(zone)).build();
+  }
+
+  /** The cluster knows only named zones. Those for whole hours have the opposite sign: GMT+08:00 is Etc/GMT-8. */
+  private static String nameOf(ZoneId zone) {
+    if (!(zone.normalized() instanceof ZoneOffset offset) || offset.getTotalSeconds() % 3600 != 0) {
+      return zone.getId();
+    }
+    int hours = offset.getTotalSeconds() / 3600;
+    return hours == 0 ? "UTC" : "Etc/GMT" + (hours > 0 ? "-" : "+") + Math.abs(hours);
   }
 
   /** Returns the schedule of a cron expression with five fields, such as {@code 30 2 * * *}, in a named time zone. */
@@ -19,9 +28,10 @@ public final class Schedule {
     return new Schedule(PlanRunRequest.newBuilder().setCron(expression), zone);
   }
 
-  /** Returns periods of one length, from 1 second to 366 days, that are aligned to midnight in the JVM's time zone. */
+  /** Returns periods of 1 second to 366 days. Periods over an hour are aligned to midnight in the JVM's time zone. */
   public static Schedule every(Duration period) {
-    return every(period, LocalTime.MIDNIGHT, ZoneId.systemDefault());
+    boolean ignoresZone = period.compareTo(Duration.ofHours(1)) <= 0;
+    return every(period, LocalTime.MIDNIGHT, ignoresZone ? ZoneOffset.UTC : ZoneId.systemDefault());
   }
 
   /** Returns periods of one length that are aligned to a time of day in a named time zone. */

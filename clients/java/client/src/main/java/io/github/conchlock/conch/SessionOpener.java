@@ -68,6 +68,11 @@ final class SessionOpener {
     return mayHaveOpened;
   }
 
+  /** Reports whether a request is pending, which has its own timeout. */
+  boolean isSending() {
+    return call != null;
+  }
+
   private void send() {
     call = new Call(Request.newBuilder().setOpenSession(request), response -> onOpened(response.getOpenSession()), this::onError);
     call.timeoutMillis = timeoutMillis;

@@ -145,8 +145,7 @@ final class Transport {
   /** Looks for another node. The present connection stays in use until one is found. */
   void dial() {
     if (dialer == null) {
-      dialer = new Dialer(core, this, lastAddress);
-      dialer.start();
+      dialer = new Dialer(core, this, lastAddress).start();
     }
   }
 
@@ -164,7 +163,7 @@ final class Transport {
   void onConnected(Connection next) {
     stopDialing();
     disconnect("another node responds sooner");
-    Core.LOG.log(Level.DEBUG, "connected to {0}", next.endpoint);
+    core.workers.log(Level.DEBUG, "connected to " + next.endpoint);
     connection = next;
     lastAddress = next.address;
     lastProblem = "no response";
@@ -187,9 +186,9 @@ final class Transport {
     List.copyOf(calls).forEach(this::transmit);
   }
 
-  void onDialFailed(Endpoint endpoint, Exception failure) {
+  void onDialFailed(Endpoint endpoint, Throwable failure) {
     lastProblem = endpoint + ": " + describe(failure);
-    Core.LOG.log(Level.DEBUG, "cannot connect to {0}", lastProblem);
+    core.workers.log(Level.DEBUG, "cannot connect to " + lastProblem);
     if (failure instanceof ConchException error && !error.isRetryable() && connection == null) {
       calls.stream().filter(call -> !call.outlastsOutage()).toList().forEach(call -> fail(call, error));
     }
@@ -201,7 +200,7 @@ final class Transport {
       return;
     }
     lastProblem = connection.endpoint + ": " + problem;
-    Core.LOG.log(Level.DEBUG, "disconnected from {0}", lastProblem);
+    core.workers.log(Level.DEBUG, "disconnected from " + lastProblem);
     connection.close();
     connection = null;
     long now = Clock.now();
@@ -299,13 +298,13 @@ final class Transport {
   private void renewCredential(Connection current) {
     renewCredentialAt = Clock.now() + SILENCE_TIMEOUT_MILLIS; // The response replaces this time.
     long id = nextId();
-    core.runCallback(() -> {
+    core.workers.run(() -> {
       var request = AuthenticateRequest.newBuilder().setCell(core.config.cell).setCredential(core.config.readCredential());
       current.send(Request.newBuilder().setId(id).setAuthenticate(request).build());
     });
   }
 
-  private static String describe(Exception failure) {
+  private static String describe(Throwable failure) {
     return failure instanceof ConchException ? failure.getMessage() : failure.toString();
   }
 }

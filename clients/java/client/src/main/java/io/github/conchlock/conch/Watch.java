@@ -161,9 +161,10 @@ public final class Watch implements AutoCloseable {
       return;
     }
     delivering = true;
-    core.executor.execute(() -> {
+    core.workers.run(() -> {
       for (Runnable next = takeNotification(); next != null; next = takeNotification()) {
-        Core.runLogged(next);
+        Workers.runLogged(next);
+        Thread.interrupted(); // A flag that the listener has left would fail its next blocking call.
       }
     });
   }

@@ -78,7 +78,7 @@ abstract class ClusterFixture {
 
   static <T> Background<T> start(Callable<T> function) {
     FutureTask<T> task = new FutureTask<>(function);
-    Thread thread = Core.newDaemon("test", task);
+    Thread thread = Workers.newDaemon("test", task);
     thread.start();
     return new Background<>(thread, task);
   }

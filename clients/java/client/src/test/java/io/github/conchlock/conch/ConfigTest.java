@@ -52,7 +52,19 @@ class ConfigTest {
     assertInvalid("has no certificate", () -> load("CONCH_CACERT", file));
     assertInvalid("must be set together", () -> load("CONCH_CERT", file));
     Files.writeString(Path.of(file), "token", StandardCharsets.UTF_16);
-    assertInvalid("UTF-8", () -> load("CONCH_CREDENTIAL_FILE", file));
+    assertInvalid("UTF-16", () -> load("CONCH_CREDENTIAL_FILE", file));
+    assertInvalid("UTF-16", () -> load("CONCH_CACERT", file));
+    Files.writeString(Path.of(file), "\r\n");
+    assertInvalid("is empty", () -> load("CONCH_CREDENTIAL_FILE", file));
+  }
+
+  @Test
+  void secretInPlaceOfItsFileStaysOutOfTheError() {
+    String secret = "s3cret".repeat(10);
+    for (String value : List.of("conch_" + secret, "eyJ" + secret, "-----BEGIN EC PRIVATE KEY-----\n" + secret)) {
+      String message = assertThrows(ConchException.class, () -> load("CONCH_CREDENTIAL_FILE", value)).getMessage();
+      assertTrue(message.contains("expected a file name") && !message.contains(secret), message);
+    }
   }
 
   @Test
@@ -71,7 +83,16 @@ class ConfigTest {
     assertEquals(Clock.NEVER, LockOptions.builder().maxWait(Duration.ofSeconds(Long.MAX_VALUE)).build().toSpec("a").waitMillis());
     assertInvalid("must not be negative", () -> LockOptions.builder().maxWait(Duration.ofMillis(-1)));
     assertInvalid("cannot be combined", () -> LockOptions.builder().shared().permits(1, 2).build());
+  }
+
+  @Test
+  void everyNameIsChecked() {
+    String longest = "\uD83D\uDD12".repeat(128);
+    assertEquals(List.of("a", longest), LockOptions.builder().and(longest).build().toSpec("a").names());
+    assertInvalid("1 to 512 bytes of UTF-8, got 513", () -> LockOptions.DEFAULTS.toSpec(longest + "a"));
+    assertInvalid("got 0", () -> LockOptions.DEFAULTS.toSpec(""));
     assertInvalid("surrogate", () -> LockOptions.DEFAULTS.toSpec("a\uD800"));
+    assertInvalid("surrogate", () -> LockOptions.builder().or("a\uD800").build().toSpec("a"));
   }
 
   @Test

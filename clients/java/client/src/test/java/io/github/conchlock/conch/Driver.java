@@ -55,7 +55,7 @@ final class Driver {
     BufferedReader input = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
     for (String line = input.readLine(); line != null; line = input.readLine()) {
       Step step = new Step(Json.parseObject(line));
-      Core.newDaemon("step", () -> driver.serve(step)).start();
+      Workers.newDaemon("step", () -> driver.serve(step)).start();
     }
   }
 

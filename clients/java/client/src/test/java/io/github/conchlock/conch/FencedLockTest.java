@@ -107,6 +107,19 @@ class FencedLockTest extends ClusterFixture {
   }
 
   @Test
+  void lockOfAnEndedThreadIsReleased() throws Exception {
+    FencedLock lock = conch.newLock(name, LONG_TTL);
+    Lease unbound = start(() -> conch.lock(name + "b", LockOptions.builder().ttl(HOUR).outliveClient().build())).get();
+    Lease abandoned = start(() -> {
+      lock.lock();
+      return lock.lease();
+    }).get();
+    assertTrue(abandoned.onLost().get().getMessage().contains("has ended without unlocking"));
+    other.lock(name).close();
+    unbound.close();
+  }
+
+  @Test
   void closeKeepsTheLockUntilUnlock() throws Exception {
     FencedLock lock = conch.newLock(name, LONG_TTL);
     lock.lock();

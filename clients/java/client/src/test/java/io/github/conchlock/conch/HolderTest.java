@@ -51,9 +51,10 @@ class HolderTest extends ClusterFixture {
         breakLock(lease);
         return null;
       });
-      lease.onLost().join();
+      while (!Thread.currentThread().isInterrupted()) {
+        Thread.yield();
+      }
       assertFalse(lease.isHeld());
-      assertTrue(Thread.currentThread().isInterrupted());
     }));
     assertFalse(Thread.interrupted());
   }

@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.EOFException;
+import java.time.LocalTime;
+import java.time.ZoneId;
 import java.time.ZoneOffset;
 import java.util.ArrayList;
 import java.util.List;
@@ -33,6 +35,15 @@ class OnceTest extends ClusterFixture {
     assertTrue(first.ran());
     assertEquals(new JobResult(false, false, first.run(), Optional.empty()), other.once(name, YEARLY, NEVER_RUNS));
     assertTrue(node.succeed("once " + name + " --cron @yearly --tz UTC -- false").contains("skipped"));
+  }
+
+  @Test
+  void zoneMayBeAnOffsetOfWholeHours() throws Exception {
+    for (String id : List.of("GMT+8", "-05:00")) {
+      ZoneId zone = ZoneId.of(id);
+      JobRun run = conch.once(name + id, Schedule.cron("0 0 1 1 *", zone), (lease, ignored) -> lease.check()).run().orElseThrow();
+      assertEquals(LocalTime.MIDNIGHT, LocalTime.ofInstant(run.begin(), zone));
+    }
   }
 
   @Test

@@ -145,7 +145,7 @@ final class Relay implements AutoCloseable {
   }
 
   private static void spawn(java.io.Closeable socket, Pump pump) {
-    Core.newDaemon("relay", () -> {
+    Workers.newDaemon("relay", () -> {
       try (socket) {
         pump.run();
       } catch (IOException e) {

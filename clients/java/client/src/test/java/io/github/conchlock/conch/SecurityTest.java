@@ -101,6 +101,36 @@ class SecurityTest {
   }
 
   @Test
+  void tryLockAtAFullQuotaEndsDuringAnOutage() throws Exception {
+    try (TestNode node = TestNode.start(directory); Relay relay = new Relay(node)) {
+      enableAuthentication(node);
+      node.succeed("auth credential create ann --out ann.token");
+      node.succeed("auth quota set ann --sessions 1");
+      try (Conch conch = connect(node, Map.of("CONCH_CREDENTIAL_FILE", file("ann.token"), "CONCH_ENDPOINTS", relay.endpoint()))) {
+        Lease lease = conch.lock("team/a", LockOptions.builder().ttl(ClusterFixture.HOUR).lockDelay(ClusterFixture.HOUR).build());
+        ClusterFixture.assertCode("LIMIT_REACHED", () -> conch.tryLock("team/b"));
+        relay.rewrite = request -> request.hasCloseSession() ? Connection.probe().setId(Long.MAX_VALUE).build() : request;
+        lease.close();
+        var call = ClusterFixture.start(() -> conch.tryLock("team/b")); // waits for the session to close
+        Core core = lease.claim.core;
+        TestNode.await(() -> {
+          synchronized (core) {
+            return core.claims.stream().anyMatch(claim -> claim.session == null && !claim.opener.isSending());
+          }
+        });
+        relay.refusing = true;
+        relay.cut();
+        assertEquals("UNAVAILABLE", call.failure(ConchException.class).code());
+        relay.rewrite = request -> request;
+        relay.refusing = false;
+      }
+      try (Conch conch = connect(node, Map.of("CONCH_CREDENTIAL_FILE", file("ann.token")))) {
+        assertTrue(conch.tryLock("team/b").isPresent(), "closing the first client completes the release that the outage delayed");
+      }
+    }
+  }
+
+  @Test
   void cellsAreSeparate() throws Exception {
     try (TestNode node = TestNode.start(directory); Conch first = node.connect();
         Conch second = connect(node, Map.of("CONCH_CELL", "team"))) {
