@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli"
 )
 
-// javaModules lists the Maven modules below clients/java. The first is the parent, which has only a POM.
+// javaModules lists the Maven modules below clients/java. The first is the parent, which only the build needs.
 var javaModules = []struct{ dir, artifact string }{
 	{".", "conch-parent"}, {"client", "conch-client"}, {"shedlock", "conch-shedlock"}, {"spring-integration", "conch-spring-integration"},
 }
@@ -30,15 +30,11 @@ func buildJavaClient(r *artifacts, source string) error {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("mvn package: %w\n%s", err, bytes.TrimSpace(out))
 	}
-	for i, module := range javaModules {
-		name, built := module.artifact+"-"+r.version, filepath.Join("target", module.artifact)
-		files := [][2]string{{"pom.xml", name + ".pom"}}
-		if i > 0 {
-			files = append(files, [2]string{built + ".jar", name + ".jar"}, [2]string{built + "-sources.jar", name + "-sources.jar"})
-		}
-		for _, file := range files {
-			r.addName(file[1])
-			if err := copyFile(filepath.Join(root, module.dir, file[0]), filepath.Join(r.out, file[1])); err != nil {
+	for _, module := range javaModules[1:] {
+		for _, suffix := range []string{".pom", ".jar", "-sources.jar"} {
+			name := module.artifact + "-" + r.version + suffix
+			r.addName(name)
+			if err := copyFile(filepath.Join(root, module.dir, "target", module.artifact+suffix), filepath.Join(r.out, name)); err != nil {
 				return err
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"archive/zip"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,15 +23,21 @@ func TestJavaPackages(t *testing.T) {
 			t.Errorf("%s is not among %q", name, r.names)
 		}
 	}
+	pom, err := os.ReadFile(filepath.Join(r.out, "conch-client-9.0.0-rc.1.pom"))
+	must(t, err)
+	if !strings.Contains(string(pom), "<version>9.0.0-rc.1<") || regexp.MustCompile("<(dependency|parent|repository)>").Match(pom) {
+		t.Errorf("the client's POM must have the version, and refer to nothing else:\n%s", pom)
+	}
 	jar, err := zip.OpenReader(filepath.Join(r.out, "conch-client-9.0.0-rc.1.jar"))
 	must(t, err)
 	defer jar.Close()
 	for _, file := range jar.File {
-		if strings.HasSuffix(file.Name, ".class") && !strings.HasPrefix(file.Name, "io/github/conchlock/conch/") {
+		isClass := strings.HasSuffix(file.Name, ".class") && file.Name != "module-info.class"
+		if isClass && !strings.HasPrefix(file.Name, "io/github/conchlock/conch/") {
 			t.Errorf("the jar has the class %s", file.Name)
 		}
 	}
-	for _, name := range []string{"io/github/conchlock/conch/internal/protobuf/ByteString.class", "META-INF/LICENSE-protobuf"} {
+	for _, name := range []string{"io/github/conchlock/conch/internal/protobuf/ByteString.class", "META-INF/LICENSE-protobuf", "module-info.class"} {
 		if !slices.ContainsFunc(jar.File, func(file *zip.File) bool { return file.Name == name }) {
 			t.Errorf("the jar lacks %s", name)
 		}

@@ -16,7 +16,7 @@
   </properties>
 
   <dependencies>
-    <!-- The jar contains a relocated copy. "optional" keeps the original out of applications. -->
+    <!-- The jar contains a relocated copy. "optional" keeps the original out of the other modules. -->
     <dependency>
       <groupId>com.google.protobuf</groupId>
       <artifactId>protobuf-javalite</artifactId>
@@ -71,6 +71,15 @@
           </execution>
         </executions>
       </plugin>
+      <plugin>
+        <groupId>org.codehaus.mojo</groupId>
+        <artifactId>flatten-maven-plugin</artifactId>
+        <configuration>
+          <pomElements>
+            <dependencies>remove</dependencies>
+          </pomElements>
+        </configuration>
+      </plugin>
       <!-- The tests of the adapters use TestNode. -->
       <plugin>
         <artifactId>maven-jar-plugin</artifactId>
@@ -106,6 +115,32 @@
           <execution>
             <goals>
               <goal>shade</goal>
+            </goals>
+          </execution>
+        </executions>
+      </plugin>
+      <!-- Protobuf needs jdk.unsupported, which an automatic module cannot require. Shading would drop the descriptor, so it comes last. -->
+      <plugin>
+        <groupId>org.moditect</groupId>
+        <artifactId>moditect-maven-plugin</artifactId>
+        <version>1.2.2.Final</version>
+        <configuration>
+          <overwriteExistingFiles>true</overwriteExistingFiles>
+          <module>
+            <moduleInfoSource>
+              module ${module.name} {
+                requires java.logging;
+                requires jdk.unsupported;
+                exports ${module.name};
+              }
+            </moduleInfoSource>
+          </module>
+        </configuration>
+        <executions>
+          <execution>
+            <phase>package</phase>
+            <goals>
+              <goal>add-module-info</goal>
             </goals>
           </execution>
         </executions>

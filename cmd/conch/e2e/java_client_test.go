@@ -90,14 +90,16 @@ func TestJavaPackage(t *testing.T) {
 		t.Fatalf("the project has the dependencies %q, want only the client: %v", jars, err)
 	}
 	env := append(os.Environ(), scriptEnv(startAtNewestLevel(t))...)
+	const module = "io.github.conchlock.conch"
 	for want, arguments := range map[string][]string{
-		"75\n":             {"Holder", binary, "lock", "outside", "--try", "--", "true"},
-		string(example[2]): {"Example"},
+		"75\n": {"-cp", "target/classes:target/dependency/*", "Holder", binary, "lock", "outside", "--try", "--", "true"},
+		// On the module path, the JVM has only the modules that the client requires.
+		string(example[2]): {"-cp", "target/classes", "-p", "target/dependency", "--add-modules", module, "--limit-modules", module, "Example"},
 	} {
-		cmd := exec.CommandContext(ctx, "java", append([]string{"-cp", "target/classes:target/dependency/*"}, arguments...)...)
+		cmd := exec.CommandContext(ctx, "java", arguments...)
 		cmd.Dir, cmd.Env = project, env
 		if out, err := cmd.CombinedOutput(); err != nil || string(out) != want {
-			t.Errorf("%s: got %q, %v; want %q", arguments[0], out, err, want)
+			t.Errorf("%s: got %q, %v; want %q", arguments, out, err, want)
 		}
 	}
 }
