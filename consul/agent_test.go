@@ -62,17 +62,17 @@ func TestReachableAddress(t *testing.T) {
 }
 
 func TestStartOfTooz(t *testing.T) {
-	_, c := start(t)
-	self, _ := c.send("GET agent/self", "")
+	_, c := startNode(t)
+	self, _ := c.sendRequest("GET agent/self", "")
 	_, rest, _ := strings.Cut(self, `"Member":{"Addr":"127.0.0.1","Name":"`)
 	name, _, _ := strings.Cut(rest, `"`)
-	c.expect("PUT catalog/register", `{"node":"`+name+`","address":"127.0.0.1"}`, "200 true")
-	c.expect("PUT catalog/register", `{"Node":"n","Service":{"Service":"web"}}`, "501 registering a service")
-	c.expect("PUT catalog/register", `{}`, "400 Must provide node")
-	s := c.session(`{"ttl":"15s"}`)
-	c.expect("GET session/info/"+s, "", `"Node":"`+name+`"`)
-	c.expect("GET session/node/"+name, "", s)
-	c.expect("GET session/node/other", "", "200 []")
+	c.expectResponse("PUT catalog/register", `{"node":"`+name+`","address":"127.0.0.1"}`, "200 true")
+	c.expectResponse("PUT catalog/register", `{"Node":"n","Service":{"Service":"web"}}`, "501 registering a service")
+	c.expectResponse("PUT catalog/register", `{}`, "400 Must provide node")
+	s := c.createSession(`{"ttl":"15s"}`)
+	c.expectResponse("GET session/info/"+s, "", `"Node":"`+name+`"`)
+	c.expectResponse("GET session/node/"+name, "", s)
+	c.expectResponse("GET session/node/other", "", "200 []")
 }
 
 // logBuffer collects the log of a node.
@@ -95,22 +95,22 @@ func (b *logBuffer) contains(text string) bool {
 
 func TestSessionWithoutTTLIsLogged(t *testing.T) {
 	var log logBuffer
-	c := startWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Log = &log })
-	c.session(`{"Name":"timed","TTL":"10s"}`)
-	c.session(`{"Name":"forever"}`)
+	c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Log = &log })
+	c.createSession(`{"Name":"timed","TTL":"10s"}`)
+	c.createSession(`{"Name":"forever"}`)
 	poll.Eventually(t, "the warning", func() bool { return log.contains(`"name":"forever"`) && log.contains("--consul-require-ttl") })
 }
 
 func TestRequireTTL(t *testing.T) {
-	c := startWith(t, Config{RequireTTL: true}, func(*coordinator.Config) {})
+	c := startNodeWith(t, Config{RequireTTL: true}, func(*coordinator.Config) {})
 	for _, body := range []string{"", "{}", `{"TTL":""}`, `{"TTL":"0s"}`} {
-		c.expect("PUT session/create", body, "400 the session has no TTL")
+		c.expectResponse("PUT session/create", body, "400 the session has no TTL")
 	}
-	c.session(`{"TTL":"10s"}`)
+	c.createSession(`{"TTL":"10s"}`)
 }
 
 func TestTokenPassesHostCheck(t *testing.T) {
-	n, _ := start(t)
+	n, _ := startNode(t)
 	for token, want := range map[string]int{"": http.StatusForbidden, "any": http.StatusNotFound} {
 		q, _ := http.NewRequestWithContext(t.Context(), "GET", "http://"+n.ClientAddress()+"/v1/kv/k", nil)
 		q.Host = "consul.example"

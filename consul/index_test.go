@@ -16,8 +16,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// startWith starts a node with other settings.
-func startWith(t *testing.T, config Config, change func(*coordinator.Config)) client {
+// startNodeWith starts a node with the given frontend configuration, and lets change edit the node's configuration.
+func startNodeWith(t *testing.T, config Config, change func(*coordinator.Config)) client {
 	t.Parallel()
 	configs := inproc.Configs(t, 1, NewFront(config))
 	change(&configs[0])
@@ -27,16 +27,16 @@ func startWith(t *testing.T, config Config, change func(*coordinator.Config)) cl
 	return client{t: t, url: "http://" + n.ClientAddress()}
 }
 
-// index returns the index of a key, which must be the same in the header, the body, a list and a transaction.
-func (c client) index(key string) uint64 {
+// keyIndex returns the index of a key, which must be the same in the header, the body, a list and a transaction.
+func (c client) keyIndex(key string) uint64 {
 	c.t.Helper()
-	index := c.entry(key).ModifyIndex
+	index := c.getEntry(key).ModifyIndex
 	want := fmt.Sprintf(`"ModifyIndex":%d}`, index)
-	if header := c.expect("GET kv/"+key, "", want); header != strconv.FormatUint(index, 10) {
+	if header := c.expectResponse("GET kv/"+key, "", want); header != strconv.FormatUint(index, 10) {
 		c.t.Errorf("%s has the index %d in the body and %s in the header", key, index, header)
 	}
-	c.expect("GET kv/"+key+"?recurse", "", want)
-	c.txn(want, operation{Verb: verbCheckIndex, Key: key, Index: index})
+	c.expectResponse("GET kv/"+key+"?recurse", "", want)
+	c.expectTxn(want, operation{Verb: verbCheckIndex, Key: key, Index: index})
 	return index
 }
 
@@ -44,8 +44,8 @@ func (c client) index(key string) uint64 {
 func TestOneIndex(t *testing.T) {
 	for _, level := range []int{unlockLevel - 1, 0} {
 		t.Run(fmt.Sprint("max level ", level), func(t *testing.T) {
-			c := startWith(t, Config{}, func(cfg *coordinator.Config) { cfg.MaxLevel = level })
-			a, b := c.session(`{"LockDelay":"0s"}`), c.session("")
+			c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.MaxLevel = level })
+			a, b := c.createSession(`{"LockDelay":"0s"}`), c.createSession("")
 			var last uint64
 			for _, step := range []struct {
 				request, body string
@@ -66,83 +66,83 @@ func TestOneIndex(t *testing.T) {
 				{"PUT kv/k", "4", true},
 				{"PUT kv/k?acquire=" + b, "4", true},
 			} {
-				_, list := c.send("GET kv/?recurse", "")
-				c.expect(step.request, step.body, "200 true")
-				index := c.index("k")
+				_, list := c.sendRequest("GET kv/?recurse", "")
+				c.expectResponse(step.request, step.body, "200 true")
+				index := c.keyIndex("k")
 				if index < last || (index > last) != step.changes {
 					t.Fatalf("%s %s: the index went from %d to %d", step.request, step.body, last, index)
 				}
 				if step.changes && last != 0 {
-					c.expect(fmt.Sprint("PUT kv/k?cas=", last), "stale", "200 false")
-					c.expect(fmt.Sprint("DELETE kv/k?cas=", last), "", "200 false")
+					c.expectResponse(fmt.Sprint("PUT kv/k?cas=", last), "stale", "200 false")
+					c.expectResponse(fmt.Sprint("DELETE kv/k?cas=", last), "", "200 false")
 				}
-				if !step.changes && c.expect("GET kv/?recurse&wait=20ms&index="+list, "", "200 ") != list {
+				if !step.changes && c.expectResponse("GET kv/?recurse&wait=20ms&index="+list, "", "200 ") != list {
 					t.Errorf("%s %s has woken a watch of the tree", step.request, step.body)
 				}
 				last = index
 			}
-			c.txn(fmt.Sprintf(`"ModifyIndex":%d}`, last+1+uint64(min(level, 1))), operation{Verb: verbUnlock, Key: "k", Session: b})
+			c.expectTxn(fmt.Sprintf(`"ModifyIndex":%d}`, last+1+uint64(min(level, 1))), operation{Verb: verbUnlock, Key: "k", Session: b})
 			for _, how := range []string{"k", "?recurse"} {
-				c.expect("PUT kv/k?acquire="+c.session(""), "", "200 true")
-				c.expect("DELETE kv/"+how, "", "200 true")
+				c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
+				c.expectResponse("DELETE kv/"+how, "", "200 true")
 			}
-			c.expect("PUT kv/k?acquire="+b, "", "200 true")
+			c.expectResponse("PUT kv/k?acquire="+b, "", "200 true")
 		})
 	}
 }
 
 // TestIndexOfLostKeyIsStable: the lock's record changes when its delay ends, and is then compacted away.
 func TestIndexOfLostKeyIsStable(t *testing.T) {
-	n, c := start(t)
-	s := c.session(`{"LockDelay":"300ms"}`)
-	c.expect("PUT kv/k?acquire="+s, "", "200 true")
-	c.expect("PUT kv/other", "1", "200 true")
-	c.expect("PUT kv/other", "2", "200 true")
-	_, before := c.send("GET kv/?recurse", "")
-	c.expect("PUT session/destroy/"+s, "", "200 true")
-	lost, list := c.index("k"), c.expect("GET kv/?recurse", "", "200 ")
-	c.expect("GET kv/k?index="+before, "", `null,"CreateIndex"`) // does not wait
+	n, c := startNode(t)
+	s := c.createSession(`{"LockDelay":"300ms"}`)
+	c.expectResponse("PUT kv/k?acquire="+s, "", "200 true")
+	c.expectResponse("PUT kv/other", "1", "200 true")
+	c.expectResponse("PUT kv/other", "2", "200 true")
+	_, before := c.sendRequest("GET kv/?recurse", "")
+	c.expectResponse("PUT session/destroy/"+s, "", "200 true")
+	lost, list := c.keyIndex("k"), c.expectResponse("GET kv/?recurse", "", "200 ")
+	c.expectResponse("GET kv/k?index="+before, "", `null,"CreateIndex"`) // does not wait
 	lock := func() *api.KeyValue {
 		return frontend.FirstRecord(frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("consul/k")}))
 	}
-	if again := c.expect("GET kv/?recurse&wait=500ms&index="+list, "", "200 "); again != list {
+	if again := c.expectResponse("GET kv/?recurse&wait=500ms&index="+list, "", "200 "); again != list {
 		t.Errorf("the end of the lock delay has woken a watch: index %s, was %s", again, list)
 	}
 	i := 0
 	poll.Eventually(t, "the removal of the lock's record", func() bool {
 		i++
-		c.expect("PUT kv/other", strings.Repeat("x", 20_000+i), "200 true")
+		c.expectResponse("PUT kv/other", strings.Repeat("x", 20_000+i), "200 true")
 		frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revisionOf(n)})
 		return lock() == nil
 	})
-	if index := c.index("k"); index != lost {
+	if index := c.keyIndex("k"); index != lost {
 		t.Errorf("the index went from %d to %d", lost, index)
 	}
 }
 
 // TestReleasedKeyOfVersion1: version 1.0.0 left the token in a key after a release and later writes.
 func TestReleasedKeyOfVersion1(t *testing.T) {
-	n, c := start(t)
+	n, c := startNode(t)
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("consul/k", []byte("\x00conch flags 3 token 9\nold"), 0)}})
-	c.expect("GET kv/k", "", `"LockIndex":9,"Key":"k","Flags":3,"Value":"b2xk","CreateIndex"`)
+	c.expectResponse("GET kv/k", "", `"LockIndex":9,"Key":"k","Flags":3,"Value":"b2xk","CreateIndex"`)
 	for i := range 3 {
-		cas := fmt.Sprint("PUT kv/k?cas=", c.index("k"))
-		c.expect(cas, fmt.Sprint(i), "200 true")
-		c.expect(cas, "stale", "200 false")
+		cas := fmt.Sprint("PUT kv/k?cas=", c.keyIndex("k"))
+		c.expectResponse(cas, fmt.Sprint(i), "200 true")
+		c.expectResponse(cas, "stale", "200 false")
 	}
-	c.expect("PUT kv/k?acquire="+c.session(""), "", "200 true")
+	c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
 }
 
 // TestEqualAcquiresDoNotFillTheSession: a session remembers 1,024 replies, and no revision passes that would acknowledge them.
 func TestEqualAcquiresDoNotFillTheSession(t *testing.T) {
-	_, c := start(t)
-	acquire := "PUT kv/k?acquire=" + c.session("")
-	c.expect(acquire, "me", "200 true")
+	_, c := startNode(t)
+	acquire := "PUT kv/k?acquire=" + c.createSession("")
+	c.expectResponse(acquire, "me", "200 true")
 	var all sync.WaitGroup
 	for range 22 {
 		all.Go(func() {
 			for range 50 {
-				if got, _ := c.send(acquire, "me"); got != "200 true" {
+				if got, _ := c.sendRequest(acquire, "me"); got != "200 true" {
 					t.Error(got)
 					return
 				}
@@ -150,16 +150,16 @@ func TestEqualAcquiresDoNotFillTheSession(t *testing.T) {
 		})
 	}
 	all.Wait()
-	c.expect(acquire, "new", "200 true")
+	c.expectResponse(acquire, "new", "200 true")
 }
 
 func TestLockEndsInTheRevisionOfItsKey(t *testing.T) {
-	n, c := start(t)
-	s := c.session("")
+	n, c := startNode(t)
+	s := c.createSession("")
 	for _, request := range []string{"PUT kv/t/k?release=" + s, "DELETE kv/t/k", "DELETE kv/t/?recurse"} {
-		c.expect("PUT kv/t/k?acquire="+s, "", "200 true")
+		c.expectResponse("PUT kv/t/k?acquire="+s, "", "200 true")
 		before := revisionOf(n)
-		c.expect(request, "", "200 true")
+		c.expectResponse(request, "", "200 true")
 		if after := revisionOf(n); after != before+1 || holderOf(n, "t/k") != nil {
 			t.Errorf("%s took %d revisions, and left the holder %v", request, after-before, holderOf(n, "t/k"))
 		}
@@ -168,16 +168,16 @@ func TestLockEndsInTheRevisionOfItsKey(t *testing.T) {
 
 // TestDeleteRacesWithAcquire checks that deleting a busy tree succeeds, and leaves no lock without its key.
 func TestDeleteRacesWithAcquire(t *testing.T) {
-	n, c := start(t)
+	n, c := startNode(t)
 	var all sync.WaitGroup
 	for i := range 6 {
-		request := fmt.Sprintf("PUT kv/t/%d?acquire=%s", i, c.session(""))
+		request := fmt.Sprintf("PUT kv/t/%d?acquire=%s", i, c.createSession(""))
 		if i == 0 {
 			request = "DELETE kv/t/?recurse"
 		}
 		all.Go(func() {
 			for round := range 15 {
-				if got, _ := c.send(request, fmt.Sprint(round)); got != "200 true" {
+				if got, _ := c.sendRequest(request, fmt.Sprint(round)); got != "200 true" {
 					t.Errorf("%s: %s", request, got)
 				}
 			}
@@ -186,7 +186,7 @@ func TestDeleteRacesWithAcquire(t *testing.T) {
 	all.Wait()
 	for i := range 6 {
 		key := fmt.Sprint("t/", i)
-		if got, _ := c.send("GET kv/"+key, ""); strings.Contains(got, "Session") != (holderOf(n, key) != nil) {
+		if got, _ := c.sendRequest("GET kv/"+key, ""); strings.Contains(got, "Session") != (holderOf(n, key) != nil) {
 			t.Errorf("%s is %s, and its lock has the holder %v", key, got, holderOf(n, key))
 		}
 	}
@@ -194,20 +194,20 @@ func TestDeleteRacesWithAcquire(t *testing.T) {
 
 // TestFailedAcquireLeavesRetryItsLock: two requests of one session share a grant, and a quota rejects one of them.
 func TestFailedAcquireLeavesRetryItsLock(t *testing.T) {
-	n, c := start(t)
+	n, c := startNode(t)
 	n.EnableRights()
 	c.token = n.Token("admin")
 	n.Limit("consul/", &api.RightsAmounts{KeyBytes: 2000})
-	s := c.session("")
+	s := c.createSession("")
 	for i := range 20 {
 		acquire := fmt.Sprintf("PUT kv/%d?acquire=%s", i, s)
 		var failing sync.WaitGroup
 		failing.Go(func() {
-			if got, _ := c.send(acquire, strings.Repeat("x", 3000)); !strings.HasPrefix(got, "429 ") {
+			if got, _ := c.sendRequest(acquire, strings.Repeat("x", 3000)); !strings.HasPrefix(got, "429 ") {
 				t.Errorf("beyond the quota: %s", got)
 			}
 		})
-		got, _ := c.send(acquire, "")
+		got, _ := c.sendRequest(acquire, "")
 		failing.Wait()
 		if holder := holderOf(n, fmt.Sprint(i)); got != "200 true" || holder == nil {
 			t.Fatalf("the response is %s, and the holder %v", got, holder)
@@ -216,50 +216,50 @@ func TestFailedAcquireLeavesRetryItsLock(t *testing.T) {
 }
 
 func TestReleaseInFullCell(t *testing.T) {
-	c := startWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
-	s := c.session(`{"TTL":"1h"}`)
+	c := startNodeWith(t, Config{}, func(cfg *coordinator.Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
+	s := c.createSession(`{"TTL":"1h"}`)
 	for _, key := range []string{"same", "larger", "deleted"} {
-		c.expect("PUT kv/"+key+"?acquire="+s, "me", "200 true")
+		c.expectResponse("PUT kv/"+key+"?acquire="+s, "me", "200 true")
 	}
 	for i := 0; ; i++ {
-		if got, _ := c.send(fmt.Sprint("PUT kv/fill/", i), strings.Repeat("x", 100_000)); got != "200 true" {
+		if got, _ := c.sendRequest(fmt.Sprint("PUT kv/fill/", i), strings.Repeat("x", 100_000)); got != "200 true" {
 			break
 		}
 	}
-	c.expect("PUT session/renew/"+s, "", "200 ")
-	c.expect("PUT kv/same?acquire="+s, "me", "200 true")
-	c.expect("PUT kv/same?release="+s, "me", "200 true")
-	c.expect("PUT kv/larger?release="+s, "a larger value", "200 true")
-	c.expect("DELETE kv/deleted", "", "200 true")
-	if got, _ := c.send("GET kv/?recurse", ""); strings.Contains(got, "Session") {
+	c.expectResponse("PUT session/renew/"+s, "", "200 ")
+	c.expectResponse("PUT kv/same?acquire="+s, "me", "200 true")
+	c.expectResponse("PUT kv/same?release="+s, "me", "200 true")
+	c.expectResponse("PUT kv/larger?release="+s, "a larger value", "200 true")
+	c.expectResponse("DELETE kv/deleted", "", "200 true")
+	if got, _ := c.sendRequest("GET kv/?recurse", ""); strings.Contains(got, "Session") {
 		t.Errorf("a key is still held: %.300s", got[strings.Index(got, "Session")-100:])
 	}
 }
 
 func TestWritesOfOtherIdentities(t *testing.T) {
-	n, ann := start(t)
+	n, ann := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under consul/a")
 	n.Grant("bob", "client", "under consul/a")
 	n.Grant("eve", "reader", "under consul/a")
 	bob, eve, admin := ann, ann, ann
 	ann.token, bob.token, eve.token, admin.token = n.Token("ann"), n.Token("bob"), n.Token("eve"), n.Token("admin")
-	s := ann.session(`{"LockDelay":"0s"}`)
-	ann.expect("PUT kv/a/k?acquire="+s, "v", "200 true")
-	eve.expect("PUT kv/a/k", "v", "403 ")
-	eve.txn("200 ", operation{Verb: verbCheckSession, Key: "a/k", Session: s})
-	bob.expect("PUT kv/a/free", "", "200 true")
-	bob.expect("DELETE kv/a/k", "", "403 ")
-	bob.expect("DELETE kv/a/?recurse", "", "403 ")
-	bob.txn("lock isn't held", operation{Verb: verbLock, Key: "a/own", Session: bob.session("")}, operation{Verb: verbUnlock, Key: "a/k", Session: s})
-	admin.expect("PUT kv/a/k?release="+s, "", "200 false")
-	admin.expect("PUT kv/a/j?acquire="+s, "", "500 invalid session")
-	ann.expect("GET kv/a/?keys", "", `["a/free","a/k"]`)
-	ann.expect("GET kv/a/k", "", s)
+	s := ann.createSession(`{"LockDelay":"0s"}`)
+	ann.expectResponse("PUT kv/a/k?acquire="+s, "v", "200 true")
+	eve.expectResponse("PUT kv/a/k", "v", "403 ")
+	eve.expectTxn("200 ", operation{Verb: verbCheckSession, Key: "a/k", Session: s})
+	bob.expectResponse("PUT kv/a/free", "", "200 true")
+	bob.expectResponse("DELETE kv/a/k", "", "403 ")
+	bob.expectResponse("DELETE kv/a/?recurse", "", "403 ")
+	bob.expectTxn("lock isn't held", operation{Verb: verbLock, Key: "a/own", Session: bob.createSession("")}, operation{Verb: verbUnlock, Key: "a/k", Session: s})
+	admin.expectResponse("PUT kv/a/k?release="+s, "", "200 false")
+	admin.expectResponse("PUT kv/a/j?acquire="+s, "", "500 invalid session")
+	ann.expectResponse("GET kv/a/?keys", "", `["a/free","a/k"]`)
+	ann.expectResponse("GET kv/a/k", "", s)
 
-	ann.expect("DELETE kv/a/?recurse", "", "200 true")
-	ann.expect("PUT kv/a/k?acquire="+s, "v", "200 true")
-	admin.expect("DELETE kv/a/?recurse", "", "200 true")
+	ann.expectResponse("DELETE kv/a/?recurse", "", "200 true")
+	ann.expectResponse("PUT kv/a/k?acquire="+s, "v", "200 true")
+	admin.expectResponse("DELETE kv/a/?recurse", "", "200 true")
 	if broken := n.Audited("break"); holderOf(n, "a/k") != nil || holderOf(n, "a/own") != nil || len(broken) != 1 {
 		t.Errorf("holder %v, audit log %v", holderOf(n, "a/k"), broken)
 	}

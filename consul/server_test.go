@@ -22,14 +22,15 @@ type client struct {
 	url, token string
 }
 
-func start(t *testing.T) (*frontendtest.Node, client) {
+func startNode(t *testing.T) (*frontendtest.Node, client) {
 	t.Parallel()
 	n := frontendtest.Start(t, Front("default"))
 	return n, client{t: t, url: "http://" + n.ClientAddress()}
 }
 
-// send takes a method and a path below /v1/, and returns the status with the body, and the index.
-func (c client) send(request, body string) (answer, index string) {
+// sendRequest sends a request, given as a method and a path below /v1/. It returns the status with the body, and the
+// index.
+func (c client) sendRequest(request, body string) (answer, index string) {
 	method, path, _ := strings.Cut(request, " ")
 	q, err := http.NewRequestWithContext(c.t.Context(), method, c.url+"/v1/"+path, strings.NewReader(body))
 	if err != nil {
@@ -41,23 +42,23 @@ func (c client) send(request, body string) (answer, index string) {
 		return err.Error(), ""
 	}
 	defer r.Body.Close()
-	text, _ := io.ReadAll(r.Body) // a part fails the comparison
+	text, _ := io.ReadAll(r.Body) // a partial body fails the comparison
 	return fmt.Sprintf("%d %s", r.StatusCode, text), r.Header.Get("X-Consul-Index")
 }
 
-// expect checks that the response contains a text, and returns the index.
-func (c client) expect(request, body, want string) string {
+// expectResponse checks that the response contains a text, and returns the index.
+func (c client) expectResponse(request, body, want string) string {
 	c.t.Helper()
-	got, index := c.send(request, body)
+	got, index := c.sendRequest(request, body)
 	if !strings.Contains(got, want) {
 		c.t.Fatalf("%.200s: %.400s\nwant %s", request, got, want)
 	}
 	return index
 }
 
-func (c client) session(body string) string {
+func (c client) createSession(body string) string {
 	c.t.Helper()
-	got, _ := c.send("PUT session/create", body)
+	got, _ := c.sendRequest("PUT session/create", body)
 	var s session
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(got, "200 ")), &s); err != nil || len(s.ID) != 36 {
 		c.t.Fatalf("a session for %s: %s", body, got)
@@ -65,9 +66,9 @@ func (c client) session(body string) string {
 	return s.ID
 }
 
-func (c client) entry(key string) (e kvEntry) {
+func (c client) getEntry(key string) (e kvEntry) {
 	c.t.Helper()
-	got, _ := c.send("GET kv/"+key, "")
+	got, _ := c.sendRequest("GET kv/"+key, "")
 	var list []kvEntry
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(got, "200 ")), &list); err != nil || len(list) != 1 {
 		c.t.Fatalf("%s: %s", key, got)
@@ -76,44 +77,44 @@ func (c client) entry(key string) (e kvEntry) {
 }
 
 func TestKeys(t *testing.T) {
-	n, c := start(t)
-	c.expect("GET kv/?keys", "", "200 []")
-	c.expect("GET kv/a/b", "", "404 ")
-	c.expect("PUT kv/a/b?cas=0", "one", "200 true")
-	c.expect("PUT kv/a/b?cas=0", "two", "200 false")
+	n, c := startNode(t)
+	c.expectResponse("GET kv/?keys", "", "200 []")
+	c.expectResponse("GET kv/a/b", "", "404 ")
+	c.expectResponse("PUT kv/a/b?cas=0", "one", "200 true")
+	c.expectResponse("PUT kv/a/b?cas=0", "two", "200 false")
 	if got := n.Value("consul/a/b"); got != "one" {
 		t.Errorf("the key in the cell has %q", got)
 	}
-	index := c.expect("GET kv/a/b", "", `[{"LockIndex":0,"Key":"a/b","Flags":0,"Value":"b25l","CreateIndex"`)
-	c.expect("PUT kv/a/b?flags=18446744073709551615&cas="+index, "two\n", "200 true")
-	c.expect("PUT kv/a/b?cas="+index, "three", "200 false")
-	c.expect("DELETE kv/a/b?cas="+index, "", "200 false")
-	c.expect("GET kv/a/b", "", `"Flags":18446744073709551615,"Value":"dHdvCg=="`)
+	index := c.expectResponse("GET kv/a/b", "", `[{"LockIndex":0,"Key":"a/b","Flags":0,"Value":"b25l","CreateIndex"`)
+	c.expectResponse("PUT kv/a/b?flags=18446744073709551615&cas="+index, "two\n", "200 true")
+	c.expectResponse("PUT kv/a/b?cas="+index, "three", "200 false")
+	c.expectResponse("DELETE kv/a/b?cas="+index, "", "200 false")
+	c.expectResponse("GET kv/a/b", "", `"Flags":18446744073709551615,"Value":"dHdvCg=="`)
 	const odd = headerPrefix + "flags 1 token 2\nx"
-	c.expect("PUT kv/a/c/d", odd, "true")
-	c.expect("GET kv/a/c/d?raw", "", "200 "+odd)
-	c.expect("PUT kv/a/c/e", "", "true")
-	c.expect("PUT kv/ab", "", "true")
-	c.expect("GET kv/a/c/e?recurse", "", `"Value":null`)
-	c.expect("GET kv/a?keys", "", `["a/b","a/c/d","a/c/e","ab"]`)
-	c.expect("GET kv/a/?keys&separator=/", "", `["a/b","a/c/"]`)
-	c.expect("DELETE kv/a/?recurse", "", "200 true")
-	c.expect("DELETE kv/a/b?cas=7", "", "200 true")
-	c.expect("GET kv/a/?recurse", "", "404 ")
-	c.expect("GET kv/?keys", "", `["ab"]`)
+	c.expectResponse("PUT kv/a/c/d", odd, "true")
+	c.expectResponse("GET kv/a/c/d?raw", "", "200 "+odd)
+	c.expectResponse("PUT kv/a/c/e", "", "true")
+	c.expectResponse("PUT kv/ab", "", "true")
+	c.expectResponse("GET kv/a/c/e?recurse", "", `"Value":null`)
+	c.expectResponse("GET kv/a?keys", "", `["a/b","a/c/d","a/c/e","ab"]`)
+	c.expectResponse("GET kv/a/?keys&separator=/", "", `["a/b","a/c/"]`)
+	c.expectResponse("DELETE kv/a/?recurse", "", "200 true")
+	c.expectResponse("DELETE kv/a/b?cas=7", "", "200 true")
+	c.expectResponse("GET kv/a/?recurse", "", "404 ")
+	c.expectResponse("GET kv/?keys", "", `["ab"]`)
 	if got := n.Audited("delete"); len(got) != 1 {
 		t.Errorf("in the audit: %v", got)
 	}
 
 	for i := range 5 { // more than a page
-		c.expect(fmt.Sprint("PUT kv/large/", i), strings.Repeat("x", maxValueBytes), "true")
+		c.expectResponse(fmt.Sprint("PUT kv/large/", i), strings.Repeat("x", maxValueBytes), "true")
 	}
-	c.expect("GET kv/large/?recurse", "", `"Key":"large/4"`)
+	c.expectResponse("GET kv/large/?recurse", "", `"Key":"large/4"`)
 }
 
 func TestBadRequests(t *testing.T) {
-	_, c := start(t)
-	s := c.session("")
+	_, c := startNode(t)
+	s := c.createSession("")
 	for _, bad := range [][3]string{
 		{"GET kv/", "", "400 Missing key name"},
 		{"PUT kv/", "", "400 Missing key name"},
@@ -134,65 +135,65 @@ func TestBadRequests(t *testing.T) {
 		{"PUT session/create", `{"Checks":["web"]}`, "400 sessions with health checks"},
 		{"GET catalog/services", "", "501 GET /v1/catalog/services is not supported"},
 	} {
-		c.expect(bad[0], bad[1], bad[2])
+		c.expectResponse(bad[0], bad[1], bad[2])
 	}
 }
 
 func TestLocks(t *testing.T) {
-	n, c := start(t)
-	a, b := c.session(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`), c.session(`{"lockdelay":"0s","Behavior":"delete"}`)
-	c.expect("PUT session/renew/"+a, "", `"Name":"a","Node":"db-1","LockDelay":60000000000,"Behavior":"release","TTL":"1h"`)
-	c.expect("GET session/list", "", b)
-	c.expect("PUT kv/lock?acquire="+a, "a", "200 true")
-	first := c.entry("lock")
-	c.expect("PUT kv/lock?acquire="+a, "again", "200 true")
-	c.expect("PUT kv/lock?acquire="+b, "b", "200 false")
-	c.expect("PUT kv/lock?release="+b, "b", "200 false")
-	c.expect("PUT kv/lock", "plain", "200 true")
-	if e := c.entry("lock"); e.Session != a || e.LockIndex != first.LockIndex || string(e.Value) != "plain" {
+	n, c := startNode(t)
+	a, b := c.createSession(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`), c.createSession(`{"lockdelay":"0s","Behavior":"delete"}`)
+	c.expectResponse("PUT session/renew/"+a, "", `"Name":"a","Node":"db-1","LockDelay":60000000000,"Behavior":"release","TTL":"1h"`)
+	c.expectResponse("GET session/list", "", b)
+	c.expectResponse("PUT kv/lock?acquire="+a, "a", "200 true")
+	first := c.getEntry("lock")
+	c.expectResponse("PUT kv/lock?acquire="+a, "again", "200 true")
+	c.expectResponse("PUT kv/lock?acquire="+b, "b", "200 false")
+	c.expectResponse("PUT kv/lock?release="+b, "b", "200 false")
+	c.expectResponse("PUT kv/lock", "plain", "200 true")
+	if e := c.getEntry("lock"); e.Session != a || e.LockIndex != first.LockIndex || string(e.Value) != "plain" {
 		t.Errorf("held: %+v", e)
 	}
-	c.expect("PUT kv/lock?release="+a, "done", "200 true")
-	if e := c.entry("lock"); e.Session != "" || string(e.Value) != "done" {
+	c.expectResponse("PUT kv/lock?release="+a, "done", "200 true")
+	if e := c.getEntry("lock"); e.Session != "" || string(e.Value) != "done" {
 		t.Errorf("released: %+v", e)
 	}
 
 	// Deleting a key frees it, without a delay.
 	for _, how := range []string{"lock", "lo?recurse"} {
-		c.expect("PUT kv/lock?acquire="+a, "", "200 true")
-		c.expect("DELETE kv/"+how, "", "200 true")
-		c.expect("PUT kv/lock?acquire="+b, "", "200 true")
-		c.expect("PUT kv/lock?release="+b, "", "200 true")
+		c.expectResponse("PUT kv/lock?acquire="+a, "", "200 true")
+		c.expectResponse("DELETE kv/"+how, "", "200 true")
+		c.expectResponse("PUT kv/lock?acquire="+b, "", "200 true")
+		c.expectResponse("PUT kv/lock?release="+b, "", "200 true")
 	}
-	if e := c.entry("lock"); e.LockIndex <= first.LockIndex {
+	if e := c.getEntry("lock"); e.LockIndex <= first.LockIndex {
 		t.Errorf("the token has not grown: %+v", e)
 	}
 
 	// The end of a session releases or deletes its keys, and begins its delay.
-	c.expect("PUT kv/delayed?acquire="+a, "", "200 true")
-	c.expect("PUT session/destroy/"+a, "", "200 true")
-	c.expect("GET session/info/"+a, "", "200 []")
-	c.expect("PUT session/renew/"+a, "", "404 ")
-	c.expect("PUT kv/delayed?acquire="+b, "", "200 false")
-	c.expect("PUT kv/gone?acquire="+b, "", "200 true")
-	c.expect("PUT kv/gone", "plain", "200 true")
-	c.expect("PUT session/destroy/"+b, "", "200 true")
-	c.expect("GET kv/?keys", "", `["delayed","lock"]`)
-	if e := c.entry("delayed"); e.Session != "" || len(n.Sessions()) > 0 {
+	c.expectResponse("PUT kv/delayed?acquire="+a, "", "200 true")
+	c.expectResponse("PUT session/destroy/"+a, "", "200 true")
+	c.expectResponse("GET session/info/"+a, "", "200 []")
+	c.expectResponse("PUT session/renew/"+a, "", "404 ")
+	c.expectResponse("PUT kv/delayed?acquire="+b, "", "200 false")
+	c.expectResponse("PUT kv/gone?acquire="+b, "", "200 true")
+	c.expectResponse("PUT kv/gone", "plain", "200 true")
+	c.expectResponse("PUT session/destroy/"+b, "", "200 true")
+	c.expectResponse("GET kv/?keys", "", `["delayed","lock"]`)
+	if e := c.getEntry("delayed"); e.Session != "" || len(n.Sessions()) > 0 {
 		t.Errorf("after the end of its session: %+v", e)
 	}
 }
 
 // TestSessionLastsThroughManyLocks: a session remembers 1,024 replies that are not acknowledged.
 func TestSessionLastsThroughManyLocks(t *testing.T) {
-	_, c := start(t)
-	s := c.session("")
+	_, c := startNode(t)
+	s := c.createSession("")
 	var all sync.WaitGroup
 	for i := range 16 {
 		all.Go(func() {
 			for range 25 {
 				for _, how := range []string{"acquire", "release"} {
-					if got, _ := c.send(fmt.Sprintf("PUT kv/%d?%s=%s", i, how, s), ""); got != "200 true" {
+					if got, _ := c.sendRequest(fmt.Sprintf("PUT kv/%d?%s=%s", i, how, s), ""); got != "200 true" {
 						t.Errorf("%s: %s", how, got)
 						return
 					}
@@ -205,24 +206,24 @@ func TestSessionLastsThroughManyLocks(t *testing.T) {
 
 // TestCachedLocks checks that a lock which a Go client caches can be acquired exactly while it is idle.
 func TestCachedLocks(t *testing.T) {
-	n, c := start(t)
-	s := c.session(`{"TTL":"1h"}`)
+	n, c := startNode(t)
+	s := c.createSession(`{"TTL":"1h"}`)
 	cachedlock.Hold(t, n.ClientAddress(), "consul/used")
-	c.expect("PUT kv/used?acquire="+s, "a", "200 false")
+	c.expectResponse("PUT kv/used?acquire="+s, "a", "200 false")
 	if err := cachedlock.Hold(t, n.ClientAddress(), "consul/idle").Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	c.expect("PUT kv/idle?acquire="+s, "a", "200 true")
+	c.expectResponse("PUT kv/idle?acquire="+s, "a", "200 true")
 }
 
 func TestOneWins(t *testing.T) {
-	_, c := start(t)
+	_, c := startNode(t)
 	answers := make([]string, 8)
 	var all sync.WaitGroup
 	for i := range answers {
-		s := c.session("")
+		s := c.createSession("")
 		all.Go(func() {
-			answers[i], _ = c.send("PUT kv/lock?acquire="+s, "")
+			answers[i], _ = c.sendRequest("PUT kv/lock?acquire="+s, "")
 		})
 	}
 	all.Wait()
@@ -232,43 +233,43 @@ func TestOneWins(t *testing.T) {
 }
 
 func TestWaits(t *testing.T) {
-	n, c := start(t)
+	n, c := startNode(t)
 	// after starts a blocking query, makes a change, and checks that the query's response contains a text.
 	after := func(read string, change func(), want string) {
 		t.Helper()
-		index, answer := c.expect("GET "+read, "", ""), make(chan string, 1)
-		c.expect("PUT kv/other", "", "true")
+		index, answer := c.expectResponse("GET "+read, "", ""), make(chan string, 1)
+		c.expectResponse("PUT kv/other", "", "true")
 		began := time.Now()
-		if again := c.expect("GET "+read+"&wait=50ms&index="+index, "", ""); again != index || time.Since(began) < 50*time.Millisecond {
+		if again := c.expectResponse("GET "+read+"&wait=50ms&index="+index, "", ""); again != index || time.Since(began) < 50*time.Millisecond {
 			t.Errorf("%s without a change: index %s after %v, want %s", read, again, time.Since(began), index)
 		}
 		go func() {
-			got, _ := c.send("GET "+read+"&index="+index, "")
+			got, _ := c.sendRequest("GET "+read+"&index="+index, "")
 			answer <- got
 		}()
 		change()
 		if got := <-answer; !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", read, got, want)
 		}
-		c.expect("GET "+read+"&index="+index, "", want) // a change before the wait
+		c.expectResponse("GET "+read+"&index="+index, "", want) // a change before the wait
 	}
-	s := c.session(`{"LockDelay":"0s"}`)
-	after("kv/a/k?", func() { c.expect("PUT kv/a/k", "", "true") }, `"Key":"a/k"`)
-	after("kv/a/?recurse", func() { c.expect("DELETE kv/a/k", "", "true") }, "404 ")
-	c.expect("PUT kv/a/k?acquire="+s, "", "true")
-	after("kv/a/k?", func() { c.expect("PUT session/destroy/"+s, "", "true") }, `null,"CreateIndex"`)
+	s := c.createSession(`{"LockDelay":"0s"}`)
+	after("kv/a/k?", func() { c.expectResponse("PUT kv/a/k", "", "true") }, `"Key":"a/k"`)
+	after("kv/a/?recurse", func() { c.expectResponse("DELETE kv/a/k", "", "true") }, "404 ")
+	c.expectResponse("PUT kv/a/k?acquire="+s, "", "true")
+	after("kv/a/k?", func() { c.expectResponse("PUT session/destroy/"+s, "", "true") }, `null,"CreateIndex"`)
 
 	// An index that the history does not have ends the wait.
 	revision := frontendtest.Ask[*api.StatusResponse](n, &api.StatusRequest{}).GetRevision()
 	frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revision})
 	for _, read := range []string{"kv/a/?recurse&index=1", "kv/a/?keys&index=99999", "kv/a/k?index=99999"} {
-		c.expect("GET "+read, "", "a/k")
+		c.expectResponse("GET "+read, "", "a/k")
 	}
 
 	began := time.Now()
-	short := c.session(`{"TTL":"1s"}`)
+	short := c.createSession(`{"TTL":"1s"}`)
 	poll.Eventually(t, "the end of a session that is not renewed", func() bool {
-		got, _ := c.send("GET session/info/"+short, "")
+		got, _ := c.sendRequest("GET session/info/"+short, "")
 		return got == "200 []"
 	})
 	if took := time.Since(began); took < 2*time.Second {
@@ -280,15 +281,15 @@ func TestCutOffHolderLearnsIt(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	c, other := client{t: t, url: "http://" + nodes[0].ClientAddress()}, client{t: t, url: "http://" + nodes[1].ClientAddress()}
-	s := c.session(`{"TTL":"1h"}`)
-	other.expect("PUT kv/lock?acquire="+s, "", "200 true")
-	other.expect("PUT session/renew/"+s, "", s)
-	index, answer := c.expect("GET kv/lock", "", s), make(chan string, 1)
+	s := c.createSession(`{"TTL":"1h"}`)
+	other.expectResponse("PUT kv/lock?acquire="+s, "", "200 true")
+	other.expectResponse("PUT session/renew/"+s, "", s)
+	index, answer := c.expectResponse("GET kv/lock", "", s), make(chan string, 1)
 	go func() {
-		got, _ := c.send("GET kv/lock?index="+index, "")
+		got, _ := c.sendRequest("GET kv/lock?index="+index, "")
 		answer <- got
 	}()
-	c.expect("GET kv/lock?wait=50ms&index="+index, "", s)
+	c.expectResponse("GET kv/lock?wait=50ms&index="+index, "", s)
 	_, _ = nodes[1].Close(), nodes[2].Close()
 	if got := <-answer; !strings.HasPrefix(got, "500 ") {
 		t.Errorf("on a node without a majority: %s", got)
@@ -296,35 +297,35 @@ func TestCutOffHolderLearnsIt(t *testing.T) {
 }
 
 func TestRights(t *testing.T) {
-	n, stranger := start(t)
+	n, stranger := startNode(t)
 	stranger.token = "b1gs33cr3t-of-the-old-consul"
-	stranger.expect("PUT kv/b/k", "", "200 true")
+	stranger.expectResponse("PUT kv/b/k", "", "200 true")
 	n.EnableRights()
 	n.Grant("ann", "client", "under consul/a")
 	n.Grant("bob", "client", "under consul/a")
 	ann, bob, admin := stranger, stranger, stranger
 	ann.token, bob.token, admin.token = n.Token("ann"), n.Token("bob"), n.Token("admin")
-	stranger.expect("GET kv/b/k", "", "403 ACL not found")
+	stranger.expectResponse("GET kv/b/k", "", "403 ACL not found")
 	stranger.token = ""
 	for _, request := range []string{"GET kv/b/k", "GET kv/b/?recurse&index=1", "PUT kv/b/k", "DELETE kv/?recurse", "GET session/list"} {
-		stranger.expect(request, "", "403 Permission denied")
-		ann.expect(request, "", "403 Permission denied")
+		stranger.expectResponse(request, "", "403 Permission denied")
+		ann.expectResponse(request, "", "403 Permission denied")
 	}
-	stranger.expect("PUT session/create", "", "403 ")
-	s := ann.session(`{"LockDelay":"0s"}`)
-	stranger.expect("PUT kv/a/k?token="+ann.token+"&acquire="+s, "", "200 true")
-	bob.expect("PUT kv/a/j?acquire="+s, "", "500 invalid session")
-	bob.expect("PUT kv/a/k?release="+s, "", "200 false")
-	bob.expect("PUT session/renew/"+s, "", "404 ")
-	bob.send("PUT session/destroy/"+s, "")
-	bob.expect("GET kv/a/k", "", s)
-	admin.expect("DELETE kv/a/k", "", "200 true")
+	stranger.expectResponse("PUT session/create", "", "403 ")
+	s := ann.createSession(`{"LockDelay":"0s"}`)
+	stranger.expectResponse("PUT kv/a/k?token="+ann.token+"&acquire="+s, "", "200 true")
+	bob.expectResponse("PUT kv/a/j?acquire="+s, "", "500 invalid session")
+	bob.expectResponse("PUT kv/a/k?release="+s, "", "200 false")
+	bob.expectResponse("PUT session/renew/"+s, "", "404 ")
+	bob.sendRequest("PUT session/destroy/"+s, "")
+	bob.expectResponse("GET kv/a/k", "", s)
+	admin.expectResponse("DELETE kv/a/k", "", "200 true")
 
 	// A write that a quota rejects leaves no lock behind.
 	n.Limit("consul/a/", &api.RightsAmounts{KeyBytes: 100})
-	ann.expect("PUT kv/a/k?acquire="+s, strings.Repeat("x", 200), "429 ")
-	bob.expect("PUT kv/a/k?acquire="+bob.session(""), "", "200 true")
-	admin.expect("PUT session/destroy/"+s, "", "200 true")
+	ann.expectResponse("PUT kv/a/k?acquire="+s, strings.Repeat("x", 200), "429 ")
+	bob.expectResponse("PUT kv/a/k?acquire="+bob.createSession(""), "", "200 true")
+	admin.expectResponse("PUT session/destroy/"+s, "", "200 true")
 	if broken, ended := n.Audited("break"), n.Audited("end"); !slices.Equal(broken, []string{"admin consul/a/k"}) || len(ended) != 1 {
 		t.Errorf("in the audit: %v and %v", broken, ended)
 	}

@@ -21,9 +21,9 @@ func txnBody(ops ...operation) string {
 	return string(text)
 }
 
-func (c client) txn(want string, ops ...operation) {
+func (c client) expectTxn(want string, ops ...operation) {
 	c.t.Helper()
-	c.expect("PUT txn", txnBody(ops...), want)
+	c.expectResponse("PUT txn", txnBody(ops...), want)
 }
 
 func setOp(key, value string) operation {
@@ -44,19 +44,19 @@ func holderOf(n *frontendtest.Node, key string) *api.LockHolder {
 }
 
 func TestTxn(t *testing.T) {
-	n, c := start(t)
+	n, c := startNode(t)
 	revision := revisionOf(n) + 1
-	c.txn(fmt.Sprintf(`"Key":"t/a","Flags":0,"Value":"MQ==","CreateIndex":%d,"ModifyIndex":%[1]d}}],"Errors":null}`, revision),
+	c.expectTxn(fmt.Sprintf(`"Key":"t/a","Flags":0,"Value":"MQ==","CreateIndex":%d,"ModifyIndex":%[1]d}}],"Errors":null}`, revision),
 		setOp("t/a", "1"), setOp("t/b", "2"), operation{Verb: verbGet, Key: "t/a"})
-	c.txn(`409 {"Results":null,"Errors":[{"OpIndex":1,"What":"failed to set key \"t/b\", index is stale"},{"OpIndex":2,"What":"key \"t/a\" exists"}]}`,
+	c.expectTxn(`409 {"Results":null,"Errors":[{"OpIndex":1,"What":"failed to set key \"t/b\", index is stale"},{"OpIndex":2,"What":"key \"t/a\" exists"}]}`,
 		setOp("t/a", "lost"), operation{Verb: verbCAS, Key: "t/b", Index: revision - 1}, operation{Verb: verbCheckNotExists, Key: "t/a"})
-	c.expect("GET kv/t/a?raw", "", "200 1")
-	c.txn(`"Key":"none","Flags":0,"Value":null,"CreateIndex":0`, operation{Verb: verbGetOrEmpty, Key: "none"})
+	c.expectResponse("GET kv/t/a?raw", "", "200 1")
+	c.expectTxn(`"Key":"none","Flags":0,"Value":null,"CreateIndex":0`, operation{Verb: verbGetOrEmpty, Key: "none"})
 
 	// A tree is replaced in one revision.
-	c.txn(`"Key":"t/c","Flags":0,"Value":"NA=="`, setOp("t/d", "gone"), operation{Verb: verbDeleteTree, Key: "t/"}, operation{Verb: verbDeleteTree, Key: "t/b"},
+	c.expectTxn(`"Key":"t/c","Flags":0,"Value":"NA=="`, setOp("t/d", "gone"), operation{Verb: verbDeleteTree, Key: "t/"}, operation{Verb: verbDeleteTree, Key: "t/b"},
 		setOp("t/b", "3"), setOp("t/c", "4"), operation{Verb: verbGetTree, Key: "t/"})
-	c.expect("GET kv/t/?keys", "", `["t/b","t/c"]`)
+	c.expectResponse("GET kv/t/?keys", "", `["t/b","t/c"]`)
 	if got := revisionOf(n); got != revision+1 {
 		t.Errorf("revision %d, want %d", got, revision+1)
 	}
@@ -66,52 +66,52 @@ func TestTxn(t *testing.T) {
 	for i := range maxTxnOps {
 		key := fmt.Sprint("large/", i)
 		if many = append(many, setOp(key, "small")); i < 5 {
-			c.expect("PUT kv/"+key, strings.Repeat("x", maxValueBytes), "200 true")
+			c.expectResponse("PUT kv/"+key, strings.Repeat("x", maxValueBytes), "200 true")
 		}
 	}
-	c.txn("200 ", many...)
-	c.txn("413 Transaction contains too many operations", append(many, many[0])...)
-	c.txn("too large", setOp("k", strings.Repeat("x", maxValueBytes))) // OpenTofu then splits its state
-	c.txn(`409 {"Results":null,"Errors":[{"OpIndex":0,"What":"unknown KV verb`, operation{Verb: "increment", Key: "k"})
-	c.expect("PUT txn", `[{"Node":{"Verb":"get"}}]`, "501 a transaction on nodes")
-	c.expect("PUT txn", "", "400 Failed to parse body")
-	c.expect("PUT txn", "[]", `200 {"Results":[]`)
+	c.expectTxn("200 ", many...)
+	c.expectTxn("413 Transaction contains too many operations", append(many, many[0])...)
+	c.expectTxn("too large", setOp("k", strings.Repeat("x", maxValueBytes))) // OpenTofu then splits its state
+	c.expectTxn(`409 {"Results":null,"Errors":[{"OpIndex":0,"What":"unknown KV verb`, operation{Verb: "increment", Key: "k"})
+	c.expectResponse("PUT txn", `[{"Node":{"Verb":"get"}}]`, "501 a transaction on nodes")
+	c.expectResponse("PUT txn", "", "400 Failed to parse body")
+	c.expectResponse("PUT txn", "[]", `200 {"Results":[]`)
 }
 
 func TestTxnWithLocks(t *testing.T) {
-	n, c := start(t)
-	a, b := c.session(`{"LockDelay":"1m"}`), c.session("")
+	n, c := startNode(t)
+	a, b := c.createSession(`{"LockDelay":"1m"}`), c.createSession("")
 	with := func(verb, key, session string) operation { return operation{Verb: verb, Key: key, Session: session} }
-	c.txn("200 ", with(verbLock, "x", a), with(verbLock, "y", a), with(verbCheckSession, "x", a), setOp("data", "1"))
-	c.txn("failed session check", with(verbCheckSession, "x", b), setOp("data", "2"))
-	c.txn("cannot pass a lock", with(verbUnlock, "x", a), with(verbLock, "x", b))
+	c.expectTxn("200 ", with(verbLock, "x", a), with(verbLock, "y", a), with(verbCheckSession, "x", a), setOp("data", "1"))
+	c.expectTxn("failed session check", with(verbCheckSession, "x", b), setOp("data", "2"))
+	c.expectTxn("cannot pass a lock", with(verbUnlock, "x", a), with(verbLock, "x", b))
 
 	// A tree that is deleted and locked again keeps only the new lock.
-	c.txn("200 ", with(verbDeleteTree, "", ""), with(verbLock, "x", a), setOp("data", "1"))
+	c.expectTxn("200 ", with(verbDeleteTree, "", ""), with(verbLock, "x", a), setOp("data", "1"))
 	if holderOf(n, "x") == nil || holderOf(n, "y") != nil {
 		t.Errorf("holders: %v and %v", holderOf(n, "x"), holderOf(n, "y"))
 	}
 
 	// After the end of its session, the holder cannot write. A failed transaction keeps none of its locks.
-	c.expect("PUT session/destroy/"+a, "", "200 true")
-	c.txn("failed session check", with(verbCheckSession, "x", a), setOp("data", "3"))
-	c.txn(`{"OpIndex":0,"What":"failed to lock key \"x\" due to lock delay"}`, with(verbLock, "x", b), with(verbLock, "free", b))
+	c.expectResponse("PUT session/destroy/"+a, "", "200 true")
+	c.expectTxn("failed session check", with(verbCheckSession, "x", a), setOp("data", "3"))
+	c.expectTxn(`{"OpIndex":0,"What":"failed to lock key \"x\" due to lock delay"}`, with(verbLock, "x", b), with(verbLock, "free", b))
 	if h := holderOf(n, "free"); h != nil {
 		t.Errorf("the failed transaction holds %v", h)
 	}
-	c.expect("GET kv/data?raw", "", "200 1")
+	c.expectResponse("GET kv/data?raw", "", "200 1")
 }
 
 // TestTxnUnderContention checks that transactions are atomic, and that all writers of the same keys get through.
 func TestTxnUnderContention(t *testing.T) {
-	_, c := start(t)
+	_, c := startNode(t)
 	var all sync.WaitGroup
 	for writer := range 8 {
 		all.Go(func() {
 			for i := range 10 {
 				value := fmt.Sprint(writer, "-", i)
-				got, _ := c.send("PUT txn", txnBody(setOp("a", value), setOp("b", value)))
-				read, _ := c.send("PUT txn", txnBody(operation{Verb: verbGet, Key: "a"}, operation{Verb: verbGetTree, Key: "b"}))
+				got, _ := c.sendRequest("PUT txn", txnBody(setOp("a", value), setOp("b", value)))
+				read, _ := c.sendRequest("PUT txn", txnBody(operation{Verb: verbGet, Key: "a"}, operation{Verb: verbGetTree, Key: "b"}))
 				var r txnResponse
 				if err := json.Unmarshal([]byte(read[4:]), &r); err != nil || got[:3] != "200" || len(r.Results) != 2 ||
 					string(r.Results[0].KV.Value) != string(r.Results[1].KV.Value) {

@@ -8,22 +8,22 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// seeds are records and rows as tables write them, with a delay and bounds of the leader's
-// time, and without.
-func seeds() (records, rows [][]byte) {
+// fuzzSeeds returns records and rows as a table writes them, both with and without a lock delay and limits on the leader's
+// tenure.
+func fuzzSeeds() (records, rows [][]byte) {
 	for _, d := range []sessions.Duration{0, sessions.Second} {
 		for _, most := range []sessions.Duration{0, 2 * sessions.Second} {
-			r, q := seedsOf(d, most)
+			r, q := fuzzSeedsWith(d, most)
 			records, rows = append(records, r...), append(rows, q...)
 		}
 	}
 	return records, rows
 }
 
-func seedsOf(delay, most sessions.Duration) (records, rows [][]byte) {
-	c := newCell(scriptLimits)
+func fuzzSeedsWith(delay, most sessions.Duration) (records, rows [][]byte) {
+	c := newStoredTable(scriptLimits)
 	for i, terms := range []Terms{{}, {Priority: -5, Preempt: true}, {Priority: 5, Preempt: true, Tenure: sessions.Second}} {
-		c.step(func(at locks.Step) {
+		c.applyAtNextRevision(func(at locks.Step) {
 			id := locks.ClaimID{Session: sessions.ID(i + 1), Sequence: 1}
 			_, _, _ = c.table.Campaign(at, Request{ID: id, Name: "a", Value: []byte("value"), Terms: terms, Wait: sessions.Second, Delay: delay, Most: most})
 		})
@@ -34,14 +34,14 @@ func seedsOf(delay, most sessions.Duration) (records, rows [][]byte) {
 	for _, r := range c.store.rows {
 		rows = append(rows, bytes.Clone(r))
 	}
-	c.step(func(at locks.Step) { c.table.EndSession(at, 3, locks.Expired, 1<<20) })
+	c.applyAtNextRevision(func(at locks.Step) { c.table.EndSession(at, 3, locks.Expired, 1<<20) })
 	return append(records, c.store.records["a"]), rows
 }
 
 // FuzzReadRecord: whatever the bytes, a record is read or refused, and what was
 // read is written as it was.
 func FuzzReadRecord(f *testing.F) {
-	records, _ := seeds()
+	records, _ := fuzzSeeds()
 	for _, r := range records {
 		if _, err := ReadRecord(r); err != nil {
 			f.Fatalf("the valid seed: %v", err)
@@ -66,7 +66,7 @@ func FuzzReadRecord(f *testing.F) {
 // FuzzRestore: whatever the bytes of records and rows, a table is restored or
 // refused; one that is restored and sound goes on.
 func FuzzRestore(f *testing.F) {
-	records, rows := seeds()
+	records, rows := fuzzSeeds()
 	for _, r := range records {
 		for _, q := range rows {
 			f.Add(r, q, uint64(2))

@@ -12,13 +12,13 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// world runs a table and its model side by side.
-type world struct {
-	*cell
+// modelHarness applies the same random operations to a Table and to the model, and compares the results.
+type modelHarness struct {
+	*storedTable
 	t        *rapid.T
 	model    model
 	sequence sessions.Sequence
-	granted  []locks.ClaimID // in this step, after waiting
+	granted  []locks.ClaimID // the waiters that were granted in this step
 }
 
 var (
@@ -26,17 +26,19 @@ var (
 	testNames   = []locks.Name{"a", "a/b", "b"}
 )
 
-func (w *world) draw(n int, what string) int { return rapid.IntRange(0, n-1).Draw(w.t, what) }
+func (w *modelHarness) drawIndex(n int, what string) int {
+	return rapid.IntRange(0, n-1).Draw(w.t, what)
+}
 
-func (w *world) one(what string) *modelCandidate {
+func (w *modelHarness) drawCandidate(what string) *modelCandidate {
 	if len(w.model.all) == 0 {
 		return nil
 	}
-	return w.model.all[w.draw(len(w.model.all), what)]
+	return w.model.all[w.drawIndex(len(w.model.all), what)]
 }
 
-// leader draws an election that somebody leads.
-func (w *world) leader() *modelCandidate {
+// drawLeader returns the leader of a random election, or nil.
+func (w *modelHarness) drawLeader() *modelCandidate {
 	var l []*modelCandidate
 	for _, c := range w.model.all {
 		if c.token != 0 {
@@ -46,46 +48,46 @@ func (w *world) leader() *modelCandidate {
 	if len(l) == 0 {
 		return nil
 	}
-	return l[w.draw(len(l), "leader")]
+	return l[w.drawIndex(len(l), "leader")]
 }
 
-// apply runs a step of the table and notes who it granted.
-func (w *world) apply(do func(at locks.Step)) {
-	w.step(do)
+// applyStep runs one step on the table and records the granted candidates.
+func (w *modelHarness) applyStep(do func(at locks.Step)) {
+	w.applyAtNextRevision(do)
 	w.granted = nil
 	for _, c := range w.store.granted {
 		w.granted = append(w.granted, c.ID)
 	}
 }
 
-func (w *world) campaign() {
+func (w *modelHarness) campaign() {
 	w.sequence++
 	q := Request{
-		ID:   locks.ClaimID{Session: sessions.ID(1 + w.draw(4, "session")), Sequence: w.sequence},
-		Name: testNames[w.draw(len(testNames), "name")], Value: []byte(fmt.Sprint("v", w.sequence)),
-		Terms: Terms{Priority: w.draw(5, "priority") - 1, Preempt: w.draw(3, "preempt") == 0, Aging: 2 * sessions.Second},
-		Try:   w.draw(5, "try") == 0, Wait: sessions.Duration(max(0, w.draw(9, "wait")-4)) * sessions.Second,
+		ID:   locks.ClaimID{Session: sessions.ID(1 + w.drawIndex(4, "session")), Sequence: w.sequence},
+		Name: testNames[w.drawIndex(len(testNames), "name")], Value: []byte(fmt.Sprint("v", w.sequence)),
+		Terms: Terms{Priority: w.drawIndex(5, "priority") - 1, Preempt: w.drawIndex(3, "preempt") == 0, Aging: 2 * sessions.Second},
+		Try:   w.drawIndex(5, "try") == 0, Wait: sessions.Duration(max(0, w.drawIndex(9, "wait")-4)) * sessions.Second,
 	}
-	if w.draw(2, "tenure") == 0 {
-		q.Tenure = sessions.Duration(w.draw(4, "tenures")) * 4 * sessions.Second
+	if w.drawIndex(2, "tenure") == 0 {
+		q.Tenure = sessions.Duration(w.drawIndex(4, "tenures")) * 4 * sessions.Second
 	}
-	if w.draw(3, "delay") == 0 {
-		q.Delay = sessions.Duration(1+w.draw(3, "delays")) * sessions.Second
+	if w.drawIndex(3, "delay") == 0 {
+		q.Delay = sessions.Duration(1+w.drawIndex(3, "delays")) * sessions.Second
 	}
-	if w.draw(3, "hold") == 0 {
-		q.Least, q.Most = sessions.Duration(w.draw(3, "least"))*2*sessions.Second, sessions.Duration(w.draw(3, "most"))*3*sessions.Second
+	if w.drawIndex(3, "hold") == 0 {
+		q.Least, q.Most = sessions.Duration(w.drawIndex(3, "least"))*2*sessions.Second, sessions.Duration(w.drawIndex(3, "most"))*3*sessions.Second
 	}
-	switch w.draw(12, "odd") {
+	switch w.drawIndex(12, "odd") {
 	case 0:
 		q.Aging = 3 * sessions.Second
 	case 1:
 		q.Aging = 0
 	}
-	want := w.refusal(q)
+	want := w.expectedRejection(q)
 	var c, preempted *Candidate
 	var err error
 	revision := w.revision + 1
-	w.apply(func(at locks.Step) { c, preempted, err = w.table.Campaign(at, q) })
+	w.applyStep(func(at locks.Step) { c, preempted, err = w.table.Campaign(at, q) })
 	if !errors.Is(err, want) || (err == nil) != (want == nil) {
 		w.t.Fatalf("campaign %+v: %v, the model says %v", q, err, want)
 	}
@@ -94,20 +96,20 @@ func (w *world) campaign() {
 	}
 	m := &w.model
 	m.order++
-	d := &modelCandidate{Request: q, order: m.order, stood: w.now}
+	d := &modelCandidate{Request: q, order: m.order, campaigned: w.now}
 	d.Tenure = max(d.Tenure, d.Least)
 	if d.Aging == 0 {
-		d.Aging = cmp.Or(m.aging(q.Name), DefaultAging)
+		d.Aging = cmp.Or(m.agingInterval(q.Name), DefaultAging)
 	}
 	if q.Wait > 0 {
 		d.deadline = w.now + q.Wait
 	}
 	m.all = append(m.all, d)
-	m.next(q.Name, w.now, revision)
-	l := m.election(q.Name).leader
+	m.electNext(q.Name, w.now, revision)
+	l := m.electionByName(q.Name).leader
 	var ended *modelCandidate
 	if l == nil {
-	} else if x := m.challenger(q.Name, l.Priority); x != nil && l.began+l.Tenure <= w.now {
+	} else if x := m.findChallenger(q.Name, l.Priority); x != nil && l.began+l.Tenure <= w.now {
 		ended = l
 		m.handOver(l, x, w.now, revision)
 	}
@@ -122,12 +124,12 @@ func (w *world) campaign() {
 	}
 }
 
-// refusal is how the model would refuse a candidacy.
-func (w *world) refusal(q Request) error {
+// expectedRejection returns the error with which the model rejects a candidacy, or nil.
+func (w *modelHarness) expectedRejection(q Request) error {
 	m := &w.model
-	l := m.election(q.Name).leader
-	queue := m.waiting(q.Name)
-	if used := m.aging(q.Name); used != 0 && q.Aging != 0 && used != q.Aging {
+	l := m.electionByName(q.Name).leader
+	queue := m.sortedWaiters(q.Name)
+	if used := m.agingInterval(q.Name); used != 0 && q.Aging != 0 && used != q.Aging {
 		return ErrAging
 	}
 	of := 0
@@ -139,12 +141,12 @@ func (w *world) refusal(q Request) error {
 	if of >= modelLimits.ClaimsOfSession || len(m.all) >= modelLimits.Claims {
 		return locks.ErrTooMany
 	}
-	if m.election(q.Name).delayed != 0 && q.Try {
+	if m.electionByName(q.Name).delayed != 0 && q.Try {
 		return locks.ErrHeld
 	}
 	if l != nil && q.Try {
 		now := q.Preempt && q.Priority > l.Priority && l.began+l.Tenure <= w.now && l.Delay == 0
-		if d := m.challenger(q.Name, l.Priority); !now || d != nil && d.Priority >= q.Priority {
+		if d := m.findChallenger(q.Name, l.Priority); !now || d != nil && d.Priority >= q.Priority {
 			return locks.ErrHeld
 		}
 	}
@@ -154,13 +156,13 @@ func (w *world) refusal(q Request) error {
 	return nil
 }
 
-func (w *world) proclaim() {
-	c := w.leader()
+func (w *modelHarness) setValue() {
+	c := w.drawLeader()
 	if c == nil {
 		return
 	}
-	value := []byte(fmt.Sprint("p", w.draw(100, "value")))
-	w.apply(func(at locks.Step) {
+	value := []byte(fmt.Sprint("p", w.drawIndex(100, "value")))
+	w.applyStep(func(at locks.Step) {
 		if err := w.table.Proclaim(at, c.ID.Session+1, c.Name, c.token, []byte("no")); !errors.Is(err, ErrNotLeader) {
 			w.t.Fatalf("another session proclaimed: %v", err)
 		}
@@ -172,21 +174,21 @@ func (w *world) proclaim() {
 		}
 	})
 	c.Value = value
-	tenures := w.model.election(c.Name).tenures
+	tenures := w.model.electionByName(c.Name).tenures
 	tenures[len(tenures)-1].Value = value
 }
 
-// end ends a candidacy in one of the ways in which that is asked for.
-func (w *world) end() {
-	c := w.one("candidate")
+// endCandidacy ends a random candidacy with a randomly chosen kind of request.
+func (w *modelHarness) endCandidacy() {
+	c := w.drawCandidate("candidate")
 	if c == nil {
 		return
 	}
 	why := locks.Released
 	revision := w.revision + 1
-	w.apply(func(at locks.Step) {
+	w.applyStep(func(at locks.Step) {
 		var err error
-		switch k := w.draw(3, "how"); {
+		switch k := w.drawIndex(3, "how"); {
 		case k == 0 && c.token != 0 && w.level5:
 			c.unused = true
 			w.table.CancelUnused(at, w.table.Find(c.ID))
@@ -207,60 +209,60 @@ func (w *world) end() {
 			w.t.Fatal(err)
 		}
 	})
-	w.model.remove(c, why, w.now, revision)
-	w.model.next(c.Name, w.now, revision)
+	w.model.removeCandidate(c, why, w.now, revision)
+	w.model.electNext(c.Name, w.now, revision)
 }
 
-// endDelay has a leader that was lost say that it has ended.
-func (w *world) endDelay() {
-	n := testNames[w.draw(len(testNames), "name")]
-	e, revision, ended := w.model.election(n), w.revision+1, false
-	token := e.last.Token + locks.Token(w.draw(4, "wrong")/3)
-	w.apply(func(at locks.Step) { ended = w.table.EndDelay(at, n, token) })
-	if want := e.delayed != 0 && token == e.last.Token && len(w.model.waiting(n)) > 0; ended != want {
+// endDelay makes a leader that lost its leadership confirm that its work has stopped.
+func (w *modelHarness) endDelay() {
+	n := testNames[w.drawIndex(len(testNames), "name")]
+	e, revision, ended := w.model.electionByName(n), w.revision+1, false
+	token := e.last.Token + locks.Token(w.drawIndex(4, "wrong")/3)
+	w.applyStep(func(at locks.Step) { ended = w.table.EndDelay(at, n, token) })
+	if want := e.delayed != 0 && token == e.last.Token && len(w.model.sortedWaiters(n)) > 0; ended != want {
 		w.t.Fatalf("the delay of %q ended: %v, the model says %v", n, ended, want)
 	}
 	if ended {
 		e.delayed = 0
-		w.model.next(n, w.now, revision)
+		w.model.electNext(n, w.now, revision)
 	}
 }
 
-// endSurplus has an operator end the rest of the minimum hold time of the last leader.
-func (w *world) endSurplus() {
-	n := testNames[w.draw(len(testNames), "name")]
-	e, revision, ended := w.model.election(n), w.revision+1, false
-	token := e.last.Token + locks.Token(w.draw(4, "wrong")/3)
-	w.apply(func(at locks.Step) { ended = w.table.EndSurplus(at, n, token) })
+// endSurplus ends the remaining minimum hold time of the last leader, as an operator would.
+func (w *modelHarness) endSurplus() {
+	n := testNames[w.drawIndex(len(testNames), "name")]
+	e, revision, ended := w.model.electionByName(n), w.revision+1, false
+	token := e.last.Token + locks.Token(w.drawIndex(4, "wrong")/3)
+	w.applyStep(func(at locks.Step) { ended = w.table.EndSurplus(at, n, token) })
 	if want := w.level5 && e.delayed > e.lockDelay && token == e.last.Token; ended != want {
 		w.t.Fatalf("the surplus of %q ended: %v, the model says %v", n, ended, want)
 	}
 	if ended {
 		if w.broken[token], e.delayed = true, e.lockDelay; e.delayed <= w.now {
 			e.delayed = 0
-			w.model.next(n, w.now, revision)
+			w.model.electNext(n, w.now, revision)
 		}
 	}
 }
 
-func (w *world) transfer() {
-	c, revision := w.leader(), w.revision+1
+func (w *modelHarness) transferLeadership() {
+	c, revision := w.drawLeader(), w.revision+1
 	if c == nil {
 		return
 	}
-	to := sessions.ID(1 + w.draw(5, "to"))
+	to := sessions.ID(1 + w.drawIndex(5, "to"))
 	id := c.ID.Session
-	if w.draw(3, "operator") == 0 {
+	if w.drawIndex(3, "operator") == 0 {
 		id = 0
 	}
 	var heir *modelCandidate
-	for _, d := range w.model.waiting(c.Name) {
+	for _, d := range w.model.sortedWaiters(c.Name) {
 		if d.ID.Session == to && heir == nil {
 			heir = d
 		}
 	}
 	var err error
-	w.apply(func(at locks.Step) { _, err = w.table.Transfer(at, id, c.Name, c.token, to) })
+	w.applyStep(func(at locks.Step) { _, err = w.table.Transfer(at, id, c.Name, c.token, to) })
 	if (heir == nil) != errors.Is(err, ErrNotCandidate) || heir != nil && err != nil {
 		w.t.Fatalf("transfer to session %d: %v, the model says %v", to, err, heir)
 	}
@@ -273,27 +275,27 @@ func (w *world) transfer() {
 	w.model.handOver(c, heir, w.now, revision)
 }
 
-func (w *world) endSession() {
-	id, revision := sessions.ID(1+w.draw(4, "session")), w.revision+1
-	why := []locks.EndReason{locks.Expired, locks.Closed}[w.draw(2, "why")]
-	w.apply(func(at locks.Step) { w.table.EndSession(at, id, why, 1<<20) })
+func (w *modelHarness) endSession() {
+	id, revision := sessions.ID(1+w.drawIndex(4, "session")), w.revision+1
+	why := []locks.EndReason{locks.Expired, locks.Closed}[w.drawIndex(2, "why")]
+	w.applyStep(func(at locks.Step) { w.table.EndSession(at, id, why, 1<<20) })
 	var names []locks.Name
 	for _, c := range slices.Clone(w.model.all) {
 		if c.ID.Session == id {
 			names = append(names, c.Name)
-			w.model.remove(c, why, w.now, revision)
+			w.model.removeCandidate(c, why, w.now, revision)
 		}
 	}
 	for _, n := range names {
-		w.model.next(n, w.now, revision)
+		w.model.electNext(n, w.now, revision)
 	}
 }
 
-// pass lets time pass, and what falls due happen.
-func (w *world) pass() {
-	until := w.now + sessions.Duration(w.draw(40, "time"))*200*sessions.Millisecond
+// advanceTime advances the clock and processes the deadlines that have passed.
+func (w *modelHarness) advanceTime() {
+	until := w.now + sessions.Duration(w.drawIndex(40, "time"))*200*sessions.Millisecond
 	for {
-		at, preempted, timedOut, undelayed := w.model.due()
+		at, preempted, timedOut, undelayed := w.model.nextDeadline()
 		due, ok := w.table.Due()
 		if ok != (at < 1<<62) || ok && due != at {
 			w.t.Fatalf("due at %d (%v), the model says %d", due, ok, at)
@@ -304,48 +306,48 @@ func (w *world) pass() {
 		w.now = max(w.now, due)
 		revision := w.revision + 1
 		var p, o *Candidate
-		w.apply(func(at locks.Step) { p, o = w.table.Expire(at) })
-		if !same(p, preempted) || !same(o, timedOut) {
+		w.applyStep(func(at locks.Step) { p, o = w.table.Expire(at) })
+		if !matchesModel(p, preempted) || !matchesModel(o, timedOut) {
 			w.t.Fatalf("at %d pre-empted %v and timed out %v, the model says %v and %v", due, p, o, preempted, timedOut)
 		}
 		switch {
 		case timedOut != nil:
-			w.model.remove(timedOut, locks.Expired, w.now, revision)
-			w.model.next(timedOut.Name, w.now, revision)
+			w.model.removeCandidate(timedOut, locks.Expired, w.now, revision)
+			w.model.electNext(timedOut.Name, w.now, revision)
 		case undelayed != "":
-			w.model.election(undelayed).delayed = 0
-			w.model.next(undelayed, w.now, revision)
+			w.model.electionByName(undelayed).delayed = 0
+			w.model.electNext(undelayed, w.now, revision)
 		default:
-			w.model.handOver(preempted, w.model.challenger(preempted.Name, preempted.Priority), w.now, revision)
+			w.model.handOver(preempted, w.model.findChallenger(preempted.Name, preempted.Priority), w.now, revision)
 		}
 	}
 	w.now = until
 }
 
-func same(c *Candidate, m *modelCandidate) bool {
+func matchesModel(c *Candidate, m *modelCandidate) bool {
 	return c == nil && m == nil || c != nil && m != nil && c.ID == m.ID
 }
 
-func (w *world) restore() {
-	t, err := w.restored(modelLimits)
+func (w *modelHarness) restartFromStore() {
+	t, err := w.restoreTable(modelLimits)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	w.table = t
 }
 
-// dispose forgets free records, as compaction does.
-func (w *world) dispose() {
+// dropFreeRecords removes the records of elections without a leader, as compaction does.
+func (w *modelHarness) dropFreeRecords() {
 	for n, data := range w.store.records {
 		if r, _ := ReadRecord(data); r.Disposable(w.now) {
 			delete(w.store.records, n)
 			w.model.led[n] = nil
-			w.store.past = slices.DeleteFunc(w.store.past, func(c change) bool { return c.name == n })
+			w.store.past = slices.DeleteFunc(w.store.past, func(c writtenRecord) bool { return c.name == n })
 		}
 	}
 }
 
-func (w *world) check() {
+func (w *modelHarness) checkState() {
 	if err := w.table.Check(w.now, func(sessions.ID) bool { return true }); err != nil {
 		w.t.Fatal(err)
 	}
@@ -353,7 +355,7 @@ func (w *world) check() {
 		w.t.Fatalf("token %d, the model says %d", w.token, w.model.token)
 	}
 	for _, n := range testNames {
-		m := w.model.election(n)
+		m := w.model.electionByName(n)
 		e := w.table.Get(n)
 		if e == nil || m.leader == nil && m.delayed == 0 {
 			if e != nil || m.leader != nil || m.delayed != 0 {
@@ -376,8 +378,8 @@ func (w *world) check() {
 			queue = append(queue, fmt.Sprint(c.ID, w.table.Position(c), c.Deadline, c.Stood, c.Terms))
 			return true
 		})
-		for i, c := range w.model.waiting(n) {
-			expected = append(expected, fmt.Sprint(c.ID, i+1, c.deadline, c.stood, c.Terms))
+		for i, c := range w.model.sortedWaiters(n) {
+			expected = append(expected, fmt.Sprint(c.ID, i+1, c.deadline, c.campaigned, c.Terms))
 		}
 		if !slices.Equal(queue, expected) {
 			w.t.Fatalf("election %q: candidates\n%q, the model says\n%q", n, queue, expected)
@@ -385,11 +387,11 @@ func (w *world) check() {
 	}
 }
 
-// observe holds what an observer is promised against all records: every leader
-// in order, one a revision, its end and its successor in one record.
-func (w *world) observe() {
+// checkObservedHistory checks all written records against the guarantees for observers: every leader appears in order, a
+// revision has at most one leader, and one record holds both the end of a tenure and the successor.
+func (w *modelHarness) checkObservedHistory() {
 	for _, n := range testNames {
-		var before change
+		var before writtenRecord
 		h := NewHistory(1 << 20)
 		for _, x := range w.store.past {
 			if x.name != n {
@@ -414,8 +416,8 @@ func (w *world) observe() {
 			}
 			before = x
 		}
-		got, want := fmt.Sprintf("%+v", h.Tenures()), fmt.Sprintf("%+v", w.model.election(n).tenures)
-		if got != want && len(h.Tenures())+len(w.model.election(n).tenures) > 0 {
+		got, want := fmt.Sprintf("%+v", h.Tenures()), fmt.Sprintf("%+v", w.model.electionByName(n).tenures)
+		if got != want && len(h.Tenures())+len(w.model.electionByName(n).tenures) > 0 {
 			w.t.Fatalf("election %q: tenures\n%s, the model says\n%s", n, got, want)
 		}
 	}

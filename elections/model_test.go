@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// model is the obvious form of a Table: a list of all candidates in order of
-// acceptance, looked through again for everything.
+// model is a simple reference implementation of Table: one list of all candidates in order of acceptance, which every
+// operation scans.
 type model struct {
 	all   []*modelCandidate
 	order int
@@ -25,36 +25,36 @@ type modelElection struct {
 	term    uint64
 	leader  *modelCandidate
 	last    locks.Tenure
-	tenures []Tenure // over, and the one that is not
+	tenures []Tenure // the past tenures and the current tenure
 
-	delayed   sessions.Time   // nobody leads until then; 0: no delay
-	lockDelay sessions.Time   // when the lock delay ends, which is before delayed if Least closes the election for longer
-	heir      *modelCandidate // who is to lead then, unless it has gone
+	delayed   sessions.Time   // no candidate leads before this time; 0 means no delay
+	lockDelay sessions.Time   // the end of the lock delay; before delayed if Least closes the election longer
+	successor *modelCandidate // the candidate that leads after the delay, unless the candidate has left
 }
 
 type modelCandidate struct {
 	Request
-	order        int
-	stood, began sessions.Time
-	deadline     sessions.Time
-	token        locks.Token
-	predecessor  locks.Tenure
-	unused       bool // it is cancelled, and its caller never led
+	order             int
+	campaigned, began sessions.Time
+	deadline          sessions.Time
+	token             locks.Token
+	predecessor       locks.Tenure
+	unused            bool // the candidacy was cancelled before the caller led
 }
 
 func (c *modelCandidate) rank() int64 {
-	return int64(c.stood) - int64(c.Priority)*int64(c.Aging)
+	return int64(c.campaigned) - int64(c.Priority)*int64(c.Aging)
 }
 
-func (m *model) election(n locks.Name) *modelElection {
+func (m *model) electionByName(n locks.Name) *modelElection {
 	if m.led[n] == nil {
 		m.led[n] = &modelElection{}
 	}
 	return m.led[n]
 }
 
-// waiting lists who waits, whoever is first in the queue first.
-func (m *model) waiting(n locks.Name) []*modelCandidate {
+// sortedWaiters returns the waiting candidates in queue order.
+func (m *model) sortedWaiters(n locks.Name) []*modelCandidate {
 	var l []*modelCandidate
 	for _, c := range m.all {
 		if c.Name == n && c.token == 0 {
@@ -65,9 +65,9 @@ func (m *model) waiting(n locks.Name) []*modelCandidate {
 	return l
 }
 
-// challenger is who would pre-empt a leader of that priority.
-func (m *model) challenger(n locks.Name, priority int) (best *modelCandidate) {
-	for _, c := range m.waiting(n) {
+// findChallenger returns the candidate that would pre-empt a leader with the given priority, or nil.
+func (m *model) findChallenger(n locks.Name, priority int) (best *modelCandidate) {
+	for _, c := range m.sortedWaiters(n) {
 		if c.Preempt && c.Priority > priority && (best == nil || c.Priority > best.Priority) {
 			best = c
 		}
@@ -75,8 +75,8 @@ func (m *model) challenger(n locks.Name, priority int) (best *modelCandidate) {
 	return best
 }
 
-func (m *model) begin(c *modelCandidate, now sessions.Time, revision uint64) {
-	e := m.election(c.Name)
+func (m *model) beginTenure(c *modelCandidate, now sessions.Time, revision uint64) {
+	e := m.electionByName(c.Name)
 	m.token++
 	e.term++
 	c.token, c.began, c.predecessor = m.token, now, e.last
@@ -84,44 +84,44 @@ func (m *model) begin(c *modelCandidate, now sessions.Time, revision uint64) {
 	if c.Most > 0 {
 		c.deadline = now + c.Most
 	}
-	e.leader, e.heir = c, nil
+	e.leader, e.successor = c, nil
 	e.tenures = append(e.tenures, Tenure{
 		Term: e.term, Token: c.token, Session: c.ID.Session, From: revision, Since: int64(now / sessions.Millisecond), Value: c.Value,
 	})
 }
 
-// next makes the next candidate lead when nobody does and no delay runs.
-func (m *model) next(n locks.Name, now sessions.Time, revision uint64) {
-	e := m.election(n)
+// electNext makes the next candidate the leader if the election has no leader and no delay is running.
+func (m *model) electNext(n locks.Name, now sessions.Time, revision uint64) {
+	e := m.electionByName(n)
 	if e.leader != nil || e.delayed != 0 {
 		return
 	}
-	queue := m.waiting(n)
+	queue := m.sortedWaiters(n)
 	if len(queue) == 0 {
 		return
 	}
 	c := queue[0]
-	if slices.Contains(queue, e.heir) {
-		c = e.heir
+	if slices.Contains(queue, e.successor) {
+		c = e.successor
 	}
-	if d := m.challenger(n, c.Priority); d != nil && c.Tenure == 0 {
+	if d := m.findChallenger(n, c.Priority); d != nil && c.Tenure == 0 {
 		c = d
 	}
-	m.begin(c, now, revision)
+	m.beginTenure(c, now, revision)
 }
 
-// handOver makes a candidate lead in a leader's place, at once or after its delay.
+// handOver replaces the leader with a candidate, immediately or after the leader's lock delay.
 func (m *model) handOver(from, to *modelCandidate, now sessions.Time, revision uint64) {
-	m.remove(from, locks.Transferred, now, revision)
-	if e := m.election(from.Name); e.delayed != 0 {
-		e.heir = to
+	m.removeCandidate(from, locks.Transferred, now, revision)
+	if e := m.electionByName(from.Name); e.delayed != 0 {
+		e.successor = to
 		return
 	}
-	m.begin(to, now, revision)
+	m.beginTenure(to, now, revision)
 }
 
-// aging is the interval that is in use, 0 for none.
-func (m *model) aging(n locks.Name) sessions.Duration {
+// agingInterval returns the aging interval of an election, or 0 if the election has no aging.
+func (m *model) agingInterval(n locks.Name) sessions.Duration {
 	for _, c := range m.all {
 		if c.Name == n {
 			return c.Aging
@@ -130,13 +130,13 @@ func (m *model) aging(n locks.Name) sessions.Duration {
 	return 0
 }
 
-// remove ends a candidacy.
-func (m *model) remove(c *modelCandidate, why locks.EndReason, now sessions.Time, revision uint64) {
+// removeCandidate ends a candidacy.
+func (m *model) removeCandidate(c *modelCandidate, why locks.EndReason, now sessions.Time, revision uint64) {
 	m.all = slices.DeleteFunc(m.all, func(d *modelCandidate) bool { return d == c })
 	if c.token == 0 {
 		return
 	}
-	e := m.election(c.Name)
+	e := m.electionByName(c.Name)
 	e.leader = nil
 	if !c.unused {
 		e.last = locks.Tenure{Token: c.token, Session: c.ID.Session, Ended: why, Value: string(c.Value)}
@@ -152,18 +152,18 @@ func (m *model) remove(c *modelCandidate, why locks.EndReason, now sessions.Time
 	t.To, t.Until, t.Ended, t.Value = revision, int64(now/sessions.Millisecond), why, c.Value
 }
 
-// due is what falls due next: a pre-emption before the end of a delay, and that
-// before the end of a wait or of a leader's time.
-func (m *model) due() (at sessions.Time, preempted, timedOut *modelCandidate, undelayed locks.Name) {
+// nextDeadline returns the next timed event. At equal times, a pre-emption comes first, then the end of a delay, then the
+// end of a wait or of a tenure.
+func (m *model) nextDeadline() (at sessions.Time, preempted, timedOut *modelCandidate, undelayed locks.Name) {
 	at = 1 << 62
 	for _, n := range testNames {
-		l := m.election(n).leader
-		if l != nil && m.challenger(n, l.Priority) != nil && l.began+l.Tenure < at {
+		l := m.electionByName(n).leader
+		if l != nil && m.findChallenger(n, l.Priority) != nil && l.began+l.Tenure < at {
 			at, preempted = l.began+l.Tenure, l
 		}
 	}
 	for _, n := range testNames {
-		if until := m.election(n).delayed; until != 0 && until < at {
+		if until := m.electionByName(n).delayed; until != 0 && until < at {
 			at, preempted, undelayed = until, nil, n
 		}
 	}
@@ -177,43 +177,43 @@ func (m *model) due() (at sessions.Time, preempted, timedOut *modelCandidate, un
 
 func TestTableAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &world{cell: newCell(modelLimits), t: rt, model: model{led: map[locks.Name]*modelElection{}}}
-		w.level5 = w.draw(3, "level") < 2
+		w := &modelHarness{storedTable: newStoredTable(modelLimits), t: rt, model: model{led: map[locks.Name]*modelElection{}}}
+		w.level5 = w.drawIndex(3, "level") < 2
 		for range rapid.IntRange(1, 120).Draw(rt, "steps") {
-			switch w.draw(19, "step") {
+			switch w.drawIndex(19, "step") {
 			default:
 				w.campaign()
 			case 0, 1:
-				w.proclaim()
+				w.setValue()
 			case 2, 3:
-				w.end()
+				w.endCandidacy()
 			case 4, 5:
-				w.transfer()
+				w.transferLeadership()
 			case 6:
 				w.endSession()
 			case 7, 8, 9:
-				w.pass()
+				w.advanceTime()
 			case 10:
-				w.restore()
+				w.restartFromStore()
 			case 11:
-				w.dispose()
+				w.dropFreeRecords()
 			case 12:
 				w.endDelay()
 			case 13:
 				w.endSurplus()
 			}
-			w.check()
+			w.checkState()
 		}
-		w.observe()
+		w.checkObservedHistory()
 	})
 }
 
 // TestNobodyStarves: whoever stands is overtaken by no more than those who stand
 // within so many intervals as their priority is higher.
 func TestNobodyStarves(t *testing.T) {
-	c := newCell(locks.Limits{Claims: 1 << 20, ClaimsOfSession: 1 << 20, Waiters: 1 << 20})
+	c := newStoredTable(locks.Limits{Claims: 1 << 20, ClaimsOfSession: 1 << 20, Waiters: 1 << 20})
 	stand := func(id uint64, priority int) {
-		c.step(func(at locks.Step) {
+		c.applyAtNextRevision(func(at locks.Step) {
 			_, _, err := c.table.Campaign(at, Request{
 				ID: locks.ClaimID{Session: 1, Sequence: sessions.Sequence(id)}, Name: "a",
 				Terms: Terms{Priority: priority, Aging: MinAging},
@@ -230,7 +230,7 @@ func TestNobodyStarves(t *testing.T) {
 		c.now += MinAging
 		stand(3+i, MaxPriority)
 		e := c.table.Get("a")
-		c.step(func(at locks.Step) { c.table.Cancel(at, e.Leader()) })
+		c.applyAtNextRevision(func(at locks.Step) { c.table.Cancel(at, e.Leader()) })
 		if e.Leader().ID.Sequence == 2 {
 			if i < MaxPriority-MinPriority-2 {
 				t.Fatalf("it led after %d intervals already", i)
@@ -243,10 +243,10 @@ func TestNobodyStarves(t *testing.T) {
 
 // TestRecordFits: the largest record is far below what the store takes.
 func TestRecordFits(t *testing.T) {
-	c := newCell(locks.Limits{Claims: 9, ClaimsOfSession: 9, Waiters: 9})
+	c := newStoredTable(locks.Limits{Claims: 9, ClaimsOfSession: 9, Waiters: 9})
 	value := bytes.Repeat([]byte("v"), MaxValue)
 	for s := range sessions.Sequence(2) {
-		c.step(func(at locks.Step) {
+		c.applyAtNextRevision(func(at locks.Step) {
 			q := Request{ID: locks.ClaimID{Session: 1 << 62, Sequence: s + 1<<62}, Name: "a", Value: value}
 			for i := range 15 {
 				q.Labels = append(q.Labels, sessions.Label{Key: fmt.Sprintf("%02d", i), Value: fmt.Sprintf("%060d", i)})
@@ -259,7 +259,7 @@ func TestRecordFits(t *testing.T) {
 			}
 		})
 	}
-	c.step(func(at locks.Step) { c.table.Cancel(at, c.table.Get("a").Leader()) })
+	c.applyAtNextRevision(func(at locks.Step) { c.table.Cancel(at, c.table.Get("a").Leader()) })
 	if n := len(c.store.records["a"]); n < 2*MaxValue || n > 160<<10 {
 		t.Fatalf("a record of %d bytes", n)
 	}

@@ -21,7 +21,7 @@ func TestScripts(t *testing.T) {
 		}
 		s := newScript()
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			out := s.run(t, d)
+			out := s.runDirective(t, d)
 			if err := s.table.Check(s.now, func(sessions.ID) bool { return true }); err != nil {
 				t.Fatal(d.Pos, err)
 			}
@@ -35,58 +35,58 @@ func TestScripts(t *testing.T) {
 
 var scriptLimits = locks.Limits{Claims: 100, ClaimsOfSession: 8, Waiters: 4}
 
-// cell is a table with what the store would have of it.
-type cell struct {
+// storedTable is a Table together with the data that the store would hold for the table.
+type storedTable struct {
 	table    *Table
 	token    locks.Token
 	now      sessions.Time
 	revision uint64
-	store    keeper
+	store    recorder
 
 	level5 bool
-	broken map[locks.Token]bool // the tenures whose surplus an operator has ended
+	broken map[locks.Token]bool // the tenures whose minimum hold time an operator has ended
 }
 
-// keeper is a Sink that keeps everything, as the store would.
-type keeper struct {
+// recorder is a Sink that retains all writes, as the store would.
+type recorder struct {
 	records map[locks.Name][]byte
 	rows    map[uint64][]byte
-	past    []change
+	past    []writtenRecord
 	changed []locks.Name
 	granted []*Candidate
 }
 
-// change is a record as it was written once.
-type change struct {
+// writtenRecord is a record as it was written at one revision.
+type writtenRecord struct {
 	name     locks.Name
 	revision uint64
 	millis   int64
 	record   Record
 }
 
-func newCell(limits locks.Limits) *cell {
-	c := &cell{revision: 1, broken: map[locks.Token]bool{}, store: keeper{records: map[locks.Name][]byte{}, rows: map[uint64][]byte{}}}
+func newStoredTable(limits locks.Limits) *storedTable {
+	c := &storedTable{revision: 1, broken: map[locks.Token]bool{}, store: recorder{records: map[locks.Name][]byte{}, rows: map[uint64][]byte{}}}
 	c.table = NewTable(limits, &c.token)
-	c.table.Recall = c.store.recall
+	c.table.Recall = c.store.lastRecord
 	return c
 }
 
-func (k *keeper) Election(e *Election) {
+func (k *recorder) Election(e *Election) {
 	r := e.Record()
 	k.records[e.Name] = r.Append(nil)
 	k.changed = append(k.changed, e.Name)
 }
-func (k *keeper) Granted(c *Candidate)           { k.granted = append(k.granted, c) }
-func (k *keeper) Queue(order uint64, row []byte) { k.rows[order] = slices.Clone(row) }
-func (k *keeper) Settle(order uint64)            { delete(k.rows, order) }
+func (k *recorder) Granted(c *Candidate)           { k.granted = append(k.granted, c) }
+func (k *recorder) Queue(order uint64, row []byte) { k.rows[order] = slices.Clone(row) }
+func (k *recorder) Settle(order uint64)            { delete(k.rows, order) }
 
-func (k *keeper) recall(n locks.Name) (Record, bool) {
+func (k *recorder) lastRecord(n locks.Name) (Record, bool) {
 	r, err := ReadRecord(k.records[n])
 	return r, err == nil
 }
 
-// step does something at the next revision, and says whether it took it.
-func (c *cell) step(do func(at locks.Step)) (wrote bool) {
+// applyAtNextRevision runs do at the next revision, and reports whether do wrote anything and so used the revision.
+func (c *storedTable) applyAtNextRevision(do func(at locks.Step)) (wrote bool) {
 	do(locks.Step{Now: c.now, Revision: c.revision + 1, Millis: int64(c.now / sessions.Millisecond), Level5: c.level5})
 	c.store.changed, c.store.granted = nil, nil
 	c.table.Flush(&c.store)
@@ -94,28 +94,28 @@ func (c *cell) step(do func(at locks.Step)) (wrote bool) {
 		c.revision++
 	}
 	for _, n := range c.store.changed {
-		r, _ := c.store.recall(n)
-		c.store.past = append(c.store.past, change{n, c.revision, int64(c.now / sessions.Millisecond), r})
+		r, _ := c.store.lastRecord(n)
+		c.store.past = append(c.store.past, writtenRecord{n, c.revision, int64(c.now / sessions.Millisecond), r})
 	}
 	return len(c.store.changed) > 0
 }
 
-// restored is a table made from what the store has.
-func (c *cell) restored(limits locks.Limits) (*Table, error) {
+// restoreTable builds a table from the recorded writes.
+func (c *storedTable) restoreTable(limits locks.Limits) (*Table, error) {
 	t := NewTable(limits, &c.token)
-	t.Recall = c.store.recall
+	t.Recall = c.store.lastRecord
 	r := NewRestorer(t, c.now, 0)
 	r.Amend = func(rec *Record) {
 		if c.broken[rec.Token] {
 			rec.Delayed, rec.Surplus = rec.Delayed-rec.Surplus, 0
 		}
 	}
-	for _, n := range sorted(c.store.records) {
+	for _, n := range sortedKeys(c.store.records) {
 		if err := r.Election(n, c.store.records[n]); err != nil {
 			return nil, err
 		}
 	}
-	for _, o := range sorted(c.store.rows) {
+	for _, o := range sortedKeys(c.store.rows) {
 		if err := r.Candidate(o, c.store.rows[o]); err != nil {
 			return nil, err
 		}
@@ -123,7 +123,7 @@ func (c *cell) restored(limits locks.Limits) (*Table, error) {
 	return t, r.Finish(c.table.Order())
 }
 
-func sorted[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {
+func sortedKeys[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {
 	keys := make([]K, 0, len(m))
 	for k := range m {
 		keys = append(keys, k)
@@ -133,18 +133,18 @@ func sorted[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {
 }
 
 type script struct {
-	*cell
+	*storedTable
 	sequence sessions.Sequence
-	tokens   map[string]locks.Token // by election, of the newest leader
+	tokens   map[string]locks.Token // the token of the latest leader, by election
 }
 
 func newScript() *script {
-	return &script{cell: newCell(scriptLimits), tokens: map[string]locks.Token{}}
+	return &script{storedTable: newStoredTable(scriptLimits), tokens: map[string]locks.Token{}}
 }
 
-func (s *script) run(t *testing.T, d *datadriven.TestData) string {
-	a := args{d}
-	name := locks.Name(a.or("name", "a"))
+func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
+	a := directiveArgs{d}
+	name := locks.Name(a.textOr("name", "a"))
 	token := locks.Token(a.number("token", int64(s.tokens[string(name)])))
 	session := sessions.ID(a.number("session", 0))
 	var out strings.Builder
@@ -160,23 +160,23 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		}
 	}
 	step := func(do func(at locks.Step)) {
-		wrote := s.step(do)
+		wrote := s.applyAtNextRevision(do)
 		for _, c := range s.store.granted {
-			say("session %d, claim %d: leads %s", c.ID.Session, c.ID.Sequence, s.tenure(c))
+			say("session %d, claim %d: leads %s", c.ID.Session, c.ID.Sequence, s.formatTenure(c))
 		}
 		if !wrote {
 			return
 		}
 		for _, n := range s.store.changed {
-			say("revision %d: %s", s.revision, spell(n, s.store.records[n]))
-			r, _ := s.store.recall(n)
+			say("revision %d: %s", s.revision, formatRecord(n, s.store.records[n]))
+			r, _ := s.store.lastRecord(n)
 			s.tokens[string(n)] = r.Token
 		}
 	}
 	switch d.Cmd {
 	case "campaign":
 		q := Request{
-			Name: name, Value: []byte(a.or("value", "")), Try: a.has("try"), Wait: a.millis("wait"), Delay: a.millis("delay"),
+			Name: name, Value: []byte(a.textOr("value", "")), Try: a.has("try"), Wait: a.millis("wait"), Delay: a.millis("delay"),
 			Least: a.millis("least"), Most: a.millis("most"),
 			Terms: Terms{Priority: int(a.number("priority", 0)), Preempt: a.has("preempt"), Tenure: a.millis("tenure"), Aging: a.millis("aging")},
 		}
@@ -193,13 +193,13 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		switch {
 		case c == nil:
 		case c.Granted():
-			say("claim %d leads %s", c.ID.Sequence, s.tenure(c))
+			say("claim %d leads %s", c.ID.Sequence, s.formatTenure(c))
 		default:
 			say("claim %d waits in place %d", c.ID.Sequence, s.table.Position(c))
 		}
 	case "proclaim":
 		step(func(at locks.Step) {
-			fail(s.table.Proclaim(at, session, name, token, []byte(a.or("value", ""))))
+			fail(s.table.Proclaim(at, session, name, token, []byte(a.textOr("value", ""))))
 		})
 	case "resign":
 		step(func(at locks.Step) { _, err := s.table.Resign(at, session, name, token); fail(err) })
@@ -237,7 +237,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		}
 		s.now = until
 	case "show":
-		s.show(say, name)
+		s.printElection(say, name)
 	case "history":
 		h := NewHistory(int(a.number("limit", 100)))
 		for _, x := range s.store.past {
@@ -248,7 +248,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 		for _, x := range h.Tenures() {
 			say("term %d: token %d, session %d, revisions %d to %d, %d ms to %d ms, %v, %q", x.Term, x.Token, x.Session, x.From, x.To, x.Since, x.Until, x.Ended, x.Value)
 		}
-	case "forget": // what compaction does to free records
+	case "forget": // drops free records, as compaction does
 		for n, data := range s.store.records {
 			if r, _ := ReadRecord(data); r.Disposable(s.now) {
 				delete(s.store.records, n)
@@ -256,7 +256,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 			}
 		}
 	case "restore":
-		fresh, err := s.restored(scriptLimits)
+		fresh, err := s.restoreTable(scriptLimits)
 		fail(err)
 		if err == nil {
 			s.table = fresh
@@ -267,7 +267,7 @@ func (s *script) run(t *testing.T, d *datadriven.TestData) string {
 	return out.String()
 }
 
-func (s *script) show(say func(string, ...any), n locks.Name) {
+func (s *script) printElection(say func(string, ...any), n locks.Name) {
 	e := s.table.Get(n)
 	if e == nil {
 		say("nobody leads")
@@ -287,8 +287,8 @@ func (s *script) show(say func(string, ...any), n locks.Name) {
 	})
 }
 
-// tenure is what a new leader is told.
-func (s *script) tenure(c *Candidate) string {
+// formatTenure formats the grant that a new leader receives.
+func (s *script) formatTenure(c *Candidate) string {
 	p := c.Predecessor
 	if p.Token == 0 {
 		return fmt.Sprintf("with token %d, the first", c.Token)
@@ -296,7 +296,7 @@ func (s *script) tenure(c *Candidate) string {
 	return fmt.Sprintf("with token %d, after session %d with token %d, %v, %q", c.Token, p.Session, p.Token, p.Ended, p.Value)
 }
 
-func spell(n locks.Name, data []byte) string {
+func formatRecord(n locks.Name, data []byte) string {
 	r, err := ReadRecord(data)
 	if err != nil {
 		return err.Error()
@@ -319,12 +319,12 @@ func spell(n locks.Name, data []byte) string {
 	return out
 }
 
-// args are the arguments of a directive.
-type args struct{ d *datadriven.TestData }
+// directiveArgs gives access to the arguments of a script directive.
+type directiveArgs struct{ d *datadriven.TestData }
 
-func (a args) has(key string) bool { return a.d.HasArg(key) }
+func (a directiveArgs) has(key string) bool { return a.d.HasArg(key) }
 
-func (a args) or(key, otherwise string) (v string) {
+func (a directiveArgs) textOr(key, otherwise string) (v string) {
 	if !a.has(key) {
 		return otherwise
 	}
@@ -336,17 +336,17 @@ func (a args) or(key, otherwise string) (v string) {
 	return ""
 }
 
-func (a args) number(key string, otherwise int64) int64 {
+func (a directiveArgs) number(key string, otherwise int64) int64 {
 	if !a.has(key) {
 		return otherwise
 	}
 	var n int64
-	if _, err := fmt.Sscan(a.or(key, ""), &n); err != nil {
+	if _, err := fmt.Sscan(a.textOr(key, ""), &n); err != nil {
 		panic(fmt.Sprintf("%s: argument %s: %v", a.d.Pos, key, err))
 	}
 	return n
 }
 
-func (a args) millis(key string) sessions.Duration {
+func (a directiveArgs) millis(key string) sessions.Duration {
 	return sessions.Duration(a.number(key, 0)) * sessions.Millisecond
 }

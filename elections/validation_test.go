@@ -30,9 +30,9 @@ func TestTermsLimits(t *testing.T) {
 // storedElection returns the record of election "a", which has a leader, and the row of its only waiting candidate.
 func storedElection(t testing.TB, aging sessions.Duration) (record, row []byte) {
 	t.Helper()
-	c := newCell(scriptLimits)
+	c := newStoredTable(scriptLimits)
 	for session := range sessions.ID(2) {
-		c.step(func(at locks.Step) {
+		c.applyAtNextRevision(func(at locks.Step) {
 			q := Request{ID: locks.ClaimID{Session: session + 1, Sequence: 1}, Name: "a", Terms: Terms{Aging: aging}}
 			if _, _, err := c.table.Campaign(at, q); err != nil {
 				t.Fatal(err)

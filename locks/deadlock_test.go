@@ -13,7 +13,7 @@ import (
 // others.
 func TestCircles(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newWorld(rt)
+		w := newModelHarness(rt)
 		var callers [5]struct {
 			holds []*Claim
 			waits *Claim
@@ -29,7 +29,7 @@ func TestCircles(t *testing.T) {
 			case len(c.holds) > 0 && rapid.IntRange(0, 3).Draw(rt, "release") == 0:
 				last := c.holds[len(c.holds)-1]
 				c.holds = c.holds[:len(c.holds)-1]
-				w.releaseOf(w.some(func(m *modelClaim) bool { return m.ID == last.ID }))
+				w.releaseClaim(w.drawClaim(func(m *modelClaim) bool { return m.ID == last.ID }))
 			default:
 				w.sequence++
 				q := Request{ID: ClaimID{sessions.ID(i%3 + 1), w.sequence}} // some share a session
@@ -42,12 +42,12 @@ func TestCircles(t *testing.T) {
 					q.Under = append(q.Under, own.Token)
 				}
 				if len(q.Items) > 0 {
-					c.waits = w.ask(q)
+					c.waits = w.submitRequest(q)
 				}
 			}
-			w.check()
+			w.checkState()
 			if rapid.IntRange(0, 9).Draw(rt, "restore") == 0 {
-				w.restore()
+				w.restoreTable()
 				for i := range callers {
 					c := &callers[i]
 					for j := range c.holds {
@@ -62,9 +62,9 @@ func TestCircles(t *testing.T) {
 	})
 }
 
-// stuck says whether a new claim is never granted if each caller that can go on does so, and gives back all that it
-// has in the end. Claims that wait for a limited time or for any of several locks give up.
-func (m *model) stuck(q *modelClaim) bool {
+// wouldDeadlock reports whether the new claim q would never be granted, even if every unblocked caller finished and
+// released all locks. A claim with a wait limit, or for any of several locks, is assumed to give up.
+func (m *model) wouldDeadlock(q *modelClaim) bool {
 	future := model{level5: m.level5}
 	for _, c := range append(slices.Clone(m.claims), q) {
 		if c == q || c.token != 0 || c.deadline == 0 && !c.Any {
@@ -83,8 +83,8 @@ func (m *model) stuck(q *modelClaim) bool {
 			}
 		}
 		for _, c := range future.claims {
-			if c.token == 0 && future.ready(c) {
-				c.token = 1 << 50 // nobody waits under it
+			if c.token == 0 && future.isReady(c) {
+				c.token = 1 << 50 // no claim is nested under this token
 				more = true
 			}
 		}
@@ -92,7 +92,7 @@ func (m *model) stuck(q *modelClaim) bool {
 	return q.token == 0
 }
 
-func (c *modelClaim) permits() bool {
+func (c *modelClaim) hasPermits() bool {
 	return slices.ContainsFunc(c.Items, func(it Item) bool { return it.Mode == Permits })
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// world runs a table and its model side by side.
-type world struct {
+// modelHarness applies the same random operations to a Table and to the model, and compares the results.
+type modelHarness struct {
 	t        *rapid.T
 	table    *Table
 	token    Token
@@ -20,7 +20,7 @@ type world struct {
 	now      sessions.Time
 	sequence sessions.Sequence
 	revision uint64
-	broken   *Claim // the last one
+	broken   *Claim // the claim that was broken last
 }
 
 var (
@@ -28,24 +28,24 @@ var (
 	testNames  = []Name{"a", "a/b", "b", "c"}
 )
 
-func newWorld(t *rapid.T) *world {
-	w := &world{
+func newModelHarness(t *rapid.T) *modelHarness {
+	w := &modelHarness{
 		t: t, model: model{delayed: map[Name]sessions.Time{}, last: map[Name]Tenure{}},
 		sink: recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}, holders: map[heldBy][]byte{}},
 	}
 	w.model.ceiling = rapid.SampledFrom([]Token{1 << 30, 1 << 30, 3 * TokenBlockSize}).Draw(t, "ceiling")
 	w.model.level5, w.model.lockDelay = rapid.IntRange(0, 2).Draw(t, "level") < 2, map[Name]sessions.Time{}
 	w.table = NewTable(testLimits, &w.token)
-	w.table.Recall = w.sink.recall
+	w.table.Recall = w.sink.lastGrant
 	return w
 }
 
-func (w *world) step() Step {
+func (w *modelHarness) nextStep() Step {
 	w.revision++
 	return Step{Now: w.now, Revision: w.revision, Millis: int64(w.now), Ceiling: w.model.ceiling, Level5: w.model.level5}
 }
 
-func (w *world) items() []Item {
+func (w *modelHarness) drawItems() []Item {
 	var items []Item
 	for _, n := range testNames {
 		if rapid.IntRange(0, 2).Draw(w.t, "take") > 0 {
@@ -71,29 +71,29 @@ func (w *world) items() []Item {
 	return items
 }
 
-func (w *world) claim() {
+func (w *modelHarness) acquireRandom() {
 	w.sequence++
 	q := Request{
 		ID:    ClaimID{sessions.ID(rapid.IntRange(1, 4).Draw(w.t, "session")), w.sequence},
-		Items: w.items(), Try: rapid.IntRange(0, 3).Draw(w.t, "try") == 0,
+		Items: w.drawItems(), Try: rapid.IntRange(0, 3).Draw(w.t, "try") == 0,
 		Wait:  sessions.Duration(rapid.IntRange(0, 4).Draw(w.t, "wait") * 10),
 		Delay: sessions.Duration(rapid.IntRange(0, 2).Draw(w.t, "delay") * 15),
 		Least: sessions.Duration(max(0, rapid.IntRange(-4, 2).Draw(w.t, "least")) * 20),
 		Most:  sessions.Duration(max(0, rapid.IntRange(-4, 2).Draw(w.t, "most")) * 20),
 		Any:   rapid.IntRange(0, 2).Draw(w.t, "any") == 0,
 	}
-	if own := w.some(func(c *modelClaim) bool { return c.token != 0 }); own != nil && rapid.Bool().Draw(w.t, "under") {
-		q.Under = []Token{own.token, 1 << 40} // the second one has ended
+	if own := w.drawClaim(func(c *modelClaim) bool { return c.token != 0 }); own != nil && rapid.Bool().Draw(w.t, "under") {
+		q.Under = []Token{own.token, 1 << 40} // the second token belongs to no current grant
 	}
 	if w.model.level5 && !q.Any {
 		q.Primary = uint8(rapid.IntRange(0, len(q.Items)-1).Draw(w.t, "primary"))
 	}
 	q.Keep = len(q.Items) == 1 && !q.Any && q.Items[0].Mode != Permits && q.Least+q.Most == 0 && rapid.Bool().Draw(w.t, "keep")
-	w.ask(q)
+	w.submitRequest(q)
 }
 
-// again has a session use a lock twice, and ask to keep it.
-func (w *world) again() {
+// acquireAndCache makes a session acquire a lock twice and ask to cache the lock.
+func (w *modelHarness) acquireAndCache() {
 	q := Request{
 		ID:    ClaimID{Session: sessions.ID(rapid.IntRange(1, 4).Draw(w.t, "session"))},
 		Items: []Item{{Name: rapid.SampledFrom(testNames).Draw(w.t, "name"), Mode: Mode(rapid.IntRange(0, 1).Draw(w.t, "mode"))}},
@@ -102,16 +102,16 @@ func (w *world) again() {
 	for _, first := range []bool{true, false} {
 		w.sequence++
 		q.ID.Sequence = w.sequence
-		if c := w.ask(q); !first || c == nil || !c.Granted() {
+		if c := w.submitRequest(q); !first || c == nil || !c.Granted() {
 			return
 		}
-		w.releaseOf(w.model.claims[len(w.model.claims)-1])
+		w.releaseClaim(w.model.claims[len(w.model.claims)-1])
 	}
 }
 
-// proclaim gives an exclusive grant a value.
-func (w *world) proclaim() {
-	c := w.some(func(c *modelClaim) bool {
+// setValue sets the value of an exclusive grant.
+func (w *modelHarness) setValue() {
+	c := w.drawClaim(func(c *modelClaim) bool {
 		return c.token != 0 && !slices.ContainsFunc(c.Items, func(it Item) bool { return it.Mode != Exclusive })
 	})
 	if c != nil {
@@ -120,22 +120,22 @@ func (w *world) proclaim() {
 	}
 }
 
-// ask has both decide about a claim.
-func (w *world) ask(q Request) *Claim {
+// submitRequest submits a request to the table and to the model, and compares their decisions.
+func (w *modelHarness) submitRequest(q Request) *Claim {
 	c := &modelClaim{Request: q, order: w.model.order + 1}
-	if i := slices.IndexFunc(q.Items, func(it Item) bool { return w.model.available(c, it) }); q.Any && i >= 0 {
+	if i := slices.IndexFunc(q.Items, func(it Item) bool { return w.model.isAvailable(c, it) }); q.Any && i >= 0 {
 		c.Items, c.Any = q.Items[i:i+1], false
 	}
-	if c.brief = w.model.yields(c); c.brief {
+	if c.brief = w.model.waitsForCachedLocks(c); c.brief {
 		c.Wait = CachedLockTryWait
 	}
-	if c.pending = w.model.cachedInTheWay(c); c.pending != nil {
+	if c.pending = w.model.blockingCachedLocks(c); c.pending != nil {
 		c.ownDeadline, c.Wait = w.now+c.Wait, MaxGrace
 	}
-	want := w.refusal(c)
-	got, err := w.table.Claim(w.step(), q)
-	if errors.Is(want, ErrDeadlock) && err == nil && slices.ContainsFunc(append(w.model.claims, c), (*modelClaim).permits) {
-		want = nil // the search knows only some circles through permits
+	want := w.expectedRejection(c)
+	got, err := w.table.Claim(w.nextStep(), q)
+	if errors.Is(want, ErrDeadlock) && err == nil && slices.ContainsFunc(append(w.model.claims, c), (*modelClaim).hasPermits) {
+		want = nil // deadlock detection finds only some cycles through semaphores
 	}
 	if !errors.Is(err, want) || (err == nil) != (want == nil) {
 		w.t.Fatalf("claim %+v: %v, the model says %v", q, err, want)
@@ -148,14 +148,14 @@ func (w *world) ask(q Request) *Claim {
 		c.deadline = w.now + c.Wait
 	}
 	w.model.claims = append(w.model.claims, c)
-	w.model.free(q.Items)
-	granted := w.grant()
+	w.model.markFreed(q.Items)
+	granted := w.grantInModel()
 	if slices.Contains(granted, q.ID) != got.Granted() {
 		w.t.Fatalf("claim %+v granted: %v, the model says %v", q, got.Granted(), granted)
 	}
-	var told []ClaimID // the holders behind which it is the only one that waits
+	var told []ClaimID // the holders for which the new claim is the only waiter
 	for _, it := range c.Items {
-		if holders, waiters := w.model.on(it.Name); len(waiters) == 1 && waiters[0] == c {
+		if holders, waiters := w.model.claimsOn(it.Name); len(waiters) == 1 && waiters[0] == c {
 			for _, h := range holders {
 				told = append(told, h.ID)
 			}
@@ -174,8 +174,8 @@ func (w *world) ask(q Request) *Claim {
 	return got
 }
 
-// refusal is how the model would refuse a claim.
-func (w *world) refusal(c *modelClaim) error {
+// expectedRejection returns the error with which the model rejects a claim, or nil.
+func (w *modelHarness) expectedRejection(c *modelClaim) error {
 	m := &w.model
 	of := 0
 	for _, o := range m.claims {
@@ -189,7 +189,7 @@ func (w *world) refusal(c *modelClaim) error {
 	for _, it := range c.Items {
 		waiting := 0
 		for _, o := range m.claims {
-			other, ok := o.item(it.Name)
+			other, ok := o.findItem(it.Name)
 			if !ok {
 				continue
 			}
@@ -200,21 +200,21 @@ func (w *world) refusal(c *modelClaim) error {
 				waiting++
 			}
 		}
-		if c.Try && !c.brief && !m.available(c, it) {
+		if c.Try && !c.brief && !m.isAvailable(c, it) {
 			return ErrHeld
 		}
 		if waiting >= testLimits.Waiters {
 			return ErrTooMany
 		}
 	}
-	if len(c.Under) > 0 && !c.Any && !c.Try && m.stuck(c) {
+	if len(c.Under) > 0 && !c.Any && !c.Try && m.wouldDeadlock(c) {
 		return ErrDeadlock
 	}
 	return nil
 }
 
-// some draws one of the claims that keep is true for, nil when there is none.
-func (w *world) some(keep func(*modelClaim) bool) *modelClaim {
+// drawClaim returns a random claim for which keep is true, or nil if there is no such claim.
+func (w *modelHarness) drawClaim(keep func(*modelClaim) bool) *modelClaim {
 	var l []*modelClaim
 	for _, c := range w.model.claims {
 		if keep(c) {
@@ -227,154 +227,154 @@ func (w *world) some(keep func(*modelClaim) bool) *modelClaim {
 	return l[rapid.IntRange(0, len(l)-1).Draw(w.t, "claim")]
 }
 
-func (w *world) release() {
-	c := w.some(func(c *modelClaim) bool { return c.token != 0 })
+func (w *modelHarness) releaseRandom() {
+	c := w.drawClaim(func(c *modelClaim) bool { return c.token != 0 })
 	if c != nil {
-		w.releaseOf(c)
+		w.releaseClaim(c)
 	}
 }
 
-func (w *world) releaseOf(c *modelClaim) {
+func (w *modelHarness) releaseClaim(c *modelClaim) {
 	it := c.Items[rapid.IntRange(0, len(c.Items)-1).Draw(w.t, "item")]
-	if _, err := w.table.Release(w.step(), c.ID.Session+1, it.Name, c.token); !errors.Is(err, ErrNotHolder) {
+	if _, err := w.table.Release(w.nextStep(), c.ID.Session+1, it.Name, c.token); !errors.Is(err, ErrNotHolder) {
 		w.t.Fatalf("another session released %v: %v", c.ID, err)
 	}
-	if _, err := w.table.Release(w.step(), c.ID.Session, it.Name, c.token+1<<20); !errors.Is(err, ErrNotHolder) {
+	if _, err := w.table.Release(w.nextStep(), c.ID.Session, it.Name, c.token+1<<20); !errors.Is(err, ErrNotHolder) {
 		w.t.Fatalf("%v was released with another token: %v", c.ID, err)
 	}
 	if next := w.table.Held(it.Name, c.token+Token(c.tokens)); next != nil && next.ID == c.ID {
 		w.t.Fatalf("%v holds %q with the token behind its own", c.ID, it.Name)
 	}
 	c.used = rapid.IntRange(1, c.tokens).Draw(w.t, "used")
-	if _, err := w.table.Release(w.step(), c.ID.Session, it.Name, c.token+Token(c.used-1)); err != nil {
+	if _, err := w.table.Release(w.nextStep(), c.ID.Session, it.Name, c.token+Token(c.used-1)); err != nil {
 		w.t.Fatal(err)
 	}
-	w.model.remove(c, w.now, Released)
-	w.settle()
+	w.model.removeClaim(c, w.now, Released)
+	w.compareGrants()
 }
 
-func (w *world) cancel() {
-	c := w.some(func(*modelClaim) bool { return true })
+func (w *modelHarness) cancelRandom() {
+	c := w.drawClaim(func(*modelClaim) bool { return true })
 	if c == nil {
 		return
 	}
 	if c.unused = w.model.level5 && c.token != 0 && c.Value == ""; c.unused {
 		w.table.Find(c.ID).MarkUnused()
 	}
-	if was := w.table.Cancel(w.step(), w.table.Find(c.ID)); was != (c.token != 0) {
+	if was := w.table.Cancel(w.nextStep(), w.table.Find(c.ID)); was != (c.token != 0) {
 		w.t.Fatalf("cancelled %v: granted %v, the model says token %d", c.ID, was, c.token)
 	}
-	w.model.remove(c, w.now, Released)
-	w.settle()
+	w.model.removeClaim(c, w.now, Released)
+	w.compareGrants()
 }
 
-func (w *world) breakOne() {
-	c := w.some(func(c *modelClaim) bool { return c.token != 0 })
+func (w *modelHarness) breakRandom() {
+	c := w.drawClaim(func(c *modelClaim) bool { return c.token != 0 })
 	if c == nil {
 		return
 	}
-	if _, err := w.table.Break(w.step(), c.Items[0].Name, c.token+1<<20); !errors.Is(err, ErrMismatch) {
+	if _, err := w.table.Break(w.nextStep(), c.Items[0].Name, c.token+1<<20); !errors.Is(err, ErrMismatch) {
 		w.t.Fatalf("%v was broken with another token: %v", c.ID, err)
 	}
 	var err error
-	if w.broken, err = w.table.Break(w.step(), c.Items[0].Name, c.token); err != nil {
+	if w.broken, err = w.table.Break(w.nextStep(), c.Items[0].Name, c.token); err != nil {
 		w.t.Fatal(err)
 	}
-	if want := w.model.sole(c); w.broken.Sole() != want {
+	if want := w.model.isOnlyCauseOfDelay(c); w.broken.Sole() != want {
 		w.t.Fatalf("%v alone delays its locks: %v, the model says %v", c.ID, w.broken.Sole(), want)
 	}
-	w.model.remove(c, w.now, Broken)
-	w.settle()
+	w.model.removeClaim(c, w.now, Broken)
+	w.compareGrants()
 }
 
-// endDelay has the holder that was broken last say that it has ended.
-func (w *world) endDelay() {
+// endDelay makes the holder of the last broken claim confirm that its work has stopped.
+func (w *modelHarness) endDelay() {
 	if w.broken == nil || !w.broken.Sole() {
 		return
 	}
 	n, m := w.broken.First(), &w.model
 	want := m.delayed[n] != 0 && m.last[n].Token == w.broken.Token
 	token := w.table.FirstToken(n, w.broken.Token+Token(rapid.IntRange(0, w.broken.Tokens()-1).Draw(w.t, "of the block")))
-	if ended := w.table.EndDelay(w.step(), n, token); ended != want {
+	if ended := w.table.EndDelay(w.nextStep(), n, token); ended != want {
 		w.t.Fatalf("the delay of %q after token %d ended: %v, the model says %v", n, w.broken.Token, ended, want)
 	}
 	if want {
 		delete(m.delayed, n)
-		m.free([]Item{{Name: n}})
+		m.markFreed([]Item{{Name: n}})
 	}
-	w.settle()
+	w.compareGrants()
 }
 
-// endSurplus has an operator end the rest of the minimum hold time of a lock.
-func (w *world) endSurplus() {
+// endSurplus ends the remaining minimum hold time of a lock, as an operator would.
+func (w *modelHarness) endSurplus() {
 	n, m := rapid.SampledFrom(testNames).Draw(w.t, "name"), &w.model
 	token := m.last[n].Token
-	if _, ok := w.table.EndSurplus(w.step(), n, token+1); ok {
+	if _, ok := w.table.EndSurplus(w.nextStep(), n, token+1); ok {
 		w.t.Fatalf("the surplus of %q after token %d ended with another token", n, token)
 	}
 	_, want := m.lockDelay[n]
-	if _, ok := w.table.EndSurplus(w.step(), n, token); ok != want {
+	if _, ok := w.table.EndSurplus(w.nextStep(), n, token); ok != want {
 		w.t.Fatalf("the surplus of %q after token %d ended: %v, the model says %v", n, token, ok, want)
 	}
 	for _, o := range sortedKeys(m.lockDelay) {
 		if want && m.last[o].Token == token {
 			if m.delayed[o] = m.lockDelay[o]; m.delayed[o] <= w.now {
 				delete(m.delayed, o)
-				m.free([]Item{{Name: o}})
+				m.markFreed([]Item{{Name: o}})
 			}
 			delete(m.lockDelay, o)
 		}
 	}
-	w.settle()
+	w.compareGrants()
 }
 
-func (w *world) endSession() {
+func (w *modelHarness) endSession() {
 	id := sessions.ID(rapid.IntRange(1, 4).Draw(w.t, "session"))
-	w.table.EndSession(w.step(), id, Expired, 1<<20)
+	w.table.EndSession(w.nextStep(), id, Expired, 1<<20)
 	for _, c := range slices.Clone(w.model.claims) {
 		if c.ID.Session == id {
-			w.model.remove(c, w.now, Expired)
+			w.model.removeClaim(c, w.now, Expired)
 		}
 	}
-	w.settle()
+	w.compareGrants()
 }
 
-// pass lets time pass, and what falls due happen.
-func (w *world) pass() {
+// advanceTime advances the clock and processes the deadlines that have passed.
+func (w *modelHarness) advanceTime() {
 	w.now += sessions.Duration(rapid.IntRange(1, 25).Draw(w.t, "time"))
 	if rapid.IntRange(0, 4).Draw(w.t, "long") == 0 {
 		w.now += rapid.SampledFrom([]sessions.Duration{CachedLockTryWait, CachedLockTryWait, MaxGrace}).Draw(w.t, "how long")
 	}
 	for {
 		due, ok := w.table.Due()
-		want, some := w.model.due()
+		want, some := w.model.nextDeadline()
 		if ok != some || due != want {
 			w.t.Fatalf("due at %d (%v), the model says %d (%v)", due, ok, want, some)
 		}
 		if !ok || due > w.now {
 			return
 		}
-		_, c := w.table.Expire(w.step())
+		_, c := w.table.Expire(w.nextStep())
 		if n, delay := w.model.nextDelay(); delay && w.model.delayed[n] == due {
 			if c != nil {
 				w.t.Fatalf("claim %v timed out before the delay of %q ended", c.ID, n)
 			}
 			delete(w.model.delayed, n)
 			delete(w.model.lockDelay, n)
-			w.model.free([]Item{{Name: n}})
+			w.model.markFreed([]Item{{Name: n}})
 		} else {
-			q := w.model.nextWait()
+			q := w.model.nextExpiringClaim()
 			if c == nil || c.ID != q.ID {
 				w.t.Fatalf("claim %v timed out, the model says %v", c, q.ID)
 			}
-			w.model.remove(q, w.now, Expired)
+			w.model.removeClaim(q, w.now, Expired)
 		}
-		w.settle()
+		w.compareGrants()
 	}
 }
 
-// nextWait is the claim that stops first to wait, or to hold its locks.
-func (m *model) nextWait() (first *modelClaim) {
+// nextExpiringClaim returns the claim whose wait limit or hold limit expires first.
+func (m *model) nextExpiringClaim() (first *modelClaim) {
 	for _, c := range m.claims {
 		if c.deadline != 0 && (first == nil || c.deadline < first.deadline) {
 			first = c
@@ -392,8 +392,8 @@ func (m *model) nextDelay() (first Name, ok bool) {
 	return first, ok
 }
 
-func (m *model) due() (due sessions.Time, ok bool) {
-	if c := m.nextWait(); c != nil {
+func (m *model) nextDeadline() (due sessions.Time, ok bool) {
+	if c := m.nextExpiringClaim(); c != nil {
 		due, ok = c.deadline, true
 	}
 	if n, some := m.nextDelay(); some && (!ok || m.delayed[n] < due) {
@@ -402,11 +402,11 @@ func (m *model) due() (due sessions.Time, ok bool) {
 	return due, ok
 }
 
-// settle compares whom both granted.
-func (w *world) settle() {
+// compareGrants checks that the table and the model granted the same claims.
+func (w *modelHarness) compareGrants() {
 	w.sink.granted = nil
 	w.table.Flush(&w.sink)
-	want := w.grant()
+	want := w.grantInModel()
 	got := slices.Clone(w.sink.granted)
 	less := func(a, b ClaimID) int { return int(a.Sequence) - int(b.Sequence) }
 	slices.SortFunc(got, less)
@@ -414,7 +414,7 @@ func (w *world) settle() {
 	if !slices.Equal(got, want) {
 		w.t.Fatalf("granted %v, the model says %v", got, want)
 	}
-	// Within one step the order of grants may differ, their tokens with it.
+	// Within one step, the table and the model may grant in a different order, and so assign different tokens.
 	for _, c := range w.model.claims {
 		if q := w.table.Find(c.ID); q != nil && q.Granted() {
 			c.token = q.Token
@@ -422,21 +422,21 @@ func (w *world) settle() {
 	}
 }
 
-// check compares everything, and a table restored from what was written.
-func (w *world) check() {
+// checkState compares the model with the table, and with a second table that is restored from the recorded writes.
+func (w *modelHarness) checkState() {
 	w.table.Flush(&w.sink)
 	open := func(sessions.ID) bool { return true }
 	if err := w.table.Check(w.now, open); err != nil {
 		w.t.Fatal(err)
 	}
-	w.compare(w.table)
+	w.compareTable(w.table)
 	if len(w.sink.wanted) > 0 {
 		w.t.Fatalf("the holders %v are told without a new claim", w.sink.wanted)
 	}
 	// A grant of permits can block a waiter together with older holders. Their claims need not pass before the next change.
-	exact := !slices.ContainsFunc(w.model.claims, (*modelClaim).permits)
+	exact := !slices.ContainsFunc(w.model.claims, (*modelClaim).hasPermits)
 	for _, a := range w.model.claims {
-		if exact && a.token == 0 && w.model.ready(a) {
+		if exact && a.token == 0 && w.model.isReady(a) {
 			w.t.Fatalf("claim %v waits and could pass", a.ID)
 		}
 		for _, b := range w.model.claims {
@@ -450,7 +450,7 @@ func (w *world) check() {
 	}
 }
 
-func (w *world) compare(t *Table) {
+func (w *modelHarness) compareTable(t *Table) {
 	var got, want []string
 	for s := sessions.ID(1); s <= 4; s++ {
 		t.Claims(s, func(c *Claim) {
@@ -467,17 +467,17 @@ func (w *world) compare(t *Table) {
 	}
 }
 
-func (w *world) restore() {
+func (w *modelHarness) restoreTable() {
 	w.table.Flush(&w.sink)
-	t, err := w.sink.restored(testLimits, w.table.Order(), &w.token)
+	t, err := w.sink.restoreTable(testLimits, w.table.Order(), &w.token)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	w.table = t
 }
 
-// dispose forgets free records, as compaction does.
-func (w *world) dispose() {
+// dropFreeRecords removes the records of free locks, as compaction does.
+func (w *modelHarness) dropFreeRecords() {
 	for n, row := range w.sink.records {
 		if rec, _ := ReadRecord(row); rec.Free() && rec.Delayed == 0 {
 			delete(w.sink.records, n)

@@ -10,9 +10,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// model is the obvious form of a Table: one slice of all claims in order of
-// acceptance. After every change it looks through them all, in order, and grants
-// what can be granted.
+// model is a simple reference implementation of Table: one slice of all claims, in order of acceptance. After every
+// change, the model scans all claims in order and grants every claim that can be granted.
 type model struct {
 	claims  []*modelClaim
 	token   Token
@@ -20,10 +19,10 @@ type model struct {
 	order   int
 	delayed map[Name]sessions.Time
 	last    map[Name]Tenure
-	freed   []Name // whose holders or queues this step has changed, in that order
+	freed   []Name // the locks whose holders or queues changed in this step, in order
 
 	level5    bool
-	lockDelay map[Name]sessions.Time // when the lock delay ends, of the locks that Least keeps closed for longer
+	lockDelay map[Name]sessions.Time // the end of the lock delay, for locks that Least keeps closed longer
 }
 
 type modelClaim struct {
@@ -33,16 +32,16 @@ type modelClaim struct {
 	token       Token
 	began       sessions.Time
 	predecessor Tenure
-	tokens      int  // that it was granted
-	used        int  // of them, as far as the table is told
-	brief       bool // it does not want to wait, and was queued
-	unused      bool // it is cancelled, and its caller never held it
+	tokens      int  // the number of tokens granted
+	used        int  // the number of tokens reported as used
+	brief       bool // the claim was queued although it asked not to wait
+	unused      bool // the claim was cancelled before the caller held the lock
 
-	pending     []Name        // the cached locks of its grace period
-	ownDeadline sessions.Time // without the grace period
+	pending     []Name        // the cached locks that the grace period waits for
+	ownDeadline sessions.Time // the deadline without the grace period
 }
 
-func (c *modelClaim) item(n Name) (Item, bool) {
+func (c *modelClaim) findItem(n Name) (Item, bool) {
 	for _, it := range c.Items {
 		if it.Name == n {
 			return it, true
@@ -51,14 +50,14 @@ func (c *modelClaim) item(n Name) (Item, bool) {
 	return Item{}, false
 }
 
-// beside says whether an item is admitted, holders and delays considered.
-func (m *model) beside(it Item) bool { return m.delayed[it.Name] == 0 && m.fits(it) }
+// admitsNow reports whether an item is compatible with the current holders and no lock delay is running.
+func (m *model) admitsNow(it Item) bool { return m.delayed[it.Name] == 0 && m.fitsWithHolders(it) }
 
-// fits says whether the holders admit an item.
-func (m *model) fits(it Item) bool {
+// fitsWithHolders reports whether an item is compatible with the current holders of the lock.
+func (m *model) fitsWithHolders(it Item) bool {
 	used, holders := it.Permits, 0
 	for _, c := range m.claims {
-		held, ok := c.item(it.Name)
+		held, ok := c.findItem(it.Name)
 		if c.token == 0 || !ok {
 			continue
 		}
@@ -71,28 +70,28 @@ func (m *model) fits(it Item) bool {
 	return holders < MaxHolders && (it.Mode != Permits || used <= it.Capacity)
 }
 
-// first is the claim that was accepted before all others that wait for a lock; nil for none.
-func (m *model) first(n Name) *modelClaim {
+// firstWaiter returns the oldest claim that waits for lock n, or nil.
+func (m *model) firstWaiter(n Name) *modelClaim {
 	for _, c := range m.claims {
-		if _, ok := c.item(n); ok && c.token == 0 {
+		if _, ok := c.findItem(n); ok && c.token == 0 {
 			return c
 		}
 	}
 	return nil
 }
 
-// grantable says whether the first claim for a lock gets it.
-func (m *model) grantable(q *modelClaim, n Name) bool {
+// isGrantable reports whether q, the first waiter of lock n, can be granted.
+func (m *model) isGrantable(q *modelClaim, n Name) bool {
 	for _, it := range q.Items {
-		if (it.Name == n || !q.Any) && (m.first(it.Name) != q || !m.beside(it)) {
+		if (it.Name == n || !q.Any) && (m.firstWaiter(it.Name) != q || !m.admitsNow(it)) {
 			return false
 		}
 	}
 	return true
 }
 
-// free notes that a lock is to be offered to the first claim that waits for it.
-func (m *model) free(items []Item) {
+// markFreed records that the locks of the items must be offered to their first waiters.
+func (m *model) markFreed(items []Item) {
 	for _, it := range items {
 		if !slices.Contains(m.freed, it.Name) {
 			m.freed = append(m.freed, it.Name)
@@ -100,12 +99,12 @@ func (m *model) free(items []Item) {
 	}
 }
 
-// grant offers the locks that are free, one after the other, and then all others, until nothing more can
-// be granted; it returns who was.
-func (m *model) grant(now sessions.Time) (granted []ClaimID) {
+// grantWaiters offers the freed locks to their waiters in order, and then all other locks, until no further claim can be
+// granted. It returns the granted claims.
+func (m *model) grantWaiters(now sessions.Time) (granted []ClaimID) {
 	offer := func(n Name) (some bool) {
-		for c := m.first(n); c != nil && m.grantable(c, n); c = m.first(n) {
-			m.take(c, n, now)
+		for c := m.firstWaiter(n); c != nil && m.isGrantable(c, n); c = m.firstWaiter(n) {
+			m.grantClaim(c, n, now)
 			granted, some = append(granted, c.ID), true
 		}
 		return some
@@ -120,14 +119,14 @@ func (m *model) grant(now sessions.Time) (granted []ClaimID) {
 	return granted
 }
 
-// take grants a claim; n is the lock that it gets if it is for any.
-func (m *model) take(c *modelClaim, n Name, now sessions.Time) {
-	if it, _ := c.item(n); c.Any {
-		m.free(slices.DeleteFunc(slices.Clone(c.Items), func(o Item) bool { return o == it }))
+// grantClaim grants a claim. A claim for any of several locks gets lock n.
+func (m *model) grantClaim(c *modelClaim, n Name, now sessions.Time) {
+	if it, _ := c.findItem(n); c.Any {
+		m.markFreed(slices.DeleteFunc(slices.Clone(c.Items), func(o Item) bool { return o == it }))
 		c.Items, c.Any = []Item{it}, false
 	}
 	c.token, c.predecessor, c.tokens, c.brief = m.token+1, m.last[c.Items[c.Primary].Name], 1, false
-	if was := c.predecessor; c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.first(n) == nil && m.token+TokenBlockSize <= m.ceiling {
+	if was := c.predecessor; c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.firstWaiter(n) == nil && m.token+TokenBlockSize <= m.ceiling {
 		c.tokens = TokenBlockSize
 	}
 	m.token, c.used = m.token+Token(c.tokens), c.tokens
@@ -135,12 +134,12 @@ func (m *model) take(c *modelClaim, n Name, now sessions.Time) {
 	if c.Most > 0 {
 		c.deadline = now + c.Most
 	}
-	m.free(c.Items)
+	m.markFreed(c.Items)
 }
 
-func (m *model) remove(c *modelClaim, now sessions.Time, why EndReason) {
+func (m *model) removeClaim(c *modelClaim, now sessions.Time, why EndReason) {
 	m.claims = slices.DeleteFunc(m.claims, func(o *modelClaim) bool { return o == c })
-	m.free(c.Items)
+	m.markFreed(c.Items)
 	if c.token == 0 || c.unused {
 		return
 	}
@@ -162,10 +161,10 @@ func (m *model) remove(c *modelClaim, now sessions.Time, why EndReason) {
 	}
 }
 
-// on lists the claims that hold a lock, and those that wait for it.
-func (m *model) on(n Name) (holders, waiters []*modelClaim) {
+// claimsOn returns the holders and the waiters of lock n.
+func (m *model) claimsOn(n Name) (holders, waiters []*modelClaim) {
 	for _, c := range m.claims {
-		if _, ok := c.item(n); ok && c.token != 0 {
+		if _, ok := c.findItem(n); ok && c.token != 0 {
 			holders = append(holders, c)
 		} else if ok {
 			waiters = append(waiters, c)
@@ -174,13 +173,14 @@ func (m *model) on(n Name) (holders, waiters []*modelClaim) {
 	return holders, waiters
 }
 
-// yields says whether a claim that does not want to wait is queued, because only kept locks are in its way.
-func (m *model) yields(q *modelClaim) bool {
+// waitsForCachedLocks reports whether a claim that asked not to wait is queued anyway, because only cached locks block the
+// claim.
+func (m *model) waitsForCachedLocks(q *modelClaim) bool {
 	open, kept := 0, 0
 	for _, it := range q.Items {
-		holders, waiters := m.on(it.Name)
+		holders, waiters := m.claimsOn(it.Name)
 		switch {
-		case m.available(q, it):
+		case m.isAvailable(q, it):
 			open++
 		case len(holders) > 0 && m.delayed[it.Name] == 0 &&
 			!slices.ContainsFunc(holders, func(c *modelClaim) bool { return c.tokens == 1 }) &&
@@ -194,11 +194,11 @@ func (m *model) yields(q *modelClaim) bool {
 	return q.Try && kept > 0 && open+kept == len(q.Items)
 }
 
-// sole says whether a claim that is being broken is the only reason for the delays of its locks.
-func (m *model) sole(c *modelClaim) bool {
+// isOnlyCauseOfDelay reports whether a claim that is being broken is the only cause of the lock delays of its locks.
+func (m *model) isOnlyCauseOfDelay(c *modelClaim) bool {
 	for _, it := range c.Items {
 		others := slices.ContainsFunc(m.claims, func(o *modelClaim) bool {
-			_, ok := o.item(it.Name)
+			_, ok := o.findItem(it.Name)
 			return o != c && o.token != 0 && ok
 		})
 		if others || m.delayed[it.Name] != 0 {
@@ -208,15 +208,15 @@ func (m *model) sole(c *modelClaim) bool {
 	return c.Delay > 0
 }
 
-// recorder is a Sink that keeps everything, as the store would.
+// recorder is a Sink that retains all writes, as the store would.
 type recorder struct {
 	records map[Name][]byte
 	rows    map[uint64][]byte
 	granted []ClaimID
 	wanted  []ClaimID
 
-	spread  bool // holders get rows beside the records
-	holders map[heldBy][]byte
+	separateHolderRows bool // holders are stored in rows, outside the lock records
+	holders            map[heldBy][]byte
 }
 
 type heldBy struct {
@@ -225,7 +225,7 @@ type heldBy struct {
 }
 
 func (r *recorder) Lock(l *Lock) {
-	if !r.spread {
+	if !r.separateHolderRows {
 		r.records[l.Name] = l.Append(nil, nil)
 		return
 	}
@@ -243,7 +243,7 @@ func (r *recorder) Wanted(c *Claim)                { r.wanted = append(r.wanted,
 func (r *recorder) Queue(order uint64, row []byte) { r.rows[order] = slices.Clone(row) }
 func (r *recorder) Settle(order uint64)            { delete(r.rows, order) }
 
-func (r *recorder) recall(n Name) (Token, Tenure) {
+func (r *recorder) lastGrant(n Name) (Token, Tenure) {
 	rec, err := ReadRecord(r.records[n])
 	if err != nil {
 		return 0, Tenure{}
@@ -251,17 +251,17 @@ func (r *recorder) recall(n Name) (Token, Tenure) {
 	return rec.Token, rec.Last
 }
 
-// restored is a table made from what the recorder has.
-func (r *recorder) restored(limits Limits, order uint64, token *Token) (*Table, error) {
+// restoreTable builds a table from the recorded writes.
+func (r *recorder) restoreTable(limits Limits, order uint64, token *Token) (*Table, error) {
 	t := NewTable(limits, token)
-	t.Recall = r.recall
+	t.Recall = r.lastGrant
 	restorer := NewRestorer(t, 0)
 	for _, n := range sortedKeys(r.records) {
 		if err := restorer.Lock(n, r.records[n]); err != nil {
 			return nil, err
 		}
 	}
-	for at, row := range r.holders { // Finish sorts them
+	for at, row := range r.holders { // Finish sorts the holders
 		if err := restorer.Holder(at.name, row); err != nil {
 			return nil, err
 		}
@@ -285,39 +285,39 @@ func sortedKeys[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {
 
 func TestTableAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newWorld(rt)
+		w := newModelHarness(rt)
 		rise := rapid.IntRange(0, 60).Draw(rt, "rise") // from then on holders get rows
 		for i := range rapid.IntRange(1, 120).Draw(rt, "steps") {
-			w.sink.spread = i >= rise
+			w.sink.separateHolderRows = i >= rise
 			switch rapid.IntRange(0, 18).Draw(rt, "step") {
 			default:
-				w.claim()
+				w.acquireRandom()
 			case 0, 1:
-				w.release()
+				w.releaseRandom()
 			case 2:
-				w.cancel()
+				w.cancelRandom()
 			case 3:
-				w.breakOne()
+				w.breakRandom()
 			case 4:
 				w.endSession()
 			case 5:
-				w.pass()
+				w.advanceTime()
 			case 6:
-				w.restore()
+				w.restoreTable()
 			case 7:
-				w.dispose()
+				w.dropFreeRecords()
 			case 8:
 				w.endDelay()
 			case 9, 10:
-				w.again()
+				w.acquireAndCache()
 			case 11:
-				w.proclaim()
+				w.setValue()
 			case 12:
 				w.reportInUse()
 			case 13:
 				w.endSurplus()
 			}
-			w.check()
+			w.checkState()
 		}
 	})
 }

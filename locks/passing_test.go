@@ -10,62 +10,64 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// blockers adds to found the tokens of the grants that block the place of a waiter in the queue of a lock.
-func (m *model) blockers(c *modelClaim, n Name, seen map[[2]any]bool, found map[Token]bool) {
+// collectBlockers adds to found the tokens of the grants that block waiter c in the queue of lock n.
+func (m *model) collectBlockers(c *modelClaim, n Name, seen map[[2]any]bool, found map[Token]bool) {
 	if seen[[2]any{c, n}] {
 		return
 	}
 	seen[[2]any{c, n}] = true
-	holders, waiters := m.on(n)
-	if it, _ := c.item(n); !m.fits(it) {
+	holders, waiters := m.claimsOn(n)
+	if it, _ := c.findItem(n); !m.fitsWithHolders(it) {
 		for _, h := range holders {
 			found[h.token] = true
 			for _, o := range m.claims {
 				if o.token == 0 && slices.Contains(o.Under, h.token) {
 					for _, it := range o.Items {
-						m.blockers(o, it.Name, seen, found)
+						m.collectBlockers(o, it.Name, seen, found)
 					}
 				}
 			}
 		}
 	}
 	for _, o := range waiters[:slices.Index(waiters, c)] {
-		m.blockers(o, n, seen, found)
+		m.collectBlockers(o, n, seen, found)
 	}
 	for _, it := range c.Items {
 		if !c.Any {
-			m.blockers(c, it.Name, seen, found)
+			m.collectBlockers(c, it.Name, seen, found)
 		}
 	}
 }
 
-// available says whether a claim, queued or new, can have a lock: its own grants block each waiter ahead of it.
-func (m *model) available(c *modelClaim, it Item) bool {
-	_, waiters := m.on(it.Name)
+// isAvailable reports whether a queued or new claim can have a lock. The grants of the claim's caller must block every
+// waiter ahead of the claim.
+func (m *model) isAvailable(c *modelClaim, it Item) bool {
+	_, waiters := m.claimsOn(it.Name)
 	for _, ahead := range waiters {
 		if ahead == c {
 			break
 		}
 		found := map[Token]bool{}
 		if m.level5 {
-			m.blockers(ahead, it.Name, map[[2]any]bool{}, found)
+			m.collectBlockers(ahead, it.Name, map[[2]any]bool{}, found)
 		}
 		if !slices.ContainsFunc(c.Under, func(t Token) bool { return found[t] }) {
 			return false
 		}
 	}
-	return m.beside(it)
+	return m.admitsNow(it)
 }
 
-// ready says whether a claim can be granted.
-func (m *model) ready(c *modelClaim) bool {
-	return slices.ContainsFunc(c.Items, func(it Item) bool { return m.available(c, it) == c.Any }) == c.Any
+// isReady reports whether a claim can be granted.
+func (m *model) isReady(c *modelClaim) bool {
+	return slices.ContainsFunc(c.Items, func(it Item) bool { return m.isAvailable(c, it) == c.Any }) == c.Any
 }
 
-// grant lets the model grant what it can. Which of several claims passes first is the choice of the table; the model verifies it.
-func (w *world) grant() (granted []ClaimID) {
+// grantInModel grants every grantable claim in the model. If several claims may pass the queue, the table chooses the
+// order, and the model verifies the choice.
+func (w *modelHarness) grantInModel() (granted []ClaimID) {
 	for {
-		granted = append(granted, w.model.grant(w.now)...)
+		granted = append(granted, w.model.grantWaiters(w.now)...)
 		var next *modelClaim
 		var got *Claim
 		for _, c := range w.model.claims {
@@ -77,10 +79,10 @@ func (w *world) grant() (granted []ClaimID) {
 			w.model.endGraces(w.now)
 			return granted
 		}
-		if slices.ContainsFunc(got.Items(), func(it Item) bool { return !w.model.available(next, it) }) {
+		if slices.ContainsFunc(got.Items(), func(it Item) bool { return !w.model.isAvailable(next, it) }) {
 			w.t.Fatalf("claim %v under %v passed a waiter that these grants do not block", next.ID, next.Under)
 		}
-		w.model.take(next, got.First(), w.now)
+		w.model.grantClaim(next, got.First(), w.now)
 		granted = append(granted, next.ID)
 	}
 }
@@ -88,12 +90,12 @@ func (w *world) grant() (granted []ClaimID) {
 // TestLockOrder checks that callers which keep one lock order are never refused, and all finish.
 func TestLockOrder(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := newWorld(rt)
+		w := newModelHarness(rt)
 		w.model.level5 = true
 		var callers [6][]*modelClaim // of each caller, the innermost last
 		waits := func(i int) bool { return len(callers[i]) > 0 && callers[i][len(callers[i])-1].token == 0 }
 		release := func(i int) {
-			w.releaseOf(callers[i][len(callers[i])-1])
+			w.releaseClaim(callers[i][len(callers[i])-1])
 			callers[i] = callers[i][:len(callers[i])-1]
 		}
 		for range rapid.IntRange(5, 80).Draw(rt, "steps") {
@@ -103,12 +105,12 @@ func TestLockOrder(t *testing.T) {
 			case len(callers[i]) > 0 && rapid.IntRange(0, 4).Draw(rt, "release") == 0:
 				release(i)
 			default:
-				if c := w.nest(sessions.ID(i%4+1), callers[i]); c != nil {
+				if c := w.acquireNested(sessions.ID(i%4+1), callers[i]); c != nil {
 					callers[i] = append(callers[i], c)
 				}
 			}
-			if w.check(); rapid.IntRange(0, 9).Draw(rt, "restore") == 0 {
-				w.restore()
+			if w.checkState(); rapid.IntRange(0, 9).Draw(rt, "restore") == 0 {
+				w.restoreTable()
 			}
 		}
 		for len(w.model.claims) > 0 {
@@ -125,8 +127,9 @@ func TestLockOrder(t *testing.T) {
 	})
 }
 
-// nest claims some locks that come after all locks of the caller's grants; nil: it drew none.
-func (w *world) nest(id sessions.ID, held []*modelClaim) *modelClaim {
+// acquireNested requests random locks that sort after all locks that the caller holds. It returns nil if no lock was
+// drawn.
+func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelClaim {
 	q, highest := Request{Any: rapid.IntRange(0, 4).Draw(w.t, "any") == 0}, Name("")
 	for _, c := range held {
 		q.Under, highest = append(q.Under, c.token), c.Items[len(c.Items)-1].Name
@@ -142,7 +145,7 @@ func (w *world) nest(id sessions.ID, held []*modelClaim) *modelClaim {
 		return nil
 	}
 	w.sequence++
-	if q.ID = (ClaimID{id, w.sequence}); w.ask(q) == nil {
+	if q.ID = (ClaimID{id, w.sequence}); w.submitRequest(q) == nil {
 		w.t.Fatalf("claim %+v keeps the lock order, and was refused", q)
 	}
 	return w.model.claims[len(w.model.claims)-1]

@@ -12,10 +12,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-var crowdLimits = Limits{Claims: 1 << 20, ClaimsOfSession: 1 << 20, Waiters: 1 << 20}
+var queueLimits = Limits{Claims: 1 << 20, ClaimsOfSession: 1 << 20, Waiters: 1 << 20}
 
-// crowdClaim is a claim as the model of a crowd knows it.
-type crowdClaim struct {
+// queuedClaim is a claim in the model of a queueHarness.
+type queuedClaim struct {
 	id    ClaimID
 	items []Item
 	rank  int64
@@ -23,42 +23,41 @@ type crowdClaim struct {
 	held  bool
 }
 
-// crowd runs a table with long queues beside its obvious form: every queue is a
-// sorted list.
-type crowd struct {
+// queueHarness compares a table that has long queues with a simple model, in which every queue is a sorted list.
+type queueHarness struct {
 	t        *rapid.T
 	table    *Table
 	token    Token
 	sink     recorder
-	queues   map[Name][]*crowdClaim
-	holders  map[Name]*crowdClaim
-	of       map[uint64]*crowdClaim // by order
+	queues   map[Name][]*queuedClaim
+	holders  map[Name]*queuedClaim
+	byOrder  map[uint64]*queuedClaim // all claims, by order of acceptance
 	sequence sessions.Sequence
 	revision uint64
 	random   *rand.Rand
 }
 
-var crowdNames = []Name{"a", "b"}
+var queueNames = []Name{"a", "b"}
 
-func (w *crowd) step() Step {
+func (w *queueHarness) nextStep() Step {
 	w.revision++
 	return Step{Revision: w.revision}
 }
 
-func (w *crowd) leave(c *crowdClaim) {
+func (w *queueHarness) removeClaim(c *queuedClaim) {
 	for _, it := range c.items {
 		if c.held {
 			delete(w.holders, it.Name)
 		} else {
-			w.queues[it.Name] = slices.DeleteFunc(w.queues[it.Name], func(o *crowdClaim) bool { return o == c })
+			w.queues[it.Name] = slices.DeleteFunc(w.queues[it.Name], func(o *queuedClaim) bool { return o == c })
 		}
 	}
-	delete(w.of, c.order)
+	delete(w.byOrder, c.order)
 }
 
-// settle grants in the model what can be granted, and compares.
-func (w *crowd) settle() {
-	first := func(c *crowdClaim) bool {
+// compareGrants grants every grantable claim in the model, and checks that the table granted the same claims.
+func (w *queueHarness) compareGrants() {
+	first := func(c *queuedClaim) bool {
 		for _, it := range c.items {
 			if w.holders[it.Name] != nil || w.queues[it.Name][0] != c {
 				return false
@@ -66,13 +65,13 @@ func (w *crowd) settle() {
 		}
 		return true
 	}
-	for _, n := range crowdNames {
+	for _, n := range queueNames {
 		if q := w.queues[n]; len(q) > 0 && first(q[0]) {
-			w.grant(q[0])
+			w.grantClaim(q[0])
 		}
 	}
 	w.table.Flush(&w.sink)
-	for _, n := range crowdNames {
+	for _, n := range queueNames {
 		l, want := w.table.Get(n), w.holders[n]
 		if l == nil && want == nil {
 			continue
@@ -83,17 +82,17 @@ func (w *crowd) settle() {
 	}
 }
 
-func (w *crowd) grant(c *crowdClaim) {
+func (w *queueHarness) grantClaim(c *queuedClaim) {
 	for _, it := range c.items {
-		w.queues[it.Name] = slices.DeleteFunc(w.queues[it.Name], func(o *crowdClaim) bool { return o == c })
+		w.queues[it.Name] = slices.DeleteFunc(w.queues[it.Name], func(o *queuedClaim) bool { return o == c })
 		w.holders[it.Name] = c
 	}
 	c.held = true
 }
 
-func (w *crowd) join(rank int64) {
+func (w *queueHarness) addWaiter(rank int64) {
 	w.sequence++
-	c := &crowdClaim{id: ClaimID{sessions.ID(1 + w.random.IntN(3)), w.sequence}, rank: rank}
+	c := &queuedClaim{id: ClaimID{sessions.ID(1 + w.random.IntN(3)), w.sequence}, rank: rank}
 	switch w.random.IntN(8) {
 	case 0:
 		c.items = []Item{{Name: "a"}, {Name: "b"}}
@@ -102,12 +101,12 @@ func (w *crowd) join(rank int64) {
 	default:
 		c.items = []Item{{Name: "a"}}
 	}
-	got, err := w.table.Claim(w.step(), Request{ID: c.id, Items: c.items, Rank: rank})
+	got, err := w.table.Claim(w.nextStep(), Request{ID: c.id, Items: c.items, Rank: rank})
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	c.order = got.Order
-	w.of[c.order] = c
+	w.byOrder[c.order] = c
 	for _, it := range c.items {
 		q := w.queues[it.Name]
 		i := len(q)
@@ -116,31 +115,31 @@ func (w *crowd) join(rank int64) {
 		}
 		w.queues[it.Name] = slices.Insert(q, i, c)
 	}
-	w.settle()
+	w.compareGrants()
 }
 
-// some is a claim chosen at random, waiting or not; nil when there is none.
-func (w *crowd) some() *crowdClaim {
-	if len(w.of) == 0 {
+// drawClaim returns a random holder or waiter, or nil if there is no claim.
+func (w *queueHarness) drawClaim() *queuedClaim {
+	if len(w.byOrder) == 0 {
 		return nil
 	}
-	keys := sortedKeys(w.of)
-	return w.of[keys[w.random.IntN(len(keys))]]
+	keys := sortedKeys(w.byOrder)
+	return w.byOrder[keys[w.random.IntN(len(keys))]]
 }
 
-func (w *crowd) cancel(c *crowdClaim) {
+func (w *queueHarness) cancelClaim(c *queuedClaim) {
 	if c == nil {
 		return
 	}
-	if was := w.table.Cancel(w.step(), w.table.Find(c.id)); was != c.held {
+	if was := w.table.Cancel(w.nextStep(), w.table.Find(c.id)); was != c.held {
 		w.t.Fatalf("cancelled %v: granted %v, the model says %v", c.id, was, c.held)
 	}
-	w.leave(c)
-	w.settle()
+	w.removeClaim(c)
+	w.compareGrants()
 }
 
-// transfer hands a lock to somebody who waits for it anywhere, as elections do.
-func (w *crowd) transfer(n Name) {
+// transferLock hands lock n to a waiter at any position in the queue, as elections do.
+func (w *queueHarness) transferLock(n Name) {
 	from := w.holders[n]
 	if from == nil || len(from.items) > 1 || len(w.queues[n]) == 0 {
 		return
@@ -149,26 +148,26 @@ func (w *crowd) transfer(n Name) {
 	if len(to.items) > 1 {
 		return
 	}
-	w.table.Transfer(w.step(), w.table.Find(from.id), w.table.Find(to.id))
-	w.leave(from)
-	w.grant(to)
-	w.settle()
+	w.table.Transfer(w.nextStep(), w.table.Find(from.id), w.table.Find(to.id))
+	w.removeClaim(from)
+	w.grantClaim(to)
+	w.compareGrants()
 }
 
-func (w *crowd) endSession(id sessions.ID) {
-	w.table.EndSession(w.step(), id, Expired, 1<<20)
-	for _, o := range sortedKeys(w.of) {
-		if c := w.of[o]; c.id.Session == id {
-			w.leave(c)
+func (w *queueHarness) endSession(id sessions.ID) {
+	w.table.EndSession(w.nextStep(), id, Expired, 1<<20)
+	for _, o := range sortedKeys(w.byOrder) {
+		if c := w.byOrder[o]; c.id.Session == id {
+			w.removeClaim(c)
 		}
 	}
-	w.settle()
+	w.compareGrants()
 }
 
-// restore puts the table back from what it wrote. Ranks are not in the rows.
-func (w *crowd) restore() {
-	t := NewTable(crowdLimits, &w.token)
-	t.Recall = w.sink.recall
+// restoreTable rebuilds the table from the recorded writes. The stored rows do not contain the ranks.
+func (w *queueHarness) restoreTable() {
+	t := NewTable(queueLimits, &w.token)
+	t.Recall = w.sink.lastGrant
 	r := NewRestorer(t, 0)
 	for _, n := range sortedKeys(w.sink.records) {
 		if err := r.Lock(n, w.sink.records[n]); err != nil {
@@ -176,7 +175,7 @@ func (w *crowd) restore() {
 		}
 	}
 	for _, o := range sortedKeys(w.sink.rows) {
-		if _, err := r.Ranked(o, w.sink.rows[o], w.of[o].rank); err != nil {
+		if _, err := r.Ranked(o, w.sink.rows[o], w.byOrder[o].rank); err != nil {
 			w.t.Fatal(err)
 		}
 	}
@@ -186,16 +185,16 @@ func (w *crowd) restore() {
 	w.table = t
 }
 
-// positions compares the places of everybody.
-func (w *crowd) positions() {
-	want := map[*crowdClaim]int{}
-	for _, n := range crowdNames {
+// checkPositions compares the queue position of every waiter with the model.
+func (w *queueHarness) checkPositions() {
+	want := map[*queuedClaim]int{}
+	for _, n := range queueNames {
 		for i, c := range w.queues[n] {
 			want[c] = max(want[c], i+1)
 		}
 	}
-	for _, o := range sortedKeys(w.of) {
-		if c := w.of[o]; !c.held {
+	for _, o := range sortedKeys(w.byOrder) {
+		if c := w.byOrder[o]; !c.held {
 			if got := w.table.Position(w.table.Find(c.id)); got != want[c] {
 				w.t.Fatalf("%v of rank %d is at %d, the model says %d", c.id, c.rank, got, want[c])
 			}
@@ -207,37 +206,37 @@ func (w *crowd) positions() {
 // of all lengths, whether they have places or not.
 func TestCrowdAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		w := &crowd{
+		w := &queueHarness{
 			t: rt, sink: recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}},
-			queues: map[Name][]*crowdClaim{}, holders: map[Name]*crowdClaim{}, of: map[uint64]*crowdClaim{},
+			queues: map[Name][]*queuedClaim{}, holders: map[Name]*queuedClaim{}, byOrder: map[uint64]*queuedClaim{},
 			random: rand.New(rand.NewPCG(rapid.Uint64().Draw(rt, "seed"), 0)),
 		}
-		w.table = NewTable(crowdLimits, &w.token)
-		w.table.Recall = w.sink.recall
+		w.table = NewTable(queueLimits, &w.token)
+		w.table.Recall = w.sink.lastGrant
 		ranks := rapid.Int64Range(1, 4).Draw(rt, "ranks")
 		for range rapid.IntRange(1, 30).Draw(rt, "steps") {
 			switch rapid.IntRange(0, 9).Draw(rt, "step") {
 			default:
 				for range rapid.IntRange(1, 300).Draw(rt, "join") {
-					w.join(-w.random.Int64N(ranks))
+					w.addWaiter(-w.random.Int64N(ranks))
 				}
 			case 0, 1:
 				for range rapid.IntRange(1, 200).Draw(rt, "leave") {
-					w.cancel(w.some())
+					w.cancelClaim(w.drawClaim())
 				}
 			case 2, 3:
 				for range rapid.IntRange(1, 200).Draw(rt, "release") {
-					w.cancel(w.holders[crowdNames[w.random.IntN(2)]])
+					w.cancelClaim(w.holders[queueNames[w.random.IntN(2)]])
 				}
 			case 4:
-				w.transfer(crowdNames[w.random.IntN(2)])
+				w.transferLock(queueNames[w.random.IntN(2)])
 			case 5:
 				w.endSession(sessions.ID(rapid.IntRange(1, 3).Draw(rt, "session")))
 			case 6:
-				w.restore()
+				w.restoreTable()
 			}
 			if rapid.Bool().Draw(rt, "look") {
-				w.positions()
+				w.checkPositions()
 			}
 			if err := w.table.Check(0, func(sessions.ID) bool { return true }); err != nil {
 				rt.Fatal(err)
@@ -249,7 +248,7 @@ func TestCrowdAgainstModel(t *testing.T) {
 // TestJoinAnywhere lets a claim join between any two others, and leave again.
 func TestJoinAnywhere(t *testing.T) {
 	const n = 4 * maxIndexBlockLen
-	table, waiters := queue(t, 0, -1)
+	table, waiters := newTableWithQueue(t, 0, -1)
 	for i := range n {
 		c, err := table.Claim(Step{}, Request{ID: ClaimID{3, sessions.Sequence(i + 1)}, Items: []Item{{Name: "a"}}, Rank: int64(2 * i)})
 		if err != nil {
@@ -275,10 +274,10 @@ func TestJoinAnywhere(t *testing.T) {
 	}
 }
 
-// queue is a lock that is held and that n claims of session 2 wait for.
-func queue(t testing.TB, n int, rank int64) (table *Table, waiters []*Claim) {
+// newTableWithQueue returns a table with one held lock, for which n claims of session 2 wait.
+func newTableWithQueue(t testing.TB, n int, rank int64) (table *Table, waiters []*Claim) {
 	var token Token
-	table = NewTable(crowdLimits, &token)
+	table = NewTable(queueLimits, &token)
 	for i := range n + 1 {
 		c, err := table.Claim(Step{Revision: 1}, Request{ID: ClaimID{2, sessions.Sequence(i + 1)}, Items: []Item{{Name: "a"}}, Rank: rank})
 		if err != nil {
@@ -286,23 +285,23 @@ func queue(t testing.TB, n int, rank int64) (table *Table, waiters []*Claim) {
 		}
 		waiters = append(waiters, c)
 	}
-	table.Flush(discard{})
+	table.Flush(discardSink{})
 	return table, waiters[1:]
 }
 
-// discard is a Sink that wants nothing.
-type discard struct{}
+// discardSink is a Sink that ignores all calls.
+type discardSink struct{}
 
-func (discard) Lock(*Lock)           {}
-func (discard) Granted(*Claim)       {}
-func (discard) Wanted(*Claim)        {}
-func (discard) Queue(uint64, []byte) {}
-func (discard) Settle(uint64)        {}
+func (discardSink) Lock(*Lock)           {}
+func (discardSink) Granted(*Claim)       {}
+func (discardSink) Wanted(*Claim)        {}
+func (discardSink) Queue(uint64, []byte) {}
+func (discardSink) Settle(uint64)        {}
 
 // TestCostOfPlaces: only who needs places of a long queue has them, they take
 // little, and to look something up there takes nothing.
 func TestCostOfPlaces(t *testing.T) {
-	short, waiters := queue(t, maxLinearScan, 0)
+	short, waiters := newTableWithQueue(t, maxLinearScan, 0)
 	for i, c := range waiters {
 		if got := short.Position(c); got != i+1 {
 			t.Fatalf("waiter %d is at %d", i+1, got)
@@ -313,12 +312,12 @@ func TestCostOfPlaces(t *testing.T) {
 	}
 
 	const n = 10_000
-	table, waiters := queue(t, n, 0)
+	table, waiters := newTableWithQueue(t, n, 0)
 	l := table.Get("a")
 	for range 1000 {
 		table.Cancel(Step{}, l.Holder())
 	}
-	table.Flush(discard{})
+	table.Flush(discardSink{})
 	if l.positions != nil {
 		t.Error("a queue has places that nobody needed")
 	}
@@ -345,7 +344,7 @@ func TestCostOfPlaces(t *testing.T) {
 			t.Fatalf("a queue of %d lost its places", l.Waiting())
 		}
 		table.Cancel(Step{}, l.Holder())
-		table.Flush(discard{})
+		table.Flush(discardSink{})
 	}
 	if l.positions != nil {
 		t.Errorf("a queue of %d still has places", l.Waiting())
@@ -353,13 +352,13 @@ func TestCostOfPlaces(t *testing.T) {
 	runtime.KeepAlive(waiters)
 }
 
-// What follows is of queues that have places, if they are long.
+// The following tests and benchmarks cover the position index of long queues.
 
 // BenchmarkPosition asks for the places of waiters all over a queue.
 func BenchmarkPosition(b *testing.B) {
 	for _, n := range []int{64, 10_000, 40_000} {
 		b.Run(fmt.Sprintf("waiters=%d", n), func(b *testing.B) {
-			table, waiters := queue(b, n, 0)
+			table, waiters := newTableWithQueue(b, n, 0)
 			table.Position(waiters[0])
 			b.ReportAllocs()
 			b.ResetTimer()
@@ -377,7 +376,7 @@ func BenchmarkPosition(b *testing.B) {
 func BenchmarkOvertake(b *testing.B) {
 	for _, n := range []int{64, 10_000, 40_000} {
 		b.Run(fmt.Sprintf("waiters=%d", n), func(b *testing.B) {
-			table, waiters := queue(b, n, 0)
+			table, waiters := newTableWithQueue(b, n, 0)
 			table.Position(waiters[0])
 			q := Request{ID: ClaimID{3, 0}, Items: []Item{{Name: "a"}}, Rank: -1}
 			b.ReportAllocs()
@@ -389,7 +388,7 @@ func BenchmarkOvertake(b *testing.B) {
 					b.Fatal(err)
 				}
 				table.Cancel(Step{}, c)
-				table.Flush(discard{})
+				table.Flush(discardSink{})
 			}
 		})
 	}
@@ -399,7 +398,7 @@ func BenchmarkOvertake(b *testing.B) {
 func BenchmarkQueue(b *testing.B) {
 	for _, n := range []int{16, 10_000, 40_000} {
 		b.Run(fmt.Sprintf("waiters=%d", n), func(b *testing.B) {
-			table, waiters := queue(b, n, 0)
+			table, waiters := newTableWithQueue(b, n, 0)
 			table.Position(waiters[0])
 			q := Request{ID: ClaimID{3, 0}, Items: []Item{{Name: "a"}}}
 			b.ReportAllocs()
@@ -410,7 +409,7 @@ func BenchmarkQueue(b *testing.B) {
 					b.Fatal(err)
 				}
 				table.Cancel(Step{}, table.Get("a").Holder())
-				table.Flush(discard{})
+				table.Flush(discardSink{})
 			}
 		})
 	}

@@ -30,10 +30,10 @@ func TestScripts(t *testing.T) {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			s := &script{sink: recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}}}
 			s.table = NewTable(scriptLimits, &s.token)
-			s.table.Recall = s.sink.recall
+			s.table.Recall = s.sink.lastGrant
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 				s.t = t
-				out := s.step(d)
+				out := s.runDirective(d)
 				if err := s.table.Check(s.now, func(sessions.ID) bool { return true }); err != nil {
 					t.Fatalf("%s: %v", d.Pos, err)
 				}
@@ -54,7 +54,7 @@ type script struct {
 	revision uint64
 }
 
-func (s *script) step(d *datadriven.TestData) string {
+func (s *script) runDirective(d *datadriven.TestData) string {
 	var words []string
 	options := map[string]uint64{}
 	for _, a := range d.CmdArgs {
@@ -97,14 +97,14 @@ func (s *script) step(d *datadriven.TestData) string {
 				q.Try, q.Any = q.Try || w == "try", q.Any || w == "any"
 				continue
 			}
-			q.Items = append(q.Items, item(w))
+			q.Items = append(q.Items, parseItem(w))
 		}
 		c, err := s.table.Claim(at, q)
 		switch {
 		case err != nil:
 			fail(err)
 		case c.Granted():
-			add("granted, token %d%s", c.Token, after(c.Predecessor))
+			add("granted, token %d%s", c.Token, formatPredecessor(c.Predecessor))
 		default:
 			add("waits, place %d", s.table.Position(c))
 		}
@@ -129,56 +129,56 @@ func (s *script) step(d *datadriven.TestData) string {
 			default:
 				add("at %d: claim %d of session %d waits no more", due, c.ID.Sequence, c.ID.Session)
 			}
-			s.flush(add)
+			s.printChanges(add)
 		}
 	case "restore":
-		t, err := s.sink.restored(scriptLimits, s.table.Order(), &s.token)
+		t, err := s.sink.restoreTable(scriptLimits, s.table.Order(), &s.token)
 		if err != nil {
 			s.t.Fatal(err)
 		}
 		s.table = t
 	case "show":
-		s.show(add)
+		s.printTable(add)
 	default:
 		s.t.Fatalf("%s: %q is no step", d.Pos, d.Cmd)
 	}
-	s.flush(add)
+	s.printChanges(add)
 	return strings.Join(append(out, ""), "\n")
 }
 
-// flush tells who was granted, and what was written.
-func (s *script) flush(add func(string, ...any)) {
+// printChanges prints the granted claims and the written records.
+func (s *script) printChanges(add func(string, ...any)) {
 	s.sink.granted = nil
-	w := &writing{recorder: &s.sink}
+	w := &writeTracker{recorder: &s.sink}
 	s.table.Flush(w)
 	for _, id := range s.sink.granted {
 		c := s.table.Find(id)
-		add("→ claim %d of session %d: granted, token %d%s", id.Sequence, id.Session, c.Token, after(c.Predecessor))
+		add("→ claim %d of session %d: granted, token %d%s", id.Sequence, id.Session, c.Token, formatPredecessor(c.Predecessor))
 	}
 	if len(w.names) > 0 {
 		add("written: %s", strings.Join(w.names, " "))
 	}
 }
 
-// writing tells which records are written.
-type writing struct {
+// writeTracker is a recorder that also lists the names of the written records.
+type writeTracker struct {
 	*recorder
 	names []string
 }
 
-func (w *writing) Lock(l *Lock) {
+func (w *writeTracker) Lock(l *Lock) {
 	w.names = append(w.names, string(l.Name))
 	w.recorder.Lock(l)
 }
 
-func after(t Tenure) string {
+func formatPredecessor(t Tenure) string {
 	if t.Token == 0 {
 		return ""
 	}
 	return fmt.Sprintf(", after token %d of session %d (%v)", t.Token, t.Session, t.Ended)
 }
 
-func item(s string) Item {
+func parseItem(s string) Item {
 	n, how, _ := strings.Cut(s, ":")
 	it := Item{Name: Name(n)}
 	switch permits, capacity, ok := strings.Cut(how, "/"); {
@@ -192,7 +192,7 @@ func item(s string) Item {
 	return it
 }
 
-func (s *script) show(add func(string, ...any)) {
+func (s *script) printTable(add func(string, ...any)) {
 	add("%d held, %d waiting", s.table.Locked(), s.table.Waiting())
 	for _, n := range s.table.Names(func(Name) bool { return true }) {
 		l := s.table.Get(n)

@@ -36,7 +36,7 @@ func TestDifferentialCommands(t *testing.T) {
 		g := &commandGenerator{generator: generator{r}}
 		var history []string
 		send := func(client int, commands [][]string) {
-			got, want := clients[client][0].pipeline(t, commands), clients[client][1].pipeline(t, commands)
+			got, want := clients[client][0].sendPipeline(t, commands), clients[client][1].sendPipeline(t, commands)
 			for i, words := range commands {
 				history = append(history, fmt.Sprintf("client %d, %d of %d: %q → %s", client, i+1, len(commands), words, want[i]))
 				if got[i] != want[i] {
@@ -44,12 +44,12 @@ func TestDifferentialCommands(t *testing.T) {
 				}
 			}
 		}
-		send(0, g.reset())
+		send(0, g.resetCommands())
 		for range 20 {
-			send(0, g.commands(pick(g.generator, 1, 1, 3, 10, 40)))
+			send(0, g.randomCommands(pickRandom(g.generator, 1, 1, 3, 10, 40)))
 			send(1, [][]string{g.keyCommand()})
 		}
-		send(0, g.dump())
+		send(0, g.dumpCommands())
 	})
 }
 
@@ -61,7 +61,7 @@ func TestDifferentialScripts(t *testing.T) {
 	forSeeds(t, 5000, func(seed uint64, r *rand.Rand) {
 		source := randomScript(r)
 		eval := [][]string{{"EVAL", source, "1", "missing", "3", "010", "word"}}
-		got, want := ours.pipeline(t, eval)[0], theirs.pipeline(t, eval)[0]
+		got, want := ours.sendPipeline(t, eval)[0], theirs.sendPipeline(t, eval)[0]
 		if got != want {
 			t.Fatalf("-seed %d:\n%s\nConch: %s\nRedis: %s", seed, source, got, want)
 		}
@@ -91,7 +91,7 @@ func startBoth(t *testing.T) (conch, redis func() *rawClient) {
 	if _, err := exec.LookPath("redis-server"); err != nil {
 		t.Skipf("needs redis-server: %v", err)
 	}
-	node := start(t)
+	node := startNode(t)
 	dir, err := os.MkdirTemp("", "redis") // the path of a socket must be short
 	if err != nil {
 		t.Fatal(err)
@@ -126,8 +126,8 @@ func dialRaw(t *testing.T, network, address string) *rawClient {
 	return &rawClient{conn, bufio.NewReader(conn)}
 }
 
-// encode returns commands as a client sends them.
-func encode(commands [][]string) (wire []byte) {
+// encodeCommands returns commands as a client sends them.
+func encodeCommands(commands [][]string) (wire []byte) {
 	for _, words := range commands {
 		var list resp.Array
 		for _, w := range words {
@@ -138,20 +138,20 @@ func encode(commands [][]string) (wire []byte) {
 	return wire
 }
 
-// pipeline sends commands in one write, and returns their replies.
-func (c *rawClient) pipeline(t *testing.T, commands [][]string) (replies []string) {
-	_ = c.conn.SetDeadline(time.Now().Add(testenv.Timeout)) // or the write fails
-	if _, err := c.conn.Write(encode(commands)); err != nil {
+// sendPipeline sends commands in one write, and returns their replies.
+func (c *rawClient) sendPipeline(t *testing.T, commands [][]string) (replies []string) {
+	_ = c.conn.SetDeadline(time.Now().Add(testenv.Timeout)) // if this fails, the write fails too
+	if _, err := c.conn.Write(encodeCommands(commands)); err != nil {
 		t.Fatal(err)
 	}
 	for range commands {
-		replies = append(replies, c.reply(t))
+		replies = append(replies, c.readReply(t))
 	}
 	return replies
 }
 
-// reply reads one reply. It keeps only the first word of an error, and rounds integers that look like a TTL.
-func (c *rawClient) reply(t *testing.T) string {
+// readReply reads one reply. It keeps only the first word of an error, and rounds integers that look like a TTL.
+func (c *rawClient) readReply(t *testing.T) string {
 	line, err := c.in.ReadString('\n')
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func (c *rawClient) reply(t *testing.T) string {
 	case kind == '*' && n >= 0:
 		var elements []string
 		for range n {
-			elements = append(elements, c.reply(t))
+			elements = append(elements, c.readReply(t))
 		}
 		return "[" + strings.Join(elements, " ") + "]"
 	}
@@ -182,10 +182,11 @@ func (c *rawClient) reply(t *testing.T) string {
 // generator makes random choices.
 type generator struct{ *rand.Rand }
 
-func pick[T any](g generator, choices ...T) T { return choices[g.IntN(len(choices))] }
+func pickRandom[T any](g generator, choices ...T) T { return choices[g.IntN(len(choices))] }
 
-// expand replaces each placeholder of a template, such as <key>, by what the function returns for its name.
-func expand(template string, value func(name string) string) string {
+// expandTemplate replaces each placeholder of a template, such as <key>, with the result of value for the placeholder's
+// name.
+func expandTemplate(template string, value func(name string) string) string {
 	return placeholder.ReplaceAllStringFunc(template, func(p string) string { return value(p[1 : len(p)-1]) })
 }
 

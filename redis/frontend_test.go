@@ -16,16 +16,16 @@ import (
 	"github.com/conch-lock/conch/redis/resp"
 )
 
-func start(t *testing.T) *frontendtest.Node {
+func startNode(t *testing.T) *frontendtest.Node {
 	t.Parallel()
 	return frontendtest.Start(t, Front("default"))
 }
 
-func dial(t *testing.T, n *frontendtest.Node) *frontendtest.Redis {
+func dialRedis(t *testing.T, n *frontendtest.Node) *frontendtest.Redis {
 	return frontendtest.DialRedis(t, "tcp", n.ClientAddress())
 }
 
-func noSessions(t *testing.T, n *frontendtest.Node) {
+func expectNoSessions(t *testing.T, n *frontendtest.Node) {
 	t.Helper()
 	poll.Eventually(t, "the end of the sessions without a key", func() bool {
 		return !slices.ContainsFunc(n.Sessions(), func(s *api.SessionInfo) bool { return s.GetKeyCount() == 0 })
@@ -33,17 +33,17 @@ func noSessions(t *testing.T, n *frontendtest.Node) {
 }
 
 func TestCommands(t *testing.T) {
-	n := start(t)
-	dial(t, n).ExpectFile("testdata/commands.txt", true)
+	n := startNode(t)
+	dialRedis(t, n).ExpectFile("testdata/commands.txt", true)
 	if left := n.Keys(keyPrefix); len(left) > 0 {
 		t.Errorf("keys are left: %v", left)
 	}
-	noSessions(t, n) // one of them would last for a month
+	expectNoSessions(t, n) // one of them would last for a month
 }
 
 func TestKeysEnd(t *testing.T) {
-	n := start(t)
-	c, began := dial(t, n), time.Now()
+	n := startNode(t)
+	c, began := dialRedis(t, n), time.Now()
 	c.Expect("SET short a PX 1 → +OK", "SET extended a PX 3600000 → +OK", "PEXPIRE extended 700 → :1", "SET kept a EX 3600 → +OK")
 	for _, key := range []struct {
 		name  string
@@ -68,7 +68,7 @@ func TestOneAtATime(t *testing.T) {
 	winners, counts := map[int]int{}, map[string]bool{}
 	var all sync.WaitGroup
 	for i := range clients {
-		c := dial(t, nodes[i%3])
+		c := dialRedis(t, nodes[i%3])
 		all.Go(func() {
 			for round := range rounds {
 				won := c.Do("SET", "lock"+strconv.Itoa(round), strconv.Itoa(i), "NX", "EX", "3600")
@@ -90,36 +90,36 @@ func TestOneAtATime(t *testing.T) {
 	if len(counts) != clients*rounds {
 		t.Errorf("%d different counts, want %d: %v", len(counts), clients*rounds, counts)
 	}
-	noSessions(t, nodes[0])
+	expectNoSessions(t, nodes[0])
 
 	// A node without a quorum rejects the command, and closes the connection.
-	c := dial(t, nodes[0])
+	c := dialRedis(t, nodes[0])
 	c.Expect("WAIT 1 0 → :1")
 	_, _ = nodes[1].Close(), nodes[2].Close()
 	c.Expect("SET k v NX → -MASTERDOWN…", "PING → closed")
 }
 
 func TestWatchSeesOthers(t *testing.T) {
-	n := start(t)
-	a, b := dial(t, n), dial(t, n)
+	n := startNode(t)
+	a, b := dialRedis(t, n), dialRedis(t, n)
 	a.Expect("WATCH lock → +OK", "MULTI → +OK", "SET lock a → +QUEUED")
 	b.Expect("SET lock b → +OK")
 	a.Expect("EXEC → *-1", "GET lock → $1 b")
 }
 
 func TestForeignSessionStays(t *testing.T) {
-	n := start(t)
+	n := startNode(t)
 	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000}).GetSession()
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/k", []byte("v"), s)}})
-	dial(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed") // the connection ends after the work that it has left
+	dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed") // the connection ends after the work that it has left
 	if len(n.Sessions()) != 1 {
 		t.Error("the session of another client was closed")
 	}
 }
 
 func TestWire(t *testing.T) {
-	n := start(t)
-	c := dial(t, n)
+	n := startNode(t)
+	c := dialRedis(t, n)
 	// Replies do not wait for the rest of the next command.
 	for _, step := range [][2]string{
 		{"*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nECHO\r\n$1\r\na\r\n*1\r\n$4\r\nPI", "+PONG"}, {"", "$1 a"}, {"NG\r\n", "+PONG"},
@@ -144,7 +144,7 @@ func TestWire(t *testing.T) {
 		t.Errorf("bytes that are no command: %s", got)
 	}
 
-	idle := dial(t, n)
+	idle := dialRedis(t, n)
 	idle.Expect("PING → +PONG")
 	if err := n.Stop(t.Context()); err != nil || idle.Reply() != "closed" {
 		t.Errorf("a connection outlives its node: %v", err)
@@ -152,7 +152,7 @@ func TestWire(t *testing.T) {
 }
 
 func TestInlineCommands(t *testing.T) {
-	n := start(t)
+	n := startNode(t)
 	for input, replies := range map[string][]string{
 		"PING\r\n": {"+PONG"},
 		"ping\n":   {"+PONG"},
@@ -160,7 +160,7 @@ func TestInlineCommands(t *testing.T) {
 		"*1\r\n$4\r\nPING\r\nSET k \"a b\"\r\nGETDEL k\r\n": {"+PONG", "+OK", "$3 a b"},
 		"PING / HTTP/1.1\r\nHost: a\r\n\r\nSET k v\r\n":     {"-ERR protocol error: expected a Redis command, got an HTTP request", "closed"},
 	} {
-		c := dial(t, n)
+		c := dialRedis(t, n)
 		if _, err := io.WriteString(c, input); err != nil {
 			t.Fatal(err)
 		}
@@ -173,16 +173,16 @@ func TestInlineCommands(t *testing.T) {
 }
 
 func TestRights(t *testing.T) {
-	n := start(t)
+	n := startNode(t)
 	const secret = `"` + frontendtest.Password + `"`
-	early := dial(t, n)
+	early := dialRedis(t, n)
 	early.Expect("AUTH ann "+secret+" → +OK", "SET b/free 1 → +OK")
 	n.EnableRights()
 	n.Grant("ann", "client", "under redis/a")
 	n.Grant("default", "client", "under redis")
 	early.Expect("SET a/lock ann NX EX 60 → +OK", "TTL a/lock → :60", "GET b/free → -NOPERM…", `EVAL "return redis.call('del', 'b/free')" 0 → -NOPERM…`)
 
-	c := dial(t, n)
+	c := dialRedis(t, n)
 	c.Expect("GET a/lock → -NOAUTH…", `EVAL "while true do end" 0 → -NOAUTH…`, `SCRIPT LOAD "return 1" → -NOAUTH…`,
 		"AUTH ann wrong → -WRONGPASS…", "HELLO 3 AUTH none wrong → -WRONGPASS…", "GET a/lock → -NOAUTH…")
 	c.Expect("AUTH "+secret+" → +OK", "SET a/lock other NX EX 60 → $-1", "TTL a/lock → -NOPERM the TTL of…", "DEL a/lock → :1", "RESET → +RESET", "GET b/free → -NOAUTH…")
@@ -192,7 +192,7 @@ func TestRights(t *testing.T) {
 	n.Grant("pool", "client", "under redis")
 	var all sync.WaitGroup
 	for range 20 {
-		c := dial(t, n)
+		c := dialRedis(t, n)
 		all.Go(func() { c.Expect("AUTH pool " + secret + " → +OK") })
 	}
 	all.Wait()

@@ -19,10 +19,10 @@ func TestWriteAbandonedBehindAnotherIsDropped(t *testing.T) {
 		f = newServer(local, "default")
 		return f.registration()
 	})
-	c := dial(t, n)
+	c := dialRedis(t, n)
 	c.Expect("SET job holder → +OK")
 	unlock, _ := f.keyLocks.Lock(t.Context(), cellKey(0, "job"))
-	if _, err := c.Write(encode([][]string{{"DEL", "job"}})); err != nil {
+	if _, err := c.Write(encodeCommands([][]string{{"DEL", "job"}})); err != nil {
 		t.Fatal(err)
 	}
 	<-time.After(2 * time.Second) // the client's timeout

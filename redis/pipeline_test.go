@@ -14,15 +14,15 @@ import (
 	"github.com/conch-lock/conch/redis/script"
 )
 
-// pipelined sends the commands of lines such as "GET a → $1 b" in one write, and compares the start of each reply.
-func pipelined(t *testing.T, c *frontendtest.Redis, lines ...string) {
+// expectPipeline sends the commands of lines such as "GET a → $1 b" in one write, and compares the start of each reply.
+func expectPipeline(t *testing.T, c *frontendtest.Redis, lines ...string) {
 	t.Helper()
 	var commands [][]string
 	for _, line := range lines {
 		command, _, _ := strings.Cut(line, " → ")
 		commands = append(commands, strings.Split(command, " "))
 	}
-	if _, err := c.Write(encode(commands)); err != nil {
+	if _, err := c.Write(encodeCommands(commands)); err != nil {
 		t.Fatal(err)
 	}
 	for i, line := range lines {
@@ -34,13 +34,13 @@ func pipelined(t *testing.T, c *frontendtest.Redis, lines ...string) {
 	}
 }
 
-func revision(n *frontendtest.Node) uint64 {
+func currentRevision(n *frontendtest.Node) uint64 {
 	return frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(keyPrefix)}).GetRevision()
 }
 
 func TestPipelineSharesCommits(t *testing.T) {
-	n := start(t)
-	c := dial(t, n)
+	n := startNode(t)
+	c := dialRedis(t, n)
 	const locks = 3 * maxKeysPerBatch
 	for _, round := range [][]string{
 		{"SET # me NX PX 600000 → +OK", "SET # other NX PX 600000 → $-1"},
@@ -53,18 +53,18 @@ func TestPipelineSharesCommits(t *testing.T) {
 				lines = append(lines, strings.Replace(line, "#", "lock"+strconv.Itoa(i), 1))
 			}
 		}
-		before := revision(n)
-		pipelined(t, c, lines...)
-		if commits := revision(n) - before; commits > locks/4 {
+		before := currentRevision(n)
+		expectPipeline(t, c, lines...)
+		if commits := currentRevision(n) - before; commits > locks/4 {
 			t.Errorf("%s: %d commits for %d locks", round[0], commits, locks)
 		}
 	}
-	noSessions(t, n)
+	expectNoSessions(t, n)
 }
 
 func TestPipelineKeepsOrder(t *testing.T) {
-	c := dial(t, start(t))
-	pipelined(t, c,
+	c := dialRedis(t, startNode(t))
+	expectPipeline(t, c,
 		"INCR n → :1", "SELECT 1 → +OK", "INCR n → :1", "SELECT 0 → +OK", "INCR n → :2",
 		"WATCH n → +OK", "INCR n → :3", "MULTI → +OK", "INCR n → +QUEUED", "EXEC → *-1",
 		"EVAL return(1) 0 → :1", "EVALSHA "+script.Hash("return(1)")+" 0 → :1",
@@ -72,11 +72,11 @@ func TestPipelineKeepsOrder(t *testing.T) {
 }
 
 func TestPipelineFailsOnlyTheCommandAtFault(t *testing.T) {
-	n := start(t)
+	n := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under redis/a")
 	n.Limit("ann", &api.RightsAmounts{Sessions: 2})
-	pipelined(t, dial(t, n),
+	expectPipeline(t, dialRedis(t, n),
 		"GET a/n → -NOAUTH…", "AUTH ann "+n.Token("ann")+" → +OK",
 		"INCR a/n → :1", "SET b 1 → -NOPERM…", "DEL b → -NOPERM…", "INCR a/n → :2",
 		"EVAL redis.call('incr','a/n');redis.call('set','a/big',('x'):rep(70000)) 0 → -ERR value too large…", "INCR a/n → :3",
@@ -92,9 +92,9 @@ func TestPipelinesOnOneKey(t *testing.T) {
 	counts := make([][]int, len(nodes))
 	var all sync.WaitGroup
 	for i, n := range nodes {
-		c := dial(t, n)
+		c := dialRedis(t, n)
 		all.Go(func() {
-			if _, err := c.Write(encode(slices.Repeat([][]string{{"INCR", "n"}}, each))); err != nil {
+			if _, err := c.Write(encodeCommands(slices.Repeat([][]string{{"INCR", "n"}}, each))); err != nil {
 				t.Error(err)
 			}
 			for range each {
@@ -113,13 +113,13 @@ func TestPipelinesOnOneKey(t *testing.T) {
 
 // TestKeyWithTTLNeverFreezes changes a key more often than its session can store responses.
 func TestKeyWithTTLNeverFreezes(t *testing.T) {
-	n := start(t)
-	c := dial(t, n)
+	n := startNode(t)
+	c := dialRedis(t, n)
 	c.Expect("SET n 0 EX 3600 → +OK")
 	for i := 1; i <= bounds.Replies+5 && !t.Failed(); i++ {
 		c.Expect(fmt.Sprintf("INCR n → :%d", i))
 	}
-	dial(t, n).Expect("SET n 1 KEEPTTL → +OK", "EXPIRE n 60 NX → :0")
-	dial(t, n).Expect("DEL n → :1")
-	noSessions(t, n)
+	dialRedis(t, n).Expect("SET n 1 KEEPTTL → +OK", "EXPIRE n 60 NX → :0")
+	dialRedis(t, n).Expect("DEL n → :1")
+	expectNoSessions(t, n)
 }

@@ -59,10 +59,12 @@ type commandGenerator struct {
 	ttls int // how many TTLs were drawn
 }
 
-func (g *commandGenerator) keyCommand() []string { return g.fill(pick(g.generator, keyCommands...)) }
+func (g *commandGenerator) keyCommand() []string {
+	return g.fillTemplate(pickRandom(g.generator, keyCommands...))
+}
 
-func (g *commandGenerator) fill(template string) []string {
-	words := strings.Fields(expand(template, func(name string) string {
+func (g *commandGenerator) fillTemplate(template string) []string {
+	words := strings.Fields(expandTemplate(template, func(name string) string {
 		switch name {
 		case "script":
 			return "<script>"
@@ -70,12 +72,12 @@ func (g *commandGenerator) fill(template string) []string {
 			g.ttls++
 			return strconv.Itoa((g.ttls*389%ttlSteps + 1) * ttlStep)
 		}
-		return pick(g.generator, commandWords[name]...)
+		return pickRandom(g.generator, commandWords[name]...)
 	}))
 	for i, w := range words {
 		switch w {
 		case "<script>":
-			words[i] = pick(g.generator, testScripts...)
+			words[i] = pickRandom(g.generator, testScripts...)
 		case "<empty>":
 			words[i] = ""
 		}
@@ -83,8 +85,8 @@ func (g *commandGenerator) fill(template string) []string {
 	return words
 }
 
-// commands returns at least count commands. It leaves no transaction open, but keys may stay watched.
-func (g *commandGenerator) commands(count int) (list [][]string) {
+// randomCommands returns at least count commands. It leaves no transaction open, but keys may stay watched.
+func (g *commandGenerator) randomCommands(count int) (list [][]string) {
 	for len(list) < count {
 		switch g.IntN(25) {
 		case 0, 1:
@@ -92,12 +94,12 @@ func (g *commandGenerator) commands(count int) (list [][]string) {
 			for range g.IntN(5) {
 				list = append(list, g.keyCommand())
 			}
-			list = append(list, []string{pick(g.generator, "EXEC", "EXEC", "EXEC", "DISCARD")})
+			list = append(list, []string{pickRandom(g.generator, "EXEC", "EXEC", "EXEC", "DISCARD")})
 		case 2: // Conch does not notice that a missing key was set and deleted, so the key is created first
-			key := pick(g.generator, testKeys...)
+			key := pickRandom(g.generator, testKeys...)
 			list = append(list, []string{"UNWATCH"}, []string{"SETNX", key, "1"}, []string{"WATCH", key})
 		case 3:
-			list = append(list, g.fill(pick(g.generator, "SELECT 0", "SELECT 0", "SELECT 1", "UNWATCH", "DISCARD")))
+			list = append(list, g.fillTemplate(pickRandom(g.generator, "SELECT 0", "SELECT 0", "SELECT 1", "UNWATCH", "DISCARD")))
 		default:
 			list = append(list, g.keyCommand())
 		}
@@ -105,14 +107,14 @@ func (g *commandGenerator) commands(count int) (list [][]string) {
 	return list
 }
 
-// reset returns the commands that delete all test keys.
-func (g *commandGenerator) reset() [][]string {
+// resetCommands returns the commands that delete all test keys.
+func (g *commandGenerator) resetCommands() [][]string {
 	del := append([]string{"DEL"}, testKeys...)
 	return [][]string{{"UNWATCH"}, {"SELECT", "1"}, del, {"SELECT", "0"}, del}
 }
 
-// dump returns the commands that read all test keys.
-func (g *commandGenerator) dump() (list [][]string) {
+// dumpCommands returns the commands that read all test keys.
+func (g *commandGenerator) dumpCommands() (list [][]string) {
 	for _, database := range []string{"0", "1"} {
 		list = append(list, []string{"SELECT", database})
 		for _, key := range testKeys {

@@ -98,20 +98,20 @@ var scriptGrammar = map[string][]string{
 	"floatformat":  {"'%f'", "'%.2f'", "'%10.1f|'", "'%g'", "'%.17g'", "'%G'", "'%e'", "'%+.0f'", "'%08.1f'"},
 }
 
-// randomScript returns a script that ends soon, and whose result Lua 5.1 defines.
+// randomScript returns a script that terminates quickly and has a defined result in Lua 5.1.
 func randomScript(r *rand.Rand) string {
 	const maxDepth = 7
 	g := generator{r}
 	var derive func(template string, depth int) string
 	derive = func(template string, depth int) string {
-		return expand(template, func(name string) string {
+		return expandTemplate(template, func(name string) string {
 			choices := scriptGrammar[name]
 			if bar := slices.Index(choices, "|"); bar >= 0 && depth >= maxDepth {
 				choices = choices[:bar]
 			} else if bar >= 0 {
 				choices = slices.Concat(choices[:bar], choices[bar+1:])
 			}
-			return derive(pick(g, choices...), depth+1)
+			return derive(pickRandom(g, choices...), depth+1)
 		})
 	}
 	return derive(scriptFrame, 0)

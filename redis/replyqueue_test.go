@@ -33,7 +33,8 @@ func writeEchoes(t *testing.T, conn net.Conn, total int) (commands int) {
 	return commands
 }
 
-// readEchoes reads up to n replies to ECHO. It returns how many it has read, and the other reply at which it has stopped.
+// readEchoes reads up to n replies to ECHO. It returns the number of replies read, and the first reply of another kind, if
+// any.
 func readEchoes(t *testing.T, in *bufio.Reader, n int) (echoes int, other string) {
 	for ; echoes < n; echoes++ {
 		line, err := in.ReadString('\n')
@@ -51,7 +52,7 @@ func readEchoes(t *testing.T, in *bufio.Reader, n int) (echoes int, other string
 }
 
 func TestPipelineThatIsWrittenBeforeAnyRead(t *testing.T) {
-	conn := dial(t, start(t)).Conn
+	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, maxUnreadBytes/2)
 	if got, other := readEchoes(t, bufio.NewReader(conn), sent); got != sent {
 		t.Errorf("got %d of %d replies, and then %q", got, sent, other)
@@ -60,7 +61,7 @@ func TestPipelineThatIsWrittenBeforeAnyRead(t *testing.T) {
 
 func TestPipelineBeyondTheLimitGetsAnError(t *testing.T) {
 	tier.Require(t, tier.CI, "it waits for a client that does not read")
-	conn := dial(t, start(t)).Conn
+	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, 2*maxUnreadBytes)
 	in := bufio.NewReader(conn)
 	got, other := readEchoes(t, in, sent)
@@ -74,7 +75,7 @@ func TestPipelineBeyondTheLimitGetsAnError(t *testing.T) {
 
 func TestPipelineOfAReadingClientHasNoLimit(t *testing.T) {
 	tier.Require(t, tier.CI, "it sends more than the limit")
-	conn := dial(t, start(t)).Conn
+	conn := dialRedis(t, startNode(t)).Conn
 	const total = 2 * maxUnreadBytes
 	written := make(chan int)
 	go func() { written <- writeEchoes(t, conn, total) }()
@@ -86,7 +87,7 @@ func TestPipelineOfAReadingClientHasNoLimit(t *testing.T) {
 
 func TestSlowPipelineOutlastsTheWriteTimeout(t *testing.T) {
 	tier.Require(t, tier.Full, "it writes for longer than the write timeout")
-	conn := dial(t, start(t)).Conn
+	conn := dialRedis(t, startNode(t)).Conn
 	sent := writeEchoes(t, conn, maxUnreadBytes/2)
 	pace := time.NewTicker(time.Second)
 	defer pace.Stop()

@@ -10,8 +10,8 @@ import (
 )
 
 func TestHeldLocksSurviveFullCell(t *testing.T) {
-	n := start(t)
-	c := dial(t, n)
+	n := startNode(t)
+	c := dialRedis(t, n)
 	c.Expect("SET lock me NX EX 600 → +OK", "SET short me EX 600 → +OK", "ZADD permits 1 a 2 b → :2", "EXPIRE permits 600 → :1")
 	foreign := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000}).GetSession()
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/foreign", []byte("v"), foreign)}})
@@ -22,15 +22,15 @@ func TestHeldLocksSurviveFullCell(t *testing.T) {
 		"ZREM permits a → :1", "ZADD permits 3 b → :0", "ZADD permits 4 c → -OOM…", "TTL permits → :600",
 		"EXPIRE foreign 60 → -OOM…", "TTL foreign → :3600", // another API's client relies on the TTL of its session
 		"PEXPIRE short 1 → :1")
-	pipelined(t, c, "SET new me NX EX 60 → -OOM…", "EXPIRE lock 600 → :1", "EXPIRE permits 900 → :1", "SET new me → -OOM…", "DEL lock → :1")
+	expectPipeline(t, c, "SET new me NX EX 60 → -OOM…", "EXPIRE lock 600 → :1", "EXPIRE permits 900 → :1", "SET new me → -OOM…", "DEL lock → :1")
 	poll.Eventually(t, "the expiry of a key whose TTL was shortened", func() bool { return c.Do("GET", "short") == "$-1" })
 }
 
 func TestHeldLockSurvivesFullQuota(t *testing.T) {
-	n := start(t)
+	n := startNode(t)
 	n.EnableRights()
 	n.Grant("ann", "client", "under redis")
 	n.Limit("ann", &api.RightsAmounts{Sessions: 1})
-	dial(t, n).Expect("AUTH "+n.Token("ann")+" → +OK", "SET lock me NX EX 60 → +OK", "SET other me NX EX 60 → -ERR…",
+	dialRedis(t, n).Expect("AUTH "+n.Token("ann")+" → +OK", "SET lock me NX EX 60 → +OK", "SET other me NX EX 60 → -ERR…",
 		"EXPIRE lock 600 → :1", "TTL lock → :600", "DEL lock → :1")
 }

@@ -4,9 +4,9 @@ import "testing"
 
 // TestBlocksStay: an identity whose records are removed stays blocked, unless the same request accepts it.
 func TestBlocksStay(t *testing.T) {
-	b := enabled(t)
+	b := newTableWithAdmin(t)
 	rm := Change{Item: &Identity{Name: "cert/ann"}, Remove: true}
-	block, accept := set(&Identity{Name: "cert/ann", Blocked: true, ByCertificate: true}), set(&Identity{Name: "cert/ann"})
+	block, accept := setChange(&Identity{Name: "cert/ann", Blocked: true, ByCertificate: true}), setChange(&Identity{Name: "cert/ann"})
 	for name, x := range map[string]struct {
 		first, changes []Change
 		blocked        bool
@@ -18,8 +18,8 @@ func TestBlocksStay(t *testing.T) {
 		"removed without a block": {[]Change{accept}, []Change{rm}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b.must("admin", x.first...)
-			b.must("admin", b.table.KeepBlocks(x.changes)...)
+			b.mustApply("admin", x.first...)
+			b.mustApply("admin", b.table.KeepBlocks(x.changes)...)
 			if b.table.Blocked("cert/ann") != x.blocked {
 				t.Errorf("blocked: %v", !x.blocked)
 			}
@@ -32,7 +32,7 @@ func TestBlocksStay(t *testing.T) {
 
 // TestBlock: a restored cell refuses identities from the start, also one without rights.
 func TestBlock(t *testing.T) {
-	b := enabled(t)
+	b := newTableWithAdmin(t)
 	next, rows, err := b.table.Block([]string{"cert/ann", "team-a/cron"})
 	if err != nil || len(rows) < 2 || !next.Blocked("cert/ann") || !next.Blocked("team-a/cron") || next.Restriction() == b.table.Restriction() {
 		t.Errorf("%v, %v", rows, err)

@@ -11,22 +11,24 @@ import (
 	"pgregory.net/rapid"
 )
 
-// book is a table with the rows that its changes gave.
-type book struct {
+// storedTable is a Table together with the rows that the store would hold for the table.
+type storedTable struct {
 	t     *testing.T
 	table *Table
 	rows  map[string]string
 	now   int64
 }
 
-func newBook(t *testing.T) *book { return &book{t: t, rows: map[string]string{}, now: 1000} }
-
-func (b *book) change(by string, changes ...Change) error {
-	return b.take(b.table.Change(by, Moment{b.now, 5}, changes))
+func newStoredTable(t *testing.T) *storedTable {
+	return &storedTable{t: t, rows: map[string]string{}, now: 1000}
 }
 
-// take stores the result of a change, as the state machine does.
-func (b *book) take(next *Table, rows []Row, err error) error {
+func (b *storedTable) applyChanges(by string, changes ...Change) error {
+	return b.storeResult(b.table.Change(by, Moment{b.now, 5}, changes))
+}
+
+// storeResult stores the result of a change, as the state machine does.
+func (b *storedTable) storeResult(next *Table, rows []Row, err error) error {
 	if err != nil {
 		return err
 	}
@@ -41,17 +43,17 @@ func (b *book) take(next *Table, rows []Row, err error) error {
 	return nil
 }
 
-func (b *book) must(by string, changes ...Change) {
+func (b *storedTable) mustApply(by string, changes ...Change) {
 	b.t.Helper()
-	if err := b.change(by, changes...); err != nil {
+	if err := b.applyChanges(by, changes...); err != nil {
 		b.t.Fatal(err)
 	}
 }
 
-func (b *book) refused(kind error, by string, changes ...Change) {
+func (b *storedTable) expectRejected(kind error, by string, changes ...Change) {
 	b.t.Helper()
 	was := b.table
-	if err := b.change(by, changes...); !errors.Is(err, kind) {
+	if err := b.applyChanges(by, changes...); !errors.Is(err, kind) {
 		b.t.Errorf("%v, want %v", err, kind)
 	}
 	if b.table != was {
@@ -59,47 +61,47 @@ func (b *book) refused(kind error, by string, changes ...Change) {
 	}
 }
 
-func set(x Item) Change    { return Change{Item: x} }
-func remove(x Item) Change { return Change{Item: x, Remove: true} }
+func setChange(x Item) Change    { return Change{Item: x} }
+func removeChange(x Item) Change { return Change{Item: x, Remove: true} }
 
-func credential(id, identity string) *Credential {
+func testCredential(id, identity string) *Credential {
 	return &Credential{ID: id, Identity: identity, Hash: [32]byte{1}}
 }
 
-// enabled is a cell with an administrator.
-func enabled(t *testing.T) *book {
-	b := newBook(t)
-	b.must(Anonymous, set(credential("a1", "admin")), set(&Grant{To: "admin", Role: "admin"}), set(&Settings{Mode: On}))
+// newTableWithAdmin returns a table with authentication enabled and one administrator.
+func newTableWithAdmin(t *testing.T) *storedTable {
+	b := newStoredTable(t)
+	b.mustApply(Anonymous, setChange(testCredential("a1", "admin")), setChange(&Grant{To: "admin", Role: "admin"}), setChange(&Settings{Mode: On}))
 	return b
 }
 
 func TestFirstAdministrator(t *testing.T) {
-	b := newBook(t)
-	b.refused(ErrDenied, Anonymous, set(&Settings{Mode: On}))
-	b.refused(ErrDenied, Anonymous, set(&Settings{Mode: On}), set(&Grant{To: "admin", Role: "admin"}))
-	b = enabled(t)
+	b := newStoredTable(t)
+	b.expectRejected(ErrDenied, Anonymous, setChange(&Settings{Mode: On}))
+	b.expectRejected(ErrDenied, Anonymous, setChange(&Settings{Mode: On}), setChange(&Grant{To: "admin", Role: "admin"}))
+	b = newTableWithAdmin(t)
 	if b.table.AuthRevision() == 0 || b.table.Mode() != On {
 		t.Errorf("%v, judged at %d", b.table.Mode(), b.table.AuthRevision())
 	}
 	// Another one who comes second gets nothing.
-	b.refused(ErrDenied, Anonymous, set(credential("b1", "me")), set(&Grant{To: "me", Role: "admin"}))
-	b.refused(ErrDenied, "admin", remove(credential("a1", "")))
-	b.refused(ErrDenied, "admin", set(&Identity{Name: "admin", Blocked: true}))
-	b.must("admin", set(credential("a2", "admin")))
-	b.must("admin", remove(credential("a1", "")))
-	b.must("admin", set(&Settings{Mode: Off}))
+	b.expectRejected(ErrDenied, Anonymous, setChange(testCredential("b1", "me")), setChange(&Grant{To: "me", Role: "admin"}))
+	b.expectRejected(ErrDenied, "admin", removeChange(testCredential("a1", "")))
+	b.expectRejected(ErrDenied, "admin", setChange(&Identity{Name: "admin", Blocked: true}))
+	b.mustApply("admin", setChange(testCredential("a2", "admin")))
+	b.mustApply("admin", removeChange(testCredential("a1", "")))
+	b.mustApply("admin", setChange(&Settings{Mode: Off}))
 	if b.table.Open(b.now) {
 		t.Error("after rights are off, anybody may change them")
 	}
 }
 
 func TestGrants(t *testing.T) {
-	b := enabled(t)
-	b.must("admin",
-		set(&Grant{To: "team-a/", Role: "client", Within: Under("team-a")}),
-		set(&Grant{To: "team-a/lead", Role: "operator", Within: Under("team-a")}),
-		set(&Role{Name: "deputy", Rules: []Rule{{Identities, Admin, Under("team-a")}}}),
-		set(&Grant{To: "team-a/lead", Role: "deputy"}))
+	b := newTableWithAdmin(t)
+	b.mustApply("admin",
+		setChange(&Grant{To: "team-a/", Role: "client", Within: Under("team-a")}),
+		setChange(&Grant{To: "team-a/lead", Role: "operator", Within: Under("team-a")}),
+		setChange(&Role{Name: "deputy", Rules: []Rule{{Identities, Admin, Under("team-a")}}}),
+		setChange(&Grant{To: "team-a/lead", Role: "deputy"}))
 	for _, x := range []struct {
 		who  string
 		need Need
@@ -121,36 +123,36 @@ func TestGrants(t *testing.T) {
 		}
 	}
 	// A deputy gives what it holds, to whom it administers.
-	b.must("team-a/lead", set(credential("c1", "team-a/cron")))
-	b.must("team-a/lead", set(&Grant{To: "team-a/cron", Role: "reader", Within: Under("team-a")}))
-	b.refused(ErrDenied, "team-a/lead", set(&Grant{To: "team-a/cron", Role: "reader"}))
-	b.refused(ErrDenied, "team-a/lead", set(&Grant{To: "team-b/cron", Role: "reader", Within: Under("team-a")}))
-	b.refused(ErrDenied, "team-a/lead", set(&Role{Name: "mine", Rules: []Rule{{Locks, Break, Everything}}}))
-	b.refused(ErrDenied, "team-a/cron", set(credential("c2", "team-a/cron")))
+	b.mustApply("team-a/lead", setChange(testCredential("c1", "team-a/cron")))
+	b.mustApply("team-a/lead", setChange(&Grant{To: "team-a/cron", Role: "reader", Within: Under("team-a")}))
+	b.expectRejected(ErrDenied, "team-a/lead", setChange(&Grant{To: "team-a/cron", Role: "reader"}))
+	b.expectRejected(ErrDenied, "team-a/lead", setChange(&Grant{To: "team-b/cron", Role: "reader", Within: Under("team-a")}))
+	b.expectRejected(ErrDenied, "team-a/lead", setChange(&Role{Name: "mine", Rules: []Rule{{Locks, Break, Everything}}}))
+	b.expectRejected(ErrDenied, "team-a/cron", setChange(testCredential("c2", "team-a/cron")))
 	// Nor does it get more by a credential of somebody who has more.
-	b.must("admin", set(&Grant{To: "team-a/boss", Role: "admin"}))
-	b.refused(ErrDenied, "team-a/lead", set(credential("c3", "team-a/boss")))
+	b.mustApply("admin", setChange(&Grant{To: "team-a/boss", Role: "admin"}))
+	b.expectRejected(ErrDenied, "team-a/lead", setChange(testCredential("c3", "team-a/boss")))
 }
 
 func TestBadChanges(t *testing.T) {
-	b := enabled(t)
-	b.refused(ErrMissing, "admin", set(&Grant{To: "x", Role: "none"}))
-	b.refused(ErrMissing, "admin", remove(&Grant{To: "x", Role: "client"}))
-	b.refused(ErrMissing, "admin", remove(&Role{Name: "none"}))
-	b.refused(ErrMissing, "admin", remove(&Identity{Name: "none"}))
-	b.refused(ErrMissing, "admin", remove(credential("none", "")))
-	b.refused(ErrInvalid, "admin", set(&Role{Name: "client", Rules: []Rule{{Locks, Observe, Everything}}}))
-	b.refused(ErrInvalid, "admin", set(&Role{Name: "r", Rules: []Rule{{Cluster, Admin, Exactly("x")}}}))
-	b.refused(ErrInvalid, "admin", set(credential("a1", "other")))
-	b.refused(ErrInvalid, "admin", set(credential("c", Anonymous)))
-	b.refused(ErrInvalid, "admin", set(credential("c", "cert/x")))
-	b.refused(ErrInvalid, "admin", set(&Grant{To: "x//", Role: "client"}))
-	b.must("admin", set(&Role{Name: "r", Rules: []Rule{{Locks, Observe, Under("a")}}}), set(&Grant{To: "x", Role: "r"}))
-	b.refused(ErrInvalid, "admin", set(&Grant{To: "x", Role: "r", Within: Under("b")})) // would allow nothing
-	b.refused(ErrInvalid, "admin", remove(&Role{Name: "r"}))
-	b.refused(ErrInvalid, "admin", remove(&Settings{}))
+	b := newTableWithAdmin(t)
+	b.expectRejected(ErrMissing, "admin", setChange(&Grant{To: "x", Role: "none"}))
+	b.expectRejected(ErrMissing, "admin", removeChange(&Grant{To: "x", Role: "client"}))
+	b.expectRejected(ErrMissing, "admin", removeChange(&Role{Name: "none"}))
+	b.expectRejected(ErrMissing, "admin", removeChange(&Identity{Name: "none"}))
+	b.expectRejected(ErrMissing, "admin", removeChange(testCredential("none", "")))
+	b.expectRejected(ErrInvalid, "admin", setChange(&Role{Name: "client", Rules: []Rule{{Locks, Observe, Everything}}}))
+	b.expectRejected(ErrInvalid, "admin", setChange(&Role{Name: "r", Rules: []Rule{{Cluster, Admin, Exactly("x")}}}))
+	b.expectRejected(ErrInvalid, "admin", setChange(testCredential("a1", "other")))
+	b.expectRejected(ErrInvalid, "admin", setChange(testCredential("c", Anonymous)))
+	b.expectRejected(ErrInvalid, "admin", setChange(testCredential("c", "cert/x")))
+	b.expectRejected(ErrInvalid, "admin", setChange(&Grant{To: "x//", Role: "client"}))
+	b.mustApply("admin", setChange(&Role{Name: "r", Rules: []Rule{{Locks, Observe, Under("a")}}}), setChange(&Grant{To: "x", Role: "r"}))
+	b.expectRejected(ErrInvalid, "admin", setChange(&Grant{To: "x", Role: "r", Within: Under("b")})) // would allow nothing
+	b.expectRejected(ErrInvalid, "admin", removeChange(&Role{Name: "r"}))
+	b.expectRejected(ErrInvalid, "admin", removeChange(&Settings{}))
 	for i := range MaxGrants {
-		err := b.change("admin", set(&Grant{To: "x", Role: "client", Within: Exactly(strings.Repeat("x", i+1))}))
+		err := b.applyChanges("admin", setChange(&Grant{To: "x", Role: "client", Within: Exactly(strings.Repeat("x", i+1))}))
 		if last := i == MaxGrants-1; last != errors.Is(err, ErrLimit) || !last && err != nil {
 			t.Fatalf("grant %d: %v", i+2, err)
 		}
@@ -158,11 +160,11 @@ func TestBadChanges(t *testing.T) {
 }
 
 func TestCredentials(t *testing.T) {
-	b := enabled(t)
-	c := credential("c1", "x")
+	b := newTableWithAdmin(t)
+	c := testCredential("c1", "x")
 	c.Expires = 500
-	b.must("admin", set(c), set(&Grant{To: "x", Role: "client"}))
-	b.must("admin", set(c)) // repeated
+	b.mustApply("admin", setChange(c), setChange(&Grant{To: "x", Role: "client"}))
+	b.mustApply("admin", setChange(c)) // repeated
 	who, ok := b.table.Identify("c1", c.Hash, 1499)
 	if who != "x" || !ok {
 		t.Errorf("%q, %v", who, ok)
@@ -177,15 +179,15 @@ func TestCredentials(t *testing.T) {
 		t.Error("an unknown credential is taken")
 	}
 	judged := b.table.AuthRevision()
-	b.must("admin", set(&Grant{To: "x", Role: "reader"}))
+	b.mustApply("admin", setChange(&Grant{To: "x", Role: "reader"}))
 	if b.table.AuthRevision() != judged {
 		t.Error("more rights count as a restriction")
 	}
-	b.must("admin", set(&Identity{Name: "x", Blocked: true}))
+	b.mustApply("admin", setChange(&Identity{Name: "x", Blocked: true}))
 	if _, ok := b.table.Identify("c1", c.Hash, 1); ok || b.table.AuthRevision() <= judged {
 		t.Error("a blocked identity is taken, or blocking it is no restriction")
 	}
-	b.must("admin", remove(&Identity{Name: "x"}))
+	b.mustApply("admin", removeChange(&Identity{Name: "x"}))
 	if b.table.Credential("c1") != nil || b.table.PermissionsOf("x").MayAcquireOrWrite() || b.table.Blocked("x") {
 		t.Error("something is left of a removed identity")
 	}
@@ -194,24 +196,24 @@ func TestCredentials(t *testing.T) {
 // TestTablesComeBackFromTheirRows, and older tables stay as they were.
 func TestTablesComeBackFromTheirRows(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		b := enabled(t)
+		b := newTableWithAdmin(t)
 		names := []string{"x", "team/a", "team/b", "team/"}
 		for range rapid.IntRange(0, 30).Draw(rt, "changes") {
 			c := Change{Remove: rapid.Bool().Draw(rt, "remove")}
 			name := rapid.SampledFrom(names).Draw(rt, "name")
 			switch rapid.IntRange(0, 5).Draw(rt, "item") {
 			case 0:
-				c.Item = &Role{Name: "r", Rules: []Rule{{Locks, Acquire, aRange(rt)}}}
+				c.Item = &Role{Name: "r", Rules: []Rule{{Locks, Acquire, drawRange(rt)}}}
 			case 1:
-				c.Item = &Grant{To: name, Role: rapid.SampledFrom([]string{"r", "client"}).Draw(rt, "role"), Within: aRange(rt)}
+				c.Item = &Grant{To: name, Role: rapid.SampledFrom([]string{"r", "client"}).Draw(rt, "role"), Within: drawRange(rt)}
 			case 2:
 				c.Item = &Identity{Name: name, Blocked: true}
 			case 3:
-				c.Item = credential(name, strings.TrimSuffix(name, "/"))
+				c.Item = testCredential(name, strings.TrimSuffix(name, "/"))
 			case 4:
 				c.Item = &Settings{Mode: Mode(rapid.IntRange(0, 2).Draw(rt, "mode"))}
 			case 5:
-				c.Item = quota(name, rapid.SampledFrom([]Resource{OpenSessions, KeyBytes}).Draw(rt, "resource"), 5)
+				c.Item = testQuota(name, rapid.SampledFrom([]Resource{OpenSessions, KeyBytes}).Draw(rt, "resource"), 5)
 			}
 			was, before := b.table, rowsOf(b.table)
 			encoded := AppendChanges(nil, []Change{c})
@@ -219,7 +221,7 @@ func TestTablesComeBackFromTheirRows(t *testing.T) {
 			if again := ReadChanges(r); r.Done() != nil || string(AppendChanges(nil, again)) != string(encoded) {
 				rt.Fatalf("%+v became %+v: %v", c, again, r.Err())
 			}
-			_ = b.change("admin", c)
+			_ = b.applyChanges("admin", c)
 			if !maps.Equal(before, rowsOf(was)) {
 				rt.Fatal("a change changed the table before it")
 			}
@@ -255,18 +257,18 @@ func rowsOf(t *Table) map[string]string {
 // FuzzRows: no row and no change makes the package panic.
 func FuzzRows(f *testing.F) {
 	for _, x := range []Item{
-		&Settings{On, 3, true, 9}, &Role{"r", []Rule{{Keys, Read, Everything}}}, &Grant{To: "x", Role: "r", Within: Under("a"), Until: 9}, &Identity{"x", true, true}, credential("c", "x"),
+		&Settings{On, 3, true, 9}, &Role{"r", []Rule{{Keys, Read, Everything}}}, &Grant{To: "x", Role: "r", Within: Under("a"), Until: 9}, &Identity{"x", true, true}, testCredential("c", "x"),
 		&Password{Identity: "x", KiB: 1, Passes: 1, Threads: 1, Salt: [16]byte{1}}, &RoleRule{"r", Rule{Keys, Read, Everything}},
-		quota("a/", KeyBytes, 300),
+		testQuota("a/", KeyBytes, 300),
 	} {
-		r := record.NewReader(AppendChanges(nil, []Change{set(x)}))
+		r := record.NewReader(AppendChanges(nil, []Change{setChange(x)}))
 		wantError(f, "the change of "+x.Key(), errors.Join(CheckChanges(ReadChanges(r)), r.Done()), "")
 		if _, onlyChange := x.(*RoleRule); !onlyChange {
 			_, err := readItem(x.Key(), string(encodeRow(x)))
 			wantError(f, "the row of "+x.Key(), err, "")
 		}
 		f.Add(x.Key(), string(encodeRow(x)))
-		f.Add("", string(AppendChanges(nil, []Change{set(x)})))
+		f.Add("", string(AppendChanges(nil, []Change{setChange(x)})))
 	}
 	f.Fuzz(func(t *testing.T, key, row string) {
 		if x, err := readItem(key, row); err == nil && x.Key() != key {
@@ -281,10 +283,10 @@ func FuzzRows(f *testing.F) {
 
 // TestAge: a credential that expired while there was only a backup stays expired.
 func TestAge(t *testing.T) {
-	b := enabled(t)
-	brief, long := credential("c1", "x"), credential("c2", "x")
+	b := newTableWithAdmin(t)
+	brief, long := testCredential("c1", "x"), testCredential("c2", "x")
 	brief.Expires, long.Expires = 500, 5000
-	b.must("admin", set(brief), set(long))
+	b.mustApply("admin", setChange(brief), setChange(long))
 	next, rows := b.table.Age(1000)
 	for id, want := range map[string]bool{"a1": true, "c1": false, "c2": true} {
 		if _, ok := next.Identify(id, [32]byte{1}, b.now); ok != want {

@@ -5,7 +5,7 @@ import "testing"
 // TestSetBack: after the wall time was ahead and is right again, what was revoked stays so, what was valid too, a new
 // revocation reaches older tokens, and an older one refuses no new ones.
 func TestSetBack(t *testing.T) {
-	b := enabled(t) // at 5
+	b := newTableWithAdmin(t) // at 5
 	at := func(millis int64, changes ...Change) {
 		t.Helper()
 		next, _, err := b.table.Change("admin", Moment{b.now, millis}, changes)
@@ -15,9 +15,9 @@ func TestSetBack(t *testing.T) {
 		b.table = next
 	}
 	valid := func(id string) bool { return b.table.Valid(b.table.Credential(id).Identity, id, b.now) }
-	at(1000, set(credential("revoked", "x")), set(credential("kept", "y")))
-	at(2000, set(&Revocation{Of: "x"}))
-	at(3000, set(credential("after", "x")))
+	at(1000, setChange(testCredential("revoked", "x")), setChange(testCredential("kept", "y")))
+	at(2000, setChange(&Revocation{Of: "x"}))
+	at(3000, setChange(testCredential("after", "x")))
 	back, rows := b.table.SetBack(10)
 	if len(rows) != 4 {
 		t.Errorf("%d records changed, want 4", len(rows))
@@ -29,7 +29,7 @@ func TestSetBack(t *testing.T) {
 	if before := b.table.RevokedBefore("x"); before != 10 {
 		t.Errorf("tokens from before %d are revoked, want 10", before)
 	}
-	at(20, set(&Revocation{Of: "y"}))
+	at(20, setChange(&Revocation{Of: "y"}))
 	if valid("kept") {
 		t.Error("a new revocation does not reach a token that was made while the time was ahead")
 	}

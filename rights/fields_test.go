@@ -12,9 +12,9 @@ import (
 // TestFields: the numbered fields of records come back in a change and in a row, and damaged ones are refused.
 func TestFields(t *testing.T) {
 	list := []Change{
-		set(&Role{Name: "r"}), set(&Grant{To: "x", Role: "r", Until: 7}), remove(&Grant{To: "y", Role: "r"}), set(&Grant{To: "z", Role: "r"}),
-		set(&Issuer{Name: "a"}), set(&Issuer{Name: "b", Apart: true, Login: true}),
-		set(&Quota{Of: "q/", Limits: Amounts{OpenSessions: 2}, Each: Amounts{HeldLocks: 3}}),
+		setChange(&Role{Name: "r"}), setChange(&Grant{To: "x", Role: "r", Until: 7}), removeChange(&Grant{To: "y", Role: "r"}), setChange(&Grant{To: "z", Role: "r"}),
+		setChange(&Issuer{Name: "a"}), setChange(&Issuer{Name: "b", Apart: true, Login: true}),
+		setChange(&Quota{Of: "q/", Limits: Amounts{OpenSessions: 2}, Each: Amounts{HeldLocks: 3}}),
 	}
 	plain, more := AppendChanges(nil, list), AppendFields(nil, list)
 	read := func(more []byte) ([]Change, error) {
@@ -48,9 +48,9 @@ func TestFields(t *testing.T) {
 
 // TestQuotaOfEach: the narrowest quota that says something of an identity decides, and what a change does not name stays.
 func TestQuotaOfEach(t *testing.T) {
-	b := enabled(t)
-	each := func(of string, n uint64) Change { return set(&Quota{Of: of, Each: Amounts{OpenSessions: n}}) }
-	b.must("admin", each(Everybody, 9), each("a/", 5), set(quota("b", OpenSessions, 100)), set(quota("c/", OpenSessions, 50)), set(quota("d/", HeldLocks, 50)))
+	b := newTableWithAdmin(t)
+	each := func(of string, n uint64) Change { return setChange(&Quota{Of: of, Each: Amounts{OpenSessions: n}}) }
+	b.mustApply("admin", each(Everybody, 9), each("a/", 5), setChange(testQuota("b", OpenSessions, 100)), setChange(testQuota("c/", OpenSessions, 50)), setChange(testQuota("d/", HeldLocks, 50)))
 	for identity, want := range map[string]uint64{"x": 9, "a/x": 5, "a/y/z": 5, "b": 0, "c/x": 0, "d/x": 9} {
 		if got := b.table.ForEach(identity, OpenSessions); got != want {
 			t.Errorf("%s may have %d, want %d", identity, got, want)
@@ -59,14 +59,14 @@ func TestQuotaOfEach(t *testing.T) {
 	if n := b.table.Quotas(); n != 3 {
 		t.Errorf("%d quotas of what is had together", n)
 	}
-	b.must("admin", set(quota("a/", HeldLocks, 7)))
-	b.must("admin", each("a/", 6))
+	b.mustApply("admin", setChange(testQuota("a/", HeldLocks, 7)))
+	b.mustApply("admin", each("a/", 6))
 	if q := b.table.Quota("a/"); q.Limits[HeldLocks] != 7 || q.Each[OpenSessions] != 6 || b.table.Quotas() != 4 {
 		t.Errorf("%+v", q)
 	}
 	wantError(t, "a valid quota", each("a/", 6).check(), "")
 	for _, q := range []*Quota{{Of: "a", Each: Amounts{OpenSessions: 1}}, {Of: "a/", Each: Amounts{RequestRate: 1}}, {Of: "a/", Each: Amounts{KeyBytes: 1}}} {
-		if err := set(q).check(); !strings.Contains(fmt.Sprint(err), "can be limited for each identity under a path") {
+		if err := setChange(q).check(); !strings.Contains(fmt.Sprint(err), "can be limited for each identity under a path") {
 			t.Errorf("%+v: got the error %v", q, err)
 		}
 	}

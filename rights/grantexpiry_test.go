@@ -8,11 +8,11 @@ import (
 // A grant with a lifetime ends by itself, is no reason to do without a lasting administrator, and can be
 // made longer, shorter and lasting.
 func TestGrantsEnd(t *testing.T) {
-	b := enabled(t)
-	grant := func(lasts int64) Change { return set(&Grant{To: "ann", Role: "operator", Until: lasts}) }
+	b := newTableWithAdmin(t)
+	grant := func(lasts int64) Change { return setChange(&Grant{To: "ann", Role: "operator", Until: lasts}) }
 	end := func(now int64) []*Grant {
 		next, rows, over := b.table.EndGrants(now)
-		if err := b.take(next, rows, nil); err != nil {
+		if err := b.storeResult(next, rows, nil); err != nil {
 			t.Fatal(err)
 		}
 		return over
@@ -23,7 +23,7 @@ func TestGrantsEnd(t *testing.T) {
 			t.Errorf("the next grant ends at %d, want %d", got, at)
 		}
 	}
-	b.must("admin", grant(500), set(&Grant{To: "bob", Role: "client", Until: 700}))
+	b.mustApply("admin", grant(500), setChange(&Grant{To: "bob", Role: "client", Until: 700}))
 	wants(b.now + 500)
 	if over := end(b.now + 499); len(over) != 0 || !b.table.Has("ann", "operator") {
 		t.Errorf("%+v ended early", over)
@@ -34,16 +34,16 @@ func TestGrantsEnd(t *testing.T) {
 	}
 	wants(b.now + 700)
 
-	b.must("admin", grant(900))
-	b.must("admin", grant(100))
+	b.mustApply("admin", grant(900))
+	b.mustApply("admin", grant(100))
 	wants(b.now + 100)
-	b.must("admin", grant(0))
+	b.mustApply("admin", grant(0))
 	if over := end(b.now + 10_000); len(over) != 1 || !b.table.Has("ann", "operator") {
 		t.Errorf("%+v ended, and the lasting grant is there: %v", over, b.table.Has("ann", "operator"))
 	}
 
-	b.must("admin", set(credential("c9", "eve")), set(&Grant{To: "eve", Role: "admin", Until: 900}))
-	b.refused(ErrDenied, "admin", remove(&Grant{To: "admin", Role: "admin"}))
+	b.mustApply("admin", setChange(testCredential("c9", "eve")), setChange(&Grant{To: "eve", Role: "admin", Until: 900}))
+	b.expectRejected(ErrDenied, "admin", removeChange(&Grant{To: "admin", Role: "admin"}))
 
 	aged, rows := b.table.Age(899)
 	if at, _ := aged.NextEnd(); at != b.now+1 || !slices.ContainsFunc(rows, func(r Row) bool { return r.Key == (&Grant{To: "eve", Role: "admin"}).Key() }) {

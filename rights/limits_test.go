@@ -20,26 +20,26 @@ func TestRecordCountLimits(t *testing.T) {
 		item  func(i int) Item
 	}{
 		"roles":       {MaxRoles, func(i int) Item { return &Role{Name: fmt.Sprint("r", i), Rules: []Rule{{Keys, Read, Everything}}} }},
-		"quotas":      {MaxQuotas, func(i int) Item { return quota(fmt.Sprint("q", i), HeldLocks, 1) }},
+		"quotas":      {MaxQuotas, func(i int) Item { return testQuota(fmt.Sprint("q", i), HeldLocks, 1) }},
 		"revocations": {MaxRevocations, func(i int) Item { return &Revocation{Of: fmt.Sprint("i", i), Before: 1} }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := enabled(t)
+			b := newTableWithAdmin(t)
 			for i := range tt.limit {
-				b.must("admin", set(tt.item(i)))
+				b.mustApply("admin", setChange(tt.item(i)))
 			}
-			b.refused(ErrLimit, "admin", set(tt.item(tt.limit)))
-			b.must("admin", set(tt.item(0))) // A replacement adds no record.
-			b.must("admin", remove(tt.item(0)))
-			b.must("admin", set(tt.item(tt.limit)))
+			b.expectRejected(ErrLimit, "admin", setChange(tt.item(tt.limit)))
+			b.mustApply("admin", setChange(tt.item(0))) // A replacement adds no record.
+			b.mustApply("admin", removeChange(tt.item(0)))
+			b.mustApply("admin", setChange(tt.item(tt.limit)))
 		})
 	}
 }
 
 func TestCheckChanges(t *testing.T) {
-	valid := set(&Settings{Mode: On})
+	valid := setChange(&Settings{Mode: On})
 	wantError(t, "a known mode", CheckChanges([]Change{valid}), "")
-	wantError(t, "an unknown mode", CheckChanges([]Change{valid, set(&Settings{Mode: On + 1})}), "is not known")
+	wantError(t, "an unknown mode", CheckChanges([]Change{valid, setChange(&Settings{Mode: On + 1})}), "is not known")
 }
 
 func TestLoginLimits(t *testing.T) {
@@ -52,12 +52,12 @@ func TestLoginLimits(t *testing.T) {
 
 // Whoever sets a password can act as that identity, so the password must not give the caller more permissions.
 func TestPasswordDoesNotEscalate(t *testing.T) {
-	b := enabled(t)
-	b.must("admin",
-		set(&Grant{To: "team/lead", Role: "admin", Within: Under("team")}),
-		set(&Grant{To: "team/worker", Role: "client", Within: Under("team")}),
-		set(&Grant{To: "team/root", Role: "admin"}))
-	b.must("team/lead", set(passwordOf("team/worker", 1)))
-	b.refused(ErrDenied, "team/lead", set(passwordOf("team/root", 1)))
-	b.must("admin", set(passwordOf("team/root", 1)))
+	b := newTableWithAdmin(t)
+	b.mustApply("admin",
+		setChange(&Grant{To: "team/lead", Role: "admin", Within: Under("team")}),
+		setChange(&Grant{To: "team/worker", Role: "client", Within: Under("team")}),
+		setChange(&Grant{To: "team/root", Role: "admin"}))
+	b.mustApply("team/lead", setChange(passwordOf("team/worker", 1)))
+	b.expectRejected(ErrDenied, "team/lead", setChange(passwordOf("team/root", 1)))
+	b.mustApply("admin", setChange(passwordOf("team/root", 1)))
 }

@@ -51,11 +51,13 @@ func TestBeginningEndsAfterAllNames(t *testing.T) {
 	}
 }
 
-// aFew draws a name over a small alphabet, so that names meet.
-func aFew(t *rapid.T, what string) string { return rapid.StringMatching("[a-c]{0,3}").Draw(t, what) }
+// drawShortName draws a name from a small alphabet, so that names often collide.
+func drawShortName(t *rapid.T, what string) string {
+	return rapid.StringMatching("[a-c]{0,3}").Draw(t, what)
+}
 
-func aRange(t *rapid.T) Range {
-	r := Range{aFew(t, "from"), aFew(t, "to")}
+func drawRange(t *rapid.T) Range {
+	r := Range{drawShortName(t, "from"), drawShortName(t, "to")}
 	if r.To != "" && r.To <= r.From {
 		r.To = r.From + "\x00"
 	}
@@ -79,9 +81,9 @@ func TestAllowedNamesAreThoseOfSomeRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var rules []Rule
 		for range rapid.IntRange(0, 6).Draw(t, "rules") {
-			rules = append(rules, Rule{Kind(rapid.IntRange(0, 2).Draw(t, "kind")), Verbs(rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "verb")), aRange(t)})
+			rules = append(rules, Rule{Kind(rapid.IntRange(0, 2).Draw(t, "kind")), Verbs(rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "verb")), drawRange(t)})
 		}
-		need := Need{Kind(rapid.IntRange(0, 2).Draw(t, "needed kind")), rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "needed verb"), aRange(t)}
+		need := Need{Kind(rapid.IntRange(0, 2).Draw(t, "needed kind")), rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "needed verb"), drawRange(t)}
 		want, some := true, false
 		for _, name := range names {
 			allowed := false

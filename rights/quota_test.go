@@ -5,26 +5,26 @@ import (
 	"testing"
 )
 
-func quota(of string, r Resource, n uint64) *Quota {
+func testQuota(of string, r Resource, n uint64) *Quota {
 	q := &Quota{Of: of}
 	q.Limits[r] = n
 	return q
 }
 
 func TestQuotas(t *testing.T) {
-	b := enabled(t)
-	b.must("admin", set(credential("t1", "team-a/admin")), set(&Grant{To: "team-a/admin", Role: "admin", Within: Under("team-a")}))
-	b.must("admin", set(quota("team-a/", OpenSessions, 10)), set(quota(Everybody, HeldLocks, 10)), set(quota("/registry/", StoredKeys, 5)))
+	b := newTableWithAdmin(t)
+	b.mustApply("admin", setChange(testCredential("t1", "team-a/admin")), setChange(&Grant{To: "team-a/admin", Role: "admin", Within: Under("team-a")}))
+	b.mustApply("admin", setChange(testQuota("team-a/", OpenSessions, 10)), setChange(testQuota(Everybody, HeldLocks, 10)), setChange(testQuota("/registry/", StoredKeys, 5)))
 	restricted, changes := b.table.Restriction(), b.table.Changes()
 
 	// Whoever administers a path changes what is within it, but not what it has as a whole.
-	b.refused(ErrDenied, "team-a/admin", set(quota("team-a/", OpenSessions, 11)))
-	b.refused(ErrDenied, "team-a/admin", remove(quota("team-a/", OpenSessions, 0)))
-	b.refused(ErrDenied, "team-a/admin", set(quota(Everybody, OpenSessions, 11)))
-	b.refused(ErrDenied, "team-a/admin", set(quota("team-b", OpenSessions, 11)))
-	b.must("team-a/admin", set(quota("team-a/ci/", OpenSessions, 20)), set(quota("team-a/cron", OpenSessions, 1)))
-	b.refused(ErrMissing, "admin", remove(quota("team-c/", OpenSessions, 0)))
-	b.must("admin", remove(quota(Everybody, OpenSessions, 0)))
+	b.expectRejected(ErrDenied, "team-a/admin", setChange(testQuota("team-a/", OpenSessions, 11)))
+	b.expectRejected(ErrDenied, "team-a/admin", removeChange(testQuota("team-a/", OpenSessions, 0)))
+	b.expectRejected(ErrDenied, "team-a/admin", setChange(testQuota(Everybody, OpenSessions, 11)))
+	b.expectRejected(ErrDenied, "team-a/admin", setChange(testQuota("team-b", OpenSessions, 11)))
+	b.mustApply("team-a/admin", setChange(testQuota("team-a/ci/", OpenSessions, 20)), setChange(testQuota("team-a/cron", OpenSessions, 1)))
+	b.expectRejected(ErrMissing, "admin", removeChange(testQuota("team-c/", OpenSessions, 0)))
+	b.mustApply("admin", removeChange(testQuota(Everybody, OpenSessions, 0)))
 	if b.table.Quotas() != 4 || b.table.Quota(Everybody) != nil || b.table.Quota("team-a/ci/").Limits[OpenSessions] != 20 {
 		t.Errorf("%d quotas", b.table.Quotas())
 	}
@@ -42,15 +42,15 @@ func TestQuotas(t *testing.T) {
 		"a":          "",
 		"a/b/":       "",
 	} {
-		err := (Change{Item: quota(of, OpenSessions, 1)}).check()
+		err := (Change{Item: testQuota(of, OpenSessions, 1)}).check()
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", of, err, want)
 		}
 	}
 	for want, q := range map[string]*Quota{
 		"it has no limit":     {Of: "a"},
-		"end it with a slash": quota("a", KeyBytes, 1),
-		"at most":             quota("a", HeldLocks, MaxLimit+1),
+		"end it with a slash": testQuota("a", KeyBytes, 1),
+		"at most":             testQuota("a", HeldLocks, MaxLimit+1),
 	} {
 		if err := (Change{Item: q}).check(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

@@ -8,42 +8,42 @@ import (
 // TestRevocation: access tokens and logins from before a moment end, for one identity or a whole path, and
 // newer ones are accepted.
 func TestRevocation(t *testing.T) {
-	b := enabled(t)
-	b.must("admin", set(credential("old", "team-a/cron")), set(credential("far", "team-b/cron"))) // at 5
-	revoke := func(of string, before int64) Change { return set(&Revocation{of, before}) }
+	b := newTableWithAdmin(t)
+	b.mustApply("admin", setChange(testCredential("old", "team-a/cron")), setChange(testCredential("far", "team-b/cron"))) // at 5
+	revoke := func(of string, before int64) Change { return setChange(&Revocation{of, before}) }
 	valid := func(id string) bool { return b.table.Valid(b.table.Credential(id).Identity, id, b.now) }
 	judged := b.table.AuthRevision()
-	b.must("admin", revoke("team-a/", 6))
+	b.mustApply("admin", revoke("team-a/", 6))
 	if valid("old") || !valid("far") {
 		t.Errorf("revoked: %v, another: %v", !valid("old"), !valid("far"))
 	}
 	if b.table.AuthRevision() == judged {
 		t.Error("what was judged before is not judged again")
 	}
-	b.must("admin", revoke("team-a/", 0)) // until now
+	b.mustApply("admin", revoke("team-a/", 0)) // until now
 	if !valid("old") {
 		t.Error("a token that is as old as its revocation is refused")
 	}
-	b.must("admin", revoke("team-a/cron", 6), remove(&Revocation{Of: "team-a/"}), remove(&Identity{Name: "team-a/cron"}), set(credential("old", "team-a/cron")))
+	b.mustApply("admin", revoke("team-a/cron", 6), removeChange(&Revocation{Of: "team-a/"}), removeChange(&Identity{Name: "team-a/cron"}), setChange(testCredential("old", "team-a/cron")))
 	if valid("old") {
 		t.Error("the revocation ended with the other records of the identity")
 	}
-	b.must("admin", remove(&Revocation{Of: "team-a/cron"}))
+	b.mustApply("admin", removeChange(&Revocation{Of: "team-a/cron"}))
 	if !valid("old") {
 		t.Error("a token is refused after its revocation was lifted")
 	}
 
-	b.refused(ErrDenied, "admin", revoke(Everybody, 6)) // nobody would be left
-	b.refused(ErrDenied, "team-a/cron", revoke("team-a/cron", 6))
-	b.refused(ErrInvalid, "admin", revoke("team-a/", 5+maxClockSkewMillis+1))
-	b.refused(ErrInvalid, "admin", revoke("team-a/", -1))
-	b.refused(ErrInvalid, "admin", revoke(Anonymous, 0))
-	b.refused(ErrInvalid, "admin", revoke("cert/web", 0))
-	b.refused(ErrInvalid, "admin", revoke("", 0))
-	b.refused(ErrMissing, "admin", remove(&Revocation{Of: "team-a/"}))
+	b.expectRejected(ErrDenied, "admin", revoke(Everybody, 6)) // nobody would be left
+	b.expectRejected(ErrDenied, "team-a/cron", revoke("team-a/cron", 6))
+	b.expectRejected(ErrInvalid, "admin", revoke("team-a/", 5+maxClockSkewMillis+1))
+	b.expectRejected(ErrInvalid, "admin", revoke("team-a/", -1))
+	b.expectRejected(ErrInvalid, "admin", revoke(Anonymous, 0))
+	b.expectRejected(ErrInvalid, "admin", revoke("cert/web", 0))
+	b.expectRejected(ErrInvalid, "admin", revoke("", 0))
+	b.expectRejected(ErrMissing, "admin", removeChange(&Revocation{Of: "team-a/"}))
 	for i := range MaxRevocations {
-		b.must("admin", revoke(fmt.Sprint("x", i), 0))
+		b.mustApply("admin", revoke(fmt.Sprint("x", i), 0))
 	}
-	b.refused(ErrLimit, "admin", revoke("one-more", 0))
-	b.must("admin", revoke("x1", 1))
+	b.expectRejected(ErrLimit, "admin", revoke("one-more", 0))
+	b.mustApply("admin", revoke("x1", 1))
 }

@@ -27,7 +27,7 @@ func TestScripts(t *testing.T) {
 		t.Run(filepath.Base(path), func(t *testing.T) {
 			s := &script{table: NewTable(3), rows: map[ID][]byte{}}
 			datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-				out := s.step(t, d)
+				out := s.runDirective(t, d)
 				s.table.Flush(
 					func(id ID, x *Session) {
 						s.rows[id] = x.Append(nil)
@@ -48,7 +48,7 @@ type script struct {
 	rows  map[ID][]byte
 }
 
-func (s *script) step(t *testing.T, d *datadriven.TestData) string {
+func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 	var words []string
 	options := map[string]uint64{}
 	for _, a := range d.CmdArgs {

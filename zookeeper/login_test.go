@@ -13,75 +13,75 @@ import (
 
 func TestACLs(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	ann, eve := connect(t, n), connect(t, n)
+	n := startNode(t)
+	ann, eve := openSession(t, n), openSession(t, n)
 	own := znode.ACL{{Perms: znode.All, Scheme: znode.Auth}}
-	ann.refused([]any{opCreate, "/own", "", own, 0}, tree.InvalidACL)
-	if eve.must(auth("ann:guess")); eve.zxid != 0 {
+	ann.expectRejected([]any{opCreate, "/own", "", own, 0}, tree.InvalidACL)
+	if eve.mustSucceed(authOp("ann:guess")); eve.zxid != 0 {
 		t.Errorf("addauth tells of revision %d before the client has set its watches again", eve.zxid)
 	}
-	eve.must([]any{opAddWatch, "/", 1}, []any{opAddWatch, "/own", 0})
-	ann.must(auth("ann:secret"), []any{opCreate, "/own", "", own, 0}, create("/own/open", 0), set("/own", "", -1))
+	eve.mustSucceed([]any{opAddWatch, "/", 1}, []any{opAddWatch, "/own", 0})
+	ann.mustSucceed(authOp("ann:secret"), []any{opCreate, "/own", "", own, 0}, createOp("/own/open", 0), setDataOp("/own", "", -1))
 	for _, q := range [][]any{
-		look(opGetData, "/own", false), look(opExists, "/own", false), look(opGetChildren, "/own", false), {opGetACL, "/own"}, {opGetAllChildrenNumber, "/own"},
-		set("/own", "", -1), create("/own/b", 0), remove("/own/open"), {opSetACL, "/own", znode.Open(), -1},
+		readPathOp(opGetData, "/own", false), readPathOp(opExists, "/own", false), readPathOp(opGetChildren, "/own", false), {opGetACL, "/own"}, {opGetAllChildrenNumber, "/own"},
+		setDataOp("/own", "", -1), createOp("/own/b", 0), deleteOp("/own/open"), {opSetACL, "/own", znode.Open(), -1},
 	} {
-		eve.refused(q, tree.NoAuth)
+		eve.expectRejected(q, tree.NoAuth)
 	}
-	eve.saw("created /own/open")
-	ann.must([]any{opSetACL, "/own", append(own, znode.Entry{Perms: znode.Read, Scheme: "world", ID: "anyone"}), 0})
-	if hidden, shown := parseACL(eve.must([]any{opGetACL, "/own"})), parseACL(ann.must([]any{opGetACL, "/own"})); hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
+	eve.expectEvents("created /own/open")
+	ann.mustSucceed([]any{opSetACL, "/own", append(own, znode.Entry{Perms: znode.Read, Scheme: "world", ID: "anyone"}), 0})
+	if hidden, shown := parseACL(eve.mustSucceed([]any{opGetACL, "/own"})), parseACL(ann.mustSucceed([]any{opGetACL, "/own"})); hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
 		t.Errorf("a reader sees %v, and the owner %v", hidden, shown)
 	}
-	if r := ann.must([]any{opWhoAmI}); r.Int() != 2 || r.Text()+r.Text()+r.Text()+r.Text() != "ip127.0.0.1digestann" {
+	if r := ann.mustSucceed([]any{opWhoAmI}); r.Int() != 2 || r.Text()+r.Text()+r.Text()+r.Text() != "ip127.0.0.1digestann" {
 		t.Error("whoAmI lacks the address or the name")
 	}
-	eve.refused([]any{opAuth, 0, "kerberos", "eve"}, tree.AuthFailed)
-	eve.closed()
+	eve.expectRejected([]any{opAuth, 0, "kerberos", "eve"}, tree.AuthFailed)
+	eve.readUntilClosed()
 }
 
 func TestRights(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	early := connect(t, n)
-	early.must(create("/team", 0), create("/other", 0), create("/team/early", tree.Ephemeral))
+	n := startNode(t)
+	early := openSession(t, n)
+	early.mustSucceed(createOp("/team", 0), createOp("/other", 0), createOp("/team/early", tree.Ephemeral))
 	n.EnableRights()
 	n.Grant("ann", "client", "under zk/team")
 	n.Grant("ann", "client", "exactly zk//team")
-	ann := auth("ann:" + frontendtest.Password)
+	ann := authOp("ann:" + frontendtest.Password)
 
-	stranger := connect(t, n)
-	stranger.must([]any{opPing})
-	stranger.refused(look(opGetData, "/team", false), tree.NoAuth)
-	stranger.refused(create("/team/a", 0), tree.NoAuth)
-	stranger.refused(auth("ann:wrong"), tree.AuthFailed)
-	stranger.closed()
-	if said := say(t, n, "stat"); strings.Contains(said, "127.0.0.1") || !strings.Contains(said, "Node count: 0") {
+	stranger := openSession(t, n)
+	stranger.mustSucceed([]any{opPing})
+	stranger.expectRejected(readPathOp(opGetData, "/team", false), tree.NoAuth)
+	stranger.expectRejected(createOp("/team/a", 0), tree.NoAuth)
+	stranger.expectRejected(authOp("ann:wrong"), tree.AuthFailed)
+	stranger.readUntilClosed()
+	if said := sendFourLetterCommand(t, n, "stat"); strings.Contains(said, "127.0.0.1") || !strings.Contains(said, "Node count: 0") {
 		t.Errorf("a stranger is told %q", said)
 	}
 
-	p := connect(t, n)
-	p.must(ann, create("/team/e", tree.Ephemeral), look(opGetChildren, "/team", true), create("/team/box", tree.Container), create("/team/box/", tree.Sequential))
-	p.send(create("/team/a", 0), create("/other/a", 0), create("/team/b", 0), look(opGetData, "/other", false), look(opGetData, "/team/b", false))
+	p := openSession(t, n)
+	p.mustSucceed(ann, createOp("/team/e", tree.Ephemeral), readPathOp(opGetChildren, "/team", true), createOp("/team/box", tree.Container), createOp("/team/box/", tree.Sequential))
+	p.sendRequests(createOp("/team/a", 0), createOp("/other/a", 0), createOp("/team/b", 0), readPathOp(opGetData, "/other", false), readPathOp(opGetData, "/team/b", false))
 	for _, want := range []tree.Code{tree.OK, tree.NoAuth, tree.OK, tree.NoAuth, tree.OK} {
-		p.answer(want)
+		p.expectResponse(want)
 	}
-	if p.saw("children /team"); p.stat("/team/e").Owner != p.session {
-		t.Errorf("the node of session %d: %+v", p.session, p.stat("/team/e"))
+	if p.expectEvents("children /team"); p.statZnode("/team/e").Owner != p.session {
+		t.Errorf("the node of session %d: %+v", p.session, p.statZnode("/team/e"))
 	}
 
-	thief := resume(t, n, p.connectRequest)
-	thief.refused(set("/team/e", "", -1), tree.SessionExpired)
-	p = resume(t, n, p.connectRequest)
-	p.must(auth("admin:"+frontendtest.Password), auth("any:"+n.Token("ann")), remove("/team/box/0000000000"), []any{opGetEphemerals, "/"})
-	p.refused(create("/other/a", 0), tree.NoAuth) // the session is that of ann
-	poll.Eventually(t, "the door to delete the container", func() bool { return !p.has("/team/box") })
+	thief := sendConnect(t, n, p.connectRequest)
+	thief.expectRejected(setDataOp("/team/e", "", -1), tree.SessionExpired)
+	p = sendConnect(t, n, p.connectRequest)
+	p.mustSucceed(authOp("admin:"+frontendtest.Password), authOp("any:"+n.Token("ann")), deleteOp("/team/box/0000000000"), []any{opGetEphemerals, "/"})
+	p.expectRejected(createOp("/other/a", 0), tree.NoAuth) // the session is that of ann
+	poll.Eventually(t, "the door to delete the container", func() bool { return !p.znodeExists("/team/box") })
 
-	early = resume(t, n, early.connectRequest) // opened while authentication was disabled
-	early.must(ann, create("/team/late", tree.Ephemeral), []any{opClose})
+	early = sendConnect(t, n, early.connectRequest) // opened while authentication was disabled
+	early.mustSucceed(ann, createOp("/team/late", tree.Ephemeral), []any{opClose})
 	n.Limit("zk/team/", &api.RightsAmounts{Keys: 1})
-	p.refused(create("/team/c", 0), tree.QuotaExceeded)
-	if p.must(remove("/team/a")); p.has("/team/early") {
+	p.expectRejected(createOp("/team/c", 0), tree.QuotaExceeded)
+	if p.mustSucceed(deleteOp("/team/a")); p.znodeExists("/team/early") {
 		t.Error("the node of a closed session is there")
 	}
 }

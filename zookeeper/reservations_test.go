@@ -20,34 +20,34 @@ import (
 func TestContendedWrites(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
-	connect(t, nodes[0]).must(create("/hot", 0))
+	openSession(t, nodes[0]).mustSucceed(createOp("/hot", 0))
 	const writers, rounds, maxOvertakes = 6, 7, 12
 	for name, test := range map[string]struct{ load, request []any }{
-		"create and delete": {create("/hot/n", tree.Sequential), multi(opMulti, create("/hot/probe", 0), remove("/hot/probe"))},
-		"set twice":         {set("/hot", "", -1), multi(opMulti, set("/hot", "a", -1), set("/hot", "b", -1))},
-		"set the ACL":       {set("/hot", "", -1), []any{opSetACL, "/hot", znode.Open(), -1}},
+		"create and delete": {createOp("/hot/n", tree.Sequential), multiOp(opMulti, createOp("/hot/probe", 0), deleteOp("/hot/probe"))},
+		"set twice":         {setDataOp("/hot", "", -1), multiOp(opMulti, setDataOp("/hot", "a", -1), setDataOp("/hot", "b", -1))},
+		"set the ACL":       {setDataOp("/hot", "", -1), []any{opSetACL, "/hot", znode.Open(), -1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var load sync.WaitGroup
 			t.Cleanup(load.Wait) // runs after the connections are closed
 			for i := range writers {
-				p := connect(t, nodes[i%len(nodes)])
-				p.must(test.load)
+				p := openSession(t, nodes[i%len(nodes)])
+				p.mustSucceed(test.load)
 				load.Go(func() {
 					for response := make([]byte, 256); ; {
-						_, _ = p.conn.Write(message(1, test.load)) // the read fails, too
+						_, _ = p.conn.Write(encodeMessage(1, test.load)) // the read fails, too
 						if _, err := io.ReadAtLeast(p.conn, response, 1); err != nil {
 							return
 						}
 					}
 				})
 			}
-			p := connect(t, nodes[1])
+			p := openSession(t, nodes[1])
 			var revisions []uint64
 			for range rounds {
-				p.must([]any{opSync, "/"})
+				p.mustSucceed([]any{opSync, "/"})
 				before := p.zxid
-				p.must(test.request)
+				p.mustSucceed(test.request)
 				revisions = append(revisions, p.zxid-before)
 			}
 			if slices.Sort(revisions); revisions[rounds/2] > writers*maxOvertakes {
@@ -57,7 +57,7 @@ func TestContendedWrites(t *testing.T) {
 	}
 }
 
-func putting(key string) *api.TxnRequest {
+func putRequest(key string) *api.TxnRequest {
 	return &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key)}}}}}
 }
 
@@ -69,7 +69,7 @@ func TestReservations(t *testing.T) {
 		reserve := fmt.Sprintf("reserve %x", hashKey([]byte("a")))
 		rs.apply(10, reserve)
 		rs.apply(11, reserve)
-		if other, later := rs.blockingReservations(putting("b"), skipNone), rs.blockingReservations(putting("a"), func(at uint64) bool { return at >= 11 }); len(other) != 0 || len(later) != 1 {
+		if other, later := rs.blockingReservations(putRequest("b"), skipNone), rs.blockingReservations(putRequest("a"), func(at uint64) bool { return at >= 11 }); len(other) != 0 || len(later) != 1 {
 			t.Errorf("a write of another key waits for %d reservations, and the second in the queue for %d; want 0 and 1", len(other), len(later))
 		}
 		first, second, began := rs.byRevision[10], rs.byRevision[11], time.Now()
@@ -77,7 +77,7 @@ func TestReservations(t *testing.T) {
 		if err := first.wait(t.Context()); err != nil || time.Since(began) != 0 {
 			t.Errorf("a released reservation holds a write for %v: %v", time.Since(began), err)
 		}
-		if err := second.wait(t.Context()); err != nil || time.Since(began) != reservationTTL || len(rs.blockingReservations(putting("a"), skipNone)) != 0 {
+		if err := second.wait(t.Context()); err != nil || time.Since(began) != reservationTTL || len(rs.blockingReservations(putRequest("a"), skipNone)) != 0 {
 			t.Errorf("an abandoned reservation holds a write for %v: %v", time.Since(began), err)
 		}
 		for i := range uint64(maxReservations + 1) {

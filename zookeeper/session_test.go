@@ -15,51 +15,51 @@ import (
 func TestSessions(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
-	first := resume(t, nodes[0], connectRequest{timeoutMillis: 600_000})
-	if first.must(create("/e", tree.Ephemeral)); first.timeoutMillis != 60_000 || !first.hasReadOnlyFlag {
+	first := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 600_000})
+	if first.mustSucceed(createOp("/e", tree.Ephemeral)); first.timeoutMillis != 60_000 || !first.hasReadOnlyFlag {
 		t.Errorf("%+v", first.connectRequest)
 	}
 	for _, wrong := range [][]byte{nil, make([]byte, 16), first.password[1:]} {
-		if p := resume(t, nodes[1], connectRequest{timeoutMillis: 9000, session: first.session, password: wrong}); p.session != 0 || p.timeoutMillis != 0 {
+		if p := sendConnect(t, nodes[1], connectRequest{timeoutMillis: 9000, session: first.session, password: wrong}); p.session != 0 || p.timeoutMillis != 0 {
 			t.Errorf("the password %x gets %+v", wrong, p.connectRequest)
 		}
 	}
 	// A write of the connection before must not appear once the client has moved on.
-	second := resume(t, nodes[1], first.connectRequest)
-	first.send(create("/late", 0))
-	if said := first.closed(); said != "" || second.session != first.session || !second.has("/e") {
+	second := sendConnect(t, nodes[1], first.connectRequest)
+	first.sendRequests(createOp("/late", 0))
+	if said := first.readUntilClosed(); said != "" || second.session != first.session || !second.znodeExists("/e") {
 		t.Errorf("the old connection got %q, and the new one %+v", said, second.connectRequest)
 	}
-	third := resume(t, nodes[1], first.connectRequest)
-	second.closed()
-	if third.saw(); third.has("/late") {
+	third := sendConnect(t, nodes[1], first.connectRequest)
+	second.readUntilClosed()
+	if third.expectEvents(); third.znodeExists("/late") {
 		t.Error("the write of an old connection took effect")
 	}
-	third.must(create("/f", tree.Ephemeral), []any{opClose})
-	third.closed()
-	if p := resume(t, nodes[2], first.connectRequest); p.session != 0 || len(nodes[0].Keys("zk//e")) != 0 {
+	third.mustSucceed(createOp("/f", tree.Ephemeral), []any{opClose})
+	third.readUntilClosed()
+	if p := sendConnect(t, nodes[2], first.connectRequest); p.session != 0 || len(nodes[0].Keys("zk//e")) != 0 {
 		t.Errorf("a closed session: %+v", p.connectRequest)
 	}
 
-	p := connect(t, nodes[2])
+	p := openSession(t, nodes[2])
 	frontendtest.Ask[*api.EndSessionResponse](nodes[0], &api.EndSessionRequest{Session: p.session})
-	p.closed()
+	p.readUntilClosed()
 }
 
 func TestSilentClient(t *testing.T) {
 	t.Parallel()
 	n := frontendtest.Start(t, NewFront(Config{Cell: "default", MinSessionTimeout: time.Second}))
-	w := connect(t, n)
-	w.must([]any{opAddWatch, "/e", 0})
+	w := openSession(t, n)
+	w.mustSucceed([]any{opAddWatch, "/e", 0})
 	var welcome []byte
 	for len(w.events) == 0 { // a busy machine can take the whole second before the node is created
-		p := dial(t, n)
-		p.write(append(message(0, int64(0), 1, int64(0), ""), message(1, create("/e", tree.Ephemeral))...))
-		welcome = []byte(p.closed())
+		p := dialRaw(t, n)
+		p.writeBytes(append(encodeMessage(0, int64(0), 1, int64(0), ""), encodeMessage(1, createOp("/e", tree.Ephemeral))...))
+		welcome = []byte(p.readUntilClosed())
 		poll.Eventually(t, "the session to end", func() bool { return len(n.Sessions()) == 1 })
-		w.must([]any{opSync, "/"})
+		w.mustSucceed([]any{opSync, "/"})
 	}
-	w.saw("created /e", "deleted /e")
+	w.expectEvents("created /e", "deleted /e")
 	if r := jute.NewReader(welcome); r.Int() != 36 || r.Int() != 0 || r.Int() != 1000 {
 		t.Errorf("a client without the flag for read-only servers, which asks for 1 ms, gets %x", welcome)
 	}
@@ -67,21 +67,21 @@ func TestSilentClient(t *testing.T) {
 
 func TestSessionTimeouts(t *testing.T) {
 	t.Parallel()
-	n := start(t)
+	n := startNode(t)
 	for requested, want := range map[int32]int32{-1: 4000, 1000: 4000, 4001: 4001, 60_001: 60_000} {
-		p := resume(t, n, connectRequest{timeoutMillis: requested})
+		p := sendConnect(t, n, connectRequest{timeoutMillis: requested})
 		if p.timeoutMillis != want {
 			t.Errorf("a client that requests %d ms gets %d, want %d", requested, p.timeoutMillis, want)
 		}
 	}
-	p := resume(t, n, connectRequest{timeoutMillis: 50_000})
+	p := sendConnect(t, n, connectRequest{timeoutMillis: 50_000})
 	p.connectRequest.timeoutMillis = 9000
-	if again := resume(t, n, p.connectRequest); again.timeoutMillis != 50_000 {
+	if again := sendConnect(t, n, p.connectRequest); again.timeoutMillis != 50_000 {
 		t.Errorf("a session of 50 s is resumed with %d ms", again.timeoutMillis)
 	}
 	password := []byte("sixteen  letters")
 	old := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: password, TtlMs: 50_000})
-	if again := resume(t, n, connectRequest{timeoutMillis: 50_000, session: old.GetSession(), password: password}); again.timeoutMillis != 50_000 {
+	if again := sendConnect(t, n, connectRequest{timeoutMillis: 50_000, session: old.GetSession(), password: password}); again.timeoutMillis != 50_000 {
 		t.Errorf("a session of 50 s without a margin is resumed with %d ms", again.timeoutMillis)
 	}
 }
@@ -90,14 +90,14 @@ func TestSessionTimeouts(t *testing.T) {
 // without any further help from the client's node.
 func TestSessionLastsItsTimeout(t *testing.T) {
 	t.Parallel()
-	for name, request := range map[string][]any{"ping": {opPing}, "write": set("/", "", -1)} {
+	for name, request := range map[string][]any{"ping": {opPing}, "write": setDataOp("/", "", -1)} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := start(t)
-			p, began := connect(t, n), time.Now()
+			n := startNode(t)
+			p, began := openSession(t, n), time.Now()
 			poll.Eventually(t, "several margins to pass", func() bool {
 				sent := time.Now()
-				p.must(request)
+				p.mustSucceed(request)
 				left := time.Duration(n.Sessions()[0].GetRemainingMs()) * time.Millisecond
 				if want := time.Minute - time.Since(sent); left < want {
 					t.Fatalf("the session has %v left, want at least %v", left, want)
@@ -114,12 +114,12 @@ func TestCutOff(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 2, Front("default"))
 	const timeout = 6 * time.Second
-	p := resume(t, nodes[0], connectRequest{timeoutMillis: int32(timeout.Milliseconds())})
+	p := sendConnect(t, nodes[0], connectRequest{timeoutMillis: int32(timeout.Milliseconds())})
 	_ = nodes[1].Close()
 	cut := time.Now()
 	for answer := make([]byte, 64); ; time.Sleep(20 * time.Millisecond) {
 		asked := time.Now()
-		_, _ = p.conn.Write(message(pingXid, opPing))
+		_, _ = p.conn.Write(encodeMessage(pingXid, opPing))
 		if _, err := p.conn.Read(answer); err != nil {
 			break
 		}
@@ -127,25 +127,25 @@ func TestCutOff(t *testing.T) {
 			t.Fatalf("a ping is answered %v after the majority was lost", asked.Sub(cut))
 		}
 	}
-	p.closed()
-	poll.Eventually(t, "the node to say so", func() bool { return say(t, nodes[0], "srvr") == notServingMessage })
+	p.readUntilClosed()
+	poll.Eventually(t, "the node to say so", func() bool { return sendFourLetterCommand(t, nodes[0], "srvr") == notServingMessage })
 }
 
-func say(t *testing.T, n *frontendtest.Node, word string) string {
-	p := dial(t, n)
-	p.write([]byte(word))
-	return p.closed()
+func sendFourLetterCommand(t *testing.T, n *frontendtest.Node, word string) string {
+	p := dialRaw(t, n)
+	p.writeBytes([]byte(word))
+	return p.readUntilClosed()
 }
 
 func TestWords(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	connect(t, n).must(create("/a", 0))
+	n := startNode(t)
+	openSession(t, n).mustSucceed(createOp("/a", 0))
 	for word, want := range map[string]string{
 		"ruok": "imok", "isro": "rw", "envi": "zookeeper.version=3.9", "srvr": "Zxid: 0x2\nMode: standalone\n", "stat": "Clients:\n /127.0.0.1:",
 		"mntr\n": "zk_num_alive_connections\t1\n", "conf": "minSessionTimeout=4000\nmaxSessionTimeout=60000", "wchs": "wchs is not supported: see conch status", "a\x1b[m": `a\x1b[m is not`,
 	} {
-		if got := say(t, n, word); !strings.Contains(got, want) {
+		if got := sendFourLetterCommand(t, n, word); !strings.Contains(got, want) {
 			t.Errorf("%q: %q lacks %q", word, got, want)
 		}
 	}

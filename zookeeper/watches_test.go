@@ -20,48 +20,48 @@ import (
 
 func TestWatches(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	p, w := connect(t, n), connect(t, n)
-	w.refused(look(opExists, "/a", true), tree.NoNode)
-	w.refused(look(opGetData, "/b", true), tree.NoNode) // leaves none
-	w.must(look(opGetChildren, "/", true))
-	p.must(create("/a", 0), create("/b", 0), set("/a", "", -1))
-	w.saw("created /a", "children /")
+	n := startNode(t)
+	p, w := openSession(t, n), openSession(t, n)
+	w.expectRejected(readPathOp(opExists, "/a", true), tree.NoNode)
+	w.expectRejected(readPathOp(opGetData, "/b", true), tree.NoNode) // leaves none
+	w.mustSucceed(readPathOp(opGetChildren, "/", true))
+	p.mustSucceed(createOp("/a", 0), createOp("/b", 0), setDataOp("/a", "", -1))
+	w.expectEvents("created /a", "children /")
 
-	w.must(look(opGetData, "/a", true), look(opGetChildren2, "/a", true), look(opGetData, "/b", true), look(opGetChildren, "/b", true))
-	p.must([]any{opSetACL, "/a", znode.Open(), -1}, remove("/b"), create("/a/x", 0), set("/a", "", -1))
-	w.saw("deleted /b", "children /a", "set /a")
+	w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetChildren2, "/a", true), readPathOp(opGetData, "/b", true), readPathOp(opGetChildren, "/b", true))
+	p.mustSucceed([]any{opSetACL, "/a", znode.Open(), -1}, deleteOp("/b"), createOp("/a/x", 0), setDataOp("/a", "", -1))
+	w.expectEvents("deleted /b", "children /a", "set /a")
 
-	w.must(look(opGetData, "/a", true), look(opGetData, "/a/x", true))
-	p.send(set("/a/x", "", -1), set("/a", "", -1)) // in one revision
-	p.answer(tree.OK)
-	p.answer(tree.OK)
-	w.saw("set /a/x", "set /a")
+	w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetData, "/a/x", true))
+	p.sendRequests(setDataOp("/a/x", "", -1), setDataOp("/a", "", -1)) // in one revision
+	p.expectResponse(tree.OK)
+	p.expectResponse(tree.OK)
+	w.expectEvents("set /a/x", "set /a")
 
-	w.must([]any{opAddWatch, "/a", 0})
-	p.must(set("/a", "", -1), set("/a/x", "", -1), create("/a/x/y", 0), create("/a/z", 0), set("/a", "", -1))
-	w.saw("set /a", "children /a", "set /a")
-	w.must([]any{opAddWatch, "/", 1}, []any{opCheckWatches, "/a", 4}, []any{opRemoveWatches, "/a", 3})
-	w.refused([]any{opRemoveWatches, "/a", 3}, tree.NoWatcher)
-	w.refused([]any{opCheckWatches, "/", 2}, tree.NoWatcher)
-	p.must(remove("/a/x/y"), set("/", "", -1), create("/a/e", tree.Ephemeral), []any{opClose})
-	w.saw("deleted /a/x/y", "set /", "created /a/e", "deleted /a/e")
+	w.mustSucceed([]any{opAddWatch, "/a", 0})
+	p.mustSucceed(setDataOp("/a", "", -1), setDataOp("/a/x", "", -1), createOp("/a/x/y", 0), createOp("/a/z", 0), setDataOp("/a", "", -1))
+	w.expectEvents("set /a", "children /a", "set /a")
+	w.mustSucceed([]any{opAddWatch, "/", 1}, []any{opCheckWatches, "/a", 4}, []any{opRemoveWatches, "/a", 3})
+	w.expectRejected([]any{opRemoveWatches, "/a", 3}, tree.NoWatcher)
+	w.expectRejected([]any{opCheckWatches, "/", 2}, tree.NoWatcher)
+	p.mustSucceed(deleteOp("/a/x/y"), setDataOp("/", "", -1), createOp("/a/e", tree.Ephemeral), []any{opClose})
+	w.expectEvents("deleted /a/x/y", "set /", "created /a/e", "deleted /a/e")
 }
 
 // TestEventsAndAnswers checks that, while a znode changes constantly, a watch's event follows the response that set the watch
 // and precedes any response with newer data.
 func TestEventsAndAnswers(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	p, w := connect(t, n), connect(t, n)
-	p.must(create("/n", 0), set("/n", "0", -1))
-	w.must(look(opGetChildren, "/", true)) // a watch that stays, so that the node's feed does too
+	n := startNode(t)
+	p, w := openSession(t, n), openSession(t, n)
+	p.mustSucceed(createOp("/n", 0), setDataOp("/n", "0", -1))
+	w.mustSucceed(readPathOp(opGetChildren, "/", true)) // a watch that stays, so that the node's feed does too
 	const writes = 300
 	for i := range writes {
-		p.send(set("/n", strconv.Itoa(i+1), -1))
+		p.sendRequests(setDataOp("/n", strconv.Itoa(i+1), -1))
 	}
 	for last := ""; last != strconv.Itoa(writes); {
-		got := w.must(look(opGetData, "/n", true)).Text()
+		got := w.mustSucceed(readPathOp(opGetData, "/n", true)).Text()
 		if want := last != "" && got != last; (len(w.events) == 1) != want || len(w.events) > 1 {
 			t.Fatalf("%q came between the data %q and %q", w.events, last, got)
 		}
@@ -71,64 +71,64 @@ func TestEventsAndAnswers(t *testing.T) {
 
 func TestSetWatches(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	p, w := connect(t, n), connect(t, n)
-	p.must(create("/same", 0), create("/set", 0), create("/gone", 0), create("/members", 0), create("/members/a", tree.Ephemeral))
-	w.saw()
+	n := startNode(t)
+	p, w := openSession(t, n), openSession(t, n)
+	p.mustSucceed(createOp("/same", 0), createOp("/set", 0), createOp("/gone", 0), createOp("/members", 0), createOp("/members/a", tree.Ephemeral))
+	w.expectEvents()
 	seen := int64(w.zxid)
-	p.must(set("/set", "", -1), remove("/gone"), create("/new", 0), []any{opClose})
+	p.mustSucceed(setDataOp("/set", "", -1), deleteOp("/gone"), createOp("/new", 0), []any{opClose})
 	again := []any{opSetWatches2, seen, []string{"/same", "/set", "/gone"}, []string{"/new", "/later"}, []string{"/members", "/same"}, []string{"/set"}, []string{"/new"}}
-	w = resume(t, n, w.connectRequest)
-	w.must(again)
-	w.saw("set /set", "deleted /gone", "created /new", "children /members")
-	w.must(create("/later", 0), create("/same/a", 0), set("/same", "", -1), set("/set", "", -1), create("/new/a", 0))
-	w.saw("created /later", "children /same", "set /same", "set /set", "created /new/a")
+	w = sendConnect(t, n, w.connectRequest)
+	w.mustSucceed(again)
+	w.expectEvents("set /set", "deleted /gone", "created /new", "children /members")
+	w.mustSucceed(createOp("/later", 0), createOp("/same/a", 0), setDataOp("/same", "", -1), setDataOp("/set", "", -1), createOp("/new/a", 0))
+	w.expectEvents("created /later", "children /same", "set /same", "set /set", "created /new/a")
 
 	// Without the history, a watch of children may have missed something.
 	frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: w.zxid})
-	w = resume(t, n, w.connectRequest)
-	w.must([]any{opSetWatches, seen, []string{"/members"}, []string{}, []string{"/members"}})
-	w.saw("children /members")
+	w = sendConnect(t, n, w.connectRequest)
+	w.mustSucceed([]any{opSetWatches, seen, []string{"/members"}, []string{}, []string{"/members"}})
+	w.expectEvents("children /members")
 }
 
 // watchMissing sets watches on the missing znodes /0 to /count-1.
-func (p *peer) watchMissing(count int) {
+func (p *rawClient) watchMissing(count int) {
 	p.t.Helper()
 	paths := make([]string, count)
 	for i := range paths {
 		paths[i] = fmt.Sprint("/", i)
 	}
 	for part := range slices.Chunk(paths, 10_000) {
-		p.must([]any{opSetWatches, int64(1), []string{}, part, []string{}})
+		p.mustSucceed([]any{opSetWatches, int64(1), []string{}, part, []string{}})
 	}
 }
 
 // TestManyWatches checks that the limit of a native stream does not apply, and that watches end with their connection.
 func TestManyWatches(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	p := connect(t, n)
+	n := startNode(t)
+	p := openSession(t, n)
 	p.watchMissing(watch.MaxWatches + 1)
-	p.must(create("/0", 0), create(fmt.Sprint("/", watch.MaxWatches), 0))
-	p.saw("created /0", fmt.Sprint("created /", watch.MaxWatches))
-	p.must([]any{opClose})
-	poll.Eventually(t, "the watches to end", func() bool { return strings.Contains(say(t, n, "mntr"), "zk_watch_count\t0\n") })
+	p.mustSucceed(createOp("/0", 0), createOp(fmt.Sprint("/", watch.MaxWatches), 0))
+	p.expectEvents("created /0", fmt.Sprint("created /", watch.MaxWatches))
+	p.mustSucceed([]any{opClose})
+	poll.Eventually(t, "the watches to end", func() bool { return strings.Contains(sendFourLetterCommand(t, n, "mntr"), "zk_watch_count\t0\n") })
 }
 
 // TestWatchLimit checks that the watch past the limit ends the connection without a response, and leaves the session.
 func TestWatchLimit(t *testing.T) {
 	tier.Require(t, tier.Full, "sets 250,000 watches")
 	t.Parallel()
-	n := start(t)
-	p := connect(t, n)
+	n := startNode(t)
+	p := openSession(t, n)
 	p.watchMissing(maxWatches)
-	p.must(create("/249999", tree.Ephemeral), look(opGetChildren, "/", true))
-	p.saw("created /249999")
-	p.send(look(opGetData, "/", true))
-	if said := p.closed(); said != "" {
+	p.mustSucceed(createOp("/249999", tree.Ephemeral), readPathOp(opGetChildren, "/", true))
+	p.expectEvents("created /249999")
+	p.sendRequests(readPathOp(opGetData, "/", true))
+	if said := p.readUntilClosed(); said != "" {
 		t.Errorf("the read past the limit gets the response %x", said)
 	}
-	if !resume(t, n, p.connectRequest).has("/249999") {
+	if !sendConnect(t, n, p.connectRequest).znodeExists("/249999") {
 		t.Error("the session has lost its ephemeral znode")
 	}
 }
@@ -189,16 +189,16 @@ func TestDispatch(t *testing.T) {
 // TestChildWatchAfterAddAuth checks that an ACL hides the events of a child watch only until the client satisfies the ACL.
 func TestChildWatchAfterAddAuth(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	p, w := connect(t, n), connect(t, n)
+	n := startNode(t)
+	p, w := openSession(t, n), openSession(t, n)
 	own := znode.ACL{{Perms: znode.All, Scheme: znode.Auth}}
-	p.must(auth("ann:secret"), []any{opCreate, "/a", "", own, 0}, []any{opCreate, "/b", "", own, 0})
-	w.must([]any{opAddWatch, "/a", 0}, []any{opSetWatches, int64(p.zxid), []string{}, []string{}, []string{"/b"}})
-	p.must(create("/a/hidden", 0))
-	w.saw()
-	w.must(auth("ann:secret"))
-	p.must(create("/a/x", 0), create("/b/x", 0))
-	w.saw("children /a", "children /b")
+	p.mustSucceed(authOp("ann:secret"), []any{opCreate, "/a", "", own, 0}, []any{opCreate, "/b", "", own, 0})
+	w.mustSucceed([]any{opAddWatch, "/a", 0}, []any{opSetWatches, int64(p.zxid), []string{}, []string{}, []string{"/b"}})
+	p.mustSucceed(createOp("/a/hidden", 0))
+	w.expectEvents()
+	w.mustSucceed(authOp("ann:secret"))
+	p.mustSucceed(createOp("/a/x", 0), createOp("/b/x", 0))
+	w.expectEvents("children /a", "children /b")
 }
 
 // TestOutdatedACLHidesNoEvent checks a child watch that is set while a change with an earlier ACL is still queued.
@@ -216,28 +216,28 @@ func TestOutdatedACLHidesNoEvent(t *testing.T) {
 // TestWatchPermissions checks that a client gets events only while it has the permission to read their keys.
 func TestWatchPermissions(t *testing.T) {
 	t.Parallel()
-	n := start(t)
-	connect(t, n).must(create("/team", 0), create("/team/a", 0))
+	n := startNode(t)
+	openSession(t, n).mustSucceed(createOp("/team", 0), createOp("/team/a", 0))
 	n.EnableRights()
 	n.Grant("ann", "client", "exactly zk//team")
-	admin, ann := connect(t, n), connect(t, n)
-	admin.must(auth("admin:" + frontendtest.Password))
-	ann.must(auth("ann:" + frontendtest.Password))
-	ann.refused([]any{opAddWatch, "/team", 1}, tree.NoAuth)
-	ann.must([]any{opSetWatches2, int64(ann.zxid), []string{}, []string{}, []string{}, []string{"/team"}, []string{}})
-	admin.must(create("/team/b", 0))
-	ann.saw("set /team") // the rejected watch fires once, and is not set
+	admin, ann := openSession(t, n), openSession(t, n)
+	admin.mustSucceed(authOp("admin:" + frontendtest.Password))
+	ann.mustSucceed(authOp("ann:" + frontendtest.Password))
+	ann.expectRejected([]any{opAddWatch, "/team", 1}, tree.NoAuth)
+	ann.mustSucceed([]any{opSetWatches2, int64(ann.zxid), []string{}, []string{}, []string{}, []string{"/team"}, []string{}})
+	admin.mustSucceed(createOp("/team/b", 0))
+	ann.expectEvents("set /team") // the rejected watch fires once, and is not set
 
 	grant := &api.RightsItem{Item: &api.RightsItem_Grant{Grant: &api.RightsGrant{Identity: "ann", Role: "client", Names: "under zk/team"}}}
 	frontendtest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: grant}}})
-	ann.must([]any{opAddWatch, "/team", 1})
+	ann.mustSucceed([]any{opAddWatch, "/team", 1})
 	n.Grant("bob", "client", "under zk/other")
-	admin.must(create("/team/c", 0))
-	ann.saw("created /team/c")
+	admin.mustSucceed(createOp("/team/c", 0))
+	ann.expectEvents("created /team/c")
 
 	frontendtest.Ask[*api.ChangeRightsResponse](n, &api.ChangeRightsRequest{Changes: []*api.RightsChange{{Item: grant, Remove: true}}})
-	admin.must(create("/team/secret", 0))
-	if said := ann.closed(); strings.Contains(said, "secret") {
+	admin.mustSucceed(createOp("/team/secret", 0))
+	if said := ann.readUntilClosed(); strings.Contains(said, "secret") {
 		t.Errorf("a client without the permission is sent %q", said)
 	}
 }

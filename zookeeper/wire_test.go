@@ -21,10 +21,10 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func start(t testing.TB) *frontendtest.Node { return frontendtest.Start(t, Front("default")) }
+func startNode(t testing.TB) *frontendtest.Node { return frontendtest.Start(t, Front("default")) }
 
-// peer is a raw protocol client. It exposes every message, and can send requests that a client library would not.
-type peer struct {
+// rawClient is a raw protocol client. It exposes every message, and can send requests that a client library would not.
+type rawClient struct {
 	t    testing.TB
 	conn net.Conn
 	connectRequest
@@ -33,8 +33,8 @@ type peer struct {
 	events []string // events received before the responses so far, such as "created /a"
 }
 
-// dial opens a connection without sending anything.
-func dial(t testing.TB, n *frontendtest.Node) *peer {
+// dialRaw opens a connection without sending anything.
+func dialRaw(t testing.TB, n *frontendtest.Node) *rawClient {
 	t.Helper()
 	conn, err := net.Dial("tcp", n.ClientAddress())
 	if err != nil {
@@ -42,39 +42,39 @@ func dial(t testing.TB, n *frontendtest.Node) *peer {
 	}
 	t.Cleanup(func() { _ = conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(testenv.Timeout))
-	return &peer{t: t, conn: conn}
+	return &rawClient{t: t, conn: conn}
 }
 
-// connect opens a session of a minute.
-func connect(t testing.TB, n *frontendtest.Node) *peer {
-	return resume(t, n, connectRequest{timeoutMillis: 60_000})
+// openSession opens a session with a timeout of one minute.
+func openSession(t testing.TB, n *frontendtest.Node) *rawClient {
+	return sendConnect(t, n, connectRequest{timeoutMillis: 60_000})
 }
 
-// resume sends a connect request, and stores the response.
-func resume(t testing.TB, n *frontendtest.Node, h connectRequest) *peer {
+// sendConnect sends a connect request, and stores the response.
+func sendConnect(t testing.TB, n *frontendtest.Node, h connectRequest) *rawClient {
 	t.Helper()
-	p := dial(t, n)
-	p.write(message(int32(0), int64(0), h.timeoutMillis, int64(h.session), h.password, false))
-	r := p.next()
+	p := dialRaw(t, n)
+	p.writeBytes(encodeMessage(int32(0), int64(0), h.timeoutMillis, int64(h.session), h.password, false))
+	r := p.readFrame()
 	r.Int()
 	p.connectRequest = connectRequest{timeoutMillis: r.Int(), session: uint64(r.Long()), password: r.Bytes(), hasReadOnlyFlag: r.Len() == 1}
 	return p
 }
 
-// message encodes fields behind their length.
-func message(fields ...any) []byte {
+// encodeMessage encodes the fields with a length prefix.
+func encodeMessage(fields ...any) []byte {
 	var e responseEncoder
 	e.Begin()
-	encode(&e, fields)
+	encodeFields(&e, fields)
 	e.End()
 	return e.Buffer
 }
 
-func encode(e *responseEncoder, fields []any) {
+func encodeFields(e *responseEncoder, fields []any) {
 	for _, f := range fields {
 		switch f := f.(type) {
 		case []any:
-			encode(e, f)
+			encodeFields(e, f)
 		case opcode:
 			e.Int(int32(f))
 		case tree.Mode:
@@ -101,14 +101,14 @@ func encode(e *responseEncoder, fields []any) {
 	}
 }
 
-// Requests, as their opcode and fields.
-func create(path string, m tree.Mode) []any      { return []any{opCreate, path, "", znode.Open(), m} }
-func set(path, data string, version int) []any   { return []any{opSetData, path, data, version} }
-func remove(path string) []any                   { return []any{opDelete, path, -1} }
-func auth(shown string) []any                    { return []any{opAuth, 0, "digest", shown} }
-func look(op opcode, path string, on bool) []any { return []any{op, path, on} }
+// The following functions build requests, each as an opcode followed by the fields.
+func createOp(path string, m tree.Mode) []any          { return []any{opCreate, path, "", znode.Open(), m} }
+func setDataOp(path, data string, version int) []any   { return []any{opSetData, path, data, version} }
+func deleteOp(path string) []any                       { return []any{opDelete, path, -1} }
+func authOp(shown string) []any                        { return []any{opAuth, 0, "digest", shown} }
+func readPathOp(op opcode, path string, on bool) []any { return []any{op, path, on} }
 
-func multi(op opcode, parts ...[]any) []any {
+func multiOp(op opcode, parts ...[]any) []any {
 	all := []any{op}
 	for _, p := range parts {
 		all = append(all, p[0], false, -1, p[1:])
@@ -116,25 +116,25 @@ func multi(op opcode, parts ...[]any) []any {
 	return append(all, -1, true, -1)
 }
 
-func (p *peer) write(b []byte) {
+func (p *rawClient) writeBytes(b []byte) {
 	p.t.Helper()
 	if _, err := p.conn.Write(b); err != nil {
 		p.t.Fatal(err)
 	}
 }
 
-// send sends requests at once.
-func (p *peer) send(requests ...[]any) {
+// sendRequests sends several requests without waiting for the responses.
+func (p *rawClient) sendRequests(requests ...[]any) {
 	p.t.Helper()
 	var all []byte
 	for _, q := range requests {
 		p.xid++
-		all = append(all, message(p.xid, q)...)
+		all = append(all, encodeMessage(p.xid, q)...)
 	}
-	p.write(all)
+	p.writeBytes(all)
 }
 
-func (p *peer) next() *jute.Reader {
+func (p *rawClient) readFrame() *jute.Reader {
 	p.t.Helper()
 	var length [4]byte
 	_, err := io.ReadFull(p.conn, length[:])
@@ -148,10 +148,11 @@ func (p *peer) next() *jute.Reader {
 	return jute.NewReader(b)
 }
 
-// receive reads a message. It notes an event, and returns nil for it.
-func (p *peer) receive() (tree.Code, *jute.Reader) {
+// receiveMessage reads a message. If the message is a watch event, receiveMessage records the event and returns a nil
+// reader.
+func (p *rawClient) receiveMessage() (tree.Code, *jute.Reader) {
 	p.t.Helper()
-	r := p.next()
+	r := p.readFrame()
 	xid, zxid, code := r.Int(), r.Long(), tree.Code(r.Int())
 	if xid != eventXid {
 		p.zxid = uint64(zxid)
@@ -162,11 +163,11 @@ func (p *peer) receive() (tree.Code, *jute.Reader) {
 	return code, nil
 }
 
-// answer reads the next response, which must have the given code.
-func (p *peer) answer(want tree.Code) *jute.Reader {
+// expectResponse reads the next response, which must have the given code.
+func (p *rawClient) expectResponse(want tree.Code) *jute.Reader {
 	p.t.Helper()
 	for {
-		if code, r := p.receive(); r != nil && code != want {
+		if code, r := p.receiveMessage(); r != nil && code != want {
 			p.t.Fatalf("the answer is %d, want %d", code, want)
 		} else if r != nil {
 			return r
@@ -174,54 +175,54 @@ func (p *peer) answer(want tree.Code) *jute.Reader {
 	}
 }
 
-// must sends requests one at a time, requires them to succeed, and returns the last response.
-func (p *peer) must(requests ...[]any) (r *jute.Reader) {
+// mustSucceed sends requests one at a time, requires them to succeed, and returns the last response.
+func (p *rawClient) mustSucceed(requests ...[]any) (r *jute.Reader) {
 	p.t.Helper()
 	for _, q := range requests {
-		p.send(q)
-		r = p.answer(tree.OK)
+		p.sendRequests(q)
+		r = p.expectResponse(tree.OK)
 	}
 	return r
 }
 
-func (p *peer) refused(q []any, want tree.Code) {
+func (p *rawClient) expectRejected(q []any, want tree.Code) {
 	p.t.Helper()
-	p.send(q)
-	p.answer(want)
+	p.sendRequests(q)
+	p.expectResponse(want)
 }
 
-func statOf(r *jute.Reader) tree.Stat {
+func decodeStat(r *jute.Reader) tree.Stat {
 	return tree.Stat{
 		Czxid: uint64(r.Long()), Mzxid: uint64(r.Long()), Ctime: r.Long(), Mtime: r.Long(), Version: r.Int(), Cversion: r.Int(), Aversion: r.Int(),
 		Owner: uint64(r.Long()), Length: r.Int(), Children: r.Int(), Pzxid: uint64(r.Long()),
 	}
 }
 
-func (p *peer) stat(path string) tree.Stat {
+func (p *rawClient) statZnode(path string) tree.Stat {
 	p.t.Helper()
-	return statOf(p.must(look(opExists, path, false)))
+	return decodeStat(p.mustSucceed(readPathOp(opExists, path, false)))
 }
 
-func (p *peer) has(path string) bool {
-	p.send(look(opExists, path, false))
+func (p *rawClient) znodeExists(path string) bool {
+	p.sendRequests(readPathOp(opExists, path, false))
 	for {
-		if code, r := p.receive(); r != nil {
+		if code, r := p.receiveMessage(); r != nil {
 			return code == tree.OK
 		}
 	}
 }
 
-// saw checks the events for all writes that have been acknowledged so far, to any client.
-func (p *peer) saw(want ...string) {
+// expectEvents checks the events for all writes that have been acknowledged so far, to any client.
+func (p *rawClient) expectEvents(want ...string) {
 	p.t.Helper()
-	if p.must([]any{opSync, "/"}); !slices.Equal(p.events, want) {
+	if p.mustSucceed([]any{opSync, "/"}); !slices.Equal(p.events, want) {
 		p.t.Fatalf("events %q, want %q", p.events, want)
 	}
 	p.events = nil
 }
 
-// closed waits until the node ends the connection, and returns what it has sent before.
-func (p *peer) closed() string {
+// readUntilClosed waits until the node closes the connection, and returns the data that the node sent until then.
+func (p *rawClient) readUntilClosed() string {
 	p.t.Helper()
 	b, err := io.ReadAll(p.conn)
 	if os.IsTimeout(err) {

@@ -16,21 +16,21 @@ import (
 // from its own apply.
 func TestForward(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	c.elect(1)
-	a := c.submit(2, openSession(1, 1000))
-	want(t, a, "waits")
-	c.deliver(2, 1)
-	c.commit(c.propose(1)...)
-	want(t, a, "ok")
+	c.electLeader(1)
+	a := c.submitOp(2, openSession(1, 1000))
+	expectOutcome(t, a, "waits")
+	c.deliverMessages(2, 1)
+	c.commitEntries(c.takeProposals(1)...)
+	expectOutcome(t, a, "ok")
 	if a.reply.Session != 1 {
 		t.Fatal(a.reply.Session)
 	}
-	b := c.submit(1, acquire(1, 1, "a"))
-	d := c.submit(3, acquire(1, 2, "b"))
-	c.turn(1, 0)
-	want(t, b, "ok")
-	want(t, d, "ok")
-	for _, id := range c.ids() {
+	b := c.submitOp(1, acquireOp(1, 1, "a"))
+	d := c.submitOp(3, acquireOp(1, 2, "b"))
+	c.runRound(1, 0)
+	expectOutcome(t, b, "ok")
+	expectOutcome(t, d, "ok")
+	for _, id := range c.nodeIDs() {
 		if c.cells[id].Pending() != 0 || c.cells[id].Machine().Store().Hash() != c.cells[1].Machine().Store().Hash() {
 			t.Fatalf("node %d: %d pending", id, c.cells[id].Pending())
 		}
@@ -40,21 +40,21 @@ func TestForward(t *testing.T) {
 // TestBadRequests are answered at once and go nowhere.
 func TestBadRequests(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	want(t, c.submit(2, openSession(0, 1000)), "code 1")
+	c.electLeader(1)
+	expectOutcome(t, c.submitOp(2, openSession(0, 1000)), "code 1")
 	long := &machine.Txn{Txn: store.Txn{Success: []store.Op{
 		{Put: &store.PutOp{Key: "a", Value: make([]byte, 1<<20)}}, {Put: &store.PutOp{Key: "b", Value: make([]byte, 1<<20)}},
 	}}}
-	for _, id := range c.ids() {
-		want(t, c.submit(id, long), "code 1")
+	for _, id := range c.nodeIDs() {
+		expectOutcome(t, c.submitOp(id, long), "code 1")
 	}
 	// It may be in the log, but not in one entry of the size that the log takes.
 	long.Txn.Success = long.Txn.Success[:1]
-	a := c.submit(1, long)
-	b := c.submit(1, openSession(1, 1000))
-	c.turn(1, 0)
-	want(t, a, "code 1")
-	want(t, b, "ok")
+	a := c.submitOp(1, long)
+	b := c.submitOp(1, openSession(1, 1000))
+	c.runRound(1, 0)
+	expectOutcome(t, a, "code 1")
+	expectOutcome(t, b, "ok")
 	if c.cells[1].Pending()+c.cells[2].Pending() != 0 {
 		t.Fatal("something waits")
 	}
@@ -68,67 +68,67 @@ func TestDoubledMessages(t *testing.T) {
 	}
 	t.Run("at once", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
-		c.elect(1)
-		a := c.submit(2, put())
-		c.deliver(2, 3)
-		c.turn(1, 0)
-		want(t, a, "ok")
-		if v := version(c, "k"); v != 1 {
+		c.electLeader(1)
+		a := c.submitOp(2, put())
+		c.deliverMessages(2, 3)
+		c.runRound(1, 0)
+		expectOutcome(t, a, "ok")
+		if v := keyVersion(c, "k"); v != 1 {
 			t.Fatalf("written %d times", v)
 		}
 	})
 	t.Run("after a term", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
-		c.elect(1)
-		a := c.submit(2, put())
-		mail := c.cells[2].mail
-		c.turn(1, 0)
-		want(t, a, "ok")
-		c.elect(2)
-		c.elect(1)
+		c.electLeader(1)
+		a := c.submitOp(2, put())
+		mail := c.cells[2].undelivered
+		c.runRound(1, 0)
+		expectOutcome(t, a, "ok")
+		c.electLeader(2)
+		c.electLeader(1)
 		c.cells[1].Receive(2, mail[0].payload)
-		c.turn(1, 0)
-		if v := version(c, "k"); v != 1 {
+		c.runRound(1, 0)
+		if v := keyVersion(c, "k"); v != 1 {
 			t.Fatalf("written %d times", v)
 		}
 	})
 	t.Run("refused and then taken", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
 		c.cells[2].Unlead(1) // node 1 does not know yet that it leads
-		a := c.submit(2, put())
-		mail := c.cells[2].mail
-		c.turn(1, 0)
-		want(t, a, "waits")
+		a := c.submitOp(2, put())
+		mail := c.cells[2].undelivered
+		c.runRound(1, 0)
+		expectOutcome(t, a, "waits")
 		c.cells[1].Lead(c.term)
 		c.cells[1].Receive(2, mail[0].payload)
-		c.turn(1, 0)
-		c.turn(1, 0)
-		want(t, a, "ok")
-		if v := version(c, "k"); v != 1 {
+		c.runRound(1, 0)
+		c.runRound(1, 0)
+		expectOutcome(t, a, "ok")
+		if v := keyVersion(c, "k"); v != 1 {
 			t.Fatalf("written %d times", v)
 		}
 	})
 	t.Run("taken and then refused", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
-		c.elect(1)
-		a := c.submit(2, put())
-		mail := c.cells[2].mail
-		c.deliver(2, 1)
-		payloads := c.propose(1)
+		c.electLeader(1)
+		a := c.submitOp(2, put())
+		mail := c.cells[2].undelivered
+		c.deliverMessages(2, 1)
+		payloads := c.takeProposals(1)
 		c.cells[1].Unlead(0) // node 2 does not know yet
 		c.cells[1].Receive(2, mail[0].payload)
-		c.deliver(1, 1)
-		c.commit(payloads...) // it was committed all the same
-		want(t, a, "ok")
-		c.elect(1)
-		c.turn(1, time.Second)
-		if v := version(c, "k"); v != 1 {
+		c.deliverMessages(1, 1)
+		c.commitEntries(payloads...) // it was committed all the same
+		expectOutcome(t, a, "ok")
+		c.electLeader(1)
+		c.runRound(1, time.Second)
+		if v := keyVersion(c, "k"); v != 1 {
 			t.Fatalf("written %d times", v)
 		}
 	})
 }
 
-func version(c *cluster, key string) uint64 {
+func keyVersion(c *cluster, key string) uint64 {
 	r, _ := c.cells[1].Machine().Store().Get(store.Keys, key)
 	return r.Version
 }
@@ -137,51 +137,51 @@ func version(c *cluster, key string) uint64 {
 // unknown in the end.
 func TestLostMessages(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	a := c.submit(2, openSession(1, 1000))
-	b := c.submit(2, breakLock(1))
-	c.cells[2].mail = nil
+	c.electLeader(1)
+	a := c.submitOp(2, openSession(1, 1000))
+	b := c.submitOp(2, breakLock(1))
+	c.cells[2].undelivered = nil
 	for range 24 {
-		c.turn(1, 100*time.Millisecond)
+		c.runRound(1, 100*time.Millisecond)
 	}
-	want(t, a, "waits")
-	c.turn(1, 100*time.Millisecond)
-	want(t, a, "ok")
-	want(t, b, "waits")
-	c.turn(1, 7500*time.Millisecond)
-	want(t, b, "unknown")
+	expectOutcome(t, a, "waits")
+	c.runRound(1, 100*time.Millisecond)
+	expectOutcome(t, a, "ok")
+	expectOutcome(t, b, "waits")
+	c.runRound(1, 7500*time.Millisecond)
+	expectOutcome(t, b, "unknown")
 }
 
 // TestRefusal: a node that does not lead refuses, and the request is asked again.
 func TestRefusal(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	c.elect(1)
-	a := c.submit(2, breakLock(1))
+	c.electLeader(1)
+	a := c.submitOp(2, breakLock(1))
 	c.cells[1].Unlead(3)
 	c.cells[3].Lead(c.term)
-	c.deliver(2, 1)
-	c.deliver(1, 1)
-	want(t, a, "waits")
+	c.deliverMessages(2, 1)
+	c.deliverMessages(1, 1)
+	expectOutcome(t, a, "waits")
 	c.cells[2].Unlead(3)
-	c.turn(3, 0)
-	want(t, a, "code 15")
+	c.runRound(3, 0)
+	expectOutcome(t, a, "code 15")
 }
 
 // TestSendFails: what could not be sent is certain not to have happened.
 func TestSendFails(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	c.cells[2].deaf = true
-	a := c.submit(2, breakLock(1))
-	c.turn(1, 9*time.Second)
-	want(t, a, "waits")
-	c.turn(1, time.Second)
-	want(t, a, "no leader")
+	c.electLeader(1)
+	c.cells[2].sendFails = true
+	a := c.submitOp(2, breakLock(1))
+	c.runRound(1, 9*time.Second)
+	expectOutcome(t, a, "waits")
+	c.runRound(1, time.Second)
+	expectOutcome(t, a, "no leader")
 
-	b := c.submit(2, breakLock(1))
-	c.cells[2].deaf = false
-	c.turn(1, 100*time.Millisecond)
-	want(t, b, "code 15")
+	b := c.submitOp(2, breakLock(1))
+	c.cells[2].sendFails = false
+	c.runRound(1, 100*time.Millisecond)
+	expectOutcome(t, b, "code 15")
 }
 
 // TestLeaderChange: in each state that a request can be in when the leader is
@@ -194,7 +194,7 @@ func TestLeaderChange(t *testing.T) {
 		proposed = "proposed" // it is in a payload
 	)
 	ops := map[string]func() machine.Op{
-		"repeatable":   func() machine.Op { return acquire(1, 1, "a") },
+		"repeatable":   func() machine.Op { return acquireOp(1, 1, "a") },
 		"unrepeatable": func() machine.Op { return breakLock(1) },
 	}
 	for _, by := range []raftnode.NodeID{1, 2} { // the leader, a follower
@@ -206,45 +206,45 @@ func TestLeaderChange(t *testing.T) {
 					}
 					t.Run(fmt.Sprintf("node %d/%s/%s/survives=%v", by, state, kind, survives), func(t *testing.T) {
 						c := newCluster(t, 3, nil)
-						c.elect(1)
-						want(t, c.submit(1, openSession(1, 60_000)), "waits")
-						c.turn(1, 0)
+						c.electLeader(1)
+						expectOutcome(t, c.submitOp(1, openSession(1, 60_000)), "waits")
+						c.runRound(1, 0)
 						if state == held {
-							c.lose()
+							c.loseLeader()
 						}
-						a := c.submit(by, op())
+						a := c.submitOp(by, op())
 						if state != sent && state != held {
-							c.deliver(by, 1)
+							c.deliverMessages(by, 1)
 						}
 						var payloads [][]byte
 						if state == proposed {
-							payloads = c.propose(1)
+							payloads = c.takeProposals(1)
 						}
-						c.cells[by].mail = nil
-						c.lose()
+						c.cells[by].undelivered = nil
+						c.loseLeader()
 						if survives {
-							c.commit(payloads...) // under the old leader, seen after it was lost
+							c.commitEntries(payloads...) // under the old leader, seen after it was lost
 						}
 						unknown := kind == "unrepeatable" && (state == proposed || by == 2 && (state == sent || state == queued))
 						// Of a queued request the old leader says that it did not happen; the follower
 						// has given it up as unknown by then.
 						if unknown {
-							want(t, a, "unknown")
+							expectOutcome(t, a, "unknown")
 						} else if a.n > 0 && !survives {
 							t.Fatalf("answered early: %v", a)
 						}
-						c.elect(3)
-						c.turn(3, time.Second)
-						c.turn(3, time.Second)
+						c.electLeader(3)
+						c.runRound(3, time.Second)
+						c.runRound(3, time.Second)
 						switch {
 						case unknown:
 						case kind == "repeatable":
-							want(t, a, "ok")
+							expectOutcome(t, a, "ok")
 							if a.reply.Claim.Token != 1 || c.cells[1].Machine().Token() != 1 {
 								t.Fatalf("token %d of %d", a.reply.Claim.Token, c.cells[1].Machine().Token())
 							}
 						default:
-							want(t, a, "code 15")
+							expectOutcome(t, a, "code 15")
 						}
 						if n := c.cells[by].Pending(); n != 0 {
 							t.Fatalf("%d pending", n)
@@ -261,22 +261,22 @@ func TestLeaderChange(t *testing.T) {
 func TestAnsweredWhenApplied(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, nil)
-		c.elect(1)
-		c.submit(by, openSession(1, 60_000))
-		c.turn(1, 0)
-		c.submit(by, acquire(1, 1, "a"))
-		c.turn(1, 0)
+		c.electLeader(1)
+		c.submitOp(by, openSession(1, 60_000))
+		c.runRound(1, 0)
+		c.submitOp(by, acquireOp(1, 1, "a"))
+		c.runRound(1, 0)
 		release := &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a", Token: 1}
 		cancel := &machine.Cancel{Request: machine.Request{Session: 1, Sequence: 3}, Claim: 1}
-		for _, op := range []machine.Op{acquire(1, 4, "b"), release, cancel, put("k"), &machine.EndSession{Session: 1, Why: locks.Closed}} {
-			a := c.submit(by, op)
-			want(t, a, "waits")
-			c.deliver(by, 1)
-			want(t, a, "waits")
-			payloads := c.propose(1)
-			want(t, a, "waits")
-			c.commit(payloads...)
-			want(t, a, "ok")
+		for _, op := range []machine.Op{acquireOp(1, 4, "b"), release, cancel, putOp("k"), &machine.EndSession{Session: 1, Why: locks.Closed}} {
+			a := c.submitOp(by, op)
+			expectOutcome(t, a, "waits")
+			c.deliverMessages(by, 1)
+			expectOutcome(t, a, "waits")
+			payloads := c.takeProposals(1)
+			expectOutcome(t, a, "waits")
+			c.commitEntries(payloads...)
+			expectOutcome(t, a, "ok")
 		}
 	}
 }
@@ -287,18 +287,18 @@ func TestUnnumberedIsNotRepeated(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		for _, survives := range []bool{false, true} {
 			c := newCluster(t, 3, nil)
-			c.elect(1)
-			a := c.submit(by, put("k"))
-			c.deliver(by, 1)
-			payloads := c.propose(1)
-			c.lose()
+			c.electLeader(1)
+			a := c.submitOp(by, putOp("k"))
+			c.deliverMessages(by, 1)
+			payloads := c.takeProposals(1)
+			c.loseLeader()
 			if survives {
-				c.commit(payloads...)
+				c.commitEntries(payloads...)
 			}
-			want(t, a, "unknown")
-			c.elect(3)
-			c.turn(3, time.Second)
-			c.turn(3, 10*time.Second)
+			expectOutcome(t, a, "unknown")
+			c.electLeader(3)
+			c.runRound(3, time.Second)
+			c.runRound(3, 10*time.Second)
 			rec, _ := c.cells[1].Machine().Store().Get(store.Keys, "k")
 			if survives != (rec.Version == 1) {
 				t.Errorf("by node %d, survives %v: the key has version %d", by, survives, rec.Version)
@@ -312,16 +312,16 @@ func TestUnnumberedIsNotRepeated(t *testing.T) {
 func TestNoLeaderAfterLeader(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, nil)
-		c.elect(1)
-		a := c.submit(by, acquire(1, 1, "a"))
-		c.deliver(2, 1)
-		c.propose(1)
-		c.lose()
-		b := c.submit(by, acquire(1, 2, "a"))
+		c.electLeader(1)
+		a := c.submitOp(by, acquireOp(1, 1, "a"))
+		c.deliverMessages(2, 1)
+		c.takeProposals(1)
+		c.loseLeader()
+		b := c.submitOp(by, acquireOp(1, 2, "a"))
 		c.now += 20 * time.Second
 		c.cells[by].Tick(c.now)
-		want(t, a, "unknown")
-		want(t, b, "no leader")
+		expectOutcome(t, a, "unknown")
+		expectOutcome(t, b, "no leader")
 	}
 }
 
@@ -329,17 +329,17 @@ func TestNoLeaderAfterLeader(t *testing.T) {
 // this node is the next.
 func TestBecomesLeaderItself(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	a := c.submit(2, openSession(1, 1000))
-	b := c.submit(2, breakLock(1))
-	c.cells[2].mail = nil
+	c.electLeader(1)
+	a := c.submitOp(2, openSession(1, 1000))
+	b := c.submitOp(2, breakLock(1))
+	c.cells[2].undelivered = nil
 	c.cells[1].Unlead(2)
 	c.term++
-	c.commit(nil)
+	c.commitEntries(nil)
 	c.cells[2].Lead(c.term)
-	want(t, b, "unknown")
-	c.turn(2, 0)
-	want(t, a, "ok")
+	expectOutcome(t, b, "unknown")
+	c.runRound(2, 0)
+	expectOutcome(t, a, "ok")
 }
 
 // TestElectedButNotLeading: a node that is elected, and has not applied an entry
@@ -347,35 +347,35 @@ func TestBecomesLeaderItself(t *testing.T) {
 func TestElectedButNotLeading(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.cells[1].Unlead(1)
-	a := c.submit(1, openSession(1, 1000))
+	a := c.submitOp(1, openSession(1, 1000))
 	c.cells[1].RecordKeepAlive(1, 1)
 	c.cells[1].Tick(time.Second)
-	want(t, a, "waits")
-	c.elect(1)
-	c.turn(1, 0)
-	want(t, a, "ok")
+	expectOutcome(t, a, "waits")
+	c.electLeader(1)
+	c.runRound(1, 0)
+	expectOutcome(t, a, "ok")
 }
 
 // TestProposalDropped: what raft refused is asked again, keep-alives included.
 func TestProposalDropped(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	a := c.submit(1, openSession(1, 1000))
-	b := c.submit(2, breakLock(1))
+	c.electLeader(1)
+	a := c.submitOp(1, openSession(1, 1000))
+	b := c.submitOp(2, breakLock(1))
 	c.cells[1].RecordKeepAlive(7, 3)
-	c.deliver(2, 1)
-	for _, p := range c.propose(1) {
+	c.deliverMessages(2, 1)
+	for _, p := range c.takeProposals(1) {
 		c.cells[1].ProposalDropped(p)
 	}
 	if len(c.cells[1].timer.inFlight) != 0 {
 		t.Fatal("a dropped entry is taken for one under way")
 	}
-	want(t, a, "waits")
-	want(t, b, "waits")
-	c.turn(1, 100*time.Millisecond)
-	c.turn(1, 100*time.Millisecond)
-	want(t, a, "ok")
-	want(t, b, "code 15")
+	expectOutcome(t, a, "waits")
+	expectOutcome(t, b, "waits")
+	c.runRound(1, 100*time.Millisecond)
+	c.runRound(1, 100*time.Millisecond)
+	expectOutcome(t, a, "ok")
+	expectOutcome(t, b, "code 15")
 	if e := c.cells[2].out[0]; e.Kind != machine.SessionOver || e.Session != 7 {
 		t.Fatalf("%+v", e)
 	}
@@ -386,65 +386,65 @@ func TestProposalDropped(t *testing.T) {
 func TestOverload(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, func(cfg *Config) { cfg.MaxQueue = 1000 })
-		c.elect(1)
-		var last *answer
+		c.electLeader(1)
+		var last *outcome
 		n := 0
 		for ; n < 100; n++ {
-			last = c.submit(by, acquire(1, sessions.Sequence(n+1), "a"))
+			last = c.submitOp(by, acquireOp(1, sessions.Sequence(n+1), "a"))
 			if last.n > 0 {
 				break
 			}
 		}
-		want(t, last, "overloaded")
+		expectOutcome(t, last, "overloaded")
 		if n < 20 || n > 60 {
 			t.Fatalf("%d requests in 1000 bytes", n)
 		}
-		relief := c.submit(by, &machine.EndSession{Session: 1, Why: locks.Closed})
-		want(t, relief, "waits")
-		c.turn(1, 0)
-		want(t, relief, "code 8")
-		want(t, c.submit(by, acquire(1, 1, "a")), "waits")
+		relief := c.submitOp(by, &machine.EndSession{Session: 1, Why: locks.Closed})
+		expectOutcome(t, relief, "waits")
+		c.runRound(1, 0)
+		expectOutcome(t, relief, "code 8")
+		expectOutcome(t, c.submitOp(by, acquireOp(1, 1, "a")), "waits")
 	}
 	// The leader's queue is full of others' requests: it refuses, they wait.
 	c := newCluster(t, 3, func(cfg *Config) { cfg.MaxQueue = 1000 })
-	c.elect(1)
+	c.electLeader(1)
 	for n := range 25 {
-		c.submit(2, acquire(1, sessions.Sequence(n+1), "a"))
-		c.submit(3, acquire(1, sessions.Sequence(n+1), "a"))
+		c.submitOp(2, acquireOp(1, sessions.Sequence(n+1), "a"))
+		c.submitOp(3, acquireOp(1, sessions.Sequence(n+1), "a"))
 	}
-	c.deliver(2, 1)
-	c.deliver(3, 1)
+	c.deliverMessages(2, 1)
+	c.deliverMessages(3, 1)
 	if n := len(c.cells[1].proposalQueue); n > 1100 {
 		t.Fatalf("%d bytes wait", n)
 	}
-	want(t, c.submit(1, acquire(1, 99, "a")), "overloaded")
-	c.turn(1, 0)
-	c.turn(1, 100*time.Millisecond)
+	expectOutcome(t, c.submitOp(1, acquireOp(1, 99, "a")), "overloaded")
+	c.runRound(1, 0)
+	c.runRound(1, 100*time.Millisecond)
 	if n := c.cells[2].Pending() + c.cells[3].Pending(); n != 0 {
 		t.Fatalf("%d pending", n)
 	}
 	// Without a leader they are counted too, and room is made by giving up.
-	c.lose()
+	c.loseLeader()
 	for n := range 100 {
-		c.submit(2, acquire(1, sessions.Sequence(n+1), "a"))
+		c.submitOp(2, acquireOp(1, sessions.Sequence(n+1), "a"))
 	}
-	want(t, c.submit(2, acquire(1, 1, "a")), "overloaded")
+	expectOutcome(t, c.submitOp(2, acquireOp(1, 1, "a")), "overloaded")
 	c.now += 10 * time.Second
 	c.cells[2].Tick(c.now)
-	want(t, c.submit(2, acquire(1, 1, "a")), "waits")
+	expectOutcome(t, c.submitOp(2, acquireOp(1, 1, "a")), "waits")
 }
 
 // TestStop ends everything, once.
 func TestStop(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	a := c.submit(2, acquire(1, 1, "a"))
-	c.cells[2].deaf = true
-	b := c.submit(2, acquire(1, 2, "a"))
+	c.electLeader(1)
+	a := c.submitOp(2, acquireOp(1, 1, "a"))
+	c.cells[2].sendFails = true
+	b := c.submitOp(2, acquireOp(1, 2, "a"))
 	c.cells[2].Stop()
-	want(t, a, "stopped, unknown")
-	want(t, b, "stopped")
-	want(t, c.submit(2, acquire(1, 3, "a")), "stopped")
-	c.turn(1, 0)
-	want(t, a, "stopped, unknown")
+	expectOutcome(t, a, "stopped, unknown")
+	expectOutcome(t, b, "stopped")
+	expectOutcome(t, c.submitOp(2, acquireOp(1, 3, "a")), "stopped")
+	c.runRound(1, 0)
+	expectOutcome(t, a, "stopped, unknown")
 }

@@ -9,31 +9,32 @@ import (
 	"pgregory.net/rapid"
 )
 
-// clocked are cells at the newest level whose clocks can be set.
-type clocked struct {
-	*risers
-	off    map[raftnode.NodeID]time.Duration // by which a node's clock is wrong
-	leader raftnode.NodeID
+// skewedCluster is a cluster at the newest feature level in which the test can set the clock of each node.
+type skewedCluster struct {
+	*upgradingCluster
+	offsets map[raftnode.NodeID]time.Duration // the error of each node's clock
+	leader  raftnode.NodeID
 }
 
 const firstMillis = 1_700_000_000_000
 
-func newClocked(t *testing.T, n int) *clocked {
-	c := &clocked{off: map[raftnode.NodeID]time.Duration{}, leader: 1}
-	c.risers = newRisers(t, n, func(id raftnode.NodeID, cfg *Config) {
-		cfg.Wall = func() int64 { return firstMillis + (c.now + c.off[id]).Milliseconds() }
+func newSkewedCluster(t *testing.T, n int) *skewedCluster {
+	c := &skewedCluster{offsets: map[raftnode.NodeID]time.Duration{}, leader: 1}
+	c.upgradingCluster = newUpgradingCluster(t, n, func(id raftnode.NodeID, cfg *Config) {
+		cfg.Wall = func() int64 { return firstMillis + (c.now + c.offsets[id]).Milliseconds() }
 	})
-	c.elect(1)
-	c.pass(time.Second)
-	c.levels(machine.Newest)
+	c.electLeader(1)
+	c.advanceClocks(time.Second)
+	c.expectLevel(machine.Newest)
 	return c
 }
 
-// pass advances the clocks of all nodes, and puts a key meanwhile, so that there are entries with a time.
-func (c *clocked) pass(d time.Duration) {
+// advanceClocks advances the clocks of all nodes, and writes a key meanwhile, so that the log has entries with a
+// timestamp.
+func (c *skewedCluster) advanceClocks(d time.Duration) {
 	for ; d > 0; d -= 100 * time.Millisecond {
-		c.submit(c.leader, put("k"))
-		c.turn(c.leader, 100*time.Millisecond)
+		c.submitOp(c.leader, putOp("k"))
+		c.runRound(c.leader, 100*time.Millisecond)
 		for id, l := range c.floors {
 			delete(c.floors, id)
 			c.cells[id].Floored(l)
@@ -41,29 +42,29 @@ func (c *clocked) pass(d time.Duration) {
 	}
 }
 
-// wrong is by how much the cell's time is ahead.
-func (c *clocked) wrong() time.Duration {
+// clockError returns how far the cell's time is ahead of the true time.
+func (c *skewedCluster) clockError() time.Duration {
 	return time.Duration(c.cells[c.leader].Machine().Wall()-firstMillis)*time.Millisecond - c.now
 }
 
 // TestWrongClocks: whatever the clocks of a minority show, whoever leads, and however late messages come, the cell's time is right.
 func TestWrongClocks(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		c := newClocked(t, rapid.SampledFrom([]int{3, 5}).Draw(rt, "nodes"))
-		ids := c.ids()
+		c := newSkewedCluster(t, rapid.SampledFrom([]int{3, 5}).Draw(rt, "nodes"))
+		ids := c.nodeIDs()
 		for range rapid.IntRange(1, 12).Draw(rt, "steps") {
 			id := rapid.SampledFrom(ids).Draw(rt, "node")
 			switch rapid.IntRange(0, 3).Draw(rt, "step") {
 			case 0:
-				delete(c.off, id)
-				if len(c.off) < (len(ids)-1)/2 {
-					c.off[id] = rapid.SampledFrom([]time.Duration{365 * 24 * time.Hour, -3 * time.Hour, 10 * time.Second, time.Minute}).Draw(rt, "off")
+				delete(c.offsets, id)
+				if len(c.offsets) < (len(ids)-1)/2 {
+					c.offsets[id] = rapid.SampledFrom([]time.Duration{365 * 24 * time.Hour, -3 * time.Hour, 10 * time.Second, time.Minute}).Draw(rt, "off")
 				}
 			case 1:
-				delete(c.off, id)
+				delete(c.offsets, id)
 			case 2:
 				c.leader = id
-				c.elect(id)
+				c.electLeader(id)
 			case 3: // messages are on their way for long
 				for range rapid.IntRange(1, 80).Draw(rt, "late") {
 					c.now += 100 * time.Millisecond
@@ -72,9 +73,9 @@ func TestWrongClocks(t *testing.T) {
 					}
 				}
 			}
-			c.pass(time.Duration(rapid.IntRange(1, 80).Draw(rt, "pass")) * 100 * time.Millisecond)
-			if wrong := c.wrong(); wrong.Abs() > time.Second {
-				rt.Fatalf("the cell's time is wrong by %v; the clocks by %v; node %d leads", wrong, c.off, c.leader)
+			c.advanceClocks(time.Duration(rapid.IntRange(1, 80).Draw(rt, "pass")) * 100 * time.Millisecond)
+			if wrong := c.clockError(); wrong.Abs() > time.Second {
+				rt.Fatalf("the cell's time is wrong by %v; the clocks by %v; node %d leads", wrong, c.offsets, c.leader)
 			}
 		}
 		if moved := c.cells[c.leader].Machine().Moved(); moved != 0 {
@@ -87,18 +88,18 @@ func TestWrongClocks(t *testing.T) {
 func TestCorrectedTime(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		for _, off := range []time.Duration{365 * 24 * time.Hour, -3 * time.Hour} {
-			c := newClocked(t, n)
-			for _, id := range c.ids()[:n/2+1] {
-				c.off[id] = off
+			c := newSkewedCluster(t, n)
+			for _, id := range c.nodeIDs()[:n/2+1] {
+				c.offsets[id] = off
 			}
-			c.pass(6 * time.Second)
+			c.advanceClocks(6 * time.Second)
 			m := c.cells[1].Machine()
-			if wrong := c.wrong(); (wrong-off).Abs() > time.Second || time.Duration(m.Moved())*time.Millisecond-off > time.Second {
+			if wrong := c.clockError(); (wrong-off).Abs() > time.Second || time.Duration(m.Moved())*time.Millisecond-off > time.Second {
 				t.Fatalf("%d nodes, clocks wrong by %v: the cell's time is by %v, and moved by %d ms", n, off, wrong, m.Moved())
 			}
-			clear(c.off)
-			c.pass(6 * time.Second)
-			if wrong := c.wrong(); wrong.Abs() > time.Second || max(m.Moved(), -m.Moved()) > 1000 {
+			clear(c.offsets)
+			c.advanceClocks(6 * time.Second)
+			if wrong := c.clockError(); wrong.Abs() > time.Second || max(m.Moved(), -m.Moved()) > 1000 {
 				t.Errorf("%d nodes, clocks right again after %v: the cell's time is wrong by %v, and moved by %d ms", n, off, wrong, m.Moved())
 			}
 		}
@@ -107,13 +108,13 @@ func TestCorrectedTime(t *testing.T) {
 
 // TestClocksOfHalf: with the third node away nobody knows which of two clocks is wrong. Time runs on.
 func TestClocksOfHalf(t *testing.T) {
-	c := newClocked(t, 3)
-	c.cells[3].deaf = true
-	c.pass(maxClockSampleAge + time.Second)
+	c := newSkewedCluster(t, 3)
+	c.cells[3].sendFails = true
+	c.advanceClocks(maxClockSampleAge + time.Second)
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
-		c.off[1] = off
-		c.pass(10 * time.Second)
-		if wrong := c.wrong(); wrong.Abs() > time.Second {
+		c.offsets[1] = off
+		c.advanceClocks(10 * time.Second)
+		if wrong := c.clockError(); wrong.Abs() > time.Second {
 			t.Errorf("the leader's clock is wrong by %v, and the cell's time by %v", off, wrong)
 		}
 	}
@@ -122,11 +123,11 @@ func TestClocksOfHalf(t *testing.T) {
 // TestClockFromSnapshot: a node that has its state from a snapshot tells the cell's time before it has applied an entry or
 // knows the clocks of others, whatever its own clock shows.
 func TestClockFromSnapshot(t *testing.T) {
-	c := newClocked(t, 3)
-	c.off[3], c.cells[3].deaf = time.Hour, true
+	c := newSkewedCluster(t, 3)
+	c.offsets[3], c.cells[3].sendFails = time.Hour, true
 	fresh := New(c.cells[3].cfg)
 	fresh.Tick(c.now)
-	c.restore(fresh, 1)
+	c.restoreSnapshot(fresh, 1)
 	c.now += 3 * time.Second
 	fresh.Tick(c.now)
 	millis, moved := fresh.Clock()
@@ -137,15 +138,15 @@ func TestClockFromSnapshot(t *testing.T) {
 
 // TestClockAfterLateEntry: a node knows a right clock and one that is behind. An entry that it applies late does not take its time back.
 func TestClockAfterLateEntry(t *testing.T) {
-	c := newClocked(t, 3)
-	c.off[2], c.cells[3].deaf = -time.Hour, true
-	c.pass(maxClockSampleAge + time.Second)
+	c := newSkewedCluster(t, 3)
+	c.offsets[2], c.cells[3].sendFails = -time.Hour, true
+	c.advanceClocks(maxClockSampleAge + time.Second)
 	c.now += 100 * time.Millisecond
-	c.submit(1, put("k"))
-	late := c.propose(1)
+	c.submitOp(1, putOp("k"))
+	late := c.takeProposals(1)
 	c.now += 3 * time.Second
 	c.cells[2].Tick(c.now)
-	c.commit(late...)
+	c.commitEntries(late...)
 	if wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now; wrong.Abs() > time.Second {
 		t.Errorf("its time is wrong by %v", wrong)
 	}
@@ -154,16 +155,16 @@ func TestClockAfterLateEntry(t *testing.T) {
 // TestClockOfPausedLeader: to a leader a pause can look as if its clock was set, so that it forgets the clocks of the others.
 // Its own wrong one does not count alone then.
 func TestClockOfPausedLeader(t *testing.T) {
-	c := newClocked(t, 3)
-	c.off[1] = -time.Hour
-	c.pass(time.Second)
+	c := newSkewedCluster(t, 3)
+	c.offsets[1] = -time.Hour
+	c.advanceClocks(time.Second)
 	c.now += 1900 * time.Millisecond
-	c.off[1] += 100 * time.Millisecond // its steady clock is slow
-	c.cells[1].WallMillis()            // before it is given the new time
-	c.submit(1, put("k"))
-	proposed := c.propose(1)
-	c.commit(proposed...)
-	if wrong := c.wrong(); len(proposed) == 0 || wrong.Abs() > time.Second {
+	c.offsets[1] += 100 * time.Millisecond // its steady clock is slow
+	c.cells[1].WallMillis()                // before it is given the new time
+	c.submitOp(1, putOp("k"))
+	proposed := c.takeProposals(1)
+	c.commitEntries(proposed...)
+	if wrong := c.clockError(); len(proposed) == 0 || wrong.Abs() > time.Second {
 		t.Errorf("after %d entries the cell's time is wrong by %v", len(proposed), wrong)
 	}
 }
@@ -172,23 +173,23 @@ func TestClockOfPausedLeader(t *testing.T) {
 // that is recorded with a wrong time and without its correction is never moved back, and skips all periods up to then.
 func TestClockOfEachNode(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
-		c := newClocked(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
+		c := newSkewedCluster(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
 		check := func() {
-			for _, id := range c.ids() {
+			for _, id := range c.nodeIDs() {
 				millis, moved := c.cells[id].Clock()
 				if wrong := time.Duration(millis-moved-firstMillis)*time.Millisecond - c.now; wrong.Abs() > 2*time.Second {
-					rt.Fatalf("node %d tells a time that is wrong by %v without its corrections; the clocks are by %v", id, wrong, c.off)
+					rt.Fatalf("node %d tells a time that is wrong by %v without its corrections; the clocks are by %v", id, wrong, c.offsets)
 				}
 			}
 		}
 		for range rapid.IntRange(1, 6).Draw(rt, "steps") {
 			off := rapid.SampledFrom([]time.Duration{0, 365 * 24 * time.Hour, -3 * time.Hour}).Draw(rt, "off")
-			for _, id := range rapid.SliceOfN(rapid.SampledFrom(c.ids()), 1, 3).Draw(rt, "nodes") {
-				c.off[id] = off
+			for _, id := range rapid.SliceOfN(rapid.SampledFrom(c.nodeIDs()), 1, 3).Draw(rt, "nodes") {
+				c.offsets[id] = off
 			}
 			for range rapid.IntRange(1, 70).Draw(rt, "pass") {
 				check()
-				c.pass(100 * time.Millisecond)
+				c.advanceClocks(100 * time.Millisecond)
 			}
 		}
 	})
@@ -197,15 +198,15 @@ func TestClockOfEachNode(t *testing.T) {
 // A node's clock is corrected, the node stops responding, and another clock goes wrong. The two clocks were never wrong together.
 func TestCorrectedClockFormsNoMajority(t *testing.T) {
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
-		c := newClocked(t, 3)
-		c.off[3] = off
-		c.pass(clockPollInterval)
-		delete(c.off, 3)
-		c.pass(300 * time.Millisecond)
-		c.cells[3].deaf, c.off[2] = true, off
+		c := newSkewedCluster(t, 3)
+		c.offsets[3] = off
+		c.advanceClocks(clockPollInterval)
+		delete(c.offsets, 3)
+		c.advanceClocks(300 * time.Millisecond)
+		c.cells[3].sendFails, c.offsets[2] = true, off
 		for range 2 * clockPollInterval / time.Second {
-			if c.pass(time.Second); c.wrong().Abs() > time.Second {
-				t.Fatalf("with clocks that are wrong by %v in turn, the cell's time is wrong by %v", off, c.wrong())
+			if c.advanceClocks(time.Second); c.clockError().Abs() > time.Second {
+				t.Fatalf("with clocks that are wrong by %v in turn, the cell's time is wrong by %v", off, c.clockError())
 			}
 		}
 	}
@@ -214,7 +215,7 @@ func TestCorrectedClockFormsNoMajority(t *testing.T) {
 // TestPollsWithoutQuorumAreLimited checks that a node without clock readings polls again soon, but not on every Tick.
 func TestPollsWithoutQuorumAreLimited(t *testing.T) {
 	polls := 0
-	c := newClocked(t, 3).cells[1]
+	c := newSkewedCluster(t, 3).cells[1]
 	clocks := newClockSync(&sharedState{cfg: c.cfg, machine: c.Machine()})
 	clocks.cfg.Send = func(raftnode.NodeID, []byte) bool {
 		polls++

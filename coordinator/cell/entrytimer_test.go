@@ -11,14 +11,14 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// leading is a cell of one node that leads and has a session.
-func leading(t *testing.T, ttl uint64) *cluster {
+// newLeaderWithSession returns a cluster of one node, which is the leader and has one session.
+func newLeaderWithSession(t *testing.T, ttl uint64) *cluster {
 	c := newCluster(t, 1, nil)
-	c.elect(1)
+	c.electLeader(1)
 	if ttl > 0 {
-		a := c.submit(1, openSession(1, ttl))
-		c.turn(1, 0)
-		want(t, a, "ok")
+		a := c.submitOp(1, openSession(1, ttl))
+		c.runRound(1, 0)
+		expectOutcome(t, a, "ok")
 	}
 	return c
 }
@@ -30,22 +30,22 @@ func (c *cluster) clusterTime() time.Duration {
 // TestNoTicksWhenIdle: a cell without sessions or timers proposes nothing, and
 // no session loses the time in which it was idle.
 func TestNoTicksWhenIdle(t *testing.T) {
-	c := leading(t, 0)
+	c := newLeaderWithSession(t, 0)
 	put := &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}}
-	a := c.submit(1, put)
-	c.turn(1, 0)
-	want(t, a, "ok")
+	a := c.submitOp(1, put)
+	c.runRound(1, 0)
+	expectOutcome(t, a, "ok")
 	entries := len(c.log)
 	for range 3600 * 10 {
-		c.turn(1, 100*time.Millisecond)
+		c.runRound(1, 100*time.Millisecond)
 	}
 	if len(c.log) != entries {
 		t.Fatalf("%d entries while idle", len(c.log)-entries)
 	}
-	b := c.submit(1, openSession(1, 1000))
-	c.turn(1, 0)
-	want(t, b, "ok")
-	c.turn(1, 100*time.Millisecond)
+	b := c.submitOp(1, openSession(1, 1000))
+	c.runRound(1, 0)
+	expectOutcome(t, b, "ok")
+	c.runRound(1, 100*time.Millisecond)
 	if c.cells[1].Machine().Sessions().Len() != 1 {
 		t.Fatal("the session did not outlive its opening")
 	}
@@ -55,14 +55,14 @@ func TestNoTicksWhenIdle(t *testing.T) {
 // that time will let go, and then no more.
 func TestHistoryAges(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Limits.Store.KeepMillis = 60_000 })
-	c.elect(1)
+	c.electLeader(1)
 	for range 150 {
-		c.submit(1, &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
+		c.submitOp(1, &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
 	}
-	c.turn(1, 0)
+	c.runRound(1, 0)
 	entries := len(c.log)
 	for range 5 * 600 {
-		c.turn(1, 100*time.Millisecond)
+		c.runRound(1, 100*time.Millisecond)
 	}
 	if n := len(c.log) - entries; n < 5 || n > 12 {
 		t.Fatalf("%d entries", n)
@@ -75,23 +75,23 @@ func TestHistoryAges(t *testing.T) {
 // TestCompactionGoesOn: after a compaction an idle cell ticks until the history is gone, and
 // then no more.
 func TestCompactionGoesOn(t *testing.T) {
-	c := leading(t, 0)
+	c := newLeaderWithSession(t, 0)
 	const revisions = 150
 	for range revisions {
 		value := make([]byte, 20<<10) // a part of the history for itself
-		c.submit(1, &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k", Value: value}}}}})
-		c.turn(1, 0)
+		c.submitOp(1, &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k", Value: value}}}}})
+		c.runRound(1, 0)
 	}
 	s := c.cells[1].Machine().Store()
 	if s.Shares().History < revisions*20<<10 {
 		t.Fatalf("%d bytes of history", s.Shares().History)
 	}
-	a := c.submit(1, &machine.Compact{Revision: s.Revision()})
+	a := c.submitOp(1, &machine.Compact{Revision: s.Revision()})
 	entries := len(c.log)
 	for range revisions {
-		c.turn(1, backgroundWorkInterval)
+		c.runRound(1, backgroundWorkInterval)
 	}
-	want(t, a, "ok")
+	expectOutcome(t, a, "ok")
 	if n, left := len(c.log)-entries, s.Shares().History; n > revisions/2+2 || left > 50<<10 {
 		t.Errorf("%d bytes of history are left after %d entries", left, n)
 	}
@@ -106,19 +106,19 @@ func TestWorkPauses(t *testing.T) {
 		entries int // after which it may not be full any more
 	}{{0, backgroundWorkInterval, 10}, {4 << 20, fullCompactionInterval, 3}} {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = x.quota })
-		c.elect(1)
+		c.electLeader(1)
 		for n := range 160 {
 			for i := range 64 {
-				c.submit(1, put(fmt.Sprintf("%s/%d/%d", strings.Repeat("k", 400), n, i)))
+				c.submitOp(1, putOp(fmt.Sprintf("%s/%d/%d", strings.Repeat("k", 400), n, i)))
 			}
-			c.turn(1, 0)
+			c.runRound(1, 0)
 		}
 		m := c.cells[1].Machine()
 		if m.Full() != (x.quota > 0) {
 			t.Fatalf("%d bytes of %d", m.Store().Bytes(), x.quota)
 		}
-		c.submit(1, &machine.Compact{Revision: m.Store().Revision()})
-		c.turn(1, 0)
+		c.submitOp(1, &machine.Compact{Revision: m.Store().Revision()})
+		c.runRound(1, 0)
 		for n := range x.entries {
 			if p, again := c.cells[1].Propose(c.now, maxBytes); p != nil || again != c.now+x.pause {
 				t.Fatalf("it proposes %d entries, and asks for a turn %v after the last one", len(p), again-c.now)
@@ -128,7 +128,7 @@ func TestWorkPauses(t *testing.T) {
 				if len(c.log) > entries {
 					t.Fatalf("entry %d is early", n)
 				}
-				c.turn(1, time.Millisecond)
+				c.runRound(1, time.Millisecond)
 			}
 			if len(c.log) != entries+1 {
 				t.Fatalf("%d entries in the time of entry %d", len(c.log)-entries, n)
@@ -140,14 +140,14 @@ func TestWorkPauses(t *testing.T) {
 // TestPauseNotCounted: time in which the leader was paused, and heard no client, is
 // not counted. Nor is a jump of its clock.
 func TestPauseNotCounted(t *testing.T) {
-	c := leading(t, 1000)
-	c.turn(1, 50*time.Millisecond)
+	c := newLeaderWithSession(t, 1000)
+	c.runRound(1, 50*time.Millisecond)
 	before := c.clusterTime()
 	for range maxIgnoredPauses {
-		c.turn(1, time.Hour)
-		c.turn(1, maxTurnGap+1)
+		c.runRound(1, time.Hour)
+		c.runRound(1, maxTurnGap+1)
 	}
-	c.turn(1, 50*time.Millisecond)
+	c.runRound(1, 50*time.Millisecond)
 	if passed := c.clusterTime() - before; passed > 50*time.Millisecond {
 		t.Fatalf("%v passed", passed)
 	}
@@ -159,13 +159,13 @@ func TestPauseNotCounted(t *testing.T) {
 // TestSlowLeader: on a leader whose turns are always late sessions end, too,
 // if later.
 func TestSlowLeader(t *testing.T) {
-	c := leading(t, 1000)
+	c := newLeaderWithSession(t, 1000)
 	turns := 0
 	for ; c.cells[1].Machine().Sessions().Len() > 0; turns++ {
 		if turns > 100 {
 			t.Fatalf("%v passed in %d turns of 150 ms", c.clusterTime(), turns)
 		}
-		c.turn(1, 150*time.Millisecond)
+		c.runRound(1, 150*time.Millisecond)
 	}
 	if turns < 10+maxIgnoredPauses {
 		t.Fatalf("it ended after %d turns", turns)
@@ -175,21 +175,21 @@ func TestSlowLeader(t *testing.T) {
 // TestStall: while entries do not commit, time stands still, and no tick is
 // proposed after another.
 func TestStall(t *testing.T) {
-	c := leading(t, 1000)
+	c := newLeaderWithSession(t, 1000)
 	c.now += 100 * time.Millisecond
-	stuck := c.propose(1)
+	stuck := c.takeProposals(1)
 	if len(stuck) != 1 {
 		t.Fatalf("%d payloads", len(stuck))
 	}
 	for range 200 {
 		c.now += 50 * time.Millisecond
-		if p := c.propose(1); p != nil {
+		if p := c.takeProposals(1); p != nil {
 			t.Fatal("a tick was proposed while one was under way")
 		}
 	}
-	c.commit(stuck...)
-	c.turn(1, 50*time.Millisecond)
-	c.turn(1, 50*time.Millisecond)
+	c.commitEntries(stuck...)
+	c.runRound(1, 50*time.Millisecond)
+	c.runRound(1, 50*time.Millisecond)
 	if now := c.clusterTime(); now > maxCommitDelay+250*time.Millisecond {
 		t.Fatalf("%v passed", now)
 	}
@@ -198,19 +198,19 @@ func TestStall(t *testing.T) {
 // TestFailOver: a new leader counts from its first turn on.
 func TestFailOver(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	a := c.submit(1, openSession(1, 1000))
-	c.turn(1, 0)
-	want(t, a, "ok")
+	c.electLeader(1)
+	a := c.submitOp(1, openSession(1, 1000))
+	c.runRound(1, 0)
+	expectOutcome(t, a, "ok")
 	for range 5 {
-		c.turn(1, 50*time.Millisecond)
+		c.runRound(1, 50*time.Millisecond)
 	}
 	before := c.clusterTime()
-	c.lose()
+	c.loseLeader()
 	c.now += time.Minute
-	c.elect(2)
-	c.turn(2, 0)
-	c.turn(2, 50*time.Millisecond)
+	c.electLeader(2)
+	c.runRound(2, 0)
+	c.runRound(2, 50*time.Millisecond)
 	if passed := c.clusterTime() - before; passed > 50*time.Millisecond {
 		t.Fatalf("%v passed without a leader", passed)
 	}
@@ -219,18 +219,18 @@ func TestFailOver(t *testing.T) {
 // TestDueTick: an entry is proposed in the turn in which a deadline falls due,
 // whatever the interval is, and the session of a silent client ends on time.
 func TestDueTick(t *testing.T) {
-	c := leading(t, 60_000)
-	b := c.submit(1, acquire(1, 1, "a"))
-	op := acquire(1, 2, "a")
+	c := newLeaderWithSession(t, 60_000)
+	b := c.submitOp(1, acquireOp(1, 1, "a"))
+	op := acquireOp(1, 2, "a")
 	op.Wait = 130
-	d := c.submit(1, op)
-	c.turn(1, 0)
-	want(t, b, "ok")
-	want(t, d, "ok")
+	d := c.submitOp(1, op)
+	c.runRound(1, 0)
+	expectOutcome(t, b, "ok")
+	expectOutcome(t, d, "ok")
 	start := c.now
 	var over time.Duration
 	for over == 0 && c.now < start+time.Second {
-		c.turn(1, 10*time.Millisecond)
+		c.runRound(1, 10*time.Millisecond)
 		for _, e := range c.cells[1].out {
 			if e.Kind == machine.ClaimOver {
 				over = c.now - start
@@ -244,10 +244,10 @@ func TestDueTick(t *testing.T) {
 
 func TestExpiryOnTime(t *testing.T) {
 	for _, ttl := range []uint64{500, 1000, 5000, 30_000} {
-		c := leading(t, ttl)
+		c := newLeaderWithSession(t, ttl)
 		start, entries := c.now, len(c.log)
 		for c.cells[1].Machine().Sessions().Len() > 0 {
-			c.turn(1, 25*time.Millisecond)
+			c.runRound(1, 25*time.Millisecond)
 			if c.now > start+2*time.Minute {
 				t.Fatalf("TTL %d ms: never ended", ttl)
 			}
@@ -265,11 +265,11 @@ func TestExpiryOnTime(t *testing.T) {
 
 // TestHeardSession: a session lives as long as its keep-alives are heard, and each is acknowledged.
 func TestHeardSession(t *testing.T) {
-	c := leading(t, 500)
+	c := newLeaderWithSession(t, 500)
 	for n := uint64(1); n <= 200; n++ {
 		c.cells[1].RecordKeepAlive(1, n)
 		for range 3 {
-			c.turn(1, 50*time.Millisecond)
+			c.runRound(1, 50*time.Millisecond)
 		}
 	}
 	if c.cells[1].Machine().Sessions().Len() != 1 {
@@ -291,16 +291,16 @@ func TestHeardSession(t *testing.T) {
 // for the first keep-alive, and for many. For single ones that follow, it has one every 50 ms.
 func TestAwaitedKeepAlives(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	a := c.submit(1, openSession(1, 60_000))
-	c.turn(1, 0)
-	want(t, a, "ok")
+	c.electLeader(1)
+	a := c.submitOp(1, openSession(1, 60_000))
+	c.runRound(1, 0)
+	expectOutcome(t, a, "ok")
 	entries := func(rounds int, beat func(*node)) int {
 		before := len(c.log)
 		for range rounds {
 			beat(c.cells[2])
 			c.cells[2].Flush()
-			c.turn(1, 10*time.Millisecond)
+			c.runRound(1, 10*time.Millisecond)
 		}
 		return len(c.log) - before
 	}
@@ -313,7 +313,7 @@ func TestAwaitedKeepAlives(t *testing.T) {
 		}
 		x.ExpediteKeepAlives()
 	}
-	c.turn(1, minEntryInterval)
+	c.runRound(1, minEntryInterval)
 	if n := entries(1, await); n != 1 {
 		t.Errorf("%d entries for one keep-alive after a pause", n)
 	}

@@ -13,19 +13,19 @@ import (
 func TestDisksFull(t *testing.T) {
 	var refusal error
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return refusal } })
-	c.elect(1)
+	c.electLeader(1)
 	turns := func() {
 		for range 3 {
-			c.turn(1, 100*time.Millisecond)
+			c.runRound(1, 100*time.Millisecond)
 		}
 	}
 	for _, outcome := range []string{"ok", "no space"} {
 		c.cells[1].SetDisksFull(true)
-		local, forwarded := c.submit(1, put("a")), c.submit(2, put("b"))
-		release := c.submit(2, &machine.Release{Request: machine.Request{Session: 7, Sequence: 1}, Name: "a", Token: 1})
+		local, forwarded := c.submitOp(1, putOp("a")), c.submitOp(2, putOp("b"))
+		release := c.submitOp(2, &machine.Release{Request: machine.Request{Session: 7, Sequence: 1}, Name: "a", Token: 1})
 		turns()
-		want(t, local, "waits")
-		want(t, forwarded, "waits")
+		expectOutcome(t, local, "waits")
+		expectOutcome(t, forwarded, "waits")
 		if release.n != 1 || release.err != nil || release.reply.Code != machine.SessionNotFound {
 			t.Fatalf("the release was not applied: %v", release)
 		}
@@ -35,25 +35,25 @@ func TestDisksFull(t *testing.T) {
 			refusal = errors.New(outcome)
 		}
 		turns()
-		want(t, local, outcome)
-		want(t, forwarded, outcome)
+		expectOutcome(t, local, outcome)
+		expectOutcome(t, forwarded, outcome)
 	}
 }
 
 // TestDisksFullAllowRepair checks that full disks block none of the commands that a backup, a membership change or a login waits for.
 func TestDisksFullAllowRepair(t *testing.T) {
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return errors.New("no space") } })
-	c.elect(1)
+	c.electLeader(1)
 	c.cells[1].SetDisksFull(true)
 	for _, op := range []machine.Op{
 		&machine.RecordAudit{Action: machine.ActionReplace, Kind: rights.Cluster, Name: "member n3", Outcome: machine.Begun},
 		&machine.Login{Login: rights.Login{ID: "aaaaaaaaaaaaaaaa"}},
 	} {
-		write, local, forwarded := c.submit(2, put("a")), c.submit(1, op), c.submit(2, op)
+		write, local, forwarded := c.submitOp(2, putOp("a")), c.submitOp(1, op), c.submitOp(2, op)
 		for range 3 {
-			c.turn(1, 100*time.Millisecond)
+			c.runRound(1, 100*time.Millisecond)
 		}
-		want(t, write, "no space")
+		expectOutcome(t, write, "no space")
 		if local.n != 1 || local.err != nil || forwarded.n != 1 || forwarded.err != nil {
 			t.Errorf("%T was not applied: %v on the leader, %v on the follower", op, local, forwarded)
 		}

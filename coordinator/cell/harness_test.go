@@ -15,8 +15,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// cluster joins cells by hand: a log that all nodes apply, and messages that
-// arrive when the test says so.
+// cluster connects Cell instances without Raft. All nodes apply one shared log, and the test decides when messages arrive.
 type cluster struct {
 	t     *testing.T
 	now   time.Duration
@@ -27,12 +26,12 @@ type cluster struct {
 
 type node struct {
 	*Cell
-	id     raftnode.NodeID
-	mail   []message // sent, not delivered yet
-	deaf   bool      // sending fails
-	out    []machine.Event
-	leader []raftnode.NodeID
-	reset  int
+	id          raftnode.NodeID
+	undelivered []message // messages that were sent but not yet delivered
+	sendFails   bool      // makes every send fail
+	out         []machine.Event
+	leader      []raftnode.NodeID
+	reset       int
 }
 
 type message struct {
@@ -52,10 +51,10 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 				if to == id {
 					t.Errorf("node %d sends to itself", id)
 				}
-				if x.deaf {
+				if x.sendFails {
 					return false
 				}
-				x.mail = append(x.mail, message{to, slices.Clone(payload)})
+				x.undelivered = append(x.undelivered, message{to, slices.Clone(payload)})
 				return true
 			},
 			Output:     func(out machine.Output) { x.out = append(x.out, out.Events...) },
@@ -71,8 +70,8 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 	return c
 }
 
-// restore gives a cell a snapshot of a node.
-func (c *cluster) restore(to *Cell, from raftnode.NodeID) {
+// restoreSnapshot restores a snapshot of the node from into the Cell to.
+func (c *cluster) restoreSnapshot(to *Cell, from raftnode.NodeID) {
 	c.t.Helper()
 	w := c.cells[from].Snapshot()
 	defer w.Close()
@@ -88,7 +87,7 @@ func (c *cluster) restore(to *Cell, from raftnode.NodeID) {
 	}
 }
 
-func (c *cluster) ids() []raftnode.NodeID {
+func (c *cluster) nodeIDs() []raftnode.NodeID {
 	var l []raftnode.NodeID
 	for id := range c.cells {
 		l = append(l, id)
@@ -97,27 +96,27 @@ func (c *cluster) ids() []raftnode.NodeID {
 	return l
 }
 
-// elect makes a node the leader of a new term that all know.
-func (c *cluster) elect(leader raftnode.NodeID) {
+// electLeader makes a node the leader of a new term, and tells all nodes.
+func (c *cluster) electLeader(leader raftnode.NodeID) {
 	c.term++
-	for _, id := range c.ids() {
+	for _, id := range c.nodeIDs() {
 		if id != leader {
 			c.cells[id].Unlead(leader)
 		}
 	}
-	c.commit(nil)
+	c.commitEntries(nil)
 	c.cells[leader].Lead(c.term)
 }
 
-// lose makes all nodes forget the leader.
-func (c *cluster) lose() {
-	for _, id := range c.ids() {
+// loseLeader makes all nodes forget the leader.
+func (c *cluster) loseLeader() {
+	for _, id := range c.nodeIDs() {
 		c.cells[id].Unlead(0)
 	}
 }
 
-// commit puts entries in the log, and all nodes apply them.
-func (c *cluster) commit(payloads ...[]byte) {
+// commitEntries appends entries to the log, and applies the entries on all nodes.
+func (c *cluster) commitEntries(payloads ...[]byte) {
 	var l []raftnode.Entry
 	for _, p := range payloads {
 		c.log = append(c.log, raftnode.Entry{Index: uint64(len(c.log) + 1), Term: c.term, Data: p})
@@ -127,7 +126,7 @@ func (c *cluster) commit(payloads ...[]byte) {
 		c.log = append(c.log, raftnode.Entry{Index: uint64(len(c.log) + 1), Term: c.term})
 		l = c.log[len(c.log)-1:]
 	}
-	for _, id := range c.ids() {
+	for _, id := range c.nodeIDs() {
 		x := c.cells[id]
 		if index, _ := x.Applied(); index+1 == l[0].Index {
 			x.Apply(l)
@@ -135,11 +134,11 @@ func (c *cluster) commit(payloads ...[]byte) {
 	}
 }
 
-// deliver delivers the messages of a node, each so many times.
-func (c *cluster) deliver(from raftnode.NodeID, times int) {
+// deliverMessages delivers each pending message of a node the given number of times.
+func (c *cluster) deliverMessages(from raftnode.NodeID, times int) {
 	x := c.cells[from]
-	mail := x.mail
-	x.mail = nil
+	mail := x.undelivered
+	x.undelivered = nil
 	for _, m := range mail {
 		for range times {
 			c.cells[m.to].Receive(from, m.payload)
@@ -149,37 +148,37 @@ func (c *cluster) deliver(from raftnode.NodeID, times int) {
 
 const maxBytes = 1 << 20
 
-// propose takes the leader's payloads.
-func (c *cluster) propose(leader raftnode.NodeID) [][]byte {
+// takeProposals returns the payloads that the leader wants to propose.
+func (c *cluster) takeProposals(leader raftnode.NodeID) [][]byte {
 	payloads, _ := c.cells[leader].Propose(c.now, maxBytes)
 	return payloads
 }
 
-// turn lets time pass and everything happen: messages both ways, one proposal.
-func (c *cluster) turn(leader raftnode.NodeID, d time.Duration) {
+// runRound advances the clock, delivers the messages in both directions, and commits one proposal.
+func (c *cluster) runRound(leader raftnode.NodeID, d time.Duration) {
 	c.now += d
-	for _, id := range c.ids() {
+	for _, id := range c.nodeIDs() {
 		c.cells[id].Tick(c.now)
 	}
-	for _, id := range c.ids() {
-		c.deliver(id, 1)
+	for _, id := range c.nodeIDs() {
+		c.deliverMessages(id, 1)
 	}
-	if p := c.propose(leader); p != nil {
-		c.commit(p...)
+	if p := c.takeProposals(leader); p != nil {
+		c.commitEntries(p...)
 	}
-	for _, id := range c.ids() {
-		c.deliver(id, 1)
+	for _, id := range c.nodeIDs() {
+		c.deliverMessages(id, 1)
 	}
 }
 
-// answer is what came of a request.
-type answer struct {
+// outcome records the result of a request.
+type outcome struct {
 	n     int
 	reply machine.Reply
 	err   error
 }
 
-func (a *answer) String() string {
+func (a *outcome) String() string {
 	switch {
 	case a.n == 0:
 		return "waits"
@@ -200,15 +199,15 @@ func (a *answer) String() string {
 	return "ok"
 }
 
-func (c *cluster) submit(id raftnode.NodeID, op machine.Op) *answer {
-	a := &answer{}
+func (c *cluster) submitOp(id raftnode.NodeID, op machine.Op) *outcome {
+	a := &outcome{}
 	x := c.cells[id]
 	x.Submit(c.now, op, func(p machine.Reply, err error) { a.n++; a.reply, a.err = p, err })
 	x.Flush()
 	return a
 }
 
-func want(t *testing.T, a *answer, s string) {
+func expectOutcome(t *testing.T, a *outcome, s string) {
 	t.Helper()
 	if a.String() != s {
 		t.Fatalf("the request %v, %s is wanted: %+v, %v", a, s, a.reply, a.err)
@@ -219,12 +218,12 @@ func openSession(n byte, ttl uint64) *machine.OpenSession {
 	return &machine.OpenSession{Nonce: sessions.Nonce{n}, TTL: ttl}
 }
 
-func acquire(id sessions.ID, q sessions.Sequence, n locks.Name) *machine.Acquire {
+func acquireOp(id sessions.ID, q sessions.Sequence, n locks.Name) *machine.Acquire {
 	return &machine.Acquire{Request: machine.Request{Session: id, Sequence: q}, Items: []locks.Item{{Name: n}}}
 }
 
-// put writes a key without a sequence.
-func put(key string) *machine.Txn {
+// putOp returns a transaction that writes a key and has no sequence number.
+func putOp(key string) *machine.Txn {
 	return &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: key, Value: []byte("x")}}}}}
 }
 

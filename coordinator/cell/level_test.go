@@ -9,18 +9,18 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// risers are cells whose level can rise.
-type risers struct {
+// upgradingCluster is a cluster whose feature level can rise.
+type upgradingCluster struct {
 	*cluster
-	floors   map[raftnode.NodeID]machine.Level // written, not reported yet
+	floors   map[raftnode.NodeID]machine.Level // the minimum levels that were written but not yet reported
 	changing bool
 }
 
-func newRisers(t *testing.T, n int, change func(id raftnode.NodeID, cfg *Config)) *risers {
-	r := &risers{floors: map[raftnode.NodeID]machine.Level{}}
+func newUpgradingCluster(t *testing.T, n int, change func(id raftnode.NodeID, cfg *Config)) *upgradingCluster {
+	r := &upgradingCluster{floors: map[raftnode.NodeID]machine.Level{}}
 	r.cluster = newCluster(t, n, func(cfg *Config) {
 		id := cfg.Self
-		cfg.Members = func() ([]raftnode.NodeID, bool) { return r.ids(), r.changing }
+		cfg.Members = func() ([]raftnode.NodeID, bool) { return r.nodeIDs(), r.changing }
 		cfg.RaiseFloor = func(l machine.Level) { r.floors[id] = l }
 		if change != nil {
 			change(id, cfg)
@@ -29,10 +29,10 @@ func newRisers(t *testing.T, n int, change func(id raftnode.NodeID, cfg *Config)
 	return r
 }
 
-// pass lets time pass, and floors be on disk but for those of the nodes named.
-func (r *risers) pass(d time.Duration, except ...raftnode.NodeID) {
+// advanceTime advances the clock, and reports the written minimum levels as durable on all nodes but the nodes in except.
+func (r *upgradingCluster) advanceTime(d time.Duration, except ...raftnode.NodeID) {
 	for ; d > 0; d -= 50 * time.Millisecond {
-		r.turn(1, 50*time.Millisecond)
+		r.runRound(1, 50*time.Millisecond)
 		for id, l := range r.floors {
 			if !slices.Contains(except, id) {
 				delete(r.floors, id)
@@ -42,9 +42,9 @@ func (r *risers) pass(d time.Duration, except ...raftnode.NodeID) {
 	}
 }
 
-func (r *risers) levels(want machine.Level) {
+func (r *upgradingCluster) expectLevel(want machine.Level) {
 	r.t.Helper()
-	for _, id := range r.ids() {
+	for _, id := range r.nodeIDs() {
 		if l := r.cells[id].Machine().Level(); l != want {
 			r.t.Fatalf("node %d is at level %d, want %d", id, l, want)
 		}
@@ -54,26 +54,26 @@ func (r *risers) levels(want machine.Level) {
 // TestRise: the level rises soon after all nodes can, also where nothing else
 // happens, and the requests that need it are taken from then on.
 func TestRise(t *testing.T) {
-	r := newRisers(t, 3, nil)
-	r.elect(1)
-	a := r.submit(2, &machine.Break{Name: "a", Token: 1, Reason: "x", By: "root"}) // its name is dropped
-	r.turn(1, 0)
-	want(t, a, "code 15")
+	r := newUpgradingCluster(t, 3, nil)
+	r.electLeader(1)
+	a := r.submitOp(2, &machine.Break{Name: "a", Token: 1, Reason: "x", By: "root"}) // its name is dropped
+	r.runRound(1, 0)
+	expectOutcome(t, a, "code 15")
 	campaign := func(q byte) *machine.Campaign {
 		return &machine.Campaign{Request: machine.Request{Session: 1, Sequence: 1}, Name: "e", Delay: 1000}
 	}
-	want(t, r.submit(2, campaign(1)), "code 28")
-	r.pass(500 * time.Millisecond)
-	r.levels(machine.Newest)
+	expectOutcome(t, r.submitOp(2, campaign(1)), "code 28")
+	r.advanceTime(500 * time.Millisecond)
+	r.expectLevel(machine.Newest)
 	if r.cells[1].Machine().Life() == 0 || r.cells[1].Machine().Store().Hash() != r.cells[3].Machine().Store().Hash() {
 		t.Error("the nodes differ, or the cell has no life")
 	}
-	s := r.submit(3, openSession(1, 1000))
-	r.turn(1, 0)
-	want(t, s, "ok")
-	c := r.submit(2, campaign(1))
-	r.turn(1, 0)
-	want(t, c, "ok")
+	s := r.submitOp(3, openSession(1, 1000))
+	r.runRound(1, 0)
+	expectOutcome(t, s, "ok")
+	c := r.submitOp(2, campaign(1))
+	r.runRound(1, 0)
+	expectOutcome(t, c, "ok")
 }
 
 // TestNoRise: any one node that cannot go along, was not heard of, or has not written
@@ -82,7 +82,7 @@ func TestNoRise(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(id raftnode.NodeID, cfg *Config)
 		except raftnode.NodeID
-		during func(r *risers)
+		during func(r *upgradingCluster)
 	}{
 		"a node of the release": {change: func(id raftnode.NodeID, cfg *Config) {
 			if id == 3 {
@@ -96,32 +96,32 @@ func TestNoRise(t *testing.T) {
 		}},
 		"a floor that is not on disk":    {except: 3},
 		"the leader's own floor":         {except: 1},
-		"a node that is silent":          {during: func(r *risers) { r.cells[2].deaf = true }},
-		"members that are being changed": {during: func(r *risers) { r.changing = true }},
+		"a node that is silent":          {during: func(r *upgradingCluster) { r.cells[2].sendFails = true }},
+		"members that are being changed": {during: func(r *upgradingCluster) { r.changing = true }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRisers(t, 3, c.change)
+			r := newUpgradingCluster(t, 3, c.change)
 			if c.during != nil {
 				c.during(r)
 			}
-			r.elect(1)
-			r.pass(5*time.Second, c.except)
-			r.levels(machine.Released)
+			r.electLeader(1)
+			r.advanceTime(5*time.Second, c.except)
+			r.expectLevel(machine.Released)
 		})
 	}
 }
 
 // TestRiseToCommonLevel checks that a cell rises to the highest level that all members accept, and no further.
 func TestRiseToCommonLevel(t *testing.T) {
-	r := newRisers(t, 3, func(id raftnode.NodeID, cfg *Config) {
+	r := newUpgradingCluster(t, 3, func(id raftnode.NodeID, cfg *Config) {
 		if id == 2 {
 			cfg.MaxLevel = 4
 		}
 	})
-	r.elect(1)
-	r.pass(5 * time.Second)
-	r.levels(4)
-	for _, id := range r.ids() {
+	r.electLeader(1)
+	r.advanceTime(5 * time.Second)
+	r.expectLevel(4)
+	for _, id := range r.nodeIDs() {
 		if own, _ := r.cells[id].Levels(); own.Floor != 4 {
 			t.Errorf("node %d has floor %d, want 4", id, own.Floor)
 		}
@@ -131,42 +131,42 @@ func TestRiseToCommonLevel(t *testing.T) {
 // TestRiseFollowsCluster checks that neither the level of a cell nor a floor rises above the level of the cluster.
 func TestRiseFollowsCluster(t *testing.T) {
 	clusterLevel := machine.Level(4)
-	r := newRisers(t, 3, func(_ raftnode.NodeID, cfg *Config) {
+	r := newUpgradingCluster(t, 3, func(_ raftnode.NodeID, cfg *Config) {
 		cfg.ClusterLevel = func() machine.Level { return clusterLevel }
 	})
-	r.elect(1)
-	r.pass(5 * time.Second)
-	r.levels(4)
-	for _, id := range r.ids() {
+	r.electLeader(1)
+	r.advanceTime(5 * time.Second)
+	r.expectLevel(4)
+	for _, id := range r.nodeIDs() {
 		if own, _ := r.cells[id].Levels(); own.Floor != 4 {
 			t.Errorf("node %d has floor %d, want 4", id, own.Floor)
 		}
 	}
 	clusterLevel = machine.Newest
-	r.pass(time.Second)
-	r.levels(machine.Newest)
+	r.advanceTime(time.Second)
+	r.expectLevel(machine.Newest)
 }
 
 // TestRiseLost: a new leader begins anew with what the lost one had proposed.
 func TestRiseLost(t *testing.T) {
-	r := newRisers(t, 3, nil)
-	r.elect(1)
+	r := newUpgradingCluster(t, 3, nil)
+	r.electLeader(1)
 	for range 100 {
 		r.now += 50 * time.Millisecond
-		for _, id := range r.ids() {
+		for _, id := range r.nodeIDs() {
 			r.cells[id].Tick(r.now)
-			r.deliver(id, 1)
+			r.deliverMessages(id, 1)
 		}
 		for id, l := range r.floors {
 			delete(r.floors, id)
 			r.cells[id].Floored(l)
 		}
-		if p := r.propose(1); p != nil && machine.Level(p[0][0]) == machine.Newest {
-			r.lose()
-			r.levels(machine.Released)
-			r.elect(1)
-			r.pass(500 * time.Millisecond)
-			r.levels(machine.Newest)
+		if p := r.takeProposals(1); p != nil && machine.Level(p[0][0]) == machine.Newest {
+			r.loseLeader()
+			r.expectLevel(machine.Released)
+			r.electLeader(1)
+			r.advanceTime(500 * time.Millisecond)
+			r.expectLevel(machine.Newest)
 			return
 		}
 	}
@@ -176,24 +176,24 @@ func TestRiseLost(t *testing.T) {
 // TestMemberAddedAtTheRise: a member that is added when everything is ready for the
 // new level is waited for, be it in the moment of the proposal.
 func TestMemberAddedAtTheRise(t *testing.T) {
-	r := newRisers(t, 3, nil)
-	r.elect(1)
-	r.pass(400*time.Millisecond, 3)
+	r := newUpgradingCluster(t, 3, nil)
+	r.electLeader(1)
+	r.advanceTime(400*time.Millisecond, 3)
 	for _, l := range r.floors {
 		r.cells[3].Floored(l)
 	}
 	r.now += 50 * time.Millisecond
 	r.cells[1].Tick(r.now)
-	r.deliver(3, 1) // the last floor is there
+	r.deliverMessages(3, 1) // the last floor is there
 	r.changing = true
-	if p := r.propose(1); p != nil {
+	if p := r.takeProposals(1); p != nil {
 		t.Fatalf("an entry of level %d was proposed while a member was being added", p[0][0])
 	}
 	if l := r.cells[1].Level(); l != machine.Released {
 		t.Errorf("a node that joins has to know level %d", l)
 	}
 	r.changing = false
-	if p := r.propose(1); p == nil || machine.Level(p[0][0]) != machine.Newest {
+	if p := r.takeProposals(1); p == nil || machine.Level(p[0][0]) != machine.Newest {
 		t.Fatalf("%v was proposed after that", p)
 	}
 	if l := r.cells[1].Level(); l != machine.Newest {

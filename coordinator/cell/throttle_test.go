@@ -11,25 +11,26 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// long is the work of a transaction that takes 50 ms, and longPause the pause after it.
+// longTxnWork is the work of a transaction that takes 50 ms, and longPause is the pause after such a transaction.
 const (
-	long      = 250_000
-	longPause = 200 * time.Millisecond
+	longTxnWork = 250_000
+	longPause   = 200 * time.Millisecond
 )
 
-// submitLong submits a transaction that puts a key, as if it took long. With a session it is exactly-once.
-func (c *cluster) submitLong(id raftnode.NodeID, key string, q machine.Request) *answer {
-	a := &answer{}
-	op := put(key)
+// submitLong submits a transaction that writes a key and counts as long-running. With a session, the transaction is
+// applied exactly once.
+func (c *cluster) submitLong(id raftnode.NodeID, key string, q machine.Request) *outcome {
+	a := &outcome{}
+	op := putOp(key)
 	op.Request = q
 	x := c.cells[id]
-	x.SubmitLong(c.now, machine.Command{Op: op}, long, func(p machine.Reply, err error) { a.n++; a.reply, a.err = p, err })
+	x.SubmitLong(c.now, machine.Command{Op: op}, longTxnWork, func(p machine.Reply, err error) { a.n++; a.reply, a.err = p, err })
 	x.Flush()
 	return a
 }
 
-// answered counts the requests that are.
-func answered(list []*answer) (n int) {
+// countAnswered returns the number of requests that have a result.
+func countAnswered(list []*outcome) (n int) {
 	for _, a := range list {
 		n += a.n
 	}
@@ -40,18 +41,18 @@ func answered(list []*answer) (n int) {
 // do not wait for them.
 func TestPace(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	c.elect(1)
+	c.electLeader(1)
 	c.now += newLeaderPause
-	var list []*answer
+	var list []*outcome
 	for i := range 6 {
 		list = append(list, c.submitLong(raftnode.NodeID(i%3+1), fmt.Sprint(i), machine.Request{}))
 	}
 	last, before := time.Duration(0), 0
-	for c.now < 10*time.Second && answered(list) < len(list) {
-		a := c.submit(2, put("short"))
-		c.turn(1, 10*time.Millisecond)
-		want(t, a, "ok")
-		switch n := answered(list); {
+	for c.now < 10*time.Second && countAnswered(list) < len(list) {
+		a := c.submitOp(2, putOp("short"))
+		c.runRound(1, 10*time.Millisecond)
+		expectOutcome(t, a, "ok")
+		switch n := countAnswered(list); {
 		case n > before+1:
 			t.Fatalf("%d were applied at once", n-before)
 		case n > before:
@@ -62,7 +63,7 @@ func TestPace(t *testing.T) {
 		}
 	}
 	for _, a := range list {
-		want(t, a, "ok")
+		expectOutcome(t, a, "ok")
 	}
 	if took := c.now; took > newLeaderPause+6*longPause+200*time.Millisecond {
 		t.Errorf("six took %v", took)
@@ -72,68 +73,68 @@ func TestPace(t *testing.T) {
 // TestPaceUnderway: there is no second one before the first is applied, however long that takes.
 func TestPaceUnderway(t *testing.T) {
 	c := newCluster(t, 1, nil)
-	c.elect(1)
+	c.electLeader(1)
 	c.now += newLeaderPause
 	first, second := c.submitLong(1, "a", machine.Request{}), c.submitLong(1, "b", machine.Request{})
-	entries := c.propose(1)
+	entries := c.takeProposals(1)
 	for range 10 {
 		c.now += longPause
-		if more := c.propose(1); len(more) > 0 {
+		if more := c.takeProposals(1); len(more) > 0 {
 			entries = append(entries, more...)
 		}
 	}
-	c.commit(entries...)
-	want(t, first, "ok")
-	want(t, second, "waits")
-	c.turn(1, 10*time.Millisecond)
-	want(t, second, "waits")
-	c.turn(1, longPause)
-	want(t, second, "ok")
+	c.commitEntries(entries...)
+	expectOutcome(t, first, "ok")
+	expectOutcome(t, second, "waits")
+	c.runRound(1, 10*time.Millisecond)
+	expectOutcome(t, second, "waits")
+	c.runRound(1, longPause)
+	expectOutcome(t, second, "ok")
 	// One that does not get into the log makes room for the next.
 	third := c.submitLong(1, "c", machine.Request{})
 	c.now += longPause
-	for _, e := range c.propose(1) {
+	for _, e := range c.takeProposals(1) {
 		c.cells[1].ProposalDropped(e)
 	}
 	for range 5 {
-		c.turn(1, longPause)
+		c.runRound(1, longPause)
 	}
-	want(t, third, "ok")
+	expectOutcome(t, third, "ok")
 }
 
 // TestPaceLeaders: a new leader waits first, since the one before may just have proposed one. What waited there is sent again
 // if it can be.
 func TestPaceLeaders(t *testing.T) {
 	c := newCluster(t, 3, nil)
-	c.elect(1)
-	open := c.submit(1, openSession(1, 60_000))
-	c.turn(1, newLeaderPause)
-	want(t, open, "ok")
-	var list []*answer
+	c.electLeader(1)
+	open := c.submitOp(1, openSession(1, 60_000))
+	c.runRound(1, newLeaderPause)
+	expectOutcome(t, open, "ok")
+	var list []*outcome
 	for i := range 3 {
 		q := machine.Request{Session: open.reply.Session, Sequence: sessions.Sequence(i + 1)}
 		list = append(list, c.submitLong(raftnode.NodeID(i+1), fmt.Sprint(i), q))
 	}
 	once := c.submitLong(3, "once", machine.Request{})
-	c.turn(1, 0)
-	if answered(list) != 1 {
-		t.Fatalf("%d were applied at once", answered(list))
+	c.runRound(1, 0)
+	if countAnswered(list) != 1 {
+		t.Fatalf("%d were applied at once", countAnswered(list))
 	}
-	c.elect(2)
-	want(t, once, "unknown")
+	c.electLeader(2)
+	expectOutcome(t, once, "unknown")
 	since := c.now
-	for answered(list) < 2 && c.now < since+10*time.Second {
-		c.turn(2, 10*time.Millisecond)
+	for countAnswered(list) < 2 && c.now < since+10*time.Second {
+		c.runRound(2, 10*time.Millisecond)
 	}
 	if c.now-since < newLeaderPause {
 		t.Errorf("a new leader proposed the next one after %v", c.now-since)
 	}
 	for range 100 {
-		c.turn(2, 10*time.Millisecond)
+		c.runRound(2, 10*time.Millisecond)
 	}
 	for i, a := range list {
-		want(t, a, "ok")
-		if v := version(c, fmt.Sprint(i)); v != 1 {
+		expectOutcome(t, a, "ok")
+		if v := keyVersion(c, fmt.Sprint(i)); v != 1 {
 			t.Errorf("%d was written %d times", i, v)
 		}
 	}
@@ -142,17 +143,17 @@ func TestPaceLeaders(t *testing.T) {
 // TestPaceCrowded: what would wait for too long is refused at once on every node.
 func TestPaceCrowded(t *testing.T) {
 	c := newCluster(t, 2, nil)
-	c.elect(1)
-	for _, id := range c.ids() {
-		var list []*answer
+	c.electLeader(1)
+	for _, id := range c.nodeIDs() {
+		var list []*outcome
 		for i := range 40 {
 			list = append(list, c.submitLong(id, fmt.Sprint(i), machine.Request{}))
 		}
-		c.turn(1, 0)
+		c.runRound(1, 0)
 		refused := 0
 		for _, a := range list {
 			if a.n > 0 && a.err != nil {
-				want(t, a, "crowded")
+				expectOutcome(t, a, "crowded")
 				refused++
 			}
 		}
@@ -160,9 +161,9 @@ func TestPaceCrowded(t *testing.T) {
 			t.Errorf("node %d: %d of 40 were refused", id, refused)
 		}
 		for range 1000 {
-			c.turn(1, 10*time.Millisecond)
+			c.runRound(1, 10*time.Millisecond)
 		}
-		if n := answered(list); n != len(list) {
+		if n := countAnswered(list); n != len(list) {
 			t.Errorf("node %d: %d of %d have an answer", id, n, len(list))
 		}
 	}
@@ -170,7 +171,7 @@ func TestPaceCrowded(t *testing.T) {
 
 // TestWorkIsSkipped: a program that does not know how a follower tells of long transactions takes it for a malformed command.
 func TestWorkIsSkipped(t *testing.T) {
-	for _, work := range []int{maxUnthrottledWork + 1, long, store.MaxWork} {
+	for _, work := range []int{maxUnthrottledWork + 1, longTxnWork, store.MaxWork} {
 		b := appendWorkHint(nil, work)
 		one, rest, err := machine.Split(b)
 		if err != nil || len(rest) > 0 || readWorkHint(one) != work {

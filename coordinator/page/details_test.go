@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func campaign(session, sequence int, value, host string) *machine.Campaign {
+func campaignOp(session, sequence int, value, host string) *machine.Campaign {
 	return &machine.Campaign{
 		Request: machine.Request{Session: sessions.ID(session), Sequence: sessions.Sequence(sequence)}, Name: "primary",
 		Value: []byte(value), Labels: sessions.LabelsOf(map[string]string{"host": host}),
@@ -21,12 +21,12 @@ func campaign(session, sequence int, value, host string) *machine.Campaign {
 
 // TestHostPage: a host has what its whole name is on, also where only its session has the label.
 func TestHostPage(t *testing.T) {
-	s := newState(t)
-	bare, longer := claim(1, 2, "bare"), claim(1, 3, "other")
+	s := newPageHarness(t)
+	bare, longer := acquireOp(1, 2, "bare"), acquireOp(1, 3, "other")
 	bare.Labels, longer.Labels = nil, sessions.Labels{{Key: "host", Value: "host-20"}}
-	s.do(claim(1, 1, "deploy"), claim(2, 1, "deploy"), bare, longer, campaign(2, 2, "a", "host-2"))
+	s.applyOps(acquireOp(1, 1, "deploy"), acquireOp(2, 1, "deploy"), bare, longer, campaignOp(2, 2, "a", "host-2"))
 	for host, want := range map[string][3]string{"host-2": {"deploy", "primary", "2"}, "CI-1": {"bare", "", "1"}, "host": {}} {
-		p := s.show(Request{View: "host", Name: host})
+		p := s.nextFrame(Request{View: "host", Name: host})
 		var got [3]string
 		for i, name := range []string{"locks", "elections", "sessions"} {
 			got[i] = strings.Join(p.tables[name].keys, " ")
@@ -35,16 +35,16 @@ func TestHostPage(t *testing.T) {
 			t.Errorf("%s has %q, want %q; the head counts %d locks of 3", host, got, want, c.Locks)
 		}
 	}
-	if got := s.show(Request{View: "locks", Search: "ci-1"}).tables["locks"].keys; !slices.Equal(got, []string{"bare"}) {
+	if got := s.nextFrame(Request{View: "locks", Search: "ci-1"}).tables["locks"].keys; !slices.Equal(got, []string{"bare"}) {
 		t.Errorf("a search for the host of a session finds %q", got)
 	}
 }
 
 // TestSessionAndElectionPages: each shows its claims, and a session that the tab may not see is not found.
 func TestSessionAndElectionPages(t *testing.T) {
-	s := newState(t)
-	s.do(claim(2, 1, "deploy"), claim(1, 1, "deploy"), campaign(1, 2, "a", "db-1"), campaign(2, 2, "b", "db-2"))
-	p := s.show(Request{View: "session", Name: "1"})
+	s := newPageHarness(t)
+	s.applyOps(acquireOp(2, 1, "deploy"), acquireOp(1, 1, "deploy"), campaignOp(1, 2, "a", "db-1"), campaignOp(2, 2, "b", "db-2"))
+	p := s.nextFrame(Request{View: "session", Name: "1"})
 	var claims []string
 	for _, r := range p.tables["claims"].rows {
 		claims = append(claims, r.(claimRow).Verb+" "+r.(claimRow).Name)
@@ -53,23 +53,23 @@ func TestSessionAndElectionPages(t *testing.T) {
 		t.Errorf("session 1 is %+v, and %q", f, claims)
 	}
 	for _, name := range []string{"2", "99"} {
-		p = s.show(Request{View: "session", Name: name})
+		p = s.nextFrame(Request{View: "session", Name: name})
 		if f := p.objects["session"].(sessionDetails); f.Found || f.Identity != "" || len(p.tables["claims"].rows) > 0 {
 			t.Errorf("session %s is shown: %+v", name, f)
 		}
 	}
-	p = s.show(Request{View: "election", Name: "primary"})
+	p = s.nextFrame(Request{View: "election", Name: "primary"})
 	if f, queue := p.objects["election"].(electionDetails), p.tables["queue"]; !f.Found || f.Value != "a" || !slices.Equal(queue.keys, []string{"2/2"}) {
 		t.Errorf("the election is %+v, with candidates %q", f, queue.keys)
 	}
-	if f := s.show(Request{View: "election", Name: "none"}).objects["election"].(electionDetails); f.Found || f.Name != "none" {
+	if f := s.nextFrame(Request{View: "election", Name: "none"}).objects["election"].(electionDetails); f.Found || f.Name != "none" {
 		t.Errorf("an election without candidates: %+v", f)
 	}
 }
 
 // TestRightsOfDetails: the view of one thing needs the rights of its list.
 func TestRightsOfDetails(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	none := Among{Has: func(string) bool { return false }}
 	s.part = &Part{Version: 1, Locks: none, Elections: none, Sessions: none}
 	s.hidden.Store("sessions")
@@ -84,12 +84,12 @@ func TestRightsOfDetails(t *testing.T) {
 
 // TestRecent: the overview has the locks that are free again, the latest first, as far as the rights of the reader go.
 func TestRecent(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	at := time.Now().Add(-time.Hour)
-	s.at(at, claim(1, 1, "a/first"), claim(1, 2, "b/second"), claim(1, 3, "a/held"))
-	s.at(at.Add(time.Minute), &machine.Release{Request: machine.Request{Session: 1, Sequence: 4}, Name: "a/first", Token: 1})
-	s.do(&machine.Break{Name: "b/second", Token: 2, Reason: "it hangs"})
-	recent := s.show(Request{View: "overview"}).tables["recent"]
+	s.applyOpsAt(at, acquireOp(1, 1, "a/first"), acquireOp(1, 2, "b/second"), acquireOp(1, 3, "a/held"))
+	s.applyOpsAt(at.Add(time.Minute), &machine.Release{Request: machine.Request{Session: 1, Sequence: 4}, Name: "a/first", Token: 1})
+	s.applyOps(&machine.Break{Name: "b/second", Token: 2, Reason: "it hangs"})
+	recent := s.nextFrame(Request{View: "overview"}).tables["recent"]
 	if !slices.Equal(recent.keys, []string{"b/second", "a/first"}) {
 		t.Fatalf("held last: %q", recent.keys)
 	}
@@ -98,7 +98,7 @@ func TestRecent(t *testing.T) {
 	}
 	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
 	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: under}
-	if got := s.show(Request{View: "overview"}).tables["recent"].keys; !slices.Equal(got, []string{"a/first"}) {
+	if got := s.nextFrame(Request{View: "overview"}).tables["recent"].keys; !slices.Equal(got, []string{"a/first"}) {
 		t.Errorf("with limited rights: %q", got)
 	}
 }

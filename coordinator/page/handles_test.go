@@ -11,12 +11,12 @@ import (
 
 // TestHandleIsNoSilentHolder checks that a long step of a pipeline causes no warning, which would fail conch status --check.
 func TestHandleIsNoSilentHolder(t *testing.T) {
-	s := newState(t)
-	s.do(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
-	s.do(claim(3, 1, "deploy"), claim(4, 1, "backup"),
+	s := newPageHarness(t)
+	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
+	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),
 		&machine.RenewHandle{Handle: machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}}, Detach: true})
 	for range 300 {
-		s.do() // Each entry advances the cluster time by a millisecond.
+		s.applyOps() // Each entry advances the cluster time by a millisecond.
 	}
 	var expiring []string
 	for _, w := range s.Look(t.Context(), nil) {
@@ -30,9 +30,9 @@ func TestHandleIsNoSilentHolder(t *testing.T) {
 }
 
 func TestRowsShowWhenAHandleExpires(t *testing.T) {
-	s := newState(t)
-	s.do(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
-	s.do(claim(3, 1, "deploy"), claim(4, 1, "backup"),
+	s := newPageHarness(t)
+	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
+	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),
 		&machine.RenewHandle{Handle: machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}}, TTLMillis: 60_000, Detach: true})
 	c := s.ensureCatalog()
 	for name, want := range map[locks.Name]int64{"deploy": c.wallMillis(c.m.Now()) + 60_000, "backup": 0} {

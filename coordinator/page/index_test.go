@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func text(s string) func() string { return func() string { return s } }
+func constantText(s string) func() string { return func() string { return s } }
 
 func TestOrders(t *testing.T) {
 	r := newSortedIndex(10)
@@ -27,7 +27,7 @@ func TestOrders(t *testing.T) {
 		{Name: "free", Waiting: 2, First: 11, Urgent: 90},
 		{Name: "etl", Host: "etl-1", Since: 30, Waiting: 2, First: 31, Urgent: 40},
 	} {
-		r.Set(e, text(""))
+		r.Set(e, constantText(""))
 	}
 	for o, want := range map[Order]string{
 		ByName: "backup deploy etl free", ByHost: "free deploy backup etl", BySince: "backup deploy etl free",
@@ -51,13 +51,13 @@ func TestLimit(t *testing.T) {
 	r := newSortedIndex(2)
 	l, _ := r.List(Key{})
 	for _, name := range []string{"a", "b", "c", "a"} {
-		r.Set(Entry{Name: name, Waiting: 1}, text(""))
+		r.Set(Entry{Name: name, Waiting: 1}, constantText(""))
 	}
 	if got := l.Names(0, 9, false); !slices.Equal(got, []string{"a", "b"}) || !r.Full() {
 		t.Errorf("%v are listed, full %t", got, r.Full())
 	}
 	r.Remove("a")
-	r.Set(Entry{Name: "c"}, text(""))
+	r.Set(Entry{Name: "c"}, constantText(""))
 	if got := l.Names(0, 9, false); !slices.Equal(got, []string{"b", "c"}) {
 		t.Errorf("%v are listed once there is room", got)
 	}
@@ -68,7 +68,7 @@ func TestAnyChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, things, texts := newSortedIndex(50), map[string]Entry{}, map[string]string{}
 		keys := []Key{{Order: ByWaiting}, {Order: BySince, Search: "a"}, {Order: ByName, Search: "b team=x"}}
-		offer := func(name string) { r.Set(things[name], text(texts[name])) }
+		offer := func(name string) { r.Set(things[name], constantText(texts[name])) }
 		for range rapid.IntRange(0, 60).Draw(t, "steps") {
 			name := fmt.Sprint(rapid.IntRange(0, 9).Draw(t, "name"))
 			switch rapid.IntRange(0, 4).Draw(t, "what") {
@@ -82,7 +82,7 @@ func TestAnyChanges(t *testing.T) {
 					t.Fatal("a list was there after it was dropped")
 				}
 				for name := range things {
-					r.UpdateSortKey(things[name], text(texts[name]))
+					r.UpdateSortKey(things[name], constantText(texts[name]))
 				}
 				r.Complete()
 			default:

@@ -16,11 +16,11 @@ import (
 
 // TestJobWarnings checks that warnings name failed jobs, are limited in number, and neither name nor count hidden jobs.
 func TestJobWarnings(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	s.cfg.Jobs = jobindex.New(jobindex.Config{Do: s.cfg.Do, Machine: s.cfg.Machine, Clock: func() (int64, int64) { return time.Now().UnixMilli(), 0 }})
 	put := func(job string, exit int) {
 		value := fmt.Sprintf(`{"every_ms":86400000,"at_ms":0,"runs":[{"end":%q,"host":"h1","exit":%d}]}`, time.Now().Format(time.RFC3339), exit)
-		s.at(time.Now(), &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "once/" + job, Value: []byte(value)}}}}})
+		s.applyOpsAt(time.Now(), &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "once/" + job, Value: []byte(value)}}}}})
 	}
 	jobTexts := func(part *Part) (texts []string) {
 		for _, w := range s.Look(t.Context(), part) {

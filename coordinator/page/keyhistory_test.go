@@ -19,7 +19,7 @@ func deleteKey(key string) *machine.Txn {
 }
 
 // scanVersions completes a scan, and returns the table of versions and the number of steps.
-func scanVersions(s *state, h *keyHistory) (versions *table, steps int) {
+func scanVersions(s *pageHarness, h *keyHistory) (versions *table, steps int) {
 	for steps = 1; !h.scanStep(s.m.Store()); steps++ {
 	}
 	f := &frame{objects: map[string]any{}, tables: map[string]*table{}}
@@ -29,7 +29,7 @@ func scanVersions(s *state, h *keyHistory) (versions *table, steps int) {
 
 // TestKeyHistory checks that a scan that follows the changes and a new scan both list the versions that are still readable.
 func TestKeyHistory(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	following := &keyHistory{key: "k"}
 	expect := func(want string) {
 		t.Helper()
@@ -49,29 +49,29 @@ func TestKeyHistory(t *testing.T) {
 		}
 	}
 	expect("")
-	s.do(putKey("k", "a"), putKey("k", "b"))
+	s.applyOps(putKey("k", "a"), putKey("k", "b"))
 	second := s.m.Store().Revision()
-	s.do(putKey("k/other", "x"), claim(1, 1, "k"), deleteKey("k"))
+	s.applyOps(putKey("k/other", "x"), acquireOp(1, 1, "k"), deleteKey("k"))
 	deletion := s.m.Store().Revision()
 	expect("deleted b@2 a@1")
-	s.do(putKey("k", "c"))
+	s.applyOps(putKey("k", "c"))
 	expect("c@1 deleted b@2 a@1")
-	s.do(&machine.Compact{Revision: second})
+	s.applyOps(&machine.Compact{Revision: second})
 	expect("c@1 deleted b@2")
-	s.do(&machine.Compact{Revision: deletion})
+	s.applyOps(&machine.Compact{Revision: deletion})
 	expect("c@1")
-	s.do(putKey("k", "d"), putKey("k/other", "y"))
-	s.do(&machine.Compact{Revision: s.m.Store().Revision()}) // overtakes the following scan
+	s.applyOps(putKey("k", "d"), putKey("k/other", "y"))
+	s.applyOps(&machine.Compact{Revision: s.m.Store().Revision()}) // overtakes the following scan
 	expect("d@2")
 }
 
 func TestKeyHistoryPages(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	const versions = 2*versionRows + 20
 	for i := range versions {
-		s.do(putKey("k", fmt.Sprint(i, strings.Repeat(" ", 1000))))
+		s.applyOps(putKey("k", fmt.Sprint(i, strings.Repeat(" ", 1000))))
 		for range 2 * maxEventsPerStep / versions {
-			s.do(putKey("other", ""))
+			s.applyOps(putKey("other", ""))
 		}
 	}
 	before := uint64(0)

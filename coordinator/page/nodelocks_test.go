@@ -8,13 +8,13 @@ import (
 )
 
 func TestLocksOfNodes(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	for _, p := range []store.PutOp{{Key: "zk/jobs//b-lock-", Value: []byte("node\ntwo"), Session: 2}, {Key: "zk/jobs//a-lock-", Session: 1}} {
 		p.Counter, p.Numbered = "zk/jobs//", true
-		s.do(&machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &p}}}})
+		s.applyOps(&machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &p}}}})
 	}
 	want := keyLockRow{Name: "zk/jobs/", Session: 2, Value: "two", Waiting: 1}
-	if rows := s.show(Request{View: "locks"}).tables[KeyLocks].rows; len(rows) != 1 || rows[0] != want {
+	if rows := s.nextFrame(Request{View: "locks"}).tables[KeyLocks].rows; len(rows) != 1 || rows[0] != want {
 		t.Errorf("%+v, want %+v", rows, want)
 	}
 }

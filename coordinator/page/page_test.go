@@ -28,18 +28,18 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// state is a state machine with a page and without a server.
-type state struct {
+// pageHarness is a state machine and the web UI's Page, without a server.
+type pageHarness struct {
 	t  testing.TB
 	m  *machine.Machine
-	mu sync.Mutex // as the loop: one at a time
+	mu sync.Mutex // serializes access, as the node's loop does
 	*Page
-	hidden atomic.Value // a view that nobody may see
-	part   *Part        // of the page that readers see; nil: all
+	hidden atomic.Value // a view that no reader may see
+	part   *Part        // the part of the web UI that readers see; nil means everything
 }
 
-func newState(t testing.TB) *state {
-	s := &state{t: t, m: machine.New(machine.Limits{})}
+func newPageHarness(t testing.TB) *pageHarness {
+	s := &pageHarness{t: t, m: machine.New(machine.Limits{})}
 	t.Cleanup(s.m.Close)
 	s.Page = New(Config{
 		Do: func(_ context.Context, f func()) bool {
@@ -67,18 +67,18 @@ func newState(t testing.TB) *state {
 		May:     func(_ *http.Request, a Action, name string) bool { return name != "secret" },
 		Context: t.Context(),
 	})
-	s.at(yesterday(), &machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 3600_000, Labels: sessions.Labels{{Key: "host", Value: "ci-1"}}, Opener: "team-a/ci"})
-	s.at(yesterday(), &machine.OpenSession{Nonce: sessions.Nonce{2}, TTL: 3600_000, Opener: "team-b/ci"})
+	s.applyOpsAt(yesterday(), &machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 3600_000, Labels: sessions.Labels{{Key: "host", Value: "ci-1"}}, Opener: "team-a/ci"})
+	s.applyOpsAt(yesterday(), &machine.OpenSession{Nonce: sessions.Nonce{2}, TTL: 3600_000, Opener: "team-b/ci"})
 	return s
 }
 
-// yesterday is when the state begins.
+// yesterday returns the time at which the state machine starts.
 func yesterday() time.Time { return time.Now().Add(-20 * time.Hour) }
 
-// do applies commands as one entry.
-func (s *state) do(ops ...machine.Op) { s.at(time.Now(), ops...) }
+// applyOps applies the commands as one log entry.
+func (s *pageHarness) applyOps(ops ...machine.Op) { s.applyOpsAt(time.Now(), ops...) }
 
-func (s *state) at(now time.Time, ops ...machine.Op) {
+func (s *pageHarness) applyOpsAt(now time.Time, ops ...machine.Op) {
 	s.t.Helper()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -100,7 +100,7 @@ func (s *state) at(now time.Time, ops ...machine.Op) {
 	}
 }
 
-func claim(session, sequence int, names ...string) *machine.Acquire {
+func acquireOp(session, sequence int, names ...string) *machine.Acquire {
 	a := &machine.Acquire{Request: machine.Request{Session: sessions.ID(session), Sequence: sessions.Sequence(sequence), Acked: sessions.Sequence(sequence - 1)}}
 	a.Labels = sessions.Labels{{Key: "host", Value: fmt.Sprint("host-", session)}, {Key: "team", Value: "data"}}
 	for _, n := range names {
@@ -109,8 +109,8 @@ func claim(session, sequence int, names ...string) *machine.Acquire {
 	return a
 }
 
-// show is what a tab with a request gets next.
-func (s *state) show(q Request) *frame {
+// nextFrame returns the next frame that a browser tab with the request q receives.
+func (s *pageHarness) nextFrame(q Request) *frame {
 	s.t.Helper()
 	if q.Rows == 0 {
 		q.Rows = 100
@@ -134,12 +134,12 @@ func (s *state) show(q Request) *frame {
 
 // TestPart: a reader whose rights are limited sees what they cover, in all lists and numbers.
 func TestPart(t *testing.T) {
-	s := newState(t)
-	s.do(claim(1, 1, "a/x"), claim(1, 2, "b/x"), claim(2, 1, "b/y"), claim(2, 2, "a/x"))
+	s := newPageHarness(t)
+	s.applyOps(acquireOp(1, 1, "a/x"), acquireOp(1, 2, "b/x"), acquireOp(2, 1, "b/y"), acquireOp(2, 2, "a/x"))
 	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}
 	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: Among{Has: func(name string) bool { return SessionOf(name) == 1 }}}
 	for _, q := range []Request{{View: "overview"}, {View: "locks"}, {View: "locks", Search: "x"}, {View: "sessions"}} {
-		p := s.show(q)
+		p := s.nextFrame(q)
 		if c := p.objects["cell"].(cellSummary); !c.Restricted || c.Locks != 1 || c.Elections != 0 || q.Search == "" && c.Sessions != 1 {
 			t.Errorf("%+v: %+v", q, c)
 		}
@@ -154,7 +154,7 @@ func TestPart(t *testing.T) {
 		}
 	}
 	s.part = nil
-	if c := s.show(Request{View: "locks"}).objects["cell"].(cellSummary); c.Restricted || c.Locks != 3 {
+	if c := s.nextFrame(Request{View: "locks"}).objects["cell"].(cellSummary); c.Restricted || c.Locks != 3 {
 		t.Errorf("beside it, another reader sees %+v", c)
 	}
 }
@@ -162,13 +162,13 @@ func TestPart(t *testing.T) {
 // TestManyLocks: with 100,000 locks, a tick costs what has changed and what is on the screen.
 func TestManyLocks(t *testing.T) {
 	const many = 100_000
-	s := newState(t)
+	s := newPageHarness(t)
 	for i := 0; i < many; i += 50 {
 		var names []string
 		for j := range 50 {
 			names = append(names, fmt.Sprintf("job/%06d", i+j))
 		}
-		s.do(claim(1, i/50+1, names...))
+		s.applyOps(acquireOp(1, i/50+1, names...))
 	}
 	q := Request{View: "locks", Rows: 100}
 	s.mu.Lock()
@@ -177,7 +177,7 @@ func TestManyLocks(t *testing.T) {
 	if whole || !soon.objects["cell"].(cellSummary).Loading || len(soon.tables["locks"].keys) == 0 {
 		t.Errorf("the first rows come only when all locks are read: %+v", soon)
 	}
-	if s.show(q).objects["cell"].(cellSummary).Loading {
+	if s.nextFrame(q).objects["cell"].(cellSummary).Loading {
 		t.Error("all locks are read, and the page does not know it")
 	}
 	reads := 0
@@ -193,17 +193,17 @@ func TestManyLocks(t *testing.T) {
 		total int
 		first string
 	}{
-		{"nothing has changed", func() *frame { return s.show(Request{View: "locks"}) }, 0, many, ""},
+		{"nothing has changed", func() *frame { return s.nextFrame(Request{View: "locks"}) }, 0, many, ""},
 		{"somebody waits", func() *frame {
-			s.do(claim(2, 1, "job/077777"))
-			return s.show(Request{View: "locks"})
+			s.applyOps(acquireOp(2, 1, "job/077777"))
+			return s.nextFrame(Request{View: "locks"})
 		}, 1, many, "job/077777"},
-		{"another tab", func() *frame { return s.show(Request{View: "locks", First: 50_000, Rows: 20}) }, 0, many, ""},
-		{"a search", func() *frame { return s.show(Request{View: "locks", Search: " JOB/0777 team=data"}) }, many, 100, "job/077777"},
-		{"the same search", func() *frame { return s.show(Request{View: "locks", Search: "job/0777 team=data"}) }, 0, 100, "job/077777"},
+		{"another tab", func() *frame { return s.nextFrame(Request{View: "locks", First: 50_000, Rows: 20}) }, 0, many, ""},
+		{"a search", func() *frame { return s.nextFrame(Request{View: "locks", Search: " JOB/0777 team=data"}) }, many, 100, "job/077777"},
+		{"the same search", func() *frame { return s.nextFrame(Request{View: "locks", Search: "job/0777 team=data"}) }, 0, 100, "job/077777"},
 		{"one is released", func() *frame {
-			s.do(&machine.Cancel{Request: machine.Request{Session: 2, Sequence: 2}, Claim: 1})
-			return s.show(Request{View: "locks"})
+			s.applyOps(&machine.Cancel{Request: machine.Request{Session: 2, Sequence: 2}, Claim: 1})
+			return s.nextFrame(Request{View: "locks"})
 		}, 1, many, ""},
 	} {
 		reads = 0
@@ -217,23 +217,23 @@ func TestManyLocks(t *testing.T) {
 
 // BenchmarkOpen is the first picture of a tab that nobody else has open, with 100,000 locks and as many sessions.
 func BenchmarkOpen(b *testing.B) {
-	s := newState(b)
+	s := newPageHarness(b)
 	for i := 0; i < 100_000; i += 100 {
 		var open, take []machine.Op
 		for j := i; j < i+100; j++ {
 			nonce := sessions.Nonce{9}
 			binary.BigEndian.PutUint32(nonce[4:], uint32(j))
 			open = append(open, &machine.OpenSession{Nonce: nonce, TTL: 3600_000})
-			take = append(take, claim(j+3, 1, fmt.Sprintf("job/%06d", j*7919%100_000)))
+			take = append(take, acquireOp(j+3, 1, fmt.Sprintf("job/%06d", j*7919%100_000)))
 		}
-		s.do(open...)
-		s.do(take...)
+		s.applyOps(open...)
+		s.applyOps(take...)
 	}
 	for _, q := range []Request{{View: "overview"}, {View: "locks"}, {View: "sessions"}, {View: "locks", Search: "job/0777"}} {
 		b.Run(q.View+q.Search, func(b *testing.B) {
 			for b.Loop() {
 				s.Restored()
-				s.show(q)
+				s.nextFrame(q)
 			}
 		})
 	}
@@ -242,14 +242,14 @@ func BenchmarkOpen(b *testing.B) {
 // TestLockPage: a lock shows its holder with the other locks of its claim, and a part of its queue. Identities show as far as the
 // tab may see their sessions.
 func TestLockPage(t *testing.T) {
-	s := newState(t)
-	taken := claim(1, 1, "deploy", "stage")
+	s := newPageHarness(t)
+	taken := acquireOp(1, 1, "deploy", "stage")
 	taken.Delay = 5500
-	s.do(taken)
+	s.applyOps(taken)
 	for i := range 150 {
-		s.do(claim(2, i+1, "deploy"))
+		s.applyOps(acquireOp(2, i+1, "deploy"))
 	}
-	p := s.show(Request{View: "lock", Name: "deploy", First: 100, Rows: 20})
+	p := s.nextFrame(Request{View: "lock", Name: "deploy", First: 100, Rows: 20})
 	l, holders, queue := p.objects["lock"].(lockDetails), p.tables["holders"], p.tables["queue"]
 	if !l.Found || !l.MayBreak || l.Waiting != 150 || l.NextHost != "host-2" || len(holders.rows) != 1 || queue.total != 150 || queue.firstRow != 100 || len(queue.rows) != 20 {
 		t.Errorf("%+v, %d holders, %d of %d waiters from %d on", l, len(holders.rows), len(queue.rows), queue.total, queue.firstRow)
@@ -260,22 +260,22 @@ func TestLockPage(t *testing.T) {
 	if w := queue.rows[0].(waiterRow); w.Sequence != 101 || w.Identity != "" {
 		t.Errorf("the first row has waiter %+v", w)
 	}
-	if l := s.show(Request{View: "lock", Name: "secret"}).objects["lock"].(lockDetails); l.Found || l.MayBreak {
+	if l := s.nextFrame(Request{View: "lock", Name: "secret"}).objects["lock"].(lockDetails); l.Found || l.MayBreak {
 		t.Errorf("a lock that nobody has: %+v", l)
 	}
 }
 
 // TestWaitsOfAHolder: the page of a lock says what its holder waits for, without the names that the reader may not see.
 func TestWaitsOfAHolder(t *testing.T) {
-	s := newState(t)
-	again, under := claim(1, 3, "a/x"), claim(1, 4, "a/y", "b")
+	s := newPageHarness(t)
+	again, under := acquireOp(1, 3, "a/x"), acquireOp(1, 4, "a/y", "b")
 	again.Keep, under.Under = true, []locks.Token{3}
-	s.do(claim(2, 1, "b"), claim(1, 1, "a/x"), &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2}, again, under)
+	s.applyOps(acquireOp(2, 1, "b"), acquireOp(1, 1, "a/x"), &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2}, again, under)
 	all := Among{Has: func(string) bool { return true }}
 	some := &Part{Locks: Among{Has: func(name string) bool { return name != "b" }}, Elections: all, Sessions: all}
 	for part, want := range map[*Part][]string{nil: {"a/y", "b"}, some: {"a/y", ""}} {
 		s.part = part
-		h := s.show(Request{View: "lock", Name: "a/x"}).tables["holders"].rows[0].(holderRow)
+		h := s.nextFrame(Request{View: "lock", Name: "a/x"}).tables["holders"].rows[0].(holderRow)
 		if !h.Cached || len(h.Waits) != 1 || !h.Waits[0].Nested || !slices.Equal(h.Waits[0].Names, want) {
 			t.Errorf("the holder is %+v, and waits for %q", h, want)
 		}
@@ -284,17 +284,17 @@ func TestWaitsOfAHolder(t *testing.T) {
 
 // TestSearch: a search finds names and labels of all who hold or wait, and tells where else something matches.
 func TestSearch(t *testing.T) {
-	s := newState(t)
-	s.do(claim(1, 1, "deploy"), claim(2, 1, "deploy"), claim(1, 2, "Backup/main"))
+	s := newPageHarness(t)
+	s.applyOps(acquireOp(1, 1, "deploy"), acquireOp(2, 1, "deploy"), acquireOp(1, 2, "Backup/main"))
 	for i := range 2 {
-		s.do(&machine.Campaign{
+		s.applyOps(&machine.Campaign{
 			Request: machine.Request{Session: sessions.ID(i + 1), Sequence: 10}, Name: "primary", Labels: sessions.LabelsOf(map[string]string{"host": fmt.Sprint("db-", i+1)}),
 		})
 	}
 	for search, want := range map[string][3]int{
 		"": {2, 1, 2}, "backup": {1, 0, 0}, "HOST-2": {1, 0, 1}, "team=data deploy": {1, 0, 0}, "db-2": {0, 1, 0}, "ci-1": {0, 0, 1}, "deploy main": {0, 0, 0},
 	} {
-		p := s.show(Request{View: "locks", Search: search})
+		p := s.nextFrame(Request{View: "locks", Search: search})
 		f := p.objects["cell"].(cellSummary)
 		if got := [3]int{f.Locks, f.Elections, f.Sessions}; got != want || p.tables["locks"].total != want[0] {
 			t.Errorf("%q: %v locks, elections and sessions, %d rows; want %v", search, got, p.tables["locks"].total, want)
@@ -304,19 +304,19 @@ func TestSearch(t *testing.T) {
 
 // TestLook: what needs a look is found among all locks, and is ordered by importance.
 func TestLook(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	at := yesterday()
 	for i, minutes := range []int{5, 7, 6} {
-		s.at(at, claim(1, 2*i+1, "deploy"))
+		s.applyOpsAt(at, acquireOp(1, 2*i+1, "deploy"))
 		at = at.Add(time.Duration(minutes) * time.Minute)
-		s.at(at, &machine.Release{Request: machine.Request{Session: 1, Sequence: sessions.Sequence(2*i + 2)}, Name: "deploy", Token: locks.Token(i + 1)})
+		s.applyOpsAt(at, &machine.Release{Request: machine.Request{Session: 1, Sequence: sessions.Sequence(2*i + 2)}, Name: "deploy", Token: locks.Token(i + 1)})
 	}
-	s.at(time.Now().Add(-14*time.Hour), claim(1, 7, "deploy"))
-	s.do(claim(2, 1, "deploy"), claim(2, 2, "fresh"))
-	s.do(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 60_000})
-	s.do(&machine.Campaign{Request: machine.Request{Session: 3, Sequence: 1}, Name: "primary"})
-	s.do(&machine.EndSession{Session: 3, Why: locks.Ended})
-	p := s.show(Request{View: "overview"})
+	s.applyOpsAt(time.Now().Add(-14*time.Hour), acquireOp(1, 7, "deploy"))
+	s.applyOps(acquireOp(2, 1, "deploy"), acquireOp(2, 2, "fresh"))
+	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 60_000})
+	s.applyOps(&machine.Campaign{Request: machine.Request{Session: 3, Sequence: 1}, Name: "primary"})
+	s.applyOps(&machine.EndSession{Session: 3, Why: locks.Ended})
+	p := s.nextFrame(Request{View: "overview"})
 	if got := p.tables["look"].keys; !slices.Equal(got, []string{"node/n2", "held/deploy", "lost/primary"}) {
 		t.Fatalf("these need a look: %v", got)
 	}
@@ -347,8 +347,8 @@ func TestLook(t *testing.T) {
 
 // TestStream: a browser gets all rows first, and then what changes.
 func TestStream(t *testing.T) {
-	s := newState(t)
-	s.do(claim(1, 1, "a"), claim(1, 2, "b"))
+	s := newPageHarness(t)
+	s.applyOps(acquireOp(1, 1, "a"), acquireOp(1, 2, "b"))
 	mux := http.NewServeMux()
 	s.Register(mux)
 	server := httptest.NewServer(mux)
@@ -384,7 +384,7 @@ func TestStream(t *testing.T) {
 	if e := next(); !slices.Equal(e.Tables["locks"].Keys, []string{"a", "b"}) || len(e.Tables["locks"].Rows) != 2 || e.Facts["cell"] == nil {
 		t.Fatalf("at first: %+v", e)
 	}
-	s.do(claim(2, 1, "b"))
+	s.applyOps(acquireOp(2, 1, "b"))
 	e := next()
 	for len(e.Tables) == 0 {
 		e = next()
@@ -402,7 +402,7 @@ func TestStream(t *testing.T) {
 
 // TestRightsOfATab: a stream ends when its tab may see less or more than when it was opened.
 func TestRightsOfATab(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	mux := http.NewServeMux()
 	s.Register(mux)
 	server := httptest.NewServer(mux)
@@ -429,10 +429,10 @@ func TestRightsOfATab(t *testing.T) {
 
 // TestRestored: when the state is replaced by a snapshot, an open tab goes on with the new one.
 func TestRestored(t *testing.T) {
-	s, other := newState(t), newState(t)
-	s.do(claim(1, 1, "old"))
-	s.show(Request{View: "locks"})
-	other.do(claim(1, 1, "new"))
+	s, other := newPageHarness(t), newPageHarness(t)
+	s.applyOps(acquireOp(1, 1, "old"))
+	s.nextFrame(Request{View: "locks"})
+	other.applyOps(acquireOp(1, 1, "new"))
 	var snapshot bytes.Buffer
 	state := other.m.Snapshot()
 	for done := false; !done; {
@@ -448,11 +448,11 @@ func TestRestored(t *testing.T) {
 	}
 	s.Restored()
 	s.mu.Unlock()
-	if got := s.show(Request{View: "locks"}).tables["locks"].keys; !slices.Equal(got, []string{"new"}) {
+	if got := s.nextFrame(Request{View: "locks"}).tables["locks"].keys; !slices.Equal(got, []string{"new"}) {
 		t.Errorf("after the snapshot: %v", got)
 	}
-	s.do(claim(1, 2, "newer"))
-	if got := s.show(Request{View: "locks"}).tables["locks"].keys; len(got) != 2 {
+	s.applyOps(acquireOp(1, 2, "newer"))
+	if got := s.nextFrame(Request{View: "locks"}).tables["locks"].keys; len(got) != 2 {
 		t.Errorf("after a change of the new state: %v", got)
 	}
 }
@@ -517,15 +517,15 @@ func TestAssets(t *testing.T) {
 // TestKeyLocks: the view of locks also has those that clients of etcd make of keys, both what there
 // was when the page was opened and what comes then.
 func TestKeyLocks(t *testing.T) {
-	s := newState(t)
+	s := newPageHarness(t)
 	put := func(key, value string, session uint64) store.Op {
 		return store.Op{Put: &store.PutOp{Key: key, Value: []byte(value), Session: session}}
 	}
-	change := func(ops ...store.Op) { s.do(&machine.Txn{Txn: store.Txn{Success: ops}}) }
+	change := func(ops ...store.Op) { s.applyOps(&machine.Txn{Txn: store.Txn{Success: ops}}) }
 	shows := func(search string, want ...keyLockRow) {
 		t.Helper()
 		var rows []keyLockRow
-		for _, r := range s.show(Request{View: "locks", Search: search}).tables[KeyLocks].rows {
+		for _, r := range s.nextFrame(Request{View: "locks", Search: search}).tables[KeyLocks].rows {
 			rows = append(rows, r.(keyLockRow))
 		}
 		if !slices.Equal(rows, want) {

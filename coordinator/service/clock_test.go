@@ -23,15 +23,15 @@ func TestClockReadWaitsForOtherClocks(t *testing.T) {
 				cfg.Members = func() ([]raftnode.NodeID, bool) { return members, false }
 			})
 			n.cell.Tick(n.now)
-			plain := n.ask(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k")})
-			timed := n.ask(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
-			n.run()
+			plain := n.submitRequest(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k")})
+			timed := n.submitRequest(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
+			n.runUntilIdle()
 			n.now += maxClockWait - time.Millisecond
-			if n.run(); plain.answer.GetRange() == nil || timed.answer != nil {
+			if n.runUntilIdle(); plain.answer.GetRange() == nil || timed.answer != nil {
 				t.Fatalf("the plain read got %v, and the read of the time got %v; want a response to the first only", plain.answer, timed.answer)
 			}
 			endWait(n, &members)
-			if n.run(); timed.answer.GetRange().GetClock() == nil {
+			if n.runUntilIdle(); timed.answer.GetRange().GetClock() == nil {
 				t.Errorf("the read of the time got %v", timed.answer)
 			}
 		})
@@ -48,11 +48,11 @@ func TestClockReadWaitsOncePerOutage(t *testing.T) {
 	readWaits := func() bool {
 		n.cell.Tick(n.now)
 		n.service.Tick()
-		read := n.ask(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
-		n.run()
+		read := n.submitRequest(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
+		n.runUntilIdle()
 		waits := read.answer == nil
 		n.now += maxClockWait
-		if n.run(); read.answer.GetRange().GetClock() == nil {
+		if n.runUntilIdle(); read.answer.GetRange().GetClock() == nil {
 			t.Fatalf("the read of the time got %v", read.answer)
 		}
 		return waits

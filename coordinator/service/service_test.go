@@ -22,15 +22,15 @@ import (
 
 // node implements all dependencies of a Service, with a clock that the test advances. Every proposal is applied immediately.
 type node struct {
-	Peers   // no test asks for other nodes
-	tb      testing.TB
-	service *Service
-	cell    *cell.Cell
-	now     time.Duration
-	index   uint64
-	inbox   []Item
-	reads   []func(error) // that the leader has not confirmed
-	asked   int           // questions to the leader
+	Peers          // nil, because no test contacts other nodes
+	tb             testing.TB
+	service        *Service
+	cell           *cell.Cell
+	now            time.Duration
+	index          uint64
+	inbox          []Item
+	reads          []func(error) // the reads that the leader has not confirmed
+	readIndexCalls int           // the number of ReadIndex calls
 }
 
 func newNode(tb testing.TB, questions int) *node {
@@ -54,7 +54,7 @@ func newNodeWith(tb testing.TB, questions int, change func(*cell.Config)) *node 
 		Node: n, Peers: n, Secrets: noSecrets{}, Denials: n, Log: n,
 		Delivered: func(int) {},
 	})
-	n.apply((&machine.Header{Level: machine.Newest, Millis: wall()}).Append(nil))
+	n.applyEntry((&machine.Header{Level: machine.Newest, Millis: wall()}).Append(nil))
 	n.cell.Lead(1)
 	return n
 }
@@ -76,7 +76,7 @@ func (n *node) Note(bool, string, string, string, string) {}
 func (n *node) Report() *api.ReportRefusalsResponse       { return nil }
 
 func (n *node) ReadIndex(done func(error)) error {
-	n.asked++
+	n.readIndexCalls++
 	n.reads = append(n.reads, done)
 	return nil
 }
@@ -85,15 +85,15 @@ type noSecrets struct{ Secrets }
 
 func (noSecrets) Random([]byte) {}
 
-func (n *node) apply(entry []byte) {
+func (n *node) applyEntry(entry []byte) {
 	n.index++
 	if err := n.cell.Apply([]raftnode.Entry{{Index: n.index, Term: 1, Data: entry}}); err != nil {
 		n.tb.Fatal(err)
 	}
 }
 
-// run takes turns until nothing is left to do.
-func (n *node) run() {
+// runUntilIdle runs the service loop until no work is left.
+func (n *node) runUntilIdle() {
 	for more := true; more || len(n.inbox)+len(n.reads) > 0; {
 		items, reads := n.inbox, n.reads
 		n.inbox, n.reads = nil, nil
@@ -103,35 +103,35 @@ func (n *node) run() {
 		}
 		entries, _ := n.cell.Propose(n.now, 1<<20)
 		for _, e := range entries {
-			n.apply(e)
+			n.applyEntry(e)
 		}
 		n.service.Flush()
 	}
 }
 
-// enableRights enables authentication, with "root" as an administrator and "me" as an ordinary client.
-func (n *node) enableRights() {
+// enableAuth enables authentication, with "root" as an administrator and "me" as an ordinary client.
+func (n *node) enableAuth() {
 	op := &machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: []rights.Change{
 		{Item: &rights.Credential{ID: accesstoken.New([accesstoken.Random]byte{1}).ID(), Identity: "root", Hash: [32]byte{1}}},
 		{Item: &rights.Grant{To: "root", Role: "admin"}}, {Item: &rights.Grant{To: "me", Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
 	}}
 	n.cell.Submit(n.now, op, func(machine.Reply, error) {})
-	if n.run(); n.cell.Machine().Rights().Mode() != rights.On {
+	if n.runUntilIdle(); n.cell.Machine().Rights().Mode() != rights.On {
 		n.tb.Fatal("rights are not on")
 	}
 }
 
-// identity is a caller whose credential is always valid.
-type identity struct {
+// fakeCaller is a caller whose credential is always valid.
+type fakeCaller struct {
 	Caller
 	name string
 	last Standing
 	by   *rights.Table
 }
 
-func (c *identity) Host() string { return "" }
+func (c *fakeCaller) Host() string { return "" }
 
-func (c *identity) Under(t *rights.Table, _ int64) *Standing {
+func (c *fakeCaller) Under(t *rights.Table, _ int64) *Standing {
 	if c.last.Held == nil || c.by != t {
 		c.by, c.last = t, Standing{Identity: c.name, Held: t.EffectivePermissions(c.name), Shows: true}
 	}
@@ -162,11 +162,11 @@ func (c *client) Finish(api.Code) (open bool) {
 	return open
 }
 
-// silent is an Outlet that does nothing, for tests that read responses from the calls.
-type silent struct{ Outlet }
+// noopOutlet is an Outlet that does nothing, for tests that read responses from the calls.
+type noopOutlet struct{ Outlet }
 
-func (silent) Holds(bool) {}
-func (silent) Write(bool) {}
+func (noopOutlet) Holds(bool) {}
+func (noopOutlet) Write(bool) {}
 
 var kinds = Kinds()
 
@@ -174,8 +174,8 @@ func kindNamed(name string) *Kind {
 	return kinds[slices.IndexFunc(kinds, func(k *Kind) bool { return k.Name == name })]
 }
 
-// prepare prepares a request from the caller who. st is nil for a unary call.
-func (n *node) prepare(who Caller, st *Stream, kind string, q any) (*client, Item) {
+// prepareRequest prepares a request from the caller who. st is nil for a unary call.
+func (n *node) prepareRequest(who Caller, st *Stream, kind string, q any) (*client, Item) {
 	c, m := &client{}, n.cell.Machine()
 	it, e := n.service.Prepare(&Call{Client: c, Kind: kindNamed(kind), Caller: who, Stream: st}, q, m.Rights(), int64(m.Now()))
 	if e != nil {
@@ -184,9 +184,9 @@ func (n *node) prepare(who Caller, st *Stream, kind string, q any) (*client, Ite
 	return c, it
 }
 
-// ask prepares and submits a request from the named identity.
-func (n *node) ask(name string, st *Stream, kind string, q any) *client {
-	c, it := n.prepare(&identity{name: name}, st, kind, q)
+// submitRequest prepares and submits a request from the named identity.
+func (n *node) submitRequest(name string, st *Stream, kind string, q any) *client {
+	c, it := n.prepareRequest(&fakeCaller{name: name}, st, kind, q)
 	n.Submit(it)
 	return c
 }
@@ -234,12 +234,12 @@ func TestLine(t *testing.T) {
 func TestUnheard(t *testing.T) {
 	n := newNode(t, 1)
 	for _, gone := range []bool{true, false} {
-		st := &Stream{Out: silent{}}
-		c := n.ask("me", st, "list_locks", &api.ListLocksRequest{})
+		st := &Stream{Out: noopOutlet{}}
+		c := n.submitRequest("me", st, "list_locks", &api.ListLocksRequest{})
 		if gone {
 			n.Submit(Item{Run: func() { n.service.Leave(st) }})
 		}
-		if n.run(); !c.over || (c.answer == nil) != gone {
+		if n.runUntilIdle(); !c.over || (c.answer == nil) != gone {
 			t.Errorf("the stream has ended: %v; the call is over: %v, with the answer %v", gone, c.over, c.answer)
 		}
 	}
@@ -249,11 +249,11 @@ func TestUnheard(t *testing.T) {
 // wait.
 func TestFloodOfRefusals(t *testing.T) {
 	n := newNode(t, 1)
-	n.enableRights()
+	n.enableAuth()
 	var calls []*client
 	ask := func() {
-		calls = append(calls, n.ask("me", nil, "hash", &api.HashRequest{}))
-		n.run()
+		calls = append(calls, n.submitRequest("me", nil, "hash", &api.HashRequest{}))
+		n.runUntilIdle()
 	}
 	refused := func() (count int) {
 		for _, c := range calls {
@@ -263,18 +263,18 @@ func TestFloodOfRefusals(t *testing.T) {
 		}
 		return count
 	}
-	if ask(); refused() != 1 || n.asked != 1 {
-		t.Fatalf("the first one: %v after %d questions", calls[0].answer, n.asked)
+	if ask(); refused() != 1 || n.readIndexCalls != 1 {
+		t.Fatalf("the first one: %v after %d questions", calls[0].answer, n.readIndexCalls)
 	}
 	for range maxPendingRechecks + 10 {
 		ask()
 	}
-	if got := refused(); got != 1+10 || n.asked != 1 {
-		t.Errorf("%d more requests are refused after %d more questions, want 10 after none", got-1, n.asked-1)
+	if got := refused(); got != 1+10 || n.readIndexCalls != 1 {
+		t.Errorf("%d more requests are refused after %d more questions, want 10 after none", got-1, n.readIndexCalls-1)
 	}
 	n.service.Tick()
-	if n.run(); refused() != len(calls) || n.asked != 2 {
-		t.Errorf("after a tick %d of %d requests are refused after %d questions, want all after two", refused(), len(calls), n.asked)
+	if n.runUntilIdle(); refused() != len(calls) || n.readIndexCalls != 2 {
+		t.Errorf("after a tick %d of %d requests are refused after %d questions, want all after two", refused(), len(calls), n.readIndexCalls)
 	}
 }
 
@@ -300,15 +300,15 @@ func TestWaiting(t *testing.T) {
 		return c
 	}
 	answered, gone, stopped := wait("answered"), wait("gone"), wait("stopped")
-	if n.run(); answered.over || gone.over || stopped.over {
+	if n.runUntilIdle(); answered.over || gone.over || stopped.over {
 		t.Fatal("a call has ended without an answer")
 	}
 	ready, gone.over = true, true
-	if n.run(); answered.answer == nil || gone.answer != nil || stopped.over {
+	if n.runUntilIdle(); answered.answer == nil || gone.answer != nil || stopped.over {
 		t.Errorf("answers: %v, %v and %v", answered.answer, gone.answer, stopped.answer)
 	}
 	n.service.Stop()
-	if n.run(); stopped.answer.GetError().GetCode() != api.Code_UNAVAILABLE || !slices.Equal(lasts, []string{"gone", "stopped"}) {
+	if n.runUntilIdle(); stopped.answer.GetError().GetCode() != api.Code_UNAVAILABLE || !slices.Equal(lasts, []string{"gone", "stopped"}) {
 		t.Errorf("at the end: %v; asked a last time: %q", stopped.answer, lasts)
 	}
 }
@@ -327,15 +327,15 @@ func BenchmarkGate(b *testing.B) {
 		b.Run(mode.String(), func(b *testing.B) {
 			n := newNode(b, 1)
 			if mode == rights.On {
-				n.enableRights()
+				n.enableAuth()
 			}
-			opened := n.ask("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 10_000, Nonce: bytes.Repeat([]byte{1}, len(sessions.Nonce{}))})
-			n.run()
+			opened := n.submitRequest("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 10_000, Nonce: bytes.Repeat([]byte{1}, len(sessions.Nonce{}))})
+			n.runUntilIdle()
 			q := &api.AcquireRequest{Session: opened.answer.GetOpenSession().GetSession(), Sequence: 1, Items: []*api.ClaimItem{{Name: "team-a/backup"}}}
-			who := &identity{name: "me"}
+			who := &fakeCaller{name: "me"}
 			b.ReportAllocs()
 			for b.Loop() {
-				_, it := n.prepare(who, nil, "acquire", q)
+				_, it := n.prepareRequest(who, nil, "acquire", q)
 				if !n.service.authorizer.authorizeOrDefer(it.Call, it.Run) {
 					b.Fatal("refused")
 				}

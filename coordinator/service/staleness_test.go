@@ -12,7 +12,7 @@ import (
 
 // recorder is an outlet that records how its stream and the stream's watches end.
 type recorder struct {
-	silent
+	noopOutlet
 	ended, watchEnded *api.Error
 }
 
@@ -25,23 +25,23 @@ func (r *recorder) Push(response *api.Response) {
 	}
 }
 
-// join opens a stream.
-func (n *node) join(local bool) (*Stream, *recorder) {
+// openStream opens a stream.
+func (n *node) openStream(local bool) (*Stream, *recorder) {
 	out := &recorder{}
-	st := &Stream{Number: uint64(n.service.streams.open.Len() + 1), Caller: &identity{name: "me"}, Local: local, Out: out}
+	st := &Stream{Number: uint64(n.service.streams.open.Len() + 1), Caller: &fakeCaller{name: "me"}, Local: local, Out: out}
 	n.service.Join(st)
 	return st, out
 }
 
 func (n *node) openSession(nonce byte) uint64 {
-	c := n.ask("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 3_600_000, Nonce: bytes.Repeat([]byte{nonce}, len(sessions.Nonce{}))})
-	n.run()
+	c := n.submitRequest("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 3_600_000, Nonce: bytes.Repeat([]byte{nonce}, len(sessions.Nonce{}))})
+	n.runUntilIdle()
 	return c.answer.GetOpenSession().GetSession()
 }
 
-// stall lets time pass while no entry is applied and no read is confirmed. The node still knows a leader, like a learner
+// stallFor lets time pass while no entry is applied and no read is confirmed. The node still knows a leader, like a learner
 // that is cut off.
-func (n *node) stall(d time.Duration) {
+func (n *node) stallFor(d time.Duration) {
 	for end := n.now + d; n.now < end; {
 		n.now += 100 * time.Millisecond
 		items := n.inbox
@@ -55,37 +55,37 @@ func (n *node) stall(d time.Duration) {
 func TestStaleNodeEvictsClients(t *testing.T) {
 	n := newNode(t, 1)
 	acquire := func(st *Stream, session uint64) *client {
-		return n.ask("me", st, "acquire", &api.AcquireRequest{Session: session, Sequence: 1, Items: []*api.ClaimItem{{Name: "a"}}})
+		return n.submitRequest("me", st, "acquire", &api.AcquireRequest{Session: session, Sequence: 1, Items: []*api.ClaimItem{{Name: "a"}}})
 	}
 	watch := func(st *Stream) *client {
-		return n.ask("me", st, "watch", &api.WatchRequest{Key: []byte("k"), FromRevision: n.cell.Machine().Store().Revision() + 1})
+		return n.submitRequest("me", st, "watch", &api.WatchRequest{Key: []byte("k"), FromRevision: n.cell.Machine().Store().Revision() + 1})
 	}
 	first, second, third, fourth := n.openSession(1), n.openSession(2), n.openSession(3), n.openSession(4)
-	holder, holderOut := n.join(false)
-	watcher, watcherOut := n.join(false)
-	frontend, frontendOut := n.join(true)
-	idle, idleOut := n.join(false)
+	holder, holderOut := n.openStream(false)
+	watcher, watcherOut := n.openStream(false)
+	frontend, frontendOut := n.openStream(true)
+	idle, idleOut := n.openStream(false)
 	acquire(holder, first)
 	acquire(frontend, second)
 	watch(watcher)
 	watch(frontend)
 	queued := acquire(nil, third)
-	n.run()
+	n.runUntilIdle()
 
 	// An election, even a slow one that begins just before a probe is due, disturbs no client.
 	for range 3 {
 		n.now += ProbeInterval
-		n.stall(StaleAfter - 100*time.Millisecond)
-		n.run()
+		n.stallFor(StaleAfter - 100*time.Millisecond)
+		n.runUntilIdle()
 	}
 	if holderOut.ended != nil || watcherOut.ended != nil || frontendOut.watchEnded != nil || queued.over {
 		t.Fatalf("after elections: holder %v, watcher %v, frontend %v, waiter %v", holderOut.ended, watcherOut.ended, frontendOut.watchEnded, queued.answer)
 	}
 
 	proposed := acquire(nil, fourth)
-	n.stall(ProbeInterval + StaleAfter)
+	n.stallFor(ProbeInterval + StaleAfter)
 	newWatch, newAcquire := watch(idle), acquire(nil, third)
-	n.stall(100 * time.Millisecond)
+	n.stallFor(100 * time.Millisecond)
 	for _, c := range []struct {
 		name     string
 		got      *api.Error
@@ -113,10 +113,10 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 	for _, done := range timedOut {
 		done(raftnode.ErrReadTimeout)
 	}
-	n.stall(100 * time.Millisecond)
-	n.run()
+	n.stallFor(100 * time.Millisecond)
+	n.runUntilIdle()
 	resumed := watch(idle)
-	if n.run(); !resumed.answer.GetWatch().GetStarted() {
+	if n.runUntilIdle(); !resumed.answer.GetWatch().GetStarted() {
 		t.Errorf("watch after the recovery: %v", resumed.answer)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// filled is a store with n records of 150 bytes, and their keys.
-func filled(b testing.TB, n int) (*Store, []string) {
+// newFilledStore returns a store with n records of 150 bytes, and the keys of the records.
+func newFilledStore(b testing.TB, n int) (*Store, []string) {
 	s := New(Options{})
 	b.Cleanup(s.Close)
 	keys := make([]string, n)
@@ -34,7 +34,7 @@ func BenchmarkPut(b *testing.B) {
 				if testing.Short() && n > 1000 {
 					b.Skip("short")
 				}
-				s, keys := filled(b, n)
+				s, keys := newFilledStore(b, n)
 				value := bytes.Repeat([]byte("w"), 150)
 				b.ReportAllocs()
 				b.ResetTimer()
@@ -53,7 +53,7 @@ func BenchmarkPut(b *testing.B) {
 }
 
 func BenchmarkSetRow(b *testing.B) {
-	s, _ := filled(b, 1000)
+	s, _ := newFilledStore(b, 1000)
 	key, value := make([]byte, 16), make([]byte, 100)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); {
@@ -68,7 +68,7 @@ func BenchmarkSetRow(b *testing.B) {
 }
 
 func BenchmarkGet(b *testing.B) {
-	s, keys := filled(b, 1000)
+	s, keys := newFilledStore(b, 1000)
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		if _, ok := s.Get(Locks, keys[i%len(keys)]); !ok {
@@ -78,7 +78,7 @@ func BenchmarkGet(b *testing.B) {
 }
 
 func BenchmarkRange100(b *testing.B) {
-	s, keys := filled(b, 10_000)
+	s, keys := newFilledStore(b, 10_000)
 	b.ReportAllocs()
 	for b.Loop() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[1000], End: keys[1100]})
@@ -93,7 +93,7 @@ func BenchmarkVisit(b *testing.B) {
 	if testing.Short() {
 		b.Skip("short")
 	}
-	s, _ := filled(b, 1_000_000)
+	s, _ := newFilledStore(b, 1_000_000)
 	for b.Loop() {
 		n := 0
 		s.Visit(Query{Space: Locks, Key: "l", End: Everything}, func(Record) bool { n++; return true })
@@ -104,7 +104,7 @@ func BenchmarkVisit(b *testing.B) {
 }
 
 func BenchmarkPastRange(b *testing.B) {
-	s, keys := filled(b, 10_000)
+	s, keys := newFilledStore(b, 10_000)
 	b.ReportAllocs()
 	for b.Loop() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[0], End: keys[100], Revision: 1001})
@@ -115,7 +115,7 @@ func BenchmarkPastRange(b *testing.B) {
 }
 
 func BenchmarkSince100(b *testing.B) {
-	s, _ := filled(b, 10_000)
+	s, _ := newFilledStore(b, 10_000)
 	b.ReportAllocs()
 	for b.Loop() {
 		e, _, err := s.Since(5000, 100, 1<<20)
@@ -130,7 +130,7 @@ func BenchmarkSnapshot(b *testing.B) {
 	if testing.Short() {
 		b.Skip("short")
 	}
-	s, _ := filled(b, 1_000_000)
+	s, _ := newFilledStore(b, 1_000_000)
 	buf := make([]byte, 0, 128<<10)
 	b.ReportAllocs()
 	for b.Loop() {
@@ -149,8 +149,8 @@ func BenchmarkRestore(b *testing.B) {
 	if testing.Short() {
 		b.Skip("short")
 	}
-	s, _ := filled(b, 1_000_000)
-	all := everything(s)
+	s, _ := newFilledStore(b, 1_000_000)
+	all := snapshotBytes(s)
 	b.SetBytes(int64(len(all)))
 	b.ReportAllocs()
 	for b.Loop() {
@@ -162,8 +162,8 @@ func BenchmarkRestore(b *testing.B) {
 	}
 }
 
-// everything is the snapshot of a store.
-func everything(s *Store) []byte {
+// snapshotBytes returns a complete snapshot of the store.
+func snapshotBytes(s *Store) []byte {
 	w := s.Snapshot()
 	defer w.Close()
 	var all []byte

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// returned is what of a result counts towards MaxReturned.
-func returned(r *TxnResult) (n int) {
+// returnedBytes returns the number of bytes of a result that count towards MaxReturned.
+func returnedBytes(r *TxnResult) (n int) {
 	add := func(l ...Record) {
 		for _, x := range l {
 			if x.Exists() {
@@ -25,15 +25,15 @@ func returned(r *TxnResult) (n int) {
 		case x.Delete != nil:
 			add(x.Delete.Prevs...)
 		case x.Txn != nil:
-			n += returned(x.Txn)
+			n += returnedBytes(x.Txn)
 		}
 	}
 	return n
 }
 
-// budgeted is a store with n keys a/00000, a/00001 ... that weigh as many bytes
-// each, and what carries out a transaction in it: a refused one leaves no trace.
-func budgeted(t *testing.T, n, weight int) (*Store, func(Txn) (TxnResult, error)) {
+// newBudgetStore returns a store with n keys (a/00000, a/00001, ...) of weight bytes each, and a function that applies a
+// transaction to the store. A rejected transaction must leave the store unchanged.
+func newBudgetStore(t *testing.T, n, weight int) (*Store, func(Txn) (TxnResult, error)) {
 	s := New(Options{})
 	t.Cleanup(s.Close)
 	within := func(f func(*Tx)) {
@@ -108,7 +108,7 @@ func TestReturnedBytes(t *testing.T) {
 		"the past and one more":     {[]Op{del("a/", "a0", false), all(Query{Revision: 2}), {Range: &Query{Key: "a/00000", Revision: 2}}}, 0},
 	} {
 		for _, other := range []bool{false, true} { // whichever way it goes
-			_, do := budgeted(t, n, weight)
+			_, do := newBudgetStore(t, n, weight)
 			txn := Txn{Success: x.ops}
 			if other {
 				txn = Txn{Compares: []Compare{{Target: TargetVersion, Key: "absent", Number: 1}}, Failure: x.ops}
@@ -117,8 +117,8 @@ func TestReturnedBytes(t *testing.T) {
 			switch {
 			case x.is == 0 && !errors.Is(err, ErrTooLarge):
 				t.Errorf("%s: %v, want a refusal", name, err)
-			case x.is > 0 && (err != nil || returned(&r) != x.is):
-				t.Errorf("%s: %v, %d bytes are returned, want %d", name, err, returned(&r), x.is)
+			case x.is > 0 && (err != nil || returnedBytes(&r) != x.is):
+				t.Errorf("%s: %v, %d bytes are returned, want %d", name, err, returnedBytes(&r), x.is)
 			}
 			if err != nil && !strings.Contains(err.Error(), fmt.Sprintf("return %d at most", MaxReturned)) {
 				t.Errorf("%s: %q does not say what is allowed", name, err)
@@ -146,7 +146,7 @@ func TestVisitedRecords(t *testing.T) {
 	mixed := append(ops(Query{Limit: 1, KeysOnly: true}, 40), ops(Query{Revision: 2, CountOnly: true}, MaxOps/2-41)...)
 	mixed = append(mixed, Op{Delete: &DeleteOp{Key: "a/", End: "b"}})
 	for _, extra := range []int{0, 1} {
-		_, do := budgeted(t, n+extra, 64)
+		_, do := newBudgetStore(t, n+extra, 64)
 		for i, txn := range []Txn{
 			{Success: ops(Query{CountOnly: true}, MaxOps)},
 			{Compares: same(MaxOps)},
@@ -175,7 +175,7 @@ func TestDeletedRecords(t *testing.T) {
 		{64, MaxDropped/64 + recordOverhead, 0},
 		{64, MaxDropped/64 + recordOverhead + 1, 1},
 	} {
-		s, do := budgeted(t, x.n, x.weight)
+		s, do := newBudgetStore(t, x.n, x.weight)
 		refusals := 0
 		for _, ops := range [][]Op{
 			{del("a/", Everything), del("a/", Everything)}, // what is gone does not count again

@@ -58,7 +58,7 @@ func TestCompressedHistory(t *testing.T) {
 				values = append(values, c.value())
 				return fmt.Sprint("key/", i), values[i]
 			})
-			restored, err := Restore(Options{}, bytes.NewReader(everything(s)))
+			restored, err := Restore(Options{}, bytes.NewReader(snapshotBytes(s)))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -7,19 +7,19 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
-// What may be allocated. A change that needs more gives the reason here; one that
-// needs less lowers the figure.
+// These are the allocation limits. A change that raises a limit gives the reason here; a change that allocates less lowers
+// the limit.
 const (
-	allocsOfPut     = 2.7  // of a record that exists, in a batch of 200
-	allocsOfRange   = 0.21 // of each record of a hundred, which are read in three transactions
-	allocsOfEvent   = 0.16 // of each change of a hundred
-	allocsOfPiece   = 9.8  // of each 64 KiB of a snapshot, into memory that is used again, which are read in four transactions
-	allocsOfRestore = 4.8  // of each record of a snapshot: its key, its value, which may change, and what buntdb has of it
+	allocsOfPut     = 2.7  // per overwritten record, in a batch of 200
+	allocsOfRange   = 0.21 // per record, for 100 records read in three transactions
+	allocsOfEvent   = 0.16 // per event, for 100 events
+	allocsOfPiece   = 9.8  // per 64 KiB of a snapshot, read in four transactions into a reused buffer
+	allocsOfRestore = 4.8  // per record of a snapshot: the key, the mutable value and buntdb's item
 )
 
 func TestCostOfPut(t *testing.T) {
 	const batch = 200
-	s, keys := filled(t, 1000)
+	s, keys := newFilledStore(t, 1000)
 	value := bytes.Repeat([]byte("w"), 150)
 	n := 0
 	revision := s.Revision()
@@ -40,7 +40,7 @@ func TestCostOfPut(t *testing.T) {
 }
 
 func TestCostOfRange(t *testing.T) {
-	s, keys := filled(t, 10_000)
+	s, keys := newFilledStore(t, 10_000)
 	allocs := testing.AllocsPerRun(100, func() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[1000], End: keys[1100]})
 		if err != nil || len(r.Records) != 100 {
@@ -60,7 +60,7 @@ func TestCostOfRange(t *testing.T) {
 // TestCostOfPage: a page without the count looks at its own records and no others, at any revision
 // since which little has changed. A count is read in steps.
 func TestCostOfPage(t *testing.T) {
-	s, keys := filled(t, 10_000)
+	s, keys := newFilledStore(t, 10_000)
 	steps := func(q Query, most int) (n int) {
 		r, err := s.Read(q)
 		for done := false; !done && err == nil; n++ {
@@ -84,7 +84,7 @@ func TestCostOfPage(t *testing.T) {
 
 func TestCostOfSnapshot(t *testing.T) {
 	const n = 10_000
-	s, _ := filled(t, n)
+	s, _ := newFilledStore(t, n)
 	buf := make([]byte, 0, 128<<10)
 	pieces := 0
 	allocs := testing.AllocsPerRun(3, func() {
@@ -99,7 +99,7 @@ func TestCostOfSnapshot(t *testing.T) {
 		t.Fatalf("%d pieces", pieces)
 	}
 	cost.AtMost(t, "allocations of a piece of a snapshot", allocs/float64(pieces), allocsOfPiece)
-	all := everything(s)
+	all := snapshotBytes(s)
 	allocs = testing.AllocsPerRun(3, func() {
 		r, err := Restore(Options{}, bytes.NewReader(all))
 		if err != nil {

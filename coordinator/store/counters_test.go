@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// transact carries out a transaction in a revision of its own.
-func transact(s *Store, txn Txn) (TxnResult, error) {
+// applyTxn applies a transaction in a new revision.
+func applyTxn(s *Store, txn Txn) (TxnResult, error) {
 	tx := s.Begin()
 	defer tx.Commit()
 	tx.BeginRevision(1)
@@ -23,7 +23,7 @@ func TestNumberedPuts(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	nested := &Txn{Compares: []Compare{{Target: TargetVersion, Key: "n", Number: 1}}, Success: []Op{numberedPut("never")}, Failure: []Op{numberedPut("q/b")}}
-	r, err := transact(s, Txn{Success: []Op{
+	r, err := applyTxn(s, Txn{Success: []Op{
 		numberedPut("q/a"), {Put: &PutOp{Key: "plain", Counter: "n"}}, {Txn: nested}, numberedPut("q/a"), {Range: &Query{Key: "q/", End: "q0"}},
 	}})
 	if err != nil || len(r.Results) != 5 {
@@ -45,7 +45,7 @@ func TestNumberedPutsThatAreRefused(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	put := func(key, value string) Op { return Op{Put: &PutOp{Key: key, Value: []byte(value)}} }
-	if _, err := transact(s, Txn{Success: []Op{put("n", "7"), put("taken0000000007", ""), put("text", "seven"), put("last", "18446744073709551615")}}); err != nil {
+	if _, err := applyTxn(s, Txn{Success: []Op{put("n", "7"), put("taken0000000007", ""), put("text", "seven"), put("last", "18446744073709551615")}}); err != nil {
 		t.Fatal(err)
 	}
 	s.Limit("small/", Usage{Keys: 1})
@@ -68,7 +68,7 @@ func TestNumberedPutsThatAreRefused(t *testing.T) {
 		"a quota of the counter": {[]Op{{Put: &PutOp{Key: "small/a", Counter: "small/n"}}}, ErrPathKeys},
 	} {
 		before := s.Revision()
-		if _, err := transact(s, Txn{Success: c.ops}); !errors.Is(err, c.want) || s.Revision() != before {
+		if _, err := applyTxn(s, Txn{Success: c.ops}); !errors.Is(err, c.want) || s.Revision() != before {
 			t.Errorf("%s: %v at revision %d, want %v at %d", name, err, s.Revision(), c.want, before)
 		}
 	}
@@ -79,11 +79,11 @@ func TestLargeTransaction(t *testing.T) {
 	defer s.Close()
 	ops := slices.Repeat([]Op{numberedPut("q")}, MaxLargeOps)
 	for _, txn := range []Txn{{Success: ops[:MaxOps+1]}, {Success: ops, Failure: ops[:1], Large: true}} {
-		if _, err := transact(s, txn); !errors.Is(err, ErrTooManyOps) {
+		if _, err := applyTxn(s, txn); !errors.Is(err, ErrTooManyOps) {
 			t.Errorf("%d operations, large %v: %v", len(txn.Success), txn.Large, err)
 		}
 	}
-	if _, err := transact(s, Txn{Success: ops, Large: true}); err != nil || s.Len(Keys) != MaxLargeOps+1 {
+	if _, err := applyTxn(s, Txn{Success: ops, Large: true}); err != nil || s.Len(Keys) != MaxLargeOps+1 {
 		t.Errorf("%d keys: %v", s.Len(Keys), err)
 	}
 }
@@ -99,7 +99,7 @@ func TestTallies(t *testing.T) {
 		if random.IntN(3) == 0 {
 			op = Op{Delete: &DeleteOp{Key: key}}
 		}
-		if _, err := transact(s, Txn{Success: []Op{op}}); err != nil {
+		if _, err := applyTxn(s, Txn{Success: []Op{op}}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -92,7 +92,7 @@ func TestHistoryBytesRestored(t *testing.T) {
 	for n := range 100 {
 		put(a, n)
 	}
-	b, err := Restore(options, bytes.NewReader(everything(a)))
+	b, err := Restore(options, bytes.NewReader(snapshotBytes(a)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func TestLargeRevisionIsDroppedInSteps(t *testing.T) {
 			t.Fatalf("a revision that is being dropped: %v", err)
 		}
 		if steps%20 == 10 {
-			restored, err := Restore(options, bytes.NewReader(everything(s)))
+			restored, err := Restore(options, bytes.NewReader(snapshotBytes(s)))
 			if err != nil {
 				t.Fatal(err)
 			}

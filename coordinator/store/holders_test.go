@@ -63,7 +63,7 @@ func TestHolderLists(t *testing.T) {
 			}
 			events := tx.Events()
 			tx.Commit()
-			follow(rt, s.HoldersBefore(events), events, was)
+			completeEvents(rt, s.HoldersBefore(events), events, was)
 			if reading != nil {
 				step(rapid.IntRange(1, 50).Draw(rt, "most"))
 			} else if rapid.Bool().Draw(rt, "read") {
@@ -96,14 +96,14 @@ func TestHolderLists(t *testing.T) {
 		if err != nil {
 			rt.Fatal(err)
 		}
-		follow(rt, l, events, was)
+		completeEvents(rt, l, events, was)
 		if err := s.Check(); err != nil {
 			rt.Fatal(err)
 		}
 	})
 }
 
-// checkHeld compares records with what the locks were.
+// checkHeld compares lock records with the expected state of the locks.
 func checkHeld(t *rapid.T, records []Record, want map[string]string) {
 	t.Helper()
 	if len(records) != len(want) {
@@ -116,8 +116,8 @@ func checkHeld(t *rapid.T, records []Record, want map[string]string) {
 	}
 }
 
-// follow completes the records of events one revision after the other.
-func follow(t *rapid.T, l *HolderLists, events []Event, was []map[string]string) {
+// completeEvents completes the lock records of the events, one revision at a time, and checks the records.
+func completeEvents(t *rapid.T, l *HolderLists, events []Event, was []map[string]string) {
 	t.Helper()
 	for i := range events {
 		e := &events[i]

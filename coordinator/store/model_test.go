@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// model is the store as one would write it down: a full copy of all records
-// for every revision, and every event there ever was.
+// model is a simple reference implementation of Store: a full copy of all records for every revision, and a list of all
+// events.
 type model struct {
 	states  []map[recordName]Record // by revision
 	events  [][]Event               // by revision
 	current map[recordName]Record
-	pending []Event // of the revision under way
+	pending []Event // the events of the open revision
 }
 
 func newModel() *model {
@@ -25,8 +25,8 @@ func newModel() *model {
 
 func (m *model) revision() uint64 { return uint64(len(m.states) - 1) }
 
-// now is the revision that reads within a revision see.
-func (m *model) now() uint64 {
+// readRevision returns the revision that a read sees inside the open revision.
+func (m *model) readRevision() uint64 {
 	if len(m.pending) > 0 {
 		return m.revision() + 1
 	}
@@ -57,7 +57,7 @@ func (m *model) delete(space Space, key string, millis int64) Record {
 	return was
 }
 
-func (m *model) end() {
+func (m *model) endRevision() {
 	if len(m.pending) > 0 {
 		m.states = append(m.states, maps.Clone(m.current))
 		m.events = append(m.events, m.pending)
@@ -72,7 +72,7 @@ func inRange(key, first, end string) bool {
 	return key >= first && (end == Everything || key < end)
 }
 
-func sorted(state map[recordName]Record, space Space, first, end string) []Record {
+func sortedRecords(state map[recordName]Record, space Space, first, end string) []Record {
 	var all []Record
 	for name, r := range state {
 		if name.space == space && inRange(name.key, first, end) {
@@ -83,16 +83,16 @@ func sorted(state map[recordName]Record, space Space, first, end string) []Recor
 	return all
 }
 
-// state is that of a query; gone says which records are to be overlooked.
-func (m *model) query(q Query, gone func(Space, Record) bool) RangeResult {
+// runQuery evaluates a query on the model. Records for which gone returns true are ignored.
+func (m *model) runQuery(q Query, gone func(Space, Record) bool) RangeResult {
 	state := m.current
 	if q.Revision != 0 {
 		if q.Revision <= m.revision() {
 			state = m.states[q.Revision]
 		}
 	}
-	all := slices.DeleteFunc(sorted(state, q.Space, q.Key, q.End), func(r Record) bool { return gone(q.Space, r) })
-	result := RangeResult{Count: uint64(len(all)), Revision: m.now()}
+	all := slices.DeleteFunc(sortedRecords(state, q.Space, q.Key, q.End), func(r Record) bool { return gone(q.Space, r) })
+	result := RangeResult{Count: uint64(len(all)), Revision: m.readRevision()}
 	if q.CountOnly {
 		return result
 	}
@@ -128,7 +128,7 @@ func (m *model) query(q Query, gone func(Space, Record) bool) RangeResult {
 	return result
 }
 
-func (m *model) holds(c Compare, held func(string, uint64) bool) bool {
+func (m *model) evalCompare(c Compare, held func(string, uint64) bool) bool {
 	if c.Target == TargetHeldLock {
 		return held(c.Key, c.Number) == (c.Relation == Equal)
 	}
@@ -149,7 +149,7 @@ func (m *model) holds(c Compare, held func(string, uint64) bool) bool {
 		}
 		return !less && !equal
 	}
-	all := sorted(m.current, Keys, c.Key, c.End)
+	all := sortedRecords(m.current, Keys, c.Key, c.End)
 	if len(all) == 0 {
 		return c.Target != TargetValue && one(Record{})
 	}
@@ -161,12 +161,12 @@ func (m *model) holds(c Compare, held func(string, uint64) bool) bool {
 	return true
 }
 
-// txn carries a transaction out. Compares see the state as it was before, which
-// is handed down.
-func (m *model) txn(before *model, txn *Txn, held func(string, uint64) bool, gone func(Space, Record) bool, millis int64) TxnResult {
+// applyTxn applies a transaction to the model. Compares, also in nested transactions, are evaluated on before, the state
+// before the transaction.
+func (m *model) applyTxn(before *model, txn *Txn, held func(string, uint64) bool, gone func(Space, Record) bool, millis int64) TxnResult {
 	result := TxnResult{Succeeded: true}
 	for _, c := range txn.Compares {
-		result.Succeeded = result.Succeeded && before.holds(c, held)
+		result.Succeeded = result.Succeeded && before.evalCompare(c, held)
 	}
 	ops := txn.Failure
 	if result.Succeeded {
@@ -176,7 +176,7 @@ func (m *model) txn(before *model, txn *Txn, held func(string, uint64) bool, gon
 		var r OpResult
 		switch {
 		case op.Range != nil:
-			found := m.query(*op.Range, gone)
+			found := m.runQuery(*op.Range, gone)
 			r.Range = &found
 		case op.Put != nil:
 			now := m.current[recordName{Keys, op.Put.Key}]
@@ -193,7 +193,7 @@ func (m *model) txn(before *model, txn *Txn, held func(string, uint64) bool, gon
 				r.Put.Prev = now
 			}
 		case op.Delete != nil:
-			all := sorted(m.current, Keys, op.Delete.Key, op.Delete.End)
+			all := sortedRecords(m.current, Keys, op.Delete.Key, op.Delete.End)
 			r.Delete = &DeleteResult{Deleted: uint64(len(all))}
 			for _, d := range all {
 				m.delete(Keys, d.Key, millis)
@@ -202,11 +202,11 @@ func (m *model) txn(before *model, txn *Txn, held func(string, uint64) bool, gon
 				r.Delete.Prevs = all
 			}
 		case op.Txn != nil:
-			nested := m.txn(before, op.Txn, held, gone, millis)
+			nested := m.applyTxn(before, op.Txn, held, gone, millis)
 			r.Txn = &nested
 		}
 		result.Results = append(result.Results, r)
 	}
-	result.Revision = m.now()
+	result.Revision = m.readRevision()
 	return result
 }

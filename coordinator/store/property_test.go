@@ -14,40 +14,40 @@ import (
 	"pgregory.net/rapid"
 )
 
-// free is how the tests' disposable records begin.
-func free(space Space, r Record) bool { return strings.HasPrefix(r.Value, "free") }
+// isDisposable reports whether compaction may drop a record: in these tests, if the value starts with "free".
+func isDisposable(space Space, r Record) bool { return strings.HasPrefix(r.Value, "free") }
 
-var testOptions = Options{QuotaBytes: 40_000, KeepRevisions: 150, KeepMillis: 2000, DropEvents: 40, Disposable: free}
+var testOptions = Options{QuotaBytes: 40_000, KeepRevisions: 150, KeepMillis: 2000, DropEvents: 40, Disposable: isDisposable}
 
-// held is the locks that the tests' transactions find held.
-func held(lock string, token uint64) bool { return lock == "a" && token == 1 }
+// isHeldInTest reports whether a lock counts as held in the transactions of these tests.
+func isHeldInTest(lock string, token uint64) bool { return lock == "a" && token == 1 }
 
-// machine gives one random history to two stores, one that commits after every
-// step and one that commits now and then, and to the model.
-type machine struct {
-	t       *rapid.T
-	each    *Store
-	grouped *Store
-	tx      *Tx // of grouped, nil between batches
-	model   *model
-	millis  int64
-	asked   uint64 // the newest revision that Compact was asked for
-	rows    map[string]string
-	dropped map[droppedRecord]bool
+// modelHarness applies the same random operations to the model and to two stores. The first store commits after every
+// step, and the second store commits at random times.
+type modelHarness struct {
+	t               *rapid.T
+	unbatched       *Store
+	batched         *Store
+	tx              *Tx // the open batch of batched, or nil
+	model           *model
+	millis          int64
+	compactRevision uint64 // the highest revision passed to Compact
+	rows            map[string]string
+	dropped         map[droppedRecord]bool
 
-	walk   *Snapshot // under way on each
-	walked []byte
-	pinned []byte // what it must give
+	openSnapshot *Snapshot // the snapshot in progress on unbatched
+	snapshotData []byte
+	wantSnapshot []byte // the expected content of the snapshot
 
-	reading *IncrementalRead // under way on each
-	asks    Query            // what it answers
-	want    RangeResult
+	reading      *IncrementalRead // the read in progress on unbatched
+	readingQuery Query            // the query of that read
+	want         RangeResult
 
-	txnReading *TxnReading // under way on each
-	txnAsks    *Txn        // what it answers
+	txnReading *TxnReading // the read-only transaction in progress on unbatched
+	readingTxn *Txn        // the request of txnReading
 	txnWant    string
 
-	refused, done, readings, txnReadings int // transactions, and answers in steps
+	refused, done, readings, txnReadings int // counts of transactions and of incremental reads
 }
 
 var (
@@ -56,7 +56,7 @@ var (
 	drawEnd   = rapid.OneOf(rapid.SampledFrom([]string{"", Everything, "b", "c", "a"}), drawKey)
 )
 
-func (m *machine) value(t *rapid.T) string {
+func (m *modelHarness) drawValue(t *rapid.T) string {
 	s := rapid.SampledFrom([]string{"", "x", "y", "free", "free2"}).Draw(t, "value")
 	if rapid.IntRange(0, 30).Draw(t, "large") == 0 {
 		s += strings.Repeat("L", 5000)
@@ -64,23 +64,22 @@ func (m *machine) value(t *rapid.T) string {
 	return s
 }
 
-// both runs a step on both stores.
-func (m *machine) both(step func(*Tx)) {
+// applyToBoth runs a step on both stores.
+func (m *modelHarness) applyToBoth(step func(*Tx)) {
 	if m.tx == nil {
-		m.tx = m.grouped.Begin()
+		m.tx = m.batched.Begin()
 	}
 	step(m.tx)
-	tx := m.each.Begin()
+	tx := m.unbatched.Begin()
 	step(tx)
 	tx.Commit()
-	m.compacted()
+	m.checkCompaction()
 }
 
-// compacted checks how far history may have been dropped, and lets the model
-// forget the records that the store has.
-func (m *machine) compacted() {
-	s := m.each
-	allowed := m.asked
+// checkCompaction checks that the store has not dropped too much history, and removes the dropped records from the model.
+func (m *modelHarness) checkCompaction() {
+	s := m.unbatched
+	allowed := m.compactRevision
 	if rev := s.Revision(); rev > testOptions.KeepRevisions {
 		allowed = max(allowed, rev-testOptions.KeepRevisions+1)
 	}
@@ -99,12 +98,12 @@ func (m *machine) compacted() {
 			break
 		}
 	}
-	if s.Compacted() > allowed || s.Compacted() < m.asked {
-		m.t.Fatalf("compacted to %d, allowed is %d, asked for %d", s.Compacted(), allowed, m.asked)
+	if s.Compacted() > allowed || s.Compacted() < m.compactRevision {
+		m.t.Fatalf("compacted to %d, allowed is %d, asked for %d", s.Compacted(), allowed, m.compactRevision)
 	}
 	for name, r := range m.model.current {
 		_, ok := s.Get(name.space, name.key)
-		if !ok && name.space != Keys && free(name.space, r) && r.Mod <= s.Compacted() {
+		if !ok && name.space != Keys && isDisposable(name.space, r) && r.Mod <= s.Compacted() {
 			m.dropped[droppedRecord{name, r.Mod}] = true
 			delete(m.model.current, name)
 		}
@@ -117,12 +116,12 @@ type droppedRecord struct {
 	mod  uint64
 }
 
-// gone says that the store has dropped a record, which counts for the past too.
-func (m *machine) gone(space Space, r Record) bool {
+// isDropped reports whether the store has dropped a record. A dropped record is missing from earlier revisions too.
+func (m *modelHarness) isDropped(space Space, r Record) bool {
 	return m.dropped[droppedRecord{recordName{space, r.Key}, r.Mod}]
 }
 
-func (m *machine) revisions(t *rapid.T) {
+func (m *modelHarness) writeRevisions(t *rapid.T) {
 	n := rapid.IntRange(1, 30).Draw(t, "revisions")
 	for range n {
 		m.millis += int64(rapid.IntRange(0, 20).Draw(t, "millis"))
@@ -135,13 +134,13 @@ func (m *machine) revisions(t *rapid.T) {
 		changes := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) change {
 			return change{
 				rapid.IntRange(0, 3).Draw(t, "delete") == 0, drawSpace.Draw(t, "space"), drawKey.Draw(t, "key"),
-				m.value(t), rapid.Uint64Range(0, 3).Draw(t, "session"),
+				m.drawValue(t), rapid.Uint64Range(0, 3).Draw(t, "session"),
 			}
 		}), 0, 3).Draw(t, "changes")
 		if len(changes) > 0 && rapid.IntRange(0, 19).Draw(t, "large") == 0 {
-			changes = slices.Repeat(changes, 150) // its history is dropped in several steps
+			changes = slices.Repeat(changes, 150) // enough history that compaction takes several steps
 		}
-		m.both(func(tx *Tx) {
+		m.applyToBoth(func(tx *Tx) {
 			tx.BeginRevision(m.millis)
 			for _, c := range changes {
 				if c.del {
@@ -164,7 +163,7 @@ func (m *machine) revisions(t *rapid.T) {
 			if wrote != (len(m.model.pending) > 0) {
 				t.Fatalf("wrote %v", wrote)
 			}
-			m.model.end()
+			m.model.endRevision()
 			if rev != m.model.revision() {
 				t.Fatalf("revision %d, want %d", rev, m.model.revision())
 			}
@@ -172,7 +171,7 @@ func (m *machine) revisions(t *rapid.T) {
 	}
 }
 
-func (m *machine) drawTxn(t *rapid.T, depth int) *Txn {
+func (m *modelHarness) drawTxn(t *rapid.T, depth int) *Txn {
 	txn := &Txn{}
 	for range rapid.IntRange(0, 2).Draw(t, "compares") {
 		c := Compare{
@@ -194,7 +193,7 @@ func (m *machine) drawTxn(t *rapid.T, depth int) *Txn {
 			case 0, 1:
 				op.Put = &PutOp{Key: drawKey.Draw(t, "key"), Prev: rapid.Bool().Draw(t, "prev")}
 				if op.Put.KeepValue = rapid.IntRange(0, 4).Draw(t, "keep value") == 0; !op.Put.KeepValue {
-					op.Put.Value = []byte(m.value(t))
+					op.Put.Value = []byte(m.drawValue(t))
 				}
 				if op.Put.KeepSession = rapid.IntRange(0, 4).Draw(t, "keep session") == 0; !op.Put.KeepSession {
 					op.Put.Session = rapid.Uint64Range(0, 3).Draw(t, "session")
@@ -218,15 +217,15 @@ func (m *machine) drawTxn(t *rapid.T, depth int) *Txn {
 	return txn
 }
 
-func (m *machine) txn(t *rapid.T) {
+func (m *modelHarness) checkTxn(t *rapid.T) {
 	txn := m.drawTxn(t, 1)
-	txn.Held = held
+	txn.Held = isHeldInTest
 	apart := m.txnReading == nil && rapid.Bool().Draw(t, "ranges apart")
 	if apart {
-		inKeys(txn)
+		restrictToKeys(txn)
 	}
 	m.millis++
-	m.both(func(tx *Tx) {
+	m.applyToBoth(func(tx *Tx) {
 		tx.BeginRevision(m.millis)
 		b := txnBudget{t: tx}
 		w, err := tx.chooseBranches(&b, txn, txn)
@@ -240,8 +239,8 @@ func (m *machine) txn(t *rapid.T) {
 		} else {
 			got, err = tx.Txn(*txn)
 		}
-		if err == nil && !apart && tx != m.tx && (!foreseen || b.returnedBytes != returned(&got)) {
-			t.Fatalf("txn %+v: the estimate was %d returned bytes, and it returns %d", txn, b.returnedBytes, returned(&got))
+		if err == nil && !apart && tx != m.tx && (!foreseen || b.returnedBytes != returnedBytes(&got)) {
+			t.Fatalf("txn %+v: the estimate was %d returned bytes, and it returns %d", txn, b.returnedBytes, returnedBytes(&got))
 		}
 		_, wrote := tx.EndRevision()
 		switch {
@@ -259,27 +258,27 @@ func (m *machine) txn(t *rapid.T) {
 		}
 		m.done++
 		before := &model{current: maps.Clone(m.model.current)}
-		want := m.model.txn(before, txn, held, m.gone, m.millis)
-		m.model.end()
+		want := m.model.applyTxn(before, txn, isHeldInTest, m.isDropped, m.millis)
+		m.model.endRevision()
 		if apart {
 			got.Revision = tx.s.Revision()
-			if m.txnReading, err = m.each.CompleteTxn(txn, &got); err != nil {
-				m.txnReading = nil // a compaction of everything, and then nothing changed
-				if got.Revision >= m.each.Compacted() {
+			if m.txnReading, err = m.unbatched.CompleteTxn(txn, &got); err != nil {
+				m.txnReading = nil // all history was compacted, and nothing changed afterwards
+				if got.Revision >= m.unbatched.Compacted() {
 					t.Fatal(err)
 				}
 			}
-			m.txnAsks, m.txnWant = txn, tidy(want)
+			m.readingTxn, m.txnWant = txn, formatNormalized(want)
 			return
 		}
-		if m.model.revision() != tx.s.Revision() || !reflect.DeepEqual(tidy(want), tidy(got)) {
+		if m.model.revision() != tx.s.Revision() || !reflect.DeepEqual(formatNormalized(want), formatNormalized(got)) {
 			t.Fatalf("txn %+v\n got %+v\nwant %+v", txn, got, want)
 		}
 	})
 }
 
-// tidy makes empty lists the same as none.
-func tidy(r TxnResult) string {
+// formatNormalized formats a result so that empty lists and nil lists look the same.
+func formatNormalized(r TxnResult) string {
 	var b strings.Builder
 	fmt.Fprint(&b, r.Succeeded, r.Revision)
 	for _, o := range r.Results {
@@ -291,13 +290,13 @@ func tidy(r TxnResult) string {
 		case o.Delete != nil:
 			fmt.Fprintf(&b, " delete %v", *o.Delete)
 		case o.Txn != nil:
-			fmt.Fprintf(&b, " txn (%s)", tidy(*o.Txn))
+			fmt.Fprintf(&b, " txn (%s)", formatNormalized(*o.Txn))
 		}
 	}
 	return b.String()
 }
 
-func (m *machine) drawQuery(t *rapid.T) Query {
+func (m *modelHarness) drawQuery(t *rapid.T) Query {
 	q := Query{
 		Space: drawSpace.Draw(t, "space"), Key: drawKey.Draw(t, "key"), End: drawEnd.Draw(t, "end"),
 		Limit: rapid.Uint64Range(0, 4).Draw(t, "limit"), Order: Order(rapid.IntRange(0, int(numOrders)-1).Draw(t, "order")),
@@ -305,7 +304,7 @@ func (m *machine) drawQuery(t *rapid.T) Query {
 		CountOnly: rapid.IntRange(0, 4).Draw(t, "count only") == 0,
 	}
 	if rapid.Bool().Draw(t, "past") {
-		q.Revision = rapid.Uint64Range(m.each.Compacted(), m.model.revision()).Draw(t, "revision")
+		q.Revision = rapid.Uint64Range(m.unbatched.Compacted(), m.model.revision()).Draw(t, "revision")
 	}
 	if rapid.IntRange(0, 3).Draw(t, "bounds") == 0 {
 		bound := rapid.Uint64Range(0, m.model.revision()+1)
@@ -315,13 +314,13 @@ func (m *machine) drawQuery(t *rapid.T) Query {
 	return q
 }
 
-func (m *machine) query(t *rapid.T) {
+func (m *modelHarness) checkQuery(t *rapid.T) {
 	q := m.drawQuery(t)
-	got, err := m.each.Range(q)
+	got, err := m.unbatched.Range(q)
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := m.model.query(q, m.gone)
+	want := m.model.runQuery(q, m.isDropped)
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Fatalf("%+v\n got %+v\nwant %+v", q, got, want)
 	}
@@ -329,28 +328,28 @@ func (m *machine) query(t *rapid.T) {
 		return
 	}
 	q.NoCount = true
-	if page, err := m.each.Range(q); err != nil || fmt.Sprint(page.Records) != fmt.Sprint(want.Records) || page.More != want.More {
+	if page, err := m.unbatched.Range(q); err != nil || fmt.Sprint(page.Records) != fmt.Sprint(want.Records) || page.More != want.More {
 		t.Fatalf("%+v\n got %+v, %v\nwant %+v", q, page, err, want)
 	}
 }
 
-// read answers a query in steps, between which the history goes on.
-func (m *machine) read(t *rapid.T) {
+// stepIncrementalRead starts or continues an incremental read. Other operations run between the steps of the read.
+func (m *modelHarness) stepIncrementalRead(t *rapid.T) {
 	if m.reading == nil {
 		q := m.drawQuery(t)
 		q.Space = Keys // the store forgets records of the other spaces without an event
 		q.NoCount = q.Order == ByKey && !q.Descending && rapid.Bool().Draw(t, "no count")
-		reading, err := m.each.Read(q)
+		reading, err := m.unbatched.Read(q)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.reading, m.asks, m.want = reading, q, m.model.query(q, m.gone)
+		m.reading, m.readingQuery, m.want = reading, q, m.model.runQuery(q, m.isDropped)
 	}
 	for range rapid.IntRange(1, 3).Draw(t, "steps") {
 		done, err := m.reading.Step(rapid.IntRange(1, 10).Draw(t, "records"))
 		if err != nil {
-			if at := m.reading.view.q.Revision; !errors.Is(err, ErrCompacted) || at >= m.each.Compacted() {
-				t.Fatalf("%+v at revision %d: %v", m.asks, at, err)
+			if at := m.reading.view.q.Revision; !errors.Is(err, ErrCompacted) || at >= m.unbatched.Compacted() {
+				t.Fatalf("%+v at revision %d: %v", m.readingQuery, at, err)
 			}
 			m.reading = nil
 			return
@@ -359,38 +358,39 @@ func (m *machine) read(t *rapid.T) {
 			continue
 		}
 		got := m.reading.Result()
-		if m.reading = nil; m.asks.Revision != 0 {
-			m.want.Revision = m.each.Revision()
+		if m.reading = nil; m.readingQuery.Revision != 0 {
+			m.want.Revision = m.unbatched.Revision()
 		}
-		if m.asks.NoCount {
+		if m.readingQuery.NoCount {
 			m.want.Count = 0
 		}
 		if fmt.Sprint(got) != fmt.Sprint(m.want) {
-			t.Fatalf("%+v in steps\n got %+v\nwant %+v", m.asks, got, m.want)
+			t.Fatalf("%+v in steps\n got %+v\nwant %+v", m.readingQuery, got, m.want)
 		}
 		m.readings++
 		return
 	}
 }
 
-// readOnly leaves out what a transaction writes.
-func readOnly(txn *Txn) {
+// removeWrites removes the write operations from a transaction.
+func removeWrites(txn *Txn) {
 	for _, ops := range []*[]Op{&txn.Success, &txn.Failure} {
 		*ops = slices.DeleteFunc(*ops, func(op Op) bool { return op.Put != nil || op.Delete != nil })
 		for _, op := range *ops {
 			if op.Txn != nil {
-				readOnly(op.Txn)
+				removeWrites(op.Txn)
 			}
 		}
 	}
 }
 
-// inKeys has a transaction read the space of keys alone: the store forgets records of the other spaces without an event.
-func inKeys(txn *Txn) {
+// restrictToKeys makes a transaction read only the Keys space, because the store drops records of the other spaces without
+// an event.
+func restrictToKeys(txn *Txn) {
 	for _, ops := range [][]Op{txn.Success, txn.Failure} {
 		for _, op := range ops {
 			if op.Txn != nil {
-				inKeys(op.Txn)
+				restrictToKeys(op.Txn)
 			} else if op.Range != nil {
 				op.Range.Space = Keys
 			}
@@ -398,17 +398,18 @@ func inKeys(txn *Txn) {
 	}
 }
 
-// readTxn answers a transaction that writes nothing in steps, between which the history goes on.
-func (m *machine) readTxn(t *rapid.T) {
+// stepIncrementalTxn starts or continues an incremental read-only transaction. Other operations run between the steps of
+// the transaction.
+func (m *modelHarness) stepIncrementalTxn(t *rapid.T) {
 	if m.txnReading == nil {
 		txn := m.drawTxn(t, 1)
-		readOnly(txn)
-		inKeys(txn)
-		txn.Held = held
+		removeWrites(txn)
+		restrictToKeys(txn)
+		txn.Held = isHeldInTest
 		if !txn.ReadsOnly() {
 			t.Fatalf("%+v writes", txn)
 		}
-		tx := m.each.Begin()
+		tx := m.unbatched.Begin()
 		tx.BeginRevision(m.millis)
 		want, err := tx.Txn(*txn)
 		tx.EndRevision()
@@ -416,7 +417,7 @@ func (m *machine) readTxn(t *rapid.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.txnReading, m.txnAsks, m.txnWant = m.each.ReadTxn(txn), txn, tidy(want)
+		m.txnReading, m.readingTxn, m.txnWant = m.unbatched.ReadTxn(txn), txn, formatNormalized(want)
 	}
 	r := m.txnReading
 	for range rapid.IntRange(1, 3).Draw(t, "steps") {
@@ -424,8 +425,8 @@ func (m *machine) readTxn(t *rapid.T) {
 		done, err := r.Step(rapid.IntRange(1, 30).Draw(t, "work"))
 		again := !r.completing && r.revision != from
 		if err != nil || again { // compaction has dropped a revision
-			if err != nil && !errors.Is(err, ErrCompacted) || again && from >= m.each.Compacted() {
-				t.Fatalf("%+v at revision %d: %v", m.txnAsks, from, err)
+			if err != nil && !errors.Is(err, ErrCompacted) || again && from >= m.unbatched.Compacted() {
+				t.Fatalf("%+v at revision %d: %v", m.readingTxn, from, err)
 			}
 			m.txnReading = nil
 			return
@@ -433,8 +434,8 @@ func (m *machine) readTxn(t *rapid.T) {
 		if !done {
 			continue
 		}
-		if got := tidy(*r.Result()); got != m.txnWant {
-			t.Fatalf("%+v in steps\n got %s\nwant %s", m.txnAsks, got, m.txnWant)
+		if got := formatNormalized(*r.Result()); got != m.txnWant {
+			t.Fatalf("%+v in steps\n got %s\nwant %s", m.readingTxn, got, m.txnWant)
 		}
 		m.txnReading = nil
 		m.txnReadings++
@@ -442,23 +443,23 @@ func (m *machine) readTxn(t *rapid.T) {
 	}
 }
 
-func (m *machine) since(t *rapid.T) {
+func (m *modelHarness) checkEventsSince(t *rapid.T) {
 	from := rapid.Uint64Range(0, m.model.revision()+2).Draw(t, "from")
 	maxEvents := rapid.IntRange(1, 100).Draw(t, "max events")
 	maxBytes := rapid.SampledFrom([]int{1, 100, 10_000, 1 << 20}).Draw(t, "max bytes")
-	if from < m.each.WatchableFrom() {
-		if _, _, err := m.each.Since(from, maxEvents, maxBytes); !errors.Is(err, ErrCompacted) {
-			t.Fatalf("since %d, kept from %d: %v", from, m.each.WatchableFrom(), err)
+	if from < m.unbatched.WatchableFrom() {
+		if _, _, err := m.unbatched.Since(from, maxEvents, maxBytes); !errors.Is(err, ErrCompacted) {
+			t.Fatalf("since %d, kept from %d: %v", from, m.unbatched.WatchableFrom(), err)
 		}
-		from = m.each.WatchableFrom()
+		from = m.unbatched.WatchableFrom()
 	}
 	var want []Event
 	for rev := from; rev <= m.model.revision(); rev++ {
 		want = append(want, m.model.events[rev]...)
 	}
 	next := from
-	for next <= m.each.Revision() {
-		events, after, err := m.each.Since(next, maxEvents, maxBytes)
+	for next <= m.unbatched.Revision() {
+		events, after, err := m.unbatched.Since(next, maxEvents, maxBytes)
 		if err != nil || after <= next || len(events) == 0 && next > 1 {
 			t.Fatalf("since %d: %d events, next is %d: %v", next, len(events), after, err)
 		}
@@ -471,15 +472,15 @@ func (m *machine) since(t *rapid.T) {
 		}
 		want, next = want[len(events):], after
 	}
-	if len(want) > 0 || next != max(from, m.each.Revision()+1) {
+	if len(want) > 0 || next != max(from, m.unbatched.Revision()+1) {
 		t.Fatalf("since %d: %d events missing, next is %d", from, len(want), next)
 	}
 }
 
-func (m *machine) compact(t *rapid.T) {
-	rev := rapid.Uint64Range(m.each.Compacted()/2, m.model.revision()+1).Draw(t, "revision")
-	compacted := m.each.Compacted()
-	m.both(func(tx *Tx) {
+func (m *modelHarness) compact(t *rapid.T) {
+	rev := rapid.Uint64Range(m.unbatched.Compacted()/2, m.model.revision()+1).Draw(t, "revision")
+	compacted := m.unbatched.Compacted()
+	m.applyToBoth(func(tx *Tx) {
 		err := tx.Compact(rev)
 		switch {
 		case rev <= compacted:
@@ -493,20 +494,20 @@ func (m *machine) compact(t *rapid.T) {
 		case err != nil:
 			t.Fatal(err)
 		default:
-			m.asked = rev
+			m.compactRevision = rev
 		}
 	})
 }
 
-func (m *machine) autoCompact(t *rapid.T) {
+func (m *modelHarness) autoCompact(t *rapid.T) {
 	m.millis += int64(rapid.IntRange(0, 1000).Draw(t, "millis"))
-	m.both(func(tx *Tx) { tx.AutoCompact(m.millis) })
+	m.applyToBoth(func(tx *Tx) { tx.AutoCompact(m.millis) })
 }
 
-func (m *machine) row(t *rapid.T) {
-	key, value := drawKey.Draw(t, "key"), m.value(t)
+func (m *modelHarness) writeRow(t *rapid.T) {
+	key, value := drawKey.Draw(t, "key"), m.drawValue(t)
 	unset := rapid.Bool().Draw(t, "unset")
-	m.both(func(tx *Tx) {
+	m.applyToBoth(func(tx *Tx) {
 		if unset {
 			if _, had := m.rows[key]; tx.Unset('t', []byte(key)) != had && tx != m.tx {
 				t.Fatalf("unset of row %q, there was one: %v", key, had)
@@ -520,34 +521,34 @@ func (m *machine) row(t *rapid.T) {
 		m.rows[key] = value
 	}
 	got := map[string]string{}
-	m.each.Rows('t', nil, func(key, value string) bool { got[key] = value; return true })
+	m.unbatched.Rows('t', nil, func(key, value string) bool { got[key] = value; return true })
 	if !maps.Equal(got, m.rows) {
 		t.Fatalf("rows %q, want %q", got, m.rows)
 	}
 }
 
-func (m *machine) snapshot(t *rapid.T) {
-	if m.walk == nil {
-		m.pinned, m.walked = everything(m.each), nil
-		m.walk = m.each.Snapshot()
+func (m *modelHarness) stepSnapshot(t *rapid.T) {
+	if m.openSnapshot == nil {
+		m.wantSnapshot, m.snapshotData = snapshotBytes(m.unbatched), nil
+		m.openSnapshot = m.unbatched.Snapshot()
 	}
 	for range rapid.IntRange(0, 3).Draw(t, "pieces") {
-		piece, done := m.walk.Next(nil)
-		m.walked = append(m.walked, piece...)
+		piece, done := m.openSnapshot.Next(nil)
+		m.snapshotData = append(m.snapshotData, piece...)
 		if !done {
 			continue
 		}
-		m.walk.Close()
-		m.walk = nil
-		if !bytes.Equal(m.walked, m.pinned) {
+		m.openSnapshot.Close()
+		m.openSnapshot = nil
+		if !bytes.Equal(m.snapshotData, m.wantSnapshot) {
 			t.Fatalf("snapshot taken while writes went on differs")
 		}
-		m.restore(t, m.walked)
+		m.restoreStore(t, m.snapshotData)
 		return
 	}
 }
 
-func (m *machine) restore(t *rapid.T, b []byte) {
+func (m *modelHarness) restoreStore(t *rapid.T, b []byte) {
 	s, err := Restore(testOptions, bytes.NewReader(b))
 	if err != nil {
 		t.Fatal(err)
@@ -556,41 +557,41 @@ func (m *machine) restore(t *rapid.T, b []byte) {
 	if err := s.Check(); err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(everything(s), b) {
+	if !bytes.Equal(snapshotBytes(s), b) {
 		t.Fatal("a restored store gives another snapshot")
 	}
 }
 
-// restart goes on with a store restored from a snapshot of the old one.
-func (m *machine) restart(t *rapid.T) {
-	if m.walk != nil {
+// restartFromSnapshot replaces a store with a new store that is restored from a snapshot.
+func (m *modelHarness) restartFromSnapshot(t *rapid.T) {
+	if m.openSnapshot != nil {
 		return
 	}
-	s, err := Restore(testOptions, bytes.NewReader(everything(m.each)))
+	s, err := Restore(testOptions, bytes.NewReader(snapshotBytes(m.unbatched)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Gradual = m.grouped.Gradual
-	m.each.Close()
-	m.each, m.reading, m.txnReading = s, nil, nil
+	s.Gradual = m.batched.Gradual
+	m.unbatched.Close()
+	m.unbatched, m.reading, m.txnReading = s, nil, nil
 }
 
-// commit closes the batch of the one store: now they are equal.
-func (m *machine) commit(t *rapid.T) {
+// commitBatch commits the open batch of the batched store, after which both stores are equal.
+func (m *modelHarness) commitBatch(t *rapid.T) {
 	if m.tx != nil {
 		m.tx.Commit()
 		m.tx = nil
 	}
-	if m.each.Hash() != m.grouped.Hash() {
+	if m.unbatched.Hash() != m.batched.Hash() {
 		t.Fatal("the grouping of calls into batches has left a trace")
 	}
 }
 
-func (m *machine) check(t *rapid.T) {
-	if err := m.each.Check(); err != nil {
+func (m *modelHarness) checkState(t *rapid.T) {
+	if err := m.unbatched.Check(); err != nil {
 		t.Fatal(err)
 	}
-	if full := m.each.Bytes() >= testOptions.QuotaBytes; full && !m.each.Full() {
+	if full := m.unbatched.Bytes() >= testOptions.QuotaBytes; full && !m.unbatched.Full() {
 		t.Fatal("at the quota and not full")
 	}
 	for session := range uint64(4) {
@@ -601,40 +602,40 @@ func (m *machine) check(t *rapid.T) {
 			}
 		}
 		slices.Sort(want)
-		if got := m.each.Owned(session, 1000); !slices.Equal(got, want) {
+		if got := m.unbatched.Owned(session, 1000); !slices.Equal(got, want) {
 			t.Fatalf("session %d owns %q, want %q", session, got, want)
 		}
 	}
 }
 
 // runModel applies random operations to two stores and the model, and returns the machine with its counts.
-func runModel(t *rapid.T) *machine {
-	m := &machine{t: t, each: New(testOptions), grouped: New(testOptions), model: newModel()}
+func runModel(t *rapid.T) *modelHarness {
+	m := &modelHarness{t: t, unbatched: New(testOptions), batched: New(testOptions), model: newModel()}
 	m.rows, m.dropped = map[string]string{}, map[droppedRecord]bool{}
-	m.grouped.Gradual = rapid.Bool().Draw(t, "gradual")
-	m.each.Gradual = m.grouped.Gradual
+	m.batched.Gradual = rapid.Bool().Draw(t, "gradual")
+	m.unbatched.Gradual = m.batched.Gradual
 	defer func() {
-		m.grouped.Close()
-		m.each.Close()
+		m.batched.Close()
+		m.unbatched.Close()
 	}()
 	t.Repeat(map[string]func(*rapid.T){
-		"revisions":   m.revisions,
-		"txn":         m.txn,
-		"txn2":        m.txn,
-		"query":       m.query,
-		"query2":      m.query,
-		"read":        m.read,
-		"read2":       m.read,
-		"readTxn":     m.readTxn,
-		"readTxn2":    m.readTxn,
-		"since":       m.since,
+		"revisions":   m.writeRevisions,
+		"txn":         m.checkTxn,
+		"txn2":        m.checkTxn,
+		"query":       m.checkQuery,
+		"query2":      m.checkQuery,
+		"read":        m.stepIncrementalRead,
+		"read2":       m.stepIncrementalRead,
+		"readTxn":     m.stepIncrementalTxn,
+		"readTxn2":    m.stepIncrementalTxn,
+		"since":       m.checkEventsSince,
 		"compact":     m.compact,
 		"autoCompact": m.autoCompact,
-		"row":         m.row,
-		"snapshot":    m.snapshot,
-		"restart":     m.restart,
-		"commit":      m.commit,
-		"":            m.check,
+		"row":         m.writeRow,
+		"snapshot":    m.stepSnapshot,
+		"restart":     m.restartFromSnapshot,
+		"commit":      m.commitBatch,
+		"":            m.checkState,
 	})
 	return m
 }

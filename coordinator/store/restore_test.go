@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// small is a store with a bit of everything in it.
-func small(t testing.TB) *Store {
+// newSampleStore returns a small store that contains every kind of data.
+func newSampleStore(t testing.TB) *Store {
 	s := New(testOptions)
 	t.Cleanup(s.Close)
 	tx := s.Begin()
@@ -30,7 +30,7 @@ func small(t testing.TB) *Store {
 
 // TestRestoreRefusesEveryCut restores every beginning of a snapshot.
 func TestRestoreRefusesEveryCut(t *testing.T) {
-	all := everything(small(t))
+	all := snapshotBytes(newSampleStore(t))
 	for n := range all {
 		if s, err := Restore(testOptions, bytes.NewReader(all[:n])); !errors.Is(err, ErrSnapshot) {
 			t.Fatalf("%d of %d bytes: %v, %v", n, len(all), s, err)
@@ -56,12 +56,12 @@ func TestRestoreReturnsErrorsOfTheReader(t *testing.T) {
 // refused, or gives a store that can be read to the end. (What the bits mean is
 // guarded by the checksums of the file that a snapshot lies in.)
 func TestRestoreFlippedBits(t *testing.T) {
-	all := everything(small(t))
+	all := snapshotBytes(newSampleStore(t))
 	refused := 0
 	for i := range all {
 		for _, bit := range []int{i % 8, 7} {
 			all[i] ^= 1 << bit
-			if !survives(t, all) {
+			if !restoreAndUse(t, all) {
 				refused++
 			}
 			all[i] ^= 1 << bit
@@ -72,8 +72,9 @@ func TestRestoreFlippedBits(t *testing.T) {
 	}
 }
 
-// survives restores b and, if that succeeds, uses the store.
-func survives(t testing.TB, b []byte) bool {
+// restoreAndUse restores the snapshot b and, if the restore succeeds, uses the store. It reports whether the restore
+// succeeded.
+func restoreAndUse(t testing.TB, b []byte) bool {
 	s, err := Restore(testOptions, bytes.NewReader(b))
 	if err != nil {
 		if !errors.Is(err, ErrSnapshot) {
@@ -82,7 +83,7 @@ func survives(t testing.TB, b []byte) bool {
 		return false
 	}
 	defer s.Close()
-	_ = s.Check() // what it finds is what was damaged; it must not fail otherwise
+	_ = s.Check() // Check may report the damage, but must not panic
 	for from := s.WatchableFrom(); from <= s.Revision(); {
 		_, next, err := s.Since(from, 10, 1000)
 		if err != nil || next <= from {
@@ -95,7 +96,7 @@ func survives(t testing.TB, b []byte) bool {
 			t.Fatal(err)
 		}
 	}
-	if !bytes.Equal(everything(s), b) {
+	if !bytes.Equal(snapshotBytes(s), b) {
 		t.Fatal("what was restored is another state")
 	}
 	tx := s.Begin()
@@ -110,15 +111,15 @@ func survives(t testing.TB, b []byte) bool {
 }
 
 func FuzzRestore(f *testing.F) {
-	f.Add(everything(small(f)))
+	f.Add(snapshotBytes(newSampleStore(f)))
 	empty := New(Options{})
-	f.Add(everything(empty))
+	f.Add(snapshotBytes(empty))
 	empty.Close()
 	f.Add([]byte(snapshotMagic + "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01\x00\x00\x02\xff\xff\xff\xff\x7f"))
-	if !survives(f, everything(small(f))) {
+	if !restoreAndUse(f, snapshotBytes(newSampleStore(f))) {
 		f.Fatal("the valid seed was rejected")
 	}
-	f.Fuzz(func(t *testing.T, b []byte) { survives(t, b) })
+	f.Fuzz(func(t *testing.T, b []byte) { restoreAndUse(t, b) })
 }
 
 // TestRestoredValuesAreFreed: a value from a snapshot takes no memory once its row has another one.
@@ -139,7 +140,7 @@ func TestRestoredValuesAreFreed(t *testing.T) {
 		return int64(m.HeapAlloc)
 	}
 	set(make([]byte, size))
-	snapshot := everything(s)
+	snapshot := snapshotBytes(s)
 	var err error
 	if s, err = Restore(Options{}, bytes.NewReader(snapshot)); err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ func TestScripts(t *testing.T) {
 		s := &script{store: New(testOptions), millis: 1000}
 		defer func() { s.store.Close() }()
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
-			out := s.run(d)
+			out := s.runDirective(d)
 			if err := s.store.Check(); err != nil {
 				t.Fatal(d.Pos, err)
 			}
@@ -31,14 +31,14 @@ func TestScripts(t *testing.T) {
 }
 
 type script struct {
-	store  *Store
-	walk   *Snapshot
-	walked []byte
-	millis int64
+	store        *Store
+	snapshot     *Snapshot
+	snapshotData []byte
+	millis       int64
 }
 
-// write runs fn as one revision of one batch.
-func (s *script) write(fn func(*Tx) string) string {
+// writeRevision runs fn as the only revision of a new batch.
+func (s *script) writeRevision(fn func(*Tx) string) string {
 	tx := s.store.Begin()
 	s.millis++
 	tx.BeginRevision(s.millis)
@@ -46,7 +46,7 @@ func (s *script) write(fn func(*Tx) string) string {
 	rev, wrote := tx.EndRevision()
 	tx.Commit()
 	for i := range tx.Events() {
-		out += event(&tx.Events()[i]) + "\n"
+		out += formatEvent(&tx.Events()[i]) + "\n"
 	}
 	if wrote {
 		return out + fmt.Sprintf("revision %d\n", rev)
@@ -54,26 +54,26 @@ func (s *script) write(fn func(*Tx) string) string {
 	return out + "nothing written\n"
 }
 
-func (s *script) run(d *datadriven.TestData) string {
-	a := args(d)
+func (s *script) runDirective(d *datadriven.TestData) string {
+	a := directiveArguments(d)
 	switch d.Cmd {
 	case "put":
-		return s.write(func(tx *Tx) string {
+		return s.writeRevision(func(tx *Tx) string {
 			_, err := tx.Put(a.space(), a.text("key"), []byte(a.text("value")), a.number("session"))
-			return failure(err)
+			return formatError(err)
 		})
 	case "delete":
-		return s.write(func(tx *Tx) string {
+		return s.writeRevision(func(tx *Tx) string {
 			return fmt.Sprintf("deleted %d\n", len(tx.DeleteRange(a.space(), a.text("key"), a.text("end"))))
 		})
-	case "fill": // n puts, a revision each
+	case "fill": // n puts, each in its own revision
 		for i := range a.number("n") {
-			s.write(func(tx *Tx) string {
+			s.writeRevision(func(tx *Tx) string {
 				_, err := tx.Put(a.space(), a.text("key")+strconv.Itoa(int(i%10)), []byte(a.text("value")), 0)
-				return failure(err)
+				return formatError(err)
 			})
 		}
-		return s.status()
+		return s.formatStatus()
 	case "get":
 		r, ok := s.store.Get(a.space(), a.text("key"))
 		if !ok {
@@ -82,40 +82,40 @@ func (s *script) run(d *datadriven.TestData) string {
 		return formatRecord(r) + "\n"
 	case "range":
 		r, err := s.store.Range(a.query())
-		return failure(err) + found(&r)
+		return formatError(err) + formatRange(&r)
 	case "txn":
-		return s.write(func(tx *Tx) string {
+		return s.writeRevision(func(tx *Tx) string {
 			txn := parseTxn(d.Input)
-			txn.Held = held
+			txn.Held = isHeldInTest
 			txn.Alive = func(session uint64) bool { return session < 100 }
 			r, err := tx.Txn(*txn)
 			if err != nil {
-				return failure(err)
+				return formatError(err)
 			}
-			return outcome(r, "")
+			return formatTxnResult(r, "")
 		})
 	case "since":
-		events, next, err := s.store.Since(a.number("from"), int(a.or("events", 1000)), int(a.or("bytes", 1<<20)))
-		out := failure(err)
+		events, next, err := s.store.Since(a.number("from"), int(a.numberOr("events", 1000)), int(a.numberOr("bytes", 1<<20)))
+		out := formatError(err)
 		for i := range events {
-			out += event(&events[i]) + "\n"
+			out += formatEvent(&events[i]) + "\n"
 		}
 		return out + fmt.Sprintf("next %d\n", next)
 	case "compact":
 		tx := s.store.Begin()
 		defer tx.Commit()
-		return failure(tx.Compact(a.number("revision"))) + s.status()
+		return formatError(tx.Compact(a.number("revision"))) + s.formatStatus()
 	case "compactall":
 		tx := s.store.Begin()
 		defer tx.Commit()
 		tx.CompactAll()
-		return s.status()
+		return s.formatStatus()
 	case "autocompact":
 		tx := s.store.Begin()
 		defer tx.Commit()
 		s.millis += int64(a.number("millis"))
 		tx.AutoCompact(s.millis)
-		return s.status()
+		return s.formatStatus()
 	case "set":
 		tx := s.store.Begin()
 		tx.Set(Table(a.text("table")[0]), []byte(a.text("key")), []byte(a.text("value")))
@@ -135,34 +135,34 @@ func (s *script) run(d *datadriven.TestData) string {
 	case "owned":
 		return fmt.Sprintf("%q\n", s.store.Owned(a.number("session"), 100))
 	case "status":
-		return s.status()
+		return s.formatStatus()
 	case "snapshot":
-		s.walk, s.walked = s.store.Snapshot(), nil
+		s.snapshot, s.snapshotData = s.store.Snapshot(), nil
 		return ""
-	case "restore": // walks the snapshot to its end and goes on with what it held
+	case "restore": // finishes the snapshot and continues with a store restored from the snapshot
 		for done := false; !done; {
 			var piece []byte
-			piece, done = s.walk.Next(nil)
-			s.walked = append(s.walked, piece...)
+			piece, done = s.snapshot.Next(nil)
+			s.snapshotData = append(s.snapshotData, piece...)
 		}
-		s.walk.Close()
-		r, err := Restore(testOptions, bytes.NewReader(s.walked))
+		s.snapshot.Close()
+		r, err := Restore(testOptions, bytes.NewReader(s.snapshotData))
 		if err != nil {
-			return failure(err)
+			return formatError(err)
 		}
 		s.store.Close()
 		s.store = r
-		return s.status()
+		return s.formatStatus()
 	}
 	return "unknown directive\n"
 }
 
-func (s *script) status() string {
+func (s *script) formatStatus() string {
 	return fmt.Sprintf("revision %d, compacted %d, %d bytes, full %v, %d keys, %d locks\n",
 		s.store.Revision(), s.store.Compacted(), s.store.Bytes(), s.store.Full(), s.store.Len(Keys), s.store.Len(Locks))
 }
 
-func failure(err error) string {
+func formatError(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -176,14 +176,14 @@ func formatRecord(r Record) string {
 	return fmt.Sprintf("%.20s=%.20q create %d mod %d version %d session %d", r.Key, r.Value, r.Create, r.Mod, r.Version, r.Session)
 }
 
-func event(e *Event) string {
+func formatEvent(e *Event) string {
 	if e.Deleted {
 		return fmt.Sprintf("  delete %s %.20s at %d, %d ms; was %s", e.Space, e.Record.Key, e.Revision(), e.Millis, formatRecord(e.Prev))
 	}
 	return fmt.Sprintf("  put %s %s, %d ms; was %s", e.Space, formatRecord(e.Record), e.Millis, formatRecord(e.Prev))
 }
 
-func found(r *RangeResult) string {
+func formatRange(r *RangeResult) string {
 	out := fmt.Sprintf("count %d more %v at %d\n", r.Count, r.More, r.Revision)
 	for _, one := range r.Records {
 		out += "  " + formatRecord(one) + "\n"
@@ -191,27 +191,27 @@ func found(r *RangeResult) string {
 	return out
 }
 
-func outcome(r TxnResult, indent string) string {
+func formatTxnResult(r TxnResult, indent string) string {
 	out := fmt.Sprintf("%ssucceeded %v\n", indent, r.Succeeded)
 	for _, o := range r.Results {
 		switch {
 		case o.Range != nil:
-			out += indent + "range: " + found(o.Range)
+			out += indent + "range: " + formatRange(o.Range)
 		case o.Put != nil:
 			out += indent + "put: was " + formatRecord(o.Put.Prev) + "\n"
 		case o.Delete != nil:
 			out += fmt.Sprintf("%sdelete: %d, %d told\n", indent, o.Delete.Deleted, len(o.Delete.Prevs))
 		case o.Txn != nil:
-			out += outcome(*o.Txn, indent+"  ")
+			out += formatTxnResult(*o.Txn, indent+"  ")
 		}
 	}
 	return out
 }
 
-// arguments of a directive or of a line of a transaction.
+// arguments holds the arguments of a directive, or of one line of a transaction.
 type arguments map[string]string
 
-func args(d *datadriven.TestData) arguments {
+func directiveArguments(d *datadriven.TestData) arguments {
 	a := arguments{}
 	for _, arg := range d.CmdArgs {
 		a[arg.Key] = strings.Join(arg.Vals, ",")
@@ -219,7 +219,7 @@ func args(d *datadriven.TestData) arguments {
 	return a
 }
 
-// text of an argument; "zero" is a zero byte and *n so many bytes.
+// text returns the value of an argument. "zero" stands for a zero byte, and *n for a text of n bytes.
 func (a arguments) text(name string) string {
 	s := a[name]
 	if s == "zero" {
@@ -232,9 +232,9 @@ func (a arguments) text(name string) string {
 	return s
 }
 
-func (a arguments) number(name string) uint64 { return a.or(name, 0) }
+func (a arguments) number(name string) uint64 { return a.numberOr(name, 0) }
 
-func (a arguments) or(name string, other uint64) uint64 {
+func (a arguments) numberOr(name string, other uint64) uint64 {
 	n, err := strconv.ParseUint(a[name], 10, 64)
 	if err != nil {
 		return other
@@ -267,16 +267,16 @@ func (a arguments) query() Query {
 	}
 }
 
-// parseTxn reads a transaction, a line each: "if" for a compare, "then" or
-// "else" before an operation, "txn … end" around a nested transaction.
+// parseTxn parses a transaction. A line starts with "if" for a compare, or with "then" or "else" for an operation. The
+// lines "txn" and "end" enclose a nested transaction.
 func parseTxn(input string) *Txn {
 	p := &txnParser{lines: strings.Split(strings.TrimSpace(input), "\n")}
-	return p.txn()
+	return p.parseBlock()
 }
 
 type txnParser struct{ lines []string }
 
-func (p *txnParser) txn() *Txn {
+func (p *txnParser) parseBlock() *Txn {
 	txn := &Txn{}
 	for len(p.lines) > 0 {
 		words := strings.Fields(p.lines[0])
@@ -309,7 +309,7 @@ func (p *txnParser) txn() *Txn {
 			q := a.query()
 			op.Range = &q
 		case "txn":
-			op.Txn = p.txn()
+			op.Txn = p.parseBlock()
 		}
 		*branch = append(*branch, op)
 		for range a.number("times") {

@@ -10,18 +10,18 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// What a message between nodes may allocate. Whoever needs more says why, and
-// whoever needs less lowers the figure.
+// These are the allocation limits per message. A change that raises a limit gives the reason; a change that allocates less
+// lowers the limit.
 const (
 	allocsOfSending   = 0
-	allocsOfHeartbeat = 6  // that arrives
-	allocsOfAppend    = 77 // that arrives, with 16 entries
+	allocsOfHeartbeat = 6  // per received heartbeat
+	allocsOfAppend    = 77 // per received append message with 16 entries
 )
 
 // TestCostOfMessages: who writes messages uses the memory of the one before, and
 // who reads them takes what they hold.
 func TestCostOfMessages(t *testing.T) {
-	entries := appendOf(1, 2, 1, make([]byte, 200))
+	entries := appendMessage(1, 2, 1, make([]byte, 200))
 	for len(entries.Entries) < 16 {
 		entries.Entries = append(entries.Entries, entries.Entries[0])
 	}
@@ -30,9 +30,9 @@ func TestCostOfMessages(t *testing.T) {
 		what string
 		msg  *raftpb.Message
 		most float64
-	}{{"a heartbeat", heartbeat(1, 2, 1), allocsOfHeartbeat}, {"an append of 16 entries", entries, allocsOfAppend}} {
+	}{{"a heartbeat", heartbeatMessage(1, 2, 1), allocsOfHeartbeat}, {"an append of 16 entries", entries, allocsOfAppend}} {
 		written := 0
-		w := newFrameStream(newConn(counter{n: &written}, nil, time.Second, new(atomic.Uint64), new(atomic.Uint64)), c)
+		w := newFrameStream(newConn(countingConn{n: &written}, nil, time.Second, new(atomic.Uint64), new(atomic.Uint64)), c)
 		f := &frame{kind: kindRaft, group: 1, msg: m.msg}
 		cost.AtMost(t, "allocations of "+m.what+" that is sent", testing.AllocsPerRun(100, func() {
 			if err := w.send(f); err != nil {
@@ -55,11 +55,11 @@ func TestCostOfMessages(t *testing.T) {
 	}
 }
 
-// counter is a connection that takes all that is written.
-type counter struct {
+// countingConn is a connection that discards all writes and counts the bytes.
+type countingConn struct {
 	net.Conn
 	n *int
 }
 
-func (c counter) Write(p []byte) (int, error)    { *c.n += len(p); return len(p), nil }
-func (counter) SetWriteDeadline(time.Time) error { return nil }
+func (c countingConn) Write(p []byte) (int, error)    { *c.n += len(p); return len(p), nil }
+func (countingConn) SetWriteDeadline(time.Time) error { return nil }

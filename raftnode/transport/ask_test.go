@@ -18,7 +18,7 @@ import (
 // which data directory.
 func TestAsk(t *testing.T) {
 	checkLeaks(t)
-	b := start(t, 2, nil)
+	b := startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
 	b.asked = func(group raftnode.GroupID, from raftnode.NodeID, directory uint64, question []byte) ([]byte, error) {
 		if string(question) == "fail" {
@@ -26,7 +26,7 @@ func TestAsk(t *testing.T) {
 		}
 		return fmt.Appendf(nil, "%v %v %d %s", group, from, directory, question), nil
 	}
-	a, err := New(Config{Listener: listen(t, "127.0.0.1:0")}, raftnode.Identity{Cluster: testCluster, Node: 1, Directory: 77}, newRecorder())
+	a, err := New(Config{Listener: listenTCP(t, "127.0.0.1:0")}, raftnode.Identity{Cluster: testCluster, Node: 1, Directory: 77}, newRecorder())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,7 +45,7 @@ func TestAsk(t *testing.T) {
 	if _, err := a.Ask(t.Context(), 9, raftnode.Member{ID: 5, Address: b.addr}, nil); !errors.As(err, &refused) || refused.Refusal != RefusedNode {
 		t.Errorf("another node than the one at the address: %v", err)
 	}
-	wait(t, func() bool { return b.Stats().Connections == 0 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
+	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
 	if known := len(b.Stats().Peers); known != 1 {
 		t.Errorf("asking made a peer: there are %d", known)
 	}
@@ -54,14 +54,14 @@ func TestAsk(t *testing.T) {
 // TestAskEnds: a node that is silent, or gone, holds nobody up.
 func TestAskEnds(t *testing.T) {
 	checkLeaks(t)
-	a := start(t, 1, func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
-	silent := listen(t, "127.0.0.1:0")
+	a := startNode(t, 1, func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
+	silent := listenTCP(t, "127.0.0.1:0")
 	defer silent.Close()
 	var timeout net.Error
 	if _, err := a.Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: silent.Addr().String()}, nil); !errors.As(err, &timeout) || !timeout.Timeout() {
 		t.Errorf("a silent node: %v", err)
 	}
-	slow := start(t, 2, nil)
+	slow := startNode(t, 2, nil)
 	asked, answer := make(chan bool), make(chan bool)
 	slow.asked = func(raftnode.GroupID, raftnode.NodeID, uint64, []byte) ([]byte, error) {
 		close(asked)
@@ -70,7 +70,7 @@ func TestAskEnds(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	go func() { <-asked; cancel() }()
-	if _, err := start(t, 3, nil).Ask(ctx, 1, raftnode.Member{ID: 2, Address: slow.addr}, nil); err == nil {
+	if _, err := startNode(t, 3, nil).Ask(ctx, 1, raftnode.Member{ID: 2, Address: slow.addr}, nil); err == nil {
 		t.Error("a question that was given up has an answer")
 	}
 	close(answer)
@@ -79,7 +79,7 @@ func TestAskEnds(t *testing.T) {
 // TestAskTakenBack: a node that closes its connection before it asks is not refused.
 func TestAskTakenBack(t *testing.T) {
 	checkLeaks(t)
-	a, b := start(t, 1, nil), start(t, 2, nil)
+	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	p := newPeer(a.Transport, 2, b.addr)
 	defer p.cancel()
 	l, err := p.dial(t.Context(), b.addr, rpcAsk)
@@ -87,7 +87,7 @@ func TestAskTakenBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.close()
-	wait(t, func() bool { return b.Stats().Connections == 0 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
+	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
 	if s := b.Stats(); s.Refused != 0 {
 		t.Errorf("%d connections were refused", s.Refused)
 	}
@@ -96,7 +96,7 @@ func TestAskTakenBack(t *testing.T) {
 // TestAskReleased: a node of release 690a838 refuses the method before it reads the
 // hello, in these words.
 func TestAskReleased(t *testing.T) {
-	l := listen(t, "127.0.0.1:0")
+	l := listenTCP(t, "127.0.0.1:0")
 	defer l.Close()
 	go func() {
 		c, err := l.Accept()
@@ -112,7 +112,7 @@ func TestAskReleased(t *testing.T) {
 		_ = stream.SendError(rejectionf(RefusedMessage, "unknown method %.64q: this port is for the nodes of a cluster, clients have another", method))
 		_, _ = io.Copy(io.Discard, c)
 	}()
-	_, err := start(t, 1, nil).Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: l.Addr().String()}, nil)
+	_, err := startNode(t, 1, nil).Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: l.Addr().String()}, nil)
 	if !errors.Is(err, raftnode.ErrUnknownQuestion) {
 		t.Errorf("a released node: %v", err)
 	}

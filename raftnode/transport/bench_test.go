@@ -9,27 +9,28 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// counting is a Receiver that only counts.
-type counting struct {
+// countingReceiver is a Receiver that only counts the messages.
+type countingReceiver struct {
 	*recorder
 	n, until int
 	done     chan struct{}
 }
 
-func (c *counting) ReceiveMessage(raftnode.GroupID, raftnode.NodeID, *raftpb.Message) { c.count() }
-func (c *counting) ReceivePayload(raftnode.GroupID, raftnode.NodeID, []byte)          { c.count() }
-func (c *counting) count() {
+func (c *countingReceiver) ReceiveMessage(raftnode.GroupID, raftnode.NodeID, *raftpb.Message) {
+	c.count()
+}
+func (c *countingReceiver) ReceivePayload(raftnode.GroupID, raftnode.NodeID, []byte) { c.count() }
+func (c *countingReceiver) count() {
 	if c.n++; c.n == c.until {
 		close(c.done)
 	}
 }
 
-// benchmark measures from the first Send to the last arrival. A send that is
-// refused because the queue is full is repeated.
-func benchmark(b *testing.B, send func(n *node) bool) {
-	sender := start(b, 1, nil)
-	c := &counting{recorder: newRecorder(), until: b.N, done: make(chan struct{})}
-	l := listen(b, "127.0.0.1:0")
+// benchmarkSend measures the time from the first send to the last arrival. A send that a full queue rejects is retried.
+func benchmarkSend(b *testing.B, send func(n *node) bool) {
+	sender := startNode(b, 1, nil)
+	c := &countingReceiver{recorder: newRecorder(), until: b.N, done: make(chan struct{})}
+	l := listenTCP(b, "127.0.0.1:0")
 	receiver, err := New(Config{Listener: l}, raftnode.Identity{Cluster: testCluster, Node: 2}, c)
 	if err != nil {
 		b.Fatal(err)
@@ -53,39 +54,39 @@ func benchmark(b *testing.B, send func(n *node) bool) {
 
 func BenchmarkPayload64(b *testing.B) {
 	payload := make([]byte, 64)
-	benchmark(b, func(t *node) bool { return t.SendPayload(1, 2, payload) })
+	benchmarkSend(b, func(t *node) bool { return t.SendPayload(1, 2, payload) })
 }
 
 func BenchmarkHeartbeat(b *testing.B) {
-	m := heartbeat(1, 2, 1)
-	benchmark(b, func(t *node) bool {
+	m := heartbeatMessage(1, 2, 1)
+	benchmarkSend(b, func(t *node) bool {
 		return t.peer(2).enqueue(LaneUrgent, frame{kind: kindRaft, group: 1, msg: m, queueBytes: estimateSize(m)})
 	})
 }
 
 // An append of 16 entries of 200 bytes.
 func BenchmarkAppend(b *testing.B) {
-	m := appendOf(1, 2, 1, make([]byte, 200))
+	m := appendMessage(1, 2, 1, make([]byte, 200))
 	for len(m.Entries) < 16 {
 		m.Entries = append(m.Entries, m.Entries[0])
 	}
-	benchmark(b, func(t *node) bool {
+	benchmarkSend(b, func(t *node) bool {
 		return t.peer(2).enqueue(LaneBulk, frame{kind: kindRaft, group: 1, msg: m, queueBytes: estimateSize(m)})
 	})
 }
 
 func BenchmarkSnapshot(b *testing.B) {
-	x, y := pair(b, nil)
+	x, y := startConnectedPair(b, nil)
 	y.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
 		return err
 	})
 	b.SetBytes(64 << 20)
 	for b.Loop() {
-		x.SendSnapshot(1, snapshotOf(1, 2, 1), func() (io.ReadCloser, error) {
+		x.SendSnapshot(1, snapshotMessage(1, 2, 1), func() (io.ReadCloser, error) {
 			return io.NopCloser(io.LimitReader(zeros{}, 64<<20)), nil
 		})
-		if end := receive(b, x.ended, "the end"); end.err != nil {
+		if end := receiveOrFail(b, x.ended, "the end"); end.err != nil {
 			b.Fatal(end.err)
 		}
 	}

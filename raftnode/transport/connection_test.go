@@ -19,20 +19,20 @@ import (
 
 func TestReconnectsAfterRestart(t *testing.T) {
 	checkLeaks(t)
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	for restart := range uint64(3) {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if id := receive(t, a.lost, "the loss"); id != 2 {
+		if id := receiveOrFail(t, a.lost, "the loss"); id != 2 {
 			t.Fatalf("lost node %v", id)
 		}
 		a.waitFor(t, 2, "gone", func(s PeerStats) bool { return !s.Connected })
-		b = startOn(t, listen(t, b.addr), 2, nil)
+		b = startNodeOn(t, listenTCP(t, b.addr), 2, nil)
 		b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 		a.waitFor(t, 2, "back", func(s PeerStats) bool { return s.Connected && s.Receiving })
-		a.Send(1, heartbeat(1, 2, restart))
-		if got := receive(t, b.got, "a message after the restart"); got.msg.GetCommit() != restart {
+		a.Send(1, heartbeatMessage(1, 2, restart))
+		if got := receiveOrFail(t, b.got, "a message after the restart"); got.msg.GetCommit() != restart {
 			t.Errorf("got %v", got.msg)
 		}
 	}
@@ -44,14 +44,14 @@ func TestReconnectsAfterRestart(t *testing.T) {
 // TestMain lets the test binary be the process that a test kills.
 func TestMain(m *testing.M) {
 	if address := os.Getenv("TRANSPORT_TEST_VICTIM_OF"); address != "" {
-		victim(address)
+		runNodeUntilKilled(address)
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// victim is node 2 of a cluster with node 1 at the address, until it is killed.
-func victim(address string) {
+// runNodeUntilKilled runs node 2 of a cluster whose node 1 listens on address, until the process is killed.
+func runNodeUntilKilled(address string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
@@ -63,11 +63,11 @@ func victim(address string) {
 	}
 	tr.SetPeers(map[raftnode.NodeID][]string{1: {address}})
 	fmt.Println(l.Addr())
-	_, _ = io.Copy(io.Discard, os.Stdin) // ends with the test, should it forget to kill
+	_, _ = io.Copy(io.Discard, os.Stdin) // returns when the test process exits without killing this process
 }
 
 func TestKilledProcessIsReportedAtOnce(t *testing.T) {
-	a := start(t, 1, nil)
+	a := startNode(t, 1, nil)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), "TRANSPORT_TEST_VICTIM_OF="+a.addr)
 	in, err := cmd.StdinPipe()
@@ -94,7 +94,7 @@ func TestKilledProcessIsReportedAtOnce(t *testing.T) {
 	if err := cmd.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	receive(t, a.lost, "the loss")
+	receiveOrFail(t, a.lost, "the loss")
 	watch.AtMost(t, 500*time.Millisecond, "the report of a kill")
 	_ = cmd.Wait()
 	// The connection is marked as closed before its end is counted.
@@ -104,7 +104,7 @@ func TestKilledProcessIsReportedAtOnce(t *testing.T) {
 	}
 }
 
-// proxy passes bytes on to an address until it is muted or cut.
+// proxy forwards bytes to an address until the test mutes the proxy or closes the connections.
 type proxy struct {
 	net.Listener
 	to string
@@ -116,7 +116,7 @@ type proxy struct {
 }
 
 func newProxy(t *testing.T, to string) *proxy {
-	p := &proxy{Listener: listen(t, "127.0.0.1:0"), to: to}
+	p := &proxy{Listener: listenTCP(t, "127.0.0.1:0"), to: to}
 	p.cond = sync.NewCond(&p.mu)
 	go func() {
 		for {
@@ -132,15 +132,15 @@ func newProxy(t *testing.T, to string) *proxy {
 			p.mu.Lock()
 			p.conns = append(p.conns, in, out)
 			p.mu.Unlock()
-			go p.pass(in, out)
-			go p.pass(out, in)
+			go p.forwardBytes(in, out)
+			go p.forwardBytes(out, in)
 		}
 	}()
-	t.Cleanup(func() { _ = p.Close(); p.set(false); p.cut() })
+	t.Cleanup(func() { _ = p.Close(); p.setMuted(false); p.closeConns() })
 	return p
 }
 
-func (p *proxy) pass(from, to net.Conn) {
+func (p *proxy) forwardBytes(from, to net.Conn) {
 	buf := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buf)
@@ -161,14 +161,14 @@ func (p *proxy) pass(from, to net.Conn) {
 	}
 }
 
-func (p *proxy) set(mute bool) {
+func (p *proxy) setMuted(mute bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mute = mute
 	p.cond.Broadcast()
 }
 
-func (p *proxy) cut() {
+func (p *proxy) closeConns() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, c := range p.conns {
@@ -180,7 +180,7 @@ func (p *proxy) cut() {
 func TestEitherDirectionReportsTheBreak(t *testing.T) {
 	for _, which := range []string{"to the peer", "from the peer"} {
 		t.Run(which, func(t *testing.T) {
-			a, b := start(t, 1, nil), start(t, 2, nil)
+			a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 			toA, toB := newProxy(t, a.addr), newProxy(t, b.addr)
 			a.SetPeers(map[raftnode.NodeID][]string{2: {toB.Addr().String()}})
 			b.SetPeers(map[raftnode.NodeID][]string{1: {toA.Addr().String()}})
@@ -188,12 +188,12 @@ func TestEitherDirectionReportsTheBreak(t *testing.T) {
 				n.waitFor(t, 3-n.id, "connected both ways", func(s PeerStats) bool { return s.Connected && s.Receiving })
 			}
 			if which == "to the peer" {
-				toB.cut()
+				toB.closeConns()
 			} else {
-				toA.cut()
+				toA.closeConns()
 			}
-			receive(t, a.lost, "the loss at one end")
-			receive(t, b.lost, "the loss at the other")
+			receiveOrFail(t, a.lost, "the loss at one end")
+			receiveOrFail(t, b.lost, "the loss at the other")
 			for _, n := range []*node{a, b} {
 				n.waitFor(t, 3-n.id, "connected again", func(s PeerStats) bool { return s.Connected && s.Receiving })
 			}
@@ -202,57 +202,57 @@ func TestEitherDirectionReportsTheBreak(t *testing.T) {
 }
 
 func TestSilenceIsNotALoss(t *testing.T) {
-	a, b := start(t, 1, func(c *Config) {
+	a, b := startNode(t, 1, func(c *Config) {
 		c.WriteTimeout = 100 * time.Millisecond
 		c.HandshakeTimeout = 100 * time.Millisecond
-	}), start(t, 2, nil)
+	}), startNode(t, 2, nil)
 	toB := newProxy(t, b.addr)
 	a.SetPeers(map[raftnode.NodeID][]string{2: {toB.Addr().String()}})
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 	a.waitFor(t, 2, "connected", func(s PeerStats) bool { return s.Connected })
 
-	toB.set(true)
+	toB.setMuted(true)
 	data := make([]byte, 256<<10)
 	a.waitFor(t, 2, "silent", func(s PeerStats) bool {
-		a.Send(1, appendOf(1, 2, 1, data)) // until the buffers between are full
+		a.Send(1, appendMessage(1, 2, 1, data)) // until the buffers between are full
 		return s.Silent == 1
 	})
 	a.waitFor(t, 2, "failing to reconnect", func(s PeerStats) bool { return s.DialFailures > 0 })
 	if len(a.lost) != 0 {
 		t.Error("silence was reported as a loss")
 	}
-	receive(t, a.unreachable, "notice of what was dropped")
+	receiveOrFail(t, a.unreachable, "notice of what was dropped")
 
 	// Its process has ended meanwhile, as the first refused attempt shows.
 	_ = toB.Close()
-	toB.set(false)
-	toB.cut()
-	receive(t, a.lost, "the loss")
+	toB.setMuted(false)
+	toB.closeConns()
+	receiveOrFail(t, a.lost, "the loss")
 }
 
 func TestRemovedPeerIsCutOff(t *testing.T) {
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	a.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
 	expect := "node 0000000000000002 is not a member, according to node 0000000000000001"
 	b.waitFor(t, 1, "refused", func(s PeerStats) bool { return !s.Connected && !s.Receiving && strings.Contains(s.LastError, expect) })
 	if len(a.lost) != 0 {
 		t.Error("the removal was reported as a loss")
 	}
-	a.Send(1, heartbeat(1, 2, 1))
-	if n := receive(t, a.unreachable, "notice"); n != (destination{1, 2}) {
+	a.Send(1, heartbeatMessage(1, 2, 1))
+	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{1, 2}) {
 		t.Errorf("notice %v", n)
 	}
 }
 
 func TestPeerThatMovedIsFound(t *testing.T) {
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	moved := newProxy(t, b.addr)
 	a.SetPeers(map[raftnode.NodeID][]string{2: {moved.Addr().String()}})
 	a.waitFor(t, 2, "connected at the new address", func(s PeerStats) bool {
 		return s.Connects == 2 && s.Connected && s.Address == moved.Addr().String()
 	})
-	a.Send(1, heartbeat(1, 2, 1))
-	receive(t, b.got, "a message")
+	a.Send(1, heartbeatMessage(1, 2, 1))
+	receiveOrFail(t, b.got, "a message")
 	if len(a.lost) != 0 {
 		t.Error("the move was reported as a loss")
 	}
@@ -260,7 +260,7 @@ func TestPeerThatMovedIsFound(t *testing.T) {
 
 func TestCloseEndsEverythingUnderLoad(t *testing.T) {
 	checkLeaks(t)
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	stop := make(chan struct{})
 	var senders sync.WaitGroup
 	for _, n := range []*node{a, b} {
@@ -270,7 +270,7 @@ func TestCloseEndsEverythingUnderLoad(t *testing.T) {
 				case <-stop:
 					return
 				default:
-					n.Send(1, heartbeat(n.id, 3-n.id, i))
+					n.Send(1, heartbeatMessage(n.id, 3-n.id, i))
 					n.SendPayload(1, 3-n.id, []byte("x"))
 				}
 			}
@@ -297,7 +297,7 @@ func TestCloseEndsEverythingUnderLoad(t *testing.T) {
 }
 
 func TestConfigIsChecked(t *testing.T) {
-	l := listen(t, "127.0.0.1:0")
+	l := listenTCP(t, "127.0.0.1:0")
 	_, err := New(Config{Listener: l, MaxMessageBytes: 9 << 20, SilenceTimeout: 1, RetryMin: time.Second, MaxSnapshots: -1},
 		raftnode.Identity{}, nil)
 	for _, want := range []string{"MaxMessageBytes is 9437184", "SilenceTimeout is 1ns", "RetryMax", "MaxSnapshots is -1", "node id", "receiver"} {

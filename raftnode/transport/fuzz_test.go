@@ -11,8 +11,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// allocates is how many bytes f allocates.
-func allocates(f func()) int {
+// allocatedBytes returns the number of bytes that f allocates.
+func allocatedBytes(f func()) int {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	f()
@@ -20,18 +20,18 @@ func allocates(f func()) int {
 	return int(after.TotalAlloc - before.TotalAlloc)
 }
 
-// seedFrames are messages between nodes, one of each kind.
+// seedFrames returns an encoded frame for each kind of message between nodes.
 func seedFrames(tb testing.TB) [][]byte {
 	c := &codec{maxMessageBytes: maxMessageBytes}
 	var list [][]byte
 	for _, f := range []frame{
 		{kind: kindHello, data: hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2, directory: 3}.encode()},
 		{kind: kindWelcome, data: []byte(helloMagic + "\x00\x01")},
-		{kind: kindRaft, group: 1, msg: heartbeat(1, 2, 7)},
-		{kind: kindRaft, group: 1, msg: appendOf(1, 2, 7, []byte("payload"))},
+		{kind: kindRaft, group: 1, msg: heartbeatMessage(1, 2, 7)},
+		{kind: kindRaft, group: 1, msg: appendMessage(1, 2, 7, []byte("payload"))},
 		{kind: kindApp, group: 300, data: []byte("payload")},
 		{kind: kindPing, data: make([]byte, 8)},
-		{kind: kindSnapshotHeader, group: 1, msg: snapshotOf(1, 2, 42)},
+		{kind: kindSnapshotHeader, group: 1, msg: snapshotMessage(1, 2, 42)},
 		{kind: kindSnapshotChunk, data: []byte("chunk")},
 		{kind: kindSnapshotEnd, data: make([]byte, 12)},
 		{kind: kindSnapshotAck},
@@ -58,7 +58,7 @@ func FuzzFrame(f *testing.F) {
 		c := &codec{maxMessageBytes: maxMessageBytes}
 		var got frame
 		var err error
-		if n := allocates(func() { err = c.decode(b, &got) }); n > 128*len(b)+64<<10 {
+		if n := allocatedBytes(func() { err = c.decode(b, &got) }); n > 128*len(b)+64<<10 {
 			t.Fatalf("%d bytes took %d", len(b), n)
 		}
 		_, _ = decodeHello(&got)
@@ -101,7 +101,7 @@ func TestLargeMessagesAreMeasured(t *testing.T) {
 		"half a field":             {[]byte{fieldEntries<<3 | 2, 5}, "unexpected EOF"},
 	} {
 		var err error
-		n := allocates(func() { err = c.decode(append(bytes.Clone(header), x.body...), &frame{}) })
+		n := allocatedBytes(func() { err = c.decode(append(bytes.Clone(header), x.body...), &frame{}) })
 		if err == nil || !strings.Contains(err.Error(), x.want) || n > len(x.body)+1<<20 {
 			t.Errorf("%s: %v, and %d bytes", name, err, n)
 		}

@@ -21,7 +21,7 @@ func TestUnidentifiedAreRefused(t *testing.T) {
 	cluster := func(id uint64) func(*testing.T, *node) {
 		return func(t *testing.T, b *node) {
 			a := newRecorder()
-			tr, err := New(Config{Listener: listen(t, "127.0.0.1:0"), Logger: zerolog.Nop()}, raftnode.Identity{Cluster: id, Node: 1}, a)
+			tr, err := New(Config{Listener: listenTCP(t, "127.0.0.1:0"), Logger: zerolog.Nop()}, raftnode.Identity{Cluster: id, Node: 1}, a)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -35,24 +35,24 @@ func TestUnidentifiedAreRefused(t *testing.T) {
 	for name, try := range map[string]func(*testing.T, *node){
 		"another cluster": cluster(5),
 		"wrong node": func(t *testing.T, b *node) {
-			a := start(t, 1, nil)
+			a := startNode(t, 1, nil)
 			a.SetPeers(map[raftnode.NodeID][]string{3: {b.addr}})
 			expectRefusal(t, a, 3, "this is node 0000000000000002 (n2), but the connecting node expects node 0000000000000003")
 		},
 		"unknown node": func(t *testing.T, b *node) {
-			a := start(t, 1, nil)
+			a := startNode(t, 1, nil)
 			b.SetPeers(map[raftnode.NodeID][]string{7: {"127.0.0.1:1"}})
 			a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 			expectRefusal(t, a, 2, "node 0000000000000001 is not a member, according to node 0000000000000002")
 		},
 		"same id": func(t *testing.T, b *node) {
-			a := start(t, 2, nil)
+			a := startNode(t, 2, nil)
 			a.SetPeers(map[raftnode.NodeID][]string{3: {b.addr}})
 			expectRefusal(t, a, 3, "this is node 0000000000000002")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := start(t, 2, nil)
+			b := startNode(t, 2, nil)
 			try(t, b)
 			if len(b.got) != 0 || b.Stats().Refused == 0 {
 				t.Errorf("stats: %+v", b.Stats())
@@ -72,7 +72,7 @@ func expectRefusal(t *testing.T, n *node, to raftnode.NodeID, text string) {
 	}
 }
 
-// handshakeWith sends a hello as it is given and returns the answer's error.
+// handshakeWith sends data as the hello message, unchanged, and returns the error of the response.
 func handshakeWith(t *testing.T, to *node, rpc string, data []byte) error {
 	t.Helper()
 	raw, err := net.Dial("tcp", to.addr)
@@ -91,7 +91,7 @@ func handshakeWith(t *testing.T, to *node, rpc string, data []byte) error {
 }
 
 func TestHelloIsChecked(t *testing.T) {
-	b := start(t, 2, nil)
+	b := startNode(t, 2, nil)
 	good := hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}
 	if err := handshakeWith(t, b, rpcMessages, good.encode()); err != nil {
 		t.Fatalf("a good hello was refused: %v", err)
@@ -123,7 +123,7 @@ func TestHelloIsChecked(t *testing.T) {
 // nothing up.
 func TestMoreThanAHello(t *testing.T) {
 	checkLeaks(t)
-	b := start(t, 2, func(c *Config) { c.HandshakeTimeout = 5 * time.Second })
+	b := startNode(t, 2, func(c *Config) { c.HandshakeTimeout = 5 * time.Second })
 	raw, err := net.Dial("tcp", b.addr)
 	if err != nil {
 		t.Fatal(err)
@@ -152,19 +152,19 @@ func TestMoreThanAHello(t *testing.T) {
 }
 
 func TestNodeWithoutPeersListensToItsCluster(t *testing.T) {
-	joining, leader := start(t, 2, nil), start(t, 1, nil)
+	joining, leader := startNode(t, 2, nil), startNode(t, 1, nil)
 	leader.SetPeers(map[raftnode.NodeID][]string{2: {joining.addr}})
 	leader.waitFor(t, 2, "connected", func(s PeerStats) bool { return s.Connected })
-	leader.Send(1, heartbeat(1, 2, 1))
-	receive(t, joining.got, "a message")
+	leader.Send(1, heartbeatMessage(1, 2, 1))
+	receiveOrFail(t, joining.got, "a message")
 	if joining.SendPayload(1, 1, []byte("x")) {
 		t.Error("took a payload for a node whose address it does not know")
 	}
 	// Being told where the others are does not disturb the connection.
 	joining.SetPeers(map[raftnode.NodeID][]string{1: {leader.addr}, 2: {joining.addr}})
 	joining.waitFor(t, 1, "connected", func(s PeerStats) bool { return s.Connected && s.Receiving })
-	leader.Send(1, heartbeat(1, 2, 2))
-	receive(t, joining.got, "a message")
+	leader.Send(1, heartbeatMessage(1, 2, 2))
+	receiveOrFail(t, joining.got, "a message")
 	if s, _ := leader.statsOf(2); s.Connects != 1 {
 		t.Errorf("the leader connected %d times", s.Connects)
 	}
@@ -175,7 +175,7 @@ func TestNodeWithoutPeersListensToItsCluster(t *testing.T) {
 
 func TestRandomBytesDoNoHarm(t *testing.T) {
 	checkLeaks(t)
-	a, b := pair(t, func(c *Config) { c.HandshakeTimeout = time.Second })
+	a, b := startConnectedPair(t, func(c *Config) { c.HandshakeTimeout = time.Second })
 	rng := rand.New(rand.NewPCG(1, 2))
 	var open []net.Conn
 	for range 60 {
@@ -198,15 +198,15 @@ func TestRandomBytesDoNoHarm(t *testing.T) {
 		open = append(open, c)
 	}
 	for _, c := range open { // the node ends them
-		_ = c.SetReadDeadline(time.Now().Add(patience))
+		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal("a connection of random bytes was kept open")
 		}
 		_ = c.Close()
 	}
-	a.Send(1, heartbeat(1, 2, 1))
-	receive(t, b.got, "a message")
-	wait(t, func() bool { return b.Stats().Connections == 1 }, func() string {
+	a.Send(1, heartbeatMessage(1, 2, 1))
+	receiveOrFail(t, b.got, "a message")
+	pollUntil(t, func() bool { return b.Stats().Connections == 1 }, func() string {
 		return fmt.Sprintf("connections left: %+v", b.Stats())
 	})
 	if s, _ := a.statsOf(2); s.Connects != 1 {
@@ -215,7 +215,7 @@ func TestRandomBytesDoNoHarm(t *testing.T) {
 }
 
 func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
-	b := start(t, 2, func(c *Config) {
+	b := startNode(t, 2, func(c *Config) {
 		c.HandshakeTimeout = 2 * time.Second
 		c.MaxHandshakes = 4
 	})
@@ -228,11 +228,11 @@ func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
 		defer c.Close()
 		conns[i] = c
 	}
-	wait(t, func() bool { return b.Stats().Limited == 8 }, func() string {
+	pollUntil(t, func() bool { return b.Stats().Limited == 8 }, func() string {
 		return fmt.Sprintf("8 of 12 connections should be turned away: %+v", b.Stats())
 	})
 	for _, c := range conns {
-		_ = c.SetReadDeadline(time.Now().Add(patience))
+		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatalf("a silent connection was kept open: %v", err)
 		}
@@ -246,7 +246,7 @@ func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
 // TestUnidentifiedDoNotKeepNodesOut: while silent connections take all places of the
 // handshake, a node gets in.
 func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
-	b := start(t, 2, func(c *Config) {
+	b := startNode(t, 2, func(c *Config) {
 		c.HandshakeTimeout = time.Hour
 		c.MaxHandshakes, c.MaxConnections = 4, 6
 	})
@@ -259,12 +259,12 @@ func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
 		defer c.Close()
 		conns = append(conns, c)
 	}
-	wait(t, func() bool { return b.Stats().Accepted == 20 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
+	pollUntil(t, func() bool { return b.Stats().Accepted == 20 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
 	if err := handshakeWith(t, b, rpcMessages, hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}.encode()); err != nil {
 		t.Errorf("a node among unidentified connections: %v", err)
 	}
 	// Those that came first were closed for it.
-	_ = conns[0].SetReadDeadline(time.Now().Add(patience))
+	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the oldest unidentified connection is still there: %v", err)
 	}
@@ -276,7 +276,7 @@ func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
 // TestOtherDirectoryIsRefused: each node tells the number of its data directory; one that the other side will not admit
 // with it hears that it is expelled, and no message of it is taken.
 func TestOtherDirectoryIsRefused(t *testing.T) {
-	a, b := start(t, 1, nil), start(t, 2, nil)
+	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	var asked atomic.Uint64
 	b.recorder.mu.Lock()
 	b.recorder.admit = func(from raftnode.NodeID, directory uint64) error {
@@ -287,7 +287,7 @@ func TestOtherDirectoryIsRefused(t *testing.T) {
 	a.self.Directory = 77 // before it connects to anybody
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
-	err := receive(t, a.expelled, "being expelled")
+	err := receiveOrFail(t, a.expelled, "being expelled")
 	var refused *RefusedError
 	if !errors.As(err, &refused) || refused.Refusal != RefusedDirectory || refused.Peer != 2 {
 		t.Errorf("expelled with: %v", err)
@@ -295,7 +295,7 @@ func TestOtherDirectoryIsRefused(t *testing.T) {
 	if got := asked.Load(); got != 1<<32|77 {
 		t.Errorf("asked for node %d with directory %d, want node 1 with 77", got>>32, uint32(got))
 	}
-	a.Send(1, heartbeat(1, 2, 1))
+	a.Send(1, heartbeatMessage(1, 2, 1))
 	if s, _ := b.statsOf(1); s.ReceivedMessages != 0 || s.Receiving {
 		t.Errorf("taken from an expelled node: %+v", s)
 	}
@@ -303,10 +303,10 @@ func TestOtherDirectoryIsRefused(t *testing.T) {
 
 // TestRemovedNodeIsExpelled: a node that was removed hears so, also when the others know no address of it.
 func TestRemovedNodeIsExpelled(t *testing.T) {
-	a, b := start(t, removedNode, nil), start(t, 2, nil)
+	a, b := startNode(t, removedNode, nil), startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
-	if err := receive(t, a.expelled, "being expelled"); !errors.Is(err, raftnode.ErrRemoved) {
+	if err := receiveOrFail(t, a.expelled, "being expelled"); !errors.Is(err, raftnode.ErrRemoved) {
 		t.Errorf("expelled with: %v", err)
 	}
 }

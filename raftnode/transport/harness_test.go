@@ -18,14 +18,13 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// patience is how long a test waits for what must happen. It is long: only a
-// test that fails waits for it.
-const patience = testenv.Timeout
+// waitTimeout limits every wait for an expected event. The timeout can be long, because only a failing test reaches it.
+const waitTimeout = testenv.Timeout
 
 const testCluster = 0xc0c4
 
-// received is one call of a recorder.
-type received struct {
+// receivedCall is a message or a payload that a recorder has received.
+type receivedCall struct {
 	group   raftnode.GroupID
 	from    raftnode.NodeID
 	msg     *raftpb.Message
@@ -39,16 +38,16 @@ type snapshotEnd struct {
 	err   error
 }
 
-// recorder is a Receiver that hands all calls to the test.
+// recorder is a Receiver that passes all calls to the test through channels.
 type recorder struct {
-	got         chan received
+	got         chan receivedCall
 	lost        chan raftnode.NodeID
 	unreachable chan destination
 	ended       chan snapshotEnd
 	expelled    chan error
 
 	mu       sync.Mutex
-	message  func(*raftpb.Message) // called first when set
+	message  func(*raftpb.Message) // if set, is called before a message is recorded
 	admit    func(raftnode.NodeID, uint64) error
 	asked    func(raftnode.GroupID, raftnode.NodeID, uint64, []byte) ([]byte, error)
 	snapshot func(raftnode.GroupID, raftnode.NodeID, *raftpb.Message, io.Reader) error
@@ -56,7 +55,7 @@ type recorder struct {
 
 func newRecorder() *recorder {
 	return &recorder{
-		got:         make(chan received, 1<<17),
+		got:         make(chan receivedCall, 1<<17),
 		lost:        make(chan raftnode.NodeID, 1<<10),
 		unreachable: make(chan destination, 1<<10),
 		ended:       make(chan snapshotEnd, 16),
@@ -83,11 +82,11 @@ func (r *recorder) ReceiveMessage(group raftnode.GroupID, from raftnode.NodeID, 
 	if f != nil {
 		f(m)
 	}
-	r.got <- received{group: group, from: from, msg: m}
+	r.got <- receivedCall{group: group, from: from, msg: m}
 }
 
 func (r *recorder) ReceivePayload(group raftnode.GroupID, from raftnode.NodeID, payload []byte) {
-	r.got <- received{group: group, from: from, payload: payload}
+	r.got <- receivedCall{group: group, from: from, payload: payload}
 }
 
 func (r *recorder) ReceiveSnapshot(group raftnode.GroupID, from raftnode.NodeID, m *raftpb.Message, c io.Reader) error {
@@ -119,7 +118,7 @@ func (r *recorder) Admit(from raftnode.NodeID, directory uint64) error {
 	return r.admit(from, directory)
 }
 
-// removedNode is one that every recorder knows to have been removed.
+// removedNode is a node that every recorder reports as removed from the cluster.
 const removedNode raftnode.NodeID = 66
 
 func (r *recorder) Removed(id raftnode.NodeID) bool { return id == removedNode }
@@ -142,19 +141,19 @@ type node struct {
 	log  *syncBuffer
 }
 
-// Send is the transport's, with a turn's end behind it.
+// Send sends a message and flushes the transport, as the Raft loop does at the end of an iteration.
 func (n *node) Send(group raftnode.GroupID, m *raftpb.Message) {
 	n.Transport.Send(group, m)
 	n.Flush()
 }
 
-// SendPayload is the transport's, with a turn's end behind it.
+// SendPayload sends a payload and flushes the transport, as the Raft loop does at the end of an iteration.
 func (n *node) SendPayload(group raftnode.GroupID, to raftnode.NodeID, payload []byte) bool {
 	defer n.Flush()
 	return n.Transport.SendPayload(group, to, payload)
 }
 
-// syncBuffer is a log to look at while it is written.
+// syncBuffer is a log buffer that a test can read while a node writes.
 type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -172,7 +171,7 @@ func (s *syncBuffer) String() string {
 	return s.b.String()
 }
 
-func listen(t testing.TB, address string) net.Listener {
+func listenTCP(t testing.TB, address string) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", address)
 	if err != nil {
@@ -181,8 +180,8 @@ func listen(t testing.TB, address string) net.Listener {
 	return l
 }
 
-// startOn starts a node; change, when not nil, sees its config first.
-func startOn(t testing.TB, l net.Listener, id raftnode.NodeID, change func(*Config)) *node {
+// startNodeOn starts a node on a listener. If change is not nil, change edits the configuration first.
+func startNodeOn(t testing.TB, l net.Listener, id raftnode.NodeID, change func(*Config)) *node {
 	t.Helper()
 	n := &node{recorder: newRecorder(), id: id, addr: l.Addr().String(), log: &syncBuffer{}}
 	cfg := Config{Listener: l, Logger: zerolog.New(n.log)}
@@ -198,13 +197,13 @@ func startOn(t testing.TB, l net.Listener, id raftnode.NodeID, change func(*Conf
 	return n
 }
 
-func start(t testing.TB, id raftnode.NodeID, change func(*Config)) *node {
+func startNode(t testing.TB, id raftnode.NodeID, change func(*Config)) *node {
 	t.Helper()
-	return startOn(t, listen(t, "127.0.0.1:0"), id, change)
+	return startNodeOn(t, listenTCP(t, "127.0.0.1:0"), id, change)
 }
 
-// connect makes all nodes peers of each other and waits until they are connected.
-func connect(t testing.TB, nodes ...*node) {
+// connectNodes makes all nodes peers of each other and waits until they are connected.
+func connectNodes(t testing.TB, nodes ...*node) {
 	t.Helper()
 	addresses := map[raftnode.NodeID][]string{}
 	for _, n := range nodes {
@@ -222,10 +221,10 @@ func connect(t testing.TB, nodes ...*node) {
 	}
 }
 
-func pair(t testing.TB, change func(*Config)) (a, b *node) {
+func startConnectedPair(t testing.TB, change func(*Config)) (a, b *node) {
 	t.Helper()
-	a, b = start(t, 1, change), start(t, 2, change)
-	connect(t, a, b)
+	a, b = startNode(t, 1, change), startNode(t, 2, change)
+	connectNodes(t, a, b)
 	return a, b
 }
 
@@ -238,11 +237,11 @@ func (n *node) statsOf(id raftnode.NodeID) (PeerStats, bool) {
 	return PeerStats{}, false
 }
 
-// waitFor waits for a condition of a peer's stats.
+// waitFor waits until the statistics of a peer satisfy a condition.
 func (n *node) waitFor(t testing.TB, id raftnode.NodeID, what string, ok func(PeerStats) bool) PeerStats {
 	t.Helper()
 	var last PeerStats
-	wait(t, func() bool {
+	pollUntil(t, func() bool {
 		s, known := n.statsOf(id)
 		last = s
 		return known && ok(s)
@@ -252,10 +251,10 @@ func (n *node) waitFor(t testing.TB, id raftnode.NodeID, what string, ok func(Pe
 	return last
 }
 
-// wait polls for a condition that has no channel.
-func wait(t testing.TB, ok func() bool, failure func() string) {
+// pollUntil polls for a condition that has no channel.
+func pollUntil(t testing.TB, ok func() bool, failure func() string) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
 			t.Fatal(failure())
@@ -264,47 +263,47 @@ func wait(t testing.TB, ok func() bool, failure func() string) {
 	}
 }
 
-func receive[T any](t testing.TB, from <-chan T, what string) T {
+func receiveOrFail[T any](t testing.TB, from <-chan T, what string) T {
 	t.Helper()
 	select {
 	case v := <-from:
 		return v
-	case <-time.After(patience):
-		t.Fatalf("waited %v for %s", patience, what)
+	case <-time.After(waitTimeout):
+		t.Fatalf("waited %v for %s", waitTimeout, what)
 		panic("not reached")
 	}
 }
 
-func heartbeat(from, to raftnode.NodeID, commit uint64) *raftpb.Message {
+func heartbeatMessage(from, to raftnode.NodeID, commit uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)),
 		Term: proto.Uint64(3), Commit: proto.Uint64(commit)}
 }
 
-func appendOf(from, to raftnode.NodeID, index uint64, data []byte) *raftpb.Message {
+func appendMessage(from, to raftnode.NodeID, index uint64, data []byte) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)),
 		Term: proto.Uint64(3), LogTerm: proto.Uint64(3), Index: proto.Uint64(index), Commit: proto.Uint64(index),
 		Entries: []*raftpb.Entry{{Term: proto.Uint64(3), Index: proto.Uint64(index + 1), Data: data}}}
 }
 
-func snapshotOf(from, to raftnode.NodeID, index uint64) *raftpb.Message {
+func snapshotMessage(from, to raftnode.NodeID, index uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)), Term: proto.Uint64(3),
 		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(index), Term: proto.Uint64(3)}}}
 }
 
-// checkLeaks fails the test when goroutines of the transport or of DRPC outlive
-// it. Call it before anything is started.
+// checkLeaks fails the test if goroutines of the transport or of DRPC outlive the test. Call checkLeaks before starting
+// any node.
 func checkLeaks(t *testing.T) {
 	t.Helper()
 	t.Cleanup(func() {
 		var left string
-		wait(t, func() bool {
-			left = ours()
+		pollUntil(t, func() bool {
+			left = transportGoroutines()
 			return left == ""
 		}, func() string { return "goroutines left behind:\n" + left })
 	})
 }
 
-func ours() string {
+func transportGoroutines() string {
 	buf := make([]byte, 1<<20)
 	buf = buf[:runtime.Stack(buf, true)]
 	var left []string

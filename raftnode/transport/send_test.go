@@ -12,11 +12,11 @@ import (
 
 func TestMessagesArriveInOrderAndUnchanged(t *testing.T) {
 	checkLeaks(t)
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	const n = 2000
 	sent := make([]*raftpb.Message, n)
 	for i := range n {
-		sent[i] = appendOf(1, 2, uint64(i), fmt.Appendf(nil, "entry %d", i))
+		sent[i] = appendMessage(1, 2, uint64(i), fmt.Appendf(nil, "entry %d", i))
 		a.Send(7, sent[i])
 		if !a.SendPayload(9, 2, fmt.Appendf(nil, "payload %d", i)) {
 			t.Fatalf("payload %d not taken", i)
@@ -24,7 +24,7 @@ func TestMessagesArriveInOrderAndUnchanged(t *testing.T) {
 	}
 	raft, app := 0, 0
 	for raft+app < 2*n {
-		got := receive(t, b.got, "a message")
+		got := receiveOrFail(t, b.got, "a message")
 		if got.from != 1 {
 			t.Fatalf("from node %v", got.from)
 		}
@@ -40,8 +40,8 @@ func TestMessagesArriveInOrderAndUnchanged(t *testing.T) {
 		}
 		app++
 	}
-	b.Send(7, heartbeat(2, 1, 5))
-	if got := receive(t, a.got, "an answer"); got.msg.GetCommit() != 5 || got.from != 2 {
+	b.Send(7, heartbeatMessage(2, 1, 5))
+	if got := receiveOrFail(t, a.got, "an answer"); got.msg.GetCommit() != 5 || got.from != 2 {
 		t.Fatalf("got %v", got)
 	}
 	s := a.waitFor(t, 2, "measured", func(s PeerStats) bool { return s.RoundTrip > 0 })
@@ -53,12 +53,12 @@ func TestMessagesArriveInOrderAndUnchanged(t *testing.T) {
 // Raft shares entries between messages, its own log and what the disk writes.
 // Run with -race, this shows that the writers only read them.
 func TestEntriesAreSharedBetweenPeers(t *testing.T) {
-	a, b, c := start(t, 1, nil), start(t, 2, nil), start(t, 3, nil)
-	connect(t, a, b, c)
-	entries := appendOf(1, 2, 1, bytes.Repeat([]byte("x"), 300)).Entries
+	a, b, c := startNode(t, 1, nil), startNode(t, 2, nil), startNode(t, 3, nil)
+	connectNodes(t, a, b, c)
+	entries := appendMessage(1, 2, 1, bytes.Repeat([]byte("x"), 300)).Entries
 	for i := range uint64(200) {
 		for _, to := range []raftnode.NodeID{2, 3} {
-			m := heartbeat(1, to, i)
+			m := heartbeatMessage(1, to, i)
 			m.Type, m.Entries = raftpb.MsgApp.Enum(), entries
 			a.Send(1, m)
 		}
@@ -67,24 +67,24 @@ func TestEntriesAreSharedBetweenPeers(t *testing.T) {
 		}
 	}
 	for range 200 {
-		receive(t, b.got, "an append")
-		receive(t, c.got, "an append")
+		receiveOrFail(t, b.got, "an append")
+		receiveOrFail(t, c.got, "an append")
 	}
 }
 
 func TestWhatIsQueuedTogetherIsFlushedTogether(t *testing.T) {
 	// The connection waits in the backlog of a listener that nobody serves yet,
 	// so all messages are queued before the first can be written.
-	later := listen(t, "127.0.0.1:0")
-	a := start(t, 1, nil)
+	later := listenTCP(t, "127.0.0.1:0")
+	a := startNode(t, 1, nil)
 	a.SetPeers(map[raftnode.NodeID][]string{2: {later.Addr().String()}})
 	const n = 1000
 	for i := range uint64(n) {
-		a.Send(1, heartbeat(1, 2, i))
+		a.Send(1, heartbeatMessage(1, 2, i))
 	}
-	b := startOn(t, later, 2, nil)
+	b := startNodeOn(t, later, 2, nil)
 	for i := range uint64(n) {
-		if got := receive(t, b.got, "a message"); got.msg.GetCommit() != i {
+		if got := receiveOrFail(t, b.got, "a message"); got.msg.GetCommit() != i {
 			t.Fatalf("message %d arrived as number %d", got.msg.GetCommit(), i)
 		}
 	}
@@ -94,18 +94,18 @@ func TestWhatIsQueuedTogetherIsFlushedTogether(t *testing.T) {
 }
 
 func TestTooLargeIsRefused(t *testing.T) {
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	const max = maxMessageBytes
 	if a.SendPayload(1, 2, make([]byte, max)) {
 		t.Error("a payload that is too large with its head was taken")
 	}
-	a.Send(4, appendOf(1, 2, 1, make([]byte, max+1)))
-	if n := receive(t, a.unreachable, "notice"); n != (destination{4, 2}) {
+	a.Send(4, appendMessage(1, 2, 1, make([]byte, max+1)))
+	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{4, 2}) {
 		t.Errorf("notice %v", n)
 	}
 	// Too large only once it is marshaled: found by the writer.
-	a.Send(5, appendOf(1, 2, 1, make([]byte, max-10)))
-	if n := receive(t, a.unreachable, "notice"); n != (destination{5, 2}) {
+	a.Send(5, appendMessage(1, 2, 1, make([]byte, max-10)))
+	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{5, 2}) {
 		t.Errorf("notice %v", n)
 	}
 	if s, _ := a.statsOf(2); s.DroppedTooLarge != 3 || !s.Connected || s.Connects != 1 {
@@ -116,7 +116,7 @@ func TestTooLargeIsRefused(t *testing.T) {
 	if !a.SendPayload(1, 2, payload) {
 		t.Fatal("the largest payload was not taken")
 	}
-	if got := receive(t, b.got, "the payload"); !bytes.Equal(got.payload, payload) {
+	if got := receiveOrFail(t, b.got, "the payload"); !bytes.Equal(got.payload, payload) {
 		t.Error("the largest payload arrived changed")
 	}
 	if s, _ := a.statsOf(2); s.Connects != 1 {
@@ -125,10 +125,10 @@ func TestTooLargeIsRefused(t *testing.T) {
 }
 
 func TestFullQueueDropsAndSaysSo(t *testing.T) {
-	dead := listen(t, "127.0.0.1:0") // connections stay in its backlog
+	dead := listenTCP(t, "127.0.0.1:0") // connections stay in its backlog
 	defer dead.Close()
-	a := start(t, 1, func(c *Config) {
-		c.HandshakeTimeout = patience
+	a := startNode(t, 1, func(c *Config) {
+		c.HandshakeTimeout = waitTimeout
 		c.App = LaneLimits{Messages: 10, Bytes: 1 << 20}
 		c.Bulk = LaneLimits{Messages: 1000, Bytes: 10_000}
 	})
@@ -142,9 +142,9 @@ func TestFullQueueDropsAndSaysSo(t *testing.T) {
 		t.Error("one payload more than the limit was taken")
 	}
 	for range 20 {
-		a.Send(6, appendOf(1, 2, 1, make([]byte, 1000)))
+		a.Send(6, appendMessage(1, 2, 1, make([]byte, 1000)))
 	}
-	if n := receive(t, a.unreachable, "notice"); n != (destination{6, 2}) {
+	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{6, 2}) {
 		t.Errorf("notice %v", n)
 	}
 	before, _ := a.statsOf(2)
@@ -152,13 +152,13 @@ func TestFullQueueDropsAndSaysSo(t *testing.T) {
 		t.Errorf("stats: %+v", before)
 	}
 	// Bulk that is full leaves room for heartbeats.
-	a.Send(6, heartbeat(1, 2, 1))
+	a.Send(6, heartbeatMessage(1, 2, 1))
 	if after, _ := a.statsOf(2); after.QueuedMessages != before.QueuedMessages+1 || after.DroppedFull != before.DroppedFull {
 		t.Errorf("heartbeat not queued: before %+v, after %+v", before, after)
 	}
 	// Unknown peers are answered alike.
-	a.Send(6, heartbeat(1, 99, 1))
-	wait(t, func() bool { return receive(t, a.unreachable, "notice") == destination{6, 99} }, nil)
+	a.Send(6, heartbeatMessage(1, 99, 1))
+	pollUntil(t, func() bool { return receiveOrFail(t, a.unreachable, "notice") == destination{6, 99} }, nil)
 	if a.SendPayload(1, 99, []byte("x")) {
 		t.Error("payload for an unknown node was taken")
 	}
@@ -172,8 +172,8 @@ func TestSlowReceiverBoundsTheSender(t *testing.T) {
 
 func slowReceiver(t *testing.T, size int) {
 	checkLeaks(t)
-	a, b := pair(t, func(c *Config) {
-		c.WriteTimeout = patience
+	a, b := startConnectedPair(t, func(c *Config) {
+		c.WriteTimeout = waitTimeout
 		c.Bulk = LaneLimits{Messages: 1 << 20, Bytes: 4 << 20}
 	})
 	release := make(chan struct{})
@@ -186,29 +186,29 @@ func slowReceiver(t *testing.T, size int) {
 		} else if s.DroppedFull > 0 {
 			break
 		}
-		a.Send(1, appendOf(1, 2, sent, data))
+		a.Send(1, appendMessage(1, 2, sent, data))
 		sent++
 	}
 	close(release)
 	dropped, _ := a.statsOf(2)
 	for i := range sent - dropped.DroppedFull {
-		if got := receive(t, b.got, "what was queued"); got.msg.GetIndex() != i {
+		if got := receiveOrFail(t, b.got, "what was queued"); got.msg.GetIndex() != i {
 			t.Fatalf("message %d arrived as number %d", got.msg.GetIndex(), i)
 		}
 	}
 }
 
 func TestPanicOfReceiverCostsTheConnectionOnly(t *testing.T) {
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	b.onMessage(func(m *raftpb.Message) {
 		if m.GetCommit() == 13 {
 			panic("thirteen")
 		}
 	})
-	a.Send(1, heartbeat(1, 2, 13))
+	a.Send(1, heartbeatMessage(1, 2, 13))
 	a.waitFor(t, 2, "connected again", func(s PeerStats) bool { return s.Connects == 2 && s.Connected })
-	a.Send(1, heartbeat(1, 2, 14))
-	if got := receive(t, b.got, "the next message"); got.msg.GetCommit() != 14 {
+	a.Send(1, heartbeatMessage(1, 2, 14))
+	if got := receiveOrFail(t, b.got, "the next message"); got.msg.GetCommit() != 14 {
 		t.Errorf("got %v", got.msg)
 	}
 	if n := b.Stats().Panics; n != 1 {
@@ -220,8 +220,8 @@ func TestPanicOfReceiverCostsTheConnectionOnly(t *testing.T) {
 }
 
 func TestMessageOfSomebodyElseEndsTheConnection(t *testing.T) {
-	a, b := pair(t, nil)
-	a.Send(1, heartbeat(3, 2, 1))
+	a, b := startConnectedPair(t, nil)
+	a.Send(1, heartbeatMessage(3, 2, 1))
 	a.waitFor(t, 2, "connected again", func(s PeerStats) bool { return s.Connects == 2 && s.Connected })
 	if len(b.got) != 0 {
 		t.Error("the message was handed on")

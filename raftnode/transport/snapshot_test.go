@@ -17,8 +17,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// content is n pseudo-random bytes that fail with err, or end, after them.
-type content struct {
+// randomContent is a reader of pseudo-random bytes. After the last byte, the reader returns err, or io.EOF if err is nil.
+type randomContent struct {
 	left   int
 	err    error
 	rng    *rand.ChaCha8
@@ -26,11 +26,11 @@ type content struct {
 	closed chan struct{}
 }
 
-func newContent(n int, err error) *content {
-	return &content{left: n, err: err, rng: rand.NewChaCha8([32]byte{1}), sum: sha256.New(), closed: make(chan struct{})}
+func newRandomContent(n int, err error) *randomContent {
+	return &randomContent{left: n, err: err, rng: rand.NewChaCha8([32]byte{1}), sum: sha256.New(), closed: make(chan struct{})}
 }
 
-func (c *content) Read(p []byte) (int, error) {
+func (c *randomContent) Read(p []byte) (int, error) {
 	if c.left == 0 {
 		if c.err != nil {
 			return 0, c.err
@@ -43,12 +43,12 @@ func (c *content) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (c *content) Close() error { close(c.closed); return nil }
+func (c *randomContent) Close() error { close(c.closed); return nil }
 
-func (c *content) open() (io.ReadCloser, error) { return c, nil }
+func (c *randomContent) open() (io.ReadCloser, error) { return c, nil }
 
-// taken is what a receiving node saw of a snapshot.
-type taken struct {
+// receivedSnapshot describes a snapshot as the receiving node saw it.
+type receivedSnapshot struct {
 	group raftnode.GroupID
 	from  raftnode.NodeID
 	index uint64
@@ -57,31 +57,31 @@ type taken struct {
 	err   error
 }
 
-func takeInto(out chan<- taken) func(raftnode.GroupID, raftnode.NodeID, *raftpb.Message, io.Reader) error {
+func reportSnapshotsTo(out chan<- receivedSnapshot) func(raftnode.GroupID, raftnode.NodeID, *raftpb.Message, io.Reader) error {
 	return func(g raftnode.GroupID, from raftnode.NodeID, m *raftpb.Message, r io.Reader) error {
 		sum := sha256.New()
 		n, err := io.Copy(sum, r)
-		out <- taken{g, from, m.GetSnapshot().GetMetadata().GetIndex(), n, sum.Sum(nil), err}
+		out <- receivedSnapshot{g, from, m.GetSnapshot().GetMetadata().GetIndex(), n, sum.Sum(nil), err}
 		return err
 	}
 }
 
 func TestSnapshotArrivesWhole(t *testing.T) {
 	checkLeaks(t)
-	a, b := pair(t, nil)
-	got := make(chan taken, 1)
-	b.onSnapshot(takeInto(got))
+	a, b := startConnectedPair(t, nil)
+	got := make(chan receivedSnapshot, 1)
+	b.onSnapshot(reportSnapshotsTo(got))
 	for _, size := range []int{0, 1, chunkBytes, chunkBytes + 1, 50 << 20} {
-		c := newContent(size, nil)
-		a.SendSnapshot(8, snapshotOf(1, 2, 42), c.open)
-		s := receive(t, got, "the snapshot")
+		c := newRandomContent(size, nil)
+		a.SendSnapshot(8, snapshotMessage(1, 2, 42), c.open)
+		s := receiveOrFail(t, got, "the snapshot")
 		if s.group != 8 || s.from != 1 || s.index != 42 || s.bytes != int64(size) || s.err != nil || !bytes.Equal(s.sum, c.sum.Sum(nil)) {
 			t.Errorf("%d bytes: got %+v", size, s)
 		}
-		if end := receive(t, a.ended, "the end"); end != (snapshotEnd{8, 2, 42, nil}) {
+		if end := receiveOrFail(t, a.ended, "the end"); end != (snapshotEnd{8, 2, 42, nil}) {
 			t.Errorf("%d bytes: ended %+v", size, end)
 		}
-		receive(t, c.closed, "the source to be closed")
+		receiveOrFail(t, c.closed, "the source to be closed")
 	}
 	if s, _ := a.statsOf(2); s.SnapshotsSent != 5 || s.SnapshotsFailed != 0 || s.Connects != 1 {
 		t.Errorf("stats: %+v", s)
@@ -89,7 +89,7 @@ func TestSnapshotArrivesWhole(t *testing.T) {
 }
 
 func TestMessagesPassASnapshot(t *testing.T) {
-	a, b := pair(t, nil)
+	a, b := startConnectedPair(t, nil)
 	begun, release := make(chan struct{}), make(chan struct{})
 	b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 		close(begun)
@@ -97,18 +97,18 @@ func TestMessagesPassASnapshot(t *testing.T) {
 		_, err := io.Copy(io.Discard, r)
 		return err
 	})
-	a.SendSnapshot(8, snapshotOf(1, 2, 42), newContent(20<<20, nil).open)
-	receive(t, begun, "the snapshot")
-	a.Send(8, heartbeat(1, 2, 1))
-	receive(t, b.got, "a heartbeat while a snapshot stands still")
+	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(20<<20, nil).open)
+	receiveOrFail(t, begun, "the snapshot")
+	a.Send(8, heartbeatMessage(1, 2, 1))
+	receiveOrFail(t, b.got, "a heartbeat while a snapshot stands still")
 
 	// One snapshot of a group at a time.
-	a.SendSnapshot(8, snapshotOf(1, 2, 43), func() (io.ReadCloser, error) { t.Error("opened"); return nil, io.EOF })
-	if end := receive(t, a.ended, "the refusal"); end.index != 43 || !errors.Is(end.err, ErrBusy) {
+	a.SendSnapshot(8, snapshotMessage(1, 2, 43), func() (io.ReadCloser, error) { t.Error("opened"); return nil, io.EOF })
+	if end := receiveOrFail(t, a.ended, "the refusal"); end.index != 43 || !errors.Is(end.err, ErrBusy) {
 		t.Errorf("ended %+v", end)
 	}
 	close(release)
-	if end := receive(t, a.ended, "the end"); end.index != 42 || end.err != nil {
+	if end := receiveOrFail(t, a.ended, "the end"); end.index != 42 || end.err != nil {
 		t.Errorf("ended %+v", end)
 	}
 }
@@ -131,7 +131,7 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			checkLeaks(t)
-			a, b := pair(t, nil)
+			a, b := startConnectedPair(t, nil)
 			got := make(chan error, 1)
 			b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 				if _, err := io.CopyN(io.Discard, r, 1<<20); err != nil {
@@ -147,9 +147,9 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 				got <- err
 				return err
 			})
-			a.SendSnapshot(8, snapshotOf(1, 2, 42), newContent(64<<20, c.sender).open)
+			a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(64<<20, c.sender).open)
 			if len(c.got) > 0 {
-				err := receive(t, got, "the receiver's error")
+				err := receiveOrFail(t, got, "the receiver's error")
 				if !errors.Is(err, ErrAborted) || errors.Is(err, io.EOF) {
 					t.Errorf("receiver saw %v, want an ErrAborted", err)
 				}
@@ -159,7 +159,7 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 					}
 				}
 			}
-			end := receive(t, a.ended, "the end")
+			end := receiveOrFail(t, a.ended, "the end")
 			if end.err == nil {
 				t.Error("the sender was told that the snapshot arrived")
 			}
@@ -173,54 +173,54 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 }
 
 func TestSnapshotThatStandsStillIsGivenUp(t *testing.T) {
-	a, b := pair(t, func(c *Config) { c.SnapshotStallTimeout = 100 * time.Millisecond })
-	got := make(chan taken, 1)
-	b.onSnapshot(takeInto(got))
+	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 100 * time.Millisecond })
+	got := make(chan receivedSnapshot, 1)
+	b.onSnapshot(reportSnapshotsTo(got))
 	r, w := io.Pipe() // gives nothing
-	a.SendSnapshot(8, snapshotOf(1, 2, 42), func() (io.ReadCloser, error) { return r, nil })
-	if s := receive(t, got, "the receiver's error"); !errors.Is(s.err, ErrAborted) {
+	a.SendSnapshot(8, snapshotMessage(1, 2, 42), func() (io.ReadCloser, error) { return r, nil })
+	if s := receiveOrFail(t, got, "the receiver's error"); !errors.Is(s.err, ErrAborted) {
 		t.Errorf("receiver saw %v", s.err)
 	}
 	go func() { _, _ = w.Write(make([]byte, 1)); _ = w.Close() }()
-	if end := receive(t, a.ended, "the end"); end.err == nil {
+	if end := receiveOrFail(t, a.ended, "the end"); end.err == nil {
 		t.Error("the sender was told that the snapshot arrived")
 	}
 }
 
 func TestSlowRestoreIsWaitedFor(t *testing.T) {
-	a, b := pair(t, func(c *Config) { c.SnapshotStallTimeout = 500 * time.Millisecond })
+	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 500 * time.Millisecond })
 	b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
 		time.Sleep(time.Second) // the time it takes, not a wait for something
 		return err
 	})
-	a.SendSnapshot(8, snapshotOf(1, 2, 42), newContent(100, nil).open)
-	if end := receive(t, a.ended, "the end"); end.err != nil {
+	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(100, nil).open)
+	if end := receiveOrFail(t, a.ended, "the end"); end.err != nil {
 		t.Errorf("ended %+v", end)
 	}
 }
 
 func TestSnapshotThatCannotBeSent(t *testing.T) {
-	a := start(t, 1, nil)
-	gone := listen(t, "127.0.0.1:0")
+	a := startNode(t, 1, nil)
+	gone := listenTCP(t, "127.0.0.1:0")
 	_ = gone.Close()
 	a.SetPeers(map[raftnode.NodeID][]string{2: {gone.Addr().String()}})
 	broken := errors.New("no such snapshot")
 
-	a.SendSnapshot(8, snapshotOf(1, 3, 1), nil)
-	if end := receive(t, a.ended, "the end"); end.to != 3 || !errors.Is(end.err, ErrUnknownPeer) {
+	a.SendSnapshot(8, snapshotMessage(1, 3, 1), nil)
+	if end := receiveOrFail(t, a.ended, "the end"); end.to != 3 || !errors.Is(end.err, ErrUnknownPeer) {
 		t.Errorf("unknown peer: %+v", end)
 	}
-	a.SendSnapshot(8, snapshotOf(1, 2, 1), func() (io.ReadCloser, error) { return nil, broken })
-	if end := receive(t, a.ended, "the end"); !errors.Is(end.err, broken) {
+	a.SendSnapshot(8, snapshotMessage(1, 2, 1), func() (io.ReadCloser, error) { return nil, broken })
+	if end := receiveOrFail(t, a.ended, "the end"); !errors.Is(end.err, broken) {
 		t.Errorf("source that does not open: %+v", end)
 	}
-	c := newContent(1, nil)
-	a.SendSnapshot(8, snapshotOf(1, 2, 1), c.open)
-	if end := receive(t, a.ended, "the end"); !errors.Is(end.err, syscall.ECONNREFUSED) {
+	c := newRandomContent(1, nil)
+	a.SendSnapshot(8, snapshotMessage(1, 2, 1), c.open)
+	if end := receiveOrFail(t, a.ended, "the end"); !errors.Is(end.err, syscall.ECONNREFUSED) {
 		t.Errorf("nobody there: %+v", end)
 	}
-	receive(t, c.closed, "the source to be closed")
+	receiveOrFail(t, c.closed, "the source to be closed")
 }
 
 func TestReceiverMayStopAtTheEnd(t *testing.T) {
@@ -232,13 +232,13 @@ func TestReceiverMayStopAtTheEnd(t *testing.T) {
 		"before the last byte": {read: 299_999},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := pair(t, nil)
+			a, b := startConnectedPair(t, nil)
 			b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 				_, err := io.CopyN(io.Discard, r, c.read)
 				return err
 			})
-			a.SendSnapshot(8, snapshotOf(1, 2, 42), newContent(300_000, nil).open)
-			end := receive(t, a.ended, "the end")
+			a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(300_000, nil).open)
+			end := receiveOrFail(t, a.ended, "the end")
 			if (end.err == nil) != c.ok || (end.err != nil && !strings.Contains(fmt.Sprint(end.err), "the receiver accepted a snapshot")) {
 				t.Errorf("ended %+v", end)
 			}

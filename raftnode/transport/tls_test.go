@@ -17,14 +17,14 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// authority signs the certificates of a test.
-type authority struct {
+// testCA is a certificate authority for tests.
+type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 	pool *x509.CertPool
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -36,7 +36,7 @@ func newAuthority(t *testing.T) *authority {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &authority{key: key, pool: x509.NewCertPool()}
+	a := &testCA{key: key, pool: x509.NewCertPool()}
 	if a.cert, err = x509.ParseCertificate(der); err != nil {
 		t.Fatal(err)
 	}
@@ -44,8 +44,9 @@ func newAuthority(t *testing.T) *authority {
 	return a
 }
 
-// configure gives a node a certificate that names it, and demands one of others.
-func (a *authority) configure(t *testing.T, trust *authority, id raftnode.NodeID) func(*Config) {
+// configureTLS returns a configuration change that gives node id a certificate with the node's name, and requires peers to
+// have a certificate from the CA trust.
+func (a *testCA) configureTLS(t *testing.T, trust *testCA, id raftnode.NodeID) func(*Config) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -74,46 +75,46 @@ func (a *authority) configure(t *testing.T, trust *authority, id raftnode.NodeID
 
 func TestMutualTLS(t *testing.T) {
 	checkLeaks(t)
-	ca := newAuthority(t)
-	a, b := start(t, 1, ca.configure(t, ca, 1)), start(t, 2, ca.configure(t, ca, 2))
-	connect(t, a, b)
+	ca := newTestCA(t)
+	a, b := startNode(t, 1, ca.configureTLS(t, ca, 1)), startNode(t, 2, ca.configureTLS(t, ca, 2))
+	connectNodes(t, a, b)
 	for i := range uint64(100) {
-		a.Send(1, heartbeat(1, 2, i))
+		a.Send(1, heartbeatMessage(1, 2, i))
 	}
 	for i := range uint64(100) {
-		if got := receive(t, b.got, "a message"); got.msg.GetCommit() != i {
+		if got := receiveOrFail(t, b.got, "a message"); got.msg.GetCommit() != i {
 			t.Fatalf("got %v", got.msg)
 		}
 	}
-	got := make(chan taken, 1)
-	b.onSnapshot(takeInto(got))
-	a.SendSnapshot(8, snapshotOf(1, 2, 42), newContent(1<<20, nil).open)
-	if s := receive(t, got, "a snapshot"); s.err != nil || s.bytes != 1<<20 {
+	got := make(chan receivedSnapshot, 1)
+	b.onSnapshot(reportSnapshotsTo(got))
+	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(1<<20, nil).open)
+	if s := receiveOrFail(t, got, "a snapshot"); s.err != nil || s.bytes != 1<<20 {
 		t.Errorf("snapshot: %+v", s)
 	}
-	if end := receive(t, a.ended, "the end"); end.err != nil {
+	if end := receiveOrFail(t, a.ended, "the end"); end.err != nil {
 		t.Errorf("snapshot: %v", end.err)
 	}
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	receive(t, a.lost, "the loss")
+	receiveOrFail(t, a.lost, "the loss")
 }
 
 func TestCertificatesAreChecked(t *testing.T) {
-	ca, other := newAuthority(t), newAuthority(t)
+	ca, other := newTestCA(t), newTestCA(t)
 	for name, c := range map[string]struct {
 		dialer func(*Config)
 		want   string
 	}{
-		"signed by somebody else": {other.configure(t, ca, 1), "tls: "},
-		"of another node":         {ca.configure(t, ca, 5), "the certificate does not belong to node 0000000000000001: it names node-0000000000000005"},
+		"signed by somebody else": {other.configureTLS(t, ca, 1), "tls: "},
+		"of another node":         {ca.configureTLS(t, ca, 5), "the certificate does not belong to node 0000000000000001: it names node-0000000000000005"},
 		"no TLS":                  {nil, ""},
-		"other side not trusted":  {ca.configure(t, other, 1), "certificate signed by unknown authority"},
-		"other side another node": {func(c *Config) { ca.configure(t, ca, 1)(c); c.VerifyPeer = never }, "does not belong to node 0000000000000002: never"},
+		"other side not trusted":  {ca.configureTLS(t, other, 1), "certificate signed by unknown authority"},
+		"other side another node": {func(c *Config) { ca.configureTLS(t, ca, 1)(c); c.VerifyPeer = rejectAllPeers }, "does not belong to node 0000000000000002: never"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := start(t, 1, c.dialer), start(t, 2, ca.configure(t, ca, 2))
+			a, b := startNode(t, 1, c.dialer), startNode(t, 2, ca.configureTLS(t, ca, 2))
 			b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 			a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 			a.waitFor(t, 2, "refused", func(s PeerStats) bool {
@@ -128,10 +129,10 @@ func TestCertificatesAreChecked(t *testing.T) {
 
 // TestTLSMigration connects a node at each stage of enabling TLS to a node at each stage.
 func TestTLSMigration(t *testing.T) {
-	ca, other := newAuthority(t), newAuthority(t)
-	stage := func(issuer *authority, id raftnode.NodeID, acceptPlain, dialPlain bool) func(*Config) {
+	ca, other := newTestCA(t), newTestCA(t)
+	stage := func(issuer *testCA, id raftnode.NodeID, acceptPlain, dialPlain bool) func(*Config) {
 		return func(c *Config) {
-			issuer.configure(t, ca, id)(c)
+			issuer.configureTLS(t, ca, id)(c)
 			c.AcceptPlain, c.DialPlain = acceptPlain, dialPlain
 		}
 	}
@@ -149,7 +150,7 @@ func TestTLSMigration(t *testing.T) {
 		"another node's certificate":  {stage(ca, 5, true, false), stage(ca, 2, true, true), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a, b := start(t, 1, c.dialer), start(t, 2, c.acceptor)
+			a, b := startNode(t, 1, c.dialer), startNode(t, 2, c.acceptor)
 			b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 			a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 			a.waitFor(t, 2, "connected or rejected three times", func(s PeerStats) bool { return s.Connects > 0 || s.DialFailures >= 3 })
@@ -164,12 +165,12 @@ func TestTLSMigration(t *testing.T) {
 // While a node was told of no peers, it takes every node of its cluster, but
 // nobody whose certificate it cannot compare with anything.
 func TestUnidentifiedCannotProveThemselves(t *testing.T) {
-	ca := newAuthority(t)
-	a, b := start(t, 1, ca.configure(t, ca, 1)), start(t, 2, ca.configure(t, ca, 2))
+	ca := newTestCA(t)
+	a, b := startNode(t, 1, ca.configureTLS(t, ca, 1)), startNode(t, 2, ca.configureTLS(t, ca, 2))
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	a.waitFor(t, 2, "refused", func(s PeerStats) bool {
 		return strings.Contains(s.LastError, "node 0000000000000001 is not a member, according to node 0000000000000002")
 	})
 }
 
-func never(raftnode.NodeID, string, tls.ConnectionState) error { return fmt.Errorf("never") }
+func rejectAllPeers(raftnode.NodeID, string, tls.ConnectionState) error { return fmt.Errorf("never") }

@@ -14,46 +14,46 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// damageLog is a log whose files get damaged.
+// damageLog is a log whose files a test corrupts.
 type damageLog struct {
 	m       *memdisk.Disk
 	o       Options
 	entries []Entry
-	ends    []int64 // of the frame of each entry, in the last file
+	ends    []int64 // the end offset of each entry's frame in the last file
 	files   map[string][]byte
 	last    string // path of the last segment
 }
 
-// newDamageLog fills a log with one entry a frame up to about bytes.
+// newDamageLog fills a log with about total bytes, one entry per frame.
 func newDamageLog(t *testing.T, segment, total int64, seal bool) *damageLog {
 	d := &damageLog{m: memdisk.New(), o: Options{SegmentBytes: segment}, files: map[string][]byte{}}
 	rng := rand.New(rand.NewPCG(1, uint64(total)))
-	l, _ := open(t, d.m, d.o)
+	l, _ := openLog(t, d.m, d.o)
 	for i := uint64(1); l.Stats().Written < uint64(total); i++ {
-		e := Entry{Index: i, Term: 1 + i/100, Data: noise(rng, 100+rng.IntN(400))}
+		e := Entry{Index: i, Term: 1 + i/100, Data: randomBytes(rng, 100+rng.IntN(400))}
 		d.entries = append(d.entries, e)
-		must(t, l.Append(Batch{Entries: []Entry{e}, Sync: true}))
+		requireNoError(t, l.Append(Batch{Entries: []Entry{e}, Sync: true}))
 		d.ends = append(d.ends, l.writeOffset)
 	}
 	if seal {
-		must(t, l.Seal())
+		requireNoError(t, l.Seal())
 	}
 	d.last = filepath.Join(testDir, segmentName(l.segments[len(l.segments)-1].number))
 	for _, s := range l.segments {
 		path := filepath.Join(testDir, segmentName(s.number))
 		d.files[path], _ = d.m.ReadFile(path)
 	}
-	must(t, l.Close())
+	requireNoError(t, l.Close())
 	return d
 }
 
-// outcome opens the log with data in place of a file, and puts that back.
-func (d *damageLog) outcome(t *testing.T, path string, data []byte) ([]Entry, error) {
+// openWithFile replaces the file at path with data, opens the log, and then restores the file.
+func (d *damageLog) openWithFile(t *testing.T, path string, data []byte) ([]Entry, error) {
 	t.Helper()
-	must(t, d.m.WriteFile(path, data))
+	requireNoError(t, d.m.WriteFile(path, data))
 	l, c, err := Open(d.m, testDir, d.o)
 	if err == nil {
-		must(t, l.Close())
+		requireNoError(t, l.Close())
 	} else {
 		var corrupt *CorruptError
 		if !errors.As(err, &corrupt) {
@@ -67,22 +67,22 @@ func (d *damageLog) outcome(t *testing.T, path string, data []byte) ([]Entry, er
 			t.Fatalf("the file was changed although it was refused: %v", err)
 		}
 	}
-	must(t, d.m.WriteFile(path, d.files[path]))
+	requireNoError(t, d.m.WriteFile(path, d.files[path]))
 	return c.Entries, err
 }
 
-// nothingLost checks that damage was refused or did no harm.
-func (d *damageLog) nothingLost(t *testing.T, path string, data []byte, what string) (refused bool) {
+// checkNothingLost checks that Open either rejects the corrupted file or returns all entries.
+func (d *damageLog) checkNothingLost(t *testing.T, path string, data []byte, what string) (refused bool) {
 	t.Helper()
-	got, err := d.outcome(t, path, data)
-	if err == nil && !same(got, d.entries) {
-		t.Fatalf("%s of %s: opened with %s of %d entries, silently", what, path, brief(got), len(d.entries))
+	got, err := d.openWithFile(t, path, data)
+	if err == nil && !equalEntries(got, d.entries) {
+		t.Fatalf("%s of %s: opened with %s of %d entries, silently", what, path, summarizeEntries(got), len(d.entries))
 	}
 	return err != nil
 }
 
-// sample is the step through an enumeration: only the full tier tries every case.
-func sample(step int) int {
+// samplingStride returns the stride for a loop over test cases. Only the full tier tries every case.
+func samplingStride(step int) int {
 	if !tier.Includes(tier.Full) {
 		return step
 	}
@@ -106,7 +106,7 @@ func TestEveryBitFlip(t *testing.T) {
 			refused, flips := 0, 0
 			for path, data := range d.files {
 				for bit := 0; bit < len(data)*8; bit += step {
-					flip := func() { must(t, d.m.FlipBit(path, int64(bit/8), uint(bit%8))) }
+					flip := func() { requireNoError(t, d.m.FlipBit(path, int64(bit/8), uint(bit%8))) }
 					flip()
 					flips++
 					l, c, err := Open(d.m, testDir, d.o)
@@ -118,11 +118,11 @@ func TestEveryBitFlip(t *testing.T) {
 						flip()
 						continue
 					}
-					if !same(c.Entries, d.entries) {
-						t.Fatalf("bit %d of %s: opened with %s of %d entries, silently", bit, path, brief(c.Entries), len(d.entries))
+					if !equalEntries(c.Entries, d.entries) {
+						t.Fatalf("bit %d of %s: opened with %s of %d entries, silently", bit, path, summarizeEntries(c.Entries), len(d.entries))
 					}
-					must(t, l.Close())
-					must(t, d.m.WriteFile(path, data))
+					requireNoError(t, l.Close())
+					requireNoError(t, d.m.WriteFile(path, data))
 				}
 				// A refusal changes nothing: every flip was turned back, and this is the same log.
 				if now, err := d.m.ReadFile(path); err != nil || !bytes.Equal(now, data) {
@@ -140,13 +140,13 @@ func TestEveryBitFlip(t *testing.T) {
 func TestEveryZeroedSector(t *testing.T) {
 	for _, segment := range []int64{64 << 10, MinSegment} {
 		// Many lengths, so that the end falls everywhere in a sector.
-		for n := int64(0); n < 40; n += int64(sample(8)) {
+		for n := int64(0); n < 40; n += int64(samplingStride(8)) {
 			d := newDamageLog(t, segment, 50<<10+n*101, true)
 			for path, data := range d.files {
 				for at := 0; at < len(data); at += disk.SectorBytes {
 					damaged := bytes.Clone(data)
 					clear(damaged[at : at+disk.SectorBytes])
-					d.nothingLost(t, path, damaged, fmt.Sprintf("zeroed sector at %d", at))
+					d.checkNothingLost(t, path, damaged, fmt.Sprintf("zeroed sector at %d", at))
 				}
 			}
 		}
@@ -160,16 +160,16 @@ func TestUnsealedLosesOnlyTheLast(t *testing.T) {
 	data := d.files[d.last]
 	lost := 0
 	n := len(d.entries)
-	for at := int64(0); at < int64(len(data)); at += int64(sample(7)) {
+	for at := int64(0); at < int64(len(data)); at += int64(samplingStride(7)) {
 		damaged := bytes.Clone(data)
 		damaged[at] ^= 0x10
-		got, err := d.outcome(t, d.last, damaged)
+		got, err := d.openWithFile(t, d.last, damaged)
 		switch {
-		case err != nil || same(got, d.entries):
-		case same(got, d.entries[:n-1]) && at >= d.ends[n-2] && at < d.ends[n-1]:
+		case err != nil || equalEntries(got, d.entries):
+		case equalEntries(got, d.entries[:n-1]) && at >= d.ends[n-2] && at < d.ends[n-1]:
 			lost++
 		default:
-			t.Fatalf("flip at %d: %s of %d entries", at, brief(got), n)
+			t.Fatalf("flip at %d: %s of %d entries", at, summarizeEntries(got), n)
 		}
 	}
 	if lost == 0 {
@@ -181,11 +181,11 @@ func TestEveryTruncation(t *testing.T) {
 	for _, segment := range []int64{64 << 10, MinSegment} {
 		d := newDamageLog(t, segment, 58<<10, segment == MinSegment)
 		for path, data := range d.files {
-			if _, err := d.outcome(t, path, data); err != nil {
+			if _, err := d.openWithFile(t, path, data); err != nil {
 				t.Fatalf("the intact log: %v", err)
 			}
-			for size := 0; size < len(data); size += sample(13) {
-				if _, err := d.outcome(t, path, data[:size]); !errors.As(err, new(*CorruptError)) {
+			for size := 0; size < len(data); size += samplingStride(13) {
+				if _, err := d.openWithFile(t, path, data[:size]); !errors.As(err, new(*CorruptError)) {
 					t.Fatalf("%s cut to %d bytes: got %v, want corruption: segments are preallocated", path, size, err)
 				}
 			}
@@ -199,10 +199,10 @@ func TestEveryTruncation(t *testing.T) {
 func TestEveryZeroFill(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 58<<10, false)
 	data := d.files[d.last]
-	for at := 0; at < len(data); at += sample(11) {
+	for at := 0; at < len(data); at += samplingStride(11) {
 		damaged := bytes.Clone(data)
 		clear(damaged[at:])
-		must(t, d.m.WriteFile(d.last, damaged))
+		requireNoError(t, d.m.WriteFile(d.last, damaged))
 		l, c, err := Open(d.m, testDir, d.o)
 		whole := 0
 		for whole < len(d.ends) && bytes.Equal(damaged[:d.ends[whole]], data[:d.ends[whole]]) {
@@ -216,16 +216,16 @@ func TestEveryZeroFill(t *testing.T) {
 			}
 			continue
 		}
-		if !same(c.Entries, d.entries[:whole]) {
-			t.Fatalf("zeros from %d: %s, want the first %d", at, brief(c.Entries), whole)
+		if !equalEntries(c.Entries, d.entries[:whole]) {
+			t.Fatalf("zeros from %d: %s, want the first %d", at, summarizeEntries(c.Entries), whole)
 		}
 		if whole > 0 && at < len(data)-4096 && (c.Torn > 0) != (len(bytes.TrimRight(damaged[d.ends[whole-1]:], "\x00")) > 0) {
 			t.Fatalf("zeros from %d: %d bytes torn", at, c.Torn)
 		}
 		if at%16 == 0 {
-			goesOn(t, d.m, l, d.o, c)
+			checkStillAppends(t, d.m, l, d.o, c)
 		} else {
-			must(t, l.Close())
+			requireNoError(t, l.Close())
 		}
 	}
 
@@ -234,25 +234,25 @@ func TestEveryZeroFill(t *testing.T) {
 		for at := 0; path != d.last && at < len(data); at += 7 {
 			damaged := bytes.Clone(data)
 			clear(damaged[at:])
-			d.nothingLost(t, path, damaged, fmt.Sprintf("zeros from %d", at))
+			d.checkNothingLost(t, path, damaged, fmt.Sprintf("zeros from %d", at))
 		}
 	}
 }
 
-// goesOn appends to an opened log, reopens it, and looks whether all is there.
-func goesOn(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Contents) {
+// checkStillAppends appends to an open log, reopens the log, and checks that no entry is missing.
+func checkStillAppends(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Contents) {
 	t.Helper()
 	last := c.Base
 	if n := len(c.Entries); n > 0 {
 		last = c.Entries[n-1].Index
 	}
-	more := ents(last+1, last+2, 1<<40)
-	must(t, l.Append(Batch{Entries: more, Sync: true}))
-	l, again := reopen(t, m, l, o)
-	if !same(again.Entries, append(c.Entries[:len(c.Entries):len(c.Entries)], more...)) || again.Torn != 0 {
-		t.Fatalf("after going on: %s, %d torn; had %s", brief(again.Entries), again.Torn, brief(c.Entries))
+	more := makeEntries(last+1, last+2, 1<<40)
+	requireNoError(t, l.Append(Batch{Entries: more, Sync: true}))
+	l, again := reopenLog(t, m, l, o)
+	if !equalEntries(again.Entries, append(c.Entries[:len(c.Entries):len(c.Entries)], more...)) || again.Torn != 0 {
+		t.Fatalf("after going on: %s, %d torn; had %s", summarizeEntries(again.Entries), again.Torn, summarizeEntries(c.Entries))
 	}
-	must(t, l.Close())
+	requireNoError(t, l.Close())
 }
 
 // TestTornTailIsNeverRead cuts the frames of a torn tail, writes another frame
@@ -261,33 +261,33 @@ func goesOn(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Contents) {
 func TestTornTailIsNeverRead(t *testing.T) {
 	m := memdisk.New()
 	o := Options{SegmentBytes: 64 << 10}
-	l, _ := open(t, m, o)
-	must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))
+	l, _ := openLog(t, m, o)
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 1, 1), Sync: true}))
 	at := l.writeOffset
-	must(t, l.Append(Batch{Entries: ents(2, 2, 1)}))
-	must(t, l.Append(Batch{Entries: ents(3, 3, 1)}))
-	must(t, m.FlipBit(filepath.Join(testDir, segmentName(1)), at+headerBytes, 0))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(2, 2, 1)}))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(3, 3, 1)}))
+	requireNoError(t, m.FlipBit(filepath.Join(testDir, segmentName(1)), at+headerBytes, 0))
 	l.sync()
-	l, c := reopen(t, m, l, o)
-	wantEntries(t, c.Entries, ents(1, 1, 1))
+	l, c := reopenLog(t, m, l, o)
+	wantEntries(t, c.Entries, makeEntries(1, 1, 1))
 	if c.Torn == 0 {
 		t.Fatal("nothing torn")
 	}
-	must(t, l.Append(Batch{Entries: ents(2, 2, 1), Sync: true})) // the same bytes again
-	_, c = reopen(t, m, l, o)
-	wantEntries(t, c.Entries, ents(1, 2, 1))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(2, 2, 1), Sync: true})) // the same bytes again
+	_, c = reopenLog(t, m, l, o)
+	wantEntries(t, c.Entries, makeEntries(1, 2, 1))
 }
 
 func TestMissingSegment(t *testing.T) {
 	d := newDamageLog(t, MinSegment, 58<<10, true)
 	for path, data := range d.files {
-		must(t, d.m.Remove(path))
+		requireNoError(t, d.m.Remove(path))
 		_, _, err := Open(d.m, testDir, d.o)
 		var corrupt *CorruptError
 		if !errors.As(err, &corrupt) || corrupt.File != path || !strings.Contains(err.Error(), "missing") {
 			t.Fatalf("without %s: %v", path, err)
 		}
-		must(t, d.m.WriteFile(path, data))
+		requireNoError(t, d.m.WriteFile(path, data))
 	}
 }
 

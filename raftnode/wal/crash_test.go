@@ -11,22 +11,22 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// model is what a log has to hold after some batches.
+// model is the content that a log must have after a sequence of batches.
 type model struct {
 	state   []byte
 	base    Mark
-	entries []Entry // from any index at or below base+1
+	entries []Entry // starts at any index up to base+1
 }
 
-func (m model) last() uint64 {
+func (m model) lastIndex() uint64 {
 	if n := len(m.entries); n > 0 {
 		return m.entries[n-1].Index
 	}
 	return m.base.Index
 }
 
-// after is the model with a batch applied.
-func (m model) after(b Batch) model {
+// withBatch returns a copy of the model with the batch applied.
+func (m model) withBatch(b Batch) model {
 	m.entries = slices.Clone(m.entries)
 	if b.State != nil {
 		m.state = b.State
@@ -44,8 +44,8 @@ func (m model) after(b Batch) model {
 	return m
 }
 
-// matches reports whether c is the model: all of it past the mark, and nothing
-// else before it.
+// matches reports whether c agrees with the model. All entries after the mark must be present, and entries before the mark
+// must not differ.
 func (m model) matches(c Contents) bool {
 	if !bytes.Equal(m.state, c.State) || (m.state == nil) != (c.State == nil) || m.base != (Mark{c.Base, c.BaseTerm}) {
 		return false
@@ -63,82 +63,82 @@ func (m model) matches(c Contents) bool {
 		}
 		drop = len(m.entries)
 	}
-	return drop >= 0 && same(m.entries[drop:], c.Entries)
+	return drop >= 0 && equalEntries(m.entries[drop:], c.Entries)
 }
 
-// driver does random things to a log and keeps what a crash may leave.
-type driver struct {
-	t     *testing.T
-	rng   *rand.Rand
-	m     *memdisk.Disk
-	l     *Log
-	o     Options
-	now   []model // what the log may be after a crash: the last durable, and each since
-	term  uint64
-	count uint64
-	later []func() // work in the background that waits
+// crashDriver applies random operations to a log, and tracks the states that a crash may leave.
+type crashDriver struct {
+	t               *testing.T
+	rng             *rand.Rand
+	m               *memdisk.Disk
+	l               *Log
+	o               Options
+	possibleStates  []model // the last durable state, and every state since then
+	term            uint64
+	count           uint64
+	backgroundTasks []func() // background work that has not run yet
 }
 
-// step does one thing.
-func (d *driver) step() {
-	if len(d.later) > 0 && d.rng.IntN(3) == 0 {
-		for _, work := range d.later {
+// runRandomOp performs one random operation on the log.
+func (d *crashDriver) runRandomOp() {
+	if len(d.backgroundTasks) > 0 && d.rng.IntN(3) == 0 {
+		for _, work := range d.backgroundTasks {
 			work()
 		}
-		d.later = nil
+		d.backgroundTasks = nil
 	}
-	cur := d.now[len(d.now)-1]
+	cur := d.possibleStates[len(d.possibleStates)-1]
 	switch d.rng.IntN(20) {
 	case 0:
-		must(d.t, d.l.Seal())
-		d.now = []model{cur}
+		requireNoError(d.t, d.l.Seal())
+		d.possibleStates = []model{cur}
 		return
 	case 1:
-		must(d.t, d.l.Release(cur.base.Index))
+		requireNoError(d.t, d.l.Release(cur.base.Index))
 		return
 	case 2:
 		d.m.Ops()
-		must(d.t, d.l.Close())
-		d.now = []model{cur}
+		requireNoError(d.t, d.l.Close())
+		d.possibleStates = []model{cur}
 		l, c, err := Open(d.m, testDir, d.o)
-		must(d.t, err)
+		requireNoError(d.t, err)
 		if d.l = l; !cur.matches(c) {
-			d.t.Fatalf("reopened without a crash: %s", brief(c.Entries))
+			d.t.Fatalf("reopened without a crash: %s", summarizeEntries(c.Entries))
 		}
 		return
 	}
-	b := d.batch(cur)
-	d.now = append(d.now, cur.after(b)) // from now on it may be there
-	must(d.t, d.l.Append(b))
+	b := d.randomBatch(cur)
+	d.possibleStates = append(d.possibleStates, cur.withBatch(b)) // from here on, the batch may survive a crash
+	requireNoError(d.t, d.l.Append(b))
 	if b.Sync {
-		d.now = d.now[len(d.now)-1:]
+		d.possibleStates = d.possibleStates[len(d.possibleStates)-1:]
 	}
 }
 
-func (d *driver) batch(cur model) Batch {
+func (d *crashDriver) randomBatch(cur model) Batch {
 	b := Batch{Sync: d.rng.IntN(2) == 0}
 	if d.rng.IntN(3) == 0 {
 		d.count++
 		b.State = fmt.Appendf(nil, "state %d", d.count)
 	}
-	last := cur.last()
+	last := cur.lastIndex()
 	switch d.rng.IntN(12) {
-	case 0: // a snapshot from elsewhere, past the end
+	case 0: // a snapshot from the leader, beyond the end of the log
 		b.Mark = Mark{last + 1 + d.rng.Uint64N(5), d.term}
-	case 1, 2: // one of our own
+	case 1, 2: // a local snapshot
 		if ahead := slices.IndexFunc(cur.entries, func(e Entry) bool { return e.Index > cur.base.Index }); ahead >= 0 {
 			e := cur.entries[ahead+d.rng.IntN(len(cur.entries)-ahead)]
 			b.Mark = Mark{e.Index, e.Term}
 		}
 	}
-	cur = cur.after(b)
-	from := cur.last() + 1
+	cur = cur.withBatch(b)
+	from := cur.lastIndex() + 1
 	if d.rng.IntN(5) == 0 { // a new leader replaces the end
 		d.term++
 		from -= d.rng.Uint64N(from - cur.base.Index)
 	}
 	for i := range d.rng.Uint64N(6) {
-		b.Entries = append(b.Entries, Entry{Index: from + i, Term: d.term, Data: noise(d.rng, d.rng.IntN(900))})
+		b.Entries = append(b.Entries, Entry{Index: from + i, Term: d.term, Data: randomBytes(d.rng, d.rng.IntN(900))})
 	}
 	return b
 }
@@ -155,12 +155,12 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			d := &driver{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: memdisk.New(), o: small, now: []model{{}}, term: 1}
+			d := &crashDriver{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: memdisk.New(), o: smallSegments, possibleStates: []model{{}}, term: 1}
 			crash := rand.New(rand.NewPCG(seed, 2))
 			if seed%2 == 1 { // the next segment is prepared some time, beside the rest
-				d.o.Background = func(work func()) { d.later = append(d.later, work) }
+				d.o.Background = func(work func()) { d.backgroundTasks = append(d.backgroundTasks, work) }
 			}
-			d.l, _ = open(t, d.m, d.o)
+			d.l, _ = openLog(t, d.m, d.o)
 			crashes, torn := 0, 0
 			d.m.SetHook(func(op memdisk.Op) error {
 				if op.Kind == memdisk.OpRead || op.Kind == memdisk.OpList || op.Kind == memdisk.OpOpen {
@@ -170,14 +170,14 @@ func TestCrashAtEveryOperation(t *testing.T) {
 					c := d.m.Clone()
 					c.Crash(s)
 					crashes++
-					if found := d.recover(c, crash, op); found.Torn > 0 {
+					if found := d.recoverAndCompare(c, crash, op); found.Torn > 0 {
 						torn++
 					}
 				}
 				return nil
 			})
 			for range steps {
-				d.step()
+				d.runRandomOp()
 			}
 			t.Logf("%d crashes, %d torn tails", crashes, torn)
 			if torn == 0 {
@@ -187,8 +187,8 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	}
 }
 
-// recover opens a crashed disk and compares.
-func (d *driver) recover(c *memdisk.Disk, rng *rand.Rand, op memdisk.Op) Contents {
+// recoverAndCompare opens the log on a crashed disk, and compares the contents with the possible states.
+func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memdisk.Op) Contents {
 	o := d.o
 	o.Background = nil
 	if rng.IntN(3) == 0 { // the recovery crashes too
@@ -209,19 +209,19 @@ func (d *driver) recover(c *memdisk.Disk, rng *rand.Rand, op memdisk.Op) Content
 	if err != nil {
 		d.t.Fatalf("crash before %+v: %v", op, err)
 	}
-	if !slices.ContainsFunc(d.now, func(m model) bool { return m.matches(found) }) {
+	if !slices.ContainsFunc(d.possibleStates, func(m model) bool { return m.matches(found) }) {
 		d.t.Fatalf("crash before %+v: found mark %d, state %q, entries %s; acknowledged was mark %d, state %q, entries %s, and %d batches since",
-			op, found.Base, found.State, brief(found.Entries), d.now[0].base, d.now[0].state, brief(d.now[0].entries), len(d.now)-1)
+			op, found.Base, found.State, summarizeEntries(found.Entries), d.possibleStates[0].base, d.possibleStates[0].state, summarizeEntries(d.possibleStates[0].entries), len(d.possibleStates)-1)
 	}
-	// What Open returned stays, and the log goes on.
+	// The contents that Open returned must survive another crash, and the log must accept appends.
 	c.Crash(memdisk.DropUnsynced())
 	l, again, err := Open(c, testDir, o)
-	must(d.t, err)
-	if !same(again.Entries, found.Entries) || !bytes.Equal(again.State, found.State) || again.Base != found.Base {
+	requireNoError(d.t, err)
+	if !equalEntries(again.Entries, found.Entries) || !bytes.Equal(again.State, found.State) || again.Base != found.Base {
 		d.t.Fatalf("crash before %+v: what Open returned was not durable", op)
 	}
 	if rng.IntN(4) == 0 {
-		goesOn(d.t, c, l, o, again)
+		checkStillAppends(d.t, c, l, o, again)
 	}
 	return found
 }

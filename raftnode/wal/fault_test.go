@@ -16,32 +16,32 @@ import (
 // and that nothing reaches the disk after it.
 func TestFailedSyncEndsTheLog(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, small)
-	must(t, l.Append(Batch{Entries: ents(1, 2, 1), Sync: true}))
+	l, _ := openLog(t, m, smallSegments)
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 2, 1), Sync: true}))
 	m.Inject(memdisk.Fault{Kind: memdisk.OpSync})
-	err := l.Append(Batch{Entries: ents(3, 4, 1), Sync: true})
+	err := l.Append(Batch{Entries: makeEntries(3, 4, 1), Sync: true})
 	if !errors.Is(err, syscall.EIO) {
 		t.Fatalf("append: %v", err)
 	}
 	ops := m.Ops()
 	for name, again := range map[string]error{
-		"append": l.Append(Batch{Entries: ents(3, 4, 1), Sync: true}), "empty sync": l.Append(Batch{Sync: true}),
+		"append": l.Append(Batch{Entries: makeEntries(3, 4, 1), Sync: true}), "empty sync": l.Append(Batch{Sync: true}),
 		"mark": l.Mark(2, 1), "release": l.Release(1), "seal": l.Seal(),
 	} {
 		if again != err {
 			t.Errorf("%s after the failure: %v", name, again)
 		}
 	}
-	must(t, l.Close())
+	requireNoError(t, l.Close())
 	if m.Ops() != ops {
 		t.Fatal("the disk was touched after a failed sync")
 	}
 
 	// A new process finds the bytes in memory. If it returns them they have to
 	// be on the disk by then, though the sync of the first never succeeded.
-	_, c := open(t, m, small)
+	_, c := openLog(t, m, smallSegments)
 	m.Crash(memdisk.DropUnsynced())
-	_, after := open(t, m, small)
+	_, after := openLog(t, m, smallSegments)
 	wantEntries(t, after.Entries, c.Entries)
 	if len(after.Entries) < 2 {
 		t.Fatal("acknowledged entries are gone")
@@ -55,7 +55,7 @@ func TestFailuresAreFinal(t *testing.T) {
 		failed := 0
 		for nth := 1; nth < 60; nth++ {
 			m := memdisk.New()
-			l, _ := open(t, m, small)
+			l, _ := openLog(t, m, smallSegments)
 			m.Inject(memdisk.Fault{Kind: kind, Nth: nth, Short: 100})
 			var err error
 			acked := uint64(0)
@@ -78,9 +78,9 @@ func TestFailuresAreFinal(t *testing.T) {
 			}
 			m.ClearFaults()
 			m.Crash(memdisk.DropUnsynced())
-			_, c := open(t, m, small)
+			_, c := openLog(t, m, smallSegments)
 			if n := len(c.Entries); acked > c.Base && (n == 0 || c.Entries[n-1].Index < acked) {
-				t.Fatalf("%v %d: %d was acknowledged, found %s", kind, nth, acked, brief(c.Entries))
+				t.Fatalf("%v %d: %d was acknowledged, found %s", kind, nth, acked, summarizeEntries(c.Entries))
 			}
 		}
 		if failed == 0 {
@@ -94,7 +94,7 @@ func TestFailuresAreFinal(t *testing.T) {
 func TestFullDisk(t *testing.T) {
 	for _, early := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		m := memdisk.New()
-		l, _ := open(t, m, small)
+		l, _ := openLog(t, m, smallSegments)
 		if early == memdisk.OpWrite {
 			m.SetFreeSpace(5000)
 		} else { // a file system that allocates late
@@ -111,7 +111,7 @@ func TestFullDisk(t *testing.T) {
 			if !l.Stats().NoSpace {
 				t.Fatalf("%v: no warning after %d appends", early, i)
 			}
-			must(t, l.Seal())
+			requireNoError(t, l.Seal())
 		}
 		if !errors.Is(err, ErrNoSpace) || !errors.Is(err, syscall.ENOSPC) || !strings.Contains(err.Error(), "the batch was not written") {
 			t.Fatalf("%v: %v", early, err)
@@ -119,31 +119,31 @@ func TestFullDisk(t *testing.T) {
 		if len(all) < 15 {
 			t.Fatalf("%v: only %d appends went into a segment", early, len(all))
 		}
-		must(t, l.Close())
-		l, c := open(t, m, small) // still full: what is there can be read
+		requireNoError(t, l.Close())
+		l, c := openLog(t, m, smallSegments) // still full: what is there can be read
 		wantEntries(t, c.Entries, all)
 		if c.Torn != 0 {
 			t.Fatalf("%v: %d bytes were half written", early, c.Torn)
 		}
-		must(t, l.Close())
+		requireNoError(t, l.Close())
 		m.SetFreeSpace(-1)
 		m.ClearFaults()
-		l, c = open(t, m, small)
-		goesOn(t, m, l, small, c)
+		l, c = openLog(t, m, smallSegments)
+		checkStillAppends(t, m, l, smallSegments, c)
 	}
 }
 
 // TestSpaceComesBack checks that the warning ends without a restart.
 func TestSpaceComesBack(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, small)
+	l, _ := openLog(t, m, smallSegments)
 	m.SetFreeSpace(100)
-	must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 1, 1), Sync: true}))
 	if !l.Stats().NoSpace {
 		t.Fatal("no warning")
 	}
 	m.SetFreeSpace(-1)
-	must(t, l.Retry())
+	requireNoError(t, l.Retry())
 	if l.Stats().NoSpace {
 		t.Fatal("the warning stays")
 	}
@@ -153,12 +153,12 @@ func TestSpaceComesBack(t *testing.T) {
 // that it finds new room without one.
 func TestReserve(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, small)
+	l, _ := openLog(t, m, smallSegments)
 	m.SetFreeSpace(1000)
 	const need, spare = 400, 3000
 	last := uint64(0)
 	for ; l.Reserve(need + spare); last++ {
-		must(t, l.Append(Batch{Entries: []Entry{{Index: last + 1, Term: 1, Data: make([]byte, 300)}}, Sync: true}))
+		requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: last + 1, Term: 1, Data: make([]byte, 300)}}, Sync: true}))
 	}
 	if free := l.segments[0].size - l.writeOffset; !l.Stats().NoSpace || last == 0 || free < spare || free > need+spare+100 {
 		t.Fatalf("%d appends, %d bytes free, no space: %v", last, free, l.Stats().NoSpace)
@@ -168,15 +168,15 @@ func TestReserve(t *testing.T) {
 		if l.Reserve(need+spare) || m.Ops() != before {
 			t.Fatalf("a full disk has room, or is asked for it: %d operations", m.Ops()-before)
 		}
-		must(t, l.Append(Batch{State: []byte{byte(term)}, Sync: true})) // goes into the spare part
+		requireNoError(t, l.Append(Batch{State: []byte{byte(term)}, Sync: true})) // goes into the spare part
 	}
 	m.SetFreeSpace(-1)
-	must(t, l.Retry())
+	requireNoError(t, l.Retry())
 	if !l.Reserve(need+spare) || l.Stats().NoSpace {
 		t.Fatal("room was not found")
 	}
-	must(t, l.Append(Batch{Entries: ents(last+1, last+100, 1), Sync: true}))
-	_, c := reopen(t, m, l, small)
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(last+1, last+100, 1), Sync: true}))
+	_, c := reopenLog(t, m, l, smallSegments)
 	if n := len(c.Entries); n != int(last)+100 {
 		t.Fatalf("%d entries, want %d", n, last+100)
 	}
@@ -185,14 +185,14 @@ func TestReserve(t *testing.T) {
 func TestNewLogOnFullDisk(t *testing.T) {
 	m := memdisk.New()
 	m.SetFreeSpace(1000)
-	if _, _, err := Open(m, testDir, small); !errors.Is(err, ErrNoSpace) {
+	if _, _, err := Open(m, testDir, smallSegments); !errors.Is(err, ErrNoSpace) {
 		t.Fatalf("open: %v", err)
 	}
 	if names, _ := m.List(testDir); len(names) != 1 || names[0] != lockName {
 		t.Fatalf("left %v", names)
 	}
 	m.SetFreeSpace(-1)
-	if _, c := open(t, m, small); !c.New {
+	if _, c := openLog(t, m, smallSegments); !c.New {
 		t.Fatal("not new")
 	}
 }
@@ -200,11 +200,11 @@ func TestNewLogOnFullDisk(t *testing.T) {
 // TestUnreadable checks that an error of the disk is not called damage.
 func TestUnreadable(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, small)
-	must(t, l.Close())
+	l, _ := openLog(t, m, smallSegments)
+	requireNoError(t, l.Close())
 	for nth := 1; nth <= 2; nth++ {
 		m.Inject(memdisk.Fault{Kind: memdisk.OpRead, Nth: nth})
-		_, _, err := Open(m, testDir, small)
+		_, _, err := Open(m, testDir, smallSegments)
 		var corrupt *CorruptError
 		if !errors.Is(err, syscall.EIO) || errors.As(err, &corrupt) || !strings.Contains(err.Error(), segmentName(1)) {
 			t.Fatalf("read %d: %v", nth, err)
@@ -219,16 +219,16 @@ func FuzzOpen(f *testing.F) {
 	var valid [][]byte
 	for _, n := range []uint64{0, 1, 30} {
 		m := memdisk.New()
-		l, _ := open(f, m, small)
+		l, _ := openLog(f, m, smallSegments)
 		if n > 0 {
-			must(f, l.Append(Batch{State: []byte("state"), Entries: ents(1, n, 1), Sync: true}))
-			must(f, l.Append(Batch{Entries: ents(n, n+2, 2)}))
-			must(f, l.Mark(n, 2))
-			must(f, l.Seal())
+			requireNoError(f, l.Append(Batch{State: []byte("state"), Entries: makeEntries(1, n, 1), Sync: true}))
+			requireNoError(f, l.Append(Batch{Entries: makeEntries(n, n+2, 2)}))
+			requireNoError(f, l.Mark(n, 2))
+			requireNoError(f, l.Seal())
 		}
-		must(f, l.Close())
+		requireNoError(f, l.Close())
 		p, err := m.ReadFile(filepath.Join(testDir, segmentName(1)))
-		must(f, err)
+		requireNoError(f, err)
 		valid = append(valid, bytes.TrimRight(p, "\x00"))
 		f.Add(valid[len(valid)-1])
 	}
@@ -238,24 +238,24 @@ func FuzzOpen(f *testing.F) {
 			p = append(bytes.Clone(p), make([]byte, short)...)
 		}
 		m := memdisk.New()
-		must(t, m.MkdirAll(testDir))
-		must(t, m.WriteFile(filepath.Join(testDir, segmentName(1)), p))
-		l, c, err := Open(m, testDir, small)
+		requireNoError(t, m.MkdirAll(testDir))
+		requireNoError(t, m.WriteFile(filepath.Join(testDir, segmentName(1)), p))
+		l, c, err := Open(m, testDir, smallSegments)
 		if isValid && err != nil {
 			t.Fatalf("the valid seed: %v", err)
 		}
 		if err != nil {
 			return
 		}
-		goesOn(t, m, l, small, c)
+		checkStillAppends(t, m, l, smallSegments, c)
 	})
 }
 
 // FuzzFrames puts arbitrary payloads, in frames that check, into a segment: what
 // a bug in a writer could leave.
 func FuzzFrames(f *testing.F) {
-	valid := Batch{Entries: ents(1, 3, 1)}
-	for _, b := range []Batch{{}, {State: []byte("s")}, valid, {Mark: Mark{9, 9}, Entries: ents(10, 11, 9)}} {
+	valid := Batch{Entries: makeEntries(1, 3, 1)}
+	for _, b := range []Batch{{}, {State: []byte("s")}, valid, {Mark: Mark{9, 9}, Entries: makeEntries(10, 11, 9)}} {
 		f.Add(b.encode(nil, b.Mark != Mark{}))
 	}
 	f.Add([]byte{kindSegmentEnd, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0})
@@ -264,14 +264,14 @@ func FuzzFrames(f *testing.F) {
 			return
 		}
 		m := memdisk.New()
-		l, _ := open(t, m, small)
+		l, _ := openLog(t, m, smallSegments)
 		frame := pad(append(make([]byte, headerBytes), payload...))
-		must(t, l.ensureSpace(len(frame)))
+		requireNoError(t, l.ensureSpace(len(frame)))
 		l.linkFrame(frame, len(payload))
-		must(t, l.write(frame, false))
-		must(t, l.Close())
-		l, c, err := Open(m, testDir, small)
-		if bytes.Equal(payload, valid.encode(nil, false)) && (err != nil || !same(c.Entries, valid.Entries)) {
+		requireNoError(t, l.write(frame, false))
+		requireNoError(t, l.Close())
+		l, c, err := Open(m, testDir, smallSegments)
+		if bytes.Equal(payload, valid.encode(nil, false)) && (err != nil || !equalEntries(c.Entries, valid.Entries)) {
 			t.Fatalf("the valid seed: %v, %v", c.Entries, err)
 		}
 		if err != nil {
@@ -282,7 +282,7 @@ func FuzzFrames(f *testing.F) {
 			return
 		}
 		if c.Base < 1<<62 {
-			goesOn(t, m, l, small, c)
+			checkStillAppends(t, m, l, smallSegments, c)
 		}
 	})
 }

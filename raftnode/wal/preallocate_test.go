@@ -10,24 +10,24 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// deferred is work in the background that is done when the test wants it.
-type deferred []func()
+// deferredTasks collects the background work of a log, so that the test decides when the work runs.
+type deferredTasks []func()
 
-func (d *deferred) options() Options {
-	o := small
+func (d *deferredTasks) options() Options {
+	o := smallSegments
 	o.Background = func(work func()) { *d = append(*d, work) }
 	return o
 }
 
-func (d *deferred) run() {
+func (d *deferredTasks) runTasks() {
 	for _, work := range *d {
 		work()
 	}
 	*d = nil
 }
 
-// written counts what is written of the next segment.
-func written(m *memdisk.Disk) *int {
+// countPreallocationOps returns a counter of the writes and syncs of the next segment.
+func countPreallocationOps(m *memdisk.Disk) *int {
 	n := 0
 	m.SetHook(func(op memdisk.Op) error {
 		if op.Name == testDir+"/"+preallocFileName && (op.Kind == memdisk.OpWrite || op.Kind == memdisk.OpSync) {
@@ -43,14 +43,14 @@ func written(m *memdisk.Disk) *int {
 func TestPreparedBeside(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		t.Run(fmt.Sprint("runs ", runs), func(t *testing.T) {
-			m, d := memdisk.New(), deferred{}
-			l, _ := open(t, m, d.options())
-			touched := written(m)
+			m, d := memdisk.New(), deferredTasks{}
+			l, _ := openLog(t, m, d.options())
+			touched := countPreallocationOps(m)
 			var all []Entry
 			for i := uint64(1); l.Stats().Segments < 4; i++ {
 				e := Entry{Index: i, Term: 1, Data: make([]byte, 500)}
 				before, segments := *touched, l.Stats().Segments
-				must(t, l.Append(Batch{Entries: []Entry{e}, Sync: true}))
+				requireNoError(t, l.Append(Batch{Entries: []Entry{e}, Sync: true}))
 				all = append(all, e)
 				if rotated := l.Stats().Segments > segments; !rotated && *touched != before {
 					t.Fatalf("append %d wrote %d times to the next segment", i, *touched-before)
@@ -58,11 +58,11 @@ func TestPreparedBeside(t *testing.T) {
 					t.Fatalf("append %d began a segment with %d operations on it, want 2", i, *touched-before)
 				}
 				if runs {
-					d.run()
+					d.runTasks()
 				}
 			}
-			must(t, l.Close())
-			_, c := open(t, m, small)
+			requireNoError(t, l.Close())
+			_, c := openLog(t, m, smallSegments)
 			wantEntries(t, c.Entries, all)
 		})
 	}
@@ -74,33 +74,33 @@ func TestPreparedBesideFails(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		for _, wrong := range []error{syscall.EIO, syscall.ENOSPC} {
 			t.Run(fmt.Sprint(kind, " ", wrong), func(t *testing.T) {
-				m, d := memdisk.New(), deferred{}
-				l, _ := open(t, m, d.options())
-				must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))
+				m, d := memdisk.New(), deferredTasks{}
+				l, _ := openLog(t, m, d.options())
+				requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 1, 1), Sync: true}))
 				m.Inject(memdisk.Fault{Kind: kind, Name: preallocFileName, Err: wrong})
-				must(t, l.Preallocate())
-				d.run()
+				requireNoError(t, l.Preallocate())
+				d.runTasks()
 				if wrong == syscall.EIO {
 					err := l.Preallocate()
-					if again := l.Append(Batch{Entries: ents(2, 2, 1), Sync: true}); !errors.Is(err, syscall.EIO) || again != err {
+					if again := l.Append(Batch{Entries: makeEntries(2, 2, 1), Sync: true}); !errors.Is(err, syscall.EIO) || again != err {
 						t.Fatalf("when it has ended: %v; the next append: %v", err, again)
 					}
-					must(t, l.Close())
+					requireNoError(t, l.Close())
 					return
 				}
-				must(t, l.Append(Batch{Entries: ents(2, 2, 1), Sync: true}))
+				requireNoError(t, l.Append(Batch{Entries: makeEntries(2, 2, 1), Sync: true}))
 				if !l.Stats().NoSpace {
 					t.Error("no warning")
 				}
-				must(t, l.Retry())
-				d.run()
-				must(t, l.Append(Batch{Entries: ents(3, 3, 1), Sync: true}))
+				requireNoError(t, l.Retry())
+				d.runTasks()
+				requireNoError(t, l.Append(Batch{Entries: makeEntries(3, 3, 1), Sync: true}))
 				if l.Stats().NoSpace {
 					t.Error("the warning stays")
 				}
-				must(t, l.Close())
-				_, c := open(t, m, small)
-				wantEntries(t, c.Entries, ents(1, 3, 1))
+				requireNoError(t, l.Close())
+				_, c := openLog(t, m, smallSegments)
+				wantEntries(t, c.Entries, makeEntries(1, 3, 1))
 			})
 		}
 	}
@@ -111,27 +111,27 @@ func TestPreparedBesideFails(t *testing.T) {
 func TestPreparedByAnother(t *testing.T) {
 	m := memdisk.New()
 	var others sync.WaitGroup
-	o := small
+	o := smallSegments
 	o.Background = func(work func()) { others.Go(work) }
-	l, _ := open(t, m, o)
+	l, _ := openLog(t, m, o)
 	var all []Entry
 	for i := uint64(1); i <= 400; i++ {
 		e := Entry{Index: i, Term: 1, Data: make([]byte, 700)}
-		must(t, l.Append(Batch{Entries: []Entry{e}, Sync: true}))
+		requireNoError(t, l.Append(Batch{Entries: []Entry{e}, Sync: true}))
 		all = append(all, e)
 	}
-	must(t, l.Close())
+	requireNoError(t, l.Close())
 	others.Wait()
-	_, c := open(t, m, small)
+	_, c := openLog(t, m, smallSegments)
 	wantEntries(t, c.Entries, all)
 }
 
 // TestSegmentsGrow: each is twice as large as the one before, and ready while that still has a ninth of its room.
 func TestSegmentsGrow(t *testing.T) {
-	l, _ := open(t, memdisk.New(), Options{SegmentBytes: 20 << 20})
+	l, _ := openLog(t, memdisk.New(), Options{SegmentBytes: 20 << 20})
 	data := make([]byte, 16<<10)
 	for i := uint64(1); len(l.segments) < 3; i++ {
-		must(t, l.Append(Batch{Entries: []Entry{{Index: i, Term: 1, Data: data}}}))
+		requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: i, Term: 1, Data: data}}}))
 		if active := l.Stats().Active; int64(l.FreeBytes()) < active/9 && l.next.size < l.nextSegmentSize() {
 			t.Fatalf("%d of %d bytes are left, and %d of the next %d are prepared", l.FreeBytes(), active, l.next.size, l.nextSegmentSize())
 		}

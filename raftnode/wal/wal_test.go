@@ -15,31 +15,31 @@ import (
 
 const testDir = "/cell/wal"
 
-var small = Options{SegmentBytes: MinSegment}
+var smallSegments = Options{SegmentBytes: MinSegment}
 
-func must(t testing.TB, err error) {
+func requireNoError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func open(t testing.TB, fs disk.FS, o Options) (*Log, Contents) {
+func openLog(t testing.TB, fs disk.FS, o Options) (*Log, Contents) {
 	t.Helper()
 	l, c, err := Open(fs, testDir, o)
-	must(t, err)
+	requireNoError(t, err)
 	return l, c
 }
 
-// reopen closes the log and opens it again.
-func reopen(t testing.TB, fs disk.FS, l *Log, o Options) (*Log, Contents) {
+// reopenLog closes the log and opens it again.
+func reopenLog(t testing.TB, fs disk.FS, l *Log, o Options) (*Log, Contents) {
 	t.Helper()
-	must(t, l.Close())
-	return open(t, fs, o)
+	requireNoError(t, l.Close())
+	return openLog(t, fs, o)
 }
 
-// ents are entries from first on with a term and data of their own.
-func ents(first, last, term uint64) []Entry {
+// makeEntries returns the entries from first to last, with the given term and distinct data.
+func makeEntries(first, last, term uint64) []Entry {
 	var es []Entry
 	for i := first; i <= last; i++ {
 		es = append(es, Entry{Index: i, Term: term, Type: uint8(i % 3), Data: fmt.Appendf(nil, "entry %d of term %d", i, term)})
@@ -47,7 +47,7 @@ func ents(first, last, term uint64) []Entry {
 	return es
 }
 
-func same(a, b []Entry) bool {
+func equalEntries(a, b []Entry) bool {
 	return slices.EqualFunc(a, b, func(x, y Entry) bool {
 		return x.Index == y.Index && x.Term == y.Term && x.Type == y.Type && bytes.Equal(x.Data, y.Data)
 	})
@@ -55,12 +55,12 @@ func same(a, b []Entry) bool {
 
 func wantEntries(t testing.TB, got, want []Entry) {
 	t.Helper()
-	if !same(got, want) {
-		t.Fatalf("entries %s, want %s", brief(got), brief(want))
+	if !equalEntries(got, want) {
+		t.Fatalf("entries %s, want %s", summarizeEntries(got), summarizeEntries(want))
 	}
 }
 
-func brief(es []Entry) string {
+func summarizeEntries(es []Entry) string {
 	if len(es) == 0 {
 		return "none"
 	}
@@ -69,34 +69,34 @@ func brief(es []Entry) string {
 
 func TestAppendAndReopen(t *testing.T) {
 	m := memdisk.New()
-	l, c := open(t, m, Options{SegmentBytes: 64 << 10})
+	l, c := openLog(t, m, Options{SegmentBytes: 64 << 10})
 	if !c.New || c.State != nil || len(c.Entries) > 0 {
 		t.Fatalf("a new log has %+v", c)
 	}
-	must(t, l.Append(Batch{State: []byte("one"), Entries: ents(1, 10, 1)}))
-	must(t, l.Append(Batch{Entries: ents(8, 12, 2), Sync: true})) // replaces 8 to 10
-	must(t, l.Append(Batch{State: []byte{}}))
-	must(t, l.Append(Batch{Entries: []Entry{{Index: 13, Term: 2, Data: []byte{}}}}))
-	must(t, l.Append(Batch{Sync: true}))
-	l, c = reopen(t, m, l, Options{SegmentBytes: 16 << 10})
+	requireNoError(t, l.Append(Batch{State: []byte("one"), Entries: makeEntries(1, 10, 1)}))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(8, 12, 2), Sync: true})) // replaces 8 to 10
+	requireNoError(t, l.Append(Batch{State: []byte{}}))
+	requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: 13, Term: 2, Data: []byte{}}}}))
+	requireNoError(t, l.Append(Batch{Sync: true}))
+	l, c = reopenLog(t, m, l, Options{SegmentBytes: 16 << 10})
 	if c.New || c.State == nil || len(c.State) != 0 || c.Base != 0 || c.Torn != 0 {
 		t.Fatalf("contents %+v", c)
 	}
-	want := append(append(ents(1, 7, 1), ents(8, 12, 2)...), Entry{Index: 13, Term: 2})
+	want := append(append(makeEntries(1, 7, 1), makeEntries(8, 12, 2)...), Entry{Index: 13, Term: 2})
 	wantEntries(t, c.Entries, want)
 	if c.Entries[12].Data != nil {
 		t.Error("empty data did not read back as nil")
 	}
-	must(t, l.Append(Batch{Entries: ents(14, 14, 3), State: []byte("two"), Sync: true}))
-	l, c = reopen(t, m, l, Options{})
-	wantEntries(t, c.Entries, append(want, ents(14, 14, 3)...))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(14, 14, 3), State: []byte("two"), Sync: true}))
+	l, c = reopenLog(t, m, l, Options{})
+	wantEntries(t, c.Entries, append(want, makeEntries(14, 14, 3)...))
 	if string(c.State) != "two" {
 		t.Fatalf("state %q", c.State)
 	}
 	if s := l.Stats(); l.first != 1 || l.last != 14 || s.Segments != 1 || s.Bytes != 64<<10 {
 		t.Fatalf("entries %d to %d, stats %+v", l.first, l.last, s)
 	}
-	must(t, l.Close())
+	requireNoError(t, l.Close())
 	if err := l.Append(Batch{Sync: true}); !errors.Is(err, ErrClosed) {
 		t.Fatalf("append after close: %v", err)
 	}
@@ -107,29 +107,29 @@ func TestAppendAndReopen(t *testing.T) {
 
 func TestMark(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, small)
-	must(t, l.Append(Batch{Entries: ents(1, 10, 1), Sync: true}))
+	l, _ := openLog(t, m, smallSegments)
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 10, 1), Sync: true}))
 
-	must(t, l.Mark(4, 1)) // a snapshot of our own: the entries stay
-	l, c := reopen(t, m, l, small)
+	requireNoError(t, l.Mark(4, 1)) // a snapshot of our own: the entries stay
+	l, c := reopenLog(t, m, l, smallSegments)
 	if c.Base != 4 || c.BaseTerm != 1 {
 		t.Fatalf("mark %d, %d", c.Base, c.BaseTerm)
 	}
-	wantEntries(t, c.Entries, ents(1, 10, 1))
+	wantEntries(t, c.Entries, makeEntries(1, 10, 1))
 
-	must(t, l.Mark(8, 2)) // another entry is at 8: what we have is void
-	l, c = reopen(t, m, l, small)
+	requireNoError(t, l.Mark(8, 2)) // another entry is at 8: what we have is void
+	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Base != 8 || c.BaseTerm != 2 || len(c.Entries) != 0 {
 		t.Fatalf("%+v", c)
 	}
 
-	must(t, l.Append(Batch{Mark: Mark{20, 3}, State: []byte("s"), Entries: ents(21, 22, 3), Sync: true})) // past the end
-	l, c = reopen(t, m, l, small)
+	requireNoError(t, l.Append(Batch{Mark: Mark{20, 3}, State: []byte("s"), Entries: makeEntries(21, 22, 3), Sync: true})) // past the end
+	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Base != 20 || c.BaseTerm != 3 || string(c.State) != "s" {
 		t.Fatalf("%+v", c)
 	}
-	wantEntries(t, c.Entries, ents(21, 22, 3))
-	must(t, l.Mark(20, 3)) // again: nothing changes
+	wantEntries(t, c.Entries, makeEntries(21, 22, 3))
+	requireNoError(t, l.Mark(20, 3)) // again: nothing changes
 	if err := l.Mark(19, 3); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("a mark went back: %v", err)
 	}
@@ -137,123 +137,123 @@ func TestMark(t *testing.T) {
 
 func TestInvalidIsRefusedForGood(t *testing.T) {
 	for name, b := range map[string]Batch{
-		"gap":             {Entries: ents(12, 12, 1)},
+		"gap":             {Entries: makeEntries(12, 12, 1)},
 		"index 0":         {Entries: []Entry{{Index: 0, Term: 1}}},
-		"below the mark":  {Entries: ents(3, 12, 1)},
-		"gap inside":      {Entries: append(ents(11, 11, 1), ents(13, 13, 1)...)},
+		"below the mark":  {Entries: makeEntries(3, 12, 1)},
+		"gap inside":      {Entries: append(makeEntries(11, 11, 1), makeEntries(13, 13, 1)...)},
 		"large state":     {State: make([]byte, MaxStateBytes+1)},
 		"large batch":     {Entries: []Entry{{Index: 11, Term: 1, Data: make([]byte, MaxFrameBytes)}}},
 		"mark back":       {Mark: Mark{2, 1}},
 		"mark other term": {Mark: Mark{3, 2}},
 		"mark 0":          {Mark: Mark{0, 2}},
-		"below new mark":  {Mark: Mark{15, 2}, Entries: ents(15, 16, 2)},
+		"below new mark":  {Mark: Mark{15, 2}, Entries: makeEntries(15, 16, 2)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := memdisk.New()
-			l, _ := open(t, m, small)
-			must(t, l.Append(Batch{Entries: ents(1, 10, 1), Mark: Mark{}, Sync: true}))
-			must(t, l.Mark(3, 1))
+			l, _ := openLog(t, m, smallSegments)
+			requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 10, 1), Mark: Mark{}, Sync: true}))
+			requireNoError(t, l.Mark(3, 1))
 			err := l.Append(b)
 			if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "nothing was written") {
 				t.Fatalf("error %v", err)
 			}
-			if again := l.Append(Batch{Entries: ents(11, 11, 1), Sync: true}); again != err {
+			if again := l.Append(Batch{Entries: makeEntries(11, 11, 1), Sync: true}); again != err {
 				t.Fatalf("the log went on after %v: %v", err, again)
 			}
-			_, c := reopen(t, m, l, small)
-			wantEntries(t, c.Entries, ents(1, 10, 1))
+			_, c := reopenLog(t, m, l, smallSegments)
+			wantEntries(t, c.Entries, makeEntries(1, 10, 1))
 		})
 	}
 }
 
 func TestSegmentsAndRelease(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, small)
+	l, _ := openLog(t, m, smallSegments)
 	var all []Entry
 	data := make([]byte, 700)
 	for i := uint64(1); i <= 200; i++ {
 		e := Entry{Index: i, Term: 1 + i/50, Data: data}
 		all = append(all, e)
-		must(t, l.Append(Batch{State: fmt.Appendf(nil, "state %d", i), Entries: []Entry{e}, Sync: true}))
+		requireNoError(t, l.Append(Batch{State: fmt.Appendf(nil, "state %d", i), Entries: []Entry{e}, Sync: true}))
 	}
 	before := l.Stats()
 	if before.Segments < 9 {
 		t.Fatalf("%d segments", before.Segments)
 	}
-	must(t, l.Release(100))
+	requireNoError(t, l.Release(100))
 	if s := l.Stats(); s.Segments != before.Segments {
 		t.Fatal("released without a mark")
 	}
-	must(t, l.Mark(120, 3))
-	must(t, l.Release(100))
+	requireNoError(t, l.Mark(120, 3))
+	requireNoError(t, l.Release(100))
 	first := l.first
 	if s := l.Stats(); first <= 1 || first > 101 || s.Segments >= before.Segments {
 		t.Fatalf("after release: entries from %d on, %+v", first, s)
 	}
-	l, c := reopen(t, m, l, small)
+	l, c := reopenLog(t, m, l, smallSegments)
 	if c.Base != 120 || string(c.State) != "state 200" {
 		t.Fatalf("%d %q", c.Base, c.State)
 	}
 	wantEntries(t, c.Entries, all[first-1:])
-	must(t, l.Release(500)) // no further than the mark
-	l, c = reopen(t, m, l, small)
+	requireNoError(t, l.Release(500)) // no further than the mark
+	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Entries[0].Index > 121 || c.Entries[0].Index <= first {
 		t.Fatalf("entries from %d", c.Entries[0].Index)
 	}
 
 	// A batch larger than a segment gets one of its own.
 	big := Entry{Index: 201, Term: 5, Data: bytes.Repeat([]byte("x"), 100<<10)}
-	must(t, l.Append(Batch{Entries: []Entry{big}, Sync: true}))
-	must(t, l.Append(Batch{Entries: ents(202, 203, 5), Sync: true}))
-	l, c = reopen(t, m, l, small)
-	wantEntries(t, c.Entries[len(c.Entries)-3:], append([]Entry{big}, ents(202, 203, 5)...))
+	requireNoError(t, l.Append(Batch{Entries: []Entry{big}, Sync: true}))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(202, 203, 5), Sync: true}))
+	l, c = reopenLog(t, m, l, smallSegments)
+	wantEntries(t, c.Entries[len(c.Entries)-3:], append([]Entry{big}, makeEntries(202, 203, 5)...))
 
 	// A snapshot ahead of the log frees all of it but the active segment.
-	must(t, l.Mark(1000, 9))
-	must(t, l.Release(1000))
+	requireNoError(t, l.Mark(1000, 9))
+	requireNoError(t, l.Release(1000))
 	if s := l.Stats(); s.Segments != 1 && s.Segments != 2 {
 		t.Fatalf("%d segments after a reset", s.Segments)
 	}
-	must(t, l.Append(Batch{Entries: ents(1001, 1002, 9), Sync: true}))
-	_, c = reopen(t, m, l, small)
-	wantEntries(t, c.Entries, ents(1001, 1002, 9))
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(1001, 1002, 9), Sync: true}))
+	_, c = reopenLog(t, m, l, smallSegments)
+	wantEntries(t, c.Entries, makeEntries(1001, 1002, 9))
 }
 
 func TestLockedAndIdentity(t *testing.T) {
 	m := memdisk.New()
-	o := small
+	o := smallSegments
 	o.Identity = 7
-	l, _ := open(t, m, o)
+	l, _ := openLog(t, m, o)
 	if _, _, err := Open(m, testDir, o); !errors.Is(err, disk.ErrLocked) {
 		t.Fatalf("second open: %v", err)
 	}
-	must(t, l.Append(Batch{Entries: ents(1, 1, 1), Sync: true}))
-	must(t, l.Close())
-	if _, _, err := Open(m, testDir, small); !errors.Is(err, ErrIdentity) {
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 1, 1), Sync: true}))
+	requireNoError(t, l.Close())
+	if _, _, err := Open(m, testDir, smallSegments); !errors.Is(err, ErrIdentity) {
 		t.Fatalf("another group's log: %v", err)
 	}
 	if _, _, err := Open(m, testDir, Options{SegmentBytes: 1}); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("tiny segments: %v", err)
 	}
-	_, c := open(t, m, o) // the refusals left no lock behind
-	wantEntries(t, c.Entries, ents(1, 1, 1))
+	_, c := openLog(t, m, o) // the refusals left no lock behind
+	wantEntries(t, c.Entries, makeEntries(1, 1, 1))
 }
 
 // TestLockedOnDisk checks the same on the real disk.
 func TestLockedOnDisk(t *testing.T) {
 	dir := t.TempDir()
-	l, _, err := Open(disk.OS{}, dir, small)
-	must(t, err)
-	if _, _, err := Open(disk.OS{}, dir, small); !errors.Is(err, disk.ErrLocked) {
+	l, _, err := Open(disk.OS{}, dir, smallSegments)
+	requireNoError(t, err)
+	if _, _, err := Open(disk.OS{}, dir, smallSegments); !errors.Is(err, disk.ErrLocked) {
 		t.Fatalf("second open: %v", err)
 	}
-	must(t, l.Append(Batch{Entries: ents(1, 300, 1), Sync: true}))
-	must(t, l.Seal())
-	must(t, l.Close())
-	l, c, err := Open(disk.OS{}, dir, small)
-	must(t, err)
-	wantEntries(t, c.Entries, ents(1, 300, 1))
-	must(t, l.Close())
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 300, 1), Sync: true}))
+	requireNoError(t, l.Seal())
+	requireNoError(t, l.Close())
+	l, c, err := Open(disk.OS{}, dir, smallSegments)
+	requireNoError(t, err)
+	wantEntries(t, c.Entries, makeEntries(1, 300, 1))
+	requireNoError(t, l.Close())
 }
 
 // TestSegmentOfStateAlone: a segment is cut by a hard state without entries, and
@@ -261,14 +261,14 @@ func TestLockedOnDisk(t *testing.T) {
 // and with the segments before it gone.
 func TestSegmentOfStateAlone(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, small)
-	all := ents(1, 20, 1)
-	must(t, l.Append(Batch{State: []byte("first"), Entries: all, Sync: true}))
+	l, _ := openLog(t, m, smallSegments)
+	all := makeEntries(1, 20, 1)
+	requireNoError(t, l.Append(Batch{State: []byte("first"), Entries: all, Sync: true}))
 	var state []byte
 	votes := func(segments int) {
 		for i := 0; l.Stats().Segments < segments; i++ {
 			state = fmt.Appendf(nil, "term %d of segment %d", i, segments)
-			must(t, l.Append(Batch{State: state, Sync: true}))
+			requireNoError(t, l.Append(Batch{State: state, Sync: true}))
 			if i > 1<<16 {
 				t.Fatal("the log begins no other segment")
 			}
@@ -285,48 +285,48 @@ func TestSegmentOfStateAlone(t *testing.T) {
 		votes(segments)
 		m.Crash(memdisk.DropUnsynced())
 		var c Contents
-		l, c = open(t, m, small)
+		l, c = openLog(t, m, smallSegments)
 		holds(fmt.Sprintf("cut off in segment %d", segments), c, all)
 		if n := l.Stats().Segments; n != segments {
 			t.Fatalf("%d segments, %d were begun", n, segments)
 		}
 	}
-	must(t, l.Mark(20, 1))
+	requireNoError(t, l.Mark(20, 1))
 	votes(4)
-	must(t, l.Release(20))
+	requireNoError(t, l.Release(20))
 	if n := l.Stats().Segments; n != 1 {
 		t.Errorf("%d segments are left: the others have nothing that is needed", n)
 	}
 	m.Crash(memdisk.DropUnsynced())
-	l, c := open(t, m, small)
+	l, c := openLog(t, m, smallSegments)
 	holds("with one segment left", c, nil)
 	if l.Stats().Base != 20 {
 		t.Errorf("the mark is at %d", l.Stats().Base)
 	}
-	must(t, l.Append(Batch{Entries: ents(21, 22, 2), Sync: true}))
-	l, c = reopen(t, m, l, small)
-	holds("after more entries", c, ents(21, 22, 2))
-	must(t, l.Close())
+	requireNoError(t, l.Append(Batch{Entries: makeEntries(21, 22, 2), Sync: true}))
+	l, c = reopenLog(t, m, l, smallSegments)
+	holds("after more entries", c, makeEntries(21, 22, 2))
+	requireNoError(t, l.Close())
 }
 
 func TestAppendAllocatesNothing(t *testing.T) {
 	m := memdisk.New()
-	l, _ := open(t, m, Options{SegmentBytes: 4 << 20})
-	es := ents(1, 16, 1)
+	l, _ := openLog(t, m, Options{SegmentBytes: 4 << 20})
+	es := makeEntries(1, 16, 1)
 	state := []byte("hard state")
-	must(t, l.Append(Batch{State: state, Entries: es, Sync: true}))
+	requireNoError(t, l.Append(Batch{State: state, Entries: es, Sync: true}))
 	if n := testing.AllocsPerRun(200, func() {
 		for i := range es {
 			es[i].Index += 16
 		}
-		must(t, l.Append(Batch{State: state, Entries: es, Sync: true}))
+		requireNoError(t, l.Append(Batch{State: state, Entries: es, Sync: true}))
 	}); n != 0 {
 		t.Fatalf("%v allocations an append", n)
 	}
 }
 
-// random bytes for entries, reproducible.
-func noise(rng *rand.Rand, n int) []byte {
+// randomBytes returns n reproducible random bytes.
+func randomBytes(rng *rand.Rand, n int) []byte {
 	p := make([]byte, n)
 	for i := range p {
 		p[i] = byte(rng.Uint32())

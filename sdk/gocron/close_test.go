@@ -14,17 +14,17 @@ import (
 func TestCloseDoesNotHandOverUnderAJob(t *testing.T) {
 	t.Run("elector", func(t *testing.T) {
 		t.Parallel()
-		name := unique(t)
-		e, _ := elector(t, name)
-		if _, err := e.Lead(within(t)); err != nil {
+		name := uniqueName(t)
+		e, _ := newTestElector(t, name)
+		if _, err := e.Lead(timeoutContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		other, err := dial(t).NewSession(within(t))
+		other, err := dialCluster(t).NewSession(timeoutContext(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		try := func() error {
-			_, err := other.Campaign(within(t), name, nil, sdk.WithWait(0))
+			_, err := other.Campaign(timeoutContext(t), name, nil, sdk.WithWait(0))
 			return err
 		}
 		_ = e.Task("job", func(ctx context.Context, _ Run) error {
@@ -40,19 +40,19 @@ func TestCloseDoesNotHandOverUnderAJob(t *testing.T) {
 	})
 	t.Run("locker", func(t *testing.T) {
 		t.Parallel()
-		prefix, client := unique(t)+"/", dial(t)
+		prefix, client := uniqueName(t)+"/", dialCluster(t)
 		l, err := NewLocker(client, LockerConfig{Every: time.Minute, Prefix: prefix, TTL: time.Minute})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := l.Lock(within(t), "job"); err != nil {
+		if _, err := l.Lock(timeoutContext(t), "job"); err != nil {
 			t.Fatal(err)
 		}
 		err = l.Task("job", func(ctx context.Context, _ Run) error {
 			if err := errors.Join(l.Close(context.Background()), client.Close()); err != nil || ctx.Err() == nil {
 				t.Errorf("Close returned %v, and the job's context has the error %v", err, ctx.Err())
 			}
-			if info, err := dial(t).ShowLock(within(t), prefix+"job"); err != nil || len(info.Holders) != 1 {
+			if info, err := dialCluster(t).ShowLock(timeoutContext(t), prefix+"job"); err != nil || len(info.Holders) != 1 {
 				t.Errorf("the lock while the job runs: %+v, %v", info, err)
 			}
 			return nil

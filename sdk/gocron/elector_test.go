@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-func elector(t *testing.T, election string) (*Elector, *sdk.Client) {
+func newTestElector(t *testing.T, election string) (*Elector, *sdk.Client) {
 	t.Helper()
-	c := dial(t)
+	c := dialCluster(t)
 	e, err := NewElector(c, ElectorConfig{Election: election, Every: time.Minute})
 	if err != nil {
 		t.Fatal(err)
@@ -27,14 +27,14 @@ func elector(t *testing.T, election string) (*Elector, *sdk.Client) {
 }
 
 func TestOneOfTwoLeads(t *testing.T) {
-	name := unique(t)
-	first, _ := elector(t, name)
-	l, err := first.Lead(within(t))
+	name := uniqueName(t)
+	first, _ := newTestElector(t, name)
+	l, err := first.Lead(timeoutContext(t))
 	if err != nil || first.IsLeader(t.Context()) != nil {
 		t.Fatalf("the first does not lead: %v, %v", err, first.IsLeader(t.Context()))
 	}
-	second, client := elector(t, name)
-	for ctx := within(t); ; { // until it stands
+	second, client := newTestElector(t, name)
+	for ctx := timeoutContext(t); ; { // until it stands
 		e, err := client.ShowElection(ctx, name)
 		if err != nil {
 			t.Fatal(err)
@@ -46,16 +46,16 @@ func TestOneOfTwoLeads(t *testing.T) {
 	if err := second.IsLeader(t.Context()); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("the second: %v, want ErrNotLeader", err)
 	}
-	if err := first.Close(within(t)); err != nil {
+	if err := first.Close(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if err := first.IsLeader(t.Context()); !errors.Is(err, ErrNotLeader) || !errors.Is(err, ErrClosed) {
 		t.Errorf("a closed one: %v", err)
 	}
-	if _, err := first.Lead(within(t)); !errors.Is(err, ErrClosed) {
+	if _, err := first.Lead(timeoutContext(t)); !errors.Is(err, ErrClosed) {
 		t.Errorf("a closed one: %v", err)
 	}
-	m, err := second.Lead(within(t))
+	m, err := second.Lead(timeoutContext(t))
 	if err != nil || second.IsLeader(t.Context()) != nil || m.Token() <= l.Token() {
 		t.Errorf("the second does not lead: %v, %v", err, second.IsLeader(t.Context()))
 	}
@@ -64,10 +64,10 @@ func TestOneOfTwoLeads(t *testing.T) {
 // A tick that a leader has run is not run again by the one that follows it in
 // the same tick, and the next tick is.
 func TestTickRunsOnceAcrossLeaders(t *testing.T) {
-	name := unique(t)
+	name := uniqueName(t)
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
-	first, _ := elector(t, name)
-	second, _ := elector(t, name)
+	first, _ := newTestElector(t, name)
+	second, _ := newTestElector(t, name)
 	ran := 0
 	tasks := map[*Elector]func(context.Context) error{}
 	for _, e := range []*Elector{first, second} {
@@ -98,7 +98,7 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 	if err := tasks[a](t.Context()); !errors.Is(err, ErrRan) || ran != 1 {
 		t.Errorf("again in the same tick: %v, ran %d times", err, ran)
 	}
-	if err := a.Close(within(t)); err != nil {
+	if err := a.Close(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	if err := tasks[a](t.Context()); !errors.Is(err, ErrNotLeader) || ran != 1 {
@@ -115,27 +115,27 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 }
 
 func TestJobEndsWithTheLead(t *testing.T) {
-	name := unique(t)
-	e, client := elector(t, name)
-	l, err := e.Lead(within(t))
+	name := uniqueName(t)
+	e, client := newTestElector(t, name)
+	l, err := e.Lead(timeoutContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	err = e.Task("job", func(ctx context.Context, r Run) error {
-		if err := client.ResignElection(within(t), name, r.Token, "test"); err != nil {
+		if err := client.ResignElection(timeoutContext(t), name, r.Token, "test"); err != nil {
 			t.Error(err)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-within(t).Done():
+		case <-timeoutContext(t).Done():
 			return errors.New("the job was not told")
 		}
 	})(t.Context())
 	if !errors.Is(err, sdk.ErrBroken) {
 		t.Errorf("the job: %v, want the reason of the loss", err)
 	}
-	again, err := e.Lead(within(t))
+	again, err := e.Lead(timeoutContext(t))
 	if err != nil || again.Token() <= l.Token() {
 		t.Errorf("it does not stand again: %v", err)
 	}
@@ -143,14 +143,14 @@ func TestJobEndsWithTheLead(t *testing.T) {
 
 // With gocron itself: of three schedulers one runs.
 func TestSchedulersWithElectors(t *testing.T) {
-	name := unique(t)
+	name := uniqueName(t)
 	type run struct {
 		who   int
 		token sdk.Token
 	}
 	runs := make(chan run, 1000)
 	for who := range 3 {
-		c := dial(t)
+		c := dialCluster(t)
 		e, err := NewElector(c, ElectorConfig{Election: name, Every: 100 * time.Millisecond})
 		if err != nil {
 			t.Fatal(err)
@@ -180,14 +180,14 @@ func TestSchedulersWithElectors(t *testing.T) {
 			if r != first {
 				t.Errorf("%+v ran beside %+v", r, first)
 			}
-		case <-within(t).Done():
+		case <-timeoutContext(t).Done():
 			t.Fatalf("%d ticks ran", i)
 		}
 	}
 }
 
 func TestBadConfig(t *testing.T) {
-	c := dial(t)
+	c := dialCluster(t)
 	if _, err := NewElector(c, ElectorConfig{Election: "x"}); !strings.Contains(fmt.Sprint(err), "Every") {
 		t.Errorf("an elector without Every: got the error %v", err)
 	}
@@ -208,7 +208,7 @@ func TestBadConfig(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := e.Lead(within(t)); !errors.Is(err, sdk.ErrInvalid) {
+	if _, err := e.Lead(timeoutContext(t)); !errors.Is(err, sdk.ErrInvalid) {
 		t.Errorf("an election with a control character: %v", err)
 	}
 	if err := e.IsLeader(t.Context()); !errors.Is(err, ErrNotLeader) || !errors.Is(err, sdk.ErrInvalid) {

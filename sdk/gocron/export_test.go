@@ -1,4 +1,4 @@
 package conchcron
 
 // Dial connects tests outside of the package to the cluster that all tests use.
-var Dial = dial
+var Dial = dialCluster

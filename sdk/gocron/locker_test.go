@@ -14,9 +14,9 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-func locker(t *testing.T, prefix string, every time.Duration) (*Locker, *sdk.Client) {
+func newTestLocker(t *testing.T, prefix string, every time.Duration) (*Locker, *sdk.Client) {
 	t.Helper()
-	c := dial(t)
+	c := dialCluster(t)
 	l, err := NewLocker(c, LockerConfig{Every: every, Prefix: prefix, TTL: time.Second})
 	if err != nil {
 		t.Fatal(err)
@@ -26,14 +26,15 @@ func locker(t *testing.T, prefix string, every time.Duration) (*Locker, *sdk.Cli
 	return l, c
 }
 
-// noClock has processes go by their own clocks alone, which tests set, as a cell of the first release does.
+// noClock hides the cell's clock, as a cell of the first release does. Processes then use only their own clocks, which the
+// tests set.
 func noClock(sdk.RangeResult) once.Clock { return once.Clock{} }
 
 // A process whose clock is years ahead keeps no other from later ticks.
 func TestProcessWithAWrongClock(t *testing.T) {
-	prefix := unique(t) + "/"
-	wrong, _ := locker(t, prefix, time.Second)
-	right, _ := locker(t, prefix, time.Second)
+	prefix := uniqueName(t) + "/"
+	wrong, _ := newTestLocker(t, prefix, time.Second)
+	right, _ := newTestLocker(t, prefix, time.Second)
 	wrong.ticks.clock, right.ticks.clock = clockOf, clockOf
 	wrong.ticks.now = func() time.Time { return time.Now().AddDate(3, 0, 0) }
 	held, err := wrong.Lock(t.Context(), "job")
@@ -46,7 +47,7 @@ func TestProcessWithAWrongClock(t *testing.T) {
 	if err := held.Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	for ctx := within(t); ; {
+	for ctx := timeoutContext(t); ; {
 		held, err := right.Lock(ctx, "job")
 		if err == nil {
 			_ = held.Unlock(ctx)
@@ -60,10 +61,10 @@ func TestProcessWithAWrongClock(t *testing.T) {
 }
 
 func TestOneOfTwoLocks(t *testing.T) {
-	name := unique(t)
+	name := uniqueName(t)
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
-	a, client := locker(t, name+"/", time.Minute)
-	b, _ := locker(t, name+"/", time.Minute)
+	a, client := newTestLocker(t, name+"/", time.Minute)
+	b, _ := newTestLocker(t, name+"/", time.Minute)
 	a.ticks.now = func() time.Time { return now }
 	b.ticks.now = func() time.Time { return now.Add(20 * time.Second) } // its clock is ahead
 
@@ -85,7 +86,7 @@ func TestOneOfTwoLocks(t *testing.T) {
 	if _, err := b.Lock(t.Context(), "job"); !errors.Is(err, ErrRan) {
 		t.Errorf("the same tick with the lock free: %v, want ErrRan", err)
 	}
-	if l, err := client.ShowLock(within(t), name+"/job"); err == nil && len(l.Holders) > 0 {
+	if l, err := client.ShowLock(timeoutContext(t), name+"/job"); err == nil && len(l.Holders) > 0 {
 		t.Errorf("a refused tick left the lock held: %+v", l)
 	}
 	b.ticks.now = func() time.Time { return now.Add(time.Minute) }
@@ -105,10 +106,10 @@ func TestOneOfTwoLocks(t *testing.T) {
 }
 
 func TestLockedTask(t *testing.T) {
-	name := unique(t)
-	l, client := locker(t, name+"/", time.Hour)
+	name := uniqueName(t)
+	l, client := newTestLocker(t, name+"/", time.Hour)
 	task := l.Task("job", func(ctx context.Context, r Run) error {
-		if err := client.BreakLock(within(t), name+"/job", r.Token, "test"); err != nil {
+		if err := client.BreakLock(timeoutContext(t), name+"/job", r.Token, "test"); err != nil {
 			t.Error(err)
 		}
 		<-ctx.Done()
@@ -131,8 +132,8 @@ func TestLockedTask(t *testing.T) {
 
 // What has run stands where conch once status finds it, with how it ended.
 func TestRunsAreRecorded(t *testing.T) {
-	name := unique(t)
-	l, client := locker(t, name+"/", time.Hour)
+	name := uniqueName(t)
+	l, client := newTestLocker(t, name+"/", time.Hour)
 	held, err := l.Lock(t.Context(), "job")
 	if err != nil {
 		t.Fatal(err)
@@ -156,8 +157,8 @@ func TestRunsAreRecorded(t *testing.T) {
 
 // TestPauseDuringARun checks that the end of a run preserves a pause, and that later ticks obey the pause.
 func TestPauseDuringARun(t *testing.T) {
-	name := unique(t)
-	l, client := locker(t, name+"/", time.Hour)
+	name := uniqueName(t)
+	l, client := newTestLocker(t, name+"/", time.Hour)
 	held, err := l.Lock(t.Context(), "job")
 	if err != nil {
 		t.Fatal(err)
@@ -186,25 +187,25 @@ func TestPauseDuringARun(t *testing.T) {
 // A session that an operator ended is replaced at the next tick; a closed
 // locker locks nothing.
 func TestLockerGoesOnInAnotherSession(t *testing.T) {
-	name := unique(t)
-	l, client := locker(t, name+"/", time.Hour)
+	name := uniqueName(t)
+	l, client := newTestLocker(t, name+"/", time.Hour)
 	held, err := l.Lock(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
 	}
 	lock := held.(*heldLock).lock
-	if err := client.EndSession(within(t), lock.Session().ID(), "test"); err != nil {
+	if err := client.EndSession(timeoutContext(t), lock.Session().ID(), "test"); err != nil {
 		t.Fatal(err)
 	}
 	select {
 	case <-lock.Done():
-	case <-within(t).Done():
+	case <-timeoutContext(t).Done():
 		t.Fatal("the loss was not noticed")
 	}
 	if _, err := l.Lock(t.Context(), "b"); err != nil {
 		t.Errorf("after the session was ended: %v", err)
 	}
-	if err := l.Close(within(t)); err != nil {
+	if err := l.Close(timeoutContext(t)); err != nil {
 		t.Error(err)
 	}
 	if _, err := l.Lock(t.Context(), "c"); !errors.Is(err, ErrClosed) {
@@ -214,14 +215,14 @@ func TestLockerGoesOnInAnotherSession(t *testing.T) {
 
 // With gocron itself: three schedulers, every tick once.
 func TestSchedulersWithLockers(t *testing.T) {
-	name := unique(t)
+	name := uniqueName(t)
 	const every = 200 * time.Millisecond
 	var mu sync.Mutex
 	ticks := make(map[time.Time]int)
 	tokens := make(map[sdk.Token]bool)
 	done := make(chan struct{})
 	for range 3 {
-		l, _ := locker(t, name+"/", every)
+		l, _ := newTestLocker(t, name+"/", every)
 		s, err := gocron.NewScheduler(gocron.WithDistributedLocker(l))
 		if err != nil {
 			t.Fatal(err)
@@ -247,7 +248,7 @@ func TestSchedulersWithLockers(t *testing.T) {
 	}
 	select {
 	case <-done:
-	case <-within(t).Done():
+	case <-timeoutContext(t).Done():
 		t.Error("too few ticks ran")
 	}
 	mu.Lock()

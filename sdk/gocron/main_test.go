@@ -12,10 +12,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// patience bounds every wait for a condition.
-const patience = testenv.Timeout
+// waitTimeout limits every wait for a condition.
+const waitTimeout = testenv.Timeout
 
-// endpoints are those of a cluster of one real node, for all tests.
+// endpoints holds the addresses of the single-node cluster that all tests share.
 var endpoints []string
 
 func TestMain(m *testing.M) {
@@ -52,8 +52,8 @@ func withCluster(run func() int) (int, error) {
 	return run(), nil
 }
 
-// dial is a process of its own, as far as the cell can tell.
-func dial(t *testing.T) *sdk.Client {
+// dialCluster returns a new client, which the cell treats like a separate process.
+func dialCluster(t *testing.T) *sdk.Client {
 	t.Helper()
 	c, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: endpoints, Name: "conchcron test", SessionTTL: 10 * time.Second})
 	if err != nil {
@@ -63,12 +63,11 @@ func dial(t *testing.T) *sdk.Client {
 	return c
 }
 
-// unique is a name for what a test makes in the cell, which goes on from test
-// to test.
-func unique(t *testing.T) string { return fmt.Sprintf("%s-%d", t.Name(), time.Now().UnixNano()) }
+// uniqueName returns a name that no other test uses, because the tests share one cell.
+func uniqueName(t *testing.T) string { return fmt.Sprintf("%s-%d", t.Name(), time.Now().UnixNano()) }
 
-func within(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func timeoutContext(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }

@@ -11,28 +11,28 @@ import (
 	"github.com/go-co-op/gocron/v2"
 )
 
-// process is one that runs a schedule, as its locker sees it.
-type process struct {
+// schedulerProcess simulates a process that runs a schedule, with its own Locker and clock.
+type schedulerProcess struct {
 	*Locker
-	ahead time.Duration // its clock, before the true time
-	at    time.Time     // what its clock shows
+	ahead time.Duration // how far the process's clock is ahead of the true time
+	at    time.Time     // the time on the process's clock
 }
 
-func processes(t *testing.T, n int, every time.Duration) []*process {
+func newProcesses(t *testing.T, n int, every time.Duration) []*schedulerProcess {
 	t.Helper()
-	prefix := unique(t) + "/"
-	var out []*process
+	prefix := uniqueName(t) + "/"
+	var out []*schedulerProcess
 	for range n {
-		l, _ := locker(t, prefix, every)
-		p := &process{Locker: l}
+		l, _ := newTestLocker(t, prefix, every)
+		p := &schedulerProcess{Locker: l}
 		l.ticks.now = func() time.Time { return p.at }
 		out = append(out, p)
 	}
 	return out
 }
 
-// asks says whether the tick runs in the process whose clock shows at.
-func (p *process) asks(t *testing.T, at time.Time) (Run, bool) {
+// tryTick sets the process's clock to at, and reports whether the process gets to run the tick.
+func (p *schedulerProcess) tryTick(t *testing.T, at time.Time) (Run, bool) {
 	t.Helper()
 	p.at = at
 	held, err := p.Lock(t.Context(), "job")
@@ -70,7 +70,7 @@ func TestCronSchedules(t *testing.T) {
 		{"1-59/2 * * * * *", 2 * time.Second, 400 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprintf("%s every %v", x.crontab, x.every), func(t *testing.T) {
-			all := processes(t, 3, x.every)
+			all := newProcesses(t, 3, x.every)
 			all[1].ahead, all[2].ahead = 4*time.Second, -7*time.Second
 			rng := rand.New(rand.NewPCG(1, 2))
 			at := time.Date(2026, 3, 27, 12, 0, 0, 0, time.UTC)
@@ -83,10 +83,10 @@ func TestCronSchedules(t *testing.T) {
 				at = cron.Next(at)
 				// The clock that is ahead shows the time of the tick first. How far they are apart
 				// is nothing that a process sees.
-				slices.SortFunc(all, func(a, b *process) int { return int(b.ahead - a.ahead) })
+				slices.SortFunc(all, func(a, b *schedulerProcess) int { return int(b.ahead - a.ahead) })
 				runs := 0
 				for _, p := range all {
-					r, ran := p.asks(t, at.Add(time.Duration(rng.Int64N(int64(x.late)))))
+					r, ran := p.tryTick(t, at.Add(time.Duration(rng.Int64N(int64(x.late)))))
 					if !ran {
 						continue
 					}
@@ -115,13 +115,13 @@ func TestRandomStarts(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 6} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			type ask struct {
-				p  *process
+				p  *schedulerProcess
 				at time.Time
 			}
 			var asks []ask
 			begin := time.Date(2026, 3, 27, 12, 0, 0, 0, time.UTC)
 			const intervals = 40
-			for i, p := range processes(t, n, every) {
+			for i, p := range newProcesses(t, n, every) {
 				phase := time.Duration(rng.Int64N(int64(every)))
 				for k := range intervals {
 					if i == 0 && n > 1 && k >= intervals/2 {
@@ -135,7 +135,7 @@ func TestRandomStarts(t *testing.T) {
 			var runs []time.Time
 			dues := map[time.Time]bool{}
 			for _, a := range asks {
-				r, ran := a.p.asks(t, a.at)
+				r, ran := a.p.tryTick(t, a.at)
 				if !ran {
 					continue
 				}
@@ -163,7 +163,7 @@ func TestBesideTheFirstRelease(t *testing.T) {
 	const every = time.Hour
 	for _, minute := range []int{0, 10, 29, 31, 50} {
 		t.Run(fmt.Sprint(minute), func(t *testing.T) {
-			all := processes(t, 2, every)
+			all := newProcesses(t, 2, every)
 			client := all[0].client
 			key := all[0].prefix + "job/last"
 			released := func(at time.Time) bool {
@@ -192,7 +192,7 @@ func TestBesideTheFirstRelease(t *testing.T) {
 					if late := at.Add(time.Duration(i) * time.Second); (i+hour)%3 == 0 {
 						ran = released(late)
 					} else {
-						_, ran = all[(i+hour)%3-1].asks(t, late)
+						_, ran = all[(i+hour)%3-1].tryTick(t, late)
 					}
 					if ran {
 						runs++

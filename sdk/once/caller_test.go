@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
-// fakeCluster is a Clocked and its Lock, for one caller at a time.
+// fakeCluster implements Clocked and Lock for one caller at a time.
 type fakeCluster struct {
 	now     time.Time
 	record  []byte

@@ -10,83 +10,84 @@ import (
 	"time"
 )
 
-// fleet is a job's lock and record in virtual time, for several machines that do not crash.
-type fleet struct {
+// sharedJob holds the lock and the record of a job in virtual time. Several hosts share the job, and no host crashes.
+type sharedJob struct {
 	lock chan struct{} // holds a value while the lock is held; waiters are served in order
 
 	mu     sync.Mutex
 	token  uint64
 	record []byte
-	starts []start
+	starts []commandStart
 }
 
-// start is a run of the command.
-type start struct {
+// commandStart records one start of the command.
+type commandStart struct {
 	host  string
 	after time.Duration // since the start of virtual time, which is midnight
 }
 
-// member is the Cell and the Lock of one machine.
-type member struct {
-	*fleet
+// jobHost implements Cell and Lock for one host.
+type jobHost struct {
+	*sharedJob
 	command func(Run) Ending
 }
 
-func (m *member) TryLock() (Lock, uint64, error) {
+func (m *jobHost) TryLock() (Lock, uint64, error) {
 	select {
 	case m.lock <- struct{}{}:
-		return m.granted(), 0, nil
+		return m.recordGrant(), 0, nil
 	default:
 		return nil, m.Token(), nil
 	}
 }
 
-func (m *member) Lock() (Lock, error) {
+func (m *jobHost) Lock() (Lock, error) {
 	m.lock <- struct{}{}
-	return m.granted(), nil
+	return m.recordGrant(), nil
 }
 
-func (m *member) granted() Lock {
+func (m *jobHost) recordGrant() Lock {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.token++
 	return m
 }
 
-func (m *member) Token() uint64 {
+func (m *jobHost) Token() uint64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.token
 }
 
-func (f *fleet) Read() ([]byte, error) {
+func (f *sharedJob) Read() ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.record, nil
 }
 
-func (f *fleet) Write(record []byte) error {
+func (f *sharedJob) Write(record []byte) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.record = record
 	return nil
 }
 
-func (m *member) Run(r Run) Ending {
+func (m *jobHost) Run(r Run) Ending {
 	m.mu.Lock()
-	m.starts = append(m.starts, start{r.Host, time.Since(time.Now().Truncate(24 * time.Hour))})
+	m.starts = append(m.starts, commandStart{r.Host, time.Since(time.Now().Truncate(24 * time.Hour))})
 	m.mu.Unlock()
 	return m.command(r)
 }
 
-func (m *member) Pause(d time.Duration) error { time.Sleep(d); return nil }
-func (m *member) Clock() Clock                { return Clock{Now: time.Now()} }
-func (m *member) Since() time.Time            { return time.Now() }
-func (m *member) Unlock()                     { <-m.lock }
+func (m *jobHost) Pause(d time.Duration) error { time.Sleep(d); return nil }
+func (m *jobHost) Clock() Clock                { return Clock{Now: time.Now()} }
+func (m *jobHost) Since() time.Time            { return time.Now() }
+func (m *jobHost) Unlock()                     { <-m.lock }
 
-// call starts an hourly job's call on a host, and lets it advance until it blocks. The returned function waits for its result.
-func (f *fleet) call(host string, options Caller, command func(Run) Ending) (result func() error) {
-	options.Cell, options.Host, options.Now = &member{f, command}, host, time.Now
+// startCall starts a call of an hourly job on a host, and lets the call run until it blocks. The returned function waits
+// for the result.
+func (f *sharedJob) startCall(host string, options Caller, command func(Run) Ending) (result func() error) {
+	options.Cell, options.Host, options.Now = &jobHost{f, command}, host, time.Now
 	options.Schedule = Schedule{Every: time.Hour}
 	done := make(chan error, 1)
 	go func() { done <- options.Call() }()
@@ -94,12 +95,13 @@ func (f *fleet) call(host string, options Caller, command func(Run) Ending) (res
 	return func() error { return <-done }
 }
 
-func inFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
-	synctest.Test(t, func(t *testing.T) { test(t, &fleet{lock: make(chan struct{}, 1)}) })
+func withSharedJob(t *testing.T, test func(t *testing.T, f *sharedJob)) {
+	synctest.Test(t, func(t *testing.T) { test(t, &sharedJob{lock: make(chan struct{}, 1)}) })
 }
 
-// exits returns a command that takes the given time, and exits with one code for each attempt. The last code is repeated.
-func exits(took time.Duration, codes ...int) func(Run) Ending {
+// commandExiting returns a command that takes the given time, and exits with the next code on each attempt. The last code
+// is repeated.
+func commandExiting(took time.Duration, codes ...int) func(Run) Ending {
 	return func(r Run) Ending {
 		time.Sleep(took)
 		if code := codes[min(r.Attempt, len(codes))-1]; code != 0 {
@@ -120,10 +122,10 @@ func skippedRun(t *testing.T, err error) Run {
 }
 
 func TestAttemptsShareTheLimitAndTheBackoff(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	withSharedJob(t, func(t *testing.T, f *sharedJob) {
 		var results []func() error
 		for _, host := range []string{"a", "b", "c"} {
-			results = append(results, f.call(host, Caller{Attempts: 4}, exits(10*time.Second, 5)))
+			results = append(results, f.startCall(host, Caller{Attempts: 4}, commandExiting(10*time.Second, 5)))
 		}
 		for _, result := range results {
 			_ = result()
@@ -138,11 +140,11 @@ func TestAttemptsShareTheLimitAndTheBackoff(t *testing.T) {
 		if want := []time.Duration{0, 11, 23, 37}; !slices.Equal(times, want) {
 			t.Errorf("the runs started after %d seconds, want %d", times, want)
 		}
-		if run := skippedRun(t, f.call("d", Caller{Attempts: 4}, exits(0, 0))()); run.Attempt != 4 || run.MaxAttempts != 4 {
+		if run := skippedRun(t, f.startCall("d", Caller{Attempts: 4}, commandExiting(0, 0))()); run.Attempt != 4 || run.MaxAttempts != 4 {
 			t.Errorf("a later call found %+v", run)
 		}
 		time.Sleep(time.Hour)
-		if err := f.call("d", Caller{Attempts: 4}, exits(0, 0))(); err != nil {
+		if err := f.startCall("d", Caller{Attempts: 4}, commandExiting(0, 0))(); err != nil {
 			t.Errorf("the next period must have new attempts: %v", err)
 		}
 	})
@@ -160,9 +162,9 @@ func TestResultAfterOwnFailure(t *testing.T) {
 		{"a joined run fails", true, 6, false},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
-				options, command := Caller{Attempts: 2, Join: tt.join}, exits(time.Minute, 5, tt.secondExit)
-				first, second := f.call("a", options, command), f.call("b", options, command)
+			withSharedJob(t, func(t *testing.T, f *sharedJob) {
+				options, command := Caller{Attempts: 2, Join: tt.join}, commandExiting(time.Minute, 5, tt.secondExit)
+				first, second := f.startCall("a", options, command), f.startCall("b", options, command)
 				err := first()
 				_ = second()
 				if tt.wantsOwn != errors.Is(err, errFailed) || (!tt.wantsOwn && *skippedRun(t, err).Exit != tt.secondExit) {
@@ -174,9 +176,9 @@ func TestResultAfterOwnFailure(t *testing.T) {
 }
 
 func TestBackoffEndsWithThePeriod(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		command := exits(time.Hour-500*time.Millisecond, 5)
-		first, second := f.call("a", Caller{Attempts: 3}, command), f.call("b", Caller{Attempts: 3}, command)
+	withSharedJob(t, func(t *testing.T, f *sharedJob) {
+		command := commandExiting(time.Hour-500*time.Millisecond, 5)
+		first, second := f.startCall("a", Caller{Attempts: 3}, command), f.startCall("b", Caller{Attempts: 3}, command)
 		if err := first(); !errors.Is(err, errFailed) || skippedRun(t, second()).Host != "a" || len(f.starts) != 1 {
 			t.Errorf("got %v after the runs %v", err, f.starts)
 		}
@@ -185,14 +187,14 @@ func TestBackoffEndsWithThePeriod(t *testing.T) {
 
 // TestRetryWithoutLimitBacksOffAlone pins the timing of version 1.1, on which scripts with their own timeout or retry loop depend.
 func TestRetryWithoutLimitBacksOffAlone(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		command := exits(0, 5, 5, 5, 0)
-		first := f.call("a", Caller{Retry: true}, command)
+	withSharedJob(t, func(t *testing.T, f *sharedJob) {
+		command := commandExiting(0, 5, 5, 5, 0)
+		first := f.startCall("a", Caller{Retry: true}, command)
 		time.Sleep(4 * time.Second)
-		if err := f.call("b", Caller{Retry: true}, command)(); err != nil || skippedRun(t, first()).Host != "b" {
+		if err := f.startCall("b", Caller{Retry: true}, command)(); err != nil || skippedRun(t, first()).Host != "b" {
 			t.Errorf("the second caller got %v", err)
 		}
-		if want := []start{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}; !slices.Equal(f.starts, want) {
+		if want := []commandStart{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}; !slices.Equal(f.starts, want) {
 			t.Errorf("got the runs %v, want %v", f.starts, want)
 		}
 	})
@@ -207,15 +209,15 @@ func TestJoin(t *testing.T) {
 		command func(Run) Ending
 		exit    int // -1 for a lost run
 	}{
-		"success":                  {exits(time.Minute, 0), 0},
-		"failure":                  {exits(time.Minute, 3), 3},
-		"a run of several periods": {exits(150*time.Minute, 4), 4},
+		"success":                  {commandExiting(time.Minute, 0), 0},
+		"failure":                  {commandExiting(time.Minute, 3), 3},
+		"a run of several periods": {commandExiting(150*time.Minute, 4), 4},
 		"a lost run":               {lost, -1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inFleet(t, func(t *testing.T, f *fleet) {
-				first := f.call("a", Caller{}, tt.command)
-				run := skippedRun(t, f.call("b", Caller{Join: true}, tt.command)())
+			withSharedJob(t, func(t *testing.T, f *sharedJob) {
+				first := f.startCall("a", Caller{}, tt.command)
+				run := skippedRun(t, f.startCall("b", Caller{Join: true}, tt.command)())
 				_ = first()
 				if (run.Ended == nil) != (tt.exit < 0) || (tt.exit >= 0 && *run.Exit != tt.exit) || len(f.starts) != 1 {
 					t.Errorf("joined %+v after the runs %v", run, f.starts)
@@ -227,11 +229,11 @@ func TestJoin(t *testing.T) {
 
 // TestJoinKeepsItsPeriod has one call in each of three periods wait for a run of the first period.
 func TestJoinKeepsItsPeriod(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
-		running := f.call("a", Caller{}, exits(150*time.Minute, 4))
+	withSharedJob(t, func(t *testing.T, f *sharedJob) {
+		running := f.startCall("a", Caller{}, commandExiting(150*time.Minute, 4))
 		var joined []func() error
 		for _, host := range []string{"b", "c", "d"} {
-			joined = append(joined, f.call(host, Caller{Join: true}, exits(0, 0)))
+			joined = append(joined, f.startCall(host, Caller{Join: true}, commandExiting(0, 0)))
 			time.Sleep(time.Hour)
 		}
 		_ = running()
@@ -243,7 +245,7 @@ func TestJoinKeepsItsPeriod(t *testing.T) {
 }
 
 func TestOnlyTheNewestFailedRunKeepsStderr(t *testing.T) {
-	inFleet(t, func(t *testing.T, f *fleet) {
+	withSharedJob(t, func(t *testing.T, f *sharedJob) {
 		for _, step := range []struct {
 			exit   int
 			stderr string
@@ -255,7 +257,7 @@ func TestOnlyTheNewestFailedRunKeepsStderr(t *testing.T) {
 			{3, strings.Repeat("€", 1000), []string{"", "", "", strings.Repeat("€", 2048/3)}},
 			{4, "", []string{"", "", "", "", ""}},
 		} {
-			_ = f.call("a", Caller{}, func(Run) Ending { return Ending{Exit: step.exit, Stderr: step.stderr} })()
+			_ = f.startCall("a", Caller{}, func(Run) Ending { return Ending{Exit: step.exit, Stderr: step.stderr} })()
 			r, err := Parse(f.record)
 			var got []string
 			for _, run := range r.Runs {

@@ -14,44 +14,44 @@ import (
 )
 
 const (
-	callers = 200
-	ttl     = 10 * time.Second
-	answer  = 2 * time.Millisecond // of the cell
-	moved   = -time.Hour           // by which the cell's clock was corrected before
+	callers                = 200
+	ttl                    = 10 * time.Second
+	responseLatency        = 2 * time.Millisecond // the response time of the cell
+	earlierClockCorrection = -time.Hour           // an earlier correction of the cell's clock
 )
 
-// world is a cell with one job, and what its commands do, in virtual time.
-type world struct {
+// simulatedCell is a cell with one job in virtual time. The cell also tracks the runs of the job's command.
+type simulatedCell struct {
 	t     *testing.T
 	retry bool
 
 	mu     sync.Mutex
 	rand   *rand.Rand
-	skew   time.Duration // of the cell's clock
+	skew   time.Duration // the error of the cell's clock
 	token  uint64
 	held   bool
 	queue  []chan struct{}
 	record []byte
 
 	running bool
-	starts  int  // in this period
-	done    bool // a success is written down for it
+	starts  int  // the number of starts in this period
+	done    bool // a success is recorded for this period
 }
 
-func (w *world) chance(n int) bool {
+func (w *simulatedCell) oneIn(n int) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.rand.IntN(n) == 0
 }
 
-func (w *world) upTo(d time.Duration) time.Duration {
+func (w *simulatedCell) randomDuration(d time.Duration) time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return time.Duration(w.rand.Int64N(int64(d)))
 }
 
-// release gives the lock to the next in line.
-func (w *world) release() {
+// releaseLock passes the lock to the next waiter.
+func (w *simulatedCell) releaseLock() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.held = false
@@ -62,48 +62,48 @@ func (w *world) release() {
 	}
 }
 
-// machine is a caller's. It dies at a time that is drawn before.
-type machine struct {
-	w     *world
-	skew  time.Duration
-	dies  time.Time
-	lock  *grant // that it holds
-	clock Clock  // at the last Read
+// simulatedHost is the host of one caller. The host crashes at a random time that is chosen in advance.
+type simulatedHost struct {
+	w         *simulatedCell
+	skew      time.Duration
+	crashTime time.Time
+	lock      *simulatedGrant // the grant that the host holds
+	clock     Clock           // the cell's clock at the last Read
 }
 
-func (m *machine) now() time.Time { return time.Now().Add(m.skew) }
+func (m *simulatedHost) now() time.Time { return time.Now().Add(m.skew) }
 
-// pass lets time pass, in which the machine may die.
-func (m *machine) pass(d time.Duration) {
+// sleepOrDie lets time pass, and crashes the host if the crash time comes first.
+func (m *simulatedHost) sleepOrDie(d time.Duration) {
 	select {
 	case <-time.After(d):
-	case <-time.After(time.Until(m.dies)):
-		m.die()
+	case <-time.After(time.Until(m.crashTime)):
+		m.crash()
 	}
 }
 
-func (m *machine) die() {
+func (m *simulatedHost) crash() {
 	if l := m.lock; l != nil {
 		m.lock = nil
 		if l.runs {
-			m.w.ended()
+			m.w.endCommand()
 		}
-		time.AfterFunc(ttl, m.w.release)
+		time.AfterFunc(ttl, m.w.releaseLock)
 	}
 	runtime.Goexit()
 }
 
-func (m *machine) grant() *grant {
+func (m *simulatedHost) newGrant() *simulatedGrant {
 	w := m.w
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.token++
-	m.lock = &grant{m: m, token: w.token, since: time.Now().Add(w.skew)}
+	m.lock = &simulatedGrant{m: m, token: w.token, since: time.Now().Add(w.skew)}
 	return m.lock
 }
 
-func (m *machine) TryLock() (Lock, uint64, error) {
-	m.pass(answer)
+func (m *simulatedHost) TryLock() (Lock, uint64, error) {
+	m.sleepOrDie(responseLatency)
 	m.w.mu.Lock()
 	held, holder := m.w.held, m.w.token
 	m.w.held = true
@@ -111,11 +111,11 @@ func (m *machine) TryLock() (Lock, uint64, error) {
 	if held {
 		return nil, holder, nil
 	}
-	return m.grant(), 0, nil
+	return m.newGrant(), 0, nil
 }
 
-func (m *machine) Lock() (Lock, error) {
-	m.pass(answer)
+func (m *simulatedHost) Lock() (Lock, error) {
+	m.sleepOrDie(responseLatency)
 	granted := make(chan struct{})
 	m.w.mu.Lock()
 	if !m.w.held {
@@ -127,51 +127,51 @@ func (m *machine) Lock() (Lock, error) {
 	m.w.mu.Unlock()
 	select {
 	case <-granted:
-	case <-time.After(time.Until(m.dies)):
-		go func() { // the cell grants the lock to the dead until it has noticed
+	case <-time.After(time.Until(m.crashTime)):
+		go func() { // the cell still grants the lock to a crashed host until the session expires
 			<-granted
 			time.Sleep(ttl)
-			m.w.release()
+			m.w.releaseLock()
 		}()
-		m.die()
+		m.crash()
 	}
-	return m.grant(), nil
+	return m.newGrant(), nil
 }
 
-func (m *machine) Read() ([]byte, error) {
-	m.pass(answer)
+func (m *simulatedHost) Read() ([]byte, error) {
+	m.sleepOrDie(responseLatency)
 	m.w.mu.Lock()
 	defer m.w.mu.Unlock()
-	m.clock = Clock{Now: time.Now().Add(m.w.skew), Moved: moved}
+	m.clock = Clock{Now: time.Now().Add(m.w.skew), Moved: earlierClockCorrection}
 	return m.w.record, nil
 }
 
-func (m *machine) Clock() Clock { return m.clock }
+func (m *simulatedHost) Clock() Clock { return m.clock }
 
-func (m *machine) Pause(d time.Duration) error {
-	m.pass(d)
+func (m *simulatedHost) Pause(d time.Duration) error {
+	m.sleepOrDie(d)
 	return nil
 }
 
-type grant struct {
-	m     *machine
+type simulatedGrant struct {
+	m     *simulatedHost
 	token uint64
 	since time.Time
 	runs  bool
 }
 
-func (l *grant) Token() uint64    { return l.token }
-func (l *grant) Since() time.Time { return l.since }
+func (l *simulatedGrant) Token() uint64    { return l.token }
+func (l *simulatedGrant) Since() time.Time { return l.since }
 
-func (l *grant) Unlock() {
+func (l *simulatedGrant) Unlock() {
 	if l.m.lock == l {
 		l.m.lock = nil
-		l.m.w.release()
+		l.m.w.releaseLock()
 	}
 }
 
-// Write keeps the newest run alone, since all callers read it.
-func (l *grant) Write(record []byte) error {
+// Write stores only the newest run, to keep the record small, because every caller reads the record.
+func (l *simulatedGrant) Write(record []byte) error {
 	r, err := Parse(record)
 	if err == nil {
 		r.Runs = r.Runs[len(r.Runs)-1:]
@@ -183,14 +183,14 @@ func (l *grant) Write(record []byte) error {
 	l.m.w.mu.Lock()
 	l.m.w.record, l.m.w.done = record, l.m.w.done || r.Last().Succeeded()
 	l.m.w.mu.Unlock()
-	l.m.pass(answer)
+	l.m.sleepOrDie(responseLatency)
 	return nil
 }
 
 var errFailed = errors.New("the command failed")
 
-// Run is the command. It takes up to an hour, and fails once in three times.
-func (l *grant) Run(r Run) Ending {
+// Run simulates the command, which takes up to an hour and fails in one of three runs.
+func (l *simulatedGrant) Run(r Run) Ending {
 	w := l.m.w
 	w.mu.Lock()
 	if w.running {
@@ -207,16 +207,16 @@ func (l *grant) Run(r Run) Ending {
 	}
 	w.mu.Unlock()
 	l.runs = true
-	l.m.pass(w.upTo(time.Hour))
+	l.m.sleepOrDie(w.randomDuration(time.Hour))
 	l.runs = false
-	w.ended()
-	if w.chance(3) {
+	w.endCommand()
+	if w.oneIn(3) {
 		return Ending{Exit: 1, Err: errFailed}
 	}
 	return Ending{}
 }
 
-func (w *world) ended() {
+func (w *simulatedCell) endCommand() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.running = false
@@ -233,19 +233,19 @@ func TestSimulation(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { simulate(t, retry) })
+			synctest.Test(t, func(t *testing.T) { runSimulation(t, retry) })
 		})
 	}
 }
 
-func simulate(t *testing.T, retry bool) {
-	w := &world{t: t, retry: retry, rand: rand.New(rand.NewPCG(1, 2))}
+func runSimulation(t *testing.T, retry bool) {
+	w := &simulatedCell{t: t, retry: retry, rand: rand.New(rand.NewPCG(1, 2))}
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)
 	}
 	s := Schedule{Every: 24 * time.Hour, At: 150 * time.Minute, Zone: berlin}
-	minute := func() time.Duration { return w.upTo(time.Minute) - 30*time.Second }
+	minute := func() time.Duration { return w.randomDuration(time.Minute) - 30*time.Second }
 	skews := make([]time.Duration, callers)
 	for i := range skews {
 		skews[i] = minute()
@@ -262,18 +262,18 @@ func simulate(t *testing.T, retry bool) {
 		var calls sync.WaitGroup
 		for _, skew := range skews {
 			calls.Go(func() {
-				m := &machine{w: w, skew: skew, dies: day.End}
-				if w.chance(3) {
-					m.dies = day.Begin.Add(w.upTo(time.Hour))
+				m := &simulatedHost{w: w, skew: skew, crashTime: day.End}
+				if w.oneIn(3) {
+					m.crashTime = day.Begin.Add(w.randomDuration(time.Hour))
 				}
-				m.pass(day.Begin.Sub(m.now()) + w.upTo(time.Second))
+				m.sleepOrDie(day.Begin.Sub(m.now()) + w.randomDuration(time.Second))
 				c := Caller{Cell: m, Schedule: s, Retry: retry, Host: "h", Now: m.now}
-				if w.chance(2) {
-					c.Cell = struct{ Cell }{m} // without the clock, as programs for the released package have it
+				if w.oneIn(2) {
+					c.Cell = struct{ Cell }{m} // hides the Clock method, like a Cell written for the released package
 				}
 				err := c.Call()
-				if w.chance(10) { // as from a crontab that calls again and again
-					m.pass(w.upTo(12 * time.Hour))
+				if w.oneIn(10) { // like a crontab that calls repeatedly
+					m.sleepOrDie(w.randomDuration(12 * time.Hour))
 					err = c.Call()
 				}
 				if skipped := new(Skipped); err != nil && !errors.As(err, &skipped) && !errors.Is(err, errFailed) {

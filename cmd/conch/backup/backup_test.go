@@ -24,8 +24,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// sample is a backup in the form of a file. What it has is no state.
-func sample(t *testing.T, cluster string, at time.Time) []byte {
+// sampleBackup returns the bytes of a well-formed backup file whose content is not a real state.
+func sampleBackup(t *testing.T, cluster string, at time.Time) []byte {
 	t.Helper()
 	about, err := json.Marshal(coordinator.BackupInfo{Cluster: cluster, Cell: "default", Time: at, Revision: 7})
 	if err != nil {
@@ -45,8 +45,8 @@ func sample(t *testing.T, cluster string, at time.Time) []byte {
 	return file.Bytes()
 }
 
-// source asks servers in this process.
-func source(t *testing.T, handlers ...http.HandlerFunc) *Source {
+// newTestSource returns a Source with one in-process HTTP server for each handler.
+func newTestSource(t *testing.T, handlers ...http.HandlerFunc) *Source {
 	s := &Source{Cell: "default", Timeout: 300 * time.Millisecond, StallTimeout: 30 * time.Second}
 	for _, h := range handlers {
 		server := httptest.NewServer(h)
@@ -56,7 +56,7 @@ func source(t *testing.T, handlers ...http.HandlerFunc) *Source {
 	return s
 }
 
-func refuses(status int, code, message string) http.HandlerFunc {
+func rejectingHandler(status int, code, message string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, `{"code":%q,"message":%q,"definite":true}`, code, message)
@@ -66,7 +66,7 @@ func refuses(status int, code, message string) http.HandlerFunc {
 // TestCopy: a node that gives no backup is passed over, and one that is not complete is refused
 // with the reason.
 func TestCopy(t *testing.T) {
-	file := sample(t, "conch", time.Now())
+	file := sampleBackup(t, "conch", time.Now())
 	gives := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) }
 	for _, c := range []struct {
 		what     string
@@ -74,10 +74,10 @@ func TestCopy(t *testing.T) {
 		is       error
 		says     string
 	}{
-		{"the second gives one", []http.HandlerFunc{refuses(503, "NO_LEADER", "none"), gives}, nil, ""},
+		{"the second gives one", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "none"), gives}, nil, ""},
 		{"the first release", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "too old to support backups"},
-		{"no leader", []http.HandlerFunc{refuses(503, "NO_LEADER", "nobody leads")}, sdk.ErrNoLeader, "nobody leads"},
-		{"another cell", []http.HandlerFunc{refuses(404, "CELL_NOT_FOUND", "no such cell"), gives}, sdk.ErrCellNotFound, "no such cell"},
+		{"no leader", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "nobody leads")}, sdk.ErrNoLeader, "nobody leads"},
+		{"another cell", []http.HandlerFunc{rejectingHandler(404, "CELL_NOT_FOUND", "no such cell"), gives}, sdk.ErrCellNotFound, "no such cell"},
 		{"given up", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Trailer", coordinator.BackupError)
 			_, _ = w.Write(file[:100_000])
@@ -95,7 +95,7 @@ func TestCopy(t *testing.T) {
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			var out bytes.Buffer
-			b, err := source(t, c.handlers...).Copy(t.Context(), &out)
+			b, err := newTestSource(t, c.handlers...).Copy(t.Context(), &out)
 			if c.says == "" {
 				if err != nil || b.Revision != 7 || b.Bytes != int64(len(file)) || !bytes.Equal(out.Bytes(), file) {
 					t.Errorf("%+v, %d bytes, %v", b, out.Len(), err)
@@ -107,7 +107,7 @@ func TestCopy(t *testing.T) {
 			}
 		})
 	}
-	s := source(t, gives)
+	s := newTestSource(t, gives)
 	s.Endpoints = []string{"127.0.0.1:1"}
 	if _, err := s.Copy(t.Context(), io.Discard); !errors.Is(err, sdk.ErrUnreachable) || !strings.Contains(err.Error(), "127.0.0.1:1") {
 		t.Errorf("nobody there: %v", err)
@@ -120,19 +120,19 @@ func TestCopy(t *testing.T) {
 	}
 }
 
-// full is a disk without room.
-type full struct{}
+// fullDiskWriter is a writer that fails like a full disk.
+type fullDiskWriter struct{}
 
-func (full) Write([]byte) (int, error) {
+func (fullDiskWriter) Write([]byte) (int, error) {
 	return 0, &fs.PathError{Op: "write", Path: "/backup/.part", Err: syscall.ENOSPC}
 }
 
 // TestUnwritten: the error names the file that cannot be written and the cause, and not the node that the backup comes
 // from.
 func TestUnwritten(t *testing.T) {
-	file := sample(t, "conch", time.Now())
-	s := source(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) })
-	toFull := func(io.Writer) (Backup, error) { return s.Copy(t.Context(), full{}) }
+	file := sampleBackup(t, "conch", time.Now())
+	s := newTestSource(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) })
+	toFull := func(io.Writer) (Backup, error) { return s.Copy(t.Context(), fullDiskWriter{}) }
 	dir := t.TempDir()
 	plain := filepath.Join(dir, "plain")
 	if err := os.WriteFile(plain, nil, 0o600); err != nil {
@@ -157,12 +157,12 @@ func TestUnwritten(t *testing.T) {
 			t.Errorf("got  %v\nwant %s", err, c.want)
 		}
 	}
-	if got := names(t, dir); !slices.Equal(got, []string{dirLockFile, "plain"}) {
+	if got := listFileNames(t, dir); !slices.Equal(got, []string{dirLockFile, "plain"}) {
 		t.Errorf("%v are left", got)
 	}
 }
 
-func names(t *testing.T, dir string) []string {
+func listFileNames(t *testing.T, dir string) []string {
 	t.Helper()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -179,7 +179,7 @@ func names(t *testing.T, dir string) []string {
 func TestSave(t *testing.T) {
 	dir := t.TempDir()
 	file, link := filepath.Join(dir, "backup"), filepath.Join(dir, "link")
-	content := sample(t, "conch", time.Now())
+	content := sampleBackup(t, "conch", time.Now())
 	good := func(out io.Writer) (Backup, error) { _, err := out.Write(content); return Backup{}, err }
 	bad := errors.New("no")
 	if b, err := Save(good, file); err != nil || b.File != file {
@@ -210,7 +210,7 @@ func TestSave(t *testing.T) {
 	if got, err := os.ReadFile(file); err != nil || !bytes.Equal(got, content) {
 		t.Errorf("%d bytes, %v", len(got), err)
 	}
-	if got := names(t, dir); !slices.Equal(got, []string{"ahead", "backup", "later", "link"}) {
+	if got := listFileNames(t, dir); !slices.Equal(got, []string{"ahead", "backup", "later", "link"}) {
 		t.Errorf("%v", got)
 	}
 }
@@ -222,7 +222,7 @@ func TestSeries(t *testing.T) {
 	add := func(s *Series, cluster string, at time.Time) {
 		t.Helper()
 		b, err := s.Add(func(out io.Writer) (Backup, error) {
-			_, err := out.Write(sample(t, cluster, at))
+			_, err := out.Write(sampleBackup(t, cluster, at))
 			return Backup{BackupInfo: coordinator.BackupInfo{Cluster: cluster, Cell: "default", Time: at}}, err
 		})
 		if err == nil {
@@ -240,7 +240,7 @@ func TestSeries(t *testing.T) {
 	for i, name := range foreign {
 		content := []byte("mine")
 		if i == 1 {
-			content = sample(t, "conch", begin)
+			content = sampleBackup(t, "conch", begin)
 		}
 		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
 			t.Fatal(err)
@@ -268,7 +268,7 @@ func TestSeries(t *testing.T) {
 	}
 	want := append([]string{dirLockFile, dirOrderFile, "conch-20260314T120000Z.snapshot", "conch-20260314T150000Z.snapshot", "conch-20260314T160000Z.snapshot"}, foreign...)
 	slices.Sort(want)
-	if got := names(t, dir); !slices.Equal(got, want) {
+	if got := listFileNames(t, dir); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 	if _, err := OpenSeries(filepath.Join(dir, "missing"), 2); !errors.Is(err, os.ErrNotExist) {
@@ -288,7 +288,7 @@ func TestWrongClock(t *testing.T) {
 	for i, year := range []int{2038, 2038, 2038, 2026, 2026, 2026, 2026, 1999, 1999, 2026, 2026} {
 		at := time.Date(year, 1, 1+i, 0, 0, 0, 0, time.UTC)
 		b, err := s.Add(func(out io.Writer) (Backup, error) {
-			_, err := out.Write(sample(t, "conch", at))
+			_, err := out.Write(sampleBackup(t, "conch", at))
 			return Backup{BackupInfo: coordinator.BackupInfo{Cluster: "conch", Cell: "default", Time: at}}, err
 		})
 		if err == nil {

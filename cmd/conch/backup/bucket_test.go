@@ -24,8 +24,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// storage starts SeaweedFS, and returns the environment that leads to it.
-func storage(t *testing.T) map[string]string {
+// startSeaweedFS starts SeaweedFS, and returns the environment variables for connecting to the server.
+func startSeaweedFS(t *testing.T) map[string]string {
 	t.Helper()
 	weed, err := exec.LookPath("weed")
 	if err != nil {
@@ -56,8 +56,8 @@ func storage(t *testing.T) map[string]string {
 		_ = cmd.Wait()
 	})
 	env := map[string]string{"AWS_ACCESS_KEY_ID": "conch", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_ENDPOINT_URL": fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
-	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) { // until a bucket can be made
-		b := open(t, env, "s3://backups/")
+	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) { // retries until a bucket can be created
+		b := openTestBucket(t, env, "s3://backups/")
 		err := b.core.Client.MakeBucket(t.Context(), b.bucket, minio.MakeBucketOptions{ObjectLocking: true})
 		if err == nil {
 			return env
@@ -68,7 +68,7 @@ func storage(t *testing.T) map[string]string {
 	}
 }
 
-func open(t *testing.T, env map[string]string, name string) *Bucket {
+func openTestBucket(t *testing.T, env map[string]string, name string) *Bucket {
 	t.Helper()
 	b, err := OpenBucket(t.Context(), name, func(name string) (string, bool) { v, ok := env[name]; return v, ok }, testenv.Timeout)
 	if err != nil {
@@ -80,16 +80,16 @@ func open(t *testing.T, env map[string]string, name string) *Bucket {
 // TestBucket saves to object storage and reads from there. A backup that fails leaves what was there.
 func TestBucket(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
-	env := storage(t)
-	one := open(t, env, "s3://backups/a/one")
-	want := sample(t, "conch", time.Now())
+	env := startSeaweedFS(t)
+	one := openTestBucket(t, env, "s3://backups/a/one")
+	want := sampleBackup(t, "conch", time.Now())
 	large := append(slices.Clone(want), make([]byte, uploadPartBytes)...) // two parts
 	for _, content := range [][]byte{large, want} {
 		b, err := one.Save(func(out io.Writer) (Backup, error) { _, err := out.Write(content); return Backup{}, err })
 		if err != nil || b.File != "s3://backups/a/one" {
 			t.Fatalf("%+v, %v", b, err)
 		}
-		if got := read(t, one); !bytes.Equal(got, content) {
+		if got := readBackup(t, one); !bytes.Equal(got, content) {
 			t.Errorf("%d bytes of %d", len(got), len(content))
 		}
 	}
@@ -101,19 +101,19 @@ func TestBucket(t *testing.T) {
 			}
 		}
 	}
-	if got := read(t, one); !bytes.Equal(got, want) {
+	if got := readBackup(t, one); !bytes.Equal(got, want) {
 		t.Error("a failure has changed the backup")
 	}
-	if _, err := open(t, env, "s3://backups/none").Open(); err == nil || !strings.Contains(err.Error(), "s3://backups/none") {
+	if _, err := openTestBucket(t, env, "s3://backups/none").Open(); err == nil || !strings.Contains(err.Error(), "s3://backups/none") {
 		t.Errorf("what is not there: %v", err)
 	}
 
-	series := open(t, env, "s3://backups/a/").OpenSeries(2)
+	series := openTestBucket(t, env, "s3://backups/a/").OpenSeries(2)
 	var made []string
 	for i, year := range []int{2038, 2026, 2026, 2026} {
 		at := time.Date(year, 1, 1+i, 0, 0, 0, 0, time.UTC)
 		b, err := series.Add(func(out io.Writer) (Backup, error) {
-			_, err := out.Write(sample(t, "conch", at))
+			_, err := out.Write(sampleBackup(t, "conch", at))
 			return Backup{BackupInfo: coordinator.BackupInfo{Cluster: "conch", Cell: "default", Time: at}}, err
 		})
 		if err == nil {
@@ -130,7 +130,7 @@ func TestBucket(t *testing.T) {
 	}
 }
 
-func read(t *testing.T, b *Bucket) []byte {
+func readBackup(t *testing.T, b *Bucket) []byte {
 	t.Helper()
 	in, err := b.Open()
 	if err != nil {
@@ -152,10 +152,10 @@ func TestBucketSilent(t *testing.T) {
 	gone.Close()
 	for address, says := range map[string]string{silent.URL: "no response from", gone.URL: "cannot reach"} {
 		env := map[string]string{"AWS_ACCESS_KEY_ID": "conch", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_ENDPOINT_URL": address}
-		b := open(t, env, "s3://backups/one")
+		b := openTestBucket(t, env, "s3://backups/one")
 		b.stallTimeout = 300 * time.Millisecond
 		_, err := b.Save(func(out io.Writer) (Backup, error) {
-			_, err := out.Write(sample(t, "conch", time.Now()))
+			_, err := out.Write(sampleBackup(t, "conch", time.Now()))
 			return Backup{}, err
 		})
 		if err == nil || !strings.Contains(err.Error(), says) {
@@ -196,7 +196,7 @@ func TestBucketVariables(t *testing.T) {
 		w.WriteHeader(http.StatusNotFound)
 	}))
 	defer s.Close()
-	b := open(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n", "AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
+	b := openTestBucket(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n", "AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
 	if _, err := b.Open(); !strings.Contains(fmt.Sprint(err), "key does not exist") || len(shown) == 0 {
 		t.Fatalf("%v, after %d requests", err, len(shown))
 	}
@@ -208,10 +208,10 @@ func TestBucketVariables(t *testing.T) {
 // TestClusterBackupsInBucket checks names, pruning and the choice of the newest backup in object storage.
 func TestClusterBackupsInBucket(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
-	env := storage(t)
-	s, c := open(t, env, "s3://backups/a/").OpenSeries(2), &fakeCluster{at: noon}
+	env := startSeaweedFS(t)
+	s, c := openTestBucket(t, env, "s3://backups/a/").OpenSeries(2), &fakeCluster{at: noon}
 	var last Backup
-	for _, get := range []Getter{c.one("default"), c.one("default"), c.one("a"), c.one("b"), c.all(), c.all(), c.all()} {
+	for _, get := range []Getter{c.cellGetter("default"), c.cellGetter("default"), c.cellGetter("a"), c.cellGetter("b"), c.clusterGetter(), c.clusterGetter(), c.clusterGetter()} {
 		var err error
 		if last, err = s.Add(get); err == nil {
 			err = s.Prune(last)
@@ -228,11 +228,11 @@ func TestClusterBackupsInBucket(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if cells, err := readAll(read(t, open(t, env, newest))); err != nil || summary(cells) != "default a b" {
+	if cells, err := readAll(readBackup(t, openTestBucket(t, env, newest))); err != nil || summarizeCells(cells) != "default a b" {
 		t.Errorf("%s has %v, %v", newest, cells, err)
 	}
-	if !open(t, env, newest).Exists() || open(t, env, "s3://backups/none").Exists() {
+	if !openTestBucket(t, env, newest).Exists() || openTestBucket(t, env, "s3://backups/none").Exists() {
 		t.Error("Exists is wrong")
 	}
-	testLoss(t, open(t, env, "s3://backups/lost/").OpenSeries(2))
+	testLoss(t, openTestBucket(t, env, "s3://backups/lost/").OpenSeries(2))
 }

@@ -29,11 +29,11 @@ type fakeS3 struct {
 	parts     []byte
 }
 
-func (s *fakeS3) open(ctx context.Context, t *testing.T, name string) *Bucket {
+func (s *fakeS3) openBucket(ctx context.Context, t *testing.T, name string) *Bucket {
 	s.objects = map[string][]byte{}
 	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
-	b := open(t, map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_ENDPOINT_URL": server.URL}, name)
+	b := openTestBucket(t, map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b", "AWS_ENDPOINT_URL": server.URL}, name)
 	b.ctx = ctx
 	return b
 }
@@ -111,7 +111,7 @@ func TestInterruptedUpload(t *testing.T) {
 			interrupt()
 			return interruptAt > 1
 		}}
-		_, err := s.open(ctx, t, "s3://backups/one").Save((&fakeCluster{at: noon}).one("default"))
+		_, err := s.openBucket(ctx, t, "s3://backups/one").Save((&fakeCluster{at: noon}).cellGetter("default"))
 		s.mu.Lock()
 		if !errors.Is(err, context.Canceled) || s.uploading || len(s.objects) > 0 {
 			t.Errorf("request %d: %v; an upload remains: %v", interruptAt, err, s.uploading)
@@ -123,7 +123,7 @@ func TestInterruptedUpload(t *testing.T) {
 
 func TestFailedAbortIsReported(t *testing.T) {
 	s := &fakeS3{deny: func(r *http.Request) bool { return r.Method != http.MethodPost }}
-	_, err := s.open(t.Context(), t, "s3://backups/one").Save((&fakeCluster{at: noon}).one("default"))
+	_, err := s.openBucket(t.Context(), t, "s3://backups/one").Save((&fakeCluster{at: noon}).cellGetter("default"))
 	if err == nil || !strings.Contains(err.Error(), "cannot write s3://backups/one") || !strings.Contains(err.Error(), "cannot abort") {
 		t.Error(err)
 	}
@@ -138,10 +138,10 @@ func TestPruneReportsDenials(t *testing.T) {
 		"delete s3://":              func(r *http.Request) bool { return r.Method == http.MethodDelete },
 	} {
 		s := &fakeS3{deny: deny}
-		series := s.open(t.Context(), t, "s3://backups/").OpenSeries(2)
+		series := s.openBucket(t.Context(), t, "s3://backups/").OpenSeries(2)
 		var pruneErr error
 		for i := range 4 {
-			b, err := series.Add((&fakeCluster{at: noon.Add(time.Duration(i) * time.Hour)}).one("default"))
+			b, err := series.Add((&fakeCluster{at: noon.Add(time.Duration(i) * time.Hour)}).cellGetter("default"))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -30,13 +30,13 @@ type fakeCluster struct {
 	// lineage and revision are the same for all cells.
 	lineage  lineage.Lineage
 	revision uint64
-	// faults has the failures of each cell's next attempts. errCut comes after half of the backup.
+	// faults lists the errors of each cell's next attempts. errCut is returned after half of the backup.
 	faults map[string][]error
 }
 
 var errCut = errors.New("lost the connection")
 
-func (c *fakeCluster) get(cell string, stale bool, out io.Writer) (Backup, error) {
+func (c *fakeCluster) backUpCell(cell string, stale bool, out io.Writer) (Backup, error) {
 	info := coordinator.BackupInfo{Cluster: c.name, Cell: cell, Time: c.at, Stale: stale, Revision: c.revision}
 	about, _ := json.Marshal(struct {
 		coordinator.BackupInfo
@@ -59,11 +59,13 @@ func (c *fakeCluster) get(cell string, stale bool, out io.Writer) (Backup, error
 	return b, err
 }
 
-func (c *fakeCluster) one(cell string) Getter {
-	return func(out io.Writer) (Backup, error) { return c.get(cell, false, out) }
+func (c *fakeCluster) cellGetter(cell string) Getter {
+	return func(out io.Writer) (Backup, error) { return c.backUpCell(cell, false, out) }
 }
 
-func (c *fakeCluster) all() Getter { return AllCells(context.Background(), c.get, false) }
+func (c *fakeCluster) clusterGetter() Getter {
+	return AllCells(context.Background(), c.backUpCell, false)
+}
 
 func readAll(file []byte) ([]Cell, error) {
 	r, err := NewReader("file", bytes.NewReader(file))
@@ -74,7 +76,7 @@ func readAll(file []byte) ([]Cell, error) {
 	return r.Cells, err
 }
 
-func summary(cells []Cell) string {
+func summarizeCells(cells []Cell) string {
 	var list []string
 	for _, c := range cells {
 		list = append(list, c.Name+[]string{":missing", ":stale", ""}[c.qualityRank()])
@@ -102,8 +104,8 @@ func TestAllCells(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			var file bytes.Buffer
-			b, err := (&fakeCluster{faults: map[string][]error{tt.cell: tt.faults}}).all()(&file)
-			if got := summary(b.Cells); got != tt.want || (err != nil) != (tt.want == "") {
+			b, err := (&fakeCluster{faults: map[string][]error{tt.cell: tt.faults}}).clusterGetter()(&file)
+			if got := summarizeCells(b.Cells); got != tt.want || (err != nil) != (tt.want == "") {
 				t.Fatalf("saved %q, %v; want %q", got, err, tt.want)
 			}
 			cells, err := readAll(file.Bytes())
@@ -119,14 +121,14 @@ func TestInterruptedClusterBackup(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	c := &fakeCluster{faults: map[string][]error{"a": {context.Canceled}}}
-	if b, err := AllCells(ctx, c.get, false)(io.Discard); !errors.Is(err, context.Canceled) {
+	if b, err := AllCells(ctx, c.backUpCell, false)(io.Discard); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %+v, %v", b, err)
 	}
 }
 
 func sampleArchive(t testing.TB) []byte {
 	var file bytes.Buffer
-	if _, err := (&fakeCluster{}).all()(&file); err != nil {
+	if _, err := (&fakeCluster{}).clusterGetter()(&file); err != nil {
 		t.Fatal(err)
 	}
 	return file.Bytes()
@@ -197,10 +199,10 @@ func wantFiles(t *testing.T, s *Series, want ...string) {
 func TestSharedDirectory(t *testing.T) {
 	s, add := openSeries(t, 2)
 	c, other := &fakeCluster{name: "conch", at: noon}, &fakeCluster{name: "other", at: noon}
-	files := []string{add(c.one("default")), add(other.one("default")), add(c.one("b")), add(c.all()), add(c.all()), add(c.one("a")), add(c.one("a"))}
+	files := []string{add(c.cellGetter("default")), add(other.cellGetter("default")), add(c.cellGetter("b")), add(c.clusterGetter()), add(c.clusterGetter()), add(c.cellGetter("a")), add(c.cellGetter("a"))}
 	wantFiles(t, s, files...)
 	c.at = noon.Add(time.Hour)
-	files = append(slices.Delete(files, 5, 6), add(c.one("a")))
+	files = append(slices.Delete(files, 5, 6), add(c.cellGetter("a")))
 	wantFiles(t, s, files...)
 	if at, err := s.Newest(ScopeOf("b", false)); err != nil || !at.Equal(noon) {
 		t.Errorf("the schedule of cell b resumes from %v, %v", at, err)
@@ -208,7 +210,7 @@ func TestSharedDirectory(t *testing.T) {
 	if newest, err := s.NewestClusterBackup(); err != nil || newest != files[4] {
 		t.Errorf("the newest cluster backup is %s, %v", newest, err)
 	}
-	add(other.all())
+	add(other.clusterGetter())
 	if newest, err := s.NewestClusterBackup(); !strings.Contains(fmt.Sprint(err), `belongs to cluster "other"`) {
 		t.Errorf("chose %s among the backups of two clusters: got the error %v", newest, err)
 	}
@@ -218,14 +220,14 @@ func TestSharedDirectory(t *testing.T) {
 func TestPruneNamesWithoutCell(t *testing.T) {
 	s, add := openSeries(t, 1)
 	c := &fakeCluster{at: noon}
-	file := add(c.one("a"))
+	file := add(c.cellGetter("a"))
 	old := filepath.Join(filepath.Dir(file), "conch-20260314T120000Z.snapshot")
 	if err := os.Rename(file, old); err != nil {
 		t.Fatal(err)
 	}
-	first := add(c.one("default"))
+	first := add(c.cellGetter("default"))
 	wantFiles(t, s, old, first)
-	wantFiles(t, s, first, add(c.one("a")))
+	wantFiles(t, s, first, add(c.cellGetter("a")))
 }
 
 // TestLastCopyOfACellStays checks that neither pruning nor replacing a file removes the last good copy of a cell.
@@ -234,7 +236,7 @@ func TestLastCopyOfACellStays(t *testing.T) {
 	c := &fakeCluster{at: noon}
 	failing := func(attempts int) Getter {
 		c.at, c.faults = c.at.Add(time.Hour), map[string][]error{"a": slices.Repeat([]error{sdk.ErrUnreachable}, attempts)}
-		return c.all()
+		return c.clusterGetter()
 	}
 	good := add(failing(0))
 	add(failing(1))

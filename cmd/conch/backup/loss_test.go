@@ -12,38 +12,38 @@ import (
 	"github.com/conch-lock/conch/internal/lineage"
 )
 
-// history saves hourly backups of a cluster that can be lost, restored and recovered.
-type history struct {
+// backupHistory saves hourly backups of a cluster that can be lost, restored and recovered.
+type backupHistory struct {
 	t       *testing.T
 	series  *Series
 	cluster *fakeCluster
 	lost    []string // the last argument of OnLoss
 }
 
-func newHistory(t *testing.T, s *Series) *history {
-	h := &history{t: t, series: s, cluster: &fakeCluster{name: "conch", at: noon}}
+func newBackupHistory(t *testing.T, s *Series) *backupHistory {
+	h := &backupHistory{t: t, series: s, cluster: &fakeCluster{name: "conch", at: noon}}
 	s.OnLoss = func(names []string) { h.lost = names }
-	h.recreate()
+	h.recreateCluster()
 	return h
 }
 
-func (h *history) recreate() {
+func (h *backupHistory) recreateCluster() {
 	c := h.cluster
 	c.lineage, c.revision = lineage.Lineage{Incarnation: c.lineage.Incarnation + 1, OldestEventMillis: c.at.UnixMilli() + 1}, 1
 }
 
-// restore continues the data of an earlier lineage.
-func (h *history) restore(from lineage.Lineage) {
+// restoreLineage simulates a restore: the cluster continues the data of an earlier lineage.
+func (h *backupHistory) restoreLineage(from lineage.Lineage) {
 	c := h.cluster
 	c.lineage, c.revision = lineage.Lineage{Incarnation: c.lineage.Incarnation + 1, OldestEventMillis: from.OldestEventMillis}, 1<<40
 }
 
-func (h *history) save(count int) (files []string) {
+func (h *backupHistory) saveBackups(count int) (files []string) {
 	h.t.Helper()
 	for range count {
 		h.cluster.at = h.cluster.at.Add(time.Hour)
 		h.cluster.revision += 10
-		b, err := h.series.Add(h.cluster.all())
+		b, err := h.series.Add(h.cluster.clusterGetter())
 		if err == nil {
 			err = h.series.Prune(b)
 		}
@@ -55,8 +55,8 @@ func (h *history) save(count int) (files []string) {
 	return files
 }
 
-// want checks the files of the series, of which lost are from before a loss.
-func (h *history) want(lost, current []string) {
+// expectFiles checks that the series consists of the files in lost, which predate a data loss, and the files in current.
+func (h *backupHistory) expectFiles(lost, current []string) {
 	h.t.Helper()
 	wantFiles(h.t, h.series, slices.Concat(lost, current)...)
 	list, err := h.series.List()
@@ -85,19 +85,19 @@ func (h *history) want(lost, current []string) {
 }
 
 func testLoss(t *testing.T, s *Series) {
-	h := newHistory(t, s)
-	old, first := h.save(3)[1:], h.cluster.lineage
-	h.want(nil, old)
+	h := newBackupHistory(t, s)
+	old, first := h.saveBackups(3)[1:], h.cluster.lineage
+	h.expectFiles(nil, old)
 
-	h.recreate()
-	h.want(old, h.save(5)[3:]) // the empty cluster has overtaken the revisions of the lost cluster
+	h.recreateCluster()
+	h.expectFiles(old, h.saveBackups(5)[3:]) // the empty cluster has overtaken the revisions of the lost cluster
 
-	h.restore(h.cluster.lineage) // recovering the empty cluster brings no data back
-	h.want(old, h.save(3)[1:])
+	h.restoreLineage(h.cluster.lineage) // recovering the empty cluster brings no data back
+	h.expectFiles(old, h.saveBackups(3)[1:])
 
-	h.restore(first)
+	h.restoreLineage(first)
 	h.cluster.revision *= 2
-	h.want(nil, h.save(3)[1:])
+	h.expectFiles(nil, h.saveBackups(3)[1:])
 }
 
 func TestLoss(t *testing.T) {
@@ -107,38 +107,38 @@ func TestLoss(t *testing.T) {
 
 func TestLossWithoutIncarnation(t *testing.T) {
 	s, _ := openSeries(t, 2)
-	h := newHistory(t, s)
+	h := newBackupHistory(t, s)
 	h.cluster.lineage = lineage.Lineage{}
-	old := h.save(3)[1:]
-	h.want(nil, old)
+	old := h.saveBackups(3)[1:]
+	h.expectFiles(nil, old)
 	h.cluster.revision = 0
-	h.want(old, h.save(1))
+	h.expectFiles(old, h.saveBackups(1))
 }
 
 // TestLossBeforeOtherBackups checks older backups that are unreadable, or have only the default cell.
 func TestLossBeforeOtherBackups(t *testing.T) {
-	for name, spoil := range map[string]func(h *history, file string) error{
-		"unreadable": func(_ *history, file string) error { return os.Truncate(file, 3) },
-		"default alone": func(h *history, file string) error {
-			_, err := h.series.Add(h.cluster.one("default"))
+	for name, spoil := range map[string]func(h *backupHistory, file string) error{
+		"unreadable": func(_ *backupHistory, file string) error { return os.Truncate(file, 3) },
+		"default alone": func(h *backupHistory, file string) error {
+			_, err := h.series.Add(h.cluster.cellGetter("default"))
 			return errors.Join(err, os.Remove(file))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, _ := openSeries(t, 9)
-			h := newHistory(t, s)
-			if err := spoil(h, h.save(1)[0]); err != nil {
+			h := newBackupHistory(t, s)
+			if err := spoil(h, h.saveBackups(1)[0]); err != nil {
 				t.Fatal(err)
 			}
-			want := h.save(1)[0]
+			want := h.saveBackups(1)[0]
 			if got, err := s.NewestClusterBackup(); err != nil || got != want {
 				t.Fatalf("without a loss: got %s, %v", got, err)
 			}
-			h.recreate()
+			h.recreateCluster()
 			if err := os.Remove(want); err != nil {
 				t.Fatal(err)
 			}
-			h.save(1)
+			h.saveBackups(1)
 			if got, err := s.NewestClusterBackup(); !errors.As(err, new(*LossError)) {
 				t.Errorf("after a loss: got %s, %v", got, err)
 			}
@@ -149,12 +149,12 @@ func TestLossBeforeOtherBackups(t *testing.T) {
 func TestListOddFiles(t *testing.T) {
 	s, add := openSeries(t, 9)
 	c := &fakeCluster{name: "conch", at: noon}
-	truncated := add(c.all())
+	truncated := add(c.clusterGetter())
 	dir := filepath.Dir(truncated)
 	c.at, c.faults = noon.Add(time.Hour), map[string][]error{"a": {errCut, errCut, errCut}}
-	add(c.all())
+	add(c.clusterGetter())
 	c.at = noon.Add(2 * time.Hour)
-	_, err := Save(c.one("b"), filepath.Join(dir, "by-hand"))
+	_, err := Save(c.cellGetter("b"), filepath.Join(dir, "by-hand"))
 	err = errors.Join(err, os.Truncate(truncated, 600), os.WriteFile(filepath.Join(dir, "notes"), []byte("mine"), 0o600))
 	list, listErr := s.List()
 	if err != nil || listErr != nil || len(list) != 3 {
@@ -175,14 +175,14 @@ func TestListOddFiles(t *testing.T) {
 func TestCopiedBackups(t *testing.T) {
 	s, _ := openSeries(t, 3)
 	elsewhere, _ := openSeries(t, 3)
-	h := newHistory(t, s)
+	h := newBackupHistory(t, s)
 	saveElsewhere := func() string {
 		h.series = elsewhere
-		from := h.save(1)[0]
+		from := h.saveBackups(1)[0]
 		h.series = s
 		return from
 	}
-	older, own, newer := saveElsewhere(), h.save(1)[0], saveElsewhere()
+	older, own, newer := saveElsewhere(), h.saveBackups(1)[0], saveElsewhere()
 	for _, name := range []*string{&older, &newer} {
 		to := filepath.Join(filepath.Dir(own), filepath.Base(*name))
 		if err := os.Rename(*name, to); err != nil {
@@ -190,6 +190,6 @@ func TestCopiedBackups(t *testing.T) {
 		}
 		*name = to
 	}
-	h.want(nil, []string{older, own, newer})
-	h.want(nil, append([]string{newer}, h.save(2)...))
+	h.expectFiles(nil, []string{older, own, newer})
+	h.expectFiles(nil, append([]string{newer}, h.saveBackups(2)...))
 }

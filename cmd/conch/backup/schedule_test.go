@@ -42,7 +42,7 @@ func TestSchedule(t *testing.T) {
 					<-ctx.Done()
 					return Backup{}, ctx.Err()
 				}
-				_, err := out.Write(sample(t, "conch", time.Now()))
+				_, err := out.Write(sampleBackup(t, "conch", time.Now()))
 				return Backup{BackupInfo: coordinator.BackupInfo{Time: time.Now()}}, err
 			},
 			Saved:   func(Backup) { tell("saved") },
@@ -80,11 +80,11 @@ func TestSchedule(t *testing.T) {
 	})
 }
 
-// away is a storage that cannot be reached.
-type away struct{ store }
+// unreachableStore is a backup store that cannot be reached.
+type unreachableStore struct{ store }
 
-func (away) names() ([]string, error)   { return nil, errors.New("it is away") }
-func (away) add(Getter) (Backup, error) { return Backup{}, errors.New("it is away") }
+func (unreachableStore) names() ([]string, error)   { return nil, errors.New("it is away") }
+func (unreachableStore) add(Getter) (Backup, error) { return Backup{}, errors.New("it is away") }
 
 // TestScheduleBeginsWithoutItsStorage: a machine can start before the storage does.
 func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
@@ -92,7 +92,7 @@ func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
 		failed := 0
-		s := &Schedule{Series: &Series{store: away{}}, Every: time.Hour, Failed: func(error, time.Duration) { failed++ }}
+		s := &Schedule{Series: &Series{store: unreachableStore{}}, Every: time.Hour, Failed: func(error, time.Duration) { failed++ }}
 		if s.Run(ctx); failed != 3 {
 			t.Errorf("%d attempts in two and a half minutes", failed)
 		}

@@ -16,26 +16,26 @@ import (
 	"time"
 )
 
-// authority signs certificates; its own is in pem.
-type authority struct {
+// testCA is a certificate authority for tests. The field pem holds the CA's own certificate.
+type testCA struct {
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 	pem  []byte
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	a := &authority{}
-	der, key := a.sign(t, x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
+	a := &testCA{}
+	der, key := a.signCertificate(t, x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.cert, a.key, a.pem = cert, key, block("CERTIFICATE", der)
+	a.cert, a.key, a.pem = cert, key, encodePEM("CERTIFICATE", der)
 	return a
 }
 
-func (a *authority) sign(t *testing.T, template x509.Certificate) ([]byte, *ecdsa.PrivateKey) {
+func (a *testCA) signCertificate(t *testing.T, template x509.Certificate) ([]byte, *ecdsa.PrivateKey) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -54,33 +54,33 @@ func (a *authority) sign(t *testing.T, template x509.Certificate) ([]byte, *ecds
 	return der, key
 }
 
-// pair is a certificate and its key that are valid for that long.
-func (a *authority) pair(t *testing.T, valid time.Duration, usage ...x509.ExtKeyUsage) (cert, key []byte) {
+// issueKeyPair returns a certificate that is valid for the given duration, and the certificate's key.
+func (a *testCA) issueKeyPair(t *testing.T, valid time.Duration, usage ...x509.ExtKeyUsage) (cert, key []byte) {
 	t.Helper()
-	return a.pairFor(t, "localhost", valid, usage...)
+	return a.issueKeyPairFor(t, "localhost", valid, usage...)
 }
 
-func (a *authority) pairFor(t *testing.T, host string, valid time.Duration, usage ...x509.ExtKeyUsage) (cert, key []byte) {
+func (a *testCA) issueKeyPairFor(t *testing.T, host string, valid time.Duration, usage ...x509.ExtKeyUsage) (cert, key []byte) {
 	t.Helper()
-	der, private := a.sign(t, x509.Certificate{DNSNames: []string{host}, NotAfter: time.Now().Add(valid), ExtKeyUsage: usage})
+	der, private := a.signCertificate(t, x509.Certificate{DNSNames: []string{host}, NotAfter: time.Now().Add(valid), ExtKeyUsage: usage})
 	keyDER, err := x509.MarshalECPrivateKey(private)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return block("CERTIFICATE", der), block("EC PRIVATE KEY", keyDER)
+	return encodePEM("CERTIFICATE", der), encodePEM("EC PRIVATE KEY", keyDER)
 }
 
-func block(kind string, der []byte) []byte {
+func encodePEM(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-// folder has the files of a set.
-type folder struct {
+// certificateDir is a directory with the files of a Set.
+type certificateDir struct {
 	t   *testing.T
 	dir string
 }
 
-func (f folder) write(cert, key, authorities []byte) {
+func (f certificateDir) writeFiles(cert, key, authorities []byte) {
 	f.t.Helper()
 	for name, text := range map[string][]byte{"cert": cert, "key": key, "cacert": authorities} {
 		if text == nil {
@@ -92,13 +92,13 @@ func (f folder) write(cert, key, authorities []byte) {
 	}
 }
 
-func (f folder) files() Files {
+func (f certificateDir) files() Files {
 	file := func(name string) File { return File{"--" + name, filepath.Join(f.dir, name)} }
 	own := func(c *x509.Certificate) error { return c.VerifyHostname("localhost") }
 	return Files{Cert: file("cert"), Key: file("key"), RootCAs: file("cacert"), ForPeers: true, CheckOwner: own}
 }
 
-func (f folder) open() *Set {
+func (f certificateDir) openSet() *Set {
 	f.t.Helper()
 	s, err := Open(f.files())
 	if err != nil {
@@ -109,13 +109,13 @@ func (f folder) open() *Set {
 
 // What is worse than before is refused, and the set serves on with what it had.
 func TestRenew(t *testing.T) {
-	ca, other := newAuthority(t), newAuthority(t)
-	cert, key := ca.pair(t, time.Hour)
-	newCert, newKey := ca.pair(t, time.Hour)
-	oldCert, oldKey := ca.pair(t, -time.Hour)
-	strange, strangeKey := other.pair(t, time.Hour)
-	forServers, forServersKey := ca.pair(t, time.Hour, x509.ExtKeyUsageServerAuth)
-	elsewhere, elsewhereKey := ca.pairFor(t, "elsewhere", time.Hour)
+	ca, other := newTestCA(t), newTestCA(t)
+	cert, key := ca.issueKeyPair(t, time.Hour)
+	newCert, newKey := ca.issueKeyPair(t, time.Hour)
+	oldCert, oldKey := ca.issueKeyPair(t, -time.Hour)
+	strange, strangeKey := other.issueKeyPair(t, time.Hour)
+	forServers, forServersKey := ca.issueKeyPair(t, time.Hour, x509.ExtKeyUsageServerAuth)
+	elsewhere, elsewhereKey := ca.issueKeyPairFor(t, "elsewhere", time.Hour)
 	both := append(bytes.Clone(ca.pem), other.pem...)
 	for _, x := range []struct {
 		name                   string
@@ -137,14 +137,14 @@ func TestRenew(t *testing.T) {
 		{"for servers alone", forServers, forServersKey, nil, "lacks the extended key usage clientAuth"},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			f := folder{t, t.TempDir()}
-			f.write(cert, key, ca.pem)
-			s := f.open()
+			f := certificateDir{t, t.TempDir()}
+			f.writeFiles(cert, key, ca.pem)
+			s := f.openSet()
 			if changed, err := s.Reload(); changed || err != nil {
 				t.Fatalf("the same files: changed %v, %v", changed, err)
 			}
 			before := s.ServerConfig()
-			f.write(x.cert, x.key, x.authorities)
+			f.writeFiles(x.cert, x.key, x.authorities)
 			changed, err := s.Reload()
 			if x.refused == "" && (!changed || err != nil || s.ServerConfig() == before) {
 				t.Errorf("changed %v, %v", changed, err)
@@ -159,7 +159,7 @@ func TestRenew(t *testing.T) {
 			if err := s.Problem(); (err == nil) != (x.refused == "") || (err != nil && !strings.Contains(err.Error(), x.refused)) {
 				t.Errorf("after two reloads, the problem is %v, want %q", err, x.refused)
 			}
-			f.write(cert, key, ca.pem)
+			f.writeFiles(cert, key, ca.pem)
 			if _, err := s.Reload(); err != nil || s.Problem() != nil {
 				t.Errorf("after the repair: %v, and the problem is %v", err, s.Problem())
 			}
@@ -170,13 +170,13 @@ func TestRenew(t *testing.T) {
 // A node whose certificate has expired loads any replacement, but still reports one that its peers would reject.
 func TestBadRenewalOfExpiredCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ca, f := newAuthority(t), folder{t, t.TempDir()}
-		cert, key := ca.pair(t, time.Minute)
-		f.write(cert, key, ca.pem)
-		s := f.open()
+		ca, f := newTestCA(t), certificateDir{t, t.TempDir()}
+		cert, key := ca.issueKeyPair(t, time.Minute)
+		f.writeFiles(cert, key, ca.pem)
+		s := f.openSet()
 		time.Sleep(2 * time.Minute)
-		cert, key = newAuthority(t).pair(t, time.Hour)
-		f.write(cert, key, nil)
+		cert, key = newTestCA(t).issueKeyPair(t, time.Hour)
+		f.writeFiles(cert, key, nil)
 		for range 2 {
 			if _, err := s.Reload(); err != nil {
 				t.Fatal(err)
@@ -190,21 +190,21 @@ func TestBadRenewalOfExpiredCertificate(t *testing.T) {
 
 // Kubernetes has the files behind a symbolic link to a folder, and replaces the link.
 func TestSwappedLinks(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	dir := t.TempDir()
 	for _, version := range []string{"1", "2"} {
-		cert, key := ca.pair(t, time.Hour)
-		f := folder{t, filepath.Join(dir, version)}
+		cert, key := ca.issueKeyPair(t, time.Hour)
+		f := certificateDir{t, filepath.Join(dir, version)}
 		if err := os.Mkdir(f.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
-		f.write(cert, key, ca.pem)
+		f.writeFiles(cert, key, ca.pem)
 	}
 	link := filepath.Join(dir, "data")
 	if err := os.Symlink("1", link); err != nil {
 		t.Fatal(err)
 	}
-	s := folder{t, link}.open()
+	s := certificateDir{t, link}.openSet()
 	if err := os.Symlink("2", link+".new"); err != nil {
 		t.Fatal(err)
 	}
@@ -217,7 +217,7 @@ func TestSwappedLinks(t *testing.T) {
 }
 
 func TestForNodes(t *testing.T) {
-	ca := newAuthority(t)
+	ca := newTestCA(t)
 	server, client := x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
 	for _, x := range []struct {
 		usage []x509.ExtKeyUsage
@@ -226,10 +226,10 @@ func TestForNodes(t *testing.T) {
 		{nil, ""}, {[]x509.ExtKeyUsage{server, client}, ""}, {[]x509.ExtKeyUsage{x509.ExtKeyUsageAny}, ""},
 		{[]x509.ExtKeyUsage{server}, "lacks the extended key usage clientAuth"}, {[]x509.ExtKeyUsage{client}, "lacks the extended key usage serverAuth"},
 	} {
-		f := folder{t, t.TempDir()}
-		cert, key := ca.pair(t, time.Hour, x.usage...)
-		f.write(cert, key, ca.pem)
-		if err := f.open().CheckPeerUsage(); x.says == "" && err != nil || x.says != "" && (err == nil || !strings.Contains(err.Error(), x.says)) {
+		f := certificateDir{t, t.TempDir()}
+		cert, key := ca.issueKeyPair(t, time.Hour, x.usage...)
+		f.writeFiles(cert, key, ca.pem)
+		if err := f.openSet().CheckPeerUsage(); x.says == "" && err != nil || x.says != "" && (err == nil || !strings.Contains(err.Error(), x.says)) {
 			t.Errorf("%v: got %v, want %q", x.usage, err, x.says)
 		}
 	}

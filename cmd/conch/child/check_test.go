@@ -33,19 +33,19 @@ func TestCanceledCheckIsKilledAndReaped(t *testing.T) {
 	if err := adoptOrphans(); err != nil {
 		t.Fatal(err)
 	}
-	c := &conch{t: t, dir: t.TempDir()}
+	c := &conchProcess{t: t, dir: t.TempDir()}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	result := make(chan error, 1)
 	go func() {
 		result <- RunCheck(ctx, `cd "$DIR"; sleep 1000 & echo $! >> pids; wait`, append(os.Environ(), "DIR="+c.dir))
 	}()
-	pid := c.pids(1)[0]
+	pid := c.waitForPIDs(1)[0]
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want context.Canceled", err)
 	}
-	if c.gone(pid); !Portable && state(pid) != "" {
-		t.Errorf("process %d remains in state %s", pid, state(pid))
+	if c.waitUntilDead(pid); !Portable && processState(pid) != "" {
+		t.Errorf("process %d remains in state %s", pid, processState(pid))
 	}
 }

@@ -21,14 +21,14 @@ func TestAllThatAreDeadAreReapedAtOnce(t *testing.T) {
 		_ = cmd.Process.Release() // reaped below
 		return pid
 	}
-	c := &conch{t: t, dir: t.TempDir()} // for its patience
+	c := &conchProcess{t: t, dir: t.TempDir()} // for its patience
 	lives := start("sleep", "1000")
 	dead := make(map[int]bool)
 	for range 20 {
 		dead[start("sh", "-c", "exit 3")] = true
 	}
 	for pid := range dead {
-		c.await("it is dead", func() bool { return state(pid) == "Z" })
+		c.waitUntil("it is dead", func() bool { return processState(pid) == "Z" })
 	}
 	reap := func() (n int, left bool) {
 		_, left = reapDead(func(pid int, status unix.WaitStatus) {
@@ -46,11 +46,11 @@ func TestAllThatAreDeadAreReapedAtOnce(t *testing.T) {
 	if err := unix.Kill(lives, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	c.await("all are reaped", func() bool {
+	c.waitUntil("all are reaped", func() bool {
 		_, left := reap()
 		return !left
 	})
-	if alive(lives) || len(dead) > 0 {
+	if isAlive(lives) || len(dead) > 0 {
 		t.Errorf("process %d lives, or others were not reaped: %v", lives, dead)
 	}
 }

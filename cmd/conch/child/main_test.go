@@ -20,8 +20,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// patience bounds every wait for a condition.
-const patience = testenv.Timeout
+// waitTimeout limits every wait for a condition.
+const waitTimeout = testenv.Timeout
 
 // The test binary also plays conch: as the guard, and as a process that calls
 // Run and prints the result.
@@ -38,8 +38,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// playWithoutCommand listens until it hears a signal or the file "end" is there, and puts
-// what it heard into the file "heard".
+// playWithoutCommand waits until a signal arrives or the file "end" exists, and writes the received signal to the file
+// "heard".
 func playWithoutCommand() {
 	signals, stop := ListenForStarter()
 	defer stop()
@@ -57,16 +57,16 @@ func playWithoutCommand() {
 	_ = os.WriteFile("heard", []byte(heard), 0o644)
 }
 
-// playConch runs its arguments as the command. The lock is lost when the pipe
-// at descriptor CHILD_LOST ends; its deadline is CHILD_DEADLINE after the start,
-// or rolls ahead with CHILD_ROLLING. CHILD_EVERY is the time between questions
-// for it, each of which puts a byte into the file CHILD_ASKED. CHILD_GRACE bounds how
-// long the command may run on after a loss, and CHILD_LEFTOVERS and CHILD_MARK say what
-// their names say.
+// playConch acts as conch, and runs args as the command. Environment variables configure the simulated lock.
+//
+// The lock is lost when the pipe at descriptor CHILD_LOST closes. The lock's deadline is CHILD_DEADLINE after the start,
+// or keeps moving forward if CHILD_ROLLING is set. CHILD_EVERY is the interval between deadline queries, and each query
+// appends a byte to the file CHILD_ASKED. CHILD_GRACE limits how long the command may run after a loss. CHILD_LEFTOVERS
+// and CHILD_MARK set the Leftovers and MarkerVariables options.
 func playConch(args []string) int {
 	signals, stop := Listen()
 	defer stop()
-	spec := Spec{Args: args, Env: os.Environ(), Signals: signals, KillAfter: patience}
+	spec := Spec{Args: args, Env: os.Environ(), Signals: signals, KillAfter: waitTimeout}
 	if d, err := time.ParseDuration(os.Getenv("CHILD_KILL_AFTER")); err == nil {
 		spec.KillAfter = d
 	}
@@ -137,18 +137,18 @@ func playConch(args []string) int {
 	return 1
 }
 
-// conch is a process that plays conch, with its output collected in files.
-type conch struct {
-	t    *testing.T
-	dir  string // working folder of the command
-	cmd  *exec.Cmd
-	lose func() // ends the lock
-	done chan struct{}
+// conchProcess is a process that acts as conch. The output of the process is collected in files.
+type conchProcess struct {
+	t        *testing.T
+	dir      string // the working directory of the command
+	cmd      *exec.Cmd
+	loseLock func() // makes the process lose the lock
+	done     chan struct{}
 }
 
-// detach is the command prefix with which a test process leaves CMD's process group. It is empty for the portable supervisor,
-// which cannot follow such a process.
-var detach = map[bool]string{false: "setsid "}[Portable]
+// detachPrefix is the command prefix with which a test process leaves CMD's process group. The prefix is empty for the
+// portable supervisor, which cannot follow such a process.
+var detachPrefix = map[bool]string{false: "setsid "}[Portable]
 
 // requireNative skips a test of a guarantee that the portable supervisor does not give.
 func requireNative(t *testing.T, limit string) {
@@ -159,25 +159,25 @@ func requireNative(t *testing.T, limit string) {
 }
 
 // startConch runs script with sh under a lock.
-func startConch(t *testing.T, script string, env ...string) *conch {
+func startConch(t *testing.T, script string, env ...string) *conchProcess {
 	t.Helper()
 	return startConchArgs(t, []string{"/bin/sh", "-c", script}, env...)
 }
 
-func startConchArgs(t *testing.T, args []string, env ...string) *conch {
+func startConchArgs(t *testing.T, args []string, env ...string) *conchProcess {
 	t.Helper()
-	c := &conch{t: t, dir: t.TempDir(), done: make(chan struct{})}
+	c := &conchProcess{t: t, dir: t.TempDir(), done: make(chan struct{})}
 	lostRead, lostWrite, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.lose = func() { lostWrite.Close() }
+	c.loseLock = func() { lostWrite.Close() }
 	c.cmd = exec.Command("/proc/self/exe", args...)
 	c.cmd.Dir = c.dir
 	c.cmd.Env = append(os.Environ(), append([]string{"CHILD_RUN=1", "CHILD_LOST=3"}, env...)...)
 	c.cmd.ExtraFiles = []*os.File{lostRead}
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // without the terminal of this test
-	c.cmd.Stdout, c.cmd.Stderr = c.create("stdout"), c.create("stderr")
+	c.cmd.Stdout, c.cmd.Stderr = c.createFile("stdout"), c.createFile("stderr")
 	if err := c.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -191,7 +191,7 @@ func startConchArgs(t *testing.T, args []string, env ...string) *conch {
 	return c
 }
 
-func (c *conch) create(name string) *os.File {
+func (c *conchProcess) createFile(name string) *os.File {
 	f, err := os.Create(filepath.Join(c.dir, name))
 	if err != nil {
 		c.t.Fatal(err)
@@ -200,29 +200,28 @@ func (c *conch) create(name string) *os.File {
 	return f
 }
 
-func (c *conch) read(name string) string {
+func (c *conchProcess) readFile(name string) string {
 	b, _ := os.ReadFile(filepath.Join(c.dir, name))
 	return string(b)
 }
 
-// await waits until condition holds.
-func (c *conch) await(what string, condition func() bool) {
+// waitUntil waits until condition holds.
+func (c *conchProcess) waitUntil(what string, condition func() bool) {
 	c.t.Helper()
-	for end := time.Now().Add(patience); !condition(); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !condition(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			c.t.Fatalf("waited %v in vain until %s\nstdout: %s\nstderr: %s", patience, what, c.read("stdout"), c.read("stderr"))
+			c.t.Fatalf("waited %v in vain until %s\nstdout: %s\nstderr: %s", waitTimeout, what, c.readFile("stdout"), c.readFile("stderr"))
 		}
 	}
 }
 
-// pids waits until the command has written so many process ids to the file
-// "pids", one a line, and returns them.
-func (c *conch) pids(n int) []int {
+// waitForPIDs waits until the command has written n process ids to the file "pids", one per line, and returns the ids.
+func (c *conchProcess) waitForPIDs(n int) []int {
 	c.t.Helper()
 	var out []int
-	c.await(fmt.Sprintf("%d process ids are in the file pids", n), func() bool {
+	c.waitUntil(fmt.Sprintf("%d process ids are in the file pids", n), func() bool {
 		out = nil
-		text := c.read("pids")
+		text := c.readFile("pids")
 		if !strings.HasSuffix(text, "\n") {
 			return false
 		}
@@ -236,28 +235,28 @@ func (c *conch) pids(n int) []int {
 	return out
 }
 
-// gone waits until none of the processes is alive.
-func (c *conch) gone(pids ...int) {
+// waitUntilDead waits until none of the processes is alive.
+func (c *conchProcess) waitUntilDead(pids ...int) {
 	c.t.Helper()
 	for _, pid := range pids {
-		c.await(fmt.Sprintf("process %d is gone", pid), func() bool { return !alive(pid) })
+		c.waitUntil(fmt.Sprintf("process %d is gone", pid), func() bool { return !isAlive(pid) })
 	}
 }
 
-func alive(pid int) bool {
+func isAlive(pid int) bool {
 	p, ok := readProc(pid)
 	return ok && !p.zombie
 }
 
-// exit waits for the end of conch and returns its status and last words.
-func (c *conch) exit() (code int, result string) {
+// waitForExit waits until the process exits, and returns the exit code and the reported result.
+func (c *conchProcess) waitForExit() (code int, result string) {
 	c.t.Helper()
 	select {
 	case <-c.done:
-	case <-time.After(patience):
-		c.t.Fatalf("still running\nstdout: %s\nstderr: %s", c.read("stdout"), c.read("stderr"))
+	case <-time.After(waitTimeout):
+		c.t.Fatalf("still running\nstdout: %s\nstderr: %s", c.readFile("stdout"), c.readFile("stderr"))
 	}
-	for _, line := range strings.Split(c.read("stderr"), "\n") {
+	for _, line := range strings.Split(c.readFile("stderr"), "\n") {
 		if strings.HasPrefix(line, "result: ") {
 			result = strings.TrimPrefix(line, "result: ")
 		}
@@ -266,11 +265,11 @@ func (c *conch) exit() (code int, result string) {
 	return exitCode(status), result
 }
 
-// guardPID finds the guard.
-func (c *conch) guardPID() int {
+// guardPID returns the process id of the guard process.
+func (c *conchProcess) guardPID() int {
 	c.t.Helper()
 	pid := 0
-	c.await("the guard is there", func() bool {
+	c.waitUntil("the guard is there", func() bool {
 		for _, p := range processesByParent()[c.cmd.Process.Pid] {
 			pid = p.pid
 		}
@@ -279,7 +278,7 @@ func (c *conch) guardPID() int {
 	return pid
 }
 
-func (c *conch) signal(sig unix.Signal) {
+func (c *conchProcess) sendSignal(sig unix.Signal) {
 	c.t.Helper()
 	if err := c.cmd.Process.Signal(syscall.Signal(sig)); err != nil {
 		c.t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// socketPair is one like that between conch and its guard.
+// socketPair returns a pair of sockets of the kind that connects conch and the guard process.
 func socketPair(t *testing.T) (ours, theirs *os.File) {
 	t.Helper()
 	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -23,8 +23,8 @@ func socketPair(t *testing.T) (ours, theirs *os.File) {
 	return ours, theirs
 }
 
-// now is a deadline of the length that deadlines have here.
-func now(t *testing.T) int64 {
+// currentDeadline returns the current time as a deadline, so that a message has a realistic length.
+func currentDeadline(t *testing.T) int64 {
 	t.Helper()
 	at, err := boottime()
 	if err != nil {
@@ -33,21 +33,21 @@ func now(t *testing.T) int64 {
 	return at
 }
 
-// fill sends deadlines until one has to wait, and returns how many fit.
-func fill(t *testing.T, b *outbox) (fit int) {
+// fillOutbox sends deadlines until the socket is full, and returns the number of deadlines that fit.
+func fillOutbox(t *testing.T, b *outbox) (fit int) {
 	t.Helper()
-	for at := now(t); !b.hasPending(); at++ {
+	for at := currentDeadline(t); !b.hasPending(); at++ {
 		b.send(order{Deadline: at})
 		fit++
 	}
 	return fit - 1
 }
 
-// heard reads until an order to stop.
-func heard(t *testing.T, b *outbox, socket *os.File) (all []order) {
+// readOrdersUntilStop reads orders from the socket until a stop order arrives.
+func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order) {
 	t.Helper()
 	orders := decodeMessages[order](socket)
-	end := time.After(patience)
+	end := time.After(waitTimeout)
 	for {
 		var again <-chan time.Time
 		if b.hasPending() {
@@ -74,7 +74,7 @@ func heard(t *testing.T, b *outbox, socket *os.File) (all []order) {
 func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
 	ours, theirs := socketPair(t)
 	b := &outbox{socket: ours}
-	fit := fill(t, b)
+	fit := fillOutbox(t, b)
 	for i := range 1000 {
 		b.send(order{Deadline: int64(i + 1)})
 		b.send(order{Signal: int(unix.SIGTSTP)})
@@ -86,7 +86,7 @@ func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
 		t.Errorf("%d orders wait, want 4: %+v", len(b.queue), b.queue)
 	}
 	b.send(order{Stop: 1})
-	all := heard(t, b, theirs)
+	all := readOrdersUntilStop(t, b, theirs)
 	want := []order{ // after what was in the socket, and the one that was on its way
 		{Deadline: 1000},
 		{Signal: int(unix.SIGCONT)}, {Signal: int(unix.SIGTERM)}, {Signal: int(unix.SIGTSTP)},
@@ -117,7 +117,7 @@ func TestOutboxFinishesAnOrder(t *testing.T) {
 	}
 	b.send(order{Signal: int(unix.SIGINT)})
 	b.send(order{Stop: 1})
-	all := heard(t, b, theirs)
+	all := readOrdersUntilStop(t, b, theirs)
 	if len(all) != 3 || all[0].Start == nil || len(all[0].Start.Path) != len(path) || all[1].Signal != int(unix.SIGINT) {
 		t.Errorf("heard %d orders", len(all))
 	}
@@ -127,11 +127,11 @@ func TestOutboxFinishesAnOrder(t *testing.T) {
 // the socket holds.
 func TestGuardStoppedLongBeforeTheLossIsGivenUp(t *testing.T) {
 	ours, _ := socketPair(t)
-	fit := fill(t, &outbox{socket: ours})
+	fit := fillOutbox(t, &outbox{socket: ours})
 
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`,
 		"CHILD_KILL_AFTER=10ms", "CHILD_ROLLING=1m", "CHILD_EVERY=1ms", "CHILD_ASKED=asked")
-	pids := c.pids(1)
+	pids := c.waitForPIDs(1)
 	guard := c.guardPID()
 	t.Cleanup(func() {
 		if t.Failed() { // then it is there still, and has to see the end of conch
@@ -141,16 +141,16 @@ func TestGuardStoppedLongBeforeTheLossIsGivenUp(t *testing.T) {
 	if err := unix.Kill(guard, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c.await("the guard is stopped", func() bool { return state(guard) == "T" })
-	before := len(c.read("asked"))
-	c.await("conch has had twice as many deadlines to tell as the socket holds", func() bool {
-		return len(c.read("asked")) > before+2*fit
+	c.waitUntil("the guard is stopped", func() bool { return processState(guard) == "T" })
+	before := len(c.readFile("asked"))
+	c.waitUntil("conch has had twice as many deadlines to tell as the socket holds", func() bool {
+		return len(c.readFile("asked")) > before+2*fit
 	})
-	c.lose()
-	if _, result := c.exit(); result != "code=137 lost=true killed=true guard-died=true left=0" {
+	c.loseLock()
+	if _, result := c.waitForExit(); result != "code=137 lost=true killed=true guard-died=true left=0" {
 		t.Errorf("result %s", result)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 // Whoever asks conch again and again to end or to go on does not put off the
@@ -169,13 +169,13 @@ func TestLossHeardTwicePutsNothingOff(t *testing.T) {
 // Without deadlines, too, the guard hears in the end what did not fit.
 func TestWhatDidNotFitIsToldLater(t *testing.T) {
 	ours, theirs := socketPair(t)
-	r := &runner{spec: Spec{KillAfter: patience}, orders: outbox{socket: ours}}
-	fill(t, &r.orders)
+	r := &runner{spec: Spec{KillAfter: waitTimeout}, orders: outbox{socket: ours}}
+	fillOutbox(t, &r.orders)
 	r.handleLockLost()
 	notices, ended := make(chan guardMessage), make(chan error)
 	go func() { ended <- r.loop(notices) }()
 	orders := decodeMessages[order](theirs)
-	end := time.After(patience)
+	end := time.After(waitTimeout)
 	for stop := false; !stop; {
 		select {
 		case o := <-orders:

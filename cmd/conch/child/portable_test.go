@@ -16,11 +16,11 @@ import (
 // The supervisor neither stops nor waits for a process that has left the group, as the documentation warns.
 func TestProcessOutsideTheGroupSurvives(t *testing.T) {
 	c := startConch(t, `setsid sh -c 'echo $$ >> pids; exec sleep 1000' & wait`)
-	pid := c.pids(1)[0]
+	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
-	c.lose()
-	if _, result := c.exit(); !strings.Contains(result, "lost=true") || !alive(pid) {
-		t.Errorf("result %s, the process lives: %t", result, alive(pid))
+	c.loseLock()
+	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") || !isAlive(pid) {
+		t.Errorf("result %s, the process lives: %t", result, isAlive(pid))
 	}
 }
 

@@ -45,8 +45,8 @@ func TestExitStatus(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			c := startConchArgs(t, tt.args)
-			if code, _ := c.exit(); code != tt.want {
-				t.Errorf("exit status %d, want %d; stderr: %s", code, tt.want, c.read("stderr"))
+			if code, _ := c.waitForExit(); code != tt.want {
+				t.Errorf("exit status %d, want %d; stderr: %s", code, tt.want, c.readFile("stderr"))
 			}
 		})
 	}
@@ -132,15 +132,15 @@ func TestSignalsReachTheGroup(t *testing.T) {
 				echo $$ >> pids
 				sh -c 'trap "echo inner > inner; exit 0" `+name+`; echo $$ >> pids; while :; do sleep 0.01; done'
 				exit 1`)
-			pids := c.pids(2)
-			c.signal(sig)
-			if code, _ := c.exit(); code != 42 {
+			pids := c.waitForPIDs(2)
+			c.sendSignal(sig)
+			if code, _ := c.waitForExit(); code != 42 {
 				t.Errorf("exit status %d, want 42", code)
 			}
-			if c.read("outer") == "" || c.read("inner") == "" {
-				t.Errorf("outer %q inner %q: both should have heard SIG%s", c.read("outer"), c.read("inner"), name)
+			if c.readFile("outer") == "" || c.readFile("inner") == "" {
+				t.Errorf("outer %q inner %q: both should have heard SIG%s", c.readFile("outer"), c.readFile("inner"), name)
 			}
-			c.gone(pids...)
+			c.waitUntilDead(pids...)
 		})
 	}
 }
@@ -154,15 +154,15 @@ func TestSignalToEndReachesAStoppedCommand(t *testing.T) {
 				c := startConch(t, `trap 'exit 42' `+name+`
 					sleep 1000 & echo $! >> pids; echo $$ >> pids
 					kill -`+stop+` $!; kill -`+stop+` $$; exit 1`)
-				pids := c.pids(2)
+				pids := c.waitForPIDs(2)
 				for _, pid := range pids {
-					c.await("it is stopped", func() bool { return state(pid) == "T" })
+					c.waitUntil("it is stopped", func() bool { return processState(pid) == "T" })
 				}
-				c.signal(sig)
-				if code, result := c.exit(); code != 42 || !strings.Contains(result, "lost=false killed=false") {
+				c.sendSignal(sig)
+				if code, result := c.waitForExit(); code != 42 || !strings.Contains(result, "lost=false killed=false") {
 					t.Errorf("exit status %d (%s), want 42", code, result)
 				}
-				c.gone(pids...)
+				c.waitUntilDead(pids...)
 			})
 		}
 	}
@@ -170,9 +170,9 @@ func TestSignalToEndReachesAStoppedCommand(t *testing.T) {
 
 func TestDeathBySignalIsPassedOn(t *testing.T) {
 	c := startConch(t, "echo $$ >> pids; exec sleep 1000")
-	c.pids(1)
-	c.signal(unix.SIGTERM)
-	if code, result := c.exit(); code != 143 || !strings.Contains(result, "lost=false killed=false") {
+	c.waitForPIDs(1)
+	c.sendSignal(unix.SIGTERM)
+	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=false killed=false") {
 		t.Errorf("exit status %d (%s), want 143", code, result)
 	}
 }
@@ -194,23 +194,23 @@ func TestIgnoredSignalStaysIgnored(t *testing.T) {
 
 func TestLossStopsTheGroup(t *testing.T) {
 	c := startConch(t, `sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`)
-	pids := c.pids(2)
-	c.lose()
-	code, result := c.exit()
+	pids := c.waitForPIDs(2)
+	c.loseLock()
+	code, result := c.waitForExit()
 	if code != 143 || result != "code=143 lost=true killed=false guard-died=false left=0" {
 		t.Errorf("exit status %d (%s)", code, result)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 func TestLossLetsTheCommandCleanUp(t *testing.T) {
 	c := startConch(t, `trap 'echo bye > bye; exit 5' TERM; echo $$ >> pids; while :; do sleep 0.01; done`)
-	c.pids(1)
-	c.lose()
-	if code, result := c.exit(); code != 5 || !strings.Contains(result, "lost=true killed=false") {
+	c.waitForPIDs(1)
+	c.loseLock()
+	if code, result := c.waitForExit(); code != 5 || !strings.Contains(result, "lost=true killed=false") {
 		t.Errorf("exit status %d (%s)", code, result)
 	}
-	if c.read("bye") == "" {
+	if c.readFile("bye") == "" {
 		t.Error("the command did not get to clean up")
 	}
 }
@@ -218,33 +218,33 @@ func TestLossLetsTheCommandCleanUp(t *testing.T) {
 func TestLossKillsWhatStays(t *testing.T) {
 	// One that ignores SIGTERM, one outside of the process group.
 	c := startConch(t, `trap '' TERM; echo $$ >> pids
-		`+detach+`sh -c 'trap "" TERM; echo $$ >> pids; while :; do sleep 0.01; done' &
+		`+detachPrefix+`sh -c 'trap "" TERM; echo $$ >> pids; while :; do sleep 0.01; done' &
 		while :; do sleep 0.01; done`, "CHILD_KILL_AFTER=100ms")
-	pids := c.pids(2)
+	pids := c.waitForPIDs(2)
 	begin := time.Now()
-	c.lose()
-	code, result := c.exit()
+	c.loseLock()
+	code, result := c.waitForExit()
 	if code != 137 || !strings.Contains(result, "lost=true killed=true") {
 		t.Errorf("exit status %d (%s)", code, result)
 	}
 	if took := time.Since(begin); took < 100*time.Millisecond {
 		t.Errorf("killed after %v, not 100ms", took)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 func TestLossReachesAStoppedCommand(t *testing.T) {
 	c := startConch(t, `trap 'exit 5' TERM; echo $$ >> pids; kill -STOP $$; exit 1`)
-	pid := c.pids(1)[0]
-	c.await("it is stopped", func() bool { return state(pid) == "T" })
-	c.lose()
-	if code, _ := c.exit(); code != 5 {
+	pid := c.waitForPIDs(1)[0]
+	c.waitUntil("it is stopped", func() bool { return processState(pid) == "T" })
+	c.loseLock()
+	if code, _ := c.waitForExit(); code != 5 {
 		t.Errorf("exit status %d, want 5", code)
 	}
 }
 
-// state is the letter that ps shows for the process.
-func state(pid int) string {
+// processState returns the state letter that ps shows for the process.
+func processState(pid int) string {
 	b, _ := os.ReadFile(filepath.Join("/proc", itoa(pid), "stat"))
 	_, rest, _ := strings.Cut(string(b), ") ")
 	state, _, _ := strings.Cut(rest, " ")
@@ -253,48 +253,48 @@ func state(pid int) string {
 
 func TestDeadlineHoldsWhileConchIsStopped(t *testing.T) {
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_ROLLING=1s")
-	pids := c.pids(1)
-	c.signal(unix.SIGSTOP)
-	c.gone(pids...)
-	if s := state(c.cmd.Process.Pid); s != "T" {
+	pids := c.waitForPIDs(1)
+	c.sendSignal(unix.SIGSTOP)
+	c.waitUntilDead(pids...)
+	if s := processState(c.cmd.Process.Pid); s != "T" {
 		t.Fatalf("conch is in state %s: it should be stopped still", s)
 	}
-	c.signal(unix.SIGCONT)
-	if code, result := c.exit(); code != 143 || !strings.Contains(result, "lost=true") {
+	c.sendSignal(unix.SIGCONT)
+	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=true") {
 		t.Errorf("exit status %d (%s)", code, result)
 	}
 }
 
 func TestDeadlineThatIsRenewedDoesNotStop(t *testing.T) {
 	c := startConch(t, `sleep 2; exit 7`, "CHILD_ROLLING=1s")
-	if code, result := c.exit(); code != 7 || !strings.Contains(result, "lost=false") {
+	if code, result := c.waitForExit(); code != 7 || !strings.Contains(result, "lost=false") {
 		t.Errorf("exit status %d (%s), want 7", code, result)
 	}
 }
 
 func TestDeadlinePassedBeforeTheStart(t *testing.T) {
 	c := startConch(t, `exec sleep 1000`, "CHILD_DEADLINE=-1s")
-	if code, result := c.exit(); code != 143 || !strings.Contains(result, "lost=true") {
+	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=true") {
 		t.Errorf("exit status %d (%s), want 143", code, result)
 	}
 }
 
-// A family: the command, a child in its group, one in a session of its own, a
-// daemon whose parent is gone; all of them ignore what can be ignored.
-var family = `
+// processTreeScript starts a process tree: the command, a child in the same process group, a child in a new session, and
+// an orphaned daemon. All these processes ignore the signals that can be ignored.
+var processTreeScript = `
 	trap '' TERM HUP INT
 	loop='trap "" TERM HUP INT; echo $$ >> pids; while :; do sleep 0.01; done'
 	sh -c "$loop" &
-	` + detach + `sh -c "$loop" &
-	(` + detach + `sh -c "$loop" & exit) &
+	` + detachPrefix + `sh -c "$loop" &
+	(` + detachPrefix + `sh -c "$loop" & exit) &
 	echo $$ >> pids
 	while :; do sleep 0.01; done`
 
 func TestNoOrphanWhenConchIsKilled(t *testing.T) {
-	c := startConch(t, family)
-	pids := append(c.pids(4), c.guardPID())
-	c.signal(unix.SIGKILL)
-	c.gone(pids...)
+	c := startConch(t, processTreeScript)
+	pids := append(c.waitForPIDs(4), c.guardPID())
+	c.sendSignal(unix.SIGKILL)
+	c.waitUntilDead(pids...)
 }
 
 func TestNoOrphanWhenConchIsKilledAtOnce(t *testing.T) {
@@ -303,18 +303,18 @@ func TestNoOrphanWhenConchIsKilledAtOnce(t *testing.T) {
 		c := startConch(t, `echo $$ >> pids; exec sleep 1000`)
 		deadline := time.Now().Add(time.Duration(i) * time.Millisecond)
 		for time.Now().Before(deadline) {
-			if state(c.cmd.Process.Pid) == "" {
+			if processState(c.cmd.Process.Pid) == "" {
 				break
 			}
 		}
-		c.signal(unix.SIGKILL)
+		c.sendSignal(unix.SIGKILL)
 		<-c.done
-		c.await("nothing is left", func() bool { return !anyIn(c.dir) })
+		c.waitUntil("nothing is left", func() bool { return !anyProcessIn(c.dir) })
 	}
 }
 
-// anyIn says whether some process has dir as its working folder.
-func anyIn(dir string) bool {
+// anyProcessIn reports whether any process has dir as its working directory.
+func anyProcessIn(dir string) bool {
 	entries, _ := os.ReadDir("/proc")
 	for _, e := range entries {
 		if cwd, err := os.Readlink("/proc/" + e.Name() + "/cwd"); err == nil && cwd == dir {
@@ -325,34 +325,34 @@ func anyIn(dir string) bool {
 }
 
 func TestNoOrphanWhenTheGuardIsKilled(t *testing.T) {
-	c := startConch(t, family)
-	pids := c.pids(4)
+	c := startConch(t, processTreeScript)
+	pids := c.waitForPIDs(4)
 	if err := unix.Kill(c.guardPID(), unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	code, result := c.exit()
+	code, result := c.waitForExit()
 	if code != 137 || !strings.Contains(result, "guard-died=true") {
 		t.Errorf("exit status %d (%s), want 137", code, result)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 func TestStoppedGuardIsGivenUpAtALoss(t *testing.T) {
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_KILL_AFTER=10ms")
-	pids := c.pids(1)
+	pids := c.waitForPIDs(1)
 	if err := unix.Kill(c.guardPID(), unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c.lose()
-	if _, result := c.exit(); !strings.Contains(result, "lost=true killed=true guard-died=true") {
+	c.loseLock()
+	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true killed=true guard-died=true") {
 		t.Errorf("result %s", result)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 func TestGuardOutlivesSignalsMeantForConch(t *testing.T) {
 	c := startConch(t, `trap '' TERM HUP INT QUIT USR1 USR2; echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; exit 6`)
-	c.pids(1)
+	c.waitForPIDs(1)
 	for _, s := range forwarded() {
 		if s == unix.SIGTSTP {
 			continue
@@ -361,26 +361,26 @@ func TestGuardOutlivesSignalsMeantForConch(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.create("end")
-	if code, result := c.exit(); code != 6 || !strings.Contains(result, "guard-died=false") {
+	c.createFile("end")
+	if code, result := c.waitForExit(); code != 6 || !strings.Contains(result, "guard-died=false") {
 		t.Errorf("exit status %d (%s), want 6", code, result)
 	}
 }
 
 func TestLeftoversAreStopped(t *testing.T) {
-	c := startConch(t, `sleep 1000 & echo $! >> pids; `+detach+`sleep 1000 & echo $! >> pids; exit 3`)
-	code, result := c.exit()
+	c := startConch(t, `sleep 1000 & echo $! >> pids; `+detachPrefix+`sleep 1000 & echo $! >> pids; exit 3`)
+	code, result := c.waitForExit()
 	if code != 3 || result != "code=3 lost=false killed=false guard-died=false left=2" {
 		t.Errorf("exit status %d (%s)", code, result)
 	}
-	c.gone(c.pids(2)...)
+	c.waitUntilDead(c.waitForPIDs(2)...)
 }
 
 func TestLeftoverThatEndsByItselfIsLeftAlone(t *testing.T) {
 	c := startConch(t, `(sleep 0.1; echo done > tail) & exit 3`)
-	code, result := c.exit()
-	if code != 3 || !strings.Contains(result, "left=0") || c.read("tail") == "" {
-		t.Errorf("exit status %d (%s), tail %q", code, result, c.read("tail"))
+	code, result := c.waitForExit()
+	if code != 3 || !strings.Contains(result, "left=0") || c.readFile("tail") == "" {
+		t.Errorf("exit status %d (%s), tail %q", code, result, c.readFile("tail"))
 	}
 }
 
@@ -388,12 +388,12 @@ func TestLossWhileLeftoversRun(t *testing.T) {
 	// It names itself when CMD has ended: before that it would be no leftover.
 	c := startConch(t, `sh -c 'trap "" TERM; while kill -0 '$$' 2>/dev/null; do sleep 0.01; done; echo $$ >> pids; while :; do sleep 0.01; done' & exit 0`,
 		"CHILD_KILL_AFTER=50ms")
-	pids := c.pids(1)
-	c.lose()
-	if code, result := c.exit(); code != 0 || !strings.Contains(result, "lost=true killed=true") {
+	pids := c.waitForPIDs(1)
+	c.loseLock()
+	if code, result := c.waitForExit(); code != 0 || !strings.Contains(result, "lost=true killed=true") {
 		t.Errorf("exit status %d (%s)", code, result)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 func TestGuardRefusesStrangers(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// counting counts the SIGTERMs that reach it, in the file "heard".
-const counting = `trap 'echo x >> heard' TERM; echo $$ >> pids; while [ ! -e end ]; do read x <> /dev/null; done; exit 7`
+// countSIGTERMScript appends a line to the file "heard" for every SIGTERM that the script receives.
+const countSIGTERMScript = `trap 'echo x >> heard' TERM; echo $$ >> pids; while [ ! -e end ]; do read x <> /dev/null; done; exit 7`
 
-func kill(t *testing.T, pids ...int) {
+func terminateProcesses(t *testing.T, pids ...int) {
 	t.Helper()
 	for _, pid := range pids {
 		if err := unix.Kill(pid, unix.SIGTERM); err != nil {
@@ -23,11 +23,11 @@ func kill(t *testing.T, pids ...int) {
 	}
 }
 
-// awaitSleeper waits until sleep(1) runs under conch, long enough for the guard to see
-// that it ran before a signal came.
+// awaitSleeper waits until sleep(1) has run under conch long enough for the guard to see that sleep started before any
+// later signal.
 func awaitSleeper(t *testing.T, conch int) {
 	t.Helper()
-	for end := time.Now().Add(patience); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		byParent := processesByParent()
 		for queue := []int{conch}; len(queue) > 0; queue = queue[1:] {
 			for _, p := range byParent[queue[0]] {
@@ -39,7 +39,7 @@ func awaitSleeper(t *testing.T, conch int) {
 			}
 		}
 	}
-	t.Fatalf("waited %v in vain for the command", patience)
+	t.Fatalf("waited %v in vain for the command", waitTimeout)
 }
 
 // The stop of a service signals every process, and timeout(1) signals conch twice: the
@@ -53,14 +53,14 @@ func TestSignalToAllComesOnce(t *testing.T) {
 			if name == "every process" {
 				requireNative(t, "does not detect signals from systemd")
 			}
-			c := startConch(t, counting, "INVOCATION_ID=1")
-			command := c.pids(1)[0]
-			kill(t, to(c.cmd.Process.Pid, c.guardPID(), command)...)
-			c.await("it was heard", func() bool { return c.read("heard") != "" })
+			c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
+			command := c.waitForPIDs(1)[0]
+			terminateProcesses(t, to(c.cmd.Process.Pid, c.guardPID(), command)...)
+			c.waitUntil("it was heard", func() bool { return c.readFile("heard") != "" })
 			time.Sleep(2 * broadcastWindowAfter) // in which a second one would come
-			c.create("end")
-			if code, _ := c.exit(); code != 7 || c.read("heard") != "x\n" {
-				t.Errorf("exit status %d, heard %q, want 7 and once", code, c.read("heard"))
+			c.createFile("end")
+			if code, _ := c.waitForExit(); code != 7 || c.readFile("heard") != "x\n" {
+				t.Errorf("exit status %d, heard %q, want 7 and once", code, c.readFile("heard"))
 			}
 		})
 	}
@@ -75,8 +75,8 @@ func TestSignalToBothProcessesOfConch(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			c := startConch(t, script)
 			awaitSleeper(t, c.cmd.Process.Pid)
-			kill(t, c.cmd.Process.Pid, c.guardPID())
-			if code, _ := c.exit(); code != 7 && code != 143 {
+			terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
+			if code, _ := c.waitForExit(); code != 7 && code != 143 {
 				t.Errorf("exit status %d", code)
 			}
 		})
@@ -84,34 +84,34 @@ func TestSignalToBothProcessesOfConch(t *testing.T) {
 	t.Run("nothing shows", func(t *testing.T) {
 		t.Setenv("INVOCATION_ID", "") // restores it at the end
 		os.Unsetenv("INVOCATION_ID")
-		c := startConch(t, counting)
-		c.pids(1)
-		kill(t, c.cmd.Process.Pid, c.guardPID())
-		c.await("it was heard", func() bool { return c.read("heard") != "" })
-		c.create("end")
-		c.exit()
+		c := startConch(t, countSIGTERMScript)
+		c.waitForPIDs(1)
+		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
+		c.waitUntil("it was heard", func() bool { return c.readFile("heard") != "" })
+		c.createFile("end")
+		c.waitForExit()
 	})
 	t.Run("nothing shows in a service", func(t *testing.T) {
-		c := startConch(t, counting, "INVOCATION_ID=1")
-		c.pids(1)
-		kill(t, c.cmd.Process.Pid, c.guardPID())
+		c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
+		c.waitForPIDs(1)
+		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
 		time.Sleep(broadcastWindowBefore + 2*broadcastWindowAfter)
-		kill(t, c.cmd.Process.Pid, c.guardPID())
-		c.await("it was heard when it came again", func() bool { return c.read("heard") != "" })
-		c.create("end")
-		if code, _ := c.exit(); code != 7 {
+		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
+		c.waitUntil("it was heard when it came again", func() bool { return c.readFile("heard") != "" })
+		c.createFile("end")
+		if code, _ := c.waitForExit(); code != 7 {
 			t.Errorf("exit status %d, want 7", code)
 		}
 	})
 	t.Run("at a terminal", func(t *testing.T) {
-		s := startScreen(t, "/proc/self/exe", "/bin/sh", "-c", `trap 'echo cleaned up; exit 7' TERM; sleep 1000 & echo ready; wait`)
-		s.await("ready")
+		s := startOnTerminal(t, "/proc/self/exe", "/bin/sh", "-c", `trap 'echo cleaned up; exit 7' TERM; sleep 1000 & echo ready; wait`)
+		s.waitForText("ready")
 		awaitSleeper(t, s.cmd.Process.Pid)
 		for _, p := range processesByParent()[s.cmd.Process.Pid] {
-			kill(t, s.cmd.Process.Pid, p.pid)
+			terminateProcesses(t, s.cmd.Process.Pid, p.pid)
 		}
-		s.await("result: code=7")
-		if n := strings.Count(s.shown(), "cleaned up"); n != 1 {
+		s.waitForText("result: code=7")
+		if n := strings.Count(s.output(), "cleaned up"); n != 1 {
 			t.Errorf("cleaned up %d times", n)
 		}
 	})

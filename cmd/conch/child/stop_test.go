@@ -20,89 +20,89 @@ import (
 // SIGKILL does not wait for KillAfter when the cell gives the lock away before.
 func TestKilledBeforeTheNextOneBegins(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_GRACE=50ms")
-	pids := c.pids(1)
-	c.lose()
-	if _, result := c.exit(); !strings.Contains(result, "lost=true killed=true") {
+	pids := c.waitForPIDs(1)
+	c.loseLock()
+	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true killed=true") {
 		t.Errorf("result %s", result)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 // The time for SIGKILL counts from the deadline. A guard that stood still past that does
 // not give the command all of KillAfter on top.
 func TestKilledAtOnceAfterAStandstill(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_ROLLING=2s", "CHILD_GRACE=50ms")
-	pids := c.pids(1)
+	pids := c.waitForPIDs(1)
 	guard := c.guardPID()
-	c.signal(unix.SIGSTOP)
+	c.sendSignal(unix.SIGSTOP)
 	if err := unix.Kill(guard, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(2100 * time.Millisecond) // the deadline has to pass, and nothing else happens
-	if !alive(pids[0]) {
+	if !isAlive(pids[0]) {
 		t.Fatal("the command has ended while conch and its guard stood still")
 	}
 	if err := unix.Kill(guard, unix.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	c.gone(pids...)
-	c.signal(unix.SIGCONT)
-	c.exit()
+	c.waitUntilDead(pids...)
+	c.sendSignal(unix.SIGCONT)
+	c.waitForExit()
 }
 
 func TestLeftoversAreWaitedFor(t *testing.T) {
 	c := startConch(t, `sh -c 'echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; echo done > tail' & exit 3`, "CHILD_LEFTOVERS=wait")
-	pids := c.pids(1)
+	pids := c.waitForPIDs(1)
 	time.Sleep(LeftoverGrace + 100*time.Millisecond) // longer than leftovers get otherwise
-	if !alive(pids[0]) {
+	if !isAlive(pids[0]) {
 		t.Error("the leftover did not get its time")
 	}
-	c.create("end")
-	if code, result := c.exit(); code != 3 || !strings.Contains(result, "left=0") || c.read("tail") == "" {
-		t.Errorf("exit status %d (%s), tail %q", code, result, c.read("tail"))
+	c.createFile("end")
+	if code, result := c.waitForExit(); code != 3 || !strings.Contains(result, "left=0") || c.readFile("tail") == "" {
+		t.Errorf("exit status %d (%s), tail %q", code, result, c.readFile("tail"))
 	}
 }
 
 // Waiting for leftovers ends like the command: by a loss of the lock, or by a signal.
 func TestWaitForLeftoversEnds(t *testing.T) {
-	daemon := detach + `sh -c 'echo $$ >> pids; exec sleep 1000' & exit 0`
+	daemon := detachPrefix + `sh -c 'echo $$ >> pids; exec sleep 1000' & exit 0`
 	c := startConch(t, daemon, "CHILD_LEFTOVERS=wait")
-	pids := c.pids(1)
-	c.lose()
-	if _, result := c.exit(); !strings.Contains(result, "lost=true") {
+	pids := c.waitForPIDs(1)
+	c.loseLock()
+	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") {
 		t.Errorf("result %s", result)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 
 	c = startConch(t, daemon, "CHILD_LEFTOVERS=wait")
-	pids = c.pids(1)
-	c.await("only the leftover is left", func() bool {
+	pids = c.waitForPIDs(1)
+	c.waitUntil("only the leftover is left", func() bool {
 		return !slices.ContainsFunc(processesByParent()[c.guardPID()], func(p proc) bool { return p.pid != pids[0] })
 	})
-	c.signal(unix.SIGTERM)
-	if code, _ := c.exit(); code != 143 && code != 0 { // 0: conch had not heard yet that the command had ended
+	c.sendSignal(unix.SIGTERM)
+	if code, _ := c.waitForExit(); code != 143 && code != 0 { // 0: conch had not heard yet that the command had ended
 		t.Errorf("exit status %d, want 143", code)
 	}
-	c.gone(pids...)
+	c.waitUntilDead(pids...)
 }
 
 func TestLeftoversAreLeft(t *testing.T) {
-	c := startConch(t, detach+`sh -c 'echo $$ >> pids; exec sleep 1000' >/dev/null 2>&1 & while [ ! -s pids ]; do sleep 0.01; done; exit 3`, "CHILD_LEFTOVERS=leave")
-	code, result := c.exit()
-	pid := c.pids(1)[0]
+	c := startConch(t, detachPrefix+`sh -c 'echo $$ >> pids; exec sleep 1000' >/dev/null 2>&1 & while [ ! -s pids ]; do sleep 0.01; done; exit 3`, "CHILD_LEFTOVERS=leave")
+	code, result := c.waitForExit()
+	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
-	if code != 3 || !strings.Contains(result, "killed=false guard-died=false left=0") || !alive(pid) {
-		t.Errorf("exit status %d (%s), the leftover lives: %t", code, result, alive(pid))
+	if code != 3 || !strings.Contains(result, "killed=false guard-died=false left=0") || !isAlive(pid) {
+		t.Errorf("exit status %d (%s), the leftover lives: %t", code, result, isAlive(pid))
 	}
 }
 
 // A loss ends also what would be left after an ordinary end.
 func TestLossEndsWhatWouldBeLeft(t *testing.T) {
-	c := startConch(t, detach+`sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`, "CHILD_LEFTOVERS=leave")
-	pids := c.pids(2)
-	c.lose()
-	c.exit()
-	c.gone(pids...)
+	c := startConch(t, detachPrefix+`sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`, "CHILD_LEFTOVERS=leave")
+	pids := c.waitForPIDs(2)
+	c.loseLock()
+	c.waitForExit()
+	c.waitUntilDead(pids...)
 }
 
 // A parent sees the death by a signal that came to conch, and only that.
@@ -127,10 +127,10 @@ func TestDeathIsPassedOn(t *testing.T) {
 			}
 			c := startConch(t, `ulimit -c 0; `+tt.script)
 			if tt.send != 0 {
-				c.pids(1)
-				c.signal(tt.send)
+				c.waitForPIDs(1)
+				c.sendSignal(tt.send)
 			}
-			code, _ := c.exit()
+			code, _ := c.waitForExit()
 			status := c.cmd.ProcessState.Sys().(syscall.WaitStatus)
 			if died := status.Signaled(); code != tt.code || died != (tt.death != 0) || status.CoreDump() {
 				t.Errorf("exit status %d, by a signal %t, core dumped %t", code, died, status.CoreDump())
@@ -139,8 +139,8 @@ func TestDeathIsPassedOn(t *testing.T) {
 	}
 }
 
-// rootProgram makes a copy of sleep(1) that takes on all of root's identity, as sudo
-// does, and a folder that any user may enter.
+// rootProgram returns a world-accessible directory with a copy of sleep(1) that switches all user ids to root, as sudo
+// does.
 func rootProgram(t *testing.T) (dir string) {
 	t.Helper()
 	perl, err := exec.LookPath("perl")
@@ -183,7 +183,7 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 	for name, script := range map[string]string{"the command": "exec " + asRoot, "a child of it": asRoot + "; exit 0"} {
 		t.Run(name, func(t *testing.T) {
 			_ = os.Remove(filepath.Join(dir, "pids"))
-			c := &conch{t: t, dir: dir, done: make(chan struct{})}
+			c := &conchProcess{t: t, dir: dir, done: make(chan struct{})}
 			lostRead, lostWrite, err := os.Pipe()
 			if err != nil {
 				t.Fatal(err)
@@ -191,36 +191,36 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 			c.cmd = exec.Command(filepath.Join(dir, "conch"), "/bin/sh", "-c", script)
 			c.cmd.Dir, c.cmd.ExtraFiles = dir, []*os.File{lostRead}
 			c.cmd.Env = append(os.Environ(), "CHILD_RUN=1", "CHILD_LOST=3", "CHILD_KILL_AFTER=100ms")
-			c.cmd.Stderr = c.create("stderr")
+			c.cmd.Stderr = c.createFile("stderr")
 			c.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 12345, Gid: 12345}}
 			if err := c.cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
 			lostRead.Close()
 			go func() { _ = c.cmd.Wait(); close(c.done) }()
-			pid := c.pids(1)[0]
+			pid := c.waitForPIDs(1)[0]
 			defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
-			c.await("it is root's", func() bool {
+			c.waitUntil("it is root's", func() bool {
 				p, ok := readProc(pid)
 				return ok && p.name == "sleep" && p.user() == "root"
 			})
-			c.signal(unix.SIGTERM)
-			c.await("it is named as one that holds the lock", func() bool {
-				return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=false\n")
+			c.sendSignal(unix.SIGTERM)
+			c.waitUntil("it is named as one that holds the lock", func() bool {
+				return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=false\n")
 			})
 			lostWrite.Close()
-			c.await("it is named", func() bool {
-				return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=true\n")
+			c.waitUntil("it is named", func() bool {
+				return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=true\n")
 			})
 			time.Sleep(500 * time.Millisecond) // past the time for SIGKILL, and for killing the guard
-			if !alive(pid) || !alive(c.cmd.Process.Pid) {
-				t.Errorf("it lives %t, and conch, which waits for it, %t", alive(pid), alive(c.cmd.Process.Pid))
+			if !isAlive(pid) || !isAlive(c.cmd.Process.Pid) {
+				t.Errorf("it lives %t, and conch, which waits for it, %t", isAlive(pid), isAlive(c.cmd.Process.Pid))
 			}
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			if _, result := c.exit(); !strings.Contains(result, "lost=true") || strings.Count(c.read("stderr"), "unstoppable") != 2 {
-				t.Errorf("result %s in\n%s", result, c.read("stderr"))
+			if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") || strings.Count(c.readFile("stderr"), "unstoppable") != 2 {
+				t.Errorf("result %s in\n%s", result, c.readFile("stderr"))
 			}
 		})
 	}
@@ -237,28 +237,28 @@ func TestNamesACommandThatIsHidden(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer lostWrite.Close()
-	c := &conch{t: t, dir: dir, done: make(chan struct{})}
+	c := &conchProcess{t: t, dir: dir, done: make(chan struct{})}
 	c.cmd = exec.Command("unshare", "-m", "/bin/sh", "-c", `mount -t proc -o hidepid=2 proc /proc &&
 		exec setpriv --reuid 12345 --regid 12345 --clear-groups env CHILD_RUN=1 ./conch ./root -e "$0"`,
 		`$) = 0; $( = 0; $< = 0; $> = 0; $ENV{PATH} = "/bin:/usr/bin"; open(F, ">>pids"); print F "$$\n"; close(F); exec "/bin/sleep", "1000"`)
-	c.cmd.Dir, c.cmd.ExtraFiles, c.cmd.Stderr = dir, []*os.File{lostRead}, c.create("stderr")
+	c.cmd.Dir, c.cmd.ExtraFiles, c.cmd.Stderr = dir, []*os.File{lostRead}, c.createFile("stderr")
 	c.cmd.Env = append(os.Environ(), "CHILD_LOST=3", "CHILD_KILL_AFTER=100ms")
 	if err := c.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	lostRead.Close()
 	go func() { _ = c.cmd.Wait(); close(c.done) }()
-	pid := c.pids(1)[0]
+	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 	lostWrite.Close()
-	c.await("it is named", func() bool {
-		return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(pid)+" (root): no permission to signal it, lost=true\n")
+	c.waitUntil("it is named", func() bool {
+		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(pid)+" (root): no permission to signal it, lost=true\n")
 	})
 	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	if _, result := c.exit(); !strings.Contains(result, "lost=true") {
-		t.Errorf("result %s in\n%s", result, c.read("stderr"))
+	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") {
+		t.Errorf("result %s in\n%s", result, c.readFile("stderr"))
 	}
 }
 
@@ -267,22 +267,22 @@ func TestNamesTheWorkOfADaemon(t *testing.T) {
 	requireNative(t, "cannot read the environment of other processes")
 	mark := itoa(os.Getpid()) + "-" + t.Name()
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_MARK="+mark)
-	c.pids(1)
+	c.waitForPIDs(1)
 	work := exec.Command("sleep", "1000") // this test is the daemon
 	work.Env = append(os.Environ(), "CHILD_MARK="+mark)
 	if err := work.Start(); err != nil {
 		t.Fatal(err)
 	}
-	c.lose()
-	c.await("it is named", func() bool {
-		return strings.Contains(c.read("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") && strings.Contains(c.read("stderr"), "it was started by a daemon")
+	c.loseLock()
+	c.waitUntil("it is named", func() bool {
+		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") && strings.Contains(c.readFile("stderr"), "it was started by a daemon")
 	})
-	if !alive(c.cmd.Process.Pid) {
+	if !isAlive(c.cmd.Process.Pid) {
 		t.Error("conch did not wait for it")
 	}
 	_ = work.Process.Kill()
 	_ = work.Wait()
-	c.exit()
+	c.waitForExit()
 }
 
 // Processes are named again after pauses that grow, and another one at once.
@@ -313,28 +313,28 @@ func TestHearsOfTheEndOfItsStarter(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			c := &conch{t: t, dir: t.TempDir()}
+			c := &conchProcess{t: t, dir: t.TempDir()}
 			starter := exec.Command("/bin/sh", "-c", tt.script, exe)
 			starter.Dir, starter.Env = c.dir, append(os.Environ(), "CHILD_LISTEN=1")
 			starter.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // process 1 may be in the session of this test
 			if err := starter.Start(); err != nil {
 				t.Fatal(err)
 			}
-			c.await("it listens", func() bool { return c.read("listens") != "" })
+			c.waitUntil("it listens", func() bool { return c.readFile("listens") != "" })
 			if strings.Contains(tt.script, "go") {
 				time.Sleep(parentPollInterval + 100*time.Millisecond) // it looks, and finds the starter
-				if said := c.read("heard"); said != "" {
+				if said := c.readFile("heard"); said != "" {
 					t.Errorf("heard %s while the starter is there", said)
 				}
-				c.create("go")
+				c.createFile("go")
 			}
 			_ = starter.Wait()
 			if !tt.hears {
 				time.Sleep(parentPollInterval + 100*time.Millisecond)
-				c.create("end")
+				c.createFile("end")
 			}
-			c.await("it has ended", func() bool { return c.read("heard") != "" })
-			if got, want := c.read("heard"), map[bool]string{true: "hangup", false: "nothing"}[tt.hears]; got != want {
+			c.waitUntil("it has ended", func() bool { return c.readFile("heard") != "" })
+			if got, want := c.readFile("heard"), map[bool]string{true: "hangup", false: "nothing"}[tt.hears]; got != want {
 				t.Errorf("heard %s, want %s", got, want)
 			}
 		})

@@ -18,8 +18,8 @@ import (
 
 func itoa(n int) string { return strconv.Itoa(n) }
 
-// screen is a process on a terminal of its own.
-type screen struct {
+// terminalProcess is a process that runs on its own pseudo-terminal.
+type terminalProcess struct {
 	t    *testing.T
 	keys *os.File
 	cmd  *exec.Cmd
@@ -28,8 +28,8 @@ type screen struct {
 	text strings.Builder
 }
 
-// startScreen runs args as the leader of a session with a new terminal.
-func startScreen(t *testing.T, args ...string) *screen {
+// startOnTerminal runs args as the leader of a session with a new terminal.
+func startOnTerminal(t *testing.T, args ...string) *terminalProcess {
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|syscall.O_NOCTTY, 0)
 	if err != nil {
@@ -50,7 +50,7 @@ func startScreen(t *testing.T, args ...string) *screen {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &screen{t: t, keys: master, cmd: exec.Command(args[0], args[1:]...)}
+	s := &terminalProcess{t: t, keys: master, cmd: exec.Command(args[0], args[1:]...)}
 	s.cmd.Stdin, s.cmd.Stdout, s.cmd.Stderr = slave, slave, slave
 	s.cmd.Env = append(os.Environ(), "CHILD_RUN=1", "CONCH="+exe, "PS1=", "HISTFILE=")
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
@@ -75,28 +75,28 @@ func startScreen(t *testing.T, args ...string) *screen {
 	t.Cleanup(func() {
 		_ = s.cmd.Process.Kill()
 		_ = s.cmd.Wait()
-		<-read // all of the terminal's users are gone
+		<-read // every process has closed the terminal
 		master.Close()
 	})
 	return s
 }
 
-func (s *screen) shown() string {
+func (s *terminalProcess) output() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.text.String()
 }
 
-func (s *screen) await(text string) {
+func (s *terminalProcess) waitForText(text string) {
 	s.t.Helper()
-	for end := time.Now().Add(patience); !strings.Contains(s.shown(), text); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(waitTimeout); !strings.Contains(s.output(), text); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.t.Fatalf("waited %v in vain for %q on the terminal:\n%s", patience, text, s.shown())
+			s.t.Fatalf("waited %v in vain for %q on the terminal:\n%s", waitTimeout, text, s.output())
 		}
 	}
 }
 
-func (s *screen) typed(keys string) {
+func (s *terminalProcess) typeKeys(keys string) {
 	s.t.Helper()
 	if _, err := io.WriteString(s.keys, keys); err != nil {
 		s.t.Fatal(err)
@@ -109,11 +109,11 @@ func TestTerminalIsHandedOver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := startScreen(t, exe, "/bin/sh", "-c", `stty -echo; echo ready; read x; echo "got <$x>"`)
-	s.await("ready")
-	s.typed("hello\n")
-	s.await("got <hello>")
-	s.await("result: code=0")
+	s := startOnTerminal(t, exe, "/bin/sh", "-c", `stty -echo; echo ready; read x; echo "got <$x>"`)
+	s.waitForText("ready")
+	s.typeKeys("hello\n")
+	s.waitForText("got <hello>")
+	s.waitForText("result: code=0")
 }
 
 func TestInterruptKeyReachesTheCommand(t *testing.T) {
@@ -121,30 +121,30 @@ func TestInterruptKeyReachesTheCommand(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := startScreen(t, exe, "/bin/sh", "-c", `echo ready; exec sleep 1000`)
-	s.await("ready")
-	s.typed("\x03")
-	s.await("result: code=130")
+	s := startOnTerminal(t, exe, "/bin/sh", "-c", `echo ready; exec sleep 1000`)
+	s.waitForText("ready")
+	s.typeKeys("\x03")
+	s.waitForText("result: code=130")
 }
 
 // In a script the shell shares conch's group: the terminal is handed over when
 // the command asks for it, and comes back afterwards.
 func TestTerminalIsHandedOverOnDemand(t *testing.T) {
-	s := startScreen(t, "/bin/sh", "-c", `"$CONCH" sh -c 'echo ready; read x; echo "got <$x>"'; read y; echo "then <$y>"`)
-	s.await("ready")
-	s.typed("one\n")
-	s.await("got <one>")
-	s.await("result: code=0")
-	s.typed("two\n")
-	s.await("then <two>")
+	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'echo ready; read x; echo "got <$x>"'; read y; echo "then <$y>"`)
+	s.waitForText("ready")
+	s.typeKeys("one\n")
+	s.waitForText("got <one>")
+	s.waitForText("result: code=0")
+	s.typeKeys("two\n")
+	s.waitForText("then <two>")
 }
 
 // Without the terminal handed over, Ctrl-C reaches conch and is sent on.
 func TestInterruptKeyInAScript(t *testing.T) {
-	s := startScreen(t, "/bin/sh", "-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
-	s.await("ready")
-	s.typed("\x03")
-	s.await("status 9")
+	s := startOnTerminal(t, "/bin/sh", "-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
+	s.waitForText("ready")
+	s.typeKeys("\x03")
+	s.waitForText("status 9")
 }
 
 // Ctrl-Z stops the job as the shell sees it, fg continues it.
@@ -153,20 +153,20 @@ func TestStopKey(t *testing.T) {
 	if err != nil {
 		t.Skip("no bash here")
 	}
-	s := startScreen(t, bash, "--norc", "--noprofile", "-i")
+	s := startOnTerminal(t, bash, "--norc", "--noprofile", "-i")
 	// The first read lets the command get the terminal. The SIGCONT of that handover would discard an earlier Ctrl-Z.
-	s.typed(`"$CONCH" sh -c 'echo sta""rted; read x; echo rea""dy; read x; echo "got <$x>"'` + "\n")
-	s.await("started")
-	s.typed("first\n")
-	s.await("ready")
-	s.typed("\x1a")
-	s.await("Stopped")
-	s.typed("echo at the sh\"\"ell\n")
-	s.await("at the shell")
-	s.typed("fg\n")
-	s.typed("again\n")
-	s.await("got <again>")
-	s.await("result: code=0")
+	s.typeKeys(`"$CONCH" sh -c 'echo sta""rted; read x; echo rea""dy; read x; echo "got <$x>"'` + "\n")
+	s.waitForText("started")
+	s.typeKeys("first\n")
+	s.waitForText("ready")
+	s.typeKeys("\x1a")
+	s.waitForText("Stopped")
+	s.typeKeys("echo at the sh\"\"ell\n")
+	s.waitForText("at the shell")
+	s.typeKeys("fg\n")
+	s.typeKeys("again\n")
+	s.waitForText("got <again>")
+	s.waitForText("result: code=0")
 }
 
 // Nobody could continue a session leader: Ctrl-Z then has no effect.
@@ -175,11 +175,11 @@ func TestStopKeyWithoutAShell(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := startScreen(t, exe, "/bin/sh", "-c", `stty -echo; echo ready; read x; echo "got <$x>"`)
-	s.await("ready")
-	s.typed("\x1a")
-	s.typed("still here\n")
-	s.await("got <still here>")
+	s := startOnTerminal(t, exe, "/bin/sh", "-c", `stty -echo; echo ready; read x; echo "got <$x>"`)
+	s.waitForText("ready")
+	s.typeKeys("\x1a")
+	s.typeKeys("still here\n")
+	s.waitForText("got <still here>")
 }
 
 // Ctrl-C ends the script around conch, as if it were not there.
@@ -195,18 +195,18 @@ func TestInterruptKeyEndsTheScript(t *testing.T) {
 		"that takes it as OK": {`trap : INT; echo ready; read x </dev/tty`, "\x03x\n", "the next one"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := startScreen(t, "/bin/sh", "-c", `trap : INT; "$@"; echo "dead of $(($? - 128))"`, "sh",
+			s := startOnTerminal(t, "/bin/sh", "-c", `trap : INT; "$@"; echo "dead of $(($? - 128))"`, "sh",
 				bash, "-c", `for i in 1 2; do [ $i = 1 ] || echo "the next one"; "$CONCH" sh -c "$0"; done; exit`, tt.cmd)
-			s.await("ready")
+			s.waitForText("ready")
 			if keys, ok := strings.CutPrefix(tt.keys, "x\n"); ok {
-				s.typed("x\n")
-				s.await("go")
+				s.typeKeys("x\n")
+				s.waitForText("go")
 				tt.keys = keys
 			}
-			s.typed(tt.keys)
-			s.await(tt.want)
-			if tt.want != "the next one" && strings.Contains(s.shown(), "the next one") {
-				t.Errorf("the script went on:\n%s", s.shown())
+			s.typeKeys(tt.keys)
+			s.waitForText(tt.want)
+			if tt.want != "the next one" && strings.Contains(s.output(), "the next one") {
+				t.Errorf("the script went on:\n%s", s.output())
 			}
 		})
 	}
@@ -218,11 +218,11 @@ func TestTerminalBesideOtherInput(t *testing.T) {
 		"a file": `"$CONCH" sh -c "$0" </dev/null`, "a pipe": `(sleep 0.1; echo data) | "$CONCH" sh -c "$0"`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := startScreen(t, "/bin/sh", "-c", input, `stty -echo </dev/tty; echo ready; read x </dev/tty; echo "got <$x>"`)
-			s.await("ready")
-			s.typed("hello\n")
-			s.await("got <hello>")
-			s.await("result: code=0")
+			s := startOnTerminal(t, "/bin/sh", "-c", input, `stty -echo </dev/tty; echo ready; read x </dev/tty; echo "got <$x>"`)
+			s.waitForText("ready")
+			s.typeKeys("hello\n")
+			s.waitForText("got <hello>")
+			s.waitForText("result: code=0")
 		})
 	}
 }
@@ -230,13 +230,13 @@ func TestTerminalBesideOtherInput(t *testing.T) {
 // A question of the command and the pager behind conch both have the terminal.
 func TestTerminalIsShared(t *testing.T) {
 	requireNative(t, "gives the terminal to only one process group")
-	s := startScreen(t, "/bin/sh", "-c", `"$CONCH" sh -c 'read x </dev/tty; echo "got <$x>"; read y </dev/tty; echo "and <$y>"' |
+	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'read x </dev/tty; echo "got <$x>"; read y </dev/tty; echo "and <$y>"' |
 		sh -c 'read a; stty -echo </dev/tty; echo "$a, ready"; read x </dev/tty; echo "pager <$x>"; cat'`)
-	s.typed("one\n")
-	s.await("got <one>, ready")
-	s.typed("two\nthree\n")
-	s.await("pager <")
-	s.await("and <")
+	s.typeKeys("one\n")
+	s.waitForText("got <one>, ready")
+	s.typeKeys("two\nthree\n")
+	s.waitForText("pager <")
+	s.waitForText("and <")
 }
 
 // CMD gets a signal once, whether a key sends it to the whole group or it came to conch
@@ -246,21 +246,21 @@ func TestSignalComesOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := startScreen(t, exe, "/bin/sh", "-c", `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'exit 7' USR1; echo ready; while :; do sleep 0.01; done`)
-	s.await("ready")
-	s.typed("\x03")
-	s.await("heard 1")
+	s := startOnTerminal(t, exe, "/bin/sh", "-c", `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'exit 7' USR1; echo ready; while :; do sleep 0.01; done`)
+	s.waitForText("ready")
+	s.typeKeys("\x03")
+	s.waitForText("heard 1")
 	time.Sleep(broadcastWindowBefore + broadcastWindowAfter) // in which a second one would come
 	if err := s.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
-	s.await("heard 2")
+	s.waitForText("heard 2")
 	time.Sleep(broadcastWindowAfter)
 	if err := s.cmd.Process.Signal(syscall.SIGUSR1); err != nil {
 		t.Fatal(err)
 	}
-	s.await("result: code=7")
-	if strings.Contains(s.shown(), "heard 3") {
-		t.Errorf("a signal came twice:\n%s", s.shown())
+	s.waitForText("result: code=7")
+	if strings.Contains(s.output(), "heard 3") {
+		t.Errorf("a signal came twice:\n%s", s.output())
 	}
 }

@@ -54,7 +54,7 @@ func TestExitWaitsForTheCancellation(t *testing.T) {
 					memcell.Fail[*api.CampaignRequest](c, memcell.Fault{Lose: true})
 					rejectFor[*api.CancelClaimRequest](c, outage)
 					rejectFor[*api.CloseSessionRequest](c, outage)
-					a := program(c, func(string) {})
+					a := newTestProgram(c, func(string) {})
 					a.PrintHeld = func(string, string) {}
 					err := run(t, a, Request{Description: "lock x", Try: true, TTL: time.Minute, AtLeast: time.Hour})
 					if err == nil || strings.Count(err.Error(), warning) > 1 || strings.Contains(err.Error(), warning) == confirmed {
@@ -72,7 +72,7 @@ func TestExitWaitsForTheCancellation(t *testing.T) {
 func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines []string
-		c, p := arrived(t, &Request{Description: "lock x"}, func(line string) { lines = append(lines, line) })
+		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(line string) { lines = append(lines, line) })
 		p.program.Quiet, p.program.Timeout = true, time.Second
 		rejectFor[*api.ReleaseRequest](c, time.Hour)
 		l := &lockRun{p, &Claim{Names: []string{"x"}}}
@@ -91,7 +91,7 @@ func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
 func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines []string
-		c, p := arrived(t, &Request{Description: "election x"}, func(line string) { lines = append(lines, line) })
+		c, p := newTestWaiter(t, &Request{Description: "election x"}, func(line string) { lines = append(lines, line) })
 		p.program.Timeout = time.Second
 		memcell.Fail[*api.CloseSessionRequest](c, memcell.Fault{Lose: true})
 		l, err := p.session.Campaign(t.Context(), "x", nil, sdk.WithLeaderHandler(&sdk.LeaderHandler{}), sdk.WithElectionDelay(time.Minute))
@@ -110,7 +110,7 @@ func TestFailedDetachReleasesTheLock(t *testing.T) {
 		c := memcell.NewNode(t, time.Now())
 		memcell.Fail[*api.RenewHandleRequest](c, memcell.Fault{Lose: true})
 		r := Request{Description: "lock x", TTL: time.Hour, AtLeast: time.Hour}
-		err := Acquire(t.Context(), program(c, func(string) {}), r, Claim{Names: []string{"x"}})
+		err := Acquire(t.Context(), newTestProgram(c, func(string) {}), r, Claim{Names: []string{"x"}})
 		if exitCodeOf(err) != ExitNoCluster || !strings.Contains(err.Error(), "released again") || c.Claim("x").Token == 0 {
 			t.Errorf("got %v, and the lock %v", err, c.Lock("x"))
 		}
@@ -120,7 +120,7 @@ func TestFailedDetachReleasesTheLock(t *testing.T) {
 func TestLockThatCannotBePrintedIsNotBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := memcell.NewNode(t, time.Now())
-		a := program(c, func(string) {})
+		a := newTestProgram(c, func(string) {})
 		reader, writer := io.Pipe()
 		reader.Close()
 		a.Results = report.New(writer, false)
@@ -136,7 +136,7 @@ func TestOnceWarnsOfAStartThatMayBeRecorded(t *testing.T) {
 		var said string
 		c := memcell.NewNode(t, time.Now())
 		memcell.Fail[*api.TxnRequest](c, memcell.Fault{Lose: true})
-		a := program(c, func(line string) { said += line })
+		a := newTestProgram(c, func(line string) { said += line })
 		r := Request{Cmd: []string{"true"}, TTL: 10 * time.Second}
 		err := Once(t.Context(), a, r, Job{Name: "x", Schedule: once.Schedule{Every: time.Hour, Zone: time.UTC}})
 		if err == nil || !strings.Contains(said, "true was not started, but the cluster may count this period's run of x as started") {

@@ -32,7 +32,7 @@ func TestLossNamesItOnce(t *testing.T) {
 
 func TestQuietNamesWhatRunsOn(t *testing.T) {
 	var errs string
-	a := program(nil, func(line string) { errs += line })
+	a := newTestProgram(nil, func(line string) { errs += line })
 	a.Quiet = true
 	under := holder{waiter: &waiter{program: a, request: &Request{Description: "lock x"}}}
 	under.warnUnstoppable([]child.Process{{PID: 9, Name: "backup"}}, true)
@@ -93,14 +93,14 @@ func TestTimeOfTheCommandAfterALoss(t *testing.T) {
 	}
 }
 
-// holding is the shift of a command under the lock x.
-func holding(t *testing.T, cmd ...string) (*memcell.Node, *holder) {
+// newTestHolder returns a node, and a holder that runs cmd under the lock x.
+func newTestHolder(t *testing.T, cmd ...string) (*memcell.Node, *holder) {
 	t.Helper()
 	r := &Request{Description: "lock x", Cmd: cmd, KillAfter: 50 * time.Millisecond}
 	if err := r.lookUpCommand(); err != nil {
 		t.Fatal(err)
 	}
-	c, p := arrived(t, r, func(line string) { t.Errorf("it says %s", line) })
+	c, p := newTestWaiter(t, r, func(line string) { t.Errorf("it says %s", line) })
 	l, err := p.session.Lock(t.Context(), "x")
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func holding(t *testing.T, cmd ...string) (*memcell.Node, *holder) {
 
 func TestLossBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "started")
-	c, s := holding(t, "touch", file)
+	c, s := newTestHolder(t, "touch", file)
 	c.End(c.Sessions()...)
 	<-s.tenure.Done()
 	if err := s.run(); exitCodeOf(err) != ExitLost || !strings.Contains(err.Error(), "lost lock x before touch was started") {
@@ -121,13 +121,13 @@ func TestLossBeforeTheStart(t *testing.T) {
 	}
 }
 
-// overdue is a grant whose deadline passes, once a file is there, before its client notices.
-type overdue struct {
+// overdueTenure is a grant whose deadline passes as soon as a file exists, before the client notices the loss.
+type overdueTenure struct {
 	Tenure
 	file string
 }
 
-func (o overdue) Deadline() time.Time {
+func (o overdueTenure) Deadline() time.Time {
 	if _, err := os.Stat(o.file); err == nil {
 		return time.Now().Add(-time.Millisecond)
 	}
@@ -136,8 +136,8 @@ func (o overdue) Deadline() time.Time {
 
 func TestDeadlineStopsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "runs")
-	_, s := holding(t, "sh", "-c", `trap "" TERM; touch "$0"; while :; do sleep 0.01; done`, file)
-	s.tenure, s.request.TTL = overdue{s.tenure, file}, sdk.MinTTL // for frequent looks at the deadline
+	_, s := newTestHolder(t, "sh", "-c", `trap "" TERM; touch "$0"; while :; do sleep 0.01; done`, file)
+	s.tenure, s.request.TTL = overdueTenure{s.tenure, file}, sdk.MinTTL // for frequent looks at the deadline
 	if err := s.run(); exitCodeOf(err) != ExitLost || err.Error() != "lost lock x: the lease expired; killed sh" {
 		t.Errorf("exit status %d, %v", exitCodeOf(err), err)
 	}

@@ -26,43 +26,43 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// client is the configuration of a client of c, whose clock is that of package time.
-func client(c *memcell.Node) sdk.Config {
+// clientConfig returns the configuration of a client of c that uses the clock of package time.
+func clientConfig(c *memcell.Node) sdk.Config {
 	began := time.Now().Add(-time.Second)
 	return sdk.Config{Endpoints: []string{"n1:1"}, Dial: c.Dial, SilenceTimeout: time.Hour, Now: func() time.Duration { return time.Since(began) }}
 }
 
-// program reaches c, has an empty environment, and hands its messages to said.
-func program(c *memcell.Node, said func(string)) *Program {
+// newTestProgram returns a Program that connects to c, has an empty environment, and passes its messages to said.
+func newTestProgram(c *memcell.Node, said func(string)) *Program {
 	p := report.New(io.Discard, false)
 	p.Zone = time.UTC
 	var saying sync.Mutex
 	return &Program{
-		Connect: func(ctx context.Context) (*sdk.Client, error) { return sdk.Dial(ctx, client(c)) },
+		Connect: func(ctx context.Context) (*sdk.Client, error) { return sdk.Dial(ctx, clientConfig(c)) },
 		Timeout: 5 * time.Second, Results: p, Messages: p,
 		PrintAlways: func(format string, args ...any) {
 			saying.Lock()
 			defer saying.Unlock()
 			said("conch: " + fmt.Sprintf(format, args...))
 		},
-		Getenv:      environment(nil),
+		Getenv:      lookupEnvIn(nil),
 		Environment: func([]string, ...string) []string { return os.Environ() },
 	}
 }
 
-func environment(env map[string]string) func(string) (string, bool) {
+func lookupEnvIn(env map[string]string) func(string) (string, bool) {
 	return func(name string) (string, bool) { v, ok := env[name]; return v, ok }
 }
 
-// arrived is a place with a session that does not run out, at an empty cell.
-func arrived(t *testing.T, r *Request, said func(string)) (*memcell.Node, *waiter) {
+// newTestWaiter returns an empty cell, and a waiter whose session does not expire.
+func newTestWaiter(t *testing.T, r *Request, said func(string)) (*memcell.Node, *waiter) {
 	t.Helper()
 	c := memcell.NewNode(t, time.Now())
 	r.TTL = testenv.Timeout
-	p := &waiter{program: program(c, said), request: r}
+	p := &waiter{program: newTestProgram(c, said), request: r}
 	p.program.Timeout = testenv.Timeout
 	p.program.Connect = func(ctx context.Context) (*sdk.Client, error) {
-		cfg := client(c)
+		cfg := clientConfig(c)
 		cfg.DialTimeout = testenv.Timeout
 		return sdk.Dial(ctx, cfg)
 	}

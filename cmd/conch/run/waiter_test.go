@@ -16,34 +16,34 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// waiting is a conch lock x that waits for c in virtual time, and what it came to.
-type waiting struct {
+// waitResult is the outcome of a "conch lock x" that waited in virtual time.
+type waitResult struct {
 	err   error
 	took  time.Duration
-	lines []string // on standard error, each with when it was written
+	lines []string // the lines on standard error, each with a timestamp
 }
 
-func (w waiting) String() string {
+func (w waitResult) String() string {
 	return fmt.Sprintf("exit status %d after %v: %v\n%s", exitCodeOf(w.err), w.took, w.err, strings.Join(w.lines, "\n"))
 }
 
 const exitNotAcquired = 75
 
-// scene is a conch lock x before it begins, and its cell.
-type scene struct {
+// waitSetup holds the cell and the arguments of a "conch lock x" that has not started yet.
+type waitSetup struct {
 	c *memcell.Node
 	a *Program
 	Request
 	Claim
 }
 
-// wait runs it after prepare. The sessions that are open by then end after the time free.
-func wait(t *testing.T, free time.Duration, prepare func(*scene)) (w waiting) {
+// runWait calls prepare and then runs "conch lock x". The sessions that prepare opened end after the duration free.
+func runWait(t *testing.T, free time.Duration, prepare func(*waitSetup)) (w waitResult) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		s := &scene{c: memcell.NewNode(t, began), Request: Request{Description: "lock x", TTL: 10 * time.Second, ConflictExitCode: exitNotAcquired}, Claim: Claim{Names: []string{"x"}}}
-		s.a = program(s.c, func(line string) {
+		s := &waitSetup{c: memcell.NewNode(t, began), Request: Request{Description: "lock x", TTL: 10 * time.Second, ConflictExitCode: exitNotAcquired}, Claim: Claim{Names: []string{"x"}}}
+		s.a = newTestProgram(s.c, func(line string) {
 			w.lines = append(w.lines, fmt.Sprintf("%v %s", time.Since(began).Round(time.Second), line))
 		})
 		prepare(s)
@@ -58,13 +58,13 @@ func wait(t *testing.T, free time.Duration, prepare func(*scene)) (w waiting) {
 	return w
 }
 
-// by is how messages name the client that has had a grant from the start.
-func by(holder memcell.Claim) string {
+// describeHolder returns the text with which messages name a holder that has held the lock from the start.
+func describeHolder(holder memcell.Claim) string {
 	return fmt.Sprintf("by session %d since 00:00:00, token %d", holder.Session, holder.Token)
 }
 
-// outage has the cell be away for a time.
-func outage(c *memcell.Node, from, length time.Duration) {
+// scheduleOutage makes the cell unreachable for the duration length, starting after the duration from.
+func scheduleOutage(c *memcell.Node, from, length time.Duration) {
 	time.AfterFunc(from, func() { c.Down(true) })
 	time.AfterFunc(from+length, func() { c.Down(false) })
 }
@@ -74,10 +74,10 @@ func TestWaitThroughAnOutage(t *testing.T) {
 	const from, length = 61 * time.Second, 8 * time.Minute // the last keep-alive before is that of the 60th second
 	var holder memcell.Claim
 	var back time.Duration // when it stood in line again
-	w := wait(t, 10*time.Minute, func(s *scene) {
+	w := runWait(t, 10*time.Minute, func(s *waitSetup) {
 		began := time.Now()
 		holder = s.c.Claim("x")
-		outage(s.c, from, length)
+		scheduleOutage(s.c, from, length)
 		time.AfterFunc(from+time.Minute, func() { s.c.Claim("x") })
 		memcell.On(s.c, func(*api.AcquireRequest) memcell.Fault {
 			back = time.Since(began)
@@ -91,23 +91,23 @@ func TestWaitThroughAnOutage(t *testing.T) {
 	if lost := w.lines[1]; !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") || !strings.Contains(lost, "no response from the cluster") || !strings.HasSuffix(lost, "; rejoining the queue") {
 		t.Errorf("it said %q", lost)
 	}
-	if want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), by(holder)); w.lines[2] != want {
+	if want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), describeHolder(holder)); w.lines[2] != want {
 		t.Errorf("the new place in line is not told: %v\nwant %s", w, want)
 	}
 	for _, most := range []time.Duration{10 * time.Second, 5 * time.Minute} {
-		w := wait(t, time.Hour, func(s *scene) {
+		w := runWait(t, time.Hour, func(s *waitSetup) {
 			s.c.Claim("x")
 			s.Wait = most
-			outage(s.c, 5*time.Second, time.Hour)
+			scheduleOutage(s.c, 5*time.Second, time.Hour)
 		})
 		if exitCodeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitTimeoutSlack || !strings.Contains(w.err.Error(), "expired while the cluster was unreachable") {
 			t.Errorf("with --wait %v: %v", most, w)
 		}
 	}
-	w = wait(t, 3*time.Minute, func(s *scene) {
+	w = runWait(t, 3*time.Minute, func(s *waitSetup) {
 		s.c.Claim("x")
 		s.Wait = 10 * time.Minute
-		outage(s.c, from, time.Minute)
+		scheduleOutage(s.c, from, time.Minute)
 	})
 	if w.err != nil || w.took != 3*time.Minute {
 		t.Errorf("an outage that is shorter than --wait: %v", w)
@@ -117,7 +117,7 @@ func TestWaitThroughAnOutage(t *testing.T) {
 // A new place in line is for what is left of the wait.
 func TestWhatIsLeftToWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, p := arrived(t, &Request{Wait: time.Minute, HasWait: true}, func(string) {})
+		_, p := newTestWaiter(t, &Request{Wait: time.Minute, HasWait: true}, func(string) {})
 		var waits []time.Duration
 		_, err := acquireWithRetry(t.Context(), p, func(_ context.Context, _ *sdk.Session, wait time.Duration) (int, error) {
 			waits = append(waits, wait)
@@ -133,7 +133,7 @@ func TestWhatIsLeftToWait(t *testing.T) {
 // The first contact must come within --timeout, whatever --wait says.
 func TestFirstContact(t *testing.T) {
 	for _, most := range []time.Duration{0, time.Hour} {
-		w := wait(t, time.Hour, func(s *scene) {
+		w := runWait(t, time.Hour, func(s *waitSetup) {
 			memcell.Fail[*api.OpenSessionRequest](s.c, memcell.Fault{Lose: true})
 			s.Wait = most
 		})
@@ -146,12 +146,12 @@ func TestFirstContact(t *testing.T) {
 // A long wait says for whom, soon, and then ever more seldom.
 func TestSilenceGrows(t *testing.T) {
 	var holder memcell.Claim
-	forHours := func(terminal, quiet bool) waiting {
-		return wait(t, 3*time.Hour, func(s *scene) {
+	forHours := func(terminal, quiet bool) waitResult {
+		return runWait(t, 3*time.Hour, func(s *waitSetup) {
 			holder, s.a.Terminal, s.a.Quiet = s.c.Claim("x"), terminal, quiet
 			s.c.Freeze()
 			s.a.Connect = func(ctx context.Context) (*sdk.Client, error) {
-				cfg := client(s.c)
+				cfg := clientConfig(s.c)
 				cfg.Now = func() time.Duration { return time.Second } // no keep-alives or pings, which would only cost time
 				return sdk.Dial(ctx, cfg)
 			}
@@ -159,7 +159,7 @@ func TestSilenceGrows(t *testing.T) {
 	}
 	for terminal, after := range map[bool]string{false: "5s", true: "1s"} {
 		w := forHours(terminal, false)
-		first := after + " conch: waiting, 1st in line: x is held " + by(holder)
+		first := after + " conch: waiting, 1st in line: x is held " + describeHolder(holder)
 		if w.err != nil || len(w.lines) != 6 || w.lines[0] != first || !strings.HasPrefix(w.lines[1], "10m") {
 			t.Errorf("at a terminal %t: %v", terminal, w)
 		}
@@ -171,66 +171,66 @@ func TestSilenceGrows(t *testing.T) {
 
 // What is in the way is said whatever it is.
 func TestObstacles(t *testing.T) {
-	under := func(s *scene, outer memcell.Claim) (says string) {
-		s.a.Getenv = environment(map[string]string{"CONCH_SESSION": fmt.Sprint(outer.Session), "CONCH_LOCK": "x"})
-		return "deadlock: x is held " + by(outer) + ", and this command already runs under that lock"
+	under := func(s *waitSetup, outer memcell.Claim) (says string) {
+		s.a.Getenv = lookupEnvIn(map[string]string{"CONCH_SESSION": fmt.Sprint(outer.Session), "CONCH_LOCK": "x"})
+		return "deadlock: x is held " + describeHolder(outer) + ", and this command already runs under that lock"
 	}
-	claim := func(s *scene, mode api.Mode, permits, capacity uint32) memcell.Claim {
+	claim := func(s *waitSetup, mode api.Mode, permits, capacity uint32) memcell.Claim {
 		return s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x", Mode: mode, Permits: permits, Capacity: capacity}}})
 	}
-	for name, prepare := range map[string]func(*scene) (says string){
-		"a delay": func(s *scene) string {
+	for name, prepare := range map[string]func(*waitSetup) (says string){
+		"a delay": func(s *waitSetup) string {
 			last := s.c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "x"}}, LockDelayMs: 30_000})
 			s.c.Claim("x")
 			s.c.End(last.Session)
 			return "waiting, 2nd in line: x is in its lock delay, and becomes available in 25s"
 		},
-		"another one of several locks": func(s *scene) string {
+		"another one of several locks": func(s *waitSetup) string {
 			holder := s.c.Claim("y")
 			s.c.Claim("y")
 			s.Names = []string{"x", "y"}
-			return "waiting, 2nd in line: y is held " + by(holder)
+			return "waiting, 2nd in line: y is held " + describeHolder(holder)
 		},
-		"the cluster": func(s *scene) string {
+		"the cluster": func(s *waitSetup) string {
 			s.c.Claim("x")
 			memcell.Fail[*api.ShowLockRequest](s.c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
 			return "lock x: waiting for the cluster: no response"
 		},
-		"an outer command": func(s *scene) string { return under(s, s.c.Claim("x")) },
-		"an outer command, with --quiet": func(s *scene) string {
+		"an outer command": func(s *waitSetup) string { return under(s, s.c.Claim("x")) },
+		"an outer command, with --quiet": func(s *waitSetup) string {
 			s.a.Quiet = true
 			return under(s, s.c.Claim("x"))
 		},
-		"the outermost command": func(s *scene) string {
+		"the outermost command": func(s *waitSetup) string {
 			claim(s, api.Mode_SHARED, 0, 0)
 			outermost := claim(s, api.Mode_SHARED, 0, 0)
 			says := under(s, outermost)
-			s.a.Getenv = environment(map[string]string{"CONCH_SESSION": "77", OuterVariable: fmt.Sprint(outermost.Session, 76)})
+			s.a.Getenv = lookupEnvIn(map[string]string{"CONCH_SESSION": "77", OuterVariable: fmt.Sprint(outermost.Session, 76)})
 			return says
 		},
-		"all permits of an outer command": func(s *scene) string {
+		"all permits of an outer command": func(s *waitSetup) string {
 			s.Permits, s.Capacity = 2, 3
 			return under(s, claim(s, api.Mode_PERMITS, 2, 3))
 		},
-		"a long line": func(s *scene) string {
+		"a long line": func(s *waitSetup) string {
 			holder := s.c.Claim("x")
 			s.c.Claim("x")
 			shown := s.c.Lock("x")
 			shown.WaiterCount = 5000
 			s.c.Set(&api.ShowLockResponse{Lock: shown})
-			return "waiting in a long queue: x is held " + by(holder)
+			return "waiting in a long queue: x is held " + describeHolder(holder)
 		},
-		"permits of others": func(s *scene) string {
+		"permits of others": func(s *waitSetup) string {
 			s.Permits, s.Capacity = 2, 3
 			outer := claim(s, api.Mode_PERMITS, 1, 3)
 			claim(s, api.Mode_PERMITS, 2, 3)
 			under(s, outer)
-			return "waiting, 1st in line: x is held " + by(outer)
+			return "waiting, 1st in line: x is held " + describeHolder(outer)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var says string
-			w := wait(t, 6*time.Second, func(s *scene) { says = prepare(s) })
+			w := runWait(t, 6*time.Second, func(s *waitSetup) { says = prepare(s) })
 			if w.err != nil || len(w.lines) != 1 || w.lines[0] != "5s conch: "+says {
 				t.Errorf("%v\nwant %s", w, says)
 			}
@@ -241,11 +241,11 @@ func TestObstacles(t *testing.T) {
 // The silence before the first message counts from when the claim is in line.
 func TestSlowWayToTheCluster(t *testing.T) {
 	var holder memcell.Claim
-	w := wait(t, time.Minute, func(s *scene) {
+	w := runWait(t, time.Minute, func(s *waitSetup) {
 		holder, s.a.Timeout = s.c.Claim("x"), 10*time.Second
 		memcell.Fail[*api.OpenSessionRequest](s.c, memcell.Fault{Delay: 8 * time.Second})
 	})
-	if len(w.lines) != 1 || w.lines[0] != "13s conch: waiting, 1st in line: x is held "+by(holder) {
+	if len(w.lines) != 1 || w.lines[0] != "13s conch: waiting, 1st in line: x is held "+describeHolder(holder) {
 		t.Errorf("%v", w)
 	}
 }
@@ -254,7 +254,7 @@ func TestSlowWayToTheCluster(t *testing.T) {
 func TestCandidateLearnsOfTheLeader(t *testing.T) {
 	for name, prepare := range map[string]func(c *memcell.Node, a *Program, leader memcell.Claim) (says string){
 		"a leader": func(_ *memcell.Node, _ *Program, leader memcell.Claim) string {
-			return "waiting, 2nd in line: x is led " + by(leader)
+			return "waiting, 2nd in line: x is led " + describeHolder(leader)
 		},
 		"none yet": func(c *memcell.Node, _ *Program, _ memcell.Claim) string {
 			shown := c.Election("x")
@@ -267,13 +267,13 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 			return "waiting, 2nd in line: x is in its lock delay; the next leader is elected in 25s"
 		},
 		"an outer command": func(_ *memcell.Node, a *Program, leader memcell.Claim) string {
-			a.Getenv = environment(map[string]string{OuterVariable: fmt.Sprint(leader.Session), "CONCH_SESSION": "77"})
-			return "deadlock: x is led " + by(leader) + ", and this command already runs under that leadership"
+			a.Getenv = lookupEnvIn(map[string]string{OuterVariable: fmt.Sprint(leader.Session), "CONCH_SESSION": "77"})
+			return "deadlock: x is led " + describeHolder(leader) + ", and this command already runs under that leadership"
 		},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var errs string
-			c, p := arrived(t, &Request{}, func(line string) { errs += line + "\n" })
+			c, p := newTestWaiter(t, &Request{}, func(line string) { errs += line + "\n" })
 			leader := c.Campaign(&api.CampaignRequest{Name: "x", LockDelayMs: 25_000})
 			c.Campaign(&api.CampaignRequest{Name: "x"})
 			go p.session.Campaign(t.Context(), "x", nil)
@@ -289,7 +289,7 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 // A grant that comes together with the signal is given back.
 func TestSignalRacesTheGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, p := arrived(t, &Request{Description: "lock x"}, func(string) {})
+		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(string) {})
 		signals := make(chan os.Signal, 1)
 		p.signals = signals
 		l := &lockRun{p, &Claim{Names: []string{"x"}}}

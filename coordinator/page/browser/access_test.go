@@ -13,35 +13,37 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// axe is where tools/page has the checker; make page-types installs it.
-const axe = "../../../tools/page/node_modules/axe-core/axe.min.js"
+// axeScriptPath is the path of the accessibility checker axe-core, which make page-types installs.
+const axeScriptPath = "../../../tools/page/node_modules/axe-core/axe.min.js"
 
 // TestAccessible: no view, state or dialog has a fault that WCAG 2.2 names at level A or AA, in light or dark
 // colours, on a desk or, unless the test is to be short, on a phone.
 func TestAccessible(t *testing.T) {
-	source, err := os.ReadFile(axe)
+	source, err := os.ReadFile(axeScriptPath)
 	if err != nil && os.Getenv("REQUIRE_BROWSER") == "" {
 		t.Skip("axe-core is not there: make page-types installs it")
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := newWorld(t)
-	w.hold("ci-runner-07", "deploy")
-	w.await("ci-runner-03", "deploy")
+	w := newUIHarness(t)
+	w.holdLock("ci-runner-07", "deploy")
+	w.queueForLock("ci-runner-03", "deploy")
 	for _, host := range []string{"db-1", "db-2"} {
-		s := w.session(host)
-		go func() { _, _ = s.Campaign(t.Context(), "primary", []byte(host), sdk.WithCandidateLabels(labels(host))) }() // one leads, one waits
+		s := w.openSession(host)
+		go func() {
+			_, _ = s.Campaign(t.Context(), "primary", []byte(host), sdk.WithCandidateLabels(hostLabels(host)))
+		}() // one leads, one waits
 	}
-	owner := w.session("batch-03").ID() // as a client of etcd, it holds a lock made of keys
+	owner := w.openSession("batch-03").ID() // as a client of etcd, it holds a lock made of keys
 	if _, err := w.client.Put(t.Context(), fmt.Sprintf("night/%x", uint64(owner)), []byte("import"), sdk.OwnedBy(owner)); err != nil {
 		t.Fatal(err)
 	}
 	check := func(tab *Tab, where string) {
 		t.Helper()
 		for _, dark := range []bool{false, true} {
-			w.must(func() error { return tab.dark(dark) })
-			for _, fault := range faults(t, tab, string(source)) {
+			w.runSteps(func() error { return tab.dark(dark) })
+			for _, fault := range accessibilityViolations(t, tab, string(source)) {
 				t.Errorf("%s, dark %t: %s", where, dark, fault)
 			}
 		}
@@ -51,47 +53,47 @@ func TestAccessible(t *testing.T) {
 		sizes = sizes[:1]
 	}
 	for _, s := range sizes {
-		tab := w.open(0, "", s)
+		tab := w.openTab(0, "", s)
 		for _, x := range []struct{ view, says string }{
 			{"#/overview", "Raft leader"}, {"#/locks", "ci-runner-07"}, {"#/lock/deploy", "1 waiting"}, {"#/elections", "primary"},
 			{"#/sessions", "holds deploy"}, {"#/cluster", "Failure tolerance"}, {"#/locks?q=nothing", "No matches in this view"},
 			{"#/election/primary", "1 candidate waiting"}, {"#/host/ci-runner-07", "holds deploy"}, {fmt.Sprint("#/session/", uint64(owner)), "Owns 1 key"},
 			{"#/locks?q=night", fmt.Sprint("session ", uint64(owner))},
 		} {
-			w.must(func() error { return tab.eval(fmt.Sprintf("location.hash = %q", x.view)) }, sees(tab, x.says))
+			w.runSteps(func() error { return tab.eval(fmt.Sprintf("location.hash = %q", x.view)) }, waitForText(tab, x.says))
 			check(tab, x.view)
 		}
-		w.must(func() error { return tab.eval("location.hash = '#/lock/deploy'") }, click(tab, "[data-break]"), sees(tab, "What will happen"))
+		w.runSteps(func() error { return tab.eval("location.hash = '#/lock/deploy'") }, clickElement(tab, "[data-break]"), waitForText(tab, "What will happen"))
 		check(tab, "the dialog")
-		w.must(press(tab, "Escape"), until(tab, "!document.querySelector('dialog[open]')"))
+		w.runSteps(pressKeys(tab, "Escape"), waitUntil(tab, "!document.querySelector('dialog[open]')"))
 	}
 	// A page that was made worse is found out.
-	tab := w.open(0, "#/locks", desktop)
-	w.must(sees(tab, "deploy"), func() error {
+	tab := w.openTab(0, "#/locks", desktop)
+	w.runSteps(waitForText(tab, "deploy"), func() error {
 		return tab.eval("document.getElementById('search').removeAttribute('aria-label'); document.getElementById('search').removeAttribute('placeholder')")
 	})
-	if len(faults(t, tab, string(source))) == 0 {
+	if len(accessibilityViolations(t, tab, string(source))) == 0 {
 		t.Error("a field without a name is not found: the check does not work")
 	}
 	// Without a leader, and without the node.
-	tab = w.open(0, "#/lock/deploy", desktop)
-	w.must(sees(tab, "Break…"))
+	tab = w.openTab(0, "#/lock/deploy", desktop)
+	w.runSteps(waitForText(tab, "Break…"))
 	for _, n := range w.nodes.Nodes()[1:] {
 		if err := n.Kill(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	w.must(sees(tab, "No leader since"))
+	w.runSteps(waitForText(tab, "No leader since"))
 	check(tab, "no leader")
 	if err := w.nodes.Nodes()[0].Kill(); err != nil {
 		t.Fatal(err)
 	}
-	w.must(sees(tab, "Connection to n1 lost"))
+	w.runSteps(waitForText(tab, "Connection to n1 lost"))
 	check(tab, "no node")
 }
 
-// faults runs the checker in a page.
-func faults(t *testing.T, tab *Tab, source string) []string {
+// accessibilityViolations runs axe-core in a tab and returns the violations.
+func accessibilityViolations(t *testing.T, tab *Tab, source string) []string {
 	t.Helper()
 	if err := tab.eval("if (!window.axe) {" + source + "}"); err != nil {
 		t.Fatal(err)
@@ -119,8 +121,8 @@ func faults(t *testing.T, tab *Tab, source string) []string {
 // TestManyLocks: the page stays small and quick with 100,000 locks and 10,000 waiters. Times are logged, and fail nothing.
 func TestManyLocks(t *testing.T) {
 	tier.Require(t, tier.Full, "creates 100,000 locks and takes minutes")
-	w := newWorld(t)
-	s := w.session("batch")
+	w := newUIHarness(t)
+	s := w.openSession("batch")
 	const locks, together = 100_000, 50
 	for i := 0; i < locks; i += together {
 		var names []string
@@ -131,19 +133,19 @@ func TestManyLocks(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	waits := w.session("waiter")
+	waits := w.openSession("waiter")
 	for range 10_000 {
 		go func() { _, _ = waits.Lock(t.Context(), "job/050000") }() // ends with the test
 	}
-	poll.Eventually(t, "10,000 waiters", func() bool { return w.show("job/050000").WaiterCount >= 10_000 })
+	poll.Eventually(t, "10,000 waiters", func() bool { return w.lockInfo("job/050000").WaiterCount >= 10_000 })
 	began := time.Now()
-	tab := w.open(0, "#/locks", desktop)
-	w.must(sees(tab, "10 000"))
+	tab := w.openTab(0, "#/locks", desktop)
+	w.runSteps(waitForText(tab, "10 000"))
 	t.Logf("the first rows were there after %v", time.Since(began).Round(time.Millisecond))
 	began = time.Now()
-	w.must(func() error { return tab.eval("location.hash = '#/locks?q=job/0777'") }, sees(tab, "job/077700"))
+	w.runSteps(func() error { return tab.eval("location.hash = '#/locks?q=job/0777'") }, waitForText(tab, "job/077700"))
 	t.Logf("a search took %v", time.Since(began).Round(time.Millisecond))
-	w.must(func() error { return tab.eval("location.hash = '#/lock/' + encodeURIComponent('job/050000')") }, sees(tab, "1 to 100 of 10 000"))
+	w.runSteps(func() error { return tab.eval("location.hash = '#/lock/' + encodeURIComponent('job/050000')") }, waitForText(tab, "1 to 100 of 10 000"))
 	heap := func() float64 {
 		used, err := value[float64](tab, "performance.memory.usedJSHeapSize")
 		if err != nil {
@@ -165,13 +167,13 @@ func TestManyLocks(t *testing.T) {
 		if err != nil && !strings.Contains(err.Error(), "held") {
 			t.Fatal(err)
 		}
-		w.must(func() error { return tab.eval("location.hash = '#/locks?order=name&q=changing'") }, sees(tab, "changing"))
+		w.runSteps(func() error { return tab.eval("location.hash = '#/locks?order=name&q=changing'") }, waitForText(tab, "changing"))
 		if l != nil {
 			if err := l.Unlock(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.must(sees(tab, "No matches in this view"))
+		w.runSteps(waitForText(tab, "No matches in this view"))
 	}
 	t.Logf("%d bytes to begin with; the heap of the page had %.1f MB, and then %.1f", sent, before/1e6, heap()/1e6)
 }

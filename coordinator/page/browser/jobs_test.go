@@ -12,8 +12,9 @@ import (
 
 const failingJob = "billing/europe/invoices-and-credit-notes/nightly-consolidation"
 
-// jobs are the records of conch once in the scene: jobs that succeeded, failed, run, were lost and missed periods.
-func jobs(now time.Time) map[string]once.Record {
+// sampleJobs returns the conch once records of the demo cluster: jobs that succeeded, failed, are running, were lost or
+// missed periods.
+func sampleJobs(now time.Time) map[string]once.Record {
 	all := map[string]once.Record{}
 	add := func(name, host string, every time.Duration, exits ...int) {
 		r := once.Record{EveryMillis: every.Milliseconds()}
@@ -44,12 +45,13 @@ func jobs(now time.Time) map[string]once.Record {
 	return all
 }
 
-// running and lost stand for exit statuses: there is none, and the cell has the token still, or has it no more.
+// running and lost are placeholders for the exit code of an unfinished run. The token of a running job is still valid, and
+// the token of a lost job is not.
 const running, lost, runningToken = -1, -2, 4711
 
-// serveJobs answers what the view of jobs asks.
+// serveJobs registers handlers for the requests of the jobs view.
 func serveJobs(mux *http.ServeMux) {
-	answer := func(w http.ResponseWriter, v any) { _ = json.NewEncoder(w).Encode(v) } // the browser has gone
+	answer := func(w http.ResponseWriter, v any) { _ = json.NewEncoder(w).Encode(v) } // fails only if the browser has left
 	mux.HandleFunc("POST /conch.v1.Conch/Range", func(w http.ResponseWriter, r *http.Request) {
 		var q struct{ Key, RangeEnd []byte }
 		err := json.NewDecoder(r.Body).Decode(&q)
@@ -58,7 +60,7 @@ func serveJobs(mux *http.ServeMux) {
 			return
 		}
 		var kvs []map[string][]byte
-		all := jobs(time.Now())
+		all := sampleJobs(time.Now())
 		for _, name := range slices.Sorted(maps.Keys(all)) {
 			if len(q.RangeEnd) == 0 && string(q.Key) != once.Key(name) {
 				continue

@@ -20,8 +20,8 @@ import (
 
 const markup = `<img src=x onerror=alert(1)>`
 
-// put writes keys and values, which alternate.
-func (w *world) put(pairs ...string) {
+// putKeys writes key-value pairs, given as alternating keys and values.
+func (w *uiHarness) putKeys(pairs ...string) {
 	w.t.Helper()
 	for pair := range slices.Chunk(pairs, 2) {
 		if _, err := w.client.Put(w.t.Context(), pair[0], []byte(pair[1])); err != nil {
@@ -31,7 +31,7 @@ func (w *world) put(pairs ...string) {
 }
 
 // putNumbered writes n keys, whose names are format with the numbers from 0 on.
-func (w *world) putNumbered(format string, n int) {
+func (w *uiHarness) putNumbered(format string, n int) {
 	w.t.Helper()
 	for first := 0; first < n; first += 125 {
 		var txn sdk.Txn
@@ -44,31 +44,32 @@ func (w *world) putNumbered(format string, n int) {
 	}
 }
 
-func (w *world) deleteKey(key string) {
+func (w *uiHarness) deleteKey(key string) {
 	w.t.Helper()
 	if _, err := w.client.Delete(w.t.Context(), sdk.One(key)); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func visit(t *Tab, hash string) func() error {
+func visitView(t *Tab, hash string) func() error {
 	return func() error { return t.eval(fmt.Sprintf("location.hash = %q", hash)) }
 }
 
 // typeLine types a text and presses Enter.
 func typeLine(t *Tab, text string) func() error {
-	return press(t, append(strings.Split(text, ""), "Enter")...)
+	return pressKeys(t, append(strings.Split(text, ""), "Enter")...)
 }
 
-// lists waits until the first column of the table, joined by commas, matches a regular expression.
-func lists(t *Tab, pattern string) func() error {
-	return until(t, fmt.Sprintf("new RegExp(%q).test([...document.querySelectorAll('main td:first-child')].map((c) => c.innerText).join())", "^"+pattern+"$"))
+// waitForRows returns a step that waits until the first column of the table, joined by commas, matches a regular
+// expression.
+func waitForRows(t *Tab, pattern string) func() error {
+	return waitUntil(t, fmt.Sprintf("new RegExp(%q).test([...document.querySelectorAll('main td:first-child')].map((c) => c.innerText).join())", "^"+pattern+"$"))
 }
 
-// follow activates the link with a text by keyboard.
-func follow(t *Tab, text string) func() error {
+// followLink returns a step that activates the link with the given text by keyboard.
+func followLink(t *Tab, text string) func() error {
 	link := fmt.Sprintf("[...document.querySelectorAll('main a')].find((a) => a.innerText === %q)", text)
-	return func() error { return do(until(t, link+"?.focus() ?? "+link), press(t, "Enter")) }
+	return func() error { return do(waitUntil(t, link+"?.focus() ?? "+link), pressKeys(t, "Enter")) }
 }
 
 func logIn(t *Tab, tokenFile string) func() error {
@@ -78,36 +79,36 @@ func logIn(t *Tab, tokenFile string) func() error {
 			return err
 		}
 		field := "document.getElementById('token')"
-		return do(until(t, field), func() error {
+		return do(waitUntil(t, field), func() error {
 			return t.eval(fmt.Sprintf("%s.value = %q; %[1]s.focus()", field, strings.TrimSpace(string(token))))
-		}, press(t, "Enter"), sees(t, "Log out"))
+		}, pressKeys(t, "Enter"), waitForText(t, "Log out"))
 	}
 }
 
 // TestKeysAndAudit uses the key browser and the audit log by keyboard, first without authentication and then as three identities.
 func TestKeysAndAudit(t *testing.T) {
-	w := newWorld(t)
+	w := newUIHarness(t)
 	w.putNumbered("many/%03d", 205)
-	w.put("team-a/limit", "first", "team-a/limit", "second", "team-b/secret", "hidden", "shared", "for all", "shared2", "hidden",
+	w.putKeys("team-a/limit", "first", "team-a/limit", "second", "team-b/secret", "hidden", "shared", "for all", "shared2", "hidden",
 		"odd/"+markup, markup+"\n\u202eend", "odd/\xff\x00", "\x00\x01binary")
 	w.deleteKey("team-a/limit")
-	w.put("team-a/limit", "third")
-	lock := w.hold("host-a", "db/primary")
-	tab := w.open(0, "", desktop)
-	w.must(sees(tab, "Raft leader"))
+	w.putKeys("team-a/limit", "third")
+	lock := w.holdLock("host-a", "db/primary")
+	tab := w.openTab(0, "", desktop)
+	w.runSteps(waitForText(tab, "Raft leader"))
 	if i := slices.IndexFunc(tab.requests(), func(address string) bool { return strings.HasSuffix(address, "/keylist.js") }); i >= 0 {
 		t.Error("the overview loads the key browser")
 	}
-	w.must( // folders and pages
-		press(tab, "7"), lists(tab, "many/,odd/,shared,shared2,team-a/,team-b/"), sees(tab, "for all"),
-		press(tab, "j", "Enter"), lists(tab, "000,.*,099"), follow(tab, "Next"), lists(tab, "100,.*,199"), follow(tab, "Next"), lists(tab, "200,.*,204"),
-		follow(tab, "Previous"), lists(tab, "100,.*,199"), press(tab, "Escape"), lists(tab, "many/,.*"),
-		press(tab, "/"), typeLine(tab, "many/20"), lists(tab, "200,.*,204"), press(tab, "Escape"), lists(tab, "200,.*|000,.*"),
+	w.runSteps( // folders and pages
+		pressKeys(tab, "7"), waitForRows(tab, "many/,odd/,shared,shared2,team-a/,team-b/"), waitForText(tab, "for all"),
+		pressKeys(tab, "j", "Enter"), waitForRows(tab, "000,.*,099"), followLink(tab, "Next"), waitForRows(tab, "100,.*,199"), followLink(tab, "Next"), waitForRows(tab, "200,.*,204"),
+		followLink(tab, "Previous"), waitForRows(tab, "100,.*,199"), pressKeys(tab, "Escape"), waitForRows(tab, "many/,.*"),
+		pressKeys(tab, "/"), typeLine(tab, "many/20"), waitForRows(tab, "200,.*,204"), pressKeys(tab, "Escape"), waitForRows(tab, "200,.*|000,.*"),
 	)
-	onKeyPage := sees(tab, "Version 1,") // The list shows the values too, and Escape on the list would leave the folder.
-	w.must(                              // markup and binary data
-		visit(tab, "#/keys?prefix=odd/"), follow(tab, markup), onKeyPage, sees(tab, markup+` \u202eend`), press(tab, "Escape"),
-		follow(tab, `\xff\x00`), onKeyPage, sees(tab, "00 01 62 69 6e 61 72 79"),
+	onKeyPage := waitForText(tab, "Version 1,") // The list shows the values too, and Escape on the list would leave the folder.
+	w.runSteps(                                 // markup and binary data
+		visitView(tab, "#/keys?prefix=odd/"), followLink(tab, markup), onKeyPage, waitForText(tab, markup+` \u202eend`), pressKeys(tab, "Escape"),
+		followLink(tab, `\xff\x00`), onKeyPage, waitForText(tab, "00 01 62 69 6e 61 72 79"),
 	)
 	// A redraw right after going back must not take the focus from a link that the user has already chosen.
 	const chooseAndRedraw = `addEventListener('hashchange', () => {
@@ -116,23 +117,23 @@ func TestKeysAndAudit(t *testing.T) {
 		dispatchEvent(new Event('redraw'));
 		window.keptFocus = document.activeElement === window.chosen;
 	}, { once: true })`
-	w.must(func() error { return tab.eval(chooseAndRedraw) }, press(tab, "Escape"), until(tab, "window.keptFocus"))
-	w.must( // history
-		visit(tab, "#/key/"+url.PathEscape("team-a/limit")), sees(tab, "deleted"), until(tab, "document.querySelector('.value')?.innerText.trim() === 'third'"),
-		press(tab, "j", "j", "Enter"), sees(tab, "Showing the key as of revision"), until(tab, "document.querySelector('.value')?.innerText.trim() === 'second'"),
-		follow(tab, "Show the current value"), sees(tab, "Version 1,"),
+	w.runSteps(func() error { return tab.eval(chooseAndRedraw) }, pressKeys(tab, "Escape"), waitUntil(tab, "window.keptFocus"))
+	w.runSteps( // history
+		visitView(tab, "#/key/"+url.PathEscape("team-a/limit")), waitForText(tab, "deleted"), waitUntil(tab, "document.querySelector('.value')?.innerText.trim() === 'third'"),
+		pressKeys(tab, "j", "j", "Enter"), waitForText(tab, "Showing the key as of revision"), waitUntil(tab, "document.querySelector('.value')?.innerText.trim() === 'second'"),
+		followLink(tab, "Show the current value"), waitForText(tab, "Version 1,"),
 	)
 	w.deleteKey("team-a/limit")
-	w.must(sees(tab, "The key does not exist."), sees(tab, "third"))
-	w.put("team-a/limit", "fourth")
+	w.runSteps(waitForText(tab, "The key does not exist."), waitForText(tab, "third"))
+	w.putKeys("team-a/limit", "fourth")
 
 	dir := t.TempDir()
 	admin, tenant, keysOnly := filepath.Join(dir, "admin"), filepath.Join(dir, "tenant"), filepath.Join(dir, "keys")
-	w.enableRights(admin)
+	w.enableAuth(admin)
 	asAdmin := func(args ...string) func() error {
-		return func() error { return w.conch(append([]string{"--credential-file", admin}, args...)...) }
+		return func() error { return w.runConch(append([]string{"--credential-file", admin}, args...)...) }
 	}
-	w.must(
+	w.runSteps(
 		asAdmin("locks", "break", "db/primary", "--token", fmt.Sprint(lock.Token()), "--reason", markup),
 		asAdmin("locks", "resize", "render", "3"), asAdmin("locks", "resize", "render", "--forget"),
 		asAdmin("auth", "credential", "create", "team-a/ann", "--out", tenant), asAdmin("auth", "grant", "add", "client", "team-a/", "--under", "team-a"),
@@ -140,23 +141,23 @@ func TestKeysAndAudit(t *testing.T) {
 		asAdmin("auth", "role", "set", "config", "read keys exactly shared", "read keys under many"),
 		asAdmin("auth", "credential", "create", "app", "--out", keysOnly), asAdmin("auth", "grant", "add", "config", "app"),
 	)
-	w.must( // the audit log and its filters
-		visit(tab, "#/audit"), logIn(tab, admin), lists(tab, "set identities,.*,break locks,.*"), sees(tab, "capacity 3"), sees(tab, "forgotten"),
-		press(tab, "/"), typeLine(tab, "db/"), lists(tab, "break locks"), sees(tab, markup),
-		press(tab, "Tab"), typeLine(tab, "team-a/"), sees(tab, "No events match"),
-		visit(tab, "#/audit?identity=admin&name=db/primary&since=1h"), lists(tab, "break locks"),
-		follow(tab, "db/primary"), sees(tab, "Broken by admin as "),
-		visit(tab, "#/audit?since=2999-01-01"), sees(tab, "No events match"), visit(tab, "#/audit?since=soon"), sees(tab, "must be a duration"),
+	w.runSteps( // the audit log and its filters
+		visitView(tab, "#/audit"), logIn(tab, admin), waitForRows(tab, "set identities,.*,break locks,.*"), waitForText(tab, "capacity 3"), waitForText(tab, "forgotten"),
+		pressKeys(tab, "/"), typeLine(tab, "db/"), waitForRows(tab, "break locks"), waitForText(tab, markup),
+		pressKeys(tab, "Tab"), typeLine(tab, "team-a/"), waitForText(tab, "No events match"),
+		visitView(tab, "#/audit?identity=admin&name=db/primary&since=1h"), waitForRows(tab, "break locks"),
+		followLink(tab, "db/primary"), waitForText(tab, "Broken by admin as "),
+		visitView(tab, "#/audit?since=2999-01-01"), waitForText(tab, "No events match"), visitView(tab, "#/audit?since=soon"), waitForText(tab, "must be a duration"),
 	)
-	w.must( // an identity that is restricted to a prefix
-		click(tab, "#who button"), visit(tab, "#/keys"), logIn(tab, tenant), lists(tab, "once/,team-a/"),
-		visit(tab, "#/keys?prefix=team-b/"), sees(tab, "No keys have this prefix"),
-		visit(tab, "#/key/team-a/limit"), sees(tab, "fourth"), visit(tab, "#/key/team-b/secret"), sees(tab, "may not read keys exactly team-b/secret"),
-		visit(tab, "#/audit"), sees(tab, "Permission denied team-a/ann may not observe identities"),
+	w.runSteps( // an identity that is restricted to a prefix
+		clickElement(tab, "#who button"), visitView(tab, "#/keys"), logIn(tab, tenant), waitForRows(tab, "once/,team-a/"),
+		visitView(tab, "#/keys?prefix=team-b/"), waitForText(tab, "No keys have this prefix"),
+		visitView(tab, "#/key/team-a/limit"), waitForText(tab, "fourth"), visitView(tab, "#/key/team-b/secret"), waitForText(tab, "may not read keys exactly team-b/secret"),
+		visitView(tab, "#/audit"), waitForText(tab, "Permission denied team-a/ann may not observe identities"),
 	)
-	w.must( // an identity without permissions on locks, which then loses its permissions
-		click(tab, "#who button"), visit(tab, "#/keys"), logIn(tab, keysOnly), lists(tab, "many/,shared"),
-		follow(tab, "shared"), sees(tab, "Version 1,"), asAdmin("auth", "grant", "rm", "config", "app"), sees(tab, "Permission denied"),
+	w.runSteps( // an identity without permissions on locks, which then loses its permissions
+		clickElement(tab, "#who button"), visitView(tab, "#/keys"), logIn(tab, keysOnly), waitForRows(tab, "many/,shared"),
+		followLink(tab, "shared"), waitForText(tab, "Version 1,"), asAdmin("auth", "grant", "rm", "config", "app"), waitForText(tab, "Permission denied"),
 	)
 }
 
@@ -164,7 +165,7 @@ func TestKeysAndAudit(t *testing.T) {
 func evalModule(t *testing.T, tab *Tab, file, expression string) string {
 	t.Helper()
 	script := fmt.Sprintf("window.result = ''; import('/page/%s').then(async (m) => JSON.stringify(%s)).catch(String).then((r) => { window.result = r; })", file, expression)
-	if err := do(func() error { return tab.eval(script) }, until(tab, "window.result")); err != nil {
+	if err := do(func() error { return tab.eval(script) }, waitUntil(tab, "window.result")); err != nil {
 		t.Fatal(err)
 	}
 	result, err := value[string](tab, "window.result")
@@ -228,12 +229,12 @@ func TestKeyAndAuditScripts(t *testing.T) {
 // TestManyKeys pages through large data while the leader is killed, and checks that a second cell shows its own data.
 func TestManyKeys(t *testing.T) {
 	tier.Require(t, tier.Full, "writes 100,000 keys")
-	w := newWorld(t)
+	w := newUIHarness(t)
 	w.putNumbered("big/%06d", 100_000)
-	w.put("large/binary", strings.Repeat("\x00\xfe", 750_000), "large/lines", strings.Repeat("\n", 1_500_000), "large/text", strings.Repeat("é", 750_000),
+	w.putKeys("large/binary", strings.Repeat("\x00\xfe", 750_000), "large/lines", strings.Repeat("\n", 1_500_000), "large/text", strings.Repeat("é", 750_000),
 		"long/"+strings.Repeat("k", 4091), "longest key")
 	for i := range 350 {
-		w.put("counter", fmt.Sprint("count ", i), "tmp/x", "")
+		w.putKeys("counter", fmt.Sprint("count ", i), "tmp/x", "")
 		if _, err := w.client.Delete(t.Context(), sdk.Prefix("tmp/")); err != nil { // an audited action
 			t.Fatal(err)
 		}
@@ -244,28 +245,28 @@ func TestManyKeys(t *testing.T) {
 	}
 	nodes := w.nodes.Nodes()
 	leader := slices.IndexFunc(nodes, func(n *cluster.Node) bool { return n.Name == status.Leader })
-	tab := w.open((leader+1)%len(nodes), "#/keys", phone)
-	w.must(
-		lists(tab, "big/,counter,large/,long/"), follow(tab, "big/"), lists(tab, "000000,.*,000099"),
-		nodes[leader].Kill, follow(tab, "Next"), lists(tab, "000100,.*,000199"),
-		visit(tab, "#/keys?prefix=big/0999"), lists(tab, "099900,.*,099999"),
-		visit(tab, "#/keys?prefix=long/"), sees(tab, "longest key"), click(tab, "main td a"), sees(tab, "Version 1,"),
-		visit(tab, "#/keys?prefix=large/"), sees(tab, "not loaded"), follow(tab, "text"), sees(tab, "1.4 MiB; showing the first 64 KiB"),
-		visit(tab, "#/key/large/binary"), sees(tab, "binary; showing the first 4 KiB"), visit(tab, "#/key/large/lines"), sees(tab, "the first 2 000 lines"),
-		visit(tab, "#/key/counter"), sees(tab, "1 to 50 of 350"), follow(tab, "Older"), sees(tab, "51 to 100 of 350"), sees(tab, "count 299"),
-		visit(tab, "#/audit?name=tmp/"), lists(tab, "(delete keys,?){100}"),
+	tab := w.openTab((leader+1)%len(nodes), "#/keys", phone)
+	w.runSteps(
+		waitForRows(tab, "big/,counter,large/,long/"), followLink(tab, "big/"), waitForRows(tab, "000000,.*,000099"),
+		nodes[leader].Kill, followLink(tab, "Next"), waitForRows(tab, "000100,.*,000199"),
+		visitView(tab, "#/keys?prefix=big/0999"), waitForRows(tab, "099900,.*,099999"),
+		visitView(tab, "#/keys?prefix=long/"), waitForText(tab, "longest key"), clickElement(tab, "main td a"), waitForText(tab, "Version 1,"),
+		visitView(tab, "#/keys?prefix=large/"), waitForText(tab, "not loaded"), followLink(tab, "text"), waitForText(tab, "1.4 MiB; showing the first 64 KiB"),
+		visitView(tab, "#/key/large/binary"), waitForText(tab, "binary; showing the first 4 KiB"), visitView(tab, "#/key/large/lines"), waitForText(tab, "the first 2 000 lines"),
+		visitView(tab, "#/key/counter"), waitForText(tab, "1 to 50 of 350"), followLink(tab, "Older"), waitForText(tab, "51 to 100 of 350"), waitForText(tab, "count 299"),
+		visitView(tab, "#/audit?name=tmp/"), waitForRows(tab, "(delete keys,?){100}"),
 	)
 	for range 3 {
 		before, err := value[string](tab, "document.querySelector('main tbody').textContent")
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.must(follow(tab, "Older"), until(tab, fmt.Sprintf("(document.querySelector('main tbody')?.textContent ?? %q) !== %[1]q", before)))
+		w.runSteps(followLink(tab, "Older"), waitUntil(tab, fmt.Sprintf("(document.querySelector('main tbody')?.textContent ?? %q) !== %[1]q", before)))
 	}
-	w.must(lists(tab, "(delete keys,?){50}"), nodes[leader].Start)
+	w.runSteps(waitForRows(tab, "(delete keys,?){50}"), nodes[leader].Start)
 
-	poll.Eventually(t, "a second cell", func() bool { return w.conch("cells", "create", "billing", "--timeout", "1m") == nil })
-	w.must(func() error { return w.conch("--cell", "billing", "kv", "put", "counter", "of billing") })
-	tab = w.open(0, "cells/billing/#/keys", desktop)
-	w.must(lists(tab, "counter"), follow(tab, "counter"), sees(tab, "Version 1,"), sees(tab, "of billing"), visit(tab, "#/audit?name=tmp/"), sees(tab, "No events match"))
+	poll.Eventually(t, "a second cell", func() bool { return w.runConch("cells", "create", "billing", "--timeout", "1m") == nil })
+	w.runSteps(func() error { return w.runConch("--cell", "billing", "kv", "put", "counter", "of billing") })
+	tab = w.openTab(0, "cells/billing/#/keys", desktop)
+	w.runSteps(waitForRows(tab, "counter"), followLink(tab, "counter"), waitForText(tab, "Version 1,"), waitForText(tab, "of billing"), visitView(tab, "#/audit?name=tmp/"), waitForText(tab, "No events match"))
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// maxPicture is how large a picture may be, since each clone of the repository gets it.
-const maxPicture = 60 << 10
+// maxScreenshotBytes limits the size of a screenshot, because every clone of the repository contains the screenshots.
+const maxScreenshotBytes = 60 << 10
 
 // TestPictures makes the pictures of the documentation in the folder that PICTURES names; make pictures does. Without
 // it the pictures are made and thrown away.
@@ -29,7 +29,7 @@ func TestPictures(t *testing.T) {
 	if dir == "" {
 		dir = t.TempDir()
 	}
-	browser, address := newBrowser(t), newScene(t)
+	browser, address := newBrowser(t), serveDemoCluster(t)
 	for _, x := range []struct {
 		name, view, says string
 		size             size
@@ -47,7 +47,7 @@ func TestPictures(t *testing.T) {
 			}
 			shot, err := chromedp.Run(tab.ctx, chromedp.CaptureScreenshot())
 			if err == nil {
-				shot, err = shrink(shot)
+				shot, err = encodePalettedPNG(shot)
 			}
 			if err == nil {
 				err = os.WriteFile(filepath.Join(dir, "page-"+x.name+"-"+scheme+".png"), shot, 0o644)
@@ -55,16 +55,16 @@ func TestPictures(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if t.Logf("%s, %s: %d bytes", x.name, scheme, len(shot)); len(shot) > maxPicture {
-				t.Errorf("%s, %s: the picture has %d bytes, at most %d are wanted", x.name, scheme, len(shot), maxPicture)
+			if t.Logf("%s, %s: %d bytes", x.name, scheme, len(shot)); len(shot) > maxScreenshotBytes {
+				t.Errorf("%s, %s: the picture has %d bytes, at most %d are wanted", x.name, scheme, len(shot), maxScreenshotBytes)
 			}
 		}
 		stop()
 	}
 }
 
-// overlapping are the rows in which cells cover each other.
-const overlapping = `[...document.querySelectorAll('tbody tr')].filter((row) => {
+// overlappingRowsScript finds the table rows in which cells overlap.
+const overlappingRowsScript = `[...document.querySelectorAll('tbody tr')].filter((row) => {
 	const cells = [...row.cells].filter((c) => c.checkVisibility() && c.innerText).map((c) => c.getBoundingClientRect());
 	return cells.some((a, i) => cells.slice(i + 1).some((b) => a.left < b.right - 1 && b.left < a.right - 1 && a.top < b.bottom - 1 && b.top < a.bottom - 1));
 }).map((row) => row.innerText).join('; ')`
@@ -73,7 +73,7 @@ const overlapping = `[...document.querySelectorAll('tbody tr')].filter((row) => 
 func TestFits(t *testing.T) {
 	const name = "billing/europe/invoices-and-credit-notes/nightly-consolidation-of-all-subsidiaries"
 	const long = "worker-with-a-long-name-01.eu-central-1.internal"
-	browser, address := newBrowser(t), newScene(t, story{
+	browser, address := newBrowser(t), serveDemoCluster(t, lockScenario{
 		name, "consolidate", "platform-engineering", time.Minute, time.Hour,
 		[]string{long, "worker-with-a-long-name-02.eu-central-1.internal"}, 0, 0,
 	})
@@ -108,7 +108,7 @@ func TestFits(t *testing.T) {
 			if err != nil || cut != "" {
 				t.Errorf("%s in %d pixels cuts off: %s, %v", x.view, s.width, cut, err)
 			}
-			over, err := value[string](tab, overlapping)
+			over, err := value[string](tab, overlappingRowsScript)
 			if err != nil || over != "" {
 				t.Errorf("%s in %d pixels has cells over each other: %s, %v", x.view, s.width, over, err)
 			}
@@ -117,8 +117,9 @@ func TestFits(t *testing.T) {
 	}
 }
 
-// shrink encodes a picture with a palette: the page has few colours, and shades of them at the edges of letters.
-func shrink(shot []byte) ([]byte, error) {
+// encodePalettedPNG re-encodes a screenshot with a palette to make the file smaller. The web UI has only a few colours,
+// plus shades at the edges of letters.
+func encodePalettedPNG(shot []byte) ([]byte, error) {
 	in, err := png.Decode(bytes.NewReader(shot))
 	if err != nil {
 		return nil, err
@@ -139,8 +140,8 @@ func shrink(shot []byte) ([]byte, error) {
 		return cmp.Or(cmp.Compare(count[b], count[a]), cmp.Compare(ar, br), cmp.Compare(ag, bg), cmp.Compare(ab, bb))
 	})
 	out := image.NewPaletted(b, nil)
-	for _, c := range colours { // the most frequent ones that differ
-		if len(out.Palette) < 128 && (len(out.Palette) == 0 || distance(out.Palette.Convert(c), c) > 12) {
+	for _, c := range colours { // picks the most frequent distinct colours
+		if len(out.Palette) < 128 && (len(out.Palette) == 0 || colourDistance(out.Palette.Convert(c), c) > 12) {
 			out.Palette = append(out.Palette, c)
 		}
 	}
@@ -158,8 +159,8 @@ func shrink(shot []byte) ([]byte, error) {
 	return small.Bytes(), err
 }
 
-// distance is how much the parts of two colours differ at most, of 255.
-func distance(a, b color.Color) int {
+// colourDistance returns the largest difference between the channels of two colours, from 0 to 255.
+func colourDistance(a, b color.Color) int {
 	ar, ag, ab, _ := a.RGBA()
 	br, bg, bb, _ := b.RGBA()
 	most := 0

@@ -20,19 +20,19 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// A cluster that has run since yesterday, for the pictures: the page and the state machine are real, and the entries
-// of the log have the times of a story.
+// This file simulates a cluster that has run for a day, for the screenshots. The web UI and the state machine are real,
+// and the log entries carry invented times.
 
-// story is a lock: who has it and who waits, for how long and for how long usually.
-type story struct {
+// lockScenario describes the history of one lock: the holder, the waiters, the current hold time and the usual hold time.
+type lockScenario struct {
 	name, cmd, team string
 	usual, held     time.Duration
-	hosts           []string      // the first one holds the lock, the others wait
-	capacity        uint32        // permits; all hosts hold one
-	ttl             time.Duration // of the holder's session; 0: long
+	hosts           []string      // the first host holds the lock, and the other hosts wait
+	capacity        uint32        // the permits of a semaphore; every host holds one permit
+	ttl             time.Duration // the TTL of the holder's session; 0 means a long TTL
 }
 
-var stories = []story{
+var lockScenarios = []lockScenario{
 	{"deploy", "make release", "platform", 6 * time.Minute, 14*time.Hour + 22*time.Minute, []string{"ci-runner-07", "ci-runner-03", "ci-runner-05", "ci-runner-04", "ci-runner-09", "ci-runner-11", "ci-runner-02"}, 0, 0},
 	{"catalogue/import", "import-catalogue", "shop", 9 * time.Minute, 8 * time.Minute, []string{"batch-03", "batch-04", "batch-06", "batch-07"}, 0, 0},
 	{"terraform/network", "terraform apply", "network", 4 * time.Minute, 25 * time.Minute, []string{"ci-runner-12", "ci-runner-10", "ci-runner-08"}, 0, 0},
@@ -46,24 +46,24 @@ var stories = []story{
 	{"dns/zone-push", "push-zones", "network", 8 * time.Second, 6 * time.Second, []string{"edge-1"}, 0, 0},
 }
 
-// scene is the state while the story is told.
-type scene struct {
+// demoCluster holds the state machine to which the scenarios are applied.
+type demoCluster struct {
 	t       *testing.T
 	m       *machine.Machine
 	begin   time.Time
 	hosts   map[string]sessions.ID
 	seq     map[sessions.ID]sessions.Sequence
-	steps   []step
+	steps   []scheduledStep
 	tenures map[string][]*api.LockTenure
 	mu      sync.Mutex
 }
 
-type step struct {
+type scheduledStep struct {
 	at time.Time
 	do func()
 }
 
-func (s *scene) entry(at time.Time, elapsed sessions.Duration, ops ...machine.Op) []machine.Reply {
+func (s *demoCluster) applyEntry(at time.Time, elapsed sessions.Duration, ops ...machine.Op) []machine.Reply {
 	s.t.Helper()
 	b := (&machine.Header{Elapsed: elapsed, Millis: at.UnixMilli(), Level: machine.Newest}).Append(nil)
 	for i, op := range ops {
@@ -84,40 +84,40 @@ func (s *scene) entry(at time.Time, elapsed sessions.Duration, ops ...machine.Op
 	return replies
 }
 
-// host returns the session of a host.
-func (s *scene) host(at time.Time, name string, ttl time.Duration) sessions.ID {
+// hostSession returns the session of a host.
+func (s *demoCluster) hostSession(at time.Time, name string, ttl time.Duration) sessions.ID {
 	if s.hosts[name] == 0 {
 		if ttl == 0 {
 			ttl = 24 * time.Hour
 		}
 		o := &machine.OpenSession{TTL: uint64(ttl.Milliseconds()), Labels: sessions.LabelsOf(map[string]string{"host": name})}
 		copy(o.Nonce[:], name)
-		s.hosts[name] = s.entry(at, 0, o)[0].Session
+		s.hosts[name] = s.applyEntry(at, 0, o)[0].Session
 	}
 	return s.hosts[name]
 }
 
-func (s *scene) request(id sessions.ID) machine.Request {
+func (s *demoCluster) nextRequest(id sessions.ID) machine.Request {
 	s.seq[id]++
 	return machine.Request{Session: id, Sequence: s.seq[id], Acked: s.seq[id] - 1}
 }
 
-func (s *scene) acquire(at time.Time, x story, host string) locks.Token {
+func (s *demoCluster) acquire(at time.Time, x lockScenario, host string) locks.Token {
 	ttl := x.ttl
 	if host != x.hosts[0] {
 		ttl = 0
 	}
-	id := s.host(at, host, ttl)
-	a := &machine.Acquire{Request: s.request(id), Items: []locks.Item{{Name: locks.Name(x.name)}}}
+	id := s.hostSession(at, host, ttl)
+	a := &machine.Acquire{Request: s.nextRequest(id), Items: []locks.Item{{Name: locks.Name(x.name)}}}
 	if x.capacity > 0 {
 		a.Items[0].Mode, a.Items[0].Permits, a.Items[0].Capacity = locks.Permits, 1, x.capacity
 	}
 	a.Labels = sessions.LabelsOf(map[string]string{"host": host, "cmd": x.cmd, "team": x.team, "pid": fmt.Sprint(2000 + 37*id)})
-	return s.entry(at, 0, a)[0].Claim.Token
+	return s.applyEntry(at, 0, a)[0].Claim.Token
 }
 
-// tell plans what happens to a lock: nineteen tenures that are over, the present one, and the queue.
-func (s *scene) tell(now time.Time, x story, chance *rand.Rand) {
+// scheduleScenario schedules the steps of a scenario: nineteen past tenures, the current tenure and the waiters.
+func (s *demoCluster) scheduleScenario(now time.Time, x lockScenario, chance *rand.Rand) {
 	vary := func(d time.Duration) time.Duration { return d * time.Duration(80+chance.IntN(40)) / 100 }
 	since := now.Add(-x.held)
 	at := since
@@ -128,27 +128,27 @@ func (s *scene) tell(now time.Time, x story, chance *rand.Rand) {
 		if at = from; from.Before(s.begin) || x.capacity > 0 {
 			break
 		}
-		s.steps = append(s.steps, step{from, func() {
+		s.steps = append(s.steps, scheduledStep{from, func() {
 			token := s.acquire(from, x, host)
 			t := &api.LockTenure{
 				Name: x.name, Token: uint64(token), Session: uint64(s.hosts[host]), Labels: map[string]string{"host": host, "cmd": x.cmd},
 				FromUnixMs: from.UnixMilli(), ToUnixMs: end.UnixMilli(), Ended: api.EndReason_END_RELEASED,
 			}
 			s.tenures[x.name] = append(s.tenures[x.name], t)
-			s.steps = append(s.steps, step{end, func() {
+			s.steps = append(s.steps, scheduledStep{end, func() {
 				if x.name == "deploy" && i == 4 {
 					t.Ended, t.Reason, t.By = api.EndReason_END_BROKEN, "runner was rebooted, job gone", "oncall@desk-4"
-					s.entry(end, 0, &machine.Break{Name: locks.Name(x.name), Token: token, Reason: t.Reason, By: t.By})
+					s.applyEntry(end, 0, &machine.Break{Name: locks.Name(x.name), Token: token, Reason: t.Reason, By: t.By})
 					return
 				}
 				id := s.hosts[host]
-				s.entry(end, 0, &machine.Release{Request: s.request(id), Name: locks.Name(x.name), Token: token})
+				s.applyEntry(end, 0, &machine.Release{Request: s.nextRequest(id), Name: locks.Name(x.name), Token: token})
 			}})
 		}})
 	}
 	for i, host := range x.hosts {
 		from := since.Add(time.Duration(i) * x.held / time.Duration(len(x.hosts)+1))
-		s.steps = append(s.steps, step{from, func() {
+		s.steps = append(s.steps, scheduledStep{from, func() {
 			if token := s.acquire(from, x, host); token != 0 {
 				s.tenures[x.name] = append(s.tenures[x.name], &api.LockTenure{
 					Name: x.name, Token: uint64(token), Session: uint64(s.hosts[host]), Labels: map[string]string{"host": host, "cmd": x.cmd}, FromUnixMs: from.UnixMilli(),
@@ -158,17 +158,18 @@ func (s *scene) tell(now time.Time, x story, chance *rand.Rand) {
 	}
 }
 
-// newScene tells all stories and more, and serves the page of the cluster in which they happened.
-func newScene(t *testing.T, more ...story) string {
+// serveDemoCluster applies the standard scenarios and the additional scenarios, serves the web UI of the resulting
+// cluster, and returns the address.
+func serveDemoCluster(t *testing.T, more ...lockScenario) string {
 	now := time.Now()
-	s := &scene{
+	s := &demoCluster{
 		t: t, m: machine.New(machine.Limits{}), begin: now.Add(-40 * time.Hour), hosts: map[string]sessions.ID{},
 		seq: map[sessions.ID]sessions.Sequence{}, tenures: map[string][]*api.LockTenure{},
 	}
 	t.Cleanup(s.m.Close)
 	chance := rand.New(rand.NewPCG(1, 2))
-	for _, x := range slices.Concat(stories, more) {
-		s.tell(now, x, chance)
+	for _, x := range slices.Concat(lockScenarios, more) {
+		s.scheduleScenario(now, x, chance)
 	}
 	for i, x := range []struct {
 		name  string
@@ -180,22 +181,22 @@ func newScene(t *testing.T, more ...story) string {
 		{"scheduler", []string{"batch-01", "batch-02"}, "ready, 212 jobs"},
 	} {
 		at := now.Add(-time.Duration(26-5*i) * time.Hour)
-		s.steps = append(s.steps, step{at, func() {
+		s.steps = append(s.steps, scheduledStep{at, func() {
 			for _, host := range x.hosts {
-				s.entry(at, 0, &machine.Campaign{Request: s.request(s.host(at, host, 0)), Name: locks.Name(x.name), Value: []byte(x.value), Labels: sessions.LabelsOf(map[string]string{"host": host})})
+				s.applyEntry(at, 0, &machine.Campaign{Request: s.nextRequest(s.hostSession(at, host, 0)), Name: locks.Name(x.name), Value: []byte(x.value), Labels: sessions.LabelsOf(map[string]string{"host": host})})
 			}
 		}})
 	}
-	for len(s.steps) > 0 { // a step may plan others
-		next := slices.MinFunc(s.steps, func(a, b step) int { return a.at.Compare(b.at) })
-		s.steps = slices.DeleteFunc(s.steps, func(x step) bool { return x.at.Equal(next.at) })
+	for len(s.steps) > 0 { // a step may schedule further steps
+		next := slices.MinFunc(s.steps, func(a, b scheduledStep) int { return a.at.Compare(b.at) })
+		s.steps = slices.DeleteFunc(s.steps, func(x scheduledStep) bool { return x.at.Equal(next.at) })
 		next.do()
 	}
-	s.entry(now, 75*sessions.Second) // in which the holder with the short TTL was not heard
-	return s.serve()
+	s.applyEntry(now, 75*sessions.Second) // the holder with the short TTL sent no keep-alive in this time
+	return s.serveUI()
 }
 
-func (s *scene) serve() string {
+func (s *demoCluster) serveUI() string {
 	mux := http.NewServeMux()
 	server := httptest.NewServer(mux)
 	s.t.Cleanup(server.Close)
@@ -212,7 +213,7 @@ func (s *scene) serve() string {
 			return true
 		},
 		Machine: func() *machine.Machine { return s.m },
-		Status:  func(bool) *api.StatusResponse { return nodes(s.m, endpoint) },
+		Status:  func(bool) *api.StatusResponse { return sampleStatus(s.m, endpoint) },
 		Part:    func(*http.Request) *page.Part { return nil },
 		See:     func(*http.Request, string) *api.Error { return nil },
 		Shows:   func(*http.Request, string) bool { return true },
@@ -233,15 +234,15 @@ func (s *scene) serve() string {
 			}
 			list = append(list, one)
 		}
-		_ = json.NewEncoder(w).Encode(map[string]any{"tenures": list}) // the browser has gone
+		_ = json.NewEncoder(w).Encode(map[string]any{"tenures": list}) // fails only if the browser has left
 	})
 	mux.HandleFunc("POST /conch.v1.Conch/ElectionHistory", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
 	serveJobs(mux)
 	return server.URL
 }
 
-// nodes are five nodes, of which one is down and one has a certificate that expires soon.
-func nodes(m *machine.Machine, endpoint string) *api.StatusResponse {
+// sampleStatus returns the status of five nodes. One node is down, and another node has a certificate that expires soon.
+func sampleStatus(m *machine.Machine, endpoint string) *api.StatusResponse {
 	now := time.Now()
 	r := &api.StatusResponse{
 		Rights: api.RightsMode_RIGHTS_ON, Cell: "default", Node: "n1", Leader: "n1", LeaderSinceUnixMs: now.Add(-11 * 24 * time.Hour).UnixMilli(), Revision: m.Store().Revision(), StateBytes: 412 << 20, QuotaBytes: 2 << 30,

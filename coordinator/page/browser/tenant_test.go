@@ -12,9 +12,9 @@ import (
 
 // TestTenant: an identity that is limited to a path sees its part in each view, and no figures of what it may not know.
 func TestTenant(t *testing.T) {
-	w := newWorld(t)
-	w.hold("host-a", "team-a/job")
-	w.hold("host-b", "team-b/job")
+	w := newUIHarness(t)
+	w.holdLock("host-a", "team-a/job")
+	w.holdLock("host-b", "team-b/job")
 	path, err := binary()
 	if err != nil {
 		t.Fatal(err)
@@ -29,31 +29,31 @@ func TestTenant(t *testing.T) {
 		}
 	}
 	poll.Eventually(t, "a feature level with access control", func() bool { return conch("auth enable --now --out "+admin)() == nil })
-	w.must(
+	w.runSteps(
 		conch("--credential-file "+admin+" auth credential create team-a/ann --out "+tenant),
 		conch("--credential-file "+admin+" auth grant add client team-a/ --under team-a"),
 		conch("--credential-file "+admin+" once team-b/nightly --every 24h -- true"),
 	)
-	tab := w.open(0, "#/", desktop)
+	tab := w.openTab(0, "#/", desktop)
 	login := func(file, who string) {
 		t.Helper()
 		token, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.must(
-			until(tab, "document.getElementById('token')"), func() error { return tab.eval("document.getElementById('token').focus()") },
-			press(tab, append(strings.Split(strings.TrimSpace(string(token)), ""), "Enter")...), sees(tab, who+" Log out"),
+		w.runSteps(
+			waitUntil(tab, "document.getElementById('token')"), func() error { return tab.eval("document.getElementById('token').focus()") },
+			pressKeys(tab, append(strings.Split(strings.TrimSpace(string(token)), ""), "Enter")...), waitForText(tab, who+" Log out"),
 		)
 	}
 	login(admin, "admin")
-	w.must(press(tab, "6"), sees(tab, "team-b/nightly"), click(tab, "#who button")) // the next identity sees nothing of this
+	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "team-b/nightly"), clickElement(tab, "#who button")) // the next identity sees nothing of this
 	login(tenant, "team-a/ann")
 	for key, view := range map[string]string{"1": "Overview", "2": "Locks", "3": "Elections", "4": "Sessions", "5": "Cluster", "6": "Jobs"} {
-		w.must(press(tab, key), until(tab, "document.querySelector('main')?.innerText.startsWith('"+view+"')"))
+		w.runSteps(pressKeys(tab, key), waitUntil(tab, "document.querySelector('main')?.innerText.startsWith('"+view+"')"))
 		listed := key == "1" || key == "2"
 		if listed { // rows come after the heading
-			w.must(sees(tab, "team-a/job"))
+			w.runSteps(waitForText(tab, "team-a/job"))
 		}
 		text, err := value[string](tab, "document.querySelector('main').innerText")
 		if err != nil {
@@ -68,5 +68,5 @@ func TestTenant(t *testing.T) {
 			}
 		}
 	}
-	w.must(press(tab, "6"), sees(tab, "conch once ls PREFIX"))
+	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "conch once ls PREFIX"))
 }

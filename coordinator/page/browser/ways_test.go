@@ -11,30 +11,30 @@ import (
 
 // TestWays: names lead to their views, Enter opens the only match of a search, and a phone has rows to tap.
 func TestWays(t *testing.T) {
-	browser, address := newBrowser(t), newScene(t)
-	w := &world{t: t}
+	browser, address := newBrowser(t), serveDemoCluster(t)
+	w := &uiHarness{t: t}
 	tab, stop, err := open(browser, address+"/#/locks", desktop)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stop()
-	at := func(view string) func() error { return until(tab, fmt.Sprintf("location.hash === %q", view)) }
+	at := func(view string) func() error { return waitUntil(tab, fmt.Sprintf("location.hash === %q", view)) }
 	enter := func(search string) func() error {
 		return func() error {
-			return do(press(tab, "/"), func() error { return tab.eval("document.activeElement.select()") }, press(tab, append(strings.Split(search, ""), "Enter")...))
+			return do(pressKeys(tab, "/"), func() error { return tab.eval("document.activeElement.select()") }, pressKeys(tab, append(strings.Split(search, ""), "Enter")...))
 		}
 	}
-	w.must(
-		click(tab, "a[href='#/host/batch-01']"), sees(tab, "holds cron/invoices"), click(tab, "[data-table=elections] a"), sees(tab, "Led by batch-01 for"),
-		click(tab, "[data-table=queue] a[href^='#/session/']"), sees(tab, "Host: batch-02"), sees(tab, "scheduler candidate"),
-		enter("pay-01"), at("#/lock/payments%2Fsettlement"), sees(tab, "Held by pay-02"), // a host that waits
-		until(tab, "document.querySelectorAll('.time rect.waits').length === 1 && document.querySelectorAll('.time rect.held').length === 1"),
-		enter("ledger/"), at("#/election/ledger%2Fwriter"), sees(tab, "Led by ledger-1"), // in another view than that of locks
-		enter("etl/"), until(tab, "document.activeElement.textContent === 'etl/clickstream'"), at("#/locks?q=etl%2F"), // one of two
+	w.runSteps(
+		clickElement(tab, "a[href='#/host/batch-01']"), waitForText(tab, "holds cron/invoices"), clickElement(tab, "[data-table=elections] a"), waitForText(tab, "Led by batch-01 for"),
+		clickElement(tab, "[data-table=queue] a[href^='#/session/']"), waitForText(tab, "Host: batch-02"), waitForText(tab, "scheduler candidate"),
+		enter("pay-01"), at("#/lock/payments%2Fsettlement"), waitForText(tab, "Held by pay-02"), // a host that waits
+		waitUntil(tab, "document.querySelectorAll('.time rect.waits').length === 1 && document.querySelectorAll('.time rect.held').length === 1"),
+		enter("ledger/"), at("#/election/ledger%2Fwriter"), waitForText(tab, "Led by ledger-1"), // in another view than that of locks
+		enter("etl/"), waitUntil(tab, "document.activeElement.textContent === 'etl/clickstream'"), at("#/locks?q=etl%2F"), // one of two
 	)
-	w.must(func() error {
+	w.runSteps(func() error {
 		return tab.eval("import('./page/head.js').then((m) => { window.hues = ['production', 'eu-prod', 'staging', 'preprod', 'conch'].map(m.hue); })")
-	}, until(tab, "window.hues"))
+	}, waitUntil(tab, "window.hues"))
 	hues, err := value[[]int](tab, "window.hues")
 	if err != nil || hues[0] != hues[1] || hues[2] != hues[3] || hues[0] == hues[2] || hues[4] < 140 {
 		t.Errorf("production twice, staging twice and another cluster have the hues %v, %v", hues, err)
@@ -45,12 +45,12 @@ func TestWays(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stop()
-	w.must(
-		until(small, "document.querySelector('main td a') && ![...document.querySelectorAll('main td button')].some((b) => b.checkVisibility())"),
+	w.runSteps(
+		waitUntil(small, "document.querySelector('main td a') && ![...document.querySelectorAll('main td button')].some((b) => b.checkVisibility())"),
 		func() error {
 			return small.eval("const r = document.querySelector('main tbody tr').getBoundingClientRect(); document.elementFromPoint(r.left + 2, r.bottom - 3).click()")
 		},
-		sees(small, "TTL:"), sees(small, "End session…"),
+		waitForText(small, "TTL:"), waitForText(small, "End session…"),
 	)
 	if faults := slices.Concat(tab.wrong(), small.wrong()); len(faults) > 0 {
 		t.Errorf("the page has faults: %q", faults)
@@ -60,19 +60,19 @@ func TestWays(t *testing.T) {
 // TestCommandsToCopy: a shell reads each name in a command as it is, and runs nothing in it.
 func TestCommandsToCopy(t *testing.T) {
 	names := []string{"it's $(echo a) `echo b` \\ \"c\" *;d", "-x", "=ls", "~", "a\u202e'b\\n"}
-	var more []story
+	var more []lockScenario
 	for i, name := range names {
-		more = append(more, story{name: name, usual: 48 * time.Hour, held: time.Duration(101+i) * time.Second, hosts: []string{fmt.Sprint("odd-", i)}})
+		more = append(more, lockScenario{name: name, usual: 48 * time.Hour, held: time.Duration(101+i) * time.Second, hosts: []string{fmt.Sprint("odd-", i)}})
 	}
-	browser, address := newBrowser(t), newScene(t, more...)
-	w := &world{t: t}
+	browser, address := newBrowser(t), serveDemoCluster(t, more...)
+	w := &uiHarness{t: t}
 	tab, stop, err := open(browser, address, desktop)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stop()
 	for i, name := range names {
-		w.must(func() error { return tab.eval(fmt.Sprintf("location.hash = '#/lock/' + encodeURIComponent(%q)", name)) }, sees(tab, fmt.Sprint("Held by odd-", i)))
+		w.runSteps(func() error { return tab.eval(fmt.Sprintf("location.hash = '#/lock/' + encodeURIComponent(%q)", name)) }, waitForText(tab, fmt.Sprint("Held by odd-", i)))
 		line, err := value[string](tab, "document.querySelector('.commands code').textContent")
 		if err != nil {
 			t.Fatal(err)
@@ -88,10 +88,10 @@ func TestCommandsToCopy(t *testing.T) {
 			t.Errorf("%s gives %q, want %q, %v", line, got, want, err)
 		}
 	}
-	w.must(
+	w.runSteps(
 		func() error {
 			return tab.eval("navigator.clipboard.writeText = async (line) => { window.copied = line; }; document.querySelector('.commands button').focus()")
 		},
-		press(tab, "Enter"), until(tab, "window.copied === document.querySelector('.commands code').textContent"),
+		pressKeys(tab, "Enter"), waitUntil(tab, "window.copied === document.querySelector('.commands code').textContent"),
 	)
 }

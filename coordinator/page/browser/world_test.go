@@ -34,16 +34,16 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// world is a cluster of real nodes, a client, and a browser.
-type world struct {
-	t       *testing.T
-	browser context.Context
-	nodes   *cluster.Cluster
-	client  *sdk.Client
-	beside  []string // other hosts that pages may ask, such as https://127.0.0.1:1
+// uiHarness holds a cluster of real nodes, a client and a browser.
+type uiHarness struct {
+	t            *testing.T
+	browser      context.Context
+	nodes        *cluster.Cluster
+	client       *sdk.Client
+	allowedHosts []string // other hosts that the web UI may contact, such as https://127.0.0.1:1
 }
 
-// newBrowser starts a browser. Without one on this machine the test is skipped, unless it must run.
+// newBrowser starts a browser. If no browser is installed, the test is skipped, unless browser tests are required.
 func newBrowser(t *testing.T) context.Context {
 	t.Helper()
 	browser, stop, err := start(t.Context())
@@ -57,9 +57,9 @@ func newBrowser(t *testing.T) context.Context {
 	return browser
 }
 
-func newWorld(t *testing.T) *world {
+func newUIHarness(t *testing.T) *uiHarness {
 	t.Helper()
-	w := &world{t: t, browser: newBrowser(t)}
+	w := &uiHarness{t: t, browser: newBrowser(t)}
 	path, err := binary()
 	if err != nil {
 		t.Fatal(err)
@@ -80,8 +80,8 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// conch runs a command at the first node.
-func (w *world) conch(args ...string) error {
+// runConch runs a conch command against the first node.
+func (w *uiHarness) runConch(args ...string) error {
 	path, err := binary()
 	if err != nil {
 		return err
@@ -91,46 +91,46 @@ func (w *world) conch(args ...string) error {
 	return err
 }
 
-// enableRights switches rights on, and writes the access token of the administrator to a file.
-func (w *world) enableRights(admin string) {
+// enableAuth enables authentication, and writes the administrator's access token to the file admin.
+func (w *uiHarness) enableAuth(admin string) {
 	w.t.Helper()
-	poll.Eventually(w.t, "a feature level with access control", func() bool { return w.conch("auth", "enable", "--now", "--out", admin) == nil })
+	poll.Eventually(w.t, "a feature level with access control", func() bool { return w.runConch("auth", "enable", "--now", "--out", admin) == nil })
 }
 
-// session opens a session of a host.
-func (w *world) session(host string) *sdk.Session {
+// openSession opens a session of a host.
+func (w *uiHarness) openSession(host string) *sdk.Session {
 	w.t.Helper()
-	s, err := w.client.NewSession(w.t.Context(), sdk.WithTTL(20*time.Second), sdk.WithLabels(labels(host)))
+	s, err := w.client.NewSession(w.t.Context(), sdk.WithTTL(20*time.Second), sdk.WithLabels(hostLabels(host)))
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	return s
 }
 
-func labels(host string) map[string]string {
+func hostLabels(host string) map[string]string {
 	return map[string]string{"host": host, "cmd": "make release", "team": "platform", "pid": "4711"}
 }
 
-// hold takes a lock for a host.
-func (w *world) hold(host, name string, opts ...sdk.LockOption) *sdk.Lock {
+// holdLock acquires a lock for a host.
+func (w *uiHarness) holdLock(host, name string, opts ...sdk.LockOption) *sdk.Lock {
 	w.t.Helper()
-	l, err := w.session(host).Lock(w.t.Context(), name, append(opts, sdk.WithLockLabels(labels(host)))...)
+	l, err := w.openSession(host).Lock(w.t.Context(), name, append(opts, sdk.WithLockLabels(hostLabels(host)))...)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	return l
 }
 
-// await lets a host wait for a lock, and returns once it is in the queue.
-func (w *world) await(host, name string) {
+// queueForLock makes a host wait for a lock, and returns when the host is in the queue.
+func (w *uiHarness) queueForLock(host, name string) {
 	w.t.Helper()
-	before := w.show(name).WaiterCount
-	s := w.session(host)
-	go func() { _, _ = s.Lock(w.t.Context(), name, sdk.WithLockLabels(labels(host))) }() // ends with the test
-	poll.Eventually(w.t, host+" to queue for "+name, func() bool { return w.show(name).WaiterCount != before })
+	before := w.lockInfo(name).WaiterCount
+	s := w.openSession(host)
+	go func() { _, _ = s.Lock(w.t.Context(), name, sdk.WithLockLabels(hostLabels(host))) }() // ends with the test
+	poll.Eventually(w.t, host+" to queue for "+name, func() bool { return w.lockInfo(name).WaiterCount != before })
 }
 
-func (w *world) show(name string) sdk.LockInfo {
+func (w *uiHarness) lockInfo(name string) sdk.LockInfo {
 	w.t.Helper()
 	l, err := w.client.ShowLock(w.t.Context(), name)
 	if err != nil {
@@ -139,8 +139,9 @@ func (w *world) show(name string) sdk.LockInfo {
 	return l
 }
 
-// open opens the page of a node. At the end of the test it must have had no faults, and have asked no other host.
-func (w *world) open(node int, view string, s size) *Tab {
+// openTab opens the web UI of a node. When the test ends, the tab must have had no errors and must have contacted no other
+// host.
+func (w *uiHarness) openTab(node int, view string, s size) *Tab {
 	w.t.Helper()
 	endpoint := w.nodes.Nodes()[node].Endpoint
 	tab, stop, err := open(w.browser, "http://"+endpoint+"/"+view, s)
@@ -148,7 +149,7 @@ func (w *world) open(node int, view string, s size) *Tab {
 		w.t.Fatal(err)
 	}
 	w.t.Cleanup(func() {
-		hosts := w.beside
+		hosts := w.allowedHosts
 		for _, e := range w.nodes.Endpoints() {
 			hosts = append(hosts, "http://"+e)
 		}
@@ -165,20 +166,20 @@ func (w *world) open(node int, view string, s size) *Tab {
 	return tab
 }
 
-// must fails the test if a step of it did.
-func (w *world) must(steps ...func() error) {
+// runSteps runs the steps in order, and fails the test if a step fails.
+func (w *uiHarness) runSteps(steps ...func() error) {
 	w.t.Helper()
 	if err := do(steps...); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func sees(t *Tab, text string) func() error { return func() error { return t.sees(text) } }
-func until(t *Tab, expression string) func() error {
+func waitForText(t *Tab, text string) func() error { return func() error { return t.sees(text) } }
+func waitUntil(t *Tab, expression string) func() error {
 	return func() error { return t.until(expression) }
 }
-func press(t *Tab, keys ...string) func() error { return func() error { return t.press(keys...) } }
-func click(t *Tab, selector string) func() error {
+func pressKeys(t *Tab, keys ...string) func() error { return func() error { return t.press(keys...) } }
+func clickElement(t *Tab, selector string) func() error {
 	return func() error {
 		if err := t.until(fmt.Sprintf("document.querySelector(%q)", selector)); err != nil {
 			return err

@@ -18,14 +18,14 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// rule is how a worker fences its writes.
-type rule string
+// fencingRule is the method by which a worker fences its writes.
+type fencingRule string
 
 const (
-	goRule      rule = "go"      // Advance and Check
-	triggerRule rule = "trigger" // conch_fence_advance and a protected table
+	goRule      fencingRule = "go"      // Advance and Check
+	triggerRule fencingRule = "trigger" // conch_fence_advance and a protected table
 	// checkOnlyRule is a planted bug: the worker checks every write, but does not advance the fence before it reads.
-	checkOnlyRule rule = "check-only"
+	checkOnlyRule fencingRule = "check-only"
 )
 
 // fencer is fence.SQL or fence.MySQL.
@@ -37,8 +37,9 @@ type fencer interface {
 
 var fencers = map[string]fencer{"pgx": fence.SQL{}, "sqlite": fence.SQL{}, "mysql": fence.MySQL{}}
 
-// runWorker is a process that adds 1 to the balance again and again. It reports each step, and then waits for a line of input.
-func runWorker(endpoints, driver, dsn string, r rule, lockName string) error {
+// runWorker is the main function of a worker process, which repeatedly adds 1 to the balance. The worker reports each
+// step, and then waits for a line of input.
+func runWorker(endpoints, driver, dsn string, r fencingRule, lockName string) error {
 	ctx := context.Background()
 	db, err := sql.Open(driver, dsn)
 	if err != nil {
@@ -74,7 +75,7 @@ func runWorker(endpoints, driver, dsn string, r rule, lockName string) error {
 	}
 }
 
-func addOne(ctx context.Context, db *sql.DB, f fencer, r rule, token sdk.Token, report func(string)) (err error) {
+func addOne(ctx context.Context, db *sql.DB, f fencer, r fencingRule, token sdk.Token, report func(string)) (err error) {
 	switch r {
 	case goRule:
 		err = f.Advance(ctx, db, "balance", token)
@@ -109,7 +110,7 @@ func addOne(ctx context.Context, db *sql.DB, f fencer, r rule, token sdk.Token, 
 	return tx.Commit()
 }
 
-// worker controls a process of runWorker.
+// worker controls a process that executes runWorker.
 type worker struct {
 	t       *testing.T
 	cmd     *exec.Cmd
@@ -123,25 +124,25 @@ func startWorker(t *testing.T, args ...string) *worker {
 	w := &worker{t: t, cmd: exec.Command(os.Args[0], append([]string{"worker"}, args...)...)}
 	var err error
 	w.in, err = w.cmd.StdinPipe()
-	must(t, err)
+	requireNoError(t, err)
 	out, err := w.cmd.StdoutPipe()
-	must(t, err)
+	requireNoError(t, err)
 	w.out, w.lines, w.cmd.Stderr = out.(*os.File), bufio.NewScanner(out), os.Stderr
-	background(t, w.cmd, nil)
-	w.await()
+	startInBackground(t, w.cmd, nil)
+	w.nextReport()
 	return w
 }
 
-// proceed lets the worker take its next step, even if the worker is paused.
-func (w *worker) proceed() {
-	must(w.t, w.cmd.Process.Signal(syscall.SIGCONT))
+// allowNextStep lets the worker take its next step, even if the worker is paused.
+func (w *worker) allowNextStep() {
+	requireNoError(w.t, w.cmd.Process.Signal(syscall.SIGCONT))
 	_, err := io.WriteString(w.in, "\n")
-	must(w.t, err)
+	requireNoError(w.t, err)
 }
 
-// await returns the worker's next report.
-func (w *worker) await() string {
-	must(w.t, w.out.SetReadDeadline(time.Now().Add(poll.Timeout)))
+// nextReport returns the worker's next report.
+func (w *worker) nextReport() string {
+	requireNoError(w.t, w.out.SetReadDeadline(time.Now().Add(poll.Timeout)))
 	if !w.lines.Scan() {
 		w.t.Fatalf("a worker has exited or is blocked: %v", w.lines.Err())
 	}
@@ -154,8 +155,8 @@ func (w *worker) await() string {
 // runTo runs the worker to a step or to the end of its attempt, and returns its last report.
 func (w *worker) runTo(step string) string {
 	for {
-		w.proceed()
-		if report := w.await(); report == step || report == "committed" || strings.HasPrefix(report, "failed") {
+		w.allowNextStep()
+		if report := w.nextReport(); report == step || report == "committed" || strings.HasPrefix(report, "failed") {
 			return report
 		}
 	}
@@ -170,11 +171,11 @@ func (w *worker) mustRunTo(step string) {
 
 func (w *worker) pauseAt(step string) {
 	w.mustRunTo(step)
-	must(w.t, w.cmd.Process.Signal(syscall.SIGSTOP))
+	requireNoError(w.t, w.cmd.Process.Signal(syscall.SIGSTOP))
 }
 
 // testBalance pauses three workers past their TTL at the worst moments, and compares the balance with the number of commits.
-func testBalance(t *testing.T, endpoints, driver, dsn string, db *sql.DB, r rule) {
+func testBalance(t *testing.T, endpoints, driver, dsn string, db *sql.DB, r fencingRule) {
 	t.Parallel()
 	start := func() *worker { return startWorker(t, endpoints, driver, dsn, string(r), t.Name()) }
 	a, b, c := start(), start(), start()
@@ -195,12 +196,12 @@ func testBalance(t *testing.T, endpoints, driver, dsn string, db *sql.DB, r rule
 	// 3. B is paused before its commit. On PostgreSQL, C reads during the pause. On MySQL, C has to wait for B.
 	b.pauseAt("written")
 	if driver == "mysql" && r != checkOnlyRule {
-		c.proceed()
+		c.allowNextStep()
 		poll.Eventually(t, "C waits for B", func() bool {
 			return queryInt(t, db, "SELECT count(*) FROM information_schema.processlist WHERE info LIKE 'INSERT INTO conch_fence%'") > 0
 		})
 		b.mustRunTo("committed")
-		c.await()
+		c.nextReport()
 	} else {
 		c.mustRunTo("read")
 		b.runTo("committed")
@@ -217,7 +218,7 @@ func testBalance(t *testing.T, endpoints, driver, dsn string, db *sql.DB, r rule
 	t.Logf("%d commits, balance %d", commits, balance)
 	wantLost := 0
 	if r == checkOnlyRule {
-		wantLost = 3 // both writes of round 2, and that of round 3
+		wantLost = 3 // both writes of round 2, and the write of round 3
 	}
 	if commits-balance != wantLost {
 		t.Errorf("%d of %d updates were lost, want %d", commits-balance, commits, wantLost)
@@ -229,7 +230,7 @@ func TestBalance(t *testing.T) {
 	server := startPostgres(t)
 	endpoints := startConch(t, server.conch)
 	account := []string{"CREATE TABLE account (balance INTEGER)", "INSERT INTO account VALUES (0)"}
-	for _, r := range []rule{goRule, triggerRule, checkOnlyRule} {
+	for _, r := range []fencingRule{goRule, triggerRule, checkOnlyRule} {
 		for _, route := range []string{"postgres", "pgbouncer"} {
 			t.Run(route+"/"+string(r), func(t *testing.T) {
 				name := server.newDatabase(t)
@@ -239,21 +240,21 @@ func TestBalance(t *testing.T) {
 				}
 				db := openDB(t, "pgx", dsn)
 				execAll(t, db, account...)
-				must(t, fence.SQL{}.Create(t.Context(), db))
+				requireNoError(t, fence.SQL{}.Create(t.Context(), db))
 				if r == triggerRule {
-					server.install(t, openDB(t, "pgx", server.DSN("app", name)))
+					server.installFence(t, openDB(t, "pgx", server.DSN("app", name)))
 					execAll(t, db, "CALL conch_fence_protect('account', 'balance')")
 				}
 				testBalance(t, endpoints, "pgx", dsn, db, r)
 			})
 		}
 	}
-	for _, r := range []rule{goRule, checkOnlyRule} {
+	for _, r := range []fencingRule{goRule, checkOnlyRule} {
 		t.Run("mariadb/"+string(r), func(t *testing.T) {
 			_, dsn := startMariaDB(t)
 			db := openDB(t, "mysql", dsn)
 			execAll(t, db, account...)
-			must(t, fence.MySQL{}.Create(t.Context(), db))
+			requireNoError(t, fence.MySQL{}.Create(t.Context(), db))
 			testBalance(t, endpoints, "mysql", dsn, db, r)
 		})
 	}

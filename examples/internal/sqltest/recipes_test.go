@@ -14,11 +14,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// recipe returns the code block of docs/fencing.md that contains a text.
-func recipe(t *testing.T, text string) string {
+// recipeFromDocs returns the code block of docs/fencing.md that contains a text.
+func recipeFromDocs(t *testing.T, text string) string {
 	t.Helper()
 	pages, err := docexamples.Pages("../../../docs")
-	must(t, err)
+	requireNoError(t, err)
 	for _, page := range pages {
 		for _, e := range page.Examples {
 			if page.Name == "fencing.md" && strings.Contains(e.Text, text) {
@@ -36,7 +36,7 @@ type shell struct {
 	env []string
 }
 
-func (s shell) run(script string) (string, error) {
+func (s shell) runScript(script string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), poll.Timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-ec", script)
@@ -47,7 +47,7 @@ func (s shell) run(script string) (string, error) {
 
 func (s shell) mustRun(t *testing.T, script string) {
 	t.Helper()
-	if out, err := s.run(script); err != nil {
+	if out, err := s.runScript(script); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }
@@ -58,19 +58,19 @@ func TestPostgresRecipes(t *testing.T) {
 	server := startPostgres(t)
 	endpoints := startConch(t, server.conch)
 	wrapperDir, err := filepath.Abs("../../fencedjob")
-	must(t, err)
+	requireNoError(t, err)
 	modules, err := filepath.Abs("node_modules")
-	must(t, err)
+	requireNoError(t, err)
 	const insert = `"INSERT INTO orders VALUES ('book')"`
 	for _, client := range []struct{ name, probe, interpreter, unchanged, documented string }{
 		{"psql", "psql --version", "sh", "psql -Xc " + insert, ""},
 		{
 			"psycopg", "/usr/bin/python3 -c 'import psycopg'", "/usr/bin/python3",
-			"import psycopg\npsycopg.connect(autocommit=True).execute(" + insert + ")", recipe(t, "import os, psycopg"),
+			"import psycopg\npsycopg.connect(autocommit=True).execute(" + insert + ")", recipeFromDocs(t, "import os, psycopg"),
 		},
 		{
 			"node-postgres", `node -e 'require("pg")'`, "node",
-			"import pg from 'pg'; const db = new pg.Pool(); await db.query(" + insert + "); await db.end();", recipe(t, "import pg"),
+			"import pg from 'pg'; const db = new pg.Pool(); await db.query(" + insert + "); await db.end();", recipeFromDocs(t, "import pg"),
 		},
 	} {
 		t.Run(client.name, func(t *testing.T) {
@@ -79,17 +79,19 @@ func TestPostgresRecipes(t *testing.T) {
 				"PATH=" + strings.Join([]string{filepath.Dir(server.conch), wrapperDir, server.Bin, os.Getenv("PATH")}, ":"),
 				"PGHOST=" + server.Dir, "PGUSER=app", "PGDATABASE=" + database, "CONCH_ENDPOINTS=" + endpoints, "CONCH_TIMEOUT=1m",
 			}}
-			must(t, os.Symlink(modules, filepath.Join(sh.dir, "node_modules")))
-			if _, err := sh.run(client.probe); err != nil {
-				missing(t, client.name)
+			requireNoError(t, os.Symlink(modules, filepath.Join(sh.dir, "node_modules")))
+			if _, err := sh.runScript(client.probe); err != nil {
+				skipOrFailMissing(t, client.name)
 			}
 			db := openDB(t, "pgx", server.DSN("app", database))
 			execAll(t, db, "CREATE TABLE orders (item text)")
-			sh.mustRun(t, recipe(t, "conch fence sql"))
-			install := func(text string) { must(t, os.WriteFile(filepath.Join(sh.dir, "program.mjs"), []byte(text), 0o600)) }
+			sh.mustRun(t, recipeFromDocs(t, "conch fence sql"))
+			install := func(text string) {
+				requireNoError(t, os.WriteFile(filepath.Join(sh.dir, "program.mjs"), []byte(text), 0o600))
+			}
 			expect := func(script, wantError string, wantRows int) {
 				t.Helper()
-				out, err := sh.run(script)
+				out, err := sh.runScript(script)
 				rows := queryInt(t, db, "SELECT count(*) FROM orders")
 				if (err == nil) != (wantError == "") || !strings.Contains(out, wantError) || rows != wantRows {
 					t.Fatalf("%s: %v and %d rows, want %q and %d rows\n%s", script, err, rows, wantError, wantRows, out)
@@ -98,7 +100,7 @@ func TestPostgresRecipes(t *testing.T) {
 
 			install(client.unchanged)
 			sh.mustRun(t, `printf '#!/bin/sh\neval "$PAUSE"\nexec `+client.interpreter+` program.mjs\n' >import; chmod +x import`)
-			expect(recipe(t, "fenced ./import"), "", 1)
+			expect(recipeFromDocs(t, "fenced ./import"), "", 1)
 			expect("./import", "needs the setting conch.token", 1)
 			if client.documented != "" {
 				install(client.documented)
@@ -108,13 +110,14 @@ func TestPostgresRecipes(t *testing.T) {
 			}
 			// A successor advances the fence after the wrapper has started the program.
 			const successor = `export PAUSE='CONCH_TOKEN=$((CONCH_TOKEN + 1)) fenced true'; `
-			expect(successor+recipe(t, "fenced ./import"), "is stale", queryInt(t, db, "SELECT count(*) FROM orders"))
+			expect(successor+recipeFromDocs(t, "fenced ./import"), "is stale", queryInt(t, db, "SELECT count(*) FROM orders"))
 		})
 	}
 }
 
-// staleHolder uses a recipe's functions. Its last tokens differ by less than a floating-point number can tell.
-const staleHolder = `
+// staleHolderScript calls the functions of a recipe. The last tokens in the script are too close for a floating-point
+// number to distinguish.
+const staleHolderScript = `
 set -x
 rejected() { if "$@"; then exit 1; fi; }
 advance 9
@@ -134,49 +137,49 @@ rejected store 9007199254740992 stale
 func freePort(t *testing.T) string {
 	t.Helper()
 	ports, err := cluster.FreePorts(1)
-	must(t, err)
+	requireNoError(t, err)
 	return fmt.Sprint(ports[0])
 }
 
-func (s shell) await(t *testing.T, script string) {
+func (s shell) retryUntilSuccess(t *testing.T, script string) {
 	t.Helper()
 	poll.Eventually(t, script, func() bool {
-		_, err := s.run(script)
+		_, err := s.runScript(script)
 		return err == nil
 	})
 }
 
 func TestMySQLRecipe(t *testing.T) {
 	t.Parallel()
-	client := program(t, "mariadb")
+	client := findProgram(t, "mariadb")
 	socket, dsn := startMariaDB(t)
 	execAll(t, openDB(t, "mysql", dsn), "CREATE TABLE report (body TEXT)", "INSERT INTO report VALUES ('')")
 	connect := fmt.Sprintf("mariadb() { %s --no-defaults -S %s app \"$@\"; }\n", client, socket)
-	shell{}.mustRun(t, connect+recipe(t, "mariadb -Ne")+"setup"+staleHolder)
+	shell{}.mustRun(t, connect+recipeFromDocs(t, "mariadb -Ne")+"setup"+staleHolderScript)
 }
 
 func TestRedisRecipe(t *testing.T) {
 	t.Parallel()
 	port := freePort(t)
-	background(t, exec.Command(program(t, "redis-server"), "--bind", "127.0.0.1", "--port", port, "--dir", t.TempDir()), nil)
+	startInBackground(t, exec.Command(findProgram(t, "redis-server"), "--bind", "127.0.0.1", "--port", port, "--dir", t.TempDir()), nil)
 	connect := fmt.Sprintf("redis-cli() { command redis-cli -p %s \"$@\"; }\n", port)
-	shell{}.await(t, connect+"redis-cli PING")
-	shell{}.mustRun(t, connect+recipe(t, "redis-cli")+staleHolder)
+	shell{}.retryUntilSuccess(t, connect+"redis-cli PING")
+	shell{}.mustRun(t, connect+recipeFromDocs(t, "redis-cli")+staleHolderScript)
 }
 
 func TestS3Recipe(t *testing.T) {
 	t.Parallel()
 	address := "127.0.0.1:" + freePort(t)
-	server := exec.Command(program(t, "minio"), "server", "--address", address, "--certs-dir", t.TempDir(), t.TempDir())
+	server := exec.Command(findProgram(t, "minio"), "server", "--address", address, "--certs-dir", t.TempDir(), t.TempDir())
 	server.Env = append(os.Environ(), "MINIO_ROOT_USER=tester", "MINIO_ROOT_PASSWORD=test-secret", "MINIO_BROWSER=off", "MINIO_UPDATE=off")
-	background(t, server, nil)
+	startInBackground(t, server, nil)
 	sh := shell{env: []string{
 		"AWS_REGION=us-east-1", "AWS_ACCESS_KEY_ID=tester", "AWS_SECRET_ACCESS_KEY=test-secret", "BUCKET=http://" + address + "/reports",
 	}}
-	functions := recipe(t, "--aws-sigv4")
-	sh.await(t, functions+`s3 -X PUT "$BUCKET"`)
+	functions := recipeFromDocs(t, "--aws-sigv4")
+	sh.retryUntilSuccess(t, functions+`s3 -X PUT "$BUCKET"`)
 	// At the end, a successor advances the fence between a holder's comparison and its conditional write.
-	sh.mustRun(t, functions+"setup"+staleHolder+`
+	sh.mustRun(t, functions+"setup"+staleHolderScript+`
 curl() {
 	if [[ "$*" = *If-Match*" 9007199254740993 "* ]]; then (advance 9007199254740994); fi
 	command curl "$@"

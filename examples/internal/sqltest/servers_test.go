@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "worker" {
-		fmt.Fprintln(os.Stderr, runWorker(os.Args[2], os.Args[3], os.Args[4], rule(os.Args[5]), os.Args[6]))
+		fmt.Fprintln(os.Stderr, runWorker(os.Args[2], os.Args[3], os.Args[4], fencingRule(os.Args[5]), os.Args[6]))
 		os.Exit(1)
 	}
 	testenv.Reset()
@@ -45,15 +45,15 @@ func runTests(m *testing.M) int {
 	return m.Run()
 }
 
-func must(t *testing.T, err error) {
+func requireNoError(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// missing skips a test that lacks a program, or fails the test if .ci/run should have installed the program.
-func missing(t *testing.T, what string) {
+// skipOrFailMissing skips a test that lacks a program, or fails the test if .ci/run should have installed the program.
+func skipOrFailMissing(t *testing.T, what string) {
 	t.Helper()
 	if os.Getenv("REQUIRE_DATABASES") != "" {
 		t.Fatalf("%s is not installed", what)
@@ -61,8 +61,8 @@ func missing(t *testing.T, what string) {
 	t.Skipf("%s is not installed", what)
 }
 
-// program returns the path of a program of the full tier.
-func program(t *testing.T, name string) string {
+// findProgram returns the path of a program that the full tier needs.
+func findProgram(t *testing.T, name string) string {
 	t.Helper()
 	tier.Require(t, tier.Full, "needs "+name)
 	for _, candidate := range []string{name, "/usr/sbin/" + name} {
@@ -70,16 +70,16 @@ func program(t *testing.T, name string) string {
 			return path
 		}
 	}
-	missing(t, name)
+	skipOrFailMissing(t, name)
 	return ""
 }
 
-// background starts a process that is killed at the end of the test.
-func background(t *testing.T, cmd *exec.Cmd, user *syscall.Credential) {
+// startInBackground starts a process that is killed at the end of the test.
+func startInBackground(t *testing.T, cmd *exec.Cmd, user *syscall.Credential) {
 	t.Helper()
 	cmd.SysProcAttr = cluster.ProcessAttributes()
 	cmd.SysProcAttr.Credential = user
-	must(t, cmd.Start())
+	requireNoError(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
@@ -89,7 +89,7 @@ func background(t *testing.T, cmd *exec.Cmd, user *syscall.Credential) {
 func openDB(t *testing.T, driver, dsn string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open(driver, dsn)
-	must(t, err)
+	requireNoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	poll.Eventually(t, "a connection to "+dsn, func() bool { return db.Ping() == nil })
 	return db
@@ -106,14 +106,14 @@ func execAll(t *testing.T, db *sql.DB, statements ...string) {
 
 func queryInt(t *testing.T, db *sql.DB, query string) (n int) {
 	t.Helper()
-	must(t, db.QueryRow(query).Scan(&n))
+	requireNoError(t, db.QueryRow(query).Scan(&n))
 	return n
 }
 
 func buildConch(t *testing.T) string {
 	t.Helper()
 	binary, err := conchBinary()
-	must(t, err)
+	requireNoError(t, err)
 	return binary
 }
 
@@ -121,7 +121,7 @@ func buildConch(t *testing.T) string {
 type pgServer struct {
 	*postgres.Server
 	admin     *sql.DB
-	conch     string // the binary
+	conch     string // the path of the conch binary
 	databases int
 }
 
@@ -142,40 +142,40 @@ func (s *pgServer) newDatabase(t *testing.T) string {
 	return name
 }
 
-// install runs the script of conch fence sql twice, because it must be repeatable.
-func (s *pgServer) install(t *testing.T, db *sql.DB) {
+// installFence runs the script of conch fence sql twice, because the script must be idempotent.
+func (s *pgServer) installFence(t *testing.T, db *sql.DB) {
 	t.Helper()
 	script, err := exec.Command(s.conch, "fence", "sql").Output()
-	must(t, err)
+	requireNoError(t, err)
 	execAll(t, db, string(script), string(script))
 }
 
 // startPgBouncer returns the DSN of a database behind PgBouncer in transaction mode.
 func (s *pgServer) startPgBouncer(t *testing.T, database string) string {
 	t.Helper()
-	binary := program(t, "pgbouncer")
+	binary := findProgram(t, "pgbouncer")
 	port := 6000 + s.databases // only names the socket
 	config := filepath.Join(s.Dir, database+".ini")
 	text := fmt.Sprintf("[databases]\n%s = host=%s user=app\n[pgbouncer]\nunix_socket_dir = %[2]s\nlisten_port = %d\n"+
 		"auth_type = any\npool_mode = transaction\n", database, s.Dir, port)
-	must(t, os.WriteFile(config, []byte(text), 0o644))
-	background(t, exec.Command(binary, config), s.User)
+	requireNoError(t, os.WriteFile(config, []byte(text), 0o644))
+	startInBackground(t, exec.Command(binary, config), s.User)
 	return fmt.Sprintf("%s&port=%d&default_query_exec_mode=exec", s.DSN("app", database), port)
 }
 
 // startMariaDB returns the socket and the DSN of a server with the empty database app.
 func startMariaDB(t *testing.T) (socket, dsn string) {
 	t.Helper()
-	binary := program(t, "mariadbd")
+	binary := findProgram(t, "mariadbd")
 	dir, err := os.MkdirTemp("/tmp", "conch-mariadb-") // the path of a socket must be short
-	must(t, err)
+	requireNoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	socket = filepath.Join(dir, "socket")
 	args := strings.Fields("--no-defaults --skip-networking --skip-grant-tables --innodb-log-file-size=8M --innodb-flush-log-at-trx-commit=0")
 	if os.Geteuid() == 0 {
 		args = append(args, "--user=root")
 	}
-	background(t, exec.Command(binary, append(args, "--datadir="+dir, "--socket="+socket)...), nil)
+	startInBackground(t, exec.Command(binary, append(args, "--datadir="+dir, "--socket="+socket)...), nil)
 	execAll(t, openDB(t, "mysql", "root@unix("+socket+")/"), "CREATE DATABASE app")
 	return socket, "root@unix(" + socket + ")/app"
 }
@@ -184,8 +184,8 @@ func startMariaDB(t *testing.T) (socket, dsn string) {
 func startConch(t *testing.T, binary string) string {
 	t.Helper()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
-	must(t, err)
+	requireNoError(t, err)
 	t.Cleanup(func() { c.Close() })
-	must(t, c.Start(t.Context()))
+	requireNoError(t, c.Start(t.Context()))
 	return strings.Join(c.Endpoints(), ",")
 }

@@ -22,25 +22,25 @@ import (
 
 // TestSpringBootExample pauses one of two instances between its read and its write. The balance must equal the number of deposits.
 func TestSpringBootExample(t *testing.T) {
-	program(t, "mvn")
+	findProgram(t, "mvn")
 	database := postgres.StartForTest(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	const root, example = "../../..", "examples/springboot"
 	work := t.TempDir()
 	maven, err := javaclient.Install(ctx, root, work)
-	must(t, err)
-	must(t, javaclient.CopySources(root, example, work))
+	requireNoError(t, err)
+	requireNoError(t, javaclient.CopySources(root, example, work))
 	project := filepath.Join(work, example)
-	must(t, maven.Run(ctx, project, "package"))
+	requireNoError(t, maven.Run(ctx, project, "package"))
 
 	binary, err := conchBinary()
-	must(t, err)
+	requireNoError(t, err)
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir()})
-	must(t, err)
+	requireNoError(t, err)
 	defer c.Close()
-	must(t, c.Start(ctx))
-	must(t, c.Healthy(ctx))
+	requireNoError(t, c.Start(ctx))
+	requireNoError(t, c.Healthy(ctx))
 	psql := func(script string) string {
 		cmd := exec.CommandContext(ctx, "sh", "-c", script+` | "$0" -qtA -v ON_ERROR_STOP=1 -h "$1" -U conch postgres`,
 			filepath.Join(database.Bin, "psql"), database.Dir, binary)
@@ -58,31 +58,31 @@ func TestSpringBootExample(t *testing.T) {
 	// On a busy machine the pause can miss the time between the read and the write.
 	for first.count("rejected the stale token") == 0 {
 		first.awaitMore(t, " read ", 1)
-		must(t, first.process.Signal(syscall.SIGSTOP))
+		requireNoError(t, first.process.Signal(syscall.SIGSTOP))
 		second.awaitMore(t, " wrote ", 2)
-		must(t, first.process.Signal(syscall.SIGCONT))
+		requireNoError(t, first.process.Signal(syscall.SIGCONT))
 		first.awaitMore(t, " wrote ", 1)
-		must(t, ctx.Err())
+		requireNoError(t, ctx.Err())
 	}
 	if got := psql(`echo "SELECT balance - (SELECT count(*) FROM deposits), balance > 2 FROM account"`); got != "0|t" {
 		t.Errorf("the balance minus the deposits, and whether the balance is above 2: got %s, want 0|t", got)
 	}
 }
 
-// instance is a process of the example.
-type instance struct {
+// appInstance is a process of the Spring Boot example.
+type appInstance struct {
 	process *os.Process
 	mu      sync.Mutex
 	log     strings.Builder
 }
 
-func startInstance(t *testing.T, project, url string, c *cluster.Cluster) *instance {
+func startInstance(t *testing.T, project, url string, c *cluster.Cluster) *appInstance {
 	cmd := exec.Command("java", "-XX:TieredStopAtLevel=1", "-jar", "target/deposits.jar", "--spring.datasource.url="+url)
 	cmd.Dir, cmd.Env = project, append(os.Environ(), "CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","))
 	out, err := cmd.StdoutPipe()
-	must(t, err)
-	background(t, cmd, nil)
-	i := &instance{process: cmd.Process}
+	requireNoError(t, err)
+	startInBackground(t, cmd, nil)
+	i := &appInstance{process: cmd.Process}
 	go func() {
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			i.mu.Lock()
@@ -94,16 +94,16 @@ func startInstance(t *testing.T, project, url string, c *cluster.Cluster) *insta
 	return i
 }
 
-func (i *instance) output() string {
+func (i *appInstance) output() string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	return i.log.String()
 }
 
-func (i *instance) count(text string) int { return strings.Count(i.output(), text) }
+func (i *appInstance) count(text string) int { return strings.Count(i.output(), text) }
 
 // awaitMore waits until the instance has logged the text n more times.
-func (i *instance) awaitMore(t *testing.T, text string, n int) {
+func (i *appInstance) awaitMore(t *testing.T, text string, n int) {
 	t.Helper()
 	want := i.count(text) + n
 	poll.Eventually(t, "the log line"+text, func() bool { return i.count(text) >= want })
@@ -112,7 +112,7 @@ func (i *instance) awaitMore(t *testing.T, text string, n int) {
 // forwardToSocket returns a loopback address that leads to a Unix socket, because the JDBC driver speaks only TCP.
 func forwardToSocket(t *testing.T, socket string) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	requireNoError(t, err)
 	t.Cleanup(func() { listener.Close() })
 	pipe := func(to, from net.Conn) {
 		_, _ = io.Copy(to, from) // The peer notices the end of its connection.

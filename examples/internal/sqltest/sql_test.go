@@ -18,15 +18,15 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// databases runs a test against every database there is.
-func databases(t *testing.T, test func(t *testing.T, db *sql.DB)) {
+// forEachDatabase runs a test against every available database.
+func forEachDatabase(t *testing.T, test func(t *testing.T, db *sql.DB)) {
 	t.Run("sqlite", func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "data.db")
-		test(t, connect(t, "sqlite", "file:"+file+"?_pragma=busy_timeout(20000)&_txlock=immediate"))
+		test(t, openFreshDB(t, "sqlite", "file:"+file+"?_pragma=busy_timeout(20000)&_txlock=immediate"))
 	})
 }
 
-func connect(t *testing.T, driver, dsn string) *sql.DB {
+func openFreshDB(t *testing.T, driver, dsn string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open(driver, dsn)
 	if err != nil {
@@ -38,7 +38,7 @@ func connect(t *testing.T, driver, dsn string) *sql.DB {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // the second time it is there
+	for range 2 { // the second call finds the table already created
 		if err := (fence.SQL{}).Create(t.Context(), db); err != nil {
 			t.Fatal(err)
 		}
@@ -46,8 +46,8 @@ func connect(t *testing.T, driver, dsn string) *sql.DB {
 	return db
 }
 
-// write checks the token and writes it in one transaction.
-func write(ctx context.Context, db *sql.DB, resource string, token sdk.Token) error {
+// fencedWrite checks the token and writes the token in one transaction.
+func fencedWrite(ctx context.Context, db *sql.DB, resource string, token sdk.Token) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func write(ctx context.Context, db *sql.DB, resource string, token sdk.Token) er
 }
 
 func TestSQLRefusesSmallerTokens(t *testing.T) {
-	databases(t, func(t *testing.T, db *sql.DB) {
+	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
 		for _, step := range []struct {
 			resource string
 			token    sdk.Token
@@ -78,12 +78,12 @@ func TestSQLRefusesSmallerTokens(t *testing.T) {
 			{"accounts", 0, fence.ErrInvalid},
 			{"accounts", 1<<63 - 1, nil},
 		} {
-			if err := write(t.Context(), db, step.resource, step.token); !errors.Is(err, step.want) {
+			if err := fencedWrite(t.Context(), db, step.resource, step.token); !errors.Is(err, step.want) {
 				t.Errorf("token %d of %q: %v, want %v", step.token, step.resource, err, step.want)
 			}
 		}
 		var stale *fence.StaleError
-		if err := write(t.Context(), db, "accounts", 7); !errors.As(err, &stale) || stale.Seen != 1<<63-1 {
+		if err := fencedWrite(t.Context(), db, "accounts", 7); !errors.As(err, &stale) || stale.Seen != 1<<63-1 {
 			t.Errorf("got %+v", stale)
 		}
 		var n int
@@ -94,7 +94,7 @@ func TestSQLRefusesSmallerTokens(t *testing.T) {
 }
 
 func TestSQLForgetsATokenThatWasRolledBack(t *testing.T) {
-	databases(t, func(t *testing.T, db *sql.DB) {
+	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
 		tx, err := db.Begin()
 		if err != nil {
 			t.Fatal(err)
@@ -105,18 +105,18 @@ func TestSQLForgetsATokenThatWasRolledBack(t *testing.T) {
 		if err := tx.Rollback(); err != nil {
 			t.Fatal(err)
 		}
-		if err := write(t.Context(), db, "accounts", 3); err != nil {
+		if err := fencedWrite(t.Context(), db, "accounts", 3); err != nil {
 			t.Errorf("after the rollback: %v", err)
 		}
 	})
 }
 
 func TestSQLWritersInAnyOrder(t *testing.T) {
-	databases(t, func(t *testing.T, db *sql.DB) {
+	forEachDatabase(t, func(t *testing.T, db *sql.DB) {
 		var wg sync.WaitGroup
 		for token := sdk.Token(1); token <= 30; token++ {
 			wg.Go(func() {
-				if err := write(t.Context(), db, "accounts", token); err != nil && !errors.Is(err, fence.ErrStale) {
+				if err := fencedWrite(t.Context(), db, "accounts", token); err != nil && !errors.Is(err, fence.ErrStale) {
 					t.Errorf("token %d: %v", token, err)
 				}
 			})
@@ -132,8 +132,8 @@ func TestSQLWritersInAnyOrder(t *testing.T) {
 	})
 }
 
-// wantBlocked checks that an advance runs out of time, and names the cause. On a busy machine, a short timeout can end before the
-// advance reaches the other transaction.
+// wantBlocked checks that advance times out with an error that names the cause. On a busy machine, a short timeout can
+// expire before advance reaches the other transaction.
 func wantBlocked(t *testing.T, advance func(context.Context) error) {
 	t.Helper()
 	for timeout := 1500 * time.Millisecond; ; timeout *= 2 {

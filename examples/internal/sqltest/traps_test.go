@@ -100,7 +100,7 @@ type scriptConn struct {
 	tx *sql.Tx // set by "check"
 }
 
-func (c *scriptConn) run(ctx context.Context, statement string, advanceInGo bool) (err error) {
+func (c *scriptConn) runStatement(ctx context.Context, statement string, advanceInGo bool) (err error) {
 	words := strings.Fields(statement)
 	token, _ := strconv.ParseUint(words[len(words)-1], 10, 64)
 	switch {
@@ -132,7 +132,7 @@ func TestPostgresTraps(t *testing.T) {
 					conns[conn] = &scriptConn{db: openDB(t, "pgx", server.DSN(role, database))}
 					conns[conn].db.SetMaxOpenConns(1)
 				}
-				server.install(t, conns["c"].db)
+				server.installFence(t, conns["c"].db)
 				execAll(t, conns["c"].db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'r')", "CALL conch_fence_advance('r', 5)")
 				for line := range strings.Lines(strings.TrimSpace(script)) {
 					conn, rest, _ := strings.Cut(strings.TrimSpace(line), ": ")
@@ -141,9 +141,9 @@ func TestPostgresTraps(t *testing.T) {
 					var err error
 					if strings.HasPrefix(statement, "check") || strings.HasPrefix(statement, "BEGIN") {
 						c.tx, err = c.db.BeginTx(ctx, nil) // pins the connection
-						must(t, err)
+						requireNoError(t, err)
 					}
-					err = c.run(ctx, statement, advanceInGo)
+					err = c.runStatement(ctx, statement, advanceInGo)
 					if errors.Is(err, driver.ErrBadConn) || strings.Contains(fmt.Sprint(err), "57P01") {
 						err = fmt.Errorf("disconnected: %w", err)
 					}
@@ -167,15 +167,15 @@ func TestAdvanceWaits(t *testing.T) {
 				dsn += "?innodb_lock_wait_timeout=1&autocommit=0"
 			}
 			db, f := openDB(t, driver, dsn), fencers[driver]
-			must(t, f.Create(t.Context(), db))
-			must(t, f.Advance(t.Context(), db, "r", 5))
+			requireNoError(t, f.Create(t.Context(), db))
+			requireNoError(t, f.Advance(t.Context(), db, "r", 5))
 			tx, err := db.Begin()
-			must(t, err)
-			must(t, f.Check(t.Context(), tx, "r", 5))
+			requireNoError(t, err)
+			requireNoError(t, f.Check(t.Context(), tx, "r", 5))
 
 			wantBlocked(t, func(ctx context.Context) error { return f.Advance(ctx, db, "r", 6) })
-			must(t, tx.Commit())
-			must(t, f.Advance(t.Context(), db, "r", 6))
+			requireNoError(t, tx.Commit())
+			requireNoError(t, f.Advance(t.Context(), db, "r", 6))
 			if err := f.Advance(t.Context(), db, "r", 5); !errors.Is(err, fence.ErrStale) {
 				t.Errorf("token 5 after 6: %v, want ErrStale", err)
 			}
@@ -192,29 +192,29 @@ func TestMySQLTraps(t *testing.T) {
 	ctx, f := t.Context(), fence.MySQL{}
 	for _, options := range []string{"", "?clientFoundRows=true"} {
 		db := openDB(t, "mysql", dsn+options)
-		must(t, f.Create(ctx, db))
-		must(t, f.Advance(ctx, db, "Report", 9))
-		must(t, f.Advance(ctx, db, "report", 5))
+		requireNoError(t, f.Create(ctx, db))
+		requireNoError(t, f.Advance(ctx, db, "Report", 9))
+		requireNoError(t, f.Advance(ctx, db, "report", 5))
 
 		tx, err := db.Begin()
-		must(t, err)
+		requireNoError(t, err)
 		var snapshot int
-		must(t, tx.QueryRow("SELECT count(*) FROM conch_fence").Scan(&snapshot))
-		must(t, f.Advance(ctx, db, "report", 6))
-		must(t, f.Check(ctx, tx, "Report", 9))
+		requireNoError(t, tx.QueryRow("SELECT count(*) FROM conch_fence").Scan(&snapshot))
+		requireNoError(t, f.Advance(ctx, db, "report", 6))
+		requireNoError(t, f.Check(ctx, tx, "Report", 9))
 		if err := f.Check(ctx, tx, "report", 5); !errors.Is(err, fence.ErrStale) {
 			t.Errorf("token 5 with a snapshot from before token 6: %v, want ErrStale", err)
 		}
-		must(t, tx.Rollback())
+		requireNoError(t, tx.Rollback())
 		execAll(t, db, "DROP TABLE conch_fence")
 	}
 
 	db := openDB(t, "mysql", dsn)
-	must(t, fence.SQL{}.Create(ctx, db))
+	requireNoError(t, fence.SQL{}.Create(ctx, db))
 	if err := (fence.SQL{}).Advance(ctx, db, "Report", 9); !strings.Contains(fmt.Sprint(err), "use fence.MySQL") {
 		t.Errorf("fence.SQL on MariaDB: %v", err)
 	}
-	must(t, f.Advance(ctx, db, "Report", 9))
+	requireNoError(t, f.Advance(ctx, db, "Report", 9))
 	if err := f.Advance(ctx, db, "report", 5); !strings.Contains(fmt.Sprint(err), "ALTER TABLE") {
 		t.Errorf("a column that ignores case: %v", err)
 	}

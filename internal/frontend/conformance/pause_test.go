@@ -20,35 +20,35 @@ func TestAbandonedWriteIsDroppedAfterPause(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the binary")
 	t.Parallel()
 	binary, err := cluster.Build(t.Context(), t.TempDir())
-	must(t, "build", err)
+	requireNoError(t, "build", err)
 	c, err := cluster.New(cluster.Config{
 		Binary: binary, Dir: t.TempDir(), Nodes: 1,
 		Args: []string{"--zookeeper-cell=default", "--redis-cell=default", "--consul-cell=default"},
 	})
-	must(t, "create the cluster", err)
+	requireNoError(t, "create the cluster", err)
 	defer c.Close()
-	must(t, "start", c.Start(t.Context()))
+	requireNoError(t, "start", c.Start(t.Context()))
 	n := c.Nodes()[0]
 	written := abandonWrites(t, n.Endpoint,
-		func() { pause(t, n) },
-		func() { must(t, "resume", n.Signal(syscall.SIGCONT)) })
+		func() { pauseNode(t, n) },
+		func() { requireNoError(t, "resume", n.Signal(syscall.SIGCONT)) })
 
-	must(t, "stop", n.Signal(syscall.SIGTERM)) // no request is left in flight
+	requireNoError(t, "stop", n.Signal(syscall.SIGTERM)) // no request is left in flight
 	_, err = n.Ended(t.Context())
-	must(t, "stop", err)
-	must(t, "restart", n.Start())
-	must(t, "restart", n.Ready(t.Context()))
+	requireNoError(t, "stop", err)
+	requireNoError(t, "restart", n.Start())
+	requireNoError(t, "restart", n.Ready(t.Context()))
 	r, err := http.Get("http://" + n.Endpoint + "/keys")
-	must(t, "list the keys", err)
+	requireNoError(t, "list the keys", err)
 	defer func() { _ = r.Body.Close() }()
 	keys, err := io.ReadAll(r.Body)
-	must(t, "list the keys", err)
+	requireNoError(t, "list the keys", err)
 	checkAbandoned(t, written, func(name string) bool { return strings.Contains(string(keys), name) })
 }
 
-// pause stops the process of a node, and waits until the node no longer responds.
-func pause(t *testing.T, n *cluster.Node) {
-	must(t, "pause", n.Signal(syscall.SIGSTOP))
+// pauseNode stops the process of a node, and waits until the node no longer responds.
+func pauseNode(t *testing.T, n *cluster.Node) {
+	requireNoError(t, "pause", n.Signal(syscall.SIGSTOP))
 	probe := &http.Client{Timeout: 200 * time.Millisecond}
 	poll.Eventually(t, "the node to pause", func() bool {
 		r, err := probe.Get("http://" + n.Endpoint + "/healthz")
