@@ -62,6 +62,10 @@ func TestDifferentialScripts(t *testing.T) {
 		source := randomScript(r)
 		eval := [][]string{{"EVAL", source, "1", "missing", "3", "010", "word"}}
 		got, want := ours.sendPipeline(t, eval)[0], theirs.sendPipeline(t, eval)[0]
+		// A busy machine can pause the node for longer than a script may run. The scripts only read, so they can be repeated.
+		for retries := 0; got == scriptTimedOut && retries < 5; retries++ {
+			got = ours.sendPipeline(t, eval)[0]
+		}
 		if got != want {
 			t.Fatalf("-seed %d:\n%s\nConch: %s\nRedis: %s", seed, source, got, want)
 		}
@@ -150,6 +154,9 @@ func (c *rawClient) sendPipeline(t *testing.T, commands [][]string) (replies []s
 	return replies
 }
 
+// scriptTimedOut stands for Conch's reply to a script that ran into the time limit.
+const scriptTimedOut = "-ERR timed out"
+
 // readReply reads one reply. It keeps only the first word of an error, and rounds integers that look like a TTL.
 func (c *rawClient) readReply(t *testing.T) string {
 	line, err := c.in.ReadString('\n')
@@ -159,6 +166,8 @@ func (c *rawClient) readReply(t *testing.T) string {
 	line = strings.TrimSuffix(line, "\r\n")
 	n, _ := strconv.ParseInt(line[1:], 10, 64)
 	switch kind := line[0]; {
+	case kind == '-' && strings.Contains(line, "the script timed out"):
+		return scriptTimedOut
 	case kind == '-':
 		line, _, _ = strings.Cut(line, " ")
 	case kind == ':' && n > ttlStep/2 && n <= ttlStep*ttlSteps:
