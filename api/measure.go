@@ -123,7 +123,8 @@ func (x *messageShape) checkLimits(b []byte, depth int, left *int) error {
 			if kind == protowire.StartGroupType {
 				return outOfBounds("a message that cannot be read: field %d is a group", number)
 			}
-			if n = protowire.ConsumeFieldValue(number, kind, b); n < 0 {
+			n = protowire.ConsumeFieldValue(number, kind, b)
+			if n < 0 {
 				return outOfBounds("a message that cannot be read: field %d: %v", number, protowire.ParseError(n))
 			}
 			b = b[n:]

@@ -34,14 +34,16 @@ func (c *comparison) measureBaselines(ctx context.Context) {
 	c.withCluster(ctx, quorumCommitColumn, q.Start, func(cluster system.Cluster) {
 		cycles(quorumCommitColumn, cluster)
 		if c.isSelected("handover") {
-			c.runBaselineWorkload(ctx, quorumCommitColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-				return load.Queued(ctx, c.timing, cluster, clients[0], c.waiters...)
-			})
+			c.runBaselineWorkload(ctx, quorumCommitColumn, q, cluster, 1,
+				func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+					return load.Queued(ctx, c.timing, cluster, clients[0], c.waiters...)
+				})
 		}
 		if c.isSelected("observers") {
-			c.runBaselineWorkload(ctx, quorumCommitColumn, q, cluster, 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-				return load.Rested(ctx, c.timing, clients[0], c.observers)
-			})
+			c.runBaselineWorkload(ctx, quorumCommitColumn, q, cluster, 1,
+				func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+					return load.Rested(ctx, c.timing, clients[0], c.observers)
+				})
 		}
 	})
 	c.withCluster(ctx, echoColumn, q.StartEcho, func(cluster system.Cluster) { cycles(echoColumn, cluster) })
@@ -70,7 +72,9 @@ func (c *comparison) measureDiskAndLoopback() ([]table.Sample, error) {
 }
 
 // runBaselineWorkload runs a workload with clients of the bare quorum commit or the bare echo.
-func (c *comparison) runBaselineWorkload(ctx context.Context, column string, q *floor.Quorum, cluster system.Cluster, clients int, do workloadFunc) {
+func (c *comparison) runBaselineWorkload(
+	ctx context.Context, column string, q *floor.Quorum, cluster system.Cluster, clients int, do workloadFunc,
+) {
 	c.runWorkload(ctx, "floor", column, func(ctx context.Context) ([]table.Sample, error) {
 		fleet, err := q.Dial(ctx, cluster.Endpoints(), clients)
 		if err != nil {

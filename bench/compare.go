@@ -258,7 +258,9 @@ func (c *comparison) withSystem(ctx context.Context, sys system.System, do func(
 }
 
 // withCluster is like withSystem, but starts the cluster with the given function.
-func (c *comparison) withCluster(ctx context.Context, name string, start func(context.Context, string) (system.Cluster, error), do func(system.Cluster)) {
+func (c *comparison) withCluster(
+	ctx context.Context, name string, start func(context.Context, string) (system.Cluster, error), do func(system.Cluster),
+) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -281,7 +283,7 @@ func (c *comparison) withCluster(ctx context.Context, name string, start func(co
 
 // runWorkload runs a workload if the options select it, and records the measurements.
 func (c *comparison) runWorkload(ctx context.Context, kind, column string, do func(context.Context) ([]table.Sample, error)) {
-	if kind != warmUpKind && !c.isSelected(kind) || ctx.Err() != nil {
+	if (kind != warmUpKind && !c.isSelected(kind)) || ctx.Err() != nil {
 		return
 	}
 	most := workloadTimeout

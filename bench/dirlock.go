@@ -34,7 +34,8 @@ func lockDirs(dirs ...string) (release func(), err error) {
 		for _, other := range infos {
 			again = again || os.SameFile(info, other)
 		}
-		if infos = append(infos, info); again {
+		infos = append(infos, info)
+		if again {
 			continue
 		}
 		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)

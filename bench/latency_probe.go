@@ -58,8 +58,11 @@ func runLatencyProbe(ctx context.Context, args []string) error {
 }
 
 // startLatencyProbe starts this program as a latency probe. The process ends when stop is called or ctx ends.
-func startLatencyProbe(ctx context.Context, self string, sys system.System, cluster system.Cluster, recipe int) (waits func(context.Context) (load.Waits, error), stop func(), err error) {
-	cmd := exec.CommandContext(ctx, self, roleLatencyProbe, "-system", sys.Name(), "-endpoints", strings.Join(cluster.Endpoints(), ","), "-recipe", strconv.Itoa(recipe))
+func startLatencyProbe(
+	ctx context.Context, self string, sys system.System, cluster system.Cluster, recipe int,
+) (waits func(context.Context) (load.Waits, error), stop func(), err error) {
+	cmd := exec.CommandContext(ctx, self, roleLatencyProbe, "-system", sys.Name(),
+		"-endpoints", strings.Join(cluster.Endpoints(), ","), "-recipe", strconv.Itoa(recipe))
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	in, err := cmd.StdinPipe()
@@ -86,7 +89,8 @@ func startLatencyProbe(ctx context.Context, self string, sys system.System, clus
 	}
 	answers := json.NewDecoder(out)
 	waits = func(context.Context) (w load.Waits, err error) {
-		if _, err = io.WriteString(in, "\n"); err == nil {
+		_, err = io.WriteString(in, "\n")
+		if err == nil {
 			err = answers.Decode(&w)
 		}
 		if err != nil {

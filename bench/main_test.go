@@ -35,7 +35,8 @@ func TestMain(m *testing.M) {
 func smallOptions(t *testing.T, args ...string) options {
 	t.Helper()
 	o, err := parseOptions(append([]string{
-		"-quick", "-time", "100ms", "-sessions", "20", "-reconnect-clients", "20", "-data", t.TempDir(), "-cache", t.TempDir(), "-out", t.TempDir(),
+		"-quick", "-time", "100ms", "-sessions", "20", "-reconnect-clients", "20", "-data", t.TempDir(),
+		"-cache", t.TempDir(), "-out", t.TempDir(),
 	}, args...))
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +74,8 @@ func TestWholeRunInMemory(t *testing.T) {
 	text := runComparison(t.Context(), t, o)
 	for _, want := range []string{
 		"| work | measure | Memory | Memory, cheapest | Bare quorum commit | Bare echo |",
-		"own lock, 1 client", "own lock, 4 clients", "one lock, 2 waiters", "8 clients per lock", "99 % by their usual client", "a lock that rests", "new leader, 3 observers", "keys, 4 clients, 256 bytes",
+		"own lock, 1 client", "own lock, 4 clients", "one lock, 2 waiters", "8 clients per lock", "99 % by their usual client",
+		"a lock that rests", "new leader, 3 observers", "keys, 4 clients, 256 bytes",
 		"20 sessions idle, TTL 1s", "SIGKILL of the leader", "SIGSTOP of the leader", "256 bytes and fdatasync", "64 bytes over loopback",
 	} {
 		if !strings.Contains(text, want) {
@@ -213,7 +215,8 @@ func TestWholeRunOfConch(t *testing.T) {
 	tier.Require(t, tier.Full, "runs nine workloads against real servers")
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
-	text := runComparison(ctx, t, smallOptions(t, "-systems", "conch", "-work", "network,cycles,handover,kv,idle,memory,failover,reconnect,crash", "-time", "300ms"))
+	text := runComparison(ctx, t,
+		smallOptions(t, "-systems", "conch", "-work", "network,cycles,handover,kv,idle,memory,failover,reconnect,crash", "-time", "300ms"))
 	for _, want := range []string{
 		"until the exit", "CPU of the busiest server", "CPU of the leader",
 		"own lock, 4 clients", "one lock, 2 waiters", "keys, 4 clients", "20 sessions idle", "held lock", "SIGKILL of the leader",
@@ -237,7 +240,8 @@ func TestCompatibleAPIColumns(t *testing.T) {
 	o.warmUpWindow = o.maxWarmUp // a short window may pass without a completed cycle
 	text := runComparison(t.Context(), t, o)
 	for _, want := range []string{
-		"| Conch, etcd client | Conch, ZooKeeper client |", "8 clients per lock", "etcd transaction", "ZooKeeper getData", "20 watches", "20 leases",
+		"| Conch, etcd client | Conch, ZooKeeper client |", "8 clients per lock", "etcd transaction",
+		"ZooKeeper getData", "20 watches", "20 leases",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the results lack %q:\n%s", want, text)
@@ -271,7 +275,8 @@ func TestBuildsTakeTurns(t *testing.T) {
 	o.cycleClients, o.systems = []int{1, 4}, builds
 	o.findSystem = func(name string) system.System { return &fakeBuild{name: name, used: &used} }
 	text := runComparison(t.Context(), t, o)
-	const first, second, idle = "start start conch other conch other conch other ", "start start other conch other conch other conch ", "start start start start"
+	const first, second, idle = "start start conch other conch other conch other ",
+		"start start other conch other conch other conch ", "start start start start"
 	if want := strings.Fields(first + second + idle); !slices.Equal(used, want) {
 		t.Errorf("used %v; want %v", used, want)
 	}
@@ -317,7 +322,8 @@ func TestStagesShareOneTable(t *testing.T) {
 	first.systems, first.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	second := first
 	second.workloads = []string{"cycles"}
-	if text := runComparison(t.Context(), t, first, second); !strings.Contains(text, "keys, 4 clients") || !strings.Contains(text, "own lock, 4 clients") {
+	text := runComparison(t.Context(), t, first, second)
+	if !strings.Contains(text, "keys, 4 clients") || !strings.Contains(text, "own lock, 4 clients") {
 		t.Errorf("the results lack a stage:\n%s", text)
 	}
 }

@@ -16,7 +16,10 @@ import (
 )
 
 // workloadKinds are the names of the workloads, in the order of the table.
-var workloadKinds = []string{"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv", "api", "watches", "leases", "idle", "memory", "scale", "crowd", "failover", "reconnect", "crash"}
+var workloadKinds = []string{
+	"network", "floor", "cycles", "background", "handover", "contention", "affinity", "observers", "kv",
+	"api", "watches", "leases", "idle", "memory", "scale", "crowd", "failover", "reconnect", "crash",
+}
 
 // options holds the settings of a run or stage.
 type options struct {
@@ -60,7 +63,8 @@ func parseOptions(args []string) (options, error) {
 		fmt.Fprintln(f.Output(), "Compares Conch with its peers on this machine. README.md explains workloads, method and results.")
 		f.PrintDefaults()
 	}
-	systems := f.String("systems", strings.Join(systemNames(""), ","), "systems, `NAMES` with commas between; the first is what others are compared with")
+	systems := f.String("systems", strings.Join(systemNames(""), ","),
+		"systems, `NAMES` with commas between; the first is what others are compared with")
 	other := f.String("other", "", "another `PROGRAM` of conch, such as the last release: it is the system other, and -systems conch,other compares the two builds in turn")
 	work := f.String("work", strings.Join(workloadKinds, ","), "workloads, `NAMES` with commas between")
 	nodes := f.Int("nodes", system.DefaultNodes, "nodes per cluster, 1 or 3; with 1, failover, reconnect, scale and crowd are skipped")
@@ -69,15 +73,20 @@ func parseOptions(args []string) (options, error) {
 	f.IntVar(&o.rounds, "rounds", 0, "number of rounds, each with fresh servers (default 3, or 10 with two builds)")
 	f.IntVar(&o.windows, "windows", 0, "number of windows of each steady-load workload in each round (default 1, or 6 with two builds)")
 	f.DurationVar(&o.maxWarmUp, "run-in", 40*time.Second, "maximum warm-up time of fresh servers")
-	f.IntVar(&o.longRounds, "long-rounds", 0, "with two builds: how many rounds at most of the workloads that do not go to them in turn, such as idle (default 3)")
-	f.Func("clients", "`NUMBERS` of clients for cycles, background, contention, kv and api, and of waiters for handover, with commas between", o.setClients)
+	f.IntVar(&o.longRounds, "long-rounds", 0,
+		"with two builds: how many rounds at most of the workloads that do not go to them in turn, such as idle (default 3)")
+	f.Func("clients",
+		"`NUMBERS` of clients for cycles, background, contention, kv and api, and of waiters for handover, with commas between",
+		o.setClients)
 	f.DurationVar(&o.timing.Length, "time", 0, "length of a window (default 5s, or 160ms with two builds)")
 	f.DurationVar(&o.timing.Warmup, "warmup", 0, "how long it runs before that (default a fifth of -time)")
 	f.IntVar(&o.sessions, "sessions", 0, "how many idle sessions, watches and leases (default 10000)")
 	f.IntVar(&o.reconnectClients, "reconnect-clients", 0, "number of separate clients in reconnect (default 5000)")
-	f.IntVar(&o.held, "held", 0, "how many locks are held in scale, by a tenth as many sessions, and in crowd; memory uses a fifth as many (default 1000000)")
+	f.IntVar(&o.held, "held", 0,
+		"how many locks are held in scale, by a tenth as many sessions, and in crowd; memory uses a fifth as many (default 1000000)")
 	f.DurationVar(&o.limit, "limit", 2*time.Hour, "the whole run ends after that")
-	f.StringVar(&o.data, "data", "", "`FOLDER` on a real disk for the data of the servers (default the system's temporary folder, or the cache if that is in memory)")
+	f.StringVar(&o.data, "data", "",
+		"`FOLDER` on a real disk for the data of the servers (default the system's temporary folder, or the cache if that is in memory)")
 	f.StringVar(&o.cache, "cache", "", "`FOLDER` for the programs that are built (default conch-bench in the user's cache)")
 	f.StringVar(&o.out, "out", "results", "`FOLDER` for results.md and results.json")
 	if err := f.Parse(args); err != nil {
@@ -89,7 +98,8 @@ func parseOptions(args []string) (options, error) {
 	rounds, length, sessions, held, reconnecting := 3, 5*time.Second, 10000, 1_000_000, 5000
 	o.trials = 3
 	windows := 1
-	if o.systems = strings.Split(*systems, ","); o.comparesBuilds() {
+	o.systems = strings.Split(*systems, ",")
+	if o.comparesBuilds() {
 		rounds, windows, length = 10, 6, 160*time.Millisecond
 	}
 	if *quick {
@@ -105,7 +115,8 @@ func parseOptions(args []string) (options, error) {
 	o.held = valueOrDefault(o.held, held)
 	o.reconnectClients = valueOrDefault(o.reconnectClients, reconnecting)
 	o.holders = max(1, o.held/10)
-	if o.rounds < 1 || o.windows < 1 || o.maxWarmUp <= 0 || o.longRounds < 0 || o.timing.Length <= 0 || o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.reconnectClients < 1 || o.limit <= 0 {
+	if o.rounds < 1 || o.windows < 1 || o.maxWarmUp <= 0 || o.longRounds < 0 || o.timing.Length <= 0 ||
+		o.timing.Warmup < 0 || o.sessions < 1 || o.held < 1 || o.reconnectClients < 1 || o.limit <= 0 {
 		return o, fmt.Errorf("-rounds, -windows, -run-in, -long-rounds, -time, -sessions, -reconnect-clients, -held and -limit must be more than 0, and -warmup not less")
 	}
 	if *other != "" {
@@ -115,10 +126,12 @@ func parseOptions(args []string) (options, error) {
 	}
 	o.findSystem = func(name string) system.System { return systemNamed(*other, *nodes, name) }
 	var err error
-	if o.systems, err = parseNameList("-systems", *systems, systemNames(*other)); err != nil {
+	o.systems, err = parseNameList("-systems", *systems, systemNames(*other))
+	if err != nil {
 		return o, err
 	}
-	if o.workloads, err = parseNameList("-work", *work, workloadKinds); err != nil {
+	o.workloads, err = parseNameList("-work", *work, workloadKinds)
+	if err != nil {
 		return o, err
 	}
 	switch *nodes {
@@ -147,11 +160,13 @@ func (o *options) checkOpenFiles() error {
 	}
 	available := limit - spareFiles
 	if slices.Contains(o.workloads, "idle") && o.sessions > available {
-		return fmt.Errorf("-sessions %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d", o.sessions, limit, available)
+		return fmt.Errorf("-sessions %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d",
+			o.sessions, limit, available)
 	}
 	// A client that moves to the new leader has two connections.
 	if slices.Contains(o.workloads, "reconnect") && o.reconnectClients > available/2 {
-		return fmt.Errorf("-reconnect-clients %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d", o.reconnectClients, limit, available/2)
+		return fmt.Errorf("-reconnect-clients %d exceeds the limit of %d open files: raise ulimit -n, or use at most %d",
+			o.reconnectClients, limit, available/2)
 	}
 	return nil
 }
@@ -193,7 +208,8 @@ func (o *options) setDefaultDirs() (err error) {
 		}
 		o.cache = filepath.Join(user, "conch-bench")
 	}
-	if o.cache, err = filepath.Abs(o.cache); err != nil {
+	o.cache, err = filepath.Abs(o.cache)
+	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(o.cache, 0o755); err != nil {
@@ -203,7 +219,8 @@ func (o *options) setDefaultDirs() (err error) {
 	if !given {
 		o.data = os.TempDir()
 	}
-	if o.data, err = filepath.Abs(o.data); err != nil {
+	o.data, err = filepath.Abs(o.data)
+	if err != nil {
 		return err
 	}
 	inMemory, err := isInMemoryFS(o.data)

@@ -94,14 +94,17 @@ func (run recipeRun) steadyWorkloads() (steps []steadyWorkload) {
 	}
 	if run.sys.Recipes()[run.recipe].Queue {
 		for _, n := range c.waiters {
-			steps = append(steps, steadyWorkload{"handover", n + 1, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-				return load.HandOver(ctx, c.timing, run.cluster, clients)
-			}})
+			steps = append(steps, steadyWorkload{"handover", n + 1,
+				func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+					return load.HandOver(ctx, c.timing, run.cluster, clients)
+				}})
 		}
 		for _, n := range c.kvClients {
-			steps = append(steps, steadyWorkload{"contention", n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-				return load.Contention(ctx, c.timing, run.cluster, clients)
-			}})
+			steps = append(steps, steadyWorkload{
+				"contention", n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+					return load.Contention(ctx, c.timing, run.cluster, clients)
+				},
+			})
 		}
 		for _, n := range []int{1, affinityClients} {
 			steps = append(steps, steadyWorkload{"affinity", n, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
@@ -112,9 +115,10 @@ func (run recipeRun) steadyWorkloads() (steps []steadyWorkload) {
 			return load.Resting(ctx, c.timing, run.cluster, clients)
 		}})
 	}
-	return append(steps, steadyWorkload{"observers", c.observers + 2, func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
-		return load.Observers(ctx, c.timing, clients)
-	}})
+	return append(steps, steadyWorkload{"observers", c.observers + 2,
+		func(ctx context.Context, clients []system.Client) ([]table.Sample, error) {
+			return load.Observers(ctx, c.timing, clients)
+		}})
 }
 
 // runSharedClusterWorkloads runs all workloads that do not need a fresh cluster.

@@ -68,10 +68,11 @@ const Cell = 63
 func CheckCell(name string) error {
 	ok := name != "" && len(name) <= Cell && name[0] != '-'
 	for _, c := range []byte(name) {
-		ok = ok && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
+		ok = ok && ((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-')
 	}
 	if !ok {
-		return fmt.Errorf("invalid cell name %.80q: must be 1 to %d lower-case letters, digits and hyphens, and must not start with a hyphen", name, Cell)
+		return fmt.Errorf(
+			"invalid cell name %.80q: must be 1 to %d lower-case letters, digits and hyphens, and must not start with a hyphen", name, Cell)
 	}
 	return nil
 }

@@ -10,7 +10,9 @@ import (
 
 // FuzzName: clients refuse the very names that the cell refuses.
 func FuzzName(f *testing.F) {
-	for _, name := range []string{"", "a", "zürich/日本", "a\nb", "\xff", "\u0085", strings.Repeat("x", bounds.Name), strings.Repeat("x", bounds.Name+1)} {
+	for _, name := range []string{
+		"", "a", "zürich/日本", "a\nb", "\xff", "\u0085", strings.Repeat("x", bounds.Name), strings.Repeat("x", bounds.Name+1),
+	} {
 		f.Add(name)
 	}
 	if err := bounds.CheckName("zürich/日本"); err != nil {

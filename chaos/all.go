@@ -46,7 +46,10 @@ func allLayers(root bool, faults time.Duration) []layer {
 	}
 	all := []layer{
 		{name: "procs", weight: 15, seedStep: 1, command: func(length time.Duration, seed uint64, dir string) []string {
-			args := []string{"procs", "-for", max(length/2, length-90*time.Second).Round(time.Second).String(), "-seed", fmt.Sprint(seed), "-nodes", fmt.Sprint(3 + 2*(seed%2)), "-dir", dir}
+			args := []string{
+				"procs", "-for", max(length/2, length-90*time.Second).Round(time.Second).String(),
+				"-seed", fmt.Sprint(seed), "-nodes", fmt.Sprint(3 + 2*(seed%2)), "-dir", dir,
+			}
 			if length < 10*time.Minute { // Inject faults more often, so that every kind occurs in a short run.
 				args = append(args, "-arrival", "1500ms")
 			}
@@ -61,15 +64,38 @@ func allLayers(root bool, faults time.Duration) []layer {
 		{name: "overload", weight: 1, seedStep: 1, command: func(length time.Duration, _ uint64, _ string) []string {
 			return []string{"overload", "-for", min(max(length/3, 5*time.Second), time.Minute).Round(time.Second).String()}
 		}},
-		{name: "crashes", lane: 1, weight: 1, seedStep: 1, command: func(time.Duration, uint64, string) []string { return []string{"crashes"} }},
-		{name: "damage", lane: 1, weight: 1, seedStep: 100_000, command: arguments("sim", "-work", "damaged", "-violations", "20", "-graveyard=false")},
+		{
+			name:     "crashes",
+			lane:     1,
+			weight:   1,
+			seedStep: 1,
+			command:  func(time.Duration, uint64, string) []string { return []string{"crashes"} },
+		},
+		{
+			name:     "damage",
+			lane:     1,
+			weight:   1,
+			seedStep: 100_000,
+			command:  arguments("sim", "-work", "damaged", "-violations", "20", "-graveyard=false"),
+		},
 		{name: "fuzz", lane: 1, weight: 6, seedStep: 1, command: arguments("fuzz", "-parallel", "1")},
-		{name: "sim", lane: 1, weight: 14, seedStep: 10_000_000, command: arguments("sim", "-length", faults.String(), "-violations", "20"), expectsFullCoverage: seeds(10_000)},
+		{
+			name:                "sim",
+			lane:                1,
+			weight:              14,
+			seedStep:            10_000_000,
+			command:             arguments("sim", "-length", faults.String(), "-violations", "20"),
+			expectsFullCoverage: seeds(10_000),
+		},
 	}
 	if root && runtime.GOOS == "linux" {
-		all = append(all, layer{name: "cuts", weight: 2, seedStep: 1, command: func(length time.Duration, seed uint64, dir string) []string {
-			return []string{"procs", "-cuts", fmt.Sprint(max(1, int(length/(1200*time.Millisecond)))), "-seed", fmt.Sprint(seed), "-dir", dir}
-		}})
+		all = append(all, layer{
+			name: "cuts", weight: 2, seedStep: 1, command: func(length time.Duration, seed uint64, dir string) []string {
+				return []string{
+					"procs", "-cuts", fmt.Sprint(max(1, int(length/(1200*time.Millisecond)))), "-seed", fmt.Sprint(seed), "-dir", dir,
+				}
+			},
+		})
 	}
 	return all
 }
@@ -145,7 +171,8 @@ func (r *layerRunner) runLane(ctx context.Context, lane []layer) {
 			}
 			began, share := time.Now(), max(timeShare(lane, i, time.Until(r.end)), 5*time.Second)
 			failed := r.runLayer(ctx, l, share, r.seed+n*l.seedStep, filepath.Join(r.dir, fmt.Sprintf("%s-%d", l.name, n)))
-			if failures[l.name]++; !failed || time.Since(began) > min(30*time.Second, share/2) {
+			failures[l.name]++
+			if !failed || time.Since(began) > min(30*time.Second, share/2) {
 				failures[l.name] = 0
 			}
 		}
@@ -177,7 +204,8 @@ func (r *layerRunner) runLayer(ctx context.Context, l layer, length time.Duratio
 	command, began := "go run ./chaos "+strings.Join(args, " "), time.Now()
 	self, err := os.Executable()
 	log, fileErr := os.Create(into + ".log")
-	if err = errors.Join(err, fileErr); err == nil {
+	err = errors.Join(err, fileErr)
+	if err == nil {
 		limited, cancel := context.WithTimeoutCause(ctx, min(2*length, length+30*time.Minute)+10*time.Minute, runs.ErrHung)
 		cmd := exec.Command(self, append(args, "-report", into+".json")...)
 		cmd.Stdout, cmd.Stderr = log, log
@@ -189,7 +217,8 @@ func (r *layerRunner) runLayer(ctx context.Context, l layer, length time.Duratio
 		done = runs.New()
 	}
 	output, _ := os.ReadFile(into + ".log")
-	if failed = err != nil && (ctx.Err() == nil || failurePattern.Match(output)); failed && len(done.Found) == 0 {
+	failed = err != nil && (ctx.Err() == nil || failurePattern.Match(output))
+	if failed && len(done.Found) == 0 {
 		done.Found = []runs.Violation{{Property: l.name, What: fmt.Sprintf("%v: see %s.log", err, into), Replay: command}}
 	}
 	fmt.Printf("%s, seed %d, %v: %d violations\n", l.name, seed, time.Since(began).Round(time.Second), len(done.Found))
@@ -212,7 +241,9 @@ func (r *layerRunner) sumResults(list []layer) *runs.Tally {
 			continue
 		}
 		for _, what := range slices.Concat(done.MissingFaults(), done.MissingCases()) {
-			sum.Found = append(sum.Found, runs.Violation{Property: l.name, What: "never occurred, although the run was long enough: " + what})
+			sum.Found = append(sum.Found, runs.Violation{
+				Property: l.name, What: "never occurred, although the run was long enough: " + what,
+			})
 		}
 	}
 	return sum

@@ -116,10 +116,18 @@ func (t fuzzTarget) runFor(ctx context.Context, d time.Duration, parallel int, d
 		how := replayHint.FindSubmatch(output.Bytes())
 		switch {
 		case how != nil:
-			done.Found = append(done.Found, runs.Violation{Property: "malformed input is refused", What: fmt.Sprintf("%v: %v", t, err), Replay: string(how[1]) + " " + t.dir})
+			done.Found = append(done.Found, runs.Violation{
+				Property: "malformed input is refused",
+				What:     fmt.Sprintf("%v: %v", t, err),
+				Replay:   string(how[1]) + " " + t.dir,
+			})
 			return
 		case attempt > 1 || !bytes.Contains(output.Bytes(), []byte("context deadline exceeded")):
-			done.Found = append(done.Found, runs.Violation{Property: "malformed input is refused", What: fmt.Sprintf("%v: %v", t, err), Replay: "go test " + t.dir})
+			done.Found = append(done.Found, runs.Violation{
+				Property: "malformed input is refused",
+				What:     fmt.Sprintf("%v: %v", t, err),
+				Replay:   "go test " + t.dir,
+			})
 			return
 		}
 	}

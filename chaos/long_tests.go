@@ -45,7 +45,8 @@ func runCrashes(args []string) int {
 	f := runs.NewFlags("crashes")
 	operations := f.Uint("operations", 1000, "number of disk operations")
 	return f.Run(args, func() error { return nil }, func(ctx context.Context) (*runs.Tally, error) {
-		return longTest{pkg: "./raftnode", name: "TestCrashOfTheWholeDirectory", env: []string{fmt.Sprint("CONCH_CRASH_OPERATIONS=", *operations)}, count: countCrashes}.runGoTest(ctx, os.Stdout)
+		return longTest{pkg: "./raftnode", name: "TestCrashOfTheWholeDirectory",
+			env: []string{fmt.Sprint("CONCH_CRASH_OPERATIONS=", *operations)}, count: countCrashes}.runGoTest(ctx, os.Stdout)
 	})
 }
 
@@ -54,7 +55,8 @@ func runOverload(args []string) int {
 	f := runs.NewFlags("overload")
 	length := f.Duration("for", 15*time.Second, "how long the abusive clients run")
 	return f.Run(args, requirePositive(length), func(ctx context.Context) (*runs.Tally, error) {
-		return longTest{pkg: "./coordinator", name: "TestOverloadIsOver", env: []string{"CONCH_OVERLOAD=" + length.String()}}.runGoTest(ctx, os.Stdout)
+		return longTest{pkg: "./coordinator", name: "TestOverloadIsOver",
+			env: []string{"CONCH_OVERLOAD=" + length.String()}}.runGoTest(ctx, os.Stdout)
 	})
 }
 
@@ -76,8 +78,10 @@ func runFailover(args []string) int {
 		}
 		// The race detector makes servers several times slower. They need minutes for TestDiskFull, cannot keep up
 		// with the load of TestLongCells, and leave no CPU for more parallel tests.
-		t := longTest{pkg: "./cmd/conch/e2e", args: []string{"-parallel", "2", "-skip", "^(TestDiskFull|TestLongCells.*)$"}, count: countFailover,
-			env: []string{"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1"}}
+		t := longTest{
+			pkg: "./cmd/conch/e2e", args: []string{"-parallel", "2", "-skip", "^(TestDiskFull|TestLongCells.*)$"}, count: countFailover,
+			env: []string{"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1"},
+		}
 		if *tests != "" {
 			t.args = append(t.args, "-run", *tests)
 		}
@@ -90,7 +94,8 @@ func countCrashes(output []byte, done *runs.Tally) {
 }
 
 func countFailover(output []byte, done *runs.Tally) {
-	done.Faults["SIGKILL of the leader"] = sumMatches(output, `the leader killed (\d+) times`) + sumMatches(output, `to the next grant: median \S+ of (\d+)`)
+	done.Faults["SIGKILL of the leader"] = sumMatches(output, `the leader killed (\d+) times`) +
+		sumMatches(output, `to the next grant: median \S+ of (\d+)`)
 }
 
 // sumMatches adds up the numbers that the first group of a pattern matches in the output.
@@ -122,7 +127,11 @@ func (t longTest) runGoTest(ctx context.Context, out io.Writer) (*runs.Tally, er
 		err = errors.New("it was not run")
 	}
 	if err != nil && ctx.Err() == nil {
-		done.Found = append(done.Found, runs.Violation{Property: t.pkg + " " + t.name, What: err.Error(), Replay: strings.Join(append(t.env, cmd.Args...), " ")})
+		done.Found = append(done.Found, runs.Violation{
+			Property: t.pkg + " " + t.name,
+			What:     err.Error(),
+			Replay:   strings.Join(append(t.env, cmd.Args...), " "),
+		})
 		return done, nil
 	}
 	return done, err

@@ -26,7 +26,7 @@ func TestRun(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		done, err := longTest{pkg: ".", name: name}.runGoTest(t.Context(), &out)
-		if err != nil || len(done.Found) != min(1, len(want)) || len(done.Found) > 0 && !strings.Contains(done.Found[0].What, want) {
+		if err != nil || len(done.Found) != min(1, len(want)) || (len(done.Found) > 0 && !strings.Contains(done.Found[0].What, want)) {
 			t.Errorf("%s: %v, %+v, want %q\n%s", name, err, done.Found, want, out.Bytes())
 		}
 	}
@@ -82,7 +82,8 @@ func TestTimeShare(t *testing.T) {
 // TestLayers checks that every layer has a weight and runs an existing subcommand.
 func TestLayers(t *testing.T) {
 	for _, l := range allLayers(true, sim.Length) {
-		if args := l.command(time.Minute, 3, "x"); l.weight == 0 || !slices.ContainsFunc(subcommands, func(k subcommand) bool { return k.name == args[0] }) {
+		args := l.command(time.Minute, 3, "x")
+		if l.weight == 0 || !slices.ContainsFunc(subcommands, func(k subcommand) bool { return k.name == args[0] }) {
 			t.Errorf("%q is run as %q", l.name, args)
 		}
 	}
@@ -91,7 +92,11 @@ func TestLayers(t *testing.T) {
 // TestReport checks that a layer that cannot run is dropped, and that its failures are violations. A fault that never occurred in a
 // long run is also a violation.
 func TestReport(t *testing.T) {
-	bad := layer{name: "bad", weight: 1, command: func(time.Duration, uint64, string) []string { return []string{"-test.run=^$", "-no-such-flag"} }}
+	bad := layer{
+		name:    "bad",
+		weight:  1,
+		command: func(time.Duration, uint64, string) []string { return []string{"-test.run=^$", "-no-such-flag"} },
+	}
 	r := &layerRunner{dir: t.TempDir(), end: time.Now().Add(time.Hour), tallies: map[string]*runs.Tally{}}
 	r.runLane(t.Context(), []layer{bad})
 	if n := len(r.tallies["bad"].Found); n != maxQuickFailures {

@@ -64,7 +64,8 @@ func runSimulation(args []string) int {
 	}
 	start, done := time.Now(), newTally()
 	if n := b.processCount(); n > 1 {
-		if done, err = b.runInProcesses(n); err != nil {
+		done, err = b.runInProcesses(n)
+		if err != nil {
 			return fail(err)
 		}
 	} else {
@@ -76,7 +77,7 @@ func runSimulation(args []string) int {
 	if len(missing) > 0 {
 		fmt.Printf("never happened: %q\n", missing)
 	}
-	failed := len(done.Found) > 0 || len(missing) > 0 && (b.Complete || done.Counts[runs.Seeds] >= fullCoverageSeeds)
+	failed := len(done.Found) > 0 || (len(missing) > 0 && (b.Complete || done.Counts[runs.Seeds] >= fullCoverageSeeds))
 	if b.ReportFile != "" {
 		if err := done.Write(b.ReportFile); err != nil && !failed {
 			return fail(err)
@@ -115,7 +116,8 @@ func parseSimFlags(args []string) (*seedBatch, error) {
 		if len(set) > 1 {
 			return nil, errors.New("-seed replays one run and takes no other flags: put settings into its value, such as -seed \"42 length=6s\"; for several seeds, add -seeds or -for")
 		}
-		if b.Replay = seed; seed == "" {
+		b.Replay = seed
+		if seed == "" {
 			return nil, errors.New("-seed must not be empty")
 		}
 		return b, nil
@@ -123,7 +125,8 @@ func parseSimFlags(args []string) (*seedBatch, error) {
 	b.From = 1
 	if set["seed"] {
 		var err error
-		if b.From, err = strconv.ParseUint(seed, 10, 64); err != nil {
+		b.From, err = strconv.ParseUint(seed, 10, 64)
+		if err != nil {
 			return nil, fmt.Errorf("-seed %q: must be a number when used with -seeds or -for", seed)
 		}
 	}
@@ -139,8 +142,9 @@ func parseSimFlags(args []string) (*seedBatch, error) {
 	}
 	switch {
 	case b.Seeds < 1 || b.Step < 1 || b.MaxViolations < 1 || b.Jobs < 1:
-		return nil, fmt.Errorf("-seeds %d -step %d -violations %d -jobs %d: each must be at least 1", b.Seeds, b.Step, b.MaxViolations, b.Jobs)
-	case b.Length <= 0 || b.Budget < 0 || set["for"] && b.Budget == 0:
+		return nil, fmt.Errorf("-seeds %d -step %d -violations %d -jobs %d: each must be at least 1",
+			b.Seeds, b.Step, b.MaxViolations, b.Jobs)
+	case b.Length <= 0 || b.Budget < 0 || (set["for"] && b.Budget == 0):
 		return nil, fmt.Errorf("-length %v -for %v: both must be above 0", b.Length, b.Budget)
 	case b.ReportFile != "":
 		return b, runs.CheckWritable(b.ReportFile)

@@ -49,8 +49,13 @@ func addToTally(t *runs.Tally, r *sim.Report) {
 	one := runs.New()
 	one.Judged, one.Faults = r.Tally.Counts()
 	one.Counts = map[string]uint64{
-		virtualSecondsCounter: uint64(r.Virtual.Round(time.Second) / time.Second), eventsCounter: r.Events, entriesCounter: r.Entries, matchedEntriesCounter: r.Matched,
-		runs.Checked: r.Checked, runs.Crashes: one.Judged["node crashed"], runs.Corruptions: one.Judged["files of a node damaged"],
+		virtualSecondsCounter: uint64(r.Virtual.Round(time.Second) / time.Second),
+		eventsCounter:         r.Events,
+		entriesCounter:        r.Entries,
+		matchedEntriesCounter: r.Matched,
+		runs.Checked:          r.Checked,
+		runs.Crashes:          one.Judged["node crashed"],
+		runs.Corruptions:      one.Judged["files of a node damaged"],
 	}
 	t.Add(one)
 }
@@ -141,7 +146,8 @@ func (b *seedBatch) runInProcesses(jobs int) (*runs.Tally, error) {
 		cmd := exec.Command(self, "sim",
 			"-seed", fmt.Sprint(b.From+j*b.Step), "-step", fmt.Sprint(b.Step*uint64(jobs)),
 			"-seeds", fmt.Sprint((b.Seeds+uint64(jobs)-1-j)/uint64(jobs)), "-length", b.Length.String(),
-			"-violations", fmt.Sprint(b.MaxViolations), fmt.Sprint("-graveyard=", b.RegressionSeeds && j == 0), "-released=false", "-report", file)
+			"-violations", fmt.Sprint(b.MaxViolations), fmt.Sprint("-graveyard=", b.RegressionSeeds && j == 0),
+			"-released=false", "-report", file)
 		if b.Work != 0 {
 			cmd.Args = append(cmd.Args, "-work", b.Work.String())
 		}

@@ -27,7 +27,8 @@ func TestProcesses(t *testing.T) {
 func TestBudget(t *testing.T) {
 	b := seedBatch{From: 1, Seeds: 5, Step: 1, MaxViolations: 1, Length: time.Second, Budget: 1}
 	done := newTally()
-	if b.runSeeds(done); done.Counts[runs.Seeds] != 1 || done.Counts[virtualSecondsCounter] == 0 {
+	b.runSeeds(done)
+	if done.Counts[runs.Seeds] != 1 || done.Counts[virtualSecondsCounter] == 0 {
 		t.Errorf("%v", done.Counts)
 	}
 }

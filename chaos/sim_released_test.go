@@ -19,13 +19,15 @@ func TestBesideRelease(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the simulation twice with the released state machines")
 	source := released.NeedMachines(t)
 	out, err := simulate(t, source)
-	if matched := regexp.MustCompile(`(\d+)  entries with the same outcome`).FindStringSubmatch(out); err != nil || matched == nil || len(matched[1]) < 4 {
+	matched := regexp.MustCompile(`(\d+)  entries with the same outcome`).FindStringSubmatch(out)
+	if err != nil || matched == nil || len(matched[1]) < 4 {
 		t.Errorf("%v, or little was compared:\n%s", err, out)
 	}
 
 	const file, was = "chaos/released/code/690a838/coordinator/machine/apply.go", "was not granted before its wait ended"
 	text := source.Added[file]
-	if source.Added[file] = strings.ReplaceAll(text, was, "was not granted in time"); source.Added[file] == text {
+	source.Added[file] = strings.ReplaceAll(text, was, "was not granted in time")
+	if source.Added[file] == text {
 		t.Fatalf("%q is not in %s", was, file)
 	}
 	if out, err := simulate(t, source); err == nil || !strings.Contains(out, string(sim.AsReleased)) {

@@ -26,7 +26,12 @@ type watchdog struct {
 // startTimer reports the named activity as hung, with the command that reproduces the hang, unless done is called within the timeout.
 func (w watchdog) startTimer(what, replay string, most time.Duration) (done func()) {
 	timer := time.AfterFunc(most, func() {
-		hung := runs.Violation{Property: string(sim.Harness), What: fmt.Sprintf("%s did not finish within %v", what, most), Replay: replay, Full: replay}
+		hung := runs.Violation{
+			Property: string(sim.Harness),
+			What:     fmt.Sprintf("%s did not finish within %v", what, most),
+			Replay:   replay,
+			Full:     replay,
+		}
 		// Print the command first, because collecting the stacks blocks if the hung loop cannot be preempted.
 		fmt.Fprintf(w.out, "VIOLATION: %s\nreplay: %s\n", hung.What, replay)
 		fmt.Fprintf(w.out, "its goroutines:\n%s\n", goroutineStacks())

@@ -38,7 +38,12 @@ func (n *node) start() (err error) {
 		Name: n.name, InitialCluster: n.members, DataDir: "/data", FS: n.disk, Version: "conchtest",
 		ClientListener: n.clients.newListener(), PeerListener: n.peers.newListener(),
 		// Use small log segments, because their memory must be zeroed, and fast elections.
-		Tuning: raftnode.Tuning{SegmentBytes: 256 << 10, Tick: 10 * time.Millisecond, ElectionTicks: 30, CampaignJitter: 20 * time.Millisecond},
+		Tuning: raftnode.Tuning{
+			SegmentBytes:   256 << 10,
+			Tick:           10 * time.Millisecond,
+			ElectionTicks:  30,
+			CampaignJitter: 20 * time.Millisecond,
+		},
 	})
 	return err
 }

@@ -59,7 +59,8 @@ func TestShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	example := strings.Join(regexp.MustCompile(`(?m)^//\t(.*\n)`).FindAllString(strings.SplitAfter(string(about), "//\t}\n")[0], -1), "")
-	if example = strings.ReplaceAll(example, "//\t", ""); example == "" || !strings.Contains(string(source), "\n"+example+"\n") {
+	example = strings.ReplaceAll(example, "//\t", "")
+	if example == "" || !strings.Contains(string(source), "\n"+example+"\n") {
 		t.Errorf("the documentation of the package begins with something else:\n%s", example)
 	}
 }

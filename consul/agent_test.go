@@ -54,7 +54,10 @@ func TestReachableAddress(t *testing.T) {
 		{"127.0.0.1", "", "127.0.0.1"},
 		{"192.0.2.7", "192.0.2.2:7754", "192.0.2.7"},
 	} {
-		status := &api.StatusResponse{Node: "n2", Nodes: []*api.NodeStatus{{Name: "n1", Peer: "192.0.2.1:7754"}, {Name: "n2", Peer: x.peer}}}
+		status := &api.StatusResponse{
+			Node:  "n2",
+			Nodes: []*api.NodeStatus{{Name: "n1", Peer: "192.0.2.1:7754"}, {Name: "n2", Peer: x.peer}},
+		}
 		if got := reachableAddress(parseIP(x.client), status); got != x.want {
 			t.Errorf("%+v: %s", x, got)
 		}
@@ -119,7 +122,8 @@ func TestTokenPassesHostCheck(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _ = r.Body.Close(); r.StatusCode != want {
+		_ = r.Body.Close()
+		if r.StatusCode != want {
 			t.Errorf("with the token %q: %s", token, r.Status)
 		}
 	}

@@ -76,7 +76,11 @@ func (e *kvEntry) decodeValue(stored []byte) {
 
 // newKVEntry builds an entry from a stored key and the record of its lock. Either may be nil.
 func newKVEntry(incarnation uint64, kv, lock *api.KeyValue) *kvEntry {
-	e := &kvEntry{Key: strings.TrimPrefix(string(kv.GetKey()), keyPrefix), CreateIndex: kv.GetCreateRevision(), lockRevision: lock.GetModRevision()}
+	e := &kvEntry{
+		Key:          strings.TrimPrefix(string(kv.GetKey()), keyPrefix),
+		CreateIndex:  kv.GetCreateRevision(),
+		lockRevision: lock.GetModRevision(),
+	}
 	e.decodeValue(kv.GetValue())
 	if holders := decodeLockInfo(lock).GetHolders(); len(holders) > 0 {
 		e.holder = holders[0]
@@ -145,7 +149,8 @@ func (c *httpCall) readEntries(ctx context.Context, keys []string, revision uint
 	if e.GetCode() == api.Code_LIMIT_REACHED && len(keys) > 1 { // the values do not fit into one response
 		for half := range slices.Chunk(keys, (len(keys)+1)/2) {
 			var part []*kvEntry
-			if part, revision, e = c.readEntries(ctx, half, revision); e != nil {
+			part, revision, e = c.readEntries(ctx, half, revision)
+			if e != nil {
 				return nil, 0, e
 			}
 			list = append(list, part...)
@@ -200,7 +205,8 @@ func (c *httpCall) readAllPages(ctx context.Context, q *api.RangeRequest) (list 
 		if q.Revision == 0 {
 			q.Revision = r.GetRevision()
 		}
-		if list, size = append(list, r.GetKvs()...), size+r.SizeVT(); !r.GetMore() {
+		list, size = append(list, r.GetKvs()...), size+r.SizeVT()
+		if !r.GetMore() {
 			return list, q.Revision, nil
 		}
 		q.Key = append(bytes.Clone(list[len(list)-1].GetKey()), 0)

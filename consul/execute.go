@@ -56,7 +56,8 @@ func (c *httpCall) executeTxn(ctx context.Context, ops []operation) ([]*kvEntry,
 			return p.resultsAt(r.GetRevision()), nil, nil
 		}
 	}
-	return nil, nil, frontend.Errorf(api.Code_UNAVAILABLE, "the request had no effect, because other clients kept changing its keys: retry it")
+	return nil, nil, frontend.Errorf(api.Code_UNAVAILABLE,
+		"the request had no effect, because other clients kept changing its keys: retry it")
 }
 
 func (c *httpCall) newTransaction(ctx context.Context, ops []operation) (*transaction, *api.Error) {
@@ -95,7 +96,7 @@ func (c *httpCall) planAndLock(ctx context.Context, t *transaction) (*txnPlan, *
 		op := t.ops[i]
 		x, s := snap.entries[op.Key], t.sessions[op.Session]
 		token, delayed, e := c.obtainLock(ctx, keyPrefix+op.Key, s, x, snap.revision)
-		if token != 0 || e != nil && !e.GetDefinite() {
+		if token != 0 || (e != nil && !e.GetDefinite()) {
 			t.uncommittedGrants[keyPrefix+op.Key] = s.id
 		}
 		if e != nil {
@@ -129,8 +130,10 @@ func (c *httpCall) readSnapshot(ctx context.Context, ops []operation) (*snapshot
 	s := &snapshot{entries: map[string]*kvEntry{}}
 	var list []*kvEntry
 	var e *api.Error
-	if keys = slices.Compact(slices.Sorted(slices.Values(keys))); len(keys) > 0 {
-		if list, s.revision, e = c.readEntries(ctx, keys, 0); e != nil {
+	keys = slices.Compact(slices.Sorted(slices.Values(keys)))
+	if len(keys) > 0 {
+		list, s.revision, e = c.readEntries(ctx, keys, 0)
+		if e != nil {
 			return nil, e
 		}
 		for i, x := range list {
@@ -139,7 +142,8 @@ func (c *httpCall) readSnapshot(ctx context.Context, ops []operation) (*snapshot
 	}
 	size := 0
 	for _, under := range trees {
-		if list, s.revision, e = c.readTree(ctx, under, s.revision); e != nil {
+		list, s.revision, e = c.readTree(ctx, under, s.revision)
+		if e != nil {
 			return nil, e
 		}
 		for _, x := range list {

@@ -23,7 +23,9 @@ func startNodeWith(t *testing.T, config Config, change func(*coordinator.Config)
 	change(&configs[0])
 	n := inproc.Run(t, configs[0])
 	_, newest := coordinator.Levels()
-	poll.Eventually(t, "the feature level", func() bool { return n.Local.Level() == cmp.Or(configs[0].MaxLevel, newest) && n.Local.Life() != 0 })
+	poll.Eventually(t, "the feature level", func() bool {
+		return n.Local.Level() == cmp.Or(configs[0].MaxLevel, newest) && n.Local.Life() != 0
+	})
 	return client{t: t, url: "http://" + n.ClientAddress()}
 }
 
@@ -103,7 +105,9 @@ func TestIndexOfLostKeyIsStable(t *testing.T) {
 	lost, list := c.keyIndex("k"), c.expectResponse("GET kv/?recurse", "", "200 ")
 	c.expectResponse("GET kv/k?index="+before, "", `null,"CreateIndex"`) // does not wait
 	lock := func() *api.KeyValue {
-		return frontend.FirstRecord(frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("consul/k")}))
+		return frontend.FirstRecord(frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{
+			Space: api.Space_LOCKS, Key: []byte("consul/k"),
+		}))
 	}
 	if again := c.expectResponse("GET kv/?recurse&wait=500ms&index="+list, "", "200 "); again != list {
 		t.Errorf("the end of the lock delay has woken a watch: index %s, was %s", again, list)
@@ -123,7 +127,9 @@ func TestIndexOfLostKeyIsStable(t *testing.T) {
 // TestReleasedKeyOfVersion1: version 1.0.0 left the token in a key after a release and later writes.
 func TestReleasedKeyOfVersion1(t *testing.T) {
 	n, c := startNode(t)
-	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("consul/k", []byte("\x00conch flags 3 token 9\nold"), 0)}})
+	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
+		Success: []*api.Op{frontend.Put("consul/k", []byte("\x00conch flags 3 token 9\nold"), 0)},
+	})
 	c.expectResponse("GET kv/k", "", `"LockIndex":9,"Key":"k","Flags":3,"Value":"b2xk","CreateIndex"`)
 	for i := range 3 {
 		cas := fmt.Sprint("PUT kv/k?cas=", c.keyIndex("k"))
@@ -251,7 +257,8 @@ func TestWritesOfOtherIdentities(t *testing.T) {
 	bob.expectResponse("PUT kv/a/free", "", "200 true")
 	bob.expectResponse("DELETE kv/a/k", "", "403 ")
 	bob.expectResponse("DELETE kv/a/?recurse", "", "403 ")
-	bob.expectTxn("lock isn't held", operation{Verb: verbLock, Key: "a/own", Session: bob.createSession("")}, operation{Verb: verbUnlock, Key: "a/k", Session: s})
+	bob.expectTxn("lock isn't held", operation{Verb: verbLock, Key: "a/own", Session: bob.createSession("")},
+		operation{Verb: verbUnlock, Key: "a/k", Session: s})
 	admin.expectResponse("PUT kv/a/k?release="+s, "", "200 false")
 	admin.expectResponse("PUT kv/a/j?acquire="+s, "", "500 invalid session")
 	ann.expectResponse("GET kv/a/?keys", "", `["a/free","a/k"]`)

@@ -22,7 +22,7 @@ func doWithSequence[A any](ctx context.Context, c *httpCall, request func(sequen
 		revision := c.Local.NodeStatus().Revision
 		sequence := revision<<counterBits | c.server.sequenceCounter.Add(1)%(1<<counterBits)
 		resp, e = frontend.DoIdempotent[A](ctx, c.Client, request(sequence, (revision-min(revision, longAgo))<<counterBits))
-		if code := e.GetCode(); !e.GetDefinite() || code != api.Code_SEQUENCE_TOO_OLD && code != api.Code_INVALID_ARGUMENT {
+		if code := e.GetCode(); !e.GetDefinite() || (code != api.Code_SEQUENCE_TOO_OLD && code != api.Code_INVALID_ARGUMENT) {
 			break
 		}
 	}
@@ -37,24 +37,29 @@ const tokenWriteTimeout = time.Second
 //
 // A client that fails to acquire a key and sees no session in it assumes a lock delay, and sleeps for seconds. So obtainLock
 // waits for a holder that has not written its token yet.
-func (c *httpCall) obtainLock(ctx context.Context, key string, s *session, x *kvEntry, revision uint64) (token uint64, delayed bool, e *api.Error) {
+func (c *httpCall) obtainLock(
+	ctx context.Context, key string, s *session, x *kvEntry, revision uint64,
+) (token uint64, delayed bool, e *api.Error) {
 	for end, claimed := time.Now().Add(tokenWriteTimeout), false; ; {
 		switch {
 		case x.holder.GetSession() == s.id:
 			return x.holder.GetToken(), false, nil
-		case x.isAcquired() || x.holder != nil && time.Now().After(end):
+		case x.isAcquired() || (x.holder != nil && time.Now().After(end)):
 			return 0, false, nil
 		case x.holder != nil && (claimed || !x.holder.GetKept()): // a cached lock may be idle, and only a claim recalls it
-			if _, e = c.waitForChange(ctx, key, "", revision+1, time.Until(end)); e != nil {
+			_, e = c.waitForChange(ctx, key, "", revision+1, time.Until(end))
+			if e != nil {
 				return 0, false, e
 			}
 		default:
-			if token, delayed, e = c.tryAcquire(ctx, key, s); token != 0 || delayed || e != nil {
+			token, delayed, e = c.tryAcquire(ctx, key, s)
+			if token != 0 || delayed || e != nil {
 				return token, delayed, e
 			}
 			claimed = true
 		}
-		if x, revision, e = c.readEntry(ctx, key); e != nil {
+		x, revision, e = c.readEntry(ctx, key)
+		if e != nil {
 			return 0, false, e
 		}
 	}
@@ -148,9 +153,12 @@ func (c *httpCall) endGrant(ctx context.Context, lock string, h *api.LockHolder)
 	if e.GetCode() != api.Code_SESSION_NOT_FOUND {
 		return e
 	}
-	_, e = frontend.DoIdempotent[*api.BreakLockResponse](ctx, c.Detached(), &api.BreakLockRequest{Name: lock, Token: h.GetToken(), Reason: "its key was deleted"})
+	_, e = frontend.DoIdempotent[*api.BreakLockResponse](ctx, c.Detached(), &api.BreakLockRequest{
+		Name: lock, Token: h.GetToken(), Reason: "its key was deleted",
+	})
 	switch e.GetCode() {
-	case api.Code_TOKEN_MISMATCH, api.Code_LOCK_NOT_FOUND, api.Code_PERMISSION_DENIED: // the grant has already ended, or will end with its session
+	case api.Code_TOKEN_MISMATCH, api.Code_LOCK_NOT_FOUND, api.Code_PERMISSION_DENIED:
+		// The grant has already ended, or will end with its session.
 		return nil
 	}
 	return e

@@ -109,7 +109,8 @@ func newTxnPlan(t *transaction, s *snapshot) *txnPlan {
 	p := &txnPlan{transaction: t, revision: s.revision, keys: map[string]*plannedKey{}}
 	for key, x := range s.entries {
 		k := &plannedKey{kvEntry: *x, before: x, keepOwner: x.exists() && !x.lockWasLost()}
-		if k.Key = key; x.isAcquired() {
+		k.Key = key
+		if x.isAcquired() {
 			k.holderSession = x.holder.GetSession()
 		}
 		p.keys[key] = k
@@ -176,7 +177,8 @@ func (p *txnPlan) applyToTree(op *operation) {
 		if !strings.HasPrefix(key, op.Key) {
 			continue
 		}
-		if k.isDependedOn = true; op.Verb == verbDeleteTree {
+		k.isDependedOn = true
+		if op.Verb == verbDeleteTree {
 			k.delete()
 		} else if k.exists() {
 			p.addResult(k.kvEntry, true)
@@ -188,7 +190,8 @@ func (p *txnPlan) addResult(x kvEntry, withValue bool) {
 	if !withValue {
 		x.Value = nil
 	}
-	if p.resultBytes += len(x.Key) + len(x.Value); !p.tooLarge() {
+	p.resultBytes += len(x.Key) + len(x.Value)
+	if !p.tooLarge() {
 		p.results = append(p.results, &x)
 	}
 }
@@ -214,7 +217,8 @@ func (p *txnPlan) resultsAt(revision uint64) []*kvEntry {
 // applySet writes a value, unless the key already has that value. Any client may set an acquired key, and the key stays
 // acquired.
 func (p *txnPlan) applySet(k *plannedKey, op *operation) {
-	if k.written = true; k.exists() && k.Flags == op.Flags && bytes.Equal(k.Value, op.Value) {
+	k.written = true
+	if k.exists() && k.Flags == op.Flags && bytes.Equal(k.Value, op.Value) {
 		return
 	}
 	// Version 1.0.0 left the token in a released key, whose index can therefore be ahead of the cell's revision. Keep the token
@@ -240,7 +244,8 @@ func (p *txnPlan) applyLock(k *plannedKey, i int) *opError {
 	case k.isAcquired():
 		return lockIsHeld(op.Key)
 	case k.holderSession != 0 && k.holderSession != s.id:
-		return conditionFailed("failed to lock key %q: Conch cannot pass a lock to another session within one transaction: use two transactions", op.Key)
+		return conditionFailed(
+			"failed to lock key %q: Conch cannot pass a lock to another session within one transaction: use two transactions", op.Key)
 	}
 	if k.before.holder.GetSession() != s.id {
 		p.opsNeedingGrant = append(p.opsNeedingGrant, i)

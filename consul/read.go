@@ -29,7 +29,8 @@ func (c *httpCall) blockingQueryParams() (index uint64, wait time.Duration, e *a
 	}
 	if text := c.query.Get("wait"); text != "" {
 		var err error
-		if wait, err = time.ParseDuration(text); err != nil {
+		wait, err = time.ParseDuration(text)
+		if err != nil {
 			return 0, 0, frontend.Invalid("Invalid wait time %.32q: must be a duration such as 10s", text)
 		}
 	}
@@ -65,7 +66,8 @@ func (c *httpCall) handleKVGet(ctx context.Context) (any, *api.Error) {
 			return nil, e
 		}
 		if x.exists() && index <= max(revision, x.ModifyIndex) {
-			if from = revision + 1; x.changedAfter(index) {
+			from = revision + 1
+			if x.changedAfter(index) {
 				wait = 0
 			}
 		}
@@ -75,7 +77,8 @@ func (c *httpCall) handleKVGet(ctx context.Context) (any, *api.Error) {
 		waiting, cancel := c.server.lifecycle.UntilStopping(ctx)
 		defer cancel()
 		// Shutdown ends the wait like a timeout, so that the client repeats its query.
-		if changed, e = c.waitForChange(waiting, c.cellKey(), end, from, wait); e != nil && c.server.lifecycle.Stopping().Err() == nil {
+		changed, e = c.waitForChange(waiting, c.cellKey(), end, from, wait)
+		if e != nil && c.server.lifecycle.Stopping().Err() == nil {
 			return nil, e
 		}
 	}
@@ -94,7 +97,7 @@ func (c *httpCall) withIndex(resp any, index uint64, e *api.Error) (any, *api.Er
 // changedAfter reports whether an existing key has changed after an index. An index from a list query may lie between the index
 // of a key whose lock was lost and the revision of that loss.
 func (e *kvEntry) changedAfter(index uint64) bool {
-	return e.ModifyIndex > index || e.lockWasLost() && e.ModifyIndex < index && e.lockRevision > index
+	return e.ModifyIndex > index || (e.lockWasLost() && e.ModifyIndex < index && e.lockRevision > index)
 }
 
 func (c *httpCall) readKey(ctx context.Context) (any, uint64, *api.Error) {
@@ -125,7 +128,8 @@ func (c *httpCall) readKeyNames(ctx context.Context) (any, uint64, *api.Error) {
 		if i := strings.Index(name[len(c.cellKey()):], separator); i >= 0 && separator != "" {
 			name = name[:len(c.cellKey())+i+len(separator)]
 		}
-		if name = name[len(keyPrefix):]; len(names) == 0 || names[len(names)-1] != name {
+		name = name[len(keyPrefix):]
+		if len(names) == 0 || names[len(names)-1] != name {
 			names = append(names, name)
 		}
 	}
@@ -153,7 +157,8 @@ func (c *httpCall) waitForChange(ctx context.Context, key, end string, from uint
 	stream := c.Local.Stream(c.Who)
 	defer stream.Close()
 	if from > c.Local.NodeStatus().Revision+1 { // the client may come from a node that is ahead
-		if _, e := frontend.DoIdempotent[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{Key: []byte(key), CountOnly: true}); e != nil {
+		_, e := frontend.DoIdempotent[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{Key: []byte(key), CountOnly: true})
+		if e != nil {
 			return false, e
 		}
 	}

@@ -81,7 +81,8 @@ func handleUnsupported(w http.ResponseWriter, r *http.Request) {
 
 // unsupportedf is the response to a request for a feature that Conch does not have.
 func unsupportedf(format string, args ...any) unsupportedResponse {
-	return unsupportedResponse(fmt.Sprintf(format, args...) + " is not supported: Conch implements Consul's key-value and session APIs, but not service discovery")
+	return unsupportedResponse(fmt.Sprintf(format, args...) +
+		" is not supported: Conch implements Consul's key-value and session APIs, but not service discovery")
 }
 
 // httpCall is the state of one Consul API request.
@@ -116,7 +117,8 @@ func (f *server) handler(serve func(*httpCall, context.Context) (any, *api.Error
 		}
 		var resp any
 		var e *api.Error
-		if c.Client, e = frontend.HTTPClient(f.local, f.config.Cell, r, token); e == nil {
+		c.Client, e = frontend.HTTPClient(f.local, f.config.Cell, r, token)
+		if e == nil {
 			ctx, reading := f.local.Reading(ctx, c.Who)
 			defer reading.End()
 			resp, e = serve(c, ctx)
@@ -168,7 +170,8 @@ func writeError(w http.ResponseWriter, e *api.Error) {
 	status, text := http.StatusInternalServerError, e.GetMessage()
 	switch e.GetCode() {
 	case api.Code_INVALID_ARGUMENT:
-		if status = http.StatusBadRequest; e.GetCause() == api.Cause_OUT_OF_BOUNDS {
+		status = http.StatusBadRequest
+		if e.GetCause() == api.Cause_OUT_OF_BOUNDS {
 			status = http.StatusRequestEntityTooLarge
 		}
 	case api.Code_UNAUTHENTICATED:

@@ -141,7 +141,8 @@ func TestBadRequests(t *testing.T) {
 
 func TestLocks(t *testing.T) {
 	n, c := startNode(t)
-	a, b := c.createSession(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`), c.createSession(`{"lockdelay":"0s","Behavior":"delete"}`)
+	a := c.createSession(`{"Name":"a","Node":"db-1","TTL":"1h","LockDelay":60,"Checks":["serfHealth"]}`)
+	b := c.createSession(`{"lockdelay":"0s","Behavior":"delete"}`)
 	c.expectResponse("PUT session/renew/"+a, "", `"Name":"a","Node":"db-1","LockDelay":60000000000,"Behavior":"release","TTL":"1h"`)
 	c.expectResponse("GET session/list", "", b)
 	c.expectResponse("PUT kv/lock?acquire="+a, "a", "200 true")
@@ -227,7 +228,8 @@ func TestOneWins(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if slices.Sort(answers); answers[0] != "200 false" || answers[6] != "200 false" || answers[7] != "200 true" {
+	slices.Sort(answers)
+	if answers[0] != "200 false" || answers[6] != "200 false" || answers[7] != "200 true" {
 		t.Errorf("answers: %v", answers)
 	}
 }
@@ -240,7 +242,8 @@ func TestWaits(t *testing.T) {
 		index, answer := c.expectResponse("GET "+read, "", ""), make(chan string, 1)
 		c.expectResponse("PUT kv/other", "", "true")
 		began := time.Now()
-		if again := c.expectResponse("GET "+read+"&wait=50ms&index="+index, "", ""); again != index || time.Since(began) < 50*time.Millisecond {
+		again := c.expectResponse("GET "+read+"&wait=50ms&index="+index, "", "")
+		if again != index || time.Since(began) < 50*time.Millisecond {
 			t.Errorf("%s without a change: index %s after %v, want %s", read, again, time.Since(began), index)
 		}
 		go func() {

@@ -51,7 +51,8 @@ func (c *httpCall) cellIncarnation(ctx context.Context) (uint64, *api.Error) {
 			return incarnation, nil
 		}
 		if time.Now().After(end) || !frontend.Sleep(ctx, 20*time.Millisecond) {
-			return 0, frontend.Errorf(api.Code_UNAVAILABLE, "the cell has no leader yet, is not hosted on this node, or has a node that must be upgraded: see conch status")
+			return 0, frontend.Errorf(api.Code_UNAVAILABLE,
+				"the cell has no leader yet, is not hosted on this node, or has a node that must be upgraded: see conch status")
 		}
 	}
 }
@@ -81,8 +82,16 @@ func toConsulSession(incarnation uint64, s *api.SessionInfo) *session {
 		return nil
 	}
 	return &session{
-		id: s.GetId(), ID: sessionUUID(incarnation, s.GetId()), Name: l["name"], Node: cmp.Or(l["node"], legacyNodeName), LockDelay: delay,
-		Behavior: l["behavior"], TTL: l["ttl"], Checks: []string{}, CreateIndex: s.GetCreatedRevision(), ModifyIndex: s.GetCreatedRevision(),
+		id:          s.GetId(),
+		ID:          sessionUUID(incarnation, s.GetId()),
+		Name:        l["name"],
+		Node:        cmp.Or(l["node"], legacyNodeName),
+		LockDelay:   delay,
+		Behavior:    l["behavior"],
+		TTL:         l["ttl"],
+		Checks:      []string{},
+		CreateIndex: s.GetCreatedRevision(),
+		ModifyIndex: s.GetCreatedRevision(),
 	}
 }
 
@@ -134,7 +143,7 @@ func (q *createSessionRequest) parseLockDelay() (time.Duration, *api.Error) {
 // parseTTL returns the requested TTL, or 0 if there is none.
 func (q *createSessionRequest) parseTTL() (time.Duration, *api.Error) {
 	ttl, err := time.ParseDuration(cmp.Or(q.TTL, "0s"))
-	if err != nil || ttl != 0 && ttl < minTTL || ttl > maxTTL {
+	if err != nil || (ttl != 0 && ttl < minTTL) || ttl > maxTTL {
 		return 0, frontend.Invalid("Invalid Session TTL %.32q: must be between %v and %v", q.TTL, minTTL, maxTTL)
 	}
 	return ttl, nil
@@ -154,12 +163,14 @@ func (c *httpCall) handleSessionCreate(ctx context.Context) (any, *api.Error) {
 	}
 	delay, e := q.parseLockDelay()
 	ttl, e2 := q.parseTTL()
-	switch q.Behavior = cmp.Or(q.Behavior, "release"); {
+	q.Behavior = cmp.Or(q.Behavior, "release")
+	switch {
 	case e != nil || e2 != nil:
 		return nil, cmp.Or(e, e2)
 	case q.Behavior != "release" && q.Behavior != "delete":
 		return nil, frontend.Invalid("Invalid Behavior setting %.32q: must be release or delete", q.Behavior)
-	case len(q.ServiceChecks) > 0 || slices.ContainsFunc(append(q.Checks, q.NodeChecks...), func(id string) bool { return id != "serfHealth" }):
+	case len(q.ServiceChecks) > 0 ||
+		slices.ContainsFunc(append(q.Checks, q.NodeChecks...), func(id string) bool { return id != "serfHealth" }):
 		return nil, frontend.Invalid("sessions with health checks are not supported: set a TTL, and renew the session")
 	case ttl == 0 && c.server.config.RequireTTL:
 		return nil, frontend.Invalid("the session has no TTL, which this node rejects (--consul-require-ttl): Conch has no health checks " +
@@ -197,7 +208,9 @@ func (c *httpCall) handleSessionRenew(ctx context.Context) (any, *api.Error) {
 	if e != nil || id == 0 {
 		return notFound, e
 	}
-	r, e := frontend.DoIdempotent[*api.KeepAliveResponse](ctx, c.Client, &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: id, Number: c.server.sequenceCounter.Add(1)}}})
+	r, e := frontend.DoIdempotent[*api.KeepAliveResponse](ctx, c.Client, &api.KeepAliveRequest{
+		Sessions: []*api.KeepAlive{{Session: id, Number: c.server.sequenceCounter.Add(1)}},
+	})
 	if len(r.GetAlive()) == 0 {
 		return notFound, e
 	}
@@ -215,14 +228,19 @@ func (c *httpCall) handleSessionDestroy(ctx context.Context) (any, *api.Error) {
 	if s == nil {
 		return true, e
 	}
-	if e = c.CloseSession(ctx, s.id); e.GetCode() == api.Code_SESSION_NOT_FOUND && e.GetDefinite() {
-		_, e = frontend.DoIdempotent[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{Session: s.id, Reason: "destroyed by a client of Consul"})
+	e = c.CloseSession(ctx, s.id)
+	if e.GetCode() == api.Code_SESSION_NOT_FOUND && e.GetDefinite() {
+		_, e = frontend.DoIdempotent[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{
+			Session: s.id, Reason: "destroyed by a client of Consul",
+		})
 	}
 	if e.GetCode() != api.Code_SESSION_NOT_FOUND {
 		return true, e
 	}
-	if s, e = c.findSession(ctx, s.ID); s != nil {
-		return nil, frontend.Errorf(api.Code_PERMISSION_DENIED, "session %s belongs to another identity: ending it requires the break permission on that identity's sessions", s.ID)
+	s, e = c.findSession(ctx, s.ID)
+	if s != nil {
+		return nil, frontend.Errorf(api.Code_PERMISSION_DENIED,
+			"session %s belongs to another identity: ending it requires the break permission on that identity's sessions", s.ID)
 	}
 	return true, e
 }
@@ -230,7 +248,8 @@ func (c *httpCall) handleSessionDestroy(ctx context.Context) (any, *api.Error) {
 func (c *httpCall) handleSessionInfo(ctx context.Context) (any, *api.Error) {
 	return c.pollSessions(ctx, func() (list []*session, e *api.Error) {
 		s, e := c.findSession(ctx, c.request.PathValue("id"))
-		if list = []*session{}; s != nil {
+		list = []*session{}
+		if s != nil {
 			list = append(list, s)
 		}
 		return list, e
@@ -258,7 +277,8 @@ func (c *httpCall) handleSessionList(ctx context.Context) (any, *api.Error) {
 				return list, e
 			}
 		}
-		return nil, frontend.Errorf(api.Code_LIMIT_REACHED, "too many sessions to list (limit %d): use conch sessions ls", maxListedSessions)
+		return nil, frontend.Errorf(api.Code_LIMIT_REACHED, "too many sessions to list (limit %d): use conch sessions ls",
+			maxListedSessions)
 	})
 }
 

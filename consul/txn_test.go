@@ -54,7 +54,8 @@ func TestTxn(t *testing.T) {
 	c.expectTxn(`"Key":"none","Flags":0,"Value":null,"CreateIndex":0`, operation{Verb: verbGetOrEmpty, Key: "none"})
 
 	// A tree is replaced in one revision.
-	c.expectTxn(`"Key":"t/c","Flags":0,"Value":"NA=="`, setOp("t/d", "gone"), operation{Verb: verbDeleteTree, Key: "t/"}, operation{Verb: verbDeleteTree, Key: "t/b"},
+	c.expectTxn(`"Key":"t/c","Flags":0,"Value":"NA=="`, setOp("t/d", "gone"), operation{Verb: verbDeleteTree, Key: "t/"},
+		operation{Verb: verbDeleteTree, Key: "t/b"},
 		setOp("t/b", "3"), setOp("t/c", "4"), operation{Verb: verbGetTree, Key: "t/"})
 	c.expectResponse("GET kv/t/?keys", "", `["t/b","t/c"]`)
 	if got := revisionOf(n); got != revision+1 {
@@ -65,7 +66,8 @@ func TestTxn(t *testing.T) {
 	var many []operation
 	for i := range maxTxnOps {
 		key := fmt.Sprint("large/", i)
-		if many = append(many, setOp(key, "small")); i < 5 {
+		many = append(many, setOp(key, "small"))
+		if i < 5 {
 			c.expectResponse("PUT kv/"+key, strings.Repeat("x", maxValueBytes), "200 true")
 		}
 	}
@@ -142,7 +144,7 @@ func FuzzTxn(f *testing.F) {
 		for _, put := range p.buildRequest().GetSuccess() {
 			for _, other := range p.buildRequest().GetSuccess() {
 				key, d := string(put.GetPut().GetKey()), other.GetDelete()
-				if key != "" && (key == string(d.GetKey()) || string(d.GetKey()) <= key && key < string(d.GetRangeEnd())) {
+				if key != "" && (key == string(d.GetKey()) || (string(d.GetKey()) <= key && key < string(d.GetRangeEnd()))) {
 					t.Errorf("%q is put and deleted", key)
 				}
 			}

@@ -54,7 +54,8 @@ func (c *httpCall) releaseKey(ctx context.Context, op operation) (bool, *api.Err
 // handleKVDelete deletes a key, or all keys with a prefix, together with their locks.
 func (c *httpCall) handleKVDelete(ctx context.Context) (any, *api.Error) {
 	index, e := c.uintParam("cas")
-	if e = cmp.Or(e, c.checkExclusiveParams("recurse", "cas")); e != nil {
+	e = cmp.Or(e, c.checkExclusiveParams("recurse", "cas"))
+	if e != nil {
 		return nil, e
 	}
 	op := operation{Verb: verbDelete, Key: c.request.PathValue("key"), Index: index}

@@ -141,7 +141,8 @@ func (n peersAdapter) Hash(next func(buf []byte) (piece []byte, last, ok bool), 
 				if !ok {
 					return
 				}
-				if sum.Write(piece); last {
+				sum.Write(piece)
+				if last {
 					n.s.loop.Post(func() { took([sha256.Size]byte(sum.Sum(nil))) })
 					return
 				}

@@ -55,7 +55,9 @@ func (s *cellServer) resetAdministrator(ctx context.Context) {
 		return
 	}
 	if err := datadir.RemoveReset(s.cfg.FS, s.cfg.DataDir, s.name); err != nil {
-		s.log.Error().Err(err).Str("file", datadir.ResetFile).Msg("failed to remove the reset file: remove it, or the reset is repeated at the next start")
+		s.log.Error().Err(err).Str("file", datadir.ResetFile).
+			Msg("failed to remove the reset file: remove it, or the reset is repeated at the next start")
 	}
-	s.log.Warn().Str("credential", c.ID).Msg("authentication was reset: the identity admin has a new access token, and its earlier tokens are revoked")
+	s.log.Warn().Str("credential", c.ID).
+		Msg("authentication was reset: the identity admin has a new access token, and its earlier tokens are revoked")
 }

@@ -23,14 +23,22 @@ const (
 func TestCostOfAnswers(t *testing.T) {
 	const n = 64
 	written := 0
-	sink := writerFunc(func(p []byte) (int, error) { written += len(p); return len(p), nil })
+	sink := writerFunc(func(p []byte) (int, error) {
+		written += len(p)
+		return len(p), nil
+	})
 	st := &stream{
-		conn: &clientport.Conn{Sender: wire.NewSender(nil, sink, nil)}, packets: wire.NewWriter(sink), out: admission.NewOutbox(1<<20, new(admission.ResponseBudget), func() string { return "me" }),
+		conn:    &clientport.Conn{Sender: wire.NewSender(nil, sink, nil)},
+		packets: wire.NewWriter(sink),
+		out:     admission.NewOutbox(1<<20, new(admission.ResponseBudget), func() string { return "me" }),
 	}
 	answers := make([]*api.Response, n)
 	for i := range answers {
 		answers[i] = &api.Response{Id: uint64(i + 1), Result: &api.Response_Acquire{Acquire: &api.AcquireResponse{
-			State: api.ClaimState_CLAIM_GRANTED, Token: uint64(i + 1000), Revision: uint64(i + 2000), Names: []string{fmt.Sprint("job/", i+10_000_000)},
+			State:    api.ClaimState_CLAIM_GRANTED,
+			Token:    uint64(i + 1000),
+			Revision: uint64(i + 2000),
+			Names:    []string{fmt.Sprint("job/", i+10_000_000)},
 		}}}
 	}
 	allocs := testing.AllocsPerRun(100, func() {
@@ -52,7 +60,10 @@ func TestCostOfRequests(t *testing.T) {
 	const n = 64
 	var frame api.ClientFrames
 	for i := range uint64(n) {
-		frame.Requests = append(frame.Requests, &api.Request{Id: i + 1, Op: &api.Request_Acquire{Acquire: acquireRequest(77, i+1, fmt.Sprint("job/", i+10_000_000))}})
+		frame.Requests = append(frame.Requests, &api.Request{
+			Id: i + 1,
+			Op: &api.Request_Acquire{Acquire: acquireRequest(77, i+1, fmt.Sprint("job/", i+10_000_000))},
+		})
 	}
 	b, err := frame.MarshalVT()
 	if err != nil {

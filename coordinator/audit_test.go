@@ -44,9 +44,10 @@ func TestAudit(t *testing.T) {
 	var got []string
 	for _, e := range b.sendRequest(root, readAudit(20, from, 0)).GetAudit().GetEvents() {
 		if e.GetIdentity() == "root" {
-			got = append(got, fmt.Sprintf("%s %s at %s %s: %s %s %s of %s, %s", e.GetIdentity(), e.GetBy(), e.GetAddress(), e.GetNode(), e.GetAction(), e.GetKind(), e.GetName(), e.GetOwner(), e.GetReason()))
+			got = append(got, fmt.Sprintf("%s %s at %s %s: %s %s %s of %s, %s", e.GetIdentity(), e.GetBy(),
+				e.GetAddress(), e.GetNode(), e.GetAction(), e.GetKind(), e.GetName(), e.GetOwner(), e.GetReason()))
 		}
-		if e.GetCredential() != tokenOf("root").ID() && e.GetIdentity() == "root" || e.GetTimeUnixMs() == 0 && e.GetRevision() == 0 {
+		if (e.GetCredential() != tokenOf("root").ID() && e.GetIdentity() == "root") || (e.GetTimeUnixMs() == 0 && e.GetRevision() == 0) {
 			t.Errorf("%v", e)
 		}
 	}
@@ -94,7 +95,8 @@ func TestAuditFollowed(t *testing.T) {
 	wait(root, 4, time.Minute)
 	b.advanceClock(time.Minute)
 	_ = b.Do(b.server.tick)
-	if list, _ := responsesForID(root, 4); len(list) != 1 || list[0].GetError() != nil || len(list[0].GetAudit().GetEvents()) != 0 || string(list[0].GetAudit().GetNext()) != string(next) {
+	if list, _ := responsesForID(root, 4); len(list) != 1 || list[0].GetError() != nil ||
+		len(list[0].GetAudit().GetEvents()) != 0 || string(list[0].GetAudit().GetNext()) != string(next) {
 		t.Errorf("after the wait: %v", list)
 	}
 	wait(st, 5, time.Minute)
@@ -120,7 +122,8 @@ func TestReusedLease(t *testing.T) {
 	st := b.loginAs("me")
 	judged := b.server.cell.Machine().Rights().AuthRevision()
 	_ = b.Do(func() { // all of this gets into one entry, and the acquire is judged before it
-		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: judged, Op: &machine.EndSession{Session: wanted, Why: locks.Ended}}, func(machine.Reply, error) {})
+		b.server.cell.SubmitCommand(b.server.loop.Now(),
+			machine.Command{Judged: judged, Op: &machine.EndSession{Session: wanted, Why: locks.Ended}}, func(machine.Reply, error) {})
 		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: judged, Op: &machine.OpenSession{
 			Nonce: sessions.Nonce{2}, TTL: 60_000, Lease: true, Wanted: wanted, Opener: "other",
 		}}, func(machine.Reply, error) {})
@@ -145,7 +148,10 @@ func TestAuditPicked(t *testing.T) {
 	mine, me, root := b.openSession("me"), b.loginAs("me"), b.loginAs("root")
 	for i, name := range []string{"db/primary", "db/replica", "cache"} {
 		b.sendRequest(me, acquireOf(mine, uint64(i+1), name))
-		b.sendRequest(root, &api.Request{Id: uint64(10 + i), Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: name, Token: uint64(i + 1), Reason: name}}})
+		b.sendRequest(root, &api.Request{
+			Id: uint64(10 + i),
+			Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: name, Token: uint64(i + 1), Reason: name}},
+		})
 	}
 	b.sendRequest(root, &api.Request{Id: 20, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{
 		{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("db/a")}}}}}}})

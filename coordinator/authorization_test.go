@@ -41,12 +41,13 @@ func (b *cellHarness) applyOp(op machine.Op) machine.Reply {
 	var reply machine.Reply
 	answered := false
 	_ = b.Do(func() {
-		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: b.server.cell.Machine().Rights().AuthRevision(), Op: op}, func(p machine.Reply, err error) {
-			if err != nil {
-				b.tb.Error(err)
-			}
-			reply, answered = p, true
-		})
+		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: b.server.cell.Machine().Rights().AuthRevision(), Op: op},
+			func(p machine.Reply, err error) {
+				if err != nil {
+					b.tb.Error(err)
+				}
+				reply, answered = p, true
+			})
 		b.server.cell.Flush()
 	})
 	if !answered {
@@ -70,7 +71,11 @@ func newAuthHarness(tb testing.TB, mode rights.Mode, role string) *cellHarness {
 	b := newCellHarness(tb)
 	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", role), withIdentity("other", "client"))
-	b.mustApplyOp(&machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}})})
+	b.mustApplyOp(&machine.ChangeRights{
+		By:      rights.Anonymous,
+		Near:    true,
+		Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}}),
+	})
 	return b
 }
 
@@ -144,15 +149,23 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 		id   uint64
 	}{{"own", mine}, {"foreign", foreign}} {
 		id := s.id
-		add(s.note, &api.Request{Op: &api.Request_KeepAlive{KeepAlive: &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: id, Number: 1}}}}})
+		add(s.note, &api.Request{
+			Op: &api.Request_KeepAlive{KeepAlive: &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: id, Number: 1}}}},
+		})
 		add(s.note, &api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: id}}})
 		add(s.note, &api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: id}}})
-		add(s.note, &api.Request{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: id, Sequence: 1, Items: []*api.ClaimItem{{Name: "x"}}}}})
+		add(s.note, &api.Request{
+			Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: id, Sequence: 1, Items: []*api.ClaimItem{{Name: "x"}}}},
+		})
 		add(s.note, &api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: id, Sequence: 2, Name: "x", Token: 1}}})
-		add(s.note, &api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: id, Sequence: 3, ClaimSequence: 1}}})
+		add(s.note, &api.Request{
+			Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: id, Sequence: 3, ClaimSequence: 1}},
+		})
 		add(s.note, &api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: id, Sequence: 4, Name: "e"}}})
 		add(s.note, &api.Request{Op: &api.Request_Proclaim{Proclaim: &api.ProclaimRequest{Session: id, Sequence: 5, Name: "e", Token: 2}}})
-		add(s.note, &api.Request{Op: &api.Request_Transfer{Transfer: &api.TransferRequest{Session: id, Sequence: 6, Name: "e", Token: 2, To: 1}}})
+		add(s.note, &api.Request{
+			Op: &api.Request_Transfer{Transfer: &api.TransferRequest{Session: id, Sequence: 6, Name: "e", Token: 2, To: 1}},
+		})
 		add(s.note, &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: id, Sequence: 7, Name: "e", Token: 2}}})
 		add(s.note, &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{Session: id, Sequence: 1}}})
 		add(s.note, &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Session: id, Sequence: 8, Success: []*api.Op{put(0)}}}})
@@ -188,10 +201,16 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 		add(note, &api.Request{Op: &api.Request_Watch{Watch: &api.WatchRequest{Space: space, Key: []byte("a"), RangeEnd: []byte{0}}}})
 	}
 	add("that compares", &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Compares: []*api.Compare{{Key: []byte("k")}}}}})
-	add("that compares a lock", &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Compares: []*api.Compare{{Target: api.Compare_HELD_LOCK, Key: []byte("x"), Number: 1}}}}})
-	add("that reads, nested", &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{inner(&api.Op{Op: &api.Op_Range{Range: span(0)}})}}}})
+	add("that compares a lock", &api.Request{
+		Op: &api.Request_Txn{Txn: &api.TxnRequest{Compares: []*api.Compare{{Target: api.Compare_HELD_LOCK, Key: []byte("x"), Number: 1}}}},
+	})
+	add("that reads, nested", &api.Request{
+		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{inner(&api.Op{Op: &api.Op_Range{Range: span(0)}})}}},
+	})
 	add("that writes, nested", &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{inner(put(0))}}}})
-	add("that deletes", &api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Failure: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
+	add("that deletes", &api.Request{
+		Op: &api.Request_Txn{Txn: &api.TxnRequest{Failure: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},
+	})
 	add("", &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: 1}}})
 	add("", &api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: 2}}})
 	add("", &api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}})
@@ -200,8 +219,12 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 	add("", &api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{HistoryRevisions: 10}}})
 	add("", &api.Request{Op: &api.Request_ChangeMember{ChangeMember: &api.ChangeMemberRequest{Change: 1, Node: "n4", Peer: "127.0.0.1:1"}}})
 	add("", &api.Request{Op: &api.Request_ListCells{ListCells: &api.ListCellsRequest{}}})
-	add("", &api.Request{Op: &api.Request_ChangeCell{ChangeCell: &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "billing"}}})
-	add("for its administrator", &api.Request{Op: &api.Request_ChangeCell{ChangeCell: &api.ChangeCellRequest{Change: api.CellChange_ADMINISTER_CELL, Name: "billing"}}})
+	add("", &api.Request{
+		Op: &api.Request_ChangeCell{ChangeCell: &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "billing"}},
+	})
+	add("for its administrator", &api.Request{
+		Op: &api.Request_ChangeCell{ChangeCell: &api.ChangeCellRequest{Change: api.CellChange_ADMINISTER_CELL, Name: "billing"}},
+	})
 	add("", &api.Request{Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{}}})
 	add("", &api.Request{Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{}}})
 	add("", &api.Request{Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}})

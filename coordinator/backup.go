@@ -72,7 +72,8 @@ func (h *backupHandler) openSnapshot(ctx context.Context, client backupClient, s
 			return
 		}
 		if index, _ := h.server.cell.Applied(); index == 0 {
-			pinned <- apierror.Wrap(refusal.New(api.Code_NO_LEADER, "this node has no data, because it has not joined a cluster yet: retry on another node"))
+			pinned <- apierror.Wrap(refusal.New(api.Code_NO_LEADER,
+				"this node has no data, because it has not joined a cluster yet: retry on another node"))
 			return
 		}
 		m := h.server.cell.Machine()
@@ -123,15 +124,16 @@ func (h *backupHandler) auditStart(client backupClient, stale bool, f func(*api.
 		return
 	}
 	o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rights.Snapshots, Reason: client.reason, Outcome: machine.Begun}
-	h.server.service.RecordAuditEvent(client.caller, client.address, h.server.cell.Machine().Rights().AuthRevision(), o, func(outdated bool, e *api.Error) {
-		switch {
-		case stale:
-		case outdated:
-			h.auditStart(client, stale, f)
-		default:
-			f(e)
-		}
-	})
+	h.server.service.RecordAuditEvent(client.caller, client.address, h.server.cell.Machine().Rights().AuthRevision(), o,
+		func(outdated bool, e *api.Error) {
+			switch {
+			case stale:
+			case outdated:
+				h.auditStart(client, stale, f)
+			default:
+				f(e)
+			}
+		})
 	if stale {
 		f(nil)
 	}
@@ -171,7 +173,8 @@ func (h *backupHandler) serve(w http.ResponseWriter, r *http.Request, client bac
 	case h.slots <- struct{}{}:
 		defer func() { <-h.slots }()
 	default:
-		apierror.WriteHTTP(w, refusal.Overloaded("too many concurrent backups on this node (limit %d): retry later, or use another node", maxConcurrentBackups))
+		apierror.WriteHTTP(w, refusal.Overloaded("too many concurrent backups on this node (limit %d): retry later, or use another node",
+			maxConcurrentBackups))
 		return false, false
 	}
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the HTTP server's read timeout would otherwise end a long response

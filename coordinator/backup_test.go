@@ -81,7 +81,8 @@ func TestBackup(t *testing.T) {
 		eventually(t, s.Name()+" knows of the backup", func() bool { return age(s).After(begun.Add(-time.Minute)) })
 	}
 	b := parseBackup(t, file)
-	if b.Revision < last || b.Keys != 301 || b.Locks != 1 || b.Sessions != 1 || b.Token != held.Token || b.LongestHold != 5*time.Second || b.Stale {
+	if b.Revision < last || b.Keys != 301 || b.Locks != 1 || b.Sessions != 1 || b.Token != held.Token ||
+		b.LongestHold != 5*time.Second || b.Stale {
 		t.Errorf("%+v", b)
 	}
 
@@ -216,24 +217,28 @@ func TestBackupRefusals(t *testing.T) {
 		"other":   []byte(strings.Repeat("no backup", 20)),
 	} {
 		_, err := ReadBackup("b.conch", bytes.NewReader(damaged))
-		if corrupt := (*snapshot.CorruptError)(nil); !errors.As(err, &corrupt) || corrupt.File != "b.conch" || !strings.Contains(err.Error(), "Use another backup") {
+		corrupt := (*snapshot.CorruptError)(nil)
+		if !errors.As(err, &corrupt) || corrupt.File != "b.conch" || !strings.Contains(err.Error(), "Use another backup") {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, "?cell=other"); status != 404 || !strings.Contains(string(body), "CELL_NOT_FOUND") {
+	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, "?cell=other"); status != 404 ||
+		!strings.Contains(string(body), "CELL_NOT_FOUND") {
 		t.Errorf("another cell: %d %s", status, body)
 	}
 	for range maxConcurrentBackups {
 		node.defaultCell.backups.slots <- struct{}{}
 	}
-	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, ""); status != 429 || !strings.Contains(string(body), "OVERLOADED") {
+	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, ""); status != 429 ||
+		!strings.Contains(string(body), "OVERLOADED") {
 		t.Errorf("too many: %d %s", status, body)
 	}
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "thing"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := parseBackup(t, file).Restore(RestoreConfig{DataDir: dir, Name: "n", Peer: "127.0.0.1:1"}); !errors.Is(err, raftnode.ErrNotEmpty) {
+	_, err := parseBackup(t, file).Restore(RestoreConfig{DataDir: dir, Name: "n", Peer: "127.0.0.1:1"})
+	if !errors.Is(err, raftnode.ErrNotEmpty) {
 		t.Errorf("restored beside a thing: %v", err)
 	}
 }
@@ -250,7 +255,12 @@ func TestRestoredAccessTokens(t *testing.T) {
 		administrator *accesstoken.Token
 		want          []AccessToken
 	}{{nil, []AccessToken{{ID: tokenOf("cron").ID(), Identity: "cron"}}}, {&token, nil}} {
-		r, err := parseBackup(t, file).Restore(RestoreConfig{DataDir: filepath.Join(t.TempDir(), "new"), Name: "r1", Peer: "127.0.0.1:1", Administrator: x.administrator})
+		r, err := parseBackup(t, file).Restore(RestoreConfig{
+			DataDir:       filepath.Join(t.TempDir(), "new"),
+			Name:          "r1",
+			Peer:          "127.0.0.1:1",
+			Administrator: x.administrator,
+		})
 		if err != nil || !slices.Equal(r.AccessTokens, x.want) {
 			t.Errorf("%v, %v, want %v", r.AccessTokens, err, x.want)
 		}

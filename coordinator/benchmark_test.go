@@ -33,7 +33,10 @@ func BenchmarkAcquireRelease(b *testing.B) {
 		}
 	}
 	send(&api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}},
-		&api.Request{Id: 2, Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: uint64(time.Hour.Milliseconds())}}})
+		&api.Request{
+			Id: 2,
+			Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: uint64(time.Hour.Milliseconds())}},
+		})
 	var session uint64
 	for session == 0 {
 		frames, err := stream.Recv()

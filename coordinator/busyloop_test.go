@@ -30,7 +30,10 @@ func TestBusyGroup(t *testing.T) {
 	handled := 0
 	submit := func() (refused *api.Error) {
 		c := b.server.admittedCall(t, func(r *api.Response) { refused = r.GetError() })
-		b.server.loop.Submit(service.Item{Call: &c.Call, Run: func() { handled++; c.Respond(&api.Response{}) }})
+		b.server.loop.Submit(service.Item{Call: &c.Call, Run: func() {
+			handled++
+			c.Respond(&api.Response{})
+		}})
 		return refused
 	}
 	for i, step := range []struct {
@@ -46,7 +49,7 @@ func TestBusyGroup(t *testing.T) {
 		{nil, api.Code_UNAVAILABLE, 2},
 	} {
 		g.err = step.err
-		if e := submit(); e.GetCode() != step.code || e != nil && !e.GetDefinite() || handled != step.handled {
+		if e := submit(); e.GetCode() != step.code || (e != nil && !e.GetDefinite()) || handled != step.handled {
 			t.Errorf("step %d: %v, %d handled: want %v and %d", i, e, handled, step.code, step.handled)
 		}
 	}

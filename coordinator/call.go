@@ -128,7 +128,7 @@ func (c *call) Tenant() string { return c.server.admission.TenantName(c.Caller, 
 
 // Room implements [service.Client].
 func (c *call) Room(bytes int, then func()) bool {
-	if bytes <= admission.SmallResponse || c.responseBudget != nil && c.responseBudget.reservation.Covers(bytes) {
+	if bytes <= admission.SmallResponse || (c.responseBudget != nil && c.responseBudget.reservation.Covers(bytes)) {
 		return true
 	}
 	return c.ticket.ReserveResponse(c.Tenant(), bytes, func(e *api.Error) {

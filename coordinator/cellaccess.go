@@ -83,6 +83,8 @@ func (cs *cellRegistry) requireCredential(c *authn.Caller, cell, why string, nee
 	if s := cs.lookup(cell); c != nil && s != nil && !c.HasJWT() && s.auth.ProvesPermissions(c, needs) {
 		return nil
 	}
-	return refusal.New(api.Code_PERMISSION_DENIED, "cell %s %s, so this request needs an administrator of cell %s: pass that access token with --credential-file "+
-		"(conch auth enable creates the first one), or run the command on a node's machine with CONCH_DATA_DIR set and without --endpoints", cell, why, DefaultCell)
+	return refusal.New(api.Code_PERMISSION_DENIED,
+		"cell %s %s, so this request needs an administrator of cell %s: pass that access token with --credential-file "+
+			"(conch auth enable creates the first one), or run the command on a node's machine with CONCH_DATA_DIR set and without --endpoints",
+		cell, why, DefaultCell)
 }

@@ -33,7 +33,8 @@ func TestProtectedCellWithOpenDefault(t *testing.T) {
 		token, _, credential := sdk.NewCredential(rights.Administrator, 0)
 		socket := func(ctx context.Context, _ string) (net.Conn, error) { return DialSocket(ctx, s.cfg.DataDir) }
 		grant := sdk.Give(sdk.RoleGrant{Identity: rights.Administrator, Role: "admin"})
-		if err := dial(sdk.Config{Cell: cell, Dial: socket}, "").ChangeRights(t.Context(), credential, grant, sdk.SetRightsMode(mode)); err != nil {
+		err := dial(sdk.Config{Cell: cell, Dial: socket}, "").ChangeRights(t.Context(), credential, grant, sdk.SetRightsMode(mode))
+		if err != nil {
 			t.Fatal(err)
 		}
 		return token
@@ -42,13 +43,17 @@ func TestProtectedCellWithOpenDefault(t *testing.T) {
 	rejected := func(who, token string) {
 		t.Helper()
 		c := dial(sdk.Config{}, token)
-		for what, err := range map[string]error{"take over": c.AdministerCell(t.Context(), "team", newToken), "delete": c.DeleteCell(t.Context(), "team", true)} {
+		for what, err := range map[string]error{
+			"take over": c.AdministerCell(t.Context(), "team", newToken),
+			"delete":    c.DeleteCell(t.Context(), "team", true),
+		} {
 			if !errors.Is(err, sdk.ErrPermissionDenied) {
 				t.Fatalf("%s tried to %s the cell: %v", who, what, err)
 			}
 		}
 		caller := s.defaultCell.auth.NewCaller(t.Context(), token, nil, nil)
-		if e := s.cells.authorizePlatform(caller, "team", rights.ToAll(rights.Snapshots, rights.Read)); e.GetCode() != api.Code_PERMISSION_DENIED {
+		e := s.cells.authorizePlatform(caller, "team", rights.ToAll(rights.Snapshots, rights.Read))
+		if e.GetCode() != api.Code_PERMISSION_DENIED {
 			t.Fatalf("%s tried to read the cell: %v", who, e)
 		}
 	}

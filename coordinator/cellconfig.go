@@ -104,7 +104,11 @@ type sharedResources struct {
 }
 
 func newSharedResources() *sharedResources {
-	return &sharedResources{decoder: admission.NewDecoder(), hashSlots: authn.NewHashSlots(), backupSlots: make(chan struct{}, maxConcurrentBackups)}
+	return &sharedResources{
+		decoder:     admission.NewDecoder(),
+		hashSlots:   authn.NewHashSlots(),
+		backupSlots: make(chan struct{}, maxConcurrentBackups),
+	}
 }
 
 // nodeCells gives the server of one cell access to all cells of its node. [cellRegistry] implements it.

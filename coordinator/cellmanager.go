@@ -90,7 +90,7 @@ func (mgr *cellManager) awaitDirectory(ctx context.Context) {
 		hasLeader := defaultCell.loop.Group.Status().Leader != 0
 		current := hasLeader && defaultCell.loop.CatchUp(attempt) == nil
 		cancel()
-		if waited := time.Since(began); current || waited > directoryCatchUpTimeout || !hasLeader && waited > directoryLeaderTimeout {
+		if waited := time.Since(began); current || waited > directoryCatchUpTimeout || (!hasLeader && waited > directoryLeaderTimeout) {
 			return
 		}
 		select {
@@ -124,7 +124,12 @@ func (mgr *cellManager) reconcileReplicas(ctx context.Context) {
 			mgr.tasks.Go(mgr.reconcileMembers)
 			mgr.tasks.Go(mgr.cells.recordAuthModes)
 		}
-		steps := fleet.NextSteps(d, fleet.Node{ID: mgr.defaultConfig.self, Stays: incarnations, Seen: seen, Started: func(inc raftnode.Incarnation) bool { return mgr.started[inc.Group] }})
+		steps := fleet.NextSteps(d, fleet.Node{
+			ID:      mgr.defaultConfig.self,
+			Stays:   incarnations,
+			Seen:    seen,
+			Started: func(inc raftnode.Incarnation) bool { return mgr.started[inc.Group] },
+		})
 		if mgr.executeSteps(ctx, steps) {
 			continue
 		}
@@ -213,11 +218,13 @@ func (mgr *cellManager) handleStepFailure(step fleet.Step, err error) {
 		mgr.stopNode(err)
 	}
 	if step.Action != fleet.Add && step.Action != fleet.Start {
-		mgr.defaultConfig.log.Error().Err(err).Str("cell", inc.Cell).Msg("failed to remove the files of a moved or deleted cell; will retry")
+		mgr.defaultConfig.log.Error().Err(err).Str("cell", inc.Cell).
+			Msg("failed to remove the files of a moved or deleted cell; will retry")
 		return
 	}
 	if r := mgr.cells.replicas()[inc.Cell]; r == nil || r.failure != failureText(err) {
-		mgr.defaultConfig.log.Error().Err(err).Str("cell", inc.Cell).Msg("cell failed on this node; see conch cells ls for how to repair it")
+		mgr.defaultConfig.log.Error().Err(err).Str("cell", inc.Cell).
+			Msg("cell failed on this node; see conch cells ls for how to repair it")
 	}
 	mgr.started[inc.Group] = step.Action == fleet.Start && !transient
 	mgr.cells.setReplica(inc.Cell, &replica{incarnation: inc, failure: failureText(err)})
@@ -269,7 +276,10 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 	config := raftnode.GroupConfig{ID: inc.Group, Cell: inc.Cell, Stay: inc.Number, Tuning: mgr.defaultConfig.Tuning}
 	if origin == nil && !inc.Begun {
 		if mgr.snapshotGuards[inc.Group] == nil {
-			mgr.snapshotGuards[inc.Group] = &capacity.SnapshotGuard{Measure: func() (total, free uint64) { return sysinfo.DiskSpace(mgr.defaultConfig.DataDir) }, OnAbort: mgr.wake}
+			mgr.snapshotGuards[inc.Group] = &capacity.SnapshotGuard{
+				Measure: func() (total, free uint64) { return sysinfo.DiskSpace(mgr.defaultConfig.DataDir) },
+				OnAbort: mgr.wake,
+			}
 		}
 		guard := mgr.snapshotGuards[inc.Group]
 		if err := guard.Retry(); err != nil {
@@ -295,7 +305,8 @@ func (mgr *cellManager) startReplica(inc raftnode.Incarnation, origin *machine.C
 	}
 	tasks := taskgroup.New()
 	cfg := mgr.defaultConfig
-	cfg.cellName, cfg.self, cfg.log, cfg.background = inc.Cell, raftnode.ReplicaID(cfg.self, inc.Number), cfg.log.With().Str("cell", inc.Cell).Logger(), tasks.Go
+	cfg.cellName, cfg.self, cfg.log, cfg.background = inc.Cell, raftnode.ReplicaID(cfg.self, inc.Number),
+		cfg.log.With().Str("cell", inc.Cell).Logger(), tasks.Go
 	cfg.Settings, cfg.onDirectoryChange, cfg.replicaReports, cfg.host = store.Settings{}, nil, nil, replicaHost{mgr.host, inc.Group}
 	cfg.clusterLevel = mgr.cells.defaultCell.appliedLevel
 	cfg.connectionLosses = func(id raftnode.NodeID) uint64 { return mgr.defaultConfig.connectionLosses(mgr.host.NodeOf(id)) }

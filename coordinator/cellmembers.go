@@ -27,7 +27,8 @@ func (mgr *cellManager) reconcileMembers(ctx context.Context) {
 			return
 		}
 		d := defaultCell.directory()
-		if s := defaultCell.loop.Group.Status(); s.Leading && !s.Joint && d.Version != 0 && time.Since(lastProposal) >= reconcileRetryInterval {
+		s := defaultCell.loop.Group.Status()
+		if s.Leading && !s.Joint && d.Version != 0 && time.Since(lastProposal) >= reconcileRetryInterval {
 			if nodes := fleet.Nodes(s.Members); !slices.Equal(nodes, d.Nodes) {
 				lastProposal = time.Now()
 				defaultCell.loop.ProposeAsync(&machine.NoteNodes{Nodes: nodes, At: s.Applied})
@@ -46,7 +47,8 @@ func (mgr *cellManager) reconcileMembers(ctx context.Context) {
 // waiting for the directory to record the change.
 func (r *replica) endStreamsIfDemoted() {
 	was := r.wasServing
-	if r.wasServing = r.isServing(); was && !r.wasServing {
+	r.wasServing = r.isServing()
+	if was && !r.wasServing {
 		r.server.loop.Post(func() {
 			r.server.service.EndStreams(refusal.Unavailable("cell %s has moved off this node: reconnect", r.incarnation.Cell))
 		})

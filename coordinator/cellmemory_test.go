@@ -28,7 +28,10 @@ func TestLowMemoryStopsOneCell(t *testing.T) {
 		cell := s.cells.lookup(name)
 		eventually(t, "the shortage to be measured", func() bool {
 			measured := make(chan uint64, 1)
-			return cell.loop.Do(t.Context(), func() { needed, _ := cell.peers.Memory(); measured <- needed }) && <-measured == limit
+			return cell.loop.Do(t.Context(), func() {
+				needed, _ := cell.peers.Memory()
+				measured <- needed
+			}) && <-measured == limit
 		})
 		if e := putInCell(t, s, name); e != nil {
 			t.Errorf("cell %s: %v", name, e)

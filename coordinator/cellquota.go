@@ -33,7 +33,9 @@ func (cs *cellRegistry) checkQuota(ctx context.Context, cell string, quota uint6
 			return &api.Response{Error: e}
 		}
 	}
-	return &api.Response{Result: &api.Response_Configure{Configure: &api.ConfigureResponse{MemoryWarning: capacity.MemoryWarningFor(cluster, cell, quota)}}}
+	return &api.Response{
+		Result: &api.Response_Configure{Configure: &api.ConfigureResponse{MemoryWarning: capacity.MemoryWarningFor(cluster, cell, quota)}},
+	}
 }
 
 // MaxCellQuota implements [service.Platform].

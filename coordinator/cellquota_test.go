@@ -18,7 +18,13 @@ func TestMaxCellQuota(t *testing.T) {
 	}
 	const allowed = api.Code(0)
 	eventually(t, "the cell to be created", func() bool {
-		_, e := callInCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "team", On: []string{"n1"}, QuotaBytes: 64 << 20, Nonce: 1})
+		_, e := callInCell(t, s, "", &api.ChangeCellRequest{
+			Change:     api.CellChange_CREATE_CELL,
+			Name:       "team",
+			On:         []string{"n1"},
+			QuotaBytes: 64 << 20,
+			Nonce:      1,
+		})
 		return e == nil
 	})
 	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "team") == nil })

@@ -72,7 +72,8 @@ func (cs *cellRegistry) replicas() map[string]*replica {
 func (cs *cellRegistry) setReplica(name string, r *replica) {
 	next := map[string]*replica{}
 	maps.Copy(next, cs.replicas())
-	if next[name] = r; r == nil {
+	next[name] = r
+	if r == nil {
 		delete(next, name)
 	}
 	cs.others.Store(&next)
@@ -126,7 +127,8 @@ func (cs *cellRegistry) find(ctx context.Context, name string) (*cellServer, *ap
 		case confirmed:
 			return nil, fleet.NotFound(name)
 		case cs.defaultCell.loop.CatchUp(waitCtx) != nil: // the cell may have been created a moment ago
-			return nil, refusal.Unavailable("cell %q is unknown to this node, and the cluster's list of cells cannot be checked because cell %s has no leader: try another node", name, DefaultCell)
+			return nil, refusal.Unavailable("cell %q is unknown to this node, and the cluster's list of cells cannot be checked because cell %s has no leader: try another node",
+				name, DefaultCell)
 		default:
 			confirmed = true
 		}
@@ -172,7 +174,11 @@ func (cs *cellRegistry) replicaReports() []*api.CellReplica {
 	list := []*api.CellReplica{cs.defaultCell.replicaReport()}
 	list[0].MachineMemoryBytes = sysinfo.PhysicalMemory()
 	for _, r := range cs.replicas() {
-		x := &api.CellReplica{Node: cs.defaultCell.cfg.Name, Number: uint64(r.incarnation.Group), Problem: strings.ToValidUTF8(r.failure[:min(len(r.failure), maxFailureTextBytes)], "")}
+		x := &api.CellReplica{
+			Node:    cs.defaultCell.cfg.Name,
+			Number:  uint64(r.incarnation.Group),
+			Problem: strings.ToValidUTF8(r.failure[:min(len(r.failure), maxFailureTextBytes)], ""),
+		}
 		if r.runningReplica != nil {
 			x = r.server.replicaReport()
 		}

@@ -46,7 +46,9 @@ func (cs *cellRegistry) cellPrefixHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		who, _ := CallerOf(r.Context())
 		if name := r.PathValue("cell"); who.Cell != "" && who.Cell != name {
-			apierror.WriteHTTP(w, refusal.Invalid("the URL path names cell %.80q, but the parameter `cell` names %.80q: use the same cell in both", name, who.Cell))
+			apierror.WriteHTTP(w,
+				refusal.Invalid("the URL path names cell %.80q, but the parameter `cell` names %.80q: use the same cell in both",
+					name, who.Cell))
 			return
 		}
 		who.Cell = r.PathValue("cell")

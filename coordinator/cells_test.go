@@ -51,7 +51,10 @@ func TestFailureOfOneCell(t *testing.T) {
 	createCells(t, s, "panics", "differs", "well")
 	for name, fail := range map[string]func(*cellServer){
 		"panics": func(cell *cellServer) {
-			_ = cell.loop.Group.Do(func() { cell.cell.Machine().Begin(); panic("panics while it applies") })
+			_ = cell.loop.Group.Do(func() {
+				cell.cell.Machine().Begin()
+				panic("panics while it applies")
+			})
 		},
 		"differs": func(cell *cellServer) { cell.cfg.host.Distrust(7) },
 	} {
@@ -95,7 +98,8 @@ func TestFailedSyncOfACell(t *testing.T) {
 	failing.Store(true)
 	billing.loop.ProposeAsync(&machine.Hash{})
 	eventually(t, "the node to end", func() bool { return s.Err() != nil })
-	if <-s.Done(); !errors.Is(s.Err(), syscall.EIO) {
+	<-s.Done()
+	if !errors.Is(s.Err(), syscall.EIO) {
 		t.Errorf("the node ended with %v", s.Err())
 	}
 }
@@ -121,7 +125,9 @@ func TestQuotaWithinMemory(t *testing.T) {
 	quota("default", 4096, allowed) // it is the only cell
 	quota("default", 512, allowed)
 	eventually(t, "the cell to be created", func() bool {
-		_, e := callInCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "billing", On: []string{"n1"}, Nonce: 1})
+		_, e := callInCell(t, s, "", &api.ChangeCellRequest{
+			Change: api.CellChange_CREATE_CELL, Name: "billing", On: []string{"n1"}, Nonce: 1,
+		})
 		return e == nil
 	})
 	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })

@@ -42,7 +42,11 @@ func (n cellsAdapter) listFrom(survey func(last bool) ([]*api.CellReplica, bool)
 			return &api.Response{Error: refusal.Stopping()}
 		case done:
 			nodes := n.s.peers.Overview().GetNodes()
-			return &api.Response{Result: &api.Response_ListCells{ListCells: capacity.AddMemoryWarnings(fleet.Describe(n.s.cell.Machine().Directory(), nodes, replicas), nodes)}}
+			return &api.Response{
+				Result: &api.Response_ListCells{
+					ListCells: capacity.AddMemoryWarnings(fleet.Describe(n.s.cell.Machine().Directory(), nodes, replicas), nodes),
+				},
+			}
 		}
 		return nil
 	}
@@ -56,7 +60,12 @@ func (n cellsAdapter) Command(q *api.ChangeCellRequest, list *api.ListCellsRespo
 func (n cellsAdapter) clusterView(list *api.ListCellsResponse) fleet.Cluster {
 	m := n.s.cell.Machine()
 	return fleet.Cluster{
-		Directory: m.Directory(), Status: n.s.loop.Group.Status(), Nodes: n.s.peers.Overview().GetNodes(), Cells: list, Level: m.Level(), Millis: n.s.cell.WallMillis(),
+		Directory: m.Directory(),
+		Status:    n.s.loop.Group.Status(),
+		Nodes:     n.s.peers.Overview().GetNodes(),
+		Cells:     list,
+		Level:     m.Level(),
+		Millis:    n.s.cell.WallMillis(),
 	}
 }
 

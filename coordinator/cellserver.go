@@ -99,11 +99,21 @@ func newCellServer(cfg cellConfig) *cellServer {
 	s.state.Store(peers.Starting)
 	wall := func() int64 { return time.Now().UnixMilli() }
 	s.cell = cell.New(cell.Config{
-		Self: s.self, Boot: cfg.bootCount, Limits: cfg.Limits, Patience: cfg.Patience,
-		Members: s.groupMembers, Floor: machine.Level(cfg.host.Floor()), RaiseFloor: s.persistFeatureLevel, MaxLevel: machine.Level(cfg.MaxLevel),
-		ClusterLevel: cfg.clusterLevel, Wall: wall, Refuses: s.refuseIfDisksFull,
-		Send:   func(to raftnode.NodeID, payload []byte) bool { return l.Group != nil && l.Group.Send(to, payload) },
-		Output: s.onApplied, Leadership: s.onLeaderChange, Restored: s.onSnapshotRestored,
+		Self:         s.self,
+		Boot:         cfg.bootCount,
+		Limits:       cfg.Limits,
+		Patience:     cfg.Patience,
+		Members:      s.groupMembers,
+		Floor:        machine.Level(cfg.host.Floor()),
+		RaiseFloor:   s.persistFeatureLevel,
+		MaxLevel:     machine.Level(cfg.MaxLevel),
+		ClusterLevel: cfg.clusterLevel,
+		Wall:         wall,
+		Refuses:      s.refuseIfDisksFull,
+		Send:         func(to raftnode.NodeID, payload []byte) bool { return l.Group != nil && l.Group.Send(to, payload) },
+		Output:       s.onApplied,
+		Leadership:   s.onLeaderChange,
+		Restored:     s.onSnapshotRestored,
 	})
 	var others service.Cells
 	var sizes func() map[string]uint64
@@ -115,20 +125,50 @@ func newCellServer(cfg cellConfig) *cellServer {
 		provenReplicas = cfg.platform.provenReplicaReports
 	}
 	s.peers = peers.New(peers.Config{
-		Cell: s.cell, CellName: cfg.cellName, Self: raftnode.AdvertisedAddress{Node: s.self, Name: cfg.Name, Address: cfg.AdvertisePeer, Start: cfg.bootCount},
-		Endpoint: cfg.AdvertiseClient, Exposed: cfg.exposedAddress, Version: cfg.Version, Settings: cfg.Settings, Doors: cfg.Doors, Replicas: cfg.replicaReports,
-		Now: l.Now, Wall: wall, CellSizes: sizes, ProvenReplicas: provenReplicas, Damage: s.damageOf,
-		Node: peersAdapter{s}, Beside: peersAdapter{s}, Log: logAdapter{&s.log},
+		Cell:           s.cell,
+		CellName:       cfg.cellName,
+		Self:           raftnode.AdvertisedAddress{Node: s.self, Name: cfg.Name, Address: cfg.AdvertisePeer, Start: cfg.bootCount},
+		Endpoint:       cfg.AdvertiseClient,
+		Exposed:        cfg.exposedAddress,
+		Version:        cfg.Version,
+		Settings:       cfg.Settings,
+		Doors:          cfg.Doors,
+		Replicas:       cfg.replicaReports,
+		Now:            l.Now,
+		Wall:           wall,
+		CellSizes:      sizes,
+		ProvenReplicas: provenReplicas,
+		Damage:         s.damageOf,
+		Node:           peersAdapter{s},
+		Beside:         peersAdapter{s},
+		Log:            logAdapter{&s.log},
 	})
 	s.members = membership.New(l, s.self, cfg.host, s.peers.TimeSinceReport, cellsAdapter{s}.checkMemberRemoval)
 	counters := cfg.counters
 	s.planner = &runPlanner{background: cfg.background, logPanic: l.LogPanic}
 	s.service = service.New(service.Config{
-		Cell: s.cell, CellName: cfg.cellName, NodeName: cfg.Name, Version: cfg.Version,
-		Now: l.Now, Wall: wall, WatchStall: cfg.WatchStall, CrowdedStay: cfg.timeSlice, Questions: cfg.maxRecheckBurst,
-		Node: serviceAdapter{s}, Secrets: s.passwords, Peers: s.peers, Cells: others, Platform: cfg.platform, Denials: s.auth.Denials(), Log: logAdapter{&s.log},
-		PlanRun: s.planner.plan, StaleChanged: s.stale.Store, CountClients: func() int { return int(cfg.load.RemoteStreams.Load()) },
-		Delivered: func(events int) { counters.WatchEvents.Add(float64(events)) }, Lagging: counters.LaggingWatches.Inc, Beyond: counters.CountQuotaExceeded,
+		Cell:         s.cell,
+		CellName:     cfg.cellName,
+		NodeName:     cfg.Name,
+		Version:      cfg.Version,
+		Now:          l.Now,
+		Wall:         wall,
+		WatchStall:   cfg.WatchStall,
+		CrowdedStay:  cfg.timeSlice,
+		Questions:    cfg.maxRecheckBurst,
+		Node:         serviceAdapter{s},
+		Secrets:      s.passwords,
+		Peers:        s.peers,
+		Cells:        others,
+		Platform:     cfg.platform,
+		Denials:      s.auth.Denials(),
+		Log:          logAdapter{&s.log},
+		PlanRun:      s.planner.plan,
+		StaleChanged: s.stale.Store,
+		CountClients: func() int { return int(cfg.load.RemoteStreams.Load()) },
+		Delivered:    func(events int) { counters.WatchEvents.Add(float64(events)) },
+		Lagging:      counters.LaggingWatches.Inc,
+		Beyond:       counters.CountQuotaExceeded,
 	})
 	l.Cell, l.Service = s.cell, s.service
 	s.cell.Machine().ObserveLocks(func(at locks.Step, c *locks.Claim, why locks.EndReason) {
@@ -163,7 +203,11 @@ func (s *cellServer) attachGroup(g eventloop.Group) {
 // start connects the server to a Raft group that has just been started, and waits until that is done.
 func (s *cellServer) start(g *raftnode.Group) error {
 	joined := make(chan struct{})
-	if err := g.Do(func() { defer close(joined); s.attachGroup(g) }); err != nil {
+	err := g.Do(func() {
+		defer close(joined)
+		s.attachGroup(g)
+	})
+	if err != nil {
 		<-g.Done()
 		return errors.Join(g.Err(), err)
 	}
@@ -195,7 +239,10 @@ func (s *cellServer) runTicker(ctx context.Context) {
 		}
 		select {
 		case <-tickDone:
-			switch err := s.loop.Group.Do(func() { s.tick(); tickDone <- struct{}{} }); {
+			switch err := s.loop.Group.Do(func() {
+				s.tick()
+				tickDone <- struct{}{}
+			}); {
 			case errors.Is(err, raftnode.ErrBusy):
 				tickDone <- struct{}{}
 			case err != nil:
@@ -360,7 +407,8 @@ func (s *cellServer) onGroupStopped() {
 // checkCell rejects a request that names another cell.
 func (s *cellServer) checkCell(cell string) *api.Error {
 	if cell != "" && cell != s.name {
-		return refusal.New(api.Code_CELL_NOT_FOUND, "the request names cell %.80q, but its connection or URL belongs to cell %q", cell, s.name)
+		return refusal.New(api.Code_CELL_NOT_FOUND, "the request names cell %.80q, but its connection or URL belongs to cell %q",
+			cell, s.name)
 	}
 	return nil
 }

@@ -57,9 +57,18 @@ func (s *cellServer) appliedLevel() machine.Level {
 func (s *cellServer) replicaReport() *api.CellReplica {
 	st, f := s.loop.Group.Status(), &s.stats
 	r := &api.CellReplica{
-		Node: s.cfg.Name, Number: uint64(s.loop.Group.ID()), Role: st.Role.String(), State: string(s.nodeState()), Term: st.Term, Applied: f.appliedIndex.Load(),
-		Sessions: f.sessions.Load(), Locks: f.locks.Load(), StateBytes: f.dataBytes.Load(), QuotaBytes: f.quotaBytes.Load(),
-		Rights: api.RightsMode(s.auth.Table().Mode()), AdminResets: f.adminResets.Load(),
+		Node:        s.cfg.Name,
+		Number:      uint64(s.loop.Group.ID()),
+		Role:        st.Role.String(),
+		State:       string(s.nodeState()),
+		Term:        st.Term,
+		Applied:     f.appliedIndex.Load(),
+		Sessions:    f.sessions.Load(),
+		Locks:       f.locks.Load(),
+		StateBytes:  f.dataBytes.Load(),
+		QuotaBytes:  f.quotaBytes.Load(),
+		Rights:      api.RightsMode(s.auth.Table().Mode()),
+		AdminResets: f.adminResets.Load(),
 	}
 	switch votes := slices.Contains(st.Voters, st.Node); {
 	case !votes:
@@ -122,7 +131,13 @@ func (s *cellServer) metricsSource() *metrics.Cell {
 		Do:         func(f func()) error { return s.loop.Group.Do(f) },
 		Stats: func() metrics.CellStats {
 			needed, limit := s.peers.Memory()
-			return metrics.CellStats{Service: s.service.Stats(), MemoryNeeded: needed, MemoryLimit: limit, Pending: s.cell.Pending(), Proposals: s.proposedEntries}
+			return metrics.CellStats{
+				Service:      s.service.Stats(),
+				MemoryNeeded: needed,
+				MemoryLimit:  limit,
+				Pending:      s.cell.Pending(),
+				Proposals:    s.proposedEntries,
+			}
 		},
 	}
 }

@@ -55,7 +55,8 @@ func sendHello(t *testing.T, conn *drpcconn.Conn) *testClient {
 	t.Helper()
 	c := &testClient{t: t, conn: conn, responses: map[uint64][]*api.Response{}, changed: make(chan struct{})}
 	var err error
-	if c.stream, err = api.NewDRPCConchClient(c.conn).Stream(context.Background()); err != nil {
+	c.stream, err = api.NewDRPCConchClient(c.conn).Stream(context.Background())
+	if err != nil {
 		t.Fatalf("open a stream: %v", err)
 	}
 	go c.readLoop() // The goroutine ends when the connection is closed.

@@ -42,7 +42,9 @@ func TestRandomBytes(t *testing.T) {
 		case 2: // a message of the stream that is none
 			b.WriteString(drpcmigrate.DRPCHeader)
 			frame := func(message uint64, kind drpcwire.Kind, data []byte) {
-				b.Write(drpcwire.AppendFrame(nil, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: message}, Kind: kind, Data: data, Done: true}))
+				b.Write(drpcwire.AppendFrame(nil, drpcwire.Frame{
+					ID: drpcwire.ID{Stream: 1, Message: message}, Kind: kind, Data: data, Done: true,
+				}))
 			}
 			frame(1, drpcwire.KindInvoke, []byte("/conch.v1.Conch/Stream"))
 			if rng.IntN(2) == 0 {

@@ -112,7 +112,7 @@ func (c *testCluster) waitForLeader() (index int) {
 			if s == nil {
 				continue
 			}
-			if l := s.Leader(); l == "" || name != "" && l != name {
+			if l := s.Leader(); l == "" || (name != "" && l != name) {
 				return false
 			} else {
 				name = l

@@ -70,7 +70,8 @@ func TestReadinessWaitsForReplicas(t *testing.T) {
 	var slow atomic.Bool
 	proceed, disks := make(chan struct{}), map[string]*memdisk.Disk{"n1": memdisk.New(), "n2": memdisk.New(), "n3": memdisk.New()}
 	c := newTestCluster(t, 3, func(cfg *Config) {
-		if cfg.FS = disks[cfg.Name]; slow.Load() {
+		cfg.FS = disks[cfg.Name]
+		if slow.Load() {
 			cfg.FS = slowCellFS{disks[cfg.Name], proceed}
 		}
 	})

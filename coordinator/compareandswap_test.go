@@ -42,7 +42,8 @@ func TestCompareAndSwap(t *testing.T) {
 	want("another value", swap(client.CompareAndSwap(ctx, "k", sdk.IfValue(value("b")), value("c"))), false, "a")
 	second := swap(s.CompareAndSwap(ctx, "k", sdk.IfModRevision(first.Revision), value("b"), sdk.KeepSession()))
 	want("revision", second, true, "none")
-	if kv, err := client.Get(ctx, "k"); err != nil || !bytes.Equal(kv.Value, value("b")) || kv.Session != s.ID() || kv.ModRevision != second.Revision {
+	kv, err := client.Get(ctx, "k")
+	if err != nil || !bytes.Equal(kv.Value, value("b")) || kv.Session != s.ID() || kv.ModRevision != second.Revision {
 		t.Errorf("the key is %+v, %v", kv, err)
 	}
 	want("delete at an old revision", swap(client.CompareAndDelete(ctx, "k", sdk.IfModRevision(first.Revision))), false, "b")

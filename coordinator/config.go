@@ -318,10 +318,12 @@ func (c Config) checkInitialCluster() error {
 		}
 	}
 	if gone := len(c.FoundWithout); gone > 0 && 2*gone >= len(c.InitialCluster) {
-		return fmt.Errorf("cannot bootstrap without %d of %d nodes (FoundWithout): a quorum (more than half) must remain", gone, len(c.InitialCluster))
+		return fmt.Errorf("cannot bootstrap without %d of %d nodes (FoundWithout): a quorum (more than half) must remain",
+			gone, len(c.InitialCluster))
 	}
 	if c.Rejoin && len(c.InitialCluster) == 1 {
-		return fmt.Errorf("the list of initial members has only this node, but the node is set to join a cluster: list the existing members too")
+		return fmt.Errorf(
+			"the list of initial members has only this node, but the node is set to join a cluster: list the existing members too")
 	}
 	return nil
 }

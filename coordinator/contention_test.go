@@ -10,7 +10,9 @@ import (
 )
 
 func watchContention(session, sequence uint64) *api.Request {
-	return &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{Session: session, Sequence: sequence}}}
+	return &api.Request{
+		Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{Session: session, Sequence: sequence}},
+	}
 }
 
 // TestContention: a holder that asks is told of its queue and of every change; others get no
@@ -33,7 +35,11 @@ func TestContention(t *testing.T) {
 			}
 		}
 		cancel := func(sequence, claim uint64) {
-			other.mustCall(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: theirs, Sequence: sequence, ClaimSequence: claim}}})
+			other.mustCall(&api.Request{
+				Op: &api.Request_CancelClaim{
+					CancelClaim: &api.CancelClaimRequest{Session: theirs, Sequence: sequence, ClaimSequence: claim},
+				},
+			})
 		}
 		told := func(waiters uint32) *api.Contention {
 			t.Helper()

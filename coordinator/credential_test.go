@@ -53,7 +53,11 @@ func changePermissions(t *testing.T, c *testClient, changes ...*api.RightsChange
 func credentialChange(identity string) *api.RightsChange {
 	token := tokenOf(identity)
 	hash := token.Hash()
-	return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Credential{Credential: &api.RightsCredential{Id: token.ID(), Identity: identity, Hash: hash[:]}}}}
+	return &api.RightsChange{
+		Item: &api.RightsItem{
+			Item: &api.RightsItem_Credential{Credential: &api.RightsCredential{Id: token.ID(), Identity: identity, Hash: hash[:]}},
+		},
+	}
 }
 
 func grantChange(identity, role string) *api.RightsChange {
@@ -70,7 +74,8 @@ func TestRightsOverHTTP(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
-	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("root"), grantChange("root", "admin"), credentialChange("cron"), grantChange("cron", "client"), modeChange(api.RightsMode_RIGHTS_ON))
+	changePermissions(t, connectClient(t, c.addressOf(0)), credentialChange("root"), grantChange("root", "admin"),
+		credentialChange("cron"), grantChange("cron", "client"), modeChange(api.RightsMode_RIGHTS_ON))
 	secret := tokenOf("root").Reveal()
 	seen := &bytes.Buffer{}
 	ask := func(method, path, authorization, cookie string) (int, string) {
@@ -140,7 +145,9 @@ func TestClientCertificate(t *testing.T) {
 	serverCert, serverKey := nodes.signCertificate(t, &x509.Certificate{DNSNames: []string{"localhost"}})
 	c := newTestCluster(t, 1, func(cfg *Config) {
 		cfg.ClientTLS = staticTLS(&tls.Config{
-			Certificates: []tls.Certificate{{Certificate: [][]byte{serverCert.Raw}, PrivateKey: serverKey}}, ClientCAs: clients.pool, ClientAuth: tls.RequestClientCert,
+			Certificates: []tls.Certificate{{Certificate: [][]byte{serverCert.Raw}, PrivateKey: serverKey}},
+			ClientCAs:    clients.pool,
+			ClientAuth:   tls.RequestClientCert,
 		})
 	})
 	atNewestLevel(t, c.nodes[0])
@@ -155,7 +162,8 @@ func TestClientCertificate(t *testing.T) {
 		if a != nil {
 			cert, key := a.signCertificate(t, template)
 			pair := tls.Certificate{Certificate: [][]byte{cert.Raw}, PrivateKey: key}
-			cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil } // also one that is not asked for
+			// Send the certificate even if the server does not ask for it.
+			cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 		}
 		client := &http.Client{Transport: &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}, Timeout: 10 * time.Second}
 		resp, err := client.Post("https://"+c.addressOf(0)+"/conch.v1.Conch/"+method, "application/json", strings.NewReader(body))
@@ -184,10 +192,15 @@ func TestClientCertificate(t *testing.T) {
 		want     string
 	}{
 		{"a common name", clients, named("ann"), 200, `"identity":"cert/ann"`},
-		{"a URI", clients, &x509.Certificate{Subject: pkix.Name{CommonName: "ann"}, URIs: []*url.URL{spiffe}, ExtKeyUsage: usage}, 200, `"identity":"cert/spiffe://example/cron"`},
+		{"a URI", clients, &x509.Certificate{
+			Subject: pkix.Name{CommonName: "ann"}, URIs: []*url.URL{spiffe}, ExtKeyUsage: usage,
+		}, 200, `"identity":"cert/spiffe://example/cron"`},
 		{"no name", clients, named(""), 401, "has no identity"},
 		{"another authority", strangers, named("ann"), 401, "unknown authority"},
-		{"a certificate for servers", clients, &x509.Certificate{Subject: pkix.Name{CommonName: "ann"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}, 401, "incompatible key usage"},
+		{"a certificate for servers", clients, &x509.Certificate{
+			Subject:     pkix.Name{CommonName: "ann"},
+			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		}, 401, "incompatible key usage"},
 		{"none", nil, nil, 200, `"identity":"` + rights.Anonymous + `"`},
 	} {
 		if status, text := post(x.by, x.template, "WhoAmI", "{}"); status != x.status || !strings.Contains(text, x.want) {

@@ -33,7 +33,8 @@ func TestCircleOfLocksThatAreHidden(t *testing.T) {
 	}
 	for from, name := range map[*stream]string{st: "", other: "secret"} {
 		r := b.sendRequest(from, &api.Request{Id: 50, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "my/b"}}})
-		if w := r.GetShowLock().GetLock().GetHolders()[0].GetWaits(); len(w) != 1 || !w[0].GetUnder() || !slices.Equal(w[0].GetNames(), []string{name}) {
+		w := r.GetShowLock().GetLock().GetHolders()[0].GetWaits()
+		if len(w) != 1 || !w[0].GetUnder() || !slices.Equal(w[0].GetNames(), []string{name}) {
 			t.Errorf("the holder waits for %v, want %q", w, name)
 		}
 	}
@@ -46,14 +47,18 @@ func TestKeptLockOfAWithdrawnRight(t *testing.T) {
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
 	mine, st := b.openSession("me"), b.loginAs("me")
 	b.sendRequest(st, acquireOf(mine, 1, "x"))
-	b.sendRequest(st, &api.Request{Id: 50, Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: mine, Sequence: 2, Name: "x", Token: 1}}})
+	b.sendRequest(st, &api.Request{
+		Id: 50,
+		Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: mine, Sequence: 2, Name: "x", Token: 1}},
+	})
 	again := acquireOf(mine, 3, "x")
 	again.GetAcquire().Keep = true
 	if r := b.sendRequest(st, again); r.GetAcquire().GetTokens() != locks.TokenBlockSize {
 		t.Fatalf("no block: %v", r)
 	}
 	b.changeAsAdmin(revokeRole("me", "client"))
-	if pushed, _ := responsesForID(st, 0); !slices.ContainsFunc(pushed, func(r *api.Response) bool { return r.GetContention().GetGiveBack() }) {
+	pushed, _ := responsesForID(st, 0)
+	if !slices.ContainsFunc(pushed, func(r *api.Response) bool { return r.GetContention().GetGiveBack() }) {
 		t.Errorf("the holder was told %v", pushed)
 	}
 	b.stopAndCheck(st)

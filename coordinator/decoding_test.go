@@ -73,11 +73,17 @@ func measureMemory(f func()) (heap, stacks uint64) {
 // whatever a correct client can say is not.
 func TestMeasure(t *testing.T) {
 	s := api.NewShapes()
-	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": frameOfEmptyRequests(4 << 20), "no message": bytes.Repeat([]byte{0xff}, 1000), "a group": bytes.Repeat([]byte{0x0b, 0x0c}, 1000)} {
+	for name, b := range map[string][]byte{
+		"deep":       deepTxn(4 << 20),
+		"flat":       frameOfEmptyRequests(4 << 20),
+		"no message": bytes.Repeat([]byte{0xff}, 1000),
+		"a group":    bytes.Repeat([]byte{0x0b, 0x0c}, 1000),
+	} {
 		if name == "deep" {
 			// The input is what it is meant to be: a small one decodes, and goes deep.
 			var f api.ClientFrames
-			if err := f.UnmarshalVT(deepTxn(4096)); err != nil || f.GetRequests()[0].GetTxn().GetSuccess()[0].GetTxn().GetSuccess()[0].GetTxn() == nil {
+			err := f.UnmarshalVT(deepTxn(4096))
+			if err != nil || f.GetRequests()[0].GetTxn().GetSuccess()[0].GetTxn().GetSuccess()[0].GetTxn() == nil {
 				t.Fatalf("no deep transaction: %v, %v", &f, err)
 			}
 		}
@@ -140,7 +146,8 @@ func TestMeasuredFrames(t *testing.T) {
 				if err != nil {
 					break
 				}
-				if last = string(p.Data); p.Kind == drpcwire.KindError {
+				last = string(p.Data)
+				if p.Kind == drpcwire.KindError {
 					break
 				}
 			}
@@ -217,7 +224,12 @@ func TestIntake(t *testing.T) {
 	frame := drpcwire.AppendFrame([]byte(drpcmigrate.DRPCHeader), drpcwire.Frame{
 		ID: drpcwire.ID{Stream: 1, Message: 1}, Kind: drpcwire.KindInvoke, Data: []byte(streamMethod), Done: true,
 	})
-	whole := drpcwire.AppendFrame(nil, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: 2}, Kind: drpcwire.KindMessage, Data: make([]byte, 4<<20-1), Done: true})
+	whole := drpcwire.AppendFrame(nil, drpcwire.Frame{
+		ID:   drpcwire.ID{Stream: 1, Message: 2},
+		Kind: drpcwire.KindMessage,
+		Data: make([]byte, 4<<20-1),
+		Done: true,
+	})
 	frame = append(frame, whole[:len(half)]...)
 	var conns []net.Conn
 	for range 8 {

@@ -107,10 +107,16 @@ func TestElectionRefusals(t *testing.T) {
 	}{
 		{"show of an unknown election", showElection("nowhere"), api.Code_NOT_FOUND, `election "nowhere"`},
 		{"history of an unknown election", electionHistory("nowhere"), api.Code_NOT_FOUND, `election "nowhere"`},
-		{"proclaim in an unknown election", proclaimRequest(0, 0, "nowhere", 7, "x"), api.Code_TOKEN_MISMATCH, `election "nowhere", token 7`},
+		{
+			"proclaim in an unknown election", proclaimRequest(0, 0, "nowhere", 7, "x"), api.Code_TOKEN_MISMATCH,
+			`election "nowhere", token 7`,
+		},
 		{"proclaim by a candidate", proclaimRequest(waiter, 2, "e", token, "x"), api.Code_NOT_HOLDER, fmt.Sprintf("session %d", waiter)},
 		{"proclaim with an old token", proclaimRequest(leader, 2, "e", token+1, "x"), api.Code_NOT_HOLDER, `election "e"`},
-		{"proclaim for another token", proclaimRequest(0, 0, "e", token+1, "x"), api.Code_TOKEN_MISMATCH, fmt.Sprintf("which is %d", token)},
+		{
+			"proclaim for another token", proclaimRequest(0, 0, "e", token+1, "x"), api.Code_TOKEN_MISMATCH,
+			fmt.Sprintf("which is %d", token),
+		},
 		{"resign by another", resignRequest(other, 1, "e", token), api.Code_NOT_HOLDER, `election "e"`},
 		{"resign in an unknown election", resignRequest(leader, 3, "nowhere", token), api.Code_NOT_HOLDER, `election "nowhere"`},
 		{"transfer to nobody", transferTo(leader, 4, "e", token, 99), api.Code_NOT_FOUND, `election "e", session 99`},
@@ -118,7 +124,9 @@ func TestElectionRefusals(t *testing.T) {
 		{"transfer to the leader", transferTo(leader, 6, "e", token, leader), api.Code_NOT_FOUND, fmt.Sprintf("session %d", leader)},
 		{"transfer by an operator to nobody", transferTo(0, 0, "e", token, 99), api.Code_NOT_FOUND, "session 99"},
 		{"another aging interval", &api.Request{Op: &api.Request_Campaign{Campaign: aging}}, api.Code_AGING_MISMATCH, "60000 ms, not 5000"},
-		{"campaign without a session", &api.Request{Op: &api.Request_Campaign{Campaign: campaignRequest(999, 1, "e", "")}}, api.Code_SESSION_NOT_FOUND, "session 999"},
+		{"campaign without a session", &api.Request{
+			Op: &api.Request_Campaign{Campaign: campaignRequest(999, 1, "e", "")},
+		}, api.Code_SESSION_NOT_FOUND, "session 999"},
 	} {
 		e := a.callAndWait(x.req).GetError()
 		if e.GetCode() != x.code || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
@@ -126,11 +134,13 @@ func TestElectionRefusals(t *testing.T) {
 		}
 	}
 	// A sequence is of a lock or of a candidacy.
-	if e := a.callAcquire(acquireRequest(leader, 1, "x")).GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "candidacy") {
+	e := a.callAcquire(acquireRequest(leader, 1, "x")).GetError()
+	if e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "candidacy") {
 		t.Errorf("a lock with the sequence of a candidacy: %v", e)
 	}
 	after := a.electionInfo("e")
-	if before.GetRevision() != after.GetRevision() || !bytes.Equal(after.GetLeader().GetValue(), []byte("v")) || after.GetCandidateCount() != 1 {
+	if before.GetRevision() != after.GetRevision() || !bytes.Equal(after.GetLeader().GetValue(), []byte("v")) ||
+		after.GetCandidateCount() != 1 {
 		t.Errorf("after all the refusals: %v", after)
 	}
 	// A candidate that is dead is one no more.
@@ -159,15 +169,33 @@ func TestElectionBounds(t *testing.T) {
 		want string
 	}{
 		{"no session", stand(func(q *api.CampaignRequest) { q.Session = 0 }), "the session is missing: 0 is no session"},
-		{"no sequence", stand(func(q *api.CampaignRequest) { q.Sequence = 0 }), "the sequence is missing: sequences of a session count from 1"},
+		{
+			"no sequence", stand(func(q *api.CampaignRequest) { q.Sequence = 0 }),
+			"the sequence is missing: sequences of a session count from 1",
+		},
 		{"no name", stand(func(q *api.CampaignRequest) { q.Name = "" }), "the name is empty: 1 to 512 bytes of UTF-8 are allowed"},
-		{"large value", stand(func(q *api.CampaignRequest) { q.Value = []byte(large) }), "a value of 65537 bytes: at most 65536 are allowed"},
+		{
+			"large value", stand(func(q *api.CampaignRequest) { q.Value = []byte(large) }),
+			"a value of 65537 bytes: at most 65536 are allowed",
+		},
 		{"high priority", stand(func(q *api.CampaignRequest) { q.Priority = 1001 }), "priority 1001: -1000 to 1000 are allowed"},
 		{"low priority", stand(func(q *api.CampaignRequest) { q.Priority = -1001 }), "priority -1001: -1000 to 1000 are allowed"},
-		{"long tenure", stand(func(q *api.CampaignRequest) { q.TenureMs = 1 << 60 }), "a minimum tenure of 1152921504606846976 ms: 0 to 2592000000 are allowed, and 0"},
-		{"short aging", stand(func(q *api.CampaignRequest) { q.AgingMs = 999 }), "an aging interval of 999 ms: 1000 to 31536000000 are allowed, and 0"},
-		{"long aging", stand(func(q *api.CampaignRequest) { q.AgingMs = 31_536_000_001 }), "an aging interval of 31536000001 ms: 1000 to 31536000000 are allowed, and 0"},
-		{"long wait", stand(func(q *api.CampaignRequest) { q.WaitMs = 1 << 40 }), "a wait of 1099511627776 ms: 0 to 31536000000 are allowed, and 0"},
+		{
+			"long tenure", stand(func(q *api.CampaignRequest) { q.TenureMs = 1 << 60 }),
+			"a minimum tenure of 1152921504606846976 ms: 0 to 2592000000 are allowed, and 0",
+		},
+		{
+			"short aging", stand(func(q *api.CampaignRequest) { q.AgingMs = 999 }),
+			"an aging interval of 999 ms: 1000 to 31536000000 are allowed, and 0",
+		},
+		{
+			"long aging", stand(func(q *api.CampaignRequest) { q.AgingMs = 31_536_000_001 }),
+			"an aging interval of 31536000001 ms: 1000 to 31536000000 are allowed, and 0",
+		},
+		{
+			"long wait", stand(func(q *api.CampaignRequest) { q.WaitMs = 1 << 40 }),
+			"a wait of 1099511627776 ms: 0 to 31536000000 are allowed, and 0",
+		},
 		{"long label", stand(func(q *api.CampaignRequest) { q.Labels = map[string]string{"k": strings.Repeat("v", 257)} }), "labels: "},
 		{"large proclamation", proclaimRequest(s, 1, "e", 1, large), "a value of 65537 bytes: at most 65536 are allowed"},
 		{"no token", proclaimRequest(s, 1, "e", 0, ""), "the token is missing: 0 is no token"},
@@ -175,10 +203,14 @@ func TestElectionBounds(t *testing.T) {
 		{"the other half", resignRequest(0, 1, "e", 1), "the session is missing: 0 is no session"},
 		{"control character", resignRequest(s, 1, "a\nb", 1), "control character U+000A"},
 		{"no heir", transferTo(s, 1, "e", 1, 0), "the candidate is missing: 0 is no session"},
-		{"long reason", &api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Name: "e", Token: 1, Reason: strings.Repeat("r", 257)}}}, "the reason has 257 bytes: at most 256 bytes of UTF-8 are allowed"},
+		{"long reason", &api.Request{
+			Op: &api.Request_Resign{Resign: &api.ResignRequest{Name: "e", Token: 1, Reason: strings.Repeat("r", 257)}},
+		}, "the reason has 257 bytes: at most 256 bytes of UTF-8 are allowed"},
 		{"no election", showElection(""), "name: the name is empty"},
 		{"history of none", electionHistory(""), "name: the name is empty"},
-		{"long page", &api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Limit: 10_001}}}, "limit: got 10001: must be at most 10000"},
+		{"long page", &api.Request{
+			Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Limit: 10_001}},
+		}, "limit: got 10001: must be at most 10000"},
 	} {
 		e := a.callAndWait(x.req).GetError()
 		if e.GetCode() != api.Code_INVALID_ARGUMENT || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
@@ -209,7 +241,8 @@ func TestElectionDelayBelowItsLevel(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(x.level) })
 		a := node.connectClient()
 		if x.level != machine.Newest {
-			if e := a.callCampaign(campaignWithDelay(a.openSession(time.Minute), 1, "e", time.Second)).GetError(); e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
+			e := a.callCampaign(campaignWithDelay(a.openSession(time.Minute), 1, "e", time.Second)).GetError()
+			if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
 				t.Errorf("level %d: a campaign with a delay: %v", x.level, e)
 			}
 		}
@@ -243,7 +276,8 @@ func TestElectionPages(t *testing.T) {
 	seen, after, pages := 0, "", 0
 	for {
 		pages++
-		r := a.mustCall(&api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Prefix: "e", After: after}}}).GetListElections()
+		r := a.mustCall(&api.Request{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Prefix: "e", After: after}}}).
+			GetListElections()
 		for _, x := range r.GetElections() {
 			if x.GetName() <= after || len(x.GetLeader().GetValue()) != len(large) {
 				t.Fatalf("election %q after %q", x.GetName(), after)

@@ -120,7 +120,9 @@ func TestFailStop(t *testing.T) {
 			fs.failed.Store(false)
 			waitReady(t, c.startNode(0, nil))
 			b := connectClient(t, c.addressOf(0))
-			r := b.mustCall(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}}}).GetRange()
+			r := b.mustCall(&api.Request{
+				Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}},
+			}).GetRange()
 			found := map[string]uint64{}
 			for _, kv := range r.GetKvs() {
 				found[string(kv.GetKey())] = kv.GetModRevision()

@@ -69,7 +69,8 @@ func TestFirstClaimIsSkipped(t *testing.T) {
 			b.applyEntry((&machine.Header{Level: c.level}).Append(nil))
 			c.change(q.GetOpenSession().Acquire)
 			r := b.sendRequest(b.loginAs(""), q)
-			if o := r.GetOpenSession(); o.GetSession() == 0 || o.GetAcquire() != nil || o.GetClaimError() != nil || b.server.cell.Machine().Locks().Locked() != 0 {
+			o := r.GetOpenSession()
+			if o.GetSession() == 0 || o.GetAcquire() != nil || o.GetClaimError() != nil || b.server.cell.Machine().Locks().Locked() != 0 {
 				t.Errorf("got %v, want a session without the claim", r)
 			}
 		})
@@ -92,7 +93,10 @@ func TestLosingConnectionGetsNoEvents(t *testing.T) {
 		if !loserFirst && b.sendWithHello(loser, q).GetOpenSession().GetSession() != queued.GetSession() {
 			t.Error("the copy has opened another session")
 		}
-		b.sendRequest(holder, &api.Request{Id: 3, Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: held.GetSession()}}})
+		b.sendRequest(holder, &api.Request{
+			Id: 3,
+			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: held.GetSession()}},
+		})
 		if events := responsesOf(winner); events[len(events)-1].GetClaim().GetGranted() == nil {
 			t.Errorf("loser first %v: the winner got %v, want the grant", loserFirst, events)
 		}
@@ -103,7 +107,8 @@ func TestFirstClaimOverHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	stream := node.connectClient()
 	eventually(t, "the newest level", func() bool {
-		return stream.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevel() == uint32(machine.Newest)
+		return stream.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).
+			GetStatus().GetLevel() == uint32(machine.Newest)
 	})
 	request := func(options string) string {
 		return fmt.Sprintf(`{"nonce":%q,"ttlMs":60000,"createdUnixMs":%d,"acquire":{"items":[{"name":"x"}]%s}}`,
@@ -118,7 +123,8 @@ func TestFirstClaimOverHTTP(t *testing.T) {
 	if field(held, "acquire", "state") != "CLAIM_GRANTED" || field(held, "acquire", "tokens") != nil {
 		t.Fatalf("a free lock: got %v, want a grant that is not cached", held)
 	}
-	if _, r := node.httpPost("OpenSession", request(`,"try":true`)); r["session"] == nil || field(r, "claimError", "holder") != held["session"] {
+	_, r := node.httpPost("OpenSession", request(`,"try":true`))
+	if r["session"] == nil || field(r, "claimError", "holder") != held["session"] {
 		t.Errorf("a try-lock: got %v, want a session and the holder", r)
 	}
 	_, queued := node.httpPost("OpenSession", request(""))
@@ -126,7 +132,9 @@ func TestFirstClaimOverHTTP(t *testing.T) {
 		t.Fatalf("a held lock: got %v", queued)
 	}
 	node.httpPost("CloseSession", fmt.Sprintf(`{"session":%q}`, held["session"]))
-	if _, r := node.httpPost("Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"])); r["state"] != "CLAIM_GRANTED" {
+	if _, r := node.httpPost(
+		"Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"]),
+	); r["state"] != "CLAIM_GRANTED" {
 		t.Errorf("the queued claim: got %v", r)
 	}
 	if _, r := node.httpPost("OpenSession", first); r["code"] != "SESSION_NOT_FOUND" {

@@ -77,7 +77,8 @@ func TestFloods(t *testing.T) {
 	// What is refused for a limit does not hold up what makes the load smaller.
 	bad.sendKeepAlive(own, 1)
 	bad.awaitEvent("that the session is alive", func(r *api.Response) bool { return r.GetAlive() != nil })
-	if r := bad.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: own}}}); r.GetError() != nil {
+	r := bad.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: own}}})
+	if r.GetError() != nil {
 		t.Errorf("close: %v", r)
 	}
 	served()
@@ -91,10 +92,12 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	a, b := node.connectClient(), node.connectClient()
 	session, other := a.openSession(time.Minute), b.openSession(time.Minute)
 	held := a.mustAcquire(session, 1, "held")
-	if r := a.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}}}); r.GetError() != nil {
+	r := a.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}}})
+	if r.GetError() != nil {
 		t.Fatal(r)
 	}
-	term := a.mustCall(&api.Request{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}).GetShowElection().GetElection().GetToken()
+	term := a.mustCall(&api.Request{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}).
+		GetShowElection().GetElection().GetToken()
 	waits := b.callAndWait(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(other, 1, "held")}})
 	if waits.GetAcquire().GetState() != api.ClaimState_CLAIM_QUEUED {
 		t.Fatal(waits)
@@ -122,9 +125,15 @@ func TestReliefIsNeverRefused(t *testing.T) {
 		reads = append(reads, a.sendRequest(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}))
 	}
 	relief := []uint64{
-		a.sendRequest(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: 3, Name: "held", Token: held.GetToken()}}}),
-		a.sendRequest(&api.Request{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: other, Sequence: 2, ClaimSequence: 1}}}),
-		a.sendRequest(&api.Request{Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: session, Sequence: 4, Name: "e", Token: term}}}),
+		a.sendRequest(&api.Request{
+			Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: 3, Name: "held", Token: held.GetToken()}},
+		}),
+		a.sendRequest(&api.Request{
+			Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: other, Sequence: 2, ClaimSequence: 1}},
+		}),
+		a.sendRequest(&api.Request{
+			Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: session, Sequence: 4, Name: "e", Token: term}},
+		}),
 	}
 	a.sendKeepAlive(session, 7)
 	relief = append(relief,
@@ -143,13 +152,16 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	a.awaitEvent("that the session is alive", func(r *api.Response) bool {
 		return len(r.GetAlive().GetSessions()) > 0 && r.GetAlive().GetSessions()[0].GetNumber() == 7
 	})
-	if r := a.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}}); r.GetError() != nil {
+	if r := a.callAndWait(
+		&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}},
+	); r.GetError() != nil {
 		t.Errorf("close: %v", r)
 	}
 }
 
 func TestOverload(t *testing.T) {
-	c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second }) // requests time out before the node is stale
+	// Requests time out before the node is stale.
+	c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second })
 	follower := c.anyFollower()
 	a := connectClient(t, c.addressOf(follower))
 	session := a.openSession(time.Minute)

@@ -61,7 +61,8 @@ func TestFullDisks(t *testing.T) {
 		if e == nil || e.GetCode() == api.Code_UNKNOWN_OUTCOME { // it was under way when the disks were full
 			return false
 		}
-		if e.GetCode() != api.Code_OVERLOADED || !e.GetDefinite() || e.GetRetryAfterMs() == 0 || !strings.Contains(e.GetMessage(), "no disk space is left on n") {
+		if e.GetCode() != api.Code_OVERLOADED || !e.GetDefinite() || e.GetRetryAfterMs() == 0 ||
+			!strings.Contains(e.GetMessage(), "no disk space is left on n") {
 			t.Fatalf("refused with %v", e)
 		}
 		return true

@@ -71,10 +71,22 @@ func newHarnessWithConfig(tb testing.TB, quota int64, cfg Config) *cellHarness {
 	cfg.maxRecheckBurst = math.MaxInt // The tests cause many rejections in no time.
 	cfg.Name, cfg.Version = "n1", "test"
 	b.server = newCellServer(cellConfig{
-		cellSettings: cfg.cellSettings(), counters: harnessMetrics, cellName: DefaultCell, self: 1, bootCount: 1, log: zerolog.New(defectLog{tb}),
-		load: admission.NewLoad(cfg.MaxInFlight), host: singleNodeHost{}, hostNow: func() time.Duration { return 0 }, background: b.runInBackground, certExpiry: func() int64 { return 0 }, certRenewal: func() int64 { return 0 },
-		connectionLosses: func(raftnode.NodeID) uint64 { return 0 }, disk: &sysinfo.DiskMonitor{}, measureMemory: func() (needed, limit uint64) { return 1 << 20, 0 },
-		plainText: func() *api.PlainText { return nil },
+		cellSettings:     cfg.cellSettings(),
+		counters:         harnessMetrics,
+		cellName:         DefaultCell,
+		self:             1,
+		bootCount:        1,
+		log:              zerolog.New(defectLog{tb}),
+		load:             admission.NewLoad(cfg.MaxInFlight),
+		host:             singleNodeHost{},
+		hostNow:          func() time.Duration { return 0 },
+		background:       b.runInBackground,
+		certExpiry:       func() int64 { return 0 },
+		certRenewal:      func() int64 { return 0 },
+		connectionLosses: func(raftnode.NodeID) uint64 { return 0 },
+		disk:             &sysinfo.DiskMonitor{},
+		measureMemory:    func() (needed, limit uint64) { return 1 << 20, 0 },
+		plainText:        func() *api.PlainText { return nil },
 	})
 	b.server.loop.Group = b
 	b.server.peers.Join(b)
@@ -257,15 +269,48 @@ func seedRequests() []*api.Request {
 	all := &api.RangeRequest{Key: []byte("a"), RangeEnd: []byte("z")}
 	handle := &api.LockHandle{Name: "x", Token: 1, Session: 1, Nonce: bytes.Repeat([]byte{1}, 16)}
 	return []*api.Request{
-		{Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: bytes.Repeat([]byte{1}, 16), TtlMs: 10_000, Labels: map[string]string{"a": "b"}}}},
+		{
+			Op: &api.Request_OpenSession{
+				OpenSession: &api.OpenSessionRequest{
+					Nonce: bytes.Repeat([]byte{1}, 16), TtlMs: 10_000, Labels: map[string]string{"a": "b"},
+				},
+			},
+		},
 		{Op: &api.Request_Authenticate{Authenticate: &api.AuthenticateRequest{Credential: tokenOf("me").Reveal()}}},
 		{Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "ann", Password: "guess"}}},
 		{Op: &api.Request_KeepAlive{KeepAlive: &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: 1, Number: 1}}}}},
-		{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: 1, Sequence: 1, Items: []*api.ClaimItem{{Name: "x"}, {Name: "p", Mode: api.Mode_PERMITS, Permits: 1, Capacity: 2}}}}},
-		{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: 1, Sequence: 2, Items: []*api.ClaimItem{{Name: "x", Mode: api.Mode_SHARED}}, WaitMs: 5}}},
+		{
+			Op: &api.Request_Acquire{
+				Acquire: &api.AcquireRequest{
+					Session:  1,
+					Sequence: 1,
+					Items:    []*api.ClaimItem{{Name: "x"}, {Name: "p", Mode: api.Mode_PERMITS, Permits: 1, Capacity: 2}},
+				},
+			},
+		},
+		{
+			Op: &api.Request_Acquire{
+				Acquire: &api.AcquireRequest{
+					Session:  1,
+					Sequence: 2,
+					Items:    []*api.ClaimItem{{Name: "x", Mode: api.Mode_SHARED}},
+					WaitMs:   5,
+				},
+			},
+		},
 		{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: 1, Sequence: 3, Name: "e", Value: []byte("v")}}},
 		{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{Session: 1, Sequence: 3}}},
-		{Op: &api.Request_Txn{Txn: &api.TxnRequest{Session: 1, Sequence: 4, Compares: []*api.Compare{{Key: []byte("k")}}, Success: []*api.Op{put, {Op: &api.Op_Range{Range: all}}}, Failure: []*api.Op{{Op: &api.Op_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}}}}}},
+		{
+			Op: &api.Request_Txn{
+				Txn: &api.TxnRequest{
+					Session:  1,
+					Sequence: 4,
+					Compares: []*api.Compare{{Key: []byte("k")}},
+					Success:  []*api.Op{put, {Op: &api.Op_Range{Range: all}}},
+					Failure:  []*api.Op{{Op: &api.Op_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}}},
+				},
+			},
+		},
 		{Op: &api.Request_Watch{Watch: &api.WatchRequest{Key: []byte("a"), RangeEnd: []byte("z"), Prev: true, FromRevision: 1}}},
 		{Op: &api.Request_ResizeSemaphore{ResizeSemaphore: &api.ResizeSemaphoreRequest{Name: "p", Capacity: 1}}},
 		{Op: &api.Request_PlanRun{PlanRun: &api.PlanRunRequest{Name: "x", Cron: "30 2 * * 1-5", Tz: "Europe/Rome", Token: 1}}},
@@ -277,18 +322,26 @@ func seedRequests() []*api.Request {
 		{Op: &api.Request_Transfer{Transfer: &api.TransferRequest{Session: 1, Sequence: 8, Name: "e", Token: 2, To: 1}}},
 		{Op: &api.Request_Resign{Resign: &api.ResignRequest{Session: 1, Sequence: 9, Name: "e", Token: 2}}},
 		{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "p", Token: 1, Reason: "r"}}},
-		{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}, {Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{}}},
-		{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}, {Op: &api.Request_CheckToken{CheckToken: &api.CheckTokenRequest{Name: "x", Token: 1}}},
-		{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}, {Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{}}},
-		{Op: &api.Request_ElectionHistory{ElectionHistory: &api.ElectionHistoryRequest{Name: "e"}}}, {Op: &api.Request_ListSessions{ListSessions: &api.ListSessionsRequest{}}},
-		{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: 1}}}, {Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: 1}}},
-		{Op: &api.Request_Range{Range: all}}, {Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: 2}}}, {Op: &api.Request_Status{Status: &api.StatusRequest{}}},
-		{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}, {Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: "n2"}}},
+		{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}},
+		{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{}}},
+		{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}},
+		{Op: &api.Request_CheckToken{CheckToken: &api.CheckTokenRequest{Name: "x", Token: 1}}},
+		{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}},
+		{Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{}}},
+		{Op: &api.Request_ElectionHistory{ElectionHistory: &api.ElectionHistoryRequest{Name: "e"}}},
+		{Op: &api.Request_ListSessions{ListSessions: &api.ListSessionsRequest{}}},
+		{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: 1}}},
+		{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: 1}}},
+		{Op: &api.Request_Range{Range: all}}, {Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: 2}}},
+		{Op: &api.Request_Status{Status: &api.StatusRequest{}}},
+		{Op: &api.Request_Hash{Hash: &api.HashRequest{}}},
+		{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: "n2"}}},
 		{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: 7}}},
 		{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 1 << 30, HistoryAgeMs: 1000, HistoryRevisions: 10}}},
 		{Op: &api.Request_ChangeMember{ChangeMember: &api.ChangeMemberRequest{Change: 1, Node: "n4", Peer: "127.0.0.1:1"}}},
 		{Op: &api.Request_Audit{Audit: &api.AuditRequest{FromRevision: 2, Limit: 3}}},
-		{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: 1, Reason: "r"}}}, {Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: 1}}},
+		{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: 1, Reason: "r"}}},
+		{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: 1}}},
 	}
 }
 
@@ -439,7 +492,8 @@ func FuzzJSON(f *testing.F) {
 		answers := 0
 		c := s.server.newCall(k, Caller{}, s.server.callerFor(t.Context(), Caller{}), time.Now())
 		c.respond = func(r *api.Response) {
-			if answers++; r.GetError().GetCode() == api.Code_INTERNAL {
+			answers++
+			if r.GetError().GetCode() == api.Code_INTERNAL {
 				t.Errorf("%v", r)
 			}
 			if _, err := json.Marshal(fmt.Sprint(r)); err != nil {
@@ -496,7 +550,9 @@ func FuzzPeerPayload(f *testing.F) {
 				requests = append(requests, q)
 			}
 		}
-		b, _ := (&api.ClientFrames{Requests: append([]*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}, requests...)}).MarshalVT()
+		b, _ := (&api.ClientFrames{
+			Requests: append([]*api.Request{{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{}}}}, requests...),
+		}).MarshalVT()
 		_ = st.readLoop(context.Background(), &frameList{b})
 		heap, _ := measureMemory(func() {
 			for range 3 { // it may come more than once

@@ -41,7 +41,9 @@ func TestHandleNeedsThePermissionForEveryLock(t *testing.T) {
 			if (renewed.GetRenewHandle() != nil) != tt.mayRenew || (missingPermission(renewed) == "") != tt.mayRenew {
 				t.Errorf("the renewal: %v", renewed)
 			}
-			released := b.sendRequest(st, &api.Request{Id: 3, Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: h}}})
+			released := b.sendRequest(st, &api.Request{
+				Id: 3, Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: h}},
+			})
 			if released.GetReleaseHandle().GetWasHeld() != tt.mayRelease || (missingPermission(released) == "") != tt.mayRelease {
 				t.Errorf("the release: %v", released)
 			}

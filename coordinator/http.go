@@ -27,7 +27,9 @@ func (s *Server) newHTTPServer() *http.Server {
 	guard := origins.NewGuard(hosts, s.cfg.AllowOrigins, s.cfg.requiresClientTLS())
 	s.registerProbes(mux)
 	mux.Handle("GET /metrics", s.clientPortMetricsHandler())
-	mux.Handle("PUT /snapshot", s.defaultCell.requirePermission(rights.Cluster, rights.Admin, &uploadHandler{uploads: s.cellManager.uploads, onStored: s.cellManager.wake}))
+	mux.Handle("PUT /snapshot", s.defaultCell.requirePermission(rights.Cluster, rights.Admin, &uploadHandler{
+		uploads: s.cellManager.uploads, onStored: s.cellManager.wake,
+	}))
 	mux.HandleFunc("POST /snapshot", s.cells.serveBackup)
 	cellRoutes := http.HandlerFunc(s.cells.routeToCell)
 	for _, pattern := range []string{"GET /{$}", "GET /page/", "POST /page/stream", "POST /page/account"} {
@@ -93,7 +95,8 @@ func ErrorJSON(e *api.Error) []byte { return apierror.JSON(e) }
 func markConnInUse(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if conn := authn.ConnFrom(r.Context()); conn != nil {
-			defer conn.BeginUse(&clientport.Use{End: func(error) {}})() // after an eviction, a waiting call reports the error to the client itself
+			// After an eviction, a waiting call reports the error to the client itself.
+			defer conn.BeginUse(&clientport.Use{End: func(error) {}})()
 		}
 		h.ServeHTTP(w, r)
 	})

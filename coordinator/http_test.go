@@ -14,7 +14,8 @@ import (
 // httpPost calls a method as curl would.
 func (n *memNode) httpPost(method, body string) (int, map[string]any) {
 	n.t.Helper()
-	resp, err := n.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/"+method, "application/x-www-form-urlencoded", strings.NewReader(body))
+	resp, err := n.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/"+method, "application/x-www-form-urlencoded",
+		strings.NewReader(body))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -104,7 +105,8 @@ func TestTextOverHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	call := func(method, body string, status int) string {
 		t.Helper()
-		resp, err := node.httpClient.Post("http://"+memNodeAddress+"/text/conch.v1.Conch/"+method, "application/json", strings.NewReader(body))
+		resp, err := node.httpClient.Post("http://"+memNodeAddress+"/text/conch.v1.Conch/"+method,
+			"application/json", strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -126,8 +128,10 @@ func TestTextOverHTTP(t *testing.T) {
 		t.Errorf("without /text: %v", r)
 	}
 	for body, says := range map[string]string{
-		"{\"key\":\"caf\xe9\"}": "key is not valid UTF-8: send it base64-encoded as keyBase64", `{"key":"\ud800"}`: "key is not valid UTF-8", `{"key":7}`: "JSON",
-		`{"key":"a"} {}`: "unexpected data after", `{"key":`: "JSON", `{"keyBase64":"?"}`: "JSON", `{"key":"a","keyBase64":"YQ=="}`: "JSON", `[]`: "JSON", `7`: "JSON",
+		"{\"key\":\"caf\xe9\"}": "key is not valid UTF-8: send it base64-encoded as keyBase64",
+		`{"key":"\ud800"}`:      "key is not valid UTF-8", `{"key":7}`: "JSON",
+		`{"key":"a"} {}`: "unexpected data after", `{"key":`: "JSON", `{"keyBase64":"?"}`: "JSON",
+		`{"key":"a","keyBase64":"YQ=="}`: "JSON", `[]`: "JSON", `7`: "JSON",
 	} {
 		if got := call("Range", body, 400); !strings.Contains(got, says) {
 			t.Errorf("%s: %s, want %q", body, got, says)
@@ -151,27 +155,59 @@ func TestWebPages(t *testing.T) {
 		status                   int
 		says                     string
 	}{
-		{"a page of another site", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}}, 403, "cross-origin request detected"},
+		{
+			"a page of another site", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}},
+			403, "cross-origin request detected",
+		},
 		{"one whose site is hidden", "POST", "", "127.0.0.1", http.Header{"Origin": {"null"}}, 403, "cross-origin request detected"},
-		{"one of another port", "POST", "", "localhost", http.Header{"Origin": {"http://localhost:3000"}}, 403, "cross-origin request detected"},
-		{"a name of another site's", "POST", "", "rebound.example", http.Header{"Origin": {"http://rebound.example:" + port}}, 403, "--allow-host rebound.example"},
-		{"the same, by what new browsers say", "POST", "", "rebound.example", http.Header{"Sec-Fetch-Site": {"same-origin"}}, 403, "--allow-host rebound.example"},
-		{"a name that begins like an address", "POST", "", "127.0.0.1.rebound.example", http.Header{"Origin": {"http://127.0.0.1.rebound.example:" + port}}, 403, "--allow-host"},
-		{"a name that ends like one of the machine's", "POST", "", "notlocalhost", http.Header{"Origin": {"http://notlocalhost:" + port}}, 403, "--allow-host"},
+		{
+			"one of another port", "POST", "", "localhost", http.Header{"Origin": {"http://localhost:3000"}},
+			403, "cross-origin request detected",
+		},
+		{"a name of another site's", "POST", "", "rebound.example", http.Header{
+			"Origin": {"http://rebound.example:" + port},
+		}, 403, "--allow-host rebound.example"},
+		{
+			"the same, by what new browsers say", "POST", "", "rebound.example", http.Header{"Sec-Fetch-Site": {"same-origin"}},
+			403, "--allow-host rebound.example",
+		},
+		{"a name that begins like an address", "POST", "", "127.0.0.1.rebound.example", http.Header{
+			"Origin": {"http://127.0.0.1.rebound.example:" + port},
+		}, 403, "--allow-host"},
+		{
+			"a name that ends like one of the machine's", "POST", "", "notlocalhost",
+			http.Header{"Origin": {"http://notlocalhost:" + port}}, 403, "--allow-host",
+		},
 
-		{"a name with a label too many", "POST", "", "conch.x.prod.svc", http.Header{"Origin": {"http://conch.x.prod.svc:" + port}}, 403, "--allow-host"},
-		{"a name that begins like one that is allowed", "POST", "", "conch.prod.svc.example", http.Header{"Origin": {"http://conch.prod.svc.example:" + port}}, 403, "--allow-host"},
+		{"a name with a label too many", "POST", "", "conch.x.prod.svc", http.Header{
+			"Origin": {"http://conch.x.prod.svc:" + port},
+		}, 403, "--allow-host"},
+		{"a name that begins like one that is allowed", "POST", "", "conch.prod.svc.example", http.Header{
+			"Origin": {"http://conch.prod.svc.example:" + port},
+		}, 403, "--allow-host"},
 
-		{"a WebSocket of another site", "GET", "/readyz", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}, "Upgrade": {"websocket"}}, 403, "cross-origin request detected"},
+		{"a WebSocket of another site", "GET", "/readyz", "127.0.0.1", http.Header{
+			"Origin": {"http://elsewhere.example"}, "Upgrade": {"websocket"},
+		}, 403, "cross-origin request detected"},
 		{"an allowed site without TLS", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://app.example"}}, 403, "--allow-origin"},
 
-		{"a page of an allowed site", "POST", "", "conch.example", http.Header{"Origin": {"https://app.example"}, "Sec-Fetch-Site": {"cross-site"}}, 200, "default"},
-		{"a page by a name in any namespace", "POST", "", "conch.prod.svc", http.Header{"Origin": {"http://conch.prod.svc:" + port}}, 200, "default"},
+		{"a page of an allowed site", "POST", "", "conch.example", http.Header{
+			"Origin": {"https://app.example"}, "Sec-Fetch-Site": {"cross-site"},
+		}, 200, "default"},
+		{
+			"a page by a name in any namespace", "POST", "", "conch.prod.svc",
+			http.Header{"Origin": {"http://conch.prod.svc:" + port}}, 200, "default",
+		},
 		{"a page by address", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://127.0.0.1:" + port}}, 200, "default"},
 		{"a page at localhost", "POST", "", "localhost", http.Header{"Origin": {"http://localhost:" + port}}, 200, "default"},
-		{"a page by a name that is allowed", "POST", "", "locks.example", http.Header{"Origin": {"http://locks.example:" + port}}, 200, "default"},
+		{
+			"a page by a name that is allowed", "POST", "", "locks.example", http.Header{"Origin": {"http://locks.example:" + port}},
+			200, "default",
+		},
 		{"a program by a name of the network", "POST", "", "conch-0.conch.prod.svc", nil, 200, "default"},
-		{"a program with a form", "POST", "", "conch.example", http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}, 200, "default"},
+		{"a program with a form", "POST", "", "conch.example", http.Header{
+			"Content-Type": {"application/x-www-form-urlencoded"},
+		}, 200, "default"},
 		{"a probe", "GET", "/readyz", "conch.example", nil, 200, "ok"},
 		{"a scraper", "GET", "/metrics", "conch-0.conch.prod.svc", nil, 200, "conch_locks"},
 	} {

@@ -16,7 +16,8 @@ func TestIdentitiesOfHolders(t *testing.T) {
 	b.sendRequest(me, acquireOf(mine, 1, "x"))
 	b.sendRequest(other, acquireOf(next, 1, "x"))
 	show := func(st *stream) (holder, waiter string) {
-		l := b.sendRequest(st, &api.Request{Id: 5, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).GetShowLock().GetLock()
+		l := b.sendRequest(st, &api.Request{Id: 5, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).
+			GetShowLock().GetLock()
 		return l.GetHolders()[0].GetIdentity(), l.GetWaiters()[0].GetIdentity()
 	}
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
@@ -26,7 +27,8 @@ func TestIdentitiesOfHolders(t *testing.T) {
 	}
 	b.sendRequest(root, &api.Request{Id: 6, Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: mine, Reason: "gone"}}})
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
-		past := b.sendRequest(who, &api.Request{Id: 7, Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory().GetTenures()
+		past := b.sendRequest(who, &api.Request{Id: 7, Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).
+			GetLockHistory().GetTenures()
 		if len(past) != 2 || past[0].GetIdentity() != want[0] || past[1].GetIdentity() != want[1] {
 			t.Errorf("the history has %v, want %q", past, want)
 		}

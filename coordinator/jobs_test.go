@@ -34,14 +34,17 @@ func TestJobMetrics(t *testing.T) {
 	if n := strings.Count(body, "conch_job_period_seconds{"); n != 1 {
 		t.Errorf("%d jobs have metrics, want 1", n)
 	}
-	a.mustPut("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-15T00:00:00Z","started":"2026-03-14T00:00:00Z","exit":0}]}`)
+	a.mustPut("once/nightly/backup",
+		`{"every_ms":86400000,"runs":[{"end":"2026-03-15T00:00:00Z","started":"2026-03-14T00:00:00Z","exit":0}]}`)
 	if _, body := node.httpGet("/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
 		t.Error("the metrics do not follow the record")
 	}
 	// The machine of a run has died: the run has no end, and its token is over.
-	a.mustPut("once/nightly/backup", `{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
+	a.mustPut("once/nightly/backup",
+		`{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
 	_, body = node.httpGet("/metrics")
-	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) || !strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
+	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) ||
+		!strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
 		t.Error("a lost run does not count as failed")
 	}
 }

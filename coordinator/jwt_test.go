@@ -50,7 +50,9 @@ func newIssuer(t *testing.T) (sign func(subject string, lasts time.Duration, iss
 		}
 		return text
 	}
-	return sign, rights.Change{Item: &rights.Issuer{Name: "ci", URL: "https://issuer.example", Audience: "conch", Claim: "sub", Keys: string(keys)}}
+	return sign, rights.Change{
+		Item: &rights.Issuer{Name: "ci", URL: "https://issuer.example", Audience: "conch", Claim: "sub", Keys: string(keys)},
+	}
 }
 
 // presentCredential opens a stream that presents a credential.
@@ -67,7 +69,8 @@ func TestIssuedTokens(t *testing.T) {
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
 	b := newAuthHarness(t, rights.On, "client")
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer, {Item: &rights.Grant{To: "ci/", Role: "client"}}}})
-	if _, r := b.presentCredential(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || !strings.Contains(r.GetError().GetMessage(), "this node's clock") {
+	if _, r := b.presentCredential(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED ||
+		!strings.Contains(r.GetError().GetMessage(), "this node's clock") {
 		t.Errorf("an expired token: %v", r)
 	}
 	st, r := b.presentCredential(token("job", time.Minute))
@@ -101,7 +104,8 @@ func TestIssuedTokens(t *testing.T) {
 	issuer.Remove = true
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer}})
 	if _, ended := st.out.Take(nil); ended.GetCode() != api.Code_UNAUTHENTICATED {
-		if _, ended = st.out.Take(nil); ended.GetCode() != api.Code_UNAUTHENTICATED {
+		_, ended = st.out.Take(nil)
+		if ended.GetCode() != api.Code_UNAUTHENTICATED {
 			t.Errorf("the stream outlives the trust in its issuer: %v", ended)
 		}
 	}
@@ -153,7 +157,9 @@ func TestRevocationByTime(t *testing.T) {
 	if _, ok := accepted(tokenOf("me").Reveal()); !ok {
 		t.Error("a stranger's token is refused")
 	}
-	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/"}, Remove: true}, rights.Change{Item: &rights.Revocation{Of: "ci/job"}, Remove: true})
+	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/"}, Remove: true}, rights.Change{
+		Item: &rights.Revocation{Of: "ci/job"}, Remove: true,
+	})
 	if _, ok := accepted(sign("job", time.Hour, now-100)); !ok {
 		t.Error("a token is refused after its revocation was lifted")
 	}

@@ -107,7 +107,8 @@ func deliverRequest(t *testing.T, address string, request proto.Message) {
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	understood := response.StatusCode == http.StatusOK || bytes.Contains(text, []byte("SESSION_NOT_FOUND")) ||
-		bytes.Contains(text, []byte("SEQUENCE_TOO_OLD")) || bytes.Contains(text, []byte("NOT_HOLDER")) || bytes.Contains(text, []byte("CELL_"))
+		bytes.Contains(text, []byte("SEQUENCE_TOO_OLD")) || bytes.Contains(text, []byte("NOT_HOLDER")) ||
+		bytes.Contains(text, []byte("CELL_"))
 	if err != nil || !understood {
 		t.Fatalf("the node did not understand the copy: status %d, %q, error %v", response.StatusCode, text, err)
 	}

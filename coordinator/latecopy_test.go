@@ -36,7 +36,8 @@ type lateCopyCase struct {
 // login returns a token to nobody.
 var withoutLateEffect = []string{
 	"hello", "authenticate", "keep_alive", "attach_session", "watch", "cancel_watch", "watch_contention", "login", "hash", "status",
-	"list_sessions", "show_session", "list_locks", "show_lock", "lock_history", "check_token", "plan_run", "list_elections", "show_election",
+	"list_sessions", "show_session", "list_locks", "show_lock", "lock_history", "check_token", "plan_run",
+	"list_elections", "show_election",
 	"election_history", "range", "who_am_i", "list_rights", "report_refusals", "audit", "list_cells",
 }
 
@@ -59,7 +60,9 @@ func (s *lateCopyScene) changeJob(action sdk.JobAction) error {
 	if err != nil && !errors.Is(err, sdk.ErrNotFound) {
 		return err
 	}
-	return errorOf(s.client.ChangeJob(s.ctx, sdk.JobChange{Action: action, Key: "once/job", ModRevision: record.ModRevision, Record: []byte(action)}))
+	return errorOf(s.client.ChangeJob(s.ctx, sdk.JobChange{
+		Action: action, Key: "once/job", ModRevision: record.ModRevision, Record: []byte(action),
+	}))
 }
 
 var lateCopyCases = []lateCopyCase{
@@ -154,7 +157,11 @@ var lateCopyCases = []lateCopyCase{
 	{kind: "end_session", write: func(s *lateCopyScene) error { return s.client.EndSession(s.ctx, s.session.ID(), "") }},
 	{kind: "break_lock", write: func(s *lateCopyScene) error { return s.client.BreakLock(s.ctx, "held", s.lock.Token(), "") }},
 	{kind: "resize_semaphore", write: func(s *lateCopyScene) error { return errorOf(s.client.ResizeSemaphore(s.ctx, "render", 4, "")) }},
-	{kind: "proclaim", variant: "operator", write: func(s *lateCopyScene) error { return s.client.ProclaimAs(s.ctx, "led", s.leadership.Token(), nil) }},
+	{
+		kind:    "proclaim",
+		variant: "operator",
+		write:   func(s *lateCopyScene) error { return s.client.ProclaimAs(s.ctx, "led", s.leadership.Token(), nil) },
+	},
 	{kind: "transfer", write: func(s *lateCopyScene) error {
 		return errorOf(s.client.TransferElection(s.ctx, "led", s.leadership.Token(), 9, ""))
 	}},

@@ -29,14 +29,17 @@ func (c *Config) openListeners() error {
 		return l, nil
 	}
 	var err error
-	if c.ClientListener, err = listen(c.ClientListener, "client", c.ListenClient); err != nil {
+	c.ClientListener, err = listen(c.ClientListener, "client", c.ListenClient)
+	if err != nil {
 		return err
 	}
-	if c.PeerListener, err = listen(c.PeerListener, "peer", c.ListenPeer); err != nil {
+	c.PeerListener, err = listen(c.PeerListener, "peer", c.ListenPeer)
+	if err != nil {
 		return err
 	}
 	if c.ListenMetrics != "" || c.MetricsListener != nil {
-		if c.MetricsListener, err = listen(c.MetricsListener, "metrics", c.ListenMetrics); err != nil {
+		c.MetricsListener, err = listen(c.MetricsListener, "metrics", c.ListenMetrics)
+		if err != nil {
 			return err
 		}
 	}
@@ -95,7 +98,8 @@ func (s *Server) serveLocalSocket(cfg clientport.Config) {
 	}
 	base, err := localsocket.Listen(s.cfg.DataDir)
 	if err != nil {
-		s.log.Warn().Err(err).Str("data_dir", s.cfg.DataDir).Msg("failed to create the Unix socket in the data directory; run conch auth enable against the client port instead")
+		s.log.Warn().Err(err).Str("data_dir", s.cfg.DataDir).
+			Msg("failed to create the Unix socket in the data directory; run conch auth enable against the client port instead")
 		return
 	}
 	cfg.TLS, cfg.MaxConnections = nil, maxSocketConnections

@@ -33,12 +33,16 @@ func TestLongAnswers(t *testing.T) {
 	for i := 0; i < keys; i += 100 {
 		txn := &api.TxnRequest{}
 		for j := range 100 {
-			txn.Success = append(txn.Success, &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Appendf(nil, "key/%06d", i+j), Value: []byte("value")}}})
+			txn.Success = append(txn.Success, &api.Op{
+				Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Appendf(nil, "key/%06d", i+j), Value: []byte("value")}},
+			})
 		}
 		callUnary[*api.TxnResponse](b, txn)
 	}
 	for i := range sessions {
-		s, _ := callUnary[*api.OpenSessionResponse](b, &api.OpenSessionRequest{Nonce: binary.BigEndian.AppendUint64(make([]byte, 8, 16), uint64(i+1)), TtlMs: 3_600_000})
+		s, _ := callUnary[*api.OpenSessionResponse](b, &api.OpenSessionRequest{
+			Nonce: binary.BigEndian.AppendUint64(make([]byte, 8, 16), uint64(i+1)), TtlMs: 3_600_000,
+		})
 		for j := 0; j < held; j += 64 {
 			q := &api.AcquireRequest{Session: s.GetSession(), Sequence: uint64(j + 1)}
 			for k := range 64 {
@@ -59,7 +63,8 @@ func TestLongAnswers(t *testing.T) {
 	if r, turns := callUnary[*api.RangeResponse](b, one); len(r.GetKvs()) != 100 || !r.GetMore() || r.GetCount() != 0 || turns > 2 {
 		t.Errorf("a page has %d keys, more %v, count %d, in %d turns", len(r.GetKvs()), r.GetMore(), r.GetCount(), turns)
 	}
-	if r, turns := callUnary[*api.RangeResponse](b, all()); len(r.GetKvs()) != keys || r.GetMore() || turns < r.SizeVT()/service.MaxEncoded {
+	r, turns := callUnary[*api.RangeResponse](b, all())
+	if len(r.GetKvs()) != keys || r.GetMore() || turns < r.SizeVT()/service.MaxEncoded {
 		t.Errorf("%d keys are read in %d turns, more %v", len(r.GetKvs()), turns, r.GetMore())
 	}
 
@@ -67,22 +72,27 @@ func TestLongAnswers(t *testing.T) {
 	for more := true; more; {
 		r, turns := callUnary[*api.ListSessionsResponse](b, &api.ListSessionsRequest{After: after})
 		for _, s := range r.GetSessions() {
-			if s.GetLockCount() != held || len(s.GetLocks()) != service.MaxShown || s.GetLocks()[0] != fmt.Sprintf("lock/%03d/00000", listed) {
+			if s.GetLockCount() != held || len(s.GetLocks()) != service.MaxShown ||
+				s.GetLocks()[0] != fmt.Sprintf("lock/%03d/00000", listed) {
 				t.Fatalf("session %d: %d locks, of which %d are shown", s.GetId(), s.GetLockCount(), len(s.GetLocks()))
 			}
 			listed, after = listed+1, s.GetId()
 		}
-		if more = r.GetMore(); turns < len(r.GetSessions())*service.MaxShown/service.MaxVisited {
+		more = r.GetMore()
+		if turns < len(r.GetSessions())*service.MaxShown/service.MaxVisited {
 			t.Errorf("%d sessions with %d locks each are listed in %d turns", len(r.GetSessions()), held, turns)
 		}
 	}
 	if listed != sessions {
 		t.Errorf("%d sessions are listed, want %d", listed, sessions)
 	}
-	if r, turns := callUnary[*api.ListLocksResponse](b, &api.ListLocksRequest{}); len(r.GetLocks()) != service.DefaultPage || !r.GetMore() || turns > 2 {
+	if r, turns := callUnary[*api.ListLocksResponse](b, &api.ListLocksRequest{}); len(r.GetLocks()) != service.DefaultPage ||
+		!r.GetMore() || turns > 2 {
 		t.Errorf("a page has %d locks in %d turns", len(r.GetLocks()), turns)
 	}
-	if r, turns := callUnary[*api.ListLocksResponse](b, &api.ListLocksRequest{Limit: service.MaxPage}); len(r.GetLocks()) != service.MaxPage || turns < r.SizeVT()/service.MaxEncoded {
+	if r, turns := callUnary[*api.ListLocksResponse](
+		b, &api.ListLocksRequest{Limit: service.MaxPage},
+	); len(r.GetLocks()) != service.MaxPage || turns < r.SizeVT()/service.MaxEncoded {
 		t.Errorf("a page has %d locks in %d turns", len(r.GetLocks()), turns)
 	}
 	b.stopAndCheck()
@@ -97,7 +107,9 @@ func TestPages(t *testing.T) {
 	const n = 300
 	var ids []uint64
 	for i := range n {
-		ids = append(ids, a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(i+1), fmt.Sprintf("l%03d", i))}}))
+		ids = append(ids, a.sendRequest(&api.Request{
+			Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(i+1), fmt.Sprintf("l%03d", i))},
+		}))
 	}
 	tokens := make([]uint64, n)
 	for i, id := range ids {
@@ -110,7 +122,8 @@ func TestPages(t *testing.T) {
 	}
 	seen, after := 0, ""
 	for {
-		r := a.mustCall(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l", After: after, Limit: 7}}}).GetListLocks()
+		r := a.mustCall(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l", After: after, Limit: 7}}}).
+			GetListLocks()
 		for _, x := range r.GetLocks() {
 			if x.GetName() <= after || len(x.GetHolders()) != 1 {
 				t.Fatalf("lock %v after %q", x, after)
@@ -129,7 +142,8 @@ func TestPages(t *testing.T) {
 	if len(one.GetLocks()) != 1 || one.GetMore() {
 		t.Errorf("one lock: %v", one)
 	}
-	info := a.mustCall(&api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}).GetShowSession().GetSession()
+	info := a.mustCall(&api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}).
+		GetShowSession().GetSession()
 	if int(info.GetLockCount()) != n-n/3 || info.GetTtlMs() != 60_000 || info.GetLabels()["who"] != "test" {
 		t.Errorf("session: %d locks, %v", info.GetLockCount(), info)
 	}

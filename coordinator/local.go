@@ -176,8 +176,14 @@ func (l *Local) NodeStatus() NodeStatus {
 	}
 	st := cell.loop.Group.Status()
 	return NodeStatus{
-		Cluster: uint64(l.server.host.Self().Cluster), Node: uint64(st.Node), Term: st.Term, Leader: uint64(st.Leader), Stale: cell.stale.Load(),
-		Revision: max(1, cell.revision.Load()), Compacted: cell.compacted.Load(), Rights: cell.auth.Table().Changes(),
+		Cluster:      uint64(l.server.host.Self().Cluster),
+		Node:         uint64(st.Node),
+		Term:         st.Term,
+		Leader:       uint64(st.Leader),
+		Stale:        cell.stale.Load(),
+		Revision:     max(1, cell.revision.Load()),
+		Compacted:    cell.compacted.Load(),
+		Rights:       cell.auth.Table().Changes(),
 		Restrictions: cell.auth.Table().Restriction(),
 	}
 }

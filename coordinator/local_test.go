@@ -22,7 +22,9 @@ type echoFrontend struct {
 func (e *echoFrontend) open(l *Local) Frontend {
 	e.local, e.stopped = l, make(chan struct{})
 	return Frontend{
-		Routes: map[string]http.Handler{"GET /front": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "here") })},
+		Routes: map[string]http.Handler{
+			"GET /front": http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "here") }),
+		},
 		Serve: func(l net.Listener) error {
 			for {
 				c, err := l.Accept()
@@ -90,8 +92,12 @@ func TestPort(t *testing.T) {
 func TestOneFrontServesHTTP2(t *testing.T) {
 	a, b := &echoFrontend{}, &echoFrontend{}
 	s, err := Start(Config{
-		Name: "n1", DataDir: t.TempDir(), InitialCluster: []Member{{Name: "n1", Peer: "127.0.0.1:7754"}}, ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0",
-		Fronts: []func(*Local) Frontend{a.open, b.open},
+		Name:           "n1",
+		DataDir:        t.TempDir(),
+		InitialCluster: []Member{{Name: "n1", Peer: "127.0.0.1:7754"}},
+		ListenClient:   "127.0.0.1:0",
+		ListenPeer:     "127.0.0.1:0",
+		Fronts:         []func(*Local) Frontend{a.open, b.open},
 	})
 	if err == nil {
 		_ = s.Close()
@@ -128,7 +134,8 @@ func TestLocal(t *testing.T) {
 	s := e.local.Stream(Caller{})
 	defer s.Close()
 	for id, w := range map[uint64]*api.WatchRequest{
-		1: {Key: []byte("k"), FromRevision: first}, 2: {Key: []byte("k"), FromRevision: first + 2, ToCome: true}, 3: {Key: []byte("k"), FromRevision: first + 9},
+		1: {Key: []byte("k"), FromRevision: first}, 2: {Key: []byte("k"), FromRevision: first + 2, ToCome: true},
+		3: {Key: []byte("k"), FromRevision: first + 9},
 	} {
 		if err := s.Send(ctx, &api.Request{Id: id, Op: &api.Request_Watch{Watch: w}}); err != nil {
 			t.Fatal(err)

@@ -20,7 +20,9 @@ import (
 const firstAdministrator = `{"changes":[{"item":{"grant":{"identity":"cert/first","role":"admin"}}}]}`
 
 // createFirstAdmin tries to create the first administrator over connections that dial makes.
-func createFirstAdmin(t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error), headers ...string) (status int, answer string) {
+func createFirstAdmin(
+	t *testing.T, dial func(ctx context.Context, network, address string) (net.Conn, error), headers ...string,
+) (status int, answer string) {
 	t.Helper()
 	r, err := http.NewRequest(http.MethodPost, "http://node/conch.v1.Conch/ChangeRights", strings.NewReader(firstAdministrator))
 	if err != nil {
@@ -58,7 +60,9 @@ func TestFirstAdministrator(t *testing.T) {
 					t.Errorf("%s: %d %s, want %q", what, status, answer, why)
 				}
 			}
-			for _, header := range []string{"X-Forwarded-For", "Forwarded", "Via", "X-Real-IP", "X-Forwarded-Proto", "X-Envoy-External-Address", "CF-Connecting-IP"} {
+			for _, header := range []string{
+				"X-Forwarded-For", "Forwarded", "Via", "X-Real-IP", "X-Forwarded-Proto", "X-Envoy-External-Address", "CF-Connecting-IP",
+			} {
 				status, answer := createFirstAdmin(t, port, header)
 				refused(header, "proxy", status, answer)
 			}

@@ -24,7 +24,8 @@ func (l *Local) Stream(who Caller) *LocalStream {
 		s, who = l.server.defaultCell, Caller{Address: who.Address, Conn: who.Conn}
 	}
 	st := s.newStream(who)
-	if st.cellErr = e; e != nil {
+	st.cellErr = e
+	if e != nil {
 		st.out.End(e)
 	}
 	st.helloDone, st.Local = true, true

@@ -23,7 +23,9 @@ func TestTenuresAfterCompaction(t *testing.T) {
 	for i := range uint64(25) {
 		tokens = append(tokens, a.mustAcquire(session, 2*i+1, "x").GetToken())
 		if i == 24 {
-			a.mustCall(&api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "x", Token: tokens[i], Reason: "it hangs", By: "ann"}}})
+			a.mustCall(&api.Request{
+				Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "x", Token: tokens[i], Reason: "it hangs", By: "ann"}},
+			})
 			break
 		}
 		a.callRelease(session, 2*i+2, "x", tokens[i])
@@ -72,13 +74,15 @@ func TestHistoryThatHasAged(t *testing.T) {
 		token := a.mustAcquire(a.openSession(time.Minute), 1, "x").GetToken()
 		last := a.mustPut("k", strings.Repeat("v", 20<<10)) // which closes a part of the history
 		eventually(t, "the end of the history", func() bool {
-			return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetCompactedRevision() == last
+			return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().
+				GetCompactedRevision() == last
 		})
 		h := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
 		if l := h.GetTenures(); len(l) != 1 || l[0].GetToken() != token {
 			t.Errorf("tenures: %v, want that of token %d", l, token)
 		}
-		if e := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError(); e.GetCode() != api.Code_COMPACTED {
+		e := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError()
+		if e.GetCode() != api.Code_COMPACTED {
 			t.Errorf("watch from revision %d: %v", last, e)
 		}
 	})

@@ -23,7 +23,8 @@ func TestLogin(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
-	changePermissions(t, connectClient(t, c.addressOf(0)), passwordChange("admin", "right horse"), grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
+	changePermissions(t, connectClient(t, c.addressOf(0)), passwordChange("admin", "right horse"),
+		grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
 	for _, s := range c.nodes {
 		eventually(t, "rights are on", func() bool { return s.defaultCell.auth.Table().Mode() == rights.On })
 	}
@@ -59,16 +60,22 @@ func TestLogin(t *testing.T) {
 // TestLoginInUse: each use renews a login, but not each time.
 func TestLoginInUse(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
-	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Password{Identity: "me", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}}}})
+	b.mustApplyOp(&machine.ChangeRights{
+		By:      "root",
+		Changes: []rights.Change{{Item: &rights.Password{Identity: "me", KiB: 1024, Passes: 1, Threads: 1, Salt: [16]byte{1}}}},
+	})
 	token := tokenOf("login of me")
 	b.mustApplyOp(&machine.Login{Login: rights.Login{ID: token.ID(), Identity: "me", Hash: token.Hash(), Salt: [16]byte{1}}})
 	use := func() int64 {
 		t.Helper()
 		st := b.newStream()
-		if r := b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: token.Reveal()}}}); r.GetError() != nil {
+		r := b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: token.Reveal()}}})
+		if r.GetError() != nil {
 			t.Fatal(r)
 		}
-		if r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{}}}); r.GetError() != nil {
+		if r := b.sendRequest(
+			st, &api.Request{Id: 2, Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{}}},
+		); r.GetError() != nil {
 			t.Fatal(r)
 		}
 		return b.server.cell.Machine().Rights().Credential(token.ID()).Expires
@@ -93,7 +100,9 @@ func TestManyHashes(t *testing.T) {
 	waiting := 0
 	b.server.passwords.Go = func(func(context.Context)) { waiting++ }
 	for i := range authn.MaxConcurrentHashes + authn.MaxQueuedHashes + 1 {
-		r := b.sendRequest(b.loginAs(""), &api.Request{Id: 2, Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "x", Password: strconv.Itoa(i)}}})
+		r := b.sendRequest(b.loginAs(""), &api.Request{
+			Id: 2, Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "x", Password: strconv.Itoa(i)}},
+		})
 		if refused := r.GetError().GetCode() == api.Code_OVERLOADED; refused != (i == authn.MaxConcurrentHashes+authn.MaxQueuedHashes) {
 			t.Fatalf("login %d: %v", i+1, r)
 		}

@@ -46,7 +46,8 @@ func newMemNode(t *testing.T, change func(*Config)) *memNode {
 		change(&cfg)
 	}
 	var err error
-	if n.Server, err = Start(cfg); err != nil {
+	n.Server, err = Start(cfg)
+	if err != nil {
 		t.Fatal(err)
 	}
 	n.httpClient = &http.Client{Transport: &http.Transport{

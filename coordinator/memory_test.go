@@ -26,8 +26,11 @@ func TestShortOfMemory(t *testing.T) {
 	name := c.members[small].Name
 	a := connectClient(t, c.addressOf(c.waitForLeader()))
 	refused := func(a *testClient) bool {
-		e := a.callAndWait(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}}}}).GetError()
-		if e != nil && (e.GetCode() != api.Code_NO_SPACE || !strings.Contains(e.GetMessage(), "node "+name+" is close to its memory limit")) {
+		e := a.callAndWait(&api.Request{
+			Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}}}},
+		}).GetError()
+		if e != nil && (e.GetCode() != api.Code_NO_SPACE ||
+			!strings.Contains(e.GetMessage(), "node "+name+" is close to its memory limit")) {
 			t.Fatalf("a write: %v", e)
 		}
 		return e != nil
@@ -46,7 +49,9 @@ func TestShortOfMemory(t *testing.T) {
 		t.Errorf("the status: %v", s)
 	}
 	eventually(t, "the state read-only", func() bool { return stateOf(t, a, name).GetState() == string(peers.ReadOnly) })
-	a.mustCall(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
+	a.mustCall(&api.Request{
+		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},
+	})
 
 	needed.Store(760) // some room, but not enough
 	eventually(t, "what it needs", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 760 })

@@ -58,8 +58,9 @@ func (s *Server) clientPortMetricsHandler() http.Handler {
 			all.ServeHTTP(w, r)
 		case r.Header.Get("X-Prometheus-Scrape-Timeout-Seconds") != "":
 			w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-			_, _ = fmt.Fprint(w, "# HELP conch_scrape_refused 1 if the scrape was rejected: use an access token, or scrape the --listen-metrics address.\n"+
-				"# TYPE conch_scrape_refused gauge\nconch_scrape_refused 1\n") // a failure means that the client is gone
+			_, _ = fmt.Fprint(w,
+				"# HELP conch_scrape_refused 1 if the scrape was rejected: use an access token, or scrape the --listen-metrics address.\n"+
+					"# TYPE conch_scrape_refused gauge\nconch_scrape_refused 1\n") // a failure means that the client is gone
 		default:
 			apierror.WriteHTTP(w, e)
 		}

@@ -24,7 +24,8 @@ func TestMetricsPort(t *testing.T) {
 	s := c.nodes[0].defaultCell
 	s.loop.Do(t.Context(), func() {
 		changes := append(withIdentity("root", "admin"), rights.Change{Item: &rights.Settings{Mode: rights.On}})
-		s.cell.SubmitCommand(s.loop.Now(), machine.Command{Op: &machine.ChangeRights{Near: true, Changes: changes}}, func(p machine.Reply, _ error) { enabled <- p })
+		s.cell.SubmitCommand(s.loop.Now(), machine.Command{Op: &machine.ChangeRights{Near: true, Changes: changes}},
+			func(p machine.Reply, _ error) { enabled <- p })
 		s.cell.Flush()
 	})
 	if p := <-enabled; p.Code != machine.OK {
@@ -64,7 +65,8 @@ func TestMetricsPort(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK || !strings.HasSuffix(string(text), "\nconch_scrape_refused 1\n") || strings.Count(string(text), "\n") != 3 {
+	if err != nil || resp.StatusCode != http.StatusOK || !strings.HasSuffix(string(text), "\nconch_scrape_refused 1\n") ||
+		strings.Count(string(text), "\n") != 3 {
 		t.Errorf("Prometheus without a credential: %d %s, %v", resp.StatusCode, text, err)
 	}
 }

@@ -21,7 +21,8 @@ func (n *laggingNode) ReadIndex(done func(error)) error {
 		n.missing = nil
 		_ = n.Do(func() {
 			m := n.server.cell.Machine()
-			n.server.cell.SubmitCommand(n.server.loop.Now(), machine.Command{Judged: m.Rights().AuthRevision(), Op: &machine.ChangeRights{By: "root", Changes: changes}}, func(p machine.Reply, err error) {
+			n.server.cell.SubmitCommand(n.server.loop.Now(), machine.Command{Judged: m.Rights().AuthRevision(),
+				Op: &machine.ChangeRights{By: "root", Changes: changes}}, func(p machine.Reply, err error) {
 				if err != nil || p.Code != machine.OK {
 					n.tb.Errorf("the change of rights: %d %s, %v", p.Code, p.Message, err)
 				}
@@ -46,7 +47,9 @@ func TestRightOverAnotherNode(t *testing.T) {
 		{"a grant for the sessions of others", grant("operator"), func(_, foreign uint64) *api.Request {
 			return &api.Request{Id: 9, Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: foreign}}}
 		}},
-		{"rights are off", []rights.Change{{Item: &rights.Settings{Mode: rights.Off}}}, func(uint64, uint64) *api.Request { return status }},
+		{"rights are off", []rights.Change{{Item: &rights.Settings{Mode: rights.Off}}}, func(uint64, uint64) *api.Request {
+			return status
+		}},
 	} {
 		t.Run(x.what, func(t *testing.T) {
 			b := newAuthHarness(t, rights.On, "")

@@ -58,7 +58,9 @@ func TestStatesOfNodes(t *testing.T) {
 	}
 	stopServer(t, c.nodes[stops[1]])
 	c.nodes[stops[1]] = nil
-	eventually(t, "the loss of the leader", func() bool { return stateOf(t, a, c.members[stays].Name).GetState() == string(peers.Leaderless) })
+	eventually(t, "the loss of the leader", func() bool {
+		return stateOf(t, a, c.members[stays].Name).GetState() == string(peers.Leaderless)
+	})
 	if code, body := httpGet(t, "http://"+c.addressOf(stays)+"/readyz"); code != 503 || !strings.HasPrefix(body, "leaderless: ") {
 		t.Errorf("readyz without a leader: %d %q", code, body)
 	}

@@ -63,7 +63,9 @@ type observerLog struct {
 
 const finalValue = "the end"
 
-func observeUntilEnd(ctx context.Context, changes func(context.Context) func(func(sdk.LeaderChange, error) bool), ready func()) (o observerLog) {
+func observeUntilEnd(
+	ctx context.Context, changes func(context.Context) func(func(sdk.LeaderChange, error) bool), ready func(),
+) (o observerLog) {
 	for x, err := range changes(ctx) {
 		if err != nil {
 			o.err = err
@@ -191,20 +193,24 @@ func TestObserversOverLeaderKills(t *testing.T) {
 			err = leads.Resign(ctx)
 			leads = take(next)
 		case 1: // nobody leads for a while
-			if err = leads.Resign(ctx); err == nil {
+			err = leads.Resign(ctx)
+			if err == nil {
 				leads = take(stand(heir, value))
 			}
 		case 2: // handed over by name, after a proclamation
 			next := stand(heir, value)
 			waits()
-			if err = leads.Proclaim(ctx, []byte("the last word of "+value)); err == nil {
-				if err = leads.Transfer(ctx, heir.ID()); err == nil {
+			err = leads.Proclaim(ctx, []byte("the last word of "+value))
+			if err == nil {
+				err = leads.Transfer(ctx, heir.ID())
+				if err == nil {
 					leads = take(next)
 				}
 			}
 		case 3: // pre-empted
 			var l *sdk.Leadership
-			if l, err = heir.Campaign(ctx, "e/main", []byte(value), sdk.WithPriority(term%500+1), sdk.WithPreemption()); err == nil {
+			l, err = heir.Campaign(ctx, "e/main", []byte(value), sdk.WithPriority(term%500+1), sdk.WithPreemption())
+			if err == nil {
 				<-leads.Done()
 				leads = l
 			}
@@ -230,7 +236,8 @@ func TestObserversOverLeaderKills(t *testing.T) {
 				n++
 			}
 			t.Fatalf("observers 0 and %d differ at change %d:\n%s\n%s", i, n,
-				strings.Join(seen[0].changes[n:min(n+2, len(seen[0].changes))], "\n"), strings.Join(o.changes[n:min(n+2, len(o.changes))], "\n"))
+				strings.Join(seen[0].changes[n:min(n+2, len(seen[0].changes))], "\n"),
+				strings.Join(o.changes[n:min(n+2, len(o.changes))], "\n"))
 		}
 	}
 	if len(seen[0].terms) != count {

@@ -65,7 +65,8 @@ func TestOverloadIsOver(t *testing.T) {
 	text := os.Getenv(overloadVariable)
 	switch text {
 	case "":
-		t.Skipf("it measures, for a minute of real time, and takes the whole machine: go run ./chaos overload runs it (%s=15s)", overloadVariable)
+		t.Skipf("it measures, for a minute of real time, and takes the whole machine: go run ./chaos overload runs it (%s=15s)",
+			overloadVariable)
 	case roleHostile:
 		runHostileClients(t)
 		return
@@ -120,10 +121,12 @@ func TestOverloadIsOver(t *testing.T) {
 	t.Logf("cycles a second (of the control): %.0f (%.0f) before, %.1f during %v of overload (%.2f for a second of processor time), %.0f (%.0f) %.1f s after it; heap at most %d of %d MiB",
 		before, beforeThere, during, length, served, after, afterThere, took.Seconds(), memory>>20, maxOverloadMemory>>20)
 	if served < minCyclesPerCPUSecond {
-		t.Errorf("%.2f cycles for a second of processor time were done during the overload, %.2f are the least", served, minCyclesPerCPUSecond)
+		t.Errorf("%.2f cycles for a second of processor time were done during the overload, %.2f are the least",
+			served, minCyclesPerCPUSecond)
 	}
 	if !recovered() {
-		t.Errorf("%.0f cycles a second 10 s after the overload, and %.0f of the control: before it were %.0f and %.0f", after, afterThere, before, beforeThere)
+		t.Errorf("%.0f cycles a second 10 s after the overload, and %.0f of the control: before it were %.0f and %.0f",
+			after, afterThere, before, beforeThere)
 	}
 	if memory > maxOverloadMemory {
 		t.Errorf("the heap grew to %d MiB, at most %d are allowed", memory>>20, maxOverloadMemory>>20)
@@ -153,7 +156,7 @@ func (c *returningClient) callWithReconnect(req *api.Request) (r *api.Response) 
 				r = responses[0]
 				delete(c.responses, req.Id)
 			}
-			return r != nil || c.err != nil && strings.Contains(c.err.Error(), "out of sync with a leader")
+			return r != nil || (c.err != nil && strings.Contains(c.err.Error(), "out of sync with a leader"))
 		})
 		if r != nil {
 			return r
@@ -208,7 +211,9 @@ func (w *lockCyclers) runCycle(a *returningClient, session, n uint64, name strin
 		}}}}})
 	}
 	return w.retryUntilDone(func() *api.Response {
-		r := a.callWithReconnect(&api.Request{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: n + 1, Name: name, Token: token}}})
+		r := a.callWithReconnect(&api.Request{
+			Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: n + 1, Name: name, Token: token}},
+		})
 		if code := r.GetError().GetCode(); code == api.Code_OVERLOADED || code == api.Code_NO_SPACE {
 			w.t.Errorf("a release was refused for load: %v", r)
 		}
@@ -290,7 +295,8 @@ func (w *lockCyclers) startOverload(bad *helperProcess) (relieve func()) {
 	}
 	bad.sendLine(line)
 	return func() {
-		if r := seed.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: claimant}}}); r.GetError() != nil {
+		r := seed.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: claimant}}})
+		if r.GetError() != nil {
 			w.t.Errorf("the end of the session with all the claims: %v", r)
 		}
 	}
@@ -317,7 +323,8 @@ func startHelper(t *testing.T, as string) *helperProcess {
 	p.cmd.Env = append(os.Environ(), overloadVariable+"="+as)
 	p.cmd.Stderr = os.Stderr
 	var err error
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
+	p.in, err = p.cmd.StdinPipe()
+	if err != nil {
 		t.Fatal(err)
 	}
 	said, err := p.cmd.StdoutPipe()
@@ -392,7 +399,9 @@ func runHostileClients(t *testing.T) {
 	}
 	message := func(n uint64, req ...*api.Request) []byte {
 		b, _ := (&api.ClientFrames{Requests: req}).MarshalVT()
-		return drpcwire.AppendFrame(nil, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: n}, Kind: drpcwire.KindMessage, Data: b, Done: true})
+		return drpcwire.AppendFrame(nil, drpcwire.Frame{
+			ID: drpcwire.ID{Stream: 1, Message: n}, Kind: drpcwire.KindMessage, Data: b, Done: true,
+		})
 	}
 	opening := drpcwire.AppendFrame([]byte(drpcmigrate.DRPCHeader), drpcwire.Frame{
 		ID: drpcwire.ID{Stream: 1, Message: 1}, Kind: drpcwire.KindInvoke, Data: []byte(streamMethod), Done: true,
@@ -408,7 +417,10 @@ func runHostileClients(t *testing.T) {
 			return err
 		},
 		func(raw net.Conn, rng *rand.Rand, n uint64) error { // requests much data and reads nothing
-			_, err := raw.Write(message(n, &api.Request{Id: n, Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("big0"), RangeEnd: []byte("big9")}}}))
+			_, err := raw.Write(message(n, &api.Request{
+				Id: n,
+				Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("big0"), RangeEnd: []byte("big9")}},
+			}))
 			return err
 		},
 		func(raw net.Conn, rng *rand.Rand, n uint64) error { // sends half a message
@@ -420,7 +432,10 @@ func runHostileClients(t *testing.T) {
 		func(raw net.Conn, rng *rand.Rand, n uint64) error { // opens sessions endlessly
 			var list []*api.Request
 			for i := range uint64(200) {
-				list = append(list, &api.Request{Id: n*1000 + i, Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 500}}})
+				list = append(list, &api.Request{
+					Id: n*1000 + i,
+					Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 500}},
+				})
 			}
 			_, err := raw.Write(message(n, list...))
 			return err
@@ -439,7 +454,9 @@ func runHostileClients(t *testing.T) {
 			if rng.IntN(2) == 0 {
 				b = frameOfEmptyRequests(4 << 20)
 			}
-			_, err := raw.Write(drpcwire.AppendFrame(nil, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: n}, Kind: drpcwire.KindMessage, Data: b, Done: true}))
+			_, err := raw.Write(drpcwire.AppendFrame(nil, drpcwire.Frame{
+				ID: drpcwire.ID{Stream: 1, Message: n}, Kind: drpcwire.KindMessage, Data: b, Done: true,
+			}))
 			return err
 		},
 		func(raw net.Conn, rng *rand.Rand, n uint64) error { // opens watches endlessly

@@ -95,23 +95,39 @@ func TestCertificateOfANode(t *testing.T) {
 			DNSNames: []string{"n2.example"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		}, ""},
 		{"by URI", "moved.example:7754", x509.Certificate{URIs: uri("conch://prod/node/n2")}, ""},
-		{"by URI beside another one", "n2.example:7754", x509.Certificate{URIs: append(uri("spiffe://prod/conch"), uri("conch://prod/node/n2")...)}, ""},
+		{"by URI beside another one", "n2.example:7754", x509.Certificate{
+			URIs: append(uri("spiffe://prod/conch"), uri("conch://prod/node/n2")...),
+		}, ""},
 
 		{"another node's", "n2.example:7754", x509.Certificate{DNSNames: []string{"n3.example"}}, "valid for n3.example, not n2.example"},
-		{"a user's", "n2.example:7754", x509.Certificate{Subject: pkix.Name{CommonName: "n2.example"}}, `node "n2" needs a server certificate`},
-		{"a user's, by mail", "n2.example:7754", x509.Certificate{EmailAddresses: []string{"a@n2.example"}}, `node "n2" needs a server certificate`},
-		{"a job's on the node's machine", "10.0.0.2:7754", x509.Certificate{IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}, ExtKeyUsage: forClients}, "incompatible key usage"},
+		{"a user's", "n2.example:7754", x509.Certificate{
+			Subject: pkix.Name{CommonName: "n2.example"},
+		}, `node "n2" needs a server certificate`},
+		{
+			"a user's, by mail", "n2.example:7754", x509.Certificate{EmailAddresses: []string{"a@n2.example"}},
+			`node "n2" needs a server certificate`,
+		},
+		{"a job's on the node's machine", "10.0.0.2:7754", x509.Certificate{
+			IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}, ExtKeyUsage: forClients,
+		}, "incompatible key usage"},
 		{"another node's of the same machine", "10.0.0.2:7754", x509.Certificate{
 			IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}, URIs: uri("conch://prod/node/n3"),
 		}, `the certificate is for conch://prod/node/n3, but node "n2" needs a certificate for conch://prod/node/n2`},
-		{"that of a node of another cluster", "n2.example:7754", x509.Certificate{URIs: uri("conch://test/node/n2")}, "the certificate is for conch://test/node/n2"},
+		{
+			"that of a node of another cluster", "n2.example:7754", x509.Certificate{URIs: uri("conch://test/node/n2")},
+			"the certificate is for conch://test/node/n2",
+		},
 		{"no address is known", "", x509.Certificate{DNSNames: []string{"n2.example"}}, `node "n2": its address is unknown`},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			cert, _ := ca.signCertificate(t, &x.cert)
-			c := certs.PeerVerifier{Cluster: "prod", DialConfig: staticTLS(&tls.Config{RootCAs: ca.pool}), Member: func(raftnode.NodeID) raftnode.Member { return raftnode.Member{Name: "n2"} }}
+			c := certs.PeerVerifier{
+				Cluster:    "prod",
+				DialConfig: staticTLS(&tls.Config{RootCAs: ca.pool}),
+				Member:     func(raftnode.NodeID) raftnode.Member { return raftnode.Member{Name: "n2"} },
+			}
 			err := c.Verify(2, x.address, tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}})
-			if x.refused == "" && err != nil || x.refused != "" && (err == nil || !strings.Contains(err.Error(), x.refused)) {
+			if (x.refused == "" && err != nil) || (x.refused != "" && (err == nil || !strings.Contains(err.Error(), x.refused))) {
 				t.Errorf("got %v, want %q", err, x.refused)
 			}
 		})

@@ -41,12 +41,16 @@ func TestAdministratorOfAPath(t *testing.T) {
 		}
 	}
 	everywhere := rights.Range{}
-	set(&rights.Role{Name: "deploys", Rules: []rights.Rule{{Kind: rights.Locks, Verbs: rights.Acquire, Names: rights.Under("jobs/deploy")}}},
+	set(&rights.Role{
+		Name:  "deploys",
+		Rules: []rights.Rule{{Kind: rights.Locks, Verbs: rights.Acquire, Names: rights.Under("jobs/deploy")}},
+	},
 		&rights.Role{Name: "pays", Rules: []rights.Rule{{Kind: rights.Locks, Verbs: rights.Acquire, Names: rights.Under("pay")}}},
 		&rights.Role{Name: "runs", Rules: []rights.Rule{{Kind: rights.Locks, Verbs: rights.Acquire, Names: everywhere}}},
 		&rights.Grant{To: "me", Role: "admin", Within: rights.Under("jobs")})
 	for _, who := range []string{"jobs", "jobs/a", "jobs/", "jobs2/a", "pay/a"} {
-		set(&rights.Grant{To: who, Role: "reader"}, &rights.Quota{Of: who, Limits: rights.Amounts{rights.OpenSessions: 5}}, &rights.Revocation{Of: who})
+		set(&rights.Grant{To: who, Role: "reader"}, &rights.Quota{Of: who, Limits: rights.Amounts{rights.OpenSessions: 5}},
+			&rights.Revocation{Of: who})
 		if !strings.HasSuffix(who, "/") {
 			token := tokenOf(who)
 			set(&rights.Identity{Name: who, Blocked: true}, &rights.Credential{ID: token.ID(), Identity: who, Hash: token.Hash()})
@@ -56,13 +60,17 @@ func TestAdministratorOfAPath(t *testing.T) {
 	list := func(st *stream, items api.RightsItems, name string, limit uint32) (names []string, refused api.Code) {
 		t.Helper()
 		for after := []byte(nil); ; {
-			r := b.sendRequest(st, &api.Request{Id: b.index + 100, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: items, Name: name, After: after, Limit: limit}}})
+			r := b.sendRequest(st, &api.Request{
+				Id: b.index + 100,
+				Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: items, Name: name, After: after, Limit: limit}},
+			})
 			b.applyEntry(nil) // another id for the next request
 			if r.GetError() != nil {
 				return nil, r.GetError().GetCode()
 			}
 			names = append(names, namesOf(r.GetListRights().GetItems())...)
-			if after = r.GetListRights().GetNext(); len(after) == 0 {
+			after = r.GetListRights().GetNext()
+			if len(after) == 0 {
 				return names, 0
 			}
 			if text := string(after); strings.Contains(text, "pay") || strings.Contains(text, "jobs2") {
@@ -101,7 +109,8 @@ func TestAdministratorOfAPath(t *testing.T) {
 	for _, who := range []string{"jobs/a", "pay/a", service.Others} {
 		b.server.auth.Denials().Note(false, who, "", "", "no")
 	}
-	report := b.sendRequest(st, &api.Request{Id: 5, Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}}).GetReportRefusals()
+	report := b.sendRequest(st, &api.Request{Id: 5, Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}}).
+		GetReportRefusals()
 	if list := report.GetRefusals(); len(list) != 1 || list[0].GetIdentity() != "jobs/a" {
 		t.Errorf("the refusals: %v", list)
 	}

@@ -11,7 +11,11 @@ func (s *Server) plainTextStatus() *api.PlainText {
 	if !s.cfg.AcceptPlainClients && !s.cfg.AcceptPlainPeers {
 		return nil
 	}
-	status := &api.PlainText{AcceptsClients: s.cfg.AcceptPlainClients, AcceptsPeers: s.cfg.AcceptPlainPeers, DialsPeers: s.cfg.DialPlainPeers}
+	status := &api.PlainText{
+		AcceptsClients: s.cfg.AcceptPlainClients,
+		AcceptsPeers:   s.cfg.AcceptPlainPeers,
+		DialsPeers:     s.cfg.DialPlainPeers,
+	}
 	select {
 	case <-s.listening:
 	default:

@@ -34,7 +34,8 @@ func (cs *cellRegistry) serveBackup(w http.ResponseWriter, r *http.Request) {
 		cell.http.ServeHTTP(w, r) // the cell's own permissions suffice
 		return
 	}
-	if e = platform.checkBackupPermission(r, sender, need); e == nil {
+	e = platform.checkBackupPermission(r, sender, need)
+	if e == nil {
 		e = cs.authorizePlatform(sender, who.Cell, need)
 	}
 	if e != nil {
@@ -55,8 +56,15 @@ func (cs *cellRegistry) serveBackup(w http.ResponseWriter, r *http.Request) {
 	if complete {
 		outcome = machine.Done
 	}
-	cs.defaultCell.loop.Post(func() { // the response does not wait for this audit entry, because no cell may depend on the default cell's quorum
-		o := &machine.RecordAudit{Action: machine.ActionRead, Kind: rights.Cluster, Name: "cell " + who.Cell, Reason: "backup", Outcome: outcome}
+	// The response does not wait for this audit entry, because no cell may depend on the default cell's quorum.
+	cs.defaultCell.loop.Post(func() {
+		o := &machine.RecordAudit{
+			Action:  machine.ActionRead,
+			Kind:    rights.Cluster,
+			Name:    "cell " + who.Cell,
+			Reason:  "backup",
+			Outcome: outcome,
+		}
 		cs.defaultCell.service.RecordAuditEvent(sender, who.Address, 0, o, func(bool, *api.Error) {})
 	})
 }

@@ -84,7 +84,13 @@ func TestGreedyTenant(t *testing.T) {
 		b.setQuota("root", rights.Amounts{rights.RequestRate: 1})
 		for i := range uint64(5) {
 			if r := b.sendRequest(admin, &api.Request{Id: 5100 + i, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
-				Changes: []*api.RightsChange{{Item: &api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: "x", Limits: &api.RightsAmounts{Locks: i + 1}}}}}},
+				Changes: []*api.RightsChange{
+					{
+						Item: &api.RightsItem{
+							Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: "x", Limits: &api.RightsAmounts{Locks: i + 1}}},
+						},
+					},
+				},
 			}}}); r.GetError() != nil {
 				t.Error(r)
 			}
@@ -111,7 +117,8 @@ func TestProbeAllowance(t *testing.T) {
 		b.openSession("other")
 		var mine []uint64
 		for i := range byte(3) {
-			mine = append(mine, uint64(b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{i + 1}, TTL: 60_000, Opener: "me"}).Session))
+			mine = append(mine,
+				uint64(b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{i + 1}, TTL: 60_000, Opener: "me"}).Session))
 		}
 		show := func(session uint64) *api.Request {
 			return &api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}
@@ -133,7 +140,9 @@ func TestProbeAllowance(t *testing.T) {
 				{"the one request of the quota", meteredRequest(0), true},
 				{"a second probe of the same session", show(mine[0]), false},
 				{"a comparison of a key", compare(api.Compare_VERSION), false},
-				{"a token check with an operation", compare(api.Compare_HELD_LOCK, &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}}}), false},
+				{"a token check with an operation", compare(api.Compare_HELD_LOCK, &api.Op{
+					Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("k")}},
+				}), false},
 				{"a token check", compare(api.Compare_HELD_LOCK), true},
 				{"a probe while the quota is used up", show(mine[1]), true},
 				{"a fourth probe for three sessions", show(mine[2]), false},
@@ -200,8 +209,12 @@ func TestQuotaOverTheWire(t *testing.T) {
 	if e := openAs(4).GetError(); e.GetCode() != api.Code_LIMIT_REACHED || e.GetMessage() != want {
 		t.Errorf("%v", e)
 	}
-	r := b.sendRequest(admin, &api.Request{Id: 5, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}}})
-	if list := r.GetListRights().GetItems(); len(list) != 1 || list[0].GetQuota().GetUsed().GetSessions() != 1 || list[0].GetQuota().GetLimits().GetLocks() != 5 {
+	r := b.sendRequest(admin, &api.Request{
+		Id: 5,
+		Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}},
+	})
+	list := r.GetListRights().GetItems()
+	if len(list) != 1 || list[0].GetQuota().GetUsed().GetSessions() != 1 || list[0].GetQuota().GetLimits().GetLocks() != 5 {
 		t.Errorf("%v", r)
 	}
 	if r := b.sendRequest(me, &api.Request{Id: 6, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
@@ -211,7 +224,12 @@ func TestQuotaOverTheWire(t *testing.T) {
 	}
 	b.setQuota("k/", rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 100})
 	put := func(id uint64, key string, size int) *api.Response {
-		return b.sendRequest(me, &api.Request{Id: id, Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: make([]byte, size)}}}}}}})
+		return b.sendRequest(me, &api.Request{
+			Id: id,
+			Op: &api.Request_Txn{
+				Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte(key), Value: make([]byte, size)}}}}},
+			},
+		})
 	}
 	for i, x := range []struct {
 		key  string

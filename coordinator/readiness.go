@@ -63,7 +63,8 @@ func (s *Server) awaitReplicas(ctx context.Context) {
 func (s *Server) logFrontendProblems(report *health.Report) {
 	for _, frontend := range health.FrontendNames() {
 		if cell := health.FrontendCell(s.cfg.Doors, frontend); cell != "" && report.Cell(cell) == nil {
-			s.log.Warn().Str("frontend", frontend).Str("cell", cell).Msg("a compatible API is configured for a cell that does not exist; clients of the API fail until the cell is created")
+			s.log.Warn().Str("frontend", frontend).Str("cell", cell).
+				Msg("a compatible API is configured for a cell that does not exist; clients of the API fail until the cell is created")
 		}
 	}
 }
@@ -99,7 +100,8 @@ func (s *Server) serveReadiness(w http.ResponseWriter, r *http.Request) {
 	cell, frontend := cmp.Or(r.PathValue("cell"), query.Get("cell")), query.Get("frontend")
 	switch {
 	case query.Has("frontend") && !slices.Contains(health.FrontendNames(), frontend):
-		http.Error(w, fmt.Sprintf("invalid frontend %.80q: it must be one of %s", frontend, strings.Join(health.FrontendNames(), ", ")), http.StatusBadRequest)
+		http.Error(w, fmt.Sprintf("invalid frontend %.80q: it must be one of %s", frontend, strings.Join(health.FrontendNames(), ", ")),
+			http.StatusBadRequest)
 		return
 	case cell != "" && frontend != "":
 		http.Error(w, "give either a cell or a frontend, not both", http.StatusBadRequest)

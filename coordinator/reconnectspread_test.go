@@ -20,7 +20,8 @@ func TestReconnectSpreadCountsRemoteClientsOfAllCells(t *testing.T) {
 	spreadMillis := func() uint32 {
 		keepAlives++
 		c.sendKeepAlive(session, keepAlives)
-		return c.awaitEvent("the acknowledgement", func(r *api.Response) bool { return r.GetAlive() != nil }).GetAlive().GetReconnectSpreadMs()
+		return c.awaitEvent("the acknowledgement", func(r *api.Response) bool { return r.GetAlive() != nil }).
+			GetAlive().GetReconnectSpreadMs()
 	}
 
 	local := &Local{server: n.Server}

@@ -37,7 +37,8 @@ func TestForwardingAndReattaching(t *testing.T) {
 	d := connectClient(t, c.addressOf(other))
 	attach := &api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: second}}}
 	at := d.mustCall(attach).GetAttachSession()
-	if l := at.GetClaims(); at.GetTtlMs() != 30_000 || len(l) != 1 || l[0].GetSequence() != 1 || l[0].GetState() != api.ClaimState_CLAIM_QUEUED {
+	l := at.GetClaims()
+	if at.GetTtlMs() != 30_000 || len(l) != 1 || l[0].GetSequence() != 1 || l[0].GetState() != api.ClaimState_CLAIM_QUEUED {
 		t.Errorf("attached: %v", at)
 	}
 	if e := a.callRelease(first, 2, "x", grant.GetToken()).GetError(); e != nil {
@@ -87,7 +88,8 @@ func TestLeaderKilled(t *testing.T) {
 		t.Errorf("next: %v", two)
 	}
 	list := a.collectEvents(watched, 2)
-	if one, two := infoOf(t, list[0].GetKv()), infoOf(t, list[1].GetKv()); one.GetTerm() != 1 || two.GetTerm() != 2 || len(two.GetEnded()) != 1 {
+	one, two := infoOf(t, list[0].GetKv()), infoOf(t, list[1].GetKv())
+	if one.GetTerm() != 1 || two.GetTerm() != 2 || len(two.GetEnded()) != 1 {
 		t.Errorf("watched: %v, %v", one, two)
 	}
 	next := c.waitForLeader()
@@ -124,7 +126,8 @@ func TestStatusHashAndTransfer(t *testing.T) {
 		}
 		return healthy == 3 && s.GetLocks() == 1
 	})
-	if s.GetSessions() != 1 || s.GetLeader() != c.nodes[c.waitForLeader()].Name() || s.GetStateBytes() == 0 || s.GetNode() != a.hello.GetNode() {
+	if s.GetSessions() != 1 || s.GetLeader() != c.nodes[c.waitForLeader()].Name() || s.GetStateBytes() == 0 ||
+		s.GetNode() != a.hello.GetNode() {
 		t.Errorf("status: %v", s)
 	}
 	a.mustLead(session, 2, "e", "")
@@ -133,13 +136,15 @@ func TestStatusHashAndTransfer(t *testing.T) {
 		t.Errorf("status: %v", s)
 	}
 	h := a.mustCall(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash()
-	if !h.GetEqual() || len(h.GetNodes()) != 3 || h.GetNodes()[0].GetHash() == "" || h.GetNodes()[0].GetIndex() != h.GetNodes()[2].GetIndex() {
+	if !h.GetEqual() || len(h.GetNodes()) != 3 || h.GetNodes()[0].GetHash() == "" ||
+		h.GetNodes()[0].GetIndex() != h.GetNodes()[2].GetIndex() {
 		t.Errorf("hash: %v", h)
 	}
 	// Leadership goes where it is asked to, whoever is asked.
 	for range 2 {
 		to := c.nodes[c.anyFollower()].Name()
-		r := a.mustCall(&api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: to}}}).GetTransferLeader()
+		r := a.mustCall(&api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: to}}}).
+			GetTransferLeader()
 		if r.GetLeader() != to || c.nodes[c.waitForLeader()].Name() != to {
 			t.Errorf("asked for %s, answered %v, %s leads", to, r, c.nodes[c.waitForLeader()].Name())
 		}
@@ -247,20 +252,26 @@ func TestEndedWhileAway(t *testing.T) {
 	away, heir := a.openSession(time.Minute), operator.openSession(time.Minute)
 	one := a.mustLead(away, 1, "e", "one")
 	lock := a.mustAcquire(away, 2, "l")
-	if r := a.callCampaign(&api.CampaignRequest{Session: heir, Sequence: 1, Name: "e"}); r.GetCampaign().GetState() != api.ClaimState_CLAIM_QUEUED {
+	r := a.callCampaign(&api.CampaignRequest{Session: heir, Sequence: 1, Name: "e"})
+	if r.GetCampaign().GetState() != api.ClaimState_CLAIM_QUEUED {
 		t.Fatalf("heir: %v", r)
 	}
-	a.mustCall(&api.Request{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: heir, Sequence: 2, Items: []*api.ClaimItem{{Name: "other"}}}}})
+	a.mustCall(&api.Request{
+		Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: heir, Sequence: 2, Items: []*api.ClaimItem{{Name: "other"}}}},
+	})
 	q := campaignRequest(away, 3, "e", "again")
 	q.WaitMs = 1
 	a.callCampaign(q)
 	_ = a.conn.Close()
 	operator.mustCall(transferTo(0, 0, "e", one.GetToken(), heir))
-	operator.mustCall(&api.Request{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "l", Token: lock.GetToken(), Reason: "it hung"}}})
+	operator.mustCall(&api.Request{
+		Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: "l", Token: lock.GetToken(), Reason: "it hung"}},
+	})
 	b := connectClient(t, c.addressOf(2))
 	want := map[uint64]api.Code{1: api.Code_CLAIM_TRANSFERRED, 2: api.Code_CLAIM_BROKEN, 3: api.Code_WAIT_TIMED_OUT}
 	eventually(t, "the three ends", func() bool {
-		r := b.mustCall(&api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: away}}}).GetAttachSession()
+		r := b.mustCall(&api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: away}}}).
+			GetAttachSession()
 		for _, e := range r.GetEnded() {
 			if want[e.GetSequence()] != e.GetError().GetCode() || e.GetRevision() == 0 || e.GetSession() != away {
 				t.Fatalf("told %v", e)

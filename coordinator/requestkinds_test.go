@@ -36,7 +36,8 @@ func TestTable(t *testing.T) {
 			t.Errorf("%s: its message has no row", method)
 		}
 	}
-	n := (api.DRPCConchDescription{}).NumMethods() - 1 + (api.DRPCLocksDescription{}).NumMethods() + (api.DRPCJobsDescription{}).NumMethods()
+	n := (api.DRPCConchDescription{}).NumMethods() - 1 + (api.DRPCLocksDescription{}).NumMethods() +
+		(api.DRPCJobsDescription{}).NumMethods()
 	if len(unaryMethods) != n {
 		t.Errorf("%d unary methods of %d", len(unaryMethods), n)
 	}

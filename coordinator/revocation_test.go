@@ -32,7 +32,10 @@ func responsesForID(st *stream, id uint64) (list []*api.Response, ended *api.Err
 }
 
 func acquireOf(session uint64, sequence uint64, name string) *api.Request {
-	return &api.Request{Id: 100 + sequence, Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: session, Sequence: sequence, Items: []*api.ClaimItem{{Name: name}}}}}
+	return &api.Request{
+		Id: 100 + sequence,
+		Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: session, Sequence: sequence, Items: []*api.ClaimItem{{Name: name}}}},
+	}
 }
 
 func revokeRole(to, role string) rights.Change {
@@ -60,7 +63,8 @@ func TestRevokedCredential(t *testing.T) {
 	}
 	again := b.newStream()
 	hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: tokenOf("me").Reveal()}}}
-	if r := b.sendRequest(again, hello); r.GetError().GetCode() != api.Code_UNAUTHENTICATED || strings.Contains(r.GetError().GetMessage(), tokenOf("me").Reveal()[25:]) {
+	r := b.sendRequest(again, hello)
+	if r.GetError().GetCode() != api.Code_UNAUTHENTICATED || strings.Contains(r.GetError().GetMessage(), tokenOf("me").Reveal()[25:]) {
 		t.Errorf("a revoked access token: %v", r)
 	}
 	b.stopAndCheck(st, other, again)
@@ -114,7 +118,8 @@ func TestBackupOfAFormerReader(t *testing.T) {
 	writer := b.loginAs("me")
 	for i := range 12 {
 		put := &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Append(nil, "k", i), Value: make([]byte, 50_000)}}}
-		if r := b.sendRequest(writer, &api.Request{Id: uint64(2 + i), Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}}); r.GetError() != nil {
+		r := b.sendRequest(writer, &api.Request{Id: uint64(2 + i), Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}})
+		if r.GetError() != nil {
 			t.Fatal(r)
 		}
 	}
@@ -144,7 +149,8 @@ func TestCommandJudgedBeforeARestriction(t *testing.T) {
 	st, other := b.loginAs("me"), b.loginAs("other")
 	old := b.server.cell.Machine().Rights().AuthRevision()
 	_ = b.Do(func() { // all of this gets into one entry
-		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: old, Op: &machine.ChangeRights{By: "root", Changes: []rights.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
+		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: old,
+			Op: &machine.ChangeRights{By: "root", Changes: []rights.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
 		b.sendRequest(st, acquireOf(mine, 1, "x"))
 		b.sendRequest(other, acquireOf(foreign, 1, "y"))
 		b.runQueued()
@@ -177,7 +183,8 @@ func TestSessionsFromBefore(t *testing.T) {
 	}
 	st := b.loginAs("me")
 	attach := &api.AttachSessionRequest{Session: mine}
-	if r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_AttachSession{AttachSession: attach}}); len(r.GetAttachSession().GetClaims()) != 1 {
+	r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_AttachSession{AttachSession: attach}})
+	if len(r.GetAttachSession().GetClaims()) != 1 {
 		t.Errorf("attached without the nonce: %v", r)
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 2, "y")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
@@ -185,7 +192,9 @@ func TestSessionsFromBefore(t *testing.T) {
 	}
 	nonce := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Nonce
 	attach.Nonce = nonce[:]
-	if r := b.sendRequest(st, &api.Request{Id: 3, Op: &api.Request_AttachSession{AttachSession: attach}}); len(r.GetAttachSession().GetClaims()) != 1 {
+	if r := b.sendRequest(
+		st, &api.Request{Id: 3, Op: &api.Request_AttachSession{AttachSession: attach}},
+	); len(r.GetAttachSession().GetClaims()) != 1 {
 		t.Errorf("attached with the nonce: %v", r)
 	}
 	if owner := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Owner(); owner != "me" {
@@ -201,7 +210,9 @@ func TestSessionsFromBefore(t *testing.T) {
 func TestExpiredCredential(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	token := tokenOf("brief")
-	b.changeAsAdmin(rights.Change{Item: &rights.Credential{ID: token.ID(), Identity: "brief", Hash: token.Hash(), Expires: int64(10 * sessions.Second)}})
+	b.changeAsAdmin(rights.Change{
+		Item: &rights.Credential{ID: token.ID(), Identity: "brief", Hash: token.Hash(), Expires: int64(10 * sessions.Second)},
+	})
 	st := b.loginAs("brief")
 	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 9 * sessions.Second}).Append(nil))
 	_ = b.Do(b.server.tick)
@@ -222,7 +233,8 @@ func TestFirstAdministratorIsMadeNearby(t *testing.T) {
 	b := newCellHarness(t)
 	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	changes := append(withIdentity("thief", "admin"), rights.Change{Item: &rights.Settings{Mode: rights.On}})
-	if p := b.applyOp(&machine.ChangeRights{By: rights.Anonymous, Changes: changes}); p.Code != machine.PermissionDenied || !strings.Contains(p.Message, "loopback") {
+	p := b.applyOp(&machine.ChangeRights{By: rights.Anonymous, Changes: changes})
+	if p.Code != machine.PermissionDenied || !strings.Contains(p.Message, "loopback") {
 		t.Errorf("%d %s", p.Code, p.Message)
 	}
 	if b.server.cell.Machine().Rights().Mode() != rights.Off {

@@ -93,7 +93,11 @@ func newScriptRunner(t *testing.T, mode rights.Mode, queue int) *scriptRunner {
 	s.cellHarness = newHarnessWithLimits(t, 1<<20, queue)
 	s.applyEntry((&machine.Header{Level: machine.Newest, Millis: time.Now().UnixMilli()}).Append(nil))
 	changes := slices.Concat(withIdentity("root", "admin"), withIdentity("me", "client"), withIdentity("other", "client"))
-	s.mustApplyOp(&machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}})})
+	s.mustApplyOp(&machine.ChangeRights{
+		By:      rights.Anonymous,
+		Near:    true,
+		Changes: append(changes, rights.Change{Item: &rights.Settings{Mode: mode}}),
+	})
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(cancel)
 	s.backgroundRunner = func(f func(context.Context)) { go f(ctx) }
@@ -161,7 +165,9 @@ func (s *scriptRunner) Send(_ raftnode.NodeID, payload []byte) bool {
 func (s *scriptRunner) Status() raftnode.Status {
 	st := raftnode.Status{Role: raftnode.Follower, Leader: s.leader}
 	for i := range 3 {
-		st.Members = append(st.Members, raftnode.Member{ID: raftnode.NodeID(i + 1), Name: fmt.Sprint("n", i+1), Address: fmt.Sprintf("h%d:7", i+1)})
+		st.Members = append(st.Members, raftnode.Member{
+			ID: raftnode.NodeID(i + 1), Name: fmt.Sprint("n", i+1), Address: fmt.Sprintf("h%d:7", i+1),
+		})
 	}
 	return st
 }

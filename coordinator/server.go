@@ -115,9 +115,17 @@ func (s *Server) start() error {
 	s.files = fileBudget{fileLimit: clientport.OpenFiles, wanted: s.cfg.MaxConnections, log: s.log}
 	s.cfg.MaxConnections = s.files.start(countIncarnations(s.host))
 	port := clientport.Config{
-		TLS: s.cfg.ClientTLS, AcceptPlain: s.cfg.AcceptPlainClients,
-		MaxConnections: s.cfg.MaxConnections, WriteTimeout: s.cfg.WriteTimeout, IntakeBytes: s.cfg.maxInboundBytes, IntakeRest: s.cfg.inboundGracePeriod,
-		Log: s.log, Serve: s.cells.serveRPC, HTTP2: s.frontends.http2Server() != nil, Other: s.frontends.handlerForFirstByte, Words: s.frontends.handlersByFirstWord(),
+		TLS:            s.cfg.ClientTLS,
+		AcceptPlain:    s.cfg.AcceptPlainClients,
+		MaxConnections: s.cfg.MaxConnections,
+		WriteTimeout:   s.cfg.WriteTimeout,
+		IntakeBytes:    s.cfg.maxInboundBytes,
+		IntakeRest:     s.cfg.inboundGracePeriod,
+		Log:            s.log,
+		Serve:          s.cells.serveRPC,
+		HTTP2:          s.frontends.http2Server() != nil,
+		Other:          s.frontends.handlerForFirstByte,
+		Words:          s.frontends.handlersByFirstWord(),
 	}
 	s.listener = clientport.Listen(s.cfg.ClientListener, port)
 	close(s.listening)
@@ -168,7 +176,9 @@ func (s *Server) startHost() error {
 				Logger: s.log, Name: func(id raftnode.NodeID) string { return r.(*raftnode.Host).Known(id).Name },
 			}
 			if cfg.ServerTLS != nil && cfg.ServerTLS().ClientAuth == tls.RequireAndVerifyClientCert {
-				cfg.VerifyPeer = certs.PeerVerifier{Cluster: s.cfg.Cluster, DialConfig: cfg.ClientTLS, Member: r.(*raftnode.Host).Known}.Verify
+				cfg.VerifyPeer = certs.PeerVerifier{
+					Cluster: s.cfg.Cluster, DialConfig: cfg.ClientTLS, Member: r.(*raftnode.Host).Known,
+				}.Verify
 			}
 			t, err := transport.New(cfg, self, r)
 			if err != nil {
@@ -188,7 +198,8 @@ func (s *Server) startDefaultCell() error {
 	}
 	manager := &cellManager{
 		cells: &s.cells, host: s.host, files: &s.files, wakeup: make(chan struct{}, 1), tasks: taskgroup.New(),
-		stopNode: func(err error) { go s.shutdown(context.Background(), false, err) }, // on a new goroutine, because shutdown waits for the cell manager
+		// On a new goroutine, because shutdown waits for the cell manager.
+		stopNode: func(err error) { go s.shutdown(context.Background(), false, err) },
 	}
 	manager.uploads = backup.NewUploads(backup.UploadsConfig{
 		FS: s.cfg.FS, DataDir: s.cfg.DataDir, Node: s.cfg.Name,
@@ -198,11 +209,28 @@ func (s *Server) startDefaultCell() error {
 		WallMillis: func() (int64, bool) { return s.defaultCell.clusterWallMillis() },
 	})
 	manager.defaultConfig = cellConfig{
-		cellSettings: s.cfg.cellSettings(), cellName: DefaultCell, counters: s.metrics.Requests,
-		self: s.host.Self().Node, bootCount: boot, log: s.log, load: s.load, host: s.host, hostNow: s.hostNow,
-		background: s.tasks.Go, damage: &s.damage, certExpiry: s.certificates.Earliest, certRenewal: s.certificates.EarliestRenewal,
-		plainText: s.plainTextStatus, connectionLosses: s.transport.Losses, disk: &s.disk, measureMemory: sysinfo.ProcessMemory,
-		shared: newSharedResources(), platform: &s.cells, onDirectoryChange: manager.wake, replicaReports: s.cells.replicaReports, health: s.health,
+		cellSettings:      s.cfg.cellSettings(),
+		cellName:          DefaultCell,
+		counters:          s.metrics.Requests,
+		self:              s.host.Self().Node,
+		bootCount:         boot,
+		log:               s.log,
+		load:              s.load,
+		host:              s.host,
+		hostNow:           s.hostNow,
+		background:        s.tasks.Go,
+		damage:            &s.damage,
+		certExpiry:        s.certificates.Earliest,
+		certRenewal:       s.certificates.EarliestRenewal,
+		plainText:         s.plainTextStatus,
+		connectionLosses:  s.transport.Losses,
+		disk:              &s.disk,
+		measureMemory:     sysinfo.ProcessMemory,
+		shared:            newSharedResources(),
+		platform:          &s.cells,
+		onDirectoryChange: manager.wake,
+		replicaReports:    s.cells.replicaReports,
+		health:            s.health,
 	}
 	s.cellManager, s.defaultCell = manager, newCellServerWithHTTP(s.tasks.Context(), manager.defaultConfig)
 	s.cells.defaultCell = s.defaultCell
@@ -215,7 +243,13 @@ func (s *Server) startDefaultCell() error {
 		without = append(without, datadir.NodeID(s.cfg.Cluster, name))
 	}
 	group, err := s.host.StartGroup(raftnode.GroupConfig{
-		ID: datadir.DefaultGroup, Cell: DefaultCell, Initial: initial, Listed: s.cfg.initialMembers(), FoundWithout: without, Machine: s.defaultCell.raftMachine(), Tuning: s.cfg.Tuning,
+		ID:           datadir.DefaultGroup,
+		Cell:         DefaultCell,
+		Initial:      initial,
+		Listed:       s.cfg.initialMembers(),
+		FoundWithout: without,
+		Machine:      s.defaultCell.raftMachine(),
+		Tuning:       s.cfg.Tuning,
 	})
 	if err != nil {
 		return err
@@ -274,7 +308,8 @@ func (s *Server) awaitReady(ctx context.Context) {
 			s.logIfMembersDiffer()
 			s.warnIfExposed()
 			if floor := s.host.Floor(); s.cfg.MaxLevel != 0 && s.cfg.MaxLevel < floor {
-				s.log.Warn().Int("max_level", s.cfg.MaxLevel).Int("level", floor).Msg("--max-level has no effect: the feature level is already higher")
+				s.log.Warn().Int("max_level", s.cfg.MaxLevel).Int("level", floor).
+					Msg("--max-level has no effect: the feature level is already higher")
 			}
 			c := s.defaultCell
 			_ = c.loop.Group.Do(func() { // the next tick would do the same, but later
@@ -358,7 +393,8 @@ func (s *Server) stopOnGroupFailure() {
 // MustNotRun reports whether a node stopped, or failed to start, for a reason that a restart cannot fix: the binary is too old
 // for the data, the node was removed from the cluster, or its state has diverged from the other nodes.
 func MustNotRun(err error) bool {
-	return errors.Is(err, machine.ErrLevel) || errors.Is(err, raftnode.ErrOldProgram) || errors.Is(err, raftnode.ErrRemoved) || errors.Is(err, raftnode.ErrStateDiverged) || errors.Is(err, raftnode.ErrOtherGroup)
+	return errors.Is(err, machine.ErrLevel) || errors.Is(err, raftnode.ErrOldProgram) ||
+		errors.Is(err, raftnode.ErrRemoved) || errors.Is(err, raftnode.ErrStateDiverged) || errors.Is(err, raftnode.ErrOtherGroup)
 }
 
 // NeedsRestart reports whether a node stopped because a cluster is about to add it. The node must be restarted at once, and then

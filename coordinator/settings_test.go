@@ -41,7 +41,8 @@ func TestSettingsAreTheCells(t *testing.T) {
 		return same(func(s store.Settings) bool { return s.QuotaBytes>>24 == s.KeepMillis/1000 && s.KeepMillis > 0 })
 	})
 	a := connectClient(t, c.addressOf(c.waitForLeader()))
-	r := a.mustCall(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 5 << 20, HistoryRevisions: 77}}}).GetConfigure()
+	r := a.mustCall(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 5 << 20, HistoryRevisions: 77}}}).
+		GetConfigure()
 	if r.GetQuotaBytes() != 5<<20 || r.GetHistoryRevisions() != 77 || r.GetHistoryAgeMs() == 0 {
 		t.Errorf("changed to %v", r)
 	}
@@ -51,7 +52,8 @@ func TestSettingsAreTheCells(t *testing.T) {
 	c.killNode(i)
 	waitReady(t, c.startNode(i, nil))
 	eventually(t, "the change after a restart", func() bool { return same(changed) })
-	if e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 7}}}).GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT {
+	e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 7}}}).GetError()
+	if e.GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("a quota of 7 bytes: %v", e)
 	}
 }
@@ -64,7 +66,8 @@ func TestSettingsNeedLevel(t *testing.T) {
 	if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() || !strings.Contains(e.GetMessage(), "--max-level 2 on n1") {
 		t.Errorf("a change: %v", e)
 	}
-	if s := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus(); s.GetQuotaBytes() != datadir.DefaultQuota {
+	s := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
+	if s.GetQuotaBytes() != datadir.DefaultQuota {
 		t.Errorf("the quota is %d", s.GetQuotaBytes())
 	}
 }

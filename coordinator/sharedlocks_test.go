@@ -66,7 +66,9 @@ func TestSharedHoldersAreListed(t *testing.T) {
 		// The same at its revision, by a range and in a transaction.
 		q := &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("index"), Revision: e.GetKv().GetModRevision()}
 		at := a.mustCall(&api.Request{Op: &api.Request_Range{Range: q}}).GetRange()
-		txn := a.mustCall(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Range{Range: q}}}}}}).GetTxn()
+		txn := a.mustCall(&api.Request{
+			Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Range{Range: q}}}}},
+		}).GetTxn()
 		for _, kvs := range [][]*api.KeyValue{at.GetKvs(), txn.GetResults()[0].GetRange().GetKvs()} {
 			if len(kvs) != 1 || !bytes.Equal(kvs[0].GetValue(), before) {
 				t.Fatalf("event %d: read at its revision %v, want %v", i, kvs, e.GetKv())

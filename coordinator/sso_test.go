@@ -85,15 +85,27 @@ func TestAccounts(t *testing.T) {
 		{"the code", home, home, good, nil, 200, `"id_token":"ey`},
 		{"a wrong code", home, home, `{"provider":"work","code":"x","verifier":"y"}`, nil, 401, "rejected the login"},
 		{"a code that was sent elsewhere", "https://elsewhere.example", home, good, nil, 401, "rejected the login"},
-		{"a page of another site", "https://elsewhere.example", "https://elsewhere.example", good, nil, 403, "cross-origin request detected"},
+		{
+			"a page of another site", "https://elsewhere.example", "https://elsewhere.example", good, nil,
+			403, "cross-origin request detected",
+		},
 		{"no page", home, "", good, nil, 400, "conch login --sso"},
 		{"another provider", home, home, `{"provider":"https://127.0.0.1"}`, nil, 400, "single sign-on is not configured"},
 		{"no JSON", home, home, `x`, nil, 400, "invalid JSON"},
 		{"too much", home, home, `{"provider":"` + strings.Repeat("x", authn.MaxSSORequestBytes) + `"}`, nil, 400, "too large"},
 		{"a provider that demands a secret", home, home, good, says(401, `{"error":"invalid_client"}`), 401, "as a public client"},
-		{"one that answers with too much", home, home, good, says(200, `{"id_token":"`+strings.Repeat("x", 1<<20)+`"}`), 503, "no valid response"},
-		{"one that leads elsewhere", home, home, good, func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/keys", http.StatusFound) }, 503, "no valid response"},
-		{"one that is slow", home, home, good, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }, 503, "no valid response"},
+		{
+			"one that answers with too much", home, home, good, says(200, `{"id_token":"`+strings.Repeat("x", 1<<20)+`"}`),
+			503, "no valid response",
+		},
+		{
+			"one that leads elsewhere", home, home, good,
+			func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/keys", http.StatusFound) }, 503, "no valid response",
+		},
+		{
+			"one that is slow", home, home, good, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+			503, "no valid response",
+		},
 	} {
 		p.Lock()
 		p.Token = x.token
@@ -109,7 +121,8 @@ func TestAccounts(t *testing.T) {
 	for range cap(answers) {
 		go func() {
 			status := 0
-			q, _ := http.NewRequestWithContext(ctx, http.MethodPost, home+"/page/account", strings.NewReader(`{"provider":"work"}`)) // it is well formed
+			// It is well formed.
+			q, _ := http.NewRequestWithContext(ctx, http.MethodPost, home+"/page/account", strings.NewReader(`{"provider":"work"}`))
 			if answer, err := http.DefaultClient.Do(q); err == nil {
 				status = answer.StatusCode
 				answer.Body.Close()

@@ -29,15 +29,24 @@ func TestConfig(t *testing.T) {
 		{"no name", func(c *Config) { c.Name = "" }, `Name: invalid name ""`},
 		{"stranger", func(c *Config) { c.Name = "n3" }, `this node ("n3") is not listed`},
 		{"two of one name", func(c *Config) { c.InitialCluster[1].Name = "n1" }, `duplicate node name "n1"`},
-		{"two of one address", func(c *Config) { c.InitialCluster[1].Peer = "127.0.0.1:7001" }, `nodes "n1" and "n2" have the same address 127.0.0.1:7001`},
+		{
+			"two of one address", func(c *Config) { c.InitialCluster[1].Peer = "127.0.0.1:7001" },
+			`nodes "n1" and "n2" have the same address 127.0.0.1:7001`,
+		},
 		{"no cluster", func(c *Config) { c.InitialCluster = nil }, "0 nodes are listed: the list must have 1 to 15"},
 		{"no folder", func(c *Config) { c.DataDir = "" }, "DataDir is required"},
-		{"bad address", func(c *Config) { c.ListenClient = "localhost" }, `ListenClient: invalid address "localhost": it must be host:port`},
+		{
+			"bad address", func(c *Config) { c.ListenClient = "localhost" },
+			`ListenClient: invalid address "localhost": it must be host:port`,
+		},
 		{"bad port", func(c *Config) { c.ListenPeer = "localhost:99999" }, `port "99999" must be a number up to 65535`},
 		{"peer at port 0", func(c *Config) { c.InitialCluster[1].Peer = "h:0" }, "the port must be between 1 and 65535"},
 		{"everywhere", func(c *Config) { c.ListenClient = "0.0.0.0:0" }, "AdvertiseClient is required"},
 		{"rejoin alone", func(c *Config) { c.InitialCluster, c.Rejoin = c.InitialCluster[:1], true }, "list the existing members too"},
-		{"founded without a stranger", func(c *Config) { c.FoundWithout = []string{"n3"} }, `cannot bootstrap without "n3" (FoundWithout): it must be another node`},
+		{
+			"founded without a stranger", func(c *Config) { c.FoundWithout = []string{"n3"} },
+			`cannot bootstrap without "n3" (FoundWithout): it must be another node`,
+		},
 		{"founded without a majority", func(c *Config) { c.FoundWithout = []string{"n2"} }, "cannot bootstrap without 1 of 2 nodes"},
 		{"small queue", func(c *Config) { c.MaxQueueBytes = 1 }, "MaxQueueBytes is 1: it must be at least 8388608"},
 		{"small quota", func(c *Config) { c.Settings.QuotaBytes = 5 }, "Settings: a quota of 5 bytes: 1048576 to"},
@@ -59,7 +68,8 @@ func TestConfig(t *testing.T) {
 // directory from other nodes.
 func TestStartedNode(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
-	if h := connectClient(t, c.addressOf(0)).hello; h.GetNode() != "n1" || h.GetCell() != "default" || h.GetVersion() != "test" || h.GetLeader().GetEndpoint() != c.addressOf(0) {
+	h := connectClient(t, c.addressOf(0)).hello
+	if h.GetNode() != "n1" || h.GetCell() != "default" || h.GetVersion() != "test" || h.GetLeader().GetEndpoint() != c.addressOf(0) {
 		t.Errorf("hello: %v", h)
 	}
 	started := c.nodes[0]

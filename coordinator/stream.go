@@ -58,7 +58,9 @@ func (st *stream) caller() *authn.Caller { return st.Caller.(*authn.Caller) }
 func (s *cellServer) newStream(who Caller) *stream {
 	st := &stream{server: s, who: who, inFlight: s.cfg.load.OpenStream()}
 	st.Stream = service.Stream{Number: s.streamsOpened.Add(1), Caller: s.callerFor(context.Background(), who), Out: st}
-	st.out = admission.NewOutbox(s.cfg.MaxQueueBytes, &s.cfg.load.Responses, func() string { return s.admission.TenantName(st.Caller, st.who.Address) })
+	st.out = admission.NewOutbox(s.cfg.MaxQueueBytes, &s.cfg.load.Responses, func() string {
+		return s.admission.TenantName(st.Caller, st.who.Address)
+	})
 	return st
 }
 
@@ -127,7 +129,8 @@ func (st *stream) submitFrame(ctx context.Context, b []byte, items *[]service.It
 	}
 	for _, req := range frame.Requests {
 		var it service.Item
-		if it, err = st.admitRequest(ctx, req, began); err != nil {
+		it, err = st.admitRequest(ctx, req, began)
+		if err != nil {
 			break
 		}
 		if it.Call != nil {
@@ -153,7 +156,8 @@ const maxReusedRequestSlots = 64
 // resetFrame empties the received frame for reuse. The frame's requests remain referenced by their calls.
 func (st *stream) resetFrame() {
 	list := st.received.Requests
-	if clear(list); cap(list) > maxReusedRequestSlots {
+	clear(list)
+	if cap(list) > maxReusedRequestSlots {
 		list = nil
 	}
 	st.received = api.ClientFrames{Requests: list[:0]}
@@ -241,7 +245,8 @@ func (st *stream) Holds(holds bool) { st.hasSessionsOrWatches.Store(holds) }
 // reportSlowClient counts and logs a stream that ends because its client does not read.
 func (st *stream) reportSlowClient() {
 	st.server.cfg.counters.SlowStreams.Inc()
-	st.server.log.Warn().Stringer("client", st.who.Address).Int("bytes_waiting", st.out.Bytes()).Int("bytes_allowed", st.server.cfg.MaxQueueBytes).
+	st.server.log.Warn().Stringer("client", st.who.Address).Int("bytes_waiting", st.out.Bytes()).
+		Int("bytes_allowed", st.server.cfg.MaxQueueBytes).
 		Msg("disconnected a client that does not read its responses")
 }
 
@@ -343,5 +348,7 @@ func (st *stream) markConnInUse(conn *clientport.Conn) (release func()) {
 	if conn == nil {
 		return func() {}
 	}
-	return conn.BeginUse(&clientport.Use{Weight: st.evictionWeight, End: func(why error) { st.out.End(admission.ConnectionLimitError(why)) }})
+	return conn.BeginUse(&clientport.Use{
+		Weight: st.evictionWeight, End: func(why error) { st.out.End(admission.ConnectionLimitError(why)) },
+	})
 }

@@ -15,7 +15,9 @@ func TestFirstRequestIsHello(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := stream.Send(&api.ClientFrames{Requests: []*api.Request{{Id: 1, Op: &api.Request_Status{Status: &api.StatusRequest{}}}}}); err != nil {
+	if err := stream.Send(&api.ClientFrames{
+		Requests: []*api.Request{{Id: 1, Op: &api.Request_Status{Status: &api.StatusRequest{}}}},
+	}); err != nil {
 		t.Fatal(err)
 	}
 	frames, err := stream.Recv()

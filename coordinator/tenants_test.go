@@ -64,23 +64,52 @@ func (x *tenantGenerator) drawRequest(t *rapid.T) *api.Request {
 		put.GetPut().Session = session
 	}
 	all := []*api.Request{
-		{Op: &api.Request_Acquire{Acquire: &api.AcquireRequest{Session: session, Sequence: x.sequence, Items: []*api.ClaimItem{{Name: name}}, Try: true}}},
-		{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: session, Sequence: x.sequence, ClaimSequence: x.sequence + 1}}}, // tokens are counters
-		{Op: &api.Request_CancelClaim{CancelClaim: &api.CancelClaimRequest{Session: session, Sequence: x.sequence, ClaimSequence: max(2, x.sequence) - 1}}},
+		{
+			Op: &api.Request_Acquire{
+				Acquire: &api.AcquireRequest{Session: session, Sequence: x.sequence, Items: []*api.ClaimItem{{Name: name}}, Try: true},
+			},
+		},
+		// Tokens are counters.
+		{
+			Op: &api.Request_CancelClaim{
+				CancelClaim: &api.CancelClaimRequest{Session: session, Sequence: x.sequence, ClaimSequence: x.sequence + 1},
+			},
+		},
+		{
+			Op: &api.Request_CancelClaim{
+				CancelClaim: &api.CancelClaimRequest{Session: session, Sequence: x.sequence, ClaimSequence: max(2, x.sequence) - 1},
+			},
+		},
 		{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: name}}},
 		{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: name}}},
 		{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: name}}},
 		{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "a/"}}},
 		{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}},
-		{Op: &api.Request_ListSessions{ListSessions: &api.ListSessionsRequest{Owner: rapid.SampledFrom([]string{"", "tenant/a", "tenant/b"}).Draw(t, "owner")}}},
+		{
+			Op: &api.Request_ListSessions{
+				ListSessions: &api.ListSessionsRequest{Owner: rapid.SampledFrom([]string{"", "tenant/a", "tenant/b"}).Draw(t, "owner")},
+			},
+		},
 		{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: 2}}},
 		{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: session}}},
 		{Op: &api.Request_Range{Range: &api.RangeRequest{Key: key, RangeEnd: last}}},
 		{Op: &api.Request_Range{Range: &api.RangeRequest{Space: api.Space_LOCKS, Key: key, RangeEnd: last, KeysOnly: true}}},
 		{Op: &api.Request_Status{Status: &api.StatusRequest{}}},
-		{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: key, RangeEnd: last, Prev: true}}}}}}},
+		{
+			Op: &api.Request_Txn{
+				Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: key, RangeEnd: last, Prev: true}}}}},
+			},
+		},
 		{Op: &api.Request_BreakLock{BreakLock: &api.BreakLockRequest{Name: name, Token: 1}}},
-		{Op: &api.Request_Txn{Txn: &api.TxnRequest{Compares: []*api.Compare{{Target: api.Compare_VERSION, Key: key, RangeEnd: last}}, Success: []*api.Op{put}, Failure: []*api.Op{{Op: &api.Op_Range{Range: &api.RangeRequest{Key: beside}}}}}}},
+		{
+			Op: &api.Request_Txn{
+				Txn: &api.TxnRequest{
+					Compares: []*api.Compare{{Target: api.Compare_VERSION, Key: key, RangeEnd: last}},
+					Success:  []*api.Op{put},
+					Failure:  []*api.Op{{Op: &api.Op_Range{Range: &api.RangeRequest{Key: beside}}}},
+				},
+			},
+		},
 	}
 	q := all[len(all)-1]
 	if rapid.IntRange(0, 2).Draw(t, "transaction") > 0 {
@@ -121,7 +150,9 @@ func newTenantHarness(t *testing.T) *cellHarness {
 	b := newAuthHarness(t, rights.On, "")
 	for _, name := range []string{"a", "b"} {
 		changes := withIdentity("tenant/"+name, "")
-		b.changeAsAdmin(append(changes, rights.Change{Item: &rights.Grant{To: "tenant/" + name, Role: "client", Within: rights.Under(name)}})...)
+		b.changeAsAdmin(append(changes, rights.Change{
+			Item: &rights.Grant{To: "tenant/" + name, Role: "client", Within: rights.Under(name)},
+		})...)
 	}
 	return b
 }

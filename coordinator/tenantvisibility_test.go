@@ -30,7 +30,8 @@ func TestTenantSeesItsPart(t *testing.T) {
 		return b.sendRequest(st, &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
 	}
 	s := status(me, 2).GetStatus()
-	if !s.GetOwn() || s.GetSessions() != 1 || s.GetCell() == "" || s.GetStateBytes() != 0 || s.GetQuotaBytes() == 0 || s.GetHistoryRevisions() == 0 {
+	if !s.GetOwn() || s.GetSessions() != 1 || s.GetCell() == "" || s.GetStateBytes() != 0 || s.GetQuotaBytes() == 0 ||
+		s.GetHistoryRevisions() == 0 {
 		t.Errorf("%v", s)
 	}
 	for _, n := range s.GetNodes() {
@@ -45,7 +46,10 @@ func TestTenantSeesItsPart(t *testing.T) {
 		t.Errorf("a client without a credential gets %v", e)
 	}
 	var quotas []string
-	r := b.sendRequest(me, &api.Request{Id: 3, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}}})
+	r := b.sendRequest(me, &api.Request{
+		Id: 3,
+		Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}},
+	})
 	for _, x := range r.GetListRights().GetItems() {
 		quotas = append(quotas, x.GetQuota().GetIdentity())
 	}
@@ -64,7 +68,8 @@ func TestOwnShareIsScarce(t *testing.T) {
 	var streams []*stream
 	for who, want := range map[string]string{"tenant/a": "tenant/a 1 of 1", "tenant/b": "", "root": ""} {
 		st, got := b.loginAs(who), ""
-		for _, q := range b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetQuotas() {
+		for _, q := range b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).
+			GetStatus().GetQuotas() {
 			got += fmt.Sprintf("%s %d of %d", q.GetIdentity(), q.GetUsed().GetSessions(), q.GetLimits().GetSessions())
 		}
 		if got != want {

@@ -23,7 +23,8 @@ func TestExpiringTokens(t *testing.T) {
 		id := uint64(1)
 		named := func(who string) (first string, n int) {
 			id++
-			list := b.sendRequest(b.loginAs(who), &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetExpiring()
+			list := b.sendRequest(b.loginAs(who), &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}}).
+				GetStatus().GetExpiring()
 			if len(list) > 0 {
 				first = list[0].GetIdentity()
 			}
@@ -32,7 +33,10 @@ func TestExpiringTokens(t *testing.T) {
 		use := func(who string) {
 			b.loginAs(who)
 			b.advanceClock(authn.UsageFlushInterval)
-			_ = b.Do(func() { b.server.auth.RecordTokenUse(); b.server.cell.Flush() })
+			_ = b.Do(func() {
+				b.server.auth.RecordTokenUse()
+				b.server.cell.Flush()
+			})
 		}
 		use("job")
 		if who, n := named("root"); n != 0 {
@@ -40,7 +44,7 @@ func TestExpiringTokens(t *testing.T) {
 		}
 		time.Sleep(3 * time.Hour) // by the clock, while cluster time stands still
 		for who, want := range map[string]int{"root": 1, "job": 1, "me": 0} {
-			if name, n := named(who); n != want || n > 0 && name != "job" {
+			if name, n := named(who); n != want || (n > 0 && name != "job") {
 				t.Errorf("%s is told of %d, the first one of %q, want %d", who, n, name, want)
 			}
 		}

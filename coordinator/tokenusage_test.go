@@ -19,11 +19,17 @@ func TestLastUse(t *testing.T) {
 				b := newAuthHarness(t, mode, "client")
 				sweep := func() {
 					b.advanceClock(authn.UsageFlushInterval)
-					_ = b.Do(func() { b.server.auth.RecordTokenUse(); b.server.cell.Flush() })
+					_ = b.Do(func() {
+						b.server.auth.RecordTokenUse()
+						b.server.cell.Flush()
+					})
 				}
 				used := func(identity string) int64 {
 					t.Helper()
-					r := b.sendRequest(b.loginAs("root"), &api.Request{Id: 2, Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_CREDENTIALS}}})
+					r := b.sendRequest(b.loginAs("root"), &api.Request{
+						Id: 2,
+						Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_CREDENTIALS}},
+					})
 					for _, x := range r.GetListRights().GetItems() {
 						if x.GetCredential().GetIdentity() == identity {
 							return x.GetCredential().GetLastUsedUnixMs()
@@ -52,7 +58,11 @@ func TestLastUse(t *testing.T) {
 				if at := used("other"); at != 0 {
 					t.Errorf("a token that was never used: %d", at)
 				}
-				b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true}}})
+				b.mustApplyOp(&machine.ChangeRights{
+					By:      "root",
+					Near:    true,
+					Changes: []rights.Change{{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true}},
+				})
 				if u := b.server.cell.Machine().LastUse(tokenOf("me").ID()); u != (machine.Use{}) {
 					t.Errorf("a token that is gone: %+v", u)
 				}

@@ -72,16 +72,22 @@ func TestLongTransactions(t *testing.T) {
 	ops := append(append(repeatOp(smallestValueOp(), ranges), putOp("k/first", "a")), repeatOp(smallestValueOp(), ranges)...)
 	r, turns = callUnary[*api.TxnResponse](b, &api.TxnRequest{Success: ops})
 	check("with a write between", r, turns, "k/001999", "k/first")
-	if len(r.GetResults()) != 2*ranges+1 || r.GetResults()[ranges].GetPut() == nil || r.GetRevision() != b.server.cell.Machine().Store().Revision() {
+	if len(r.GetResults()) != 2*ranges+1 || r.GetResults()[ranges].GetPut() == nil ||
+		r.GetRevision() != b.server.cell.Machine().Store().Revision() {
 		t.Errorf("%d results of revision %d", len(r.GetResults()), r.GetRevision())
 	}
 
 	// It is exactly-once: a repetition gets the answer of then.
 	s, _ := callUnary[*api.OpenSessionResponse](b, &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 60_000})
-	once := &api.TxnRequest{Session: s.GetSession(), Sequence: 1, Success: append(repeatOp(smallestValueOp(), ranges), putOp("k/first", "z"))}
+	once := &api.TxnRequest{
+		Session:  s.GetSession(),
+		Sequence: 1,
+		Success:  append(repeatOp(smallestValueOp(), ranges), putOp("k/first", "z")),
+	}
 	r, _ = callUnary[*api.TxnResponse](b, once)
 	callUnary[*api.TxnResponse](b, &api.TxnRequest{Success: []*api.Op{putOp("k/other", "0")}})
-	if again, _ := callUnary[*api.TxnResponse](b, once); !proto.Equal(r, again) || string(r.GetResults()[0].GetRange().GetKvs()[0].GetKey()) != "k/first" {
+	again, _ := callUnary[*api.TxnResponse](b, once)
+	if !proto.Equal(r, again) || string(r.GetResults()[0].GetRange().GetKvs()[0].GetKey()) != "k/first" {
 		t.Errorf("the answer to a repeated transaction is\n%v\nand was\n%v", again, r)
 	}
 	b.stopAndCheck()

@@ -70,7 +70,7 @@ func (s *cellServer) serveUnary(ctx context.Context, who Caller, q any) (result 
 			conn.AwaitBacklog()
 			c.Sender = abandonedFunc(func() bool {
 				conn.NoteWait(c.startedAt)
-				return conn.Abandoned() || ctx.Err() != nil && conn.Stalled()
+				return conn.Abandoned() || (ctx.Err() != nil && conn.Stalled())
 			})
 		}
 	}

@@ -122,7 +122,8 @@ func TestElectionUnary(t *testing.T) {
 		if _, err := rpc.Proclaim(ctx, proclaimRequest(leader, 2, "e", leads.GetToken(), "still one").GetProclaim()); err != nil {
 			t.Error(err)
 		}
-		if r, err := rpc.ShowElection(ctx, &api.ShowElectionRequest{Name: "e"}); err != nil || string(r.GetElection().GetLeader().GetValue()) != "still one" {
+		r, err := rpc.ShowElection(ctx, &api.ShowElectionRequest{Name: "e"})
+		if err != nil || string(r.GetElection().GetLeader().GetValue()) != "still one" {
 			t.Errorf("show: %v, %v", r, err)
 		}
 		if _, err := rpc.Resign(ctx, resignRequest(leader, 3, "e", leads.GetToken()).GetResign()); err != nil {
@@ -144,7 +145,8 @@ func TestElectionUnary(t *testing.T) {
 			t.Errorf("a short wait: %v, %v", r, err)
 		}
 		a.mustQueue(leader, 5, "e", "heir")
-		if r, err := rpc.Transfer(ctx, transferTo(waiter, 2, "e", got.r.GetToken(), leader).GetTransfer()); err != nil || r.GetToken() <= got.r.GetToken() {
+		if r, err := rpc.Transfer(ctx, transferTo(waiter, 2, "e", got.r.GetToken(), leader).GetTransfer()); err != nil ||
+			r.GetToken() <= got.r.GetToken() {
 			t.Errorf("transfer: %v, %v", r, err)
 		}
 	})

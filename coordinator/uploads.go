@@ -26,7 +26,8 @@ func (h *uploadHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer h.receiving.Unlock()
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(maxBackupTime)) // if the connection is closed, reading the body fails below
+	// If the connection is closed, reading the body fails below.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(maxBackupTime))
 	who, _ := CallerOf(r.Context())
 	conn, _ := who.Conn.(*clientport.Conn)
 	stored, e := h.uploads.Receive(spooledBody{r.Body, conn})

@@ -61,7 +61,9 @@ func TestWatch(t *testing.T) {
 	checkValues(t, a.collectEvents(live, 5), 10)
 	checkValues(t, a.collectEvents(next, 5), 10)
 	// Deletes, values before, filters.
-	a.mustCall(&api.Request{Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}}})
+	a.mustCall(&api.Request{
+		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},
+	})
 	e := a.collectEvents(prev, 1)[0]
 	if !e.GetDeleted() || string(e.GetPrev().GetValue()) != "14" || e.GetUnixMs() == 0 {
 		t.Errorf("delete: %v", e)

@@ -90,7 +90,8 @@ func (c *manualReader) watchEvents(id uint64) (list []string) {
 }
 
 func formatEvent(e *api.WatchEvent) string {
-	return fmt.Sprintf("%d: %q is %.12q, was %.12q", e.GetKv().GetModRevision(), e.GetKv().GetKey(), e.GetKv().GetValue(), e.GetPrev().GetValue())
+	return fmt.Sprintf("%d: %q is %.12q, was %.12q",
+		e.GetKv().GetModRevision(), e.GetKv().GetKey(), e.GetKv().GetValue(), e.GetPrev().GetValue())
 }
 
 // newestRevision returns the store's current revision.
@@ -150,7 +151,10 @@ func TestWatchFromEveryRevision(t *testing.T) {
 	type begun struct{ one, all, from uint64 }
 	var list []begun
 	for from := before + 1; from <= b.newestRevision()+1; from++ {
-		list = append(list, begun{c.startWatch(watchKeys("a", "", from)), c.startWatch(&api.WatchRequest{Key: []byte("a"), RangeEnd: []byte("d"), FromRevision: from, Prev: true}), from})
+		list = append(list, begun{
+			c.startWatch(watchKeys("a", "", from)),
+			c.startWatch(&api.WatchRequest{Key: []byte("a"), RangeEnd: []byte("d"), FromRevision: from, Prev: true}), from,
+		})
 	}
 	for i := range 4 {
 		d.putKey([]string{"a", "b", "a", "c"}[i%4])
@@ -195,14 +199,17 @@ func TestWatchThatFallsBehind(t *testing.T) {
 		c.readAll()
 		note()
 		t.Logf("a frame for every %d changes: watches fell behind %d times and caught up %d times", pace, fell, caughtUp)
-		if fell != caughtUp || fell == 0 && pace > 1 {
+		if fell != caughtUp || (fell == 0 && pace > 1) {
 			t.Errorf("a frame for every %d changes: watches fell behind %d times and caught up %d times", pace, fell, caughtUp)
 		}
 		for id, want := range map[uint64][]string{
-			one: d.expectedEvents(begin, false, "a"), all: d.expectedEvents(begin, true, "a", "b", "c"), last: d.expectedEvents(begin, false, "c"),
+			one:  d.expectedEvents(begin, false, "a"),
+			all:  d.expectedEvents(begin, true, "a", "b", "c"),
+			last: d.expectedEvents(begin, false, "c"),
 		} {
 			if got := c.watchEvents(id); !slices.Equal(got, want) {
-				t.Errorf("a frame for every %d changes: watch %d told of %d changes, want %d:\n%q, want\n%q", pace, id, len(got), len(want), got, want)
+				t.Errorf("a frame for every %d changes: watch %d told of %d changes, want %d:\n%q, want\n%q",
+					pace, id, len(got), len(want), got, want)
 			}
 		}
 		b.stopAndCheck(c.stream, d.writer.stream)

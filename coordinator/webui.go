@@ -87,7 +87,8 @@ func (s *cellServer) authorizeView(r *http.Request, view string) *api.Error {
 		case view == page.AuditView, strings.HasPrefix(view, page.KeyViewPrefix):
 			return false
 		}
-		return s.visiblePart(s.senderOf(r)) != nil && (held.Some(rights.ToAll(rights.Locks, rights.Observe)) || held.Some(rights.ToAll(rights.Elections, rights.Observe)))
+		return s.visiblePart(s.senderOf(r)) != nil &&
+			(held.Some(rights.ToAll(rights.Locks, rights.Observe)) || held.Some(rights.ToAll(rights.Elections, rights.Observe)))
 	}
 	if !limited() {
 		e := s.auth.Check(r.Context(), s.senderOf(r), permissionsForView(view)...)
@@ -109,7 +110,10 @@ func permissionsForView(view string) []rights.Need {
 	case view == page.AuditView:
 		return []rights.Need{rights.ToAll(rights.Identities, rights.Observe)}
 	}
-	list := []rights.Need{rights.ToAll(rights.Locks, rights.Observe), rights.ToAll(rights.Elections, rights.Observe), rights.ToAll(rights.Cluster, rights.Observe)}
+	list := []rights.Need{
+		rights.ToAll(rights.Locks, rights.Observe), rights.ToAll(rights.Elections, rights.Observe),
+		rights.ToAll(rights.Cluster, rights.Observe),
+	}
 	if view == "sessions" {
 		list = append(list, rights.ToAll(rights.Sessions, rights.Observe))
 	}

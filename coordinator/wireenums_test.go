@@ -15,9 +15,11 @@ func TestNumbersAreThoseOfTheWire(t *testing.T) {
 		machine.OK: api.Code_OK, machine.InvalidArgument: api.Code_INVALID_ARGUMENT,
 		machine.SessionNotFound: api.Code_SESSION_NOT_FOUND, machine.SequenceTooOld: api.Code_SEQUENCE_TOO_OLD,
 		machine.Held: api.Code_HELD, machine.WaitTimedOut: api.Code_WAIT_TIMED_OUT, machine.ClaimCancelled: api.Code_CLAIM_CANCELLED,
-		machine.NotHolder: api.Code_NOT_HOLDER, machine.TokenMismatch: api.Code_TOKEN_MISMATCH, machine.LimitReached: api.Code_LIMIT_REACHED,
-		machine.NoSpace: api.Code_NO_SPACE, machine.Compacted: api.Code_COMPACTED, machine.FutureRevision: api.Code_FUTURE_REVISION,
-		machine.NotFound: api.Code_NOT_FOUND, machine.CapacityMismatch: api.Code_CAPACITY_MISMATCH, machine.ClaimBroken: api.Code_CLAIM_BROKEN,
+		machine.NotHolder: api.Code_NOT_HOLDER, machine.TokenMismatch: api.Code_TOKEN_MISMATCH,
+		machine.LimitReached: api.Code_LIMIT_REACHED,
+		machine.NoSpace:      api.Code_NO_SPACE, machine.Compacted: api.Code_COMPACTED, machine.FutureRevision: api.Code_FUTURE_REVISION,
+		machine.NotFound: api.Code_NOT_FOUND, machine.CapacityMismatch: api.Code_CAPACITY_MISMATCH,
+		machine.ClaimBroken: api.Code_CLAIM_BROKEN,
 	} {
 		if api.Code(code) != want {
 			t.Errorf("machine code %d is %v on the wire, want %v", code, api.Code(code), want)
@@ -32,12 +34,16 @@ func TestNumbersAreThoseOfTheWire(t *testing.T) {
 			t.Errorf("%v is %v on the wire, want %v", why, api.EndReason(why), want)
 		}
 	}
-	for mode, want := range map[locks.Mode]api.Mode{locks.Exclusive: api.Mode_EXCLUSIVE, locks.Shared: api.Mode_SHARED, locks.Permits: api.Mode_PERMITS} {
+	for mode, want := range map[locks.Mode]api.Mode{
+		locks.Exclusive: api.Mode_EXCLUSIVE, locks.Shared: api.Mode_SHARED, locks.Permits: api.Mode_PERMITS,
+	} {
 		if api.Mode(mode) != want {
 			t.Errorf("%v is %v on the wire, want %v", mode, api.Mode(mode), want)
 		}
 	}
-	for space, want := range map[store.Space]api.Space{store.Keys: api.Space_KEYS, store.Locks: api.Space_LOCKS, store.Elections: api.Space_ELECTIONS} {
+	for space, want := range map[store.Space]api.Space{
+		store.Keys: api.Space_KEYS, store.Locks: api.Space_LOCKS, store.Elections: api.Space_ELECTIONS,
+	} {
 		if api.Space(space) != want {
 			t.Errorf("%v is %v on the wire, want %v", space, api.Space(space), want)
 		}
@@ -51,7 +57,8 @@ func TestNumbersAreThoseOfTheWire(t *testing.T) {
 		}
 	}
 	for relation, want := range map[store.Relation]api.Compare_Result{
-		store.Equal: api.Compare_EQUAL, store.Greater: api.Compare_GREATER, store.Less: api.Compare_LESS, store.NotEqual: api.Compare_NOT_EQUAL,
+		store.Equal: api.Compare_EQUAL, store.Greater: api.Compare_GREATER, store.Less: api.Compare_LESS,
+		store.NotEqual: api.Compare_NOT_EQUAL,
 	} {
 		if api.Compare_Result(relation) != want {
 			t.Errorf("relation %d is %v on the wire, want %v", relation, api.Compare_Result(relation), want)

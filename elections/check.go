@@ -54,7 +54,8 @@ func (t *Table) checkElection(n locks.Name, e *Election, now sessions.Time) (cou
 	case e.term == 0 || l.Began < l.Stood || l.Began > now || l.challengerIndex >= 0:
 		return 0, fmt.Errorf("its leader %v of term %d stood at %d and began at %d, now it is %d", l.ID, e.term, l.Stood, l.Began, now)
 	case e.lock.Delayed() != 0 || e.successor != (locks.ClaimID{}) || e.agingInterval != l.Aging:
-		return 0, fmt.Errorf("it is led, delayed until %d, and %v is to lead next; its aging interval is %d, the leader's %d", e.lock.Delayed(), e.successor, e.agingInterval, l.Aging)
+		return 0, fmt.Errorf("it is led, delayed until %d, and %v is to lead next; its aging interval is %d, the leader's %d",
+			e.lock.Delayed(), e.successor, e.agingInterval, l.Aging)
 	default:
 		count = 1
 	}
@@ -67,7 +68,8 @@ func (t *Table) checkElection(n locks.Name, e *Election, now sessions.Time) (cou
 			err = fmt.Errorf("the indexes of a candidate disagree")
 			return false
 		case c.Preempt != (c.challengerIndex >= 0) || c.Aging != e.agingInterval || c.Rank != rankOf(c.Stood, c.Terms) || c.Began != 0:
-			err = fmt.Errorf("candidate %v: challenger %d, aging %d beside %d, rank %d, began %d", c.ID, c.challengerIndex, c.Aging, e.agingInterval, c.Rank, c.Began)
+			err = fmt.Errorf("candidate %v: challenger %d, aging %d beside %d, rank %d, began %d",
+				c.ID, c.challengerIndex, c.Aging, e.agingInterval, c.Rank, c.Began)
 			return false
 		}
 		if c.Preempt {
@@ -88,7 +90,7 @@ func (t *Table) checkElection(n locks.Name, e *Election, now sessions.Time) (cou
 	switch {
 	case challengers != e.preemptingCandidates.Len() || best != e.topChallenger():
 		return count, fmt.Errorf("%d challengers of %d counted", challengers, e.preemptingCandidates.Len())
-	case wanted != (e.heapIndex >= 0) || wanted && e.preemptAt != l.Began+l.Tenure:
+	case wanted != (e.heapIndex >= 0) || (wanted && e.preemptAt != l.Began+l.Tenure):
 		return count, fmt.Errorf("pre-emption wanted %v, to come at %d (%v)", wanted, e.preemptAt, e.heapIndex >= 0)
 	}
 	return count, nil

@@ -57,7 +57,15 @@ func (e *Election) topChallenger() *Candidate {
 // Record returns the current state of the election as a Record.
 func (e *Election) Record() Record {
 	held := e.lock.Record()
-	r := Record{Term: e.term, Token: held.Token, Last: held.Last, Ended: len(held.Ended) > 0, Delayed: held.Delayed, Surplus: held.Surplus, Heir: e.successor}
+	r := Record{
+		Term:    e.term,
+		Token:   held.Token,
+		Last:    held.Last,
+		Ended:   len(held.Ended) > 0,
+		Delayed: held.Delayed,
+		Surplus: held.Surplus,
+		Heir:    e.successor,
+	}
 	if e.unusedTenure.Token > held.Last.Token {
 		found := held.Last
 		r.Last, r.PassedOn = e.unusedTenure, &found

@@ -25,7 +25,15 @@ func fuzzSeedsWith(delay, most sessions.Duration) (records, rows [][]byte) {
 	for i, terms := range []Terms{{}, {Priority: -5, Preempt: true}, {Priority: 5, Preempt: true, Tenure: sessions.Second}} {
 		c.applyAtNextRevision(func(at locks.Step) {
 			id := locks.ClaimID{Session: sessions.ID(i + 1), Sequence: 1}
-			_, _, _ = c.table.Campaign(at, Request{ID: id, Name: "a", Value: []byte("value"), Terms: terms, Wait: sessions.Second, Delay: delay, Most: most})
+			_, _, _ = c.table.Campaign(at, Request{
+				ID:    id,
+				Name:  "a",
+				Value: []byte("value"),
+				Terms: terms,
+				Wait:  sessions.Second,
+				Delay: delay,
+				Most:  most,
+			})
 		})
 		for _, r := range c.store.records {
 			records = append(records, bytes.Clone(r))

@@ -75,7 +75,8 @@ func (w *modelHarness) campaign() {
 		q.Delay = sessions.Duration(1+w.drawIndex(3, "delays")) * sessions.Second
 	}
 	if w.drawIndex(3, "hold") == 0 {
-		q.Least, q.Most = sessions.Duration(w.drawIndex(3, "least"))*2*sessions.Second, sessions.Duration(w.drawIndex(3, "most"))*3*sessions.Second
+		q.Least, q.Most = sessions.Duration(w.drawIndex(3, "least"))*2*sessions.Second,
+			sessions.Duration(w.drawIndex(3, "most"))*3*sessions.Second
 	}
 	switch w.drawIndex(12, "odd") {
 	case 0:
@@ -113,7 +114,7 @@ func (w *modelHarness) campaign() {
 		ended = l
 		m.handOver(l, x, w.now, revision)
 	}
-	if (preempted != nil) != (ended != nil) || ended != nil && preempted.ID != ended.ID {
+	if (preempted != nil) != (ended != nil) || (ended != nil && preempted.ID != ended.ID) {
 		w.t.Fatalf("campaign %+v pre-empted %v, the model says %v", q, preempted, ended)
 	}
 	if c.Granted() != (d.token != 0) {
@@ -146,7 +147,7 @@ func (w *modelHarness) expectedRejection(q Request) error {
 	}
 	if l != nil && q.Try {
 		now := q.Preempt && q.Priority > l.Priority && l.began+l.Tenure <= w.now && l.Delay == 0
-		if d := m.findChallenger(q.Name, l.Priority); !now || d != nil && d.Priority >= q.Priority {
+		if d := m.findChallenger(q.Name, l.Priority); !now || (d != nil && d.Priority >= q.Priority) {
 			return locks.ErrHeld
 		}
 	}
@@ -238,7 +239,8 @@ func (w *modelHarness) endSurplus() {
 		w.t.Fatalf("the surplus of %q ended: %v, the model says %v", n, ended, want)
 	}
 	if ended {
-		if w.broken[token], e.delayed = true, e.lockDelay; e.delayed <= w.now {
+		w.broken[token], e.delayed = true, e.lockDelay
+		if e.delayed <= w.now {
 			e.delayed = 0
 			w.model.electNext(n, w.now, revision)
 		}
@@ -263,7 +265,7 @@ func (w *modelHarness) transferLeadership() {
 	}
 	var err error
 	w.applyStep(func(at locks.Step) { _, err = w.table.Transfer(at, id, c.Name, c.token, to) })
-	if (heir == nil) != errors.Is(err, ErrNotCandidate) || heir != nil && err != nil {
+	if (heir == nil) != errors.Is(err, ErrNotCandidate) || (heir != nil && err != nil) {
 		w.t.Fatalf("transfer to session %d: %v, the model says %v", to, err, heir)
 	}
 	if heir == nil {
@@ -297,7 +299,7 @@ func (w *modelHarness) advanceTime() {
 	for {
 		at, preempted, timedOut, undelayed := w.model.nextDeadline()
 		due, ok := w.table.Due()
-		if ok != (at < 1<<62) || ok && due != at {
+		if ok != (at < 1<<62) || (ok && due != at) {
 			w.t.Fatalf("due at %d (%v), the model says %d", due, ok, at)
 		}
 		if !ok || due > until {
@@ -325,7 +327,7 @@ func (w *modelHarness) advanceTime() {
 }
 
 func matchesModel(c *Candidate, m *modelCandidate) bool {
-	return c == nil && m == nil || c != nil && m != nil && c.ID == m.ID
+	return (c == nil && m == nil) || (c != nil && m != nil && c.ID == m.ID)
 }
 
 func (w *modelHarness) restartFromStore() {
@@ -357,7 +359,7 @@ func (w *modelHarness) checkState() {
 	for _, n := range testNames {
 		m := w.model.electionByName(n)
 		e := w.table.Get(n)
-		if e == nil || m.leader == nil && m.delayed == 0 {
+		if e == nil || (m.leader == nil && m.delayed == 0) {
 			if e != nil || m.leader != nil || m.delayed != 0 {
 				w.t.Fatalf("election %q: %+v, the model says %+v", n, e, m)
 			}
@@ -403,8 +405,9 @@ func (w *modelHarness) checkObservedHistory() {
 			case x.revision <= before.revision:
 				w.t.Fatalf("election %q has two records at revision %d", n, x.revision)
 			case r.Term == b.Term+1 && r.Token > b.Token && r.Leader != nil && r.Leader.Revision == x.revision:
-				if r.Ended != (b.Leader != nil) || b.Leader != nil && r.Last.Token != b.Token {
-					w.t.Fatalf("election %q: term %d follows the leader %v, and its record says %v of %+v", n, r.Term, b.Leader, r.Ended, r.Last)
+				if r.Ended != (b.Leader != nil) || (b.Leader != nil && r.Last.Token != b.Token) {
+					w.t.Fatalf("election %q: term %d follows the leader %v, and its record says %v of %+v",
+						n, r.Term, b.Leader, r.Ended, r.Last)
 				}
 			case r.Term == b.Term && r.Leader != nil:
 				if b.Leader == nil || r.Ended || r.Leader.Claim != b.Leader.Claim || r.Leader.Revision != b.Leader.Revision {

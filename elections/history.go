@@ -41,7 +41,16 @@ func (h *History) Add(r *Record, revision uint64, millis int64) {
 		if r.Leader != nil {
 			term--
 		}
-		h.add(Tenure{Term: term, Token: r.Last.Token, Session: r.Last.Session, To: revision, Until: millis, Ended: r.Last.Ended, Value: []byte(r.Last.Value), Note: r.Last.Note})
+		h.add(Tenure{
+			Term:    term,
+			Token:   r.Last.Token,
+			Session: r.Last.Session,
+			To:      revision,
+			Until:   millis,
+			Ended:   r.Last.Ended,
+			Value:   []byte(r.Last.Value),
+			Note:    r.Last.Note,
+		})
 	}
 	l := r.Leader
 	if l == nil {

@@ -77,7 +77,7 @@ func (r *Record) Append(b []byte) []byte {
 	switch {
 	case r.Leader != nil && r.Leader.Hold != nil:
 		version = holdVersion
-	case r.Delayed != 0 || r.Leader != nil && r.Leader.Delay != 0:
+	case r.Delayed != 0 || (r.Leader != nil && r.Leader.Delay != 0):
 		version = delayVersion
 	}
 	b = append(b, version)
@@ -180,7 +180,8 @@ func (rec *Record) readDelay(r *record.Reader, version byte) {
 		if version == holdVersion {
 			minDelay = 0
 		}
-		if l.Delay = sessions.Duration(r.Int()); l.Delay < minDelay || l.Delay > locks.MaxDelay {
+		l.Delay = sessions.Duration(r.Int())
+		if l.Delay < minDelay || l.Delay > locks.MaxDelay {
 			r.Fail("a lock delay of %d µs: %d to %d are allowed", l.Delay, minDelay, locks.MaxDelay)
 		}
 		if version == holdVersion {
@@ -188,7 +189,8 @@ func (rec *Record) readDelay(r *record.Reader, version byte) {
 		}
 		return
 	}
-	if rec.Delayed = readTime(r); rec.Delayed == 0 || version == holdVersion {
+	rec.Delayed = readTime(r)
+	if rec.Delayed == 0 || version == holdVersion {
 		r.Fail("an election without a leader and without a delay has a version with one")
 	}
 	rec.Heir = locks.ClaimID{Session: sessions.ID(r.Uint()), Sequence: sessions.Sequence(r.Uint())}

@@ -51,7 +51,14 @@ func (r *Restorer) Election(n locks.Name, data []byte) error {
 			return fmt.Errorf("election %q: claim %d of session %d stands twice", n, l.Claim.Sequence, l.Claim.Session)
 		}
 		// Until Finish, the leader's claim is a placeholder with only an ID.
-		e.leader = &Candidate{Election: n, Terms: l.Terms, Stood: l.Stood, Began: l.Began, challengerIndex: -1, Claim: &locks.Claim{ID: l.Claim}}
+		e.leader = &Candidate{
+			Election:        n,
+			Terms:           l.Terms,
+			Stood:           l.Stood,
+			Began:           l.Began,
+			challengerIndex: -1,
+			Claim:           &locks.Claim{ID: l.Claim},
+		}
 		e.agingInterval = l.Aging
 		r.t.byID[l.Claim] = e.leader
 		queue.Holders = []locks.Holder{{
@@ -69,7 +76,8 @@ func (r *Restorer) Candidate(order uint64, row []byte) error {
 	if err != nil {
 		return fmt.Errorf("candidate %d: %w", order, err)
 	}
-	if c.Claim, err = r.queues.Ranked(order, claim, rankOf(c.Stood, c.Terms)); err != nil {
+	c.Claim, err = r.queues.Ranked(order, claim, rankOf(c.Stood, c.Terms))
+	if err != nil {
 		return fmt.Errorf("candidate %d: %w", order, err)
 	}
 	items := c.Items()
@@ -109,7 +117,8 @@ func (r *Restorer) Finish(order uint64) error {
 			e.leader.Claim = e.lock.Holder()
 		}
 		if heir := t.byID[e.successor]; heir != nil && heir.Election != e.Name {
-			return fmt.Errorf("claim %d of session %d is to lead election %q, and stands in %q", heir.ID.Sequence, heir.ID.Session, e.Name, heir.Election)
+			return fmt.Errorf("claim %d of session %d is to lead election %q, and stands in %q",
+				heir.ID.Sequence, heir.ID.Session, e.Name, heir.Election)
 		}
 		t.schedulePreemption(e)
 	}

@@ -65,7 +65,11 @@ type writtenRecord struct {
 }
 
 func newStoredTable(limits locks.Limits) *storedTable {
-	c := &storedTable{revision: 1, broken: map[locks.Token]bool{}, store: recorder{records: map[locks.Name][]byte{}, rows: map[uint64][]byte{}}}
+	c := &storedTable{
+		revision: 1,
+		broken:   map[locks.Token]bool{},
+		store:    recorder{records: map[locks.Name][]byte{}, rows: map[uint64][]byte{}},
+	}
 	c.table = NewTable(limits, &c.token)
 	c.table.Recall = c.store.lastRecord
 	return c
@@ -178,7 +182,12 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 		q := Request{
 			Name: name, Value: []byte(a.textOr("value", "")), Try: a.has("try"), Wait: a.millis("wait"), Delay: a.millis("delay"),
 			Least: a.millis("least"), Most: a.millis("most"),
-			Terms: Terms{Priority: int(a.number("priority", 0)), Preempt: a.has("preempt"), Tenure: a.millis("tenure"), Aging: a.millis("aging")},
+			Terms: Terms{
+				Priority: int(a.number("priority", 0)),
+				Preempt:  a.has("preempt"),
+				Tenure:   a.millis("tenure"),
+				Aging:    a.millis("aging"),
+			},
 		}
 		s.sequence++
 		q.ID = locks.ClaimID{Session: session, Sequence: s.sequence}
@@ -202,14 +211,21 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 			fail(s.table.Proclaim(at, session, name, token, []byte(a.textOr("value", ""))))
 		})
 	case "resign":
-		step(func(at locks.Step) { _, err := s.table.Resign(at, session, name, token); fail(err) })
+		step(func(at locks.Step) {
+			_, err := s.table.Resign(at, session, name, token)
+			fail(err)
+		})
 	case "transfer":
 		step(func(at locks.Step) {
 			_, err := s.table.Transfer(at, session, name, token, sessions.ID(a.number("to", 0)))
 			fail(err)
 		})
 	case "break":
-		step(func(at locks.Step) { c, err := s.table.Break(at, name, token); fail(err); over(c, "broken") })
+		step(func(at locks.Step) {
+			c, err := s.table.Break(at, name, token)
+			fail(err)
+			over(c, "broken")
+		})
 	case "cancel":
 		id := locks.ClaimID{Session: session, Sequence: sessions.Sequence(a.number("claim", 0))}
 		step(func(at locks.Step) { say("had led: %v", s.table.Cancel(at, s.table.Find(id))) })
@@ -246,7 +262,8 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 			}
 		}
 		for _, x := range h.Tenures() {
-			say("term %d: token %d, session %d, revisions %d to %d, %d ms to %d ms, %v, %q", x.Term, x.Token, x.Session, x.From, x.To, x.Since, x.Until, x.Ended, x.Value)
+			say("term %d: token %d, session %d, revisions %d to %d, %d ms to %d ms, %v, %q",
+				x.Term, x.Token, x.Session, x.From, x.To, x.Since, x.Until, x.Ended, x.Value)
 		}
 	case "forget": // drops free records, as compaction does
 		for n, data := range s.store.records {
@@ -282,7 +299,8 @@ func (s *script) printElection(say func(string, ...any), n locks.Name) {
 		say("will be pre-empted at %d", at/sessions.Millisecond)
 	}
 	s.table.Candidates(e, func(c *Candidate) bool {
-		say("%d. session %d, claim %d, priority %d, now %d", s.table.Position(c), c.ID.Session, c.ID.Sequence, c.Priority, c.Effective(s.now))
+		say("%d. session %d, claim %d, priority %d, now %d",
+			s.table.Position(c), c.ID.Session, c.ID.Sequence, c.Priority, c.Effective(s.now))
 		return true
 	})
 }

@@ -47,7 +47,7 @@ func NewTable(limits locks.Limits, token *locks.Token) *Table {
 		byName: map[locks.Name]*Election{}, byID: map[locks.ClaimID]*Candidate{},
 		preemptions: sessions.NewDeadlines(
 			func(e *Election) preemptionKey { return preemptionKey{e.preemptAt, e.Name} },
-			func(a, b preemptionKey) bool { return a.at < b.at || a.at == b.at && a.name < b.name },
+			func(a, b preemptionKey) bool { return a.at < b.at || (a.at == b.at && a.name < b.name) },
 			func(e *Election) *int32 { return &e.heapIndex }),
 	}
 	t.queues.Recall = func(n locks.Name) (locks.Token, locks.Tenure) {
@@ -154,7 +154,8 @@ func (t *Table) Free(at locks.Step, q *Request) bool {
 
 // wouldBePreemptedBy reports whether the new candidate c would pre-empt the leader at once.
 func (e *Election) wouldBePreemptedBy(c *Candidate, now sessions.Time) bool {
-	if e == nil || e.leader == nil || e.leader.ClosedUntil(now, locks.Transferred) > now || !c.canPreempt(e.leader) || e.leader.Began+e.leader.Tenure > now {
+	if e == nil || e.leader == nil || e.leader.ClosedUntil(now, locks.Transferred) > now || !c.canPreempt(e.leader) ||
+		e.leader.Began+e.leader.Tenure > now {
 		return false
 	}
 	d := e.topChallenger()
@@ -380,7 +381,8 @@ func (t *Table) CancelUnused(at locks.Step, c *Candidate) {
 // EndSurplus ends the rest of the minimum hold time of the last leader, as [locks.Table.EndSurplus] does. Unless a candidate
 // leads at once, no record is written, so the caller has to store the change.
 func (t *Table) EndSurplus(at locks.Step, n locks.Name, token locks.Token) (ok bool) {
-	if _, ok = t.queues.EndSurplus(at, n, token); ok {
+	_, ok = t.queues.EndSurplus(at, n, token)
+	if ok {
 		t.syncLeader(at, t.byName[n])
 	}
 	return ok

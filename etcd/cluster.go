@@ -118,10 +118,12 @@ func (n *server) findMember(ctx context.Context, id uint64) (*api.NodeStatus, er
 
 // MemberAdd is not supported, because Conch needs the node's name and etcd's request has none.
 func (c *clusterServer) MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "conch: MemberAdd is not supported: start the node with --join, and run conch members add NAME HOST:PORT")
+	return nil, status.Error(codes.Unimplemented,
+		"conch: MemberAdd is not supported: start the node with --join, and run conch members add NAME HOST:PORT")
 }
 
 // MemberUpdate is not supported, because each node announces its own peer address.
 func (c *clusterServer) MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "conch: to change the peer address of a node, restart it with conch serve --advertise-peer HOST:PORT")
+	return nil, status.Error(codes.Unimplemented,
+		"conch: to change the peer address of a node, restart it with conch serve --advertise-peer HOST:PORT")
 }

@@ -21,7 +21,9 @@ type limitingCodec struct {
 }
 
 func newCodec() limitingCodec {
-	return limitingCodec{encoding.GetCodecV2("proto"), api.ShapesOf(pb.File_rpc_proto, queue.File_queue_proto, healthpb.File_grpc_health_v1_health_proto)}
+	return limitingCodec{
+		encoding.GetCodecV2("proto"), api.ShapesOf(pb.File_rpc_proto, queue.File_queue_proto, healthpb.File_grpc_health_v1_health_proto),
+	}
 }
 
 // Marshal implements encoding.CodecV2.

@@ -76,7 +76,8 @@ func convertTxn(r *pb.TxnRequest, limit int) (*api.TxnRequest, error) {
 		t.Compares = append(t.Compares, convertCompare(c))
 	}
 	var err error
-	if t.Success, err = convertOps(r.GetSuccess(), limit-longest); err != nil {
+	t.Success, err = convertOps(r.GetSuccess(), limit-longest)
+	if err != nil {
 		return nil, err
 	}
 	t.Failure, err = convertOps(r.GetFailure(), limit-longest)

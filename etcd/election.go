@@ -55,7 +55,8 @@ func (q *queueServer) campaign(ctx context.Context, r *queue.CampaignRequest) (*
 		return nil, err
 	}
 	return &queue.CampaignResponse{
-		Header: q.queueHeader(revision), Leader: &queue.LeaderKey{Name: r.GetName(), Key: p.key, Rev: int64(p.createRevision), Lease: p.lease},
+		Header: q.queueHeader(revision),
+		Leader: &queue.LeaderKey{Name: r.GetName(), Key: p.key, Rev: int64(p.createRevision), Lease: p.lease},
 	}, nil
 }
 
@@ -141,7 +142,12 @@ func (q *queueServer) observe(r *queue.LeaderRequest, s grpc.ServerStream) error
 			return err
 		}
 		if kv == nil { // there is no leader: wait for the first candidate
-			w := &api.WatchRequest{Key: prefix, RangeEnd: []byte(store.PrefixEnd(string(prefix))), FromRevision: revision + 1, NoDelete: true}
+			w := &api.WatchRequest{
+				Key:          prefix,
+				RangeEnd:     []byte(store.PrefixEnd(string(prefix))),
+				FromRevision: revision + 1,
+				NoDelete:     true,
+			}
 			err = q.watchEvents(ctx, w, func([]*api.WatchEvent, uint64) (bool, error) { return true, nil })
 			if err != nil {
 				return err

@@ -29,7 +29,8 @@ var etcdErrorByCode = map[api.Code]error{
 }
 
 // errNotEnabled rejects a request that needs a higher feature level than the cell has.
-var errNotEnabled = status.Error(codes.FailedPrecondition, "conch: not available until all nodes are upgraded: upgrade them, or retry in a moment")
+var errNotEnabled = status.Error(codes.FailedPrecondition,
+	"conch: not available until all nodes are upgraded: upgrade them, or retry in a moment")
 
 // etcdErrorByCause maps the causes of invalid requests to etcd's errors.
 var etcdErrorByCause = map[api.Cause]error{
@@ -53,7 +54,8 @@ func toEtcdError(e *api.Error) error {
 	if err := etcdErrorByCause[e.GetCause()]; err != nil {
 		return err
 	}
-	if e.GetCode() == api.Code_UNAVAILABLE && e.GetRetryAfterMs() != 0 { // the node is at capacity; Unavailable makes clients try another node
+	// The node is at capacity; Unavailable makes clients try another node.
+	if e.GetCode() == api.Code_UNAVAILABLE && e.GetRetryAfterMs() != 0 {
 		return status.Error(codes.Unavailable, "conch: "+e.GetMessage())
 	}
 	if err := etcdErrorByCode[e.GetCode()]; err != nil {

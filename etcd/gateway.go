@@ -42,7 +42,11 @@ func (n *server) newGateway(services []grpcService) *jsonGateway {
 			}
 		}
 		for _, m := range s.desc.Streams {
-			info := &grpc.StreamServerInfo{FullMethod: "/" + s.desc.ServiceName + "/" + m.StreamName, IsClientStream: m.ClientStreams, IsServerStream: true}
+			info := &grpc.StreamServerInfo{
+				FullMethod:     "/" + s.desc.ServiceName + "/" + m.StreamName,
+				IsClientStream: m.ClientStreams,
+				IsServerStream: true,
+			}
 			for _, path := range s.httpPaths(m.StreamName) {
 				g.methods[path] = n.streamJSONHandler(s.impl, m.Handler, info)
 			}

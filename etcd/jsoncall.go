@@ -78,7 +78,8 @@ func parseGRPCTimeout(text string) (time.Duration, error) {
 	n, err := strconv.ParseUint(digits, 10, 32)
 	unit := timeoutUnits[text[len(text)-1]]
 	if err != nil || unit == 0 || len(digits) > 8 {
-		return 0, status.Errorf(codes.InvalidArgument, "conch: invalid Grpc-Timeout header %q: must be up to eight digits followed by H, M, S, m, u or n", text)
+		return 0, status.Errorf(codes.InvalidArgument,
+			"conch: invalid Grpc-Timeout header %q: must be up to eight digits followed by H, M, S, m, u or n", text)
 	}
 	return time.Duration(n) * unit, nil
 }
@@ -108,7 +109,8 @@ func (b *limitedBody) Read(p []byte) (int, error) {
 
 // finishMessage resets the size limit after a whole message has been read.
 func (b *limitedBody) finishMessage() {
-	if b.bytesRead = 0; b.conn != nil {
+	b.bytesRead = 0
+	if b.conn != nil {
 		b.conn.Complete()
 	}
 }

@@ -61,7 +61,10 @@ func (l *leaseServer) LeaseKeepAlive(s pb.Lease_LeaseKeepAliveServer) error {
 		before, done := responded, make(chan struct{})
 		responded = done
 		running.Go(func() {
-			defer func() { close(done); <-inFlight }()
+			defer func() {
+				close(done)
+				<-inFlight
+			}()
 			responses, err := l.renewLeases(ctx, batch, cache)
 			<-before
 			send(responses, err)
@@ -134,7 +137,9 @@ func (h *keepAliveCache) record(r *api.KeepAliveResponse, began time.Time) {
 		delete(h.byLease, id)
 	}
 	for _, a := range r.GetAlive() {
-		h.byLease[a.GetSession()] = cachedKeepAlive{ttlSeconds(a.GetTtlMs()), began.Add(time.Duration(a.GetTtlMs()%millisPerSecond) * time.Millisecond)}
+		h.byLease[a.GetSession()] = cachedKeepAlive{
+			ttlSeconds(a.GetTtlMs()), began.Add(time.Duration(a.GetTtlMs()%millisPerSecond) * time.Millisecond),
+		}
 	}
 }
 

@@ -20,14 +20,17 @@ func lockService() *grpc.ServiceDesc {
 // unaryMethodDesc returns the gRPC descriptor of a unary method of the Lock or Election service, which have no generated server
 // code here.
 func unaryMethodDesc[Q, A any](service, name string, call func(q *queueServer, ctx context.Context, r *Q) (*A, error)) grpc.MethodDesc {
-	return grpc.MethodDesc{MethodName: name, Handler: func(impl any, ctx context.Context, receive func(any) error, wrap grpc.UnaryServerInterceptor) (any, error) {
-		r := new(Q)
-		if err := receive(r); err != nil {
-			return nil, err
-		}
-		info := &grpc.UnaryServerInfo{Server: impl, FullMethod: "/" + service + "/" + name}
-		return wrap(ctx, r, info, func(ctx context.Context, r any) (any, error) { return call(impl.(*queueServer), ctx, r.(*Q)) })
-	}}
+	return grpc.MethodDesc{
+		MethodName: name,
+		Handler: func(impl any, ctx context.Context, receive func(any) error, wrap grpc.UnaryServerInterceptor) (any, error) {
+			r := new(Q)
+			if err := receive(r); err != nil {
+				return nil, err
+			}
+			info := &grpc.UnaryServerInfo{Server: impl, FullMethod: "/" + service + "/" + name}
+			return wrap(ctx, r, info, func(ctx context.Context, r any) (any, error) { return call(impl.(*queueServer), ctx, r.(*Q)) })
+		},
+	}
 }
 
 // lock blocks until the caller's lease holds the lock. The key in the response exists for as long as the lock is held.
@@ -45,7 +48,9 @@ func (q *queueServer) lock(ctx context.Context, r *queue.LockRequest) (*queue.Lo
 
 // unlock deletes the key of a lock.
 func (q *queueServer) unlock(ctx context.Context, r *queue.UnlockRequest) (*queue.UnlockResponse, error) {
-	t, err := callCell[*api.TxnResponse](ctx, q.server, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: r.GetKey()}}}}})
+	t, err := callCell[*api.TxnResponse](ctx, q.server, &api.TxnRequest{
+		Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: r.GetKey()}}}},
+	})
 	if err != nil {
 		return nil, err
 	}

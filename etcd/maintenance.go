@@ -114,7 +114,8 @@ func (m *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 		for _, kv := range page.GetKvs() {
 			numbers = numbers[:0]
 			for _, n := range [...]uint64{
-				uint64(len(kv.GetKey())), uint64(len(kv.GetValue())), kv.GetCreateRevision(), kv.GetModRevision(), kv.GetVersion(), kv.GetSession(),
+				uint64(len(kv.GetKey())), uint64(len(kv.GetValue())), kv.GetCreateRevision(), kv.GetModRevision(),
+				kv.GetVersion(), kv.GetSession(),
 			} {
 				numbers = binary.BigEndian.AppendUint64(numbers, n)
 			}
@@ -131,7 +132,12 @@ func (m *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	if err != nil {
 		return nil, err
 	}
-	resp := &pb.HashKVResponse{Header: m.header(first.GetRevision()), Hash: sum.Sum32(), HashRevision: int64(q.GetRevision()), CompactRevision: -1}
+	resp := &pb.HashKVResponse{
+		Header:          m.header(first.GetRevision()),
+		Hash:            sum.Sum32(),
+		HashRevision:    int64(q.GetRevision()),
+		CompactRevision: -1,
+	}
 	if compacted := st.GetCompactedRevision(); compacted != 0 { // 0 means that the store was never compacted
 		resp.CompactRevision = int64(compacted)
 	}
@@ -155,5 +161,6 @@ func (m *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequ
 
 // Snapshot is not supported, because clients expect a snapshot in etcd's own file format.
 func (m *maintenanceServer) Snapshot(*pb.SnapshotRequest, pb.Maintenance_SnapshotServer) error {
-	return status.Error(codes.Unimplemented, "conch: etcd snapshots are not supported: use conch snapshot save for a backup, or etcdctl make-mirror to copy all keys to etcd")
+	return status.Error(codes.Unimplemented,
+		"conch: etcd snapshots are not supported: use conch snapshot save for a backup, or etcdctl make-mirror to copy all keys to etcd")
 }

@@ -59,7 +59,7 @@ func (o *pendingResponse) appendPart(m proto.Message) error {
 func (n *server) interceptGRPCUnary(ctx context.Context, q any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	ctx, o := n.beginResponse(ctx)
 	resp, err := n.interceptUnary(ctx, q, info, handler)
-	if err != nil || len(o.encodedParts) == 0 && o.reservation.Bytes() == 0 {
+	if err != nil || (len(o.encodedParts) == 0 && o.reservation.Bytes() == 0) {
 		o.reservation.End()
 		return resp, err
 	}
@@ -133,7 +133,10 @@ type chunkReleaser struct {
 }
 
 // Get implements mem.BufferPool. It is never called, because no buffer is allocated from this pool.
-func (chunkReleaser) Get(length int) *[]byte { b := make([]byte, length); return &b }
+func (chunkReleaser) Get(length int) *[]byte {
+	b := make([]byte, length)
+	return &b
+}
 
 // Put implements mem.BufferPool.
 func (w chunkReleaser) Put(*[]byte) { w.response.conn.recordWrite(w.response.reservation, w.bytes) }
@@ -163,7 +166,8 @@ func (l *trackedConn) trackResponse(r *coordinator.Reading) {
 	if l.lastProgress == nil {
 		l.lastProgress = map[*coordinator.Reading]time.Time{}
 	}
-	if l.lastProgress[r] = time.Now(); l.stallTimer == nil {
+	l.lastProgress[r] = time.Now()
+	if l.stallTimer == nil {
 		l.stallTimer = time.AfterFunc(stalledClientTimeout, l.closeIfStalled)
 	}
 }
@@ -176,7 +180,8 @@ func (l *trackedConn) recordWrite(r *coordinator.Reading, bytes int) {
 		return
 	}
 	r.Read(bytes)
-	if l.lastProgress[r] = time.Now(); r.Bytes() == 0 {
+	l.lastProgress[r] = time.Now()
+	if r.Bytes() == 0 {
 		delete(l.lastProgress, r)
 	}
 }
@@ -188,7 +193,8 @@ func (l *trackedConn) closeIfStalled() {
 	for _, at := range l.lastProgress {
 		stuck = stuck || now.Sub(at) >= stalledClientTimeout
 	}
-	if l.stallTimer = nil; len(l.lastProgress) > 0 && !l.closed {
+	l.stallTimer = nil
+	if len(l.lastProgress) > 0 && !l.closed {
 		l.stallTimer = time.AfterFunc(stalledClientTimeout, l.closeIfStalled)
 	}
 	l.mu.Unlock()

@@ -118,13 +118,16 @@ func (q *queueServer) checkEntryExists(ctx context.Context, p *queueEntry) (uint
 
 // waitForDelete blocks until a key that existed at revision is deleted.
 func (q *queueServer) waitForDelete(ctx context.Context, key []byte, revision uint64) error {
-	return q.watchEvents(ctx, &api.WatchRequest{Key: key, FromRevision: revision + 1, NoPut: true}, func([]*api.WatchEvent, uint64) (bool, error) {
-		return true, nil
-	})
+	return q.watchEvents(ctx, &api.WatchRequest{Key: key, FromRevision: revision + 1, NoPut: true},
+		func([]*api.WatchEvent, uint64) (bool, error) {
+			return true, nil
+		})
 }
 
 // watchEvents starts a watch and passes its events to each, until each returns true or an error.
-func (q *queueServer) watchEvents(ctx context.Context, w *api.WatchRequest, each func(list []*api.WatchEvent, revision uint64) (enough bool, err error)) error {
+func (q *queueServer) watchEvents(
+	ctx context.Context, w *api.WatchRequest, each func(list []*api.WatchEvent, revision uint64) (enough bool, err error),
+) error {
 	inner := q.local.Stream(callerOf(ctx))
 	defer inner.Close()
 	if err := inner.Send(ctx, &api.Request{Id: 1, Op: &api.Request_Watch{Watch: w}}); err != nil {
@@ -159,7 +162,8 @@ func (q *queueServer) abandonEntry(ctx context.Context, p *queueEntry) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), dequeueTimeout)
 	defer cancel()
 	if _, err := q.deleteEntry(ctx, p); err != nil {
-		q.local.Log().Warn().Err(err).Bytes("key", p.key).Msg("cannot remove a disconnected caller from its queue: it stays until its lease expires")
+		q.local.Log().Warn().Err(err).Bytes("key", p.key).
+			Msg("cannot remove a disconnected caller from its queue: it stays until its lease expires")
 	}
 }
 

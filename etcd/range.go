@@ -78,7 +78,8 @@ func (k *kvServer) collectPages(ctx context.Context, q *api.RangeRequest, first 
 	size := 0
 	var list []*mvccpb.KeyValue
 	err := k.forEachPage(ctx, q, func(page *api.RangeResponse) error {
-		if size += page.SizeVT(); size > maxResponseBytes {
+		size += page.SizeVT()
+		if size > maxResponseBytes {
 			return errRangeTooLarge
 		}
 		if sorted {
@@ -198,7 +199,8 @@ func (k *kvServer) streamBufferedRange(r *pb.RangeRequest, s pb.KV_RangeStreamSe
 	last, err := k.Range(ctx, r)
 	for i := 0; i < len(o.encodedParts) && err == nil; i++ {
 		part := &pb.RangeResponse{}
-		if err = proto.Unmarshal(o.encodedParts[i], part); err == nil {
+		err = proto.Unmarshal(o.encodedParts[i], part)
+		if err == nil {
 			err = s.Send(&pb.RangeStreamResponse{RangeResponse: part})
 		}
 		o.encodedParts[i] = nil

@@ -141,20 +141,24 @@ func (a *authServer) RoleDelete(ctx context.Context, r *pb.AuthRoleDeleteRequest
 		if g.GetGrant().GetRole() != r.GetRole() {
 			continue
 		}
-		if changes = append(changes, removeChange(g)); len(changes) == rights.MaxChanges {
+		changes = append(changes, removeChange(g))
+		if len(changes) == rights.MaxChanges {
 			if _, err := a.applyAuthChanges(ctx, nil, changes...); err != nil {
 				return nil, err
 			}
 			changes = nil
 		}
 	}
-	header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCRoleNotFound, append(changes, removeChange(roleItem(&api.RightsRole{Name: r.GetRole()})))...)
+	header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCRoleNotFound,
+		append(changes, removeChange(roleItem(&api.RightsRole{Name: r.GetRole()})))...)
 	return &pb.AuthRoleDeleteResponse{Header: header}, err
 }
 
 // RoleGrantPermission adds a permission to a role, or replaces the permission for the same range. It does nothing for root,
 // which has all permissions.
-func (a *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGrantPermissionRequest) (*pb.AuthRoleGrantPermissionResponse, error) {
+func (a *authServer) RoleGrantPermission(
+	ctx context.Context, r *pb.AuthRoleGrantPermissionRequest,
+) (*pb.AuthRoleGrantPermissionResponse, error) {
 	if r.GetPerm() == nil {
 		return nil, rpctypes.ErrGRPCPermissionNotGiven
 	}
@@ -171,11 +175,14 @@ func (a *authServer) RoleGrantPermission(ctx context.Context, r *pb.AuthRoleGran
 }
 
 // RoleRevokePermission removes the permission for a range.
-func (a *authServer) RoleRevokePermission(ctx context.Context, r *pb.AuthRoleRevokePermissionRequest) (*pb.AuthRoleRevokePermissionResponse, error) {
+func (a *authServer) RoleRevokePermission(
+	ctx context.Context, r *pb.AuthRoleRevokePermissionRequest,
+) (*pb.AuthRoleRevokePermissionResponse, error) {
 	if _, err := a.findRole(ctx, r.GetRole()); err != nil {
 		return nil, err
 	}
-	rule, ok := permissionToRule(authpb.Permission_READ, r.GetKey(), r.GetRangeEnd()) // removal matches on the range, so the permission type does not matter
+	// Removal matches on the range, so the permission type does not matter.
+	rule, ok := permissionToRule(authpb.Permission_READ, r.GetKey(), r.GetRangeEnd())
 	if !ok {
 		return nil, rpctypes.ErrGRPCPermissionNotGranted
 	}

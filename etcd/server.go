@@ -54,9 +54,15 @@ func Front(cell string) func(*coordinator.Local) coordinator.Frontend {
 
 func newFrontend(local *coordinator.Local) coordinator.Frontend {
 	life := frontend.NewLifecycle()
-	n := &server{local: local, lifecycle: life, stopping: life.Stopping(), leaderWatcher: frontend.WatchLeader(life, local), callsTotal: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "conch_etcd_calls_total", Help: "Completed etcd API calls, by method and code.",
-	}, []string{"method", "code"})}
+	n := &server{
+		local:         local,
+		lifecycle:     life,
+		stopping:      life.Stopping(),
+		leaderWatcher: frontend.WatchLeader(life, local),
+		callsTotal: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "conch_etcd_calls_total", Help: "Completed etcd API calls, by method and code.",
+		}, []string{"method", "code"}),
+	}
 	local.Register(n.callsTotal)
 	grpcServer := grpc.NewServer(
 		grpc.Creds(passthroughCredentials{}), grpc.ForceServerCodecV2(newCodec()),

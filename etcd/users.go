@@ -40,7 +40,8 @@ func (a *authServer) listAuthRecords(ctx context.Context, kind api.RightsItems, 
 			return nil, err
 		}
 		list = append(list, page.GetItems()...)
-		if after = page.GetNext(); len(after) == 0 {
+		after = page.GetNext()
+		if len(after) == 0 {
 			return list, nil
 		}
 	}
@@ -59,7 +60,8 @@ func (a *authServer) applyAuthChanges(ctx context.Context, missing error, change
 		}
 	}
 	if on, err := a.authEnabled(ctx); e.GetCode() == api.Code_PERMISSION_DENIED && err == nil && !on {
-		return nil, status.Error(codes.PermissionDenied, "conch: "+e.GetMessage()) // keep Conch's message, which says who may make the change
+		// Keep Conch's message, which says who may make the change.
+		return nil, status.Error(codes.PermissionDenied, "conch: "+e.GetMessage())
 	}
 	return nil, a.server.errorForCaller(ctx, e)
 }
@@ -90,7 +92,8 @@ func (a *authServer) listUsers(ctx context.Context, name string) (names []string
 			return nil, err
 		}
 		for _, x := range list {
-			names = append(names, toEtcdName(x.GetIdentity().GetName()+x.GetPassword().GetIdentity())) // a record has only one of the two names
+			// A record has only one of the two names.
+			names = append(names, toEtcdName(x.GetIdentity().GetName()+x.GetPassword().GetIdentity()))
 		}
 	}
 	slices.Sort(names)
@@ -163,7 +166,8 @@ func (a *authServer) UserDelete(ctx context.Context, r *pb.AuthUserDeleteRequest
 	if err := a.checkUserExists(ctx, r.GetName()); err != nil {
 		return nil, err
 	}
-	header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCUserNotFound, removeChange(identityItem(&api.RightsIdentity{Name: toCellName(r.GetName())})))
+	header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCUserNotFound,
+		removeChange(identityItem(&api.RightsIdentity{Name: toCellName(r.GetName())})))
 	return &pb.AuthUserDeleteResponse{Header: header}, err
 }
 
@@ -178,7 +182,9 @@ func (a *authServer) protectRoot(ctx context.Context, name string) error {
 }
 
 // UserChangePassword sets a user's password, which ends the user's existing logins.
-func (a *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChangePasswordRequest) (*pb.AuthUserChangePasswordResponse, error) {
+func (a *authServer) UserChangePassword(
+	ctx context.Context, r *pb.AuthUserChangePasswordRequest,
+) (*pb.AuthUserChangePasswordResponse, error) {
 	if err := a.checkUserExists(ctx, r.GetName()); err != nil {
 		return nil, err
 	}
@@ -187,7 +193,8 @@ func (a *authServer) UserChangePassword(ctx context.Context, r *pb.AuthUserChang
 	}
 	name := toCellName(r.GetName())
 	if r.GetPassword() == "" {
-		header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCUserNotFound, removeChange(passwordItem(&api.RightsPassword{Identity: name})))
+		header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCUserNotFound,
+			removeChange(passwordItem(&api.RightsPassword{Identity: name})))
 		return &pb.AuthUserChangePasswordResponse{Header: header}, err
 	}
 	hash, e := a.local.HashPassword(ctx, name, r.GetPassword())
@@ -203,7 +210,8 @@ func (a *authServer) UserGrantRole(ctx context.Context, r *pb.AuthUserGrantRoleR
 	if err := a.checkUserExists(ctx, r.GetUser()); err != nil {
 		return nil, err
 	}
-	header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCRoleNotFound, setChange(grantItem(&api.RightsGrant{Identity: toCellName(r.GetUser()), Role: toCellName(r.GetRole())})))
+	header, err := a.applyAuthChanges(ctx, rpctypes.ErrGRPCRoleNotFound,
+		setChange(grantItem(&api.RightsGrant{Identity: toCellName(r.GetUser()), Role: toCellName(r.GetRole())})))
 	return &pb.AuthUserGrantRoleResponse{Header: header}, err
 }
 

@@ -132,12 +132,16 @@ func (s *watchStream) executeStep(ctx context.Context, step watching.Step) error
 	}
 	s.reservedBytes = s.sequencer.Held()
 	for _, number := range step.Stop {
-		if err := s.cellStream.Send(ctx, &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: number}}}); err != nil {
+		err := s.cellStream.Send(ctx, &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: number}}})
+		if err != nil {
 			return err
 		}
 	}
 	if step.Start != nil {
-		if err := s.cellStream.Send(ctx, &api.Request{Id: step.Start.Number, Op: &api.Request_Watch{Watch: convertWatchRequest(step.Start.Request)}}); err != nil {
+		err := s.cellStream.Send(ctx, &api.Request{
+			Id: step.Start.Number, Op: &api.Request_Watch{Watch: convertWatchRequest(step.Start.Request)},
+		})
+		if err != nil {
 			return err
 		}
 	}
@@ -178,7 +182,8 @@ func (s *watchStream) convertUpdates(ctx context.Context, list []*api.Response) 
 			if requiresLeader(ctx) {
 				return nil, rpctypes.ErrGRPCNoLeader
 			}
-			return nil, failoverError(r.GetError()) // without a leader the start revision is unknown, and clients treat a rejected watch as final
+			// Without a leader the start revision is unknown, and clients treat a rejected watch as final.
+			return nil, failoverError(r.GetError())
 		}
 		out = append(out, convertUpdate(r, compacted, func(e *api.Error) string { return cancelReason(s.errorForCaller(ctx, e)) }))
 	}

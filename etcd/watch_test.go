@@ -55,10 +55,19 @@ func newDesk(t *testing.T, seed uint64) *desk {
 	d.hub = watch.NewHub(watch.Config{
 		Store: func() *store.Store { return d.store },
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue {
-			return &api.KeyValue{Key: []byte(r.Key), Value: []byte(r.Value), CreateRevision: r.Create, ModRevision: r.Mod, Version: r.Version}
+			return &api.KeyValue{
+				Key:            []byte(r.Key),
+				Value:          []byte(r.Value),
+				CreateRevision: r.Create,
+				ModRevision:    r.Mod,
+				Version:        r.Version,
+			}
 		},
-		Later:     func(step func()) { d.steps = append(d.steps, step) },
-		Now:       func() time.Duration { now += time.Second; return now },
+		Later: func(step func()) { d.steps = append(d.steps, step) },
+		Now: func() time.Duration {
+			now += time.Second
+			return now
+		},
 		Delivered: func(int) {}, Lagging: func() {},
 	})
 	return d
@@ -73,7 +82,8 @@ func (d *desk) Tell(id uint64, r *api.WatchResponse) {
 		if d.part != 0 && d.part != id {
 			d.t.Errorf("events of watch %d between the parts of a revision for watch %d", id, d.part)
 		}
-		if d.part = 0; r.GetEvents()[n-1].GetKv().GetModRevision() > r.GetRevision() {
+		d.part = 0
+		if r.GetEvents()[n-1].GetKv().GetModRevision() > r.GetRevision() {
 			d.part = id
 		}
 	}
@@ -90,7 +100,8 @@ func (d *desk) End(id uint64, e *api.Error) {
 
 func (d *desk) say(r *api.Response) {
 	d.said = append(d.said, r)
-	if d.bytes += r.SizeVT(); d.bytes > 4<<20 {
+	d.bytes += r.SizeVT()
+	if d.bytes > 4<<20 {
 		d.t.Errorf("%d bytes wait for a client that reads slowly", d.bytes)
 	}
 }
@@ -204,7 +215,8 @@ func (d *desk) turn() {
 
 func (d *desk) carryOut(step watching.Step) {
 	for _, number := range step.Stop {
-		if d.set.Cancel(number); d.part == number {
+		d.set.Cancel(number)
+		if d.part == number {
 			d.part = 0
 		}
 	}

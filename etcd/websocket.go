@@ -90,7 +90,8 @@ func (w *webSocketWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) && err == nil {
 		line, _, ends := bytes.Cut(p[n:], []byte("\n"))
 		if w.message == nil && len(line) > 0 {
-			if w.message, err = w.conn.Writer(w.ctx, websocket.MessageText); err != nil {
+			w.message, err = w.conn.Writer(w.ctx, websocket.MessageText)
+			if err != nil {
 				w.message = nil
 				return n, err
 			}

@@ -38,7 +38,8 @@ func TestRuns(t *testing.T) {
 		t.Fatalf("%v\n%s", err, said)
 	}
 	for name, says := range map[string]string{
-		"backup": "one backup was made", "shards": "all 20 jobs are booked once", "batchjob": "orders-0012.csv", "terraform": "both see release 2",
+		"backup": "one backup was made", "shards": "all 20 jobs are booked once", "batchjob": "orders-0012.csv",
+		"terraform": "both see release 2",
 		"fencedjob": "both deposits are there",
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -55,7 +56,8 @@ func TestRuns(t *testing.T) {
 			run.SysProcAttr, run.WaitDelay = &syscall.SysProcAttr{Setpgid: true}, time.Minute
 			run.Cancel = func() error { return syscall.Kill(-run.Process.Pid, syscall.SIGTERM) }
 			said, err := run.CombinedOutput()
-			if t.Logf("%s", said); err != nil || !strings.Contains(string(said), says) {
+			t.Logf("%s", said)
+			if err != nil || !strings.Contains(string(said), says) {
 				t.Errorf("it must end well and say %q: %v", says, err)
 			}
 		})

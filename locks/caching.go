@@ -53,7 +53,8 @@ func (t Tenure) Newest() Token { return t.Token + Token(max(1, t.Used)) - 1 }
 func (t *Table) assignTokens(at Step, c *Claim) {
 	l, wants := c.parts[0].lock, c.flags&wantsTokenBlock != 0
 	c.Token, c.flags = *t.tokenCounter+1, 0
-	if wants && l.waiterCount == 1 && l.lastTenure.Session == c.ID.Session && l.lastTenure.Ended == Released && *t.tokenCounter+TokenBlockSize <= at.Ceiling {
+	if wants && l.waiterCount == 1 && l.lastTenure.Session == c.ID.Session && l.lastTenure.Ended == Released &&
+		*t.tokenCounter+TokenBlockSize <= at.Ceiling {
 		c.flags = hasTokenBlock
 	}
 	*t.tokenCounter += Token(c.Tokens())

@@ -87,7 +87,7 @@ func (t *Table) Check(now sessions.Time, open func(sessions.ID) bool) error {
 
 func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) error {
 	resize, resized := t.resizes[l.Name]
-	if resized != l.resized || resized && resize.Capacity != l.capacity {
+	if resized != l.resized || (resized && resize.Capacity != l.capacity) {
 		return fmt.Errorf("capacity %d, resized %v; the table has the resize %+v", l.capacity, l.resized, resize)
 	}
 	var used uint32
@@ -111,7 +111,8 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 			return err
 		}
 		switch {
-		case p.lock != l || p.claim.Token == 0 || p.claim.Token+Token(p.claim.Tokens()-1) > *t.tokenCounter || p.claim.Token > l.newestToken:
+		case p.lock != l || p.claim.Token == 0 || p.claim.Token+Token(p.claim.Tokens()-1) > *t.tokenCounter ||
+			p.claim.Token > l.newestToken:
 			return fmt.Errorf("holder %v with token %d of at most %d", p.claim.ID, p.claim.Token, l.newestToken)
 		case len(l.holders) > 1 && (p.item.Mode == Exclusive || p.item.Mode != l.holders[0].item.Mode):
 			return fmt.Errorf("%d holders, one of them %v", len(l.holders), p.item.Mode)
@@ -133,7 +134,7 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 		}
 		waiting[p.claim] = true
 		ahead := p.prev != nil && p.prev.claim.Rank < p.claim.Rank
-		if p.lock != l || p.claim.Granted() || !ahead && p.claim.Order <= order || p.prev != nil && p.prev.claim.Rank > p.claim.Rank {
+		if p.lock != l || p.claim.Granted() || (!ahead && p.claim.Order <= order) || (p.prev != nil && p.prev.claim.Rank > p.claim.Rank) {
 			return fmt.Errorf("waiter %v out of order %d", p.claim.ID, p.claim.Order)
 		}
 		order = p.claim.Order
@@ -144,14 +145,16 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 			return fmt.Errorf("the tail is not the last waiter")
 		}
 	}
-	if l.unwrittenHolders < 0 || int(l.unwrittenHolders) > len(l.holders) || l.hasHolderRows && l.unwrittenHolders > 0 {
+	if l.unwrittenHolders < 0 || int(l.unwrittenHolders) > len(l.holders) || (l.hasHolderRows && l.unwrittenHolders > 0) {
 		return fmt.Errorf("%d of %d holders have no row, others: %v", l.unwrittenHolders, len(l.holders), l.hasHolderRows)
 	}
 	if n != l.waiterCount || permits != l.permitClaims || weight != int(l.heldBytes) {
-		return fmt.Errorf("%d waiters, %d counted; %d for permits, %d counted; %d bytes held, %d counted", n, l.waiterCount, permits, l.permitClaims, weight, l.heldBytes)
+		return fmt.Errorf("%d waiters, %d counted; %d for permits, %d counted; %d bytes held, %d counted",
+			n, l.waiterCount, permits, l.permitClaims, weight, l.heldBytes)
 	}
 	if joint != l.multiLockWaiters || pending != l.graceWaiters {
-		return fmt.Errorf("%d waiters for several locks, %d counted; %d in a grace period, %d counted", joint, l.multiLockWaiters, pending, l.graceWaiters)
+		return fmt.Errorf("%d waiters for several locks, %d counted; %d in a grace period, %d counted",
+			joint, l.multiLockWaiters, pending, l.graceWaiters)
 	}
 	if l.minHoldSurplus > 0 && (l.delayedUntil == 0 || len(l.holders) > 0 || !slices.Contains(t.minHoldDelays[l.lastTenure.Token], l)) {
 		return fmt.Errorf("a surplus of %d µs with %d holders and a delay until %d", l.minHoldSurplus, len(l.holders), l.delayedUntil)
@@ -159,7 +162,7 @@ func (t *Table) checkLock(l *Lock, now sessions.Time, waiting map[*Claim]bool) e
 	if err := l.checkPositionIndex(); err != nil {
 		return err
 	}
-	if len(l.holders) > MaxHolders || len(l.holders) > 1 && weight > MaxHeldBytes {
+	if len(l.holders) > MaxHolders || (len(l.holders) > 1 && weight > MaxHeldBytes) {
 		return fmt.Errorf("%d holders with %d bytes", len(l.holders), weight)
 	}
 	if l.delayedUntil != 0 && l.delayedUntil <= now {

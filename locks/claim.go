@@ -93,7 +93,8 @@ func (i Item) Check() error {
 	switch i.Mode {
 	case Exclusive, Shared:
 		if i.Permits != 0 || i.Capacity != 0 {
-			return fmt.Errorf("lock %q: permits %d and capacity %d go with mode permits alone, not with %v", i.Name, i.Permits, i.Capacity, i.Mode)
+			return fmt.Errorf("lock %q: permits %d and capacity %d go with mode permits alone, not with %v",
+				i.Name, i.Permits, i.Capacity, i.Mode)
 		}
 	case Permits:
 		if i.Permits == 0 || i.Permits > i.Capacity {
@@ -309,11 +310,13 @@ func readClaim(order uint64, row []byte) (c *Claim, w waiterState, err error) {
 			case record.BriefWait:
 				c.flags |= queuedTry
 			case record.PrimaryLock:
-				if c.primaryIndex = value.Byte(); c.primaryIndex == 0 || int(c.primaryIndex) >= len(items) || c.anyOf {
+				c.primaryIndex = value.Byte()
+				if c.primaryIndex == 0 || int(c.primaryIndex) >= len(items) || c.anyOf {
 					value.Fail("lock %d of %d cannot be the primary one", c.primaryIndex, len(items))
 				}
 			case record.GracePeriod:
-				if w.grace = readGrace(value, len(items)); c.Deadline == 0 {
+				w.grace = readGrace(value, len(items))
+				if c.Deadline == 0 {
 					value.Fail("a grace period without a deadline")
 				}
 			default:

@@ -32,7 +32,8 @@ func newClaimIndex() claimIndex {
 func (s *claimIndex) add(c *Claim) {
 	s.byID[c.ID] = c
 	l := s.bySession[c.ID.Session]
-	if c.prevInSession = l.last; c.prevInSession != nil {
+	c.prevInSession = l.last
+	if c.prevInSession != nil {
 		c.prevInSession.nextInSession = c
 		if slices.Equal(c.Labels, c.prevInSession.Labels) {
 			c.Labels = c.prevInSession.Labels // share equal labels within a session to save memory
@@ -80,7 +81,8 @@ func (s *claimIndex) remove(c *Claim) {
 	if c.Granted() {
 		l.heldItemCount -= int32(len(c.parts))
 	}
-	if l.count--; l.count == 0 {
+	l.count--
+	if l.count == 0 {
 		delete(s.bySession, c.ID.Session)
 	} else {
 		s.bySession[c.ID.Session] = l

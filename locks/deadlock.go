@@ -151,7 +151,14 @@ func (t *Table) findCycle(at Step, q *Request) []Link {
 	if len(q.Under) == 0 || q.Any || q.Try || t.Free(q) {
 		return nil
 	}
-	s := &cycleSearch{t: t, callerGrants: q.Under, budget: maxSearchCost, holdersOnly: at.Level5, queue: make([]searchNode, 1, 8), visited: map[*Claim]bool{}}
+	s := &cycleSearch{
+		t:            t,
+		callerGrants: q.Under,
+		budget:       maxSearchCost,
+		holdersOnly:  at.Level5,
+		queue:        make([]searchNode, 1, 8),
+		visited:      map[*Claim]bool{},
+	}
 	for _, it := range q.Items {
 		if l := t.byName[it.Name]; l != nil {
 			if own := s.visitBlockers(l, it, l.tail); own != nil {
@@ -190,7 +197,8 @@ func (s *cycleSearch) visitBlockers(l *Lock, it Item, ahead *claimPart) (own *Li
 		wanted.add(l.Effective(p.item))
 	}
 	for _, p := range l.holders {
-		if s.budget--; s.budget < 0 {
+		s.budget--
+		if s.budget < 0 {
 			return nil
 		}
 		if !wanted.conflictsWith(p.item) {
@@ -242,7 +250,7 @@ func (w *lockDemand) add(it Item) {
 // conflictsWith reports whether a holder of the item held blocks at least one of the summarized claims.
 func (w *lockDemand) conflictsWith(held Item) bool {
 	switch {
-	case w.exclusive || held.Mode == Exclusive || w.shared && held.Mode == Permits:
+	case w.exclusive || held.Mode == Exclusive || (w.shared && held.Mode == Permits):
 		return true
 	case w.permits > 0:
 		return held.Mode == Shared || held.Permits > w.capacity-w.permits

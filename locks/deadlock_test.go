@@ -35,7 +35,10 @@ func TestCircles(t *testing.T) {
 				q := Request{ID: ClaimID{sessions.ID(i%3 + 1), w.sequence}} // some share a session
 				for _, n := range testNames {
 					if rapid.IntRange(0, 2).Draw(rt, "take") == 0 {
-						q.Items = append(q.Items, Item{Name: n, Mode: rapid.SampledFrom([]Mode{Exclusive, Exclusive, Shared}).Draw(rt, "mode")})
+						q.Items = append(q.Items, Item{
+							Name: n,
+							Mode: rapid.SampledFrom([]Mode{Exclusive, Exclusive, Shared}).Draw(rt, "mode"),
+						})
 					}
 				}
 				for _, own := range c.holds {
@@ -67,7 +70,7 @@ func TestCircles(t *testing.T) {
 func (m *model) wouldDeadlock(q *modelClaim) bool {
 	future := model{level5: m.level5}
 	for _, c := range append(slices.Clone(m.claims), q) {
-		if c == q || c.token != 0 || c.deadline == 0 && !c.Any {
+		if c == q || c.token != 0 || (c.deadline == 0 && !c.Any) {
 			later := *c
 			future.claims = append(future.claims, &later)
 		}
@@ -76,7 +79,9 @@ func (m *model) wouldDeadlock(q *modelClaim) bool {
 	for more := true; more; {
 		more = false
 		for _, c := range slices.Clone(future.claims) {
-			kept := slices.ContainsFunc(future.claims, func(o *modelClaim) bool { return o.token == 0 && slices.Contains(o.Under, c.token) })
+			kept := slices.ContainsFunc(future.claims, func(o *modelClaim) bool {
+				return o.token == 0 && slices.Contains(o.Under, c.token)
+			})
 			if c.token != 0 && !kept {
 				future.claims = slices.DeleteFunc(future.claims, func(o *modelClaim) bool { return o == c })
 				more = true

@@ -13,7 +13,8 @@ import (
 
 // setDelay makes a lock unavailable until the given time.
 func (t *Table) setDelay(l *Lock, until sessions.Time) {
-	if l.delayedUntil = until; l.delayHeapIndex < 0 {
+	l.delayedUntil = until
+	if l.delayHeapIndex < 0 {
 		t.delays.Push(l)
 	} else {
 		t.delays.Fix(l)
@@ -41,7 +42,8 @@ func (t *Table) setSurplus(l *Lock, surplus sessions.Duration) {
 	case l.minHoldSurplus == 0 && surplus > 0:
 		t.minHoldDelays[token] = append(t.minHoldDelays[token], l)
 	case l.minHoldSurplus > 0 && surplus == 0:
-		if t.minHoldDelays[token] = slices.DeleteFunc(t.minHoldDelays[token], func(o *Lock) bool { return o == l }); len(t.minHoldDelays[token]) == 0 {
+		t.minHoldDelays[token] = slices.DeleteFunc(t.minHoldDelays[token], func(o *Lock) bool { return o == l })
+		if len(t.minHoldDelays[token]) == 0 {
 			delete(t.minHoldDelays, token)
 		}
 	}

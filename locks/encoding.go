@@ -122,7 +122,8 @@ func ReadTenure(r *record.Reader) Tenure {
 			case f == record.TokenBlock:
 				t.Used = readTokenCount(value)
 			case f == record.OperatorIdentity && t.Note != nil:
-				if t.Note.Identity = value.Rest(); t.Note.Identity == "" {
+				t.Note.Identity = value.Rest()
+				if t.Note.Identity == "" {
 					value.Fail("the operator's identity must not be empty")
 				}
 			case f == record.Unhealthy && t.Note != nil:

@@ -56,7 +56,8 @@ func (t *Table) setGrace(c *Claim, g gracePeriod) {
 		}
 	}
 	count(t.gracePeriods[c].pendingParts, -1)
-	if count(g.pendingParts, 1); g.pendingParts == 0 {
+	count(g.pendingParts, 1)
+	if g.pendingParts == 0 {
 		delete(t.gracePeriods, c)
 	} else {
 		t.gracePeriods[c] = g
@@ -81,7 +82,8 @@ func (t *Table) endGrace(at Step, l *Lock) {
 		if g.pendingParts&p.graceBit() == 0 {
 			continue
 		}
-		if g.pendingParts &^= p.graceBit(); !c.anyOf || g.pendingParts == 0 {
+		g.pendingParts &^= p.graceBit()
+		if !c.anyOf || g.pendingParts == 0 {
 			g.pendingParts, c.Deadline = 0, min(c.Deadline, max(g.originalDeadline, at.Now))
 			t.deadlines.Fix(c)
 		}

@@ -15,7 +15,8 @@ func (m *model) blockingCachedLocks(c *modelClaim) (names []Name) {
 		holders, waiters := m.claimsOn(it.Name)
 		switch {
 		case m.isAvailable(c, it):
-		case len(holders) > 0 && m.delayed[it.Name] == 0 && !slices.ContainsFunc(holders, func(h *modelClaim) bool { return h.tokens == 1 }) &&
+		case len(holders) > 0 && m.delayed[it.Name] == 0 &&
+			!slices.ContainsFunc(holders, func(h *modelClaim) bool { return h.tokens == 1 }) &&
 			(len(waiters) == 0 || slices.Contains(waiters[len(waiters)-1].pending, it.Name)):
 			names = append(names, it.Name)
 		case !c.Any:
@@ -30,7 +31,8 @@ func (m *model) endGrace(n Name, now sessions.Time) {
 	_, waiters := m.claimsOn(n)
 	for _, c := range waiters {
 		if i := slices.Index(c.pending, n); i >= 0 {
-			if c.pending = slices.Delete(c.pending, i, i+1); !c.Any || len(c.pending) == 0 {
+			c.pending = slices.Delete(c.pending, i, i+1)
+			if !c.Any || len(c.pending) == 0 {
 				c.pending, c.deadline = nil, min(c.deadline, max(c.ownDeadline, now))
 			}
 		}

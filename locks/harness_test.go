@@ -126,10 +126,12 @@ func (w *modelHarness) submitRequest(q Request) *Claim {
 	if i := slices.IndexFunc(q.Items, func(it Item) bool { return w.model.isAvailable(c, it) }); q.Any && i >= 0 {
 		c.Items, c.Any = q.Items[i:i+1], false
 	}
-	if c.brief = w.model.waitsForCachedLocks(c); c.brief {
+	c.brief = w.model.waitsForCachedLocks(c)
+	if c.brief {
 		c.Wait = CachedLockTryWait
 	}
-	if c.pending = w.model.blockingCachedLocks(c); c.pending != nil {
+	c.pending = w.model.blockingCachedLocks(c)
+	if c.pending != nil {
 		c.ownDeadline, c.Wait = w.now+c.Wait, MaxGrace
 	}
 	want := w.expectedRejection(c)
@@ -258,7 +260,8 @@ func (w *modelHarness) cancelRandom() {
 	if c == nil {
 		return
 	}
-	if c.unused = w.model.level5 && c.token != 0 && c.Value == ""; c.unused {
+	c.unused = w.model.level5 && c.token != 0 && c.Value == ""
+	if c.unused {
 		w.table.Find(c.ID).MarkUnused()
 	}
 	if was := w.table.Cancel(w.nextStep(), w.table.Find(c.ID)); was != (c.token != 0) {
@@ -277,7 +280,8 @@ func (w *modelHarness) breakRandom() {
 		w.t.Fatalf("%v was broken with another token: %v", c.ID, err)
 	}
 	var err error
-	if w.broken, err = w.table.Break(w.nextStep(), c.Items[0].Name, c.token); err != nil {
+	w.broken, err = w.table.Break(w.nextStep(), c.Items[0].Name, c.token)
+	if err != nil {
 		w.t.Fatal(err)
 	}
 	if want := w.model.isOnlyCauseOfDelay(c); w.broken.Sole() != want {
@@ -318,7 +322,8 @@ func (w *modelHarness) endSurplus() {
 	}
 	for _, o := range sortedKeys(m.lockDelay) {
 		if want && m.last[o].Token == token {
-			if m.delayed[o] = m.lockDelay[o]; m.delayed[o] <= w.now {
+			m.delayed[o] = m.lockDelay[o]
+			if m.delayed[o] <= w.now {
 				delete(m.delayed, o)
 				m.markFreed([]Item{{Name: o}})
 			}
@@ -454,7 +459,8 @@ func (w *modelHarness) compareTable(t *Table) {
 	var got, want []string
 	for s := sessions.ID(1); s <= 4; s++ {
 		t.Claims(s, func(c *Claim) {
-			got = append(got, fmt.Sprint(c.ID, c.Items(), c.Any(), c.Token, c.Predecessor, c.Deadline, c.IsCached(), c.IsQueuedTry(), c.Value))
+			got = append(got, fmt.Sprint(c.ID, c.Items(), c.Any(), c.Token, c.Predecessor, c.Deadline,
+				c.IsCached(), c.IsQueuedTry(), c.Value))
 		})
 		for _, c := range w.model.claims {
 			if c.ID.Session == s {

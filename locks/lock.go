@@ -370,7 +370,14 @@ func (l *Lock) idle() bool { return l.free() && l.head == nil }
 
 // Record returns the current state of the lock as a Record.
 func (l *Lock) Record() Record {
-	r := Record{Token: l.newestToken, Resized: l.resizedCapacity(), Delayed: l.delayedUntil, Surplus: sessions.Duration(l.minHoldSurplus), Last: l.lastTenure, Ended: slices.Collect(l.tenuresEndedThisStep)}
+	r := Record{
+		Token:   l.newestToken,
+		Resized: l.resizedCapacity(),
+		Delayed: l.delayedUntil,
+		Surplus: sessions.Duration(l.minHoldSurplus),
+		Last:    l.lastTenure,
+		Ended:   slices.Collect(l.tenuresEndedThisStep),
+	}
 	for _, p := range l.holders {
 		r.Holders = append(r.Holders, p.holderRecord())
 	}
@@ -380,9 +387,21 @@ func (l *Lock) Record() Record {
 func (p *claimPart) holderRecord() Holder {
 	c := p.claim
 	return Holder{
-		Claim: c.ID, Order: c.Order, Token: c.Token, Revision: c.Revision, Since: c.Since,
-		Mode: p.item.Mode, Permits: p.item.Permits, Capacity: p.item.Capacity,
-		Delay: c.Delay, Labels: c.Labels, Value: c.Value, Hold: c.Hold, Kept: c.IsCached(), Primary: p.isPrimary(), Predecessor: c.Predecessor,
+		Claim:       c.ID,
+		Order:       c.Order,
+		Token:       c.Token,
+		Revision:    c.Revision,
+		Since:       c.Since,
+		Mode:        p.item.Mode,
+		Permits:     p.item.Permits,
+		Capacity:    p.item.Capacity,
+		Delay:       c.Delay,
+		Labels:      c.Labels,
+		Value:       c.Value,
+		Hold:        c.Hold,
+		Kept:        c.IsCached(),
+		Primary:     p.isPrimary(),
+		Predecessor: c.Predecessor,
 	}
 }
 

@@ -126,7 +126,8 @@ func (m *model) grantClaim(c *modelClaim, n Name, now sessions.Time) {
 		c.Items, c.Any = []Item{it}, false
 	}
 	c.token, c.predecessor, c.tokens, c.brief = m.token+1, m.last[c.Items[c.Primary].Name], 1, false
-	if was := c.predecessor; c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.firstWaiter(n) == nil && m.token+TokenBlockSize <= m.ceiling {
+	was := c.predecessor
+	if c.Keep && was.Session == c.ID.Session && was.Ended == Released && m.firstWaiter(n) == nil && m.token+TokenBlockSize <= m.ceiling {
 		c.tokens = TokenBlockSize
 	}
 	m.token, c.used = m.token+Token(c.tokens), c.tokens
@@ -338,14 +339,19 @@ func TestHoldersFitARecord(t *testing.T) {
 		}
 		const many = 2 * MaxHolders
 		for i := range many {
-			q := Request{ID: ClaimID{1<<62 + 1, sessions.Sequence(1<<62 + i)}, Items: []Item{{Name: "a", Mode: Shared}}, Delay: MaxDelay, Labels: l}
+			q := Request{
+				ID:     ClaimID{1<<62 + 1, sessions.Sequence(1<<62 + i)},
+				Items:  []Item{{Name: "a", Mode: Shared}},
+				Delay:  MaxDelay,
+				Labels: l,
+			}
 			if _, err := table.Claim(Step{Revision: 1 << 62, Millis: 1 << 50}, q); err != nil {
 				t.Fatal(err)
 			}
 			table.Flush(&sink)
 		}
 		l0 := table.Get("a")
-		if l0.Holders() > MaxHolders || l0.Holders()+l0.Waiting() != many || labels == 0 && l0.Holders() != MaxHolders {
+		if l0.Holders() > MaxHolders || l0.Holders()+l0.Waiting() != many || (labels == 0 && l0.Holders() != MaxHolders) {
 			t.Fatalf("%d hold, %d wait", l0.Holders(), l0.Waiting())
 		}
 		if n := len(sink.records["a"]); n > 900<<10 {

@@ -38,7 +38,7 @@ func FuzzName(f *testing.F) {
 			t.Fatalf("the labels %q passed", labels)
 		}
 		item := Item{Name: Name(name), Mode: Mode(len(value)), Permits: uint32(len(name)), Capacity: uint32(len(value))}
-		if item.Check() == nil && (item.Mode > Permits || item.Mode == Permits && item.Permits > item.Capacity) {
+		if item.Check() == nil && (item.Mode > Permits || (item.Mode == Permits && item.Permits > item.Capacity)) {
 			t.Fatalf("%+v passed", item)
 		}
 	})

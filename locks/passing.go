@@ -86,7 +86,8 @@ func (s *blockerSearch) visit(p *claimPart) (found bool) {
 	}
 	ahead := p.prev
 	for n := 0; ahead != nil && !ahead.claim.isMultiLock() && n < maxSkippedWaiters; n, ahead = n+1, ahead.prev {
-		if s.budget--; s.visitHolders(ahead) {
+		s.budget--
+		if s.visitHolders(ahead) {
 			return true
 		}
 	}
@@ -161,7 +162,8 @@ func (t *Table) recheckCycles(c *Claim) {
 // passingCandidates returns the claims that may be able to get the lock by overtaking blocked waiters, in order of acceptance.
 // These are the claims that block the lock's first waiter, and the first waiter itself, which may overtake in another queue.
 func (t *Table) passingCandidates(l *Lock) []*Claim {
-	if len(t.enclosingGrants) == 0 || l.head == nil || l.delayedUntil != 0 || len(l.holders) > 0 && !l.hasSharedHolders() || t.searchCost >= maxStepSearchCost {
+	if len(t.enclosingGrants) == 0 || l.head == nil || l.delayedUntil != 0 || (len(l.holders) > 0 && !l.hasSharedHolders()) ||
+		t.searchCost >= maxStepSearchCost {
 		return nil
 	}
 	s := t.newBlockerSearch(nil)
@@ -195,7 +197,8 @@ func (t *Table) canPass(c *Claim, l *Lock) bool {
 			return false
 		}
 		blocked, cost := t.queueBlockedBy(p.lock, under)
-		if t.searchCost += cost; !blocked {
+		t.searchCost += cost
+		if !blocked {
 			return false
 		}
 	}

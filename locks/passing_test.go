@@ -109,7 +109,8 @@ func TestLockOrder(t *testing.T) {
 					callers[i] = append(callers[i], c)
 				}
 			}
-			if w.checkState(); rapid.IntRange(0, 9).Draw(rt, "restore") == 0 {
+			w.checkState()
+			if rapid.IntRange(0, 9).Draw(rt, "restore") == 0 {
 				w.restoreTable()
 			}
 		}
@@ -145,7 +146,8 @@ func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelC
 		return nil
 	}
 	w.sequence++
-	if q.ID = (ClaimID{id, w.sequence}); w.submitRequest(q) == nil {
+	q.ID = (ClaimID{id, w.sequence})
+	if w.submitRequest(q) == nil {
 		w.t.Fatalf("claim %+v keeps the lock order, and was refused", q)
 	}
 	return w.model.claims[len(w.model.claims)-1]

@@ -131,11 +131,12 @@ func (l *Lock) checkPositionIndex() error {
 	}
 	n, p, blocks := int32(0), l.head, l.positions.blocks
 	for b, block := range blocks {
-		if len(block) == 0 || len(block) > maxIndexBlockLen || b > 0 && len(blocks[b-1])+len(block) <= maxIndexBlockLen/2 {
+		if len(block) == 0 || len(block) > maxIndexBlockLen || (b > 0 && len(blocks[b-1])+len(block) <= maxIndexBlockLen/2) {
 			return fmt.Errorf("block %d of %d has %d places", b, len(blocks), len(block))
 		}
 		for _, q := range block {
-			if n++; p != q {
+			n++
+			if p != q {
 				return fmt.Errorf("place %d is that of %v, and another one stands there", n, q.claim.ID)
 			}
 			p = p.next

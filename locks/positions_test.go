@@ -76,7 +76,7 @@ func (w *queueHarness) compareGrants() {
 		if l == nil && want == nil {
 			continue
 		}
-		if (want != nil) != (l.Holder() != nil) || want != nil && want.id != l.Holder().ID || l.Waiting() != len(w.queues[n]) {
+		if (want != nil) != (l.Holder() != nil) || (want != nil && want.id != l.Holder().ID) || l.Waiting() != len(w.queues[n]) {
 			w.t.Fatalf("lock %q: %d wait and %+v holds it; the model says %d and %+v", n, l.Waiting(), l.Holder(), len(w.queues[n]), want)
 		}
 	}
@@ -264,7 +264,7 @@ func TestJoinAnywhere(t *testing.T) {
 		if got := table.Position(c); got != i+1 {
 			t.Fatalf("it joined at %d, behind %d", got, i)
 		}
-		if p := c.parts[0].prev; i > 0 && (p == nil || p.claim != waiters[i-1]) || i == 0 && p != nil {
+		if p := c.parts[0].prev; (i > 0 && (p == nil || p.claim != waiters[i-1])) || (i == 0 && p != nil) {
 			t.Fatalf("it joined at %d, behind another claim", i+1)
 		}
 		if err := table.Check(0, func(sessions.ID) bool { return true }); err != nil {

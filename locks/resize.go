@@ -166,7 +166,8 @@ func (t *Table) Resize(at Step, n Name, capacity uint32) ([]RejectedWaiter, erro
 		return nil, t.newRejection(l, ErrCapacity, "is not a semaphore")
 	case !known && len(t.resizes) >= MaxResizes:
 		return nil, &Refusal{Err: ErrTooMany, Name: n, Number: MaxResizes, Limit: MaxResizes,
-			Message: fmt.Sprintf("the cell has %d resized semaphores, which is the limit: forget a resize that is no longer needed", MaxResizes)}
+			Message: fmt.Sprintf("the cell has %d resized semaphores, which is the limit: forget a resize that is no longer needed",
+				MaxResizes)}
 	case !known && previous != 0:
 		r = Resize{previous, []uint32{previous}}
 	}
@@ -201,7 +202,8 @@ func (t *Table) markCapacityChanged(l *Lock) {
 func (t *Table) rejectOversizedWaiters(l *Lock) (rejected []RejectedWaiter) {
 	for p := l.head; p != nil; {
 		waiter := p
-		if p = p.next; waiter.item.Permits > l.capacity {
+		p = p.next
+		if waiter.item.Permits > l.capacity {
 			rejected = append(rejected, RejectedWaiter{waiter.claim, newOversizedError(waiter.item, l.capacity)})
 			t.withdraw(waiter.claim)
 		}
@@ -213,7 +215,8 @@ func (t *Table) rejectOversizedWaiters(l *Lock) (rejected []RejectedWaiter) {
 func (t *Table) rejectDeadlockedWaiters(at Step, l *Lock) (rejected []RejectedWaiter) {
 	for p, searches := l.tail, 0; p != nil && searches < maxResizeCycleSearches; {
 		c := p.claim
-		if p = p.prev; len(t.enclosingGrants[c]) == 0 {
+		p = p.prev
+		if len(t.enclosingGrants[c]) == 0 {
 			continue
 		}
 		searches++
@@ -236,8 +239,10 @@ func (t *Table) ForgetResize(n Name) error {
 			return !depends
 		}
 		l.Holding(check)
-		if l.Waiters(check); depends {
-			return t.newRejection(l, ErrCapacity, fmt.Sprintf("still has holders or waiters from before its resize to %d: try again when they have finished", l.capacity))
+		l.Waiters(check)
+		if depends {
+			return t.newRejection(l, ErrCapacity,
+				fmt.Sprintf("still has holders or waiters from before its resize to %d: try again when they have finished", l.capacity))
 		}
 		l.resized = false
 		t.markCapacityChanged(l)
@@ -266,5 +271,6 @@ func (t *Table) checkResizedItems(items []Item) error {
 
 func newOversizedError(it Item, capacity uint32) *Refusal {
 	return &Refusal{Err: ErrOversized, Name: it.Name, Number: uint64(capacity), Limit: uint64(it.Permits),
-		Message: fmt.Sprintf("semaphore %q was resized to a capacity of %d, which is less than the %d requested permits", it.Name, capacity, it.Permits)}
+		Message: fmt.Sprintf("semaphore %q was resized to a capacity of %d, which is less than the %d requested permits",
+			it.Name, capacity, it.Permits)}
 }

@@ -113,7 +113,7 @@ func (r *Restorer) Finish(order uint64) error {
 	all := slices.Concat(r.held, r.waiters)
 	slices.SortFunc(all, func(a, b *Claim) int { return cmp.Compare(a.Order, b.Order) })
 	for i, c := range all {
-		if c.Order == 0 || c.Order > order || i > 0 && all[i-1].Order == c.Order {
+		if c.Order == 0 || c.Order > order || (i > 0 && all[i-1].Order == c.Order) {
 			return fmt.Errorf("claim %d of session %d has the place %d of %d", c.ID.Sequence, c.ID.Session, c.Order, order)
 		}
 		t.add(c)
@@ -143,7 +143,8 @@ func (r *Restorer) Finish(order uint64) error {
 	}
 	for _, l := range r.locksWithRows {
 		if l.unwrittenHolders != 0 {
-			return fmt.Errorf("lock %q has %d rows of holders, its record counts %d", l.Name, len(l.holders), len(l.holders)-int(l.unwrittenHolders))
+			return fmt.Errorf("lock %q has %d rows of holders, its record counts %d",
+				l.Name, len(l.holders), len(l.holders)-int(l.unwrittenHolders))
 		}
 	}
 	slices.SortStableFunc(r.waiters, func(a, b *Claim) int { return cmp.Compare(a.Rank, b.Rank) })

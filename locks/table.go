@@ -52,9 +52,10 @@ type Table struct {
 	waitingCount int
 	lockedCount  int // locks with holders
 
-	gracePeriods  map[*Claim]gracePeriod // the waiting claims that are in a grace period
-	minHoldDelays map[Token][]*Lock      // the locks whose delay includes a minimum hold time, by the token of their last tenure, sorted by name
-	resizes       map[Name]Resize        // the semaphores that an operator has resized, whether in use or not
+	gracePeriods map[*Claim]gracePeriod // the waiting claims that are in a grace period
+	// The locks whose delay includes a minimum hold time, by the token of their last tenure, sorted by name.
+	minHoldDelays map[Token][]*Lock
+	resizes       map[Name]Resize // the semaphores that an operator has resized, whether in use or not
 
 	// These lists collect the changes of the current step, in order. Flush consumes them.
 	changed      []*Lock
@@ -91,11 +92,11 @@ func NewTable(limits Limits, token *Token) *Table {
 		resizes: map[Name]Resize{},
 		deadlines: sessions.NewDeadlines(
 			func(c *Claim) claimDeadlineKey { return claimDeadlineKey{c.Deadline, c.Order} },
-			func(a, b claimDeadlineKey) bool { return a.at < b.at || a.at == b.at && a.order < b.order },
+			func(a, b claimDeadlineKey) bool { return a.at < b.at || (a.at == b.at && a.order < b.order) },
 			func(c *Claim) *int32 { return &c.heapIndex }),
 		delays: sessions.NewDeadlines(
 			func(l *Lock) delayDeadlineKey { return delayDeadlineKey{l.delayedUntil, l.Name} },
-			func(a, b delayDeadlineKey) bool { return a.at < b.at || a.at == b.at && a.name < b.name },
+			func(a, b delayDeadlineKey) bool { return a.at < b.at || (a.at == b.at && a.name < b.name) },
 			func(l *Lock) *int32 { return &l.delayHeapIndex }),
 	}
 }
@@ -363,7 +364,7 @@ func (t *Table) grantQueueHeads(at Step) {
 		l.needsRecheck = false
 		for l.head != nil {
 			c := t.nextWaiter(l)
-			if c.anyOf && !t.narrowClaimTo(c, l) || !c.anyOf && !t.grantable(c) {
+			if (c.anyOf && !t.narrowClaimTo(c, l)) || (!c.anyOf && !t.grantable(c)) {
 				break
 			}
 			t.grantWaiter(at, c)

@@ -11,7 +11,8 @@ const znodeSequenceDigits = 10
 // other key. As with [EtcdLockKey], the keys of a queue begin with its name and a slash.
 func ParseZnodeLockKey(key string) (name string, ok bool) {
 	at := strings.LastIndex(key, "//")
-	if !strings.HasPrefix(key, "zk/") || at < 0 || len(key)-at-2 < znodeSequenceDigits || strings.Trim(key[len(key)-znodeSequenceDigits:], "0123456789") != "" {
+	if !strings.HasPrefix(key, "zk/") || at < 0 || len(key)-at-2 < znodeSequenceDigits ||
+		strings.Trim(key[len(key)-znodeSequenceDigits:], "0123456789") != "" {
 		return "", false
 	}
 	return key[:at+1], true
@@ -34,12 +35,14 @@ func (q *NodeQueue) Add(key string, session uint64) (first bool) {
 	q.entries++
 	number, kind := key[len(key)-znodeSequenceDigits:], key[:len(key)-znodeSequenceDigits]
 	switch {
-	case strings.HasSuffix(kind, "__READ__"), strings.HasSuffix(kind, "__rlock__"), strings.HasSuffix(kind, "-lease-"): // Curator, kazoo, Curator
+	case strings.HasSuffix(kind, "__READ__"), strings.HasSuffix(kind, "__rlock__"), strings.HasSuffix(kind, "-lease-"):
+		// Curator, kazoo, Curator
 		q.readerSeqs = append(q.readerSeqs, number)
 	case q.firstWriterSeq == "" || number < q.firstWriterSeq:
 		q.firstWriterSeq = number
 	}
-	if first = q.firstKey == "" || number < q.firstKey[len(q.firstKey)-znodeSequenceDigits:]; first {
+	first = q.firstKey == "" || number < q.firstKey[len(q.firstKey)-znodeSequenceDigits:]
+	if first {
 		q.firstKey = key
 	}
 	return first

@@ -25,7 +25,13 @@ func TestNodeQueue(t *testing.T) {
 			t.Errorf("%q: %s holds and %d wait, want %s and %d", c.names, first, waiting, c.first, c.waiting)
 		}
 	}
-	for key, want := range map[string]string{"zk/a/b//n0000000001": "zk/a/b/", "zk//0000000001": "zk/", "a//0000000001": "", "zk/a//1": "", "zk/a/0000000001": ""} {
+	for key, want := range map[string]string{
+		"zk/a/b//n0000000001": "zk/a/b/",
+		"zk//0000000001":      "zk/",
+		"a//0000000001":       "",
+		"zk/a//1":             "",
+		"zk/a/0000000001":     "",
+	} {
 		if got, _ := ParseZnodeLockKey(key); got != want {
 			t.Errorf("%s is in the queue %q, want %q", key, got, want)
 		}

@@ -92,7 +92,7 @@ func TestAlertCoverage(t *testing.T) {
 			for _, check := range test.Checks {
 				if check.AlertName == rule.Alert {
 					fires = fires || len(check.Firing) > 0
-					quiet = quiet || len(check.Firing) == 0 && !lacksMetric
+					quiet = quiet || (len(check.Firing) == 0 && !lacksMetric)
 				}
 			}
 		}
@@ -115,7 +115,7 @@ func TestAlertsKeepClustersApart(t *testing.T) {
 		for _, m := range aggregation.FindAllStringSubmatch(rule.Expr, -1) {
 			for _, label := range []string{"job", "namespace", "kubernetes_namespace", "app", "conch_cluster"} {
 				listed := slices.Contains(strings.Split(m[2], ", "), label)
-				if kept := m[1] == "by" && listed || m[1] == "without" && !listed; !kept {
+				if kept := (m[1] == "by" && listed) || (m[1] == "without" && !listed); !kept {
 					t.Errorf("%s: %q drops the label %s", rule.Alert, m[0], label)
 				}
 			}

@@ -17,7 +17,9 @@ import (
 // buildArchive packs a binary with its man pages and configuration files, for systems without packages. The top directory
 // is named conch in every version, so that the installation commands stay the same.
 func buildArchive(r *artifacts, p *builtBinary, shared string) error {
-	parts := [][2]string{{filepath.Join(p.dir, p.file), p.file}, {filepath.Join(p.dir, "NOTICE"), "NOTICE"}, {"../LICENSE", "LICENSE"}, {shared, ""}}
+	parts := [][2]string{
+		{filepath.Join(p.dir, p.file), p.file}, {filepath.Join(p.dir, "NOTICE"), "NOTICE"}, {"../LICENSE", "LICENSE"}, {shared, ""},
+	}
 	if p.os == "linux" {
 		parts = append(parts, [2]string{"files/conch.toml", "conch.toml"}, [2]string{"files/conch.service", "conch.service"},
 			[2]string{"files/conch-backup.service", "conch-backup.service"}, [2]string{"files/conch-cron.service", "conch-cron.service"})

@@ -45,14 +45,16 @@ func buildBinary(t target, dir, version string) (*builtBinary, error) {
 		p.file += ".exe"
 	}
 	binary := filepath.Join(dir, p.file)
-	cmd := exec.Command("go", "build", "-buildvcs=true", "-trimpath", "-ldflags", "-s -w -X github.com/conch-lock/conch/cmd/conch/cli.Release="+version, "-o", binary, "./cmd/conch")
+	cmd := exec.Command("go", "build", "-buildvcs=true", "-trimpath", "-ldflags",
+		"-s -w -X github.com/conch-lock/conch/cmd/conch/cli.Release="+version, "-o", binary, "./cmd/conch")
 	cmd.Dir = ".."
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("go build: %w\n%s", err, out)
 	}
 	var err error
-	if p.info, err = buildinfo.ReadFile(binary); err != nil {
+	p.info, err = buildinfo.ReadFile(binary)
+	if err != nil {
 		return nil, err
 	}
 	committed, err := commandOutput("git", "log", "-1", "--format=%cI")

@@ -11,7 +11,8 @@ import (
 func buildHelmChart(r *artifacts, source string) error {
 	dir := filepath.Join(source, "packaging", "files", "chart")
 	for file, line := range map[string][2]string{
-		"Chart.yaml":  {"\nversion: " + cli.Release + "\nappVersion: " + cli.Release + "\n", "\nversion: " + r.version + "\nappVersion: " + r.version + "\n"},
+		"Chart.yaml": {"\nversion: " + cli.Release + "\nappVersion: " + cli.Release + "\n", "\nversion: " +
+			r.version + "\nappVersion: " + r.version + "\n"},
 		"values.yaml": {"\nimage: conch\n", "\nimage: conch:" + r.version + "\n"},
 	} {
 		if err := replaceOnce(filepath.Join(dir, file), line[0], line[1]); err != nil {

@@ -29,7 +29,9 @@ with tempfile.TemporaryDirectory() as tools:
 // buildPythonClient makes the packages that pip installs.
 func buildPythonClient(r *artifacts, source string) error {
 	dir := filepath.Join(source, "clients", "python")
-	if err := replaceOnce(filepath.Join(dir, "src", "conch", "__init__.py"), `"`+cli.Release+`"`, `"`+pythonVersion(r.version)+`"`); err != nil {
+	if err := replaceOnce(
+		filepath.Join(dir, "src", "conch", "__init__.py"), `"`+cli.Release+`"`, `"`+pythonVersion(r.version)+`"`,
+	); err != nil {
 		return err
 	}
 	out, err := filepath.Abs(r.out)

@@ -35,15 +35,20 @@ func TestChart(t *testing.T) {
 		t.Errorf("%s differs from the chart: go test . -run TestChart -update", manifest)
 	}
 	other := renderChart(t, map[string]any{
-		"imagePullSecrets": []map[string]string{{"name": "login"}}, "replicas": 5, "scheme": "HTTPS", "storageClass": "fast", "env": []map[string]string{{"name": "CONCH_CERT", "value": "/tls/tls.crt"}},
-		"volumes": []map[string]any{{"name": "tls", "secret": map[string]string{"secretName": "conch"}}}, "volumeMounts": []map[string]string{{"name": "tls", "mountPath": "/tls"}},
+		"imagePullSecrets": []map[string]string{{"name": "login"}}, "replicas": 5, "scheme": "HTTPS",
+		"storageClass": "fast", "env": []map[string]string{{"name": "CONCH_CERT", "value": "/tls/tls.crt"}},
+		"volumes":      []map[string]any{{"name": "tls", "secret": map[string]string{"secretName": "conch"}}},
+		"volumeMounts": []map[string]string{{"name": "tls", "mountPath": "/tls"}},
 	})
 	set := decodeManifest(t, other)["StatefulSet"].(*apps.StatefulSet)
 	checkRestricted(t, set)
 	checkRestricted(t, decodeManifest(t, made)["StatefulSet"].(*apps.StatefulSet))
 	pod := set.Spec.Template.Spec
-	if c := pod.Containers[0]; *set.Spec.Replicas != 5 || pod.ImagePullSecrets[0].Name != "login" || c.LivenessProbe.HTTPGet.Scheme != "HTTPS" || c.Env[len(c.Env)-1].Value != "/tls/tls.crt" ||
-		c.VolumeMounts[1].Name != "tls" || pod.Volumes[0].Secret.SecretName != "conch" || *set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName != "fast" {
+	c := pod.Containers[0]
+	if *set.Spec.Replicas != 5 || pod.ImagePullSecrets[0].Name != "login" || c.LivenessProbe.HTTPGet.Scheme != "HTTPS" ||
+		c.Env[len(c.Env)-1].Value != "/tls/tls.crt" ||
+		c.VolumeMounts[1].Name != "tls" || pod.Volumes[0].Secret.SecretName != "conch" ||
+		*set.Spec.VolumeClaimTemplates[0].Spec.StorageClassName != "fast" {
 		t.Errorf("the settings are not in\n%s", other)
 	}
 }
@@ -87,7 +92,8 @@ func TestUnit(t *testing.T) {
 	if err != nil {
 		t.Skip("systemd-analyze is missing")
 	}
-	if out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=30", "--no-pager", "files/conch.service").CombinedOutput(); err != nil {
+	out, err := exec.Command(analyze, "security", "--offline=true", "--threshold=30", "--no-pager", "files/conch.service").CombinedOutput()
+	if err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

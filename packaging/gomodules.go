@@ -40,7 +40,12 @@ func buildGoModules(r *artifacts, source string) error {
 		if err := os.MkdirAll(to, 0o755); err != nil {
 			return err
 		}
-		for name, text := range map[string][]byte{"list": []byte(version + "\n"), version + ".info": info, version + ".mod": mod, version + ".zip": content.Bytes()} {
+		for name, text := range map[string][]byte{
+			"list":            []byte(version + "\n"),
+			version + ".info": info,
+			version + ".mod":  mod,
+			version + ".zip":  content.Bytes(),
+		} {
 			if err := os.WriteFile(filepath.Join(to, name), text, 0o644); err != nil {
 				return err
 			}

@@ -25,7 +25,9 @@ func buildHomebrewFormula(r *artifacts, _ string) error {
 		if page.Systems[system] == nil {
 			page.Systems[system] = map[string]download{}
 		}
-		page.Systems[system][map[string]string{"amd64": "intel", "arm64": "arm"}[p.arch]] = download{repositoryURL + "/releases/download/v" + r.version + "/" + p.archiveName(), sum}
+		page.Systems[system][map[string]string{"amd64": "intel", "arm64": "arm"}[p.arch]] = download{
+			repositoryURL + "/releases/download/v" + r.version + "/" + p.archiveName(), sum,
+		}
 	}
 	var text bytes.Buffer
 	t, err := template.ParseFiles("files/conch.rb")

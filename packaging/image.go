@@ -55,9 +55,14 @@ func buildImageArchive(r *artifacts) error {
 		}
 		saved = append(saved, s)
 	}
-	index := mutate.AppendManifests(mutate.IndexMediaType(empty.Index, types.OCIImageIndex), mutate.IndexAddendum{Add: platforms, Descriptor: v1.Descriptor{
-		Annotations: map[string]string{"org.opencontainers.image.ref.name": name, "io.containerd.image.name": "docker.io/library/" + name},
-	}})
+	index := mutate.AppendManifests(mutate.IndexMediaType(empty.Index, types.OCIImageIndex), mutate.IndexAddendum{
+		Add: platforms, Descriptor: v1.Descriptor{
+			Annotations: map[string]string{
+				"org.opencontainers.image.ref.name": name,
+				"io.containerd.image.name":          "docker.io/library/" + name,
+			},
+		},
+	})
 	dir, err := os.MkdirTemp("", "conch-image-")
 	if err != nil {
 		return err
@@ -116,7 +121,9 @@ func buildImage(p *builtBinary) (v1.Image, error) {
 	if err := writeCABundle(filepath.Join(p.dir, "authorities.pem")); err != nil {
 		return nil, err
 	}
-	for _, file := range [][2]string{{"conch", "usr/bin/conch"}, {"NOTICE", "usr/share/doc/conch/NOTICE"}, {"authorities.pem", "etc/ssl/certs/ca-certificates.crt"}} {
+	for _, file := range [][2]string{
+		{"conch", "usr/bin/conch"}, {"NOTICE", "usr/share/doc/conch/NOTICE"}, {"authorities.pem", "etc/ssl/certs/ca-certificates.crt"},
+	} {
 		if err := addToTar(t, filepath.Join(p.dir, file[0]), file[1], p.commitTime); err != nil {
 			return nil, err
 		}
@@ -149,7 +156,11 @@ func buildImage(p *builtBinary) (v1.Image, error) {
 		return nil, err
 	}
 	img = mutate.ConfigMediaType(img, types.OCIConfigJSON)
-	return mutate.Append(img, mutate.Addendum{Layer: layer, MediaType: types.OCILayer, History: v1.History{Created: v1.Time{Time: p.commitTime}, CreatedBy: "make package"}})
+	return mutate.Append(img, mutate.Addendum{
+		Layer:     layer,
+		MediaType: types.OCILayer,
+		History:   v1.History{Created: v1.Time{Time: p.commitTime}, CreatedBy: "make package"},
+	})
 }
 
 // writeCABundle writes the CA certificates that browsers trust, which conch uses to verify token issuers and backup

@@ -37,7 +37,8 @@ func TestImage(t *testing.T) {
 	defer archive.Close()
 	unpack(filepath.Join(dir, "layout"), archive)
 
-	if saved, err := os.ReadFile(filepath.Join(dir, "layout", "manifest.json")); err != nil || !strings.Contains(string(saved), `"conch:`+testVersion+`"`) {
+	if saved, err := os.ReadFile(filepath.Join(dir, "layout", "manifest.json")); err != nil ||
+		!strings.Contains(string(saved), `"conch:`+testVersion+`"`) {
 		t.Errorf("docker load does not name the image conch:%s: %s, %v", testVersion, saved, err)
 	}
 	index, err := layout.ImageIndexFromPath(filepath.Join(dir, "layout"))
@@ -66,12 +67,14 @@ func TestImage(t *testing.T) {
 		t.Error(err)
 	}
 	// Go finds the authorities there.
-	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); err != nil || !x509.NewCertPool().AppendCertsFromPEM(roots) {
+	if roots, err := os.ReadFile(filepath.Join(root, "etc/ssl/certs/ca-certificates.crt")); err != nil ||
+		!x509.NewCertPool().AppendCertsFromPEM(roots) {
 		t.Errorf("public certificates cannot be verified: %v", err)
 	}
 
 	args := append(config.Config.Entrypoint, config.Config.Cmd...)
-	cmd := exec.Command("sh", append([]string{"-c", `ip link set lo up && exec chroot --userspec="$0" "$@"`, config.Config.User, root}, args...)...)
+	cmd := exec.Command("sh",
+		append([]string{"-c", `ip link set lo up && exec chroot --userspec="$0" "$@"`, config.Config.User, root}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	var log strings.Builder
 	cmd.Stderr = &log

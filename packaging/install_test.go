@@ -29,7 +29,10 @@ func TestInstall(t *testing.T) {
 		value, _, _ := strings.Cut(rest, "\n")
 		return value
 	}
-	in := func(script string) string { t.Helper(); return runInRoot(t, root, script) }
+	in := func(script string) string {
+		t.Helper()
+		return runInRoot(t, root, script)
+	}
 
 	if out := in("dpkg -i /conch.deb"); !strings.Contains(out, "systemctl enable --now conch") {
 		t.Errorf("installing says: %s", out)
@@ -60,7 +63,9 @@ wait $! $node
 			t.Errorf("it says %q, and not %q", out, want)
 		}
 	}
-	if out := in("dpkg -r conch && ! command -v conch && test -e /etc/conch.toml"); !strings.Contains(out, "The data in /var/lib/conch stays") {
+	if out := in(
+		"dpkg -r conch && ! command -v conch && test -e /etc/conch.toml",
+	); !strings.Contains(out, "The data in /var/lib/conch stays") {
 		t.Errorf("removing says: %s", out)
 	}
 	in("dpkg -P conch && ! test -e /etc/conch.toml && test -d /var/lib/conch/cells")

@@ -37,7 +37,9 @@ func TestJavaPackages(t *testing.T) {
 			t.Errorf("the jar has the class %s", file.Name)
 		}
 	}
-	for _, name := range []string{"io/github/conchlock/conch/internal/protobuf/ByteString.class", "META-INF/LICENSE-protobuf", "module-info.class"} {
+	for _, name := range []string{
+		"io/github/conchlock/conch/internal/protobuf/ByteString.class", "META-INF/LICENSE-protobuf", "module-info.class",
+	} {
 		if !slices.ContainsFunc(jar.File, func(file *zip.File) bool { return file.Name == name }) {
 			t.Errorf("the jar lacks %s", name)
 		}

@@ -44,11 +44,14 @@ func newPodRunner(t *testing.T) *podRunner {
 	}))
 	t.Cleanup(api.Close)
 	host, port, _ := strings.Cut(api.Listener.Addr().String(), ":")
-	p.container.Env = append(p.container.Env, core.EnvVar{Name: "KUBERNETES_SERVICE_HOST", Value: host}, core.EnvVar{Name: "KUBERNETES_SERVICE_PORT", Value: port})
+	p.container.Env = append(p.container.Env, core.EnvVar{Name: "KUBERNETES_SERVICE_HOST", Value: host}, core.EnvVar{
+		Name: "KUBERNETES_SERVICE_PORT", Value: port,
+	})
 	account := filepath.Join(p.root, "run/secrets/kubernetes.io/serviceaccount")
 	must(t, os.MkdirAll(account, 0o755))
 	for name, content := range map[string]string{
-		"namespace": "default", "token": "secret", "ca.crt": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})),
+		"namespace": "default", "token": "secret",
+		"ca.crt": string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})),
 	} {
 		must(t, os.WriteFile(filepath.Join(account, name), []byte(content), 0o644))
 	}
@@ -97,7 +100,9 @@ func (p *podRunner) startPod(i int) {
 	must(p.t, err)
 	defer log.Close()
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: p.root, Credential: &syscall.Credential{Uid: 65532, Gid: 65532}, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{
+		Chroot: p.root, Credential: &syscall.Credential{Uid: 65532, Gid: 65532}, Pdeathsig: syscall.SIGKILL,
+	}
 	must(p.t, cmd.Start())
 	p.running[i] = cmd
 }
@@ -122,9 +127,11 @@ func (p *podRunner) waitForMembers(what string, names ...string) {
 	want, said := strings.Join(names, "\n")+"\n", ""
 	for end := time.Now().Add(2 * time.Minute); said != want; time.Sleep(50 * time.Millisecond) {
 		cmd := exec.Command("sh", "-c", `conch members ls -o json | jq -r 'select(.healthy and .awaits_vote != true) | .name'`)
-		cmd.Env = append(os.Environ(), "PATH="+filepath.Join(p.root, "usr/bin")+":"+os.Getenv("PATH"), "CONCH_ENDPOINTS="+podAddress(0)+":7654")
+		cmd.Env = append(os.Environ(), "PATH="+filepath.Join(p.root, "usr/bin")+":"+os.Getenv("PATH"),
+			"CONCH_ENDPOINTS="+podAddress(0)+":7654")
 		out, err := cmd.CombinedOutput()
-		if said = string(out); time.Now().After(end) {
+		said = string(out)
+		if time.Now().After(end) {
 			logs, _ := exec.Command("sh", "-c", "tail -n 15 "+p.root+"/log-*").CombinedOutput()
 			p.t.Fatalf("%s: the members are %s, %v; want %s\n%s", what, said, err, want, logs)
 		}

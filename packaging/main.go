@@ -42,7 +42,8 @@ func selectTargets(list string) (some []target, err error) {
 		return targets, nil
 	}
 	for _, name := range strings.Split(list, ",") {
-		if name = strings.TrimSpace(name); name == "this" {
+		name = strings.TrimSpace(name)
+		if name == "this" {
 			name = target{runtime.GOOS, runtime.GOARCH}.String()
 		}
 		i := slices.IndexFunc(targets, func(t target) bool { return t.String() == name })
@@ -58,7 +59,8 @@ func buildArtifacts(out string, targets []target, whole bool, version string, ch
 	r := &artifacts{out: out, version: cli.Release}
 	var key *signer
 	if whole {
-		if r.version, err = releaseVersion(version); err == nil {
+		r.version, err = releaseVersion(version)
+		if err == nil {
 			key, err = loadSigner(os.Getenv)
 		}
 		if err != nil {

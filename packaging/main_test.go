@@ -12,7 +12,8 @@ import (
 
 func TestChoose(t *testing.T) {
 	for list, want := range map[string]string{
-		"": fmt.Sprint(targets), "darwin-arm64, linux-amd64": "[darwin-arm64 linux-amd64]", "linux": "there are no packages for \"linux\"", "this,": "no packages for \"\"",
+		"": fmt.Sprint(targets), "darwin-arm64, linux-amd64": "[darwin-arm64 linux-amd64]",
+		"linux": "there are no packages for \"linux\"", "this,": "no packages for \"\"",
 	} {
 		some, err := selectTargets(list)
 		if got := fmt.Sprint(some, err); !strings.Contains(got, want) {

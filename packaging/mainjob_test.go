@@ -70,15 +70,20 @@ func TestMainJob(t *testing.T) {
 		binDir      string // where install puts conch; empty for a client library
 		worker      string
 	}{
-		{"deb", "dpkg-deb", `dpkg-deb -x "$RELEASE"/conch_*.deb root; root/usr/bin/conch version`, testVersion, "root/usr/bin", shellWorker},
-		{"archive", "tar", `tar xzf "$RELEASE"/` + target{runtime.GOOS, runtime.GOARCH}.archiveName() + "; conch/conch version", testVersion, "conch", shellWorker},
+		{
+			"deb", "dpkg-deb", `dpkg-deb -x "$RELEASE"/conch_*.deb root; root/usr/bin/conch version`,
+			testVersion, "root/usr/bin", shellWorker,
+		},
+		{"archive", "tar", `tar xzf "$RELEASE"/` + target{runtime.GOOS, runtime.GOARCH}.archiveName() +
+			"; conch/conch version", testVersion, "conch", shellWorker},
 		{"wheel", "python3", pip + `--no-index "$RELEASE"/conch_client-*.whl; env/bin/pip list`, testVersion, "", pythonWorker},
 		{"sdist", "python3", pip + `"$RELEASE"/conch_client-*.tar.gz; env/bin/pip list`, testVersion, "", pythonWorker},
 		{"npm tarball", "npm", npm + `--offline "$RELEASE"/conch-client-*.tgz; npm ls`, testVersion, "", nodeWorker},
 		{"pip from git", "python3", pip + documented("pip install ") + "\nenv/bin/pip list", cli.Release, "", pythonWorker},
 		{"npm from git", "npm", npm + documented("npm install ") + "\nnpm ls", cli.Release, "", nodeWorker},
 		{"go install from git", "go", "git config --global url." + repository + ".insteadOf " + repositoryURL +
-			"\nGOPRIVATE=github.com/conch-lock GOBIN=$PWD/bin go install " + documented("go install ") + "\nbin/conch version", cli.Release, "bin", shellWorker},
+			"\nGOPRIVATE=github.com/conch-lock GOBIN=$PWD/bin go install " + documented("go install ") + "\nbin/conch version",
+			cli.Release, "bin", shellWorker},
 	} {
 		t.Run(way.name, func(t *testing.T) {
 			requirePrograms(t, way.needs)
@@ -114,7 +119,8 @@ func runMainJob(t *testing.T, dir, binDir, worker string) {
 	for _, name := range names {
 		cmd := exec.CommandContext(ctx, "bash", "-ec", worker)
 		cmd.Dir, cmd.WaitDelay = dir, time.Second
-		cmd.Env = append(os.Environ(), "NAME="+name, "PATH="+binDir+":"+os.Getenv("PATH"), "CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","))
+		cmd.Env = append(os.Environ(), "NAME="+name, "PATH="+binDir+":"+os.Getenv("PATH"),
+			"CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","))
 		go func() {
 			out, err := cmd.CombinedOutput()
 			if err != nil {

@@ -26,8 +26,10 @@ func isolatedGoEnv(t *testing.T, proxies ...string) []string {
 	must(t, os.WriteFile(filepath.Join(home, "env"), settings, 0o600))
 	proxies = append(proxies, "file://"+known["GOMODCACHE"]+"/cache/download", known["GOPROXY"])
 	return []string{
-		"HOME=" + home, "GOENV=" + filepath.Join(home, "env"), "GOMODCACHE=" + filepath.Join(home, "modules"), "GOFLAGS=" + strings.TrimSpace(known["GOFLAGS"]+" -modcacherw"), "GOCACHE=" + known["GOCACHE"],
-		"GOPROXY=" + strings.Join(proxies, ","), "GONOSUMDB=github.com/conch-lock", "GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + filepath.Join(home, "gitconfig"),
+		"HOME=" + home, "GOENV=" + filepath.Join(home, "env"), "GOMODCACHE=" + filepath.Join(home, "modules"),
+		"GOFLAGS=" + strings.TrimSpace(known["GOFLAGS"]+" -modcacherw"), "GOCACHE=" + known["GOCACHE"],
+		"GOPROXY=" + strings.Join(proxies, ","), "GONOSUMDB=github.com/conch-lock", "GIT_CONFIG_NOSYSTEM=1",
+		"GIT_CONFIG_GLOBAL=" + filepath.Join(home, "gitconfig"),
 	}
 }
 
@@ -66,7 +68,8 @@ func bareClone(t *testing.T) string {
 		t.Skip("this needs a clone of the repository")
 	}
 	repository := filepath.Join(t.TempDir(), "conch.git")
-	runBash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`, "TO="+repository)
+	runBash(t, "..", `git clone --quiet --bare . "$TO"; git -C "$TO" branch --force main "$(git rev-parse HEAD)"; git -C "$TO" symbolic-ref HEAD refs/heads/main`,
+		"TO="+repository)
 	return repository
 }
 

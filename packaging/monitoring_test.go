@@ -61,7 +61,8 @@ func dashboardQueries(t *testing.T) (all []string) {
 	must(t, json.Unmarshal(b, &dashboard))
 	for _, p := range dashboard.Panels {
 		for _, q := range p.Targets {
-			all = append(all, strings.NewReplacer("$job", "conch", "$namespace", "prod", "$app", "locks", "$__rate_interval", "1m").Replace(q.Expr))
+			all = append(all, strings.NewReplacer("$job", "conch", "$namespace", "prod", "$app", "locks", "$__rate_interval", "1m").
+				Replace(q.Expr))
 		}
 	}
 	if len(all) < 10 {

@@ -44,7 +44,7 @@ func appendLicenses(text *bytes.Buffer, name, dir string) error {
 	found := false
 	for _, e := range entries {
 		base := strings.ToUpper(strings.TrimSuffix(e.Name(), filepath.Ext(e.Name())))
-		if e.IsDir() || base != "LICENSE" && base != "LICENCE" && base != "COPYING" && base != "NOTICE" && base != "PATENTS" {
+		if e.IsDir() || (base != "LICENSE" && base != "LICENCE" && base != "COPYING" && base != "NOTICE" && base != "PATENTS") {
 			continue
 		}
 		content, err := os.ReadFile(filepath.Join(dir, e.Name()))

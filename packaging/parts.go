@@ -46,7 +46,9 @@ func buildParts(r *artifacts, source string, parts []part) error {
 // copySources copies the clients and the chart from the working tree. Like the binaries of make package, the copy includes
 // uncommitted changes. The copy leaves out subdirectories of the clients, such as a virtual environment.
 func copySources(to string) error {
-	for _, pattern := range []string{"clients/*/*", "clients/python/src/conch/*", "packaging/files/chart/*", "packaging/files/chart/templates/*"} {
+	for _, pattern := range []string{
+		"clients/*/*", "clients/python/src/conch/*", "packaging/files/chart/*", "packaging/files/chart/templates/*",
+	} {
 		files, err := filepath.Glob(filepath.Join("..", pattern))
 		if err != nil {
 			return err

@@ -34,7 +34,8 @@ func requireCleanTree(clone string) error {
 		return fmt.Errorf("a release is made in a clone of the repository, with git installed: %w", err)
 	}
 	if len(changed) > 0 {
-		return fmt.Errorf("a release is made of what is committed: commit these changes or put them aside\n%s", bytes.TrimRight(changed, "\n"))
+		return fmt.Errorf("a release is made of what is committed: commit these changes or put them aside\n%s",
+			bytes.TrimRight(changed, "\n"))
 	}
 	return nil
 }
@@ -52,7 +53,8 @@ func releaseVersion(wanted string) (string, error) {
 		}
 		wanted = strings.TrimSpace(string(tag))
 	}
-	if wanted = strings.TrimPrefix(wanted, "v"); !versionPattern.MatchString(wanted) {
+	wanted = strings.TrimPrefix(wanted, "v")
+	if !versionPattern.MatchString(wanted) {
 		return "", fmt.Errorf("version %q: it is below 2.0.0 and like 1.0.0, or with alpha, beta or rc like 1.0.0-rc.1", wanted)
 	}
 	return wanted, nil
@@ -72,7 +74,8 @@ func writeReleaseNotes(r *artifacts, source string) error {
 	final, _, _ := strings.Cut(r.version, "-")
 	for _, s := range strings.Split(string(text), "\n## ")[1:] {
 		title, rest, _ := strings.Cut(s, "\n")
-		if title = strings.Trim(strings.Fields(title + " ")[0], "[]"); title == r.version || (title == final || title == "Unreleased") && section == "" {
+		title = strings.Trim(strings.Fields(title + " ")[0], "[]")
+		if title == r.version || ((title == final || title == "Unreleased") && section == "") {
 			section = strings.TrimSpace(rest)
 		}
 	}

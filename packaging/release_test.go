@@ -54,7 +54,8 @@ func buildTestRelease(t *testing.T) string {
 		t.Skip("this is no clone of the repository")
 	}
 	testRelease.Do(func() {
-		if testRelease.dir, testRelease.err = os.MkdirTemp("", "conch-release-"); testRelease.err != nil {
+		testRelease.dir, testRelease.err = os.MkdirTemp("", "conch-release-")
+		if testRelease.err != nil {
 			return
 		}
 		key := filepath.Join(t.TempDir(), "key")
@@ -135,11 +136,13 @@ export CONCH_ENDPOINTS=$(cut -d' ' -f2 ready)
 func TestFirstLines(t *testing.T) {
 	server := httptest.NewServer(http.FileServer(http.Dir(buildTestRelease(t))))
 	defer server.Close()
-	lines := strings.ReplaceAll(exampleByReason(t, "docs/installation.md", "once there is a release"), repositoryURL+"/releases/latest/download", server.URL)
+	lines := strings.ReplaceAll(exampleByReason(t, "docs/installation.md", "once there is a release"),
+		repositoryURL+"/releases/latest/download", server.URL)
 	out := runBash(t, t.TempDir(), lines+lockScript+`
 conch version
 conch lock first -- conch locks show first`)
-	if !strings.HasPrefix(out[max(0, strings.Index(out, "conch "+testVersion)):], "conch "+testVersion+" ") || !strings.Contains(out, "first: held, exclusive") {
+	if !strings.HasPrefix(out[max(0, strings.Index(out, "conch "+testVersion)):], "conch "+testVersion+" ") ||
+		!strings.Contains(out, "first: held, exclusive") {
 		t.Errorf("the download commands print\n%s", out)
 	}
 }
@@ -216,10 +219,12 @@ func TestChangelogHasTheComingRelease(t *testing.T) {
 // TestNotes: the section of the changelog stands by itself.
 func TestNotes(t *testing.T) {
 	for changelog, want := range map[string]string{
-		"# Changelog\n\n## Unreleased\n\n- new, see [A](docs/a.md)\n\n## 1.2.2\n\n- old\n": "# Conch 1.2.3\n\n- new, see [A](" + repositoryURL + "/blob/v1.2.3/docs/a.md)\n",
-		"\n## [1.2.3] - 2026-01-02\n\n- it\n\n## 1.2.2\n\n- old\n":                         "# Conch 1.2.3\n\n- it\n",
-		"\n## Unreleased\n\n- next\n\n## 1.2.3\n\n- it\n":                                  "# Conch 1.2.3\n\n- it\n",
-		"\n## 1.2.3\n\n[A](README.md#a) [B](https://b.example) [C](#c)\n":                  "# Conch 1.2.3\n\n[A](" + repositoryURL + "/blob/v1.2.3/README.md#a) [B](https://b.example) [C](#c)\n",
+		"# Changelog\n\n## Unreleased\n\n- new, see [A](docs/a.md)\n\n## 1.2.2\n\n- old\n": "# Conch 1.2.3\n\n- new, see [A](" +
+			repositoryURL + "/blob/v1.2.3/docs/a.md)\n",
+		"\n## [1.2.3] - 2026-01-02\n\n- it\n\n## 1.2.2\n\n- old\n": "# Conch 1.2.3\n\n- it\n",
+		"\n## Unreleased\n\n- next\n\n## 1.2.3\n\n- it\n":          "# Conch 1.2.3\n\n- it\n",
+		"\n## 1.2.3\n\n[A](README.md#a) [B](https://b.example) [C](#c)\n": "# Conch 1.2.3\n\n[A](" +
+			repositoryURL + "/blob/v1.2.3/README.md#a) [B](https://b.example) [C](#c)\n",
 		"\n## 1.2.2\n\n- old\n": "",
 	} {
 		source, r := t.TempDir(), &artifacts{out: t.TempDir(), version: testVersion}
@@ -246,7 +251,9 @@ func TestReleasedAs(t *testing.T) {
 func TestPreRelease(t *testing.T) {
 	work := t.TempDir()
 	r := &artifacts{out: t.TempDir(), version: "1.0.0-rc.1"}
-	for _, name := range []string{"conch", "NOTICE", "man1/conch.1", "completion/conch.bash", "completion/conch.fish", "completion/_conch"} {
+	for _, name := range []string{
+		"conch", "NOTICE", "man1/conch.1", "completion/conch.bash", "completion/conch.fish", "completion/_conch",
+	} {
 		must(t, os.MkdirAll(filepath.Dir(filepath.Join(work, name)), 0o755))
 		must(t, os.WriteFile(filepath.Join(work, name), nil, 0o644))
 	}
@@ -270,7 +277,9 @@ func TestCommitted(t *testing.T) {
 		t.Skip("git is missing")
 	}
 	clone, env := t.TempDir(), []string{"GIT_CONFIG_NOSYSTEM=1", "GIT_CONFIG_GLOBAL=" + os.DevNull}
-	runBash(t, clone, "git init --quiet; echo 1 >source; git add source; git -c user.name=a -c user.email=a@example.com commit --quiet -m a; echo >key", env...)
+	runBash(t, clone,
+		"git init --quiet; echo 1 >source; git add source; git -c user.name=a -c user.email=a@example.com commit --quiet -m a; echo >key",
+		env...)
 	must(t, requireCleanTree(clone))
 	runBash(t, clone, "echo 2 >source")
 	if err := requireCleanTree(clone); err == nil || !strings.Contains(err.Error(), "M source") {
@@ -284,7 +293,7 @@ func TestSigner(t *testing.T) {
 	getenv := func(name string) string { return map[string]string{"SIGNING_KEY": file}[name] }
 	for content, want := range map[string]string{"": "is no armored key", string(newKey(t)): ""} {
 		must(t, os.WriteFile(file, []byte(content), 0o600))
-		if _, err := loadSigner(getenv); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := loadSigner(getenv); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%.20q: %v, want %q", content, err, want)
 		}
 	}
@@ -309,7 +318,9 @@ func TestVersions(t *testing.T) {
 	if !strings.Contains(string(compose), "conch:"+cli.Release+"}") {
 		t.Errorf("files/compose.yaml must default to the image conch:%s", cli.Release)
 	}
-	if node.Version != cli.Release || !strings.Contains(string(python), `"`+cli.Release+`"`) || strings.Count(string(chart), "ersion: "+cli.Release+"\n") != 2 {
-		t.Errorf("conch has version %s; clients/node/package.json, clients/python/src/conch/__init__.py and files/chart/Chart.yaml need the same", cli.Release)
+	if node.Version != cli.Release || !strings.Contains(string(python), `"`+cli.Release+`"`) ||
+		strings.Count(string(chart), "ersion: "+cli.Release+"\n") != 2 {
+		t.Errorf("conch has version %s; clients/node/package.json, clients/python/src/conch/__init__.py and files/chart/Chart.yaml need the same",
+			cli.Release)
 	}
 }

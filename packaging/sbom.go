@@ -16,7 +16,13 @@ func writeSBOM(r *artifacts, _ string) error {
 	linked := map[string]cyclonedx.Component{}
 	add := func(path, version string) {
 		purl := "pkg:golang/" + path + "@" + version
-		linked[purl] = cyclonedx.Component{BOMRef: purl, Type: cyclonedx.ComponentTypeLibrary, Name: path, Version: version, PackageURL: purl}
+		linked[purl] = cyclonedx.Component{
+			BOMRef:     purl,
+			Type:       cyclonedx.ComponentTypeLibrary,
+			Name:       path,
+			Version:    version,
+			PackageURL: purl,
+		}
 	}
 	for _, p := range r.binaries {
 		add("std", strings.TrimPrefix(p.info.GoVersion, "go"))

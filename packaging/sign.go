@@ -30,9 +30,11 @@ func loadSigner(getenv func(string) string) (*signer, error) {
 	defer f.Close()
 	keys, err := openpgp.ReadArmoredKeyRing(f)
 	if err != nil {
-		return nil, fmt.Errorf("SIGNING_KEY: %s is no armored key of OpenPGP, as gpg --armor --export-secret-keys writes it: %w", s.file, err)
+		return nil, fmt.Errorf("SIGNING_KEY: %s is no armored key of OpenPGP, as gpg --armor --export-secret-keys writes it: %w",
+			s.file, err)
 	}
-	if s.key = keys[0]; s.key.PrivateKey == nil {
+	s.key = keys[0]
+	if s.key.PrivateKey == nil {
 		return nil, fmt.Errorf("SIGNING_KEY: %s has a public key, and a private one is needed", s.file)
 	}
 	if s.key.PrivateKey.Encrypted {

@@ -33,7 +33,8 @@ func TestUpgrade(t *testing.T) {
 	must(t, writeManPages(filepath.Join(work, "shared"), time.Unix(0, 0)))
 	t.Chdir(filepath.Join(source, "packaging"))
 	r := &artifacts{out: work}
-	must(t, buildLinuxPackage(r, &builtBinary{target: target{"linux", runtime.GOARCH}, dir: work, version: "0.0.0-20261219120000-" + old.Commit + "00000", commitTime: time.Unix(0, 0)}, filepath.Join(work, "shared"), "deb", nil))
+	must(t, buildLinuxPackage(r, &builtBinary{target: target{"linux", runtime.GOARCH}, dir: work,
+		version: "0.0.0-20261219120000-" + old.Commit + "00000", commitTime: time.Unix(0, 0)}, filepath.Join(work, "shared"), "deb", nil))
 	copyTo(t, filepath.Join(work, r.names[0]), filepath.Join(root, "old.deb"))
 
 	const node = `

@@ -31,7 +31,8 @@ func (h *Host) Moved(nodes []AdvertisedAddress) error {
 	changed := false
 	for _, n := range nodes {
 		w := storedAddress{n.Name, n.Address, n.Start}
-		if n.Node == h.cfg.Identity.Node || n.Start == 0 || len(n.Address) > maxAddressBytes || len(n.Name) > maxNameBytes || h.Removed(n.Node) {
+		if n.Node == h.cfg.Identity.Node || n.Start == 0 || len(n.Address) > maxAddressBytes ||
+			len(n.Name) > maxNameBytes || h.Removed(n.Node) {
 			continue
 		}
 		updated, err := h.registry.updateAddress(n.Node, w)
@@ -78,7 +79,7 @@ func (h *Host) candidateAddresses(m Member) (list []string) {
 		add(reported.Address)
 	}
 	for _, c := range h.cfg.Contacts {
-		if c.ID == m.ID || c.Name != "" && c.Name == cmp.Or(m.Name, reported.Name) {
+		if c.ID == m.ID || (c.Name != "" && c.Name == cmp.Or(m.Name, reported.Name)) {
 			add(c.Address)
 		}
 	}

@@ -37,7 +37,8 @@ func (w *asyncWriter) Start(write func()) {
 
 func (w *asyncWriter) timeWrite(write func()) {
 	began := w.now()
-	if write(); w.now()-began <= fastWriteThreshold {
+	write()
+	if w.now()-began <= fastWriteThreshold {
 		w.inlineWritesLeft = inlineWritesAfterFastWrite
 	}
 }

@@ -181,7 +181,8 @@ func (q bootstrapState) decide() (bootstrapStep, string) {
 			}
 		case a.Stage == stageLegacy:
 		case a.Stage == stageJoining:
-			return stepWait, fmt.Sprintf("%s is waiting to be added to an existing cluster and cannot bootstrap: start it with an empty directory, or correct --initial-cluster", m.Name)
+			return stepWait, fmt.Sprintf("%s is waiting to be added to an existing cluster and cannot bootstrap: start it with an empty directory, or correct --initial-cluster",
+				m.Name)
 		case a.Stage != stageEmpty && a.Stage != stageAgreed:
 			return stepWait, fmt.Sprintf("waiting for %s at %s, which is starting", m.Name, m.Address)
 		case !sameNodes(decodeMembers(a.InitialMembers), initial):
@@ -215,8 +216,9 @@ func (q bootstrapState) checkExistingCluster() (next bootstrapStep, why string, 
 		}
 		switch a.SenderStatus {
 		case senderHasOtherDirectory:
-			return stepWait, q.joinWaitReason(fmt.Sprintf("%s knows this node with a different data directory, so its votes and log are lost", m.Name),
-				"restore the original directory (is the disk mounted?), or run conch members replace "+q.name()), true
+			return stepWait,
+				q.joinWaitReason(fmt.Sprintf("%s knows this node with a different data directory, so its votes and log are lost", m.Name),
+					"restore the original directory (is the disk mounted?), or run conch members replace "+q.name()), true
 		case senderIsMember:
 			own = &m
 		default:
@@ -232,7 +234,8 @@ func (q bootstrapState) checkExistingCluster() (next bootstrapStep, why string, 
 		if sameNodes(decodeMembers(a.InitialMembers), q.agreedMembers) {
 			return stepBootstrap, "", true
 		}
-		return stepWait, fmt.Sprintf("%s bootstrapped with %s, but this data directory agreed to bootstrap with %s: start this node with an empty directory",
+		return stepWait, fmt.Sprintf(
+			"%s bootstrapped with %s, but this data directory agreed to bootstrap with %s: start this node with an empty directory",
 			own.Name, namesOf(decodeMembers(a.InitialMembers)), namesOf(q.agreedMembers)), true
 	case foreign != nil:
 		return stepWait, q.joinWaitReason(fmt.Sprintf("%s already belongs to a cluster with the members %s, and this node is not a member",
@@ -365,7 +368,8 @@ func readInitialMembers(filesystem disk.FS, dir string) ([]Member, error) {
 	}
 	list := decodeMembers(s.Members)
 	if s.Version != 1 || len(list) == 0 {
-		return nil, fmt.Errorf("raftnode: cannot read the list of initial members in %s (format version %d, %d nodes): this binary needs version 1 and at least one node; use the binary that wrote the file, or a newer one", name, s.Version, len(list))
+		return nil, fmt.Errorf("raftnode: cannot read the list of initial members in %s (format version %d, %d nodes): this binary needs version 1 and at least one node; use the binary that wrote the file, or a newer one",
+			name, s.Version, len(list))
 	}
 	return list, nil
 }

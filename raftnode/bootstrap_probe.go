@@ -76,8 +76,12 @@ func newBootstrapper(g *Group, agreed []Member) *bootstrapper {
 		spawn: g.workers.Go, done: make(chan struct{}),
 		changed: make(chan struct{}, 1), probes: map[NodeID]*peerProbe{},
 		state: bootstrapState{
-			self: h.cfg.Identity.Node, configured: g.cfg.Initial, agreedMembers: agreed, skipped: g.cfg.FoundWithout, requestsJoin: h.cfg.Joins,
-			responses: map[NodeID]probeResponse{},
+			self:          h.cfg.Identity.Node,
+			configured:    g.cfg.Initial,
+			agreedMembers: agreed,
+			skipped:       g.cfg.FoundWithout,
+			requestsJoin:  h.cfg.Joins,
+			responses:     map[NodeID]probeResponse{},
 		},
 	}
 	_, f.blockedReason = f.state.decide()
@@ -132,7 +136,8 @@ func (f *bootstrapper) run(ctx context.Context) (initialMembers []Member, direct
 func (f *bootstrapper) decide() (next bootstrapStep, why string, directories map[NodeID]uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if next, why = f.state.decide(); next == stepWait {
+	next, why = f.state.decide()
+	if next == stepWait {
 		f.blockedReason = why
 	}
 	directories = map[NodeID]uint64{}
@@ -260,7 +265,12 @@ func describeProbeError(err error) string {
 func (f *bootstrapper) localResponse() probeResponse {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	a := probeResponse{Stage: stageEmpty, Name: f.state.localMember().Name, Directory: strconv.FormatUint(f.directoryID, 16), InitialMembers: encodeMembers(f.state.initialMembers())}
+	a := probeResponse{
+		Stage:          stageEmpty,
+		Name:           f.state.localMember().Name,
+		Directory:      strconv.FormatUint(f.directoryID, 16),
+		InitialMembers: encodeMembers(f.state.initialMembers()),
+	}
 	if f.state.agreedMembers != nil {
 		a.Stage = stageAgreed
 	}
@@ -290,7 +300,8 @@ func (f *bootstrapper) reprobeIfStageChanged(from NodeID, now bootstrapStage) {
 }
 
 func (a probeResponse) equal(b probeResponse) bool {
-	return a.Stage == b.Stage && a.Directory == b.Directory && a.SenderStatus == b.SenderStatus && a.probeError == b.probeError && a.NoLeaderReason == b.NoLeaderReason &&
+	return a.Stage == b.Stage && a.Directory == b.Directory && a.SenderStatus == b.SenderStatus &&
+		a.probeError == b.probeError && a.NoLeaderReason == b.NoLeaderReason &&
 		slices.Equal(a.InitialMembers, b.InitialMembers) && slices.Equal(a.Members, b.Members)
 }
 

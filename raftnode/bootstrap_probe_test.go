@@ -20,7 +20,11 @@ func TestJoinAwaitsFirstAnswers(t *testing.T) {
 			defer cancel()
 			f := &bootstrapper{
 				spawn: wg.Go, done: make(chan struct{}), changed: make(chan struct{}, 1), probes: map[NodeID]*peerProbe{1: {}, 2: {}},
-				state: bootstrapState{self: 3, configured: []Member{{ID: 1, Name: "old"}, {ID: 2, Name: "new"}, {ID: 3, Name: "emptied"}}, responses: map[NodeID]probeResponse{}},
+				state: bootstrapState{
+					self:       3,
+					configured: []Member{{ID: 1, Name: "old"}, {ID: 2, Name: "new"}, {ID: 3, Name: "emptied"}},
+					responses:  map[NodeID]probeResponse{},
+				},
 			}
 			f.sendProbe = func(ctx context.Context, to Member, _ []byte) ([]byte, error) {
 				if to.Name == "new" {

@@ -23,7 +23,12 @@ func TestDecide(t *testing.T) {
 	empty := probeResponse{Stage: stageEmpty, InitialMembers: encodeMembers(three)}
 	agreed := probeResponse{Stage: stageAgreed, InitialMembers: encodeMembers(three)}
 	member := func(knows senderStatus, founders ...int) probeResponse {
-		return probeResponse{Stage: stageMember, SenderStatus: knows, InitialMembers: encodeMembers(listOf(founders...)), Members: []string{"n2"}}
+		return probeResponse{
+			Stage:          stageMember,
+			SenderStatus:   knows,
+			InitialMembers: encodeMembers(listOf(founders...)),
+			Members:        []string{"n2"},
+		}
 	}
 	other := probeResponse{Stage: stageEmpty, InitialMembers: encodeMembers(listOf(1, 2, 4))}
 	released := probeResponse{Stage: stageLegacy}
@@ -43,48 +48,147 @@ func TestDecide(t *testing.T) {
 		{name: "one refuses", answers: []probeResponse{empty, {probeError: "unreachable (it is another node)"}}, want: stepWait,
 			why: "waiting for n3 at host3: unreachable (it is another node); start it, or use --bootstrap-without n3"},
 		{name: "all are empty", answers: []probeResponse{empty, empty}, want: stepAgree},
-		{name: "all are empty, and this node has agreed", agreed: three, answers: []probeResponse{empty, empty}, want: stepWait, why: "to agree"},
+		{
+			name:    "all are empty, and this node has agreed",
+			agreed:  three,
+			answers: []probeResponse{empty, empty},
+			want:    stepWait,
+			why:     "to agree",
+		},
 		{name: "one has not agreed yet", agreed: three, answers: []probeResponse{agreed, empty}, want: stepWait, why: "to agree"},
 		{name: "all have agreed", agreed: three, answers: []probeResponse{agreed, agreed}, want: stepBootstrap},
 		{name: "all others have agreed", answers: []probeResponse{agreed, agreed}, want: stepAgree},
 		{name: "one has agreed and one is missing", answers: []probeResponse{agreed, gone}, want: stepAgree},
-		{name: "one that has agreed is missing", agreed: three, answers: []probeResponse{agreed, gone}, want: stepWait, why: "waiting for n3 at host3"},
+		{
+			name:    "one that has agreed is missing",
+			agreed:  three,
+			answers: []probeResponse{agreed, gone},
+			want:    stepWait,
+			why:     "waiting for n3 at host3",
+		},
 
 		{name: "the missing one is left out", without: []NodeID{3}, answers: []probeResponse{empty, gone}, want: stepAgree},
-		{name: "the missing one is left out, and all have agreed", agreed: three, without: []NodeID{3}, answers: []probeResponse{agreed, gone}, want: stepBootstrap},
+		{
+			name:    "the missing one is left out, and all have agreed",
+			agreed:  three,
+			without: []NodeID{3},
+			answers: []probeResponse{agreed, gone},
+			want:    stepBootstrap,
+		},
 		{name: "another one is missing", without: []NodeID{3}, answers: []probeResponse{gone, empty}, want: stepWait,
 			why: "waiting for n2 at host2: unreachable; start it"},
-		{name: "the one left out has another cell", without: []NodeID{3}, answers: []probeResponse{empty, member(senderNotMember)}, want: stepWait, why: "n3 already belongs to a cluster"},
-		{name: "the one left out has another list", without: []NodeID{3}, answers: []probeResponse{empty, other}, want: stepWait, why: "use the same list on all nodes"},
+		{
+			name:    "the one left out has another cell",
+			without: []NodeID{3},
+			answers: []probeResponse{empty, member(senderNotMember)},
+			want:    stepWait,
+			why:     "n3 already belongs to a cluster",
+		},
+		{
+			name:    "the one left out has another list",
+			without: []NodeID{3},
+			answers: []probeResponse{empty, other},
+			want:    stepWait,
+			why:     "use the same list on all nodes",
+		},
 
 		{name: "another list", answers: []probeResponse{empty, other}, want: stepWait,
 			why: "n3 has n1, n2, n4 in --initial-cluster, but this node has n1, n2, n3: use the same list on all nodes"},
-		{name: "another list, after this node has agreed", agreed: three, answers: []probeResponse{agreed, other}, want: stepWait, why: "use the same list on all nodes"},
-		{name: "a node that waits to be added", answers: []probeResponse{empty, {Stage: stageJoining}}, want: stepWait, why: "n3 is waiting to be added to an existing cluster"},
-		{name: "a node that starts", answers: []probeResponse{empty, {Stage: stageStarting}}, want: stepWait, why: "n3 at host3, which is starting"},
+		{
+			name:    "another list, after this node has agreed",
+			agreed:  three,
+			answers: []probeResponse{agreed, other},
+			want:    stepWait,
+			why:     "use the same list on all nodes",
+		},
+		{
+			name:    "a node that waits to be added",
+			answers: []probeResponse{empty, {Stage: stageJoining}},
+			want:    stepWait,
+			why:     "n3 is waiting to be added to an existing cluster",
+		},
+		{
+			name:    "a node that starts",
+			answers: []probeResponse{empty, {Stage: stageStarting}},
+			want:    stepWait,
+			why:     "n3 at host3, which is starting",
+		},
 		{name: "a stage of a later program", answers: []probeResponse{empty, {Stage: "waning"}}, want: stepWait, why: "n3 at host3"},
 
 		{name: "a cell without this node", answers: []probeResponse{member(senderNotMember), empty}, want: stepWait,
 			why: "n2 already belongs to a cluster with the members n2, and this node is not a member: run conch members add n1 host1, or correct --initial-cluster"},
-		{name: "a cell without this node, after it has agreed", agreed: three, answers: []probeResponse{member(senderNotMember), agreed}, want: stepWait, why: "n2 already belongs to a cluster"},
-		{name: "a lost directory", answers: []probeResponse{member(senderHasOtherDirectory), gone}, want: stepWait, why: "restore the original directory (is the disk mounted?), or run conch members replace n1"},
-		{name: "a lost directory that one does not know", answers: []probeResponse{member(senderIsMember), member(senderHasOtherDirectory)}, want: stepWait, why: "n3 knows this node with a different data directory"},
+		{
+			name:    "a cell without this node, after it has agreed",
+			agreed:  three,
+			answers: []probeResponse{member(senderNotMember), agreed},
+			want:    stepWait,
+			why:     "n2 already belongs to a cluster",
+		},
+		{
+			name:    "a lost directory",
+			answers: []probeResponse{member(senderHasOtherDirectory), gone},
+			want:    stepWait,
+			why:     "restore the original directory (is the disk mounted?), or run conch members replace n1",
+		},
+		{
+			name:    "a lost directory that one does not know",
+			answers: []probeResponse{member(senderIsMember), member(senderHasOtherDirectory)},
+			want:    stepWait,
+			why:     "n3 knows this node with a different data directory",
+		},
 		{name: "a founder that never began", answers: []probeResponse{member(senderIsMember, 1, 2, 3), gone}, want: stepJoin},
 		{name: "a member of a cell that began without asking", answers: []probeResponse{member(senderIsMember), gone}, want: stepJoin},
-		{name: "the others have begun", agreed: three, answers: []probeResponse{member(senderIsMember, 1, 2, 3), gone}, want: stepBootstrap},
-		{name: "the others have begun with another list", agreed: three, answers: []probeResponse{member(senderIsMember, 1, 2), gone}, want: stepWait, why: "start this node with an empty directory"},
-		{name: "one has begun and one has another cell", agreed: three, answers: []probeResponse{member(senderIsMember, 1, 2, 3), member(senderNotMember)}, want: stepBootstrap},
+		{
+			name:    "the others have begun",
+			agreed:  three,
+			answers: []probeResponse{member(senderIsMember, 1, 2, 3), gone},
+			want:    stepBootstrap,
+		},
+		{
+			name:    "the others have begun with another list",
+			agreed:  three,
+			answers: []probeResponse{member(senderIsMember, 1, 2), gone},
+			want:    stepWait,
+			why:     "start this node with an empty directory",
+		},
+		{
+			name:    "one has begun and one has another cell",
+			agreed:  three,
+			answers: []probeResponse{member(senderIsMember, 1, 2, 3), member(senderNotMember)},
+			want:    stepBootstrap,
+		},
 
 		{name: "released nodes alone", answers: []probeResponse{released, released}, want: stepAgree},
-		{name: "released nodes alone, after this node has agreed", agreed: three, answers: []probeResponse{released, released}, want: stepBootstrap},
+		{
+			name:    "released nodes alone, after this node has agreed",
+			agreed:  three,
+			answers: []probeResponse{released, released},
+			want:    stepBootstrap,
+		},
 		{name: "a released node and one that is missing", answers: []probeResponse{released, gone}, want: stepWait, why: "n3 at host3"},
-		{name: "a released node and a cell without this node", answers: []probeResponse{released, member(senderNotMember)}, want: stepWait, why: "n3 already belongs to a cluster"},
+		{
+			name:    "a released node and a cell without this node",
+			answers: []probeResponse{released, member(senderNotMember)},
+			want:    stepWait,
+			why:     "n3 already belongs to a cluster",
+		},
 
-		{name: "the list was changed after this node had agreed", agreed: listOf(1, 2, 4), answers: []probeResponse{other, gone}, want: stepWait,
-			why: "This data directory already agreed to bootstrap with n1, n2, n4, which overrides --initial-cluster (n1, n2, n3)"},
+		{
+			name:    "the list was changed after this node had agreed",
+			agreed:  listOf(1, 2, 4),
+			answers: []probeResponse{other, gone},
+			want:    stepWait,
+			why:     "This data directory already agreed to bootstrap with n1, n2, n4, which overrides --initial-cluster (n1, n2, n3)",
+		},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			q := bootstrapState{self: 1, configured: three, agreedMembers: x.agreed, skipped: x.without, responses: map[NodeID]probeResponse{}}
+			q := bootstrapState{
+				self:          1,
+				configured:    three,
+				agreedMembers: x.agreed,
+				skipped:       x.without,
+				responses:     map[NodeID]probeResponse{},
+			}
 			for i, a := range x.answers {
 				q.responses[NodeID(i+2)] = a
 			}

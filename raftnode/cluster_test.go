@@ -343,7 +343,8 @@ func (c *simCluster) runUntil(what string, limit time.Duration, holds func() boo
 			for _, n := range c.nodes {
 				if n.isUp() {
 					s := n.replica.Status()
-					c.t.Logf("node %v: %v term %d leader %v leading %v last %d commit %d applied %d followers %+v", n.id, s.Role, s.Term, s.Leader, s.Leading, s.Last, s.Commit, s.Applied, s.Followers)
+					c.t.Logf("node %v: %v term %d leader %v leading %v last %d commit %d applied %d followers %+v",
+						n.id, s.Role, s.Term, s.Leader, s.Leading, s.Last, s.Commit, s.Applied, s.Followers)
 				} else {
 					c.t.Logf("node %v: down: %v", n.id, n.err)
 				}

@@ -166,7 +166,9 @@ func (t Tuning) validate() error {
 		return fmt.Errorf("raftnode: the random delay before an election is %v: it must be between 0 and the election timeout (%v)",
 			t.CampaignJitter, time.Duration(t.ElectionTicks)*t.Tick)
 	case t.GatherTime < 0 || t.GatherTime > t.Tick || t.CommitDelay < 0 || t.CommitDelay > t.Tick:
-		return fmt.Errorf("raftnode: the time to batch proposals is %v and the commit delay is %v: both must be between 0 and one Raft tick (%v)", t.GatherTime, t.CommitDelay, t.Tick)
+		return fmt.Errorf(
+			"raftnode: the time to batch proposals is %v and the commit delay is %v: both must be between 0 and one Raft tick (%v)",
+			t.GatherTime, t.CommitDelay, t.Tick)
 	case t.MaxProposal < 1 || t.MaxProposal > 4<<20:
 		return fmt.Errorf("raftnode: proposal limit is %d bytes: it must be between 1 byte and 4 MiB", t.MaxProposal)
 	case t.MaxUncommitted < 1:

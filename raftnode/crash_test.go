@@ -63,14 +63,17 @@ var crashSelf = Identity{Cluster: 7, Node: 1, Name: "n1"}
 // durable.
 func (s *nodeStorage) openAll(told func()) error {
 	var err error
-	if err = s.fs.MkdirAll(crashDir); err != nil {
+	err = s.fs.MkdirAll(crashDir)
+	if err != nil {
 		return err
 	}
-	if s.dir, err = openDataDir(s.fs, crashDir, crashSelf, 0); err != nil {
+	s.dir, err = openDataDir(s.fs, crashDir, crashSelf, 0)
+	if err != nil {
 		return err
 	}
 	told()
-	if s.known, err = openPeerRegistry(s.fs, crashDir); err != nil {
+	s.known, err = openPeerRegistry(s.fs, crashDir)
+	if err != nil {
 		return err
 	}
 	s.machine, s.begun = &recordingMachine{}, s.dir.cellInitialized("g")
@@ -83,7 +86,8 @@ func (s *nodeStorage) openAll(told func()) error {
 		return err
 	}
 	if len(s.replica.snapshots.files) > 0 {
-		if err = s.dir.markCellInitialized("g"); err != nil {
+		err = s.dir.markCellInitialized("g")
+		if err != nil {
 			return err
 		}
 	}
@@ -151,7 +155,8 @@ func (a *acknowledgedState) checkSurvived(t *testing.T, fs *memdisk.Disk, goOn b
 func keepOnly(keep ...int) memdisk.Survival {
 	at := -1
 	return memdisk.Survival{Keep: func(n int) int {
-		if at++; slices.Contains(keep, at) {
+		at++
+		if slices.Contains(keep, at) {
 			return n
 		}
 		return 0
@@ -160,7 +165,10 @@ func keepOnly(keep ...int) memdisk.Survival {
 
 // countUnsynced counts the items that a crash may keep or lose.
 func countUnsynced(fs *memdisk.Disk) (n int) {
-	fs.Clone().Crash(memdisk.Survival{Keep: func(int) int { n++; return 0 }})
+	fs.Clone().Crash(memdisk.Survival{Keep: func(int) int {
+		n++
+		return 0
+	}})
 	return n
 }
 
@@ -213,7 +221,13 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 		changes++
 		expected := told
 		if wrong != nil {
-			expected = &acknowledgedState{directory: told.directory, peers: told.peers, begun: told.begun, applied: told.applied, term: told.term}
+			expected = &acknowledgedState{
+				directory: told.directory,
+				peers:     told.peers,
+				begun:     told.begun,
+				applied:   told.applied,
+				term:      told.term,
+			}
 			wrong(expected)
 		}
 		for i, survival := range crashVariants(rng, countUnsynced(s.fs)) {
@@ -294,11 +308,14 @@ func TestCrashTraceFindsLosses(t *testing.T) {
 		t.Fatalf("without a loss: %v", err)
 	}
 	for want, wrong := range map[string]func(*acknowledgedState){
-		"acknowledged were":            func(a *acknowledgedState) { a.applied = append(slices.Clone(a.applied), "lost") },
-		"it was admitted with":         func(a *acknowledgedState) { a.peers = map[NodeID]uint64{99: 1} },
-		"the directory has the number": func(a *acknowledgedState) { a.directory |= 1 << 40; a.directory ^= 2 },
-		"not known to have begun":      func(a *acknowledgedState) { a.begun = true },
-		"it was 1048576":               func(a *acknowledgedState) { a.term += 1 << 20 },
+		"acknowledged were":    func(a *acknowledgedState) { a.applied = append(slices.Clone(a.applied), "lost") },
+		"it was admitted with": func(a *acknowledgedState) { a.peers = map[NodeID]uint64{99: 1} },
+		"the directory has the number": func(a *acknowledgedState) {
+			a.directory |= 1 << 40
+			a.directory ^= 2
+		},
+		"not known to have begun": func(a *acknowledgedState) { a.begun = true },
+		"it was 1048576":          func(a *acknowledgedState) { a.term += 1 << 20 },
 	} {
 		_, err := crashTrace(t, 3, 120, wrong)
 		wantError(t, "a loss", err, want)

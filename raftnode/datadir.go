@@ -80,7 +80,7 @@ func openDataDir(filesystem disk.FS, dir string, self Identity, level int) (*dat
 	if err != nil {
 		return nil, err
 	}
-	if found.Cluster != self.Cluster || found.Node != self.Node && !(d.stored.Joined && found.Name == self.Name) {
+	if found.Cluster != self.Cluster || (found.Node != self.Node && !(d.stored.Joined && found.Name == self.Name)) {
 		return nil, fmt.Errorf("%w: %s belongs to node %v (%q) of cluster %x, but this is node %v (%q) of cluster %x; nothing was changed: check --data-dir, --name and --cluster",
 			ErrWrongDir, dir, found.Node, found.Name, found.Cluster, self.Node, self.Name, self.Cluster)
 	}
@@ -162,7 +162,8 @@ func (d *dataDir) divergedError() error {
 // create writes the identity file of a new data directory, with a random directory ID.
 func (d *dataDir) create() error {
 	if d.hasUnfinishedRestore() {
-		return fmt.Errorf("raftnode: a restore into %s is unfinished; nothing was changed: run conch snapshot restore again, or empty the directory",
+		return fmt.Errorf(
+			"raftnode: a restore into %s is unfinished; nothing was changed: run conch snapshot restore again, or empty the directory",
 			d.path)
 	}
 	_, err := d.fs.List(path.Join(d.path, cellsDir))
@@ -218,7 +219,9 @@ func (d *dataDir) readIdentity() (Identity, error) {
 		return Identity{}, err
 	}
 	if s.Version < 1 || s.Version > 2 {
-		return Identity{}, fmt.Errorf("raftnode: %s has format version %d, but this binary reads up to version 2: use the binary that wrote it, or a newer one", name, s.Version)
+		return Identity{}, fmt.Errorf(
+			"raftnode: %s has format version %d, but this binary reads up to version 2: use the binary that wrote it, or a newer one",
+			name, s.Version)
 	}
 	cluster, err1 := strconv.ParseUint(s.Cluster, 16, 64)
 	node, err2 := strconv.ParseUint(s.Node, 16, 64)

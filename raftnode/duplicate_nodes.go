@@ -50,7 +50,7 @@ type duplicateNode struct {
 
 // startedAfter reports whether process p was started after its duplicate t.
 func (p processInfo) startedAfter(t duplicateNode) bool {
-	return t.ProcessID == 0 || p.UptimeMillis < t.UptimeMillis || p.UptimeMillis == t.UptimeMillis && p.ID > t.ProcessID
+	return t.ProcessID == 0 || p.UptimeMillis < t.UptimeMillis || (p.UptimeMillis == t.UptimeMillis && p.ID > t.ProcessID)
 }
 
 // processTracker records which processes have recently acted as each peer, to detect duplicate nodes.
@@ -94,7 +94,8 @@ func (s *processTracker) findDuplicate(id NodeID, p processInfo, now time.Durati
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	found := func(t duplicateNode, at time.Duration) {
-		if t.LastSeenAgoMillis = (now - at).Milliseconds(); newest == nil || t.LastSeenAgoMillis < newest.LastSeenAgoMillis {
+		t.LastSeenAgoMillis = (now - at).Milliseconds()
+		if newest == nil || t.LastSeenAgoMillis < newest.LastSeenAgoMillis {
 			newest = &t
 		}
 	}
@@ -189,7 +190,8 @@ func duplicateNodeError(t duplicateNode, name string) error {
 	if t.Address != "" {
 		where = ", at " + t.Address
 	}
-	return fmt.Errorf("%w as %s%s; stop one of the two processes. To add a separate node, use another name and an empty directory", ErrDuplicateNode, name, where)
+	return fmt.Errorf("%w as %s%s; stop one of the two processes. To add a separate node, use another name and an empty directory",
+		ErrDuplicateNode, name, where)
 }
 
 // duplicateDetector checks, while the node runs, whether another process runs with a copy of the node's data directory.
@@ -202,7 +204,8 @@ type duplicateDetector struct {
 func (s *duplicateDetector) check(ctx context.Context, h *Host) {
 	losses := h.lostConns.Load()
 	lost := losses - s.lastLostConns
-	if s.lastLostConns = losses; lost < suspiciousConnLosses && s.consecutiveSightings == 0 {
+	s.lastLostConns = losses
+	if lost < suspiciousConnLosses && s.consecutiveSightings == 0 {
 		return
 	}
 	t := h.probeForDuplicate(ctx, false)
@@ -210,14 +213,16 @@ func (s *duplicateDetector) check(ctx context.Context, h *Host) {
 		s.consecutiveSightings = 0
 		return
 	}
-	if s.consecutiveSightings++; s.consecutiveSightings < 3 {
+	s.consecutiveSightings++
+	if s.consecutiveSightings < 3 {
 		return
 	}
 	if h.localProcess(false).startedAfter(*t) {
 		h.fail(duplicateNodeError(*t, h.cfg.Identity.Name))
 		return
 	}
-	h.cfg.Logger.Error().Str("address", t.Address).Msg("another process is running with a copy of this data directory; it started later and will stop")
+	h.cfg.Logger.Error().Str("address", t.Address).
+		Msg("another process is running with a copy of this data directory; it started later and will stop")
 	s.consecutiveSightings = 0
 }
 
@@ -241,7 +246,10 @@ func (h *Host) probeAll(ctx context.Context, group GroupID, question []byte) (an
 		probes.Wait()
 		close(found)
 	}()
-	return found, func() { cancel(); probes.Wait() }
+	return found, func() {
+		cancel()
+		probes.Wait()
+	}
 }
 
 // knownAddresses returns all addresses at which other nodes may be listening.

@@ -68,7 +68,10 @@ func TestSingle(t *testing.T) {
 						Transport: func(Identity, Receiver) (Transport, error) { return duplicateReportingPeer{seen: seen}, nil },
 					})
 				}
-				h, err := open(func() *duplicateNode { t.Error("a node without data asks"); return nil })
+				h, err := open(func() *duplicateNode {
+					t.Error("a node without data asks")
+					return nil
+				})
 				if err == nil {
 					err = errors.Join(h.dir.markCellInitialized("default"), h.Close())
 				}
@@ -76,7 +79,7 @@ func TestSingle(t *testing.T) {
 					t.Fatal(err)
 				}
 				h, err = open(func() *duplicateNode { return x.seen(time.Since(begun)) })
-				if errors.Is(err, ErrDuplicateNode) != x.twin || err != nil && !x.twin {
+				if errors.Is(err, ErrDuplicateNode) != x.twin || (err != nil && !x.twin) {
 					t.Errorf("%v", err)
 				}
 				if took := time.Since(begun); took < x.least || took > x.most {
@@ -96,7 +99,9 @@ func TestSingle(t *testing.T) {
 // TestSightings: nodes tell two processes of each other, and forget one that has ended.
 func TestSightings(t *testing.T) {
 	s := newProcessTracker()
-	starting, first, second := processInfo{ID: 3, Starting: true}, processInfo{ID: 1, UptimeMillis: 5000}, processInfo{ID: 2, UptimeMillis: 4000}
+	starting := processInfo{ID: 3, Starting: true}
+	first := processInfo{ID: 1, UptimeMillis: 5000}
+	second := processInfo{ID: 2, UptimeMillis: 4000}
 	s.recordMessage(7, time.Second)
 	if got := s.findDuplicate(7, starting, 2*time.Second); got == nil || got.ProcessID != 0 || got.LastSeenAgoMillis != 1000 {
 		t.Errorf("before it connects, a process learns that the node is connected: %+v", got)
@@ -110,10 +115,12 @@ func TestSightings(t *testing.T) {
 	if got := s.findDuplicate(7, first, 3*time.Second); got != nil {
 		t.Errorf("the connection is its own: %+v", got)
 	}
-	if got := s.findDuplicate(7, second, 4*time.Second); got == nil || got.ProcessID != 1 || got.UptimeMillis != 6000 || !second.startedAfter(*got) {
+	got := s.findDuplicate(7, second, 4*time.Second)
+	if got == nil || got.ProcessID != 1 || got.UptimeMillis != 6000 || !second.startedAfter(*got) {
 		t.Errorf("the second one is younger: %+v", got)
 	}
-	if got := s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, 5*time.Second); got == nil || got.ProcessID != 2 || first.startedAfter(*got) {
+	if got := s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, 5*time.Second); got == nil ||
+		got.ProcessID != 2 || first.startedAfter(*got) {
 		t.Errorf("the first one is older: %+v", got)
 	}
 	if got := s.findDuplicate(7, processInfo{ID: 1, UptimeMillis: 7000}, time.Minute); got != nil {

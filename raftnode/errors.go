@@ -48,8 +48,9 @@ var (
 	// ErrStateDiverged stops a node whose state has diverged from the majority's. The node's data directory cannot be opened again.
 	ErrStateDiverged = errors.New("raftnode: this node's state differs from the other members")
 	// ErrOtherGroup stops the only member of a group if another configured node belongs to a separate group.
-	ErrOtherGroup = errors.New("raftnode: this node is a single-node cluster, but another node in --initial-cluster belongs to a separate cluster; " +
-		"keep only one: stop the other nodes, empty their data directories, and let them join this node")
+	ErrOtherGroup = errors.New(
+		"raftnode: this node is a single-node cluster, but another node in --initial-cluster belongs to a separate cluster; " +
+			"keep only one: stop the other nodes, empty their data directories, and let them join this node")
 
 	// ErrDuplicateNode stops a node if another process is running with a copy of the node's data directory.
 	ErrDuplicateNode = errors.New("raftnode: another process is running with a copy of this data directory")

@@ -64,7 +64,8 @@ func failOperation(t *testing.T, lead bool, kind memdisk.OpKind, nth int) string
 			return nil
 		}
 		if op.Kind == kind {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				failed, ofLog = true, strings.Contains(op.Name, "/log/") || strings.HasSuffix(op.Name, "/log")
 				return syscall.EIO
 			}

@@ -52,9 +52,13 @@ func (f *messageFuzzer) nextMessage() PeerMessage {
 	r := f.n.replica
 	from := NodeID(f.nextByte()%4 + 1)
 	m := &raftpb.Message{
-		Type: raftpb.MessageType(f.nextByte() % 25).Enum(),
-		From: new(uint64(from)), To: new(uint64(f.n.id)), Term: f.numberNear(r.log.hardState.GetTerm()),
-		Index: f.numberNear(r.log.lastIndex()), LogTerm: f.numberNear(r.log.hardState.GetTerm()), Commit: f.numberNear(r.log.hardState.GetCommit()),
+		Type:    raftpb.MessageType(f.nextByte() % 25).Enum(),
+		From:    new(uint64(from)),
+		To:      new(uint64(f.n.id)),
+		Term:    f.numberNear(r.log.hardState.GetTerm()),
+		Index:   f.numberNear(r.log.lastIndex()),
+		LogTerm: f.numberNear(r.log.hardState.GetTerm()),
+		Commit:  f.numberNear(r.log.hardState.GetCommit()),
 	}
 	flags := f.nextByte()
 	if flags&1 != 0 {
@@ -89,7 +93,8 @@ func (f *messageFuzzer) nextMessage() PeerMessage {
 		m.Term = nil
 	}
 	if flags&16 != 0 {
-		m.Snapshot = raftSnapshot(*pointerOrZero(f.numberNear(r.log.lastIndex())), *pointerOrZero(f.numberNear(r.log.hardState.GetTerm())), r.applied.members)
+		m.Snapshot = raftSnapshot(*pointerOrZero(f.numberNear(r.log.lastIndex())),
+			*pointerOrZero(f.numberNear(r.log.hardState.GetTerm())), r.applied.members)
 	}
 	if flags&32 != 0 && len(f.b) > 0 { // omitted fields and empty lists
 		n := int(f.nextByte())
@@ -164,7 +169,8 @@ func FuzzStep(f *testing.F) {
 					t.Fatalf("the replica ended: %v", err)
 				}
 				in = Inputs{}
-				if turns++; !out.Busy {
+				turns++
+				if !out.Busy {
 					break
 				}
 				if turns > 10_000 {
@@ -249,7 +255,8 @@ func FuzzDataDir(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	if err := errors.Join(d.markCellInitialized("default"), (&peerRegistry{fs: fs, dir: "/d", directoryIDs: map[NodeID]uint64{}}).admit(2, 99)); err != nil {
+	err = errors.Join(d.markCellInitialized("default"), (&peerRegistry{fs: fs, dir: "/d", directoryIDs: map[NodeID]uint64{}}).admit(2, 99))
+	if err != nil {
 		f.Fatal(err)
 	}
 	identity, _ := fs.ReadFile("/d/identity")
@@ -258,7 +265,8 @@ func FuzzDataDir(f *testing.F) {
 	_, peersErr := openPeerRegistry(fs, "/d")
 	wantError(f, "the valid seed", errors.Join(dirErr, peersErr), "")
 	f.Add(identity, peers, false)
-	f.Add([]byte(`{"version":1,"cluster":"7","node":"1","name":"n1","directory":"zz"}`), []byte(`{"version":1,"directories":{"2":"x"}}`), true)
+	f.Add([]byte(`{"version":1,"cluster":"7","node":"1","name":"n1","directory":"zz"}`),
+		[]byte(`{"version":1,"directories":{"2":"x"}}`), true)
 	f.Add([]byte("null"), []byte("[]"), true)
 	f.Fuzz(func(t *testing.T, identity, peers []byte, right bool) {
 		if right { // with the checksum that it ought to have

@@ -329,7 +329,8 @@ func (g *Group) statusOutdated(r *Replica) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	s := &g.status
-	return s.Role != r.leadership.role || s.Leader != r.leadership.leader || s.Leading != r.leadership.leading || s.Joint != r.applied.members.isJoint()
+	return s.Role != r.leadership.role || s.Leader != r.leadership.leader || s.Leading != r.leadership.leading ||
+		s.Joint != r.applied.members.isJoint()
 }
 
 func (g *Group) publishStatus() {
@@ -362,7 +363,10 @@ func (g *Group) receiveSnapshot(from NodeID, m *raftpb.Message, r io.Reader) err
 		return fmt.Errorf("%w: another snapshot is being received", ErrBusy)
 	}
 	// Stop waits for this function, so it must not start after Stop.
-	if err := g.inbox.put(func() error { g.workers.Add(1); return nil }); err != nil {
+	if err := g.inbox.put(func() error {
+		g.workers.Add(1)
+		return nil
+	}); err != nil {
 		return err
 	}
 	defer g.workers.Done()

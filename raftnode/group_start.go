@@ -26,7 +26,8 @@ func newGroup(h *Host, cfg GroupConfig) *Group {
 		ended:             make(chan struct{}),
 		snapshotSlot:      make(chan struct{}, 1),
 	}
-	if g.self = h.cfg.Identity.Node; cfg.Stay != 0 {
+	g.self = h.cfg.Identity.Node
+	if cfg.Stay != 0 {
 		g.self = ReplicaID(g.self, cfg.Stay)
 	}
 	g.ctx, g.cancel = context.WithCancel(context.Background())
@@ -49,7 +50,7 @@ func (g *Group) prepareBootstrap() error {
 		return err
 	}
 	g.initialMembers = initialMembers
-	if g.hadData || len(g.cfg.Initial) == 0 || initialMembers == nil && len(g.cfg.Initial) == 1 {
+	if g.hadData || len(g.cfg.Initial) == 0 || (initialMembers == nil && len(g.cfg.Initial) == 1) {
 		return nil
 	}
 	if err := g.cfg.Tuning.validate(); err != nil {
@@ -72,7 +73,8 @@ func (g *Group) bootstrap() {
 	g.workers.Go(func() {
 		defer close(opened)
 		var err error
-		if cfg.openedLog, err = openLog(cfg); err != nil {
+		cfg.openedLog, err = openLog(cfg)
+		if err != nil {
 			g.fail(err) // this also stops the bootstrapper
 		}
 	})
@@ -94,7 +96,10 @@ func (g *Group) bootstrap() {
 		}
 	}
 	if err == nil {
-		err = g.inbox.put(func() error { g.inbox.callbacks = append(g.inbox.callbacks, begin); return nil })
+		err = g.inbox.put(func() error {
+			g.inbox.callbacks = append(g.inbox.callbacks, begin)
+			return nil
+		})
 	}
 	if err != nil && cfg.openedLog.log != nil {
 		_ = cfg.openedLog.log.Close() // the log is empty
@@ -109,11 +114,21 @@ func (g *Group) replicaConfig() ReplicaConfig {
 		outbox = incarnationOutbox{g}
 	}
 	return ReplicaConfig{
-		Cluster: h.cfg.Identity.Cluster, Group: g.id, Node: g.self, First: g.cfg.First,
-		FS: disk.Timed{FS: h.cfg.FS, Synced: g.syncTime.recordSync}, Dir: g.dir, Begun: g.hadData, Machine: g.machine,
+		Cluster:        h.cfg.Identity.Cluster,
+		Group:          g.id,
+		Node:           g.self,
+		First:          g.cfg.First,
+		FS:             disk.Timed{FS: h.cfg.FS, Synced: g.syncTime.recordSync},
+		Dir:            g.dir,
+		Begun:          g.hadData,
+		Machine:        g.machine,
 		Outbox:         outbox,
 		MembersChanged: func(m []Member, removed []NodeID) { h.membersChanged(g, m, removed) },
-		Tuning:         g.cfg.Tuning, Rand: g.rand, Background: g.runInBackground, Writer: &asyncWriter{now: g.host.now, wake: g.Wake}, Logger: g.log,
+		Tuning:         g.cfg.Tuning,
+		Rand:           g.rand,
+		Background:     g.runInBackground,
+		Writer:         &asyncWriter{now: g.host.now, wake: g.Wake},
+		Logger:         g.log,
 	}
 }
 
@@ -169,8 +184,13 @@ func (g *Group) membershipResponse(from NodeID, directoryID uint64, name string)
 		return probeResponse{Stage: stageJoining, Name: g.host.cfg.Identity.Name}
 	}
 	a := probeResponse{
-		Stage: stageMember, Name: g.host.cfg.Identity.Name, Directory: strconv.FormatUint(g.host.cfg.Identity.Directory, 16),
-		InitialMembers: encodeMembers(g.initialMembers), SenderStatus: senderNotMember, SenderRemoved: g.host.Removed(from), NoLeaderReason: g.whyNoLeader(),
+		Stage:          stageMember,
+		Name:           g.host.cfg.Identity.Name,
+		Directory:      strconv.FormatUint(g.host.cfg.Identity.Directory, 16),
+		InitialMembers: encodeMembers(g.initialMembers),
+		SenderStatus:   senderNotMember,
+		SenderRemoved:  g.host.Removed(from),
+		NoLeaderReason: g.whyNoLeader(),
 	}
 	for _, m := range members {
 		a.Members = append(a.Members, m.Name)
@@ -178,7 +198,7 @@ func (g *Group) membershipResponse(from NodeID, directoryID uint64, name string)
 		switch {
 		case m.ID == from && (!met || known == directoryID):
 			a.SenderStatus = senderIsMember
-		case m.ID == from || m.Name == name && a.SenderStatus != senderIsMember:
+		case m.ID == from || (m.Name == name && a.SenderStatus != senderIsMember):
 			a.SenderStatus = senderHasOtherDirectory
 		}
 	}

@@ -67,7 +67,15 @@ func NewHost(cfg HostConfig) (*Host, error) {
 			id.Cluster, id.Node, id.Name, maxNodeID-1, maxNameBytes)
 	}
 	cfg.FS = cmp.Or[disk.FS](cfg.FS, disk.OS{})
-	h := &Host{cfg: cfg, now: cfg.Now, groups: map[GroupID]*Group{}, members: map[GroupID][]Member{}, removed: map[GroupID][]NodeID{}, processes: newProcessTracker(), processID: sync.OnceValue(rand.Uint64)}
+	h := &Host{
+		cfg:       cfg,
+		now:       cfg.Now,
+		groups:    map[GroupID]*Group{},
+		members:   map[GroupID][]Member{},
+		removed:   map[GroupID][]NodeID{},
+		processes: newProcessTracker(),
+		processID: sync.OnceValue(rand.Uint64),
+	}
 	if h.now == nil {
 		begin := time.Now()
 		h.now = func() time.Duration { return time.Since(begin) }
@@ -86,7 +94,8 @@ func NewHost(cfg HostConfig) (*Host, error) {
 		return nil, err
 	}
 	var err error
-	if h.transport, err = cfg.Transport(h.cfg.Identity, h); err != nil {
+	h.transport, err = cfg.Transport(h.cfg.Identity, h)
+	if err != nil {
 		_ = h.lock.Close()
 		return nil, fmt.Errorf("raftnode: cannot start the transport: %w", err)
 	}
@@ -186,7 +195,8 @@ func (h *Host) reserveGroup(g *Group) error {
 	g.hadData = h.dir.cellInitialized(g.cell)
 	if g.cfg.Stay != 0 {
 		var err error
-		if g.hadData, err = h.Incarnations().checkStartable(g.cfg); err != nil {
+		g.hadData, err = h.Incarnations().checkStartable(g.cfg)
+		if err != nil {
 			return err
 		}
 	} else {
@@ -201,7 +211,7 @@ func (h *Host) reserveGroup(g *Group) error {
 func validateCell(name string) error {
 	ok := len(name) >= 1 && len(name) <= 63
 	for _, c := range []byte(name) {
-		ok = ok && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
+		ok = ok && ((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-')
 	}
 	if !ok {
 		return fmt.Errorf("raftnode: invalid cell name %q: it must be 1 to 63 lower-case letters, digits and hyphens", name)

@@ -26,7 +26,14 @@ type hostCluster struct {
 }
 
 func newHostCluster(t *testing.T, n int) *hostCluster {
-	f := &hostCluster{t: t, net: newMemNetwork(), fs: make([]*memdisk.Disk, n), hosts: make([]*Host, n), machines: make([]*recordingMachine, n), groups: make([]*Group, n)}
+	f := &hostCluster{
+		t:        t,
+		net:      newMemNetwork(),
+		fs:       make([]*memdisk.Disk, n),
+		hosts:    make([]*Host, n),
+		machines: make([]*recordingMachine, n),
+		groups:   make([]*Group, n),
+	}
 	for i := range n {
 		f.fs[i] = memdisk.New()
 	}
@@ -59,11 +66,14 @@ func (f *hostCluster) hostConfig(i int) HostConfig {
 func (f *hostCluster) startHost(i int, initial []Member) {
 	f.t.Helper()
 	var err error
-	if f.hosts[i], err = NewHost(f.hostConfig(i)); err != nil {
+	f.hosts[i], err = NewHost(f.hostConfig(i))
+	if err != nil {
 		f.t.Fatal(err)
 	}
 	f.machines[i] = &recordingMachine{}
-	f.groups[i], err = f.hosts[i].StartGroup(GroupConfig{ID: 1, Cell: "default", Initial: initial, Machine: f.machines[i], Tuning: snapshotTuning()})
+	f.groups[i], err = f.hosts[i].StartGroup(GroupConfig{
+		ID: 1, Cell: "default", Initial: initial, Machine: f.machines[i], Tuning: snapshotTuning(),
+	})
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -189,7 +199,8 @@ func TestGroupsReplicate(t *testing.T) {
 		if err := f.groups[l].TransferLeader(context.Background(), to); err != nil {
 			t.Errorf("transfer: %v", err)
 		}
-		if f.waitForLeader(); f.groups[l].Status().Leader != to {
+		f.waitForLeader()
+		if f.groups[l].Status().Leader != to {
 			t.Errorf("%v leads instead of %v", f.groups[l].Status().Leader, to)
 		}
 	})

@@ -55,14 +55,18 @@ func (s Incarnations) Add(cell string, group GroupID, number uint16) error {
 		return err
 	}
 	if group == 0 || group > maxIncarnationGroupID || number == 0 {
-		return fmt.Errorf("raftnode: invalid replica number %d or Raft group ID %v: neither may be 0, and the group ID must be at most %v", number, group, GroupID(maxIncarnationGroupID))
+		return fmt.Errorf("raftnode: invalid replica number %d or Raft group ID %v: neither may be 0, and the group ID must be at most %v",
+			number, group, GroupID(maxIncarnationGroupID))
 	}
 	if names, _ := s.dir.fs.List(path.Join(s.Dir(cell), logDirName)); len(names) > 0 {
-		return fmt.Errorf("raftnode: %s contains the log of a cell that this node's list of cells (file %q) does not have; nothing was changed: move that directory elsewhere", s.Dir(cell), identityFile)
+		return fmt.Errorf("raftnode: %s contains the log of a cell that this node's list of cells (file %q) does not have; nothing was changed: move that directory elsewhere",
+			s.Dir(cell), identityFile)
 	}
 	return s.updateIdentity(func(d *storedIdentity) error {
-		if len(d.Incarnations) >= maxIncarnations || slices.ContainsFunc(d.Incarnations, func(x Incarnation) bool { return x.Cell == cell || x.Group == group }) {
-			return fmt.Errorf("raftnode: cell %q or group %v already exists on this node, or the node has reached its limit of %d cells", cell, group, maxIncarnations)
+		if len(d.Incarnations) >= maxIncarnations ||
+			slices.ContainsFunc(d.Incarnations, func(x Incarnation) bool { return x.Cell == cell || x.Group == group }) {
+			return fmt.Errorf("raftnode: cell %q or group %v already exists on this node, or the node has reached its limit of %d cells",
+				cell, group, maxIncarnations)
 		}
 		d.Incarnations = append(d.Incarnations, Incarnation{Cell: cell, Group: group, Number: number})
 		return nil
@@ -91,7 +95,8 @@ func (s Incarnations) MarkForRemoval(group GroupID, version uint64) error {
 func (s Incarnations) Remove(group GroupID) error {
 	x, _ := s.find(group)
 	if !x.Condemned {
-		return fmt.Errorf("raftnode: the files of Raft group %v were not deleted, because this node's replica is not marked for removal", group)
+		return fmt.Errorf("raftnode: the files of Raft group %v were not deleted, because this node's replica is not marked for removal",
+			group)
 	}
 	dir := s.Dir(x.Cell)
 	for _, dir := range []string{path.Join(dir, logDirName), snapshotDir(dir), dir} {
@@ -162,7 +167,9 @@ func (s Incarnations) updateIdentity(f func(*storedIdentity) error) error {
 func (s Incarnations) checkStartable(cfg GroupConfig) (begun bool, err error) {
 	switch x, ok := s.find(cfg.ID); {
 	case !ok || x.Cell != cfg.Cell || x.Number != cfg.Stay || x.Condemned:
-		return false, fmt.Errorf("raftnode: this node does not have replica %d of Raft group %v (cell %q): it was never created here, or was removed", cfg.Stay, cfg.ID, cfg.Cell)
+		return false, fmt.Errorf(
+			"raftnode: this node does not have replica %d of Raft group %v (cell %q): it was never created here, or was removed",
+			cfg.Stay, cfg.ID, cfg.Cell)
 	case x.Differs != 0:
 		return false, fmt.Errorf("%w at entry %d", ErrStateDiverged, x.Differs)
 	default:
@@ -181,7 +188,8 @@ func findIncarnation(filesystem disk.FS, dir, cell string) (Incarnation, error) 
 			return x, nil
 		}
 	}
-	return Incarnation{}, fmt.Errorf("raftnode: %s has no data of cell %.80q: use the data directory of a node that hosts the cell", dir, cell)
+	return Incarnation{}, fmt.Errorf("raftnode: %s has no data of cell %.80q: use the data directory of a node that hosts the cell",
+		dir, cell)
 }
 
 // incarnationMembersChanged is [Host.membersChanged] for a managed group. Its members do not affect the peer connections, which
@@ -232,5 +240,6 @@ func (g *Group) recoverPanic(err *error) {
 // unreadable file affects only its own group.
 func DiskFailed(err error) bool {
 	var failed *fs.PathError
-	return errors.As(err, &failed) && !errors.Is(err, fs.ErrNotExist) && !slices.Contains([]string{"open", "read", "stat", "list"}, failed.Op)
+	return errors.As(err, &failed) && !errors.Is(err, fs.ErrNotExist) &&
+		!slices.Contains([]string{"open", "read", "stat", "list"}, failed.Op)
 }

@@ -34,7 +34,10 @@ const inviteTimeout = 5 * time.Second
 // be invited again until it has been added.
 func (h *Host) Invite(ctx context.Context, group GroupID, in Invitation) (Member, error) {
 	address := in.Address
-	q := probeRequest{Stage: stageMember, Invite: &inviteRequest{Name: in.Name, Level: in.Level, Learner: in.Learner, Members: h.memberAddresses(group)}}
+	q := probeRequest{
+		Stage:  stageMember,
+		Invite: &inviteRequest{Name: in.Name, Level: in.Level, Learner: in.Learner, Members: h.memberAddresses(group)},
+	}
 	b, err := json.Marshal(q)
 	if err != nil {
 		return Member{}, err
@@ -50,7 +53,8 @@ func (h *Host) Invite(ctx context.Context, group GroupID, in Invitation) (Member
 		case err == nil:
 			lastResponse = time.Now()
 		case time.Since(lastResponse) >= inviteTimeout || ctx.Err() != nil:
-			return Member{}, fmt.Errorf("%w: %s must be the peer address of a running node with an empty data directory: %w", ErrNotInvited, address, err)
+			return Member{}, fmt.Errorf("%w: %s must be the peer address of a running node with an empty data directory: %w",
+				ErrNotInvited, address, err)
 		}
 		select { // the node is still starting, so retry shortly
 		case <-time.After(100 * time.Millisecond):
@@ -91,7 +95,8 @@ func (h *Host) handleInvite(g *Group, in *inviteRequest) probeResponse {
 	case g.hadData || len(g.Status().Members) > 0:
 		a.RejectReason = "it already has data; a new member must start with an empty directory"
 	case in.Level > h.cfg.Level:
-		a.RejectReason = fmt.Sprintf("its version supports up to feature level %d, but the cluster is at level %d: upgrade it first", h.cfg.Level, in.Level)
+		a.RejectReason = fmt.Sprintf("its version supports up to feature level %d, but the cluster is at level %d: upgrade it first",
+			h.cfg.Level, in.Level)
 	}
 	if a.RejectReason != "" {
 		a.Stage = stageMember

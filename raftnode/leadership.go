@@ -203,7 +203,12 @@ func (l *leadership) startFastElection(now time.Duration, id NodeID) {
 	if err := l.node.ForgetLeader(); err != nil {
 		return
 	}
-	l.election = fastElection{attemptsLeft: maxFastCampaigns, nextAttemptAt: now + l.jitter(), lostLeader: id, ignoreUntil: now + l.cfg.Tuning.Tick}
+	l.election = fastElection{
+		attemptsLeft:  maxFastCampaigns,
+		nextAttemptAt: now + l.jitter(),
+		lostLeader:    id,
+		ignoreUntil:   now + l.cfg.Tuning.Tick,
+	}
 }
 
 // retryAfterTermRejection schedules one more campaign after a peer rejected a pre-vote because the peer knows a newer term. Raft
@@ -217,7 +222,8 @@ func (l *leadership) retryAfterTermRejection(now time.Duration) {
 
 // fromLostLeader reports whether m is a delayed message from the leader whose connection broke.
 func (l *leadership) fromLostLeader(now time.Duration, from NodeID, m *raftpb.Message) bool {
-	return l.election.attemptsLeft > 0 && from == l.election.lostLeader && now < l.election.ignoreUntil && m.GetTerm() <= l.log.hardState.GetTerm() &&
+	return l.election.attemptsLeft > 0 && from == l.election.lostLeader && now < l.election.ignoreUntil &&
+		m.GetTerm() <= l.log.hardState.GetTerm() &&
 		(m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp)
 }
 
@@ -305,7 +311,7 @@ func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 		return
 	}
 	p.slowCount++
-	if p.slowCount < maxSlowSyncs || l.transfer != nil || p.lastTransferAt != 0 && now-p.lastTransferAt < slowDiskTransferInterval {
+	if p.slowCount < maxSlowSyncs || l.transfer != nil || (p.lastTransferAt != 0 && now-p.lastTransferAt < slowDiskTransferInterval) {
 		return
 	}
 	l.cfg.Logger.Warn().Dur("sync", p.maxSyncTime).Int("syncs", p.slowCount).

@@ -227,7 +227,8 @@ func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
 	for i := range 5 {
 		answered := false
 		l.in.Transfers = []TransferRequest{{To: to, Done: func(err error) {
-			if answered = true; errors.Is(err, ErrTransferFailed) && errors.Is(err, ErrNotCaughtUp) {
+			answered = true
+			if errors.Is(err, ErrTransferFailed) && errors.Is(err, ErrNotCaughtUp) {
 				refused++
 			}
 		}}}

@@ -101,7 +101,9 @@ func (l *raftLog) withinWindow(index uint64) bool {
 
 // hasConfChangeAfter reports whether any entry after index is a membership change.
 func (l *raftLog) hasConfChangeAfter(index uint64) bool {
-	return slices.ContainsFunc(l.entries[max(index, l.baseIndex)-l.baseIndex:], func(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal })
+	return slices.ContainsFunc(l.entries[max(index, l.baseIndex)-l.baseIndex:], func(e *raftpb.Entry) bool {
+		return e.GetType() != raftpb.EntryNormal
+	})
 }
 
 // load fills the in-memory log with the entries found on disk. Entries older than the restored snapshot are kept for lagging

@@ -93,7 +93,8 @@ func TestTrimLogWithLaggingFollower(t *testing.T) {
 			c.runFor(100 * time.Millisecond)
 			trimIndex := leader.replica.snapshots.trimIndex
 			if trimIndex <= needed || log.baseIndex >= needed {
-				t.Fatalf("the budget ends at %d and the log starts after %d, but the follower needs entry %d", trimIndex, log.baseIndex, needed)
+				t.Fatalf("the budget ends at %d and the log starts after %d, but the follower needs entry %d",
+					trimIndex, log.baseIndex, needed)
 			}
 			c.runUntil("trimming the log", 10*time.Second, func() bool { return log.baseIndex >= trimIndex })
 			if hasTrimmed := follower.replica.log.lastIndex() >= trimIndex; hasTrimmed == cutOff {

@@ -35,7 +35,8 @@ func (m *recordingMachine) Apply(entries []Entry) error {
 			m.violations = append(m.violations, fmt.Sprintf("entry %d applied after %d", e.Index, m.index))
 		}
 		if m.leaderTerm != 0 && e.Term > m.leaderTerm {
-			m.violations = append(m.violations, fmt.Sprintf("leads in term %d and applies entry %d of term %d", m.leaderTerm, e.Index, e.Term))
+			m.violations = append(m.violations,
+				fmt.Sprintf("leads in term %d and applies entry %d of term %d", m.leaderTerm, e.Index, e.Term))
 		}
 		m.index, m.term = e.Index, e.Term
 		if e.Data != nil {

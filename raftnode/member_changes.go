@@ -107,7 +107,9 @@ func (c *memberChanges) propose(req ChangeRequest) error {
 		Context:    encodeChangeContext(number, req.Member),
 	}
 	if req.Replaces != 0 {
-		cc.Changes = append(cc.Changes, &raftpb.ConfChangeSingle{Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(req.Replaces))})
+		cc.Changes = append(cc.Changes, &raftpb.ConfChangeSingle{
+			Type: raftpb.ConfChangeRemoveNode.Enum(), NodeId: new(uint64(req.Replaces)),
+		})
 	}
 	if err := checkConfChange(c.applied.members.conf, cc); err != nil {
 		return fmt.Errorf("%w: %v %v: %w", ErrBadChange, req.Kind, req.Member.ID, err)
@@ -139,7 +141,9 @@ func (c *memberChanges) checkAllowed(now time.Duration, req ChangeRequest) error
 			return fmt.Errorf("%w: %v is already a member", ErrBadChange, id)
 		}
 		if c.applied.members.wasRemoved(id) {
-			return fmt.Errorf("%w: %v was removed from the cluster, and its id cannot be reused: add the node again with an empty data directory", ErrBadChange, id)
+			return fmt.Errorf(
+				"%w: %v was removed from the cluster, and its id cannot be reused: add the node again with an empty data directory",
+				ErrBadChange, id)
 		}
 		if len(c.applied.members.nodes) >= maxMembers || len(c.applied.members.removed) >= maxRemovedMembers {
 			return fmt.Errorf("%w: too many members: %d current and %d former (limits %d and %d)", ErrBadChange,

@@ -17,7 +17,9 @@ func (n *simNode) changeMembers(kind ChangeKind, m Member) error {
 	n.c.t.Helper()
 	var result error
 	done := false
-	n.in.Changes = append(n.in.Changes, ChangeRequest{Kind: kind, Member: m, Force: true, Done: func(err error) { result, done = err, true }})
+	n.in.Changes = append(n.in.Changes, ChangeRequest{
+		Kind: kind, Member: m, Force: true, Done: func(err error) { result, done = err, true },
+	})
 	n.due = n.c.now
 	n.c.runUntil(fmt.Sprintf("%v %v", kind, m.ID), 30*time.Second, func() bool { return done })
 	return result
@@ -152,7 +154,8 @@ func TestRemovedMemberIsNotHeard(t *testing.T) {
 		}})
 		n.runTurn()
 		if after := n.replica.Status(); after.Term != before.Term || after.Leader != before.Leader || n.replica.invalidMessages != refused {
-			t.Errorf("node %v: term %d and leader %v, then %d and %v; %d messages refused", n.id, before.Term, before.Leader, after.Term, after.Leader, n.replica.invalidMessages-refused)
+			t.Errorf("node %v: term %d and leader %v, then %d and %v; %d messages refused",
+				n.id, before.Term, before.Leader, after.Term, after.Leader, n.replica.invalidMessages-refused)
 		}
 	}
 }
@@ -201,7 +204,9 @@ func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 	c.runUntil("the next value", time.Second, func() bool { return slices.Contains(l.machine.values, "goes on") })
 	// A snapshot that somebody waits for is taken soon after there is room.
 	l.fs.ClearFaults()
-	c.runUntil("a snapshot for the learner", urgentRetryDelay+500*time.Millisecond, func() bool { return slices.Contains(learner.machine.values, "goes on") })
+	c.runUntil("a snapshot for the learner", urgentRetryDelay+500*time.Millisecond, func() bool {
+		return slices.Contains(learner.machine.values, "goes on")
+	})
 	c.runFor(time.Second)
 	if err := l.changeMembers(Promote, Member{ID: 4}); err != nil {
 		t.Errorf("promote a node that has all: %v", err)
@@ -219,7 +224,8 @@ func TestRemovedMemberIsNotNeeded(t *testing.T) {
 		gone, behind := c.nodeByID(l.id%4+1), c.nodeByID((l.id+1)%4+1)
 		done := false
 		l.in.Changes = append(l.in.Changes, ChangeRequest{Kind: Remove, Member: Member{ID: gone.id}, Force: true, Done: func(err error) {
-			if done = true; err != nil {
+			done = true
+			if err != nil {
 				t.Errorf("remove: %v", err)
 			}
 		}})
@@ -245,7 +251,8 @@ func TestRemoveBesideABrokenConnection(t *testing.T) {
 	gone, other := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
 	gone.crashNode(memdisk.KeepUnsynced(), true)
 	c.runFor(5 * time.Millisecond)
-	if err := l.replica.changes.checkAllowed(c.now, ChangeRequest{Kind: Remove, Member: Member{ID: other.id}, Force: true}); !errors.Is(err, ErrQuorum) {
+	err := l.replica.changes.checkAllowed(c.now, ChangeRequest{Kind: Remove, Member: Member{ID: other.id}, Force: true})
+	if !errors.Is(err, ErrQuorum) {
 		t.Errorf("remove the voter that is needed: %v", err)
 	}
 	if err := l.changeMembers(Remove, Member{ID: gone.id}); err != nil {
@@ -280,7 +287,9 @@ func TestReplace(t *testing.T) {
 	c.runFor(time.Second)
 	var outcome error
 	done := false
-	l.in.Changes = append(l.in.Changes, ChangeRequest{Kind: Promote, Member: m, Replaces: gone.id, Done: func(err error) { outcome, done = err, true }})
+	l.in.Changes = append(l.in.Changes, ChangeRequest{
+		Kind: Promote, Member: m, Replaces: gone.id, Done: func(err error) { outcome, done = err, true },
+	})
 	l.due = c.now
 	c.runUntil("the replacement", 10*time.Second, func() bool { return done })
 	if outcome != nil {

@@ -39,7 +39,8 @@ func newMembership(initial []Member) (membership, error) {
 	slices.SortFunc(m.nodes, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
 	for _, n := range m.nodes {
 		if n.Learner {
-			return membership{}, fmt.Errorf("raftnode: initial member %q (%v) is a learner: all initial members must be voters", n.Name, n.ID)
+			return membership{}, fmt.Errorf("raftnode: initial member %q (%v) is a learner: all initial members must be voters",
+				n.Name, n.ID)
 		}
 		if err := n.validate(); err != nil {
 			return membership{}, err
@@ -107,7 +108,10 @@ func (m membership) log(line *zerolog.Event) *zerolog.Event {
 	for _, kind := range [...]struct {
 		name string
 		ids  []uint64
-	}{{"voters", m.conf.GetVoters()}, {"outgoing", m.conf.GetVotersOutgoing()}, {"learners", m.conf.GetLearners()}, {"learners_next", m.conf.GetLearnersNext()}} {
+	}{
+		{"voters", m.conf.GetVoters()}, {"outgoing", m.conf.GetVotersOutgoing()}, {"learners", m.conf.GetLearners()},
+		{"learners_next", m.conf.GetLearnersNext()},
+	} {
 		if len(kind.ids) == 0 {
 			continue
 		}
@@ -207,7 +211,8 @@ func (m membership) encode() []byte {
 // decodeMembership is the inverse of encode. It rejects malformed input, and configurations that Raft cannot use.
 func decodeMembership(b []byte) (membership, error) {
 	if len(b) == 0 || b[0] != membershipVersion {
-		return membership{}, fmt.Errorf("raftnode: membership record of %d bytes has an unknown version, and this binary reads version %d: use the binary that wrote it, or a newer one", len(b), membershipVersion)
+		return membership{}, fmt.Errorf("raftnode: membership record of %d bytes has an unknown version, and this binary reads version %d: use the binary that wrote it, or a newer one",
+			len(b), membershipVersion)
 	}
 	r := record.NewReader(b[1:])
 	count := func(limit int) int {

@@ -86,7 +86,11 @@ var (
 // whenever the count reaches a power of two.
 func (r *Replica) validateMessage(from NodeID, m *raftpb.Message) bool {
 	err := messageValidator{
-		self: r.cfg.Node, term: r.log.hardState.GetTerm(), lastIndex: r.log.lastIndex(), lastHeartbeat: r.lastHeartbeat, members: r.applied.members,
+		self:          r.cfg.Node,
+		term:          r.log.hardState.GetTerm(),
+		lastIndex:     r.log.lastIndex(),
+		lastHeartbeat: r.lastHeartbeat,
+		members:       r.applied.members,
 	}.check(from, m)
 	if err == nil {
 		return true
@@ -155,7 +159,8 @@ func (c messageValidator) checkEnvelope(from NodeID, m *raftpb.Message) error {
 		return fmt.Errorf("unexpected nested messages: %d", len(m.GetResponses()))
 	case m.GetType() != raftpb.MsgSnap && m.GetSnapshot() != nil:
 		return fmt.Errorf("unexpected snapshot")
-	case m.GetType() != raftpb.MsgApp && m.GetType() != raftpb.MsgReadIndex && m.GetType() != raftpb.MsgReadIndexResp && len(m.GetEntries()) != 0:
+	case m.GetType() != raftpb.MsgApp && m.GetType() != raftpb.MsgReadIndex && m.GetType() != raftpb.MsgReadIndexResp &&
+		len(m.GetEntries()) != 0:
 		return fmt.Errorf("unexpected entries: %d", len(m.GetEntries()))
 	}
 	return nil
@@ -188,7 +193,8 @@ func (c messageValidator) checkContent(from NodeID, m *raftpb.Message) error {
 		return c.checkHeartbeatResponse(from, m)
 	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
 		if n := len(m.GetEntries()); n != 1 || m.GetEntries()[0] == nil || len(m.GetEntries()[0].GetData()) != readContextBytes {
-			return fmt.Errorf("a Raft read message has %d entries, but must have exactly one with a request ID of %d bytes", n, readContextBytes)
+			return fmt.Errorf("a Raft read message has %d entries, but must have exactly one with a request ID of %d bytes",
+				n, readContextBytes)
 		}
 		return c.checkMember(from)
 	}
@@ -206,7 +212,8 @@ func (c messageValidator) checkMember(from NodeID) error {
 func (c messageValidator) checkAppend(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	if term > m.GetTerm() {
-		return fmt.Errorf("the Raft message is inconsistent: its previous log entry has term %d, which is later than the message's own term", term)
+		return fmt.Errorf(
+			"the Raft message is inconsistent: its previous log entry has term %d, which is later than the message's own term", term)
 	}
 	if index > 1<<62 {
 		return fmt.Errorf("the Raft message's previous log index %d is out of range", index)
@@ -268,7 +275,8 @@ func (c messageValidator) checkSnapshot(m *raftpb.Message) error {
 // checkAppendResponse checks that a follower acknowledges only entries that this leader has.
 func (c messageValidator) checkAppendResponse(from NodeID, m *raftpb.Message) error {
 	if m.GetTerm() == c.term && (m.GetIndex() > c.lastIndex || m.GetRejectHint() > c.lastIndex) {
-		return fmt.Errorf("the peer acknowledges log entry %d (rejection hint %d), but this node's log ends at entry %d", m.GetIndex(), m.GetRejectHint(), c.lastIndex)
+		return fmt.Errorf("the peer acknowledges log entry %d (rejection hint %d), but this node's log ends at entry %d",
+			m.GetIndex(), m.GetRejectHint(), c.lastIndex)
 	}
 	return c.checkMember(from)
 }

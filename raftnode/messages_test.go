@@ -102,7 +102,7 @@ func TestBadMessagesAreRefused(t *testing.T) {
 				if m.GetTo() == 1 {
 					m.To = new(uint64(n.id))
 				}
-				if n.id == 2 && m.GetFrom() == 2 || name == "from myself" {
+				if (n.id == 2 && m.GetFrom() == 2) || name == "from myself" {
 					m.From = new(uint64(n.id%3 + 1))
 					if name == "from myself" {
 						m.From = new(uint64(n.id))
@@ -117,7 +117,11 @@ func TestBadMessagesAreRefused(t *testing.T) {
 				}
 			}
 			err := messageValidator{
-				self: n.id, term: n.replica.log.hardState.GetTerm(), lastIndex: n.replica.log.lastIndex(), lastHeartbeat: n.replica.lastHeartbeat, members: n.replica.applied.members,
+				self:          n.id,
+				term:          n.replica.log.hardState.GetTerm(),
+				lastIndex:     n.replica.log.lastIndex(),
+				lastHeartbeat: n.replica.lastHeartbeat,
+				members:       n.replica.applied.members,
 			}.check(from, m)
 			if !errors.Is(err, ErrBadMessage) {
 				t.Errorf("%s: %v", name, err)

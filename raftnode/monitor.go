@@ -40,7 +40,9 @@ func (g *Group) monitor() {
 			g.noLeaderReason.Store(nil)
 			continue
 		}
-		if leaderless++; leaderless >= int(leaderlessTimeout/monitorInterval) && leaderless%diagnoseEveryTicks == int(leaderlessTimeout/monitorInterval)%diagnoseEveryTicks {
+		leaderless++
+		if leaderless >= int(leaderlessTimeout/monitorInterval) &&
+			leaderless%diagnoseEveryTicks == int(leaderlessTimeout/monitorInterval)%diagnoseEveryTicks {
 			g.diagnoseNoLeader(s)
 		}
 	}
@@ -80,7 +82,8 @@ func (g *Group) diagnoseNoLeader(s Status) {
 func (h *Host) learnAddresses(members []Member) error {
 	changed := false
 	for _, m := range members {
-		if m.ID == 0 || m.ID == h.cfg.Identity.Node || m.Address == "" || len(m.Address) > maxAddressBytes || len(m.Name) > maxNameBytes || h.Removed(m.ID) {
+		if m.ID == 0 || m.ID == h.cfg.Identity.Node || m.Address == "" || len(m.Address) > maxAddressBytes ||
+			len(m.Name) > maxNameBytes || h.Removed(m.ID) {
 			continue
 		}
 		if h.registry.addressOf(m.ID).StartCount > 0 {
@@ -154,8 +157,9 @@ func (f *noLeaderDiagnosis) reason() string {
 	}
 	switch {
 	case f.foreignMember != "" && !f.knownAsMember:
-		return fmt.Sprintf("the cluster of %s does not know this node: it was restored from a backup or recreated after the data in %s was written. "+
-			"To join it, start this node with an empty directory", f.foreignMember, f.dir)
+		return fmt.Sprintf(
+			"the cluster of %s does not know this node: it was restored from a backup or recreated after the data in %s was written. "+
+				"To join it, start this node with an empty directory", f.foreignMember, f.dir)
 	case voters-len(f.votersWithoutData) <= voters/2:
 		return fmt.Sprintf("quorum lost: %s. Mount the disks again; if the data is permanently lost, %s", emptied, recover)
 	case voters-len(f.votersWithoutData)-len(unreachable) <= voters/2:
@@ -163,7 +167,9 @@ func (f *noLeaderDiagnosis) reason() string {
 		if len(f.votersWithoutData) > 0 {
 			text += "; " + emptied
 		}
-		return text + "; this node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost, " + recover
+		return text +
+			"; this node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost, " +
+			recover
 	}
 	return ""
 }

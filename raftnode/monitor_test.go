@@ -38,7 +38,10 @@ func TestFollow(t *testing.T) {
 		}
 		if len(h.dir.stored.InitializedCells) == 0 {
 			h.membersChanged(&Group{id: 1, cell: "default"}, []Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2", Address: "a:1"}}, nil)
-			if err := h.learnAddresses([]Member{{ID: 1, Name: "n1", Address: "own:1"}, {ID: 22, Name: "n2", Address: "a:2"}, {ID: 0, Address: "bad:1"}}); err != nil {
+			err := h.learnAddresses([]Member{
+				{ID: 1, Name: "n1", Address: "own:1"}, {ID: 22, Name: "n2", Address: "a:2"}, {ID: 0, Address: "bad:1"},
+			})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -55,25 +58,38 @@ func TestFollow(t *testing.T) {
 func TestTrouble(t *testing.T) {
 	members := []Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}, {ID: 3, Name: "n3"}, {ID: 4, Name: "copy", Learner: true}}
 	knows, empty := probeResponse{Stage: stageMember, SenderStatus: senderIsMember}, probeResponse{Stage: stageEmpty}
-	from := func(name string, a probeResponse) probeResponse { a.Name = name; return a }
+	from := func(name string, a probeResponse) probeResponse {
+		a.Name = name
+		return a
+	}
 	for name, x := range map[string]struct {
 		answers []probeResponse
 		says    string // empty: nothing
 	}{
-		"an election goes on":  {[]probeResponse{from("n2", knows), from("n3", knows)}, ""},
-		"one is away":          {[]probeResponse{from("n2", knows)}, ""},
-		"two are away":         {nil, "quorum lost: start n2, n3; this node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost, stop n1 and run on its machine: conch members recover --data-dir /data"},
-		"one lost its disk":    {[]probeResponse{from("n2", knows), from("n3", empty)}, ""},
-		"one lost, one away":   {[]probeResponse{from("n3", empty)}, "start n2; n3 has lost its data"},
-		"two lost their disks": {[]probeResponse{from("n2", empty), from("n3", probeResponse{Stage: stageJoining})}, "quorum lost: n2, n3 have lost their data"},
-		"a restored cell":      {[]probeResponse{from("n2", probeResponse{Stage: stageMember, SenderStatus: senderNotMember})}, "the cluster of n2 does not know this node: it was restored from a backup"},
-		"both":                 {[]probeResponse{from("n2", probeResponse{Stage: stageMember, SenderStatus: senderNotMember}), from("n3", knows)}, ""},
+		"an election goes on": {[]probeResponse{from("n2", knows), from("n3", knows)}, ""},
+		"one is away":         {[]probeResponse{from("n2", knows)}, ""},
+		"two are away":        {nil, "quorum lost: start n2, n3; this node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost, stop n1 and run on its machine: conch members recover --data-dir /data"},
+		"one lost its disk":   {[]probeResponse{from("n2", knows), from("n3", empty)}, ""},
+		"one lost, one away":  {[]probeResponse{from("n3", empty)}, "start n2; n3 has lost its data"},
+		"two lost their disks": {
+			[]probeResponse{from("n2", empty), from("n3", probeResponse{Stage: stageJoining})}, "quorum lost: n2, n3 have lost their data",
+		},
+		"a restored cell": {
+			[]probeResponse{from("n2", probeResponse{Stage: stageMember, SenderStatus: senderNotMember})},
+			"the cluster of n2 does not know this node: it was restored from a backup",
+		},
+		"both": {[]probeResponse{from("n2", probeResponse{Stage: stageMember, SenderStatus: senderNotMember}), from("n3", knows)}, ""},
 	} {
-		f := noLeaderDiagnosis{self: Identity{Node: 1, Name: "n1"}, dir: "/data", members: members, directoryIDOf: func(NodeID) (uint64, bool) { return 5, true }}
+		f := noLeaderDiagnosis{
+			self:          Identity{Node: 1, Name: "n1"},
+			dir:           "/data",
+			members:       members,
+			directoryIDOf: func(NodeID) (uint64, bool) { return 5, true },
+		}
 		for _, a := range x.answers {
 			f.add(a)
 		}
-		if got := f.reason(); !strings.Contains(got, x.says) || x.says == "" && got != "" {
+		if got := f.reason(); !strings.Contains(got, x.says) || (x.says == "" && got != "") {
 			t.Errorf("%s: %q, want %q", name, got, x.says)
 		}
 	}

@@ -36,7 +36,15 @@ type memTransport struct {
 func newMemNetwork() *memNetwork { return &memNetwork{ports: map[NodeID]*memTransport{}} }
 
 func (n *memNetwork) connect(self Identity, r Receiver) (Transport, error) {
-	p := &memTransport{net: n, self: self.Node, name: self.Name, directory: self.Directory, r: r, in: make(chan func(Receiver), 4096), stop: make(chan struct{})}
+	p := &memTransport{
+		net:       n,
+		self:      self.Node,
+		name:      self.Name,
+		directory: self.Directory,
+		r:         r,
+		in:        make(chan func(Receiver), 4096),
+		stop:      make(chan struct{}),
+	}
 	n.mu.Lock()
 	n.ports[self.Node] = p
 	n.mu.Unlock()

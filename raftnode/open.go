@@ -54,7 +54,8 @@ func openLog(cfg ReplicaConfig) (openedLog, error) {
 func (r *Replica) open() (err error) {
 	opened := r.cfg.openedLog
 	if opened.log == nil {
-		if opened, err = openLog(r.cfg); err != nil {
+		opened, err = openLog(r.cfg)
+		if err != nil {
 			return err
 		}
 	}
@@ -66,7 +67,8 @@ func (r *Replica) open() (err error) {
 	if found.Torn > 0 {
 		r.cfg.Logger.Info().Int64("bytes", found.Torn).Msg("truncated an incomplete write at the end of the log")
 	}
-	if r.log.hardState, err = parseHardState(found.State); err != nil {
+	r.log.hardState, err = parseHardState(found.State)
+	if err != nil {
 		return err
 	}
 	if found.Base == 0 && r.cfg.Begun {
@@ -90,7 +92,8 @@ func logIdentity(cluster uint64, group GroupID) uint64 {
 // initialize sets up a replica that has no data: either as an initial member, or as a new member that waits for a snapshot.
 func (r *Replica) initialize(found wal.Contents) error {
 	if len(found.Entries) > 0 {
-		return fmt.Errorf("raftnode: the log of group %v starts at entry %d, but the snapshot before it is missing: restore the directory from an intact copy of this node's latest state", r.cfg.Group, found.Entries[0].Index)
+		return fmt.Errorf("raftnode: the log of group %v starts at entry %d, but the snapshot before it is missing: restore the directory from an intact copy of this node's latest state",
+			r.cfg.Group, found.Entries[0].Index)
 	}
 	if len(r.cfg.Initial) == 0 {
 		// A new member of a running group: its leader will send a snapshot.
@@ -130,7 +133,9 @@ func (r *Replica) initialize(found wal.Contents) error {
 		return fmt.Errorf("raftnode: cannot bootstrap group %v: %w", r.cfg.Group, err)
 	}
 	r.log.hardState = newHardState(term, 0, index)
-	err = r.log.disk.wal.Append(wal.Batch{State: appendHardState(nil, r.log.hardState), Mark: wal.Mark{Index: index, Term: term}, Sync: true})
+	err = r.log.disk.wal.Append(wal.Batch{
+		State: appendHardState(nil, r.log.hardState), Mark: wal.Mark{Index: index, Term: term}, Sync: true,
+	})
 	if err != nil {
 		return fmt.Errorf("raftnode: cannot bootstrap group %v: %w", r.cfg.Group, err)
 	}

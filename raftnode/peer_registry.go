@@ -61,7 +61,9 @@ func openPeerRegistry(filesystem disk.FS, dir string) (*peerRegistry, error) {
 		return nil, err
 	}
 	if s.Version != 1 {
-		return nil, fmt.Errorf("raftnode: %s has format version %d, but this binary reads version 1: use the binary that wrote it, or a newer one", name, s.Version)
+		return nil, fmt.Errorf(
+			"raftnode: %s has format version %d, but this binary reads version 1: use the binary that wrote it, or a newer one",
+			name, s.Version)
 	}
 	for node, directory := range s.Directories {
 		id, err1 := strconv.ParseUint(node, 16, 64)
@@ -143,7 +145,7 @@ func (a *peerRegistry) updateAddress(node NodeID, w storedAddress) (updated bool
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	old, known := a.addresses[node]
-	if w.StartCount < old.StartCount || w == old || !known && len(a.addresses) >= maxMembers {
+	if w.StartCount < old.StartCount || w == old || (!known && len(a.addresses) >= maxMembers) {
 		return false, nil
 	}
 	a.addresses[node] = w

@@ -103,7 +103,8 @@ func TestAdmissionIsDurable(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs.Crash(memdisk.DropUnsynced())
-	if a, err = openPeerRegistry(fs, "/data"); err != nil {
+	a, err = openPeerRegistry(fs, "/data")
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := a.admit(2, 23); !errors.Is(err, ErrOtherDirectory) {
@@ -150,7 +151,8 @@ func TestExpelledNodeEnds(t *testing.T) {
 			t.Errorf("it ended with: %v", err)
 		}
 		// Nor does another group run there any more.
-		if _, err := f.hosts[0].StartGroup(GroupConfig{ID: 2, Cell: "other", Initial: f.initialMembers(), Machine: &recordingMachine{}}); !errors.Is(err, ErrOtherDirectory) {
+		_, err := f.hosts[0].StartGroup(GroupConfig{ID: 2, Cell: "other", Initial: f.initialMembers(), Machine: &recordingMachine{}})
+		if !errors.Is(err, ErrOtherDirectory) {
 			t.Errorf("another group: %v", err)
 		}
 		f.stopHost(0)
@@ -222,7 +224,10 @@ func TestLostDataIsNotBegunAgain(t *testing.T) {
 		lose func(t *testing.T, fs *memdisk.Disk)
 		want string
 	}{
-		{"log", func(t *testing.T, fs *memdisk.Disk) { remove(t, fs, "/data/cells/default/log") }, "votes and acknowledged entries are lost"},
+		{
+			"log", func(t *testing.T, fs *memdisk.Disk) { remove(t, fs, "/data/cells/default/log") },
+			"votes and acknowledged entries are lost",
+		},
 		{"log and snapshots", func(t *testing.T, fs *memdisk.Disk) {
 			remove(t, fs, "/data/cells/default/log")
 			remove(t, fs, "/data/cells/default/snapshots")
@@ -241,7 +246,13 @@ func TestLostDataIsNotBegunAgain(t *testing.T) {
 				x.lose(t, f.fs[0])
 				h, err := NewHost(f.hostConfig(0))
 				if err == nil {
-					_, err = h.StartGroup(GroupConfig{ID: 1, Cell: "default", Initial: f.initialMembers(), Machine: &recordingMachine{}, Tuning: snapshotTuning()})
+					_, err = h.StartGroup(GroupConfig{
+						ID:      1,
+						Cell:    "default",
+						Initial: f.initialMembers(),
+						Machine: &recordingMachine{},
+						Tuning:  snapshotTuning(),
+					})
 					_ = h.Close()
 				}
 				if err == nil || !strings.Contains(err.Error(), x.want) {

@@ -31,7 +31,7 @@ type quorumCount struct{ voters, reachable, required int }
 func (a responseTimes) countQuorum(voters []NodeID, self NodeID, now time.Duration) quorumCount {
 	q := quorumCount{voters: len(voters), required: len(voters)/2 + 1}
 	for _, id := range voters {
-		if at, heard := a[id]; id == self || heard && now-at <= livenessWindow {
+		if at, heard := a[id]; id == self || (heard && now-at <= livenessWindow) {
 			q.reachable++
 		}
 	}

@@ -41,7 +41,8 @@ func TestQuorumRule(t *testing.T) {
 		if tt.joins != 0 {
 			heard[tt.joins] = now // a learner that has caught up
 		}
-		if err := heard.checkQuorumAfterChange(voters, votersAfter(voters, tt.joins, tt.leaves), 1, now, tt.force); !errors.Is(err, tt.want) {
+		err := heard.checkQuorumAfterChange(voters, votersAfter(voters, tt.joins, tt.leaves), 1, now, tt.force)
+		if !errors.Is(err, tt.want) {
 			t.Errorf("%s: %v, want %v", tt.what, err, tt.want)
 		}
 	}

@@ -142,7 +142,8 @@ func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 			return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return slices.Contains(n.machine.values, "new") })
 		})
 		if l.machine.leaderTerm == 0 || slices.Contains(l.machine.values, "new") {
-			t.Fatalf("seed %d: node %v leads term %d and has %q: it was to have noticed nothing", seed, l.id, l.machine.leaderTerm, l.machine.values)
+			t.Fatalf("seed %d: node %v leads term %d and has %q: it was to have noticed nothing",
+				seed, l.id, l.machine.leaderTerm, l.machine.values)
 		}
 		result := errors.New("no answer")
 		l.in.Reads = append(l.in.Reads, func(err error) { result = err })
@@ -201,7 +202,9 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 					voter.slow = slowSync
 					c.blockLinks(1, 2)
 					voter.proposeValues("new")
-					c.runUntil("the write is acknowledged", time.Second, func() bool { return slices.Contains(voter.machine.values, "new") })
+					c.runUntil("the write is acknowledged", time.Second, func() bool {
+						return slices.Contains(voter.machine.values, "new")
+					})
 					voter.crashNode(memdisk.KeepUnsynced(), false)
 					c.runFor(100*time.Millisecond + time.Duration(seed)*20*time.Millisecond)
 					c.unblockLinks()
@@ -211,7 +214,8 @@ func TestReadsAfterRestartOfSingleVoter(t *testing.T) {
 					n.in.Reads = append(n.in.Reads, func(err error) {
 						done = true
 						if err != nil || !slices.Contains(n.machine.values, "new") {
-							t.Errorf("the read returned error %v at a state that ends with %q, want the acknowledged write", err, n.machine.values[len(n.machine.values)-1:])
+							t.Errorf("the read returned error %v at a state that ends with %q, want the acknowledged write",
+								err, n.machine.values[len(n.machine.values)-1:])
 						}
 					})
 					n.due = c.now

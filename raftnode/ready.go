@@ -106,7 +106,8 @@ func (r *Replica) updateState(rd raft.Ready) (voted bool) {
 		return voted
 	}
 	l := &r.leadership
-	r.cfg.Logger.Info().Stringer("role", l.role).Stringer("leader", l.leader).Str("leader_name", l.applied.members.name(l.leader)).Uint64("term", r.log.hardState.GetTerm()).Msg("leader changed")
+	r.cfg.Logger.Info().Stringer("role", l.role).Stringer("leader", l.leader).Str("leader_name", l.applied.members.name(l.leader)).
+		Uint64("term", r.log.hardState.GetTerm()).Msg("leader changed")
 	r.reads.cancelRound()
 	if l.role != Leader {
 		clear(r.snapshotSends.holds)

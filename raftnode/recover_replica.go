@@ -30,7 +30,16 @@ func (s StoppedReplica) Recover(index, term uint64, state SnapshotSource, unknow
 	}
 	slices.Sort(removed)
 	next.removed = slices.DeleteFunc(slices.Compact(removed), func(other NodeID) bool { return other == self })
-	cfg := RestoreConfig{Identity: id, FS: disk.OS{}, Dir: s.dir, Group: s.Stay.Group, Cell: s.Stay.Cell, Index: index, Term: term, State: state}
+	cfg := RestoreConfig{
+		Identity: id,
+		FS:       disk.OS{},
+		Dir:      s.dir,
+		Group:    s.Stay.Group,
+		Cell:     s.Stay.Cell,
+		Index:    index,
+		Term:     term,
+		State:    state,
+	}
 	return cfg.write(next)
 }
 

@@ -210,7 +210,8 @@ func runRandomFaults(t *testing.T, seed uint64) {
 			if n.isUp() { // The node crashes in the middle of its next work.
 				left := c.rng.IntN(30)
 				n.fs.SetHook(func(memdisk.Op) error {
-					if left--; left < 0 {
+					left--
+					if left < 0 {
 						n.fs.Crash(memdisk.TearLast(c.rng))
 						n.fs.SetHook(nil)
 						return memdisk.ErrCrashed

@@ -143,7 +143,8 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 		return nil, err
 	}
 	if cfg.Cluster == 0 || cfg.Group == 0 || cfg.Node == 0 || cfg.Node >= maxNodeID {
-		return nil, fmt.Errorf("raftnode: invalid identity (cluster %x, group %v, node %v): none may be 0, and the node id must be at most %v",
+		return nil, fmt.Errorf(
+			"raftnode: invalid identity (cluster %x, group %v, node %v): none may be 0, and the node id must be at most %v",
 			cfg.Cluster, cfg.Group, cfg.Node, maxNodeID-1)
 	}
 	if cfg.Background == nil {
@@ -172,8 +173,21 @@ func NewReplica(cfg ReplicaConfig) (*Replica, error) {
 	}
 	r.node = node
 	r.snapshotSends = snapshotSends{cfg: &r.cfg, node: node, applied: &r.applied, holds: map[NodeID]compactionHold{}}
-	r.leadership = leadership{cfg: &r.cfg, node: node, log: &r.log, applied: &r.applied, disk: slowDiskDetector{ackedAt: map[NodeID]time.Duration{}}}
-	r.changes = memberChanges{cfg: &r.cfg, node: node, log: &r.log, applied: &r.applied, leadership: &r.leadership, lastResponses: responseTimes{}}
+	r.leadership = leadership{
+		cfg:     &r.cfg,
+		node:    node,
+		log:     &r.log,
+		applied: &r.applied,
+		disk:    slowDiskDetector{ackedAt: map[NodeID]time.Duration{}},
+	}
+	r.changes = memberChanges{
+		cfg:           &r.cfg,
+		node:          node,
+		log:           &r.log,
+		applied:       &r.applied,
+		leadership:    &r.leadership,
+		lastResponses: responseTimes{},
+	}
 	r.reserve = reserveGuard{self: cfg.Node, node: node, log: &r.log, applied: &r.applied, fullFollowers: map[NodeID]struct{}{}}
 	r.leadership.role = r.leadership.passiveRole()
 	if cfg.MembersChanged != nil {
@@ -298,11 +312,25 @@ type FollowerStatus struct {
 // Status returns the current status of the replica.
 func (r *Replica) Status() Status {
 	s := Status{
-		Node: r.cfg.Node, Role: r.leadership.role, Term: r.log.hardState.GetTerm(), Leader: r.leadership.leader, Leading: r.leadership.leading,
-		First: r.log.baseIndex + 1, Last: r.log.lastIndex(), Commit: r.log.hardState.GetCommit(), Applied: r.applied.index,
-		Members: r.applied.members.members(), Joint: r.applied.members.isJoint(), Settled: r.leadership.leading && r.changes.configPropagated,
-		Voters: nodeIDs(r.applied.members.conf.GetVoters()), Outgoing: nodeIDs(r.applied.members.conf.GetVotersOutgoing()),
-		Reads: r.reads.count(), Refused: r.invalidMessages, Full: r.droppedBatches, Late: r.lateTurns, Log: r.log.disk.Stats(),
+		Node:     r.cfg.Node,
+		Role:     r.leadership.role,
+		Term:     r.log.hardState.GetTerm(),
+		Leader:   r.leadership.leader,
+		Leading:  r.leadership.leading,
+		First:    r.log.baseIndex + 1,
+		Last:     r.log.lastIndex(),
+		Commit:   r.log.hardState.GetCommit(),
+		Applied:  r.applied.index,
+		Members:  r.applied.members.members(),
+		Joint:    r.applied.members.isJoint(),
+		Settled:  r.leadership.leading && r.changes.configPropagated,
+		Voters:   nodeIDs(r.applied.members.conf.GetVoters()),
+		Outgoing: nodeIDs(r.applied.members.conf.GetVotersOutgoing()),
+		Reads:    r.reads.count(),
+		Refused:  r.invalidMessages,
+		Full:     r.droppedBatches,
+		Late:     r.lateTurns,
+		Log:      r.log.disk.Stats(),
 	}
 	if len(r.snapshots.files) > 0 {
 		s.Snapshot = r.snapshots.files[0].index

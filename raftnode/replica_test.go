@@ -27,7 +27,8 @@ func TestElectsAndReplicates(t *testing.T) {
 
 func TestOneVoterLeadsAtOnce(t *testing.T) {
 	c := newSimCluster(t, 1, 1, smallTuning())
-	if d := c.runUntil("leading", time.Second, func() bool { return c.nodes[0].machine.leaderTerm != 0 }); d > 2*writeDuration { // its vote, and its first entry
+	// The leader syncs its vote and its first entry.
+	if d := c.runUntil("leading", time.Second, func() bool { return c.nodes[0].machine.leaderTerm != 0 }); d > 2*writeDuration {
 		t.Errorf("it took %v", d)
 	}
 }

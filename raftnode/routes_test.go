@@ -14,7 +14,9 @@ func TestRoutes(t *testing.T) {
 	replicaOn := func(node, other NodeID, stay uint16) *Group {
 		h := &Host{cfg: HostConfig{Identity: Identity{Node: node}}, groups: map[GroupID]*Group{}}
 		h.indexNodeIDs(map[NodeID][]string{other: nil})
-		h.groups[maxIncarnationGroupID] = &Group{id: maxIncarnationGroupID, host: h, self: ReplicaID(node, stay), cfg: GroupConfig{Stay: stay}}
+		h.groups[maxIncarnationGroupID] = &Group{
+			id: maxIncarnationGroupID, host: h, self: ReplicaID(node, stay), cfg: GroupConfig{Stay: stay},
+		}
 		return h.groups[maxIncarnationGroupID]
 	}
 	from, to := replicaOn(a, b, 65535), replicaOn(b, a, 4)
@@ -42,7 +44,8 @@ func TestRoutes(t *testing.T) {
 	if g != to {
 		t.Fatal("it does not arrive")
 	}
-	if g.restoreReplicaIDs(id, sent); !proto.Equal(sent, m) {
+	g.restoreReplicaIDs(id, sent)
+	if !proto.Equal(sent, m) {
 		t.Errorf("%v arrives as %v", m, sent)
 	}
 	if g, _ := replicaOn(b, a, 5).host.resolveSender(group, a); g != nil {

@@ -63,7 +63,8 @@ func (s *snapshotSends) handleResult(now time.Duration, end SnapshotResult) {
 		return
 	}
 	if end.Err != nil {
-		s.cfg.Logger.Warn().Stringer("to", end.To).Str("to_name", s.applied.members.name(end.To)).Uint64("index", end.Index).Err(end.Err).Msg("snapshot transfer failed")
+		s.cfg.Logger.Warn().Stringer("to", end.To).Str("to_name", s.applied.members.name(end.To)).Uint64("index", end.Index).Err(end.Err).
+			Msg("snapshot transfer failed")
 		delete(s.holds, end.To)
 		s.node.ReportSnapshot(uint64(end.To), raft.SnapshotFailure)
 		return
@@ -182,7 +183,8 @@ func Spool(fs disk.FS, dir string, cluster uint64, group GroupID, m *raftpb.Mess
 		w.Abort()
 		return "", err
 	}
-	if path, err = w.Commit(); err != nil {
+	path, err = w.Commit()
+	if err != nil {
 		return "", fmt.Errorf("raftnode: cannot receive a snapshot: %w", err)
 	}
 	return path, nil

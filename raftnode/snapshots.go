@@ -181,7 +181,7 @@ func (s *snapshotStore) retryAfter() time.Duration {
 
 // snapshotDue reports whether a new snapshot is worth its cost, or needed by a member.
 func (s *snapshotStore) snapshotDue(now time.Duration) bool {
-	if len(s.files) == 0 || !s.supersedes(s.applied.index) || s.diskFull && now < s.diskFullAt+s.retryAfter() {
+	if len(s.files) == 0 || !s.supersedes(s.applied.index) || (s.diskFull && now < s.diskFullAt+s.retryAfter()) {
 		return false
 	}
 	// A follower may need a new snapshot, for example because the newest snapshot does not list that follower as a member.
@@ -347,8 +347,9 @@ func (s *snapshotStore) loadNewest(entries []wal.Entry, base uint64) (snapshotFi
 	if len(failures) > 1 {
 		failures = failures[1:]
 	}
-	return snapshotFile{}, fmt.Errorf("raftnode: group %v has no usable snapshot, and its log starts at %d: restore the snapshots from an intact copy: %w",
-		s.cfg.Group, base, errors.Join(failures...))
+	return snapshotFile{},
+		fmt.Errorf("raftnode: group %v has no usable snapshot, and its log starts at %d: restore the snapshots from an intact copy: %w",
+			s.cfg.Group, base, errors.Join(failures...))
 }
 
 // load restores the machine and the members from a snapshot.

@@ -31,9 +31,18 @@ func newSnapshotNode(t *testing.T, pause time.Duration, syncEvery int64) *snapsh
 	tuning.SnapshotBytes, tuning.SnapshotPause, tuning.SnapshotSync = 10<<20, pause, syncEvery
 	var err error
 	k.Replica, err = NewReplica(ReplicaConfig{
-		Cluster: 7, Group: 1, Node: 1, FS: k.fs, Dir: "/data/g", Initial: []Member{{ID: 1, Name: "n1", Address: "n1:1"}},
-		Machine: k.machine, Outbox: &simNode{c: &simCluster{t: t}, id: 1}, Background: func(f func()) { k.background = append(k.background, f) },
-		Tuning: tuning, Rand: rand.New(rand.NewPCG(1, 2)), Logger: zerolog.Nop(),
+		Cluster:    7,
+		Group:      1,
+		Node:       1,
+		FS:         k.fs,
+		Dir:        "/data/g",
+		Initial:    []Member{{ID: 1, Name: "n1", Address: "n1:1"}},
+		Machine:    k.machine,
+		Outbox:     &simNode{c: &simCluster{t: t}, id: 1},
+		Background: func(f func()) { k.background = append(k.background, f) },
+		Tuning:     tuning,
+		Rand:       rand.New(rand.NewPCG(1, 2)),
+		Logger:     zerolog.Nop(),
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -96,7 +105,8 @@ func TestPiecesAreApart(t *testing.T) {
 		if out.Busy || out.Next != k.now+pause {
 			t.Fatalf("it is %v: the next turn is to be at %v, at once: %v", k.now, out.Next, out.Busy)
 		}
-		if out = k.runTurn(t, 0); k.snapshots.writer.unsyncedBytes != one {
+		out = k.runTurn(t, 0)
+		if k.snapshots.writer.unsyncedBytes != one {
 			t.Fatalf("%d bytes were written in one pause, the first time %d", k.snapshots.writer.unsyncedBytes, one)
 		}
 	}
@@ -109,7 +119,8 @@ func TestPiecesAreApart(t *testing.T) {
 		t.Errorf("with three quarters of the next snapshot's entries applied the next piece is due at %v, not at %v", out.Next, want)
 	}
 	k.snapshots.bytesSinceSnapshot = 2 * k.cfg.Tuning.SnapshotBytes
-	if out = k.runTurn(t, pause); !out.Busy {
+	out = k.runTurn(t, pause)
+	if !out.Busy {
 		t.Errorf("the next snapshot is due, and this one waits until %v", out.Next)
 	}
 }
@@ -122,7 +133,8 @@ func TestPartsAreSynced(t *testing.T) {
 		out := k.runTurn(t, 0)
 		if k.snapshots.writer != nil && k.snapshots.writer.syncing != nil {
 			syncs++
-			if out = k.runTurn(t, 0); out.Busy {
+			out = k.runTurn(t, 0)
+			if out.Busy {
 				t.Fatal("it asks for turns while it waits for the disk")
 			}
 			k.runBackground()
@@ -184,7 +196,7 @@ func TestFailedSyncOfAPart(t *testing.T) {
 		k.runBackground()
 		k.fs.SetHook(nil)
 		_, err := k.Turn(k.now, Inputs{})
-		if full := failure == syscall.ENOSPC; full != (err == nil) || !full && !errors.Is(err, failure) {
+		if full := failure == syscall.ENOSPC; full != (err == nil) || (!full && !errors.Is(err, failure)) {
 			t.Fatalf("%v ends in %v", failure, err)
 		}
 		if k.hasTemporaryFile(t) || k.snapshots.writer != nil {

@@ -54,7 +54,8 @@ func readStopped(dir string, group GroupID, cell string, machine Machine) (s Sto
 	defer lock.Close()
 	self := id.Node
 	if group == 0 {
-		if s.Stay, err = findIncarnation(filesystem, dir, cell); err != nil {
+		s.Stay, err = findIncarnation(filesystem, dir, cell)
+		if err != nil {
 			return s, err
 		}
 		group, self = s.Stay.Group, ReplicaID(self, s.Stay.Number)
@@ -87,10 +88,12 @@ func readStopped(dir string, group GroupID, cell string, machine Machine) (s Sto
 // LockStopped locks the data directory of a stopped node until the returned lock is closed. It fails if the node is running.
 func LockStopped(filesystem disk.FS, dir string) (id Identity, lock io.Closer, err error) {
 	d := &dataDir{fs: filesystem, path: dir}
-	if id, err = d.readIdentity(); err != nil {
+	id, err = d.readIdentity()
+	if err != nil {
 		return id, nil, err
 	}
-	if lock, err = filesystem.Lock(path.Join(dir, lockFile)); err != nil {
+	lock, err = filesystem.Lock(path.Join(dir, lockFile))
+	if err != nil {
 		return id, nil, fmt.Errorf("raftnode: cannot read data directory %s while a node is using it: %w", dir, err)
 	}
 	return id, lock, nil

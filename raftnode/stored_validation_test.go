@@ -90,7 +90,9 @@ func TestLoadedSnapshotMustMatchLog(t *testing.T) {
 	}{
 		"another cluster": {func(c *ReplicaConfig) { c.Cluster++ }, foreign},
 		"another group":   {func(c *ReplicaConfig) { c.Group++ }, foreign},
-		"another state":   {func(c *ReplicaConfig) { c.Machine = laggingMachine{&recordingMachine{}} }, fmt.Sprintf("is at index %d", index-1)},
+		"another state": {
+			func(c *ReplicaConfig) { c.Machine = laggingMachine{&recordingMachine{}} }, fmt.Sprintf("is at index %d", index-1),
+		},
 	} {
 		*store.cfg = original
 		tt.change(store.cfg)

@@ -122,7 +122,8 @@ func (r *Replica) turn(now time.Duration, in Inputs) (Outputs, error) {
 		out.Busy = out.Busy || at <= now
 		out.Next = min(out.Next, at)
 	}
-	if at := r.lastBatch.proposedAt + r.maxBatchDelay(); r.leadership.leading && now < at && !r.log.disk.running && r.shouldDelayProposals(now) {
+	at := r.lastBatch.proposedAt + r.maxBatchDelay()
+	if r.leadership.leading && now < at && !r.log.disk.running && r.shouldDelayProposals(now) {
 		out.Next = min(out.Next, at)
 	}
 	if len(r.delayedCommits.messages) > 0 {
@@ -185,7 +186,7 @@ func (r *Replica) tick(now time.Duration) {
 
 // beginReads starts the next round of reads if a leader is known.
 func (r *Replica) beginReads(now time.Duration) {
-	if r.leadership.leader == 0 || r.leadership.role == Leader && !r.leadership.leading {
+	if r.leadership.leader == 0 || (r.leadership.role == Leader && !r.leadership.leading) {
 		return
 	}
 	if ctx := r.reads.startRound(now); ctx != nil {
@@ -279,6 +280,6 @@ func (r *Replica) shouldDelayProposals(now time.Duration) bool {
 	if now-r.lastBatch.proposedAt >= r.maxBatchDelay() {
 		return false
 	}
-	return r.reserve.inUse || r.lastBatch.bytes >= largeBatchBytes &&
-		r.log.hardState.GetCommit() < r.lastBatch.lastIndex && r.node.BasicStatus().GetCommit() < r.lastBatch.lastIndex
+	return r.reserve.inUse || (r.lastBatch.bytes >= largeBatchBytes &&
+		r.log.hardState.GetCommit() < r.lastBatch.lastIndex && r.node.BasicStatus().GetCommit() < r.lastBatch.lastIndex)
 }

@@ -231,7 +231,13 @@ func TestTurnForTheMachine(t *testing.T) {
 
 func TestSuperseded(t *testing.T) {
 	app := func(to, index, commit uint64, entries int) *raftpb.Message {
-		return &raftpb.Message{Type: raftpb.MsgApp.Enum(), To: new(to), Index: new(index), Commit: new(commit), Entries: make([]*raftpb.Entry, entries)}
+		return &raftpb.Message{
+			Type:    raftpb.MsgApp.Enum(),
+			To:      new(to),
+			Index:   new(index),
+			Commit:  new(commit),
+			Entries: make([]*raftpb.Entry, entries),
+		}
 	}
 	for _, c := range []struct {
 		what  string

@@ -48,8 +48,17 @@ func TestTuningLimits(t *testing.T) {
 func TestReplicaValidatesTuning(t *testing.T) {
 	for ticks, want := range map[int]string{4: "", 3: "election ticks is 3"} {
 		cfg := ReplicaConfig{
-			Cluster: 7, Group: 1, Node: 1, FS: memdisk.New(), Dir: "/g", Initial: []Member{{ID: 1}},
-			Machine: &recordingMachine{}, Outbox: &actionLog{}, Tuning: smallTuning(), Rand: rand.New(rand.NewPCG(1, 1)), Logger: zerolog.Nop(),
+			Cluster: 7,
+			Group:   1,
+			Node:    1,
+			FS:      memdisk.New(),
+			Dir:     "/g",
+			Initial: []Member{{ID: 1}},
+			Machine: &recordingMachine{},
+			Outbox:  &actionLog{},
+			Tuning:  smallTuning(),
+			Rand:    rand.New(rand.NewPCG(1, 1)),
+			Logger:  zerolog.Nop(),
 		}
 		cfg.Tuning.ElectionTicks = ticks
 		r, err := NewReplica(cfg)
@@ -70,7 +79,13 @@ func TestHostIdentityIsValidated(t *testing.T) {
 			{Cluster: 7, Node: maxNodeID}:                    "invalid identity",
 			{Cluster: 7, Node: 1, Name: longest + "n"}:       "invalid identity",
 		} {
-			h, err := NewHost(HostConfig{Identity: identity, Dir: "/data", FS: memdisk.New(), Transport: newMemNetwork().connect, Logger: zerolog.Nop()})
+			h, err := NewHost(HostConfig{
+				Identity:  identity,
+				Dir:       "/data",
+				FS:        memdisk.New(),
+				Transport: newMemNetwork().connect,
+				Logger:    zerolog.Nop(),
+			})
 			if err == nil {
 				err = h.Close()
 			}
@@ -141,7 +156,9 @@ func TestLogBounds(t *testing.T) {
 			t.Errorf("Term(%d): got %v, want %v", index, err, want)
 		}
 	}
-	for span, want := range map[[2]uint64]error{{5, 6}: nil, {4, 6}: raft.ErrCompacted, {5, 7}: raft.ErrUnavailable, {5, 5}: raft.ErrUnavailable} {
+	for span, want := range map[[2]uint64]error{
+		{5, 6}: nil, {4, 6}: raft.ErrCompacted, {5, 7}: raft.ErrUnavailable, {5, 5}: raft.ErrUnavailable,
+	} {
 		if _, err := l.Entries(span[0], span[1], 1<<20); err != want {
 			t.Errorf("Entries(%d, %d): got %v, want %v", span[0], span[1], err, want)
 		}

@@ -146,7 +146,8 @@ func (d *diskLog) add(entries []*raftpb.Entry, acks []*raftpb.Message) {
 	}
 	w.bytes += entryBytes(entries)
 	d.syncNeeded = d.syncNeeded || len(entries) > 0
-	if d.pendingAcks = append(d.pendingAcks, acks...); !d.syncNeeded {
+	d.pendingAcks = append(d.pendingAcks, acks...)
+	if !d.syncNeeded {
 		d.coveredAcks = len(d.pendingAcks)
 	}
 }
@@ -251,7 +252,7 @@ func (d *diskLog) Release(index uint64) error { return d.wait().Release(index) }
 
 // finish writes the pending data and seals the log, so that the next start can detect corruption of the last frame.
 func (d *diskLog) finish() error {
-	if log := d.wait(); log.Full() || !d.unsealed && !d.syncNeeded && len(d.next.state) == 0 {
+	if log := d.wait(); log.Full() || (!d.unsealed && !d.syncNeeded && len(d.next.state) == 0) {
 		return d.err
 	}
 	d.next.seal = true

@@ -89,11 +89,13 @@ func TestPromisesWaitForTheirOwnSync(t *testing.T) {
 func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
 	r, d, _, turn := heldFollower(t)
 	err := errors.Join(
-		turn(appendMessage(2, 2, 1, 1, 1, "a", "lost")), turn(appendMessage(2, 2, 3, 2, 1, "lost too")), turn(appendMessage(3, 3, 2, 2, 3, "b")), turn())
+		turn(appendMessage(2, 2, 1, 1, 1, "a", "lost")), turn(appendMessage(2, 2, 3, 2, 1, "lost too")),
+		turn(appendMessage(3, 3, 2, 2, 3, "b")), turn())
 	if err != nil {
 		t.Fatal(err)
 	}
-	d.expectActions(t, "the turn waits for a new term", "sync", "send MsgAppResp", "sync", "send MsgAppResp", "send MsgAppResp", "apply a", "apply b")
+	d.expectActions(t, "the turn waits for a new term", "sync", "send MsgAppResp", "sync", "send MsgAppResp",
+		"send MsgAppResp", "apply a", "apply b")
 	r.cfg.FS.(*memdisk.Disk).Crash(memdisk.DropUnsynced())
 	opened, err := openLog(r.cfg)
 	if err != nil {
@@ -160,7 +162,8 @@ func TestLogIsSealed(t *testing.T) {
 		"silence": func(c *simCluster, n *simNode) {
 			c.runFor(sealAfter + 200*time.Millisecond)
 			frames := n.replica.Status().Log.Frames
-			if c.runFor(3 * sealAfter); n.replica.Status().Log.Frames != frames {
+			c.runFor(3 * sealAfter)
+			if n.replica.Status().Log.Frames != frames {
 				t.Error("a sealed log is sealed again")
 			}
 		},
@@ -184,7 +187,8 @@ func TestLogIsSealed(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n.startReplica(); n.err == nil || !strings.Contains(n.err.Error(), "is corrupt") {
+		n.startReplica()
+		if n.err == nil || !strings.Contains(n.err.Error(), "is corrupt") {
 			t.Errorf("%s: a start with a damaged last entry: %v", name, n.err)
 		}
 	}
@@ -231,7 +235,8 @@ func TestWriterFollowsTheDisk(t *testing.T) {
 				if waited := time.Since(began) > 0; waited != waits {
 					t.Fatalf("write %d of %v: the turn waited: %v", i, takes, waited)
 				}
-				if w.Wait(); !waits {
+				w.Wait()
+				if !waits {
 					beside++
 				}
 			}

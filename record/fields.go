@@ -55,8 +55,9 @@ const (
 	MaxCellQuota Field = 106 // in the state machine and the settings command: the largest quota that other cells may set
 	CellAuthMode Field = 107 // in a directory entry and the report that sets it: the authentication mode that the cell's leader reported
 
-	TxnRenewals        Field = 110 // in a transaction: the sessions that get a new TTL
-	ZooKeeperAddresses Field = 114 // in an entry header, the settings command and the state machine: whether /zookeeper/config lists client addresses
+	TxnRenewals Field = 110 // in a transaction: the sessions that get a new TTL
+	// In an entry header, the settings command and the state machine: whether /zookeeper/config lists client addresses.
+	ZooKeeperAddresses Field = 114
 	TxnUnlocks         Field = 116 // in a transaction: the grants that the transaction releases
 	Summarize          Field = 118 // in an entry header: automatic compaction keeps a summary of the history that it drops
 

@@ -24,7 +24,8 @@ func TestBlocks(t *testing.T) {
 	}
 	r := NewReader(row)
 	r.Byte()
-	if r.Block(read); r.Done() != nil || text != "abc" || n != -5 {
+	r.Block(read)
+	if r.Done() != nil || text != "abc" || n != -5 {
 		t.Errorf("%q, %d, %v", text, n, r.Err())
 	}
 	if b := AppendBlock([]byte{1}, nil); len(b) != 1 {

@@ -88,7 +88,7 @@ func FuzzReader(f *testing.F) {
 			case 6:
 				r.Uint32()
 			}
-			if r.Len() > before || r.Err() != nil && r.Len() > 0 {
+			if r.Len() > before || (r.Err() != nil && r.Len() > 0) {
 				t.Fatalf("%d bytes left of %d, %v", r.Len(), before, r.Err())
 			}
 		}

@@ -72,7 +72,8 @@ func (c *connection) applyWithRetries(ctx context.Context, steps []pipelinedComm
 			return nil, contentionError()
 		}
 		var e *api.Error
-		if read, e = c.readSnapshot(ctx, &want); e != nil {
+		read, e = c.readSnapshot(ctx, &want)
+		if e != nil {
 			return nil, asNotApplied(e)
 		}
 	}
@@ -103,7 +104,8 @@ func (f *server) lockKeys(ctx context.Context, changes []*keyEntry) (unlock func
 func asNotApplied(e *api.Error) *api.Error { return frontend.Errorf(e.GetCode(), "%s", e.GetMessage()) }
 
 func contentionError() *api.Error {
-	return frontend.Errorf(api.Code_OVERLOADED, "conflicting writes to these keys persisted for %v; the command was not applied", commandTimeout)
+	return frontend.Errorf(api.Code_OVERLOADED, "conflicting writes to these keys persisted for %v; the command was not applied",
+		commandTimeout)
 }
 
 // readSnapshot reads the keys, TTLs and clock in a read set, linearizably.
@@ -114,13 +116,16 @@ func (c *connection) readSnapshot(ctx context.Context, want *readSet) (snapshot,
 	s, e := c.readKeys(ctx, want.keys)
 	for e == nil {
 		var key string
-		if key, e = c.readTTLs(ctx, s, want.ttlKeys); e.GetCode() != api.Code_SESSION_NOT_FOUND {
+		key, e = c.readTTLs(ctx, s, want.ttlKeys)
+		if e.GetCode() != api.Code_SESSION_NOT_FOUND {
 			break
 		}
 		// The key has expired or changed in the meantime, or its session is not visible to this client.
 		revision := s.keys[key].revision
-		if s, e = c.readKeys(ctx, want.keys); e == nil && s.keys[key].revision == revision {
-			e = frontend.Errorf(api.Code_PERMISSION_DENIED, "the TTL of %q belongs to another identity's session: permission to observe that session is required", key)
+		s, e = c.readKeys(ctx, want.keys)
+		if e == nil && s.keys[key].revision == revision {
+			e = frontend.Errorf(api.Code_PERMISSION_DENIED,
+				"the TTL of %q belongs to another identity's session: permission to observe that session is required", key)
 		}
 	}
 	return s, e
@@ -254,7 +259,7 @@ func (c *connection) sendWithSequence(ctx context.Context, q *api.TxnRequest, se
 func (c *connection) sendInStoredSession(ctx context.Context, q *api.TxnRequest, session uint64) (*api.TxnResponse, *api.Error) {
 	if session != 0 && session != c.unusableSession {
 		r, e := c.sendWithSequence(ctx, q, session)
-		if code := e.GetCode(); !e.GetDefinite() || code != api.Code_SESSION_NOT_FOUND && code != api.Code_LIMIT_REACHED {
+		if code := e.GetCode(); !e.GetDefinite() || (code != api.Code_SESSION_NOT_FOUND && code != api.Code_LIMIT_REACHED) {
 			return r, e
 		}
 		c.unusableSession = session

@@ -107,7 +107,8 @@ func (c *connection) discardInput() {
 func (c *connection) serve() {
 	defer func() {
 		if p := recover(); p != nil { // a panic closes only this connection
-			c.client.Local.Log().Error().Interface("panic", p).Str("stack", string(debug.Stack())).Msg("panic while serving a Redis command")
+			c.client.Local.Log().Error().Interface("panic", p).Str("stack", string(debug.Stack())).
+				Msg("panic while serving a Redis command")
 			c.sendReply(resp.Errorf("internal server error, see the node's log"))
 		}
 		_ = c.flush() // an error means that the client has disconnected
@@ -142,7 +143,8 @@ func (c *connection) readAndDispatch() {
 	case errors.Is(err, resp.ErrTooLarge):
 		c.pipeline = append(c.pipeline, pipelinedCommand{reply: c.rejectCommand(resp.Errorf("%v", err))})
 	case errors.Is(err, resp.ErrProtocol):
-		if c.runPipeline(); !c.closing {
+		c.runPipeline()
+		if !c.closing {
 			c.sendReply(resp.Errorf("%v", err))
 		}
 		c.closing = true
@@ -273,7 +275,8 @@ func (c *connection) errorReply(ctx context.Context, e *api.Error) resp.Reply {
 	case api.Code_UNAUTHENTICATED:
 		kind = "NOAUTH"
 	case api.Code_PERMISSION_DENIED:
-		if kind = "NOPERM"; c.client.Local.RefusedAnonymous(ctx, c.client.Who, e) {
+		kind = "NOPERM"
+		if c.client.Local.RefusedAnonymous(ctx, c.client.Who, e) {
 			kind = "NOAUTH Authentication required:"
 		}
 	}

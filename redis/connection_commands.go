@@ -49,7 +49,8 @@ func (c *connection) logIn(ctx context.Context, l *credentials) *api.Error {
 func (c *connection) retryAfterLogin(ctx context.Context, f func() *api.Error) *api.Error {
 	e := f()
 	previous := c.client.Who.Credential
-	if c.login == nil || !e.GetDefinite() || e.GetCode() != api.Code_UNAUTHENTICATED && (e.GetCode() != api.Code_PERMISSION_DENIED || previous != "") {
+	if c.login == nil || !e.GetDefinite() ||
+		(e.GetCode() != api.Code_UNAUTHENTICATED && (e.GetCode() != api.Code_PERMISSION_DENIED || previous != "")) {
 		return e
 	}
 	if errReply := c.logIn(ctx, c.login); errReply != nil {

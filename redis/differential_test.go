@@ -69,7 +69,8 @@ func TestDifferentialScripts(t *testing.T) {
 		if got != want {
 			t.Fatalf("-seed %d:\n%s\nConch: %s\nRedis: %s", seed, source, got, want)
 		}
-		if scripts++; want[0] == '-' {
+		scripts++
+		if want[0] == '-' {
 			failed++
 		}
 	})

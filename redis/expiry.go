@@ -41,7 +41,7 @@ func cmdExpire(unit string) func(*view, []string) resp.Reply {
 				return resp.Errorf("Unsupported option %.64s", option)
 			}
 		}
-		if only["NX"] && len(only) > 1 || only["GT"] && only["LT"] {
+		if (only["NX"] && len(only) > 1) || (only["GT"] && only["LT"]) {
 			return resp.Errorf("NX and XX, GT or LT options at the same time are not compatible")
 		}
 		amount, ok := parseInteger(args[1])
@@ -54,8 +54,8 @@ func cmdExpire(unit string) func(*view, []string) resp.Reply {
 		}
 		e := v.get(args[0])
 		timed := e.ttlMillis != noExpiry
-		if !e.exists || only["NX"] && timed || only["XX"] && !timed ||
-			only["GT"] && (!timed || millis <= v.remainingMillis(e)) || only["LT"] && timed && millis >= v.remainingMillis(e) {
+		if !e.exists || (only["NX"] && timed) || (only["XX"] && !timed) ||
+			(only["GT"] && (!timed || millis <= v.remainingMillis(e))) || (only["LT"] && timed && millis >= v.remainingMillis(e)) {
 			return resp.Int(0)
 		}
 		e.expire(millis)

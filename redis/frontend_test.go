@@ -74,7 +74,8 @@ func TestOneAtATime(t *testing.T) {
 				won := c.Do("SET", "lock"+strconv.Itoa(round), strconv.Itoa(i), "NX", "EX", "3600")
 				count := c.Do("EVAL", "local n = (redis.call('get', 'n') or 0) + 1 redis.call('set', 'n', n) return n", "0")
 				mu.Lock()
-				if counts[count] = true; won == "+OK" {
+				counts[count] = true
+				if won == "+OK" {
 					winners[round]++
 				}
 				mu.Unlock()
@@ -109,7 +110,9 @@ func TestWatchSeesOthers(t *testing.T) {
 
 func TestForeignSessionStays(t *testing.T) {
 	n := startNode(t)
-	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000}).GetSession()
+	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
+	}).GetSession()
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/k", []byte("v"), s)}})
 	dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed") // the connection ends after the work that it has left
 	if len(n.Sessions()) != 1 {
@@ -158,7 +161,9 @@ func TestInlineCommands(t *testing.T) {
 		"ping\n":   {"+PONG"},
 		"AUTH old\r\nPING\r\ninfo persistence\r\nQUIT\r\n":  {"+OK", "+PONG", "$26 # Persistence loading:0", "+OK", "closed"},
 		"*1\r\n$4\r\nPING\r\nSET k \"a b\"\r\nGETDEL k\r\n": {"+PONG", "+OK", "$3 a b"},
-		"PING / HTTP/1.1\r\nHost: a\r\n\r\nSET k v\r\n":     {"-ERR protocol error: expected a Redis command, got an HTTP request", "closed"},
+		"PING / HTTP/1.1\r\nHost: a\r\n\r\nSET k v\r\n": {
+			"-ERR protocol error: expected a Redis command, got an HTTP request", "closed",
+		},
 	} {
 		c := dialRedis(t, n)
 		if _, err := io.WriteString(c, input); err != nil {
@@ -180,12 +185,14 @@ func TestRights(t *testing.T) {
 	n.EnableRights()
 	n.Grant("ann", "client", "under redis/a")
 	n.Grant("default", "client", "under redis")
-	early.Expect("SET a/lock ann NX EX 60 → +OK", "TTL a/lock → :60", "GET b/free → -NOPERM…", `EVAL "return redis.call('del', 'b/free')" 0 → -NOPERM…`)
+	early.Expect("SET a/lock ann NX EX 60 → +OK", "TTL a/lock → :60", "GET b/free → -NOPERM…",
+		`EVAL "return redis.call('del', 'b/free')" 0 → -NOPERM…`)
 
 	c := dialRedis(t, n)
 	c.Expect("GET a/lock → -NOAUTH…", `EVAL "while true do end" 0 → -NOAUTH…`, `SCRIPT LOAD "return 1" → -NOAUTH…`,
 		"AUTH ann wrong → -WRONGPASS…", "HELLO 3 AUTH none wrong → -WRONGPASS…", "GET a/lock → -NOAUTH…")
-	c.Expect("AUTH "+secret+" → +OK", "SET a/lock other NX EX 60 → $-1", "TTL a/lock → -NOPERM the TTL of…", "DEL a/lock → :1", "RESET → +RESET", "GET b/free → -NOAUTH…")
+	c.Expect("AUTH "+secret+" → +OK", "SET a/lock other NX EX 60 → $-1", "TTL a/lock → -NOPERM the TTL of…",
+		"DEL a/lock → :1", "RESET → +RESET", "GET b/free → -NOAUTH…")
 	c.Expect("HELLO 3 AUTH any "+n.Token("ann")+" → %7…", "GET a/lock → _", "GET b/free → -NOPERM…")
 
 	// A pool that connects at once shares one login, and so one hash of the password.
@@ -196,7 +203,9 @@ func TestRights(t *testing.T) {
 		all.Go(func() { c.Expect("AUTH pool " + secret + " → +OK") })
 	}
 	all.Wait()
-	logins := frontendtest.Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: "pool"}).GetItems()
+	logins := frontendtest.Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{
+		Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: "pool",
+	}).GetItems()
 	if len(logins) != 1 {
 		t.Fatalf("%d logins, want 1", len(logins))
 	}
@@ -231,7 +240,13 @@ func FuzzCommands(f *testing.F) {
 	f.Add(valid, "")
 	commands := newCommandTable()
 	f.Fuzz(func(t *testing.T, text, value string) {
-		v := &view{readSet: &readSet{}, snapshot: snapshot{nowMillis: 1, keys: map[string]storedKey{"redis/k": {value: value, revision: 1, session: 1, remainingMillis: 9}}}}
+		v := &view{
+			readSet: &readSet{},
+			snapshot: snapshot{
+				nowMillis: 1,
+				keys:      map[string]storedKey{"redis/k": {value: value, revision: 1, session: 1, remainingMillis: 9}},
+			},
+		}
 		for line := range strings.SplitSeq(text, ";") {
 			reply, _ := commands.runScriptCommand(v, strings.Split(line, " "))
 			resp.Append(nil, reply, 3)
@@ -240,7 +255,7 @@ func FuzzCommands(f *testing.F) {
 			t.Fatalf("the valid seed made the changes %+v", v.changes())
 		}
 		for _, e := range v.changes() {
-			if !strings.HasPrefix(e.key, keyPrefix) || e.ttlMillis < keepTTL || e.ttlMillis == keepTTL && e.stored.session == 0 {
+			if !strings.HasPrefix(e.key, keyPrefix) || e.ttlMillis < keepTTL || (e.ttlMillis == keepTTL && e.stored.session == 0) {
 				t.Errorf("a change that the cell cannot make: %+v", e)
 			}
 		}

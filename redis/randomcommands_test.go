@@ -18,17 +18,20 @@ var (
 	keyCommands = []string{
 		"GET <key>", "MGET <key> <key>", "GETRANGE <key> <int> <int>", "STRLEN <key>", "EXISTS <key> <key>", "TYPE <key>",
 		"SET <key> <value> <setoption> <setoption>", "SET <key> <value> NX PX <ttl>000", "SET <key> <value> <setoption> EX <ttl>",
-		"SETNX <key> <value>", "SETEX <key> <ttl> <value>", "PSETEX <key> <ttl>000 <value>", "SETEX <key> <badttl> <value>", "GETSET <key> <value>",
+		"SETNX <key> <value>", "SETEX <key> <ttl> <value>", "PSETEX <key> <ttl>000 <value>",
+		"SETEX <key> <badttl> <value>", "GETSET <key> <value>",
 		"MSET <key> <value> <key> <value>", "MSETNX <key> <value> <key> <value>",
 		"INCR <key>", "DECR <key>", "INCRBY <key> <value>", "DECRBY <key> <int>",
 		"DEL <key> <key>", "UNLINK <key>", "GETDEL <key>",
 		"EXPIRE <key> <ttl> <expireoption> <expireoption>", "PEXPIRE <key> <ttl>000", "EXPIRE <key> <badttl> <expireoption>",
 		"PEXPIREAT <key> 1", "PERSIST <key>", "TTL <key>", "TTL <key>",
 		"ZADD <key> <zaddoption> <zaddoption> <score> <member> <score> <member>", "ZADD z <score> <member>", "ZREM <key> <member> <member>",
-		"ZREMRANGEBYSCORE <key> <bound> <bound>", "ZCOUNT <key> <bound> <bound>", "ZSCORE <key> <member>", "ZRANK <key> <member>", "ZCARD <key>",
+		"ZREMRANGEBYSCORE <key> <bound> <bound>", "ZCOUNT <key> <bound> <bound>", "ZSCORE <key> <member>",
+		"ZRANK <key> <member>", "ZCARD <key>",
 		"ZRANGE <key> <int> <int> WITHSCORES", "ZREVRANGE <key> <int> <int>",
 		"PING", "ECHO <value>", "GET", "NONSENSE",
-		"EVAL <script> 2 <key> <key> <value> <ttl>", "EVAL <script> 2 <key> <key> <value> <ttl>", "EVAL <script> 2 <key> <key> <value> <ttl>",
+		"EVAL <script> 2 <key> <key> <value> <ttl>", "EVAL <script> 2 <key> <key> <value> <ttl>",
+		"EVAL <script> 2 <key> <key> <value> <ttl>",
 	}
 
 	testScripts = []string{

@@ -60,10 +60,15 @@ func (s *scriptCache) withRunSlot(ctx context.Context, f func() error) error {
 // load returns the compiled script for source, compiling and caching it if needed.
 func (s *scriptCache) load(ctx context.Context, source string) (compiled *script.Script, _ resp.Reply) {
 	hash := script.Hash(source)
-	if compiled = s.find(hash); compiled != nil {
+	compiled = s.find(hash)
+	if compiled != nil {
 		return compiled, nil
 	}
-	if err := s.withRunSlot(ctx, func() (err error) { compiled, err = script.Compile(source); return err }); err != nil {
+	err := s.withRunSlot(ctx, func() (err error) {
+		compiled, err = script.Compile(source)
+		return err
+	})
+	if err != nil {
 		return nil, resp.Errorf("Error compiling script: %.1024v", err)
 	}
 	s.mu.Lock()
@@ -121,7 +126,8 @@ func (f *server) runScript(ctx context.Context, v *view, args []string, load fun
 	for _, name := range keys {
 		v.get(name)
 	}
-	if v.needsRead = v.needsRead || v.keys == nil; v.needsRead || v.limitErr != nil {
+	v.needsRead = v.needsRead || v.keys == nil
+	if v.needsRead || v.limitErr != nil {
 		return nil
 	}
 	compiled, reply := load()

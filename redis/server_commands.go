@@ -80,7 +80,9 @@ func (c *connection) cmdSentinel(ctx context.Context, args []string) (resp.Reply
 		return resp.Errorf("this node advertises no network address: set --advertise-client"), nil
 	}
 	var master resp.Map
-	for _, field := range []string{"name", name, "ip", host, "port", port, "flags", "master", "num-slaves", "0", "num-other-sentinels", "0"} {
+	for _, field := range []string{
+		"name", name, "ip", host, "port", port, "flags", "master", "num-slaves", "0", "num-other-sentinels", "0",
+	} {
 		master = append(master, resp.Bulk(field))
 	}
 	switch sub {

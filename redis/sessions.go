@@ -36,7 +36,9 @@ const sessionRenewalFeatureLevel = 5
 
 // fallBackToRenewals renews a key's current session for each change that got no new session because the cell or a quota is full.
 // So a held lock can still be extended. It returns the first rejection that a renewal cannot work around.
-func (c *connection) fallBackToRenewals(ctx context.Context, changes []*keyEntry, rejections []*api.Error, now int64) ([]*api.SessionRenewal, *api.Error) {
+func (c *connection) fallBackToRenewals(
+	ctx context.Context, changes []*keyEntry, rejections []*api.Error, now int64,
+) ([]*api.SessionRenewal, *api.Error) {
 	renewals := make([]*api.SessionRenewal, len(changes))
 	for i, e := range rejections {
 		if code := e.GetCode(); code == api.Code_NO_SPACE || code == api.Code_LIMIT_REACHED {

@@ -13,7 +13,9 @@ func TestHeldLocksSurviveFullCell(t *testing.T) {
 	n := startNode(t)
 	c := dialRedis(t, n)
 	c.Expect("SET lock me NX EX 600 → +OK", "SET short me EX 600 → +OK", "ZADD permits 1 a 2 b → :2", "EXPIRE permits 600 → :1")
-	foreign := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000}).GetSession()
+	foreign := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
+	}).GetSession()
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/foreign", []byte("v"), foreign)}})
 	n.Fill()
 	c.Expect(
@@ -22,7 +24,8 @@ func TestHeldLocksSurviveFullCell(t *testing.T) {
 		"ZREM permits a → :1", "ZADD permits 3 b → :0", "ZADD permits 4 c → -OOM…", "TTL permits → :600",
 		"EXPIRE foreign 60 → -OOM…", "TTL foreign → :3600", // another API's client relies on the TTL of its session
 		"PEXPIRE short 1 → :1")
-	expectPipeline(t, c, "SET new me NX EX 60 → -OOM…", "EXPIRE lock 600 → :1", "EXPIRE permits 900 → :1", "SET new me → -OOM…", "DEL lock → :1")
+	expectPipeline(t, c, "SET new me NX EX 60 → -OOM…", "EXPIRE lock 600 → :1", "EXPIRE permits 900 → :1",
+		"SET new me → -OOM…", "DEL lock → :1")
 	poll.Eventually(t, "the expiry of a key whose TTL was shortened", func() bool { return c.Do("GET", "short") == "$-1" })
 }
 

@@ -32,7 +32,8 @@ func sortedSetCommand(f func(s *sortedSet, args []string) resp.Reply) func(*view
 			return errWrongType
 		}
 		if len(s.members) > maxSortedSetMembers {
-			v.limitErr = fmt.Errorf("sorted set too large: %d members (limit %d): Conch is a lock service, not a cache", len(s.members), maxSortedSetMembers)
+			v.limitErr = fmt.Errorf("sorted set too large: %d members (limit %d): Conch is a lock service, not a cache",
+				len(s.members), maxSortedSetMembers)
 		} else if s.changed {
 			v.setMembers(e, s.members)
 		}
@@ -62,7 +63,7 @@ func cmdZAdd(s *sortedSet, args []string) resp.Reply {
 	for len(args) > 0 && slices.Contains([]string{"NX", "XX", "GT", "LT", "CH"}, strings.ToUpper(args[0])) {
 		only[strings.ToUpper(args[0])], args = true, args[1:]
 	}
-	if len(args) == 0 || len(args)%2 != 0 || only["NX"] && (only["XX"] || only["GT"] || only["LT"]) || only["GT"] && only["LT"] {
+	if len(args) == 0 || len(args)%2 != 0 || (only["NX"] && (only["XX"] || only["GT"] || only["LT"])) || (only["GT"] && only["LT"]) {
 		return errSyntax
 	}
 	var given []sortedSetMember
@@ -79,12 +80,13 @@ func cmdZAdd(s *sortedSet, args []string) resp.Reply {
 		case i < 0 && !only["XX"]:
 			s.members = append(s.members, m)
 			added++
-		case i >= 0 && !only["NX"] && (m.score > s.members[i].score && !only["LT"] || m.score < s.members[i].score && !only["GT"]):
+		case i >= 0 && !only["NX"] && ((m.score > s.members[i].score && !only["LT"]) || (m.score < s.members[i].score && !only["GT"])):
 			s.members[i] = m
 			updated++
 		}
 	}
-	if s.changed = added+updated > 0; only["CH"] {
+	s.changed = added+updated > 0
+	if only["CH"] {
 		return added + updated
 	}
 	return added
@@ -107,7 +109,7 @@ func scoreRangeFilter(minText, maxText string) func(sortedSetMember) bool {
 		return nil
 	}
 	return func(m sortedSetMember) bool {
-		return (m.score > low || m.score == low && !above) && (m.score < high || m.score == high && !below)
+		return (m.score > low || (m.score == low && !above)) && (m.score < high || (m.score == high && !below))
 	}
 }
 
@@ -152,7 +154,8 @@ func cmdZRange(reverse bool) func(*sortedSet, []string) resp.Reply {
 	return func(s *sortedSet, args []string) resp.Reply {
 		for _, option := range args[2:] {
 			if !strings.EqualFold(option, "WITHSCORES") {
-				return resp.Errorf("syntax error: unknown option '%.64s': Conch supports only ranges by rank, optionally WITHSCORES", option)
+				return resp.Errorf("syntax error: unknown option '%.64s': Conch supports only ranges by rank, optionally WITHSCORES",
+					option)
 			}
 		}
 		first, ok := parseInteger(args[0])
@@ -166,7 +169,8 @@ func cmdZRange(reverse bool) func(*sortedSet, []string) resp.Reply {
 		begin, end := sliceBounds(first, last, len(s.members))
 		list, scores := resp.Array{}, len(args) > 2
 		for _, m := range s.members[begin:end] {
-			if list = append(list, resp.Bulk(m.name)); scores {
+			list = append(list, resp.Bulk(m.name))
+			if scores {
 				list = append(list, resp.Double(m.score))
 			}
 		}

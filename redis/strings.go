@@ -47,7 +47,8 @@ func sliceBounds(first, last int64, n int) (begin, end int) {
 	if last < 0 {
 		last += int64(n)
 	}
-	if last = min(last, int64(n)-1); first > last {
+	last = min(last, int64(n)-1)
+	if first > last {
 		return 0, 0
 	}
 	return int(first), int(last) + 1
@@ -103,10 +104,11 @@ func parseSetOptions(args []string) (s setOptions, ok bool) {
 		case "EX", "PX", "EXAT", "PXAT":
 			kind, argument = &s.expiryOption, &s.expiryAmount
 		}
-		if kind == nil || *kind != "" && *kind != option || argument != nil && i == len(args)-1 {
+		if kind == nil || (*kind != "" && *kind != option) || (argument != nil && i == len(args)-1) {
 			return s, false
 		}
-		if *kind = option; argument != nil {
+		*kind = option
+		if argument != nil {
 			i++
 			*argument = args[i]
 		}
@@ -144,7 +146,8 @@ func (s setOptions) applySet(v *view, command, name, text string) resp.Reply {
 		if !ok {
 			return errNotInteger
 		}
-		if millis, ok = v.relativeMillis(s.expiryOption, amount); !ok || amount <= 0 {
+		millis, ok = v.relativeMillis(s.expiryOption, amount)
+		if !ok || amount <= 0 {
 			return invalidExpireTime(command)
 		}
 	}
@@ -215,7 +218,8 @@ func cmdIncrBy(sign int64) func(*view, []string) resp.Reply {
 	return func(v *view, args []string) resp.Reply {
 		by, ok := int64(1), true
 		if len(args) == 2 {
-			if by, ok = parseInteger(args[1]); !ok || by == math.MinInt64 && sign < 0 {
+			by, ok = parseInteger(args[1])
+			if !ok || (by == math.MinInt64 && sign < 0) {
 				return errNotInteger
 			}
 		}
@@ -224,7 +228,8 @@ func cmdIncrBy(sign int64) func(*view, []string) resp.Reply {
 			return errWrongType
 		}
 		if e.exists {
-			if n, ok = parseInteger(e.stringValue()); !ok {
+			n, ok = parseInteger(e.stringValue())
+			if !ok {
 				return errNotInteger
 			}
 		}
@@ -260,7 +265,7 @@ func cmdDelEx(v *view, args []string) resp.Reply {
 		return cmdDel(v, args)
 	}
 	condition := strings.ToUpper(args[1])
-	if len(args) != 3 || condition != "IFEQ" && condition != "IFNE" {
+	if len(args) != 3 || (condition != "IFEQ" && condition != "IFNE") {
 		return errSyntax
 	}
 	switch e := v.get(args[0]); {

@@ -54,7 +54,8 @@ func (c *connection) cmdExec() pipelinedCommand {
 	if t == nil {
 		return pipelinedCommand{reply: resp.Errorf("EXEC without MULTI")}
 	}
-	if c.transaction, c.watchedRevisions = nil, nil; t.aborted {
+	c.transaction, c.watchedRevisions = nil, nil
+	if t.aborted {
 		return pipelinedCommand{reply: resp.Error("EXECABORT Transaction discarded because of previous errors.")}
 	}
 	var queued []commandFunc
@@ -66,7 +67,8 @@ func (c *connection) cmdExec() pipelinedCommand {
 		changed := false
 		for key, revision := range watched {
 			e := v.entryForKey(key)
-			changed = changed || e.stored.revision != revision || e.written // written means that an earlier command in this batch changed the key
+			// written means that an earlier command in this batch changed the key.
+			changed = changed || e.stored.revision != revision || e.written
 		}
 		if changed && !v.needsRead {
 			return resp.Array(nil)

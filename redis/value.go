@@ -59,10 +59,12 @@ func (e *keyEntry) members() (list []sortedSetMember, ok bool) {
 		score, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), " ")
 		var m sortedSetMember
 		var err error
-		if m.name, err = url.PathUnescape(name); err != nil {
+		m.name, err = url.PathUnescape(name)
+		if err != nil {
 			return nil, false
 		}
-		if m.score, err = strconv.ParseFloat(score, 64); err != nil {
+		m.score, err = strconv.ParseFloat(score, 64)
+		if err != nil {
 			return nil, false
 		}
 		list = append(list, m)

@@ -145,7 +145,8 @@ func (e *keyEntry) remove() resp.Int {
 
 // expire sets the key's TTL in milliseconds. A TTL that is not positive deletes the key.
 func (e *keyEntry) expire(millis int64) {
-	if e.ttlMillis, e.written = millis, true; millis <= 0 {
+	e.ttlMillis, e.written = millis, true
+	if millis <= 0 {
 		e.remove()
 	}
 }

@@ -19,7 +19,8 @@ const (
 )
 
 const (
-	claimSequence       = 1 << 52         // sequence number of the connection's own claim, set apart from those of other users of the session
+	// claimSequence is the sequence number of the connection's own claim, set apart from those of other users of the session.
+	claimSequence       = 1 << 52
 	closeSessionTimeout = 2 * time.Second // after this time, the session is left to expire by its TTL
 )
 
@@ -64,7 +65,13 @@ func (f *server) holdSession(ctx context.Context, w http.ResponseWriter, who coo
 	}
 	c.openRequest.Nonce = make([]byte, 16)
 	_, _ = rand.Read(c.openRequest.Nonce) // never fails
-	h := &heldSession{eventStream: f.newEventStream(w), spec: c, stream: f.local.Stream(who), ttl: ttl, unackedKeepAlives: map[uint64]time.Time{}}
+	h := &heldSession{
+		eventStream:       f.newEventStream(w),
+		spec:              c,
+		stream:            f.local.Stream(who),
+		ttl:               ttl,
+		unackedKeepAlives: map[uint64]time.Time{},
+	}
 	defer h.stream.Close()
 	endErr := h.run(ctx)
 	if endErr != nil {
@@ -75,8 +82,11 @@ func (f *server) holdSession(ctx context.Context, w http.ResponseWriter, who coo
 	if h.session != 0 && !errors.Is(context.Cause(ctx), frontend.ErrStopping) && endErr.GetCode() != api.Code_UNAVAILABLE {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeSessionTimeout)
 		defer cancel()
-		if endErr == nil && c.claimRequest != nil && !h.granted { // cancel, so that the next holder is told about the previous real holder, and not about a grant that nobody used
-			_, _ = f.local.Do(ctx, who, &api.CancelClaimRequest{Session: h.session, Sequence: claimSequence + 1, ClaimSequence: claimSequence})
+		// Cancel, so that the next holder is told about the previous real holder, and not about a grant that nobody used.
+		if endErr == nil && c.claimRequest != nil && !h.granted {
+			_, _ = f.local.Do(ctx, who, &api.CancelClaimRequest{
+				Session: h.session, Sequence: claimSequence + 1, ClaimSequence: claimSequence,
+			})
 		}
 		_, _ = f.local.Do(ctx, who, &api.CloseSessionRequest{Session: h.session}) // if this fails, the session expires by its TTL
 	}
@@ -193,7 +203,12 @@ func (h *heldSession) handleResponse(r *api.Response) *api.Error {
 	case r.GetAlive() != nil:
 		return h.handleKeepAliveAck(r.GetAlive())
 	case r.GetSessionEnded() != nil:
-		return &api.Error{Code: api.Code_SESSION_OVER, Message: r.GetSessionEnded().GetMessage(), Definite: true, Revision: r.GetSessionEnded().GetRevision()}
+		return &api.Error{
+			Code:     api.Code_SESSION_OVER,
+			Message:  r.GetSessionEnded().GetMessage(),
+			Definite: true,
+			Revision: r.GetSessionEnded().GetRevision(),
+		}
 	}
 	return nil
 }

@@ -28,7 +28,8 @@ func TestHold(t *testing.T) {
 		t.Errorf("queued: %v", queued)
 	}
 	status, refusal := call(t, "POST", lock+"?try", "")
-	if status != http.StatusConflict || refusal["code"] != "HELD" || refusal["token"] != 1.0 || fmt.Sprint(refusal["holder_labels"]) != "map[host:web1]" {
+	if status != http.StatusConflict || refusal["code"] != "HELD" || refusal["token"] != 1.0 ||
+		fmt.Sprint(refusal["holder_labels"]) != "map[host:web1]" {
 		t.Errorf("a try: %d %v", status, refusal)
 	}
 	// Three signs of life are a TTL.
@@ -40,11 +41,13 @@ func TestHold(t *testing.T) {
 			alive++
 		}
 	}
-	if _, shown := call(t, "GET", lock, ""); !strings.Contains(fmt.Sprint(shown), "token:1") || !strings.Contains(fmt.Sprint(shown), "waiterCount:1") {
+	_, shown := call(t, "GET", lock, "")
+	if !strings.Contains(fmt.Sprint(shown), "token:1") || !strings.Contains(fmt.Sprint(shown), "waiterCount:1") {
 		t.Errorf("shown: %v", shown)
 	}
 	first.close()
-	if granted := second.expect("granted"); granted["token"] != "2" || fmt.Sprint(granted["predecessor"].(map[string]any)["ended"]) != "END_CLOSED" {
+	if granted := second.expect("granted"); granted["token"] != "2" ||
+		fmt.Sprint(granted["predecessor"].(map[string]any)["ended"]) != "END_CLOSED" {
 		t.Errorf("granted to the second: %v", granted)
 	}
 	second.close()
@@ -67,7 +70,8 @@ func TestOrAndUnder(t *testing.T) {
 		t.Errorf("granted: %v", granted)
 	}
 	for query, code := range map[string]string{
-		fmt.Sprint("under=99&under=", first["token"]): "DEADLOCK", "or=b&try": "HELD", "or=a": "INVALID_ARGUMENT", "under=x": "INVALID_ARGUMENT", "keep": "INVALID_ARGUMENT",
+		fmt.Sprint("under=99&under=", first["token"]): "DEADLOCK", "or=b&try": "HELD", "or=a": "INVALID_ARGUMENT",
+		"under=x": "INVALID_ARGUMENT", "keep": "INVALID_ARGUMENT",
 	} {
 		if status, refusal := call(t, "POST", node+"/locks/a?"+query, ""); status < 400 || refusal["code"] != code {
 			t.Errorf("%s: %d %v, want %s", query, status, refusal, code)

@@ -27,8 +27,12 @@ func buildOpenAPI() []byte {
 	}
 	text, _ := json.MarshalIndent(jsonObject{ // cannot fail, because the document has only maps, lists and scalars
 		"openapi": "3.0.3",
-		"info":    jsonObject{"title": "Conch", "version": "1", "description": "Locks, elections, sessions and keys. docs/http.md explains the routes."},
-		"paths":   paths,
+		"info": jsonObject{
+			"title":       "Conch",
+			"version":     "1",
+			"description": "Locks, elections, sessions and keys. docs/http.md explains the routes.",
+		},
+		"paths": paths,
 		"components": jsonObject{
 			"schemas":         d.schemas,
 			"securitySchemes": jsonObject{"token": jsonObject{"type": "http", "scheme": "bearer"}},
@@ -88,7 +92,8 @@ func (d openAPIBuilder) operationObject(r route) jsonObject {
 	}
 	if r.listsKeys {
 		parameters = append(parameters, jsonObject{
-			"name": prefixParameter, "in": "query", "schema": jsonObject{"type": "string"}, "description": "list only keys with this prefix",
+			"name": prefixParameter, "in": "query", "schema": jsonObject{"type": "string"},
+			"description": "list only keys with this prefix",
 		})
 	}
 	events := jsonObject{"schema": jsonObject{"type": "string", "description": "server-sent events"}}
@@ -100,8 +105,11 @@ func (d openAPIBuilder) operationObject(r route) jsonObject {
 		content["application/json"] = jsonObject{"schema": d.messageSchema(responseDescriptor(parts[0].ProtoReflect().Descriptor()))}
 	}
 	o := jsonObject{"summary": r.summary, "parameters": parameters, "responses": jsonObject{
-		"200":     jsonObject{"description": "done", "content": content},
-		"default": jsonObject{"description": "refused", "content": jsonObject{"application/json": jsonObject{"schema": schemaRef("Error")}}},
+		"200": jsonObject{"description": "done", "content": content},
+		"default": jsonObject{
+			"description": "refused",
+			"content":     jsonObject{"application/json": jsonObject{"schema": schemaRef("Error")}},
+		},
 	}}
 	if r.bodyIsValue {
 		binary := jsonObject{"schema": jsonObject{"type": "string", "format": "binary", "maxLength": store.MaxValue}}

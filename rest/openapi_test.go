@@ -45,7 +45,13 @@ func TestDescription(t *testing.T) {
 	holder := follow(t, "POST", node+"/locks/a?labels=host=web1")
 	holder.expect("granted")
 	call(t, "PUT", node+"/keys/k", "\xff")
-	for path, of := range map[string]string{"/locks": "/locks", "/locks/a": "/locks/{name}", "/sessions": "/sessions", "/keys/k": "/keys/{key}", "/locks/none": ""} {
+	for path, of := range map[string]string{
+		"/locks":      "/locks",
+		"/locks/a":    "/locks/{name}",
+		"/sessions":   "/sessions",
+		"/keys/k":     "/keys/{key}",
+		"/locks/none": "",
+	} {
 		_, answer := call(t, "GET", node+path, "")
 		schema := map[string]any{"$ref": "#/components/schemas/Error"}
 		if of != "" {

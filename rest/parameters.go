@@ -101,7 +101,8 @@ func (r route) parameterFields(parts []proto.Message) (all []protoreflect.FieldD
 		for i := range list.Len() {
 			f := list.Get(i)
 			given := f.Kind() != protoreflect.MessageKind || f.IsMap()
-			if r.newHoldSpec != nil && slices.Contains(serverSetFields, f.Name()) || r.acquiresLock && slices.Contains(hiddenClaimFields, f.Name()) {
+			if (r.newHoldSpec != nil && slices.Contains(serverSetFields, f.Name())) ||
+				(r.acquiresLock && slices.Contains(hiddenClaimFields, f.Name())) {
 				given = false
 			}
 			if given && isSettableField(m, f.Name()) && !seen[f.JSONName()] {
@@ -194,7 +195,8 @@ func parseValue(f protoreflect.FieldDescriptor, text string) (v protoreflect.Val
 		values := f.Enum().Values()
 		names := make([]string, values.Len())
 		for i := range names {
-			if names[i] = string(values.Get(i).Name()); strings.EqualFold(names[i], text) {
+			names[i] = string(values.Get(i).Name())
+			if strings.EqualFold(names[i], text) {
 				return protoreflect.ValueOfEnum(values.Get(i).Number()), nil
 			}
 		}

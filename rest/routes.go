@@ -28,32 +28,84 @@ type route struct {
 // routes lists all routes that the package serves.
 var routes = []route{
 	{method: "GET", path: "/locks", summary: "List locks", newMessages: singleMessage[api.ListLocksRequest]},
-	{method: "GET", path: "/locks/{name}", summary: "Show a lock, its holders and its queue", newMessages: singleMessage[api.ShowLockRequest], watchSpace: api.Space_LOCKS.Enum()},
+	{
+		method:      "GET",
+		path:        "/locks/{name}",
+		summary:     "Show a lock, its holders and its queue",
+		newMessages: singleMessage[api.ShowLockRequest],
+		watchSpace:  api.Space_LOCKS.Enum(),
+	},
 	{method: "GET", path: "/locks/{name}/history", summary: "Show a lock's history", newMessages: singleMessage[api.LockHistoryRequest]},
-	{method: "POST", path: "/locks/{name}", summary: "Hold a lock while the connection is open", newMessages: holdLockMessages, newHoldSpec: lockHoldSpec, acquiresLock: true},
+	{
+		method:       "POST",
+		path:         "/locks/{name}",
+		summary:      "Hold a lock while the connection is open",
+		newMessages:  holdLockMessages,
+		newHoldSpec:  lockHoldSpec,
+		acquiresLock: true,
+	},
 	{method: "PUT", path: "/locks/{name}", summary: "Acquire a lock for a session", newMessages: acquireMessages, acquiresLock: true},
 	{method: "DELETE", path: "/locks/{name}", summary: "Release a session's lock", newMessages: singleMessage[api.ReleaseRequest]},
 	{method: "POST", path: "/locks/{name}/break", summary: "Break a lock", newMessages: singleMessage[api.BreakLockRequest]},
 	{method: "POST", path: "/locks/{name}/resize", summary: "Resize a semaphore", newMessages: singleMessage[api.ResizeSemaphoreRequest]},
 
 	{method: "GET", path: "/elections", summary: "List elections", newMessages: singleMessage[api.ListElectionsRequest]},
-	{method: "GET", path: "/elections/{name}", summary: "Show an election, its leader and its candidates", newMessages: singleMessage[api.ShowElectionRequest], watchSpace: api.Space_ELECTIONS.Enum()},
-	{method: "GET", path: "/elections/{name}/history", summary: "Show an election's history", newMessages: singleMessage[api.ElectionHistoryRequest]},
-	{method: "POST", path: "/elections/{name}", summary: "Campaign, and lead while the connection is open", newMessages: holdLeadershipMessages, newHoldSpec: leadershipHoldSpec},
+	{
+		method:      "GET",
+		path:        "/elections/{name}",
+		summary:     "Show an election, its leader and its candidates",
+		newMessages: singleMessage[api.ShowElectionRequest],
+		watchSpace:  api.Space_ELECTIONS.Enum(),
+	},
+	{
+		method:      "GET",
+		path:        "/elections/{name}/history",
+		summary:     "Show an election's history",
+		newMessages: singleMessage[api.ElectionHistoryRequest],
+	},
+	{
+		method:      "POST",
+		path:        "/elections/{name}",
+		summary:     "Campaign, and lead while the connection is open",
+		newMessages: holdLeadershipMessages,
+		newHoldSpec: leadershipHoldSpec,
+	},
 	{method: "PUT", path: "/elections/{name}", summary: "Campaign with a session", newMessages: singleMessage[api.CampaignRequest]},
 	{method: "DELETE", path: "/elections/{name}", summary: "Resign", newMessages: singleMessage[api.ResignRequest]},
 
 	{method: "GET", path: "/sessions", summary: "List sessions", newMessages: singleMessage[api.ListSessionsRequest]},
-	{method: "GET", path: "/sessions/{session}", summary: "Show a session with its locks, elections and keys", newMessages: singleMessage[api.ShowSessionRequest]},
-	{method: "POST", path: "/sessions", summary: "Open a session that lives as long as the connection", newMessages: openSessionMessages, newHoldSpec: sessionHoldSpec},
+	{
+		method:      "GET",
+		path:        "/sessions/{session}",
+		summary:     "Show a session with its locks, elections and keys",
+		newMessages: singleMessage[api.ShowSessionRequest],
+	},
+	{
+		method:      "POST",
+		path:        "/sessions",
+		summary:     "Open a session that lives as long as the connection",
+		newMessages: openSessionMessages,
+		newHoldSpec: sessionHoldSpec,
+	},
 	{method: "DELETE", path: "/sessions/{session}", summary: "Close a session", newMessages: singleMessage[api.CloseSessionRequest]},
 
 	{method: "GET", path: "/keys", summary: "List keys", newMessages: singleMessage[api.RangeRequest], listsKeys: true},
-	{method: "GET", path: "/keys/{key}", summary: "Show a key", newMessages: singleMessage[api.RangeRequest], watchSpace: api.Space_KEYS.Enum()},
+	{
+		method:      "GET",
+		path:        "/keys/{key}",
+		summary:     "Show a key",
+		newMessages: singleMessage[api.RangeRequest],
+		watchSpace:  api.Space_KEYS.Enum(),
+	},
 	{method: "PUT", path: "/keys/{key}", summary: "Set a key to the request body", newMessages: putMessages, bodyIsValue: true},
 	{method: "DELETE", path: "/keys/{key}", summary: "Delete a key", newMessages: deleteMessages},
 
-	{method: "GET", path: "/jobs/{name}/plan", summary: "Plan the next run of a periodic job", newMessages: singleMessage[api.PlanRunRequest]},
+	{
+		method:      "GET",
+		path:        "/jobs/{name}/plan",
+		summary:     "Plan the next run of a periodic job",
+		newMessages: singleMessage[api.PlanRunRequest],
+	},
 }
 
 // singleMessage returns a list with one new message of type M.

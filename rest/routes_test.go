@@ -94,7 +94,8 @@ func TestWait(t *testing.T) {
 	if shown := key.expect("changed"); !strings.Contains(fmt.Sprint(shown), "value:v") {
 		t.Errorf("the key: %v", shown)
 	}
-	if status, e := call(t, "GET", node+"/locks/a?after=soon", ""); status != http.StatusBadRequest || e["code"] != api.Code_INVALID_ARGUMENT.String() {
+	if status, e := call(t, "GET", node+"/locks/a?after=soon", ""); status != http.StatusBadRequest ||
+		e["code"] != api.Code_INVALID_ARGUMENT.String() {
 		t.Errorf("a revision that is none: %d %v", status, e)
 	}
 	leader := follow(t, "POST", node+"/elections/e?value=one")
@@ -131,7 +132,8 @@ func TestSilence(t *testing.T) {
 	}
 	holder.close()
 	var e map[string]any
-	if err := json.NewDecoder(r.Body).Decode(&e); err != nil || r.StatusCode != http.StatusOK || e["code"] != "LOCK_NOT_FOUND" || e["revision"] == nil {
+	err = json.NewDecoder(r.Body).Decode(&e)
+	if err != nil || r.StatusCode != http.StatusOK || e["code"] != "LOCK_NOT_FOUND" || e["revision"] == nil {
 		t.Errorf("the lock is gone: %d %v %v", r.StatusCode, e, err)
 	}
 }

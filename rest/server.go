@@ -36,7 +36,8 @@ func newFrontend(local *coordinator.Local, beat time.Duration) coordinator.Front
 
 // handleUnknownRoute rejects a path that matches no route. The usual cause is an unescaped slash in a name.
 func handleUnknownRoute(w http.ResponseWriter, q *http.Request) {
-	e := invalidArgument("there is no route %s %s: a name must be one path segment, so write %%2F for a slash in it; GET /openapi.json describes the routes", q.Method, q.URL.EscapedPath())
+	e := invalidArgument("there is no route %s %s: a name must be one path segment, so write %%2F for a slash in it; GET /openapi.json describes the routes",
+		q.Method, q.URL.EscapedPath())
 	coordinator.WriteHTTPError(w, e)
 }
 

@@ -76,7 +76,8 @@ func (f *server) serveWatch(ctx context.Context, w http.ResponseWriter, r *http.
 	out := &longPollWriter{ResponseWriter: w}
 	for end := time.Now().Add(longPollTimeout); e == nil && time.Now().Before(end); {
 		var changed bool
-		if changed, e = g.waitForChange(ctx, f.heartbeatInterval); changed {
+		changed, e = g.waitForChange(ctx, f.heartbeatInterval)
+		if changed {
 			break
 		} else if e == nil {
 			e = out.sendHeartbeat()
@@ -120,7 +121,8 @@ func (f *server) streamUntilError(ctx context.Context, out *eventStream, g *cell
 	e := f.startWatch(ctx, g, after)
 	defer g.stream.Close()
 	for changed := after == 0; e == nil; {
-		if e = f.sendStateOrHeartbeat(ctx, out, g, changed); e == nil {
+		e = f.sendStateOrHeartbeat(ctx, out, g, changed)
+		if e == nil {
 			changed, e = g.waitForChange(ctx, f.heartbeatInterval)
 		}
 	}

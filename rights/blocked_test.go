@@ -34,7 +34,8 @@ func TestBlocksStay(t *testing.T) {
 func TestBlock(t *testing.T) {
 	b := newTableWithAdmin(t)
 	next, rows, err := b.table.Block([]string{"cert/ann", "team-a/cron"})
-	if err != nil || len(rows) < 2 || !next.Blocked("cert/ann") || !next.Blocked("team-a/cron") || next.Restriction() == b.table.Restriction() {
+	if err != nil || len(rows) < 2 || !next.Blocked("cert/ann") || !next.Blocked("team-a/cron") ||
+		next.Restriction() == b.table.Restriction() {
 		t.Errorf("%v, %v", rows, err)
 	}
 }

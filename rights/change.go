@@ -70,7 +70,8 @@ func (t *Table) Change(by string, at Moment, changes []Change) (*Table, []Row, e
 		return nil, nil, reject(ErrLimit, "the records of rights have %d bytes: at most %d are allowed", next.bytes, MaxBytes)
 	}
 	if (next.Mode().Enabled() || !e.unrestricted) && !next.Administered(at.Now) {
-		return nil, nil, reject(ErrDenied, "the cell would have no administrator: first give another identity the role admin and a credential")
+		return nil, nil, reject(ErrDenied,
+			"the cell would have no administrator: first give another identity the role admin and a credential")
 	}
 	e.finish()
 	return next, e.rows, nil
@@ -82,7 +83,8 @@ func (t *Table) clone() *Table {
 		return newTable()
 	}
 	next := *t
-	next.items, next.quotas, next.expiringGrants, next.expiringTokens = t.items.Clone(), t.quotas.Clone(), t.expiringGrants.Clone(), t.expiringTokens.Clone()
+	next.items, next.quotas, next.expiringGrants, next.expiringTokens = t.items.Clone(), t.quotas.Clone(),
+		t.expiringGrants.Clone(), t.expiringTokens.Clone()
 	return &next
 }
 
@@ -239,7 +241,10 @@ func (e *editor) applyGrant(x *Grant, remove bool) error {
 		return reject(ErrInvalid, "role %q has no rule for names %v: the grant would allow nothing", x.Role, x.Within)
 	}
 	grants := 0
-	e.next.Each(KeyGrant+x.To+"\x00", "", func(string, Item) bool { grants++; return true })
+	e.next.Each(KeyGrant+x.To+"\x00", "", func(string, Item) bool {
+		grants++
+		return true
+	})
 	if grants >= MaxGrants && !had {
 		return reject(ErrLimit, "%s has %d grants, which is the limit: put their rules into a role", x.To, grants)
 	}
@@ -249,7 +254,7 @@ func (e *editor) applyGrant(x *Grant, remove bool) error {
 	}
 	if !had || made.Until != has.Until {
 		e.put(&made)
-		e.restrictsAccess = e.restrictsAccess || had && made.Until != 0 && (has.Until == 0 || made.Until < has.Until)
+		e.restrictsAccess = e.restrictsAccess || (had && made.Until != 0 && (has.Until == 0 || made.Until < has.Until))
 	}
 	return nil
 }
@@ -393,7 +398,8 @@ func ReadChanges(r *record.Reader) []Change {
 	changes := make([]Change, 0, n)
 	for range n {
 		c := Change{Remove: r.Bool()}
-		if c.Item = newItem(string(rune(r.Byte()))); c.Item == nil {
+		c.Item = newItem(string(rune(r.Byte())))
+		if c.Item == nil {
 			r.Fail("a record of an unknown kind")
 			return nil
 		}

@@ -71,7 +71,8 @@ func testCredential(id, identity string) *Credential {
 // newTableWithAdmin returns a table with authentication enabled and one administrator.
 func newTableWithAdmin(t *testing.T) *storedTable {
 	b := newStoredTable(t)
-	b.mustApply(Anonymous, setChange(testCredential("a1", "admin")), setChange(&Grant{To: "admin", Role: "admin"}), setChange(&Settings{Mode: On}))
+	b.mustApply(Anonymous, setChange(testCredential("a1", "admin")), setChange(&Grant{To: "admin", Role: "admin"}),
+		setChange(&Settings{Mode: On}))
 	return b
 }
 
@@ -153,7 +154,7 @@ func TestBadChanges(t *testing.T) {
 	b.expectRejected(ErrInvalid, "admin", removeChange(&Settings{}))
 	for i := range MaxGrants {
 		err := b.applyChanges("admin", setChange(&Grant{To: "x", Role: "client", Within: Exactly(strings.Repeat("x", i+1))}))
-		if last := i == MaxGrants-1; last != errors.Is(err, ErrLimit) || !last && err != nil {
+		if last := i == MaxGrants-1; last != errors.Is(err, ErrLimit) || (!last && err != nil) {
 			t.Fatalf("grant %d: %v", i+2, err)
 		}
 	}
@@ -257,7 +258,8 @@ func rowsOf(t *Table) map[string]string {
 // FuzzRows: no row and no change makes the package panic.
 func FuzzRows(f *testing.F) {
 	for _, x := range []Item{
-		&Settings{On, 3, true, 9}, &Role{"r", []Rule{{Keys, Read, Everything}}}, &Grant{To: "x", Role: "r", Within: Under("a"), Until: 9}, &Identity{"x", true, true}, testCredential("c", "x"),
+		&Settings{On, 3, true, 9}, &Role{"r", []Rule{{Keys, Read, Everything}}},
+		&Grant{To: "x", Role: "r", Within: Under("a"), Until: 9}, &Identity{"x", true, true}, testCredential("c", "x"),
 		&Password{Identity: "x", KiB: 1, Passes: 1, Threads: 1, Salt: [16]byte{1}}, &RoleRule{"r", Rule{Keys, Read, Everything}},
 		testQuota("a/", KeyBytes, 300),
 	} {
@@ -307,7 +309,8 @@ func TestResetAll(t *testing.T) {
 	at := Moment{Now: 5, Millis: 7}
 	next, _, err := table.Change("", at, []Change{
 		{Item: &Credential{ID: "a", Identity: Administrator}}, {Item: &Grant{To: Administrator, Role: "admin"}},
-		{Item: &Credential{ID: "b", Identity: "ann"}}, {Item: &Grant{To: "ann", Role: "admin"}}, {Item: &Grant{To: "ops/", Role: "operator"}},
+		{Item: &Credential{ID: "b", Identity: "ann"}}, {Item: &Grant{To: "ann", Role: "admin"}},
+		{Item: &Grant{To: "ops/", Role: "operator"}},
 		{Item: &Password{Identity: "ann", KiB: 1, Passes: 1, Threads: 1, Salt: [16]byte{1}}}, {Item: &Settings{Mode: On}},
 	})
 	if err != nil {
@@ -324,13 +327,18 @@ func TestResetAll(t *testing.T) {
 		t.Errorf("%+v", rows)
 	}
 	if reset.Mode() != On || len(reset.Administrators()) != 2 || reset.AuthRevision() <= next.AuthRevision() {
-		t.Errorf("mode %v, administrators %q, restriction %d after %d", reset.Mode(), reset.Administrators(), reset.AuthRevision(), next.AuthRevision())
+		t.Errorf("mode %v, administrators %q, restriction %d after %d",
+			reset.Mode(), reset.Administrators(), reset.AuthRevision(), next.AuthRevision())
 	}
 	// The rows give the same table.
 	kept := map[string][]byte{}
-	next.Each("", "", func(key string, x Item) bool { kept[key] = encodeRow(x); return true })
+	next.Each("", "", func(key string, x Item) bool {
+		kept[key] = encodeRow(x)
+		return true
+	})
 	for _, r := range rows {
-		if kept[r.Key] = r.Value; r.Value == nil {
+		kept[r.Key] = r.Value
+		if r.Value == nil {
 			delete(kept, r.Key)
 		}
 	}

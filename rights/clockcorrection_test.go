@@ -36,7 +36,8 @@ func TestSetBack(t *testing.T) {
 	if again, rows := b.table.SetBack(20); len(rows) != 0 || again != b.table {
 		t.Errorf("%d records changed for nothing", len(rows))
 	}
-	if b.table, _ = b.table.SetBack(-1000); valid("revoked") || !valid("after") {
+	b.table, _ = b.table.SetBack(-1000)
+	if valid("revoked") || !valid("after") {
 		t.Errorf("valid before 1970: revoked %t, after %t", valid("revoked"), valid("after"))
 	}
 	if none, _ := (*Table)(nil).SetBack(1); none != nil {

@@ -12,7 +12,8 @@ import (
 // TestFields: the numbered fields of records come back in a change and in a row, and damaged ones are refused.
 func TestFields(t *testing.T) {
 	list := []Change{
-		setChange(&Role{Name: "r"}), setChange(&Grant{To: "x", Role: "r", Until: 7}), removeChange(&Grant{To: "y", Role: "r"}), setChange(&Grant{To: "z", Role: "r"}),
+		setChange(&Role{Name: "r"}), setChange(&Grant{To: "x", Role: "r", Until: 7}),
+		removeChange(&Grant{To: "y", Role: "r"}), setChange(&Grant{To: "z", Role: "r"}),
 		setChange(&Issuer{Name: "a"}), setChange(&Issuer{Name: "b", Apart: true, Login: true}),
 		setChange(&Quota{Of: "q/", Limits: Amounts{OpenSessions: 2}, Each: Amounts{HeldLocks: 3}}),
 	}
@@ -50,7 +51,8 @@ func TestFields(t *testing.T) {
 func TestQuotaOfEach(t *testing.T) {
 	b := newTableWithAdmin(t)
 	each := func(of string, n uint64) Change { return setChange(&Quota{Of: of, Each: Amounts{OpenSessions: n}}) }
-	b.mustApply("admin", each(Everybody, 9), each("a/", 5), setChange(testQuota("b", OpenSessions, 100)), setChange(testQuota("c/", OpenSessions, 50)), setChange(testQuota("d/", HeldLocks, 50)))
+	b.mustApply("admin", each(Everybody, 9), each("a/", 5), setChange(testQuota("b", OpenSessions, 100)),
+		setChange(testQuota("c/", OpenSessions, 50)), setChange(testQuota("d/", HeldLocks, 50)))
 	for identity, want := range map[string]uint64{"x": 9, "a/x": 5, "a/y/z": 5, "b": 0, "c/x": 0, "d/x": 9} {
 		if got := b.table.ForEach(identity, OpenSessions); got != want {
 			t.Errorf("%s may have %d, want %d", identity, got, want)
@@ -65,7 +67,9 @@ func TestQuotaOfEach(t *testing.T) {
 		t.Errorf("%+v", q)
 	}
 	wantError(t, "a valid quota", each("a/", 6).check(), "")
-	for _, q := range []*Quota{{Of: "a", Each: Amounts{OpenSessions: 1}}, {Of: "a/", Each: Amounts{RequestRate: 1}}, {Of: "a/", Each: Amounts{KeyBytes: 1}}} {
+	for _, q := range []*Quota{
+		{Of: "a", Each: Amounts{OpenSessions: 1}}, {Of: "a/", Each: Amounts{RequestRate: 1}}, {Of: "a/", Each: Amounts{KeyBytes: 1}},
+	} {
 		if err := setChange(q).check(); !strings.Contains(fmt.Sprint(err), "can be limited for each identity under a path") {
 			t.Errorf("%+v: got the error %v", q, err)
 		}

@@ -12,7 +12,8 @@ import (
 
 func (g *Grant) fields(c record.Codec) record.Codec {
 	if c.Field(record.GrantUntil, g.Until != 0) {
-		if record.Int(&c, &g.Until); g.Until <= 0 {
+		record.Int(&c, &g.Until)
+		if g.Until <= 0 {
 			c.Fail("a grant until %d µs", g.Until)
 		}
 	}

@@ -29,7 +29,8 @@ func TestGrantsEnd(t *testing.T) {
 		t.Errorf("%+v ended early", over)
 	}
 	before := b.table.AuthRevision()
-	if over := end(b.now + 500); len(over) != 1 || over[0].To != "ann" || b.table.Has("ann", "operator") || b.table.AuthRevision() == before {
+	over := end(b.now + 500)
+	if len(over) != 1 || over[0].To != "ann" || b.table.Has("ann", "operator") || b.table.AuthRevision() == before {
 		t.Errorf("%+v ended", over)
 	}
 	wants(b.now + 700)
@@ -46,7 +47,8 @@ func TestGrantsEnd(t *testing.T) {
 	b.expectRejected(ErrDenied, "admin", removeChange(&Grant{To: "admin", Role: "admin"}))
 
 	aged, rows := b.table.Age(899)
-	if at, _ := aged.NextEnd(); at != b.now+1 || !slices.ContainsFunc(rows, func(r Row) bool { return r.Key == (&Grant{To: "eve", Role: "admin"}).Key() }) {
+	at, _ := aged.NextEnd()
+	if at != b.now+1 || !slices.ContainsFunc(rows, func(r Row) bool { return r.Key == (&Grant{To: "eve", Role: "admin"}).Key() }) {
 		t.Errorf("after a restore the grant ends at %d", at)
 	}
 }

@@ -50,13 +50,16 @@ func (i *Issuer) fields(c record.Codec) record.Codec {
 
 func (i *Issuer) check() error {
 	if err := CheckIdentity(i.Name); err != nil || strings.Contains(i.Name, "/") || i.Name+"/" == Certified || i.Name == Anonymous {
-		return fmt.Errorf("issuer %.100q: a name of printable bytes without a slash, and not %q, is needed", i.Name, strings.TrimSuffix(Certified, "/"))
+		return fmt.Errorf("issuer %.100q: a name of printable bytes without a slash, and not %q, is needed",
+			i.Name, strings.TrimSuffix(Certified, "/"))
 	}
 	if i.URL == "" || len(i.URL) > maxURLBytes || i.Audience == "" || len(i.Audience) > maxURLBytes || len(i.Claim) > MaxIdentity {
-		return fmt.Errorf("issuer %q: a URL and an audience of 1 to %d bytes, and a claim of at most %d, are needed", i.Name, maxURLBytes, MaxIdentity)
+		return fmt.Errorf("issuer %q: a URL and an audience of 1 to %d bytes, and a claim of at most %d, are needed",
+			i.Name, maxURLBytes, MaxIdentity)
 	}
 	if len(i.Keys) > maxKeySetBytes || len(i.Authorities) > maxKeySetBytes || len(i.KeysURL) > maxURLBytes {
-		return fmt.Errorf("issuer %q: keys and authorities of %d and %d bytes: at most %d are allowed", i.Name, len(i.Keys), len(i.Authorities), maxKeySetBytes)
+		return fmt.Errorf("issuer %q: keys and authorities of %d and %d bytes: at most %d are allowed",
+			i.Name, len(i.Keys), len(i.Authorities), maxKeySetBytes)
 	}
 	if i.Keys != "" {
 		return nil
@@ -66,7 +69,8 @@ func (i *Issuer) check() error {
 		from = i.URL
 	}
 	if host, ok := strings.CutPrefix(from, "https://"); !ok || host == "" || strings.ContainsAny(host, "@ ") {
-		return fmt.Errorf("issuer %q: its keys are fetched only from an https:// URL, and %.100q is none: give them as a file", i.Name, from)
+		return fmt.Errorf("issuer %q: its keys are fetched only from an https:// URL, and %.100q is none: give them as a file",
+			i.Name, from)
 	}
 	return nil
 }

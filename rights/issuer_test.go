@@ -26,7 +26,7 @@ func TestIssuersWithOneURL(t *testing.T) {
 		if err == nil {
 			table = next
 		}
-		if (err == nil) != (x.want == "") || err != nil && !strings.Contains(err.Error(), x.want) {
+		if (err == nil) != (x.want == "") || (err != nil && !strings.Contains(err.Error(), x.want)) {
 			t.Errorf("%+v: %v, want %s", *x.issuer, err, x.want)
 		}
 	}

@@ -5,7 +5,8 @@ import "testing"
 // TestRuns: who may take a lock may write the record of its runs, and no other key.
 func TestRuns(t *testing.T) {
 	b := newTableWithAdmin(t)
-	b.mustApply("admin", setChange(&Role{"locker", []Rule{{Locks, Acquire, Everything}}}), setChange(&Role{"watcher", []Rule{{Locks, Observe, Everything}}}),
+	b.mustApply("admin", setChange(&Role{"locker", []Rule{{Locks, Acquire, Everything}}}),
+		setChange(&Role{"watcher", []Rule{{Locks, Observe, Everything}}}),
 		setChange(&Grant{To: "job", Role: "locker", Within: Under("team-a")}), setChange(&Grant{To: "ann", Role: "watcher"}))
 	for _, x := range []struct {
 		who    string

@@ -29,7 +29,8 @@ type Login struct {
 // Check validates the request without regard to the contents of any table.
 func (l *Login) Check() error {
 	if l.ID == "" || len(l.ID) > 64 || len(l.Identity) > MaxIdentity {
-		return fmt.Errorf("a login with an id of %d bytes, for an identity of %d: 1 to 64, and at most %d, are allowed", len(l.ID), len(l.Identity), MaxIdentity)
+		return fmt.Errorf("a login with an id of %d bytes, for an identity of %d: 1 to 64, and at most %d, are allowed",
+			len(l.ID), len(l.Identity), MaxIdentity)
 	}
 	return nil
 }
@@ -39,7 +40,7 @@ func (l *Login) Check() error {
 func (t *Table) Login(at Moment, l Login) (*Table, []Row, error) {
 	had := t.Credential(l.ID)
 	switch {
-	case had != nil && (!had.Login || l.Identity != "" && (l.Identity != had.Identity || l.Hash != had.Hash)):
+	case had != nil && (!had.Login || (l.Identity != "" && (l.Identity != had.Identity || l.Hash != had.Hash))):
 		return nil, nil, reject(ErrInvalid, "there is a credential %s already", l.ID)
 	case had != nil && !t.Valid(had.Identity, had.ID, at.Now), had == nil && l.Identity == "":
 		return nil, nil, reject(ErrMissing, "the login %s is over", l.ID)

@@ -22,8 +22,10 @@ func (p *Password) Key() string { return KeyPassword + p.Identity }
 func (p *Password) serialize(c record.Codec) record.Codec {
 	record.String(&c, &p.Identity)
 	kib, passes := uint64(p.KiB), uint64(p.Passes)
-	if record.Uint(&c, &kib, &passes); c.Decoding() {
-		p.KiB, p.Passes = uint32(kib), uint32(passes) // truncate rather than reject, because all versions that support level 3 must decode the same values
+	record.Uint(&c, &kib, &passes)
+	if c.Decoding() {
+		// Truncate rather than reject, because all versions that support level 3 must decode the same values.
+		p.KiB, p.Passes = uint32(kib), uint32(passes)
 	}
 	record.Byte(&c, &p.Threads)
 	record.Array(&c, p.Salt[:])

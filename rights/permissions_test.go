@@ -71,7 +71,7 @@ func TestAllowedNamesAreThoseOfSomeRule(t *testing.T) {
 	for _, a := range []string{"", "a", "b", "c"} {
 		for _, b := range []string{"", "a", "b", "c"} {
 			for _, c := range []string{"", "a", "b", "c"} {
-				if name := a + b + c; len(name) == 3 || c == "" && (b != "" || a == "" || len(name) == 1) {
+				if name := a + b + c; len(name) == 3 || (c == "" && (b != "" || a == "" || len(name) == 1)) {
 					names = append(names, name, name+"\x00", name+"\x00\x00")
 				}
 			}
@@ -81,17 +81,22 @@ func TestAllowedNamesAreThoseOfSomeRule(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var rules []Rule
 		for range rapid.IntRange(0, 6).Draw(t, "rules") {
-			rules = append(rules, Rule{Kind(rapid.IntRange(0, 2).Draw(t, "kind")), Verbs(rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "verb")), drawRange(t)})
+			rules = append(rules, Rule{
+				Kind(rapid.IntRange(0, 2).Draw(t, "kind")), Verbs(rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "verb")), drawRange(t),
+			})
 		}
-		need := Need{Kind(rapid.IntRange(0, 2).Draw(t, "needed kind")), rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "needed verb"), drawRange(t)}
+		need := Need{
+			Kind(rapid.IntRange(0, 2).Draw(t, "needed kind")), rapid.SampledFrom([]Verbs{Observe, Read}).Draw(t, "needed verb"),
+			drawRange(t),
+		}
 		want, some := true, false
 		for _, name := range names {
 			allowed := false
 			for _, r := range rules {
-				allowed = allowed || r.Kind == need.Kind && r.Verbs == need.Verb && in(r.Names, name)
+				allowed = allowed || (r.Kind == need.Kind && r.Verbs == need.Verb && in(r.Names, name))
 			}
 			want = want && (allowed || !in(need.Names, name))
-			some = some || allowed && in(need.Names, name)
+			some = some || (allowed && in(need.Names, name))
 		}
 		if got := newHeld(rules).May(need); got != want {
 			t.Errorf("%v allow %v: %v, want %v", rules, need, got, want)

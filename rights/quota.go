@@ -118,14 +118,15 @@ func (q *Quota) check() error {
 	ofOthers := false
 	for r := OpenSessions; r < numResources; r++ {
 		n := max(q.Limits[r], q.Each[r])
-		ofOthers = ofOthers || n > 0 && r != StoredKeys && r != KeyBytes
+		ofOthers = ofOthers || (n > 0 && r != StoredKeys && r != KeyBytes)
 		if n > MaxLimit {
 			return fmt.Errorf("quota of %.100s: %d %v: at most %d are allowed", q.Of, n, r, uint64(MaxLimit))
 		}
 	}
 	for r, n := range q.Each {
 		if n > 0 && (!all || !slices.Contains(perIdentityResources[:], Resource(r))) {
-			return fmt.Errorf("quota of %.100s: sessions, locks and places in queues can be limited for each identity under a path, which ends with a slash", q.Of)
+			return fmt.Errorf("quota of %.100s: sessions, locks and places in queues can be limited for each identity under a path, which ends with a slash",
+				q.Of)
 		}
 	}
 	switch {
@@ -153,7 +154,7 @@ func (q *Quota) NearLimit(used Amounts) bool {
 
 // Applies reports whether the quota limits an identity.
 func (q *Quota) Applies(identity string) bool {
-	return q.Of == identity || q.Of == Everybody || strings.HasSuffix(q.Of, "/") && strings.HasPrefix(identity, q.Of)
+	return q.Of == identity || q.Of == Everybody || (strings.HasSuffix(q.Of, "/") && strings.HasPrefix(identity, q.Of))
 }
 
 // Limits reports whether the table has any quota.

@@ -13,8 +13,10 @@ func testQuota(of string, r Resource, n uint64) *Quota {
 
 func TestQuotas(t *testing.T) {
 	b := newTableWithAdmin(t)
-	b.mustApply("admin", setChange(testCredential("t1", "team-a/admin")), setChange(&Grant{To: "team-a/admin", Role: "admin", Within: Under("team-a")}))
-	b.mustApply("admin", setChange(testQuota("team-a/", OpenSessions, 10)), setChange(testQuota(Everybody, HeldLocks, 10)), setChange(testQuota("/registry/", StoredKeys, 5)))
+	b.mustApply("admin", setChange(testCredential("t1", "team-a/admin")),
+		setChange(&Grant{To: "team-a/admin", Role: "admin", Within: Under("team-a")}))
+	b.mustApply("admin", setChange(testQuota("team-a/", OpenSessions, 10)), setChange(testQuota(Everybody, HeldLocks, 10)),
+		setChange(testQuota("/registry/", StoredKeys, 5)))
 	restricted, changes := b.table.Restriction(), b.table.Changes()
 
 	// Whoever administers a path changes what is within it, but not what it has as a whole.
@@ -43,7 +45,7 @@ func TestQuotas(t *testing.T) {
 		"a/b/":       "",
 	} {
 		err := (Change{Item: testQuota(of, OpenSessions, 1)}).check()
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: %v, want %q", of, err, want)
 		}
 	}

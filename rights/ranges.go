@@ -43,13 +43,13 @@ func OfKeys(key, end string) Range {
 
 // Has reports whether all names of x are in r.
 func (r Range) Has(x Range) bool {
-	return r.From <= x.From && (r.To == "" || x.To != "" && x.To <= r.To)
+	return r.From <= x.From && (r.To == "" || (x.To != "" && x.To <= r.To))
 }
 
 // intersect returns the names that are in both ranges; ok is false if there are none.
 func (r Range) intersect(x Range) (both Range, ok bool) {
 	both = Range{max(r.From, x.From), r.To}
-	if both.To == "" || x.To != "" && x.To < both.To {
+	if both.To == "" || (x.To != "" && x.To < both.To) {
 		both.To = x.To
 	}
 	return both, both.To == "" || both.From < both.To

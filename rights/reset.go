@@ -78,7 +78,10 @@ func (t *Table) ResetAll(at Moment, c *Credential) (*Table, []Row, error) {
 	e := &editor{next: t.clone(), at: at}
 	for _, kind := range []string{KeyCredential, KeyPassword} {
 		var keys []string
-		e.next.Each(kind, "", func(key string, _ Item) bool { keys = append(keys, key); return true })
+		e.next.Each(kind, "", func(key string, _ Item) bool {
+			keys = append(keys, key)
+			return true
+		})
 		for _, key := range keys {
 			e.remove(key)
 		}
@@ -118,7 +121,8 @@ func (t *Table) Age(by int64) (*Table, []Row) {
 	})
 	for _, g := range t.temporaryGrants() {
 		aged := *g
-		if aged.Until = max(1, g.Until-by); by > 0 {
+		aged.Until = max(1, g.Until-by)
+		if by > 0 {
 			updated = append(updated, &aged)
 		}
 	}

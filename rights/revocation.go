@@ -84,11 +84,15 @@ func (e *editor) applyRevocation(x *Revocation, remove bool) error {
 	case x.Before == 0:
 		set.Before = e.at.Millis
 	case x.Before > e.at.Millis+maxClockSkewMillis:
-		return reject(ErrInvalid, "the time of the revocation is %d s after that of the cell: one that has passed is needed", (x.Before-e.at.Millis)/1000)
+		return reject(ErrInvalid, "the time of the revocation is %d s after that of the cell: one that has passed is needed",
+			(x.Before-e.at.Millis)/1000)
 	}
 	if !had {
 		n := 0
-		e.next.Each(KeyRevocation, "", func(string, Item) bool { n++; return true })
+		e.next.Each(KeyRevocation, "", func(string, Item) bool {
+			n++
+			return true
+		})
 		if n >= MaxRevocations {
 			return reject(ErrLimit, "%d revocations, which is the limit: remove those whose credentials have all expired", n)
 		}

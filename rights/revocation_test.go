@@ -24,7 +24,8 @@ func TestRevocation(t *testing.T) {
 	if !valid("old") {
 		t.Error("a token that is as old as its revocation is refused")
 	}
-	b.mustApply("admin", revoke("team-a/cron", 6), removeChange(&Revocation{Of: "team-a/"}), removeChange(&Identity{Name: "team-a/cron"}), setChange(testCredential("old", "team-a/cron")))
+	b.mustApply("admin", revoke("team-a/cron", 6), removeChange(&Revocation{Of: "team-a/"}),
+		removeChange(&Identity{Name: "team-a/cron"}), setChange(testCredential("old", "team-a/cron")))
 	if valid("old") {
 		t.Error("the revocation ended with the other records of the identity")
 	}

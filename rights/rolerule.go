@@ -62,7 +62,7 @@ func (o *Role) checkRules() error {
 		return fmt.Errorf("role %q has %d rules: at most %d are allowed", o.Name, len(o.Rules), MaxRules)
 	}
 	for _, r := range o.Rules {
-		if r.Kind >= numKinds || r.Verbs == 0 || r.Verbs&^validVerbs[r.Kind] != 0 || !r.Kind.hasNames() && r.Names != Everything {
+		if r.Kind >= numKinds || r.Verbs == 0 || r.Verbs&^validVerbs[r.Kind] != 0 || (!r.Kind.hasNames() && r.Names != Everything) {
 			return fmt.Errorf("role %q: the rule %q is not known", o.Name, r)
 		}
 		if err := r.Names.check(); err != nil {

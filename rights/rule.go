@@ -46,7 +46,8 @@ func ParseRule(text string) (Rule, error) {
 		r.Verbs |= v
 	}
 	var err error
-	if r.Names, err = ParseNames(names); names == "" && !r.Kind.hasNames() {
+	r.Names, err = ParseNames(names)
+	if names == "" && !r.Kind.hasNames() {
 		return r, nil
 	}
 	if err == nil && !r.Kind.hasNames() {
@@ -125,7 +126,8 @@ func parseFromTo(text string) (r Range, err error) {
 		return r, r.check()
 	}
 	last, ok := strings.CutPrefix(rest, "to ")
-	if r.To, err = strconv.Unquote(strings.TrimSpace(last)); !ok || err != nil || r.To == "" {
+	r.To, err = strconv.Unquote(strings.TrimSpace(last))
+	if !ok || err != nil || r.To == "" {
 		return r, fmt.Errorf(`from %.50s: expected nothing more, or to "NAME" in double quotes`, text)
 	}
 	return r, r.check()

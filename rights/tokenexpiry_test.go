@@ -41,7 +41,10 @@ func TestExpiring(t *testing.T) {
 		want  string
 	}{{first, 0, "[d b a]"}, {first, 10, "[b a]"}, {second, 0, "[d e a]"}, {nil, 0, "[]"}} {
 		got := []string{}
-		x.table.Expiring(x.now, func(c *Credential) bool { got = append(got, c.ID); return true })
+		x.table.Expiring(x.now, func(c *Credential) bool {
+			got = append(got, c.ID)
+			return true
+		})
 		if fmt.Sprint(got) != x.want {
 			t.Errorf("from %d: %v, want %s", x.now, got, x.want)
 		}

@@ -84,8 +84,13 @@ func (c *Client) CheckToken(ctx context.Context, name string, token Token) (Toke
 	r := resp.GetCheckToken()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	block, held := c.sessions.findTokenBlockLocked(name, token) // The cell accepts every token of a cached lock's token block, so the client checks the tenure itself.
-	return TokenCheck{Current: r.GetCurrent() && (block == nil || held), CurrentToken: Token(r.GetCurrentToken()), Revision: r.GetRevision()}, nil
+	// The cell accepts every token of a cached lock's token block, so the client checks the tenure itself.
+	block, held := c.sessions.findTokenBlockLocked(name, token)
+	return TokenCheck{
+		Current:      r.GetCurrent() && (block == nil || held),
+		CurrentToken: Token(r.GetCurrentToken()),
+		Revision:     r.GetRevision(),
+	}, nil
 }
 
 // Sessions returns all results of [Client.SessionPages] in one slice.
@@ -95,9 +100,11 @@ func (c *Client) Sessions(ctx context.Context) ([]SessionInfo, error) {
 
 // ShowSession returns one session. It returns ErrSessionNotFound if the session has ended or never existed.
 func (c *Client) ShowSession(ctx context.Context, id SessionID) (SessionInfo, error) {
-	resp, err := c.calls.do(ctx, "show session", id.String(), &api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{
-		Cell: c.cfg.Cell, Session: uint64(id),
-	}}}, idempotent)
+	resp, err := c.calls.do(ctx, "show session", id.String(), &api.Request{
+		Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{
+			Cell: c.cfg.Cell, Session: uint64(id),
+		}},
+	}, idempotent)
 	if err != nil {
 		return SessionInfo{}, err
 	}
@@ -126,7 +133,9 @@ func (c *Client) Status(ctx context.Context) (Status, error) { return c.status(c
 func (c *Client) Inspect(ctx context.Context) (Status, error) { return c.status(ctx, true) }
 
 func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) {
-	resp, err := c.calls.do(ctx, "status", "", &api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Cell: c.cfg.Cell, Look: withWarnings}}}, idempotent)
+	resp, err := c.calls.do(ctx, "status", "", &api.Request{
+		Op: &api.Request_Status{Status: &api.StatusRequest{Cell: c.cfg.Cell, Look: withWarnings}},
+	}, idempotent)
 	if err != nil {
 		return Status{}, err
 	}
@@ -135,12 +144,29 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 		c.addCellWarnings(ctx, s)
 	}
 	out := Status{
-		Cell: s.GetCell(), Revision: s.GetRevision(), Leader: s.GetLeader(), Nodes: []NodeStatus{},
-		Sessions: s.GetSessions(), Locks: s.GetLocks(), Waiters: s.GetWaiters(),
-		StateBytes: s.GetStateBytes(), QuotaBytes: s.GetQuotaBytes(), CompactedRevision: s.GetCompactedRevision(), Node: s.GetNode(),
-		Elections: s.GetElections(), Candidates: s.GetCandidates(), Level: int(s.GetLevel()), LevelWaits: s.GetLevelWaits(),
-		ShortOfMemory: s.GetShortOfMemory(), Rights: rightsModeOf(s.GetRights()), Exposed: s.GetExposed(), Own: s.GetOwn(), AnonymousSessions: int(s.GetAnonymousSessions()),
-		HistoryMillis: int64(s.GetHistoryAgeMs()), HistoryRevisions: s.GetHistoryRevisions(), MaxCellQuotaBytes: s.GetMaxCellQuotaBytes(),
+		Cell:               s.GetCell(),
+		Revision:           s.GetRevision(),
+		Leader:             s.GetLeader(),
+		Nodes:              []NodeStatus{},
+		Sessions:           s.GetSessions(),
+		Locks:              s.GetLocks(),
+		Waiters:            s.GetWaiters(),
+		StateBytes:         s.GetStateBytes(),
+		QuotaBytes:         s.GetQuotaBytes(),
+		CompactedRevision:  s.GetCompactedRevision(),
+		Node:               s.GetNode(),
+		Elections:          s.GetElections(),
+		Candidates:         s.GetCandidates(),
+		Level:              int(s.GetLevel()),
+		LevelWaits:         s.GetLevelWaits(),
+		ShortOfMemory:      s.GetShortOfMemory(),
+		Rights:             rightsModeOf(s.GetRights()),
+		Exposed:            s.GetExposed(),
+		Own:                s.GetOwn(),
+		AnonymousSessions:  int(s.GetAnonymousSessions()),
+		HistoryMillis:      int64(s.GetHistoryAgeMs()),
+		HistoryRevisions:   s.GetHistoryRevisions(),
+		MaxCellQuotaBytes:  s.GetMaxCellQuotaBytes(),
 		ZooKeeperAddresses: s.GetZookeeperAddresses() == "on",
 		Usage: Usage{
 			Keys: s.GetKeysBytes(), History: s.GetHistoryBytes(), Locks: s.GetLocksBytes(),
@@ -155,12 +181,29 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 	}
 	for _, n := range s.GetNodes() {
 		out.Nodes = append(out.Nodes, NodeStatus{
-			Name: n.GetName(), ID: n.GetId(), Endpoint: n.GetEndpoint(), Peer: n.GetPeer(), Role: n.GetRole(),
-			Term: n.GetTerm(), Applied: n.GetApplied(), Version: n.GetVersion(), Healthy: n.GetHealthy(), HeardMillis: int64(n.GetHeardMs()), Level: int(n.GetLevel()),
-			Learner: n.GetLearner(), AwaitsVote: n.GetAwaitsVote(), DiffersIndex: n.GetDiffersIndex(), State: n.GetState(),
-			MemoryBytes: n.GetMemoryBytes(), MemoryLimitBytes: n.GetMemoryLimitBytes(),
-			DiskBytes: n.GetDiskBytes(), DiskFreeBytes: n.GetDiskFreeBytes(), Doors: n.GetDoors(), Drained: n.GetDrained(),
-			CertificateExpires: optionalTime(int64(n.GetCertificateExpiresUnixMs())), PlainText: plainTextOf(n.GetPlainText()),
+			Name:               n.GetName(),
+			ID:                 n.GetId(),
+			Endpoint:           n.GetEndpoint(),
+			Peer:               n.GetPeer(),
+			Role:               n.GetRole(),
+			Term:               n.GetTerm(),
+			Applied:            n.GetApplied(),
+			Version:            n.GetVersion(),
+			Healthy:            n.GetHealthy(),
+			HeardMillis:        int64(n.GetHeardMs()),
+			Level:              int(n.GetLevel()),
+			Learner:            n.GetLearner(),
+			AwaitsVote:         n.GetAwaitsVote(),
+			DiffersIndex:       n.GetDiffersIndex(),
+			State:              n.GetState(),
+			MemoryBytes:        n.GetMemoryBytes(),
+			MemoryLimitBytes:   n.GetMemoryLimitBytes(),
+			DiskBytes:          n.GetDiskBytes(),
+			DiskFreeBytes:      n.GetDiskFreeBytes(),
+			Doors:              n.GetDoors(),
+			Drained:            n.GetDrained(),
+			CertificateExpires: optionalTime(int64(n.GetCertificateExpiresUnixMs())),
+			PlainText:          plainTextOf(n.GetPlainText()),
 		})
 		if withWarnings && !s.GetLooked() && !n.GetHealthy() {
 			out.Looks = append(out.Looks, Look{What: "node", Name: n.GetName()})
@@ -177,8 +220,17 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 
 func warningOf(l *api.Look) Look {
 	return Look{
-		What: l.GetWhat(), Name: l.GetName(), Host: l.GetHost(), Since: optionalTime(l.GetSinceUnixMs()), Ends: optionalTime(l.GetEndsUnixMs()),
-		UsualMillis: l.GetUsualMs(), Waiting: l.GetWaiting(), Next: l.GetNext(), Spare: int(l.GetSpare()), Text: l.GetText(), Cell: l.GetCell(),
+		What:        l.GetWhat(),
+		Name:        l.GetName(),
+		Host:        l.GetHost(),
+		Since:       optionalTime(l.GetSinceUnixMs()),
+		Ends:        optionalTime(l.GetEndsUnixMs()),
+		UsualMillis: l.GetUsualMs(),
+		Waiting:     l.GetWaiting(),
+		Next:        l.GetNext(),
+		Spare:       int(l.GetSpare()),
+		Text:        l.GetText(),
+		Cell:        l.GetCell(),
 	}
 }
 
@@ -207,9 +259,11 @@ func (c *Client) Hash(ctx context.Context) (Hashes, error) {
 // TransferLeader transfers the Raft leadership to the named node, and returns the name of the resulting leader. It
 // returns ErrNotFound if there is no such node.
 func (c *Client) TransferLeader(ctx context.Context, node string) (string, error) {
-	resp, err := c.calls.do(ctx, "transfer leader", node, &api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{
-		Cell: c.cfg.Cell, Node: node,
-	}}}, nonIdempotent)
+	resp, err := c.calls.do(ctx, "transfer leader", node, &api.Request{
+		Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{
+			Cell: c.cfg.Cell, Node: node,
+		}},
+	}, nonIdempotent)
 	if err != nil {
 		return "", err
 	}

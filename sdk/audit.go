@@ -85,9 +85,22 @@ func (c *Client) FollowAudit(ctx context.Context, from uint64) iter.Seq2[[]Audit
 
 func auditEventOf(e *api.AuditEvent) AuditEvent {
 	return AuditEvent{
-		Number: e.GetNumber(), Revision: e.GetRevision(), Time: time.UnixMilli(e.GetTimeUnixMs()),
-		Identity: e.GetIdentity(), Credential: e.GetCredential(), Address: e.GetAddress(), Node: e.GetNode(), By: e.GetBy(),
-		Action: e.GetAction(), Kind: e.GetKind(), Name: e.GetName(), Owner: e.GetOwner(), Session: SessionID(e.GetSession()), Token: Token(e.GetToken()),
-		Count: e.GetCount(), Reason: e.GetReason(), Outcome: e.GetOutcome(),
+		Number:     e.GetNumber(),
+		Revision:   e.GetRevision(),
+		Time:       time.UnixMilli(e.GetTimeUnixMs()),
+		Identity:   e.GetIdentity(),
+		Credential: e.GetCredential(),
+		Address:    e.GetAddress(),
+		Node:       e.GetNode(),
+		By:         e.GetBy(),
+		Action:     e.GetAction(),
+		Kind:       e.GetKind(),
+		Name:       e.GetName(),
+		Owner:      e.GetOwner(),
+		Session:    SessionID(e.GetSession()),
+		Token:      Token(e.GetToken()),
+		Count:      e.GetCount(),
+		Reason:     e.GetReason(),
+		Outcome:    e.GetOutcome(),
 	}
 }

@@ -79,7 +79,8 @@ func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
 	}
 	l.Close(ErrClosed)
 	name := "conch.test:" + port
-	if l := d.dialFirst(t.Context(), []string{name}, d.open); l != nil || !errors.As(d.failures[name], new(*tls.CertificateVerificationError)) {
+	if l := d.dialFirst(t.Context(), []string{name}, d.open); l != nil ||
+		!errors.As(d.failures[name], new(*tls.CertificateVerificationError)) {
 		t.Errorf("got the error %v, want a certificate that is not valid for the name", d.failures[name])
 	}
 }

@@ -20,7 +20,8 @@ func (c *Client) NewSessions(ctx context.Context, n int, opts ...SessionOption) 
 	for len(open) < n && err == nil {
 		for len(pending) < min(n-len(open), maxBulkInFlight) && err == nil {
 			var op *pendingSession
-			if op, err = c.sessions.beginOpen(ctx, o); err == nil {
+			op, err = c.sessions.beginOpen(ctx, o)
+			if err == nil {
 				pending = append(pending, op)
 			}
 		}

@@ -57,7 +57,8 @@ func TestAllSessionsOrNone(t *testing.T) {
 		_, err := c.NewSessions(t.Context(), 50)
 		wantError(t, "a refusal", err, ErrLimitReached)
 		f.setHook("n1:1", faultOnNth(30, fault{delay: 5 * time.Second}, isOpen))
-		if _, err = c.NewSessions(timeoutContext(t, time.Second), 50); !errors.Is(err, context.DeadlineExceeded) {
+		_, err = c.NewSessions(timeoutContext(t, time.Second), 50)
+		if !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a late response: got the error %v", err)
 		}
 		time.Sleep(10 * time.Second)

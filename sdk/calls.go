@@ -72,7 +72,8 @@ type call struct {
 	acked          uint64        // the request tells the cell that all responses up to this sequence number have arrived
 	backlogElement *list.Element // position in sequenceTracker.backlog while the call waits for a sequence number
 	isCleanup      bool          // see Session.newCleanupLocked
-	throttled      bool          // Close withdraws a claim with this call; thousands of such calls must not delay releases or the session's end
+	// Close withdraws a claim with this call; thousands of such calls must not delay releases or the session's end
+	throttled bool
 
 	// onFinish is called once with the final result. It runs with mu held, and must not block.
 	onFinish func(*api.Response, error)

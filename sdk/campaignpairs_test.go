@@ -83,10 +83,12 @@ func checkDrain(t *testing.T, f *fakeCell, rival *Client, option CampaignOption,
 	end(s)
 	<-l.Done()
 	ended := time.Now()
-	if synctest.Wait(); during != http.StatusOK || leaderStatus(&handler) != http.StatusServiceUnavailable {
+	synctest.Wait()
+	if during != http.StatusOK || leaderStatus(&handler) != http.StatusServiceUnavailable {
 		t.Errorf("status %d during the leadership, and %d after it", during, leaderStatus(&handler))
 	}
-	if <-next; time.Since(ended) < delay || time.Since(ended) > delay+slack {
+	<-next
+	if time.Since(ended) < delay || time.Since(ended) > delay+slack {
 		t.Errorf("the next leader began after %v, want %v", time.Since(ended), delay)
 	}
 }

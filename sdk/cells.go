@@ -68,16 +68,30 @@ type CellMove struct {
 
 // Cells lists the cells, "default" first and the others by name.
 func (c *Client) Cells(ctx context.Context) ([]Cell, error) {
-	resp, err := c.calls.do(ctx, "list cells", "", &api.Request{Op: &api.Request_ListCells{ListCells: &api.ListCellsRequest{Cell: c.cfg.Cell}}}, idempotent)
+	resp, err := c.calls.do(ctx, "list cells", "", &api.Request{
+		Op: &api.Request_ListCells{ListCells: &api.ListCellsRequest{Cell: c.cfg.Cell}},
+	}, idempotent)
 	if err != nil {
 		return nil, err
 	}
 	var list []Cell
 	for _, x := range resp.GetListCells().GetCells() {
 		cell := Cell{
-			Name: x.GetName(), Leader: x.GetLeader(), Nodes: append([]string{}, x.GetNodes()...), Leaving: x.GetLeaving(), Endpoints: append([]string{}, x.GetEndpoints()...),
-			Follows: x.GetFollows(), Settled: x.GetSettled(), Sessions: x.GetSessions(), Locks: x.GetLocks(), StateBytes: x.GetStateBytes(), QuotaBytes: x.GetQuotaBytes(),
-			Rights: rightsModeOf(x.GetRights()), Problem: x.GetProblem(), AdminPending: x.GetAdminPending(), MemoryWarning: x.GetMemoryWarning(),
+			Name:          x.GetName(),
+			Leader:        x.GetLeader(),
+			Nodes:         append([]string{}, x.GetNodes()...),
+			Leaving:       x.GetLeaving(),
+			Endpoints:     append([]string{}, x.GetEndpoints()...),
+			Follows:       x.GetFollows(),
+			Settled:       x.GetSettled(),
+			Sessions:      x.GetSessions(),
+			Locks:         x.GetLocks(),
+			StateBytes:    x.GetStateBytes(),
+			QuotaBytes:    x.GetQuotaBytes(),
+			Rights:        rightsModeOf(x.GetRights()),
+			Problem:       x.GetProblem(),
+			AdminPending:  x.GetAdminPending(),
+			MemoryWarning: x.GetMemoryWarning(),
 		}
 		if ms := x.GetCreatedUnixMs(); ms != 0 {
 			cell.Created = time.UnixMilli(ms)
@@ -119,7 +133,9 @@ func (c *Client) DeleteCell(ctx context.Context, name string, force bool) error 
 // MoveCell moves a cell to other nodes. The cell keeps serving requests, and the move is complete when
 // [Client.Cells] reports it as Settled. After ErrUnknownOutcome, check the cell's Nodes there.
 func (c *Client) MoveCell(ctx context.Context, name string, to CellMove) error {
-	return c.changeCell(ctx, "move cell", name, &api.ChangeCellRequest{Change: api.CellChange_MOVE_CELL, On: to.On, From: to.From, To: to.To, Force: to.Force})
+	return c.changeCell(ctx, "move cell", name, &api.ChangeCellRequest{
+		Change: api.CellChange_MOVE_CELL, On: to.On, From: to.From, To: to.To, Force: to.Force,
+	})
 }
 
 // AdministerCell grants all permissions in a cell to the cell's admin identity, and replaces that identity's access

@@ -199,7 +199,8 @@ func (cl *claim) acceptGrantLocked(r claimResponse, until time.Duration) {
 		return
 	}
 	cl.markDecidedLocked()
-	if cl.grant = newCellGrantLocked(cl, r); until != never {
+	cl.grant = newCellGrantLocked(cl, r)
+	if until != never {
 		cl.grant.setExpiryLocked(until)
 	}
 	// A lagging node may report a grant that had already ended when another node listed the session's claims.
@@ -211,7 +212,7 @@ func (cl *claim) acceptGrantLocked(r claimResponse, until time.Duration) {
 // whether that was the case.
 func (cl *claim) withdrawIfOrIgnoredLocked(r claimResponse) bool {
 	a, _ := r.(*api.AcquireResponse)
-	if !cl.req.GetAcquire().GetAny() || len(a.GetNames()) == 1 || a.GetAny() && a.GetState() == api.ClaimState_CLAIM_QUEUED {
+	if !cl.req.GetAcquire().GetAny() || len(a.GetNames()) == 1 || (a.GetAny() && a.GetState() == api.ClaimState_CLAIM_QUEUED) {
 		return false
 	}
 	if cl.unsupportedErr == nil {
@@ -252,7 +253,8 @@ func (cl *claim) cancelLocked(err error) {
 		cl.withdrawLocked()
 	case !cl.decided:
 		sent := cl.call == nil || cl.call.sent
-		if cl.failLocked(err); sent {
+		cl.failLocked(err)
+		if sent {
 			cl.withdrawLocked()
 		}
 	}

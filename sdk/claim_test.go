@@ -61,7 +61,8 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 				f.breakLock("job", "the second, too")
 			})
 			err := <-got
-			if wantError(t, "Lock", err, ErrBroken); err == nil || !strings.Contains(err.Error(), "the second, too") {
+			wantError(t, "Lock", err, ErrBroken)
+			if err == nil || !strings.Contains(err.Error(), "the second, too") {
 				t.Errorf("it is told %v", err)
 			}
 		})
@@ -151,7 +152,9 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 									}
 								})
 							})
-							return fault{refuse: &api.Error{Code: api.Code_LIMIT_REACHED, Definite: true, Message: "too many sessions are attached"}}
+							return fault{
+								refuse: &api.Error{Code: api.Code_LIMIT_REACHED, Definite: true, Message: "too many sessions are attached"},
+							}
 						}
 						return fault{}
 					}
@@ -164,7 +167,10 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 						takeAway = f.breakLeadership
 					}
 					elsewhere := f.real.Open(func(r *api.Response) { late = cmp.Or(late, r.GetClaim()) })
-					elsewhere.Take(&api.Request{Id: 1, Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: uint64(b.ID())}}})
+					elsewhere.Take(&api.Request{
+						Id: 1,
+						Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: uint64(b.ID())}},
+					})
 					takeAway("job", reason)
 					takeAway("job", reason)
 					elsewhere.Close()
@@ -193,7 +199,8 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 				if err == nil {
 					t.Fatal("it believes in a grant that it had been told is gone")
 				}
-				if wantError(t, what, err, ErrBroken); errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), reason) {
+				wantError(t, what, err, ErrBroken)
+				if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), reason) {
 					t.Errorf("it is told %v", err)
 				}
 			})

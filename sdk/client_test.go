@@ -226,7 +226,8 @@ func TestCancelledLockLeavesNoWaiter(t *testing.T) {
 				c.mu.Lock()
 				defer c.mu.Unlock()
 				if len(s.claims.bySequence) != 0 || len(c.calls.pending) != 0 || s.sequences.acked != s.sequences.lastAssigned {
-					t.Errorf("%d claims, %d calls, acknowledged %d of %d: something stays behind", len(s.claims.bySequence), len(c.calls.pending), s.sequences.acked, s.sequences.lastAssigned)
+					t.Errorf("%d claims, %d calls, acknowledged %d of %d: something stays behind",
+						len(s.claims.bySequence), len(c.calls.pending), s.sequences.acked, s.sequences.lastAssigned)
 				}
 			})
 		})
@@ -351,12 +352,16 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 			t.Errorf("%d breaks", f.requestCount("break_lock"))
 		}
 		// A refusal that says that nothing happened is repeated.
-		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool {
+			return r.GetTxn() != nil
+		}))
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
 			t.Errorf("Put: %v", err)
 		}
 		// One that does not is not.
-		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER}}, func(r *api.Request) bool {
+			return r.GetTxn() != nil
+		}))
 		_, err = c.Put(t.Context(), "k", []byte("v"))
 		wantError(t, "Put", err, ErrUnknownOutcome)
 		// A cell whose level rises is asked again, and one that waits for an upgrade is not.
@@ -365,7 +370,9 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
 			t.Errorf("Put: %v", err)
 		}
-		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Definite: true}}, func(r *api.Request) bool { return r.GetTxn() != nil }))
+		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Definite: true}}, func(r *api.Request) bool {
+			return r.GetTxn() != nil
+		}))
 		_, err = c.Put(t.Context(), "k", []byte("v"))
 		wantError(t, "Put", err, ErrNotEnabled)
 		// With a session it is exactly-once.
@@ -531,9 +538,15 @@ func TestEverythingEndsWithTheClient(t *testing.T) {
 		s := mustOpenSession(t, c)
 		l := mustLock(t, s, "job")
 		errs := make(chan error, 3)
-		go func() { _, err := s.Lock(t.Context(), "job"); errs <- err }()
+		go func() {
+			_, err := s.Lock(t.Context(), "job")
+			errs <- err
+		}()
 		f.setHook("n1:1", faultOnNth(1, fault{lose: true}, func(r *api.Request) bool { return r.GetStatus() != nil }))
-		go func() { _, err := c.Status(t.Context()); errs <- err }()
+		go func() {
+			_, err := c.Status(t.Context())
+			errs <- err
+		}()
 		go func() {
 			var last error
 			for _, err := range c.Watch(t.Context(), Prefix("")) {

@@ -31,7 +31,11 @@ func TestClockFollowsBoot(t *testing.T) {
 			w := wall // time.Now reads it first
 			pass()
 			return monotonic, w
-		}, func() time.Duration { calls++; pass(); return boot })
+		}, func() time.Duration {
+			calls++
+			pass()
+			return boot
+		})
 		var last time.Duration
 		for range 500 {
 			before := boot

@@ -76,7 +76,13 @@ func (c *Client) Close() error {
 		if ca.policy == nonIdempotent && ca.conn != nil {
 			code = CodeUnknownOutcome
 		}
-		c.calls.completeLocked(ca, nil, &Error{Op: ca.op, Name: ca.name, Code: code, Definite: code == CodeUnavailable && !ca.sent, cause: ErrClosed})
+		c.calls.completeLocked(ca, nil, &Error{
+			Op:       ca.op,
+			Name:     ca.name,
+			Code:     code,
+			Definite: code == CodeUnavailable && !ca.sent,
+			cause:    ErrClosed,
+		})
 	}
 	for w := range c.watches.all {
 		w.failLocked(ErrClosed)
@@ -175,7 +181,9 @@ func (s *Session) closeInCellLocked() {
 	}
 	s.closeCall = &call{
 		op: "close session", name: s.id.String(), policy: idempotent, owner: s, deadline: s.closeDeadlineLocked(),
-		req: &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id)}}},
+		req: &api.Request{
+			Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Cell: s.table.cfg.Cell, Session: uint64(s.id)}},
+		},
 		onFinish: func(_ *api.Response, err error) {
 			if e, ok := err.(*Error); ok && e.Code == CodeSessionNotFound {
 				err = nil // An earlier attempt has closed the session, or the session has expired.
@@ -204,7 +212,8 @@ func (s *Session) continueCloseLocked() {
 func (s *Session) beginFunction(entered *Lock) {
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if s.runningFunctions++; entered != nil {
+	s.runningFunctions++
+	if entered != nil {
 		entered.root.innerFunctions++
 	}
 }

@@ -71,7 +71,9 @@ func (c realCluster) mustLock(s *sdk.Session, name string, opts ...sdk.LockOptio
 }
 
 // lockInBackground requests a lock, and returns when the cell has queued the claim.
-func (c realCluster) lockInBackground(ctx context.Context, client *sdk.Client, s *sdk.Session, name string, opts ...sdk.LockOption) <-chan *sdk.Lock {
+func (c realCluster) lockInBackground(
+	ctx context.Context, client *sdk.Client, s *sdk.Session, name string, opts ...sdk.LockOption,
+) <-chan *sdk.Lock {
 	got := make(chan *sdk.Lock, 1)
 	go func() {
 		l, _ := s.Lock(ctx, name, opts...)
@@ -134,10 +136,13 @@ func TestDeadlock(t *testing.T) {
 	}
 	_, err = importer.Lock(a.Context(), "b")
 	var refusal *sdk.Error
-	if !errors.Is(err, sdk.ErrDeadlock) || !errors.As(err, &refusal) || len(refusal.Circle) != 2 || refusal.Circle[0].Session != exporter.ID() {
+	if !errors.Is(err, sdk.ErrDeadlock) || !errors.As(err, &refusal) || len(refusal.Circle) != 2 ||
+		refusal.Circle[0].Session != exporter.ID() {
 		t.Fatalf("the claim that closes the circle: %v", err)
 	}
-	for _, part := range []string{fmt.Sprintf(`lock "b": deadlock: "b" (held by session %d, `, exporter.ID()), "job=export", `) -> "a" (held by the caller)`} {
+	for _, part := range []string{
+		fmt.Sprintf(`lock "b": deadlock: "b" (held by session %d, `, exporter.ID()), "job=export", `) -> "a" (held by the caller)`,
+	} {
 		if !strings.Contains(err.Error(), part) {
 			t.Errorf("%v\nlacks %s", err, part)
 		}
@@ -162,7 +167,8 @@ func TestValueOfALock(t *testing.T) {
 		t.Errorf("a large value: %v", err)
 	}
 	c.must(l.Unlock(c.ctx))
-	if l = c.mustLock(s, "import", keepLong); string(l.Predecessor().Value) != "row 100" {
+	l = c.mustLock(s, "import", keepLong)
+	if string(l.Predecessor().Value) != "row 100" {
 		t.Errorf("the next tenure of the session finds %+v", l.Predecessor())
 	}
 	c.must(l.Proclaim(c.ctx, []byte("row 200")))
@@ -195,7 +201,8 @@ func TestKeptLockFencesKeys(t *testing.T) {
 		check, err := client.CheckToken(c.ctx, "a", token)
 		c.must(err)
 		if direct.Succeeded != want || nested.Results[0].Txn.Succeeded != want || check.Current != want {
-			t.Errorf("token %d in the tenure of %d: %v, %v, %v", token, l.Token(), direct.Succeeded, nested.Results[0].Txn.Succeeded, check.Current)
+			t.Errorf("token %d in the tenure of %d: %v, %v, %v",
+				token, l.Token(), direct.Succeeded, nested.Results[0].Txn.Succeeded, check.Current)
 		}
 	}
 	c.must(l.Unlock(c.ctx))
@@ -237,15 +244,18 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if all.Add(1); l.Predecessor().Token == l.Token()-1 && l.Predecessor().Session == s.ID() {
+		all.Add(1)
+		if l.Predecessor().Token == l.Token()-1 && l.Predecessor().Session == s.ID() {
 			local.Add(1)
 		}
 		count := &r.readers
 		r.Lock()
-		if r.writers > 0 || l.Token() <= r.written || !reads && (r.readers > 0 || l.Token() <= r.newest) {
-			t.Errorf("lock %d: token %d, reading %v, beside %d readers and %d writers, after token %d", i, l.Token(), reads, r.readers, r.writers, r.newest)
+		if r.writers > 0 || l.Token() <= r.written || (!reads && (r.readers > 0 || l.Token() <= r.newest)) {
+			t.Errorf("lock %d: token %d, reading %v, beside %d readers and %d writers, after token %d",
+				i, l.Token(), reads, r.readers, r.writers, r.newest)
 		}
-		if r.newest = max(r.newest, l.Token()); !reads {
+		r.newest = max(r.newest, l.Token())
+		if !reads {
 			count, r.written = &r.writers, l.Token()
 		}
 		*count++

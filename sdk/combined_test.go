@@ -58,7 +58,8 @@ func TestTryAgainstFarCachedLock(t *testing.T) {
 						}
 						began := time.Now()
 						_, err := near.Lock(t.Context(), "a", claim.opts...)
-						if wantError(t, "lock", err, expected); time.Since(began) > limit {
+						wantError(t, "lock", err, expected)
+						if time.Since(began) > limit {
 							t.Errorf("it took %v, want at most %v", time.Since(began), limit)
 						}
 						f.withLock(func() { f.nodes["n2:1"].dropsTraffic, f.nodes["n2:1"].responseDelay = false, 0 })
@@ -98,7 +99,8 @@ func TestHolderPassesClaimForBoth(t *testing.T) {
 			both = startLock(t.Context(), t, mustOpenSession(t, c), "a", And("b"))
 			return c.Do(ctx, "b", func(context.Context, Token) error { return nil })
 		}), nil)
-		if synctest.Wait(); len(both) == 0 {
+		synctest.Wait()
+		if len(both) == 0 {
 			t.Error("the claim for both still waits")
 		}
 	})

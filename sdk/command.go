@@ -47,7 +47,9 @@ func (s *Session) newCleanupLocked(op string, cl *claim, build requestBuilder, f
 //
 // If check returns an error, the command is not sent. If handle is not nil, it sees the response before the caller does. Both
 // run with mu held.
-func (s *Session) runCommand(ctx context.Context, op, name string, check func() error, build requestBuilder, handle func(*api.Response, error)) (*api.Response, error) {
+func (s *Session) runCommand(
+	ctx context.Context, op, name string, check func() error, build requestBuilder, handle func(*api.Response, error),
+) (*api.Response, error) {
 	c := s.table
 	ca := &call{op: op, name: truncateName(name), policy: idempotent, owner: s, build: build, req: build(1, 0)}
 	if err := c.calls.admit(ctx, ca); err != nil {
@@ -69,7 +71,8 @@ func (s *Session) runCommand(ctx context.Context, op, name string, check func() 
 	}
 	c.calls.sendAndUnlock(ca)
 	return c.calls.await(ctx, ca, results, func(err *waitError) {
-		if err.outcomeUnknown = ca.sent; !ca.sent {
+		err.outcomeUnknown = ca.sent
+		if !ca.sent {
 			c.calls.completeLocked(ca, nil, err)
 		}
 	})

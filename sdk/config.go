@@ -155,7 +155,8 @@ func (c Config) withDefaults() (Config, error) {
 		}
 	}
 	if len(c.Operator) > bounds.Operator || !utf8.ValidString(c.Operator) {
-		return c, invalidArgument("dial", "", "config: invalid operator (%d bytes): must be at most %d bytes of UTF-8", len(c.Operator), bounds.Operator)
+		return c, invalidArgument("dial", "", "config: invalid operator (%d bytes): must be at most %d bytes of UTF-8",
+			len(c.Operator), bounds.Operator)
 	}
 	if c.GetTLS == nil {
 		fixed := c.TLS

@@ -40,16 +40,17 @@ type conn struct {
 	suspectSince          time.Duration     // when the client began to look for another node; 0 if it is not looking
 	ackedAt               time.Duration     // when a keep-alive was last acknowledged
 	adoptedAt             time.Duration     // when this became the client's current connection
-	busyUntil             time.Duration     // until when the node may be slow because other clients are reconnecting too; 0 for a planned connection
-	reconnectSpread       time.Duration     // over how long the node's clients should spread their reconnects if the node dies
-	lastReceivedAt        time.Duration     // when the last message arrived
-	servedAt              time.Duration     // when a request other than a ping last succeeded
-	waitingSince          time.Duration     // when inFlight last rose from 0
-	pingedAt              time.Duration     // when the unanswered ping was sent; 0 if there is none
-	overdueCheckedAt      time.Duration     // when the client last scanned for overdue requests
-	rejectingSince        time.Duration     // when the node began to reject all requests; 0 while it serves them
-	lastRejection         error             // the node's most recent NO_LEADER or UNAVAILABLE error
-	quorum                quorumCheck
+	// busyUntil says until when the node may be slow because other clients are reconnecting too; 0 for a planned connection.
+	busyUntil        time.Duration
+	reconnectSpread  time.Duration // over how long the node's clients should spread their reconnects if the node dies
+	lastReceivedAt   time.Duration // when the last message arrived
+	servedAt         time.Duration // when a request other than a ping last succeeded
+	waitingSince     time.Duration // when inFlight last rose from 0
+	pingedAt         time.Duration // when the unanswered ping was sent; 0 if there is none
+	overdueCheckedAt time.Duration // when the client last scanned for overdue requests
+	rejectingSince   time.Duration // when the node began to reject all requests; 0 while it serves them
+	lastRejection    error         // the node's most recent NO_LEADER or UNAVAILABLE error
+	quorum           quorumCheck
 }
 
 // queuedRequest is an entry in a connection's send queue. call is nil if callTable does not track the request, as for watches
@@ -211,7 +212,8 @@ func (l *conn) Next() *api.ClientFrames {
 
 // addInFlightLocked counts a request that was sent on the connection.
 func (l *conn) addInFlightLocked(k retryPolicy, now time.Duration) {
-	if l.inFlight++; l.inFlight == 1 {
+	l.inFlight++
+	if l.inFlight == 1 {
 		l.waitingSince = now
 		l.wakeByLocked(now + min(l.cfg.SilenceTimeout/3, stallDelay))
 	}
@@ -226,7 +228,8 @@ func (l *conn) removeInFlightLocked(k retryPolicy) {
 	if k != nonIdempotent {
 		return
 	}
-	if l.nonIdempotentInFlight--; l.nonIdempotentInFlight == 0 && l.drained != nil {
+	l.nonIdempotentInFlight--
+	if l.nonIdempotentInFlight == 0 && l.drained != nil {
 		close(l.drained)
 		l.drained = nil
 	}

@@ -27,7 +27,13 @@ func TestResendsManyDelayed(t *testing.T) {
 	c, l := bareClient()
 	now := c.cfg.Now()
 	for i := range n {
-		ca := &call{policy: idempotent, req: &api.Request{}, retryScheduled: true, retryAt: now + time.Hour + time.Duration(i), lastRejection: &Error{Code: CodeNoLeader}}
+		ca := &call{
+			policy:         idempotent,
+			req:            &api.Request{},
+			retryScheduled: true,
+			retryAt:        now + time.Hour + time.Duration(i),
+			lastRejection:  &Error{Code: CodeNoLeader},
+		}
 		if i%2 == 0 {
 			ca.lastRejection.Code = CodeOverloaded
 		}
@@ -44,7 +50,8 @@ func TestResendsManyDelayed(t *testing.T) {
 			heap.Init(&c.calls.retries)
 		}
 		most := time.Since(start)
-		if least = min(least, took-most); least < 0 {
+		least = min(least, took-most)
+		if least < 0 {
 			break
 		}
 	}
@@ -83,7 +90,8 @@ func TestQueueIsCompactedSeldom(t *testing.T) {
 	}
 	for c.conns.current = l; l.Next() != nil; {
 	}
-	if l.enqueueLocked(queuedRequest{req: &api.Request{}}); l.compactAt != 0 {
+	l.enqueueLocked(queuedRequest{req: &api.Request{}})
+	if l.compactAt != 0 {
 		t.Errorf("an empty queue is compacted from %d on", l.compactAt)
 	}
 }
@@ -188,7 +196,10 @@ func TestCompany(t *testing.T) {
 					defer close(done)
 					_, _ = c.Put(ctx, "k", value) // is cancelled
 				}()
-				t.Cleanup(func() { cancel(); <-done })
+				t.Cleanup(func() {
+					cancel()
+					<-done
+				})
 			}
 			put()
 			if tt.under {

@@ -65,7 +65,15 @@ type connector struct {
 }
 
 func (c *connector) newConn(l *link.Link) *conn {
-	return &conn{Link: l, core: c.core, conns: c, leader: l.Leader, wake: make(chan struct{}, 1), suspected: make(chan struct{}, 1), keepAliveAcked: make(chan struct{}, 1)}
+	return &conn{
+		Link:           l,
+		core:           c.core,
+		conns:          c,
+		leader:         l.Leader,
+		wake:           make(chan struct{}, 1),
+		suspected:      make(chan struct{}, 1),
+		keepAliveAcked: make(chan struct{}, 1),
+	}
 }
 
 // run keeps the client connected until the client is closed. first is the connection that Dial has opened.
@@ -106,7 +114,8 @@ func (c *connector) run(first *link.Link) {
 				sleepContext(c.ctx, pause.NextBackOff())
 			}
 		}
-		if l = next; l == nil && c.ctx.Err() != nil {
+		l = next
+		if l == nil && c.ctx.Err() != nil {
 			return
 		}
 	}
@@ -181,7 +190,7 @@ func (c *connector) moveTarget(l *conn) string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h := l.leader
-	if c.cfg.IgnoreLeader || h.GetEndpoint() == "" || h.GetEndpoint() == l.Endpoint || h.GetNode() != "" && h.GetNode() == l.Node {
+	if c.cfg.IgnoreLeader || h.GetEndpoint() == "" || h.GetEndpoint() == l.Endpoint || (h.GetNode() != "" && h.GetNode() == l.Node) {
 		return ""
 	}
 	if c.cooldownUntil[h.GetEndpoint()] > c.cfg.Now() {

@@ -20,7 +20,8 @@ const maxCredentialBytes = 16 << 10
 func readCredential(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil && looksLikeCredential(path) {
-		return "", errors.New("cannot read the credential: expected a file name, but got the credential itself: write it to a file that only you can read")
+		return "", errors.New(
+			"cannot read the credential: expected a file name, but got the credential itself: write it to a file that only you can read")
 	}
 	if err != nil {
 		return "", fmt.Errorf("cannot read the credential: %w", err)
@@ -30,7 +31,8 @@ func readCredential(path string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("cannot read the credential: %w", err)
 	}
-	if worldPerm := info.Mode().Perm() & 0o007; runtime.GOOS != "windows" && info.Mode().IsRegular() && worldPerm != 0 && (worldPerm != 0o004 || !isMountedSecret(path, f)) {
+	worldPerm := info.Mode().Perm() & 0o007
+	if runtime.GOOS != "windows" && info.Mode().IsRegular() && worldPerm != 0 && (worldPerm != 0o004 || !isMountedSecret(path, f)) {
 		return "", fmt.Errorf("cannot read the credential: %s is readable or writable by all users: run chmod 600 %[1]s", path)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxCredentialBytes+1))
@@ -42,7 +44,8 @@ func readCredential(path string) (string, error) {
 	}
 	text := strings.TrimSpace(strings.TrimPrefix(string(b), "\ufeff")) // Some editors start a file with a byte order mark.
 	if text == "" || len(b) > maxCredentialBytes {
-		return "", fmt.Errorf("cannot read the credential: %s has %d bytes: it must contain one credential of at most %d bytes", path, len(b), maxCredentialBytes)
+		return "", fmt.Errorf("cannot read the credential: %s has %d bytes: it must contain one credential of at most %d bytes",
+			path, len(b), maxCredentialBytes)
 	}
 	return text, nil
 }
@@ -76,14 +79,15 @@ func (c *Config) Credential(conn net.Conn) (text string, err error) {
 		return "", err
 	}
 	if conn != nil && !c.maySendSecret(conn) {
-		return "", errors.New("refusing to send the credential to another machine in plain text: use TLS, or set PlainCredential (conch: --insecure)")
+		return "", errors.New(
+			"refusing to send the credential to another machine in plain text: use TLS, or set PlainCredential (conch: --insecure)")
 	}
 	return text, nil
 }
 
 // maySendSecret reports whether a credential or password may be sent over conn.
 func (c *Config) maySendSecret(conn net.Conn) bool {
-	return c.TLS != nil || c.GetTLS != nil && c.GetTLS() != nil || c.PlainCredential || isLocalConn(conn)
+	return c.TLS != nil || (c.GetTLS != nil && c.GetTLS() != nil) || c.PlainCredential || isLocalConn(conn)
 }
 
 // isLocalConn reports whether a connection stays on this machine: its remote address is a loopback address, or equals its local

@@ -66,7 +66,8 @@ func TestCredentialFile(t *testing.T) {
 	}
 	for _, secret := range []string{"conch_" + strings.Repeat("a", 77), "eyJ" + strings.Repeat("a", 77)} {
 		c := Config{CredentialFile: secret}
-		if _, err := c.Credential(nil); err == nil || strings.Contains(err.Error(), secret) || !strings.Contains(err.Error(), "write it to a file") {
+		_, err := c.Credential(nil)
+		if err == nil || strings.Contains(err.Error(), secret) || !strings.Contains(err.Error(), "write it to a file") {
 			t.Errorf("a credential in place of its file: %v", err)
 		}
 	}
@@ -88,7 +89,8 @@ func TestMountedCredential(t *testing.T) {
 		dir := t.TempDir()
 		t.Chdir(dir)
 		file := filepath.Join(dir, x.folder, "token")
-		err := errors.Join(os.Mkdir(x.folder, 0o700), os.WriteFile(file, []byte("secret"), 0o600), os.Chmod(file, x.mode), os.Symlink(x.folder+"/token", "token"))
+		err := errors.Join(os.Mkdir(x.folder, 0o700), os.WriteFile(file, []byte("secret"), 0o600),
+			os.Chmod(file, x.mode), os.Symlink(x.folder+"/token", "token"))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -112,7 +112,8 @@ func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.L
 		if l := d.dialFirst(ctx, tried, d.open); l != nil {
 			return l
 		}
-		if redirects := slices.DeleteFunc(d.orderedEndpoints(), func(e string) bool { return slices.Contains(tried, e) }); len(redirects) > 0 {
+		redirects := slices.DeleteFunc(d.orderedEndpoints(), func(e string) bool { return slices.Contains(tried, e) })
+		if len(redirects) > 0 {
 			if l := d.dialFirst(ctx, redirects, d.open); l != nil {
 				return l
 			}
@@ -235,7 +236,7 @@ func (d *dialer) handleDialError(ctx context.Context, endpoint string, err error
 	}
 	// The attempt can hit the deadline shortly before ctx reports that it is done.
 	deadline, ok := ctx.Deadline()
-	if ctx.Err() != nil || ok && !time.Now().Before(deadline) {
+	if ctx.Err() != nil || (ok && !time.Now().Before(deadline)) {
 		if d.failures[endpoint] != nil {
 			return // Keep the error of an earlier attempt, which says more than a timeout.
 		}

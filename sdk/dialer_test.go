@@ -87,7 +87,11 @@ func TestRealSockets(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel() // a refused client tries until the time is up, which is long enough for a slow machine
-			c, err := Dial(t.Context(), Config{Endpoints: []string{serveOnLoopback(t, tc.server)}, TLS: tc.client, DialTimeout: 3 * time.Second})
+			c, err := Dial(t.Context(), Config{
+				Endpoints:   []string{serveOnLoopback(t, tc.server)},
+				TLS:         tc.client,
+				DialTimeout: 3 * time.Second,
+			})
 			if tc.want != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.want) {
 					t.Errorf("Dial = %v, want an error that says %q", err, tc.want)

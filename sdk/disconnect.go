@@ -68,7 +68,7 @@ func (w *watch) reportConnection() {
 	w.table.mu.Lock()
 	state := &w.connection
 	err := state.err
-	changed := err == nil && state.reported || err != nil && !state.reported && len(w.buffer) == 0
+	changed := (err == nil && state.reported) || (err != nil && !state.reported && len(w.buffer) == 0)
 	if changed {
 		state.reported = err != nil
 	}

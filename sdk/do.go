@@ -52,7 +52,8 @@ func (c *Client) Do(ctx context.Context, name string, fn func(ctx context.Contex
 	s.beginFunction(lock)
 	defer s.endFunction()
 	if lock == nil {
-		if lock, err = s.claimLock(ctx, op, req, &o); err != nil {
+		lock, err = s.claimLock(ctx, op, req, &o)
+		if err != nil {
 			return err
 		}
 	}
@@ -186,7 +187,9 @@ func (c *Client) Lead(ctx context.Context, name string, fn func(ctx context.Cont
 
 // leadOnce campaigns once, runs fn as the leader, and returns how long the leadership lasted. If done is true, Lead must return
 // err. Otherwise err is the reason to campaign again.
-func (sh *sharedSession) leadOnce(ctx context.Context, name string, fn func(context.Context, Token) error, opts []CampaignOption) (tenure time.Duration, done bool, err error) {
+func (sh *sharedSession) leadOnce(
+	ctx context.Context, name string, fn func(context.Context, Token) error, opts []CampaignOption,
+) (tenure time.Duration, done bool, err error) {
 	o := campaignOptions{}
 	for _, opt := range opts {
 		opt.campaign(&o)

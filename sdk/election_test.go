@@ -51,7 +51,8 @@ func TestCampaign(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
 		one := mustLead(t, a, "e", "one")
-		if one.Name() != "e" || one.Term() != 1 || one.Token() == 0 || one.Err() != nil || one.Session() != a || one.Predecessor().Token != 0 {
+		if one.Name() != "e" || one.Term() != 1 || one.Token() == 0 || one.Err() != nil || one.Session() != a ||
+			one.Predecessor().Token != 0 {
 			t.Errorf("first: %+v", one.grant)
 		}
 		if one.Deadline().Before(time.Now()) || one.Context().Err() != nil {
@@ -79,12 +80,14 @@ func TestCampaign(t *testing.T) {
 		}
 		_, err := a.Campaign(t.Context(), "e", nil, WithWait(0))
 		var held *Error
-		if wantError(t, "no wait", err, ErrHeld); errors.As(err, &held) && (held.Holder != b.ID() || held.Token != two.Token()) {
+		wantError(t, "no wait", err, ErrHeld)
+		if errors.As(err, &held) && (held.Holder != b.ID() || held.Token != two.Token()) {
 			t.Errorf("held: %+v", held)
 		}
 		start := time.Now()
 		_, err = a.Campaign(t.Context(), "e", nil, WithWait(3*time.Second))
-		if wantError(t, "short wait", err, ErrWaitTimedOut); time.Since(start) != 3*time.Second {
+		wantError(t, "short wait", err, ErrWaitTimedOut)
+		if time.Since(start) != 3*time.Second {
 			t.Errorf("waited %v", time.Since(start))
 		}
 		// Given up by its context: no candidate stays behind.
@@ -158,7 +161,8 @@ func TestLeaderIsOusted(t *testing.T) {
 			t.Fatal(err)
 		}
 		<-one.Done()
-		if wantError(t, "handed over by an operator", one.Err(), ErrTransferred); !strings.Contains(one.Err().Error(), "maintenance") {
+		wantError(t, "handed over by an operator", one.Err(), ErrTransferred)
+		if !strings.Contains(one.Err().Error(), "maintenance") {
 			t.Errorf("the reason is missing: %v", one.Err())
 		}
 		two := <-next
@@ -174,7 +178,8 @@ func TestLeaderIsOusted(t *testing.T) {
 			t.Error(err)
 		}
 		<-own.Done()
-		if wantError(t, "resigned in its name", own.Err(), ErrResigned); !strings.Contains(own.Err().Error(), "enough") {
+		wantError(t, "resigned in its name", own.Err(), ErrResigned)
+		if !strings.Contains(own.Err().Error(), "enough") {
 			t.Errorf("the reason is missing: %v", own.Err())
 		}
 		if info, err := c.ShowElection(t.Context(), "own"); err != nil || info.Last.Ended != ReasonReleased {
@@ -213,10 +218,12 @@ func TestEndedUnheardIsToldTruthfully(t *testing.T) {
 		})
 		<-handed.Done()
 		<-broken.Done()
-		if wantError(t, "handed over unheard", handed.Err(), ErrTransferred); !strings.Contains(handed.Err().Error(), "host a is drained") {
+		wantError(t, "handed over unheard", handed.Err(), ErrTransferred)
+		if !strings.Contains(handed.Err().Error(), "host a is drained") {
 			t.Errorf("it is told %v", handed.Err())
 		}
-		if wantError(t, "broken unheard", broken.Err(), ErrBroken); !strings.Contains(broken.Err().Error(), "it hung") {
+		wantError(t, "broken unheard", broken.Err(), ErrBroken)
+		if !strings.Contains(broken.Err().Error(), "it hung") {
 			t.Errorf("it is told %v", broken.Err())
 		}
 	})
@@ -295,7 +302,8 @@ func TestCampaignOptions(t *testing.T) {
 			{"e", "", WithCandidateLabels(map[string]string{"": ""}), "label"},
 		} {
 			_, err := s.Campaign(t.Context(), x.name, []byte(x.value), x.opt)
-			if wantError(t, x.says, err, ErrInvalid); err != nil && !strings.Contains(err.Error(), x.says) {
+			wantError(t, x.says, err, ErrInvalid)
+			if err != nil && !strings.Contains(err.Error(), x.says) {
 				t.Errorf("error %q does not say %q", err, x.says)
 			}
 		}
@@ -309,7 +317,8 @@ func TestCampaignOptions(t *testing.T) {
 		l := mustLead(t, s, "e", "v", WithPriority(-7), WithPreemption(), WithTenure(1500*time.Microsecond), WithAging(time.Minute),
 			WithWait(time.Second), WithCandidateLabels(map[string]string{"k": "v"}))
 		f.withLock(func() {
-			if got.GetPriority() != -7 || !got.GetPreempt() || got.GetTenureMs() != 2 || got.GetAgingMs() != 60_000 || got.GetWaitMs() != 1000 ||
+			if got.GetPriority() != -7 || !got.GetPreempt() || got.GetTenureMs() != 2 || got.GetAgingMs() != 60_000 ||
+				got.GetWaitMs() != 1000 ||
 				got.GetTry() || got.GetLabels()["k"] != "v" || string(got.GetValue()) != "v" {
 				t.Errorf("sent: %v", got)
 			}
@@ -330,7 +339,8 @@ func TestElections(t *testing.T) {
 			t.Errorf("Elections: %+v, %v", list, err)
 		}
 		info, err := c.ShowElection(t.Context(), "e3")
-		if err != nil || info.Term != 1 || len(info.Candidates) != 1 || info.CandidateCount != 1 || info.Candidates[0].Value.String() != "next" {
+		if err != nil || info.Term != 1 || len(info.Candidates) != 1 || info.CandidateCount != 1 ||
+			info.Candidates[0].Value.String() != "next" {
 			t.Errorf("ShowElection: %+v, %v", info, err)
 		}
 		_, err = c.ShowElection(t.Context(), "nowhere")
@@ -339,7 +349,10 @@ func TestElections(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, part := range []string{`"name":"e3"`, `"token":4`, `"leader":{"session":1,`, `"value":"v"`, `"candidates":[{"session":2,"value":"next","position":1`, `"revision":`, `"last":null`} {
+		for _, part := range []string{
+			`"name":"e3"`, `"token":4`, `"leader":{"session":1,`, `"value":"v"`,
+			`"candidates":[{"session":2,"value":"next","position":1`, `"revision":`, `"last":null`,
+		} {
 			if !strings.Contains(string(out), part) {
 				t.Errorf("JSON %s has no %s", out, part)
 			}

@@ -38,9 +38,11 @@ func (c *Client) ElectionHistory(ctx context.Context, name string, limit int) (L
 	if limit < 0 || limit > 1<<31-1 {
 		return LeaderHistory{}, invalidArgument("election history", name, "invalid limit %d: must not be negative", limit)
 	}
-	resp, err := c.calls.do(ctx, "election history", name, &api.Request{Op: &api.Request_ElectionHistory{ElectionHistory: &api.ElectionHistoryRequest{
-		Cell: c.cfg.Cell, Name: name, Limit: uint32(limit),
-	}}}, idempotent)
+	resp, err := c.calls.do(ctx, "election history", name, &api.Request{
+		Op: &api.Request_ElectionHistory{ElectionHistory: &api.ElectionHistoryRequest{
+			Cell: c.cfg.Cell, Name: name, Limit: uint32(limit),
+		}},
+	}, idempotent)
 	if err != nil {
 		return LeaderHistory{}, err
 	}
@@ -254,10 +256,16 @@ func electionInfoOf(e *api.ElectionInfo, now time.Time) ElectionInfo {
 	}
 	for _, c := range e.GetCandidates() {
 		out.Candidates = append(out.Candidates, Candidate{
-			Session: SessionID(c.GetSession()), Value: c.GetValue(), Position: int(c.GetPosition()),
-			Priority: int(c.GetPriority()), Effective: int(c.GetEffective()), Preempt: c.GetPreempt(),
-			Since: time.UnixMilli(c.GetSinceUnixMs()), Deadline: optionalDeadline(now, c.GetDeadlineMs()), Labels: nonNilLabels(c.GetLabels()),
-			Identity: c.GetIdentity(),
+			Session:   SessionID(c.GetSession()),
+			Value:     c.GetValue(),
+			Position:  int(c.GetPosition()),
+			Priority:  int(c.GetPriority()),
+			Effective: int(c.GetEffective()),
+			Preempt:   c.GetPreempt(),
+			Since:     time.UnixMilli(c.GetSinceUnixMs()),
+			Deadline:  optionalDeadline(now, c.GetDeadlineMs()),
+			Labels:    nonNilLabels(c.GetLabels()),
+			Identity:  c.GetIdentity(),
 		})
 	}
 	out.CandidateCount = max(out.CandidateCount, len(out.Candidates))
@@ -269,17 +277,36 @@ func leaderOf(l *api.Leader, now time.Time) *Leader {
 		return nil
 	}
 	return &Leader{
-		Session: SessionID(l.GetSession()), Token: Token(l.GetToken()), Value: l.GetValue(), Since: time.UnixMilli(l.GetSinceUnixMs()),
-		Labels: nonNilLabels(l.GetLabels()), SinceRevision: l.GetSinceRevision(), Priority: int(l.GetPriority()), TenureMillis: int64(l.GetTenureMs()),
-		Until: optionalDeadline(now, l.GetAtMostMs()), Identity: l.GetIdentity(),
+		Session:       SessionID(l.GetSession()),
+		Token:         Token(l.GetToken()),
+		Value:         l.GetValue(),
+		Since:         time.UnixMilli(l.GetSinceUnixMs()),
+		Labels:        nonNilLabels(l.GetLabels()),
+		SinceRevision: l.GetSinceRevision(),
+		Priority:      int(l.GetPriority()),
+		TenureMillis:  int64(l.GetTenureMs()),
+		Until:         optionalDeadline(now, l.GetAtMostMs()),
+		Identity:      l.GetIdentity(),
 	}
 }
 
 func leaderTenureOf(t *api.LeaderTenure) LeaderTenure {
 	return LeaderTenure{
-		Name: t.GetName(), Term: t.GetTerm(), Token: Token(t.GetToken()), Session: SessionID(t.GetSession()), Value: t.GetValue(),
-		Labels: nonNilLabels(t.GetLabels()), FromRevision: t.GetFromRevision(), ToRevision: t.GetToRevision(),
-		FromTime: optionalTime(t.GetFromUnixMs()), ToTime: optionalTime(t.GetToUnixMs()), Ended: endReasonOf(t.GetEnded()), Reason: t.GetReason(), By: t.GetBy(),
-		ByIdentity: t.GetByIdentity(), Identity: t.GetIdentity(), Unhealthy: t.GetUnhealthy(),
+		Name:         t.GetName(),
+		Term:         t.GetTerm(),
+		Token:        Token(t.GetToken()),
+		Session:      SessionID(t.GetSession()),
+		Value:        t.GetValue(),
+		Labels:       nonNilLabels(t.GetLabels()),
+		FromRevision: t.GetFromRevision(),
+		ToRevision:   t.GetToRevision(),
+		FromTime:     optionalTime(t.GetFromUnixMs()),
+		ToTime:       optionalTime(t.GetToUnixMs()),
+		Ended:        endReasonOf(t.GetEnded()),
+		Reason:       t.GetReason(),
+		By:           t.GetBy(),
+		ByIdentity:   t.GetByIdentity(),
+		Identity:     t.GetIdentity(),
+		Unhealthy:    t.GetUnhealthy(),
 	}
 }

@@ -38,7 +38,7 @@ func (l *Lock) markStoppedAndCheckReaders() bool {
 // EndDelay is like [Lock.EndDelay], for the delay of a lost leadership ([WithElectionDelay]). If no candidate is
 // waiting, the delay ends when this session campaigns again. [Client.Lead] calls it automatically.
 func (l *Leadership) EndDelay(ctx context.Context) error {
-	if steppedDown, err := l.finishStepDown(ctx); steppedDown || l.drains && l.Err() != nil {
+	if steppedDown, err := l.finishStepDown(ctx); steppedDown || (l.drains && l.Err() != nil) {
 		return err
 	}
 	err := l.endDelay(ctx, l.endDelayRequest)

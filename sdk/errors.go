@@ -108,7 +108,8 @@ var (
 	// ErrCapacityMismatch means that the semaphore is in use with a different capacity.
 	ErrCapacityMismatch = errors.New("the semaphore is in use with a different capacity")
 	// ErrAgingMismatch means that the election is in use with a different aging interval.
-	ErrAgingMismatch = errors.New("all candidates of an election must use the same aging interval (the time in the queue that adds one priority point)")
+	ErrAgingMismatch = errors.New(
+		"all candidates of an election must use the same aging interval (the time in the queue that adds one priority point)")
 	// ErrLimitReached means that a server table or queue is full, or that a transaction is too large.
 	ErrLimitReached = errors.New("a server limit was reached")
 	// ErrNoSpace means that the cluster has reached its storage quota, or that a node is close to its memory limit.
@@ -325,7 +326,13 @@ func errorFromWire(op, name string, e *api.Error) *Error {
 		out.Code, out.Message = CodeNotEnabled, "this node's version does not support the request: upgrade the node, or use another one"
 	}
 	for _, x := range e.GetCircle() {
-		out.Circle = append(out.Circle, CircleStep{Name: x.GetName(), Session: SessionID(x.GetSession()), Labels: nonNilLabels(x.GetLabels()), Awaits: x.GetAwaits(), Own: x.GetOwn()})
+		out.Circle = append(out.Circle, CircleStep{
+			Name:    x.GetName(),
+			Session: SessionID(x.GetSession()),
+			Labels:  nonNilLabels(x.GetLabels()),
+			Awaits:  x.GetAwaits(),
+			Own:     x.GetOwn(),
+		})
 	}
 	if ms := e.GetSinceUnixMs(); ms != 0 {
 		out.Since = time.UnixMilli(ms)

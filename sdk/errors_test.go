@@ -24,7 +24,10 @@ func TestErrorsNameAThingOnce(t *testing.T) {
 		{"lock", "l", `lock "l" is in use with a capacity of 2, not 3`, `lock "l": is in use with a capacity of 2, not 3`},
 		{"transfer leader", "n9", `node "n9": it is no member of the cell`, `transfer leader "n9": it is no member of the cell`},
 		{"put", "k", `txn: operation 0: session 9 for key "k": no such session`, `put "k": operation 0: session 9: no such session`},
-		{"put", "k", `txn: operation 0: session 9 for key "k2": no such session`, `put "k": operation 0: session 9 for key "k2": no such session`},
+		{
+			"put", "k", `txn: operation 0: session 9 for key "k2": no such session`,
+			`put "k": operation 0: session 9 for key "k2": no such session`,
+		},
 		{"range", "a", "range: revision 3: it has been compacted", `range "a": revision 3: it has been compacted`},
 		{"txn", "", "txn: operation 0: no such session", "txn: operation 0: no such session"},
 		{"put", "k", "txn: operation 0: no such session", `put "k": operation 0: no such session`},
@@ -43,7 +46,12 @@ func TestErrorsNameAThingOnce(t *testing.T) {
 
 // An endpoint that was tried in vain is named once.
 func TestUnreachableNamesEndpointsOnce(t *testing.T) {
-	refused := &net.OpError{Op: "dial", Net: "tcp", Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7}, Err: errors.New("connect: connection refused")}
+	refused := &net.OpError{
+		Op:   "dial",
+		Net:  "tcp",
+		Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7},
+		Err:  errors.New("connect: connection refused"),
+	}
 	err := &UnreachableError{Attempts: []Attempt{{"127.0.0.1:7", refused}, {"h:7", fmt.Errorf("no response in time: %w", refused)}}}
 	want := "no endpoint could be reached: 127.0.0.1:7: connect: connection refused; h:7: no response in time: dial tcp 127.0.0.1:7: connect: connection refused"
 	if got := err.Error(); got != want {
@@ -53,7 +61,11 @@ func TestUnreachableNamesEndpointsOnce(t *testing.T) {
 
 // A node of the first release refuses what it does not know as malformed.
 func TestRequestUnknownToTheFirstRelease(t *testing.T) {
-	err := errorFromWire("add member", "n4", &api.Error{Code: api.Code_INVALID_ARGUMENT, Message: "op: the request 1 asks for nothing that is known", Definite: true})
+	err := errorFromWire("add member", "n4", &api.Error{
+		Code:     api.Code_INVALID_ARGUMENT,
+		Message:  "op: the request 1 asks for nothing that is known",
+		Definite: true,
+	})
 	if err.Code != CodeNotEnabled || errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "upgrade the node") {
 		t.Errorf("%s: %v", err.Code, err)
 	}

@@ -225,7 +225,7 @@ func (st *fakeStream) handleRequest(r *api.Request) {
 	if st.node.hook != nil && r.GetHello() == nil {
 		ft = st.node.hook(r)
 	}
-	ft.lose = ft.lose || st.node.cutOff && r.GetHello() == nil && r.GetCancelWatch() == nil && r.GetWatch().GetFromRevision() == 0
+	ft.lose = ft.lose || (st.node.cutOff && r.GetHello() == nil && r.GetCancelWatch() == nil && r.GetWatch().GetFromRevision() == 0)
 	switch {
 	case ft.refuse != nil:
 		st.sendResponse(&api.Response{Id: r.GetId(), Error: ft.refuse})
@@ -257,7 +257,8 @@ func (st *fakeStream) localResponse(r *api.Request) *api.Response {
 	case hello != nil && f.credential != "" && hello.GetCredential() != f.credential:
 		return errorResponse(api.Code_UNAUTHENTICATED, "the access token is wrong")
 	case again != nil:
-		if f.renewals++; again.GetCredential() != f.credential {
+		f.renewals++
+		if again.GetCredential() != f.credential {
 			return errorResponse(api.Code_UNAUTHENTICATED, "the credential is wrong")
 		}
 		return &api.Response{Result: &api.Response_Authenticate{Authenticate: &api.AuthenticateResponse{ExpiresInMs: f.credentialMillis}}}
@@ -280,7 +281,8 @@ func (n *fakeNode) recordRequest(r *api.Request) bool {
 	case *api.RangeRequest:
 		f.ranges = append(f.ranges, q)
 	case *api.KeepAliveRequest:
-		if n.keepAliveSizes = append(n.keepAliveSizes, len(q.GetSessions())); n.ignoresKeepAlives {
+		n.keepAliveSizes = append(n.keepAliveSizes, len(q.GetSessions()))
+		if n.ignoresKeepAlives {
 			return false
 		}
 		for _, k := range q.GetSessions() {
@@ -355,14 +357,16 @@ func (st *fakeStream) forwardResponse(r *api.Response) {
 	switch x := r.GetResult().(type) {
 	case *api.Response_Hello:
 		h := x.Hello
-		h.Node, h.Leader, h.Life, h.CredentialExpiresInMs, h.CredentialExpiresSoon = st.node.endpoint, st.node.hint, f.life, f.credentialMillis, f.expiresSoon
+		h.Node, h.Leader, h.Life, h.CredentialExpiresInMs, h.CredentialExpiresSoon = st.node.endpoint,
+			st.node.hint, f.life, f.credentialMillis, f.expiresSoon
 	case *api.Response_Status:
 		x.Status.Node = st.node.endpoint
 	case *api.Response_Watch:
 		st.sendInParts(r.GetId(), x.Watch)
 		return
 	}
-	answers := st.request != nil && r.GetId() == st.request.GetId() && r.GetId() != 0 || r.GetAlive() != nil && st.request.GetKeepAlive() != nil
+	answers := (st.request != nil && r.GetId() == st.request.GetId() && r.GetId() != 0) ||
+		(r.GetAlive() != nil && st.request.GetKeepAlive() != nil)
 	switch {
 	case answers && st.fault.loseReply:
 	case answers && st.fault.delay > 0:

@@ -32,7 +32,8 @@ func withFirstLock(op, name string, opts []LockOption) SessionOption {
 			opt.lock(&o)
 		}
 		req, err := o.request(op, name)
-		if session.firstClaim = nil; err != nil || o.keepFor > 0 { // The later call reports invalid options.
+		session.firstClaim = nil
+		if err != nil || o.keepFor > 0 { // The later call reports invalid options.
 			return
 		}
 		req.Under = (*heldLockChain)(nil).underTokens(nil, o.heldTokens)
@@ -57,8 +58,13 @@ func WithFirstCampaign(name string, value []byte, opts ...CampaignOption) Sessio
 			opt.campaign(&o)
 		}
 		req, err := o.request(name)
-		if session.firstClaim = nil; err == nil && o.health == nil {
-			session.firstClaim = &firstClaim{op: "campaign", names: []string{name}, req: &api.Request{Op: &api.Request_Campaign{Campaign: req}}}
+		session.firstClaim = nil
+		if err == nil && o.health == nil {
+			session.firstClaim = &firstClaim{
+				op:    "campaign",
+				names: []string{name},
+				req:   &api.Request{Op: &api.Request_Campaign{Campaign: req}},
+			}
 		}
 	}
 }

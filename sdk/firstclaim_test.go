@@ -159,7 +159,8 @@ func TestFirstLockThatIsHeld(t *testing.T) {
 		waiter := mustOpenSession(t, c, WithFirstLock("x"))
 		wantState(t, f, 3, 1, 1)
 		wantError(t, "unlock", held.Unlock(t.Context()), nil)
-		if mustLock(t, waiter, "x"); trips() != 5 || f.requestCount("acquire") != 0 {
+		mustLock(t, waiter, "x")
+		if trips() != 5 || f.requestCount("acquire") != 0 {
 			t.Errorf("got %d round trips and %d separate lock requests", trips(), f.requestCount("acquire"))
 		}
 	})
@@ -184,13 +185,14 @@ func TestFirstLockExecutesOnce(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withDistantCell(t, func(f *fakeCell, _ *Config) { change(f.nodes["n1:1"]) }, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
-				if l := mustLock(t, mustOpenSession(t, c, WithFirstLock("x")), "x"); l.Token() != 1 {
-					t.Errorf("got token %v, want the first", l.Token())
-				}
-				wantState(t, f, 1, 1, 0)
-				time.Sleep(time.Second) // the slow node's responses
-			})
+			withDistantCell(t, func(f *fakeCell, _ *Config) { change(f.nodes["n1:1"]) },
+				func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
+					if l := mustLock(t, mustOpenSession(t, c, WithFirstLock("x")), "x"); l.Token() != 1 {
+						t.Errorf("got token %v, want the first", l.Token())
+					}
+					wantState(t, f, 1, 1, 0)
+					time.Sleep(time.Second) // the slow node's responses
+				})
 		})
 	}
 }
@@ -210,22 +212,23 @@ func TestCloseCancelsAFirstLockInFlight(t *testing.T) {
 
 // A caller gives up during an outage. The client still looks for the session afterwards, but must not request the lock again.
 func TestAbandonedFirstLockIsNotResent(t *testing.T) {
-	withDistantCell(t, func(_ *fakeCell, c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
-		recovery := time.Now().Add(2 * time.Second)
-		f.nodes["n1:1"].hook = func(r *api.Request) fault {
-			if isOpen(r) && time.Now().Before(recovery) {
-				return fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}
+	withDistantCell(t, func(_ *fakeCell, c *Config) { c.Endpoints = c.Endpoints[:1] },
+		func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
+			recovery := time.Now().Add(2 * time.Second)
+			f.nodes["n1:1"].hook = func(r *api.Request) fault {
+				if isOpen(r) && time.Now().Before(recovery) {
+					return fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true}}
+				}
+				return fault{}
 			}
-			return fault{}
-		}
-		_, err := c.NewSession(timeoutContext(t, time.Second), WithFirstLock("x"))
-		wantError(t, "open", err, context.DeadlineExceeded)
-		time.Sleep(4 * time.Second)
-		wantState(t, f, 0, 0, 0)
-		if l := mustLock(t, mustOpenSession(t, c), "x"); l.Token() != 1 {
-			t.Errorf("got token %v, want the first", l.Token())
-		}
-	})
+			_, err := c.NewSession(timeoutContext(t, time.Second), WithFirstLock("x"))
+			wantError(t, "open", err, context.DeadlineExceeded)
+			time.Sleep(4 * time.Second)
+			wantState(t, f, 0, 0, 0)
+			if l := mustLock(t, mustOpenSession(t, c), "x"); l.Token() != 1 {
+				t.Errorf("got token %v, want the first", l.Token())
+			}
+		})
 }
 
 func TestFirstUseFailsLikeDial(t *testing.T) {

@@ -28,7 +28,8 @@ func (c *Client) ForceBreakLock(ctx context.Context, name string, token Token, r
 		Cell: c.cfg.Cell, Name: name, ForceToken: uint64(token), Reason: reason, By: c.cfg.Operator,
 	}}}, nonIdempotent)
 	var e *Error
-	if errors.As(err, &e) && e.Code == CodeInvalidArgument && strings.Contains(e.Message, "token") { // The node has ignored the field with the token.
+	// The node has ignored the field with the token.
+	if errors.As(err, &e) && e.Code == CodeInvalidArgument && strings.Contains(e.Message, "token") {
 		return &Error{Op: op, Name: name, Code: CodeNotEnabled, Definite: true,
 			Message: "this node's version does not support a forced break: upgrade all nodes"}
 	}

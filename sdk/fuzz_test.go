@@ -18,10 +18,19 @@ import (
 func seedResponses() []*api.Response {
 	kv := &api.KeyValue{Key: []byte("k"), Value: []byte("v"), CreateRevision: 1, ModRevision: 2, Version: 1}
 	results := []*api.OpResult{{Result: &api.OpResult_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{kv}}}},
-		{Result: &api.OpResult_Put{Put: &api.PutResult{Prev: kv}}}, {Result: &api.OpResult_Txn{Txn: &api.TxnResponse{Results: []*api.OpResult{{}}}}}, {}}
+		{Result: &api.OpResult_Put{Put: &api.PutResult{Prev: kv}}},
+		{Result: &api.OpResult_Txn{Txn: &api.TxnResponse{Results: []*api.OpResult{{}}}}}, {}}
 	return []*api.Response{
 		{Result: &api.Response_Alive{Alive: &api.Alive{Sessions: []*api.KeepAlive{{Session: 1, Number: 1 << 40}}}}},
-		{Result: &api.Response_Claim{Claim: &api.ClaimEvent{Session: 1, Sequence: 2, Granted: &api.AcquireResponse{State: api.ClaimState_CLAIM_GRANTED, Token: 9}}}},
+		{
+			Result: &api.Response_Claim{
+				Claim: &api.ClaimEvent{
+					Session:  1,
+					Sequence: 2,
+					Granted:  &api.AcquireResponse{State: api.ClaimState_CLAIM_GRANTED, Token: 9},
+				},
+			},
+		},
 		{Result: &api.Response_Claim{Claim: &api.ClaimEvent{Session: 1, Sequence: 1}}},
 		{Result: &api.Response_Claim{Claim: &api.ClaimEvent{Session: 1, Sequence: 3, Leads: &api.CampaignResponse{Token: 8}}}},
 		{Result: &api.Response_Claim{Claim: &api.ClaimEvent{Session: 1, Sequence: 2, Error: &api.Error{Code: api.Code_WAIT_TIMED_OUT}}}},
@@ -30,7 +39,12 @@ func seedResponses() []*api.Response {
 		{Error: &api.Error{Code: api.Code_UNAVAILABLE, Message: "no"}},
 		{Id: 1, Error: &api.Error{Code: api.Code_OVERLOADED, RetryAfterMs: 1 << 60, LeaderEndpoint: "x"}},
 		{Id: 1, Error: &api.Error{Code: 99, Definite: true}}, {Id: 1},
-		{Id: 1, Result: &api.Response_Acquire{Acquire: &api.AcquireResponse{State: api.ClaimState_CLAIM_GRANTED, Token: 5, Names: []string{"b"}}}},
+		{
+			Id: 1,
+			Result: &api.Response_Acquire{
+				Acquire: &api.AcquireResponse{State: api.ClaimState_CLAIM_GRANTED, Token: 5, Names: []string{"b"}},
+			},
+		},
 		{Id: 1, Result: &api.Response_Acquire{Acquire: &api.AcquireResponse{State: 77, Position: 3}}},
 		{Id: 1, Result: &api.Response_OpenSession{OpenSession: &api.OpenSessionResponse{Session: 1, TtlMs: 1 << 62}}},
 		{Id: 1, Result: &api.Response_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{kv, {}}, More: true, Count: 1 << 63}}},
@@ -42,7 +56,12 @@ func seedResponses() []*api.Response {
 		{Id: 1, Result: &api.Response_Status{Status: &api.StatusResponse{Nodes: []*api.NodeStatus{{}}}}},
 		{Id: 1, Result: &api.Response_Hash{Hash: &api.HashResponse{Nodes: []*api.NodeHash{{}}}}},
 		{Id: 1, Result: &api.Response_Campaign{Campaign: &api.CampaignResponse{State: api.ClaimState_CLAIM_GRANTED, Token: 4}}},
-		{Id: 1, Result: &api.Response_AttachSession{AttachSession: &api.AttachSessionResponse{Session: 1, Claims: []*api.AcquireResponse{{Session: 1, Sequence: 1}, {}}}}},
+		{
+			Id: 1,
+			Result: &api.Response_AttachSession{
+				AttachSession: &api.AttachSessionResponse{Session: 1, Claims: []*api.AcquireResponse{{Session: 1, Sequence: 1}, {}}},
+			},
+		},
 		{Id: 1, Result: &api.Response_CloseSession{CloseSession: &api.CloseSessionResponse{}}},
 	}
 }
@@ -145,7 +164,9 @@ func FuzzServer(f *testing.F) {
 // TestSessionOfNothing: a session that no cell gives is refused. With a time to
 // live of 0 the client was busy with nothing but keep-alives.
 func TestSessionOfNothing(t *testing.T) {
-	for _, r := range []*api.OpenSessionResponse{nil, {Session: 5}, {Session: 5, TtlMs: 1 << 63}, {TtlMs: 10_000}, {Session: 1, TtlMs: 10_000}} {
+	for _, r := range []*api.OpenSessionResponse{
+		nil, {Session: 5}, {Session: 5, TtlMs: 1 << 63}, {TtlMs: 10_000}, {Session: 1, TtlMs: 10_000},
+	} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			first := mustOpenSession(t, c) // session 1
 			f.withLock(func() {
@@ -162,7 +183,9 @@ func TestSessionOfNothing(t *testing.T) {
 			c.mu.Lock()
 			l, ids := c.conns.current, slices.Sorted(maps.Keys(c.calls.pending))
 			c.mu.Unlock()
-			l.Receive(&api.ServerFrames{Responses: []*api.Response{{Id: ids[len(ids)-1], Result: &api.Response_OpenSession{OpenSession: r}}}})
+			l.Receive(&api.ServerFrames{
+				Responses: []*api.Response{{Id: ids[len(ids)-1], Result: &api.Response_OpenSession{OpenSession: r}}},
+			})
 			var refused *Error
 			if err := <-answer; !errors.As(err, &refused) || refused.Code != CodeInternal {
 				t.Errorf("%v: %v", r, err)

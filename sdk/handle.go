@@ -163,7 +163,8 @@ func (l *Lock) checkDetachableLocked(op string) error {
 		return invalidArgument(op, l.Name(), "its session may still hold %q, whose release the cluster has rejected: "+
 			"acquire the lock on a new session", l.session.rejectedCleanups[0].heldNamesLocked()[0])
 	case len(l.session.claims.bySequence) > 1 || l.session.runningFunctions > 0:
-		return invalidArgument(op, l.Name(), "its session is also used for other locks, or by Do or Lead: acquire the lock with Session.Lock on a new session")
+		return invalidArgument(op, l.Name(),
+			"its session is also used for other locks, or by Do or Lead: acquire the lock with Session.Lock on a new session")
 	}
 	return nil
 }
@@ -229,7 +230,8 @@ func (c *Client) ReleaseHandle(ctx context.Context, h Handle) (wasHeld bool, err
 
 // message returns the handle's wire form. It rejects a handle of another cell, which this cell would take for a stale handle.
 func (h Handle) message(op, cell string) (*api.LockHandle, error) {
-	if cell = cellOrDefault(cell); cell != h.cell {
+	cell = cellOrDefault(cell)
+	if cell != h.cell {
 		return nil, invalidArgument(op, h.name, "the handle belongs to the cell %q, but the client uses the cell %q", h.cell, cell)
 	}
 	return &api.LockHandle{Name: h.name, Token: uint64(h.token), Session: uint64(h.session), Nonce: h.nonce[:]}, nil

@@ -92,7 +92,9 @@ func (c *Client) evaluateHealth(ctx context.Context, op string, s *api.StatusRes
 	if s.GetLevel() < health.SurveyLevel {
 		return health.Evaluate(s, nil), nil
 	}
-	resp, err := c.calls.do(ctx, op, "", &api.Request{Op: &api.Request_ListCells{ListCells: &api.ListCellsRequest{Cell: c.cfg.Cell}}}, idempotent)
+	resp, err := c.calls.do(ctx, op, "", &api.Request{
+		Op: &api.Request_ListCells{ListCells: &api.ListCellsRequest{Cell: c.cfg.Cell}},
+	}, idempotent)
 	if err != nil {
 		return nil, err
 	}

@@ -53,7 +53,8 @@ func (h *HealthCheck) validate(op, name string) error {
 	case h.Check == nil:
 		return invalidArgument(op, name, "the health check has no Check function")
 	case h.Interval < 0 || h.Timeout < 0 || h.Failures < 0:
-		return invalidArgument(op, name, "invalid health check: Interval (%v), Timeout (%v) and Failures (%d) must not be negative", h.Interval, h.Timeout, h.Failures)
+		return invalidArgument(op, name, "invalid health check: Interval (%v), Timeout (%v) and Failures (%d) must not be negative",
+			h.Interval, h.Timeout, h.Failures)
 	}
 	return nil
 }
@@ -142,7 +143,9 @@ func (s *Session) campaignWhileHealthy(ctx context.Context, name string, o campa
 }
 
 // campaignUntilUnhealthy campaigns, and withdraws the candidate at the first failed check. Exactly one result is not nil.
-func (s *Session) campaignUntilUnhealthy(ctx context.Context, name string, o *campaignOptions, results <-chan error) (l *Leadership, unhealthy, err error) {
+func (s *Session) campaignUntilUnhealthy(
+	ctx context.Context, name string, o *campaignOptions, results <-chan error,
+) (l *Leadership, unhealthy, err error) {
 	campaignCtx, withdraw := context.WithCancel(ctx)
 	failure := make(chan error, 1)
 	go func() {
@@ -162,7 +165,8 @@ func (s *Session) campaignUntilUnhealthy(ctx context.Context, name string, o *ca
 	}()
 	l, err = s.campaign(campaignCtx, name, o)
 	withdraw()
-	if unhealthy = <-failure; unhealthy != nil && errors.Is(err, context.Canceled) {
+	unhealthy = <-failure
+	if unhealthy != nil && errors.Is(err, context.Canceled) {
 		return nil, unhealthy, nil
 	}
 	return l, nil, err
@@ -173,7 +177,8 @@ func (l *Leadership) stepDownWhenUnhealthy(maxFailures int, results <-chan error
 	for failures := 0; ; {
 		select {
 		case err := <-results:
-			if failures++; err == nil {
+			failures++
+			if err == nil {
 				failures = 0
 			} else if failures >= maxFailures {
 				l.stepDown(newUnhealthyError(l.Name(), err))

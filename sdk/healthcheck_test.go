@@ -21,7 +21,8 @@ type switchedHealth struct {
 
 func (h *switchedHealth) campaignOption() CampaignOption {
 	return WithHealthCheck(HealthCheck{Interval: time.Second, Check: func(context.Context) error {
-		if h.calls.Add(1); h.failing.Load() {
+		h.calls.Add(1)
+		if h.failing.Load() {
 			return errDiskFull
 		}
 		return nil
@@ -67,7 +68,8 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 		if err := first.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if advanceTime(time.Minute); len(elected) > 0 {
+		advanceTime(time.Minute)
+		if len(elected) > 0 {
 			t.Fatal("an unhealthy candidate was elected")
 		}
 		h.failing.Store(false)
@@ -76,7 +78,8 @@ func TestCandidateQueuesOnlyWhileHealthy(t *testing.T) {
 		}
 		synctest.Wait()
 		calls := h.calls.Load()
-		if advanceTime(time.Minute); h.calls.Load() != calls {
+		advanceTime(time.Minute)
+		if h.calls.Load() != calls {
 			t.Error("the checks continue after the leadership has ended")
 		}
 	})
@@ -101,7 +104,8 @@ func TestLeaderStepsDownAfterConsecutiveFailures(t *testing.T) {
 			t.Fatal("the next leader began before the work had stopped")
 		}
 		wantError(t, "Resign", l.Resign(t.Context()), ErrUnhealthy)
-		if synctest.Wait(); len(next) == 0 {
+		synctest.Wait()
+		if len(next) == 0 {
 			t.Error("Resign did not let the next leader begin")
 		}
 	})
@@ -122,7 +126,8 @@ func TestHungLeaderStepsDown(t *testing.T) {
 		began := time.Now()
 		<-campaignAsync(t, mustOpenSession(t, c))
 		wantError(t, "leadership", l.Err(), ErrUnhealthy)
-		if took, limit := time.Since(began), DefaultHealthFailures*(DefaultHealthInterval+DefaultHealthTimeout)+defaultStopTimeout; took != limit || calls.Load() != 2 {
+		took, limit := time.Since(began), DefaultHealthFailures*(DefaultHealthInterval+DefaultHealthTimeout)+defaultStopTimeout
+		if took != limit || calls.Load() != 2 {
 			t.Errorf("replaced after %v and %d checks, want %v and 2", took, calls.Load(), limit)
 		}
 	})
@@ -136,7 +141,8 @@ func TestUnhealthyCampaignEnds(t *testing.T) {
 		for _, wait := range []time.Duration{0, time.Minute} {
 			began := time.Now()
 			err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return nil }, h.campaignOption(), WithWait(wait))
-			if wantError(t, "Lead", err, ErrUnhealthy); time.Since(began) != wait {
+			wantError(t, "Lead", err, ErrUnhealthy)
+			if time.Since(began) != wait {
 				t.Errorf("returned after %v, want %v", time.Since(began), wait)
 			}
 		}
@@ -149,7 +155,8 @@ func TestUnhealthyCampaignEnds(t *testing.T) {
 			wantError(t, "Campaign", err, ErrInvalid)
 		}
 		ended := campaignAsync(t, s, h.campaignOption())
-		if f.endSession(s.ID()); <-ended != nil {
+		f.endSession(s.ID())
+		if <-ended != nil {
 			t.Error("a session that has ended was elected")
 		}
 	})
@@ -161,7 +168,8 @@ func TestLeadReturnsAfterRecovery(t *testing.T) {
 		var handler LeaderHandler
 		terms := 0
 		err := c.Lead(t.Context(), "e", func(ctx context.Context, _ Token) error {
-			if terms++; leaderStatus(&handler) != http.StatusOK {
+			terms++
+			if leaderStatus(&handler) != http.StatusOK {
 				t.Errorf("term %d: the handler does not report the leadership", terms)
 			}
 			if terms == 1 {
@@ -188,11 +196,14 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 	}
 	ctx := context.Background()
 	for name, end := range map[string]func(scene){
-		"resigned":            func(s scene) { _ = s.l.Resign(ctx) },
-		"resigned and closed": func(s scene) { _ = s.l.Resign(ctx); _ = s.l.Session().Close(ctx) },
-		"unhealthy":           func(s scene) { s.health.failing.Store(true) },
-		"removed":             func(s scene) { s.f.breakLeadership("e", "a test") },
-		"session ended":       func(s scene) { s.f.endSession(s.l.Session().ID()) },
+		"resigned": func(s scene) { _ = s.l.Resign(ctx) },
+		"resigned and closed": func(s scene) {
+			_ = s.l.Resign(ctx)
+			_ = s.l.Session().Close(ctx)
+		},
+		"unhealthy":     func(s scene) { s.health.failing.Store(true) },
+		"removed":       func(s scene) { s.f.breakLeadership("e", "a test") },
+		"session ended": func(s scene) { s.f.endSession(s.l.Session().ID()) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -209,7 +220,8 @@ func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 					t.Errorf("status %d before, %d during and %d after the leadership", before, during, after)
 				}
 				_ = l.EndDelay(ctx)
-				if <-next; time.Since(ended) < delay || time.Since(ended) > delay+time.Second {
+				<-next
+				if time.Since(ended) < delay || time.Since(ended) > delay+time.Second {
 					t.Errorf("the next leader began after %v, want %v", time.Since(ended), delay)
 				}
 			})
@@ -225,7 +237,8 @@ func TestHandlerFollowsTheLeadersOwnDeadline(t *testing.T) {
 		defer f.restoreNodes()
 		advanceTime(time.Until(l.Deadline()) - time.Millisecond)
 		before := leaderStatus(&handler)
-		if advanceTime(time.Millisecond); before != 200 || leaderStatus(&handler) != 503 {
+		advanceTime(time.Millisecond)
+		if before != 200 || leaderStatus(&handler) != 503 {
 			t.Errorf("status %d before the deadline, and %d at the deadline", before, leaderStatus(&handler))
 		}
 	})

@@ -57,7 +57,7 @@ func isCanceledWith(ctx context.Context, ancestorDone <-chan struct{}) bool {
 			return false
 		}
 		parent, ok := field.Interface().(context.Context)
-		if !ok || v.Type().PkgPath() != "context" && parent.Done() != ctx.Done() {
+		if !ok || (v.Type().PkgPath() != "context" && parent.Done() != ctx.Done()) {
 			return false
 		}
 		ctx = parent
@@ -90,12 +90,20 @@ func (c *sessionTable) reenterOrDetectDeadlock(ctx context.Context, op string, r
 				continue
 			}
 			if why := h.conflictReason(ctx, it, permits); why != "" {
-				deadlock = &Error{Op: op, Name: it.GetName(), Code: CodeDeadlock, Definite: true, Holder: h.session.id, Token: h.token, Message: why}
+				deadlock = &Error{
+					Op:       op,
+					Name:     it.GetName(),
+					Code:     CodeDeadlock,
+					Definite: true,
+					Holder:   h.session.id,
+					Token:    h.token,
+					Message:  why,
+				}
 				excluded++
 				break
 			}
 		}
-		if excluded > 0 && !req.GetAny() || excluded == len(req.GetItems()) {
+		if (excluded > 0 && !req.GetAny()) || excluded == len(req.GetItems()) {
 			return nil, deadlock
 		}
 	}
@@ -172,11 +180,13 @@ func (h *heldLockChain) conflictReason(ctx context.Context, it *api.ClaimItem, p
 		return fmt.Sprintf("the caller already holds %d of the %d permits, so %d more can never become free: request all permits at once",
 			permits, capacity, it.GetPermits())
 	case held == api.Mode_SHARED && wanted == api.Mode_EXCLUSIVE:
-		return fmt.Sprintf("the caller already holds it as a shared lock, with token %d: release it, acquire it exclusively, and read again", h.token)
+		return fmt.Sprintf(
+			"the caller already holds it as a shared lock, with token %d: release it, acquire it exclusively, and read again", h.token)
 	case held != api.Mode_EXCLUSIVE:
 		return fmt.Sprintf("the caller already holds it in another mode, with token %d: release it first", h.token)
 	case len(h.names) > 1 || h.names[0] != it.GetName():
-		return fmt.Sprintf("the caller already holds it together with other locks, with token %d; pass Reentrant to enter it again", h.token)
+		return fmt.Sprintf("the caller already holds it together with other locks, with token %d; pass Reentrant to enter it again",
+			h.token)
 	}
 	return fmt.Sprintf("the caller already holds it, with token %d; pass Reentrant to enter it again", h.token)
 }

@@ -68,7 +68,7 @@ func TestLockOfACallerThatHoldsIt(t *testing.T) {
 					return nil
 				})
 				wantError(t, "outer", err, nil)
-				if err := <-got; d.waits && err != nil || !d.waits && !errors.Is(err, ErrDeadlock) {
+				if err := <-got; (d.waits && err != nil) || (!d.waits && !errors.Is(err, ErrDeadlock)) {
 					t.Errorf("inner: %v", err)
 				}
 			})
@@ -84,18 +84,32 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 		held, wanted opts
 		refusal      string // empty: it is sent to the cell
 	}{
-		"exclusive":            {nil, nil, `lock "a": ` + already},
-		"with a bound":         {nil, opts{WithWait(time.Minute)}, `lock "a": ` + already},
-		"shared in exclusive":  {nil, opts{Shared()}, `lock "a": ` + already},
-		"one of several":       {nil, opts{And("b")}, `lock "a": ` + already},
-		"held with others":     {opts{And("b")}, nil, `lock "a": the caller already holds it together with other locks, with token 1; pass Reentrant to enter it again`},
-		"shared":               {opts{Shared()}, opts{Shared()}, ""},
-		"upgrade":              {opts{Shared()}, nil, `lock "a": the caller already holds it as a shared lock, with token 1: release it, acquire it exclusively, and read again`},
-		"re-entrant upgrade":   {opts{Shared()}, opts{Reentrant()}, `lock "a": the caller already holds it as a shared lock, with token 1: release it, acquire it exclusively, and read again`},
-		"permits that fit":     {opts{Permits(1, 3)}, opts{Permits(2, 3)}, ""},
-		"permits beyond":       {opts{Permits(2, 3)}, opts{Permits(2, 3)}, `lock "a": the caller already holds 2 of the 3 permits, so 2 more can never become free: request all permits at once`},
+		"exclusive":           {nil, nil, `lock "a": ` + already},
+		"with a bound":        {nil, opts{WithWait(time.Minute)}, `lock "a": ` + already},
+		"shared in exclusive": {nil, opts{Shared()}, `lock "a": ` + already},
+		"one of several":      {nil, opts{And("b")}, `lock "a": ` + already},
+		"held with others": {
+			opts{And("b")}, nil,
+			`lock "a": the caller already holds it together with other locks, with token 1; pass Reentrant to enter it again`,
+		},
+		"shared": {opts{Shared()}, opts{Shared()}, ""},
+		"upgrade": {
+			opts{Shared()}, nil,
+			`lock "a": the caller already holds it as a shared lock, with token 1: release it, acquire it exclusively, and read again`,
+		},
+		"re-entrant upgrade": {
+			opts{Shared()}, opts{Reentrant()},
+			`lock "a": the caller already holds it as a shared lock, with token 1: release it, acquire it exclusively, and read again`,
+		},
+		"permits that fit": {opts{Permits(1, 3)}, opts{Permits(2, 3)}, ""},
+		"permits beyond": {
+			opts{Permits(2, 3)}, opts{Permits(2, 3)},
+			`lock "a": the caller already holds 2 of the 3 permits, so 2 more can never become free: request all permits at once`,
+		},
 		"permits in exclusive": {nil, opts{Permits(2, 3)}, `lock "a": ` + already},
-		"exclusive in permits": {opts{Permits(2, 3)}, nil, `lock "a": the caller already holds it in another mode, with token 1: release it first`},
+		"exclusive in permits": {
+			opts{Permits(2, 3)}, nil, `lock "a": the caller already holds it in another mode, with token 1: release it first`,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -105,13 +119,14 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 				l, err := mustOpenSession(t, c).Lock(ctx, "a", tt.wanted...)
 				switch {
 				case tt.refusal != "":
-					if wantError(t, "lock", err, ErrDeadlock); err != nil && err.Error() != tt.refusal {
+					wantError(t, "lock", err, ErrDeadlock)
+					if err != nil && err.Error() != tt.refusal {
 						t.Errorf("%v\nwant %s", err, tt.refusal)
 					}
-				case errors.Is(err, ErrDeadlock) || l != nil && l.Token() == held.Token():
+				case errors.Is(err, ErrDeadlock) || (l != nil && l.Token() == held.Token()):
 					t.Errorf("not a claim like others: %v", err)
 				}
-				if sent := f.requestCount("acquire"); sent != 1 && tt.refusal != "" || sent != 2 && tt.refusal == "" {
+				if sent := f.requestCount("acquire"); (sent != 1 && tt.refusal != "") || (sent != 2 && tt.refusal == "") {
 					t.Errorf("%d claims were sent", sent)
 				}
 			})
@@ -124,7 +139,8 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 		gone := mustLock(t, s, "b")
 		f.withLock(func() { f.breakLock("b", "it hung") })
 		<-gone.Done()
-		if _, err := s.Lock(context.WithValue(t.Context(), heldLocksContextKey{}, gone.Context().Value(heldLocksContextKey{})), "b"); err != nil {
+		_, err = s.Lock(context.WithValue(t.Context(), heldLocksContextKey{}, gone.Context().Value(heldLocksContextKey{})), "b")
+		if err != nil {
 			t.Errorf("after it was lost: %v", err)
 		}
 	})
@@ -190,7 +206,9 @@ func TestReentrantLockIsLost(t *testing.T) {
 
 // Callers that take a before b never deadlock, although a claim for both waits at b ahead of the holder of a.
 func TestHolderPassesAWaiterThatItBlocks(t *testing.T) {
-	for name, opts := range map[string][]LockOption{"wait": nil, "try": {WithWait(0)}, "cached": {KeepFor(time.Second)}, "shared": {Shared()}} {
+	for name, opts := range map[string][]LockOption{
+		"wait": nil, "try": {WithWait(0)}, "cached": {KeepFor(time.Second)}, "shared": {Shared()},
+	} {
 		t.Run(name, func(t *testing.T) {
 			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 				var both <-chan error

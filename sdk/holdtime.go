@@ -76,7 +76,9 @@ const newCellLevelTimeout = time.Second
 // because a new cell enables these options within a second. It reports whether it resends the claim.
 func (cl *claim) retryIfCellIsNewLocked(err error) bool {
 	now, rejection := cl.session.table.cfg.Now(), (*Error)(nil)
-	if requested := cl.requestedHoldTime(); cl.decided || requested.GetAtLeastMs()+requested.GetAtMostMs() == 0 && !cl.req.GetAcquire().GetAny() || !errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
+	requested := cl.requestedHoldTime()
+	if cl.decided || (requested.GetAtLeastMs()+requested.GetAtMostMs() == 0 && !cl.req.GetAcquire().GetAny()) ||
+		!errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
 		return false
 	}
 	if cl.firstErrNotEnabledAt == 0 {
@@ -93,7 +95,8 @@ func (cl *claim) retryIfCellIsNewLocked(err error) bool {
 // reports whether it did. The claim fails only after the withdrawal, so that the lock is free when the caller sees the error.
 func (cl *claim) withdrawIfHoldTimeIgnoredLocked(response holdTimeFields) bool {
 	requested := cl.requestedHoldTime()
-	if (requested.GetAtLeastMs() == 0) == (response.GetAtLeastMs() == 0) && (requested.GetAtMostMs() == 0) == (response.GetAtMostMs() == 0) {
+	if (requested.GetAtLeastMs() == 0) == (response.GetAtLeastMs() == 0) &&
+		(requested.GetAtMostMs() == 0) == (response.GetAtMostMs() == 0) {
 		return false
 	}
 	cl.unsupportedErr = &Error{Op: cl.op, Name: cl.name(), Code: CodeNotEnabled, Definite: true,
@@ -132,7 +135,8 @@ func (cl *claim) handleGrantResponseLocked(r claimResponse, sentAt time.Duration
 		cl.resendLocked()
 		return
 	}
-	if cl.acceptGrantLocked(r, sentAt+left); cl.grant != nil && roundTrip > left/slowRoundTripDivisor {
+	cl.acceptGrantLocked(r, sentAt+left)
+	if cl.grant != nil && roundTrip > left/slowRoundTripDivisor {
 		cl.refreshExpiryLocked()
 	}
 }
@@ -173,7 +177,8 @@ func (g *cellGrant) expireIfDueLocked(now time.Duration) {
 func (cs *claimTable) expireGrantsLocked(now time.Duration) time.Duration {
 	next := never
 	for g := range cs.expiring {
-		if g.expireIfDueLocked(now); g.err == nil {
+		g.expireIfDueLocked(now)
+		if g.err == nil {
 			next = min(next, g.expiresAt)
 		}
 	}

@@ -51,7 +51,7 @@ func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
 		wantError(t, "queued", <-lockInBackground(t.Context(), mustOpenSession(t, c), "other", AtLeast(time.Minute)), ErrNotEnabled)
 		synctest.Wait()
 		for _, name := range []string{"job", "election site", "other"} {
-			if holders, waiters := f.queueSizes(name); waiters != 0 || holders != 0 && name != "other" {
+			if holders, waiters := f.queueSizes(name); waiters != 0 || (holders != 0 && name != "other") {
 				t.Errorf("%s: %d hold it, and %d wait", name, holders, waiters)
 			}
 		}
@@ -84,7 +84,10 @@ func TestAtMostOfALeaderThatWaited(t *testing.T) {
 			mustLead(t, first, "site", "")
 			var granted time.Time
 			time.AfterFunc(time.Minute, func() {
-				grant := func() { f.endSession(first.ID()); granted = time.Now() }
+				grant := func() {
+					f.endSession(first.ID())
+					granted = time.Now()
+				}
 				if disconnected {
 					whileDisconnected(f, time.Second, grant)
 				} else {
@@ -111,7 +114,11 @@ func TestAtMostAfterASlowRequest(t *testing.T) {
 				}
 				return f
 			})
-			c, err := Dial(t.Context(), Config{Endpoints: []string{"n1:1"}, Dial: node.Dial, Now: func() time.Duration { return time.Since(start) + time.Hour }})
+			c, err := Dial(t.Context(), Config{
+				Endpoints: []string{"n1:1"},
+				Dial:      node.Dial,
+				Now:       func() time.Duration { return time.Since(start) + time.Hour },
+			})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -9,7 +9,12 @@ import (
 
 // TestSessionInJSON: no program loses a digit of an id.
 func TestSessionInJSON(t *testing.T) {
-	for id, want := range map[SessionID]string{7: `7`, 1 << 53: `9007199254740992`, 1<<53 + 1: `"9007199254740993"`, 1<<64 - 7: `"18446744073709551609"`} {
+	for id, want := range map[SessionID]string{
+		7:         `7`,
+		1 << 53:   `9007199254740992`,
+		1<<53 + 1: `"9007199254740993"`,
+		1<<64 - 7: `"18446744073709551609"`,
+	} {
 		text, err := json.Marshal(id)
 		var back SessionID
 		if err == nil {

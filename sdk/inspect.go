@@ -195,7 +195,8 @@ type Status struct {
 	HistoryRevisions uint64 `json:"history_revisions,omitempty"`
 	// MaxCellQuotaBytes is the largest storage quota that cells other than "default" may set. It is 0 if there is no maximum.
 	MaxCellQuotaBytes uint64 `json:"max_cell_quota_bytes,omitempty"`
-	// ZooKeeperAddresses is true if /zookeeper/config lists the client addresses of the nodes, as it does after an upgrade from version 1.0.
+	// ZooKeeperAddresses is true if /zookeeper/config lists the client addresses of the nodes, as it does after an upgrade from version
+	// 1.0.
 	ZooKeeperAddresses bool `json:"zookeeper_addresses,omitempty"`
 	// ShortOfMemory names a node that is close to its memory limit, if this cell's data cannot grow because of that.
 	ShortOfMemory string `json:"short_of_memory,omitempty"`
@@ -375,16 +376,29 @@ func lockInfoOf(l *api.LockInfo, now time.Time) LockInfo {
 	}
 	for _, h := range l.GetHolders() {
 		out.Holders = append(out.Holders, Holder{
-			Session: SessionID(h.GetSession()), Token: Token(h.GetToken()), Since: time.UnixMilli(h.GetSinceUnixMs()),
-			SinceRevision: h.GetSinceRevision(), Labels: nonNilLabels(h.GetLabels()), Permits: int(h.GetPermits()),
-			Until: optionalDeadline(now, h.GetAtMostMs()), Identity: h.GetIdentity(), Kept: h.GetKept(), Value: h.GetValue(), Waits: waitsOf(h),
-			Expires: optionalDeadline(now, h.GetExpiresMs()),
+			Session:       SessionID(h.GetSession()),
+			Token:         Token(h.GetToken()),
+			Since:         time.UnixMilli(h.GetSinceUnixMs()),
+			SinceRevision: h.GetSinceRevision(),
+			Labels:        nonNilLabels(h.GetLabels()),
+			Permits:       int(h.GetPermits()),
+			Until:         optionalDeadline(now, h.GetAtMostMs()),
+			Identity:      h.GetIdentity(),
+			Kept:          h.GetKept(),
+			Value:         h.GetValue(),
+			Waits:         waitsOf(h),
+			Expires:       optionalDeadline(now, h.GetExpiresMs()),
 		})
 	}
 	for _, w := range l.GetWaiters() {
 		out.Waiters = append(out.Waiters, Waiter{
-			Session: SessionID(w.GetSession()), Position: int(w.GetPosition()), Since: time.UnixMilli(w.GetSinceUnixMs()),
-			Deadline: optionalDeadline(now, w.GetDeadlineMs()), Labels: nonNilLabels(w.GetLabels()), Mode: modeOf(w.GetMode()), Permits: int(w.GetPermits()),
+			Session:  SessionID(w.GetSession()),
+			Position: int(w.GetPosition()),
+			Since:    time.UnixMilli(w.GetSinceUnixMs()),
+			Deadline: optionalDeadline(now, w.GetDeadlineMs()),
+			Labels:   nonNilLabels(w.GetLabels()),
+			Mode:     modeOf(w.GetMode()),
+			Permits:  int(w.GetPermits()),
 			Identity: w.GetIdentity(),
 		})
 	}
@@ -394,7 +408,13 @@ func lockInfoOf(l *api.LockInfo, now time.Time) LockInfo {
 
 func waitsOf(h *api.LockHolder) (l []HolderWait) {
 	for _, w := range h.GetWaits() {
-		l = append(l, HolderWait{Names: w.GetNames(), Any: w.GetAny(), Session: SessionID(w.GetSession()), Since: time.UnixMilli(w.GetSinceUnixMs()), Under: w.GetUnder()})
+		l = append(l, HolderWait{
+			Names:   w.GetNames(),
+			Any:     w.GetAny(),
+			Session: SessionID(w.GetSession()),
+			Since:   time.UnixMilli(w.GetSinceUnixMs()),
+			Under:   w.GetUnder(),
+		})
 	}
 	return l
 }

@@ -228,7 +228,8 @@ func (s *Session) attachLocked(l *conn) {
 		case err == nil && s.err == nil:
 			s.claims.reconcileLocked(resp.GetAttachSession())
 		case err != nil && s.err == nil:
-			s.table.log.Warn("cannot list the session's lock requests after a reconnect; checking each request separately instead", "session", uint64(s.id), "error", err)
+			s.table.log.Warn("cannot list the session's lock requests after a reconnect; checking each request separately instead",
+				"session", uint64(s.id), "error", err)
 			defer s.claims.verifyGrantsLocked()
 		}
 		s.handleAttachedLocked(l)

@@ -20,7 +20,8 @@ func checkLabels(op string, labels map[string]string) error {
 			return invalidArgument(op, "", "invalid label %q: the key must be 1 to %d bytes of UTF-8", truncateName(k), bounds.LabelKey)
 		}
 		if !bounds.Text(v, bounds.LabelValue) {
-			return invalidArgument(op, "", "invalid label %q: the value must be at most %d bytes of UTF-8, got %d", k, bounds.LabelValue, len(v))
+			return invalidArgument(op, "", "invalid label %q: the value must be at most %d bytes of UTF-8, got %d",
+				k, bounds.LabelValue, len(v))
 		}
 	}
 	return nil
@@ -35,7 +36,8 @@ func processLabels(name string) map[string]string {
 		labels["cmd"] = filepath.Base(os.Args[0])
 	}
 	for k, v := range labels {
-		if labels[k] = strings.ToValidUTF8(v, "?"); v == "" || len(labels[k]) > bounds.LabelValue {
+		labels[k] = strings.ToValidUTF8(v, "?")
+		if v == "" || len(labels[k]) > bounds.LabelValue {
 			delete(labels, k)
 		}
 	}

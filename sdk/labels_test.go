@@ -39,7 +39,8 @@ func TestLabels(t *testing.T) {
 			}
 			for what, team := range map[string]string{"session": "a", "lock": "b"} {
 				l := sent[what]
-				if l["client"] != "billing" || l["pid"] != strconv.Itoa(os.Getpid()) || l["cmd"] == "" || l["host"] != "db-1" || l["team"] != team {
+				if l["client"] != "billing" || l["pid"] != strconv.Itoa(os.Getpid()) || l["cmd"] == "" ||
+					l["host"] != "db-1" || l["team"] != team {
 					t.Errorf("the labels of the %s: %v", what, l)
 				}
 			}
@@ -49,7 +50,12 @@ func TestLabels(t *testing.T) {
 
 // TestLabelsWithoutRoom: what the user says goes first.
 func TestLabelsWithoutRoom(t *testing.T) {
-	large := map[string]string{"a": strings.Repeat("x", 256), "b": strings.Repeat("x", 256), "c": strings.Repeat("x", 256), "d": strings.Repeat("x", 245)}
+	large := map[string]string{
+		"a": strings.Repeat("x", 256),
+		"b": strings.Repeat("x", 256),
+		"c": strings.Repeat("x", 256),
+		"d": strings.Repeat("x", 245),
+	}
 	if got := mergeLabels(large, map[string]string{"cmd": "program", "pid": "7"}); len(got) != 5 || got["pid"] != "7" {
 		t.Errorf("1,017 bytes, and 7 left: %v", got)
 	}

@@ -87,7 +87,8 @@ func (d *dialer) takeFirstCall() (*call, *api.Request) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	ca := d.firstCall
-	if d.firstCall = nil; ca == nil || ca.finished || ca.sent {
+	d.firstCall = nil
+	if ca == nil || ca.finished || ca.sent {
 		return nil, nil
 	}
 	now := d.cfg.Now()

@@ -85,7 +85,13 @@ func (l *Leadership) Proclaim(ctx context.Context, value []byte) error {
 	s, value := l.session, slices.Clone(value)
 	_, err := s.runCommand(ctx, "proclaim", l.Name(), l.checkLocked, func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Proclaim{Proclaim: &api.ProclaimRequest{
-			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token), Value: value,
+			Cell:     s.table.cfg.Cell,
+			Session:  uint64(s.id),
+			Sequence: seq,
+			Acked:    acked,
+			Name:     l.Name(),
+			Token:    uint64(l.token),
+			Value:    value,
 		}}}
 	}, nil)
 	return err
@@ -128,7 +134,13 @@ func (l *Leadership) Transfer(ctx context.Context, to SessionID) error {
 	}
 	_, err := s.runCommand(ctx, "transfer", l.Name(), check, func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Transfer{Transfer: &api.TransferRequest{
-			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token), To: uint64(to),
+			Cell:     s.table.cfg.Cell,
+			Session:  uint64(s.id),
+			Sequence: seq,
+			Acked:    acked,
+			Name:     l.Name(),
+			Token:    uint64(l.token),
+			To:       uint64(to),
 		}}}
 	}, func(_ *api.Response, err error) {
 		l.pendingTransfers--

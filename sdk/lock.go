@@ -49,7 +49,9 @@ func (s *Session) acquire(ctx context.Context, op, name string, o lockOptions, o
 
 // prepareAcquire applies and validates the options of a lock call, and returns the request for the cell. It also returns a Lock
 // if the caller already held the lock and has re-entered it.
-func (c *sessionTable) prepareAcquire(ctx context.Context, op, name string, o *lockOptions, opts []LockOption) (*api.AcquireRequest, *Lock, error) {
+func (c *sessionTable) prepareAcquire(
+	ctx context.Context, op, name string, o *lockOptions, opts []LockOption,
+) (*api.AcquireRequest, *Lock, error) {
 	for _, opt := range opts {
 		opt.lock(o)
 	}
@@ -232,7 +234,8 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 	mode := api.Mode_EXCLUSIVE
 	switch {
 	case o.shared && o.hasPermits:
-		return nil, invalidArgument(op, truncateName(name), "Shared and Permits cannot be combined: request a shared lock, or permits of a semaphore")
+		return nil, invalidArgument(op, truncateName(name),
+			"Shared and Permits cannot be combined: request a shared lock, or permits of a semaphore")
 	case o.shared:
 		mode = api.Mode_SHARED
 	case o.hasPermits:
@@ -252,7 +255,8 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 		return nil, invalidArgument(op, name, "cannot request %d of %d permits: must be between 1 and the capacity", o.permits, o.capacity)
 	}
 	if o.wait < 0 || o.delay < 0 || o.delay > time.Hour {
-		return nil, invalidArgument(op, name, "invalid wait %v or lock delay %v: neither may be negative, and the lock delay must be at most 1h", o.wait, o.delay)
+		return nil, invalidArgument(op, name,
+			"invalid wait %v or lock delay %v: neither may be negative, and the lock delay must be at most 1h", o.wait, o.delay)
 	}
 	if o.atLeast > 0 && mode != api.Mode_EXCLUSIVE {
 		return nil, invalidArgument(op, name, "a minimum hold time (%v) requires an exclusive lock", o.atLeast)
@@ -261,7 +265,8 @@ func (o *lockOptions) request(op, name string) (*api.AcquireRequest, error) {
 		return nil, invalidArgument(op, name, "invalid KeepFor %v: must be between 0 and %v", o.keepFor, MaxKeepFor)
 	}
 	if o.keepFor > 0 && (len(names) > 1 || mode == api.Mode_PERMITS || o.holdTimeLimits != holdTimeLimits{}) {
-		return nil, invalidArgument(op, name, "KeepFor requires a single exclusive or shared lock: remove And, Or, Permits, AtLeast and AtMost")
+		return nil, invalidArgument(op, name,
+			"KeepFor requires a single exclusive or shared lock: remove And, Or, Permits, AtLeast and AtMost")
 	}
 	if err := o.holdTimeLimits.check(op, name); err != nil {
 		return nil, err

@@ -131,8 +131,18 @@ func (k *lockCache) serveOrEnqueueLocked(name string, u *cacheRequest) (*cacheEn
 	case t.waiters.Len() == 0 && t.tryServeLocked(u):
 	case u.req.GetTry() && b != nil && b.exclusivelyHeldLocked():
 		holder := b.tenures[0]
-		return nil, &Error{Op: u.op, Name: name, Code: CodeHeld, Definite: true, Holder: k.session.id, Token: holder.token, Since: holder.since, HolderLabels: b.labels}
-	case u.req.GetTry() || len(u.req.GetUnder()) > 0: // Do not queue locally: TryLock must not wait, and deadlock detection needs the cell to see a caller that holds other locks.
+		return nil, &Error{
+			Op:           u.op,
+			Name:         name,
+			Code:         CodeHeld,
+			Definite:     true,
+			Holder:       k.session.id,
+			Token:        holder.token,
+			Since:        holder.since,
+			HolderLabels: b.labels,
+		}
+	case u.req.GetTry() || len(u.req.GetUnder()) > 0:
+		// Do not queue locally: TryLock must not wait, and deadlock detection needs the cell to see a caller that holds other locks.
 	default:
 		u.decided = make(chan struct{})
 		u.queueElement = t.waiters.PushBack(u)
@@ -148,7 +158,8 @@ func (t *cacheEntry) tryServeLocked(u *cacheRequest) bool {
 	}
 	if b := t.block; b != nil {
 		switch s := t.cache.session; {
-		case !b.matchesRequest(u.req) || s.state != Healthy || s.attachedConn != s.table.conns.current: // While the session is in jeopardy, a recall from the cell might not arrive.
+		case !b.matchesRequest(u.req) || s.state != Healthy || s.attachedConn != s.table.conns.current:
+			// While the session is in jeopardy, a recall from the cell might not arrive.
 			b.retireLocked()
 		case b.exclusivelyHeldLocked():
 			return false
@@ -241,7 +252,8 @@ func (k *lockCache) releaseExpiredLocked(now time.Duration) time.Duration {
 	next := never
 	for e := k.idle.Front(); e != nil; {
 		b := e.Value.(*tokenBlock)
-		if e = e.Next(); b.idleUntil <= now {
+		e = e.Next()
+		if b.idleUntil <= now {
 			b.recallLocked()
 		} else {
 			next = min(next, b.idleUntil)
@@ -272,5 +284,6 @@ func (cl *claim) recallLocked() {
 
 // matchesRequest reports whether req has the same mode, lock delay and labels as the block's grant.
 func (b *tokenBlock) matchesRequest(req *api.AcquireRequest) bool {
-	return req.GetItems()[0].GetMode() == b.mode && durationFromMillis(req.GetLockDelayMs()) == b.grant.lockDelay && maps.Equal(req.GetLabels(), b.labels)
+	return req.GetItems()[0].GetMode() == b.mode && durationFromMillis(req.GetLockDelayMs()) == b.grant.lockDelay &&
+		maps.Equal(req.GetLabels(), b.labels)
 }

@@ -84,7 +84,8 @@ func TestKeptLockHasRisingTokens(t *testing.T) {
 		first, sent := lockAndUnlock(t, s, "a"), recordReleases(f) // it gets no block
 		for i := range Token(locks.TokenBlockSize + 3) {
 			l := mustLock(t, s, "a", keepFiveSeconds)
-			if p := l.Predecessor(); l.Token() != first+i+1 || i%locks.TokenBlockSize > 0 && (p.Token != first+i || p.Ended != ReasonReleased) {
+			p := l.Predecessor()
+			if l.Token() != first+i+1 || (i%locks.TokenBlockSize > 0 && (p.Token != first+i || p.Ended != ReasonReleased)) {
 				t.Errorf("tenure %d has token %d after %+v", i+1, l.Token(), p)
 			}
 			wantError(t, "unlock", l.Unlock(t.Context()), nil)
@@ -94,7 +95,9 @@ func TestKeptLockHasRisingTokens(t *testing.T) {
 		wantQueue(t, f, "a", 1, 0)
 		time.Sleep(2 * time.Millisecond)
 		wantQueue(t, f, "a", 0, 0)
-		if r := sent(); f.requestCount("acquire") != 3 || len(r) != 2 || Token(r[0].Token) != first+locks.TokenBlockSize || Token(r[1].Token) != first+locks.TokenBlockSize+3 {
+		r := sent()
+		if f.requestCount("acquire") != 3 || len(r) != 2 || Token(r[0].Token) != first+locks.TokenBlockSize ||
+			Token(r[1].Token) != first+locks.TokenBlockSize+3 {
 			t.Errorf("%d claims, and the releases %v", f.requestCount("acquire"), r)
 		}
 		wantError(t, "an idle lock does not stall", s.Err(), nil)
@@ -109,7 +112,8 @@ func TestKeptLockIsGivenBack(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other, began := sessionAllowedToCache(t, f, c, "idle", "a"), mustOpenSession(t, c), time.Now()
 		lockAndUnlock(t, s, "idle", keepFiveSeconds)
-		if mustLock(t, other, "idle"); time.Since(began) > 0 {
+		mustLock(t, other, "idle")
+		if time.Since(began) > 0 {
 			t.Errorf("an idle lock came after %v", time.Since(began))
 		}
 
@@ -121,7 +125,8 @@ func TestKeptLockIsGivenBack(t *testing.T) {
 		last := first
 		for _, next := range []<-chan *Lock{rival, second, third} {
 			wantError(t, "unlock", last.Unlock(t.Context()), nil)
-			if synctest.Wait(); len(next) == 0 {
+			synctest.Wait()
+			if len(next) == 0 {
 				t.Fatalf("another one is granted the lock after token %d", last.Token())
 			}
 			l := <-next
@@ -143,7 +148,8 @@ func TestNoticeBeforeTheGrant(t *testing.T) {
 		})
 		first, rival := startLock(t.Context(), t, s, "a", keepFiveSeconds), startLock(t.Context(), t, other, "a")
 		wantError(t, "unlock", (<-first).Unlock(t.Context()), nil)
-		if synctest.Wait(); len(rival) == 0 {
+		synctest.Wait()
+		if len(rival) == 0 {
 			t.Error("the lock is kept although another claim waits")
 		}
 	})
@@ -218,7 +224,8 @@ func TestKeptLockOfReaders(t *testing.T) {
 		s := sessionAllowedToCache(t, f, c, "a")
 		one, two := mustLock(t, s, "a", keepFiveSeconds, Shared()), mustLock(t, s, "a", keepFiveSeconds, Shared())
 		writer := startLock(t.Context(), t, mustOpenSession(t, c), "a")
-		late, later := startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()), startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared())
+		late := startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared())
+		later := startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared())
 		wantError(t, "unlock", one.Unlock(t.Context()), nil)
 		wantQueue(t, f, "a", 1, 2)
 		wantError(t, "the other reader", two.Err(), nil)
@@ -241,7 +248,9 @@ func TestKeepForWithoutABlock(t *testing.T) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := sessionAllowedToCache(t, f, c, "a")
 		w := mustLock(t, s, "a", keepFiveSeconds)
-		readers := []<-chan *Lock{startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()), startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared())}
+		readers := []<-chan *Lock{
+			startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()), startLock(t.Context(), t, s, "a", keepFiveSeconds, Shared()),
+		}
 		wantError(t, "unlock", w.Unlock(t.Context()), nil)
 		wantQueue(t, f, "a", 2, 0)
 		for _, r := range readers {
@@ -276,14 +285,18 @@ func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
 func TestOtherOptionsClaimAnew(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
-		for i, opt := range []LockOption{keepFiveSeconds, Shared(), WithLockDelay(time.Second), WithLockLabels(map[string]string{"k": "v"})} {
+		for i, opt := range []LockOption{
+			keepFiveSeconds, Shared(), WithLockDelay(time.Second), WithLockLabels(map[string]string{"k": "v"}),
+		} {
 			lockAndUnlock(t, s, "a", keepFiveSeconds, opt)
-			if lockAndUnlock(t, s, "a", keepFiveSeconds, opt); f.requestCount("acquire") != i+1 {
+			lockAndUnlock(t, s, "a", keepFiveSeconds, opt)
+			if f.requestCount("acquire") != i+1 {
 				t.Errorf("%d claims for %d sets of options", f.requestCount("acquire"), i+1)
 			}
 		}
 		for _, opts := range [][]LockOption{
-			{keepFiveSeconds, And("b")}, {keepFiveSeconds, Or("b")}, {keepFiveSeconds, Permits(1, 2)}, {keepFiveSeconds, AtLeast(time.Second)}, {keepFiveSeconds, AtMost(time.Second)},
+			{keepFiveSeconds, And("b")}, {keepFiveSeconds, Or("b")}, {keepFiveSeconds, Permits(1, 2)},
+			{keepFiveSeconds, AtLeast(time.Second)}, {keepFiveSeconds, AtMost(time.Second)},
 			{KeepFor(-1)}, {KeepFor(MaxKeepFor + 1)}, {And("b"), Or("c")}, {Or("a")},
 		} {
 			_, err := s.Lock(t.Context(), "a", opts...)
@@ -297,7 +310,8 @@ func TestOnlyTheNewestIdleLocksAreKept(t *testing.T) {
 		s := mustOpenSession(t, c)
 		for i := range maxIdleCachedLocks + 1 {
 			lockAndUnlock(t, s, fmt.Sprint(i))
-			if lockAndUnlock(t, s, fmt.Sprint(i), keepFiveSeconds); i == 1 {
+			lockAndUnlock(t, s, fmt.Sprint(i), keepFiveSeconds)
+			if i == 1 {
 				lockAndUnlock(t, s, "0", keepFiveSeconds)
 			}
 		}

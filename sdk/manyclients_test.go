@@ -121,7 +121,8 @@ func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
 		if len(times) != len(sessions) {
 			t.Fatalf("%d of %d clients have reconnected", len(times), len(sessions))
 		}
-		if median, last := times[len(times)/2], times[len(times)-1]; median < 40*time.Millisecond || median > 110*time.Millisecond || last > 150*time.Millisecond {
+		median, last := times[len(times)/2], times[len(times)-1]
+		if median < 40*time.Millisecond || median > 110*time.Millisecond || last > 150*time.Millisecond {
 			t.Errorf("half of the clients reconnected within %v and all within %v, want them spread over 150ms", median, last)
 		}
 		wantHealthy(t, sessions)
@@ -142,7 +143,8 @@ func TestSecondAttemptsAreSpreadOut(t *testing.T) {
 				if len(times) != len(sessions) {
 					t.Fatalf("%d of %d clients reached the node that responds", len(times), len(sessions))
 				}
-				if first, last := times[0], times[len(times)-1]; first < tc.earliest || last > tc.latest || last-first < (tc.latest-tc.earliest)/3 {
+				first, last := times[0], times[len(times)-1]
+				if first < tc.earliest || last > tc.latest || last-first < (tc.latest-tc.earliest)/3 {
 					t.Errorf("second attempts from %v to %v, want them spread from %v to %v", first, last, tc.earliest, tc.latest)
 				}
 				wantHealthy(t, sessions)

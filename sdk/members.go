@@ -50,7 +50,9 @@ func (c *Client) PromoteMember(ctx context.Context, name string, opts ...MemberO
 	return c.changeMember(ctx, "promote member", api.MemberChange_PROMOTE_MEMBER, name, "", opts)
 }
 
-func (c *Client) changeMember(ctx context.Context, op string, change api.MemberChange, name, peer string, opts []MemberOption) (Member, error) {
+func (c *Client) changeMember(
+	ctx context.Context, op string, change api.MemberChange, name, peer string, opts []MemberOption,
+) (Member, error) {
 	q := &api.ChangeMemberRequest{Cell: c.cfg.Cell, Change: change, Node: name, Peer: peer}
 	for _, o := range opts {
 		o(q)

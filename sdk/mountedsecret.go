@@ -18,5 +18,5 @@ func isMountedSecret(path string, f *os.File) bool {
 	if err == nil {
 		path, err = filepath.EvalSymlinks(path)
 	}
-	return err == nil && kubernetesVolumePath.MatchString(path) || isOnReadOnlyTmpfs(f)
+	return (err == nil && kubernetesVolumePath.MatchString(path)) || isOnReadOnlyTmpfs(f)
 }

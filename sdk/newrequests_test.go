@@ -25,7 +25,7 @@ func TestHandlesAndResizesBeforeAnUpgrade(t *testing.T) {
 				withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 					l, began := mustLock(t, mustOpenSession(t, c), "deploy"), time.Now()
 					setHookOnAllNodes(f, func(r *api.Request) fault {
-						if r.GetRenewHandle() == nil && r.GetResizeSemaphore() == nil || time.Since(began) >= tt.lasts {
+						if (r.GetRenewHandle() == nil && r.GetResizeSemaphore() == nil) || time.Since(began) >= tt.lasts {
 							return fault{}
 						}
 						return fault{refuse: &api.Error{Code: tt.code, Message: tt.message, Definite: true}}
@@ -36,7 +36,8 @@ func TestHandlesAndResizesBeforeAnUpgrade(t *testing.T) {
 					} else {
 						_, err = c.ResizeSemaphore(t.Context(), "pool", 2, "")
 					}
-					if wantError(t, request, err, tt.want); time.Since(began) > newCellLevelTimeout {
+					wantError(t, request, err, tt.want)
+					if time.Since(began) > newCellLevelTimeout {
 						t.Errorf("returned after %v", time.Since(began))
 					}
 				})

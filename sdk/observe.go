@@ -119,7 +119,8 @@ func (c *Client) observe(ctx context.Context, names KeyRange, opts []ObserveOpti
 			if errors.Is(err, ErrCompacted) && !errors.Is(err, ErrCellReplaced) && names.End == "" {
 				// The cell's history was compacted, but the missed part may contain no change to this election.
 				var same bool
-				if same, err = obs.resumeIfUnchanged(ctx, err); same {
+				same, err = obs.resumeIfUnchanged(ctx, err)
+				if same {
 					continue
 				}
 			}
@@ -205,7 +206,8 @@ func (o *observer) readSnapshot(ctx context.Context) (electionSnapshot, error) {
 		var out electionSnapshot
 		var err error
 		for page, failed := range o.client.RangePages(ctx, o.names, InSpace(Elections), NoCount()) {
-			if err = failed; err == nil {
+			err = failed
+			if err == nil {
 				out.records = append(out.records, page.KVs...)
 				out.revision = cmp.Or(out.revision, page.Revision)
 			}
@@ -260,14 +262,21 @@ func (o *observer) applyRecord(kv KeyValue, at time.Time) (LeaderChange, error) 
 		return LeaderChange{}, &Error{Op: "observe", Name: truncateName(kv.Key), Code: CodeInternal, Message: err.Error()}
 	}
 	before, known := o.elections[kv.Key]
-	now := observedElection{createRevision: kv.CreateRevision, term: info.Term, revision: kv.ModRevision, token: info.Token, hasLeader: info.Leader != nil}
+	now := observedElection{
+		createRevision: kv.CreateRevision,
+		term:           info.Term,
+		revision:       kv.ModRevision,
+		token:          info.Token,
+		hasLeader:      info.Leader != nil,
+	}
 	why := now.checkFollows(before, known, o.from)
 	if why == "" && !known && now.revision < o.lastDeleteRevision {
 		why = "it is a duplicate" // Revisions arrive in order, so this record predates a deletion that was already seen.
 	}
 	if why != "" {
 		return LeaderChange{}, &Error{Op: "observe", Name: truncateName(kv.Key), Code: CodeInternal, Revision: kv.ModRevision,
-			Message: fmt.Sprintf("revision %d, term %d does not follow revision %d, term %d: %s", now.revision, now.term, before.revision, before.term, why)}
+			Message: fmt.Sprintf("revision %d, term %d does not follow revision %d, term %d: %s",
+				now.revision, now.term, before.revision, before.term, why)}
 	}
 	o.elections[kv.Key] = now
 	out := LeaderChange{

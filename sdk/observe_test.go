@@ -91,14 +91,17 @@ func TestObserveTellsHowALeaderEnded(t *testing.T) {
 			}
 			return x
 		}
-		if x := pull(); x.Change != Elected || x.Last != nil || !x.Time.IsZero() || x.Leader.Session != a.ID() || x.Token != one.Token() || x.Revision != one.Revision() {
+		x := pull()
+		if x.Change != Elected || x.Last != nil || !x.Time.IsZero() || x.Leader.Session != a.ID() ||
+			x.Token != one.Token() || x.Revision != one.Revision() {
 			t.Errorf("first: %+v", x)
 		}
 		two := campaignInBackground(t, b, "e", "two")
 		if err := one.Transfer(t.Context(), b.ID()); err != nil {
 			t.Fatal(err)
 		}
-		if x := pull(); x.Change != Elected || x.Last.Ended != ReasonTransferred || x.Last.Token != one.Token() || x.Last.Value.String() != "one" || x.Time.IsZero() {
+		if x := pull(); x.Change != Elected || x.Last.Ended != ReasonTransferred || x.Last.Token != one.Token() ||
+			x.Last.Value.String() != "one" || x.Time.IsZero() {
 			t.Errorf("second: %+v", x)
 		}
 		<-two
@@ -268,7 +271,12 @@ func TestObserveForgotten(t *testing.T) {
 func TestObserverForgets(t *testing.T) {
 	o := observer{from: 10, elections: map[string]observedElection{}}
 	take := func(name string, revision uint64) error {
-		b, err := (&api.ElectionInfo{Name: name, Term: 1, Token: revision, Leader: &api.Leader{Token: revision, SinceRevision: revision}}).MarshalVT()
+		b, err := (&api.ElectionInfo{
+			Name:   name,
+			Term:   1,
+			Token:  revision,
+			Leader: &api.Leader{Token: revision, SinceRevision: revision},
+		}).MarshalVT()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -303,21 +311,37 @@ func TestAfter(t *testing.T) {
 		ok     bool
 	}{
 		{"the first leader", nil, first, true},
-		{"a first one that had led before it was watched", nil, observedElection{createRevision: 3, term: 9, revision: 12, token: 9, hasLeader: true}, true},
-		{"a first one whose beginning is not told", nil, observedElection{createRevision: 10, term: 1, revision: 11, token: 4, hasLeader: true}, false},
+		{"a first one that had led before it was watched", nil, observedElection{
+			createRevision: 3, term: 9, revision: 12, token: 9, hasLeader: true,
+		}, true},
+		{"a first one whose beginning is not told", nil, observedElection{
+			createRevision: 10, term: 1, revision: 11, token: 4, hasLeader: true,
+		}, false},
 		{"a proclamation", &first, observedElection{createRevision: 10, term: 1, revision: 11, token: 4, hasLeader: true}, true},
 		{"the end", &first, observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, true},
 		{"the next leader", &first, observedElection{createRevision: 10, term: 2, revision: 11, token: 5, hasLeader: true}, true},
 		{"a leader too many", &first, observedElection{createRevision: 10, term: 3, revision: 11, token: 6, hasLeader: true}, false},
 		{"the end of one that was not told", &first, observedElection{createRevision: 10, term: 2, revision: 11, token: 5}, false},
-		{"another leader of that term", &first, observedElection{createRevision: 10, term: 1, revision: 11, token: 5, hasLeader: true}, false},
+		{"another leader of that term", &first, observedElection{
+			createRevision: 10, term: 1, revision: 11, token: 5, hasLeader: true,
+		}, false},
 		{"a repeat", &first, first, false},
 		{"an earlier one", &first, observedElection{createRevision: 10, term: 1, revision: 9, token: 4, hasLeader: true}, false},
-		{"a vacancy twice", &observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, observedElection{createRevision: 10, term: 1, revision: 12, token: 4}, false},
-		{"a leader back after its end", &observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, observedElection{createRevision: 10, term: 1, revision: 12, token: 4, hasLeader: true}, false},
-		{"one after it was forgotten", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{createRevision: 30, term: 1, revision: 30, token: 12, hasLeader: true}, true},
-		{"a later one after it was forgotten", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{createRevision: 30, term: 2, revision: 31, token: 13, hasLeader: true}, false},
-		{"forgotten before it was seen", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{createRevision: 15, term: 1, revision: 31, token: 13, hasLeader: true}, false},
+		{"a vacancy twice", &observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, observedElection{
+			createRevision: 10, term: 1, revision: 12, token: 4,
+		}, false},
+		{"a leader back after its end", &observedElection{createRevision: 10, term: 1, revision: 11, token: 4}, observedElection{
+			createRevision: 10, term: 1, revision: 12, token: 4, hasLeader: true,
+		}, false},
+		{"one after it was forgotten", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
+			createRevision: 30, term: 1, revision: 30, token: 12, hasLeader: true,
+		}, true},
+		{"a later one after it was forgotten", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
+			createRevision: 30, term: 2, revision: 31, token: 13, hasLeader: true,
+		}, false},
+		{"forgotten before it was seen", &observedElection{createRevision: 10, term: 5, revision: 20, token: 9}, observedElection{
+			createRevision: 15, term: 1, revision: 31, token: 13, hasLeader: true,
+		}, false},
 	} {
 		before := observedElection{}
 		if x.before != nil {
@@ -365,7 +389,8 @@ func TestLead(t *testing.T) {
 		if want := []string{`1 after ""`, `2 after "worker"`, `3 after "worker"`, `4 after "worker"`}; !slices.Equal(told, want) {
 			t.Errorf("told %q, want %q", told, want)
 		}
-		if info, err := c.ShowElection(t.Context(), "e"); err != nil || info.Leader != nil || info.Last.Value.String() != "done" || info.Last.Ended != ReasonReleased {
+		info, err := c.ShowElection(t.Context(), "e")
+		if err != nil || info.Leader != nil || info.Last.Value.String() != "done" || info.Last.Ended != ReasonReleased {
 			t.Errorf("afterwards: %+v, %v", info, err)
 		}
 	})
@@ -407,7 +432,10 @@ func TestLeadStops(t *testing.T) {
 			t.Errorf("%d lead and %d wait afterwards", holders, waiting)
 		}
 		// Where there is no use.
-		nothing := func(context.Context, Token) error { t.Error("it leads"); return nil }
+		nothing := func(context.Context, Token) error {
+			t.Error("it leads")
+			return nil
+		}
 		wantError(t, "bad name", c.Lead(t.Context(), "", nothing), ErrInvalid)
 		mustLead(t, mustOpenSession(t, c), "e", "")
 		wantError(t, "a wait that runs out", c.Lead(t.Context(), "e", nothing, WithWait(time.Second)), ErrWaitTimedOut)
@@ -422,7 +450,10 @@ func TestLeadPauses(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.SessionTTL = time.Second }, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx := timeoutContext(t, 5*time.Minute)
 		runs := 0
-		err := c.Lead(ctx, "e", func(context.Context, Token) error { runs++; return errors.New("no") })
+		err := c.Lead(ctx, "e", func(context.Context, Token) error {
+			runs++
+			return errors.New("no")
+		})
 		wantError(t, "Lead", err, context.DeadlineExceeded)
 		if runs < 10 || runs > 60 {
 			t.Errorf("%d runs in five minutes", runs)
@@ -431,7 +462,8 @@ func TestLeadPauses(t *testing.T) {
 		var last SessionID
 		err = c.Lead(t.Context(), "e", func(ctx context.Context, _ Token) error {
 			l, _ := LeadershipOf(ctx)
-			if runs++; runs == 3 {
+			runs++
+			if runs == 3 {
 				return nil
 			}
 			if last == l.Session().ID() {
@@ -500,7 +532,8 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 			if err != nil {
 				t.Fatalf("election %d: %v", i, err)
 			}
-			if want := map[bool]string{true: "v2", false: "v"}[i == 0]; x.Election != fmt.Sprintf("e/%d", i) || x.Leader.Value.String() != want {
+			want := map[bool]string{true: "v2", false: "v"}[i == 0]
+			if x.Election != fmt.Sprintf("e/%d", i) || x.Leader.Value.String() != want {
 				t.Errorf("election %d: %+v", i, x)
 			}
 		}

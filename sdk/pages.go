@@ -27,7 +27,8 @@ func (c *Client) LockPages(ctx context.Context, prefix string) iter.Seq2[[]LockI
 		}
 		resp, err := c.calls.do(ctx, "list locks", prefix, &api.Request{Op: &api.Request_ListLocks{ListLocks: q}}, idempotent)
 		page, now := resp.GetListLocks(), time.Now()
-		return mapSlice(page.GetLocks(), func(l *api.LockInfo) LockInfo { return lockInfoOf(l, now) }), page.GetMore() && len(page.GetLocks()) > 0, err
+		return mapSlice(page.GetLocks(), func(l *api.LockInfo) LockInfo { return lockInfoOf(l, now) }), page.GetMore() &&
+			len(page.GetLocks()) > 0, err
 	})
 }
 
@@ -41,7 +42,8 @@ func (c *Client) ElectionPages(ctx context.Context, prefix string) iter.Seq2[[]E
 		}
 		resp, err := c.calls.do(ctx, "list elections", prefix, &api.Request{Op: &api.Request_ListElections{ListElections: q}}, idempotent)
 		page, now := resp.GetListElections(), time.Now()
-		return mapSlice(page.GetElections(), func(e *api.ElectionInfo) ElectionInfo { return electionInfoOf(e, now) }), page.GetMore() && len(page.GetElections()) > 0, err
+		return mapSlice(page.GetElections(), func(e *api.ElectionInfo) ElectionInfo { return electionInfoOf(e, now) }), page.GetMore() &&
+			len(page.GetElections()) > 0, err
 	})
 }
 
@@ -81,7 +83,8 @@ func (c *Client) RangePages(ctx context.Context, keys KeyRange, opts ...RangeOpt
 				next := before.KVs[n-1].Key + "\x00"
 				if next <= from.Key {
 					return RangeResult{}, false, &Error{Op: "range", Name: truncateName(keys.Key), Code: CodeInternal,
-						Message: fmt.Sprintf("invalid response from the server: the page that starts at %q ends with the earlier key %q", truncateName(from.Key), truncateName(next))}
+						Message: fmt.Sprintf("invalid response from the server: the page that starts at %q ends with the earlier key %q",
+							truncateName(from.Key), truncateName(next))}
 				}
 				from.Key = next
 				left -= n
@@ -102,7 +105,9 @@ func (c *Client) RangePages(ctx context.Context, keys KeyRange, opts ...RangeOpt
 
 // prefetchPages yields the pages of a listing, and fetches the next page while the consumer handles the current page. fetch
 // receives the previous page, or the zero value at first, and reports whether more pages follow.
-func prefetchPages[P any](ctx context.Context, fetch func(ctx context.Context, before P) (page P, more bool, err error)) iter.Seq2[P, error] {
+func prefetchPages[P any](
+	ctx context.Context, fetch func(ctx context.Context, before P) (page P, more bool, err error),
+) iter.Seq2[P, error] {
 	type result struct {
 		page P
 		more bool

@@ -66,7 +66,8 @@ func TestPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, broken := 0, errors.New("broken")
 		ask := func(_ context.Context, before int) (int, bool, error) {
-			if asked++; before != asked-1 {
+			asked++
+			if before != asked-1 {
 				t.Errorf("page %d was asked for after page %d", asked, before)
 			}
 			if asked == 9 {
@@ -91,7 +92,9 @@ func TestPages(t *testing.T) {
 		}
 		asked = 5
 		var last error
-		for _, last = range prefetchPages(t.Context(), func(ctx context.Context, before int) (int, bool, error) { return ask(ctx, max(before, 5)) }) {
+		for _, last = range prefetchPages(t.Context(), func(ctx context.Context, before int) (int, bool, error) {
+			return ask(ctx, max(before, 5))
+		}) {
 		}
 		if last != broken {
 			t.Errorf("the last error is %v", last)

@@ -141,8 +141,10 @@ func TestEveryLockOptionHasARow(t *testing.T) {
 			if !ok || !fn.Name.IsExported() || fn.Type.Results.NumFields() != 1 {
 				continue
 			}
-			if result, ok := fn.Type.Results.List[0].Type.(*ast.Ident); ok && (result.Name == "LockOption" || result.Name == "ClaimOption") {
-				if found++; !rows[fn.Name.Name] {
+			if result, ok := fn.Type.Results.List[0].Type.(*ast.Ident); ok &&
+				(result.Name == "LockOption" || result.Name == "ClaimOption") {
+				found++
+				if !rows[fn.Name.Name] {
 					t.Errorf("%s: the option %s has no row in pairOptions", path, fn.Name)
 				}
 			}

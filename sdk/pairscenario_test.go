@@ -50,10 +50,20 @@ var pairEndings = []struct {
 		s.runTenure(false, tenureEnding{cause: func(*Lock) { s.cancel() }, drain: time.Second, reason: ReasonReleased})
 	}},
 	{"close", func(s *pairScenario) {
-		s.runTenure(false, tenureEnding{cause: func(*Lock) { go s.closePromptly() }, drain: closeGrace / 4, reason: ReasonReleased, err: ErrSessionClosed})
+		s.runTenure(false, tenureEnding{
+			cause:  func(*Lock) { go s.closePromptly() },
+			drain:  closeGrace / 4,
+			reason: ReasonReleased,
+			err:    ErrSessionClosed,
+		})
 	}},
 	{"close from inside", func(s *pairScenario) {
-		s.runTenure(false, tenureEnding{cause: func(*Lock) { s.closePromptly() }, drain: time.Second, reason: ReasonExpired, err: ErrSessionClosed})
+		s.runTenure(false, tenureEnding{
+			cause:  func(*Lock) { s.closePromptly() },
+			drain:  time.Second,
+			reason: ReasonExpired,
+			err:    ErrSessionClosed,
+		})
 	}},
 	{"expiry", func(s *pairScenario) {
 		e := tenureEnding{cause: func(*Lock) { s.cutOff() }, reason: ReasonExpired, err: ErrSessionExpired}
@@ -63,7 +73,11 @@ var pairEndings = []struct {
 		s.runTenure(false, e)
 	}},
 	{"break", func(s *pairScenario) {
-		s.runTenure(false, tenureEnding{cause: func(l *Lock) { s.must(s.others.BreakLock(s.Context(), l.Name(), l.Token(), "a test")) }, reason: ReasonBroken, err: ErrBroken})
+		s.runTenure(false, tenureEnding{
+			cause:  func(l *Lock) { s.must(s.others.BreakLock(s.Context(), l.Name(), l.Token(), "a test")) },
+			reason: ReasonBroken,
+			err:    ErrBroken,
+		})
 	}},
 }
 
@@ -149,7 +163,8 @@ func (s *pairScenario) previousHolder() (tokens map[string]Token, crash func()) 
 // checkEvidence checks that a holder learns of the previous holder's crash and value.
 func (s *pairScenario) checkEvidence(l *Lock, tokens map[string]Token) {
 	if p := l.Predecessor(); p.Token != tokens[l.Name()] || p.Ended != ReasonEnded || string(p.Value) != l.Name() {
-		s.Errorf("the holder of %s finds the predecessor %+v, want token %d with its value, ended by an operator", l.Name(), p, tokens[l.Name()])
+		s.Errorf("the holder of %s finds the predecessor %+v, want token %d with its value, ended by an operator",
+			l.Name(), p, tokens[l.Name()])
 	}
 }
 
@@ -274,7 +289,8 @@ func (s *pairScenario) enterFromSiblings(ctx context.Context, l *Lock) {
 				defer inside.Add(-1)
 				time.Sleep(time.Millisecond)
 				return s.subject.Do(ctx, "b", func(_ context.Context, token Token) error {
-					if entered.Add(1); token != l.Token() {
+					entered.Add(1)
+					if token != l.Token() {
 						s.Errorf("a nested call has token %d, want %d", token, l.Token())
 					}
 					return nil
@@ -314,7 +330,8 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 	granted := time.Now() // the time of the cell's grant
 	if queued {
 		var crash func()
-		if tokens, crash = s.previousHolder(); s.hasOption("WithWait(0)") {
+		tokens, crash = s.previousHolder()
+		if s.hasOption("WithWait(0)") {
 			crash()
 		} else {
 			granted = granted.Add(pairWait / 2)
@@ -331,7 +348,8 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 	err := s.subject.Do(s.ctx, "b", func(ctx context.Context, _ Token) error {
 		s.working.Store(true)
 		defer s.working.Store(false)
-		if held = s.beginTenure(ctx); queued {
+		held = s.beginTenure(ctx)
+		if queued {
 			s.checkEvidence(held, tokens)
 		}
 		go func() {
@@ -339,7 +357,8 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 			next <- successorGrant{l, err, time.Now(), held.Err(), s.working.Load()}
 		}()
 		synctest.Wait()
-		if caused = time.Now(); e.cause != nil {
+		caused = time.Now()
+		if e.cause != nil {
 			e.cause(held)
 			<-ctx.Done()
 		} else {
@@ -358,7 +377,7 @@ func (s *pairScenario) runTenure(queued bool, e tenureEnding) {
 
 	// There is one holder at a time, and the holder learns of its loss first unless an operator intervenes. Tokens
 	// increase.
-	if e.reason != ReasonBroken && (got.subjectErr == nil || got.overlap && e.err != ErrHoldExpired) {
+	if e.reason != ReasonBroken && (got.subjectErr == nil || (got.overlap && e.err != ErrHoldExpired)) {
 		s.Errorf("when the successor began, the subject's Err was %v; its function ran: %v", got.subjectErr, got.overlap)
 	}
 	if got.lock.Token() <= s.newest {

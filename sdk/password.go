@@ -23,7 +23,9 @@ func RemovePassword(identity string) RightsChange {
 
 // Passwords lists the identities that have a password.
 func (c *Client) Passwords(ctx context.Context) ([]string, error) {
-	return listRightsItems(ctx, c, api.RightsItems_RIGHTS_PASSWORDS, func(x *api.RightsItem) string { return x.GetPassword().GetIdentity() })
+	return listRightsItems(ctx, c, api.RightsItems_RIGHTS_PASSWORDS, func(x *api.RightsItem) string {
+		return x.GetPassword().GetIdentity()
+	})
 }
 
 // Login exchanges an identity and its password for an access token. The token is valid on all nodes until an hour
@@ -39,7 +41,8 @@ func Login(ctx context.Context, cfg Config, identity, text string) (token string
 		conn, err := dial(ctx, endpoint)
 		if err == nil && !cfg.maySendSecret(conn) {
 			_ = conn.Close()
-			err = errors.New("refusing to send the password to another machine in plain text: use TLS, or set PlainCredential (conch: --insecure)")
+			err = errors.New(
+				"refusing to send the password to another machine in plain text: use TLS, or set PlainCredential (conch: --insecure)")
 		}
 		return conn, err
 	}

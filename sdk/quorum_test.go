@@ -45,7 +45,8 @@ func (l *watchLog) expectLines(t *testing.T, after time.Duration, want ...string
 	synctest.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if slices.Sort(l.lines); !slices.Equal(l.lines, want) {
+	slices.Sort(l.lines)
+	if !slices.Equal(l.lines, want) {
 		t.Errorf("after %v: got %q, want %q", after, l.lines, want)
 	}
 	l.lines = nil
@@ -106,9 +107,13 @@ func TestLeavesStaleNode(t *testing.T) {
 					withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 						change, learned := start(t, f, c)
 						time.Sleep(idle)
-						f.withLock(func() { fault(f); change() })
+						f.withLock(func() {
+							fault(f)
+							change()
+						})
 						time.Sleep(maxStaleness)
-						if synctest.Wait(); !learned() {
+						synctest.Wait()
+						if !learned() {
 							t.Errorf("after %v idle: the client has not learned of the change within %v", idle, maxStaleness)
 						}
 					})
@@ -128,7 +133,10 @@ func TestLeavesStaleNodeBehindLoadBalancer(t *testing.T) {
 		}
 	}, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
-		f.withLock(func() { f.nodes["n1:1"].cutOff = true; f.putKeys("new", "k") })
+		f.withLock(func() {
+			f.nodes["n1:1"].cutOff = true
+			f.putKeys("new", "k")
+		})
 		l.expectLines(t, maxStaleness, "new")
 	})
 }
@@ -147,7 +155,8 @@ func TestWatchReportsDisconnect(t *testing.T) {
 		"nodes are silent about the lost quorum": {set: func(n *fakeNode, on bool) { n.cutOff = on }},
 		"nodes are down":                         {set: func(n *fakeNode, on bool) { n.down = on }, dropConns: true},
 		"nodes send clients away": {dropConns: true, set: func(n *fakeNode, on bool) {
-			if n.hook = nil; on {
+			n.hook = nil
+			if on {
 				n.hook = noLeader
 			}
 		}},
@@ -173,7 +182,10 @@ func TestWatchReportsDisconnect(t *testing.T) {
 				observer.expectLines(t, 0, "disconnected")
 
 				// The change happens before the client is back at n3.
-				f.withLock(func() { f.putKeys("new", "k"); outage.set(f.nodes["n3:1"], false) })
+				f.withLock(func() {
+					f.putKeys("new", "k")
+					outage.set(f.nodes["n3:1"], false)
+				})
 				watch.expectLines(t, maxStaleness, "connected", "new")
 				observer.expectLines(t, 0, "connected")
 			})

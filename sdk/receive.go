@@ -16,7 +16,8 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.cfg.Now()
-	if l.conns.current != l { // On an old connection only keep-alive acknowledgements count. The server sends the rest again on the new connection.
+	// On an old connection only keep-alive acknowledgements count. The server sends the rest again on the new connection.
+	if l.conns.current != l {
 		for _, r := range frames.GetResponses() {
 			l.handleKeepAliveAcksLocked(r.GetAlive(), now)
 		}

@@ -152,7 +152,8 @@ func (g *grant) passTurnLocked() {
 	}
 	if owner := g.turnOwner; owner != nil && owner.reentryGate.inner == g {
 		owner.reentryGate.inner = nil
-		if <-owner.reentryGate.taken; owner.err != nil {
+		<-owner.reentryGate.taken
+		if owner.err != nil {
 			owner.passTurnLocked()
 		}
 	}

@@ -78,7 +78,8 @@ func TestReentrantReleasesOutOfOrder(t *testing.T) {
 		}
 		sibling := lockInBackground(ctx, s, "a", Reentrant())
 		for _, i := range []int{0, 2, 1} {
-			if synctest.Wait(); len(sibling) > 0 {
+			synctest.Wait()
+			if len(sibling) > 0 {
 				t.Fatalf("a sibling has entered beside lock %d", i)
 			}
 			wantError(t, "unlock", inner[i].Unlock(ctx), nil)

@@ -84,7 +84,13 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, bui
 		return r.err
 	default:
 	}
-	return &waitError{op: op, name: g.Name(), contextErr: causeOf(ctx), reason: c.conns.disconnectReason(), note: "the request continues in the background"}
+	return &waitError{
+		op:         op,
+		name:       g.Name(),
+		contextErr: causeOf(ctx),
+		reason:     c.conns.disconnectReason(),
+		note:       "the request continues in the background",
+	}
 }
 
 // releaseInBackgroundLocked queues a release for the connection's writer, and logs a failure. The writer yields before it builds a
@@ -92,7 +98,8 @@ func (g *grant) releaseAndWait(ctx context.Context, op string, reason error, bui
 func (s *Session) releaseInBackgroundLocked(ca *call) {
 	finish := ca.onFinish
 	ca.onFinish = func(r *api.Response, err error) {
-		if finish(r, err); err != nil && s.err == nil {
+		finish(r, err)
+		if err != nil && s.err == nil {
 			s.table.log.Warn("release failed", "name", ca.name, "error", err)
 		}
 	}

@@ -40,9 +40,11 @@ func (l *conn) reauthenticate() (time.Duration, error) {
 	}
 	ctx, cancel := context.WithTimeout(l.Context(), renewalTimeout)
 	defer cancel()
-	resp, err := l.conns.calls.do(ctx, "authenticate", "", &api.Request{Op: &api.Request_Authenticate{Authenticate: &api.AuthenticateRequest{
-		Cell: l.cfg.Cell, Credential: text,
-	}}}, connScoped)
+	resp, err := l.conns.calls.do(ctx, "authenticate", "", &api.Request{
+		Op: &api.Request_Authenticate{Authenticate: &api.AuthenticateRequest{
+			Cell: l.cfg.Cell, Credential: text,
+		}},
+	}, connScoped)
 	left := durationFromMillis(resp.GetAuthenticate().GetExpiresInMs())
 	l.warnOfExpiry(resp.GetAuthenticate().GetExpiresSoon(), left)
 	return left, err

@@ -31,7 +31,11 @@ func (c *Client) ResizeSemaphore(ctx context.Context, name string, capacity int,
 		return ResizeResult{}, invalidArgument(op, name, "invalid capacity %d: must be between 1 and %d", capacity, math.MaxInt32)
 	}
 	r, err := c.sendResize(ctx, op, &api.ResizeSemaphoreRequest{Name: name, Capacity: uint32(capacity), Reason: reason})
-	return ResizeResult{PreviousCapacity: int(r.GetPreviousCapacity()), RejectedWaiters: int(r.GetRejectedWaiters()), Revision: r.GetRevision()}, err
+	return ResizeResult{
+		PreviousCapacity: int(r.GetPreviousCapacity()),
+		RejectedWaiters:  int(r.GetRejectedWaiters()),
+		Revision:         r.GetRevision(),
+	}, err
 }
 
 // ForgetResize removes the resize of a semaphore, so that the capacity in the requests applies again. It returns

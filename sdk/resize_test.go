@@ -29,7 +29,8 @@ func TestResizeSemaphore(t *testing.T) {
 			t.Fatalf("shrinking returned %+v, %v", r, err)
 		}
 		err := <-large
-		if wantError(t, "the waiter that can never fit", err, ErrCapacityMismatch); !strings.Contains(err.Error(), "resized to a capacity of 2") {
+		wantError(t, "the waiter that can never fit", err, ErrCapacityMismatch)
+		if !strings.Contains(err.Error(), "resized to a capacity of 2") {
 			t.Errorf("the error does not name the resize: %v", err)
 		}
 		if info, err := c.ShowLock(ctx, "pool"); err != nil || info.Capacity != 2 || len(info.Holders) != 2 {

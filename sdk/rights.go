@@ -49,7 +49,9 @@ type LoginProvider struct {
 
 // WhoAmI returns this client's identity. It also works while authentication is disabled.
 func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
-	resp, err := c.calls.do(ctx, "who am i", "", &api.Request{Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{Cell: c.cfg.Cell}}}, idempotent)
+	resp, err := c.calls.do(ctx, "who am i", "", &api.Request{
+		Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{Cell: c.cfg.Cell}},
+	}, idempotent)
 	if err != nil {
 		return Identity{}, err
 	}
@@ -59,7 +61,9 @@ func (c *Client) WhoAmI(ctx context.Context) (Identity, error) {
 		Rules: append([]string{}, r.GetRules()...),
 	}
 	for _, p := range r.GetProviders() {
-		i.Providers = append(i.Providers, LoginProvider{Name: p.GetName(), URL: p.GetUrl(), Client: p.GetClient(), Authorities: p.GetAuthorities()})
+		i.Providers = append(i.Providers, LoginProvider{
+			Name: p.GetName(), URL: p.GetUrl(), Client: p.GetClient(), Authorities: p.GetAuthorities(),
+		})
 	}
 	return i, nil
 }
@@ -178,7 +182,14 @@ func (c *Client) Quotas(ctx context.Context) ([]Quota, error) {
 
 func quotaOf(q *api.RightsQuota) Quota {
 	amounts := func(x *api.RightsAmounts) Amounts {
-		return Amounts{Sessions: x.GetSessions(), Locks: x.GetLocks(), Waiting: x.GetWaiting(), RequestsPerSecond: x.GetRequestsPerSecond(), Keys: x.GetKeys(), KeyBytes: x.GetKeyBytes()}
+		return Amounts{
+			Sessions:          x.GetSessions(),
+			Locks:             x.GetLocks(),
+			Waiting:           x.GetWaiting(),
+			RequestsPerSecond: x.GetRequestsPerSecond(),
+			Keys:              x.GetKeys(),
+			KeyBytes:          x.GetKeyBytes(),
+		}
 	}
 	return Quota{Identity: q.GetIdentity(), Limits: amounts(q.GetLimits()), Used: amounts(q.GetUsed()), Each: amounts(q.GetEach())}
 }
@@ -196,7 +207,8 @@ func listRightsItems[T any](ctx context.Context, c *Client, kind api.RightsItems
 		for _, x := range resp.GetListRights().GetItems() {
 			list = append(list, decode(x))
 		}
-		if after = resp.GetListRights().GetNext(); len(after) == 0 {
+		after = resp.GetListRights().GetNext()
+		if len(after) == 0 {
 			return list, nil
 		}
 	}
@@ -321,7 +333,9 @@ func Take(g RoleGrant) RightsChange { return rightsChange(grantItem(g), true) }
 
 // SetIdentity blocks or unblocks an identity.
 func SetIdentity(i IdentityRecord) RightsChange {
-	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: i.Name, Blocked: i.Blocked}}}, false)
+	return rightsChange(&api.RightsItem{
+		Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: i.Name, Blocked: i.Blocked}},
+	}, false)
 }
 
 // RemoveIdentity removes all records of an identity, including its grants and credentials.
@@ -343,17 +357,28 @@ func NewCredential(identity string, lifetime time.Duration) (secret, id string, 
 
 // SetQuota replaces the limits of an identity or path. Existing sessions, locks and keys are not affected.
 func SetQuota(identity string, limits Amounts) RightsChange {
-	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: identity, Limits: amountsToWire(limits)}}}, false)
+	return rightsChange(&api.RightsItem{
+		Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: identity, Limits: amountsToWire(limits)}},
+	}, false)
 }
 
 // SetQuotaOfEach replaces the per-identity limits on sessions, locks and waiting requests under a path. The path's
 // shared limits do not change.
 func SetQuotaOfEach(path string, limits Amounts) RightsChange {
-	return rightsChange(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: path, Each: amountsToWire(limits)}}}, false)
+	return rightsChange(&api.RightsItem{
+		Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: path, Each: amountsToWire(limits)}},
+	}, false)
 }
 
 func amountsToWire(x Amounts) *api.RightsAmounts {
-	return &api.RightsAmounts{Sessions: x.Sessions, Locks: x.Locks, Waiting: x.Waiting, RequestsPerSecond: x.RequestsPerSecond, Keys: x.Keys, KeyBytes: x.KeyBytes}
+	return &api.RightsAmounts{
+		Sessions:          x.Sessions,
+		Locks:             x.Locks,
+		Waiting:           x.Waiting,
+		RequestsPerSecond: x.RequestsPerSecond,
+		Keys:              x.Keys,
+		KeyBytes:          x.KeyBytes,
+	}
 }
 
 // RemoveQuota removes the quota of an identity or path.
@@ -398,7 +423,9 @@ type RefusalReport struct {
 
 // Refused returns the report of denied requests from the connected node.
 func (c *Client) Refused(ctx context.Context) (RefusalReport, error) {
-	resp, err := c.calls.do(ctx, "refusals", "", &api.Request{Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{Cell: c.cfg.Cell}}}, idempotent)
+	resp, err := c.calls.do(ctx, "refusals", "", &api.Request{
+		Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{Cell: c.cfg.Cell}},
+	}, idempotent)
 	if err != nil {
 		return RefusalReport{}, err
 	}
@@ -409,7 +436,12 @@ func (c *Client) Refused(ctx context.Context) (RefusalReport, error) {
 	}
 	for _, x := range r.GetRefusals() {
 		out.Refusals = append(out.Refusals, Refusals{
-			Identity: x.GetIdentity(), Rule: x.GetRule(), Reason: x.GetReason(), Count: x.GetCount(), Last: time.UnixMilli(x.GetLastUnixMs()), Address: x.GetLastAddress(),
+			Identity: x.GetIdentity(),
+			Rule:     x.GetRule(),
+			Reason:   x.GetReason(),
+			Count:    x.GetCount(),
+			Last:     time.UnixMilli(x.GetLastUnixMs()),
+			Address:  x.GetLastAddress(),
 		})
 	}
 	return out, nil

@@ -17,8 +17,9 @@ type sequenceTracker struct {
 	acked        uint64 // all sequence numbers up to this one are resolved
 	resolved     []bool // one flag for each sequence number from acked+1 to last
 
-	backlog list.List        // of *call: the commands that wait for a number, oldest first
-	stalled map[uint64]*call // by sequence number: commands that wait until all earlier ones are resolved; see retryIfResponseCacheFullLocked
+	backlog list.List // of *call: the commands that wait for a number, oldest first
+	// stalled holds, by sequence number, the commands that wait until all earlier ones are resolved; see retryIfResponseCacheFullLocked.
+	stalled map[uint64]*call
 }
 
 // next allocates a new, unresolved sequence number.
@@ -48,7 +49,7 @@ func (q *sequenceTracker) windowFull() bool { return q.lastAssigned-q.acked >= b
 // assignOrBacklog gives a new command its sequence number and builds its request. If too many numbers are unacknowledged, it
 // adds the command to the backlog with an empty request instead.
 func (q *sequenceTracker) assignOrBacklog(ca *call) {
-	if ca.isCleanup && !ca.throttled || !q.windowFull() {
+	if (ca.isCleanup && !ca.throttled) || !q.windowFull() {
 		ca.seq = q.next()
 		ca.req, ca.acked = ca.build(ca.seq, q.acked), q.acked
 		return

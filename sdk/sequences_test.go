@@ -50,7 +50,8 @@ func inGoroutines(t *testing.T, n int, f func(i int) error) {
 			}
 		})
 	}
-	if all.Wait(); failed.Load() > 0 {
+	all.Wait()
+	if failed.Load() > 0 {
 		t.Errorf("%d of %d goroutines failed: %v", failed.Load(), n, *last.Load())
 	}
 }
@@ -118,7 +119,8 @@ func TestBurstUnderAQuota(t *testing.T) {
 			if !isAcquire(r) {
 				return fault{}
 			}
-			if r.GetAcquire().GetSequence() == 1 && time.Since(start) < 10*time.Second || admitted > 500*int(1+time.Since(start).Seconds()) {
+			if (r.GetAcquire().GetSequence() == 1 && time.Since(start) < 10*time.Second) ||
+				admitted > 500*int(1+time.Since(start).Seconds()) {
 				return fault{refuse: &api.Error{Code: api.Code_OVERLOADED, Definite: true, RetryAfterMs: 1000}}
 			}
 			admitted++
@@ -154,7 +156,8 @@ func TestBurstOfLargeResponses(t *testing.T) {
 				}
 				return err
 			})
-			if got, err := c.Range(t.Context(), One("counter")); err != nil || got.KVs[0].Version != n || !reconnect && f.requestCount("txn") == n {
+			got, err := c.Range(t.Context(), One("counter"))
+			if err != nil || got.KVs[0].Version != n || (!reconnect && f.requestCount("txn") == n) {
 				t.Errorf("%d transactions were sent, and the counter is %+v, %v", f.requestCount("txn"), got.KVs, err)
 			}
 		})

@@ -59,7 +59,12 @@ func TestHolderKnowsFirst(t *testing.T) {
 				n.dropsTraffic = false
 			}
 		})
-		for what, err := range map[string]error{"session": s.Err(), "lock": l.Err(), "context": context.Cause(l.Context()), "unlock": l.Unlock(t.Context())} {
+		for what, err := range map[string]error{
+			"session": s.Err(),
+			"lock":    l.Err(),
+			"context": context.Cause(l.Context()),
+			"unlock":  l.Unlock(t.Context()),
+		} {
 			wantError(t, what, err, ErrSessionExpired)
 		}
 		_, err := s.Lock(t.Context(), "job")
@@ -182,7 +187,8 @@ func TestEndsItsOwnCalls(t *testing.T) {
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if len(a.calls) != wantA || len(b.calls) != wantB || len(c.calls.pending) != wantA+wantB {
-				t.Errorf("%d and %d calls in the sessions, %d in all, want %d and %d", len(a.calls), len(b.calls), len(c.calls.pending), wantA, wantB)
+				t.Errorf("%d and %d calls in the sessions, %d in all, want %d and %d",
+					len(a.calls), len(b.calls), len(c.calls.pending), wantA, wantB)
 			}
 		}
 		books(3, 3)
@@ -190,7 +196,8 @@ func TestEndsItsOwnCalls(t *testing.T) {
 		synctest.Wait()
 		books(0, 3)
 		f.withLock(func() {
-			if slices.Sort(over); !slices.Equal(over, []string{"0", "2", "4"}) {
+			slices.Sort(over)
+			if !slices.Equal(over, []string{"0", "2", "4"}) {
 				t.Errorf("calls %v are over", over)
 			}
 		})
@@ -593,7 +600,8 @@ func TestSharedSessionIsRefused(t *testing.T) {
 			if r.GetOpenSession() == nil {
 				return fault{}
 			}
-			if opens++; opens <= 2 {
+			opens++
+			if opens <= 2 {
 				return fault{lose: true}
 			}
 			return fault{refuse: &api.Error{Code: api.Code_LIMIT_REACHED, Definite: true}}

@@ -120,7 +120,12 @@ func (c *sessionTable) beginOpen(ctx context.Context, o sessionOptions) (*pendin
 	if _, err := rand.Read(nonce); err != nil {
 		return nil, fmt.Errorf("open session: cannot generate a random nonce: %w", err)
 	}
-	req := &api.OpenSessionRequest{Cell: c.cfg.Cell, Nonce: nonce, TtlMs: uint64(o.ttl / time.Millisecond), Labels: mergeLabels(o.labels, c.labels)}
+	req := &api.OpenSessionRequest{
+		Cell:   c.cfg.Cell,
+		Nonce:  nonce,
+		TtlMs:  uint64(o.ttl / time.Millisecond),
+		Labels: mergeLabels(o.labels, c.labels),
+	}
 	op := &pendingSession{table: c, options: o, result: make(chan openResult, 1)}
 	op.addFirstClaim(ctx, req)
 	ca := op.newCall(req)
@@ -145,7 +150,12 @@ func (c *sessionTable) beginOpen(ctx context.Context, o sessionOptions) (*pendin
 
 // newCall makes req the request that opens the session, and returns its call.
 func (op *pendingSession) newCall(req *api.OpenSessionRequest) *call {
-	op.call = &call{op: "open session", policy: idempotent, req: &api.Request{Op: &api.Request_OpenSession{OpenSession: req}}, onFinish: op.handleResponseLocked}
+	op.call = &call{
+		op:       "open session",
+		policy:   idempotent,
+		req:      &api.Request{Op: &api.Request_OpenSession{OpenSession: req}},
+		onFinish: op.handleResponseLocked,
+	}
 	return op.call
 }
 
@@ -231,7 +241,11 @@ func (op *pendingSession) wait(ctx context.Context) (*Session, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		s.beginCloseLocked()
-		return nil, &waitError{op: "open session", contextErr: causeOf(ctx), note: "the cluster opened the session too late, so it is being closed"}
+		return nil, &waitError{
+			op:         "open session",
+			contextErr: causeOf(ctx),
+			note:       "the cluster opened the session too late, so it is being closed",
+		}
 	}
 }
 
@@ -253,7 +267,8 @@ func (c *sessionTable) checkOpenedLocked(r *api.OpenSessionResponse) error {
 func (c *sessionTable) addLocked(ca *call, r *api.OpenSessionResponse) *Session {
 	ttl := durationFromMillis(r.GetTtlMs())
 	if other := c.byID[SessionID(r.GetSession())]; other != nil {
-		other.markLostLocked(sessionLostError(other, CodeSessionNotFound)) // A cell never reuses an ID, so the older session belongs to a cell that was replaced.
+		// A cell never reuses an ID, so the older session belongs to a cell that was replaced.
+		other.markLostLocked(sessionLostError(other, CodeSessionNotFound))
 	}
 	s := &Session{
 		table: c, id: SessionID(r.GetSession()), ttl: ttl, safeTTL: ttl / safeTTLDenominator * safeTTLNumerator,

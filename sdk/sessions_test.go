@@ -123,16 +123,22 @@ func TestCostOfTending(t *testing.T) {
 func manySessions(n int) *Client {
 	c := newClient(Config{Now: func() time.Duration { return time.Hour }})
 	for i := range n {
-		s := &Session{table: c.sessions, id: SessionID(i + 1), ttl: DefaultTTL, safeTTL: DefaultTTL / safeTTLDenominator * safeTTLNumerator,
-			keepAlives: keepAliveState{isEstablished: true, leaseStart: time.Hour}, stateChanged: make(chan struct{}), timerSlot: timerSlot{heapIndex: i}}
+		s := &Session{
+			table:        c.sessions,
+			id:           SessionID(i + 1),
+			ttl:          DefaultTTL,
+			safeTTL:      DefaultTTL / safeTTLDenominator * safeTTLNumerator,
+			keepAlives:   keepAliveState{isEstablished: true, leaseStart: time.Hour},
+			stateChanged: make(chan struct{}),
+			timerSlot:    timerSlot{heapIndex: i},
+		}
 		c.sessions.byID[s.id] = s
 		c.sessions.timers = append(c.sessions.timers, sessionTimer{id: s.id, slot: &s.timerSlot})
 	}
 	return c
 }
 
-// BenchmarkTend is one look of the keeper of a client with many sessions of
-// which none is due.
+// BenchmarkTend measures one pass of the keep-alive loop over many sessions, of which none is due.
 func BenchmarkTend(b *testing.B) {
 	for _, n := range []int{100, 10_000, 100_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

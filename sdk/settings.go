@@ -35,7 +35,8 @@ type SettingsResult struct {
 func (c *Client) ChangeSettings(ctx context.Context, s SettingsChange) (SettingsResult, error) {
 	const op = "configure"
 	if s.HistoryAge < 0 || s.HistoryAge%time.Millisecond != 0 {
-		return SettingsResult{}, invalidArgument(op, "", "invalid history age %v: must be a whole, non-negative number of milliseconds", s.HistoryAge)
+		return SettingsResult{}, invalidArgument(op, "", "invalid history age %v: must be a whole, non-negative number of milliseconds",
+			s.HistoryAge)
 	}
 	policy := nonIdempotent // A late copy would undo a later change.
 	if s == (SettingsChange{}) {
@@ -50,13 +51,27 @@ func (c *Client) ChangeSettings(ctx context.Context, s SettingsChange) (Settings
 	}
 	current := resp.GetConfigure()
 	if s.MaxCellQuotaBytes != 0 && current.GetMaxCellQuotaBytes() == 0 { // an older node ignores the field
-		return SettingsResult{}, &Error{Op: op, Code: CodeNotEnabled, Message: "the maximum cell quota was not set, because the node runs an older version: upgrade all nodes"}
+		return SettingsResult{}, &Error{
+			Op:      op,
+			Code:    CodeNotEnabled,
+			Message: "the maximum cell quota was not set, because the node runs an older version: upgrade all nodes",
+		}
 	}
 	if s.ZooKeeperAddresses != "" && current.GetZookeeperAddresses() == "" {
-		return SettingsResult{}, &Error{Op: op, Code: CodeNotEnabled, Message: "zookeeper-addresses was not set, because the node runs an older version: upgrade all nodes"}
+		return SettingsResult{}, &Error{
+			Op:      op,
+			Code:    CodeNotEnabled,
+			Message: "zookeeper-addresses was not set, because the node runs an older version: upgrade all nodes",
+		}
 	}
 	return SettingsResult{
-		Settings:          Settings{QuotaBytes: current.GetQuotaBytes(), HistoryRevisions: current.GetHistoryRevisions(), HistoryAge: time.Duration(current.GetHistoryAgeMs()) * time.Millisecond},
-		MaxCellQuotaBytes: current.GetMaxCellQuotaBytes(), MemoryWarning: current.GetMemoryWarning(), ZooKeeperAddresses: current.GetZookeeperAddresses() == "on",
+		Settings: Settings{
+			QuotaBytes:       current.GetQuotaBytes(),
+			HistoryRevisions: current.GetHistoryRevisions(),
+			HistoryAge:       time.Duration(current.GetHistoryAgeMs()) * time.Millisecond,
+		},
+		MaxCellQuotaBytes:  current.GetMaxCellQuotaBytes(),
+		MemoryWarning:      current.GetMemoryWarning(),
+		ZooKeeperAddresses: current.GetZookeeperAddresses() == "on",
 	}, nil
 }

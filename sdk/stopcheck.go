@@ -72,7 +72,13 @@ func (c *Client) checkStop(ctx context.Context, node string, cfg Config) (StopCh
 	if err := c.requireDefaultCell("check stop"); err != nil {
 		return StopCheck{}, err
 	}
-	s := &stopChecker{cfg: cfg, began: time.Now(), changed: make(chan struct{}, 1), views: map[string]*health.Report{}, started: map[string]bool{}}
+	s := &stopChecker{
+		cfg:     cfg,
+		began:   time.Now(),
+		changed: make(chan struct{}, 1),
+		views:   map[string]*health.Report{},
+		started: map[string]bool{},
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	s.start(ownConnection, func() { s.poll(ctx, ownConnection, c) })
 	for _, endpoint := range cfg.Endpoints {
@@ -287,7 +293,9 @@ func (c *Client) fetchProofs(ctx context.Context, began time.Time) (*health.Repo
 		return c.fetchHealthReport(ctx, op)
 	}
 	sinceStart := time.Since(began)
-	resp, err := c.calls.do(ctx, op, "", &api.Request{Op: &api.Request_ListCells{ListCells: &api.ListCellsRequest{Cell: c.cfg.Cell, Prove: true}}}, idempotent)
+	resp, err := c.calls.do(ctx, op, "", &api.Request{
+		Op: &api.Request_ListCells{ListCells: &api.ListCellsRequest{Cell: c.cfg.Cell, Prove: true}},
+	}, idempotent)
 	switch list := resp.GetListCells(); {
 	case list.GetStatus() != nil:
 		return health.EvaluateProofs(list, sinceStart), nil

@@ -84,7 +84,8 @@ func (b *tokenBlock) endTenureLocked(g *grant, r *pendingRelease) *call {
 	if b.retiredLocked() && len(b.tenures) == 0 {
 		return b.releaseLocked(r)
 	}
-	if b.entry.serveWaitersLocked(); !b.retiredLocked() && len(b.tenures) == 0 {
+	b.entry.serveWaitersLocked()
+	if !b.retiredLocked() && len(b.tenures) == 0 {
 		b.startIdleTimerLocked()
 	}
 	return nil
@@ -110,7 +111,8 @@ func (b *tokenBlock) stopIdleTimerLocked() {
 
 // detachBlockLocked stops serving callers of the lock from the token block b.
 func (t *cacheEntry) detachBlockLocked(b *tokenBlock) {
-	if b.stopIdleTimerLocked(); t.block == b {
+	b.stopIdleTimerLocked()
+	if t.block == b {
 		t.block = nil
 	}
 }
@@ -118,7 +120,8 @@ func (t *cacheEntry) detachBlockLocked(b *tokenBlock) {
 // retireLocked stops granting tenures, and releases the lock in the cell now or when the last tenure ends. The caller must advance the
 // queue of local waiters.
 func (b *tokenBlock) retireLocked() {
-	if b.entry.detachBlockLocked(b); len(b.tenures) == 0 && b.grant.err == nil {
+	b.entry.detachBlockLocked(b)
+	if len(b.tenures) == 0 && b.grant.err == nil {
 		b.grant.session.table.calls.enqueueLocked(b.releaseLocked(nil))
 	}
 }
@@ -136,10 +139,12 @@ func (b *tokenBlock) reportInUseLocked() {
 	if len(b.tenures) == 0 || g.err != nil || s.attachedConn == nil || s.attachedConn != s.table.conns.current {
 		return
 	}
-	s.table.calls.enqueueLocked(&call{op: "report use", name: g.Name(), policy: connScoped, owner: s, onFinish: func(*api.Response, error) {},
+	s.table.calls.enqueueLocked(&call{
+		op: "report use", name: g.Name(), policy: connScoped, owner: s, onFinish: func(*api.Response, error) {},
 		req: &api.Request{Op: &api.Request_WatchContention{WatchContention: &api.WatchContentionRequest{
 			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: g.claim.seq, InUse: true,
-		}}}})
+		}}},
+	})
 }
 
 // releaseLocked ends the block's grant, and returns the request that releases the lock in the cell. The request also ends any lock
@@ -147,12 +152,13 @@ func (b *tokenBlock) reportInUseLocked() {
 func (b *tokenBlock) releaseLocked(r *pendingRelease) *call {
 	s := b.grant.session
 	b.grant.endLocked(ErrReleased)
-	return s.newCleanupLocked("unlock", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastTokenLocked(), b.grant.lockDelay > 0), func(_ *api.Response, err error) {
-		b.unregisterLocked()
-		if r != nil {
-			r.finish(err)
-		}
-	})
+	return s.newCleanupLocked("unlock", b.grant.claim, s.releaseBuilder(b.entry.name, b.lastTokenLocked(), b.grant.lockDelay > 0),
+		func(_ *api.Response, err error) {
+			b.unregisterLocked()
+			if r != nil {
+				r.finish(err)
+			}
+		})
 }
 
 // handleGrantEndedLocked ends all tenures of the block when the grant from the cell is lost.
@@ -182,7 +188,8 @@ func (b *tokenBlock) markTenureStoppedLocked(g *grant, endDelay bool) (allStoppe
 // unregisterLocked removes the block from the client's index once the cell has ended its grant.
 func (b *tokenBlock) unregisterLocked() {
 	all, name := b.grant.session.table.blocks, b.entry.name
-	if all[name] = slices.DeleteFunc(all[name], func(o *tokenBlock) bool { return o == b }); len(all[name]) == 0 {
+	all[name] = slices.DeleteFunc(all[name], func(o *tokenBlock) bool { return o == b })
+	if len(all[name]) == 0 {
 		delete(all, name)
 	}
 }

@@ -126,7 +126,8 @@ func TestFailedClaimWithDefaultOptionsKeepsItsError(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		mustLock(t, mustOpenSession(t, c), "x")
 		_, err := mustOpenSession(t, c).Lock(timeoutContext(t, time.Second), "x")
-		if wantError(t, "lock", err, context.DeadlineExceeded); errors.As(err, new(*UnconfirmedError)) {
+		wantError(t, "lock", err, context.DeadlineExceeded)
+		if errors.As(err, new(*UnconfirmedError)) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -168,7 +169,8 @@ func TestDetachWaitsForEarlierReleases(t *testing.T) {
 				loseUntil(f, 3*time.Second, isGiveUpRequest)
 				giveUp(t, s)
 				_, err := l.Detach(timeoutContext(t, 500*time.Millisecond), time.Hour)
-				if wantError(t, "early Detach", err, context.DeadlineExceeded); err == nil || !strings.Contains(err.Error(), `"x"`) {
+				wantError(t, "early Detach", err, context.DeadlineExceeded)
+				if err == nil || !strings.Contains(err.Error(), `"x"`) {
 					t.Fatalf("got %v", err)
 				}
 				_, err = l.Detach(t.Context(), time.Hour)
@@ -209,7 +211,8 @@ func TestFailedDetachNamesTheRaisedTTL(t *testing.T) {
 		setHookOnAllNodes(f, func(r *api.Request) fault {
 			return fault{loseReply: r.GetRenewHandle() != nil, lose: isGiveUpRequest(r)}
 		})
-		if _, err := l.Detach(timeoutContext(t, time.Second), time.Hour); err == nil || !strings.Contains(err.Error(), "held for up to 1h") {
+		_, err := l.Detach(timeoutContext(t, time.Second), time.Hour)
+		if err == nil || !strings.Contains(err.Error(), "held for up to 1h") {
 			t.Errorf("got %v", err)
 		}
 		wantUnconfirmed(t, s.Close(timeoutContext(t, time.Second)), time.Hour)

@@ -19,7 +19,8 @@ const MaxLockValue = 1 << 10
 func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 	const op = "proclaim"
 	if len(value) > MaxLockValue {
-		return invalidArgument(op, l.Name(), "value is too large: %d bytes (limit %d); store larger data in a key", len(value), MaxLockValue)
+		return invalidArgument(op, l.Name(), "value is too large: %d bytes (limit %d); store larger data in a key",
+			len(value), MaxLockValue)
 	}
 	if l.item.GetMode() != api.Mode_EXCLUSIVE {
 		return invalidArgument(op, l.Name(), "only an exclusive lock can have a value")
@@ -30,7 +31,14 @@ func (l *Lock) Proclaim(ctx context.Context, value []byte) error {
 		return l.checkLocked()
 	}, func(seq, acked uint64) *api.Request {
 		return &api.Request{Op: &api.Request_Proclaim{Proclaim: &api.ProclaimRequest{
-			Cell: s.table.cfg.Cell, Session: uint64(s.id), Sequence: seq, Acked: acked, Name: l.Name(), Token: uint64(l.token), Value: value, Lock: true,
+			Cell:     s.table.cfg.Cell,
+			Session:  uint64(s.id),
+			Sequence: seq,
+			Acked:    acked,
+			Name:     l.Name(),
+			Token:    uint64(l.token),
+			Value:    value,
+			Lock:     true,
 		}}}
 	}, nil)
 	return err

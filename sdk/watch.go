@@ -185,7 +185,14 @@ func (c *watchTable) failOnAuthError() {
 	}
 	for w := range c.all {
 		if w.err == nil {
-			w.err = &Error{Op: "watch", Name: w.keys.displayName(), Code: CodeUnauthenticated, Definite: true, Revision: w.nextRevision, Message: err.Error()}
+			w.err = &Error{
+				Op:       "watch",
+				Name:     w.keys.displayName(),
+				Code:     CodeUnauthenticated,
+				Definite: true,
+				Revision: w.nextRevision,
+				Message:  err.Error(),
+			}
 			w.notify()
 		}
 	}
@@ -247,8 +254,10 @@ func (c *watchTable) startLocked(w *watch) {
 	}
 	if life := c.conns.current.CellIncarnation; life != 0 {
 		if w.nextRevision != 0 && w.cellIncarnation != 0 && w.cellIncarnation != life {
-			w.err = &Error{Op: "watch", Name: w.keys.displayName(), Code: CodeCompacted, Definite: true, Revision: 1, cause: ErrCellReplaced,
-				Message: fmt.Sprintf("%v: revision %d is from before that", ErrCellReplaced, w.nextRevision)}
+			w.err = &Error{
+				Op: "watch", Name: w.keys.displayName(), Code: CodeCompacted, Definite: true, Revision: 1, cause: ErrCellReplaced,
+				Message: fmt.Sprintf("%v: revision %d is from before that", ErrCellReplaced, w.nextRevision),
+			}
 			w.notify()
 			return
 		}
@@ -271,7 +280,9 @@ func (w *watch) cancelOnServerLocked() {
 	}
 	delete(w.table.byRequestID, w.requestID)
 	if w.table.conns.current != nil {
-		w.table.conns.current.enqueueAndWakeLocked(queuedRequest{req: &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: w.requestID}}}})
+		w.table.conns.current.enqueueAndWakeLocked(queuedRequest{
+			req: &api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: w.requestID}}},
+		})
 	}
 	w.requestID = 0
 }
@@ -324,13 +335,14 @@ func (w *watch) receiveLocked(r *api.Response, now time.Duration) {
 		w.partial, size, w.partialBytes = nil, w.partialBytes, 0
 	}
 	w.nextRevision = max(w.nextRevision, b.Revision+1)
-	if len(b.Events) > 0 || w.opts.progress && len(w.partial) == 0 {
+	if len(b.Events) > 0 || (w.opts.progress && len(w.partial) == 0) {
 		w.bufferBatchLocked(b, size)
 	}
 	if w.partialBytes > maxRevisionBytes {
 		w.cancelOnServerLocked()
 		w.err = &Error{Op: "watch", Name: w.keys.displayName(), Code: CodeLimitReached, Definite: true, Revision: w.nextRevision,
-			Message: fmt.Sprintf("the changes of revision %d exceed %d bytes: watch a smaller range, or omit the previous versions", w.nextRevision, maxRevisionBytes)}
+			Message: fmt.Sprintf("the changes of revision %d exceed %d bytes: watch a smaller range, or omit the previous versions",
+				w.nextRevision, maxRevisionBytes)}
 		w.notify()
 	}
 }

@@ -107,12 +107,12 @@ func TestDeadlinesAgainstModel(t *testing.T) {
 			}
 			var first one
 			for _, m := range model {
-				if first.id == 0 || m.deadline < first.deadline || m.deadline == first.deadline && m.id < first.id {
+				if first.id == 0 || m.deadline < first.deadline || (m.deadline == first.deadline && m.id < first.id) {
 					first = m
 				}
 			}
 			s := table.NextToExpire()
-			if (s == nil) != (first.id == 0) || s != nil && (s.ID != first.id || s.Deadline != first.deadline) {
+			if (s == nil) != (first.id == 0) || (s != nil && (s.ID != first.id || s.Deadline != first.deadline)) {
 				rt.Fatalf("due is %+v, the model says %+v", s, first)
 			}
 			if err := table.Check(); err != nil {

@@ -33,7 +33,10 @@ func TestScripts(t *testing.T) {
 						s.rows[id] = x.Append(nil)
 						out += fmt.Sprintf("row of session %d written\n", id)
 					},
-					func(id ID) { delete(s.rows, id); out += fmt.Sprintf("row of session %d removed\n", id) })
+					func(id ID) {
+						delete(s.rows, id)
+						out += fmt.Sprintf("row of session %d removed\n", id)
+					})
 				if err := s.table.Check(); err != nil {
 					t.Fatalf("%s: %v", d.Pos, err)
 				}

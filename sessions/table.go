@@ -46,7 +46,7 @@ func NewTable(limit int) *Table {
 		byID: map[ID]*Session{}, byNonce: map[Nonce]*Session{}, maxSessions: limit,
 		deadlines: NewDeadlines(
 			func(s *Session) expiryKey { return expiryKey{s.Deadline, s.ID} },
-			func(a, b expiryKey) bool { return a.at < b.at || a.at == b.at && a.id < b.id },
+			func(a, b expiryKey) bool { return a.at < b.at || (a.at == b.at && a.id < b.id) },
 			func(s *Session) *int32 { return &s.heapIndex }),
 	}
 }
@@ -316,7 +316,7 @@ func (t *Table) Check() error {
 		switch {
 		case t.byID[s.ID] != s || t.byNonce[s.Nonce] != s:
 			return fmt.Errorf("session %d: its indexes disagree", s.ID)
-		case s.ID == 0 || s.ID > t.lastID && s.ID <= maxSmallChosenID:
+		case s.ID == 0 || (s.ID > t.lastID && s.ID <= maxSmallChosenID):
 			return fmt.Errorf("session %d was never drawn: the last is %d", s.ID, t.lastID)
 		}
 		if s.replies == nil {
@@ -325,7 +325,7 @@ func (t *Table) Check() error {
 		n := 0
 		for j, x := range s.replies.unacked {
 			n += len(x.data)
-			if x.sequence <= s.replies.acked || j > 0 && x.sequence <= s.replies.unacked[j-1].sequence {
+			if x.sequence <= s.replies.acked || (j > 0 && x.sequence <= s.replies.unacked[j-1].sequence) {
 				return fmt.Errorf("session %d: reply %d is out of order or acknowledged (%d)", s.ID, x.sequence, s.replies.acked)
 			}
 		}

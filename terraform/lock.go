@@ -59,7 +59,14 @@ func readLockInfo(body io.Reader, mayBeEmpty bool) (i lockInfo, e *api.Error) {
 func (c *stateRequest) claimLabels(i lockInfo) map[string]string {
 	labels := c.Labels(clientKind)
 	user, host, _ := strings.Cut(i.Who, "@")
-	for name, text := range map[string]string{"id": i.ID, "operation": i.Operation, "user": user, "host": host, "version": i.Version, "info": i.Info} {
+	for name, text := range map[string]string{
+		"id":        i.ID,
+		"operation": i.Operation,
+		"user":      user,
+		"host":      host,
+		"version":   i.Version,
+		"info":      i.Info,
+	} {
 		if text != "" {
 			labels[name] = frontend.TruncateLabel(text, maxLockIDBytes)
 		}
@@ -88,26 +95,42 @@ func (c *stateRequest) currentHolder(ctx context.Context) (*lockHolder, *api.Err
 	case len(r.GetLock().GetHolders()) == 0 && r.GetLock().GetDelayedMs() == 0 && r.GetLock().GetWaiterCount() == 0:
 		return nil, nil
 	case len(r.GetLock().GetHolders()) == 0:
-		return &lockHolder{info: lockInfo{ID: "none", Path: c.key, Info: "the lock is in its lock delay after a lost holder, or reserved for a waiter"}}, nil
+		return &lockHolder{
+			info: lockInfo{ID: "none", Path: c.key, Info: "the lock is in its lock delay after a lost holder, or reserved for a waiter"},
+		}, nil
 	}
 	first := r.GetLock().GetHolders()[0]
 	l := first.GetLabels()
 	ours := l["client"] == clientKind
-	return &lockHolder{session: first.GetSession(), token: first.GetToken(), isTerraform: ours, forSingleWrite: ours && l["id"] == "", cached: frontend.MayBeFree(r.GetLock()), info: lockInfo{
-		ID: cmp.Or(l["id"], fmt.Sprintf("token-%d", first.GetToken())), Operation: l["operation"], Info: l["info"], Version: l["version"],
-		Who: strings.Trim(l["user"]+"@"+l["host"], "@"), Created: time.UnixMilli(first.GetSinceUnixMs()).UTC(), Path: c.key,
-	}}, nil
+	return &lockHolder{
+		session:        first.GetSession(),
+		token:          first.GetToken(),
+		isTerraform:    ours,
+		forSingleWrite: ours && l["id"] == "",
+		cached:         frontend.MayBeFree(r.GetLock()),
+		info: lockInfo{
+			ID:        cmp.Or(l["id"], fmt.Sprintf("token-%d", first.GetToken())),
+			Operation: l["operation"],
+			Info:      l["info"],
+			Version:   l["version"],
+			Who:       strings.Trim(l["user"]+"@"+l["host"], "@"),
+			Created:   time.UnixMilli(first.GetSinceUnixMs()).UTC(),
+			Path:      c.key,
+		},
+	}, nil
 }
 
 // acquireOrGetHolder tries to acquire the lock with a new session, and returns the lock's holder. taken reports whether the
 // holder is the caller. It waits while the lock is held for a single write.
 func (c *stateRequest) acquireOrGetHolder(ctx context.Context, i lockInfo, ttl time.Duration) (h *lockHolder, taken bool, e *api.Error) {
 	for end, claimed := time.Now().Add(frontend.RetryTimeout), false; ; {
-		if h, e = c.currentHolder(ctx); e != nil {
+		h, e = c.currentHolder(ctx)
+		if e != nil {
 			return nil, false, e
 		}
-		if h == nil || h.cached && !claimed {
-			if h, e = c.tryAcquire(ctx, i, ttl); e.GetCode() != api.Code_HELD {
+		if h == nil || (h.cached && !claimed) {
+			h, e = c.tryAcquire(ctx, i, ttl)
+			if e.GetCode() != api.Code_HELD {
 				return h, e == nil, e
 			}
 			claimed = true
@@ -139,7 +162,7 @@ func (c *stateRequest) tryAcquire(ctx context.Context, i lockInfo, ttl time.Dura
 // response.
 func (c *stateRequest) lock(ctx context.Context, i lockInfo) (*lockHolder, *api.Error) {
 	h, _, e := c.acquireOrGetHolder(ctx, i, runLockTTL)
-	if e != nil || h.isTerraform && h.info.ID == i.ID {
+	if e != nil || (h.isTerraform && h.info.ID == i.ID) {
 		return nil, e
 	}
 	return h, nil
@@ -147,7 +170,9 @@ func (c *stateRequest) lock(ctx context.Context, i lockInfo) (*lockHolder, *api.
 
 // releaseLock releases a lock that the caller's identity holds, and closes its session.
 func (c *stateRequest) releaseLock(ctx context.Context, h *lockHolder) *api.Error {
-	_, e := frontend.DoIdempotent[*api.ReleaseResponse](ctx, c.Client, &api.ReleaseRequest{Session: h.session, Sequence: releaseSequence, Name: c.key, Token: h.token})
+	_, e := frontend.DoIdempotent[*api.ReleaseResponse](ctx, c.Client, &api.ReleaseRequest{
+		Session: h.session, Sequence: releaseSequence, Name: c.key, Token: h.token,
+	})
 	if e == nil || e.GetCode() == api.Code_NOT_HOLDER {
 		_ = c.CloseSession(ctx, h.session) // the session held only this lock
 		return nil
@@ -165,17 +190,24 @@ func (c *stateRequest) unlock(ctx context.Context, i lockInfo) (*lockHolder, *ap
 	case i.ID != "" && i.ID != h.info.ID:
 		return h, nil
 	}
-	if forced := i.ID == "" || i.Operation == "" && h.info.Operation != ""; !forced && h.isTerraform {
-		if e := c.releaseLock(ctx, h); e.GetCode() != api.Code_SESSION_NOT_FOUND { // SESSION_NOT_FOUND means that another identity holds the lock
+	if forced := i.ID == "" || (i.Operation == "" && h.info.Operation != ""); !forced && h.isTerraform {
+		// SESSION_NOT_FOUND means that another identity holds the lock
+		if e := c.releaseLock(ctx, h); e.GetCode() != api.Code_SESSION_NOT_FOUND {
 			return nil, e
 		}
 	}
-	_, e = frontend.DoIdempotent[*api.BreakLockResponse](ctx, c.Client, &api.BreakLockRequest{Name: c.key, Token: h.token, Reason: "force-unlock of " + frontend.TruncateLabel(h.info.ID, maxLockIDBytes)})
+	_, e = frontend.DoIdempotent[*api.BreakLockResponse](ctx, c.Client, &api.BreakLockRequest{
+		Name:   c.key,
+		Token:  h.token,
+		Reason: "force-unlock of " + frontend.TruncateLabel(h.info.ID, maxLockIDBytes),
+	})
 	switch e.GetCode() {
 	case api.Code_OK:
 		if h.isTerraform && c.CloseSession(ctx, h.session).GetCode() == api.Code_SESSION_NOT_FOUND {
 			// Without permission to end the empty session, it remains until its TTL expires.
-			_, _ = frontend.Do[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{Session: h.session, Reason: "its lock was broken by force-unlock"})
+			_, _ = frontend.Do[*api.EndSessionResponse](ctx, c.Client, &api.EndSessionRequest{
+				Session: h.session, Reason: "its lock was broken by force-unlock",
+			})
 		}
 	case api.Code_TOKEN_MISMATCH, api.Code_LOCK_NOT_FOUND: // the grant has ended meanwhile
 	case api.Code_PERMISSION_DENIED: // an identity needs no permission to release its own lock

@@ -71,7 +71,8 @@ func (f *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if other == nil && e == nil {
 		return
 	}
-	_, _ = io.CopyN(io.Discard, uncountedBodyReader{c}, maxStateBytes+1) // drain the body, because a client that is still sending would miss the response
+	// Drain the body, because a client that is still sending would miss the response.
+	_, _ = io.CopyN(io.Discard, uncountedBodyReader{c}, maxStateBytes+1)
 	if e != nil {
 		c.writeError(ctx, w, e)
 		return
@@ -105,7 +106,9 @@ func (f *server) dispatch(ctx context.Context, c *stateRequest, w http.ResponseW
 		}
 		return c.unlock(ctx, info)
 	}
-	return nil, frontend.Invalid("no route for %.16s %s: a state supports GET, POST, PUT, DELETE, LOCK and UNLOCK; with ?lock, POST locks and DELETE unlocks", r.Method, r.URL.EscapedPath())
+	return nil, frontend.Invalid(
+		"no route for %.16s %s: a state supports GET, POST, PUT, DELETE, LOCK and UNLOCK; with ?lock, POST locks and DELETE unlocks",
+		r.Method, r.URL.EscapedPath())
 }
 
 // checkQuery rejects unknown query parameters. Otherwise a misspelt "cell" would select the default cell, where a run would find
@@ -222,7 +225,8 @@ func (c *stateRequest) writeError(ctx context.Context, w http.ResponseWriter, e 
 	case api.Code_UNAUTHENTICATED:
 		status = http.StatusUnauthorized
 	case api.Code_PERMISSION_DENIED:
-		if status = http.StatusForbidden; c.Local.RefusedAnonymous(ctx, c.Who, e) {
+		status = http.StatusForbidden
+		if c.Local.RefusedAnonymous(ctx, c.Who, e) {
 			status = http.StatusUnauthorized
 		}
 	case api.Code_NOT_HOLDER:

@@ -66,7 +66,8 @@ func (c client) expectResponse(request, body string, status int, part string, he
 }
 
 func lockInfoJSON(id string) string {
-	return fmt.Sprintf(`{"ID":%q,"Operation":"OperationTypeApply","Who":"ann@desk","Version":"1.11.5","Created":"2026-01-02T03:04:05Z"}`, id)
+	return fmt.Sprintf(`{"ID":%q,"Operation":"OperationTypeApply","Who":"ann@desk","Version":"1.11.5","Created":"2026-01-02T03:04:05Z"}`,
+		id)
 }
 
 // largeState returns a Terraform state that is stored in about the given number of parts.
@@ -108,16 +109,22 @@ func TestRuns(t *testing.T) {
 	}
 	c.expectResponse("DELETE", "", 200, "")
 	c.expectResponse("GET", "", 404, "")
-	if broken, deleted, left := n.Audited("break"), n.Audited("delete"), n.Sessions(); len(broken) != 2 || len(deleted) != 1 || len(left) > 0 {
+	broken, deleted, left := n.Audited("break"), n.Audited("delete"), n.Sessions()
+	if len(broken) != 2 || len(deleted) != 1 || len(left) > 0 {
 		t.Errorf("in the audit: %v and %v; sessions: %v", broken, deleted, left)
 	}
 }
 
 func TestOtherClientsKeepRunsOut(t *testing.T) {
 	n, c := startNode(t)
-	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000}).GetSession()
+	s := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{
+		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
+	}).GetSession()
 	frontendtest.Ask[*api.AcquireResponse](n, &api.AcquireRequest{
-		Session: s, Sequence: 1, Items: []*api.ClaimItem{{Name: "terraform/a/prod"}}, Labels: map[string]string{"user": "bob", "host": "ops"},
+		Session:  s,
+		Sequence: 1,
+		Items:    []*api.ClaimItem{{Name: "terraform/a/prod"}},
+		Labels:   map[string]string{"user": "bob", "host": "ops"},
 	})
 	c.expectResponse("LOCK", lockInfoJSON("token-1"), 423, `"Who":"bob@ops"`)
 	c.expectResponse("POST ?ID=token-1", "{}", 409, "")
@@ -148,7 +155,8 @@ func TestBadRequests(t *testing.T) {
 	c.expectResponse("GET "+strings.Repeat("x", 600), "", 400, "name")
 	c.expectResponse("GET", "", 200, `{"serial":1}`)
 	long := strings.Repeat("ä", 1000)
-	c.expectResponse("LOCK", fmt.Sprintf(`{"ID":%q,"Operation":%[2]q,"Info":%[2]q,"Who":"%[2]s@%[2]s","Version":%[2]q}`, strings.Repeat("i", maxLockIDBytes), long), 200, "")
+	c.expectResponse("LOCK", fmt.Sprintf(`{"ID":%q,"Operation":%[2]q,"Info":%[2]q,"Who":"%[2]s@%[2]s","Version":%[2]q}`,
+		strings.Repeat("i", maxLockIDBytes), long), 200, "")
 }
 
 func TestLargeStates(t *testing.T) {

@@ -96,7 +96,8 @@ func (c *stateRequest) readChunk(ctx context.Context, key string, revision uint6
 }
 
 func corruptStateError(key, how string) *api.Error {
-	return frontend.Errorf(api.Code_INTERNAL, "the chunks of state %s were modified by another client: %s: push a copy of the state", key, how)
+	return frontend.Errorf(api.Code_INTERNAL, "the chunks of state %s were modified by another client: %s: push a copy of the state",
+		key, how)
 }
 
 // chunkReader reads the chunks of a state in order, as one stream.
@@ -112,7 +113,8 @@ func (p *chunkReader) Read(b []byte) (int, error) {
 		if p.next == p.count {
 			return 0, io.EOF
 		}
-		if p.unread, p.failure = p.fetch(p.next); p.failure != nil {
+		p.unread, p.failure = p.fetch(p.next)
+		if p.failure != nil {
 			return 0, errors.New(p.failure.GetMessage())
 		}
 		p.next++
@@ -143,12 +145,14 @@ func (c *stateRequest) writeState(ctx context.Context, token uint64, state []byt
 		}
 		value = m.encode()
 		for i := range m.chunks {
-			q.Compares = append(q.Compares, &api.Compare{Target: api.Compare_VERSION, Result: api.Compare_GREATER, Key: []byte(c.chunkKey(m, i))})
+			q.Compares = append(q.Compares, &api.Compare{
+				Target: api.Compare_VERSION, Result: api.Compare_GREATER, Key: []byte(c.chunkKey(m, i)),
+			})
 		}
 	}
 	q.Success = append(q.Success, frontend.Put(c.key, value, 0))
 	r, e := frontend.DoIdempotent[*api.TxnResponse](ctx, c.Client, q) // safe to retry, because the transaction compares the key's revision
-	if e != nil && !e.GetDefinite() || r.GetSucceeded() && parseManifest(old.GetValue()).chunks == 0 {
+	if (e != nil && !e.GetDefinite()) || (r.GetSucceeded() && parseManifest(old.GetValue()).chunks == 0) {
 		return e
 	}
 	now, again := c.deleteUnusedChunks(ctx)
@@ -163,7 +167,8 @@ func (c *stateRequest) writeState(ctx context.Context, token uint64, state []byt
 	if h, e := c.currentHolder(ctx); e == nil && (h == nil || h.token != token) {
 		return c.lockLostError()
 	}
-	return frontend.Errorf(api.Code_UNAVAILABLE, "a concurrent write to state %s under the same lock came first, and this write was not applied: retry", c.key)
+	return frontend.Errorf(api.Code_UNAVAILABLE,
+		"a concurrent write to state %s under the same lock came first, and this write was not applied: retry", c.key)
 }
 
 const (
@@ -198,7 +203,10 @@ func (c *stateRequest) deleteUnusedChunks(ctx context.Context) (*api.KeyValue, *
 			return nil, e
 		}
 		r, e := frontend.DoIdempotent[*api.RangeResponse](ctx, c.Client, &api.RangeRequest{
-			Key: []byte(c.chunkPrefix()), RangeEnd: []byte(frontend.PrefixEnd(c.chunkPrefix())), KeysOnly: true, Limit: maxChunks + maxDeletesPerTxn,
+			Key:      []byte(c.chunkPrefix()),
+			RangeEnd: []byte(frontend.PrefixEnd(c.chunkPrefix())),
+			KeysOnly: true,
+			Limit:    maxChunks + maxDeletesPerTxn,
 		})
 		q := &api.TxnRequest{Compares: []*api.Compare{frontend.Unchanged(c.key, kv.GetModRevision())}}
 		needed := c.chunkPrefix() + parseManifest(kv.GetValue()).generation + "/"

@@ -62,7 +62,7 @@ func toZooKeeperCode(err error) (code tree.Code, ok bool) {
 func callCell[A any](ctx context.Context, c cellClient, request proto.Message) (A, error) {
 	resp, e := frontend.DoWith[A](ctx, frontend.Client{Local: c.local, Who: c.caller}, request, frontend.RetryPolicy{
 		Retry: func(e *api.Error, elapsed time.Duration) bool {
-			return e.GetCode() == api.Code_OVERLOADED || e.GetCode() == api.Code_NOT_ENABLED && elapsed < frontend.RetryTimeout
+			return e.GetCode() == api.Code_OVERLOADED || (e.GetCode() == api.Code_NOT_ENABLED && elapsed < frontend.RetryTimeout)
 		},
 		OnWait: c.onRetryWait,
 	})
@@ -74,7 +74,9 @@ func callCell[A any](ctx context.Context, c cellClient, request proto.Message) (
 
 // runWatch starts a watch in the cell on a new stream, and passes every response to each. It returns nil when each returns true,
 // and otherwise the error that ended the watch.
-func (c cellClient) runWatch(ctx context.Context, q *api.WatchRequest, each func(*coordinator.LocalStream, *api.Response) (done bool)) error {
+func (c cellClient) runWatch(
+	ctx context.Context, q *api.WatchRequest, each func(*coordinator.LocalStream, *api.Response) (done bool),
+) error {
 	stream := c.local.Stream(c.caller)
 	defer stream.Close()
 	q.Cell = c.cell
@@ -136,8 +138,14 @@ func (c cellClient) readViewInPages(ctx context.Context, wants *tree.Wants, rang
 		responses[i], q.Revision = all, revision
 		err := c.forEachPage(ctx, q, func(page *api.RangeResponse) error {
 			all.Kvs, all.Count = append(all.Kvs, page.GetKvs()...), page.GetCount()
-			if size += page.SizeVT(); size > maxReadBytes {
-				return cellError{&api.Error{Code: api.Code_LIMIT_REACHED, Message: "the request scans more than 64 MiB: request fewer znodes at once, or spread the children over several parents"}}
+			size += page.SizeVT()
+			if size > maxReadBytes {
+				return cellError{
+					&api.Error{
+						Code:    api.Code_LIMIT_REACHED,
+						Message: "the request scans more than 64 MiB: request fewer znodes at once, or spread the children over several parents",
+					},
+				}
 			}
 			return nil
 		})

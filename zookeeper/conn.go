@@ -196,7 +196,8 @@ func (c *conn) serveNext(list []*request) (n int, err error) {
 	switch {
 	case q.parseErr != nil:
 		c.warn(q.parseErr, "cannot parse a ZooKeeper request")
-		if err = tree.MarshallingError; errors.Is(q.parseErr, errMultiTooLarge) {
+		err = tree.MarshallingError
+		if errors.Is(q.parseErr, errMultiTooLarge) {
 			err = tree.BadArguments
 		}
 	case q.isWrite():
@@ -260,7 +261,8 @@ func (c *conn) serveOne(q *request) error {
 		c.warn(errors.New("use conch members to change the membership"), "rejected a ZooKeeper reconfig request")
 		return tree.Unimplemented
 	case opSASL:
-		c.warn(errors.New("authenticate with a client certificate, or with a password and the digest scheme"), "rejected a ZooKeeper SASL request")
+		c.warn(errors.New("authenticate with a client certificate, or with a password and the digest scheme"),
+			"rejected a ZooKeeper SASL request")
 		return tree.Unimplemented
 	default:
 		return tree.Unimplemented
@@ -308,7 +310,8 @@ func (c *conn) flush() error {
 		}
 	}
 	_, err := c.netConn.Write(c.out.Buffer)
-	if c.out.Buffer, c.hasBufferedResponse = c.out.Buffer[:0], false; cap(c.out.Buffer) > 2*flushBytes {
+	c.out.Buffer, c.hasBufferedResponse = c.out.Buffer[:0], false
+	if cap(c.out.Buffer) > 2*flushBytes {
 		c.out.Buffer = nil
 	}
 	return err

@@ -68,7 +68,8 @@ func (c cellClient) collectStatus(ctx context.Context) serverStatus {
 	} else if at.Leader == at.Node {
 		s.mode = "leader"
 	}
-	if s.cellStatus, _ = c.local.Overview(ctx, c.caller); s.cellStatus != nil {
+	s.cellStatus, _ = c.local.Overview(ctx, c.caller)
+	if s.cellStatus != nil {
 		r, _ := callCell[*api.RangeResponse](ctx, c, &api.RangeRequest{
 			Cell: c.cell, Key: []byte(znode.Keys), RangeEnd: []byte(znode.End(znode.Keys)), CountOnly: true, Serializable: true,
 		})
@@ -124,7 +125,8 @@ func (c cellClient) formatMntr(s serverStatus) string {
 func (s serverStatus) formatConf(address string, minTimeout time.Duration) string {
 	_, port, _ := net.SplitHostPort(address)
 	id := slices.IndexFunc(voters(s.cellStatus), func(n *api.NodeStatus) bool { return n.GetName() == s.cellStatus.GetNode() }) + 1
-	text := fmt.Sprintf("clientPort=%s\nminSessionTimeout=%d\nmaxSessionTimeout=%d\nserverId=%d\n", port, minTimeout.Milliseconds(), MaxSessionTimeout.Milliseconds(), id)
+	text := fmt.Sprintf("clientPort=%s\nminSessionTimeout=%d\nmaxSessionTimeout=%d\nserverId=%d\n",
+		port, minTimeout.Milliseconds(), MaxSessionTimeout.Milliseconds(), id)
 	if members := formatMembership(s.cellStatus); members != "" {
 		text += "membership: \n" + members + "\n"
 	}

@@ -30,7 +30,8 @@ func (c *conn) authenticate(q *request) error {
 	case len(c.digests) >= maxDigests || len(digest) > znode.MaxID:
 		err = fmt.Errorf("%w: the limit is %d names, of %d bytes each including the hash", errAuthFailed, maxDigests, znode.MaxID)
 	default:
-		if err = c.login(q.authData); err == nil {
+		err = c.login(q.authData)
+		if err == nil {
 			c.digests = append(c.digests, digest)
 		}
 	}
@@ -71,7 +72,8 @@ func (c *conn) login(authData string) error {
 	case api.Code_SESSION_NOT_FOUND: // the session may belong to a credential that the client adds later, or to none
 		c.switchCaller(before)
 		return nil
-	case api.Code_PERMISSION_DENIED, api.Code_LIMIT_REACHED: // the client can still read without a session, and its first write gets the error
+	case api.Code_PERMISSION_DENIED, api.Code_LIMIT_REACHED:
+		// The client can still read without a session, and its first write gets the error.
 		return nil
 	default:
 		return err

@@ -17,20 +17,23 @@ func TestACLs(t *testing.T) {
 	ann, eve := openSession(t, n), openSession(t, n)
 	own := znode.ACL{{Perms: znode.All, Scheme: znode.Auth}}
 	ann.expectRejected([]any{opCreate, "/own", "", own, 0}, tree.InvalidACL)
-	if eve.mustSucceed(authOp("ann:guess")); eve.zxid != 0 {
+	eve.mustSucceed(authOp("ann:guess"))
+	if eve.zxid != 0 {
 		t.Errorf("addauth tells of revision %d before the client has set its watches again", eve.zxid)
 	}
 	eve.mustSucceed([]any{opAddWatch, "/", 1}, []any{opAddWatch, "/own", 0})
 	ann.mustSucceed(authOp("ann:secret"), []any{opCreate, "/own", "", own, 0}, createOp("/own/open", 0), setDataOp("/own", "", -1))
 	for _, q := range [][]any{
-		readPathOp(opGetData, "/own", false), readPathOp(opExists, "/own", false), readPathOp(opGetChildren, "/own", false), {opGetACL, "/own"}, {opGetAllChildrenNumber, "/own"},
+		readPathOp(opGetData, "/own", false), readPathOp(opExists, "/own", false), readPathOp(opGetChildren, "/own", false),
+		{opGetACL, "/own"}, {opGetAllChildrenNumber, "/own"},
 		setDataOp("/own", "", -1), createOp("/own/b", 0), deleteOp("/own/open"), {opSetACL, "/own", znode.Open(), -1},
 	} {
 		eve.expectRejected(q, tree.NoAuth)
 	}
 	eve.expectEvents("created /own/open")
 	ann.mustSucceed([]any{opSetACL, "/own", append(own, znode.Entry{Perms: znode.Read, Scheme: "world", ID: "anyone"}), 0})
-	if hidden, shown := parseACL(eve.mustSucceed([]any{opGetACL, "/own"})), parseACL(ann.mustSucceed([]any{opGetACL, "/own"})); hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
+	hidden, shown := parseACL(eve.mustSucceed([]any{opGetACL, "/own"})), parseACL(ann.mustSucceed([]any{opGetACL, "/own"}))
+	if hidden[0].ID != "ann:x" || shown[0].ID != znode.DigestOf("ann:secret") {
 		t.Errorf("a reader sees %v, and the owner %v", hidden, shown)
 	}
 	if r := ann.mustSucceed([]any{opWhoAmI}); r.Int() != 2 || r.Text()+r.Text()+r.Text()+r.Text() != "ip127.0.0.1digestann" {
@@ -61,19 +64,23 @@ func TestRights(t *testing.T) {
 	}
 
 	p := openSession(t, n)
-	p.mustSucceed(ann, createOp("/team/e", tree.Ephemeral), readPathOp(opGetChildren, "/team", true), createOp("/team/box", tree.Container), createOp("/team/box/", tree.Sequential))
-	p.sendRequests(createOp("/team/a", 0), createOp("/other/a", 0), createOp("/team/b", 0), readPathOp(opGetData, "/other", false), readPathOp(opGetData, "/team/b", false))
+	p.mustSucceed(ann, createOp("/team/e", tree.Ephemeral), readPathOp(opGetChildren, "/team", true),
+		createOp("/team/box", tree.Container), createOp("/team/box/", tree.Sequential))
+	p.sendRequests(createOp("/team/a", 0), createOp("/other/a", 0), createOp("/team/b", 0),
+		readPathOp(opGetData, "/other", false), readPathOp(opGetData, "/team/b", false))
 	for _, want := range []tree.Code{tree.OK, tree.NoAuth, tree.OK, tree.NoAuth, tree.OK} {
 		p.expectResponse(want)
 	}
-	if p.expectEvents("children /team"); p.statZnode("/team/e").Owner != p.session {
+	p.expectEvents("children /team")
+	if p.statZnode("/team/e").Owner != p.session {
 		t.Errorf("the node of session %d: %+v", p.session, p.statZnode("/team/e"))
 	}
 
 	thief := sendConnect(t, n, p.connectRequest)
 	thief.expectRejected(setDataOp("/team/e", "", -1), tree.SessionExpired)
 	p = sendConnect(t, n, p.connectRequest)
-	p.mustSucceed(authOp("admin:"+frontendtest.Password), authOp("any:"+n.Token("ann")), deleteOp("/team/box/0000000000"), []any{opGetEphemerals, "/"})
+	p.mustSucceed(authOp("admin:"+frontendtest.Password), authOp("any:"+n.Token("ann")),
+		deleteOp("/team/box/0000000000"), []any{opGetEphemerals, "/"})
 	p.expectRejected(createOp("/other/a", 0), tree.NoAuth) // the session is that of ann
 	poll.Eventually(t, "the door to delete the container", func() bool { return !p.znodeExists("/team/box") })
 
@@ -81,7 +88,8 @@ func TestRights(t *testing.T) {
 	early.mustSucceed(ann, createOp("/team/late", tree.Ephemeral), []any{opClose})
 	n.Limit("zk/team/", &api.RightsAmounts{Keys: 1})
 	p.expectRejected(createOp("/team/c", 0), tree.QuotaExceeded)
-	if p.mustSucceed(deleteOp("/team/a")); p.znodeExists("/team/early") {
+	p.mustSucceed(deleteOp("/team/a"))
+	if p.znodeExists("/team/early") {
 		t.Error("the node of a closed session is there")
 	}
 }

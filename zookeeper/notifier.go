@@ -143,7 +143,8 @@ func (f *changeFeed) run(ctx context.Context, own cellClient, from uint64) error
 			}
 		}
 		if revision := r.GetWatch().GetRevision(); revision > f.dispatchedRevision {
-			if f.dispatchedRevision = revision; f.advanced != nil {
+			f.dispatchedRevision = revision
+			if f.advanced != nil {
 				close(f.advanced)
 				f.advanced = nil
 			}
@@ -223,7 +224,8 @@ func (in *changeInbox) unsubscribe(k watchKey) {
 	f := in.feed
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if delete(f.subscribers[k], in); len(f.subscribers[k]) == 0 {
+	delete(f.subscribers[k], in)
+	if len(f.subscribers[k]) == 0 {
 		delete(f.subscribers, k)
 	}
 }
@@ -264,7 +266,8 @@ func (in *changeInbox) takeUpTo(ctx context.Context, revision uint64) ([]*znodeC
 	}
 	n := sort.Search(len(in.changes), func(i int) bool { return in.changes[i].revision > revision })
 	list := in.changes[:n:n]
-	if in.changes = in.changes[n:]; len(in.changes) == 0 {
+	in.changes = in.changes[n:]
+	if len(in.changes) == 0 {
 		in.changes = nil
 	}
 	return list, nil

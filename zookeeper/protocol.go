@@ -47,11 +47,32 @@ const (
 
 // opNames maps the supported request types to ZooKeeper's names for them.
 var opNames = map[opcode]string{
-	opCreate: "create", opDelete: "delete", opExists: "exists", opGetData: "getData", opSetData: "setData", opGetACL: "getACL",
-	opSetACL: "setACL", opGetChildren: "getChildren", opSync: "sync", opPing: "ping", opGetChildren2: "getChildren2", opMulti: "multi",
-	opCreate2: "create2", opCheckWatches: "checkWatches", opRemoveWatches: "removeWatches", opCreateContainer: "createContainer",
-	opCreateTTL: "createTTL", opMultiRead: "multiRead", opAuth: "auth", opSetWatches: "setWatches", opGetEphemerals: "getEphemerals",
-	opGetAllChildrenNumber: "getAllChildrenNumber", opSetWatches2: "setWatches2", opAddWatch: "addWatch", opWhoAmI: "whoAmI", opClose: "closeSession",
+	opCreate:               "create",
+	opDelete:               "delete",
+	opExists:               "exists",
+	opGetData:              "getData",
+	opSetData:              "setData",
+	opGetACL:               "getACL",
+	opSetACL:               "setACL",
+	opGetChildren:          "getChildren",
+	opSync:                 "sync",
+	opPing:                 "ping",
+	opGetChildren2:         "getChildren2",
+	opMulti:                "multi",
+	opCreate2:              "create2",
+	opCheckWatches:         "checkWatches",
+	opRemoveWatches:        "removeWatches",
+	opCreateContainer:      "createContainer",
+	opCreateTTL:            "createTTL",
+	opMultiRead:            "multiRead",
+	opAuth:                 "auth",
+	opSetWatches:           "setWatches",
+	opGetEphemerals:        "getEphemerals",
+	opGetAllChildrenNumber: "getAllChildrenNumber",
+	opSetWatches2:          "setWatches2",
+	opAddWatch:             "addWatch",
+	opWhoAmI:               "whoAmI",
+	opClose:                "closeSession",
 }
 
 // Reserved xids for messages that do not respond to a numbered request.

@@ -19,7 +19,8 @@ func (q *request) isRead() bool {
 func readBatchLen(list []*request) int {
 	n, nodes := 1, len(list[0].reads)
 	for ; n < len(list) && list[n].isRead(); n++ {
-		if nodes += max(1, len(list[n].reads)); nodes > maxBatchOps {
+		nodes += max(1, len(list[n].reads))
+		if nodes > maxBatchOps {
 			break
 		}
 	}
@@ -64,7 +65,8 @@ func (c *conn) serveReads(group []*request) (served int, err error) {
 		return 0, err
 	}
 	for _, q := range group {
-		if c.respondToRead(q, view); len(c.out.Buffer) >= flushBytes {
+		c.respondToRead(q, view)
+		if len(c.out.Buffer) >= flushBytes {
 			if err := c.flush(); err != nil {
 				return 0, err
 			}
@@ -98,7 +100,7 @@ func (r readOp) watchKey() watchKey {
 
 // setsWatch reports whether a read with this outcome leaves a watch.
 func (r readOp) setsWatch(outcome tree.Code) bool {
-	return r.watch && znode.Valid(r.path) && (outcome == tree.OK || outcome == tree.NoNode && r.op == opExists)
+	return r.watch && znode.Valid(r.path) && (outcome == tree.OK || (outcome == tree.NoNode && r.op == opExists))
 }
 
 func (c *conn) respondToRead(q *request, view *tree.View) {
@@ -167,7 +169,9 @@ func (c *conn) serveSync(q *request) error {
 func (c *conn) serveGetEphemerals(q *request) error {
 	var paths []string
 	for after := []byte(nil); c.session.attached; {
-		r, err := callCell[*api.ShowSessionResponse](c.ctx, c.cellClient, &api.ShowSessionRequest{Cell: c.cell, Session: c.session.id, KeysAfter: after})
+		r, err := callCell[*api.ShowSessionResponse](c.ctx, c.cellClient, &api.ShowSessionRequest{
+			Cell: c.cell, Session: c.session.id, KeysAfter: after,
+		})
 		if err != nil {
 			return err
 		}
@@ -206,7 +210,13 @@ func (c *conn) serveGetAllChildrenNumber(q *request) error {
 			n = 1 + view.Get(znode.System).Children
 		}
 		below := znode.Below(q.path)
-		keys := &api.RangeRequest{Key: []byte(below), RangeEnd: []byte(znode.End(below)), Revision: view.Revision, KeysOnly: true, NoCount: true}
+		keys := &api.RangeRequest{
+			Key:      []byte(below),
+			RangeEnd: []byte(znode.End(below)),
+			Revision: view.Revision,
+			KeysOnly: true,
+			NoCount:  true,
+		}
 		err = c.forEachPage(c.ctx, keys, func(page *api.RangeResponse) error {
 			for _, kv := range page.GetKvs() {
 				if path, ok := znode.PathOf(string(kv.GetKey())); ok && path != znode.Root {

@@ -56,7 +56,12 @@ func (r *reaper) scanForExpirable(ctx context.Context) error {
 	if now == r.scannedRevision {
 		return nil
 	}
-	q := &api.RangeRequest{Key: []byte(znode.Keys), RangeEnd: []byte(znode.End(znode.Keys)), MinModRevision: r.scannedRevision + 1, NoCount: true}
+	q := &api.RangeRequest{
+		Key:            []byte(znode.Keys),
+		RangeEnd:       []byte(znode.End(znode.Keys)),
+		MinModRevision: r.scannedRevision + 1,
+		NoCount:        true,
+	}
 	err := r.forEachPage(ctx, q, func(page *api.RangeResponse) error {
 		for _, kv := range page.GetKvs() {
 			if path, ok := znode.PathOf(string(kv.GetKey())); ok && isExpirable(znode.Of(tree.RecordOf(kv))) {
@@ -108,7 +113,8 @@ func (r *reaper) deleteIfDue(ctx context.Context, view *tree.View, path string, 
 	for _, lean := range []bool{false, true} {
 		q := draft.Txn(lean).Request
 		q.Cell = r.cell
-		if _, err = callCell[*api.TxnResponse](ctx, r.cellClient, q); asCellError(err).GetCode() != api.Code_NO_SPACE {
+		_, err = callCell[*api.TxnResponse](ctx, r.cellClient, q)
+		if asCellError(err).GetCode() != api.Code_NO_SPACE {
 			break
 		}
 	}

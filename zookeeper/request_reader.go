@@ -94,7 +94,8 @@ func (t *requestReader) run(ctx context.Context, idleTimeout time.Duration, to c
 			if err != nil {
 				return err
 			}
-			if p.requests = append(p.requests, parseRequest(b)); len(b) > readBufferBytes {
+			p.requests = append(p.requests, parseRequest(b))
+			if len(b) > readBufferBytes {
 				p.served = make(chan struct{}) // the client listener counts a large message's memory until the request is done
 			}
 		}

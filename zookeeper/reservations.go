@@ -59,12 +59,13 @@ func hashKey(key []byte) uint64 {
 func (rs *reservationTable) watchReservations(ctx context.Context, own cellClient) {
 	for {
 		// The error is ignored, because client writes already report why the cell is unavailable.
-		_ = own.runWatch(ctx, &api.WatchRequest{Key: []byte(reservationsKey)}, func(_ *coordinator.LocalStream, r *api.Response) (done bool) {
-			for _, e := range r.GetWatch().GetEvents() {
-				rs.apply(e.GetKv().GetModRevision(), string(e.GetKv().GetValue()))
-			}
-			return false
-		})
+		_ = own.runWatch(ctx, &api.WatchRequest{Key: []byte(reservationsKey)},
+			func(_ *coordinator.LocalStream, r *api.Response) (done bool) {
+				for _, e := range r.GetWatch().GetEvents() {
+					rs.apply(e.GetKv().GetModRevision(), string(e.GetKv().GetValue()))
+				}
+				return false
+			})
 		if !frontend.Sleep(ctx, rewatchDelay) {
 			return
 		}
@@ -84,7 +85,7 @@ func (rs *reservationTable) apply(revision uint64, value string) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	for at, r := range rs.byRevision {
-		if verb == "release" && numbers[at] || !now.Before(r.expires) {
+		if (verb == "release" && numbers[at]) || !now.Before(r.expires) {
 			close(r.released)
 			delete(rs.byRevision, at)
 		}
@@ -139,7 +140,9 @@ func (r *keyReservation) wait(ctx context.Context) error {
 // the cell does not store the reservation, for example because the cell is full.
 func (c cellClient) reserveKeys(ctx context.Context, q *api.TxnRequest) (revision uint64) {
 	value := []byte("reserve")
-	for _, x := range slices.CompactFunc(slices.Clone(q.GetCompares()), func(a, b *api.Compare) bool { return string(a.GetKey()) == string(b.GetKey()) }) {
+	for _, x := range slices.CompactFunc(slices.Clone(q.GetCompares()), func(a, b *api.Compare) bool {
+		return string(a.GetKey()) == string(b.GetKey())
+	}) {
 		value = strconv.AppendUint(append(value, ' '), hashKey(x.GetKey()), 16)
 	}
 	return c.publishReservation(ctx, value)

@@ -50,7 +50,8 @@ func TestContendedWrites(t *testing.T) {
 				p.mustSucceed(test.request)
 				revisions = append(revisions, p.zxid-before)
 			}
-			if slices.Sort(revisions); revisions[rounds/2] > writers*maxOvertakes {
+			slices.Sort(revisions)
+			if revisions[rounds/2] > writers*maxOvertakes {
 				t.Errorf("the writes waited for %v revisions, want a median of at most %d", revisions, writers*maxOvertakes)
 			}
 		})
@@ -69,15 +70,19 @@ func TestReservations(t *testing.T) {
 		reserve := fmt.Sprintf("reserve %x", hashKey([]byte("a")))
 		rs.apply(10, reserve)
 		rs.apply(11, reserve)
-		if other, later := rs.blockingReservations(putRequest("b"), skipNone), rs.blockingReservations(putRequest("a"), func(at uint64) bool { return at >= 11 }); len(other) != 0 || len(later) != 1 {
-			t.Errorf("a write of another key waits for %d reservations, and the second in the queue for %d; want 0 and 1", len(other), len(later))
+		other := rs.blockingReservations(putRequest("b"), skipNone)
+		later := rs.blockingReservations(putRequest("a"), func(at uint64) bool { return at >= 11 })
+		if len(other) != 0 || len(later) != 1 {
+			t.Errorf("a write of another key waits for %d reservations, and the second in the queue for %d; want 0 and 1",
+				len(other), len(later))
 		}
 		first, second, began := rs.byRevision[10], rs.byRevision[11], time.Now()
 		rs.apply(12, "release a")
 		if err := first.wait(t.Context()); err != nil || time.Since(began) != 0 {
 			t.Errorf("a released reservation holds a write for %v: %v", time.Since(began), err)
 		}
-		if err := second.wait(t.Context()); err != nil || time.Since(began) != reservationTTL || len(rs.blockingReservations(putRequest("a"), skipNone)) != 0 {
+		err := second.wait(t.Context())
+		if err != nil || time.Since(began) != reservationTTL || len(rs.blockingReservations(putRequest("a"), skipNone)) != 0 {
 			t.Errorf("an abandoned reservation holds a write for %v: %v", time.Since(began), err)
 		}
 		for i := range uint64(maxReservations + 1) {

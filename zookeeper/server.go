@@ -102,7 +102,7 @@ func NewFront(cfg Config) func(*coordinator.Local) coordinator.Frontend {
 		return d.lifecycle.Front(coordinator.Frontend{
 			// A ZooKeeper message starts with its length, whose first byte is 0. A four-letter command starts with a lower-case
 			// letter.
-			Begins:    func(first byte) bool { return first == 0 || 'a' <= first && first <= 'z' },
+			Begins:    func(first byte) bool { return first == 0 || ('a' <= first && first <= 'z') },
 			ServeConn: d.lifecycle.ServeConn(d.serveConn),
 		})
 	}

@@ -26,7 +26,9 @@ const (
 	sequenceBits = 18
 )
 
-var errSessionExpired = cellError{&api.Error{Code: api.Code_SESSION_NOT_FOUND, Message: "the session has ended, or belongs to another client"}}
+var errSessionExpired = cellError{
+	&api.Error{Code: api.Code_SESSION_NOT_FOUND, Message: "the session has ended, or belongs to another client"},
+}
 
 // session is the state of a connection's ZooKeeper session.
 type session struct {
@@ -64,7 +66,12 @@ func (c *conn) handleConnect(h connectRequest) error {
 	if err != nil {
 		return err
 	}
-	c.out.writeConnectResponse(connectRequest{timeoutMillis: int32(s.timeout.Milliseconds()), session: s.id, password: s.password, hasReadOnlyFlag: h.hasReadOnlyFlag})
+	c.out.writeConnectResponse(connectRequest{
+		timeoutMillis:   int32(s.timeout.Milliseconds()),
+		session:         s.id,
+		password:        s.password,
+		hasReadOnlyFlag: h.hasReadOnlyFlag,
+	})
 	c.hasBufferedResponse = true
 	return c.flush()
 }
@@ -78,7 +85,8 @@ func (c *conn) startSession() (err error) {
 	// A leader is slow to notice that it has lost its quorum. Time out early, so that the client tries another node.
 	soon, cancel := context.WithTimeout(c.ctx, quorumTimeout)
 	defer cancel()
-	if c.zxid, err = c.catchUp(soon); err != nil {
+	c.zxid, err = c.catchUp(soon)
+	if err != nil {
 		return err
 	}
 	me, err := callCell[*api.WhoAmIResponse](c.ctx, c.cellClient, &api.WhoAmIRequest{Cell: c.cell})
@@ -90,7 +98,8 @@ func (c *conn) startSession() (err error) {
 	case !s.resumed:
 		s.id = 1<<51 | mathrand.Uint64N(1<<51) // above the cell's sequential session IDs, and below the IDs that it assigns to leases
 	case !c.local.HasSession(c.ctx, s.id):
-		if _, err := c.catchUp(c.ctx); err != nil { // HasSession is also false while the node shuts down, which must not be reported as expiry
+		// HasSession is also false while the node shuts down, which must not be reported as expiry
+		if _, err := c.catchUp(c.ctx); err != nil {
 			return err
 		}
 		return errSessionExpired
@@ -123,7 +132,13 @@ func (c *conn) bindSession() error {
 // only leases accept a chosen ID.
 func (c *conn) openSession() error {
 	s, sent := &c.session, time.Now()
-	q := &api.OpenSessionRequest{Cell: c.cell, Nonce: s.password, TtlMs: uint64((s.timeout + expiryMargin).Milliseconds()), Id: s.id, Lease: s.id != 0}
+	q := &api.OpenSessionRequest{
+		Cell:  c.cell,
+		Nonce: s.password,
+		TtlMs: uint64((s.timeout + expiryMargin).Milliseconds()),
+		Id:    s.id,
+		Lease: s.id != 0,
+	}
 	if !q.Lease {
 		q.Labels = frontend.Client{Who: c.caller}.Labels("zookeeper")
 	}
@@ -185,7 +200,8 @@ func (c *conn) fenceOldConnections() error {
 		acked := (uint64(now) + ahead) << sequenceBits
 		_, err = callCell[*api.CancelClaimResponse](c.ctx, c.cellClient, &api.CancelClaimRequest{
 			Cell: c.cell, Session: c.session.id, Sequence: acked + 1, Acked: acked,
-			ClaimSequence: 1 + mathrand.Uint64N(acked), // random, so that the cell does not treat this as a retry of another connection's command
+			// The number is random, so that the cell does not treat this as a retry of another connection's command.
+			ClaimSequence: 1 + mathrand.Uint64N(acked),
 		})
 		if code := asCellError(err).GetCode(); code != api.Code_SEQUENCE_TOO_OLD && code != api.Code_INVALID_ARGUMENT {
 			c.session.sequence = acked + 1

@@ -16,11 +16,13 @@ func TestSessions(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
 	first := sendConnect(t, nodes[0], connectRequest{timeoutMillis: 600_000})
-	if first.mustSucceed(createOp("/e", tree.Ephemeral)); first.timeoutMillis != 60_000 || !first.hasReadOnlyFlag {
+	first.mustSucceed(createOp("/e", tree.Ephemeral))
+	if first.timeoutMillis != 60_000 || !first.hasReadOnlyFlag {
 		t.Errorf("%+v", first.connectRequest)
 	}
 	for _, wrong := range [][]byte{nil, make([]byte, 16), first.password[1:]} {
-		if p := sendConnect(t, nodes[1], connectRequest{timeoutMillis: 9000, session: first.session, password: wrong}); p.session != 0 || p.timeoutMillis != 0 {
+		p := sendConnect(t, nodes[1], connectRequest{timeoutMillis: 9000, session: first.session, password: wrong})
+		if p.session != 0 || p.timeoutMillis != 0 {
 			t.Errorf("the password %x gets %+v", wrong, p.connectRequest)
 		}
 	}
@@ -32,7 +34,8 @@ func TestSessions(t *testing.T) {
 	}
 	third := sendConnect(t, nodes[1], first.connectRequest)
 	second.readUntilClosed()
-	if third.expectEvents(); third.znodeExists("/late") {
+	third.expectEvents()
+	if third.znodeExists("/late") {
 		t.Error("the write of an old connection took effect")
 	}
 	third.mustSucceed(createOp("/f", tree.Ephemeral), []any{opClose})
@@ -81,7 +84,8 @@ func TestSessionTimeouts(t *testing.T) {
 	}
 	password := []byte("sixteen  letters")
 	old := frontendtest.Ask[*api.OpenSessionResponse](n, &api.OpenSessionRequest{Nonce: password, TtlMs: 50_000})
-	if again := sendConnect(t, n, connectRequest{timeoutMillis: 50_000, session: old.GetSession(), password: password}); again.timeoutMillis != 50_000 {
+	again := sendConnect(t, n, connectRequest{timeoutMillis: 50_000, session: old.GetSession(), password: password})
+	if again.timeoutMillis != 50_000 {
 		t.Errorf("a session of 50 s without a margin is resumed with %d ms", again.timeoutMillis)
 	}
 }
@@ -142,8 +146,10 @@ func TestWords(t *testing.T) {
 	n := startNode(t)
 	openSession(t, n).mustSucceed(createOp("/a", 0))
 	for word, want := range map[string]string{
-		"ruok": "imok", "isro": "rw", "envi": "zookeeper.version=3.9", "srvr": "Zxid: 0x2\nMode: standalone\n", "stat": "Clients:\n /127.0.0.1:",
-		"mntr\n": "zk_num_alive_connections\t1\n", "conf": "minSessionTimeout=4000\nmaxSessionTimeout=60000", "wchs": "wchs is not supported: see conch status", "a\x1b[m": `a\x1b[m is not`,
+		"ruok": "imok", "isro": "rw", "envi": "zookeeper.version=3.9", "srvr": "Zxid: 0x2\nMode: standalone\n",
+		"stat":   "Clients:\n /127.0.0.1:",
+		"mntr\n": "zk_num_alive_connections\t1\n", "conf": "minSessionTimeout=4000\nmaxSessionTimeout=60000",
+		"wchs": "wchs is not supported: see conch status", "a\x1b[m": `a\x1b[m is not`,
 	} {
 		if got := sendFourLetterCommand(t, n, word); !strings.Contains(got, want) {
 			t.Errorf("%q: %q lacks %q", word, got, want)

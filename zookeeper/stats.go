@@ -59,7 +59,8 @@ func (t *requestStats) recordServed(n int, began time.Time) {
 
 // latency returns the minimum, average and maximum request latency in milliseconds.
 func (t *requestStats) latency() (minimum int64, average float64, maximum int64) {
-	return t.minLatencyMicros.Load() / 1000, float64(t.totalLatencyMicros.Load()) / float64(max(1, t.served.Load())) / 1000, t.maxLatencyMicros.Load() / 1000
+	return t.minLatencyMicros.Load() / 1000, float64(t.totalLatencyMicros.Load()) / float64(max(1, t.served.Load())) / 1000,
+		t.maxLatencyMicros.Load() / 1000
 }
 
 // outstanding returns how many requests are being served.

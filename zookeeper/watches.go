@@ -130,12 +130,15 @@ func (ws *connWatches) add(k watchKey, after uint64, hiddenBy znode.ACL) error {
 // updateUsage accounts for an added (sign 1) or removed (sign -1) watch, and returns an error if a watch limit is exceeded.
 func (ws *connWatches) updateUsage(path string, sign int64) error {
 	const advice = "use a recursive watch, or watch fewer znodes"
-	connOK, nodeOK := ws.usage.add(path, sign, maxWatches, maxWatchBytes), ws.conn.watchUsage.add(path, sign, maxNodeWatches, maxNodeWatchBytes)
+	connOK := ws.usage.add(path, sign, maxWatches, maxWatchBytes)
+	nodeOK := ws.conn.watchUsage.add(path, sign, maxNodeWatches, maxNodeWatchBytes)
 	switch {
 	case !connOK:
-		return limitError(fmt.Sprintf("the connection has too many watches (limit %d, with %d MiB of paths): %s", maxWatches, maxWatchBytes>>20, advice))
+		return limitError(fmt.Sprintf("the connection has too many watches (limit %d, with %d MiB of paths): %s",
+			maxWatches, maxWatchBytes>>20, advice))
 	case !nodeOK:
-		return limitError(fmt.Sprintf("this node has too many watches (limit %d, with %d MiB of paths): %s", maxNodeWatches, maxNodeWatchBytes>>20, advice))
+		return limitError(fmt.Sprintf("this node has too many watches (limit %d, with %d MiB of paths): %s",
+			maxNodeWatches, maxNodeWatchBytes>>20, advice))
 	}
 	return nil
 }
@@ -143,7 +146,8 @@ func (ws *connWatches) updateUsage(path string, sign int64) error {
 // remove removes a watch that exists.
 func (ws *connWatches) remove(k watchKey) {
 	w := ws.paths[k.path]
-	if w.afterRevision[k.mode] = 0; w.afterRevision == [numWatchModes]uint64{} {
+	w.afterRevision[k.mode] = 0
+	if w.afterRevision == [numWatchModes]uint64{} {
 		delete(ws.paths, k.path)
 	}
 	ws.inbox.unsubscribe(k)
@@ -215,7 +219,7 @@ func (ws *connWatches) deliverAll() error {
 // deliverUpTo sends all watch events up to revision, and none after it. This node must already have applied the revision. An
 // error closes the connection.
 func (ws *connWatches) deliverUpTo(revision uint64) error {
-	if len(ws.paths) > 0 || ws.inbox != nil && ws.inbox.lastQueuedRevision() != 0 {
+	if len(ws.paths) > 0 || (ws.inbox != nil && ws.inbox.lastQueuedRevision() != 0) {
 		list, err := ws.inbox.takeUpTo(ws.conn.ctx, revision)
 		if err != nil {
 			return err
@@ -237,7 +241,8 @@ func (ws *connWatches) deliverUpTo(revision uint64) error {
 func (ws *connWatches) trigger(x *znodeChange) (err error) {
 	readable := x.acl.Allows(ws.conn.digests, znode.Read)
 	if w := ws.paths[x.path]; w != nil && x.revision > w.aclRevision { // an older change may have an outdated ACL
-		if w.denyingACL, w.aclRevision = nil, x.revision; !readable {
+		w.denyingACL, w.aclRevision = nil, x.revision
+		if !readable {
 			w.denyingACL = x.acl
 		}
 	}
@@ -280,7 +285,8 @@ func (ws *connWatches) fire(t eventType, path string, revision uint64, visible b
 		consider(watchKey{path, m})
 	}
 	for above := path; t != childrenChanged && len(due) == 0; above, _ = znode.Split(above) {
-		if consider(watchKey{above, recursiveWatch}); above == znode.Root {
+		consider(watchKey{above, recursiveWatch})
+		if above == znode.Root {
 			break
 		}
 	}
@@ -288,7 +294,8 @@ func (ws *connWatches) fire(t eventType, path string, revision uint64, visible b
 		w := ws.paths[k.path]
 		if w.authorizedEpoch[k.mode] != ws.permissionEpoch {
 			if err := ws.authorize(k); err != nil {
-				return fmt.Errorf("the watch of %q has ended: %v", k.path, err) // not wrapped, so that it closes the connection and is not sent as a request's response
+				// The error is not wrapped, so that it closes the connection and is not sent as a request's response.
+				return fmt.Errorf("the watch of %q has ended: %v", k.path, err)
 			}
 			w.authorizedEpoch[k.mode] = ws.permissionEpoch
 		}

@@ -28,7 +28,8 @@ func TestWatches(t *testing.T) {
 	p.mustSucceed(createOp("/a", 0), createOp("/b", 0), setDataOp("/a", "", -1))
 	w.expectEvents("created /a", "children /")
 
-	w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetChildren2, "/a", true), readPathOp(opGetData, "/b", true), readPathOp(opGetChildren, "/b", true))
+	w.mustSucceed(readPathOp(opGetData, "/a", true), readPathOp(opGetChildren2, "/a", true),
+		readPathOp(opGetData, "/b", true), readPathOp(opGetChildren, "/b", true))
 	p.mustSucceed([]any{opSetACL, "/a", znode.Open(), -1}, deleteOp("/b"), createOp("/a/x", 0), setDataOp("/a", "", -1))
 	w.expectEvents("deleted /b", "children /a", "set /a")
 
@@ -73,15 +74,20 @@ func TestSetWatches(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
-	p.mustSucceed(createOp("/same", 0), createOp("/set", 0), createOp("/gone", 0), createOp("/members", 0), createOp("/members/a", tree.Ephemeral))
+	p.mustSucceed(createOp("/same", 0), createOp("/set", 0), createOp("/gone", 0), createOp("/members", 0),
+		createOp("/members/a", tree.Ephemeral))
 	w.expectEvents()
 	seen := int64(w.zxid)
 	p.mustSucceed(setDataOp("/set", "", -1), deleteOp("/gone"), createOp("/new", 0), []any{opClose})
-	again := []any{opSetWatches2, seen, []string{"/same", "/set", "/gone"}, []string{"/new", "/later"}, []string{"/members", "/same"}, []string{"/set"}, []string{"/new"}}
+	again := []any{
+		opSetWatches2, seen, []string{"/same", "/set", "/gone"}, []string{"/new", "/later"},
+		[]string{"/members", "/same"}, []string{"/set"}, []string{"/new"},
+	}
 	w = sendConnect(t, n, w.connectRequest)
 	w.mustSucceed(again)
 	w.expectEvents("set /set", "deleted /gone", "created /new", "children /members")
-	w.mustSucceed(createOp("/later", 0), createOp("/same/a", 0), setDataOp("/same", "", -1), setDataOp("/set", "", -1), createOp("/new/a", 0))
+	w.mustSucceed(createOp("/later", 0), createOp("/same/a", 0), setDataOp("/same", "", -1),
+		setDataOp("/set", "", -1), createOp("/new/a", 0))
 	w.expectEvents("created /later", "children /same", "set /same", "set /set", "created /new/a")
 
 	// Without the history, a watch of children may have missed something.
@@ -112,7 +118,9 @@ func TestManyWatches(t *testing.T) {
 	p.mustSucceed(createOp("/0", 0), createOp(fmt.Sprint("/", watch.MaxWatches), 0))
 	p.expectEvents("created /0", fmt.Sprint("created /", watch.MaxWatches))
 	p.mustSucceed([]any{opClose})
-	poll.Eventually(t, "the watches to end", func() bool { return strings.Contains(sendFourLetterCommand(t, n, "mntr"), "zk_watch_count\t0\n") })
+	poll.Eventually(t, "the watches to end", func() bool {
+		return strings.Contains(sendFourLetterCommand(t, n, "mntr"), "zk_watch_count\t0\n")
+	})
 }
 
 // TestWatchLimit checks that the watch past the limit ends the connection without a response, and leaves the session.
@@ -205,7 +213,9 @@ func TestChildWatchAfterAddAuth(t *testing.T) {
 func TestOutdatedACLHidesNoEvent(t *testing.T) {
 	ws := newWatches(&conn{cellClient: cellClient{server: &server{}}})
 	closed := znode.ACL{{Perms: znode.Write, Scheme: znode.World, ID: "anyone"}}
-	if err := errors.Join(ws.add(watchKey{"/a", childWatch}, 3, nil), ws.trigger(&znodeChange{revision: 2, path: "/a", acl: closed, dataSet: true})); err != nil {
+	err := errors.Join(ws.add(watchKey{"/a", childWatch}, 3, nil),
+		ws.trigger(&znodeChange{revision: 2, path: "/a", acl: closed, dataSet: true}))
+	if err != nil {
 		t.Fatal(err)
 	}
 	if acl := ws.paths["/a"].denyingACL; acl != nil {

@@ -11,7 +11,7 @@ import (
 
 // addWatch serves an addWatch request, which sets a persistent or a persistent recursive watch.
 func (ws *connWatches) addWatch(q *request) error {
-	if !znode.Valid(q.path) || q.watchType != 0 && q.watchType != 1 {
+	if !znode.Valid(q.path) || (q.watchType != 0 && q.watchType != 1) {
 		return tree.BadArguments
 	}
 	list := []watchKey{{q.path, persistentWatch + watchMode(q.watchType)}}
@@ -71,7 +71,8 @@ func (ws *connWatches) removeWatches(q *request) error {
 	code := tree.NoWatcher
 	for _, m := range watcherTypes[q.watchType] {
 		if k := (watchKey{q.path, m}); ws.has(k) {
-			if code = tree.OK; q.op == opRemoveWatches {
+			code = tree.OK
+			if q.op == opRemoveWatches {
 				ws.remove(k)
 			}
 		}
@@ -93,7 +94,13 @@ const (
 // has missed its event.
 func (ws *connWatches) setWatches(q *request) error {
 	for list, paths := range q.watchedPaths {
-		m := [...]watchMode{dataList: dataWatch, existList: dataWatch, childList: childWatch, persistentList: persistentWatch, recursiveList: recursiveWatch}[list]
+		m := [...]watchMode{
+			dataList:       dataWatch,
+			existList:      dataWatch,
+			childList:      childWatch,
+			persistentList: persistentWatch,
+			recursiveList:  recursiveWatch,
+		}[list]
 		var keys []watchKey
 		for _, path := range paths {
 			if znode.Valid(path) {
@@ -122,7 +129,8 @@ func (ws *connWatches) restoreWatches(list int, keys []watchKey, seen uint64) er
 		newest = max(newest, revision)
 	}
 	if list == childList && seen != newest {
-		ws.fireForDeletedChildren(slices.DeleteFunc(slices.Clone(keys), func(k watchKey) bool { return !ws.has(k) || znode.InSystem(k.path) }), seen, newest)
+		ws.fireForDeletedChildren(slices.DeleteFunc(slices.Clone(keys),
+			func(k watchKey) bool { return !ws.has(k) || znode.InSystem(k.path) }), seen, newest)
 	}
 	return ws.deliverUpTo(newest)
 }

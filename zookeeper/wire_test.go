@@ -193,8 +193,17 @@ func (p *rawClient) expectRejected(q []any, want tree.Code) {
 
 func decodeStat(r *jute.Reader) tree.Stat {
 	return tree.Stat{
-		Czxid: uint64(r.Long()), Mzxid: uint64(r.Long()), Ctime: r.Long(), Mtime: r.Long(), Version: r.Int(), Cversion: r.Int(), Aversion: r.Int(),
-		Owner: uint64(r.Long()), Length: r.Int(), Children: r.Int(), Pzxid: uint64(r.Long()),
+		Czxid:    uint64(r.Long()),
+		Mzxid:    uint64(r.Long()),
+		Ctime:    r.Long(),
+		Mtime:    r.Long(),
+		Version:  r.Int(),
+		Cversion: r.Int(),
+		Aversion: r.Int(),
+		Owner:    uint64(r.Long()),
+		Length:   r.Int(),
+		Children: r.Int(),
+		Pzxid:    uint64(r.Long()),
 	}
 }
 
@@ -215,7 +224,8 @@ func (p *rawClient) znodeExists(path string) bool {
 // expectEvents checks the events for all writes that have been acknowledged so far, to any client.
 func (p *rawClient) expectEvents(want ...string) {
 	p.t.Helper()
-	if p.mustSucceed([]any{opSync, "/"}); !slices.Equal(p.events, want) {
+	p.mustSucceed([]any{opSync, "/"})
+	if !slices.Equal(p.events, want) {
 		p.t.Fatalf("events %q, want %q", p.events, want)
 	}
 	p.events = nil

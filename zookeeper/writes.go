@@ -98,7 +98,8 @@ func (c *conn) serveWrites(group []*request) (served int, err error) {
 				return served, err
 			}
 			c.respondToWrite(group[served], outcomes[0])
-			if served++; served == len(group) {
+			served++
+			if served == len(group) {
 				return served, nil
 			}
 			draft, outcomes = planWrites(view, by, group[served:])
@@ -147,7 +148,7 @@ func (c *conn) waitForReservations(q *api.TxnRequest, a *writeRetryState) (waite
 	a.waitedForReservations = true
 	defer c.netConn.NoteWait(time.Now()) // a long wait counts as a stall, after which the writes of a disconnected client are dropped
 	for _, r := range c.reservations.blockingReservations(q, func(revision uint64) bool {
-		return revision == c.lastReservation || a.reservation != 0 && revision >= a.reservation
+		return revision == c.lastReservation || (a.reservation != 0 && revision >= a.reservation)
 	}) {
 		c.touchSession()
 		if err := r.wait(c.ctx); err != nil {
@@ -197,7 +198,8 @@ func planWrites(view *tree.View, by tree.Writer, list []*request) (*tree.Draft, 
 		o := &outcomes[n]
 		for i := range q.writes {
 			var r *tree.Result
-			if r, o.code = draft.Apply(&q.writes[i].Op); o.code != tree.OK && n == 0 {
+			r, o.code = draft.Apply(&q.writes[i].Op)
+			if o.code != tree.OK && n == 0 {
 				return draft, outcomes[:1]
 			} else if o.code != tree.OK {
 				return planWrites(view, by, list[:n])
@@ -252,7 +254,8 @@ func (c *conn) logUnsupportedACL(acl znode.ACL) {
 	if slices.ContainsFunc(acl, func(e znode.Entry) bool {
 		return e.Scheme != znode.World && e.Scheme != znode.Digest && e.Scheme != znode.Auth
 	}) {
-		c.warn(errors.New("only the schemes world, auth and digest are supported; for Conch's own access control, see conch auth"), "rejected a ZooKeeper ACL")
+		c.warn(errors.New("only the schemes world, auth and digest are supported; for Conch's own access control, see conch auth"),
+			"rejected a ZooKeeper ACL")
 	}
 }
 

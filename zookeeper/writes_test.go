@@ -17,25 +17,33 @@ func TestNodes(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
 	p := openSession(t, n)
-	p.mustSucceed(createOp("/a", tree.Persistent), []any{opCreate, "/a/none", []byte(nil), znode.Open(), 0}, createOp("/a/e", tree.Ephemeral))
+	p.mustSucceed(createOp("/a", tree.Persistent), []any{opCreate, "/a/none", []byte(nil), znode.Open(), 0},
+		createOp("/a/e", tree.Ephemeral))
 	for _, c := range []struct {
 		q    []any
 		want tree.Code
 	}{
 		{createOp("/a", 0), tree.NodeExists}, {createOp("/", 0), tree.NodeExists}, {createOp("/zookeeper", 0), tree.NodeExists},
-		{createOp("/b/c", 0), tree.NoNode}, {createOp("/a/e/f", 0), tree.NoChildrenForEphemerals}, {createOp("/zookeeper/quota/a", 0), tree.NoAuth},
-		{createOp("/a/", 0), tree.BadArguments}, {createOp("a", 0), tree.BadArguments}, {createOp("", 0), tree.BadArguments}, {createOp("/a//b", 0), tree.BadArguments},
-		{createOp("/a/..", 0), tree.BadArguments}, {createOp("/a/\xff", 0), tree.BadArguments}, {createOp("/"+strings.Repeat("x", znode.MaxPath), 0), tree.BadArguments},
+		{createOp("/b/c", 0), tree.NoNode}, {createOp("/a/e/f", 0), tree.NoChildrenForEphemerals},
+		{createOp("/zookeeper/quota/a", 0), tree.NoAuth},
+		{createOp("/a/", 0), tree.BadArguments}, {createOp("a", 0), tree.BadArguments},
+		{createOp("", 0), tree.BadArguments}, {createOp("/a//b", 0), tree.BadArguments},
+		{createOp("/a/..", 0), tree.BadArguments}, {createOp("/a/\xff", 0), tree.BadArguments},
+		{createOp("/"+strings.Repeat("x", znode.MaxPath), 0), tree.BadArguments},
 		{createOp("/b", 7), tree.BadArguments}, {createOp("/b", tree.WithTTL), tree.BadArguments},
-		{[]any{opCreate, "/b", "", znode.ACL{}, 0}, tree.InvalidACL}, {[]any{opCreate, "/b", "", znode.ACL{{Perms: 1, Scheme: "sasl", ID: "x"}}, 0}, tree.InvalidACL},
-		{deleteOp("/a"), tree.NotEmpty}, {deleteOp("/"), tree.BadArguments}, {deleteOp("/b"), tree.NoNode}, {[]any{opDelete, "/a/e", 1}, tree.BadVersion},
-		{setDataOp("/a", "", 1), tree.BadVersion}, {setDataOp("/b", "", -1), tree.NoNode}, {setDataOp("/zookeeper/config", "", -1), tree.NoAuth},
+		{[]any{opCreate, "/b", "", znode.ACL{}, 0}, tree.InvalidACL},
+		{[]any{opCreate, "/b", "", znode.ACL{{Perms: 1, Scheme: "sasl", ID: "x"}}, 0}, tree.InvalidACL},
+		{deleteOp("/a"), tree.NotEmpty}, {deleteOp("/"), tree.BadArguments}, {deleteOp("/b"), tree.NoNode},
+		{[]any{opDelete, "/a/e", 1}, tree.BadVersion},
+		{setDataOp("/a", "", 1), tree.BadVersion}, {setDataOp("/b", "", -1), tree.NoNode},
+		{setDataOp("/zookeeper/config", "", -1), tree.NoAuth},
 		{readPathOp(opGetData, "/a/", true), tree.NoNode}, {[]any{opCreate, "/short"}, tree.MarshallingError},
 		{[]any{opReconfig}, tree.Unimplemented}, {[]any{opSASL}, tree.Unimplemented}, {[]any{opcode(999)}, tree.Unimplemented},
 	} {
 		p.expectRejected(c.q, c.want)
 	}
-	if none, empty := p.mustSucceed(readPathOp(opGetData, "/a/none", false)).Bytes(), p.mustSucceed(readPathOp(opGetData, "/a", false)).Bytes(); none != nil || empty == nil {
+	none, empty := p.mustSucceed(readPathOp(opGetData, "/a/none", false)).Bytes(), p.mustSucceed(readPathOp(opGetData, "/a", false)).Bytes()
+	if none != nil || empty == nil {
 		t.Errorf("no data is %#v, and empty data %#v", none, empty)
 	}
 	if got := p.mustSucceed(createOp("/a/", tree.Sequential)).Text(); got != "/a/0000000002" {
@@ -44,24 +52,30 @@ func TestNodes(t *testing.T) {
 	p.mustSucceed(deleteOp("/a/none"))
 	pzxid := p.zxid
 	s := decodeStat(p.mustSucceed(setDataOp("/a", "data", 0)))
-	if s != p.statZnode("/a") || s.Version != 1 || s.Cversion != 4 || s.Children != 2 || s.Length != 4 || s.Pzxid != pzxid || s.Mzxid != p.zxid || s.Ctime == 0 {
+	if s != p.statZnode("/a") || s.Version != 1 || s.Cversion != 4 || s.Children != 2 || s.Length != 4 ||
+		s.Pzxid != pzxid || s.Mzxid != p.zxid || s.Ctime == 0 {
 		t.Errorf("%+v, and read %+v", s, p.statZnode("/a"))
 	}
 	s.Aversion++
 	if got := decodeStat(p.mustSucceed([]any{opSetACL, "/a", znode.Open(), 0})); got != s || p.statZnode("/a") != s {
 		t.Errorf("a new ACL changes more than its version: %+v, want %+v", got, s)
 	}
-	if got := p.mustSucceed([]any{opGetEphemerals, "/a"}).Texts(); !slices.Equal(got, []string{"/a/e"}) || p.statZnode("/a/e").Owner != p.session {
+	got := p.mustSucceed([]any{opGetEphemerals, "/a"}).Texts()
+	if !slices.Equal(got, []string{"/a/e"}) || p.statZnode("/a/e").Owner != p.session {
 		t.Errorf("ephemeral nodes %q, of %d", got, p.statZnode("/a/e").Owner)
 	}
 	if all := p.mustSucceed([]any{opGetAllChildrenNumber, "/"}).Int(); all != 6 {
 		t.Errorf("%d nodes are below the root", all)
 	}
-	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("zk//plain"), Value: []byte("x\ny")}}}}})
-	if got := p.mustSucceed(readPathOp(opGetData, "/plain", false)).Text(); got != "x\ny" || decodeStat(p.mustSucceed(setDataOp("/plain", "z", -1))).Version != 1 {
+	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
+		Success: []*api.Op{{Op: &api.Op_Put{Put: &api.PutOp{Key: []byte("zk//plain"), Value: []byte("x\ny")}}}},
+	})
+	if got := p.mustSucceed(readPathOp(opGetData, "/plain", false)).Text(); got != "x\ny" ||
+		decodeStat(p.mustSucceed(setDataOp("/plain", "z", -1))).Version != 1 {
 		t.Errorf("a key of another API is %q", got)
 	}
-	if got := p.mustSucceed(setDataOp("/", "root", 0), readPathOp(opGetChildren, "/", false)).Texts(); !slices.Equal(got, []string{"a", "plain", "zookeeper"}) || p.statZnode("/").Version != 1 {
+	if got := p.mustSucceed(setDataOp("/", "root", 0), readPathOp(opGetChildren, "/", false)).
+		Texts(); !slices.Equal(got, []string{"a", "plain", "zookeeper"}) || p.statZnode("/").Version != 1 {
 		t.Errorf("the root has %q: %+v", got, p.statZnode("/"))
 	}
 }
@@ -70,7 +84,8 @@ func TestNodes(t *testing.T) {
 func TestWritesSentAhead(t *testing.T) {
 	t.Parallel()
 	p := openSession(t, startNode(t))
-	p.sendRequests(createOp("/q", 0), createOp("/q/a", 0), createOp("/q/a", 0), createOp("/x/y", 0), setDataOp("/q/a", "1", 0), setDataOp("/q/a", "2", 0), readPathOp(opGetData, "/q/a", false), deleteOp("/q/a"))
+	p.sendRequests(createOp("/q", 0), createOp("/q/a", 0), createOp("/q/a", 0), createOp("/x/y", 0),
+		setDataOp("/q/a", "1", 0), setDataOp("/q/a", "2", 0), readPathOp(opGetData, "/q/a", false), deleteOp("/q/a"))
 	for _, want := range []tree.Code{tree.OK, tree.OK, tree.NodeExists, tree.NoNode, tree.OK, tree.BadVersion} {
 		p.expectResponse(want)
 	}
@@ -131,11 +146,15 @@ func TestMulti(t *testing.T) {
 		}
 		return list
 	}
-	if got := codes(createOp("/m", 0), []any{opCheck, "/m", 1}, deleteOp("/m")); !slices.Equal(got, []tree.Code{tree.OK, tree.BadVersion, tree.NotTried}) || p.znodeExists("/m") {
+	got := codes(createOp("/m", 0), []any{opCheck, "/m", 1}, deleteOp("/m"))
+	if !slices.Equal(got, []tree.Code{tree.OK, tree.BadVersion, tree.NotTried}) || p.znodeExists("/m") {
 		t.Errorf("a multi that fails: %d", got)
 	}
 	// A node that comes and goes is counted, and a sequential one can be named by a later operation.
-	if got := codes(createOp("/m", 0), createOp("/m/a", 0), deleteOp("/m/a"), createOp("/m/s", tree.Sequential), setDataOp("/m/s0000000001", "x", 0), setDataOp("/m", "y", 0), setDataOp("/m", "z", 1)); got != nil {
+	if got := codes(
+		createOp("/m", 0), createOp("/m/a", 0), deleteOp("/m/a"), createOp("/m/s", tree.Sequential),
+		setDataOp("/m/s0000000001", "x", 0), setDataOp("/m", "y", 0), setDataOp("/m", "z", 1),
+	); got != nil {
 		t.Fatal(got)
 	}
 	if s := p.statZnode("/m"); s.Version != 2 || s.Cversion != 3 || s.Children != 1 || p.statZnode("/m/s0000000001").Version != 1 {
@@ -145,7 +164,8 @@ func TestMulti(t *testing.T) {
 	codes(deleteOp("/m/s0000000001"), deleteOp("/m"), createOp("/m", 0), createOp("/m/s", tree.Sequential))
 	born := p.zxid
 	w.expectEvents("deleted /m/s0000000001", "deleted /m", "created /m", "created /m/s0000000000")
-	if s := decodeStat(p.mustSucceed(setDataOp("/m", "", -1))); s != p.statZnode("/m") || s.Czxid != born || s.Version != 1 || s.Cversion != 1 {
+	s := decodeStat(p.mustSucceed(setDataOp("/m", "", -1)))
+	if s != p.statZnode("/m") || s.Czxid != born || s.Version != 1 || s.Cversion != 1 {
 		t.Errorf("a node that was created anew in revision %d: %+v", born, p.statZnode("/m"))
 	}
 	p.mustSucceed(createOp("/m/s0000000002", 0))
@@ -156,7 +176,8 @@ func TestMulti(t *testing.T) {
 	p.mustSucceed(multiOp(opMulti), multiOp(opMulti, []any{opCheck, "/m", 1}))
 
 	r := p.mustSucceed(multiOp(opMultiRead, readPathOp(opGetChildren, "/m", false), readPathOp(opGetData, "/none", false)))
-	if _, _, _, names := r.Int(), r.Bool(), r.Int(), r.Texts(); len(names) != 2 || opcode(r.Int()) != opError || r.Bool() || tree.Code(r.Int()) != tree.NoNode {
+	_, _, _, names := r.Int(), r.Bool(), r.Int(), r.Texts()
+	if len(names) != 2 || opcode(r.Int()) != opError || r.Bool() || tree.Code(r.Int()) != tree.NoNode {
 		t.Errorf("a multiRead has the children %q, and not the missing node", names)
 	}
 }
@@ -173,7 +194,8 @@ func TestBounds(t *testing.T) {
 	}
 	p.mustSucceed(multiOp(opMulti, creates...))
 	p.expectRejected(multiOp(opMulti, append(deletes, deleteOp("/many"))...), tree.BadArguments)
-	if p.mustSucceed(multiOp(opMulti, deletes...)); p.statZnode("/many").Children != 0 {
+	p.mustSucceed(multiOp(opMulti, deletes...))
+	if p.statZnode("/many").Children != 0 {
 		t.Errorf("%+v", p.statZnode("/many"))
 	}
 	for range 4 { // their names are more than a transaction returns
@@ -200,10 +222,12 @@ func TestContainersAndTTLs(t *testing.T) {
 	t.Parallel()
 	p := openSession(t, startNode(t))
 	ttl := func(path string, ms int64) []any { return []any{opCreateTTL, path, "", znode.Open(), tree.WithTTL, ms} }
-	p.mustSucceed(createOp("/unused", tree.Container), createOp("/used", tree.Container), createOp("/used/a", 0), ttl("/long", 3_600_000), multiOp(opMulti, ttl("/parent", 1), createOp("/parent/a", 0)))
+	p.mustSucceed(createOp("/unused", tree.Container), createOp("/used", tree.Container), createOp("/used/a", 0),
+		ttl("/long", 3_600_000), multiOp(opMulti, ttl("/parent", 1), createOp("/parent/a", 0)))
 	p.mustSucceed(createOp("/emptied", tree.Container), createOp("/emptied/a", 0), deleteOp("/emptied/a"), ttl("/short", 1))
 	poll.Eventually(t, "the nodes that are due to go", func() bool { return !p.znodeExists("/emptied") && !p.znodeExists("/short") })
-	if got := p.mustSucceed(readPathOp(opGetChildren, "/", false)).Texts(); !slices.Equal(got, []string{"long", "parent", "unused", "used", "zookeeper"}) {
+	got := p.mustSucceed(readPathOp(opGetChildren, "/", false)).Texts()
+	if !slices.Equal(got, []string{"long", "parent", "unused", "used", "zookeeper"}) {
 		t.Errorf("%q are left", got)
 	}
 }

@@ -63,7 +63,8 @@ func (s *System) Prepare(ctx context.Context, cache string) error {
 		return fmt.Errorf("%s version: %w", path, err)
 	}
 	s.source = sourceDir(ctx)
-	s.binary, s.version = path, strings.TrimSpace(string(out))+", "+describeBuild(ctx, path, s.source, s.Program != "" || os.Getenv(cluster.BinaryVariable) != "")
+	s.binary, s.version = path,
+		strings.TrimSpace(string(out))+", "+describeBuild(ctx, path, s.source, s.Program != "" || os.Getenv(cluster.BinaryVariable) != "")
 	return nil
 }
 
@@ -81,15 +82,33 @@ func (s *System) Settings() []string {
 func (s *System) Recipes() []system.Recipe {
 	if s.Program != "" {
 		return []system.Recipe{
-			recipeOneConnection:  {Name: "other build", How: "the same clients against the program of -other", Queue: true, Many: true},
-			recipeConnectionEach: {Name: "other build, a connection each", How: "the same with a connection for each client", Queue: true, Reconnects: true, Like: system.ConnectionEach},
+			recipeOneConnection: {Name: "other build", How: "the same clients against the program of -other", Queue: true, Many: true},
+			recipeConnectionEach: {
+				Name:       "other build, a connection each",
+				How:        "the same with a connection for each client",
+				Queue:      true,
+				Reconnects: true,
+				Like:       system.ConnectionEach,
+			},
 		}
 	}
 	return []system.Recipe{
-		recipeOneConnection:  {Name: "Conch", How: "a session for each client, all over one connection; Session.Lock, Lock.Unlock", Queue: true, Many: true},
-		recipeConnectionEach: {Name: system.ConnectionEach, How: "the same with a connection for each client", Queue: true, Reconnects: true},
-		recipeIgnoreLeader: {Name: "Conch, IgnoreLeader", How: "a connection for each client, spread evenly over the nodes with Config.IgnoreLeader",
-			Queue: true, Like: system.ConnectionEach, OnlyWorkload: "cycles"},
+		recipeOneConnection: {
+			Name:  "Conch",
+			How:   "a session for each client, all over one connection; Session.Lock, Lock.Unlock",
+			Queue: true,
+			Many:  true,
+		},
+		recipeConnectionEach: {
+			Name:       system.ConnectionEach,
+			How:        "the same with a connection for each client",
+			Queue:      true,
+			Reconnects: true,
+		},
+		recipeIgnoreLeader: {
+			Name: "Conch, IgnoreLeader", How: "a connection for each client, spread evenly over the nodes with Config.IgnoreLeader",
+			Queue: true, Like: system.ConnectionEach, OnlyWorkload: "cycles",
+		},
 	}
 }
 

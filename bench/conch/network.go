@@ -86,10 +86,12 @@ func (s *System) Programs() []system.Program {
 		return programs
 	}
 	if python, err := exec.LookPath("python3"); err == nil {
-		programs = append(programs, scriptProgram("Python client", python, "-B", "-c", pythonScript, filepath.Join(s.source, "clients", "python", "conch.py")))
+		programs = append(programs,
+			scriptProgram("Python client", python, "-B", "-c", pythonScript, filepath.Join(s.source, "clients", "python", "conch.py")))
 	}
 	if node, err := exec.LookPath("node"); err == nil {
-		programs = append(programs, scriptProgram("Node client", node, "--input-type=module", "-e", nodeScript, filepath.Join(s.source, "clients", "node", "conch.mjs")))
+		programs = append(programs, scriptProgram("Node client", node, "--input-type=module", "-e", nodeScript,
+			filepath.Join(s.source, "clients", "node", "conch.mjs")))
 	}
 	return programs
 }

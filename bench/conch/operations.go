@@ -50,7 +50,8 @@ func (c *servers) readWebUIStream(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.endpoints[leader]+"/page/stream", strings.NewReader(`{"view":"locks"}`))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.endpoints[leader]+"/page/stream",
+		strings.NewReader(`{"view":"locks"}`))
 	if err != nil {
 		return err
 	}

@@ -80,9 +80,18 @@ func (s *System) Settings() []string {
 // Recipes returns etcd's own lock recipe and the cheapest correct recipe.
 func (s *System) Recipes() []system.Recipe {
 	return []system.Recipe{
-		recipeMutex: {Name: "etcd", How: "concurrency.Session and concurrency.Mutex, a connection each; reads and writes over a connection each", Queue: true, API: true, Like: system.ConnectionEach},
-		recipeTransaction: {Name: "etcd, cheapest", How: "a lease for each client; one transaction creates the key with it if absent, one deletes it if it is still the own; " +
-			"all over one client, reads and writes too; no queue"},
+		recipeMutex: {
+			Name:  "etcd",
+			How:   "concurrency.Session and concurrency.Mutex, a connection each; reads and writes over a connection each",
+			Queue: true,
+			API:   true,
+			Like:  system.ConnectionEach,
+		},
+		recipeTransaction: {
+			Name: "etcd, cheapest",
+			How: "a lease for each client; one transaction creates the key with it if absent, one deletes it if it is still the own; " +
+				"all over one client, reads and writes too; no queue",
+		},
 	}
 }
 

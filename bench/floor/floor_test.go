@@ -48,7 +48,8 @@ func TestQuorum(t *testing.T) {
 	// A floor of which a part is broken is none: it ends when the leader notices.
 	cluster.Servers()[0].Kill()
 	for err == nil {
-		if _, err = f.Clients[0].Lock(ctx, ""); ctx.Err() != nil {
+		_, err = f.Clients[0].Lock(ctx, "")
+		if ctx.Err() != nil {
 			t.Fatal("it goes on committing after a part of it broke")
 		}
 	}

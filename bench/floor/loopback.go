@@ -35,7 +35,10 @@ func Loopback(length time.Duration) ([]time.Duration, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { conn.Close(); <-echoed }()
+	defer func() {
+		conn.Close()
+		<-echoed
+	}()
 	buf := make([]byte, 64)
 	return timeRepeatedly(length, func() error {
 		if _, err := conn.Write(buf); err != nil {

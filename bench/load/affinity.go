@@ -34,7 +34,8 @@ func Affinity(ctx context.Context, t Timing, cluster system.Cluster, clients []s
 	n, work := len(clients), "the same lock again, 1 client"
 	names := []string{"usual"}
 	if n > 1 {
-		work, names = fmt.Sprintf("%s locks, 99 %% by their usual client, %s", table.Whole(affinityNames), formatCount(n, "client")), make([]string, affinityNames)
+		work, names = fmt.Sprintf("%s locks, 99 %% by their usual client, %s",
+			table.Whole(affinityNames), formatCount(n, "client")), make([]string, affinityNames)
 		for i := range names {
 			names[i] = fmt.Sprint("usual-", i)
 		}
@@ -109,7 +110,8 @@ func Resting(ctx context.Context, t Timing, cluster system.Cluster, clients []sy
 		return nil, err
 	}
 	const work = "a lock that rests with its usual client"
-	return append(latencySamples(work, "acquire by another client", w.latencies), latencySamples(work, "acquire of an unused lock", w.otherLatencies)...), nil
+	return append(latencySamples(work, "acquire by another client", w.latencies),
+		latencySamples(work, "acquire of an unused lock", w.otherLatencies)...), nil
 }
 
 // latencySamples returns the median, the 99th percentile and the maximum of sorted latencies.

@@ -25,7 +25,8 @@ func APICalls(ctx context.Context, t Timing, cluster system.Cluster, clients []s
 	}
 	calls := make([][]system.Call, len(callers))
 	for i, caller := range callers {
-		if calls[i], err = caller.Calls(ctx, i); err != nil {
+		calls[i], err = caller.Calls(ctx, i)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -120,11 +121,12 @@ func Leases(ctx context.Context, cluster system.Cluster, clients []system.Client
 			return leasers[i].RevokeLease(ctx, ids[i][lease])
 		})
 	}
-	return runPhases(ctx, cluster, len(clients), "leases", fmt.Sprintf("%s with %d keys each", formatCount(n, "lease"), keysPerLease), []phase{
-		{"leases granted", n, grant},
-		{"keep-alives", n * renewalsPerLease, renew},
-		{"leases revoked", n, revoke},
-	})
+	return runPhases(ctx, cluster, len(clients), "leases",
+		fmt.Sprintf("%s with %d keys each", formatCount(n, "lease"), keysPerLease), []phase{
+			{"leases granted", n, grant},
+			{"keep-alives", n * renewalsPerLease, renew},
+			{"leases revoked", n, revoke},
+		})
 }
 
 // phase is a fixed amount of work that all clients do together.
@@ -165,7 +167,8 @@ func clientsAs[T any](clients []system.Client) ([]T, error) {
 	converted := make([]T, len(clients))
 	for i, c := range clients {
 		var ok bool
-		if converted[i], ok = c.(T); !ok {
+		converted[i], ok = c.(T)
+		if !ok {
 			return nil, system.ErrNotOffered
 		}
 	}

@@ -43,7 +43,10 @@ func (c *Crowd) Run(ctx context.Context, t Timing) ([]table.Sample, error) {
 	}
 	c.state = state
 	err := c.measureDuring(ctx, "nothing", func(ctx context.Context) error { return sleepOrFail(ctx, t.Length, nil) })
-	for _, part := range []func(context.Context, Timing) error{c.measureOpenSessions, c.measureLargeSessionClose, c.measureWebUI, c.measureSharedLock, c.measureManyConnections, c.measureMassSessionClose} {
+	for _, part := range []func(context.Context, Timing) error{
+		c.measureOpenSessions, c.measureLargeSessionClose, c.measureWebUI, c.measureSharedLock,
+		c.measureManyConnections, c.measureMassSessionClose,
+	} {
 		if err == nil {
 			err = part(ctx, t)
 		}
@@ -157,7 +160,8 @@ func (c *Crowd) measureWebUI(ctx context.Context, t Timing) error {
 	}
 	err = acquireAndHold(ctx, fleet.Clients, c.Locks/10)
 	if err == nil {
-		work := fmt.Sprintf("%s of the page show %s, and %s change each second", formatCount(webUITabs, "tab"), formatCount(c.Locks/10, "lock"), table.Whole(webUIChangesPerSecond))
+		work := fmt.Sprintf("%s of the page show %s, and %s change each second",
+			formatCount(webUITabs, "tab"), formatCount(c.Locks/10, "lock"), table.Whole(webUIChangesPerSecond))
 		err = c.measureDuring(ctx, work, func(ctx context.Context) error {
 			open, stop := context.WithTimeout(ctx, t.Length)
 			defer stop()
@@ -165,7 +169,8 @@ func (c *Crowd) measureWebUI(ctx context.Context, t Timing) error {
 				if i >= workers {
 					return c.state.Show(open)
 				}
-				return cycleLockPeriodically(ctx, open.Done(), fleet.Clients[i], fmt.Sprint("changing/", i), 2*workers*time.Second/webUIChangesPerSecond)
+				return cycleLockPeriodically(ctx, open.Done(), fleet.Clients[i], fmt.Sprint("changing/", i),
+					2*workers*time.Second/webUIChangesPerSecond)
 			})
 		})
 	}
@@ -213,18 +218,19 @@ func (c *Crowd) measureSharedLock(ctx context.Context, t Timing) error {
 	if err != nil {
 		return err
 	}
-	return c.measureDuring(ctx, fmt.Sprintf("%s hold a lock, another takes and releases it", formatCount(bulkSessions, "session")), func(ctx context.Context) error {
-		for end := time.Now().Add(t.Length); time.Now().Before(end); {
-			unlock, err := share(ctx, bulkSessions)
-			if err == nil {
-				err = unlock(ctx)
+	return c.measureDuring(ctx, fmt.Sprintf("%s hold a lock, another takes and releases it", formatCount(bulkSessions, "session")),
+		func(ctx context.Context) error {
+			for end := time.Now().Add(t.Length); time.Now().Before(end); {
+				unlock, err := share(ctx, bulkSessions)
+				if err == nil {
+					err = unlock(ctx)
+				}
+				if err != nil {
+					return err
+				}
 			}
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
+			return nil
+		})
 }
 
 // measureManyConnections has clients with a connection each acquire and release locks.
@@ -254,7 +260,8 @@ func (c *Crowd) measureMassSessionClose(ctx context.Context, _ Timing) error {
 		fleet.Close()
 		return err
 	}
-	return c.measureDuring(ctx, fmt.Sprintf("%s with %s end", formatCount(bulkSessions, "session"), formatCount(c.Locks, "lock")), c.closeSessionsFunc(fleet))
+	return c.measureDuring(ctx, fmt.Sprintf("%s with %s end", formatCount(bulkSessions, "session"), formatCount(c.Locks, "lock")),
+		c.closeSessionsFunc(fleet))
 }
 
 // closeSessionsFunc returns a function that closes the sessions of a fleet, and waits until all their locks are free.

@@ -19,7 +19,10 @@ func startLatencyProbe(t *testing.T, client system.Client) func(context.Context)
 		load.Onlook(ctx, []system.Client{client}, requests)
 		close(over)
 	}()
-	t.Cleanup(func() { cancel(); <-over })
+	t.Cleanup(func() {
+		cancel()
+		<-over
+	})
 	return func(context.Context) (load.Waits, error) {
 		answer := make(chan load.Waits, 1)
 		requests <- answer
@@ -36,7 +39,8 @@ type blockingClient struct {
 
 func (c *blockingClient) Lock(context.Context, string) (func(context.Context) error, error) {
 	c.mu.Lock()
-	if c.left--; c.left == 0 {
+	c.left--
+	if c.left == 0 {
 		close(c.free)
 	}
 	c.mu.Unlock()
@@ -56,7 +60,8 @@ func TestOnlookerGoesOn(t *testing.T) {
 	w, err := load.Waits{}, error(nil)
 	waits = startLatencyProbe(t, &failingClient{})
 	for w.Failed == "" {
-		if w, err = waits(t.Context()); err != nil {
+		w, err = waits(t.Context())
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -68,7 +73,14 @@ func TestOnlookerGoesOn(t *testing.T) {
 func TestCrowd(t *testing.T) {
 	ctx, sys, cluster, clients := startMemorySystem(t, 0, 1)
 	dial := func(ctx context.Context, n int) (*system.Fleet, error) { return sys.Dial(ctx, nil, 0, n, 0) }
-	x := load.Crowd{Cluster: cluster, Locks: 10_000, Rest: 20 * time.Millisecond, Dial: dial, DialEach: dial, Waits: startLatencyProbe(t, clients[0])}
+	x := load.Crowd{
+		Cluster:  cluster,
+		Locks:    10_000,
+		Rest:     20 * time.Millisecond,
+		Dial:     dial,
+		DialEach: dial,
+		Waits:    startLatencyProbe(t, clients[0]),
+	}
 	samples, err := x.Run(ctx, shortTiming)
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +88,7 @@ func TestCrowd(t *testing.T) {
 	works := make(map[string]bool)
 	for _, s := range samples {
 		works[s.Row.Work] = true
-		if s.Value < 0 || s.Value == 0 && strings.HasSuffix(s.Row.Work, "release locks") && s.Row.Unit != "" {
+		if s.Value < 0 || (s.Value == 0 && strings.HasSuffix(s.Row.Work, "release locks") && s.Row.Unit != "") {
 			t.Errorf("%+v", s)
 		}
 	}

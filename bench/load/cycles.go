@@ -57,7 +57,8 @@ func Background(ctx context.Context, t Timing, cluster system.Cluster, clients [
 	}
 	samples, err := Cycles(ctx, t, cluster, all)
 	for i := range samples {
-		samples[i].Row.Kind, samples[i].Row.Work = "background", "own lock, released in the background, "+formatCount(len(clients), "client")
+		samples[i].Row.Kind, samples[i].Row.Work = "background",
+			"own lock, released in the background, "+formatCount(len(clients), "client")
 	}
 	return samples, err
 }

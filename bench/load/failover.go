@@ -63,11 +63,18 @@ func FailOver(ctx context.Context, cluster system.Cluster, clients []system.Clie
 	if err == nil {
 		took, err = timeFirstWrite(ctx, begin, stores)
 	}
-	if err = errors.Join(err, recoverServer(ctx, cluster, leader, fault)); err != nil {
+	err = errors.Join(err, recoverServer(ctx, cluster, leader, fault))
+	if err != nil {
 		return nil, err
 	}
 	return []table.Sample{{
-		Row:   table.Row{Kind: "failover", Work: string(fault) + " of the leader", Measure: "to the first write acknowledged", Unit: "ms", Better: table.Less},
+		Row: table.Row{
+			Kind:    "failover",
+			Work:    string(fault) + " of the leader",
+			Measure: "to the first write acknowledged",
+			Unit:    "ms",
+			Better:  table.Less,
+		},
 		Value: toMillis(took),
 	}}, nil
 }

@@ -14,7 +14,9 @@ import (
 // Idle measures what idle sessions cost the servers. Idle opens the sessions on a cluster that has had no other load,
 // waits for one TTL, and then measures for at least another TTL. A shorter window would be unreliable, because clients
 // send their keep-alives in bursts.
-func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys system.System, recipe, sessions int, ttl time.Duration) ([]table.Sample, error) {
+func Idle(
+	ctx context.Context, length time.Duration, cluster system.Cluster, sys system.System, recipe, sessions int, ttl time.Duration,
+) ([]table.Sample, error) {
 	endpoints, err := system.LeaderFirst(ctx, cluster)
 	if err != nil {
 		return nil, err
@@ -52,7 +54,13 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 		return nil, err
 	}
 	row := func(measure, unit string, better table.Better) table.Row {
-		return table.Row{Kind: "idle", Work: fmt.Sprintf("%s idle, TTL %v", formatCount(sessions, "session"), ttl), Measure: measure, Unit: unit, Better: better}
+		return table.Row{
+			Kind:    "idle",
+			Work:    fmt.Sprintf("%s idle, TTL %v", formatCount(sessions, "session"), ttl),
+			Measure: measure,
+			Unit:    unit,
+			Better:  better,
+		}
 	}
 	used := end.since(begin)
 	percent := func(u process.Usage) float64 { return 100 * u.CPU.Seconds() / took.Seconds() }
@@ -61,8 +69,14 @@ func Idle(ctx context.Context, length time.Duration, cluster system.Cluster, sys
 		{Row: row("CPU of the leader", "% of a core", table.Less), Value: percent(used.servers[leader])},
 		{Row: row("CPU of all servers", "% of a core", table.Less), Value: percent(process.Total(used.servers))},
 		{Row: row("CPU of all clients", "% of a core", table.Less), Value: percent(used.clients)},
-		{Row: row("memory per session on the leader", "KB", table.Less), Value: perSession(end.servers[leader].Memory - before.servers[leader].Memory)},
-		{Row: row("memory per session on all servers together", "KB", table.Less), Value: perSession(end.serverMemory() - before.serverMemory())},
+		{
+			Row:   row("memory per session on the leader", "KB", table.Less),
+			Value: perSession(end.servers[leader].Memory - before.servers[leader].Memory),
+		},
+		{
+			Row:   row("memory per session on all servers together", "KB", table.Less),
+			Value: perSession(end.serverMemory() - before.serverMemory()),
+		},
 		{Row: row("memory of all servers", "MB", table.Less), Value: toMegabytes(end.serverMemory())},
 		{Row: row("opened", "1/s", table.More), Value: float64(sessions) / opened.Seconds()},
 		{Row: row("lost", "", table.Less), Value: float64(lost)},

@@ -38,7 +38,9 @@ func KV(ctx context.Context, t Timing, cluster system.Cluster, clients []system.
 	return append(reads, writes...), err
 }
 
-func measureKVOperation(ctx context.Context, t Timing, cluster system.Cluster, clients int, what string, do func(ctx context.Context, i int) error) ([]table.Sample, error) {
+func measureKVOperation(
+	ctx context.Context, t Timing, cluster system.Cluster, clients int, what string, do func(ctx context.Context, i int) error,
+) ([]table.Sample, error) {
 	w, err := runSteadyLoad(ctx, t, cluster, clients, func(ctx context.Context, i int, t *clientStats) error {
 		begin := time.Now()
 		if err := do(ctx, i); err != nil {
@@ -52,7 +54,13 @@ func measureKVOperation(ctx context.Context, t Timing, cluster system.Cluster, c
 		return nil, err
 	}
 	row := func(measure, unit string, better table.Better) table.Row {
-		return table.Row{Kind: "kv", Work: fmt.Sprintf("keys, %s, %d bytes", formatCount(clients, "client"), valueBytes), Measure: measure, Unit: unit, Better: better}
+		return table.Row{
+			Kind:    "kv",
+			Work:    fmt.Sprintf("keys, %s, %d bytes", formatCount(clients, "client"), valueBytes),
+			Measure: measure,
+			Unit:    unit,
+			Better:  better,
+		}
 	}
 	return []table.Sample{
 		{Row: row(what, "1/s", table.More), Value: w.operationsPerSecond()},

@@ -182,7 +182,8 @@ func TestObservers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	last, median := sampleValue(t, samples, "the same to the last observer, median"), sampleValue(t, samples, "resign called to the median observer knowing, median")
+	last := sampleValue(t, samples, "the same to the last observer, median")
+	median := sampleValue(t, samples, "resign called to the median observer knowing, median")
 	if median <= 0 || last < median || last > maxPlausibleMillis {
 		t.Errorf("median observer %v ms, last %v ms", median, last)
 	}

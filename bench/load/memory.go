@@ -69,7 +69,13 @@ func Memory(ctx context.Context, cluster system.Cluster, sys system.System, reci
 		if err != nil {
 			return nil, err
 		}
-		row := table.Row{Kind: "memory", Work: formatCount(total, string(item)), Measure: "memory of each, on all servers", Unit: "B", Better: table.Less}
+		row := table.Row{
+			Kind:    "memory",
+			Work:    formatCount(total, string(item)),
+			Measure: "memory of each, on all servers",
+			Unit:    "B",
+			Better:  table.Less,
+		}
 		samples = append(samples, table.Sample{Row: row, Value: float64(after.serverMemory()-before.serverMemory()) / float64(total)})
 	}
 	return samples, nil

@@ -70,7 +70,10 @@ func (n *Network) Run(ctx context.Context) ([]table.Sample, error) {
 				return samples, err
 			}
 			for i, step := range p.Steps {
-				samples = append(samples, table.Sample{Row: networkRow(p.Name+" at a follower", step, "ms"), Value: table.Quantile(times[evenDelays][i], 0.5)})
+				samples = append(samples, table.Sample{
+					Row:   networkRow(p.Name+" at a follower", step, "ms"),
+					Value: table.Quantile(times[evenDelays][i], 0.5),
+				})
 			}
 		}
 	}
@@ -103,7 +106,9 @@ func (n *Network) measureAtLeader(ctx context.Context, p system.Program, endpoin
 
 // timeProgram runs a program repeatedly, and returns the sorted times of each step for each setting of the delays. The
 // settings take turns, so that a change in the machine's speed affects all settings.
-func (n *Network) timeProgram(ctx context.Context, p system.Program, endpoint string, settings ...relay.Delays) (map[relay.Delays][][]time.Duration, error) {
+func (n *Network) timeProgram(
+	ctx context.Context, p system.Program, endpoint string, settings ...relay.Delays,
+) (map[relay.Delays][][]time.Duration, error) {
 	times := make(map[relay.Delays][][]time.Duration)
 	for _, delays := range settings {
 		times[delays] = make([][]time.Duration, len(p.Steps))
@@ -187,7 +192,13 @@ func (n *Network) handoverProgram(holder, waiter system.Client) system.Program {
 }
 
 func networkRow(client, step, unit string) table.Row {
-	return table.Row{Kind: "network", Work: fmt.Sprintf("%v on every link, %s", linkDelay, client), Measure: step, Unit: unit, Better: table.Less}
+	return table.Row{
+		Kind:    "network",
+		Work:    fmt.Sprintf("%v on every link, %s", linkDelay, client),
+		Measure: step,
+		Unit:    unit,
+		Better:  table.Less,
+	}
 }
 
 // countRoundTrips takes a step's sorted times with each setting of the delays. It returns the total round trips, and their text as

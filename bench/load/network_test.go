@@ -82,7 +82,8 @@ func TestNetworkCountsRoundTrips(t *testing.T) {
 			t.Fatalf("got the samples %+v", samples)
 		}
 		for i, w := range want {
-			if took, count := samples[2*i], samples[2*i+1]; took.Row.Measure != w.step || took.Value != w.millis || count.Text != w.roundTrips {
+			took, count := samples[2*i], samples[2*i+1]
+			if took.Row.Measure != w.step || took.Value != w.millis || count.Text != w.roundTrips {
 				t.Errorf("%s: got %v ms and %s, want %+v", took.Row.Measure, took.Value, count.Text, w)
 			}
 		}

@@ -20,7 +20,8 @@ func Observers(ctx context.Context, t Timing, clients []system.Client) ([]table.
 	electors := make([]system.Elector, len(clients))
 	for i, c := range clients {
 		var ok bool
-		if electors[i], ok = c.(system.Elector); !ok {
+		electors[i], ok = c.(system.Elector)
+		if !ok {
 			return nil, system.ErrNotOffered
 		}
 	}
@@ -128,5 +129,11 @@ const (
 )
 
 func observersRow(observers int, measure string) table.Row {
-	return table.Row{Kind: "observers", Work: "new leader, " + formatCount(observers, "observer"), Measure: measure, Unit: "ms", Better: table.Less}
+	return table.Row{
+		Kind:    "observers",
+		Work:    "new leader, " + formatCount(observers, "observer"),
+		Measure: measure,
+		Unit:    "ms",
+		Better:  table.Less,
+	}
 }

@@ -43,7 +43,10 @@ func Reconnect(ctx context.Context, cluster system.Cluster, fleet *system.Fleet,
 	}
 	work := fmt.Sprintf("SIGKILL of the leader, %s, TTL %v", formatCount(len(sessions), "separate client"), ttl)
 	sample := func(measure, unit string, value float64) table.Sample {
-		return table.Sample{Row: table.Row{Kind: "reconnect", Work: work, Measure: measure, Unit: unit, Better: table.Less, EachRound: true}, Value: value}
+		return table.Sample{
+			Row:   table.Row{Kind: "reconnect", Work: work, Measure: measure, Unit: unit, Better: table.Less, EachRound: true},
+			Value: value,
+		}
 	}
 	return []table.Sample{
 		sample("until the last client has its lock", "ms", table.Quantile(times, 1)),

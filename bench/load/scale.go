@@ -48,17 +48,28 @@ func Scale(ctx context.Context, t Timing, cluster system.Cluster, clients []syst
 		return nil, err
 	}
 	row := func(measure, unit string, better table.Better) table.Row {
-		return table.Row{Kind: "scale", Work: fmt.Sprintf("%s locks held by %s", table.Whole(locks), formatCount(len(clients), "session")), Measure: measure, Unit: unit, Better: better}
+		return table.Row{
+			Kind:    "scale",
+			Work:    fmt.Sprintf("%s locks held by %s", table.Whole(locks), formatCount(len(clients), "session")),
+			Measure: measure,
+			Unit:    unit,
+			Better:  better,
+		}
 	}
 	samples := []table.Sample{
 		{Row: row("taken", "1/s", table.More), Value: float64(locks) / took.Seconds()},
-		{Row: row("memory for a lock and server", "KB", table.Less), Value: float64(after.serverMemory()-before.serverMemory()) / 1000 / float64(locks) / float64(len(cluster.Servers()))},
+		{
+			Row:   row("memory for a lock and server", "KB", table.Less),
+			Value: float64(after.serverMemory()-before.serverMemory()) / 1000 / float64(locks) / float64(len(cluster.Servers())),
+		},
 		{Row: row("memory of all servers", "MB", table.Less), Value: toMegabytes(after.serverMemory())},
 		{Row: row("acquire of another, median, before", "ms", table.Less), Value: valueOf(empty, "acquire, median")},
 		{Row: row("acquire of another, median, then", "ms", table.Less), Value: valueOf(full, "acquire, median")},
 	}
 	samples = append(samples, snapshotRows(row, during, beside)...)
-	return append(samples, table.Sample{Row: row("restart of a killed follower, to serving", "s", table.Less), Value: restart.Seconds()}), nil
+	return append(samples, table.Sample{
+		Row: row("restart of a killed follower, to serving", "s", table.Less), Value: restart.Seconds(),
+	}), nil
 }
 
 // acquireAndHold has each client acquire the given number of locks, and does not release the locks.

@@ -78,7 +78,9 @@ type window struct {
 }
 
 // runSteadyLoad has n clients call work in a loop, and measures one window.
-func runSteadyLoad(ctx context.Context, t Timing, cluster system.Cluster, n int, work func(ctx context.Context, client int, t *clientStats) error) (window, error) {
+func runSteadyLoad(
+	ctx context.Context, t Timing, cluster system.Cluster, n int, work func(ctx context.Context, client int, t *clientStats) error,
+) (window, error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Length+drainTimeout)
 	defer cancel()
 	var phase atomic.Int32
@@ -123,7 +125,9 @@ func runSteadyLoad(ctx context.Context, t Timing, cluster system.Cluster, n int,
 
 // measureWindow advances the phases, and reads the resource usage of the window. A window in which the machine stalls is
 // extended until progressed reports the first operation.
-func measureWindow(ctx context.Context, t Timing, cluster system.Cluster, phase *atomic.Int32, progressed, failed <-chan struct{}) (window, error) {
+func measureWindow(
+	ctx context.Context, t Timing, cluster system.Cluster, phase *atomic.Int32, progressed, failed <-chan struct{},
+) (window, error) {
 	if err := sleepOrFail(ctx, t.Warmup, failed); err != nil {
 		return window{}, err
 	}
@@ -164,7 +168,8 @@ type usage struct {
 }
 
 func readUsage(cluster system.Cluster) (u usage, err error) {
-	if u.servers, err = process.Each(cluster.Servers()); err != nil {
+	u.servers, err = process.Each(cluster.Servers())
+	if err != nil {
 		return u, err
 	}
 	u.clients, err = process.Of(os.Getpid())
@@ -212,7 +217,10 @@ func (w window) cpuPerThousand(u process.Usage) float64 {
 func (w window) throughputSamples(kind, work, operation string) []table.Sample {
 	return []table.Sample{
 		{Row: table.Row{Kind: kind, Work: work, Measure: operation, Unit: "1/s", Better: table.More}, Value: w.operationsPerSecond()},
-		{Row: table.Row{Kind: kind, Work: work, Measure: operation + ", server CPU", Unit: "µs/op", Better: table.Less}, Value: 1000 * w.cpuPerThousand(w.servers)},
+		{
+			Row:   table.Row{Kind: kind, Work: work, Measure: operation + ", server CPU", Unit: "µs/op", Better: table.Less},
+			Value: 1000 * w.cpuPerThousand(w.servers),
+		},
 	}
 }
 

@@ -44,7 +44,10 @@ func (c *client) trackGrant(name string) func(context.Context) error {
 	c.held.mu.Lock()
 	defer c.held.mu.Unlock()
 	c.held.unlock = append(c.held.unlock, unlock)
-	return func(context.Context) error { unlock(); return nil }
+	return func(context.Context) error {
+		unlock()
+		return nil
+	}
 }
 
 // Share acquires a shared lock, which always succeeds immediately.

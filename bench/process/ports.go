@@ -27,7 +27,8 @@ func Addresses(count int) ([]string, error) {
 			continue
 		}
 		defer l.Close() // The listeners stay open until the end, so that no port is returned twice.
-		if out = append(out, address); len(out) == count {
+		out = append(out, address)
+		if len(out) == count {
 			return out, nil
 		}
 	}

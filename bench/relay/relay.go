@@ -55,7 +55,8 @@ func (n *Network) Advertise(listenClient, listenPeer []string) (client, peer []s
 	if n == nil {
 		return listenClient, listenPeer, nil
 	}
-	if client, err = n.startRelays(listenClient, &n.client); err != nil {
+	client, err = n.startRelays(listenClient, &n.client)
+	if err != nil {
 		return nil, nil, err
 	}
 	peer, err = n.startRelays(listenPeer, &n.peer)

@@ -76,7 +76,9 @@ func TestLikeForLike(t *testing.T) {
 		t.Errorf("four times the rate of the first column is %v, %v", v, ok)
 	}
 	page := string(s.Markdown(table.Header{}))
-	for _, want := range []string{"50.0 (4.00×; like 2.00×)", "1.00 (0.500×)", "Of Them, after \"like\", how many times better Us, as they do it is"} {
+	for _, want := range []string{
+		"50.0 (4.00×; like 2.00×)", "1.00 (0.500×)", "Of Them, after \"like\", how many times better Us, as they do it is",
+	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("%q is not in the page:\n%s", want, page)
 		}
@@ -109,7 +111,8 @@ func TestEachRoundIsListed(t *testing.T) {
 		s.Round(round)
 		s.Add("Us", []table.Sample{{Row: lost, Value: v}})
 	}
-	if page, want := string(s.Markdown(table.Header{})), "Each round:\n\n- Us: work: lost: 0 / 1,234 / 0\n\n"; !strings.Contains(page, want) {
+	page, want := string(s.Markdown(table.Header{})), "Each round:\n\n- Us: work: lost: 0 / 1,234 / 0\n\n"
+	if !strings.Contains(page, want) {
 		t.Errorf("the page lacks %q:\n%s", want, page)
 	}
 }

@@ -44,7 +44,8 @@ func (s *System) Dial(ctx context.Context, endpoints []string, recipe, clients i
 	})
 	for _, folder := range []string{"/locks", "/keys", "/elections"} {
 		if err == nil {
-			if _, err = all[0].conn.Create(folder, nil, 0, zk.WorldACL(zk.PermAll)); errors.Is(err, zk.ErrNodeExists) {
+			_, err = all[0].conn.Create(folder, nil, 0, zk.WorldACL(zk.PermAll))
+			if errors.Is(err, zk.ErrNodeExists) {
 				err = nil
 			}
 		}

@@ -41,7 +41,8 @@ func (c *client) Observe(ctx context.Context, election string, seen func(value s
 			seen(string(value))
 		} else if errors.Is(err, zk.ErrNoNode) {
 			var exists bool
-			if exists, _, changed, err = c.conn.ExistsW(path); err == nil && exists {
+			exists, _, changed, err = c.conn.ExistsW(path)
+			if err == nil && exists {
 				continue
 			}
 		}

@@ -63,7 +63,8 @@ func (s *System) Prepare(ctx context.Context, _ string) error {
 func (s *System) Settings() []string {
 	return []string{
 		s.version,
-		fmt.Sprintf("%d-node cluster, the values of the package's zoo.cfg; maxClientCnxns=0, as all clients come from one address; admin server off; logs at WARN; the heap that Java chooses", s.nodeCount()),
+		fmt.Sprintf("%d-node cluster, the values of the package's zoo.cfg; maxClientCnxns=0, as all clients come from one address; admin server off; logs at WARN; the heap that Java chooses",
+			s.nodeCount()),
 	}
 }
 
@@ -71,8 +72,18 @@ func (s *System) Settings() []string {
 // so every client has its own connection.
 func (s *System) Recipes() []system.Recipe {
 	return []system.Recipe{
-		recipeSequential: {Name: "ZooKeeper", How: "zk.Lock: a sequential ephemeral node, watching the one before; reads are a sync and a get", Queue: true, API: true, Like: system.ConnectionEach},
-		recipeEphemeral:  {Name: "ZooKeeper, cheapest", How: "creating and deleting one ephemeral node; no queue", Like: system.ConnectionEach},
+		recipeSequential: {
+			Name:  "ZooKeeper",
+			How:   "zk.Lock: a sequential ephemeral node, watching the one before; reads are a sync and a get",
+			Queue: true,
+			API:   true,
+			Like:  system.ConnectionEach,
+		},
+		recipeEphemeral: {
+			Name: "ZooKeeper, cheapest",
+			How:  "creating and deleting one ephemeral node; no queue",
+			Like: system.ConnectionEach,
+		},
 	}
 }
 

@@ -15,7 +15,7 @@ func checkAudit(h *History, r *reporter) {
 		c := &h.Audit[i]
 		r.countCase(changesReplayed)
 		switch {
-		case c.Revision > next || c.Revision+1 < next || i == 0 && c.Revision != next:
+		case c.Revision > next || c.Revision+1 < next || (i == 0 && c.Revision != next):
 			r.failf("revision %d comes instead of revision %d", c.Revision, next)
 		}
 		next = c.Revision + 1
@@ -38,10 +38,12 @@ func checkAudit(h *History, r *reporter) {
 		case c.Deleted:
 		case was != nil && rec.Create == was.Record.Create:
 			if rec.Version != was.Record.Version+1 {
-				r.failf("revision %d: version %d of %s %q comes after version %d", c.Revision, rec.Version, c.Space, rec.Key, was.Record.Version)
+				r.failf("revision %d: version %d of %s %q comes after version %d",
+					c.Revision, rec.Version, c.Space, rec.Key, was.Record.Version)
 			}
 		case rec.Create != c.Revision || rec.Version != 1:
-			r.failf("revision %d: %s %q begins with version %d, created at revision %d", c.Revision, c.Space, rec.Key, rec.Version, rec.Create)
+			r.failf("revision %d: %s %q begins with version %d, created at revision %d",
+				c.Revision, c.Space, rec.Key, rec.Version, rec.Create)
 		case was != nil && !was.isForgettable():
 			r.failf("revision %d: %s %q was created but already existed", c.Revision, c.Space, rec.Key)
 		}

@@ -43,7 +43,8 @@ func findChange(h *History, is func(c *Change) bool) *Change {
 
 func findLockChange(h *History, name string, n uint64) *Change {
 	return findChange(h, func(c *Change) bool {
-		return c.Space == SpaceLocks && c.Record.Key == name && slices.ContainsFunc(c.Lock.Holders, func(x Holder) bool { return x.Token == n })
+		return c.Space == SpaceLocks && c.Record.Key == name &&
+			slices.ContainsFunc(c.Lock.Holders, func(x Holder) bool { return x.Token == n })
 	})
 }
 
@@ -59,7 +60,8 @@ func writesValue(value string) func(o *Operation) bool {
 
 func readsValue(value string) func(o *Operation) bool {
 	return func(o *Operation) bool {
-		return o.Result != nil && len(o.Result.Results) == 1 && len(o.Result.Results[0].Records) == 1 && o.Result.Results[0].Records[0].Value == value
+		return o.Result != nil && len(o.Result.Results) == 1 && len(o.Result.Results[0].Records) == 1 &&
+			o.Result.Results[0].Records[0].Value == value
 	}
 }
 
@@ -100,12 +102,18 @@ func TestBroken(t *testing.T) {
 			a.Token, b.Token = 4, 1
 			a.Revision, b.Revision = 0, 0
 		}},
-		{"exactly once", "written twice", func(h *History) { findKeyChange(h, "4").Record.Value = "2"; findKeyChange(h, "2").Record.Key = "k" }},
+		{"exactly once", "written twice", func(h *History) {
+			findKeyChange(h, "4").Record.Value = "2"
+			findKeyChange(h, "2").Record.Key = "k"
+		}},
 		{"exactly once", "written though it was refused", func(h *History) { findOperation(h, Keys, writesValue("4")).Outcome = Refused }},
 		{"grants", "it is not in the audit", func(h *History) { findOperation(h, Acquire, hasToken(3)).Token = 88 }},
 		{"grants", "at another revision", func(h *History) { findOperation(h, Acquire, hasToken(3)).Revision++ }},
 		{"grants", "to another session", func(h *History) { findOperation(h, Acquire, hasToken(3)).Session = 2 }},
-		{"grants", "one of two locks", func(h *History) { o := findOperation(h, Acquire, hasToken(2)); o.Claim = o.Claim[:1] }},
+		{"grants", "one of two locks", func(h *History) {
+			o := findOperation(h, Acquire, hasToken(2))
+			o.Claim = o.Claim[:1]
+		}},
 		{"grants", "in another mode", func(h *History) { findOperation(h, Acquire, hasToken(4)).Claim = []Item{{Name: "s"}} }},
 		{"grants", "without a request", func(h *History) {
 			i := slices.IndexFunc(h.Operations, func(o Operation) bool { return o.Kind == Acquire && o.Token == 3 })
@@ -144,12 +152,26 @@ func TestBroken(t *testing.T) {
 			got := findOperation(h, Acquire, hasToken(3))
 			o.Outcome, o.Code, o.Revision = Refused, "NOT_HOLDER", 0
 			o.Invoke, o.Return = got.Return+ms/4, got.Return+ms/2
-			timeline := Operation{Kind: Keys, Outcome: Done, Session: o.Session, Revision: got.Revision, Invoke: got.Return + ms*5/8, Return: got.Return + ms*3/4}
+			timeline := Operation{
+				Kind:     Keys,
+				Outcome:  Done,
+				Session:  o.Session,
+				Revision: got.Revision,
+				Invoke:   got.Return + ms*5/8,
+				Return:   got.Return + ms*3/4,
+			}
 			h.Operations = append(h.Operations, o, timeline)
 		}},
 		{"grants", "a proclamation is refused to the leader", func(h *History) {
 			o := *findOperation(h, Proclaim, nil)
-			timeline := Operation{Kind: Keys, Outcome: Done, Session: o.Session, Revision: o.Revision, Invoke: o.Return + ms/16, Return: o.Return + ms/8}
+			timeline := Operation{
+				Kind:     Keys,
+				Outcome:  Done,
+				Session:  o.Session,
+				Revision: o.Revision,
+				Invoke:   o.Return + ms/16,
+				Return:   o.Return + ms/8,
+			}
 			o.Outcome, o.Code, o.Revision, o.Invoke = Refused, "NOT_HOLDER", 0, o.Return
 			h.Operations = append(h.Operations, o, timeline)
 		}},
@@ -254,7 +276,8 @@ func TestBroken(t *testing.T) {
 		}},
 		{"grants", "handing over is refused and took effect", func(h *History) {
 			o := findOperation(h, Resign, nil)
-			findChange(h, func(c *Change) bool { return c.Space == SpaceElections && c.Election.Leader == nil }).Election.Last.Ended = "transferred"
+			findChange(h,
+				func(c *Change) bool { return c.Space == SpaceElections && c.Election.Leader == nil }).Election.Last.Ended = "transferred"
 			o.Kind, o.Outcome, o.Code, o.Revision = Transfer, Refused, "NOT_HOLDER", 0
 		}},
 		{"grants", "a proclamation is refused and took effect", func(h *History) {
@@ -290,7 +313,9 @@ func TestBroken(t *testing.T) {
 		{"interventions", "a break did not happen", func(h *History) { h.Interventions[0].Token++ }},
 		{"interventions", "of another lock", func(h *History) { h.Interventions[0].Name = "x" }},
 		{"interventions", "it ended otherwise", func(h *History) {
-			findChange(h, func(c *Change) bool { return c.Space == SpaceLocks && c.Record.Key == "w" && len(c.Lock.Ended) == 1 }).Lock.Ended[0].Ended = "released"
+			findChange(h, func(c *Change) bool {
+				return c.Space == SpaceLocks && c.Record.Key == "w" && len(c.Lock.Ended) == 1
+			}).Lock.Ended[0].Ended = "released"
 		}},
 		{"interventions", "it ended later than it was acknowledged", func(h *History) {
 			x := &h.Interventions[0]
@@ -315,7 +340,14 @@ func TestBroken(t *testing.T) {
 			x := &h.Interventions[1]
 			x.Token = got.Token
 			x.Invoke, x.Return = got.Return+ms/8, got.Return+ms/4
-			h.Operations = append(h.Operations, Operation{Kind: Keys, Outcome: Done, Session: 2, Revision: got.Revision, Invoke: got.Return + ms*3/8, Return: got.Return + ms/2})
+			h.Operations = append(h.Operations, Operation{
+				Kind:     Keys,
+				Outcome:  Done,
+				Session:  2,
+				Revision: got.Revision,
+				Invoke:   got.Return + ms*3/8,
+				Return:   got.Return + ms/2,
+			})
 		}},
 		{"interventions", "another one is notified", func(h *History) { h.Notices[0].Token++ }},
 		{"interventions", "a waiting client is notified about another lock", func(h *History) {
@@ -425,14 +457,32 @@ func TestExcused(t *testing.T) {
 		"a claim that was broken before its client heard of the grant": func(h *History) { h.Notices[0].Token = 0 },
 		"a leader that is notified of its own hand-over": func(h *History) {
 			o := findOperation(h, Campaign, nil)
-			h.Operations = append(h.Operations, Operation{Client: o.Client, Kind: Transfer, Session: o.Session, Claim: o.Claim, Token: o.Token, Invoke: o.Return, Return: Forever, Outcome: Unknown})
-			h.Notices = append(h.Notices, Notice{Client: o.Client, Session: o.Session, Name: o.Claim[0].Name, Token: o.Token, Ended: "transferred", At: o.Until})
+			h.Operations = append(h.Operations, Operation{
+				Client:  o.Client,
+				Kind:    Transfer,
+				Session: o.Session,
+				Claim:   o.Claim,
+				Token:   o.Token,
+				Invoke:  o.Return,
+				Return:  Forever,
+				Outcome: Unknown,
+			})
+			h.Notices = append(h.Notices, Notice{
+				Client:  o.Client,
+				Session: o.Session,
+				Name:    o.Claim[0].Name,
+				Token:   o.Token,
+				Ended:   "transferred",
+				At:      o.Until,
+			})
 		},
 		"resigning refused, as an operator did it for the leader": func(h *History) {
 			i := slices.IndexFunc(h.Interventions, func(x Intervention) bool { return x.Kind == ResignAs })
 			x := h.Interventions[i]
-			h.Operations = append(h.Operations, Operation{Client: "c9", Kind: Resign, Session: x.Session, Claim: []Item{{Name: x.Name}}, Token: x.Token,
-				Invoke: x.Return, Return: x.Return + ms/4, Outcome: Refused, Code: "NOT_HOLDER"})
+			h.Operations = append(h.Operations, Operation{
+				Client: "c9", Kind: Resign, Session: x.Session, Claim: []Item{{Name: x.Name}}, Token: x.Token,
+				Invoke: x.Return, Return: x.Return + ms/4, Outcome: Refused, Code: "NOT_HOLDER",
+			})
 		},
 		"a release refused after another one of unknown outcome": func(h *History) {
 			o := findOperation(h, Release, hasToken(3))

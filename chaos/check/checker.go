@@ -89,7 +89,8 @@ func Checkers() []Checker {
 			[]string{expiredLocks, expiredLeaders, expiredKeys}, checkSessionExpiry},
 		{"beliefs", "no two clients believe in incompatible holds of a lock at a moment",
 			[]string{sequentialHolds, concurrentHolds}, checkMutualExclusion},
-		{"interventions", "what an operator ended has ended, no client lost anything that way without a request, and only its holder is notified",
+		{"interventions",
+			"what an operator ended has ended, no client lost anything that way without a request, and only its holder is notified",
 			[]string{tenuresEnded, sessionsEnded, tokensRefused, tenuresRevoked, revocationsNoticed}, checkInterventions},
 		{"resizes", "a resized semaphore has the capacity of its last resize",
 			[]string{resizedRecords}, checkResizes},
@@ -120,7 +121,8 @@ func RunAll(h *History) Report {
 	for _, c := range Checkers() {
 		r := c.run(h)
 		out.Violations = append(out.Violations, r.found...)
-		if c.Name == "interventions" && h.Interventions == nil || c.Name == "resizes" && !slices.ContainsFunc(h.Resizes, func(x Resize) bool { return x.Outcome == Done }) {
+		if (c.Name == "interventions" && h.Interventions == nil) ||
+			(c.Name == "resizes" && !slices.ContainsFunc(h.Resizes, func(x Resize) bool { return x.Outcome == Done })) {
 			continue // The history has no such operator requests.
 		}
 		for _, what := range c.CaseKinds {

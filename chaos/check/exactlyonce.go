@@ -32,11 +32,13 @@ func checkExactlyOnce(h *History, r *reporter) {
 		}
 		r.countCase(valuesWritten)
 		if before := written[id]; before != 0 {
-			r.failf("the value %q was written to key %q at revision %d and again at revision %d: %v", c.Record.Value, c.Record.Key, before, c.Revision, o)
+			r.failf("the value %q was written to key %q at revision %d and again at revision %d: %v",
+				c.Record.Value, c.Record.Key, before, c.Revision, o)
 		}
 		written[id] = c.Revision
 		if o.Outcome == Refused {
-			r.failf("the value %q was written to key %q at revision %d, and its request was refused: %v", c.Record.Value, c.Record.Key, c.Revision, o)
+			r.failf("the value %q was written to key %q at revision %d, and its request was refused: %v",
+				c.Record.Value, c.Record.Key, c.Revision, o)
 		}
 	}
 }

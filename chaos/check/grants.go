@@ -70,7 +70,7 @@ func (l *tenureIndex) checkGrant(o *Operation, r *reporter) {
 	if o.Kind == Campaign {
 		want = SpaceElections
 	}
-	if t.space != want || t.session != o.Session || o.Revision != 0 && t.from != o.Revision {
+	if t.space != want || t.session != o.Session || (o.Revision != 0 && t.from != o.Revision) {
 		r.failf("the audit has the grant at revision %d to session %d (%s): %v", t.from, t.session, t.space, o)
 	}
 	for _, x := range o.Claim {
@@ -82,7 +82,7 @@ func (l *tenureIndex) checkGrant(o *Operation, r *reporter) {
 		if mode == "" {
 			mode = Exclusive
 		}
-		if o.Kind == Acquire && (mode != t.mode || mode == Permits && x.Permits != t.item[x.Name].Permits) {
+		if o.Kind == Acquire && (mode != t.mode || (mode == Permits && x.Permits != t.item[x.Name].Permits)) {
 			r.failf("lock %q was granted in mode %s with %d permits: %v", x.Name, t.mode, t.item[x.Name].Permits, o)
 		}
 	}
@@ -140,10 +140,12 @@ func (l *tenureIndex) checkHeldRejection(timeline *revisionTimeline, o *Operatio
 		r.countCase(heldRejectionsAfterEnd)
 	}
 	if t.to != 0 && t.to <= before {
-		r.failf("the request was rejected for a holder that ended at revision %d, and revision %d had been seen before it was invoked: %v", t.to, before, o)
+		r.failf("the request was rejected for a holder that ended at revision %d, and revision %d had been seen before it was invoked: %v",
+			t.to, before, o)
 	}
 	if after < t.from {
-		r.failf("the request was rejected for a holder since revision %d, and revision %d was the newest after its answer: %v", t.from, after, o)
+		r.failf("the request was rejected for a holder since revision %d, and revision %d was the newest after its answer: %v",
+			t.from, after, o)
 	}
 }
 
@@ -156,7 +158,8 @@ func (l *tenureIndex) checkNotHolderRejection(h *History, timeline *revisionTime
 	}
 	before, after := timeline.highestBefore(o.Invoke), timeline.lowestAfter(o.Return)
 	if before >= t.from && after <= h.AuditTo && (t.to == 0 || t.to > after) {
-		r.failf("the request was rejected although its client has been the holder since revision %d, with revision %d seen before it and %d after it: %v", t.from, before, after, o)
+		r.failf("the request was rejected although its client has been the holder since revision %d, with revision %d seen before it and %d after it: %v",
+			t.from, before, after, o)
 	}
 }
 
@@ -192,7 +195,9 @@ func (o *Operation) endsGrant() bool {
 }
 
 // checkRejectionHadNoEffect checks that a request had no effect if it was rejected because its client does not hold the grant.
-func (l *tenureIndex) checkRejectionHadNoEffect(requests map[holderRequest]bool, proclaimed map[proclamation]bool, o *Operation, r *reporter) {
+func (l *tenureIndex) checkRejectionHadNoEffect(
+	requests map[holderRequest]bool, proclaimed map[proclamation]bool, o *Operation, r *reporter,
+) {
 	t := l.byToken[o.Token]
 	if t == nil || requests[holderRequest{o.Kind, o.Token, o.Value}] {
 		return
@@ -207,7 +212,8 @@ func (l *tenureIndex) checkRejectionHadNoEffect(requests map[holderRequest]bool,
 		done = o.Value != t.value && proclaimed[proclamation{o.Token, o.Value}]
 	}
 	if done {
-		r.failf("the request was rejected but took effect: the grant of revision %d ended at revision %d (%s), and no other request explains that: %v", t.from, t.to, t.ended, o)
+		r.failf("the request was rejected but took effect: the grant of revision %d ended at revision %d (%s), and no other request explains that: %v",
+			t.from, t.to, t.ended, o)
 	}
 }
 
@@ -241,7 +247,8 @@ func (l *tenureIndex) checkGrantsRequested(h *History, r *reporter) {
 			}
 			return i >= 0
 		}) {
-			r.failf("revision %d: %q was granted with token %d to session %d, which had not asked for it", t.from, t.names, t.token, t.session)
+			r.failf("revision %d: %q was granted with token %d to session %d, which had not asked for it",
+				t.from, t.names, t.token, t.session)
 		}
 	}
 }

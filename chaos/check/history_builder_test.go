@@ -25,9 +25,14 @@ type historyBuilder struct {
 
 func newHistoryBuilder() *historyBuilder {
 	return &historyBuilder{
-		h: &History{AuditFrom: 2}, rev: 1, locks: map[string]*Lock{}, lockRecords: map[string]Record{},
-		elections: map[string]*Election{}, electionRecords: map[string]Record{}, model: newKeyModel(func(string, uint64, uint64) bool { return false }),
-		times: map[uint64]Time{},
+		h:               &History{AuditFrom: 2},
+		rev:             1,
+		locks:           map[string]*Lock{},
+		lockRecords:     map[string]Record{},
+		elections:       map[string]*Election{},
+		electionRecords: map[string]Record{},
+		model:           newKeyModel(func(string, uint64, uint64) bool { return false }),
+		times:           map[uint64]Time{},
 	}
 }
 
@@ -74,7 +79,14 @@ func (s *historyBuilder) acquire(session uint64, items ...Item) uint64 {
 		l.Holders = append(slices.Clone(l.Holders), Holder{Session: session, Token: s.token, Permits: x.Permits})
 		s.changeLock(x.Name)
 	}
-	o := s.addOperation(Operation{Client: clientName(session), Kind: Acquire, Session: session, Claim: items, Token: s.token, Revision: s.rev})
+	o := s.addOperation(Operation{
+		Client:   clientName(session),
+		Kind:     Acquire,
+		Session:  session,
+		Claim:    items,
+		Token:    s.token,
+		Revision: s.rev,
+	})
 	o.Until = o.Return + ms/2
 	return s.token
 }
@@ -84,7 +96,9 @@ func (s *historyBuilder) resize(name string, capacity int) {
 	s.rev++
 	s.locks[name].Capacity, s.locks[name].Ended = capacity, nil
 	s.changeLock(name)
-	s.h.Resizes = append(s.h.Resizes, Resize{Name: name, Capacity: capacity, Invoke: s.now, Return: s.now + ms, Outcome: Done, Revision: s.rev})
+	s.h.Resizes = append(s.h.Resizes, Resize{
+		Name: name, Capacity: capacity, Invoke: s.now, Return: s.now + ms, Outcome: Done, Revision: s.rev,
+	})
 	s.now += 2 * ms
 }
 
@@ -176,7 +190,16 @@ func (s *historyBuilder) removeLeader(kind Kind, name, why string, successor uin
 	s.changeElection(name)
 	s.intervene(Intervention{Kind: kind, Name: name, Token: l.Token, Session: successor})
 	if successor != 0 {
-		o := s.addOperation(Operation{Client: clientName(successor), Kind: Campaign, Session: successor, Claim: []Item{{Name: name}}, Value: "heir", Token: e.Token, Term: e.Term, Revision: s.rev})
+		o := s.addOperation(Operation{
+			Client:   clientName(successor),
+			Kind:     Campaign,
+			Session:  successor,
+			Claim:    []Item{{Name: name}},
+			Value:    "heir",
+			Token:    e.Token,
+			Term:     e.Term,
+			Revision: s.rev,
+		})
 		o.Invoke, o.Until = asked-ms/2, o.Return+ms/2
 	}
 }
@@ -224,14 +247,25 @@ func (s *historyBuilder) lead(session uint64, name, value string) uint64 {
 	e.Term, e.Token = e.Term+1, s.token
 	e.Leader = &Leader{Session: session, Token: s.token, Value: value, Since: s.rev}
 	s.changeElection(name)
-	o := s.addOperation(Operation{Client: clientName(session), Kind: Campaign, Session: session, Claim: []Item{{Name: name}}, Value: value, Token: s.token, Term: e.Term, Revision: s.rev})
+	o := s.addOperation(Operation{
+		Client:   clientName(session),
+		Kind:     Campaign,
+		Session:  session,
+		Claim:    []Item{{Name: name}},
+		Value:    value,
+		Token:    s.token,
+		Term:     e.Term,
+		Revision: s.rev,
+	})
 	o.Until = o.Return + ms/2
 	return s.token
 }
 
 func (s *historyBuilder) changeElection(name string) {
 	e := *s.elections[name]
-	s.h.Audit = append(s.h.Audit, Change{Revision: s.rev, Space: SpaceElections, Record: s.nextRecord(s.electionRecords, name), Election: &e})
+	s.h.Audit = append(s.h.Audit, Change{
+		Revision: s.rev, Space: SpaceElections, Record: s.nextRecord(s.electionRecords, name), Election: &e,
+	})
 }
 
 func (s *historyBuilder) proclaim(name, value string) {
@@ -241,7 +275,15 @@ func (s *historyBuilder) proclaim(name, value string) {
 	l.Value = value
 	e.Leader = &l
 	s.changeElection(name)
-	s.addOperation(Operation{Client: clientName(l.Session), Kind: Proclaim, Session: l.Session, Claim: []Item{{Name: name}}, Token: l.Token, Value: value, Revision: s.rev})
+	s.addOperation(Operation{
+		Client:   clientName(l.Session),
+		Kind:     Proclaim,
+		Session:  l.Session,
+		Claim:    []Item{{Name: name}},
+		Token:    l.Token,
+		Value:    value,
+		Revision: s.rev,
+	})
 }
 
 func (s *historyBuilder) resign(name string) {
@@ -250,7 +292,14 @@ func (s *historyBuilder) resign(name string) {
 	l := e.Leader
 	e.Leader, e.Last = nil, &Tenure{Session: l.Session, Token: l.Token, Ended: "released", Value: l.Value}
 	s.changeElection(name)
-	s.addOperation(Operation{Client: clientName(l.Session), Kind: Resign, Session: l.Session, Claim: []Item{{Name: name}}, Token: l.Token, Revision: s.rev})
+	s.addOperation(Operation{
+		Client:   clientName(l.Session),
+		Kind:     Resign,
+		Session:  l.Session,
+		Claim:    []Item{{Name: name}},
+		Token:    l.Token,
+		Revision: s.rev,
+	})
 }
 
 // txn executes a transaction.
@@ -271,7 +320,11 @@ func put(key, value string) Txn {
 func get(key string) Txn { return Txn{Then: []KeyOp{{Action: Get, Key: key}}} }
 
 func swap(key, from, to string) Txn {
-	return Txn{If: []Compare{{Target: ValueOf, Is: "=", Key: key, Value: from}}, Then: []KeyOp{{Action: Put, Key: key, Value: to}}, Else: []KeyOp{{Action: Get, Key: key}}}
+	return Txn{
+		If:   []Compare{{Target: ValueOf, Is: "=", Key: key, Value: from}},
+		Then: []KeyOp{{Action: Put, Key: key, Value: to}},
+		Else: []KeyOp{{Action: Get, Key: key}},
+	}
 }
 
 // validHistory returns a history without violations that has cases of every kind.
@@ -301,7 +354,9 @@ func validHistory() *History {
 	s.txn(2, get("k"))
 	s.txn(2, swap("k", "1", "2"))
 	s.txn(3, swap("k", "1", "3"))
-	s.txn(1, Txn{Then: []KeyOp{{Action: Put, Key: "k", Value: "4"}, {Action: Put, Key: "l", Value: "5"}, {Action: Get, Key: "a", End: "z"}}})
+	s.txn(1, Txn{
+		Then: []KeyOp{{Action: Put, Key: "k", Value: "4"}, {Action: Put, Key: "l", Value: "5"}, {Action: Get, Key: "a", End: "z"}},
+	})
 	s.txn(1, Txn{Then: []KeyOp{{Action: Delete, Key: "l"}}})
 	s.txn(2, Txn{Then: []KeyOp{{Action: Get, Key: "l"}, {Action: Get, Key: "k", At: s.rev - 1}}})
 	s.txn(4, Txn{Then: []KeyOp{{Action: Put, Key: "mine", Value: "6", Owner: 4}}})
@@ -315,7 +370,11 @@ func validHistory() *History {
 	s.txn(8, put("last", "8"))
 	// This transaction took effect, but got no response.
 	s.rev++
-	s.changeKey(Change{Revision: s.rev, Space: SpaceKeys, Record: Record{Key: "k", Value: "7", Create: s.model.recordAt("k", s.rev).Create, Mod: s.rev, Version: 4}})
+	s.changeKey(Change{
+		Revision: s.rev,
+		Space:    SpaceKeys,
+		Record:   Record{Key: "k", Value: "7", Create: s.model.recordAt("k", s.rev).Create, Mod: s.rev, Version: 4},
+	})
 	t := put("k", "7")
 	s.addOperation(Operation{Client: "c5", Kind: Keys, Session: 5, Txn: &t, Outcome: Unknown}).Return = Forever
 	s.txn(2, get("k"))
@@ -328,7 +387,8 @@ func validHistory() *History {
 		s.locks["x"].Holders = []Holder{{Session: session, Token: s.token}}
 		s.locks["x"].Ended = nil
 		s.changeLock("x")
-		s.addOperation(Operation{Client: "c5", Kind: Acquire, Session: known, Claim: []Item{{Name: "x"}}, Outcome: Unknown}).Return = Forever
+		s.addOperation(Operation{Client: "c5", Kind: Acquire, Session: known, Claim: []Item{{Name: "x"}},
+			Outcome: Unknown}).Return = Forever
 		s.expire(session)
 	}
 	s.release(s.acquire(6, x), x)
@@ -351,7 +411,8 @@ func (s *historyBuilder) addWatches() {
 				if c := s.h.Audit[i]; c.Space == space {
 					if space == SpaceKeys {
 						c.Prev = last[c.Record.Key]
-						if last[c.Record.Key] = &s.h.Audit[i].Record; c.Deleted {
+						last[c.Record.Key] = &s.h.Audit[i].Record
+						if c.Deleted {
 							last[c.Record.Key] = nil
 						}
 					}

@@ -42,7 +42,11 @@ type interventionIndex struct {
 }
 
 func indexInterventions(h *History) *interventionIndex {
-	t := &interventionIndex{byToken: map[uint64][]*Intervention{}, bySession: map[uint64][]*Intervention{}, selfTransferred: map[uint64]bool{}}
+	t := &interventionIndex{
+		byToken:         map[uint64][]*Intervention{},
+		bySession:       map[uint64][]*Intervention{},
+		selfTransferred: map[uint64]bool{},
+	}
 	for i := range h.Operations {
 		if o := &h.Operations[i]; o.Kind == Transfer && o.Outcome != Refused {
 			t.selfTransferred[o.Token] = true
@@ -122,11 +126,13 @@ func (t *tenure) checkEnded(h *History, timeline *revisionTimeline, auditEnd Tim
 	after := timeline.lowestAfter(x.Return)
 	switch {
 	case t.from > after && x.Kind == EndSession:
-		r.failf("its session was ended, revision %d was seen after that, and at revision %d it was granted %q: %+v", after, t.from, t.names, *x)
+		r.failf("its session was ended, revision %d was seen after that, and at revision %d it was granted %q: %+v",
+			after, t.from, t.names, *x)
 	case t.to == 0 && x.Return < auditEnd:
 		r.failf("the intervention succeeded, but the grant of %q of revision %d has not ended: %+v", t.names, t.from, *x)
 	case t.to > after:
-		r.failf("the intervention succeeded, revision %d was seen after that, and the grant of %q ended at revision %d: %+v", after, t.names, t.to, *x)
+		r.failf("the intervention succeeded, revision %d was seen after that, and the grant of %q ended at revision %d: %+v",
+			after, t.names, t.to, *x)
 	}
 }
 
@@ -142,8 +148,11 @@ func (t *interventionIndex) checkRevocationsRequested(l *tenureIndex, r *reporte
 		if e.ended == "transferred" && t.selfTransferred[e.token] {
 			continue
 		}
-		if !slices.ContainsFunc(t.forGrant(e.token, e.session), func(x *Intervention) bool { return x.Outcome != Refused && x.endReason() == e.ended }) {
-			r.failf("revision %d: the tenure of %q by session %d with token %d ended as %q without a request", e.to, e.names, e.session, e.token, e.ended)
+		if !slices.ContainsFunc(t.forGrant(e.token, e.session), func(x *Intervention) bool {
+			return x.Outcome != Refused && x.endReason() == e.ended
+		}) {
+			r.failf("revision %d: the tenure of %q by session %d with token %d ended as %q without a request",
+				e.to, e.names, e.session, e.token, e.ended)
 		}
 	}
 }
@@ -168,7 +177,8 @@ func (t *interventionIndex) checkNotices(h *History, r *reporter) {
 			if y.Outcome == Refused || y.Invoke > x.At || y.endReason() != x.Ended {
 				return false
 			}
-			return y.Kind == EndSession && y.Session == x.Session || y.Kind != EndSession && (y.Token == x.Token || x.Token == 0 && y.Name == x.Name)
+			return (y.Kind == EndSession && y.Session == x.Session) ||
+				(y.Kind != EndSession && (y.Token == x.Token || (x.Token == 0 && y.Name == x.Name)))
 		})
 		if !asked && !(x.Ended == "transferred" && t.selfTransferred[x.Token]) {
 			r.failf("the client was notified of an end for which no operator had asked by then: %+v", *x)

@@ -124,7 +124,10 @@ func (m *keyModel) readRange(op KeyOp, revision uint64, pending map[string]Recor
 	if op.At != 0 {
 		return m.scanRange(op.Key, op.End, op.At)
 	}
-	out := slices.DeleteFunc(m.scanRange(op.Key, op.End, revision), func(r Record) bool { _, changed := pending[r.Key]; return changed })
+	out := slices.DeleteFunc(m.scanRange(op.Key, op.End, revision), func(r Record) bool {
+		_, changed := pending[r.Key]
+		return changed
+	})
 	for key, rec := range pending {
 		if rec.Version != 0 && inRange(key, op.Key, op.End) {
 			out = append(out, rec)

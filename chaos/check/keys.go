@@ -98,7 +98,7 @@ func (m *keyModel) isSessionCleanup(changes []Change) bool {
 	owner := uint64(0)
 	for _, c := range changes {
 		was := m.recordAt(c.Record.Key, c.Revision-1)
-		if !c.Deleted || was.Session == 0 || owner != 0 && was.Session != owner {
+		if !c.Deleted || was.Session == 0 || (owner != 0 && was.Session != owner) {
 			return false
 		}
 		owner = was.Session
@@ -183,7 +183,7 @@ func sameResult(a, b *Result) bool {
 	}
 	for i := range a.Results {
 		x, y := a.Results[i], b.Results[i]
-		if x.Deleted != y.Deleted || len(x.Records) != len(y.Records) || len(x.Records) > 0 && !reflect.DeepEqual(x.Records, y.Records) {
+		if x.Deleted != y.Deleted || len(x.Records) != len(y.Records) || (len(x.Records) > 0 && !reflect.DeepEqual(x.Records, y.Records)) {
 			return false
 		}
 	}

@@ -28,7 +28,7 @@ func (h *History) operationsWithRevision() []*Operation {
 func checkRevisionOrder(list []*Operation, onCase func(), r *reporter) {
 	forEachSuccessor(list, func(o *Operation) uint64 { return o.Revision }, func(o, latest *Operation) {
 		onCase()
-		if o.Revision < latest.Revision || o.Revision == latest.Revision && o.createdRevision() {
+		if o.Revision < latest.Revision || (o.Revision == latest.Revision && o.createdRevision()) {
 			r.failf("%v was invoked after %v had returned, and has no later revision", o, latest)
 		}
 	})
@@ -56,7 +56,7 @@ func forEachSuccessor(list []*Operation, number func(*Operation) uint64, visit f
 // createdRevision reports whether the operation created its revision, and did not just read it.
 func (o *Operation) createdRevision() bool {
 	if o.Kind == Keys {
-		return o.Txn != nil && (o.Result == nil && o.Txn.mayWrite() || o.Result != nil && o.changedKeys())
+		return o.Txn != nil && ((o.Result == nil && o.Txn.mayWrite()) || (o.Result != nil && o.changedKeys()))
 	}
 	return true
 }
@@ -64,7 +64,7 @@ func (o *Operation) createdRevision() bool {
 // changedKeys reports whether a transaction put a key or deleted an existing key.
 func (o *Operation) changedKeys() bool {
 	for i, x := range o.Txn.executedOps(o.Result.Succeeded) {
-		if x.Action == Put || x.Action == Delete && i < len(o.Result.Results) && o.Result.Results[i].Deleted > 0 {
+		if x.Action == Put || (x.Action == Delete && i < len(o.Result.Results) && o.Result.Results[i].Deleted > 0) {
 			return true
 		}
 	}

@@ -72,9 +72,10 @@ func checkResizes(h *History, r *reporter) {
 			if x.Outcome == Done && x.Revision <= c.Revision {
 				valid = x.Capacity == got
 			}
-			unknown = unknown || x.Outcome == Unknown && x.Capacity == got
+			unknown = unknown || (x.Outcome == Unknown && x.Capacity == got)
 		}
-		if r.countCase(resizedRecords); !valid && !unknown {
+		r.countCase(resizedRecords)
+		if !valid && !unknown {
 			r.failf("revision %d: semaphore %q has a capacity of %d, which is not that of its last resize", c.Revision, name, got)
 		}
 	}

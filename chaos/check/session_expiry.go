@@ -21,7 +21,7 @@ func checkSessionExpiry(h *History, r *reporter) {
 		known, again := sessions[s.ID]
 		if again {
 			s.Safe = max(s.Safe, known.Safe)
-			if s.Closed == 0 || known.Closed != 0 && known.Closed < s.Closed {
+			if s.Closed == 0 || (known.Closed != 0 && known.Closed < s.Closed) {
 				s.Closed = known.Closed
 			}
 		}
@@ -42,7 +42,8 @@ func checkSessionExpiry(h *History, r *reporter) {
 		}
 		r.countCase(map[Space]string{SpaceLocks: expiredLocks, SpaceElections: expiredLeaders}[e.space])
 		if e.at < s.Safe-clockTolerance {
-			r.failf("session %d of %s (TTL %v) had expired by %v, and its client could rely on it until %v", s.ID, s.Client, s.TTL, e.at, s.Safe)
+			r.failf("session %d of %s (TTL %v) had expired by %v, and its client could rely on it until %v",
+				s.ID, s.Client, s.TTL, e.at, s.Safe)
 		}
 	}
 }
@@ -140,7 +141,8 @@ func keysDeletedWithSession(h *History) map[keyRevision]uint64 {
 		}
 		was := owner[key]
 		delete(owner, key)
-		if was == 0 || done[keyRevision{c.Revision, key}] || slices.ContainsFunc(perhaps, func(x KeyOp) bool { return inRange(key, x.Key, x.End) }) {
+		if was == 0 || done[keyRevision{c.Revision, key}] ||
+			slices.ContainsFunc(perhaps, func(x KeyOp) bool { return inRange(key, x.Key, x.End) }) {
 			continue
 		}
 		out[keyRevision{c.Revision, key}] = was

@@ -64,7 +64,7 @@ func checkCachedLockTokens(h *History, answered []*Operation, r *reporter) {
 		}
 		byName[o.Claim[0].Name] = append(byName[o.Claim[0].Name], o)
 		next, _ := slices.BinarySearchFunc(answered, o.Grant+1, func(a *Operation, t uint64) int { return cmp.Compare(a.Token, t) })
-		if o.Token <= o.Grant || next < len(answered) && answered[next].Token <= o.Token {
+		if o.Token <= o.Grant || (next < len(answered) && answered[next].Token <= o.Token) {
 			r.failf("token %d is not of the block that begins with %d: %v", o.Token, o.Grant, o)
 		}
 	}

@@ -6,7 +6,17 @@ import "testing"
 // tokens.
 func TestTokensOfCachedLocks(t *testing.T) {
 	op := func(kind Kind, name string, at Time, token, grant uint64) Operation {
-		return Operation{Kind: kind, Outcome: Done, Session: 1, Claim: []Item{{Name: name}}, Invoke: at, Return: at + 1, Until: at + 5, Token: token, Grant: grant}
+		return Operation{
+			Kind:    kind,
+			Outcome: Done,
+			Session: 1,
+			Claim:   []Item{{Name: name}},
+			Invoke:  at,
+			Return:  at + 1,
+			Until:   at + 5,
+			Token:   token,
+			Grant:   grant,
+		}
 	}
 	block, other := op(Acquire, "a", 0, 10, 0), op(Acquire, "b", 10, 300, 0)
 	for what, tt := range map[string]struct {

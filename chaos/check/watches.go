@@ -19,7 +19,8 @@ func checkWatches(h *History, r *reporter) {
 		c := &h.Audit[i]
 		n := recordName{c.Space, c.Record.Key}
 		prevs[i] = last[n]
-		if last[n] = &c.Record; c.Deleted {
+		last[n] = &c.Record
+		if c.Deleted {
 			last[n] = nil
 		}
 	}
@@ -81,7 +82,8 @@ func (h *History) checkWatch(w *Watch, prevs []*Record, r *reporter) {
 				r.failf("watch %s got %+v, and %+v was next", w.Name, *got, h.Audit[at])
 				return
 			case w.Prev && !samePrev(got.Prev, prevs[at]):
-				r.failf("watch %s: revision %d replaced %+v by its delivery, and %+v by the audit", w.Name, got.Revision, got.Prev, prevs[at])
+				r.failf("watch %s: revision %d replaced %+v by its delivery, and %+v by the audit",
+					w.Name, got.Revision, got.Prev, prevs[at])
 			}
 			at++
 		}
@@ -95,7 +97,8 @@ func (h *History) checkWatch(w *Watch, prevs []*Record, r *reporter) {
 		if d.Revision != 0 {
 			skip()
 			if at < len(h.Audit) && h.Audit[at].Revision <= d.Revision {
-				r.failf("watch %s has everything up to revision %d by its delivery, without the change of revision %d", w.Name, d.Revision, h.Audit[at].Revision)
+				r.failf("watch %s has everything up to revision %d by its delivery, without the change of revision %d",
+					w.Name, d.Revision, h.Audit[at].Revision)
 				at = seek(d.Revision + 1)
 			}
 			reached = max(reached, d.Revision)
@@ -115,10 +118,11 @@ func sameChange(a, b *Change) bool {
 		return true
 	}
 	whole := a.Record.Version != 0 // An observer receives the leader without the record.
-	if whole && a.Record != b.Record || !reflect.DeepEqual(a.Election, b.Election) || (a.Lock == nil) != (b.Lock == nil) {
+	if (whole && a.Record != b.Record) || !reflect.DeepEqual(a.Election, b.Election) || (a.Lock == nil) != (b.Lock == nil) {
 		return false
 	}
-	return a.Lock == nil || a.Lock.Mode == b.Lock.Mode && a.Lock.Capacity == b.Lock.Capacity && slices.Equal(a.Lock.Holders, b.Lock.Holders)
+	return a.Lock == nil ||
+		(a.Lock.Mode == b.Lock.Mode && a.Lock.Capacity == b.Lock.Capacity && slices.Equal(a.Lock.Holders, b.Lock.Holders))
 }
 
 func samePrev(a, b *Record) bool {

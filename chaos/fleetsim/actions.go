@@ -114,7 +114,8 @@ func (w *world) loseReplicaOrNode(n *node) {
 		return
 	}
 	for _, row := range w.latestDirectory().Cells {
-		if w.cells[raftnode.GroupID(row.Number)].degraded = true; len(row.Leaving) > 0 {
+		w.cells[raftnode.GroupID(row.Number)].degraded = true
+		if len(row.Leaving) > 0 {
 			w.countSituation("a node is replaced during a move")
 		}
 	}
@@ -129,7 +130,9 @@ func (w *world) repairFailedReplicas() {
 	for _, row := range w.latestDirectory().Cells {
 		failed := w.cells[raftnode.GroupID(row.Number)].failed
 		if failed != 0 && slices.ContainsFunc(row.Wanted, func(s machine.Seat) bool { return s.Stay == failed.Incarnation() }) {
-			w.applyToDirectory(&machine.ChangeCell{Change: machine.CopyCell, Name: row.Name, Number: row.Number, Stay: failed.Incarnation()})
+			w.applyToDirectory(&machine.ChangeCell{
+				Change: machine.CopyCell, Name: row.Name, Number: row.Number, Stay: failed.Incarnation(),
+			})
 		}
 	}
 }

@@ -18,11 +18,13 @@ var (
 // situations must all occur within 150 seeds. Otherwise the random actions have lost coverage.
 var situations = []string{
 	"a cell comes back to a node", "a cell has to commit without the directory", "a cell is moved back before it has moved",
-	"a crash while a replica starts", "a crash while a stay is added", "a crash while a stay is condemned", "a crash while files are removed",
+	"a crash while a replica starts", "a crash while a stay is added", "a crash while a stay is condemned",
+	"a crash while files are removed",
 	"a leader acts on an old row", "a leader hands over to leave", "a message of an earlier stay arrives",
 	"a name is refused while its cell may commit", "a name is used again", "a node gets a new copy", "a node is replaced during a move",
 	"a node sees an older directory", "a node sees the directory late", "a replica fails", "the directory is recovered in place",
-	"the health check delays a disk replacement", "the health check delays a restart", "the operator replaces a disk", "the operator restarts a node",
+	"the health check delays a disk replacement", "the health check delays a restart", "the operator replaces a disk",
+	"the operator restarts a node",
 }
 
 func TestSeeds(t *testing.T) {

@@ -56,7 +56,13 @@ func (w *world) checkCreation(row *machine.CellRow) {
 		panic(err)
 	}
 	defer m.Close()
-	c := &cellModel{name: row.Name, firstToken: uint64(m.Token()), leaders: map[uint64]raftnode.NodeID{}, begun: map[raftnode.NodeID]bool{}, removed: map[raftnode.NodeID]bool{}}
+	c := &cellModel{
+		name:       row.Name,
+		firstToken: uint64(m.Token()),
+		leaders:    map[uint64]raftnode.NodeID{},
+		begun:      map[raftnode.NodeID]bool{},
+		removed:    map[raftnode.NodeID]bool{},
+	}
 	for _, old := range w.cellList {
 		if old.name != c.name {
 			continue
@@ -82,14 +88,16 @@ func (w *world) checkAppliedValue(r *replica, value uint64) {
 	c, at := r.cell, len(r.values)
 	if at < len(c.log) {
 		if c.log[at] != value {
-			w.failInvariant(invariantEntriesSurvive, "%s on %s has %d as value %d, and another replica %d", c.name, r.n.name, value, at, c.log[at])
+			w.failInvariant(invariantEntriesSurvive, "%s on %s has %d as value %d, and another replica %d",
+				c.name, r.n.name, value, at, c.log[at])
 		}
 		return
 	}
 	if c.nameReused && value > c.lastBeforeReuse {
 		w.failInvariant(invariantOneCellPerName, "%s on %s commits after another cell has got its name", c.name, r.n.name)
 	}
-	if c.log = append(c.log, value); value >= c.mustCommit {
+	c.log = append(c.log, value)
+	if value >= c.mustCommit {
 		c.mustCommit = 0
 	}
 }
@@ -104,7 +112,8 @@ func (w *world) checkLeader(r *replica, term uint64) {
 // checkReplicaStart checks that a member that once had data never restarts with an empty state, because the member may have voted.
 func (w *world) checkReplicaStart(r *replica) {
 	if r.cell.begun[r.id] && !r.incarnation.Begun {
-		w.failInvariant(invariantIncarnationsIsolated, "%s bootstraps incarnation %d of %s again", r.n.name, r.incarnation.Number, r.cell.name)
+		w.failInvariant(invariantIncarnationsIsolated, "%s bootstraps incarnation %d of %s again",
+			r.n.name, r.incarnation.Number, r.cell.name)
 	}
 	for id := range r.cell.begun {
 		if raftnode.SameNode(id, r.id) && id != r.id && !r.incarnation.Begun {
@@ -117,18 +126,21 @@ func (w *world) checkReplicaStart(r *replica) {
 // checkInitialMembers checks that all replicas that bootstrap a cell use the same members.
 func (w *world) checkInitialMembers(r *replica, members []raftnode.Member) {
 	c := r.cell
-	if c.begun[r.id] = true; r.index != 1 {
+	c.begun[r.id] = true
+	if r.index != 1 {
 		return
 	}
 	if c.initialMembers != nil && !slices.Equal(c.initialMembers, members) {
-		w.failInvariant(invariantEntriesSurvive, "%s begins with %v on %s, and with %v elsewhere", c.name, members, r.n.name, c.initialMembers)
+		w.failInvariant(invariantEntriesSurvive, "%s begins with %v on %s, and with %v elsewhere",
+			c.name, members, r.n.name, c.initialMembers)
 	}
 	c.initialMembers = members
 }
 
 func (w *world) checkRemoval(n *node, x raftnode.Incarnation) {
 	if c := w.cells[x.Group]; !c.deleted && !c.removed[raftnode.ReplicaID(n.id, x.Number)] {
-		w.failInvariant(invariantFileRemoval, "%s removes incarnation %d of %s, which is a member or can become one", n.name, x.Number, c.name)
+		w.failInvariant(invariantFileRemoval, "%s removes incarnation %d of %s, which is a member or can become one",
+			n.name, x.Number, c.name)
 	}
 }
 
@@ -206,13 +218,15 @@ func (w *world) describeDivergence() string {
 			if r == nil || r.Replica == nil || r.id != id || len(r.values) < len(r.cell.log) {
 				return n.name + " lacks " + row.Name + ", or some of its values"
 			}
-			if s := r.Status(); s.Leader == 0 || s.Joint || len(s.Members) != len(wanted) || !slices.Equal(slices.Sorted(slices.Values(s.Voters)), wanted) {
+			s := r.Status()
+			if s.Leader == 0 || s.Joint || len(s.Members) != len(wanted) || !slices.Equal(slices.Sorted(slices.Values(s.Voters)), wanted) {
 				return row.Name + " on " + n.name + " has no leader, or other members"
 			}
 		}
 	}
 	for _, n := range w.nodes {
-		if list, _ := n.incarnations.List(); !n.up || n.visibleDirectory() != w.latestDirectory() || len(list) != len(has[n]) || len(n.nextSteps()) > 0 {
+		list, _ := n.incarnations.List()
+		if !n.up || n.visibleDirectory() != w.latestDirectory() || len(list) != len(has[n]) || len(n.nextSteps()) > 0 {
 			return n.name + " has unexpected incarnations or pending steps"
 		}
 		for _, name := range cellNames {

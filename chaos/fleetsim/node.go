@@ -38,10 +38,17 @@ type node struct {
 var errDown = errors.New("the node is down")
 
 func newNode(w *world, name string, voter bool) *node {
-	n := &node{w: w, id: raftnode.NodeID(len(w.nodes)+1+w.round*8)<<20 | raftnode.NodeID(w.rng.IntN(1<<16)), name: name, voter: voter, fs: memdisk.New()}
+	n := &node{
+		w:     w,
+		id:    raftnode.NodeID(len(w.nodes)+1+w.round*8)<<20 | raftnode.NodeID(w.rng.IntN(1<<16)),
+		name:  name,
+		voter: voter,
+		fs:    memdisk.New(),
+	}
 	n.fs.SetHook(func(op memdisk.Op) error {
 		if n.crashIn > 0 && n.up {
-			if n.crashIn--; n.crashIn == 0 {
+			n.crashIn--
+			if n.crashIn == 0 {
 				n.crash()
 			}
 		}
@@ -87,7 +94,12 @@ func (n *node) findReplica(group raftnode.GroupID) *replica {
 
 func (n *node) nextSteps() []fleet.Step {
 	stays, seen := n.incarnations.List()
-	return fleet.NextSteps(n.visibleDirectory(), fleet.Node{ID: n.id, Stays: stays, Seen: seen, Started: func(x raftnode.Incarnation) bool { return n.findReplica(x.Group) != nil }})
+	return fleet.NextSteps(n.visibleDirectory(), fleet.Node{
+		ID:      n.id,
+		Stays:   stays,
+		Seen:    seen,
+		Started: func(x raftnode.Incarnation) bool { return n.findReplica(x.Group) != nil },
+	})
 }
 
 // reconcileReplicas updates the node's view of the directory, and executes the resulting steps.
@@ -100,13 +112,15 @@ func (n *node) reconcileReplicas() {
 		return
 	}
 	if newest := len(w.history) - 1; !w.directoryDown && max(n.staleUntil, n.cutUntil) <= w.round && n.view < newest {
-		if n.view += 1 + w.rng.IntN(newest-n.view); !w.faultOneIn(3) {
+		n.view += 1 + w.rng.IntN(newest-n.view)
+		if !w.faultOneIn(3) {
 			n.view = newest
 		}
 	}
 	for again := true; again && n.up && n.reconciled != n.visibleDirectory(); {
 		steps := n.nextSteps()
-		if again = false; len(steps) == 0 {
+		again = false
+		if len(steps) == 0 {
 			n.reconciled = n.visibleDirectory()
 		}
 		for _, step := range steps {
@@ -115,14 +129,18 @@ func (n *node) reconcileReplicas() {
 			}
 			err := n.executeStep(step)
 			if !n.up {
-				w.countSituation([]string{fleet.Add: "a crash while a stay is added", fleet.Start: "a crash while a replica starts", fleet.MarkForRemoval: "a crash while a stay is condemned",
-					fleet.Remove: "a crash while files are removed", fleet.RecordVersion: "a crash while a version is noted", fleet.Gone: ""}[step.Action])
+				w.countSituation([]string{
+					fleet.Add: "a crash while a stay is added", fleet.Start: "a crash while a replica starts",
+					fleet.MarkForRemoval: "a crash while a stay is condemned",
+					fleet.Remove:         "a crash while files are removed", fleet.RecordVersion: "a crash while a version is noted",
+					fleet.Gone: "",
+				}[step.Action])
 				return
 			}
 			if err != nil {
 				w.failInvariant(invariantNoSpontaneousFailure, "%s, step %d of %+v: %v", n.name, step.Action, step.Stay, err)
 			}
-			again = again || step.Action != fleet.Gone && !w.faultOneIn(3)
+			again = again || (step.Action != fleet.Gone && !w.faultOneIn(3))
 		}
 	}
 }

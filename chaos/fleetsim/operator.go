@@ -121,12 +121,13 @@ func (r *replica) surveyReport() *api.CellReplica {
 // startReadIfDue starts a linearizable read, unless a read is pending or has succeeded recently.
 func (r *replica) startReadIfDue() {
 	began := r.n.w.round
-	if r.reading || r.readAt != 0 && began-r.readAt < readRounds {
+	if r.reading || (r.readAt != 0 && began-r.readAt < readRounds) {
 		return
 	}
 	r.reading = true
 	r.in.Reads = append(r.in.Reads, func(err error) {
-		if r.reading = false; err == nil {
+		r.reading = false
+		if err == nil {
 			r.readAt = began
 		}
 	})

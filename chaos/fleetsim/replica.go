@@ -16,7 +16,14 @@ import (
 	"github.com/conch-lock/conch/raftnode/wal"
 )
 
-var tuning = raftnode.Tuning{Tick: tick, ElectionTicks: 4, SegmentBytes: wal.MinSegment, SnapshotPause: -1, ChangeTimeout: 20 * tick, SnapshotHold: 10 * tick}
+var tuning = raftnode.Tuning{
+	Tick:          tick,
+	ElectionTicks: 4,
+	SegmentBytes:  wal.MinSegment,
+	SnapshotPause: -1,
+	ChangeTimeout: 20 * tick,
+	SnapshotHold:  10 * tick,
+}
 
 // replica wraps a real Raft replica, and implements its state machine and outbox.
 type replica struct {
@@ -57,7 +64,8 @@ func (n *node) startReplica(x raftnode.Incarnation, origin *machine.CellRow) err
 		cfg.Initial = fleet.Founders(origin)
 	}
 	var err error
-	if r.Replica, err = raftnode.NewReplica(cfg); err == nil && n.up {
+	r.Replica, err = raftnode.NewReplica(cfg)
+	if err == nil && n.up {
 		n.replicas = append(n.replicas, r)
 	}
 	return err
@@ -90,7 +98,9 @@ func (r *replica) receivePacket(p packet) {
 	if len(r.in.Snapshots) > 0 { // A real group also receives one snapshot at a time.
 		return
 	}
-	if path, err := raftnode.Spool(r.n.fs, r.n.incarnations.Dir(r.incarnation.Cell), 1, p.group, p.message, bytes.NewReader(p.snapshot)); err == nil {
+	if path, err := raftnode.Spool(
+		r.n.fs, r.n.incarnations.Dir(r.incarnation.Cell), 1, p.group, p.message, bytes.NewReader(p.snapshot),
+	); err == nil {
 		r.in.Snapshots = append(r.in.Snapshots, raftnode.ReceivedSnapshot{From: from, Message: p.message, Path: path})
 	}
 }
@@ -109,7 +119,8 @@ func (r *replica) runTurn(newRound bool) {
 	}
 	r.in = raftnode.Inputs{}
 	out, err := r.Turn(w.now(), in)
-	if r.busy = out.Busy; err != nil && r.n.up {
+	r.busy = out.Busy
+	if err != nil && r.n.up {
 		w.failInvariant(invariantNoSpontaneousFailure, "%s: %v", r.n.name, err)
 	}
 }
@@ -134,7 +145,8 @@ func (r *replica) actAsLeader() {
 	w.tracef("%s leads %d: %+v", r.n.name, row.Number, change)
 	r.reconfiguring = true
 	done := func(err error) {
-		if r.reconfiguring = false; err == nil && change.Left != 0 && r.n.up {
+		r.reconfiguring = false
+		if err == nil && change.Left != 0 && r.n.up {
 			w.sendToDirectory(r.n, &machine.NoteSeat{Number: row.Number, Stay: change.Left})
 		}
 	}
@@ -164,20 +176,25 @@ func (r *replica) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, er
 	err := errDown
 	if n := w.nodeOf(to); n != nil && n.findReplica(r.incarnation.Group) != nil {
 		var in io.ReadCloser
-		if in, err = open(); err == nil {
+		in, err = open()
+		if err == nil {
 			var content []byte
-			if content, err = io.ReadAll(in); in.Close() == nil && err == nil && r.n.up {
+			content, err = io.ReadAll(in)
+			if in.Close() == nil && err == nil && r.n.up {
 				w.sendPacket(packet{group: r.incarnation.Group, message: m, snapshot: content})
 			}
 		}
 	}
-	r.in.SnapshotsSent = append(r.in.SnapshotsSent, raftnode.SnapshotResult{To: to, Index: m.GetSnapshot().GetMetadata().GetIndex(), Err: err})
+	r.in.SnapshotsSent = append(r.in.SnapshotsSent, raftnode.SnapshotResult{
+		To: to, Index: m.GetSnapshot().GetMetadata().GetIndex(), Err: err,
+	})
 }
 
 // Apply implements [raftnode.Machine].
 func (r *replica) Apply(entries []raftnode.Entry) error {
 	for _, e := range entries {
-		if r.index, r.term = e.Index, e.Term; e.Data != nil {
+		r.index, r.term = e.Index, e.Term
+		if e.Data != nil {
 			r.applyValue(binary.BigEndian.Uint64(e.Data))
 		}
 	}
@@ -196,7 +213,8 @@ func (r *replica) Applied() (index, term uint64) { return r.index, r.term }
 
 // Lead implements [raftnode.Machine].
 func (r *replica) Lead(term uint64) {
-	if r.leads = true; r.n.up {
+	r.leads = true
+	if r.n.up {
 		r.n.w.checkLeader(r, term)
 	}
 }

@@ -87,7 +87,13 @@ func (s seededReader) Read(p []byte) (int, error) {
 // Run simulates a seed, adds the situations that occurred to tally, and logs events to trace unless trace is nil. It returns the first
 // violation. Runs in one process must not overlap, because Run replaces crypto/rand.Reader.
 func Run(seed uint64, tally Tally, trace io.Writer) (v *Violation) {
-	w := &world{rng: rand.New(rand.NewPCG(seed, 1)), tally: tally, trace: trace, wallMillis: 1_800_000_000_000, cells: map[raftnode.GroupID]*cellModel{}}
+	w := &world{
+		rng:        rand.New(rand.NewPCG(seed, 1)),
+		tally:      tally,
+		trace:      trace,
+		wallMillis: 1_800_000_000_000,
+		cells:      map[raftnode.GroupID]*cellModel{},
+	}
 	w.directory, w.history = machine.New(machine.Limits{}), []*machine.Directory{{}}
 	reader := crand.Reader
 	crand.Reader = seededReader{rand.New(rand.NewPCG(seed, 2))}

@@ -82,7 +82,8 @@ func (c *conn) Read(p []byte) (int, error) {
 				most = 1 + n.rng.IntN(most)
 			}
 			size := copy(p[:most], c.in.arrived)
-			if c.in.arrived = c.in.arrived[size:]; len(c.in.arrived) == 0 {
+			c.in.arrived = c.in.arrived[size:]
+			if len(c.in.arrived) == 0 {
 				c.in.arrived = nil
 			}
 			c.in.unreported += size

@@ -21,10 +21,12 @@ func connectHosts(t *testing.T) (n *network, a, b *host, here, there net.Conn) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if here, err = a.dial(context.Background(), "b:1"); err != nil {
+	here, err = a.dial(context.Background(), "b:1")
+	if err != nil {
 		t.Fatal(err)
 	}
-	if there, err = l.Accept(); err != nil {
+	there, err = l.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Close(); err != nil {

@@ -57,7 +57,8 @@ func Build(ctx context.Context, root, main, program string, source Source) error
 	if err != nil {
 		return err
 	}
-	if program, err = filepath.Abs(program); err != nil {
+	program, err = filepath.Abs(program)
+	if err != nil {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", program}, flags, []string{main})...)
@@ -81,7 +82,8 @@ func Flags(root, work string, s Source) ([]string, error) {
 		texts = map[string]string{}
 	}
 	for name, f := range s.Module {
-		if texts[name], err = f.applyTo(filepath.Join(root, name)); err != nil {
+		texts[name], err = f.applyTo(filepath.Join(root, name))
+		if err != nil {
 			return nil, fmt.Errorf("overlay: %w", err)
 		}
 	}

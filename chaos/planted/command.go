@@ -61,7 +61,8 @@ func runPlantedBugs(ctx context.Context, r *runner, names string) (survivors []b
 			bugs = append(bugs, b)
 		}
 	}
-	if r.binDir, err = os.MkdirTemp("", "planted-"); err != nil {
+	r.binDir, err = os.MkdirTemp("", "planted-")
+	if err != nil {
 		return nil, err
 	}
 	defer os.RemoveAll(r.binDir)

@@ -59,7 +59,7 @@ func (l *layer) findBug(ctx context.Context, b bug.Bug) (*finding, error) {
 		case !tested:
 			return f, nil
 		}
-		if repeated, err := l.runWithBug(ctx, b, again...); err != nil || repeated != nil && baseline == nil {
+		if repeated, err := l.runWithBug(ctx, b, again...); err != nil || (repeated != nil && baseline == nil) {
 			return f, err
 		}
 		l.flaky = append(l.flaky, test)

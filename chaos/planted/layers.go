@@ -58,8 +58,11 @@ func (r *runner) buildCorruptionLayer() (*layer, error) {
 // buildTestLayer builds the layer that runs the tests of a package. Property-based tests get a fixed seed.
 func (r *runner) buildTestLayer(p *goPackage) (*layer, error) {
 	l := &layer{
-		name: p.relativePath(), dir: p.Dir, program: filepath.Join(r.binDir, strings.ReplaceAll(p.relativePath(), "/", "-")+".test"), timeout: 10 * time.Minute,
-		args: []string{"-test.failfast", "-test.timeout", "5m"},
+		name:    p.relativePath(),
+		dir:     p.Dir,
+		program: filepath.Join(r.binDir, strings.ReplaceAll(p.relativePath(), "/", "-")+".test"),
+		timeout: 10 * time.Minute,
+		args:    []string{"-test.failfast", "-test.timeout", "5m"},
 	}
 	if r.tier == tier.Quick {
 		l.args = append(l.args, "-test.short")

@@ -42,7 +42,8 @@ func (p *goPackage) testsImport(path string) bool {
 // listPackages returns the packages of this module, with each package before its importers.
 func listPackages() ([]*goPackage, error) {
 	testcache.Disable()
-	cmd := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,Imports,TestImports,XTestImports,TestGoFiles,XTestGoFiles", "./...")
+	cmd := exec.Command("go", "list", "-deps",
+		"-json=ImportPath,Dir,GoFiles,Imports,TestImports,XTestImports,TestGoFiles,XTestGoFiles", "./...")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {

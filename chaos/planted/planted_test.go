@@ -40,7 +40,10 @@ func TestFailureName(t *testing.T) {
 	for _, c := range []struct{ out, want string }{
 		{"VIOLATION: seed 12, at 3s: two leaders\nreplay: …\n", "seed 12"},
 		{"=== RUN   TestA\n    a_test.go:3: no\n    --- FAIL: TestA/b (0.00s)\n--- FAIL: TestA (0.00s)\n", "TestA/b"},
-		{"--- FAIL: TestCell (2.00s)\n    --- FAIL: TestCell/seed (0.00s)\n        --- FAIL: TestCell/seed/7 (1.00s)\n        --- FAIL: TestCell/seed/8 (1.00s)\n", "TestCell/seed/7"},
+		{
+			"--- FAIL: TestCell (2.00s)\n    --- FAIL: TestCell/seed (0.00s)\n        --- FAIL: TestCell/seed/7 (1.00s)\n        --- FAIL: TestCell/seed/8 (1.00s)\n",
+			"TestCell/seed/7",
+		},
 		{"VIOLATION: seed 58: bit flipped of cell/log/2.wal: LOST\n    again: …\n", "seed 58"},
 		{"panic: x\n\ngoroutine 7 [running]:\nmain.f()\n\nm/p.TestB(0xc0)\n", "TestB"},
 		{"fatal error: all goroutines are asleep\n", "panic"},

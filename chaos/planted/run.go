@@ -32,10 +32,12 @@ func (r *runner) prepareBuild(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if r.bugPackages, err = locateBugs(source); err != nil {
+	r.bugPackages, err = locateBugs(source)
+	if err != nil {
 		return err
 	}
-	if r.packages, err = listPackages(); err != nil {
+	r.packages, err = listPackages()
+	if err != nil {
 		return err
 	}
 	root, err := overlay.Root(ctx)
@@ -88,7 +90,8 @@ func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, e
 	}
 	home := packageAt(r.packages, r.bugPackages[b])
 	others := transitiveImporters(r.packages, home)
-	if test(home); home.relativePath() == "coordinator/fleet" { // Package fleet has its own simulation.
+	test(home)
+	if home.relativePath() == "coordinator/fleet" { // Package fleet has its own simulation.
 		others = slices.Insert(others, 0, packageAt(r.packages, "chaos/fleetsim"))
 	}
 	simulation := packageAt(r.packages, "chaos/sim")
@@ -97,7 +100,9 @@ func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, e
 		others = slices.Insert(slices.DeleteFunc(others, func(p *goPackage) bool { return p == simulation }), 0, simulation)
 	}
 	if wanted() && simulated && searches {
-		res.simulation, err = r.runLayer(ctx, b, "simulation "+b.Workload(), func() (*layer, error) { return r.buildSimulationLayer(b.Workload()) })
+		res.simulation, err = r.runLayer(ctx, b, "simulation "+b.Workload(), func() (*layer, error) {
+			return r.buildSimulationLayer(b.Workload())
+		})
 	}
 	// The extra layer cannot run a specific workload.
 	if name, build := r.extraLayer(home); wanted() && searches && !r.simulationOnly && build != nil && b.Workload() == "" {

@@ -62,7 +62,8 @@ func TestOrphanedDisks(t *testing.T) {
 	for _, dir := range []string{dead, alive, other} {
 		fmt.Fprintf(&mounts, "/dev/loop3 %s/n1.disk ext4 rw 0 0\n", strings.ReplaceAll(dir, " ", `\040`))
 	}
-	fmt.Fprintf(&mounts, "/dev/sda1 %s/n2.disk ext4 rw 0 0\n/dev/loop4 %s/data ext4 rw 0 0\n", strings.ReplaceAll(dead, " ", `\040`), strings.ReplaceAll(dead, " ", `\040`))
+	fmt.Fprintf(&mounts, "/dev/sda1 %s/n2.disk ext4 rw 0 0\n/dev/loop4 %s/data ext4 rw 0 0\n",
+		strings.ReplaceAll(dead, " ", `\040`), strings.ReplaceAll(dead, " ", `\040`))
 	if got, want := orphanedDisks(mounts.String()), []string{filepath.Join(dead, "n1.disk")}; !slices.Equal(got, want) {
 		t.Errorf("%q: want %q", got, want)
 	}
@@ -77,7 +78,10 @@ func TestFolders(t *testing.T) {
 		name string
 		pid  int
 		keep bool
-	}{{"conch-procs-killed", dead, false}, {"conch-procs-found", dead, true}, {"conch-procs-living", os.Getpid(), false}, {"conch-procs-other", 0, false}, {"other", dead, false}} {
+	}{
+		{"conch-procs-killed", dead, false}, {"conch-procs-found", dead, true}, {"conch-procs-living", os.Getpid(), false},
+		{"conch-procs-other", 0, false}, {"other", dead, false},
+	} {
 		dir := filepath.Join(parent, c.name)
 		if err := os.Mkdir(dir, 0o755); err != nil {
 			t.Fatal(err)
@@ -100,7 +104,8 @@ func TestFolders(t *testing.T) {
 	})
 	got, err := filepath.Glob(filepath.Join(parent, "*"))
 	slices.Sort(left)
-	if want := slices.DeleteFunc(left, func(d string) bool { return d == filepath.Join(parent, "conch-procs-killed") }); err != nil || !slices.Equal(got, want) || len(removed) != 1 {
+	want := slices.DeleteFunc(left, func(d string) bool { return d == filepath.Join(parent, "conch-procs-killed") })
+	if err != nil || !slices.Equal(got, want) || len(removed) != 1 {
 		t.Errorf("left are %q, removed %q: want %q (%v)", got, removed, want, err)
 	}
 }

@@ -26,8 +26,10 @@ func Command(args []string) int {
 	f := flag.NewFlagSet("chaos procs", flag.ExitOnError)
 	cfg.registerFlags(f)
 	_ = f.Parse(args) // Parse exits on an error.
-	if f.NArg() > 0 || cfg.nodes != 3 && cfg.nodes != 5 || cfg.maxActiveFaults < 1 || cfg.length <= 0 || cfg.faultInterval <= 0 || cfg.healInterval <= 0 || cfg.powerCuts < 0 {
-		fmt.Fprintln(os.Stderr, "chaos procs: the command takes no arguments, -nodes must be 3 or 5, and durations and counts must be positive")
+	if f.NArg() > 0 || (cfg.nodes != 3 && cfg.nodes != 5) || cfg.maxActiveFaults < 1 || cfg.length <= 0 ||
+		cfg.faultInterval <= 0 || cfg.healInterval <= 0 || cfg.powerCuts < 0 {
+		fmt.Fprintln(os.Stderr,
+			"chaos procs: the command takes no arguments, -nodes must be 3 or 5, and durations and counts must be positive")
 		return 2
 	}
 	if cfg.powerCuts > 0 {

@@ -32,7 +32,8 @@ func describeUnexpectedExit(code int, logTail string, allowed ...expectedExit) s
 		if e.code != code {
 			continue
 		}
-		if known = true; len(e.reasons) == 0 || slices.ContainsFunc(e.reasons, func(w string) bool { return strings.Contains(logTail, w) }) {
+		known = true
+		if len(e.reasons) == 0 || slices.ContainsFunc(e.reasons, func(w string) bool { return strings.Contains(logTail, w) }) {
 			return ""
 		}
 	}

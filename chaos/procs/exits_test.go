@@ -73,11 +73,19 @@ func TestCrashesAreViolations(t *testing.T) {
 		script string
 		wrong  []string
 	}{
-		"good":        {"trap 'exit 0' TERM\necho ready now\nwhile :; do sleep 0.01; done\n", nil},
-		"it panicked": {"trap 'echo panic: boom >&2; exit 2' TERM\necho ready now\nwhile :; do sleep 0.01; done\n", []string{"exit status 2", "panic: boom"}},
-		"one was caught": {"trap 'exit 0' TERM\necho '{\"level\":\"error\",\"panic\":\"boom\"}' >&2\necho ready now\nwhile :; do sleep 0.01; done\n",
-			[]string{`"panic":"boom"`}},
-		"it raced": {"trap 'echo WARNING: DATA RACE >&2; exit 66' TERM\necho ready now\nwhile :; do sleep 0.01; done\n", []string{"exit status 66", "DATA RACE"}},
+		"good": {"trap 'exit 0' TERM\necho ready now\nwhile :; do sleep 0.01; done\n", nil},
+		"it panicked": {
+			"trap 'echo panic: boom >&2; exit 2' TERM\necho ready now\nwhile :; do sleep 0.01; done\n",
+			[]string{"exit status 2", "panic: boom"},
+		},
+		"one was caught": {
+			"trap 'exit 0' TERM\necho '{\"level\":\"error\",\"panic\":\"boom\"}' >&2\necho ready now\nwhile :; do sleep 0.01; done\n",
+			[]string{`"panic":"boom"`},
+		},
+		"it raced": {
+			"trap 'echo WARNING: DATA RACE >&2; exit 66' TERM\necho ready now\nwhile :; do sleep 0.01; done\n",
+			[]string{"exit status 66", "DATA RACE"},
+		},
 	} {
 		r := crashRun(t, c.script)
 		if err := r.node(0).Ready(t.Context()); err != nil {

@@ -63,7 +63,8 @@ type faultKind struct {
 func (fs *faultFactory) availableKinds() []faultKind {
 	list := []faultKind{
 		{8, "SIGKILL", fs.killOneNode}, {4, "SIGTERM", func() *fault { return fs.restartGracefully(fs.pickNode()) }},
-		{8, "SIGSTOP", func() *fault { return fs.pauseNodes(fs.pickNode()) }}, {2, "SIGSTOP of all", func() *fault { return fs.pauseNodes(fs.allIndexes()...) }},
+		{8, "SIGSTOP", func() *fault { return fs.pauseNodes(fs.pickNode()) }},
+		{2, "SIGSTOP of all", func() *fault { return fs.pauseNodes(fs.allIndexes()...) }},
 		{2, "SIGKILL of all", fs.killAllNodes}, {5, "leader handed over", fs.transferLeadership}, {2, "rolling restart", fs.rollingRestart},
 		{5, "client cut", func() *fault { return fs.impairClient(0, 4*time.Second, (*clientGate).disconnect) }},
 		{4, "client silent", func() *fault { return fs.impairClient(50*time.Millisecond, 8*time.Second, (*clientGate).blockTraffic) }},
@@ -71,15 +72,19 @@ func (fs *faultFactory) availableKinds() []faultKind {
 		{3, "few files", fs.limitOpenFiles}, {3, "log not read", fs.blockLogOutput},
 	}
 	if fs.net != nil {
-		list = append(list, faultKind{6, "isolated", fs.isolateNode}, faultKind{5, "one way", fs.partitionOneWay}, faultKind{4, "peers cut", fs.isolateFromPeers},
-			faultKind{3, "clients cut", fs.isolateFromClients}, faultKind{3, "flapping", fs.flapLink}, faultKind{3, "loss", fs.dropRandomPackets}, faultKind{4, "ss -K", fs.resetConnections})
+		list = append(list, faultKind{6, "isolated", fs.isolateNode}, faultKind{5, "one way", fs.partitionOneWay},
+			faultKind{4, "peers cut", fs.isolateFromPeers},
+			faultKind{3, "clients cut", fs.isolateFromClients}, faultKind{3, "flapping", fs.flapLink},
+			faultKind{3, "loss", fs.dropRandomPackets}, faultKind{4, "ss -K", fs.resetConnections})
 	}
 	if len(fs.syncTriggers) > 0 {
 		list = append(list, faultKind{3, "a sync fails", fs.failOneSync})
 	}
 	if len(fs.disks) > 0 {
-		list = append(list, faultKind{6, "power cut", func() *fault { return fs.cutPower(fs.pickNode()) }}, faultKind{3, "power cut of all", func() *fault { return fs.cutPower(fs.allIndexes()...) }},
-			faultKind{4, "disk stalled", fs.stallDisk}, faultKind{4, "disk slow", fs.slowDownDisk}, faultKind{4, "disk fails", fs.failDisk}, faultKind{4, "disk full", fs.fillDisk})
+		list = append(list, faultKind{6, "power cut", func() *fault { return fs.cutPower(fs.pickNode()) }},
+			faultKind{3, "power cut of all", func() *fault { return fs.cutPower(fs.allIndexes()...) }},
+			faultKind{4, "disk stalled", fs.stallDisk}, faultKind{4, "disk slow", fs.slowDownDisk},
+			faultKind{4, "disk fails", fs.failDisk}, faultKind{4, "disk full", fs.fillDisk})
 	}
 	return list
 }
@@ -119,8 +124,11 @@ func (fs *faultFactory) findLeader() int {
 func (fs *faultFactory) killOneNode() *fault {
 	i := fs.pickNode()
 	return &fault{nodes: []int{i}, length: fs.randomDuration(0, 5*time.Second),
-		begin: func() error { fs.down[i].Store(true); return fs.killNode(i, "SIGKILL") },
-		end:   func(ctx context.Context) error { return fs.restartNodes(ctx, i) }}
+		begin: func() error {
+			fs.down[i].Store(true)
+			return fs.killNode(i, "SIGKILL")
+		},
+		end: func(ctx context.Context) error { return fs.restartNodes(ctx, i) }}
 }
 
 func (fs *faultFactory) killAllNodes() *fault {
@@ -223,7 +231,8 @@ func (fs *faultFactory) partitionOneWay() *fault {
 // isolateFromPeers returns a fault that isolates a node from the other nodes. Clients still reach the node.
 func (fs *faultFactory) isolateFromPeers() *fault {
 	i := fs.pickNode()
-	return fs.filterPackets(i, fs.randomDuration(100*time.Millisecond, 8*time.Second), dropRules("saddr", fs.net.peerAddresses(i)...), dropRules("daddr", fs.net.peerAddresses(i)...))
+	return fs.filterPackets(i, fs.randomDuration(100*time.Millisecond, 8*time.Second),
+		dropRules("saddr", fs.net.peerAddresses(i)...), dropRules("daddr", fs.net.peerAddresses(i)...))
 }
 
 // isolateFromClients returns a fault that isolates a node from the clients. The other nodes still reach the node.
@@ -242,7 +251,9 @@ func (fs *faultFactory) dropRandomPackets() *fault {
 }
 
 func (fs *faultFactory) flapLink() *fault {
-	i, length, step := fs.pickNode(), fs.randomDuration(time.Second, 6*time.Second), fs.randomDuration(50*time.Millisecond, 300*time.Millisecond)
+	i := fs.pickNode()
+	length := fs.randomDuration(time.Second, 6*time.Second)
+	step := fs.randomDuration(50*time.Millisecond, 300*time.Millisecond)
 	return &fault{nodes: []int{i}, target: targetNetwork,
 		begin: func() error {
 			for since := time.Now(); time.Since(since) < length && fs.ctx.Err() == nil; {
@@ -266,8 +277,14 @@ func (fs *faultFactory) resetConnections() *fault {
 func (fs *faultFactory) impairClient(from, to time.Duration, closeGate func(*clientGate)) *fault {
 	w := fs.workers[fs.rng.IntN(len(fs.workers))]
 	return &fault{target: targetClient, client: w, length: fs.randomDuration(from, to),
-		begin: func() error { closeGate(w.gate); return nil },
-		end:   func(context.Context) error { w.gate.heal(); return nil }}
+		begin: func() error {
+			closeGate(w.gate)
+			return nil
+		},
+		end: func(context.Context) error {
+			w.gate.heal()
+			return nil
+		}}
 }
 
 func (fs *faultFactory) pauseClient() *fault {
@@ -280,6 +297,9 @@ func (fs *faultFactory) pauseClient() *fault {
 func (fs *faultFactory) killClient() *fault {
 	p := fs.processes[fs.rng.IntN(len(fs.processes))]
 	return &fault{target: targetClient, client: p.worker, length: fs.randomDuration(0, 2*time.Second),
-		begin: func() error { p.kill(); return nil },
-		end:   func(context.Context) error { return p.start() }}
+		begin: func() error {
+			p.kill()
+			return nil
+		},
+		end: func(context.Context) error { return p.start() }}
 }

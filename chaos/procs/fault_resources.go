@@ -132,7 +132,9 @@ func (fs *faultFactory) stallDisk() *fault {
 
 // slowDownDisk returns a fault that repeatedly blocks a node's writes and syncs for a fraction of a second.
 func (fs *faultFactory) slowDownDisk() *fault {
-	i, length, stall := fs.pickNode(), fs.randomDuration(time.Second, 8*time.Second), fs.randomDuration(10*time.Millisecond, 300*time.Millisecond)
+	i := fs.pickNode()
+	length := fs.randomDuration(time.Second, 8*time.Second)
+	stall := fs.randomDuration(10*time.Millisecond, 300*time.Millisecond)
 	return &fault{nodes: []int{i}, begin: func() error {
 		for since := time.Now(); time.Since(since) < length && fs.ctx.Err() == nil; {
 			if err := fs.disks[i].freezeWrites(); err != nil {
@@ -197,7 +199,8 @@ func (fs *faultFactory) failOneSync() *fault {
 				cancel()
 				_, statErr := os.Stat(fs.syncTriggers[i])
 				took := now() - since
-				waiting = err != nil && statErr != nil && fs.ctx.Err() == nil && took < maxProgressWait && took-hostStallTime(fs.outages.listOutages(), since, now()) < timeout
+				waiting = err != nil && statErr != nil && fs.ctx.Err() == nil && took < maxProgressWait &&
+					took-hostStallTime(fs.outages.listOutages(), since, now()) < timeout
 			}
 			if os.Remove(fs.syncTriggers[i]) == nil { // The node has not consumed the trigger file.
 				fs.history.Count("a node had nothing to sync when a sync should fail")
@@ -208,7 +211,8 @@ func (fs *faultFactory) failOneSync() *fault {
 			}
 			if err != nil {
 				if fs.ctx.Err() == nil {
-					fs.history.Violation("node %s kept running for %v after a sync of its log had failed: see %s", fs.node(i).Name, (now() - since).Round(time.Second), fs.node(i).LogFile)
+					fs.history.Violation("node %s kept running for %v after a sync of its log had failed: see %s",
+						fs.node(i).Name, (now() - since).Round(time.Second), fs.node(i).LogFile)
 				}
 				return fs.node(i).Kill()
 			}
@@ -222,7 +226,10 @@ func (fs *faultFactory) failOneSync() *fault {
 func (fs *faultFactory) fillDisk() *fault {
 	i := fs.pickNode()
 	return &fault{nodes: []int{i}, length: fs.randomDuration(time.Second, 8*time.Second),
-		begin: func() error { fs.down[i].Store(true); return fs.disks[i].fillFreeSpace() },
+		begin: func() error {
+			fs.down[i].Store(true)
+			return fs.disks[i].fillFreeSpace()
+		},
 		end: func(ctx context.Context) error {
 			if err := fs.disks[i].releaseFreeSpace(); err != nil {
 				return err

@@ -33,7 +33,15 @@ type nemesis struct {
 }
 
 func newNemesis(r *runner, fs *faultFactory, kinds []faultKind) *nemesis {
-	n := &nemesis{r: r, faults: fs, kinds: kinds, inUse: map[string]bool{}, freed: make(chan struct{}), counts: map[string]int{}, noEffect: map[string]int{}}
+	n := &nemesis{
+		r:        r,
+		faults:   fs,
+		kinds:    kinds,
+		inUse:    map[string]bool{},
+		freed:    make(chan struct{}),
+		counts:   map[string]int{},
+		noEffect: map[string]int{},
+	}
 	for _, c := range kinds {
 		n.counts[c.kind] = 0
 	}
@@ -124,7 +132,8 @@ func (n *nemesis) pickWeightedKind() faultKind {
 	}
 	at := n.faults.rng.IntN(sum)
 	for _, c := range n.kinds {
-		if at -= c.weight; at < 0 {
+		at -= c.weight
+		if at < 0 {
 			return c
 		}
 	}
@@ -197,7 +206,8 @@ func (n *nemesis) runFault(ctx context.Context, f *fault) error {
 	if err != nil && err != errNoEffect {
 		return err
 	}
-	if n.countFault(f.kind, err == errNoEffect); err == errNoEffect {
+	n.countFault(f.kind, err == errNoEffect)
+	if err == errNoEffect {
 		n.requeueKind(f.faultKind)
 	}
 	if f.end == nil {

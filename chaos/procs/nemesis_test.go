@@ -26,16 +26,23 @@ func TestEveryFaultKindIsInjected(t *testing.T) {
 		fs := &faultFactory{nodeSet: r.nodeSet, rng: rand.New(rand.NewPCG(1, 1))}
 		tries := 0
 		one := func() *fault {
-			return &fault{nodes: []int{fs.rng.IntN(3)}, length: fs.randomDuration(2*time.Second, 6*time.Second), begin: func() error { return nil },
-				end: func(context.Context) error { return nil }}
+			return &fault{
+				nodes: []int{fs.rng.IntN(3)}, length: fs.randomDuration(2*time.Second, 6*time.Second), begin: func() error { return nil },
+				end: func(context.Context) error { return nil },
+			}
 		}
 		n := newNemesis(r, fs, []faultKind{
 			{1_000_000, "one", one},
-			{1, "all", func() *fault { f := one(); f.nodes = fs.allIndexes(); return f }},
+			{1, "all", func() *fault {
+				f := one()
+				f.nodes = fs.allIndexes()
+				return f
+			}},
 			{1, "vain at first", func() *fault {
 				f := one()
 				f.begin = func() error {
-					if tries++; tries <= 3 {
+					tries++
+					if tries <= 3 {
 						return errNoEffect
 					}
 					return nil

@@ -34,7 +34,8 @@ func newNetwork(n int) (*network, error) {
 	)
 	for i := 0; i < n && err == nil; i++ {
 		space, port, address := fmt.Sprintf("cpn_%d-%d", id, i), fmt.Sprintf("cpp_%d-%d", id, i), fmt.Sprintf("%s.%d", subnet, i+2)
-		if err = runCommandLine("ip netns add " + space); err != nil {
+		err = runCommandLine("ip netns add " + space)
+		if err != nil {
 			break
 		}
 		// Nodes use nsenter, because ip netns exec would give the process a copy of all mounts. A file system that was shut down stays
@@ -83,7 +84,8 @@ func (w *network) setPacketRules(node int, input, output []string) error {
 	if len(input)+len(output) > 0 {
 		script += "table ip chaos {\n"
 		for chain, lines := range map[string][]string{"input": input, "output": output} {
-			script += "chain " + chain + " { type filter hook " + chain + " priority 0; policy accept;\n" + strings.Join(lines, "\n") + "\n}\n"
+			script += "chain " + chain + " { type filter hook " + chain + " priority 0; policy accept;\n" +
+				strings.Join(lines, "\n") + "\n}\n"
 		}
 		script += "}\n"
 	}

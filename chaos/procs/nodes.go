@@ -36,12 +36,14 @@ func (n *nodeSet) createCluster(cfg config, binary string) (err error) {
 		if err := checkNetworkTools(); err != nil {
 			return fmt.Errorf("%w: install iproute2 and nftables, or leave the network alone with -loopback", err)
 		}
-		if n.net, err = newNetwork(cfg.nodes); err != nil {
+		n.net, err = newNetwork(cfg.nodes)
+		if err != nil {
 			return fmt.Errorf("%w: -loopback leaves the network alone", err)
 		}
 		c.Hosts = n.net.hosts
 	}
-	if n.cluster, err = cluster.New(c); err != nil {
+	n.cluster, err = cluster.New(c)
+	if err != nil {
 		return err
 	}
 	for i, x := range n.cluster.Nodes() {
@@ -209,7 +211,10 @@ func (n *nodeSet) monitorNodes(ctx context.Context) {
 		for i := range n.down {
 			if n.down[i].Load() || n.node(i).Running() {
 				gone[i] = 0
-			} else if gone[i]++; gone[i] == 3 { // Three checks in a row rule out a node that is just being started.
+				continue
+			}
+			gone[i]++
+			if gone[i] == 3 { // Three checks in a row rule out a node that is just being started.
 				n.history.Violation("node %s has ended by itself: see %s", n.node(i).Name, n.node(i).LogFile)
 			}
 		}

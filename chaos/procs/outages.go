@@ -153,7 +153,8 @@ func (o *outageLog) watchDisk(dir string, stop <-chan struct{}) (err error) {
 			return
 		}
 		t := now()
-		if _, err = f.WriteAt([]byte("x"), 0); err == nil {
+		_, err = f.WriteAt([]byte("x"), 0)
+		if err == nil {
 			err = unix.Fdatasync(int(f.Fd()))
 		}
 		if took := now() - t; took > minSyncStall {
@@ -210,8 +211,9 @@ func checkLosses(losses []recorder.Loss, outages []outage, nodes int) (out []str
 			excuses++
 			continue
 		}
-		out = append(out, fmt.Sprintf("session %d of %s (TTL %v) was lost at %v without a fault that explains it; the host stalled for %v of its TTL: %s",
-			l.Session, l.Client, l.TTL, l.At, hostStallTime(outages, l.At-l.TTL, l.At).Round(time.Millisecond), l.Reason))
+		out = append(out,
+			fmt.Sprintf("session %d of %s (TTL %v) was lost at %v without a fault that explains it; the host stalled for %v of its TTL: %s",
+				l.Session, l.Client, l.TTL, l.At, hostStallTime(outages, l.At-l.TTL, l.At).Round(time.Millisecond), l.Reason))
 	}
 	return out, excuses
 }
@@ -227,8 +229,8 @@ func isLossExcused(l recorder.Loss, outages []outage, nodes int) bool {
 			end += recoveryTime
 		}
 		if (&outage{from: o.from, to: end}).overlapsInterval(from, to) {
-			if o.delaysAllClients || o.client == l.Client || l.TTL < shortTTL && o.client == "" ||
-				l.Pinned != "" && (slices.Contains(o.nodes, l.Pinned) || o.cutPeer == l.Pinned) {
+			if o.delaysAllClients || o.client == l.Client || (l.TTL < shortTTL && o.client == "") ||
+				(l.Pinned != "" && (slices.Contains(o.nodes, l.Pinned) || o.cutPeer == l.Pinned)) {
 				// This includes a client that is pinned to the far end of a cut link. The client cannot reach a leader at the near
 				// end, and that leader keeps its leadership.
 				return true

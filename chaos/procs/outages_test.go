@@ -30,29 +30,39 @@ func TestCheckLosses(t *testing.T) {
 		outages []outage
 		excused bool
 	}{
-		"nothing was wrong":                        {nil, nil, false},
-		"one node of three":                        {nil, []outage{node("n1", 90, 99)}, false},
-		"two nodes of three":                       {nil, []outage{node("n1", 90, 99), node("n2", 98, 120)}, true},
-		"two, one after the other":                 {nil, []outage{node("n1", 80, 90), node("n2", 97, 99)}, false},
-		"two, long ago":                            {nil, []outage{node("n1", 50, 60), node("n2", 50, 60)}, false},
-		"two, of which one has not ended":          {nil, []outage{node("n1", 50, 0), node("n2", 97, 99)}, true},
-		"packets were lost, at the leader perhaps": {nil, []outage{{nodes: []string{"n1"}, delaysAllClients: true, from: 95 * time.Second, to: 99 * time.Second}}, true},
-		"its client was stopped":                   {nil, []outage{{client: "c", from: 95 * time.Second, to: 99 * time.Second}}, true},
-		"another client was stopped":               {nil, []outage{{client: "d", from: 95 * time.Second, to: 99 * time.Second}}, false},
-		"the only node that it goes to":            {func(l *recorder.Loss) { l.Pinned = "n1" }, []outage{node("n1", 90, 99)}, true},
-		"another one than its only node":           {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{node("n1", 90, 99)}, false},
-		"a short one, with one node of three":      {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 90, 99)}, true},
-		"the only node at the other end of a link": {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second}}, true},
-		"the other end, for who can go elsewhere":  {nil, []outage{{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second}}, false},
-		"a node that did not run for long counts":  {nil, []outage{node("n1", 90, 99), stall("n2", 97000, 98100)}, true},
-		"one node, and the machine for long":       {nil, []outage{node("n1", 90, 99), stall("", 96000, 96500), stall("", 96400, 96700)}, true},
-		"one node, and the machine for a moment":   {nil, []outage{node("n1", 90, 99), stall("", 96000, 96500)}, false},
-		"one node, and the machine before":         {nil, []outage{node("n1", 90, 99), stall("", 92000, 94900)}, false},
-		"the machine alone, for a while":           {nil, []outage{stall("", 96000, 98000)}, false},
-		"the machine alone, for all of its time":   {nil, []outage{stall("", 96000, 99000)}, true},
-		"four seconds, a node and a stall":         {func(l *recorder.Loss) { l.TTL = 4 * time.Second }, []outage{node("n1", 90, 99), stall("", 97000, 97160)}, true},
-		"four seconds, and a node":                 {func(l *recorder.Loss) { l.TTL = 4 * time.Second }, []outage{node("n1", 90, 99)}, false},
-		"a short one, with everything sound":       {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 80, 90)}, false},
+		"nothing was wrong":               {nil, nil, false},
+		"one node of three":               {nil, []outage{node("n1", 90, 99)}, false},
+		"two nodes of three":              {nil, []outage{node("n1", 90, 99), node("n2", 98, 120)}, true},
+		"two, one after the other":        {nil, []outage{node("n1", 80, 90), node("n2", 97, 99)}, false},
+		"two, long ago":                   {nil, []outage{node("n1", 50, 60), node("n2", 50, 60)}, false},
+		"two, of which one has not ended": {nil, []outage{node("n1", 50, 0), node("n2", 97, 99)}, true},
+		"packets were lost, at the leader perhaps": {nil, []outage{
+			{nodes: []string{"n1"}, delaysAllClients: true, from: 95 * time.Second, to: 99 * time.Second},
+		}, true},
+		"its client was stopped":              {nil, []outage{{client: "c", from: 95 * time.Second, to: 99 * time.Second}}, true},
+		"another client was stopped":          {nil, []outage{{client: "d", from: 95 * time.Second, to: 99 * time.Second}}, false},
+		"the only node that it goes to":       {func(l *recorder.Loss) { l.Pinned = "n1" }, []outage{node("n1", 90, 99)}, true},
+		"another one than its only node":      {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{node("n1", 90, 99)}, false},
+		"a short one, with one node of three": {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 90, 99)}, true},
+		"the only node at the other end of a link": {func(l *recorder.Loss) { l.Pinned = "n2" }, []outage{
+			{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second},
+		}, true},
+		"the other end, for who can go elsewhere": {nil, []outage{
+			{nodes: []string{"n1"}, cutPeer: "n2", from: 95 * time.Second, to: 97 * time.Second},
+		}, false},
+		"a node that did not run for long counts": {nil, []outage{node("n1", 90, 99), stall("n2", 97000, 98100)}, true},
+		"one node, and the machine for long": {nil, []outage{
+			node("n1", 90, 99), stall("", 96000, 96500), stall("", 96400, 96700),
+		}, true},
+		"one node, and the machine for a moment": {nil, []outage{node("n1", 90, 99), stall("", 96000, 96500)}, false},
+		"one node, and the machine before":       {nil, []outage{node("n1", 90, 99), stall("", 92000, 94900)}, false},
+		"the machine alone, for a while":         {nil, []outage{stall("", 96000, 98000)}, false},
+		"the machine alone, for all of its time": {nil, []outage{stall("", 96000, 99000)}, true},
+		"four seconds, a node and a stall": {
+			func(l *recorder.Loss) { l.TTL = 4 * time.Second }, []outage{node("n1", 90, 99), stall("", 97000, 97160)}, true,
+		},
+		"four seconds, and a node":           {func(l *recorder.Loss) { l.TTL = 4 * time.Second }, []outage{node("n1", 90, 99)}, false},
+		"a short one, with everything sound": {func(l *recorder.Loss) { l.TTL = time.Second }, []outage{node("n1", 80, 90)}, false},
 	} {
 		l := lost
 		if c.change != nil {
@@ -68,10 +78,13 @@ func TestCheckLosses(t *testing.T) {
 // TestHostStallTime checks that overlapping stalls count once, and that only the time inside the interval counts.
 func TestHostStallTime(t *testing.T) {
 	list := []outage{
-		{hostStall: true, from: 50, to: 60}, {hostStall: true, from: 10, to: 30}, {hostStall: true, from: 20, to: 25}, {hostStall: true, from: 25, to: 40},
+		{hostStall: true, from: 50, to: 60}, {hostStall: true, from: 10, to: 30}, {hostStall: true, from: 20, to: 25},
+		{hostStall: true, from: 25, to: 40},
 		{from: 60, to: 90}, {hostStall: true, from: 0, to: 5}, {hostStall: true, from: 95, to: 200},
 	}
-	for _, c := range []struct{ from, to, want instant }{{0, 100, 50}, {4, 5, 1}, {5, 10, 0}, {15, 55, 30}, {100, 300, 100}, {60, 95, 0}, {300, 400, 0}} {
+	for _, c := range []struct{ from, to, want instant }{
+		{0, 100, 50}, {4, 5, 1}, {5, 10, 0}, {15, 55, 30}, {100, 300, 100}, {60, 95, 0}, {300, 400, 0},
+	} {
 		if got := hostStallTime(list, c.from, c.to); got != c.want {
 			t.Errorf("between %d and %d: %d: want %d", c.from, c.to, got, c.want)
 		}

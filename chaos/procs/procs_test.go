@@ -47,8 +47,17 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 	var out bytes.Buffer
 	want := workload{operations: 300, revisions: 200, writes: 50, faultKinds: 3, fault: requiredFault}
 	cfg := config{
-		length: 12 * time.Second, minimum: want, seed: 5, nodes: 3, faultInterval: 400 * time.Millisecond, maxActiveFaults: 4, healInterval: 10 * time.Second,
-		binary: binary, dir: t.TempDir(), out: &out, withoutJava: true,
+		length:          12 * time.Second,
+		minimum:         want,
+		seed:            5,
+		nodes:           3,
+		faultInterval:   400 * time.Millisecond,
+		maxActiveFaults: 4,
+		healInterval:    10 * time.Second,
+		binary:          binary,
+		dir:             t.TempDir(),
+		out:             &out,
+		withoutJava:     true,
 	}
 	if err := checkNetworkFaults(); err != nil {
 		if os.Getenv(requireNetwork) != "" {
@@ -74,7 +83,7 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 	if writes := r.operations[protectedWrites]; r.historySize < want.operations || r.revisions < want.revisions || writes < want.writes {
 		t.Errorf("%d operations, %d revisions and %d writes were checked, want at least %+v", r.historySize, r.revisions, writes, want)
 	}
-	if r.faultKinds() < want.faultKinds || requiredFault != "" && r.faults[requiredFault] == 0 {
+	if r.faultKinds() < want.faultKinds || (requiredFault != "" && r.faults[requiredFault] == 0) {
 		t.Errorf("the faults were %v, want at least %+v", r.faults, want)
 	}
 	if sum := r.toTally(); sum.Counts[runs.Checked] == 0 || sum.FaultKinds() != uint64(r.faultKinds()) {

@@ -61,7 +61,10 @@ func TestProgress(t *testing.T) {
 		defer close(stopped)
 		repeatEvery(time.Millisecond, stop, func() { served.Add(1) })
 	}()
-	defer func() { close(stop); <-stopped }()
+	defer func() {
+		close(stop)
+		<-stopped
+	}()
 	late := now() - progressTimeout - time.Second
 
 	// The host was stalled the whole time, so the runner keeps waiting until the context ends.
@@ -69,17 +72,20 @@ func TestProgress(t *testing.T) {
 	short, end := context.WithTimeout(ctx, 50*time.Millisecond)
 	defer end()
 	out := &report{}
-	if r.awaitProgress(short, out, late); len(out.violations) != 0 || out.stuck {
+	r.awaitProgress(short, out, late)
+	if len(out.violations) != 0 || out.stuck {
 		t.Errorf("the machine was held up, and found is %q", out.violations)
 	}
 	over()
 
 	r.outages = &outageLog{}
-	if waiting := r.unservedClients(map[*worker]int64{r.workers[0]: 7, r.workers[1]: 7, r.processes[0].worker: 7}); !slices.Equal(waiting, []string{"alone", "apart"}) {
+	waiting := r.unservedClients(map[*worker]int64{r.workers[0]: 7, r.workers[1]: 7, r.processes[0].worker: 7})
+	if !slices.Equal(waiting, []string{"alone", "apart"}) {
 		t.Errorf("waiting are %q", waiting)
 	}
 	r.workers, r.processes = r.workers[1:], nil
-	if r.awaitProgress(ctx, out, now()); len(out.violations) != 0 || out.slowestRecovery == 0 {
+	r.awaitProgress(ctx, out, now())
+	if len(out.violations) != 0 || out.slowestRecovery == 0 {
 		t.Errorf("after %v: found %q", out.slowestRecovery, out.violations)
 	}
 }

@@ -54,7 +54,8 @@ func (r *report) print(w io.Writer) {
 	for _, k := range slices.Sorted(maps.Keys(r.operations)) {
 		fmt.Fprintf(w, "%10d  %s\n", r.operations[k], k)
 	}
-	fmt.Fprintf(w, "\n%d operations and %d revisions checked; %d sessions were lost, %d of them because of faults\n", r.historySize, r.revisions, r.losses, r.excused)
+	fmt.Fprintf(w, "\n%d operations and %d revisions checked; %d sessions were lost, %d of them because of faults\n",
+		r.historySize, r.revisions, r.losses, r.excused)
 	fmt.Fprintf(w, "after all faults had healed, every client was served within %v; the host stalled for %v\n",
 		r.slowestRecovery.Round(time.Millisecond), r.hostStallTime.Round(time.Millisecond))
 	if r.abortErr != nil {

@@ -119,7 +119,8 @@ func runChaos(ctx context.Context, cfg config) (_ *report, err error) {
 	r := newRunner(ctx, cfg)
 	report := &report{cfg: cfg}
 	if cfg.dir == "" {
-		if r.cfg.dir, err = os.MkdirTemp("", runDirPattern); err != nil {
+		r.cfg.dir, err = os.MkdirTemp("", runDirPattern)
+		if err != nil {
 			return nil, err
 		}
 		defer func() {
@@ -170,7 +171,10 @@ func (r *runner) watchHostStalls() (stop func()) {
 	for i, n := range r.cluster.Nodes() {
 		watches.Go(func() { r.outages.watchNode(n.Name, r.node(i).Pid, over) })
 	}
-	return func() { close(over); watches.Wait() }
+	return func() {
+		close(over)
+		watches.Wait()
+	}
 }
 
 // canDiscardDir reports whether the directory of a run that ends with err is useless for debugging. That is the case if the run
@@ -194,7 +198,8 @@ func (r *runner) setUp() error {
 		return err
 	}
 	if there, err := os.ReadDir(r.cfg.dir); err != nil || len(there) > 0 {
-		return errors.Join(fmt.Errorf("%s has %d files, perhaps of another run: remove it, or name another directory with -dir", r.cfg.dir, len(there)), err)
+		return errors.Join(fmt.Errorf("%s has %d files, perhaps of another run: remove it, or name another directory with -dir",
+			r.cfg.dir, len(there)), err)
 	}
 	if err := writeOwnerFile(r.cfg.dir); err != nil {
 		return err
@@ -220,7 +225,8 @@ func (r *runner) startCluster() (err error) {
 	if err := r.cluster.Healthy(ctx); err != nil {
 		return err
 	}
-	if r.admin, err = sdk.Dial(ctx, sdk.Config{Endpoints: r.cluster.Endpoints(), Name: "procs"}); err != nil {
+	r.admin, err = sdk.Dial(ctx, sdk.Config{Endpoints: r.cluster.Endpoints(), Name: "procs"})
+	if err != nil {
 		return err
 	}
 	if err := r.createClients(); err != nil {
@@ -254,7 +260,14 @@ func (r *runner) createClients() error {
 	seed, suspended := r.cfg.seed*1000, now()-readClock(unix.CLOCK_MONOTONIC)
 	newClient := func(job recorder.Job, ttl time.Duration, pinned int) *worker {
 		seed++
-		s := clientSpec{Name: fmt.Sprintf("%s-%d", job, seed%1000), Job: job, TTL: ttl, Endpoints: r.cluster.Endpoints(), Seed: seed, Suspended: suspended}
+		s := clientSpec{
+			Name:      fmt.Sprintf("%s-%d", job, seed%1000),
+			Job:       job,
+			TTL:       ttl,
+			Endpoints: r.cluster.Endpoints(),
+			Seed:      seed,
+			Suspended: suspended,
+		}
 		if pinned >= 0 {
 			n := r.node(pinned % r.cfg.nodes)
 			s.Endpoints, s.Pinned = []string{n.Endpoint}, n.Name
@@ -262,15 +275,21 @@ func (r *runner) createClients() error {
 		return newWorker(s, r.history)
 	}
 	for i := range 3 {
-		for _, job := range []recorder.Job{recorder.JobContend, recorder.JobShare, recorder.JobCampaign, recorder.JobKeys, recorder.JobChurn} {
+		for _, job := range []recorder.Job{
+			recorder.JobContend, recorder.JobShare, recorder.JobCampaign, recorder.JobKeys, recorder.JobChurn,
+		} {
 			r.workers = append(r.workers, newClient(job, 5*time.Second, -1), newClient(job, 4*time.Second, i))
 		}
-		r.workers = append(r.workers, newClient(recorder.JobShortSessions, 0, -1), newClient(recorder.JobRevocable, time.Duration(2+i)*time.Second, -1))
+		r.workers = append(r.workers, newClient(recorder.JobShortSessions, 0, -1),
+			newClient(recorder.JobRevocable, time.Duration(2+i)*time.Second, -1))
 	}
-	for _, job := range []recorder.Job{recorder.JobContend, recorder.JobChurn, recorder.JobKeys, recorder.JobCampaign, recorder.JobRevocable} {
+	for _, job := range []recorder.Job{
+		recorder.JobContend, recorder.JobChurn, recorder.JobKeys, recorder.JobCampaign, recorder.JobRevocable,
+	} {
 		r.processes = append(r.processes, &clientProcess{worker: newClient(job, 2*time.Second, -1)})
 	}
-	r.workers = append(r.workers, newClient(recorder.JobCachedLocks, 5*time.Second, -1), newClient(recorder.JobCachedLocks, 4*time.Second, 0))
+	r.workers = append(r.workers, newClient(recorder.JobCachedLocks, 5*time.Second, -1),
+		newClient(recorder.JobCachedLocks, 4*time.Second, 0))
 	r.processes = append(r.processes, &clientProcess{worker: newClient(recorder.JobCachedLocks, 2*time.Second, -1)})
 	root, err := overlay.Root(r.ctx)
 	if err != nil {
@@ -316,11 +335,23 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 	wg.Go(func() { r.compactPeriodically(work) })
 	wg.Go(func() { r.failedCommands = r.runCommands(work) })
 	wg.Go(func() {
-		by := &recorder.Operator{SDK: r.admin, Journal: r.history, Now: now, Rand: rand.New(rand.NewPCG(r.cfg.seed, 2)), IsolateClient: r.isolateClient}
+		by := &recorder.Operator{
+			SDK:           r.admin,
+			Journal:       r.history,
+			Now:           now,
+			Rand:          rand.New(rand.NewPCG(r.cfg.seed, 2)),
+			IsolateClient: r.isolateClient,
+		}
 		by.Run(work)
 	})
 	fs := &faultFactory{
-		nodeSet: r.nodeSet, ctx: r.ctx, rng: rand.New(rand.NewPCG(r.cfg.seed, 1)), admin: r.admin, outages: r.outages, workers: r.workers, processes: r.processes,
+		nodeSet:   r.nodeSet,
+		ctx:       r.ctx,
+		rng:       rand.New(rand.NewPCG(r.cfg.seed, 1)),
+		admin:     r.admin,
+		outages:   r.outages,
+		workers:   r.workers,
+		processes: r.processes,
 	}
 	if r.cfg.powerCuts > 0 {
 		return r.cutPowerRepeatedly(ctx, fs, report)
@@ -329,7 +360,8 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 	end := time.Now().Add(r.cfg.length)
 	for last := false; !last && ctx.Err() == nil && len(r.history.Violations()) == 0; {
 		healAt := time.Now().Add(fs.randomDuration(r.cfg.healInterval/2, r.cfg.healInterval*3/2))
-		if last = !healAt.Before(end); last {
+		last = !healAt.Before(end)
+		if last {
 			healAt = end
 		}
 		faultCtx, cancel := context.WithDeadline(ctx, healAt)
@@ -341,7 +373,8 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 		}
 		r.logf("all faults healed")
 		report.faultTime = now() - faultsBegan
-		if r.awaitProgress(ctx, report, now()); report.stuck {
+		r.awaitProgress(ctx, report, now())
+		if report.stuck {
 			return nil
 		}
 		if last && report.faultTime < r.cfg.length+maxExtension && !r.reachedMinimum(report) {
@@ -357,7 +390,10 @@ func (r *runner) isolateClient(name string) (heal func()) {
 		if w.Name == name {
 			over := r.outages.recordOutage(outage{client: name, from: now()})
 			w.gate.blockTraffic()
-			return func() { w.gate.heal(); over() }
+			return func() {
+				w.gate.heal()
+				over()
+			}
 		}
 	}
 	return nil

@@ -166,7 +166,8 @@ func (r *runner) cutPowerRepeatedly(ctx context.Context, fs *faultFactory, repor
 		}
 		report.powerCuts += len(nodes)
 		report.faults = map[string]int{"power cut": report.powerCuts}
-		if r.awaitProgress(ctx, report, now()); report.stuck {
+		r.awaitProgress(ctx, report, now())
+		if report.stuck {
 			return nil
 		}
 		recorder.Sleep(ctx, time.Duration(fs.rng.IntN(100))*time.Millisecond) // Vary the time between an election and the next cut.
@@ -205,7 +206,8 @@ func (r *runner) verifyRun(ctx context.Context, report *report) {
 	}
 	for {
 		h, err := r.admin.Hash(ctx)
-		if err = errors.Join(err, recorder.CheckSameState(h, r.cfg.nodes)); err == nil {
+		err = errors.Join(err, recorder.CheckSameState(h, r.cfg.nodes))
+		if err == nil {
 			break
 		}
 		if ctx.Err() != nil {
@@ -225,7 +227,8 @@ func (r *runner) verifyRun(ctx context.Context, report *report) {
 	}
 	result := check.RunAll(h)
 	report.historySize, report.revisions, report.checked = len(h.Operations), h.AuditTo, result.Counts
-	if r.cfg.powerCuts == 0 && r.cfg.length >= minFullCoverageRun && ctx.Err() == nil && len(report.violations)+len(r.history.Violations()) == 0 {
+	if r.cfg.powerCuts == 0 && r.cfg.length >= minFullCoverageRun && ctx.Err() == nil &&
+		len(report.violations)+len(r.history.Violations()) == 0 {
 		for _, kind := range report.toTally().MissingFaults() {
 			add(fmt.Sprintf("in a run of %v a fault never took effect: %s (tried %d times)", r.cfg.length, kind, report.noEffect[kind]))
 		}

@@ -236,7 +236,8 @@ func (p *clientProcess) recordMessage(m clientMessage, ids map[int]int) {
 		ids[m.ID] = to.Begin(*m.Begin)
 	case m.End != nil:
 		to.End(ids[m.ID], *m.End)
-		if k := m.End.Kind; m.End.Outcome == check.Done && (k == check.Acquire || k == check.Reuse || k == check.Campaign || k == check.Keys) {
+		k := m.End.Kind
+		if m.End.Outcome == check.Done && (k == check.Acquire || k == check.Reuse || k == check.Campaign || k == check.Keys) {
 			p.worker.recorder.Served.Add(1)
 		}
 	case m.Until != 0:

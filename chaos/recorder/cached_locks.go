@@ -47,16 +47,18 @@ func (t cachedTenure) ID() int { return t.id }
 // holdCachedLock acquires a cached lock, holds the lock for a while, and releases it.
 func (w *Worker) holdCachedLock(ctx context.Context, s *sdk.Session, name string, hold time.Duration) {
 	var l *sdk.Lock
-	id, _, err := w.recordCall(check.Operation{Kind: check.Acquire, Session: uint64(s.ID()), Claim: singleItem(name)}, func(o *check.Operation) (err error) {
-		if l, err = s.Lock(ctx, name, sdk.KeepFor(time.Second)); err != nil {
-			return err
-		}
-		o.Token, o.Revision = uint64(l.Token()), l.Revision()
-		if first, again := w.blocks.LoadOrStore(cachedGrantKey{name, l.Revision()}, o.Token); again {
-			o.Kind, o.Revision, o.Grant = check.Reuse, 0, first.(uint64)
-		}
-		return nil
-	})
+	id, _, err := w.recordCall(check.Operation{Kind: check.Acquire, Session: uint64(s.ID()), Claim: singleItem(name)},
+		func(o *check.Operation) (err error) {
+			l, err = s.Lock(ctx, name, sdk.KeepFor(time.Second))
+			if err != nil {
+				return err
+			}
+			o.Token, o.Revision = uint64(l.Token()), l.Revision()
+			if first, again := w.blocks.LoadOrStore(cachedGrantKey{name, l.Revision()}, o.Token); again {
+				o.Kind, o.Revision, o.Grant = check.Reuse, 0, first.(uint64)
+			}
+			return nil
+		})
 	if err != nil {
 		return
 	}

@@ -58,7 +58,8 @@ func Outcome(err error) (check.Outcome, string) {
 		return check.Unknown, ""
 	}
 	switch refused.Code {
-	case sdk.CodeSessionNotFound, sdk.CodeSessionOver, sdk.CodeSequenceTooOld, sdk.CodeClaimCancelled, sdk.CodeClaimBroken, sdk.CodeClaimTransferred:
+	case sdk.CodeSessionNotFound, sdk.CodeSessionOver, sdk.CodeSequenceTooOld, sdk.CodeClaimCancelled,
+		sdk.CodeClaimBroken, sdk.CodeClaimTransferred:
 		return check.Unknown, ""
 	}
 	return check.Refused, string(refused.Code)
@@ -107,7 +108,8 @@ func (c *Client) Lock(ctx context.Context, s *sdk.Session, try bool, items []che
 	}
 	g, o := &Grant{items: items}, check.Operation{Kind: check.Acquire, Session: uint64(s.ID()), Claim: items}
 	id, _, err := c.recordCall(o, func(o *check.Operation) (err error) {
-		if g.Lock, err = claim(ctx, items[0].Name, opts...); err == nil {
+		g.Lock, err = claim(ctx, items[0].Name, opts...)
+		if err == nil {
 			o.Token, o.Revision = uint64(g.Token()), g.Revision()
 		}
 		return err
@@ -142,7 +144,8 @@ func (c *Client) Campaign(ctx context.Context, s *sdk.Session, name, value strin
 	l := &Leadership{item: []check.Item{{Name: name}}}
 	o := check.Operation{Kind: check.Campaign, Session: uint64(s.ID()), Claim: l.item, Value: value}
 	id, _, err := c.recordCall(o, func(o *check.Operation) (err error) {
-		if l.Leadership, err = s.Campaign(ctx, name, []byte(value), opts...); err == nil {
+		l.Leadership, err = s.Campaign(ctx, name, []byte(value), opts...)
+		if err == nil {
 			o.Token, o.Term, o.Revision = uint64(l.Token()), l.Term(), l.Revision()
 		}
 		return err
@@ -163,7 +166,9 @@ func (c *Client) recordLeaderCall(l *Leadership, kind check.Kind, o check.Operat
 
 // Proclaim replaces the leader's value.
 func (c *Client) Proclaim(ctx context.Context, l *Leadership, value string) error {
-	return c.recordLeaderCall(l, check.Proclaim, check.Operation{Value: value}, func() error { return l.Leadership.Proclaim(ctx, []byte(value)) })
+	return c.recordLeaderCall(l, check.Proclaim, check.Operation{Value: value}, func() error {
+		return l.Leadership.Proclaim(ctx, []byte(value))
+	})
 }
 
 // Resign ends the leadership.
@@ -208,6 +213,13 @@ func (c *Client) RecordRevocation(s *sdk.Session, name string, token sdk.Token, 
 	default:
 		return false
 	}
-	c.Sink.Notice(check.Notice{Client: c.Name, Session: uint64(s.ID()), Name: name, Token: uint64(token), Ended: string(ended), At: c.Now()})
+	c.Sink.Notice(check.Notice{
+		Client:  c.Name,
+		Session: uint64(s.ID()),
+		Name:    name,
+		Token:   uint64(token),
+		Ended:   string(ended),
+		At:      c.Now(),
+	})
 	return true
 }

@@ -124,7 +124,8 @@ func (x *ConsumerGroup) Finish(ctx context.Context, client *sdk.Client, h *check
 			err := x.err
 			x.mu.Unlock()
 			if err == nil && ctx.Err() != nil {
-				err = fmt.Errorf("watch %s has everything up to revision %d, and not up to %d: %w", f.Name, f.reached.Load(), f.Upto, ctx.Err())
+				err = fmt.Errorf("watch %s has everything up to revision %d, and not up to %d: %w",
+					f.Name, f.reached.Load(), f.Upto, ctx.Err())
 			}
 			if err != nil {
 				return err

@@ -25,8 +25,14 @@ const (
 )
 
 var jobs = map[Job]func(*Worker, context.Context){
-	JobContend: (*Worker).contendForLock, JobShare: (*Worker).useSharedLocks, JobChurn: (*Worker).churnRequests, JobShortSessions: (*Worker).useShortSession,
-	JobCampaign: (*Worker).runCampaign, JobKeys: (*Worker).useKeys, JobRevocable: (*Worker).holdRevocable, JobCachedLocks: (*Worker).useCachedLocks,
+	JobContend:       (*Worker).contendForLock,
+	JobShare:         (*Worker).useSharedLocks,
+	JobChurn:         (*Worker).churnRequests,
+	JobShortSessions: (*Worker).useShortSession,
+	JobCampaign:      (*Worker).runCampaign,
+	JobKeys:          (*Worker).useKeys,
+	JobRevocable:     (*Worker).holdRevocable,
+	JobCachedLocks:   (*Worker).useCachedLocks,
 }
 
 // The operator revokes this lock and this election. Until the holder is notified, only the fencing token protects the resource.
@@ -105,7 +111,9 @@ func (w *Worker) useShortSession(ctx context.Context) {
 		return
 	}
 	setupCtx, cancel := context.WithTimeout(ctx, time.Second)
-	_, _ = w.Txn(setupCtx, s, check.Txn{Then: []check.KeyOp{{Action: check.Put, Key: "owned/" + w.Name, Value: w.uniqueValue(), Owner: uint64(s.ID())}}})
+	_, _ = w.Txn(setupCtx, s, check.Txn{
+		Then: []check.KeyOp{{Action: check.Put, Key: "owned/" + w.Name, Value: w.uniqueValue(), Owner: uint64(s.ID())}},
+	})
 	_, _ = w.Campaign(setupCtx, s, "brief/"+w.Name, w.uniqueValue(), sdk.WithWait(0))
 	cancel()
 	w.lockAndRelease(ctx, s, w.randomDuration(5*w.Pace), false, singleItem("short"), sdk.WithWait(time.Second), w.randomLockDelay())
@@ -246,10 +254,14 @@ func (w *Worker) useKeys(ctx context.Context) {
 		t.Then = []check.KeyOp{{Action: check.Delete, Key: key}}
 		by = s
 	case 12: // Put a key that is deleted with its session.
-		t.Then = []check.KeyOp{{Action: check.Put, Key: indexedName("owned", w.Rand.IntN(3)), Value: w.uniqueValue(), Owner: uint64(s.ID())}}
+		t.Then = []check.KeyOp{
+			{Action: check.Put, Key: indexedName("owned", w.Rand.IntN(3)), Value: w.uniqueValue(), Owner: uint64(s.ID())},
+		}
 		by = s
 	case 13: // Use several conditions.
-		t.If = []check.Compare{{Target: check.VersionOf, Is: ">", Key: key, Number: 1}, {Target: check.ModOf, Is: "<", Key: other, Number: 1 << 40}}
+		t.If = []check.Compare{
+			{Target: check.VersionOf, Is: ">", Key: key, Number: 1}, {Target: check.ModOf, Is: "<", Key: other, Number: 1 << 40},
+		}
 		t.Else = []check.KeyOp{get(key), get(other)}
 	}
 	result, err := w.Txn(ctx, by, t)

@@ -124,7 +124,8 @@ func (j *Journal) Lost(l Loss) {
 func (j *Journal) Count(what string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.counts[what]++; what == HolderRejectedCounter {
+	j.counts[what]++
+	if what == HolderRejectedCounter {
 		j.addViolationLocked(what)
 	}
 }
@@ -136,7 +137,8 @@ func (j *Journal) Write(name string, token sdk.Token) error {
 	j.counts["writes to what a lock protects"]++
 	err := j.guard.Check(name, token)
 	if fresh := token >= j.newest[name]; fresh != (err == nil) {
-		j.addViolationLocked(fmt.Sprintf("the fence answers %v to token %d for %q, and the largest token was %d", err, token, name, j.newest[name]))
+		j.addViolationLocked(fmt.Sprintf("the fence answers %v to token %d for %q, and the largest token was %d",
+			err, token, name, j.newest[name]))
 	}
 	j.newest[name] = max(j.newest[name], token)
 	return err
@@ -148,7 +150,7 @@ func (j *Journal) MayBeRevoked(session, token uint64) bool {
 	defer j.mu.Unlock()
 	return slices.ContainsFunc(j.h.Interventions, func(x check.Intervention) bool {
 		return x.Outcome != check.Refused &&
-			(x.Kind == check.EndSession && x.Session == session || x.Kind != check.EndSession && token != 0 && x.Token == token)
+			((x.Kind == check.EndSession && x.Session == session) || (x.Kind != check.EndSession && token != 0 && x.Token == token))
 	})
 }
 

@@ -62,11 +62,13 @@ func TestHold(t *testing.T) {
 		from, to time.Duration // Relative to now.
 		wrong    string
 	}{
-		"held":                         {fakeGrant{token: newest, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
-		"over before its deadline":     {fakeGrant{token: newest - 1, err: over, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
-		"over before its client looks": {fakeGrant{token: newest - 1, err: over, deadline: began.Add(-5 * time.Second)}, -6 * time.Second, -4 * time.Second, ""},
-		"refused, and held":            {fakeGrant{token: newest - 1, deadline: began.Add(time.Hour)}, 0, time.Minute, HolderRejectedCounter},
-		"refused, and broken":          {fakeGrant{token: newest - 2, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
+		"held":                     {fakeGrant{token: newest, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
+		"over before its deadline": {fakeGrant{token: newest - 1, err: over, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
+		"over before its client looks": {fakeGrant{
+			token: newest - 1, err: over, deadline: began.Add(-5 * time.Second),
+		}, -6 * time.Second, -4 * time.Second, ""},
+		"refused, and held":   {fakeGrant{token: newest - 1, deadline: began.Add(time.Hour)}, 0, time.Minute, HolderRejectedCounter},
+		"refused, and broken": {fakeGrant{token: newest - 2, deadline: began.Add(time.Hour)}, 0, time.Minute, ""},
 	} {
 		j, alarms := NewJournal(), 0
 		j.OnViolation = func() { alarms++ }

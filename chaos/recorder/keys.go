@@ -128,6 +128,11 @@ func recordsOf(list []sdk.KeyValue) []check.Record {
 
 func recordOf(kv sdk.KeyValue) check.Record {
 	return check.Record{
-		Key: kv.Key, Value: string(kv.Value), Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version, Session: uint64(kv.Session),
+		Key:     kv.Key,
+		Value:   string(kv.Value),
+		Create:  kv.CreateRevision,
+		Mod:     kv.ModRevision,
+		Version: kv.Version,
+		Session: uint64(kv.Session),
 	}
 }

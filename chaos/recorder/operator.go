@@ -46,7 +46,8 @@ func (p *Operator) resizeSemaphore(ctx context.Context) {
 	x := check.Resize{Name: resizedSemaphore, Capacity: 1 + p.Rand.IntN(8), Invoke: p.Now()}
 	id := p.Journal.beginResize(x)
 	result, err := p.SDK.ResizeSemaphore(ctx, x.Name, x.Capacity, "")
-	if x.Outcome, _ = Outcome(err); x.Outcome != check.Unknown {
+	x.Outcome, _ = Outcome(err)
+	if x.Outcome != check.Unknown {
 		x.Return, x.Revision = p.Now(), result.Revision
 		p.Journal.endResize(id, x)
 	}
@@ -128,7 +129,8 @@ func (p *Operator) sendIntervention(ctx context.Context, x check.Intervention) c
 		_, err = p.SDK.TransferElection(ctx, name, token, sdk.SessionID(x.Session), why)
 	}
 	x.Outcome, x.Code = Outcome(err)
-	if x.Return = p.Now(); x.Outcome == check.Unknown {
+	x.Return = p.Now()
+	if x.Outcome == check.Unknown {
 		x.Return = check.Forever
 	}
 	p.Journal.endIntervention(id, x)

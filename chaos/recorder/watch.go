@@ -12,7 +12,9 @@ import (
 
 // consumeWatch passes each delivery of a watch to deliver, until the watch fails or deliver returns false. After a compaction, the
 // watch continues at the oldest remaining revision. consumeWatch returns the first revision that it has not consumed.
-func consumeWatch(ctx context.Context, client *sdk.Client, now func() check.Time, w *check.Watch, from uint64, deliver func(check.Delivery) bool) (uint64, error) {
+func consumeWatch(
+	ctx context.Context, client *sdk.Client, now func() check.Time, w *check.Watch, from uint64, deliver func(check.Delivery) bool,
+) (uint64, error) {
 	space := map[check.Space]sdk.Space{check.SpaceKeys: sdk.Keys, check.SpaceLocks: sdk.Locks, check.SpaceElections: sdk.Elections}[w.Space]
 	for {
 		opts := []sdk.WatchOption{sdk.WatchSpace(space), sdk.FromRevision(from), sdk.WithProgress()}
@@ -57,7 +59,9 @@ func consumeWatch(ctx context.Context, client *sdk.Client, now func() check.Time
 }
 
 // observeElections is like consumeWatch, for an observer of all elections. Each change becomes a delivery.
-func observeElections(ctx context.Context, client *sdk.Client, now func() check.Time, from uint64, deliver func(check.Delivery) bool) error {
+func observeElections(
+	ctx context.Context, client *sdk.Client, now func() check.Time, from uint64, deliver func(check.Delivery) bool,
+) error {
 	for {
 		var last error
 		for change, err := range client.ObservePrefix(ctx, "", sdk.FromRevision(from)) {
@@ -123,7 +127,12 @@ func changeOf(space check.Space, e sdk.Event) (check.Change, error) {
 		}
 		c.Election = &check.Election{Term: info.Term, Token: uint64(info.Token), Last: tenureOf(info.Last)}
 		if l := info.Leader; l != nil {
-			c.Election.Leader = &check.Leader{Session: uint64(l.Session), Token: uint64(l.Token), Value: string(l.Value), Since: l.SinceRevision}
+			c.Election.Leader = &check.Leader{
+				Session: uint64(l.Session),
+				Token:   uint64(l.Token),
+				Value:   string(l.Value),
+				Since:   l.SinceRevision,
+			}
 		}
 	}
 	return c, nil

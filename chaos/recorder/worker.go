@@ -160,7 +160,9 @@ func (w *Worker) writeProtected(g heldGrant, protected []string) {
 }
 
 // lockAndRelease acquires locks, holds the locks for a while, and releases them.
-func (w *Worker) lockAndRelease(ctx context.Context, s *sdk.Session, hold time.Duration, try bool, items []check.Item, opts ...sdk.LockOption) {
+func (w *Worker) lockAndRelease(
+	ctx context.Context, s *sdk.Session, hold time.Duration, try bool, items []check.Item, opts ...sdk.LockOption,
+) {
 	g, err := w.Lock(ctx, s, try, items, opts...)
 	if err != nil {
 		return

@@ -49,7 +49,7 @@ func TestAPI(t *testing.T) {
 			r.RequireTier(t)
 			source := r.NeedSource(t)
 			modules := importablePackages(t, source, r.guarantees)
-			if !slices.Contains(modules["."], "sdk") || r.Level >= 4 && len(modules["."]) < 40 {
+			if !slices.Contains(modules["."], "sdk") || (r.Level >= 4 && len(modules["."]) < 40) {
 				t.Fatalf("too few packages were found: %v", modules)
 			}
 			for _, dir := range slices.Sorted(maps.Keys(modules)) {
@@ -200,7 +200,8 @@ func incompatibleChanges(t *testing.T, tool, oldRoot, newRoot, moduleDir string,
 		return changes
 	}
 	var stderr strings.Builder
-	cmd := exec.CommandContext(t.Context(), tool, append([]string{filepath.Join(oldRoot, moduleDir), filepath.Join(newRoot, moduleDir)}, patterns...)...)
+	cmd := exec.CommandContext(t.Context(), tool,
+		append([]string{filepath.Join(oldRoot, moduleDir), filepath.Join(newRoot, moduleDir)}, patterns...)...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {

@@ -45,7 +45,7 @@ func TestOpenAPIChangesAreFound(t *testing.T) {
 		{`"name": "p"`, `"name": "p", "required": true`, "newly required: paths /a get parameters query:p required = true"},
 	} {
 		changes := openAPIChanges(openAPIFacts(t, old), openAPIFacts(t, strings.Replace(old, test.from, test.to, 1)))
-		if test.want == "" && len(changes) > 0 || test.want != "" && !slices.Contains(changes, test.want) {
+		if (test.want == "" && len(changes) > 0) || (test.want != "" && !slices.Contains(changes, test.want)) {
 			t.Errorf("%s replaced by %s: got %q, want %q", test.from, test.to, changes, test.want)
 		}
 	}

@@ -24,7 +24,8 @@ func TestMachines(t *testing.T) {
 			}
 		}
 		for name, text := range added {
-			if rest := strings.ReplaceAll(text, module+"/"+r.overlayDir(), ""); strings.HasPrefix(name, r.overlayDir()) && strings.Contains(rest, `"`+module) {
+			rest := strings.ReplaceAll(text, module+"/"+r.overlayDir(), "")
+			if strings.HasPrefix(name, r.overlayDir()) && strings.Contains(rest, `"`+module) {
 				t.Errorf("%s imports a package of another program", name)
 			}
 		}

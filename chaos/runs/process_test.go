@@ -52,7 +52,9 @@ func TestExecute(t *testing.T) {
 			} else if err := os.WriteFile(release, []byte("x\n"), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := <-result; (err != nil) != (c.says != "") || err != nil && !strings.Contains(err.Error(), c.says) || c.cancel == runs.ErrHung && !errors.Is(err, runs.ErrHung) {
+			err = <-result
+			if (err != nil) != (c.says != "") || (err != nil && !strings.Contains(err.Error(), c.says)) ||
+				(c.cancel == runs.ErrHung && !errors.Is(err, runs.ErrHung)) {
 				t.Errorf("%v: want %q", err, c.says)
 			}
 			if _, err := lines.ReadByte(); err == nil { // The pipe reaches EOF when the child exits.

@@ -142,7 +142,8 @@ func CheckWritable(file string) error {
 	if info, err := os.Stat(file); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
 		return nil // Opening a pipe or a device may have side effects.
 	}
-	if f, err = os.OpenFile(file, os.O_WRONLY, 0); err != nil {
+	f, err = os.OpenFile(file, os.O_WRONLY, 0)
+	if err != nil {
 		return err
 	}
 	return f.Close()

@@ -16,8 +16,18 @@ func TestTally(t *testing.T) {
 	dir := t.TempDir()
 	sum := runs.New()
 	for name, one := range map[string]*runs.Tally{
-		"a": {Faults: map[string]uint64{"kill": 2, "split": 0, "ring": 0}, Judged: map[string]uint64{"answers": 4, "beliefs": 0}, Counts: map[string]uint64{runs.Checked: 5}, Active: 1.5},
-		"b": {Faults: map[string]uint64{"kill": 1, "ring": 4}, Vain: map[string]uint64{"split": 3}, Counts: map[string]uint64{runs.Checked: 7, runs.Crashes: 1}, Active: 2},
+		"a": {
+			Faults: map[string]uint64{"kill": 2, "split": 0, "ring": 0},
+			Judged: map[string]uint64{"answers": 4, "beliefs": 0},
+			Counts: map[string]uint64{runs.Checked: 5},
+			Active: 1.5,
+		},
+		"b": {
+			Faults: map[string]uint64{"kill": 1, "ring": 4},
+			Vain:   map[string]uint64{"split": 3},
+			Counts: map[string]uint64{runs.Checked: 7, runs.Crashes: 1},
+			Active: 2,
+		},
 	} {
 		file := filepath.Join(dir, name)
 		if err := one.Write(file); err != nil {
@@ -30,10 +40,12 @@ func TestTally(t *testing.T) {
 		sum.Add(read)
 	}
 	sum.Add(nil)
-	if sum.TotalFaults() != 7 || sum.Faults["kill"] != 3 || sum.Vain["split"] != 3 || sum.Counts[runs.Checked] != 12 || sum.Counts[runs.Crashes] != 1 || sum.Active != 3.5 {
+	if sum.TotalFaults() != 7 || sum.Faults["kill"] != 3 || sum.Vain["split"] != 3 || sum.Counts[runs.Checked] != 12 ||
+		sum.Counts[runs.Crashes] != 1 || sum.Active != 3.5 {
 		t.Errorf("%+v", sum)
 	}
-	if never := sum.MissingFaults(); !slices.Equal(never, []string{"split"}) || !slices.Equal(sum.MissingCases(), []string{"beliefs"}) || sum.FaultKinds() != 2 {
+	never := sum.MissingFaults()
+	if !slices.Equal(never, []string{"split"}) || !slices.Equal(sum.MissingCases(), []string{"beliefs"}) || sum.FaultKinds() != 2 {
 		t.Errorf("never: %q; faults of %d kinds", never, sum.FaultKinds())
 	}
 	if _, err := runs.Read(filepath.Join(dir, "none")); !errors.Is(err, os.ErrNotExist) {

@@ -68,7 +68,8 @@ func (g *authAdmin) applyChange() {
 // enableAuth enables access control. At first, every client has all permissions.
 func (g *authAdmin) enableAuth() []rights.Change {
 	return []rights.Change{
-		{Item: &rights.Credential{ID: rootIdentity, Identity: rootIdentity}}, {Item: &rights.Grant{To: rootIdentity, Role: "admin"}}, {Item: &rights.Grant{To: rootIdentity, Role: "client"}},
+		{Item: &rights.Credential{ID: rootIdentity, Identity: rootIdentity}},
+		{Item: &rights.Grant{To: rootIdentity, Role: "admin"}}, {Item: &rights.Grant{To: rootIdentity, Role: "client"}},
 		{Item: g.randomRole()}, {Item: &rights.Grant{To: everyClient, Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
 	}
 }

@@ -20,7 +20,8 @@ func TestRightsChange(t *testing.T) {
 		all.Add(&r.Tally)
 	}
 	for _, s := range []coverage.Situation{
-		invariants.PermissionRevoked, requestForbidden, invariants.CommandReauthorized, identityBarred, readForbidden, watchForbidden, rangeRead, invariants.QuotaReached,
+		invariants.PermissionRevoked, requestForbidden, invariants.CommandReauthorized, identityBarred,
+		readForbidden, watchForbidden, rangeRead, invariants.QuotaReached,
 		watchResumed, watchConfirmed, streamEnded,
 	} {
 		if all.Situations[s] == 0 {

@@ -22,7 +22,8 @@ func (c *client) addClaimOptions(op *machine.Acquire) {
 	case len(op.Items) > 1:
 		op.Any = c.withProbability(0.7)
 	case op.Items[0].Mode != locks.Permits:
-		if op.Keep = true; !isBreakable(op.Items) && c.withProbability(0.8) {
+		op.Keep = true
+		if !isBreakable(op.Items) && c.withProbability(0.8) {
 			op.Items[0].Name = lockNames[c.id%len(lockNames)]
 		}
 	}
@@ -34,7 +35,8 @@ func (b *belief) newestToken() locks.Token { return b.token + locks.Token(b.agai
 // cacheLock ends a tenure of a cached lock. After a pause, the client starts the next tenure or returns the lock.
 func (b *belief) cacheLock() {
 	c := b.by
-	if b.idle = true; b.wanted || b.again == locks.TokenBlockSize-1 {
+	b.idle = true
+	if b.wanted || b.again == locks.TokenBlockSize-1 {
 		b.release()
 		return
 	}
@@ -63,7 +65,8 @@ func (c *client) handleRecall(id locks.ClaimID) {
 		return
 	}
 	c.afterLocal(randomDuration(c.rng, 0, 150*time.Millisecond), func() {
-		if b.wanted = true; c.held == b && b.idle {
+		b.wanted = true
+		if c.held == b && b.idle {
 			c.w.cover(cachedLockReturned)
 			b.release()
 		} else if c.held == b {

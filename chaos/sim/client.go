@@ -188,11 +188,12 @@ func (c *client) ensureStream() *stream {
 		st.newer = st.newer || st.n == n
 	}
 	if id := c.session; id != 0 {
-		x := c.newCall("attach_session", &api.AttachSessionRequest{Session: uint64(id), Nonce: bytes.Clone(c.nonce[:])}, func(r *api.Response) {
-			if c.session == id {
-				c.handleAttachReply(r)
-			}
-		})
+		x := c.newCall("attach_session", &api.AttachSessionRequest{Session: uint64(id), Nonce: bytes.Clone(c.nonce[:])},
+			func(r *api.Response) {
+				if c.session == id {
+					c.handleAttachReply(r)
+				}
+			})
 		x.verify = func(*api.Response) { x.recordAttachment(id) }
 		c.stream.send(x)
 	}

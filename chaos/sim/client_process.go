@@ -25,7 +25,14 @@ type process struct {
 }
 
 func newProcess(w *world, id int, rng *rand.Rand) process {
-	return process{w: w, id: id, rng: rng, clock: newClock(rng), caller: caller{name: fmt.Sprint("client/", id)}, cut: map[raftnode.NodeID]time.Duration{}}
+	return process{
+		w:      w,
+		id:     id,
+		rng:    rng,
+		clock:  newClock(rng),
+		caller: caller{name: fmt.Sprint("client/", id)},
+		cut:    map[raftnode.NodeID]time.Duration{},
+	}
 }
 
 func (p *process) withProbability(of float64) bool { return p.rng.Float64() < of }

@@ -126,7 +126,8 @@ func Parse(s string) (Config, error) {
 		case "pace":
 			c.Pace, err = parseInRange(value, mostPace)
 		case "length":
-			if c.Length, err = time.ParseDuration(value); err == nil && c.Length <= 0 {
+			c.Length, err = time.ParseDuration(value)
+			if err == nil && c.Length <= 0 {
 				err = fmt.Errorf("a length is above 0")
 			}
 		case "work":
@@ -174,7 +175,9 @@ const (
 	works
 )
 
-var workNames = [...]string{"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping", "watching", "staying"}
+var workNames = [...]string{
+	"exclusive", "shared", "permits", "many", "elections", "keys", "crowd", "ailing", "damaged", "rights", "keeping", "watching", "staying",
+}
 
 // String returns the comma-separated names of the workloads.
 func (k Work) String() string {

@@ -14,15 +14,26 @@ import (
 func TestParse(t *testing.T) {
 	for _, c := range []Config{
 		{Seed: 42}, {Seed: 42, Only: []int{}},
-		{Seed: 7, Nodes: 9, Clients: 1000, Pace: 100, Length: 1500 * time.Millisecond, Work: Keys | MultiLock, Versions: RollingUpgrade, Only: []int{3, 7}},
+		{
+			Seed:     7,
+			Nodes:    9,
+			Clients:  1000,
+			Pace:     100,
+			Length:   1500 * time.Millisecond,
+			Work:     Keys | MultiLock,
+			Versions: RollingUpgrade,
+			Only:     []int{3, 7},
+		},
 	} {
 		if back, err := Parse(c.String()); err != nil || back.String() != c.String() {
 			t.Errorf("%v: %v, %v", c, back, err)
 		}
 	}
 	for _, s := range []string{
-		"", "x", "-1", "42 nodes=0", "42 nodes=10", "42 nodes=-1", "42 nodes=", "42 clients=0", "42 clients=1001", "42 pace=0", "42 pace=101",
-		"42 length=0s", "42 length=-1s", "42 length=6", "42 work=", "42 work=none", "42 programs=", "42 programs=new", "42 faults=x", "42 faults=-1", "42 faults=1,x", "42 speed=3",
+		"", "x", "-1", "42 nodes=0", "42 nodes=10", "42 nodes=-1", "42 nodes=", "42 clients=0", "42 clients=1001",
+		"42 pace=0", "42 pace=101",
+		"42 length=0s", "42 length=-1s", "42 length=6", "42 work=", "42 work=none", "42 programs=",
+		"42 programs=new", "42 faults=x", "42 faults=-1", "42 faults=1,x", "42 speed=3",
 	} {
 		want := "a seed is missing"
 		if fields := strings.Fields(s); len(fields) > 0 {

@@ -67,7 +67,10 @@ func (w *world) corruptWithBareQuorum(rng *rand.Rand, n *node) {
 		v.crash("with a node that is damaged")
 		if i >= len(w.knownVoters())/2 {
 			v.off = true
-			w.after(randomDuration(rng, 4*time.Second, 10*time.Second), func() { v.off = false; v.start() })
+			w.after(randomDuration(rng, 4*time.Second, 10*time.Second), func() {
+				v.off = false
+				v.start()
+			})
 		}
 	}
 	w.corruptNode(faultDamage, rng, n)

@@ -22,7 +22,10 @@ const (
 	degradationCount
 )
 
-var degradationNames = [degradationCount]string{"a follower is down", "a follower's disk is slow", "the leader's disk is slow", "a session with many locks ends", "a tenant asks for all it can get"}
+var degradationNames = [degradationCount]string{
+	"a follower is down", "a follower's disk is slow", "the leader's disk is slow", "a session with many locks ends",
+	"a tenant asks for all it can get",
+}
 
 // The timeline of a degradedRun.
 const (

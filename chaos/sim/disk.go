@@ -58,7 +58,8 @@ func (d *drive) injectError(op memdisk.Op) error {
 	if d.failKind == 0 || op.Kind != d.failKind {
 		return nil
 	}
-	if d.failLeft--; d.failLeft > 0 {
+	d.failLeft--
+	if d.failLeft > 0 {
 		return nil
 	}
 	d.failKind, d.broken = 0, failedFile{op.Name, op.Kind}
@@ -117,7 +118,8 @@ func (d *drive) corruptFile(rng *rand.Rand, ways int) string {
 	if last {
 		// Damage of the very last batch, with nothing after it, looks like a
 		// write that a crash tore: package wal says so.
-		if end = lastFrame(data); end == 0 {
+		end = lastFrame(data)
+		if end == 0 {
 			return ""
 		}
 	}

@@ -17,7 +17,7 @@ type event struct {
 	do  eventAction
 }
 
-func (e *event) isBefore(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
+func (e *event) isBefore(o *event) bool { return e.at < o.at || (e.at == o.at && e.seq < o.seq) }
 
 // eventQueue is a 4-ary heap of events, which is faster than a binary heap. Node turns are not in the queue: each node has at most
 // one scheduled turn, which any message may move earlier.
@@ -73,7 +73,7 @@ func (q *eventQueue) pop() event {
 // nothing is due.
 func (w *world) nextEvent(until time.Duration) (e event, n *node) {
 	for _, o := range w.nodes {
-		if o.turnSeq == 0 || n != nil && (o.turnAt > e.at || o.turnAt == e.at && o.turnSeq > e.seq) {
+		if o.turnSeq == 0 || (n != nil && (o.turnAt > e.at || (o.turnAt == e.at && o.turnSeq > e.seq))) {
 			continue
 		}
 		e.at, e.seq, n = o.turnAt, o.turnSeq, o

@@ -196,7 +196,8 @@ func (w *world) skewWallClock(n *node, by time.Duration) {
 		if p.wall == 0 {
 			continue
 		}
-		if wrong++; 2*wrong >= len(voters)+len(learners) {
+		wrong++
+		if 2*wrong >= len(voters)+len(learners) {
 			p.wall = 0
 			wrong--
 		}

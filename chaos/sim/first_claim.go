@@ -21,7 +21,7 @@ func (c *client) drawFirstClaim() {
 	if try {
 		wait = 0
 	}
-	if work&Exclusive == 0 || work&Campaigns != 0 && c.withProbability(0.5) {
+	if work&Exclusive == 0 || (work&Campaigns != 0 && c.withProbability(0.5)) {
 		op := &machine.Campaign{Name: electionName(c.rng.IntN(electionCount)), Aging: 1000, Try: try, Wait: wait}
 		op.Value = fmt.Appendf(nil, "client %d, life %d", c.id, c.sessionCount)
 		c.items, c.first.op, c.first.request = nil, op, &op.Request
@@ -54,6 +54,8 @@ func (c *client) continueFirstClaim(p *machine.Reply) {
 // repeatOpeningLate sometimes delivers another copy of the request that opened the previous session, as a paused node would.
 func (c *client) repeatOpeningLate() {
 	if op := c.opening; op != nil && op.FirstClaim != nil && c.withProbability(0.5) {
-		c.afterLocal(randomDuration(c.rng, 0, 2*c.ttl), func() { c.sendUnary(c.w.nodeByID(c.randomNode()), c.commandCall(op, ignoreReply)) })
+		c.afterLocal(randomDuration(c.rng, 0, 2*c.ttl), func() {
+			c.sendUnary(c.w.nodeByID(c.randomNode()), c.commandCall(op, ignoreReply))
+		})
 	}
 }

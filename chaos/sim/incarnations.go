@@ -58,7 +58,8 @@ func (n *node) sampleSlot() *inFlightMessage {
 	if goals := n.w.operator.goals; !n.retired && (len(goals) == 0 || goals[0].remove != n) {
 		return nil
 	}
-	if n.sampled++; len(n.late) < maxLateMessages {
+	n.sampled++
+	if len(n.late) < maxLateMessages {
 		n.late = append(n.late, nil)
 		return &n.late[len(n.late)-1]
 	}

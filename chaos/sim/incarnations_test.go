@@ -19,7 +19,8 @@ func TestStaying(t *testing.T) {
 		all.Add(&r.Tally)
 	}
 	for _, s := range []coverage.Situation{cameBack, earlierStayHeard} {
-		if t.Logf("%v: %d times", s, all.Situations[s]); all.Situations[s] == 0 {
+		t.Logf("%v: %d times", s, all.Situations[s])
+		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}
 	}
@@ -40,7 +41,8 @@ func TestProgressOfAnEarlierStay(t *testing.T) {
 	if err := w.checkFollowerProgress(leader); err != nil || !raftnode.SameNode(old.id, old.next.id) || old.id == old.next.id {
 		t.Fatalf("%v comes back as %v: %v", old.id, old.next.id, err)
 	}
-	if leader.Followers[0].Match = leader.Last; w.checkFollowerProgress(leader) == nil {
+	leader.Followers[0].Match = leader.Last
+	if w.checkFollowerProgress(leader) == nil {
 		t.Error("a node without a log is taken for one that has all entries")
 	}
 }

@@ -114,7 +114,10 @@ func (c *jobCaller) readRecord() {
 	c.retryLater(of)
 	c.sendUnary(c.w.nodeByID(c.node), c.newCall("range", &api.RangeRequest{Key: []byte(jobKey), Clock: true}, func(r *api.Response) {
 		if found := r.GetRange(); found != nil && c.called == of {
-			c.runIfDue(recordOf(found), once.Clock{Now: time.UnixMilli(found.Clock.UnixMs), Moved: time.Duration(found.Clock.MovedMs) * time.Millisecond})
+			c.runIfDue(recordOf(found), once.Clock{
+				Now:   time.UnixMilli(found.Clock.UnixMs),
+				Moved: time.Duration(found.Clock.MovedMs) * time.Millisecond,
+			})
 		}
 	}))
 }

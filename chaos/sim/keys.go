@@ -55,7 +55,9 @@ func (c *client) writeKey() {
 		op.Txn.Compares = []store.Compare{{Target: store.TargetVersion, Relation: store.Equal, Key: key}}
 		op.Txn.Success, op.Txn.Failure = []store.Op{put}, []store.Op{{Range: &store.Query{Key: key}}}
 	case 5:
-		op.Txn.Compares = []store.Compare{{Target: store.TargetMod, Relation: store.Greater, Key: other, Number: c.w.witness.realTime.newest / 2}}
+		op.Txn.Compares = []store.Compare{
+			{Target: store.TargetMod, Relation: store.Greater, Key: other, Number: c.w.witness.realTime.newest / 2},
+		}
 		op.Txn.Success = []store.Op{put, get}
 		op.Txn.Failure = []store.Op{{Range: &store.Query{Key: "key-", End: "key."}}}
 	default:

@@ -95,7 +95,7 @@ func (c *client) claimIfIdle() {
 	case 1:
 		op.Wait = uint64(rng.IntN(3000) + 1)
 	}
-	if rng.IntN(8) == 0 || isBreakable(c.items) && c.withProbability(0.5) {
+	if rng.IntN(8) == 0 || (isBreakable(c.items) && c.withProbability(0.5)) {
 		op.Delay = uint64(rng.IntN(1000))
 	}
 	if work&Caching != 0 {
@@ -195,7 +195,7 @@ func beliefsConflict(a, b *belief) bool {
 	for _, x := range a.items {
 		for _, y := range b.items {
 			if x.Name == y.Name && (x.Mode == locks.Exclusive || y.Mode == locks.Exclusive ||
-				x.Mode == locks.Permits && x.Permits+y.Permits > largestCapacity(x.Name)) {
+				(x.Mode == locks.Permits && x.Permits+y.Permits > largestCapacity(x.Name))) {
 				return true
 			}
 		}

@@ -26,7 +26,8 @@ func (b *belief) claimNested() bool {
 	q := c.sendNew(op, &op.Request)
 	c.afterLocal(randomDuration(c.rng, 0, c.maxHoldTime()/2), func() {
 		cancel := &machine.Cancel{Claim: q}
-		if c.sendNew(cancel, &cancel.Request); c.held == b {
+		c.sendNew(cancel, &cancel.Request)
+		if c.held == b {
 			b.release()
 		}
 	})

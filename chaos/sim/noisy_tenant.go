@@ -88,13 +88,14 @@ func (t *noisyTenant) sendRequest(n *node, op *machine.Txn) {
 			if light.Txn.Most > 0 { // what any transaction may take is scaled, too
 				light.Txn.Most -= (tenantScale - 1) * tenantStep
 			}
-			n.cell.SubmitLong(n.clock.localTime(t.w.now), machine.Command{Op: light}, read.Kept()*tenantScale, func(p machine.Reply, _ error) {
-				if p.Code == machine.Outdated {
-					t.sendRequest(n, op)
-					return
-				}
-				again()
-			})
+			n.cell.SubmitLong(n.clock.localTime(t.w.now), machine.Command{Op: light}, read.Kept()*tenantScale,
+				func(p machine.Reply, _ error) {
+					if p.Code == machine.Outdated {
+						t.sendRequest(n, op)
+						return
+					}
+					again()
+				})
 		})
 	})
 }
@@ -125,7 +126,8 @@ func (t *noisyTenant) chargeApplyTime(n *node, entry []byte) {
 	_, commands, err := machine.ReadHeader(entry)
 	for err == nil && len(commands) > 0 {
 		var one []byte
-		if one, commands, err = machine.Split(commands); err != nil {
+		one, commands, err = machine.Split(commands)
+		if err != nil {
 			return
 		}
 		c, _ := machine.Decode(one)
@@ -150,7 +152,8 @@ func (t *noisyTenant) checkImpact(before, after []time.Duration) error {
 	slices.Sort(before)
 	slices.Sort(after)
 	if was, is := before[len(before)/2], after[len(after)/2]; is > was+maxTenantDelay {
-		return fmt.Errorf("beside a careless tenant with %d requests, an acquire took %v in the median, and %v before: at most %v more are allowed",
+		return fmt.Errorf(
+			"beside a careless tenant with %d requests, an acquire took %v in the median, and %v before: at most %v more are allowed",
 			t.done, is, was, maxTenantDelay)
 	}
 	return t.lives.checkUnchanged(t.w)

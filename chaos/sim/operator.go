@@ -89,7 +89,7 @@ func (o *operator) reconcile() {
 		o.outcomeUnknown = false // the members show the outcome
 		o.stopRemovedNodes()
 	}
-	if len(o.goals) == 0 || o.w.healed != 0 && !o.hasLostData() {
+	if len(o.goals) == 0 || (o.w.healed != 0 && !o.hasLostData()) {
 		return // the cell does not need it any more
 	}
 	g := &o.goals[0]
@@ -133,7 +133,7 @@ func (o *operator) mayLeave(n *node, members []raftnode.Member) bool {
 			return false
 		}
 	}
-	return voters > 3 || n.refused && voters > 2
+	return voters > 3 || (n.refused && voters > 2)
 }
 
 // leavesWith returns the node that is removed in the same change that promotes the new node, or nil. A leader does not replace
@@ -168,7 +168,7 @@ func (o *operator) requestChange(l *node, kind raftnode.ChangeKind, about, leave
 			return // it has been answered
 		}
 		o.changePending = false
-		o.outcomeUnknown = errors.Is(err, raftnode.ErrUnknownOutcome) || o.outcomeUnknown && err != nil
+		o.outcomeUnknown = errors.Is(err, raftnode.ErrUnknownOutcome) || (o.outcomeUnknown && err != nil)
 		o.w.logf("operator: %v %v: %v", kind, about.id, err)
 		if err == nil {
 			o.readMembers(l)

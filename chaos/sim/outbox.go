@@ -107,7 +107,9 @@ func (n *node) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, error
 	done := func(err error) {
 		n.w.after(n.w.net.randomDelay(), func() {
 			if n.run == run && n.up {
-				n.in.SnapshotsSent = append(n.in.SnapshotsSent, raftnode.SnapshotResult{To: raftnode.NodeID(m.GetTo()), Index: index, Err: err})
+				n.in.SnapshotsSent = append(n.in.SnapshotsSent, raftnode.SnapshotResult{
+					To: raftnode.NodeID(m.GetTo()), Index: index, Err: err,
+				})
 				n.scheduleTurn(0)
 			}
 		})

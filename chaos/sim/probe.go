@@ -71,12 +71,13 @@ func (p *probe) sendWrite() {
 		return
 	}
 	for _, n := range p.w.knownVoters() {
-		p.c.sendUnary(n, p.c.commandCall(&machine.OpenSession{Nonce: p.c.nonce, TTL: uint64(p.c.ttl / time.Millisecond)}, func(r machine.Reply, err error) {
-			if err == nil && r.Code == machine.OK && p.wrote == 0 {
-				p.wrote = p.w.now
-				p.checkRecovery()
-			}
-		}))
+		p.c.sendUnary(n, p.c.commandCall(&machine.OpenSession{Nonce: p.c.nonce, TTL: uint64(p.c.ttl / time.Millisecond)},
+			func(r machine.Reply, err error) {
+				if err == nil && r.Code == machine.OK && p.wrote == 0 {
+					p.wrote = p.w.now
+					p.checkRecovery()
+				}
+			}))
 	}
 	p.w.after(probeInterval, p.sendWrite)
 }

@@ -95,7 +95,7 @@ func checkLeaderCompleteness(l *logCheck, n raftnode.NodeID, term, applied uint6
 // checkMembers checks the members that a leader reports after applying an entry. A removed node must never return. Reports from
 // older leaders are ignored.
 func (c *raftCheck) checkMembers(term, applied uint64, members []raftnode.Member) error {
-	if term < c.term || term == c.term && applied < c.at {
+	if term < c.term || (term == c.term && applied < c.at) {
 		return nil
 	}
 	for _, m := range members {

@@ -51,7 +51,8 @@ func (r *requests) sendWithRetries(q sessions.Sequence) {
 	if a == nil {
 		return
 	}
-	if a.tries++; a.tries == 1 {
+	a.tries++
+	if a.tries == 1 {
 		a.node = c.node
 	} else {
 		c.w.cover(retried)

@@ -57,7 +57,8 @@ func (c *call) checkResponse(r *api.Response) {
 			c.checkDenial()
 			return
 		}
-		if w.cover(readForbidden); c.allowed {
+		w.cover(readForbidden)
+		if c.allowed {
 			w.cover(readJudgedAgain)
 		}
 		s.checkDenial(c.of, need, func(b *invariants.Policy) error { return b.CheckPermission(c.of.identity(), need) })
@@ -169,7 +170,8 @@ func (s *server) checkEventRouting(events []machine.Event) {
 		}
 		s.n.w.witness.checked++
 		if s.pushed[e.Session] != st {
-			s.n.w.fail(Notified, "node %v has attached session %d to stream %d of client %d, which has no newer one there, and does not send it %+v",
+			s.n.w.fail(Notified,
+				"node %v has attached session %d to stream %d of client %d, which has no newer one there, and does not send it %+v",
 				s.n.id, e.Session, st.Number, st.c.id, e)
 		}
 		if e.Kind == machine.SessionOver {

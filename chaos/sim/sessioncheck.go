@@ -81,7 +81,12 @@ func (c *sessionChecker) recordSession(o *machine.OpenSession, id sessions.ID) {
 		c.w.fail(Harness, "session %d was opened with a nonce that no client drew", id)
 		return
 	}
-	c.lifetimes.sessions[id] = &sessionLifetime{client: request.client, safe: request.safe, ttl: time.Duration(o.TTL) * time.Millisecond, heard: c.w.now}
+	c.lifetimes.sessions[id] = &sessionLifetime{
+		client: request.client,
+		safe:   request.safe,
+		ttl:    time.Duration(o.TTL) * time.Millisecond,
+		heard:  c.w.now,
+	}
 }
 
 // checkExpiry checks that a session expired neither too early nor too late.

@@ -140,7 +140,7 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 	if s.work == Watching {
 		s.work |= Exclusive | Campaigns | Keys
 	}
-	if s.work&Auth != 0 || cfg.Work == 0 && s.work&(Degradation|Crowd) == 0 && rng.IntN(watchingOneIn) == 0 {
+	if s.work&Auth != 0 || (cfg.Work == 0 && s.work&(Degradation|Crowd) == 0 && rng.IntN(watchingOneIn) == 0) {
 		s.work |= Watching
 	}
 	drawn := cfg.Work == 0 && cfg.Versions == 0 && s.versions == AllCurrent && rng.IntN(incarnationsOneIn) == 2

@@ -16,9 +16,13 @@ type Shrinker struct {
 // Shrink searches for a smaller run that still fails: a shorter run, with fewer faults, clients, nodes, workloads and versions.
 func (s Shrinker) Shrink(v *Violation) *Violation {
 	if s.run == nil {
-		s.run = func(c Config) error { _, err := Run(c); return err }
+		s.run = func(c Config) error {
+			_, err := Run(c)
+			return err
+		}
 	}
-	if s.left = s.Runs; s.left == 0 {
+	s.left = s.Runs
+	if s.left == 0 {
 		s.left = 400
 	}
 	s.best = v

@@ -104,7 +104,10 @@ func TestKeeping(t *testing.T) {
 		}
 		all.Add(&r.Tally)
 	}
-	for _, s := range []coverage.Situation{cachedLockReused, cachedLockReturned, invariants.TryQueuedBehindCachedLock, invariants.GraceEnded, invariants.AnyOfGrantedAfterWaiting} {
+	for _, s := range []coverage.Situation{
+		cachedLockReused, cachedLockReturned, invariants.TryQueuedBehindCachedLock, invariants.GraceEnded,
+		invariants.AnyOfGrantedAfterWaiting,
+	} {
 		if all.Situations[s] == 0 {
 			t.Errorf("it never happened: %v", s)
 		}
@@ -115,7 +118,8 @@ func TestKeeping(t *testing.T) {
 func BenchmarkSeed(b *testing.B) {
 	virtual, seed := 0.0, uint64(0)
 	for b.Loop() {
-		if seed++; seed%4 == 0 {
+		seed++
+		if seed%4 == 0 {
 			seed++ // of five nodes
 		}
 		r, err := Run(Config{Seed: seed})

@@ -32,7 +32,8 @@ func (c *lagCheck) checkLag(applied, newest uint64, elapsed time.Duration) error
 		*c = lagCheck{awaited: newest}
 		return nil
 	}
-	if c.waited += elapsed; c.waited > maxLag {
+	c.waited += elapsed
+	if c.waited > maxLag {
 		return fmt.Errorf("it has lacked entry %d for %v and is at entry %d", c.awaited, c.waited, applied)
 	}
 	return nil

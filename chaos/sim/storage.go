@@ -27,7 +27,10 @@ const (
 	crashPointCount
 )
 
-var crashPointNames = [crashPointCount]string{"at a file operation", "before fsync", "before a send", "before apply", "after apply", "within a snapshot", "while its floor is written"}
+var crashPointNames = [crashPointCount]string{
+	"at a file operation", "before fsync", "before a send", "before apply", "after apply", "within a snapshot",
+	"while its floor is written",
+}
 
 // failedFile is the file on which a write or sync has failed. The process must not use that file again.
 type failedFile struct {
@@ -45,7 +48,7 @@ func (b failedFile) checkMayPromise() error {
 
 // checkNotRetried returns an error if an operation repeats the failed operation.
 func (b failedFile) checkNotRetried(op memdisk.Op) error {
-	if b.op != 0 && op.Name == b.file && (op.Kind == memdisk.OpSync || op.Kind == memdisk.OpWrite && b.op == memdisk.OpSync) {
+	if b.op != 0 && op.Name == b.file && (op.Kind == memdisk.OpSync || (op.Kind == memdisk.OpWrite && b.op == memdisk.OpSync)) {
 		return errors.New("a " + op.Kind.String() + " of " + op.Name + " after its " + b.op.String() + " had failed")
 	}
 	return nil
@@ -77,7 +80,8 @@ func (n *node) crashIfArmed(p crashPoint) bool {
 	if n.left == 0 || n.point != p {
 		return false
 	}
-	if n.left--; n.left > 0 {
+	n.left--
+	if n.left > 0 {
 		return false
 	}
 	n.crash(crashPointNames[p])

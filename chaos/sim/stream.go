@@ -122,7 +122,8 @@ func (st *stream) close() {
 
 // detachFromService makes the service forget the stream.
 func (st *stream) detachFromService() {
-	if st.ended = true; st.at != nil && st.at.isRunning() {
+	st.ended = true
+	if st.at != nil && st.at.isRunning() {
 		st.at.Submit(service.Item{Run: func() { st.at.service.Leave(&st.Stream) }})
 	}
 }
@@ -172,7 +173,8 @@ func (st *stream) deliverResponses(list []*api.Response) {
 			st.take(r)
 		}
 	}
-	if st.unread -= len(list); st.full && st.at.isRunning() {
+	st.unread -= len(list)
+	if st.full && st.at.isRunning() {
 		st.full = false
 		st.at.Submit(service.Item{Run: st.CatchUp})
 	}
@@ -256,7 +258,7 @@ func (c *call) deliverResponse() {
 
 // Deliver implements [service.Client].
 func (c *call) Deliver(r *api.Response) {
-	if !c.Finish(0) || !c.at.isRunning() || c.stream != nil && c.stream.ended {
+	if !c.Finish(0) || !c.at.isRunning() || (c.stream != nil && c.stream.ended) {
 		return
 	}
 	r.Id = c.ID
@@ -272,7 +274,8 @@ func (c *call) Deliver(r *api.Response) {
 
 // Respond implements [service.Client].
 func (c *call) Respond(r *api.Response) {
-	if c.Deliver(r); c.stream != nil {
+	c.Deliver(r)
+	if c.stream != nil {
 		c.stream.Write(true)
 	}
 }

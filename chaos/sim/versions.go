@@ -75,7 +75,9 @@ func parseVersionMix(s string) (VersionMix, error) {
 
 // randomVersionMix chooses the version mix, and the average time for which a node runs an older version.
 func randomVersionMix(rng *rand.Rand) (p VersionMix, upgrade time.Duration) {
-	p = [...]VersionMix{AllCurrent, AllCurrent, Rollbacks, RollingUpgrade, RollingUpgrade, RollingUpgrade, RandomVersions, RandomVersions}[rng.IntN(8)]
+	p = [...]VersionMix{
+		AllCurrent, AllCurrent, Rollbacks, RollingUpgrade, RollingUpgrade, RollingUpgrade, RandomVersions, RandomVersions,
+	}[rng.IntN(8)]
 	return p, time.Duration(float64(200*time.Millisecond) * math.Pow(50, rng.Float64()))
 }
 
@@ -89,7 +91,7 @@ func (n *node) chooseVersion() version {
 	}
 	first, chance := n.boot == 0, n.versionRNG.IntN(4)
 	switch way := n.w.settings.versions; {
-	case n.w.healed != 0 || n.incompatible || way == AllCurrent || way == Rollbacks && first:
+	case n.w.healed != 0 || n.incompatible || way == AllCurrent || (way == Rollbacks && first):
 		return currentVersion
 	case way == RollingUpgrade && first && chance == 0, way == RandomVersions && chance == 0:
 		return currentVersion

@@ -78,7 +78,7 @@ func (v *watchClient) maintainWatches() {
 	w := v.c.w
 	w.after(randomDuration(v.rng, 100*time.Millisecond, time.Second), func() { v.c.receive(v.maintainWatches) })
 	n := w.nodeByID(v.c.node)
-	if st := v.at; st == nil || st.over || st.n != n && v.rng.IntN(4) == 0 {
+	if st := v.at; st == nil || st.over || (st.n != n && v.rng.IntN(4) == 0) {
 		v.connect(n)
 	}
 	st := v.at
@@ -122,7 +122,13 @@ func (v *watchClient) cancelWatch(s *watchedRange) {
 // startWatch requests a watch that resumes where the range's previous watch ended.
 func (v *watchClient) startWatch(s *watchedRange) {
 	v.cancelWatch(s)
-	q := &api.WatchRequest{Space: api.Space(s.space), Key: []byte(s.key), RangeEnd: []byte(s.end), Prev: s.prev, Progress: v.rng.IntN(2) == 0}
+	q := &api.WatchRequest{
+		Space:    api.Space(s.space),
+		Key:      []byte(s.key),
+		RangeEnd: []byte(s.end),
+		Prev:     s.prev,
+		Progress: v.rng.IntN(2) == 0,
+	}
 	if s.known {
 		q.FromRevision = s.complete + 1
 	}
@@ -144,7 +150,7 @@ func (v *watchClient) handleResponse(r *api.Response) {
 	}
 	for _, s := range v.sights {
 		switch {
-		case confirms && !s.on || !confirms && (s.id != r.Id || s.id == 0):
+		case (confirms && !s.on) || (!confirms && (s.id != r.Id || s.id == 0)):
 		case r.Error == nil:
 			w.witness.checked++
 			w.check(Availability, s.checkResponse(w.witness.events, r.GetWatch()))
@@ -160,7 +166,7 @@ func (v *watchClient) handleResponse(r *api.Response) {
 // containsEvent reports whether an event is in the range.
 func (s *watchedRange) containsEvent(e *store.Event) bool {
 	k := e.Record.Key
-	return e.Space == s.space && (k == s.key || k > s.key && (s.end == store.Everything || k < s.end))
+	return e.Space == s.space && (k == s.key || (k > s.key && (s.end == store.Everything || k < s.end)))
 }
 
 // checkResponse compares a response with the history. The response must have exactly the range's events, in order.
@@ -181,13 +187,14 @@ func (s *watchedRange) checkResponse(history []store.Event, r *api.WatchResponse
 		}
 		want := &history[s.next]
 		if string(e.Kv.Key) != want.Record.Key || e.Kv.ModRevision != want.Revision() || e.Deleted != want.Deleted ||
-			s.space == store.Keys && string(e.Kv.Value) != want.Record.Value {
+			(s.space == store.Keys && string(e.Kv.Value) != want.Record.Value) {
 			return fmt.Errorf("a watch of %q to %q shows %q of revision %d, and next was %q of revision %d",
 				s.key, s.end, e.Kv.Key, e.Kv.ModRevision, want.Record.Key, want.Revision())
 		}
 		if was := want.Prev; (e.Prev != nil) != (s.prev && was.Exists()) ||
-			e.Prev != nil && (e.Prev.ModRevision != was.Mod || s.space == store.Keys && string(e.Prev.Value) != was.Value) {
-			return fmt.Errorf("a watch of %q to %q, which asks for the records before: %t, shows %v before %q of revision %d, and it was %+v",
+			(e.Prev != nil && (e.Prev.ModRevision != was.Mod || (s.space == store.Keys && string(e.Prev.Value) != was.Value))) {
+			return fmt.Errorf(
+				"a watch of %q to %q, which asks for the records before: %t, shows %v before %q of revision %d, and it was %+v",
 				s.key, s.end, s.prev, e.Prev, e.Kv.Key, e.Kv.ModRevision, was)
 		}
 		s.next++
@@ -252,7 +259,8 @@ func (v *watchClient) readRange() {
 	x.verify = func(r *api.Response) {
 		got := r.GetRange()
 		w.cover(rangeRead)
-		w.check(Availability, w.witness.keys.CheckRange(store.Query{Key: key, End: end, Revision: cmp.Or(q.Revision, got.Revision)}, store.RangeResult{Records: recordsOf(got)}))
+		w.check(Availability, w.witness.keys.CheckRange(store.Query{Key: key, End: end, Revision: cmp.Or(q.Revision, got.Revision)},
+			store.RangeResult{Records: recordsOf(got)}))
 		if !q.Serializable {
 			w.check(RealTime, w.witness.realTime.checkResponse("a range", got.Revision, floor))
 		}

@@ -31,9 +31,20 @@ func requestOf(op machine.Op) (kind string, request any) {
 	case *machine.EndSession:
 		return "close_session", &api.CloseSessionRequest{Session: uint64(o.Session)}
 	case *machine.Acquire:
-		q := &api.AcquireRequest{Session: session, Sequence: sequence, Acked: acked, Try: o.Try, WaitMs: o.Wait, LockDelayMs: o.Delay, Any: o.Any, Keep: o.Keep}
+		q := &api.AcquireRequest{
+			Session:     session,
+			Sequence:    sequence,
+			Acked:       acked,
+			Try:         o.Try,
+			WaitMs:      o.Wait,
+			LockDelayMs: o.Delay,
+			Any:         o.Any,
+			Keep:        o.Keep,
+		}
 		for _, it := range o.Items {
-			q.Items = append(q.Items, &api.ClaimItem{Name: string(it.Name), Mode: api.Mode(it.Mode), Permits: it.Permits, Capacity: it.Capacity})
+			q.Items = append(q.Items, &api.ClaimItem{
+				Name: string(it.Name), Mode: api.Mode(it.Mode), Permits: it.Permits, Capacity: it.Capacity,
+			})
 		}
 		q.Items[0], q.Items[o.Primary] = q.Items[o.Primary], q.Items[0]
 		for _, t := range o.Under {
@@ -41,7 +52,14 @@ func requestOf(op machine.Op) (kind string, request any) {
 		}
 		return "acquire", q
 	case *machine.Release:
-		return "release", &api.ReleaseRequest{Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Ended: bool(o.Ended)}
+		return "release", &api.ReleaseRequest{
+			Session:  session,
+			Sequence: sequence,
+			Acked:    acked,
+			Name:     string(o.Name),
+			Token:    uint64(o.Token),
+			Ended:    bool(o.Ended),
+		}
 	case *machine.Cancel:
 		return "cancel_claim", &api.CancelClaimRequest{Session: session, Sequence: sequence, Acked: acked, ClaimSequence: uint64(o.Claim)}
 	case *machine.Break:
@@ -54,20 +72,52 @@ func requestOf(op machine.Op) (kind string, request any) {
 			Preempt: o.Preempt, TenureMs: o.Tenure, AgingMs: o.Aging, Try: o.Try, WaitMs: o.Wait, LockDelayMs: o.Delay,
 		}
 	case *machine.Proclaim:
-		return "proclaim", &api.ProclaimRequest{Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Value: o.Value}
+		return "proclaim", &api.ProclaimRequest{
+			Session:  session,
+			Sequence: sequence,
+			Acked:    acked,
+			Name:     string(o.Name),
+			Token:    uint64(o.Token),
+			Value:    o.Value,
+		}
 	case *machine.Resign:
 		return "resign", &api.ResignRequest{
-			Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), Reason: o.Reason, By: o.By, Ended: bool(o.Ended),
+			Session:   session,
+			Sequence:  sequence,
+			Acked:     acked,
+			Name:      string(o.Name),
+			Token:     uint64(o.Token),
+			Reason:    o.Reason,
+			By:        o.By,
+			Ended:     bool(o.Ended),
 			Unhealthy: o.Unhealthy,
 		}
 	case *machine.Transfer:
 		return "transfer", &api.TransferRequest{
-			Session: session, Sequence: sequence, Acked: acked, Name: string(o.Name), Token: uint64(o.Token), To: uint64(o.To), Reason: o.Reason, By: o.By,
+			Session:  session,
+			Sequence: sequence,
+			Acked:    acked,
+			Name:     string(o.Name),
+			Token:    uint64(o.Token),
+			To:       uint64(o.To),
+			Reason:   o.Reason,
+			By:       o.By,
 		}
 	case *machine.Txn:
-		q := &api.TxnRequest{Session: session, Sequence: sequence, Acked: acked, Success: opsOf(o.Txn.Success), Failure: opsOf(o.Txn.Failure)}
+		q := &api.TxnRequest{
+			Session:  session,
+			Sequence: sequence,
+			Acked:    acked,
+			Success:  opsOf(o.Txn.Success),
+			Failure:  opsOf(o.Txn.Failure),
+		}
 		for _, x := range o.Txn.Compares {
-			q.Compares = append(q.Compares, &api.Compare{Target: api.Compare_Target(x.Target), Result: api.Compare_Result(x.Relation), Key: []byte(x.Key), Number: x.Number})
+			q.Compares = append(q.Compares, &api.Compare{
+				Target: api.Compare_Target(x.Target),
+				Result: api.Compare_Result(x.Relation),
+				Key:    []byte(x.Key),
+				Number: x.Number,
+			})
 		}
 		return "txn", q
 	}
@@ -165,8 +215,13 @@ func claimOf(r *api.AcquireResponse) *machine.ClaimState {
 func candidacyOf(r *api.CampaignResponse) *machine.ClaimState {
 	p := r.Predecessor
 	return &machine.ClaimState{
-		ID: claimID(r.Session, r.Sequence), Granted: r.State == api.ClaimState_CLAIM_GRANTED, Election: true, Names: []locks.Name{locks.Name(r.Name)},
-		Term: r.Term, Token: locks.Token(r.Token), Revision: r.Revision,
+		ID:          claimID(r.Session, r.Sequence),
+		Granted:     r.State == api.ClaimState_CLAIM_GRANTED,
+		Election:    true,
+		Names:       []locks.Name{locks.Name(r.Name)},
+		Term:        r.Term,
+		Token:       locks.Token(r.Token),
+		Revision:    r.Revision,
 		Predecessor: locks.Tenure{Token: locks.Token(p.GetToken()), Value: string(p.GetValue()), Ended: locks.EndReason(p.GetEnded())},
 	}
 }
@@ -175,7 +230,12 @@ func candidacyOf(r *api.CampaignResponse) *machine.ClaimState {
 func recordsOf(r *api.RangeResponse) (list []store.Record) {
 	for _, kv := range r.Kvs {
 		list = append(list, store.Record{
-			Key: string(kv.Key), Value: string(kv.Value), Create: kv.CreateRevision, Mod: kv.ModRevision, Version: kv.Version, Session: kv.Session,
+			Key:     string(kv.Key),
+			Value:   string(kv.Value),
+			Create:  kv.CreateRevision,
+			Mod:     kv.ModRevision,
+			Version: kv.Version,
+			Session: kv.Session,
 		})
 	}
 	return list

@@ -161,7 +161,8 @@ func (x *witness) decodeCommands(data []byte) (decoded []invariants.Command) {
 	_, commands, err := machine.ReadHeader(data)
 	for len(commands) > 0 && err == nil {
 		var one []byte
-		if one, commands, err = machine.Split(commands); err != nil {
+		one, commands, err = machine.Split(commands)
+		if err != nil {
 			break
 		}
 		c, wrong := machine.Decode(one)
@@ -183,7 +184,10 @@ func (x *witness) decodeCommands(data []byte) (decoded []invariants.Command) {
 // stateChecksum returns a cheap checksum of a state and of all entries that led to the state.
 func (x *witness) stateChecksum(m *machine.Machine) uint64 {
 	h := m.Chain()
-	for _, v := range [...]uint64{uint64(m.Level()), m.Life(), uint64(m.Now()), uint64(m.Token()), m.Store().Revision(), uint64(m.Sessions().Len()), uint64(m.Locks().Waiting()), uint64(m.Elections().Waiting()), uint64(m.Store().Bytes())} {
+	for _, v := range [...]uint64{
+		uint64(m.Level()), m.Life(), uint64(m.Now()), uint64(m.Token()), m.Store().Revision(),
+		uint64(m.Sessions().Len()), uint64(m.Locks().Waiting()), uint64(m.Elections().Waiting()), uint64(m.Store().Bytes()),
+	} {
 		h = h*0x100000001b3 ^ v
 	}
 	return h

@@ -96,7 +96,14 @@ func Run(cfg Config) (report Report, err error) {
 		if p := recover(); p != nil {
 			w.fail(Panics, "%v\n%s", p, debug.Stack())
 			w.failed.Config = cfg
-			report, err = Report{Config: cfg, Virtual: w.now, Events: w.events, Trace: w.trace, Planned: len(w.plan), Tally: w.tally}, w.failed
+			report, err = Report{
+				Config:  cfg,
+				Virtual: w.now,
+				Events:  w.events,
+				Trace:   w.trace,
+				Planned: len(w.plan),
+				Tally:   w.tally,
+			}, w.failed
 		}
 	}()
 
@@ -145,7 +152,7 @@ func (w *world) createActors() {
 	for i := range w.cfg.Clients {
 		w.clients = append(w.clients, newClient(w, i))
 	}
-	if w.settings.work&Crowd != 0 || w.settings.work == Degradation && w.settings.ailment == largeSessionEnds {
+	if w.settings.work&Crowd != 0 || (w.settings.work == Degradation && w.settings.ailment == largeSessionEnds) {
 		w.clients = append(w.clients, newClient(w, w.cfg.Clients))
 		w.clients[w.cfg.Clients].idle = true
 	}

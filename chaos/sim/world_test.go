@@ -77,7 +77,12 @@ func TestDoubledMessagesShareNothing(t *testing.T) {
 	}
 	for range 50 {
 		to.in = raftnode.Inputs{}
-		from.Send(&raftpb.Message{Type: raftpb.MsgReadIndex.Enum(), From: new(uint64(1)), To: new(uint64(2)), Entries: []*raftpb.Entry{{Data: []byte("x")}}})
+		from.Send(&raftpb.Message{
+			Type:    raftpb.MsgReadIndex.Enum(),
+			From:    new(uint64(1)),
+			To:      new(uint64(2)),
+			Entries: []*raftpb.Entry{{Data: []byte("x")}},
+		})
 		from.sendPayload(2, []byte("payload"))
 		come := func(n int) func() bool {
 			return func() bool { return len(reads()) >= n && len(payloads()) >= n }
@@ -159,7 +164,8 @@ func TestSnapshotAtANodeThatEnds(t *testing.T) {
 		to.start()
 		var ended error
 		to.in.Snapshots = []raftnode.ReceivedSnapshot{{Done: func(err error) { ended = err }}}
-		if end(to); ended == nil {
+		end(to)
+		if ended == nil {
 			t.Error("its sender got no result")
 		}
 	}
@@ -183,11 +189,13 @@ func TestEventOnAnotherStream(t *testing.T) {
 	})
 	s, events := c.stream.at, []machine.Event{{Kind: machine.Alive, Session: c.session}}
 	s.pushed[c.session] = c.stream
-	if s.checkEventRouting(events); w.failed != nil {
+	s.checkEventRouting(events)
+	if w.failed != nil {
 		t.Fatalf("an event on its stream: %v", w.failed)
 	}
 	s.pushed[c.session] = &stream{}
-	if s.checkEventRouting(events); w.failed == nil || w.failed.Property != Notified {
+	s.checkEventRouting(events)
+	if w.failed == nil || w.failed.Property != Notified {
 		t.Errorf("an event on another stream: %v", w.failed)
 	}
 	w.failed = nil

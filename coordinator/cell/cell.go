@@ -174,7 +174,8 @@ func (c *Cell) ExpediteKeepAlives() { c.timer.keepAlivesWaiting = true }
 // Flush sends the buffered commands and keep-alives to the leader, and the buffered rejections to their nodes.
 func (c *Cell) Flush() {
 	c.flushOutbox()
-	if t, to := &c.timer, c.remoteLeader(); to != 0 && len(t.keepAlives) > 0 && c.cfg.Send(to, encodeKeepAlives(t.keepAlives, t.keepAlivesWaiting)) {
+	t, to := &c.timer, c.remoteLeader()
+	if to != 0 && len(t.keepAlives) > 0 && c.cfg.Send(to, encodeKeepAlives(t.keepAlives, t.keepAlivesWaiting)) {
 		clear(t.keepAlives)
 		t.keepAlivesWaiting = false
 	}
@@ -196,7 +197,8 @@ func (c *Cell) Tick(now time.Duration) {
 	}
 	retry := c.cfg.Patience / 4
 	for r := c.pending.oldest; r != nil && c.now >= r.deadline-c.cfg.Patience+retry; r = r.newer {
-		if r.dispatched && c.remoteLeader() != 0 && c.now >= r.dispatchedAt+retry+c.maxThrottleWait(r.estimatedCost) && r.command.Op.Repeatable() {
+		if r.dispatched && c.remoteLeader() != 0 && c.now >= r.dispatchedAt+retry+c.maxThrottleWait(r.estimatedCost) &&
+			r.command.Op.Repeatable() {
 			r.mayBeInLog = true
 			c.holdForLeader(r)
 		}
@@ -296,7 +298,8 @@ func (c *Cell) Propose(now time.Duration, maxBytes int) (entries [][]byte, again
 		b, rest = c.buildEntry(now, rest, maxBytes, mayCorrect)
 		entries = append(entries, b)
 	}
-	if c.proposalQueue = append(c.proposalQueue[:0], rest...); len(rest) == 0 && cap(c.proposalQueue) > outboxFlushBytes {
+	c.proposalQueue = append(c.proposalQueue[:0], rest...)
+	if len(rest) == 0 && cap(c.proposalQueue) > outboxFlushBytes {
 		c.proposalQueue = nil // free the memory of a burst
 	}
 	return entries, c.nextProposeTime(now)
@@ -324,7 +327,7 @@ func (c *Cell) buildEntry(now time.Duration, commands []byte, maxBytes int, mayC
 // nextProposeTime returns the latest time at which Propose should be called again, or 0 if the next turn is soon enough.
 func (c *Cell) nextProposeTime(now time.Duration) time.Duration {
 	a, b := c.timer.nextWorkTime(now, c.machine), c.throttle.nextReadyTime(now)
-	if a == 0 || b != 0 && b < a {
+	if a == 0 || (b != 0 && b < a) {
 		return b
 	}
 	return a

@@ -225,7 +225,7 @@ func TestLeaderChange(t *testing.T) {
 						if survives {
 							c.commitEntries(payloads...) // under the old leader, seen after it was lost
 						}
-						unknown := kind == "unrepeatable" && (state == proposed || by == 2 && (state == sent || state == queued))
+						unknown := kind == "unrepeatable" && (state == proposed || (by == 2 && (state == sent || state == queued)))
 						// Of a queued request the old leader says that it did not happen; the follower
 						// has given it up as unknown by then.
 						if unknown {
@@ -268,7 +268,9 @@ func TestAnsweredWhenApplied(t *testing.T) {
 		c.runRound(1, 0)
 		release := &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a", Token: 1}
 		cancel := &machine.Cancel{Request: machine.Request{Session: 1, Sequence: 3}, Claim: 1}
-		for _, op := range []machine.Op{acquireOp(1, 4, "b"), release, cancel, putOp("k"), &machine.EndSession{Session: 1, Why: locks.Closed}} {
+		for _, op := range []machine.Op{
+			acquireOp(1, 4, "b"), release, cancel, putOp("k"), &machine.EndSession{Session: 1, Why: locks.Closed},
+		} {
 			a := c.submitOp(by, op)
 			expectOutcome(t, a, "waits")
 			c.deliverMessages(by, 1)

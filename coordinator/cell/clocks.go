@@ -100,7 +100,8 @@ func (l *clockSync) receive(from raftnode.NodeID, r *record.Reader) {
 		return
 	}
 	wall, took := int64(r.Uint()), l.localMillis-asked
-	if r.Err() != nil || took < 0 || took >= clockPollTimeout.Milliseconds() { // this also catches a jump of the local clock during the round trip
+	// This also catches a jump of the local clock during the round trip.
+	if r.Err() != nil || took < 0 || took >= clockPollTimeout.Milliseconds() {
 		return
 	}
 	c := peerClock{from, wall - asked - took/2, l.now}
@@ -173,7 +174,8 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 		return extrapolated, extrapolated
 	case !l.baseIsCurrent && lowMedian < extrapolated: // no node ran for a while, so a clock that is behind is wrong
 		return highMedian, extrapolated
-	case extrapolated-lowMedian >= minCorrectionMillis && highMedian-extrapolated < maxApplyLagMillis: // one clock is behind, and the last entry may have been applied late
+	case extrapolated-lowMedian >= minCorrectionMillis && highMedian-extrapolated < maxApplyLagMillis:
+		// One clock is behind, and the last entry may have been applied late.
 		return highMedian, extrapolated
 	}
 	return min(max(extrapolated, lowMedian), highMedian), extrapolated
@@ -207,7 +209,8 @@ func (l *clockSync) onApplied() {
 func (l *clockSync) timeAndCorrection() (now, moved int64) {
 	now, _ = l.wallTime()
 	moved = l.machine.Moved()
-	if by := now - l.appliedMillis - (l.now - l.appliedAt).Milliseconds(); l.appliedMillis != 0 && (by <= -minCorrectionMillis || by >= maxApplyLagMillis) {
+	by := now - l.appliedMillis - (l.now - l.appliedAt).Milliseconds()
+	if l.appliedMillis != 0 && (by <= -minCorrectionMillis || by >= maxApplyLagMillis) {
 		moved += by
 	}
 	return now, moved

@@ -58,7 +58,8 @@ func TestWrongClocks(t *testing.T) {
 			case 0:
 				delete(c.offsets, id)
 				if len(c.offsets) < (len(ids)-1)/2 {
-					c.offsets[id] = rapid.SampledFrom([]time.Duration{365 * 24 * time.Hour, -3 * time.Hour, 10 * time.Second, time.Minute}).Draw(rt, "off")
+					c.offsets[id] = rapid.SampledFrom([]time.Duration{365 * 24 * time.Hour, -3 * time.Hour, 10 * time.Second, time.Minute}).
+						Draw(rt, "off")
 				}
 			case 1:
 				delete(c.offsets, id)
@@ -100,7 +101,8 @@ func TestCorrectedTime(t *testing.T) {
 			clear(c.offsets)
 			c.advanceClocks(6 * time.Second)
 			if wrong := c.clockError(); wrong.Abs() > time.Second || max(m.Moved(), -m.Moved()) > 1000 {
-				t.Errorf("%d nodes, clocks right again after %v: the cell's time is wrong by %v, and moved by %d ms", n, off, wrong, m.Moved())
+				t.Errorf("%d nodes, clocks right again after %v: the cell's time is wrong by %v, and moved by %d ms",
+					n, off, wrong, m.Moved())
 			}
 		}
 	}
@@ -178,7 +180,8 @@ func TestClockOfEachNode(t *testing.T) {
 			for _, id := range c.nodeIDs() {
 				millis, moved := c.cells[id].Clock()
 				if wrong := time.Duration(millis-moved-firstMillis)*time.Millisecond - c.now; wrong.Abs() > 2*time.Second {
-					rt.Fatalf("node %d tells a time that is wrong by %v without its corrections; the clocks are by %v", id, wrong, c.offsets)
+					rt.Fatalf("node %d tells a time that is wrong by %v without its corrections; the clocks are by %v",
+						id, wrong, c.offsets)
 				}
 			}
 		}
@@ -205,7 +208,8 @@ func TestCorrectedClockFormsNoMajority(t *testing.T) {
 		c.advanceClocks(300 * time.Millisecond)
 		c.cells[3].sendFails, c.offsets[2] = true, off
 		for range 2 * clockPollInterval / time.Second {
-			if c.advanceClocks(time.Second); c.clockError().Abs() > time.Second {
+			c.advanceClocks(time.Second)
+			if c.clockError().Abs() > time.Second {
 				t.Fatalf("with clocks that are wrong by %v in turn, the cell's time is wrong by %v", off, c.clockError())
 			}
 		}

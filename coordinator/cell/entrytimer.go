@@ -128,8 +128,8 @@ func (t *entryTimer) entryDue(now time.Duration, m *machine.Machine) bool {
 	next, timers := m.NextDue()
 	if !timers && len(t.keepAlives) == 0 {
 		end, grants := m.Rights().NextEnd()
-		return grants && len(t.inFlight) == 0 && sessions.Time(end) <= m.Now()+micros(t.elapsed) ||
-			(grants || m.Store().Aging()) && now-t.lastProposedAt >= idleEntryInterval
+		return (grants && len(t.inFlight) == 0 && sessions.Time(end) <= m.Now()+micros(t.elapsed)) ||
+			((grants || m.Store().Aging()) && now-t.lastProposedAt >= idleEntryInterval)
 	}
 	interval := min(max(time.Duration(m.Sessions().ShortestTTL())*time.Microsecond/10, minEntryInterval), maxEntryInterval)
 	if t.keepAlivesWaiting {

@@ -305,8 +305,14 @@ func TestAwaitedKeepAlives(t *testing.T) {
 		return len(c.log) - before
 	}
 	number := uint64(0)
-	hear := func(x *node) { number++; x.RecordKeepAlive(1, number) }
-	await := func(x *node) { hear(x); x.ExpediteKeepAlives() }
+	hear := func(x *node) {
+		number++
+		x.RecordKeepAlive(1, number)
+	}
+	await := func(x *node) {
+		hear(x)
+		x.ExpediteKeepAlives()
+	}
 	many := func(x *node) {
 		for id := range sessions.ID(urgentKeepAliveBatch) {
 			x.RecordKeepAlive(id+1, 1)

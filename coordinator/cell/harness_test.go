@@ -187,7 +187,13 @@ func (a *outcome) String() string {
 	case errors.Is(a.err, ErrUnknown) && errors.Is(a.err, ErrStopped):
 		return "stopped, unknown"
 	case a.err != nil:
-		for name, err := range map[string]error{"unknown": ErrUnknown, "no leader": ErrNoLeader, "overloaded": ErrOverloaded, "stopped": ErrStopped, "crowded": ErrTxnThrottled} {
+		for name, err := range map[string]error{
+			"unknown":    ErrUnknown,
+			"no leader":  ErrNoLeader,
+			"overloaded": ErrOverloaded,
+			"stopped":    ErrStopped,
+			"crowded":    ErrTxnThrottled,
+		} {
 			if errors.Is(a.err, err) {
 				return name
 			}
@@ -202,7 +208,10 @@ func (a *outcome) String() string {
 func (c *cluster) submitOp(id raftnode.NodeID, op machine.Op) *outcome {
 	a := &outcome{}
 	x := c.cells[id]
-	x.Submit(c.now, op, func(p machine.Reply, err error) { a.n++; a.reply, a.err = p, err })
+	x.Submit(c.now, op, func(p machine.Reply, err error) {
+		a.n++
+		a.reply, a.err = p, err
+	})
 	x.Flush()
 	return a
 }

@@ -99,7 +99,8 @@ func (c *Cell) receiveCommands(from raftnode.NodeID, commands []byte) {
 		whole := commands[:len(commands)-len(rest)]
 		commands = rest
 		takes := work
-		if work = readWorkHint(one); work > 0 { // a cost hint, which applies to the next command
+		work = readWorkHint(one)
+		if work > 0 { // a cost hint, which applies to the next command
 			continue
 		}
 		cmd, err := machine.Decode(one)
@@ -110,7 +111,7 @@ func (c *Cell) receiveCommands(from raftnode.NodeID, commands []byte) {
 			continue
 		}
 		c.lastForwarded[from] = cmd.Request
-		if !c.leading || len(c.proposalQueue) > c.cfg.MaxQueue && !cmd.Op.Relieves() {
+		if !c.leading || (len(c.proposalQueue) > c.cfg.MaxQueue && !cmd.Op.Relieves()) {
 			c.queueRejection(from, cmd.Request)
 			continue
 		}

@@ -154,7 +154,10 @@ func TestGarbage(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	forged := machine.Command{Origin: 9, Request: 1, Op: breakLock(1)}.Append([]byte{messageCommands})
-	for _, p := range [][]byte{nil, {}, {0}, {9, 9}, {messageCommands, 0, 0}, {messageCommands, 0, 0, 0, 2, 99, 1}, {messageKeepAlives, 200}, {messageKeepAlives, 2, 1}, {messageRejected, 9, 1}, forged} {
+	for _, p := range [][]byte{
+		nil, {}, {0}, {9, 9}, {messageCommands, 0, 0}, {messageCommands, 0, 0, 0, 2, 99, 1},
+		{messageKeepAlives, 200}, {messageKeepAlives, 2, 1}, {messageRejected, 9, 1}, forged,
+	} {
 		for _, id := range c.nodeIDs() {
 			c.cells[id].Receive(2, p)
 		}

@@ -40,7 +40,8 @@ type pendingRequests struct {
 }
 
 func (l *pendingRequests) add(r *pendingRequest) {
-	if r.older = l.newest; r.older != nil {
+	r.older = l.newest
+	if r.older != nil {
 		r.older.newer = r
 	} else {
 		l.oldest = r
@@ -130,7 +131,15 @@ func (c *Cell) SubmitUnless(now time.Duration, command machine.Command, work int
 		return
 	}
 	c.lastRequestNumber++
-	r := &pendingRequest{number: c.lastRequestNumber, command: command, done: done, sizeBytes: len(c.scratch), estimatedCost: work, deadline: c.now + c.cfg.Patience, abandoned: abandoned}
+	r := &pendingRequest{
+		number:        c.lastRequestNumber,
+		command:       command,
+		done:          done,
+		sizeBytes:     len(c.scratch),
+		estimatedCost: work,
+		deadline:      c.now + c.cfg.Patience,
+		abandoned:     abandoned,
+	}
 	c.pending.add(r)
 	c.dispatch(r, c.scratch)
 }

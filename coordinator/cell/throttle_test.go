@@ -24,7 +24,10 @@ func (c *cluster) submitLong(id raftnode.NodeID, key string, q machine.Request) 
 	op := putOp(key)
 	op.Request = q
 	x := c.cells[id]
-	x.SubmitLong(c.now, machine.Command{Op: op}, longTxnWork, func(p machine.Reply, err error) { a.n++; a.reply, a.err = p, err })
+	x.SubmitLong(c.now, machine.Command{Op: op}, longTxnWork, func(p machine.Reply, err error) {
+		a.n++
+		a.reply, a.err = p, err
+	})
 	x.Flush()
 	return a
 }

@@ -67,7 +67,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 		return n, err
 	}
 	if pending := c.pendingBytes.Add(int64(n)); pending > c.maxPendingBytes && n > 0 {
-		if c.maxPendingBytes = c.inbound.grow(c, pending); c.maxPendingBytes == 0 {
+		c.maxPendingBytes = c.inbound.grow(c, pending)
+		if c.maxPendingBytes == 0 {
 			_ = c.Close()
 			return 0, errInboundMemory
 		}

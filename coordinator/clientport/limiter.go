@@ -115,7 +115,8 @@ func (p *connLimiter) removeFromUnadmitted(c *Conn) {
 		return
 	}
 	l := p.unadmittedFromSameSource(c)
-	if l.Remove(c.slot.unadmittedEntry); l.Len() == 0 {
+	l.Remove(c.slot.unadmittedEntry)
+	if l.Len() == 0 {
 		delete(p.withoutSlot, c.slot.source)
 	}
 	c.slot.unadmittedEntry = nil
@@ -139,7 +140,8 @@ func (p *connLimiter) releaseSlot(c *Conn) {
 		return
 	}
 	set := p.admittedByClient[c.slot.client]
-	if delete(set, c); len(set) == 0 {
+	delete(set, c)
+	if len(set) == 0 {
 		delete(p.admittedByClient, c.slot.client)
 	}
 	if c.slot.reserved {
@@ -171,14 +173,16 @@ func (p *connLimiter) assignSlot(c *Conn, d RequestKind, client Client, now time
 	default:
 		victim = p.pickVictim(client, now)
 		if victim == nil {
-			return nil, fmt.Errorf("too many connections: this node is at its limit of %d, and %s has %d of them open", p.maxConns-p.reservedSlots, client.Name, len(p.admittedByClient[client.Name]))
+			return nil, fmt.Errorf("too many connections: this node is at its limit of %d, and %s has %d of them open",
+				p.maxConns-p.reservedSlots, client.Name, len(p.admittedByClient[client.Name]))
 		}
 		if d == Handshake {
 			return nil, nil // the victim is evicted only at the client's first request after the handshake
 		}
 		p.releaseSlot(victim)
 		victim.slot.evicted = true
-		victim.slot.unadmittedEntry = p.unadmittedFromSameSource(victim).PushFront(victim) // the victim is the first to be closed for a new connection
+		// The victim is the first to be closed for a new connection.
+		victim.slot.unadmittedEntry = p.unadmittedFromSameSource(victim).PushFront(victim)
 	}
 	p.removeFromUnadmitted(c)
 	c.slot.client = client.Name
@@ -206,7 +210,8 @@ func (p *connLimiter) pickVictim(client Client, now time.Time) *Conn {
 		return len(p.admittedByClient[c.slot.client])
 	}
 	for _, set := range p.admittedByClient {
-		if scanBudget -= min(len(set), maxScanPerClient); scanBudget < 0 {
+		scanBudget -= min(len(set), maxScanPerClient)
+		if scanBudget < 0 {
 			break
 		}
 		c, w := cheapestToEvict(set, now)
@@ -231,13 +236,14 @@ func (p *connLimiter) pickVictim(client Client, now time.Time) *Conn {
 func cheapestToEvict(set map[*Conn]struct{}, now time.Time) (found *Conn, minCost EvictionCost) {
 	scanBudget := maxScanPerClient
 	for c := range set {
-		if scanBudget--; scanBudget < 0 {
+		scanBudget--
+		if scanBudget < 0 {
 			break
 		}
 		if c.slot.reserved {
 			continue
 		}
-		if w := c.evictionCost(now); found == nil || w < minCost || w == minCost && c.lastRequestTime().Before(found.lastRequestTime()) {
+		if w := c.evictionCost(now); found == nil || w < minCost || (w == minCost && c.lastRequestTime().Before(found.lastRequestTime())) {
 			found, minCost = c, w
 		}
 	}

@@ -77,7 +77,8 @@ func TestStrangersMakeRoomFirst(t *testing.T) {
 	}
 	for i := range 20 {
 		c, victim := h.connect("[2001:db8::ff]")
-		if many = append(many, c); victim != many[i] {
+		many = append(many, c)
+		if victim != many[i] {
 			t.Fatalf("stranger %d: %v made room", i, victim.raw.RemoteAddr())
 		}
 	}
@@ -99,17 +100,38 @@ func TestPlaces(t *testing.T) {
 		placed  bool
 		refused bool
 	}{
-		"an idle one makes room for a client with fewer":              {has: "bob", weight: Idle, demand: LongLived, who: ann, yields: true, placed: true},
-		"it does so for a request, and not for a greeting":            {has: "bob", weight: Idle, demand: Handshake, who: ann},
-		"the client's own have to be idle for a while":                {has: "ann", weight: Idle, demand: LongLived, who: ann, refused: true},
-		"and then make room":                                          {has: "ann", weight: Idle, demand: LongLived, who: ann, later: minIdleForEviction, yields: true, placed: true},
-		"one with a lock does not make room for a greeting":           {has: "bob", weight: Holds, demand: Handshake, who: ann},
-		"nor for another of its client":                               {has: "bob", weight: Holds, demand: LongLived, who: Client{Name: "bob"}, later: time.Hour, refused: true},
-		"a client with nearly all places makes room for one with few": {has: "bob", weight: InUse, demand: LongLived, who: ann, yields: true, placed: true},
-		"a short call is served without a place":                      {has: "ann", weight: InUse, demand: ShortCall, who: ann},
-		"an administrator gets a place that was kept":                 {has: "root", weight: InUse, demand: LongLived, who: root, placed: true},
-		"and is let in for that":                                      {has: "root", weight: InUse, demand: Handshake, who: root},
-		"others are refused when they greet":                          {has: "ann", weight: InUse, demand: Handshake, who: ann, refused: true},
+		"an idle one makes room for a client with fewer": {
+			has: "bob", weight: Idle, demand: LongLived, who: ann, yields: true, placed: true,
+		},
+		"it does so for a request, and not for a greeting": {has: "bob", weight: Idle, demand: Handshake, who: ann},
+		"the client's own have to be idle for a while": {
+			has: "ann", weight: Idle, demand: LongLived, who: ann, refused: true,
+		},
+		"and then make room": {
+			has:    "ann",
+			weight: Idle,
+			demand: LongLived,
+			who:    ann,
+			later:  minIdleForEviction,
+			yields: true,
+			placed: true,
+		},
+		"one with a lock does not make room for a greeting": {has: "bob", weight: Holds, demand: Handshake, who: ann},
+		"nor for another of its client": {
+			has:     "bob",
+			weight:  Holds,
+			demand:  LongLived,
+			who:     Client{Name: "bob"},
+			later:   time.Hour,
+			refused: true,
+		},
+		"a client with nearly all places makes room for one with few": {
+			has: "bob", weight: InUse, demand: LongLived, who: ann, yields: true, placed: true,
+		},
+		"a short call is served without a place":      {has: "ann", weight: InUse, demand: ShortCall, who: ann},
+		"an administrator gets a place that was kept": {has: "root", weight: InUse, demand: LongLived, who: root, placed: true},
+		"and is let in for that":                      {has: "root", weight: InUse, demand: Handshake, who: root},
+		"others are refused when they greet":          {has: "ann", weight: InUse, demand: Handshake, who: ann, refused: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newTestLimiter(t, 64)

@@ -68,8 +68,14 @@ type Listener struct {
 // Listen starts accepting client connections from base.
 func Listen(base net.Listener, cfg Config) *Listener {
 	l := &Listener{
-		cfg: cfg, base: base, inbound: newInboundBudget(cfg.IntakeBytes, cfg.IntakeRest), pauses: &pauseDetector{start: time.Now()},
-		http1Conns: make(chan net.Conn), http2Conns: make(chan net.Conn), closing: make(chan struct{}), limiter: newConnLimiter(cfg.MaxConnections),
+		cfg:        cfg,
+		base:       base,
+		inbound:    newInboundBudget(cfg.IntakeBytes, cfg.IntakeRest),
+		pauses:     &pauseDetector{start: time.Now()},
+		http1Conns: make(chan net.Conn),
+		http2Conns: make(chan net.Conn),
+		closing:    make(chan struct{}),
+		limiter:    newConnLimiter(cfg.MaxConnections),
 	}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	l.wg.Go(l.acceptLoop)
@@ -104,13 +110,23 @@ func (l *Listener) acceptLoop() {
 // startConn serves a new connection on its own goroutine. At the connection limit, it closes an unadmitted connection, or else
 // the new connection.
 func (l *Listener) startConn(raw net.Conn) {
-	c := &Conn{Conn: raw, raw: raw, writeTimeout: l.cfg.WriteTimeout, bytesIn: &l.bytesIn, bytesOut: &l.bytesOut, inbound: l.inbound, maxPendingBytes: maxUncountedBytes, listener: l}
+	c := &Conn{
+		Conn:            raw,
+		raw:             raw,
+		writeTimeout:    l.cfg.WriteTimeout,
+		bytesIn:         &l.bytesIn,
+		bytesOut:        &l.bytesOut,
+		inbound:         l.inbound,
+		maxPendingBytes: maxUncountedBytes,
+		listener:        l,
+	}
 	c.initSender()
 	l.mu.Lock()
 	closed, added := l.closed, false
 	var victim *Conn
 	if !closed {
-		if victim, added = l.limiter.add(c); added {
+		victim, added = l.limiter.add(c)
+		if added {
 			l.wg.Go(func() { l.route(c) })
 		}
 	}
@@ -130,7 +146,8 @@ func (l *Listener) startConn(raw net.Conn) {
 // recordOverLimit counts a connection that was rejected or evicted at the connection limit, and logs one in 1024.
 func (l *Listener) recordOverLimit(victim *Conn) {
 	if l.overLimit.Add(1)%1024 == 1 {
-		l.cfg.Log.Warn().Stringer("client", victim.RemoteAddr()).Int("allowed", l.maxConnections()).Msg("connection closed: too many clients")
+		l.cfg.Log.Warn().Stringer("client", victim.RemoteAddr()).Int("allowed", l.maxConnections()).
+			Msg("connection closed: too many clients")
 	}
 }
 

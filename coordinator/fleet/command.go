@@ -47,13 +47,21 @@ func Command(k Cluster, q *api.ChangeCellRequest) (*machine.ChangeCell, *api.Err
 	if len(q.GetOn()) > machine.MaxCellOn {
 		return nil, refusal.Invalid("too many nodes for one cell in the field `on`: %d (limit %d)", len(q.GetOn()), machine.MaxCellOn)
 	}
-	op := &machine.ChangeCell{Name: q.GetName(), Nodes: Nodes(k.Status.Members), At: k.Status.Applied, On: slices.Sorted(slices.Values(q.GetOn()))}
+	op := &machine.ChangeCell{
+		Name:  q.GetName(),
+		Nodes: Nodes(k.Status.Members),
+		At:    k.Status.Applied,
+		On:    slices.Sorted(slices.Values(q.GetOn())),
+	}
 	if q.GetChange() == api.CellChange_CREATE_CELL || q.GetChange() == api.CellChange_MOVE_CELL {
 		op.Named = k.drainedAmong(append(slices.Clone(op.On), q.GetTo()))
 	}
 	if a := q.GetAdministrator(); a != nil {
-		if op.Administrator.ID = a.GetId(); a.GetId() == "" || len(a.GetHash()) != len(op.Administrator.Hash) {
-			return nil, refusal.Invalid("the field `administrator` must describe the access token of the cell's administrator: its id, and a hash of %d bytes", len(op.Administrator.Hash))
+		op.Administrator.ID = a.GetId()
+		if a.GetId() == "" || len(a.GetHash()) != len(op.Administrator.Hash) {
+			return nil, refusal.Invalid(
+				"the field `administrator` must describe the access token of the cell's administrator: its id, and a hash of %d bytes",
+				len(op.Administrator.Hash))
 		}
 		copy(op.Administrator.Hash[:], a.GetHash())
 	}
@@ -63,7 +71,9 @@ func Command(k Cluster, q *api.ChangeCellRequest) (*machine.ChangeCell, *api.Err
 	c := k.Directory.Named(op.Name)
 	switch {
 	case op.Name == machine.DefaultCell:
-		return nil, refusal.Invalid("cell %s cannot be deleted, moved or given a new administrator with conch cells: use conch members to change its nodes", op.Name)
+		return nil, refusal.Invalid(
+			"cell %s cannot be deleted, moved or given a new administrator with conch cells: use conch members to change its nodes",
+			op.Name)
 	case c == nil:
 		return nil, NotFound(op.Name)
 	}
@@ -78,7 +88,8 @@ func Command(k Cluster, q *api.ChangeCellRequest) (*machine.ChangeCell, *api.Err
 		op.Change = machine.AdministerCell
 		return op, nil
 	}
-	return nil, refusal.Invalid("invalid change %d: it must be CREATE_CELL, DELETE_CELL, MOVE_CELL, ADMINISTER_CELL or DRAIN_NODE", q.GetChange())
+	return nil, refusal.Invalid("invalid change %d: it must be CREATE_CELL, DELETE_CELL, MOVE_CELL, ADMINISTER_CELL or DRAIN_NODE",
+		q.GetChange())
 }
 
 // NotFound returns the error for a cell that is not in the directory.
@@ -93,14 +104,17 @@ func rejectf(format string, args ...any) *api.Error {
 func (k Cluster) prepareCreate(op *machine.ChangeCell, q *api.ChangeCellRequest) *api.Error {
 	b := q.GetBackup()
 	op.Change, op.Nonce = machine.CreateCell, q.GetNonce()
-	op.QuotaBytes, op.KeepMillis, op.KeepRevisions = cmp.Or(q.GetQuotaBytes(), b.GetQuotaBytes(), DefaultQuota), q.GetHistoryAgeMs(), q.GetHistoryRevisions()
+	op.QuotaBytes, op.KeepMillis, op.KeepRevisions = cmp.Or(q.GetQuotaBytes(), b.GetQuotaBytes(), DefaultQuota),
+		q.GetHistoryAgeMs(), q.GetHistoryRevisions()
 	op.Backup, op.Above, op.Holder = b.GetId(), b.GetAbove(), b.GetNode()
 	onlyAbove := op.Above != 0 && op.Backup == 0 && op.Holder == ""
 	switch {
 	case onlyAbove && k.Level < 5:
-		return refusal.New(api.Code_NOT_ENABLED, "--above without --from requires feature level 5, but the cluster is at level %d: finish the upgrade first", k.Level)
+		return refusal.New(api.Code_NOT_ENABLED,
+			"--above without --from requires feature level 5, but the cluster is at level %d: finish the upgrade first", k.Level)
 	case b != nil && !onlyAbove && (op.Backup == 0 || op.Holder == "" || len(op.Holder) > 64):
-		return refusal.Invalid("invalid field `backup`: upload the backup with PUT /snapshot and pass the response unchanged, or set only `backup.above`")
+		return refusal.Invalid(
+			"invalid field `backup`: upload the backup with PUT /snapshot and pass the response unchanged, or set only `backup.above`")
 	case k.Level < 5: // the directory does not know the watermark yet
 		op.Above = max(op.Above, min(machine.Watermark(k.Millis), machine.MaxAbove))
 	}
@@ -114,7 +128,8 @@ func (k Cluster) prepareCreate(op *machine.ChangeCell, q *api.ChangeCellRequest)
 	if len(op.On) == 0 && (fleet || avoidsVoter) {
 		candidates := k.leastLoadedNodes(nil)
 		if want := min(defaultReplicas, len(k.Nodes)); len(candidates) < want {
-			return rejectf("only %d nodes are healthy%s, but a new cell needs %d: start the other nodes, or choose nodes with --on", len(candidates), k.drainedNote(), want)
+			return rejectf("only %d nodes are healthy%s, but a new cell needs %d: start the other nodes, or choose nodes with --on",
+				len(candidates), k.drainedNote(), want)
 		}
 		op.On = slices.Sorted(slices.Values(candidates[:min(defaultReplicas, len(candidates))]))
 	}
@@ -156,7 +171,8 @@ func (k Cluster) prepareMove(op *machine.ChangeCell, c *machine.CellRow, q *api.
 	case to == "":
 		candidates := k.leastLoadedNodes(current)
 		if len(candidates) == 0 {
-			return rejectf("no other healthy node can host cell %s%s: add one with conch members add --learner, or use fewer nodes: conch cells move %[1]s --on NODES", c.Name, k.drainedNote())
+			return rejectf("no other healthy node can host cell %s%s: add one with conch members add --learner, or use fewer nodes: conch cells move %[1]s --on NODES",
+				c.Name, k.drainedNote())
 		}
 		// If no node has enough disk space, choose the first, which checkTargets then rejects with an explanation.
 		to = candidates[max(0, slices.IndexFunc(candidates, func(name string) bool { return k.checkDisk(name, c) == nil }))]
@@ -178,7 +194,8 @@ func (k Cluster) checkTargets(on []string, c *machine.CellRow, force bool) *api.
 			continue
 		}
 		if len(on) == 0 && k.Directory.IsDrained(name) {
-			return rejectf("cell %s cannot follow the voters, because %s is drained: to use that node again, name it with --on", c.Name, name)
+			return rejectf("cell %s cannot follow the voters, because %s is drained: to use that node again, name it with --on",
+				c.Name, name)
 		}
 		if e := k.checkDisk(name, c); e != nil && !force {
 			return e
@@ -192,7 +209,8 @@ func (k Cluster) checkDisk(node string, c *machine.CellRow) *api.Error {
 	needed := findCellInfo(k.Cells, c.Number).GetStateBytes() + newLogBytes + DiskReserve
 	for _, n := range k.Nodes {
 		if n.GetName() == node && n.GetHealthy() && n.GetDiskBytes() != 0 && n.GetDiskFreeBytes() < needed {
-			return rejectf("cell %s needs %d MiB of disk space, but %s has %d MiB free: free disk space there, choose another node, or use --force",
+			return rejectf(
+				"cell %s needs %d MiB of disk space, but %s has %d MiB free: free disk space there, choose another node, or use --force",
 				c.Name, (needed+1<<20-1)>>20, node, n.GetDiskFreeBytes()>>20)
 		}
 	}
@@ -213,7 +231,8 @@ func (k Cluster) voters() (names []string) {
 func (k Cluster) drainCommand(node string) (*machine.ChangeCell, *api.Error) {
 	switch {
 	case k.Level < 5:
-		return nil, refusal.New(api.Code_NOT_ENABLED, "marking a node as drained requires feature level 5, but the cluster is at level %d: finish the upgrade first", k.Level)
+		return nil, refusal.New(api.Code_NOT_ENABLED,
+			"marking a node as drained requires feature level 5, but the cluster is at level %d: finish the upgrade first", k.Level)
 	case !slices.ContainsFunc(k.Nodes, func(n *api.NodeStatus) bool { return n.GetName() == node }):
 		return nil, refusal.New(api.Code_NOT_FOUND, "the cluster has no node %.80q: see conch members ls", node)
 	}
@@ -250,7 +269,8 @@ func (k Cluster) leastLoadedNodes(exclude []string) (names []string) {
 		}
 	}
 	for _, n := range k.Nodes {
-		if n.GetHealthy() && !k.Directory.IsDrained(n.GetName()) && !slices.Contains(exclude, n.GetName()) && !slices.Contains(names, n.GetName()) {
+		if n.GetHealthy() && !k.Directory.IsDrained(n.GetName()) && !slices.Contains(exclude, n.GetName()) &&
+			!slices.Contains(names, n.GetName()) {
 			names = append(names, n.GetName())
 		}
 	}
@@ -263,7 +283,7 @@ func (k Cluster) leastLoadedNodes(exclude []string) (names []string) {
 func (k Cluster) checkQuotaFits(on, current []string, quota uint64, force bool) *api.Error {
 	for _, n := range k.Nodes {
 		name, limit := n.GetName(), n.GetMemoryLimitBytes()
-		if force || limit == 0 || slices.Contains(current, name) || !slices.Contains(on, name) && (len(on) > 0 || n.GetLearner()) {
+		if force || limit == 0 || slices.Contains(current, name) || (!slices.Contains(on, name) && (len(on) > 0 || n.GetLearner())) {
 			continue
 		}
 		if sum := quota + totalQuota(k.cellsOnNode(name)); sum > limit {
@@ -284,7 +304,8 @@ func CheckQuotaIncrease(k Cluster, cell string, quota uint64) *api.Error {
 			continue
 		}
 		if others := sum - cells[i].GetQuotaBytes(); quota > limit-others {
-			return memoryLimitError(n, others+min(quota, math.MaxUint64-others), "lower the quota of another cell, move a cell to another node, or give the node more memory")
+			return memoryLimitError(n, others+min(quota, math.MaxUint64-others),
+				"lower the quota of another cell, move a cell to another node, or give the node more memory")
 		}
 	}
 	return nil

@@ -12,18 +12,31 @@ import (
 // someCluster has three voters and three other nodes, of which n6 is down. n4 has 1 GiB. billing is in use on n1, n2 and n4.
 func someCluster() Cluster {
 	k := Cluster{Directory: &machine.Directory{Cells: []*machine.CellRow{{
-		Number: 2, Name: "billing", On: []string{"n1", "n2", "n4"}, Wanted: []machine.Seat{{Node: 1, Name: "n1", Stay: 1}, {Node: 2, Name: "n2", Stay: 2}, {Node: 4, Name: "n4", Stay: 3}},
+		Number: 2,
+		Name:   "billing",
+		On:     []string{"n1", "n2", "n4"},
+		Wanted: []machine.Seat{{Node: 1, Name: "n1", Stay: 1}, {Node: 2, Name: "n2", Stay: 2}, {Node: 4, Name: "n4", Stay: 3}},
 	}}}}
 	var replicas []*api.CellReplica
 	for i := 1; i <= 6; i++ {
 		n := &api.NodeStatus{Name: fmt.Sprint("n", i), Learner: i > 3, Healthy: i < 6}
-		if k.Nodes = append(k.Nodes, n); n.Healthy {
+		k.Nodes = append(k.Nodes, n)
+		if n.Healthy {
 			replicas = append(replicas, &api.CellReplica{Node: n.Name, Number: 1, Role: "follower", Applied: 1, QuotaBytes: 512 << 20})
 		}
 	}
 	k.Nodes[3].MemoryLimitBytes = 1 << 30
 	replicas = append(replicas,
-		&api.CellReplica{Node: "n1", Number: 2, Stay: 1, Role: "leader", Applied: 9, Sessions: 3, QuotaBytes: 256 << 20, Voters: []uint32{1, 2, 3}},
+		&api.CellReplica{
+			Node:       "n1",
+			Number:     2,
+			Stay:       1,
+			Role:       "leader",
+			Applied:    9,
+			Sessions:   3,
+			QuotaBytes: 256 << 20,
+			Voters:     []uint32{1, 2, 3},
+		},
 		&api.CellReplica{Node: "n2", Number: 2, Stay: 2, Role: "follower", Applied: 8},
 		&api.CellReplica{Node: "n4", Number: 2, Stay: 3, Problem: "its log is damaged"})
 	k.Cells = Describe(k.Directory, k.Nodes, replicas)
@@ -37,7 +50,9 @@ func TestCommand(t *testing.T) {
 		want string // the nodes, or a part of the refusal
 	}{
 		{&api.ChangeCellRequest{Change: create, Name: "new"}, "[n3 n4 n5]"},
-		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20}, "cells on n4, including default, would total 1025 MiB"},
+		{&api.ChangeCellRequest{
+			Change: create, Name: "new", QuotaBytes: 257 << 20,
+		}, "cells on n4, including default, would total 1025 MiB"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 257 << 20, Force: true}, "[n3 n4 n5]"},
 		{&api.ChangeCellRequest{Change: create, Name: "new", QuotaBytes: 8 << 30, On: []string{"n6", "n1"}}, "[n1 n6]"},
 		{&api.ChangeCellRequest{Change: create, Name: "New"}, "invalid cell name"},
@@ -88,7 +103,7 @@ func TestCreateAbove(t *testing.T) {
 		k := someCluster()
 		k.Level, k.Millis = test.level, now
 		op, e := Command(k, &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "new", Backup: test.backup})
-		if e.GetCode() != test.code || e == nil && op.Above != test.above {
+		if e.GetCode() != test.code || (e == nil && op.Above != test.above) {
 			t.Errorf("%+v: got %+v, error %v", test, op, e)
 		}
 	}
@@ -116,7 +131,8 @@ func TestRaise(t *testing.T) {
 		k.Nodes[3].MemoryLimitBytes = 0
 		k.Nodes[c.node-1].MemoryLimitBytes = c.limit << 20
 		e := CheckQuotaIncrease(k, c.cell, c.quota<<20)
-		if (e == nil) != (c.wouldBeMiB == "") || e != nil && !strings.Contains(e.GetMessage(), "on n4, including default, would total "+c.wouldBeMiB+" MiB") {
+		if (e == nil) != (c.wouldBeMiB == "") ||
+			(e != nil && !strings.Contains(e.GetMessage(), "on n4, including default, would total "+c.wouldBeMiB+" MiB")) {
 			t.Errorf("%+v: %v", c, e)
 		}
 	}

@@ -43,7 +43,9 @@ func Describe(d *machine.Directory, nodes []*api.NodeStatus, replicas []*api.Cel
 	return &api.ListCellsResponse{Cells: list}
 }
 
-func describeCell(c *machine.CellRow, replicas []*api.CellReplica, responded func(node string) bool, endpoints map[string]string) *api.CellInfo {
+func describeCell(
+	c *machine.CellRow, replicas []*api.CellReplica, responded func(node string) bool, endpoints map[string]string,
+) *api.CellInfo {
 	slices.SortFunc(replicas, func(a, b *api.CellReplica) int { return cmp.Compare(a.GetNode(), b.GetNode()) })
 	var leader, newest *api.CellReplica
 	for _, r := range replicas {
@@ -55,10 +57,21 @@ func describeCell(c *machine.CellRow, replicas []*api.CellReplica, responded fun
 		}
 	}
 	info := &api.CellInfo{
-		Name: c.Name, Number: c.Number, Leader: leader.GetNode(), Nodes: machine.SeatNodeNames(c.Wanted), Leaving: machine.SeatNodeNames(c.Leaving), Follows: len(c.On) == 0,
-		Sessions: newest.GetSessions(), Locks: newest.GetLocks(), StateBytes: newest.GetStateBytes(), QuotaBytes: cmp.Or(newest.GetQuotaBytes(), uint64(c.Settings.QuotaBytes)),
-		Rights: newest.GetRights(), CreatedUnixMs: c.Began, AdminPending: newest.GetAdminResets() < c.Adoptions, Replicas: replicas,
-		Settled: leader != nil && len(c.Leaving) == 0 && len(leader.GetVoters()) == len(c.Wanted),
+		Name:          c.Name,
+		Number:        c.Number,
+		Leader:        leader.GetNode(),
+		Nodes:         machine.SeatNodeNames(c.Wanted),
+		Leaving:       machine.SeatNodeNames(c.Leaving),
+		Follows:       len(c.On) == 0,
+		Sessions:      newest.GetSessions(),
+		Locks:         newest.GetLocks(),
+		StateBytes:    newest.GetStateBytes(),
+		QuotaBytes:    cmp.Or(newest.GetQuotaBytes(), uint64(c.Settings.QuotaBytes)),
+		Rights:        newest.GetRights(),
+		CreatedUnixMs: c.Began,
+		AdminPending:  newest.GetAdminResets() < c.Adoptions,
+		Replicas:      replicas,
+		Settled:       leader != nil && len(c.Leaving) == 0 && len(leader.GetVoters()) == len(c.Wanted),
 	}
 	info.Unjoined = slices.DeleteFunc(slices.Clone(c.On), func(name string) bool { return slices.Contains(info.Nodes, name) })
 	var problems []string
@@ -75,12 +88,18 @@ func describeCell(c *machine.CellRow, replicas []*api.CellReplica, responded fun
 			problems = append(problems, s.Name+" is unreachable")
 		case strings.HasPrefix(r.GetProblem(), NoDiskSpace):
 			info.Settled = false
-			problems = append(problems, fmt.Sprintf("%s has %s; free disk space there, or choose other nodes with conch cells move %s --on NODES", s.Name, r.GetProblem(), c.Name))
+			problems = append(problems,
+				fmt.Sprintf("%s has %s; free disk space there, or choose other nodes with conch cells move %s --on NODES",
+					s.Name, r.GetProblem(), c.Name))
 		case r.GetState() == "disk-full" && !isRunningVoter(r):
 			info.Settled = false
-			problems = append(problems, fmt.Sprintf("%s has %s for its new replica; free disk space there, or choose other nodes with conch cells move %s --on NODES", s.Name, NoDiskSpace, c.Name))
+			problems = append(problems,
+				fmt.Sprintf(
+					"%s has %s for its new replica; free disk space there, or choose other nodes with conch cells move %s --on NODES",
+					s.Name, NoDiskSpace, c.Name))
 		case r.GetProblem() != "" && len(c.Wanted) > 1:
-			problems = append(problems, fmt.Sprintf("failed on %s: %s; to rebuild that replica, run conch cells move %s %s %[1]s", s.Name, r.GetProblem(), c.Name, s.Name))
+			problems = append(problems, fmt.Sprintf("failed on %s: %s; to rebuild that replica, run conch cells move %s %s %[1]s",
+				s.Name, r.GetProblem(), c.Name, s.Name))
 		case r.GetProblem() != "":
 			problems = append(problems, fmt.Sprintf("failed on %s: %s", s.Name, r.GetProblem()))
 		case isRunningVoter(r):
@@ -90,9 +109,11 @@ func describeCell(c *machine.CellRow, replicas []*api.CellReplica, responded fun
 		}
 		info.Settled = info.Settled && (c.Number == defaultCellNumber || slices.Contains(leader.GetVoters(), uint32(s.Stay)))
 	}
-	if established := newest.GetTerm() > 1; leader == nil && established && c.Number != defaultCellNumber && 2*len(info.Endpoints) <= len(c.Wanted) {
+	established := newest.GetTerm() > 1
+	if leader == nil && established && c.Number != defaultCellNumber && 2*len(info.Endpoints) <= len(c.Wanted) {
 		problems = append(problems, fmt.Sprintf("the responding node may only be cut off, so check that no other node has a leader; "+
-			"if none has, and most replicas are permanently lost, stop %s and run on its machine: conch --cell %s members recover", newest.GetNode(), c.Name))
+			"if none has, and most replicas are permanently lost, stop %s and run on its machine: conch --cell %s members recover",
+			newest.GetNode(), c.Name))
 	}
 	info.Problem = strings.Join(problems, "; ")
 	return info
@@ -142,7 +163,8 @@ func WhyNotRemovable(d *machine.Directory, list *api.ListCellsResponse, node mac
 		case !info.GetSettled():
 			why = fmt.Sprintf("cell %s has no leader, or its membership is changing: check conch cells ls, and retry", c.Name)
 		case 2*others <= len(c.Wanted):
-			why = fmt.Sprintf("cell %s would lose quorum, with %d of its %d nodes left: first run conch cells move %[1]s --on NODES", c.Name, others, len(c.Wanted))
+			why = fmt.Sprintf("cell %s would lose quorum, with %d of its %d nodes left: first run conch cells move %[1]s --on NODES",
+				c.Name, others, len(c.Wanted))
 		}
 	}
 	if len(named) > 0 {

@@ -69,7 +69,9 @@ func NextSteps(d *machine.Directory, n Node) (steps []Step) {
 		for _, s := range c.Left {
 			x := incarnationOf(c, s)
 			switch {
-			case s.Node != uint64(n.ID) || slices.ContainsFunc(n.Stays, func(y raftnode.Incarnation) bool { return y.Group == x.Group && (c.Ended || y.Number == x.Number) }):
+			case s.Node != uint64(n.ID) || slices.ContainsFunc(n.Stays, func(y raftnode.Incarnation) bool {
+				return y.Group == x.Group && (c.Ended || y.Number == x.Number)
+			}):
 			case n.Seen < c.Changed:
 				do(RecordVersion, x, nil)
 			default:

@@ -25,7 +25,11 @@ func TestPlacement(t *testing.T) {
 		{drained: "n3", q: &api.ChangeCellRequest{Change: move}, want: "n3 is drained"},
 		{drained: "n5", q: &api.ChangeCellRequest{Change: create}, want: "[n1 n3 n4] []"},
 		{drained: "n4 n5", q: &api.ChangeCellRequest{Change: create}, want: "[] []"},
-		{drained: "n3 n4 n5", q: &api.ChangeCellRequest{Change: create}, want: "only 2 nodes are healthy (not counting the drained nodes: n3, n4, n5)"},
+		{
+			drained: "n3 n4 n5",
+			q:       &api.ChangeCellRequest{Change: create},
+			want:    "only 2 nodes are healthy (not counting the drained nodes: n3, n4, n5)",
+		},
 		{drained: "n5", q: &api.ChangeCellRequest{Change: create, On: []string{"n5"}}, want: "[n5] [n5]"},
 		{q: &api.ChangeCellRequest{Change: api.CellChange_DRAIN_NODE, From: "n4"}, want: "[] [n4]"},
 		{q: &api.ChangeCellRequest{Change: api.CellChange_DRAIN_NODE}, want: "no node"},
@@ -47,7 +51,8 @@ func TestPlacement(t *testing.T) {
 				n.DiskBytes, n.DiskFreeBytes = 1<<30, 101<<20
 			}
 		}
-		if tt.q.Name = "billing"; tt.q.Change == create {
+		tt.q.Name = "billing"
+		if tt.q.Change == create {
 			tt.q.Name, tt.q.Force = "new", true
 		}
 		op, e := Command(k, tt.q)

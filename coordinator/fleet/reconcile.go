@@ -21,9 +21,10 @@ const maxPromoteLag = 1000
 
 // memberDiff compares a cell's actual Raft members with the members that the directory wants.
 type memberDiff struct {
-	status                 raftnode.Status
-	desired                []raftnode.Member
-	voters, votersToRemove []raftnode.Member // unwanted is the voters to remove, with unreachable or lagging voters first and the leader last
+	status  raftnode.Status
+	desired []raftnode.Member
+	// votersToRemove are the voters to remove, with unreachable or lagging voters first and the leader last.
+	voters, votersToRemove []raftnode.Member
 }
 
 // ReconcileMembers returns the next step with which a cell's leader reconciles the Raft membership with the directory row c. It adds before
@@ -66,7 +67,8 @@ func ReconcileMembers(c *machine.CellRow, s raftnode.Status, removed []raftnode.
 	complete := true
 	for _, m := range ms.desired {
 		if !containsMember(ms.voters, m.ID) {
-			if complete = false; ms.caughtUp(m.ID) {
+			complete = false
+			if ms.caughtUp(m.ID) {
 				return ms.promote(m), true
 			}
 		}
@@ -94,7 +96,8 @@ func diffMembers(c *machine.CellRow, s raftnode.Status) *memberDiff {
 		if m.Learner {
 			continue
 		}
-		if ms.voters = append(ms.voters, m); !containsMember(ms.desired, m.ID) {
+		ms.voters = append(ms.voters, m)
+		if !containsMember(ms.desired, m.ID) {
 			ms.votersToRemove = append(ms.votersToRemove, m)
 		}
 	}

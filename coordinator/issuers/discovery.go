@@ -16,7 +16,7 @@ const offlineAccess = "offline_access"
 func (m *LoginMetadata) Scopes() []string {
 	scopes := []string{"openid"}
 	for _, s := range []string{"email", "profile", offlineAccess} {
-		if slices.Contains(m.SupportedScopes, s) || m.SupportedScopes == nil && s != offlineAccess {
+		if slices.Contains(m.SupportedScopes, s) || (m.SupportedScopes == nil && s != offlineAccess) {
 			scopes = append(scopes, s)
 		}
 	}

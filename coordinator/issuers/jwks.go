@@ -62,7 +62,8 @@ func parseKey(text []byte) (key jose.JSONWebKey, err error) {
 	}
 	err = json.Unmarshal(text, &key)
 	switch {
-	case meta.Use == "enc", len(meta.Operations) > 0 && !slices.Contains(meta.Operations, "verify") && !slices.Contains(meta.Operations, "sign"):
+	case meta.Use == "enc", len(meta.Operations) > 0 && !slices.Contains(meta.Operations, "verify") &&
+		!slices.Contains(meta.Operations, "sign"):
 		return key, errors.New("is an encryption key")
 	case meta.Algorithm != "" && !slices.Contains(algorithms, jose.SignatureAlgorithm(meta.Algorithm)):
 		return key, fmt.Errorf("has the unsupported algorithm %.50q", meta.Algorithm)

@@ -38,7 +38,9 @@ func TestKeySets(t *testing.T) {
 		if err != nil || len(keys) != 2 {
 			t.Errorf("%s, beside good ones: %d keys, %v", x.what, len(keys), err)
 		}
-		if err := CheckKeys([]byte(`{"keys":[` + x.key + "]}")); err == nil || !strings.Contains(err.Error(), "none of the 1 keys can verify a token: key 1 ") || !strings.Contains(err.Error(), x.reason) {
+		err = CheckKeys([]byte(`{"keys":[` + x.key + "]}"))
+		if err == nil || !strings.Contains(err.Error(), "none of the 1 keys can verify a token: key 1 ") ||
+			!strings.Contains(err.Error(), x.reason) {
 			t.Errorf("%s, alone: %v, want %s", x.what, err, x.reason)
 		}
 	}
@@ -82,14 +84,16 @@ func TestAlgorithms(t *testing.T) {
 	for _, name := range []string{"RS256", "RS384", "RS512", "PS256", "PS384", "PS512"} {
 		of[name] = shared
 	}
-	if _, of["EdDSA"], err = ed25519.GenerateKey(rand.Reader); err != nil {
+	_, of["EdDSA"], err = ed25519.GenerateKey(rand.Reader)
+	if err != nil {
 		t.Fatal(err)
 	}
 	v := New(func(_ string, err error) { t.Error(err) })
 	for name, key := range of {
 		m.key = jose.JSONWebKey{Key: key, KeyID: name, Algorithm: name}
 		trusted := []*rights.Issuer{{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}}
-		if got := identityOrError(v.Verify(t.Context(), trusted, m.sign(jose.SignatureAlgorithm(name), m.key, m.claims(nil)))); got != "k8s/team-a/cron" {
+		got := identityOrError(v.Verify(t.Context(), trusted, m.sign(jose.SignatureAlgorithm(name), m.key, m.claims(nil))))
+		if got != "k8s/team-a/cron" {
 			t.Errorf("%s: %s", name, got)
 		}
 	}

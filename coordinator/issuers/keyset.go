@@ -43,7 +43,8 @@ func newKeySet(issuer *rights.Issuer, onFetchError func(issuer string, err error
 	k.saved = sync.OnceValue(func() savedKeys { return loadSavedKeys(store, issuer) })
 	if issuer.Keys != "" {
 		var keys []jose.JSONWebKey
-		if keys, k.lastErr = parseKeySet([]byte(issuer.Keys)); k.lastErr == nil {
+		keys, k.lastErr = parseKeySet([]byte(issuer.Keys))
+		if k.lastErr == nil {
 			k.keys.Store(&keys)
 		}
 	}
@@ -74,13 +75,15 @@ func (k *keySet) verifySignature(ctx context.Context, signed *jose.JSONWebSignat
 			return nil, fmt.Errorf("still fetching the issuer's signing keys: %w", context.Cause(ctx))
 		}
 	}
-	if payload, known = k.verifyWithCachedKeys(signed); payload != nil {
+	payload, known = k.verifyWithCachedKeys(signed)
+	if payload != nil {
 		return payload, nil
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if !known && k.lastErr != nil {
-		return nil, fmt.Errorf("this node failed to fetch the issuer's signing keys at %s, and retries after %v: see its log", formatTime(k.lastFetchAt), minRefetchInterval)
+		return nil, fmt.Errorf("this node failed to fetch the issuer's signing keys at %s, and retries after %v: see its log",
+			formatTime(k.lastFetchAt), minRefetchInterval)
 	}
 	return nil, errSignature
 }
@@ -111,7 +114,8 @@ func (k *keySet) refreshIfDue(keyIsKnown bool) <-chan struct{} {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	age := time.Since(k.lastFetchAt)
-	if k.fetching == nil && k.issuer.Keys == "" && (age >= refreshInterval || !keyIsKnown && (age >= minRefetchInterval || k.prefetched)) {
+	if k.fetching == nil && k.issuer.Keys == "" &&
+		(age >= refreshInterval || (!keyIsKnown && (age >= minRefetchInterval || k.prefetched))) {
 		k.fetching, k.prefetched = make(chan struct{}), false
 		go k.refresh(context.Background()) // ends within fetchTimeout
 	}
@@ -122,7 +126,7 @@ func (k *keySet) refreshIfDue(keyIsKnown bool) <-chan struct{} {
 func (k *keySet) prefetch(ctx context.Context) {
 	k.mu.Lock()
 	age := time.Since(k.lastFetchAt)
-	due := k.fetching == nil && k.issuer.Keys == "" && (age >= refreshInterval || k.keys.Load() == nil && age >= minRefetchInterval)
+	due := k.fetching == nil && k.issuer.Keys == "" && (age >= refreshInterval || (k.keys.Load() == nil && age >= minRefetchInterval))
 	if due {
 		k.fetching, k.prefetched = make(chan struct{}), true
 	}
@@ -168,7 +172,8 @@ func fetchKeySet(ctx context.Context, issuer *rights.Issuer) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if keysURL = doc.JWKSURI; !strings.HasPrefix(keysURL, "https://") {
+		keysURL = doc.JWKSURI
+		if !strings.HasPrefix(keysURL, "https://") {
 			return nil, errors.New("the discovery document has no jwks_uri: set the URL of the keys with --keys")
 		}
 	}

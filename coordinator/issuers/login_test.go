@@ -71,7 +71,10 @@ func TestOutageIsNoRejection(t *testing.T) {
 		status   int
 		code     string
 		rejected bool
-	}{{500, "unknown_error", false}, {429, "too_many_requests", false}, {400, "temporarily_unavailable", false}, {400, "invalid_grant", true}} {
+	}{
+		{500, "unknown_error", false}, {429, "too_many_requests", false}, {400, "temporarily_unavailable", false},
+		{400, "invalid_grant", true},
+	} {
 		p.Lock()
 		p.Token = func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(x.status)

@@ -76,13 +76,15 @@ func (r *Renewals) findOrAdd(key renewalKey) (shared *sharedRenewal, isNew bool)
 	maps.DeleteFunc(r.recent, func(_ renewalKey, s *sharedRenewal) bool {
 		return !s.ended.IsZero() && time.Since(s.ended) > renewalReuseWindow
 	})
-	if shared = r.recent[key]; shared != nil {
+	shared = r.recent[key]
+	if shared != nil {
 		return shared, false
 	}
 	if r.recent == nil {
 		r.recent = map[renewalKey]*sharedRenewal{}
 	}
-	if shared = (&sharedRenewal{done: make(chan struct{})}); len(r.recent) < maxSharedRenewals {
+	shared = (&sharedRenewal{done: make(chan struct{})})
+	if len(r.recent) < maxSharedRenewals {
 		r.recent[key] = shared
 	}
 	return shared, true

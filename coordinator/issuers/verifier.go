@@ -77,13 +77,17 @@ func (t *Token) Revoked(before int64) error {
 	case before == 0:
 		return nil
 	case t.Issued.IsZero():
-		return errors.New("the token has no iat claim (issue time), which is required because an administrator has revoked tokens by their issue time")
+		return errors.New(
+			"the token has no iat claim (issue time), which is required because an administrator has revoked tokens by their issue time")
 	case t.Issued.Sub(t.verifiedAt) > Leeway:
-		return fmt.Errorf("cannot check whether the token was revoked, because its issue time %s is in the future: correct the issuer's clock", formatTime(t.Issued))
+		return fmt.Errorf(
+			"cannot check whether the token was revoked, because its issue time %s is in the future: correct the issuer's clock",
+			formatTime(t.Issued))
 	case issued.UnixMilli() >= before:
 		return nil
 	}
-	return fmt.Errorf("the token was issued at %s, but tokens issued before %s are revoked: get a new token", formatTime(t.Issued), formatTime(time.UnixMilli(before)))
+	return fmt.Errorf("the token was issued at %s, but tokens issued before %s are revoked: get a new token",
+		formatTime(t.Issued), formatTime(time.UnixMilli(before)))
 }
 
 // LooksLikeJWT reports whether text looks like a JWT. It does not verify the text.
@@ -117,7 +121,8 @@ var (
 )
 
 func expiredError(at, now time.Time) error {
-	return fmt.Errorf("the token expired at %s (this node's clock: %s): get a new token, or correct the clocks", formatTime(at), formatTime(now))
+	return fmt.Errorf("the token expired at %s (this node's clock: %s): get a new token, or correct the clocks",
+		formatTime(at), formatTime(now))
 }
 
 func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
@@ -135,7 +140,8 @@ func (v *Verifier) Verify(ctx context.Context, trusted []*rights.Issuer, text st
 	t, err := v.verify(ctx, trusted, text)
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if delete(v.cache, hash); err != nil {
+	delete(v.cache, hash)
+	if err != nil {
 		return nil, err
 	}
 	for old := range v.cache {
@@ -188,7 +194,10 @@ func (v *Verifier) verify(ctx context.Context, trusted []*rights.Issuer, text st
 // URL, because Kubernetes clusters with the same setup all use the same URL.
 func verifyWithKeySets(ctx context.Context, sets []*keySet, signed *jose.JSONWebSignature, text string) (*Token, error) {
 	if len(sets) > 1 { // prefer issuers whose cached keys match, because the other issuers may be unreachable
-		lacksKey := func(k *keySet) bool { payload, _ := k.verifyWithCachedKeys(signed); return payload == nil }
+		lacksKey := func(k *keySet) bool {
+			payload, _ := k.verifyWithCachedKeys(signed)
+			return payload == nil
+		}
 		if matching := slices.DeleteFunc(slices.Clone(sets), lacksKey); len(matching) > 0 {
 			sets = matching
 		}
@@ -202,9 +211,10 @@ func verifyWithKeySets(ctx context.Context, sets []*keySet, signed *jose.JSONWeb
 	best := results[0]
 	for _, x := range results[1:] {
 		if x.token != nil && best.token != nil {
-			return nil, fmt.Errorf("the token matches two issuers, %q and %q: an administrator must remove one, or change its audience", best.token.Issuer.Name, x.token.Issuer.Name)
+			return nil, fmt.Errorf("the token matches two issuers, %q and %q: an administrator must remove one, or change its audience",
+				best.token.Issuer.Name, x.token.Issuer.Name)
 		}
-		if x.token != nil || best.token == nil && x.signatureValid && !best.signatureValid {
+		if x.token != nil || (best.token == nil && x.signatureValid && !best.signatureValid) {
 			best = x
 		}
 	}
@@ -273,7 +283,8 @@ func validateClaims(ctx context.Context, issuer *rights.Issuer, text string, pay
 	// Check nbf before the oidc package does, because oidc allows five minutes of skew and its error cannot be told apart from
 	// others.
 	if notBefore, ok := claims["nbf"].(float64); ok && time.Unix(int64(notBefore), 0).After(now.Add(Leeway)) {
-		return nil, fmt.Errorf("the token is not valid before %s (this node's clock: %s): correct the clocks", formatTime(time.Unix(int64(notBefore), 0)), formatTime(now))
+		return nil, fmt.Errorf("the token is not valid before %s (this node's clock: %s): correct the clocks",
+			formatTime(time.Unix(int64(notBefore), 0)), formatTime(now))
 	}
 	config := &oidc.Config{ClientID: issuer.Audience, Now: func() time.Time { return now.Add(-Leeway) }}
 	for _, a := range algorithms {
@@ -315,7 +326,8 @@ func identityFromClaims(claims map[string]any, claim string) (string, error) {
 	}
 	subject, _ := claims["sub"].(string)
 	namespace, name, ok := strings.Cut(strings.TrimPrefix(subject, "system:serviceaccount:"), ":")
-	if !ok || !strings.HasPrefix(subject, "system:serviceaccount:") || namespace == "" || name == "" || strings.ContainsAny(namespace+name, ":/") {
+	if !ok || !strings.HasPrefix(subject, "system:serviceaccount:") || namespace == "" || name == "" ||
+		strings.ContainsAny(namespace+name, ":/") {
 		return "", fmt.Errorf("the token's subject %.100q is not a Kubernetes service account: add its issuer with --claim sub", subject)
 	}
 	return namespace + "/" + name, nil

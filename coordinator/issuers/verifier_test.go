@@ -74,9 +74,15 @@ func (m *mockIssuer) recordWithoutKeys() *rights.Issuer {
 
 // claims returns the claims of a service account token with the given changes. A nil value deletes a claim.
 func (m *mockIssuer) claims(change map[string]any) map[string]any {
-	c := map[string]any{"iss": m.server.URL, "aud": "conch", "sub": "system:serviceaccount:team-a:cron", "exp": time.Now().Add(time.Hour).Unix()}
+	c := map[string]any{
+		"iss": m.server.URL,
+		"aud": "conch",
+		"sub": "system:serviceaccount:team-a:cron",
+		"exp": time.Now().Add(time.Hour).Unix(),
+	}
 	for k, v := range change {
-		if c[k] = v; v == nil {
+		c[k] = v
+		if v == nil {
 			delete(c, k)
 		}
 	}
@@ -125,7 +131,9 @@ func TestTokens(t *testing.T) {
 		{"a service account", given, nil, "k8s/team-a/cron"},
 		{"several audiences", given, map[string]any{"aud": []string{"x", "conch"}}, "k8s/team-a/cron"},
 		{"a subject", &byClaim, map[string]any{"sub": "repo:a/b"}, "k8s/repo:a/b"},
-		{"a clock that differs a little", given, map[string]any{"exp": at(-30 * time.Second), "nbf": at(30 * time.Second)}, "k8s/team-a/cron"},
+		{"a clock that differs a little", given, map[string]any{
+			"exp": at(-30 * time.Second), "nbf": at(30 * time.Second),
+		}, "k8s/team-a/cron"},
 		{"another kind of subject", given, map[string]any{"sub": "repo:a/b"}, "--claim sub"},
 		{"no subject", &byClaim, map[string]any{"sub": nil}, "is missing or not a string"},
 		{"expired", given, map[string]any{"exp": at(-2 * time.Minute)}, "expired at"},
@@ -208,7 +216,8 @@ func TestIssuersWithOneURL(t *testing.T) {
 		t.Error("keys are fetched although the others decide")
 	}
 	trusted = append(trusted, of("again", "conch", east))
-	if got := identityOrError(v.Verify(t.Context(), trusted, east.token(map[string]any{"jti": 2}))); !strings.Contains(got, `two issuers, "east" and "again"`) {
+	got := identityOrError(v.Verify(t.Context(), trusted, east.token(map[string]any{"jti": 2})))
+	if !strings.Contains(got, `two issuers, "east" and "again"`) {
 		t.Errorf("a token that two issuers fit: %s", got)
 	}
 }
@@ -228,7 +237,8 @@ func TestFetchedKeys(t *testing.T) {
 	trusted := []*rights.Issuer{m.recordWithoutKeys()}
 	verify := func(want string) {
 		t.Helper()
-		if got := identityOrError(v.Verify(context.Background(), trusted, m.token(map[string]any{"jti": m.requests}))); !strings.Contains(got, want) {
+		got := identityOrError(v.Verify(context.Background(), trusted, m.token(map[string]any{"jti": m.requests})))
+		if !strings.Contains(got, want) {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
@@ -287,7 +297,8 @@ func TestKeysRefreshInBackground(t *testing.T) {
 func TestPrefetch(t *testing.T) {
 	m := newMockIssuer(t)
 	v, trusted := New(func(string, error) {}), []*rights.Issuer{m.recordWithoutKeys()}
-	if v.Prefetch(t.Context(), trusted); m.requests != 0 {
+	v.Prefetch(t.Context(), trusted)
+	if m.requests != 0 {
 		t.Errorf("%d requests to an issuer without single sign-on", m.requests)
 	}
 	trusted[0].Login = true
@@ -312,7 +323,8 @@ func TestRevokedByTheClock(t *testing.T) {
 	at := func(ahead time.Duration) *Token {
 		t.Helper()
 		now := time.Now()
-		token, err := v.Verify(t.Context(), trusted, m.token(map[string]any{"iat": now.Add(ahead).Unix(), "exp": now.Add(time.Hour).Unix()}))
+		token, err := v.Verify(t.Context(), trusted,
+			m.token(map[string]any{"iat": now.Add(ahead).Unix(), "exp": now.Add(time.Hour).Unix()}))
 		if err != nil {
 			t.Fatal(err)
 		}

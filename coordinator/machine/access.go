@@ -37,7 +37,7 @@ var observeSessionsNeed = rights.Need{Kind: rights.Sessions, Verb: rights.Observ
 // Authorize reports whether the permissions in held allow the request, and otherwise which permission is missing. If the request is
 // denied and missing is nil, the identity has no acquire or write permission at all.
 func (n *Access) Authorize(held *rights.Permissions) (missing *rights.Need, allowed bool) {
-	if n.Part && held.Some(n.Rights[0]) || n.Own && held.Some(observeSessionsNeed) {
+	if (n.Part && held.Some(n.Rights[0])) || (n.Own && held.Some(observeSessionsNeed)) {
 		return nil, true
 	}
 	missing = held.Missing(n.Rights)

@@ -26,7 +26,8 @@ func (m *Machine) applyEntry(data []byte) error {
 	m.advanceTime(&m.header)
 	for len(commands) > 0 {
 		var one []byte
-		if one, commands, err = Split(commands); err != nil {
+		one, commands, err = Split(commands)
+		if err != nil {
 			m.malformedCount++
 			return nil
 		}
@@ -168,7 +169,8 @@ func (p *Reply) encodeForCache(l Level) []byte {
 			return b
 		}
 	}
-	short := errorReply(SequenceTooOld, fmt.Errorf("the request took effect, but its reply was too large to be remembered: at most %d bytes are", maxCachedReplyBytes))
+	short := errorReply(SequenceTooOld,
+		fmt.Errorf("the request took effect, but its reply was too large to be remembered: at most %d bytes are", maxCachedReplyBytes))
 	short.Revision, short.Limit = p.Revision, maxCachedReplyBytes
 	return short.append(nil, l)
 }

@@ -70,7 +70,9 @@ func TestIdentitiesOfTenures(t *testing.T) {
 	x.applyOp("", &Configure{QuotaBytes: 64 << 20, KeepRevisions: 5})
 	thief, nobody := x.openSession(1, "prod/thief"), x.openSession(2, "")
 	labels := sessions.Labels{{Key: "user", Value: "backup"}}
-	for sequence, how := range []locks.Item{{Name: "db"}, {Name: "pool", Mode: locks.Permits, Permits: 1, Capacity: 2}, {Name: "log", Mode: locks.Shared}} {
+	for sequence, how := range []locks.Item{
+		{Name: "db"}, {Name: "pool", Mode: locks.Permits, Permits: 1, Capacity: 2}, {Name: "log", Mode: locks.Shared},
+	} {
 		q := sessions.Sequence(sequence + 1)
 		token := x.applyOp("", &Acquire{Request: Request{thief, q, 0}, Items: []locks.Item{how}, Labels: labels}).Claim.Token
 		rec, _ := x.m.Store().Get(store.Locks, string(how.Name))
@@ -122,7 +124,9 @@ func TestAuditIsShared(t *testing.T) {
 	}
 	deletes("team-c/cron", 3)
 	for i := range 3 {
-		token := x.applyOp("", &Acquire{Request: Request{session, sessions.Sequence(i + 1), 0}, Items: []locks.Item{{Name: "production"}}}).Claim.Token
+		token := x.applyOp("", &Acquire{
+			Request: Request{session, sessions.Sequence(i + 1), 0}, Items: []locks.Item{{Name: "production"}},
+		}).Claim.Token
 		x.applyOp("team-a/oncall", &Break{Name: "production", Token: token, Reason: "incident 42"})
 	}
 	deletes("team-a/cron", 30) // of the same team
@@ -155,14 +159,17 @@ func TestAuditBelowLevel4(t *testing.T) {
 	x := newRecordingMachine(t, Limits{Audit: 10})
 	x.h.Level = 3
 	for i := range 30 {
-		x.applyOp([]string{"ann", "bob", "bob"}[i%3], &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
+		x.applyOp([]string{"ann", "bob", "bob"}[i%3], &RecordAudit{
+			Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done,
+		})
 	}
 	var left []uint64
 	note := func(_ string, e *AuditEvent) bool {
 		left = append(left, e.Number)
 		return true
 	}
-	if x.m.Audit("", note); !slices.Equal(left, []uint64{21, 22, 23, 24, 25, 26, 27, 28, 29, 30}) {
+	x.m.Audit("", note)
+	if !slices.Equal(left, []uint64{21, 22, 23, 24, 25, 26, 27, 28, 29, 30}) {
 		t.Errorf("%v", left)
 	}
 	x.h.Level = 4 // from here on the team with most events
@@ -170,7 +177,8 @@ func TestAuditBelowLevel4(t *testing.T) {
 		x.applyOp("bob", &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
 	}
 	left = nil
-	if x.m.Audit("", note); !slices.Equal(left, []uint64{22, 25, 28, 44, 45, 46, 47, 48, 49, 50}) {
+	x.m.Audit("", note)
+	if !slices.Equal(left, []uint64{22, 25, 28, 44, 45, 46, 47, 48, 49, 50}) {
 		t.Errorf("%v", left)
 	}
 }

@@ -180,7 +180,8 @@ func (a *auditLog) recordRangeDeletes(t *store.Txn, result *store.TxnResult) {
 		if op.Delete == nil || op.Delete.End == "" || x.Delete.Deleted == 0 {
 			return
 		}
-		if count += x.Delete.Deleted; names != "" {
+		count += x.Delete.Deleted
+		if names != "" {
 			names += ", "
 		}
 		if len(names) <= maxAuditNameBytes {
@@ -214,7 +215,8 @@ func eachResult(t *store.Txn, result *store.TxnResult, f func(*store.Op, *store.
 		ops = t.Success
 	}
 	for i := range ops {
-		if f(&ops[i], &result.Results[i]); ops[i].Txn != nil {
+		f(&ops[i], &result.Results[i])
+		if ops[i].Txn != nil {
 			eachResult(ops[i].Txn, result.Results[i].Txn, f)
 		}
 	}
@@ -359,8 +361,10 @@ func (o *RecordAudit) serialize(c record.Codec) record.Codec {
 }
 
 func (o *RecordAudit) check() error {
-	if len(o.Action) > 32 || len(o.Outcome) > 32 || len(o.Name) > maxAuditNameBytes || !utf8.ValidString(string(o.Action)+string(o.Outcome)+o.Name) {
-		return fmt.Errorf("an event with an action of %d bytes, an outcome of %d and a name of %d: at most 32, 32 and %d bytes of UTF-8 are allowed",
+	if len(o.Action) > 32 || len(o.Outcome) > 32 || len(o.Name) > maxAuditNameBytes ||
+		!utf8.ValidString(string(o.Action)+string(o.Outcome)+o.Name) {
+		return fmt.Errorf(
+			"an event with an action of %d bytes, an outcome of %d and a name of %d: at most 32, 32 and %d bytes of UTF-8 are allowed",
 			len(o.Action), len(o.Outcome), len(o.Name), maxAuditNameBytes)
 	}
 	return checkReason(o.Reason, "")

@@ -35,7 +35,8 @@ type auditEventID struct{ revision, number uint64 }
 // find returns the leaf share that an event belongs to, or nil if that share does not exist.
 func (s *auditShare) find(e *AuditEvent) *auditShare {
 	for name := range sharePath(e) {
-		if s = s.byName[name]; s == nil {
+		s = s.byName[name]
+		if s == nil {
 			return nil
 		}
 	}
@@ -68,7 +69,7 @@ func (s *auditShare) getOrCreateChild(name string) *auditShare {
 		s.byName = map[string]*auditShare{}
 		s.children = sessions.NewDeadlines(
 			func(x *auditShare) auditShareOrder { return auditShareOrder{x.bytes, x.name} },
-			func(a, b auditShareOrder) bool { return a.bytes > b.bytes || a.bytes == b.bytes && a.name < b.name },
+			func(a, b auditShareOrder) bool { return a.bytes > b.bytes || (a.bytes == b.bytes && a.name < b.name) },
 			func(x *auditShare) *int32 { return &x.heapIndex })
 	}
 	x = &auditShare{name: name, parent: s, heapIndex: -1}
@@ -97,7 +98,8 @@ func (s *auditShare) drop(e *AuditEvent, bytes int64) {
 // addBytes changes the size of a share and of its ancestors, and removes shares that become empty.
 func (s *auditShare) addBytes(bytes int64) {
 	for ; s.parent != nil; s = s.parent {
-		if s.bytes += bytes; s.bytes > 0 {
+		s.bytes += bytes
+		if s.bytes > 0 {
 			s.parent.children.Fix(s)
 			continue
 		}

@@ -139,7 +139,8 @@ func (m *Machine) cancelForbiddenClaims() {
 		}
 		may := held[s.Owner()]
 		if may == nil {
-			if may = m.rights.PermissionsOf(s.Owner()); m.rights.Blocked(s.Owner()) {
+			may = m.rights.PermissionsOf(s.Owner())
+			if m.rights.Blocked(s.Owner()) {
 				may = &rights.Permissions{}
 			}
 			held[s.Owner()] = may
@@ -229,7 +230,8 @@ func (o *ChangeRights) Sign(identity string) { o.By = identity }
 // Sign implements [Signed]: the identity will own the session.
 func (o *OpenSession) Sign(identity string) { o.Opener = identity }
 
-var errFirstAdminNotLocal = errors.New("the cell has no administrator yet: make the first one on the machine of a node, over a loopback address")
+var errFirstAdminNotLocal = errors.New(
+	"the cell has no administrator yet: make the first one on the machine of a node, over a loopback address")
 
 func (o *ChangeRights) apply(m *Machine) Reply {
 	if !o.Near && m.rights.Open(int64(m.now)) && !m.rights.Administers(o.By) {

@@ -28,7 +28,8 @@ func (r *replica) applyAuthorizedAt(t *testing.T, at uint64, op Op) Reply {
 	t.Helper()
 	index, term := r.m.Applied()
 	r.m.Begin()
-	if err := r.m.Apply(index+1, term, Command{Origin: 1, Request: 1, Judged: at, Op: op}.Append((&Header{Level: Newest}).Append(nil))); err != nil {
+	err := r.m.Apply(index+1, term, Command{Origin: 1, Request: 1, Judged: at, Op: op}.Append((&Header{Level: Newest}).Append(nil)))
+	if err != nil {
 		t.Fatal(err)
 	}
 	return r.m.Commit().Results[0].Reply
@@ -55,7 +56,8 @@ func TestJudgedBefore(t *testing.T) {
 func TestBlockedWaits(t *testing.T) {
 	r := newEnforcingReplica(t)
 	now := r.m.Rights().AuthRevision()
-	mine, other := r.applyAuthorizedAt(t, now, openSessionOp(1, "a/x")).Session, r.applyAuthorizedAt(t, now, openSessionOp(2, "a/y")).Session
+	mine := r.applyAuthorizedAt(t, now, openSessionOp(1, "a/x")).Session
+	other := r.applyAuthorizedAt(t, now, openSessionOp(2, "a/y")).Session
 	held := &Acquire{Request: Request{Session: mine, Sequence: 1}, Items: []locks.Item{{Name: "mine"}}}
 	taken := &Acquire{Request: Request{Session: other, Sequence: 1}, Items: []locks.Item{{Name: "taken"}}}
 	awaited := &Acquire{Request: Request{Session: mine, Sequence: 2}, Items: []locks.Item{{Name: "taken"}}}

@@ -143,7 +143,11 @@ func BenchmarkHandOver(b *testing.B) {
 					name := c.Names(nil)[0]
 					q := sequence[id]
 					e = Command{Origin: 1, Request: 1, Op: &Release{Request: Request{id, q + 1, q}, Name: name, Token: c.Token}}.Append(e)
-					e = Command{Origin: 1, Request: 2, Op: &Acquire{Request: Request{id, q + 2, q}, Items: []locks.Item{{Name: name}}}}.Append(e)
+					e = Command{
+						Origin:  1,
+						Request: 2,
+						Op:      &Acquire{Request: Request{id, q + 2, q}, Items: []locks.Item{{Name: name}}},
+					}.Append(e)
 					sequence[id] += 2
 				}
 				index++
@@ -189,7 +193,12 @@ func machineWithLocks(b testing.TB, n int) *Machine {
 		e := (&Header{Elapsed: 1}).Append(nil)
 		for range 100 {
 			id := sessions.ID(i%(n/10) + 1)
-			e = Command{Op: &Acquire{Request: Request{Session: id, Sequence: sessions.Sequence(i/(n/10) + 1)}, Items: []locks.Item{{Name: locks.Name(fmt.Sprintf("held/%08d", i))}}}}.Append(e)
+			e = Command{
+				Op: &Acquire{
+					Request: Request{Session: id, Sequence: sessions.Sequence(i/(n/10) + 1)},
+					Items:   []locks.Item{{Name: locks.Name(fmt.Sprintf("held/%08d", i))}},
+				},
+			}.Append(e)
 			i++
 		}
 		index, _ := m.Applied()
@@ -292,7 +301,9 @@ func BenchmarkChurn(b *testing.B) {
 					return Request{Session: sessions.ID(i + 1), Sequence: sequence + 1, Acked: sequence}
 				}
 				var tokens [batch]locks.Token
-				for i, r := range apply(func(i int) Op { return &Acquire{Request: request(i), Items: []locks.Item{{Name: name(i)}}} }).Results {
+				for i, r := range apply(func(i int) Op {
+					return &Acquire{Request: request(i), Items: []locks.Item{{Name: name(i)}}}
+				}).Results {
 					tokens[i] = r.Reply.Claim.Token
 				}
 				sequence++

@@ -48,7 +48,8 @@ func (o *Campaign) serialize(c record.Codec) record.Codec {
 	codeLabels(&c, &o.Labels)
 	if c.Tail(3, o.Delay != 0 || !o.Hold.isZero()) {
 		record.Uint(&c, &o.Delay)
-		if o.Hold.serialize(&c); o.Delay == 0 && o.Hold.isZero() {
+		o.Hold.serialize(&c)
+		if o.Delay == 0 && o.Hold.isZero() {
 			c.Fail("a lock delay of 0: it is left out")
 		}
 	}
@@ -77,7 +78,7 @@ func (o *Campaign) check() error {
 		{"a lock delay", o.Delay, 0, locks.MaxDelay},
 	} {
 		minMillis, maxMillis := uint64(x.minValue/sessions.Millisecond), uint64(x.maxValue/sessions.Millisecond)
-		if x.millis != 0 && x.millis < minMillis || x.millis > maxMillis {
+		if (x.millis != 0 && x.millis < minMillis) || x.millis > maxMillis {
 			return fmt.Errorf("%s of %d ms: %d to %d are allowed, and 0", x.what, x.millis, minMillis, maxMillis)
 		}
 	}
@@ -119,9 +120,16 @@ func (o *Campaign) apply(m *Machine) Reply {
 		var err error
 		minHold, maxHold := o.durations()
 		q := elections.Request{
-			ID: id, Name: o.Name, Value: o.Value, Labels: m.claimLabels(o.Session, o.Labels), Terms: o.electionTerms(), Try: o.Try, Least: minHold, Most: maxHold,
-			Wait:  sessions.Duration(o.Wait) * sessions.Millisecond,
-			Delay: sessions.Duration(o.Delay) * sessions.Millisecond,
+			ID:     id,
+			Name:   o.Name,
+			Value:  o.Value,
+			Labels: m.claimLabels(o.Session, o.Labels),
+			Terms:  o.electionTerms(),
+			Try:    o.Try,
+			Least:  minHold,
+			Most:   maxHold,
+			Wait:   sessions.Duration(o.Wait) * sessions.Millisecond,
+			Delay:  sessions.Duration(o.Delay) * sessions.Millisecond,
 		}
 		if p, rejected := m.checkCandidacyQuota(&q); rejected {
 			return p
@@ -145,7 +153,7 @@ func (o *Campaign) matchesCandidate(m *Machine, c *elections.Candidate) bool {
 	if c.Election != o.Name || int64(c.Priority) != o.Priority || c.Preempt != o.Preempt {
 		return false
 	}
-	return c.Value == string(o.Value) || c.Granted() && m.hasSetValue(store.Elections, c.Claim)
+	return c.Value == string(o.Value) || (c.Granted() && m.hasSetValue(store.Elections, c.Claim))
 }
 
 // Leadership identifies a leadership in the commands that act on it. A command with a session and sequence number executes
@@ -383,7 +391,8 @@ func (o *Transfer) apply(m *Machine) Reply {
 		case err != nil:
 			return leaderErrorReply(err)
 		case o.Session == 0:
-			m.notifyLeadershipEnded(c, ClaimTransferred, fmt.Sprintf("an operator handed the leadership over to session %d: %s", o.To, o.Reason), note)
+			m.notifyLeadershipEnded(c, ClaimTransferred,
+				fmt.Sprintf("an operator handed the leadership over to session %d: %s", o.To, o.Reason), note)
 			m.auditLog.recordIntervention(ActionTransfer, rights.Elections, o.Name, c.ID.Session, c.Token, o.Reason, o.By)
 		default:
 			m.preventReplay(kindCampaign, c.Claim, "was handed over")

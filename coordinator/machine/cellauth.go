@@ -55,7 +55,8 @@ func (c *CellRow) AuthMode() rights.Mode {
 // fields encodes or decodes the numbered fields of the row.
 func (c *CellRow) fields(codec record.Codec) record.Codec {
 	if codec.Field(record.CellAuthMode, c.hasReportedMode) {
-		if record.Byte(&codec, &c.reportedMode); codec.Decoding() {
+		record.Byte(&codec, &c.reportedMode)
+		if codec.Decoding() {
 			c.hasReportedMode = true
 		}
 	}

@@ -94,23 +94,28 @@ func (o *ChangeCell) check() error {
 		return o.checkDrain()
 	}
 	if bounds.CheckCell(o.Name) != nil { // a fixed message, because every release must compute the same reply
-		return fmt.Errorf("%.80q cannot be the name of a cell: 1 to %d lower-case letters, digits and hyphens are allowed, and no hyphen at the beginning", o.Name, bounds.Cell)
+		return fmt.Errorf("%.80q cannot be the name of a cell: 1 to %d lower-case letters, digits and hyphens are allowed, and no hyphen at the beginning",
+			o.Name, bounds.Cell)
 	}
 	switch {
 	case o.Name == DefaultCell || o.Name == NoCell:
-		return fmt.Errorf("the name %q is reserved: %s is the first cell, whose nodes conch members changes, and %s closes a door", o.Name, DefaultCell, NoCell)
+		return fmt.Errorf("the name %q is reserved: %s is the first cell, whose nodes conch members changes, and %s closes a door",
+			o.Name, DefaultCell, NoCell)
 	case o.Change < CreateCell || o.Change > AdministerCell:
 		return fmt.Errorf("change %d of a cell is not known", o.Change)
 	case len(o.On) > MaxCellOn:
 		return fmt.Errorf("a cell on %d nodes: at most %d are allowed", len(o.On), MaxCellOn)
 	case len(slices.Compact(slices.Sorted(slices.Values(o.On)))) != len(o.On):
 		return errors.New("a node is named twice: it has one replica of a cell")
-	case len(o.Administrator.ID) > rights.MaxCredential || o.Change == AdministerCell && o.Administrator.ID == "":
-		return fmt.Errorf("the id of the administrator's access token has %d bytes: 1 to %d are allowed", len(o.Administrator.ID), rights.MaxCredential)
+	case len(o.Administrator.ID) > rights.MaxCredential || (o.Change == AdministerCell && o.Administrator.ID == ""):
+		return fmt.Errorf("the id of the administrator's access token has %d bytes: 1 to %d are allowed",
+			len(o.Administrator.ID), rights.MaxCredential)
 	case o.Above > MaxAbove:
 		return fmt.Errorf("tokens above %d: at most %d is allowed", o.Above, uint64(MaxAbove))
 	}
-	return cmp.Or(checkNodes(o.Nodes), (&Configure{QuotaBytes: o.QuotaBytes, KeepRevisions: o.KeepRevisions, KeepMillis: o.KeepMillis}).check())
+	return cmp.Or(checkNodes(o.Nodes), (&Configure{
+		QuotaBytes: o.QuotaBytes, KeepRevisions: o.KeepRevisions, KeepMillis: o.KeepMillis,
+	}).check())
 }
 
 func checkNodes(nodes []Node) error {
@@ -118,7 +123,7 @@ func checkNodes(nodes []Node) error {
 		return fmt.Errorf("a list of %d nodes: 1 to %d are allowed, with a voter among them", len(nodes), maxNodes)
 	}
 	for i, n := range nodes {
-		if n.ID == 0 || i > 0 && n.ID <= nodes[i-1].ID || !bounds.Text(n.Name, 64) {
+		if n.ID == 0 || (i > 0 && n.ID <= nodes[i-1].ID) || !bounds.Text(n.Name, 64) {
 			return fmt.Errorf("node %d of a list has no id, is out of order, or has a name that is not up to 64 bytes of UTF-8", i)
 		}
 	}
@@ -164,7 +169,9 @@ func (o *ChangeCell) apply(m *Machine) Reply {
 	}
 	for _, s := range c.Wanted {
 		if (was == nil || !was.Seated(s.Node)) && d.Carried(s.Node)+1 >= MaxReplicas {
-			return cellErrorReply(LimitReached, "node %s has %d cells, which is the limit: add nodes with conch members add --learner, or delete cells", s.Name, MaxReplicas)
+			return cellErrorReply(LimitReached,
+				"node %s has %d cells, which is the limit: add nodes with conch members add --learner, or delete cells",
+				s.Name, MaxReplicas)
 		}
 	}
 	// 2. Write the row.
@@ -182,7 +189,12 @@ func (o *ChangeCell) apply(m *Machine) Reply {
 
 // auditEvent returns the audit event for this change of the cell c.
 func (o *ChangeCell) auditEvent(c *CellRow) AuditEvent {
-	e := AuditEvent{Action: ActionMove, Kind: rights.Cluster, Name: "cell " + c.Name, Reason: "on " + strings.Join(SeatNodeNames(c.Wanted), ", ")}
+	e := AuditEvent{
+		Action: ActionMove,
+		Kind:   rights.Cluster,
+		Name:   "cell " + c.Name,
+		Reason: "on " + strings.Join(SeatNodeNames(c.Wanted), ", "),
+	}
 	switch o.Change {
 	case CreateCell:
 		e.Action = ActionCreate
@@ -215,7 +227,8 @@ func (o *ChangeCell) newRow(m *Machine, d *Directory) (*CellRow, Reply) {
 			live++
 		case c.Name != o.Name:
 		case c.MayStillCommit():
-			return nil, cellErrorReply(CellRefused, "the deleted cell %q may still grant locks on %s: start these nodes, or remove them from the cluster",
+			return nil, cellErrorReply(CellRefused,
+				"the deleted cell %q may still grant locks on %s: start these nodes, or remove them from the cluster",
 				o.Name, strings.Join(SeatNodeNames(c.Left), ", "))
 		default:
 			used, lead = true, max(lead, c.Lead)
@@ -224,16 +237,20 @@ func (o *ChangeCell) newRow(m *Machine, d *Directory) (*CellRow, Reply) {
 	holder, has := nodeNamed(d.Nodes, o.Holder), m.store.Settings()
 	switch {
 	case live >= MaxCells || d.lastCellNumber >= maxCellNumber:
-		return nil, cellErrorReply(LimitReached, "the cluster has %d cells and had %d: at most %d and %d are allowed", live, d.lastCellNumber, MaxCells, maxCellNumber)
+		return nil, cellErrorReply(LimitReached, "the cluster has %d cells and had %d: at most %d and %d are allowed",
+			live, d.lastCellNumber, MaxCells, maxCellNumber)
 	case m.rights.Mode() != rights.Off && o.Administrator.ID == "":
-		return nil, cellErrorReply(InvalidArgument, "the cluster has rights, so a new cell needs an administrator: conch cells create %s --out FILE", o.Name)
+		return nil, cellErrorReply(InvalidArgument,
+			"the cluster has rights, so a new cell needs an administrator: conch cells create %s --out FILE", o.Name)
 	case o.Backup != 0 && holder.ID == 0:
 		return nil, cellErrorReply(NotFound, "the cluster has no node %.80q, which is to have the backup", o.Holder)
 	}
 	c := &CellRow{Number: max(d.lastCellNumber, 1) + 1, Name: o.Name, On: o.On, Origin: Origin{
 		Began: m.wallMillis, Level: m.level, Mode: m.rights.Mode(), Admin: o.Administrator, Backup: o.Backup, Nonce: o.Nonce,
 		Settings: store.Settings{
-			QuotaBytes: cmp.Or(int64(o.QuotaBytes), has.QuotaBytes), KeepRevisions: cmp.Or(o.KeepRevisions, has.KeepRevisions), KeepMillis: cmp.Or(int64(o.KeepMillis), has.KeepMillis),
+			QuotaBytes:    cmp.Or(int64(o.QuotaBytes), has.QuotaBytes),
+			KeepRevisions: cmp.Or(o.KeepRevisions, has.KeepRevisions),
+			KeepMillis:    cmp.Or(int64(o.KeepMillis), has.KeepMillis),
 		},
 	}}
 	c.Life = max(crc64.Update(m.logChecksum, crcTable, m.rowKey(c.Number)), 1)
@@ -250,7 +267,8 @@ func (o *ChangeCell) newRow(m *Machine, d *Directory) (*CellRow, Reply) {
 		c.Wanted, c.Quorum = []Seat{c.newSeat(holder.ID, holder.Name)}, 1
 		c.First = slices.Clone(c.Wanted)
 	}
-	if c.reassignSeats(d.Nodes); o.Backup == 0 {
+	c.reassignSeats(d.Nodes)
+	if o.Backup == 0 {
 		c.First = slices.Clone(c.Wanted)
 	}
 	return c, Reply{}

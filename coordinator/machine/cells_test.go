@@ -16,7 +16,9 @@ var someNodes = []Node{{1 << 20, "n1", true}, {2 << 20, "n2", true}, {3 << 20, "
 
 // drawCellOp draws a command for the cell directory.
 func (w *entryGenerator) drawCellOp() Op {
-	nodes, number, stay := slices.Clone(someNodes[:3+w.drawInt(3, "nodes")]), uint64(2+w.drawInt(2, "number")), uint16(1+w.drawInt(4, "stay"))
+	nodes := slices.Clone(someNodes[:3+w.drawInt(3, "nodes")])
+	number := uint64(2 + w.drawInt(2, "number"))
+	stay := uint16(1 + w.drawInt(4, "stay"))
 	nodes[2].ID += uint64(w.drawInt(2, "replaced"))
 	key := Key{ID: fmt.Sprint("k", w.drawInt(3, "key")), Hash: [32]byte{1}}
 	switch w.drawInt(8, "about") {
@@ -27,7 +29,15 @@ func (w *entryGenerator) drawCellOp() Op {
 	case 2:
 		return &Adopt{Number: uint64(stay), Administrator: key}
 	}
-	o := &ChangeCell{Change: CellChange(max(1, w.drawInt(7, "change")-1)), Name: "c", Number: number, Nodes: nodes, At: w.request, Stay: stay, Administrator: key}
+	o := &ChangeCell{
+		Change:        CellChange(max(1, w.drawInt(7, "change")-1)),
+		Name:          "c",
+		Number:        number,
+		Nodes:         nodes,
+		At:            w.request,
+		Stay:          stay,
+		Administrator: key,
+	}
 	o.On = [][]string{nil, {"n1"}, {"n2", "n3", "n4"}}[w.drawInt(3, "on")]
 	if o.Change == CreateCell && w.drawInt(4, "backup") == 0 {
 		o.Backup, o.Above, o.Holder = 7, 1<<40, "n2"
@@ -62,7 +72,9 @@ func (l *directoryDriver) applyOp(op Op) Reply {
 	}
 	h := Header{Level: Newest, Millis: l.millis, Corrects: true}
 	l.m.Begin()
-	if err := l.m.Apply(index+1, max(term, 1), Command{Origin: 1, Request: 1, Judged: l.m.Rights().AuthRevision(), Op: op}.Append(h.Append(nil))); err != nil {
+	err := l.m.Apply(index+1, max(term, 1),
+		Command{Origin: 1, Request: 1, Judged: l.m.Rights().AuthRevision(), Op: op}.Append(h.Append(nil)))
+	if err != nil {
 		l.t.Fatal(err)
 	}
 	p := l.m.Commit().Results[0].Reply
@@ -141,7 +153,8 @@ func TestSeats(t *testing.T) {
 		}
 		again := New(Limits{})
 		index, term := l.m.Applied()
-		if err := again.Restore(bytes.NewReader(snapshotOf(l.m)), index, term); err != nil || !bytes.Equal(again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded()) {
+		err := again.Restore(bytes.NewReader(snapshotOf(l.m)), index, term)
+		if err != nil || !bytes.Equal(again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded()) {
 			t.Fatalf("after %+v and a restart: %v", step.op, err)
 		}
 		again.Close()
@@ -166,7 +179,8 @@ func TestRefusedCells(t *testing.T) {
 	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "c"}, CellRefused, "n2, n3")
 	l.applyOp(&NoteSeat{Number: c.Number, Stay: 2, Gone: true})
 	next := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
-	if l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number}); l.m.Directory().Named("c") != next {
+	l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number})
+	if l.m.Directory().Named("c") != next {
 		t.Error("a late deletion has reached the next cell of the name")
 	}
 
@@ -180,10 +194,13 @@ func TestRefusedCells(t *testing.T) {
 func TestRepeatedCreation(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
-	for i, meanwhile := range []func(){func() {}, func() { l.removeCell(c) }, func() { l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 8}) }} {
+	for i, meanwhile := range []func(){
+		func() {}, func() { l.removeCell(c) }, func() { l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 8}) },
+	} {
 		meanwhile()
 		was := l.m.Directory()
-		if p := l.applyOp(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7}); p.Code != OK || p.Number != c.Number || l.m.Directory() != was {
+		p := l.applyOp(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
+		if p.Code != OK || p.Number != c.Number || l.m.Directory() != was {
 			t.Errorf("step %d: cell %d, %q; want cell %d, and no change", i, p.Number, p.Message, c.Number)
 		}
 	}
@@ -199,7 +216,8 @@ func TestTokensOfAName(t *testing.T) {
 			if err != nil || uint64(m.Token()) < highest || m.Check() != nil {
 				t.Fatalf("tokens go on at %d after %d: %v", m.Token(), highest, err)
 			}
-			highest = max(uint64(m.Token())+watermarkRatePerSec*2/5, uint64(cachedTokenCeiling(true, l.millis+maxClockLagMillis-1000))) // 400 ms at the full rate
+			// 400 ms at the full rate.
+			highest = max(uint64(m.Token())+watermarkRatePerSec*2/5, uint64(cachedTokenCeiling(true, l.millis+maxClockLagMillis-1000)))
 			m.Close()
 		}
 		return c
@@ -212,7 +230,8 @@ func TestTokensOfAName(t *testing.T) {
 	for i := range maxDeletedCellRows {
 		l.removeCell(create(fmt.Sprint("x", i%5)))
 	}
-	if d := l.m.Directory(); len(d.Cells) != maxDeletedCellRows || slices.ContainsFunc(d.Cells, func(c *CellRow) bool { return c.Name == "c" }) {
+	d := l.m.Directory()
+	if len(d.Cells) != maxDeletedCellRows || slices.ContainsFunc(d.Cells, func(c *CellRow) bool { return c.Name == "c" }) {
 		t.Fatalf("%d rows are kept", len(d.Cells))
 	}
 	create("c")
@@ -238,12 +257,18 @@ func TestFirstState(t *testing.T) {
 	if err := c.m.Restore(bytes.NewReader(states[0]), 1, 1); err != nil || !bytes.Equal(states[0], states[1]) {
 		t.Fatalf("the first states differ, or cannot be loaded: %v", err)
 	}
-	valid := func(k Key) bool { _, ok := c.m.Rights().Identify(k.ID, k.Hash, 0); return ok }
-	if c.m.Rights().Mode() != rights.On || !valid(key) || c.m.Store().Settings().QuotaBytes != 5<<20 || c.m.Token() != 0 || c.m.Life() != row.Life || c.m.Level() != Newest {
+	valid := func(k Key) bool {
+		_, ok := c.m.Rights().Identify(k.ID, k.Hash, 0)
+		return ok
+	}
+	if c.m.Rights().Mode() != rights.On || !valid(key) || c.m.Store().Settings().QuotaBytes != 5<<20 ||
+		c.m.Token() != 0 || c.m.Life() != row.Life || c.m.Level() != Newest {
 		t.Errorf("the first state has mode %v, token %d and %+v", c.m.Rights().Mode(), c.m.Token(), c.m.Store().Settings())
 	}
 	second, third := Key{ID: "second"}, Key{ID: "third"}
-	for _, op := range []Op{&Adopt{Number: 1, Administrator: second}, &Adopt{Number: 2, Administrator: third}, &Adopt{Number: 1, Administrator: second}} {
+	for _, op := range []Op{
+		&Adopt{Number: 1, Administrator: second}, &Adopt{Number: 2, Administrator: third}, &Adopt{Number: 1, Administrator: second},
+	} {
 		c.applyOp(op)
 	}
 	if valid(key) || valid(second) || !valid(third) {
@@ -259,8 +284,11 @@ func TestRenewedDirectory(t *testing.T) {
 		if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: inPlace}); err != nil {
 			t.Fatal(err)
 		}
-		l.applyOp(&NoteNodes{Nodes: []Node{{1 << 20, "n1", false}, {2 << 20, "n2", false}, {3 << 20, "n3", false}, {4 << 20, "n4", true}}, At: 3})
-		if got := l.m.Directory().Named("c"); inPlace && seatsOf(got) != seatsOf(c) || !inPlace && got != nil {
+		l.applyOp(&NoteNodes{
+			Nodes: []Node{{1 << 20, "n1", false}, {2 << 20, "n2", false}, {3 << 20, "n3", false}, {4 << 20, "n4", true}},
+			At:    3,
+		})
+		if got := l.m.Directory().Named("c"); (inPlace && seatsOf(got) != seatsOf(c)) || (!inPlace && got != nil) {
 			t.Errorf("in place: %v: %+v", inPlace, got)
 		}
 		if next := l.mustChange(&ChangeCell{Change: CreateCell, Name: "unknown"}); next.Number <= c.Number+1 || next.Above == 0 {

@@ -155,7 +155,8 @@ func decodeCommand(r *record.Reader, newOp func(kind byte) Op, l Level) (Command
 	c := Command{Origin: r.Uint(), Request: r.Uint()}
 	if kind&flagAuthRevision != 0 && l >= 3 {
 		kind &^= flagAuthRevision
-		if c.Judged = r.Uint(); c.Judged == 0 {
+		c.Judged = r.Uint()
+		if c.Judged == 0 {
 			r.Fail("judged at 0: it is left out")
 		}
 	}
@@ -167,7 +168,8 @@ func decodeCommand(r *record.Reader, newOp func(kind byte) Op, l Level) (Command
 	var block []byte
 	if kind&flagFieldBlock != 0 && l >= 4 {
 		kind &^= flagFieldBlock
-		if block = r.Bytes(); len(block) == 0 {
+		block = r.Bytes()
+		if len(block) == 0 {
 			r.Fail("an empty block of fields: it is left out")
 		}
 	}
@@ -206,7 +208,8 @@ func decodeCommand(r *record.Reader, newOp func(kind byte) Op, l Level) (Command
 // malformed, as they do for the first release.
 func codeOperatorName(c *record.Codec, by *string) {
 	if c.Tail(3, *by != "") {
-		if record.String(c, by); *by == "" {
+		record.String(c, by)
+		if *by == "" {
 			c.Fail("an empty name of the operator: it is left out")
 		}
 	}

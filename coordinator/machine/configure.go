@@ -53,7 +53,8 @@ func (o *Configure) serialize(c record.Codec) record.Codec {
 
 func (o *Configure) fields(c record.Codec) record.Codec {
 	if c.Field(record.MaxCellQuota, o.SetsMaxCellQuota) {
-		if record.Uint(&c, &o.MaxCellQuota); c.Decoding() {
+		record.Uint(&c, &o.MaxCellQuota)
+		if c.Decoding() {
 			o.SetsMaxCellQuota = true
 		}
 	}
@@ -103,15 +104,21 @@ func (o *Configure) apply(m *Machine) Reply {
 		m.authState.storeRights(rights.First())
 	}
 	if !o.Initial && m.settings != was {
-		m.auditLog.add(AuditEvent{Action: ActionConfigure, Kind: rights.Cluster, Name: fmt.Sprintf("quota_bytes=%d history_age_ms=%d history_revisions=%d",
-			m.settings.QuotaBytes, m.settings.KeepMillis, m.settings.KeepRevisions)})
+		m.auditLog.add(AuditEvent{
+			Action: ActionConfigure, Kind: rights.Cluster, Name: fmt.Sprintf("quota_bytes=%d history_age_ms=%d history_revisions=%d",
+				m.settings.QuotaBytes, m.settings.KeepMillis, m.settings.KeepRevisions),
+		})
 	}
 	if o.ZooKeeperAddresses != 0 {
 		m.setZooKeeperAddresses(o.ZooKeeperAddresses)
 	}
 	if o.SetsMaxCellQuota && o.MaxCellQuota != m.maxCellQuota {
 		m.maxCellQuota = o.MaxCellQuota
-		m.auditLog.add(AuditEvent{Action: ActionConfigure, Kind: rights.Cluster, Name: fmt.Sprintf("max_cell_quota_bytes=%d", o.MaxCellQuota)})
+		m.auditLog.add(AuditEvent{
+			Action: ActionConfigure,
+			Kind:   rights.Cluster,
+			Name:   fmt.Sprintf("max_cell_quota_bytes=%d", o.MaxCellQuota),
+		})
 	}
 	return Reply{}
 }

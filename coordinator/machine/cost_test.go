@@ -83,7 +83,11 @@ func TestCostOfCycle(t *testing.T) {
 		}
 		a.entry = a.h.Append(a.entry[:0])
 		for i, r := range out.Results {
-			releases[i] = Release{Request: Request{sessions.ID(i + 1), sequence + 2, sequence + 1}, Name: items[i].Name, Token: r.Reply.Claim.Token}
+			releases[i] = Release{
+				Request: Request{sessions.ID(i + 1), sequence + 2, sequence + 1},
+				Name:    items[i].Name,
+				Token:   r.Reply.Claim.Token,
+			}
 			a.entry = Command{Origin: 1 << 60, Request: 1 << 40, Op: &releases[i]}.Append(a.entry)
 		}
 		for _, r := range a.applyEntry(t).Results {

@@ -142,5 +142,6 @@ func readDigest(value *record.Reader) (digest uint32) {
 
 // sequenceReusedReply rejects a request whose sequence number was already used for a different request.
 func sequenceReusedReply(q Request) Reply {
-	return errorReply(InvalidArgument, fmt.Errorf("session %d: sequence %d belongs to another request: send this one with the next sequence", q.Session, q.Sequence))
+	return errorReply(InvalidArgument,
+		fmt.Errorf("session %d: sequence %d belongs to another request: send this one with the next sequence", q.Session, q.Sequence))
 }

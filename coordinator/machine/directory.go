@@ -232,7 +232,9 @@ func (c *CellRow) desiredNodes(nodes []Node) (list []Node) {
 // reassignSeats gives each desired node a seat, and moves all other seats to Leaving. It drops the Left seats of nodes that are
 // no longer members.
 func (c *CellRow) reassignSeats(nodes []Node) {
-	c.Left = slices.DeleteFunc(c.Left, func(s Seat) bool { return !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == s.Node }) })
+	c.Left = slices.DeleteFunc(c.Left, func(s Seat) bool {
+		return !slices.ContainsFunc(nodes, func(n Node) bool { return n.ID == s.Node })
+	})
 	wants := c.desiredNodes(nodes)
 	if c.Ended || len(wants) == 0 || int(c.Stays)+len(wants) > math.MaxUint16 {
 		return
@@ -242,7 +244,8 @@ func (c *CellRow) reassignSeats(nodes []Node) {
 	c.Wanted = nil
 	for _, n := range wants {
 		i := lastSeatIndex(others, n.ID)
-		if len(wants) == 1 { // keep the oldest seat: a node runs one replica of a cell at a time, and the only voter cannot leave before its successor starts
+		// Keep the oldest seat: a node runs one replica of a cell at a time, and the only voter cannot leave before its successor starts.
+		if len(wants) == 1 {
 			i = slices.IndexFunc(others, func(s Seat) bool { return s.Node == n.ID })
 		}
 		if i < 0 {
@@ -267,8 +270,13 @@ func (c *CellRow) newSeat(node uint64, name string) Seat {
 // markDeleted marks the cell as deleted, and moves all its seats to Left.
 func (c *CellRow) markDeleted() {
 	*c = CellRow{
-		Number: c.Number, Name: c.Name, Origin: Origin{Began: c.Began, Lead: c.Lead, Nonce: c.Nonce}, Left: slices.Concat(c.Left, c.Leaving, c.Wanted),
-		Stays: c.Stays, Quorum: c.Quorum, Ended: true,
+		Number: c.Number,
+		Name:   c.Name,
+		Origin: Origin{Began: c.Began, Lead: c.Lead, Nonce: c.Nonce},
+		Left:   slices.Concat(c.Left, c.Leaving, c.Wanted),
+		Stays:  c.Stays,
+		Quorum: c.Quorum,
+		Ended:  true,
 	}
 }
 
@@ -306,7 +314,8 @@ func (d *directoryState) edit(f func(next *Directory)) {
 	if next.lastCellNumber != 0 {
 		next.Version = d.index
 	}
-	d.tx.Set(tableCell, d.rowKey(0), record.AppendBlock(next.serialize(record.Encoder(nil)).Encoded(), next.fields(record.Encoder(nil)).Encoded()))
+	d.tx.Set(tableCell, d.rowKey(0),
+		record.AppendBlock(next.serialize(record.Encoder(nil)).Encoded(), next.fields(record.Encoder(nil)).Encoded()))
 	d.cells = &next
 }
 
@@ -437,7 +446,7 @@ func (d *directoryState) rebuild() error {
 // check verifies that cell names are unique, and that no seat occurs twice.
 func (d *directoryState) check() error {
 	for _, c := range d.cells.Cells {
-		if c.Number > d.cells.lastCellNumber || !c.Ended && d.cells.Named(c.Name) != c {
+		if c.Number > d.cells.lastCellNumber || (!c.Ended && d.cells.Named(c.Name) != c) {
 			return fmt.Errorf("cell %q has the number %d, of %d, or another cell has its name", c.Name, c.Number, d.cells.lastCellNumber)
 		}
 		seen := map[uint16]bool{}

@@ -82,7 +82,8 @@ func codeNames(c *record.Codec, names *[]string) {
 
 func codeIncarnation(c *record.Codec, stay *uint16) {
 	n := uint64(*stay)
-	if record.Uint(c, &n); n > math.MaxUint16 {
+	record.Uint(c, &n)
+	if n > math.MaxUint16 {
 		c.Fail("stay %d: at most %d is allowed", n, math.MaxUint16)
 	}
 	if c.Decoding() {
@@ -91,7 +92,8 @@ func codeIncarnation(c *record.Codec, stay *uint16) {
 }
 
 func (k *Key) serialize(c *record.Codec) {
-	if record.String(c, &k.ID); k.ID != "" {
+	record.String(c, &k.ID)
+	if k.ID != "" {
 		record.Array(c, k.Hash[:])
 	}
 }

@@ -40,8 +40,11 @@ func TestDrainedUntilNamed(t *testing.T) {
 		"named": {func(l *directoryDriver) {
 			l.mustChange(&ChangeCell{Change: MoveCell, Name: "c", Number: 2, Named: []string{"n4"}})
 		}, false},
-		"promoted":    {func(l *directoryDriver) { l.noteNodes("", "n1", "n2", "n3", "n4") }, false},
-		"added again": {func(l *directoryDriver) { l.noteNodes("n4", "n1", "n2", "n3"); l.noteNodes("", "n1", "n2", "n3") }, false},
+		"promoted": {func(l *directoryDriver) { l.noteNodes("", "n1", "n2", "n3", "n4") }, false},
+		"added again": {func(l *directoryDriver) {
+			l.noteNodes("n4", "n1", "n2", "n3")
+			l.noteNodes("", "n1", "n2", "n3")
+		}, false},
 	} {
 		l := newDirectoryDriver(t)
 		l.mustChange(&ChangeCell{Change: DrainNodes, Named: []string{"n4"}}) // before the first cell exists

@@ -90,7 +90,8 @@ func TestForgottenNoncesOpenNoSession(t *testing.T) {
 	wantRejected := func(when string, nonces int) {
 		t.Helper()
 		r.reloadSnapshot(t)
-		if applyOps(t, r.m, ended...); r.m.Sessions().Len() != 0 || r.m.usedNonces.count != nonces {
+		applyOps(t, r.m, ended...)
+		if r.m.Sessions().Len() != 0 || r.m.usedNonces.count != nonces {
 			t.Errorf("%s: %d sessions and %d nonces, want 0 and %d", when, r.m.Sessions().Len(), r.m.usedNonces.count, nonces)
 		}
 	}

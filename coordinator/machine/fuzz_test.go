@@ -76,7 +76,7 @@ func FuzzApply(f *testing.F) {
 				t.Fatal(err, err2)
 			}
 			if err != nil {
-				if !errors.Is(err, ErrLevel) || Level(e[0]) <= Newest && Level(e[0]) >= Released && !errors.Is(err, record.ErrField) {
+				if !errors.Is(err, ErrLevel) || (Level(e[0]) <= Newest && Level(e[0]) >= Released && !errors.Is(err, record.ErrField)) {
 					t.Fatal(err)
 				}
 				b.Commit()
@@ -183,7 +183,12 @@ func FuzzRecords(f *testing.F) {
 	for _, b := range w {
 		f.Add(b)
 	}
-	p := Reply{Code: Held, Message: "m", Labels: sessions.Labels{{Key: "a", Value: "b"}}, Txn: &store.TxnResult{Results: []store.OpResult{{Put: &store.PutResult{}}}}}
+	p := Reply{
+		Code:    Held,
+		Message: "m",
+		Labels:  sessions.Labels{{Key: "a", Value: "b"}},
+		Txn:     &store.TxnResult{Results: []store.OpResult{{Put: &store.PutResult{}}}},
+	}
 	for l := Released; l <= Newest; l++ {
 		f.Add(p.append(nil, l))
 	}

@@ -45,7 +45,13 @@ func (g *grantTables) loadFreeLock(n locks.Name) (locks.Token, locks.Tenure) {
 // and leaders share one new revision.
 func (g *grantTables) inRevision(f func(at locks.Step)) {
 	g.tx.BeginRevision(g.wallMillis)
-	f(locks.Step{Now: g.now, Revision: g.store.Revision() + 1, Millis: g.wallMillis, Ceiling: cachedTokenCeiling(g.level5LockRules, g.wallMillis), Level5: g.level5LockRules})
+	f(locks.Step{
+		Now:      g.now,
+		Revision: g.store.Revision() + 1,
+		Millis:   g.wallMillis,
+		Ceiling:  cachedTokenCeiling(g.level5LockRules, g.wallMillis),
+		Level5:   g.level5LockRules,
+	})
 	g.locks.Flush((*lockSink)(g))
 	g.elections.Flush((*electionSink)(g))
 	g.tx.EndRevision()
@@ -133,7 +139,7 @@ func (g *grantTables) fillClaimState(d *ClaimState, c *locks.Claim) {
 
 // operatorNote returns the operator's identity, name and reason for the history. It returns nil if all are empty, or below level 3.
 func (g *grantTables) operatorNote(reason, by string) *locks.Note {
-	if g.level < 3 || reason == "" && by == "" && g.operatorIdentity == "" {
+	if g.level < 3 || (reason == "" && by == "" && g.operatorIdentity == "") {
 		return nil
 	}
 	return &locks.Note{Reason: reason, By: by, Identity: g.operatorIdentity}
@@ -146,7 +152,8 @@ func (g *grantTables) notifyClaimEnded(kind byte, c *locks.Claim, p Reply) {
 		return
 	}
 	p.dropUncachedFields(g.level)
-	g.sessions.CacheLateReply(c.ID.Session, c.ID.Sequence, appendReplyTrailer(p.append(nil, g.level), g.claimDigest(kind, c.Items()), g.lostHolderMayEndDelay && c.Sole()))
+	g.sessions.CacheLateReply(c.ID.Session, c.ID.Sequence,
+		appendReplyTrailer(p.append(nil, g.level), g.claimDigest(kind, c.Items()), g.lostHolderMayEndDelay && c.Sole()))
 	g.out.Events = append(g.out.Events, Event{
 		Kind: ClaimOver, Session: c.ID.Session, Sequence: c.ID.Sequence, Revision: p.Revision, Reply: &p,
 	})
@@ -205,7 +212,9 @@ func (g *grantTables) notifyExpired(kind byte, c *locks.Claim, what string) {
 }
 
 // waitingClaims returns the waiting claims and candidates of the given sessions for which pick returns true.
-func (g *grantTables) waitingClaims(of []*sessions.Session, pick func(*sessions.Session, rights.Kind, ...locks.Name) bool) (claims []*locks.Claim, candidates []*elections.Candidate) {
+func (g *grantTables) waitingClaims(
+	of []*sessions.Session, pick func(*sessions.Session, rights.Kind, ...locks.Name) bool,
+) (claims []*locks.Claim, candidates []*elections.Candidate) {
 	for _, s := range of {
 		g.locks.Claims(s.ID, func(c *locks.Claim) {
 			if !c.Granted() && pick(s, rights.Locks, c.Names(nil)...) {

@@ -16,7 +16,8 @@ func (h Hold) isZero() bool { return h == Hold{} }
 // serialize encodes or decodes the hold times at the end of a command. They are omitted if both are zero.
 func (h *Hold) serialize(c *record.Codec) {
 	if c.Tail(3, !h.isZero()) {
-		if record.Uint(c, &h.Least, &h.Most); h.isZero() {
+		record.Uint(c, &h.Least, &h.Most)
+		if h.isZero() {
 			c.Fail("a hold without bounds: it is left out")
 		}
 	}

@@ -51,10 +51,12 @@ func TestCostOfSharedHolders(t *testing.T) {
 			if p.Claim == nil || !p.Claim.Granted {
 				t.Fatalf("%+v", p)
 			}
-			if p = do(&Release{Request: Request{Session: 2, Sequence: 2}, Name: how.Name, Token: p.Claim.Token}); p.Code != OK {
+			p = do(&Release{Request: Request{Session: 2, Sequence: 2}, Name: how.Name, Token: p.Claim.Token})
+			if p.Code != OK {
 				t.Fatalf("%+v", p)
 			}
-			cost.AtMost(t, fmt.Sprintf("bytes of an acquire and release beside %d holders (%v)", others, how.Mode), float64(written), bytesOfSharedHold)
+			cost.AtMost(t, fmt.Sprintf("bytes of an acquire and release beside %d holders (%v)", others, how.Mode),
+				float64(written), bytesOfSharedHold)
 		}
 	}
 }
@@ -92,7 +94,9 @@ func TestHoldersGetRows(t *testing.T) {
 	a.applyEntry(t)
 	check(0, many) // nothing is rewritten at once
 	first := a.m.Locks().Get("many").Holder().Token
-	a.entry = Command{Op: &Release{Request: Request{Session: 1, Sequence: many + 2}, Name: "many", Token: first}}.Append(a.h.Append(a.entry[:0]))
+	a.entry = Command{
+		Op: &Release{Request: Request{Session: 1, Sequence: many + 2}, Name: "many", Token: first},
+	}.Append(a.h.Append(a.entry[:0]))
 	a.applyEntry(t)
 	check(many-1, many-1)
 	a.holdRepeatedly(t, many+2, many+3, locks.Item{Name: "many", Mode: locks.Shared})

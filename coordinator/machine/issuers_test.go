@@ -9,7 +9,9 @@ import (
 // Below level 4, issuers are known by their URLs alone, and the same bytes say so as ever.
 func TestIssuersBelowLevel4(t *testing.T) {
 	change := func(apart, login bool) *ChangeRights {
-		return &ChangeRights{Changes: []rights.Change{{Item: &rights.Issuer{Name: "k8s", URL: "https://x", Audience: "conch", Apart: apart, Login: login}}}}
+		return &ChangeRights{
+			Changes: []rights.Change{{Item: &rights.Issuer{Name: "k8s", URL: "https://x", Audience: "conch", Apart: apart, Login: login}}},
+		}
 	}
 	op := change(true, false)
 	if MinLevel(op) != 4 || !DowngradeToLevel(op, 3) || MinLevel(op) != 3 {

@@ -45,7 +45,9 @@ func (j *JobAudit) check(t *store.Txn) error {
 		return nil
 	}
 	if !strings.HasPrefix(j.recordKey(t), rights.Runs) {
-		return fmt.Errorf("job_audit: the transaction's only operation must put (action pause or resume) or delete (action remove) one key under %s", rights.Runs)
+		return fmt.Errorf(
+			"job_audit: the transaction's only operation must put (action pause or resume) or delete (action remove) one key under %s",
+			rights.Runs)
 	}
 	return checkReason(j.Reason, j.By)
 }

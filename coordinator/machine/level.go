@@ -133,7 +133,8 @@ func DowngradeToLevel(op Op, l Level) bool {
 	case *OpenSession:
 		o.CreatedMillis, o.FirstClaim = 0, nil
 	case *Acquire:
-		if o.Primary = 0; l < 4 {
+		o.Primary = 0
+		if l < 4 {
 			o.Under, o.Keep = nil, false
 		}
 	case *Release:

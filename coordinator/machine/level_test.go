@@ -32,7 +32,8 @@ var closedFields = [closedLevel + 1]map[string]record.Field{
 	4: {
 		"RightsFields": 10, "GrantUntil": 11, "Identity": 12, "IssuerApart": 13, "IssuerLogin": 14, "QuotaEach": 15, "TxnMost": 16,
 		"Digests": 20, "Digest": 21, "ClaimLabels": 22, "WallCorrects": 30, "WallSteps": 31, "Losses": 35, "Sole": 36, "Ended": 37,
-		"AnyLock": 70, "UnderGrants": 71, "KeepLock": 72, "BriefWait": 73, "OfLock": 74, "TokenBlock": 75, "TxnCounters": 80, "TxnLarge": 81,
+		"AnyLock": 70, "UnderGrants": 71, "KeepLock": 72, "BriefWait": 73, "OfLock": 74, "TokenBlock": 75,
+		"TxnCounters": 80, "TxnLarge": 81,
 	},
 	5: {
 		"LockRules": 95, "PrimaryLock": 96, "GracePeriod": 97, "DelaySurplus": 98, "PassedOn": 99,
@@ -74,7 +75,8 @@ func TestClosedFields(t *testing.T) {
 	for name, literal := range declared {
 		number, err := strconv.ParseUint(literal, 10, 64)
 		if f := record.Field(number); err != nil || f < firstOpenField || Level(f.Level()) != Newest {
-			t.Errorf("new field %s = %s has level %d: it must have level %d and a literal number of at least %d", name, literal, f.Level(), Newest, firstOpenField)
+			t.Errorf("new field %s = %s has level %d: it must have level %d and a literal number of at least %d",
+				name, literal, f.Level(), Newest, firstOpenField)
 		}
 	}
 }
@@ -115,7 +117,8 @@ func TestClosedTables(t *testing.T) {
 	slices.Sort(declared)
 	slices.Sort(listed)
 	if !bytes.Equal(declared, listed) {
-		t.Errorf("the declared tables are %q, want %q: list a new table in openTables, and write to it only at level %d", declared, listed, Newest)
+		t.Errorf("the declared tables are %q, want %q: list a new table in openTables, and write to it only at level %d",
+			declared, listed, Newest)
 	}
 	for seed := range 10 {
 		rapid.Custom(func(rt *rapid.T) bool {

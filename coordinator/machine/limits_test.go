@@ -34,11 +34,13 @@ func TestLargerTransactions(t *testing.T) {
 			defer m.Close()
 			for i, level := range []Level{Released, Newest} {
 				m.Begin()
-				if err := m.Apply(uint64(i+1), 1, Command{Origin: 1, Request: 1, Op: op}.Append((&Header{Level: level}).Append(nil))); err != nil {
+				err := m.Apply(uint64(i+1), 1, Command{Origin: 1, Request: 1, Op: op}.Append((&Header{Level: level}).Append(nil)))
+				if err != nil {
 					t.Fatal(err)
 				}
 				p := m.Commit().Results[0].Reply
-				if (p.Code == OK) != (level == Newest) || level == Released && !strings.Contains(p.Message, "4") && !strings.Contains(p.Message, "128") {
+				if (p.Code == OK) != (level == Newest) ||
+					(level == Released && !strings.Contains(p.Message, "4") && !strings.Contains(p.Message, "128")) {
 					t.Errorf("level %d: %v %s", level, p.Code, p.Message)
 				}
 			}

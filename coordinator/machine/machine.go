@@ -86,7 +86,13 @@ func newEmptyMachine(l Limits, index, term uint64) *Machine {
 // assembleMachine creates and wires the components of a Machine on top of a store.
 func assembleMachine(s *commandState, rows *store.Store) *Machine {
 	s.attachStore(rows)
-	m := &Machine{commandState: s, grantTables: newGrantTables(s), authState: &authState{commandState: s}, endingSessions: &endingSessions{commandState: s}, auditLog: &auditLog{commandState: s, eventsBySender: &auditShare{}}}
+	m := &Machine{
+		commandState:   s,
+		grantTables:    newGrantTables(s),
+		authState:      &authState{commandState: s},
+		endingSessions: &endingSessions{commandState: s},
+		auditLog:       &auditLog{commandState: s, eventsBySender: &auditShare{}},
+	}
 	m.directoryState = &directoryState{commandState: s, cells: &Directory{}}
 	m.usedNonces = &usedNonces{commandState: s}
 	m.keyQuotaCounter = &keyQuotaCounter{commandState: s, authority: m.authState}
@@ -188,7 +194,10 @@ func (m *Machine) flushRows() {
 		},
 	)
 	m.rowBuf = m.cellMeta.append(m.rowBuf[:0], idCounters{
-		lastSession: m.sessions.Last(), lastAssignedSession: m.sessions.Given(), lastClaimOrder: m.locks.Order(), lastCandidateOrder: m.elections.Order(),
+		lastSession:         m.sessions.Last(),
+		lastAssignedSession: m.sessions.Given(),
+		lastClaimOrder:      m.locks.Order(),
+		lastCandidateOrder:  m.elections.Order(),
 	})
 	m.tx.Set(tableMeta, m.rowKey(0), m.rowBuf)
 }
@@ -258,7 +267,8 @@ func (m *Machine) rebuild() error {
 	}
 	for _, part := range []func() error{
 		func() error { return m.grantTables.rebuild(newest) },
-		m.authState.rebuild, m.keyQuotaCounter.rebuild, m.endingSessions.rebuild, m.tenureArchive.rebuild, m.auditLog.rebuild, m.directoryState.rebuild,
+		m.authState.rebuild, m.keyQuotaCounter.rebuild, m.endingSessions.rebuild, m.tenureArchive.rebuild,
+		m.auditLog.rebuild, m.directoryState.rebuild,
 		m.usedNonces.rebuild,
 	} {
 		if err := part(); err != nil {

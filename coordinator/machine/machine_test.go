@@ -101,7 +101,10 @@ func TestMalformedHeader(t *testing.T) {
 // TestNewState: a snapshot of the state of a new cell can be restored.
 func TestNewState(t *testing.T) {
 	a, b := New(Limits{}), New(Limits{})
-	defer func() { a.Close(); b.Close() }()
+	defer func() {
+		a.Close()
+		b.Close()
+	}()
 	for _, at := range []uint64{0, 1} {
 		if at > 0 {
 			if err := a.Restore(strings.NewReader(""), at, at); err != nil {
@@ -186,7 +189,10 @@ func TestRememberedSize(t *testing.T) {
 func TestReleaseNeverRefused(t *testing.T) {
 	m := newMachine(t)
 	q := sessions.Sequence(0)
-	next := func() Request { q++; return Request{1, q, 0} }
+	next := func() Request {
+		q++
+		return Request{1, q, 0}
+	}
 	for range 3 {
 		p := applyOps(t, m, &Acquire{Request: next(), Items: []locks.Item{{Name: locks.Name(rune('a' + q))}}})
 		if p[0].Code != OK {

@@ -75,7 +75,8 @@ func (g *grantTables) applyMinHoldBreak(r *elections.Record) {
 // breakErrorReply rejects a break. If the token is right but only a lock delay remains, the message says so.
 func (g *grantTables) breakErrorReply(err error, token, newest locks.Token, delayed sessions.Time) Reply {
 	if g.level5LockRules && token == newest && delayed > g.now {
-		err = fmt.Errorf("token %d has ended, and a break does not shorten the lock delay, because the holder may still be running: %d ms remain",
+		err = fmt.Errorf(
+			"token %d has ended, and a break does not shorten the lock delay, because the holder may still be running: %d ms remain",
 			token, (delayed-g.now+sessions.Millisecond-1)/sessions.Millisecond)
 	}
 	return errorReply(TokenMismatch, err)

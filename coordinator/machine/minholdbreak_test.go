@@ -13,7 +13,11 @@ func TestBreakAfterRestore(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000}).Session
-	grant := applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: "a"}}, Hold: Hold{Least: 3_600_000}})
+	grant := applyAt(t, m, year2027, &Acquire{
+		Request: Request{Session: id, Sequence: 1},
+		Items:   []locks.Item{{Name: "a"}},
+		Hold:    Hold{Least: 3_600_000},
+	})
 	if err := m.Renew(Renewal{Life: 1, Millis: year2027}); err != nil {
 		t.Fatal(err)
 	}

@@ -238,7 +238,7 @@ func (s sequenceUses) checkReply(t *rapid.T, op Op, p Reply, l Level) {
 		return
 	}
 	refused := p.Code == InvalidArgument && (first.reply.Code != InvalidArgument || p.Message == sequenceReusedReply(requestOf(op)).Message)
-	if same && !sameOutcome(first.reply, p) || !same && !refused && !mayCountAsRetry(first.op, op) {
+	if (same && !sameOutcome(first.reply, p)) || (!same && !refused && !mayCountAsRetry(first.op, op)) {
 		t.Fatalf("%T %+v was answered %s, and then %T %+v %s", first.op, first.op, formatFullReply(first.reply), op, op, formatFullReply(p))
 	}
 }
@@ -256,7 +256,8 @@ func mayCountAsRetry(first, again Op) bool {
 	switch a := first.(type) {
 	case *Acquire:
 		b, ok := again.(*Acquire)
-		return ok && (slices.Equal(a.Items, b.Items) || (a.Any || b.Any) && slices.ContainsFunc(a.Items, func(it locks.Item) bool { return slices.Contains(b.Items, it) }))
+		return ok && (slices.Equal(a.Items, b.Items) ||
+			((a.Any || b.Any) && slices.ContainsFunc(a.Items, func(it locks.Item) bool { return slices.Contains(b.Items, it) })))
 	case *Campaign:
 		b, ok := again.(*Campaign)
 		return ok && a.Name == b.Name
@@ -296,13 +297,15 @@ func sameOutcome(first, again Reply) bool {
 		return formatFullReply(first) == formatFullReply(again)
 	}
 	if again.Claim == nil { // The claim has ended since.
-		return again.Code == ClaimCancelled || again.Code == WaitTimedOut || again.Code == ClaimBroken || again.Code == ClaimTransferred || again.Code == ClaimExpired ||
-			again.Code == Held && !first.Claim.Granted // The claim waited for a cached lock.
+		return again.Code == ClaimCancelled || again.Code == WaitTimedOut || again.Code == ClaimBroken ||
+			again.Code == ClaimTransferred || again.Code == ClaimExpired ||
+			(again.Code == Held && !first.Claim.Granted) // The claim waited for a cached lock.
 	}
 	a, b := *first.Claim, *again.Claim
 	a.Left, b.Left = 0, 0 // The remaining time differs.
 	if !a.Granted {
-		return a.ID == b.ID && (slices.Equal(a.Names, b.Names) || a.Any && b.Granted && len(b.Names) == 1 && slices.Contains(a.Names, b.Names[0]))
+		return a.ID == b.ID &&
+			(slices.Equal(a.Names, b.Names) || (a.Any && b.Granted && len(b.Names) == 1 && slices.Contains(a.Names, b.Names[0])))
 	}
 	return fmt.Sprint(a) == fmt.Sprint(b)
 }
@@ -328,7 +331,8 @@ func TestCommandsRoundTrip(t *testing.T) {
 		}
 		h := w.drawHeader()
 		got, rest, err := ReadHeader(append(h.Append(nil), 0, 7))
-		if err != nil || !bytes.Equal(rest, []byte{0, 7}) || got.Millis != h.Millis || got.Elapsed != h.Elapsed || !slices.Equal(got.Heard, h.Heard) {
+		if err != nil || !bytes.Equal(rest, []byte{0, 7}) || got.Millis != h.Millis || got.Elapsed != h.Elapsed ||
+			!slices.Equal(got.Heard, h.Heard) {
 			rt.Fatalf("%+v became %+v, %v, %v", h, got, rest, err)
 		}
 	})

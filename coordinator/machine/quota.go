@@ -92,7 +92,8 @@ func (a *quotaUsage) adjustClaims(id sessions.ID, held, waiting int) {
 // Used returns the resource usage of an identity or path. Keys are counted only where a quota limits them.
 func (a *quotaUsage) Used(of string) (used rights.Amounts) {
 	if x := a.byName[of]; x != nil {
-		used[rights.OpenSessions], used[rights.HeldLocks], used[rights.WaitingClaims] = uint64(x.sessions), uint64(x.held), uint64(x.waiting)
+		used[rights.OpenSessions], used[rights.HeldLocks], used[rights.WaitingClaims] = uint64(x.sessions),
+			uint64(x.held), uint64(x.waiting)
 	}
 	keys := a.grants.store.Used(of)
 	used[rights.StoredKeys], used[rights.KeyBytes] = uint64(keys.Keys), uint64(keys.Bytes)
@@ -106,7 +107,8 @@ func (a *quotaUsage) checkQuotas(owner string, r rights.Resource, amount int) (p
 	t := a.authority.rights
 	if owner != "" { // sessions that were opened while authentication was disabled have no owner
 		if limit := t.ForEach(owner, r); limit > 0 {
-			if p, rejected = a.checkLimit(owner, r, amount, limit, t.ForEach(owner, rights.HeldLocks)); rejected {
+			p, rejected = a.checkLimit(owner, r, amount, limit, t.ForEach(owner, rights.HeldLocks))
+			if rejected {
 				return p, true
 			}
 		}

@@ -57,8 +57,11 @@ func expectQuotaResult(t *testing.T, p Reply, want string) {
 
 // Sessions count for the identity that opened them and for every path above it.
 func TestQuotaOfSessions(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{Of: "a/x", Limits: rights.Amounts{rights.OpenSessions: 2}})
-	p := applyOps(t, r.m, openSessionOp(1, "a/x"), openSessionOp(2, "a/x"), openSessionOp(3, "a/x"), openSessionOp(4, "a/y"), openSessionOp(5, "a/y"), openSessionOp(6, "b"), openSessionOp(7, ""), openSessionOp(1, "a/x"))
+	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
+		Of: "a/x", Limits: rights.Amounts{rights.OpenSessions: 2},
+	})
+	p := applyOps(t, r.m, openSessionOp(1, "a/x"), openSessionOp(2, "a/x"), openSessionOp(3, "a/x"),
+		openSessionOp(4, "a/y"), openSessionOp(5, "a/y"), openSessionOp(6, "b"), openSessionOp(7, ""), openSessionOp(1, "a/x"))
 	for i, want := range []string{"", "", "a/x: 2 of 2 sessions", "", "a/: 3 of 3 sessions", "", "", ""} {
 		expectQuotaResult(t, p[i], want)
 	}
@@ -80,13 +83,18 @@ func TestQuotaOfSessions(t *testing.T) {
 
 // While rights are off, every client is anonymous, and the quota of all identities applies to it.
 func TestQuotaOfEverybody(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{Of: rights.Anonymous, Limits: rights.Amounts{rights.OpenSessions: 2}})
-	p := applyOps(t, r.m, openSessionOp(1, ""), openSessionOp(2, ""), openSessionOp(3, ""), openSessionOp(4, "a/x"), openSessionOp(5, "a/x"))
+	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
+		Of: rights.Anonymous, Limits: rights.Amounts{rights.OpenSessions: 2},
+	})
+	p := applyOps(t, r.m, openSessionOp(1, ""), openSessionOp(2, ""), openSessionOp(3, ""), openSessionOp(4, "a/x"),
+		openSessionOp(5, "a/x"))
 	for i, want := range []string{"", "", "anonymous: 2 of 2 sessions", "", "/: 3 of 3 sessions"} {
 		expectQuotaResult(t, p[i], want)
 	}
 	// The session becomes that of the identity that shows its nonce, with what it holds.
-	expectQuotaResult(t, applyOps(t, r.m, &Acquire{Request: Request{Session: p[0].Session, Sequence: 1}, Items: []locks.Item{{Name: "l"}}})[0], "")
+	expectQuotaResult(t, applyOps(t, r.m, &Acquire{
+		Request: Request{Session: p[0].Session, Sequence: 1}, Items: []locks.Item{{Name: "l"}},
+	})[0], "")
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(1, "b/x"))[0], "")
 	if used := r.m.Used("b/"); used[rights.OpenSessions] != 1 || used[rights.HeldLocks] != 1 {
 		t.Errorf("%v", used)
@@ -137,7 +145,9 @@ func TestQuotaOfClaims(t *testing.T) {
 	}
 	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // waiting again, it would come to hold four
 	sequence[a]++
-	expectQuotaResult(t, applyOps(t, r.m, &Release{Request: Request{Session: a, Sequence: sequence[a]}, Name: "4", Token: held.Claim.Token})[0], "")
+	expectQuotaResult(t, applyOps(t, r.m, &Release{
+		Request: Request{Session: a, Sequence: sequence[a]}, Name: "4", Token: held.Claim.Token,
+	})[0], "")
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 }
 
@@ -182,8 +192,11 @@ func TestQuotaOfKeys(t *testing.T) {
 
 // TestQuotaOfEach: an identity is refused what it would have beyond what each may have, beside others that are not.
 func TestQuotaOfEach(t *testing.T) {
-	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}}, &rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
-	p := applyOps(t, r.m, openSessionOp(1, "a"), openSessionOp(2, "a"), openSessionOp(3, "a"), openSessionOp(4, "b"), openSessionOp(5, "big"), openSessionOp(6, "big"), openSessionOp(7, "big"), openSessionOp(8, "big"), openSessionOp(9, ""), openSessionOp(10, ""), openSessionOp(11, ""))
+	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}},
+		&rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
+	p := applyOps(t, r.m, openSessionOp(1, "a"), openSessionOp(2, "a"), openSessionOp(3, "a"), openSessionOp(4, "b"),
+		openSessionOp(5, "big"), openSessionOp(6, "big"), openSessionOp(7, "big"), openSessionOp(8, "big"),
+		openSessionOp(9, ""), openSessionOp(10, ""), openSessionOp(11, ""))
 	for i, want := range []string{"", "", "a: 2 of 2 sessions", "", "", "", "", "big: 3 of 3 sessions", "", "", ""} {
 		expectQuotaResult(t, p[i], want)
 	}

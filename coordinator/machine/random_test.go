@@ -39,7 +39,13 @@ type grant struct {
 }
 
 func newEntryGenerator(t *rapid.T) *entryGenerator {
-	return &entryGenerator{t: t, maxLevel: Newest, sequence: map[sessions.ID]sessions.Sequence{}, keepAlives: map[sessions.ID]uint64{}, acked: map[sessions.ID]sessions.Sequence{}}
+	return &entryGenerator{
+		t:          t,
+		maxLevel:   Newest,
+		sequence:   map[sessions.ID]sessions.Sequence{},
+		keepAlives: map[sessions.ID]uint64{},
+		acked:      map[sessions.ID]sessions.Sequence{},
+	}
 }
 
 func (w *entryGenerator) drawInt(n int, what string) int {
@@ -52,8 +58,16 @@ func (w *entryGenerator) drawHeader() Header {
 	if w.drawInt(40, "rise") == 0 {
 		w.level = max(w.level, []Level{w.maxLevel, 4, closedLevel}[w.drawInt(3, "level")])
 	}
-	h := Header{Level: w.level, Digests: w.level >= 4, Losses: w.level >= 4, LockRules: w.level >= 5, Summarize: w.level >= 5, RecordOperators: w.level >= 5}
-	if h.Corrects = w.level >= 4 && w.drawInt(25, "corrects") == 0; h.Corrects {
+	h := Header{
+		Level:           w.level,
+		Digests:         w.level >= 4,
+		Losses:          w.level >= 4,
+		LockRules:       w.level >= 5,
+		Summarize:       w.level >= 5,
+		RecordOperators: w.level >= 5,
+	}
+	h.Corrects = w.level >= 4 && w.drawInt(25, "corrects") == 0
+	if h.Corrects {
 		w.now = max(0, w.now+int64(w.drawInt(40, "by")-20)*1000)
 	}
 	h.Millis, h.KeepZooKeeperAddresses = w.now, w.level >= 5 && w.drawInt(30, "upgraded") == 0
@@ -77,7 +91,13 @@ func (w *entryGenerator) drawEntry() []byte {
 	b := h.Append(nil)
 	for range w.drawInt(5, "commands") {
 		w.request++
-		b = Command{Origin: uint64(1 + w.drawInt(3, "origin")), Request: w.request, Judged: w.judgedAt(), Asker: w.drawAsker(), Op: w.drawOp()}.Append(b)
+		b = Command{
+			Origin:  uint64(1 + w.drawInt(3, "origin")),
+			Request: w.request,
+			Judged:  w.judgedAt(),
+			Asker:   w.drawAsker(),
+			Op:      w.drawOp(),
+		}.Append(b)
 	}
 	switch w.drawInt(40, "damage") {
 	case 0:
@@ -133,7 +153,13 @@ func (w *entryGenerator) drawNewOp() Op {
 	}
 	if w.level >= 5 && w.drawInt(12, "resize") == 0 {
 		capacity := uint32(w.drawInt(6, "capacity"))
-		return &Resize{Name: lockNames[w.drawInt(len(lockNames), "semaphore")], Capacity: capacity, Forget: capacity == 0, By: w.drawOperator(), Pin: w.level >= 6}
+		return &Resize{
+			Name:     lockNames[w.drawInt(len(lockNames), "semaphore")],
+			Capacity: capacity,
+			Forget:   capacity == 0,
+			By:       w.drawOperator(),
+			Pin:      w.level >= 6,
+		}
 	}
 	if n := len(w.granted); w.level >= 6 && n > 0 && w.drawInt(10, "restore wait") == 0 {
 		g := w.granted[n-1-w.drawInt(min(n, 2), "grant")]
@@ -167,7 +193,12 @@ func (w *entryGenerator) drawNewOp() Op {
 		}
 		return o
 	case k < 3:
-		return &EndSession{Session: w.drawSession(), Why: []locks.EndReason{locks.Closed, locks.Ended}[w.drawInt(2, "why")], Reason: "x", By: w.drawOperator()}
+		return &EndSession{
+			Session: w.drawSession(),
+			Why:     []locks.EndReason{locks.Closed, locks.Ended}[w.drawInt(2, "why")],
+			Reason:  "x",
+			By:      w.drawOperator(),
+		}
 	case k < 11:
 		o := &Acquire{Request: w.drawRequest(w.drawSession()), Try: w.drawInt(4, "try") == 0}
 		o.Wait, o.Delay = uint64(w.drawInt(5, "wait")*100), uint64(w.drawInt(3, "delay")*150)
@@ -225,8 +256,14 @@ func (w *entryGenerator) drawNewOp() Op {
 		return &Configure{ZooKeeperAddresses: SwitchOff + Switch(w.drawInt(2, "on"))}
 	}
 	if w.drawInt(3, "configure") == 0 {
-		o := &Configure{QuotaBytes: MinQuota, KeepRevisions: uint64(w.drawInt(40, "revisions")), KeepMillis: 1000, Initial: w.drawInt(2, "initial") == 0}
-		if o.SetsMaxCellQuota = w.level >= 5 && o.KeepRevisions%2 == 0; o.SetsMaxCellQuota {
+		o := &Configure{
+			QuotaBytes:    MinQuota,
+			KeepRevisions: uint64(w.drawInt(40, "revisions")),
+			KeepMillis:    1000,
+			Initial:       w.drawInt(2, "initial") == 0,
+		}
+		o.SetsMaxCellQuota = w.level >= 5 && o.KeepRevisions%2 == 0
+		if o.SetsMaxCellQuota {
 			o.MaxCellQuota = o.KeepRevisions % 3 * MinQuota
 		}
 		return o
@@ -320,13 +357,19 @@ func (w *entryGenerator) drawTxn() Op {
 		o.Txn.Failure[0] = store.Op{Delete: &store.DeleteOp{Key: key, End: "z"}}
 	}
 	if w.level >= 4 && w.drawInt(3, "counted") == 0 {
-		counted := &store.PutOp{Key: "y/q", Counter: []string{"y/count", "l"}[w.drawInt(2, "counter")], Numbered: w.drawInt(3, "numbered") > 0}
+		counted := &store.PutOp{
+			Key:      "y/q",
+			Counter:  []string{"y/count", "l"}[w.drawInt(2, "counter")],
+			Numbered: w.drawInt(3, "numbered") > 0,
+		}
 		o.Txn.Failure, o.Txn.Large = append(o.Txn.Failure, store.Op{Put: counted}), w.drawInt(2, "large") == 0
 	}
 	if w.level >= 5 && w.drawInt(3, "renews") == 0 {
 		o.Txn.Compares[0].Relation = store.NotEqual
 		o.Txn.Success = []store.Op{put}
-		o.Renewals = []SessionRenewal{{Session: w.drawSession(), TTLMillis: uint64(500 + w.drawInt(9000, "ttl")), Labels: sessions.Labels{{Key: "renewed"}}}}
+		o.Renewals = []SessionRenewal{
+			{Session: w.drawSession(), TTLMillis: uint64(500 + w.drawInt(9000, "ttl")), Labels: sessions.Labels{{Key: "renewed"}}},
+		}
 	}
 	if w.level >= 5 && w.drawInt(2, "unlocks") == 0 {
 		o.Txn.Compares[0].Relation = store.NotEqual // This makes the transaction succeed in most cases.

@@ -194,7 +194,8 @@ func eachCommand(entry []byte, f func(Command)) {
 	_, rest, err := ReadHeader(entry)
 	for len(rest) > 0 && err == nil {
 		var one []byte
-		if one, rest, err = Split(rest); err != nil {
+		one, rest, err = Split(rest)
+		if err != nil {
 			return
 		}
 		if c, err := Decode(one); err == nil {

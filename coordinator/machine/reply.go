@@ -102,7 +102,8 @@ type Reply struct {
 	Resource      rights.Resource // the resource whose quota is exhausted, or 0
 	Cause         Cause           // details InvalidArgument; not cached
 	Operator      *locks.Note     // the operator who ended a grant, and why
-	Circle        []locks.Link    // for Deadlock, the first steps and the last step of the cycle, at most MaxCycleSteps; Number is its full length
+	// For Deadlock, Circle has the first steps and the last step of the cycle, at most MaxCycleSteps; Number is its full length.
+	Circle []locks.Link
 
 	Txn *store.TxnResult
 

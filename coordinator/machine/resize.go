@@ -88,7 +88,14 @@ func (o *Resize) apply(m *Machine) Reply {
 		p.Revision = m.store.Revision()
 		m.notifyClaimEnded(kindAcquire, w.Claim, p)
 	}
-	m.auditLog.add(AuditEvent{Action: ActionResize, Kind: rights.Locks, Name: string(o.Name), Count: uint64(o.Capacity), Reason: o.Reason, By: o.By})
+	m.auditLog.add(AuditEvent{
+		Action: ActionResize,
+		Kind:   rights.Locks,
+		Name:   string(o.Name),
+		Count:  uint64(o.Capacity),
+		Reason: o.Reason,
+		By:     o.By,
+	})
 	return Reply{Number: uint64(previous), Position: len(rejected)}
 }
 

@@ -136,7 +136,9 @@ func (m *Machine) Amend(r Renewal) error {
 func (m *Machine) applyRestoreOptions(r Renewal) (p Reply) {
 	if to, has := r.Settings, m.store.Settings(); to != (store.Settings{}) {
 		m.settings = store.Settings{
-			QuotaBytes: cmp.Or(to.QuotaBytes, has.QuotaBytes), KeepRevisions: cmp.Or(to.KeepRevisions, has.KeepRevisions), KeepMillis: cmp.Or(to.KeepMillis, has.KeepMillis),
+			QuotaBytes:    cmp.Or(to.QuotaBytes, has.QuotaBytes),
+			KeepRevisions: cmp.Or(to.KeepRevisions, has.KeepRevisions),
+			KeepMillis:    cmp.Or(to.KeepMillis, has.KeepMillis),
 		}
 		m.store.Configure(m.settings)
 	}

@@ -47,10 +47,12 @@ func TestRenewAny(t *testing.T) {
 			rt.Fatal(err)
 		}
 		if m.Sessions().Len() != 0 || m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 || m.Level() != level || m.Life() != 7 {
-			rt.Fatalf("%d sessions, %d waiters, %d locks, level %d, life %d", m.Sessions().Len(), m.Locks().Waiting(), m.Locks().Locked(), m.Level(), m.Life())
+			rt.Fatalf("%d sessions, %d waiters, %d locks, level %d, life %d",
+				m.Sessions().Len(), m.Locks().Waiting(), m.Locks().Locked(), m.Level(), m.Life())
 		}
 		const least = (year2027/1000-watermarkEpochUnix)*watermarkRatePerSec + watermarkLead
-		if uint64(m.Token()) < max(token+restoreCounterGap, least) || uint64(m.Sessions().Last()) < max(last+restoreCounterGap, least) || m.Store().Revision() < max(revision+restoreCounterGap, least) {
+		if uint64(m.Token()) < max(token+restoreCounterGap, least) || uint64(m.Sessions().Last()) < max(last+restoreCounterGap, least) ||
+			m.Store().Revision() < max(revision+restoreCounterGap, least) {
 			rt.Fatalf("token %d, session %d, revision %d", m.Token(), m.Sessions().Last(), m.Store().Revision())
 		}
 		if _, _, err := m.Store().Since(revision+1, 10, 1000); !errors.Is(err, store.ErrCompacted) {
@@ -71,7 +73,9 @@ func TestRenewAny(t *testing.T) {
 		// The new cell applies entries.
 		r.m.Begin()
 		index, term := r.m.Applied()
-		if err := r.m.Apply(index+1, term, Command{Judged: 1 << 40, Op: &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}}.Append((&Header{Level: Newest, Elapsed: MaxElapsed}).Append(nil))); err != nil {
+		err := r.m.Apply(index+1, term, Command{Judged: 1 << 40,
+			Op: &OpenSession{Nonce: sessions.Nonce{1}, TTL: 1000}}.Append((&Header{Level: Newest, Elapsed: MaxElapsed}).Append(nil)))
+		if err != nil {
 			rt.Fatal(err)
 		}
 		r.m.Commit()

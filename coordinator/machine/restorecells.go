@@ -26,7 +26,8 @@ type SavedCell struct {
 // moves to its nodes as they join. RestoreCells returns the new rows, in the order of saved.
 func (m *Machine) RestoreCells(node Node, saved []SavedCell) ([]*CellRow, error) {
 	if m.cells.lastCellNumber+uint64(len(saved)) > maxCellNumber {
-		return nil, fmt.Errorf("cannot restore %d cells: the cluster has used %d of %d cell numbers", len(saved), m.cells.lastCellNumber, maxCellNumber)
+		return nil, fmt.Errorf("cannot restore %d cells: the cluster has used %d of %d cell numbers",
+			len(saved), m.cells.lastCellNumber, maxCellNumber)
 	}
 	m.Begin()
 	for _, s := range saved {

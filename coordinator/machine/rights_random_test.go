@@ -58,7 +58,12 @@ func (w *entryGenerator) changeRights() Op {
 	case 3:
 		set(&rights.Credential{ID: w.drawOwner(), Identity: w.drawOwner(), Expires: int64(100 * sessions.Millisecond)})
 	case 5:
-		i := &rights.Issuer{Name: w.drawOwner()[:1], URL: "https://x", Audience: []string{"conch", "app"}[w.drawInt(2, "audience")], Claim: "sub"}
+		i := &rights.Issuer{
+			Name:     w.drawOwner()[:1],
+			URL:      "https://x",
+			Audience: []string{"conch", "app"}[w.drawInt(2, "audience")],
+			Claim:    "sub",
+		}
 		if w.level >= 4 {
 			i.Apart, i.Login = w.drawInt(4, "apart") > 0, w.drawInt(2, "login") == 0
 		}

@@ -34,15 +34,17 @@ func TestGrantsEnd(t *testing.T) {
 		{Item: &rights.Settings{Mode: rights.On}},
 		{Item: &rights.Grant{To: "ann", Role: "client", Until: int64(2 * sessions.Second)}},
 	}})
-	if pass(sessions.Second); !m.Rights().Has("ann", "client") {
+	pass(sessions.Second)
+	if !m.Rights().Has("ann", "client") {
 		t.Error("the role ended early")
 	}
-	if pass(sessions.Second); m.Rights().Has("ann", "client") {
+	pass(sessions.Second)
+	if m.Rights().Has("ann", "client") {
 		t.Error("the role did not end")
 	}
 	found := false
 	m.Audit("", func(_ string, e *AuditEvent) bool {
-		found = found || e.Action == ActionRemove && e.Owner == "ann"
+		found = found || (e.Action == ActionRemove && e.Owner == "ann")
 		return true
 	})
 	if !found {

@@ -99,11 +99,13 @@ func (s *scriptRunner) runStep(d *datadriven.TestData) string {
 			s.t.Fatal(err)
 		}
 		s.m = fresh
-		return fmt.Sprintf("entry %d, cluster time %d ms, revision %d, token %d\n", index, s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.Token())
+		return fmt.Sprintf("entry %d, cluster time %d ms, revision %d, token %d\n",
+			index, s.m.Now()/sessions.Millisecond, s.m.Store().Revision(), s.m.Token())
 	case "settings":
 		return fmt.Sprintf("%+v\n", s.m.Store().Settings())
 	case "wall":
-		return fmt.Sprintf("%d ms, moved by %d ms, latest %d ms; history from revision %d on\n", s.m.Wall(), s.m.Moved(), s.m.maxWallMillis, max(1, s.m.Store().Compacted()))
+		return fmt.Sprintf("%d ms, moved by %d ms, latest %d ms; history from revision %d on\n",
+			s.m.Wall(), s.m.Moved(), s.m.maxWallMillis, max(1, s.m.Store().Compacted()))
 	case "show":
 		return s.formatState()
 	case "audit":
@@ -128,7 +130,11 @@ func intArgument(d *datadriven.TestData, key string) (n int) {
 }
 
 func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
-	h := Header{Level: Level(intArgument(d, "level")), Millis: 1_000_000 + int64(s.index)*100, Elapsed: sessions.Duration(intArgument(d, "elapsed")) * sessions.Millisecond}
+	h := Header{
+		Level:   Level(intArgument(d, "level")),
+		Millis:  1_000_000 + int64(s.index)*100,
+		Elapsed: sessions.Duration(intArgument(d, "elapsed")) * sessions.Millisecond,
+	}
 	h.Digests, h.Losses = h.Level >= 4, h.Level >= 4
 	h.LockRules, h.Summarize = h.Level >= 5, h.Level >= 5
 	h.RecordOperators = h.Level >= 5
@@ -152,7 +158,8 @@ func (s *scriptRunner) applyEntry(d *datadriven.TestData) string {
 	b := h.Append(nil)
 	first := s.n
 	for _, line := range slices.Repeat(strings.Split(strings.TrimSpace(d.Input), "\n"), max(1, intArgument(d, "repeat"))) {
-		if line = strings.TrimSpace(line); line == "" {
+		line = strings.TrimSpace(line)
+		if line == "" {
 			continue
 		}
 		s.n++
@@ -195,7 +202,8 @@ func parseNumber(s string) uint64 {
 func splitOptions(words []string) (rest []string, o map[string]string) {
 	o = map[string]string{}
 	for _, w := range words {
-		if key, value, ok := strings.Cut(w, "="); ok || w == "try" || w == "preempt" || w == "initial" || w == "ended" || w == "any" || w == "keep" {
+		key, value, ok := strings.Cut(w, "=")
+		if ok || w == "try" || w == "preempt" || w == "initial" || w == "ended" || w == "any" || w == "keep" {
 			o[key] = value
 		} else {
 			rest = append(rest, w)
@@ -235,7 +243,14 @@ func parseOp(words []string) Op {
 		return &EndSession{Session: sessions.ID(at(1)), Why: locks.Ended, Reason: strings.Join(w[2:], " ")}
 	case "acquire":
 		_, try := o["try"]
-		op := &Acquire{Request: request(), Try: try, Wait: parseNumber(o["wait"]), Delay: parseNumber(o["delay"]), Labels: labels, Hold: hold}
+		op := &Acquire{
+			Request: request(),
+			Try:     try,
+			Wait:    parseNumber(o["wait"]),
+			Delay:   parseNumber(o["delay"]),
+			Labels:  labels,
+			Hold:    hold,
+		}
 		op.Primary = uint8(parseNumber(o["primary"]))
 		_, op.Any = o["any"]
 		_, op.Keep = o["keep"]
@@ -259,25 +274,45 @@ func parseOp(words []string) Op {
 		return &Resize{Name: locks.Name(w[1]), Capacity: uint32(at(2)), Forget: w[0] == "forget"}
 	case "renew-handle", "release-handle":
 		h := Handle{Session: sessions.ID(at(1)), Name: locks.Name(w[3]), Token: locks.Token(at(4))}
-		if copy(h.Nonce[:], w[2]); w[0] == "release-handle" {
+		copy(h.Nonce[:], w[2])
+		if w[0] == "release-handle" {
 			return &ReleaseHandle{Handle: h}
 		}
 		return &RenewHandle{Handle: h, TTLMillis: parseNumber(o["ttl"])}
 	case "campaign":
 		op := &Campaign{
-			Request: request(), Name: locks.Name(w[3]), Value: []byte(w[4]), Tenure: parseNumber(o["tenure"]), Aging: parseNumber(o["aging"]), Wait: parseNumber(o["wait"]), Delay: parseNumber(o["delay"]), Hold: hold,
+			Request: request(),
+			Name:    locks.Name(w[3]),
+			Value:   []byte(w[4]),
+			Tenure:  parseNumber(o["tenure"]),
+			Aging:   parseNumber(o["aging"]),
+			Wait:    parseNumber(o["wait"]),
+			Delay:   parseNumber(o["delay"]),
+			Hold:    hold,
 		}
 		op.Priority, _ = strconv.ParseInt(o["priority"], 10, 64)
 		_, op.Try = o["try"]
 		_, op.Preempt = o["preempt"]
 		return op
 	case "proclaim", "value":
-		return &Proclaim{Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))}, Value: []byte(w[5]), OfLock: w[0] == "value"}
+		return &Proclaim{
+			Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))},
+			Value:      []byte(w[5]),
+			OfLock:     w[0] == "value",
+		}
 	case "resign":
 		_, ended := o["ended"]
-		return &Resign{Ended: Ended(ended), Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))}, Reason: strings.Join(w[5:], " ")}
+		return &Resign{
+			Ended:      Ended(ended),
+			Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))},
+			Reason:     strings.Join(w[5:], " "),
+		}
 	case "transfer":
-		return &Transfer{Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))}, To: sessions.ID(at(5)), Reason: strings.Join(w[6:], " ")}
+		return &Transfer{
+			Leadership: Leadership{request(), locks.Name(w[3]), locks.Token(at(4))},
+			To:         sessions.ID(at(5)),
+			Reason:     strings.Join(w[6:], " "),
+		}
 	case "put":
 		op := &Txn{Request: request()}
 		op.Txn.Success = []store.Op{{Put: &store.PutOp{Key: w[3], Value: []byte(w[4]), Session: parseNumber(o["owner"])}}}
@@ -295,7 +330,12 @@ func parseOp(words []string) Op {
 		return &StopGrowth{Node: strings.Join(w[1:], "")}
 	case "configure":
 		_, initial := o["initial"]
-		return &Configure{QuotaBytes: parseNumber(o["quota"]), KeepRevisions: parseNumber(o["revisions"]), KeepMillis: parseNumber(o["age"]), Initial: initial}
+		return &Configure{
+			QuotaBytes:    parseNumber(o["quota"]),
+			KeepRevisions: parseNumber(o["revisions"]),
+			KeepMillis:    parseNumber(o["age"]),
+			Initial:       initial,
+		}
 	case "hash":
 		return &Hash{}
 	}
@@ -332,7 +372,8 @@ func formatReply(p Reply) string {
 	switch {
 	case p.Code != OK:
 		add(true, "%s: %s;", codes[p.Code], p.Message)
-		add(p.Session != 0, "held by session %d, token %d, since %d, labels %v, place %d;", p.Session, p.Token, p.Since, p.Labels, p.Position)
+		add(p.Session != 0, "held by session %d, token %d, since %d, labels %v, place %d;",
+			p.Session, p.Token, p.Since, p.Labels, p.Position)
 		add(p.Code == CapacityMismatch && p.Message == "", "capacity %d, requested %d;", p.Number, p.Limit)
 		for _, step := range p.Circle {
 			add(true, "%q (%s);", step.Name, step.Who())
@@ -434,7 +475,8 @@ func (s *scriptRunner) formatState() string {
 	}
 	s.m.Store().Visit(store.Query{Space: store.Elections, End: store.Everything}, func(rec store.Record) bool {
 		v, _ := s.m.ElectionOf(rec, 100)
-		fmt.Fprintf(&l, "election %s: revision %d, version %d, term %d, newest token %d", v.Name, v.Mod, rec.Version, v.Record.Term, v.Record.Token)
+		fmt.Fprintf(&l, "election %s: revision %d, version %d, term %d, newest token %d",
+			v.Name, v.Mod, rec.Version, v.Record.Term, v.Record.Token)
 		if x := v.Record.Leader; x != nil {
 			fmt.Fprintf(&l, ", led by session %d with %q", x.Claim.Session, x.Value)
 		}
@@ -449,7 +491,8 @@ func (s *scriptRunner) formatState() string {
 		}
 		l.WriteByte('\n')
 		for _, c := range v.Standing {
-			fmt.Fprintf(&l, "election %s: %d. claim %d of session %d waits, priority %d\n", v.Name, c.Position, c.ID.Sequence, c.ID.Session, c.Effective)
+			fmt.Fprintf(&l, "election %s: %d. claim %d of session %d waits, priority %d\n",
+				v.Name, c.Position, c.ID.Sequence, c.ID.Session, c.Effective)
 		}
 		return true
 	})

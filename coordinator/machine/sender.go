@@ -24,7 +24,8 @@ const MaxAddress = 64
 
 func (a *Asker) serialize(c record.Codec) record.Codec {
 	record.String(&c, &a.Identity, &a.Credential, &a.Address, &a.Node)
-	if len(a.Identity) > rights.MaxIdentity || len(a.Credential) > rights.MaxCredential || len(a.Address) > MaxAddress || len(a.Node) > 255 {
+	if len(a.Identity) > rights.MaxIdentity || len(a.Credential) > rights.MaxCredential ||
+		len(a.Address) > MaxAddress || len(a.Node) > 255 {
 		c.Fail("a name of the asker is too long")
 	}
 	return c
@@ -67,7 +68,8 @@ func eachOwnedSession(op Op, f func(sessions.ID)) {
 func eachOp(t *store.Txn, f func(*store.Op)) {
 	for _, ops := range [...][]store.Op{t.Success, t.Failure} {
 		for i := range ops {
-			if f(&ops[i]); ops[i].Txn != nil {
+			f(&ops[i])
+			if ops[i].Txn != nil {
 				eachOp(ops[i].Txn, f)
 			}
 		}

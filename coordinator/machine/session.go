@@ -60,7 +60,8 @@ func (o *OpenSession) serialize(c record.Codec) record.Codec {
 
 func (o *OpenSession) fields(c record.Codec) record.Codec {
 	if c.Field(record.NonceCreated, o.CreatedMillis != 0) {
-		if record.Uint(&c, &o.CreatedMillis); o.CreatedMillis == 0 {
+		record.Uint(&c, &o.CreatedMillis)
+		if o.CreatedMillis == 0 {
 			c.Fail("a creation time of 0 must be omitted")
 		}
 	}
@@ -189,7 +190,13 @@ func (o *EndSession) apply(m *Machine) Reply {
 	m.endSession(s, o.Why, o.Reason, m.operatorNote(o.Reason, o.By))
 	if o.Why == locks.Ended {
 		m.auditLog.add(AuditEvent{
-			Action: ActionEnd, Kind: rights.Sessions, Name: strconv.FormatUint(uint64(s.ID), 10), Owner: s.Owner(), Session: s.ID, Reason: o.Reason, By: o.By,
+			Action:  ActionEnd,
+			Kind:    rights.Sessions,
+			Name:    strconv.FormatUint(uint64(s.ID), 10),
+			Owner:   s.Owner(),
+			Session: s.ID,
+			Reason:  o.Reason,
+			By:      o.By,
 		})
 	}
 	return Reply{}

@@ -17,11 +17,23 @@ func newLargeSession(t *testing.T, each int) *entryApplier {
 		a.entry = a.h.Append(a.entry[:0])
 		for range min(500, each-i) {
 			name := fmt.Sprintf("lock/%06d", i)
-			a.entry = Command{Op: &Acquire{Request: Request{Session: 1, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i)}, Items: []locks.Item{{Name: locks.Name(name)}}}}.Append(a.entry)
+			a.entry = Command{
+				Op: &Acquire{
+					Request: Request{Session: 1, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i)},
+					Items:   []locks.Item{{Name: locks.Name(name)}},
+				},
+			}.Append(a.entry)
 			if i%100 == 0 {
-				a.entry = Command{Op: &Acquire{Request: Request{Session: 2, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i)}, Items: []locks.Item{{Name: locks.Name(name)}}}}.Append(a.entry)
+				a.entry = Command{
+					Op: &Acquire{
+						Request: Request{Session: 2, Sequence: sessions.Sequence(i + 1), Acked: sessions.Sequence(i)},
+						Items:   []locks.Item{{Name: locks.Name(name)}},
+					},
+				}.Append(a.entry)
 			}
-			a.entry = Command{Op: &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key/" + name, Session: 1}}}}}}.Append(a.entry)
+			a.entry = Command{
+				Op: &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key/" + name, Session: 1}}}}},
+			}.Append(a.entry)
 			i++
 		}
 		a.applyEntry(t)
@@ -62,7 +74,14 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 				// Another session's request and keep-alive go with the next piece.
 				a.h.Heard = []KeepAlive{{Session: 2, Number: uint64(entries + 1)}}
 				free := locks.Name(fmt.Sprint("free/", entries))
-				a.entry = Command{Origin: 1, Request: 1, Op: &Acquire{Request: Request{Session: 2, Sequence: sessions.Sequence(1_000_000 + entries), Acked: 999_999}, Items: []locks.Item{{Name: free}}}}.Append(a.h.Append(a.entry[:0]))
+				a.entry = Command{
+					Origin:  1,
+					Request: 1,
+					Op: &Acquire{
+						Request: Request{Session: 2, Sequence: sessions.Sequence(1_000_000 + entries), Acked: 999_999},
+						Items:   []locks.Item{{Name: free}},
+					},
+				}.Append(a.h.Append(a.entry[:0]))
 				out = a.applyEntry(t)
 				if c := out.Results[0].Reply.Claim; c == nil || !c.Granted {
 					t.Fatalf("entry %d: %+v", entries, out.Results[0])
@@ -70,7 +89,7 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 				granted += len(out.Events) - 1
 				longest = len(out.Changes) - 1
 			}
-			if x.whole && (entries != 0 || a.m.Store().Revision() != before+1) || !x.whole && entries < x.each/25 {
+			if (x.whole && (entries != 0 || a.m.Store().Revision() != before+1)) || (!x.whole && entries < x.each/25) {
 				t.Errorf("%d entries, %d revisions", entries, a.m.Store().Revision()-before)
 			}
 			if granted != x.each/100 || a.m.Locks().Locked() != granted+entries || a.m.Store().Len(store.Keys) != 0 {
@@ -88,9 +107,13 @@ func TestManyEndAtOnce(t *testing.T) {
 	const n = 3000
 	a := newEntryApplier(t, n+1)
 	a.h.Level = Newest
-	a.entry = Command{Op: &Acquire{Request: Request{Session: n + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}}}.Append(a.h.Append(a.entry[:0]))
+	a.entry = Command{
+		Op: &Acquire{Request: Request{Session: n + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}},
+	}.Append(a.h.Append(a.entry[:0]))
 	for id := range sessions.ID(n) {
-		a.entry = Command{Op: &Acquire{Request: Request{Session: id + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}, Wait: 1000}}.Append(a.entry)
+		a.entry = Command{
+			Op: &Acquire{Request: Request{Session: id + 1, Sequence: 1}, Items: []locks.Item{{Name: "held"}}, Wait: 1000},
+		}.Append(a.entry)
 	}
 	a.applyEntry(t)
 	for _, elapsed := range []sessions.Duration{2 * sessions.Second, MaxElapsed} {
@@ -136,7 +159,9 @@ func TestManySessionsEndInPieces(t *testing.T) {
 		a.entry = a.h.Append(a.entry[:0])
 		for i := range sessions.Sequence(each) {
 			name := locks.Name(fmt.Sprint("lock/", id, "/", i))
-			a.entry = Command{Op: &Acquire{Request: Request{Session: id + 1, Sequence: i + 1, Acked: i}, Items: []locks.Item{{Name: name}}}}.Append(a.entry)
+			a.entry = Command{
+				Op: &Acquire{Request: Request{Session: id + 1, Sequence: i + 1, Acked: i}, Items: []locks.Item{{Name: name}}},
+			}.Append(a.entry)
 		}
 		a.applyEntry(t)
 	}

@@ -87,7 +87,13 @@ func TestSnapshotBesideChanges(t *testing.T) {
 		second.readPieces(5 - read)
 		hear(3)
 		for id := sessions.ID(1); id <= n; id += 5 {
-			a.entry = Command{Op: &Acquire{Request: Request{Session: id, Sequence: 2, Acked: sessions.Sequence(id % 2)}, Items: []locks.Item{{Name: "a"}}, Wait: 1000}}.Append(a.entry)
+			a.entry = Command{
+				Op: &Acquire{
+					Request: Request{Session: id, Sequence: 2, Acked: sessions.Sequence(id % 2)},
+					Items:   []locks.Item{{Name: "a"}},
+					Wait:    1000,
+				},
+			}.Append(a.entry)
 		}
 		a.entry = Command{Op: &Hash{}}.Append(a.entry)
 		for id := sessions.ID(1); id <= n; id += 7 {
@@ -99,7 +105,8 @@ func TestSnapshotBesideChanges(t *testing.T) {
 		for i, w := range []*snapshotReader{first, second} {
 			w.readPieces(100)
 			if !w.done || !bytes.Equal(w.got, w.want) {
-				t.Errorf("%d pieces: walk %d has %d bytes and not the %d of the state that it was begun with", read, i+1, len(w.got), len(w.want))
+				t.Errorf("%d pieces: walk %d has %d bytes and not the %d of the state that it was begun with",
+					read, i+1, len(w.got), len(w.want))
 			}
 			if bytes.Equal(snapshotOf(a.m), w.want) {
 				t.Fatal("nothing has changed")

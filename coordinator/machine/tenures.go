@@ -69,7 +69,14 @@ func (t *PastTenure) append(b []byte) []byte {
 
 func readPastTenure(row string) (PastTenure, error) {
 	r := record.NewReader([]byte(row))
-	t := PastTenure{Tenure: locks.ReadTenure(r), Labels: sessions.ReadLabels(r), From: r.Uint(), To: r.Uint(), Since: r.Int(), Until: r.Int()}
+	t := PastTenure{
+		Tenure: locks.ReadTenure(r),
+		Labels: sessions.ReadLabels(r),
+		From:   r.Uint(),
+		To:     r.Uint(),
+		Since:  r.Int(),
+		Until:  r.Int(),
+	}
 	if r.Len() > 0 {
 		t.Identity = r.Identity()
 	}
@@ -207,7 +214,7 @@ func (t *tenureArchive) isSuperseded(e *store.Event) bool {
 func (t *tenureArchive) lockHasValue(rec store.Record) bool {
 	r := &t.scanner.current
 	t.rowBuf = append(t.rowBuf[:0], rec.Value...)
-	return r.Read(t.rowBuf) == nil && (r.Last.Value != "" || len(r.Holders) == 1 && r.Holders[0].Value != "")
+	return r.Read(t.rowBuf) == nil && (r.Last.Value != "" || (len(r.Holders) == 1 && r.Holders[0].Value != ""))
 }
 
 // archiveTenures appends tenures to a lock's row, and evicts older tenures that exceed the limits.
@@ -267,7 +274,7 @@ func (t *tenureArchive) evictTenures(checkAge bool) {
 			first = key
 			return false
 		})
-		if first == "" || !many && !t.isTooOld(binary.BigEndian.Uint64([]byte(first))) {
+		if first == "" || (!many && !t.isTooOld(binary.BigEndian.Uint64([]byte(first)))) {
 			return
 		}
 		name := first[8:]
@@ -287,7 +294,8 @@ func (t *tenureArchive) isTooOld(hour uint64) bool {
 func (t *tenureArchive) recountTenures() (k tenureTotals, err error) {
 	t.store.Rows(tableTenure, nil, func(name, row string) bool {
 		var l tenureList
-		if l, err = readTenureList(row); err != nil {
+		l, err = readTenureList(row)
+		if err != nil {
 			return false
 		}
 		k.adjust(name, l.count, len(row), 1)

@@ -60,7 +60,8 @@ func (x *tenureRecorder) acquireLock(how locks.Item) PastTenure {
 // endTenure ends a tenure. A broken tenure gets a note.
 func (x *tenureRecorder) endTenure(n locks.Name, p PastTenure, broken bool) {
 	x.t.Helper()
-	if p.Ended = locks.Released; broken {
+	p.Ended = locks.Released
+	if broken {
 		p.Ended, p.Note = locks.Broken, &locks.Note{Reason: "it is late", By: "ann"}
 		p.To = x.applyOp(&Break{Name: n, Token: p.Token, Reason: p.Note.Reason, By: p.Note.By}).Revision
 	} else {
@@ -175,9 +176,11 @@ func TestTenuresAreBounded(t *testing.T) {
 
 	old := newTenureRecorder(t, Limits{})
 	run(old, 400)
-	cost.AtMost(t, "bytes of a tenure whose history is gone", float64(old.m.tenureArchive.totals.bytes)/float64(old.m.tenureArchive.totals.tenures), bytesOfTenure)
+	cost.AtMost(t, "bytes of a tenure whose history is gone",
+		float64(old.m.tenureArchive.totals.bytes)/float64(old.m.tenureArchive.totals.tenures), bytesOfTenure)
 	old.h.Millis += (maxTenureAgeHours + 1) * 3_600_000
-	if run(old, 1); len(old.m.Tenures(name(1))) != 0 || len(old.m.Tenures(name(0))) != 1 {
+	run(old, 1)
+	if len(old.m.Tenures(name(1))) != 0 || len(old.m.Tenures(name(0))) != 1 {
 		t.Error("a tenure is shown after 30 days, or a new one is not")
 	}
 	for range 100 {
@@ -206,7 +209,8 @@ func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 	}
 	last := x.applyOp(&EndSession{Session: 2, Why: locks.Closed}).Revision
 	for _, n := range names {
-		if x.held[n] = x.m.Tenures(n); len(x.held[n]) != 1 || x.held[n][0].From == 0 {
+		x.held[n] = x.m.Tenures(n)
+		if len(x.held[n]) != 1 || x.held[n][0].From == 0 {
 			t.Fatalf("lock %q had the tenures %+v", n, x.held[n])
 		}
 	}
@@ -214,7 +218,8 @@ func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 	for left := -1; left != 0; {
 		x.applyOp(&Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key"}}}}})
 		was := left
-		if left = len(x.m.Store().ChangesAt(last)); was > left {
+		left = len(x.m.Store().ChangesAt(last))
+		if was > left {
 			parts++
 		}
 		if parts%5 == 2 {

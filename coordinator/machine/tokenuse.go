@@ -59,7 +59,8 @@ func (o *Used) check() error {
 func (o *Used) apply(m *Machine) Reply {
 	now := HourOf(m.wallMillis)
 	for _, x := range o.Tokens {
-		if m.rights.Credential(x.ID) == nil || m.LastUse(x.ID).Millis == now { // the token was revoked, or another node has reported this hour
+		// The token was revoked, or another node has reported this hour.
+		if m.rights.Credential(x.ID) == nil || m.LastUse(x.ID).Millis == now {
 			continue
 		}
 		m.rowBuf = (&Use{now, x.Address}).serialize(record.Encoder(m.rowBuf[:0])).Encoded()
@@ -96,7 +97,8 @@ func readUse(row string) (u Use, err error) {
 // checkTokenUses verifies that every row of token use can be decoded and refers to an existing access token.
 func (a *authState) checkTokenUses() (err error) {
 	a.store.Rows(tableTokenUse, nil, func(id, row string) bool {
-		if _, err = readUse(row); err == nil && a.rights.Credential(id) == nil {
+		_, err = readUse(row)
+		if err == nil && a.rights.Credential(id) == nil {
 			err = fmt.Errorf("the use of access token %q, which is gone", id)
 		}
 		return err == nil

@@ -30,7 +30,14 @@ type Txn struct {
 
 // WithoutRanges returns a copy of the transaction without its range reads. The copy still counts as the same request.
 func (o *Txn) WithoutRanges() *Txn {
-	return &Txn{Request: o.Request, Txn: o.Txn.WithoutRanges(), Renewals: o.Renewals, Unlocks: o.Unlocks, JobAudit: o.JobAudit, Digest: o.originalDigest()}
+	return &Txn{
+		Request:  o.Request,
+		Txn:      o.Txn.WithoutRanges(),
+		Renewals: o.Renewals,
+		Unlocks:  o.Unlocks,
+		JobAudit: o.JobAudit,
+		Digest:   o.originalDigest(),
+	}
 }
 
 // WithScanLimit returns a copy of the transaction that may scan at most maxRecords records. If it would scan more when it is applied,
@@ -53,7 +60,8 @@ func (o *Txn) originalDigest() uint32 {
 func (o *Txn) fields(c record.Codec) record.Codec {
 	if c.Field(record.TxnMost, o.Txn.Most != 0) {
 		maxRecords := uint64(o.Txn.Most)
-		if record.Uint(&c, &maxRecords); c.Decoding() {
+		record.Uint(&c, &maxRecords)
+		if c.Decoding() {
 			o.Txn.Most = int(min(maxRecords, store.MaxVisited))
 		}
 	}
@@ -220,7 +228,7 @@ func TxnErrorReply(err error) Reply {
 func containsPut(lists ...[]store.Op) bool {
 	for _, ops := range lists {
 		for _, op := range ops {
-			if op.Put != nil || op.Txn != nil && containsPut(op.Txn.Success, op.Txn.Failure) {
+			if op.Put != nil || (op.Txn != nil && containsPut(op.Txn.Success, op.Txn.Failure)) {
 				return true
 			}
 		}
@@ -232,7 +240,7 @@ func containsPut(lists ...[]store.Op) bool {
 func containsRangeDelete(lists ...[]store.Op) bool {
 	for _, ops := range lists {
 		for _, op := range ops {
-			if op.Delete != nil && op.Delete.End != "" || op.Txn != nil && containsRangeDelete(op.Txn.Success, op.Txn.Failure) {
+			if (op.Delete != nil && op.Delete.End != "") || (op.Txn != nil && containsRangeDelete(op.Txn.Success, op.Txn.Failure)) {
 				return true
 			}
 		}
@@ -249,7 +257,8 @@ type txnCodec struct {
 // codeCount encodes or decodes the length of a list of comparisons or operations.
 func (b *txnCodec) codeCount(c *record.Codec, n int) int {
 	n = c.Count(n)
-	if b.opCount += n; c.Decoding() && b.opCount > b.Ops {
+	b.opCount += n
+	if c.Decoding() && b.opCount > b.Ops {
 		c.Fail("more than %d compares and operations", b.Ops)
 		return 0
 	}
@@ -277,7 +286,8 @@ func (b *txnCodec) serialize(c *record.Codec, t *store.Txn, depth int) {
 
 func (b *txnCodec) codeOp(c *record.Codec, op *store.Op, depth int) {
 	kind := kindOfOp(op)
-	switch record.Byte(c, &kind); kind {
+	record.Byte(c, &kind)
+	switch kind {
 	case opRange:
 		q := record.Pointer(c, &op.Range)
 		record.Byte(c, &q.Space)

@@ -30,7 +30,7 @@ func readCounters(r *record.Reader, t *store.Txn) {
 			puts = append(puts, op.Put)
 		}
 	})
-	for first := true; first || r.Len() > 0 && r.Err() == nil; first = false {
+	for first := true; first || (r.Len() > 0 && r.Err() == nil); first = false {
 		skipped, counter, numbered := r.Uint(), r.String(), r.Bool()
 		if skipped >= uint64(len(puts)) || counter == "" {
 			r.Fail("a counter without a put, or without a name")

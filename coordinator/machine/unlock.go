@@ -81,7 +81,8 @@ func (m *Machine) selectGrants(list []Unlock) (selected []selectedGrant, p Reply
 	visited, seen := 0, map[*locks.Claim]bool{}
 	for _, u := range list {
 		m.store.Visit(store.Query{Space: store.Locks, Key: u.Name, End: u.End}, func(r store.Record) bool {
-			if visited++; visited > store.MaxVisited {
+			visited++
+			if visited > store.MaxVisited {
 				p = Reply{Code: LimitReached, Number: uint64(visited), Limit: store.MaxVisited}
 				return false
 			}
@@ -136,7 +137,8 @@ func (m *Machine) runWithUnlocks(t store.Txn, selected []selectedGrant) (result 
 	}
 	note := m.operatorNote(unlockReason, "")
 	m.inRevision(func(at locks.Step) {
-		if result, err = m.tx.Txn(t); err != nil || !result.Succeeded {
+		result, err = m.tx.Txn(t)
+		if err != nil || !result.Succeeded {
 			selected = nil
 		}
 		for _, g := range selected { // neither call can fail: each grant is current, and ends once

@@ -29,7 +29,10 @@ func TestUnlocks(t *testing.T) {
 	acquire("a/shared", "consul", locks.Shared)
 	acquire("b", "consul", locks.Exclusive)
 	op := &Txn{
-		Txn:     store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}, Compares: []store.Compare{{Target: store.TargetMod, Key: "k", Number: 1}}},
+		Txn: store.Txn{
+			Success:  []store.Op{{Put: &store.PutOp{Key: "k"}}},
+			Compares: []store.Compare{{Target: store.TargetMod, Key: "k", Number: 1}},
+		},
 		Unlocks: []Unlock{{Name: "a/", End: "a0", Client: "consul"}, {Name: "a/1", Client: "consul"}},
 	}
 	before := m.Store().Revision()

@@ -42,7 +42,8 @@ func (u *usedNonces) checkUnused(nonce sessions.Nonce, createdMillis uint64) err
 		return errors.New("the session that this request opened has ended: open a new session")
 	}
 	if createdMillis <= u.droppedMillis || u.isExpired(createdMillis) || createdMillis > uint64(u.wallMillis)+maxNonceSkewMillis {
-		return fmt.Errorf("created_unix_ms: %d is too far from the cluster's time %d: open the session without this field and without a claim",
+		return fmt.Errorf(
+			"created_unix_ms: %d is too far from the cluster's time %d: open the session without this field and without a claim",
 			createdMillis, u.wallMillis)
 	}
 	return nil
@@ -55,7 +56,8 @@ func (u *usedNonces) isExpired(createdMillis uint64) bool {
 // add remembers a nonce that has no row yet.
 func (u *usedNonces) add(nonce sessions.Nonce, createdMillis uint64) {
 	u.tx.Set(tableUsedNonce, nonceKey(nonce, createdMillis), nil)
-	if u.count++; u.count > u.limits.Nonces {
+	u.count++
+	if u.count > u.limits.Nonces {
 		u.drop(u.oldest())
 	}
 }
@@ -126,5 +128,6 @@ func (u *usedNonces) check() error {
 	if err := stored.rebuild(); err != nil || stored == *u {
 		return err
 	}
-	return fmt.Errorf("the rows have %d used nonces after time %d, but %d after time %d are counted", stored.count, stored.droppedMillis, u.count, u.droppedMillis)
+	return fmt.Errorf("the rows have %d used nonces after time %d, but %d after time %d are counted",
+		stored.count, stored.droppedMillis, u.count, u.droppedMillis)
 }

@@ -52,7 +52,8 @@ func (m *Machine) Shares() store.Shares {
 // Check verifies the invariants of the whole state.
 func (m *Machine) Check() error {
 	for _, check := range []func() error{
-		m.sessions.Check, m.endingSessions.check, m.tenureArchive.check, m.quotaUsage.check, m.auditLog.check, m.authState.checkTokenUses, m.directoryState.check,
+		m.sessions.Check, m.endingSessions.check, m.tenureArchive.check, m.quotaUsage.check, m.auditLog.check,
+		m.authState.checkTokenUses, m.directoryState.check,
 		m.usedNonces.check,
 		func() error { return m.locks.Check(m.Done(), m.Owns) },
 		func() error { return m.elections.Check(m.now, m.Owns) },

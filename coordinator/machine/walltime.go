@@ -34,7 +34,8 @@ func (w *wallTime) advanceWallTime(h *Header, revision uint64) (back bool) {
 	if h.Corrects {
 		back = h.Millis < w.wallMillis
 		if by := h.Millis - w.wallMillis - int64(h.Elapsed/sessions.Millisecond); w.wallMillis != 0 && max(by, -by) >= minCorrectionMillis {
-			w.corrections = append(w.corrections[max(0, len(w.corrections)+1-maxClockCorrections):], clockCorrection{revision, w.correctionMillis})
+			w.corrections = append(w.corrections[max(0, len(w.corrections)+1-maxClockCorrections):],
+				clockCorrection{revision, w.correctionMillis})
 			w.correctionMillis += by
 		}
 		w.wallMillis = h.Millis

@@ -64,7 +64,10 @@ func (h *restoreHistory) simulateWork() {
 				open.Nonce[i] = byte(h.rng.Uint32())
 			}
 			id := applyAt(h.t, m, h.millis, open).Session
-			applyAt(h.t, m, h.millis, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: []locks.Item{{Name: locks.Name(fmt.Sprint(id))}}})
+			applyAt(h.t, m, h.millis, &Acquire{
+				Request: Request{Session: id, Sequence: 1},
+				Items:   []locks.Item{{Name: locks.Name(fmt.Sprint(id))}},
+			})
 		}
 		h.highest = max(h.highest, m.highestCounter())
 		if len(h.backups) == 0 || h.rng.IntN(2) == 0 {
@@ -88,7 +91,9 @@ func (h *restoreHistory) checkNoError(err error) {
 // restoreAsReleased restores the cluster as versions up to 1.0.0 do.
 func (h *restoreHistory) restoreAsReleased() {
 	h.m = h.anyBackup()
-	h.checkNoError(h.m.renewWith(Renewal{Life: 1, Millis: h.millis}, func(n uint64) uint64 { return max(n+restoreCounterGap, level4Watermark(h.millis)) }))
+	h.checkNoError(h.m.renewWith(Renewal{Life: 1, Millis: h.millis}, func(n uint64) uint64 {
+		return max(n+restoreCounterGap, level4Watermark(h.millis))
+	}))
 }
 
 // restoreCluster restores a backup of the default cell that lists the other cell, with any backup as the state of that cell.
@@ -96,7 +101,8 @@ func (h *restoreHistory) restoreCluster(m *Machine) {
 	row := m.Directory().Named("c")
 	h.m, h.cell = m, h.anyBackup()
 	h.checkNoError(m.Renew(Renewal{Life: 1, Millis: h.millis}))
-	rows, err := m.RestoreCells(someNodes[0], []SavedCell{{Row: row, Backup: 7, Level: h.cell.Level(), Above: h.cell.MinCounterAfterRestore(h.millis)}})
+	rows, err := m.RestoreCells(someNodes[0],
+		[]SavedCell{{Row: row, Backup: 7, Level: h.cell.Level(), Above: h.cell.MinCounterAfterRestore(h.millis)}})
 	h.checkNoError(err)
 	h.checkNoError(saveState(m).loadMachine(h.t).Check())
 	h.checkNoError(h.cell.InitFromBackup(rows[0]))
@@ -171,13 +177,17 @@ func TestRestoreWithWrongClock(t *testing.T) {
 		above          uint64
 		risesWithClock bool
 	}{
-		"always in 1970":           {earlier: Renewal{Millis: hour}, millis: 2 * hour},
-		"backup from 1970":         {earlier: Renewal{Millis: hour}, millis: year2027, risesWithClock: true},
-		"restore in 1970":          {earlier: Renewal{Millis: year2027}, millis: hour, above: 1},
-		"behind the backup":        {earlier: Renewal{Millis: year2027}, millis: year2027 - 30_000},
-		"backup from the future":   {earlier: Renewal{Millis: year2027 + 50*year}, millis: year2027, above: 1},
-		"moved ahead":              {earlier: Renewal{Millis: year2027, Above: 1 << 50}, millis: year2027 + hour, risesWithClock: true},
-		"moved ahead to the limit": {earlier: Renewal{Millis: year2027, Above: MaxAbove}, millis: year2027 + 200*year, risesWithClock: true},
+		"always in 1970":         {earlier: Renewal{Millis: hour}, millis: 2 * hour},
+		"backup from 1970":       {earlier: Renewal{Millis: hour}, millis: year2027, risesWithClock: true},
+		"restore in 1970":        {earlier: Renewal{Millis: year2027}, millis: hour, above: 1},
+		"behind the backup":      {earlier: Renewal{Millis: year2027}, millis: year2027 - 30_000},
+		"backup from the future": {earlier: Renewal{Millis: year2027 + 50*year}, millis: year2027, above: 1},
+		"moved ahead":            {earlier: Renewal{Millis: year2027, Above: 1 << 50}, millis: year2027 + hour, risesWithClock: true},
+		"moved ahead to the limit": {
+			earlier:        Renewal{Millis: year2027, Above: MaxAbove},
+			millis:         year2027 + 200*year,
+			risesWithClock: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			lost := newMachine(t)

@@ -29,7 +29,7 @@ func (s Switch) String() string {
 // Version 1.0 always listed them, and clients may rely on that. So the setting is on in a cell that was configured below
 // level 5, and the entry that raises the level stores it: see [Header]. It is off in a new cell.
 func (m *cellMeta) ZooKeeperAddresses() Switch {
-	if m.zooKeeperAddresses == SwitchOn || m.level < 5 && m.Configured() {
+	if m.zooKeeperAddresses == SwitchOn || (m.level < 5 && m.Configured()) {
 		return SwitchOn
 	}
 	return SwitchOff

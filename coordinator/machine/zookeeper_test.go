@@ -31,7 +31,8 @@ func TestZooKeeperAddresses(t *testing.T) {
 				t.Fatal(err)
 			}
 			r.m.Commit()
-			if r.reloadSnapshot(t); r.m.ZooKeeperAddresses() != s.want {
+			r.reloadSnapshot(t)
+			if r.m.ZooKeeperAddresses() != s.want {
 				t.Errorf("%s cell, entry %d: the setting is %v, want %v", name, i+1, r.m.ZooKeeperAddresses(), s.want)
 			}
 		}

@@ -50,7 +50,12 @@ var readAssets = sync.OnceValue(func() map[string]asset {
 		zip, _ := gzip.NewWriterLevel(&small, gzip.BestCompression) // the level is a constant
 		_, _ = zip.Write(b)                                         // writing to memory cannot fail
 		_ = zip.Close()
-		all[path.Base(name)] = asset{contentType: contentTypes[path.Ext(name)], etag: fmt.Sprintf(`"%x"`, sha256.Sum256(b)), plain: b, gzipped: small.Bytes()}
+		all[path.Base(name)] = asset{
+			contentType: contentTypes[path.Ext(name)],
+			etag:        fmt.Sprintf(`"%x"`, sha256.Sum256(b)),
+			plain:       b,
+			gzipped:     small.Bytes(),
+		}
 	}
 	return all
 })
@@ -59,7 +64,7 @@ var readAssets = sync.OnceValue(func() map[string]asset {
 func isLoopback(hostport string) bool {
 	host := (&url.URL{Host: hostport}).Hostname()
 	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
+	return host == "localhost" || (err == nil && ip.IsLoopback())
 }
 
 // assetHandler serves index.html at the root, and all static files under /page/.

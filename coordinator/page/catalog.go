@@ -79,7 +79,8 @@ func (l *collection) reset() {
 
 // markDirty schedules an object to be reread.
 func (l *collection) markDirty(name string) {
-	if l.dirty[name] = struct{}{}; len(l.dirty) > maxDirtyEntries {
+	l.dirty[name] = struct{}{}
+	if len(l.dirty) > maxDirtyEntries {
 		l.reset()
 	}
 }
@@ -115,7 +116,8 @@ func (l *collection) refreshUntil(until time.Time, sweep bool) bool {
 	}
 	for name := range l.dirty {
 		delete(l.dirty, name)
-		if l.refresh(name, true); late() {
+		l.refresh(name, true)
+		if late() {
 			return false
 		}
 	}
@@ -145,7 +147,8 @@ func (c *catalog) refreshStep() bool {
 	if sweep {
 		c.lastSessionSweep = time.Now()
 	}
-	return c.elections.refreshUntil(until, false) && c.locks.refreshUntil(until, false) && c.sessions.refreshUntil(until, sweep) && c.keyLocks.refreshUntil(until, false)
+	return c.elections.refreshUntil(until, false) && c.locks.refreshUntil(until, false) &&
+		c.sessions.refreshUntil(until, sweep) && c.keyLocks.refreshUntil(until, false)
 }
 
 // wallMillis converts cluster time to Unix milliseconds.
@@ -196,7 +199,8 @@ func (c *catalog) readElection(name string) (e Entry, text func() string, ok boo
 		if l := v.Record.Leader; l != nil {
 			t.addLabels(l.Labels)
 		}
-		if v, ok = c.m.Election(v.Name, maxSearchedClaims); ok {
+		v, ok = c.m.Election(v.Name, maxSearchedClaims)
+		if ok {
 			for _, s := range v.Standing {
 				t.addLabels(s.Labels)
 			}
@@ -253,7 +257,8 @@ func (c *catalog) walkSessions(from string, f func(name, next string) bool) {
 		some := c.m.SessionsAfter(last, 256)
 		for _, s := range some {
 			name := SessionName(s.ID)
-			if last = s.ID; !f(name, name) {
+			last = s.ID
+			if !f(name, name) {
 				return
 			}
 		}

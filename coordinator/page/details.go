@@ -56,7 +56,8 @@ func (p *Page) addLock(f *frame, t *tab) {
 	}
 	place := 0
 	l.Waiters(func(w *locks.Claim, _ locks.Item) bool {
-		if place++; place > queue.firstRow {
+		place++
+		if place > queue.firstRow {
 			r := c.waiterRow(w)
 			r.Identity = c.sessionOwner(t, w)
 			queue.add(claimKey(w), r)

@@ -49,7 +49,8 @@ func TestSessionAndElectionPages(t *testing.T) {
 	for _, r := range p.tables["claims"].rows {
 		claims = append(claims, r.(claimRow).Verb+" "+r.(claimRow).Name)
 	}
-	if f := p.objects["session"].(sessionDetails); !f.Found || f.Identity != "team-a/ci" || !slices.Equal(claims, []string{"waits for deploy", "leads primary"}) {
+	f := p.objects["session"].(sessionDetails)
+	if !f.Found || f.Identity != "team-a/ci" || !slices.Equal(claims, []string{"waits for deploy", "leads primary"}) {
 		t.Errorf("session 1 is %+v, and %q", f, claims)
 	}
 	for _, name := range []string{"2", "99"} {
@@ -59,7 +60,8 @@ func TestSessionAndElectionPages(t *testing.T) {
 		}
 	}
 	p = s.nextFrame(Request{View: "election", Name: "primary"})
-	if f, queue := p.objects["election"].(electionDetails), p.tables["queue"]; !f.Found || f.Value != "a" || !slices.Equal(queue.keys, []string{"2/2"}) {
+	if f, queue := p.objects["election"].(electionDetails), p.tables["queue"]; !f.Found || f.Value != "a" ||
+		!slices.Equal(queue.keys, []string{"2/2"}) {
 		t.Errorf("the election is %+v, with candidates %q", f, queue.keys)
 	}
 	if f := s.nextFrame(Request{View: "election", Name: "none"}).objects["election"].(electionDetails); f.Found || f.Name != "none" {
@@ -74,9 +76,11 @@ func TestRightsOfDetails(t *testing.T) {
 	s.part = &Part{Version: 1, Locks: none, Elections: none, Sessions: none}
 	s.hidden.Store("sessions")
 	for _, view := range []string{"lock", "election", "session"} {
-		r, w := httptest.NewRequest(http.MethodPost, "/page/stream", strings.NewReader(`{"name":"1","view":"`+view+`"}`)), httptest.NewRecorder()
+		r := httptest.NewRequest(http.MethodPost, "/page/stream", strings.NewReader(`{"name":"1","view":"`+view+`"}`))
+		w := httptest.NewRecorder()
 		r.Header.Set("Authorization", "Bearer x")
-		if s.serveStream(w, r); w.Code != http.StatusForbidden {
+		s.serveStream(w, r)
+		if w.Code != http.StatusForbidden {
 			t.Errorf("view %s: status %d", view, w.Code)
 		}
 	}
@@ -93,7 +97,8 @@ func TestRecent(t *testing.T) {
 	if !slices.Equal(recent.keys, []string{"b/second", "a/first"}) {
 		t.Fatalf("held last: %q", recent.keys)
 	}
-	if broken, released := recent.rows[0].(recentRow), recent.rows[1].(recentRow); broken.Ended != "broken" || released.Until-released.Since != 60_000 {
+	broken, released := recent.rows[0].(recentRow), recent.rows[1].(recentRow)
+	if broken.Ended != "broken" || released.Until-released.Since != 60_000 {
 		t.Errorf("%+v", recent.rows)
 	}
 	under := Among{Has: func(name string) bool { return strings.HasPrefix(name, "a/") }}

@@ -76,7 +76,8 @@ func (s *clientState) diff(p *frame) (e event, changed bool, err error) {
 		if err != nil {
 			return e, false, fmt.Errorf("cannot encode %s: %w", name, err)
 		}
-		if s.tables[name] = next; changes != nil {
+		s.tables[name] = next
+		if changes != nil {
 			e.Tables[name] = changes
 		}
 	}
@@ -96,7 +97,8 @@ func (s *sentTable) diff(t *table) (*sentTable, *tableEvent, error) {
 		if err != nil {
 			return nil, nil, err
 		}
-		if next.rows[key] = string(text); s.rows[key] != string(text) {
+		next.rows[key] = string(text)
+		if s.rows[key] != string(text) {
 			e.Rows[key] = text
 		}
 	}

@@ -33,7 +33,11 @@ func TestRowsShowWhenAHandleExpires(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(&machine.OpenSession{Nonce: sessions.Nonce{3}, TTL: 500}, &machine.OpenSession{Nonce: sessions.Nonce{4}, TTL: 500})
 	s.applyOps(acquireOp(3, 1, "deploy"), acquireOp(4, 1, "backup"),
-		&machine.RenewHandle{Handle: machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}}, TTLMillis: 60_000, Detach: true})
+		&machine.RenewHandle{
+			Handle:    machine.Handle{Name: "deploy", Token: 1, Session: 3, Nonce: sessions.Nonce{3}},
+			TTLMillis: 60_000,
+			Detach:    true,
+		})
 	c := s.ensureCatalog()
 	for name, want := range map[locks.Name]int64{"deploy": c.wallMillis(c.m.Now()) + 60_000, "backup": 0} {
 		row, _ := c.lockRow(string(name))

@@ -61,13 +61,16 @@ func (c *catalog) recentlyHeldLocks(t *tab, limit int) *table {
 	for rev := s.Revision(); rev > s.Compacted() && s.Revision()-rev < recentRevisions && len(seen) < limit; rev-- {
 		for _, e := range s.ChangesAt(rev) {
 			name, part := e.Record.Key, t.request.visiblePart
-			if e.Space != store.Locks || seen[name] || len(seen) == limit || c.m.Locks().Get(locks.Name(name)) != nil || part != nil && !part.Locks.Has(name) {
+			if e.Space != store.Locks || seen[name] || len(seen) == limit || c.m.Locks().Get(locks.Name(name)) != nil ||
+				(part != nil && !part.Locks.Has(name)) {
 				continue
 			}
 			seen[name] = true
 			if past := c.m.Tenures(locks.Name(name)); len(past) > 0 {
 				last := past[len(past)-1]
-				found.add(name, recentRow{name, briefLabels(last.Labels), jsonID(last.Session), last.Since, last.Until, last.Ended.String()})
+				found.add(name, recentRow{
+					name, briefLabels(last.Labels), jsonID(last.Session), last.Since, last.Until, last.Ended.String(),
+				})
 			}
 		}
 	}

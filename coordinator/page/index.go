@@ -40,7 +40,8 @@ func (o Order) less(a, b *Entry) bool {
 	case BySince:
 		c = compareTimes(a.Since, b.Since)
 	case ByWaiting:
-		if c = cmp.Compare(b.Waiting, a.Waiting); c == 0 {
+		c = cmp.Compare(b.Waiting, a.Waiting)
+		if c == 0 {
 			c = compareTimes(a.First, b.First)
 		}
 		if c == 0 {
@@ -129,7 +130,8 @@ func newEntryTree(less func(a, b *Entry) bool) entryTree {
 // List returns the list for a key, and sets made if it had to create the list. The caller must then pass every object to UpdateSortKey,
 // and call Complete.
 func (r *sortedIndex) List(k Key) (l *List, made bool) {
-	if l = r.lists[k]; l != nil {
+	l = r.lists[k]
+	if l != nil {
 		return l, false
 	}
 	l = &List{partial: true, searchTerms: k.searchTerms(), nameFilter: k.Among, tree: newEntryTree(k.Order.less)}

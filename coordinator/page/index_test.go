@@ -86,7 +86,11 @@ func TestAnyChanges(t *testing.T) {
 				}
 				r.Complete()
 			default:
-				things[name] = Entry{Name: name, Since: rapid.Int64Range(0, 3).Draw(t, "since"), Waiting: rapid.IntRange(0, 2).Draw(t, "waiting")}
+				things[name] = Entry{
+					Name:    name,
+					Since:   rapid.Int64Range(0, 3).Draw(t, "since"),
+					Waiting: rapid.IntRange(0, 2).Draw(t, "waiting"),
+				}
 				texts[name] = rapid.SampledFrom([]string{"", "a", "b", "ab team=x", "b team=xy"}).Draw(t, "text")
 				offer(name)
 			}

@@ -17,10 +17,17 @@ import (
 // TestJobWarnings checks that warnings name failed jobs, are limited in number, and neither name nor count hidden jobs.
 func TestJobWarnings(t *testing.T) {
 	s := newPageHarness(t)
-	s.cfg.Jobs = jobindex.New(jobindex.Config{Do: s.cfg.Do, Machine: s.cfg.Machine, Clock: func() (int64, int64) { return time.Now().UnixMilli(), 0 }})
+	s.cfg.Jobs = jobindex.New(jobindex.Config{
+		Do:      s.cfg.Do,
+		Machine: s.cfg.Machine,
+		Clock:   func() (int64, int64) { return time.Now().UnixMilli(), 0 },
+	})
 	put := func(job string, exit int) {
-		value := fmt.Sprintf(`{"every_ms":86400000,"at_ms":0,"runs":[{"end":%q,"host":"h1","exit":%d}]}`, time.Now().Format(time.RFC3339), exit)
-		s.applyOpsAt(time.Now(), &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "once/" + job, Value: []byte(value)}}}}})
+		value := fmt.Sprintf(`{"every_ms":86400000,"at_ms":0,"runs":[{"end":%q,"host":"h1","exit":%d}]}`,
+			time.Now().Format(time.RFC3339), exit)
+		s.applyOpsAt(time.Now(), &machine.Txn{
+			Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "once/" + job, Value: []byte(value)}}}},
+		})
 	}
 	jobTexts := func(part *Part) (texts []string) {
 		for _, w := range s.Look(t.Context(), part) {
@@ -38,7 +45,12 @@ func TestJobWarnings(t *testing.T) {
 		t.Errorf("an unrestricted viewer sees %q", texts)
 	}
 	nothing := Among{Has: func(string) bool { return false }}
-	teamB := &Part{Locks: nothing, Elections: nothing, Sessions: nothing, MaySeeJob: func(name string) bool { return strings.HasPrefix(name, "team-b/") }}
+	teamB := &Part{
+		Locks:     nothing,
+		Elections: nothing,
+		Sessions:  nothing,
+		MaySeeJob: func(name string) bool { return strings.HasPrefix(name, "team-b/") },
+	}
 	const want = "job team-b/backup failed with exit code 3 (last run on h1): see conch once status team-b/backup"
 	if texts := jobTexts(teamB); len(texts) != 1 || texts[0] != want {
 		t.Errorf("team-b sees %q", texts)

@@ -67,7 +67,8 @@ func (h *keyHistory) scanStep(s *store.Store) (complete bool) {
 			h.add(newVersionRow(e.Record, e.Millis, e.Deleted))
 		}
 	}
-	if h.next = next; next <= s.Revision() {
+	h.next = next
+	if next <= s.Revision() {
 		return false
 	}
 	current, _ := s.Get(store.Keys, h.key)

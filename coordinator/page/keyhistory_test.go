@@ -96,7 +96,8 @@ func TestKeyRequest(t *testing.T) {
 		return readRequest(strings.NewReader(fmt.Sprintf(`{"view":"key","key":%q,"before":"7"}`, encoded)))
 	}
 	longest := strings.Repeat("\xff", store.MaxKey)
-	if q, err := read(base64.StdEncoding.EncodeToString([]byte(longest))); err != nil || q.authorizedView() != KeyViewPrefix+longest || q.history.beforeRevision != 7 {
+	q, err := read(base64.StdEncoding.EncodeToString([]byte(longest)))
+	if err != nil || q.authorizedView() != KeyViewPrefix+longest || q.history.beforeRevision != 7 {
 		t.Errorf("the longest key: %v", err)
 	}
 	for _, encoded := range []string{"", "not base64", base64.StdEncoding.EncodeToString([]byte(longest + "x"))} {

@@ -53,7 +53,8 @@ func (p *Page) Changed(events []store.Event) {
 
 // lockNameOfKey returns the name of the key lock whose queue contains a session's key. ok is false for other keys.
 func lockNameOfKey(key string, id sessions.ID) (name string, ok bool) {
-	if name, ok = locks.ParseZnodeLockKey(key); ok {
+	name, ok = locks.ParseZnodeLockKey(key)
+	if ok {
 		return name, true
 	}
 	return locks.ParseEtcdLockKey(key, id)
@@ -65,7 +66,8 @@ func (c *catalog) keyLockRow(name string) (r keyLockRow, ok bool) {
 	var nodes locks.NodeQueue
 	keys := 0
 	c.m.Store().Visit(store.Query{Space: store.Keys, Key: name + "/", End: store.PrefixEnd(name + "/")}, func(rec store.Record) bool {
-		if keys++; keys == 1 || rec.Create < first.Create {
+		keys++
+		if keys == 1 || rec.Create < first.Create {
 			first = rec
 		}
 		if nodes.Add(rec.Key, rec.Session) {
@@ -78,7 +80,12 @@ func (c *catalog) keyLockRow(name string) (r keyLockRow, ok bool) {
 		return r, true
 	}
 	if waiting, ok := nodes.Waiting(); ok && strings.HasSuffix(name, "/") {
-		return keyLockRow{Name: name, Session: jsonID(firstNode.Session), Value: valueText(locks.NodeData(firstNode.Value)), Waiting: waiting}, true
+		return keyLockRow{
+			Name:    name,
+			Session: jsonID(firstNode.Session),
+			Value:   valueText(locks.NodeData(firstNode.Value)),
+			Waiting: waiting,
+		}, true
 	}
 	r.Session, r.Value = jsonID(first.Session), valueText(first.Value)
 	return r, keys > 0 && first.Key == locks.EtcdLockKey(name, sessions.ID(first.Session))

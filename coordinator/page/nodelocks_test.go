@@ -9,7 +9,9 @@ import (
 
 func TestLocksOfNodes(t *testing.T) {
 	s := newPageHarness(t)
-	for _, p := range []store.PutOp{{Key: "zk/jobs//b-lock-", Value: []byte("node\ntwo"), Session: 2}, {Key: "zk/jobs//a-lock-", Session: 1}} {
+	for _, p := range []store.PutOp{
+		{Key: "zk/jobs//b-lock-", Value: []byte("node\ntwo"), Session: 2}, {Key: "zk/jobs//a-lock-", Session: 1},
+	} {
 		p.Counter, p.Numbered = "zk/jobs//", true
 		s.applyOps(&machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &p}}}})
 	}

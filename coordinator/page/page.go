@@ -130,7 +130,8 @@ func (p *Page) retainLists(lists []listRef) {
 
 func (p *Page) releaseLists(lists []listRef) {
 	for _, u := range lists {
-		if p.listRefs[u]--; p.listRefs[u] > 0 {
+		p.listRefs[u]--
+		if p.listRefs[u] > 0 {
 			continue
 		}
 		delete(p.listRefs, u)

@@ -51,10 +51,13 @@ func newPageHarness(t testing.TB) *pageHarness {
 		Machine: func() *machine.Machine { return s.m },
 		Part:    func(*http.Request) *Part { return s.part },
 		Status: func(bool) *api.StatusResponse {
-			return &api.StatusResponse{Cell: "default", Node: "n1", Leader: "n1", Revision: s.m.Store().Revision(), Nodes: []*api.NodeStatus{
-				{Name: "n1", Healthy: true, Role: "leader", State: "serving", Endpoint: "127.0.0.1:1"},
-				{Name: "n2", Role: "unknown", HeardMs: 5000}, {Name: "n3", Healthy: true, Role: "follower", State: "serving", Endpoint: "127.0.0.1:3"},
-			}}
+			return &api.StatusResponse{
+				Cell: "default", Node: "n1", Leader: "n1", Revision: s.m.Store().Revision(), Nodes: []*api.NodeStatus{
+					{Name: "n1", Healthy: true, Role: "leader", State: "serving", Endpoint: "127.0.0.1:1"},
+					{Name: "n2", Role: "unknown", HeardMs: 5000},
+					{Name: "n3", Healthy: true, Role: "follower", State: "serving", Endpoint: "127.0.0.1:3"},
+				},
+			}
 		},
 		See: func(_ *http.Request, view string) *api.Error {
 			if view == s.hidden.Load() {
@@ -67,7 +70,12 @@ func newPageHarness(t testing.TB) *pageHarness {
 		May:     func(_ *http.Request, a Action, name string) bool { return name != "secret" },
 		Context: t.Context(),
 	})
-	s.applyOpsAt(yesterday(), &machine.OpenSession{Nonce: sessions.Nonce{1}, TTL: 3600_000, Labels: sessions.Labels{{Key: "host", Value: "ci-1"}}, Opener: "team-a/ci"})
+	s.applyOpsAt(yesterday(), &machine.OpenSession{
+		Nonce:  sessions.Nonce{1},
+		TTL:    3600_000,
+		Labels: sessions.Labels{{Key: "host", Value: "ci-1"}},
+		Opener: "team-a/ci",
+	})
 	s.applyOpsAt(yesterday(), &machine.OpenSession{Nonce: sessions.Nonce{2}, TTL: 3600_000, Opener: "team-b/ci"})
 	return s
 }
@@ -101,7 +109,13 @@ func (s *pageHarness) applyOpsAt(now time.Time, ops ...machine.Op) {
 }
 
 func acquireOp(session, sequence int, names ...string) *machine.Acquire {
-	a := &machine.Acquire{Request: machine.Request{Session: sessions.ID(session), Sequence: sessions.Sequence(sequence), Acked: sessions.Sequence(sequence - 1)}}
+	a := &machine.Acquire{
+		Request: machine.Request{
+			Session:  sessions.ID(session),
+			Sequence: sessions.Sequence(sequence),
+			Acked:    sessions.Sequence(sequence - 1),
+		},
+	}
 	a.Labels = sessions.Labels{{Key: "host", Value: fmt.Sprint("host-", session)}, {Key: "team", Value: "data"}}
 	for _, n := range names {
 		a.Items = append(a.Items, locks.Item{Name: locks.Name(n)})
@@ -140,7 +154,7 @@ func TestPart(t *testing.T) {
 	s.part = &Part{Version: 1, Locks: under, Elections: under, Sessions: Among{Has: func(name string) bool { return SessionOf(name) == 1 }}}
 	for _, q := range []Request{{View: "overview"}, {View: "locks"}, {View: "locks", Search: "x"}, {View: "sessions"}} {
 		p := s.nextFrame(q)
-		if c := p.objects["cell"].(cellSummary); !c.Restricted || c.Locks != 1 || c.Elections != 0 || q.Search == "" && c.Sessions != 1 {
+		if c := p.objects["cell"].(cellSummary); !c.Restricted || c.Locks != 1 || c.Elections != 0 || (q.Search == "" && c.Sessions != 1) {
 			t.Errorf("%+v: %+v", q, c)
 		}
 		if l := p.tables["locks"]; l != nil && !slices.Equal(l.keys, []string{"a/x"}) {
@@ -200,7 +214,10 @@ func TestManyLocks(t *testing.T) {
 		}, 1, many, "job/077777"},
 		{"another tab", func() *frame { return s.nextFrame(Request{View: "locks", First: 50_000, Rows: 20}) }, 0, many, ""},
 		{"a search", func() *frame { return s.nextFrame(Request{View: "locks", Search: " JOB/0777 team=data"}) }, many, 100, "job/077777"},
-		{"the same search", func() *frame { return s.nextFrame(Request{View: "locks", Search: "job/0777 team=data"}) }, 0, 100, "job/077777"},
+		{
+			"the same search", func() *frame { return s.nextFrame(Request{View: "locks", Search: "job/0777 team=data"}) },
+			0, 100, "job/077777",
+		},
 		{"one is released", func() *frame {
 			s.applyOps(&machine.Cancel{Request: machine.Request{Session: 2, Sequence: 2}, Claim: 1})
 			return s.nextFrame(Request{View: "locks"})
@@ -208,7 +225,7 @@ func TestManyLocks(t *testing.T) {
 	} {
 		reads = 0
 		locks := x.do().tables["locks"]
-		if reads != x.reads || locks.total != x.total || len(locks.keys) > 100 || x.first != "" && locks.keys[0] != x.first {
+		if reads != x.reads || locks.total != x.total || len(locks.keys) > 100 || (x.first != "" && locks.keys[0] != x.first) {
 			t.Errorf("%s: %d locks were read, %d are listed, %d shown, the first is %s\nwant %d, %d, at most 100, %q",
 				x.what, reads, locks.total, len(locks.keys), locks.keys[0], x.reads, x.total, x.first)
 		}
@@ -251,10 +268,12 @@ func TestLockPage(t *testing.T) {
 	}
 	p := s.nextFrame(Request{View: "lock", Name: "deploy", First: 100, Rows: 20})
 	l, holders, queue := p.objects["lock"].(lockDetails), p.tables["holders"], p.tables["queue"]
-	if !l.Found || !l.MayBreak || l.Waiting != 150 || l.NextHost != "host-2" || len(holders.rows) != 1 || queue.total != 150 || queue.firstRow != 100 || len(queue.rows) != 20 {
+	if !l.Found || !l.MayBreak || l.Waiting != 150 || l.NextHost != "host-2" || len(holders.rows) != 1 ||
+		queue.total != 150 || queue.firstRow != 100 || len(queue.rows) != 20 {
 		t.Errorf("%+v, %d holders, %d of %d waiters from %d on", l, len(holders.rows), len(queue.rows), queue.total, queue.firstRow)
 	}
-	if h := holders.rows[0].(holderRow); !slices.Equal(h.OtherLocks, []string{"stage"}) || h.Token != 1 || h.Delay != 5500 || h.Identity != "team-a/ci" {
+	h := holders.rows[0].(holderRow)
+	if !slices.Equal(h.OtherLocks, []string{"stage"}) || h.Token != 1 || h.Delay != 5500 || h.Identity != "team-a/ci" {
 		t.Errorf("the holder: %+v", h)
 	}
 	if w := queue.rows[0].(waiterRow); w.Sequence != 101 || w.Identity != "" {
@@ -270,7 +289,9 @@ func TestWaitsOfAHolder(t *testing.T) {
 	s := newPageHarness(t)
 	again, under := acquireOp(1, 3, "a/x"), acquireOp(1, 4, "a/y", "b")
 	again.Keep, under.Under = true, []locks.Token{3}
-	s.applyOps(acquireOp(2, 1, "b"), acquireOp(1, 1, "a/x"), &machine.Release{Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2}, again, under)
+	s.applyOps(acquireOp(2, 1, "b"), acquireOp(1, 1, "a/x"), &machine.Release{
+		Request: machine.Request{Session: 1, Sequence: 2}, Name: "a/x", Token: 2,
+	}, again, under)
 	all := Among{Has: func(string) bool { return true }}
 	some := &Part{Locks: Among{Has: func(name string) bool { return name != "b" }}, Elections: all, Sessions: all}
 	for part, want := range map[*Part][]string{nil: {"a/y", "b"}, some: {"a/y", ""}} {
@@ -288,11 +309,14 @@ func TestSearch(t *testing.T) {
 	s.applyOps(acquireOp(1, 1, "deploy"), acquireOp(2, 1, "deploy"), acquireOp(1, 2, "Backup/main"))
 	for i := range 2 {
 		s.applyOps(&machine.Campaign{
-			Request: machine.Request{Session: sessions.ID(i + 1), Sequence: 10}, Name: "primary", Labels: sessions.LabelsOf(map[string]string{"host": fmt.Sprint("db-", i+1)}),
+			Request: machine.Request{Session: sessions.ID(i + 1), Sequence: 10},
+			Name:    "primary",
+			Labels:  sessions.LabelsOf(map[string]string{"host": fmt.Sprint("db-", i+1)}),
 		})
 	}
 	for search, want := range map[string][3]int{
-		"": {2, 1, 2}, "backup": {1, 0, 0}, "HOST-2": {1, 0, 1}, "team=data deploy": {1, 0, 0}, "db-2": {0, 1, 0}, "ci-1": {0, 0, 1}, "deploy main": {0, 0, 0},
+		"": {2, 1, 2}, "backup": {1, 0, 0}, "HOST-2": {1, 0, 1}, "team=data deploy": {1, 0, 0}, "db-2": {0, 1, 0},
+		"ci-1": {0, 0, 1}, "deploy main": {0, 0, 0},
 	} {
 		p := s.nextFrame(Request{View: "locks", Search: search})
 		f := p.objects["cell"].(cellSummary)
@@ -309,7 +333,11 @@ func TestLook(t *testing.T) {
 	for i, minutes := range []int{5, 7, 6} {
 		s.applyOpsAt(at, acquireOp(1, 2*i+1, "deploy"))
 		at = at.Add(time.Duration(minutes) * time.Minute)
-		s.applyOpsAt(at, &machine.Release{Request: machine.Request{Session: 1, Sequence: sessions.Sequence(2*i + 2)}, Name: "deploy", Token: locks.Token(i + 1)})
+		s.applyOpsAt(at, &machine.Release{
+			Request: machine.Request{Session: 1, Sequence: sessions.Sequence(2*i + 2)},
+			Name:    "deploy",
+			Token:   locks.Token(i + 1),
+		})
 	}
 	s.applyOpsAt(time.Now().Add(-14*time.Hour), acquireOp(1, 7, "deploy"))
 	s.applyOps(acquireOp(2, 1, "deploy"), acquireOp(2, 2, "fresh"))
@@ -337,7 +365,8 @@ func TestLook(t *testing.T) {
 		t.Errorf("conch status shows %v", got)
 	}
 	only := func(name string) Among { return Among{Has: func(n string) bool { return n == name }} }
-	if got := names(&Part{Version: 1, Locks: only("deploy"), Elections: only(""), Sessions: only("")}); !slices.Equal(got, []string{"node/n2", "held/deploy"}) {
+	got := names(&Part{Version: 1, Locks: only("deploy"), Elections: only(""), Sessions: only("")})
+	if !slices.Equal(got, []string{"node/n2", "held/deploy"}) {
 		t.Errorf("with limited rights conch status shows %v", got)
 	}
 	if r := p.tables["look"].rows[0].(warnings.Warning); r.FailureTolerance != 0 {
@@ -355,7 +384,8 @@ func TestStream(t *testing.T) {
 	defer server.Close()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server.URL+"/page/stream", strings.NewReader(`{"view":"locks","order":"name"}`))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server.URL+"/page/stream",
+		strings.NewReader(`{"view":"locks","order":"name"}`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -381,7 +411,8 @@ func TestStream(t *testing.T) {
 		t.Fatalf("the stream has ended: %v", lines.Err())
 		return e
 	}
-	if e := next(); !slices.Equal(e.Tables["locks"].Keys, []string{"a", "b"}) || len(e.Tables["locks"].Rows) != 2 || e.Facts["cell"] == nil {
+	if e := next(); !slices.Equal(e.Tables["locks"].Keys, []string{"a", "b"}) || len(e.Tables["locks"].Rows) != 2 ||
+		e.Facts["cell"] == nil {
 		t.Fatalf("at first: %+v", e)
 	}
 	s.applyOps(acquireOp(2, 1, "b"))
@@ -459,9 +490,12 @@ func TestRestored(t *testing.T) {
 
 func TestBadRequests(t *testing.T) {
 	for body, says := range map[string]string{
-		``: "invalid JSON", `{"view":"locks","more":1}`: "unknown field", `{"view":"doors"}`: "locks", `{"view":"locks","order":"up"}`: "waiting",
-		`{"view":"locks","rows":201}`: "between 1 and 200", `{"view":"locks","first":-1}`: "must not be negative", `{"view":"lock"}`: "name is empty",
-		`{"view":"election"}`: "name is empty", `{"view":"session","name":"-1"}`: "a positive integer", `{"view":"host"}`: "between 1 and 256",
+		``: "invalid JSON", `{"view":"locks","more":1}`: "unknown field", `{"view":"doors"}`: "locks",
+		`{"view":"locks","order":"up"}`: "waiting",
+		`{"view":"locks","rows":201}`:   "between 1 and 200", `{"view":"locks","first":-1}`: "must not be negative",
+		`{"view":"lock"}`:     "name is empty",
+		`{"view":"election"}`: "name is empty", `{"view":"session","name":"-1"}`: "a positive integer",
+		`{"view":"host"}`: "between 1 and 256",
 		`{"view":"locks","search":"` + strings.Repeat("x", 257) + `"}`: "at most 256",
 	} {
 		if _, err := readRequest(strings.NewReader(body)); err == nil || !strings.Contains(err.Error(), says) {
@@ -489,7 +523,8 @@ func TestAssets(t *testing.T) {
 	var firstLoad, onDemand int64
 	for name, file := range readAssets() {
 		r := get("/page/"+name, "")
-		if r.StatusCode != 200 || r.Header.Get("Content-Type") == "" || !strings.HasPrefix(r.Header.Get("Content-Security-Policy"), "default-src 'none'") {
+		if r.StatusCode != 200 || r.Header.Get("Content-Type") == "" ||
+			!strings.HasPrefix(r.Header.Get("Content-Security-Policy"), "default-src 'none'") {
 			t.Errorf("%s: %d %v", name, r.StatusCode, r.Header)
 		}
 		if inFirstLoad(name) {
@@ -506,8 +541,10 @@ func TestAssets(t *testing.T) {
 			t.Errorf("%s is sent again: %d", name, again.StatusCode)
 		}
 	}
-	if t.Logf("first load: %d bytes; on demand: %d bytes", firstLoad, onDemand); firstLoad > maxFirstLoadBytes || onDemand > maxOnDemandBytes {
-		t.Errorf("the compressed files must have at most %d bytes in the first load, and %d bytes on demand", maxFirstLoadBytes, maxOnDemandBytes)
+	t.Logf("first load: %d bytes; on demand: %d bytes", firstLoad, onDemand)
+	if firstLoad > maxFirstLoadBytes || onDemand > maxOnDemandBytes {
+		t.Errorf("the compressed files must have at most %d bytes in the first load, and %d bytes on demand",
+			maxFirstLoadBytes, maxOnDemandBytes)
 	}
 	if get("/", "").Header.Get("Content-Type") != "text/html; charset=utf-8" || get("/page/none.js", "").StatusCode != 404 {
 		t.Error("the root is no page, or a missing file is one")
@@ -571,7 +608,8 @@ func TestTabsTakeTurns(t *testing.T) {
 		for range 5 {
 			go p.sendUpdates(ctx, &tab{permissionsUnchanged: func() bool { return true }}, nil)
 		}
-		if synctest.Wait(); waiting.Load() != 1 {
+		synctest.Wait()
+		if waiting.Load() != 1 {
 			t.Errorf("%d tabs have work on the loop", waiting.Load())
 		}
 	})

@@ -11,7 +11,9 @@ type Part struct {
 }
 
 // showsJob reports whether the viewer may see a job. A nil Part shows all jobs.
-func (p *Part) showsJob(name string) bool { return p == nil || p.MaySeeJob != nil && p.MaySeeJob(name) }
+func (p *Part) showsJob(name string) bool {
+	return p == nil || (p.MaySeeJob != nil && p.MaySeeJob(name))
+}
 
 // nameFilter returns the filter for the lists of a kind, or nil if all objects are visible. Restricted viewers get no list of
 // key locks.

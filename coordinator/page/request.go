@@ -67,7 +67,8 @@ func readRequest(r io.Reader) (q Request, err error) {
 	_, knownOrder := ordersByName[q.Order]
 	switch {
 	case !knownView:
-		return q, fmt.Errorf("unknown view %.20q: must be overview, locks, lock, elections, election, sessions, session, host, cluster, jobs, keys, key or audit", q.View)
+		return q, fmt.Errorf("unknown view %.20q: must be overview, locks, lock, elections, election, sessions, session, host, cluster, jobs, keys, key or audit",
+			q.View)
 	case q.Order != "" && !knownOrder:
 		return q, fmt.Errorf("unknown order %.20q: must be name, host, since, waiting, first or urgent", q.Order)
 	case q.Rows < 1 || q.Rows > maxRows:

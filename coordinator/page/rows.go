@@ -175,8 +175,16 @@ func (c *catalog) sessionOwner(t *tab, claim *locks.Claim) string {
 
 func (c *catalog) holderRow(name locks.Name, h *locks.Claim, item locks.Item) holderRow {
 	r := holderRow{
-		Session: jsonID(h.ID.Session), Token: jsonID(h.Token), Since: h.Since, Queued: h.Queued, Labels: allLabels(c.labelsOf(h)), Permits: item.Permits,
-		SessionExpiry: c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)), Delay: int64(h.Delay / sessions.Millisecond), Cached: h.IsCached(), Value: valueText(h.Value),
+		Session:       jsonID(h.ID.Session),
+		Token:         jsonID(h.Token),
+		Since:         h.Since,
+		Queued:        h.Queued,
+		Labels:        allLabels(c.labelsOf(h)),
+		Permits:       item.Permits,
+		SessionExpiry: c.expiryIfSilent(c.m.Sessions().Get(h.ID.Session)),
+		Delay:         int64(h.Delay / sessions.Millisecond),
+		Cached:        h.IsCached(),
+		Value:         valueText(h.Value),
 	}
 	r.HandleExpiry = c.handleExpiry(h)
 	if h.Deadline != 0 {
@@ -244,7 +252,8 @@ func (c *catalog) electionRow(name string) (r electionRow, ok bool) {
 	}
 	r = electionRow{Name: name, Term: jsonID(v.Record.Term), Waiting: v.Waiting}
 	if l := v.Record.Leader; l != nil {
-		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels), jsonID(v.Record.Token), l.Since, valueText(l.Value)
+		r.Session, r.Labels, r.Token, r.Since, r.Value = jsonID(l.Claim.Session), briefLabels(l.Labels),
+			jsonID(v.Record.Token), l.Since, valueText(l.Value)
 	} else {
 		r.LeaderLost, r.Unhealthy = c.hasLostLeader(&v.Record), v.Record.Predecessor().EndedUnhealthy()
 		if v.Record.Delayed > c.m.Now() {
@@ -376,10 +385,20 @@ func nodeRows(s *api.StatusResponse, now int64) (rows []nodeRow) {
 	}
 	for _, n := range s.GetNodes() {
 		r := nodeRow{
-			Name: n.GetName(), Endpoint: n.GetEndpoint(), Role: n.GetRole(), State: n.GetState(), Up: n.GetHealthy(), Voter: !n.GetLearner(),
-			Version: n.GetVersion(), CertificateExpiry: int64(n.GetCertificateExpiresUnixMs()), Diverged: n.GetDiffersIndex() != 0,
-			Disk: n.GetDiskBytes(), Free: warnings.FreeDiskBytes(n), LowOnDisk: warnings.LowOnDisk(n),
-			Expiring: warnings.CertificateExpiresSoon(n, now), LastSeen: warnings.LastSeen(n, now),
+			Name:              n.GetName(),
+			Endpoint:          n.GetEndpoint(),
+			Role:              n.GetRole(),
+			State:             n.GetState(),
+			Up:                n.GetHealthy(),
+			Voter:             !n.GetLearner(),
+			Version:           n.GetVersion(),
+			CertificateExpiry: int64(n.GetCertificateExpiresUnixMs()),
+			Diverged:          n.GetDiffersIndex() != 0,
+			Disk:              n.GetDiskBytes(),
+			Free:              warnings.FreeDiskBytes(n),
+			LowOnDisk:         warnings.LowOnDisk(n),
+			Expiring:          warnings.CertificateExpiresSoon(n, now),
+			LastSeen:          warnings.LastSeen(n, now),
 		}
 		if behind := newest - n.GetApplied(); behind > maxNormalLag {
 			r.Behind = behind / maxNormalLag * maxNormalLag

@@ -45,7 +45,8 @@ func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	q.visiblePart = p.cfg.Part(r)
-	if q.visiblePart != nil && (q.View == "lock" && !q.visiblePart.Locks.Has(q.Name) || q.View == "election" && !q.visiblePart.Elections.Has(q.Name)) {
+	if q.visiblePart != nil &&
+		((q.View == "lock" && !q.visiblePart.Locks.Has(q.Name)) || (q.View == "election" && !q.visiblePart.Elections.Has(q.Name))) {
 		http.Error(w, "you do not have permission to view this "+q.View, http.StatusForbidden)
 		return
 	}
@@ -77,7 +78,7 @@ func (p *Page) serveStream(w http.ResponseWriter, r *http.Request) {
 		request: q, identity: p.cfg.Who(r), lists: q.neededLists(),
 		mayPerform: func(a Action, name string) bool { return p.cfg.May(r, a, name) },
 		maySeeSession: func(id sessions.ID) bool {
-			return q.visiblePart == nil && first.sessions || q.visiblePart != nil && q.visiblePart.Sessions.Has(SessionName(id))
+			return (q.visiblePart == nil && first.sessions) || (q.visiblePart != nil && q.visiblePart.Sessions.Has(SessionName(id)))
 		},
 		permissionsUnchanged: func() bool { return sees() == first }, sessionsHidden: !first.sessions && q.visiblePart == nil,
 	}
@@ -133,7 +134,10 @@ func (p *Page) sendUpdates(ctx context.Context, t *tab, send func(*event) error)
 		}
 		p.updateJobWarnings(ctx, t)
 		p.updateJobs(ctx, t)
-		if p.runOnLoop(ctx, func() { pic, complete = p.renderFrame(t, time.Since(began) >= updateInterval); taken = true }) {
+		if p.runOnLoop(ctx, func() {
+			pic, complete = p.renderFrame(t, time.Since(began) >= updateInterval)
+			taken = true
+		}) {
 			if !taken {
 				return // rendering panicked, which the node has logged
 			}
@@ -145,7 +149,8 @@ func (p *Page) sendUpdates(ctx context.Context, t *tab, send func(*event) error)
 				return
 			}
 			if changed || time.Since(last) >= heartbeatInterval {
-				if last = time.Now(); send(&e) != nil {
+				last = time.Now()
+				if send(&e) != nil {
 					return
 				}
 			}

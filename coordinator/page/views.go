@@ -18,18 +18,19 @@ const (
 
 // cellSummary is the header data that every view shows.
 type cellSummary struct {
-	Cluster           string   `json:"cluster"`
-	Cell              string   `json:"cell"`
-	AuthMode          string   `json:"rights"`            // off, trial or on
-	ExposedAddress    string   `json:"exposed,omitempty"` // the address at which other machines can reach the node while authentication is disabled
-	SessionsHidden    bool     `json:"blind,omitempty"`   // the viewer may not see sessions
-	Identity          string   `json:"who,omitempty"`     // the viewer; empty if authentication is disabled
-	Node              string   `json:"node"`              // the node that serves the web UI
-	Endpoint          string   `json:"endpoint"`          // this node's client address
-	OtherEndpoints    []string `json:"others"`            // the client addresses of the other healthy nodes
-	State             string   `json:"state"`             // this node's state
-	Leader            string   `json:"leader"`            // empty if there is no leader
-	Since             int64    `json:"since,omitempty"`   // when the leader was elected or, without a leader, when the last leader was lost
+	Cluster  string `json:"cluster"`
+	Cell     string `json:"cell"`
+	AuthMode string `json:"rights"` // off, trial or on
+	// The address at which other machines can reach the node while authentication is disabled.
+	ExposedAddress    string   `json:"exposed,omitempty"`
+	SessionsHidden    bool     `json:"blind,omitempty"` // the viewer may not see sessions
+	Identity          string   `json:"who,omitempty"`   // the viewer; empty if authentication is disabled
+	Node              string   `json:"node"`            // the node that serves the web UI
+	Endpoint          string   `json:"endpoint"`        // this node's client address
+	OtherEndpoints    []string `json:"others"`          // the client addresses of the other healthy nodes
+	State             string   `json:"state"`           // this node's state
+	Leader            string   `json:"leader"`          // empty if there is no leader
+	Since             int64    `json:"since,omitempty"` // when the leader was elected or, without a leader, when the last leader was lost
 	Voters            int      `json:"voters"`
 	HealthyVoters     int      `json:"up"`
 	Locks             int      `json:"locks"` // this count and the next two include only search matches
@@ -158,10 +159,20 @@ func (p *Page) updateLists(refs []listRef) (lists map[listRef]*List, complete bo
 func summarizeCell(c *catalog, s *api.StatusResponse, t *tab, lists map[listRef]*List) cellSummary {
 	const tenth = 1 << 20 / 10
 	f := cellSummary{
-		Cell: s.GetCell(), Identity: t.identity, Restricted: t.request.visiblePart != nil, Node: s.GetNode(), Leader: s.GetLeader(), Since: s.GetLeaderSinceUnixMs(),
-		Locks: c.m.Locks().Len(), Elections: int(c.m.Store().Len(store.Elections)), Sessions: c.m.Sessions().Len(),
-		Bytes: (s.GetStateBytes() + tenth - 1) / tenth * tenth, Quota: s.GetQuotaBytes(),
-		AuthMode: strings.ToLower(strings.TrimPrefix(s.GetRights().String(), "RIGHTS_")), ExposedAddress: s.GetExposed(), SessionsHidden: t.sessionsHidden,
+		Cell:           s.GetCell(),
+		Identity:       t.identity,
+		Restricted:     t.request.visiblePart != nil,
+		Node:           s.GetNode(),
+		Leader:         s.GetLeader(),
+		Since:          s.GetLeaderSinceUnixMs(),
+		Locks:          c.m.Locks().Len(),
+		Elections:      int(c.m.Store().Len(store.Elections)),
+		Sessions:       c.m.Sessions().Len(),
+		Bytes:          (s.GetStateBytes() + tenth - 1) / tenth * tenth,
+		Quota:          s.GetQuotaBytes(),
+		AuthMode:       strings.ToLower(strings.TrimPrefix(s.GetRights().String(), "RIGHTS_")),
+		ExposedAddress: s.GetExposed(),
+		SessionsHidden: t.sessionsHidden,
 	}
 	for _, n := range s.GetNodes() {
 		if n.GetName() == s.GetNode() {

@@ -110,7 +110,9 @@ func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64
 	for _, name := range append(top(kindLocks, ByWaiting, maxOverdueCandidates), top(kindLocks, BySince, maxOverdueCandidates)...) {
 		if r, ok := c.lockRow(name); ok {
 			host := labelValue(sessions.Labels(r.Labels), "host")
-			s.Locks = append(s.Locks, warnings.Lock{Name: name, Host: host, Waiting: r.Waiting, HeldSince: r.Since, TypicalHold: r.TypicalHold})
+			s.Locks = append(s.Locks, warnings.Lock{
+				Name: name, Host: host, Waiting: r.Waiting, HeldSince: r.Since, TypicalHold: r.TypicalHold,
+			})
 		}
 	}
 	for _, name := range top(kindSessions, ByUrgent, warnings.MaxPerKind) {
@@ -143,7 +145,12 @@ func (c *catalog) silentHolder(s *sessions.Session) (h warnings.SilentHolder, ok
 	}
 	r, _ := c.lockRow(string(oldest[0].Names(nil)[0]))
 	return warnings.SilentHolder{
-		Lock:          warnings.Lock{Name: r.Name, Host: truncateText(labelValue(c.labelsOf(oldest[0]), "host")), NextHost: r.NextHost, Waiting: r.Waiting},
+		Lock: warnings.Lock{
+			Name:     r.Name,
+			Host:     truncateText(labelValue(c.labelsOf(oldest[0]), "host")),
+			NextHost: r.NextHost,
+			Waiting:  r.Waiting,
+		},
 		LastKeepAlive: expiry - int64(s.TTL/sessions.Millisecond), Expiry: expiry,
 	}, true
 }

@@ -63,7 +63,7 @@ func (d *diskMonitor) tick(now time.Duration) {
 		slices.Sort(full)
 		d.fullNodes = strings.Join(full, ", ")
 	}
-	if successor == 0 || d.state != DiskFull || !d.cell.Leading() || d.lastTransferAt != 0 && now-d.lastTransferAt < TransferTimeout {
+	if successor == 0 || d.state != DiskFull || !d.cell.Leading() || (d.lastTransferAt != 0 && now-d.lastTransferAt < TransferTimeout) {
 		return
 	}
 	d.lastTransferAt = now
@@ -104,13 +104,14 @@ const (
 )
 
 func (m *memoryMonitor) tick(now time.Duration) {
-	if m.measuredAt == 0 || now-m.measuredAt >= memoryCheckInterval || m.lowOnMemory && now-m.measuredAt >= reportInterval {
+	if m.measuredAt == 0 || now-m.measuredAt >= memoryCheckInterval || (m.lowOnMemory && now-m.measuredAt >= reportInterval) {
 		m.measuredAt = now
 		m.measure(now, false)
 	}
 	m.logChange()
 	short := m.lowMemoryNode()
-	if !m.cell.Leading() || m.machine().Level() < 3 || short == m.machine().Short() || m.proposedAt != 0 && now-m.proposedAt < time.Second {
+	if !m.cell.Leading() || m.machine().Level() < 3 || short == m.machine().Short() ||
+		(m.proposedAt != 0 && now-m.proposedAt < time.Second) {
 		return
 	}
 	m.proposedAt = now
@@ -136,7 +137,8 @@ func (m *memoryMonitor) measure(now time.Duration, collected bool) {
 	if short && !wasLow && !collected {
 		return // wait for the forced collection, because the figure dates from the last collection and may include responses that are gone
 	}
-	if m.lowOnMemory = short; !short {
+	m.lowOnMemory = short
+	if !short {
 		m.shares.endShortage()
 	}
 	if needed < u.limit/100*memoryRecoveredPercent {

@@ -37,11 +37,12 @@ const (
 type consistencyChecker struct {
 	*clusterView
 
-	jobs              []*hashJob
-	localHashes       []stateHash                              // newest last
-	peerHashes        map[uint64]map[raftnode.NodeID]stateHash // by log index and node
-	peerHashIndexes   []uint64                                 // the keys of peerHashes, oldest first
-	unindexedRequests []*hashRequest                           // requests whose command is being applied, and whose log index is not known yet
+	jobs            []*hashJob
+	localHashes     []stateHash                              // newest last
+	peerHashes      map[uint64]map[raftnode.NodeID]stateHash // by log index and node
+	peerHashIndexes []uint64                                 // the keys of peerHashes, oldest first
+	// unindexedRequests are the requests whose command is being applied, and whose log index is not known yet.
+	unindexedRequests []*hashRequest
 	lastStartedAt     time.Duration
 	// divergedAt maps each node whose state differed from the majority's to the log index of the mismatch.
 	divergedAt map[raftnode.NodeID]uint64
@@ -101,7 +102,8 @@ func (p *Peers) Restored() { p.hashes.jobs = nil }
 func (hs *consistencyChecker) startJob(h *hashJob) {
 	hs.jobs = append(hs.jobs, h)
 	hs.cfg.Beside.Hash(func(buf []byte) (chunk []byte, last, ok bool) {
-		if ok = slices.Contains(hs.jobs, h); ok {
+		ok = slices.Contains(hs.jobs, h)
+		if ok {
 			chunk, last = h.state.Next(buf)
 		}
 		return chunk, last, ok
@@ -119,7 +121,8 @@ func (hs *consistencyChecker) finishJob(h *hashJob) {
 	}
 	h.state.Close()
 	hs.jobs = slices.Delete(hs.jobs, i, i+1)
-	if hs.localHashes = append(hs.localHashes, h.stateHash); len(hs.localHashes) > maxRetainedHashes {
+	hs.localHashes = append(hs.localHashes, h.stateHash)
+	if len(hs.localHashes) > maxRetainedHashes {
 		hs.localHashes = hs.localHashes[1:]
 	}
 	for _, m := range hs.group.Status().Members {
@@ -144,7 +147,8 @@ func (hs *consistencyChecker) handlePeerHash(from raftnode.NodeID, r *record.Rea
 	}
 	if hs.peerHashes[h.index] == nil {
 		hs.peerHashes[h.index] = map[raftnode.NodeID]stateHash{}
-		if hs.peerHashIndexes = append(hs.peerHashIndexes, h.index); len(hs.peerHashIndexes) > maxRetainedHashes {
+		hs.peerHashIndexes = append(hs.peerHashIndexes, h.index)
+		if len(hs.peerHashIndexes) > maxRetainedHashes {
 			delete(hs.peerHashes, hs.peerHashIndexes[0])
 			hs.peerHashIndexes = hs.peerHashIndexes[1:]
 		}
@@ -210,7 +214,8 @@ func majorityHash(members []raftnode.Member, sums map[raftnode.NodeID][sha256.Si
 		}
 		voters++
 		if sum, ok := sums[m.ID]; ok {
-			if votes[sum]++; votes[sum] > votes[winner] {
+			votes[sum]++
+			if votes[sum] > votes[winner] {
 				winner = sum
 			}
 		}
@@ -247,7 +252,10 @@ func (p *Peers) Gather() func(last bool) *api.Response {
 		case ok && (hs.pollPeerHashes(now, g) || now >= g.deadline):
 			return &api.Response{Result: &api.Response_Hash{Hash: hs.buildResponse(g, own)}}
 		case !ok && g.index != 0 && !slices.ContainsFunc(hs.jobs, func(h *hashJob) bool { return h.index == g.index }):
-			return &api.Response{Error: refusal.Overloaded("this node cannot take part in the consistency check now, because %d other checks are running or it has just installed a snapshot: retry later", len(hs.jobs))}
+			return &api.Response{
+				Error: refusal.Overloaded("this node cannot take part in the consistency check now, because %d other checks are running or it has just installed a snapshot: retry later",
+					len(hs.jobs)),
+			}
 		}
 		return nil
 	}

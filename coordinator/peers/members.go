@@ -114,7 +114,12 @@ func (p *Peers) Change(q *api.ChangeMemberRequest) func(last bool) *api.Response
 		case last && e.leader == 0:
 			e.response = &api.Response{Error: refusal.Stopping()}
 		case last: // this node may be stopping because the change removed it
-			e.response = &api.Response{Error: &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: "the node is stopping, and the change may have been applied: repeat it on another node"}}
+			e.response = &api.Response{
+				Error: &api.Error{
+					Code:    api.Code_UNKNOWN_OUTCOME,
+					Message: "the node is stopping, and the change may have been applied: repeat it on another node",
+				},
+			}
 		case now >= deadline:
 			e.response = &api.Response{Error: cs.timeoutError(e)}
 		case leader != 0 && (leader != e.leader || now-e.sentAt >= changeRetryInterval):
@@ -131,7 +136,9 @@ func (p *Peers) Change(q *api.ChangeMemberRequest) func(last bool) *api.Response
 // Leave sends the leader one request to remove this node, even if the removal leaves no failure tolerance.
 func (p *Peers) Leave() {
 	if leader := p.cell.Leader(); leader != 0 {
-		p.changes.sendToLeader(leader, 0, &api.ChangeMemberRequest{Change: api.MemberChange_REMOVE_MEMBER, Node: p.cfg.Self.Name, Force: true})
+		p.changes.sendToLeader(leader, 0, &api.ChangeMemberRequest{
+			Change: api.MemberChange_REMOVE_MEMBER, Node: p.cfg.Self.Name, Force: true,
+		})
 	}
 }
 
@@ -153,9 +160,15 @@ func (cs *memberChanger) timeoutError(e *pendingChange) *api.Error {
 		return refusal.New(api.Code_NO_LEADER, "cannot change the membership: the cluster had no leader for %v", ChangeTimeout)
 	}
 	if _, others := cs.cell.Levels(); e.leader != cs.self && others[e.leader].At == 0 {
-		return refusal.New(api.Code_NOT_ENABLED, "the leader %s runs a version that cannot change the membership: run conch leader transfer %s, and retry", cs.nameOf(e.leader), cs.cfg.Self.Name)
+		return refusal.New(api.Code_NOT_ENABLED,
+			"the leader %s runs a version that cannot change the membership: run conch leader transfer %s, and retry",
+			cs.nameOf(e.leader), cs.cfg.Self.Name)
 	}
-	return &api.Error{Code: api.Code_UNKNOWN_OUTCOME, Message: fmt.Sprintf("the membership change did not complete within %v: check conch members ls, and repeat it if necessary", ChangeTimeout)}
+	return &api.Error{
+		Code: api.Code_UNKNOWN_OUTCOME,
+		Message: fmt.Sprintf("the membership change did not complete within %v: check conch members ls, and repeat it if necessary",
+			ChangeTimeout),
+	}
 }
 
 // sendToLeader passes a membership change request to the leader, which may be this node.
@@ -268,7 +281,7 @@ func (cs *memberChanger) promoteLearners(now time.Duration) {
 		return
 	}
 	for _, m := range cs.group.Status().Members {
-		if n := cs.reports[m.ID]; m.Learner && (n.awaitsVote || n.healthy && cs.regainsVote(m.Name)) && now-n.receivedAt <= MaxReportAge {
+		if n := cs.reports[m.ID]; m.Learner && (n.awaitsVote || (n.healthy && cs.regainsVote(m.Name))) && now-n.receivedAt <= MaxReportAge {
 			cs.cfg.Beside.Promote(m)
 			return
 		}

@@ -66,7 +66,8 @@ func (s *memoryShares) mustStop(cell string, sizes cellSizes, needed, limit uint
 			reserveUsed += growth(s.atShortage, sizes, name)
 		}
 	}
-	return needed >= limit/100*memoryCriticalPercent && growth(s.atShortage, sizes, cell) > share || needed >= limit && reserveUsed > reserve
+	return (needed >= limit/100*memoryCriticalPercent && growth(s.atShortage, sizes, cell) > share) ||
+		(needed >= limit && reserveUsed > reserve)
 }
 
 // findCauses returns the cells that grew by more than share, and by at least a quarter as much as the cell that grew most.

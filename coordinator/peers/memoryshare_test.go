@@ -47,7 +47,9 @@ func TestMemoryShares(t *testing.T) {
 			if i == 0 { // the measurement of memory lags behind the growth
 				shares.sample(baselineInterval, func() cellSizes { return sizes })
 			}
-			stopped := slices.DeleteFunc(slices.Sorted(maps.Keys(sizes)), func(cell string) bool { return !shares.mustStop(cell, sizes, step.needed, 10000) })
+			stopped := slices.DeleteFunc(slices.Sorted(maps.Keys(sizes)), func(cell string) bool {
+				return !shares.mustStop(cell, sizes, step.needed, 10000)
+			})
 			if got := strings.Join(stopped, " "); got != step.stopped {
 				t.Errorf("%s, step %d: stopped %q, want %q", name, i+1, got, step.stopped)
 			}

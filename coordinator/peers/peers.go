@@ -121,14 +121,32 @@ type Peers struct {
 
 // New returns the Peers of a node whose Raft group has not started yet; see [Peers.Join].
 func New(cfg Config) *Peers {
-	ns := &clusterView{cfg: cfg, cell: cfg.Cell, self: cfg.Self.Node, log: cfg.Log, reports: map[raftnode.NodeID]statusReport{}, state: Starting}
+	ns := &clusterView{
+		cfg:     cfg,
+		cell:    cfg.Cell,
+		self:    cfg.Self.Node,
+		log:     cfg.Log,
+		reports: map[raftnode.NodeID]statusReport{},
+		state:   Starting,
+	}
 	p := &Peers{
-		clusterView: ns, health: healthChecker{clusterView: ns}, memory: memoryMonitor{clusterView: ns}, settings: settingsInitializer{clusterView: ns},
-		hashes:    consistencyChecker{clusterView: ns, peerHashes: map[uint64]map[raftnode.NodeID]stateHash{}, divergedAt: map[raftnode.NodeID]uint64{}},
+		clusterView: ns,
+		health:      healthChecker{clusterView: ns},
+		memory:      memoryMonitor{clusterView: ns},
+		settings:    settingsInitializer{clusterView: ns},
+		hashes: consistencyChecker{
+			clusterView: ns,
+			peerHashes:  map[uint64]map[raftnode.NodeID]stateHash{},
+			divergedAt:  map[raftnode.NodeID]uint64{},
+		},
 		transfers: leaderTransfers{clusterView: ns},
 		changes:   memberChanger{clusterView: ns, pending: map[uint64]*pendingChange{}, running: map[changeRequestID]bool{}},
 	}
-	p.surveys = replicaStatusCollector{clusterView: ns, lastNumber: uint64(cfg.Self.Start) << 32, responses: map[uint64]map[raftnode.NodeID][]*api.CellReplica{}}
+	p.surveys = replicaStatusCollector{
+		clusterView: ns,
+		lastNumber:  uint64(cfg.Self.Start) << 32,
+		responses:   map[uint64]map[raftnode.NodeID][]*api.CellReplica{},
+	}
 	p.disks = diskMonitor{clusterView: ns, transfers: &p.transfers}
 	return p
 }

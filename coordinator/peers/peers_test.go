@@ -14,7 +14,8 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// trio is three voters, and perhaps learners, with a clock that the test moves. The first one leads. Entries and messages reach all at once.
+// trio is three voters, and perhaps learners, with a clock that the test moves. The first one leads. Entries and messages reach all at
+// once.
 type trio struct {
 	now   time.Duration
 	index uint64
@@ -99,7 +100,8 @@ func (n *node) Status() (s raftnode.Status) {
 }
 
 func (n *node) Send(to raftnode.NodeID, payload []byte) bool {
-	if n.of.sent++; to != n.cut {
+	n.of.sent++
+	if to != n.cut {
 		n.of.todo = append(n.of.todo, func() { n.of.nodes[to-1].Receive(n.self, payload) })
 	}
 	return true
@@ -185,13 +187,15 @@ func TestReportsOfOtherVersions(t *testing.T) {
 // TestLeaderComparesStates: once an hour all nodes hash their states by themselves, and one that differs ends.
 func TestLeaderComparesStates(t *testing.T) {
 	c := newTrio(t)
-	if c.pass(consistencyCheckInterval / 2); len(c.nodes[0].hashes.localHashes) != 0 {
+	c.pass(consistencyCheckInterval / 2)
+	if len(c.nodes[0].hashes.localHashes) != 0 {
 		t.Fatal("states are compared before it is time")
 	}
 	c.pass(consistencyCheckInterval / 2)
 	for _, n := range c.nodes {
 		if hs := n.hashes; len(hs.localHashes) != 1 || len(hs.peerHashes[hs.localHashes[0].index]) != 2 || len(hs.divergedAt) != 0 {
-			t.Fatalf("%s has %d hashes, those of others %v, and finds %v to differ", n.cfg.Self.Name, len(hs.localHashes), hs.peerHashes, hs.divergedAt)
+			t.Fatalf("%s has %d hashes, those of others %v, and finds %v to differ",
+				n.cfg.Self.Name, len(hs.localHashes), hs.peerHashes, hs.divergedAt)
 		}
 	}
 	tx := c.nodes[2].machine().Store().Begin()
@@ -213,7 +217,8 @@ func TestFailedHandOver(t *testing.T) {
 		t.Fatalf("it does not begin: %v", e)
 	}
 	c.run()
-	if e := errand(false).GetError(); e.GetMessage() != `leadership transfer to "n3" failed: it is behind` || len(c.nodes[1].transfers.pending) != 0 {
+	if e := errand(false).GetError(); e.GetMessage() != `leadership transfer to "n3" failed: it is behind` ||
+		len(c.nodes[1].transfers.pending) != 0 {
 		t.Errorf("got %v", e)
 	}
 }

@@ -76,7 +76,8 @@ func (ns *clusterView) handleRelayedReports(r *record.Reader) {
 		case millis > uint64(MaxReportAge.Milliseconds()):
 		case id == ns.self:
 			ns.relay.lastEchoAt = max(ns.now()-age, 0)
-		case n.wallMillis > old.wallMillis || ns.now()-age-old.receivedAt >= reportInterval: // the report is newer by the sender's clock, or certainly newer by the local clock
+		case n.wallMillis > old.wallMillis || ns.now()-age-old.receivedAt >= reportInterval:
+			// The report is newer by the sender's clock, or certainly newer by the local clock.
 			n.addresses = old.addresses
 			ns.storeReport(id, n, age)
 		}

@@ -52,10 +52,15 @@ func TestLearnersInTrouble(t *testing.T) {
 		begin   func(c *trio)
 		unheard []string // by n4 in the end; all others it hears at all times
 	}{
-		"a learner stops":                   {func(c *trio) { c.nodes[4].down = true }, []string{"n5"}},
-		"all voters stop":                   {func(c *trio) { c.nodes[0].down, c.nodes[1].down, c.nodes[2].down = true, true, true }, []string{"n1", "n2", "n3"}},
-		"the leader does not hear another":  {func(c *trio) { c.nodes[4].cut = 1 }, nil},
-		"it has lost the leader":            {func(c *trio) { c.nodes[0].cut = 4; c.nodes[3].cell.Unlead(0) }, []string{"n1"}},
+		"a learner stops": {func(c *trio) { c.nodes[4].down = true }, []string{"n5"}},
+		"all voters stop": {
+			func(c *trio) { c.nodes[0].down, c.nodes[1].down, c.nodes[2].down = true, true, true }, []string{"n1", "n2", "n3"},
+		},
+		"the leader does not hear another": {func(c *trio) { c.nodes[4].cut = 1 }, nil},
+		"it has lost the leader": {func(c *trio) {
+			c.nodes[0].cut = 4
+			c.nodes[3].cell.Unlead(0)
+		}, []string{"n1"}},
 		"the clock of another is set back":  {func(c *trio) { c.nodes[4].ahead = -time.Hour }, nil},
 		"the same, by less than one second": {func(c *trio) { c.nodes[4].ahead = -900 * time.Millisecond }, nil},
 	} {

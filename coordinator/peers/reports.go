@@ -113,7 +113,9 @@ func encodeAddresses(list []raftnode.AdvertisedAddress) string {
 func decodeAddresses(encoded string) (list []raftnode.AdvertisedAddress, err error) {
 	r := record.NewReader([]byte(encoded))
 	for range r.Count() {
-		list = append(list, raftnode.AdvertisedAddress{Node: raftnode.NodeID(r.Uint()), Name: r.String(), Address: r.String(), Start: r.Uint32()})
+		list = append(list, raftnode.AdvertisedAddress{
+			Node: raftnode.NodeID(r.Uint()), Name: r.String(), Address: r.String(), Start: r.Uint32(),
+		})
 	}
 	return list, r.Done()
 }
@@ -121,7 +123,14 @@ func decodeAddresses(encoded string) (list []raftnode.AdvertisedAddress, err err
 // readReport decodes a status report, and reports whether it is well formed. Trailing bytes, which a later version may send, are
 // ignored.
 func readReport(r *record.Reader) (n statusReport, ok bool) {
-	n = statusReport{endpoint: r.String(), version: r.String(), role: raftnode.Role(r.Byte()), term: r.Uint(), applied: r.Uint(), healthy: true}
+	n = statusReport{
+		endpoint: r.String(),
+		version:  r.String(),
+		role:     raftnode.Role(r.Byte()),
+		term:     r.Uint(),
+		applied:  r.Uint(),
+		healthy:  true,
+	}
 	if r.Len() > 0 {
 		n.awaitsVote, n.addresses, n.certExpiryMillis = r.Bool(), r.String(), r.Uint()
 	}
@@ -165,7 +174,8 @@ func (ns *clusterView) storeReport(from raftnode.NodeID, n statusReport, age tim
 	}
 	n.receivedAt, n.connLosses = max(ns.now()-age, 1), ns.cfg.Node.Losses(from)
 	if n.wallMillis != 0 {
-		n.clockOffset = time.Duration(min(max(int64(n.wallMillis)-ns.cfg.Wall(), -maxClockOffsetMillis), maxClockOffsetMillis))*time.Millisecond + age
+		n.clockOffset = time.Duration(min(max(int64(n.wallMillis)-ns.cfg.Wall(), -maxClockOffsetMillis), maxClockOffsetMillis))*
+			time.Millisecond + age
 	}
 	old := ns.reports[from]
 	ns.reports[from] = n
@@ -187,10 +197,24 @@ func (ns *clusterView) localReport() statusReport {
 	s, f := ns.group.Status(), ns.cfg.Node.Facts()
 	applied, _ := ns.machine().Applied()
 	n := statusReport{
-		endpoint: ns.cfg.Endpoint, version: ns.cfg.Version, role: s.Role, term: s.Term, applied: applied, receivedAt: ns.now(),
-		awaitsVote: f.AwaitsVote, addresses: encodeAddresses(append(f.Others, ns.cfg.Self)), certExpiryMillis: uint64(f.Expires),
-		healthy: ns.state.Healthy(), state: string(ns.state), wallMillis: uint64(ns.cfg.Wall()), memory: ns.localMemory, diskBytes: f.Disk, diskFreeBytes: f.Free, frontends: ns.cfg.Doors,
-		plainText: f.PlainText, certRenewalMillis: uint64(f.Renewal),
+		endpoint:          ns.cfg.Endpoint,
+		version:           ns.cfg.Version,
+		role:              s.Role,
+		term:              s.Term,
+		applied:           applied,
+		receivedAt:        ns.now(),
+		awaitsVote:        f.AwaitsVote,
+		addresses:         encodeAddresses(append(f.Others, ns.cfg.Self)),
+		certExpiryMillis:  uint64(f.Expires),
+		healthy:           ns.state.Healthy(),
+		state:             string(ns.state),
+		wallMillis:        uint64(ns.cfg.Wall()),
+		memory:            ns.localMemory,
+		diskBytes:         f.Disk,
+		diskFreeBytes:     f.Free,
+		frontends:         ns.cfg.Doors,
+		plainText:         f.PlainText,
+		certRenewalMillis: uint64(f.Renewal),
 	}
 	if ns.cell.Leading() {
 		n.role = raftnode.Leader
@@ -218,7 +242,7 @@ func (ns *clusterView) sendReport(now time.Duration, all bool) {
 }
 
 func (ns *clusterView) reportIfDue(now time.Duration) {
-	if relayed := ns.relay.isWorking(now); now-ns.lastReportAt >= reportInterval || ns.relay.reliedOnRelay && !relayed {
+	if relayed := ns.relay.isWorking(now); now-ns.lastReportAt >= reportInterval || (ns.relay.reliedOnRelay && !relayed) {
 		ns.sendReport(now, !relayed)
 		ns.pruneReports(now)
 	}

@@ -26,7 +26,7 @@ func (ss *settingsInitializer) tick(now time.Duration) {
 		ss.warnIfFlagsDiffer(m.Store().Settings())
 		return
 	}
-	if !ss.cell.Leading() || m.Level() < 3 || ss.proposedAt != 0 && now-ss.proposedAt < settingsRetryInterval {
+	if !ss.cell.Leading() || m.Level() < 3 || (ss.proposedAt != 0 && now-ss.proposedAt < settingsRetryInterval) {
 		return
 	}
 	ss.proposedAt = now

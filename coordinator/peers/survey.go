@@ -63,7 +63,8 @@ func (ss *replicaStatusCollector) start(prove bool) func(last bool) (replicas []
 			// Older nodes do not respond to surveys. Below SurveyLevel, a status report that is newer than the survey describes
 			// the node's only replica.
 			reported := ss.machine().Level() < clusterhealth.SurveyLevel && ss.reports[m.ID].receivedAt > began
-			waiting = waiting || !reported && (ss.reportIsFresh(m.ID, ss.reports[m.ID]) || now < MaxReportAge || now-began < surveyRetryInterval)
+			waiting = waiting || (!reported &&
+				(ss.reportIsFresh(m.ID, ss.reports[m.ID]) || now < MaxReportAge || now-began < surveyRetryInterval))
 			if repeat {
 				sentAt = now
 				ss.group.Send(m.ID, record.AppendBool(record.AppendUint([]byte{messageSurveyRequest}, number), prove))

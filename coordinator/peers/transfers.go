@@ -50,7 +50,8 @@ func (p *Peers) Transfer(name string) (func(last bool) *api.Response, *api.Error
 			r = &api.Response{Error: refusal.Stopping()}
 		case ts.now() >= deadline:
 			r = &api.Response{Error: &api.Error{
-				Code: api.Code_UNKNOWN_OUTCOME, Message: "the leadership transfer started, but the node did not become leader in time: check the leader with conch status",
+				Code:    api.Code_UNKNOWN_OUTCOME,
+				Message: "the leadership transfer started, but the node did not become leader in time: check the leader with conch status",
 			}}
 		default:
 			return nil

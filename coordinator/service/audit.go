@@ -44,7 +44,8 @@ func (a *auditHandler) readEvents(c *Call, q *api.AuditRequest) {
 		return
 	}
 	w := &auditQuery{call: c, request: q, afterKey: string(q.GetAfter()), deadline: a.now() + time.Duration(q.GetWaitMs())*time.Millisecond}
-	if w.limit = limit; w.afterKey == "" {
+	w.limit = limit
+	if w.afterKey == "" {
 		w.afterKey = machine.AuditKey(q.GetFromRevision())
 	}
 	a.reads.runAfterCatchUp(c, func() { a.continueRead(w) })
@@ -110,7 +111,7 @@ func matchesAuditFilter(q *api.AuditRequest, e *machine.AuditEvent) bool {
 // matchesNameOrPrefix reports whether name equals wanted, or starts with wanted if wanted ends with a slash. An empty wanted
 // matches every name.
 func matchesNameOrPrefix(name, wanted string) bool {
-	return wanted == "" || name == wanted || strings.HasSuffix(wanted, "/") && strings.HasPrefix(name, wanted)
+	return wanted == "" || name == wanted || (strings.HasSuffix(wanted, "/") && strings.HasPrefix(name, wanted))
 }
 
 func encodeAuditEvent(e *machine.AuditEvent) *api.AuditEvent {
@@ -133,7 +134,9 @@ func (s *Service) SubmitInternal(op machine.Op, done func(machine.Reply, error))
 
 // RecordAuditEvent records in the audit log an action that is not itself a log command, and then calls f. c is nil for an action of the
 // node itself. If authRevision is not 0 and permissions were reduced since that revision, f is called with outdated set.
-func (s *Service) RecordAuditEvent(c Caller, from fmt.Stringer, authRevision uint64, o *machine.RecordAudit, f func(outdated bool, e *api.Error)) {
+func (s *Service) RecordAuditEvent(
+	c Caller, from fmt.Stringer, authRevision uint64, o *machine.RecordAudit, f func(outdated bool, e *api.Error),
+) {
 	asker := &machine.Asker{Node: s.cfg.NodeName}
 	if c != nil {
 		asker = s.authorizer.auditActor(c, from)
@@ -153,7 +156,12 @@ func (l *eventLoop) recordAuditEvent(from *machine.Asker, authRevision uint64, o
 	l.cell.SubmitCommand(l.now(), machine.Command{Judged: authRevision, Asker: from, Op: o}, func(p machine.Reply, err error) {
 		if err != nil || p.Code == machine.NotEnabled {
 			p.Audit = []machine.AuditEvent{{
-				Revision: l.machine().Store().Revision(), Action: o.Action, Kind: o.Kind, Name: o.Name, Reason: o.Reason, Outcome: o.Outcome,
+				Revision: l.machine().Store().Revision(),
+				Action:   o.Action,
+				Kind:     o.Kind,
+				Name:     o.Name,
+				Reason:   o.Reason,
+				Outcome:  o.Outcome,
 			}}
 		}
 		l.logAudit(from, p.Audit)

@@ -133,7 +133,7 @@ func (g *authorizer) authorizeOrReject(c *Call) bool {
 // returns nil if the call is allowed.
 func (g *authorizer) reauthorizeIfOutdated(c *Call) *denial {
 	t := g.machine().Rights()
-	if t.AuthRevision() == 0 || c.authz != nil && c.authz.allowedBy.AuthRevision() == t.AuthRevision() {
+	if t.AuthRevision() == 0 || (c.authz != nil && c.authz.allowedBy.AuthRevision() == t.AuthRevision()) {
 		return nil
 	}
 	if c.authz == nil && c.Stream == nil { // enabling authentication ends all streams anyway
@@ -162,7 +162,11 @@ func (g *authorizer) authorize(c *Call, t *rights.Table, now int64) *denial {
 	case missing != nil:
 		return s.checkPermissions(*missing)
 	case !allowed:
-		return &denial{identity: s.Identity, reason: refusal.New(api.Code_PERMISSION_DENIED, "%s cannot open a session, because it has no acquire or write permission: %s", s.Identity, rights.Remedy(s.Identity))}
+		return &denial{
+			identity: s.Identity,
+			reason: refusal.New(api.Code_PERMISSION_DENIED, "%s cannot open a session, because it has no acquire or write permission: %s",
+				s.Identity, rights.Remedy(s.Identity)),
+		}
 	}
 	return nil
 }
@@ -232,7 +236,8 @@ func (g *authorizer) checkSessions(c *Call) (unknown bool, d *denial) {
 		case verdict == machine.Foreign:
 			e = sessionNotFound(n.ID)
 		case verdict == machine.Unowned && who.Mode.Enforced():
-			e = refusal.New(api.Code_PERMISSION_DENIED, "session %d was opened while authentication was disabled, and cannot acquire new locks or other resources: open a new session", n.ID)
+			e = refusal.New(api.Code_PERMISSION_DENIED, "session %d was opened while authentication was disabled, and cannot acquire new locks or other resources: open a new session",
+				n.ID)
 		}
 		if e != nil {
 			return s == nil, &denial{identity: who.Identity, reason: e}
@@ -310,7 +315,8 @@ func (g *authorizer) stampIdentity(c *Call, op machine.Op) *api.Error {
 		s := g.standingOf(c.Caller)
 		o.By, o.Near = s.Identity, s.Certified
 		if s.Refusal != nil && (t.Mode().Enabled() || s.Shows) {
-			return s.Refusal // tolerated while disabled: many etcd client certificates have no name, and etcd's first user needs no credential
+			// Tolerated while disabled: many etcd client certificates have no name, and etcd's first user needs no credential.
+			return s.Refusal
 		}
 		if !o.Near && t.Open(int64(g.machine().Now())) && !t.Administers(o.By) {
 			return g.authorizeFirstAdmin(c, o)
@@ -323,11 +329,13 @@ func (g *authorizer) stampIdentity(c *Call, op machine.Op) *api.Error {
 // directory.
 func (g *authorizer) authorizeFirstAdmin(c *Call, o *machine.ChangeRights) *api.Error {
 	err := c.Caller.Unproven()
-	if o.Near = err == nil; o.Near {
+	o.Near = err == nil
+	if o.Near {
 		return nil
 	}
-	return refusal.New(api.Code_PERMISSION_DENIED, "the cluster has no administrator yet, and this request may not create one: %v. Run conch auth enable on a "+
-		"node's machine, without --endpoints, as root or as the node's user (sudo)", err)
+	return refusal.New(api.Code_PERMISSION_DENIED,
+		"the cluster has no administrator yet, and this request may not create one: %v. Run conch auth enable on a "+
+			"node's machine, without --endpoints, as root or as the node's user (sudo)", err)
 }
 
 // newCommand wraps op in a command, with the auth revision and, if the audit log needs it, the sender.

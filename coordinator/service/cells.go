@@ -63,7 +63,8 @@ func (l *eventLoop) requireDefaultCell(what string) *api.Error {
 	if l.cfg.CellName == machine.DefaultCell {
 		return nil
 	}
-	return refusal.Invalid("%s are managed through the cell %s, but this request was sent to the cell %s", what, machine.DefaultCell, l.cfg.CellName)
+	return refusal.Invalid("%s are managed through the cell %s, but this request was sent to the cell %s",
+		what, machine.DefaultCell, l.cfg.CellName)
 }
 
 // fetchCellList collects the status of all cells from the nodes, and passes the list to then.
@@ -107,7 +108,8 @@ func (cs cellsHandler) changeCell(c *Call, q *api.ChangeCellRequest) {
 	cs.reads.runAfterCatchUp(c, func() {
 		cs.fetchCellList(c, false, func(r *api.Response) {
 			op, e := cs.cfg.Cells.Command(q, r.GetListCells())
-			if e = cmp.Or(cs.authorizeCellChange(c, q, r.GetListCells()), e); e != nil {
+			e = cmp.Or(cs.authorizeCellChange(c, q, r.GetListCells()), e)
+			if e != nil {
 				cs.reject(c, e)
 				return
 			}
@@ -119,7 +121,7 @@ func (cs cellsHandler) changeCell(c *Call, q *api.ChangeCellRequest) {
 // authorizeCellChange prevents clients from deleting or taking over a cell that has authentication enabled, even if `default`
 // has it disabled.
 func (cs cellsHandler) authorizeCellChange(c *Call, q *api.ChangeCellRequest, list *api.ListCellsResponse) *api.Error {
-	if q.GetChange() != api.CellChange_DELETE_CELL && q.GetChange() != api.CellChange_ADMINISTER_CELL || cs.cfg.Platform == nil {
+	if (q.GetChange() != api.CellChange_DELETE_CELL && q.GetChange() != api.CellChange_ADMINISTER_CELL) || cs.cfg.Platform == nil {
 		return nil
 	}
 	for _, cell := range list.GetCells() {

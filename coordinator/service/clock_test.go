@@ -14,8 +14,11 @@ import (
 // until it has a majority or the wait has expired.
 func TestClockReadWaitsForOtherClocks(t *testing.T) {
 	for name, endWait := range map[string]func(*node, *[]raftnode.NodeID){
-		"timeout":  func(n *node, _ *[]raftnode.NodeID) { n.now += time.Millisecond },
-		"majority": func(n *node, members *[]raftnode.NodeID) { *members = (*members)[:1]; n.cell.Tick(n.now) },
+		"timeout": func(n *node, _ *[]raftnode.NodeID) { n.now += time.Millisecond },
+		"majority": func(n *node, members *[]raftnode.NodeID) {
+			*members = (*members)[:1]
+			n.cell.Tick(n.now)
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			members := []raftnode.NodeID{1, 2, 3}
@@ -27,11 +30,14 @@ func TestClockReadWaitsForOtherClocks(t *testing.T) {
 			timed := n.submitRequest(rights.Anonymous, nil, "range", &api.RangeRequest{Key: []byte("k"), Clock: true})
 			n.runUntilIdle()
 			n.now += maxClockWait - time.Millisecond
-			if n.runUntilIdle(); plain.answer.GetRange() == nil || timed.answer != nil {
-				t.Fatalf("the plain read got %v, and the read of the time got %v; want a response to the first only", plain.answer, timed.answer)
+			n.runUntilIdle()
+			if plain.answer.GetRange() == nil || timed.answer != nil {
+				t.Fatalf("the plain read got %v, and the read of the time got %v; want a response to the first only",
+					plain.answer, timed.answer)
 			}
 			endWait(n, &members)
-			if n.runUntilIdle(); timed.answer.GetRange().GetClock() == nil {
+			n.runUntilIdle()
+			if timed.answer.GetRange().GetClock() == nil {
 				t.Errorf("the read of the time got %v", timed.answer)
 			}
 		})
@@ -52,7 +58,8 @@ func TestClockReadWaitsOncePerOutage(t *testing.T) {
 		n.runUntilIdle()
 		waits := read.answer == nil
 		n.now += maxClockWait
-		if n.runUntilIdle(); read.answer.GetRange().GetClock() == nil {
+		n.runUntilIdle()
+		if read.answer.GetRange().GetClock() == nil {
 			t.Fatalf("the read of the time got %v", read.answer)
 		}
 		return waits
@@ -60,10 +67,12 @@ func TestClockReadWaitsOncePerOutage(t *testing.T) {
 	if first, second := readWaits(), readWaits(); !first || second {
 		t.Errorf("the first read waits: %v, the second: %v; want only the first to wait", first, second)
 	}
-	if members = all[:1]; readWaits() {
+	members = all[:1]
+	if readWaits() {
 		t.Error("a read waits although the clocks of a majority are known")
 	}
-	if members = all; !readWaits() {
+	members = all
+	if !readWaits() {
 		t.Error("the first read of the next outage does not wait")
 	}
 	n.service.staleness.setStale(true)

@@ -87,12 +87,30 @@ func (cl *clusterHandler) status(c *Call, q *api.StatusRequest) {
 // cell's health, and its storage and history settings.
 func RedactStatus(all *api.StatusResponse) *api.StatusResponse {
 	r := &api.StatusResponse{
-		Own: true, Cell: all.Cell, Revision: all.Revision, Leader: all.Leader, LeaderSinceUnixMs: all.LeaderSinceUnixMs, Node: all.Node,
-		Level: all.Level, Rights: all.Rights, CompactedRevision: all.CompactedRevision,
-		QuotaBytes: all.QuotaBytes, HistoryAgeMs: all.HistoryAgeMs, HistoryRevisions: all.HistoryRevisions, ZookeeperAddresses: all.ZookeeperAddresses,
+		Own:                true,
+		Cell:               all.Cell,
+		Revision:           all.Revision,
+		Leader:             all.Leader,
+		LeaderSinceUnixMs:  all.LeaderSinceUnixMs,
+		Node:               all.Node,
+		Level:              all.Level,
+		Rights:             all.Rights,
+		CompactedRevision:  all.CompactedRevision,
+		QuotaBytes:         all.QuotaBytes,
+		HistoryAgeMs:       all.HistoryAgeMs,
+		HistoryRevisions:   all.HistoryRevisions,
+		ZookeeperAddresses: all.ZookeeperAddresses,
 	}
 	for _, n := range all.Nodes {
-		node := &api.NodeStatus{Name: n.Name, Role: n.Role, Learner: n.Learner, Healthy: n.Healthy, State: n.State, Endpoint: n.Endpoint, HeardMs: n.HeardMs}
+		node := &api.NodeStatus{
+			Name:     n.Name,
+			Role:     n.Role,
+			Learner:  n.Learner,
+			Healthy:  n.Healthy,
+			State:    n.State,
+			Endpoint: n.Endpoint,
+			HeardMs:  n.HeardMs,
+		}
 		for _, d := range n.Damage {
 			node.Damage = append(node.Damage, &api.NodeDamage{Kind: d.Kind})
 		}
@@ -184,7 +202,10 @@ func decodeConfigure(q *api.ConfigureRequest) (*machine.Configure, *api.Error) {
 func encodeConfigure(s *Service, _ *Call, _ *machine.Reply) *api.Response {
 	has := s.machine().Store().Settings()
 	return &api.Response{Result: &api.Response_Configure{Configure: &api.ConfigureResponse{
-		QuotaBytes: uint64(has.QuotaBytes), HistoryRevisions: has.KeepRevisions, HistoryAgeMs: uint64(has.KeepMillis), MaxCellQuotaBytes: s.maxCellQuota(),
+		QuotaBytes:         uint64(has.QuotaBytes),
+		HistoryRevisions:   has.KeepRevisions,
+		HistoryAgeMs:       uint64(has.KeepMillis),
+		MaxCellQuotaBytes:  s.maxCellQuota(),
 		ZookeeperAddresses: s.machine().ZooKeeperAddresses().String(),
 	}}}
 }

@@ -54,7 +54,7 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode replyEncoder)
 	}
 	if c.Stream != nil && firstClaimOf(op) != nil {
 		// A client that does not know its session cannot cancel the claim, whose lock would stay held for a whole TTL.
-		abandoned = func() bool { return c.Stream.closed || c.Sender != nil && c.Sender.Abandoned() }
+		abandoned = func() bool { return c.Stream.closed || (c.Sender != nil && c.Sender.Abandoned()) }
 	}
 	s.cell.SubmitUnless(s.now(), command, work, abandoned, func(p machine.Reply, err error) {
 		s.cfg.Node.Show() // publish the revision before a response reveals it
@@ -120,7 +120,8 @@ func fieldNeedingHigherLevel(op machine.Op) string {
 	case *machine.Proclaim:
 		return "lock: "
 	case *machine.Acquire:
-		if h = o.Hold; o.Any {
+		h = o.Hold
+		if o.Any {
 			return "any: "
 		}
 	case *machine.Campaign:

@@ -40,14 +40,16 @@ func (n *contentionNotifier) watchContention(c *Call, q *api.WatchContentionRequ
 		n.reject(c, refusal.Invalid("session %d is not attached to this connection: send AttachSession first", id.Session))
 		return
 	case !held:
-		n.reject(c, refusal.New(api.Code_NOT_HOLDER, "request %d of session %d does not currently hold a lock or lead an election", id.Sequence, id.Session))
+		n.reject(c, refusal.New(api.Code_NOT_HOLDER, "request %d of session %d does not currently hold a lock or lead an election",
+			id.Sequence, id.Session))
 		return
 	case q.GetInUse():
 		n.reportInUse(id)
 		n.reply(c, (&contentionWatch{}).newNotification(id, waiters, first))
 		return
 	case n.grants[id] == nil && len(n.grants) >= maxWatchedGrants:
-		n.reject(c, refusal.New(api.Code_LIMIT_REACHED, "cannot notify this lock holder of waiters: too many holders on this node watch for waiters (limit %d)", len(n.grants)))
+		n.reject(c, refusal.New(api.Code_LIMIT_REACHED,
+			"cannot notify this lock holder of waiters: too many holders on this node watch for waiters (limit %d)", len(n.grants)))
 		return
 	}
 	g := &contentionWatch{stream: c.Stream}
@@ -89,11 +91,11 @@ func (n *contentionNotifier) notifyFirstWaiters(list []machine.Wanted) {
 	for _, w := range list {
 		st, g := n.sessionStreams.streams[w.Claim.Session], n.grants[w.Claim]
 		asked := g != nil && g.stream == st
-		if st == nil || !w.Kept && (!asked || g.waiters > 0) {
+		if st == nil || (!w.Kept && (!asked || g.waiters > 0)) {
 			continue
 		}
 		waiters, first, held := n.queueBehind(w.Claim)
-		if !held || !w.Kept && waiters == 0 {
+		if !held || (!w.Kept && waiters == 0) {
 			continue
 		}
 		if !asked {
@@ -113,7 +115,7 @@ func (n *contentionNotifier) notifyChangedQueues() {
 		switch {
 		case !held || n.sessionStreams.streams[id.Session] != g.stream:
 			delete(n.grants, id)
-		case waiters != g.waiters || first != nil && first.ID != g.firstWaiter:
+		case waiters != g.waiters || (first != nil && first.ID != g.firstWaiter):
 			changed = append(changed, id)
 		}
 	}

@@ -26,7 +26,13 @@ func describeDeadlock(e *api.Error, p *machine.Reply, isVisible func(locks.Name)
 			e.Circle, words = append(e.Circle, &api.CircleStep{}), append(words, "another lock")
 			continue
 		}
-		e.Circle = append(e.Circle, &api.CircleStep{Name: string(l.Name), Session: uint64(l.Session), Labels: l.Labels.Map(), Awaits: l.Awaits, Own: l.Own})
+		e.Circle = append(e.Circle, &api.CircleStep{
+			Name:    string(l.Name),
+			Session: uint64(l.Session),
+			Labels:  l.Labels.Map(),
+			Awaits:  l.Awaits,
+			Own:     l.Own,
+		})
 		words = append(words, fmt.Sprintf("%q (%s)", l.Name, l.Who()))
 	}
 	e.CircleLength, e.Message = uint32(p.Number), "deadlock: "+strings.Join(words, " -> ")
@@ -47,7 +53,8 @@ func addHolderWaits(info *api.LockInfo, t *locks.Table, isVisible func(locks.Nam
 			h.Waits = append(h.Waits, wait)
 		}
 		if len(h.Waits) > 0 {
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				return
 			}
 		}

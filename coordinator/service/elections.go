@@ -60,12 +60,18 @@ func encodeProclaim(_ *Service, _ *Call, p *machine.Reply) *api.Response {
 
 func decodeResign(q *api.ResignRequest) (*machine.Resign, *api.Error) {
 	return &machine.Resign{
-		Leadership: decodeLeadership(q), Reason: q.GetReason(), By: q.GetBy(), Ended: machine.Ended(q.GetEnded()), Unhealthy: q.GetUnhealthy(),
+		Leadership: decodeLeadership(q),
+		Reason:     q.GetReason(),
+		By:         q.GetBy(),
+		Ended:      machine.Ended(q.GetEnded()),
+		Unhealthy:  q.GetUnhealthy(),
 	}, nil
 }
 
 func encodeResign(s *Service, c *Call, p *machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_Resign{Resign: &api.ResignResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}}}
+	return &api.Response{
+		Result: &api.Response_Resign{Resign: &api.ResignResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}},
+	}
 }
 
 func decodeTransfer(q *api.TransferRequest) (*machine.Transfer, *api.Error) {
@@ -94,7 +100,8 @@ func (in *queryHandler) showElection(c *Call, q *api.ShowElectionRequest) {
 		size := info.SizeVT()
 		for _, s := range v.Standing {
 			candidate := in.encodeCandidate(s, see)
-			if size += candidate.SizeVT() + 8; size > maxPageBytes {
+			size += candidate.SizeVT() + 8
+			if size > maxPageBytes {
 				break
 			}
 			info.Candidates = append(info.Candidates, candidate)
@@ -170,7 +177,11 @@ func (in *queryHandler) listElections(c *Call, q *api.ListElectionsRequest) {
 			return in.electionInfo(&v, in.authorizer.identityFilterFor(c)), true
 		},
 		buildResponse: func(list []*api.ElectionInfo, more bool, revision uint64) *api.Response {
-			return &api.Response{Result: &api.Response_ListElections{ListElections: &api.ListElectionsResponse{Elections: list, More: more, Revision: revision}}}
+			return &api.Response{
+				Result: &api.Response_ListElections{
+					ListElections: &api.ListElectionsResponse{Elections: list, More: more, Revision: revision},
+				},
+			}
 		},
 	}
 	w.start(in, q)

@@ -148,9 +148,11 @@ func errorMessage(p *machine.Reply) string {
 	case machine.CapacityMismatch:
 		switch {
 		case p.Key != "":
-			return fmt.Sprintf("semaphore %q was resized to a capacity of %d, which is less than the %d requested permits", p.Key, p.Number, p.Limit)
+			return fmt.Sprintf("semaphore %q was resized to a capacity of %d, which is less than the %d requested permits",
+				p.Key, p.Number, p.Limit)
 		case p.Position == 0: // only the rejection by a resize has no queue position
-			return fmt.Sprintf("resized to a capacity of %d, not %d: pass that capacity, or change it with conch locks resize", p.Number, p.Limit)
+			return fmt.Sprintf("resized to a capacity of %d, not %d: pass that capacity, or change it with conch locks resize",
+				p.Number, p.Limit)
 		}
 		return fmt.Sprintf("in use with a capacity of %d, not %d", p.Number, p.Limit)
 	case machine.Deadlock: // describeDeadlock replaces this message in the response to a request
@@ -159,7 +161,9 @@ func errorMessage(p *machine.Reply) string {
 		return fmt.Sprintf("in use with an aging interval of %d ms, not %d", p.Number, p.Limit)
 	case machine.LimitReached:
 		if p.Resource != 0 {
-			return fmt.Sprintf("the quota of %s is exhausted: %d of %d %v are in use. Release some, or raise the quota (conch auth quota set)", p.Key, p.Number, p.Limit, p.Resource)
+			return fmt.Sprintf(
+				"the quota of %s is exhausted: %d of %d %v are in use. Release some, or raise the quota (conch auth quota set)",
+				p.Key, p.Number, p.Limit, p.Resource)
 		}
 		what := "claims"
 		switch p.Limit {

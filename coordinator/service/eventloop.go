@@ -156,7 +156,7 @@ func (l *eventLoop) flush() {
 	few := len(l.dirtyStreams) <= maxInlineWrites
 	for i, st := range l.dirtyStreams {
 		st.dirty = false
-		st.Out.Holds(len(st.attached) > 0 || st.watches != nil && st.watches.Any())
+		st.Out.Holds(len(st.attached) > 0 || (st.watches != nil && st.watches.Any()))
 		st.Out.Write(few)
 		l.dirtyStreams[i] = nil
 	}

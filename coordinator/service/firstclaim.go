@@ -16,8 +16,9 @@ func decodeFirstClaim(op *machine.OpenSession, q *api.OpenSessionRequest) *api.E
 	switch {
 	case acquire != nil && campaign != nil:
 		return refusal.Invalid("acquire and campaign are both set: a session can open with only one of them")
-	case created < 0 || created == 0 && (acquire != nil || campaign != nil):
-		return refusal.Invalid("created_unix_ms: got %d: must be the Unix time in milliseconds at which the client chose the session's nonce", created)
+	case created < 0 || (created == 0 && (acquire != nil || campaign != nil)):
+		return refusal.Invalid(
+			"created_unix_ms: got %d: must be the Unix time in milliseconds at which the client chose the session's nonce", created)
 	}
 	op.CreatedMillis = uint64(created)
 	var e *api.Error

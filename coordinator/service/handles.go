@@ -41,7 +41,9 @@ func decodeReleaseHandle(q *api.ReleaseHandleRequest) (*machine.ReleaseHandle, *
 }
 
 func encodeReleaseHandle(_ *Service, _ *Call, p *machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleResponse{Revision: p.Revision, WasHeld: p.WasGranted}}}
+	return &api.Response{
+		Result: &api.Response_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleResponse{Revision: p.Revision, WasHeld: p.WasGranted}},
+	}
 }
 
 // handleOf returns the handle of a decoded request, or nil if the request has none.
@@ -93,7 +95,9 @@ func (g *authorizer) resolveHandleAccess(c *Call) (held bool) {
 	access := h.Access()
 	m.Locks().Claims(s.ID, func(claim *locks.Claim) {
 		for _, name := range claim.Names(nil) {
-			access.Rights = append(access.Rights, rights.Need{Kind: rights.Locks, Verb: rights.Acquire, Names: rights.Exactly(string(name))})
+			access.Rights = append(access.Rights, rights.Need{
+				Kind: rights.Locks, Verb: rights.Acquire, Names: rights.Exactly(string(name)),
+			})
 		}
 	})
 	if _, releases := c.request.(*machine.ReleaseHandle); releases && s.Owner() != "" && s.Owner() == g.principalOf(c.Caller).Identity {

@@ -90,7 +90,8 @@ func (in *queryHandler) continueHistory(h *historyReader) {
 			h.tenures.addEvent(e)
 		}
 	}
-	if h.nextRevision = next; next <= s.Revision() && !h.call.Over() {
+	h.nextRevision = next
+	if next <= s.Revision() && !h.call.Over() {
 		in.scheduleNextStep(h.call, func() { in.continueHistory(h) })
 		return
 	}
@@ -190,7 +191,9 @@ func (h *lockTenures) addCurrentState() {
 func (h *lockTenures) buildResponse(compacted, revision uint64, see identityFilter) *api.Response {
 	h.addCurrentState()
 	if !h.found {
-		return &api.Response{Error: refusal.New(api.Code_LOCK_NOT_FOUND, "lock %q: it was never held, or its history was compacted", h.name)}
+		return &api.Response{
+			Error: refusal.New(api.Code_LOCK_NOT_FOUND, "lock %q: it was never held, or its history was compacted", h.name),
+		}
 	}
 	list := h.ended
 	for _, x := range h.active {
@@ -200,7 +203,8 @@ func (h *lockTenures) buildResponse(compacted, revision uint64, see identityFilt
 	list = list[max(0, len(list)-h.limit):]
 	for i, size := len(list)-1, 0; i >= 0; i-- {
 		list[i].Identity = see(list[i].Identity)
-		if size += list[i].SizeVT() + 8; size > maxPageBytes {
+		size += list[i].SizeVT() + 8
+		if size > maxPageBytes {
 			list = list[i+1:]
 			break
 		}
@@ -240,7 +244,8 @@ func (h *leaderTenures) addEvent(e *store.Event) {
 	}
 	h.found = true
 	h.history.Add(&r, e.Record.Mod, e.Millis)
-	if h.valueBytes += len(e.Record.Value); h.valueBytes > 4*maxPageBytes {
+	h.valueBytes += len(e.Record.Value)
+	if h.valueBytes > 4*maxPageBytes {
 		h.history.Trim(maxPageBytes)
 		h.valueBytes = maxPageBytes
 	}
@@ -256,14 +261,28 @@ func (h *leaderTenures) buildResponse(compacted, revision uint64, see identityFi
 	for i, t := range kept {
 		note := noteOrEmpty(t.Note)
 		list[i] = &api.LeaderTenure{
-			Name: string(h.name), Term: t.Term, Token: uint64(t.Token), Session: uint64(t.Session), Value: t.Value, Labels: t.Labels.Map(),
-			FromRevision: t.From, FromUnixMs: t.Since, ToRevision: t.To, ToUnixMs: t.Until, Ended: api.EndReason(t.Ended), Reason: note.Reason, By: note.By,
-			ByIdentity: note.Identity, Identity: see(h.sessionOwner(t.Identity, locks.ClaimID{Session: t.Session})), Unhealthy: note.Unhealthy,
+			Name:         string(h.name),
+			Term:         t.Term,
+			Token:        uint64(t.Token),
+			Session:      uint64(t.Session),
+			Value:        t.Value,
+			Labels:       t.Labels.Map(),
+			FromRevision: t.From,
+			FromUnixMs:   t.Since,
+			ToRevision:   t.To,
+			ToUnixMs:     t.Until,
+			Ended:        api.EndReason(t.Ended),
+			Reason:       note.Reason,
+			By:           note.By,
+			ByIdentity:   note.Identity,
+			Identity:     see(h.sessionOwner(t.Identity, locks.ClaimID{Session: t.Session})),
+			Unhealthy:    note.Unhealthy,
 		}
 	}
 	size := 0
 	for i := len(list) - 1; i >= 0; i-- {
-		if size += list[i].SizeVT() + 8; size > maxPageBytes && i < len(list)-1 {
+		size += list[i].SizeVT() + 8
+		if size > maxPageBytes && i < len(list)-1 {
 			list = list[i+1:]
 			break
 		}

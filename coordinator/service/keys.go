@@ -159,7 +159,8 @@ func estimateRangeBytes(space store.Space, list []store.Record) (size int) {
 		extra = lockOverheadBytes
 	}
 	for i := range list {
-		if size += len(list[i].Key) + len(list[i].Value) + extra; size >= maxRangeBytes {
+		size += len(list[i].Key) + len(list[i].Value) + extra
+		if size >= maxRangeBytes {
 			return maxRangeBytes
 		}
 	}
@@ -260,7 +261,12 @@ func decodeTxn(q *api.TxnRequest) (*machine.Txn, *api.Error) {
 		op.JobAudit = machine.JobAudit{Action: machine.Action(j.GetAction()), Reason: j.GetReason(), By: j.GetBy()}
 	}
 	for _, u := range q.GetUnlocks() {
-		op.Unlocks = append(op.Unlocks, machine.Unlock{Name: string(u.GetName()), End: string(u.GetRangeEnd()), Client: u.GetClient(), Break: u.GetBreakOthers()})
+		op.Unlocks = append(op.Unlocks, machine.Unlock{
+			Name:   string(u.GetName()),
+			End:    string(u.GetRangeEnd()),
+			Client: u.GetClient(),
+			Break:  u.GetBreakOthers(),
+		})
 	}
 	return op, e
 }
@@ -285,19 +291,22 @@ func decodeStoreTxn(q *api.TxnRequest, depth int, ops *txnOpCounter) (t store.Tx
 	}
 	ops.count += len(q.GetCompares()) + len(q.GetSuccess()) + len(q.GetFailure())
 	if ops.count > ops.limit {
-		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS, "too many comparisons and operations in one transaction: %d or more (limit %d)", ops.count, ops.limit)
+		return t, refusal.Because(api.Cause_TOO_MANY_OPERATIONS,
+			"too many comparisons and operations in one transaction: %d or more (limit %d)", ops.count, ops.limit)
 	}
 	for i, x := range q.GetCompares() {
 		if x.GetTarget() < api.Compare_VALUE || x.GetTarget() > api.Compare_HELD_LOCK ||
 			x.GetResult() < api.Compare_EQUAL || x.GetResult() > api.Compare_NOT_EQUAL {
-			return t, refusal.Invalid("compares[%d]: got target %d and result %d: the target must be 0 to 5, and the result 0 to 3", i, x.GetTarget(), x.GetResult())
+			return t, refusal.Invalid("compares[%d]: got target %d and result %d: the target must be 0 to 5, and the result 0 to 3",
+				i, x.GetTarget(), x.GetResult())
 		}
 		t.Compares = append(t.Compares, store.Compare{
 			Target: store.Target(x.GetTarget()), Relation: store.Relation(x.GetResult()),
 			Key: string(x.GetKey()), End: string(x.GetRangeEnd()), Value: string(x.GetValue()), Number: x.GetNumber(),
 		})
 	}
-	if t.Success, e = decodeStoreOps(q.GetSuccess(), depth, ops); e != nil {
+	t.Success, e = decodeStoreOps(q.GetSuccess(), depth, ops)
+	if e != nil {
 		return t, e
 	}
 	t.Failure, e = decodeStoreOps(q.GetFailure(), depth, ops)

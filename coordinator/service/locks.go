@@ -30,7 +30,8 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 		op.Primary = uint8(slices.IndexFunc(items, func(it locks.Item) bool { return it.Name == first }))
 	}
 	if n := len(q.GetUnder()); n > locks.MaxEnclosingGrants {
-		return nil, refusal.Invalid("under: got %d fencing tokens of locks that the caller already holds: must be at most %d", n, locks.MaxEnclosingGrants)
+		return nil, refusal.Invalid("under: got %d fencing tokens of locks that the caller already holds: must be at most %d",
+			n, locks.MaxEnclosingGrants)
 	}
 	for _, t := range q.GetUnder() {
 		op.Under = append(op.Under, locks.Token(t))
@@ -82,7 +83,9 @@ func encodeAcquire(s *Service, c *Call, p *machine.Reply) *api.Response {
 func (s *Service) respondToClaim(c *Call, p *machine.Reply) *api.Response {
 	if p.Claim == nil {
 		// Only the cached reply to a rejected request may lack the claim.
-		return &api.Response{Error: refusal.Internal("internal error: the reply to a lock or election request does not say whether the request was granted")}
+		return &api.Response{
+			Error: refusal.Internal("internal error: the reply to a lock or election request does not say whether the request was granted"),
+		}
 	}
 	if c.Stream == nil && !p.Claim.Granted {
 		s.sessionStreams.waits.addClaim(s.now(), c, p.Claim)
@@ -126,8 +129,15 @@ func encodePredecessor(t locks.Tenure) *api.Predecessor {
 	}
 	note := noteOrEmpty(t.Note)
 	return &api.Predecessor{
-		Token: uint64(t.Token), Session: uint64(t.Session), Ended: api.EndReason(t.Ended), Value: []byte(t.Value), Reason: note.Reason, By: note.By,
-		ByIdentity: note.Identity, LastToken: lastCachedToken(t), Unhealthy: note.Unhealthy,
+		Token:      uint64(t.Token),
+		Session:    uint64(t.Session),
+		Ended:      api.EndReason(t.Ended),
+		Value:      []byte(t.Value),
+		Reason:     note.Reason,
+		By:         note.By,
+		ByIdentity: note.Identity,
+		LastToken:  lastCachedToken(t),
+		Unhealthy:  note.Unhealthy,
 	}
 }
 
@@ -148,11 +158,18 @@ func lastCachedToken(t locks.Tenure) uint64 {
 }
 
 func decodeRelease(q *api.ReleaseRequest) (*machine.Release, *api.Error) {
-	return &machine.Release{Request: decodeRequestID(q), Name: locks.Name(q.GetName()), Token: locks.Token(q.GetToken()), Ended: machine.Ended(q.GetEnded())}, nil
+	return &machine.Release{
+		Request: decodeRequestID(q),
+		Name:    locks.Name(q.GetName()),
+		Token:   locks.Token(q.GetToken()),
+		Ended:   machine.Ended(q.GetEnded()),
+	}, nil
 }
 
 func encodeRelease(s *Service, c *Call, p *machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_Release{Release: &api.ReleaseResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}}}
+	return &api.Response{
+		Result: &api.Response_Release{Release: &api.ReleaseResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}},
+	}
 }
 
 // sessionHasKeys reports whether the session of a stream's command owns keys. A client that is about to exit then waits for the
@@ -167,7 +184,9 @@ func decodeCancelClaim(q *api.CancelClaimRequest) (*machine.Cancel, *api.Error) 
 }
 
 func encodeCancelClaim(_ *Service, _ *Call, p *machine.Reply) *api.Response {
-	return &api.Response{Result: &api.Response_CancelClaim{CancelClaim: &api.CancelClaimResponse{WasGranted: p.WasGranted, Revision: p.Revision}}}
+	return &api.Response{
+		Result: &api.Response_CancelClaim{CancelClaim: &api.CancelClaimResponse{WasGranted: p.WasGranted, Revision: p.Revision}},
+	}
 }
 
 func decodeBreakLock(q *api.BreakLockRequest) (*machine.Break, *api.Error) {
@@ -258,9 +277,17 @@ func (in *queryHandler) lockInfo(n locks.Name, r locks.Record, mod uint64, see i
 	for _, h := range r.Holders {
 		info.Mode, info.Capacity = api.Mode(h.Mode), cmp.Or(r.Resized, h.Capacity)
 		info.Holders = append(info.Holders, &api.LockHolder{
-			Session: uint64(h.Claim.Session), Sequence: uint64(h.Claim.Sequence), Token: uint64(h.Token),
-			SinceUnixMs: h.Since, SinceRevision: h.Revision, Labels: h.Labels.Map(), Permits: h.Permits,
-			AtMostMs: in.holdRemainingMillis(h.Hold), Identity: see(in.sessionOwner(h.Identity, h.Claim)), Kept: h.Kept, Value: []byte(h.Value),
+			Session:       uint64(h.Claim.Session),
+			Sequence:      uint64(h.Claim.Sequence),
+			Token:         uint64(h.Token),
+			SinceUnixMs:   h.Since,
+			SinceRevision: h.Revision,
+			Labels:        h.Labels.Map(),
+			Permits:       h.Permits,
+			AtMostMs:      in.holdRemainingMillis(h.Hold),
+			Identity:      see(in.sessionOwner(h.Identity, h.Claim)),
+			Kept:          h.Kept,
+			Value:         []byte(h.Value),
 		})
 	}
 	for _, t := range r.Ended {
@@ -274,7 +301,8 @@ func (in *queryHandler) encodeLockValue(rec store.Record, see identityFilter) []
 	r, err := locks.ReadRecord([]byte(rec.Value))
 	if err == nil {
 		var b []byte
-		if b, err = in.lockInfo(locks.Name(rec.Key), r, rec.Mod, see).MarshalVT(); err == nil {
+		b, err = in.lockInfo(locks.Name(rec.Key), r, rec.Mod, see).MarshalVT()
+		if err == nil {
 			return b
 		}
 	}
@@ -319,7 +347,9 @@ func (in *queryHandler) listLocks(c *Call, q *api.ListLocksRequest) {
 			return in.encodeListedLock(rec, in.authorizer.identityFilterFor(c))
 		},
 		buildResponse: func(list []*api.LockInfo, more bool, revision uint64) *api.Response {
-			return &api.Response{Result: &api.Response_ListLocks{ListLocks: &api.ListLocksResponse{Locks: list, More: more, Revision: revision}}}
+			return &api.Response{
+				Result: &api.Response_ListLocks{ListLocks: &api.ListLocksResponse{Locks: list, More: more, Revision: revision}},
+			}
 		},
 	}
 	w.start(in, q)

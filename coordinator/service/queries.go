@@ -71,7 +71,7 @@ func (p *listPage[T]) beginStep() { p.stepVisited, p.stepEncodedBytes = 0, 0 }
 
 // countVisited counts scanned records, and reports whether they fit into the current step.
 func (p *listPage[T]) countVisited(records int) bool {
-	fits := p.stepVisited == 0 || p.stepVisited+records <= MaxVisited && p.stepEncodedBytes < MaxEncoded
+	fits := p.stepVisited == 0 || (p.stepVisited+records <= MaxVisited && p.stepEncodedBytes < MaxEncoded)
 	p.stepVisited += records
 	return fits
 }
@@ -79,7 +79,7 @@ func (p *listPage[T]) countVisited(records int) bool {
 // add appends an entry if it fits into the page, and reports whether it did.
 func (p *listPage[T]) add(info T) bool {
 	n := info.SizeVT() + 8
-	if len(p.list) >= p.limit || p.sizeBytes+n > maxPageBytes && len(p.list) > 0 {
+	if len(p.list) >= p.limit || (p.sizeBytes+n > maxPageBytes && len(p.list) > 0) {
 		p.hasMore = true
 		return false
 	}

@@ -173,7 +173,7 @@ func (a *rbacHandler) visibleItemFilter(c *Call, q *api.ListRightsRequest) (sees
 	}
 	return func(x rights.Item) bool {
 		quota, ok := x.(*rights.Quota)
-		return who.Sees(x) || ok && quota.Applies(who.Identity)
+		return who.Sees(x) || (ok && quota.Applies(who.Identity))
 	}, nil
 }
 

@@ -39,7 +39,9 @@ func (a *rbacHandler) encodeRightsItem(x rights.Item) *api.RightsItem {
 		g.ExpiresInMs = remainingMillis(x.Until, int64(a.machine().Now()))
 		return &api.RightsItem{Item: &api.RightsItem_Grant{Grant: g}}
 	case *rights.Identity:
-		return &api.RightsItem{Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: x.Name, Blocked: x.Blocked, ByCertificate: x.ByCertificate}}}
+		return &api.RightsItem{
+			Item: &api.RightsItem_Identity{Identity: &api.RightsIdentity{Name: x.Name, Blocked: x.Blocked, ByCertificate: x.ByCertificate}},
+		}
 	case *rights.Credential:
 		return &api.RightsItem{Item: &api.RightsItem_Credential{Credential: a.encodeCredential(x)}}
 	case *rights.Password:
@@ -55,8 +57,14 @@ func (a *rbacHandler) encodeRightsItem(x rights.Item) *api.RightsItem {
 func (l *eventLoop) encodeCredential(x *rights.Credential) *api.RightsCredential {
 	now, used := int64(l.machine().Now()), l.machine().LastUse(x.ID)
 	return &api.RightsCredential{
-		Id: x.ID, Identity: x.Identity, CreatedUnixMs: x.Created, ExpiresInMs: remainingMillis(x.Expires, now), Expired: x.Expires != 0 && x.Expires <= now,
-		Login: x.Login, LastUsedUnixMs: used.Millis, LastAddress: used.Address,
+		Id:             x.ID,
+		Identity:       x.Identity,
+		CreatedUnixMs:  x.Created,
+		ExpiresInMs:    remainingMillis(x.Expires, now),
+		Expired:        x.Expires != 0 && x.Expires <= now,
+		Login:          x.Login,
+		LastUsedUnixMs: used.Millis,
+		LastAddress:    used.Address,
 	}
 }
 
@@ -70,8 +78,12 @@ func encodeQuota(x *rights.Quota, used rights.Amounts) *api.RightsQuota {
 
 func encodeAmounts(x rights.Amounts) *api.RightsAmounts {
 	return &api.RightsAmounts{
-		Sessions: x[rights.OpenSessions], Locks: x[rights.HeldLocks], Waiting: x[rights.WaitingClaims], RequestsPerSecond: x[rights.RequestRate],
-		Keys: x[rights.StoredKeys], KeyBytes: x[rights.KeyBytes],
+		Sessions:          x[rights.OpenSessions],
+		Locks:             x[rights.HeldLocks],
+		Waiting:           x[rights.WaitingClaims],
+		RequestsPerSecond: x[rights.RequestRate],
+		Keys:              x[rights.StoredKeys],
+		KeyBytes:          x[rights.KeyBytes],
 	}
 }
 
@@ -86,8 +98,9 @@ func decodeChangeRights(q *api.ChangeRightsRequest) (*machine.ChangeRights, *api
 			return nil, refusal.Invalid("changes[%d]: %v", i, err)
 		}
 		if it == nil {
-			return nil, refusal.Invalid("changes[%d]: the item is missing: set one of mode, role, grant, identity, credential, quota, password, issuer,"+
-				" revocation or role_rule", i)
+			return nil, refusal.Invalid(
+				"changes[%d]: the item is missing: set one of mode, role, grant, identity, credential, quota, password, issuer,"+
+					" revocation or role_rule", i)
 		}
 		op.Changes = append(op.Changes, rights.Change{Item: it, Remove: x.GetRemove()})
 	}
@@ -119,13 +132,18 @@ func decodeRightsItem(x *api.RightsItem) (rights.Item, error) {
 		}
 		g := &rights.Grant{To: x.Grant.GetIdentity(), Role: x.Grant.GetRole(), Until: lasts}
 		if names := x.Grant.GetNames(); names != "" {
-			if g.Within, err = rights.ParseNames(names); err != nil {
+			g.Within, err = rights.ParseNames(names)
+			if err != nil {
 				return nil, err
 			}
 		}
 		return g, nil
 	case *api.RightsItem_Identity:
-		return &rights.Identity{Name: x.Identity.GetName(), Blocked: x.Identity.GetBlocked(), ByCertificate: x.Identity.GetByCertificate()}, nil
+		return &rights.Identity{
+			Name:          x.Identity.GetName(),
+			Blocked:       x.Identity.GetBlocked(),
+			ByCertificate: x.Identity.GetByCertificate(),
+		}, nil
 	case *api.RightsItem_Credential:
 		return decodeCredential(x.Credential)
 	case *api.RightsItem_Password:
@@ -141,12 +159,22 @@ func decodeRightsItem(x *api.RightsItem) (rights.Item, error) {
 		l := x.Quota.GetLimits()
 		each := x.Quota.GetEach()
 		if each.GetRequestsPerSecond()|each.GetKeys()|each.GetKeyBytes() != 0 {
-			return nil, errors.New("invalid per-identity quota (field `each`): only sessions, locks and waiting requests can be limited per identity")
+			return nil, errors.New(
+				"invalid per-identity quota (field `each`): only sessions, locks and waiting requests can be limited per identity")
 		}
-		return &rights.Quota{Of: x.Quota.GetIdentity(), Limits: rights.Amounts{
-			rights.OpenSessions: l.GetSessions(), rights.HeldLocks: l.GetLocks(), rights.WaitingClaims: l.GetWaiting(), rights.RequestRate: l.GetRequestsPerSecond(),
-			rights.StoredKeys: l.GetKeys(), rights.KeyBytes: l.GetKeyBytes(),
-		}, Each: rights.Amounts{rights.OpenSessions: each.GetSessions(), rights.HeldLocks: each.GetLocks(), rights.WaitingClaims: each.GetWaiting()}}, nil
+		return &rights.Quota{
+			Of: x.Quota.GetIdentity(),
+			Limits: rights.Amounts{
+				rights.OpenSessions: l.GetSessions(), rights.HeldLocks: l.GetLocks(), rights.WaitingClaims: l.GetWaiting(),
+				rights.RequestRate: l.GetRequestsPerSecond(),
+				rights.StoredKeys:  l.GetKeys(), rights.KeyBytes: l.GetKeyBytes(),
+			},
+			Each: rights.Amounts{
+				rights.OpenSessions:  each.GetSessions(),
+				rights.HeldLocks:     each.GetLocks(),
+				rights.WaitingClaims: each.GetWaiting(),
+			},
+		}, nil
 	}
 	return nil, nil
 }
@@ -178,7 +206,8 @@ func decodePassword(x *api.RightsPassword) (rights.Item, error) {
 		return p, nil
 	}
 	if len(x.GetHash()) != len(p.Hash) || len(x.GetSalt()) != len(p.Salt) {
-		return nil, fmt.Errorf("invalid password hash: got a hash of %d bytes and a salt of %d, expected %d and %d bytes", len(x.GetHash()), len(x.GetSalt()), len(p.Hash), len(p.Salt))
+		return nil, fmt.Errorf("invalid password hash: got a hash of %d bytes and a salt of %d, expected %d and %d bytes",
+			len(x.GetHash()), len(x.GetSalt()), len(p.Hash), len(p.Salt))
 	}
 	copy(p.Hash[:], x.GetHash())
 	copy(p.Salt[:], x.GetSalt())

@@ -14,14 +14,23 @@ import (
 var requestTable = []requestSpec{
 	{requestHandler: localHandler(streamRegistryOf, (*streamRegistry).hello, needsNoPermission), opensStream: true},
 	{requestHandler: commandHandler(decodeOpenSession, encodeOpenSession), countAllocs: allocCounter(countOpenSessionParts)},
-	{requestHandler: localHandler(sessionRouterOf, (*sessionRouter).keepAlive, needsNoPermission), freesResources: true, idOptional: true, countAllocs: allocCounter(func(q *api.KeepAliveRequest) int { return len(q.GetSessions()) })},
+	{
+		requestHandler: localHandler(sessionRouterOf, (*sessionRouter).keepAlive, needsNoPermission),
+		freesResources: true,
+		idOptional:     true,
+		countAllocs:    allocCounter(func(q *api.KeepAliveRequest) int { return len(q.GetSessions()) }),
+	},
 	{requestHandler: commandHandler(decodeCloseSession, encodeCloseSession)},
 	{requestHandler: commandHandler(decodeEndSession, encodeEndSession)},
-	{requestHandler: localHandler(sessionRouterOf, (*sessionRouter).attachSession, needsOwnSession), freesResources: true}, // never shed: a reconnected client's keep-alives wait for it
+	// Never shed: a reconnected client's keep-alives wait for it.
+	{requestHandler: localHandler(sessionRouterOf, (*sessionRouter).attachSession, needsOwnSession), freesResources: true},
 	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).listSessions, accessForListSessions)},
 	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).showSession, accessForShowSession)},
 
-	{requestHandler: commandHandler(decodeAcquire, encodeAcquire), countAllocs: allocCounter(func(q *api.AcquireRequest) int { return len(q.GetItems()) + len(q.GetLabels()) })},
+	{
+		requestHandler: commandHandler(decodeAcquire, encodeAcquire),
+		countAllocs:    allocCounter(func(q *api.AcquireRequest) int { return len(q.GetItems()) + len(q.GetLabels()) }),
+	},
 	{requestHandler: commandHandler(decodeRelease, encodeRelease)},
 	{requestHandler: commandHandler(decodeCancelClaim, encodeCancelClaim)},
 	{requestHandler: commandHandler(decodeBreakLock, encodeBreakLock)},
@@ -35,26 +44,51 @@ var requestTable = []requestSpec{
 
 	{requestHandler: localHandler(contentionNotifierOf, (*contentionNotifier).watchContention, needsOwnSession)},
 
-	{requestHandler: commandHandler(decodeCampaign, encodeCampaign), countAllocs: allocCounter(func(q *api.CampaignRequest) int { return len(q.GetLabels()) })},
+	{
+		requestHandler: commandHandler(decodeCampaign, encodeCampaign),
+		countAllocs:    allocCounter(func(q *api.CampaignRequest) int { return len(q.GetLabels()) }),
+	},
 	{requestHandler: commandHandler(decodeProclaim, encodeProclaim)},
 	{requestHandler: commandHandler(decodeResign, encodeResign)},
 	{requestHandler: commandHandler(decodeTransfer, encodeTransfer)},
-	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).listElections, needsObservePrefix[api.ListElectionsRequest](rights.Elections))},
-	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).showElection, needsObserveName[api.ShowElectionRequest](rights.Elections))},
-	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).electionHistory, needsObserveName[api.ElectionHistoryRequest](rights.Elections))},
+	{
+		requestHandler: localHandler(queryHandlerOf, (*queryHandler).listElections,
+			needsObservePrefix[api.ListElectionsRequest](rights.Elections)),
+	},
+	{
+		requestHandler: localHandler(queryHandlerOf, (*queryHandler).showElection,
+			needsObserveName[api.ShowElectionRequest](rights.Elections)),
+	},
+	{
+		requestHandler: localHandler(queryHandlerOf, (*queryHandler).electionHistory,
+			needsObserveName[api.ElectionHistoryRequest](rights.Elections)),
+	},
 
 	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).rangeKeys, needsReadRange)},
-	{requestHandler: commandHandler(decodeTxn, encodeTxn), countAllocs: allocCounter(func(q *api.TxnRequest) int { return 2 * countTxnParts(q) })},
+	{
+		requestHandler: commandHandler(decodeTxn, encodeTxn),
+		countAllocs:    allocCounter(func(q *api.TxnRequest) int { return 2 * countTxnParts(q) }),
+	},
 	{requestHandler: commandHandler(decodeCompact, encodeCompact)},
 	{requestHandler: localHandler(streamRegistryOf, (*streamRegistry).startWatch, needsReadRange)},
-	{requestHandler: localHandler(streamRegistryOf, (*streamRegistry).cancelWatch, needsNoPermission), freesResources: true, idOptional: true},
+	{
+		requestHandler: localHandler(streamRegistryOf, (*streamRegistry).cancelWatch, needsNoPermission),
+		freesResources: true,
+		idOptional:     true,
+	},
 	{requestHandler: localHandler(queryHandlerOf, (*queryHandler).planRun, accessForPlanRun)},
 
 	{requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).status, accessForStatus)},
 	{requestHandler: commandHandler(decodeHash, encodeHash)},
 	{requestHandler: withQuotaMemoryCheck(commandHandler(decodeConfigure, encodeConfigure))},
-	{requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).transferLeader, needsClusterPermission[api.TransferLeaderRequest](rights.Admin))},
-	{requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).changeMember, needsClusterPermission[api.ChangeMemberRequest](rights.Admin))},
+	{
+		requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).transferLeader,
+			needsClusterPermission[api.TransferLeaderRequest](rights.Admin)),
+	},
+	{
+		requestHandler: localHandler(clusterHandlerOf, (*clusterHandler).changeMember,
+			needsClusterPermission[api.ChangeMemberRequest](rights.Admin)),
+	},
 
 	{requestHandler: localHandler(rbacHandlerOf, (*rbacHandler).whoAmI, needsNoPermission)},
 	{requestHandler: localHandler(rbacHandlerOf, (*rbacHandler).listRights, accessForListRights)},
@@ -92,7 +126,15 @@ func Kinds() []*Kind {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	list := make([]*Kind, len(requestTable))
 	for i, r := range requestTable {
-		list[i] = &Kind{Number: i, Message: r.messageType, Greets: r.opensStream, Unnumbered: r.idOptional, Frees: r.freesResources || r.releases, countAllocs: r.countAllocs, requiredAccess: r.requiredAccess}
+		list[i] = &Kind{
+			Number:         i,
+			Message:        r.messageType,
+			Greets:         r.opensStream,
+			Unnumbered:     r.idOptional,
+			Frees:          r.freesResources || r.releases,
+			countAllocs:    r.countAllocs,
+			requiredAccess: r.requiredAccess,
+		}
 		for f := range ops.Len() {
 			if field := ops.Get(f); field.Message() == r.messageType.Descriptor() {
 				list[i].Name = string(field.Name())

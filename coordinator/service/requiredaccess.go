@@ -70,7 +70,11 @@ func accessForListSessions(q *api.ListSessionsRequest) machine.Access {
 // accessForCheckToken requires permission for both the lock and the election with the name, because the response may describe
 // either.
 func accessForCheckToken(q *api.CheckTokenRequest) machine.Access {
-	return machine.Access{Rights: []rights.Need{machine.ReadPermission(store.Locks, q.GetName(), ""), machine.ReadPermission(store.Elections, q.GetName(), "")}}
+	return machine.Access{
+		Rights: []rights.Need{
+			machine.ReadPermission(store.Locks, q.GetName(), ""), machine.ReadPermission(store.Elections, q.GetName(), ""),
+		},
+	}
 }
 
 // needsReadRange is the access rule for requests that read or watch a range of keys, locks or elections.
@@ -81,5 +85,7 @@ func needsReadRange[Q any, P interface {
 	GetRangeEnd() []byte
 }](q *Q) machine.Access {
 	p := P(q)
-	return machine.Access{Rights: []rights.Need{machine.ReadPermission(store.Space(p.GetSpace()), string(p.GetKey()), string(p.GetRangeEnd()))}}
+	return machine.Access{
+		Rights: []rights.Need{machine.ReadPermission(store.Space(p.GetSpace()), string(p.GetKey()), string(p.GetRangeEnd()))},
+	}
 }

@@ -95,7 +95,12 @@ type Service struct {
 func New(cfg Config) *Service {
 	l := newEventLoop(cfg)
 	s := &Service{
-		eventLoop: l, queries: &queryHandler{eventLoop: l}, rbac: &rbacHandler{l}, audit: &auditHandler{l}, cluster: &clusterHandler{l}, logins: newLoginHandler(l),
+		eventLoop:      l,
+		queries:        &queryHandler{eventLoop: l},
+		rbac:           &rbacHandler{l},
+		audit:          &auditHandler{l},
+		cluster:        &clusterHandler{l},
+		logins:         newLoginHandler(l),
 		sessionStreams: &sessionRouter{eventLoop: l, waits: newUnaryWaits(), streams: map[sessions.ID]*Stream{}},
 	}
 	s.streams = newStreamRegistry(l, newWatchHub(s.queries), s.sessionStreams.waits)
@@ -206,7 +211,12 @@ type Stats struct {
 
 // Stats returns the current statistics.
 func (s *Service) Stats() Stats {
-	f := Stats{Streams: s.streams.open.Len(), Attached: len(s.sessionStreams.streams), Watches: s.streams.hub.Count(), Pushed: s.sessionStreams.eventsSent}
+	f := Stats{
+		Streams:  s.streams.open.Len(),
+		Attached: len(s.sessionStreams.streams),
+		Watches:  s.streams.hub.Count(),
+		Pushed:   s.sessionStreams.eventsSent,
+	}
 	s.streams.each(func(st *Stream) {
 		f.Unwritten += st.Out.Unwritten()
 		f.Behind += st.watches.Behind()

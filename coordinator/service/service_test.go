@@ -113,10 +113,12 @@ func (n *node) runUntilIdle() {
 func (n *node) enableAuth() {
 	op := &machine.ChangeRights{By: rights.Anonymous, Near: true, Changes: []rights.Change{
 		{Item: &rights.Credential{ID: accesstoken.New([accesstoken.Random]byte{1}).ID(), Identity: "root", Hash: [32]byte{1}}},
-		{Item: &rights.Grant{To: "root", Role: "admin"}}, {Item: &rights.Grant{To: "me", Role: "client"}}, {Item: &rights.Settings{Mode: rights.On}},
+		{Item: &rights.Grant{To: "root", Role: "admin"}}, {Item: &rights.Grant{To: "me", Role: "client"}},
+		{Item: &rights.Settings{Mode: rights.On}},
 	}}
 	n.cell.Submit(n.now, op, func(machine.Reply, error) {})
-	if n.runUntilIdle(); n.cell.Machine().Rights().Mode() != rights.On {
+	n.runUntilIdle()
+	if n.cell.Machine().Rights().Mode() != rights.On {
 		n.tb.Fatal("rights are not on")
 	}
 }
@@ -198,7 +200,10 @@ func TestLine(t *testing.T) {
 	l := &n.service.backlog
 	var done []string
 	from := func(tenant string, step time.Duration, what string) Item {
-		return Item{Call: &Call{Client: &client{tenant: tenant}}, Run: func() { n.now += step; done = append(done, what) }}
+		return Item{Call: &Call{Client: &client{tenant: tenant}}, Run: func() {
+			n.now += step
+			done = append(done, what)
+		}}
 	}
 	for range 10_000 {
 		l.add(from("greedy", 10*time.Microsecond, "short"))
@@ -209,7 +214,8 @@ func TestLine(t *testing.T) {
 		it.Run = func() {
 			n.now += 2 * time.Millisecond
 			done = append(done, fmt.Sprint("step of ", i))
-			if steps++; steps < 4 {
+			steps++
+			if steps < 4 {
 				l.add(it)
 			}
 		}
@@ -225,7 +231,8 @@ func TestLine(t *testing.T) {
 	for !l.empty() {
 		l.runTimeSlice()
 	}
-	if long := slices.DeleteFunc(done, func(s string) bool { return s == "short" || s == "calm" }); len(long) != 12 || !slices.IsSorted(long) {
+	long := slices.DeleteFunc(done, func(s string) bool { return s == "short" || s == "calm" })
+	if len(long) != 12 || !slices.IsSorted(long) {
 		t.Errorf("long answers are not made one after the other: %q", long)
 	}
 }
@@ -239,7 +246,8 @@ func TestUnheard(t *testing.T) {
 		if gone {
 			n.Submit(Item{Run: func() { n.service.Leave(st) }})
 		}
-		if n.runUntilIdle(); !c.over || (c.answer == nil) != gone {
+		n.runUntilIdle()
+		if !c.over || (c.answer == nil) != gone {
 			t.Errorf("the stream has ended: %v; the call is over: %v, with the answer %v", gone, c.over, c.answer)
 		}
 	}
@@ -263,7 +271,8 @@ func TestFloodOfRefusals(t *testing.T) {
 		}
 		return count
 	}
-	if ask(); refused() != 1 || n.readIndexCalls != 1 {
+	ask()
+	if refused() != 1 || n.readIndexCalls != 1 {
 		t.Fatalf("the first one: %v after %d questions", calls[0].answer, n.readIndexCalls)
 	}
 	for range maxPendingRechecks + 10 {
@@ -273,8 +282,10 @@ func TestFloodOfRefusals(t *testing.T) {
 		t.Errorf("%d more requests are refused after %d more questions, want 10 after none", got-1, n.readIndexCalls-1)
 	}
 	n.service.Tick()
-	if n.runUntilIdle(); refused() != len(calls) || n.readIndexCalls != 2 {
-		t.Errorf("after a tick %d of %d requests are refused after %d questions, want all after two", refused(), len(calls), n.readIndexCalls)
+	n.runUntilIdle()
+	if refused() != len(calls) || n.readIndexCalls != 2 {
+		t.Errorf("after a tick %d of %d requests are refused after %d questions, want all after two",
+			refused(), len(calls), n.readIndexCalls)
 	}
 }
 
@@ -300,15 +311,18 @@ func TestWaiting(t *testing.T) {
 		return c
 	}
 	answered, gone, stopped := wait("answered"), wait("gone"), wait("stopped")
-	if n.runUntilIdle(); answered.over || gone.over || stopped.over {
+	n.runUntilIdle()
+	if answered.over || gone.over || stopped.over {
 		t.Fatal("a call has ended without an answer")
 	}
 	ready, gone.over = true, true
-	if n.runUntilIdle(); answered.answer == nil || gone.answer != nil || stopped.over {
+	n.runUntilIdle()
+	if answered.answer == nil || gone.answer != nil || stopped.over {
 		t.Errorf("answers: %v, %v and %v", answered.answer, gone.answer, stopped.answer)
 	}
 	n.service.Stop()
-	if n.runUntilIdle(); stopped.answer.GetError().GetCode() != api.Code_UNAVAILABLE || !slices.Equal(lasts, []string{"gone", "stopped"}) {
+	n.runUntilIdle()
+	if stopped.answer.GetError().GetCode() != api.Code_UNAVAILABLE || !slices.Equal(lasts, []string{"gone", "stopped"}) {
 		t.Errorf("at the end: %v; asked a last time: %q", stopped.answer, lasts)
 	}
 }
@@ -316,7 +330,11 @@ func TestWaiting(t *testing.T) {
 // TestIdleTick checks that a tick allocates nothing while no client is active.
 func TestIdleTick(t *testing.T) {
 	n := newNode(t, 1)
-	if allocs := testing.AllocsPerRun(100, func() { n.service.Tick(); n.service.Flush() }); allocs != 0 {
+	allocs := testing.AllocsPerRun(100, func() {
+		n.service.Tick()
+		n.service.Flush()
+	})
+	if allocs != 0 {
 		t.Errorf("%v allocations", allocs)
 	}
 }
@@ -329,9 +347,15 @@ func BenchmarkGate(b *testing.B) {
 			if mode == rights.On {
 				n.enableAuth()
 			}
-			opened := n.submitRequest("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 10_000, Nonce: bytes.Repeat([]byte{1}, len(sessions.Nonce{}))})
+			opened := n.submitRequest("me", nil, "open_session", &api.OpenSessionRequest{
+				TtlMs: 10_000, Nonce: bytes.Repeat([]byte{1}, len(sessions.Nonce{})),
+			})
 			n.runUntilIdle()
-			q := &api.AcquireRequest{Session: opened.answer.GetOpenSession().GetSession(), Sequence: 1, Items: []*api.ClaimItem{{Name: "team-a/backup"}}}
+			q := &api.AcquireRequest{
+				Session:  opened.answer.GetOpenSession().GetSession(),
+				Sequence: 1,
+				Items:    []*api.ClaimItem{{Name: "team-a/backup"}},
+			}
 			who := &fakeCaller{name: "me"}
 			b.ReportAllocs()
 			for b.Loop() {

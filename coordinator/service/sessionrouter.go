@@ -43,7 +43,8 @@ func (a *sessionRouter) attach(st *Stream, id sessions.ID) *api.Error {
 		return refusal.Invalid("session %d is already in use on a newer connection to this node", id)
 	}
 	if st.closed || len(st.attached) >= maxSessionsPerStream {
-		return refusal.New(api.Code_LIMIT_REACHED, "cannot resume session %d: this connection has too many sessions (limit %d)", id, maxSessionsPerStream)
+		return refusal.New(api.Code_LIMIT_REACHED, "cannot resume session %d: this connection has too many sessions (limit %d)",
+			id, maxSessionsPerStream)
 	}
 	if old != nil {
 		delete(old.attached, id)
@@ -89,7 +90,8 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 	id, nonce := sessions.ID(q.GetSession()), q.GetNonce()
 	e := checkSession(q.GetSession())
 	if n := len(nonce); e == nil && n != 0 && n != len(sessions.Nonce{}) {
-		e = refusal.Invalid("nonce: got %d bytes: must be empty, or the same %d random bytes that the client sent to open the session", n, len(sessions.Nonce{}))
+		e = refusal.Invalid("nonce: got %d bytes: must be empty, or the same %d random bytes that the client sent to open the session",
+			n, len(sessions.Nonce{}))
 	}
 	if e != nil {
 		a.reject(c, e)
@@ -98,7 +100,7 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 	a.reads.runAfterCatchUp(c, func() {
 		m := a.machine()
 		s := m.Sessions().Get(id)
-		if s == nil || len(nonce) > 0 && !bytes.Equal(nonce, s.Nonce[:]) {
+		if s == nil || (len(nonce) > 0 && !bytes.Equal(nonce, s.Nonce[:])) {
 			a.detach(c.Stream, id)
 			a.reject(c, sessionNotFound(id))
 			return
@@ -136,7 +138,9 @@ func (a *sessionRouter) keepAlive(c *Call, q *api.KeepAliveRequest) {
 	}
 	for i, k := range list {
 		if k.GetSession() == 0 || k.GetNumber() == 0 {
-			a.reject(c, refusal.Invalid("sessions[%d]: a keep-alive needs a non-zero session ID and sequence number, got ID %d and number %d", i, k.GetSession(), k.GetNumber()))
+			a.reject(c,
+				refusal.Invalid("sessions[%d]: a keep-alive needs a non-zero session ID and sequence number, got ID %d and number %d",
+					i, k.GetSession(), k.GetNumber()))
 			return
 		}
 	}

@@ -13,14 +13,16 @@ import (
 func decodeOpenSession(q *api.OpenSessionRequest) (*machine.OpenSession, *api.Error) {
 	op := &machine.OpenSession{TTL: q.GetTtlMs(), Lease: q.GetLease(), Wanted: sessions.ID(q.GetId())}
 	if op.Wanted != 0 && !op.Lease {
-		return nil, refusal.Invalid("id: got %d: must be 0 for a session; only an etcd lease can have an ID chosen by the client", op.Wanted)
+		return nil, refusal.Invalid("id: got %d: must be 0 for a session; only an etcd lease can have an ID chosen by the client",
+			op.Wanted)
 	}
 	if len(q.GetNonce()) != len(op.Nonce) {
 		return nil, refusal.Invalid("nonce: got %d bytes: must be %d random bytes", len(q.GetNonce()), len(op.Nonce))
 	}
 	copy(op.Nonce[:], q.GetNonce())
 	var e *api.Error
-	if op.Labels, e = decodeLabels(q.GetLabels()); e != nil {
+	op.Labels, e = decodeLabels(q.GetLabels())
+	if e != nil {
 		return nil, e
 	}
 	return op, decodeFirstClaim(op, q)
@@ -120,7 +122,9 @@ func (in *queryHandler) listSessions(c *Call, q *api.ListSessionsRequest) {
 	}
 	p := &listPage[*api.SessionInfo]{limit: limit}
 	in.reads.runAfterCatchUp(c, func() {
-		in.withResponseMemory(c, estimatePageBytes(limit), func() { in.continueSessionListing(c, p, q.GetOwner(), sessions.ID(q.GetAfter())) })
+		in.withResponseMemory(c, estimatePageBytes(limit), func() {
+			in.continueSessionListing(c, p, q.GetOwner(), sessions.ID(q.GetAfter()))
+		})
 	})
 }
 

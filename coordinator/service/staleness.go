@@ -55,7 +55,8 @@ func (s *stalenessDetector) tick(now time.Duration, hasLeader bool) (probe bool)
 	}
 	if !s.stale && now >= s.deadline() {
 		if s.confirmedAt != 0 { // a node that is still starting has no clients to lose
-			s.log.Warn("node is stale (out of sync with the leader): disconnecting clients that watch or wait", "unconfirmed_ms", (now - s.waitingSince).Milliseconds())
+			s.log.Warn("node is stale (out of sync with the leader): disconnecting clients that watch or wait",
+				"unconfirmed_ms", (now - s.waitingSince).Milliseconds())
 		}
 		s.setStale(true)
 	}

@@ -34,7 +34,9 @@ func (n *node) openStream(local bool) (*Stream, *recorder) {
 }
 
 func (n *node) openSession(nonce byte) uint64 {
-	c := n.submitRequest("me", nil, "open_session", &api.OpenSessionRequest{TtlMs: 3_600_000, Nonce: bytes.Repeat([]byte{nonce}, len(sessions.Nonce{}))})
+	c := n.submitRequest("me", nil, "open_session", &api.OpenSessionRequest{
+		TtlMs: 3_600_000, Nonce: bytes.Repeat([]byte{nonce}, len(sessions.Nonce{})),
+	})
 	n.runUntilIdle()
 	return c.answer.GetOpenSession().GetSession()
 }
@@ -55,10 +57,14 @@ func (n *node) stallFor(d time.Duration) {
 func TestStaleNodeEvictsClients(t *testing.T) {
 	n := newNode(t, 1)
 	acquire := func(st *Stream, session uint64) *client {
-		return n.submitRequest("me", st, "acquire", &api.AcquireRequest{Session: session, Sequence: 1, Items: []*api.ClaimItem{{Name: "a"}}})
+		return n.submitRequest("me", st, "acquire", &api.AcquireRequest{
+			Session: session, Sequence: 1, Items: []*api.ClaimItem{{Name: "a"}},
+		})
 	}
 	watch := func(st *Stream) *client {
-		return n.submitRequest("me", st, "watch", &api.WatchRequest{Key: []byte("k"), FromRevision: n.cell.Machine().Store().Revision() + 1})
+		return n.submitRequest("me", st, "watch", &api.WatchRequest{
+			Key: []byte("k"), FromRevision: n.cell.Machine().Store().Revision() + 1,
+		})
 	}
 	first, second, third, fourth := n.openSession(1), n.openSession(2), n.openSession(3), n.openSession(4)
 	holder, holderOut := n.openStream(false)
@@ -79,7 +85,8 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 		n.runUntilIdle()
 	}
 	if holderOut.ended != nil || watcherOut.ended != nil || frontendOut.watchEnded != nil || queued.over {
-		t.Fatalf("after elections: holder %v, watcher %v, frontend %v, waiter %v", holderOut.ended, watcherOut.ended, frontendOut.watchEnded, queued.answer)
+		t.Fatalf("after elections: holder %v, watcher %v, frontend %v, waiter %v",
+			holderOut.ended, watcherOut.ended, frontendOut.watchEnded, queued.answer)
 	}
 
 	proposed := acquire(nil, fourth)
@@ -116,7 +123,8 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 	n.stallFor(100 * time.Millisecond)
 	n.runUntilIdle()
 	resumed := watch(idle)
-	if n.runUntilIdle(); !resumed.answer.GetWatch().GetStarted() {
+	n.runUntilIdle()
+	if !resumed.answer.GetWatch().GetStarted() {
 		t.Errorf("watch after the recovery: %v", resumed.answer)
 	}
 }
@@ -130,7 +138,8 @@ func TestOverloadedNodeBecomesStaleLater(t *testing.T) {
 		var now time.Duration
 		for ; ; now += 100 * time.Millisecond {
 			s.noteApplied(now, uint64(min(now, c.appliesFor)))
-			if s.tick(now, false); s.stale {
+			s.tick(now, false)
+			if s.stale {
 				break
 			}
 		}

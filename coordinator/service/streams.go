@@ -117,7 +117,9 @@ func (ss *streamRegistry) authenticate(c *Call, next Caller) {
 			ss.reject(c, is.Refusal)
 			return
 		case was.Identity != is.Identity:
-			ss.reject(c, refusal.New(api.Code_PERMISSION_DENIED, "the credential belongs to %s, but this connection is authenticated as %s: reconnect to change the identity", is.Identity, was.Identity))
+			ss.reject(c, refusal.New(api.Code_PERMISSION_DENIED,
+				"the credential belongs to %s, but this connection is authenticated as %s: reconnect to change the identity",
+				is.Identity, was.Identity))
 			return
 		}
 		c.Caller.Become(next)

@@ -38,7 +38,9 @@ func (ts txnHandler) run(c *Call, op *machine.Txn, propose func(op *machine.Txn,
 		return
 	}
 	if err := (machine.Command{Op: op}).Check(); err != nil {
-		ts.reject(c, replyError(ts.machine(), &machine.Reply{Code: machine.InvalidArgument, Message: err.Error(), Cause: machine.CauseOf(err)}))
+		ts.reject(c, replyError(ts.machine(), &machine.Reply{
+			Code: machine.InvalidArgument, Message: err.Error(), Cause: machine.CauseOf(err),
+		}))
 		return
 	}
 	r := &txnReader{handler: ts, call: c, op: op}

@@ -26,7 +26,11 @@ type unaryWaits struct {
 }
 
 func newUnaryWaits() *unaryWaits {
-	return &unaryWaits{claims: map[sessions.ID]map[sessions.Sequence][]*claimWait{}, keepAlives: map[sessions.ID][]*keepAliveWait{}, proposed: map[*Call]struct{}{}}
+	return &unaryWaits{
+		claims:     map[sessions.ID]map[sessions.Sequence][]*claimWait{},
+		keepAlives: map[sessions.ID][]*keepAliveWait{},
+		proposed:   map[*Call]struct{}{},
+	}
 }
 
 type claimWait struct {
@@ -149,7 +153,8 @@ func (w *unaryWaits) setClaimWaits(id locks.ClaimID, kept []*claimWait) {
 		of[id.Sequence] = kept
 		return
 	}
-	if delete(of, id.Sequence); len(of) == 0 {
+	delete(of, id.Sequence)
+	if len(of) == 0 {
 		delete(w.claims, id.Session)
 	}
 }
@@ -181,7 +186,8 @@ func (w *unaryWaits) expire(now time.Duration) {
 		kept := list[:0]
 		for _, b := range list {
 			if now >= b.deadline {
-				b.call.Reject(refusal.New(api.Code_NO_LEADER, "no leader acknowledged the keep-alive of session %d in time: retry", slices.Sorted(maps.Keys(b.unacked))[0]))
+				b.call.Reject(refusal.New(api.Code_NO_LEADER, "no leader acknowledged the keep-alive of session %d in time: retry",
+					slices.Sorted(maps.Keys(b.unacked))[0]))
 			}
 			if !b.call.Over() {
 				kept = append(kept, b)

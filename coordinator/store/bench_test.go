@@ -96,7 +96,10 @@ func BenchmarkVisit(b *testing.B) {
 	s, _ := newFilledStore(b, 1_000_000)
 	for b.Loop() {
 		n := 0
-		s.Visit(Query{Space: Locks, Key: "l", End: Everything}, func(Record) bool { n++; return true })
+		s.Visit(Query{Space: Locks, Key: "l", End: Everything}, func(Record) bool {
+			n++
+			return true
+		})
 		if n != 1_000_000 {
 			b.Fatal(n)
 		}

@@ -64,7 +64,10 @@ func newBudgetStore(t *testing.T, n, weight int) (*Store, func(Txn) (TxnResult, 
 func TestReturnedBytes(t *testing.T) {
 	const n = 64
 	const weight = MaxReturned / n
-	all := func(q Query) Op { q.Key, q.End = "a/", "a0"; return Op{Range: &q} }
+	all := func(q Query) Op {
+		q.Key, q.End = "a/", "a0"
+		return Op{Range: &q}
+	}
 	del := func(key, end string, prev bool) Op { return Op{Delete: &DeleteOp{Key: key, End: end, Prev: prev}} }
 	put := func(key string, size int, prev bool) Op {
 		return Op{Put: &PutOp{Key: key, Value: make([]byte, size), Prev: prev}}
@@ -72,7 +75,8 @@ func TestReturnedBytes(t *testing.T) {
 	var swaps, swapsOfMost []Op
 	for i := range n {
 		op := put(fmt.Sprintf("a/%05d", i), 1, true)
-		if swaps = append(swaps, op); i > 0 {
+		swaps = append(swaps, op)
+		if i > 0 {
 			swapsOfMost = append(swapsOfMost, op)
 		}
 	}
@@ -99,13 +103,17 @@ func TestReturnedBytes(t *testing.T) {
 		"one added, one deleted":       {[]Op{put("a/01000", size, false), del("a/00000", "", false), all(Query{})}, MaxReturned},
 		"read again once deleted":      {[]Op{all(Query{}), del("a/", Everything, false), all(Query{})}, MaxReturned},
 		"deleted again with the prevs": {[]Op{all(Query{}), del("a/0", "a/00063", false), del("a/", "a0", true)}, 0},
-		"put, and then deleted nested": {[]Op{{Txn: &Txn{Success: []Op{put("a/z", size, false)}}}, {Txn: &Txn{Success: []Op{del("a/z", "", false)}}}, all(Query{})}, MaxReturned},
+		"put, and then deleted nested": {[]Op{
+			{Txn: &Txn{Success: []Op{put("a/z", size, false)}}}, {Txn: &Txn{Success: []Op{del("a/z", "", false)}}}, all(Query{}),
+		}, MaxReturned},
 		"the oldest, all but one of them put": {append(swapsOfMost[:len(swapsOfMost):len(swapsOfMost)],
 			all(Query{Order: ByVersion, Limit: 1})), MaxReturned},
 		"the newest, all but one of them put": {append(swapsOfMost[:len(swapsOfMost):len(swapsOfMost)],
 			all(Query{Order: ByVersion, Descending: true, Limit: 1})), MaxReturned - weight + recordOverhead + 8},
 		"the past, whatever is put": {[]Op{put("a/00000", size+1, false), all(Query{Revision: 2})}, MaxReturned},
-		"the past and one more":     {[]Op{del("a/", "a0", false), all(Query{Revision: 2}), {Range: &Query{Key: "a/00000", Revision: 2}}}, 0},
+		"the past and one more": {[]Op{
+			del("a/", "a0", false), all(Query{Revision: 2}), {Range: &Query{Key: "a/00000", Revision: 2}},
+		}, 0},
 	} {
 		for _, other := range []bool{false, true} { // whichever way it goes
 			_, do := newBudgetStore(t, n, weight)
@@ -155,7 +163,7 @@ func TestVisitedRecords(t *testing.T) {
 		} {
 			r, err := do(txn)
 			refused := extra > 0 && i != 2
-			if !refused && (err != nil || !r.Succeeded) || refused && !errors.Is(err, ErrTooLarge) {
+			if (!refused && (err != nil || !r.Succeeded)) || (refused && !errors.Is(err, ErrTooLarge)) {
 				t.Errorf("transaction %d, %d records looked at by each of %d: %v", i, n+extra, MaxOps, err)
 			}
 			if err != nil && !strings.Contains(err.Error(), fmt.Sprintf("look at %d at most", MaxVisited)) {

@@ -68,7 +68,8 @@ func (c *checker) checkRows() {
 			r, ok := decodeRecord(key[2:], value)
 			space := Space(key[1])
 			if !ok || space >= numSpaces || r.Mod > s.revision || r.Create > r.Mod {
-				c.fail("record %q of space %d: create %d, mod %d, version %d at revision %d", r.Key, space, r.Create, r.Mod, r.Version, s.revision)
+				c.fail("record %q of space %d: create %d, mod %d, version %d at revision %d",
+					r.Key, space, r.Create, r.Mod, r.Version, s.revision)
 				return true
 			}
 			c.records[space]++

@@ -46,7 +46,9 @@ func TestCompressedHistory(t *testing.T) {
 		value      func() []byte
 		compressed bool
 	}{
-		{"similar values", 3000, func() []byte { return append(random(4), "host=worker-17 region=eu-west-1 service=billing-exporter"...) }, true},
+		{"similar values", 3000, func() []byte {
+			return append(random(4), "host=worker-17 region=eu-west-1 service=billing-exporter"...)
+		}, true},
 		{"random values", 1000, func() []byte { return random(256) }, false},
 		{"large values", 10, func() []byte { return make([]byte, maxCompressedChunkBytes) }, false},
 	} {

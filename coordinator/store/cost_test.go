@@ -66,7 +66,8 @@ func TestCostOfPage(t *testing.T) {
 		for done := false; !done && err == nil; n++ {
 			done, err = r.Step(most)
 		}
-		if found := r.Result(); err != nil || q.Limit > 0 && len(found.Records) != int(q.Limit) || q.CountOnly && found.Count != 10_000 {
+		found := r.Result()
+		if err != nil || (q.Limit > 0 && len(found.Records) != int(q.Limit)) || (q.CountOnly && found.Count != 10_000) {
 			t.Fatalf("%+v: %d records of %d, %v", q, len(found.Records), found.Count, err)
 		}
 		return n

@@ -26,7 +26,8 @@ func (op *PutOp) checkCounter() error {
 	case op.Numbered && (op.KeepValue || op.KeepSession):
 		return fmt.Errorf("put of key %q: %w: a numbered key is new, and has nothing to keep", op.Key, ErrInvalidOp)
 	case op.Numbered && len(op.Key) > MaxKey-MaxNumber:
-		return fmt.Errorf("numbered key of %d bytes: %w: at most %d bytes are allowed before the number", len(op.Key), ErrKeyBounds, MaxKey-MaxNumber)
+		return fmt.Errorf("numbered key of %d bytes: %w: at most %d bytes are allowed before the number",
+			len(op.Key), ErrKeyBounds, MaxKey-MaxNumber)
 	}
 	if err := checkKey(op.Counter); err != nil {
 		return fmt.Errorf("counter: %w", err)
@@ -92,19 +93,22 @@ func (c *counterResolver) assignNumber(op PutOp) (*PutOp, error) {
 		c.order = append(c.order, op.Counter)
 		if r, _ := c.t.Get(Keys, op.Counter); r.Value != "" {
 			var err error
-			if n, err = strconv.ParseUint(r.Value, 10, 64); err != nil {
+			n, err = strconv.ParseUint(r.Value, 10, 64)
+			if err != nil {
 				n = math.MaxUint64
 			}
 		}
 	}
 	if n == math.MaxUint64 {
-		return nil, newRejection(Refusal{Err: ErrInvalidOp, Key: op.Counter}, "counter %q: %v: its value is no decimal number that can rise", op.Counter, ErrInvalidOp)
+		return nil, newRejection(Refusal{Err: ErrInvalidOp, Key: op.Counter},
+			"counter %q: %v: its value is no decimal number that can rise", op.Counter, ErrInvalidOp)
 	}
 	c.counts[op.Counter], op.Counter = n+1, ""
 	if op.Numbered {
 		op.Key = fmt.Sprintf("%s%010d", op.Key, n)
 		if _, taken := c.t.Get(Keys, op.Key); taken {
-			return nil, newRejection(Refusal{Err: ErrDuplicateKey, Key: op.Key}, "numbered key %q: it exists already: delete it, or put a higher number into the counter", op.Key)
+			return nil, newRejection(Refusal{Err: ErrDuplicateKey, Key: op.Key},
+				"numbered key %q: it exists already: delete it, or put a higher number into the counter", op.Key)
 		}
 		c.t.s.pathQuotas.addPendingPut(&op)
 	}

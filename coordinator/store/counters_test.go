@@ -22,15 +22,21 @@ func numberedPut(key string) Op { return Op{Put: &PutOp{Key: key, Counter: "n", 
 func TestNumberedPuts(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
-	nested := &Txn{Compares: []Compare{{Target: TargetVersion, Key: "n", Number: 1}}, Success: []Op{numberedPut("never")}, Failure: []Op{numberedPut("q/b")}}
+	nested := &Txn{
+		Compares: []Compare{{Target: TargetVersion, Key: "n", Number: 1}},
+		Success:  []Op{numberedPut("never")},
+		Failure:  []Op{numberedPut("q/b")},
+	}
 	r, err := applyTxn(s, Txn{Success: []Op{
-		numberedPut("q/a"), {Put: &PutOp{Key: "plain", Counter: "n"}}, {Txn: nested}, numberedPut("q/a"), {Range: &Query{Key: "q/", End: "q0"}},
+		numberedPut("q/a"), {Put: &PutOp{Key: "plain", Counter: "n"}}, {Txn: nested}, numberedPut("q/a"),
+		{Range: &Query{Key: "q/", End: "q0"}},
 	}})
 	if err != nil || len(r.Results) != 5 {
 		t.Fatal(r, err)
 	}
 	got := []string{r.Results[0].Put.Key, r.Results[1].Put.Key, r.Results[2].Txn.Results[0].Put.Key, r.Results[3].Put.Key}
-	if want := []string{"q/a0000000000", "", "q/b0000000002", "q/a0000000003"}; !slices.Equal(got, want) || r.Results[2].Txn.Succeeded || r.Results[4].Range.Count != 3 {
+	want := []string{"q/a0000000000", "", "q/b0000000002", "q/a0000000003"}
+	if !slices.Equal(got, want) || r.Results[2].Txn.Succeeded || r.Results[4].Range.Count != 3 {
 		t.Errorf("keys %q, want %q; %+v", got, want, r)
 	}
 	if n, _ := s.Get(Keys, "n"); n.Value != "4" || n.Version != 1 {
@@ -45,7 +51,10 @@ func TestNumberedPutsThatAreRefused(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	put := func(key, value string) Op { return Op{Put: &PutOp{Key: key, Value: []byte(value)}} }
-	if _, err := applyTxn(s, Txn{Success: []Op{put("n", "7"), put("taken0000000007", ""), put("text", "seven"), put("last", "18446744073709551615")}}); err != nil {
+	_, err := applyTxn(s, Txn{
+		Success: []Op{put("n", "7"), put("taken0000000007", ""), put("text", "seven"), put("last", "18446744073709551615")},
+	})
+	if err != nil {
 		t.Fatal(err)
 	}
 	s.Limit("small/", Usage{Keys: 1})

@@ -62,7 +62,8 @@ func must(err error) {
 
 // add buffers the insertion of a new row's key.
 func (e *engine) add(x *row) {
-	if e.pendingAdds[x.key] = x; len(e.pendingAdds) >= maxPendingAdds {
+	e.pendingAdds[x.key] = x
+	if len(e.pendingAdds) >= maxPendingAdds {
 		e.applyPending()
 	}
 }
@@ -74,7 +75,8 @@ func (e *engine) remove(x *row) {
 		return
 	}
 	e.pendingDeletes[x.key] = struct{}{}
-	if e.pinnedBytes += len(x.key) + len(x.value); len(e.pendingDeletes) >= maxPendingDeletes || e.pinnedBytes >= maxPinnedBytes {
+	e.pinnedBytes += len(x.key) + len(x.value)
+	if len(e.pendingDeletes) >= maxPendingDeletes || e.pinnedBytes >= maxPinnedBytes {
 		e.applyPendingDeletes()
 	}
 }
@@ -103,7 +105,8 @@ func (e *engine) put(x dbItem)    { e.write(dbWrite{dbItem: x}) }
 func (e *engine) drop(key string) { e.write(dbWrite{dbItem: dbItem{key: key}, deleted: true}) }
 
 func (e *engine) write(c dbWrite) {
-	if e.batch = append(e.batch, c); len(e.batch) == batchRows {
+	e.batch = append(e.batch, c)
+	if len(e.batch) == batchRows {
 		e.flush()
 	}
 }

@@ -30,7 +30,8 @@ func (p *historicalRange) loadChanges(s *Store, spend func() bool) bool {
 		if e.Revision() != revision {
 			revision, n = e.Revision(), 0
 		}
-		if n++; revision == p.nextRevision && n <= p.seenEvents {
+		n++
+		if revision == p.nextRevision && n <= p.seenEvents {
 			return true
 		}
 		if e.Space == p.q.Space && inKeyRange(e.Record.Key, p.q.Key, p.q.End) {
@@ -64,7 +65,7 @@ func (p *historicalRange) visit(s *Store, q Query, spend func() bool, fn func(Re
 	old, more := p.oldRecords.Seek(q.Key)
 	going = true
 	upTo := func(key string, all bool) {
-		for going && more && (all && inKeyRange(old.Key(), q.Key, q.End) || !all && old.Key() <= key) {
+		for going && more && ((all && inKeyRange(old.Key(), q.Key, q.End)) || (!all && old.Key() <= key)) {
 			if r := old.Value(); r.Exists() {
 				going = fn(r)
 			}
@@ -74,7 +75,8 @@ func (p *historicalRange) visit(s *Store, q Query, spend func() bool, fn func(Re
 	}
 	s.Visit(q, func(r Record) bool {
 		upTo(r.Key, false)
-		if going = going && spend(); going && last != r.Key { // otherwise upTo has already passed the old record to fn
+		going = going && spend()
+		if going && last != r.Key { // otherwise upTo has already passed the old record to fn
 			going = fn(r)
 			last = r.Key
 		}
@@ -167,7 +169,8 @@ func (q Query) withExplicitEnd() Query {
 func (s *Store) newReading(q Query, old, holders *historicalRange) *IncrementalRead {
 	r := &IncrementalRead{s: s, view: old, q: q.withExplicitEnd(), collector: newRangeCollector(q)}
 	if q.Space == Locks && !q.KeysOnly && !q.CountOnly {
-		if r.holderLists = s.HoldersAt(old.q.Revision); holders != nil {
+		r.holderLists = s.HoldersAt(old.q.Revision)
+		if holders != nil {
 			r.holderLists.view = holders
 		}
 	}
@@ -199,7 +202,7 @@ func (r *IncrementalRead) Step(maxWork int) (done bool, err error) {
 			return true
 		}
 	}
-	if r.holderLists != nil && !r.holderLists.view.loadChanges(r.s, spend(&r.changes)) || !r.view.loadChanges(r.s, spend(&r.changes)) {
+	if (r.holderLists != nil && !r.holderLists.view.loadChanges(r.s, spend(&r.changes))) || !r.view.loadChanges(r.s, spend(&r.changes)) {
 		return false, nil
 	}
 	r.loadCachedCount()
@@ -212,7 +215,8 @@ func (r *IncrementalRead) Step(maxWork int) (done bool, err error) {
 			r.ended = !r.collector.collect(rec)
 			return !r.ended && !r.collector.needsSortStep()
 		})
-		if r.ended = r.ended || all; !r.ended && r.Work() >= upTo {
+		r.ended = r.ended || all
+		if !r.ended && r.Work() >= upTo {
 			return false, nil
 		}
 	}
@@ -231,7 +235,8 @@ func (r *IncrementalRead) Result() RangeResult {
 		result.Records[i] = r.holderLists.Whole(result.Records[i])
 		size += len(result.Records[i].Value)
 	}
-	if result.Revision = r.view.q.Revision; r.collector.q.Revision != 0 {
+	result.Revision = r.view.q.Revision
+	if r.collector.q.Revision != 0 {
 		result.Revision = r.s.revision
 	}
 	return result

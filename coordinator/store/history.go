@@ -49,9 +49,11 @@ func (h *history) Compacted() uint64 { return h.compacted }
 func (h *history) checkRevision(rev uint64) error {
 	switch {
 	case rev > h.revision:
-		return newRejection(Refusal{Err: ErrFuture, Number: rev, Limit: h.revision}, "revision %d: %v: the newest is %d", rev, ErrFuture, h.revision)
+		return newRejection(Refusal{Err: ErrFuture, Number: rev, Limit: h.revision}, "revision %d: %v: the newest is %d",
+			rev, ErrFuture, h.revision)
 	case rev != 0 && rev < h.compacted:
-		return newRejection(Refusal{Err: ErrCompacted, Number: rev, Limit: h.compacted}, "revision %d: %v: the oldest kept is %d", rev, ErrCompacted, h.compacted)
+		return newRejection(Refusal{Err: ErrCompacted, Number: rev, Limit: h.compacted}, "revision %d: %v: the oldest kept is %d",
+			rev, ErrCompacted, h.compacted)
 	}
 	return nil
 }
@@ -297,7 +299,8 @@ func (h *history) exceedsRetention(i int, size, nowMillis int64) bool {
 
 // Compacting reports whether the next AutoCompact will drop history.
 func (h *history) Compacting(nowMillis int64) bool {
-	return len(h.closedChunks) > 0 && (h.revisionAfterChunk(0) <= h.firstRetainedRevision() || h.exceedsRetention(0, h.closedBytes, nowMillis))
+	return len(h.closedChunks) > 0 &&
+		(h.revisionAfterChunk(0) <= h.firstRetainedRevision() || h.exceedsRetention(0, h.closedBytes, nowMillis))
 }
 
 // Aging reports whether there is history that AutoCompact will drop as time passes.

@@ -100,7 +100,8 @@ func TestHistoryBytesRestored(t *testing.T) {
 		put(a, n)
 		put(b, n)
 		if a.Hash() != b.Hash() || a.Compacted() != b.Compacted() {
-			t.Fatalf("after %d: compacted to %d and %d, %d and %d bytes of history", n, a.Compacted(), b.Compacted(), a.history.closedBytes, b.history.closedBytes)
+			t.Fatalf("after %d: compacted to %d and %d, %d and %d bytes of history",
+				n, a.Compacted(), b.Compacted(), a.history.closedBytes, b.history.closedBytes)
 		}
 	}
 	if a.Compacted() < 200 {

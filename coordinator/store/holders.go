@@ -92,7 +92,7 @@ func (l *HolderLists) Pass(e *Event) {
 // Whole returns a lock's record with the values of its separately stored holders appended. If l is nil or the lock has no such
 // holders, it returns r unchanged.
 func (l *HolderLists) Whole(r Record) Record {
-	if l == nil || !r.Exists() || l.s.records[Holders] == 0 && l.view.oldRecords.Len() == 0 {
+	if l == nil || !r.Exists() || (l.s.records[Holders] == 0 && l.view.oldRecords.Len() == 0) {
 		return r
 	}
 	var b []byte

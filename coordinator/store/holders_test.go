@@ -69,7 +69,8 @@ func TestHolderLists(t *testing.T) {
 			} else if rapid.Bool().Draw(rt, "read") {
 				began = uint64(rapid.IntRange(2, len(was)-1).Draw(rt, "at"))
 				var err error
-				if reading, err = s.Read(Query{Space: Locks, Key: "a", End: "c", Revision: began}); err != nil {
+				reading, err = s.Read(Query{Space: Locks, Key: "a", End: "c", Revision: began})
+				if err != nil {
 					rt.Fatal(err)
 				}
 			}

@@ -61,15 +61,18 @@ func (b *txnBudget) check() error {
 	}
 	if b.visited > MaxVisited {
 		return newRejection(Refusal{Err: ErrTooLarge, Number: uint64(b.visited), Limit: MaxVisited},
-			"%d records or more to look at: %v: its compares and operations look at %d at most, counted, read, deleted and compared ones together; nothing happened", b.visited, ErrTooLarge, MaxVisited)
+			"%d records or more to look at: %v: its compares and operations look at %d at most, counted, read, deleted and compared ones together; nothing happened",
+			b.visited, ErrTooLarge, MaxVisited)
 	}
 	if b.returnedBytes > MaxReturned {
 		return newRejection(Refusal{Err: ErrTooLarge, Number: uint64(b.returnedBytes), Limit: MaxReturned},
-			"%d bytes of records or more to return: %v: its operations return %d at most, with %d for each record beside its key and value; nothing happened: limit its ranges, or ask for keys or counts only", b.returnedBytes, ErrTooLarge, MaxReturned, recordOverhead)
+			"%d bytes of records or more to return: %v: its operations return %d at most, with %d for each record beside its key and value; nothing happened: limit its ranges, or ask for keys or counts only",
+			b.returnedBytes, ErrTooLarge, MaxReturned, recordOverhead)
 	}
 	if b.deleted > MaxDeleted || b.deletedBytes > MaxDropped {
 		return newRejection(Refusal{Err: ErrTooLarge, Number: uint64(b.deleted), Limit: MaxDeleted},
-			"%d records of %d bytes or more to delete: %v: its operations delete %d of %d bytes at most; nothing happened: delete a part of the range at a time", b.deleted, b.deletedBytes, ErrTooLarge, MaxDeleted, MaxDropped)
+			"%d records of %d bytes or more to delete: %v: its operations delete %d of %d bytes at most; nothing happened: delete a part of the range at a time",
+			b.deleted, b.deletedBytes, ErrTooLarge, MaxDeleted, MaxDropped)
 	}
 	return nil
 }
@@ -268,7 +271,7 @@ func (b Bounds) allow(txn *Txn, depth int, ops *int) bool {
 	}
 	for _, list := range [...][]Op{txn.Success, txn.Failure} {
 		for _, op := range list {
-			if op.Put != nil && len(op.Put.Value) > b.Value || op.Txn != nil && !b.allow(op.Txn, depth+1, ops) {
+			if (op.Put != nil && len(op.Put.Value) > b.Value) || (op.Txn != nil && !b.allow(op.Txn, depth+1, ops)) {
 				return false
 			}
 		}

@@ -97,7 +97,8 @@ func (m *model) runQuery(q Query, gone func(Space, Record) bool) RangeResult {
 		return result
 	}
 	all = slices.DeleteFunc(all, func(r Record) bool {
-		return r.Mod < q.MinMod || q.MaxMod > 0 && r.Mod > q.MaxMod || r.Create < q.MinCreate || q.MaxCreate > 0 && r.Create > q.MaxCreate
+		return r.Mod < q.MinMod || (q.MaxMod > 0 && r.Mod > q.MaxMod) || r.Create < q.MinCreate ||
+			(q.MaxCreate > 0 && r.Create > q.MaxCreate)
 	})
 	sort.SliceStable(all, func(i, j int) bool {
 		a, b := all[i], all[j]

@@ -115,7 +115,10 @@ func (p *pathQuotas) Count(name string, maxKeys int) (next string, whole bool) {
 	}
 	x := p.list[at]
 	if !x.fullyCounted {
-		x.count(p.rows, func(string) bool { maxKeys--; return maxKeys < 0 })
+		x.count(p.rows, func(string) bool {
+			maxKeys--
+			return maxKeys < 0
+		})
 	}
 	return x.nextUncounted, x.fullyCounted
 }

@@ -31,7 +31,8 @@ func (t *prefixCountCache) adjust(key string, more int) {
 			continue
 		}
 		if n, ok := t.counts[key[:i+1]]; ok {
-			t.counts[strings.Clone(key[:i+1])] = n + uint64(more) // clone, because the map stores the string, and a substring would keep the row in memory
+			// Clone, because the map stores the string, and a substring would keep the row in memory.
+			t.counts[strings.Clone(key[:i+1])] = n + uint64(more)
 		}
 	}
 }
@@ -51,7 +52,10 @@ func (t *prefixCountCache) store(prefix string, n uint64) {
 func (t *prefixCountCache) check(r *rows) error {
 	for _, prefix := range slices.Sorted(maps.Keys(t.counts)) {
 		n := uint64(0)
-		r.Visit(Query{Key: prefix, End: PrefixEnd(prefix)}, func(Record) bool { n++; return true })
+		r.Visit(Query{Key: prefix, End: PrefixEnd(prefix)}, func(Record) bool {
+			n++
+			return true
+		})
 		if n != t.counts[prefix] {
 			return fmt.Errorf("%q has %d keys, and its tally says %d", prefix, n, t.counts[prefix])
 		}

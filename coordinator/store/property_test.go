@@ -192,10 +192,12 @@ func (m *modelHarness) drawTxn(t *rapid.T, depth int) *Txn {
 			switch rapid.IntRange(0, 5).Draw(t, "op") {
 			case 0, 1:
 				op.Put = &PutOp{Key: drawKey.Draw(t, "key"), Prev: rapid.Bool().Draw(t, "prev")}
-				if op.Put.KeepValue = rapid.IntRange(0, 4).Draw(t, "keep value") == 0; !op.Put.KeepValue {
+				op.Put.KeepValue = rapid.IntRange(0, 4).Draw(t, "keep value") == 0
+				if !op.Put.KeepValue {
 					op.Put.Value = []byte(m.drawValue(t))
 				}
-				if op.Put.KeepSession = rapid.IntRange(0, 4).Draw(t, "keep session") == 0; !op.Put.KeepSession {
+				op.Put.KeepSession = rapid.IntRange(0, 4).Draw(t, "keep session") == 0
+				if !op.Put.KeepSession {
 					op.Put.Session = rapid.Uint64Range(0, 3).Draw(t, "session")
 				}
 			case 2:
@@ -251,7 +253,8 @@ func (m *modelHarness) checkTxn(t *rapid.T) {
 			if wrote {
 				t.Fatalf("refused and yet written: %v", err)
 			}
-			if !errors.Is(err, ErrDuplicateKey) && !errors.Is(err, ErrKeyNotFound) && !errors.Is(err, ErrCompacted) && !errors.Is(err, ErrFuture) {
+			if !errors.Is(err, ErrDuplicateKey) && !errors.Is(err, ErrKeyNotFound) && !errors.Is(err, ErrCompacted) &&
+				!errors.Is(err, ErrFuture) {
 				t.Fatal(err)
 			}
 			return
@@ -262,7 +265,8 @@ func (m *modelHarness) checkTxn(t *rapid.T) {
 		m.model.endRevision()
 		if apart {
 			got.Revision = tx.s.Revision()
-			if m.txnReading, err = m.unbatched.CompleteTxn(txn, &got); err != nil {
+			m.txnReading, err = m.unbatched.CompleteTxn(txn, &got)
+			if err != nil {
 				m.txnReading = nil // all history was compacted, and nothing changed afterwards
 				if got.Revision >= m.unbatched.Compacted() {
 					t.Fatal(err)
@@ -358,7 +362,8 @@ func (m *modelHarness) stepIncrementalRead(t *rapid.T) {
 			continue
 		}
 		got := m.reading.Result()
-		if m.reading = nil; m.readingQuery.Revision != 0 {
+		m.reading = nil
+		if m.readingQuery.Revision != 0 {
 			m.want.Revision = m.unbatched.Revision()
 		}
 		if m.readingQuery.NoCount {
@@ -425,7 +430,7 @@ func (m *modelHarness) stepIncrementalTxn(t *rapid.T) {
 		done, err := r.Step(rapid.IntRange(1, 30).Draw(t, "work"))
 		again := !r.completing && r.revision != from
 		if err != nil || again { // compaction has dropped a revision
-			if err != nil && !errors.Is(err, ErrCompacted) || again && from >= m.unbatched.Compacted() {
+			if (err != nil && !errors.Is(err, ErrCompacted)) || (again && from >= m.unbatched.Compacted()) {
 				t.Fatalf("%+v at revision %d: %v", m.readingTxn, from, err)
 			}
 			m.txnReading = nil
@@ -460,7 +465,7 @@ func (m *modelHarness) checkEventsSince(t *rapid.T) {
 	next := from
 	for next <= m.unbatched.Revision() {
 		events, after, err := m.unbatched.Since(next, maxEvents, maxBytes)
-		if err != nil || after <= next || len(events) == 0 && next > 1 {
+		if err != nil || after <= next || (len(events) == 0 && next > 1) {
 			t.Fatalf("since %d: %d events, next is %d: %v", next, len(events), after, err)
 		}
 		if len(events) > len(want) || !slices.Equal(events, want[:len(events)]) {
@@ -521,7 +526,10 @@ func (m *modelHarness) writeRow(t *rapid.T) {
 		m.rows[key] = value
 	}
 	got := map[string]string{}
-	m.unbatched.Rows('t', nil, func(key, value string) bool { got[key] = value; return true })
+	m.unbatched.Rows('t', nil, func(key, value string) bool {
+		got[key] = value
+		return true
+	})
 	if !maps.Equal(got, m.rows) {
 		t.Fatalf("rows %q, want %q", got, m.rows)
 	}

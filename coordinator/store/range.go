@@ -91,8 +91,8 @@ func (p *rangeCollector) collect(r Record) bool {
 
 func (p *rangeCollector) addIfMatching(r Record) {
 	q := &p.q
-	if r.Mod < q.MinMod || q.MaxMod != 0 && r.Mod > q.MaxMod ||
-		r.Create < q.MinCreate || q.MaxCreate != 0 && r.Create > q.MaxCreate {
+	if r.Mod < q.MinMod || (q.MaxMod != 0 && r.Mod > q.MaxMod) ||
+		r.Create < q.MinCreate || (q.MaxCreate != 0 && r.Create > q.MaxCreate) {
 		return
 	}
 	if p.sorter == nil && q.Limit > 0 && uint64(len(p.records)) >= q.Limit {

@@ -85,7 +85,8 @@ func (l *loader) readHeader() error {
 	}
 	var numbers [5]uint64
 	for i := range numbers {
-		if numbers[i], err = l.uvarint(); err != nil {
+		numbers[i], err = l.uvarint()
+		if err != nil {
 			return err
 		}
 	}

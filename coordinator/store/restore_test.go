@@ -142,7 +142,8 @@ func TestRestoredValuesAreFreed(t *testing.T) {
 	set(make([]byte, size))
 	snapshot := snapshotBytes(s)
 	var err error
-	if s, err = Restore(Options{}, bytes.NewReader(snapshot)); err != nil {
+	s, err = Restore(Options{}, bytes.NewReader(snapshot))
+	if err != nil {
 		t.Fatal(err)
 	}
 	before := heap()

@@ -242,7 +242,10 @@ func (a arguments) numberOr(name string, other uint64) uint64 {
 	return n
 }
 
-func (a arguments) has(name string) bool { _, ok := a[name]; return ok }
+func (a arguments) has(name string) bool {
+	_, ok := a[name]
+	return ok
+}
 
 func (a arguments) space() Space {
 	switch a["space"] {

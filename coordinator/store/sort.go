@@ -70,7 +70,8 @@ const (
 
 // add adds a record to the sorter, unless it is already known to fall beyond the limit.
 func (o *recordSorter) add(r Record) {
-	if full := len(o.runs) > 0 && o.limit > 0 && o.merged == nil && len(o.runs[0]) == o.limit; full && o.compare(&o.runs[0][o.limit-1], &r) < 0 {
+	full := len(o.runs) > 0 && o.limit > 0 && o.merged == nil && len(o.runs[0]) == o.limit
+	if full && o.compare(&o.runs[0][o.limit-1], &r) < 0 {
 		o.truncated = true
 		return
 	}

@@ -142,7 +142,8 @@ func (o sessionKeyIndex) move(key string, from, to uint64) {
 		return
 	}
 	if from != 0 {
-		if o[from].Delete(key); o[from].Len() == 0 {
+		o[from].Delete(key)
+		if o[from].Len() == 0 {
 			delete(o, from)
 		}
 	}

@@ -44,7 +44,8 @@ func (s *Store) Summarized(from uint64) bool { return s.summary.stored && from >
 // MayHaveChanged reports whether a key in the range may have changed between revision from and WatchableFrom. The range is
 // given as in a [Query] of the Keys space.
 func (s *Store) MayHaveChanged(key, end string, from uint64) bool {
-	if !s.Summarized(from) || s.truncatedMillis != nil || s.oldestCompleteRevision() < s.compacted { // compacted changes count only once they are dropped
+	// Compacted changes count only once they are dropped.
+	if !s.Summarized(from) || s.truncatedMillis != nil || s.oldestCompleteRevision() < s.compacted {
 		return true
 	}
 	return slices.ContainsFunc(s.summary.prefixes, func(p changedPrefix) bool {
@@ -143,7 +144,7 @@ func (s *Store) loadSummary() error {
 	m := compactionSummary{from: r.Uint(), stored: true}
 	for r.Len() > 0 && r.Err() == nil {
 		p := changedPrefix{r.String(), r.Uint()}
-		if n := len(m.prefixes); n == maxSummaryPrefixes || n > 0 && !precedes(m.prefixes[n-1].prefix, p.prefix) {
+		if n := len(m.prefixes); n == maxSummaryPrefixes || (n > 0 && !precedes(m.prefixes[n-1].prefix, p.prefix)) {
 			r.Fail("prefix %d is out of order or over the limit", n)
 		}
 		m.prefixes = append(m.prefixes, p)

@@ -202,11 +202,13 @@ func (t *Tx) chooseBranches(b *txnBudget, root, txn *Txn) (txnPath, error) {
 func (t *Tx) checkPut(root *Txn, op *PutOp) error {
 	if op.KeepValue || op.KeepSession {
 		if _, ok := t.Get(Keys, op.Key); !ok {
-			return newRejection(Refusal{Err: ErrKeyNotFound, Key: op.Key}, "keep the value or session of key %q: %v", op.Key, ErrKeyNotFound)
+			return newRejection(Refusal{Err: ErrKeyNotFound, Key: op.Key}, "keep the value or session of key %q: %v",
+				op.Key, ErrKeyNotFound)
 		}
 	}
 	if op.Session != 0 && root.Alive != nil && !root.Alive(op.Session) {
-		return newRejection(Refusal{Err: ErrSessionAbsent, Key: op.Key, Number: op.Session}, "session %d for key %q: %v", op.Session, op.Key, ErrSessionAbsent)
+		return newRejection(Refusal{Err: ErrSessionAbsent, Key: op.Key, Number: op.Session}, "session %d for key %q: %v",
+			op.Session, op.Key, ErrSessionAbsent)
 	}
 	return nil
 }

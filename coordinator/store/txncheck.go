@@ -47,7 +47,8 @@ func (b Bounds) checkShape(txn *Txn, depth int, ops *int) error {
 
 func (c *Compare) check() error {
 	if c.Target >= numTargets || c.Relation >= numRelations {
-		return fmt.Errorf("target %d, relation %d: %w: targets are 0 to %d, relations 0 to %d", c.Target, c.Relation, ErrInvalidOp, numTargets-1, numRelations-1)
+		return fmt.Errorf("target %d, relation %d: %w: targets are 0 to %d, relations 0 to %d",
+			c.Target, c.Relation, ErrInvalidOp, numTargets-1, numRelations-1)
 	}
 	if c.Target == TargetHeldLock && (c.Relation == Greater || c.Relation == Less || c.End != "") {
 		return fmt.Errorf("lock %q: %w: a lock is compared by equal or not equal, and no range of locks", c.Key, ErrInvalidOp)

@@ -7,7 +7,7 @@ package store
 func (t *Txn) ReadsOnly() bool {
 	for _, ops := range [...][]Op{t.Success, t.Failure} {
 		for _, op := range ops {
-			if op.Put != nil || op.Delete != nil || op.Txn != nil && !op.Txn.ReadsOnly() {
+			if op.Put != nil || op.Delete != nil || (op.Txn != nil && !op.Txn.ReadsOnly()) {
 				return false
 			}
 		}
@@ -24,7 +24,8 @@ func (t *Txn) Plain() bool {
 	}
 	for _, ops := range [...][]Op{t.Success, t.Failure} {
 		for _, op := range ops {
-			if op.Range != nil || op.Put != nil && op.Put.Prev || op.Delete != nil && (op.Delete.End != "" || op.Delete.Prev) || op.Txn != nil && !op.Txn.Plain() {
+			if op.Range != nil || (op.Put != nil && op.Put.Prev) || (op.Delete != nil && (op.Delete.End != "" || op.Delete.Prev)) ||
+				(op.Txn != nil && !op.Txn.Plain()) {
 				return false
 			}
 		}

@@ -129,7 +129,8 @@ func (r *TxnReading) Step(maxWork int) (done bool, err error) {
 		case !b.comparesDone:
 			b.comparesDone, b.next, b.result.Succeeded = true, 0, true
 		case b.next < len(ops):
-			if err = r.stepOp(b, &ops[b.next], upTo); err != nil {
+			err = r.stepOp(b, &ops[b.next], upTo)
+			if err != nil {
 				err = fmt.Errorf("operation %d: %w", b.next, err)
 			}
 		default:
@@ -137,7 +138,8 @@ func (r *TxnReading) Step(maxWork int) (done bool, err error) {
 		}
 		if err == nil && r.Work() > MaxWork {
 			err = newRejection(Refusal{Err: ErrTooLarge, Number: uint64(r.Work()), Limit: MaxWork},
-				"%v: it takes as long as looking at %d records or more, and %d are allowed; to compare or sort 1 KiB of values counts as one; nothing happened: read fewer ranges, or order them by something else than the value", ErrTooLarge, r.Work(), MaxWork)
+				"%v: it takes as long as looking at %d records or more, and %d are allowed; to compare or sort 1 KiB of values counts as one; nothing happened: read fewer ranges, or order them by something else than the value",
+				ErrTooLarge, r.Work(), MaxWork)
 		}
 		if err != nil {
 			return false, fmt.Errorf("txn: %w", err)
@@ -178,7 +180,8 @@ func (r *TxnReading) stepCompare(b *txnFrame, c *Compare, upTo int) error {
 		}
 		holds, r.activeCompare = all, nil
 	}
-	if b.next++; !holds {
+	b.next++
+	if !holds {
 		b.comparesDone, b.next = true, 0
 	}
 	return nil
@@ -219,12 +222,15 @@ func (r *TxnReading) stepOp(b *txnFrame, op *Op, upTo int) error {
 		b.result.Results = append(b.result.Results, OpResult{Range: &found})
 	case r.completing:
 		if len(b.appliedResults) == 0 {
-			return fmt.Errorf("%w: it has no result", ErrInvalidOp) // the result belongs to a different transaction with the same sequence number
+			// The result belongs to a different transaction with the same sequence number.
+			return fmt.Errorf("%w: it has no result", ErrInvalidOp)
 		}
 		x := b.appliedResults[0]
 		b.appliedResults = b.appliedResults[1:]
 		if op.Txn != nil && x.Txn != nil {
-			r.pushNested(b, &txnFrame{txn: op.Txn, appliedResults: x.Txn.Results, comparesDone: true}, TxnResult{Revision: x.Txn.Revision, Succeeded: x.Txn.Succeeded})
+			r.pushNested(b, &txnFrame{txn: op.Txn, appliedResults: x.Txn.Results, comparesDone: true}, TxnResult{
+				Revision: x.Txn.Revision, Succeeded: x.Txn.Succeeded,
+			})
 			break
 		}
 		b.result.Results = append(b.result.Results, x)

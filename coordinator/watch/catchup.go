@@ -130,7 +130,8 @@ func (h *Hub) continueCatchUp() {
 // delivered.
 func (h *Hub) advance(w *watch, m *eventMatcher, next uint64, encoded *encodedEventCache) int {
 	indexes := m.eventsFor(w)
-	if indexes = indexes[min(w.deliveredEvents, len(indexes)):]; len(indexes) == 0 {
+	indexes = indexes[min(w.deliveredEvents, len(indexes)):]
+	if len(indexes) == 0 {
 		w.nextRevision, w.deliveredEvents = next, 0
 		return 0
 	}
@@ -142,7 +143,8 @@ func (h *Hub) advance(w *watch, m *eventMatcher, next uint64, encoded *encodedEv
 		h.deliver(w, m.events, indexes[:n], encoded, m.events[indexes[0]].Revision()-1)
 		return n
 	}
-	if w.deliveredEvents = 0; w.set.partialWatch == w {
+	w.deliveredEvents = 0
+	if w.set.partialWatch == w {
 		w.set.partialWatch = nil
 	}
 	h.deliver(w, m.events, indexes, encoded, next-1)
@@ -157,7 +159,8 @@ func deliverableCount(events []store.Event, indexes []int) int {
 	}
 	bytes := 0
 	for n := range indexes {
-		if bytes += estimateSize(events, indexes[n:n+1]); n > 0 && (n >= maxCatchUpWork || bytes > maxDeliveryBytes) {
+		bytes += estimateSize(events, indexes[n:n+1])
+		if n > 0 && (n >= maxCatchUpWork || bytes > maxDeliveryBytes) {
 			return n
 		}
 	}
@@ -167,7 +170,8 @@ func deliverableCount(events []store.Event, indexes []int) int {
 // compactedError returns the COMPACTED error for a watch whose history is no longer available.
 func (h *Hub) compactedError(w *watch) *api.Error {
 	oldest := h.cfg.Store().WatchableFrom()
-	return newError(api.Code_COMPACTED, oldest, "watch from revision %d: it was compacted, the oldest available is %d", cmp.Or(w.unverifiedRevision, w.nextRevision), oldest)
+	return newError(api.Code_COMPACTED, oldest, "watch from revision %d: it was compacted, the oldest available is %d",
+		cmp.Or(w.unverifiedRevision, w.nextRevision), oldest)
 }
 
 // endLaggingWatch ends a watch that fell too far behind.
@@ -177,5 +181,6 @@ func (h *Hub) endLaggingWatch(w *watch) {
 		h.endWatch(w, h.compactedError(w))
 		return
 	}
-	h.endWatch(w, newError(api.Code_LAGGING, w.nextRevision, "the watch fell behind because its client reads too slowly: resume from revision %d", w.nextRevision))
+	h.endWatch(w, newError(api.Code_LAGGING, w.nextRevision,
+		"the watch fell behind because its client reads too slowly: resume from revision %d", w.nextRevision))
 }

@@ -88,7 +88,8 @@ func (h *Hub) attachCatchUpHolders(s *store.Store, m *eventMatcher, from, next u
 	}
 	l := &h.holderCursor
 	if l.HolderLists == nil || l.source != s || l.nextRevision != from {
-		if *l = (holderCursor{}); !some {
+		*l = (holderCursor{})
+		if !some {
 			return events, next, true
 		}
 		*l = holderCursor{s.HoldersAt(from - 1), s, from}

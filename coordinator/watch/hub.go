@@ -53,7 +53,7 @@ func (w *watch) size() int { return len(w.key) + len(w.end) + 128 }
 
 // matchesEvent reports whether an event matches the watch's range and filters, and has not been delivered yet.
 func (w *watch) matchesEvent(e *store.Event) bool {
-	if e.Space != w.space || e.Revision() < w.nextRevision || e.Deleted && w.noDelete || !e.Deleted && w.noPut {
+	if e.Space != w.space || e.Revision() < w.nextRevision || (e.Deleted && w.noDelete) || (!e.Deleted && w.noPut) {
 		return false
 	}
 	return w.covers(e.Record.Key)
@@ -194,15 +194,19 @@ func (st *Set) Start(id uint64, q *api.WatchRequest) (*api.WatchResponse, *api.E
 	case len(st.watches) >= MaxWatches:
 		return nil, newError(api.Code_LIMIT_REACHED, 0, "too many watches on this stream (limit %d)", MaxWatches)
 	case st.bytes+w.size() > maxSetKeyBytes:
-		return nil, newError(api.Code_LIMIT_REACHED, 0, "the watched keys of this stream total %d bytes (limit %d)", st.bytes+w.size(), maxSetKeyBytes)
+		return nil, newError(api.Code_LIMIT_REACHED, 0, "the watched keys of this stream total %d bytes (limit %d)",
+			st.bytes+w.size(), maxSetKeyBytes)
 	case h.bytes+w.size() > maxNodeKeyBytes:
-		return nil, newError(api.Code_LIMIT_REACHED, 0, "the watched keys on this node total %d bytes (limit %d)", h.bytes+w.size(), maxNodeKeyBytes)
+		return nil, newError(api.Code_LIMIT_REACHED, 0, "the watched keys on this node total %d bytes (limit %d)",
+			h.bytes+w.size(), maxNodeKeyBytes)
 	case w.end != "" && h.rangeWatchCount >= maxNodeRangeWatches:
 		return nil, newError(api.Code_LIMIT_REACHED, 0, "too many range watches on this node (limit %d)", maxNodeRangeWatches)
 	case !w.skipCompacted(s):
 		return nil, h.compactedError(w)
 	case w.nextRevision > s.Revision()+1 && !q.GetToCome():
-		return nil, newError(api.Code_FUTURE_REVISION, s.Revision(), "watch from revision %d: it has not happened yet; the current revision is %d, so the start must be at most %d", w.nextRevision, s.Revision(), s.Revision()+1)
+		return nil, newError(api.Code_FUTURE_REVISION, s.Revision(),
+			"watch from revision %d: it has not happened yet; the current revision is %d, so the start must be at most %d",
+			w.nextRevision, s.Revision(), s.Revision()+1)
 	}
 	st.watches[id] = w
 	st.bytes += w.size()
@@ -400,7 +404,8 @@ func (h *Hub) encodeEvent(e *store.Event, f eventFormat) *api.WatchEvent {
 // not know yet. A report is sent right after catching up, because clients that read the history wait for its end. A watch from a
 // future revision gets no report before that revision.
 func (h *Hub) sendProgress(w *watch, revision uint64) {
-	if !w.wantsProgress || w.startRevision > revision || w.confirmedRevision > revision || w.confirmedRevision == revision && !w.set.Steady {
+	if !w.wantsProgress || w.startRevision > revision || w.confirmedRevision > revision ||
+		(w.confirmedRevision == revision && !w.set.Steady) {
 		return
 	}
 	w.nextRevision, w.confirmedRevision = max(w.nextRevision, revision+1), revision

@@ -37,7 +37,8 @@ func TestStartWhereHistoryEnds(t *testing.T) {
 	heard := &listener{t, map[uint64][]*api.WatchEvent{}}
 	set := h.NewSet(heard)
 	newest := s.Revision()
-	if _, e := set.Start(1, &api.WatchRequest{Key: []byte("k"), FromRevision: newest}); e.GetCode() != api.Code_COMPACTED || e.GetRevision() != newest+1 {
+	_, e := set.Start(1, &api.WatchRequest{Key: []byte("k"), FromRevision: newest})
+	if e.GetCode() != api.Code_COMPACTED || e.GetRevision() != newest+1 {
 		t.Errorf("from revision %d: %v, want a refusal that names %d", newest, e, newest+1)
 	}
 	if _, e := set.Start(2, &api.WatchRequest{Key: []byte("k"), FromRevision: newest + 1}); e != nil {
@@ -76,7 +77,8 @@ func TestLargeStepsOfWatches(t *testing.T) {
 		for ; len(steps) > 0; n++ {
 			step, before := steps[0], delivered
 			steps = steps[1:]
-			if step(); delivered-before > 2*maxCatchUpWork {
+			step()
+			if delivered-before > 2*maxCatchUpWork {
 				t.Errorf("a step delivered %d changes", delivered-before)
 			}
 		}
@@ -146,7 +148,8 @@ type slow struct {
 
 func (s *slow) Room(int) bool { return !s.full }
 func (s *slow) Tell(id uint64, r *api.WatchResponse) {
-	if s.told = append(s.told, fmt.Sprintf("%d: %d events up to %d", id, len(r.GetEvents()), r.GetRevision())); len(r.GetEvents()) > 0 {
+	s.told = append(s.told, fmt.Sprintf("%d: %d events up to %d", id, len(r.GetEvents()), r.GetRevision()))
+	if len(r.GetEvents()) > 0 {
 		s.full = true
 	}
 }

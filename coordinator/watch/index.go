@@ -70,11 +70,13 @@ func (ws *index) unmarkLive(w *watch) {
 		return
 	}
 	if w.isPrefix {
-		if ws.prefixLengths[len(w.key)]--; ws.prefixLengths[len(w.key)] == 0 {
+		ws.prefixLengths[len(w.key)]--
+		if ws.prefixLengths[len(w.key)] == 0 {
 			delete(ws.prefixLengths, len(w.key))
 		}
 	}
-	if delete(in[k], w); len(in[k]) == 0 {
+	delete(in[k], w)
+	if len(in[k]) == 0 {
 		delete(in, k)
 	}
 }

@@ -33,12 +33,15 @@ func TestWatchesOf(t *testing.T) {
 			ws.markLive(w)
 			live = append(live, w)
 
-			e := &store.Event{Space: store.Space(rapid.IntRange(0, 1).Draw(t, "space of the event")), Record: store.Record{Key: text.Draw(t, "changed")}}
+			e := &store.Event{
+				Space:  store.Space(rapid.IntRange(0, 1).Draw(t, "space of the event")),
+				Record: store.Record{Key: text.Draw(t, "changed")},
+			}
 			looked := map[*watch]int{}
 			ws.forEachCandidate(e, func(w *watch) { looked[w]++ })
 			for _, w := range live {
 				n, other := looked[w], w.end != "" && !w.isPrefix
-				if n > 1 || n == 0 && w.matchesEvent(e) || n == 1 && !w.matchesEvent(e) && !other {
+				if n > 1 || (n == 0 && w.matchesEvent(e)) || (n == 1 && !w.matchesEvent(e) && !other) {
 					t.Fatalf("%+v and a change of %q: looked at %d times", w, e.Record.Key, n)
 				}
 				delete(looked, w)

@@ -32,7 +32,7 @@ func newEventMatcher(events []store.Event) *eventMatcher {
 func (m *eventMatcher) eventsFor(w *watch) (which []int) {
 	first := sort.Search(len(m.byKey), func(i int) bool {
 		e := &m.all[m.byKey[i]]
-		return e.Space > w.space || e.Space == w.space && e.Record.Key >= w.key
+		return e.Space > w.space || (e.Space == w.space && e.Record.Key >= w.key)
 	})
 	for _, i := range m.byKey[first:] {
 		if e := &m.all[i]; e.Space != w.space || !w.covers(e.Record.Key) {

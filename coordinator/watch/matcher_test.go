@@ -22,9 +22,12 @@ func TestMatches(t *testing.T) {
 		m := newEventMatcher(events)
 		for range 5 {
 			w := &watch{
-				space: store.Space(rapid.IntRange(0, 2).Draw(t, "space")), key: key.Draw(t, "key"), nextRevision: rapid.Uint64Range(1, 9).Draw(t, "next"),
-				end:      rapid.OneOf(rapid.SampledFrom([]string{"", store.Everything}), key).Draw(t, "end"),
-				noDelete: rapid.Bool().Draw(t, "no delete"), noPut: rapid.Bool().Draw(t, "no put"),
+				space:        store.Space(rapid.IntRange(0, 2).Draw(t, "space")),
+				key:          key.Draw(t, "key"),
+				nextRevision: rapid.Uint64Range(1, 9).Draw(t, "next"),
+				end:          rapid.OneOf(rapid.SampledFrom([]string{"", store.Everything}), key).Draw(t, "end"),
+				noDelete:     rapid.Bool().Draw(t, "no delete"),
+				noPut:        rapid.Bool().Draw(t, "no put"),
 			}
 			var want []int
 			for i := range events {

@@ -119,7 +119,7 @@ func (w *resumeWorld) resume(q *api.WatchRequest, meanwhile func()) bool {
 	if w.ended != nil {
 		want = want[:min(len(want), len(w.revisions))]
 	}
-	if !slices.Equal(w.revisions, want) || w.ended != nil && w.ended.GetCode() != api.Code_COMPACTED {
+	if !slices.Equal(w.revisions, want) || (w.ended != nil && w.ended.GetCode() != api.Code_COMPACTED) {
 		w.t.Fatalf("%v: events at %v and the end %v, want events at %v", q, w.revisions, w.ended, want)
 	}
 	return w.ended == nil
@@ -137,8 +137,14 @@ func TestResumePastCompaction(t *testing.T) {
 	}{
 		{"no change", "/other/", nothing, nothing, true, true},
 		{"a recent put", "/other/", nothing, put, true, true},
-		{"a recent failover", "/other/", nothing, func(w *resumeWorld) { remove(w); put(w) }, true, true},
-		{"a restart", "/other/", (*resumeWorld).restart, func(w *resumeWorld) { w.restart(); put(w) }, true, true},
+		{"a recent failover", "/other/", nothing, func(w *resumeWorld) {
+			remove(w)
+			put(w)
+		}, true, true},
+		{"a restart", "/other/", (*resumeWorld).restart, func(w *resumeWorld) {
+			w.restart()
+			put(w)
+		}, true, true},
 		{"busy neighbors", "/db/leader-", nothing, nothing, true, false},
 		{"busy neighbors and a recent deletion", "/db/leader-", nothing, remove, true, false},
 		{"a short busy prefix beside a small subtree", "/j", func(w *resumeWorld) {
@@ -196,7 +202,8 @@ func TestResumeNeverSkipsEvents(t *testing.T) {
 		}
 		skipped := 0
 		for range 150 {
-			if write(); random.IntN(30) == 0 {
+			write()
+			if random.IntN(30) == 0 {
 				w.restart()
 			}
 			q := &api.WatchRequest{Key: []byte(key()), SkipCompacted: true, NoPut: random.IntN(5) == 0}

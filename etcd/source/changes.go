@@ -177,13 +177,15 @@ func (c *changeReader) readResponses(ctx context.Context, s pb.Watch_WatchClient
 				return r.err
 			}
 			everything, err := c.handleResponse(ctx, r.response)
-			if complete++; !everything {
+			complete++
+			if !everything {
 				complete = 0
 			}
 			if err == nil && complete >= minProgressResponses {
 				err = c.advanceIfComplete(ctx)
 			}
-			if c.lastResponseAt = time.Now(); err != nil { // time spent handling the response does not count as etcd being silent
+			c.lastResponseAt = time.Now()
+			if err != nil { // time spent handling the response does not count as etcd being silent
 				return err
 			}
 		case <-last:
@@ -228,7 +230,8 @@ func (c *changeReader) advanceIfComplete(ctx context.Context) error {
 
 // setTargetRevision sets the last revision to read to etcd's current revision, unless it is already set.
 func (c *changeReader) setTargetRevision(ctx context.Context) error {
-	if c.timedOut(); c.targetRevision >= 0 { // timedOut is called to set followEndedAt
+	c.timedOut()
+	if c.targetRevision >= 0 { // timedOut is called to set followEndedAt
 		return nil
 	}
 	now, err := c.currentRevision(ctx)
@@ -258,7 +261,8 @@ func (c *changeReader) handleResponse(ctx context.Context, resp *pb.WatchRespons
 	case resp.GetCanceled():
 		return false, fmt.Errorf("%w: %s", errWatchCanceled, resp.GetCancelReason())
 	case resp.GetCreated():
-		if c.reloggedIn = false; now < c.After { // either a lagging member, or a restored etcd whose next changes would be skipped
+		c.reloggedIn = false
+		if now < c.After { // either a lagging member, or a restored etcd whose next changes would be skipped
 			_, err = c.currentRevision(ctx)
 		}
 		return false, err

@@ -28,7 +28,8 @@ func (o *old) header() *pb.ResponseHeader { return &pb.ResponseHeader{Revision: 
 func (o *old) Range(_ context.Context, q *pb.RangeRequest) (*pb.RangeResponse, error) {
 	r, kv := &pb.RangeResponse{Header: o.header(), Count: 1}, &mvccpb.KeyValue{ModRevision: 2}
 	if o.change != nil && (q.GetRevision() == 0 || q.GetRevision() >= o.change.GetKv().GetModRevision()) {
-		if kv = o.change.GetKv(); o.change.GetType() == mvccpb.Event_DELETE {
+		kv = o.change.GetKv()
+		if o.change.GetType() == mvccpb.Event_DELETE {
 			r.Count = 0
 		}
 	}
@@ -84,8 +85,12 @@ func TestEarlyProgress(t *testing.T) {
 			last, interrupt := context.WithCancel(t.Context())
 			interrupt()
 			told := false
-			each := func([]*mvccpb.Event) error { told = true; return nil }
-			revision, err := (&old{revision: 9, change: change}).dial(t).Changes(t.Context(), last, Follow{Range: Prefix("k"), After: 3, Each: each})
+			each := func([]*mvccpb.Event) error {
+				told = true
+				return nil
+			}
+			revision, err := (&old{revision: 9, change: change}).dial(t).
+				Changes(t.Context(), last, Follow{Range: Prefix("k"), After: 3, Each: each})
 			if err != nil || revision != 9 || told != (change != nil) {
 				t.Errorf("up to revision %d, a change was told: %t, %v", revision, told, err)
 			}

@@ -98,7 +98,8 @@ func (e *Etcd) withToken(ctx context.Context) context.Context {
 // isAuthExpired reports whether a call failed because the access token is missing or no longer valid.
 func isAuthExpired(err error) bool {
 	err = rpctypes.Error(err)
-	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
+	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) ||
+		errors.Is(err, rpctypes.ErrUserEmpty)
 }
 
 // retryInterval is the wait before a request is retried when etcd is unavailable.
@@ -204,6 +205,8 @@ func (e *Etcd) rangeChanged(ctx context.Context, r Range, from, to int64) (bool,
 	if counts[0] != counts[1] {
 		return true, nil
 	}
-	got, err := e.readRange(ctx, &pb.RangeRequest{Key: r.key, RangeEnd: r.end, Revision: to, MinModRevision: from + 1, KeysOnly: true, Limit: 1})
+	got, err := e.readRange(ctx, &pb.RangeRequest{
+		Key: r.key, RangeEnd: r.end, Revision: to, MinModRevision: from + 1, KeysOnly: true, Limit: 1,
+	})
 	return len(got.GetKvs()) > 0, err
 }

@@ -32,7 +32,8 @@ const (
 )
 
 var reasonRevisionTooLarge = fmt.Sprintf(
-	"conch: a revision's events exceed the limit of %d MiB for an unfragmented watch: enable fragments, or watch fewer keys", maxRevisionBytes>>20)
+	"conch: a revision's events exceed the limit of %d MiB for an unfragmented watch: enable fragments, or watch fewer keys",
+	maxRevisionBytes>>20)
 
 // Stream is the state of all watches on one client stream.
 type Stream struct {

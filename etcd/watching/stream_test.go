@@ -17,7 +17,8 @@ func spell(out Step) (list []string) {
 			is   bool
 			text string
 		}{
-			{r.GetCreated(), " created"}, {r.GetCanceled(), " canceled"}, {len(r.GetEvents()) > 0, fmt.Sprintf(" %d events", len(r.GetEvents()))},
+			{r.GetCreated(), " created"}, {r.GetCanceled(), " canceled"},
+			{len(r.GetEvents()) > 0, fmt.Sprintf(" %d events", len(r.GetEvents()))},
 			{r.GetFragment(), " of more"}, {r.GetCompactRevision() != 0, " compacted"},
 		} {
 			if x.is {
@@ -58,7 +59,8 @@ func TestOrder(t *testing.T) {
 	want(s.Hear([]Heard{{Watch: 2, Events: events(7, 1), Revision: 7}, {Watch: 3, End: &End{Compacted: 7}}, {Revision: 7}}, 7))
 	want(s.Hear([]Heard{{Watch: 1, Events: events(7, 1), Revision: 7}}, 8),
 		"0 at 7: 1 events", "1 at 7: 1 events", "2 at 8: canceled compacted", "-1 at 7:")
-	want(s.Ask(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{}}}, 8), "0 at 8: canceled")
+	want(s.Ask(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{}}}, 8),
+		"0 at 8: canceled")
 	want(s.Hear([]Heard{{Watch: 1, Events: events(8, 1), Revision: 8}}, 8))
 }
 

@@ -63,7 +63,8 @@ func (s *Stream) handleStatus(out *Step, w *watch, h *Heard, now uint64) {
 	case h.Started:
 		s.pendingCreate = nil
 		revision := h.Revision
-		if !w.startsAtCurrent { // a watch without a start revision keeps h.Revision, because the client resumes from there after a reconnect
+		// A watch without a start revision keeps h.Revision, because the client resumes from there after a reconnect.
+		if !w.startsAtCurrent {
 			revision = max(revision, now)
 		}
 		out.addResponse(revision, &pb.WatchResponse{WatchId: w.id, Created: true})
@@ -107,7 +108,8 @@ func (s *Stream) handleEvents(out *Step, w *watch, h *Heard, now uint64) {
 		if s.fragmenting == nil {
 			s.flush(out) // this includes the watch's own events of earlier revisions
 		}
-		if s.fragmenting = w; whole {
+		s.fragmenting = w
+		if whole {
 			s.fragmenting = nil
 		}
 		w.sendableEvents = len(w.unsentEvents)
@@ -140,7 +142,8 @@ func (s *Stream) flush(out *Step) {
 // sendEvents sends a watch's sendable events. more marks the last response as a fragment, whose revision has further events.
 func (s *Stream) sendEvents(out *Step, w *watch, more bool) {
 	events := w.unsentEvents[:w.sendableEvents:w.sendableEvents]
-	if w.unsentEvents, w.sendableEvents = w.unsentEvents[w.sendableEvents:], 0; len(w.unsentEvents) == 0 {
+	w.unsentEvents, w.sendableEvents = w.unsentEvents[w.sendableEvents:], 0
+	if len(w.unsentEvents) == 0 {
 		s.bufferedBytes -= w.bufferedBytes
 		w.unsentEvents, w.bufferedBytes = nil, 0
 	}
@@ -149,7 +152,9 @@ func (s *Stream) sendEvents(out *Step, w *watch, more bool) {
 		out.addResponse(last, &pb.WatchResponse{WatchId: w.id, Events: events[:n:n], Fragment: last == revisionOf(events[n])})
 		events = events[n:]
 	}
-	out.addResponse(max(revisionOf(events[len(events)-1]), w.completeRevision), &pb.WatchResponse{WatchId: w.id, Events: events, Fragment: more})
+	out.addResponse(max(revisionOf(events[len(events)-1]), w.completeRevision), &pb.WatchResponse{
+		WatchId: w.id, Events: events, Fragment: more,
+	})
 }
 
 // eventsInNextResponse returns how many of the events fit into one response. It splits a revision only if the watch allows
@@ -157,7 +162,8 @@ func (s *Stream) sendEvents(out *Step, w *watch, more bool) {
 func (w *watch) eventsInNextResponse(events []*mvccpb.Event) (n int) {
 	bytes := 0
 	for i, e := range events {
-		bytes += eventOverheadBytes + len(e.GetKv().GetKey()) + len(e.GetKv().GetValue()) + len(e.GetPrevKv().GetKey()) + len(e.GetPrevKv().GetValue())
+		bytes += eventOverheadBytes + len(e.GetKv().GetKey()) + len(e.GetKv().GetValue()) +
+			len(e.GetPrevKv().GetKey()) + len(e.GetPrevKv().GetValue())
 		if bytes > maxResponseBytes && n > 0 {
 			break
 		}

@@ -69,7 +69,10 @@ func TestRunnersCompete(t *testing.T) {
 		cmd.Stdout = writerFunc(func(p []byte) (int, error) {
 			t.Logf("%s", p)
 			if name == "r2" && strings.Contains(string(p), "orders-") {
-				victim.Do(func() { killed = true; _ = cmd.Process.Kill() })
+				victim.Do(func() {
+					killed = true
+					_ = cmd.Process.Kill()
+				})
 			}
 			return len(p), nil
 		})

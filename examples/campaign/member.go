@@ -98,7 +98,8 @@ func (m *member) handleNext(w http.ResponseWriter, r *http.Request) {
 	p, err := m.requirePrimary()
 	if err == nil {
 		var n uint64
-		if n, err = p.issueNumber(ctx); err == nil {
+		n, err = p.issueNumber(ctx)
+		if err == nil {
 			fmt.Fprintln(w, n)
 			return
 		}

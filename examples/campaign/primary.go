@@ -43,7 +43,8 @@ func (p *primary) loadLastNumber(ctx context.Context) error {
 	case err != nil:
 		return err
 	default:
-		if p.last, err = strconv.ParseUint(string(kv.Value), 10, 64); err != nil {
+		p.last, err = strconv.ParseUint(string(kv.Value), 10, 64)
+		if err != nil {
 			return fmt.Errorf("key %q should hold the last number: %w", lastKey, err)
 		}
 		p.modRevision = kv.ModRevision

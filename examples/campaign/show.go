@@ -210,7 +210,8 @@ func (c *memberGroup) stopAll(sig os.Signal) error {
 func startCluster(ctx context.Context, binary, dir string) (*cluster.Cluster, error) {
 	if binary == "" {
 		var err error
-		if binary, err = cluster.Build(ctx, dir); err != nil {
+		binary, err = cluster.Build(ctx, dir)
+		if err != nil {
 			return nil, err
 		}
 	}

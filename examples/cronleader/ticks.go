@@ -109,7 +109,8 @@ func checkRuns(ctx context.Context, s settings, gap time.Duration, out io.Writer
 	for i, r := range all {
 		// 1. Each tick ran only once.
 		due := r.due.UnixMilli()
-		if ran[due] = append(ran[due], r.worker); len(ran[due]) == 2 {
+		ran[due] = append(ran[due], r.worker)
+		if len(ran[due]) == 2 {
 			report("the tick of %s ran in %s and in %s", formatTick(r.due), ran[due][0], ran[due][1])
 		}
 		// 2. The fencing tokens never decrease, and each token belongs to one worker.

@@ -31,7 +31,8 @@ type worker struct {
 
 // run runs the schedule until ctx ends.
 func (w *worker) run(ctx context.Context) (err error) {
-	if w.db, err = openDatabase(ctx, w.settings.db); err != nil {
+	w.db, err = openDatabase(ctx, w.settings.db)
+	if err != nil {
 		return err
 	}
 	defer w.db.Close()

@@ -62,12 +62,14 @@ func (d *demo) setUp(ctx context.Context, title string, args ...string) (err err
 			return fmt.Errorf("binary %s not found: run make demo to build it", program)
 		}
 	}
-	if d.dir, err = os.MkdirTemp("", "conch-demo-"); err != nil {
+	d.dir, err = os.MkdirTemp("", "conch-demo-")
+	if err != nil {
 		return err
 	}
 	d.startTime = time.Now()
 	fmt.Fprintf(d.out, "Conch: %s.\n\n", title)
-	if d.nodes, err = cluster.New(cluster.Config{Binary: d.conch, Dir: d.dir, Args: args}); err != nil {
+	d.nodes, err = cluster.New(cluster.Config{Binary: d.conch, Dir: d.dir, Args: args})
+	if err != nil {
 		return err
 	}
 	if err := d.nodes.Start(ctx); err != nil {

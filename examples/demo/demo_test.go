@@ -41,7 +41,7 @@ func TestVerificationCanFail(t *testing.T) {
 
 func wantError(t *testing.T, what string, err error, want string) {
 	t.Helper()
-	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+	if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 		t.Errorf("%s: %v, want %q", what, err, want)
 	}
 }

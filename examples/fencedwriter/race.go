@@ -156,7 +156,8 @@ func checkBalance(ctx context.Context, s settings, order interleaving, logf func
 func startCluster(ctx context.Context, binary, dir string) (*cluster.Cluster, error) {
 	if binary == "" {
 		var err error
-		if binary, err = cluster.Build(ctx, dir); err != nil {
+		binary, err = cluster.Build(ctx, dir)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -193,7 +194,8 @@ func startWriter(ctx context.Context, s settings, name string, cents int64, out 
 	}
 	p := &writerProcess{name: name, cmd: exec.CommandContext(ctx, self, args...), lines: make(chan string, 100), done: make(chan struct{})}
 	p.cmd.Stderr = os.Stderr
-	if p.in, err = p.cmd.StdinPipe(); err != nil {
+	p.in, err = p.cmd.StdinPipe()
+	if err != nil {
 		return nil, err
 	}
 	output, err := p.cmd.StdoutPipe()

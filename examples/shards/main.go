@@ -48,7 +48,8 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var err error
-	if w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: strings.Split(endpoints, ","), Name: w.name, SessionTTL: *ttl}); err != nil {
+	w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: strings.Split(endpoints, ","), Name: w.name, SessionTTL: *ttl})
+	if err != nil {
 		log.Fatal(err)
 	}
 	defer w.client.Close() // closing the client releases its shard immediately
@@ -63,7 +64,8 @@ func (w *worker) run(ctx context.Context, drain bool) {
 		case err != nil:
 		case len(busy) > 0:
 			// The worker waits for all these locks at once, and acquires the first lock that becomes free.
-			if err = w.client.Do(ctx, busy[0], w.processShard, sdk.Or(busy[1:]...)); err == nil {
+			err = w.client.Do(ctx, busy[0], w.processShard, sdk.Or(busy[1:]...))
+			if err == nil {
 				continue
 			}
 		case drain:

@@ -32,24 +32,39 @@ var direction = []struct {
 	{"coordinator/store", []string{"record"}, "the store keeps bytes and knows of no lock"},
 	{"coordinator/machine", []string{"record", "sessions", "locks", "elections", "rights", "coordinator/store"},
 		"the state machine must run without a server, a disk or a network around it"},
-	{"coordinator/cell", []string{"record", "sessions", "locks", "elections", "rights", "coordinator/store", "coordinator/machine", "raftnode"},
+	{"coordinator/cell", []string{
+		"record", "sessions", "locks", "elections", "rights", "coordinator/store", "coordinator/machine", "raftnode",
+	},
 		"a cell is the state machine as raftnode wants it, and must run in the simulation"},
 	{"coordinator/refusal", []string{"api", "coordinator/cell", "raftnode"}, "it words errors, for all that answer clients"},
-	{"coordinator/service", []string{"api", "sessions", "locks", "elections", "rights/...", "raftnode", "coordinator/store", "coordinator/machine",
-		"coordinator/cell", "coordinator/watch", "coordinator/refusal"}, "it serves clients in turns, without a process, a port or other nodes around it"},
-	{"coordinator/peers", []string{"api", "internal/health", "record", "rights", "raftnode", "coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/refusal"},
+	{"coordinator/service",
+		[]string{"api", "sessions", "locks", "elections", "rights/...", "raftnode", "coordinator/store", "coordinator/machine",
+			"coordinator/cell", "coordinator/watch", "coordinator/refusal"},
+		"it serves clients in turns, without a process, a port or other nodes around it"},
+	{"coordinator/peers", []string{
+		"api", "internal/health", "record", "rights", "raftnode", "coordinator/store", "coordinator/machine",
+		"coordinator/cell", "coordinator/refusal",
+	},
 		"it talks to other nodes in turns, and knows no client"},
-	{"coordinator/fleet", []string{"api", "raftnode", "coordinator/machine", "coordinator/refusal"}, "it decides steps, so that a simulation runs it"},
-	{"coordinator/internal/admission", []string{"api", "rights", "coordinator/clientport", "coordinator/machine", "coordinator/refusal", "coordinator/service",
-		"coordinator/internal/apierror"}, "it knows a client only as a principal, however the client was authenticated"},
-	{"coordinator/internal/authn", []string{"api", "rights/...", "coordinator/clientport", "coordinator/issuers", "coordinator/machine", "coordinator/refusal",
-		"coordinator/service", "coordinator/internal/apierror", "coordinator/internal/eventloop", "coordinator/internal/localsocket",
-		"coordinator/internal/datadir", "raftnode/disk"},
+	{"coordinator/fleet", []string{"api", "raftnode", "coordinator/machine", "coordinator/refusal"},
+		"it decides steps, so that a simulation runs it"},
+	{"coordinator/internal/admission",
+		[]string{"api", "rights", "coordinator/clientport", "coordinator/machine", "coordinator/refusal", "coordinator/service",
+			"coordinator/internal/apierror"}, "it knows a client only as a principal, however the client was authenticated"},
+	{"coordinator/internal/authn",
+		[]string{"api", "rights/...", "coordinator/clientport", "coordinator/issuers", "coordinator/machine", "coordinator/refusal",
+			"coordinator/service", "coordinator/internal/apierror", "coordinator/internal/eventloop", "coordinator/internal/localsocket",
+			"coordinator/internal/datadir", "raftnode/disk"},
 		"it identifies clients, and knows nothing of overload control"},
-	{"coordinator/internal/eventloop", []string{"api", "raftnode", "coordinator/cell", "coordinator/machine", "coordinator/refusal", "coordinator/service"},
+	{"coordinator/internal/eventloop",
+		[]string{"api", "raftnode", "coordinator/cell", "coordinator/machine", "coordinator/refusal", "coordinator/service"},
 		"the other parts of a cell's server build on it"},
-	{"internal/lineage", []string{"record", "coordinator/machine", "raftnode/snapshot"}, "the server writes the lineage of a backup, and the command reads it"},
-	{"coordinator/...", []string{"api", "record", "sessions", "locks", "elections", "rights/...", "coordinator/...", "raftnode/...", "internal/health", "internal/jobrecord", "internal/lineage", "internal/wire"},
+	{"internal/lineage", []string{"record", "coordinator/machine", "raftnode/snapshot"},
+		"the server writes the lineage of a backup, and the command reads it"},
+	{"coordinator/...", []string{
+		"api", "record", "sessions", "locks", "elections", "rights/...", "coordinator/...", "raftnode/...",
+		"internal/health", "internal/jobrecord", "internal/lineage", "internal/wire",
+	},
 		"the server must not lean on its own client, nor on the command line"},
 	{"internal/testing/cost", nil, "it is for tests, and no package that is tested may come with it"},
 	{"internal/testing/testenv", nil, "it is for tests, and no package that is tested may come with it"},
@@ -59,25 +74,31 @@ var direction = []struct {
 	{"internal/testing/runner", []string{"internal/testing/tier"}, "it runs the tests, and must build before any tested package"},
 	{"internal/archtest", nil, "it has only tests"},
 	{"internal/testing/poll", nil, "every test may import it"},
-	{"internal/testing/inproc", []string{"api", "coordinator", "internal/testing/poll"}, "conchtest links it into the tests of users, who need no frontend"},
+	{"internal/testing/inproc", []string{"api", "coordinator", "internal/testing/poll"},
+		"conchtest links it into the tests of users, who need no frontend"},
 	{"internal/testing/cachedlock", []string{"sdk"}, "it is a client for the tests of frontends"},
 	{"internal/testing/openid", nil, "it is a provider for tests, which no package may need"},
 	{"internal/testing/docexamples", nil, "it reads the documentation for tests"},
-	{"internal/testing/memcell", []string{"api", "rights", "raftnode", "coordinator/cell", "coordinator/machine", "coordinator/refusal", "coordinator/service"},
+	{"internal/testing/memcell",
+		[]string{"api", "rights", "raftnode", "coordinator/cell", "coordinator/machine", "coordinator/refusal", "coordinator/service"},
 		"it is the real service for tests of clients, and knows no client"},
 	{"internal/testing/memdisk", []string{"raftnode/disk"}, "it is a disk for tests, and knows nothing of what is stored on it"},
 	{"internal/wire", nil, "it carries messages and knows nothing of what they say"},
 	{"raftnode/...", []string{"record", "raftnode/...", "internal/wire"}, "it replicates entries and must know nothing of what is in them"},
 	{"api", nil, "the wire contract depends on nothing"},
 	{"internal/failover", nil, "it finds a node and knows nothing of the protocol"},
-	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/jobrecord", "internal/wire", "rights/accesstoken", "rights/password"}, "whoever imports the client must not get a server with it"},
-	{"conchtest", []string{"api", "sdk", "coordinator", "raftnode", "internal/testing/inproc", "internal/testing/memdisk", "internal/testing/poll"}, "it runs the server for the tests of others, who need no more of it"},
-	{"internal/testing/cluster/...", []string{"sdk/...", "internal/testing/cluster/...", "internal/testing/testcache"}, "it drives real processes as a user would"},
+	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/jobrecord",
+		"internal/wire", "rights/accesstoken", "rights/password"}, "whoever imports the client must not get a server with it"},
+	{"conchtest", []string{"api", "sdk", "coordinator", "raftnode", "internal/testing/inproc",
+		"internal/testing/memdisk", "internal/testing/poll"}, "it runs the server for the tests of others, who need no more of it"},
+	{"internal/testing/cluster/...", []string{"sdk/...", "internal/testing/cluster/...", "internal/testing/testcache"},
+		"it drives real processes as a user would"},
 	{"etcd/watching", nil, "it decides about messages of etcd, whatever the cell is made of"},
 	{"etcd/...", frontendImports("etcd/..."), "it translates, and the node decides"},
 	{"rest", []string{"api", "internal/frontend", "coordinator", "coordinator/store"}, "it translates, and the node decides"},
 	{"internal/frontend/disabled", frontendImports("redis/resp"), "it only tells clients that their API is disabled"},
-	{"internal/frontend/...", frontendImports("rights/password", "internal/testing/inproc", "internal/testing/testenv"), "it sends the requests of the frontends, and the node decides"},
+	{"internal/frontend/...", frontendImports("rights/password", "internal/testing/inproc", "internal/testing/testenv"),
+		"it sends the requests of the frontends, and the node decides"},
 	{"redis/resp", nil, "it is the wire format of Redis, whatever the commands mean"},
 	{"redis/script", []string{"redis/resp"}, "scripts reach nothing but the commands that they are given"},
 	{"zookeeper/...", frontendImports("zookeeper/..."), "it translates, and the node decides"},
@@ -113,7 +134,8 @@ func commandImports(own ...string) []string {
 
 // frontendImports lists what a frontend may import, in addition to its own packages.
 func frontendImports(own ...string) []string {
-	return append(own, "api", "internal/frontend", "coordinator", "coordinator/clientport", "coordinator/store", "locks", "rights", "sessions")
+	return append(own, "api", "internal/frontend", "coordinator", "coordinator/clientport", "coordinator/store",
+		"locks", "rights", "sessions")
 }
 
 // releasedPath has the released source. It breaks nothing, so that every test may
@@ -256,7 +278,8 @@ func TestOnlyTheFrontHasGRPC(t *testing.T) {
 			if !below(imported, "google.golang.org/grpc") && !below(imported, "go.etcd.io/etcd") {
 				continue
 			}
-			if found = true; !below(p.path(), "etcd") && imported != "go.etcd.io/etcd/api/v3/mvccpb" {
+			found = true
+			if !below(p.path(), "etcd") && imported != "go.etcd.io/etcd/api/v3/mvccpb" {
 				t.Errorf("%s imports %s: that is for package etcd", p.path(), imported)
 			}
 		}

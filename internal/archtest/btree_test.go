@@ -23,7 +23,8 @@ func TestBTreesAreHidden(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		hasMethods := bytes.Contains(compiled, []byte("tidwall/btree.(*Map[go.shape")) || bytes.Contains(compiled, []byte("tidwall/btree.(*BTreeG[go.shape"))
+		hasMethods := bytes.Contains(compiled, []byte("tidwall/btree.(*Map[go.shape")) ||
+			bytes.Contains(compiled, []byte("tidwall/btree.(*BTreeG[go.shape"))
 		switch {
 		case hasMethods && !slices.Contains(btreeUsers, p.path()):
 			t.Errorf("%s compiles a B-tree that it reaches through an imported type: use ordered.Map there", p.path())

@@ -34,7 +34,8 @@ func TestCommandLineStaysSplit(t *testing.T) {
 			appMethods += len(appMethodPattern.FindAll(source, -1))
 		}
 		if lines > maxCommandPackageLines {
-			t.Errorf("%s has %d lines, and the limit is %d: move a group of commands to a new package", p.path(), lines, maxCommandPackageLines)
+			t.Errorf("%s has %d lines, and the limit is %d: move a group of commands to a new package",
+				p.path(), lines, maxCommandPackageLines)
 		}
 	}
 	if appMethods == 0 || appMethods > maxAppMethods {

@@ -36,7 +36,7 @@ func TestLinks(t *testing.T) {
 				file = path.Base(p.Name)
 			}
 			file = path.Join(path.Dir(p.Name), file)
-			if _, err := os.Stat(path.Join(root, file)); err != nil || anchor != "" && !anchors[file+"#"+anchor] {
+			if _, err := os.Stat(path.Join(root, file)); err != nil || (anchor != "" && !anchors[file+"#"+anchor]) {
 				t.Errorf("%s: the link to %s leads nowhere", p.Name, l[1])
 			}
 		}

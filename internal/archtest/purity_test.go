@@ -18,12 +18,15 @@ import (
 
 // harmless are the packages outside this module that a pure package may import.
 var harmless = []string{
-	"bufio", "bytes", "cmp", "container/heap", "crypto/hmac", "crypto/sha256", "crypto/subtle", "encoding", "encoding/base32", "encoding/binary", "encoding/hex",
+	"bufio", "bytes", "cmp", "container/heap", "crypto/hmac", "crypto/sha256", "crypto/subtle", "encoding",
+	"encoding/base32", "encoding/binary", "encoding/hex",
 	"errors", "fmt", "hash", "hash/crc32", "hash/crc64", "io", "iter", "maps", "math", "math/bits", "slices",
 	"sort", "strconv", "strings", "time", "unicode", "unicode/utf8",
-	"github.com/klauspost/compress/s2",                                     // compresses history in memory; the compressed bytes reach no output
-	"github.com/tidwall/btree",                                             // an ordered tree in memory
-	"github.com/tidwall/buntdb",                                            // in memory, an ordered store; coordinator/store has the rules for its locks
+	// This package compresses history in memory; the compressed bytes reach no output.
+	"github.com/klauspost/compress/s2",
+	"github.com/tidwall/btree", // an ordered tree in memory
+	// In memory, an ordered store; coordinator/store has the rules for its locks.
+	"github.com/tidwall/buntdb",
 	"go.etcd.io/etcd/api/v3/etcdserverpb", "go.etcd.io/etcd/api/v3/mvccpb", // messages
 	"google.golang.org/protobuf/reflect/protoreflect", // the names of messages
 }
@@ -194,7 +197,10 @@ func (c *checker) check(importPath string) ([]finding, error) {
 			if fn, ok := d.(*ast.FuncDecl); ok {
 				c.function(fn)
 			} else {
-				ast.Inspect(d, func(n ast.Node) bool { c.node(n, ""); return true })
+				ast.Inspect(d, func(n ast.Node) bool {
+					c.node(n, "")
+					return true
+				})
 			}
 		}
 	}
@@ -227,7 +233,10 @@ func (c *checker) function(fn *ast.FuncDecl) {
 		c.report(fn.Pos(), "func init", "it runs at a time that nobody chose: one constructor wires things together")
 	}
 	if fn.Body != nil {
-		ast.Inspect(fn.Body, func(n ast.Node) bool { c.node(n, name); return true })
+		ast.Inspect(fn.Body, func(n ast.Node) bool {
+			c.node(n, name)
+			return true
+		})
 	}
 }
 

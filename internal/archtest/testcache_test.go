@@ -74,7 +74,9 @@ func TestGoCommandRuleCanFail(t *testing.T) {
 func cacheableGoCommands(t *testing.T, sources map[string]string) (found []token.Position) {
 	t.Helper()
 	var decls []declaration
-	hasTests, disablers, fset := map[string]bool{}, map[string]bool{disable: true, "internal/testing/testcache.Disable": true}, token.NewFileSet()
+	hasTests := map[string]bool{}
+	disablers := map[string]bool{disable: true, "internal/testing/testcache.Disable": true}
+	fset := token.NewFileSet()
 	for name, source := range sources {
 		isTest := strings.HasSuffix(name, "_test.go")
 		hasTests[path.Dir(name)] = hasTests[path.Dir(name)] || isTest
@@ -102,7 +104,7 @@ func cacheableGoCommands(t *testing.T, sources map[string]string) (found []token
 			continue
 		}
 		isTestMain := func(m declaration) bool { return m.dir == d.dir && m.function == "TestMain" && disables(m) }
-		if d.importable || hasTests[d.dir] && !slices.ContainsFunc(decls, isTestMain) {
+		if d.importable || (hasTests[d.dir] && !slices.ContainsFunc(decls, isTestMain)) {
 			found = append(found, fset.Position(d.pos))
 		}
 	}
@@ -133,7 +135,8 @@ func inspectDeclaration(dir string, decl ast.Decl) declaration {
 		var callee string
 		switch n := n.(type) {
 		case *ast.CallExpr:
-			if args, callee = n.Args, types.ExprString(n.Fun); !strings.Contains(callee, ".") {
+			args, callee = n.Args, types.ExprString(n.Fun)
+			if !strings.Contains(callee, ".") {
 				callee = dir + "." + callee
 			}
 			d.callees = append(d.callees, callee)

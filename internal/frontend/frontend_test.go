@@ -27,12 +27,14 @@ func TestKeyMutex(t *testing.T) {
 			}
 			second <- done
 		}()
-		if synctest.Wait(); len(second) > 0 {
+		synctest.Wait()
+		if len(second) > 0 {
 			t.Error("two goroutines hold the key")
 		}
 		first()
 		(<-second)()
-		if other(); len(keys.byKey) != 0 {
+		other()
+		if len(keys.byKey) != 0 {
 			t.Errorf("entries remain: %v", keys.byKey)
 		}
 	})
@@ -40,7 +42,8 @@ func TestKeyMutex(t *testing.T) {
 
 func TestTexts(t *testing.T) {
 	for _, c := range [][2]string{
-		{TruncateLabel("a\nb", 9), "a b"}, {TruncateLabel("aäb", 2), "a"}, {TruncateLabel("a\xff", 9), "a\ufffd"}, {PrefixEnd("a/"), "a0"}, {PrefixEnd("a\xff\xff"), "b"},
+		{TruncateLabel("a\nb", 9), "a b"}, {TruncateLabel("aäb", 2), "a"}, {TruncateLabel("a\xff", 9), "a\ufffd"},
+		{PrefixEnd("a/"), "a0"}, {PrefixEnd("a\xff\xff"), "b"},
 	} {
 		if c[0] != c[1] {
 			t.Errorf("%q, want %q", c[0], c[1])

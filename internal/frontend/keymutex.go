@@ -34,13 +34,17 @@ func (m *KeyMutex) Lock(ctx context.Context, key string) (unlock func(), waited 
 	leave := func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		if l.users--; l.users == 0 {
+		l.users--
+		if l.users == 0 {
 			delete(m.byKey, key)
 		}
 	}
 	select {
 	case l.held <- struct{}{}:
-		return func() { <-l.held; leave() }, waited
+		return func() {
+			<-l.held
+			leave()
+		}, waited
 	case <-ctx.Done():
 		leave()
 		return nil, waited

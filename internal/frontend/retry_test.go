@@ -37,7 +37,8 @@ func TestRetry(t *testing.T) {
 				return c.errors[min(attempts, len(c.errors))-1]
 			})
 			if e.GetCode() != c.want || e.GetDefinite() != c.definite || attempts != c.attempts {
-				t.Errorf("%s: got %v after %d attempts, want %v (definite: %v) after %d", c.name, e, attempts, c.want, c.definite, c.attempts)
+				t.Errorf("%s: got %v after %d attempts, want %v (definite: %v) after %d",
+					c.name, e, attempts, c.want, c.definite, c.attempts)
 			}
 		})
 	}

@@ -53,7 +53,8 @@ func (r *Report) frontendProblems() (list []*api.Look) {
 			settings = append(settings, cell+" on "+on)
 			if r.Cell(cell) == nil {
 				list = append(list, &api.Look{What: KindFrontend, Name: frontend, Cell: cell, Text: fmt.Sprintf(
-					"--%s-cell on %s names the cell %s, which does not exist: correct the setting, or run conch cells create %[3]s", frontend, on, cell)})
+					"--%s-cell on %s names the cell %s, which does not exist: correct the setting, or run conch cells create %[3]s",
+					frontend, on, cell)})
 			}
 		}
 		if len(settings) > 1 {

@@ -46,7 +46,7 @@ func (r *Report) Replication(node string) Replication {
 			p.Electing = append(p.Electing, c.Name)
 		case slices.Contains(c.missing(), node):
 			pending(r.describeReplica(c, node))
-		case c.joint || !assigned && len(c.missing()) == 0: // a cell keeps a leaving voter until its other replicas are complete
+		case c.joint || (!assigned && len(c.missing()) == 0): // a cell keeps a leaving voter until its other replicas are complete
 			pending("its voters are changing")
 		}
 	}

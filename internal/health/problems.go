@@ -37,21 +37,26 @@ func (r *Report) Warnings(cell string, details bool, others []*api.Look) []*api.
 	var list []*api.Look
 	cells := 0
 	for _, p := range r.Problems() {
-		if cell != DefaultCell && p.GetCell() != cell || explained && p.GetWhat() == KindCell && p.GetCell() == cell {
+		if (cell != DefaultCell && p.GetCell() != cell) || (explained && p.GetWhat() == KindCell && p.GetCell() == cell) {
 			continue
 		}
 		if p.GetWhat() == KindCell {
-			if cells++; cells > maxCellWarnings {
+			cells++
+			if cells > maxCellWarnings {
 				continue
 			}
 		}
 		list = append(list, p)
 	}
 	if more := cells - maxCellWarnings; more > 0 {
-		list = slices.Insert(list, maxCellWarnings, &api.Look{What: KindCell, Text: fmt.Sprintf("more cells are unhealthy (%d): see conch cells ls", more)})
+		list = slices.Insert(list, maxCellWarnings, &api.Look{
+			What: KindCell, Text: fmt.Sprintf("more cells are unhealthy (%d): see conch cells ls", more),
+		})
 	}
 	if len(list) > 0 && !details {
-		list = []*api.Look{{What: KindCell, Text: "a cell or a compatible API is unhealthy: the details require the permission to observe the cluster"}}
+		list = []*api.Look{
+			{What: KindCell, Text: "a cell or a compatible API is unhealthy: the details require the permission to observe the cluster"},
+		}
 	}
 	return list
 }
@@ -64,7 +69,8 @@ func (r *Report) describe(c *Cell) string {
 		reasons = append(reasons, r.describeReplica(c, node))
 	}
 	for _, node := range c.nonMemberNodes {
-		reasons = append(reasons, fmt.Sprintf("%s is not a member (run conch members add %[1]s HOST:PORT, with --learner if it was a learner)", node))
+		reasons = append(reasons,
+			fmt.Sprintf("%s is not a member (run conch members add %[1]s HOST:PORT, with --learner if it was a learner)", node))
 	}
 	why := strings.Join(reasons, ", ")
 	switch {

@@ -70,7 +70,10 @@ func (r *Report) judgeProofs(c *Cell, voters []string) cellVerdict {
 		return v
 	}
 	why := strings.Join(append(problems, broken...), ", ")
-	return cellVerdict{blocker: fmt.Sprintf("cell %s has no working quorum among %s: %s", c.Name, strings.Join(voters, ", "), why), unsettled: c.isQuorum(undamaged)}
+	return cellVerdict{
+		blocker:   fmt.Sprintf("cell %s has no working quorum among %s: %s", c.Name, strings.Join(voters, ", "), why),
+		unsettled: c.isQuorum(undamaged),
+	}
 }
 
 // connectedVoters returns a subset of voters that can commit entries on its own, if it is large enough, and describes the broken
@@ -79,7 +82,8 @@ func (r *Report) judgeProofs(c *Cell, voters []string) cellVerdict {
 func (r *Report) connectedVoters(c *Cell, voters []string) (connected, broken []string) {
 	hears := func(a, b string) bool {
 		proof := c.replicaOn(a).GetProof()
-		return proof == nil || slices.ContainsFunc(proof.GetContacts(), func(x *api.PeerContact) bool { return x.GetNode() == b && r.isFresh(x.GetAgeMs()) })
+		return proof == nil ||
+			slices.ContainsFunc(proof.GetContacts(), func(x *api.PeerContact) bool { return x.GetNode() == b && r.isFresh(x.GetAgeMs()) })
 	}
 	unlinked := func(a string, among []string) []string {
 		return slices.DeleteFunc(without(among, a), func(b string) bool { return hears(a, b) && hears(b, a) })

@@ -79,7 +79,14 @@ func defaultCellOf(status *api.StatusResponse) *api.CellInfo {
 		}
 	}
 	for _, n := range status.GetNodes() {
-		replica := &api.CellReplica{Node: n.GetName(), Role: n.GetRole(), State: n.GetState(), Term: n.GetTerm(), Applied: n.GetApplied(), Voters: voters}
+		replica := &api.CellReplica{
+			Node:    n.GetName(),
+			Role:    n.GetRole(),
+			State:   n.GetState(),
+			Term:    n.GetTerm(),
+			Applied: n.GetApplied(),
+			Voters:  voters,
+		}
 		if n.GetHealthy() && n.GetState() == "" { // the first release reports no state
 			replica.State = "serving"
 		}
@@ -98,8 +105,13 @@ func evaluateCell(info *api.CellInfo) *Cell {
 		}
 	}
 	c := &Cell{
-		Name: info.GetName(), Leader: leader.GetNode(), assignedNodes: info.GetNodes(), leavingNodes: info.GetLeaving(), nonMemberNodes: info.GetUnjoined(),
-		voters: len(leader.GetVoters()), replicas: info.GetReplicas(),
+		Name:           info.GetName(),
+		Leader:         leader.GetNode(),
+		assignedNodes:  info.GetNodes(),
+		leavingNodes:   info.GetLeaving(),
+		nonMemberNodes: info.GetUnjoined(),
+		voters:         len(leader.GetVoters()),
+		replicas:       info.GetReplicas(),
 	}
 	known := c.voters > 0
 	if !known {
@@ -111,7 +123,7 @@ func evaluateCell(info *api.CellInfo) *Cell {
 		if known && c.Name != DefaultCell { // the replicas of the default cell are not numbered
 			member = slices.Contains(leader.GetVoters(), replica.GetStay())
 		}
-		if !member || slices.Contains(c.running, node) || !votes(replica) && !loading(replica) {
+		if !member || slices.Contains(c.running, node) || (!votes(replica) && !loading(replica)) {
 			continue
 		}
 		c.running = append(c.running, node)
@@ -162,7 +174,8 @@ func (c *Cell) missing() []string {
 	return without(c.assignedNodes, c.stableVoters()...)
 }
 
-// stableVoters lists the voters that have caught up, except for those that the cell removes to make room for a new replica on the same node.
+// stableVoters lists the voters that have caught up, except for those that the cell removes to make room for a new replica on the same
+// node.
 func (c *Cell) stableVoters() []string {
 	return slices.DeleteFunc(slices.Clone(c.caughtUp), func(node string) bool {
 		return slices.Contains(c.assignedNodes, node) && slices.Contains(c.leavingNodes, node)

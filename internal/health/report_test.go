@@ -17,11 +17,16 @@ type cluster struct {
 }
 
 func newCluster() *cluster {
-	c := &cluster{status: &api.StatusResponse{Node: "n1", Leader: "n1", Level: SurveyLevel}, first: cellOn(DefaultCell, 3), team: cellOn("team", 3)}
+	c := &cluster{
+		status: &api.StatusResponse{Node: "n1", Leader: "n1", Level: SurveyLevel},
+		first:  cellOn(DefaultCell, 3),
+		team:   cellOn("team", 3),
+	}
 	for i := range 5 {
 		c.status.Nodes = append(c.status.Nodes, &api.NodeStatus{Name: fmt.Sprint("n", i+1), Learner: i >= 3, State: "serving"})
 	}
-	c.first.Replicas = append(c.first.Replicas, &api.CellReplica{Node: "n4", Role: "learner"}, &api.CellReplica{Node: "n5", Role: "learner"})
+	c.first.Replicas = append(c.first.Replicas, &api.CellReplica{Node: "n4", Role: "learner"},
+		&api.CellReplica{Node: "n5", Role: "learner"})
 	return c
 }
 
@@ -30,7 +35,9 @@ func cellOn(name string, size uint32) *api.CellInfo {
 	for i := range size {
 		node := fmt.Sprint("n", i+1)
 		info.Nodes = append(info.Nodes, node)
-		info.Replicas = append(info.Replicas, &api.CellReplica{Node: node, Stay: i + 1, Role: "follower", State: "serving", Term: 2, Applied: 90})
+		info.Replicas = append(info.Replicas, &api.CellReplica{
+			Node: node, Stay: i + 1, Role: "follower", State: "serving", Term: 2, Applied: 90,
+		})
 		info.Replicas[0].Role, info.Replicas[0].Voters = "leader", append(info.Replicas[0].Voters, i+1)
 	}
 	return info
@@ -62,15 +69,25 @@ func TestEvaluate(t *testing.T) {
 		"a stopped node": {func(c *cluster) { c.stop("n3") }, "cell team has 2 of 3 replicas: n3 is unreachable", "n1 n2", "pending"},
 		"an empty disk":  {func(c *cluster) { c.team.Replicas = c.team.Replicas[:2] }, "n3 has no replica yet", "n1 n2", "pending"},
 		"a new replica without a vote": {func(c *cluster) {
-			c.team.Leaving, c.team.Replicas[2] = []string{"n3"}, &api.CellReplica{Node: "n3", Stay: 4, Role: "learner", State: "serving", Term: 2, Applied: 7}
+			c.team.Leaving, c.team.Replicas[2] = []string{"n3"}, &api.CellReplica{
+				Node: "n3", Stay: 4, Role: "learner", State: "serving", Term: 2, Applied: 7,
+			}
 		}, "n3 is catching up (entry 7 of 90)", "n1 n2", "pending"},
-		"a voter that lags":           {func(c *cluster) { c.team.Replicas[2].State = "catching-up" }, "n3 is catching up", "n1 n2", "pending"},
-		"a voter of an earlier term":  {func(c *cluster) { c.team.Replicas[2].Term = 1 }, "n3 is catching up", "n1 n2", "pending"},
-		"a voter that was removed":    {func(c *cluster) { c.team.Replicas[0].Voters = []uint32{1, 2} }, "2 of 3 replicas", "n1 n2", "pending"},
+		"a voter that lags": {
+			func(c *cluster) { c.team.Replicas[2].State = "catching-up" }, "n3 is catching up", "n1 n2", "pending",
+		},
+		"a voter of an earlier term": {func(c *cluster) { c.team.Replicas[2].Term = 1 }, "n3 is catching up", "n1 n2", "pending"},
+		"a voter that was removed": {
+			func(c *cluster) { c.team.Replicas[0].Voters = []uint32{1, 2} }, "2 of 3 replicas", "n1 n2", "pending",
+		},
 		"a voter about to be rebuilt": {func(c *cluster) { c.team.Leaving = []string{"n3"} }, "n3 is being replaced", "n1 n2", "pending"},
-		"a voter that shuts down":     {func(c *cluster) { c.team.Replicas[2].State = "stopping" }, "n3 is shutting down", "n1 n2", "pending"},
-		"a loading voter":             {func(c *cluster) { c.team.Replicas[2] = &api.CellReplica{Node: "n3", Stay: 3} }, "n3 is loading", "n1 n2", "pending"},
-		"a full disk":                 {func(c *cluster) { c.team.Replicas[2].State = "disk-full" }, "the disk of n3 is full", "n1 n2", "failed"},
+		"a voter that shuts down": {
+			func(c *cluster) { c.team.Replicas[2].State = "stopping" }, "n3 is shutting down", "n1 n2", "pending",
+		},
+		"a loading voter": {
+			func(c *cluster) { c.team.Replicas[2] = &api.CellReplica{Node: "n3", Stay: 3} }, "n3 is loading", "n1 n2", "pending",
+		},
+		"a full disk": {func(c *cluster) { c.team.Replicas[2].State = "disk-full" }, "the disk of n3 is full", "n1 n2", "failed"},
 		"a failed replica": {func(c *cluster) {
 			c.team.Replicas[2] = &api.CellReplica{Node: "n3", Stay: 3, Problem: "corrupt"}
 		}, "conch cells move team n3 n3", "n1 n2", "failed"},
@@ -84,7 +101,10 @@ func TestEvaluate(t *testing.T) {
 			c.stop("n4")
 			c.team.Nodes, c.team.Leaving = []string{"n1", "n2", "n4"}, []string{"n3"}
 		}, "n4 is unreachable", "", ""},
-		"five voters, one stopped": {func(c *cluster) { c.team = cellOn("team", 5); c.stop("n5") }, "4 of 5 replicas", "", ""},
+		"five voters, one stopped": {func(c *cluster) {
+			c.team = cellOn("team", 5)
+			c.stop("n5")
+		}, "4 of 5 replicas", "", ""},
 		"five voters shrink to three": {func(c *cluster) {
 			c.team = cellOn("team", 5)
 			c.team.Nodes, c.team.Leaving, c.team.Replicas[2].State = c.team.Nodes[:3], c.team.Nodes[3:], "catching-up"
@@ -94,7 +114,10 @@ func TestEvaluate(t *testing.T) {
 			c.team = cellOn("team", 2)
 			c.team.Follows = true
 		}, "n3 has no replica yet", "n1 n2", "pending"},
-		"a node has not joined":      {func(c *cluster) { c.team.Unjoined = []string{"n6"} }, "cell team is not on all its nodes: n6 is not a member (run conch members add n6 HOST:PORT, with --learner", "", ""},
+		"a node has not joined": {
+			func(c *cluster) { c.team.Unjoined = []string{"n6"} },
+			"cell team is not on all its nodes: n6 is not a member (run conch members add n6 HOST:PORT, with --learner", "", "",
+		},
 		"a learner that should vote": {func(c *cluster) { c.status.Nodes[3].AwaitsVote = true }, "n4 should vote", "", ""},
 		"default has lost quorum, team has not": {func(c *cluster) {
 			c.team, c.status.Leader = cellOn("team", 5), ""
@@ -131,7 +154,9 @@ func TestEvaluate(t *testing.T) {
 				t.Errorf("must not stop: %q; want %q", got, x.blocked)
 			}
 			p := r.Replication("n3")
-			for list, cells := range map[string][]string{"pending": p.Pending, "electing": p.Electing, "no quorum": p.NoQuorum, "failed": p.Failed} {
+			for list, cells := range map[string][]string{
+				"pending": p.Pending, "electing": p.Electing, "no quorum": p.NoQuorum, "failed": p.Failed,
+			} {
 				if slices.Contains(cells, "team") != (list == x.n3) {
 					t.Errorf("the replication of n3 is %+v; want team in %q", p, x.n3)
 				}
@@ -181,7 +206,8 @@ func TestClusterOfOlderNodes(t *testing.T) {
 func FuzzFrontendCell(f *testing.F) {
 	f.Add("etcd-cell=none redis-cell=a", "team")
 	f.Fuzz(func(t *testing.T, settings, cell string) {
-		if fields := strings.Fields(cell); len(fields) == 1 && fields[0] != disabled && FrontendCell(settings+" redis-cell="+fields[0], "redis") != fields[0] {
+		fields := strings.Fields(cell)
+		if len(fields) == 1 && fields[0] != disabled && FrontendCell(settings+" redis-cell="+fields[0], "redis") != fields[0] {
 			t.Errorf("the last setting does not count after %q", settings)
 		}
 	})

@@ -126,14 +126,17 @@ func (e Evidence) responded(node string) bool {
 
 // judgeCell returns the verdict for a cell of the newest view.
 func (e Evidence) judgeCell(newest *Report, c *Cell, node string) cellVerdict {
-	views := slices.DeleteFunc(slices.Clone(e.Views), func(view *Report) bool { return view.Cell(c.Name) == nil || !view.Cell(c.Name).HasQuorum() })
+	views := slices.DeleteFunc(slices.Clone(e.Views), func(view *Report) bool {
+		return view.Cell(c.Name) == nil || !view.Cell(c.Name).HasQuorum()
+	})
 	if len(views) == 0 {
 		return e.confirmNoQuorum(newest, c, node)
 	}
 	// Only the best views count: a view with a leader beats one without, a later leader an earlier one, and a proof a mere report.
 	byQuality := func(a, b *Report) int {
 		x, y := a.Cell(c.Name), b.Cell(c.Name)
-		return cmp.Or(cmp.Compare(x.leaderTerm(), y.leaderTerm()), compareBools(x.isPlacedLike(c), y.isPlacedLike(c)), compareBools(a.proving, b.proving))
+		return cmp.Or(cmp.Compare(x.leaderTerm(), y.leaderTerm()), compareBools(x.isPlacedLike(c), y.isPlacedLike(c)),
+			compareBools(a.proving, b.proving))
 	}
 	best := slices.MaxFunc(views, byQuality)
 	if !best.Cell(c.Name).isPlacedLike(c) {
@@ -164,7 +167,10 @@ func (e Evidence) confirmNoQuorum(newest *Report, c *Cell, node string) cellVerd
 	}
 	for _, view := range e.Views {
 		if follower := view.Cell(c.Name).servingNode(); follower != "" {
-			return cellVerdict{blocker: fmt.Sprintf("cell %s has a leader according to %s, but the leader does not respond", c.Name, follower), unsettled: true}
+			return cellVerdict{
+				blocker:   fmt.Sprintf("cell %s has a leader according to %s, but the leader does not respond", c.Name, follower),
+				unsettled: true,
+			}
 		}
 	}
 	unknown := slices.DeleteFunc(without(voters, e.Down...), e.responded)

@@ -32,7 +32,9 @@ func provenCluster(teamSize uint32) *cluster {
 }
 
 func (c *cluster) view() *Report {
-	return EvaluateProofs(&api.ListCellsResponse{Cells: append([]*api.CellInfo{c.first, c.team}, c.others...), Status: c.status}, sinceStart)
+	return EvaluateProofs(&api.ListCellsResponse{
+		Cells: append([]*api.CellInfo{c.first, c.team}, c.others...), Status: c.status,
+	}, sinceStart)
 }
 
 // deafen makes the replica of team on one node miss the messages of other nodes.
@@ -64,17 +66,24 @@ func TestStopNeedsProof(t *testing.T) {
 	}{
 		"everything is proved": {3, func(*cluster) {}, "", ""},
 		"no write yet":         {3, func(c *cluster) { c.team.Replicas[2].Proof.SyncedAgeMs = 0 }, "n1 n2", "n3 has not confirmed a write"},
-		"an earlier write":     {3, func(c *cluster) { c.team.Replicas[2].Proof.SyncedAgeMs = staleAge }, "n1 n2", "n3 has not confirmed a write"},
+		"an earlier write": {
+			3, func(c *cluster) { c.team.Replicas[2].Proof.SyncedAgeMs = staleAge }, "n1 n2", "n3 has not confirmed a write",
+		},
 		"an earlier self-check": {3, func(c *cluster) {
 			c.team.Replicas[2].Proof.CheckedAgeMs = staleAge
 		}, "n1 n2", "n3 has not confirmed a write"},
-		"writes to a deleted file":         {3, func(c *cluster) { c.team.Replicas[2].Proof.Damage = "gone" }, "n1 n2", "n3 is damaged (gone)"},
-		"followers that miss each other":   {3, func(c *cluster) { c.deafen(2, "n2") }, "n1", "n2 has no connection with n3"},
-		"a leader that misses a follower":  {3, func(c *cluster) { c.deafen(0, "n3") }, "n2", "n1 has no connection with n3"},
-		"one of five cannot write":         {5, func(c *cluster) { c.team.Replicas[4].Proof.SyncedAgeMs = 0 }, "", ""},
-		"one of five hears only n1":        {5, func(c *cluster) { c.deafen(4, "n2", "n3", "n4") }, "", ""},
-		"two of five hear only the leader": {5, func(c *cluster) { c.deafen(3, "n2", "n3"); c.deafen(4, "n2", "n3") }, "n1", "no connection"},
-		"a small cell cannot write":        {2, func(c *cluster) { c.team.Replicas[1].Proof.SyncedAgeMs = 0 }, "", ""},
+		"writes to a deleted file": {
+			3, func(c *cluster) { c.team.Replicas[2].Proof.Damage = "gone" }, "n1 n2", "n3 is damaged (gone)",
+		},
+		"followers that miss each other":  {3, func(c *cluster) { c.deafen(2, "n2") }, "n1", "n2 has no connection with n3"},
+		"a leader that misses a follower": {3, func(c *cluster) { c.deafen(0, "n3") }, "n2", "n1 has no connection with n3"},
+		"one of five cannot write":        {5, func(c *cluster) { c.team.Replicas[4].Proof.SyncedAgeMs = 0 }, "", ""},
+		"one of five hears only n1":       {5, func(c *cluster) { c.deafen(4, "n2", "n3", "n4") }, "", ""},
+		"two of five hear only the leader": {5, func(c *cluster) {
+			c.deafen(3, "n2", "n3")
+			c.deafen(4, "n2", "n3")
+		}, "n1", "no connection"},
+		"a small cell cannot write": {2, func(c *cluster) { c.team.Replicas[1].Proof.SyncedAgeMs = 0 }, "", ""},
 		"the others of a stopped node cannot write": {3, func(c *cluster) {
 			c.stop("n3")
 			c.team.Replicas[1].Proof.SyncedAgeMs = 0
@@ -119,10 +128,12 @@ func TestStopCombinesViews(t *testing.T) {
 		"only a cut-off node, about itself": {Evidence{Views: []*Report{cutOffView("n3")}}, "n3", "[default team] [] [n1 n2]"},
 		"a cut-off node and the majority":   {Evidence{Views: []*Report{cutOffView("n3"), majority.view()}}, "n2", "[default team] [] []"},
 		"stopping the cut-off node":         {Evidence{Views: []*Report{cutOffView("n3"), majority.view()}}, "n3", "[] [] []"},
-		"the others are down":               {Evidence{Views: []*Report{cutOffView("n3")}, Down: []string{"n1", "n2"}}, "n3", "[] [default team] []"},
-		"two nodes know of no quorum":       {Evidence{Views: []*Report{cutOffView("n2"), cutOffView("n3")}}, "n2", "[] [default team] []"},
-		"a former leader":                   {Evidence{Views: []*Report{formerLeader.view(), majority.view()}}, "n2", "[default team] [] []"},
-		"an older node does not overrule":   {Evidence{Views: []*Report{older.evaluate(), hungDisk.view()}}, "n2", "[team] [] []"},
+		"the others are down": {Evidence{
+			Views: []*Report{cutOffView("n3")}, Down: []string{"n1", "n2"},
+		}, "n3", "[] [default team] []"},
+		"two nodes know of no quorum":     {Evidence{Views: []*Report{cutOffView("n2"), cutOffView("n3")}}, "n2", "[] [default team] []"},
+		"a former leader":                 {Evidence{Views: []*Report{formerLeader.view(), majority.view()}}, "n2", "[default team] [] []"},
+		"an older node does not overrule": {Evidence{Views: []*Report{older.evaluate(), hungDisk.view()}}, "n2", "[team] [] []"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for range 2 {

@@ -28,7 +28,8 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 			if run.Called.IsZero() { // This correction may itself be wrong. Called lets a later correction move the run back.
 				run.Called = run.Started
 			}
-			run.MovedMillis += ran.Sub(counted).Milliseconds() // The rest of the correction may be a wrong clock setting that is undone later.
+			// The rest of the correction may be a wrong clock setting that is undone later.
+			run.MovedMillis += ran.Sub(counted).Milliseconds()
 			run.shiftTimes(r.scheduleOf(run, zone), ran.Sub(counted), ran)
 			if moved == nil {
 				moved = map[int]bool{}

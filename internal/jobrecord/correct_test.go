@@ -25,7 +25,8 @@ func TestCorrectedClock(t *testing.T) {
 				if off != 0 {
 					off = 0
 				} else {
-					off = rapid.SampledFrom([]time.Duration{365 * 24 * time.Hour, 3 * time.Hour, -3 * time.Hour, 90 * time.Second, 26 * time.Hour, -400 * 24 * time.Hour}).Draw(t, "off")
+					off = rapid.SampledFrom([]time.Duration{365 * 24 * time.Hour, 3 * time.Hour, -3 * time.Hour,
+						90 * time.Second, 26 * time.Hour, -400 * 24 * time.Hour}).Draw(t, "off")
 				}
 				moved += off - was
 				if rapid.Bool().Draw(t, "restarted") { // as all nodes are, to set their clocks; a longer pause hides the correction
@@ -60,7 +61,9 @@ func TestCorrectedHistory(t *testing.T) {
 	s := Schedule{Every: 24 * time.Hour, Zone: time.UTC}
 	night := time.Date(2031, 6, 1, 0, 0, 1, 0, time.UTC)
 	var r Record
-	for _, call := range []struct{ at, off time.Duration }{{0, 0}, {time.Hour, 365 * 24 * time.Hour}, {24 * time.Hour, 0}, {72 * time.Hour, 0}} {
+	for _, call := range []struct{ at, off time.Duration }{
+		{0, 0}, {time.Hour, 365 * 24 * time.Hour}, {24 * time.Hour, 0}, {72 * time.Hour, 0},
+	} {
 		clock := Clock{night.Add(call.at + call.off), call.off}
 		r.Correct(s.Zone, clock)
 		run, due := r.Next(s, clock.Now, false)

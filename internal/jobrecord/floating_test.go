@@ -11,7 +11,10 @@ import (
 // missed while one of them calls in time.
 func TestFloating(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s := Schedule{Every: time.Duration(rapid.SampledFrom([]int{10, 1000, 3_600_000}).Draw(t, "every")) * time.Millisecond, Floating: true}
+		s := Schedule{
+			Every:    time.Duration(rapid.SampledFrom([]int{10, 1000, 3_600_000}).Draw(t, "every")) * time.Millisecond,
+			Floating: true,
+		}
 		phases := rapid.SliceOfN(rapid.Float64Range(0, 0.999), 1, 4).Draw(t, "phases")
 		var r Record
 		var ran []time.Time

@@ -30,7 +30,8 @@ func StartPause(r *Record, now time.Time, d time.Duration, user, reason string) 
 	if d > 0 {
 		p.Until = p.From.Add(d)
 	}
-	if _, p.Missed = r.Missed(now); r.Pause != nil {
+	_, p.Missed = r.Missed(now)
+	if r.Pause != nil {
 		p.Missed += r.Pause.Missed
 	}
 	if r.Paused(now) {
@@ -88,7 +89,15 @@ func pauseEntry(p *Pause, last *Run) storedRun {
 		end = last.Begin.Add(time.Millisecond)
 	}
 	return storedRun{
-		Run:    Run{Period: Period{end, end}, Missed: p.Missed, Host: "(paused)", User: p.User, Started: p.From, Ended: &p.Until, Exit: &exit},
+		Run: Run{
+			Period:  Period{end, end},
+			Missed:  p.Missed,
+			Host:    "(paused)",
+			User:    p.User,
+			Started: p.From,
+			Ended:   &p.Until,
+			Exit:    &exit,
+		},
 		Reason: p.Reason,
 	}
 }

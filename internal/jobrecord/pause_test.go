@@ -37,7 +37,8 @@ func TestPauses(t *testing.T) {
 		onlyCurrentVersion := rapid.Bool().Draw(t, "onlyCurrentVersion")
 		for range 40 {
 			for range rapid.IntRange(1, 7).Draw(t, "thirds") {
-				if now = now.Add(s.Every / 3); s.Period(now).Begin.Before(pausedUntil) {
+				now = now.Add(s.Every / 3)
+				if s.Period(now).Begin.Before(pausedUntil) {
 					paused[s.periodIndex(now)] = true
 				}
 			}
@@ -59,7 +60,8 @@ func TestPauses(t *testing.T) {
 				pausedUntil = now
 			case action == "call" && !isPaused:
 				var run Run
-				if run, runs = r.Next(s, now, false); runs == ran[period] {
+				run, runs = r.Next(s, now, false)
+				if runs == ran[period] {
 					t.Fatalf("at %v, due is %v: %s", now, runs, value)
 				} else if runs {
 					run.Started = now
@@ -86,7 +88,7 @@ func TestPauses(t *testing.T) {
 			summary, _ := Summarize(r)
 			_, sinceLastRun := r.Missed(now)
 			isExact := onlyCurrentVersion && s.Every <= maxFixedLengthPeriod // Other counts may be too low.
-			if got := summary.MissedPeriods + sinceLastRun; got > want || isExact && got != want {
+			if got := summary.MissedPeriods + sinceLastRun; got > want || (isExact && got != want) {
 				t.Fatalf("at %v, %d periods count as missed, want %d: %s", now, got, want, value)
 			}
 		}
@@ -118,7 +120,8 @@ func TestProblem(t *testing.T) {
 			at := start.Add(time.Duration(3*i) * time.Hour)
 			run, _ := r.Next(tt.schedule, at, false)
 			run.Started = at
-			if r.Put(tt.schedule, run); exit >= 0 {
+			r.Put(tt.schedule, run)
+			if exit >= 0 {
 				EndRun(&r, run, time.Second, &exit)
 			}
 		}

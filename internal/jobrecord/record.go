@@ -204,7 +204,13 @@ func LastSchedule(r *Record, zone *time.Location) Schedule {
 // ExtraRun returns a manually requested run for the period that contains t. It does not prevent the next period's run.
 func ExtraRun(r *Record, s Schedule, t time.Time) Run {
 	if last := r.Last(); t.Before(last.End) {
-		return Run{Period: last.Period, Attempt: last.Attempt + 1, Missed: last.Missed, Paused: last.Paused, Done: last.Done || last.Succeeded()}
+		return Run{
+			Period:  last.Period,
+			Attempt: last.Attempt + 1,
+			Missed:  last.Missed,
+			Paused:  last.Paused,
+			Done:    last.Done || last.Succeeded(),
+		}
 	}
 	if run, due := r.Next(s, t, false); due {
 		return run

@@ -26,7 +26,7 @@ var parsed = map[string]string{
 
 func TestParse(t *testing.T) {
 	for value, want := range parsed {
-		if _, err := Parse([]byte(value)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := Parse([]byte(value)); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", value, err, want)
 		}
 	}

@@ -66,7 +66,8 @@ func TestSummerTime(t *testing.T) {
 		in, begin string
 		length    time.Duration
 	}{
-		{24 * time.Hour, 150 * time.Minute, "2026-03-28T12:00:00+01:00", "2026-03-28T02:30:00+01:00", 24*time.Hour - 30*time.Minute}, // 02:30 is left out
+		// 02:30 is left out.
+		{24 * time.Hour, 150 * time.Minute, "2026-03-28T12:00:00+01:00", "2026-03-28T02:30:00+01:00", 24*time.Hour - 30*time.Minute},
 		{24 * time.Hour, 150 * time.Minute, "2026-03-29T03:00:00+02:00", "2026-03-29T03:00:00+02:00", 23*time.Hour + 30*time.Minute},
 		{24 * time.Hour, 150 * time.Minute, "2026-10-25T02:40:00+02:00", "2026-10-25T02:30:00+02:00", 25 * time.Hour},
 		{24 * time.Hour, 150 * time.Minute, "2026-10-25T02:10:00+01:00", "2026-10-25T02:30:00+02:00", 25 * time.Hour}, // again before 02:30
@@ -114,7 +115,8 @@ func TestStartedPeriodsAreDisjoint(t *testing.T) {
 			case !again && (at.Before(run.Begin) || !at.Before(run.End)):
 				t.Fatalf("%+v is not the period of %v", run, at)
 			}
-			if after++; !again && run.Begin.Sub(last.Begin) < s.Every-min(maxFixedLengthPeriod, s.Every/8) {
+			after++
+			if !again && run.Begin.Sub(last.Begin) < s.Every-min(maxFixedLengthPeriod, s.Every/8) {
 				after = 1
 			}
 			exit := rapid.IntRange(0, 1).Draw(t, "exit")
@@ -182,7 +184,7 @@ func TestMovedSchedule(t *testing.T) {
 			since := now.Sub(midnight)
 			for _, s := range []Schedule{before, after} {
 				old := s == before
-				if since%(24*time.Hour) != s.At || old && since > 48*time.Hour || !old && since < 12*time.Hour {
+				if since%(24*time.Hour) != s.At || (old && since > 48*time.Hour) || (!old && since < 12*time.Hour) {
 					continue // both crontabs are in use on the second day
 				}
 				if run, due := r.Next(s, now, false); due {
@@ -194,7 +196,8 @@ func TestMovedSchedule(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					if r, err = Parse(value); err != nil {
+					r, err = Parse(value)
+					if err != nil {
 						t.Fatal(err)
 					}
 					ran = append(ran, since.Hours())

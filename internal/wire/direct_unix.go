@@ -11,7 +11,8 @@ const canWriteDirectly = true
 func (w *Sender) tryWrite(p []byte) (n int, err error) {
 	failed := w.raw.Control(func(fd uintptr) { n, err = syscall.Write(int(fd), p) })
 	n = max(n, 0)
-	if w.countBytes(n); failed != nil {
+	w.countBytes(n)
+	if failed != nil {
 		return n, failed
 	}
 	if err == syscall.EAGAIN || err == syscall.EINTR {

@@ -121,7 +121,8 @@ func FuzzReader(f *testing.F) {
 			last = call.Number
 			for err == nil {
 				var m []byte
-				if m, err = r.NextMessage(); len(m) > most {
+				m, err = r.NextMessage()
+				if len(m) > most {
 					t.Fatalf("a message of %d bytes", len(m))
 				}
 			}

@@ -105,7 +105,8 @@ func (r *Reader) readPacket() (packet drpcwire.Packet, err error) {
 		return drpcwire.Packet{Kind: drpcwire.KindInvoke}, nil
 	}
 	for wanted := false; r.err == nil && !wanted; {
-		if packet, r.err = r.packets.ReadPacketUsing(r.buf[:0]); r.err == nil {
+		packet, r.err = r.packets.ReadPacketUsing(r.buf[:0])
+		if r.err == nil {
 			r.reuseBuffer(packet.Data)
 			wanted, r.err = r.classifyPacket(packet)
 		}
@@ -143,7 +144,8 @@ func (r *Reader) reuseBuffer(b []byte) {
 	if len(b) > cap(b)/4 {
 		r.smallMessages = 0
 	}
-	if r.buf = b; r.smallMessages > shrinkAfterMessages && cap(b) > maxReusedBufferBytes {
+	r.buf = b
+	if r.smallMessages > shrinkAfterMessages && cap(b) > maxReusedBufferBytes {
 		r.buf, r.smallMessages = nil, 0
 	}
 }

@@ -127,7 +127,8 @@ func (w *Sender) writeNonBlocking(p []byte) (n int, err error) {
 		return 0, w.unsentErr
 	}
 	if len(w.unsent) == 0 {
-		if n, err = w.tryWrite(p); err != nil {
+		n, err = w.tryWrite(p)
+		if err != nil {
 			return n, err
 		}
 	}
@@ -153,7 +154,8 @@ func (w *Sender) flushUnsentLocked() error {
 		return w.unsentErr
 	}
 	w.unsent = nil
-	if _, w.unsentErr = w.blocking.Write(rest); w.unsentErr == nil {
+	_, w.unsentErr = w.blocking.Write(rest)
+	if w.unsentErr == nil {
 		w.hasUnsent.Store(false)
 	}
 	return w.unsentErr

@@ -20,13 +20,18 @@ func pair(t *testing.T) (near, far net.Conn) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	if near, err = net.Dial("tcp", l.Addr().String()); err != nil {
+	near, err = net.Dial("tcp", l.Addr().String())
+	if err != nil {
 		t.Fatal(err)
 	}
-	if far, err = l.Accept(); err != nil {
+	far, err = l.Accept()
+	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { near.Close(); far.Close() })
+	t.Cleanup(func() {
+		near.Close()
+		far.Close()
+	})
 	return near, far
 }
 
@@ -103,7 +108,8 @@ func TestOrder(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if q.put([]byte("late")); w.WriteInline(q.next) || len(q.pieces) != 1 {
+	q.put([]byte("late"))
+	if w.WriteInline(q.next) || len(q.pieces) != 1 {
 		t.Error("Now wrote after the end of Run")
 	}
 }
@@ -173,7 +179,10 @@ func TestError(t *testing.T) {
 	near, _ := pair(t)
 	w := NewSender(near, near, func(int) {})
 	failed, calls := errors.New("failed"), 0
-	next := func() (bool, error) { calls++; return false, failed }
+	next := func() (bool, error) {
+		calls++
+		return false, failed
+	}
 	for range 2 {
 		if w.WriteInline(next) {
 			t.Error("Now hid an error from the writer goroutine")
@@ -204,7 +213,10 @@ func TestOtherConnections(t *testing.T) {
 	defer a.Close()
 	defer b.Close()
 	w := NewSender(a, a, func(int) {})
-	if w.WriteInline(func() (bool, error) { t.Error("called"); return false, nil }) {
+	if w.WriteInline(func() (bool, error) {
+		t.Error("called")
+		return false, nil
+	}) {
 		t.Error("Now wrote to a pipe")
 	}
 }

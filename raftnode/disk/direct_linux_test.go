@@ -16,9 +16,15 @@ func TestDirect(t *testing.T) {
 		"odd memory": func(d *directWriter) { // which a disk does not write from, and memory does
 			d.buf = append(make([]byte, 1, 1+len(d.buf)), d.buf...)[1:]
 		},
-		"cannot be opened":   func(d *directWriter) { _ = d.close(); *d = directWriter{disabled: true} },
-		"written by others":  func(d *directWriter) { d.invalidate() },
-		"renamed, then used": func(d *directWriter) { _ = d.close(); *d = directWriter{} },
+		"cannot be opened": func(d *directWriter) {
+			_ = d.close()
+			*d = directWriter{disabled: true}
+		},
+		"written by others": func(d *directWriter) { d.invalidate() },
+		"renamed, then used": func(d *directWriter) {
+			_ = d.close()
+			*d = directWriter{}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "log")
@@ -42,7 +48,8 @@ func TestDirect(t *testing.T) {
 			}
 			break_(&f.direct)
 			must(t, WriteSync(f, []byte(second), int64(len(first))))
-			if off, want := f.direct.disabled, err != nil || strings.Contains("cannot be opened, renamed, then used", name); off != want && name != "odd memory" {
+			off, want := f.direct.disabled, err != nil || strings.Contains("cannot be opened, renamed, then used", name)
+			if off != want && name != "odd memory" {
 				t.Errorf("direct writes are off: %t", off)
 			}
 			expect(t, f, first+second+strings.Repeat("\x00", 3*BlockBytes-len(first)-len(second)))

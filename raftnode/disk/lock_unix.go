@@ -53,7 +53,8 @@ func openLock(name string) (file *os.File, writable bool, err error) {
 		return file, true, err
 	}
 	defer f.Close()
-	if file, err = f.createNew(inside); errors.Is(err, fs.ErrExist) {
+	file, err = f.createNew(inside)
+	if errors.Is(err, fs.ErrExist) {
 		file, err = f.open(inside)
 		return file, false, err
 	}

@@ -95,9 +95,18 @@ func TestLinks(t *testing.T) {
 	must(t, os.Link(secret, filepath.Join(dir, "hard")))
 	must(t, os.Chown(dir, conch, conch))
 	for what, err := range map[string]error{
-		"open":                func() error { _, err := OS{}.Open(filepath.Join(dir, "file")); return err }(),
-		"lock":                func() error { _, err := OS{}.Lock(filepath.Join(dir, "lock")); return err }(),
-		"create in a folder":  func() error { _, err := OS{}.Create(filepath.Join(dir, "folder", "new")); return err }(),
+		"open": func() error {
+			_, err := OS{}.Open(filepath.Join(dir, "file"))
+			return err
+		}(),
+		"lock": func() error {
+			_, err := OS{}.Lock(filepath.Join(dir, "lock"))
+			return err
+		}(),
+		"create in a folder": func() error {
+			_, err := OS{}.Create(filepath.Join(dir, "folder", "new"))
+			return err
+		}(),
 		"remove from it":      OS{}.Remove(filepath.Join(dir, "folder", "secret")),
 		"rename in it":        OS{}.Rename(filepath.Join(dir, "folder", "secret"), filepath.Join(dir, "folder", "other")),
 		"make a folder in it": OS{}.MkdirAll(filepath.Join(dir, "folder", "new")),

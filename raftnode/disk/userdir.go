@@ -20,7 +20,8 @@ type userDir struct {
 
 var (
 	errNotRegular     = errors.New("not a regular file; as root, conch does not follow symlinks in another user's directory")
-	errSymlinkEscapes = errors.New("as root, conch does not follow a symlink out of another user's directory: use the path that the link points to")
+	errSymlinkEscapes = errors.New(
+		"as root, conch does not follow a symlink out of another user's directory: use the path that the link points to")
 )
 
 // findUserDir opens the directory that contains name, and returns it with the file's base name. It returns a nil directory if

@@ -87,7 +87,9 @@ func (r *Reader) readHeader() error {
 		return r.corrupt(0, "header checksum mismatch")
 	}
 	if v := le.Uint32(header[8:]); v != formatVersion {
-		return fmt.Errorf("snapshot: %s has format version %d, but this binary reads version %d: use the binary that wrote it, or a newer one", r.name, v, formatVersion)
+		return fmt.Errorf(
+			"snapshot: %s has format version %d, but this binary reads version %d: use the binary that wrote it, or a newer one",
+			r.name, v, formatVersion)
 	}
 	r.meta = Meta{
 		Index: le.Uint64(header[16:]), Term: le.Uint64(header[24:]),

@@ -41,5 +41,6 @@ type CorruptError struct {
 
 // Error returns what is wrong, where, and what to do about it.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("snapshot: %s is corrupt at byte %d: %s; it was not used and nothing was changed. %s", e.File, e.Offset, e.Reason, e.remedy)
+	return fmt.Sprintf("snapshot: %s is corrupt at byte %d: %s; it was not used and nothing was changed. %s",
+		e.File, e.Offset, e.Reason, e.remedy)
 }

@@ -49,7 +49,8 @@ func commit(t testing.TB, fs disk.FS, dir string, m Meta, data []byte, piece int
 	must(t, err)
 	for p := range slices.Chunk(data, piece) {
 		n, err := w.Write(p)
-		if must(t, err); n != len(p) {
+		must(t, err)
+		if n != len(p) {
 			t.Fatalf("wrote %d of %d", n, len(p))
 		}
 	}
@@ -87,7 +88,8 @@ func TestRoundTrip(t *testing.T) {
 			if !bytes.Equal(got, data) {
 				t.Fatalf("%d bytes: read %d others", n, len(got))
 			}
-			if g := r.Meta(); g.Index != m.Index || g.Term != m.Term || !bytes.Equal(g.Conf, m.Conf) || g.Cluster != m.Cluster || g.Group != m.Group {
+			g := r.Meta()
+			if g.Index != m.Index || g.Term != m.Term || !bytes.Equal(g.Conf, m.Conf) || g.Cluster != m.Cluster || g.Group != m.Group {
 				t.Fatalf("meta %+v, want %+v", g, m)
 			}
 			must(t, r.Close())
@@ -198,11 +200,13 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	m.SetHook(func(op memdisk.Op) error {
 		for i := range 12 {
 			c := m.Clone()
-			c.Crash([]memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(rng), memdisk.KeepSome(rng)}[min(i, 3)])
+			c.Crash([]memdisk.Survival{
+				memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(rng), memdisk.KeepSome(rng),
+			}[min(i, 3)])
 			crashes++
 			infos, err := List(c, testDir)
 			must(t, err)
-			if len(infos) == 0 || infos[len(infos)-1].Index != old.Index && !committed {
+			if len(infos) == 0 || (infos[len(infos)-1].Index != old.Index && !committed) {
 				t.Fatalf("before %v %s: the old snapshot is gone: %v", op.Kind, op.Name, infos)
 			}
 			if committed && infos[0].Index != testMeta.Index {

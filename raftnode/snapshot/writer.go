@@ -66,7 +66,8 @@ func create(fs disk.FS, dir string, m Meta, temp, final string) (*Writer, error)
 	}
 	w.file = file
 	w.encoder = newEncoder(w.write)
-	if w.writeHeader(&snapshotFormat, m); w.err != nil {
+	w.writeHeader(&snapshotFormat, m)
+	if w.err != nil {
 		w.Abort()
 		return nil, w.err
 	}

@@ -61,5 +61,8 @@ type countingConn struct {
 	n *int
 }
 
-func (c countingConn) Write(p []byte) (int, error)    { *c.n += len(p); return len(p), nil }
+func (c countingConn) Write(p []byte) (int, error) {
+	*c.n += len(p)
+	return len(p), nil
+}
 func (countingConn) SetWriteDeadline(time.Time) error { return nil }

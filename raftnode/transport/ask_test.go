@@ -26,7 +26,8 @@ func TestAsk(t *testing.T) {
 		}
 		return fmt.Appendf(nil, "%v %v %d %s", group, from, directory, question), nil
 	}
-	a, err := New(Config{Listener: listenTCP(t, "127.0.0.1:0")}, raftnode.Identity{Cluster: testCluster, Node: 1, Directory: 77}, newRecorder())
+	a, err := New(Config{Listener: listenTCP(t, "127.0.0.1:0")}, raftnode.Identity{Cluster: testCluster, Node: 1, Directory: 77},
+		newRecorder())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,10 +40,12 @@ func TestAsk(t *testing.T) {
 		}
 	}
 	var refused *RefusedError
-	if _, err := a.Ask(t.Context(), 9, to, []byte("fail")); !errors.As(err, &refused) || !strings.Contains(refused.Text, "there is no answer") {
+	_, err = a.Ask(t.Context(), 9, to, []byte("fail"))
+	if !errors.As(err, &refused) || !strings.Contains(refused.Text, "there is no answer") {
 		t.Errorf("a question without an answer: %v", err)
 	}
-	if _, err := a.Ask(t.Context(), 9, raftnode.Member{ID: 5, Address: b.addr}, nil); !errors.As(err, &refused) || refused.Refusal != RefusedNode {
+	if _, err := a.Ask(t.Context(), 9, raftnode.Member{ID: 5, Address: b.addr}, nil); !errors.As(err, &refused) ||
+		refused.Refusal != RefusedNode {
 		t.Errorf("another node than the one at the address: %v", err)
 	}
 	pollUntil(t, func() bool { return b.Stats().Connections == 0 }, func() string { return fmt.Sprintf("%+v", b.Stats()) })
@@ -58,7 +61,8 @@ func TestAskEnds(t *testing.T) {
 	silent := listenTCP(t, "127.0.0.1:0")
 	defer silent.Close()
 	var timeout net.Error
-	if _, err := a.Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: silent.Addr().String()}, nil); !errors.As(err, &timeout) || !timeout.Timeout() {
+	_, err := a.Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: silent.Addr().String()}, nil)
+	if !errors.As(err, &timeout) || !timeout.Timeout() {
 		t.Errorf("a silent node: %v", err)
 	}
 	slow := startNode(t, 2, nil)
@@ -69,7 +73,10 @@ func TestAskEnds(t *testing.T) {
 		return nil, nil
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	go func() { <-asked; cancel() }()
+	go func() {
+		<-asked
+		cancel()
+	}()
 	if _, err := startNode(t, 3, nil).Ask(ctx, 1, raftnode.Member{ID: 2, Address: slow.addr}, nil); err == nil {
 		t.Error("a question that was given up has an answer")
 	}
@@ -109,7 +116,8 @@ func TestAskReleased(t *testing.T) {
 		if err != nil {
 			return
 		}
-		_ = stream.SendError(rejectionf(RefusedMessage, "unknown method %.64q: this port is for the nodes of a cluster, clients have another", method))
+		_ = stream.SendError(rejectionf(RefusedMessage,
+			"unknown method %.64q: this port is for the nodes of a cluster, clients have another", method))
 		_, _ = io.Copy(io.Discard, c)
 	}()
 	_, err := startNode(t, 1, nil).Ask(t.Context(), 1, raftnode.Member{ID: 2, Address: l.Addr().String()}, nil)

@@ -21,7 +21,8 @@ func (c *countingReceiver) ReceiveMessage(raftnode.GroupID, raftnode.NodeID, *ra
 }
 func (c *countingReceiver) ReceivePayload(raftnode.GroupID, raftnode.NodeID, []byte) { c.count() }
 func (c *countingReceiver) count() {
-	if c.n++; c.n == c.until {
+	c.n++
+	if c.n == c.until {
 		close(c.done)
 	}
 }
@@ -94,4 +95,7 @@ func BenchmarkSnapshot(b *testing.B) {
 
 type zeros struct{}
 
-func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
+func (zeros) Read(p []byte) (int, error) {
+	clear(p)
+	return len(p), nil
+}

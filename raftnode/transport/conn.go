@@ -78,7 +78,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.bytesRead.Load().Add(uint64(n))
 	if left := c.readLimit.Load(); left >= 0 {
-		if left -= int64(n); left < 0 {
+		left -= int64(n)
+		if left < 0 {
 			c.fail(errHandshakeTooLarge)
 			return 0, errHandshakeTooLarge
 		}
@@ -110,7 +111,8 @@ func (t deadlineWriter) Write(p []byte) (int, error) {
 		return 0, err
 	}
 	n, err := t.Conn.Write(p)
-	if t.countWritten(n); err != nil {
+	t.countWritten(n)
+	if err != nil {
 		t.fail(err)
 	}
 	return n, err

@@ -136,7 +136,11 @@ func newProxy(t *testing.T, to string) *proxy {
 			go p.forwardBytes(out, in)
 		}
 	}()
-	t.Cleanup(func() { _ = p.Close(); p.setMuted(false); p.closeConns() })
+	t.Cleanup(func() {
+		_ = p.Close()
+		p.setMuted(false)
+		p.closeConns()
+	})
 	return p
 }
 
@@ -300,7 +304,9 @@ func TestConfigIsChecked(t *testing.T) {
 	l := listenTCP(t, "127.0.0.1:0")
 	_, err := New(Config{Listener: l, MaxMessageBytes: 9 << 20, SilenceTimeout: 1, RetryMin: time.Second, MaxSnapshots: -1},
 		raftnode.Identity{}, nil)
-	for _, want := range []string{"MaxMessageBytes is 9437184", "SilenceTimeout is 1ns", "RetryMax", "MaxSnapshots is -1", "node id", "receiver"} {
+	for _, want := range []string{
+		"MaxMessageBytes is 9437184", "SilenceTimeout is 1ns", "RetryMax", "MaxSnapshots is -1", "node id", "receiver",
+	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("error %v does not mention %q", err, want)
 		}

@@ -51,7 +51,10 @@ func TestSecondAddress(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 	a.SetPeers(map[raftnode.NodeID][]string{2: {"127.0.0.1:1", b.addr}})
-	pollUntil(t, func() bool { s, _ := a.statsOf(2); return s.Connected && s.Address == b.addr }, func() string { return "no connection" })
+	pollUntil(t, func() bool {
+		s, _ := a.statsOf(2)
+		return s.Connected && s.Address == b.addr
+	}, func() string { return "no connection" })
 	a.SetPeers(map[raftnode.NodeID][]string{2: {"127.0.0.1:2", b.addr}})
 	if s, _ := a.statsOf(2); !s.Connected || s.Address != b.addr {
 		t.Errorf("a new address beside it ended the connection: %+v", s)

@@ -69,7 +69,8 @@ func decodeHello(f *frame) (hello, error) {
 func (t *Transport) validateHello(h hello, isAsk bool) error {
 	switch {
 	case h.cluster != t.self.Cluster:
-		return rejectionf(RefusedCluster, "cluster mismatch: this node belongs to cluster %x, the connecting node to cluster %x", t.self.Cluster, h.cluster)
+		return rejectionf(RefusedCluster, "cluster mismatch: this node belongs to cluster %x, the connecting node to cluster %x",
+			t.self.Cluster, h.cluster)
 	case h.to != t.self.Node && !(isAsk && h.to == 0):
 		return rejectionf(RefusedNode, "this is node %v (%s), but the connecting node expects node %v: check the peer address",
 			t.self.Node, t.self.Name, h.to)
@@ -245,7 +246,8 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 		in.peer, err = t.admit(h.from)
 	}
 	if err == nil && secured != nil && t.cfg.VerifyPeer != nil {
-		if err = t.cfg.VerifyPeer(h.from, in.peer.address(), secured.ConnectionState()); err != nil {
+		err = t.cfg.VerifyPeer(h.from, in.peer.address(), secured.ConnectionState())
+		if err != nil {
 			err = rejectionf(RefusedCertificate, "the certificate does not belong to node %v: %v", h.from, err)
 		}
 	}

@@ -129,17 +129,25 @@ func TestMoreThanAHello(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer raw.Close()
-	out := drpcwire.AppendFrame(nil, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: 1}, Kind: drpcwire.KindInvoke, Data: []byte(rpcMessages), Done: true})
+	out := drpcwire.AppendFrame(nil, drpcwire.Frame{
+		ID:   drpcwire.ID{Stream: 1, Message: 1},
+		Kind: drpcwire.KindInvoke,
+		Data: []byte(rpcMessages),
+		Done: true,
+	})
 	data := append([]byte{byte(kindHello)}, hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}.encode()...)
 	for i := range uint64(3) {
-		out = drpcwire.AppendFrame(out, drpcwire.Frame{ID: drpcwire.ID{Stream: 1, Message: 2 + i}, Kind: drpcwire.KindMessage, Data: data, Done: true})
+		out = drpcwire.AppendFrame(out, drpcwire.Frame{
+			ID: drpcwire.ID{Stream: 1, Message: 2 + i}, Kind: drpcwire.KindMessage, Data: data, Done: true,
+		})
 	}
 	if _, err := raw.Write(out); err != nil {
 		t.Fatal(err)
 	}
 	answers := drpcwire.NewReader(raw)
 	for answer := (drpcwire.Packet{}); answer.Kind != drpcwire.KindError; err = drpcwire.UnmarshalError(answer.Data) {
-		if answer, err = answers.ReadPacket(); err != nil {
+		answer, err = answers.ReadPacket()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -286,8 +286,10 @@ func appendMessage(from, to raftnode.NodeID, index uint64, data []byte) *raftpb.
 }
 
 func snapshotMessage(from, to raftnode.NodeID, index uint64) *raftpb.Message {
-	return &raftpb.Message{Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)), Term: proto.Uint64(3),
-		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(index), Term: proto.Uint64(3)}}}
+	return &raftpb.Message{
+		Type: raftpb.MsgSnap.Enum(), From: proto.Uint64(uint64(from)), To: proto.Uint64(uint64(to)), Term: proto.Uint64(3),
+		Snapshot: &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{Index: proto.Uint64(index), Term: proto.Uint64(3)}},
+	}
 }
 
 // checkLeaks fails the test if goroutines of the transport or of DRPC outlive the test. Call checkLeaks before starting

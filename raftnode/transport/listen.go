@@ -63,7 +63,7 @@ func (t *Transport) startConn(raw net.Conn) {
 	if !admitted {
 		_ = c.Close()
 	}
-	if closed || admitted && victim == nil {
+	if closed || (admitted && victim == nil) {
 		return
 	}
 	t.limited.Add(1)
@@ -117,7 +117,8 @@ func (t *Transport) serve(c *conn) {
 	t.mu.Unlock()
 	if err != nil {
 		if allowed, n := t.logLimit.allow(); allowed && t.ctx.Err() == nil {
-			t.log.WithLevel(rejectionLevel(err)).Err(err).Stringer("remote", c.RemoteAddr()).Int("suppressed", n).Msg("peer connection rejected")
+			t.log.WithLevel(rejectionLevel(err)).Err(err).Stringer("remote", c.RemoteAddr()).Int("suppressed", n).
+				Msg("peer connection rejected")
 		}
 		return
 	}

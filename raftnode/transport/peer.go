@@ -228,7 +228,8 @@ func (p *peer) reportIfExpelled(err error) {
 	if !errors.As(err, &r) || r.Refusal != RefusedDirectory || p.ctx.Err() != nil {
 		return
 	}
-	if err = r; strings.HasPrefix(r.Text, removedPrefix) {
+	err = r
+	if strings.HasPrefix(r.Text, removedPrefix) {
 		err = fmt.Errorf("%w: %w", raftnode.ErrRemoved, r)
 	}
 	_ = p.t.callWithRecover(p.id, func() { p.t.receiver.Expelled(p.id, err) })

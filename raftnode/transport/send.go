@@ -187,7 +187,8 @@ func (p *peer) runConnection(address string) (ready bool, err error) {
 	readErr := make(chan error, 1)
 	p.t.wg.Go(func() { readErr <- p.readPongs(o) })
 	defer context.AfterFunc(p.ctx, func() { _ = o.conn.Close() })()
-	if err = o.conn.Run(o.conn.ctx, p.queue.ready, nil, w.next); err == nil {
+	err = o.conn.Run(o.conn.ctx, p.queue.ready, nil, w.next)
+	if err == nil {
 		err = o.conn.failureCause()
 	}
 	o.close()

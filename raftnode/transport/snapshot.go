@@ -200,7 +200,8 @@ func (p *peer) readSnapshot(in *inboundStream) error {
 	}
 	// A receiver that knows where its snapshot ends need not read up to io.EOF.
 	if n, err := io.ReadFull(r, make([]byte, 1)); err != io.EOF {
-		return fmt.Errorf("transport: the receiver accepted a snapshot of Raft group %v without reading its last %d bytes (%v)", group, n, err)
+		return fmt.Errorf("transport: the receiver accepted a snapshot of Raft group %v without reading its last %d bytes (%v)",
+			group, n, err)
 	}
 	return nil
 }

@@ -43,7 +43,10 @@ func (c *randomContent) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-func (c *randomContent) Close() error { close(c.closed); return nil }
+func (c *randomContent) Close() error {
+	close(c.closed)
+	return nil
+}
 
 func (c *randomContent) open() (io.ReadCloser, error) { return c, nil }
 
@@ -103,7 +106,10 @@ func TestMessagesPassASnapshot(t *testing.T) {
 	receiveOrFail(t, b.got, "a heartbeat while a snapshot stands still")
 
 	// One snapshot of a group at a time.
-	a.SendSnapshot(8, snapshotMessage(1, 2, 43), func() (io.ReadCloser, error) { t.Error("opened"); return nil, io.EOF })
+	a.SendSnapshot(8, snapshotMessage(1, 2, 43), func() (io.ReadCloser, error) {
+		t.Error("opened")
+		return nil, io.EOF
+	})
 	if end := receiveOrFail(t, a.ended, "the refusal"); end.index != 43 || !errors.Is(end.err, ErrBusy) {
 		t.Errorf("ended %+v", end)
 	}
@@ -122,12 +128,27 @@ func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 		sent   []string         // in the sender's error
 		got    []string         // in the receiver's
 	}{
-		"source fails":    {sender: broken, sent: []string{"the disk is broken"}, got: []string{"aborted by its sender", "the disk is broken"}},
-		"receiver fails":  {refuse: broken, sent: []string{"rejected by node 0000000000000002: the disk is broken"}},
-		"sender ends":     {during: func(a, b *node) { go a.Close() }, got: []string{"aborted: connection lost"}},
-		"receiver ends":   {during: func(a, b *node) { go b.Close() }, sent: []string{"aborted"}, got: []string{"aborted: connection lost"}},
-		"receiver panics": {during: func(a, b *node) { panic("no snapshots today") }, sent: []string{"rejected by node 0000000000000002", "failed to handle a message"}},
-		"sender removed":  {during: func(a, b *node) { b.SetPeers(map[raftnode.NodeID][]string{9: {a.addr}}) }, sent: []string{"aborted"}, got: []string{"aborted"}},
+		"source fails": {
+			sender: broken,
+			sent:   []string{"the disk is broken"},
+			got:    []string{"aborted by its sender", "the disk is broken"},
+		},
+		"receiver fails": {refuse: broken, sent: []string{"rejected by node 0000000000000002: the disk is broken"}},
+		"sender ends":    {during: func(a, b *node) { go a.Close() }, got: []string{"aborted: connection lost"}},
+		"receiver ends": {
+			during: func(a, b *node) { go b.Close() },
+			sent:   []string{"aborted"},
+			got:    []string{"aborted: connection lost"},
+		},
+		"receiver panics": {
+			during: func(a, b *node) { panic("no snapshots today") },
+			sent:   []string{"rejected by node 0000000000000002", "failed to handle a message"},
+		},
+		"sender removed": {
+			during: func(a, b *node) { b.SetPeers(map[raftnode.NodeID][]string{9: {a.addr}}) },
+			sent:   []string{"aborted"},
+			got:    []string{"aborted"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			checkLeaks(t)
@@ -181,7 +202,10 @@ func TestSnapshotThatStandsStillIsGivenUp(t *testing.T) {
 	if s := receiveOrFail(t, got, "the receiver's error"); !errors.Is(s.err, ErrAborted) {
 		t.Errorf("receiver saw %v", s.err)
 	}
-	go func() { _, _ = w.Write(make([]byte, 1)); _ = w.Close() }()
+	go func() {
+		_, _ = w.Write(make([]byte, 1))
+		_ = w.Close()
+	}()
 	if end := receiveOrFail(t, a.ended, "the end"); end.err == nil {
 		t.Error("the sender was told that the snapshot arrived")
 	}

@@ -29,7 +29,8 @@ func configureSocket(c net.Conn, silence time.Duration) error {
 	}
 	var failed error
 	err = raw.Control(func(fd uintptr) {
-		if failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(silence.Milliseconds())); failed != nil {
+		failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(silence.Milliseconds()))
+		if failed != nil {
 			return
 		}
 		failed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, notSentLowBytes)

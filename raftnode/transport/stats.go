@@ -33,11 +33,13 @@ type PeerStats struct {
 
 	QueuedMessages, QueuedBytes int // waiting to be written
 
-	SentMessages, ReceivedMessages   uint64
-	SentBytes, ReceivedBytes         uint64 // on the wire, snapshots included
-	Flushes                          uint64 // batches written; messages per flush show how well batching works
-	Connects, DialFailures           uint64
-	Broken, Silent                   uint64 // outbound connections that the peer closed (Broken), or that were lost otherwise, such as by a timeout (Silent)
+	SentMessages, ReceivedMessages uint64
+	SentBytes, ReceivedBytes       uint64 // on the wire, snapshots included
+	Flushes                        uint64 // batches written; messages per flush show how well batching works
+	Connects, DialFailures         uint64
+	// Broken and Silent count outbound connections that the peer closed (Broken), or that were lost otherwise, such as by a timeout
+	// (Silent).
+	Broken, Silent                   uint64
 	DroppedFull, DroppedLost         uint64 // messages dropped because the queue was full, or because there was no connection
 	DroppedTooLarge                  uint64
 	SnapshotsSent, SnapshotsReceived uint64

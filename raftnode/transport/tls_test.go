@@ -37,7 +37,8 @@ func newTestCA(t *testing.T) *testCA {
 		t.Fatal(err)
 	}
 	a := &testCA{key: key, pool: x509.NewCertPool()}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
+	a.cert, err = x509.ParseCertificate(der)
+	if err != nil {
 		t.Fatal(err)
 	}
 	a.pool.AddCert(a.cert)
@@ -108,10 +109,15 @@ func TestCertificatesAreChecked(t *testing.T) {
 		want   string
 	}{
 		"signed by somebody else": {other.configureTLS(t, ca, 1), "tls: "},
-		"of another node":         {ca.configureTLS(t, ca, 5), "the certificate does not belong to node 0000000000000001: it names node-0000000000000005"},
-		"no TLS":                  {nil, ""},
-		"other side not trusted":  {ca.configureTLS(t, other, 1), "certificate signed by unknown authority"},
-		"other side another node": {func(c *Config) { ca.configureTLS(t, ca, 1)(c); c.VerifyPeer = rejectAllPeers }, "does not belong to node 0000000000000002: never"},
+		"of another node": {
+			ca.configureTLS(t, ca, 5), "the certificate does not belong to node 0000000000000001: it names node-0000000000000005",
+		},
+		"no TLS":                 {nil, ""},
+		"other side not trusted": {ca.configureTLS(t, other, 1), "certificate signed by unknown authority"},
+		"other side another node": {func(c *Config) {
+			ca.configureTLS(t, ca, 1)(c)
+			c.VerifyPeer = rejectAllPeers
+		}, "does not belong to node 0000000000000002: never"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := startNode(t, 1, c.dialer), startNode(t, 2, ca.configureTLS(t, ca, 2))

@@ -236,7 +236,8 @@ func (t *Transport) callWithRecover(from raftnode.NodeID, call func()) (err erro
 	defer func() {
 		if r := recover(); r != nil {
 			t.panics.Add(1)
-			t.log.Error().Stringer("peer", from).Interface("panic", r).Str("stack", stack()).Msg("panic while handling a peer message; closing the connection")
+			t.log.Error().Stringer("peer", from).Interface("panic", r).Str("stack", stack()).
+				Msg("panic while handling a peer message; closing the connection")
 			err = rejectionf(RefusedFailed, "node %v failed to handle a message", t.self.Node)
 		}
 	}()

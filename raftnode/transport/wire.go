@@ -80,7 +80,8 @@ func (c *codec) encode(buf []byte, f *frame) ([]byte, error) {
 	case kindRaft, kindSnapshotHeader:
 		buf = binary.AppendUvarint(buf, uint64(f.group))
 		var err error
-		if buf, err = (proto.MarshalOptions{}).MarshalAppend(buf, f.msg); err != nil {
+		buf, err = (proto.MarshalOptions{}).MarshalAppend(buf, f.msg)
+		if err != nil {
 			return nil, fmt.Errorf("transport: cannot encode a Raft message: %w", err)
 		}
 	case kindApp, kindAskRequest, kindAskResponse:
@@ -152,7 +153,8 @@ func checkRaftEncoding(b []byte) error {
 			return fmt.Errorf("transport: cannot decode a Raft message: %w", protowire.ParseError(n))
 		}
 		b = b[n:]
-		if n = protowire.ConsumeFieldValue(number, kind, b); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, b)
+		if n < 0 {
 			return fmt.Errorf("transport: cannot decode a Raft message: %w", protowire.ParseError(n))
 		}
 		b = b[n:]

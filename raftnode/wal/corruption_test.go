@@ -59,7 +59,8 @@ func (d *damageLog) openWithFile(t *testing.T, path string, data []byte) ([]Entr
 		if !errors.As(err, &corrupt) {
 			t.Fatalf("not a CorruptError: %v", err)
 		}
-		if !strings.HasPrefix(corrupt.File, testDir) || corrupt.Offset < 0 || corrupt.Offset > int64(len(d.files[path])) || corrupt.Reason == "" {
+		if !strings.HasPrefix(corrupt.File, testDir) || corrupt.Offset < 0 || corrupt.Offset > int64(len(d.files[path])) ||
+			corrupt.Reason == "" {
 			t.Fatalf("an error that does not say where: %#v", corrupt)
 		}
 		after, _ := d.m.ReadFile(path)
@@ -119,7 +120,8 @@ func TestEveryBitFlip(t *testing.T) {
 						continue
 					}
 					if !equalEntries(c.Entries, d.entries) {
-						t.Fatalf("bit %d of %s: opened with %s of %d entries, silently", bit, path, summarizeEntries(c.Entries), len(d.entries))
+						t.Fatalf("bit %d of %s: opened with %s of %d entries, silently",
+							bit, path, summarizeEntries(c.Entries), len(d.entries))
 					}
 					requireNoError(t, l.Close())
 					requireNoError(t, d.m.WriteFile(path, data))

@@ -33,7 +33,8 @@ func (m model) withBatch(b Batch) model {
 	}
 	if b.Mark != (Mark{}) {
 		m.base = b.Mark
-		if i := slices.IndexFunc(m.entries, func(e Entry) bool { return e.Index == b.Mark.Index }); i < 0 || m.entries[i].Term != b.Mark.Term {
+		i := slices.IndexFunc(m.entries, func(e Entry) bool { return e.Index == b.Mark.Index })
+		if i < 0 || m.entries[i].Term != b.Mark.Term {
 			m.entries = nil
 		}
 	}
@@ -102,7 +103,8 @@ func (d *crashDriver) runRandomOp() {
 		d.possibleStates = []model{cur}
 		l, c, err := Open(d.m, testDir, d.o)
 		requireNoError(d.t, err)
-		if d.l = l; !cur.matches(c) {
+		d.l = l
+		if !cur.matches(c) {
 			d.t.Fatalf("reopened without a crash: %s", summarizeEntries(c.Entries))
 		}
 		return
@@ -155,7 +157,14 @@ func TestCrashAtEveryOperation(t *testing.T) {
 	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
-			d := &crashDriver{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: memdisk.New(), o: smallSegments, possibleStates: []model{{}}, term: 1}
+			d := &crashDriver{
+				t:              t,
+				rng:            rand.New(rand.NewPCG(seed, 1)),
+				m:              memdisk.New(),
+				o:              smallSegments,
+				possibleStates: []model{{}},
+				term:           1,
+			}
 			crash := rand.New(rand.NewPCG(seed, 2))
 			if seed%2 == 1 { // the next segment is prepared some time, beside the rest
 				d.o.Background = func(work func()) { d.backgroundTasks = append(d.backgroundTasks, work) }
@@ -166,7 +175,10 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				if op.Kind == memdisk.OpRead || op.Kind == memdisk.OpList || op.Kind == memdisk.OpOpen {
 					return nil // nothing changed since the operation before
 				}
-				for _, s := range []memdisk.Survival{memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(crash), memdisk.KeepSome(crash), memdisk.KeepSome(crash)} {
+				for _, s := range []memdisk.Survival{
+					memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(crash), memdisk.KeepSome(crash),
+					memdisk.KeepSome(crash),
+				} {
 					c := d.m.Clone()
 					c.Crash(s)
 					crashes++
@@ -210,8 +222,10 @@ func (d *crashDriver) recoverAndCompare(c *memdisk.Disk, rng *rand.Rand, op memd
 		d.t.Fatalf("crash before %+v: %v", op, err)
 	}
 	if !slices.ContainsFunc(d.possibleStates, func(m model) bool { return m.matches(found) }) {
-		d.t.Fatalf("crash before %+v: found mark %d, state %q, entries %s; acknowledged was mark %d, state %q, entries %s, and %d batches since",
-			op, found.Base, found.State, summarizeEntries(found.Entries), d.possibleStates[0].base, d.possibleStates[0].state, summarizeEntries(d.possibleStates[0].entries), len(d.possibleStates)-1)
+		d.t.Fatalf(
+			"crash before %+v: found mark %d, state %q, entries %s; acknowledged was mark %d, state %q, entries %s, and %d batches since",
+			op, found.Base, found.State, summarizeEntries(found.Entries), d.possibleStates[0].base,
+			d.possibleStates[0].state, summarizeEntries(d.possibleStates[0].entries), len(d.possibleStates)-1)
 	}
 	// The contents that Open returned must survive another crash, and the log must accept appends.
 	c.Crash(memdisk.DropUnsynced())

@@ -35,7 +35,8 @@ type CorruptError struct {
 
 // Error returns what is wrong, where, and what to do about it.
 func (e *CorruptError) Error() string {
-	return fmt.Sprintf("wal: %s is corrupt at byte %d: %s; acknowledged entries may be lost, so the log was not opened and nothing was changed. "+
-		"Keep the directory for inspection; restore it from an intact copy of this node's latest state, or start the node with an empty directory and run: conch members replace NAME. Do not truncate or delete the file to bypass this error",
+	return fmt.Sprintf(
+		"wal: %s is corrupt at byte %d: %s; acknowledged entries may be lost, so the log was not opened and nothing was changed. "+
+			"Keep the directory for inspection; restore it from an intact copy of this node's latest state, or start the node with an empty directory and run: conch members replace NAME. Do not truncate or delete the file to bypass this error",
 		e.File, e.Offset, e.Reason)
 }

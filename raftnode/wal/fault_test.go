@@ -51,7 +51,9 @@ func TestFailedSyncEndsTheLog(t *testing.T) {
 // TestFailuresAreFinal fails every kind of operation at every place where the
 // log does it; the log ends, and what was acknowledged is there.
 func TestFailuresAreFinal(t *testing.T) {
-	for _, kind := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpCreate, memdisk.OpRemove} {
+	for _, kind := range []memdisk.OpKind{
+		memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpCreate, memdisk.OpRemove,
+	} {
 		failed := 0
 		for nth := 1; nth < 60; nth++ {
 			m := memdisk.New()
@@ -61,11 +63,13 @@ func TestFailuresAreFinal(t *testing.T) {
 			acked := uint64(0)
 			for i := uint64(1); i < 40 && err == nil; i++ {
 				e := Entry{Index: i, Term: 1, Data: make([]byte, 1500)}
-				if err = l.Append(Batch{Entries: []Entry{e}, Sync: true}); err == nil {
+				err = l.Append(Batch{Entries: []Entry{e}, Sync: true})
+				if err == nil {
 					acked = i
 				}
 				if err == nil && i%10 == 0 {
-					if err = l.Mark(i, 1); err == nil {
+					err = l.Mark(i, 1)
+					if err == nil {
 						err = l.Release(i)
 					}
 				}
@@ -104,7 +108,8 @@ func TestFullDisk(t *testing.T) {
 		var err error
 		for i := uint64(1); err == nil; i++ {
 			e := Entry{Index: i, Term: 1, Data: make([]byte, 300)}
-			if err = l.Append(Batch{Entries: []Entry{e}, Sync: true}); err != nil {
+			err = l.Append(Batch{Entries: []Entry{e}, Sync: true})
+			if err != nil {
 				break
 			}
 			all = append(all, e)

@@ -34,7 +34,8 @@ func (s *logState) validateBatch(b *Batch) (reset bool, err error) {
 		if m.Index > base.Index {
 			reset = m.Index > last || s.term(m.Index) != m.Term
 		}
-		if base = m; reset {
+		base = m
+		if reset {
 			last = m.Index
 		}
 	}
@@ -42,7 +43,8 @@ func (s *logState) validateBatch(b *Batch) (reset bool, err error) {
 		return reset, nil
 	}
 	if first := b.Entries[0].Index; first <= base.Index || first > last+1 {
-		return false, fmt.Errorf("%w: the entries start at index %d, but must start between %d and %d; nothing was written", ErrInvalid, first, base.Index+1, last+1)
+		return false, fmt.Errorf("%w: the entries start at index %d, but must start between %d and %d; nothing was written",
+			ErrInvalid, first, base.Index+1, last+1)
 	}
 	for i := range b.Entries {
 		if want := b.Entries[0].Index + uint64(i); b.Entries[i].Index != want {

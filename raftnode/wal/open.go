@@ -19,7 +19,8 @@ func Open(fsys disk.FS, dir string, o Options) (*Log, Contents, error) {
 		o.SegmentBytes = DefaultSegmentBytes
 	}
 	if o.SegmentBytes < MinSegment || o.SegmentBytes > MaxSegment {
-		return nil, Contents{}, fmt.Errorf("%w: segment size is %d bytes: it must be between %d and %d", ErrInvalid, o.SegmentBytes, MinSegment, MaxSegment)
+		return nil, Contents{}, fmt.Errorf("%w: segment size is %d bytes: it must be between %d and %d",
+			ErrInvalid, o.SegmentBytes, MinSegment, MaxSegment)
 	}
 	l := &Log{
 		fs: fsys, dir: dir, identity: o.Identity,
@@ -95,7 +96,10 @@ func (l *Log) listSegments() ([]uint64, error) {
 	slices.Sort(numbers)
 	for i := 1; i < len(numbers); i++ {
 		if missing := numbers[i-1] + 1; missing != numbers[i] {
-			return nil, &CorruptError{File: filepath.Join(l.dir, segmentName(missing)), Reason: "the file is missing, but earlier and later segments exist"}
+			return nil, &CorruptError{
+				File:   filepath.Join(l.dir, segmentName(missing)),
+				Reason: "the file is missing, but earlier and later segments exist",
+			}
 		}
 	}
 	return numbers, nil

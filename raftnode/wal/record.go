@@ -82,7 +82,8 @@ func decodeSegmentHeader(p []byte) (segmentHeader, error) {
 		lastIndex:   le.Uint64(p[64:]),
 	}
 	n := int(le.Uint32(p[4:]))
-	if p[2] > 1 || n != len(p)-segmentHeaderBytes || n > MaxStateBytes || h.size < MinSegment || h.previousEnd < 0 || h.lastIndex < h.base.Index {
+	if p[2] > 1 || n != len(p)-segmentHeaderBytes || n > MaxStateBytes || h.size < MinSegment ||
+		h.previousEnd < 0 || h.lastIndex < h.base.Index {
 		return segmentHeader{}, errors.New("the segment header has invalid values")
 	}
 	if p[2] == 1 {
@@ -146,7 +147,8 @@ func decodeBatch(p []byte) (b Batch, reset bool, err error) {
 	reset = flags&flagReset != 0
 	first := le.Uint64(p[32:])
 	rest := p[batchHeaderBytes:]
-	if (flags&flagMark != 0) != (b.Mark != Mark{}) || (reset && b.Mark == Mark{}) || stateLen > len(rest) || count > len(rest)/entryHeaderBytes {
+	if (flags&flagMark != 0) != (b.Mark != Mark{}) || (reset && b.Mark == Mark{}) || stateLen > len(rest) ||
+		count > len(rest)/entryHeaderBytes {
 		return Batch{}, false, bad
 	}
 	rest = append([]byte(nil), rest...) // the entries refer to this copy

@@ -76,14 +76,16 @@ func (r *recovery) readSegmentHeader(number uint64) (segmentInfo, error) {
 	}
 	bad := &CorruptError{File: o.path, Reason: "checksum mismatch in the segment header"}
 	var ok bool
-	if o.header, ok = parseHeader(p, 0); !ok || o.header.length > len(p)-headerBytes || frameSize(o.header.length) > len(p) {
+	o.header, ok = parseHeader(p, 0)
+	if !ok || o.header.length > len(p)-headerBytes || frameSize(o.header.length) > len(p) {
 		return o, bad
 	}
 	payload := p[headerBytes : headerBytes+o.header.length]
 	if crc32.Checksum(p[headerBytes:frameSize(o.header.length)], castagnoli) != o.header.payloadCRC {
 		return o, bad
 	}
-	if o.head, err = decodeSegmentHeader(payload); err != nil {
+	o.head, err = decodeSegmentHeader(payload)
+	if err != nil {
 		if errors.Is(err, errVersion) {
 			return o, fmt.Errorf("%w in %s", err, o.path)
 		}
@@ -91,9 +93,13 @@ func (r *recovery) readSegmentHeader(number uint64) (segmentInfo, error) {
 	}
 	switch {
 	case o.head.identity != r.identity:
-		return o, fmt.Errorf("%w: %s has the log ID %#x, expected %#x; nothing was changed", ErrIdentity, o.path, o.head.identity, r.identity)
+		return o, fmt.Errorf("%w: %s has the log ID %#x, expected %#x; nothing was changed",
+			ErrIdentity, o.path, o.head.identity, r.identity)
 	case o.head.number != number:
-		return o, &CorruptError{File: o.path, Reason: fmt.Sprintf("the file contains segment %d, which does not match its name", o.head.number)}
+		return o, &CorruptError{
+			File:   o.path,
+			Reason: fmt.Sprintf("the file contains segment %d, which does not match its name", o.head.number),
+		}
 	case size < o.head.size:
 		return o, &CorruptError{File: o.path, Offset: size, Reason: fmt.Sprintf("the file is truncated: it had %d bytes", o.head.size)}
 	}
@@ -137,7 +143,8 @@ func (r *recovery) readSegment(all []segmentInfo, i int) error {
 	// 2. Read the frames.
 	end := o.head.size
 	if !last {
-		if end = all[i+1].head.previousEnd; end < r.writeOffset || end > o.head.size {
+		end = all[i+1].head.previousEnd
+		if end < r.writeOffset || end > o.head.size {
 			return &CorruptError{File: all[i+1].path, Reason: "the segment header records an invalid end for the previous segment"}
 		}
 	}
@@ -197,11 +204,17 @@ func (r *recovery) readFrame(p []byte) (h frameHeader, payload []byte, bad *fram
 	case frameSize(h.length) > len(p):
 		return h, nil, &frameFault{reason: "the frame extends beyond the end of the segment", definitelyCorrupt: true}
 	case h.seq != r.nextSeq:
-		return h, nil, &frameFault{reason: fmt.Sprintf("the frame has sequence number %d, expected %d", h.seq, r.nextSeq), definitelyCorrupt: true}
+		return h, nil, &frameFault{
+			reason:            fmt.Sprintf("the frame has sequence number %d, expected %d", h.seq, r.nextSeq),
+			definitelyCorrupt: true,
+		}
 	case h.durableOffset > r.writeOffset:
 		return h, nil, &frameFault{reason: "the frame records a synced offset beyond its own position", definitelyCorrupt: true}
 	case crc32.Update(r.prevHeaderCRC, castagnoli, p[headerBytes:frameSize(h.length)]) != h.payloadCRC:
-		return h, nil, &frameFault{reason: "frame checksum mismatch, or the frame does not follow the previous frame", definitelyCorrupt: h.length == 0}
+		return h, nil, &frameFault{
+			reason:            "frame checksum mismatch, or the frame does not follow the previous frame",
+			definitelyCorrupt: h.length == 0,
+		}
 	}
 	return h, p[headerBytes : headerBytes+h.length], nil
 }
@@ -235,7 +248,8 @@ func (r *recovery) replay(payload []byte) error {
 			last = base
 		}
 		if first <= base || first > last+1 {
-			return fmt.Errorf("the next batch of entries starts at %d, which does not continue the log's entries %d to %d", first, base, last)
+			return fmt.Errorf("the next batch of entries starts at %d, which does not continue the log's entries %d to %d",
+				first, base, last)
 		}
 		if n := len(r.entries); n > 0 {
 			r.entries = r.entries[:max(first, r.entries[0].Index)-r.entries[0].Index]
@@ -292,7 +306,8 @@ func (r *recovery) findMaxDurableOffset(data []byte) (at, durable int64) {
 		if i < 0 {
 			break
 		}
-		if off += int64(i); off%frameAlign != 0 {
+		off += int64(i)
+		if off%frameAlign != 0 {
 			off = off / frameAlign * frameAlign
 			continue
 		}
@@ -305,7 +320,8 @@ func (r *recovery) findMaxDurableOffset(data []byte) (at, durable int64) {
 
 // repairEndFrame rewrites the end frame of the second newest segment, if a crash happened before that frame was durable.
 func (r *recovery) repairEndFrame(file disk.File, data []byte, next uint64) error {
-	if h, payload, bad := r.readFrame(data[r.writeOffset:]); bad == nil && h.length == segmentEndBytes && payload[0] == kindSegmentEnd && le.Uint64(payload[8:]) == next {
+	h, payload, bad := r.readFrame(data[r.writeOffset:])
+	if bad == nil && h.length == segmentEndBytes && payload[0] == kindSegmentEnd && le.Uint64(payload[8:]) == next {
 		return nil
 	}
 	if r.writeOffset+endFrameBytes > int64(len(data)) {

@@ -39,8 +39,8 @@ func readInline(r *bufio.Reader) ([]string, error) {
 
 // isHTTP recognizes a line of an HTTP request. Otherwise a web page could make a browser send commands as a request body.
 func isHTTP(words []string) bool {
-	return len(words) > 0 && strings.EqualFold(words[0], "Host:") ||
-		len(words) == 3 && strings.HasPrefix(words[1], "/") && strings.HasPrefix(words[2], "HTTP/1.")
+	return (len(words) > 0 && strings.EqualFold(words[0], "Host:")) ||
+		(len(words) == 3 && strings.HasPrefix(words[1], "/") && strings.HasPrefix(words[2], "HTTP/1."))
 }
 
 // cutWord splits off the first word of a line. A quoted part ends the word, and must be followed by a blank.

@@ -45,7 +45,8 @@ func Read(r *bufio.Reader) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if count, err = parseLength(line, '*'); err != nil {
+		count, err = parseLength(line, '*')
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -60,7 +61,8 @@ func Read(r *bufio.Reader) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		if size, total = size+n, total+n+len(line); total > maxSkippedBytes {
+		size, total = size+n, total+n+len(line)
+		if total > maxSkippedBytes {
 			return nil, fmt.Errorf("%w: %v", ErrProtocol, ErrTooLarge)
 		}
 		keep := count <= MaxWords && size <= MaxBytes

@@ -51,7 +51,7 @@ func (d Double) String() string {
 		return "inf"
 	case math.IsInf(f, -1):
 		return "-inf"
-	case f == 0 || math.Abs(f) >= 1e-4 && math.Abs(f) < 1e17:
+	case f == 0 || (math.Abs(f) >= 1e-4 && math.Abs(f) < 1e17):
 		return strconv.FormatFloat(f, 'f', -1, 64)
 	}
 	return strconv.FormatFloat(float64(d), 'g', -1, 64)

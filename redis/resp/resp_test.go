@@ -76,7 +76,8 @@ func FuzzBuffered(f *testing.F) {
 		_, _ = r.Peek(1) // fills the buffer
 		buffered := Buffered(r)
 		words, err := Read(r)
-		if buffered && errors.Is(err, errWaited) || !buffered && err == nil && len(input) < r.Size() && input == string(command(words...)) {
+		if (buffered && errors.Is(err, errWaited)) ||
+			(!buffered && err == nil && len(input) < r.Size() && input == string(command(words...))) {
 			t.Errorf("%q: Buffered reports %v, and Read returns %q, %v", input, buffered, words, err)
 		}
 	})
@@ -84,7 +85,8 @@ func FuzzBuffered(f *testing.F) {
 
 func TestLargeCommandIsSkipped(t *testing.T) {
 	fits := []string{"SET", "k", strings.Repeat("v", MaxBytes-4)}
-	in := bufio.NewReader(bytes.NewReader(slices.Concat(command("SET", "kk", fits[2]), command(make([]string, MaxWords+1)...), command(fits...))))
+	in := bufio.NewReader(bytes.NewReader(slices.Concat(command("SET", "kk", fits[2]),
+		command(make([]string, MaxWords+1)...), command(fits...))))
 	for range 2 {
 		if _, err := Read(in); err != ErrTooLarge {
 			t.Fatal(err)

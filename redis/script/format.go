@@ -68,7 +68,7 @@ func formatArgument(l *lua.LState, directive string, n int) string {
 			value = uint64(f)
 		}
 		flags = strings.Map(func(flag rune) rune {
-			if flag == '+' || flag == ' ' || flag == '#' && value == 0 { // C ignores these, and Go does not
+			if flag == '+' || flag == ' ' || (flag == '#' && value == 0) { // C ignores these, and Go does not
 				return -1
 			}
 			return flag

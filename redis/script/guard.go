@@ -28,7 +28,8 @@ type rewriter struct {
 }
 
 func (g *rewriter) enter(node ast.PositionHolder) bool {
-	if g.depth++; g.depth > maxDepth && g.err == nil {
+	g.depth++
+	if g.depth > maxDepth && g.err == nil {
 		g.err = fmt.Errorf("line %d: nested more than %d levels deep", node.Line(), maxDepth)
 	}
 	return g.err == nil
@@ -123,7 +124,8 @@ func (g *rewriter) rewriteStatement(s ast.Stmt) {
 	case *ast.IfStmt:
 		s.Condition, s.Then, s.Else = g.rewriteExpression(s.Condition), g.rewriteBlock(s.Then), g.rewriteBlock(s.Else)
 	case *ast.NumberForStmt:
-		s.Init, s.Limit, s.Step, s.Stmts = g.rewriteNumericOperand(s.Init), g.rewriteNumericOperand(s.Limit), g.rewriteNumericOperand(s.Step), g.loopBlock(s, s.Stmts)
+		s.Init, s.Limit, s.Step, s.Stmts = g.rewriteNumericOperand(s.Init), g.rewriteNumericOperand(s.Limit),
+			g.rewriteNumericOperand(s.Step), g.loopBlock(s, s.Stmts)
 	case *ast.GenericForStmt:
 		g.rewriteExpressions(s.Exprs)
 		s.Exprs, s.Stmts = iteratorValues(s), loopBody(s, g.loopBlock(s, s.Stmts))
@@ -162,7 +164,8 @@ func (g *rewriter) rewriteExpression(x ast.Expr) ast.Expr {
 		return guardCall(guardConcat, x, g.rewriteExpression(x.Lhs), g.rewriteExpression(x.Rhs))
 	case *ast.TableExpr:
 		for _, f := range x.Fields {
-			if f.Value = g.rewriteExpression(f.Value); f.Key != nil {
+			f.Value = g.rewriteExpression(f.Value)
+			if f.Key != nil {
 				f.Key, f.Value = guardedKey(g.rewriteExpression(f.Key)), firstValue(f.Value)
 			}
 		}

@@ -17,8 +17,18 @@ func (r *execution) installGlobals(keys, args []string) {
 	lua.OpenBase(l)
 	l.SetTop(0)
 	globals := r.newModule(map[string]lua.LGFunction{
-		guardConcat: r.concat, guardObject: r.chargeObject, guardIndex: r.chargeIndex, guardNumber: coerce, guardModulo: modulo, guardValue: returnArguments,
-		"error": luaError, "pcall": r.pcall, "select": luaSelect, "tonumber": luaToNumber, "tostring": luaToString, "unpack": luaUnpack,
+		guardConcat: r.concat,
+		guardObject: r.chargeObject,
+		guardIndex:  r.chargeIndex,
+		guardNumber: coerce,
+		guardModulo: modulo,
+		guardValue:  returnArguments,
+		"error":     luaError,
+		"pcall":     r.pcall,
+		"select":    luaSelect,
+		"tonumber":  luaToNumber,
+		"tostring":  luaToString,
+		"unpack":    luaUnpack,
 	})
 	for _, name := range []string{"assert", "ipairs", "next", "pairs", "rawequal", "rawget", "type"} {
 		globals.RawSetString(name, l.G.Global.RawGetString(name))
@@ -33,10 +43,11 @@ func (r *execution) installGlobals(keys, args []string) {
 	l.SetMetatable(lua.LString(""), stringMethods)
 	redis := r.newModule(map[string]lua.LGFunction{
 		"call": r.redisCall(true), "pcall": r.redisCall(false),
-		"status_reply":       func(l *lua.LState) int { return push(l, r.newReplyTable("ok", l.CheckString(1))) },
-		"error_reply":        r.errorReply,
-		"sha1hex":            func(l *lua.LState) int { return push(l, lua.LString(Hash(checkString(l, 1)))) },
-		"replicate_commands": func(l *lua.LState) int { return push(l, lua.LTrue) }, // a no-op, because Conch always replicates a script's effects
+		"status_reply": func(l *lua.LState) int { return push(l, r.newReplyTable("ok", l.CheckString(1))) },
+		"error_reply":  r.errorReply,
+		"sha1hex":      func(l *lua.LState) int { return push(l, lua.LString(Hash(checkString(l, 1)))) },
+		// A no-op, because Conch always replicates a script's effects.
+		"replicate_commands": func(l *lua.LState) int { return push(l, lua.LTrue) },
 		"log":                func(*lua.LState) int { return 0 },
 	})
 	for level, name := range []string{"LOG_DEBUG", "LOG_VERBOSE", "LOG_NOTICE", "LOG_WARNING"} {
@@ -48,7 +59,8 @@ func (r *execution) installGlobals(keys, args []string) {
 	globals.RawSetString("ARGV", stringsToTable(l, args))
 	missing := l.CreateTable(0, 1)
 	missing.RawSetString("__index", l.NewFunction(func(l *lua.LState) int {
-		l.RaiseError("Script attempted to access nonexistent global variable '%.64s': Conch supports only the subset of Lua that lock libraries use", l.ToString(2))
+		l.RaiseError("Script attempted to access nonexistent global variable '%.64s': Conch supports only the subset of Lua that lock libraries use",
+			l.ToString(2))
 		return 0
 	}))
 	globals.Metatable = missing
@@ -105,7 +117,8 @@ func (r *execution) runCommand(l *lua.LState) resp.Reply {
 		case lua.LString:
 			words[i] = string(v)
 		case lua.LNumber:
-			if words[i] = resp.Double(v).String(); math.IsNaN(float64(v)) {
+			words[i] = resp.Double(v).String()
+			if math.IsNaN(float64(v)) {
 				words[i] = formatNumber(v)
 			}
 		default:
@@ -144,7 +157,8 @@ func (r *execution) chargeIndex(l *lua.LState) int {
 
 func (r *execution) chargeElement(key lua.LValue) {
 	r.chargeMemory(elementCostBytes)
-	if n, ok := key.(lua.LNumber); ok && n > maxListElements && float64(n) <= float64(lua.MaxArrayIndex) && float64(n) == math.Trunc(float64(n)) {
+	n, ok := key.(lua.LNumber)
+	if ok && n > maxListElements && float64(n) <= float64(lua.MaxArrayIndex) && float64(n) == math.Trunc(float64(n)) {
 		r.abort(fmt.Errorf("the script sets table index %v (limit %d)", n, maxListElements))
 	}
 }

@@ -64,7 +64,8 @@ func Compile(source string) (s *Script, err error) {
 		return nil, errors.New(strings.TrimSpace(err.Error()))
 	}
 	var g rewriter
-	if chunk = g.rewriteBlock(chunk); g.err != nil {
+	chunk = g.rewriteBlock(chunk)
+	if g.err != nil {
 		return nil, g.err
 	}
 	proto, err := lua.Compile(chunk, name)
@@ -99,8 +100,9 @@ var closedChan = func() chan struct{} {
 
 // Done implements [context.Context]. The interpreter calls it before each instruction, and it checks the time limit.
 func (r *execution) Done() <-chan struct{} {
-	if r.instructions++; r.instructions%16 == 0 && r.abortErr == nil {
-		if took := time.Since(r.startedAt); took > shortScriptTimeout || took > MaxTime && r.instructions > shortScriptInstructions {
+	r.instructions++
+	if r.instructions%16 == 0 && r.abortErr == nil {
+		if took := time.Since(r.startedAt); took > shortScriptTimeout || (took > MaxTime && r.instructions > shortScriptInstructions) {
 			r.abortErr = fmt.Errorf("the script timed out after %v", MaxTime)
 		}
 	}
@@ -122,8 +124,10 @@ func (r *execution) abort(reason error) {
 // chargeMemory counts bytes against the script's memory limit. Large allocations are charged before they are made, and freed
 // memory is never credited.
 func (r *execution) chargeMemory(bytes int) {
-	if r.chargedBytes += bytes; r.chargedBytes > MaxMemory {
-		r.abort(fmt.Errorf("the script exceeds its memory limit of %d MiB (each table or function counts as %d KiB)", MaxMemory>>20, objectCostBytes>>10))
+	r.chargedBytes += bytes
+	if r.chargedBytes > MaxMemory {
+		r.abort(fmt.Errorf("the script exceeds its memory limit of %d MiB (each table or function counts as %d KiB)",
+			MaxMemory>>20, objectCostBytes>>10))
 	}
 }
 
@@ -168,7 +172,8 @@ func (s *Script) Run(keys, args []string, call Call) (resp.Reply, error) {
 // luaToReply converts a script's result to a reply, as Redis does. It subtracts the reply's size from budget, which becomes
 // negative if the reply is too large.
 func luaToReply(v lua.LValue, depth int, budget *int) resp.Reply {
-	if *budget -= 16; depth > maxCallDepth {
+	*budget -= 16
+	if depth > maxCallDepth {
 		*budget = -1
 	}
 	switch v := v.(type) {

@@ -10,7 +10,8 @@ import (
 // stringFunctions returns the functions of Lua's string module.
 func (r *execution) stringFunctions() map[string]lua.LGFunction {
 	return map[string]lua.LGFunction{
-		"byte": stringByte, "char": r.stringChar, "find": stringFind, "format": r.stringFormat, "rep": r.stringRep, "reverse": r.stringReverse, "sub": stringSub,
+		"byte": stringByte, "char": r.stringChar, "find": stringFind, "format": r.stringFormat,
+		"rep": r.stringRep, "reverse": r.stringReverse, "sub": stringSub,
 		"len":   func(l *lua.LState) int { return push(l, lua.LNumber(len(checkString(l, 1)))) },
 		"lower": r.changeCase('A', 'a'), "upper": r.changeCase('a', 'A'),
 		"match": rejectPatterns, "gmatch": rejectPatterns, "gsub": rejectPatterns,

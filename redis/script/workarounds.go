@@ -76,7 +76,8 @@ func loopCondition(loop ast.Stmt, condition ast.Expr) ast.Expr {
 // outermost block. So a body that has a function starts with such a closure, which is never created.
 func (g *rewriter) loopBlock(loop ast.Stmt, body []ast.Stmt) []ast.Stmt {
 	before := g.functionCount
-	if body = g.rewriteBlock(body); g.functionCount == before {
+	body = g.rewriteBlock(body)
+	if g.functionCount == before {
 		return body
 	}
 	const name = "(captured)"
@@ -85,7 +86,10 @@ func (g *rewriter) loopBlock(loop ast.Stmt, body []ast.Stmt) []ast.Stmt {
 	}})
 	return append([]ast.Stmt{
 		withPosition(loop, &ast.LocalAssignStmt{Names: []string{name}}),
-		withPosition(loop, &ast.IfStmt{Condition: withPosition(loop, &ast.FalseExpr{}), Then: []ast.Stmt{withPosition(loop, &ast.ReturnStmt{Exprs: []ast.Expr{closure}})}}),
+		withPosition(loop, &ast.IfStmt{
+			Condition: withPosition(loop, &ast.FalseExpr{}),
+			Then:      []ast.Stmt{withPosition(loop, &ast.ReturnStmt{Exprs: []ast.Expr{closure}})},
+		}),
 	}, body...)
 }
 
@@ -118,8 +122,9 @@ func firstValue(x ast.Expr) ast.Expr {
 func checkConstructor(x *ast.TableExpr) error {
 	items := 0
 	for i, f := range x.Fields {
-		if items > 0 && items%lua.FieldsPerFlush == 0 && (f.Key != nil || i == len(x.Fields)-1 && hasManyValues(f.Value)) {
-			return fmt.Errorf("line %d: Conch does not support a named field or a final call after exactly %d list items: add it to the table in a separate statement", x.Line(), items)
+		if items > 0 && items%lua.FieldsPerFlush == 0 && (f.Key != nil || (i == len(x.Fields)-1 && hasManyValues(f.Value))) {
+			return fmt.Errorf("line %d: Conch does not support a named field or a final call after exactly %d list items: add it to the table in a separate statement",
+				x.Line(), items)
 		}
 		if f.Key == nil {
 			items++

@@ -36,7 +36,9 @@ func TestDamagedTokenIsRefused(t *testing.T) {
 	if _, err := Parse(text); err != nil {
 		t.Fatalf("the intact token: %v", err)
 	}
-	damaged := []string{"", "conch_", "conch___", text + "a", text[:len(text)-1], strings.ToUpper(text), " " + text, text + "\n", text + "_"}
+	damaged := []string{
+		"", "conch_", "conch___", text + "a", text[:len(text)-1], strings.ToUpper(text), " " + text, text + "\n", text + "_",
+	}
 	for i := range text {
 		other := byte('a')
 		if text[i] == other {

@@ -51,7 +51,14 @@ func New(identity, text string) *api.RightsPassword {
 	_, _ = rand.Read(salt[:]) // rand.Read never fails
 	c := Usual()
 	hash := Hash(text, salt, c)
-	return &api.RightsPassword{Identity: identity, Salt: salt[:], Hash: hash[:], MemoryKib: c.KiB, Passes: c.Passes, Threads: uint32(c.Threads)}
+	return &api.RightsPassword{
+		Identity:  identity,
+		Salt:      salt[:],
+		Hash:      hash[:],
+		MemoryKib: c.KiB,
+		Passes:    c.Passes,
+		Threads:   uint32(c.Threads),
+	}
 }
 
 // Hash returns the Argon2id hash of a password. It takes tens of milliseconds.

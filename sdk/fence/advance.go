@@ -14,7 +14,8 @@ import (
 const retryDelay = 10 * time.Millisecond
 
 // errBlocked is the reason for an Advance that ran out of time behind another transaction.
-var errBlocked = errors.New("another transaction has locked the fence, probably that of a paused holder: end that transaction in the database")
+var errBlocked = errors.New(
+	"another transaction has locked the fence, probably that of a paused holder: end that transaction in the database")
 
 // dialect is the part of Advance that depends on the database.
 type dialect interface {

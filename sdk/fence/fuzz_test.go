@@ -27,7 +27,10 @@ func FuzzGuard(f *testing.F) {
 				r = other
 			}
 			wrote := false
-			err := g.Do(r, token, func() error { wrote = true; return nil })
+			err := g.Do(r, token, func() error {
+				wrote = true
+				return nil
+			})
 			if wrote != (err == nil) {
 				t.Fatalf("%q %d: %v, wrote %v", r, token, err, wrote)
 			}

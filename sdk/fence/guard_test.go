@@ -66,7 +66,10 @@ func TestGuardDoIsAtomicWithTheWrite(t *testing.T) {
 	written := []sdk.Token{}
 	for token := sdk.Token(1); token <= 200; token++ {
 		wg.Go(func() {
-			err := g.Do("file", token, func() error { written = append(written, token); return nil })
+			err := g.Do("file", token, func() error {
+				written = append(written, token)
+				return nil
+			})
 			if err != nil && !errors.Is(err, ErrStale) {
 				t.Error(err)
 			}

@@ -39,7 +39,8 @@ const (
 
 func checkArguments(resource string, token sdk.Token) error {
 	if resource == "" || len(resource) > maxResourceNameBytes || !utf8.ValidString(resource) {
-		return fmt.Errorf("fence: %w: the resource name has %d bytes: must be 1 to %d bytes of UTF-8", ErrInvalid, len(resource), maxResourceNameBytes)
+		return fmt.Errorf("fence: %w: the resource name has %d bytes: must be 1 to %d bytes of UTF-8",
+			ErrInvalid, len(resource), maxResourceNameBytes)
 	}
 	if token == 0 || token > maxToken {
 		return fmt.Errorf("fence: %q: %w: token %d must be between 1 and %d", resource, ErrInvalid, token, int64(maxToken))

@@ -111,7 +111,8 @@ func (e *Elector) IsLeader(context.Context) error {
 func (e *Elector) checkLeader() error {
 	err := e.err
 	if e.current != nil {
-		if err = e.current.Err(); err == nil {
+		err = e.current.Err()
+		if err == nil {
 			return nil
 		}
 	}

@@ -109,7 +109,11 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 		t.Errorf("the next leader in the same tick: %v, ran %d times", err, ran)
 	}
 	b.ticks.now = func() time.Time { return now.Add(55 * time.Second) } // its clock is early
-	if err := b.Task("job", func(context.Context, Run) error { ran++; return nil })(t.Context()); err != nil || ran != 2 {
+	err := b.Task("job", func(context.Context, Run) error {
+		ran++
+		return nil
+	})(t.Context())
+	if err != nil || ran != 2 {
 		t.Errorf("the next tick: %v, ran %d times", err, ran)
 	}
 }

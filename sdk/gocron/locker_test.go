@@ -150,7 +150,8 @@ func TestRunsAreRecorded(t *testing.T) {
 		t.Fatal(err)
 	}
 	r, err := once.Parse(kv.Value)
-	if last := r.Last(); err != nil || last == nil || last.Exit == nil || *last.Exit != 1 || last.Ended == nil || last.Host == "" || last.Under != "" {
+	last := r.Last()
+	if err != nil || last == nil || last.Exit == nil || *last.Exit != 1 || last.Ended == nil || last.Host == "" || last.Under != "" {
 		t.Errorf("%s, %v", kv.Value, err)
 	}
 }
@@ -179,7 +180,8 @@ func TestPauseDuringARun(t *testing.T) {
 	if _, err := l.Lock(t.Context(), "job"); !errors.Is(err, ErrPaused) {
 		t.Errorf("the next tick returned %v, want ErrPaused", err)
 	}
-	if read, err = l.ticks.readHistory(t.Context(), client, name+"/job"); err != nil || read.record.Last().Ended == nil {
+	read, err = l.ticks.readHistory(t.Context(), client, name+"/job")
+	if err != nil || read.record.Last().Ended == nil {
 		t.Errorf("the end of the run is not recorded: %+v, %v", read.record, err)
 	}
 }

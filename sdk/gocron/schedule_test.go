@@ -90,7 +90,8 @@ func TestCronSchedules(t *testing.T) {
 					if !ran {
 						continue
 					}
-					if runs++; seen[r.Due] {
+					runs++
+					if seen[r.Due] {
 						t.Errorf("the tick of %v came twice as that of %v", at, r.Due)
 					}
 					seen[r.Due] = true
@@ -150,7 +151,7 @@ func TestRandomStarts(t *testing.T) {
 				dues[r.Due] = true
 				runs = append(runs, a.at)
 			}
-			if got := len(runs); got > intervals+1 || got < intervals-2 || n == 1 && got != intervals {
+			if got := len(runs); got > intervals+1 || got < intervals-2 || (n == 1 && got != intervals) {
 				t.Errorf("%d runs in %d intervals", got, intervals)
 			}
 		})

@@ -26,7 +26,8 @@ func newLazySession(client *sdk.Client, ttl time.Duration, labels map[string]str
 		ttl = sdk.DefaultTTL
 	}
 	if ttl < sdk.MinTTL || ttl > sdk.MaxTTL {
-		return nil, fmt.Errorf("conchcron: invalid TTL %v: must be between %v and %v, or 0 for the default of %v", ttl, sdk.MinTTL, sdk.MaxTTL, sdk.DefaultTTL)
+		return nil, fmt.Errorf("conchcron: invalid TTL %v: must be between %v and %v, or 0 for the default of %v",
+			ttl, sdk.MinTTL, sdk.MaxTTL, sdk.DefaultTTL)
 	}
 	k := &lazySession{client: client, opts: []sdk.SessionOption{sdk.WithTTL(ttl), sdk.WithLabels(labels)}, mutex: make(chan struct{}, 1)}
 	k.mutex <- struct{}{}

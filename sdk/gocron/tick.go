@@ -28,7 +28,9 @@ type tickRecorder struct {
 
 func newTickRecorder(every time.Duration) (tickRecorder, error) {
 	if every < MinEvery {
-		return tickRecorder{}, fmt.Errorf("conchcron: invalid Every %v: must be the shortest interval between two scheduled runs of the job, and at least %v", every, MinEvery)
+		return tickRecorder{}, fmt.Errorf(
+			"conchcron: invalid Every %v: must be the shortest interval between two scheduled runs of the job, and at least %v",
+			every, MinEvery)
 	}
 	return tickRecorder{every: every, now: time.Now, clock: clockOf}, nil
 }
@@ -82,7 +84,8 @@ const maxWriteAttempts = 10
 func (t tickRecorder) beginRun(ctx context.Context, client *sdk.Client, h holder, job string) (b *activeRun, err error) {
 	called := t.now().UTC()
 	for range maxWriteAttempts {
-		if b, err = t.tryBeginRun(ctx, client, h, job, called); !errors.Is(err, once.ErrChanged) {
+		b, err = t.tryBeginRun(ctx, client, h, job, called)
+		if !errors.Is(err, once.ErrChanged) {
 			break
 		}
 	}
@@ -101,7 +104,8 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 	now := t.schedule().Called(called, read.clock.Now)
 	run, due := read.record.Next(t.schedule(), now, false)
 	if !due {
-		return nil, fmt.Errorf("%w: the job last ran at %s, and the next run is due %v later", ErrRan, read.record.Last().Begin.Format(time.RFC3339Nano), t.every)
+		return nil, fmt.Errorf("%w: the job last ran at %s, and the next run is due %v later",
+			ErrRan, read.record.Last().Begin.Format(time.RFC3339Nano), t.every)
 	}
 	run.Token = uint64(h.Token())
 	run.At(called, read.clock)
@@ -109,9 +113,18 @@ func (t tickRecorder) tryBeginRun(ctx context.Context, client *sdk.Client, h hol
 	if h.Name() != job {
 		run.Under = h.Name()
 	}
-	b := &activeRun{Run: Run{Token: h.Token(), Due: t.dueTime(now)}, ticks: t, client: client, holder: h, job: job, run: run, began: time.Now()}
+	b := &activeRun{
+		Run:    Run{Token: h.Token(), Due: t.dueTime(now)},
+		ticks:  t,
+		client: client,
+		holder: h,
+		job:    job,
+		run:    run,
+		began:  time.Now(),
+	}
 	read.record.Put(t.schedule(), run)
-	if err := b.writeRecord(ctx, read, sdk.PutOp(jobrecord.LastTickKey(job), []byte(now.Round(t.every).Format(time.RFC3339Nano)))); err != nil {
+	err = b.writeRecord(ctx, read, sdk.PutOp(jobrecord.LastTickKey(job), []byte(now.Round(t.every).Format(time.RFC3339Nano))))
+	if err != nil {
 		return nil, err
 	}
 	return b, nil
@@ -127,10 +140,16 @@ func (b *activeRun) writeRecord(ctx context.Context, h history, ops ...sdk.Op) e
 		return fmt.Errorf("conchcron: %w", err)
 	}
 	ifUnchanged := sdk.Txn{
-		If:   []sdk.Compare{sdk.ModRevisionIs(once.Key(b.job), sdk.Equal, h.modRevision), sdk.ModRevisionIs(jobrecord.LastTickKey(b.job), sdk.Equal, h.legacyModRevision)},
+		If: []sdk.Compare{
+			sdk.ModRevisionIs(once.Key(b.job), sdk.Equal, h.modRevision),
+			sdk.ModRevisionIs(jobrecord.LastTickKey(b.job), sdk.Equal, h.legacyModRevision),
+		},
 		Then: append(ops, sdk.PutOp(once.Key(b.job), value)),
 	}
-	res, err := b.holder.Session().Txn(ctx, sdk.Txn{If: []sdk.Compare{sdk.LockHeld(b.holder.Name(), b.holder.Token())}, Then: []sdk.Op{sdk.TxnOp(ifUnchanged)}})
+	res, err := b.holder.Session().Txn(ctx, sdk.Txn{
+		If:   []sdk.Compare{sdk.LockHeld(b.holder.Name(), b.holder.Token())},
+		Then: []sdk.Op{sdk.TxnOp(ifUnchanged)},
+	})
 	switch {
 	case err != nil:
 		return fmt.Errorf("conchcron: %w", err)

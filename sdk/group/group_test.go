@@ -40,7 +40,11 @@ func TestMemberDies(t *testing.T) {
 			t.Fatalf("%v, %v", members, err)
 		}
 		seen := &members[0]
-		for what, err := range map[string]error{"leave": seen.Leave(t.Context()), "meet": seen.Meet(t.Context(), 1), "part": seen.Part(t.Context())} {
+		for what, err := range map[string]error{
+			"leave": seen.Leave(t.Context()),
+			"meet":  seen.Meet(t.Context(), 1),
+			"part":  seen.Part(t.Context()),
+		} {
 			if !errors.Is(err, group.ErrForeign) {
 				t.Errorf("%s by another process: %v", what, err)
 			}
@@ -78,7 +82,8 @@ func TestMeetOthersThatHaveLeft(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(fast.Meet(t.Context(), 2), fast.Leave(t.Context()), slow.Meet(t.Context(), 2), slow.Part(t.Context())); err != nil {
+	err = errors.Join(fast.Meet(t.Context(), 2), fast.Leave(t.Context()), slow.Meet(t.Context(), 2), slow.Part(t.Context()))
+	if err != nil {
 		t.Error(err)
 	}
 }
@@ -98,7 +103,8 @@ func TestCostOfABarrier(t *testing.T) {
 	cost := func(n int) uint64 {
 		g, members := group.New(client, fmt.Sprint(t.Name(), n)), make([]*group.Member, n)
 		for i := range members {
-			if members[i], err = g.Join(t.Context(), s, fmt.Sprintf("%03d", i), nil); err != nil {
+			members[i], err = g.Join(t.Context(), s, fmt.Sprintf("%03d", i), nil)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

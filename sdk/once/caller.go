@@ -165,7 +165,8 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 		run.Started = now.UTC()
 	}
 	r.Put(c.Schedule, run)
-	if err = writeRecord(lock, r); err == nil {
+	err = writeRecord(lock, r)
+	if err == nil {
 		c.noteSkew(called, now)
 	}
 	return r, *r.Last(), err
@@ -214,7 +215,8 @@ func (c *Caller) recordEnd(lock Lock, r Record, run Run, took time.Duration, e E
 			return
 		}
 		var err error
-		if r, _, err = c.readRecord(); err != nil {
+		r, _, err = c.readRecord()
+		if err != nil {
 			return
 		}
 	}

@@ -20,13 +20,22 @@ type fakeCluster struct {
 	afterRead, duringRun func()
 }
 
-func (c *fakeCluster) TryLock() (Lock, uint64, error) { c.token++; return c, 0, nil }
-func (c *fakeCluster) Lock() (Lock, error)            { c.token++; return c, nil }
-func (c *fakeCluster) Pause(d time.Duration) error    { c.now = c.now.Add(d); return nil }
-func (c *fakeCluster) Clock() Clock                   { return Clock{Now: c.now} }
-func (c *fakeCluster) Token() uint64                  { return c.token }
-func (c *fakeCluster) Since() time.Time               { return c.now }
-func (c *fakeCluster) Unlock()                        {}
+func (c *fakeCluster) TryLock() (Lock, uint64, error) {
+	c.token++
+	return c, 0, nil
+}
+func (c *fakeCluster) Lock() (Lock, error) {
+	c.token++
+	return c, nil
+}
+func (c *fakeCluster) Pause(d time.Duration) error {
+	c.now = c.now.Add(d)
+	return nil
+}
+func (c *fakeCluster) Clock() Clock     { return Clock{Now: c.now} }
+func (c *fakeCluster) Token() uint64    { return c.token }
+func (c *fakeCluster) Since() time.Time { return c.now }
+func (c *fakeCluster) Unlock()          {}
 
 func callAndClear(hook *func()) {
 	if f := *hook; f != nil {
@@ -52,7 +61,8 @@ func (c *fakeCluster) Write(record []byte) error {
 
 func (c *fakeCluster) Run(Run) Ending {
 	c.runs++
-	if callAndClear(&c.duringRun); c.exit != 0 {
+	callAndClear(&c.duringRun)
+	if c.exit != 0 {
 		return Ending{Exit: c.exit, Err: errFailed}
 	}
 	return Ending{}
@@ -125,7 +135,7 @@ func TestClockSkew(t *testing.T) {
 		c.now, c.exit, caller.Now = c.now.Add(tt.cluster), tt.exit, func() time.Time { return called }
 		err := caller.Call()
 		got, _ := err.(*ClockSkewError)
-		if c.runs != tt.runs || (err == nil) != (tt.want == nil) || tt.want != nil && (got == nil || *got != *tt.want) {
+		if c.runs != tt.runs || (err == nil) != (tt.want == nil) || (tt.want != nil && (got == nil || *got != *tt.want)) {
 			t.Errorf("%s: got %#v after %d runs", tt.name, err, c.runs)
 		}
 	}

@@ -52,7 +52,8 @@ func (c *Caller) runUntilDone() error {
 			delay = backoffError(jobrecord.OwnRetryBackoff(c.Schedule, run.Attempt, c.Attempts))
 			c.noteFailure(run, e.Err)
 		}
-		if err = c.Cell.Pause(time.Duration(delay)); err == nil {
+		err = c.Cell.Pause(time.Duration(delay))
+		if err == nil {
 			lock, err = c.Cell.Lock()
 		}
 	}

@@ -79,10 +79,13 @@ func (m *jobHost) Run(r Run) Ending {
 	return m.command(r)
 }
 
-func (m *jobHost) Pause(d time.Duration) error { time.Sleep(d); return nil }
-func (m *jobHost) Clock() Clock                { return Clock{Now: time.Now()} }
-func (m *jobHost) Since() time.Time            { return time.Now() }
-func (m *jobHost) Unlock()                     { <-m.lock }
+func (m *jobHost) Pause(d time.Duration) error {
+	time.Sleep(d)
+	return nil
+}
+func (m *jobHost) Clock() Clock     { return Clock{Now: time.Now()} }
+func (m *jobHost) Since() time.Time { return time.Now() }
+func (m *jobHost) Unlock()          { <-m.lock }
 
 // startCall starts a call of an hourly job on a host, and lets the call run until it blocks. The returned function waits
 // for the result.
@@ -194,7 +197,8 @@ func TestRetryWithoutLimitBacksOffAlone(t *testing.T) {
 		if err := f.startCall("b", Caller{Retry: true}, command)(); err != nil || skippedRun(t, first()).Host != "b" {
 			t.Errorf("the second caller got %v", err)
 		}
-		if want := []commandStart{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}; !slices.Equal(f.starts, want) {
+		want := []commandStart{{"a", 0}, {"a", time.Second}, {"a", 3 * time.Second}, {"b", 4 * time.Second}}
+		if !slices.Equal(f.starts, want) {
 			t.Errorf("got the runs %v, want %v", f.starts, want)
 		}
 	})

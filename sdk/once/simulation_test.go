@@ -196,7 +196,8 @@ func (l *simulatedGrant) Run(r Run) Ending {
 	if w.running {
 		w.t.Errorf("two commands run at %v", time.Now())
 	}
-	if w.running, w.starts = true, w.starts+1; w.starts > 1 && !w.retry {
+	w.running, w.starts = true, w.starts+1
+	if w.starts > 1 && !w.retry {
 		w.t.Errorf("the period from %v is started again", r.Begin)
 	}
 	if now, _ := Parse(w.record); now.Last() == nil || now.Last().Exit != nil {

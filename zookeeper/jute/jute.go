@@ -27,7 +27,8 @@ func (r *Reader) Len() int { return len(r.unread) }
 
 // Fail stops reading, and records err unless there is an earlier error.
 func (r *Reader) Fail(err error) {
-	if r.unread = nil; r.err == nil {
+	r.unread = nil
+	if r.err == nil {
 		r.err = err
 	}
 }

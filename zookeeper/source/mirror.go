@@ -86,7 +86,9 @@ func (m *Mirror) Follow(ctx, stop context.Context) error {
 		case <-stop.Done():
 			return m.Copy(ctx, false)
 		case <-m.source.watchFired:
-			paths := slices.DeleteFunc(slices.Sorted(maps.Keys(m.source.takeFired())), func(path string) bool { return m.copiedNodes[path] == nil })
+			paths := slices.DeleteFunc(slices.Sorted(maps.Keys(m.source.takeFired())), func(path string) bool {
+				return m.copiedNodes[path] == nil
+			})
 			if err := m.copyNodes(ctx, paths, true, false); err != nil {
 				return err
 			}
@@ -115,7 +117,8 @@ func (m *Mirror) copyNodes(ctx context.Context, paths []string, follow, all bool
 			if err != nil {
 				return err
 			}
-			if paths = append(paths, next...); differs {
+			paths = append(paths, next...)
+			if differs {
 				changed = append(changed, n)
 			}
 		}
@@ -146,7 +149,8 @@ func (m *Mirror) recordNode(ctx context.Context, path string, n *Node, all bool)
 	now := &copiedNode{version: nodeVersion{n.Czxid, n.Mzxid, n.Counter, n.ACLVersion}, ephemeral: n.Owner != 0}
 	for _, name := range n.Children {
 		if child := znode.Join(path, name); m.isInScope(child) {
-			if now.children = append(now.children, child); all || m.copiedNodes[child] == nil {
+			now.children = append(now.children, child)
+			if all || m.copiedNodes[child] == nil {
 				next = append(next, child)
 			}
 		}
@@ -170,7 +174,7 @@ func (m *Mirror) recordNode(ctx context.Context, path string, n *Node, all bool)
 func (m *Mirror) isInScope(path string) bool {
 	under := func(path, above string) bool {
 		prefix := znode.Join(above, "")
-		return path == above || len(path) > len(prefix) && path[:len(prefix)] == prefix
+		return path == above || (len(path) > len(prefix) && path[:len(prefix)] == prefix)
 	}
 	return !znode.InSystem(path) && (under(path, m.rootPath) || under(m.rootPath, path))
 }

@@ -66,7 +66,8 @@ func Dial(ctx context.Context, cfg Config) (*ZooKeeper, error) {
 	z.conn, _, err = zk.Connect(cfg.Addresses, sessionTimeout,
 		zk.WithLogger(discardLogger{}), zk.WithEventCallback(z.handleEvent), zk.WithDialer(z.dial), zk.WithHostProvider(&hostProvider{}))
 	if err == nil {
-		if err = z.sync(ctx); err == nil && cfg.Digest != "" {
+		err = z.sync(ctx)
+		if err == nil && cfg.Digest != "" {
 			err = z.retryWhileUnavailable(ctx, func() error { return z.conn.AddAuth(znode.Digest, []byte(cfg.Digest)) })
 		}
 		if err != nil {
@@ -171,7 +172,8 @@ func (z *ZooKeeper) retryWhileUnavailable(ctx context.Context, request func() er
 
 func isUnavailable(err error) bool {
 	var network net.Error
-	return err == zk.ErrNoServer || err == zk.ErrConnectionClosed || err == zk.ErrSessionExpired || err == zk.ErrSessionMoved || errors.As(err, &network)
+	return err == zk.ErrNoServer || err == zk.ErrConnectionClosed || err == zk.ErrSessionExpired ||
+		err == zk.ErrSessionMoved || errors.As(err, &network)
 }
 
 // sync waits until the connected server has caught up with its leader.
@@ -185,7 +187,8 @@ func (z *ZooKeeper) sync(ctx context.Context) error {
 // requestWithWatch calls with, which sets a watch, if the watch is wanted and not yet active. Otherwise it calls without.
 func (z *ZooKeeper) requestWithWatch(w watchKey, wanted bool, with, without func() error) error {
 	z.mu.Lock()
-	if wanted = wanted && !z.activeWatches[w]; wanted {
+	wanted = wanted && !z.activeWatches[w]
+	if wanted {
 		z.activeWatches[w] = true // mark the watch first, because it may fire before the call returns
 	}
 	z.mu.Unlock()
@@ -216,15 +219,28 @@ func (z *ZooKeeper) readNode(ctx context.Context, path string, follow bool) (*No
 	var acl []zk.ACL
 	err := z.retryWhileUnavailable(ctx, func() error {
 		err := z.requestWithWatch(watchKey{path, false}, follow,
-			func() (err error) { n.Data, data, _, err = z.conn.GetW(path); return err },
-			func() (err error) { n.Data, data, err = z.conn.Get(path); return err })
-		if childStat, aclStat = data, data; err != nil || data.EphemeralOwner != 0 {
+			func() (err error) {
+				n.Data, data, _, err = z.conn.GetW(path)
+				return err
+			},
+			func() (err error) {
+				n.Data, data, err = z.conn.Get(path)
+				return err
+			})
+		childStat, aclStat = data, data
+		if err != nil || data.EphemeralOwner != 0 {
 			return err
 		}
 		if follow || data.NumChildren > 0 {
 			err = z.requestWithWatch(watchKey{path, true}, follow,
-				func() (err error) { n.Children, childStat, _, err = z.conn.ChildrenW(path); return err },
-				func() (err error) { n.Children, childStat, err = z.conn.Children(path); return err })
+				func() (err error) {
+					n.Children, childStat, _, err = z.conn.ChildrenW(path)
+					return err
+				},
+				func() (err error) {
+					n.Children, childStat, err = z.conn.Children(path)
+					return err
+				})
 		}
 		if err == nil {
 			acl, aclStat, err = z.conn.GetACL(path)
@@ -247,6 +263,7 @@ func (z *ZooKeeper) readNode(ctx context.Context, path string, follow bool) (*No
 	}
 	n.Owner, n.Version, n.ACLVersion = uint64(data.EphemeralOwner), data.Version, aclStat.Aversion
 	n.Created, n.Changed, n.Czxid, n.Mzxid = data.Ctime, data.Mtime, uint64(data.Czxid), uint64(data.Mzxid)
-	n.Counter = uint64(uint32(childStat.Cversion+childStat.NumChildren) / 2) // Cversion counts a deleted child twice: its creation and its deletion
+	// Cversion counts a deleted child twice: its creation and its deletion
+	n.Counter = uint64(uint32(childStat.Cversion+childStat.NumChildren) / 2)
 	return n, nil
 }

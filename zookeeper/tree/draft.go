@@ -163,7 +163,8 @@ func (d *Draft) Apply(o *Op) (*Result, Code) {
 	case SetACL:
 		p, code = d.setACL(o)
 	case Check:
-		if p, code = d.findPermitted(o.Path, znode.Read, dependencyOf(o)); code == OK && !versionMatches(o.Version, p.Node.Version) {
+		p, code = d.findPermitted(o.Path, znode.Read, dependencyOf(o))
+		if code == OK && !versionMatches(o.Version, p.Node.Version) {
 			code = BadVersion
 		}
 	}
@@ -225,7 +226,8 @@ func (d *Draft) create(o *Op) (*draftNode, Code) {
 	if o.Numbered() {
 		path += "0000000000"
 	}
-	if o.Mode < Persistent || o.Mode > SequentialWithTTL || !znode.Valid(path) || expires && (o.TTL <= 0 || o.TTL > MaxTTL) || !expires && o.TTL >= 0 {
+	if o.Mode < Persistent || o.Mode > SequentialWithTTL || !znode.Valid(path) || (expires && (o.TTL <= 0 || o.TTL > MaxTTL)) ||
+		(!expires && o.TTL >= 0) {
 		return nil, BadArguments
 	}
 	acl, ok := o.ACL.Resolve(d.writer.Digests)
@@ -251,12 +253,19 @@ func (d *Draft) create(o *Op) (*draftNode, Code) {
 	case parent.Node.Owner != 0:
 		return nil, NoChildrenForEphemerals
 	}
-	p.Node = &znode.Node{Data: o.Data, ACL: acl, Container: o.Mode == Container, TTL: max(o.TTL, 0), Created: d.writer.Now, Changed: d.writer.Now}
+	p.Node = &znode.Node{
+		Data:      o.Data,
+		ACL:       acl,
+		Container: o.Mode == Container,
+		TTL:       max(o.TTL, 0),
+		Created:   d.writer.Now,
+		Changed:   d.writer.Now,
+	}
 	if o.Mode == Ephemeral || o.Mode == EphemeralSequential {
 		p.Node.Owner = d.writer.Session
 	}
 	p.parent, p.createdInDraft, p.storeAssignsNumber, p.pathPredicted, p.Pzxid = parent, true, o.Numbered(), o.Numbered(), 0
-	parent.counterPinned = parent.counterPinned || known && o.Numbered() || p.counterReset
+	parent.counterPinned = parent.counterPinned || (known && o.Numbered()) || p.counterReset
 	parent.Created++
 	parent.Children++
 	parent.Pzxid, parent.childCreated = 0, true
@@ -288,7 +297,8 @@ func (d *Draft) delete(o *Op) (*draftNode, Code) {
 	}
 	// Pin the child counter to detect a concurrently created child. An ephemeral znode cannot have children.
 	p.counterPinned = p.counterPinned || p.Node.Owner == 0
-	parent.counterPinned = parent.counterPinned || p.createdInDraft // the create's put is dropped, so the draft must update the parent's counter itself
+	// The create's put is dropped, so the draft must update the parent's counter itself.
+	parent.counterPinned = parent.counterPinned || p.createdInDraft
 	p.Node, p.parent, p.Created, p.counterReset, p.createdInDraft, p.storeAssignsNumber = nil, parent, 0, true, false, false
 	parent.Children--
 	parent.Pzxid, parent.childDeleted = 0, true

@@ -88,7 +88,7 @@ func (c *Commit) addCompares(p *draftNode) {
 	key, fixed := []byte(znode.Key(p.path)), znode.Fixed(p.record.Value)
 	switch {
 	case p.dependency == dependsOnNothing:
-	case p.dependency == dependsOnWholeValue || len(fixed) == 0 || p.Node == nil && len(c.draft.nodesInOrder) > maxNodesForPreciseCompare:
+	case p.dependency == dependsOnWholeValue || len(fixed) == 0 || (p.Node == nil && len(c.draft.nodesInOrder) > maxNodesForPreciseCompare):
 		add(&api.Compare{Target: api.Compare_MOD, Key: key, Number: p.record.Mod})
 	default: // a value between fixed and end has fixed as its prefix
 		end := bytes.Clone(fixed)

@@ -48,7 +48,11 @@ func (w *Wants) Ranges() (list []*api.RangeRequest) {
 			list = append(list, &api.RangeRequest{Key: []byte(children)})
 			if want >= WantCount {
 				list = append(list, &api.RangeRequest{
-					Key: []byte(children), RangeEnd: []byte(znode.End(children)), CountOnly: want == WantCount, KeysOnly: true, NoCount: want == WantNames,
+					Key:       []byte(children),
+					RangeEnd:  []byte(znode.End(children)),
+					CountOnly: want == WantCount,
+					KeysOnly:  true,
+					NoCount:   want == WantNames,
 				})
 			}
 		}
@@ -76,7 +80,13 @@ type Entry struct {
 
 // RecordOf converts a key-value pair from the API. nil becomes the zero Record, which stands for a missing key.
 func RecordOf(kv *api.KeyValue) znode.Record {
-	return znode.Record{Value: kv.GetValue(), Create: kv.GetCreateRevision(), Mod: kv.GetModRevision(), Version: kv.GetVersion(), Session: kv.GetSession()}
+	return znode.Record{
+		Value:   kv.GetValue(),
+		Create:  kv.GetCreateRevision(),
+		Mod:     kv.GetModRevision(),
+		Version: kv.GetVersion(),
+		Session: kv.GetSession(),
+	}
 }
 
 // View builds a view from the responses to the requests that Ranges returned.
@@ -180,5 +190,5 @@ func (e *Entry) Stat() Stat {
 // Due reports whether a container or TTL znode has expired at time now, in Unix milliseconds.
 func (e *Entry) Due(now int64) bool {
 	n := e.Node
-	return n != nil && e.Children == 0 && (n.Container && e.Created > 0 || n.TTL > 0 && now-n.Changed > n.TTL)
+	return n != nil && e.Children == 0 && ((n.Container && e.Created > 0) || (n.TTL > 0 && now-n.Changed > n.TTL))
 }

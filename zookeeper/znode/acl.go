@@ -55,7 +55,7 @@ func DigestOf(authData string) string {
 // Allows reports whether the ACL grants any of the permissions in p to a client with these digest IDs.
 func (a ACL) Allows(digests []string, p Perms) bool {
 	return slices.ContainsFunc(a, func(e Entry) bool {
-		return e.Perms&p != 0 && (e.Scheme == World || e.Scheme == Digest && slices.Contains(digests, e.ID))
+		return e.Perms&p != 0 && (e.Scheme == World || (e.Scheme == Digest && slices.Contains(digests, e.ID)))
 	})
 }
 

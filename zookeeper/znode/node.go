@@ -40,7 +40,8 @@ func (n *Node) Value(over Record) []byte {
 		}
 	}
 	number := func(name string, v int64) {
-		if flag(name, v != 0); v != 0 {
+		flag(name, v != 0)
+		if v != 0 {
 			b = strconv.AppendInt(append(b, '='), v, 10)
 		}
 	}

@@ -14,7 +14,8 @@ import (
 func TestValue(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Make[Node]().Draw(t, "node")
-		if n.ACL = append(n.ACL, Open()...); rapid.Bool().Draw(t, "without data") {
+		n.ACL = append(n.ACL, Open()...)
+		if rapid.Bool().Draw(t, "without data") {
 			n.Data = nil
 		}
 		over := Record{Version: rapid.Uint64Range(0, 3).Draw(t, "version")}
@@ -58,7 +59,8 @@ func FuzzKeysAndValues(f *testing.F) {
 				t.Errorf("the queue of %q is %q", s, name)
 			}
 		}
-		if n := Of(Record{Value: []byte(s), Version: 1}); len(n.ACL) == 0 || !bytes.HasSuffix([]byte(s), n.Data) || !bytes.HasPrefix([]byte(s), Fixed([]byte(s))) {
+		n := Of(Record{Value: []byte(s), Version: 1})
+		if len(n.ACL) == 0 || !bytes.HasSuffix([]byte(s), n.Data) || !bytes.HasPrefix([]byte(s), Fixed([]byte(s))) {
 			t.Errorf("%q is read as %+v", s, n)
 		}
 	})

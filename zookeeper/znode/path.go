@@ -38,7 +38,7 @@ func Valid(path string) bool {
 
 // isForbiddenRune reports whether a character is not allowed in a path. Invalid UTF-8 is decoded as U+FFFD, which is forbidden.
 func isForbiddenRune(r rune) bool {
-	return r < 0x20 || r >= 0x7f && r <= 0x9f || r >= 0xd800 && r <= 0xf8ff || r >= 0xfff0
+	return r < 0x20 || (r >= 0x7f && r <= 0x9f) || (r >= 0xd800 && r <= 0xf8ff) || r >= 0xfff0
 }
 
 // Split returns the parent path and the last element of a path, which must not be the root.

@@ -63,7 +63,8 @@ func checkLocks(ctx context.Context, t *testing.T, sys system.System, cluster sy
 		if err := unlock(ctx); err != nil {
 			t.Fatal(err)
 		}
-		if unlock, err = clients[1].Lock(ctx, "suite"); err != nil {
+		unlock, err = clients[1].Lock(ctx, "suite")
+		if err != nil {
 			t.Fatalf("a lock that was released: %v", err)
 		}
 		if err := unlock(ctx); err != nil {

@@ -54,7 +54,8 @@ func newMultiAPINode(t *testing.T, mode sdk.RightsMode, configure ...func(*coord
 	}
 	s := inproc.Cluster(t, configs)[0]
 	h := &multiAPINode{T: t, endpoint: s.ClientAddress(), tokens: map[string]string{}, ids: map[string]string{}}
-	h.changeRights(h.dialSDK(""), h.newCredential("root"), sdk.Give(sdk.RoleGrant{Identity: "root", Role: "admin"}), sdk.SetRightsMode(mode))
+	h.changeRights(h.dialSDK(""), h.newCredential("root"), sdk.Give(sdk.RoleGrant{Identity: "root", Role: "admin"}),
+		sdk.SetRightsMode(mode))
 	h.root = h.dialSDK("root")
 	return h
 }
@@ -145,7 +146,9 @@ func (h *multiAPINode) callJSON(ctx context.Context, identity, method string, fi
 func (h *multiAPINode) openJSONSession(ctx context.Context, identity string) (id string, err error) {
 	nonce := make([]byte, 16)
 	_, _ = rand.Read(nonce)
-	r, err := h.callJSON(ctx, identity, "OpenSession", map[string]any{"nonceBase64": base64.StdEncoding.EncodeToString(nonce), "ttlMs": 20_000})
+	r, err := h.callJSON(ctx, identity, "OpenSession", map[string]any{
+		"nonceBase64": base64.StdEncoding.EncodeToString(nonce), "ttlMs": 20_000,
+	})
 	if err != nil {
 		return "", err
 	}
@@ -195,7 +198,10 @@ func (h *multiAPINode) startActivity(way string, f func(ctx context.Context, beg
 		defer close(u.over)
 		u.err = f(ctx, sync.OnceFunc(func() { close(u.begun) }))
 	}()
-	h.Cleanup(func() { cancel(); <-u.over })
+	h.Cleanup(func() {
+		cancel()
+		<-u.over
+	})
 	return u
 }
 
@@ -216,7 +222,8 @@ func readEvents(r io.ReadCloser, err error, begun func()) error {
 	lines, last := bufio.NewScanner(r), ""
 	lines.Buffer(nil, 4<<20)
 	for lines.Scan() {
-		if begun(); lines.Text() != "" {
+		begun()
+		if lines.Text() != "" {
 			last = lines.Text()
 		}
 	}
@@ -284,7 +291,9 @@ var holders = map[string]func(h *multiAPINode, identity, name string) *activity{
 		return h.startActivity("JSON", func(ctx context.Context, begun func()) error {
 			session, err := h.openJSONSession(ctx, identity)
 			if err == nil {
-				_, err = h.callJSON(ctx, identity, "Acquire", map[string]any{"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}}})
+				_, err = h.callJSON(ctx, identity, "Acquire", map[string]any{
+					"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}},
+				})
 			}
 			if err != nil {
 				return err
@@ -322,7 +331,9 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 					begun()
 				}
 			}()
-			r, err := h.callJSON(ctx, identity, "Acquire", map[string]any{"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}}})
+			r, err := h.callJSON(ctx, identity, "Acquire", map[string]any{
+				"session": session, "sequence": 1, "items": []any{map[string]any{"name": name}},
+			})
 			return errors.Join(err, fmt.Errorf("the answer is %v", r))
 		})
 	},
@@ -379,14 +390,16 @@ var waiters = map[string]func(h *multiAPINode, identity, name string) *activity{
 					begun()
 				}
 			}()
-			r, err := v3lockpb.NewLockClient(c.ActiveConnection()).Lock(h.withToken(ctx, identity), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease.ID)})
+			r, err := v3lockpb.NewLockClient(c.ActiveConnection()).
+				Lock(h.withToken(ctx, identity), &v3lockpb.LockRequest{Name: []byte(name), Lease: int64(lease.ID)})
 			return errors.Join(err, fmt.Errorf("the answer is %v", r))
 		})
 	},
 	"etcd's service for elections": func(h *multiAPINode, identity, name string) *activity {
 		c := h.dialEtcd(identity)
 		return h.startActivity("etcd's service for elections", func(ctx context.Context, begun func()) error {
-			s, err := v3electionpb.NewElectionClient(c.ActiveConnection()).Observe(h.withToken(ctx, identity), &v3electionpb.LeaderRequest{Name: []byte("leads-" + name)})
+			s, err := v3electionpb.NewElectionClient(c.ActiveConnection()).
+				Observe(h.withToken(ctx, identity), &v3electionpb.LeaderRequest{Name: []byte("leads-" + name)})
 			if err != nil {
 				return err
 			}

@@ -21,12 +21,20 @@ func TestRights(t *testing.T) {
 		t.Error("rights are on at first")
 	}
 	file := filepath.Join(t.TempDir(), "admin.token")
-	if out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "auth", "enable", "--now", "--out", file, "--endpoints", endpoint).CombinedOutput(); err != nil {
+	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "auth", "enable", "--now",
+		"--out", file, "--endpoints", endpoint).CombinedOutput()
+	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	token := strings.TrimSpace(string(must[[]byte](t)(os.ReadFile(file))))
 	login := func(password string) (*clientv3.Client, error) {
-		return clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialTimeout: waitTimeout, Username: "admin", Password: password, Logger: zap.NewNop()})
+		return clientv3.New(clientv3.Config{
+			Endpoints:   []string{endpoint},
+			DialTimeout: waitTimeout,
+			Username:    "admin",
+			Password:    password,
+			Logger:      zap.NewNop(),
+		})
 	}
 	stranger := dialEtcd(t, endpoint)
 	if _, err := stranger.Put(timeoutContext(t), "k", "v"); !errors.Is(err, rpctypes.ErrUserEmpty) {

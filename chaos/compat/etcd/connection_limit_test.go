@@ -58,7 +58,8 @@ func TestCrowdedPort(t *testing.T) {
 	}
 
 	for what, first := range map[string]string{
-		"connections that send nothing": "", "requests that never end": "GET /locks HTTP/1.1\r\nHost: x\r\n", "half a greeting": "DRPC", "greetings of HTTP/2": "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
+		"connections that send nothing": "", "requests that never end": "GET /locks HTTP/1.1\r\nHost: x\r\n",
+		"half a greeting": "DRPC", "greetings of HTTP/2": "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n",
 		"probes": "GET /healthz HTTP/1.1\r\nHost: x\r\n\r\n", "refused requests": "GET /locks HTTP/1.1\r\nHost: x\r\n\r\n",
 	} {
 		for range 2 * most {
@@ -70,14 +71,17 @@ func TestCrowdedPort(t *testing.T) {
 	// Now one client fills the node with locks that it holds.
 	full := false
 	for i := 0; i < 2*most && !full; i++ {
-		c := h.openIdleConn(fmt.Sprintf("POST /locks/leak-%d HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nAuthorization: Bearer %s\r\n\r\n", i, h.tokenOf("team-a/leak")))
+		c := h.openIdleConn(fmt.Sprintf("POST /locks/leak-%d HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nAuthorization: Bearer %s\r\n\r\n",
+			i, h.tokenOf("team-a/leak")))
 		r, err := http.ReadResponse(bufio.NewReader(c), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if full = r.StatusCode != http.StatusOK; full {
+		full = r.StatusCode != http.StatusOK
+		if full {
 			b, _ := io.ReadAll(r.Body)
-			if r.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(b), "too many connections") || !strings.Contains(string(b), "team-a/leak has") {
+			if r.StatusCode != http.StatusServiceUnavailable || !strings.Contains(string(b), "too many connections") ||
+				!strings.Contains(string(b), "team-a/leak has") {
 				t.Errorf("on a full node: %d %s", r.StatusCode, b)
 			}
 		}
@@ -87,7 +91,8 @@ func TestCrowdedPort(t *testing.T) {
 	}
 	refused := h.sdkConfig("team-a/leak")
 	refused.DialTimeout = time.Second
-	if c, err := sdk.Dial(timeoutContext(t), refused); err == nil || !strings.Contains(err.Error(), "too many connections") || strings.Contains(err.Error(), "TLS") {
+	c, err := sdk.Dial(timeoutContext(t), refused)
+	if err == nil || !strings.Contains(err.Error(), "too many connections") || strings.Contains(err.Error(), "TLS") {
 		t.Errorf("a client without a place: %v, %v", c, err)
 	}
 	well("locks of another client")

@@ -57,10 +57,12 @@ func TestFrames(t *testing.T) {
 	defer conn.Close()
 	const calls = 20
 	for range calls {
-		must[*etcdserverpb.RangeResponse](t)(etcdserverpb.NewKVClient(conn).Range(timeoutContext(t), &etcdserverpb.RangeRequest{Key: []byte("frames")}))
+		must[*etcdserverpb.RangeResponse](t)(etcdserverpb.NewKVClient(conn).
+			Range(timeoutContext(t), &etcdserverpb.RangeRequest{Key: []byte("frames")}))
 	}
 	got := tapped.countFrames()
-	if got[http2.FrameData] != calls || got[http2.FrameHeaders] != 2*calls || got[http2.FramePing] != 0 || got[http2.FrameWindowUpdate] > 1 {
+	if got[http2.FrameData] != calls || got[http2.FrameHeaders] != 2*calls || got[http2.FramePing] != 0 ||
+		got[http2.FrameWindowUpdate] > 1 {
 		t.Errorf("%v after %d calls", got, calls)
 	}
 }

@@ -41,7 +41,8 @@ func TestGateway(t *testing.T) {
 	}
 	code, put := postJSON(t, endpoint, "/v3/kv/put", `{"key": "`+key+`", "value": "`+value+`", "lease": "`+id+`", "unknown": 1}`)
 	header, _ := put["header"].(map[string]any)
-	if revision, _ := header["revision"].(string); code != 200 || revision == "" || header["cluster_id"] == "" || header["raft_term"] == "" {
+	revision, _ := header["revision"].(string)
+	if code != 200 || revision == "" || header["cluster_id"] == "" || header["raft_term"] == "" {
 		t.Errorf("put: %d, %v", code, put)
 	}
 	_, found := postJSON(t, endpoint, "/v3/kv/range", `{"key": "`+key+`"}`)
@@ -49,7 +50,8 @@ func TestGateway(t *testing.T) {
 	if len(kvs) != 1 || found["count"] != "1" || found["more"] != nil {
 		t.Fatalf("range: %v", found)
 	}
-	if kv := kvs[0].(map[string]any); kv["key"] != key || kv["value"] != value || kv["lease"] != id || kv["create_revision"] != header["revision"] {
+	kv := kvs[0].(map[string]any)
+	if kv["key"] != key || kv["value"] != value || kv["lease"] != id || kv["create_revision"] != header["revision"] {
 		t.Errorf("record: %v", kv)
 	}
 	// 2. A transaction with names of enumerations.
@@ -65,7 +67,8 @@ func TestGateway(t *testing.T) {
 	// 3. An older path, and an error with all the fields that clients look for.
 	postJSON(t, endpoint, "/v3/kv/lease/revoke", `{"ID": "`+id+`"}`)
 	code, refused := postJSON(t, endpoint, "/v3/lease/revoke", `{"ID": "`+id+`"}`)
-	if text := "etcdserver: requested lease not found"; code != 404 || refused["error"] != text || refused["message"] != text || refused["code"] != 5.0 {
+	text := "etcdserver: requested lease not found"
+	if code != 404 || refused["error"] != text || refused["message"] != text || refused["code"] != 5.0 {
 		t.Errorf("refusal: %d, %v", code, refused)
 	}
 	if code, _ := postJSON(t, endpoint, "/v3/kv/range", `{"key": 1}`); code != 400 {
@@ -76,7 +79,8 @@ func TestGateway(t *testing.T) {
 // TestGatewayWatch: the body of the request ends at once, and the watch goes on.
 func TestGatewayWatch(t *testing.T) {
 	_, endpoint := sharedClient(t)
-	r, err := http.Post("http://"+endpoint+"/v3/watch", "application/json", strings.NewReader(`{"create_request": {"key": "`+b64("gateway/w")+`"}}`))
+	r, err := http.Post("http://"+endpoint+"/v3/watch", "application/json",
+		strings.NewReader(`{"create_request": {"key": "`+b64("gateway/w")+`"}}`))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -56,10 +56,31 @@ func TestExchanges(t *testing.T) {
 		{what: "an unknown number of an enumeration", path: "/v3/kv/range", body: `{"key":"` + key + `","sort_order":9}`},
 		{what: "base64 for URLs", path: "/v3/kv/range", body: `{"key":"_w"}`},
 		{what: "two messages", path: "/v3/kv/range", body: `{"key":"` + key + `"}{}`},
-		{what: "a form", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"}},
-		{what: "metadata", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Grpc-Metadata-Hasleader": "true"}},
-		{what: "a timeout that is over", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Grpc-Timeout": "1n"}},
-		{what: "a timeout without a unit", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, header: map[string]string{"Grpc-Timeout": "10"}, differs: "says what is allowed"},
+		{
+			what:   "a form",
+			path:   "/v3/kv/range",
+			body:   `{"key":"` + key + `"}`,
+			header: map[string]string{"Content-Type": "application/x-www-form-urlencoded"},
+		},
+		{
+			what:   "metadata",
+			path:   "/v3/kv/range",
+			body:   `{"key":"` + key + `"}`,
+			header: map[string]string{"Grpc-Metadata-Hasleader": "true"},
+		},
+		{
+			what:   "a timeout that is over",
+			path:   "/v3/kv/range",
+			body:   `{"key":"` + key + `"}`,
+			header: map[string]string{"Grpc-Timeout": "1n"},
+		},
+		{
+			what:    "a timeout without a unit",
+			path:    "/v3/kv/range",
+			body:    `{"key":"` + key + `"}`,
+			header:  map[string]string{"Grpc-Timeout": "10"},
+			differs: "says what is allowed",
+		},
 
 		{what: "no key", path: "/v3/kv/range", body: `{}`},
 		{what: "a key that is a number", path: "/v3/kv/range", body: `{"key":1}`, differs: "says what is wrong with it"},
@@ -70,8 +91,18 @@ func TestExchanges(t *testing.T) {
 		{what: "null", path: "/v3/kv/range", body: `null`, differs: "says what is wrong with it"},
 		{what: "a field twice", path: "/v3/kv/range", body: `{"key":"","key":""}`, differs: "says what is wrong with it"},
 		{what: "a large value", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<21-1000)) + `"}`},
-		{what: "a large request", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<21)) + `"}`, differs: "names the limit"},
-		{what: "a huge request", path: "/v3/kv/put", body: `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<23)) + `"}`, differs: "names the limit"},
+		{
+			what:    "a large request",
+			path:    "/v3/kv/put",
+			body:    `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<21)) + `"}`,
+			differs: "names the limit",
+		},
+		{
+			what:    "a huge request",
+			path:    "/v3/kv/put",
+			body:    `{"key":"` + key + `","value":"` + b64(strings.Repeat("x", 1<<23)) + `"}`,
+			differs: "names the limit",
+		},
 		{what: "a revision to come", path: "/v3/kv/range", body: `{"key":"` + key + `","revision":"99"}`},
 		{what: "an unknown path", path: "/v3/kv/no", body: `{}`},
 		{what: "a path with a slash behind it", path: "/v3/kv/range/", body: `{}`},
@@ -86,7 +117,12 @@ func TestExchanges(t *testing.T) {
 		{what: "the leases", path: "/v3/lease/leases"},
 		{what: "a key of the lease", path: "/v3/kv/put", body: `{"key":"` + b64("l") + `","value":"","lease":7777777}`},
 		{what: "the keys of a lease", path: "/v3/kv/lease/timetolive", body: `{"ID":"7777777","keys":true}`},
-		{what: "a lock, with a timeout", path: "/v3/lock/lock", body: `{"name":"` + key + `","lease":7777777}`, header: map[string]string{"Grpc-Timeout": "20S"}},
+		{
+			what:   "a lock, with a timeout",
+			path:   "/v3/lock/lock",
+			body:   `{"name":"` + key + `","lease":7777777}`,
+			header: map[string]string{"Grpc-Timeout": "20S"},
+		},
 		{what: "a lock that is held", path: "/v3/lock/lock", body: `{"name":"` + key + `","lease":7777777}`},
 		{what: "an election", path: "/v3/election/campaign", body: `{"name":"` + b64("e") + `","lease":7777777,"value":"` + value + `"}`},
 		{what: "its leader", path: "/v3/election/leader", body: `{"name":"` + b64("e") + `"}`},
@@ -94,17 +130,37 @@ func TestExchanges(t *testing.T) {
 		{what: "the end of a lease", path: "/v3/kv/lease/revoke", body: `{"ID":"7777777"}`},
 		{what: "the end of no lease", path: "/v3/lease/revoke", body: `{"ID":"7777777"}`},
 
-		{what: "a transaction", path: "/v3/kv/txn", body: `{"compare":[{"key":"` + key + `","target":"VALUE","result":"EQUAL","value":"` + value + `"}],
-			"success":[{"request_put":{"key":"` + key + `","value":"` + value + `","prev_kv":true}},{"request_range":{"key":"` + key + `"}}],
-			"failure":[{"request_delete_range":{"key":"` + key + `"}}]}`},
+		{
+			what: "a transaction",
+			path: "/v3/kv/txn",
+			body: `{"compare":[{"key":"` + key + `","target":"VALUE","result":"EQUAL","value":"` + value + `"}],
+			"success":[{"request_put":{"key":"` + key + `","value":"` + value + `","prev_kv":true}},{"request_range":{"key":"` +
+				key + `"}}],
+			"failure":[{"request_delete_range":{"key":"` + key + `"}}]}`,
+		},
 		{what: "a transaction with an empty operation", path: "/v3/kv/txn", body: `{"success":[{}]}`},
 		{what: "a compaction to come", path: "/v3/kv/compaction", body: `{"revision":"99"}`},
 		{what: "a deletion", path: "/v3/kv/deleterange", body: `{"key":"` + key + `","prev_kv":true}`},
 
 		{what: "a watch", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `"}}`, lines: 1},
-		{what: "a watch from an earlier revision", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `","start_revision":"2"}}`, lines: 2},
-		{what: "a watch of a revision to come", path: "/v3/watch", body: `{"create_request":{"key":"` + key + `","start_revision":"99"}}`, lines: 1},
-		{what: "a watch of nothing", path: "/v3/watch", body: `{"create_request":{"key":"` + b64("b") + `","range_end":"` + b64("a") + `"}}`, lines: 1},
+		{
+			what:  "a watch from an earlier revision",
+			path:  "/v3/watch",
+			body:  `{"create_request":{"key":"` + key + `","start_revision":"2"}}`,
+			lines: 2,
+		},
+		{
+			what:  "a watch of a revision to come",
+			path:  "/v3/watch",
+			body:  `{"create_request":{"key":"` + key + `","start_revision":"99"}}`,
+			lines: 1,
+		},
+		{
+			what:  "a watch of nothing",
+			path:  "/v3/watch",
+			body:  `{"create_request":{"key":"` + b64("b") + `","range_end":"` + b64("a") + `"}}`,
+			lines: 1,
+		},
 
 		{what: "an election without a leader", path: "/v3/election/leader", body: `{"name":"` + key + `"}`},
 		{what: "a proclamation of nobody", path: "/v3/election/proclaim", body: `{}`},
@@ -134,7 +190,8 @@ func TestExchangesWithRights(t *testing.T) {
 		for _, q := range [][2]string{
 			{"user/add", `{"name":"root","password":"secret"}`}, {"user/grant", `{"user":"root","role":"root"}`},
 			{"user/add", `{"name":"ann","password":"secret"}`}, {"role/add", `{"name":"r"}`},
-			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + key + `"}}`}, {"user/grant", `{"user":"ann","role":"r"}`}, {"enable", `{}`},
+			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + key + `"}}`},
+			{"user/grant", `{"user":"ann","role":"r"}`}, {"enable", `{}`},
 		} {
 			if code, answer := postJSON(t, endpoint, "/v3/auth/"+q[0], q[1]); code != http.StatusOK {
 				t.Fatalf("%s: %s: %v", endpoint, q, answer)
@@ -155,7 +212,13 @@ func TestExchangesWithRights(t *testing.T) {
 
 		{what: "what the user may do", path: "/v3/kv/range", body: `{"key":"` + key + `"}`, token: all},
 		{what: "what it may not", path: "/v3/kv/put", body: `{"key":"` + key + `"}`, token: all},
-		{what: "a watch of what it may not see", path: "/v3/watch", body: `{"create_request":{"key":"` + b64("x") + `"}}`, token: all, lines: 1},
+		{
+			what:  "a watch of what it may not see",
+			path:  "/v3/watch",
+			body:  `{"create_request":{"key":"` + b64("x") + `"}}`,
+			token: all,
+			lines: 1,
+		},
 		{what: "users", path: "/v3/auth/user/list", token: all},
 		{what: "itself", path: "/v3/auth/user/get", body: `{"name":"ann"}`, token: all},
 	} {
@@ -174,7 +237,8 @@ func TestHealthService(t *testing.T) {
 		for _, service := range []string{"", "etcdserverpb.KV"} {
 			one, err := c.Check(timeoutContext(t), &healthpb.HealthCheckRequest{Service: service})
 			told = append(told, fmt.Sprint(one.GetStatus(), err))
-			s := must[grpc.ServerStreamingClient[healthpb.HealthCheckResponse]](t)(c.Watch(timeoutContext(t), &healthpb.HealthCheckRequest{Service: service}))
+			s := must[grpc.ServerStreamingClient[healthpb.HealthCheckResponse]](t)(c.Watch(timeoutContext(t),
+				&healthpb.HealthCheckRequest{Service: service}))
 			one, err = s.Recv()
 			told = append(told, fmt.Sprint(one.GetStatus(), err))
 		}
@@ -285,7 +349,7 @@ func compareValues(path string, want, got any) (list []string) {
 		}
 	}
 	for name, value := range ours {
-		if _, ok := theirs[name]; !ok && (ours["error"] == nil && ours["grpc_code"] == nil || !legacyErrorFields[path+"."+name]) {
+		if _, ok := theirs[name]; !ok && ((ours["error"] == nil && ours["grpc_code"] == nil) || !legacyErrorFields[path+"."+name]) {
 			list = append(list, fmt.Sprintf("%s.%s is %v, and etcd has none", path, name, value))
 		}
 	}

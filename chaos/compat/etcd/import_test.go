@@ -62,7 +62,8 @@ func TestImport(t *testing.T) {
 
 	program := must[string](t)(binary())
 	var out, said bytes.Buffer
-	c := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--prefix", "moved/", "--follow", "--endpoints", endpoint, "-o", "json")
+	c := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--prefix", "moved/",
+		"--follow", "--endpoints", endpoint, "-o", "json")
 	c.Stdout, c.Stderr = &out, &said
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
@@ -90,14 +91,15 @@ func TestImport(t *testing.T) {
 	}
 	all := func(c *clientv3.Client) (list []string) {
 		for _, kv := range must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "", clientv3.WithPrefix())).Kvs {
-			if key := string(kv.Key); strings.HasPrefix(key, "moved/") && key != "moved/leased" || key == "other" {
+			if key := string(kv.Key); (strings.HasPrefix(key, "moved/") && key != "moved/leased") || key == "other" {
 				list = append(list, key+"="+string(kv.Value))
 			}
 		}
 		return list
 	}
 	want, got := all(from), all(to)
-	if want = want[:len(want)-1]; strings.Join(want, "\n") != strings.Join(got, "\n") { // all but "other"
+	want = want[:len(want)-1]
+	if strings.Join(want, "\n") != strings.Join(got, "\n") { // all but "other"
 		t.Errorf("%d keys, want %d", len(got), len(want))
 	}
 }
@@ -133,7 +135,8 @@ func startImport(t *testing.T, from string, args ...string) *importProcess {
 	t.Helper()
 	_, endpoint := sharedClient(t)
 	i := &importProcess{}
-	i.Cmd = exec.CommandContext(timeoutContext(t), must[string](t)(binary()), append([]string{"import", "etcd", "--from", from, "--endpoints", endpoint}, args...)...)
+	i.Cmd = exec.CommandContext(timeoutContext(t), must[string](t)(binary()),
+		append([]string{"import", "etcd", "--from", from, "--endpoints", endpoint}, args...)...)
 	i.Stdout, i.Stderr = &i.stdout, &i.stderr
 	if err := i.Start(); err != nil {
 		t.Fatal(err)
@@ -273,7 +276,8 @@ func TestImportEnds(t *testing.T) {
 		for _, q := range [][2]string{
 			{"user/add", `{"name":"root","password":"secret"}`}, {"user/grant", `{"user":"root","role":"root"}`},
 			{"user/add", `{"name":"ann","password":"secret"}`}, {"role/add", `{"name":"r"}`}, {"user/grant", `{"user":"ann","role":"r"}`},
-			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + b64("user/") + `","range_end":"` + b64("user0") + `"}}`}, {"enable", `{}`},
+			{"role/grant", `{"name":"r","perm":{"permType":"READ","key":"` + b64("user/") + `","range_end":"` + b64("user0") + `"}}`},
+			{"enable", `{}`},
 		} {
 			if code, answer := postJSON(t, address, "/v3/auth/"+q[0], q[1]); code != 200 {
 				t.Fatalf("%s: %v", q, answer)
@@ -287,7 +291,11 @@ func TestImportEnds(t *testing.T) {
 		i.awaitMessage(t, "following changes")
 		// A new password, also the same one, ends all logins of a user.
 		_, root := postJSON(t, address, "/v3/auth/authenticate", `{"name":"root","password":"secret"}`)
-		change := httpCase{path: "/v3/auth/user/changepw", body: `{"name":"ann","password":"secret"}`, token: map[string]string{address: root["token"].(string)}}
+		change := httpCase{
+			path:  "/v3/auth/user/changepw",
+			body:  `{"name":"ann","password":"secret"}`,
+			token: map[string]string{address: root["token"].(string)},
+		}
 		if code, answer := change.sendTo(t, address); code != 200 {
 			t.Fatal(answer)
 		}
@@ -324,7 +332,8 @@ func TestImportWithoutUser(t *testing.T) {
 	must[*clientv3.AuthEnableResponse](t)(from.AuthEnable(timeoutContext(t)))
 	_, endpoint := sharedClient(t)
 	program := must[string](t)(binary())
-	out, err := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--endpoints", endpoint).CombinedOutput()
+	out, err := exec.CommandContext(timeoutContext(t), program, "import", "etcd", "--from", address, "--endpoints", endpoint).
+		CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "--from-user") {
 		t.Errorf("%v: %s", err, out)
 	}

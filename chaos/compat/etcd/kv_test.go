@@ -25,14 +25,38 @@ func TestRefusals(t *testing.T) {
 		do   func() error
 		want error
 	}{
-		"no key":            {func() error { _, err := c.Put(timeoutContext(t), "", "v"); return err }, rpctypes.ErrEmptyKey},
-		"a key twice":       {func() error { _, err := c.Txn(timeoutContext(t)).Then(two...).Commit(); return err }, rpctypes.ErrDuplicateKey},
-		"129 operations":    {func() error { _, err := c.Txn(timeoutContext(t)).Then(many...).Commit(); return err }, rpctypes.ErrTooManyOps},
-		"a lease unknown":   {func() error { _, err := c.Put(timeoutContext(t), "k", "v", clientv3.WithLease(77)); return err }, rpctypes.ErrLeaseNotFound},
-		"a key unknown":     {func() error { _, err := c.Put(timeoutContext(t), "no", "", clientv3.WithIgnoreValue()); return err }, rpctypes.ErrKeyNotFound},
-		"a future revision": {func() error { _, err := c.Get(timeoutContext(t), "k", clientv3.WithRev(1<<40)); return err }, rpctypes.ErrFutureRev},
-		"a huge value":      {func() error { _, err := c.Put(timeoutContext(t), "k", strings.Repeat("v", 1_600_000)); return err }, rpctypes.ErrRequestTooLarge},
-		"a huge key":        {func() error { _, err := c.Put(timeoutContext(t), strings.Repeat("k", 5000), ""); return err }, rpctypes.ErrRequestTooLarge},
+		"no key": {func() error {
+			_, err := c.Put(timeoutContext(t), "", "v")
+			return err
+		}, rpctypes.ErrEmptyKey},
+		"a key twice": {func() error {
+			_, err := c.Txn(timeoutContext(t)).Then(two...).Commit()
+			return err
+		}, rpctypes.ErrDuplicateKey},
+		"129 operations": {func() error {
+			_, err := c.Txn(timeoutContext(t)).Then(many...).Commit()
+			return err
+		}, rpctypes.ErrTooManyOps},
+		"a lease unknown": {func() error {
+			_, err := c.Put(timeoutContext(t), "k", "v", clientv3.WithLease(77))
+			return err
+		}, rpctypes.ErrLeaseNotFound},
+		"a key unknown": {func() error {
+			_, err := c.Put(timeoutContext(t), "no", "", clientv3.WithIgnoreValue())
+			return err
+		}, rpctypes.ErrKeyNotFound},
+		"a future revision": {func() error {
+			_, err := c.Get(timeoutContext(t), "k", clientv3.WithRev(1<<40))
+			return err
+		}, rpctypes.ErrFutureRev},
+		"a huge value": {func() error {
+			_, err := c.Put(timeoutContext(t), "k", strings.Repeat("v", 1_600_000))
+			return err
+		}, rpctypes.ErrRequestTooLarge},
+		"a huge key": {func() error {
+			_, err := c.Put(timeoutContext(t), strings.Repeat("k", 5000), "")
+			return err
+		}, rpctypes.ErrRequestTooLarge},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := x.do(); !errors.Is(err, x.want) {
@@ -67,7 +91,8 @@ func TestWholeRanges(t *testing.T) {
 			}
 		})
 	}
-	if r := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "whole/", clientv3.WithPrefix(), clientv3.WithLimit(10))); len(r.Kvs) != 10 || !r.More || r.Count != n {
+	r := must[*clientv3.GetResponse](t)(c.Get(timeoutContext(t), "whole/", clientv3.WithPrefix(), clientv3.WithLimit(10)))
+	if len(r.Kvs) != 10 || !r.More || r.Count != n {
 		t.Errorf("10 of them: %d keys of %d, more: %v", len(r.Kvs), r.Count, r.More)
 	}
 }
@@ -83,7 +108,8 @@ func TestHeaders(t *testing.T) {
 	}
 	r := must[*clientv3.TxnResponse](t)(c.Txn(timeoutContext(t)).If(clientv3.Compare(clientv3.CreateRevision("headers/b"), "=", 0)).Then(
 		clientv3.OpPut("headers/b", "v"), clientv3.OpGet("headers/b")).Commit())
-	if got := r.Responses[1].GetResponseRange(); got.Header.GetRevision() != r.Header.Revision || got.Kvs[0].CreateRevision != r.Header.Revision {
+	got := r.Responses[1].GetResponseRange()
+	if got.Header.GetRevision() != r.Header.Revision || got.Kvs[0].CreateRevision != r.Header.Revision {
 		t.Errorf("a range within a transaction: %v of %v", got, r.Header)
 	}
 }
@@ -108,7 +134,8 @@ func getJSON(t *testing.T, url string, v any) int {
 func TestVersionAndHealth(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	var version struct{ Etcdserver, Etcdcluster string }
-	if code := getJSON(t, "http://"+endpoint+"/version", &version); code != 200 || version.Etcdserver != "3.6.0" || version.Etcdcluster != "3.6.0" {
+	code := getJSON(t, "http://"+endpoint+"/version", &version)
+	if code != 200 || version.Etcdserver != "3.6.0" || version.Etcdcluster != "3.6.0" {
 		t.Errorf("version: %d, %+v", code, version)
 	}
 	var health struct{ Health string }
@@ -117,7 +144,8 @@ func TestVersionAndHealth(t *testing.T) {
 	}
 	for _, probe := range []string{"/livez", "/readyz"} {
 		r := must[*http.Response](t)(http.Get("http://" + endpoint + probe))
-		if _ = r.Body.Close(); r.StatusCode != http.StatusOK {
+		_ = r.Body.Close()
+		if r.StatusCode != http.StatusOK {
 			t.Errorf("%s: %d", probe, r.StatusCode)
 		}
 	}

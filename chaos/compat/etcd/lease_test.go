@@ -15,7 +15,8 @@ import (
 
 func grantLease(t *testing.T, c *clientv3.Client, id, ttl int64) (*etcdserverpb.LeaseGrantResponse, error) {
 	t.Helper()
-	return etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseGrant(timeoutContext(t), &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl})
+	return etcdserverpb.NewLeaseClient(c.ActiveConnection()).
+		LeaseGrant(timeoutContext(t), &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl})
 }
 
 // TestChosenLeases: an id can be chosen, also after another one was ended.
@@ -129,7 +130,8 @@ func TestLeaseLeases(t *testing.T) {
 func TestKeepAliveAgain(t *testing.T) {
 	c, _ := sharedClient(t)
 	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 60))
-	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(timeoutContext(t)))
+	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).
+		LeaseKeepAlive(timeoutContext(t)))
 	told := func() int64 {
 		t.Helper()
 		if err := s.Send(&etcdserverpb.LeaseKeepAliveRequest{ID: int64(l.ID)}); err != nil {
@@ -153,7 +155,8 @@ func TestKeepAliveAgain(t *testing.T) {
 func TestKeepAlivesKeepTheirOrder(t *testing.T) {
 	c, _ := sharedClient(t)
 	grant := func() int64 { return int64(must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 600)).ID) }
-	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).LeaseKeepAlive(timeoutContext(t)))
+	s := must[etcdserverpb.Lease_LeaseKeepAliveClient](t)(etcdserverpb.NewLeaseClient(c.ActiveConnection()).
+		LeaseKeepAlive(timeoutContext(t)))
 	repeated := grant()
 	for range 20 {
 		for _, ids := range [][]int64{{repeated}, {grant(), repeated, repeated}} {

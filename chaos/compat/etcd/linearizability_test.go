@@ -85,12 +85,23 @@ func resultOf(x *etcdserverpb.ResponseOp) (out check.KeyResult) {
 }
 
 func recordOf(kv *mvccpb.KeyValue) check.Record {
-	return check.Record{Key: string(kv.Key), Value: string(kv.Value), Create: uint64(kv.CreateRevision), Mod: uint64(kv.ModRevision), Version: uint64(kv.Version)}
+	return check.Record{
+		Key:     string(kv.Key),
+		Value:   string(kv.Value),
+		Create:  uint64(kv.CreateRevision),
+		Mod:     uint64(kv.ModRevision),
+		Version: uint64(kv.Version),
+	}
 }
 
 func changesOf(events []*clientv3.Event) (out []check.Change) {
 	for _, e := range events {
-		c := check.Change{Revision: uint64(e.Kv.ModRevision), Space: check.SpaceKeys, Deleted: e.Type == clientv3.EventTypeDelete, Record: recordOf(e.Kv)}
+		c := check.Change{
+			Revision: uint64(e.Kv.ModRevision),
+			Space:    check.SpaceKeys,
+			Deleted:  e.Type == clientv3.EventTypeDelete,
+			Record:   recordOf(e.Kv),
+		}
 		if e.PrevKv != nil {
 			was := recordOf(e.PrevKv)
 			c.Prev = &was
@@ -122,7 +133,11 @@ func (r *recorder) runClient(ctx context.Context, t *testing.T, number int, endp
 		case 3:
 			txn.Then = []check.KeyOp{get}
 		default: // This compare-and-swap fails if another client has written the key.
-			txn = check.Txn{If: []check.Compare{{Target: check.ModOf, Is: "=", Key: key, Number: seen[key]}}, Then: []check.KeyOp{put}, Else: []check.KeyOp{get}}
+			txn = check.Txn{
+				If:   []check.Compare{{Target: check.ModOf, Is: "=", Key: key, Number: seen[key]}},
+				Then: []check.KeyOp{put},
+				Else: []check.KeyOp{get},
+			}
 		}
 		one, cancel := context.WithTimeout(ctx, 3*time.Second)
 		result := r.recordTxn(one, who, c, txn)
@@ -204,7 +219,7 @@ func TestHistory(t *testing.T) {
 	defer cancel()
 	var all sync.WaitGroup
 	all.Go(func() {
-		for time.Since(r.begin) < 15*time.Second || !r.hasEnoughOperations() && ctx.Err() == nil { // a busy machine takes longer
+		for time.Since(r.begin) < 15*time.Second || (!r.hasEnoughOperations() && ctx.Err() == nil) { // a busy machine takes longer
 			time.Sleep(50 * time.Millisecond)
 		}
 		cancel()

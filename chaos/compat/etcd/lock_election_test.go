@@ -88,7 +88,8 @@ func TestLockGivenUp(t *testing.T) {
 			t.Fatal("two hold the lock")
 		}
 	}
-	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "locks", "keys", "given", "--endpoints", endpoint).Output()
+	out, err := exec.CommandContext(timeoutContext(t), must[string](t)(binary()), "locks", "keys", "given",
+		"--endpoints", endpoint).Output()
 	if err != nil || !strings.Contains(string(out), "given-up") {
 		t.Errorf("conch locks keys: %v, %s", err, out)
 	}
@@ -100,7 +101,9 @@ func TestElection(t *testing.T) {
 	c, _ := sharedClient(t)
 	service := v3electionpb.NewElectionClient(c.ActiveConnection())
 	name := []byte("election")
-	if _, err := service.Leader(timeoutContext(t), &v3electionpb.LeaderRequest{Name: name}); !strings.Contains(fmt.Sprint(err), "no leader") {
+	if _, err := service.Leader(
+		timeoutContext(t), &v3electionpb.LeaderRequest{Name: name},
+	); !strings.Contains(fmt.Sprint(err), "no leader") {
 		t.Errorf("before the first campaign: got the error %v", err)
 	}
 	observed := must[v3electionpb.Election_ObserveClient](t)(service.Observe(timeoutContext(t), &v3electionpb.LeaderRequest{Name: name}))
@@ -114,7 +117,9 @@ func TestElection(t *testing.T) {
 		}
 	}
 	sees("first")
-	must[*v3electionpb.ProclaimResponse](t)(service.Proclaim(timeoutContext(t), &v3electionpb.ProclaimRequest{Leader: led.Leader, Value: []byte("changed")}))
+	must[*v3electionpb.ProclaimResponse](t)(service.Proclaim(timeoutContext(t), &v3electionpb.ProclaimRequest{
+		Leader: led.Leader, Value: []byte("changed"),
+	}))
 	sees("changed")
 	// The next one uses the library.
 	e := concurrency.NewElection(newEtcdSession(t, c), string(name))

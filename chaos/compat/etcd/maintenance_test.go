@@ -33,7 +33,8 @@ func TestOperators(t *testing.T) {
 		one := dialEtcd(t, m.ClientURLs[0])
 		must[*clientv3.GetResponse](t)(one.Get(timeoutContext(t), "operators/")) // it has caught up
 		st := must[*clientv3.StatusResponse](t)(one.Status(timeoutContext(t), m.ClientURLs[0]))
-		if st.Header.MemberId != m.ID || st.Version != "3.6.0" || st.Leader == 0 || leader != 0 && st.Leader != leader || st.DbSize < 3_000_000 || st.RaftIndex == 0 {
+		if st.Header.MemberId != m.ID || st.Version != "3.6.0" || st.Leader == 0 || (leader != 0 && st.Leader != leader) ||
+			st.DbSize < 3_000_000 || st.RaftIndex == 0 {
 			t.Errorf("status of %s: %v", m.Name, st)
 		}
 		leader = st.Leader
@@ -65,7 +66,8 @@ func TestOperators(t *testing.T) {
 	if _, err := c.MemberAdd(timeoutContext(t), []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch members add") {
 		t.Errorf("add a member: %v", err)
 	}
-	if _, err := c.MemberUpdate(timeoutContext(t), leader, []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch serve --advertise-peer") {
+	_, err := c.MemberUpdate(timeoutContext(t), leader, []string{"http://127.0.0.1:1"})
+	if !strings.Contains(fmt.Sprint(err), "conch serve --advertise-peer") {
 		t.Errorf("update a member: %v", err)
 	}
 	if _, err := c.MemberPromote(timeoutContext(t), leader); !errors.Is(err, rpctypes.ErrMemberNotLearner) {
@@ -99,7 +101,8 @@ func TestAlarm(t *testing.T) {
 		return alarmed()
 	})
 	last := must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "full/", clientv3.WithPrefix())).Header.Revision
-	if _, err := c.Compact(timeoutContext(t), last); err != nil && !errors.Is(err, rpctypes.ErrCompacted) { // the cell compacts by itself, too
+	// The cell compacts by itself, too.
+	if _, err := c.Compact(timeoutContext(t), last); err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
 		t.Fatal(err)
 	}
 	must[*clientv3.AlarmResponse](t)(c.AlarmDisarm(timeoutContext(t), &clientv3.AlarmMember{}))

@@ -24,7 +24,9 @@ var revocations = map[string]func(h *multiAPINode, identity string) sdk.RightsCh
 	"its grant is taken back": func(_ *multiAPINode, identity string) sdk.RightsChange {
 		return sdk.Take(sdk.RoleGrant{Identity: identity, Role: "works"})
 	},
-	"its role loses what it allows": func(*multiAPINode, string) sdk.RightsChange { return sdk.SetRole("works", "read keys under nothing") },
+	"its role loses what it allows": func(*multiAPINode, string) sdk.RightsChange {
+		return sdk.SetRole("works", "read keys under nothing")
+	},
 }
 
 // TestWithdrawn: whatever is taken from an identity, each way in on which it waits or watches ends at once.
@@ -32,7 +34,8 @@ func TestWithdrawn(t *testing.T) {
 	for name, withdraw := range revocations {
 		t.Run(name, func(t *testing.T) {
 			h := newMultiAPINode(t, sdk.RightsOn)
-			h.changeRights(h.root, sdk.SetRole("works", "acquire locks everything", "acquire elections everything", "read,write keys everything", "observe cluster"))
+			h.changeRights(h.root, sdk.SetRole("works", "acquire locks everything", "acquire elections everything",
+				"read,write keys everything", "observe cluster"))
 			h.addIdentity("team/job", "works")
 			must[*sdk.Lock](t)(must[*sdk.Session](t)(h.root.NewSession(timeoutContext(t))).Lock(timeoutContext(t), "taken"))
 			var all []*activity

@@ -21,7 +21,8 @@ func TestWatchOnStaleNode(t *testing.T) {
 	strict := c.Watch(clientv3.WithRequireLeader(t.Context()), "k", clientv3.WithCreatedNotify())
 	nextResponse(t, strict)
 	raw := must[pb.Watch_WatchClient](t)(pb.NewWatchClient(c.ActiveConnection()).Watch(timeoutContext(t)))
-	if err := raw.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}}); err != nil {
+	err := raw.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	must[*pb.WatchResponse](t)(raw.Recv())

@@ -29,16 +29,32 @@ func TestUsers(t *testing.T) {
 	if _, err := c.UserAdd(proxied, "root", "of a stranger"); err == nil || !strings.Contains(err.Error(), "forwarded by a proxy") {
 		t.Errorf("a client behind a proxy makes the first administrator: %v", err)
 	}
-	refused(rpctypes.ErrRootUserNotExist, func(ctx context.Context) error { _, err := c.AuthEnable(ctx); return err })
+	refused(rpctypes.ErrRootUserNotExist, func(ctx context.Context) error {
+		_, err := c.AuthEnable(ctx)
+		return err
+	})
 	must[*clientv3.AuthUserAddResponse](t)(c.UserAdd(timeoutContext(t), "root", "toor"))
-	refused(rpctypes.ErrRootRoleNotExist, func(ctx context.Context) error { _, err := c.AuthEnable(ctx); return err })
-	refused(rpctypes.ErrUserAlreadyExist, func(ctx context.Context) error { _, err := c.UserAdd(ctx, "root", "x"); return err })
-	refused(rpctypes.ErrUserNotFound, func(ctx context.Context) error { _, err := c.UserGrantRole(ctx, "ann", "root"); return err })
+	refused(rpctypes.ErrRootRoleNotExist, func(ctx context.Context) error {
+		_, err := c.AuthEnable(ctx)
+		return err
+	})
+	refused(rpctypes.ErrUserAlreadyExist, func(ctx context.Context) error {
+		_, err := c.UserAdd(ctx, "root", "x")
+		return err
+	})
+	refused(rpctypes.ErrUserNotFound, func(ctx context.Context) error {
+		_, err := c.UserGrantRole(ctx, "ann", "root")
+		return err
+	})
 	must[*clientv3.AuthUserGrantRoleResponse](t)(c.UserGrantRole(timeoutContext(t), "root", "root"))
 	must[*clientv3.AuthUserAddResponse](t)(c.UserAdd(timeoutContext(t), "ann", "pass"))
 	must[*clientv3.AuthRoleAddResponse](t)(c.RoleAdd(timeoutContext(t), "jobs"))
-	refused(rpctypes.ErrRoleAlreadyExist, func(ctx context.Context) error { _, err := c.RoleAdd(ctx, "jobs"); return err })
-	must[*clientv3.AuthRoleGrantPermissionResponse](t)(c.RoleGrantPermission(timeoutContext(t), "jobs", "job/", "job0", clientv3.PermissionType(clientv3.PermReadWrite)))
+	refused(rpctypes.ErrRoleAlreadyExist, func(ctx context.Context) error {
+		_, err := c.RoleAdd(ctx, "jobs")
+		return err
+	})
+	must[*clientv3.AuthRoleGrantPermissionResponse](t)(c.RoleGrantPermission(timeoutContext(t), "jobs",
+		"job/", "job0", clientv3.PermissionType(clientv3.PermReadWrite)))
 	must[*clientv3.AuthUserGrantRoleResponse](t)(c.UserGrantRole(timeoutContext(t), "ann", "jobs"))
 
 	revision := func(c *clientv3.Client) uint64 {
@@ -61,39 +77,72 @@ func TestUsers(t *testing.T) {
 	}
 	early := login("ann", "not yet") // a wrong password does not matter while rights are off
 	must[*clientv3.AuthEnableResponse](t)(login("root", "toor").AuthEnable(timeoutContext(t)))
-	refused(rpctypes.ErrAuthFailed, func(ctx context.Context) error { _, err := early.Put(ctx, "job/1", "v"); return err })
+	refused(rpctypes.ErrAuthFailed, func(ctx context.Context) error {
+		_, err := early.Put(ctx, "job/1", "v")
+		return err
+	})
 
 	ann, admin := login("ann", "pass"), login("root", "toor")
 	lease := must[*clientv3.LeaseGrantResponse](t)(ann.Grant(timeoutContext(t), 60)).ID
-	refused(rpctypes.ErrUserEmpty, func(ctx context.Context) error { _, err := c.Revoke(ctx, lease); return err })
-	refused(rpctypes.ErrUserEmpty, func(ctx context.Context) error { _, err := c.TimeToLive(ctx, lease); return err })
-	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.Defragment(ctx, endpoint); return err })
+	refused(rpctypes.ErrUserEmpty, func(ctx context.Context) error {
+		_, err := c.Revoke(ctx, lease)
+		return err
+	})
+	refused(rpctypes.ErrUserEmpty, func(ctx context.Context) error {
+		_, err := c.TimeToLive(ctx, lease)
+		return err
+	})
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
+		_, err := ann.Defragment(ctx, endpoint)
+		return err
+	})
 	member := must[*clientv3.MemberListResponse](t)(ann.MemberList(timeoutContext(t))).Members[0].ID
-	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.MemberRemove(ctx, member); return err })
-	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.MoveLeader(ctx, member); return err })
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
+		_, err := ann.MemberRemove(ctx, member)
+		return err
+	})
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
+		_, err := ann.MoveLeader(ctx, member)
+		return err
+	})
 	must[*clientv3.DefragmentResponse](t)(admin.Defragment(timeoutContext(t), endpoint))
-	if r := <-ann.Watch(timeoutContext(t), "job/", clientv3.WithFromKey()); r.Err() == nil || r.Err().Error() != rpctypes.ErrGRPCPermissionDenied.Error() {
+	r := <-ann.Watch(timeoutContext(t), "job/", clientv3.WithFromKey())
+	if r.Err() == nil || r.Err().Error() != rpctypes.ErrGRPCPermissionDenied.Error() {
 		t.Errorf("a watch of others' keys: %v", r.Err()) // older clients compare all of it
 	}
 	must[*clientv3.PutResponse](t)(ann.Put(timeoutContext(t), "job/1", "v"))
-	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.Put(ctx, "other", "v"); return err })
-	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := ann.UserGet(ctx, "root"); return err })
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
+		_, err := ann.Put(ctx, "other", "v")
+		return err
+	})
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
+		_, err := ann.UserGet(ctx, "root")
+		return err
+	})
 	if r := must[*clientv3.AuthUserGetResponse](t)(ann.UserGet(timeoutContext(t), "ann")); fmt.Sprint(r.Roles) != "[jobs]" {
 		t.Errorf("the roles of ann: %q", r.Roles)
 	}
-	if r := must[*clientv3.AuthRoleGetResponse](t)(ann.RoleGet(timeoutContext(t), "jobs")); len(r.Perm) != 1 || string(r.Perm[0].Key) != "job/" || string(r.Perm[0].RangeEnd) != "job0" {
+	if r := must[*clientv3.AuthRoleGetResponse](t)(ann.RoleGet(timeoutContext(t), "jobs")); len(r.Perm) != 1 ||
+		string(r.Perm[0].Key) != "job/" || string(r.Perm[0].RangeEnd) != "job0" {
 		t.Errorf("the permissions of jobs: %v", r.Perm)
 	}
 	if r := must[*clientv3.AuthUserListResponse](t)(admin.UserList(timeoutContext(t))); fmt.Sprint(r.Users) != "[ann root]" {
 		t.Errorf("users: %q", r.Users)
 	}
-	refused(rpctypes.ErrInvalidAuthMgmt, func(ctx context.Context) error { _, err := admin.UserDelete(ctx, "root"); return err })
+	refused(rpctypes.ErrInvalidAuthMgmt, func(ctx context.Context) error {
+		_, err := admin.UserDelete(ctx, "root")
+		return err
+	})
 
 	// The client logs in again by itself, and the gateway takes the bare token.
 	must[*clientv3.AuthUserChangePasswordResponse](t)(admin.UserChangePassword(timeoutContext(t), "ann", "word"))
-	refused(rpctypes.ErrAuthFailed, func(ctx context.Context) error { _, err := ann.Put(ctx, "job/1", "v"); return err })
+	refused(rpctypes.ErrAuthFailed, func(ctx context.Context) error {
+		_, err := ann.Put(ctx, "job/1", "v")
+		return err
+	})
 	token := must[*clientv3.AuthenticateResponse](t)(dialEtcd(t, endpoint).Authenticate(timeoutContext(t), "ann", "word")).Token
-	q := must[*http.Request](t)(http.NewRequestWithContext(timeoutContext(t), http.MethodPost, "http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"am9iLzE="}`)))
+	q := must[*http.Request](t)(http.NewRequestWithContext(timeoutContext(t), http.MethodPost,
+		"http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"am9iLzE="}`)))
 	q.Header.Set("Authorization", token)
 	answer := must[*http.Response](t)(http.DefaultClient.Do(q))
 	defer answer.Body.Close()
@@ -102,7 +151,10 @@ func TestUsers(t *testing.T) {
 	}
 
 	must[*clientv3.AuthRoleRevokePermissionResponse](t)(admin.RoleRevokePermission(timeoutContext(t), "jobs", "job/", "job0"))
-	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error { _, err := login("ann", "word").Put(ctx, "job/1", "v"); return err })
+	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
+		_, err := login("ann", "word").Put(ctx, "job/1", "v")
+		return err
+	})
 	must[*clientv3.AuthRoleDeleteResponse](t)(admin.RoleDelete(timeoutContext(t), "jobs"))
 	must[*clientv3.AuthUserDeleteResponse](t)(admin.UserDelete(timeoutContext(t), "ann"))
 	must[*clientv3.AuthDisableResponse](t)(admin.AuthDisable(timeoutContext(t)))

@@ -47,7 +47,8 @@ func TestWatchFromThePast(t *testing.T) {
 	w := c.Watch(timeoutContext(t), "past/", clientv3.WithPrefix(), clientv3.WithRev(first), clientv3.WithPrevKV())
 	list := nextEvents(t, w, 3)
 	if !list[0].IsCreate() || list[0].Kv.ModRevision != first || !list[1].IsModify() || string(list[1].PrevKv.Value) != "1" ||
-		list[2].Type != clientv3.EventTypeDelete || string(list[2].PrevKv.Value) != "2" || len(list[2].Kv.Value) != 0 || list[2].Kv.CreateRevision != 0 {
+		list[2].Type != clientv3.EventTypeDelete || string(list[2].PrevKv.Value) != "2" || len(list[2].Kv.Value) != 0 ||
+		list[2].Kv.CreateRevision != 0 {
 		t.Errorf("events: %v", list)
 	}
 	only := c.Watch(timeoutContext(t), "past/a", clientv3.WithRev(first), clientv3.WithFilterPut())
@@ -77,11 +78,13 @@ func TestWatchCompacted(t *testing.T) {
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "1")).Header.Revision
 	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "compacted", "2")).Header.Revision
 	must[*clientv3.CompactResponse](t)(c.Compact(timeoutContext(t), last))
-	if r := nextResponse(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(first))); !r.Canceled || r.CompactRevision != last || r.Err() != rpctypes.ErrCompacted {
+	r := nextResponse(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(first)))
+	if !r.Canceled || r.CompactRevision != last || r.Err() != rpctypes.ErrCompacted {
 		t.Errorf("watch from %d: %+v, %v; compacted is %d", first, r, r.Err(), last)
 	}
 	// From the compacted revision on there are events, but what was before it is gone.
-	if e := nextEvents(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(last), clientv3.WithPrevKV()), 1)[0]; e.Kv.ModRevision != last || e.PrevKv != nil {
+	e := nextEvents(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(last), clientv3.WithPrevKV()), 1)[0]
+	if e.Kv.ModRevision != last || e.PrevKv != nil {
 		t.Errorf("watch from %d: %v", last, e)
 	}
 	if _, err := c.Get(timeoutContext(t), "compacted", clientv3.WithRev(first)); err != rpctypes.ErrCompacted {
@@ -96,7 +99,8 @@ func TestWatchLargeRevision(t *testing.T) {
 	for name, options := range map[string][]clientv3.OpOption{"whole": nil, "in parts": {clientv3.WithFragment()}} {
 		t.Run(name, func(t *testing.T) {
 			putKeys(t, c, "large/", 100, 30_000)
-			w := c.Watch(timeoutContext(t), "large/", append(options, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())...)
+			w := c.Watch(timeoutContext(t), "large/",
+				append(options, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())...)
 			nextResponse(t, w)
 			must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "large/", clientv3.WithPrefix()))
 			if r := nextResponse(t, w); len(r.Events) != 100 {
@@ -160,7 +164,9 @@ func TestWatchProgress(t *testing.T) {
 	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "progress/1", "v")).Header.Revision
 	s := openWatchStream(t, c)
 	createWatch(t, s, &etcdserverpb.WatchCreateRequest{Key: []byte("progress/"), RangeEnd: []byte("progress0"), StartRevision: first})
-	err := s.Send(&etcdserverpb.WatchRequest{RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{ProgressRequest: &etcdserverpb.WatchProgressRequest{}}})
+	err := s.Send(&etcdserverpb.WatchRequest{
+		RequestUnion: &etcdserverpb.WatchRequest_ProgressRequest{ProgressRequest: &etcdserverpb.WatchProgressRequest{}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

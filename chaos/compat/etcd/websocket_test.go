@@ -54,7 +54,8 @@ func TestWebSockets(t *testing.T) {
 	}{
 		{"a watch", "/v3/watch", nil, []string{`{"create_request":{"key":"` + key + `"}}`}, 1},
 		{"two watches, and the end of one", "/v3/watch", nil, []string{
-			`{"create_request":{"key":"` + key + `"}}`, `{"create_request":{"key":"` + b64("l") + `"}}`, `{"cancel_request":{"watch_id":1}}`,
+			`{"create_request":{"key":"` + key + `"}}`, `{"create_request":{"key":"` + b64("l") + `"}}`,
+			`{"cancel_request":{"watch_id":1}}`,
 		}, 3},
 		{"keep-alives", "/v3/lease/keepalive", nil, []string{`{"ID":"5"}`, `{"ID":"6"}`}, 2},
 		{"a token", "/v3/watch", []string{"Bearer", "x"}, []string{`{"create_request":{"key":"` + key + `"}}`}, 1},
@@ -82,7 +83,8 @@ func TestOtherSites(t *testing.T) {
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1, "--allow-origin", "*").Endpoints()[0]
 	ask := func(endpoint, method string) (status int, headers []string) {
 		t.Helper()
-		q := must[*http.Request](t)(http.NewRequestWithContext(timeoutContext(t), method, "http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"aw=="}`)))
+		q := must[*http.Request](t)(http.NewRequestWithContext(timeoutContext(t), method,
+			"http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"aw=="}`)))
 		q.Header.Set("Origin", "https://app.example")
 		r := must[*http.Response](t)(http.DefaultClient.Do(q))
 		_ = r.Body.Close()

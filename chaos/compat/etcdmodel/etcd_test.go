@@ -121,7 +121,9 @@ func etcdOp(o op) clientv3.Op {
 	add(o.maxMod != 0, clientv3.WithMaxModRev(int64(o.maxMod)))
 	add(o.minCreate != 0, clientv3.WithMinCreateRev(int64(o.minCreate)))
 	add(o.maxCreate != 0, clientv3.WithMaxCreateRev(int64(o.maxCreate)))
-	target := []clientv3.SortTarget{clientv3.SortByKey, clientv3.SortByVersion, clientv3.SortByCreateRevision, clientv3.SortByModRevision, clientv3.SortByValue}[o.order]
+	target := []clientv3.SortTarget{
+		clientv3.SortByKey, clientv3.SortByVersion, clientv3.SortByCreateRevision, clientv3.SortByModRevision, clientv3.SortByValue,
+	}[o.order]
 	direction := clientv3.SortAscend
 	if o.descending {
 		direction = clientv3.SortDescend

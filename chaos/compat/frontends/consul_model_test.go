@@ -106,7 +106,12 @@ func (s *consulSide) runTxn(ops []consulOp) string {
 	var list consul.TxnOps
 	for _, op := range ops {
 		list = append(list, &consul.TxnOp{KV: &consul.KVTxnOp{
-			Verb: op.verb, Key: s.root + op.key, Value: []byte(op.value), Flags: op.flags, Index: s.indexOf(op), Session: s.sessions[op.session],
+			Verb:    op.verb,
+			Key:     s.root + op.key,
+			Value:   []byte(op.value),
+			Flags:   op.flags,
+			Index:   s.indexOf(op),
+			Session: s.sessions[op.session],
 		}})
 	}
 	ok, r, _, err := s.client.Txn().Txn(list, nil)
@@ -215,10 +220,12 @@ func (r *consulRun) drawOp(verbs []consul.KVOp) consulOp {
 
 var (
 	consulKVVerbs = []consul.KVOp{
-		consul.KVSet, consul.KVSet, consul.KVCAS, consul.KVCAS, consul.KVLock, consul.KVLock, consul.KVLock, consul.KVUnlock, consul.KVUnlock,
+		consul.KVSet, consul.KVSet, consul.KVCAS, consul.KVCAS, consul.KVLock, consul.KVLock, consul.KVLock,
+		consul.KVUnlock, consul.KVUnlock,
 		consul.KVDelete, consul.KVDeleteCAS, consul.KVDeleteTree, consul.KVGet, consul.KVGetTree,
 	}
-	consulTxnVerbs = append([]consul.KVOp{consul.KVCheckIndex, consul.KVCheckSession, consul.KVCheckNotExists, consul.KVSet}, consulKVVerbs...)
+	consulTxnVerbs = append([]consul.KVOp{consul.KVCheckIndex, consul.KVCheckSession, consul.KVCheckNotExists, consul.KVSet},
+		consulKVVerbs...)
 )
 
 // drawTxn returns a random transaction that avoids the documented difference: no lock passes to another session within the
@@ -248,7 +255,9 @@ func (r *consulRun) randomStep() {
 	switch i, kind := r.random.IntN(3), r.random.IntN(20); {
 	case kind == 0:
 		key := r.drawOp(consulKVVerbs[:1]).key
-		r.compareStep(fmt.Sprint("destroy session ", i), key, true, func(s *consulSide) string { return s.sendAndDescribe("PUT", "session/destroy/"+s.sessions[i], "") })
+		r.compareStep(fmt.Sprint("destroy session ", i), key, true, func(s *consulSide) string {
+			return s.sendAndDescribe("PUT", "session/destroy/"+s.sessions[i], "")
+		})
 		op := consulOp{verb: consul.KVLock, key: key, session: i}
 		r.compareStep(fmt.Sprintf("kv %+v", op), key, true, func(s *consulSide) string { return s.runKV(op) })
 		r.compareStep(fmt.Sprint("create session ", i), key, false, func(s *consulSide) string { return s.openSession(i, "0s") })
@@ -288,7 +297,14 @@ func TestConsulDifferential(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			ran++
 			side := func(address string) *consulSide {
-				s := &consulSide{t: t, address: address, isConsul: address == original, client: consulClient(t, address, ""), root: fmt.Sprintf("seed%d/", seed), previous: map[string]uint64{}}
+				s := &consulSide{
+					t:        t,
+					address:  address,
+					isConsul: address == original,
+					client:   consulClient(t, address, ""),
+					root:     fmt.Sprintf("seed%d/", seed),
+					previous: map[string]uint64{},
+				}
 				for i := range s.sessions {
 					s.openSession(i, "0s")
 				}
@@ -296,7 +312,13 @@ func TestConsulDifferential(t *testing.T) {
 				s.describeState("", false)
 				return s
 			}
-			r := &consulRun{t: t, random: rand.New(rand.NewPCG(uint64(seed), 0)), consul: side(original), conch: side(conch), outcomes: outcomes}
+			r := &consulRun{
+				t:        t,
+				random:   rand.New(rand.NewPCG(uint64(seed), 0)),
+				consul:   side(original),
+				conch:    side(conch),
+				outcomes: outcomes,
+			}
 			for range 200 {
 				r.randomStep()
 			}

@@ -24,7 +24,8 @@ func TestTofuWithConsulBackend(t *testing.T) {
 
 	wait := first.startApply("-var", "text=first", "-var", "gate=open")
 	first.awaitBegun()
-	if out, err := second.tofuCommand("apply", "-auto-approve").CombinedOutput(); err == nil || !strings.Contains(string(out), "Error acquiring the state lock") {
+	if out, err := second.tofuCommand("apply", "-auto-approve").CombinedOutput(); err == nil ||
+		!strings.Contains(string(out), "Error acquiring the state lock") {
 		t.Errorf("a second apply while the first one runs: %v: %s", err, out)
 	}
 	first.writeFile("open", "")

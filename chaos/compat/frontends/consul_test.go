@@ -37,13 +37,25 @@ func consulLocker(t *testing.T, c *consul.Client, limit int) locker {
 		}
 		var take func(<-chan struct{}) (<-chan struct{}, error)
 		if limit == 1 {
-			l, err := c.LockOpts(&consul.LockOptions{Key: "jobs/lock", SessionTTL: "10s", LockDelay: time.Second, LockTryOnce: true, LockWaitTime: wait})
+			l, err := c.LockOpts(&consul.LockOptions{
+				Key:          "jobs/lock",
+				SessionTTL:   "10s",
+				LockDelay:    time.Second,
+				LockTryOnce:  true,
+				LockWaitTime: wait,
+			})
 			if err != nil {
 				return stepResult(err, false)
 			}
 			take, give = l.Lock, l.Unlock
 		} else {
-			s, err := c.SemaphoreOpts(&consul.SemaphoreOptions{Prefix: "jobs/some", Limit: limit, SessionTTL: "10s", SemaphoreTryOnce: true, SemaphoreWaitTime: wait})
+			s, err := c.SemaphoreOpts(&consul.SemaphoreOptions{
+				Prefix:            "jobs/some",
+				Limit:             limit,
+				SessionTTL:        "10s",
+				SemaphoreTryOnce:  true,
+				SemaphoreWaitTime: wait,
+			})
 			if err != nil {
 				return stepResult(err, false)
 			}
@@ -70,7 +82,8 @@ func TestConsulGoClient(t *testing.T) {
 				contest.addClient(ctx, all[i], consulLocker(t, consulClient(t, c.Endpoints()[i%3], ""), limit))
 			}
 			contest.awaitTurns(t, all)
-			if contest.mu.Lock(); len(contest.failures) > 0 {
+			contest.mu.Lock()
+			if len(contest.failures) > 0 {
 				t.Errorf("without a fault: %v", contest.failures)
 			}
 			contest.mu.Unlock()
@@ -121,7 +134,9 @@ func TestConsulLock(t *testing.T) {
 		var all sync.WaitGroup
 		for range 3 {
 			all.Go(func() {
-				runConsulScript(t, c.Endpoints()[0], token, dir, fmt.Sprintf(`consul lock -n %d jobs/%[1]d 'echo in >>log; until test $(grep -c in log) -ge %[1]d; do sleep 0.05; done; sleep 0.2; echo out >>log'`, limit))
+				runConsulScript(t, c.Endpoints()[0], token, dir,
+					fmt.Sprintf(`consul lock -n %d jobs/%[1]d 'echo in >>log; until test $(grep -c in log) -ge %[1]d; do sleep 0.05; done; sleep 0.2; echo out >>log'`,
+						limit))
 			})
 		}
 		all.Wait()
@@ -158,8 +173,10 @@ func startConsul(t *testing.T) string {
 	requireProgram(t, "consul")
 	ports, err := cluster.FreePorts(3)
 	must(t, err)
-	agent := isolatedCommand(t, nil, "consul", "agent", "-dev", "-node", "one", "-bind", "127.0.0.1", "-client", "127.0.0.1", "-hcl", fmt.Sprintf(
-		"disable_update_check = true\nports { http = %d, server = %d, serf_lan = %d, serf_wan = -1, dns = -1, grpc = -1 }", ports[0], ports[1], ports[2]))
+	agent := isolatedCommand(t, nil, "consul", "agent", "-dev", "-node", "one", "-bind", "127.0.0.1",
+		"-client", "127.0.0.1", "-hcl", fmt.Sprintf(
+			"disable_update_check = true\nports { http = %d, server = %d, serf_lan = %d, serf_wan = -1, dns = -1, grpc = -1 }",
+			ports[0], ports[1], ports[2]))
 	must(t, agent.Start())
 	t.Cleanup(func() { _ = agent.Wait() })
 	address := net.JoinHostPort("127.0.0.1", strconv.Itoa(ports[0]))

@@ -75,7 +75,8 @@ func (c *lockContest) addClient(ctx context.Context, who string, do locker) {
 				f(valid)
 			case <-time.After(c.hold):
 			}
-			if t.to = time.Now(); t.to.After(valid) {
+			t.to = time.Now()
+			if t.to.After(valid) {
 				t.to = valid
 			}
 			c.mu.Lock()

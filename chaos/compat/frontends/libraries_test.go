@@ -35,7 +35,8 @@ type lockerFactory func(t *testing.T, s lockSettings) locker
 
 var libraries = map[string]lockerFactory{
 	"redis-py": pythonLocker, "redsync": withRedsync, "redislock": withRedislock,
-	"redlock": nodeLocker("redlock"), "redis-semaphore's mutex": nodeLocker("mutex"), "redis-semaphore": nodeLocker("semaphore"), "node-redis": nodeLocker("node-redis"),
+	"redlock": nodeLocker("redlock"), "redis-semaphore's mutex": nodeLocker("mutex"),
+	"redis-semaphore": nodeLocker("semaphore"), "node-redis": nodeLocker("node-redis"),
 	"laravel": phpLocker("laravel", "Illuminate/Cache", "Illuminate/Redis"), "symfony": phpLocker("symfony", "Symfony/Component/Lock"),
 }
 
@@ -137,7 +138,8 @@ func withRedislock(t *testing.T, s lockSettings) locker {
 		case "take":
 			lock, err = client.Obtain(t.Context(), s.Name, s.ttl(), nil)
 		case "extend":
-			if err = lock.Refresh(t.Context(), 2*s.ttl(), nil); err == nil {
+			err = lock.Refresh(t.Context(), 2*s.ttl(), nil)
+			if err == nil {
 				if left, _ := lock.TTL(t.Context()); left <= s.ttl() || left > 2*s.ttl() {
 					err = fmt.Errorf("%v are left", left)
 				}

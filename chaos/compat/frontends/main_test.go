@@ -75,7 +75,8 @@ func isolatedCommand(t *testing.T, env []string, program string, args ...string)
 	t.Cleanup(cancel)
 	c := exec.CommandContext(ctx, program, args...)
 	c.SysProcAttr = cluster.ProcessAttributes()
-	c.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "CHECKPOINT_DISABLE=1", "PYTHONDONTWRITEBYTECODE=1"}, env...)
+	c.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "CHECKPOINT_DISABLE=1", "PYTHONDONTWRITEBYTECODE=1"},
+		env...)
 	return c
 }
 
@@ -88,7 +89,12 @@ type testCluster struct {
 
 func startCluster(t *testing.T, nodes int) *testCluster {
 	t.Helper()
-	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: nodes, Args: []string{"--redis-cell", "default", "--consul-cell", "default"}})
+	c, err := cluster.New(cluster.Config{
+		Binary: binary,
+		Dir:    t.TempDir(),
+		Nodes:  nodes,
+		Args:   []string{"--redis-cell", "default", "--consul-cell", "default"},
+	})
 	must(t, err)
 	t.Cleanup(func() {
 		c.Close()
@@ -105,7 +111,8 @@ func startCluster(t *testing.T, nodes int) *testCluster {
 // runConch runs a conch command with the given input, and returns its output.
 func (c *testCluster) runConch(input string, args ...string) string {
 	c.t.Helper()
-	cmd := isolatedCommand(c.t, []string{"CONCH_ENDPOINTS=" + c.Endpoints()[0], "CONCH_CREDENTIAL_FILE=" + c.admin, "CONCH_TIMEOUT=1m"}, binary, args...)
+	cmd := isolatedCommand(c.t, []string{"CONCH_ENDPOINTS=" + c.Endpoints()[0], "CONCH_CREDENTIAL_FILE=" + c.admin, "CONCH_TIMEOUT=1m"},
+		binary, args...)
 	cmd.Stdin = strings.NewReader(input)
 	out, err := cmd.CombinedOutput()
 	if err != nil {

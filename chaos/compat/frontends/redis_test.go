@@ -25,7 +25,10 @@ func TestRedisLibraries(t *testing.T) {
 			for _, x := range []struct {
 				client     int
 				step, want string
-			}{{0, "take", "yes"}, {1, "take", "no"}, {0, "extend", "yes"}, {1, "take", "no"}, {0, "give", "yes"}, {1, "take", "yes"}, {0, "take", "no"}, {1, "give", "yes"}} {
+			}{
+				{0, "take", "yes"}, {1, "take", "no"}, {0, "extend", "yes"}, {1, "take", "no"},
+				{0, "give", "yes"}, {1, "take", "yes"}, {0, "take", "no"}, {1, "give", "yes"},
+			} {
 				if got := clients[x.client](x.step); got != x.want {
 					t.Fatalf("client %d, %s: %s, want %s", x.client, x.step, got, x.want)
 				}
@@ -48,7 +51,10 @@ func TestRedisOverKilledNodes(t *testing.T) {
 	must(t, err)
 	var clients []string
 	for _, name := range []string{"redis-py", "redlock", "redsync", "redislock"} {
-		if !t.Run(name, func(t *testing.T) { libraries[name](t, s); clients = append(clients, name) }) { // says what is missing
+		if !t.Run(name, func(t *testing.T) {
+			libraries[name](t, s)
+			clients = append(clients, name)
+		}) { // says what is missing
 			return
 		}
 	}
@@ -56,7 +62,8 @@ func TestRedisOverKilledNodes(t *testing.T) {
 	for _, name := range clients {
 		for i, first := range []string{leader.Endpoint, s.Addresses[(slices.Index(s.Addresses, leader.Endpoint)+1)%3]} {
 			own := s
-			own.Addresses = append([]string{first}, slices.DeleteFunc(slices.Clone(s.Addresses), func(a string) bool { return a == first })...)
+			own.Addresses = append([]string{first},
+				slices.DeleteFunc(slices.Clone(s.Addresses), func(a string) bool { return a == first })...)
 			all = append(all, name+" "+strconv.Itoa(i))
 			contest.addClient(ctx, all[len(all)-1], libraries[name](t, own))
 		}

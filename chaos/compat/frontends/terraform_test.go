@@ -85,7 +85,10 @@ func (w *terraformDir) startApply(args ...string) (wait func() (string, error)) 
 	cmd.Stdout, cmd.Stderr = &out, &out
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // Kill the provisioner too.
 	must(w.t, cmd.Start())
-	return func() (string, error) { err := cmd.Wait(); return out.String(), err }
+	return func() (string, error) {
+		err := cmd.Wait()
+		return out.String(), err
+	}
 }
 
 func (w *terraformDir) awaitBegun() {
@@ -143,7 +146,8 @@ func TestTofuForceUnlock(t *testing.T) {
 	if out, err := hanging(); err == nil || !strings.Contains(out, "errored.tfstate") {
 		t.Errorf("the run that has lost its lock: %v: %s", err, out)
 	}
-	if got, audit := b.runTofu("output", "-raw", "text"), c.runConch("", "audit"); got != "fresh" || !strings.Contains(audit, "force-unlock of "+id) {
+	got, audit := b.runTofu("output", "-raw", "text"), c.runConch("", "audit")
+	if got != "fresh" || !strings.Contains(audit, "force-unlock of "+id) {
 		t.Errorf("the state has %q, and the audit %s", got, audit)
 	}
 }
@@ -189,12 +193,14 @@ func TestLargestState(t *testing.T) {
 	for _, step := range []struct{ method, body, want string }{
 		{"POST", state, ""}, {"POST", state + " ", ""}, {"GET", "", state + " "}, {"DELETE", "", ""},
 	} {
-		q, err := http.NewRequestWithContext(timeoutContext(t), step.method, "http://"+c.Endpoints()[0]+"/terraform/large", strings.NewReader(step.body))
+		q, err := http.NewRequestWithContext(timeoutContext(t), step.method, "http://"+c.Endpoints()[0]+"/terraform/large",
+			strings.NewReader(step.body))
 		must(t, err)
 		r, err := http.DefaultClient.Do(q)
 		must(t, err)
 		got, err := io.ReadAll(r.Body)
-		if _ = r.Body.Close(); err != nil || r.StatusCode != http.StatusOK || string(got) != step.want {
+		_ = r.Body.Close()
+		if err != nil || r.StatusCode != http.StatusOK || string(got) != step.want {
 			t.Fatalf("%s: %s, %v: %.300s", step.method, r.Status, err, got)
 		}
 	}

@@ -51,7 +51,9 @@ func startConch(t *testing.T) *conchCluster {
 	dir := t.TempDir()
 	binary, err := cluster.Build(ctx, dir)
 	check(t, err)
-	nodes, err := cluster.New(cluster.Config{Binary: binary, Dir: dir, Args: []string{"--zookeeper-cell", "default", "--consul-cell", "default"}})
+	nodes, err := cluster.New(cluster.Config{
+		Binary: binary, Dir: dir, Args: []string{"--zookeeper-cell", "default", "--consul-cell", "default"},
+	})
 	check(t, err)
 	t.Cleanup(nodes.Close)
 	check(t, nodes.Start(ctx))
@@ -69,7 +71,10 @@ func startLoadBalancer(t *testing.T, endpoints []string) string {
 		defer client.Close()
 		for _, endpoint := range endpoints {
 			if node, err := net.Dial("tcp", endpoint); err == nil {
-				go func() { _, _ = io.Copy(node, client); _ = node.Close() }()
+				go func() {
+					_, _ = io.Copy(node, client)
+					_ = node.Close()
+				}()
 				_, _ = io.Copy(client, node)
 				return
 			}

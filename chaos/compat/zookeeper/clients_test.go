@@ -47,11 +47,14 @@ func TestSameAnswers(t *testing.T) {
 	})
 	t.Run("zkCli", func(t *testing.T) {
 		compare(t, 12, func(address string) []string {
-			cmd := exec.CommandContext(timeoutContext(t), "java", "-cp", jarDir+"slf4j-nop.jar:"+jarDir+"zookeeper.jar", "org.apache.zookeeper.ZooKeeperMain", "-server", address)
-			cmd.Stdin = strings.NewReader("create /cli one\ncreate -s -e /cli/n\ncreate -c /cli/box\nset /cli two\nget /cli\nls -R /cli\nstat /cli\ngetAcl /cli\n" +
-				"delete /cli\ngetAllChildrenNumber /cli\nls /zookeeper\nconfig\ndeleteall /cli\nget /cli\nquit\n")
+			cmd := exec.CommandContext(timeoutContext(t), "java", "-cp", jarDir+"slf4j-nop.jar:"+jarDir+"zookeeper.jar",
+				"org.apache.zookeeper.ZooKeeperMain", "-server", address)
+			cmd.Stdin = strings.NewReader(
+				"create /cli one\ncreate -s -e /cli/n\ncreate -c /cli/box\nset /cli two\nget /cli\nls -R /cli\nstat /cli\ngetAcl /cli\n" +
+					"delete /cli\ngetAllChildrenNumber /cli\nls /zookeeper\nconfig\ndeleteall /cli\nget /cli\nquit\n")
 			out, _ := cmd.CombinedOutput() // its last command fails
-			return slices.DeleteFunc(strings.Split(string(out), "\n"), regexp.MustCompile(`^$|Zxid|time =|Connecting|WATCHER|WatchedEvent|SLF4J`).MatchString)
+			return slices.DeleteFunc(strings.Split(string(out), "\n"),
+				regexp.MustCompile(`^$|Zxid|time =|Connecting|WATCHER|WatchedEvent|SLF4J`).MatchString)
 		})
 	})
 	t.Run("random", func(t *testing.T) {
@@ -72,14 +75,16 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 	})
 	random := rand.New(rand.NewPCG(4, 2))
 	path := func() string {
-		return []string{"/r", "/r", "/r/a", "/r/a", "/r/b", "/r/a/x", "/r/a/s0000000001", "/r/a/s0000000002", "/r/a/s0000000003"}[random.IntN(9)]
+		return []string{"/r", "/r", "/r/a", "/r/a", "/r/b", "/r/a/x", "/r/a/s0000000001", "/r/a/s0000000002",
+			"/r/a/s0000000003"}[random.IntN(9)]
 	}
 	version := func() int32 { return max(-1, random.Int32N(7)-4) }
 	stat := func(s *zk.Stat, err error) string {
 		if err != nil || s == nil {
 			return fmt.Sprint(err)
 		}
-		return fmt.Sprint(s.Version, s.Cversion, s.Aversion, s.DataLength, s.NumChildren, s.EphemeralOwner != 0, s.Mzxid > s.Czxid, s.Pzxid > s.Czxid, s.Pzxid > s.Mzxid)
+		return fmt.Sprint(s.Version, s.Cversion, s.Aversion, s.DataLength, s.NumChildren, s.EphemeralOwner != 0,
+			s.Mzxid > s.Czxid, s.Pzxid > s.Czxid, s.Pzxid > s.Mzxid)
 	}
 	write := func() any {
 		switch p := path(); random.IntN(8) {
@@ -112,7 +117,8 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 			line = "acl " + p + " " + stat(c.SetACL(p, openACL, version()))
 		case 4:
 			name, err := c.Create("/r/a/s", nil, zk.FlagSequence, openACL)
-			if line = fmt.Sprint("sequential ", name, err); name > "/r/a/s0000000003" {
+			line = fmt.Sprint("sequential ", name, err)
+			if name > "/r/a/s0000000003" {
 				line += fmt.Sprint(c.Delete(name, 0))
 			}
 		default:
@@ -154,7 +160,10 @@ func TestClientInC(t *testing.T) {
 	check(t, err)
 	p := startBackground(t, cmd)
 	p.awaitOutput(t, "Got a new session id")
-	for _, step := range [][2]string{{"create /c", "name = /c"}, {"create +se /c/n", "name = /c/n0000000000"}, {"set /c hello", "version=1"}, {"get /c", "hello"}, {"ls /c", "\tn0000000000"}} {
+	for _, step := range [][2]string{
+		{"create /c", "name = /c"}, {"create +se /c/n", "name = /c/n0000000000"}, {"set /c hello", "version=1"},
+		{"get /c", "hello"}, {"ls /c", "\tn0000000000"},
+	} {
 		must[int](t)(fmt.Fprintln(in, step[0]))
 		p.awaitOutput(t, step[1])
 	}

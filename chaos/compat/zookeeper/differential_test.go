@@ -27,7 +27,10 @@ func TestDifferential(t *testing.T) {
 	servers := [2]string{startZooKeeper(t), startConch(t, 3).Endpoints()[0]}
 	for seed := *firstSeed; seed < *firstSeed+*seedCount; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			d := &differentialRun{t: t, generator: generator{Rand: rand.New(rand.NewPCG(seed, 0)), root: fmt.Sprint("/seed", seed), watches: seed%2 == 1}}
+			d := &differentialRun{
+				t:         t,
+				generator: generator{Rand: rand.New(rand.NewPCG(seed, 0)), root: fmt.Sprint("/seed", seed), watches: seed%2 == 1},
+			}
 			for who := range d.sessions {
 				for server, address := range servers {
 					d.sessions[who][server] = &rawSession{t: t, address: address}
@@ -68,7 +71,8 @@ func (d *differentialRun) runStep() {
 		var requests []request
 		for range 1 + d.IntN(2)*d.IntN(5) {
 			q := d.randomRequest()
-			if requests = append(requests, q); q[0] == opSetACL {
+			requests = append(requests, q)
+			if q[0] == opSetACL {
 				break // ZooKeeper checks pipelined writes against the old ACL until the new ACL is committed
 			}
 		}
@@ -112,7 +116,9 @@ func (d *differentialRun) reconnectClient(who int) {
 
 func (d *differentialRun) sendToBoth(who int, requests ...request) {
 	if !d.t.Failed() {
-		d.compareResults(fmt.Sprint("client ", who, " sends ", requests), who, func(s *rawSession) []string { return s.roundTrip(requests...) })
+		d.compareResults(fmt.Sprint("client ", who, " sends ", requests), who, func(s *rawSession) []string {
+			return s.roundTrip(requests...)
+		})
 	}
 }
 
@@ -120,7 +126,8 @@ func (d *differentialRun) sendToBoth(who int, requests ...request) {
 func (d *differentialRun) compareResults(what string, who int, action func(*rawSession) []string) {
 	want, got := action(d.sessions[who][0]), action(d.sessions[who][1])
 	if !slices.Equal(got, want) {
-		d.t.Fatalf("%s\nZooKeeper: %q\nConch:     %q\nafter:\n%s", what, want, got, strings.Join(d.history[max(0, len(d.history)-20):], "\n"))
+		d.t.Fatalf("%s\nZooKeeper: %q\nConch:     %q\nafter:\n%s",
+			what, want, got, strings.Join(d.history[max(0, len(d.history)-20):], "\n"))
 	}
 	if len(want) > 0 {
 		d.history = append(d.history, fmt.Sprintf("%s: %q", what, want))
@@ -155,7 +162,8 @@ func (g *generator) randomACL() znode.ACL {
 		world |= znode.Read
 	}
 	everyone := znode.Entry{Perms: world, Scheme: znode.World, ID: "anyone"}
-	return pick(g, znode.ACL{everyone, {Perms: znode.All, Scheme: znode.Auth}}, znode.ACL{everyone, {Perms: znode.All, Scheme: znode.Digest, ID: znode.DigestOf("ann:secret")}},
+	return pick(g, znode.ACL{everyone, {Perms: znode.All, Scheme: znode.Auth}},
+		znode.ACL{everyone, {Perms: znode.All, Scheme: znode.Digest, ID: znode.DigestOf("ann:secret")}},
 		znode.ACL{}, znode.ACL{{Perms: znode.All, Scheme: znode.World, ID: "nobody"}})
 }
 
@@ -188,7 +196,8 @@ func (g *generator) randomRequest() request {
 	case n == 12:
 		return newMulti(opMultiRead, request{opGetData, path, false}, request{opGetChildren, g.randomPath(), false})
 	case n == 13:
-		return pick(g, request{opCreate, g.root + pick(g, "/", "/.", "/..", "/\x01"), "", znode.Open(), 0}, request{opGetData, path + "/", false})
+		return pick(g, request{opCreate, g.root + pick(g, "/", "/.", "/..", "/\x01"), "", znode.Open(), 0},
+			request{opGetData, path + "/", false})
 	case n == 14 && g.watches:
 		return g.persistentWatch()
 	case n < 17 && g.watches:

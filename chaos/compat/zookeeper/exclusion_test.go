@@ -59,7 +59,9 @@ func killInTurn(t *testing.T, c *cluster.Cluster, lines func() string, locks ...
 		t.Helper()
 		before := must[map[string]int](t)(checkTurns(lines()))
 		for _, lock := range locks {
-			poll.Eventually(t, "more turns of the "+lock, func() bool { return must[map[string]int](t)(checkTurns(lines()))[lock] >= before[lock]+30 })
+			poll.Eventually(t, "more turns of the "+lock, func() bool {
+				return must[map[string]int](t)(checkTurns(lines()))[lock] >= before[lock]+30
+			})
 		}
 	}
 	goOn()

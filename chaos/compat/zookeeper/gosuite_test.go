@@ -17,7 +17,11 @@ import (
 
 var (
 	// excludedGoTests lists the tests of Go's zk that do not apply to Conch, with the reasons.
-	excludedGoTests = map[string]string{"IncrementalReconfig": noReconfig, "Reconfig": noReconfig, "GetSetACL": "it sets an ACL of the scheme ip, which is refused"}
+	excludedGoTests = map[string]string{
+		"IncrementalReconfig": noReconfig,
+		"Reconfig":            noReconfig,
+		"GetSetACL":           "it sets an ACL of the scheme ip, which is refused",
+	}
 	// goTestsInCI lists the tests of the CI tier. The other tests belong to the full tier.
 	goTestsInCI = []string{"Lock", "Multi", "Auth", "ChildWatch"}
 )
@@ -47,7 +51,8 @@ func TestGoSuite(t *testing.T) {
 			cmd := exec.CommandContext(timeoutContext(t), suite, "-test.run", "^"+test+"$", "-test.timeout", "280s")
 			cmd.Env = append(os.Environ(), "ZOOKEEPER_BIN_PATH="+dir, "RESERVED_PORTS="+ports, "CONCH_BINARY="+must[string](t)(binary()))
 			p := startBackground(t, cmd)
-			if <-p.done; !cmd.ProcessState.Success() {
+			<-p.done
+			if !cmd.ProcessState.Success() {
 				t.Fatal(cmd.ProcessState)
 			}
 		})

@@ -21,7 +21,8 @@ func dumpTree(t *testing.T, c *zk.Conn, path string) string {
 	check(t, err)
 	names, _, err := c.Children(path)
 	check(t, err)
-	text := fmt.Sprintf("%s %#v %v %v\n", path, data, acl, []int64{int64(s.Version), int64(s.Aversion), int64(s.Cversion), s.Ctime, s.Mtime})
+	text := fmt.Sprintf("%s %#v %v %v\n",
+		path, data, acl, []int64{int64(s.Version), int64(s.Aversion), int64(s.Cversion), s.Ctime, s.Mtime})
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		text += dumpTree(t, c, path+"/"+name)
 	}
@@ -53,7 +54,8 @@ func testImport(t *testing.T, source string) {
 	create(to, "/app", "", 0)
 	create(to, "/app/surplus", "", 0)
 
-	program, args := must[string](t)(binary()), []string{"import", "zookeeper", "--from", source, "--path", "/app", "--endpoints", target, "--timeout", "1m"}
+	program := must[string](t)(binary())
+	args := []string{"import", "zookeeper", "--from", source, "--path", "/app", "--endpoints", target, "--timeout", "1m"}
 	if out, err := exec.Command(program, args...).CombinedOutput(); err == nil || !strings.Contains(string(out), "--from-user") {
 		t.Fatalf("without a user: %v: %s", err, out)
 	}
@@ -81,7 +83,8 @@ func testImport(t *testing.T, source string) {
 	must[*zk.Stat](t)(from.SetACL("/app/new", zk.WorldACL(zk.PermRead|zk.PermAdmin), -1)) // Changing an ACL fires no watch.
 	check(t, p.Process.Signal(os.Interrupt))
 	p.awaitOutput(t, "import complete")
-	if <-p.done; !p.ProcessState.Success() {
+	<-p.done
+	if !p.ProcessState.Success() {
 		t.Fatal(p.ProcessState)
 	}
 	if got, want := dumpTree(t, to, "/app"), dumpTree(t, from, "/app"); got != want {

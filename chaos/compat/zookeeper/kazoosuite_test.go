@@ -42,8 +42,11 @@ func TestKazooSuite(t *testing.T) {
 		var err error
 		if n := c.Nodes()[i]; r.URL.Path == "/stop" {
 			err = n.Kill()
-		} else if err = n.Start(); err == nil {
-			err = n.Ready(r.Context())
+		} else {
+			err = n.Start()
+			if err == nil {
+				err = n.Ready(r.Context())
+			}
 		}
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -53,9 +56,12 @@ func TestKazooSuite(t *testing.T) {
 	pytest := func(args ...string) map[string]string {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, python, append([]string{"-B", "-m", "pytest", "-p", "conchplugin", "-p", "no:cacheprovider", "-v", "--tb=short", "--rootdir", kazoo}, args...)...)
+		cmd := exec.CommandContext(ctx, python,
+			append([]string{"-B", "-m", "pytest", "-p", "conchplugin", "-p", "no:cacheprovider", "-v", "--tb=short", "--rootdir", kazoo},
+				args...)...)
 		cmd.Dir = kazoo
-		cmd.Env = append(os.Environ(), "PYTHONPATH="+must[string](t)(filepath.Abs("testdata")), "NODES="+joinEndpoints(c), "CONTROL="+control.URL, "ZOOKEEPER_VERSION=3.9.3")
+		cmd.Env = append(os.Environ(), "PYTHONPATH="+must[string](t)(filepath.Abs("testdata")),
+			"NODES="+joinEndpoints(c), "CONTROL="+control.URL, "ZOOKEEPER_VERSION=3.9.3")
 		out, err := cmd.CombinedOutput()
 		if _, failures, _ := strings.Cut(string(out), "\n====="); err != nil {
 			t.Logf("%v:\n%s", err, failures[max(0, len(failures)-8000):])

@@ -119,7 +119,8 @@ func (s *rawSession) readMessage() *jute.Reader {
 func (s *rawSession) roundTrip(requests ...request) (responses []string) {
 	var messages [][]any
 	for _, q := range requests {
-		if s.xid++; q[0] == opAuth {
+		s.xid++
+		if q[0] == opAuth {
 			messages = append(messages, []any{authXid, q})
 		} else {
 			messages = append(messages, []any{s.xid, q})

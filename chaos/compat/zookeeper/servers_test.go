@@ -38,7 +38,8 @@ var (
 func TestMain(m *testing.M) {
 	testenv.Reset()
 	var err error
-	if scratchDir, err = os.MkdirTemp("", "compat-zookeeper-"); err != nil {
+	scratchDir, err = os.MkdirTemp("", "compat-zookeeper-")
+	if err != nil {
 		panic(err)
 	}
 	code := m.Run()
@@ -106,8 +107,10 @@ func startZooKeeper(t testing.TB) string {
 	t.Helper()
 	requirePrograms(t, "java", jarDir+"zookeeper.jar")
 	port := must[[]int](t)(cluster.FreePorts(1))[0]
-	config := writeFile(t, t.TempDir(), "zoo.cfg", "dataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", t.TempDir(), port)
-	startBackground(t, exec.Command("java", "-Dzookeeper.extendedTypesEnabled=true", "-cp", jarDir+"zookeeper.jar", "org.apache.zookeeper.server.ZooKeeperServerMain", config))
+	config := writeFile(t, t.TempDir(), "zoo.cfg",
+		"dataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nmaxClientCnxns=0\nadmin.enableServer=false\n", t.TempDir(), port)
+	startBackground(t, exec.Command("java", "-Dzookeeper.extendedTypesEnabled=true", "-cp", jarDir+"zookeeper.jar",
+		"org.apache.zookeeper.server.ZooKeeperServerMain", config))
 	address := fmt.Sprint("127.0.0.1:", port)
 	poll.Eventually(t, "ZooKeeper to serve", func() bool {
 		conn, err := net.Dial("tcp", address)
@@ -167,7 +170,8 @@ func startBackground(t testing.TB, cmd *exec.Cmd) *process {
 	p := &process{Cmd: cmd, log: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
 	log := must[*os.File](t)(os.Create(p.log))
 	defer log.Close()
-	if cmd.Stdout, cmd.Stderr = log, log; cmd.SysProcAttr == nil {
+	cmd.Stdout, cmd.Stderr = log, log
+	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = &syscall.SysProcAttr{}
 	}
 	cmd.SysProcAttr.Setpgid = true
@@ -177,7 +181,8 @@ func startBackground(t testing.TB, cmd *exec.Cmd) *process {
 		_ = cmd.Wait() // ProcessState has the result.
 	}()
 	t.Cleanup(func() {
-		if p.kill(); t.Failed() {
+		p.kill()
+		if t.Failed() {
 			out := p.output()
 			t.Logf("%s has printed:\n%s", cmd.Path, out[max(0, len(out)-4000):])
 		}

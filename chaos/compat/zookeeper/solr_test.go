@@ -38,11 +38,17 @@ func TestSolr(t *testing.T) {
 	c, dir := startConch(t, 3), t.TempDir()
 	must[string](t)(dialZK(t, joinEndpoints(c), nil).Create("/solr", nil, 0, openACL))
 	ports := must[[]int](t)(cluster.FreePorts(2))
-	for name, value := range map[string]string{"SOLR_LOGS_DIR": dir, "SOLR_PID_DIR": dir, "STOP_PORT": strconv.Itoa(ports[1]), "SOLR_ULIMIT_CHECKS": "false"} {
+	for name, value := range map[string]string{
+		"SOLR_LOGS_DIR":      dir,
+		"SOLR_PID_DIR":       dir,
+		"STOP_PORT":          strconv.Itoa(ports[1]),
+		"SOLR_ULIMIT_CHECKS": "false",
+	} {
 		t.Setenv(name, value)
 	}
 	base := fmt.Sprint("http://127.0.0.1:", ports[0])
-	startBackground(t, exec.Command("solr", "start", "--foreground", "--force", "--host", "127.0.0.1", "-p", strconv.Itoa(ports[0]), "--solr-home", dir, "-z", joinEndpoints(c)+"/solr"))
+	startBackground(t, exec.Command("solr", "start", "--foreground", "--force", "--host", "127.0.0.1",
+		"-p", strconv.Itoa(ports[0]), "--solr-home", dir, "-z", joinEndpoints(c)+"/solr"))
 	poll.Eventually(t, "Solr to serve", func() bool {
 		return strings.Contains(fetchBody(t, base+"/solr/admin/collections?action=CLUSTERSTATUS", ""), "_solr")
 	})
@@ -50,7 +56,8 @@ func TestSolr(t *testing.T) {
 	assertContains(t, fetchBody(t, base+"/solr/admin/collections?action=CREATE&name=books&numShards=2", ""), `"success"`)
 	for i, title := range []string{"Before", "After"} {
 		poll.Eventually(t, "Solr to take a document", func() bool {
-			return fetchBody(t, base+"/solr/books/update?commit=true", fmt.Sprintf(`[{"id":"%d","field%d":"%s"}]`, i, i, title)) != "" // a new field changes the schema
+			// A new field changes the schema.
+			return fetchBody(t, base+"/solr/books/update?commit=true", fmt.Sprintf(`[{"id":"%d","field%d":"%s"}]`, i, i, title)) != ""
 		})
 		assertContains(t, fetchBody(t, base+"/solr/books/select?q=*:*", ""), title, fmt.Sprintf(`"numFound":%d`, i+1))
 		if i == 0 {

@@ -55,7 +55,8 @@ func (s situations) checkLevel3(t *testing.T) {
 	for _, op := range []machine.Op{
 		&machine.OpenSession{}, &machine.EndSession{}, &machine.Acquire{}, &machine.Release{}, &machine.Cancel{}, &machine.Break{},
 		&machine.Txn{}, &machine.Compact{}, &machine.Campaign{}, &machine.Proclaim{}, &machine.Resign{}, &machine.Transfer{},
-		&machine.Configure{}, &machine.StopGrowth{}, &machine.ChangeRights{}, &machine.ResetRights{}, &machine.Login{}, &machine.RecordAudit{}, &machine.Used{},
+		&machine.Configure{}, &machine.StopGrowth{}, &machine.ChangeRights{}, &machine.ResetRights{},
+		&machine.Login{}, &machine.RecordAudit{}, &machine.Used{},
 	} {
 		for _, ok := range []bool{true, false} {
 			s.requireOccurred(t, fmt.Sprintf("%T %v", op, ok))
@@ -65,7 +66,8 @@ func (s situations) checkLevel3(t *testing.T) {
 	for _, c := range []machine.Code{
 		machine.OK, machine.InvalidArgument, machine.SessionNotFound, machine.SequenceTooOld, machine.Held, machine.WaitTimedOut,
 		machine.ClaimCancelled, machine.NotHolder, machine.TokenMismatch, machine.LimitReached, machine.NoSpace, machine.Compacted,
-		machine.FutureRevision, machine.NotFound, machine.CapacityMismatch, machine.ClaimBroken, machine.ClaimTransferred, machine.AgingMismatch,
+		machine.FutureRevision, machine.NotFound, machine.CapacityMismatch, machine.ClaimBroken,
+		machine.ClaimTransferred, machine.AgingMismatch,
 		machine.ClaimExpired, machine.PermissionDenied, machine.Outdated,
 	} {
 		s.requireOccurred(t, fmt.Sprint("code ", c))

@@ -105,7 +105,8 @@ func (w *entryGenerator) nextEntry() ([]byte, []machine.Op) {
 // nextHeader returns a random header, with the entry's time and keep-alives.
 func (w *entryGenerator) nextHeader() machine.Header {
 	w.millis += w.Int64N(100)
-	if w.rises--; w.rises < 0 {
+	w.rises--
+	if w.rises < 0 {
 		w.level = w.target
 	}
 	h := machine.Header{Level: w.level, Millis: w.millis}
@@ -119,7 +120,7 @@ func (w *entryGenerator) nextHeader() machine.Header {
 		h.Elapsed = sessions.Duration(w.IntN(600)) * sessions.Millisecond
 	}
 	for id := sessions.ID(1); id <= w.lastSession()+1; id++ {
-		if w.machine.Sessions().Get(id) != nil && !w.oneIn(3) || w.oneIn(50) {
+		if (w.machine.Sessions().Get(id) != nil && !w.oneIn(3)) || w.oneIn(50) {
 			w.heard++
 			h.Heard = append(h.Heard, machine.KeepAlive{Session: id, Number: w.heard})
 		}
@@ -209,7 +210,12 @@ func (w *entryGenerator) plausibleOp() machine.Op {
 	case k < 20 && w.large:
 		return w.randomTxnOp()
 	case k < 1 && !w.lasting:
-		return &machine.EndSession{Session: w.randomSession(), Why: []locks.EndReason{locks.Closed, locks.Ended}[w.IntN(2)], Reason: "maintenance", By: w.operatorName()}
+		return &machine.EndSession{
+			Session: w.randomSession(),
+			Why:     []locks.EndReason{locks.Closed, locks.Ended}[w.IntN(2)],
+			Reason:  "maintenance",
+			By:      w.operatorName(),
+		}
 	case k < 10:
 		return w.acquireOp()
 	case k < 16:
@@ -267,7 +273,13 @@ func (w *entryGenerator) randomLabels() (l sessions.Labels) {
 func (w *entryGenerator) randomWait() uint64 { return uint64(max(0, w.IntN(8)-3) * 150) }
 
 func (w *entryGenerator) acquireOp() machine.Op {
-	o := &machine.Acquire{Request: w.nextRequest(w.randomSession()), Try: w.oneIn(4), Wait: w.randomWait(), Delay: w.randomWait(), Labels: w.randomLabels()}
+	o := &machine.Acquire{
+		Request: w.nextRequest(w.randomSession()),
+		Try:     w.oneIn(4),
+		Wait:    w.randomWait(),
+		Delay:   w.randomWait(),
+		Labels:  w.randomLabels(),
+	}
 	for _, n := range names {
 		if len(o.Items) > 0 && !w.oneIn(4) {
 			continue
@@ -295,13 +307,22 @@ func (w *entryGenerator) acquireOp() machine.Op {
 
 func (w *entryGenerator) campaignOp() machine.Op {
 	o := &machine.Campaign{
-		Request: w.nextRequest(w.randomSession()), Name: names[w.IntN(2)], Value: fmt.Append(nil, "value ", w.IntN(1000)),
-		Priority: int64(w.IntN(4)), Preempt: w.oneIn(3), Tenure: w.randomWait(), Aging: 1000, Try: w.oneIn(6), Wait: w.randomWait(), Labels: w.randomLabels(),
+		Request:  w.nextRequest(w.randomSession()),
+		Name:     names[w.IntN(2)],
+		Value:    fmt.Append(nil, "value ", w.IntN(1000)),
+		Priority: int64(w.IntN(4)),
+		Preempt:  w.oneIn(3),
+		Tenure:   w.randomWait(),
+		Aging:    1000,
+		Try:      w.oneIn(6),
+		Wait:     w.randomWait(),
+		Labels:   w.randomLabels(),
 	}
 	if w.oneIn(10) {
 		o.Aging = 2000
 	}
-	if o.Hold = w.randomHold(); w.level > 2 {
+	o.Hold = w.randomHold()
+	if w.level > 2 {
 		o.Delay = w.randomWait()
 	}
 	return o

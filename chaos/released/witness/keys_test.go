@@ -58,7 +58,12 @@ func (w *entryGenerator) randomCompare() store.Compare {
 	c := store.Compare{Target: store.Target(w.IntN(5)), Key: w.randomKey(), Number: uint64(w.IntN(4))}
 	if w.oneIn(4) {
 		_, name, token := w.randomGrant(w.oneIn(2))
-		return store.Compare{Target: store.TargetHeldLock, Key: string(name), Number: uint64(token), Relation: []store.Relation{store.Equal, store.NotEqual}[w.IntN(2)]}
+		return store.Compare{
+			Target:   store.TargetHeldLock,
+			Key:      string(name),
+			Number:   uint64(token),
+			Relation: []store.Relation{store.Equal, store.NotEqual}[w.IntN(2)],
+		}
 	}
 	c.Relation, c.End = store.Relation(w.IntN(4)), w.randomRangeEnd()
 	return c

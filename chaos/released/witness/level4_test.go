@@ -18,7 +18,8 @@ import (
 // extendHeader sets the header fields of level 4, and sometimes corrects the wall time in either direction.
 func (w *entryGenerator) extendHeader(h *machine.Header) {
 	h.Digests, h.Losses = true, true
-	if h.Corrects = w.oneIn(12); h.Corrects {
+	h.Corrects = w.oneIn(12)
+	if h.Corrects {
 		w.millis = max(1, w.millis+w.Int64N(40_000)-20_000)
 		h.Millis = w.millis
 	}
@@ -31,7 +32,11 @@ func (w *entryGenerator) level4Op() machine.Op {
 		return w.directoryOp()
 	case 3:
 		q, name, token := w.randomGrant(false)
-		return &machine.Proclaim{Leadership: machine.Leadership{Request: q, Name: name, Token: token}, Value: fmt.Append(nil, w.request), OfLock: true}
+		return &machine.Proclaim{
+			Leadership: machine.Leadership{Request: q, Name: name, Token: token},
+			Value:      fmt.Append(nil, w.request),
+			OfLock:     true,
+		}
 	case 4:
 		o := w.acquireOp().(*machine.Acquire)
 		o.Any = true
@@ -133,8 +138,12 @@ func (w *entryGenerator) level4Item() rights.Item {
 		return &rights.Grant{To: w.randomIdentity(), Role: "client", Within: w.randomNameRange(), Until: int64(until)}
 	case 1:
 		return &rights.Issuer{
-			Name: []string{"k8s", "sso"}[w.IntN(2)], URL: "https://issuer.example", Audience: []string{"conch", "app"}[w.IntN(2)], Claim: "sub",
-			Apart: !w.oneIn(4), Login: w.oneIn(2),
+			Name:     []string{"k8s", "sso"}[w.IntN(2)],
+			URL:      "https://issuer.example",
+			Audience: []string{"conch", "app"}[w.IntN(2)],
+			Claim:    "sub",
+			Apart:    !w.oneIn(4),
+			Login:    w.oneIn(2),
 		}
 	}
 	q := &rights.Quota{Of: "y/"}
@@ -257,7 +266,8 @@ func (s situations) noteLevel4(op machine.Op, reply machine.Reply) {
 	case *machine.Resign:
 		s.count("ended resignation", bool(o.Ended))
 	case *machine.Txn:
-		s.count("transaction with a counter", slices.ContainsFunc(o.Txn.Success, func(op store.Op) bool { return op.Put != nil && op.Put.Counter != "" }))
+		s.count("transaction with a counter",
+			slices.ContainsFunc(o.Txn.Success, func(op store.Op) bool { return op.Put != nil && op.Put.Counter != "" }))
 		s.count("large transaction", o.Txn.Large && len(o.Txn.Compares) > store.MaxOps)
 		s.count("transaction with a digest", o.Digest != 0)
 		s.count("transaction with a record limit", o.Txn.Most != 0)

@@ -98,7 +98,9 @@ func (w *entryGenerator) level5Txn() machine.Op {
 	o := w.randomTxnOp().(*machine.Txn)
 	switch w.IntN(3) {
 	case 0:
-		o.Renewals = []machine.SessionRenewal{{Session: w.randomSession(), TTLMillis: uint64(1000 * (1 + w.IntN(3))), Labels: w.randomLabels()}}
+		o.Renewals = []machine.SessionRenewal{
+			{Session: w.randomSession(), TTLMillis: uint64(1000 * (1 + w.IntN(3))), Labels: w.randomLabels()},
+		}
 	case 1:
 		// The claim carries the label that an Unlock selects, so a later draw can end its grant.
 		if w.oneIn(2) {

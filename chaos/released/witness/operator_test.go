@@ -10,14 +10,25 @@ func (w *entryGenerator) operatorOp() machine.Op {
 	switch w.IntN(12) {
 	case 0:
 		return &machine.Configure{
-			QuotaBytes: uint64(w.IntN(2)) * machine.MinQuota, KeepRevisions: uint64(w.IntN(40)), KeepMillis: uint64(w.IntN(3)) * 1000, Initial: w.oneIn(2),
+			QuotaBytes:    uint64(w.IntN(2)) * machine.MinQuota,
+			KeepRevisions: uint64(w.IntN(40)),
+			KeepMillis:    uint64(w.IntN(3)) * 1000,
+			Initial:       w.oneIn(2),
 		}
 	case 1:
 		return &machine.StopGrowth{Node: []string{"", "", "n2"}[w.IntN(3)]}
 	case 2:
-		return &machine.RecordAudit{Action: "backup", Kind: rights.Snapshots, Name: w.randomIdentity(), Reason: "nightly", Outcome: machine.Begun}
+		return &machine.RecordAudit{
+			Action:  "backup",
+			Kind:    rights.Snapshots,
+			Name:    w.randomIdentity(),
+			Reason:  "nightly",
+			Outcome: machine.Begun,
+		}
 	case 3:
-		return &machine.Used{Tokens: []machine.UsedToken{{ID: w.randomCredential(), Address: "10.0.0.1"}, {ID: w.randomCredential(), Address: "10.0.0.2"}}}
+		return &machine.Used{
+			Tokens: []machine.UsedToken{{ID: w.randomCredential(), Address: "10.0.0.1"}, {ID: w.randomCredential(), Address: "10.0.0.2"}},
+		}
 	case 4, 5:
 		o := &machine.Login{Login: rights.Login{ID: w.randomCredential(), Salt: [16]byte{1}}}
 		if !w.oneIn(3) {
@@ -46,7 +57,10 @@ func (w *entryGenerator) randomAuthItem() rights.Item {
 	case 0:
 		return &rights.Settings{Mode: rights.Mode(w.IntN(3))}
 	case 1:
-		return &rights.Role{Name: "own", Rules: []rights.Rule{{Kind: rights.Kind(w.IntN(7)), Verbs: rights.Verbs(1 + w.IntN(31)), Names: w.randomNameRange()}}}
+		return &rights.Role{
+			Name:  "own",
+			Rules: []rights.Rule{{Kind: rights.Kind(w.IntN(7)), Verbs: rights.Verbs(1 + w.IntN(31)), Names: w.randomNameRange()}},
+		}
 	case 2:
 		return &rights.Identity{Name: of, Blocked: w.oneIn(2), ByCertificate: w.oneIn(3)}
 	case 3:
@@ -58,7 +72,11 @@ func (w *entryGenerator) randomAuthItem() rights.Item {
 	case 6:
 		return &rights.Revocation{Of: []string{of, "y/"}[w.IntN(2)], Before: w.Int64N(2) * w.millis}
 	case 7, 8, 9:
-		return &rights.Grant{To: []string{of, "y/"}[w.IntN(2)], Role: []string{"client", "admin", "own"}[w.IntN(3)], Within: w.randomNameRange()}
+		return &rights.Grant{
+			To:     []string{of, "y/"}[w.IntN(2)],
+			Role:   []string{"client", "admin", "own"}[w.IntN(3)],
+			Within: w.randomNameRange(),
+		}
 	}
 	q := &rights.Quota{Of: []string{rights.Everybody, rights.Anonymous, of, "y/", "k/"}[w.IntN(5)]}
 	for r := rights.OpenSessions; r <= rights.KeyBytes; r++ {

@@ -62,7 +62,8 @@ func TestSeesDifference(t *testing.T) {
 		source := released.NeedMachines(t)
 		file := "chaos/released/code/" + x.release + "/" + x.file
 		text := source.Added[file]
-		if source.Added[file] = strings.Replace(text, x.was, x.is, 1); source.Added[file] == text {
+		source.Added[file] = strings.Replace(text, x.was, x.is, 1)
+		if source.Added[file] == text {
 			t.Fatalf("%q is not in %s", x.was, file)
 		}
 		if said, err := runRebuilt(t, source); err == nil || !strings.Contains(said, x.release+": ") {
@@ -95,7 +96,10 @@ func compareRandomLog(seed uint64, level machine.Level, entries int, met situati
 	w := newEntryGenerator(seed, level)
 	limits := w.randomLimits()
 	current, old := machine.New(limits), New(limits)
-	defer func() { current.Close(); old.Close() }()
+	defer func() {
+		current.Close()
+		old.Close()
+	}()
 	w.machine = current
 	for i := range uint64(entries) {
 		data, ops := w.nextEntry()
@@ -170,7 +174,8 @@ func compareFirstState(old *Witness, limits machine.Limits, row *machine.CellRow
 	for _, p := range old.machines {
 		hash, err := p.releasedState.(stateWithCells).firstStateHash(row.Number)
 		if hash != current || (err == nil) != (todayErr == nil) {
-			return fmt.Errorf("%s: the first state of cell %q has the hash %x (%v) in the release, %x (%v) today", p, row.Name, hash, err, current, todayErr)
+			return fmt.Errorf("%s: the first state of cell %q has the hash %x (%v) in the release, %x (%v) today",
+				p, row.Name, hash, err, current, todayErr)
 		}
 		met.count("first state compared", err == nil)
 	}
@@ -197,7 +202,8 @@ func readSnapshot(s Snapshot) (all []byte) {
 	defer s.Close()
 	for {
 		piece, done := s.Next(nil)
-		if all = append(all, piece...); done {
+		all = append(all, piece...)
+		if done {
 			return all
 		}
 	}

@@ -59,11 +59,13 @@ func TestRightsCheck(t *testing.T) {
 	}
 	c.changes(2, &rights.Settings{Mode: rights.On})
 	opened := func() error { return c.checkCommand(&machine.OpenSession{}, "team/a") }
-	if c.beginEntry(); acquire("x") == nil || waited("x") == nil || opened() == nil {
+	c.beginEntry()
+	if acquire("x") == nil || waited("x") == nil || opened() == nil {
 		t.Error("an acquire or a session without a grant is not noticed")
 	}
 	grant := &rights.Grant{To: "team/", Role: "client", Within: rights.Exactly("x")}
-	if c.changes(3, grant); acquire("x") != nil || acquire("y") == nil || opened() != nil {
+	c.changes(3, grant)
+	if acquire("x") != nil || acquire("y") == nil || opened() != nil {
 		t.Error("a grant for x counts for y, or not for x")
 	}
 	broken := &machine.Break{Name: "x"}
@@ -72,10 +74,12 @@ func TestRightsCheck(t *testing.T) {
 		t.Error("an operator's command without the right to it is not noticed")
 	}
 	c.beginEntry()
-	if c.takeBack(4, grant); acquire("x") == nil || waited("x") != nil {
+	c.takeBack(4, grant)
+	if acquire("x") == nil || waited("x") != nil {
 		t.Error("in the entry that takes a grant back, a command after it is allowed, or a claim before it is not")
 	}
-	if c.beginEntry(); waited("x") == nil {
+	c.beginEntry()
+	if waited("x") == nil {
 		t.Error("a claim is granted in a later entry, and that is not noticed")
 	}
 	c.changes(5, grant, &rights.Identity{Name: "team/a", Blocked: true})
@@ -95,7 +99,8 @@ func TestRightsCheck(t *testing.T) {
 // TestShownAndRefused: the checker judges what a node shows and refuses by the entry that the node has applied.
 func TestShownAndRefused(t *testing.T) {
 	c := NewAuthChecker(nil)
-	low, high := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k1", To: "k3"}}, &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k3"}}
+	low := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k1", To: "k3"}}
+	high := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k3"}}
 	c.changes(10, &rights.Settings{Mode: rights.On}, low, high)
 	c.beginEntry()
 	c.takeBack(20, high)
@@ -118,11 +123,13 @@ func TestShownAndRefused(t *testing.T) {
 		if err := c.CheckRead("a", need, x.applied, 0); (err == nil) != x.shown {
 			t.Errorf("%v at entry %d is shown: %v", need, x.applied, err)
 		}
-		if err := c.CheckDenial("a", need, x.applied, func(b *Policy) error { return b.CheckPermission("a", need) }); (err == nil) != x.denied {
+		err := c.CheckDenial("a", need, x.applied, func(b *Policy) error { return b.CheckPermission("a", need) })
+		if (err == nil) != x.denied {
 			t.Errorf("%v at entry %d is refused: %v", need, x.applied, err)
 		}
 	}
-	if c.RecordAcknowledgement(22); c.CheckRead("a", machine.ReadPermission(store.Keys, "k1", ""), 19, c.AckedIndex) == nil {
+	c.RecordAcknowledgement(22)
+	if c.CheckRead("a", machine.ReadPermission(store.Keys, "k1", ""), 19, c.AckedIndex) == nil {
 		t.Error("a read is answered by older rights than were acknowledged, and that is not noticed")
 	}
 }

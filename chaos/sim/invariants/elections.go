@@ -160,7 +160,7 @@ func checkLeaderRequest(op machine.Op, p machine.Reply, changes []store.Event) e
 		switch {
 		case err != nil:
 			return err
-		case value == nil && (!r.Ended && !delayed || r.Last.Token != as.Token):
+		case value == nil && ((!r.Ended && !delayed) || r.Last.Token != as.Token):
 			return fmt.Errorf("token %d resigned or handed over, and the tenure of token %d ended", as.Token, r.Last.Token)
 		case value != nil && (r.Leader == nil || r.Token != as.Token || !bytes.Equal([]byte(r.Leader.Value), value)):
 			return fmt.Errorf("%q was proclaimed with token %d, and not by the leader, who has token %d", value, as.Token, r.Token)

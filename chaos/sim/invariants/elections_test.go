@@ -24,10 +24,26 @@ func TestLeaders(t *testing.T) {
 	}{
 		{"the next leader", next, false},
 		{"two leaders", lead(2, 8, 6), true},
-		{"the same term", func() elections.Record { r := next; r.Term = 1; return r }(), true},
-		{"a term left out", func() elections.Record { r := next; r.Term = 3; return r }(), true},
-		{"a smaller token", func() elections.Record { r := next; r.Token = 4; return r }(), true},
-		{"another predecessor", func() elections.Record { r := next; r.Last.Token = 3; return r }(), true},
+		{"the same term", func() elections.Record {
+			r := next
+			r.Term = 1
+			return r
+		}(), true},
+		{"a term left out", func() elections.Record {
+			r := next
+			r.Term = 3
+			return r
+		}(), true},
+		{"a smaller token", func() elections.Record {
+			r := next
+			r.Token = 4
+			return r
+		}(), true},
+		{"another predecessor", func() elections.Record {
+			r := next
+			r.Last.Token = 3
+			return r
+		}(), true},
 	} {
 		l := NewElectionChecker(nil)
 		if err := l.checkRecord(as(5, 5), lead(1, 5, 5)); err != nil {
@@ -51,7 +67,12 @@ func TestCarriedOut(t *testing.T) {
 	fine := machine.Reply{Revision: 3}
 	said := record(elections.Record{Term: 1, Token: 7, Leader: &elections.Leader{Value: "v", Revision: 2}})
 	gone := record(elections.Record{Term: 1, Token: 7, Ended: true, Last: locks.Tenure{Token: 7, Ended: locks.Released}})
-	next := record(elections.Record{Term: 2, Token: 8, Leader: &elections.Leader{Revision: 3}, Last: locks.Tenure{Token: 7, Ended: locks.Broken}})
+	next := record(elections.Record{
+		Term:   2,
+		Token:  8,
+		Leader: &elections.Leader{Revision: 3},
+		Last:   locks.Tenure{Token: 7, Ended: locks.Broken},
+	})
 	proclaim := func(value string) machine.Op { return &machine.Proclaim{Leadership: as, Value: []byte(value)} }
 	for _, x := range []struct {
 		what    string
@@ -64,7 +85,9 @@ func TestCarriedOut(t *testing.T) {
 		{"one that is lost", proclaim("v"), fine, nil, false},
 		{"one of another revision", proclaim("v"), machine.Reply{Revision: 4}, said, false},
 		{"another value", proclaim("w"), fine, said, false},
-		{"one with another token", &machine.Proclaim{Leadership: machine.Leadership{Name: "e", Token: 6}, Value: []byte("v")}, fine, said, false},
+		{"one with another token", &machine.Proclaim{
+			Leadership: machine.Leadership{Name: "e", Token: 6}, Value: []byte("v"),
+		}, fine, said, false},
 		{"one without a leader", proclaim("v"), fine, gone, false},
 		{"a resignation", &machine.Resign{Leadership: as}, fine, gone, true},
 		{"one that did nothing", &machine.Resign{Leadership: as}, fine, said, false},

@@ -182,7 +182,7 @@ func (c *KeyChecker) checkTxn(t *store.Txn, got *store.TxnResult) error {
 	}
 	now, before := got.Revision, got.Revision
 	for i, op := range ops {
-		if op.Put != nil || op.Delete != nil && got.Results[i].Delete.Deleted > 0 {
+		if op.Put != nil || (op.Delete != nil && got.Results[i].Delete.Deleted > 0) {
 			before = now - 1
 		}
 	}
@@ -245,7 +245,7 @@ func (c *KeyChecker) checkOperation(
 	case op.Delete != nil:
 		was := find(op.Delete.Key)
 		if (got.Delete.Deleted == 1) != was.Exists() || got.Delete.Deleted > 1 ||
-			was.Exists() && (len(got.Delete.Prevs) != 1 || got.Delete.Prevs[0] != was) {
+			(was.Exists() && (len(got.Delete.Prevs) != 1 || got.Delete.Prevs[0] != was)) {
 			return fmt.Errorf("deleted were %+v, want %+v", got.Delete, was)
 		}
 		if was.Exists() {
@@ -254,7 +254,7 @@ func (c *KeyChecker) checkOperation(
 	case op.Range != nil:
 		var want []store.Record
 		for _, key := range c.sharedKeys {
-			if key == op.Range.Key || op.Range.End != "" && key >= op.Range.Key && key < op.Range.End {
+			if key == op.Range.Key || (op.Range.End != "" && key >= op.Range.Key && key < op.Range.End) {
 				if rec := find(key); rec.Exists() {
 					want = append(want, rec)
 				}

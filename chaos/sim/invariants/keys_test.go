@@ -16,17 +16,22 @@ func TestKeyCheck(t *testing.T) {
 		c := NewKeyChecker([]string{"key-0", "key-1", "key-2", "key-3"})
 		c.recordChange(&store.Event{Record: old})
 		c.recordHolders("lock-0", 2, locks.Record{Holders: []locks.Holder{{Token: 7}}})
-		wantNoViolation(t, "the first put", c.checkTxn(&store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key-0", Value: []byte("1")}}}},
-			&store.TxnResult{Succeeded: true, Revision: 2, Results: []store.OpResult{{Put: &store.PutResult{}}}}))
-		wantNoViolation(t, "the first entry", c.checkEntryEnd([]store.Event{{Record: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+		wantNoViolation(t, "the first put",
+			c.checkTxn(&store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "key-0", Value: []byte("1")}}}},
+				&store.TxnResult{Succeeded: true, Revision: 2, Results: []store.OpResult{{Put: &store.PutResult{}}}}))
+		wantNoViolation(t, "the first entry",
+			c.checkEntryEnd([]store.Event{{Record: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
 		c.recordChange(&store.Event{Record: rec})
 		return c
 	}
 	txn := func(compares ...store.Compare) *store.Txn {
 		return &store.Txn{
 			Compares: compares,
-			Success:  []store.Op{{Put: &store.PutOp{Key: "key-0", Value: []byte("2"), Session: 9, Prev: true}}, {Range: &store.Query{Key: "key-", End: "key."}}},
-			Failure:  []store.Op{{Range: &store.Query{Key: "key-0"}}},
+			Success: []store.Op{
+				{Put: &store.PutOp{Key: "key-0", Value: []byte("2"), Session: 9, Prev: true}},
+				{Range: &store.Query{Key: "key-", End: "key."}},
+			},
+			Failure: []store.Op{{Range: &store.Query{Key: "key-0"}}},
 		}
 	}
 	answer := func(prev store.Record, found ...store.Record) *store.TxnResult {
@@ -43,8 +48,10 @@ func TestKeyCheck(t *testing.T) {
 	c := begin(put)
 	wantNoViolation(t, "a put that all compares allow", c.checkTxn(txn(guard, newer), answer(old, put)))
 	wantViolation(t, "a second one that made its revision", c.checkTxn(txn(guard, newer), answer(old, put)))
-	wantNoViolation(t, "its entry", c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
-	wantViolation(t, "a key that outlives its session", c.checkEntryEnd(nil, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantNoViolation(t, "its entry",
+		c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+	wantViolation(t, "a key that outlives its session",
+		c.checkEntryEnd(nil, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	failed := &store.TxnResult{Revision: 3, Results: []store.OpResult{{Range: &store.RangeResult{Records: []store.Record{put}, Count: 1}}}}
 	wantNoViolation(t, "a compare that fails", c.checkTxn(txn(absent), failed))
 	wantNoViolation(t, "a guard that fails", c.checkTxn(txn(other), failed))
@@ -82,7 +89,11 @@ func TestKeyCheck(t *testing.T) {
 	// Deletions, and changes without a request.
 	drop := &store.Txn{Success: []store.Op{{Delete: &store.DeleteOp{Key: "key-0", Prev: true}}}}
 	dropped := func(n uint64, prevs ...store.Record) *store.TxnResult {
-		return &store.TxnResult{Succeeded: true, Revision: 3, Results: []store.OpResult{{Delete: &store.DeleteResult{Deleted: n, Prevs: prevs}}}}
+		return &store.TxnResult{
+			Succeeded: true,
+			Revision:  3,
+			Results:   []store.OpResult{{Delete: &store.DeleteResult{Deleted: n, Prevs: prevs}}},
+		}
 	}
 	gone := store.Event{Deleted: true, Record: store.Record{Key: "key-0", Mod: 3}, Prev: old}
 	deleted := func() *KeyChecker {
@@ -91,10 +102,12 @@ func TestKeyCheck(t *testing.T) {
 		return c
 	}
 	c = deleted()
-	wantViolation(t, "a deletion without a request", c.checkEntryEnd([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantViolation(t, "a deletion without a request",
+		c.checkEntryEnd([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	c = deleted()
 	wantNoViolation(t, "a deletion", c.checkTxn(drop, dropped(1, old)))
-	wantNoViolation(t, "a deletion's entry", c.checkEntryEnd([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantNoViolation(t, "a deletion's entry",
+		c.checkEntryEnd([]store.Event{gone}, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	wantNoViolation(t, "a deletion of what is gone", c.checkTxn(drop, dropped(0)))
 	again := dropped(1, old)
 	again.Revision = 4
@@ -102,11 +115,14 @@ func TestKeyCheck(t *testing.T) {
 	c = deleted()
 	wantViolation(t, "a deletion without what was there", c.checkTxn(drop, dropped(1)))
 	c = begin(put)
-	wantViolation(t, "a put without a request", c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+	wantViolation(t, "a put without a request",
+		c.checkEntryEnd([]store.Event{{Record: put, Prev: old}}, func(uint64) bool { return true }, func(uint64) bool { return true }))
 	owned := gone
 	owned.Prev.Session = 9
 	c = deleted()
-	wantNoViolation(t, "a deletion with its session", c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return false }, func(uint64) bool { return false }))
+	wantNoViolation(t, "a deletion with its session",
+		c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return false }, func(uint64) bool { return false }))
 	c = deleted()
-	wantViolation(t, "one while its session lives", c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return true }, func(uint64) bool { return true }))
+	wantViolation(t, "one while its session lives",
+		c.checkEntryEnd([]store.Event{owned}, func(uint64) bool { return true }, func(uint64) bool { return true }))
 }

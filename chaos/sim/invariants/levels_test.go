@@ -43,7 +43,9 @@ func TestLost(t *testing.T) {
 	for _, gone := range []locks.ClaimID{{Session: 2}, {Session: 1, Sequence: 3}} {
 		with := append(had, gone)
 		wantViolation(t, "one that is gone", checkNothingLost(with, m, nil, nil))
-		wantNoViolation(t, "one that ended", checkNothingLost(with, m, nil, []machine.Event{{Kind: machine.SessionOver, Session: gone.Session}}))
-		wantNoViolation(t, "one that was given back", checkNothingLost(with, m, []Command{{Op: &machine.Release{Request: machine.Request{Session: gone.Session}}}}, nil))
+		wantNoViolation(t, "one that ended",
+			checkNothingLost(with, m, nil, []machine.Event{{Kind: machine.SessionOver, Session: gone.Session}}))
+		wantNoViolation(t, "one that was given back",
+			checkNothingLost(with, m, []Command{{Op: &machine.Release{Request: machine.Request{Session: gone.Session}}}}, nil))
 	}
 }

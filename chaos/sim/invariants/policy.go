@@ -145,7 +145,7 @@ func inRange(name string, r rights.Range) bool { return name >= r.From && (r.To 
 func (b *Policy) allowsName(who string, k rights.Kind, v rights.Verbs, name string) bool {
 	for g := range b.grants {
 		path, all := strings.CutSuffix(g.To, "/")
-		if all && !strings.HasPrefix(who, path+"/") || !all && who != path || !inRange(name, g.Within) {
+		if (all && !strings.HasPrefix(who, path+"/")) || (!all && who != path) || !inRange(name, g.Within) {
 			continue
 		}
 		for _, r := range b.roles[g.Role] {

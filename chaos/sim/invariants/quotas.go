@@ -142,7 +142,7 @@ const maxRecountEntries = 100
 
 // quotaCovers reports whether the quota named of applies to the identity who.
 func quotaCovers(of, who string) bool {
-	return of == who || of == rights.Everybody || strings.HasSuffix(of, "/") && strings.HasPrefix(who, of)
+	return of == who || of == rights.Everybody || (strings.HasSuffix(of, "/") && strings.HasPrefix(who, of))
 }
 
 // checkUsage checks the usage after an entry. all returns the recounted usage, and counted returns the cell's counters.

@@ -19,10 +19,12 @@ func TestResizeCheck(t *testing.T) {
 		record   locks.Record
 		valid    bool
 	}{
-		"before the resize":        {9, locks.Record{Holders: []locks.Holder{holder(4, 9)}}, true},
-		"too many before it":       {9, locks.Record{Holders: []locks.Holder{holder(4, 8), holder(1, 9)}}, false},
-		"a holder keeps permits":   {10, locks.Record{Resized: 2, Holders: []locks.Holder{holder(4, 9)}}, true},
-		"a holder loses permits":   {10, locks.Record{Resized: 2, Holders: []locks.Holder{holder(2, 9)}, Ended: []locks.Tenure{{Token: 1}}}, false},
+		"before the resize":      {9, locks.Record{Holders: []locks.Holder{holder(4, 9)}}, true},
+		"too many before it":     {9, locks.Record{Holders: []locks.Holder{holder(4, 8), holder(1, 9)}}, false},
+		"a holder keeps permits": {10, locks.Record{Resized: 2, Holders: []locks.Holder{holder(4, 9)}}, true},
+		"a holder loses permits": {10, locks.Record{
+			Resized: 2, Holders: []locks.Holder{holder(2, 9)}, Ended: []locks.Tenure{{Token: 1}},
+		}, false},
 		"a grant above the resize": {11, locks.Record{Resized: 2, Holders: []locks.Holder{holder(2, 9), holder(1, 11)}}, false},
 		"the resize is lost":       {11, locks.Record{Holders: []locks.Holder{holder(1, 11)}}, false},
 	} {

@@ -47,7 +47,7 @@ func (g *waitGraph) isBlockedBy(grants []locks.Token, waiter locks.ClaimID, n lo
 		}
 		for j, other := range g.claims {
 			for _, y := range other.items {
-				if (j < i && y.Name == x.Name || j == i && !other.any || named(other.under)) && reaches(j, y) {
+				if ((j < i && y.Name == x.Name) || (j == i && !other.any) || named(other.under)) && reaches(j, y) {
 					return true
 				}
 			}

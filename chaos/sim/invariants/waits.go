@@ -192,7 +192,7 @@ func (c *WaitChecker) endWait(id locks.ClaimID, granted bool, code machine.Code)
 		code = machine.WaitTimedOut
 	}
 	switch {
-	case !known || until == 0 && code != machine.WaitTimedOut:
+	case !known || (until == 0 && code != machine.WaitTimedOut):
 	case code == machine.WaitTimedOut && (until == 0 || c.now < until):
 		return fmt.Errorf("claim %v was to wait until %v, and its time was over at %v", id, until, c.now)
 	case granted && latest <= c.prevDone: // an entry before this one was to end it

@@ -21,23 +21,29 @@ func TestForgotten(t *testing.T) {
 		delayed locks.Name
 		sound   bool
 	}{
-		"no claim":                    {nil, nil, "", true},
-		"a free lock":                 {[][]locks.Item{{{Name: "a"}}}, nil, "", false},
-		"one that is held":            {[][]locks.Item{{{Name: "a"}}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
-		"one that is delayed":         {[][]locks.Item{{{Name: "a"}}}, nil, "a", true},
-		"shared beside shared":        {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {holder(shared)}}, "", false},
-		"shared beside exclusive":     {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
-		"permits that there are":      {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{"a": {holder(permits)}}, "", false},
-		"permits that there are not":  {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{"a": {holder(permits), holder(permits)}}, "", true},
-		"one of two is held":          {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, map[locks.Name][]locks.Holder{"b": {{}}}, "", true},
-		"both are free":               {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, nil, "", false},
-		"behind one that waits for b": {[][]locks.Item{{{Name: "a"}, {Name: "b"}}, {{Name: "a"}}}, map[locks.Name][]locks.Holder{"b": {{}}}, "", true},
+		"no claim":                {nil, nil, "", true},
+		"a free lock":             {[][]locks.Item{{{Name: "a"}}}, nil, "", false},
+		"one that is held":        {[][]locks.Item{{{Name: "a"}}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
+		"one that is delayed":     {[][]locks.Item{{{Name: "a"}}}, nil, "a", true},
+		"shared beside shared":    {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {holder(shared)}}, "", false},
+		"shared beside exclusive": {[][]locks.Item{{shared}}, map[locks.Name][]locks.Holder{"a": {{}}}, "", true},
+		"permits that there are":  {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{"a": {holder(permits)}}, "", false},
+		"permits that there are not": {[][]locks.Item{{permits}}, map[locks.Name][]locks.Holder{
+			"a": {holder(permits), holder(permits)},
+		}, "", true},
+		"one of two is held": {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, map[locks.Name][]locks.Holder{"b": {{}}}, "", true},
+		"both are free":      {[][]locks.Item{{{Name: "a"}, {Name: "b"}}}, nil, "", false},
+		"behind one that waits for b": {[][]locks.Item{{{Name: "a"}, {Name: "b"}}, {{Name: "a"}}}, map[locks.Name][]locks.Holder{
+			"b": {{}},
+		}, "", true},
 	} {
 		f := NewFIFOChecker(nil)
 		for i, items := range c.waiting {
 			f.enqueueClaim(id(i+1), items)
 		}
-		err := f.checkQueueHeads(func(n locks.Name) []locks.Holder { return c.holders[n] }, func(n locks.Name) bool { return n == c.delayed })
+		err := f.checkQueueHeads(func(n locks.Name) []locks.Holder { return c.holders[n] }, func(n locks.Name) bool {
+			return n == c.delayed
+		})
 		if c.sound {
 			wantNoViolation(t, name, err)
 		} else {

@@ -43,7 +43,8 @@ func newArchiveWriter(out io.Writer) *archiveWriter {
 
 func (w *archiveWriter) writeFrame(kind byte, payload []byte) error {
 	w.bytes += int64(frameHeaderBytes + len(payload))
-	_, _ = w.out.Write(binary.LittleEndian.AppendUint32([]byte{kind}, uint32(len(payload)))) // bufio.Writer returns the same error on the next write
+	// bufio.Writer returns the same error on the next write.
+	_, _ = w.out.Write(binary.LittleEndian.AppendUint32([]byte{kind}, uint32(len(payload))))
 	_, err := w.out.Write(payload)
 	return err
 }
@@ -77,6 +78,7 @@ func (w *archiveWriter) finish(cells []Cell) error {
 	if err != nil {
 		return err
 	}
-	_ = w.writeFrame(frameManifest, binary.LittleEndian.AppendUint32(manifest, crc32.ChecksumIEEE(manifest))) // Flush returns any write error
+	// Flush returns any write error
+	_ = w.writeFrame(frameManifest, binary.LittleEndian.AppendUint32(manifest, crc32.ChecksumIEEE(manifest)))
 	return w.out.Flush()
 }

@@ -77,7 +77,10 @@ func TestCopy(t *testing.T) {
 		{"the second gives one", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "none"), gives}, nil, ""},
 		{"the first release", []http.HandlerFunc{http.NotFound}, sdk.ErrNotEnabled, "too old to support backups"},
 		{"no leader", []http.HandlerFunc{rejectingHandler(503, "NO_LEADER", "nobody leads")}, sdk.ErrNoLeader, "nobody leads"},
-		{"another cell", []http.HandlerFunc{rejectingHandler(404, "CELL_NOT_FOUND", "no such cell"), gives}, sdk.ErrCellNotFound, "no such cell"},
+		{
+			"another cell", []http.HandlerFunc{rejectingHandler(404, "CELL_NOT_FOUND", "no such cell"), gives},
+			sdk.ErrCellNotFound, "no such cell",
+		},
 		{"given up", []http.HandlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Trailer", coordinator.BackupError)
 			_, _ = w.Write(file[:100_000])
@@ -102,7 +105,7 @@ func TestCopy(t *testing.T) {
 				}
 				return
 			}
-			if err == nil || !strings.Contains(err.Error(), c.says) || c.is != nil && !errors.Is(err, c.is) {
+			if err == nil || !strings.Contains(err.Error(), c.says) || (c.is != nil && !errors.Is(err, c.is)) {
 				t.Errorf("got %v, want %q", err, c.says)
 			}
 		})
@@ -150,7 +153,8 @@ func TestUnwritten(t *testing.T) {
 		{func() (Backup, error) { return toFull(nil) }, "cannot write the backup: write /backup/.part: no space left on device"},
 		{func() (Backup, error) { return Save(toFull, plain) }, "cannot write " + plain + ": no space left on device"},
 		{func() (Backup, error) { return series.Add(toFull) }, "cannot write " + dir + "/: no space left on device"},
-		{func() (Backup, error) { return Save(toFull, filepath.Join(dir, "no", "x")) }, "cannot write " + dir + "/no/x: the directory " + dir + "/no does not exist"},
+		{func() (Backup, error) { return Save(toFull, filepath.Join(dir, "no", "x")) }, "cannot write " +
+			dir + "/no/x: the directory " + dir + "/no does not exist"},
 		{func() (Backup, error) { return Save(toFull, filepath.Join(plain, "x")) }, "cannot write " + plain + "/x: not a directory"},
 	} {
 		if _, err := c.save(); err == nil || err.Error() != c.want {
@@ -180,12 +184,19 @@ func TestSave(t *testing.T) {
 	dir := t.TempDir()
 	file, link := filepath.Join(dir, "backup"), filepath.Join(dir, "link")
 	content := sampleBackup(t, "conch", time.Now())
-	good := func(out io.Writer) (Backup, error) { _, err := out.Write(content); return Backup{}, err }
+	good := func(out io.Writer) (Backup, error) {
+		_, err := out.Write(content)
+		return Backup{}, err
+	}
 	bad := errors.New("no")
 	if b, err := Save(good, file); err != nil || b.File != file {
 		t.Fatalf("%+v, %v", b, err)
 	}
-	if _, err := Save(func(out io.Writer) (Backup, error) { _, _ = out.Write([]byte("part")); return Backup{}, bad }, file); !errors.Is(err, bad) {
+	_, err := Save(func(out io.Writer) (Backup, error) {
+		_, _ = out.Write([]byte("part"))
+		return Backup{}, bad
+	}, file)
+	if !errors.Is(err, bad) {
 		t.Error(err)
 	}
 	if err := os.Symlink("backup", link); err != nil {
@@ -266,7 +277,9 @@ func TestSeries(t *testing.T) {
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
-	want := append([]string{dirLockFile, dirOrderFile, "conch-20260314T120000Z.snapshot", "conch-20260314T150000Z.snapshot", "conch-20260314T160000Z.snapshot"}, foreign...)
+	want := append([]string{
+		dirLockFile, dirOrderFile, "conch-20260314T120000Z.snapshot", "conch-20260314T150000Z.snapshot", "conch-20260314T160000Z.snapshot",
+	}, foreign...)
 	slices.Sort(want)
 	if got := listFileNames(t, dir); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)

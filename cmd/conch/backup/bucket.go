@@ -67,13 +67,18 @@ func OpenBucket(ctx context.Context, name string, getenv func(string) (string, b
 	region := cmp.Or(variable("AWS_REGION", "AWS_DEFAULT_REGION"), "us-east-1")
 	endpoint := cmp.Or(variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	at, err := url.Parse(endpoint)
-	if err != nil || at.Host == "" || at.Scheme != "http" && at.Scheme != "https" || strings.Trim(at.Path, "/") != "" {
+	if err != nil || at.Host == "" || (at.Scheme != "http" && at.Scheme != "https") || strings.Trim(at.Path, "/") != "" {
 		return nil, fmt.Errorf("AWS_ENDPOINT_URL must be a URL such as https://HOST:PORT, got %q", endpoint)
 	}
 	b.endpoint = at.Host
 	client, err := minio.New(at.Host, &minio.Options{
 		Creds: credentials.NewStaticV4(id, secret, variable("AWS_SESSION_TOKEN")), Secure: at.Scheme == "https", Region: region,
-		Transport: &http.Transport{Proxy: http.ProxyFromEnvironment, DialContext: b.dial, DisableCompression: true, TLSHandshakeTimeout: stallTimeout},
+		Transport: &http.Transport{
+			Proxy:               http.ProxyFromEnvironment,
+			DialContext:         b.dial,
+			DisableCompression:  true,
+			TLSHandshakeTimeout: stallTimeout,
+		},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)

@@ -33,16 +33,22 @@ func startSeaweedFS(t *testing.T) map[string]string {
 	}
 	dir := t.TempDir()
 	keys := filepath.Join(dir, "keys.json")
-	err = os.WriteFile(keys, []byte(`{"identities": [{"name": "conch", "credentials": [{"accessKey": "conch", "secretKey": "secret"}], "actions": ["Admin", "Read", "List", "Write"]}]}`), 0o600)
+	err = os.WriteFile(keys, []byte(`{"identities": [{"name": "conch", "credentials": [{"accessKey": "conch", "secretKey": "secret"}], "actions": ["Admin", "Read", "List", "Write"]}]}`),
+		0o600)
 	if err != nil {
 		t.Fatal(err)
 	}
-	args := []string{"server", "-dir=" + dir, "-ip=127.0.0.1", "-volume.max=20", "-master.volumeSizeLimitMB=64", "-master.telemetry=false", "-filer", "-s3", "-s3.port.iceberg=0", "-s3.config=" + keys}
+	args := []string{
+		"server", "-dir=" + dir, "-ip=127.0.0.1", "-volume.max=20", "-master.volumeSizeLimitMB=64",
+		"-master.telemetry=false", "-filer", "-s3", "-s3.port.iceberg=0", "-s3.config=" + keys,
+	}
 	ports, err := cluster.FreePorts(8)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, port := range []string{"s3.port", "master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
+	for i, port := range []string{
+		"s3.port", "master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc",
+	} {
 		args = append(args, fmt.Sprintf("-%s=%d", port, ports[i]))
 	}
 	var log bytes.Buffer
@@ -55,7 +61,11 @@ func startSeaweedFS(t *testing.T) map[string]string {
 		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	env := map[string]string{"AWS_ACCESS_KEY_ID": "conch", "AWS_SECRET_ACCESS_KEY": "secret", "AWS_ENDPOINT_URL": fmt.Sprintf("http://127.0.0.1:%d", ports[0])}
+	env := map[string]string{
+		"AWS_ACCESS_KEY_ID":     "conch",
+		"AWS_SECRET_ACCESS_KEY": "secret",
+		"AWS_ENDPOINT_URL":      fmt.Sprintf("http://127.0.0.1:%d", ports[0]),
+	}
 	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) { // retries until a bucket can be created
 		b := openTestBucket(t, env, "s3://backups/")
 		err := b.core.Client.MakeBucket(t.Context(), b.bucket, minio.MakeBucketOptions{ObjectLocking: true})
@@ -70,7 +80,10 @@ func startSeaweedFS(t *testing.T) map[string]string {
 
 func openTestBucket(t *testing.T, env map[string]string, name string) *Bucket {
 	t.Helper()
-	b, err := OpenBucket(t.Context(), name, func(name string) (string, bool) { v, ok := env[name]; return v, ok }, testenv.Timeout)
+	b, err := OpenBucket(t.Context(), name, func(name string) (string, bool) {
+		v, ok := env[name]
+		return v, ok
+	}, testenv.Timeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +98,10 @@ func TestBucket(t *testing.T) {
 	want := sampleBackup(t, "conch", time.Now())
 	large := append(slices.Clone(want), make([]byte, uploadPartBytes)...) // two parts
 	for _, content := range [][]byte{large, want} {
-		b, err := one.Save(func(out io.Writer) (Backup, error) { _, err := out.Write(content); return Backup{}, err })
+		b, err := one.Save(func(out io.Writer) (Backup, error) {
+			_, err := out.Write(content)
+			return Backup{}, err
+		})
 		if err != nil || b.File != "s3://backups/a/one" {
 			t.Fatalf("%+v, %v", b, err)
 		}
@@ -95,7 +111,10 @@ func TestBucket(t *testing.T) {
 	}
 	for _, failure := range []error{errors.New("no leader"), io.ErrUnexpectedEOF} {
 		for _, begin := range [][]byte{nil, want[:50], want} {
-			_, err := one.Save(func(out io.Writer) (Backup, error) { _, _ = out.Write(begin); return Backup{}, failure })
+			_, err := one.Save(func(out io.Writer) (Backup, error) {
+				_, _ = out.Write(begin)
+				return Backup{}, failure
+			})
 			if !errors.Is(err, failure) {
 				t.Errorf("after %d bytes: %v, want %v", len(begin), err, failure)
 			}
@@ -196,7 +215,8 @@ func TestBucketVariables(t *testing.T) {
 		w.WriteHeader(http.StatusNotFound)
 	}))
 	defer s.Close()
-	b := openTestBucket(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n", "AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
+	b := openTestBucket(t, map[string]string{"AWS_ACCESS_KEY_ID": "conch\r", "AWS_SECRET_ACCESS_KEY": "secret\n",
+		"AWS_REGION": "eu-west-1\r", "AWS_ENDPOINT_URL": s.URL + "\r"}, "s3://backups/one")
 	if _, err := b.Open(); !strings.Contains(fmt.Sprint(err), "key does not exist") || len(shown) == 0 {
 		t.Fatalf("%v, after %d requests", err, len(shown))
 	}
@@ -211,9 +231,13 @@ func TestClusterBackupsInBucket(t *testing.T) {
 	env := startSeaweedFS(t)
 	s, c := openTestBucket(t, env, "s3://backups/a/").OpenSeries(2), &fakeCluster{at: noon}
 	var last Backup
-	for _, get := range []Getter{c.cellGetter("default"), c.cellGetter("default"), c.cellGetter("a"), c.cellGetter("b"), c.clusterGetter(), c.clusterGetter(), c.clusterGetter()} {
+	for _, get := range []Getter{
+		c.cellGetter("default"), c.cellGetter("default"), c.cellGetter("a"), c.cellGetter("b"), c.clusterGetter(),
+		c.clusterGetter(), c.clusterGetter(),
+	} {
 		var err error
-		if last, err = s.Add(get); err == nil {
+		last, err = s.Add(get)
+		if err == nil {
 			err = s.Prune(last)
 		}
 		if err != nil {

@@ -34,7 +34,8 @@ func (b *Bucket) upload(ctx context.Context, key string, in io.Reader) (abortErr
 	}
 	parts, err := b.uploadParts(ctx, key, id, in)
 	if err == nil {
-		if _, err = b.core.CompleteMultipartUpload(ctx, b.bucket, key, id, parts, minio.PutObjectOptions{}); err == nil {
+		_, err = b.core.CompleteMultipartUpload(ctx, b.bucket, key, id, parts, minio.PutObjectOptions{})
+		if err == nil {
 			return nil, nil
 		}
 	}
@@ -45,7 +46,8 @@ func (b *Bucket) upload(ctx context.Context, key string, in io.Reader) (abortErr
 	if lingering.Err() != nil {
 		abortErr = fmt.Errorf("no response from %s", b.endpoint)
 	}
-	return fmt.Errorf("cannot abort the incomplete upload of %s, whose parts stay in the bucket until you remove them: %w", b.urlOf(key), abortErr), err
+	return fmt.Errorf("cannot abort the incomplete upload of %s, whose parts stay in the bucket until you remove them: %w",
+		b.urlOf(key), abortErr), err
 }
 
 // uploadParts uploads the content of in as the parts of a multipart upload. Each part has a Content-MD5 header, which buckets

@@ -148,8 +148,9 @@ func TestPruneReportsDenials(t *testing.T) {
 			pruneErr = series.Prune(b)
 		}
 		pruned := pruneErr == nil && len(s.objects) == 2
-		reported := pruneErr != nil && len(s.objects) == 4 && strings.Contains(pruneErr.Error(), want) && strings.Contains(pruneErr.Error(), "AccessDenied")
-		if want == "" && !pruned || want != "" && !reported {
+		reported := pruneErr != nil && len(s.objects) == 4 && strings.Contains(pruneErr.Error(), want) &&
+			strings.Contains(pruneErr.Error(), "AccessDenied")
+		if (want == "" && !pruned) || (want != "" && !reported) {
 			t.Errorf("%q: %d backups, %v", want, len(s.objects), pruneErr)
 		}
 	}

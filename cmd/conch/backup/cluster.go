@@ -72,7 +72,13 @@ func AllCells(ctx context.Context, get CellGetter, stale bool) Getter {
 		if err := s.archive.finish(s.cells); err != nil {
 			return Backup{}, &writeError{err: err}
 		}
-		return Backup{BackupInfo: first.BackupInfo, Bytes: s.archive.bytes, AllCells: true, Cells: s.cells, confirmations: s.confirmations}, nil
+		return Backup{
+			BackupInfo:    first.BackupInfo,
+			Bytes:         s.archive.bytes,
+			AllCells:      true,
+			Cells:         s.cells,
+			confirmations: s.confirmations,
+		}, nil
 	}
 }
 
@@ -101,10 +107,17 @@ func (s *clusterSave) saveCell(name string) (Backup, error) {
 		s.archive.endCell(err == nil)
 		switch {
 		case err == nil:
-			s.cells = append(s.cells, Cell{Name: name, Revision: b.Revision, Bytes: b.Bytes, Stale: b.Stale, Problem: describeProblem(problem)})
+			s.cells = append(s.cells, Cell{
+				Name:     name,
+				Revision: b.Revision,
+				Bytes:    b.Bytes,
+				Stale:    b.Stale,
+				Problem:  describeProblem(problem),
+			})
 			s.confirmations = append(s.confirmations, b.confirmations...)
 			return b, nil
-		case s.isFatal(err) || isPermanentRejection(err) || interrupted && name == coordinator.DefaultCell: // the first backup in an archive must not be aborted
+		case s.isFatal(err) || isPermanentRejection(err) || (interrupted && name == coordinator.DefaultCell):
+			// The first backup in an archive must not be aborted.
 			return Backup{}, err
 		case interrupted && !retried: // retry once, because another node may provide the backup
 			retried = true
@@ -152,7 +165,9 @@ func RequireAllCells(get Getter, name string) Getter {
 			}
 		}
 		if err == nil && len(problems) > 0 {
-			return Backup{}, fmt.Errorf("%s was not replaced, because the new backup lacks %s: to back up the remaining cells, save to a new file or a directory", name, strings.Join(problems, ", "))
+			return Backup{}, fmt.Errorf(
+				"%s was not replaced, because the new backup lacks %s: to back up the remaining cells, save to a new file or a directory",
+				name, strings.Join(problems, ", "))
 		}
 		return b, err
 	}

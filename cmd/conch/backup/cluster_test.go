@@ -47,7 +47,8 @@ func (c *fakeCluster) backUpCell(cell string, stale bool, out io.Writer) (Backup
 	_, _ = w.Write([]byte("state"))
 	_ = w.Close()
 	if faults := c.faults[cell]; len(faults) > 0 {
-		if c.faults[cell] = faults[1:]; faults[0] == errCut {
+		c.faults[cell] = faults[1:]
+		if faults[0] == errCut {
 			_, _ = out.Write(file.Bytes()[:file.Len()/2])
 		}
 		return Backup{}, faults[0]
@@ -109,7 +110,8 @@ func TestAllCells(t *testing.T) {
 				t.Fatalf("saved %q, %v; want %q", got, err, tt.want)
 			}
 			cells, err := readAll(file.Bytes())
-			if tt.want == "" && err == nil || tt.want != "" && (err != nil || !slices.Equal(cells, b.Cells) || b.Bytes != int64(file.Len())) {
+			if (tt.want == "" && err == nil) ||
+				(tt.want != "" && (err != nil || !slices.Equal(cells, b.Cells) || b.Bytes != int64(file.Len()))) {
 				t.Errorf("read %+v, %v; saved %+v", cells, err, b)
 			}
 		})
@@ -199,7 +201,10 @@ func wantFiles(t *testing.T, s *Series, want ...string) {
 func TestSharedDirectory(t *testing.T) {
 	s, add := openSeries(t, 2)
 	c, other := &fakeCluster{name: "conch", at: noon}, &fakeCluster{name: "other", at: noon}
-	files := []string{add(c.cellGetter("default")), add(other.cellGetter("default")), add(c.cellGetter("b")), add(c.clusterGetter()), add(c.clusterGetter()), add(c.cellGetter("a")), add(c.cellGetter("a"))}
+	files := []string{
+		add(c.cellGetter("default")), add(other.cellGetter("default")), add(c.cellGetter("b")),
+		add(c.clusterGetter()), add(c.clusterGetter()), add(c.cellGetter("a")), add(c.cellGetter("a")),
+	}
 	wantFiles(t, s, files...)
 	c.at = noon.Add(time.Hour)
 	files = append(slices.Delete(files, 5, 6), add(c.cellGetter("a")))

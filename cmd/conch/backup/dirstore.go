@@ -109,7 +109,8 @@ func (f *dirStore) markNewest(name string) error {
 		return err
 	}
 	_, err = file.WriteAt([]byte(text.String()), 0)
-	if err = errors.Join(err, file.Close()); err != nil {
+	err = errors.Join(err, file.Close())
+	if err != nil {
 		return err
 	}
 	return disk.OS{}.Rename(order+".part", order)

@@ -122,7 +122,8 @@ func (f *frameReader) resynchronize() error {
 			return fmt.Errorf("cannot read %s: %w", f.name, err)
 		}
 		kind, payload := next[0], next[frameHeaderBytes:]
-		if (kind == frameData && bytes.HasPrefix(payload, []byte(cellMagic))) || (kind == frameManifest && string(payload) == manifestStart) {
+		if (kind == frameData && bytes.HasPrefix(payload, []byte(cellMagic))) ||
+			(kind == frameManifest && string(payload) == manifestStart) {
 			return nil
 		}
 		_, _ = f.in.Discard(1) // the byte is buffered

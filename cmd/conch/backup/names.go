@@ -41,7 +41,8 @@ func unusedName(b Backup, number int, taken func(name string) bool) string {
 		if scope := b.scope(); scope != "" {
 			name += "." + scope
 		}
-		if name += ".snapshot"; !taken(name) {
+		name += ".snapshot"
+		if !taken(name) {
 			return name
 		}
 	}

@@ -51,7 +51,8 @@ func (s *Series) readPosition(name string) (storedBackup, error) {
 		l, found = s.scanned[key]
 	}
 	if !found {
-		if l, err = lineage.FromState(content); err != nil {
+		l, err = lineage.FromState(content)
+		if err != nil {
 			return storedBackup{Backup: b}, err
 		}
 		if s.scanned == nil || len(s.scanned) >= maxScannedBackups {

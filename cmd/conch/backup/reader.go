@@ -58,7 +58,8 @@ func NewReader(name string, in io.Reader) (*Reader, error) {
 		return r, nil
 	}
 	if version := head[len(archiveMagic)]; version != archiveVersion {
-		return nil, fmt.Errorf("%s is a cluster backup of format version %d, but this binary reads version %d: use the binary that wrote it, or a newer one",
+		return nil, fmt.Errorf(
+			"%s is a cluster backup of format version %d, but this binary reads version %d: use the binary that wrote it, or a newer one",
 			name, version, archiveVersion)
 	}
 	r.frames.offset = int64(len(head))

@@ -55,7 +55,8 @@ func TestSchedule(t *testing.T) {
 			ctx, cancel = context.WithTimeout(t.Context(), length)
 			defer cancel()
 			attempts = how
-			if s.Run(ctx); len(attempts) != 0 {
+			s.Run(ctx)
+			if len(attempts) != 0 {
 				t.Errorf("%d attempts are missing", len(attempts))
 			}
 		}
@@ -93,7 +94,8 @@ func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
 		defer cancel()
 		failed := 0
 		s := &Schedule{Series: &Series{store: unreachableStore{}}, Every: time.Hour, Failed: func(error, time.Duration) { failed++ }}
-		if s.Run(ctx); failed != 3 {
+		s.Run(ctx)
+		if failed != 3 {
 			t.Errorf("%d attempts in two and a half minutes", failed)
 		}
 	})

@@ -76,7 +76,8 @@ func (s *Series) Prune(b Backup) error {
 		}
 	}
 	if len(unreadable) > 0 {
-		err = fmt.Errorf("--keep cannot read an old backup, and keeps it because it may belong to another cluster: %w", summarizeErrors(unreadable))
+		err = fmt.Errorf("--keep cannot read an old backup, and keeps it because it may belong to another cluster: %w",
+			summarizeErrors(unreadable))
 	}
 	return errors.Join(err, summarizeErrors(unremovable))
 }
@@ -190,7 +191,8 @@ func (s *Series) NewestClusterBackup() (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if names, err = s.names(); err != nil {
+	names, err = s.names()
+	if err != nil {
 		return "", err
 	}
 	var loss, lossOfDefault error // about the last cluster backup, and the last backup of the default cell alone

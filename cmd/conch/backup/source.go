@@ -134,7 +134,8 @@ func (s *Source) dial(ctx context.Context, address string) (net.Conn, error) {
 	}
 	conn, err := dial(ctx, "tcp", address)
 	if err == nil && s.Credential != nil {
-		if _, err = s.Credential(conn); err != nil {
+		_, err = s.Credential(conn)
+		if err != nil {
 			_ = conn.Close()
 			return nil, err
 		}
@@ -346,7 +347,8 @@ func (w *stallDetectingReader) Read(p []byte) (int, error) {
 		}
 	}
 	if err != nil && err != io.EOF {
-		err = fmt.Errorf("lost the connection to %s after %d bytes: %v", w.endpoint, w.bytes, err) // do not wrap err, because io.ErrUnexpectedEOF would be reported as a corrupt backup
+		// Do not wrap err, because io.ErrUnexpectedEOF would be reported as a corrupt backup.
+		err = fmt.Errorf("lost the connection to %s after %d bytes: %v", w.endpoint, w.bytes, err)
 	}
 	return n, err
 }

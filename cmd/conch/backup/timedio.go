@@ -46,7 +46,8 @@ const writeChunkBytes = 64 << 10
 
 func (w *timedWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) && w.err == nil {
-		piece := append([]byte(nil), p[n:min(len(p), n+writeChunkBytes)]...) // copy the chunk, because the goroutine may still use it after Write returns
+		// Copy the chunk, because the goroutine may still use it after Write returns.
+		piece := append([]byte(nil), p[n:min(len(p), n+writeChunkBytes)]...)
 		written := make(chan error, 1)
 		go func() {
 			_, err := w.out.Write(piece)

@@ -19,7 +19,8 @@ func TestTimed(t *testing.T) {
 				_, _ = w.Write([]byte("x"))
 			}
 		}()
-		if got, err := io.ReadAll(TimedReader(r, 5*time.Second)); string(got) != "xxx" || err == nil || err.Error() != "received no data for 5s" {
+		got, err := io.ReadAll(TimedReader(r, 5*time.Second))
+		if string(got) != "xxx" || err == nil || err.Error() != "received no data for 5s" {
 			t.Errorf("read %q, %v", got, err)
 		}
 		_ = w.Close()
@@ -31,14 +32,16 @@ func TestTimed(t *testing.T) {
 				_, _ = io.CopyN(io.Discard, r, writeChunkBytes)
 			}
 		}()
-		if n, err := TimedWriter(w, 5*time.Second).Write(make([]byte, 4*writeChunkBytes)); n != 3*writeChunkBytes || err == nil || !strings.Contains(err.Error(), "was not read for 5s") {
+		n, err := TimedWriter(w, 5*time.Second).Write(make([]byte, 4*writeChunkBytes))
+		if n != 3*writeChunkBytes || err == nil || !strings.Contains(err.Error(), "was not read for 5s") {
 			t.Errorf("wrote %d bytes, %v", n, err)
 		}
 		_ = r.Close()
 
 		var out bytes.Buffer
 		want := strings.Repeat("backup", writeChunkBytes)
-		if _, err := io.Copy(TimedWriter(&out, time.Second), TimedReader(strings.NewReader(want), time.Second)); err != nil || out.String() != want {
+		if _, err := io.Copy(TimedWriter(&out, time.Second), TimedReader(strings.NewReader(want), time.Second)); err != nil ||
+			out.String() != want {
 			t.Errorf("copied %d of %d bytes, %v", out.Len(), len(want), err)
 		}
 	})

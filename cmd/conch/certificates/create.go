@@ -68,7 +68,8 @@ func ReadAuthority(dir, name string, now time.Time) (*Authority, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", certFile, err)
 	}
-	if text, err = config.ReadText(keyFile); err == nil {
+	text, err = config.ReadText(keyFile)
+	if err == nil {
 		a.key, err = parsePEM(text, x509.ParseECPrivateKey)
 	}
 	if err == nil && !a.key.PublicKey.Equal(a.cert.PublicKey) {
@@ -150,7 +151,8 @@ func (a *Authority) createKeyPair(template *x509.Certificate, certFile, keyFile 
 
 // sign creates a certificate for a public key. The certificate expires no later than its issuer.
 func (a *Authority) sign(template, issuer *x509.Certificate, signer *ecdsa.PrivateKey, public any) (der []byte, err error) {
-	if template.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120)); err != nil {
+	template.SerialNumber, err = rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 120))
+	if err != nil {
 		return nil, err
 	}
 	template.NotBefore = a.now.Add(-clockSkewAllowance)

@@ -63,7 +63,7 @@ func Renew(dir string, lifetime time.Duration, now time.Time) (list []Renewed, e
 			list = append(list, r)
 		}
 	}
-	if len(list) == 0 && (left == nil || !keys && len(files) > 0) {
+	if len(list) == 0 && (left == nil || (!keys && len(files) > 0)) {
 		return nil, ErrNothingToRenew
 	}
 	return list, left
@@ -109,10 +109,12 @@ func readPEM(name string) (f pemFile, err error) {
 	if len(f.blocks) == 0 {
 		return f, fmt.Errorf("%s: not a PEM file", name)
 	}
-	if f.certIndex = slices.IndexFunc(f.blocks, func(b *pem.Block) bool { return b.Type == "CERTIFICATE" }); f.certIndex < 0 {
+	f.certIndex = slices.IndexFunc(f.blocks, func(b *pem.Block) bool { return b.Type == "CERTIFICATE" })
+	if f.certIndex < 0 {
 		return f, nil
 	}
-	if f.cert, err = x509.ParseCertificate(f.blocks[f.certIndex].Bytes); err != nil {
+	f.cert, err = x509.ParseCertificate(f.blocks[f.certIndex].Bytes)
+	if err != nil {
 		return f, fmt.Errorf("%s: %w", name, err)
 	}
 	return f, nil
@@ -139,7 +141,12 @@ func (a *Authority) renew(f pemFile, lifetime time.Duration) (Renewed, error) {
 		}
 		text.Write(pem.EncodeToMemory(block))
 	}
-	r := Renewed{File: f.name, Name: old.Subject.CommonName, Expires: template.NotAfter, ExpiresWithCA: template.NotAfter.Before(a.now.Add(lifetime))}
+	r := Renewed{
+		File:          f.name,
+		Name:          old.Subject.CommonName,
+		Expires:       template.NotAfter,
+		ExpiresWithCA: template.NotAfter.Before(a.now.Add(lifetime)),
+	}
 	return r, replaceFile(f.name, text.Bytes())
 }
 
@@ -154,7 +161,8 @@ func replaceFile(file string, content []byte) error {
 		return err
 	}
 	_, err = next.Write(content)
-	if err = errors.Join(err, next.Chmod(info.Mode().Perm()), next.Sync(), next.Close()); err == nil {
+	err = errors.Join(err, next.Chmod(info.Mode().Perm()), next.Sync(), next.Close())
+	if err == nil {
 		err = os.Rename(next.Name(), file)
 	}
 	if err != nil {

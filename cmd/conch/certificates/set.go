@@ -109,7 +109,8 @@ func (s *Set) reload() (changed bool, err error) {
 		return false, err
 	}
 	old := s.current.Load()
-	if bytes.Equal(c.cert, old.cert) && bytes.Equal(c.key, old.key) && bytes.Equal(c.rootCAs, old.rootCAs) && bytes.Equal(c.clientCAs, old.clientCAs) {
+	if bytes.Equal(c.cert, old.cert) && bytes.Equal(c.key, old.key) && bytes.Equal(c.rootCAs, old.rootCAs) &&
+		bytes.Equal(c.clientCAs, old.clientCAs) {
 		return false, nil
 	}
 	if err := s.checkUsable(c); err != nil && s.checkUsable(old) == nil {
@@ -133,11 +134,13 @@ func (s *Set) PeerConfig() *tls.Config { return s.current.Load().peer }
 func (s *Set) read() (*loadedFiles, error) {
 	c := &loadedFiles{
 		client: &tls.Config{MinVersion: tls.VersionTLS12},
-		server: &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", "h2"}}, // with this order, browsers and curl get HTTP/1.1 and JSON; gRPC clients offer only h2
+		// With this order, browsers and curl get HTTP/1.1 and JSON; gRPC clients offer only h2.
+		server: &tls.Config{MinVersion: tls.VersionTLS12, NextProtos: []string{"http/1.1", "h2"}},
 	}
 	var err error
 	if s.files.Cert.Path != "" {
-		if c.cert, err = config.ReadText(s.files.Cert.Path); err == nil {
+		c.cert, err = config.ReadText(s.files.Cert.Path)
+		if err == nil {
 			c.key, err = config.ReadText(s.files.Key.Path)
 		}
 		if err == nil {
@@ -153,12 +156,14 @@ func (s *Set) read() (*loadedFiles, error) {
 		c.client.Certificates, c.server.Certificates = []tls.Certificate{pair}, []tls.Certificate{pair}
 	}
 	if s.files.RootCAs.Path != "" {
-		if c.rootCAs, c.client.RootCAs, err = s.files.RootCAs.readCertPool(); err != nil {
+		c.rootCAs, c.client.RootCAs, err = s.files.RootCAs.readCertPool()
+		if err != nil {
 			return nil, err
 		}
 	}
 	if s.files.ClientCAs.Path != "" {
-		if c.clientCAs, c.server.ClientCAs, err = s.files.ClientCAs.readCertPool(); err != nil {
+		c.clientCAs, c.server.ClientCAs, err = s.files.ClientCAs.readCertPool()
+		if err != nil {
 			return nil, err
 		}
 		c.server.ClientAuth = tls.RequestClientCert
@@ -172,7 +177,8 @@ func (s *Set) read() (*loadedFiles, error) {
 
 // readCertPool reads a file of CA certificates.
 func (f File) readCertPool() (text []byte, pool *x509.CertPool, err error) {
-	if text, err = config.ReadText(f.Path); err != nil {
+	text, err = config.ReadText(f.Path)
+	if err != nil {
 		return nil, nil, fmt.Errorf("%s: %w", f.Flag, err)
 	}
 	if err := checkCompletePEM(text); err != nil {
@@ -215,7 +221,11 @@ func (s *Set) checkUsable(c *loadedFiles) error {
 	if err := checkPeerUsage(cert); err != nil {
 		return fmt.Errorf("%v: %w", name, err)
 	}
-	check := x509.VerifyOptions{Roots: c.client.RootCAs, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny}}
+	check := x509.VerifyOptions{
+		Roots:         c.client.RootCAs,
+		Intermediates: x509.NewCertPool(),
+		KeyUsages:     []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
+	}
 	for _, der := range pair.Certificate[1:] {
 		if issuer, err := x509.ParseCertificate(der); err == nil {
 			check.Intermediates.AddCert(issuer)
@@ -241,7 +251,7 @@ func (s *Set) CheckPeerUsage() error {
 
 func checkPeerUsage(cert *x509.Certificate) error {
 	may := func(usage x509.ExtKeyUsage) bool {
-		return len(cert.ExtKeyUsage) == 0 && len(cert.UnknownExtKeyUsage) == 0 ||
+		return (len(cert.ExtKeyUsage) == 0 && len(cert.UnknownExtKeyUsage) == 0) ||
 			slices.Contains(cert.ExtKeyUsage, usage) || slices.Contains(cert.ExtKeyUsage, x509.ExtKeyUsageAny)
 	}
 	switch {

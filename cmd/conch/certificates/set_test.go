@@ -26,7 +26,12 @@ type testCA struct {
 func newTestCA(t *testing.T) *testCA {
 	t.Helper()
 	a := &testCA{}
-	der, key := a.signCertificate(t, x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
+	der, key := a.signCertificate(t, x509.Certificate{
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+		NotAfter:              time.Now().Add(time.Hour),
+	})
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
 		t.Fatal(err)
@@ -224,12 +229,14 @@ func TestForNodes(t *testing.T) {
 		says  string
 	}{
 		{nil, ""}, {[]x509.ExtKeyUsage{server, client}, ""}, {[]x509.ExtKeyUsage{x509.ExtKeyUsageAny}, ""},
-		{[]x509.ExtKeyUsage{server}, "lacks the extended key usage clientAuth"}, {[]x509.ExtKeyUsage{client}, "lacks the extended key usage serverAuth"},
+		{[]x509.ExtKeyUsage{server}, "lacks the extended key usage clientAuth"},
+		{[]x509.ExtKeyUsage{client}, "lacks the extended key usage serverAuth"},
 	} {
 		f := certificateDir{t, t.TempDir()}
 		cert, key := ca.issueKeyPair(t, time.Hour, x.usage...)
 		f.writeFiles(cert, key, ca.pem)
-		if err := f.openSet().CheckPeerUsage(); x.says == "" && err != nil || x.says != "" && (err == nil || !strings.Contains(err.Error(), x.says)) {
+		err := f.openSet().CheckPeerUsage()
+		if (x.says == "" && err != nil) || (x.says != "" && (err == nil || !strings.Contains(err.Error(), x.says))) {
 			t.Errorf("%v: got %v, want %q", x.usage, err, x.says)
 		}
 	}

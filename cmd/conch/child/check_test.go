@@ -45,7 +45,8 @@ func TestCanceledCheckIsKilledAndReaped(t *testing.T) {
 	if err := <-result; !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v, want context.Canceled", err)
 	}
-	if c.waitUntilDead(pid); !Portable && processState(pid) != "" {
+	c.waitUntilDead(pid)
+	if !Portable && processState(pid) != "" {
 		t.Errorf("process %d remains in state %s", pid, processState(pid))
 	}
 }

@@ -69,8 +69,12 @@ func Guard(args []string) int {
 		return 64
 	}
 	g := &guard{
-		args: args[2:], replies: json.NewEncoder(socket),
-		sigchld: make(chan os.Signal, 1), signals: make(chan os.Signal, 16), receivedAt: make(map[os.Signal]time.Time), suppressedAt: make(map[os.Signal]time.Time),
+		args:         args[2:],
+		replies:      json.NewEncoder(socket),
+		sigchld:      make(chan os.Signal, 1),
+		signals:      make(chan os.Signal, 16),
+		receivedAt:   make(map[os.Signal]time.Time),
+		suppressedAt: make(map[os.Signal]time.Time),
 	}
 	if err := g.prepare(); err != nil {
 		fmt.Fprintf(os.Stderr, "conch: guard: %v\n", err)
@@ -185,7 +189,7 @@ func (g *guard) handleAlarm() (finished bool) {
 // setAlarm sets the alarm to the lock's deadline or the time for SIGKILL, whichever is earlier.
 func (g *guard) setAlarm() {
 	next := g.killAt
-	if next == 0 || g.deadline != 0 && g.deadline < next {
+	if next == 0 || (g.deadline != 0 && g.deadline < next) {
 		next = g.deadline
 	}
 	if next != 0 {
@@ -202,7 +206,8 @@ func (g *guard) cleanUpAfterConch() {
 		}
 		if ps := g.tree.listUnstoppable(true); w.shouldWarn(ps) {
 			for _, p := range ps {
-				fmt.Fprintf(os.Stderr, "conch: conch was killed and no longer renews the lock, but process %v is still running: %s\n", p, p.Reason)
+				fmt.Fprintf(os.Stderr, "conch: conch was killed and no longer renews the lock, but process %v is still running: %s\n",
+					p, p.Reason)
 			}
 		}
 	}

@@ -118,9 +118,11 @@ func playConch(args []string) int {
 		}()
 	}
 	var err error
-	if spec.Path, err = Lookup(args[0]); err == nil {
+	spec.Path, err = Lookup(args[0])
+	if err == nil {
 		var r Result
-		if r, err = Run(spec); err == nil {
+		r, err = Run(spec)
+		if err == nil {
 			fmt.Fprintf(os.Stderr, "result: code=%d lost=%t killed=%t guard-died=%t left=%d\n",
 				r.Code, r.Lost, r.Killed, r.GuardDied, len(r.Leftovers))
 			if r.Signal != 0 {
@@ -182,7 +184,10 @@ func startConchArgs(t *testing.T, args []string, env ...string) *conchProcess {
 		t.Fatal(err)
 	}
 	lostRead.Close()
-	go func() { _ = c.cmd.Wait(); close(c.done) }()
+	go func() {
+		_ = c.cmd.Wait()
+		close(c.done)
+	}()
 	t.Cleanup(func() {
 		_ = c.cmd.Process.Kill()
 		<-c.done

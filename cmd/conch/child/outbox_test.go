@@ -19,7 +19,10 @@ func socketPair(t *testing.T) (ours, theirs *os.File) {
 		t.Fatal(err)
 	}
 	ours, theirs = os.NewFile(uintptr(pair[0]), "ours"), os.NewFile(uintptr(pair[1]), "theirs")
-	t.Cleanup(func() { ours.Close(); theirs.Close() })
+	t.Cleanup(func() {
+		ours.Close()
+		theirs.Close()
+	})
 	return ours, theirs
 }
 
@@ -58,7 +61,8 @@ func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order)
 			if !ok {
 				t.Fatalf("the stream is garbled after %d orders", len(all))
 			}
-			if all = append(all, o); o.Stop != 0 {
+			all = append(all, o)
+			if o.Stop != 0 {
 				return all
 			}
 		case <-again:

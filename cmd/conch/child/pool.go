@@ -31,7 +31,8 @@ func NewPool() (*Pool, error) {
 		return nil, err
 	}
 	p := &Pool{devNull: devNull, changed: make(chan os.Signal, 1)}
-	if p.stopReader, p.stopWriter, err = os.Pipe(); err != nil {
+	p.stopReader, p.stopWriter, err = os.Pipe()
+	if err != nil {
 		devNull.Close()
 		return nil, err
 	}

@@ -113,7 +113,8 @@ func (r *runner) startGuard(stderr *os.File) (socket *os.File, err error) {
 	}
 	defer unix.Close(pair[1])
 	socket = os.NewFile(uintptr(pair[0]), "socket")
-	guardFD, err := unix.FcntlInt(uintptr(pair[1]), unix.F_DUPFD, minSocketFD) // Unlike the original, the duplicate is inherited across exec.
+	// Unlike the original, the duplicate is inherited across exec.
+	guardFD, err := unix.FcntlInt(uintptr(pair[1]), unix.F_DUPFD, minSocketFD)
 	if err == nil {
 		defer unix.Close(guardFD)
 		r.guard, err = os.StartProcess(path,
@@ -138,12 +139,14 @@ func (r *runner) startGuard(stderr *os.File) (socket *os.File, err error) {
 func newSocketPair() (pair [2]int, err error) {
 	syscall.ForkLock.RLock() // macOS lacks SOCK_CLOEXEC, so no process may start before the flags are set.
 	defer syscall.ForkLock.RUnlock()
-	if pair, err = unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0); err != nil {
+	pair, err = unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
+	if err != nil {
 		return pair, err
 	}
 	unix.CloseOnExec(pair[0])
 	unix.CloseOnExec(pair[1])
-	if err = unix.SetNonblock(pair[0], true); err != nil {
+	err = unix.SetNonblock(pair[0], true)
+	if err != nil {
 		unix.Close(pair[0])
 		unix.Close(pair[1])
 	}
@@ -235,7 +238,8 @@ func (r *runner) handleLockLost() {
 	}
 	r.orders.send(order{Stop: max(at, 1)})
 	if !r.result.Lost {
-		r.result.Lost, r.warnings = true, warningThrottle{} // Reset the warner, so that processes reported while the lock was held are reported again.
+		// Reset the warner, so that processes reported while the lock was held are reported again.
+		r.result.Lost, r.warnings = true, warningThrottle{}
 		r.warnTimer = time.After(minWarnInterval)
 		r.warnUnstoppable(r.findUnstoppable(false))
 	}

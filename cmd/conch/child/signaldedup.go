@@ -80,7 +80,8 @@ func (p proc) provablyMissedSignal(sig unix.Signal, at int64) bool {
 	if err != nil || (started+2)*tick > at || p.exiting || sig == unix.SIGTSTP {
 		return false
 	}
-	spared, ok := readSignalMasks(p.pid, "SigPnd", "ShdPnd", "SigBlk", "SigIgn", "SigCgt") // A signal in these masks does not kill the process, or has not done so yet.
+	// A signal in these masks does not kill the process, or has not done so yet.
+	spared, ok := readSignalMasks(p.pid, "SigPnd", "ShdPnd", "SigBlk", "SigIgn", "SigCgt")
 	// The kernel turns a fatal signal into a pending SIGKILL.
 	return ok && spared&(1<<(sig-1)|1<<(unix.SIGKILL-1)) == 0
 }

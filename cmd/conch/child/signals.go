@@ -19,7 +19,10 @@ func Listen() (signals <-chan os.Signal, stop func()) {
 	if !signal.Ignored(syscall.SIGPIPE) {
 		signal.Notify(pipes, syscall.SIGPIPE) // Handle SIGPIPE instead of ignoring it, because CMD would inherit an ignored signal.
 	}
-	return c, func() { signal.Stop(c); signal.Stop(pipes) }
+	return c, func() {
+		signal.Stop(c)
+		signal.Stop(pipes)
+	}
 }
 
 func notifyForwarded() chan os.Signal {
@@ -55,7 +58,10 @@ func ListenForStarter() (signals <-chan os.Signal, stop func()) {
 			}
 		}()
 	}
-	return c, func() { signal.Stop(c); close(done) }
+	return c, func() {
+		signal.Stop(c)
+		close(done)
+	}
 }
 
 // isTerminating reports whether a signal asks a process to exit.

@@ -51,7 +51,8 @@ func TestKilledAtOnceAfterAStandstill(t *testing.T) {
 }
 
 func TestLeftoversAreWaitedFor(t *testing.T) {
-	c := startConch(t, `sh -c 'echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; echo done > tail' & exit 3`, "CHILD_LEFTOVERS=wait")
+	c := startConch(t, `sh -c 'echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; echo done > tail' & exit 3`,
+		"CHILD_LEFTOVERS=wait")
 	pids := c.waitForPIDs(1)
 	time.Sleep(LeftoverGrace + 100*time.Millisecond) // longer than leftovers get otherwise
 	if !isAlive(pids[0]) {
@@ -87,7 +88,9 @@ func TestWaitForLeftoversEnds(t *testing.T) {
 }
 
 func TestLeftoversAreLeft(t *testing.T) {
-	c := startConch(t, detachPrefix+`sh -c 'echo $$ >> pids; exec sleep 1000' >/dev/null 2>&1 & while [ ! -s pids ]; do sleep 0.01; done; exit 3`, "CHILD_LEFTOVERS=leave")
+	c := startConch(t, detachPrefix+
+		`sh -c 'echo $$ >> pids; exec sleep 1000' >/dev/null 2>&1 & while [ ! -s pids ]; do sleep 0.01; done; exit 3`,
+		"CHILD_LEFTOVERS=leave")
 	code, result := c.waitForExit()
 	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
@@ -197,7 +200,10 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 				t.Fatal(err)
 			}
 			lostRead.Close()
-			go func() { _ = c.cmd.Wait(); close(c.done) }()
+			go func() {
+				_ = c.cmd.Wait()
+				close(c.done)
+			}()
 			pid := c.waitForPIDs(1)[0]
 			defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 			c.waitUntil("it is root's", func() bool {
@@ -206,11 +212,13 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 			})
 			c.sendSignal(unix.SIGTERM)
 			c.waitUntil("it is named as one that holds the lock", func() bool {
-				return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=false\n")
+				return strings.Contains(c.readFile("stderr"),
+					"unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=false\n")
 			})
 			lostWrite.Close()
 			c.waitUntil("it is named", func() bool {
-				return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=true\n")
+				return strings.Contains(c.readFile("stderr"),
+					"unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=true\n")
 			})
 			time.Sleep(500 * time.Millisecond) // past the time for SIGKILL, and for killing the guard
 			if !isAlive(pid) || !isAlive(c.cmd.Process.Pid) {
@@ -219,7 +227,8 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
-			if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") || strings.Count(c.readFile("stderr"), "unstoppable") != 2 {
+			_, result := c.waitForExit()
+			if !strings.Contains(result, "lost=true") || strings.Count(c.readFile("stderr"), "unstoppable") != 2 {
 				t.Errorf("result %s in\n%s", result, c.readFile("stderr"))
 			}
 		})
@@ -247,7 +256,10 @@ func TestNamesACommandThatIsHidden(t *testing.T) {
 		t.Fatal(err)
 	}
 	lostRead.Close()
-	go func() { _ = c.cmd.Wait(); close(c.done) }()
+	go func() {
+		_ = c.cmd.Wait()
+		close(c.done)
+	}()
 	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 	lostWrite.Close()
@@ -275,7 +287,8 @@ func TestNamesTheWorkOfADaemon(t *testing.T) {
 	}
 	c.loseLock()
 	c.waitUntil("it is named", func() bool {
-		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") && strings.Contains(c.readFile("stderr"), "it was started by a daemon")
+		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") &&
+			strings.Contains(c.readFile("stderr"), "it was started by a daemon")
 	})
 	if !isAlive(c.cmd.Process.Pid) {
 		t.Error("conch did not wait for it")
@@ -289,7 +302,8 @@ func TestNamesTheWorkOfADaemon(t *testing.T) {
 func TestWarner(t *testing.T) {
 	one, other := Process{PID: 1}, Process{PID: 2}
 	w := warningThrottle{}
-	if w.shouldWarn(nil) || !w.shouldWarn([]Process{one}) || w.shouldWarn([]Process{one}) || !w.shouldWarn([]Process{one, other}) || w.shouldWarn([]Process{other}) {
+	if w.shouldWarn(nil) || !w.shouldWarn([]Process{one}) || w.shouldWarn([]Process{one}) ||
+		!w.shouldWarn([]Process{one, other}) || w.shouldWarn([]Process{other}) {
 		t.Error("not named at once, or again at once")
 	}
 	w.next = time.Now()

@@ -34,7 +34,8 @@ func (*processTree) hasOrphans() bool { return false }
 // adoptOrphans makes this process a child subreaper: the new parent of every descendant whose parent dies.
 func adoptOrphans() error {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return fmt.Errorf("the command was not started, because Linux did not let conch track its child processes (PR_SET_CHILD_SUBREAPER): %w", err)
+		return fmt.Errorf(
+			"the command was not started, because Linux did not let conch track its child processes (PR_SET_CHILD_SUBREAPER): %w", err)
 	}
 	return nil
 }

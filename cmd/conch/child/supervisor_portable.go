@@ -60,7 +60,8 @@ func (t *processTree) scan() (members []proc, err error) {
 // hasOrphans reports whether the group still has living members. A zombie that the init process does not reap keeps its group
 // in existence, so ps checks now and then whether only zombies are left.
 func (t *processTree) hasOrphans() bool {
-	if t.signal(0); t.group == 0 {
+	t.signal(0)
+	if t.group == 0 {
 		return false
 	}
 	if time.Now().Before(t.nextScan) {

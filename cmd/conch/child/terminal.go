@@ -79,7 +79,7 @@ func (r *runner) passTerminal(sig syscall.Signal) (handled bool) {
 func (r *runner) restoreTerminal() {
 	own, foreground := unix.Getpgrp(), foregroundGroup()
 	passed := !r.sharedGroup && foreground == r.cmdPID
-	if foreground == 0 || !passed && unix.Kill(-foreground, 0) != unix.ESRCH {
+	if foreground == 0 || (!passed && unix.Kill(-foreground, 0) != unix.ESRCH) {
 		return
 	}
 	_ = setForegroundGroup(own)

@@ -141,7 +141,8 @@ func TestTerminalIsHandedOverOnDemand(t *testing.T) {
 
 // Without the terminal handed over, Ctrl-C reaches conch and is sent on.
 func TestInterruptKeyInAScript(t *testing.T) {
-	s := startOnTerminal(t, "/bin/sh", "-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
+	s := startOnTerminal(t, "/bin/sh",
+		"-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
 	s.waitForText("ready")
 	s.typeKeys("\x03")
 	s.waitForText("status 9")
@@ -246,7 +247,8 @@ func TestSignalComesOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := startOnTerminal(t, exe, "/bin/sh", "-c", `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'exit 7' USR1; echo ready; while :; do sleep 0.01; done`)
+	s := startOnTerminal(t, exe, "/bin/sh",
+		"-c", `trap 'n=$((n + 1)); echo "heard $n"' INT; trap 'exit 7' USR1; echo ready; while :; do sleep 0.01; done`)
 	s.waitForText("ready")
 	s.typeKeys("\x03")
 	s.waitForText("heard 1")

@@ -55,7 +55,7 @@ func (w *warningThrottle) shouldWarn(ps []Process) bool {
 			w.reported, another = append(w.reported, p), true
 		}
 	}
-	if len(ps) == 0 || !another && time.Now().Before(w.next) {
+	if len(ps) == 0 || (!another && time.Now().Before(w.next)) {
 		return false
 	}
 	w.pause = min(max(2*w.pause, minWarnInterval), maxWarnInterval)

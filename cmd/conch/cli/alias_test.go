@@ -38,7 +38,8 @@ func TestRenamedFlag(t *testing.T) {
 			t.Errorf("%+v: the node bootstraps without %q", tt, got)
 		}
 	}
-	if help := execute(nil, "serve", "--help", "--long").out; strings.Contains(help, "found-without") || !strings.Contains(help, "--bootstrap-without") {
+	help := execute(nil, "serve", "--help", "--long").out
+	if strings.Contains(help, "found-without") || !strings.Contains(help, "--bootstrap-without") {
 		t.Errorf("the help:\n%s", help)
 	}
 }

@@ -26,7 +26,7 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 	if app.TakesCommand(cmd) {
 		most = 1
 	}
-	if len(words) <= most || !cmd.HasSubCommands() && !app.TakesCommand(cmd) {
+	if len(words) <= most || (!cmd.HasSubCommands() && !app.TakesCommand(cmd)) {
 		return cmd, nil
 	}
 	own, wrong := rest[:words[most]], rest[words[most]:]

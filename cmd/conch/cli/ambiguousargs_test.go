@@ -45,14 +45,18 @@ func TestCommandWithoutDashes(t *testing.T) {
 			}
 		}
 	}
-	if got := usageMessage(t, append([]string{"lock", "x", "rm"}, slices.Repeat([]string{"a-file"}, 10000)...)...); len(got) > 2*app.MaxEchoedCommandBytes || !strings.HasSuffix(got, "…") {
+	got := usageMessage(t, append([]string{"lock", "x", "rm"}, slices.Repeat([]string{"a-file"}, 10000)...)...)
+	if len(got) > 2*app.MaxEchoedCommandBytes || !strings.HasSuffix(got, "…") {
 		t.Errorf("a message of %d bytes", len(got))
 	}
 }
 
 // What is right is not taken for a missing --.
 func TestCommandWithDashes(t *testing.T) {
-	for _, args := range []string{"lock x --try -- df -h", "lock --try x -- df -h", "lock --wait 1s -E 5 x --ttl 1s -- df", "lock -E5 x -- df", "elect --value v x -- df", "--timeout 1s lock x -- df a b"} {
+	for _, args := range []string{
+		"lock x --try -- df -h", "lock --try x -- df -h", "lock --wait 1s -E 5 x --ttl 1s -- df",
+		"lock -E5 x -- df", "elect --value v x -- df", "--timeout 1s lock x -- df a b",
+	} {
 		if cmd, err := checkAmbiguousArgs(newRootCommand(&app.App{}), strings.Fields(args)); err != nil {
 			t.Errorf("conch %s: %v of %s", args, err, cmd.CommandPath())
 		}
@@ -91,7 +95,8 @@ func TestMistypedCommand(t *testing.T) {
 			t.Errorf("conch %s: %s\nwant %s", args, got, want)
 		}
 	}
-	if got := execute(nil, "-o", "json", "unlock"); got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch locks break?","definite":true}`+"\n" {
+	got := execute(nil, "-o", "json", "unlock")
+	if got.err != `{"code":"USAGE","message":"unknown command \"unlock\": did you mean conch locks break?","definite":true}`+"\n" {
 		t.Errorf("as JSON: %s", got.err)
 	}
 }

@@ -13,13 +13,71 @@ import (
 func TestAuditReports(t *testing.T) {
 	events := []*api.AuditEvent{
 		{
-			Number: 4, Revision: 90, TimeUnixMs: millisBeforeNoon(26 * time.Hour), Identity: "team-a/ann", Credential: "k5vx7qjc3dzzq2pa", Address: "10.0.0.5:4711", Node: "n1", By: "ann@laptop",
-			Action: "break", Kind: "locks", Name: "db/\x1bprimary", Owner: "team-a/cron", Session: 17, Token: 91, Reason: "it hangs", Outcome: "done",
+			Number:     4,
+			Revision:   90,
+			TimeUnixMs: millisBeforeNoon(26 * time.Hour),
+			Identity:   "team-a/ann",
+			Credential: "k5vx7qjc3dzzq2pa",
+			Address:    "10.0.0.5:4711",
+			Node:       "n1",
+			By:         "ann@laptop",
+			Action:     "break",
+			Kind:       "locks",
+			Name:       "db/\x1bprimary",
+			Owner:      "team-a/cron",
+			Session:    17,
+			Token:      91,
+			Reason:     "it hangs",
+			Outcome:    "done",
 		},
-		{Number: 7, Revision: 91, TimeUnixMs: millisBeforeNoon(0), Address: "10.0.0.5:4712", Node: "n1", By: "ann@laptop", Action: "end", Kind: "sessions", Name: "18", Owner: "team-a/cron", Session: 18, Outcome: "done"},
-		{Number: 8, Revision: 92, TimeUnixMs: millisBeforeNoon(0), Address: "10.0.0.5:4713", Node: "n2", Action: "delete", Kind: "keys", Name: "under jobs", Count: 12, Outcome: "done"},
-		{Number: 9, Revision: 92, TimeUnixMs: millisBeforeNoon(0), Identity: "admin", Node: "n2", Action: "add", Kind: "cluster", Name: "member n4", Outcome: "begun"},
-		{Number: 10, Revision: 92, TimeUnixMs: millisBeforeNoon(0), Node: "n2", Action: "reset", Kind: "identities", Name: "credential k5vx7qjc3dzzq2pb", Owner: "admin", Outcome: "done"},
+		{
+			Number:     7,
+			Revision:   91,
+			TimeUnixMs: millisBeforeNoon(0),
+			Address:    "10.0.0.5:4712",
+			Node:       "n1",
+			By:         "ann@laptop",
+			Action:     "end",
+			Kind:       "sessions",
+			Name:       "18",
+			Owner:      "team-a/cron",
+			Session:    18,
+			Outcome:    "done",
+		},
+		{
+			Number:     8,
+			Revision:   92,
+			TimeUnixMs: millisBeforeNoon(0),
+			Address:    "10.0.0.5:4713",
+			Node:       "n2",
+			Action:     "delete",
+			Kind:       "keys",
+			Name:       "under jobs",
+			Count:      12,
+			Outcome:    "done",
+		},
+		{
+			Number:     9,
+			Revision:   92,
+			TimeUnixMs: millisBeforeNoon(0),
+			Identity:   "admin",
+			Node:       "n2",
+			Action:     "add",
+			Kind:       "cluster",
+			Name:       "member n4",
+			Outcome:    "begun",
+		},
+		{
+			Number:     10,
+			Revision:   92,
+			TimeUnixMs: millisBeforeNoon(0),
+			Node:       "n2",
+			Action:     "reset",
+			Kind:       "identities",
+			Name:       "credential k5vx7qjc3dzzq2pb",
+			Owner:      "admin",
+			Outcome:    "done",
+		},
 	}
 	audited := func() *memcell.Node {
 		c := clitest.NewCell(t)
@@ -33,10 +91,13 @@ func TestAuditReports(t *testing.T) {
 	}
 	c := audited()
 	const following = "audit --follow --from-revision 90 -o json"
-	checkGolden(t, "audit.txt", formatTranscript("audit", execute(c, "audit"))+formatTranscript(following, executeAndFollow(audited(), len(events), strings.Fields(following)...)))
+	checkGolden(t, "audit.txt", formatTranscript("audit", execute(c, "audit"))+
+		formatTranscript(following, executeAndFollow(audited(), len(events), strings.Fields(following)...)))
 	got := execute(c, "audit", "--name", "db/", "--identity", "team-a/ann", "--since", "24h")
 	asked := memcell.Asked[*api.AuditRequest](c)
-	if q := asked[len(asked)-1]; got.err != "" || q.Name != "db/" || q.Identity != "team-a/ann" || q.SinceUnixMs != millisBeforeNoon(24*time.Hour) || q.FromRevision != 0 || q.WaitMs != 0 {
+	q := asked[len(asked)-1]
+	if got.err != "" || q.Name != "db/" || q.Identity != "team-a/ann" || q.SinceUnixMs != millisBeforeNoon(24*time.Hour) ||
+		q.FromRevision != 0 || q.WaitMs != 0 {
 		t.Errorf("it asked %v: %s", q, got.err)
 	}
 	if got := execute(c, "audit", "--since", "yesterday"); got.code != 64 {

@@ -34,7 +34,8 @@ func withAuthResponses(c *memcell.Node) {
 			item(`role {name: "reader" rules: ["observe locks everything", "read keys everything"] built_in: true}`),
 			item(`role {name: "deploys" rules: "acquire locks under deploy"}`),
 		},
-		api.RightsItems_RIGHTS_GRANTS:     {item(`grant {identity: "ci/" role: "deploys"}`), item(`grant {identity: "team-a/cron" role: "client" names: "under team-a"}`)},
+		api.RightsItems_RIGHTS_GRANTS: {item(`grant {identity: "ci/" role: "deploys"}`),
+			item(`grant {identity: "team-a/cron" role: "client" names: "under team-a"}`)},
 		api.RightsItems_RIGHTS_PASSWORDS:  {item(`password {identity: "ann"}`), item(`password {identity: "patroni"}`)},
 		api.RightsItems_RIGHTS_IDENTITIES: {item(`identity {name: "cert/old" blocked: true}`), item(`identity {name: "ci/x"}`)},
 		api.RightsItems_RIGHTS_ISSUERS: {
@@ -43,7 +44,8 @@ func withAuthResponses(c *memcell.Node) {
 		},
 		api.RightsItems_RIGHTS_CREDENTIALS: {
 			item(`credential {id: "aaaaaaaaaaaaaaaa" identity: "admin"` + created + `}`),
-			item(fmt.Sprintf(`credential {id: "k5vx7qjc3dzzq2pa" identity: "team-a/cron" %s expires_in_ms: %d last_used_unix_ms: %d last_address: "10.0.0.5"}`, created, later, millisBeforeNoon(0))),
+			item(fmt.Sprintf(`credential {id: "k5vx7qjc3dzzq2pa" identity: "team-a/cron" %s expires_in_ms: %d last_used_unix_ms: %d last_address: "10.0.0.5"}`,
+				created, later, millisBeforeNoon(0))),
 			item(`credential {id: "zzzzzzzzzzzzzzzz" identity: "team-a/cron" expired: true` + created + `}`),
 		},
 		api.RightsItems_RIGHTS_REVOCATIONS: {item(fmt.Sprintf(`revocation {identity: "k8s/" before_unix_ms: %d}`, millisBeforeNoon(0)))},
@@ -62,13 +64,36 @@ func withAuthResponses(c *memcell.Node) {
 			Rules: []string{"acquire locks under team-a", "read,write keys everything"},
 		},
 		&api.StatusResponse{Looked: true, Nodes: []*api.NodeStatus{{Name: "n1", Endpoint: "127.0.0.1:7654"}}, Quotas: []*api.RightsQuota{
-			{Identity: "team-a/", Limits: &api.RightsAmounts{Sessions: 100, Locks: 1000, KeyBytes: 64 << 20}, Used: &api.RightsAmounts{Sessions: 100, Locks: 7, KeyBytes: 63 << 20}},
+			{
+				Identity: "team-a/",
+				Limits:   &api.RightsAmounts{Sessions: 100, Locks: 1000, KeyBytes: 64 << 20},
+				Used:     &api.RightsAmounts{Sessions: 100, Locks: 7, KeyBytes: 63 << 20},
+			},
 			{Identity: "x", Limits: &api.RightsAmounts{Waiting: 100}, Used: &api.RightsAmounts{Waiting: 90}},
 		}},
 		&api.ReportRefusalsResponse{Node: "n1", SinceUnixMs: millisBeforeNoon(time.Hour), Refusals: []*api.Refusals{
-			{Identity: "team-a/cron", Rule: "acquire locks under team-b", Reason: "team-a/cron may not acquire locks exactly team-b/x", Count: 3, LastUnixMs: millisBeforeNoon(time.Minute)},
-			{Identity: "anonymous", Rule: "observe cluster", Reason: "anonymous may not observe cluster", Count: 1, LastUnixMs: millisBeforeNoon(time.Minute), LastAddress: "10.0.0.5"},
-			{Identity: "team-a/cron", Rule: "read keys exactly k", Reason: "team-a/cron may not read keys exactly k", Count: 1, LastUnixMs: millisBeforeNoon(time.Hour)},
+			{
+				Identity:   "team-a/cron",
+				Rule:       "acquire locks under team-b",
+				Reason:     "team-a/cron may not acquire locks exactly team-b/x",
+				Count:      3,
+				LastUnixMs: millisBeforeNoon(time.Minute),
+			},
+			{
+				Identity:    "anonymous",
+				Rule:        "observe cluster",
+				Reason:      "anonymous may not observe cluster",
+				Count:       1,
+				LastUnixMs:  millisBeforeNoon(time.Minute),
+				LastAddress: "10.0.0.5",
+			},
+			{
+				Identity:   "team-a/cron",
+				Rule:       "read keys exactly k",
+				Reason:     "team-a/cron may not read keys exactly k",
+				Count:      1,
+				LastUnixMs: millisBeforeNoon(time.Hour),
+			},
 		}},
 	)
 }
@@ -78,18 +103,26 @@ func TestAuthReports(t *testing.T) {
 	for _, line := range []string{
 		"auth status", "auth status -o json", "auth whoami", "auth whoami -o json", "auth role ls", "auth role ls -o json",
 		"auth role rm deploys", "auth grant ls", "auth grant ls -o json", "auth grant add client team-a/cron --under team-a",
-		"auth grant add client team-a/cron --exactly x -o json", "auth grant add client team-a/crn", "auth grant add client team-a/", "auth grant add client k8s/x/y", "auth grant rm client team-a/cron", "auth grant add client x --under a --exactly b",
+		"auth grant add client team-a/cron --exactly x -o json", "auth grant add client team-a/crn", "auth grant add client team-a/",
+		"auth grant add client k8s/x/y", "auth grant rm client team-a/cron", "auth grant add client x --under a --exactly b",
 		"auth grant add operator team-a/ann --lifetime 8h", "auth grant add operator team-a/ann --lifetime -8h",
-		"auth identity ls", "auth identity ls -o json", "auth identity block ci/x", "auth identity block team-a/crn", "auth grant add client team-a", "auth identity unblock ci/x", "auth identity rm ci/x",
-		"auth credential ls", "auth credential ls -o json", "auth credential revoke k5vx7qjc3dzzq2pa", "auth credential create x --lifetime -1h",
-		"auth revocation ls", "auth revocation ls -o json", "auth revocation add k8s/", "auth revocation add k8s/ --before 2025-05-01T08:30:00Z",
-		"auth revocation add k8s/ --before 2025-05-01T08:30:00Z -o json", "auth revocation add k8s/ --before noon", "auth revocation add team-a/crn", "auth revocation rm k8s/",
+		"auth identity ls", "auth identity ls -o json", "auth identity block ci/x", "auth identity block team-a/crn",
+		"auth grant add client team-a", "auth identity unblock ci/x", "auth identity rm ci/x",
+		"auth credential ls", "auth credential ls -o json", "auth credential revoke k5vx7qjc3dzzq2pa",
+		"auth credential create x --lifetime -1h",
+		"auth revocation ls", "auth revocation ls -o json", "auth revocation add k8s/",
+		"auth revocation add k8s/ --before 2025-05-01T08:30:00Z",
+		"auth revocation add k8s/ --before 2025-05-01T08:30:00Z -o json", "auth revocation add k8s/ --before noon",
+		"auth revocation add team-a/crn", "auth revocation rm k8s/",
 		"auth password ls", "auth password ls -o json", "auth password rm ann",
-		"auth quota ls", "auth quota ls -o json", "auth quota set team-a/ --sessions 100", "auth quota set team-a --sessions 100", "auth quota set /registry/ --keys 5", "auth quota set team-a/ --locks 5 -o json",
+		"auth quota ls", "auth quota ls -o json", "auth quota set team-a/ --sessions 100",
+		"auth quota set team-a --sessions 100", "auth quota set /registry/ --keys 5", "auth quota set team-a/ --locks 5 -o json",
 		"auth quota set team-a/ --keys 5 --key-bytes 64MiB -o json", "auth quota set team-a/", "auth quota set team-a/ --locks -1",
 		"auth quota set team-a/ --key-bytes much", "auth quota rm team-a/",
-		"auth issuer ls", "auth issuer ls -o json", "auth issuer add ci", "auth issuer add ci --url https://ci.example", "auth issuer add team-a --url https://ci.example", "auth issuer rm ci",
-		"status", "auth report", "auth report -o json", "auth enable", "auth enable --now", "auth enable --now --out admin.token", "auth disable", "auth disable -o json",
+		"auth issuer ls", "auth issuer ls -o json", "auth issuer add ci", "auth issuer add ci --url https://ci.example",
+		"auth issuer add team-a --url https://ci.example", "auth issuer rm ci",
+		"status", "auth report", "auth report -o json", "auth enable", "auth enable --now",
+		"auth enable --now --out admin.token", "auth disable", "auth disable -o json",
 	} {
 		clitest.AtNoon(t, func(_ *testing.T, c *memcell.Node) {
 			withAuthResponses(c)
@@ -126,7 +159,8 @@ func TestFirstAdministrator(t *testing.T) {
 	}
 	c = clitest.NewCell(t)
 	open := c.Session(map[string]string{"host": "a"})
-	if got := execute(c, "auth", "enable"); got.code != 1 || !strings.Contains(got.err, fmt.Sprintf("1 session open, such as session %d (host=a)", open)) {
+	if got := execute(c, "auth", "enable"); got.code != 1 ||
+		!strings.Contains(got.err, fmt.Sprintf("1 session open, such as session %d (host=a)", open)) {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
 	// What cannot be made leaves no file behind.
@@ -140,7 +174,8 @@ func TestFirstAdministrator(t *testing.T) {
 	}
 	// A token that the cell may have taken in place of all others is kept.
 	err = app.SaveTokenAndCreate("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
-	if text, _ := os.ReadFile(other); string(text) != "secret\n" || !strings.Contains(fmt.Sprint(err), "x.token because its access token may be valid") {
+	if text, _ := os.ReadFile(other); string(text) != "secret\n" ||
+		!strings.Contains(fmt.Sprint(err), "x.token because its access token may be valid") {
 		t.Errorf("the file has %q after: %v", text, err)
 	}
 }

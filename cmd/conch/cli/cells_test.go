@@ -15,7 +15,8 @@ import (
 func TestEnableNamesOpenCells(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
-			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON}, {Name: "orders", Rights: api.RightsMode_RIGHTS_TRIAL},
+			{Name: "default"}, {Name: "billing"}, {Name: "closed", Rights: api.RightsMode_RIGHTS_ON},
+			{Name: "orders", Rights: api.RightsMode_RIGHTS_TRIAL},
 		}})
 		const want = "is not enforced in: billing, orders; enable it for each cell, for example: conch --cell billing auth enable --out billing.token\n"
 		if got := execute(c, "auth", "enable"); got.code != 0 || !strings.Contains(got.err, want) {
@@ -43,7 +44,8 @@ func TestFewReplicasAreSaid(t *testing.T) {
 				}
 				return memcell.Answer(&api.ChangeCellResponse{})
 			})
-			if got := execute(c, strings.Fields(tt.line)...); got.code != 0 || !strings.Contains(got.err, tt.says) || tt.says == "" && got.err != "" {
+			got := execute(c, strings.Fields(tt.line)...)
+			if got.code != 0 || !strings.Contains(got.err, tt.says) || (tt.says == "" && got.err != "") {
 				t.Errorf("%s: exit status %d, %s", tt.line, got.code, got.err)
 			}
 		})
@@ -53,7 +55,8 @@ func TestFewReplicasAreSaid(t *testing.T) {
 func TestListOneCell(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{{Name: "default"}, {Name: "billing"}, {Name: "orders"}}})
-		if got := execute(c, "--cell", "orders", "cells", "ls"); !strings.Contains(got.out, "orders") || strings.Contains(got.out, "billing") {
+		got := execute(c, "--cell", "orders", "cells", "ls")
+		if !strings.Contains(got.out, "orders") || strings.Contains(got.out, "billing") {
 			t.Errorf("with --cell: %+v", got)
 		}
 		if got := executeWith(c, map[string]string{"CONCH_CELL": "orders"}, "cells", "ls"); !strings.Contains(got.out, "billing") {
@@ -66,11 +69,13 @@ func TestDrainNamesTheCellsThatStay(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		voters := []string{"n1", "n2", "n3"}
 		c.Set(&api.ListCellsResponse{Cells: []*api.CellInfo{
-			{Name: "default", Nodes: voters, Follows: true}, {Name: "orders", Nodes: voters, Follows: true}, {Name: "billing", Nodes: voters[:2]},
+			{Name: "default", Nodes: voters, Follows: true}, {Name: "orders", Nodes: voters, Follows: true},
+			{Name: "billing", Nodes: voters[:2]},
 		}})
 		c.Set(&api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n3"}}})
 		memcell.Fail[*api.ChangeCellRequest](c, memcell.Answer(&api.ChangeCellResponse{}))
-		if got := execute(c, "members", "drain", "n3"); got.code != 0 || !strings.Contains(got.err, "until you run conch members remove n3: orders\n") {
+		got := execute(c, "members", "drain", "n3")
+		if got.code != 0 || !strings.Contains(got.err, "until you run conch members remove n3: orders\n") {
 			t.Errorf("got %+v", got)
 		}
 	})
@@ -78,9 +83,15 @@ func TestDrainNamesTheCellsThatStay(t *testing.T) {
 
 func TestMoveWarnsOfFrontends(t *testing.T) {
 	for _, tt := range []struct{ line, then, says string }{
-		{"cells move orders n1 n4", "n2 n3 n4", "cell orders is leaving n1, where --etcd-cell serves it; etcd clients will fail there: point them at n2\n"},
+		{
+			"cells move orders n1 n4", "n2 n3 n4",
+			"cell orders is leaving n1, where --etcd-cell serves it; etcd clients will fail there: point them at n2\n",
+		},
 		{"members drain n1", "n2 n3 n4", "cell orders is leaving n1, where --etcd-cell"},
-		{"cells move orders --on n3,n4,n5", "n3 n4 n5", "leaving n2, where --redis-cell serves it; redis clients will fail there: restart n3, n4, n5 with --redis-cell orders"},
+		{
+			"cells move orders --on n3,n4,n5", "n3 n4 n5",
+			"leaving n2, where --redis-cell serves it; redis clients will fail there: restart n3, n4, n5 with --redis-cell orders",
+		},
 		{"cells move orders n3 n4", "n1 n2 n4", ""},
 	} {
 		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
@@ -89,7 +100,8 @@ func TestMoveWarnsOfFrontends(t *testing.T) {
 			}
 			on("n1 n2 n3")
 			c.Set(&api.StatusResponse{Nodes: []*api.NodeStatus{
-				{Name: "n1", Doors: "etcd-cell=orders"}, {Name: "n2", Doors: "etcd-cell=orders redis-cell=orders"}, {Name: "n3", Doors: "etcd-cell=orders2"},
+				{Name: "n1", Doors: "etcd-cell=orders"}, {Name: "n2", Doors: "etcd-cell=orders redis-cell=orders"},
+				{Name: "n3", Doors: "etcd-cell=orders2"},
 			}})
 			memcell.On(c, func(q *api.ChangeCellRequest) memcell.Fault {
 				if q.GetChange() == api.CellChange_MOVE_CELL {
@@ -97,7 +109,8 @@ func TestMoveWarnsOfFrontends(t *testing.T) {
 				}
 				return memcell.Answer(&api.ChangeCellResponse{})
 			})
-			if got := execute(c, strings.Fields(tt.line)...); got.code != 0 || !strings.Contains(got.err, tt.says) || tt.says == "" && got.err != "" {
+			got := execute(c, strings.Fields(tt.line)...)
+			if got.code != 0 || !strings.Contains(got.err, tt.says) || (tt.says == "" && got.err != "") {
 				t.Errorf("%s: exit code %d, %s", tt.line, got.code, got.err)
 			}
 		})

@@ -133,7 +133,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 		for _, c := range cmd.Commands() {
 			walk(c)
 		}
-		if !cmd.HasParent() || cmd.HasSubCommands() && app.CommandPath(cmd) != "once" {
+		if !cmd.HasParent() || (cmd.HasSubCommands() && app.CommandPath(cmd) != "once") {
 			return // a group only lists its subcommands
 		}
 		for source, env := range sources {
@@ -153,7 +153,7 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 			case app.CommandPath(cmd) == "cron": // only its calls connect; see TestCronPassesItsSettingsOn
 				ok = got.code == 0
 			case s == app.ScopeCell:
-				ok = only("team") || len(cells) == 0 && got.code == app.ExitFailed && strings.Contains(got.err, `no data of cell "team"`)
+				ok = only("team") || (len(cells) == 0 && got.code == app.ExitFailed && strings.Contains(got.err, `no data of cell "team"`))
 			case s == app.ScopeNone:
 				ok = len(cells) == 0 && strings.Contains(got.err, "--cell team has no effect") == isFlag
 			case s == app.ScopeServer:
@@ -168,7 +168,8 @@ func TestNoCommandIgnoresTheCell(t *testing.T) {
 				ok = got.code == app.ExitUsage && len(cells) == 0 && strings.Contains(got.err, "--cell team")
 			}
 			if !ok {
-				t.Errorf("conch %s, with the cell team from %s: reached %q, exit code %d: %s", strings.Join(args, " "), source, cells, got.code, got.err)
+				t.Errorf("conch %s, with the cell team from %s: reached %q, exit code %d: %s",
+					strings.Join(args, " "), source, cells, got.code, got.err)
 			}
 		}
 	}

@@ -28,7 +28,12 @@ func TestCertsCreate(t *testing.T) {
 	for _, name := range []string{"n1", "n2"} {
 		files := func(file string) string { return filepath.Join(dir, file) }
 		g := app.GlobalFlags{Cell: app.DefaultCell, Cert: files(name + ".pem"), Key: files(name + ".key"), CACert: files("nodes-ca.pem")}
-		s, err := g.ServerTLS(config.Serve{Name: name, Cluster: "conch", ClientCacert: files("clients-ca.pem"), AdvertisePeer: "10.0.0." + name[1:] + ":7754"}, true)
+		s, err := g.ServerTLS(config.Serve{
+			Name:          name,
+			Cluster:       "conch",
+			ClientCacert:  files("clients-ca.pem"),
+			AdvertisePeer: "10.0.0." + name[1:] + ":7754",
+		}, true)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,18 +71,23 @@ func TestCertsCreate(t *testing.T) {
 // old ones.
 func TestCertsRenew(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs [1]")
-	if got := execute(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann", "--lifetime", "2h"); got.code != 0 {
+	if got := execute(
+		nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann", "--lifetime", "2h",
+	); got.code != 0 {
 		t.Fatalf("%d %s", got.code, got.err)
 	}
 	file := func(name string) string { return filepath.Join(dir, name) }
 	g := app.GlobalFlags{Cell: app.DefaultCell, Cert: file("n1.pem"), Key: file("n1.key"), CACert: file("nodes-ca.pem")}
-	s, err := g.ServerTLS(config.Serve{Name: "n1", Cluster: "conch", ClientCacert: file("clients-ca.pem"), AdvertisePeer: "10.0.0.1:7754"}, true)
+	s, err := g.ServerTLS(config.Serve{
+		Name: "n1", Cluster: "conch", ClientCacert: file("clients-ca.pem"), AdvertisePeer: "10.0.0.1:7754",
+	}, true)
 	if err != nil {
 		t.Fatal(err)
 	}
 	before := s.Peer.ClientConfig().Certificates[0].Leaf
 	got := execute(nil, "certs", "renew", "--dir", dir, "--lifetime", "48h")
-	if got.code != 0 || !strings.Contains(got.out, "node n1") || !strings.Contains(got.out, "client ann") || strings.Contains(got.out, "-ca") {
+	if got.code != 0 || !strings.Contains(got.out, "node n1") || !strings.Contains(got.out, "client ann") ||
+		strings.Contains(got.out, "-ca") {
 		t.Fatalf("%d %s %s", got.code, got.out, got.err)
 	}
 	if changed, err := s.Peer.Reload(); !changed || err != nil {
@@ -90,7 +100,8 @@ func TestCertsRenew(t *testing.T) {
 	if longer := after.NotAfter.Sub(before.NotAfter); longer.Round(time.Hour) != 46*time.Hour {
 		t.Errorf("it is valid for %v longer", longer)
 	}
-	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 0 || !strings.Contains(got.out, "2026-03-16") { // two days, as before
+	// The new lifetime is two days, as before.
+	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 0 || !strings.Contains(got.out, "2026-03-16") {
 		t.Errorf("%d %s %s", got.code, got.out, got.err)
 	}
 	// On a node there is no key of an authority.
@@ -100,7 +111,8 @@ func TestCertsRenew(t *testing.T) {
 	if err := os.Remove(file("clients-ca.key")); err != nil {
 		t.Fatal(err)
 	}
-	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 1 || !strings.Contains(got.err, "run this command where you ran conch certs create, not on a node") {
+	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 1 ||
+		!strings.Contains(got.err, "run this command where you ran conch certs create, not on a node") {
 		t.Errorf("%d %s", got.code, got.err)
 	}
 }
@@ -108,7 +120,8 @@ func TestCertsRenew(t *testing.T) {
 // No certificate is left to expire without a word, and no file loses what else it has.
 func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if got := execute(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann"); got.code != 0 {
+	got := execute(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann")
+	if got.code != 0 {
 		t.Fatalf("%d %s", got.code, got.err)
 	}
 	read := func(name string) string {
@@ -127,7 +140,8 @@ func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	}
 	renew := func(code int, out, said string, flags ...string) {
 		t.Helper()
-		if got := execute(nil, append([]string{"certs", "renew", "--dir", "."}, flags...)...); got.code != code || !strings.Contains(got.out, out) || !strings.Contains(got.err, said) || said == "" && got.err != "" {
+		got := execute(nil, append([]string{"certs", "renew", "--dir", "."}, flags...)...)
+		if got.code != code || !strings.Contains(got.out, out) || !strings.Contains(got.err, said) || (said == "" && got.err != "") {
 			t.Errorf("exit status %d, %s%s; want %d, %q and %q", got.code, got.out, got.err, code, out, said)
 		}
 	}
@@ -141,7 +155,7 @@ func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	if after := read("ann.pem"); !strings.HasPrefix(after, key) || !strings.HasSuffix(after, authority) || strings.Contains(after, before) {
 		t.Errorf("a file with the key and the authority has now\n%s", after)
 	}
-	if info, err := os.Stat("ann.pem"); err != nil || runtime.GOOS != "windows" && info.Mode().Perm() != 0o600 {
+	if info, err := os.Stat("ann.pem"); err != nil || (runtime.GOOS != "windows" && info.Mode().Perm() != 0o600) {
 		t.Errorf("a file with a key: %v, %v", info, err)
 	}
 	renew(0, "node n2", "expires earlier than requested, together with its CA", "--lifetime", "9000d")

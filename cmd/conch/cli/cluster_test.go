@@ -45,7 +45,10 @@ func startCluster(t *testing.T, args ...string) *testCluster {
 	if err := c.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { c.stopAndCheck(); t.Logf("conch dev said: %s", errs.String()) })
+	t.Cleanup(func() {
+		c.stopAndCheck()
+		t.Logf("conch dev said: %s", errs.String())
+	})
 	line := make(chan string, 1)
 	go func() {
 		text, _ := bufio.NewReader(out).ReadString('\n')
@@ -277,7 +280,8 @@ func TestCluster(t *testing.T) {
 		h := c.holdLock("backup", "--label", "job=nightly")
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "backup")
-		if len(lock.Holders) != 1 || lock.Holders[0].Labels["job"] != "nightly" || lock.Holders[0].Labels["pid"] != strconv.Itoa(h.cmd.Process.Pid) {
+		if len(lock.Holders) != 1 || lock.Holders[0].Labels["job"] != "nightly" ||
+			lock.Holders[0].Labels["pid"] != strconv.Itoa(h.cmd.Process.Pid) {
 			t.Errorf("locks show: %+v", lock)
 		}
 		token := strconv.FormatUint(lock.Token, 10)
@@ -291,10 +295,12 @@ func TestCluster(t *testing.T) {
 			t.Errorf("locks ls: %s", out)
 		}
 		got := c.runCommand("lock", "backup", "--try", "--", "true")
-		if got.code != 75 || !strings.Contains(got.err, "backup is held by session ") || !strings.Contains(got.err, "token "+token+", you would be 1st") {
+		if got.code != 75 || !strings.Contains(got.err, "backup is held by session ") ||
+			!strings.Contains(got.err, "token "+token+", you would be 1st") {
 			t.Errorf("try: exit status %d: %s", got.code, got.err)
 		}
-		if got := c.runCommand("lock", "backup", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 || !strings.Contains(got.err, "held by session ") {
+		if got := c.runCommand("lock", "backup", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 ||
+			!strings.Contains(got.err, "held by session ") {
 			t.Errorf("wait: exit status %d: %s", got.code, got.err)
 		}
 		if err := os.WriteFile(filepath.Join(h.dir, "end"), nil, 0o600); err != nil {
@@ -318,7 +324,7 @@ func TestCluster(t *testing.T) {
 			h := c.holdLock("told"+flags, append([]string{"--label", "job=nightly"}, strings.Fields(flags)...)...)
 			var lock lockJSON
 			c.mustRunJSON(&lock, "locks", "show", "told"+flags)
-			if got := lock.Holders[0].Labels["cmd"]; !strings.HasPrefix(got, want) || flags == "" && got != want {
+			if got := lock.Holders[0].Labels["cmd"]; !strings.HasPrefix(got, want) || (flags == "" && got != want) {
 				t.Errorf("%s: the command is shown as %q, want %q", flags, got, want)
 			}
 			if got := c.runCommand("lock", "told"+flags, "--try", "-E", "0", "--quiet", "--", "true"); got != (commandResult{}) {
@@ -327,7 +333,8 @@ func TestCluster(t *testing.T) {
 			_ = h.cmd.Process.Signal(syscall.SIGTERM)
 			h.waitForExit()
 		}
-		if got := c.runCommand("lock", "told", "--quiet", "--", "sh", "-c", "echo out; echo wrong >&2; exit 3"); got != (commandResult{3, "out\n", "wrong\n"}) {
+		got := c.runCommand("lock", "told", "--quiet", "--", "sh", "-c", "echo out; echo wrong >&2; exit 3")
+		if got != (commandResult{3, "out\n", "wrong\n"}) {
 			t.Errorf("the output of a command under --quiet: %+v", got)
 		}
 	})
@@ -342,7 +349,10 @@ func TestCluster(t *testing.T) {
 
 	t.Run("exit status without a reader of messages", func(t *testing.T) {
 		h := c.holdLock("unread")
-		defer func() { _ = h.cmd.Process.Signal(syscall.SIGTERM); h.waitForExit() }()
+		defer func() {
+			_ = h.cmd.Process.Signal(syscall.SIGTERM)
+			h.waitForExit()
+		}()
 		read, write, err := os.Pipe()
 		if err != nil {
 			t.Fatal(err)
@@ -375,7 +385,9 @@ func TestCluster(t *testing.T) {
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "ended")
 		c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
-		if got := h.waitForExit(); got.code != 70 || h.isAlive() || !regexp.MustCompile(`: session \d+ was ended by an operator \(\S+@\S+\): test; `).MatchString(got.err) {
+		got := h.waitForExit()
+		if got.code != 70 || h.isAlive() ||
+			!regexp.MustCompile(`: session \d+ was ended by an operator \(\S+@\S+\): test; `).MatchString(got.err) {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 	})
@@ -463,7 +475,8 @@ func TestCluster(t *testing.T) {
 		var all sync.WaitGroup
 		for range 10 {
 			all.Go(func() {
-				got := runToExit(t, c.newCommand("lock", "count", "--", "sh", "-c", `n=$(cat "$0"); sleep 0.01; echo $((n+1)) > "$0"; echo $CONCH_TOKEN >> "$0.tokens"`, file))
+				got := runToExit(t, c.newCommand("lock", "count", "--", "sh",
+					"-c", `n=$(cat "$0"); sleep 0.01; echo $((n+1)) > "$0"; echo $CONCH_TOKEN >> "$0.tokens"`, file))
 				if got.code != 0 {
 					t.Errorf("exit status %d: %s", got.code, got.err)
 				}
@@ -542,14 +555,18 @@ func TestCluster(t *testing.T) {
 		standing(1)
 		d := c.startHolder("elect", "primary", "--value", "d", "--ttl", "6s", "--kill-after", "100ms")
 		e := standing(2)
-		if e.Leader.Value != "a" || a.commandEnv("CONCH_TOKEN") != strconv.FormatUint(e.Token, 10) || a.commandEnv("CONCH_SESSION") != strconv.FormatUint(e.Leader.Session, 10) || a.commandEnv("CONCH_ELECTION") != "primary" {
-			t.Errorf("elections show: %+v; the command has token %s of session %s", e, a.commandEnv("CONCH_TOKEN"), a.commandEnv("CONCH_SESSION"))
+		if e.Leader.Value != "a" || a.commandEnv("CONCH_TOKEN") != strconv.FormatUint(e.Token, 10) ||
+			a.commandEnv("CONCH_SESSION") != strconv.FormatUint(e.Leader.Session, 10) || a.commandEnv("CONCH_ELECTION") != "primary" {
+			t.Errorf("elections show: %+v; the command has token %s of session %s",
+				e, a.commandEnv("CONCH_TOKEN"), a.commandEnv("CONCH_SESSION"))
 		}
 		next("  a")
-		if got := c.runCommand("elect", "primary", "--try", "--", "true"); got.code != 75 || !strings.Contains(got.err, "primary is led by session ") {
+		got := c.runCommand("elect", "primary", "--try", "--", "true")
+		if got.code != 75 || !strings.Contains(got.err, "primary is led by session ") {
 			t.Errorf("try: exit status %d: %s", got.code, got.err)
 		}
-		if got := c.runCommand("elect", "primary", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 || !strings.Contains(got.err, "led by session ") {
+		if got := c.runCommand("elect", "primary", "--wait", "50ms", "-E", "9", "--", "true"); got.code != 9 ||
+			!strings.Contains(got.err, "led by session ") {
 			t.Errorf("wait: exit status %d: %s", got.code, got.err)
 		}
 
@@ -581,8 +598,10 @@ func TestCluster(t *testing.T) {
 		d.waitForCommand()
 		next("no leader, the last one transferred")
 		next("  d")
-		if d.commandEnv("CONCH_PREDECESSOR_ENDED") != "transferred" || d.commandEnv("CONCH_PREDECESSOR_VALUE") != "a, ready" || d.commandEnv("CONCH_PREDECESSOR_TOKEN") != a.commandEnv("CONCH_TOKEN") {
-			t.Errorf("d was told of its predecessor: %s, %q, %s", d.commandEnv("CONCH_PREDECESSOR_ENDED"), d.commandEnv("CONCH_PREDECESSOR_VALUE"), d.commandEnv("CONCH_PREDECESSOR_TOKEN"))
+		if d.commandEnv("CONCH_PREDECESSOR_ENDED") != "transferred" || d.commandEnv("CONCH_PREDECESSOR_VALUE") != "a, ready" ||
+			d.commandEnv("CONCH_PREDECESSOR_TOKEN") != a.commandEnv("CONCH_TOKEN") {
+			t.Errorf("d was told of its predecessor: %s, %q, %s",
+				d.commandEnv("CONCH_PREDECESSOR_ENDED"), d.commandEnv("CONCH_PREDECESSOR_VALUE"), d.commandEnv("CONCH_PREDECESSOR_TOKEN"))
 		}
 		waitUntil(t, "the command of a is gone", func() bool { return !a.isAlive() })
 		standing(2)
@@ -598,7 +617,8 @@ func TestCluster(t *testing.T) {
 		next("no leader, the last one expired")
 		next("  b")
 		if b.commandEnv("CONCH_PREDECESSOR_ENDED") != "expired" || b.commandEnv("CONCH_PREDECESSOR_VALUE") != "d" {
-			t.Errorf("b was told of its predecessor: %s, %q", b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
+			t.Errorf("b was told of its predecessor: %s, %q",
+				b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
 		}
 
 		// 6. The command of b ends by itself, and a leads again.
@@ -611,7 +631,8 @@ func TestCluster(t *testing.T) {
 		a.waitForCommand()
 		next("  a")
 		_ = a.cmd.Process.Signal(syscall.SIGTERM)
-		if got := a.waitForExit(); got.code != 143 || !strings.Contains(got.err, "lost leadership of primary: ") || !strings.Contains(got.err, "; campaigning again\n") {
+		if got := a.waitForExit(); got.code != 143 || !strings.Contains(got.err, "lost leadership of primary: ") ||
+			!strings.Contains(got.err, "; campaigning again\n") {
 			t.Errorf("a: exit status %d: %s", got.code, got.err)
 		}
 		next("no leader, the last one released")
@@ -630,7 +651,7 @@ func TestCluster(t *testing.T) {
 		told := ""
 		for i, x := range history.Tenures {
 			told += x.Value + " " + x.Ended + "; "
-			if x.Term != uint64(i+1) || i > 0 && x.Token <= history.Tenures[i-1].Token {
+			if x.Term != uint64(i+1) || (i > 0 && x.Token <= history.Tenures[i-1].Token) {
 				t.Errorf("terms and tokens do not rise: %+v", history.Tenures)
 			}
 		}
@@ -665,7 +686,8 @@ func TestCluster(t *testing.T) {
 			t.Errorf("exit status %d: %s", got.code, got.err)
 		}
 		var history struct{ Tenures []struct{ Ended string } }
-		if c.mustRunJSON(&history, "elections", "history", "own"); len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
+		c.mustRunJSON(&history, "elections", "history", "own")
+		if len(history.Tenures) != 1 || history.Tenures[0].Ended != "released" {
 			t.Errorf("history: %+v", history)
 		}
 	})
@@ -792,7 +814,8 @@ func TestCluster(t *testing.T) {
 		c.mustRun("kv", "put", "w", "2")
 		c.mustRun("kv", "del", "w")
 		watch := c.newCommand("kv", "watch", "w", "--prev", "--from-revision", strconv.FormatUint(first.Revision, 10), "--",
-			"sh", "-c", `echo "$CONCH_EVENT ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none}" >> seen; test "${CONCH_VALUE-none}" != last || exit 5`)
+			"sh",
+			"-c", `echo "$CONCH_EVENT ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none}" >> seen; test "${CONCH_VALUE-none}" != last || exit 5`)
 		var errs bytes.Buffer
 		watch.Dir, watch.Stderr = dir, &errs
 		if err := watch.Start(); err != nil {

@@ -79,7 +79,8 @@ func complete(a *app.App, cmd *cobra.Command, source nameSource, prefix string) 
 		return nil
 	}
 	a.DefaultToLocalNode(cmd)
-	a.Global.Endpoints = slices.Compact(slices.Sorted(slices.Values(a.Global.Endpoints))) // cobra parses the flags twice during completion, which duplicates the endpoints
+	// cobra parses the flags twice during completion, which duplicates the endpoints.
+	a.Global.Endpoints = slices.Compact(slices.Sorted(slices.Values(a.Global.Endpoints)))
 	_ = withClientBriefly(cmd.Root().Context(), a, func(ctx context.Context, c *sdk.Client) (err error) {
 		names, err = source(ctx, c, prefix)
 		return err
@@ -90,7 +91,8 @@ func complete(a *app.App, cmd *cobra.Command, source nameSource, prefix string) 
 // needsQuotes reports whether a shell would interpret characters of a name. Such names are not offered, because other users
 // choose the names and completion scripts expand them.
 func needsQuotes(name string) bool {
-	return name == "" || strings.ContainsAny(name[:1], "-=") || report.Escape(name) != name || strings.ContainsFunc(name, func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_-+=./:,@", r)
-	})
+	return name == "" || strings.ContainsAny(name[:1], "-=") || report.Escape(name) != name ||
+		strings.ContainsFunc(name, func(r rune) bool {
+			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_-+=./:,@", r)
+		})
 }

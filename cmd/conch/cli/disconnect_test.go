@@ -19,7 +19,8 @@ func TestWatchCommandsReportDisconnect(t *testing.T) {
 		disconnect, stop := sync.OnceFunc(func() { c.Down(true) }), signalOnce(syscall.SIGTERM)
 		a.Out = afterEachWrite(out, func(string) { disconnect() })
 		a.Err = afterEachWrite(errs, func(line string) {
-			if c.Down(false); strings.Contains(line, "reconnected") {
+			c.Down(false)
+			if strings.Contains(line, "reconnected") {
 				stop()
 			}
 		})

@@ -132,7 +132,9 @@ func TestShownCommandsAreRight(t *testing.T) {
 		recorded := t.TempDir()
 		// No program but conch is there: what else a line would do is not done.
 		shell := exec.Command(bash, "-c", shellPrelude+it.text+"\nwait")
-		shell.Dir, shell.Env = home, []string{"PATH=" + home, "HOME=" + home, "RECORDED=" + recorded, "CONCH_TOKEN=91", "HANDLE=" + exampleHandle}
+		shell.Dir, shell.Env = home, []string{
+			"PATH=" + home, "HOME=" + home, "RECORDED=" + recorded, "CONCH_TOKEN=91", "HANDLE=" + exampleHandle,
+		}
 		said, _ := shell.CombinedOutput() // jq and others are missing
 		calls, err := os.ReadDir(recorded)
 		if err != nil || len(calls) == 0 {
@@ -147,7 +149,8 @@ func TestShownCommandsAreRight(t *testing.T) {
 			if i := slices.Index(words, "/etc/conch.toml"); i > 0 {
 				words[i] = settings
 			}
-			if code, errs := runAgainstRejectingCluster(t, words[0], words[1:]); code == app.ExitUsage && !strings.Contains(errs, "missing S3 credentials") {
+			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
+			if code == app.ExitUsage && !strings.Contains(errs, "missing S3 credentials") {
 				t.Errorf("%s: %s\n%s", it.where, it.text, errs)
 			}
 		}
@@ -200,7 +203,8 @@ func TestShownSettingsAreRight(t *testing.T) {
 			if err := os.WriteFile(path, []byte(e.Text), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if code, errs := runAgainstRejectingCluster(t, "", []string{"serve", "--config", path}); code != app.ExitFailed || !strings.Contains(errs, "not started") {
+			code, errs := runAgainstRejectingCluster(t, "", []string{"serve", "--config", path})
+			if code != app.ExitFailed || !strings.Contains(errs, "not started") {
 				t.Errorf("%s:%d: exit status %d, %s", page.Name, e.Line, code, errs)
 			}
 		}

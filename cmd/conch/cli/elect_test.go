@@ -20,7 +20,11 @@ func TestElectRunsTheCommand(t *testing.T) {
 	c := clitest.NewCell(t)
 	before := c.Campaign(&api.CampaignRequest{Name: "primary", Value: []byte("half done")})
 	c.End(before.Session)
-	got := executeWith(c, map[string]string{"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2", "CONCH_LOCK": "of an outer command", "CONCH_TOKEN": "an older one"},
+	got := executeWith(c, map[string]string{
+		"CONCH_ENDPOINTS": "127.0.0.1:1,127.0.0.1:2",
+		"CONCH_LOCK":      "of an outer command",
+		"CONCH_TOKEN":     "an older one",
+	},
 		"elect", "primary", "--", "sh", "-c", `env | grep ^CONCH_ | grep -v ^CONCH_UNDER= | sort > "$0"; exit 3`, file)
 	led := leaderTenures(c, "primary")
 	if got.code != 3 || got.err != "" || describeEndReasons(led) != "ended released" {
@@ -28,7 +32,8 @@ func TestElectRunsTheCommand(t *testing.T) {
 	}
 	env, _ := os.ReadFile(file)
 	want := fmt.Sprintf("CONCH_ELECTION=primary\nCONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_PREDECESSOR_ENDED=ended\nCONCH_PREDECESSOR_REASON=a test\n"+
-		"CONCH_PREDECESSOR_TOKEN=%d\nCONCH_PREDECESSOR_VALUE=half done\nCONCH_SESSION=%d\nCONCH_TOKEN=%d\n", before.Token, led[1].Session, led[1].Token)
+		"CONCH_PREDECESSOR_TOKEN=%d\nCONCH_PREDECESSOR_VALUE=half done\nCONCH_SESSION=%d\nCONCH_TOKEN=%d\n",
+		before.Token, led[1].Session, led[1].Token)
 	if string(env) != want {
 		t.Errorf("environment\n%swant\n%s", env, want)
 	}
@@ -50,21 +55,26 @@ func TestElectStandsAgain(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "run1"), func() { handOver(c) })
 	got := execute(c, "elect", "x", "--kill-after", waitTimeout.String(), "--", "sh", "-c", countRunsScript, dir, "2")
-	if got.code != 4 || !strings.HasPrefix(got.err, "conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n") {
+	if got.code != 4 ||
+		!strings.HasPrefix(got.err, "conch: lost leadership of x: handed over by an operator: a test; stopped sh; campaigning again\n") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 	led := leaderTenures(c, "x")
 	if ended := describeEndReasons(led); !strings.HasPrefix(ended, "transferred") || !strings.HasSuffix(ended, " released") {
 		t.Fatalf("terms: %s", ended)
 	}
-	if slices.ContainsFunc(memcell.Asked[*api.ResignRequest](c), func(q *api.ResignRequest) bool { return q.Token == led[0].Token && !q.Ended }) {
+	if slices.ContainsFunc(memcell.Asked[*api.ResignRequest](c), func(q *api.ResignRequest) bool {
+		return q.Token == led[0].Token && !q.Ended
+	}) {
 		t.Error("it resigned a lost leadership")
 	}
 }
 
 func TestElectOnce(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
-	whenFileExists(t, filepath.Join(dir, "run1"), func() { c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"}) })
+	whenFileExists(t, filepath.Join(dir, "run1"), func() {
+		c.Ask(&api.ResignRequest{Name: "x", Token: c.Election("x").GetToken(), Reason: "a test"})
+	})
 	got := execute(c, "elect", "x", "--once", "--", "sh", "-c", countRunsScript, dir, "2")
 	if got.code != 70 || !strings.Contains(got.err, "conch: lost leadership of x: ") || strings.Contains(got.err, "again") {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
@@ -99,7 +109,8 @@ func TestElectAfterALostSession(t *testing.T) {
 		c.End(c.Sessions()...)
 	})
 	got := execute(c, "elect", "x", "--lock-delay", "0s", "--", "sh", "-c", countRunsScript, dir, "2")
-	if ended := describeEndReasons(leaderTenures(c, "x")); got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "campaigning again") != 1 {
+	ended := describeEndReasons(leaderTenures(c, "x"))
+	if got.code != 4 || !refused.Load() || ended != "ended released" || strings.Count(got.err, "campaigning again") != 1 {
 		t.Errorf("exit status %d, terms: %s, stderr %s", got.code, ended, got.err)
 	}
 }
@@ -116,7 +127,10 @@ func TestElectExitStatus(t *testing.T) {
 		{"led, as success", nil, "x --try -E 0 -- true", 0, "is led by"},
 		{"wait ran out", nil, "x --wait 1s -- true", 75, "x: timed out waiting for the leadership: led by session $S"},
 		{"wait ran out, without a leader", rejectClaims(api.Code_WAIT_TIMED_OUT, ""), "y --wait 1s -- true", 75, "timed out"},
-		{"another interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) }, "y --aging 2m -- true", 1, "aging"},
+		{
+			"another interval", func(c *memcell.Node) { c.Campaign(&api.CampaignRequest{Name: "y", AgingMs: 60_000}) },
+			"y --aging 2m -- true", 1, "aging",
+		},
 		{"unknown command", nil, "x -- no-such-command-of-conch", 127, "no-such-command-of-conch"},
 		{"unreachable", func(c *memcell.Node) { c.Down(true) }, "x -- true", 69, "set --endpoints or CONCH_ENDPOINTS"},
 		{"no session", makeLeaderless, "x -- true", 69, "no leader"},
@@ -153,11 +167,15 @@ func TestSignalEndsTheCandidacy(t *testing.T) {
 // Without a command it says how it stands.
 func TestStandings(t *testing.T) {
 	for format, want := range map[string][2]string{
-		"text": {"x candidate\nx leader $T\nx lost $T campaign \"x\": handed over by an operator: a test\n", "x candidate\nx leader $T\nx resigned $T\n"},
+		"text": {
+			"x candidate\nx leader $T\nx lost $T campaign \"x\": handed over by an operator: a test\n",
+			"x candidate\nx leader $T\nx resigned $T\n",
+		},
 		"json": {
 			`{"name":"x","standing":"candidate","session":$S,"value":"v"}` + "\n" +
 				`{"name":"x","standing":"leader","session":$S,"value":"v","token":$T,"term":1}` + "\n" +
-				`{"name":"x","standing":"lost","session":$S,"value":"v","token":$T,"term":1,"reason":"campaign \"x\": handed over by an operator: a test"}` + "\n",
+				`{"name":"x","standing":"lost","session":$S,"value":"v","token":$T,"term":1,"reason":"campaign \"x\": handed over by an operator: a test"}` +
+				"\n",
 			`{"name":"x","standing":"candidate","session":$S,"value":"v"}` + "\n" +
 				`{"name":"x","standing":"leader","session":$S,"value":"v","token":$T,"term":3}` + "\n" +
 				`{"name":"x","standing":"resigned","session":$S,"value":"v","token":$T,"term":3}` + "\n",
@@ -171,14 +189,16 @@ func TestStandings(t *testing.T) {
 				return
 			}
 			l := c.Election("x").GetLeader()
-			if led = append(led, memcell.Claim{Session: l.GetSession(), Token: l.GetToken()}); len(led) == 1 {
+			led = append(led, memcell.Claim{Session: l.GetSession(), Token: l.GetToken()})
+			if len(led) == 1 {
 				handOver(c)
 			} else {
 				signalOnce(syscall.SIGINT)()
 			}
 		})
 		code := runCommandLine(a, []string{"elect", "x", "--value", "v", "-o", format})
-		if ended := describeEndReasons(leaderTenures(c, "x")); code != 0 || ended != "transferred ended released" || out.String() != expandClaim(led[0], want[0])+expandClaim(led[1], want[1]) {
+		ended := describeEndReasons(leaderTenures(c, "x"))
+		if code != 0 || ended != "transferred ended released" || out.String() != expandClaim(led[0], want[0])+expandClaim(led[1], want[1]) {
 			t.Errorf("exit status %d, terms: %s, stdout\n%swant\n%s", code, ended, out, want)
 		}
 	}
@@ -188,7 +208,8 @@ func TestStandings(t *testing.T) {
 // present one.
 func TestActsForTheLeader(t *testing.T) {
 	// $S and $T are the session and token of the leader, and 60 is another token. The candidates have the values b, c, d and d.
-	const own, stale, other = "CONCH_ELECTION=primary CONCH_TOKEN=$T", "CONCH_ELECTION=primary CONCH_TOKEN=60", "CONCH_ELECTION=another CONCH_TOKEN=60"
+	const own, stale, other = "CONCH_ELECTION=primary CONCH_TOKEN=$T", "CONCH_ELECTION=primary CONCH_TOKEN=60",
+		"CONCH_ELECTION=another CONCH_TOKEN=60"
 	for _, tt := range []struct {
 		env, args string
 		code      int
@@ -221,7 +242,8 @@ func TestActsForTheLeader(t *testing.T) {
 			}
 			args := strings.ReplaceAll(expandClaim(all[0], tt.args), "LAST", fmt.Sprint(all[4].Session))
 			got, led := executeWith(c, env, strings.Fields("elections "+args)...), leaderTenures(c, "primary")
-			then := strings.TrimSpace(fmt.Sprintf("%s: %s %s", c.Election("primary").GetLeader().GetValue(), describeEndReasons(led), led[0].Reason))
+			then := strings.TrimSpace(fmt.Sprintf("%s: %s %s",
+				c.Election("primary").GetLeader().GetValue(), describeEndReasons(led), led[0].Reason))
 			if got.code != tt.code || then != tt.then || !strings.Contains(got.err, tt.says) {
 				t.Errorf("%s %s: exit status %d, then %q, want %q; %s", tt.env, tt.args, got.code, then, tt.then, got.err)
 			}
@@ -233,7 +255,8 @@ func TestObserveEndsWithTheReason(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		c.Campaign(&api.CampaignRequest{Name: "x"})
 		c.Ask(&api.CompactRequest{Revision: c.Put("k", "", 0)})
-		if got := execute(c, "elections", "observe", "x", "--from-revision", "1"); got.code != 1 || !strings.Contains(got.err, "compacted") {
+		got := execute(c, "elections", "observe", "x", "--from-revision", "1")
+		if got.code != 1 || !strings.Contains(got.err, "compacted") {
 			t.Errorf("exit status %d, %s", got.code, got.err)
 		}
 		makeLeaderless(c)
@@ -246,10 +269,12 @@ func TestObserveEndsWithTheReason(t *testing.T) {
 // An election that nobody has led is waited for, and said to be unknown; or it
 // is refused.
 func TestObserveOfAnUnknownElection(t *testing.T) {
-	if got := execute(clitest.NewCell(t), "elections", "observe", "nobody", "--must-exist"); got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
+	got := execute(clitest.NewCell(t), "elections", "observe", "nobody", "--must-exist")
+	if got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := executeAndFollow(clitest.NewCell(t), 1, "elections", "observe", "nobody"); got.code != 0 || !strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
+	if got := executeAndFollow(clitest.NewCell(t), 1, "elections", "observe", "nobody"); got.code != 0 ||
+		!strings.Contains(got.err, `observe "nobody": `) || !strings.Contains(got.err, "waiting for its first leader") {
 		t.Errorf("exit status %d: %s%s", got.code, got.out, got.err)
 	}
 	if got := execute(clitest.NewCell(t), "elections", "observe", "x", "--prefix", "--must-exist"); got.code != 64 {

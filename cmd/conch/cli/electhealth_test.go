@@ -18,7 +18,8 @@ func TestElectFollowsTheHealthCommand(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	// The check fails from the first run until the leadership has ended, which the check sees in CONCH_TOKEN.
 	check := `cd "$DIR"; [ "$CONCH_ELECTION" = x ] || exit 9; [ -n "$CONCH_TOKEN" ] || rm -f run1; [ ! -e run1 ] || { echo disk full; exit 2; }`
-	got := executeWith(c, map[string]string{"DIR": dir, "PATH": os.Getenv("PATH")}, "elect", "x", "--health-cmd", check, "--health-interval", "10ms",
+	got := executeWith(c, map[string]string{"DIR": dir, "PATH": os.Getenv("PATH")}, "elect", "x",
+		"--health-cmd", check, "--health-interval", "10ms",
 		"--health-timeout", "1m", "--health-failures", "2", "--kill-after", "1m", "--", "sh", "-c", countRunsScript, dir, "2")
 	for _, want := range []string{
 		"conch: election x: --health-cmd failed (resigning after 2 in a row): exit code 2: disk full\n",
@@ -44,7 +45,8 @@ func TestUnhealthyCandidateReportsItsState(t *testing.T) {
 			signalOnce(syscall.SIGINT)()
 		}
 	})
-	code := runCommandLine(a, []string{"elect", "x", "--health-cmd", `test -e "$HEALTHY"`, "--health-interval", "10ms", "--health-timeout", "1m"})
+	code := runCommandLine(a,
+		[]string{"elect", "x", "--health-cmd", `test -e "$HEALTHY"`, "--health-interval", "10ms", "--health-timeout", "1m"})
 	if code != 0 || !strings.HasPrefix(out.String(), "x unhealthy exit code 1\nx candidate\nx leader ") {
 		t.Errorf("exit code %d, stdout:\n%s", code, out)
 	}
@@ -83,7 +85,8 @@ func TestElectHealthErrors(t *testing.T) {
 func TestTimeoutDoesNotCutTheHealthCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for two health checks to time out")
 	for _, flag := range []string{"--try", "--wait=0s"} {
-		got := execute(clitest.NewCell(t), "elect", "x", flag, "--timeout", "1s", "--health-cmd", "sleep 1000", "--health-timeout", "1500ms", "--", "true")
+		got := execute(clitest.NewCell(t), "elect", "x", flag, "--timeout", "1s", "--health-cmd", "sleep 1000",
+			"--health-timeout", "1500ms", "--", "true")
 		if got.code != app.ExitNotAcquired || !strings.Contains(got.err, "the health check failed: timed out after 1.5s") {
 			t.Errorf("%s: %+v", flag, got)
 		}

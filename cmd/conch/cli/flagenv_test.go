@@ -15,7 +15,8 @@ func TestMistypedVariables(t *testing.T) {
 		"CONCH_INITAIL_CLUSTER":  "CONCH_INITIAL_CLUSTER",
 
 		"CONCH_DATA_DIR": "", "CONCH_LEADER_TOKEN": "", // settings of other commands
-		"CONCH_LOCK": "", "CONCH_SESSION": "", "CONCH_PREDECESSOR_BY": "", "CONCH_OUTER_SESSIONS": "", "CONCH_PREV_VALUE": "", // set by conch
+		// These variables are set by conch.
+		"CONCH_LOCK": "", "CONCH_SESSION": "", "CONCH_PREDECESSOR_BY": "", "CONCH_OUTER_SESSIONS": "", "CONCH_PREV_VALUE": "",
 		"CONCH_PORT": "", "CONCH_SERVICE_HOST": "", "CONCH_PEER_PORT": "", // set by Kubernetes
 		"CONCH_HOME": "", "CONCH_STATE": "", "CONCH_BACKUP_DIR": "", "OTHER_ENDPOINT": "", // of other programs
 	} {

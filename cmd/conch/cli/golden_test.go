@@ -104,29 +104,80 @@ func addSampleData(c *memcell.Node) {
 		{
 			Name: "render", Mode: api.Mode_PERMITS, Capacity: 4, Token: 88, Revision: 399,
 			Holders: []*api.LockHolder{
-				{Session: 5, Token: 80, SinceUnixMs: millisBeforeNoon(26 * time.Hour), Permits: 1, Labels: map[string]string{"job": "nightly run"}},
+				{
+					Session:     5,
+					Token:       80,
+					SinceUnixMs: millisBeforeNoon(26 * time.Hour),
+					Permits:     1,
+					Labels:      map[string]string{"job": "nightly run"},
+				},
 				{Session: 6, Token: 88, SinceUnixMs: millisBeforeNoon(time.Second), Permits: 2, Waits: []*api.HolderWait{
 					{Names: []string{"gpu0", ""}, Any: true, Session: 6, SinceUnixMs: millisBeforeNoon(time.Second), Under: true},
 				}},
 			},
 		},
-		{Name: "tricky\x1b[31m", Mode: api.Mode_SHARED, Token: 90, Revision: 400, Holders: []*api.LockHolder{{Session: 9, Token: 90, SinceUnixMs: millisBeforeNoon(0), Kept: true}}},
+		{
+			Name:     "tricky\x1b[31m",
+			Mode:     api.Mode_SHARED,
+			Token:    90,
+			Revision: 400,
+			Holders:  []*api.LockHolder{{Session: 9, Token: 90, SinceUnixMs: millisBeforeNoon(0), Kept: true}},
+		},
 	}
 	elections := []*api.ElectionInfo{
 		{
 			Name: "primary", Term: 3, Token: 91, Revision: 402, CreateRevision: 120, CandidateCount: 3, AgingMs: 60000, PreemptMs: later,
-			Leader: &api.Leader{Session: 17, Token: 91, Value: []byte("10.0.0.7:5432"), SinceUnixMs: since, SinceRevision: 402, Labels: labels},
+			Leader: &api.Leader{
+				Session:       17,
+				Token:         91,
+				Value:         []byte("10.0.0.7:5432"),
+				SinceUnixMs:   since,
+				SinceRevision: 402,
+				Labels:        labels,
+			},
 			Candidates: []*api.Candidate{
-				{Session: 18, Position: 1, Priority: 10, Effective: 11, Preempt: true, SinceUnixMs: millisBeforeNoon(90 * time.Second), Value: []byte("10.0.0.8:5432"), Labels: b},
+				{
+					Session:     18,
+					Position:    1,
+					Priority:    10,
+					Effective:   11,
+					Preempt:     true,
+					SinceUnixMs: millisBeforeNoon(90 * time.Second),
+					Value:       []byte("10.0.0.8:5432"),
+					Labels:      b,
+				},
 				{Session: 21, Position: 2, SinceUnixMs: millisBeforeNoon(3 * time.Second), DeadlineMs: later, Value: []byte("two\nlines")},
 			},
 			Last: &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")},
 		},
-		{Name: "delayed", Term: 2, Token: 9, Revision: 14, CreateRevision: 13, DelayedMs: later, Last: &api.Predecessor{Token: 9, Session: 2, Ended: api.EndReason_END_EXPIRED}},
-		{Name: "vacant", Term: 1, Token: 7, Revision: 12, CreateRevision: 10, Last: &api.Predecessor{Token: 7, Session: 2, Ended: api.EndReason_END_RELEASED}},
+		{
+			Name:           "delayed",
+			Term:           2,
+			Token:          9,
+			Revision:       14,
+			CreateRevision: 13,
+			DelayedMs:      later,
+			Last:           &api.Predecessor{Token: 9, Session: 2, Ended: api.EndReason_END_EXPIRED},
+		},
+		{
+			Name:           "vacant",
+			Term:           1,
+			Token:          7,
+			Revision:       12,
+			CreateRevision: 10,
+			Last:           &api.Predecessor{Token: 7, Session: 2, Ended: api.EndReason_END_RELEASED},
+		},
 	}
 	sessions := []*api.SessionInfo{
-		{Id: 17, TtlMs: 10000, RemainingMs: 7345, Labels: labels, Locks: []string{"backup"}, Keys: [][]byte{[]byte("k1"), []byte("k2")}, CreatedRevision: 401},
+		{
+			Id:              17,
+			TtlMs:           10000,
+			RemainingMs:     7345,
+			Labels:          labels,
+			Locks:           []string{"backup"},
+			Keys:            [][]byte{[]byte("k1"), []byte("k2")},
+			CreatedRevision: 401,
+		},
 		{Id: 18, TtlMs: 86400000, RemainingMs: 500, CreatedRevision: 401},
 	}
 	memcell.On(c, func(q *api.ShowLockRequest) memcell.Fault {
@@ -146,30 +197,131 @@ func addSampleData(c *memcell.Node) {
 		return memcell.Fault{}
 	})
 	c.Set(
-		&api.ListElectionsResponse{Elections: elections}, &api.ListSessionsResponse{Sessions: sessions}, &api.ShowSessionResponse{Session: sessions[0]},
-		&api.BreakLockResponse{}, &api.ProclaimResponse{}, &api.ResignResponse{}, &api.TransferResponse{Token: 92}, &api.EndSessionResponse{},
+		&api.ListElectionsResponse{Elections: elections}, &api.ListSessionsResponse{Sessions: sessions},
+		&api.ShowSessionResponse{Session: sessions[0]},
+		&api.BreakLockResponse{}, &api.ProclaimResponse{}, &api.ResignResponse{}, &api.TransferResponse{Token: 92},
+		&api.EndSessionResponse{},
 		&api.CheckTokenResponse{CurrentToken: 91, Revision: 402}, &api.TransferLeaderResponse{Leader: "n2"},
 		&api.LockHistoryResponse{CompactedRevision: 100, Revision: 402, Tenures: []*api.LockTenure{
-			{Name: "backup", Token: 60, Session: 3, Labels: b, FromRevision: 120, ToRevision: 200, FromUnixMs: began, ToUnixMs: ended, Ended: api.EndReason_END_EXPIRED, LastToken: 72, Value: []byte("row 7")},
+			{
+				Name:         "backup",
+				Token:        60,
+				Session:      3,
+				Labels:       b,
+				FromRevision: 120,
+				ToRevision:   200,
+				FromUnixMs:   began,
+				ToUnixMs:     ended,
+				Ended:        api.EndReason_END_EXPIRED,
+				LastToken:    72,
+				Value:        []byte("row 7"),
+			},
 			{Name: "backup", Token: 91, Session: 17, Labels: labels, FromRevision: 402, FromUnixMs: since},
 		}},
 		&api.ElectionHistoryResponse{CompactedRevision: 100, Revision: 402, Tenures: []*api.LeaderTenure{
 			{Name: "primary", Term: 1, Token: 5, Session: 2, ToRevision: 120, ToUnixMs: began, Ended: api.EndReason_END_CLOSED},
-			{Name: "primary", Term: 2, Token: 60, Session: 3, Labels: b, Value: []byte("10.0.0.6:5432"), FromRevision: 120, ToRevision: 402, FromUnixMs: began, ToUnixMs: ended, Ended: api.EndReason_END_EXPIRED},
-			{Name: "primary", Term: 3, Token: 91, Session: 17, Labels: labels, Value: []byte("10.0.0.7:5432"), FromRevision: 402, FromUnixMs: ended},
+			{
+				Name:         "primary",
+				Term:         2,
+				Token:        60,
+				Session:      3,
+				Labels:       b,
+				Value:        []byte("10.0.0.6:5432"),
+				FromRevision: 120,
+				ToRevision:   402,
+				FromUnixMs:   began,
+				ToUnixMs:     ended,
+				Ended:        api.EndReason_END_EXPIRED,
+			},
+			{
+				Name:         "primary",
+				Term:         3,
+				Token:        91,
+				Session:      17,
+				Labels:       labels,
+				Value:        []byte("10.0.0.7:5432"),
+				FromRevision: 402,
+				FromUnixMs:   ended,
+			},
 		}},
 		&api.StatusResponse{
-			Cell: "default", Revision: 402, Leader: "n1", Sessions: 12, Locks: 1, Waiters: 2, StateBytes: 1_300_000, QuotaBytes: 2 << 30, Node: "n2",
-			HistoryAgeMs: 3_600_000, HistoryRevisions: 500_000,
+			Cell:             "default",
+			Revision:         402,
+			Leader:           "n1",
+			Sessions:         12,
+			Locks:            1,
+			Waiters:          2,
+			StateBytes:       1_300_000,
+			QuotaBytes:       2 << 30,
+			Node:             "n2",
+			HistoryAgeMs:     3_600_000,
+			HistoryRevisions: 500_000,
 			Nodes: []*api.NodeStatus{
-				{Name: "n1", Id: "00f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7654", Peer: "127.0.0.1:7754", Role: "leader", Term: 3, Applied: 812, Version: "v0.1.0", Healthy: true, State: "serving"},
-				{Name: "n2", Id: "10f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7655", Peer: "127.0.0.1:7755", Role: "follower", Term: 3, Applied: 812, Version: "v0.1.0", Healthy: true},
+				{
+					Name:     "n1",
+					Id:       "00f3a1b2c3d4e5f6",
+					Endpoint: "127.0.0.1:7654",
+					Peer:     "127.0.0.1:7754",
+					Role:     "leader",
+					Term:     3,
+					Applied:  812,
+					Version:  "v0.1.0",
+					Healthy:  true,
+					State:    "serving",
+				},
+				{
+					Name:     "n2",
+					Id:       "10f3a1b2c3d4e5f6",
+					Endpoint: "127.0.0.1:7655",
+					Peer:     "127.0.0.1:7755",
+					Role:     "follower",
+					Term:     3,
+					Applied:  812,
+					Version:  "v0.1.0",
+					Healthy:  true,
+				},
 				{Name: "n3", Id: "20f3a1b2c3d4e5f6", Peer: "127.0.0.1:7756", Role: "unknown"},
-				{Name: "n4", Id: "30f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7657", Peer: "127.0.0.1:7757", Role: "unknown", Term: 3, Applied: 700, Version: "v0.1.0", HeardMs: 2300},
-				{Name: "n5", Id: "40f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7658", Peer: "127.0.0.1:7758", Role: "follower", Term: 3, Applied: 12, Version: "v0.1.0", HeardMs: 100, State: "catching-up"},
-				{Name: "n6", Id: "50f3a1b2c3d4e5f6", Endpoint: "127.0.0.1:7659", Peer: "127.0.0.1:7759", Role: "follower", Term: 3, Applied: 812, Version: "v0.1.0", HeardMs: 100, Healthy: true, State: "read-only"},
+				{
+					Name:     "n4",
+					Id:       "30f3a1b2c3d4e5f6",
+					Endpoint: "127.0.0.1:7657",
+					Peer:     "127.0.0.1:7757",
+					Role:     "unknown",
+					Term:     3,
+					Applied:  700,
+					Version:  "v0.1.0",
+					HeardMs:  2300,
+				},
+				{
+					Name:     "n5",
+					Id:       "40f3a1b2c3d4e5f6",
+					Endpoint: "127.0.0.1:7658",
+					Peer:     "127.0.0.1:7758",
+					Role:     "follower",
+					Term:     3,
+					Applied:  12,
+					Version:  "v0.1.0",
+					HeardMs:  100,
+					State:    "catching-up",
+				},
+				{
+					Name:     "n6",
+					Id:       "50f3a1b2c3d4e5f6",
+					Endpoint: "127.0.0.1:7659",
+					Peer:     "127.0.0.1:7759",
+					Role:     "follower",
+					Term:     3,
+					Applied:  812,
+					Version:  "v0.1.0",
+					HeardMs:  100,
+					Healthy:  true,
+					State:    "read-only",
+				},
 			},
-			Looked: true, Looks: []*api.Look{{What: "node", Name: "n3"}, {What: "held", Name: "backup", Host: "a", SinceUnixMs: ended, UsualMs: 95_000, Waiting: 2}},
+			Looked: true,
+			Looks: []*api.Look{
+				{What: "node", Name: "n3"}, {What: "held", Name: "backup", Host: "a", SinceUnixMs: ended, UsualMs: 95_000, Waiting: 2},
+			},
 		},
 		&api.HashResponse{Nodes: []*api.NodeHash{
 			{Name: "n1", Id: "00f3a1b2c3d4e5f6", Index: 812, Revision: 402, Hash: "5f2c9b"},
@@ -188,17 +340,26 @@ func addSampleData(c *memcell.Node) {
 func addSampleLeaders(c *memcell.Node) {
 	began, ended := clitest.Noon.Add(-3*time.Hour), clitest.Noon.Add(-time.Hour)
 	second := func(value string) *api.ElectionInfo {
-		return &api.ElectionInfo{Term: 2, Token: 60, Leader: &api.Leader{Session: 3, Token: 60, Value: []byte(value), SinceUnixMs: began.UnixMilli(), SinceRevision: 120}}
+		return &api.ElectionInfo{
+			Term:   2,
+			Token:  60,
+			Leader: &api.Leader{Session: 3, Token: 60, Value: []byte(value), SinceUnixMs: began.UnixMilli(), SinceRevision: 120},
+		}
 	}
 	c.Set(&api.RangeResponse{Revision: 120, Kvs: []*api.KeyValue{recordEvent("primary", 120, began, second("")).Kv}})
-	memcell.Fail[*api.WatchRequest](c, memcell.Answer(&api.WatchResponse{Started: true, Revision: 120}, &api.WatchResponse{Revision: 402, Events: []*api.WatchEvent{
-		recordEvent("primary", 130, began, second("10.0.0.6:5432")),
-		recordEvent("primary", 140, ended, &api.ElectionInfo{Term: 2, Token: 60, Last: &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")}}),
-		recordEvent("primary", 402, ended, &api.ElectionInfo{Term: 3, Token: 91, Leader: &api.Leader{
-			Session: 17, Token: 91, Value: []byte("10.0.0.7:5432"), SinceUnixMs: ended.UnixMilli(), SinceRevision: 402,
-			Labels: map[string]string{"host": "a", "pid": "123", "user": "ann", "cmd": "./backup.sh /srv"},
-		}}),
-	}}))
+	memcell.Fail[*api.WatchRequest](c,
+		memcell.Answer(&api.WatchResponse{Started: true, Revision: 120}, &api.WatchResponse{Revision: 402, Events: []*api.WatchEvent{
+			recordEvent("primary", 130, began, second("10.0.0.6:5432")),
+			recordEvent("primary", 140, ended, &api.ElectionInfo{
+				Term:  2,
+				Token: 60,
+				Last:  &api.Predecessor{Token: 60, Session: 3, Ended: api.EndReason_END_EXPIRED, Value: []byte("10.0.0.6:5432")},
+			}),
+			recordEvent("primary", 402, ended, &api.ElectionInfo{Term: 3, Token: 91, Leader: &api.Leader{
+				Session: 17, Token: 91, Value: []byte("10.0.0.7:5432"), SinceUnixMs: ended.UnixMilli(), SinceRevision: 402,
+				Labels: map[string]string{"host": "a", "pid": "123", "user": "ann", "cmd": "./backup.sh /srv"},
+			}}),
+		}}))
 }
 
 // A script of commands and what they print: testdata/reports.txt. The cell is
@@ -206,21 +367,29 @@ func addSampleLeaders(c *memcell.Node) {
 func TestReports(t *testing.T) {
 	var script strings.Builder
 	commands := []string{
-		"locks ls", "locks ls -o json", "locks ls --host a", "locks ls --sort held --limit 2", "locks ls --sort waiting", "locks ls --limit 1", "locks ls --sort size", "locks top", "locks top --limit 1 -o json", "locks top --limit 0", "locks show backup", "locks show backup -o json", "locks show render", "locks show empty",
+		"locks ls", "locks ls -o json", "locks ls --host a", "locks ls --sort held --limit 2", "locks ls --sort waiting",
+		"locks ls --limit 1", "locks ls --sort size", "locks top", "locks top --limit 1 -o json",
+		"locks top --limit 0", "locks show backup", "locks show backup -o json", "locks show render", "locks show empty",
 		"locks show nobody", "locks show nobody -o json", "locks history backup", "locks history backup -o json",
 		"locks break backup --token 91 --reason gone", "locks break backup --token 91 --reason gone -o json",
-		"elections ls", "elections ls -o json", "elections show primary", "elections show primary -o json", "elections show vacant", "elections show delayed", "elections show nobody",
+		"elections ls", "elections ls -o json", "elections show primary", "elections show primary -o json",
+		"elections show vacant", "elections show delayed", "elections show nobody",
 		"elections history primary", "elections history primary -o json",
 		"elections observe primary", "elections observe primary -o json", "elections observe p --prefix",
 		"elections proclaim primary v2", "elections proclaim primary v2 -o json", "elections proclaim vacant v2",
 		"elections resign primary", "elections resign primary --token 91 -o json",
-		"elections transfer primary --to 18", "elections transfer primary --to 10.0.0.8:5432 -o json", "elections transfer primary --to nobody",
+		"elections transfer primary --to 18", "elections transfer primary --to 10.0.0.8:5432 -o json",
+		"elections transfer primary --to nobody",
 		"token check backup 90", "token check backup 90 -o json",
 		"sessions ls", "sessions ls -o json", "sessions show 17", "sessions show 17 -o json", "sessions end 17 --reason gone",
-		"status", "status -o json", "status --check", "settings", "settings --quota 4GiB --history-age 2h -o json", "settings --quota 5", "settings --history-age 0", "settings --history-revisions 0", "hash", "hash -o json", "leader transfer n2", "leader transfer n2 -o json",
-		"kv get config/limit", "kv get config/limit -o json", "kv get config/ --prefix --limit 3", "kv get config/ --prefix --limit 3 -o json", "kv get config/ --prefix --keys-only --limit 3",
+		"status", "status -o json", "status --check", "settings", "settings --quota 4GiB --history-age 2h -o json", "settings --quota 5",
+		"settings --history-age 0", "settings --history-revisions 0", "hash", "hash -o json", "leader transfer n2",
+		"leader transfer n2 -o json",
+		"kv get config/limit", "kv get config/limit -o json", "kv get config/ --prefix --limit 3",
+		"kv get config/ --prefix --limit 3 -o json", "kv get config/ --prefix --keys-only --limit 3",
 		"kv get config/ --prefix --count-only", "kv get config/ --prefix --count-only -o json",
-		"kv put config/limit 13", "kv put config/limit 13 -o json", "kv del config/limit", "kv del config/limit -o json", "kv compact", "kv compact 4 -o json",
+		"kv put config/limit 13", "kv put config/limit 13 -o json", "kv del config/limit",
+		"kv del config/limit -o json", "kv compact", "kv compact 4 -o json",
 	}
 	for _, line := range commands {
 		if args := strings.Fields(line); slices.Contains(args, "observe") {
@@ -266,7 +435,10 @@ func TestWriteConditions(t *testing.T) {
 	c := clitest.NewCell(t)
 	first, last := c.Put("k", "1", 0), c.Put("k", "2", 0)
 	got := execute(c, "kv", "put", "k", "v", "--if-mod-revision", fmt.Sprint(first))
-	if got.code != 1 || got.err != fmt.Sprintf(`conch: put "k": condition failed, nothing was written: the key was last modified at revision %d and has version 2`+"\n", last) {
+	if got.code != 1 ||
+		got.err != fmt.Sprintf(
+			`conch: put "k": condition failed, nothing was written: the key was last modified at revision %d and has version 2`+"\n", last,
+		) {
 		t.Errorf("exit status %d, stderr %s", got.code, got.err)
 	}
 	if got := execute(c, "kv", "get", "k"); got.out != "2\n" {
@@ -282,7 +454,9 @@ func TestLocksWatch(t *testing.T) {
 	c.Set(&api.WatchResponse{Revision: 12, Events: []*api.WatchEvent{
 		{Deleted: true, Kv: &api.KeyValue{Key: []byte("backup"), ModRevision: 7}},
 		recordEvent("backup", 8, at, &api.LockInfo{
-			Name: "backup", Token: 1, Holders: []*api.LockHolder{{Session: 17, Token: 1, SinceRevision: 8, Labels: map[string]string{"host": "a"}}},
+			Name:    "backup",
+			Token:   1,
+			Holders: []*api.LockHolder{{Session: 17, Token: 1, SinceRevision: 8, Labels: map[string]string{"host": "a"}}},
 		}),
 		recordEvent("backup", 10, at.Add(time.Second), &api.LockInfo{
 			Name: "backup", Token: 3, Mode: api.Mode_SHARED,
@@ -310,7 +484,9 @@ func TestKeyWatchAndHistory(t *testing.T) {
 			c.Put("k", "later than the command", 0)
 			return memcell.Fault{}
 		})
-		if got, want := execute(c, "kv", "history", "k"), fmt.Sprintf("%d  put k = old\n12:00:00  %d  put k = new\n12:00:00  %d  delete k\n", old, put, deleted); got.out != want || got.code != 0 {
+		got := execute(c, "kv", "history", "k")
+		want := fmt.Sprintf("%d  put k = old\n12:00:00  %d  put k = new\n12:00:00  %d  delete k\n", old, put, deleted)
+		if got.out != want || got.code != 0 {
 			t.Errorf("history: exit status %d, %s%s\nwant %s", got.code, got.out, got.err, want)
 		}
 	})
@@ -321,7 +497,8 @@ func TestKeyWatchAndHistory(t *testing.T) {
 	for prev, before := range map[string][2]string{"--prev": {"old", "new"}, "--prev=false": {"none", "none"}} {
 		file := filepath.Join(t.TempDir(), "seen")
 		got := executeWith(c, map[string]string{"CONCH_VALUE": "of an outer command"}, "kv", "watch", "k", from, prev, "--",
-			"sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`, file)
+			"sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`,
+			file)
 		seen, _ := os.ReadFile(file)
 		want := fmt.Sprintf("put k %d new %s 127.0.0.1:7654\ndelete k %d none %s 127.0.0.1:7654\n", put, before[0], deleted, before[1])
 		if got.code != 4 || string(seen) != want || got.err != fmt.Sprintf("conch: sh failed with exit code 4 at revision %d\n", deleted) {
@@ -348,7 +525,8 @@ func TestWatchFallsBehind(t *testing.T) {
 		return memcell.Fault{}
 	})
 	got := executeAndFollow(c, 1, "kv", "watch", "k")
-	if got.code != 0 || !strings.HasSuffix(got.out, fmt.Sprintf("  %d  put k = v\n", put)) || got.err != fmt.Sprintf("conch: the watch fell behind; resuming at revision %d\n", put) {
+	if got.code != 0 || !strings.HasSuffix(got.out, fmt.Sprintf("  %d  put k = v\n", put)) ||
+		got.err != fmt.Sprintf("conch: the watch fell behind; resuming at revision %d\n", put) {
 		t.Errorf("exit status %d, %s, %s", got.code, got.out, got.err)
 	}
 	c.Ask(&api.CompactRequest{Revision: c.Put("k", "w", 0)})
@@ -377,7 +555,8 @@ func TestErrorsOfTheCell(t *testing.T) {
 			memcell.Fail[*api.BreakLockRequest](c, memcell.Answer(tt.refusal))
 		}
 		a, _, errs := newTestApp(c, tt.dialErr, nil)
-		if code := runCommandLine(a, strings.Fields("locks break x --token 5 --reason r -o json")); code != tt.code || errs.String() != tt.json+"\n" {
+		code := runCommandLine(a, strings.Fields("locks break x --token 5 --reason r -o json"))
+		if code != tt.code || errs.String() != tt.json+"\n" {
 			t.Errorf("exit status %d, %s\nwant %d, %s", code, errs, tt.code, tt.json)
 		}
 	}
@@ -396,7 +575,8 @@ func TestBench(t *testing.T) {
 			t.Errorf("it left the sessions %v, and %s", c.Sessions(), keys.out)
 		}
 		memcell.Fail[*api.TxnRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
-		if got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s"); got.code != 1 || !strings.Contains(got.err, "out of order") {
+		got := execute(c, "bench", "kv", "--clients", "2", "--duration", "10s")
+		if got.code != 1 || !strings.Contains(got.err, "out of order") {
 			t.Errorf("exit status %d, %s", got.code, got.err)
 		}
 	})
@@ -414,7 +594,8 @@ func TestVersion(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
 		want := execute(nil, "version", "-o", format)
 		a, out, errs := newTestApp(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // as images of containers have it
-		if code := runCommandLine(a, []string{"--version", "-o", format}); code != 0 || out.String() != want.out || !strings.Contains(want.out, "conch ") && format == "text" {
+		code := runCommandLine(a, []string{"--version", "-o", format})
+		if code != 0 || out.String() != want.out || (!strings.Contains(want.out, "conch ") && format == "text") {
 			t.Errorf("exit status %d, %s%s, want %s", code, out, errs, want.out)
 		}
 	}

@@ -30,7 +30,8 @@ func checkLong(cmd *cobra.Command) error {
 // writeHelp prints a command's summary, usage, examples, subcommands and flags. With long, it adds the full description.
 func writeHelp(out io.Writer, c *cobra.Command, long bool) {
 	section := func(heading, text string) {
-		if text = strings.TrimRight(text, "\n"); text != "" {
+		text = strings.TrimRight(text, "\n")
+		if text != "" {
 			fmt.Fprintf(out, "\n%s\n%s\n", heading, text)
 		}
 	}
@@ -102,7 +103,8 @@ func flagLines(flags *pflag.FlagSet) string {
 		}
 		plain := *f
 		plain.Value = untypedFlagValue{f.Value}
-		if plain.DefValue = strings.Trim(f.DefValue, "[]"); plain.DefValue == "0s" {
+		plain.DefValue = strings.Trim(f.DefValue, "[]")
+		if plain.DefValue == "0s" {
 			plain.DefValue = ""
 		}
 		shown.AddFlag(&plain)

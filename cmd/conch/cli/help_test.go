@@ -26,7 +26,7 @@ func TestShortHelp(t *testing.T) {
 			t.Errorf("%s --help lacks the common global flags:\n%s", c.CommandPath(), short)
 		}
 		if !strings.HasPrefix(long, first) || !strings.Contains(long, c.Long) ||
-			c.Long != "" && strings.Contains(short, c.Long) {
+			(c.Long != "" && strings.Contains(short, c.Long)) {
 			t.Errorf("%s --help --long is not the short help and the explanation:\n%s", c.CommandPath(), long)
 		}
 		for _, below := range c.Commands() {
@@ -37,7 +37,8 @@ func TestShortHelp(t *testing.T) {
 	if got := execute(nil, "help", "lock", "--long"); got != execute(nil, "lock", "--help", "--long") {
 		t.Errorf("conch help lock --long: %+v", got)
 	}
-	if got := execute(nil, "lock", "x", "--long", "--", "true"); got.code != app.ExitUsage || !strings.Contains(got.err, "conch lock --help --long") {
+	got := execute(nil, "lock", "x", "--long", "--", "true")
+	if got.code != app.ExitUsage || !strings.Contains(got.err, "conch lock --help --long") {
 		t.Errorf("--long without --help: %+v", got)
 	}
 }
@@ -45,7 +46,8 @@ func TestShortHelp(t *testing.T) {
 // TestWelcome: conch alone succeeds, and says what fits.
 func TestWelcome(t *testing.T) {
 	for err, says := range map[error]string{
-		sdk.ErrUnreachable: "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev", sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",
+		sdk.ErrUnreachable:     "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev",
+		sdk.ErrUnauthenticated: "conch login", sdk.ErrNoLeader: "has no leader",
 	} {
 		a, out, errs := newTestApp(nil, err, nil)
 		if code := runCommandLine(a, []string{}); code != 0 || errs.Len() > 0 || !strings.Contains(out.String(), says) {

@@ -33,7 +33,8 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 			t.Errorf("history: %q", out)
 		}
 	}
-	if got := c.runCommand("kv", "history", "nobody"); got.code != 1 || !strings.Contains(got.err, `history "nobody": no version of this key is recorded`) {
+	got := c.runCommand("kv", "history", "nobody")
+	if got.code != 1 || !strings.Contains(got.err, `history "nobody": no version of this key is recorded`) {
 		t.Errorf("history of an unknown key: exit status %d: %s", got.code, got.err)
 	}
 	watch.AtMost(t, 4*time.Second, "reading three histories, which wait for no mark of progress,")
@@ -45,7 +46,8 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 		{"elections", "observe", "e", "--from-revision", future}, {"kv", "get", "quiet", "--revision", future},
 		{"kv", "compact", future},
 	} {
-		if got := c.runCommand(args...); got.code != 1 || !strings.Contains(got.err, "not happened yet") || !strings.Contains(got.err, future) {
+		got := c.runCommand(args...)
+		if got.code != 1 || !strings.Contains(got.err, "not happened yet") || !strings.Contains(got.err, future) {
 			t.Errorf("%v: exit status %d: %s", args, got.code, got.err)
 		}
 	}
@@ -64,7 +66,9 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 			t.Fatalf("put: exit status %d: %s", got.code, got.err)
 		}
 	}
-	for _, args := range [][]string{{}, {"--order", "mod", "--descending"}, {"--limit", "4"}, {"--revision", strconv.FormatUint(last.Revision, 10)}} {
+	for _, args := range [][]string{
+		{}, {"--order", "mod", "--descending"}, {"--limit", "4"}, {"--revision", strconv.FormatUint(last.Revision, 10)},
+	} {
 		var list struct {
 			Keys []struct{ Key string }
 			More bool
@@ -78,7 +82,8 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 
 	// A transaction runs completely or not at all, even if the input is too long.
 	long := "put cut 1\n" + strings.Repeat("# "+strings.Repeat("x", 1<<20)+"\n", 4) + "del cut\nput cut 2\n"
-	if got := c.runWithInput(long, "kv", "txn"); got.code != 64 || !strings.Contains(got.err, "the transaction on standard input must be at most") {
+	if got := c.runWithInput(long, "kv", "txn"); got.code != 64 ||
+		!strings.Contains(got.err, "the transaction on standard input must be at most") {
 		t.Errorf("txn: exit status %d: %s", got.code, got.err)
 	}
 	if got := c.runCommand("kv", "get", "cut"); got.code != 1 {
@@ -94,14 +99,22 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	var key struct{ Create_revision, Mod_revision uint64 }
 	c.mustRunJSON(&key, "kv", "get", "t", "-o", "json")
 	c.mustRun("kv", "put", "owned", "o", "--session", strconv.FormatUint(owner, 10))
-	compares := fmt.Sprintf("if value t = 1\nif value t != 2\nif version t = 1\nif version t < 2\nif create t = %d\nif mod t = %d\nif mod t > 1\n"+
-		"if session owned = %d\nif session t = 0\nif version none = 0\nif lock fence = %d\n", key.Create_revision, key.Mod_revision, owner, token)
-	if got := c.runWithInput(compares+"put t 2\nput new n\nget t\nget prefix new\ndel owned\nelse\nput wrong 1\n", "kv", "txn", "-o", "json"); got.code != 0 ||
-		!strings.Contains(got.out, `"succeeded":true,"results":[{"put":true},{"put":true},{"keys":[{"key":"t","value":"2"`) || !strings.Contains(got.out, `{"deleted":1}`) {
+	compares := fmt.Sprintf(
+		"if value t = 1\nif value t != 2\nif version t = 1\nif version t < 2\nif create t = %d\nif mod t = %d\nif mod t > 1\n"+
+			"if session owned = %d\nif session t = 0\nif version none = 0\nif lock fence = %d\n",
+		key.Create_revision, key.Mod_revision, owner, token)
+	if got := c.runWithInput(
+		compares+"put t 2\nput new n\nget t\nget prefix new\ndel owned\nelse\nput wrong 1\n", "kv", "txn", "-o", "json",
+	); got.code != 0 ||
+		!strings.Contains(got.out, `"succeeded":true,"results":[{"put":true},{"put":true},{"keys":[{"key":"t","value":"2"`) ||
+		!strings.Contains(got.out, `{"deleted":1}`) {
 		t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
 	}
-	if got := c.runWithInput(fmt.Sprintf("if lock fence = %d\nput wrong 1\nelse\nget t\nput t 3\ndel prefix ne\n", token+1), "kv", "txn", "-o", "json"); got.code != 1 ||
-		!strings.Contains(got.out, `"succeeded":false,"results":[{"keys":[{"key":"t","value":"2"`) || !strings.Contains(got.out, `{"put":true},{"deleted":1}`) {
+	if got := c.runWithInput(
+		fmt.Sprintf("if lock fence = %d\nput wrong 1\nelse\nget t\nput t 3\ndel prefix ne\n", token+1), "kv", "txn", "-o", "json",
+	); got.code != 1 ||
+		!strings.Contains(got.out, `"succeeded":false,"results":[{"keys":[{"key":"t","value":"2"`) ||
+		!strings.Contains(got.out, `{"put":true},{"deleted":1}`) {
 		t.Errorf("txn: exit status %d: %s%s", got.code, got.out, got.err)
 	}
 	for _, k := range []string{"wrong", "new", "owned"} {
@@ -121,7 +134,8 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	c.mustRun("kv", "compact")
 	var status struct{ Compacted_revision uint64 }
 	c.mustRunJSON(&status, "status")
-	if got := c.runCommand("kv", "compact", strconv.FormatUint(status.Compacted_revision, 10)); got.code != 1 || !strings.Contains(got.err, "compacted") {
+	if got := c.runCommand("kv", "compact", strconv.FormatUint(status.Compacted_revision, 10)); got.code != 1 ||
+		!strings.Contains(got.err, "compacted") {
 		t.Errorf("compact: exit status %d: %s", got.code, got.err)
 	}
 

@@ -21,12 +21,25 @@ func TestLongListing(t *testing.T) {
 		code      int
 		shown     string
 	}{
-		"fast":                 {pause: 100 * time.Millisecond, terminals: "eo"},
-		"slow":                 {pause: 4 * time.Second, terminals: "eo", shown: "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r"},
+		"fast": {pause: 100 * time.Millisecond, terminals: "eo"},
+		"slow": {
+			pause:     4 * time.Second,
+			terminals: "eo",
+			shown:     "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r",
+		},
 		"slow without anybody": {pause: 4 * time.Second},
-		"into a file":          {pause: 4 * time.Second, terminals: "e", args: " -o json", shown: "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r"},
+		"into a file": {
+			pause:     4 * time.Second,
+			terminals: "e",
+			args:      " -o json",
+			shown:     "\r1 locks so far\r2 locks so far\r3 locks so far\r              \r",
+		},
 		"what is written soon": {pause: 4 * time.Second, terminals: "eo", args: " -o json"},
-		"too slow":             {pause: 6 * time.Second, code: app.ExitNoCluster, shown: "conch: list locks: no response within 5s (no response from 127.0.0.1:7654)\n"},
+		"too slow": {
+			pause: 6 * time.Second,
+			code:  app.ExitNoCluster,
+			shown: "conch: list locks: no response within 5s (no response from 127.0.0.1:7654)\n",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {

@@ -16,7 +16,8 @@ import (
 func TestNodeHere(t *testing.T) {
 	dir := t.TempDir()
 	settings := filepath.Join(dir, "conch.toml")
-	text := fmt.Sprintf("data-dir = %q\nlisten-client = \"127.0.0.1:%d\"\nlisten-peer = \"127.0.0.1:%d\"\nadmin-by-socket = true\n", filepath.Join(dir, "data"), freePort(t), freePort(t))
+	text := fmt.Sprintf("data-dir = %q\nlisten-client = \"127.0.0.1:%d\"\nlisten-peer = \"127.0.0.1:%d\"\nadmin-by-socket = true\n",
+		filepath.Join(dir, "data"), freePort(t), freePort(t))
 	if err := os.WriteFile(settings, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

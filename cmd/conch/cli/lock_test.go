@@ -27,8 +27,10 @@ func TestLockRunsTheCommand(t *testing.T) {
 		t.Fatalf("exit status %d, stderr %s, grants: %s", got.code, got.err, describeEndReasons(held))
 	}
 	env, _ := os.ReadFile(file)
-	want := fmt.Sprintf("CONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_LOCK=backup\nCONCH_PREDECESSOR_BY=root@a\nCONCH_PREDECESSOR_ENDED=broken\n"+
-		"CONCH_PREDECESSOR_REASON=host b\tis \"gone\"\nCONCH_PREDECESSOR_TOKEN=%d\nCONCH_SESSION=%d\nCONCH_TOKEN=%d\nCONCH_UNDER=%[3]d\n", before.Token, held[1].Session, held[1].Token)
+	want := fmt.Sprintf(
+		"CONCH_ENDPOINTS=127.0.0.1:1,127.0.0.1:2\nCONCH_LOCK=backup\nCONCH_PREDECESSOR_BY=root@a\nCONCH_PREDECESSOR_ENDED=broken\n"+
+			"CONCH_PREDECESSOR_REASON=host b\tis \"gone\"\nCONCH_PREDECESSOR_TOKEN=%d\nCONCH_SESSION=%d\nCONCH_TOKEN=%d\nCONCH_UNDER=%[3]d\n",
+		before.Token, held[1].Session, held[1].Token)
 	if string(env) != want {
 		t.Errorf("environment\n%swant\n%s", env, want)
 	}
@@ -41,7 +43,8 @@ func TestOuterSessions(t *testing.T) {
 		env  map[string]string
 		want string
 	}{
-		{nil, "-"}, {map[string]string{"CONCH_SESSION": "55"}, "55"}, {map[string]string{"CONCH_SESSION": "55", "CONCH_OUTER_SESSIONS": "53 54"}, "53 54 55"},
+		{nil, "-"}, {map[string]string{"CONCH_SESSION": "55"}, "55"},
+		{map[string]string{"CONCH_SESSION": "55", "CONCH_OUTER_SESSIONS": "53 54"}, "53 54 55"},
 	} {
 		for command, own := range map[string]func(*memcell.Node) uint64{
 			"lock":  func(c *memcell.Node) uint64 { return lockTenures(c, "x")[0].Session },
@@ -67,7 +70,8 @@ func TestWhichOfSeveralLocks(t *testing.T) {
 		y, z := c.Claim("y"), c.Claim("z")
 		for said, want := range map[uint64]string{0: "y is held " + describeHolder(y), z.Session: "z is held " + describeHolder(z)} {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_HELD, Definite: true, Holder: said, Position: 1}))
-			if got := execute(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true"); got.code != 75 || got.err != "conch: "+want+", you would be 1st in line\n" {
+			got := execute(c, "lock", "x", "--and", "y", "--and", "z", "--try", "--", "true")
+			if got.code != 75 || got.err != "conch: "+want+", you would be 1st in line\n" {
 				t.Errorf("exit status %d, %s, want %s", got.code, got.err, want)
 			}
 		}
@@ -93,7 +97,10 @@ func TestLockExitStatus(t *testing.T) {
 			memcell.Fail[*api.AcquireRequest](c, memcell.Answer(&api.Error{Code: api.Code_WAIT_TIMED_OUT, Definite: true, Position: 3}))
 		}, "--wait 1s -- true", 75, "conch: backup: timed out waiting for the lock: " + held + ", you were 3rd in line\n"},
 		{"no leader", makeLeaderless, "-- true", 69, "no leader"},
-		{"refused by the server", rejectClaims(api.Code_INVALID_ARGUMENT, "permits: not yet"), "--permits 1 --capacity 2 -- true", 64, "permits: not yet"},
+		{
+			"refused by the server", rejectClaims(api.Code_INVALID_ARGUMENT, "permits: not yet"),
+			"--permits 1 --capacity 2 -- true", 64, "permits: not yet",
+		},
 		{"a limit", rejectClaims(api.Code_LIMIT_REACHED, "too much"), "-- true", 1, "too much"},
 		{"overloaded", rejectClaims(api.Code_OVERLOADED, "too much"), "--try -- true", 69, "too much"},
 		{"unknown command", nil, "-- no-such-command-of-conch", 127, "no-such-command-of-conch"},
@@ -102,7 +109,10 @@ func TestLockExitStatus(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
-				holder := c.Acquire(&api.AcquireRequest{Items: []*api.ClaimItem{{Name: "backup"}}, Labels: map[string]string{"pid": "123", "host": "a"}})
+				holder := c.Acquire(&api.AcquireRequest{
+					Items:  []*api.ClaimItem{{Name: "backup"}},
+					Labels: map[string]string{"pid": "123", "host": "a"},
+				})
 				c.Claim("backup")
 				c.Claim("backup")
 				if tt.fault != nil {
@@ -158,8 +168,11 @@ func TestLossStopsTheCommand(t *testing.T) {
 	if !fileExists(dir, "stopped") {
 		t.Error("the command did not get SIGTERM")
 	}
-	waitUntil(t, "the lock delay of an hour is ended", func() bool { return len(c.Ask(&api.ListLocksRequest{}).GetListLocks().GetLocks()) == 0 })
-	if asked := memcell.Asked[*api.ReleaseRequest](c); len(asked) == 0 || slices.ContainsFunc(asked, func(q *api.ReleaseRequest) bool { return !q.Ended }) {
+	waitUntil(t, "the lock delay of an hour is ended", func() bool {
+		return len(c.Ask(&api.ListLocksRequest{}).GetListLocks().GetLocks()) == 0
+	})
+	asked := memcell.Asked[*api.ReleaseRequest](c)
+	if len(asked) == 0 || slices.ContainsFunc(asked, func(q *api.ReleaseRequest) bool { return !q.Ended }) {
 		t.Errorf("a lost lock was released, or its delay not ended: %v", asked)
 	}
 }
@@ -178,7 +191,8 @@ func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 	} {
 		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 			c.Claim("x")
-			if got := executeWith(c, tt.env, strings.Fields("lock x "+tt.args+" -- true")...); got.code != tt.code || !strings.Contains(got.err, tt.says) {
+			got := executeWith(c, tt.env, strings.Fields("lock x "+tt.args+" -- true")...)
+			if got.code != tt.code || !strings.Contains(got.err, tt.says) {
 				t.Errorf("%v %v: exit status %d, %s", tt.env, tt.args, got.code, got.err)
 			}
 		})
@@ -241,7 +255,8 @@ func TestHoldWithoutACommand(t *testing.T) {
 			interrupt()
 		})
 		code := runCommandLine(a, []string{"lock", "x", "--and", "y", "-o", format})
-		if ended := describeEndReasons(slices.Concat(lockTenures(c, "x"), lockTenures(c, "y"))); code != 0 || out.String() != expandClaim(held, want) || ended != "released released" {
+		ended := describeEndReasons(slices.Concat(lockTenures(c, "x"), lockTenures(c, "y")))
+		if code != 0 || out.String() != expandClaim(held, want) || ended != "released released" {
 			t.Errorf("exit status %d, stdout %q want %q, grants: %s", code, out, expandClaim(held, want), ended)
 		}
 	}
@@ -266,7 +281,9 @@ func TestTellsWhomItWaitsFor(t *testing.T) {
 		a, _, errs := newTestApp(c, nil, nil)
 		a.ErrTerminal = true
 		code := runCommandLine(a, []string{"lock", "x", "--wait", "2s", "--", "true"})
-		if code != 75 || !strings.HasPrefix(errs.String(), "conch: waiting, 2nd in line: x is held "+describeHolder(holder)+"\nconch: x: timed out waiting for the lock") {
+		if code != 75 || !strings.HasPrefix(
+			errs.String(), "conch: waiting, 2nd in line: x is held "+describeHolder(holder)+"\nconch: x: timed out waiting for the lock",
+		) {
 			t.Errorf("exit status %d, stderr %s", code, errs)
 		}
 	})

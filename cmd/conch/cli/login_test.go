@@ -32,13 +32,20 @@ func TestLogin(t *testing.T) {
 		}
 		a.Login = func(_ context.Context, _ sdk.Config, identity, password string) (string, error) {
 			if password != "right horse" {
-				return "", &sdk.Error{Op: "log in as", Name: identity, Code: sdk.CodeUnauthenticated, Message: "the name or the password is wrong", Definite: true}
+				return "", &sdk.Error{
+					Op:       "log in as",
+					Name:     identity,
+					Code:     sdk.CodeUnauthenticated,
+					Message:  "the name or the password is wrong",
+					Definite: true,
+				}
 			}
 			return "conch_of_" + identity, nil
 		}
 		return commandResult{runCommandLine(a, args), out.String(), errs.String()}
 	}
-	if got := at("right horse\r\n", "login", "ann"); got.code != 0 || !strings.Contains(got.out, "logged in as ann") || strings.Contains(got.out+got.err, "conch_of") {
+	got := at("right horse\r\n", "login", "ann")
+	if got.code != 0 || !strings.Contains(got.out, "logged in as ann") || strings.Contains(got.out+got.err, "conch_of") {
 		t.Fatalf("%+v", got)
 	}
 	files, err := filepath.Glob(filepath.Join(dir, "conch", "logins", "*"))

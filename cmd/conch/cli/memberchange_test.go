@@ -26,12 +26,16 @@ func TestMembersEnd(t *testing.T) {
 		took   time.Duration
 		says   string
 	}{
-		"no leader":                 {none, "remove n3", app.ExitNoCluster, 5 * time.Second, "conch members recover"},
-		"no leader, --timeout":      {none, "remove n3 --timeout 3s", app.ExitNoCluster, 3 * time.Second, "has no leader"},
-		"a slow change":             {silent, "remove n3 --timeout 20s", app.ExitFailed, 20 * time.Second, "timed out before the node was removed"},
-		"a change without end":      {silent, "remove n3", app.ExitFailed, 70 * time.Second, "timed out before the node was removed"},
-		"a new member is away":      {silent, "add n4 127.0.0.1:7", app.ExitFailed, 70 * time.Second, "has been unreachable for"},
-		"a long way to the vote":    {alive, "add n4 127.0.0.1:7 --timeout 3m", app.ExitFailed, 3 * time.Minute, "timed out before the node was added"},
+		"no leader":            {none, "remove n3", app.ExitNoCluster, 5 * time.Second, "conch members recover"},
+		"no leader, --timeout": {none, "remove n3 --timeout 3s", app.ExitNoCluster, 3 * time.Second, "has no leader"},
+		"a slow change": {
+			silent, "remove n3 --timeout 20s", app.ExitFailed, 20 * time.Second, "timed out before the node was removed",
+		},
+		"a change without end": {silent, "remove n3", app.ExitFailed, 70 * time.Second, "timed out before the node was removed"},
+		"a new member is away": {silent, "add n4 127.0.0.1:7", app.ExitFailed, 70 * time.Second, "has been unreachable for"},
+		"a long way to the vote": {
+			alive, "add n4 127.0.0.1:7 --timeout 3m", app.ExitFailed, 3 * time.Minute, "timed out before the node was added",
+		},
 		"no leader before it votes": {none, "replace n4", app.ExitNoCluster, 5 * time.Second, "has no leader"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -45,7 +49,8 @@ func TestMembersEnd(t *testing.T) {
 				})
 				begun := time.Now()
 				o := execute(c, append([]string{"members"}, strings.Fields(x.args)...)...)
-				if took := time.Since(begun); o.code != x.status || took < x.took || took > x.took+time.Second || !strings.Contains(o.err, x.says) {
+				took := time.Since(begun)
+				if o.code != x.status || took < x.took || took > x.took+time.Second || !strings.Contains(o.err, x.says) {
 					t.Errorf("status %d after %v: %s", o.code, took, o.err)
 				}
 			})

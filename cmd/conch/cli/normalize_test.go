@@ -22,14 +22,23 @@ import (
 // configuration file.
 func TestSettingsAsTyped(t *testing.T) {
 	typed := map[string]string{
-		"name": "n1", "data-dir": "/d", "listen-client": "http://127.0.0.1:1/", "listen-peer": " 127.0.0.1:2", "advertise-peer": "http://127.0.0.1:2",
-		"log-level": "Warning", "log-format": "TEXT",
+		"name": "n1", "data-dir": "/d", "listen-client": "http://127.0.0.1:1/", "listen-peer": " 127.0.0.1:2",
+		"advertise-peer": "http://127.0.0.1:2",
+		"log-level":      "Warning", "log-format": "TEXT",
 		"initial-cluster": "n1 = http://127.0.0.1:2, n2=127.0.0.1:3;", "allow-host": "a.example, b.example,",
 	}
 	want := config.Serve{
-		Name: "n1", Cluster: "conch", DataDir: "/d", ListenClient: "127.0.0.1:1", ListenPeer: "127.0.0.1:2", AdvertisePeer: "127.0.0.1:2", LogLevel: "warn", LogFormat: "text",
-		InitialCluster: []config.Node{{Name: "n1", Peer: "127.0.0.1:2"}, {Name: "n2", Peer: "127.0.0.1:3"}}, AllowHosts: []string{"a.example", "b.example"},
-		Frontends: config.Frontends{Etcd: config.DefaultCell, ZooKeeper: config.NoCell, Redis: config.NoCell, Consul: config.NoCell},
+		Name:           "n1",
+		Cluster:        "conch",
+		DataDir:        "/d",
+		ListenClient:   "127.0.0.1:1",
+		ListenPeer:     "127.0.0.1:2",
+		AdvertisePeer:  "127.0.0.1:2",
+		LogLevel:       "warn",
+		LogFormat:      "text",
+		InitialCluster: []config.Node{{Name: "n1", Peer: "127.0.0.1:2"}, {Name: "n2", Peer: "127.0.0.1:3"}},
+		AllowHosts:     []string{"a.example", "b.example"},
+		Frontends:      config.Frontends{Etcd: config.DefaultCell, ZooKeeper: config.NoCell, Redis: config.NoCell, Consul: config.NoCell},
 	}
 	file, args, env := filepath.Join(t.TempDir(), "conch.toml"), []string{"serve"}, map[string]string{}
 	var text strings.Builder
@@ -67,7 +76,9 @@ func TestFlagsAsTyped(t *testing.T) {
 	}{
 		{[]string{"status", "--endpoints", "http://a:1, b:2,", "--timeout", "1 min", "-o", "JSON"}, nil},
 		{[]string{"status", "--endpoints", "a:1 b:2", "--timeout=0.5 Minutes 30s", "--output=Json"}, nil},
-		{[]string{"status"}, map[string]string{"CONCH_ENDPOINTS": "\"a:1;http://b:2/\"", "CONCH_TIMEOUT": "60s ", "CONCH_OUTPUT": " JSON\r"}},
+		{[]string{"status"}, map[string]string{
+			"CONCH_ENDPOINTS": "\"a:1;http://b:2/\"", "CONCH_TIMEOUT": "60s ", "CONCH_OUTPUT": " JSON\r",
+		}},
 	} {
 		c := clitest.NewCell(t)
 		a, out, errs := newTestApp(nil, nil, tt.env)
@@ -76,8 +87,11 @@ func TestFlagsAsTyped(t *testing.T) {
 			dialled = cfg
 			return clitest.Dial(ctx, c, cfg)
 		}
-		if code := runCommandLine(a, tt.args); code != 0 || !strings.HasPrefix(out.String(), "{") || dialled.DialTimeout != time.Minute || !slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
-			t.Errorf("%q %q: exit status %d, timeout %v, endpoints %q, %s%s", tt.args, tt.env, code, dialled.DialTimeout, dialled.Endpoints, out, errs)
+		code := runCommandLine(a, tt.args)
+		if code != 0 || !strings.HasPrefix(out.String(), "{") || dialled.DialTimeout != time.Minute ||
+			!slices.Equal(dialled.Endpoints, []string{"a:1", "b:2"}) {
+			t.Errorf("%q %q: exit status %d, timeout %v, endpoints %q, %s%s",
+				tt.args, tt.env, code, dialled.DialTimeout, dialled.Endpoints, out, errs)
 		}
 	}
 }
@@ -85,7 +99,8 @@ func TestFlagsAsTyped(t *testing.T) {
 // checkValuesRoundTrip is the part of TestCluster that checks that get returns exactly what put stored.
 func checkValuesRoundTrip(t *testing.T, c *testCluster) {
 	for _, tt := range []struct{ args, key, value string }{
-		{"typed -5", "typed", "-5"}, {"typed -5 --session 0", "typed", "-5"}, {"--timeout 20s typed -.5e3", "typed", "-.5e3"}, {"typed -- -x", "typed", "-x"}, {"-7 -8", "-7", "-8"},
+		{"typed -5", "typed", "-5"}, {"typed -5 --session 0", "typed", "-5"}, {"--timeout 20s typed -.5e3", "typed", "-.5e3"},
+		{"typed -- -x", "typed", "-x"}, {"-7 -8", "-7", "-8"},
 	} {
 		c.mustRun(append([]string{"kv", "put"}, strings.Fields(tt.args)...)...)
 		if got := c.mustRun("kv", "get", "--raw", tt.key); got != tt.value {

@@ -35,7 +35,14 @@ func cellWithRuns(t *testing.T, runs ...once.Run) *memcell.Node {
 // nightlyRun returns the run of the day that begins at midnight, daysAgo days before the tests' time.
 func nightlyRun(daysAgo, exit int) once.Run {
 	begin := clitest.Noon.Add(-12*time.Hour).AddDate(0, 0, -daysAgo)
-	r := once.Run{Period: once.Period{Begin: begin, End: begin.AddDate(0, 0, 1)}, Attempt: 1, Token: 80, Host: "a", User: "ann", Started: begin.Add(time.Second)}
+	r := once.Run{
+		Period:  once.Period{Begin: begin, End: begin.AddDate(0, 0, 1)},
+		Attempt: 1,
+		Token:   80,
+		Host:    "a",
+		User:    "ann",
+		Started: begin.Add(time.Second),
+	}
 	if exit >= 0 {
 		ended := begin.Add(5 * time.Minute)
 		r.Ended, r.Exit = &ended, &exit
@@ -62,10 +69,11 @@ func TestOnce(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "ran")
 			c := cellWithRuns(t, tt.run)
-			args := append(strings.Fields("once backup --every 24h "+tt.flags), "--", "sh", "-c", `echo "$CONCH_LOCK $CONCH_TOKEN $CONCH_PERIOD" > "$0"; exit 3`, file)
+			args := append(strings.Fields("once backup --every 24h "+tt.flags), "--", "sh",
+				"-c", `echo "$CONCH_LOCK $CONCH_TOKEN $CONCH_PERIOD" > "$0"; exit 3`, file)
 			got := execute(c, args...)
 			ran, _ := os.ReadFile(file)
-			if got.code != tt.code || (len(ran) > 0) != tt.ran || !strings.Contains(got.err, tt.says) || tt.says == "" && got.err != "" {
+			if got.code != tt.code || (len(ran) > 0) != tt.ran || !strings.Contains(got.err, tt.says) || (tt.says == "" && got.err != "") {
 				t.Errorf("exit status %d, ran %q, said %q", got.code, ran, got.err)
 			}
 			held := lockTenures(c, "backup")
@@ -89,7 +97,8 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 		return memcell.Fault{}
 	})
 	got := execute(c, "once", "backup", "--every", "24h", "--", "touch", file)
-	if _, err := os.Stat(file); !errors.Is(err, os.ErrNotExist) || got.code != run.ExitLost || !strings.Contains(got.err, "the lock was lost") {
+	_, err := os.Stat(file)
+	if !errors.Is(err, os.ErrNotExist) || got.code != run.ExitLost || !strings.Contains(got.err, "the lock was lost") {
 		t.Errorf("exit status %d, %s; the file: %v", got.code, got.err, err)
 	}
 }
@@ -99,9 +108,11 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	script := `[ ! -e "$1" ] || exit 0; touch "$1"; trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
-	got := execute(c, "once", "backup", "--every", "24h", "--retry", "--", "sh", "-c", script, strconv.Itoa(os.Getpid()), filepath.Join(t.TempDir(), "ran"))
+	got := execute(c, "once", "backup", "--every", "24h", "--retry", "--", "sh", "-c", script,
+		strconv.Itoa(os.Getpid()), filepath.Join(t.TempDir(), "ran"))
 	if claims := len(lockTenures(c, "backup")); got.code != 20 || claims != 1 {
-		t.Errorf("exit status %d after %d claims of the lock, %s; want that of the interrupted command, 20, after one", got.code, claims, got.err)
+		t.Errorf("exit status %d after %d claims of the lock, %s; want that of the interrupted command, 20, after one",
+			got.code, claims, got.err)
 	}
 }
 
@@ -142,7 +153,7 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 	} {
 		a, _, errs := newTestApp(cellWithRuns(t, nightlyRun(1, 0)), nil, map[string]string{"TZ": tt.tz})
 		code := runCommandLine(a, []string{"once", "backup", "--every", tt.every, "--", "true"})
-		if code != tt.code || code != 0 && !strings.Contains(errs.String(), "unknown time zone TZ="+tt.tz) {
+		if code != tt.code || (code != 0 && !strings.Contains(errs.String(), "unknown time zone TZ="+tt.tz)) {
 			t.Errorf("TZ=%s, every %s: exit status %d, %s; want %d", tt.tz, tt.every, code, errs, tt.code)
 		}
 	}
@@ -165,7 +176,8 @@ func TestOnceStatus(t *testing.T) {
 	checkGolden(t, "once.txt", script.String())
 	c.Put(once.Key("backup"), "nonsense", 0)
 	for _, line := range []string{"once status backup", "once backup --every 24h -- true"} {
-		if got := execute(c, strings.Fields(line)...); got.code != app.ExitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
+		got := execute(c, strings.Fields(line)...)
+		if got.code != app.ExitFailed || !strings.Contains(got.err, `key "once/backup": not a job record`) {
 			t.Errorf("%s, with nonsense in the key: exit status %d, %s", line, got.code, got.err)
 		}
 	}
@@ -183,9 +195,12 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 		names = append(names, c.Name())
 	}
 	for _, name := range names {
-		for _, line := range []string{"once " + name + " --every 24h", "once --every=24h " + name, "--timeout 9s once --every 24h " + name + " --quiet"} {
+		for _, line := range []string{
+			"once " + name + " --every 24h", "once --every=24h " + name, "--timeout 9s once --every 24h " + name + " --quiet",
+		} {
 			file := filepath.Join(t.TempDir(), "ran")
-			got := execute(cellWithRuns(t, nightlyRun(1, 0)), append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
+			got := execute(cellWithRuns(t, nightlyRun(1, 0)),
+				append(strings.Fields(line), "--", "sh", "-c", `echo "$CONCH_LOCK" > "$0"`, file)...)
 			if ran, _ := os.ReadFile(file); got.code != 0 || string(ran) != name+"\n" {
 				t.Errorf("conch %s: exit status %d, ran as %q: %s", line, got.code, ran, got.err)
 			}
@@ -196,7 +211,9 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 // A line of the crontab with run put into it is told what to leave out.
 func TestOnceRunWithASchedule(t *testing.T) {
 	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
-		if got := execute(nil, strings.Fields(line)...); got.code != app.ExitUsage || !strings.Contains(got.err, "conch once run uses the schedule of the job's last run: remove --every") {
+		got := execute(nil, strings.Fields(line)...)
+		if got.code != app.ExitUsage ||
+			!strings.Contains(got.err, "conch once run uses the schedule of the job's last run: remove --every") {
 			t.Errorf("%s: exit status %d, %s", line, got.code, got.err)
 		}
 	}
@@ -205,10 +222,16 @@ func TestOnceRunWithASchedule(t *testing.T) {
 // The key of a job may have been written by another program: it is left out of the list, and no run replaces it.
 func TestOnceForeignKey(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
-		for line, want := range map[string]int{"once ls": 0, "once backup --every 1h -- true": 1, "once run backup -- true": 1, "once status backup": 1} {
+		for line, want := range map[string]int{
+			"once ls":                        0,
+			"once backup --every 1h -- true": 1,
+			"once run backup -- true":        1,
+			"once status backup":             1,
+		} {
 			c := cellWithRuns(t)
 			c.Put(once.Key("backup"), value, 0)
-			if got := execute(c, strings.Fields(line)...); got.code != want || strings.Contains(got.out, "backup") || want == 1 && !strings.Contains(got.err, "not a job record") {
+			got := execute(c, strings.Fields(line)...)
+			if got.code != want || strings.Contains(got.out, "backup") || (want == 1 && !strings.Contains(got.err, "not a job record")) {
 				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)
 			}
 		}

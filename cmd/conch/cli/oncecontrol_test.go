@@ -61,7 +61,11 @@ func TestOnceControlNeedsAnUpgradedCluster(t *testing.T) {
 
 func TestStatusCheckIgnoresJobs(t *testing.T) {
 	c := clitest.NewCell(t)
-	c.Set(&api.StatusResponse{Leader: "n1", Looked: true, JobWarnings: []*api.Look{{What: "job", Name: "backup", Text: "job backup failed"}}})
+	c.Set(&api.StatusResponse{
+		Leader:      "n1",
+		Looked:      true,
+		JobWarnings: []*api.Look{{What: "job", Name: "backup", Text: "job backup failed"}},
+	})
 	if got := execute(c, "status", "--check"); got.code != 0 || !strings.Contains(got.out, "job backup failed") {
 		t.Errorf("exit code %d, %s%s", got.code, got.out, got.err)
 	}
@@ -114,9 +118,19 @@ func TestPauseSurvivesTheStartOfAnOldRun(t *testing.T) {
 	}
 	token := c.Lock("backup").GetToken()
 	startRun := sync.OnceFunc(func() { writeRun(-1, token) })
-	endRun := sync.OnceFunc(func() { startRun(); writeRun(0, token); c.Break("backup") })
-	memcell.On(c, func(*api.ShowLockRequest) memcell.Fault { startRun(); return memcell.Fault{} })
-	memcell.On(c, func(*api.OpenSessionRequest) memcell.Fault { endRun(); return memcell.Fault{} })
+	endRun := sync.OnceFunc(func() {
+		startRun()
+		writeRun(0, token)
+		c.Break("backup")
+	})
+	memcell.On(c, func(*api.ShowLockRequest) memcell.Fault {
+		startRun()
+		return memcell.Fault{}
+	})
+	memcell.On(c, func(*api.OpenSessionRequest) memcell.Fault {
+		endRun()
+		return memcell.Fault{}
+	})
 
 	got := execute(c, "once", "pause", "backup")
 	endRun()

@@ -95,7 +95,8 @@ func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
 	if got := check(time.Hour, "status", "backup"); !strings.Contains(got.out, "backup: @daily (UTC)\nlate: a run was due at 00:00:00") {
 		t.Errorf("the job's status: %+v", got)
 	}
-	if got := check(13*time.Hour, "ls", "--check", "bakup"); got.code != app.ExitFailed || !strings.Contains(got.err, `starts with "bakup"`) {
+	if got := check(13*time.Hour, "ls", "--check", "bakup"); got.code != app.ExitFailed ||
+		!strings.Contains(got.err, `starts with "bakup"`) {
 		t.Errorf("a misspelled name: %+v", got)
 	}
 	foreign := clitest.NewCell(t)

@@ -11,7 +11,8 @@ import (
 func TestRecoverWithoutData(t *testing.T) {
 	empty := t.TempDir()
 	for _, dir := range []string{empty, empty + "/none"} {
-		if got := execute(nil, "members", "recover", "--data-dir", dir); got.code != app.ExitFailed || !strings.Contains(got.err, "run this command on a node that still has its data") {
+		got := execute(nil, "members", "recover", "--data-dir", dir)
+		if got.code != app.ExitFailed || !strings.Contains(got.err, "run this command on a node that still has its data") {
 			t.Errorf("%s: exit status %d, %s", dir, got.code, got.err)
 		}
 	}

@@ -93,13 +93,19 @@ that starts with a dash, put "--" before it; negative numbers do not need this. 
 		commands []*cobra.Command
 	}{
 		{groupServer, []*cobra.Command{server.DevCommand(), server.ServeCommand()}},
-		{groupLocks, []*cobra.Command{locking.LockCommand(), locking.OnceCommand(), locking.CronCommand(), locking.LocksCommand(), locking.TokenCommand(), locking.FenceCommand()}},
+		{groupLocks, []*cobra.Command{
+			locking.LockCommand(), locking.OnceCommand(), locking.CronCommand(), locking.LocksCommand(),
+			locking.TokenCommand(), locking.FenceCommand(),
+		}},
 		{groupElections, []*cobra.Command{locking.ElectCommand(), locking.ElectionsCommand()}},
 		{groupData, []*cobra.Command{data.KVCommand(), data.SessionsCommand(), data.ImportCommand()}},
 		{groupCluster, []*cobra.Command{
-			cluster.StatusCommand(), cluster.UICommand(), cluster.MembersCommand(), cluster.CellsCommand(), cluster.LeaderCommand(), cluster.SnapshotCommand(), cluster.SettingsCommand(), cluster.HashCommand(),
+			cluster.StatusCommand(), cluster.UICommand(), cluster.MembersCommand(), cluster.CellsCommand(),
+			cluster.LeaderCommand(), cluster.SnapshotCommand(), cluster.SettingsCommand(), cluster.HashCommand(),
 		}},
-		{groupSecurity, []*cobra.Command{auth.AuthCommand(), auth.AuditCommand(), auth.LoginCommand(), auth.LogoutCommand(), auth.CertsCommand()}},
+		{groupSecurity, []*cobra.Command{
+			auth.AuthCommand(), auth.AuditCommand(), auth.LoginCommand(), auth.LogoutCommand(), auth.CertsCommand(),
+		}},
 		{groupOther, []*cobra.Command{cluster.BenchCommand(), versionCommand(), completionCommand()}},
 	} {
 		for _, c := range g.commands {

@@ -47,7 +47,8 @@ func runCommandLine(a *app.App, args []string) int {
 		// Errors from cobra itself, such as an unknown command or flag, are usage errors.
 		err = app.UsageErrorf("%v", err)
 	}
-	if value, _ := a.Getenv("CONCH_OUTPUT"); a.Cmd == nil && !root.PersistentFlags().Changed("output") && strings.EqualFold(config.TrimQuotes(value), "json") {
+	value, _ := a.Getenv("CONCH_OUTPUT")
+	if a.Cmd == nil && !root.PersistentFlags().Changed("output") && strings.EqualFold(config.TrimQuotes(value), "json") {
 		a.Global.Output = "json" // the environment had not been read yet
 	}
 	if err != nil {

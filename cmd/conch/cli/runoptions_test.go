@@ -111,8 +111,10 @@ func TestTryUnderItself(t *testing.T) {
 			command, is string
 			outer       memcell.Claim
 		}{{"lock", "held", c.Claim("x")}, {"elect", "led", c.Campaign(&api.CampaignRequest{Name: "x"})}} {
-			got := executeWith(c, map[string]string{"CONCH_SESSION": fmt.Sprint(tt.outer.Session)}, tt.command, "x", "--try", "-E", "0", "--quiet", "--", "true")
-			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+describeHolder(tt.outer)+", you would be 1st in line: this command already runs under that holder\n" {
+			got := executeWith(c, map[string]string{"CONCH_SESSION": fmt.Sprint(tt.outer.Session)},
+				tt.command, "x", "--try", "-E", "0", "--quiet", "--", "true")
+			if got.code != 0 || got.err != "conch: x is "+tt.is+" "+describeHolder(tt.outer)+
+				", you would be 1st in line: this command already runs under that holder\n" {
 				t.Errorf("%s: exit status %d, %s", tt.command, got.code, got.err)
 			}
 		}
@@ -156,7 +158,10 @@ func TestNeverTwoAtOnce(t *testing.T) {
 			if err := first.Start(); err != nil {
 				t.Fatal(err)
 			}
-			defer func() { _ = first.Process.Kill(); _ = first.Wait() }()
+			defer func() {
+				_ = first.Process.Kill()
+				_ = first.Wait()
+			}()
 			h.waitForCommand()
 			var lock lockJSON
 			if tt.command == "lock" {
@@ -167,7 +172,8 @@ func TestNeverTwoAtOnce(t *testing.T) {
 			if name == "pre-empted" {
 				next = append(next, "--priority", "1", "--preempt")
 			}
-			got := c.runCommand(append(next, "--", "sh", "-c", `if kill -0 "$0" 2>/dev/null; then echo both run; fi`, strconv.Itoa(h.pid))...)
+			got := c.runCommand(append(next, "--", "sh", "-c", `if kill -0 "$0" 2>/dev/null; then echo both run; fi`,
+				strconv.Itoa(h.pid))...)
 			if got.code != 0 || got.out != "" {
 				t.Errorf("the next one: exit status %d, %s%s", got.code, got.out, got.err)
 			}

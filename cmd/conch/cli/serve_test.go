@@ -131,7 +131,7 @@ func TestServeSingleNode(t *testing.T) {
 				cluster += m.Name + "=" + m.Peer
 			}
 		}
-		if cluster != tt.cluster || (code == 0) != (tt.cluster != "") || code != 0 && code != 64 {
+		if cluster != tt.cluster || (code == 0) != (tt.cluster != "") || (code != 0 && code != 64) {
 			t.Errorf("%s: exit status %d, cluster %q, want %q; %s", tt.args, code, cluster, tt.cluster, errs)
 		}
 	}
@@ -157,11 +157,15 @@ func TestServeNamesTheSource(t *testing.T) {
 		{"missing", "", nil, nil, "--name: the node name must not be empty"},
 		{"unknown key", `nmae = "n1"`, nil, nil, file + `: unknown key "nmae": did you mean "name"?`},
 		{"not of its type", `join = "perhaps"`, nil, nil, file + `: join: must be true or false without quotes, got "perhaps"`},
-		{"founded without a stranger", "", nil, []string{"--name", "n1", "--found-without", "n4"}, `--found-without: "n4": must be another node in initial-cluster`},
-		{"founded without itself", "", map[string]string{"CONCH_FOUND_WITHOUT": "n1"}, []string{"--name", "n1"}, `CONCH_FOUND_WITHOUT: "n1": must be another node`},
-		{"founded without a majority", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n2=b:1", "--found-without", "n2"}, "a majority of the 2 nodes"},
+		{"founded without a stranger", "", nil, []string{"--name", "n1", "--found-without", "n4"},
+			`--found-without: "n4": must be another node in initial-cluster`},
+		{"founded without itself", "", map[string]string{"CONCH_FOUND_WITHOUT": "n1"}, []string{"--name", "n1"},
+			`CONCH_FOUND_WITHOUT: "n1": must be another node`},
+		{"founded without a majority", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n2=b:1", "--found-without", "n2"},
+			"a majority of the 2 nodes"},
 		{"two of one name", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n1=b:1"}, "node names must be unique"},
-		{"not a list of nodes", "", nil, []string{"--name", "n1", "--initial-cluster", "n1"}, "--initial-cluster: \"n1\": \"n1\" must be NAME=HOST:PORT"},
+		{"not a list of nodes", "", nil, []string{"--name", "n1", "--initial-cluster", "n1"},
+			"--initial-cluster: \"n1\": \"n1\" must be NAME=HOST:PORT"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -229,7 +233,8 @@ func TestDevStopsWhatItStarted(t *testing.T) {
 		}
 		return os.MkdirAll(n.spec.DataDir, 0o700)
 	})
-	if code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "start node n2: no room") || out.Len() > 0 {
+	code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"})
+	if code != 1 || !strings.Contains(errs.String(), "start node n2: no room") || out.Len() > 0 {
 		t.Errorf("exit status %d, stdout %s, stderr %s", code, out, errs)
 	}
 	<-nodes[0].done
@@ -261,7 +266,8 @@ func TestDevNodeEnds(t *testing.T) {
 		}
 		return nil
 	})
-	if code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"}); code != 1 || !strings.Contains(errs.String(), "stopped: fsync failed") {
+	code := runCommandLine(a, []string{"dev", "--listen", "127.0.0.1:0"})
+	if code != 1 || !strings.Contains(errs.String(), "stopped: fsync failed") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }

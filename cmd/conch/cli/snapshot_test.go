@@ -26,14 +26,18 @@ func TestBackupThatCannotBeRead(t *testing.T) {
 			says string
 		}{
 			{"-", bytes.NewReader(packed.Bytes()), app.ExitFailed, "standard input is compressed: run gzip -dc FILE | conch snapshot "},
-			{"-", strings.NewReader("age-encryption.org/v1\n"), app.ExitFailed, "standard input is encrypted: run age -d -i KEY FILE | conch snapshot "},
+			{
+				"-", strings.NewReader("age-encryption.org/v1\n"), app.ExitFailed,
+				"standard input is encrypted: run age -d -i KEY FILE | conch snapshot ",
+			},
 			{"-", strings.NewReader(""), app.ExitFailed, "standard input is corrupt at byte 0"},
 			{"- --timeout 10ms", silent, app.ExitFailed, "cannot read standard input: received no data for 10ms"},
 			{"gs://backups/one", nil, app.ExitUsage, "must be a file, s3://BUCKET/NAME or -"},
 		} {
 			a, _, said := newTestApp(nil, nil, nil)
 			a.In = tt.in
-			if code := runCommandLine(a, strings.Fields("snapshot "+command+" "+tt.args)); code != tt.code || !strings.Contains(said.String(), tt.says) {
+			code := runCommandLine(a, strings.Fields("snapshot "+command+" "+tt.args))
+			if code != tt.code || !strings.Contains(said.String(), tt.says) {
 				t.Errorf("%s %s: exit status %d, %s", command, tt.args, code, said)
 			}
 		}

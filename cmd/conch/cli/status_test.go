@@ -23,12 +23,16 @@ func TestStatusCheck(t *testing.T) {
 		"only the clients have warnings": {&api.StatusResponse{
 			Leader: "n1", Looks: []*api.Look{{What: "held"}, {What: "expiring"}, {What: "lost"}}, JobWarnings: []*api.Look{{What: "job"}},
 		}, 0, 0, ""},
-		"a node has a warning too": {&api.StatusResponse{Leader: "n1", Looks: []*api.Look{{What: "lost"}, {What: "certificate"}}}, 1, 0, ""},
-		"an unknown kind":          {&api.StatusResponse{Leader: "n1", Looks: []*api.Look{{What: "later"}}}, 1, 0, ""},
+		"a node has a warning too": {&api.StatusResponse{
+			Leader: "n1", Looks: []*api.Look{{What: "lost"}, {What: "certificate"}},
+		}, 1, 0, ""},
+		"an unknown kind": {&api.StatusResponse{Leader: "n1", Looks: []*api.Look{{What: "later"}}}, 1, 0, ""},
 		"a quota is used up": {&api.StatusResponse{Leader: "n1", Quotas: []*api.RightsQuota{
 			{Identity: "a", Limits: &api.RightsAmounts{Locks: 1}, Used: &api.RightsAmounts{Locks: 1}},
 		}}, 1, 0, ""},
-		"no leader":            {&api.StatusResponse{Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}}}, 69, 0, "the cluster has no leader"},
+		"no leader": {&api.StatusResponse{
+			Nodes: []*api.NodeStatus{{Name: "n1", Healthy: true}},
+		}, 69, 0, "the cluster has no leader"},
 		"no node that answers": {nil, 69, 69, ""},
 	} {
 		t.Run(name, func(t *testing.T) {

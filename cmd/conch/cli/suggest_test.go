@@ -58,7 +58,8 @@ func TestListAlias(t *testing.T) {
 			walk(below)
 		}
 	}
-	if walk(root); found == 0 {
+	walk(root)
+	if found == 0 {
 		t.Error("no ls command was found")
 	}
 	c := clitest.NewCell(t)
@@ -67,7 +68,8 @@ func TestListAlias(t *testing.T) {
 			t.Errorf("conch %s: ls gives %+v, and list %+v", group, ls, list)
 		}
 	}
-	if got := execute(c, "once", "list", "--every", "1h", "--", "true"); got.code != 0 || !slices.Contains(strings.Fields(execute(c, "once", "ls").out), "list") {
+	got := execute(c, "once", "list", "--every", "1h", "--", "true")
+	if got.code != 0 || !slices.Contains(strings.Fields(execute(c, "once", "ls").out), "list") {
 		t.Errorf("a job called list: %+v", got)
 	}
 }

@@ -55,7 +55,8 @@ func TestContentionIsNotTold(t *testing.T) {
 	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
 	a, _, errs := newTestApp(c, nil, nil)
 	a.Err = afterEachWrite(errs, func(string) { _ = os.WriteFile(said, nil, 0o600) })
-	code := runCommandLine(a, []string{"lock", "x", "--on-contention", "TERM", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, said})
+	code := runCommandLine(a,
+		[]string{"lock", "x", "--on-contention", "TERM", "--", "sh", "-c", `until [ -e "$0" ]; do sleep 0.01; done`, said})
 	if code != 0 || errs.String() != `conch: lock x: --on-contention has no effect: watch contention "x": upgrade it`+"\n" {
 		t.Errorf("exit status %d: %s", code, errs)
 	}
@@ -69,7 +70,8 @@ func TestWatchFile(t *testing.T) {
 	began := time.Now()
 	got := c.runCommand("lock", "hangs", "--watch-file", file, "--stale", stale.String(), "--", "sh", "-c",
 		fmt.Sprintf(`for i in 1 2 3 4 5 6 7 8; do echo $i >> %s; sleep 0.2; done; exec sleep 1000`, file))
-	if want := fmt.Sprintf("lost lock hangs: %s was not modified for %v; stopped sh", file, stale); got.code != 70 || !strings.Contains(got.err, want) {
+	want := fmt.Sprintf("lost lock hangs: %s was not modified for %v; stopped sh", file, stale)
+	if got.code != 70 || !strings.Contains(got.err, want) {
 		t.Errorf("exit status %d: %s; want %s", got.code, got.err, want)
 	}
 	if took := time.Since(began); took < 7*200*time.Millisecond+stale/2 { // the last change is 1.4 s after the start
@@ -98,10 +100,12 @@ func TestWatchFileThatIsNotThere(t *testing.T) {
 			if tt.file != "jbo.log" {
 				absent = "cannot access " + filepath.Join(dir, tt.file) + ": not a directory"
 			}
-			if want := "lost lock hangs: " + absent + ", but must be modified every 2s; stopped sh"; got.code != 70 || !strings.Contains(got.err, want) {
+			want := "lost lock hangs: " + absent + ", but must be modified every 2s; stopped sh"
+			if got.code != 70 || !strings.Contains(got.err, want) {
 				t.Errorf("exit status %d: %s; want %s", got.code, got.err, want)
 			}
-			if want := "--watch-file: " + absent + "; giving up lock hangs unless the file is modified within 2s"; tt.warned && !strings.Contains(got.err, want) {
+			if want := "--watch-file: " + absent + "; giving up lock hangs unless the file is modified within 2s"; tt.warned &&
+				!strings.Contains(got.err, want) {
 				t.Errorf("it did not warn before: %s; want %s", got.err, want)
 			}
 		})
@@ -129,7 +133,8 @@ done`)
 	waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
 	c.mustRun("lock", "busy", "--", "true")
 	if got := <-first; got.code != 0 || !fileExists(dir, "gaveway") || fileExists(dir, "disturbed") {
-		t.Errorf("exit status %d, gave way: %v, a step was ended: %v: %s", got.code, fileExists(dir, "gaveway"), fileExists(dir, "disturbed"), got.err)
+		t.Errorf("exit status %d, gave way: %v, a step was ended: %v: %s",
+			got.code, fileExists(dir, "gaveway"), fileExists(dir, "disturbed"), got.err)
 	}
 }
 
@@ -140,7 +145,8 @@ func TestContentionThatIsNotHandled(t *testing.T) {
 	dir := t.TempDir()
 	first := make(chan commandResult, 1)
 	go func() {
-		first <- c.runCommand("lock", "busy", "--on-contention", "TERM", "--", "sh", "-c", `echo > "$0/runs"; sleep 1.5; echo > "$0/worked"; sleep 1000; :`, dir)
+		first <- c.runCommand("lock", "busy", "--on-contention", "TERM", "--", "sh",
+			"-c", `echo > "$0/runs"; sleep 1.5; echo > "$0/worked"; sleep 1000; :`, dir)
 	}()
 	waitUntil(t, "the first one runs", func() bool { return fileExists(dir, "runs") })
 	c.mustRun("lock", "busy", "--", "true")

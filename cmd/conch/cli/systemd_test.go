@@ -104,13 +104,17 @@ func TestFirstMachine(t *testing.T) {
 	t.Parallel()
 	m := newFakeSystemd(t)
 	port := freePort(t)
-	node := conchCommand("serve", "--data-dir", t.TempDir(), "--name", "n1", "--listen-client", fmt.Sprintf("127.0.0.1:%d", port), "--listen-peer", "127.0.0.1:"+strconv.Itoa(port+100),
+	node := conchCommand("serve", "--data-dir", t.TempDir(), "--name", "n1", "--listen-client", fmt.Sprintf("127.0.0.1:%d", port),
+		"--listen-peer", "127.0.0.1:"+strconv.Itoa(port+100),
 		"--initial-cluster", fmt.Sprintf("n1=127.0.0.1:%d,n2=127.0.0.1:1,n3=127.0.0.1:2", port+100))
 	node.Env = append(node.Env, "NOTIFY_SOCKET="+m.env["NOTIFY_SOCKET"])
 	if err := node.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = node.Process.Kill(); _ = node.Wait() }()
+	defer func() {
+		_ = node.Process.Kill()
+		_ = node.Wait()
+	}()
 	heard := ""
 	for !strings.Contains(heard, "READY=1") {
 		next := m.nextMessage(waitTimeout)
@@ -119,7 +123,8 @@ func TestFirstMachine(t *testing.T) {
 		}
 		heard += next + "\n"
 	}
-	if !strings.Contains(heard, "STATUS=starting: ") || !strings.Contains(heard, "waiting for n2 at 127.0.0.1:1: unreachable, n3 at 127.0.0.1:2") {
+	if !strings.Contains(heard, "STATUS=starting: ") ||
+		!strings.Contains(heard, "waiting for n2 at 127.0.0.1:1: unreachable, n3 at 127.0.0.1:2") {
 		t.Errorf("systemd heard %s", heard)
 	}
 }

@@ -29,7 +29,8 @@ func TestUI(t *testing.T) {
 		{"the first that has one", "--endpoints " + without + "," + with, nil, app.ExitSuccess, page.URL + "/", ""},
 		{"another cell", "--cell billing --endpoints " + with, nil, app.ExitSuccess, page.URL + "/cells/billing/", ""},
 		{"the address alone", "--print --endpoints " + with, nil, app.ExitSuccess, "", ""},
-		{"without a browser", "--endpoints " + with, errors.New("there is no display"), app.ExitSuccess, page.URL + "/", "cannot open a browser: there is no display"},
+		{"without a browser", "--endpoints " + with, errors.New("there is no display"), app.ExitSuccess, page.URL +
+			"/", "cannot open a browser: there is no display"},
 		{"an older node", "--endpoints " + without, nil, app.ExitNoCluster, "", "404 Not Found"},
 	} {
 		t.Run(x.what, func(t *testing.T) {
@@ -42,7 +43,8 @@ func TestUI(t *testing.T) {
 				return x.browser
 			}
 			code := runCommandLine(a, append([]string{"ui"}, strings.Fields(x.args)...))
-			if code != x.code || opened != x.opens || !strings.Contains(messages.String(), x.says) || (code == app.ExitSuccess) != (out.String() == cmp.Or(x.opens, page.URL+"/")+"\n") {
+			if code != x.code || opened != x.opens || !strings.Contains(messages.String(), x.says) ||
+				(code == app.ExitSuccess) != (out.String() == cmp.Or(x.opens, page.URL+"/")+"\n") {
 				t.Errorf("status %d, opened %q, printed %q, said %q", code, opened, out.String(), messages.String())
 			}
 		})
@@ -56,7 +58,10 @@ func TestNoPage(t *testing.T) {
 	a.Err, a.Getenv = &messages, func(string) (string, bool) { return "", false }
 	a.Global.Endpoints = []string{app.DefaultEndpoint}
 	a.PrintError(fmt.Errorf("%w: connection refused", app.ErrWebUIUnreachable), "conch ui")
-	if !strings.Contains(messages.String(), "cannot reach the web UI on any node: connection refused; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS") {
+	if !strings.Contains(
+		messages.String(),
+		"cannot reach the web UI on any node: connection refused; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS",
+	) {
 		t.Errorf("said %q", messages.String())
 	}
 }

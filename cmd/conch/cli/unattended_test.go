@@ -37,7 +37,7 @@ func TestHoldingIsExplained(t *testing.T) {
 		})
 		a.ErrTerminal = tt.terminal
 		runCommandLine(a, strings.Fields(tt.line))
-		if said := errs.String(); !strings.Contains(said, tt.says) || tt.says == "" && strings.Contains(said, "Ctrl-C") {
+		if said := errs.String(); !strings.Contains(said, tt.says) || (tt.says == "" && strings.Contains(said, "Ctrl-C")) {
 			t.Errorf("conch %s, at a terminal: %v: it said %q, want %q", tt.line, tt.terminal, said, tt.says)
 		}
 	}

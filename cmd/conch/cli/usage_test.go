@@ -17,7 +17,8 @@ func TestUsageErrors(t *testing.T) {
 	}{
 		{[]string{"nonsense"}, `unknown command "nonsense"`},
 		{[]string{"locks"}, "missing subcommand: conch locks acquire|break|history|keys|ls|release|renew|resize|show|top|watch"},
-		{[]string{"locks", "nonsense"}, `unknown command "nonsense": expected conch locks acquire|break|history|keys|ls|release|renew|resize|show|top|watch`},
+		{[]string{"locks", "nonsense"},
+			`unknown command "nonsense": expected conch locks acquire|break|history|keys|ls|release|renew|resize|show|top|watch`},
 		{[]string{"status", "--nonsense"}, "unknown flag: --nonsense"},
 		{[]string{"status", "extra"}, `unexpected argument "extra"`},
 		{[]string{"status", "-o", "yaml"}, `--output must be text or json, got "yaml"`},
@@ -55,7 +56,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"lock", "x", "--label", "novalue", "--", "true"}, `--label must be KEY=VALUE, got "novalue"`},
 		{[]string{"lock", "x", "--label", "k=" + strings.Repeat("v", 257), "--", "true"}, "the value at most 256"},
 
-		{[]string{"lock", "x", "--at-least", "2h", "--", "true"}, "--at-least must be between 0s and 1h, got 2h; use conch once for longer periods"},
+		{[]string{"lock", "x", "--at-least", "2h", "--", "true"},
+			"--at-least must be between 0s and 1h, got 2h; use conch once for longer periods"},
 		{[]string{"lock", "x", "--at-least", "1s", "--shared", "--", "true"}, "requires an exclusive lock"},
 		{[]string{"lock", "x", "--on-contention", "STOP", "--", "true"}, "must be one of HUP, INT, QUIT, TERM, USR1, USR2"},
 		{[]string{"lock", "x", "--on-contention", "USR1"}, "--on-contention USR1 requires a command after --"},
@@ -83,7 +85,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"locks", "break", "x"}, "--token is required"},
 		{[]string{"locks", "break", "x", "--token", "0"}, `--token must be a positive integer, got "0"`},
 		{[]string{"locks", "break", "x", "--token", "1"}, "--reason is required"},
-		{[]string{"locks", "break", "x", "--token", "1", "--reason", strings.Repeat("r", 257)}, "at most 256 bytes of UTF-8, got 257 bytes"},
+		{[]string{"locks", "break", "x", "--token", "1", "--reason", strings.Repeat("r", 257)},
+			"at most 256 bytes of UTF-8, got 257 bytes"},
 		{[]string{"snapshot", "save", ""}, `FILE must not be empty`},
 		{[]string{"snapshot", "save", "x", "--every", "1ms"}, "--every must be at least 1s, got 1ms"},
 		{[]string{"snapshot", "save", "x", "--keep", "0"}, "--keep must be at least 1, got 0"},
@@ -137,7 +140,8 @@ func TestUsageErrors(t *testing.T) {
 		{[]string{"status", "--timeout", "30"}, "the unit is missing: write 30s for seconds"},
 		{[]string{"status", "--endpoints", "a:1,,b:1"}, "item 2 of the list is empty"},
 		{[]string{"status", "--endpoints", "https://a:1"}, "https:// requires --cacert FILE"},
-		{[]string{"serve", "--data-dir", "x", "--listen-client", "https://127.0.0.1:1"}, "--listen-client with https:// requires TLS: set --cert, --key and --cacert"},
+		{[]string{"serve", "--data-dir", "x", "--listen-client", "https://127.0.0.1:1"},
+			"--listen-client with https:// requires TLS: set --cert, --key and --cacert"},
 		{[]string{"kv", "del", "k", "--prefix", "--if-value", "v"}, "--prefix cannot be used with --if-value"},
 		{[]string{"kv", "txn"}, "standard input contains no transaction"},
 		{[]string{"kv", "watch", "k", "--"}, "missing command after --"},
@@ -171,7 +175,8 @@ func TestUsageErrors(t *testing.T) {
 func TestUsageErrorAsJSON(t *testing.T) {
 	for _, a := range [][]string{{"-o", "json", "locks", "show"}, {"locks", "show"}} {
 		app, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})
-		if code := runCommandLine(app, a); code != 64 || errs.String() != `{"code":"USAGE","message":"NAME is missing","definite":true}`+"\n" {
+		code := runCommandLine(app, a)
+		if code != 64 || errs.String() != `{"code":"USAGE","message":"NAME is missing","definite":true}`+"\n" {
 			t.Errorf("%q: exit status %d, stderr %s", a, code, errs)
 		}
 	}
@@ -213,7 +218,8 @@ func TestEnvironment(t *testing.T) {
 func TestChildEnvironmentIsNoFlag(t *testing.T) {
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_SESSION": "17", "CONCH_LOCK": "x"}
 	a, _, errs := newTestApp(nil, nil, env)
-	if code := runCommandLine(a, []string{"locks", "break", "y", "--reason", "r"}); code != 64 || !strings.Contains(errs.String(), "--token is required") {
+	code := runCommandLine(a, []string{"locks", "break", "y", "--reason", "r"})
+	if code != 64 || !strings.Contains(errs.String(), "--token is required") {
 		t.Errorf("exit status %d, stderr %s", code, errs)
 	}
 }

@@ -48,7 +48,8 @@ func parse(path, text string, known []string) (map[string]string, error) {
 	out := make(map[string]string, len(tree))
 	for _, key := range slices.Sorted(maps.Keys(tree)) {
 		if _, section := tree[key].(map[string]any); section && !slices.Contains(known, key) {
-			return nil, fmt.Errorf("configuration file %s: unknown section [%s]: all settings are top-level, so remove that line", path, key)
+			return nil, fmt.Errorf("configuration file %s: unknown section [%s]: all settings are top-level, so remove that line",
+				path, key)
 		}
 		if !slices.Contains(known, key) {
 			return nil, fmt.Errorf("configuration file %s: unknown key %q%s", path, key, suggestKey(key, known))
@@ -137,7 +138,8 @@ func tableAsFlag(table map[string]any) (string, error) {
 	for _, k := range slices.Sorted(maps.Keys(table)) {
 		s, ok := table[k].(string)
 		if !ok || !strings.Contains(s, ":") {
-			return "", fmt.Errorf("%s must be a node's address in quotes, got %s; put other settings above the line [%s]", k, formatValue(table[k]), KeyInitialCluster)
+			return "", fmt.Errorf("%s must be a node's address in quotes, got %s; put other settings above the line [%s]",
+				k, formatValue(table[k]), KeyInitialCluster)
 		}
 		parts = append(parts, k+"="+s)
 	}

@@ -31,7 +31,10 @@ func FrontendEnabled(cell string) bool { return cell != "" && cell != NoCell }
 type frontendSetting struct{ key, cell, defaultCell string }
 
 func (d Frontends) settings() []frontendSetting {
-	return []frontendSetting{{KeyEtcdCell, d.Etcd, DefaultCell}, {KeyZooKeeperCell, d.ZooKeeper, NoCell}, {KeyRedisCell, d.Redis, NoCell}, {KeyConsulCell, d.Consul, NoCell}}
+	return []frontendSetting{
+		{KeyEtcdCell, d.Etcd, DefaultCell}, {KeyZooKeeperCell, d.ZooKeeper, NoCell}, {KeyRedisCell, d.Redis, NoCell},
+		{KeyConsulCell, d.Consul, NoCell},
+	}
 }
 
 // Check validates the cell names and the ZooKeeper timeout. The cells need not exist yet.
@@ -41,7 +44,8 @@ func (d Frontends) Check() error {
 	}
 	for _, door := range d.settings() {
 		if bounds.CheckCell(cmp.Or(door.cell, door.defaultCell)) != nil {
-			return invalidSetting(door.key, door.cell, "must be a cell name (lowercase letters, digits and hyphens) to enable the API, or %s to disable it", NoCell)
+			return invalidSetting(door.key, door.cell,
+				"must be a cell name (lowercase letters, digits and hyphens) to enable the API, or %s to disable it", NoCell)
 		}
 	}
 	return nil

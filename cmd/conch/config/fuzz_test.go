@@ -7,7 +7,8 @@ import (
 )
 
 var knownKeys = []string{
-	KeyName, KeyCluster, KeyDataDir, KeyListenClient, KeyListenPeer, KeyAdvertiseClient, KeyInitialCluster, KeyJoin, KeyLogLevel, KeyLogFormat,
+	KeyName, KeyCluster, KeyDataDir, KeyListenClient, KeyListenPeer, KeyAdvertiseClient, KeyInitialCluster,
+	KeyJoin, KeyLogLevel, KeyLogFormat,
 }
 
 // FuzzFile: any text is settings of known names, or refused.
@@ -30,7 +31,7 @@ func FuzzFile(f *testing.F) {
 			return
 		}
 		for k, v := range settings {
-			if !slices.Contains(knownKeys, k) || k == KeyJoin && v != "true" && v != "false" {
+			if !slices.Contains(knownKeys, k) || (k == KeyJoin && v != "true" && v != "false") {
 				t.Fatalf("%q became the setting %s = %q", text, k, v)
 			}
 		}
@@ -40,7 +41,9 @@ func FuzzFile(f *testing.F) {
 // TestDeepFile: a file that nests without end is refused, and does not take the
 // stack.
 func TestDeepFile(t *testing.T) {
-	for _, text := range []string{"a = " + strings.Repeat("[", 1<<20-8), strings.Repeat("[", 1<<20), "a = " + strings.Repeat("{a=", 1<<18)} {
+	for _, text := range []string{
+		"a = " + strings.Repeat("[", 1<<20-8), strings.Repeat("[", 1<<20), "a = " + strings.Repeat("{a=", 1<<18),
+	} {
 		if _, err := parse("conch.toml", text, knownKeys); err == nil || !strings.Contains(err.Error(), "brackets") {
 			t.Errorf("%.20q…: %v", text, err)
 		}

@@ -14,7 +14,8 @@ func (s Serve) WithHostName(hostName func() (string, error)) (Serve, error) {
 	}
 	host, err := hostName()
 	if err != nil {
-		return s, invalidSetting(KeyAdvertiseClient, s.AdvertiseClient, "must name a host, because this machine's host name is unknown: %v", err)
+		return s, invalidSetting(KeyAdvertiseClient, s.AdvertiseClient, "must name a host, because this machine's host name is unknown: %v",
+			err)
 	}
 	s.AdvertiseClient = net.JoinHostPort(host, port)
 	return s, nil

@@ -8,7 +8,9 @@ import (
 )
 
 func TestWithHostName(t *testing.T) {
-	for advertised, want := range map[string]string{":7654": "box:7654", "": "", "n1:7654": "n1:7654", "[::]:7654": "[::]:7654", "::1": "::1"} {
+	for advertised, want := range map[string]string{
+		":7654": "box:7654", "": "", "n1:7654": "n1:7654", "[::]:7654": "[::]:7654", "::1": "::1",
+	} {
 		s, err := Serve{AdvertiseClient: advertised}.WithHostName(func() (string, error) { return "box", nil })
 		if err != nil || s.AdvertiseClient != want {
 			t.Errorf("%q: got %q, %v; want %q", advertised, s.AdvertiseClient, err, want)

@@ -149,7 +149,8 @@ func ParseCluster(text string) ([]Node, error) {
 	for part := range strings.SplitSeq(text, ",") {
 		name, peer, ok := strings.Cut(strings.TrimSpace(part), "=")
 		if !ok {
-			return nil, invalidSetting(KeyInitialCluster, text, "%q must be NAME=HOST:PORT; separate nodes with commas, as in n1=10.0.0.1:7754,n2=10.0.0.2:7754", part)
+			return nil, invalidSetting(KeyInitialCluster, text,
+				"%q must be NAME=HOST:PORT; separate nodes with commas, as in n1=10.0.0.1:7754,n2=10.0.0.2:7754", part)
 		}
 		out = append(out, Node{Name: name, Peer: peer})
 	}
@@ -228,7 +229,8 @@ func (s Serve) Check() error {
 	}
 	for _, host := range s.AllowHosts {
 		if _, err := netip.ParseAddr(host); err != nil && !isHostPattern(host) {
-			return invalidSetting(KeyAllowHost, host, "must be a host name without a port, such as conch.example; * may replace an inner label, as in conch.*.svc")
+			return invalidSetting(KeyAllowHost, host,
+				"must be a host name without a port, such as conch.example; * may replace an inner label, as in conch.*.svc")
 		}
 	}
 	for _, origin := range s.AllowOrigins {
@@ -257,7 +259,9 @@ func (s Serve) Check() error {
 		return invalidSetting(KeyListenMetrics, m, "must differ from the client and peer addresses")
 	}
 	if s.AdvertiseClient == "" && isWildcardAddress(s.ListenClient) {
-		return invalidSetting(KeyAdvertiseClient, "", "must be set to the address that clients use to reach this node, because %s %q listens on all interfaces", KeyListenClient, s.ListenClient)
+		return invalidSetting(KeyAdvertiseClient, "",
+			"must be set to the address that clients use to reach this node, because %s %q listens on all interfaces",
+			KeyListenClient, s.ListenClient)
 	}
 	return nil
 }
@@ -279,12 +283,14 @@ func (s Serve) checkCluster() error {
 			return invalidSetting(KeyInitialCluster, text, "the name %q is used twice: node names must be unique", n.Name)
 		}
 		if other, twice := byPeer[n.Peer]; twice {
-			return invalidSetting(KeyInitialCluster, text, "nodes %q and %q have the same address %s: peer addresses must be unique", other, n.Name, n.Peer)
+			return invalidSetting(KeyInitialCluster, text, "nodes %q and %q have the same address %s: peer addresses must be unique",
+				other, n.Name, n.Peer)
 		}
 		byName[n.Name], byPeer[n.Peer] = n.Peer, n.Name
 	}
 	if _, ok := byName[s.Name]; !ok {
-		return invalidSetting(KeyName, s.Name, "must be one of the nodes in %s (%s); add this node there with its peer address", KeyInitialCluster, text)
+		return invalidSetting(KeyName, s.Name, "must be one of the nodes in %s (%s); add this node there with its peer address",
+			KeyInitialCluster, text)
 	}
 	for _, name := range s.FoundWithout {
 		if _, ok := byName[name]; !ok || name == s.Name {
@@ -292,10 +298,12 @@ func (s Serve) checkCluster() error {
 		}
 	}
 	if gone := strings.Join(s.FoundWithout, ","); gone != "" && 2*len(s.FoundWithout) >= len(s.InitialCluster) {
-		return invalidSetting(KeyBootstrapWithout, gone, "a majority of the %d nodes in %s must remain to form a quorum", len(s.InitialCluster), KeyInitialCluster)
+		return invalidSetting(KeyBootstrapWithout, gone, "a majority of the %d nodes in %s must remain to form a quorum",
+			len(s.InitialCluster), KeyInitialCluster)
 	}
 	if s.Rejoin && len(s.InitialCluster) == 1 {
-		return invalidSetting(KeyRejoin, "true", "requires the other nodes of the cluster in %s, which lists only this node", KeyInitialCluster)
+		return invalidSetting(KeyRejoin, "true", "requires the other nodes of the cluster in %s, which lists only this node",
+			KeyInitialCluster)
 	}
 	return nil
 }
@@ -305,7 +313,7 @@ func (s Serve) checkCluster() error {
 func isHostPattern(text string) bool {
 	labels := strings.Split(strings.TrimSuffix(text, "."), ".")
 	for i, label := range labels {
-		if label == "" || strings.ContainsAny(label, `:/ *[]?\`) && (label != "*" || i == 0 || i == len(labels)-1) {
+		if label == "" || (strings.ContainsAny(label, `:/ *[]?\`) && (label != "*" || i == 0 || i == len(labels)-1)) {
 			return false
 		}
 	}
@@ -386,7 +394,7 @@ func isWildcardAddress(address string) bool {
 		return false
 	}
 	ip := net.ParseIP(host)
-	return host == "" || ip != nil && ip.IsUnspecified()
+	return host == "" || (ip != nil && ip.IsUnspecified())
 }
 
 func checkOneOf(key, value string, allowed ...string) error {
@@ -399,8 +407,9 @@ func checkOneOf(key, value string, allowed ...string) error {
 // checkOrigin validates a value of --allow-origin.
 func checkOrigin(origin string) error {
 	u, err := url.Parse(origin)
-	if origin == "*" || err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.Scheme+"://"+u.Host == origin {
+	if origin == "*" || (err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Host != "" && u.Scheme+"://"+u.Host == origin) {
 		return nil
 	}
-	return invalidSetting(KeyAllowOrigin, origin, "must be a web origin without a path, such as https://app.example or http://localhost:3000, or * for all origins")
+	return invalidSetting(KeyAllowOrigin, origin,
+		"must be a web origin without a path, such as https://app.example or http://localhost:3000, or * for all origins")
 }

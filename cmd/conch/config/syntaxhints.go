@@ -130,7 +130,7 @@ func fixesSyntaxError(lines []string, number int, right []string) bool {
 	var tree map[string]any
 	_, err := toml.Decode(strings.Join(slices.Concat(lines[:number-1], right, lines[number:]), "\n"), &tree)
 	var syntax toml.ParseError
-	return err == nil || errors.As(err, &syntax) && syntax.Position.Line >= number+len(right)
+	return err == nil || (errors.As(err, &syntax) && syntax.Position.Line >= number+len(right))
 }
 
 // suggestAssignment returns the end of the error for a value of the wrong type. It shows the corrected line, or is empty if the

@@ -81,7 +81,7 @@ func ParseDuration(text string) (time.Duration, error) {
 			return 0, err
 		}
 		total := sum + part // all parts have the same sign, so an overflow is detectable
-		if part > 0 && total < sum || part < 0 && total > sum {
+		if (part > 0 && total < sum) || (part < 0 && total > sum) {
 			return 0, errTooLong
 		}
 		sum, rest = total, strings.TrimSpace(after)
@@ -96,7 +96,8 @@ func parseDurationPart(sign, text string) (d time.Duration, rest string, err err
 		return 0, "", errDuration
 	}
 	number, rest := text[:end], strings.TrimSpace(text[end:])
-	if end = strings.IndexAny(rest, " \t\u00a0.0123456789+-"); end < 0 {
+	end = strings.IndexAny(rest, " \t\u00a0.0123456789+-")
+	if end < 0 {
 		end = len(rest)
 	}
 	name := rest[:end]

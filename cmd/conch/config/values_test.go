@@ -14,7 +14,8 @@ import (
 func TestDuration(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
-		"10s": 10 * time.Second, "1h30m": 90 * time.Minute, "1.5h": 90 * time.Minute, "500ms": 500 * time.Millisecond, "0": 0, "-1s": -time.Second,
+		"10s": 10 * time.Second, "1h30m": 90 * time.Minute, "1.5h": 90 * time.Minute, "500ms": 500 * time.Millisecond,
+		"0": 0, "-1s": -time.Second,
 		"10s ": 10 * time.Second, "\t10s\r\n": 10 * time.Second, `"10s"`: 10 * time.Second, "'10 s'": 10 * time.Second,
 		"1d": day, "1.5d": 36 * time.Hour, "2w": 14 * day, "1d12h": 36 * time.Hour, "-1d": -day, "+1d": day,
 		"1 min": time.Minute, "1\u00a0min": time.Minute, "5 minutes": 5 * time.Minute, "2 hours 30 minutes": 150 * time.Minute,
@@ -26,8 +27,10 @@ func TestDuration(t *testing.T) {
 	}
 	for text, says := range map[string]string{
 		"30": "unit is missing: write 30s for seconds", "1.5": "unit is missing", "1,5h": "a comma: write 1.5h", "5M": "minutes or months",
-		"": "a duration such as", "soon": "a duration such as", "1 month": "a duration such as", "1d 5": "a duration such as", "1.2.3s": "a duration such as", "1:30": "a duration such as",
-		"200000d": "must be at most", "100000d 100000d": "must be at most", "-100000d 100000d": "must be at most", "99999999999999999999d": "a duration such as",
+		"": "a duration such as", "soon": "a duration such as", "1 month": "a duration such as",
+		"1d 5": "a duration such as", "1.2.3s": "a duration such as", "1:30": "a duration such as",
+		"200000d": "must be at most", "100000d 100000d": "must be at most", "-100000d 100000d": "must be at most",
+		"99999999999999999999d": "a duration such as",
 	} {
 		if got, err := ParseDuration(text); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("Duration(%q) = %v, %v, want %q", text, got, err, says)
@@ -53,16 +56,20 @@ func TestSize(t *testing.T) {
 func TestAddresses(t *testing.T) {
 	two := []string{"a:1", "b:2"}
 	for text, want := range map[string][]string{
-		"a:1,b:2": two, "a:1, b:2": two, " a:1 ,b:2, ": two, "a:1,b:2,": two, "a:1 b:2": two, "a:1\r\nb:2\r\n": two, "a:1;b:2;": two, `"a:1,b:2"`: two,
+		"a:1,b:2": two, "a:1, b:2": two, " a:1 ,b:2, ": two, "a:1,b:2,": two, "a:1 b:2": two, "a:1\r\nb:2\r\n": two,
+		"a:1;b:2;": two, `"a:1,b:2"`: two,
 		"http://a:1,https://b:2/": two, "HTTP://a:1/ b:2": two, "": nil, "  ": nil,
-		"n1=a:1,n2=b:2": {"n1=a:1", "n2=b:2"}, "n1 = a:1, n2= b:2,": {"n1=a:1", "n2=b:2"}, "n1=http://a:1 n2 =https://b:2": {"n1=a:1", "n2=b:2"},
-		"http://a:1/path": {"a:1/path"}, "ftp://a:1": {"ftp://a:1"}, "[::1]:7": {"[::1]:7"},
+		"n1=a:1,n2=b:2": {"n1=a:1", "n2=b:2"}, "n1 = a:1, n2= b:2,": {"n1=a:1", "n2=b:2"},
+		"n1=http://a:1 n2 =https://b:2": {"n1=a:1", "n2=b:2"},
+		"http://a:1/path":               {"a:1/path"}, "ftp://a:1": {"ftp://a:1"}, "[::1]:7": {"[::1]:7"},
 	} {
 		if got, err := ParseAddresses(text); !slices.Equal(got, want) || err != nil {
 			t.Errorf("Addresses(%q) = %q, %v, want %q", text, got, err, want)
 		}
 	}
-	for text, says := range map[string]string{"a:1,,b:2": "item 2 of the list is empty", ",a:1": "item 1", ",": "item 1", "a:1,,": "item 2"} {
+	for text, says := range map[string]string{
+		"a:1,,b:2": "item 2 of the list is empty", ",a:1": "item 1", ",": "item 1", "a:1,,": "item 2",
+	} {
 		if got, err := ParseAddresses(text); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("Addresses(%q) = %q, %v, want %q", text, got, err, says)
 		}
@@ -78,7 +85,16 @@ func TestWords(t *testing.T) {
 			t.Errorf("Level(%q) = %q, want %q", text, got, want)
 		}
 	}
-	for text, want := range map[string]bool{"true": true, "YES": true, "on ": true, "1": true, "False": false, "no": false, "off": false, "0": false} {
+	for text, want := range map[string]bool{
+		"true":  true,
+		"YES":   true,
+		"on ":   true,
+		"1":     true,
+		"False": false,
+		"no":    false,
+		"off":   false,
+		"0":     false,
+	} {
 		if got, err := ParseBool(text); got != want || err != nil {
 			t.Errorf("Bool(%q) = %v, %v", text, got, err)
 		}
@@ -104,7 +120,8 @@ func utf16Text(text string, bigEndian bool) string {
 func TestText(t *testing.T) {
 	const text = "name = \"n1\" # ü€😀\r\n"
 	for what, saved := range map[string]string{
-		"plain": text, "with a mark": "\ufeff" + text, "UTF-16": utf16Text(text, false), "UTF-16, the other way round": utf16Text(text, true),
+		"plain": text, "with a mark": "\ufeff" + text, "UTF-16": utf16Text(text, false),
+		"UTF-16, the other way round": utf16Text(text, true),
 	} {
 		if got, err := DecodeText([]byte(saved)); string(got) != text || err != nil {
 			t.Errorf("%s: %q, %v", what, got, err)
@@ -117,7 +134,9 @@ func TestText(t *testing.T) {
 			t.Errorf("%s as a configuration: %v, %v", what, got, err)
 		}
 	}
-	for saved, says := range map[string]string{"n\x00a\x00": "save it as UTF-8", "\x00n\x00a": "save it as UTF-8", "\xff\xfen": "may be truncated"} {
+	for saved, says := range map[string]string{
+		"n\x00a\x00": "save it as UTF-8", "\x00n\x00a": "save it as UTF-8", "\xff\xfen": "may be truncated",
+	} {
 		if _, err := DecodeText([]byte(saved)); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("%q: %v, want %q", saved, err, says)
 		}
@@ -130,7 +149,9 @@ func TestText(t *testing.T) {
 // FuzzValues: what is read is read the same once it is written in the plain form, and
 // all that Go takes for a duration is that.
 func FuzzValues(f *testing.F) {
-	for _, seed := range []string{"1h30m", "1 min", "2d 3h", "-5M", "n1 = http://a:1, n2=b:2,", "a:1;b:2 ", "\"x\"", "10s\r\n", "9999999w", "=,=", "http://"} {
+	for _, seed := range []string{
+		"1h30m", "1 min", "2d 3h", "-5M", "n1 = http://a:1, n2=b:2,", "a:1;b:2 ", "\"x\"", "10s\r\n", "9999999w", "=,=", "http://",
+	} {
 		f.Add(seed)
 	}
 	if list, err := ParseAddresses("a:1;b:2 "); err != nil || len(list) != 2 {

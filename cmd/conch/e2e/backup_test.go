@@ -78,7 +78,9 @@ func TestRestore(t *testing.T) {
 		}
 		return o
 	}
-	if o := runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "mine", "of the session", "--session", session.ID().String(), endpointsFlag(c)); o.code != 0 {
+	o := runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "mine", "of the session",
+		"--session", session.ID().String(), endpointsFlag(c))
+	if o.code != 0 {
 		t.Fatalf("conch kv put: exit status %d: %s", o.code, o.errors)
 	}
 	run("save", file, "--endpoints", follower)
@@ -103,7 +105,8 @@ func TestRestore(t *testing.T) {
 	n1.Data = filepath.Join(t.TempDir(), "restored")
 	backup, err := os.Open(file)
 	must(t, err)
-	restore := exec.CommandContext(timeoutContext(t, time.Minute), binary, "snapshot", "restore", "-", "-o", "json", "--data-dir", n1.Data, "--name", n1.Name, "--peer", n1.Peer)
+	restore := exec.CommandContext(timeoutContext(t, time.Minute), binary, "snapshot", "restore", "-",
+		"-o", "json", "--data-dir", n1.Data, "--name", n1.Name, "--peer", n1.Peer)
 	restore.Stdin = backup
 	said, err := restore.Output()
 	must(t, errors.Join(err, backup.Close()))
@@ -206,7 +209,8 @@ func TestScheduledBackups(t *testing.T) {
 	must(t, os.WriteFile(foreign, []byte("mine"), 0o600))
 	read, write, err := os.Pipe()
 	must(t, err)
-	save := exec.CommandContext(timeoutContext(t, time.Minute), binary, "snapshot", "save", dir, "--every", "1s", "--keep", "2", "--timeout", "1s", endpointsFlag(c))
+	save := exec.CommandContext(timeoutContext(t, time.Minute), binary, "snapshot", "save", dir, "--every", "1s",
+		"--keep", "2", "--timeout", "1s", endpointsFlag(c))
 	save.Stdout, save.Stderr = write, write
 	must(t, save.Start())
 	must(t, write.Close())

@@ -35,7 +35,8 @@ func TestOnlyStoredBackupsCount(t *testing.T) {
 			lastIsDone := false
 			for line := range strings.Lines(run("audit", "--cell", cell).out) {
 				if strings.Contains(line, "read snapshots") {
-					if lastIsDone = !strings.Contains(line, "begun"); lastIsDone {
+					lastIsDone = !strings.Contains(line, "begun")
+					if lastIsDone {
 						done++
 					} else {
 						begun++

@@ -130,7 +130,9 @@ func startFaultyCluster(t *testing.T, fault nodeFault, badNodeLeads bool) *fault
 		{"cells", "create", otherCell}, {"leader", "transfer", leader, "--cell", otherCell}, {"leader", "transfer", leader},
 		{"kv", "put", storedKey, storedValue},
 	} {
-		waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return runConch(ctx, "", nil, append(args, endpointsFlag(nodes))...).err() })
+		waitForSuccess(t, fmt.Sprint("conch ", args), func() error {
+			return runConch(ctx, "", nil, append(args, endpointsFlag(nodes))...).err()
+		})
 	}
 	var err error
 	c.operator, err = sdk.Dial(ctx, sdk.Config{Endpoints: c.addresses[1:], IgnoreLeader: true})

@@ -43,7 +43,8 @@ func TestEditedList(t *testing.T) {
 	must(t, n1.Ready(timeoutContext(t, time.Minute)))
 	for _, n := range others {
 		waitForNotReady(t, n, "n1 already belongs to a cluster with the members n1")
-		o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout=1s", "--endpoints="+n.Endpoint, "lock", "L", "--try", "--", "true")
+		o := runConch(timeoutContext(t, 30*time.Second), "", nil, "--timeout=1s", "--endpoints="+n.Endpoint,
+			"lock", "L", "--try", "--", "true")
 		if o.code != 69 {
 			t.Errorf("through %s the lock has another holder than token %d: exit status %d: %s", n.Name, held.Token(), o.code, o.errors)
 		}

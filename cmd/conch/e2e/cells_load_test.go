@@ -141,7 +141,8 @@ func TestLongCellsApart(t *testing.T) {
 	f.startNodes(n2)
 	f.waitUntil("the problems to be named", func() bool {
 		all := f.listCells()
-		return strings.Contains(all["damaged"].Problem, "failed on n2") && strings.Contains(all["filled"].Problem, "writes that add data are rejected")
+		return strings.Contains(all["damaged"].Problem, "failed on n2") &&
+			strings.Contains(all["filled"].Problem, "writes that add data are rejected")
 	})
 	f.waitCellsHealthy("calm", "flooded")
 	others.waitForProgress()
@@ -185,7 +186,8 @@ func TestLongCellsMoved(t *testing.T) {
 			opening.Go(func() {
 				for i := range some {
 					var err error
-					if some[i], err = c.NewSession(ctx, sdk.WithTTL(10*time.Second)); err != nil {
+					some[i], err = c.NewSession(ctx, sdk.WithTTL(10*time.Second))
+					if err != nil {
 						t.Error(err)
 						return
 					}
@@ -193,7 +195,8 @@ func TestLongCellsMoved(t *testing.T) {
 			})
 		}
 	}
-	if opening.Wait(); t.Failed() {
+	opening.Wait()
+	if t.Failed() {
 		return
 	}
 	probe := f.newLockCyclers()

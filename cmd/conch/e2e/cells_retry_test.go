@@ -71,9 +71,14 @@ func TestLostAnswersAboutCells(t *testing.T) {
 		return <-result
 	}
 	again := func() { f.retryUntilAccepted("cells create c") }
-	anew := func() { f.mustRun("cells delete c --force"); again() }
+	anew := func() {
+		f.mustRun("cells delete c --force")
+		again()
+	}
 
-	err := lose(func(c *sdk.Client) error { return c.CreateCell(ctx, "c", sdk.CellConfig{}) }, exists, func() { f.mustRun("cells delete c --force") })
+	err := lose(func(c *sdk.Client) error { return c.CreateCell(ctx, "c", sdk.CellConfig{}) }, exists, func() {
+		f.mustRun("cells delete c --force")
+	})
 	if err != nil || exists() {
 		t.Fatalf("a repeated creation: %v; the deleted cell is back: %v", err, exists())
 	}
@@ -86,8 +91,13 @@ func TestLostAnswersAboutCells(t *testing.T) {
 		happened  func() bool
 		meanwhile func()
 	}{
-		{"delete", func(c *sdk.Client) error { return c.DeleteCell(ctx, "c", true) }, func() bool { return len(f.listCells()) == 1 }, again},
-		{"move", func(c *sdk.Client) error { return c.MoveCell(ctx, "c", sdk.CellMove{On: []string{"n1", "n2", "n3"}}) }, func() bool { c := f.listCells()["c"]; return c.Name != "" && !c.Follows }, anew},
+		{"delete", func(c *sdk.Client) error { return c.DeleteCell(ctx, "c", true) }, func() bool {
+			return len(f.listCells()) == 1
+		}, again},
+		{"move", func(c *sdk.Client) error { return c.MoveCell(ctx, "c", sdk.CellMove{On: []string{"n1", "n2", "n3"}}) }, func() bool {
+			c := f.listCells()["c"]
+			return c.Name != "" && !c.Follows
+		}, anew},
 		{"admin", func(c *sdk.Client) error { return c.AdministerCell(ctx, "c", token) }, administered, anew},
 	} {
 		if err := lose(c.change, c.happened, c.meanwhile); !errors.Is(err, sdk.ErrUnknownOutcome) {

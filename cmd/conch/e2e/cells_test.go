@@ -40,10 +40,16 @@ func newMultiCellCluster(t *testing.T, cfg cluster.Config) *multiCellCluster {
 	c, err := cluster.New(cfg)
 	must(t, err)
 	closeAtCleanup(t, c)
-	f := &multiCellCluster{Cluster: c, t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=2m"}}
+	f := &multiCellCluster{
+		Cluster: c,
+		t:       t,
+		dir:     t.TempDir(),
+		env:     []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=2m"},
+	}
 	voters := strings.Join(strings.Split(c.Nodes()[0].Members, ",")[:3], ",")
 	for i, n := range c.Nodes() {
-		if n.Members = voters; i >= 3 {
+		n.Members = voters
+		if i >= 3 {
 			n.Members += "," + n.Name + "=" + n.Peer
 		}
 	}
@@ -214,7 +220,8 @@ func (f *multiCellCluster) ensureZnode(n *cluster.Node, path string) string {
 	defer conn.Close()
 	var data []byte
 	f.waitUntil("ZooKeeper's door", func() bool {
-		if _, err = conn.Create(path, []byte("made at "+n.Name), 0, zk.WorldACL(zk.PermAll)); err == nil || errors.Is(err, zk.ErrNodeExists) {
+		_, err = conn.Create(path, []byte("made at "+n.Name), 0, zk.WorldACL(zk.PermAll))
+		if err == nil || errors.Is(err, zk.ErrNodeExists) {
 			data, _, err = conn.Get(path)
 		}
 		return err == nil
@@ -280,8 +287,10 @@ func TestCells(t *testing.T) {
 	f.expectHTTPResponse(n1, "POST", "/text/conch.v1.Conch/Range", `{"cell":"billing","key":"k"}`, 200, `"value":"billing"`)
 	f.expectHTTPResponse(n1, "POST", "/cells/billing/conch.v1.Conch/Status", `{}`, 200, `"cell":"billing"`)
 	f.expectHTTPResponse(n1, "POST", "/cells/billing/conch.v1.Conch/Status", `{"cell":"orders"}`, 404, "CELL_NOT_FOUND")
-	f.expectHTTPResponse(n1, "POST", "/cells/billing/conch.v1.Conch/ChangeMember", `{"change":"REMOVE_MEMBER","node":"n3"}`, 400, "are managed through the cell default")
-	f.expectHTTPResponse(n1, "POST", "/cells/billing/conch.v1.Conch/ChangeCell", `{"change":"DELETE_CELL","name":"orders"}`, 400, "are managed through the cell default")
+	f.expectHTTPResponse(n1, "POST", "/cells/billing/conch.v1.Conch/ChangeMember", `{"change":"REMOVE_MEMBER","node":"n3"}`,
+		400, "are managed through the cell default")
+	f.expectHTTPResponse(n1, "POST", "/cells/billing/conch.v1.Conch/ChangeCell", `{"change":"DELETE_CELL","name":"orders"}`,
+		400, "are managed through the cell default")
 	f.expectHTTPResponse(n1, "GET", "/cells/billing/", "", 200, "<title>")
 	f.expectHTTPResponse(n2, "POST", "/v3/kv/range?cell=default", `{"key":"aw=="}`, 200, `"value":"YmlsbGluZw=="`)
 	f.ensureZnode(n2, "/door")
@@ -376,10 +385,12 @@ func TestFleet(t *testing.T) {
 	clients := absolutePath(t, filepath.Join(repository, "clients"))
 	for program, args := range map[string][]string{
 		"python3": {"-B", "-c", "import conch; assert conch.get('k') == 'v'"},
-		"node":    {"--input-type=module", "-e", `import { Client } from "` + clients + `/node/conch.mjs"; if (await new Client().get("k") !== "v") process.exit(1);`},
+		"node": {"--input-type=module", "-e", `import { Client } from "` + clients +
+			`/node/conch.mjs"; if (await new Client().get("k") !== "v") process.exit(1);`},
 	} {
 		t.Run(program, func(t *testing.T) {
-			mustRunProgram(t, f.dir, []string{"PYTHONPATH=" + clients + "/python", "CONCH_CELL=orders", "CONCH_ENDPOINTS=" + n1.Endpoint}, append([]string{program}, args...)...)
+			mustRunProgram(t, f.dir, []string{"PYTHONPATH=" + clients + "/python", "CONCH_CELL=orders", "CONCH_ENDPOINTS=" + n1.Endpoint},
+				append([]string{program}, args...)...)
 		})
 	}
 

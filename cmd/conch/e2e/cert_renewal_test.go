@@ -52,7 +52,9 @@ func (a *testCA) signCertificate(name string, template x509.Certificate) {
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	for file, block := range map[string]*pem.Block{".crt": {Type: "CERTIFICATE", Bytes: der}, ".key": {Type: "EC PRIVATE KEY", Bytes: keyDER}} {
+	for file, block := range map[string]*pem.Block{
+		".crt": {Type: "CERTIFICATE", Bytes: der}, ".key": {Type: "EC PRIVATE KEY", Bytes: keyDER},
+	} {
 		if err := os.WriteFile(filepath.Join(a.dir, name+file), pem.EncodeToMemory(block), 0o600); err != nil {
 			a.t.Fatal(err)
 		}
@@ -69,7 +71,12 @@ func TestRenewedCertificates(t *testing.T) {
 	const valid = 6 * time.Second
 	const renewalMargin = 3 * time.Second // A node reads its certificate files every 2 s.
 	ca := &testCA{t: t, dir: t.TempDir()}
-	ca.signCertificate("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
+	ca.signCertificate("ca", x509.Certificate{
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+		NotAfter:              time.Now().Add(time.Hour),
+	})
 	node := func(end time.Time) x509.Certificate {
 		return x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: end}
 	}
@@ -121,7 +128,8 @@ func TestRenewedCertificates(t *testing.T) {
 	}
 	waitForSuccess(t, "three healthy nodes", func() error {
 		got := runConch(timeoutContext(t, 30*time.Second), "", nil, "status", endpointsFlag(c), "--cacert", ca.filePath("ca.crt"))
-		if got.code != 0 || !strings.Contains(got.out, "3 of 3 nodes healthy") || !strings.Contains(got.out, "certificates are valid until") {
+		if got.code != 0 || !strings.Contains(got.out, "3 of 3 nodes healthy") ||
+			!strings.Contains(got.out, "certificates are valid until") {
 			return fmt.Errorf("conch status: %+v", got)
 		}
 		return nil
@@ -159,7 +167,8 @@ func TestNodeWithoutReaders(t *testing.T) {
 		if err := node.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
-		if got := runConch(timeoutContext(t, 30*time.Second), t.TempDir(), nil, "lock", "a", "--endpoints", address, "--", "true"); got.code != 0 {
+		got := runConch(timeoutContext(t, 30*time.Second), t.TempDir(), nil, "lock", "a", "--endpoints", address, "--", "true")
+		if got.code != 0 {
 			t.Fatalf("conch lock: %+v", got)
 		}
 	}
@@ -184,9 +193,11 @@ func TestLockWithoutReaders(t *testing.T) {
 	if err := read.Close(); err != nil {
 		t.Fatal(err)
 	}
-	lock := exec.CommandContext(timeoutContext(t, time.Minute), binary, "lock", "a", endpointsFlag(c), "--", "sh", "-c", "sleep 60 & exit 3")
+	lock := exec.CommandContext(timeoutContext(t, time.Minute), binary, "lock", "a", endpointsFlag(c),
+		"--", "sh", "-c", "sleep 60 & exit 3")
 	lock.Stderr = write
-	if _ = lock.Run(); shellStatus(lock.ProcessState) != 3 {
+	_ = lock.Run()
+	if shellStatus(lock.ProcessState) != 3 {
 		t.Errorf("the status is %d, want that of the command, 3", shellStatus(lock.ProcessState))
 	}
 }

@@ -58,7 +58,8 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 					proxy := &claimLosingProxy{node: c.Endpoints()[0], losesCancel: row.cancelIsLost}
 					server := httptest.NewServer(proxy)
 					defer server.Close()
-					out := runClientProgram(t, server.Listener.Addr().String(), append(program[:len(program):len(program)], row.call, name, row.options))
+					out := runClientProgram(t, server.Listener.Addr().String(),
+						append(program[:len(program):len(program)], row.call, name, row.options))
 					server.Close()
 					if proxy.claimWithOpen != row.withOpen || !strings.Contains(out, "the response was lost") {
 						t.Fatalf("the claim came with OpenSession: %v, want %v; output: %s", proxy.claimWithOpen, row.withOpen, out)

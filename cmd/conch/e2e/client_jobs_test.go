@@ -129,7 +129,7 @@ func randomJobCalls(t *testing.T) (calls []jobCall) {
 			if rarely() {
 				call.Zone = pickZone()
 			}
-			if rarely() || clusterError != 0 && random.IntN(2) == 0 {
+			if rarely() || (clusterError != 0 && random.IntN(2) == 0) {
 				next := pick(0, 0, 0, 3*day, -3*hour)
 				call.Moved, clusterError = call.Moved+next-clusterError, next
 			}
@@ -169,7 +169,15 @@ func unusualJobCalls() (calls []jobCall) {
 	} {
 		for _, day := range []int{6, 9, 12} {
 			now := time.Date(2025, 3, day, 12, 0, 0, 0, time.UTC)
-			call := jobCall{Record: record, Called: now.UnixMilli(), Now: now.UnixMilli(), Every: 86_400_000, At: "00:00", Zone: "UTC", Token: 1}
+			call := jobCall{
+				Record: record,
+				Called: now.UnixMilli(),
+				Now:    now.UnixMilli(),
+				Every:  86_400_000,
+				At:     "00:00",
+				Zone:   "UTC",
+				Token:  1,
+			}
 			corrected := call
 			corrected.Moved = -3 * call.Every
 			calls = append(calls, call, corrected)
@@ -186,7 +194,8 @@ func normalizeRecord(t *testing.T, text string) string {
 	}
 	for i := range record.Runs {
 		run := &record.Runs[i]
-		if run.Begin = run.Begin.UTC().Truncate(time.Millisecond); run.Ended != nil && run.Ended.Sub(run.Started).Abs() < time.Minute {
+		run.Begin = run.Begin.UTC().Truncate(time.Millisecond)
+		if run.Ended != nil && run.Ended.Sub(run.Started).Abs() < time.Minute {
 			run.Ended = &run.Started
 		}
 	}
@@ -220,12 +229,14 @@ func TestClientJobRules(t *testing.T) {
 			output, err := os.ReadFile(file)
 			must(t, err)
 			var outcomes []jobOutcome
-			if must(t, json.Unmarshal(output, &outcomes)); len(outcomes) != len(calls) {
+			must(t, json.Unmarshal(output, &outcomes))
+			if len(outcomes) != len(calls) {
 				t.Fatalf("got %d outcomes for %d calls", len(outcomes), len(calls))
 			}
 			for i, call := range calls {
 				got, want := outcomes[i], wants[i]
-				if got.Record, want.Record = normalizeRecord(t, got.Record), normalizeRecord(t, want.Record); got != want {
+				got.Record, want.Record = normalizeRecord(t, got.Record), normalizeRecord(t, want.Record)
+				if got != want {
 					t.Fatalf("call %d: %+v\n\ngot  %+v\n\nwant %+v", i, call, got, want)
 				}
 			}

@@ -53,7 +53,8 @@ func (l *requestLog) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	r.Body, r.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
 	switch {
 	case fault == "old-node" && createdField.Match(body):
-		http.Error(w, `{"code":"INVALID_ARGUMENT","message":"the body of the request: unknown field \"createdUnixMs\""}`, http.StatusBadRequest)
+		http.Error(w, `{"code":"INVALID_ARGUMENT","message":"the body of the request: unknown field \"createdUnixMs\""}`,
+			http.StatusBadRequest)
 	case fault == "slow-close" && method == "CloseSession":
 		<-stepEnded
 		l.node.ServeHTTP(w, r.WithContext(context.WithoutCancel(r.Context())))
@@ -90,7 +91,8 @@ func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <
 		l.entries = append(l.entries, "connect")
 	}
 	l.connections[remote] = true
-	if fault = l.fault; fault == "lost-response" {
+	fault = l.fault
+	if fault == "lost-response" {
 		l.fault = ""
 	}
 	if fault != "slow-close" || method != "CloseSession" { // A background request would arrive in any step.
@@ -121,7 +123,8 @@ func TestClientRoundTrips(t *testing.T) {
 			proxy := httptest.NewServer(log)
 			defer proxy.Close()
 			defer log.startStep("")
-			mustRunProgram(t, filepath.Join(repository, "clients", client), append(scriptEnv(c), "PROXY="+proxy.Listener.Addr().String()), command...)
+			mustRunProgram(t, filepath.Join(repository, "clients", client),
+				append(scriptEnv(c), "PROXY="+proxy.Listener.Addr().String()), command...)
 		})
 	}
 }

@@ -140,7 +140,8 @@ func newRelayedSuite(t *testing.T, c *cluster.Cluster) *clientSuite {
 	must(t, err)
 	t.Cleanup(func() { s.operator.Close() })
 	for ctx, first, leader := timeoutContext(t, time.Minute), s.c.Nodes()[0].Name, ""; leader != first; {
-		if leader, err = s.operator.TransferLeader(ctx, first); ctx.Err() != nil {
+		leader, err = s.operator.TransferLeader(ctx, first)
+		if ctx.Err() != nil {
 			t.Fatalf("%s does not become the leader: %v", first, err)
 		}
 	}
@@ -226,12 +227,14 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 		}
 	case "kill leader":
 		var leader *cluster.Node
-		if leader, err = s.c.Leader(timeoutContext(t, time.Minute)); err == nil {
+		leader, err = s.c.Leader(timeoutContext(t, time.Minute))
+		if err == nil {
 			err = leader.Kill()
 		}
 	case "hang leader":
 		var leader *cluster.Node
-		if leader, err = s.c.Leader(timeoutContext(t, time.Minute)); err == nil {
+		leader, err = s.c.Leader(timeoutContext(t, time.Minute))
+		if err == nil {
 			err = leader.Signal(syscall.SIGSTOP)
 		}
 	case "hang first":
@@ -263,7 +266,8 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 			}
 		}
 	case "start all":
-		if err = s.c.Start(timeoutContext(t, time.Minute)); err == nil {
+		err = s.c.Start(timeoutContext(t, time.Minute))
+		if err == nil {
 			err = s.c.Healthy(timeoutContext(t, time.Minute))
 		}
 	default:
@@ -327,7 +331,8 @@ func (s *clientSuite) runClientStep(t *testing.T, p *driverProcess, d *datadrive
 			q[a.Key] = true
 		case "for", "within", "below":
 			var err error
-			if limit, err = time.ParseDuration(value); err != nil {
+			limit, err = time.ParseDuration(value)
+			if err != nil {
 				return "", err
 			}
 		}
@@ -354,7 +359,9 @@ func (s *clientSuite) runClientStep(t *testing.T, p *driverProcess, d *datadrive
 	case d.Cmd == "label":
 		return s.holderLabel(timeoutContext(t, time.Minute), p.claims[claim].name, q["value"].(string))
 	case d.Cmd == "command":
-		return runConchOnce(binary, strings.Join(s.endpoints, ","), driverRequest{Name: q["name"].(string), EveryMs: once.MaxEvery.Milliseconds()})
+		return runConchOnce(binary, strings.Join(s.endpoints, ","), driverRequest{
+			Name: q["name"].(string), EveryMs: once.MaxEvery.Milliseconds(),
+		})
 	case d.Cmd == "runs":
 		return s.describeRuns(timeoutContext(t, time.Minute), q["name"].(string))
 	case d.Cmd == "remaining":
@@ -543,7 +550,8 @@ func (p *driverProcess) readResponse(claim string) (string, error) {
 	if number, granted := strings.CutPrefix(text, "granted "); granted {
 		n, err := strconv.ParseUint(number, 10, 64)
 		c := p.claims[claim]
-		if c.token = sdk.Token(n); err != nil || c.token <= p.newest[c.name] {
+		c.token = sdk.Token(n)
+		if err != nil || c.token <= p.newest[c.name] {
 			return "", fmt.Errorf("%s was granted with token %s, after %d", c.name, number, p.newest[c.name])
 		}
 		p.claims[claim], p.newest[c.name] = c, c.token

@@ -61,7 +61,8 @@ func TestClusterBackup(t *testing.T) {
 	f.expectOutput(1, save+"partial --timeout 3s", "cell orders is missing")
 	f.expectOutput(1, "snapshot verify partial", "cell orders is missing")
 	f.expectOutput(0, "snapshot restore partial --data-dir unused", "These cells were not restored: orders")
-	f.expectOutput(0, "snapshot restore stale --data-dir unused2 --skip-cells billing", "These cells were not restored: billing", "restored cell orders")
+	f.expectOutput(0, "snapshot restore stale --data-dir unused2 --skip-cells billing",
+		"These cells were not restored: billing", "restored cell orders")
 	f.expectOutput(1, "snapshot save --all-cells stopped --data-dir "+n4.Data, "2 cells (default, orders)", "cell billing is missing")
 
 	// 3. All machines are lost. The cells serve from the restored node, and return to their nodes.
@@ -71,7 +72,8 @@ func TestClusterBackup(t *testing.T) {
 		}
 		must(t, os.RemoveAll(n.Data))
 	}
-	f.expectOutput(0, fmt.Sprintf("snapshot restore backups --data-dir %s --name n1 --peer %s", n1.Data, n1.Peer), "conch members add n2 ", "conch members add --learner n4 ")
+	f.expectOutput(0, fmt.Sprintf("snapshot restore backups --data-dir %s --name n1 --peer %s", n1.Data, n1.Peer),
+		"conch members add n2 ", "conch members add --learner n4 ")
 	f.startNodes(n1)
 	f.mustRun("--cell orders kv put before joining --endpoints %s", n1.Endpoint)
 	for i, n := range f.Nodes()[1:] {
@@ -79,7 +81,10 @@ func TestClusterBackup(t *testing.T) {
 		f.mustRun("members add --learner=%t %s %s --endpoints %s", i >= 2, n.Name, n.Peer, n1.Endpoint)
 	}
 	for cell, nodes := range map[string]string{"default": "n1 n2 n3", "billing": "n1 n2 n3", "orders": "n4 n5"} {
-		f.waitUntil(cell+" on "+nodes, func() bool { c := f.listCells()[cell]; return c.Settled && strings.Join(c.Nodes, " ") == nodes })
+		f.waitUntil(cell+" on "+nodes, func() bool {
+			c := f.listCells()[cell]
+			return c.Settled && strings.Join(c.Nodes, " ") == nodes
+		})
 		if got := f.mustRun("--cell %s kv get k --raw", cell); got != cell {
 			t.Errorf("cell %s has the value %q", cell, got)
 		}
@@ -132,7 +137,9 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 
 	// 2. Neither the permission to save default nor an open default gives access to the cell.
 	f.mustRun(root + "auth credential create timer --out timer")
-	if o := runConch(timeoutContext(t, time.Minute), f.dir, f.env, "--credential-file", "root", "auth", "role", "set", "saver", "read snapshots"); o.code != 0 {
+	o := runConch(timeoutContext(t, time.Minute), f.dir, f.env, "--credential-file", "root", "auth", "role",
+		"set", "saver", "read snapshots")
+	if o.code != 0 {
 		t.Fatal(o.errors)
 	}
 	f.mustRun(root + "auth grant add saver timer")
@@ -140,7 +147,10 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 	f.mustRun(root + "auth disable")
 	f.expectOutput(1, "snapshot save --all-cells anonymous", "cell team is missing")
 	f.expectOutput(0, root+"snapshot save --all-cells open", "2 cells")
-	if o := runConch(timeoutContext(t, time.Minute), f.dir, []string{"CONCH_DATA_DIR=" + n1.Data, "CONCH_LISTEN_CLIENT=" + n1.Endpoint}, "snapshot", "save", "--all-cells", "local"); o.code != 0 {
+	if o := runConch(
+		timeoutContext(t, time.Minute), f.dir, []string{"CONCH_DATA_DIR=" + n1.Data, "CONCH_LISTEN_CLIENT=" + n1.Endpoint},
+		"snapshot", "save", "--all-cells", "local",
+	); o.code != 0 {
 		t.Errorf("through the socket in the data directory: %+v", o)
 	}
 

@@ -130,7 +130,10 @@ func startFencedWriter(f *multiCellCluster, cell string) *fencedWriter {
 	w := &fencedWriter{f: f, cell: cell, client: f.dialCell(cell)}
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var running sync.WaitGroup
-	f.t.Cleanup(func() { cancel(); running.Wait() })
+	f.t.Cleanup(func() {
+		cancel()
+		running.Wait()
+	})
 	running.Go(func() {
 		for last := sdk.Token(0); ctx.Err() == nil; sleepContext(ctx, 10*time.Millisecond) {
 			last = w.tryWrite(ctx, last)

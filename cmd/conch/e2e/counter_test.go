@@ -39,7 +39,8 @@ func counterWorkload(t *testing.T) (minKills int, minLength time.Duration) {
 	}
 	if text := os.Getenv("CONCH_E2E_LENGTH"); text != "" {
 		var err error
-		if minLength, err = time.ParseDuration(text); err != nil {
+		minLength, err = time.ParseDuration(text)
+		if err != nil {
 			t.Fatalf("CONCH_E2E_LENGTH: %v", err)
 		}
 	}
@@ -84,7 +85,8 @@ func TestCounter(t *testing.T) {
 	}
 	checkSameState(t, c, dialCluster(t, c))
 	// The chaos command reads the number of kills from this line.
-	t.Logf("%d updates by %d competing commands in %v, the leader killed %d times", succeeded, competitors, time.Since(began).Round(time.Second), kills)
+	t.Logf("%d updates by %d competing commands in %v, the leader killed %d times",
+		succeeded, competitors, time.Since(began).Round(time.Second), kills)
 }
 
 // startIncrements starts the competitors, which increment the counter in dir under a lock. It returns

@@ -51,7 +51,10 @@ func checkAcknowledgedSurvives(t *testing.T, c *cluster.Cluster, rounds int, cra
 				}
 			})
 		}
-		stop := func() { cancel(); wg.Wait() }
+		stop := func() {
+			cancel()
+			wg.Wait()
+		}
 		t.Cleanup(stop)
 		// The crash interrupts the workers in the middle of further requests.
 		waitFor(t, "300 acknowledgements", func() bool { return all.count() >= before+300 || t.Failed() })
@@ -159,7 +162,8 @@ func (a *acknowledgedOps) checkAgainstCell(t *testing.T, client *sdk.Client) {
 	// The history must have the tenures too. Only a sample is checked, because each lock needs a request.
 	n := 0
 	for name, token := range a.released {
-		if n++; n > 50 {
+		n++
+		if n > 50 {
 			break
 		}
 		h, err := client.LockHistory(ctx, name, 10)

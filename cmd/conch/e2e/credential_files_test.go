@@ -30,7 +30,8 @@ func TestFormsOfFiles(t *testing.T) {
 			requirePrograms(t, client.name)
 			for _, x := range []struct{ what, token, authority, want string }{
 				{"as written here", "secret\n", authority, "Bearer secret"},
-				{"a byte-order mark and CRLF", "\ufeffsecret \r\n", "\ufeff" + strings.ReplaceAll(authority, "\n", "\r\n"), "Bearer secret"},
+				{"a byte-order mark and CRLF", "\ufeffsecret \r\n", "\ufeff" +
+					strings.ReplaceAll(authority, "\n", "\r\n"), "Bearer secret"},
 				{"UTF-16", wide("secret\r\n"), authority, "must be text in UTF-8"},
 			} {
 				dir := t.TempDir()
@@ -39,9 +40,11 @@ func TestFormsOfFiles(t *testing.T) {
 						t.Fatal(err)
 					}
 				}
-				c := exec.CommandContext(t.Context(), client.name, map[string]string{"python3": "-c", "node": "-e"}[client.name], client.script)
+				c := exec.CommandContext(t.Context(), client.name, map[string]string{"python3": "-c", "node": "-e"}[client.name],
+					client.script)
 				c.Dir = "../../../clients"
-				c.Env = append(os.Environ(), "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1", "CONCH_ENDPOINTS="+s.Listener.Addr().String(),
+				c.Env = append(os.Environ(), "PYTHONPATH=python", "PYTHONDONTWRITEBYTECODE=1",
+					"CONCH_ENDPOINTS="+s.Listener.Addr().String(),
 					"CONCH_CREDENTIAL_FILE="+filepath.Join(dir, "token"), "CONCH_CACERT="+filepath.Join(dir, "ca"), "CONCH_CERT=")
 				if out, _ := c.CombinedOutput(); !strings.Contains(string(out), x.want) {
 					t.Errorf("%s, %s: %s, want %s", client.name, x.what, out, x.want)

@@ -49,7 +49,8 @@ func TestDevIsReadySoon(t *testing.T) {
 		if !ok {
 			t.Errorf("conch dev said %q, want ready and the endpoints", lines.Text())
 		}
-		if o := runConch(timeoutContext(t, 20*time.Second), temp, nil, "lock", "first", "--endpoints="+endpoints, "--", "true"); o.code != 0 {
+		o := runConch(timeoutContext(t, 20*time.Second), temp, nil, "lock", "first", "--endpoints="+endpoints, "--", "true")
+		if o.code != 0 {
 			t.Errorf("after ready, conch lock ended with %d: %s", o.code, o.errors)
 		}
 		if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {

@@ -46,7 +46,9 @@ func TestDiskFull(t *testing.T) {
 	for range 100 {
 		w.waitForProgress(t)
 	}
-	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, endpointsFlag(c), "status"); !strings.Contains(o.out, "2 of 3 nodes healthy") || !strings.Contains(o.out, "disk-full") {
+	if o := runConch(
+		timeoutContext(t, 30*time.Second), "", nil, endpointsFlag(c), "status",
+	); !strings.Contains(o.out, "2 of 3 nodes healthy") || !strings.Contains(o.out, "disk-full") {
 		t.Errorf("with a full disk, conch status says: %s%s", o.out, o.errors)
 	}
 	freeDisk(t, disks[full])

@@ -49,7 +49,8 @@ func (s loopbackSubnet) rewriteAddresses(text string) string {
 // says how an example is written that cannot run here.
 func TestDocumentation(t *testing.T) {
 	t.Parallel()
-	runDocExamples(t, repository, append(markdownPages(t, repository), clientHeaderExamples(t, repository), packageDocExamples(t, repository)))
+	runDocExamples(t, repository,
+		append(markdownPages(t, repository), clientHeaderExamples(t, repository), packageDocExamples(t, repository)))
 }
 
 // TestReleasedDocumentation checks that the examples of each release run with today's binary and Go client,
@@ -145,7 +146,14 @@ func runDocExamples(t *testing.T, root string, pages []docexamples.Page) {
 			for _, s := range steps[i] {
 				all += s.commands
 			}
-			for program, call := range map[string]string{"age": "age-keygen", "curl": "curl", "jq": "jq", "openssl": "openssl", "python3": "python3", "node": "node " + dir} {
+			for program, call := range map[string]string{
+				"age":     "age-keygen",
+				"curl":    "curl",
+				"jq":      "jq",
+				"openssl": "openssl",
+				"python3": "python3",
+				"node":    "node " + dir,
+			} {
 				if strings.Contains(all, call) {
 					requirePrograms(t, program)
 				}
@@ -174,7 +182,9 @@ func clientHeaderExamples(t *testing.T, root string) docexamples.Page {
 			t.Errorf("%s begins with no example", c.file)
 		}
 		example = regexp.MustCompile(`(?m)^    `).ReplaceAllString(example, "")
-		page.Examples = append(page.Examples, docexamples.Example{Line: len(page.Examples) + 1, Language: c.language, Text: c.upload + example})
+		page.Examples = append(page.Examples, docexamples.Example{
+			Line: len(page.Examples) + 1, Language: c.language, Text: c.upload + example,
+		})
 	}
 	return page
 }
@@ -192,7 +202,9 @@ func packageDocExamples(t *testing.T, root string) docexamples.Page {
 		if example == "" {
 			t.Errorf("the documentation of %s begins with no example", name)
 		}
-		page.Examples = append(page.Examples, docexamples.Example{Line: i + 1, Language: "go", Text: regexp.MustCompile(`(?m)^//\t`).ReplaceAllString(example, "")})
+		page.Examples = append(page.Examples, docexamples.Example{
+			Line: i + 1, Language: "go", Text: regexp.MustCompile(`(?m)^//\t`).ReplaceAllString(example, ""),
+		})
 	}
 	page.Examples[0].Prints = []string{"backup is locked, token …"}
 	page.Examples[1].Prints = []string{"by the holder", `fence: "report": token 41 is stale: …`}
@@ -271,7 +283,10 @@ func goSource(name, text, endpoint string) string {
 		log.Fatal(err)
 	}
 }`
-	for _, path := range []string{"context", "errors", "fmt", "log", "net/http", "os", "time", "github.com/conch-lock/conch/sdk", "github.com/conch-lock/conch/sdk/fence", "github.com/conch-lock/conch/sdk/group", "github.com/conch-lock/conch/sdk/once"} {
+	for _, path := range []string{
+		"context", "errors", "fmt", "log", "net/http", "os", "time", "github.com/conch-lock/conch/sdk",
+		"github.com/conch-lock/conch/sdk/fence", "github.com/conch-lock/conch/sdk/group", "github.com/conch-lock/conch/sdk/once",
+	} {
 		if regexp.MustCompile(`\b` + filepath.Base(path) + `\.`).MatchString(text) {
 			source += fmt.Sprintf("import %q\n", path)
 		}

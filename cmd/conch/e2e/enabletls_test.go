@@ -156,7 +156,8 @@ func (d *tlsDrill) startLoad(dir string) (stop func() int) {
 	for range 3 {
 		wg.Go(func() {
 			for !stopped.Load() {
-				got := runConch(timeoutContext(d.t, time.Minute), dir, d.clientEnv(), "lock", "counter", endpointsFlag(d.cluster), "--", "sh", "-c", incrementScript)
+				got := runConch(timeoutContext(d.t, time.Minute), dir, d.clientEnv(), "lock", "counter",
+					endpointsFlag(d.cluster), "--", "sh", "-c", incrementScript)
 				if d.t.Context().Err() != nil {
 					return // the test has already failed
 				}

@@ -67,7 +67,8 @@ func TestFailOver(t *testing.T) {
 			}
 			known = append(known, time.Since(killed))
 		} else {
-			o := runConch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout="+testenv.Timeout.String(), endpointsFlag(c), "--", "true")
+			o := runConch(ctx, t.TempDir(), nil, "lock", fmt.Sprintf("fresh/%d", i), "--timeout="+testenv.Timeout.String(),
+				endpointsFlag(c), "--", "true")
 			if o.code != 0 {
 				t.Fatalf("conch lock ended with %d: %s", o.code, o.errors)
 			}

@@ -191,13 +191,15 @@ func (w *watchState) recordValues(client *sdk.Client, q driverRequest) {
 	onConnection := sdk.OnConnectionChange(func(err error) {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.state = "connected"; err != nil {
+		w.state = "connected"
+		if err != nil {
 			w.state = "disconnected"
 		}
 	})
 	if q.Do == "observe" {
 		for change, err := range client.Observe(context.Background(), q.Name, onConnection) {
-			if record(nil, err); change.Leader != nil {
+			record(nil, err)
+			if change.Leader != nil {
 				record(change.Leader.Value, nil)
 			}
 		}
@@ -299,9 +301,12 @@ func printResponse(claim, answer string, err error) {
 		err  error
 		name string
 	}{
-		{sdk.ErrNotHolder, "Lost NOT_HOLDER"}, {sdk.ErrReleased, "Lost NOT_HOLDER"}, {sdk.ErrResigned, "Lost NOT_HOLDER"}, {sdk.ErrBroken, "Lost CLAIM_BROKEN"}, {sdk.ErrSessionExpired, "Lost SESSION_OVER"},
-		{sdk.ErrHeld, "NotGranted HELD"}, {sdk.ErrWaitTimedOut, "NotGranted WAIT_TIMED_OUT"}, {sdk.ErrInvalid, "ConchError INVALID_ARGUMENT"},
-		{sdk.ErrHoldExpired, "Lost CLAIM_EXPIRED"}, {sdk.ErrTransferred, "Lost CLAIM_TRANSFERRED"}, {sdk.ErrNotFound, "ConchError NOT_FOUND"},
+		{sdk.ErrNotHolder, "Lost NOT_HOLDER"}, {sdk.ErrReleased, "Lost NOT_HOLDER"}, {sdk.ErrResigned, "Lost NOT_HOLDER"},
+		{sdk.ErrBroken, "Lost CLAIM_BROKEN"}, {sdk.ErrSessionExpired, "Lost SESSION_OVER"},
+		{sdk.ErrHeld, "NotGranted HELD"}, {sdk.ErrWaitTimedOut, "NotGranted WAIT_TIMED_OUT"},
+		{sdk.ErrInvalid, "ConchError INVALID_ARGUMENT"},
+		{sdk.ErrHoldExpired, "Lost CLAIM_EXPIRED"}, {sdk.ErrTransferred, "Lost CLAIM_TRANSFERRED"},
+		{sdk.ErrNotFound, "ConchError NOT_FOUND"},
 		{sdk.ErrCapacityMismatch, "ConchError CAPACITY_MISMATCH"}, {sdk.ErrAgingMismatch, "ConchError AGING_MISMATCH"},
 		{err, fmt.Sprint(err)},
 	} {

@@ -34,7 +34,8 @@ func newLocksRunner(t *testing.T) *locksRunner {
 // runCommand runs a command, checks its exit code, and returns its output.
 func (r *locksRunner) runCommand(code int, command string) string {
 	r.Helper()
-	got := runConch(timeoutContext(r.T, testenv.Timeout), "", nil, strings.Fields("locks --timeout=30s "+endpointsFlag(r.cluster)+" "+command)...)
+	got := runConch(timeoutContext(r.T, testenv.Timeout), "", nil,
+		strings.Fields("locks --timeout=30s "+endpointsFlag(r.cluster)+" "+command)...)
 	if got.code != code {
 		r.Fatalf("conch locks %s: %+v, want exit code %d", command, got, code)
 	}
@@ -44,7 +45,9 @@ func (r *locksRunner) runCommand(code int, command string) string {
 // startWaiter starts conch locks acquire, and waits until the lock has the given number of waiters.
 func (r *locksRunner) startWaiter(waiters int, name, flags string) (*exec.Cmd, *bytes.Buffer) {
 	r.Helper()
-	p, output := exec.CommandContext(timeoutContext(r.T, testenv.Timeout), binary, strings.Fields("locks acquire "+name+" "+flags+" "+endpointsFlag(r.cluster))...), &bytes.Buffer{}
+	p := exec.CommandContext(timeoutContext(r.T, testenv.Timeout), binary,
+		strings.Fields("locks acquire "+name+" "+flags+" "+endpointsFlag(r.cluster))...)
+	output := &bytes.Buffer{}
 	p.SysProcAttr, p.Stdout, p.Stderr = cluster.ProcessAttributes(), output, output
 	must(r.T, p.Start())
 	r.awaitWaiters(name, waiters, testenv.Timeout)

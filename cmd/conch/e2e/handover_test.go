@@ -46,7 +46,10 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 		if err := p.Start(); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = p.Process.Signal(syscall.SIGTERM); _ = p.Wait() })
+		t.Cleanup(func() {
+			_ = p.Process.Signal(syscall.SIGTERM)
+			_ = p.Wait()
+		})
 	}
 	done := func(err error) {
 		t.Helper()
@@ -84,7 +87,8 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	done(client.ResignElection(ctx, "primary", leader().Token, "planned"))
 	words(8)
 	run("elect", "primary", "--priority=5", "--preempt")
-	if got, want := words(10), strings.Fields("began ended began began ended began ended began ended began"); !slices.Equal(got[:10], want) {
+	got, want := words(10), strings.Fields("began ended began began ended began ended began ended began")
+	if !slices.Equal(got[:10], want) {
 		t.Errorf("the commands wrote %q, not %q", got, want)
 	}
 }

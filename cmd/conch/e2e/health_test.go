@@ -74,7 +74,9 @@ func TestOKToStopAsksAllMembers(t *testing.T) {
 	must(t, n1.Kill())
 	ca := newTestCA(t) // the other nodes use no TLS
 	ca.signNode("n1")
-	n1.Env = []string{"CONCH_PEER_CERT=" + ca.filePath("n1.crt"), "CONCH_PEER_KEY=" + ca.filePath("n1.key"), "CONCH_PEER_CACERT=" + ca.filePath("ca.crt")}
+	n1.Env = []string{
+		"CONCH_PEER_CERT=" + ca.filePath("n1.crt"), "CONCH_PEER_KEY=" + ca.filePath("n1.key"), "CONCH_PEER_CACERT=" + ca.filePath("ca.crt"),
+	}
 	must(t, n1.Start())
 	expect("n1", 0, "n1 can be stopped")
 	expect("n2", 1, "do not stop n2")

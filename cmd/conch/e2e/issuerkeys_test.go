@@ -37,7 +37,8 @@ func TestRestartWhileIssuerIsDown(t *testing.T) {
 	defer issuer.Close()
 	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: private}, nil)
 	must(t, err)
-	signed, err := signer.Sign(fmt.Appendf(nil, `{"iss":%q,"aud":"conch","sub":"ann","exp":%d}`, issuer.URL, time.Now().Add(time.Hour).Unix()))
+	signed, err := signer.Sign(fmt.Appendf(nil, `{"iss":%q,"aud":"conch","sub":"ann","exp":%d}`,
+		issuer.URL, time.Now().Add(time.Hour).Unix()))
 	must(t, err)
 	token, err := signed.CompactSerialize()
 	must(t, err)

@@ -94,7 +94,9 @@ func TestJavaPackage(t *testing.T) {
 	for want, arguments := range map[string][]string{
 		"75\n": {"-cp", "target/classes:target/dependency/*", "Holder", binary, "lock", "outside", "--try", "--", "true"},
 		// On the module path, the JVM has only the modules that the client requires.
-		string(example[2]): {"-cp", "target/classes", "-p", "target/dependency", "--add-modules", module, "--limit-modules", module, "Example"},
+		string(example[2]): {
+			"-cp", "target/classes", "-p", "target/dependency", "--add-modules", module, "--limit-modules", module, "Example",
+		},
 	} {
 		cmd := exec.CommandContext(ctx, "java", arguments...)
 		cmd.Dir, cmd.Env = project, env
@@ -112,7 +114,8 @@ func TestJavaFindsItsCell(t *testing.T) {
 	f := newMultiCellCluster(t, cluster.Config{})
 	f.retryUntilAccepted("cells create solo --quota 16MiB --on n3")
 	f.retryUntilAccepted("kv put key value --cell solo")
-	p := startDriverProcess(t, f.Endpoints()[:1], filepath.Join(repository, "clients"), "java", javaclient.Command(".", "Driver"), "CONCH_CELL=solo")
+	p := startDriverProcess(t, f.Endpoints()[:1], filepath.Join(repository, "clients"), "java",
+		javaclient.Command(".", "Driver"), "CONCH_CELL=solo")
 	must(t, p.sendRequest("call", map[string]any{"do": "get", "key": "key"}))
 	if got, err := p.readResponse("call"); got != "value" {
 		t.Errorf("got %q, %v; want the value in the cell", got, err)

@@ -93,7 +93,9 @@ func (r *recipe) localizeText(text string) string {
 		"10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654", strings.Join(r.cluster.Endpoints(), ","),
 		"/usr/bin/conch", binary, "PATH=/usr/local/bin", "PATH="+r.dir,
 	).Replace(text)
-	return recipeProgram.ReplaceAllStringFunc(text, func(path string) string { return r.writeExecutable(filepath.Base(path), recordingProgram) })
+	return recipeProgram.ReplaceAllStringFunc(text, func(path string) string {
+		return r.writeExecutable(filepath.Base(path), recordingProgram)
+	})
 }
 
 // startShell starts a script in the recipe's directory.
@@ -205,7 +207,8 @@ func (r *recipe) runAsUnit(text string) {
 
 // runAsFirstLine runs a script that starts a second copy of itself, which must find the lock held.
 func (r *recipe) runAsFirstLine(text string) {
-	r.waitForAll(r.startShell(r.writeExecutable("script", "#!/bin/sh\n"+text+`echo "$CONCH_LOCK:$*" >>calls; "$0" second; echo $? >>calls`) + " first"))
+	r.waitForAll(r.startShell(r.writeExecutable("script",
+		"#!/bin/sh\n"+text+`echo "$CONCH_LOCK:$*" >>calls; "$0" second; echo $? >>calls`) + " first"))
 	if calls := r.recordedCalls(); !slices.Equal(calls, []string{"report:first", "75"}) {
 		r.Errorf("got the calls %q", calls)
 	}

@@ -25,7 +25,8 @@ echo data; head -c 300000 /dev/zero | tr '\0' x >&2; echo ' disk full' >&2; exit
 	stderr, err := os.Create(filepath.Join(dir, "stderr"))
 	must(t, err)
 	defer stderr.Close()
-	cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, "once", "dump", endpointsFlag(c), "--every", "8784h", "--timeout", "1m",
+	cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, "once", "dump", endpointsFlag(c),
+		"--every", "8784h", "--timeout", "1m",
 		"--keep-stderr", "--leftovers", "leave", "--", "sh", "-c", script)
 	cmd.Dir, cmd.Stderr = dir, stderr
 	if out, err := cmd.Output(); string(out) != "data\n" || cmd.ProcessState.ExitCode() != 3 {
@@ -52,7 +53,8 @@ func TestKeepStderrOfALostRun(t *testing.T) {
 	t.Parallel()
 	c, dir := startCluster(t), t.TempDir()
 	const script = `echo 'no response' >&2; "$0" locks break dump --token $CONCH_TOKEN --reason hangs >/dev/null 2>&1; exec sleep 1000`
-	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "dump", endpointsFlag(c), "--every", "8784h", "--timeout", "1m", "--keep-stderr",
+	got := runConch(timeoutContext(t, time.Minute), dir, nil, "once", "dump", endpointsFlag(c),
+		"--every", "8784h", "--timeout", "1m", "--keep-stderr",
 		"--", "sh", "-c", script, binary)
 	if got.code != 70 {
 		t.Fatalf("got %+v", got)

@@ -56,7 +56,8 @@ func (s *balancedService) newInstance(t *testing.T, name string) *serviceInstanc
 
 // startCandidate starts the instance's conch elect, and follows its output.
 func (s *balancedService) startCandidate(t *testing.T, c *cluster.Cluster, in *serviceInstance) {
-	cmd := exec.Command(binary, "elect", "web", endpointsFlag(c), "--listen-health", in.healthAddress, "--lock-delay", "3s", "--health-cmd", "test ! -e "+in.sickFile)
+	cmd := exec.Command(binary, "elect", "web", endpointsFlag(c), "--listen-health", in.healthAddress,
+		"--lock-delay", "3s", "--health-cmd", "test ! -e "+in.sickFile)
 	out, err := cmd.StdoutPipe()
 	must(t, err)
 	must(t, cmd.Start())
@@ -159,7 +160,9 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 		name         string
 		fail, repair func(*serviceInstance)
 	}{
-		{"failed health check", func(in *serviceInstance) { must(t, os.WriteFile(in.sickFile, nil, 0o600)) }, func(in *serviceInstance) { must(t, os.Remove(in.sickFile)) }},
+		{"failed health check", func(in *serviceInstance) { must(t, os.WriteFile(in.sickFile, nil, 0o600)) }, func(in *serviceInstance) {
+			must(t, os.Remove(in.sickFile))
+		}},
 		{"SIGTERM", signal(syscall.SIGTERM), restart},
 		{"failed health check while Conch's leader is killed", func(in *serviceInstance) {
 			must(t, os.WriteFile(in.sickFile, nil, 0o600))
@@ -168,7 +171,8 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 			must(t, node.Kill())
 		}, func(in *serviceInstance) { must(t, os.Remove(in.sickFile)) }},
 		{"removal by an operator", func(*serviceInstance) {
-			must(t, runConch(timeoutContext(t, time.Minute), "", nil, "elections", "resign", "web", "--reason", "a test", endpointsFlag(c)).err())
+			must(t, runConch(timeoutContext(t, time.Minute), "", nil, "elections", "resign", "web",
+				"--reason", "a test", endpointsFlag(c)).err())
 		}, func(*serviceInstance) {}},
 		{"SIGSTOP", signal(syscall.SIGSTOP), signal(syscall.SIGCONT)},
 		{"SIGKILL", signal(syscall.SIGKILL), restart},
@@ -191,7 +195,8 @@ func TestHAProxyFollowsTheLeader(t *testing.T) {
 		s.mu.Unlock()
 	}
 	for _, node := range c.Nodes() {
-		if node.Running() && !strings.Contains(bodyOrEmpty(t.Context(), "http://"+node.Endpoint+"/metrics"), `conch_election_has_leader{name="web"} 1`) {
+		if node.Running() &&
+			!strings.Contains(bodyOrEmpty(t.Context(), "http://"+node.Endpoint+"/metrics"), `conch_election_has_leader{name="web"} 1`) {
 			t.Errorf("the metrics of %s do not show the election's leader", node.Name)
 		}
 	}

@@ -55,10 +55,12 @@ func buildAndRun(m *testing.M) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	if binary, err = cluster.Build(context.Background(), dir); err != nil {
+	binary, err = cluster.Build(context.Background(), dir)
+	if err != nil {
 		return err
 	}
-	if binary, err = filepath.Abs(binary); err != nil { // Tests run the binary in other directories.
+	binary, err = filepath.Abs(binary)
+	if err != nil { // Tests run the binary in other directories.
 		return err
 	}
 	m.Run() // The test binary exits with this result when TestMain returns.

@@ -100,7 +100,8 @@ func TestMembers(t *testing.T) {
 	changed("remove", n3.Name)
 	leader := leaderName(t, client)
 	changed("remove", leader, "--force")
-	if o := change("remove", leaderName(t, client), "--force"); o.code != 1 || !strings.Contains(o.errors, "cannot remove the last member") {
+	o := change("remove", leaderName(t, client), "--force")
+	if o.code != 1 || !strings.Contains(o.errors, "cannot remove the last member") {
 		t.Errorf("remove the last one: exit status %d: %s", o.code, o.errors)
 	}
 	if check, err := client.CheckToken(timeoutContext(t, 10*time.Second), "kept", held.Token()); err != nil || !check.Current {

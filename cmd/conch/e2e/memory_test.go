@@ -39,7 +39,8 @@ func TestNodeShortOfMemory(t *testing.T) {
 		t.Fatalf("write %d: %v", written, err)
 	}
 	t.Logf("after %d values of 900 KiB: %v", written, err)
-	if o := runConch(timeoutContext(t, 10*time.Second), "", nil, "status", endpointsFlag(c)); !strings.Contains(o.out, "n2 is LOW ON MEMORY") {
+	o := runConch(timeoutContext(t, 10*time.Second), "", nil, "status", endpointsFlag(c))
+	if !strings.Contains(o.out, "n2 is LOW ON MEMORY") {
 		t.Errorf("conch status: %s%s", o.out, o.errors)
 	}
 	if log, err := os.ReadFile(small.LogFile); !strings.Contains(string(log), "this node is low on memory") {
@@ -150,7 +151,8 @@ func measureState(t *testing.T, mib uint64) {
 	for _, n := range s.Nodes {
 		process := c.Nodes()[slices.IndexFunc(c.Nodes(), func(x *cluster.Node) bool { return x.Name == n.Name })]
 		peak := peakMemory(t, process.Pid()) >> 20
-		t.Logf("quota %d MiB, state %d MiB, limit %d MiB: %s needs %d MiB, and has used %d MiB at most", mib, s.StateBytes>>20, limit, n.Name, n.MemoryBytes>>20, peak)
+		t.Logf("quota %d MiB, state %d MiB, limit %d MiB: %s needs %d MiB, and has used %d MiB at most",
+			mib, s.StateBytes>>20, limit, n.Name, n.MemoryBytes>>20, peak)
 		if peak > limit {
 			t.Errorf("%s used more than its limit", n.Name)
 		}

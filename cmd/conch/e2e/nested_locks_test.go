@@ -19,7 +19,8 @@ func startAtLevel4(t *testing.T) (*sdk.Client, []string) {
 	client := dialCluster(t, c)
 	for ctx := timeoutContext(t, time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		s, err := client.Status(ctx)
-		if must(t, err); s.Level >= 4 {
+		must(t, err)
+		if s.Level >= 4 {
 			break
 		}
 	}

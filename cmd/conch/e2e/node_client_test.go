@@ -128,7 +128,8 @@ func TestNodePackageWithTools(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Jest and TypeScript from npm")
 	t.Parallel()
 	dir := installNodePackage(t)
-	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@29.7.0", "typescript@5.9.3", "@types/node@18.19.130")
+	runInstaller(t, dir, "npm", "install", "--ignore-scripts", "--no-audit", "--no-fund", "jest@29.7.0",
+		"typescript@5.9.3", "@types/node@18.19.130")
 	t.Run("jest", func(t *testing.T) {
 		// With this flag, Jest exits only if the client has left nothing that keeps the process alive.
 		mustRunProgram(t, dir, scriptEnv(startCluster(t)), "node", "node_modules/jest/bin/jest.js", "--detectOpenHandles")

@@ -147,7 +147,8 @@ func TestCarelessTenant(t *testing.T) {
 	token := func(name string, roles ...string) string {
 		run := func(args ...string) {
 			t.Helper()
-			o := runConch(timeoutContext(t, 30*time.Second), dir, nil, append([]string{endpointsFlag(c), "--credential-file", filepath.Join(dir, "admin")}, args...)...)
+			o := runConch(timeoutContext(t, 30*time.Second), dir, nil,
+				append([]string{endpointsFlag(c), "--credential-file", filepath.Join(dir, "admin")}, args...)...)
 			if o.code != 0 {
 				t.Fatalf("conch %q: %s", args, o.errors)
 			}
@@ -161,7 +162,8 @@ func TestCarelessTenant(t *testing.T) {
 		return path
 	}
 	waitForSuccess(t, "the feature level that has authentication", func() error {
-		return runConch(timeoutContext(t, 30*time.Second), dir, nil, endpointsFlag(c), "auth", "enable", "--now", "--out", filepath.Join(dir, "admin")).err()
+		return runConch(timeoutContext(t, 30*time.Second), dir, nil, endpointsFlag(c), "auth", "enable",
+			"--now", "--out", filepath.Join(dir, "admin")).err()
 	})
 	as := func(path string) *sdk.Client {
 		client, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e", CredentialFile: path})
@@ -206,7 +208,8 @@ func newNoisyTenant(t *testing.T, endpoint, path string, as func(string) *sdk.Cl
 	for range 4 {
 		c.dialed = append(c.dialed, as(path))
 	}
-	conn, err := grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
+	conn, err := grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 	must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	c.etcd = pb.NewKVClient(conn)
@@ -225,7 +228,12 @@ func newNoisyTenant(t *testing.T, endpoint, path string, as func(string) *sdk.Cl
 func (c *noisyTenant) checkFullRange(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(timeoutContext(t, 2*time.Minute), "token", c.token)
 	for _, target := range []pb.RangeRequest_SortTarget{pb.RangeRequest_KEY, pb.RangeRequest_MOD} {
-		r, err := c.etcd.Range(ctx, &pb.RangeRequest{Key: []byte("team-a/"), RangeEnd: []byte("team-a0"), SortOrder: pb.RangeRequest_ASCEND, SortTarget: target})
+		r, err := c.etcd.Range(ctx, &pb.RangeRequest{
+			Key:        []byte("team-a/"),
+			RangeEnd:   []byte("team-a0"),
+			SortOrder:  pb.RangeRequest_ASCEND,
+			SortTarget: target,
+		})
 		must(t, err)
 		want := smallKeys + largeKeys + 1
 		if len(r.Kvs) != want || r.Count != int64(want) || r.More || r.Header.GetRevision() == 0 {
@@ -289,7 +297,9 @@ func (c *noisyTenant) httpRequest(ctx context.Context, method, path, body string
 
 // startLoad starts clients that repeat a request immediately after each response, even after a rejection. stop ends the
 // load, and reports the number of requests.
-func (c *noisyTenant) startLoad(t *testing.T, clients int, ask func(c *noisyTenant, ctx context.Context, i int) error) (stop func() string) {
+func (c *noisyTenant) startLoad(
+	t *testing.T, clients int, ask func(c *noisyTenant, ctx context.Context, i int) error,
+) (stop func() string) {
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(t.Context(), "token", c.token))
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -360,8 +370,14 @@ func (g *quietTenant) measureLatency(t *testing.T, long time.Duration, least int
 				return err
 			},
 			func() error { return lock.Unlock(ctx) },
-			func() error { _, err := g.client.Put(ctx, "team-b/x", []byte("value")); return err },
-			func() error { _, err := g.client.Get(ctx, "team-b/x"); return err },
+			func() error {
+				_, err := g.client.Put(ctx, "team-b/x", []byte("value"))
+				return err
+			},
+			func() error {
+				_, err := g.client.Get(ctx, "team-b/x")
+				return err
+			},
 		} {
 			began := time.Now()
 			must(t, step())

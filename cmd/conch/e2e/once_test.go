@@ -60,7 +60,8 @@ echo $CONCH_PERIOD >> began`, workload)
 func callOnce(t *testing.T, flags []string, script string, workload onceWorkload) map[string]int {
 	requireShell(t)
 	c, dir := startCluster(t), t.TempDir()
-	args := slices.Concat([]string{"once", "job", endpointsFlag(c), "--ttl", "2s", "--kill-after", "100ms"}, flags, []string{"--", "sh", "-c", script})
+	args := slices.Concat([]string{"once", "job", endpointsFlag(c), "--ttl", "2s", "--kill-after", "100ms"},
+		flags, []string{"--", "sh", "-c", script})
 	calls, stop := startCallers(t, dir, args)
 	countRuns := func() map[string]int {
 		text, err := os.ReadFile(filepath.Join(dir, "began"))
@@ -79,7 +80,8 @@ func callOnce(t *testing.T, flags []string, script string, workload onceWorkload
 	waitFor(t, fmt.Sprintf("%d calls", workload.calls), func() bool { return calls.Load() >= int64(workload.calls) })
 	var status commandResult
 	waitFor(t, "conch once status to show a successful run", func() bool {
-		if status = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "job", endpointsFlag(c)); status.code != 0 {
+		status = runConch(timeoutContext(t, time.Minute), dir, nil, "once", "status", "job", endpointsFlag(c))
+		if status.code != 0 {
 			t.Fatalf("conch once status exited with code %d: %s", status.code, status.errors)
 		}
 		return strings.Contains(status.out, "succeeded")

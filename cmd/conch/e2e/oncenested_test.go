@@ -23,7 +23,8 @@ func TestJobThatCallsItselfFails(t *testing.T) {
 		{"c", "c", "--cron=@yearly", 1, "c: not run, because the job calls itself"},
 		{"d", "d", "--every=8784h", 0, "d: skipped, already started"}, // as in version 1.1
 	} {
-		got := runConch(timeoutContext(t, time.Minute), t.TempDir(), nil, "once", tt.outer, tt.schedule, "--tz=UTC", endpointsFlag(c), "--timeout=1m", "--",
+		got := runConch(timeoutContext(t, time.Minute), t.TempDir(), nil, "once", tt.outer, tt.schedule,
+			"--tz=UTC", endpointsFlag(c), "--timeout=1m", "--",
 			binary, "once", tt.inner, tt.schedule, "--tz=UTC", "--timeout=1m", "--", "echo", "the work")
 		if got.code != tt.code || !strings.Contains(got.out+got.errors, tt.says) {
 			t.Errorf("%s in %s: got %+v, want exit code %d and %q", tt.inner, tt.outer, got, tt.code, tt.says)

@@ -36,7 +36,8 @@ func TestHistoryNamesOperator(t *testing.T) {
 	t.Parallel()
 	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 3*time.Minute)
 	as := func(identity string, args ...string) commandResult {
-		return runConch(ctx, dir, []string{"CONCH_TIMEOUT=30s"}, append([]string{endpointsFlag(c), "--credential-file", identity}, args...)...)
+		return runConch(ctx, dir, []string{"CONCH_TIMEOUT=30s"},
+			append([]string{endpointsFlag(c), "--credential-file", identity}, args...)...)
 	}
 	waitFor(t, "authentication to be enabled", func() bool {
 		return runConch(ctx, dir, nil, endpointsFlag(c), "auth", "enable", "--now", "--out", "admin").code == 0
@@ -64,18 +65,21 @@ func TestHistoryNamesOperator(t *testing.T) {
 
 	const operator = "team/ann as oncall"
 	must(t, ann.BreakLock(ctx, "team/broken", broken.Token(), "it hangs"))
-	if <-broken.Done(); !strings.Contains(broken.Err().Error(), operator) {
+	<-broken.Done()
+	if !strings.Contains(broken.Err().Error(), operator) {
 		t.Errorf("the holder is told: %v", broken.Err())
 	}
 	must(t, ann.ResignElection(ctx, "team/primary", leadership.Token(), "it hangs"))
 	must(t, ann.EndSession(ctx, session.ID(), "it hangs"))
-	if <-session.Done(); !strings.Contains(session.Err().Error(), operator) {
+	<-session.Done()
+	if !strings.Contains(session.Err().Error(), operator) {
 		t.Errorf("the session's owner is told: %v", session.Err())
 	}
 	killLeaderWithAuth(ctx, t, c, filepath.Join(dir, "admin"))
 
 	for _, view := range [][]string{
-		{"locks", "history", "team/broken"}, {"locks", "history", "team/ended"}, {"elections", "history", "team/primary"}, {"elections", "show", "team/primary"},
+		{"locks", "history", "team/broken"}, {"locks", "history", "team/ended"}, {"elections", "history", "team/primary"},
+		{"elections", "show", "team/primary"},
 	} {
 		for _, viewer := range []string{"job", "ann", "guest"} {
 			if o := as(viewer, view...); !strings.Contains(o.out, " by "+operator+": it hangs") {

@@ -97,7 +97,8 @@ func TestGitHubExample(t *testing.T) {
 			must(t, shell.Process.Kill())
 			_ = shell.Wait()
 			isCancelled = true
-		case !isCancelled || strings.Contains(step.condition, "always()") || regexp.MustCompile(`(^|[^!])cancelled\(`).MatchString(step.condition):
+		case !isCancelled || strings.Contains(step.condition, "always()") ||
+			regexp.MustCompile(`(^|[^!])cancelled\(`).MatchString(step.condition):
 			cancelled.runStep(step)
 		}
 	}

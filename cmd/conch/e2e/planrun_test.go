@@ -27,7 +27,8 @@ func TestPlanRunOverHTTP(t *testing.T) {
 		return got
 	}
 	send := func(method, path, body string) (plan struct{ Action, Record, State string }) {
-		q, err := http.NewRequestWithContext(timeoutContext(t, time.Minute), method, "http://"+c.Endpoints()[0]+path, strings.NewReader(body))
+		q, err := http.NewRequestWithContext(timeoutContext(t, time.Minute), method, "http://"+c.Endpoints()[0]+path,
+			strings.NewReader(body))
 		must(t, err)
 		response, err := http.DefaultClient.Do(q)
 		must(t, err)

@@ -38,7 +38,10 @@ func waitFor(t *testing.T, what string, done func() bool) {
 func waitForSuccess(t *testing.T, what string, check func() error) {
 	t.Helper()
 	var err error
-	if !pollUntil(t.Context(), func() bool { err = check(); return err == nil }) {
+	if !pollUntil(t.Context(), func() bool {
+		err = check()
+		return err == nil
+	}) {
 		t.Fatalf("timed out waiting for %s: %v", what, err)
 	}
 }

@@ -144,8 +144,10 @@ func BenchmarkPythonCycle(b *testing.B) {
 	for _, style := range []string{"threads", "asyncio"} {
 		b.Run(style, func(b *testing.B) {
 			measure := func(source string) float64 {
-				cmd := exec.CommandContext(b.Context(), "python3", "-B", filepath.Join(repository, "clients/python/tests/cycle_cpu.py"), style)
-				cmd.Env, cmd.Stderr = append(append(os.Environ(), scriptEnv(c)...), "PYTHONPATH="+filepath.Join(source, "clients/python")), os.Stderr
+				cmd := exec.CommandContext(b.Context(), "python3",
+					"-B", filepath.Join(repository, "clients/python/tests/cycle_cpu.py"), style)
+				cmd.Env, cmd.Stderr = append(append(os.Environ(), scriptEnv(c)...),
+					"PYTHONPATH="+filepath.Join(source, "clients/python")), os.Stderr
 				out, runErr := cmd.Output()
 				millis, parseErr := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
 				if err := errors.Join(runErr, parseErr); err != nil {

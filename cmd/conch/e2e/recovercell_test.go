@@ -26,8 +26,12 @@ func TestRecoverCell(t *testing.T) {
 
 	// 1. A cell with a quorum is not recovered.
 	must(t, n3.Kill())
-	f.waitUntil("a leader without n3", func() bool { leader := f.listCells()["team"].Leader; return leader != "" && leader != "n3" })
-	if o := f.runCommand("--cell team members recover --data-dir %s", n3.Data); o.code == 0 || !strings.Contains(o.errors, "still has a quorum") {
+	f.waitUntil("a leader without n3", func() bool {
+		leader := f.listCells()["team"].Leader
+		return leader != "" && leader != "n3"
+	})
+	o := f.runCommand("--cell team members recover --data-dir %s", n3.Data)
+	if o.code == 0 || !strings.Contains(o.errors, "still has a quorum") {
 		t.Fatalf("the recovery of a healthy cell: %+v", o)
 	}
 	f.mustRun("--cell team kv put lost unseen")
@@ -76,7 +80,8 @@ func TestRecoverAllCells(t *testing.T) {
 	}
 	steps := f.mustRun("members recover --data-dir %s", n1.Data)
 	_, command, found := strings.Cut(steps, "   conch ")
-	if command, _, _ = strings.Cut(command, "#"); !found || !strings.Contains(command, "--cell team") {
+	command, _, _ = strings.Cut(command, "#")
+	if !found || !strings.Contains(command, "--cell team") {
 		t.Fatalf("the steps do not recover the cell:\n%s", steps)
 	}
 	f.mustRun("%s", command)

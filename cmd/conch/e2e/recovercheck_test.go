@@ -32,7 +32,8 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	trust, addresses := "--cacert="+ca.filePath("ca.crt"), filepath.Join(n3.Data, "members")
 	waitForSuccess(t, "authentication", func() error {
-		return runConch(timeoutContext(t, time.Minute), "", nil, "auth", "enable", "--out", ca.filePath("admin.token"), trust, endpointsFlag(c)).err()
+		return runConch(timeoutContext(t, time.Minute), "", nil, "auth", "enable", "--out", ca.filePath("admin.token"),
+			trust, endpointsFlag(c)).err()
 	})
 	awaitStoredAddresses(t, n3, n1, n2)
 	must(t, n3.Kill())
@@ -46,7 +47,8 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 		}
 	}
 	waitFor(t, "a leader without n3", func() bool {
-		return runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "k", "v", "--credential-file", ca.filePath("admin.token"), trust, endpointsFlag(c)).code == 0
+		return runConch(timeoutContext(t, time.Minute), "", nil, "kv", "put", "k", "v",
+			"--credential-file", ca.filePath("admin.token"), trust, endpointsFlag(c)).code == 0
 	})
 	refused("still has a quorum", trust, "--timeout=1m")
 	refused("cannot be asked")
@@ -71,7 +73,12 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 // newTestCA returns a CA whose certificate is the file ca.crt.
 func newTestCA(t *testing.T) *testCA {
 	ca := &testCA{t: t, dir: t.TempDir()}
-	ca.signCertificate("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().AddDate(1, 0, 0)})
+	ca.signCertificate("ca", x509.Certificate{
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+		NotAfter:              time.Now().AddDate(1, 0, 0),
+	})
 	return ca
 }
 

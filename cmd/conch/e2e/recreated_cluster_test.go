@@ -23,12 +23,14 @@ func TestClusterBegunAnew(t *testing.T) {
 	c := startCluster(t)
 	waitForLifeField(t, c)
 	var away atomic.Bool
-	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
-		if away.Load() {
-			return nil, errors.New("the holder is away")
-		}
-		return new(net.Dialer).DialContext(ctx, "tcp", endpoint)
-	}})
+	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{
+		Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
+			if away.Load() {
+				return nil, errors.New("the holder is away")
+			}
+			return new(net.Dialer).DialContext(ctx, "tcp", endpoint)
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,14 @@ func newMixedVersionCallers(t *testing.T, server, old string) *mixedVersionCalle
 	must(t, err)
 	closeAtCleanup(t, c)
 	startAll(t, c)
-	return &mixedVersionCallers{t: t, endpoints: endpointsFlag(c), client: dialCluster(t, c), old: old, due: time.Now().UTC().Add(-time.Hour), weekdays: "*"}
+	return &mixedVersionCallers{
+		t:         t,
+		endpoints: endpointsFlag(c),
+		client:    dialCluster(t, c),
+		old:       old,
+		due:       time.Now().UTC().Add(-time.Hour),
+		weekdays:  "*",
+	}
 }
 
 // runProgram runs a conch binary, which must succeed, and returns the output. The method is safe for concurrent use.
@@ -79,7 +86,8 @@ func (f *mixedVersionCallers) callJob(program, job string) int {
 	if program == binary {
 		schedule = []string{"--cron", fmt.Sprintf("%d %d * * %s", f.due.Minute(), f.due.Hour(), f.weekdays), "--tz", "UTC"}
 	}
-	return strings.Count(f.runProgram(program, slices.Concat([]string{"once", job}, schedule, []string{"--", "echo", "STARTED"})...), "STARTED")
+	return strings.Count(f.runProgram(program, slices.Concat([]string{"once", job}, schedule, []string{"--", "echo", "STARTED"})...),
+		"STARTED")
 }
 
 // expectOneRun makes one call after the other, and checks that only the first ran the job.
@@ -124,7 +132,8 @@ func (f *mixedVersionCallers) checkEveryOrder() {
 		calls.Go(func() { runs[i] = f.callJob(program, "backup") })
 	}
 	calls.Wait()
-	if slices.Sort(runs); !slices.Equal(runs, []int{0, 0, 0, 1}) {
+	slices.Sort(runs)
+	if !slices.Equal(runs, []int{0, 0, 0, 1}) {
 		f.t.Errorf("four concurrent calls had %v runs", runs)
 	}
 	for _, program := range []string{binary, f.old} {

@@ -45,7 +45,8 @@ func TestReleasedData(t *testing.T) {
 			before := readHistory(t, client)
 			reports := []string{"locks ls", "elections ls", "kv get --prefix past/", "locks history past", "elections history past"}
 			if r.Level >= 3 {
-				reports = append(reports, "once status job", "settings", "auth role ls", "auth grant ls", "auth quota ls", "auth identity ls", "auth credential ls", "audit")
+				reports = append(reports, "once status job", "settings", "auth role ls", "auth grant ls",
+					"auth quota ls", "auth identity ls", "auth credential ls", "audit")
 			}
 			u.results = nil
 			for _, words := range reports {
@@ -72,7 +73,8 @@ func TestReleasedData(t *testing.T) {
 			if now := readHistory(t, client); !reflect.DeepEqual(now, before) {
 				t.Errorf("the past is read as %+v, not %+v", now, before)
 			}
-			if info, err := client.ShowLock(timeoutContext(t, 10*time.Second), "held"); err != nil || len(info.Holders) != 1 || info.Holders[0].Token != lock.Token() {
+			info, err := client.ShowLock(timeoutContext(t, 10*time.Second), "held")
+			if err != nil || len(info.Holders) != 1 || info.Holders[0].Token != lock.Token() {
 				t.Errorf("the lock with token %d is held by %+v: %v", lock.Token(), info.Holders, err)
 			}
 		})

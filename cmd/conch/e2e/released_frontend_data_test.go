@@ -92,7 +92,8 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 			if got, want := hasNote(), r.Level < 5; got != want {
 				t.Errorf("the status has a note about /zookeeper/config: %v, want %v", got, want)
 			}
-			if mustRun(t, binary, n, "--cell "+frontendCell+" settings --zookeeper-addresses off"); hasNote() {
+			mustRun(t, binary, n, "--cell "+frontendCell+" settings --zookeeper-addresses off")
+			if hasNote() {
 				t.Error("the note about /zookeeper/config stays after the setting is turned off")
 			}
 		})
@@ -237,7 +238,8 @@ func (f *frontends) readLeased() []frontendRead {
 		f.t.Errorf("the Redis lock has a TTL of %d s: %v", ttl, err)
 	}
 	return []frontendRead{
-		f.checkRead("etcd keys of a lease", f.httpRequest("POST", "/v3/kv/range", `{"key": "`+base64Of("leased/")+`", "range_end": "`+base64Of("leased0")+`"}`, 200), `"count":"2"`, etcdLease),
+		f.checkRead("etcd keys of a lease", f.httpRequest("POST", "/v3/kv/range",
+			`{"key": "`+base64Of("leased/")+`", "range_end": "`+base64Of("leased0")+`"}`, 200), `"count":"2"`, etcdLease),
 		f.checkRead("Consul lock", f.httpRequest("GET", "/v1/kv/jobs/report", "", 200), f.consulSession),
 		f.checkRead("Consul session", f.httpRequest("GET", "/v1/session/info/"+f.consulSession, "", 200), "worker"),
 		f.checkRead("Terraform lock", f.httpRequest("LOCK", terraformLocked, `{"ID": "run-2"}`, http.StatusLocked), "ann@desk"),
@@ -311,7 +313,8 @@ func containsJSON(got, want any) bool {
 // httpRequest sends a request that must get a status, and returns the body of the response.
 func (f *frontends) httpRequest(method, path, body string, status int) string {
 	f.t.Helper()
-	request, err := http.NewRequestWithContext(timeoutContext(f.t, 30*time.Second), method, "http://"+f.node.Endpoint+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(timeoutContext(f.t, 30*time.Second), method,
+		"http://"+f.node.Endpoint+path, strings.NewReader(body))
 	must(f.t, err)
 	request.Close = true // the node is restarted between requests
 	response, err := http.DefaultClient.Do(request)

@@ -78,7 +78,8 @@ func (u *scriptUser) waitingHolder() {
 // level4Routes uses any-of claims, deadlock detection and lock values as an HTTP client does.
 func (u *scriptUser) level4Routes() {
 	session := u.postJSON("OpenSession", `{"nonce": "bGV2ZWwgZm91ciBub25jZQ==", "ttl_ms": 60000}`)["session"]
-	token := u.postJSON("Acquire", `{"session": %q, "sequence": 1, "items": [{"name": "v/1"}, {"name": "v/2"}], "any": true}`, session)["token"]
+	token := u.postJSON("Acquire", `{"session": %q, "sequence": 1, "items": [{"name": "v/1"}, {"name": "v/2"}], "any": true}`,
+		session)["token"]
 	cycle := u.postJSON("Acquire", `{"session": %q, "sequence": 2, "items": [{"name": "v/1"}], "under": [%q]}`, session, token)
 	if cycle["code"] != "DEADLOCK" {
 		u.t.Fatalf("a claim for the caller's own lock got %v, want DEADLOCK", cycle)

@@ -55,7 +55,7 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	u.runCommand("version")
 	u.runUntil("status", func(status map[string]any) bool { // A node measures its memory and disk soon after its start.
 		node := status["nodes"].([]any)[0].(map[string]any)
-		return r.Level < 3 || node["memory_bytes"] != nil && node["disk_bytes"] != nil
+		return r.Level < 3 || (node["memory_bytes"] != nil && node["disk_bytes"] != nil)
 	})
 	u.useLocks()
 	u.useElections()
@@ -236,7 +236,8 @@ func (u *scriptUser) useHTTPRoutes() {
 // postJSON calls a method with a JSON request, and returns the response.
 func (u *scriptUser) postJSON(method, request string, args ...any) map[string]any {
 	u.t.Helper()
-	r, err := http.Post("http://"+u.endpoint+"/conch.v1.Conch/"+method, "application/json", strings.NewReader(fmt.Sprintf(request, args...)))
+	r, err := http.Post("http://"+u.endpoint+"/conch.v1.Conch/"+method, "application/json",
+		strings.NewReader(fmt.Sprintf(request, args...)))
 	if err != nil {
 		u.t.Fatal(err)
 	}

@@ -76,10 +76,11 @@ func releasedScript(t *testing.T, r released.Release) {
 
 // varyingPaths matches the paths of values of which only the type is compared. Such values differ from run to run, or mean
 // the same whatever their content.
-var varyingPaths = regexp.MustCompile(`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
-	`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
-	`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
-	`\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
+var varyingPaths = regexp.MustCompile(
+	`(?i)(token|session|revision|time|since|unix_?ms|remaining_?ms|delayed_?ms|elapsed_ms|heard_ms|hold_ms|bytes|endpoints?(\[0\])?|file|` +
+		`\.(id|holder|message|reason|deadline|delayed_until|preempted_at|hash|index|ops|ops_per_second|pid|cmd|level|applied|peer|term)|` +
+		`\.(created|expires|last|last_used|address|credential|begin|end|ended|started|called|CONCH_UNDER|handle|until)|latency_ms\.\w+|usage\.\w+|` +
+		`\.nodes\[0\]\.version|out\[\d+\]\.number|out\[0\]\.(version|commit|go))$`)
 
 // randomTokenID matches the IDs of access tokens.
 var randomTokenID = regexp.MustCompile(`\b[a-z2-7]{16}\b`)
@@ -108,7 +109,8 @@ func findDifferences(at string, then, now any) (out []string) {
 			out = append(out, findDifferences(at+"["+strconv.Itoa(i)+"]", then[i], now[i])...)
 		}
 	default:
-		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") && !varyingPaths.MatchString(at) {
+		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") &&
+			!varyingPaths.MatchString(at) {
 			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 	}
@@ -139,11 +141,13 @@ func toJSON(v any) []byte {
 var uncoveredFields = map[released.Release][]string{
 	released.All[0]: {"error"},
 	released.All[1]: {
-		"anonymous_sessions", "backup_time", "certificate_expires", "certificates", "data_dir", "differs_index", "error", "expired", "exposed",
+		"anonymous_sessions", "backup_time", "certificate_expires", "certificates", "data_dir", "differs_index",
+		"error", "expired", "exposed",
 		"leased", "level_waits", "longest_hold_ms", "memory_limit_bytes", "other_administrators", "short_of_memory", "too_large", "until",
 	},
 	released.All[2]: {
-		"admin_pending", "anonymous_sessions", "awaits", "backup_time", "certificate_expires", "certificates", "circle", "client", "data_dir",
+		"admin_pending", "anonymous_sessions", "awaits", "backup_time", "certificate_expires", "certificates",
+		"circle", "client", "data_dir",
 		"differs_index", "doors", "ends", "ephemeral", "error", "expired", "expiring", "exposed", "foreign_acl", "kept", "last_token",
 		"leased", "leaving", "level_waits", "longest_hold_ms", "looks", "memory_limit_bytes", "moved", "other_administrators",
 		"own", "providers", "short_of_memory", "spare", "too_large", "unfit", "until", "usual_ms", "what",
@@ -251,7 +255,7 @@ func TestDifferences(t *testing.T) {
 		`{"locks":[{"name":"a","mode":"shared","token":7,"new":1}],"more":false,"new":1}`: "",
 
 		`{"locks":[{"name":"a","mode":"shared","token":"5"}],"more":false}`:  "[0].locks[0].token is \"5\", the release has 5",
-		`{"locks":[{"name":"a","mode":"exclusive","token":5}],"more":false}`: "[0].locks[0].mode is \"exclusive\", the release has \"shared\"",
+		`{"locks":[{"name":"a","mode":"exclusive","token":5}],"more":false}`: `[0].locks[0].mode is "exclusive", the release has "shared"`,
 		`{"locks":[{"name":"a","token":5}],"more":false}`:                    "[0].locks[0].mode is missing",
 
 		`{"locks":[],"more":false}`: `[0].locks is [], the release has [{"mode":"shared","name":"a","token":5}]`,

@@ -162,7 +162,8 @@ func startRestartDrill(t *testing.T, fault latentFault, position int) *restartDr
 		must(t, os.Link(d.ca.filePath("ca.crt"), d.ca.filePath(n.Name+"-ca.crt")))
 		n.Members = strings.Replace(n.Members, "="+d.bad.Peer, "="+d.peerProxy.address, 1)
 		n.Env = []string{
-			"CONCH_PEER_CERT=" + d.ca.filePath(n.Name+".crt"), "CONCH_PEER_KEY=" + d.ca.filePath(n.Name+".key"), "CONCH_PEER_CACERT=" + d.ca.filePath(n.Name+"-ca.crt"),
+			"CONCH_PEER_CERT=" + d.ca.filePath(n.Name+".crt"), "CONCH_PEER_KEY=" + d.ca.filePath(n.Name+".key"),
+			"CONCH_PEER_CACERT=" + d.ca.filePath(n.Name+"-ca.crt"),
 		}
 	}
 	if fault.needsDisk {
@@ -173,7 +174,9 @@ func startRestartDrill(t *testing.T, fault latentFault, position int) *restartDr
 	startAll(t, d.Cluster)
 	ctx := timeoutContext(t, 2*time.Minute)
 	for _, args := range [][]string{{"cells", "create", otherCell, "--quota", "16MiB"}, {"status", "--check"}} {
-		waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return runConch(ctx, "", nil, append(args, endpointsFlag(d.Cluster))...).err() })
+		waitForSuccess(t, fmt.Sprint("conch ", args), func() error {
+			return runConch(ctx, "", nil, append(args, endpointsFlag(d.Cluster))...).err()
+		})
 	}
 	for _, cell := range []string{"default", otherCell} {
 		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: d.Endpoints(), Cell: cell})

@@ -44,7 +44,8 @@ func TestRollingRestart(t *testing.T) {
 			if r.StatusCode != http.StatusOK {
 				t.Fatalf("round %d: all are healthy after %v, and %s is not ready: %s", round, took, n.Name, r.Status)
 			}
-			if _, err := client.Put(timeoutContext(t, 10*time.Second), "written", []byte("x")); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
+			_, err = client.Put(timeoutContext(t, 10*time.Second), "written", []byte("x"))
+			if err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
 				t.Errorf("round %d: a write after the restart of %s: %v", round, n.Name, err)
 			}
 			t.Logf("%s, %v: all are healthy after %v", n.Name, how, took.Round(time.Millisecond))

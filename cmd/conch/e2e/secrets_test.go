@@ -26,7 +26,12 @@ func TestNoSecretLeaks(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	ca := &testCA{t: t, dir: t.TempDir()}
-	ca.signCertificate("ca", x509.Certificate{IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, NotAfter: time.Now().Add(time.Hour)})
+	ca.signCertificate("ca", x509.Certificate{
+		IsCA:                  true,
+		BasicConstraintsValid: true,
+		KeyUsage:              x509.KeyUsageCertSign,
+		NotAfter:              time.Now().Add(time.Hour),
+	})
 	ca.signCertificate("node", x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, NotAfter: time.Now().Add(time.Hour)})
 	secure := []string{"--cert", ca.filePath("node.crt"), "--key", ca.filePath("node.key"), "--cacert", ca.filePath("ca.crt")}
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: append(secure[:6:6], "--log-level", "debug")})
@@ -60,7 +65,8 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 	waitForSuccess(t, "the feature level that has authentication", func() error {
 		out, err := command("", "", "auth", "enable", "--now", "--out", "admin.token").CombinedOutput()
-		if outputs["conch auth enable"] = out; err != nil {
+		outputs["conch auth enable"] = out
+		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		return nil
@@ -105,14 +111,20 @@ func TestNoSecretLeaks(t *testing.T) {
 	outputs["conch lock"] = said.Bytes()
 	run(false, "admin.token", "", "kv", "del", "planted", "--prefix")
 	run(false, "admin.token", value, "kv", "put", "planted", "-")
-	for _, args := range [][]string{{"audit"}, {"audit", "-o", "json"}, {"locks", "history", "held", "-o", "json"}, {"status"}, {"auth", "credential", "ls", "-o", "json"}, {"auth", "report"}} {
+	for _, args := range [][]string{
+		{"audit"}, {"audit", "-o", "json"}, {"locks", "history", "held", "-o", "json"}, {"status"},
+		{"auth", "credential", "ls", "-o", "json"}, {"auth", "report"},
+	} {
 		run(false, "admin.token", "", args...)
 	}
 	run(false, "admin.token", "", "snapshot", "save", "backup.snapshot")
 
 	pool := x509.NewCertPool()
 	pool.AddCert(ca.parseCertificate())
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true}, Timeout: testenv.Timeout}
+	client := &http.Client{
+		Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: pool}, DisableKeepAlives: true},
+		Timeout:   testenv.Timeout,
+	}
 	for _, path := range []string{"/metrics", "/readyz", "/nothing?token=" + parts[1]} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+c.Endpoints()[0]+path, nil)
 		if err != nil {
@@ -148,7 +160,8 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 	key, _ := pem.Decode(file)
 	secrets := map[string][]byte{
-		"the secret of an access token": []byte(parts[2]), "a private key": key.Bytes[7:39], "a private key as text": bytes.Split(file, []byte("\n"))[1],
+		"the secret of an access token": []byte(parts[2]), "a private key": key.Bytes[7:39],
+		"a private key as text": bytes.Split(file, []byte("\n"))[1],
 	}
 	for what, secret := range secrets {
 		if bytes.Contains(backup, secret) {

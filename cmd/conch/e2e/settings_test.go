@@ -22,7 +22,8 @@ func TestSettings(t *testing.T) {
 	settings := func(wants string, args ...string) {
 		t.Helper()
 		waitForSuccess(t, fmt.Sprintf("conch settings %q to print %s", args, wants), func() error {
-			o := runConch(timeoutContext(t, 30*time.Second), "", nil, append([]string{"settings", endpointsFlag(c), "-o", "json"}, args...)...)
+			o := runConch(timeoutContext(t, 30*time.Second), "", nil,
+				append([]string{"settings", endpointsFlag(c), "-o", "json"}, args...)...)
 			if o.code == 0 && !strings.Contains(o.out, wants) {
 				return fmt.Errorf("it printed %s", o.out)
 			}
@@ -35,7 +36,8 @@ func TestSettings(t *testing.T) {
 	for i := 0; err == nil && i < 50; i++ {
 		_, err = client.Put(timeoutContext(t, 30*time.Second), fmt.Sprint("k", i), make([]byte, 500<<10))
 	}
-	if !errors.Is(err, sdk.ErrNoSpace) || !strings.Contains(err.Error(), "until it is below 3.8 MiB") || !strings.Contains(err.Error(), "conch settings") {
+	if !errors.Is(err, sdk.ErrNoSpace) || !strings.Contains(err.Error(), "until it is below 3.8 MiB") ||
+		!strings.Contains(err.Error(), "conch settings") {
 		t.Errorf("at the quota: %v", err)
 	}
 	settings(`"quota_bytes":16777216`, "--quota", "16MiB")

@@ -28,7 +28,8 @@ func TestLoginElsewhere(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "ca.pem"), []byte(p.Authorities()), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	env := append(os.Environ(), "XDG_CONFIG_HOME="+dir, "HOME="+dir, "DISPLAY=", "WAYLAND_DISPLAY=", "CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=30s")
+	env := append(os.Environ(), "XDG_CONFIG_HOME="+dir, "HOME="+dir, "DISPLAY=", "WAYLAND_DISPLAY=",
+		"CONCH_ENDPOINTS="+strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=30s")
 	command := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(ctx, binary, args...)
 		cmd.Dir, cmd.Env = dir, env
@@ -44,7 +45,8 @@ func TestLoginElsewhere(t *testing.T) {
 		return command("auth", "enable", "--now", "--out", "admin.token").Run() == nil
 	})
 	waitFor(t, "the issuer to be added", func() bool { // until the cell's level has risen
-		return command("--credential-file", "admin.token", "auth", "issuer", "add", "work", "--url", p.URL, "--client-id", p.ClientID, "--claim", "email", "--keys-cacert", "ca.pem").Run() == nil
+		return command("--credential-file", "admin.token", "auth", "issuer", "add", "work", "--url", p.URL,
+			"--client-id", p.ClientID, "--claim", "email", "--keys-cacert", "ca.pem").Run() == nil
 	})
 	run("", "--credential-file", "admin.token", "auth", "grant", "add", "client", "work/ann@work.example")
 

@@ -39,7 +39,8 @@ type realProvider struct {
 func startRealProvider(ctx context.Context, t *testing.T, webUI string) *realProvider {
 	t.Helper()
 	dir := t.TempDir()
-	install := exec.CommandContext(ctx, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit", "--no-fund", "oidc-provider@9.16.1")
+	install := exec.CommandContext(ctx, "npm", "install", "--prefix", dir, "--ignore-scripts", "--no-audit",
+		"--no-fund", "oidc-provider@9.16.1")
 	if out, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("npm install: %v\n%s", err, out)
 	}
@@ -106,7 +107,9 @@ func awaitLine(t *testing.T, out io.Reader, pattern string) []string {
 }
 
 // fetchBody sends a request, and returns the final response with its body.
-func fetchBody(ctx context.Context, t *testing.T, client *http.Client, method, address, body string, header http.Header) (*http.Response, []byte) {
+func fetchBody(
+	ctx context.Context, t *testing.T, client *http.Client, method, address, body string, header http.Header,
+) (*http.Response, []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(ctx, method, address, strings.NewReader(body))
 	must(t, err)
@@ -132,8 +135,12 @@ func TestRealProvider(t *testing.T) {
 	c, dir, ctx := startCluster(t), t.TempDir(), timeoutContext(t, 8*time.Minute)
 	webUI := "http://" + c.Endpoints()[0]
 	p := startRealProvider(ctx, t, webUI+"/")
-	must(t, os.WriteFile(filepath.Join(dir, "ca.pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.Certificate().Raw}), 0o600))
-	env := []string{"XDG_CONFIG_HOME=" + dir, "HOME=" + dir, "DISPLAY=", "WAYLAND_DISPLAY=", "CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=30s"}
+	must(t, os.WriteFile(filepath.Join(dir, "ca.pem"),
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.Certificate().Raw}), 0o600))
+	env := []string{
+		"XDG_CONFIG_HOME=" + dir, "HOME=" + dir, "DISPLAY=", "WAYLAND_DISPLAY=",
+		"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "CONCH_TIMEOUT=30s",
+	}
 	run := func(args ...string) error { return runConch(ctx, dir, env, args...).err() }
 	// background starts a command, and returns its standard error.
 	background := func(args ...string) (*exec.Cmd, io.Reader) {
@@ -155,7 +162,8 @@ func TestRealProvider(t *testing.T) {
 		var login map[string]any
 		must(t, json.Unmarshal(text, &login))
 		delete(login, "failed")
-		if login["issued"] = time.Now().Add(-5 * time.Hour); expired {
+		login["issued"] = time.Now().Add(-5 * time.Hour)
+		if expired {
 			login["expires"] = time.Now().Add(-time.Hour)
 		}
 		text, _ = json.Marshal(login)
@@ -181,7 +189,8 @@ func TestRealProvider(t *testing.T) {
 	}
 	waitFor(t, "authentication to be enabled", func() bool { return run("auth", "enable", "--now", "--out", "admin") == nil })
 	waitFor(t, "the issuer to be added", func() bool {
-		return run("--credential-file", "admin", "auth", "issuer", "add", "work", "--url", p.URL, "--client-id", "conch", "--claim", "sub", "--keys-cacert", "ca.pem") == nil
+		return run("--credential-file", "admin", "auth", "issuer", "add", "work", "--url", p.URL,
+			"--client-id", "conch", "--claim", "sub", "--keys-cacert", "ca.pem") == nil
 	})
 	must(t, run("--credential-file", "admin", "auth", "grant", "add", "client", "work/ann"))
 
@@ -192,8 +201,14 @@ func TestRealProvider(t *testing.T) {
 	login, messages := background("login", "--sso", "--code")
 	prompt, browser := awaitLine(t, messages, `open (\S+) on any device, and enter the code (\S+)`), p.newBrowser()
 	_, page := fetchBody(ctx, t, browser, http.MethodGet, prompt[1], "", nil)
-	form := url.Values{"user_code": {prompt[2]}, "confirm": {"yes"}, "xsrf": {string(regexp.MustCompile(`name="xsrf" value="([^"]+)"`).FindSubmatch(page)[1])}}
-	fetchBody(ctx, t, browser, http.MethodPost, prompt[1], form.Encode(), http.Header{"Content-Type": {"application/x-www-form-urlencoded"}})
+	form := url.Values{
+		"user_code": {prompt[2]},
+		"confirm":   {"yes"},
+		"xsrf":      {string(regexp.MustCompile(`name="xsrf" value="([^"]+)"`).FindSubmatch(page)[1])},
+	}
+	fetchBody(ctx, t, browser, http.MethodPost, prompt[1], form.Encode(), http.Header{
+		"Content-Type": {"application/x-www-form-urlencoded"},
+	})
 	must(t, login.Wait())
 	requireSharedRenewal()
 
@@ -208,7 +223,10 @@ func TestRealProvider(t *testing.T) {
 		t.Logf("%q is terminated after it has sent the refresh token", args)
 		ageLogin(true)
 		rotated, respond := make(chan struct{}), make(chan struct{})
-		p.beforeTokens.Store(new(func() { close(rotated); <-respond }))
+		p.beforeTokens.Store(new(func() {
+			close(rotated)
+			<-respond
+		}))
 		terminated, _ := background(args...)
 		<-rotated
 		must(t, terminated.Process.Signal(syscall.SIGTERM))
@@ -246,7 +264,8 @@ func checkWebLogin(ctx context.Context, t *testing.T, p *realProvider, webUI str
 	}
 	at, verifier := account(http.StatusOK, ""), oauth2.GenerateVerifier()
 	response, _ := fetchBody(ctx, t, p.newBrowser(), http.MethodGet, at["address"]+"?"+url.Values{
-		"response_type": {"code"}, "client_id": {at["client"]}, "redirect_uri": {webUI + "/"}, "scope": {at["scope"]}, "prompt": {at["prompt"]},
+		"response_type": {"code"}, "client_id": {at["client"]}, "redirect_uri": {webUI + "/"},
+		"scope": {at["scope"]}, "prompt": {at["prompt"]},
 		"code_challenge": {oauth2.S256ChallengeFromVerifier(verifier)}, "code_challenge_method": {"S256"},
 	}.Encode(), "", nil)
 	refresh := account(http.StatusOK, `, "code": %q, "verifier": %q`, response.Request.URL.Query().Get("code"), verifier)["refresh_token"]

@@ -108,7 +108,8 @@ func TestRefusedStarts(t *testing.T) {
 				t.Fatalf("%v: %s", err, out)
 			}
 			settings := map[string]string{
-				"name": n3.Name, "data-dir": dir, "listen-client": n3.Endpoint, "listen-peer": n3.Peer, "initial-cluster": initialClusterFlag(c),
+				"name": n3.Name, "data-dir": dir, "listen-client": n3.Endpoint, "listen-peer": n3.Peer,
+				"initial-cluster": initialClusterFlag(c),
 			}
 			x.change(t, dir, settings)
 			args := []string{"serve"}
@@ -154,7 +155,9 @@ func TestUnreachable(t *testing.T) {
 	ports, err := cluster.FreePorts(1) // The reservation keeps parallel tests from listening there.
 	must(t, err)
 	closed := fmt.Sprintf("127.0.0.1:%d", ports[0])
-	for _, command := range [][]string{{"locks", "ls"}, {"status"}, {"lock", "x", "--", "true"}, {"lock", "x", "--try"}, {"token", "check", "x", "1"}} {
+	for _, command := range [][]string{
+		{"locks", "ls"}, {"status"}, {"lock", "x", "--", "true"}, {"lock", "x", "--try"}, {"token", "check", "x", "1"},
+	} {
 		watch := testenv.StartStopwatch(t)
 		o := runConch(timeoutContext(t, 30*time.Second), "", nil,
 			append([]string{"--timeout", "1s", "--endpoints", closed + "," + silent.Addr().String()}, command...)...)

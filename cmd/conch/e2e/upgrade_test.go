@@ -329,14 +329,20 @@ func newUpgradeLoad(t *testing.T, c *cluster.Cluster, cell, then string) *upgrad
 			}
 		})
 	}
-	t.Cleanup(func() { stop(); l.wg.Wait() })
+	t.Cleanup(func() {
+		stop()
+		l.wg.Wait()
+	})
 	return l
 }
 
 // writeUnderLock writes a key under a lock for which all sessions compete.
 func (l *upgradeLoad) writeUnderLock(s *sdk.Session, key, value string) {
 	var lock *sdk.Lock
-	if !l.mustRequest("lock", func(ctx context.Context) (err error) { lock, err = s.Lock(ctx, "turn"); return err }) {
+	if !l.mustRequest("lock", func(ctx context.Context) (err error) {
+		lock, err = s.Lock(ctx, "turn")
+		return err
+	}) {
 		return
 	}
 	if !l.turns.TryLock() {
@@ -418,14 +424,16 @@ func (l *upgradeLoad) stopAndVerify(t *testing.T) {
 			t.Errorf("%s was lost: %v, %v, held by %+v", lock.Name(), lock.Err(), l.sessions[i].Err(), info.Holders)
 		}
 	}
-	if led, err := l.client.ShowElection(ctx, "led"); err != nil || led.Leader == nil || led.Leader.Token != l.leader.Token() || l.leader.Err() != nil {
+	if led, err := l.client.ShowElection(ctx, "led"); err != nil || led.Leader == nil ||
+		led.Leader.Token != l.leader.Token() || l.leader.Err() != nil {
 		t.Errorf("the leadership was lost: %v, %v, %+v", l.leader.Err(), err, led)
 	}
 	for _, p := range l.commands {
 		if err := p.cmd.Process.Signal(syscall.SIGTERM); err != nil {
 			t.Errorf("%s: %v", p.description, err)
 		}
-		if _ = p.cmd.Wait(); shellStatus(p.cmd.ProcessState) != 128+int(syscall.SIGTERM) {
+		_ = p.cmd.Wait()
+		if shellStatus(p.cmd.ProcessState) != 128+int(syscall.SIGTERM) {
 			t.Errorf("%s ended with status %d: %s", p.description, shellStatus(p.cmd.ProcessState), p.errs.String())
 		}
 	}

@@ -29,13 +29,17 @@ func TestMemoryOfCgroup(t *testing.T) {
 		{"no cgroups", files(), 0},
 		{"version 1", files(own, "4:memory:/a\n0::/\n", mount+"memory/a/memory.limit_in_bytes", "7\n"), 7},
 		{"version 1 without a limit", files(own, "4:memory:/a\n", mount+"memory/a/memory.limit_in_bytes", "9223372036854771712\n"), 0},
-		{"version 1 in a container", files(own, "5:cpu,cpuacct:/x\n4:memory:/docker/a\n", mount+"memory/memory.limit_in_bytes", "4096\n"), 4096},
+		{
+			"version 1 in a container",
+			files(own, "5:cpu,cpuacct:/x\n4:memory:/docker/a\n", mount+"memory/memory.limit_in_bytes", "4096\n"), 4096,
+		},
 		{"version 1 with joint controllers", files(own, "4:cpu,memory:/a/b\n", mount+"cpu,memory/a/memory.limit_in_bytes", "4096\n"), 4096},
 		{"version 1 below a hidden group", files(own, "4:memory:/pod/a\n", mount+"memory/memory.limit_in_bytes", "9223372036854771712\n",
 			mount+"memory/memory.stat", "cache 1\nhierarchical_memory_limit 8192\nhierarchical_memsw_limit 2\n"), 8192},
 		{"a container", files(own, "0::/\n", mount+"memory.max", "536870912\n", mount+"memory.high", "max\n"), 512 << 20},
 		{"a unit of systemd", files(own, "0::/system.slice/conch.service\n",
-			mount+"system.slice/conch.service/memory.max", "max\n", mount+"system.slice/conch.service/memory.high", "3000000\n", mount+"system.slice/memory.max", "4000000\n"), 3000000},
+			mount+"system.slice/conch.service/memory.max", "max\n", mount+"system.slice/conch.service/memory.high", "3000000\n", mount+
+				"system.slice/memory.max", "4000000\n"), 3000000},
 		{"a group above", files(own, "0::/a/b\n", mount+"a/b/memory.max", "5000000\n", mount+"a/memory.max", "4000000\n"), 4000000},
 		{"a group out of sight", files(own, "0::/../b\n"), 0},
 	} {
@@ -52,8 +56,10 @@ func TestMemoryLimitFollowsCgroup(t *testing.T) {
 	}
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	for configured, steps := range map[int64][]step{
-		math.MaxInt64: {{"10737418240", 9 << 30}, {"21474836480", 18 << 30}, {"unreadable", 18 << 30}, {"10737418240", 9 << 30}, {"max", math.MaxInt64}},
-		12 << 30:      {{"21474836480", 12 << 30}, {"10737418240", 9 << 30}, {"max", 12 << 30}},
+		math.MaxInt64: {
+			{"10737418240", 9 << 30}, {"21474836480", 18 << 30}, {"unreadable", 18 << 30}, {"10737418240", 9 << 30}, {"max", math.MaxInt64},
+		},
+		12 << 30: {{"21474836480", 12 << 30}, {"10737418240", 9 << 30}, {"max", 12 << 30}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			debug.SetMemoryLimit(configured)

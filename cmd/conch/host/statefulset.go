@@ -120,7 +120,8 @@ func (h *Host) leaveIfScaledDown(s Spec, n Node) bool {
 	defer cancel()
 	out, err := h.statefulSet.excludesPod(ctx, s.Name)
 	if err != nil {
-		n.Log().Warn().Err(err).Str("statefulset", h.statefulSet.name).Msg("cannot check whether the StatefulSet was scaled down; this node remains a member")
+		n.Log().Warn().Err(err).Str("statefulset", h.statefulSet.name).
+			Msg("cannot check whether the StatefulSet was scaled down; this node remains a member")
 		return false
 	}
 	if !out {
@@ -132,7 +133,8 @@ func (h *Host) leaveIfScaledDown(s Spec, n Node) bool {
 		err = n.Leave(ctx)
 	}
 	if err != nil {
-		n.Log().Error().Err(err).Str("remedy", "conch members remove "+s.Name).Msg("cannot leave the cluster after the scale-down; this node remains a member")
+		n.Log().Error().Err(err).Str("remedy", "conch members remove "+s.Name).
+			Msg("cannot leave the cluster after the scale-down; this node remains a member")
 	}
 	return err == nil
 }

@@ -21,10 +21,17 @@ func TestLeavesOut(t *testing.T) {
 	}))
 	defer api.Close()
 	authority := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})
-	root := fstest.MapFS{serviceAccountDir + "namespace": {Data: []byte("locks\n")}, serviceAccountDir + "token": {Data: []byte("secret\n")}, serviceAccountDir + "ca.crt": {Data: authority}}
+	root := fstest.MapFS{
+		serviceAccountDir + "namespace": {Data: []byte("locks\n")},
+		serviceAccountDir + "token":     {Data: []byte("secret\n")},
+		serviceAccountDir + "ca.crt":    {Data: authority},
+	}
 	host, port, _ := strings.Cut(api.Listener.Addr().String(), ":")
 	env := map[string]string{"CONCH_STATEFULSET": "conch", "KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}
-	set := findStatefulSet(func(name string) (string, bool) { value, ok := env[name]; return value, ok }, root)
+	set := findStatefulSet(func(name string) (string, bool) {
+		value, ok := env[name]
+		return value, ok
+	}, root)
 	for _, x := range []struct {
 		why, pod, answer string
 		out              bool
@@ -44,7 +51,7 @@ func TestLeavesOut(t *testing.T) {
 	} {
 		answer = x.answer
 		out, err := set.excludesPod(t.Context(), x.pod)
-		if out != x.out || (err == nil) != (x.says == "") || err != nil && !strings.Contains(err.Error(), x.says) {
+		if out != x.out || (err == nil) != (x.says == "") || (err != nil && !strings.Contains(err.Error(), x.says)) {
 			t.Errorf("%s: %v, %v; want %v", x.why, out, err, x.out)
 		}
 	}

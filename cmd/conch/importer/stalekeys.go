@@ -49,7 +49,7 @@ func (s *StaleKeys) ComparePage(ctx context.Context, list []*mvccpb.KeyValue) er
 			there[last] = kv.GetLease() == 0
 		}
 	}
-	if s.allCompared || len(list) > 0 && last == "" {
+	if s.allCompared || (len(list) > 0 && last == "") {
 		return nil
 	}
 	if last != "" {

@@ -29,7 +29,13 @@ type ZnodeCopier struct {
 
 // NewZnodeCopier returns a ZnodeCopier for the subtree at rootPath. With dryRun, znodes are counted but not written.
 func NewZnodeCopier(client *sdk.Client, rootPath string, dryRun bool, onCopied func(nodes int)) *ZnodeCopier {
-	return &ZnodeCopier{client: destination{Client: client}, rootPath: rootPath, dryRun: dryRun, OnCopied: onCopied, reportedPaths: map[string]bool{}}
+	return &ZnodeCopier{
+		client:        destination{Client: client},
+		rootPath:      rootPath,
+		dryRun:        dryRun,
+		OnCopied:      onCopied,
+		reportedPaths: map[string]bool{},
+	}
 }
 
 // Put writes znodes, batched into transactions.
@@ -41,13 +47,15 @@ func (c *ZnodeCopier) Put(ctx context.Context, list []*source.Node) error {
 			continue
 		}
 		weight := len(n.Data) + 4*len(n.Path) + len(n.ACL)*znode.MaxID
-		if size += weight; size > maxTxnBytes {
+		size += weight
+		if size > maxTxnBytes {
 			if err := c.writeBatch(ctx, batch); err != nil {
 				return err
 			}
 			batch, size = nil, weight
 		}
-		if batch = append(batch, n); n.Path != znode.Root {
+		batch = append(batch, n)
+		if n.Path != znode.Root {
 			c.Nodes++
 			c.Bytes += uint64(len(n.Data))
 		}
@@ -63,7 +71,8 @@ func (c *ZnodeCopier) checkImportable(n *source.Node) bool {
 			c.reportedPaths[n.Path], *list = true, append(*list, n.Path)
 		}
 	}
-	if !znode.Valid(n.Path) || len(n.Data) > maxZnodeDataBytes || slices.ContainsFunc(c.Skipped, func(above string) bool { return strings.HasPrefix(n.Path, above+"/") }) {
+	if !znode.Valid(n.Path) || len(n.Data) > maxZnodeDataBytes ||
+		slices.ContainsFunc(c.Skipped, func(above string) bool { return strings.HasPrefix(n.Path, above+"/") }) {
 		note(&c.Skipped)
 		return false
 	}
@@ -111,7 +120,8 @@ func (c *ZnodeCopier) appendWrites(t *sdk.Txn, n *source.Node, current, counter 
 	key, node := znode.Key(n.Path), n.Node
 	untouchedRoot := n.Path == znode.Root && n.Version == 0 && n.ACLVersion == 0
 	if above := len(n.Path) < len(c.rootPath); !untouchedRoot && !(above && (current.Version > 0 || n.Path == znode.Root)) {
-		if node.Czxid, node.Mzxid = current.CreateRevision, 0; n.Path == znode.Root {
+		node.Czxid, node.Mzxid = current.CreateRevision, 0
+		if n.Path == znode.Root {
 			node.Czxid = 1 // the root znode has always existed
 		}
 		t.If = append(t.If, sdk.ModRevisionIs(key, sdk.Equal, current.ModRevision))
@@ -137,7 +147,9 @@ func (c *ZnodeCopier) Delete(ctx context.Context, path string) error {
 
 // Prune finds the znodes under path for which keep returns false. If remove is set, Prune deletes them with their sequence
 // counters. Otherwise it returns their number and the first path. An ephemeral znode is kept as long as its parent is.
-func (c *ZnodeCopier) Prune(ctx context.Context, path string, keep func(path string) bool, remove bool) (kept int, first string, err error) {
+func (c *ZnodeCopier) Prune(
+	ctx context.Context, path string, keep func(path string) bool, remove bool,
+) (kept int, first string, err error) {
 	for keys, more := sdk.Prefix(znode.Below(path)), true; more; {
 		page, err := c.client.Range(ctx, keys, sdk.KeysOnly(), sdk.NoCount(), sdk.Limit(maxTxnOps))
 		if err != nil {
@@ -156,7 +168,8 @@ func (c *ZnodeCopier) Prune(ctx context.Context, path string, keep func(path str
 			switch {
 			case !isNode && !isCounter, keep(path):
 			case remove:
-				if gone = append(gone, kv.Key); isNode {
+				gone = append(gone, kv.Key)
+				if isNode {
 					c.Deleted++
 				}
 			case isNode && kv.Session == 0:

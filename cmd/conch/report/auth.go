@@ -31,7 +31,9 @@ func (p *Printer) AuthStatus(mode sdk.RightsMode, roles, grants, credentials int
 func (t *textReport) addAuthStatus(s sdk.Status) {
 	switch {
 	case s.Exposed != "":
-		t.addLine("AUTHENTICATION IS DISABLED: any client that can reach %s can acquire and break any lock; to enable it: conch auth enable", s.Exposed)
+		t.addLine(
+			"AUTHENTICATION IS DISABLED: any client that can reach %s can acquire and break any lock; to enable it: conch auth enable",
+			s.Exposed)
 	case s.Rights != sdk.RightsOn && s.Rights != sdk.RightsTrial:
 	case s.AnonymousSessions > 0:
 		t.addLine("authentication: %s; %s without credentials", s.Rights, Count(s.AnonymousSessions, "session"))
@@ -42,7 +44,8 @@ func (t *textReport) addAuthStatus(s sdk.Status) {
 
 // describeTokenExpiry returns the warning that an access token expires soon.
 func (p *Printer) describeTokenExpiry(c sdk.Credential) string {
-	return fmt.Sprintf("the access token %s of %s expires soon, at %s: replace it with conch auth credential create", Escape(c.ID), Escape(c.Identity), p.FormatTime(*c.Expires))
+	return fmt.Sprintf("the access token %s of %s expires soon, at %s: replace it with conch auth credential create",
+		Escape(c.ID), Escape(c.Identity), p.FormatTime(*c.Expires))
 }
 
 // Identity prints a client's identity and permissions.
@@ -58,7 +61,9 @@ func (p *Printer) Identity(i sdk.Identity) error {
 		text += ", which expires at " + p.FormatTime(*i.Expires)
 	}
 	if i.Mode != sdk.RightsOn {
-		text += "; authentication is " + map[sdk.RightsMode]string{sdk.RightsOff: "disabled", sdk.RightsTrial: "in dry-run mode (trial)"}[i.Mode]
+		text += "; authentication is " + map[sdk.RightsMode]string{
+			sdk.RightsOff: "disabled", sdk.RightsTrial: "in dry-run mode (trial)",
+		}[i.Mode]
 	}
 	t := p.newTextReport()
 	t.addLine("%s", text)
@@ -108,15 +113,16 @@ func (p *Printer) Identities(list []sdk.IdentityRecord) error {
 
 // Credentials lists access tokens.
 func (p *Printer) Credentials(list []sdk.Credential) error {
-	return writeItems(p, "credentials", list, []string{"ID", "IDENTITY", "CREATED", "EXPIRES", "LAST USED"}, func(c sdk.Credential) []string {
-		expires := "never"
-		if c.Expired {
-			expires = "expired"
-		} else if c.Expires != nil {
-			expires = p.FormatTime(*c.Expires)
-		}
-		return []string{Escape(c.ID), Escape(c.Identity), p.FormatTime(c.Created), expires, p.describeLastUse(c)}
-	})
+	return writeItems(p, "credentials", list, []string{"ID", "IDENTITY", "CREATED", "EXPIRES", "LAST USED"},
+		func(c sdk.Credential) []string {
+			expires := "never"
+			if c.Expired {
+				expires = "expired"
+			} else if c.Expires != nil {
+				expires = p.FormatTime(*c.Expires)
+			}
+			return []string{Escape(c.ID), Escape(c.Identity), p.FormatTime(c.Created), expires, p.describeLastUse(c)}
+		})
 }
 
 // describeLastUse returns the hour and client address of an access token's last use.
@@ -138,30 +144,31 @@ func (p *Printer) Passwords(list []string) error {
 
 // Quotas prints each quota with its limits and current usage.
 func (p *Printer) Quotas(list []sdk.Quota) error {
-	return writeItems(p, "quotas", list, []string{"IDENTITY", "SESSIONS", "LOCKS", "WAITING", "KEYS", "BYTES OF KEYS", "REQUESTS/S"}, func(q sdk.Quota) []string {
-		of := func(used, limit, each uint64) string {
-			var text []string
-			if limit > 0 {
-				text = append(text, fmt.Sprintf("%d of %d", used, limit))
+	return writeItems(p, "quotas", list, []string{"IDENTITY", "SESSIONS", "LOCKS", "WAITING", "KEYS", "BYTES OF KEYS", "REQUESTS/S"},
+		func(q sdk.Quota) []string {
+			of := func(used, limit, each uint64) string {
+				var text []string
+				if limit > 0 {
+					text = append(text, fmt.Sprintf("%d of %d", used, limit))
+				}
+				if each > 0 {
+					text = append(text, fmt.Sprintf("each %d", each))
+				}
+				return cmp.Or(strings.Join(text, ", "), "-")
 			}
-			if each > 0 {
-				text = append(text, fmt.Sprintf("each %d", each))
+			rate, bytes := "-", "-"
+			if n := q.Limits.KeyBytes; n > 0 {
+				bytes = Bytes(q.Used.KeyBytes) + " of " + Bytes(n)
 			}
-			return cmp.Or(strings.Join(text, ", "), "-")
-		}
-		rate, bytes := "-", "-"
-		if n := q.Limits.KeyBytes; n > 0 {
-			bytes = Bytes(q.Used.KeyBytes) + " of " + Bytes(n)
-		}
-		if n := q.Limits.RequestsPerSecond; n > 0 {
-			rate = fmt.Sprint(n)
-		}
-		return []string{
-			Escape(q.Identity), of(q.Used.Sessions, q.Limits.Sessions, q.Each.Sessions), of(q.Used.Locks, q.Limits.Locks, q.Each.Locks),
-			of(q.Used.Waiting, q.Limits.Waiting, q.Each.Waiting),
-			of(q.Used.Keys, q.Limits.Keys, 0), bytes, rate,
-		}
-	})
+			if n := q.Limits.RequestsPerSecond; n > 0 {
+				rate = fmt.Sprint(n)
+			}
+			return []string{
+				Escape(q.Identity), of(q.Used.Sessions, q.Limits.Sessions, q.Each.Sessions), of(q.Used.Locks, q.Limits.Locks, q.Each.Locks),
+				of(q.Used.Waiting, q.Limits.Waiting, q.Each.Waiting),
+				of(q.Used.Keys, q.Limits.Keys, 0), bytes, rate,
+			}
+		})
 }
 
 // QuotaWarning returns a warning about the limits of a quota that are at least 90% used, or "" if there are none.

@@ -26,7 +26,8 @@ func (p *Printer) BackupSaved(b backup.Backup) error {
 				saved = append(saved, c.Name)
 			}
 		}
-		return p.Line("saved %s: %s (%s), %s", Escape(name), Count(len(saved), "cell"), Escape(strings.Join(saved, ", ")), Bytes(uint64(b.Bytes)))
+		return p.Line("saved %s: %s (%s), %s",
+			Escape(name), Count(len(saved), "cell"), Escape(strings.Join(saved, ", ")), Bytes(uint64(b.Bytes)))
 	}
 	return p.Line("saved %s: revision %d, %s", Escape(name), b.Revision, Bytes(uint64(b.Bytes)))
 }
@@ -58,7 +59,8 @@ func (p *Printer) Backups(list []backup.Entry) error {
 			saved = b.Time.In(p.Zone).Format(time.RFC3339)
 		}
 		rows = append(rows, []string{
-			saved, Escape(b.Cluster), Escape(strings.Join(b.Cells, ",")), Bytes(uint64(b.Bytes)), Escape(b.File), Escape(strings.Join(notes, "; ")),
+			saved, Escape(b.Cluster), Escape(strings.Join(b.Cells, ",")), Bytes(uint64(b.Bytes)),
+			Escape(b.File), Escape(strings.Join(notes, "; ")),
 		})
 	}
 	t := p.newTextReport()
@@ -133,11 +135,15 @@ func (p *Printer) ClusterBackup(loaded []*coordinator.Backup, manifest []backup.
 			continue
 		}
 		b, state := rest[0], "current"
-		if rest = rest[1:]; b.Stale {
+		rest = rest[1:]
+		if b.Stale {
 			state = "stale"
 		}
 		cells = append(cells, cell{c.Name, b, false, c.Problem})
-		rows = append(rows, []string{c.Name, state, b.Node, strconv.FormatUint(b.Revision, 10), Bytes(uint64(b.StateBytes)), strconv.Itoa(b.Keys), strconv.Itoa(b.Sessions), strconv.Itoa(b.Locks)})
+		rows = append(rows, []string{
+			c.Name, state, b.Node, strconv.FormatUint(b.Revision, 10), Bytes(uint64(b.StateBytes)),
+			strconv.Itoa(b.Keys), strconv.Itoa(b.Sessions), strconv.Itoa(b.Locks),
+		})
 	}
 	first := loaded[0]
 	if p.JSON {
@@ -149,7 +155,9 @@ func (p *Printer) ClusterBackup(loaded []*coordinator.Backup, manifest []backup.
 	}
 	t := p.newTextReport()
 	t.addLine("%s", verdict)
-	t.addFields([][]string{{"time", first.Time.In(p.Zone).Format(time.RFC3339)}, {"cluster", first.Cluster + ", " + Count(len(manifest), "cell")}})
+	t.addFields([][]string{
+		{"time", first.Time.In(p.Zone).Format(time.RFC3339)}, {"cluster", first.Cluster + ", " + Count(len(manifest), "cell")},
+	})
 	t.addTable("  ", []string{"CELL", "COPY", "NODE", "REVISION", "DATA", "KEYS", "SESSIONS", "LOCKS"}, rows)
 	return t.write()
 }

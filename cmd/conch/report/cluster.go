@@ -17,7 +17,8 @@ func (p *Printer) Sessions(pages iter.Seq2[[]sdk.SessionInfo, error]) error {
 	return writeListing(p, "sessions", pages, func(s sdk.SessionInfo) any { return s },
 		[]string{"ID", "TTL", "REMAINING", "LOCKS", "KEYS", "OWNER", "LABELS"}, func(s sdk.SessionInfo) []string {
 			return []string{
-				s.ID.String(), formatMillis(s.TTLMillis), formatMillis(s.RemainingMillis), intOrBlank(s.LockCount), intOrBlank(s.KeyCount), Escape(s.Owner), truncate(Labels(s.Labels), maxLabelColumnWidth),
+				s.ID.String(), formatMillis(s.TTLMillis), formatMillis(s.RemainingMillis), intOrBlank(s.LockCount),
+				intOrBlank(s.KeyCount), Escape(s.Owner), truncate(Labels(s.Labels), maxLabelColumnWidth),
 			}
 		})
 }
@@ -138,8 +139,14 @@ func (t *textReport) addCellSummary(s sdk.Status) {
 
 // Settings shows the settings of the cell.
 func (p *Printer) Settings(s sdk.SettingsResult) error {
-	fields := map[string]any{"quota_bytes": s.QuotaBytes, "history_age_ms": s.HistoryAge.Milliseconds(), "history_revisions": s.HistoryRevisions}
-	rows := [][]string{{"quota", Bytes(s.QuotaBytes)}, {"history-age", Duration(s.HistoryAge)}, {"history-revisions", uintOrBlank(s.HistoryRevisions)}}
+	fields := map[string]any{
+		"quota_bytes":       s.QuotaBytes,
+		"history_age_ms":    s.HistoryAge.Milliseconds(),
+		"history_revisions": s.HistoryRevisions,
+	}
+	rows := [][]string{
+		{"quota", Bytes(s.QuotaBytes)}, {"history-age", Duration(s.HistoryAge)}, {"history-revisions", uintOrBlank(s.HistoryRevisions)},
+	}
 	if s.ZooKeeperAddresses {
 		fields["zookeeper_addresses"], rows = true, append(rows, []string{"zookeeper-addresses", "on"})
 	}

@@ -44,7 +44,8 @@ func (p *Printer) Election(e sdk.ElectionInfo) error {
 	t.addLine("%s: %s, term %d, newest token %d, changed at revision %d", Escape(e.Name), state, e.Term, e.Token, e.Revision)
 	if l := e.Leader; l != nil {
 		t.addSection("leader", []string{"SESSION", "TOKEN", "SINCE", "ENDS", "PRIORITY", "VALUE", "IDENTITY", "LABELS"}, [][]string{{
-			l.Session.String(), l.Token.String(), p.Since(l.Since), p.Until(l.Until), priorityOrBlank(l.Priority), Escape(l.Value.String()), Escape(l.Identity), Labels(l.Labels),
+			l.Session.String(), l.Token.String(), p.Since(l.Since), p.Until(l.Until), priorityOrBlank(l.Priority),
+			Escape(l.Value.String()), Escape(l.Identity), Labels(l.Labels),
 		}})
 	}
 	if e.PreemptedAt != nil {
@@ -60,7 +61,8 @@ func (p *Printer) Election(e sdk.ElectionInfo) error {
 			priority = fmt.Sprintf("%d (%d with aging)", c.Priority, c.Effective)
 		}
 		rows = append(rows, []string{
-			strconv.Itoa(c.Position), c.Session.String(), p.Since(c.Since), p.Until(c.Deadline), priority, Escape(c.Value.String()), Escape(c.Identity), Labels(c.Labels),
+			strconv.Itoa(c.Position), c.Session.String(), p.Since(c.Since), p.Until(c.Deadline), priority,
+			Escape(c.Value.String()), Escape(c.Identity), Labels(c.Labels),
 		})
 	}
 	if len(rows) > 0 {
@@ -95,7 +97,8 @@ func formatOperatorReason(reason, identity, name string) (out string) {
 
 // describePredecessor describes how the previous leader's term ended.
 func describePredecessor(p sdk.Predecessor) string {
-	out := fmt.Sprintf("%s%s, session %d, token %d", formatLeaderEnd(p.Ended, p.Unhealthy), formatOperatorReason(p.Reason, p.ByIdentity, p.By), p.Session, p.Token)
+	out := fmt.Sprintf("%s%s, session %d, token %d",
+		formatLeaderEnd(p.Ended, p.Unhealthy), formatOperatorReason(p.Reason, p.ByIdentity, p.By), p.Session, p.Token)
 	if len(p.Value) > 0 {
 		out += ", value " + Escape(p.Value.String())
 	}

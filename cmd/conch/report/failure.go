@@ -85,7 +85,9 @@ func (p *Printer) DescribeError(err error) string {
 }
 
 // describeHolder formats a holder's session, the time of its grant and its fencing token.
-func (p *Printer) describeHolder(identity string, session sdk.SessionID, labels map[string]string, since time.Time, token sdk.Token) string {
+func (p *Printer) describeHolder(
+	identity string, session sdk.SessionID, labels map[string]string, since time.Time, token sdk.Token,
+) string {
 	out := describeSession(identity, session, labels)
 	if !since.IsZero() {
 		out += " since " + p.FormatTime(since)
@@ -123,7 +125,8 @@ func errorMessage(e *sdk.Error) string {
 func SingleLine(text string) string {
 	var parts []string
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(strings.ReplaceAll(line, "\t", " ")); line != "" {
+		line = strings.TrimSpace(strings.ReplaceAll(line, "\t", " "))
+		if line != "" {
 			parts = append(parts, line)
 		}
 	}

@@ -11,7 +11,8 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 	if p.JSON {
 		list := func(names []string) []string { return append([]string{}, names...) }
 		return p.WriteJSON(map[string]any{
-			"name": node, "ok": len(s.Blocking) == 0, "blocking": list(s.Blocking), "reasons": list(s.Reasons), "small": list(s.SmallCells), "no_quorum": list(s.NoQuorum),
+			"name": node, "ok": len(s.Blocking) == 0, "blocking": list(s.Blocking), "reasons": list(s.Reasons),
+			"small": list(s.SmallCells), "no_quorum": list(s.NoQuorum),
 			"unproven": list(s.Unproven), "restart_problems": list(s.RestartProblems),
 		})
 	}
@@ -29,13 +30,15 @@ func (p *Printer) StopCheck(node string, s sdk.StopCheck) error {
 		t.addLine("  %s", SingleLine(reason))
 	}
 	if len(s.SmallCells) > 0 {
-		t.addLine("cells with fewer than three voters, which are unavailable while %s is down: %s", Escape(node), Escape(strings.Join(s.SmallCells, ", ")))
+		t.addLine("cells with fewer than three voters, which are unavailable while %s is down: %s",
+			Escape(node), Escape(strings.Join(s.SmallCells, ", ")))
 	}
 	if len(s.NoQuorum) > 0 {
 		t.addLine("cells that have already lost quorum: %s", Escape(strings.Join(s.NoQuorum, ", ")))
 	}
 	if len(s.Unproven) > 0 {
-		t.addLine("note: older versions cannot prove that they can write, so %s counted without a proof", Escape(strings.Join(s.Unproven, ", ")))
+		t.addLine("note: older versions cannot prove that they can write, so %s counted without a proof",
+			Escape(strings.Join(s.Unproven, ", ")))
 	}
 	for _, problem := range s.RestartProblems {
 		t.addLine("warning: %s could not start again: %s", Escape(node), SingleLine(problem))

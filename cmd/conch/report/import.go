@@ -31,7 +31,8 @@ func (p *Printer) Imported(i Import) error {
 		}
 	}
 	if n := len(i.TooLarge); n > 0 {
-		return fmt.Errorf("skipped %d keys that exceed the size limits (4 KiB per key, 1,562,624 bytes per value); the first is %s", n, Escape(i.TooLarge[0]))
+		return fmt.Errorf("skipped %d keys that exceed the size limits (4 KiB per key, 1,562,624 bytes per value); the first is %s",
+			n, Escape(i.TooLarge[0]))
 	}
 	return nil
 }
@@ -62,7 +63,8 @@ func (p *Printer) NodesImported(i NodeImport) (err error) {
 		err = p.Line("%s", text)
 	}
 	if n := len(i.Skipped); n > 0 && err == nil {
-		return fmt.Errorf("skipped %d znodes that exceed the size limits (4,000 bytes per path, 1 MiB of data); the first is %s", n, Escape(i.Skipped[0]))
+		return fmt.Errorf("skipped %d znodes that exceed the size limits (4,000 bytes per path, 1 MiB of data); the first is %s",
+			n, Escape(i.Skipped[0]))
 	}
 	return err
 }

@@ -116,7 +116,8 @@ func keyRow(kv sdk.KeyValue) []string {
 		session = kv.Session.String()
 	}
 	return []string{
-		Escape(kv.Key), strconv.FormatUint(kv.ModRevision, 10), strconv.FormatUint(kv.Version, 10), session, truncate(Escape(string(kv.Value)), maxLabelColumnWidth),
+		Escape(kv.Key), strconv.FormatUint(kv.ModRevision, 10), strconv.FormatUint(kv.Version, 10), session,
+		truncate(Escape(string(kv.Value)), maxLabelColumnWidth),
 	}
 }
 

@@ -13,7 +13,9 @@ import (
 
 // writeListing prints a paged list, which may have millions of entries. JSON output is streamed as an object with one array
 // called name. Text output is a table, which is buffered to compute the column widths.
-func writeListing[T any](p *Printer, name string, pages iter.Seq2[[]T, error], entry func(T) any, headings []string, row func(T) []string) error {
+func writeListing[T any](
+	p *Printer, name string, pages iter.Seq2[[]T, error], entry func(T) any, headings []string, row func(T) []string,
+) error {
 	if p.JSON {
 		l := newJSONList(p.Out, name)
 		for page, err := range pages {
@@ -76,7 +78,8 @@ func (l *jsonList) end(rest any) error {
 		return fmt.Errorf("write as JSON: %w", err)
 	}
 	_, _ = l.out.WriteString(l.opening + "]")
-	if b = bytes.TrimPrefix(b, []byte("{")); len(b) > 1 {
+	b = bytes.TrimPrefix(b, []byte("{"))
+	if len(b) > 1 {
 		_ = l.out.WriteByte(',')
 	}
 	_, _ = l.out.Write(append(b, '\n'))

@@ -32,7 +32,8 @@ func (p *Printer) lockRow(l sdk.LockInfo) []string {
 			holder = "lock delay ends " + p.Until(l.DelayedUntil)
 		}
 	case 1:
-		holder, since = truncate(describeSession(l.Holders[0].Identity, l.Holders[0].Session, l.Holders[0].Labels), maxLabelColumnWidth), p.Since(l.Holders[0].Since)
+		holder, since = truncate(describeSession(l.Holders[0].Identity, l.Holders[0].Session, l.Holders[0].Labels), maxLabelColumnWidth),
+			p.Since(l.Holders[0].Since)
 		if l.Holders[0].Kept {
 			holder += " (cached)"
 		}
@@ -112,7 +113,8 @@ func (p *Printer) Lock(l sdk.LockInfo) error {
 func (p *Printer) describeHolderWait(w sdk.HolderWait) string {
 	names, joiner, meanwhile := make([]string, len(w.Names)), " and ", ""
 	for i, n := range w.Names {
-		if names[i] = strconv.Quote(n); n == "" {
+		names[i] = strconv.Quote(n)
+		if n == "" {
 			names[i] = "another lock"
 		}
 	}
@@ -122,7 +124,8 @@ func (p *Printer) describeHolderWait(w sdk.HolderWait) string {
 	if w.Under {
 		meanwhile = ", while holding this lock"
 	}
-	return fmt.Sprintf("session %d waits for %s (started %s ago)%s", w.Session, strings.Join(names, joiner), Duration(max(0, p.Now().Sub(w.Since))), meanwhile)
+	return fmt.Sprintf("session %d waits for %s (started %s ago)%s",
+		w.Session, strings.Join(names, joiner), Duration(max(0, p.Now().Sub(w.Since))), meanwhile)
 }
 
 func formatPermits(n int, mode sdk.Mode) string {
@@ -165,7 +168,8 @@ func (p *Printer) History(name string, h sdk.History) error {
 			tokens += "-" + t.LastToken.String()
 		}
 		rows = append(rows, []string{
-			tokens, p.FormatTime(t.FromTime), to, Duration(max(0, held)), ended, t.Session.String(), truncate(Escape(t.Value.String()), maxLabelColumnWidth),
+			tokens, p.FormatTime(t.FromTime), to, Duration(max(0, held)), ended, t.Session.String(),
+			truncate(Escape(t.Value.String()), maxLabelColumnWidth),
 			Escape(t.Identity), truncate(Labels(t.Labels), maxLabelColumnWidth),
 		})
 	}
@@ -226,7 +230,8 @@ func (p *Printer) LockEvent(e LockEvent) error {
 		return p.WriteJSON(e)
 	}
 	if e.Event == "granted" {
-		return p.Line("%s  %s  granted %s to %s, token %d", p.FormatTime(e.Time), Escape(e.Name), e.Mode, describeSession(e.Identity, e.Session, e.Labels), e.Token)
+		return p.Line("%s  %s  granted %s to %s, token %d",
+			p.FormatTime(e.Time), Escape(e.Name), e.Mode, describeSession(e.Identity, e.Session, e.Labels), e.Token)
 	}
 	return p.Line("%s  %s  %s by session %d, token %d", p.FormatTime(e.Time), Escape(e.Name), endReasonVerb(e.Ended), e.Session, e.Token)
 }
@@ -283,7 +288,10 @@ type KeyLock struct {
 // KeyLocks prints a table with one row per key-based lock.
 func (p *Printer) KeyLocks(list []KeyLock) error {
 	return writeItems(p, "locks", list, []string{"NAME", "SESSION", "SINCE REVISION", "VALUE", "WAITING"}, func(l KeyLock) []string {
-		return []string{Escape(l.Name), l.Session.String(), strconv.FormatUint(l.Revision, 10), truncate(Escape(l.Value), maxLabelColumnWidth), uintOrBlank(l.Waiting)}
+		return []string{
+			Escape(l.Name), l.Session.String(), strconv.FormatUint(l.Revision, 10),
+			truncate(Escape(l.Value), maxLabelColumnWidth), uintOrBlank(l.Waiting),
+		}
 	})
 }
 

@@ -96,12 +96,13 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		Name        string      `json:"name"`
 		EveryMillis int64       `json:"every_ms"`
 		Last        *jobRunJSON `json:"last"` // the newest run, or null if the job has never run
-		Next        *time.Time  `json:"next"` // the start of the next period; in the past if the current period has no run yet; null in an indefinite pause
-		Failed      int         `json:"failed"`
-		Missed      int         `json:"missed"`
-		Pause       *pauseJSON  `json:"pause,omitempty"`
-		Problem     string      `json:"problem,omitempty"`
-		Late        bool        `json:"late,omitempty"`
+		// The start of the next period; in the past if the current period has no run yet; null in an indefinite pause.
+		Next    *time.Time `json:"next"`
+		Failed  int        `json:"failed"`
+		Missed  int        `json:"missed"`
+		Pause   *pauseJSON `json:"pause,omitempty"`
+		Problem string     `json:"problem,omitempty"`
+		Late    bool       `json:"late,omitempty"`
 	}
 	of := func(j Job) entry {
 		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Problem: j.Problem()}
@@ -134,7 +135,8 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 				next += " (late)"
 			}
 			return []string{
-				Escape(e.Name), strings.TrimPrefix(j.describeSchedule(), "every "), p.FormatTime(e.Last.Started), describeRunResult(*e.Last), Escape(e.Last.Host),
+				Escape(e.Name), strings.TrimPrefix(j.describeSchedule(), "every "), p.FormatTime(e.Last.Started),
+				describeRunResult(*e.Last), Escape(e.Last.Host),
 				next, fmt.Sprint(e.Failed), fmt.Sprint(e.Missed),
 			}
 		})
@@ -197,7 +199,9 @@ func (p *Printer) Job(j Job) error {
 		if run.Ended != nil {
 			took = Duration(max(0, run.Ended.Sub(run.Started)))
 		}
-		rows = append(rows, []string{p.FormatTime(run.Begin), result, p.FormatTime(run.Started), took, Escape(run.Host), Escape(run.User), fmt.Sprint(run.Token)})
+		rows = append(rows, []string{
+			p.FormatTime(run.Begin), result, p.FormatTime(run.Started), took, Escape(run.Host), Escape(run.User), fmt.Sprint(run.Token),
+		})
 	}
 	addGap(p.FormatTime(r.Last().End), missedBeforePause, 0)
 	addGap(p.FormatTime(gap.Begin), missed, 0)

@@ -18,7 +18,8 @@ func (p *Printer) SurvivorState(s *coordinator.Survivor) error {
 	if s.Cell != coordinator.DefaultCell {
 		in = " in cell " + Escape(s.Cell)
 	}
-	return p.Line("%s of %s has %s%s, up to term %d, index %d", Escape(s.Node), strings.Join(s.Members, ", "), Count(s.Keys, "key"), in, s.Term, s.Index)
+	return p.Line("%s of %s has %s%s, up to term %d, index %d",
+		Escape(s.Node), strings.Join(s.Members, ", "), Count(s.Keys, "key"), in, s.Term, s.Index)
 }
 
 // Recovered prints the state of a node that was recovered as a single-node cluster, and the operator's next steps.
@@ -106,7 +107,8 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 	switch {
 	case !isDefault || len(former) == 0:
 	case s.RestoresVotes:
-		lines = append(lines, fmt.Sprintf("   The former voters (%s) regain their votes once they have caught up.", Escape(strings.Join(former, ","))))
+		lines = append(lines, fmt.Sprintf("   The former voters (%s) regain their votes once they have caught up.",
+			Escape(strings.Join(former, ","))))
 	default:
 		var commands []string
 		for _, name := range former {
@@ -114,6 +116,7 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 		}
 		step("Give the former voters their votes again:", commands...)
 	}
-	step("Once conch status --check passes, remove " + Escape(filepath.Join(dir, coordinator.KeptFile(b.Cell))) + ", a backup from before the recovery.")
+	step("Once conch status --check passes, remove " + Escape(filepath.Join(dir, coordinator.KeptFile(b.Cell))) +
+		", a backup from before the recovery.")
 	return p.Line("%s", strings.Join(lines, "\n"))
 }

@@ -29,7 +29,8 @@ func (p *Printer) Restored(r coordinator.Restored, b *coordinator.Backup, cfg co
 		}{r, cfg.DataDir, cfg.Peer, b.Time, longestHold.Milliseconds()})
 	}
 	lines := []string{
-		"restored " + Escape(cfg.DataDir) + " from the backup of " + b.Time.In(p.Zone).Format(time.RFC3339) + " with " + Count(r.Keys, "key"),
+		"restored " + Escape(cfg.DataDir) + " from the backup of " + b.Time.In(p.Zone).Format(time.RFC3339) +
+			" with " + Count(r.Keys, "key"),
 		"new tokens are above " + strconv.FormatUint(r.Token, 10),
 	}
 	for _, c := range r.RestoredCells {
@@ -55,7 +56,8 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 	steps := [][]string{
 		{"Stop all nodes of the old cluster."},
 		holdersStep("This node", longestHold),
-		{"Start this node: conch serve --name " + r.Name + cluster + " --data-dir " + Escape(cfg.DataDir) + " --listen-peer " + cfg.Peer + " …"},
+		{"Start this node: conch serve --name " + r.Name + cluster + " --data-dir " + Escape(cfg.DataDir) +
+			" --listen-peer " + cfg.Peer + " …"},
 		{
 			"Start the other nodes with empty data directories and --join, and add each: conch members add NAME HOST:PORT",
 			"Do not restore the backup on them: each restore creates a separate cluster, which would grant the same locks.",
@@ -78,10 +80,14 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 			"Restore each from a backup that contains it: conch cells create NAME --from FILE",
 		})
 	}
-	steps = append(steps, credentialSteps(coordinator.RestoredCell{Name: coordinator.DefaultCell, Authenticates: r.Judges, AccessTokens: r.AccessTokens}, cfg)...)
+	steps = append(steps, credentialSteps(coordinator.RestoredCell{
+		Name: coordinator.DefaultCell, Authenticates: r.Judges, AccessTokens: r.AccessTokens,
+	}, cfg)...)
 	for _, c := range r.RestoredCells {
 		if cfg.Administrator != nil && c.Authenticates {
-			steps = append(steps, []string{fmt.Sprintf("Cell %s has no valid credentials. Issue one: conch cells admin %[1]s --out FILE", c.Name)})
+			steps = append(steps, []string{
+				fmt.Sprintf("Cell %s has no valid credentials. Issue one: conch cells admin %[1]s --out FILE", c.Name),
+			})
 		}
 		steps = append(steps, credentialSteps(c, cfg)...)
 	}
@@ -94,7 +100,10 @@ func holdersStep(subject string, longestHold time.Duration) []string {
 	if longestHold > 0 {
 		hold = " (in the backup, at most " + Duration(longestHold) + ")"
 	}
-	return []string{subject + " does not know the locks acquired after the backup. Wait for the TTL plus the lock delay of", "their holders" + hold + "."}
+	return []string{
+		subject + " does not know the locks acquired after the backup. Wait for the TTL plus the lock delay of",
+		"their holders" + hold + ".",
+	}
 }
 
 // credentialSteps warns of the credentials and identities that a restored cell accepts again.
@@ -109,7 +118,8 @@ func credentialSteps(c coordinator.RestoredCell, cfg coordinator.RestoreConfig) 
 			"Block them with " + conch + " auth identity block NAME, or restore with --block NAME to reject them from the start.",
 		}
 		if cfg.Administrator == nil {
-			step = append(step, "Credentials that were revoked after the backup are valid again, unless you restore with --revoke-credentials FILE.")
+			step = append(step,
+				"Credentials that were revoked after the backup are valid again, unless you restore with --revoke-credentials FILE.")
 		}
 		steps = append(steps, step)
 	}
@@ -133,7 +143,8 @@ func RestoredCellWarnings(c coordinator.RestoredCell, b *coordinator.Backup, cfg
 		lines = append(lines, "The backup was saved without a leader, and may lack the latest writes.")
 	}
 	if ahead := b.Time.Sub(now); ahead > time.Minute && cfg.Above == 0 {
-		lines = append(lines, "The clock is behind the backup by "+Duration(ahead)+", and new fencing tokens depend on the clock. If a resource rejects them, restore again with --above TOKEN.")
+		lines = append(lines, "The clock is behind the backup by "+Duration(ahead)+
+			", and new fencing tokens depend on the clock. If a resource rejects them, restore again with --above TOKEN.")
 	}
 	return append(lines, slices.Concat(credentialSteps(c, cfg)...)...)
 }

@@ -70,14 +70,14 @@ var loadCharacterClasses = sync.OnceValue(func() characterClasses {
 // was escaped.
 func (s *characterClasses) needsEscape(before, c, next rune) bool {
 	switch {
-	case c >= ' ' && c <= '~' || !s.invisible.contains(c):
+	case (c >= ' ' && c <= '~') || !s.invisible.contains(c):
 		return false
 	case c == zeroWidthJoiner && (s.emoji.contains(before) || before == emojiPresentation) && s.emoji.contains(next):
 		return false
 	case c == zeroWidthJoiner || c == zeroWidthNonJoiner:
 		return !s.joining.contains(before) || !s.joining.contains(next)
 	case c == textPresentation || c == emojiPresentation:
-		digit := before == '#' || before == '*' || before >= '0' && before <= '9'
+		digit := before == '#' || before == '*' || (before >= '0' && before <= '9')
 		return !s.emoji.contains(before) && !(digit && next == emojiKeycap)
 	}
 	return true
@@ -92,7 +92,8 @@ func classifyCharacters(s string) iter.Seq2[string, bool] {
 			c, size := utf8.DecodeRuneInString(s[i:])
 			next, _ := utf8.DecodeRuneInString(s[i+size:])
 			odd := lists.needsEscape(before, c, next)
-			if before = c; odd {
+			before = c
+			if odd {
 				before = 0
 			}
 			if !yield(s[i:i+size], odd) {

@@ -65,7 +65,8 @@ func TestHiddenCharacters(t *testing.T) {
 	visible := parseRanges("20 600-605 6dd 70f 890-891 8e2 110bd 110cd") // signs that stand before or around numbers, and the usual space
 	lists := loadCharacterClasses()
 	for c := rune(0); c <= unicode.MaxRune; c++ {
-		hides := unicode.In(c, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector, unicode.Cc, unicode.Cf, unicode.Co, unicode.Z, unicode.Bidi_Control)
+		hides := unicode.In(c, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector,
+			unicode.Cc, unicode.Cf, unicode.Co, unicode.Z, unicode.Bidi_Control)
 		if hides && !visible.contains(c) && !lists.invisible.contains(c) {
 			t.Errorf("%U is not in the list", c)
 		}

@@ -93,7 +93,8 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 	case "disk":
 		return fmt.Sprintf("%s is low on disk space (%s free): writes fail when the disk is full", name, Bytes(n.DiskFreeBytes))
 	case "memory":
-		return fmt.Sprintf("%s is LOW ON MEMORY (needs %s of %s): the cluster rejects requests that add data", name, Bytes(n.MemoryBytes), Bytes(n.MemoryLimitBytes))
+		return fmt.Sprintf("%s is LOW ON MEMORY (needs %s of %s): the cluster rejects requests that add data",
+			name, Bytes(n.MemoryBytes), Bytes(n.MemoryLimitBytes))
 	case "quota":
 		return "the data is close to the quota, at which new locks are rejected: delete data, or raise it with conch settings --quota SIZE"
 	case "clock":
@@ -107,7 +108,8 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		}
 		return text + ": conch locks show " + name
 	case "expiring":
-		text := fmt.Sprintf("%s may expire: no keep-alive from %s for %s, and its session expires %s", name, host, p.formatElapsed(l.Since), p.Until(l.Ends))
+		text := fmt.Sprintf("%s may expire: no keep-alive from %s for %s, and its session expires %s",
+			name, host, p.formatElapsed(l.Since), p.Until(l.Ends))
 		if l.Next != "" {
 			text += "; next in line is " + Escape(l.Next)
 		}

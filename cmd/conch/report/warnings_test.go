@@ -15,8 +15,18 @@ func TestAttention(t *testing.T) {
 	ago, soon := now.Add(-14*time.Hour), now.Add(3*time.Second)
 	for _, name := range []string{"n3", "conch-3." + strings.Repeat("namespace", 5)} {
 		node := sdk.NodeStatus{
-			Name: name, Endpoint: name + ".conch-nodes.default.svc.cluster.local:7654", Role: "follower", State: "catching-up", Version: "0.9.0", Term: 7, Applied: 1_000_000,
-			DiskFreeBytes: 3 << 20, DiffersIndex: 812, MemoryBytes: 4 << 30, MemoryLimitBytes: 5 << 30, CertificateExpires: &soon,
+			Name:               name,
+			Endpoint:           name + ".conch-nodes.default.svc.cluster.local:7654",
+			Role:               "follower",
+			State:              "catching-up",
+			Version:            "0.9.0",
+			Term:               7,
+			Applied:            1_000_000,
+			DiskFreeBytes:      3 << 20,
+			DiffersIndex:       812,
+			MemoryBytes:        4 << 30,
+			MemoryLimitBytes:   5 << 30,
+			CertificateExpires: &soon,
 		}
 		for _, x := range []struct {
 			look sdk.Look
@@ -31,8 +41,12 @@ func TestAttention(t *testing.T) {
 			{sdk.Look{What: "clock", Name: name}, "clock skew on " + name},
 			{sdk.Look{What: "certificate", Name: name, Ends: &soon}, "expires soon, at 12:00:03"},
 			{sdk.Look{What: "certificate", Name: name, Ends: &ago}, "HAS EXPIRED at 2026-03-13 22:00:00"},
-			{sdk.Look{What: "held", Name: "backup", Host: name, Since: &ago, UsualMillis: 95_000, Waiting: 2}, "for 14h00m (usually 1m35s); 2 waiting"},
-			{sdk.Look{What: "expiring", Name: "backup", Since: &ago, Ends: &soon, Next: "b"}, "its session expires in 3s; next in line is b"},
+			{sdk.Look{
+				What: "held", Name: "backup", Host: name, Since: &ago, UsualMillis: 95_000, Waiting: 2,
+			}, "for 14h00m (usually 1m35s); 2 waiting"},
+			{sdk.Look{
+				What: "expiring", Name: "backup", Since: &ago, Ends: &soon, Next: "b",
+			}, "its session expires in 3s; next in line is b"},
 			{sdk.Look{What: "lost", Name: "primary", Since: &ago}, "election primary has had no leader for 14h00m"},
 			{sdk.Look{What: "of a later version", Name: "x"}, "of a later version x"},
 		} {
@@ -40,13 +54,23 @@ func TestAttention(t *testing.T) {
 			p := New(&out, false)
 			p.Now, p.Zone = func() time.Time { return now }, time.UTC
 			s := sdk.Status{
-				Cell: "default", Leader: name, Nodes: []sdk.NodeStatus{node}, Sessions: 1_000_000, Locks: 4_000_000, Waiters: 100_000, Elections: 100_000, Candidates: 100_000,
-				StateBytes: 1023 << 20, QuotaBytes: 1 << 40, Looks: []sdk.Look{x.look},
+				Cell:       "default",
+				Leader:     name,
+				Nodes:      []sdk.NodeStatus{node},
+				Sessions:   1_000_000,
+				Locks:      4_000_000,
+				Waiters:    100_000,
+				Elections:  100_000,
+				Candidates: 100_000,
+				StateBytes: 1023 << 20,
+				QuotaBytes: 1 << 40,
+				Looks:      []sdk.Look{x.look},
 			}
 			if err := p.Status(s); err != nil {
 				t.Fatal(err)
 			}
-			if joined := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(joined, "warnings: ") || !strings.Contains(joined, strings.TrimSpace(x.want)) {
+			joined := strings.Join(strings.Fields(out.String()), " ")
+			if !strings.Contains(joined, "warnings: ") || !strings.Contains(joined, strings.TrimSpace(x.want)) {
 				t.Errorf("%+v: want %q in\n%s", x.look, x.want, &out)
 			}
 			for line := range strings.Lines(out.String()) {
@@ -69,10 +93,13 @@ func TestMajorityAway(t *testing.T) {
 		{"n1", []sdk.NodeStatus{up, away, away}, ""},
 		{"", []sdk.NodeStatus{up, up, away}, ""},
 		{"", []sdk.NodeStatus{up, up, away, {Name: "copy", Role: "unknown", Learner: true}}, ""},
-		{"", []sdk.NodeStatus{up, {Name: "n3", Role: "unknown"}, away}, "start n2, n3; the responding node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost"},
+		{
+			"", []sdk.NodeStatus{up, {Name: "n3", Role: "unknown"}, away},
+			"start n2, n3; the responding node may only be cut off, so check that no other node has a leader; if none has, and their data is permanently lost",
+		},
 	} {
 		list := New(&strings.Builder{}, false).Warnings(sdk.Status{Leader: x.leader, Nodes: x.nodes})
-		if got := strings.Join(list, "\n"); !strings.Contains(got, x.want) || x.want == "" && got != "" {
+		if got := strings.Join(list, "\n"); !strings.Contains(got, x.want) || (x.want == "" && got != "") {
 			t.Errorf("%+v: %q", x, got)
 		}
 	}
@@ -80,7 +107,10 @@ func TestMajorityAway(t *testing.T) {
 
 // TestNoSpareWithoutALeader: a cell that has stopped is not told how many nodes may still fail.
 func TestNoSpareWithoutALeader(t *testing.T) {
-	s := sdk.Status{Nodes: []sdk.NodeStatus{{Name: "n1", Role: "candidate", State: "leaderless"}}, Looks: []sdk.Look{{What: "node", Name: "n1"}}}
+	s := sdk.Status{
+		Nodes: []sdk.NodeStatus{{Name: "n1", Role: "candidate", State: "leaderless"}},
+		Looks: []sdk.Look{{What: "node", Name: "n1"}},
+	}
 	if list := New(&strings.Builder{}, false).Warnings(s); len(list) != 1 || list[0] != "n1: leaderless" {
 		t.Errorf("%q", list)
 	}
@@ -109,7 +139,9 @@ func TestLevelOnlyDuringUpgrade(t *testing.T) {
 	}{
 		{sdk.Status{Level: 4, Leader: "n1", Nodes: nodes}, "led by n1", false},
 		{sdk.Status{Level: 3, Leader: "n1", Nodes: nodes, LevelWaits: "--max-level 3 on n1"}, "feature level 3: --max-level 3 on n1", true},
-		{sdk.Status{Level: 2, LevelWaits: "the cluster is not formed yet on n1: waiting for n2"}, "cluster is not formed yet: waiting for n2\n", false},
+		{sdk.Status{
+			Level: 2, LevelWaits: "the cluster is not formed yet on n1: waiting for n2",
+		}, "cluster is not formed yet: waiting for n2\n", false},
 	} {
 		var out strings.Builder
 		if err := New(&out, false).Status(tt.status); err != nil {

@@ -37,7 +37,8 @@ func (l *lockRun) acquireHandle(ctx context.Context, ttl time.Duration) error {
 		released := lock.Err() == nil && l.tryRelease(lock, lock.Discard) == nil
 		return l.explainDetachError(err, lock, ttl, released)
 	}
-	if err = l.pendingInterrupt(); err == nil {
+	err = l.pendingInterrupt()
+	if err == nil {
 		err = l.program.Results.Acquired(h, lock.Names(), ttl)
 	}
 	if err != nil {
@@ -50,7 +51,8 @@ func (l *lockRun) acquireHandle(ctx context.Context, ttl time.Duration) error {
 // cluster has confirmed the release of the lock since.
 func (l *lockRun) explainDetachError(err error, lock *sdk.Lock, ttl time.Duration, released bool) error {
 	switch {
-	case errors.Is(err, sdk.ErrNotHolder), errors.Is(err, sdk.ErrBroken), errors.Is(err, sdk.ErrHoldExpired), errors.Is(err, sdk.ErrSessionEnded):
+	case errors.Is(err, sdk.ErrNotHolder), errors.Is(err, sdk.ErrBroken), errors.Is(err, sdk.ErrHoldExpired),
+		errors.Is(err, sdk.ErrSessionEnded):
 		return exitWith(ExitLost, l.request.newLossError(err, " before it had a handle: %s"))
 	case !errors.Is(err, sdk.ErrSessionExpired) && !errors.Is(err, context.DeadlineExceeded):
 		return err
@@ -59,8 +61,9 @@ func (l *lockRun) explainDetachError(err error, lock *sdk.Lock, ttl time.Duratio
 			l.request.Description))
 	}
 	l.reportedSession = lock.Session()
-	return exitWith(ExitNoCluster, fmt.Errorf("%s: lost contact with the cluster, and the lock may stay held for %v (see conch locks break): %s",
-		l.request.Description, max(ttl+l.request.effectiveLockDelay(), l.request.AtLeast), describeTimeout(err)))
+	return exitWith(ExitNoCluster,
+		fmt.Errorf("%s: lost contact with the cluster, and the lock may stay held for %v (see conch locks break): %s",
+			l.request.Description, max(ttl+l.request.effectiveLockDelay(), l.request.AtLeast), describeTimeout(err)))
 }
 
 // pendingInterrupt returns an error if a terminating signal has arrived since the wait ended.

@@ -26,7 +26,8 @@ var (
 // finish. Every result is reported with the job's name, because all jobs share one log. clusterWait is how long an outage may
 // delay the run.
 func CronCall(ctx context.Context, a *Program, r Request, j Job, clusterWait time.Duration) (err error) {
-	if r.stop, err = child.ListenForStop(); err != nil {
+	r.stop, err = child.ListenForStop()
+	if err != nil {
 		return err
 	}
 	took, err := callUntil(ctx, a, r, j, time.Now().Add(clusterWait))

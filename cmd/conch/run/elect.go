@@ -57,7 +57,8 @@ type electRun struct {
 // explainExitOfStarter says why a candidate without a command has left the election, if the process starter has exited.
 func (c *electRun) explainExitOfStarter(starter int) {
 	if os.Getppid() != starter && !signal.Ignored(syscall.SIGHUP) {
-		c.program.printf("left the election %s, because the process that started conch has exited; to stay, use exec or nohup", c.election.Name)
+		c.program.printf("left the election %s, because the process that started conch has exited; to stay, use exec or nohup",
+			c.election.Name)
 	}
 }
 
@@ -217,12 +218,17 @@ func (c *electRun) findBlocker(ctx context.Context, client *sdk.Client, s *sdk.S
 // options returns the campaign options for the request. wait is the remaining --wait timeout.
 func (c *electRun) options(wait time.Duration) []sdk.CampaignOption {
 	r, election := c.request, c.election
-	opts := []sdk.CampaignOption{sdk.WithCandidateLabels(r.Labels), sdk.WithPriority(election.Priority), sdk.WithTenure(election.Tenure), sdk.WithAging(election.Aging), sdk.WithElectionDelay(r.effectiveLockDelay()), sdk.AtLeast(r.AtLeast), sdk.AtMost(r.AtMost)}
+	opts := []sdk.CampaignOption{
+		sdk.WithCandidateLabels(r.Labels), sdk.WithPriority(election.Priority), sdk.WithTenure(election.Tenure),
+		sdk.WithAging(election.Aging), sdk.WithElectionDelay(r.effectiveLockDelay()), sdk.AtLeast(r.AtLeast), sdk.AtMost(r.AtMost),
+	}
 	if election.Preempt {
 		opts = append(opts, sdk.WithPreemption())
 	}
 	if h := election.Health; h.Cmd != "" {
-		opts = append(opts, sdk.WithHealthCheck(sdk.HealthCheck{Check: c.health.check, Interval: h.Interval, Timeout: h.Timeout, Failures: h.Failures}))
+		opts = append(opts, sdk.WithHealthCheck(sdk.HealthCheck{
+			Check: c.health.check, Interval: h.Interval, Timeout: h.Timeout, Failures: h.Failures,
+		}))
 	}
 	if c.handler != nil {
 		opts = append(opts, sdk.WithLeaderHandler(c.handler))

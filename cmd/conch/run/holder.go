@@ -46,11 +46,22 @@ func (s *holder) run(extraEnv ...string) error {
 	hints, stop := s.supervise()
 	defer stop()
 	result, err := child.Run(child.Spec{
-		Path: t.path, Args: t.Cmd, Env: a.Environment(Variables(), slices.Concat(extraEnv, predecessorEnv(s.tenure.Predecessor()), []string{a.underEnv(s.tenure.Token())})...),
-		KillAfter: t.KillAfter, Overrun: t.gracePeriod(s.lockDelay), Until: func() time.Time { return t.killDeadline(s.tenure.Deadline(), s.tenure.Err(), s.lockDelay) },
-		Leftovers: t.Leftovers, Signals: s.signals, Hints: hints, Lost: s.tenure.Done(),
-		Deadline: s.tenure.Deadline, DeadlineEvery: min(max(t.TTL/20, 10*time.Millisecond), time.Second),
-		MarkerVariables: append(extraEnv, a.Endpoints), Unstoppable: s.warnUnstoppable, StderrCopy: s.stderrCopy,
+		Path: t.path,
+		Args: t.Cmd,
+		Env: a.Environment(Variables(),
+			slices.Concat(extraEnv, predecessorEnv(s.tenure.Predecessor()), []string{a.underEnv(s.tenure.Token())})...),
+		KillAfter:       t.KillAfter,
+		Overrun:         t.gracePeriod(s.lockDelay),
+		Until:           func() time.Time { return t.killDeadline(s.tenure.Deadline(), s.tenure.Err(), s.lockDelay) },
+		Leftovers:       t.Leftovers,
+		Signals:         s.signals,
+		Hints:           hints,
+		Lost:            s.tenure.Done(),
+		Deadline:        s.tenure.Deadline,
+		DeadlineEvery:   min(max(t.TTL/20, 10*time.Millisecond), time.Second),
+		MarkerVariables: append(extraEnv, a.Endpoints),
+		Unstoppable:     s.warnUnstoppable,
+		StderrCopy:      s.stderrCopy,
 	})
 	if err != nil {
 		if errors.As(err, new(*child.StartError)) && s.request.AtLeast > 0 {
@@ -78,7 +89,8 @@ func (s *holder) run(extraEnv ...string) error {
 		return exitWith(ExitLost, e)
 	}
 	if result.GuardDied {
-		return exitWith(result.Code, fmt.Errorf("the helper process that supervises the command was killed, which also killed %s", t.Cmd[0]))
+		return exitWith(result.Code,
+			fmt.Errorf("the helper process that supervises the command was killed, which also killed %s", t.Cmd[0]))
 	}
 	if result.Signal != 0 {
 		return signalStatus(result.Signal, nil)
@@ -92,7 +104,7 @@ func (s *holder) run(extraEnv ...string) error {
 // endLockDelay tells the cell that the command has exited after a loss, so that the next holder can start before the lock delay
 // is over. It keeps the delay if any of the command's work may still be running.
 func (s *holder) endLockDelay(r child.Result) {
-	if r.GaveUp || r.GuardDied || len(r.Unstoppable) > 0 || !r.Lost && s.request.Leftovers == child.LeaveLeftovers {
+	if r.GaveUp || r.GuardDied || len(r.Unstoppable) > 0 || (!r.Lost && s.request.Leftovers == child.LeaveLeftovers) {
 		return
 	}
 	ctx, done := s.cleanupContext(min(s.program.Timeout, closeTimeout))
@@ -107,7 +119,8 @@ func (s *holder) warnUnstoppable(ps []child.Process, lost bool) {
 		if lost {
 			s.program.PrintAlways("lost %s, but cannot stop process %s: %s", s.request.Description, report.Escape(p.String()), p.Reason)
 		} else {
-			s.program.PrintAlways("cannot stop process %s: %s; keeping %s until the process exits", report.Escape(p.String()), p.Reason, s.request.Description)
+			s.program.PrintAlways("cannot stop process %s: %s; keeping %s until the process exits",
+				report.Escape(p.String()), p.Reason, s.request.Description)
 		}
 	}
 }

@@ -87,7 +87,8 @@ func TestTimeOfTheCommandAfterALoss(t *testing.T) {
 		{"expired during a standstill", -30 * time.Second, sdk.ErrSessionExpired, -20 * time.Second},
 		{"resigned", time.Hour, sdk.ErrResigned, time.Minute},
 	} {
-		if got := time.Until(r.killDeadline(time.Now().Add(tt.deadline), tt.why, 10*time.Second+lockDelayMargin)); got > tt.want || got < tt.want-5*time.Second {
+		got := time.Until(r.killDeadline(time.Now().Add(tt.deadline), tt.why, 10*time.Second+lockDelayMargin))
+		if got > tt.want || got < tt.want-5*time.Second {
 			t.Errorf("%s: %v, want %v", tt.name, got, tt.want)
 		}
 	}

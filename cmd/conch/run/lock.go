@@ -81,7 +81,8 @@ func (l *lockRun) lockWithDeadlockCheck(ctx context.Context, s *sdk.Session, wai
 	}
 	h, err := claim(l.program.outerTokens()...)
 	if errors.Is(err, sdk.ErrDeadlock) {
-		if time.Sleep(deadlockRecheckDelay); l.program.outerTokens() == nil {
+		time.Sleep(deadlockRecheckDelay)
+		if l.program.outerTokens() == nil {
 			return claim()
 		}
 	}
@@ -104,7 +105,8 @@ func (l *lockRun) addHolderToError(ctx context.Context, c *sdk.Client, rejection
 		}
 		for _, h := range info.Holders {
 			if rejection.Holder == 0 || rejection.Holder == h.Session {
-				rejection.Name, rejection.Holder, rejection.Token, rejection.Since, rejection.HolderLabels = name, h.Session, h.Token, h.Since, h.Labels
+				rejection.Name, rejection.Holder, rejection.Token, rejection.Since, rejection.HolderLabels = name,
+					h.Session, h.Token, h.Since, h.Labels
 				if h.Expires != nil {
 					rejection.HolderExpiresIn = time.Until(*h.Expires)
 				}

@@ -29,7 +29,12 @@ func TestMain(m *testing.M) {
 // clientConfig returns the configuration of a client of c that uses the clock of package time.
 func clientConfig(c *memcell.Node) sdk.Config {
 	began := time.Now().Add(-time.Second)
-	return sdk.Config{Endpoints: []string{"n1:1"}, Dial: c.Dial, SilenceTimeout: time.Hour, Now: func() time.Duration { return time.Since(began) }}
+	return sdk.Config{
+		Endpoints:      []string{"n1:1"},
+		Dial:           c.Dial,
+		SilenceTimeout: time.Hour,
+		Now:            func() time.Duration { return time.Since(began) },
+	}
 }
 
 // newTestProgram returns a Program that connects to c, has an empty environment, and passes its messages to said.
@@ -51,7 +56,10 @@ func newTestProgram(c *memcell.Node, said func(string)) *Program {
 }
 
 func lookupEnvIn(env map[string]string) func(string) (string, bool) {
-	return func(name string) (string, bool) { v, ok := env[name]; return v, ok }
+	return func(name string) (string, bool) {
+		v, ok := env[name]
+		return v, ok
+	}
 }
 
 // newTestWaiter returns an empty cell, and a waiter whose session does not expire.

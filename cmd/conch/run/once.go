@@ -64,8 +64,15 @@ type onceRun struct {
 // run runs the command if it is due in the current period.
 func (j *onceRun) run() error {
 	caller := once.Caller{
-		Cell: j, Schedule: j.job.Schedule, Retry: j.job.Retry, Extra: j.job.Manual, Host: j.request.Labels["host"], User: j.request.Labels["user"], Now: j.program.Results.Now,
-		Attempts: j.job.Attempts, Join: j.job.Join,
+		Cell:     j,
+		Schedule: j.job.Schedule,
+		Retry:    j.job.Retry,
+		Extra:    j.job.Manual,
+		Host:     j.request.Labels["host"],
+		User:     j.request.Labels["user"],
+		Now:      j.program.Results.Now,
+		Attempts: j.job.Attempts,
+		Join:     j.job.Join,
 	}
 	return j.explainResult(caller.Call())
 }
@@ -111,7 +118,8 @@ func (j *onceRun) Read() ([]byte, error) {
 	if err == nil && len(found.KVs) == 0 && j.job.CatchUp {
 		err = errNeverRan
 	}
-	if j.modRevision = 0; err != nil || len(found.KVs) == 0 {
+	j.modRevision = 0
+	if err != nil || len(found.KVs) == 0 {
 		return nil, err
 	}
 	j.modRevision = found.KVs[0].ModRevision
@@ -162,7 +170,7 @@ func (l *jobLock) Write(record []byte) error {
 		return once.ErrChanged
 	}
 	l.modRevision = res.Revision
-	if lost := l.held.Err(); lost != nil || err == nil && !res.Succeeded {
+	if lost := l.held.Err(); lost != nil || (err == nil && !res.Succeeded) {
 		err = fmt.Errorf("%s: %w before the job's run could be recorded", report.Escape(name), once.ErrLost)
 		if lost != nil {
 			err = fmt.Errorf("%w: %w", err, &lossError{text: reasonOfLoss(lost), cause: lost})
@@ -170,7 +178,8 @@ func (l *jobLock) Write(record []byte) error {
 		err = exitWith(ExitLost, err)
 	}
 	if err != nil && l.ran { // The exit code is the command's, and does not show that the run now counts as lost.
-		l.program.PrintAlways("%s finished, but its result could not be recorded: %s", l.request.Cmd[0], l.program.Messages.DescribeError(err))
+		l.program.PrintAlways("%s finished, but its result could not be recorded: %s",
+			l.request.Cmd[0], l.program.Messages.DescribeError(err))
 	}
 	if err != nil && !l.ran && mayBeWritten {
 		l.program.PrintAlways("%s was not started, but the cluster may count this period's run of %s as started: "+
@@ -193,7 +202,8 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	retries := l.job.Retry || l.job.Attempts > 0
 	final := isFinal(err) || l.request.isStopRequested()
 	if err != nil && retries && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final {
-		l.program.printf("%s, attempt %d: %s; retrying in this period", report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
+		l.program.printf("%s, attempt %d: %s; retrying in this period",
+			report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
 	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
 }

@@ -102,7 +102,8 @@ func isAwaitedBy(conch int) bool {
 		if parent == conch {
 			return true
 		}
-		if len(threads) != 1 || readProcFile(dir+"/wchan") != "do_wait" || !onlyChild() { // Check the children again, because the process may now be waiting for a newer child.
+		// Check the children again, because the process may now be waiting for a newer child.
+		if len(threads) != 1 || readProcFile(dir+"/wchan") != "do_wait" || !onlyChild() {
 			return false
 		}
 		child, pid = pid, parent

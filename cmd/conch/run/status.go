@@ -46,7 +46,7 @@ func signalStatus(sig syscall.Signal, err error) error {
 func isFinal(err error) bool {
 	var s *Status
 	var lost *lossError
-	return errors.As(err, &s) && (s.final || s.Signal != 0) || errors.As(err, &lost) && lost.final
+	return (errors.As(err, &s) && (s.final || s.Signal != 0)) || (errors.As(err, &lost) && lost.final)
 }
 
 func exitWith(code int, err error) error { return &Status{Code: code, Err: err} }

@@ -120,7 +120,8 @@ func (s *holder) warnIfWatchFileMissing(ctx context.Context) {
 		return
 	}
 	if problem := t.watchFileProblem(); problem != "" {
-		s.program.printf("--watch-file: %s; giving up %s unless the file is modified within %v", problem, s.request.Description, t.StaleAfter)
+		s.program.printf("--watch-file: %s; giving up %s unless the file is modified within %v",
+			problem, s.request.Description, t.StaleAfter)
 	}
 }
 

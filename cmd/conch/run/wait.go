@@ -22,7 +22,10 @@ const (
 
 // waitFor queues a request with claim, and waits until it is granted or a signal ends the wait. From time to time it prints the
 // blocker that find reports. If the request is granted just as a signal arrives, waitFor passes the result to release.
-func waitFor[T any](ctx context.Context, p *waiter, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error), find blockerFinder, release func(T)) (T, error) {
+func waitFor[T any](
+	ctx context.Context, p *waiter, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error),
+	find blockerFinder, release func(T),
+) (T, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var printing sync.WaitGroup
 	defer func() {
@@ -132,7 +135,7 @@ type blockerFinder func(ctx context.Context, c *sdk.Client, s *sdk.Session) (blo
 func (p *waiter) printWaitStatus(ctx context.Context, find blockerFinder) bool {
 	a := p.program
 	c, s := p.clientAndSession()
-	if a.Results.JSON || a.Quiet && len(a.outerSessions()) == 0 {
+	if a.Results.JSON || (a.Quiet && len(a.outerSessions()) == 0) {
 		return true
 	}
 	if s == nil {

@@ -59,7 +59,9 @@ func (r *Request) withWaiter(a *Program, f func(p *waiter) error) (err error) {
 // acquireWithRetry calls claim until the request is granted or rejected, or --wait expires. If the session expires, it opens a
 // new session and rejoins the queue. --timeout limits only the first contact with the cluster. claim receives the remaining
 // --wait time.
-func acquireWithRetry[T any](ctx context.Context, p *waiter, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error)) (T, error) {
+func acquireWithRetry[T any](
+	ctx context.Context, p *waiter, claim func(ctx context.Context, s *sdk.Session, wait time.Duration) (T, error),
+) (T, error) {
 	var nothing T
 	a, r := p.program, p.request
 	if err := p.connect(ctx); err != nil {
@@ -89,7 +91,8 @@ func acquireWithRetry[T any](ctx context.Context, p *waiter, claim func(ctx cont
 				p.resetStatusTimer()
 			}
 			var result T
-			if result, err = claim(ctx, s, wait); err == nil {
+			result, err = claim(ctx, s, wait)
+			if err == nil {
 				p.unconfirmed = nil // The grant shows that no earlier request blocks the lock.
 				return result, nil
 			}
@@ -97,11 +100,13 @@ func acquireWithRetry[T any](ctx context.Context, p *waiter, claim func(ctx cont
 		}
 		switch {
 		case r.HasWait && ctx.Err() == context.DeadlineExceeded:
-			return nothing, exitWith(r.ConflictExitCode, fmt.Errorf("%s: --wait %v expired while %w: %s", r.Description, r.Wait, errUnreachable, describeTimeout(err)))
+			return nothing, exitWith(r.ConflictExitCode,
+				fmt.Errorf("%s: --wait %v expired while %w: %s", r.Description, r.Wait, errUnreachable, describeTimeout(err)))
 		case r.Try || ctx.Err() != nil || !errors.Is(err, sdk.ErrSessionExpired):
 			return nothing, err
 		}
-		if lost = reported.IsZero() || time.Since(reported) >= minRequeueMessageInterval; lost {
+		lost = reported.IsZero() || time.Since(reported) >= minRequeueMessageInterval
+		if lost {
 			reported = time.Now()
 			a.printf("%s: lost the queue position: %s; rejoining the queue", r.Description, a.Messages.DescribeError(err))
 		}
@@ -172,7 +177,9 @@ func (p *waiter) clientAndSession() (*sdk.Client, *sdk.Session) {
 
 // explainRejection attaches the exit code to the error of a lock request or campaign. If the lock is held, addHolder may return
 // a more detailed error that names the holder.
-func (p *waiter) explainRejection(ctx context.Context, err error, addHolder func(ctx context.Context, c *sdk.Client, rejection sdk.Error) *sdk.Error) error {
+func (p *waiter) explainRejection(
+	ctx context.Context, err error, addHolder func(ctx context.Context, c *sdk.Client, rejection sdk.Error) *sdk.Error,
+) error {
 	switch {
 	case errors.Is(err, sdk.ErrHeld), errors.Is(err, sdk.ErrWaitTimedOut):
 		var rejection *sdk.Error

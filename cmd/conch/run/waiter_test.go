@@ -42,7 +42,11 @@ func runWait(t *testing.T, free time.Duration, prepare func(*waitSetup)) (w wait
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		s := &waitSetup{c: memcell.NewNode(t, began), Request: Request{Description: "lock x", TTL: 10 * time.Second, ConflictExitCode: exitNotAcquired}, Claim: Claim{Names: []string{"x"}}}
+		s := &waitSetup{
+			c:       memcell.NewNode(t, began),
+			Request: Request{Description: "lock x", TTL: 10 * time.Second, ConflictExitCode: exitNotAcquired},
+			Claim:   Claim{Names: []string{"x"}},
+		}
 		s.a = newTestProgram(s.c, func(line string) {
 			w.lines = append(w.lines, fmt.Sprintf("%v %s", time.Since(began).Round(time.Second), line))
 		})
@@ -88,10 +92,13 @@ func TestWaitThroughAnOutage(t *testing.T) {
 	if w.err != nil || w.took != 11*time.Minute || back < from+length || back > from+length+5*time.Second || len(w.lines) != 3 {
 		t.Fatalf("without --wait, back after %v: %v", back, w)
 	}
-	if lost := w.lines[1]; !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") || !strings.Contains(lost, "no response from the cluster") || !strings.HasSuffix(lost, "; rejoining the queue") {
+	lost := w.lines[1]
+	if !strings.HasPrefix(lost, "1m9s conch: lock x: lost the queue position: ") ||
+		!strings.Contains(lost, "no response from the cluster") || !strings.HasSuffix(lost, "; rejoining the queue") {
 		t.Errorf("it said %q", lost)
 	}
-	if want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), describeHolder(holder)); w.lines[2] != want {
+	want := fmt.Sprintf("%v conch: waiting, 2nd in line: x is held %s", (back + 5*time.Second).Round(time.Second), describeHolder(holder))
+	if w.lines[2] != want {
 		t.Errorf("the new place in line is not told: %v\nwant %s", w, want)
 	}
 	for _, most := range []time.Duration{10 * time.Second, 5 * time.Minute} {
@@ -100,7 +107,8 @@ func TestWaitThroughAnOutage(t *testing.T) {
 			s.Wait = most
 			scheduleOutage(s.c, 5*time.Second, time.Hour)
 		})
-		if exitCodeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitTimeoutSlack || !strings.Contains(w.err.Error(), "expired while the cluster was unreachable") {
+		if exitCodeOf(w.err) != exitNotAcquired || w.took < most || w.took > most+2*waitTimeoutSlack ||
+			!strings.Contains(w.err.Error(), "expired while the cluster was unreachable") {
 			t.Errorf("with --wait %v: %v", most, w)
 		}
 	}
@@ -124,7 +132,8 @@ func TestWhatIsLeftToWait(t *testing.T) {
 			time.Sleep(25 * time.Second)
 			return 0, sdk.ErrSessionExpired
 		})
-		if exitCodeOf(err) != 0 || len(waits) != 3 || waits[0] != time.Minute || waits[1] != 35*time.Second-minRetryBackoff || waits[2] != 10*time.Second-3*minRetryBackoff {
+		if exitCodeOf(err) != 0 || len(waits) != 3 || waits[0] != time.Minute || waits[1] != 35*time.Second-minRetryBackoff ||
+			waits[2] != 10*time.Second-3*minRetryBackoff {
 			t.Errorf("%v, then %v", waits, err)
 		}
 	})
@@ -279,7 +288,8 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 			go p.session.Campaign(t.Context(), "x", nil)
 			synctest.Wait()
 			says := prepare(c, p.program, leader)
-			if said := p.printWaitStatus(t.Context(), (&electRun{waiter: p, election: &Candidacy{Name: "x"}}).findBlocker); !said || errs != "conch: "+says+"\n" {
+			said := p.printWaitStatus(t.Context(), (&electRun{waiter: p, election: &Candidacy{Name: "x"}}).findBlocker)
+			if !said || errs != "conch: "+says+"\n" {
 				t.Errorf("%s: %t, %s, want %s", name, said, errs, says)
 			}
 		})

@@ -22,7 +22,7 @@ func (p Provider) LoginInBrowser(ctx context.Context, callback string, show func
 		return nil, err
 	}
 	host, _, err := net.SplitHostPort(callback)
-	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+	if ip := net.ParseIP(host); err != nil || (host != "localhost" && (ip == nil || !ip.IsLoopback())) {
 		return nil, fmt.Errorf("--callback must be a loopback address such as 127.0.0.1:0 or localhost:8000, got %q", callback)
 	}
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", callback)
@@ -72,7 +72,12 @@ func (p Provider) LoginInBrowser(ctx context.Context, callback string, show func
 		if a.err != nil {
 			return nil, a.err
 		}
-		form := url.Values{"grant_type": {"authorization_code"}, "code": {a.code}, "code_verifier": {verifier}, "redirect_uri": {s.oauth.RedirectURL}}
+		form := url.Values{
+			"grant_type":    {"authorization_code"},
+			"code":          {a.code},
+			"code_verifier": {verifier},
+			"redirect_uri":  {s.oauth.RedirectURL},
+		}
 		tokens, err := s.requestTokens(ctx, form, nil)
 		if err != nil {
 			return nil, fmt.Errorf("cannot get the ID token from %s: %w", p.URL, err)

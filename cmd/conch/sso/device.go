@@ -34,7 +34,11 @@ func (p Provider) LoginWithDeviceCode(ctx context.Context, show func(address, co
 		return nil, fmt.Errorf("cannot get a device code from %s: %w", p.URL, err)
 	}
 	show(device.VerificationURI, device.UserCode)
-	form := url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:device_code"}, "device_code": {device.DeviceCode}, "code_verifier": {verifier}}
+	form := url.Values{
+		"grant_type":    {"urn:ietf:params:oauth:grant-type:device_code"},
+		"device_code":   {device.DeviceCode},
+		"code_verifier": {verifier},
+	}
 	tokens, err := pollForTokens(ctx, device, func(ctx context.Context) (*tokenResponse, error) { return s.requestTokens(ctx, form, nil) })
 	if err != nil {
 		return nil, fmt.Errorf("login at %s failed: %w", p.URL, err)
@@ -44,7 +48,9 @@ func (p Provider) LoginWithDeviceCode(ctx context.Context, show func(address, co
 
 // pollForTokens calls request until the user has approved or denied the login. Each interval starts with the previous response,
 // so that a slow request cannot make the next request arrive early.
-func pollForTokens(ctx context.Context, device *oauth2.DeviceAuthResponse, request func(context.Context) (*tokenResponse, error)) (*tokenResponse, error) {
+func pollForTokens(
+	ctx context.Context, device *oauth2.DeviceAuthResponse, request func(context.Context) (*tokenResponse, error),
+) (*tokenResponse, error) {
 	if !device.Expiry.IsZero() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, device.Expiry)

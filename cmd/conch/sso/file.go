@@ -78,13 +78,15 @@ func (f File) read() (*Login, error) {
 	l := &Login{}
 	renewal, err := readSecret(string(f) + renewalSuffix)
 	if err == nil {
-		if err = json.Unmarshal([]byte(renewal), l); err != nil {
+		err = json.Unmarshal([]byte(renewal), l)
+		if err != nil {
 			return nil, fmt.Errorf("%s is damaged; run conch login --sso again: %w", f+renewalSuffix, err)
 		}
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if l.Token, err = readSecret(string(f)); err != nil {
+	l.Token, err = readSecret(string(f))
+	if err != nil {
 		return nil, err
 	}
 	return l, nil
@@ -123,7 +125,8 @@ func writeSecret(path, text string) error {
 		return err
 	}
 	_, err = fmt.Fprintln(f, text)
-	if err = cmp.Or(err, f.Close()); err == nil {
+	err = cmp.Or(err, f.Close())
+	if err == nil {
 		err = retryOnWindows(func() error { return os.Rename(f.Name(), path) })
 	}
 	if err != nil {

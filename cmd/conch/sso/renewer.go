@@ -65,11 +65,13 @@ func (r *Renewer) Token() (string, error) {
 	case !unusable:
 		attempt.waitForGrace()
 	default:
-		if <-attempt.done; attempt.err != nil {
+		<-attempt.done
+		if attempt.err != nil {
 			return "", fmt.Errorf("the login has expired; run conch login --sso again: %w", attempt.err)
 		}
 	}
-	if l, err = r.File.read(); err != nil {
+	l, err = r.File.read()
+	if err != nil {
 		return "", err
 	}
 	return l.Token, nil
@@ -159,7 +161,7 @@ func (r *Renewer) renew(ctx context.Context, attempt *renewal, urgent bool) erro
 	if err != nil {
 		return err
 	}
-	if now := time.Now(); l.RefreshToken == "" || now.Before(l.renewalDue()) && (!urgent || now.Before(l.Expires)) {
+	if now := time.Now(); l.RefreshToken == "" || (now.Before(l.renewalDue()) && (!urgent || now.Before(l.Expires))) {
 		return nil
 	}
 	next, err := l.refresh(ctx, func() bool { return r.beginSending(attempt) })

@@ -34,8 +34,9 @@ const requestTimeout = 15 * time.Second
 type Provider struct {
 	Name     string `json:"name"` // the issuer's name in the cell, which is the prefix of its identities
 	URL      string `json:"url"`
-	ClientID string `json:"client"`                // Conch's OIDC client ID at the provider
-	CACerts  string `json:"authorities,omitempty"` // the PEM certificates that verify the provider's server; if empty, the system's CAs are used
+	ClientID string `json:"client"` // Conch's OIDC client ID at the provider
+	// The PEM certificates that verify the provider's server; if empty, the system's CAs are used.
+	CACerts string `json:"authorities,omitempty"`
 }
 
 // Login holds the tokens that a provider has issued to a user.
@@ -125,5 +126,11 @@ func (s *providerClient) newLogin(tokens *tokenResponse, checks *oidc.Config, no
 	if nonce != "" && id.Nonce != nonce {
 		return nil, errors.New("the ID token belongs to another login attempt: log in again")
 	}
-	return &Login{Provider: s.Provider, Token: tokens.IDToken, Issued: time.Now(), Expires: id.Expiry, RefreshToken: tokens.RefreshToken}, nil
+	return &Login{
+		Provider:     s.Provider,
+		Token:        tokens.IDToken,
+		Issued:       time.Now(),
+		Expires:      id.Expiry,
+		RefreshToken: tokens.RefreshToken,
+	}, nil
 }

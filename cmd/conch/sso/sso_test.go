@@ -34,7 +34,8 @@ func TestPollForTokens(t *testing.T) {
 			_, err := pollForTokens(t.Context(), device, func(context.Context) (*tokenResponse, error) {
 				pauses = append(pauses, time.Since(last))
 				time.Sleep(1900 * time.Millisecond) // a slow provider, in virtual time
-				if last = time.Now(); len(pauses) <= len(x.responses) {
+				last = time.Now()
+				if len(pauses) <= len(x.responses) {
 					return nil, x.responses[len(pauses)-1]
 				}
 				return &tokenResponse{}, nil
@@ -56,7 +57,7 @@ func FuzzParseTokenResponse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, status int, body []byte) {
 		tokens, err := parseTokenResponse(status, body)
-		if (tokens == nil) != errors.As(err, new(*providerError)) || tokens != nil && status/100 != 2 {
+		if (tokens == nil) != errors.As(err, new(*providerError)) || (tokens != nil && status/100 != 2) {
 			t.Errorf("%+v, %v", tokens, err)
 		}
 	})

@@ -28,7 +28,9 @@ type Controller struct {
 
 // NewController returns the controller of a cell. principal returns the current principal of a caller, and onRateLimited is called
 // for each request that a rate limit rejects.
-func NewController(cell string, load *Load, principal func(service.Caller) service.Principal, onRateLimited func(quota string, r rights.Resource)) *Controller {
+func NewController(
+	cell string, load *Load, principal func(service.Caller) service.Principal, onRateLimited func(quota string, r rights.Resource),
+) *Controller {
 	c := &Controller{load: load, principal: principal, onRateLimited: onRateLimited}
 	if cell != machine.DefaultCell {
 		c.cellTenant = &tenant{name: "cell " + cell}

@@ -45,7 +45,8 @@ type budgetWaiter struct {
 func (b *ResponseBudget) SetMemoryLimit(memory uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.size = 0; memory != 0 {
+	b.size = 0
+	if memory != 0 {
 		b.size = int64(min(max(memory/memoryDivisor, minBudget), maxBudget))
 	}
 }
@@ -102,7 +103,8 @@ func (b *ResponseBudget) addLocked(tenant string, bytes int64) {
 		b.byTenant = map[string]int64{}
 	}
 	b.used += bytes
-	if b.byTenant[tenant] += bytes; b.byTenant[tenant] == 0 {
+	b.byTenant[tenant] += bytes
+	if b.byTenant[tenant] == 0 {
 		delete(b.byTenant, tenant)
 	}
 }
@@ -187,5 +189,6 @@ func rotateTenant(queue []*budgetWaiter, served int) []*budgetWaiter {
 
 // budgetExhausted is the error for a request that got no response memory. The request has had no effect.
 func budgetExhausted(tenant string) *api.Error {
-	return refusal.Overloaded("too many unread responses for %s on this node: read them, request less data at a time, or send requests sequentially", tenant)
+	return refusal.Overloaded(
+		"too many unread responses for %s on this node: read them, request less data at a time, or send requests sequentially", tenant)
 }

@@ -22,7 +22,8 @@ func TestRoomForAnswers(t *testing.T) {
 			then := func(ok bool) {
 				mu.Lock()
 				defer mu.Unlock()
-				if served = append(served, tenant); !ok {
+				served = append(served, tenant)
+				if !ok {
 					served[len(served)-1] = "not " + tenant
 				}
 			}
@@ -72,7 +73,8 @@ func TestRoomForAnswers(t *testing.T) {
 		if !u.reserve("large", 100*answer, nil) || u.hasSpace("large", 1) {
 			t.Error("an answer that is larger than the whole room does not get all of it")
 		}
-		if u.add("large", -100*answer); u.Used() != 0 || len(u.byTenant) != 0 {
+		u.add("large", -100*answer)
+		if u.Used() != 0 || len(u.byTenant) != 0 {
 			t.Errorf("%d bytes of %v stay reckoned", u.Used(), u.byTenant)
 		}
 	})

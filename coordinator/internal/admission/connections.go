@@ -33,7 +33,7 @@ func (c *Controller) checkConnection(r Request) *api.Error {
 	}
 	p, needs := c.principal(call.Caller), call.Needs()
 	public := len(needs.Rights) == 0 && len(needs.Sessions) == 0 && !needs.Takes
-	if public && p.LoginRequired() || call.Denied() {
+	if (public && p.LoginRequired()) || call.Denied() {
 		return nil // neither a request that anybody may send nor a denied request earns a slot
 	}
 	err := conn.AcquireSlot(demand, connectionOwner(p, conn), func() bool {

@@ -90,7 +90,8 @@ func (l *Load) checkShare(ticket *Ticket, streamRequests int) *api.Error {
 	case t == nil && streamRequests > share:
 		return refusal.Overloaded("too many concurrent requests: %d on this node, and a stream is limited to %d", l.requests.Load(), share)
 	case t != nil && t.requests.Load() > int64(share) && (ticket.stream == nil || streamRequests > share/int(max(1, t.streams.Load()))):
-		return refusal.Overloaded("too many concurrent requests: %d on this node, and %s is limited to %d", l.requests.Load(), t.name, share)
+		return refusal.Overloaded("too many concurrent requests: %d on this node, and %s is limited to %d",
+			l.requests.Load(), t.name, share)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (o *Outbox) Add(r *api.Response) (overflowed bool) {
 	if o.ended != nil {
 		return false
 	}
-	if o.bytes+size > o.limit || o.bytes+size > guaranteedQueueBytes && o.budget.isFull() {
+	if o.bytes+size > o.limit || (o.bytes+size > guaranteedQueueBytes && o.budget.isFull()) {
 		o.ended = &api.Error{
 			Code: api.Code_OVERLOADED, RetryAfterMs: refusal.RetryOverload,
 			Message: "stream closed: the client did not read its responses, and the send buffer is full",
@@ -174,7 +174,8 @@ func (o *Outbox) Written() (resumeWatches bool) {
 func (o *Outbox) HasSpace(size int) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.ended != nil || o.bytes == 0 || o.bytes+size <= o.limit/2 && (o.bytes+size <= guaranteedQueueBytes || o.budget.hasSpace(o.tenantOf(), int64(size))) {
+	if o.ended != nil || o.bytes == 0 ||
+		(o.bytes+size <= o.limit/2 && (o.bytes+size <= guaranteedQueueBytes || o.budget.hasSpace(o.tenantOf(), int64(size)))) {
 		return true
 	}
 	o.watchesPaused = true

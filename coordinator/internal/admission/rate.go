@@ -94,7 +94,7 @@ func (c *Controller) isRateExempt(quotas *quotaChain, r Request) bool {
 	case *api.ShowSessionRequest:
 		return probes.take(q.GetSession())
 	case *api.TxnRequest:
-		return onlyDeletes(q) || onlyChecksTokens(q) && probes.take(0)
+		return onlyDeletes(q) || (onlyChecksTokens(q) && probes.take(0))
 	case *api.ChangeRightsRequest: // otherwise nobody could raise a quota that other clients use up
 		return c.isAuthAdmin(r.Call.Caller)
 	}
@@ -134,7 +134,8 @@ func (c *quotaChain) take(now time.Time) (exceeded *quota, e *api.Error) {
 			for _, r := range taken {
 				r.CancelAt(now)
 			}
-			e := refusal.Overloaded("%s: rate limit of %.0f requests per second exceeded on this node: send fewer requests, or raise the quota (conch auth quota set)", q.name, limit.Limit())
+			e := refusal.Overloaded("%s: rate limit of %.0f requests per second exceeded on this node: send fewer requests, or raise the quota (conch auth quota set)",
+				q.name, limit.Limit())
 			e.RetryAfterMs = max(refusal.RetryOverload, uint64((wait+time.Millisecond-1)/time.Millisecond))
 			return q, e
 		}

@@ -68,13 +68,15 @@ func (a *Authenticator) parse(ctx context.Context, text string) *credential {
 	if issuers.LooksLikeJWT(text) {
 		t := a.table.Load()
 		cred.jwt, cred.parseErr = a.verifier.Verify(ctx, t.Issuers(), text)
-		if cred.parseErr != nil && t.Mode().Enforced() && a.loop.CatchUp(ctx) == nil && a.table.Load() != t { // the issuer may have been added just now
+		// The issuer may have been added just now.
+		if cred.parseErr != nil && t.Mode().Enforced() && a.loop.CatchUp(ctx) == nil && a.table.Load() != t {
 			cred.jwt, cred.parseErr = a.verifier.Verify(ctx, a.table.Load().Issuers(), text)
 		}
 		return cred
 	}
 	token, err := accesstoken.Parse(text)
-	if cred.parseErr = err; err == nil {
+	cred.parseErr = err
+	if err == nil {
 		cred.tokenID, cred.hash = token.ID(), token.Hash()
 	}
 	return cred
@@ -100,12 +102,14 @@ func (c *Caller) Under(t *rights.Table, now int64) *service.Standing {
 		c = anonymous
 	}
 	cred := c.current()
-	if s := c.cached.Load(); s != nil && s.table == t && s.credential == cred && now < s.validUntil && !c.conn.certExpired() && !cred.jwt.Expired() {
+	if s := c.cached.Load(); s != nil && s.table == t && s.credential == cred && now < s.validUntil &&
+		!c.conn.certExpired() && !cred.jwt.Expired() {
 		return &s.Standing
 	}
 	s := &resolvedIdentity{table: t, credential: cred, validUntil: math.MaxInt64}
 	s.Identity, s.Credential, s.Refusal = c.identify(cred, t, now)
-	if s.Held = cred.internalPermissions; s.Held == nil {
+	s.Held = cred.internalPermissions
+	if s.Held == nil {
 		s.Held = t.EffectivePermissions(s.Identity)
 	}
 	s.Shows = cred != noCredential
@@ -149,12 +153,14 @@ func (c *Caller) identify(cred *credential, t *rights.Table, now int64) (identit
 		if identity, ok := t.Identify(cred.tokenID, cred.hash, now); ok {
 			return identity, cred.tokenID, nil
 		}
-		return rights.Anonymous, "", refusal.Unauthenticated("access token %s is invalid, expired or revoked: get a new token, or log in again", cred.tokenID)
+		return rights.Anonymous, "",
+			refusal.Unauthenticated("access token %s is invalid, expired or revoked: get a new token, or log in again", cred.tokenID)
 	}
 	var err error
 	if cred.jwt != nil {
 		identity = cred.jwt.Identity
-		if err = cred.jwt.CheckStillValid(t.Issuers()); err == nil {
+		err = cred.jwt.CheckStillValid(t.Issuers())
+		if err == nil {
 			err = cred.jwt.Revoked(t.RevokedBefore(identity))
 		}
 	} else {

@@ -45,7 +45,8 @@ func (d *denialCounter) reset(enabled bool) {
 	defer d.mu.Unlock()
 	clear(d.counts)
 	clear(d.logged)
-	if d.since = (time.Time{}); enabled {
+	d.since = (time.Time{})
+	if enabled {
 		d.since = time.Now()
 	}
 }
@@ -60,7 +61,8 @@ func (d *denialCounter) Note(trial bool, identity, address, rule, reason string)
 		if len(d.counts) >= maxDenialKeys {
 			key = denialKey{identity: service.Others}
 		}
-		if x = d.counts[key]; x == nil {
+		x = d.counts[key]
+		if x == nil {
 			x = &api.Refusals{Identity: key.identity, Rule: key.rule}
 			d.counts[key] = x
 		}
@@ -78,10 +80,12 @@ func (d *denialCounter) logDenial(trial bool, identity, address, reason string, 
 		state = &denialLogState{}
 		d.logged[identity] = state
 	}
-	if state.count++; now.Sub(state.at) < denialLogInterval {
+	state.count++
+	if now.Sub(state.at) < denialLogInterval {
 		return
 	}
-	d.log.Warn().Str("identity", identity).Str("client", address).Str("reason", reason).Int("count", state.count).Bool("trial", trial).Msg("permission denied")
+	d.log.Warn().Str("identity", identity).Str("client", address).Str("reason", reason).Int("count", state.count).Bool("trial", trial).
+		Msg("permission denied")
 	state.at, state.count = now, 0
 }
 
@@ -94,7 +98,14 @@ func (d *denialCounter) Report() *api.ReportRefusalsResponse {
 		out.SinceUnixMs = d.since.UnixMilli()
 	}
 	for _, x := range d.counts {
-		out.Refusals = append(out.Refusals, &api.Refusals{Identity: x.Identity, Rule: x.Rule, Reason: x.Reason, Count: x.Count, LastUnixMs: x.LastUnixMs, LastAddress: x.LastAddress})
+		out.Refusals = append(out.Refusals, &api.Refusals{
+			Identity:    x.Identity,
+			Rule:        x.Rule,
+			Reason:      x.Reason,
+			Count:       x.Count,
+			LastUnixMs:  x.LastUnixMs,
+			LastAddress: x.LastAddress,
+		})
 	}
 	slices.SortFunc(out.Refusals, func(a, b *api.Refusals) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Rule, b.Rule))

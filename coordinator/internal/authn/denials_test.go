@@ -33,7 +33,8 @@ func TestRefusalsLogged(t *testing.T) {
 		if n := strings.Count(text, `"identity":"me"`); n != 3 || strings.Count(text, `"count":100`) != 2 {
 			t.Errorf("%d lines about one identity: %.1000s", n, text)
 		}
-		if list := r.Report().Refusals; !slices.ContainsFunc(list, func(x *api.Refusals) bool { return x.Identity == "me" && x.LastAddress == "10.0.0.5" }) {
+		list := r.Report().Refusals
+		if !slices.ContainsFunc(list, func(x *api.Refusals) bool { return x.Identity == "me" && x.LastAddress == "10.0.0.5" }) {
 			t.Error("the report does not tell from where the client connects")
 		}
 		if n := strings.Count(text, "\n"); n != maxDenialKeys+2 || len(r.logged) > maxDenialKeys+1 {

@@ -88,7 +88,9 @@ func proxyHeader(headers map[string][]string) string {
 // and CF-Connecting-IP. No client of Conch or etcd sends any of them.
 var (
 	proxyHeaders        = []string{"via", "forwarded", "cdn-loop", "front-end-https", "x-scheme"}
-	proxyHeaderPrefixes = []string{"x-forwarded", "x-original-", "x-envoy-", "x-proxy", "x-amzn-", "x-amz-cf-", "x-azure-", "x-arr-", "x-goog-", "cf-", "l5d-"}
+	proxyHeaderPrefixes = []string{
+		"x-forwarded", "x-original-", "x-envoy-", "x-proxy", "x-amzn-", "x-amz-cf-", "x-azure-", "x-arr-", "x-goog-", "cf-", "l5d-",
+	}
 )
 
 // ViaSocket reports whether the request came through the Unix socket in the data directory, and not from a proxy.

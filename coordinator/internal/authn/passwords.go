@@ -118,7 +118,8 @@ func (p *Passwords) Hash(ctx context.Context, identity, text string) (*api.Right
 		defer func() { <-p.slots }()
 		return password.New(identity, text), nil
 	case <-ctx.Done():
-		return nil, refusal.New(api.Code_UNAVAILABLE, "the request was canceled or timed out while the password was being hashed; it was not applied")
+		return nil, refusal.New(api.Code_UNAVAILABLE,
+			"the request was canceled or timed out while the password was being hashed; it was not applied")
 	}
 }
 

@@ -62,7 +62,8 @@ func (p *SSOProxy) releaseSlot(from netip.Prefix) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.inFlight--
-	if p.bySource[from]--; p.bySource[from] == 0 {
+	p.bySource[from]--
+	if p.bySource[from] == 0 {
 		delete(p.bySource, from)
 	}
 }
@@ -97,10 +98,13 @@ func (p *SSOProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (p *SSOProxy) forward(ctx context.Context, q *ssoRequest, origin string) (any, *api.Error) {
 	issuer := p.loginIssuer(q.Provider)
 	if issuer == nil {
-		return nil, refusal.Invalid("single sign-on is not configured for provider %.100q: an administrator can add it with conch auth issuer add --client-id", q.Provider)
+		return nil, refusal.Invalid(
+			"single sign-on is not configured for provider %.100q: an administrator can add it with conch auth issuer add --client-id",
+			q.Provider)
 	}
 	if q.Code != "" && origin == "" {
-		return nil, refusal.Invalid("only the web UI may send an OIDC authorization code to a node, and this request has no Origin header: use conch login --sso")
+		return nil, refusal.Invalid(
+			"only the web UI may send an OIDC authorization code to a node, and this request has no Origin header: use conch login --sso")
 	}
 	var from netip.Prefix
 	if conn := ConnFrom(ctx); conn != nil {
@@ -130,7 +134,8 @@ func (p *SSOProxy) forward(ctx context.Context, q *ssoRequest, origin string) (a
 	}
 	if err != nil {
 		p.auth.loop.Log.Warn().Str("issuer", issuer.Name).Err(err).Msg("login failed: no valid response from the issuer")
-		return nil, refusal.New(api.Code_UNAVAILABLE, "no valid response from issuer %s: retry, or ask an administrator to check this node's log", issuer.Name)
+		return nil, refusal.New(api.Code_UNAVAILABLE,
+			"no valid response from issuer %s: retry, or ask an administrator to check this node's log", issuer.Name)
 	}
 	return response, nil
 }

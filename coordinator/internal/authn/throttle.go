@@ -46,7 +46,8 @@ func (a *loginThrottle) noteFailure(from net.Addr) {
 				}
 			}
 		}
-		if limit = a.overflow; len(a.bySource) < maxTrackedAddresses {
+		limit = a.overflow
+		if len(a.bySource) < maxTrackedAddresses {
 			limit = newFailureLimiter()
 			a.bySource[source] = limit
 		}

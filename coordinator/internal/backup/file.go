@@ -96,7 +96,8 @@ func DescribeBackup(name string, in io.Reader) (BackupInfo, error) {
 }
 
 func openBackup(name string, in io.Reader) (r *snapshot.Reader, info BackupInfo, err error) {
-	if r, err = snapshot.OpenBackup(name, in); err != nil {
+	r, err = snapshot.OpenBackup(name, in)
+	if err != nil {
 		return nil, info, err
 	}
 	if err := json.Unmarshal(r.Meta().Conf, &info); err != nil {
@@ -142,7 +143,9 @@ func (b *Backup) loadState(r *snapshot.Reader) error {
 		return err
 	}
 	if m.Store().Revision() != b.Revision || uint64(m.Token()) != b.Token {
-		return fmt.Errorf("the backup is corrupt: its header says revision %d and fencing token %d, but its data has revision %d and token %d", b.Revision, b.Token, m.Store().Revision(), m.Token())
+		return fmt.Errorf(
+			"the backup is corrupt: its header says revision %d and fencing token %d, but its data has revision %d and token %d",
+			b.Revision, b.Token, m.Store().Revision(), m.Token())
 	}
 	if err := m.Check(); err != nil {
 		return fmt.Errorf("the data in the file is inconsistent: %w", err)

@@ -21,7 +21,11 @@ func smallCell(t testing.TB) *machine.Machine {
 	t.Cleanup(m.Close)
 	entry := (&machine.Header{Level: machine.Newest, Millis: 1}).Append(nil)
 	put := func(value string, session uint64) machine.Op {
-		return &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: fmt.Sprint("key", session), Value: []byte(value), Session: session}}}}}
+		return &machine.Txn{
+			Txn: store.Txn{
+				Success: []store.Op{{Put: &store.PutOp{Key: fmt.Sprint("key", session), Value: []byte(value), Session: session}}},
+			},
+		}
 	}
 	for _, op := range []machine.Op{
 		&machine.OpenSession{Nonce: [16]byte{1}, TTL: 1000, Labels: sessions.Labels{{Key: "host", Value: "a"}}},
@@ -100,7 +104,8 @@ func kept(t testing.TB) map[string][]byte {
 	names, err := filepath.Glob(filepath.Join(keptBackups, "*.snapshot"))
 	out := map[string][]byte{}
 	for _, name := range names {
-		if out[name], err = os.ReadFile(name); err != nil {
+		out[name], err = os.ReadFile(name)
+		if err != nil {
 			break
 		}
 	}

@@ -68,7 +68,12 @@ func ReadSurvivor(cfg RestoreConfig) (*Survivor, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Survivor{Backup: &Backup{BackupInfo: Describe(c.Machine(), cfg.Cluster, machine.DefaultCell, id.Name), machine: c.Machine()}, cfg: cfg, id: id, members: members}
+	s := &Survivor{
+		Backup:  &Backup{BackupInfo: Describe(c.Machine(), cfg.Cluster, machine.DefaultCell, id.Name), machine: c.Machine()},
+		cfg:     cfg,
+		id:      id,
+		members: members,
+	}
 	s.Stale, s.cfg.Name = true, id.Name
 	s.computeStats()
 	s.RestoresVotes = c.Machine().Level() >= 5
@@ -77,12 +82,13 @@ func ReadSurvivor(cfg RestoreConfig) (*Survivor, error) {
 			continue
 		}
 		s.Cells = append(s.Cells, row.Name)
-		if _, err := raftnode.FindIncarnation(cfg.DataDir, row.Name); err == nil && checkNoEarlierRecovery(cfg.DataDir, KeptFile(row.Name)) == nil {
+		_, err := raftnode.FindIncarnation(cfg.DataDir, row.Name)
+		if err == nil && checkNoEarlierRecovery(cfg.DataDir, KeptFile(row.Name)) == nil {
 			s.Hosted = append(s.Hosted, HostedCell{row.Name, machine.SeatNodeNames(row.Wanted)})
 		}
 	}
 	for _, m := range members {
-		if m.ID == id.Node || m.Name == id.Name && !m.Learner {
+		if m.ID == id.Node || (m.Name == id.Name && !m.Learner) {
 			s.cfg.Peer = cmp.Or(s.cfg.Peer, m.Address)
 		}
 	}
@@ -106,7 +112,8 @@ func KeptFile(cell string) string { return filepath.Join(KeptDir, cell+".snapsho
 // checkNoEarlierRecovery returns an error if an earlier recovery has left a file or directory of this name.
 func checkNoEarlierRecovery(dir, name string) error {
 	if _, err := os.Lstat(filepath.Join(dir, name)); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(err, fmt.Errorf("%s contains %s from an earlier recovery: move it elsewhere first; nothing was changed", dir, name))
+		return errors.Join(err,
+			fmt.Errorf("%s contains %s from an earlier recovery: move it elsewhere first; nothing was changed", dir, name))
 	}
 	return nil
 }
@@ -164,7 +171,15 @@ func (s *Survivor) recoverInPlace() (Restored, error) {
 		return describeRestored(s.machine, cfg), s.replica.Recover(index, term, state, s.knownReplicas)
 	}
 	err := raftnode.ForceSingleVoter(raftnode.RestoreConfig{
-		Identity: s.id, Address: cfg.Peer, FS: disk.OS{}, Dir: cfg.DataDir, Group: datadir.DefaultGroup, Cell: machine.DefaultCell, Index: index, Term: term, State: state,
+		Identity: s.id,
+		Address:  cfg.Peer,
+		FS:       disk.OS{},
+		Dir:      cfg.DataDir,
+		Group:    datadir.DefaultGroup,
+		Cell:     machine.DefaultCell,
+		Index:    index,
+		Term:     term,
+		State:    state,
 	}, s.members)
 	return describeRestored(s.machine, cfg), err
 }
@@ -189,7 +204,8 @@ func finishRecovery(dir string) error {
 	}
 	defer lock.Close()
 	// 1. Move the old data away, the identity file first, so that no node can start in between.
-	if _, err := folder.Lstat(filepath.Join(KeptDir, datadir.CellsDir)); err != nil { // the cells directory moves last, so if it has moved, the remaining files are new
+	// The cells directory moves last, so if it has moved, the remaining files are new.
+	if _, err := folder.Lstat(filepath.Join(KeptDir, datadir.CellsDir)); err != nil {
 		if err := moveEntries(folder, ".", KeptDir, identityFile, datadir.CellsDir); err != nil {
 			return err
 		}

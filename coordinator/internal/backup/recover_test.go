@@ -58,7 +58,8 @@ func TestFinishRecovery(t *testing.T) {
 		}
 		must(finishRecovery(dir))
 		for name, want := range map[string]string{
-			"identity": "new", "cells/log": "new", KeptDir + "/identity": "old", KeptDir + "/peers": "old", KeptDir + "/boot": "old", KeptDir + "/cells/log": "old",
+			"identity": "new", "cells/log": "new", KeptDir + "/identity": "old", KeptDir + "/peers": "old",
+			KeptDir + "/boot": "old", KeptDir + "/cells/log": "old",
 		} {
 			if b, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(b) != want {
 				t.Errorf("after %d renames, %s has %q, %v", crash, name, b, err)

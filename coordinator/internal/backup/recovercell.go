@@ -50,10 +50,11 @@ func checkSurvivor(r raftnode.StoppedReplica, row *machine.CellRow) error {
 	switch {
 	case row != nil && row.Ended:
 		return fmt.Errorf("cell %s was deleted: restore it from a backup with conch cells create --from", r.Stay.Cell)
-	case r.WasRemoved() || row != nil && slices.ContainsFunc(row.Left, isReplica):
+	case r.WasRemoved() || (row != nil && slices.ContainsFunc(row.Left, isReplica)):
 		return fmt.Errorf("cell %s was moved off %s: recover it on one of its current nodes", r.Stay.Cell, r.Identity.Name)
 	case r.Stay.Differs != 0:
-		return fmt.Errorf("the replica of cell %s on %s diverged from the others at entry %d: recover the cell on another node, or restore a backup",
+		return fmt.Errorf(
+			"the replica of cell %s on %s diverged from the others at entry %d: recover the cell on another node, or restore a backup",
 			r.Stay.Cell, r.Identity.Name, r.Stay.Differs)
 	}
 	return nil

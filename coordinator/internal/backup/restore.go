@@ -140,7 +140,13 @@ func (b *Backup) writeDataDir(cfg RestoreConfig, next func() (*Backup, error)) (
 	var state *store.Snapshot
 	err := raftnode.RestoreWith(raftnode.RestoreConfig{
 		Identity: raftnode.Identity{Cluster: datadir.ClusterID(cfg.Cluster), Node: datadir.NodeID(cfg.Cluster, cfg.Name), Name: cfg.Name},
-		Address:  cfg.Peer, FS: disk.OS{}, Dir: cfg.DataDir, Group: datadir.DefaultGroup, Cell: machine.DefaultCell, Index: index, Term: term,
+		Address:  cfg.Peer,
+		FS:       disk.OS{},
+		Dir:      cfg.DataDir,
+		Group:    datadir.DefaultGroup,
+		Cell:     machine.DefaultCell,
+		Index:    index,
+		Term:     term,
 	}, func(id raftnode.NodeID) (raftnode.SnapshotSource, int, error) {
 		if err := cells.restoreCells(m, machine.Node{ID: uint64(id), Name: cfg.Name, Voter: true}, next); err != nil {
 			return nil, 0, err
@@ -175,7 +181,12 @@ func (b *Backup) resetForNewCell(cfg RestoreConfig, inPlace bool) error {
 
 func describeRestored(m *machine.Machine, cfg RestoreConfig) Restored {
 	return Restored{
-		Cluster: cfg.Cluster, Name: cfg.Name, Revision: m.Store().Revision(), Token: uint64(m.Token()), Keys: int(m.Store().Len(store.Keys)),
-		AccessTokens: validAccessTokens(m), Judges: m.Rights().Mode().Enabled(),
+		Cluster:      cfg.Cluster,
+		Name:         cfg.Name,
+		Revision:     m.Store().Revision(),
+		Token:        uint64(m.Token()),
+		Keys:         int(m.Store().Len(store.Keys)),
+		AccessTokens: validAccessTokens(m),
+		Judges:       m.Rights().Mode().Enabled(),
 	}
 }

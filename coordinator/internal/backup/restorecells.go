@@ -108,7 +108,9 @@ func (r *cellRestore) restoreCells(m *machine.Machine, node machine.Node, next f
 func (r *cellRestore) storeUpload(b *Backup, millis int64) error {
 	row := r.oldDirectory.Named(b.Cell)
 	if row == nil || r.hasCell(b.Cell) {
-		return fmt.Errorf("the backup contains cell %.80q twice, or that cell is missing from the list of cells stored in cell %s: use another backup", b.Cell, machine.DefaultCell)
+		return fmt.Errorf(
+			"the backup contains cell %.80q twice, or that cell is missing from the list of cells stored in cell %s: use another backup",
+			b.Cell, machine.DefaultCell)
 	}
 	amendments := machine.Renewal{Millis: millis, Blocked: r.cfg.Blocked}
 	if r.cfg.Administrator != nil {

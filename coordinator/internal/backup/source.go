@@ -110,7 +110,8 @@ func (b *Stream) WriteTo(w io.Writer) (size int64, err error) {
 		if _, err := out.Write(r.data); err != nil {
 			return size, err
 		}
-		if size += int64(len(r.data)); r.done {
+		size += int64(len(r.data))
+		if r.done {
 			return size, out.Close()
 		}
 		select {

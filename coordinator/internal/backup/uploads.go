@@ -99,7 +99,8 @@ func writeUpload(filesystem disk.FS, dir string, id uint64, write func(io.Writer
 func (u *Uploads) awaitLevel(backup machine.Level) *api.Error {
 	for deadline := time.Now().Add(levelWaitTimeout); u.cfg.Level() < backup; time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			return refusal.New(api.Code_NOT_ENABLED, "the backup has feature level %d, but the cluster is at level %d: finish the upgrade first; conch status shows what it waits for", backup, u.cfg.Level())
+			return refusal.New(api.Code_NOT_ENABLED, "the backup has feature level %d, but the cluster is at level %d: finish the upgrade first; conch status shows what it waits for",
+				backup, u.cfg.Level())
 		}
 	}
 	return nil
@@ -108,14 +109,16 @@ func (u *Uploads) awaitLevel(backup machine.Level) *api.Error {
 // Receive stores a backup durably and verifies it.
 func (u *Uploads) Receive(body io.Reader) (*api.CellBackup, *api.Error) {
 	if !u.evictUnused() {
-		return nil, refusal.New(api.Code_LIMIT_REACHED, "too many uploaded backups on this node are waiting to be restored into new cells (limit %d): use another node, or check conch cells ls", maxUploads)
+		return nil, refusal.New(api.Code_LIMIT_REACHED, "too many uploaded backups on this node are waiting to be restored into new cells (limit %d): use another node, or check conch cells ls",
+			maxUploads)
 	}
 	id := newUploadID()
 	var b *Backup
 	e := u.writeFile(id, body)
 	if e == nil {
 		var err error
-		if b, err = u.load(id); err != nil {
+		b, err = u.load(id)
+		if err != nil {
 			e = refusal.Invalid("%v", err)
 		} else {
 			defer b.machine.Close()
@@ -133,7 +136,12 @@ func (u *Uploads) Receive(body io.Reader) (*api.CellBackup, *api.Error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.storedAt[id] = time.Now()
-	return &api.CellBackup{Node: u.cfg.Node, Id: id, Above: b.machine.MinCounterAfterRestore(now), QuotaBytes: uint64(b.machine.Store().Settings().QuotaBytes)}, nil
+	return &api.CellBackup{
+		Node:       u.cfg.Node,
+		Id:         id,
+		Above:      b.machine.MinCounterAfterRestore(now),
+		QuotaBytes: uint64(b.machine.Store().Settings().QuotaBytes),
+	}, nil
 }
 
 // evictUnused reports whether another upload fits. At the limit it removes the oldest uploads that no cell refers to, because
@@ -173,7 +181,9 @@ func (u *Uploads) writeFile(id uint64, body io.Reader) *api.Error {
 	case err != nil:
 		return refusal.Unavailable("failed to store the backup; nothing was changed: %v", err)
 	case size > limit:
-		return refusal.New(api.Code_NO_SPACE, "the backup exceeds %d MiB, a quarter of the free disk space on %s: free disk space there, or use another node", limit>>20, u.cfg.Node)
+		return refusal.New(api.Code_NO_SPACE,
+			"the backup exceeds %d MiB, a quarter of the free disk space on %s: free disk space there, or use another node",
+			limit>>20, u.cfg.Node)
 	}
 	return nil
 }

@@ -23,7 +23,12 @@ func TestMemoryWarnings(t *testing.T) {
 		{"unknown memory", 2048 * mib, 0, 0, false},
 	} {
 		list := AddMemoryWarnings(&api.ListCellsResponse{Cells: []*api.CellInfo{
-			{Name: machine.DefaultCell, Nodes: []string{"n1"}, QuotaBytes: 16 * mib, Replicas: []*api.CellReplica{{Node: "n2", MachineMemoryBytes: x.physical}}},
+			{
+				Name:       machine.DefaultCell,
+				Nodes:      []string{"n1"},
+				QuotaBytes: 16 * mib,
+				Replicas:   []*api.CellReplica{{Node: "n2", MachineMemoryBytes: x.physical}},
+			},
 			{Name: "here", Nodes: []string{"n1", "n2"}, QuotaBytes: x.quotas - 16*mib},
 			{Name: "elsewhere", Nodes: []string{"n1"}, QuotaBytes: 1 << 40},
 		}}, []*api.NodeStatus{{Name: "n1"}, {Name: "n2", Learner: true, MemoryLimitBytes: x.limit}})

@@ -36,7 +36,8 @@ type diskSpaceError struct {
 }
 
 func (e *diskSpaceError) Error() string {
-	return fmt.Sprintf("%s for the cell's data (%d MiB free, of which %d MiB are reserved)", fleet.NoDiskSpace, e.free>>20, fleet.DiskReserve>>20)
+	return fmt.Sprintf("%s for the cell's data (%d MiB free, of which %d MiB are reserved)",
+		fleet.NoDiskSpace, e.free>>20, fleet.DiskReserve>>20)
 }
 
 func (*diskSpaceError) Unwrap() error { return syscall.ENOSPC }

@@ -22,7 +22,8 @@ func TestWarningPeriodDependsOnLifetime(t *testing.T) {
 	} {
 		got := chainExpiry(x.chain)
 		if got.Renewal.Sub(now) != x.renewal || got.Expiry.Sub(now) != x.expiry {
-			t.Errorf("%s: renewal after %v and expiry after %v, want %v and %v", name, got.Renewal.Sub(now), got.Expiry.Sub(now), x.renewal, x.expiry)
+			t.Errorf("%s: renewal after %v and expiry after %v, want %v and %v",
+				name, got.Renewal.Sub(now), got.Expiry.Sub(now), x.renewal, x.expiry)
 		}
 	}
 }

@@ -39,7 +39,8 @@ func readBoot(filesystem disk.FS, dir string) (uint32, error) {
 	}
 	var boot uint32
 	if _, err := fmt.Sscanf(string(b), "%d\n", &boot); err != nil {
-		return 0, fmt.Errorf("the node's boot counter %q is not a number; replace it with a number above the number of times that this node has started: %w", b, err)
+		return 0, fmt.Errorf("the node's boot counter %q is not a number; replace it with a number above the number of times that this node has started: %w",
+			b, err)
 	}
 	return boot, nil
 }

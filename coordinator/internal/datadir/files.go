@@ -37,7 +37,8 @@ func ReplaceFile(filesystem disk.FS, name string, content []byte) error {
 	if err == nil {
 		err = f.Sync()
 	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = errors.Join(err, f.Close())
+	if err != nil {
 		return err
 	}
 	if err := filesystem.Rename(name+".new", name); err != nil {

@@ -40,7 +40,8 @@ func ReadReset(filesystem disk.FS, dataDir, cell string) (*rights.Credential, er
 	}
 	if err == nil {
 		var n int
-		if n, err = hex.Decode(c.Hash[:], []byte(text[:min(len(text), 2*len(c.Hash))])); err == nil && n != len(c.Hash) {
+		n, err = hex.Decode(c.Hash[:], []byte(text[:min(len(text), 2*len(c.Hash))]))
+		if err == nil && n != len(c.Hash) {
 			err = errors.New("cannot reset authentication: the hash of the new access token is too short")
 		}
 	}

@@ -23,7 +23,8 @@ func (l *Loop) CatchUp(ctx context.Context) *api.Error {
 	case <-l.Group.Done():
 		return refusal.Stopping()
 	case <-ctx.Done():
-		return refusal.New(api.Code_UNAVAILABLE, "this node did not catch up with the leader in time; the request was not applied: try another node")
+		return refusal.New(api.Code_UNAVAILABLE,
+			"this node did not catch up with the leader in time; the request was not applied: try another node")
 	}
 }
 

@@ -9,7 +9,10 @@ import (
 // function pending.
 func TestTurn(t *testing.T) {
 	var queue []func()
-	do := func(f func()) error { queue = append(queue, f); return nil }
+	do := func(f func()) error {
+		queue = append(queue, f)
+		return nil
+	}
 	var all turnWaiter
 	asked := func() <-chan struct{} {
 		t.Helper()

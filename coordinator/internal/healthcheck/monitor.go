@@ -94,7 +94,10 @@ func (m *Monitor) Recent() *health.Report {
 func (m *Monitor) Warnings(ctx context.Context, cell string, details bool, others []*api.Look) []*api.Look {
 	report := m.CheckNow(ctx)
 	if report == nil {
-		return append(others, &api.Look{What: health.KindCell, Text: "the health check of the cells timed out on this node: retry, or connect to another node"})
+		return append(others, &api.Look{
+			What: health.KindCell,
+			Text: "the health check of the cells timed out on this node: retry, or connect to another node",
+		})
 	}
 	return append(report.Warnings(cell, details, others), others...)
 }

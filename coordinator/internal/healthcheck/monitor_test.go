@@ -29,7 +29,8 @@ func TestHealthChecksAreFreshAndShared(t *testing.T) {
 				}
 			})
 		}
-		if wg.Wait(); len(checks) != 2 {
+		wg.Wait()
+		if len(checks) != 2 {
 			t.Errorf("11 callers caused %d checks; want 2", len(checks))
 		}
 	})

@@ -123,7 +123,8 @@ func (w *bytesRewriter) copyBytesField(field protoreflect.FieldDescriptor, encod
 	var changed any = value
 	if json.Unmarshal(value, into) == nil { // otherwise protojson rejects the message later
 		var err error
-		if name, err = w.rewriteField(name, encoded, values); err != nil {
+		name, err = w.rewriteField(name, encoded, values)
+		if err != nil {
 			return err
 		}
 		changed = into

@@ -62,7 +62,10 @@ func (j JSON) Answer(w http.ResponseWriter, m proto.Message) {
 // Write writes m to w as JSON.
 func (j JSON) Write(w io.Writer, m proto.Message) error {
 	if proto.Size(m) > chunkSize/8 { // escaping can make text six times as large
-		return j.InParts(w, func(out *JSONWriter) error { out.writeMessage(m.ProtoReflect()); return nil })
+		return j.InParts(w, func(out *JSONWriter) error {
+			out.writeMessage(m.ProtoReflect())
+			return nil
+		})
 	}
 	out := &JSONWriter{format: j, out: w}
 	out.writeMessage(m.ProtoReflect())
@@ -235,7 +238,8 @@ func (w *JSONWriter) writeString(s []byte) {
 			continue
 		}
 		_, _ = w.Write(s[from:i])
-		if from = i + 1; shortEscapes[c] != "" {
+		from = i + 1
+		if shortEscapes[c] != "" {
 			w.writeRaw(shortEscapes[c])
 		} else {
 			w.writeRaw(fmt.Sprintf(`\u%04x`, c))

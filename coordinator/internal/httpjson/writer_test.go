@@ -36,7 +36,11 @@ func TestJSON(t *testing.T) {
 		&api.TxnResponse{Succeeded: true, Results: []*api.OpResult{
 			{Result: &api.OpResult_Range{Range: list}}, {Result: &api.OpResult_Put{Put: &api.PutResult{Prev: kv('"', 200_000)}}}, {},
 		}},
-		&api.SessionInfo{Labels: map[string]string{"b": "\u2028", "a": ""}, Keys: [][]byte{[]byte("text"), {255}}, Locks: []string{"a", "ü"}},
+		&api.SessionInfo{
+			Labels: map[string]string{"b": "\u2028", "a": ""},
+			Keys:   [][]byte{[]byte("text"), {255}},
+			Locks:  []string{"a", "ü"},
+		},
 		&api.LockInfo{Mode: api.Mode_SHARED, WaiterCount: 3},
 		&api.ElectionInfo{Candidates: []*api.Candidate{{Priority: -5, Effective: 7}}},
 	} {
@@ -59,7 +63,8 @@ func checkRoundTrip(t *testing.T, msg proto.Message) {
 			body, err = TextToBase64(body, msg)
 		}
 		got := msg.ProtoReflect().New().Interface()
-		if err = errors.Join(err, protojson.Unmarshal(body, got)); err != nil || !proto.Equal(got, msg) {
+		err = errors.Join(err, protojson.Unmarshal(body, got))
+		if err != nil || !proto.Equal(got, msg) {
 			t.Errorf("%T with Text %v was decoded as another message (error: %v)", msg, format.Text, err)
 		}
 	}

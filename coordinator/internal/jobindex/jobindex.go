@@ -107,7 +107,8 @@ func (x *Index) readRecords(ctx context.Context) (records []store.Record, clock 
 		}) {
 			return nil, clock, false
 		}
-		if records = append(records, step...); len(step) < keysPerStep || len(records) >= maxKeys {
+		records = append(records, step...)
+		if len(step) < keysPerStep || len(records) >= maxKeys {
 			return records, jobrecord.Clock{Now: time.UnixMilli(millis), Moved: time.Duration(movedMillis) * time.Millisecond}, true
 		}
 		query.Key = step[len(step)-1].Key + "\x00"
@@ -127,7 +128,8 @@ func (x *Index) parseChanged(records []store.Record, clock jobrecord.Clock) (job
 			p = parsedRecord{rec.Mod, summarize(rec.Value, clock)}
 		}
 		key := strings.Clone(rec.Key) // The key may share its memory with the value.
-		if x.parsed[key] = p; p.summary != nil {
+		x.parsed[key] = p
+		if p.summary != nil {
 			jobs = append(jobs, Job{Name: strings.TrimPrefix(key, jobrecord.KeyPrefix), Summary: p.summary})
 		}
 	}

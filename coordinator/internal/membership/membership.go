@@ -27,11 +27,13 @@ const minSilenceToReplace = 10 * time.Second
 
 // Manager executes the membership changes that package peers requests. It runs on the leader, outside the loop.
 type Manager struct {
-	loop         *eventloop.Loop
-	self         raftnode.NodeID
-	host         Host
-	changing     chan struct{}                                                  // holds an element during a change, so that changes run one at a time
-	silentTime   func(raftnode.NodeID) time.Duration                            // returns the time since a member last reported; runs on the loop
+	loop *eventloop.Loop
+	self raftnode.NodeID
+	host Host
+	// changing holds an element during a change, so that changes run one at a time.
+	changing chan struct{}
+	// silentTime returns the time since a member last reported; runs on the loop.
+	silentTime   func(raftnode.NodeID) time.Duration
 	checkRemoval func(ctx context.Context, m raftnode.Member, force bool) error // fails if other cells still need a member
 }
 
@@ -39,7 +41,14 @@ type Manager struct {
 // checkRemoval returns an error if other cells still need a member, and is called outside the loop.
 func New(loop *eventloop.Loop, self raftnode.NodeID, host Host, silentTime func(raftnode.NodeID) time.Duration,
 	checkRemoval func(ctx context.Context, m raftnode.Member, force bool) error) *Manager {
-	return &Manager{loop: loop, self: self, host: host, changing: make(chan struct{}, 1), silentTime: silentTime, checkRemoval: checkRemoval}
+	return &Manager{
+		loop:         loop,
+		self:         self,
+		host:         host,
+		changing:     make(chan struct{}, 1),
+		silentTime:   silentTime,
+		checkRemoval: checkRemoval,
+	}
 }
 
 // Busy reports whether a membership change is in progress.
@@ -70,7 +79,8 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 	switch q.GetChange() {
 	case api.MemberChange_ADD_MEMBER:
 		if voter.ID != 0 {
-			return voter, peers.RefuseChange(api.Code_MEMBER_REFUSED, "the node is already a member, at %s; if it lost its data directory, run conch members replace %s", voter.Address, name)
+			return voter, peers.RefuseChange(api.Code_MEMBER_REFUSED,
+				"the node is already a member, at %s; if it lost its data directory, run conch members replace %s", voter.Address, name)
 		}
 		for _, m := range mgr.loop.Group.Status().Members {
 			if m.Name != name && mgr.host.AddressOf(m) == q.GetPeer() {
@@ -80,10 +90,13 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 		return mgr.addLearner(ctx, q, learner, q.GetPeer(), level)
 	case api.MemberChange_REPLACE_MEMBER:
 		if voter.ID == 0 && learner.ID != 0 { // a learner that hosts cells stays a learner, unless it lost its vote in a recovery
-			voter, q = learner, &api.ChangeMemberRequest{Node: name, Peer: q.GetPeer(), Force: q.GetForce(), Learner: !mgr.regainsVote(ctx, name)}
+			voter, q = learner, &api.ChangeMemberRequest{
+				Node: name, Peer: q.GetPeer(), Force: q.GetForce(), Learner: !mgr.regainsVote(ctx, name),
+			}
 		}
 		if voter.ID == 0 {
-			return voter, peers.RefuseChange(api.Code_NOT_FOUND, "no member has this name; to add a new member, run conch members add %s ADDRESS", name)
+			return voter, peers.RefuseChange(api.Code_NOT_FOUND,
+				"no member has this name; to add a new member, run conch members add %s ADDRESS", name)
 		}
 		if err := mgr.awaitSilence(ctx, voter, q.GetForce()); err != nil {
 			return voter, err
@@ -108,8 +121,12 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 
 // addLearner invites the node at an address and adds it as a learner. learner is the existing learner with the same name, if
 // any.
-func (mgr *Manager) addLearner(ctx context.Context, q *api.ChangeMemberRequest, learner raftnode.Member, address string, level machine.Level) (raftnode.Member, error) {
-	m, err := mgr.host.Invite(ctx, mgr.loop.Group.ID(), raftnode.Invitation{Name: q.GetNode(), Address: address, Level: int(level), Learner: q.GetLearner()})
+func (mgr *Manager) addLearner(
+	ctx context.Context, q *api.ChangeMemberRequest, learner raftnode.Member, address string, level machine.Level,
+) (raftnode.Member, error) {
+	m, err := mgr.host.Invite(ctx, mgr.loop.Group.ID(), raftnode.Invitation{
+		Name: q.GetNode(), Address: address, Level: int(level), Learner: q.GetLearner(),
+	})
 	if err != nil {
 		return m, err
 	}
@@ -131,7 +148,8 @@ func (mgr *Manager) awaitSilence(ctx context.Context, m raftnode.Member, force b
 		silent := mgr.silentFor(ctx, m.ID)
 		switch {
 		case m.ID == mgr.self || silent < time.Since(begun):
-			return peers.RefuseChange(api.Code_MEMBER_REFUSED, "the node is running and has its data; only a stopped or emptied member can be replaced")
+			return peers.RefuseChange(api.Code_MEMBER_REFUSED,
+				"the node is running and has its data; only a stopped or emptied member can be replaced")
 		case silent >= minSilenceToReplace:
 			return nil
 		}

@@ -24,8 +24,9 @@ func RemovalBlocker(cluster fleet.Cluster, m raftnode.Member, force bool) string
 		blocking, lost := slices.Index(stop.Blocking, row.Name), slices.Contains(stop.NoQuorum, row.Name)
 		switch {
 		case lost && !stop.Reachable && !force:
-			return fmt.Sprintf("cell %s has lost quorum, and may need the data of this node to regain it: start the node, or use --force if its data is lost", row.Name)
-		case !stop.Reachable && (lost || len(row.On) == 0 && blocking < 0):
+			return fmt.Sprintf("cell %s has lost quorum, and may need the data of this node to regain it: start the node, or use --force if its data is lost",
+				row.Name)
+		case !stop.Reachable && (lost || (len(row.On) == 0 && blocking < 0)):
 		default:
 			if blocking >= 0 {
 				why = fmt.Sprintf("cell %s would lose quorum without this node: %s", row.Name, stop.Reasons[blocking])

@@ -31,8 +31,15 @@ func TestRemovalAndHealth(t *testing.T) {
 		var replicas []*api.CellReplica
 		for i, state := range x.states {
 			node := fmt.Sprint("n", i+1)
-			row.Wanted, k.Nodes = append(row.Wanted, machine.Seat{Node: uint64(i + 1), Name: node, Stay: uint16(i + 1)}), append(k.Nodes, &api.NodeStatus{Name: node})
-			r := &api.CellReplica{Node: node, Number: 2, Stay: uint32(i + 1), Role: "follower", State: map[rune]string{'l': "serving", 'f': "serving"}[state]}
+			row.Wanted, k.Nodes = append(row.Wanted, machine.Seat{Node: uint64(i + 1), Name: node, Stay: uint16(i + 1)}),
+				append(k.Nodes, &api.NodeStatus{Name: node})
+			r := &api.CellReplica{
+				Node:   node,
+				Number: 2,
+				Stay:   uint32(i + 1),
+				Role:   "follower",
+				State:  map[rune]string{'l': "serving", 'f': "serving"}[state],
+			}
 			if state == 'l' {
 				r.Role, r.Voters = "leader", []uint32{1, 2, 3, 4}
 			}
@@ -41,7 +48,8 @@ func TestRemovalAndHealth(t *testing.T) {
 			}
 		}
 		k.Cells = fleet.Describe(k.Directory, k.Nodes, replicas)
-		if why := RemovalBlocker(k, raftnode.Member{ID: 4, Name: "n4"}, x.force); !strings.Contains(why, x.why) || (why == "") != (x.why == "") {
+		why := RemovalBlocker(k, raftnode.Member{ID: 4, Name: "n4"}, x.force)
+		if !strings.Contains(why, x.why) || (why == "") != (x.why == "") {
 			t.Errorf("%s: %q; want %q", name, why, x.why)
 		}
 	}

@@ -133,7 +133,8 @@ type cellsCollector struct {
 
 func newCellsCollector(replicas func() map[string]Replica) *cellsCollector {
 	c := &cellsCollector{replicas: replicas, descs: map[string]*prometheus.Desc{
-		cellFailed: prometheus.NewDesc(cellFailed, "1 if the cell has failed on this node; conch cells ls shows the reason.", []string{"cell"}, nil),
+		cellFailed: prometheus.NewDesc(cellFailed, "1 if the cell has failed on this node; conch cells ls shows the reason.",
+			[]string{"cell"}, nil),
 	}}
 	for _, d := range descriptions {
 		if !strings.HasPrefix(d.name, "conch_memory_") { // memory belongs to the node

@@ -15,10 +15,13 @@ type healthCollector struct {
 
 func newHealthCollector(report func() *health.Report) *healthCollector {
 	return &healthCollector{
-		report:           report,
-		healthy:          prometheus.NewDesc("conch_cell_healthy", "1 if the cell has a leader, and all its replicas vote and have caught up.", []string{"cell"}, nil),
-		failureTolerance: prometheus.NewDesc("conch_cell_failure_tolerance", "Voters that the cell can still lose; -1 if it cannot commit.", []string{"cell"}, nil),
-		problems:         prometheus.NewDesc("conch_health_problems", "Problems that make conch status --check fail, by kind: cell, vote or frontend.", []string{"kind"}, nil),
+		report: report,
+		healthy: prometheus.NewDesc("conch_cell_healthy",
+			"1 if the cell has a leader, and all its replicas vote and have caught up.", []string{"cell"}, nil),
+		failureTolerance: prometheus.NewDesc("conch_cell_failure_tolerance",
+			"Voters that the cell can still lose; -1 if it cannot commit.", []string{"cell"}, nil),
+		problems: prometheus.NewDesc("conch_health_problems",
+			"Problems that make conch status --check fail, by kind: cell, vote or frontend.", []string{"kind"}, nil),
 	}
 }
 

@@ -34,8 +34,10 @@ func newLockHistograms() *lockHistograms {
 		}, []string{"prefix"})
 	}
 	return &lockHistograms{
-		wait: histogram("conch_lock_wait_seconds", "Time from a lock request to its grant, by lock name up to the first slash. Recorded by the leader."),
-		hold: histogram("conch_lock_hold_seconds", "Time for which a lock was held, by lock name up to the first slash. Recorded by the leader."),
+		wait: histogram("conch_lock_wait_seconds",
+			"Time from a lock request to its grant, by lock name up to the first slash. Recorded by the leader."),
+		hold: histogram("conch_lock_hold_seconds",
+			"Time for which a lock was held, by lock name up to the first slash. Recorded by the leader."),
 
 		prefixes: make(map[string]prefixHistograms),
 	}

@@ -74,7 +74,8 @@ func (m *Requests) CountQuotaExceeded(quota string, r rights.Resource) {
 }
 
 func (m *Requests) register(r *prometheus.Registry) {
-	r.MustRegister(m.requests, m.latency, m.SlowStreams, m.LaggingWatches, m.Panics, m.ProtocolErrors, m.WatchEvents, m.quotas, m.locks.wait, m.locks.hold)
+	r.MustRegister(m.requests, m.latency, m.SlowStreams, m.LaggingWatches, m.Panics, m.ProtocolErrors,
+		m.WatchEvents, m.quotas, m.locks.wait, m.locks.hold)
 }
 
 // ObserveClaim records the wait time of a claim that was granted, or the hold time of a claim that has ended.

@@ -89,7 +89,10 @@ func (g *Guard) check(r *http.Request) error {
 func (g *Guard) isKnownHost(name string) bool {
 	_, err := netip.ParseAddr(name)
 	return g.anyHost || err == nil || name == "localhost" || strings.HasSuffix(name, ".localhost") ||
-		slices.ContainsFunc(g.hosts, func(known string) bool { same, _ := path.Match(known, labelPath(name)); return same })
+		slices.ContainsFunc(g.hosts, func(known string) bool {
+			same, _ := path.Match(known, labelPath(name))
+			return same
+		})
 }
 
 // labelPath replaces the dots of a host name with slashes, so that a * in path.Match matches one label.
@@ -102,8 +105,9 @@ func (g *Guard) RequireKnownHost(h http.Handler) http.Handler {
 		read := r.Method == http.MethodGet || r.Method == http.MethodHead
 		hasToken := r.Header.Get("Authorization") != "" || r.Header.Get("X-Consul-Token") != ""
 		if name := hostName(r.Host); read && !g.isKnownHost(name) && !hasToken {
-			apierror.WriteHTTP(w, refusal.New(api.Code_PERMISSION_DENIED, "%q is not a known host name of this node, and is rejected to prevent DNS rebinding: "+
-				"use the node's address, or start the node with --allow-host %s", name, name))
+			apierror.WriteHTTP(w, refusal.New(api.Code_PERMISSION_DENIED,
+				"%q is not a known host name of this node, and is rejected to prevent DNS rebinding: "+
+					"use the node's address, or start the node with --allow-host %s", name, name))
 			return
 		}
 		h.ServeHTTP(w, r)

@@ -17,7 +17,8 @@ func ProcessMemory() (needed, limit uint64) {
 		{Name: "/memory/classes/heap/free:bytes"}, {Name: "/memory/classes/heap/released:bytes"},
 	}
 	metrics.Read(s)
-	if limit = s[0].Value.Uint64(); limit == math.MaxInt64 {
+	limit = s[0].Value.Uint64()
+	if limit == math.MaxInt64 {
 		limit = 0
 	}
 	needed = s[1].Value.Uint64() + s[2].Value.Uint64()

@@ -13,7 +13,8 @@ func TestWork(t *testing.T) {
 		w.Go(func(context.Context) { late = true })
 		ended = true
 	})
-	if w.Stop(); !ended || late {
+	w.Stop()
+	if !ended || late {
 		t.Errorf("the first has ended: %v; a later one has run: %v", ended, late)
 	}
 }

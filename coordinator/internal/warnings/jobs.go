@@ -35,7 +35,10 @@ func ForJobs(s *jobindex.Snapshot, isVisible func(job string) bool) (list []Warn
 		list = append(list, w)
 	}
 	if omitted > 0 {
-		list = append(list, Warning{Kind: "job", Text: fmt.Sprintf("more jobs have failed or missed a run (%d): see conch once ls --check", omitted)})
+		list = append(list, Warning{
+			Kind: "job",
+			Text: fmt.Sprintf("more jobs have failed or missed a run (%d): see conch once ls --check", omitted),
+		})
 	}
 	return list
 }

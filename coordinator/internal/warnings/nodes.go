@@ -32,7 +32,12 @@ func ForNodes(s *api.StatusResponse, nowMillis int64) (list []Warning) {
 		}
 	}
 	for _, n := range nodesByName(s) {
-		w := Warning{Name: n.GetName(), Since: LastSeen(n, nowMillis), FailureTolerance: max(0, healthy-voters/2-1), FreeBytes: FreeDiskBytes(n)}
+		w := Warning{
+			Name:             n.GetName(),
+			Since:            LastSeen(n, nowMillis),
+			FailureTolerance: max(0, healthy-voters/2-1),
+			FreeBytes:        FreeDiskBytes(n),
+		}
 		switch {
 		case n.GetDiffersIndex() != 0:
 			w.Kind = "differs"
@@ -64,7 +69,9 @@ func ForNodes(s *api.StatusResponse, nowMillis int64) (list []Warning) {
 }
 
 func nodesByName(s *api.StatusResponse) []*api.NodeStatus {
-	return slices.SortedStableFunc(slices.Values(s.GetNodes()), func(a, b *api.NodeStatus) int { return cmp.Compare(a.GetName(), b.GetName()) })
+	return slices.SortedStableFunc(slices.Values(s.GetNodes()), func(a, b *api.NodeStatus) int {
+		return cmp.Compare(a.GetName(), b.GetName())
+	})
 }
 
 // LastSeen returns when an unhealthy node last reported, in Unix milliseconds rounded to a second. It returns 0 for a healthy node.

@@ -103,12 +103,25 @@ func Find(s State) []Warning {
 	limit := len(list) + MaxPerKind
 	for _, l := range s.Locks {
 		if at := OverdueAt(l.HeldSince, l.TypicalHold); at != 0 && s.NowMillis > at && len(list) < limit {
-			list = appendOnce(list, Warning{Kind: "held", Name: l.Name, Host: l.Host, Since: l.HeldSince, TypicalHold: l.TypicalHold, Waiting: l.Waiting})
+			list = appendOnce(list, Warning{
+				Kind:        "held",
+				Name:        l.Name,
+				Host:        l.Host,
+				Since:       l.HeldSince,
+				TypicalHold: l.TypicalHold,
+				Waiting:     l.Waiting,
+			})
 		}
 	}
 	for _, h := range s.SilentHolders {
 		list = appendOnce(list, Warning{
-			Kind: "expiring", Name: h.Name, Host: h.Host, Since: h.LastKeepAlive, Expiry: h.Expiry, NextHost: h.NextHost, Waiting: h.Waiting,
+			Kind:     "expiring",
+			Name:     h.Name,
+			Host:     h.Host,
+			Since:    h.LastKeepAlive,
+			Expiry:   h.Expiry,
+			NextHost: h.NextHost,
+			Waiting:  h.Waiting,
 		})
 	}
 	for _, e := range s.Elections {

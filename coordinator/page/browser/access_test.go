@@ -57,13 +57,15 @@ func TestAccessible(t *testing.T) {
 		for _, x := range []struct{ view, says string }{
 			{"#/overview", "Raft leader"}, {"#/locks", "ci-runner-07"}, {"#/lock/deploy", "1 waiting"}, {"#/elections", "primary"},
 			{"#/sessions", "holds deploy"}, {"#/cluster", "Failure tolerance"}, {"#/locks?q=nothing", "No matches in this view"},
-			{"#/election/primary", "1 candidate waiting"}, {"#/host/ci-runner-07", "holds deploy"}, {fmt.Sprint("#/session/", uint64(owner)), "Owns 1 key"},
+			{"#/election/primary", "1 candidate waiting"}, {"#/host/ci-runner-07", "holds deploy"},
+			{fmt.Sprint("#/session/", uint64(owner)), "Owns 1 key"},
 			{"#/locks?q=night", fmt.Sprint("session ", uint64(owner))},
 		} {
 			w.runSteps(func() error { return tab.eval(fmt.Sprintf("location.hash = %q", x.view)) }, waitForText(tab, x.says))
 			check(tab, x.view)
 		}
-		w.runSteps(func() error { return tab.eval("location.hash = '#/lock/deploy'") }, clickElement(tab, "[data-break]"), waitForText(tab, "What will happen"))
+		w.runSteps(func() error { return tab.eval("location.hash = '#/lock/deploy'") }, clickElement(tab, "[data-break]"),
+			waitForText(tab, "What will happen"))
 		check(tab, "the dialog")
 		w.runSteps(pressKeys(tab, "Escape"), waitUntil(tab, "!document.querySelector('dialog[open]')"))
 	}
@@ -145,7 +147,8 @@ func TestManyLocks(t *testing.T) {
 	began = time.Now()
 	w.runSteps(func() error { return tab.eval("location.hash = '#/locks?q=job/0777'") }, waitForText(tab, "job/077700"))
 	t.Logf("a search took %v", time.Since(began).Round(time.Millisecond))
-	w.runSteps(func() error { return tab.eval("location.hash = '#/lock/' + encodeURIComponent('job/050000')") }, waitForText(tab, "1 to 100 of 10 000"))
+	w.runSteps(func() error { return tab.eval("location.hash = '#/lock/' + encodeURIComponent('job/050000')") },
+		waitForText(tab, "1 to 100 of 10 000"))
 	heap := func() float64 {
 		used, err := value[float64](tab, "performance.memory.usedJSHeapSize")
 		if err != nil {
@@ -157,7 +160,8 @@ func TestManyLocks(t *testing.T) {
 	if err != nil || rows > 200 {
 		t.Errorf("the page has %d rows, %v", rows, err)
 	}
-	sent, err := value[int](tab, "performance.getEntriesByType('resource').filter((r) => !r.name.includes('stream')).reduce((n, r) => n + r.transferSize, 0)")
+	sent, err := value[int](tab,
+		"performance.getEntriesByType('resource').filter((r) => !r.name.includes('stream')).reduce((n, r) => n + r.transferSize, 0)")
 	if err != nil || sent == 0 || sent > 65_000 {
 		t.Errorf("the files of the page took %d bytes, %v", sent, err)
 	}

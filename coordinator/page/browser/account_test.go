@@ -28,7 +28,8 @@ func TestAccount(t *testing.T) {
 	w.enableAuth(admin)
 	w.runSteps(
 		func() error {
-			return w.runConch("--credential-file", admin, "auth", "issuer", "add", "work", "--url", p.URL, "--client-id", p.ClientID, "--claim", "email", "--keys-cacert", authorities)
+			return w.runConch("--credential-file", admin, "auth", "issuer", "add", "work", "--url", p.URL,
+				"--client-id", p.ClientID, "--claim", "email", "--keys-cacert", authorities)
 		},
 		func() error {
 			return w.runConch("--credential-file", admin, "auth", "grant", "add", "operator", "work/ann@work.example")
@@ -42,13 +43,16 @@ func TestAccount(t *testing.T) {
 	}
 	w.runSteps(
 		func() error {
-			_, err := chromedp.Call(tab.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}) // of the provider
+			// The certificate of the provider is not trusted.
+			_, err := chromedp.Call(tab.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true})
 			return err
 		},
-		clickElement(tab, ".login [type=button]"), waitForText(tab, "Held by ci-runner-07"), waitForText(tab, "work/ann@work.example Log out"),
+		clickElement(tab, ".login [type=button]"), waitForText(tab, "Held by ci-runner-07"),
+		waitForText(tab, "work/ann@work.example Log out"),
 		waitUntil(tab, "location.hash === '#/lock/deploy' && !location.search"),
 		renewed, waitForText(tab, "work/ann@work.example Log out"),
 		clickElement(tab, "#who button"), waitForText(tab, "Log in to Conch"), waitUntil(tab, "sessionStorage.length === 0"),
-		func() error { return tab.eval("location.href = '/?code=the-code&state=foreign'") }, waitForText(tab, "it was not started in this tab"),
+		func() error { return tab.eval("location.href = '/?code=the-code&state=foreign'") },
+		waitForText(tab, "it was not started in this tab"),
 	)
 }

@@ -11,7 +11,9 @@ import (
 func TestCells(t *testing.T) {
 	w := newUIHarness(t)
 	inDefault := w.holdLock("of-default", "deploy")
-	poll.Eventually(t, "a feature level with cells", func() bool { return w.runConch("cells", "create", "billing", "--timeout", "1m") == nil })
+	poll.Eventually(t, "a feature level with cells", func() bool {
+		return w.runConch("cells", "create", "billing", "--timeout", "1m") == nil
+	})
 	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: w.nodes.Endpoints(), Cell: "billing", DialTimeout: patience})
 	if err != nil {
 		t.Fatal(err)
@@ -24,9 +26,11 @@ func TestCells(t *testing.T) {
 		func() error {
 			return tab.eval("const s = document.querySelector('header select'); s.value = 'billing'; s.dispatchEvent(new Event('change'))")
 		},
-		waitForText(tab, "of-billing"), waitUntil(tab, "location.pathname === '/cells/billing/' && document.querySelector('header select')?.value === 'billing'"),
+		waitForText(tab, "of-billing"),
+		waitUntil(tab, "location.pathname === '/cells/billing/' && document.querySelector('header select')?.value === 'billing'"),
 		clickElement(tab, "[data-table=locks] a"), waitForText(tab, "Held by of-billing"), waitForText(tab, "--cell billing deploy"),
-		clickElement(tab, "[data-break]"), waitForText(tab, "What will happen"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"), waitForText(tab, "while held by of-billing"),
+		clickElement(tab, "[data-break]"), waitForText(tab, "What will happen"),
+		pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"), waitForText(tab, "while held by of-billing"),
 	)
 	if l := w.lockInfo("deploy"); len(l.Holders) != 1 || l.Token != inDefault.Token() {
 		t.Errorf("the lock in default has changed: %+v", l)

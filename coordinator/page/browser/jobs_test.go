@@ -21,7 +21,14 @@ func sampleJobs(now time.Time) map[string]once.Record {
 		for i, exit := range exits {
 			begin := now.Truncate(every).Add(-time.Duration(len(exits)-1-i) * every)
 			ended := begin.Add(every / 100)
-			run := once.Run{Period: once.Period{Begin: begin, End: begin.Add(every)}, Attempt: 1, Token: uint64(i + 1), Host: host, User: "batch", Started: begin.Add(time.Second)}
+			run := once.Run{
+				Period:  once.Period{Begin: begin, End: begin.Add(every)},
+				Attempt: 1,
+				Token:   uint64(i + 1),
+				Host:    host,
+				User:    "batch",
+				Started: begin.Add(time.Second),
+			}
 			switch exit {
 			case running:
 				run.Token = runningToken

@@ -63,7 +63,9 @@ func typeLine(t *Tab, text string) func() error {
 // waitForRows returns a step that waits until the first column of the table, joined by commas, matches a regular
 // expression.
 func waitForRows(t *Tab, pattern string) func() error {
-	return waitUntil(t, fmt.Sprintf("new RegExp(%q).test([...document.querySelectorAll('main td:first-child')].map((c) => c.innerText).join())", "^"+pattern+"$"))
+	return waitUntil(t,
+		fmt.Sprintf("new RegExp(%q).test([...document.querySelectorAll('main td:first-child')].map((c) => c.innerText).join())",
+			"^"+pattern+"$"))
 }
 
 // followLink returns a step that activates the link with the given text by keyboard.
@@ -101,13 +103,16 @@ func TestKeysAndAudit(t *testing.T) {
 	}
 	w.runSteps( // folders and pages
 		pressKeys(tab, "7"), waitForRows(tab, "many/,odd/,shared,shared2,team-a/,team-b/"), waitForText(tab, "for all"),
-		pressKeys(tab, "j", "Enter"), waitForRows(tab, "000,.*,099"), followLink(tab, "Next"), waitForRows(tab, "100,.*,199"), followLink(tab, "Next"), waitForRows(tab, "200,.*,204"),
+		pressKeys(tab, "j", "Enter"), waitForRows(tab, "000,.*,099"), followLink(tab, "Next"),
+		waitForRows(tab, "100,.*,199"), followLink(tab, "Next"), waitForRows(tab, "200,.*,204"),
 		followLink(tab, "Previous"), waitForRows(tab, "100,.*,199"), pressKeys(tab, "Escape"), waitForRows(tab, "many/,.*"),
-		pressKeys(tab, "/"), typeLine(tab, "many/20"), waitForRows(tab, "200,.*,204"), pressKeys(tab, "Escape"), waitForRows(tab, "200,.*|000,.*"),
+		pressKeys(tab, "/"), typeLine(tab, "many/20"), waitForRows(tab, "200,.*,204"), pressKeys(tab, "Escape"),
+		waitForRows(tab, "200,.*|000,.*"),
 	)
 	onKeyPage := waitForText(tab, "Version 1,") // The list shows the values too, and Escape on the list would leave the folder.
 	w.runSteps(                                 // markup and binary data
-		visitView(tab, "#/keys?prefix=odd/"), followLink(tab, markup), onKeyPage, waitForText(tab, markup+` \u202eend`), pressKeys(tab, "Escape"),
+		visitView(tab, "#/keys?prefix=odd/"), followLink(tab, markup), onKeyPage, waitForText(tab, markup+` \u202eend`),
+		pressKeys(tab, "Escape"),
 		followLink(tab, `\xff\x00`), onKeyPage, waitForText(tab, "00 01 62 69 6e 61 72 79"),
 	)
 	// A redraw right after going back must not take the focus from a link that the user has already chosen.
@@ -119,8 +124,10 @@ func TestKeysAndAudit(t *testing.T) {
 	}, { once: true })`
 	w.runSteps(func() error { return tab.eval(chooseAndRedraw) }, pressKeys(tab, "Escape"), waitUntil(tab, "window.keptFocus"))
 	w.runSteps( // history
-		visitView(tab, "#/key/"+url.PathEscape("team-a/limit")), waitForText(tab, "deleted"), waitUntil(tab, "document.querySelector('.value')?.innerText.trim() === 'third'"),
-		pressKeys(tab, "j", "j", "Enter"), waitForText(tab, "Showing the key as of revision"), waitUntil(tab, "document.querySelector('.value')?.innerText.trim() === 'second'"),
+		visitView(tab, "#/key/"+url.PathEscape("team-a/limit")), waitForText(tab, "deleted"),
+		waitUntil(tab, "document.querySelector('.value')?.innerText.trim() === 'third'"),
+		pressKeys(tab, "j", "j", "Enter"), waitForText(tab, "Showing the key as of revision"),
+		waitUntil(tab, "document.querySelector('.value')?.innerText.trim() === 'second'"),
 		followLink(tab, "Show the current value"), waitForText(tab, "Version 1,"),
 	)
 	w.deleteKey("team-a/limit")
@@ -136,35 +143,42 @@ func TestKeysAndAudit(t *testing.T) {
 	w.runSteps(
 		asAdmin("locks", "break", "db/primary", "--token", fmt.Sprint(lock.Token()), "--reason", markup),
 		asAdmin("locks", "resize", "render", "3"), asAdmin("locks", "resize", "render", "--forget"),
-		asAdmin("auth", "credential", "create", "team-a/ann", "--out", tenant), asAdmin("auth", "grant", "add", "client", "team-a/", "--under", "team-a"),
+		asAdmin("auth", "credential", "create", "team-a/ann", "--out", tenant),
+		asAdmin("auth", "grant", "add", "client", "team-a/", "--under", "team-a"),
 		asAdmin("once", "team-a/nightly", "--every", "24h", "--", "true"),
 		asAdmin("auth", "role", "set", "config", "read keys exactly shared", "read keys under many"),
 		asAdmin("auth", "credential", "create", "app", "--out", keysOnly), asAdmin("auth", "grant", "add", "config", "app"),
 	)
 	w.runSteps( // the audit log and its filters
-		visitView(tab, "#/audit"), logIn(tab, admin), waitForRows(tab, "set identities,.*,break locks,.*"), waitForText(tab, "capacity 3"), waitForText(tab, "forgotten"),
+		visitView(tab, "#/audit"), logIn(tab, admin), waitForRows(tab, "set identities,.*,break locks,.*"),
+		waitForText(tab, "capacity 3"), waitForText(tab, "forgotten"),
 		pressKeys(tab, "/"), typeLine(tab, "db/"), waitForRows(tab, "break locks"), waitForText(tab, markup),
 		pressKeys(tab, "Tab"), typeLine(tab, "team-a/"), waitForText(tab, "No events match"),
 		visitView(tab, "#/audit?identity=admin&name=db/primary&since=1h"), waitForRows(tab, "break locks"),
 		followLink(tab, "db/primary"), waitForText(tab, "Broken by admin as "),
-		visitView(tab, "#/audit?since=2999-01-01"), waitForText(tab, "No events match"), visitView(tab, "#/audit?since=soon"), waitForText(tab, "must be a duration"),
+		visitView(tab, "#/audit?since=2999-01-01"), waitForText(tab, "No events match"),
+		visitView(tab, "#/audit?since=soon"), waitForText(tab, "must be a duration"),
 	)
 	w.runSteps( // an identity that is restricted to a prefix
 		clickElement(tab, "#who button"), visitView(tab, "#/keys"), logIn(tab, tenant), waitForRows(tab, "once/,team-a/"),
 		visitView(tab, "#/keys?prefix=team-b/"), waitForText(tab, "No keys have this prefix"),
-		visitView(tab, "#/key/team-a/limit"), waitForText(tab, "fourth"), visitView(tab, "#/key/team-b/secret"), waitForText(tab, "may not read keys exactly team-b/secret"),
+		visitView(tab, "#/key/team-a/limit"), waitForText(tab, "fourth"), visitView(tab, "#/key/team-b/secret"),
+		waitForText(tab, "may not read keys exactly team-b/secret"),
 		visitView(tab, "#/audit"), waitForText(tab, "Permission denied team-a/ann may not observe identities"),
 	)
 	w.runSteps( // an identity without permissions on locks, which then loses its permissions
 		clickElement(tab, "#who button"), visitView(tab, "#/keys"), logIn(tab, keysOnly), waitForRows(tab, "many/,shared"),
-		followLink(tab, "shared"), waitForText(tab, "Version 1,"), asAdmin("auth", "grant", "rm", "config", "app"), waitForText(tab, "Permission denied"),
+		followLink(tab, "shared"), waitForText(tab, "Version 1,"), asAdmin("auth", "grant", "rm", "config", "app"),
+		waitForText(tab, "Permission denied"),
 	)
 }
 
 // evalModule imports a script of the web UI as m, and returns the JSON of an expression, which may use await.
 func evalModule(t *testing.T, tab *Tab, file, expression string) string {
 	t.Helper()
-	script := fmt.Sprintf("window.result = ''; import('/page/%s').then(async (m) => JSON.stringify(%s)).catch(String).then((r) => { window.result = r; })", file, expression)
+	script := fmt.Sprintf(
+		"window.result = ''; import('/page/%s').then(async (m) => JSON.stringify(%s)).catch(String).then((r) => { window.result = r; })",
+		file, expression)
 	if err := do(func() error { return tab.eval(script) }, waitUntil(tab, "window.result")); err != nil {
 		t.Fatal(err)
 	}
@@ -178,20 +192,28 @@ func evalModule(t *testing.T, tab *Tab, file, expression string) string {
 // TestKeyAndAuditScripts checks the escaping of keys, the parsing of rules and the paging of the audit log, without a cluster.
 func TestKeyAndAuditScripts(t *testing.T) {
 	tab := openRenderer(t)
-	names := []string{"a", "a b", " a", `"a" to "b"`, `a\n`, `\xff`, "\xff", "é\xff", "\x00", "a\nb", "\ufeffa", "\u202e\\", "日本", "👩‍💻", "\U000e0001", "\xed\xa0\x80"}
+	names := []string{
+		"a", "a b", " a", `"a" to "b"`, `a\n`, `\xff`, "\xff", "é\xff", "\x00", "a\nb", "\ufeffa", "\u202e\\",
+		"日本", "👩‍💻", "\U000e0001", "\xed\xa0\x80",
+	}
 	encode := func(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 	for _, name := range names {
-		if got := evalModule(t, tab, "bytes.js", fmt.Sprintf("btoa(m.unescapeKey(m.escapeKey(atob(%q))))", encode(name))); got != `"`+encode(name)+`"` {
+		if got := evalModule(
+			t, tab, "bytes.js", fmt.Sprintf("btoa(m.unescapeKey(m.escapeKey(atob(%q))))", encode(name)),
+		); got != `"`+encode(name)+`"` {
 			t.Errorf("the key %q comes back as %s in base64", name, got)
 		}
 		var rules, want []string
-		for _, r := range []rights.Range{rights.Everything, rights.Exactly(name), rights.Under(name), {From: name}, {From: name, To: name + "z"}} {
+		for _, r := range []rights.Range{
+			rights.Everything, rights.Exactly(name), rights.Under(name), {From: name}, {From: name, To: name + "z"},
+		} {
 			rules = append(rules, rights.Rule{Kind: rights.Keys, Verbs: rights.Read | rights.Write, Names: r}.String())
 			want = append(want, encode(r.From), encode(r.To))
 		}
 		rulesJSON, _ := json.Marshal(rules) // strings always marshal
 		wantJSON, _ := json.Marshal(want)
-		got := evalModule(t, tab, "keyranges.js", fmt.Sprintf("%s.flatMap((rule) => m.rangesOfRules([rule])).flatMap((r) => [btoa(r.from), btoa(r.to)])", rulesJSON))
+		got := evalModule(t, tab, "keyranges.js",
+			fmt.Sprintf("%s.flatMap((rule) => m.rangesOfRules([rule])).flatMap((r) => [btoa(r.from), btoa(r.to)])", rulesJSON))
 		if got != string(wantJSON) {
 			t.Errorf("%q: got %s, want %s", rules, got, wantJSON)
 		}
@@ -231,7 +253,8 @@ func TestManyKeys(t *testing.T) {
 	tier.Require(t, tier.Full, "writes 100,000 keys")
 	w := newUIHarness(t)
 	w.putNumbered("big/%06d", 100_000)
-	w.putKeys("large/binary", strings.Repeat("\x00\xfe", 750_000), "large/lines", strings.Repeat("\n", 1_500_000), "large/text", strings.Repeat("é", 750_000),
+	w.putKeys("large/binary", strings.Repeat("\x00\xfe", 750_000), "large/lines", strings.Repeat("\n", 1_500_000),
+		"large/text", strings.Repeat("é", 750_000),
 		"long/"+strings.Repeat("k", 4091), "longest key")
 	for i := range 350 {
 		w.putKeys("counter", fmt.Sprint("count ", i), "tmp/x", "")
@@ -250,10 +273,14 @@ func TestManyKeys(t *testing.T) {
 		waitForRows(tab, "big/,counter,large/,long/"), followLink(tab, "big/"), waitForRows(tab, "000000,.*,000099"),
 		nodes[leader].Kill, followLink(tab, "Next"), waitForRows(tab, "000100,.*,000199"),
 		visitView(tab, "#/keys?prefix=big/0999"), waitForRows(tab, "099900,.*,099999"),
-		visitView(tab, "#/keys?prefix=long/"), waitForText(tab, "longest key"), clickElement(tab, "main td a"), waitForText(tab, "Version 1,"),
-		visitView(tab, "#/keys?prefix=large/"), waitForText(tab, "not loaded"), followLink(tab, "text"), waitForText(tab, "1.4 MiB; showing the first 64 KiB"),
-		visitView(tab, "#/key/large/binary"), waitForText(tab, "binary; showing the first 4 KiB"), visitView(tab, "#/key/large/lines"), waitForText(tab, "the first 2 000 lines"),
-		visitView(tab, "#/key/counter"), waitForText(tab, "1 to 50 of 350"), followLink(tab, "Older"), waitForText(tab, "51 to 100 of 350"), waitForText(tab, "count 299"),
+		visitView(tab, "#/keys?prefix=long/"), waitForText(tab, "longest key"), clickElement(tab, "main td a"),
+		waitForText(tab, "Version 1,"),
+		visitView(tab, "#/keys?prefix=large/"), waitForText(tab, "not loaded"), followLink(tab, "text"),
+		waitForText(tab, "1.4 MiB; showing the first 64 KiB"),
+		visitView(tab, "#/key/large/binary"), waitForText(tab, "binary; showing the first 4 KiB"),
+		visitView(tab, "#/key/large/lines"), waitForText(tab, "the first 2 000 lines"),
+		visitView(tab, "#/key/counter"), waitForText(tab, "1 to 50 of 350"), followLink(tab, "Older"),
+		waitForText(tab, "51 to 100 of 350"), waitForText(tab, "count 299"),
 		visitView(tab, "#/audit?name=tmp/"), waitForRows(tab, "(delete keys,?){100}"),
 	)
 	for range 3 {
@@ -261,12 +288,14 @@ func TestManyKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.runSteps(followLink(tab, "Older"), waitUntil(tab, fmt.Sprintf("(document.querySelector('main tbody')?.textContent ?? %q) !== %[1]q", before)))
+		w.runSteps(followLink(tab, "Older"),
+			waitUntil(tab, fmt.Sprintf("(document.querySelector('main tbody')?.textContent ?? %q) !== %[1]q", before)))
 	}
 	w.runSteps(waitForRows(tab, "(delete keys,?){50}"), nodes[leader].Start)
 
 	poll.Eventually(t, "a second cell", func() bool { return w.runConch("cells", "create", "billing", "--timeout", "1m") == nil })
 	w.runSteps(func() error { return w.runConch("--cell", "billing", "kv", "put", "counter", "of billing") })
 	tab = w.openTab(0, "cells/billing/#/keys", desktop)
-	w.runSteps(waitForRows(tab, "counter"), followLink(tab, "counter"), waitForText(tab, "Version 1,"), waitForText(tab, "of billing"), visitView(tab, "#/audit?name=tmp/"), waitForText(tab, "No events match"))
+	w.runSteps(waitForRows(tab, "counter"), followLink(tab, "counter"), waitForText(tab, "Version 1,"),
+		waitForText(tab, "of billing"), visitView(tab, "#/audit?name=tmp/"), waitForText(tab, "No events match"))
 }

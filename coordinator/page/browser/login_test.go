@@ -34,7 +34,8 @@ func TestLogin(t *testing.T) {
 	login := func(tab *Tab, token string) func() error {
 		return func() error {
 			return do(waitUntil(tab, "document.getElementById('token')"),
-				func() error { return tab.eval("document.getElementById('token').focus()") }, pressKeys(tab, append(strings.Split(token, ""), "Enter")...))
+				func() error { return tab.eval("document.getElementById('token').focus()") },
+				pressKeys(tab, append(strings.Split(token, ""), "Enter")...))
 		}
 	}
 	password := filepath.Join(dir, "password")
@@ -54,11 +55,14 @@ func TestLogin(t *testing.T) {
 	tab := w.openTab(0, "#/lock/deploy", desktop)
 	w.runSteps(
 		waitForText(tab, "This view requires authentication."), login(tab, "conch_wrong"),
-		waitUntil(tab, "document.querySelector('.login [role=alert]').textContent.includes('token')"), waitUntil(tab, "document.getElementById('token').value === ''"),
-		login(tab, secret["reader"]), waitForText(tab, "Held by ci-runner-07"), waitForText(tab, "requires the break permission"), waitUntil(tab, "!document.querySelector('[data-break]')"),
+		waitUntil(tab, "document.querySelector('.login [role=alert]').textContent.includes('token')"),
+		waitUntil(tab, "document.getElementById('token').value === ''"),
+		login(tab, secret["reader"]), waitForText(tab, "Held by ci-runner-07"), waitForText(tab, "requires the break permission"),
+		waitUntil(tab, "!document.querySelector('[data-break]')"),
 		pressKeys(tab, "4"), waitForText(tab, "Permission denied"), clickElement(tab, "main button"),
 		login(tab, secret["operator"]), waitForText(tab, "holds deploy"), pressKeys(tab, "2"), clickElement(tab, "main td a"),
-		pressKeys(tab, "Tab"), clickElement(tab, "[data-break]"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"), waitForText(tab, "Lock broken: ci-runner-07 no longer holds it."),
+		pressKeys(tab, "Tab"), clickElement(tab, "[data-break]"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		waitForText(tab, "Lock broken: ci-runner-07 no longer holds it."),
 		clickElement(tab, "#who button"), named(tab, "some-reader", "wrong-horse"), waitForText(tab, "the name or the password is wrong"),
 		named(tab, "some-reader", "right-horse"), waitForText(tab, "some-reader Log out"),
 	)

@@ -20,7 +20,8 @@ func TestBreakByKeyboard(t *testing.T) {
 		tab := w.openTab(0, "", s)
 		seen := w.lockInfo(name).Token
 		w.runSteps(
-			waitForText(tab, "n"), waitUntil(tab, fmt.Sprintf("[...document.querySelectorAll('main td a')].some((a) => a.textContent === %q)", name)),
+			waitForText(tab, "n"),
+			waitUntil(tab, fmt.Sprintf("[...document.querySelectorAll('main td a')].some((a) => a.textContent === %q)", name)),
 			pressKeys(tab, "/"), pressKeys(tab, strings.Split(name, "")...), waitUntil(tab, "location.hash.includes('q=deploy')"),
 			waitUntil(tab, fmt.Sprintf("document.querySelector('main td a')?.textContent.startsWith(%q)", "deploy")),
 			func() error { // the row of this lock
@@ -39,7 +40,8 @@ func TestBreakByKeyboard(t *testing.T) {
 			pressKeys(tab, "Enter"), waitUntil(tab, "document.querySelector('dialog[open]')"), // Enter alone does nothing
 			waitUntil(tab, "document.activeElement.tagName === 'H1'"),
 			pressKeys(tab, "Tab"), pressKeys(tab, strings.Split("job of yesterday hangs", "")...), pressKeys(tab, "Tab", "Tab", "Enter"),
-			waitForText(tab, "Lock broken: ci-runner-07 no longer holds it."), waitForText(tab, "Held by ci-runner-03"), waitForText(tab, "job of yesterday hangs"),
+			waitForText(tab, "Lock broken: ci-runner-07 no longer holds it."), waitForText(tab, "Held by ci-runner-03"),
+			waitForText(tab, "job of yesterday hangs"),
 		)
 		if l := w.lockInfo(name); l.Token == seen || len(l.Holders) != 1 || l.Holders[0].Labels["host"] != "ci-runner-03" {
 			t.Errorf("%s: %+v", name, l)
@@ -91,7 +93,8 @@ func TestRowsStay(t *testing.T) {
 	short := w.holdLock("c-1", "c")
 	tab := w.openTab(0, "#/locks", desktop)
 	order := func(names string) func() error {
-		return waitUntil(tab, fmt.Sprintf("[...document.querySelectorAll('main td:first-child a')].map((a) => a.textContent).join(' ') === %q", names))
+		return waitUntil(tab,
+			fmt.Sprintf("[...document.querySelectorAll('main td:first-child a')].map((a) => a.textContent).join(' ') === %q", names))
 	}
 	w.runSteps(order("b a c"), pressKeys(tab, "j"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
 	w.queueForLock("a-2", "a")
@@ -102,7 +105,8 @@ func TestRowsStay(t *testing.T) {
 	w.runSteps(clickElement(tab, ".moved button"), order("a b"), waitUntil(tab, "!document.querySelector('.moved button')"))
 	w.runSteps(waitUntil(tab, "document.activeElement.textContent === 'b'")) // The focus has moved with its row.
 	// The way back from a lock leads to its row.
-	w.runSteps(pressKeys(tab, "j", "j", "Enter"), waitForText(tab, "Held by b-1"), pressKeys(tab, "Escape"), order("a b"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
+	w.runSteps(pressKeys(tab, "j", "j", "Enter"), waitForText(tab, "Held by b-1"), pressKeys(tab, "Escape"),
+		order("a b"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
 }
 
 // TestHolderLabels checks that the lock view shows every label of every holder as text, on a phone too.
@@ -116,7 +120,8 @@ func TestHolderLabels(t *testing.T) {
 	}
 	for _, s := range []size{desktop, phone} {
 		tab := w.openTab(0, "#/lock/catalogue", s)
-		w.runSteps(waitForText(tab, "host=reader-1 pid=4711 team=platform ticket=OPS-17"), waitForText(tab, "host=reader-2 pid=4711 team=platform ticket=<b>OPS-18</b>"))
+		w.runSteps(waitForText(tab, "host=reader-1 pid=4711 team=platform ticket=OPS-17"),
+			waitForText(tab, "host=reader-2 pid=4711 team=platform ticket=<b>OPS-18</b>"))
 	}
 }
 
@@ -125,7 +130,8 @@ func TestSingleKeys(t *testing.T) {
 	w := newUIHarness(t)
 	tab := w.openTab(0, "#/locks", desktop)
 	loaded := waitUntil(tab, "document.querySelector('footer input') && document.getElementById('state').textContent === 'live'")
-	w.runSteps(loaded, clickElement(tab, "footer input"), func() error { return tab.eval("location.reload()") }, loaded, waitUntil(tab, "!document.querySelector('footer input').checked"), pressKeys(tab, "5"))
+	w.runSteps(loaded, clickElement(tab, "footer input"), func() error { return tab.eval("location.reload()") },
+		loaded, waitUntil(tab, "!document.querySelector('footer input').checked"), pressKeys(tab, "5"))
 	if view, err := value[string](tab, "location.hash"); err != nil || view != "#/locks" {
 		t.Errorf("a key that is off leads to %s, %v", view, err)
 	}
@@ -150,7 +156,8 @@ func TestJobs(t *testing.T) {
 	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "nightly/<b>"), waitForText(tab, "succeeded"), waitForText(tab, "exit code 3"))
 	w.runSteps(
 		pressKeys(tab, "1"), waitForText(tab, "job report failed with exit code 3"), clickElement(tab, `.look a[href="#/job/report"]`),
-		waitForText(tab, "This job failed with exit code 3."), waitForText(tab, "0 * * * *"), waitForText(tab, "Next due"), waitForText(tab, "<i>no such table</i>"),
+		waitForText(tab, "This job failed with exit code 3."), waitForText(tab, "0 * * * *"),
+		waitForText(tab, "Next due"), waitForText(tab, "<i>no such table</i>"),
 		func() error {
 			return w.runConch("once", "pause", "report", "--for", "2h", "--reason", "<u>migration</u>")
 		},
@@ -168,7 +175,8 @@ func TestNothingHeld(t *testing.T) {
 	if err := w.holdLock("db-1", "backup").Unlock(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	w.runSteps(waitForText(tab, "No active locks."), waitForText(tab, "backup db-1"), waitForText(tab, "ago released"), waitForText(tab, "Authentication is disabled"), waitForText(tab, "3 of 3 nodes are up"))
+	w.runSteps(waitForText(tab, "No active locks."), waitForText(tab, "backup db-1"), waitForText(tab, "ago released"),
+		waitForText(tab, "Authentication is disabled"), waitForText(tab, "3 of 3 nodes are up"))
 }
 
 // TestActions: a session is ended, and an election is handed over.
@@ -179,14 +187,17 @@ func TestActions(t *testing.T) {
 		t.Fatal(err)
 	}
 	go func() {
-		_, _ = b.Campaign(t.Context(), "primary", []byte("10.0.0.2:5432"), sdk.WithCandidateLabels(hostLabels("db-2"))) // it leads after the hand-over
+		// It leads after the hand-over.
+		_, _ = b.Campaign(t.Context(), "primary", []byte("10.0.0.2:5432"), sdk.WithCandidateLabels(hostLabels("db-2")))
 	}()
 	tab := w.openTab(2, "#/elections", desktop)
 	w.runSteps(
-		waitForText(tab, "10.0.0.1:5432"), clickElement(tab, "main td button"), waitForText(tab, "db-2 becomes the leader"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		waitForText(tab, "10.0.0.1:5432"), clickElement(tab, "main td button"), waitForText(tab, "db-2 becomes the leader"),
+		pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
 		waitForText(tab, "10.0.0.2:5432"), waitUntil(tab, "!document.querySelector('dialog[open]')"),
 		pressKeys(tab, "4"), waitForText(tab, fmt.Sprint(b.ID())), clickElement(tab, fmt.Sprintf("[aria-label='End session %d']", b.ID())),
-		waitForText(tab, "leads primary"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"), waitUntil(tab, fmt.Sprintf("!document.querySelector(\"[aria-label='End session %d']\")", b.ID())),
+		waitForText(tab, "leads primary"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		waitUntil(tab, fmt.Sprintf("!document.querySelector(\"[aria-label='End session %d']\")", b.ID())),
 	)
 	select {
 	case <-b.Done():
@@ -209,7 +220,8 @@ func TestNodeKilled(t *testing.T) {
 	began := time.Now()
 	w.runSteps(waitForText(tab, "Connection to n1 lost. Showing data from"), waitUntil(tab, "!document.querySelector('[data-break]')"))
 	t.Logf("the page said so after %v", time.Since(began).Round(time.Millisecond))
-	w.runSteps(waitUntil(tab, fmt.Sprintf("location.host !== %q", nodes[0].Endpoint)), waitForText(tab, "Held by ci-runner-07"), waitForText(tab, "Break…"))
+	w.runSteps(waitUntil(tab, fmt.Sprintf("location.host !== %q", nodes[0].Endpoint)),
+		waitForText(tab, "Held by ci-runner-07"), waitForText(tab, "Break…"))
 	t.Logf("it went on at another node after %v", time.Since(began).Round(time.Millisecond))
 	host, err := value[string](tab, "location.host")
 	if err != nil {
@@ -222,7 +234,8 @@ func TestNodeKilled(t *testing.T) {
 			}
 		}
 	}
-	w.runSteps(waitForText(tab, "No leader since"), waitForText(tab, "holders stop their work within one TTL"), waitUntil(tab, "!document.querySelector('[data-break]')"))
+	w.runSteps(waitForText(tab, "No leader since"), waitForText(tab, "holders stop their work within one TTL"),
+		waitUntil(tab, "!document.querySelector('[data-break]')"))
 }
 
 // TestHiddenText: characters that hide or reverse others are seen, and the lock that has them in its name can be broken. Other
@@ -239,7 +252,8 @@ func TestHiddenText(t *testing.T) {
 			return tab.eval("location.hash = '#/lock/' + encodeURIComponent(" + fmt.Sprintf("%q", name) + ")")
 		},
 		waitForText(tab, `Held by prod\u200b`), waitUntil(tab, "document.title.startsWith(String.raw`"+shown+"`)"),
-		pressKeys(tab, "b"), waitForText(tab, " $'"+shown+"' --token"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"), waitForText(tab, "Held by next"),
+		pressKeys(tab, "b"), waitForText(tab, " $'"+shown+"' --token"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
+		waitForText(tab, "Held by next"),
 		waitUntil(tab, `!/[\u200b\u202e]/.test(document.documentElement.outerHTML)`))
 }
 
@@ -256,8 +270,10 @@ func TestNamesStayText(t *testing.T) {
 	for _, view := range []string{"1", "2", "3", "4"} {
 		w.runSteps(pressKeys(tab, view), waitForText(tab, evil))
 	}
-	w.runSteps(pressKeys(tab, "2"), clickElement(tab, "main td a"), waitForText(tab, "Held by "+evil), waitUntil(tab, "location.hash === '#/lock/' + encodeURIComponent("+fmt.Sprintf("%q", evil)+")"),
-		pressKeys(tab, "b"), waitForText(tab, " '"+evil+"' --token"), pressKeys(tab, "Escape"), waitUntil(tab, "!document.querySelector('main img')"))
+	w.runSteps(pressKeys(tab, "2"), clickElement(tab, "main td a"), waitForText(tab, "Held by "+evil),
+		waitUntil(tab, "location.hash === '#/lock/' + encodeURIComponent("+fmt.Sprintf("%q", evil)+")"),
+		pressKeys(tab, "b"), waitForText(tab, " '"+evil+"' --token"), pressKeys(tab, "Escape"),
+		waitUntil(tab, "!document.querySelector('main img')"))
 
 	site := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) {
 		rw.Header().Set("Content-Type", "text/html")

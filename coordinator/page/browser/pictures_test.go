@@ -55,7 +55,8 @@ func TestPictures(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if t.Logf("%s, %s: %d bytes", x.name, scheme, len(shot)); len(shot) > maxScreenshotBytes {
+			t.Logf("%s, %s: %d bytes", x.name, scheme, len(shot))
+			if len(shot) > maxScreenshotBytes {
 				t.Errorf("%s, %s: the picture has %d bytes, at most %d are wanted", x.name, scheme, len(shot), maxScreenshotBytes)
 			}
 		}
@@ -88,14 +89,17 @@ func TestFits(t *testing.T) {
 		}
 		for _, x := range []struct{ view, title, table string }{
 			{"overview", "Overview", "look"}, {"locks", "Locks", "locks"}, {"lock/" + url.PathEscape(name), name, "queue"},
-			{"elections", "Elections", "elections"}, {"sessions", "Sessions", "sessions"}, {"cluster", "Cluster", "nodes"}, {"jobs", "Jobs", "Jobs"},
+			{"elections", "Elections", "elections"}, {"sessions", "Sessions", "sessions"},
+			{"cluster", "Cluster", "nodes"}, {"jobs", "Jobs", "Jobs"},
 			{"election/scheduler", "scheduler", "queue"}, {"session/1", "1", "claims"}, {"host/" + long, long, "sessions"},
 			{"job/" + url.PathEscape(failingJob), failingJob, "Runs"},
 		} {
 			if err := do(
 				func() error { return tab.eval(fmt.Sprintf("location.hash = %q", "#/"+x.view)) },
 				func() error {
-					return tab.until(fmt.Sprintf("document.title.startsWith(%q) && document.querySelector('[data-table=%[2]s] td, [aria-label=%[2]s] td')", x.title, x.table))
+					return tab.until(fmt.Sprintf(
+						"document.title.startsWith(%q) && document.querySelector('[data-table=%[2]s] td, [aria-label=%[2]s] td')",
+						x.title, x.table))
 				},
 			); err != nil {
 				t.Fatal(err)

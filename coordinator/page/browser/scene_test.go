@@ -33,14 +33,19 @@ type lockScenario struct {
 }
 
 var lockScenarios = []lockScenario{
-	{"deploy", "make release", "platform", 6 * time.Minute, 14*time.Hour + 22*time.Minute, []string{"ci-runner-07", "ci-runner-03", "ci-runner-05", "ci-runner-04", "ci-runner-09", "ci-runner-11", "ci-runner-02"}, 0, 0},
-	{"catalogue/import", "import-catalogue", "shop", 9 * time.Minute, 8 * time.Minute, []string{"batch-03", "batch-04", "batch-06", "batch-07"}, 0, 0},
-	{"terraform/network", "terraform apply", "network", 4 * time.Minute, 25 * time.Minute, []string{"ci-runner-12", "ci-runner-10", "ci-runner-08"}, 0, 0},
-	{"etl/clickstream", "load-clicks", "data", 15 * time.Minute, 12 * time.Minute, []string{"etl-04", "etl-05", "etl-06"}, 0, 2 * time.Minute},
+	{"deploy", "make release", "platform", 6 * time.Minute, 14*time.Hour + 22*time.Minute,
+		[]string{"ci-runner-07", "ci-runner-03", "ci-runner-05", "ci-runner-04", "ci-runner-09", "ci-runner-11", "ci-runner-02"}, 0, 0},
+	{"catalogue/import", "import-catalogue", "shop", 9 * time.Minute, 8 * time.Minute,
+		[]string{"batch-03", "batch-04", "batch-06", "batch-07"}, 0, 0},
+	{"terraform/network", "terraform apply", "network", 4 * time.Minute, 25 * time.Minute,
+		[]string{"ci-runner-12", "ci-runner-10", "ci-runner-08"}, 0, 0},
+	{"etl/clickstream", "load-clicks", "data", 15 * time.Minute, 12 * time.Minute, []string{"etl-04", "etl-05", "etl-06"},
+		0, 2 * time.Minute},
 	{"etl/warehouse-merge", "merge-warehouse", "data", 50 * time.Minute, 45 * time.Minute, []string{"etl-01", "etl-03"}, 0, 0},
 	{"backup/main-db", "pg-backup", "storage", 90 * time.Minute, 84 * time.Minute, []string{"db-main-2", "db-main-3"}, 0, 0},
 	{"payments/settlement", "settle", "finance", 20 * time.Minute, 17 * time.Minute, []string{"pay-02", "pay-01"}, 0, 0},
-	{"render/frames", "render", "media", 9 * time.Minute, 7 * time.Minute, []string{"render-01", "render-02", "render-03", "render-04"}, 8, 0},
+	{"render/frames", "render", "media", 9 * time.Minute, 7 * time.Minute,
+		[]string{"render-01", "render-02", "render-03", "render-04"}, 8, 0},
 	{"cron/invoices", "invoice-run", "billing", time.Hour, 64 * time.Minute, []string{"batch-01"}, 0, 0},
 	{"fraud/train-model", "train", "risk", 4 * time.Hour, 232 * time.Minute, []string{"gpu-02"}, 0, 0},
 	{"dns/zone-push", "push-zones", "network", 8 * time.Second, 6 * time.Second, []string{"edge-1"}, 0, 0},
@@ -125,7 +130,8 @@ func (s *demoCluster) scheduleScenario(now time.Time, x lockScenario, chance *ra
 		host := x.hosts[chance.IntN(len(x.hosts))]
 		end := at.Add(-vary(x.usual) / time.Duration(1+9*(i%3)))
 		from := end.Add(-vary(x.usual))
-		if at = from; from.Before(s.begin) || x.capacity > 0 {
+		at = from
+		if from.Before(s.begin) || x.capacity > 0 {
 			break
 		}
 		s.steps = append(s.steps, scheduledStep{from, func() {
@@ -151,7 +157,11 @@ func (s *demoCluster) scheduleScenario(now time.Time, x lockScenario, chance *ra
 		s.steps = append(s.steps, scheduledStep{from, func() {
 			if token := s.acquire(from, x, host); token != 0 {
 				s.tenures[x.name] = append(s.tenures[x.name], &api.LockTenure{
-					Name: x.name, Token: uint64(token), Session: uint64(s.hosts[host]), Labels: map[string]string{"host": host, "cmd": x.cmd}, FromUnixMs: from.UnixMilli(),
+					Name:       x.name,
+					Token:      uint64(token),
+					Session:    uint64(s.hosts[host]),
+					Labels:     map[string]string{"host": host, "cmd": x.cmd},
+					FromUnixMs: from.UnixMilli(),
 				})
 			}
 		}})
@@ -176,14 +186,21 @@ func serveDemoCluster(t *testing.T, more ...lockScenario) string {
 		hosts []string
 		value string
 	}{
-		{"ingest/shard-0", []string{"ingest-01", "ingest-02"}, "10.20.6.21:9000"}, {"ingest/shard-1", []string{"ingest-02", "ingest-03"}, "10.20.6.22:9000"},
-		{"ledger/writer", []string{"ledger-1", "ledger-2"}, "10.20.8.11:7001"}, {"primary/main-db", []string{"db-main-1", "db-main-2", "db-main-3"}, "10.20.4.11:5432"},
+		{"ingest/shard-0", []string{"ingest-01", "ingest-02"}, "10.20.6.21:9000"},
+		{"ingest/shard-1", []string{"ingest-02", "ingest-03"}, "10.20.6.22:9000"},
+		{"ledger/writer", []string{"ledger-1", "ledger-2"}, "10.20.8.11:7001"},
+		{"primary/main-db", []string{"db-main-1", "db-main-2", "db-main-3"}, "10.20.4.11:5432"},
 		{"scheduler", []string{"batch-01", "batch-02"}, "ready, 212 jobs"},
 	} {
 		at := now.Add(-time.Duration(26-5*i) * time.Hour)
 		s.steps = append(s.steps, scheduledStep{at, func() {
 			for _, host := range x.hosts {
-				s.applyEntry(at, 0, &machine.Campaign{Request: s.nextRequest(s.hostSession(at, host, 0)), Name: locks.Name(x.name), Value: []byte(x.value), Labels: sessions.LabelsOf(map[string]string{"host": host})})
+				s.applyEntry(at, 0, &machine.Campaign{
+					Request: s.nextRequest(s.hostSession(at, host, 0)),
+					Name:    locks.Name(x.name),
+					Value:   []byte(x.value),
+					Labels:  sessions.LabelsOf(map[string]string{"host": host}),
+				})
 			}
 		}})
 	}
@@ -228,7 +245,14 @@ func (s *demoCluster) serveUI() string {
 		}
 		list := []map[string]any{}
 		for _, t := range history(&api.LockHistoryRequest{Name: q.Name}).GetTenures() {
-			one := map[string]any{"token": fmt.Sprint(t.GetToken()), "session": fmt.Sprint(t.GetSession()), "labels": t.GetLabels(), "fromUnixMs": fmt.Sprint(t.GetFromUnixMs()), "reason": t.GetReason(), "by": t.GetBy()}
+			one := map[string]any{
+				"token":      fmt.Sprint(t.GetToken()),
+				"session":    fmt.Sprint(t.GetSession()),
+				"labels":     t.GetLabels(),
+				"fromUnixMs": fmt.Sprint(t.GetFromUnixMs()),
+				"reason":     t.GetReason(),
+				"by":         t.GetBy(),
+			}
 			if t.GetToUnixMs() != 0 {
 				one["toUnixMs"], one["ended"] = fmt.Sprint(t.GetToUnixMs()), t.GetEnded().String()
 			}
@@ -245,12 +269,27 @@ func (s *demoCluster) serveUI() string {
 func sampleStatus(m *machine.Machine, endpoint string) *api.StatusResponse {
 	now := time.Now()
 	r := &api.StatusResponse{
-		Rights: api.RightsMode_RIGHTS_ON, Cell: "default", Node: "n1", Leader: "n1", LeaderSinceUnixMs: now.Add(-11 * 24 * time.Hour).UnixMilli(), Revision: m.Store().Revision(), StateBytes: 412 << 20, QuotaBytes: 2 << 30,
+		Rights:            api.RightsMode_RIGHTS_ON,
+		Cell:              "default",
+		Node:              "n1",
+		Leader:            "n1",
+		LeaderSinceUnixMs: now.Add(-11 * 24 * time.Hour).UnixMilli(),
+		Revision:          m.Store().Revision(),
+		StateBytes:        412 << 20,
+		QuotaBytes:        2 << 30,
 	}
 	for i, free := range []uint64{61, 58, 60, 0, 47} {
 		n := &api.NodeStatus{
-			Name: fmt.Sprintf("n%d", i+1), Endpoint: fmt.Sprintf("10.20.%d.11:7654", i+1), Role: "follower", State: "serving", Healthy: true, Applied: 8_821_490, Version: "1.1.0",
-			DiskBytes: 80 << 30, DiskFreeBytes: free << 30, CertificateExpiresUnixMs: uint64(now.Add(300 * 24 * time.Hour).UnixMilli()),
+			Name:                     fmt.Sprintf("n%d", i+1),
+			Endpoint:                 fmt.Sprintf("10.20.%d.11:7654", i+1),
+			Role:                     "follower",
+			State:                    "serving",
+			Healthy:                  true,
+			Applied:                  8_821_490,
+			Version:                  "1.1.0",
+			DiskBytes:                80 << 30,
+			DiskFreeBytes:            free << 30,
+			CertificateExpiresUnixMs: uint64(now.Add(300 * 24 * time.Hour).UnixMilli()),
 		}
 		switch i {
 		case 0:

@@ -64,7 +64,10 @@ func start(ctx context.Context) (context.Context, context.CancelFunc, error) {
 		stopProgram()
 		return nil, nil, fmt.Errorf("start %s: %w", path, err)
 	}
-	return ctx, func() { stop(); stopProgram() }, nil
+	return ctx, func() {
+		stop()
+		stopProgram()
+	}, nil
 }
 
 // Tab is a page in a browser.
@@ -170,13 +173,16 @@ func (t *Tab) until(expression string) error {
 	last := error(nil)
 	for {
 		fine := false
-		if fine, last = chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")")); fine {
+		fine, last = chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
+		if fine {
 			return nil
 		}
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			text, _ := value[string](t, "location.href + \"\\n\" + document.activeElement?.outerHTML.slice(0, 300) + \"\\n\" + document.body.innerText") // for people
+			// Read the visible text.
+			text, _ := value[string](t,
+				"location.href + \"\\n\" + document.activeElement?.outerHTML.slice(0, 300) + \"\\n\" + document.body.innerText")
 			return fmt.Errorf("waited in vain for %s (%w); the page says:\n%.3000s", expression, errors.Join(ctx.Err(), last), text)
 		}
 	}

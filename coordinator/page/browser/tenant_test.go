@@ -22,7 +22,8 @@ func TestTenant(t *testing.T) {
 	admin, tenant := filepath.Join(t.TempDir(), "admin"), filepath.Join(t.TempDir(), "tenant")
 	conch := func(args string) func() error {
 		return func() error {
-			cmd := exec.CommandContext(t.Context(), path, append([]string{"--endpoints", w.nodes.Nodes()[0].Endpoint}, strings.Fields(args)...)...)
+			cmd := exec.CommandContext(t.Context(), path,
+				append([]string{"--endpoints", w.nodes.Nodes()[0].Endpoint}, strings.Fields(args)...)...)
 			out, err := cmd.CombinedOutput()
 			t.Logf("conch %s: %s", args, out)
 			return err
@@ -42,14 +43,19 @@ func TestTenant(t *testing.T) {
 			t.Fatal(err)
 		}
 		w.runSteps(
-			waitUntil(tab, "document.getElementById('token')"), func() error { return tab.eval("document.getElementById('token').focus()") },
+			waitUntil(tab, "document.getElementById('token')"), func() error {
+				return tab.eval("document.getElementById('token').focus()")
+			},
 			pressKeys(tab, append(strings.Split(strings.TrimSpace(string(token)), ""), "Enter")...), waitForText(tab, who+" Log out"),
 		)
 	}
 	login(admin, "admin")
-	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "team-b/nightly"), clickElement(tab, "#who button")) // the next identity sees nothing of this
+	// The next identity sees nothing of this.
+	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "team-b/nightly"), clickElement(tab, "#who button"))
 	login(tenant, "team-a/ann")
-	for key, view := range map[string]string{"1": "Overview", "2": "Locks", "3": "Elections", "4": "Sessions", "5": "Cluster", "6": "Jobs"} {
+	for key, view := range map[string]string{
+		"1": "Overview", "2": "Locks", "3": "Elections", "4": "Sessions", "5": "Cluster", "6": "Jobs",
+	} {
 		w.runSteps(pressKeys(tab, key), waitUntil(tab, "document.querySelector('main')?.innerText.startsWith('"+view+"')"))
 		listed := key == "1" || key == "2"
 		if listed { // rows come after the heading

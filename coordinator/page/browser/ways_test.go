@@ -21,19 +21,24 @@ func TestWays(t *testing.T) {
 	at := func(view string) func() error { return waitUntil(tab, fmt.Sprintf("location.hash === %q", view)) }
 	enter := func(search string) func() error {
 		return func() error {
-			return do(pressKeys(tab, "/"), func() error { return tab.eval("document.activeElement.select()") }, pressKeys(tab, append(strings.Split(search, ""), "Enter")...))
+			return do(pressKeys(tab, "/"), func() error { return tab.eval("document.activeElement.select()") },
+				pressKeys(tab, append(strings.Split(search, ""), "Enter")...))
 		}
 	}
 	w.runSteps(
-		clickElement(tab, "a[href='#/host/batch-01']"), waitForText(tab, "holds cron/invoices"), clickElement(tab, "[data-table=elections] a"), waitForText(tab, "Led by batch-01 for"),
-		clickElement(tab, "[data-table=queue] a[href^='#/session/']"), waitForText(tab, "Host: batch-02"), waitForText(tab, "scheduler candidate"),
+		clickElement(tab, "a[href='#/host/batch-01']"), waitForText(tab, "holds cron/invoices"),
+		clickElement(tab, "[data-table=elections] a"), waitForText(tab, "Led by batch-01 for"),
+		clickElement(tab, "[data-table=queue] a[href^='#/session/']"), waitForText(tab, "Host: batch-02"),
+		waitForText(tab, "scheduler candidate"),
 		enter("pay-01"), at("#/lock/payments%2Fsettlement"), waitForText(tab, "Held by pay-02"), // a host that waits
-		waitUntil(tab, "document.querySelectorAll('.time rect.waits').length === 1 && document.querySelectorAll('.time rect.held').length === 1"),
+		waitUntil(tab,
+			"document.querySelectorAll('.time rect.waits').length === 1 && document.querySelectorAll('.time rect.held').length === 1"),
 		enter("ledger/"), at("#/election/ledger%2Fwriter"), waitForText(tab, "Led by ledger-1"), // in another view than that of locks
 		enter("etl/"), waitUntil(tab, "document.activeElement.textContent === 'etl/clickstream'"), at("#/locks?q=etl%2F"), // one of two
 	)
 	w.runSteps(func() error {
-		return tab.eval("import('./page/head.js').then((m) => { window.hues = ['production', 'eu-prod', 'staging', 'preprod', 'conch'].map(m.hue); })")
+		return tab.eval(
+			"import('./page/head.js').then((m) => { window.hues = ['production', 'eu-prod', 'staging', 'preprod', 'conch'].map(m.hue); })")
 	}, waitUntil(tab, "window.hues"))
 	hues, err := value[[]int](tab, "window.hues")
 	if err != nil || hues[0] != hues[1] || hues[2] != hues[3] || hues[0] == hues[2] || hues[4] < 140 {
@@ -46,7 +51,8 @@ func TestWays(t *testing.T) {
 	}
 	defer stop()
 	w.runSteps(
-		waitUntil(small, "document.querySelector('main td a') && ![...document.querySelectorAll('main td button')].some((b) => b.checkVisibility())"),
+		waitUntil(small,
+			"document.querySelector('main td a') && ![...document.querySelectorAll('main td button')].some((b) => b.checkVisibility())"),
 		func() error {
 			return small.eval("const r = document.querySelector('main tbody tr').getBoundingClientRect(); document.elementFromPoint(r.left + 2, r.bottom - 3).click()")
 		},
@@ -62,7 +68,12 @@ func TestCommandsToCopy(t *testing.T) {
 	names := []string{"it's $(echo a) `echo b` \\ \"c\" *;d", "-x", "=ls", "~", "a\u202e'b\\n"}
 	var more []lockScenario
 	for i, name := range names {
-		more = append(more, lockScenario{name: name, usual: 48 * time.Hour, held: time.Duration(101+i) * time.Second, hosts: []string{fmt.Sprint("odd-", i)}})
+		more = append(more, lockScenario{
+			name:  name,
+			usual: 48 * time.Hour,
+			held:  time.Duration(101+i) * time.Second,
+			hosts: []string{fmt.Sprint("odd-", i)},
+		})
 	}
 	browser, address := newBrowser(t), serveDemoCluster(t, more...)
 	w := &uiHarness{t: t}
@@ -72,7 +83,8 @@ func TestCommandsToCopy(t *testing.T) {
 	}
 	defer stop()
 	for i, name := range names {
-		w.runSteps(func() error { return tab.eval(fmt.Sprintf("location.hash = '#/lock/' + encodeURIComponent(%q)", name)) }, waitForText(tab, fmt.Sprint("Held by odd-", i)))
+		w.runSteps(func() error { return tab.eval(fmt.Sprintf("location.hash = '#/lock/' + encodeURIComponent(%q)", name)) },
+			waitForText(tab, fmt.Sprint("Held by odd-", i)))
 		line, err := value[string](tab, "document.querySelector('.commands code').textContent")
 		if err != nil {
 			t.Fatal(err)

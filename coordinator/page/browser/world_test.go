@@ -26,7 +26,8 @@ var (
 func TestMain(m *testing.M) {
 	testenv.Reset()
 	var err error
-	if binaryDir, err = os.MkdirTemp("", "conch-browser-"); err != nil {
+	binaryDir, err = os.MkdirTemp("", "conch-browser-")
+	if err != nil {
 		panic(err)
 	}
 	code := m.Run()
@@ -64,7 +65,8 @@ func newUIHarness(t *testing.T) *uiHarness {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if w.nodes, err = cluster.New(cluster.Config{Binary: path, Dir: t.TempDir()}); err != nil {
+	w.nodes, err = cluster.New(cluster.Config{Binary: path, Dir: t.TempDir()})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.nodes.Close)
@@ -73,7 +75,8 @@ func newUIHarness(t *testing.T) *uiHarness {
 	if err := w.nodes.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: w.nodes.Endpoints(), Name: "browser"}); err != nil {
+	w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: w.nodes.Endpoints(), Name: "browser"})
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = w.client.Close() })
@@ -86,7 +89,8 @@ func (w *uiHarness) runConch(args ...string) error {
 	if err != nil {
 		return err
 	}
-	out, err := exec.CommandContext(w.t.Context(), path, append([]string{"--endpoints", w.nodes.Nodes()[0].Endpoint}, args...)...).CombinedOutput()
+	out, err := exec.CommandContext(w.t.Context(), path, append([]string{"--endpoints", w.nodes.Nodes()[0].Endpoint}, args...)...).
+		CombinedOutput()
 	w.t.Logf("conch %s: %s", strings.Join(args, " "), out)
 	return err
 }
@@ -94,7 +98,9 @@ func (w *uiHarness) runConch(args ...string) error {
 // enableAuth enables authentication, and writes the administrator's access token to the file admin.
 func (w *uiHarness) enableAuth(admin string) {
 	w.t.Helper()
-	poll.Eventually(w.t, "a feature level with access control", func() bool { return w.runConch("auth", "enable", "--now", "--out", admin) == nil })
+	poll.Eventually(w.t, "a feature level with access control", func() bool {
+		return w.runConch("auth", "enable", "--now", "--out", admin) == nil
+	})
 }
 
 // openSession opens a session of a host.

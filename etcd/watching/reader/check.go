@@ -13,7 +13,8 @@ import (
 func (c *Client) Check(b *Book, upTo int64) error {
 	for i, w := range c.watches {
 		if err := w.check(b, upTo, slices.Contains(c.Accepted, PrevLacks)); err != nil {
-			return fmt.Errorf("watch %d of %q to %q from revision %d: %w", i, w.Request.GetKey(), w.Request.GetRangeEnd(), w.firstExpectedRevision, err)
+			return fmt.Errorf("watch %d of %q to %q from revision %d: %w",
+				i, w.Request.GetKey(), w.Request.GetRangeEnd(), w.firstExpectedRevision, err)
 		}
 	}
 	return nil
@@ -38,11 +39,13 @@ func (w *Watch) check(b *Book, upTo int64, prevLacks bool) error {
 				}
 			}
 			last := due[len(t.events)-1].Revision
-			if due = due[len(t.events):]; len(due) > 0 && due[0].Revision == last {
+			due = due[len(t.events):]
+			if len(due) > 0 && due[0].Revision == last {
 				return fmt.Errorf("a part of revision %d as if it were all", last)
 			}
 		case len(due) > 0 && due[0].Revision <= t.progressRevision:
-			return fmt.Errorf("progress says that everything up to revision %d was told, and %q of revision %d was not", t.progressRevision, due[0].Key, due[0].Revision)
+			return fmt.Errorf("progress says that everything up to revision %d was told, and %q of revision %d was not",
+				t.progressRevision, due[0].Key, due[0].Revision)
 		case t.progressRevision < max(w.firstExpectedRevision-1, w.startRevision):
 			return fmt.Errorf("progress at revision %d, where it has not begun", t.progressRevision)
 		}
@@ -61,7 +64,8 @@ func (w *Watch) expectedChanges(b *Book) (list []Change) {
 		noDelete = noDelete || f == pb.WatchCreateRequest_NODELETE
 	}
 	for _, c := range b.changes {
-		if c.Revision >= w.firstExpectedRevision && inRange(c.Key, string(w.Request.GetKey()), string(w.Request.GetRangeEnd())) && !(noPut && c.Value != "") && !(noDelete && c.Value == "") {
+		if c.Revision >= w.firstExpectedRevision && inRange(c.Key, string(w.Request.GetKey()), string(w.Request.GetRangeEnd())) &&
+			!(noPut && c.Value != "") && !(noDelete && c.Value == "") {
 			list = append(list, c)
 		}
 	}
@@ -71,9 +75,12 @@ func (w *Watch) expectedChanges(b *Book) (list []Change) {
 // checkEvent returns an error if an event does not match the expected change.
 func (w *Watch) checkEvent(b *Book, c *Change, e *mvccpb.Event, prevLacks bool) error {
 	prev := string(e.GetPrevKv().GetValue())
-	wrongPrev := prev != "" && (!w.Request.GetPrevKv() || prev != c.Prev) || prev == "" && c.Prev != "" && w.Request.GetPrevKv() && c.Revision > b.Compacted && !prevLacks
-	if revisionOf(e) != c.Revision || string(e.GetKv().GetKey()) != c.Key || string(e.GetKv().GetValue()) != c.Value || (e.GetType() == mvccpb.Event_DELETE) != (c.Value == "") || wrongPrev {
-		return fmt.Errorf("%q of revision %d (value %.20q, before it %.20q), where %q of revision %d was due (value %.20q, before it %.20q)",
+	wrongPrev := (prev != "" && (!w.Request.GetPrevKv() || prev != c.Prev)) ||
+		(prev == "" && c.Prev != "" && w.Request.GetPrevKv() && c.Revision > b.Compacted && !prevLacks)
+	if revisionOf(e) != c.Revision || string(e.GetKv().GetKey()) != c.Key || string(e.GetKv().GetValue()) != c.Value ||
+		(e.GetType() == mvccpb.Event_DELETE) != (c.Value == "") || wrongPrev {
+		return fmt.Errorf(
+			"%q of revision %d (value %.20q, before it %.20q), where %q of revision %d was due (value %.20q, before it %.20q)",
 			e.GetKv().GetKey(), revisionOf(e), e.GetKv().GetValue(), prev, c.Key, c.Revision, c.Value, c.Prev)
 	}
 	return nil

@@ -15,10 +15,11 @@ const maxFragmentBytes = 2 << 20
 
 // Client models an etcd client that has one watch stream at a time.
 type Client struct {
-	Accepted        []Fault
-	pendingCreates  []*Watch         // create requests without a response, oldest first
-	open            map[int64]*Watch // by watch ID on the current stream
-	ended           map[int64]bool   // IDs of watches that the server ended; true once the client has also cancelled the watch, which etcd still keeps
+	Accepted       []Fault
+	pendingCreates []*Watch         // create requests without a response, oldest first
+	open           map[int64]*Watch // by watch ID on the current stream
+	// IDs of watches that the server ended; true once the client has also cancelled the watch, which etcd still keeps
+	ended           map[int64]bool
 	partialResponse *pb.WatchResponse
 	watches         []*Watch
 	Progress        int64 // the highest revision in a progress response for all watches
@@ -87,7 +88,8 @@ func (c *Client) Ended() (ids []int64) {
 func (c *Client) Reconnect() (list []*pb.WatchRequest) {
 	c.pendingCreates, c.open, c.ended, c.partialResponse = nil, map[int64]*Watch{}, map[int64]bool{}, nil
 	for _, w := range c.watches {
-		if w.Over = w.Over || w.Leaving; w.Over {
+		w.Over = w.Over || w.Leaving
+		if w.Over {
 			continue
 		}
 		w.Request = &pb.WatchCreateRequest{
@@ -122,7 +124,8 @@ func (c *Client) Take(r *pb.WatchResponse) error {
 		return nil
 	}
 	w := c.open[r.GetWatchId()]
-	if _, ended := c.ended[r.GetWatchId()]; w == nil && r.GetCanceled() && ended { // confirms the client's cancel of a watch that had already ended
+	// The response confirms the client's cancel of a watch that had already ended.
+	if _, ended := c.ended[r.GetWatchId()]; w == nil && r.GetCanceled() && ended {
 		delete(c.ended, r.GetWatchId())
 		return nil
 	}
@@ -130,7 +133,8 @@ func (c *Client) Take(r *pb.WatchResponse) error {
 		return fmt.Errorf("for a watch that has not begun, or is over: %s", describeResponse(r))
 	}
 	if r.GetCanceled() {
-		if c.partialResponse, w.Over = nil, true; r.GetCompactRevision() != 0 {
+		c.partialResponse, w.Over = nil, true
+		if r.GetCompactRevision() != 0 {
 			w.deliveries = append(w.deliveries, delivery{compactRevision: r.GetCompactRevision()})
 			c.ended[w.ID] = false
 		} else if !w.Leaving {
@@ -139,13 +143,15 @@ func (c *Client) Take(r *pb.WatchResponse) error {
 		delete(c.open, w.ID)
 		return nil
 	}
-	if size := proto.Size(r); w.Request.GetFragment() && len(r.GetEvents()) > 1 && size > maxFragmentBytes && !slices.Contains(c.Accepted, Unfragmented) {
+	size := proto.Size(r)
+	if w.Request.GetFragment() && len(r.GetEvents()) > 1 && size > maxFragmentBytes && !slices.Contains(c.Accepted, Unfragmented) {
 		return fmt.Errorf("%d bytes for a watch with fragments: %s", size, describeResponse(r))
 	}
 	if c.partialResponse != nil {
 		r.Events = append(c.partialResponse.GetEvents(), r.GetEvents()...)
 	}
-	if c.partialResponse = nil; r.GetFragment() {
+	c.partialResponse = nil
+	if r.GetFragment() {
 		c.partialResponse = r
 		return nil
 	}
@@ -172,7 +178,7 @@ func (c *Client) handleCreated(r *pb.WatchResponse) error {
 	case rejected:
 		w.Over = true
 		return nil
-	case id != 0 && id != r.GetWatchId() || c.open[r.GetWatchId()] != nil:
+	case (id != 0 && id != r.GetWatchId()) || c.open[r.GetWatchId()] != nil:
 		return fmt.Errorf("the answer to %v has another id: %s", q, describeResponse(r))
 	}
 	w.ID = r.GetWatchId()
@@ -189,7 +195,7 @@ func (c *Client) handleCreated(r *pb.WatchResponse) error {
 // mustReject reports whether the server must reject a create request.
 func mustReject(c *Client, q *pb.WatchCreateRequest) bool {
 	key, end := string(q.GetKey()), string(q.GetRangeEnd())
-	return q.GetStartRevision() < 0 || end != "" && end != "\x00" && key >= end || q.GetWatchId() != 0 && c.open[q.GetWatchId()] != nil
+	return q.GetStartRevision() < 0 || (end != "" && end != "\x00" && key >= end) || (q.GetWatchId() != 0 && c.open[q.GetWatchId()] != nil)
 }
 
 // recordResponse records the events or the progress in a response, and advances the resume revision.

@@ -171,7 +171,8 @@ func (r *simulation) randomWatch() *pb.WatchCreateRequest {
 		q.Filters = []pb.WatchCreateRequest_FilterType{pb.WatchCreateRequest_FilterType(r.IntN(2))}
 	}
 	if r.IntN(8) == 0 {
-		if q.WatchId = r.Int64N(6); slices.Contains(r.client.Accepted, EarlierEvents) {
+		q.WatchId = r.Int64N(6)
+		if slices.Contains(r.client.Accepted, EarlierEvents) {
 			r.writeCount++
 			q.WatchId = int64(1000 + r.writeCount) // an ID that no earlier watch has used
 		}
@@ -198,7 +199,9 @@ const maxEmptyReceives = 1000
 
 // finish reads responses until a progress notification confirms that the client has all events.
 func (r *simulation) finish() error {
-	r.sendRequest(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("last")}}})
+	r.sendRequest(&pb.WatchRequest{
+		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("last")}},
+	})
 	for r.emptyReceives = 0; len(r.client.pendingCreates) > 0 && r.emptyReceives < maxEmptyReceives; {
 		if err := r.receive(true); err != nil {
 			return err

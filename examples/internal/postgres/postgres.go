@@ -124,7 +124,8 @@ func (s *Server) runBinary(program string, args ...string) error {
 // postgresBin returns the directory of the PostgreSQL server binaries, or "" if they are not installed.
 func postgresBin() string {
 	if path, err := exec.LookPath("initdb"); err == nil {
-		if path, err = filepath.EvalSymlinks(path); err == nil {
+		path, err = filepath.EvalSymlinks(path)
+		if err == nil {
 			return filepath.Dir(path)
 		}
 	}

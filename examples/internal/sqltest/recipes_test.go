@@ -70,7 +70,8 @@ func TestPostgresRecipes(t *testing.T) {
 		},
 		{
 			"node-postgres", `node -e 'require("pg")'`, "node",
-			"import pg from 'pg'; const db = new pg.Pool(); await db.query(" + insert + "); await db.end();", recipeFromDocs(t, "import pg"),
+			"import pg from 'pg'; const db = new pg.Pool(); await db.query(" + insert + "); await db.end();",
+			recipeFromDocs(t, "import pg"),
 		},
 	} {
 		t.Run(client.name, func(t *testing.T) {

@@ -171,7 +171,8 @@ func startMariaDB(t *testing.T) (socket, dsn string) {
 	requireNoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	socket = filepath.Join(dir, "socket")
-	args := strings.Fields("--no-defaults --skip-networking --skip-grant-tables --innodb-log-file-size=8M --innodb-flush-log-at-trx-commit=0")
+	args := strings.Fields(
+		"--no-defaults --skip-networking --skip-grant-tables --innodb-log-file-size=8M --innodb-flush-log-at-trx-commit=0")
 	if os.Geteuid() == 0 {
 		args = append(args, "--user=root")
 	}

@@ -133,7 +133,8 @@ func TestPostgresTraps(t *testing.T) {
 					conns[conn].db.SetMaxOpenConns(1)
 				}
 				server.installFence(t, conns["c"].db)
-				execAll(t, conns["c"].db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'r')", "CALL conch_fence_advance('r', 5)")
+				execAll(t, conns["c"].db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'r')",
+					"CALL conch_fence_advance('r', 5)")
 				for line := range strings.Lines(strings.TrimSpace(script)) {
 					conn, rest, _ := strings.Cut(strings.TrimSpace(line), ": ")
 					statement, want, _ := strings.Cut(rest, " => ")

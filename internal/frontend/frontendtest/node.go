@@ -56,7 +56,9 @@ func Ask[A any](n *Node, request proto.Message) A {
 // Keys returns the cell's keys with a prefix.
 func (n *Node) Keys(prefix string) []*api.KeyValue {
 	n.t.Helper()
-	return Ask[*api.RangeResponse](n, &api.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(frontend.PrefixEnd(prefix)), KeysOnly: true}).GetKvs()
+	return Ask[*api.RangeResponse](n, &api.RangeRequest{
+		Key: []byte(prefix), RangeEnd: []byte(frontend.PrefixEnd(prefix)), KeysOnly: true,
+	}).GetKvs()
 }
 
 // Value returns the value of a key.
@@ -100,7 +102,9 @@ func grant(identity, role, names string) []*api.RightsItem {
 // EnableRights makes the administrator and switches rights on.
 func (n *Node) EnableRights() {
 	n.t.Helper()
-	body, err := protojson.Marshal(changes(append(grant("admin", "admin", ""), &api.RightsItem{Item: &api.RightsItem_Mode{Mode: api.RightsMode_RIGHTS_ON}})...))
+	body, err := protojson.Marshal(changes(append(grant("admin", "admin", ""), &api.RightsItem{
+		Item: &api.RightsItem_Mode{Mode: api.RightsMode_RIGHTS_ON},
+	})...))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -109,7 +113,8 @@ func (n *Node) EnableRights() {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if _ = r.Body.Close(); r.StatusCode == http.StatusForbidden {
+	_ = r.Body.Close()
+	if r.StatusCode == http.StatusForbidden {
 		n.t.Skip("this system does not tell whose a connection is, which making the first administrator needs")
 	} else if r.StatusCode != http.StatusOK {
 		n.t.Fatalf("switching rights on: %s", r.Status)
@@ -126,7 +131,8 @@ func (n *Node) Grant(identity, role, names string) {
 // Limit sets a quota.
 func (n *Node) Limit(path string, limits *api.RightsAmounts) {
 	n.t.Helper()
-	Ask[*api.ChangeRightsResponse](n, changes(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: path, Limits: limits}}}))
+	Ask[*api.ChangeRightsResponse](n,
+		changes(&api.RightsItem{Item: &api.RightsItem_Quota{Quota: &api.RightsQuota{Identity: path, Limits: limits}}}))
 }
 
 // Token returns an access token of an identity that has [Password].
@@ -138,7 +144,9 @@ func (n *Node) Token(identity string) string {
 // Logins returns how many access tokens an identity has from logins.
 func (n *Node) Logins(identity string) int {
 	n.t.Helper()
-	return len(Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: identity}).GetItems())
+	return len(Ask[*api.ListRightsResponse](n, &api.ListRightsRequest{
+		Items: api.RightsItems_RIGHTS_CREDENTIALS, Name: identity,
+	}).GetItems())
 }
 
 // Fill makes the cell full, by storing more than the smallest storage quota and then setting that quota.

@@ -88,7 +88,8 @@ func (c *Redis) Expect(lines ...string) {
 			}
 		}
 		got := c.Do(words...)
-		if begin, open := strings.CutSuffix(want, "…"); got != want && !(open && strings.HasPrefix(got, begin)) && !sameSeconds(command, got, want) {
+		begin, open := strings.CutSuffix(want, "…")
+		if got != want && !(open && strings.HasPrefix(got, begin)) && !sameSeconds(command, got, want) {
 			c.t.Errorf("%.200s\n got %.300s\nwant %s", command, got, want)
 		}
 	}

@@ -29,7 +29,8 @@ func Hold(t testing.TB, address, name string) *sdk.Lock {
 	lock, err := session.Lock(t.Context(), name, sdk.KeepFor(time.Minute))
 	must(err)
 	info, err := client.ShowLock(t.Context(), name)
-	if must(err); !info.Holders[0].Kept {
+	must(err)
+	if !info.Holders[0].Kept {
 		t.Fatalf("lock %q is not cached", name)
 	}
 	return lock

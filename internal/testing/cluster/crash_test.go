@@ -21,12 +21,15 @@ func TestCrashesIn(t *testing.T) {
 		log   string
 		found []string // what the crashes begin with
 	}{
-		"nothing":         {"", nil},
-		"all is well":     {quiet, nil},
-		"a panic":         {quiet + "panic: boom\n\ngoroutine 7 [running]:\n" + quiet, []string{"panic: boom\n\ngoroutine 7 [running]:\n"}},
-		"of the runtime":  {"fatal error: concurrent map writes\n", []string{"fatal error: concurrent map writes\n"}},
-		"a race":          {"==================\nWARNING: DATA RACE\nRead at 0x1 by goroutine 7:\n", []string{"WARNING: DATA RACE\nRead at 0x1"}},
-		"one was caught":  {quiet + `{"level":"error","panic":"boom","message":"serving a call panicked"}` + "\n" + quiet, []string{`{"level":"error","panic":"boom"`}},
+		"nothing":        {"", nil},
+		"all is well":    {quiet, nil},
+		"a panic":        {quiet + "panic: boom\n\ngoroutine 7 [running]:\n" + quiet, []string{"panic: boom\n\ngoroutine 7 [running]:\n"}},
+		"of the runtime": {"fatal error: concurrent map writes\n", []string{"fatal error: concurrent map writes\n"}},
+		"a race": {
+			"==================\nWARNING: DATA RACE\nRead at 0x1 by goroutine 7:\n", []string{"WARNING: DATA RACE\nRead at 0x1"},
+		},
+		"one was caught": {quiet + `{"level":"error","panic":"boom","message":"serving a call panicked"}` +
+			"\n" + quiet, []string{`{"level":"error","panic":"boom"`}},
 		"two":             {"panic: a\ngoroutine 1\n{}\nnot of it\npanic: b\n", []string{"panic: a\ngoroutine 1\n", "panic: b\n"}},
 		"not a whole one": {"panic: bo", nil},
 	} {

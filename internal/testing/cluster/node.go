@@ -56,7 +56,8 @@ func (n *Node) Start() error {
 	stderr, ended := log, make(chan struct{})
 	read := make(<-chan struct{})
 	if n.stderr != nil {
-		if stderr, read, err = n.stderr.openPipe(log, ended); err != nil {
+		stderr, read, err = n.stderr.openPipe(log, ended)
+		if err != nil {
 			log.Close()
 			return fmt.Errorf("node %s: %w", n.Name, err)
 		}

@@ -26,10 +26,12 @@ func FreePorts(count int) ([]int, error) {
 	var last error
 	for range 50 * count {
 		port := firstPort + rand.IntN(lastPort-firstPort+1)
-		if last = reservePort(port); last != nil {
+		last = reservePort(port)
+		if last != nil {
 			continue
 		}
-		if out = append(out, port); len(out) == count {
+		out = append(out, port)
+		if len(out) == count {
 			return out, nil
 		}
 	}

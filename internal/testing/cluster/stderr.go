@@ -59,7 +59,7 @@ func (r *stderrReader) openPipe(to io.Writer, over <-chan struct{}) (w *os.File,
 			case <-over:
 			}
 			line, err := lines.ReadBytes('\n')
-			if len(line) > 1 || len(line) == 1 && line[0] != '\n' {
+			if len(line) > 1 || (len(line) == 1 && line[0] != '\n') {
 				_, _ = to.Write(line) // If the disk is full, the log has a gap.
 			}
 			if err != nil {

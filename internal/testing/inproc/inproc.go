@@ -33,7 +33,8 @@ func Start(cfg coordinator.Config) (*Node, error) {
 		return coordinator.Frontend{Stop: func(context.Context) {}}
 	})
 	var err error
-	if n.Server, err = coordinator.Start(cfg); err != nil {
+	n.Server, err = coordinator.Start(cfg)
+	if err != nil {
 		return nil, err
 	}
 	return n, nil

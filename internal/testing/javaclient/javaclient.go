@@ -22,7 +22,9 @@ func Command(clients, class string) []string {
 	module := filepath.Join(clients, "java", "client")
 	classPath := filepath.Join(module, jar) + string(os.PathListSeparator) + filepath.Join(module, "target", "test-classes")
 	// The first three flags halve the CPU time of a short run.
-	return []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", classPath, "io.github.conchlock.conch." + class}
+	return []string{
+		"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", classPath, "io.github.conchlock.conch." + class,
+	}
 }
 
 // Check returns an error unless Java is installed, and the jar below the directory clients is newer than its sources.

@@ -86,7 +86,7 @@ func readExempt(root string) (map[string]bool, error) {
 
 func detectLanguage(file string) (language, error) {
 	info, err := os.Lstat(file)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && !info.Mode().IsRegular() {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !info.Mode().IsRegular()) {
 		return other, nil // Git also lists links, and files whose deletion is not committed.
 	}
 	if lang, known := extensions[filepath.Ext(file)]; known {

@@ -35,10 +35,29 @@ type linter struct {
 func configuredLinters(root string) []linter {
 	config := func(name string) string { return filepath.Join(root, configDir, name) }
 	return []linter{
-		{language: python, command: []string{"ruff", "check", "--quiet", "--no-cache", "--config", config("ruff.toml")}, install: "install it from conda-forge or PyPI"},
-		{language: python, command: []string{"mypy", "--config-file", config("mypy.ini")}, install: "install it from conda-forge or PyPI", typeChecker: true},
-		{language: javaScript, command: []string{filepath.Join(root, "tools/page/node_modules/.bin/oxlint"), "--deny-warnings", "--config", config("oxlint.json")}, install: "make lint-other installs it with npm"},
-		{language: shell, command: []string{"shellcheck", "--external-sources", "--source-path=SCRIPTDIR"}, install: "install the package shellcheck"},
+		{
+			language: python,
+			command:  []string{"ruff", "check", "--quiet", "--no-cache", "--config", config("ruff.toml")},
+			install:  "install it from conda-forge or PyPI",
+		},
+		{
+			language:    python,
+			command:     []string{"mypy", "--config-file", config("mypy.ini")},
+			install:     "install it from conda-forge or PyPI",
+			typeChecker: true,
+		},
+		{
+			language: javaScript,
+			command: []string{
+				filepath.Join(root, "tools/page/node_modules/.bin/oxlint"), "--deny-warnings", "--config", config("oxlint.json"),
+			},
+			install: "make lint-other installs it with npm",
+		},
+		{
+			language: shell,
+			command:  []string{"shellcheck", "--external-sources", "--source-path=SCRIPTDIR"},
+			install:  "install the package shellcheck",
+		},
 	}
 }
 

@@ -62,9 +62,22 @@ func newCell(tb testing.TB, mu sync.Locker, at time.Time) *Cell {
 	})
 	n := &serviceHost{c: c}
 	c.service = service.New(service.Config{
-		Cell: c.cell, CellName: "default", NodeName: "n1", Now: c.now, Wall: wall, WatchStall: time.Minute, CrowdedStay: time.Minute, Questions: 1,
-		Node: n, Peers: n, Secrets: n, Denials: n, Log: n,
-		Delivered: func(int) {}, Lagging: func() {}, Beyond: func(string, rights.Resource) {},
+		Cell:        c.cell,
+		CellName:    "default",
+		NodeName:    "n1",
+		Now:         c.now,
+		Wall:        wall,
+		WatchStall:  time.Minute,
+		CrowdedStay: time.Minute,
+		Questions:   1,
+		Node:        n,
+		Peers:       n,
+		Secrets:     n,
+		Denials:     n,
+		Log:         n,
+		Delivered:   func(int) {},
+		Lagging:     func() {},
+		Beyond:      func(string, rights.Resource) {},
 	})
 	c.applyEntry((&machine.Header{Level: machine.Newest, Millis: wall()}).Append(nil))
 	c.cell.Lead(1)
@@ -146,7 +159,10 @@ type serviceHost struct {
 }
 
 func (n *serviceHost) Submit(items ...service.Item) { n.c.inbox = append(n.c.inbox, items...) }
-func (n *serviceHost) Wake() *api.Error             { n.Submit(service.Item{Run: func() {}}); return nil }
+func (n *serviceHost) Wake() *api.Error {
+	n.Submit(service.Item{Run: func() {}})
+	return nil
+}
 func (n *serviceHost) ReadIndex(done func(error)) error {
 	n.c.reads = append(n.c.reads, done)
 	return nil
@@ -174,6 +190,10 @@ func (n *serviceHost) NotEnabled(what string) *api.Error {
 func (n *serviceHost) Overview() *api.StatusResponse {
 	m := n.c.Machine()
 	return &api.StatusResponse{
-		Cell: "default", Node: "n1", Revision: m.Store().Revision(), CompactedRevision: m.Store().Compacted(), Sessions: uint64(m.Sessions().Len()),
+		Cell:              "default",
+		Node:              "n1",
+		Revision:          m.Store().Revision(),
+		CompactedRevision: m.Store().Compacted(),
+		Sessions:          uint64(m.Sessions().Len()),
 	}
 }

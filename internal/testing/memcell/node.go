@@ -79,7 +79,8 @@ func (n *Node) Dial(context.Context, string) (net.Conn, error) {
 func (n *Node) Down(down bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.down = down; down {
+	n.down = down
+	if down {
 		for _, c := range n.conns {
 			_ = c.Close()
 		}

@@ -32,7 +32,8 @@ func (n *Node) Session(labels map[string]string) uint64 {
 	n.tb.Helper()
 	nonce := make([]byte, 16)
 	rand.Read(nonce)
-	return n.Ask(&api.OpenSessionRequest{Nonce: nonce, TtlMs: uint64(24 * time.Hour / time.Millisecond), Labels: labels}).GetOpenSession().GetSession()
+	return n.Ask(&api.OpenSessionRequest{Nonce: nonce, TtlMs: uint64(24 * time.Hour / time.Millisecond), Labels: labels}).
+		GetOpenSession().GetSession()
 }
 
 // Sessions returns the IDs of the open sessions.

@@ -179,7 +179,8 @@ func (m *Disk) Rename(from, to string) error {
 	if c.from == c.to {
 		return nil
 	}
-	if c.replaced = dir.files[c.to]; c.replaced != nil {
+	c.replaced = dir.files[c.to]
+	if c.replaced != nil {
 		m.useSpace(-int64(len(c.replaced.data)))
 	}
 	dir.pending = append(dir.pending, c)

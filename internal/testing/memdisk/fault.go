@@ -44,7 +44,8 @@ func (m *Disk) matchFault(op Op) *Fault {
 		if f.Kind != op.Kind || !strings.Contains(op.Name, f.Name) {
 			continue
 		}
-		if f.Nth--; f.Nth > 0 {
+		f.Nth--
+		if f.Nth > 0 {
 			continue
 		}
 		if !f.Always {

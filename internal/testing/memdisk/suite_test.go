@@ -101,7 +101,8 @@ func testFS(t *testing.T, fsys disk.FS, root string) {
 		t.Fatalf("list: %q, want %q", names, want)
 	}
 	must(t, fsys.Remove(other))
-	if names, _ = fsys.List(dir); !slices.Equal(names, []string{"LOCK"}) {
+	names, _ = fsys.List(dir)
+	if !slices.Equal(names, []string{"LOCK"}) {
 		t.Fatalf("list after remove: %q", names)
 	}
 	if err := fsys.MkdirAll(filepath.Join(dir, "LOCK")); err == nil || !strings.Contains(err.Error(), "is not a directory") {

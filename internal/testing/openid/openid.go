@@ -82,7 +82,8 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/.well-known/openid-configuration":
 		answer(http.StatusOK, map[string]any{
-			"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize", "token_endpoint": p.URL + "/token",
+			"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize",
+			"token_endpoint":                p.URL + "/token",
 			"device_authorization_endpoint": p.URL + "/device", "revocation_endpoint": p.URL + "/revoke",
 			"scopes_supported": scopes, "id_token_signing_alg_values_supported": []string{"ES256"},
 		})
@@ -103,7 +104,13 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 		p.challenge, p.consented = r.FormValue("code_challenge"), r.FormValue("prompt") == "consent"
-		answer(http.StatusOK, map[string]any{"device_code": "d", "user_code": "ABCD-EFGH", "verification_uri": p.URL + "/type", "expires_in": 60, "interval": 1})
+		answer(http.StatusOK, map[string]any{
+			"device_code":      "d",
+			"user_code":        "ABCD-EFGH",
+			"verification_uri": p.URL + "/type",
+			"expires_in":       60,
+			"interval":         1,
+		})
 	case "/revoke":
 		p.Revoked = r.FormValue("token")
 	case "/token":
@@ -119,7 +126,8 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		case "authorization_code":
 			ok = r.FormValue("code") == "the-code" && verified && r.FormValue("redirect_uri") == p.redirect
 		case "refresh_token":
-			if ok = r.FormValue("refresh_token") == p.Refresh; !ok {
+			ok = r.FormValue("refresh_token") == p.Refresh
+			if !ok {
 				p.Reused++
 				p.Refresh = rand.Text()
 			}
@@ -132,10 +140,17 @@ func (p *Provider) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			answer(http.StatusBadRequest, map[string]string{"error": problem})
 			return
 		}
-		if p.Refresh = rand.Text(); p.OfflineAccess && !p.consented && kind != "refresh_token" {
+		p.Refresh = rand.Text()
+		if p.OfflineAccess && !p.consented && kind != "refresh_token" {
 			p.Refresh = ""
 		}
-		answer(http.StatusOK, map[string]any{"access_token": "x", "token_type": "Bearer", "id_token": p.idToken(), "refresh_token": p.Refresh, "expires_in": 3600})
+		answer(http.StatusOK, map[string]any{
+			"access_token":  "x",
+			"token_type":    "Bearer",
+			"id_token":      p.idToken(),
+			"refresh_token": p.Refresh,
+			"expires_in":    3600,
+		})
 	default:
 		http.NotFound(w, r)
 	}

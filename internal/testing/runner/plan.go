@@ -15,7 +15,8 @@ const portableSupervisor = "-tags=portable_supervisor"
 // withoutRace lists the packages of the root module that CI tests without the race detector.
 var withoutRace = append([]string{
 	// These packages start no goroutines.
-	"bounds", "record", "sessions", "locks", "elections", "rights/...", "sdk/once", "internal/cron", "internal/jobrecord", "internal/ordered",
+	"bounds", "record", "sessions", "locks", "elections", "rights/...", "sdk/once", "internal/cron",
+	"internal/jobrecord", "internal/ordered",
 	"coordinator/store", "coordinator/machine", "coordinator/cell", "coordinator/service", "coordinator/peers",
 	"coordinator/watch", "coordinator/fleet", "raftnode/snapshot", "etcd/watching", "redis/resp", "zookeeper/znode",
 	"cmd/conch/certificates", "cmd/conch/config", "cmd/conch/report",

@@ -51,7 +51,7 @@ func testedPackages(t *testing.T, repository fs.FS) (packages []goPackage) {
 func runsWhole(in tier.Tier, p goPackage) bool {
 	return slices.ContainsFunc(planSteps(in), func(s step) bool {
 		partial := slices.ContainsFunc(s.flags, func(flag string) bool {
-			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip") || flag == "-short" && in != tier.Quick
+			return strings.HasPrefix(flag, "-run") || strings.HasPrefix(flag, "-skip") || (flag == "-short" && in != tier.Quick)
 		})
 		return path.Clean(s.dir) == p.module && s.selectsPackage(p.dir) && !partial
 	})
@@ -95,7 +95,9 @@ func TestEveryPatternMatches(t *testing.T) {
 	for _, s := range planSteps(tier.Full) {
 		for _, pattern := range s.packages {
 			only := step{packages: []string{strings.TrimPrefix(pattern, "-")}}
-			if !slices.ContainsFunc(packages, func(p goPackage) bool { return p.module == path.Clean(s.dir) && only.selectsPackage(p.dir) }) {
+			if !slices.ContainsFunc(packages, func(p goPackage) bool {
+				return p.module == path.Clean(s.dir) && only.selectsPackage(p.dir)
+			}) {
 				t.Errorf("step %s: no package with tests matches %q", s.name, pattern)
 			}
 		}

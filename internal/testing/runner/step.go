@@ -31,7 +31,7 @@ func (s step) selectsPackage(dir string) bool {
 		pattern, exclude := strings.CutPrefix(pattern, "-")
 		parent, recursive := strings.CutSuffix(pattern, "/...")
 		parent = path.Clean(parent)
-		if dir == parent || recursive && (parent == "." || strings.HasPrefix(dir, parent+"/")) {
+		if dir == parent || (recursive && (parent == "." || strings.HasPrefix(dir, parent+"/"))) {
 			selected = !exclude
 		}
 	}

@@ -22,7 +22,8 @@ func TestDisable(t *testing.T) {
 		"testcache/testcache.go": string(source),
 		"control/a_test.go":      "package a\n" + imports + "func TestA(*testing.T) { _ = testcache.Disable }",
 		"intest/a_test.go":       "package a\n" + imports + "func TestA(*testing.T) { testcache.Disable() }",
-		"inmain/a_test.go":       "package a\n" + imports + "func TestA(*testing.T) {}\nfunc TestMain(m *testing.M) { testcache.Disable(); m.Run() }",
+		"inmain/a_test.go": "package a\n" + imports +
+			"func TestA(*testing.T) {}\nfunc TestMain(m *testing.M) { testcache.Disable(); m.Run() }",
 	} {
 		name = filepath.Join(root, name)
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
@@ -38,7 +39,8 @@ func TestDisable(t *testing.T) {
 		cmd := exec.CommandContext(t.Context(), "go", "test", "./...")
 		cmd.Dir = root
 		cmd.Env = append(cmd.Environ(), "GOFLAGS="+strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", ""))
-		if output, err = cmd.CombinedOutput(); err != nil {
+		output, err = cmd.CombinedOutput()
+		if err != nil {
 			t.Fatalf("%v\n%s", err, output)
 		}
 	}

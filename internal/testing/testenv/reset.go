@@ -6,7 +6,9 @@ import (
 )
 
 // testVariablePrefixes are the prefixes of the environment variables that configure tests, not conch.
-var testVariablePrefixes = []string{"CONCH_BINARY", "CONCH_CHAOS_", "CONCH_CHROMIUM", "CONCH_E2E_", "CONCH_OVERLOAD", "CONCH_PLANTED", "CONCH_SHELL_"}
+var testVariablePrefixes = []string{
+	"CONCH_BINARY", "CONCH_CHAOS_", "CONCH_CHROMIUM", "CONCH_E2E_", "CONCH_OVERLOAD", "CONCH_PLANTED", "CONCH_SHELL_",
+}
 
 // Reset gives child processes the state that a process inherits after a plain login. TestMain calls Reset before running
 // the tests.

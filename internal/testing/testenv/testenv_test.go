@@ -32,7 +32,8 @@ func TestUsual(t *testing.T) {
 		"CONCH_ENDPOINTS=of the user", "CONCH_BINARY=of the test", "http_proxy=of the user", "HTTPS_PROXY=of the user", "LC_ALL=C")
 	b, err := cmd.CombinedOutput()
 	out := string(b)
-	if err != nil || !strings.HasPrefix(out, "heard\n0022\n") || strings.Contains(out, "of the user") || !strings.Contains(out, "CONCH_BINARY=of the test") {
+	if err != nil || !strings.HasPrefix(out, "heard\n0022\n") || strings.Contains(out, "of the user") ||
+		!strings.Contains(out, "CONCH_BINARY=of the test") {
 		t.Errorf("%v: %s", err, out)
 	}
 }
@@ -58,13 +59,15 @@ func TestStopwatch(t *testing.T) {
 		if fails(11*time.Second) || !fails(9*time.Second) {
 			t.Error("10 s should be more than 9 s, and less than 11 s")
 		}
-		if w.schedulingDelay.Add(int64(time.Second)); fails(9*time.Second) || !fails(4*time.Second) {
+		w.schedulingDelay.Add(int64(time.Second))
+		if fails(9*time.Second) || !fails(4*time.Second) {
 			t.Error("a second that the machine was busy should excuse 5 s")
 		}
 		if got := w.Adjusted(); got != 5*time.Second {
 			t.Errorf("Adjusted() = %v, want 5s", got)
 		}
-		if w.schedulingDelay.Add(int64(time.Minute)); w.Adjusted() != 0 {
+		w.schedulingDelay.Add(int64(time.Minute))
+		if w.Adjusted() != 0 {
 			t.Errorf("Adjusted() = %v on an overloaded machine, want 0", w.Adjusted())
 		}
 	})

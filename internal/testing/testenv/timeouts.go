@@ -42,7 +42,10 @@ func StartStopwatch(t testing.TB) *Stopwatch {
 			}
 		}
 	}()
-	t.Cleanup(func() { close(ended); <-done })
+	t.Cleanup(func() {
+		close(ended)
+		<-done
+	})
 	return w
 }
 
@@ -59,6 +62,7 @@ func (w *Stopwatch) Adjusted() time.Duration {
 func (w *Stopwatch) AtMost(t testing.TB, d time.Duration, what string) {
 	t.Helper()
 	if w.Adjusted() > d {
-		t.Errorf("%s took %v, want at most %v; the machine was busy for %v of that time", what, time.Since(w.began), d, time.Duration(w.schedulingDelay.Load()))
+		t.Errorf("%s took %v, want at most %v; the machine was busy for %v of that time",
+			what, time.Since(w.began), d, time.Duration(w.schedulingDelay.Load()))
 	}
 }

@@ -63,7 +63,7 @@ func Includes(t Tier) bool {
 // expensive. Without -short, a top-level test also runs if the -run flag spells out its whole name.
 func Require(tb testing.TB, t Tier, reason string) {
 	tb.Helper()
-	if Includes(t) || !testing.Short() && isNamed(tb.Name(), flag.Lookup("test.run").Value.String()) {
+	if Includes(t) || (!testing.Short() && isNamed(tb.Name(), flag.Lookup("test.run").Value.String())) {
 		return
 	}
 	tb.Skip(t.SkipPrefix() + reason)

@@ -40,7 +40,14 @@ func TestRequire(t *testing.T) {
 }
 
 func TestIsNamed(t *testing.T) {
-	for pattern, want := range map[string]bool{"TestLong": true, "^(TestA|TestLong)$": true, "": false, "Long": false, "TestLon": false, "TestLonger": false} {
+	for pattern, want := range map[string]bool{
+		"TestLong":           true,
+		"^(TestA|TestLong)$": true,
+		"":                   false,
+		"Long":               false,
+		"TestLon":            false,
+		"TestLonger":         false,
+	} {
 		if got := isNamed("TestLong", pattern); got != want {
 			t.Errorf("-run %q: got %v, want %v", pattern, got, want)
 		}

@@ -23,7 +23,10 @@ type sink struct {
 	n int
 }
 
-func (s *sink) Write(p []byte) (int, error)      { s.n += len(p); return len(p), nil }
+func (s *sink) Write(p []byte) (int, error) {
+	s.n += len(p)
+	return len(p), nil
+}
 func (s *sink) SetWriteDeadline(time.Time) error { return nil }
 
 // TestCostOfFrame: a frame is encoded into the memory of the one before.

@@ -133,7 +133,9 @@ func (l *Link) exchangeHello(cfg HandshakeConfig) error {
 	if cfg.Client != "" {
 		name += " " + cfg.Client
 	}
-	requests := []*api.Request{{Id: HelloID, Op: &api.Request_Hello{Hello: &api.Hello{Cell: cfg.Cell, Client: name, Credential: cfg.Credential}}}}
+	requests := []*api.Request{
+		{Id: HelloID, Op: &api.Request_Hello{Hello: &api.Hello{Cell: cfg.Cell, Client: name, Credential: cfg.Credential}}},
+	}
 	if cfg.FirstRequest != nil {
 		if first := cfg.FirstRequest(); first != nil {
 			requests, l.FirstRequestID = append(requests, first), first.GetId()

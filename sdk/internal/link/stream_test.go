@@ -24,7 +24,10 @@ func TestStreamInPieces(t *testing.T) {
 		sent := make(chan struct{})
 		go func() {
 			defer close(sent)
-			if err := w.send(&api.ClientFrames{Requests: []*api.Request{{Id: uint64(n) + 1, Op: &api.Request_Hello{Hello: &api.Hello{Client: value}}}}}); err != nil {
+			err := w.send(&api.ClientFrames{
+				Requests: []*api.Request{{Id: uint64(n) + 1, Op: &api.Request_Hello{Hello: &api.Hello{Client: value}}}},
+			})
+			if err != nil {
 				t.Error(err)
 			}
 		}()

@@ -77,7 +77,8 @@ func TestElection(t *testing.T) {
 	s.deployPods(t, "third")
 	s.cached.mustCall(t, http.MethodDelete, "/api/v1/namespaces/work", nil, nil, nil)
 	poll.Eventually(t, "the end of the namespace with all that is in it", func() bool {
-		return statusCode(s.uncached.callJSON(timeoutContext(t), http.MethodGet, "/api/v1/namespaces/work", nil, nil, nil)) == http.StatusNotFound
+		return statusCode(s.uncached.callJSON(timeoutContext(t), http.MethodGet, "/api/v1/namespaces/work",
+			nil, nil, nil)) == http.StatusNotFound
 	})
 }
 
@@ -86,7 +87,12 @@ func (s *controlPlane) writeKubeconfig(t *testing.T, api *apiServer, dir string)
 	t.Helper()
 	text, err := json.Marshal(map[string]any{
 		"apiVersion": "v1", "kind": "Config", "current-context": "c",
-		"clusters": []any{map[string]any{"name": "c", "cluster": map[string]string{"server": "https://" + api.address, "certificate-authority": api.certFile}}},
+		"clusters": []any{
+			map[string]any{
+				"name":    "c",
+				"cluster": map[string]string{"server": "https://" + api.address, "certificate-authority": api.certFile},
+			},
+		},
 		"users":    []any{map[string]any{"name": "c", "user": map[string]string{"token": api.token}}},
 		"contexts": []any{map[string]any{"name": "c", "context": map[string]string{"cluster": "c", "user": "c"}}},
 	})
@@ -133,7 +139,8 @@ func (s *controlPlane) deployPods(t *testing.T, name string) {
 	}, nil)
 	poll.Eventually(t, "the pods of "+name, func() bool {
 		var pods objectList
-		s.uncached.mustCall(t, http.MethodGet, "/api/v1/namespaces/work/pods", map[string][]string{"labelSelector": {"app=" + name}}, nil, &pods)
+		s.uncached.mustCall(t, http.MethodGet, "/api/v1/namespaces/work/pods",
+			map[string][]string{"labelSelector": {"app=" + name}}, nil, &pods)
 		return len(pods.Items) == 3
 	})
 }

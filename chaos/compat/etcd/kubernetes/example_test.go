@@ -40,7 +40,8 @@ type pod struct {
 // gives numbers, also after the primary was ended as in a rolling update.
 func TestExampleManifest(t *testing.T) {
 	s, dir := sharedControlPlane(t), t.TempDir()
-	manager, err := startProcess(findProgram(t, "kube-controller-manager"), filepath.Join(dir, "log"), "--kubeconfig="+s.writeKubeconfig(t, s.cached, dir),
+	manager, err := startProcess(findProgram(t, "kube-controller-manager"), filepath.Join(dir, "log"),
+		"--kubeconfig="+s.writeKubeconfig(t, s.cached, dir),
 		"--secure-port=0", "--leader-elect=false", "--controllers=deployment,replicaset,serviceaccount")
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +107,8 @@ func (s *apiServer) applyManifest(t *testing.T, namespace, file string) {
 		if head[1] == "v1" {
 			group = "/api/v1"
 		}
-		address := fmt.Sprintf("https://%s%s/namespaces/%s/%ss?fieldValidation=Strict", s.address, group, namespace, strings.ToLower(head[2]))
+		address := fmt.Sprintf("https://%s%s/namespaces/%s/%ss?fieldValidation=Strict",
+			s.address, group, namespace, strings.ToLower(head[2]))
 		q, err := http.NewRequestWithContext(timeoutContext(t), http.MethodPost, address, strings.NewReader(document))
 		if err != nil {
 			t.Fatal(err)
@@ -118,7 +120,8 @@ func (s *apiServer) applyManifest(t *testing.T, namespace, file string) {
 			t.Fatal(err)
 		}
 		said, _ := io.ReadAll(a.Body)
-		if _ = a.Body.Close(); a.StatusCode != http.StatusCreated {
+		_ = a.Body.Close()
+		if a.StatusCode != http.StatusCreated {
 			t.Fatalf("the %s is refused: %s", head[2], said)
 		}
 	}

@@ -155,10 +155,12 @@ func startControlPlane(path string) (*controlPlane, error) {
 	if err := s.writeKey(); err != nil {
 		return nil, err
 	}
-	if s.cached, err = s.startAPIServer(path, "cached"); err != nil {
+	s.cached, err = s.startAPIServer(path, "cached")
+	if err != nil {
 		return nil, err
 	}
-	if s.uncached, err = s.startAPIServer(path, "plain", "--watch-cache=false"); err != nil {
+	s.uncached, err = s.startAPIServer(path, "plain", "--watch-cache=false")
+	if err != nil {
 		return nil, err
 	}
 	return s, errors.Join(s.cached.awaitReady(ctx), s.uncached.awaitReady(ctx))
@@ -199,7 +201,8 @@ func (s *controlPlane) startAPIServer(path, name string, more ...string) (*apiSe
 		"--etcd-servers=" + strings.Join(storage, ","), "--etcd-compaction-interval=" + compaction.String(),
 		"--bind-address=127.0.0.1", "--advertise-address=127.0.0.1", fmt.Sprint("--secure-port=", port),
 		"--cert-dir=" + dir, "--token-auth-file=" + tokens, "--authorization-mode=RBAC",
-		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-signing-key-file=" + s.keyFile(), "--service-account-key-file=" + s.keyFile(),
+		"--service-account-issuer=https://kubernetes.default.svc", "--service-account-signing-key-file=" + s.keyFile(),
+		"--service-account-key-file=" + s.keyFile(),
 		"--service-cluster-ip-range=10.0.0.0/24",
 		"--endpoint-reconciler-type=none", // The reconciler rejects loopback addresses.
 		"--event-ttl=" + eventTTL.String(), "--delete-collection-workers=16",

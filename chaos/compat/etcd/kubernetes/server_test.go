@@ -135,7 +135,8 @@ func (s *apiServer) callJSON(ctx context.Context, method, path string, query url
 func (s *apiServer) awaitReady(ctx context.Context) error {
 	for {
 		var err error
-		if _, err = os.Stat(s.certFile); err == nil {
+		_, err = os.Stat(s.certFile)
+		if err == nil {
 			err = s.callJSON(ctx, http.MethodGet, "/readyz", nil, nil, nil)
 		}
 		if err == nil {

@@ -36,15 +36,20 @@ func (s *controlPlane) createNamespace(t *testing.T, name string) (path string) 
 		s.cached.mustCall(t, http.MethodPost, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", nil, object{
 			APIVersion: "apiextensions.k8s.io/v1", Kind: "CustomResourceDefinition", Metadata: metadata{Name: "widgets." + group},
 			Spec: map[string]any{
-				"group": group, "scope": "Namespaced", "names": map[string]string{"plural": "widgets", "singular": "widget", "kind": "Widget"},
-				"versions": []any{map[string]any{"name": "v1", "served": true, "storage": true, "schema": map[string]any{"openAPIV3Schema": anything}}},
+				"group": group, "scope": "Namespaced",
+				"names": map[string]string{"plural": "widgets", "singular": "widget", "kind": "Widget"},
+				"versions": []any{
+					map[string]any{"name": "v1", "served": true, "storage": true, "schema": map[string]any{"openAPIV3Schema": anything}},
+				},
 			},
 		}, nil)
 	})
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces", nil, object{Metadata: metadata{Name: name}}, nil)
 	path = fmt.Sprintf(widgets, name)
 	for _, api := range []*apiServer{s.cached, s.uncached} {
-		poll.Eventually(t, "the new kind", func() bool { return api.callJSON(timeoutContext(t), http.MethodGet, path, nil, nil, nil) == nil })
+		poll.Eventually(t, "the new kind", func() bool {
+			return api.callJSON(timeoutContext(t), http.MethodGet, path, nil, nil, nil) == nil
+		})
 	}
 	return path
 }
@@ -209,13 +214,22 @@ func TestBookmarks(t *testing.T) {
 	path := s.createNamespace(t, "bookmarks")
 	var made, later object
 	s.cached.mustCall(t, http.MethodPost, path, nil, newWidget("w", nil), &made)
-	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces/bookmarks/configmaps", nil, object{Metadata: metadata{Name: "elsewhere"}}, &later)
+	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces/bookmarks/configmaps", nil,
+		object{Metadata: metadata{Name: "elsewhere"}}, &later)
 	// A server sends one before the watch ends.
-	quiet := s.cached.startWatch(t, path, url.Values{"resourceVersion": {made.Metadata.ResourceVersion}, "allowWatchBookmarks": {"true"}, "timeoutSeconds": {"12"}})
+	quiet := s.cached.startWatch(t, path, url.Values{
+		"resourceVersion":     {made.Metadata.ResourceVersion},
+		"allowWatchBookmarks": {"true"},
+		"timeoutSeconds":      {"12"},
+	})
 	if e, ok := nextEvent(t, quiet); !ok || e.Type != "BOOKMARK" || revisionOf(t, e.Object) < revisionOf(t, later) {
 		t.Errorf("%+v, %v: want a bookmark at %s or later", e, ok, later.Metadata.ResourceVersion)
 	}
-	all := s.cached.startWatch(t, path, url.Values{"sendInitialEvents": {"true"}, "resourceVersionMatch": {"NotOlderThan"}, "allowWatchBookmarks": {"true"}})
+	all := s.cached.startWatch(t, path, url.Values{
+		"sendInitialEvents":    {"true"},
+		"resourceVersionMatch": {"NotOlderThan"},
+		"allowWatchBookmarks":  {"true"},
+	})
 	if e, _ := nextEvent(t, all); e.Type != "ADDED" || e.Object.Metadata.Name != "w" {
 		t.Errorf("first event: %+v", e)
 	}
@@ -282,7 +296,9 @@ func TestLargeObject(t *testing.T) {
 func TestEventsEnd(t *testing.T) {
 	s := sharedControlPlane(t)
 	const path = "/api/v1/namespaces/default/events"
-	s.cached.mustCall(t, http.MethodPost, path, nil, object{Metadata: metadata{Name: "short"}, InvolvedObject: map[string]string{"namespace": "default"}}, nil)
+	s.cached.mustCall(t, http.MethodPost, path, nil, object{
+		Metadata: metadata{Name: "short"}, InvolvedObject: map[string]string{"namespace": "default"},
+	}, nil)
 	s.uncached.mustCall(t, http.MethodGet, path+"/short", nil, nil, nil)
 	poll.Eventually(t, "the end of the event", func() bool {
 		return statusCode(s.uncached.callJSON(timeoutContext(t), http.MethodGet, path+"/short", nil, nil, nil)) == http.StatusNotFound

@@ -27,7 +27,8 @@ var equivalentFlags = map[string]string{
 // request what Conch does anyway.
 var ignoredFlags = []string{
 	"advertise-client-urls", "initial-advertise-peer-urls", "initial-cluster-token", "snapshot-count", "listen-metrics-urls",
-	"strict-reconfig-check", "feature-gates", "max-concurrent-streams", "auth-token", "client-cert-auth", "peer-client-cert-auth", "peer-auto-tls", "watch-progress-notify-interval", "logger", "log-level",
+	"strict-reconfig-check", "feature-gates", "max-concurrent-streams", "auth-token", "client-cert-auth",
+	"peer-client-cert-auth", "peer-auto-tls", "watch-progress-notify-interval", "logger", "log-level",
 }
 
 func main() {

@@ -59,7 +59,8 @@ func compareEtcdctlOutput(ctx context.Context, programs string) (differences []s
 		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		want, got := normalizedOutput(ctx, programs, etcd.Clients[0].Addr().String(), line), normalizedOutput(ctx, programs, conch.Endpoints()[0], line)
+		want := normalizedOutput(ctx, programs, etcd.Clients[0].Addr().String(), line)
+		got := normalizedOutput(ctx, programs, conch.Endpoints()[0], line)
 		if want != got {
 			differences = append(differences, fmt.Sprintf("%s\n--- etcd\n%s--- conch\n%s", line, want, got))
 		}

@@ -11,7 +11,13 @@ func TestReasons(t *testing.T) {
 			}
 		}
 	}
-	for test, left := range map[string]bool{"TestAuthMemberAdd": true, "TestAuthAlarm": true, "TestAuthEnable": false, "TestStatusWithRootAuth": false, "TestKVPut": false} {
+	for test, left := range map[string]bool{
+		"TestAuthMemberAdd":      true,
+		"TestAuthAlarm":          true,
+		"TestAuthEnable":         false,
+		"TestStatusWithRootAuth": false,
+		"TestKVPut":              false,
+	} {
 		if (suites[0].exclusionReason(test) != "") != left {
 			t.Errorf("%s is left out: %v", test, !left)
 		}

@@ -87,7 +87,7 @@ func runSuites(ctx context.Context, quick bool, only string) error {
 			return err
 		}
 		for _, name := range names {
-			if !match.MatchString(name) || quick && !s.quick.MatchString(name) || s.exclusionReason(name) != "" {
+			if !match.MatchString(name) || (quick && !s.quick.MatchString(name)) || s.exclusionReason(name) != "" {
 				continue
 			}
 			began := time.Now()
@@ -124,7 +124,8 @@ func buildPrograms(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	if err := runCommand(ctx, "go", "build", "-o", filepath.Join(dir, "etcd"), "github.com/conch-lock/conch/chaos/compat/etcd/standin"); err != nil {
+	err = runCommand(ctx, "go", "build", "-o", filepath.Join(dir, "etcd"), "github.com/conch-lock/conch/chaos/compat/etcd/standin")
+	if err != nil {
 		return err
 	}
 	return runCommand(ctx, "go", "build", "-o", filepath.Join(dir, "etcdctl"), "go.etcd.io/etcd/etcdctl/v3")

@@ -25,7 +25,8 @@ func findAliasTargets(old, current map[string]*types.Package) aliasTargets {
 				continue
 			}
 			target, _ := types.Unalias(alias.Type()).(*types.Named)
-			if target != nil && target.TypeArgs() == nil && target.Obj().Pkg() != nil && (target.Obj().Pkg() == p || target.Obj().Name() == name) {
+			if target != nil && target.TypeArgs() == nil && target.Obj().Pkg() != nil &&
+				(target.Obj().Pkg() == p || target.Obj().Name() == name) {
 				targets[qualifiedName(former)] = target.Obj()
 			}
 		}

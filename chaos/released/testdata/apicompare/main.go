@@ -65,7 +65,8 @@ type loader struct {
 
 // load returns the packages that match the patterns in a module, by import path.
 func (l *loader) load(dir string, patterns []string) (map[string]*types.Package, error) {
-	cmd := exec.Command("go", append([]string{"list", "-race=false", "-deps", "-json=ImportPath,Dir,GoFiles,Imports,ImportMap,DepOnly"}, patterns...)...)
+	cmd := exec.Command("go",
+		append([]string{"list", "-race=false", "-deps", "-json=ImportPath,Dir,GoFiles,Imports,ImportMap,DepOnly"}, patterns...)...)
 	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off"), os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
@@ -80,7 +81,8 @@ func (l *loader) load(dir string, patterns []string) (map[string]*types.Package,
 		if p.ImportPath == "unsafe" {
 			continue
 		}
-		if all[p.ImportPath], err = l.check(p, all); err != nil {
+		all[p.ImportPath], err = l.check(p, all)
+		if err != nil {
 			return nil, err
 		}
 		if !p.DepOnly {
@@ -109,7 +111,11 @@ func (l *loader) check(p listedPackage, dependencies map[string]*types.Package) 
 		}
 		files = append(files, file)
 	}
-	config := types.Config{IgnoreFuncBodies: true, Sizes: types.SizesFor("gc", runtime.GOARCH), Importer: importer{p.ImportMap, dependencies}}
+	config := types.Config{
+		IgnoreFuncBodies: true,
+		Sizes:            types.SizesFor("gc", runtime.GOARCH),
+		Importer:         importer{p.ImportMap, dependencies},
+	}
 	checked, err := config.Check(p.ImportPath, l.files, files, nil)
 	l.checked[key] = checked
 	return checked, err

@@ -84,7 +84,7 @@ func localInterfaceAddrs() []net.Addr {
 // PrintError prints the error of a command to standard error. path is the command's name, such as "conch kv put".
 func (a *App) PrintError(err error, path string) {
 	var s *run.Status
-	if err == nil || errors.As(err, &s) && s.Err == nil || a.Quiet && !ignoresQuiet(err) {
+	if err == nil || (errors.As(err, &s) && s.Err == nil) || (a.Quiet && !ignoresQuiet(err)) {
 		return
 	}
 	var wrong *UsageError
@@ -92,10 +92,15 @@ func (a *App) PrintError(err error, path string) {
 	p, note := a.Printer(a.Err), ""
 	switch {
 	case errors.Is(err, sdk.ErrUnreachable) && errors.Is(err, sdk.ErrCellNotFound): // print one message instead of each node's error
-		err = &sdk.Error{Code: sdk.CodeCellNotFound, Definite: true, Message: "cell " + Quote(a.Global.Cell) + " not found: list the cells with conch cells ls"}
+		err = &sdk.Error{
+			Code:     sdk.CodeCellNotFound,
+			Definite: true,
+			Message:  "cell " + Quote(a.Global.Cell) + " not found: list the cells with conch cells ls",
+		}
 	case errors.As(err, new(run.OuterHolderError)):
 		note = ": this command already runs under that holder"
-	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, ErrWebUIUnreachable)) && slices.Equal(a.Global.Endpoints, []string{DefaultEndpoint}):
+	case (errors.Is(err, sdk.ErrUnreachable) || errors.Is(err, ErrWebUIUnreachable)) &&
+		slices.Equal(a.Global.Endpoints, []string{DefaultEndpoint}):
 		note = "; if the cluster runs elsewhere, set --endpoints or CONCH_ENDPOINTS"
 	}
 	if p.JSON {
@@ -138,7 +143,8 @@ func ignoresQuiet(err error) bool {
 	var wrong *UsageError
 	var start *child.StartError
 	var skew *once.ClockSkewError
-	return errors.As(err, &wrong) || errors.As(err, &start) || errors.As(err, &skew) || errors.As(err, new(run.OuterHolderError)) || errors.Is(err, sdk.ErrInvalid)
+	return errors.As(err, &wrong) || errors.As(err, &start) || errors.As(err, &skew) ||
+		errors.As(err, new(run.OuterHolderError)) || errors.Is(err, sdk.ErrInvalid)
 }
 
 // Printer returns a Printer that writes to out in the format selected by --output.
@@ -157,7 +163,8 @@ func (a *App) DescribeError(err error) string { return a.Printer(a.Err).Describe
 // IsTerminal reports whether f is a terminal.
 func IsTerminal(f *os.File) bool {
 	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0 && info.Mode()&os.ModeDevice != 0 && f.Name() != os.DevNull && isTerminalDevice(f)
+	return err == nil && info.Mode()&os.ModeCharDevice != 0 && info.Mode()&os.ModeDevice != 0 &&
+		f.Name() != os.DevNull && isTerminalDevice(f)
 }
 
 // IgnoreSIGPIPE makes writes to a closed standard output or error fail, instead of killing the process.

@@ -68,12 +68,14 @@ func ParseLabels(into map[string]string, words []string) error {
 		case !ok || k == "":
 			return UsageErrorf("--label must be KEY=VALUE, got %s", Quote(w))
 		case len(k) > bounds.LabelKey || len(v) > bounds.LabelValue || !utf8.ValidString(w):
-			return UsageErrorf("invalid --label %s: the key must be at most %d and the value at most %d bytes of UTF-8", Quote(w), bounds.LabelKey, bounds.LabelValue)
+			return UsageErrorf("invalid --label %s: the key must be at most %d and the value at most %d bytes of UTF-8",
+				Quote(w), bounds.LabelKey, bounds.LabelValue)
 		}
 		into[k] = v
 	}
 	if len(into) > bounds.Labels {
-		return UsageErrorf("too many labels: got %d including host, pid, user and cmd, and the limit is %d; remove a --label", len(into), bounds.Labels)
+		return UsageErrorf("too many labels: got %d including host, pid, user and cmd, and the limit is %d; remove a --label",
+			len(into), bounds.Labels)
 	}
 	return nil
 }
@@ -89,7 +91,8 @@ func ParseNumber(what, text string) (uint64, error) {
 
 // DurationOutOfRange returns the usage error for a duration flag whose value is outside the allowed range.
 func DurationOutOfRange(flag string, got, minValue, maxValue time.Duration) error {
-	return UsageErrorf("%s must be between %s and %s, got %s", flag, report.ExactDuration(minValue), report.ExactDuration(maxValue), report.ExactDuration(got))
+	return UsageErrorf("%s must be between %s and %s, got %s",
+		flag, report.ExactDuration(minValue), report.ExactDuration(maxValue), report.ExactDuration(got))
 }
 
 // ReadValueArg returns a VALUE argument, or reads standard input if the argument is "-". It rejects values longer than maxBytes.
@@ -97,7 +100,8 @@ func ReadValueArg(a *App, arg string, maxBytes int) ([]byte, error) {
 	value := []byte(arg)
 	if arg == "-" {
 		var err error
-		if value, err = io.ReadAll(io.LimitReader(a.In, int64(maxBytes)+1)); err != nil {
+		value, err = io.ReadAll(io.LimitReader(a.In, int64(maxBytes)+1))
+		if err != nil {
 			return nil, fmt.Errorf("cannot read the value from standard input: %w", err)
 		}
 	}

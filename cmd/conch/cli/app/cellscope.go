@@ -46,9 +46,12 @@ func (a *App) SelectCell(cmd *cobra.Command, args []string) error {
 	case s == ScopeAllCells:
 		a.Notify("conch %s applies to all cells, not only to --cell %s", CommandPath(cmd), cell)
 	case s == ScopeCluster:
-		return UsageErrorf("--cell %s is not allowed: conch %s applies to the whole cluster; to move, create or restore one cell, use conch cells", cell, CommandPath(cmd))
+		return UsageErrorf(
+			"--cell %s is not allowed: conch %s applies to the whole cluster; to move, create or restore one cell, use conch cells",
+			cell, CommandPath(cmd))
 	case len(args) > 0 && args[0] != cell:
-		return UsageErrorf("--cell %s conflicts with the argument %q, which names the cell for conch %s: omit --cell", cell, args[0], CommandPath(cmd))
+		return UsageErrorf("--cell %s conflicts with the argument %q, which names the cell for conch %s: omit --cell",
+			cell, args[0], CommandPath(cmd))
 	}
 	a.Global.Cell = DefaultCell
 	return nil

@@ -28,7 +28,9 @@ func clusterVariables(a *App) []string {
 	if g.Cell != DefaultCell || g.cellInFile {
 		own = append(own, "CONCH_CELL="+g.Cell)
 	}
-	for _, file := range []struct{ variable, path string }{{"CONCH_CACERT", g.CACert}, {"CONCH_CERT", g.Cert}, {tlsKeyVariable, g.Key}, {CredentialVariable, g.CredentialFile}} {
+	for _, file := range []struct{ variable, path string }{
+		{"CONCH_CACERT", g.CACert}, {"CONCH_CERT", g.Cert}, {tlsKeyVariable, g.Key}, {CredentialVariable, g.CredentialFile},
+	} {
 		if file.path == "" {
 			continue
 		}
@@ -53,7 +55,14 @@ func EndpointsVariable(a *App) string {
 // settings.
 func (a *App) ChildEnvironment(not []string, own ...string) []string {
 	own = slices.Concat(own, clusterVariables(a))
-	drop := map[string]bool{"CONCH_CELL": true, "CONCH_CACERT": true, "CONCH_CERT": true, tlsKeyVariable: true, CredentialVariable: true, "CONCH_INSECURE": true}
+	drop := map[string]bool{
+		"CONCH_CELL":       true,
+		"CONCH_CACERT":     true,
+		"CONCH_CERT":       true,
+		tlsKeyVariable:     true,
+		CredentialVariable: true,
+		"CONCH_INSECURE":   true,
+	}
 	for _, name := range not {
 		drop[name] = true
 	}

@@ -20,7 +20,10 @@ func TestWayToTheClusterIsHandedDown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &App{Environ: os.Environ, Global: GlobalFlags{Endpoints: []string{"a:1", "b:2"}, Cell: DefaultCell, CACert: "ca.pem", Cert: "/tls/c.pem", Key: "c.key"}}
+	a := &App{
+		Environ: os.Environ,
+		Global:  GlobalFlags{Endpoints: []string{"a:1", "b:2"}, Cell: DefaultCell, CACert: "ca.pem", Cert: "/tls/c.pem", Key: "c.key"},
+	}
 	told := map[string]string{}
 	for _, kv := range a.ChildEnvironment(nil, "CONCH_EVENT=put") {
 		name, value, _ := strings.Cut(kv, "=")
@@ -29,14 +32,18 @@ func TestWayToTheClusterIsHandedDown(t *testing.T) {
 		}
 		told[name] = value
 	}
-	inner := &App{Getenv: func(name string) (string, bool) { value, ok := told[name]; return value, ok }}
+	inner := &App{Getenv: func(name string) (string, bool) {
+		value, ok := told[name]
+		return value, ok
+	}}
 	cmd := &cobra.Command{}
 	inner.Global.Register(cmd.Flags())
 	if err := inner.ApplyEnvironment(cmd); err != nil {
 		t.Fatal(err)
 	}
 	got := inner.Global
-	if strings.Join(got.Endpoints, ",") != "a:1,b:2" || got.Cell != DefaultCell || got.CACert != filepath.Join(dir, "ca.pem") || got.Cert != "/tls/c.pem" || got.Key != filepath.Join(dir, "c.key") {
+	if strings.Join(got.Endpoints, ",") != "a:1,b:2" || got.Cell != DefaultCell || got.CACert != filepath.Join(dir, "ca.pem") ||
+		got.Cert != "/tls/c.pem" || got.Key != filepath.Join(dir, "c.key") {
 		t.Errorf("an inner command has %+v", got)
 	}
 

@@ -27,7 +27,9 @@ func RunWithApp(f func(ctx context.Context, a *App, args []string) error) func(*
 }
 
 // FetchAndPrint returns the RunE of a command that sends one request and prints the response.
-func FetchAndPrint[T any](fetch func(*sdk.Client, context.Context) (T, error), print func(*report.Printer, T) error) func(*cobra.Command, []string) error {
+func FetchAndPrint[T any](
+	fetch func(*sdk.Client, context.Context) (T, error), print func(*report.Printer, T) error,
+) func(*cobra.Command, []string) error {
 	return RunWithApp(func(ctx context.Context, a *App, _ []string) error {
 		return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 			answer, err := fetch(c, ctx)

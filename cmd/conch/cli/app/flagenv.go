@@ -85,7 +85,8 @@ func (a *App) ApplyEnvironment(cmd *cobra.Command) error {
 		parts := []string{value}
 		if f.Value.Type() == "stringArray" { // this flag type is repeated instead of comma-separated, so split the value here
 			var err error
-			if parts, err = config.SplitList(value); err != nil {
+			parts, err = config.SplitList(value)
+			if err != nil {
 				wrong = UsageErrorf("%s=%q: %v", EnvVarName(f), value, err)
 				return
 			}

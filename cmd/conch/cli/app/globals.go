@@ -46,7 +46,8 @@ func (g *GlobalFlags) Register(flags *pflag.FlagSet) {
 	flags.StringVar(&g.Cert, "cert", "", "TLS certificate `FILE`; requires --key")
 	flags.StringVar(&g.Key, "key", "", "private key `FILE` for --cert")
 	flags.StringVar(&g.CredentialFile, "credential-file", "", "`FILE` that contains the access token")
-	flags.BoolVar(&g.Insecure, "insecure", false, "clients: allow sending the access token without TLS; nodes: hide the warning that authentication is disabled")
+	flags.BoolVar(&g.Insecure, "insecure", false,
+		"clients: allow sending the access token without TLS; nodes: hide the warning that authentication is disabled")
 	flags.StringVar(&g.Cell, "cell", DefaultCell, "`NAME` of the cell, an independent Raft group in the cluster")
 	MarkAddresses(flags, "endpoints")
 	NormalizeWith(flags, NormalizeKeyword, "output")

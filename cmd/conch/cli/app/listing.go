@@ -18,7 +18,10 @@ const (
 
 // PrintPagedList fetches a list page by page, and passes the pages to write. --timeout applies to each page separately. count
 // returns the number of entries in a page, and streams is true if write prints before the last page.
-func PrintPagedList[P any](ctx context.Context, a *App, what string, fetch func(context.Context, *sdk.Client) iter.Seq2[P, error], count func(P) int, streams bool, write func(iter.Seq2[P, error]) error) error {
+func PrintPagedList[P any](
+	ctx context.Context, a *App, what string, fetch func(context.Context, *sdk.Client) iter.Seq2[P, error],
+	count func(P) int, streams bool, write func(iter.Seq2[P, error]) error,
+) error {
 	c, err := a.Connect(ctx)
 	if err != nil {
 		return err
@@ -29,7 +32,7 @@ func PrintPagedList[P any](ctx context.Context, a *App, what string, fetch func(
 	timer := time.AfterFunc(a.Global.Timeout, func() { cancel(responseTimeoutError(a.Global.Timeout)) })
 	defer timer.Stop()
 	progressBar := NewProgress(a, what)
-	progressBar.disabled = progressBar.disabled || streams && a.OutTerminal
+	progressBar.disabled = progressBar.disabled || (streams && a.OutTerminal)
 	return write(func(yield func(P, error) bool) {
 		defer progressBar.Clear()
 		for page, err := range fetch(ctx, c) {

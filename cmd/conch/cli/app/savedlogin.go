@@ -31,7 +31,7 @@ func SaveTokenAndCreate(flag, out, secret string, create func() error) error {
 	if err == nil {
 		err = create()
 	}
-	if errors.Is(err, sdk.ErrUnknownOutcome) || errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, sdk.ErrUnreachable) {
+	if errors.Is(err, sdk.ErrUnknownOutcome) || (errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, sdk.ErrUnreachable)) {
 		return fmt.Errorf("%w; kept %s because its access token may be valid", err, out)
 	}
 	if err != nil {
@@ -57,7 +57,8 @@ func (a *App) LoginFile() (string, error) {
 
 // warnOfExpiry warns that the access token expires soon.
 func (a *App) warnOfExpiry(at time.Time) {
-	a.Notify("the access token in %s expires soon, at %s: ask an administrator for a new token", report.Escape(a.credentialFile()), a.Printer(a.Err).FormatTime(at))
+	a.Notify("the access token in %s expires soon, at %s: ask an administrator for a new token",
+		report.Escape(a.credentialFile()), a.Printer(a.Err).FormatTime(at))
 }
 
 // CredentialFile returns the file given by --credential-file, or else the file of a saved login. It returns "" if there is
@@ -96,7 +97,8 @@ func ssoTokenSource(a *App, path string) func() (string, error) {
 	}
 	if a.renewers.byFile[file] == nil {
 		renewer := &sso.Renewer{File: file}
-		if a.Cmd != nil && !(TakesCommand(a.Cmd) && a.Cmd.ArgsLenAtDash() >= 0) { // a command that runs a child process handles signals itself
+		// A command that runs a child process handles signals itself.
+		if a.Cmd != nil && !(TakesCommand(a.Cmd) && a.Cmd.ArgsLenAtDash() >= 0) {
 			renewer.DelayExit = delayFatalSignals
 		}
 		a.renewers.byFile[file] = renewer

@@ -15,10 +15,13 @@ import (
 // authenticate each other with mTLS. Client certificates are optional.
 func (g *GlobalFlags) ServerTLS(node config.Serve, several bool) (s host.TLS, err error) {
 	if g.Cell != coordinator.DefaultCell {
-		return s, UsageErrorf("--cell %q cannot be used with a server, which always starts with the cell %q; add cells with conch cells create", g.Cell, coordinator.DefaultCell)
+		return s, UsageErrorf(
+			"--cell %q cannot be used with a server, which always starts with the cell %q; add cells with conch cells create",
+			g.Cell, coordinator.DefaultCell)
 	}
 	if (node.PeerCert == "") != (node.PeerKey == "") {
-		return s, UsageErrorf("--peer-cert and --peer-key must be used together, got --peer-cert %q and --peer-key %q", node.PeerCert, node.PeerKey)
+		return s, UsageErrorf("--peer-cert and --peer-key must be used together, got --peer-cert %q and --peer-key %q",
+			node.PeerCert, node.PeerKey)
 	}
 	files, clients := g.certificateFiles(), g.certificateFiles().RootCAs
 	if node.ClientCacert != "" {
@@ -41,11 +44,12 @@ func (g *GlobalFlags) ServerTLS(node config.Serve, several bool) (s host.TLS, er
 		}
 		return s, nil
 	}
-	if files.Cert.Path == "" || files.RootCAs.Path == "" || g.Cert == "" && g.CACert != "" {
+	if files.Cert.Path == "" || files.RootCAs.Path == "" || (g.Cert == "" && g.CACert != "") {
 		return s, UsageErrorf("TLS requires a certificate, a key and a CA certificate, but one is missing: got --cert %q, --key %q and --cacert %q (for the peer port: --peer-cert %q, --peer-key %q and --peer-cacert %q)",
 			g.Cert, g.Key, g.CACert, node.PeerCert, node.PeerKey, node.PeerCacert)
 	}
-	if s.Peer, err = OpenCertificates(files); err != nil {
+	s.Peer, err = OpenCertificates(files)
+	if err != nil {
 		return s, err
 	}
 	if several {

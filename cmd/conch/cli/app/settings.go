@@ -26,7 +26,8 @@ func CheckSettings(cmd *cobra.Command, s sdk.Settings) error {
 		allowed string
 	}{
 		{config.KeyQuota, s.QuotaBytes < 1<<20 || s.QuotaBytes > 1<<50, "must be between 1 MiB and 1 PiB"},
-		{config.KeyHistoryAge, s.HistoryAge < time.Second || s.HistoryAge%time.Millisecond != 0, "must be at least 1s, in whole milliseconds"},
+		{config.KeyHistoryAge, s.HistoryAge < time.Second ||
+			s.HistoryAge%time.Millisecond != 0, "must be at least 1s, in whole milliseconds"},
 		{config.KeyHistoryRevs, s.HistoryRevisions < 1 || s.HistoryRevisions > 1<<50, "must be between 1 and 2^50"},
 	} {
 		if x.wrong && IsFlagSet(cmd, x.key) {

@@ -30,22 +30,29 @@ largest group. To keep events longer, write them to a file with --follow, and re
 		Example: "  conch audit\n  conch audit --name db/primary --since 24h\n  conch audit --identity team-a/\n  conch audit --follow -o json >> audit.jsonl",
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) (err error) {
-			if q.Since, err = parseSince(a, since); err != nil {
+			q.Since, err = parseSince(a, since)
+			if err != nil {
 				return err
 			}
 			if q.Follow {
-				return a.RunUntilInterrupted(ctx, func(ctx context.Context, c *sdk.Client) error { return printAudit(a, q, c.Audit(ctx, q)) })
+				return a.RunUntilInterrupted(ctx, func(ctx context.Context, c *sdk.Client) error {
+					return printAudit(a, q, c.Audit(ctx, q))
+				})
 			}
 			ask := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]sdk.AuditEvent, error] { return c.Audit(ctx, q) }
-			return app.PrintPagedList(ctx, a, "events", ask, app.PageLen, true, func(pages iter.Seq2[[]sdk.AuditEvent, error]) error { return printAudit(a, q, pages) })
+			return app.PrintPagedList(ctx, a, "events", ask, app.PageLen, true, func(pages iter.Seq2[[]sdk.AuditEvent, error]) error {
+				return printAudit(a, q, pages)
+			})
 		}),
 	}
 	f := c.Flags()
 	f.BoolVarP(&q.Follow, "follow", "f", false, "keep printing new events until interrupted")
 	f.Uint64Var(&q.FromRevision, "from-revision", 0, "start at revision `R` (default: the oldest event)")
-	f.StringVar(&q.Name, "name", "", "show only events about this lock, election, identity or other `NAME`; a trailing slash matches a prefix")
+	f.StringVar(&q.Name, "name", "",
+		"show only events about this lock, election, identity or other `NAME`; a trailing slash matches a prefix")
 	f.StringVar(&q.Identity, "identity", "", "show only actions of this `IDENTITY`; a trailing slash matches a prefix")
-	f.StringVar(&since, "since", "", "show only events since `TIME`, such as 24h (the last day), \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z")
+	f.StringVar(&since, "since", "",
+		"show only events since `TIME`, such as 24h (the last day), \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z")
 	return c
 }
 

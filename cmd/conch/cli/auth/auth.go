@@ -21,9 +21,11 @@ import (
 
 // AuthCommand returns the command conch auth.
 func AuthCommand() *cobra.Command {
-	return app.CommandGroup("auth", "Manage authentication, roles and access tokens", "  conch auth enable --out admin.token\n  conch auth whoami",
+	return app.CommandGroup("auth", "Manage authentication, roles and access tokens",
+		"  conch auth enable --out admin.token\n  conch auth whoami",
 		authEnableCommand(), authDisableCommand(), authStatusCommand(), authReportCommand(), whoamiCommand(), authResetCommand(),
-		roleCommand(), grantCommand(), identityCommand(), credentialCommand(), revocationCommand(), passwordCommand(), issuerCommand(), quotaCommand())
+		roleCommand(), grantCommand(), identityCommand(), credentialCommand(), revocationCommand(),
+		passwordCommand(), issuerCommand(), quotaCommand())
 }
 
 // authEditor changes the authentication and access control settings of a cell, and warns the user of the consequences.
@@ -83,7 +85,8 @@ CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
 				return err
 			}
 			defer c.Close()
-			open := cellsWithoutAuth(ctx, a, c) // list the cells first, because enabling authentication may take away this client's permission
+			// List the cells first, because enabling authentication may take away this client's permission.
+			open := cellsWithoutAuth(ctx, a, c)
 			err = (&authEditor{ctx, a, c}).enable(mode, now, token)
 			if err == nil && len(open) > 0 {
 				a.Notify("authentication is configured per cell, and is not enforced in: %s; enable it for each cell, for example: conch --cell %s auth enable --out %[2]s.token",
@@ -91,7 +94,8 @@ CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
 			}
 			if err == nil && mode == sdk.RightsOn {
 				warnOfOpenDefault(ctx, a)
-				a.Notify("GET /metrics on the client port now requires an access token with the role reader; to serve metrics without a token, start the nodes with --%s", config.KeyListenMetrics)
+				a.Notify("GET /metrics on the client port now requires an access token with the role reader; to serve metrics without a token, start the nodes with --%s",
+					config.KeyListenMetrics)
 			}
 			return err
 		}),
@@ -139,7 +143,8 @@ func (e *authEditor) enable(mode sdk.RightsMode, now bool, token tokenRequest) e
 	}
 	grants := []sdk.RoleGrant{}
 	if me.Mode == sdk.RightsOff { // in the other modes, an administrator already exists
-		if grants, err = e.c.Grants(e.ctx); err != nil {
+		grants, err = e.c.Grants(e.ctx)
+		if err != nil {
 			return err
 		}
 	}
@@ -166,7 +171,8 @@ func (e *authEditor) checkNoOpenSessions() error {
 			return err
 		}
 		for _, s := range page {
-			if count++; example == "" {
+			count++
+			if example == "" {
 				example = fmt.Sprintf("session %d (%s)", s.ID, report.Labels(s.Labels))
 			}
 		}
@@ -215,7 +221,8 @@ func (t tokenRequest) issue(a *app.App, fields map[string]any, create func(acces
 	case t.outFile != "":
 		return p.Line("the access token of %s is in %s", report.Escape(t.identity), report.Escape(t.outFile))
 	default:
-		a.Notify("the access token of %s is shown only once; save it in a file, and pass that to clients with --credential-file", report.Escape(t.identity))
+		a.Notify("the access token of %s is shown only once; save it in a file, and pass that to clients with --credential-file",
+			report.Escape(t.identity))
 		return p.Line("%s", secret)
 	}
 }

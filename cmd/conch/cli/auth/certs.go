@@ -21,7 +21,8 @@ import (
 
 // CertsCommand returns the command conch certs.
 func CertsCommand() *cobra.Command {
-	group := app.CommandGroup("certs", "Create and renew TLS certificates", "  conch certs create --dir certs --client bob\n  conch certs renew --dir certs", certsCreateCommand(), certsRenewCommand())
+	group := app.CommandGroup("certs", "Create and renew TLS certificates",
+		"  conch certs create --dir certs --client bob\n  conch certs renew --dir certs", certsCreateCommand(), certsRenewCommand())
 	return app.WithScope(app.ScopeNone, group)
 }
 
@@ -45,13 +46,15 @@ Nodes and clients load the new files within seconds, without a restart.`,
 			}
 			list, err := certificates.Renew(dir, lifetime, a.Now())
 			if errors.Is(err, certificates.ErrNothingToRenew) {
-				return fmt.Errorf("cannot renew --dir %s: %w: run this command where you ran conch certs create, not on a node", app.Quote(dir), err)
+				return fmt.Errorf("cannot renew --dir %s: %w: run this command where you ran conch certs create, not on a node",
+					app.Quote(dir), err)
 			}
 			if len(list) == 0 {
 				return err
 			}
 			if i := slices.IndexFunc(list, func(c certificates.Renewed) bool { return c.ExpiresWithCA }); i >= 0 {
-				a.Notify("%s expires earlier than requested, together with its CA: before then, run conch certs create in a new directory", report.Escape(list[i].File))
+				a.Notify("%s expires earlier than requested, together with its CA: before then, run conch certs create in a new directory",
+					report.Escape(list[i].File))
 			}
 			return errors.Join(printRenewedCerts(a.StdoutPrinter(), list), err)
 		}),
@@ -96,13 +99,15 @@ A client that presents the certificate of NAME (mTLS) has the identity cert/NAME
 			if err != nil {
 				return err
 			}
-			return a.StdoutPrinter().Done("created "+strings.Join(made, ", ")+", each with a matching .key file", map[string]any{"certificates": made})
+			return a.StdoutPrinter().Done("created "+strings.Join(made, ", ")+", each with a matching .key file",
+				map[string]any{"certificates": made})
 		}),
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.dir, "dir", "", "`DIR` to write the certificates and keys to")
 	f.StringVar(&c.cluster, "cluster", "conch", "cluster `NAME`; must match conch serve --cluster")
-	f.StringArrayVar(&c.nodes, "node", nil, "create a node certificate for these host names or IP addresses, as `NAME=HOST[,HOST...]` (repeatable)")
+	f.StringArrayVar(&c.nodes, "node", nil,
+		"create a node certificate for these host names or IP addresses, as `NAME=HOST[,HOST...]` (repeatable)")
 	f.StringArrayVar(&c.clients, "client", nil, "create a client certificate for `NAME` (repeatable)")
 	f.DurationVar(&c.lifetime, "lifetime", c.lifetime, "`DURATION` until the certificates expire")
 	return cmd
@@ -170,7 +175,7 @@ func (c certsToCreate) create(now time.Time) (made []string, err error) {
 // isPortableFileName reports whether name is a safe certificate file name on every operating system.
 func isPortableFileName(name string) bool {
 	odd := func(r rune) bool {
-		return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("-_.", r))
+		return !((r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("-_.", r))
 	}
 	return name != "" && len(name) <= 64 && name[0] != '.' && !strings.ContainsFunc(name, odd) && !strings.HasSuffix(name, "-ca")
 }

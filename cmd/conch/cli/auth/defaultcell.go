@@ -23,7 +23,8 @@ func warnOfOpenDefault(ctx context.Context, a *app.App) {
 	}
 	defer c.Close()
 	if me, err := c.WhoAmI(ctx); err == nil && me.Mode != sdk.RightsOn {
-		a.Notify("authentication is not enforced in cell %s, so any client can still create and move cells, and change the cluster's members: "+
-			"run conch --cell %[1]s auth enable", app.DefaultCell)
+		a.Notify(
+			"authentication is not enforced in cell %s, so any client can still create and move cells, and change the cluster's members: "+
+				"run conch --cell %[1]s auth enable", app.DefaultCell)
 	}
 }

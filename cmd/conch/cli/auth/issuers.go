@@ -28,7 +28,8 @@ func (e *authEditor) warnOfIssuerOverlap(issuer string) {
 		names = append(names, x.Identity)
 	}
 	if i := slices.IndexFunc(names, func(name string) bool { return strings.HasPrefix(name, issuer+"/") }); i >= 0 {
-		e.a.Notify("the identity %s already has a credential, and tokens from this issuer can now authenticate as it too; to prevent that, remove the issuer and add it under another NAME", report.Escape(names[i]))
+		e.a.Notify("the identity %s already has a credential, and tokens from this issuer can now authenticate as it too; to prevent that, remove the issuer and add it under another NAME",
+			report.Escape(names[i]))
 	}
 }
 
@@ -62,12 +63,14 @@ nodes cannot reach the issuer, pass the keys as a file:
   conch auth grant add client k8s/team-a/ --under team-a`,
 		Args: app.ExactArgs("NAME"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			if i.Name = args[0]; i.URL == "" {
+			i.Name = args[0]
+			if i.URL == "" {
 				return app.UsageErrorf("--url is required: the issuer URL, as in the iss claim of its tokens")
 			}
 			if client != "" {
 				if i.Claim == "" {
-					return app.UsageErrorf("--client-id requires --claim: the claim that identifies users, such as sub, or oid for Entra ID")
+					return app.UsageErrorf(
+						"--client-id requires --claim: the claim that identifies users, such as sub, or oid for Entra ID")
 				}
 				i.Audience, i.Login = client, true
 			}
@@ -80,12 +83,15 @@ nodes cannot reach the issuer, pass the keys as a file:
 				return err
 			}
 			return withAuthEditor(ctx, a, func(e *authEditor) error {
-				if err := e.applyChanges("tokens of "+i.URL+" are accepted for "+i.Name+"/…", map[string]any{"name": i.Name, "url": i.URL}, sdk.SetIssuer(i)); err != nil {
+				err := e.applyChanges("tokens of "+i.URL+" are accepted for "+i.Name+"/…",
+					map[string]any{"name": i.Name, "url": i.URL}, sdk.SetIssuer(i))
+				if err != nil {
 					return err
 				}
 				e.warnOfIssuerOverlap(i.Name)
 				if isUnsafeEntraClaim(i.URL, i.Claim) {
-					a.Notify("Entra ID does not guarantee that the claim %s always identifies the same user, so a user could get another user's permissions: use --claim oid", i.Claim)
+					a.Notify("Entra ID does not guarantee that the claim %s always identifies the same user, so a user could get another user's permissions: use --claim oid",
+						i.Claim)
 				}
 				return nil
 			})
@@ -113,7 +119,8 @@ func readFlagFile(text *string, flag, path string) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", flag, err)
 	}
-	if *text = string(b); strings.TrimSpace(*text) == "" {
+	*text = string(b)
+	if strings.TrimSpace(*text) == "" {
 		return fmt.Errorf("%s: the file %s is empty", flag, path)
 	}
 	return nil

@@ -43,7 +43,8 @@ func roleCommand() *cobra.Command {
 			return nil
 		},
 		RunE: runWithAuthEditor(func(e *authEditor, args []string) error {
-			return e.applyChanges("role "+args[0]+" is set", map[string]any{"name": args[0], "rules": args[1:]}, sdk.SetRole(args[0], args[1:]...))
+			return e.applyChanges("role "+args[0]+" is set", map[string]any{"name": args[0], "rules": args[1:]},
+				sdk.SetRole(args[0], args[1:]...))
 		}),
 	}
 	rm := rmCommand("NAME", "Remove a role that is not granted to any identity", "conch auth role rm deploys",
@@ -147,7 +148,7 @@ func (e *authEditor) warnOfHeldLocks(identity string) {
 // lack the trailing slash of a prefix. Users who may not list credentials get no warning.
 func (e *authEditor) warnOfUnknownIdentity(identity string) {
 	is := func(name string) bool {
-		return name == identity || strings.HasSuffix(identity, "/") && strings.HasPrefix(name, identity)
+		return name == identity || (strings.HasSuffix(identity, "/") && strings.HasPrefix(name, identity))
 	}
 	within := func(name string) bool { return strings.HasPrefix(name, identity+"/") }
 	credentials, err := e.c.Credentials(e.ctx)
@@ -158,9 +159,12 @@ func (e *authEditor) warnOfUnknownIdentity(identity string) {
 		slices.ContainsFunc(issuers, func(x sdk.Issuer) bool { return strings.HasPrefix(identity, x.Name+"/") }) {
 		return
 	}
-	if slices.ContainsFunc(credentials, func(x sdk.Credential) bool { return within(x.Identity) }) || slices.ContainsFunc(passwords, within) ||
+	if slices.ContainsFunc(credentials, func(x sdk.Credential) bool { return within(x.Identity) }) ||
+		slices.ContainsFunc(passwords, within) ||
 		slices.ContainsFunc(issuers, func(x sdk.Issuer) bool { return x.Name == identity }) {
-		e.a.Notify("%s matches a single identity, which has no access token or password; to match all identities with that prefix, write %[1]s/", report.Escape(identity))
+		e.a.Notify(
+			"%s matches a single identity, which has no access token or password; to match all identities with that prefix, write %[1]s/",
+			report.Escape(identity))
 		return
 	}
 	e.a.Notify("%s has no access token, password or issuer yet; check the name", report.Escape(identity))
@@ -193,7 +197,8 @@ func identityCommand() *cobra.Command {
 		}
 	}
 	return app.CommandGroup("identity", "Block and remove identities", "  conch auth identity block team-a/cron",
-		listItemsCommand("List identities that were blocked or unblocked", "conch auth identity ls", (*sdk.Client).Identities, (*report.Printer).Identities),
+		listItemsCommand("List identities that were blocked or unblocked", "conch auth identity ls",
+			(*sdk.Client).Identities, (*report.Printer).Identities),
 		one("block", "Block an identity, regardless of its credentials", "blocked", blocked(true)),
 		one("unblock", "Unblock an identity", "accepted again", blocked(false)),
 		one("rm", "Remove an identity with its roles and credentials; a blocked identity stays blocked", "removed", sdk.RemoveIdentity))
@@ -224,7 +229,9 @@ identity, so that one job cannot use another job's session.`,
 			}
 			token.identity = args[0]
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-				return token.issue(a, map[string]any{}, func(_ accesstoken.Token, x sdk.RightsChange) error { return c.ChangeRights(ctx, x) })
+				return token.issue(a, map[string]any{}, func(_ accesstoken.Token, x sdk.RightsChange) error {
+					return c.ChangeRights(ctx, x)
+				})
 			})
 		}),
 	}
@@ -243,9 +250,11 @@ resources that check the fencing token are protected.`,
 		Args:    app.ExactArgs("ID"),
 		RunE:    runWithAuthEditor(func(e *authEditor, args []string) error { return e.revokeToken(args[0], endSessions) }),
 	}
-	revoke.Flags().BoolVar(&endSessions, "end-sessions", false, "immediately end all sessions of the token's identity, including sessions that use other tokens")
+	revoke.Flags().BoolVar(&endSessions, "end-sessions", false,
+		"immediately end all sessions of the token's identity, including sessions that use other tokens")
 	return app.CommandGroup("credential", "Create and revoke access tokens", "  conch auth credential create team-a/cron --out cron.token",
-		listItemsCommand("List the access tokens, without their secrets", "conch auth credential ls", (*sdk.Client).Credentials, (*report.Printer).Credentials), create, revoke)
+		listItemsCommand("List the access tokens, without their secrets", "conch auth credential ls",
+			(*sdk.Client).Credentials, (*report.Printer).Credentials), create, revoke)
 }
 
 // revokeToken revokes an access token. With endSessions it also ends the sessions of the token's identity; otherwise it prints
@@ -280,7 +289,8 @@ func (e *authEditor) revokeToken(id string, endSessions bool) error {
 				last = max(last, s.RemainingMillis)
 				continue
 			}
-			if err := e.c.EndSession(e.ctx, s.ID, "access token "+id+" was revoked"); err != nil && !errors.Is(err, sdk.ErrSessionNotFound) {
+			err := e.c.EndSession(e.ctx, s.ID, "access token "+id+" was revoked")
+			if err != nil && !errors.Is(err, sdk.ErrSessionNotFound) {
 				return fmt.Errorf("%s, but ending session %d failed: %w", text, s.ID, err)
 			}
 			ended++
@@ -292,14 +302,17 @@ func (e *authEditor) revokeToken(id string, endSessions bool) error {
 	}
 	if last > 0 {
 		until := e.a.Now().Add(time.Duration(last) * time.Millisecond)
-		text += "; sessions of " + list[i].Identity + " that depend on this token expire by " + e.a.StdoutPrinter().FormatTime(until.Add(time.Second))
+		text += "; sessions of " + list[i].Identity + " that depend on this token expire by " +
+			e.a.StdoutPrinter().FormatTime(until.Add(time.Second))
 		fields["sessions_end_by"] = until.UTC()
 	}
 	return e.a.StdoutPrinter().Done(text, fields)
 }
 
 // listItemsCommand returns an ls subcommand that fetches a list and prints it.
-func listItemsCommand[T any](short, example string, fetch func(*sdk.Client, context.Context) ([]T, error), print func(*report.Printer, []T) error) *cobra.Command {
+func listItemsCommand[T any](
+	short, example string, fetch func(*sdk.Client, context.Context) ([]T, error), print func(*report.Printer, []T) error,
+) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls", Short: short, Example: "  " + example,
 		Args: app.ExactArgs(),

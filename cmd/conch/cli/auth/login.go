@@ -71,14 +71,16 @@ single sign-on login lasts as long as the provider keeps renewing its token.`,
 	f := c.Flags()
 	f.BoolVar(&other, "sso", false, "log in with single sign-on (OIDC)")
 	f.BoolVar(&with.useDeviceCode, "code", false, "with --sso: log in by entering a code on another device")
-	f.StringVar(&with.callbackAddress, "callback", "127.0.0.1:0", "with --sso: local `HOST:PORT` of the redirect URI, if the provider requires a fixed one")
+	f.StringVar(&with.callbackAddress, "callback", "127.0.0.1:0",
+		"with --sso: local `HOST:PORT` of the redirect URI, if the provider requires a fixed one")
 	return c
 }
 
 // warnIfLoginOverridden warns that a credential file takes precedence over the saved login.
 func warnIfLoginOverridden(a *app.App) {
 	if a.Global.CredentialFile != "" {
-		a.Notify("commands will still use %s instead of this login, because --credential-file or %s is set", report.Escape(a.Global.CredentialFile), app.CredentialVariable)
+		a.Notify("commands will still use %s instead of this login, because --credential-file or %s is set",
+			report.Escape(a.Global.CredentialFile), app.CredentialVariable)
 	}
 }
 

@@ -41,7 +41,8 @@ from conch auth credential create.`,
 				return app.UsageErrorf("the password must be %d to %d bytes, got %d", minPasswordBytes, password.MaxSize, len(text))
 			}
 			return withAuthEditor(ctx, a, func(e *authEditor) error {
-				return e.applyChanges("the password of "+args[0]+" is set", map[string]any{"identity": args[0]}, sdk.SetPassword(args[0], text))
+				return e.applyChanges("the password of "+args[0]+" is set", map[string]any{"identity": args[0]},
+					sdk.SetPassword(args[0], text))
 			})
 		}),
 	}
@@ -49,7 +50,8 @@ from conch auth credential create.`,
 	rm := rmCommand("IDENTITY", "Remove the password of an identity, and end its logins", "conch auth password rm ann",
 		"%s has no password", sdk.RemovePassword)
 	return app.CommandGroup("password", "Set and remove passwords", "  conch auth password set ann",
-		listItemsCommand("List the identities that have a password", "conch auth password ls", (*sdk.Client).Passwords, (*report.Printer).Passwords), set, rm)
+		listItemsCommand("List the identities that have a password", "conch auth password ls",
+			(*sdk.Client).Passwords, (*report.Printer).Passwords), set, rm)
 }
 
 // passwordInput reads a password from a file, the terminal or standard input.

@@ -71,7 +71,8 @@ func quotaLimitFlags(x *sdk.Amounts) []quotaLimitFlag {
 // read quotas get no warnings.
 func (e *authEditor) setQuota(identity string, limits sdk.Amounts, each bool) error {
 	if each {
-		return e.applyChanges("the quota of each identity under "+identity+" is set", map[string]any{"identity": identity, "each": limits}, sdk.SetQuotaOfEach(identity, limits))
+		return e.applyChanges("the quota of each identity under "+identity+" is set",
+			map[string]any{"identity": identity, "each": limits}, sdk.SetQuotaOfEach(identity, limits))
 	}
 	quota := func() (q sdk.Quota) {
 		list, _ := e.c.Quotas(e.ctx)
@@ -81,7 +82,9 @@ func (e *authEditor) setQuota(identity string, limits sdk.Amounts, each bool) er
 		return q
 	}
 	was := quota().Limits
-	if err := e.applyChanges("the quota of "+identity+" is set", map[string]any{"identity": identity, "limits": limits}, sdk.SetQuota(identity, limits)); err != nil {
+	err := e.applyChanges("the quota of "+identity+" is set", map[string]any{"identity": identity, "limits": limits},
+		sdk.SetQuota(identity, limits))
+	if err != nil {
 		return err
 	}
 	ended := ""
@@ -96,7 +99,8 @@ func (e *authEditor) setQuota(identity string, limits sdk.Amounts, each bool) er
 	if text := report.QuotaWarning(quota()); text != "" {
 		e.a.Notify("%s", text)
 	}
-	if limits.Sessions+limits.Locks+limits.Waiting+limits.RequestsPerSecond > 0 && identity != "/" { // key limits apply to a key prefix, which need not be an identity
+	// Key limits apply to a key prefix, which need not be an identity.
+	if limits.Sessions+limits.Locks+limits.Waiting+limits.RequestsPerSecond > 0 && identity != "/" {
 		e.warnOfUnknownIdentity(identity)
 	}
 	return nil

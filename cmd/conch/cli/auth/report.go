@@ -31,7 +31,9 @@ each identity, the report shows the command that grants the missing permissions.
 			if err != nil {
 				return err
 			}
-			return e.a.StdoutPrinter().Denials(all, func(identity string, rules []string) string { return grantCommandLine(roles, identity, rules) })
+			return e.a.StdoutPrinter().Denials(all, func(identity string, rules []string) string {
+				return grantCommandLine(roles, identity, rules)
+			})
 		}),
 	}
 }
@@ -60,7 +62,8 @@ func (e *authEditor) collectDenials() (sdk.RefusalReport, error) {
 				sum = &sdk.Refusals{Identity: x.Identity, Rule: x.Rule}
 				sums[key] = sum
 			}
-			if sum.Count += x.Count; x.Last.After(sum.Last) {
+			sum.Count += x.Count
+			if x.Last.After(sum.Last) {
 				sum.Last, sum.Reason, sum.Address = x.Last, x.Reason, x.Address
 			}
 		}
@@ -105,7 +108,8 @@ func grantCommandLine(roles []sdk.Role, identity string, rules []string) string 
 			rules = slices.Concat(r.Rules, rules)
 		}
 	}
-	return app.ShellQuote(append([]string{"conch", "auth", "role", "set", role}, rules...)) + " && " + app.ShellQuote([]string{"conch", "auth", "grant", "add", role, identity})
+	return app.ShellQuote(append([]string{"conch", "auth", "role", "set", role}, rules...)) + " && " +
+		app.ShellQuote([]string{"conch", "auth", "grant", "add", role, identity})
 }
 
 // minTrialWithoutDenials is how long the dry run must last without a denial before `conch auth enable` works without --now.
@@ -118,11 +122,14 @@ func (e *authEditor) checkTrial() error {
 		return err
 	}
 	if tried := e.a.Now().Sub(r.Since); tried < minTrialWithoutDenials {
-		return fmt.Errorf("the authentication dry run has lasted %s on all nodes, and must last %s without denying a request: wait, or skip this check with --now", report.Duration(tried), report.ExactDuration(minTrialWithoutDenials))
+		return fmt.Errorf("the authentication dry run has lasted %s on all nodes, and must last %s without denying a request: wait, or skip this check with --now",
+			report.Duration(tried), report.ExactDuration(minTrialWithoutDenials))
 	}
 	for _, x := range r.Refusals {
 		if e.a.Now().Sub(x.Last) < minTrialWithoutDenials {
-			return fmt.Errorf("the authentication dry run shows that %s would be denied: %s; see conch auth report, or skip this check with --now", report.Escape(x.Identity), report.Escape(x.Reason))
+			return fmt.Errorf(
+				"the authentication dry run shows that %s would be denied: %s; see conch auth report, or skip this check with --now",
+				report.Escape(x.Identity), report.Escape(x.Reason))
 		}
 	}
 	return nil

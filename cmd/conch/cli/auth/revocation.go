@@ -26,7 +26,8 @@ Passwords and certificates remain valid; to stop their use, change the password 
 		RunE: runWithAuthEditor(func(e *authEditor, args []string) error {
 			text, fields := "revoked all tokens issued to "+args[0]+" so far", map[string]any{"identity": args[0]}
 			if !before.IsZero() {
-				text, fields["before"] = "revoked all tokens issued to "+args[0]+" before "+e.a.StdoutPrinter().FormatTime(before), before.UTC()
+				text, fields["before"] = "revoked all tokens issued to "+args[0]+" before "+e.a.StdoutPrinter().FormatTime(before),
+					before.UTC()
 			}
 			if err := e.applyChanges(text, fields, sdk.Revoke(args[0], before)); err != nil {
 				return err
@@ -35,14 +36,17 @@ Passwords and certificates remain valid; to stop their use, change the password 
 			return nil
 		}),
 	}
-	add.Flags().Func("before", "revoke tokens issued before `TIME`, such as \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z (default: now)", func(text string) (err error) {
-		before, err = parseTimestamp(text)
-		return err
-	})
-	rm := rmCommand("IDENTITY", "Remove a revocation, so that its unexpired tokens are valid again", "conch auth revocation rm k8s/team-a/cron",
+	add.Flags().Func("before", "revoke tokens issued before `TIME`, such as \"2025-05-01 10:30:00\" or 2025-05-01T08:30:00Z (default: now)",
+		func(text string) (err error) {
+			before, err = parseTimestamp(text)
+			return err
+		})
+	rm := rmCommand("IDENTITY", "Remove a revocation, so that its unexpired tokens are valid again",
+		"conch auth revocation rm k8s/team-a/cron",
 		"the revocation of %s is removed", sdk.LiftRevocation)
 	return app.CommandGroup("revocation", "Revoke tokens by issue time", "  conch auth revocation add k8s/team-a/cron",
-		listItemsCommand("List revocations and their cutoff times", "conch auth revocation ls", (*sdk.Client).Revocations, (*report.Printer).Revocations), add, rm)
+		listItemsCommand("List revocations and their cutoff times", "conch auth revocation ls",
+			(*sdk.Client).Revocations, (*report.Printer).Revocations), add, rm)
 }
 
 // parseTimestamp parses a local date and time, or an RFC 3339 timestamp.

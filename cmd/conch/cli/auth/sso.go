@@ -98,11 +98,13 @@ func findSSOProvider(ctx context.Context, a *app.App, name string) (sso.Provider
 	i := slices.Index(names, name)
 	switch {
 	case len(names) == 0:
-		return sso.Provider{}, errors.New("single sign-on is not configured: an administrator can add a provider with conch auth issuer add --client-id")
+		return sso.Provider{},
+			errors.New("single sign-on is not configured: an administrator can add a provider with conch auth issuer add --client-id")
 	case name == "" && len(names) == 1:
 		i = 0
 	case i < 0:
-		return sso.Provider{}, app.UsageErrorf("choose a provider with conch login --sso NAME; available: %s", report.Escape(strings.Join(names, ", ")))
+		return sso.Provider{}, app.UsageErrorf("choose a provider with conch login --sso NAME; available: %s",
+			report.Escape(strings.Join(names, ", ")))
 	}
 	p := me.Providers[i]
 	return sso.Provider{Name: p.Name, URL: p.URL, ClientID: p.Client, CACerts: p.Authorities}, nil

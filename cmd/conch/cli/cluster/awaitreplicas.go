@@ -26,8 +26,9 @@ const (
 // the cells that cannot do so. done is what has happened to the node, such as "replaced".
 func awaitReplicas(ctx context.Context, a *app.App, c *sdk.Client, node, done string) (skipped []string, err error) {
 	unfinished := func(why string) error {
-		return app.ExitWith(app.ExitFailed, fmt.Errorf("%s is %s in the default cell, but %s; wait until conch status --check succeeds before you stop another node",
-			report.Escape(node), done, why))
+		return app.ExitWith(app.ExitFailed,
+			fmt.Errorf("%s is %s in the default cell, but %s; wait until conch status --check succeeds before you stop another node",
+				report.Escape(node), done, why))
 	}
 	waiting := "the other cells were not checked"
 	reached, progressed, nextProgress := time.Now(), time.Now(), time.Now().Add(firstProgressDelay)
@@ -44,7 +45,8 @@ func awaitReplicas(ctx context.Context, a *app.App, c *sdk.Client, node, done st
 		case len(r.Electing) > 0 && time.Since(progressed) < electionWait:
 			waiting = "cell " + r.Electing[0] + " is electing a leader"
 		case len(r.Failed) > 0:
-			return nil, unfinished("its replica of " + report.Escape(strings.Join(r.Failed, ", ")) + " has failed or has no disk space (see conch cells ls)")
+			return nil, unfinished("its replica of " + report.Escape(strings.Join(r.Failed, ", ")) +
+				" has failed or has no disk space (see conch cells ls)")
 		default:
 			return slices.Concat(r.NoQuorum, r.Electing), nil
 		}

@@ -25,7 +25,9 @@ func checkBackupLocation(name string) error {
 	case name == "":
 		return app.UsageErrorf(`FILE must not be empty`)
 	case urlSchemePattern.MatchString(name) && !backup.IsS3URL(name):
-		return app.UsageErrorf("invalid FILE %s: it must be a file, s3://BUCKET/NAME or -; for S3-compatible storage, set its URL in AWS_ENDPOINT_URL", app.Quote(name))
+		return app.UsageErrorf(
+			"invalid FILE %s: it must be a file, s3://BUCKET/NAME or -; for S3-compatible storage, set its URL in AWS_ENDPOINT_URL",
+			app.Quote(name))
 	}
 	return nil
 }
@@ -72,12 +74,14 @@ func openBackup(ctx context.Context, a *app.App, name string) (*backupInput, err
 		return nil, err
 	}
 	in := &backupInput{name: name, closers: []io.Closer{file}}
-	if app.IsFlagSet(a.Cmd, "timeout") && !backup.IsS3URL(name) { // by default a pipe has no timeout, because ssh may be prompting for a password
+	// By default a pipe has no timeout, because ssh may be prompting for a password.
+	if app.IsFlagSet(a.Cmd, "timeout") && !backup.IsS3URL(name) {
 		file = backup.TimedReader(file, a.Global.Timeout)
 		in.closers = append(in.closers, file)
 	}
 	content := bufio.NewReader(file)
-	if err = checkPlain(a, name, content); err == nil {
+	err = checkPlain(a, name, content)
+	if err == nil {
 		in.Reader, err = backup.NewReader(name, content)
 	}
 	if err != nil {
@@ -117,7 +121,8 @@ func openBackupFile(ctx context.Context, a *app.App, name string) (in io.ReadClo
 			return nil, "", err
 		}
 		if newest == "" {
-			return nil, "", app.UsageErrorf("%s is a directory: give the name of one backup in it, because none was saved with --all-cells", name)
+			return nil, "", app.UsageErrorf("%s is a directory: give the name of one backup in it, because none was saved with --all-cells",
+				name)
 		}
 		a.Notify("using %s, the newest backup of all cells", newest)
 		return openBackupFile(ctx, a, newest)

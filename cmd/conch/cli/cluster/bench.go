@@ -39,7 +39,8 @@ acknowledged. Lock and key names start with conch-bench/. The keys are deleted a
 		Args:    app.ExactArgs("LOAD"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if !slices.Contains([]string{"own", "contended", "kv"}, args[0]) {
-				return app.UsageErrorf("LOAD must be own (one lock per client), contended (one lock for all) or kv, got %s", app.Quote(args[0]))
+				return app.UsageErrorf("LOAD must be own (one lock per client), contended (one lock for all) or kv, got %s",
+					app.Quote(args[0]))
 			}
 			if b.clients < 1 || b.clients > 10000 {
 				return app.UsageErrorf("--clients must be between 1 and 10000, got %d", b.clients)
@@ -91,7 +92,8 @@ func (b *benchmark) run(ctx context.Context) error {
 			var wrong error
 			for ctx.Err() == nil && wrong == nil {
 				start := time.Now()
-				if wrong = work(ctx, n); wrong == nil {
+				wrong = work(ctx, n)
+				if wrong == nil {
 					own = append(own, time.Since(start))
 				}
 			}

@@ -18,7 +18,8 @@ import (
 
 // CellsCommand returns the command conch cells.
 func CellsCommand() *cobra.Command {
-	group := app.CommandGroup("cells", "List, create, move and delete cells", "  conch cells create billing --quota 64MiB\n  conch --cell billing lock invoices -- ./job\n  conch cells ls",
+	group := app.CommandGroup("cells", "List, create, move and delete cells",
+		"  conch cells create billing --quota 64MiB\n  conch --cell billing lock invoices -- ./job\n  conch cells ls",
 		cellsLsCommand(), cellsCreateCommand(), cellsDeleteCommand(), cellsMoveCommand(), cellsAdminCommand())
 	return app.WithScope(app.ScopeArgument, group)
 }
@@ -48,8 +49,13 @@ func cellsLsCommand() *cobra.Command {
 					return err
 				}
 				if only != app.DefaultCell {
-					if list = slices.DeleteFunc(list, func(x sdk.Cell) bool { return x.Name != only }); len(list) == 0 {
-						return &sdk.Error{Code: sdk.CodeCellNotFound, Definite: true, Message: "cell " + app.Quote(only) + " not found: omit --cell to list all cells"}
+					list = slices.DeleteFunc(list, func(x sdk.Cell) bool { return x.Name != only })
+					if len(list) == 0 {
+						return &sdk.Error{
+							Code:     sdk.CodeCellNotFound,
+							Definite: true,
+							Message:  "cell " + app.Quote(only) + " not found: omit --cell to list all cells",
+						}
 					}
 				}
 				return a.StdoutPrinter().Cells(list)
@@ -78,7 +84,8 @@ are higher than the deleted cell's.`,
 		Example: "  conch cells delete billing",
 		Args:    requireCellName(app.ExactArgs("NAME")),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			if err := a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error { return c.DeleteCell(ctx, args[0], force) }); err != nil {
+			err := a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error { return c.DeleteCell(ctx, args[0], force) })
+			if err != nil {
 				return err
 			}
 			return a.StdoutPrinter().Done("cell "+args[0]+" is deleted", map[string]any{"name": args[0]})
@@ -170,10 +177,11 @@ func pollCell(ctx context.Context, a *app.App, name, done string, complete func(
 			well = time.Now()
 		}
 		why := strings.TrimSuffix("; "+x.Problem, "; ")
-		if ctx.Err() != nil || time.Since(well) > memberChangeTimeout || app.IsFlagSet(a.Cmd, "timeout") && time.Since(began) > a.Global.Timeout {
+		if ctx.Err() != nil || time.Since(well) > memberChangeTimeout ||
+			(app.IsFlagSet(a.Cmd, "timeout") && time.Since(began) > a.Global.Timeout) {
 			return x, fmt.Errorf("cell %s is not %s yet; the change continues in the background: see conch cells ls%s", name, done, why)
 		}
-		if noSpace := strings.Contains(x.Problem, fleet.NoDiskSpace); time.Since(said) > 10*time.Second || noSpace && !saidNoSpace {
+		if noSpace := strings.Contains(x.Problem, fleet.NoDiskSpace); time.Since(said) > 10*time.Second || (noSpace && !saidNoSpace) {
 			said, saidNoSpace = time.Now(), noSpace
 			a.Notify("waiting until cell %s is %s%s", name, done, why)
 		}

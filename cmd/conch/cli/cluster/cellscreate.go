@@ -128,13 +128,19 @@ func (x *cellCreation) restore(ctx context.Context, a *app.App, cfg coordinator.
 		return err
 	}
 	s := b.Settings()
-	x.cfg.Settings = sdk.Settings{QuotaBytes: uint64(s.QuotaBytes), HistoryAge: time.Duration(s.KeepMillis) * time.Millisecond, HistoryRevisions: s.KeepRevisions}
+	x.cfg.Settings = sdk.Settings{
+		QuotaBytes:       uint64(s.QuotaBytes),
+		HistoryAge:       time.Duration(s.KeepMillis) * time.Millisecond,
+		HistoryRevisions: s.KeepRevisions,
+	}
 	if err := x.create(ctx, a, secret); err != nil {
 		return err
 	}
 	restored.Name = x.name
 	if secret != "" { // the new token replaces the administrator's restored tokens
-		restored.AccessTokens = slices.DeleteFunc(restored.AccessTokens, func(t coordinator.AccessToken) bool { return t.Identity == rights.Administrator })
+		restored.AccessTokens = slices.DeleteFunc(restored.AccessTokens, func(t coordinator.AccessToken) bool {
+			return t.Identity == rights.Administrator
+		})
 	}
 	for _, line := range report.RestoredCellWarnings(restored, b, cfg, a.Now()) {
 		a.Notify("%s", line)
@@ -150,12 +156,13 @@ func (x *cellCreation) load(ctx context.Context, a *app.App) (*coordinator.Backu
 	}
 	defer in.Close()
 	source := cmp.Or(x.fromCell, x.name)
-	b, err := in.next(func(cell string) bool { return cell == source || !in.AllCells && x.fromCell == "" })
+	b, err := in.next(func(cell string) bool { return cell == source || (!in.AllCells && x.fromCell == "") })
 	if err == io.EOF {
 		if i := slices.IndexFunc(in.Cells, func(c backup.Cell) bool { return c.Name == source }); i >= 0 {
 			return nil, fmt.Errorf("%s: %s: use another backup", in.name, report.CellProblem(in.Cells[i]))
 		}
-		return nil, fmt.Errorf("%s contains no cell %s: list its cells with conch snapshot verify, and select one with --from-cell", in.name, app.Quote(source))
+		return nil, fmt.Errorf("%s contains no cell %s: list its cells with conch snapshot verify, and select one with --from-cell",
+			in.name, app.Quote(source))
 	}
 	if err != nil {
 		return nil, err

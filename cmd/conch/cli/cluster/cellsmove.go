@@ -78,9 +78,11 @@ conch cells create --on, conch cells move, conch members promote or conch member
 				case err != nil:
 				case !found:
 					warnOfFollowingCells(ctx, a, node)
-					return a.StdoutPrinter().Done(fmt.Sprintf("%s is drained: %s moved", node, report.Count(len(moved), "cell")), map[string]any{"name": node, "moved": moved})
+					return a.StdoutPrinter().Done(fmt.Sprintf("%s is drained: %s moved", node, report.Count(len(moved), "cell")),
+						map[string]any{"name": node, "moved": moved})
 				case slices.Contains(moved, x.Name):
-					err = fmt.Errorf("cell %s was moved back to %s during the drain: see conch audit, and run the command again", x.Name, node)
+					err = fmt.Errorf("cell %s was moved back to %s during the drain: see conch audit, and run the command again",
+						x.Name, node)
 				case slices.Contains(x.Nodes, node):
 					x, err = moveCell(ctx, a, x.Name, sdk.CellMove{From: node, Force: force})
 				default:
@@ -124,7 +126,8 @@ func nextPinnedCell(ctx context.Context, a *app.App, node string) (x sdk.Cell, f
 	err = a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 		list, err := c.Cells(ctx)
 		i := slices.IndexFunc(list, func(x sdk.Cell) bool { return !x.Follows && slices.Contains(slices.Concat(x.Nodes, x.Leaving), node) })
-		if found = i >= 0; found {
+		found = i >= 0
+		if found {
 			x = list[i]
 		}
 		return err
@@ -146,7 +149,8 @@ func warnOfFollowingCells(ctx context.Context, a *app.App, node string) {
 		return err
 	})
 	if len(names) > 0 {
-		a.Notify("cells that run on all voting members stay on %s until you run conch members remove %[1]s: %s", node, report.Escape(strings.Join(names, ", ")))
+		a.Notify("cells that run on all voting members stay on %s until you run conch members remove %[1]s: %s",
+			node, report.Escape(strings.Join(names, ", ")))
 	}
 }
 
@@ -214,6 +218,8 @@ const minFaultTolerantReplicas = 3
 // warnOfFewReplicas warns if a move has reduced a cell's replicas so far that the cell cannot survive a node failure.
 func warnOfFewReplicas(a *app.App, x sdk.Cell, had int) {
 	if len(x.Nodes) < min(had, minFaultTolerantReplicas) {
-		a.Notify("cell %s now runs on %s instead of %d, and cannot survive a node failure: add nodes with conch cells move %[1]s --on NODES", x.Name, report.Count(len(x.Nodes), "node"), had)
+		a.Notify(
+			"cell %s now runs on %s instead of %d, and cannot survive a node failure: add nodes with conch cells move %[1]s --on NODES",
+			x.Name, report.Count(len(x.Nodes), "node"), had)
 	}
 }

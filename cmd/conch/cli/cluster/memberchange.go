@@ -138,7 +138,8 @@ func watchLeader(ctx context.Context, c *sdk.Client, timeout time.Duration) (con
 			if ctx.Err() != nil {
 				return
 			}
-			if w.lastLeader = s.Leader; err == nil && s.Leader != "" {
+			w.lastLeader = s.Leader
+			if err == nil && s.Leader != "" {
 				led = time.Now()
 			}
 			if time.Since(led) >= timeout {
@@ -166,7 +167,8 @@ func (w *leaderWatch) timeoutError(done string) error {
 			"Start the nodes that conch status shows as unreachable. The responding node may only be cut off, so check that no other node "+
 			"has a leader; if none has, and their data is permanently lost, use conch members recover", done))
 	}
-	return app.ExitWith(app.ExitFailed, fmt.Errorf("timed out before the node was %s; the change may still complete: check conch members ls, or repeat the command", done))
+	return app.ExitWith(app.ExitFailed,
+		fmt.Errorf("timed out before the node was %s; the change may still complete: check conch members ls, or repeat the command", done))
 }
 
 // awaitVote waits until a new member has become a voter, and prints its progress.
@@ -179,7 +181,8 @@ func awaitVote(ctx context.Context, a *app.App, c *sdk.Client, m sdk.Member) err
 			return ctx.Err()
 		}
 		i := slices.IndexFunc(s.Nodes, func(n sdk.NodeStatus) bool { return n.ID == m.ID })
-		if i >= 0 && (!s.Nodes[i].Learner || s.Nodes[i].Healthy && !s.Nodes[i].AwaitsVote) { // the replacement of a learner stays a learner
+		// The replacement of a learner stays a learner.
+		if i >= 0 && (!s.Nodes[i].Learner || (s.Nodes[i].Healthy && !s.Nodes[i].AwaitsVote)) {
 			return nil
 		}
 		now := time.Now()
@@ -187,8 +190,10 @@ func awaitVote(ctx context.Context, a *app.App, c *sdk.Client, m sdk.Member) err
 			heard = now
 		}
 		if now.Sub(heard) > memberChangeTimeout {
-			return app.ExitWith(app.ExitFailed, fmt.Errorf("%s is a learner and has been unreachable for %s: check its log; it is promoted automatically once it catches up",
-				report.Escape(m.Name), report.Duration(memberChangeTimeout)))
+			return app.ExitWith(app.ExitFailed,
+				fmt.Errorf(
+					"%s is a learner and has been unreachable for %s: check its log; it is promoted automatically once it catches up",
+					report.Escape(m.Name), report.Duration(memberChangeTimeout)))
 		}
 		if i >= 0 && now.Sub(begun) > 2*time.Second && now.Sub(said) > 10*time.Second {
 			said = now

@@ -14,7 +14,8 @@ import (
 // MembersCommand returns the command conch members.
 func MembersCommand() *cobra.Command {
 	group := app.CommandGroup("members", "Manage cluster membership", "  conch members ls\n  conch members replace n3",
-		membersLsCommand(), membersAddCommand(), membersRemoveCommand(), membersPromoteCommand(), membersReplaceCommand(), membersOKToStopCommand(), membersDrainCommand(), membersRecoverCommand())
+		membersLsCommand(), membersAddCommand(), membersRemoveCommand(), membersPromoteCommand(),
+		membersReplaceCommand(), membersOKToStopCommand(), membersDrainCommand(), membersRecoverCommand())
 	return app.WithScope(app.ScopeCluster, group)
 }
 
@@ -53,7 +54,8 @@ func membersAddCommand() *cobra.Command {
 			}}.run(ctx, a)
 		}),
 	}
-	c.Flags().BoolVar(&learner, "learner", false, "keep the node non-voting in the default cell until conch members promote; it can still host other cells")
+	c.Flags().BoolVar(&learner, "learner", false,
+		"keep the node non-voting in the default cell until conch members promote; it can still host other cells")
 	return c
 }
 

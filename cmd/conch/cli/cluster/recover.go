@@ -66,7 +66,8 @@ deleted and rebuilt from this node's replica.`,
 		}
 		s, err := coordinator.ReadCellSurvivor(cfg, a.Global.Cell)
 		if errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("%s contains no node data: run this command on a node that still has its data, or restore a backup (%w)", report.Escape(cfg.DataDir), err)
+			return fmt.Errorf("%s contains no node data: run this command on a node that still has its data, or restore a backup (%w)",
+				report.Escape(cfg.DataDir), err)
 		}
 		if err != nil {
 			return err
@@ -82,7 +83,8 @@ deleted and rebuilt from this node's replica.`,
 		kept := *s.Backup // copy the summary, because Recover modifies it
 		r, err := s.Recover()
 		if errors.Is(err, machine.ErrClock) {
-			return app.UsageErrorf("%v; new fencing tokens are derived from the clock: correct the clock, or pass --above with the highest token that any resource has seen", err)
+			return app.UsageErrorf("%v; new fencing tokens are derived from the clock: correct the clock, or pass --above with the highest token that any resource has seen",
+				err)
 		}
 		if err != nil {
 			return err

@@ -24,7 +24,8 @@ func TestRecoverFindsTheCluster(t *testing.T) {
 		root, cmd := &cobra.Command{}, membersRecoverCommand()
 		root.AddCommand(server.ServeCommand(), cmd)
 		cfg := coordinator.RestoreConfig{DataDir: "data", Cluster: "conch"}
-		if fillFromNodeConfig(a, cmd, &cfg); cfg.Cluster != want {
+		fillFromNodeConfig(a, cmd, &cfg)
+		if cfg.Cluster != want {
 			t.Errorf("with CONCH_CONFIG=%s the cluster is %q, want %q", named, cfg.Cluster, want)
 		}
 	}

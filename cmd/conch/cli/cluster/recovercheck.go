@@ -80,8 +80,9 @@ func checkLeaderless(ctx context.Context, a *app.App, s *coordinator.Survivor) e
 			"conch cells move, which lose no data (--force recovers anyway)", s.Cell, c.leader)
 	case len(c.doubts) > 0:
 		slices.Sort(c.doubts)
-		return fmt.Errorf("cannot check whether cell %s still has a leader: %s; nothing was changed: correct --endpoints and the TLS flags "+
-			"(--cacert, --cert, --key), or stop those nodes (--force recovers anyway)", s.Cell, strings.Join(c.doubts, "; "))
+		return fmt.Errorf(
+			"cannot check whether cell %s still has a leader: %s; nothing was changed: correct --endpoints and the TLS flags "+
+				"(--cacert, --cert, --key), or stop those nodes (--force recovers anyway)", s.Cell, strings.Join(c.doubts, "; "))
 	}
 	return ctx.Err()
 }

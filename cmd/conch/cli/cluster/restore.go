@@ -45,7 +45,8 @@ type restoreOptions struct {
 func (o *restoreOptions) addFlags(f *pflag.FlagSet) {
 	app.AddSettingsFlags(f, &o.settings, "")
 	f.Uint64Var(&o.tokensAbove, "above", 0, aboveUsage)
-	f.StringVar(&o.tokenFile, "revoke-credentials", "", "revoke all access tokens and passwords, and write a new admin token to the new `FILE`")
+	f.StringVar(&o.tokenFile, "revoke-credentials", "",
+		"revoke all access tokens and passwords, and write a new admin token to the new `FILE`")
 	f.StringSliceVar(&o.blocked, "block", nil, "block an `IDENTITY` that was blocked after the backup (repeatable)")
 	app.NormalizeWith(f, normalizeIdentities, "block")
 }
@@ -67,9 +68,15 @@ func (o *restoreOptions) check(cmd *cobra.Command) error {
 
 // apply adds the options to cfg, and calls restore. With --revoke-credentials, it first writes the administrator's access token to
 // the file, and removes the file if restore fails. That token is secret, or a new one if secret is empty.
-func (o *restoreOptions) apply(cfg coordinator.RestoreConfig, secret string, restore func(cfg coordinator.RestoreConfig, secret string) error) error {
+func (o *restoreOptions) apply(
+	cfg coordinator.RestoreConfig, secret string, restore func(cfg coordinator.RestoreConfig, secret string) error,
+) error {
 	cfg.Above, cfg.Blocked = o.tokensAbove, o.blocked
-	cfg.Settings = store.Settings{QuotaBytes: int64(o.settings.QuotaBytes), KeepRevisions: o.settings.HistoryRevisions, KeepMillis: o.settings.HistoryAge.Milliseconds()}
+	cfg.Settings = store.Settings{
+		QuotaBytes:    int64(o.settings.QuotaBytes),
+		KeepRevisions: o.settings.HistoryRevisions,
+		KeepMillis:    o.settings.HistoryAge.Milliseconds(),
+	}
 	if o.tokenFile == "" {
 		return restore(cfg, secret)
 	}
@@ -122,7 +129,8 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
 	f.StringSliceVar(&skip.names, "skip-cells", nil, "comma-separated `CELLS` of the backup that are not restored")
 	f.BoolVar(&skip.damaged, "skip-damaged", false, "restore the intact cells of a damaged backup")
 	options.addFlags(f)
-	for _, key := range []string{config.KeyQuota, config.KeyHistoryAge, config.KeyHistoryRevs} { // use other variable names, because the variables of conch serve may be set
+	// Use other variable names, because the variables of conch serve may be set.
+	for _, key := range []string{config.KeyQuota, config.KeyHistoryAge, config.KeyHistoryRevs} {
 		app.SetEnvVarName(f, key, "CONCH_RESTORE_"+strings.ToUpper(strings.ReplaceAll(key, "-", "_")))
 	}
 	c.RunE = app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
@@ -144,7 +152,8 @@ Stop all nodes of the old cluster first. Old nodes cannot join the new cluster w
 			return options.apply(cfg, "", func(cfg coordinator.RestoreConfig, _ string) error { return restoreCluster(a, in, cfg, skip) })
 		})
 		if errors.Is(err, machine.ErrClock) {
-			return app.UsageErrorf("%v; new fencing tokens are derived from the clock: correct the clock, or pass --above with the highest token that any resource has seen", err)
+			return app.UsageErrorf("%v; new fencing tokens are derived from the clock: correct the clock, or pass --above with the highest token that any resource has seen",
+				err)
 		}
 		return err
 	})
@@ -184,7 +193,8 @@ func restoreCluster(a *app.App, in *backupInput, cfg coordinator.RestoreConfig, 
 	defer b.Close()
 	for _, name := range skip.names {
 		if !slices.Contains(b.OtherCells(), name) {
-			return app.UsageErrorf("--skip-cells must name cells of the backup other than %s, got %s: see conch snapshot verify", b.Cell, app.Quote(name))
+			return app.UsageErrorf("--skip-cells must name cells of the backup other than %s, got %s: see conch snapshot verify",
+				b.Cell, app.Quote(name))
 		}
 	}
 	listed := b.OtherCells()
@@ -208,7 +218,8 @@ func restoreCluster(a *app.App, in *backupInput, cfg coordinator.RestoreConfig, 
 		}
 	}
 	if err := a.StdoutPrinter().Restored(r, b, cfg); err != nil {
-		a.Notify("restored %s, but cannot print the next steps: %v", cfg.DataDir, err) // returning an error would delete the new access token's file
+		// Returning an error would delete the new access token's file.
+		a.Notify("restored %s, but cannot print the next steps: %v", cfg.DataDir, err)
 	}
 	return nil
 }

@@ -57,15 +57,21 @@ path.`,
 				if err != nil {
 					return err
 				}
-				return a.StdoutPrinter().Settings(sdk.SettingsResult{MaxCellQuotaBytes: s.MaxCellQuotaBytes, ZooKeeperAddresses: s.ZooKeeperAddresses, Settings: sdk.Settings{
-					QuotaBytes: s.QuotaBytes, HistoryAge: time.Duration(s.HistoryMillis) * time.Millisecond, HistoryRevisions: s.HistoryRevisions,
-				}})
+				return a.StdoutPrinter().Settings(sdk.SettingsResult{
+					MaxCellQuotaBytes: s.MaxCellQuotaBytes, ZooKeeperAddresses: s.ZooKeeperAddresses, Settings: sdk.Settings{
+						QuotaBytes:       s.QuotaBytes,
+						HistoryAge:       time.Duration(s.HistoryMillis) * time.Millisecond,
+						HistoryRevisions: s.HistoryRevisions,
+					},
+				})
 			})
 		}),
 	}
 	app.AddSettingsFlags(c.Flags(), &to.Settings, "")
-	c.Flags().Uint64Var(&to.MaxCellQuotaBytes, maxCellQuotaFlag, 0, "largest quota `SIZE` that other cells may set for themselves, or \"none\"")
-	c.Flags().StringVar(&to.ZooKeeperAddresses, zooKeeperAddressesFlag, "", "list the nodes' client addresses in /zookeeper/config: `on|off`")
+	c.Flags().Uint64Var(&to.MaxCellQuotaBytes, maxCellQuotaFlag, 0,
+		"largest quota `SIZE` that other cells may set for themselves, or \"none\"")
+	c.Flags().StringVar(&to.ZooKeeperAddresses, zooKeeperAddressesFlag, "",
+		"list the nodes' client addresses in /zookeeper/config: `on|off`")
 	app.NormalizeWith(c.Flags(), readMaxCellQuota, maxCellQuotaFlag)
 	app.NormalizeWith(c.Flags(), app.NormalizeKeyword, zooKeeperAddressesFlag)
 	return c

@@ -83,7 +83,7 @@ index (see conch snapshot verify).`,
 		switch err := checkBackupLocation(args[0]); {
 		case err != nil:
 			return err
-		case s.every < 0 || s.every > 0 && s.every < time.Second:
+		case s.every < 0 || (s.every > 0 && s.every < time.Second):
 			return app.UsageErrorf("--every must be at least 1s, got %v", s.every)
 		case s.keep < 1:
 			return app.UsageErrorf("--keep must be at least 1, got %d", s.keep)
@@ -152,7 +152,8 @@ func reportSaved(a *app.App, p *report.Printer, b backup.Backup) error {
 	}
 	err := p.BackupSaved(b)
 	if len(b.OmittedCells) > 0 {
-		a.Notify("this backup contains only cell %s, and leaves out %s: use --all-cells to back up the whole cluster", b.Cell, strings.Join(b.OmittedCells, ", "))
+		a.Notify("this backup contains only cell %s, and leaves out %s: use --all-cells to back up the whole cluster",
+			b.Cell, strings.Join(b.OmittedCells, ", "))
 	}
 	return errors.Join(err, degradedError(b.CellsWithProblems()))
 }
@@ -197,7 +198,8 @@ func (s snapshotSave) cellGetter(ctx context.Context, a *app.App) (backup.CellGe
 		ListCells: func(ctx context.Context) ([]string, error) { return cellNames(ctx, a) },
 		Timeout:   a.Global.Timeout, StallTimeout: backupStallTimeout(a),
 	}
-	if dir := a.LocalNode(a.Cmd).DataDir; s.allCells && dir != "" && !app.IsFlagSet(a.Cmd, "endpoints") && a.Global.Cert == "" { // the same conditions as in ConnectPreferringSocket
+	// The same conditions as in ConnectPreferringSocket.
+	if dir := a.LocalNode(a.Cmd).DataDir; s.allCells && dir != "" && !app.IsFlagSet(a.Cmd, "endpoints") && a.Global.Cert == "" {
 		source.Socket = func(ctx context.Context) (net.Conn, error) { return coordinator.DialSocket(ctx, dir) }
 	}
 	if a.ErrTerminal && a.Global.Output == "text" {
@@ -284,7 +286,8 @@ func (s snapshotSave) saveSeries(ctx context.Context, a *app.App, series *backup
 	schedule := backup.Schedule{
 		Series: series, Get: get, Scope: backup.ScopeOf(a.Global.Cell, s.allCells), Every: s.every,
 		Saved: func(b backup.Backup) {
-			if err := reportSaved(a, a.StdoutPrinter(), b); err != nil && len(b.CellsWithProblems()) > 0 { // ignore errors from a closed output
+			// Ignore errors from a closed output.
+			if err := reportSaved(a, a.StdoutPrinter(), b); err != nil && len(b.CellsWithProblems()) > 0 {
 				a.Notify("%s", a.DescribeError(err))
 			}
 			if err := series.Prune(b); err != nil {

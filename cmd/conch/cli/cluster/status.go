@@ -48,7 +48,8 @@ Warnings about long holds, expiring sessions, elections without a leader and fai
 			})
 		}),
 	}
-	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if there are cluster warnings, and 69 if the cluster has no leader or is unreachable")
+	c.Flags().BoolVar(&check, "check", false,
+		"exit with code 1 if there are cluster warnings, and 69 if the cluster has no leader or is unreachable")
 	return c
 }
 

@@ -20,7 +20,8 @@ import (
 
 // ImportCommand returns the command conch import.
 func ImportCommand() *cobra.Command {
-	return app.CommandGroup("import", "Import keys from etcd or ZooKeeper", "  conch import etcd --from 10.0.0.7:2379 --follow", importEtcd(), importZooKeeper())
+	return app.CommandGroup("import", "Import keys from etcd or ZooKeeper", "  conch import etcd --from 10.0.0.7:2379 --follow",
+		importEtcd(), importZooKeeper())
 }
 
 // etcdImport holds the flags of conch import etcd.
@@ -88,7 +89,8 @@ With --follow, the import keeps copying changes. To migrate:
 func (i etcdImport) dial(ctx context.Context, timeout time.Duration) (*source.Etcd, error) {
 	cfg := source.Config{User: i.user, Patience: timeout}
 	address, https := strings.CutPrefix(strings.TrimPrefix(strings.TrimSuffix(i.from, "/"), "http://"), "https://")
-	switch cfg.Address = address; {
+	cfg.Address = address
+	switch {
 	case address == "":
 		return nil, app.UsageErrorf("--from is required: the HOST:PORT of an etcd member")
 	case strings.Contains(address, ","):
@@ -155,7 +157,8 @@ func (i etcdImport) run(ctx context.Context, a *app.App, from *source.Etcd, to *
 	}
 	progressBar.Clear()
 	if errors.Is(err, source.ErrNoUser) {
-		return fmt.Errorf("cannot copy keys from %s: %w: set --from-user and --from-password-file to a user with read permission", i.from, err)
+		return fmt.Errorf("cannot copy keys from %s: %w: set --from-user and --from-password-file to a user with read permission",
+			i.from, err)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot copy keys from %s: %w", i.from, err)

@@ -96,7 +96,8 @@ func (i zooKeeperImport) config(timeout time.Duration) (cfg source.Config, err e
 		return cfg, app.UsageErrorf("--from-user and --from-password-file must be used together")
 	}
 	cfg.Patience = timeout
-	if cfg.Addresses, err = config.SplitWords(i.from); err != nil {
+	cfg.Addresses, err = config.SplitWords(i.from)
+	if err != nil {
 		return cfg, app.UsageErrorf("--from %q: %v", i.from, err)
 	}
 	if i.cacert != "" || i.cert != "" || i.key != "" {
@@ -135,8 +136,11 @@ func (i zooKeeperImport) run(ctx context.Context, a *app.App, from *source.ZooKe
 	mirror := from.Mirror(i.path, c)
 	err := mirror.Copy(ctx, i.follow)
 	progressBar.Clear()
-	if c.OnCopied = func(int) {}; errors.Is(err, source.ErrNoUser) {
-		return fmt.Errorf("cannot copy znodes from %s: %w: set --from-user and --from-password-file to a user with the read and admin permissions", i.from, err)
+	c.OnCopied = func(int) {}
+	if errors.Is(err, source.ErrNoUser) {
+		return fmt.Errorf(
+			"cannot copy znodes from %s: %w: set --from-user and --from-password-file to a user with the read and admin permissions",
+			i.from, err)
 	}
 	if err != nil {
 		return fmt.Errorf("cannot copy znodes from %s: %w", i.from, err)
@@ -153,7 +157,8 @@ func (i zooKeeperImport) run(ctx context.Context, a *app.App, from *source.ZooKe
 			a.Notify("copied %d znodes; following changes until interrupted", c.Nodes)
 		}
 		if err := mirror.Follow(ctx, last); err != nil {
-			return fmt.Errorf("import from %s incomplete: %w: do not switch the applications yet, and run the import again with --delete", i.from, err)
+			return fmt.Errorf("import from %s incomplete: %w: do not switch the applications yet, and run the import again with --delete",
+				i.from, err)
 		}
 		a.Notify("import complete: all writes to ZooKeeper were copied")
 	}

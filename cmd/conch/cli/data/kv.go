@@ -81,7 +81,8 @@ code 1 otherwise.`,
 				if err != nil {
 					return err
 				}
-				return a.StdoutPrinter().Done(fmt.Sprintf("revision %d", r.Revision), map[string]any{"key": args[0], "revision": r.Revision})
+				return a.StdoutPrinter().Done(fmt.Sprintf("revision %d", r.Revision),
+					map[string]any{"key": args[0], "revision": r.Revision})
 			})
 		}),
 	}
@@ -123,7 +124,13 @@ func (w keyWrite) run(ctx context.Context, by transactor) (sdk.TxnResult, error)
 		kv := res.Results[0].Range.KVs[0]
 		now = fmt.Sprintf("the key was last modified at revision %d and has version %d", kv.ModRevision, kv.Version)
 	}
-	return res, &sdk.Error{Op: w.op, Name: w.key, Code: codeConditionFailed, Definite: true, Message: "condition failed, nothing was written: " + now}
+	return res, &sdk.Error{
+		Op:       w.op,
+		Name:     w.key,
+		Code:     codeConditionFailed,
+		Definite: true,
+		Message:  "condition failed, nothing was written: " + now,
+	}
 }
 
 func kvDel() *cobra.Command {
@@ -160,7 +167,8 @@ func kvDel() *cobra.Command {
 				if len(r.Results) == 1 && r.Results[0].Delete != nil {
 					deleted = r.Results[0].Delete.Deleted
 				}
-				return a.StdoutPrinter().Done("deleted "+strconv.FormatUint(deleted, 10), map[string]any{"deleted": deleted, "revision": r.Revision})
+				return a.StdoutPrinter().Done("deleted "+strconv.FormatUint(deleted, 10),
+					map[string]any{"deleted": deleted, "revision": r.Revision})
 			})
 		}),
 	}
@@ -181,7 +189,8 @@ func kvCompact() *cobra.Command {
 			revision := uint64(0)
 			if len(args) == 1 {
 				var err error
-				if revision, err = app.ParseNumber("REVISION", args[0]); err != nil {
+				revision, err = app.ParseNumber("REVISION", args[0])
+				if err != nil {
 					return err
 				}
 			}
@@ -189,7 +198,8 @@ func kvCompact() *cobra.Command {
 				upTo := revision
 				if upTo == 0 {
 					var err error
-					if upTo, err = app.CurrentRevision(ctx, c); err != nil {
+					upTo, err = app.CurrentRevision(ctx, c)
+					if err != nil {
 						return err
 					}
 				}

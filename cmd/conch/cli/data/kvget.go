@@ -56,9 +56,10 @@ may be stale.`,
 			if prefix && !countOnly {
 				q := keyListQuery{keys: keys, limited: limit > 0, sortBy: by, descending: descending, keysOnly: keysOnly, opts: opts}
 				size := func(page sdk.RangeResult) int { return len(page.KVs) }
-				return app.PrintPagedList(ctx, a, "keys", q.pages, size, a.StdoutPrinter().JSON || keysOnly, func(pages iter.Seq2[sdk.RangeResult, error]) error {
-					return a.StdoutPrinter().Keys(pages, keysOnly)
-				})
+				return app.PrintPagedList(ctx, a, "keys", q.pages, size, a.StdoutPrinter().JSON || keysOnly,
+					func(pages iter.Seq2[sdk.RangeResult, error]) error {
+						return a.StdoutPrinter().Keys(pages, keysOnly)
+					})
 			}
 			if countOnly {
 				opts = append(opts, sdk.CountOnly())

@@ -74,7 +74,13 @@ func (h *keyHistory) print(ctx context.Context) error {
 		return err
 	}
 	if h.printed == 0 {
-		return &sdk.Error{Op: "history", Name: h.keys.Key, Code: sdk.CodeNotFound, Definite: true, Message: "no version of this key is recorded"}
+		return &sdk.Error{
+			Op:       "history",
+			Name:     h.keys.Key,
+			Code:     sdk.CodeNotFound,
+			Definite: true,
+			Message:  "no version of this key is recorded",
+		}
 	}
 	return nil
 }

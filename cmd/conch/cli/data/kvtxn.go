@@ -75,7 +75,8 @@ func parseTxn(in io.Reader) (sdk.Txn, error) {
 	if len(text) > maxTxnInputBytes { // a truncated transaction must never run
 		return t, app.UsageErrorf("the transaction on standard input must be at most %d bytes", maxTxnInputBytes)
 	}
-	if text, err = config.DecodeText(text); err != nil {
+	text, err = config.DecodeText(text)
+	if err != nil {
 		return t, app.UsageErrorf("standard input: %v", err)
 	}
 	lines := bufio.NewScanner(bytes.NewReader(text))
@@ -178,14 +179,15 @@ func parseOp(words []string) (op sdk.Op, err error) {
 	case verb == "del" && (len(rest) == 1 || many):
 		return sdk.DeleteOp(keys(), false), nil
 	}
-	return op, fmt.Errorf("cannot parse %q: expected put KEY VALUE [ID], get [prefix] KEY, del [prefix] KEY, if or else", strings.Join(words, " "))
+	return op, fmt.Errorf("cannot parse %q: expected put KEY VALUE [ID], get [prefix] KEY, del [prefix] KEY, if or else",
+		strings.Join(words, " "))
 }
 
 // splitWords splits at white space; a word may be in quotes.
 func splitWords(line string) (words []string, err error) {
 	for {
 		line = strings.TrimLeftFunc(line, unicode.IsSpace)
-		if line == "" || len(words) == 0 && line[0] == '#' {
+		if line == "" || (len(words) == 0 && line[0] == '#') {
 			return words, nil
 		}
 		word := line
@@ -193,8 +195,9 @@ func splitWords(line string) (words []string, err error) {
 		case '\'':
 			end := strings.IndexByte(line[1:], '\'') + 1
 			after := strings.TrimLeftFunc(line[end+1:], unicode.IsSpace)
-			if end == 0 || after != "" && after == line[end+1:] {
-				return nil, fmt.Errorf("%s: a single-quoted word must end with a quote followed by a space; use double quotes for a word that contains a single quote", line)
+			if end == 0 || (after != "" && after == line[end+1:]) {
+				return nil, fmt.Errorf("%s: a single-quoted word must end with a quote followed by a space; use double quotes for a word that contains a single quote",
+					line)
 			}
 			word, line = line[1:end], after
 		case '"':
@@ -203,7 +206,8 @@ func splitWords(line string) (words []string, err error) {
 				return nil, fmt.Errorf("%s: unclosed quote or invalid escape sequence", line)
 			}
 			line = line[len(quoted):]
-			if word, err = strconv.Unquote(quoted); err != nil {
+			word, err = strconv.Unquote(quoted)
+			if err != nil {
 				return nil, fmt.Errorf("%s: %w", quoted, err)
 			}
 		default:

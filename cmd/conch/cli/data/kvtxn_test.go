@@ -85,7 +85,8 @@ func TestParseTxn(t *testing.T) {
 		`put "k v`:            "unclosed quote",
 		"\n#\n":               "no transaction",
 	} {
-		if _, err := parseTxn(strings.NewReader(text)); err == nil || !strings.Contains(err.Error(), says) || app.ExitCodeOf(err) != app.ExitUsage {
+		_, err := parseTxn(strings.NewReader(text))
+		if err == nil || !strings.Contains(err.Error(), says) || app.ExitCodeOf(err) != app.ExitUsage {
 			t.Errorf("%q: error %v, want %s", text, err, says)
 		}
 	}
@@ -93,14 +94,16 @@ func TestParseTxn(t *testing.T) {
 
 func TestQuotesOfTransactions(t *testing.T) {
 	for line, want := range map[string][]string{
-		`put 'a b' 'c "d" \n'`: {"put", "a b", `c "d" \n`}, `put a ''`: {"put", "a", ""}, "put a it's": {"put", "a", "it's"}, `put "it's" 'x'  `: {"put", "it's", "x"},
+		`put 'a b' 'c "d" \n'`: {"put", "a b", `c "d" \n`}, `put a ''`: {"put", "a", ""},
+		"put a it's": {"put", "a", "it's"}, `put "it's" 'x'  `: {"put", "it's", "x"},
 	} {
 		if got, err := splitWords(line); !slices.Equal(got, want) || err != nil {
 			t.Errorf("%s: %q, %v, want %q", line, got, err, want)
 		}
 	}
 	for _, line := range []string{"put a 'b", "put a 'it's'", "'", "put 'a'b"} {
-		if got, err := splitWords(line); err == nil || !strings.Contains(err.Error(), "use double quotes for a word that contains a single quote") {
+		got, err := splitWords(line)
+		if err == nil || !strings.Contains(err.Error(), "use double quotes for a word that contains a single quote") {
 			t.Errorf("%s: %q, %v", line, got, err)
 		}
 	}

@@ -75,12 +75,18 @@ forwarded to CMD while it runs.`,
 			signals, stop := child.Listen()
 			defer stop()
 			return a.Watch(ctx, keys, opts, func(e sdk.Event) error {
-				result, err := child.Run(child.Spec{Path: path, Args: args[1:], Env: a.ChildEnvironment(app.EventVariables(), eventEnv(e)...), Signals: signals})
+				result, err := child.Run(child.Spec{
+					Path:    path,
+					Args:    args[1:],
+					Env:     a.ChildEnvironment(app.EventVariables(), eventEnv(e)...),
+					Signals: signals,
+				})
 				if err != nil {
 					return run.WithStartExitCode(err)
 				}
 				if result.Code != 0 {
-					return app.ExitWith(result.Code, fmt.Errorf("%s failed with exit code %d at revision %d", args[1], result.Code, e.KV.ModRevision))
+					return app.ExitWith(result.Code,
+						fmt.Errorf("%s failed with exit code %d at revision %d", args[1], result.Code, e.KV.ModRevision))
 				}
 				return nil
 			})

@@ -65,5 +65,6 @@ client is notified, and sees the reason.`,
 		}),
 	}
 	end.Flags().StringVar(&reason, "reason", "", "reason `TEXT` for the client and the audit log (at most 256 bytes)")
-	return app.CommandGroup("sessions", "Inspect and end sessions (leases that own locks and keys)", "  conch sessions ls\n  conch sessions show 17", ls, show, end)
+	return app.CommandGroup("sessions", "Inspect and end sessions (leases that own locks and keys)",
+		"  conch sessions ls\n  conch sessions show 17", ls, show, end)
 }

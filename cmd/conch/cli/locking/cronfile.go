@@ -59,7 +59,8 @@ func (f *crontabFile) reload() []crontab.Job {
 	case err != nil:
 		problems = []string{err.Error()}
 	case text != f.text || f.logged != nil:
-		if problems = f.use(text); problems == nil {
+		problems = f.use(text)
+		if problems == nil {
 			f.app.Notify("reloaded %s: scheduling %s", f.path, report.Count(len(f.jobs), "job"))
 		}
 	}

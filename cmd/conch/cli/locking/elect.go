@@ -107,12 +107,14 @@ exits:
 	f.IntVar(&r.Priority, "priority", 0, "candidates with a higher priority win (-1000 to 1000)")
 	f.BoolVar(&r.Preempt, "preempt", false, "replace a current leader that has a lower priority")
 	f.DurationVar(&r.Tenure, "tenure", 0, "time after its election during which this leader cannot be replaced by --preempt (at most 720h)")
-	f.DurationVar(&r.Aging, "aging", 0, "time in the queue that counts as much as one --priority point (default: the election's current setting, or 1m)")
+	f.DurationVar(&r.Aging, "aging", 0,
+		"time in the queue that counts as much as one --priority point (default: the election's current setting, or 1m)")
 	f.DurationVar(&r.AtLeast, "at-least", 0, atLeastUsage)
 	f.StringVar(&r.Health.Listen, "listen-health", "", "serve /leader on `ADDR` (HOST:PORT): 200 while this process leads, otherwise 503")
 	f.StringVar(&r.Health.Cmd, "health-cmd", "", "campaign and lead only while this shell `COMMAND` succeeds")
 	f.DurationVar(&r.Health.Interval, "health-interval", sdk.DefaultHealthInterval, "time between two runs of --health-cmd")
-	f.DurationVar(&r.Health.Timeout, "health-timeout", sdk.DefaultHealthTimeout, "time after which --health-cmd is killed and counts as failed")
+	f.DurationVar(&r.Health.Timeout, "health-timeout", sdk.DefaultHealthTimeout,
+		"time after which --health-cmd is killed and counts as failed")
 	f.IntVar(&r.Health.Failures, "health-failures", sdk.DefaultHealthFailures, "resign after `N` consecutive failures of --health-cmd")
 	r.addFlags(c, "leadership")
 	f.IntVarP(&r.ConflictExitCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit with code `N` if this candidate was not elected")

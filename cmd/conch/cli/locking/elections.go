@@ -17,10 +17,13 @@ import (
 func ElectionsCommand() *cobra.Command {
 	return app.CommandGroup("elections", "Inspect and manage elections", "  conch elections ls\n  conch elections observe primary",
 		lsCommand(app.ElectionName, "elections", "List elections with their current leaders",
-			"  conch elections ls\n  conch elections ls db/ -o json | jq -r '.elections[] | select(.leader) | .name'", (*sdk.Client).ElectionPages, (*report.Printer).Elections),
+			"  conch elections ls\n  conch elections ls db/ -o json | jq -r '.elections[] | select(.leader) | .name'",
+			(*sdk.Client).ElectionPages, (*report.Printer).Elections),
 		showCommand(app.ElectionName, "Show the leader of an election and its queue of candidates",
-			"  conch elections show primary\n  conch elections show primary -o json | jq -r .leader.value", (*sdk.Client).ShowElection, (*report.Printer).Election),
-		historyCommand(app.ElectionName, "Show the past leaders of an election, and how each term ended", "  conch elections history primary --limit 20",
+			"  conch elections show primary\n  conch elections show primary -o json | jq -r .leader.value",
+			(*sdk.Client).ShowElection, (*report.Printer).Election),
+		historyCommand(app.ElectionName, "Show the past leaders of an election, and how each term ended",
+			"  conch elections history primary --limit 20",
 			"show only the last `N` leaders (default 1000)", (*sdk.Client).ElectionHistory, (*report.Printer).LeaderHistory),
 		electionsObserve(), electionsProclaim(), electionsResign(), electionsTransfer())
 }
@@ -177,7 +180,8 @@ func electionsProclaim() *cobra.Command {
 				if err := c.ProclaimAs(ctx, f.name, t, value); err != nil {
 					return err
 				}
-				return a.StdoutPrinter().Done(fmt.Sprintf("proclaimed for %s, token %d", f.name, t), map[string]any{"name": f.name, "token": t})
+				return a.StdoutPrinter().Done(fmt.Sprintf("proclaimed for %s, token %d", f.name, t),
+					map[string]any{"name": f.name, "token": t})
 			})
 		}),
 	}
@@ -217,7 +221,8 @@ this command with that leader's fencing token as --token to cancel the rest of t
 				if err != nil {
 					return err
 				}
-				return a.StdoutPrinter().Done(fmt.Sprintf("ended the leadership of %s, token %d", f.name, t), map[string]any{"name": f.name, "token": t})
+				return a.StdoutPrinter().Done(fmt.Sprintf("ended the leadership of %s, token %d", f.name, t),
+					map[string]any{"name": f.name, "token": t})
 			})
 		}),
 	}

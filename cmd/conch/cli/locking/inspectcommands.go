@@ -14,7 +14,10 @@ import (
 // This file has the subcommands that conch locks and conch elections share.
 
 // lsCommand returns an ls subcommand that lists locks or elections by prefix. what is the plural noun for the progress line.
-func lsCommand[T any](kind app.NameKind, what, short, example string, pages func(*sdk.Client, context.Context, string) iter.Seq2[[]T, error], print func(*report.Printer, iter.Seq2[[]T, error]) error) *cobra.Command {
+func lsCommand[T any](
+	kind app.NameKind, what, short, example string, pages func(*sdk.Client, context.Context, string) iter.Seq2[[]T, error],
+	print func(*report.Printer, iter.Seq2[[]T, error]) error,
+) *cobra.Command {
 	return &cobra.Command{
 		Use: "ls [PREFIX]", Short: short, Example: example, Args: app.RangeArgs(0, "PREFIX"),
 		Annotations: app.Traits{FirstArg: kind}.Annotations(),
@@ -24,13 +27,18 @@ func lsCommand[T any](kind app.NameKind, what, short, example string, pages func
 				return err
 			}
 			fetch := func(ctx context.Context, c *sdk.Client) iter.Seq2[[]T, error] { return pages(c, ctx, prefix) }
-			return app.PrintPagedList(ctx, a, what, fetch, app.PageLen, a.StdoutPrinter().JSON, func(pages iter.Seq2[[]T, error]) error { return print(a.StdoutPrinter(), pages) })
+			return app.PrintPagedList(ctx, a, what, fetch, app.PageLen, a.StdoutPrinter().JSON, func(pages iter.Seq2[[]T, error]) error {
+				return print(a.StdoutPrinter(), pages)
+			})
 		}),
 	}
 }
 
 // showCommand returns a show subcommand that prints one lock or election.
-func showCommand[T any](kind app.NameKind, short, example string, fetch func(*sdk.Client, context.Context, string) (T, error), print func(*report.Printer, T) error) *cobra.Command {
+func showCommand[T any](
+	kind app.NameKind, short, example string, fetch func(*sdk.Client, context.Context, string) (T, error),
+	print func(*report.Printer, T) error,
+) *cobra.Command {
 	return &cobra.Command{
 		Use: "show NAME", Short: short, Example: example, Args: nameAndArgs(),
 		Annotations: app.Traits{FirstArg: kind}.Annotations(),
@@ -47,7 +55,10 @@ func showCommand[T any](kind app.NameKind, short, example string, fetch func(*sd
 }
 
 // historyCommand returns a history subcommand that prints the past holders of a lock or the past leaders of an election.
-func historyCommand[T any](kind app.NameKind, short, example, limits string, fetch func(*sdk.Client, context.Context, string, int) (T, error), print func(*report.Printer, string, T) error) *cobra.Command {
+func historyCommand[T any](
+	kind app.NameKind, short, example, limits string, fetch func(*sdk.Client, context.Context, string, int) (T, error),
+	print func(*report.Printer, string, T) error,
+) *cobra.Command {
 	limit := 0
 	c := &cobra.Command{
 		Use: "history NAME", Short: short, Example: example, Args: nameAndArgs(),

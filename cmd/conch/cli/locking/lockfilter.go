@@ -69,7 +69,7 @@ func (s lockFilter) apply(pages iter.Seq2[[]sdk.LockInfo, error]) iter.Seq2[[]sd
 					page = page[:min(len(page), left)]
 					left -= len(page)
 				}
-				if !yield(page, nil) || s.limit > 0 && left == 0 {
+				if !yield(page, nil) || (s.limit > 0 && left == 0) {
 					return
 				}
 			}

@@ -8,7 +8,13 @@ import (
 
 func TestHeldAt(t *testing.T) {
 	l := sdk.LockInfo{Holders: []sdk.Holder{{}, {Labels: map[string]string{"host": "DB-1.example.com"}}}}
-	for host, want := range map[string]bool{"DB-1.example.com": true, "db-1.example.com": true, "db-1": true, "db": false, "db-1.example.org": false} {
+	for host, want := range map[string]bool{
+		"DB-1.example.com": true,
+		"db-1.example.com": true,
+		"db-1":             true,
+		"db":               false,
+		"db-1.example.org": false,
+	} {
 		if isHeldByHost(l, host) != want {
 			t.Errorf("--host %s: want %v", host, want)
 		}

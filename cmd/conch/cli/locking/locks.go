@@ -16,9 +16,11 @@ import (
 
 // LocksCommand returns the command conch locks.
 func LocksCommand() *cobra.Command {
-	return app.CommandGroup("locks", "Inspect and manage locks, or hold one across several steps", "  conch locks ls\n  conch locks show backup",
+	return app.CommandGroup("locks", "Inspect and manage locks, or hold one across several steps",
+		"  conch locks ls\n  conch locks show backup",
 		locksLs(),
-		showCommand(app.LockName, "Show the holders of a lock and its queue of waiters", "  conch locks show backup", (*sdk.Client).ShowLock, (*report.Printer).Lock),
+		showCommand(app.LockName, "Show the holders of a lock and its queue of waiters", "  conch locks show backup",
+			(*sdk.Client).ShowLock, (*report.Printer).Lock),
 		historyCommand(app.LockName, "Show the past holders of a lock, and how each hold ended", "  conch locks history backup --limit 10",
 			"show only the last `N` holders (default: all)", (*sdk.Client).LockHistory, (*report.Printer).History),
 		locksTop(), locksWatch(), locksAcquire(), locksRenew(), locksRelease(), locksResize(), locksBreak(), locksKeys())

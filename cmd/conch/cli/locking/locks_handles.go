@@ -49,7 +49,8 @@ leaves the queue within 10s.`,
 	f := c.Flags()
 	f.DurationVar(&r.TTL, "ttl", defaultHandleTTL, "how long the lock stays held without a renewal, at most 24h")
 	r.addClaimFlags(c)
-	f.DurationVar(&r.AtLeast, "at-least", 0, "block other clients for at least this long after acquiring, even after a release (at most 1h)")
+	f.DurationVar(&r.AtLeast, "at-least", 0,
+		"block other clients for at least this long after acquiring, even after a release (at most 1h)")
 	f.DurationVar(&r.AtMost, "at-most", 0, "end the lock after this time despite renewals, at most 8760h (default: no limit)")
 	f.Var(&r.LockDelay, "lock-delay", "how long the cluster waits before it reassigns an expired or broken lock, at most 1h (default: 0s)")
 	f.StringArrayVar(&r.labels, "label", nil, "add a `KEY=VALUE` label that other clients can see (repeatable)")
@@ -107,7 +108,8 @@ handle, use conch locks break.`,
 				text := fmt.Sprintf("released lock %s, token %d", h.Name(), h.Token())
 				if !wasHeld {
 					text = fmt.Sprintf("lock %s is no longer held with token %d", h.Name(), h.Token())
-					a.Notify("the cell %s at %s holds no lock for this handle: if the lock was acquired in another cluster, check --endpoints",
+					a.Notify(
+						"the cell %s at %s holds no lock for this handle: if the lock was acquired in another cluster, check --endpoints",
 						app.Quote(h.Cell()), strings.Join(a.Global.Endpoints, ","))
 				}
 				return a.StdoutPrinter().Done(text, map[string]any{"name": h.Name(), "token": h.Token(), "was_held": wasHeld})
@@ -132,10 +134,13 @@ func withHandle(ctx context.Context, a *app.App, text string, f func(ctx context
 	word, _, _ := strings.Cut(strings.TrimSpace(text), " ")
 	h, err := sdk.ParseHandle(word)
 	if err != nil {
-		return app.UsageErrorf("HANDLE must be a complete handle from conch locks acquire, got %s; without a handle, use conch locks break NAME", app.Quote(text))
+		return app.UsageErrorf(
+			"HANDLE must be a complete handle from conch locks acquire, got %s; without a handle, use conch locks break NAME",
+			app.Quote(text))
 	}
 	if app.IsOnCommandLine(a.Cmd, "cell") && a.Global.Cell != h.Cell() {
-		return app.UsageErrorf("--cell %s conflicts with the handle, which belongs to the cell %s: omit --cell", a.Global.Cell, app.Quote(h.Cell()))
+		return app.UsageErrorf("--cell %s conflicts with the handle, which belongs to the cell %s: omit --cell",
+			a.Global.Cell, app.Quote(h.Cell()))
 	}
 	a.Global.Cell = h.Cell()
 	return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error { return f(ctx, c, h) })

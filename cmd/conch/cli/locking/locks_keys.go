@@ -63,7 +63,8 @@ func findKeyLocks(ctx context.Context, c *sdk.Client, prefix string) (list []rep
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		if names[name] {
-			if list, err = appendZooKeeperLock(ctx, c, list, name); err != nil {
+			list, err = appendZooKeeperLock(ctx, c, list, name)
+			if err != nil {
 				return nil, err
 			}
 			continue
@@ -72,11 +73,18 @@ func findKeyLocks(ctx context.Context, c *sdk.Client, prefix string) (list []rep
 		if err != nil {
 			return nil, err
 		}
-		if len(r.KVs) == 0 || r.KVs[0].Key != locks.EtcdLockKey(name, sessions.ID(r.KVs[0].Session)) { // the lock was released meanwhile, or the keys are not a lock
+		// The lock was released meanwhile, or the keys are not a lock.
+		if len(r.KVs) == 0 || r.KVs[0].Key != locks.EtcdLockKey(name, sessions.ID(r.KVs[0].Session)) {
 			continue
 		}
 		first := r.KVs[0]
-		list = append(list, report.KeyLock{Name: name, Session: first.Session, Revision: first.CreateRevision, Value: string(first.Value), Waiting: r.Count - 1})
+		list = append(list, report.KeyLock{
+			Name:     name,
+			Session:  first.Session,
+			Revision: first.CreateRevision,
+			Value:    string(first.Value),
+			Waiting:  r.Count - 1,
+		})
 	}
 	return list, nil
 }
@@ -91,7 +99,8 @@ func appendZooKeeperLock(ctx context.Context, c *sdk.Client, list []report.KeyLo
 			return nil, err
 		}
 		for _, kv := range r.KVs {
-			if span.Key = kv.Key + "\x00"; queue.Add(kv.Key, uint64(kv.Session)) {
+			span.Key = kv.Key + "\x00"
+			if queue.Add(kv.Key, uint64(kv.Session)) {
 				first = kv
 			}
 		}
@@ -102,6 +111,10 @@ func appendZooKeeperLock(ctx context.Context, c *sdk.Client, list []report.KeyLo
 		return list, nil
 	}
 	return append(list, report.KeyLock{
-		Name: name, Session: first.Session, Revision: first.CreateRevision, Value: locks.NodeData(string(first.Value)), Waiting: uint64(waiting),
+		Name:     name,
+		Session:  first.Session,
+		Revision: first.CreateRevision,
+		Value:    locks.NodeData(string(first.Value)),
+		Waiting:  uint64(waiting),
 	}), nil
 }

@@ -36,7 +36,8 @@ func TestKeyLocks(t *testing.T) {
 		"jobs/": {Name: "jobs/a", Session: sdk.SessionID(second), Revision: holds, Waiting: 1},
 		"zk/":   {Name: "zk/jobs/", Session: sdk.SessionID(first), Revision: leads, Value: "host", Waiting: 1},
 	} {
-		if got, err := findKeyLocks(t.Context(), clitest.ClientOf(t, c), prefix); err != nil || !reflect.DeepEqual(got, []report.KeyLock{want}) {
+		got, err := findKeyLocks(t.Context(), clitest.ClientOf(t, c), prefix)
+		if err != nil || !reflect.DeepEqual(got, []report.KeyLock{want}) {
 			t.Errorf("%+v, %v, want %+v", got, err, want)
 		}
 	}

@@ -95,7 +95,8 @@ pause --every 1h -- CMD runs the job named pause.`,
 	f.IntVar(&r.Attempts, "attempts", 0, "like --retry, but all machines together run CMD at most `N` times per period")
 	f.BoolVar(&r.Join, "join", false, "instead of skipping, wait for the period's run and exit with its code")
 	r.addLockFlags(c)
-	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", app.ExitSuccess, "exit with code `N` if the job already ran in this period, or is paused")
+	f.IntVarP(&r.SkippedExitCode, "conflict-exit-code", "E", app.ExitSuccess,
+		"exit with code `N` if the job already ran in this period, or is paused")
 	r.addCronCallFlags(c)
 	return c
 }
@@ -162,7 +163,8 @@ func ResolveOnceJobName(root *cobra.Command, args []string) (*cobra.Command, err
 	if words := app.PositionalIndexes(job, rest); len(words) > 0 && (dash >= 0 || words[0] < slices.IndexFunc(rest, IsScheduleFlag)) {
 		switch {
 		case cmd.Name() == "run":
-			return cmd, app.UsageErrorf("%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E",
+			return cmd, app.UsageErrorf(
+				"%s uses the schedule of the job's last run: remove %s and its options, --retry, --attempts, --join and -E",
 				cmd.CommandPath(), flag)
 		case dash < 0:
 			return cmd, app.UsageErrorf("%s takes no schedule and no command: remove %s", cmd.CommandPath(), flag)
@@ -266,7 +268,8 @@ paused job only if its last run failed. The check also fails if PREFIX matches n
 				}))
 			})
 			if err == nil && check && prefix != "" && !found {
-				return fmt.Errorf("no job whose name starts with %s has ever run: check the name and the job's crontab line", app.Quote(prefix))
+				return fmt.Errorf("no job whose name starts with %s has ever run: check the name and the job's crontab line",
+					app.Quote(prefix))
 			}
 			if err != nil || len(problems) == 0 {
 				return err
@@ -279,7 +282,8 @@ paused job only if its last run failed. The check also fails if PREFIX matches n
 			return app.ExitWith(app.ExitFailed, nil)
 		}),
 	}
-	c.Flags().BoolVar(&check, "check", false, "exit with code 1 if a job has failed, is late or has missed a period, or PREFIX matches no job")
+	c.Flags().BoolVar(&check, "check", false,
+		"exit with code 1 if a job has failed, is late or has missed a period, or PREFIX matches no job")
 	return c
 }
 
@@ -294,7 +298,8 @@ func jobPages(ctx context.Context, a *app.App, c *sdk.Client, prefix string, vis
 					continue
 				}
 				var j report.Job
-				if j, err = loadJob(ctx, a, c, kv, run.ClockOf(page)); err != nil {
+				j, err = loadJob(ctx, a, c, kv, run.ClockOf(page))
+				if err != nil {
 					break
 				}
 				visit(j)
@@ -321,7 +326,8 @@ func loadJob(ctx context.Context, a *app.App, c *sdk.Client, kv sdk.KeyValue, cl
 	j.Record = r
 	if last := r.Last(); last != nil && last.Ended == nil && last.Token != 0 {
 		check, err := c.CheckToken(ctx, cmp.Or(last.Under, j.Name), sdk.Token(last.Token))
-		if j.Running = check.Current; err != nil || j.Running {
+		j.Running = check.Current
+		if err != nil || j.Running {
 			return j, err
 		}
 		// The run may have ended after its record was read. Only an unchanged record means that the run was lost.

@@ -25,7 +25,8 @@ const (
 )
 
 var (
-	errOldRun    = errors.New("the job is running under an older version of conch, which would overwrite this change when the run ends: retry after the run")
+	errOldRun = errors.New(
+		"the job is running under an older version of conch, which would overwrite this change when the run ends: retry after the run")
 	errNotPaused = errors.New("the job is not paused")
 )
 
@@ -117,7 +118,8 @@ func (j *jobControl) change(ctx context.Context, a *app.App, c *sdk.Client) (tex
 	job, err := j.apply(ctx, a, c)
 	if errors.Is(err, errOldRun) {
 		var release func()
-		if release, err = j.awaitOldRun(ctx, a, c, job.Last()); err != nil {
+		release, err = j.awaitOldRun(ctx, a, c, job.Last())
+		if err != nil {
 			return "", nil, err
 		}
 		defer release()
@@ -150,9 +152,11 @@ func (j *jobControl) read(ctx context.Context, a *app.App, c *sdk.Client) (repor
 // overwrites the record with its own copy, which would undo the change.
 func (j *jobControl) awaitOldRun(ctx context.Context, a *app.App, c *sdk.Client, running *once.Run) (release func(), err error) {
 	if running.Under != "" { // The run belongs to a leader, which keeps its election after the run.
-		return nil, fmt.Errorf("%s is running on %s under an older version of conch, which would overwrite this change when the run ends: retry after the run", report.Escape(j.name), report.Escape(running.Host))
+		return nil, fmt.Errorf("%s is running on %s under an older version of conch, which would overwrite this change when the run ends: retry after the run",
+			report.Escape(j.name), report.Escape(running.Host))
 	}
-	a.Notify("%s is running on %s with an older version of conch, which would undo the change: waiting for the run to end", report.Escape(j.name), report.Escape(running.Host))
+	a.Notify("%s is running on %s with an older version of conch, which would undo the change: waiting for the run to end",
+		report.Escape(j.name), report.Escape(running.Host))
 	labels := app.ProcessLabels(nil, false)
 	labels[run.CallLabel] = string(j.action) // The label keeps --on-contention from interrupting the run.
 	session, err := c.NewSession(ctx, sdk.WithLabels(labels))
@@ -180,7 +184,7 @@ func (j *jobControl) apply(ctx context.Context, a *app.App, c *sdk.Client) (repo
 	for {
 		job, kv, err := j.read(ctx, a, c)
 		// A change can be applied although ChangeJob returns false, if the request had to be resent.
-		applied := change.Record != nil && (bytes.Equal(kv.Value, change.Record) || j.action == sdk.RemoveJob && kv.Key == "")
+		applied := change.Record != nil && (bytes.Equal(kv.Value, change.Record) || (j.action == sdk.RemoveJob && kv.Key == ""))
 		switch {
 		case err != nil:
 			return job, err
@@ -200,10 +204,12 @@ func (j *jobControl) apply(ctx context.Context, a *app.App, c *sdk.Client) (repo
 		}
 		if !applied {
 			change.ModRevision, j.previous = kv.ModRevision, job.Record
-			if change.Record, err = job.Encode(); err != nil {
+			change.Record, err = job.Encode()
+			if err != nil {
 				return job, err
 			}
-			if applied, err = c.ChangeJob(ctx, change); err != nil {
+			applied, err = c.ChangeJob(ctx, change)
+			if err != nil {
 				return job, err
 			}
 		}
@@ -222,7 +228,9 @@ func (j *jobControl) removeLastTick(ctx context.Context, a *app.App, c *sdk.Clie
 	found, err := c.Range(ctx, sdk.One(key))
 	if err == nil && len(found.KVs) > 0 && jobrecord.IsLastTick(&j.previous, found.KVs[0].Value) {
 		_, err = c.Txn(ctx, sdk.Txn{
-			If:   []sdk.Compare{sdk.ModRevisionIs(key, sdk.Equal, found.KVs[0].ModRevision), sdk.ModRevisionIs(once.Key(j.name), sdk.Equal, 0)},
+			If: []sdk.Compare{
+				sdk.ModRevisionIs(key, sdk.Equal, found.KVs[0].ModRevision), sdk.ModRevisionIs(once.Key(j.name), sdk.Equal, 0),
+			},
 			Then: []sdk.Op{sdk.DeleteOp(sdk.One(key), false)},
 		})
 	}

@@ -62,16 +62,20 @@ type runOptions struct {
 func (r *runOptions) addFlags(c *cobra.Command, held string) {
 	f := c.Flags()
 	f.DurationVar(&r.AtMost, "at-most", 0, "give up the "+held+" and stop CMD after this time, at most 8760h (default: no limit)")
-	f.StringArrayVar(&r.labels, "label", nil, "add a `KEY=VALUE` label that other clients can see (repeatable); host, pid, user and cmd are set automatically")
+	f.StringArrayVar(&r.labels, "label", nil,
+		"add a `KEY=VALUE` label that other clients can see (repeatable); host, pid, user and cmd are set automatically")
 	f.BoolVar(&r.showArgs, "show-args", false, "include the arguments of CMD in the cmd label")
-	f.Bool("quiet", false, "print only unexpected errors: no progress, and no message if the lock is held or revoked, or the run is skipped")
+	f.Bool("quiet", false,
+		"print only unexpected errors: no progress, and no message if the lock is held or revoked, or the run is skipped")
 	f.DurationVar(&r.KillAfter, "kill-after", 5*time.Second, "time between SIGTERM and SIGKILL when the "+held+" is lost")
-	f.StringVar(&r.leftovers, "leftovers", "end", "`ACTION` for processes that outlive CMD: end (stop them after 1s), wait (keep the "+held+" until they exit) or leave")
+	f.StringVar(&r.leftovers, "leftovers", "end",
+		"`ACTION` for processes that outlive CMD: end (stop them after 1s), wait (keep the "+held+" until they exit) or leave")
 	app.NormalizeWith(f, app.NormalizeKeyword, "leftovers")
 	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)
 	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
 	f.DurationVar(&r.StaleAfter, "stale", defaultStale, "maximum time between modifications of --watch-file")
-	f.Var(&r.LockDelay, "lock-delay", "how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s; 0s without CMD)")
+	f.Var(&r.LockDelay, "lock-delay",
+		"how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s; 0s without CMD)")
 }
 
 // check validates the shared flags without contacting the cluster.
@@ -100,7 +104,8 @@ func (r *runOptions) check() error {
 		return err
 	}
 	var known bool
-	switch r.Leftovers, known = leftoverPolicies[r.leftovers]; {
+	r.Leftovers, known = leftoverPolicies[r.leftovers]
+	switch {
 	case !known:
 		return app.UsageErrorf("--leftovers must be end, wait or leave, got %s", app.Quote(r.leftovers))
 	case len(r.Cmd) == 0 && r.Contention.Signal != 0:
@@ -157,7 +162,8 @@ func explainIdleHold(a *app.App, what, name string) {
 	if meant == "" && !a.ErrTerminal {
 		return
 	}
-	text := fmt.Sprintf("%s until you press Ctrl-C; to run a command instead, use %s %s -- CMD", what, a.Cmd.CommandPath(), app.ShellQuote([]string{name}))
+	text := fmt.Sprintf("%s until you press Ctrl-C; to run a command instead, use %s %s -- CMD",
+		what, a.Cmd.CommandPath(), app.ShellQuote([]string{name}))
 	if meant != "" {
 		text += "; did you mean " + meant + "?"
 	}

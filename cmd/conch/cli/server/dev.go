@@ -90,7 +90,8 @@ func runDevCluster(ctx context.Context, a *app.App, r devOptions) error {
 		return err
 	}
 	if r.dataDir == "" {
-		if r.dataDir, err = os.MkdirTemp("", "conch-dev-"); err != nil {
+		r.dataDir, err = os.MkdirTemp("", "conch-dev-")
+		if err != nil {
 			return fmt.Errorf("dev: cannot create a temporary directory: %w", err)
 		}
 		defer os.RemoveAll(r.dataDir)
@@ -143,7 +144,8 @@ func recordOrCheckNodeCount(dir string, nodes int) error {
 		return fmt.Errorf("dev: invalid --data-dir %s: %s must contain the number of nodes, got %.40q", dir, file, text)
 	}
 	if had != nodes {
-		return app.UsageErrorf("--nodes %d does not match the cluster in --data-dir %s, which has %d: use --nodes %d, or another directory", nodes, dir, had, had)
+		return app.UsageErrorf("--nodes %d does not match the cluster in --data-dir %s, which has %d: use --nodes %d, or another directory",
+			nodes, dir, had, had)
 	}
 	return nil
 }
@@ -158,12 +160,14 @@ func (r devOptions) listenForNodes() ([]host.Spec, error) {
 		return nil, app.UsageErrorf("%v", err)
 	}
 	hostname, portText, _ := net.SplitHostPort(r.listen)
-	if ip := net.ParseIP(hostname); hostname == "" || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(hostname); hostname == "" || (ip != nil && ip.IsUnspecified()) {
 		return nil, app.UsageErrorf("--listen must be a specific address such as 127.0.0.1:7654, got %q", r.listen)
 	}
 	port, _ := strconv.Atoi(portText)
 	if port == 0 && r.dataDir != "" {
-		return nil, app.UsageErrorf("--listen %q cannot be used with --data-dir %s: choose a fixed port, so that the nodes find each other after a restart", r.listen, r.dataDir)
+		return nil, app.UsageErrorf(
+			"--listen %q cannot be used with --data-dir %s: choose a fixed port, so that the nodes find each other after a restart",
+			r.listen, r.dataDir)
 	}
 	if most := 65535 - peerPortOffset - r.nodes; port > most {
 		return nil, app.UsageErrorf("invalid --listen %q: the port must be at most %d with --nodes %d", r.listen, most, r.nodes)
@@ -181,7 +185,8 @@ func (r devOptions) listenForNodes() ([]host.Spec, error) {
 		s := host.Spec{Serve: config.Serve{Name: fmt.Sprintf("n%d", i+1), Frontends: r.frontends, LogLevel: r.logLevel, LogFormat: "text"}}
 		s.AllowHosts, s.AllowOrigins = append([]string{hostname}, r.allowHosts...), r.origins
 		var err error
-		if s.Client, err = listen(i); err == nil {
+		s.Client, err = listen(i)
+		if err == nil {
 			s.ListenClient = net.JoinHostPort(hostname, strconv.Itoa(s.Client.Addr().(*net.TCPAddr).Port))
 			s.Peer, err = listen(peerPortOffset + i)
 		}

@@ -17,7 +17,8 @@ func TestDevKeepsItsNumberOfNodes(t *testing.T) {
 		}
 	}
 	err := recordOrCheckNodeCount(dir, 5)
-	if err == nil || app.ExitCodeOf(err) != app.ExitUsage || !strings.Contains(err.Error(), "--nodes 5 does not match the cluster in --data-dir "+dir+", which has 3: use --nodes 3") {
+	if err == nil || app.ExitCodeOf(err) != app.ExitUsage ||
+		!strings.Contains(err.Error(), "--nodes 5 does not match the cluster in --data-dir "+dir+", which has 3: use --nodes 3") {
 		t.Errorf("five nodes over the data of three: %v", err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, nodeCountFile), []byte("many"), 0o600); err != nil {

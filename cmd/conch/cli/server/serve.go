@@ -54,31 +54,44 @@ are the flag names.`,
 	}
 	f := c.Flags()
 	f.StringVar(&s.Name, config.KeyName, "", "`NAME` of this node, as listed in --initial-cluster (default for a single node: n1)")
-	f.StringVar(&s.Cluster, config.KeyCluster, "conch", "cluster `NAME`, the same on all nodes; peers and data directories of another cluster are rejected")
+	f.StringVar(&s.Cluster, config.KeyCluster, "conch",
+		"cluster `NAME`, the same on all nodes; peers and data directories of another cluster are rejected")
 	f.StringVar(&s.DataDir, config.KeyDataDir, "", "data `DIRECTORY` (one per node)")
 	f.StringVar(&s.ListenClient, config.KeyListenClient, app.DefaultEndpoint, "`HOST:PORT` to listen on for clients")
 	f.StringVar(&s.ListenPeer, config.KeyListenPeer, "127.0.0.1:7754", "`HOST:PORT` to listen on for peer nodes")
-	f.StringVar(&s.ListenMetrics, config.KeyListenMetrics, "", "additional `HOST:PORT` that serves only /metrics, /healthz and /readyz, without TLS or authentication")
-	f.StringVar(&s.AdvertiseClient, config.KeyAdvertiseClient, "", "`HOST:PORT` at which clients reach this node; :PORT uses the host name (default: --listen-client)")
-	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "", "`HOST:PORT` at which peers reach this node (default: its address in --initial-cluster)")
+	f.StringVar(&s.ListenMetrics, config.KeyListenMetrics, "",
+		"additional `HOST:PORT` that serves only /metrics, /healthz and /readyz, without TLS or authentication")
+	f.StringVar(&s.AdvertiseClient, config.KeyAdvertiseClient, "",
+		"`HOST:PORT` at which clients reach this node; :PORT uses the host name (default: --listen-client)")
+	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "",
+		"`HOST:PORT` at which peers reach this node (default: its address in --initial-cluster)")
 	f.StringSliceVar(&s.AllowHosts, config.KeyAllowHost, nil, allowHostUsage)
 	f.StringSliceVar(&s.AllowOrigins, config.KeyAllowOrigin, nil, allowOriginUsage)
 	addFrontendFlags(f, &s.Frontends)
-	f.BoolVar(&s.AdminBySocket, config.KeyAdminSocket, false, "allow creating the first administrator only through the Unix socket in --data-dir, or with a client certificate")
-	f.StringVar(&cluster, config.KeyInitialCluster, "", "comma-separated `NAME=HOST:PORT` peer addresses of all nodes, for bootstrap (default: only this node)")
-	f.StringSliceVar(&s.FoundWithout, config.KeyBootstrapWithout, nil, "bootstrap without waiting for the node `NAME` of --initial-cluster; use only if that node is permanently lost")
+	f.BoolVar(&s.AdminBySocket, config.KeyAdminSocket, false,
+		"allow creating the first administrator only through the Unix socket in --data-dir, or with a client certificate")
+	f.StringVar(&cluster, config.KeyInitialCluster, "",
+		"comma-separated `NAME=HOST:PORT` peer addresses of all nodes, for bootstrap (default: only this node)")
+	f.StringSliceVar(&s.FoundWithout, config.KeyBootstrapWithout, nil,
+		"bootstrap without waiting for the node `NAME` of --initial-cluster; use only if that node is permanently lost")
 	foundWithout := f.StringSlice(config.KeyFoundWithout, nil, "")
 	app.HideAlias(f, config.KeyFoundWithout, config.KeyBootstrapWithout)
-	f.BoolVar(&s.Join, config.KeyJoin, false, "join an existing cluster instead of bootstrapping; the node waits until you run conch members add")
-	f.BoolVar(&s.Rejoin, config.KeyRejoin, false, "if the data directory is empty, automatically join the cluster in --initial-cluster, as a new or replacement member")
-	f.IntVar(&s.MaxLevel, config.KeyMaxLevel, 0, "during an upgrade, stay at feature level `N` so that a rollback remains possible (default: advance once all nodes are upgraded)")
+	f.BoolVar(&s.Join, config.KeyJoin, false,
+		"join an existing cluster instead of bootstrapping; the node waits until you run conch members add")
+	f.BoolVar(&s.Rejoin, config.KeyRejoin, false,
+		"if the data directory is empty, automatically join the cluster in --initial-cluster, as a new or replacement member")
+	f.IntVar(&s.MaxLevel, config.KeyMaxLevel, 0,
+		"during an upgrade, stay at feature level `N` so that a rollback remains possible (default: advance once all nodes are upgraded)")
 	app.AddSettingsFlags(f, &s.Settings, " (bootstrap only; change it later with conch settings)")
 	f.StringVar(&s.PeerCert, config.KeyPeerCert, "", "TLS certificate `FILE` for the peer port (default: --cert)")
 	f.StringVar(&s.PeerKey, config.KeyPeerKey, "", "private key `FILE` for --peer-cert")
 	f.StringVar(&s.PeerCacert, config.KeyPeerCacert, "", "CA certificate `FILE` for verifying peers (default: --cacert)")
-	f.StringVar(&s.ClientCacert, config.KeyClientCacert, "", "CA certificate `FILE` for verifying mTLS client certificates (default: --cacert)")
-	f.BoolVar(&s.AcceptPlainClients, config.KeyAcceptPlainClients, false, "while enabling TLS on a running cluster, also accept clients without TLS")
-	f.BoolVar(&s.AcceptPlainPeers, config.KeyAcceptPlainPeers, false, "while enabling TLS on a running cluster, also accept peers without TLS")
+	f.StringVar(&s.ClientCacert, config.KeyClientCacert, "",
+		"CA certificate `FILE` for verifying mTLS client certificates (default: --cacert)")
+	f.BoolVar(&s.AcceptPlainClients, config.KeyAcceptPlainClients, false,
+		"while enabling TLS on a running cluster, also accept clients without TLS")
+	f.BoolVar(&s.AcceptPlainPeers, config.KeyAcceptPlainPeers, false,
+		"while enabling TLS on a running cluster, also accept peers without TLS")
 	f.BoolVar(&s.DialPlainPeers, config.KeyDialPlainPeers, false, "while enabling TLS on a running cluster, connect to peers without TLS")
 	f.StringVar(&s.LogLevel, config.KeyLogLevel, "info", "log `LEVEL`: debug, info, warn or error")
 	f.StringVar(&s.LogFormat, config.KeyLogFormat, "json", "log `FORMAT`: json or text")
@@ -110,7 +123,11 @@ are the flag names.`,
 			err = app.CheckSettings(c, s.Settings)
 		}
 		if least, most := coordinator.Levels(); err == nil && s.MaxLevel != 0 && (s.MaxLevel < least || s.MaxLevel > most) {
-			err = &config.Error{Key: config.KeyMaxLevel, Value: strconv.Itoa(s.MaxLevel), Requirement: fmt.Sprintf("must be between %d and %d", least, most)}
+			err = &config.Error{
+				Key:         config.KeyMaxLevel,
+				Value:       strconv.Itoa(s.MaxLevel),
+				Requirement: fmt.Sprintf("must be between %d and %d", least, most),
+			}
 		}
 		if err != nil {
 			return app.WithSource(err, c)
@@ -122,12 +139,17 @@ are the flag names.`,
 
 // addFrontendFlags adds the flags that enable the etcd, ZooKeeper, Redis and Consul APIs.
 func addFrontendFlags(f *pflag.FlagSet, d *config.Frontends) {
-	f.StringVar(&d.Etcd, config.KeyEtcdCell, config.DefaultCell, "serve the etcd-compatible API for this `CELL` on the client port; \"none\" disables it")
-	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell, "enable the ZooKeeper-compatible API for this `CELL`, such as \"default\"")
-	f.DurationVar(&d.ZooKeeperMinTimeout, config.KeyZooKeeperMinTimeout, 0, "raise shorter ZooKeeper session timeouts to this `DURATION` (default: 4s)")
+	f.StringVar(&d.Etcd, config.KeyEtcdCell, config.DefaultCell,
+		"serve the etcd-compatible API for this `CELL` on the client port; \"none\" disables it")
+	f.StringVar(&d.ZooKeeper, config.KeyZooKeeperCell, config.NoCell,
+		"enable the ZooKeeper-compatible API for this `CELL`, such as \"default\"")
+	f.DurationVar(&d.ZooKeeperMinTimeout, config.KeyZooKeeperMinTimeout, 0,
+		"raise shorter ZooKeeper session timeouts to this `DURATION` (default: 4s)")
 	f.StringVar(&d.Redis, config.KeyRedisCell, config.NoCell, "enable the Redis-compatible lock API for this `CELL`, such as \"default\"")
-	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell, "enable the Consul-compatible lock and KV API for this `CELL`, such as \"default\"")
-	f.BoolVar(&d.ConsulRequireTTL, config.KeyConsulRequireTTL, false, "reject Consul sessions without a TTL, which keep a dead client's locks for 24 hours")
+	f.StringVar(&d.Consul, config.KeyConsulCell, config.NoCell,
+		"enable the Consul-compatible lock and KV API for this `CELL`, such as \"default\"")
+	f.BoolVar(&d.ConsulRequireTTL, config.KeyConsulRequireTTL, false,
+		"reject Consul sessions without a TTL, which keep a dead client's locks for 24 hours")
 }
 
 const allowOriginUsage = "allow cross-origin (CORS) requests from this `ORIGIN`, such as https://app.example; * allows all"
@@ -187,7 +209,8 @@ func checkPlainFlags(node config.Serve, secure host.TLS) error {
 	case node.AcceptPlainPeers && secure.Peer == nil:
 		return app.UsageErrorf(needsTLS, config.KeyAcceptPlainPeers, "peer")
 	case node.DialPlainPeers && !node.AcceptPlainPeers:
-		return app.UsageErrorf("--%s requires --%s: remove --%[1]s from all nodes first", config.KeyDialPlainPeers, config.KeyAcceptPlainPeers)
+		return app.UsageErrorf("--%s requires --%s: remove --%[1]s from all nodes first",
+			config.KeyDialPlainPeers, config.KeyAcceptPlainPeers)
 	}
 	return nil
 }
