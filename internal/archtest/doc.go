@@ -8,6 +8,7 @@
 //   - The packages of the command line stay small (commandline_test.go).
 //   - Only a few packages instantiate B-trees, which are slow to compile (btree_test.go).
 //   - All Go files are formatted (format_test.go).
+//   - Lines are short, and hold one statement (lines_test.go).
 //   - Tests that run the go command are never cached (testcache_test.go).
 //   - Links between Markdown files resolve (links_test.go).
 //
