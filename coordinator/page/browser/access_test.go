@@ -42,13 +42,13 @@ func TestAccessible(t *testing.T) {
 	check := func(tab *Tab, where string) {
 		t.Helper()
 		for _, dark := range []bool{false, true} {
-			w.runSteps(func() error { return tab.dark(dark) })
+			w.runSteps(func() error { return tab.setDarkMode(dark) })
 			for _, fault := range accessibilityViolations(t, tab, string(source)) {
 				t.Errorf("%s, dark %t: %s", where, dark, fault)
 			}
 		}
 	}
-	sizes := []size{desktop, phone}
+	sizes := []windowSize{desktop, phone}
 	if !tier.Includes(tier.Full) {
 		sizes = sizes[:1]
 	}
@@ -106,10 +106,10 @@ func accessibilityViolations(t *testing.T, tab *Tab, source string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := tab.until("window.faults"); err != nil {
+	if err := tab.waitUntil("window.faults"); err != nil {
 		t.Fatal(err)
 	}
-	text, err := value[string](tab, "window.faults")
+	text, err := evalValue[string](tab, "window.faults")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,17 +150,17 @@ func TestManyLocks(t *testing.T) {
 	w.runSteps(func() error { return tab.eval("location.hash = '#/lock/' + encodeURIComponent('job/050000')") },
 		waitForText(tab, "1 to 100 of 10 000"))
 	heap := func() float64 {
-		used, err := value[float64](tab, "performance.memory.usedJSHeapSize")
+		used, err := evalValue[float64](tab, "performance.memory.usedJSHeapSize")
 		if err != nil {
 			t.Fatal(err)
 		}
 		return used
 	}
-	rows, err := value[int](tab, "document.querySelectorAll('tr').length")
+	rows, err := evalValue[int](tab, "document.querySelectorAll('tr').length")
 	if err != nil || rows > 200 {
 		t.Errorf("the page has %d rows, %v", rows, err)
 	}
-	sent, err := value[int](tab,
+	sent, err := evalValue[int](tab,
 		"performance.getEntriesByType('resource').filter((r) => !r.name.includes('stream')).reduce((n, r) => n + r.transferSize, 0)")
 	if err != nil || sent == 0 || sent > 65_000 {
 		t.Errorf("the files of the page took %d bytes, %v", sent, err)

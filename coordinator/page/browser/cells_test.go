@@ -14,7 +14,7 @@ func TestCells(t *testing.T) {
 	poll.Eventually(t, "a feature level with cells", func() bool {
 		return w.runConch("cells", "create", "billing", "--timeout", "1m") == nil
 	})
-	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: w.nodes.Endpoints(), Cell: "billing", DialTimeout: patience})
+	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: w.nodes.Endpoints(), Cell: "billing", DialTimeout: stepTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}

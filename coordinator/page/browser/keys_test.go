@@ -71,7 +71,7 @@ func waitForRows(t *Tab, pattern string) func() error {
 // followLink returns a step that activates the link with the given text by keyboard.
 func followLink(t *Tab, text string) func() error {
 	link := fmt.Sprintf("[...document.querySelectorAll('main a')].find((a) => a.innerText === %q)", text)
-	return func() error { return do(waitUntil(t, link+"?.focus() ?? "+link), pressKeys(t, "Enter")) }
+	return func() error { return runInOrder(waitUntil(t, link+"?.focus() ?? "+link), pressKeys(t, "Enter")) }
 }
 
 func logIn(t *Tab, tokenFile string) func() error {
@@ -81,7 +81,7 @@ func logIn(t *Tab, tokenFile string) func() error {
 			return err
 		}
 		field := "document.getElementById('token')"
-		return do(waitUntil(t, field), func() error {
+		return runInOrder(waitUntil(t, field), func() error {
 			return t.eval(fmt.Sprintf("%s.value = %q; %[1]s.focus()", field, strings.TrimSpace(string(token))))
 		}, pressKeys(t, "Enter"), waitForText(t, "Log out"))
 	}
@@ -98,7 +98,7 @@ func TestKeysAndAudit(t *testing.T) {
 	lock := w.holdLock("host-a", "db/primary")
 	tab := w.openTab(0, "", desktop)
 	w.runSteps(waitForText(tab, "Raft leader"))
-	if i := slices.IndexFunc(tab.requests(), func(address string) bool { return strings.HasSuffix(address, "/keylist.js") }); i >= 0 {
+	if i := slices.IndexFunc(tab.requestURLs(), func(address string) bool { return strings.HasSuffix(address, "/keylist.js") }); i >= 0 {
 		t.Error("the overview loads the key browser")
 	}
 	w.runSteps( // folders and pages
@@ -179,10 +179,10 @@ func evalModule(t *testing.T, tab *Tab, file, expression string) string {
 	script := fmt.Sprintf(
 		"window.result = ''; import('/page/%s').then(async (m) => JSON.stringify(%s)).catch(String).then((r) => { window.result = r; })",
 		file, expression)
-	if err := do(func() error { return tab.eval(script) }, waitUntil(tab, "window.result")); err != nil {
+	if err := runInOrder(func() error { return tab.eval(script) }, waitUntil(tab, "window.result")); err != nil {
 		t.Fatal(err)
 	}
-	result, err := value[string](tab, "window.result")
+	result, err := evalValue[string](tab, "window.result")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -284,7 +284,7 @@ func TestManyKeys(t *testing.T) {
 		visitView(tab, "#/audit?name=tmp/"), waitForRows(tab, "(delete keys,?){100}"),
 	)
 	for range 3 {
-		before, err := value[string](tab, "document.querySelector('main tbody').textContent")
+		before, err := evalValue[string](tab, "document.querySelector('main tbody').textContent")
 		if err != nil {
 			t.Fatal(err)
 		}

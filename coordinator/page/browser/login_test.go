@@ -33,7 +33,7 @@ func TestLogin(t *testing.T) {
 	}
 	login := func(tab *Tab, token string) func() error {
 		return func() error {
-			return do(waitUntil(tab, "document.getElementById('token')"),
+			return runInOrder(waitUntil(tab, "document.getElementById('token')"),
 				func() error { return tab.eval("document.getElementById('token').focus()") },
 				pressKeys(tab, append(strings.Split(token, ""), "Enter")...))
 		}
@@ -48,7 +48,7 @@ func TestLogin(t *testing.T) {
 	named := func(tab *Tab, name, password string) func() error {
 		return func() error {
 			keys := append(append(strings.Split(name, ""), "Tab"), append(strings.Split(password, ""), "Enter")...)
-			return do(waitUntil(tab, "document.getElementById('identity')"),
+			return runInOrder(waitUntil(tab, "document.getElementById('identity')"),
 				func() error { return tab.eval("document.getElementById('identity').select()") }, pressKeys(tab, keys...))
 		}
 	}
@@ -66,7 +66,7 @@ func TestLogin(t *testing.T) {
 		clickElement(tab, "#who button"), named(tab, "some-reader", "wrong-horse"), waitForText(tab, "the name or the password is wrong"),
 		named(tab, "some-reader", "right-horse"), waitForText(tab, "some-reader Log out"),
 	)
-	cookies, err := value[string](tab, "document.cookie + JSON.stringify(localStorage)")
+	cookies, err := evalValue[string](tab, "document.cookie + JSON.stringify(localStorage)")
 	if err != nil || strings.Contains(cookies, "conch_") {
 		t.Errorf("the access token is kept beyond the tab: %s, %v", cookies, err)
 	}

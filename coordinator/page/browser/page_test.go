@@ -14,7 +14,7 @@ import (
 // TestBreakByKeyboard: somebody finds out on the overview who has held a lock, and takes it away, without a mouse.
 func TestBreakByKeyboard(t *testing.T) {
 	w := newUIHarness(t)
-	for name, s := range map[string]size{"deploy": desktop, "deploy-phone": phone} {
+	for name, s := range map[string]windowSize{"deploy": desktop, "deploy-phone": phone} {
 		w.holdLock("ci-runner-07", name)
 		w.queueForLock("ci-runner-03", name)
 		tab := w.openTab(0, "", s)
@@ -26,10 +26,10 @@ func TestBreakByKeyboard(t *testing.T) {
 			waitUntil(tab, fmt.Sprintf("document.querySelector('main td a')?.textContent.startsWith(%q)", "deploy")),
 			func() error { // the row of this lock
 				for range 5 {
-					if err := tab.press("Tab"); err != nil {
+					if err := tab.pressKeys("Tab"); err != nil {
 						return err
 					}
-					if on, err := value[bool](tab, fmt.Sprintf("document.activeElement.textContent === %q", name)); err != nil || on {
+					if on, err := evalValue[bool](tab, fmt.Sprintf("document.activeElement.textContent === %q", name)); err != nil || on {
 						return err
 					}
 				}
@@ -118,7 +118,7 @@ func TestHolderLabels(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, s := range []size{desktop, phone} {
+	for _, s := range []windowSize{desktop, phone} {
 		tab := w.openTab(0, "#/lock/catalogue", s)
 		w.runSteps(waitForText(tab, "host=reader-1 pid=4711 team=platform ticket=OPS-17"),
 			waitForText(tab, "host=reader-2 pid=4711 team=platform ticket=<b>OPS-18</b>"))
@@ -132,7 +132,7 @@ func TestSingleKeys(t *testing.T) {
 	loaded := waitUntil(tab, "document.querySelector('footer input') && document.getElementById('state').textContent === 'live'")
 	w.runSteps(loaded, clickElement(tab, "footer input"), func() error { return tab.eval("location.reload()") },
 		loaded, waitUntil(tab, "!document.querySelector('footer input').checked"), pressKeys(tab, "5"))
-	if view, err := value[string](tab, "location.hash"); err != nil || view != "#/locks" {
+	if view, err := evalValue[string](tab, "location.hash"); err != nil || view != "#/locks" {
 		t.Errorf("a key that is off leads to %s, %v", view, err)
 	}
 	w.runSteps(clickElement(tab, "footer input"), pressKeys(tab, "5"), waitUntil(tab, "location.hash === '#/cluster'"))
@@ -201,7 +201,7 @@ func TestActions(t *testing.T) {
 	)
 	select {
 	case <-b.Done():
-	case <-time.After(patience):
+	case <-time.After(stepTimeout):
 		t.Error("the session goes on")
 	}
 }
@@ -223,7 +223,7 @@ func TestNodeKilled(t *testing.T) {
 	w.runSteps(waitUntil(tab, fmt.Sprintf("location.host !== %q", nodes[0].Endpoint)),
 		waitForText(tab, "Held by ci-runner-07"), waitForText(tab, "Break…"))
 	t.Logf("it went on at another node after %v", time.Since(began).Round(time.Millisecond))
-	host, err := value[string](tab, "location.host")
+	host, err := evalValue[string](tab, "location.host")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,7 +282,7 @@ func TestNamesStayText(t *testing.T) {
 			w.nodes.Nodes()[0].Endpoint, strings.NewReplacer("<", `\u003c`, ">", `\u003e`).Replace(evil), lock.Token())
 	}))
 	defer site.Close()
-	other, stop, err := open(w.browser, site.URL, desktop)
+	other, stop, err := openBrowserTab(w.browser, site.URL, desktop)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -32,17 +32,19 @@ func TestPictures(t *testing.T) {
 	browser, address := newBrowser(t), serveDemoCluster(t)
 	for _, x := range []struct {
 		name, view, says string
-		size             size
+		size             windowSize
 	}{
-		{"overview", "#/overview", "Held by ci-runner-07 for 14h 22m (typically", size{1280, 780, false}},
-		{"lock", "#/lock/deploy", "runner was rebooted", size{1280, 756, false}},
+		{"overview", "#/overview", "Held by ci-runner-07 for 14h 22m (typically", windowSize{1280, 780, false}},
+		{"lock", "#/lock/deploy", "runner was rebooted", windowSize{1280, 756, false}},
 	} {
-		tab, stop, err := open(browser, address+"/"+x.view, x.size)
+		tab, stop, err := openBrowserTab(browser, address+"/"+x.view, x.size)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for scheme, dark := range map[string]bool{"light": false, "dark": true} {
-			if err := do(func() error { return tab.dark(dark) }, func() error { return tab.sees(x.says) }); err != nil {
+			if err := runInOrder(
+				func() error { return tab.setDarkMode(dark) }, func() error { return tab.waitForText(x.says) },
+			); err != nil {
 				t.Fatal(err)
 			}
 			shot, err := chromedp.Run(tab.ctx, chromedp.CaptureScreenshot())
@@ -78,12 +80,12 @@ func TestFits(t *testing.T) {
 		name, "consolidate", "platform-engineering", time.Minute, time.Hour,
 		[]string{long, "worker-with-a-long-name-02.eu-central-1.internal"}, 0, 0,
 	})
-	sizes := []size{phone, {720, 900, false}, {1280, 800, false}}
+	sizes := []windowSize{phone, {720, 900, false}, {1280, 800, false}}
 	if !tier.Includes(tier.Full) {
 		sizes = sizes[:2]
 	}
 	for _, s := range sizes {
-		tab, stop, err := open(browser, address, s)
+		tab, stop, err := openBrowserTab(browser, address, s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -94,25 +96,25 @@ func TestFits(t *testing.T) {
 			{"election/scheduler", "scheduler", "queue"}, {"session/1", "1", "claims"}, {"host/" + long, long, "sessions"},
 			{"job/" + url.PathEscape(failingJob), failingJob, "Runs"},
 		} {
-			if err := do(
+			if err := runInOrder(
 				func() error { return tab.eval(fmt.Sprintf("location.hash = %q", "#/"+x.view)) },
 				func() error {
-					return tab.until(fmt.Sprintf(
+					return tab.waitUntil(fmt.Sprintf(
 						"document.title.startsWith(%q) && document.querySelector('[data-table=%[2]s] td, [aria-label=%[2]s] td')",
 						x.title, x.table))
 				},
 			); err != nil {
 				t.Fatal(err)
 			}
-			width, err := value[int64](tab, "document.documentElement.scrollWidth")
+			width, err := evalValue[int64](tab, "document.documentElement.scrollWidth")
 			if err != nil || width > s.width {
 				t.Errorf("%s takes %d pixels of %d, %v", x.view, width, s.width, err)
 			}
-			cut, err := value[string](tab, `[...document.querySelectorAll('td:not(.cut)')].filter((c) => c.checkVisibility() && c.scrollWidth > c.clientWidth).map((c) => c.innerText).join('; ')`)
+			cut, err := evalValue[string](tab, `[...document.querySelectorAll('td:not(.cut)')].filter((c) => c.checkVisibility() && c.scrollWidth > c.clientWidth).map((c) => c.innerText).join('; ')`)
 			if err != nil || cut != "" {
 				t.Errorf("%s in %d pixels cuts off: %s, %v", x.view, s.width, cut, err)
 			}
-			over, err := value[string](tab, overlappingRowsScript)
+			over, err := evalValue[string](tab, overlappingRowsScript)
 			if err != nil || over != "" {
 				t.Errorf("%s in %d pixels has cells over each other: %s, %v", x.view, s.width, over, err)
 			}

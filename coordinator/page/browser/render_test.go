@@ -146,7 +146,7 @@ func TestRenderer(t *testing.T) {
 			[]string{}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			got, err := value[any](tab, "(() => {"+strings.ReplaceAll(rendererPrelude+test.script, "´", "`")+"})()")
+			got, err := evalValue[any](tab, "(() => {"+strings.ReplaceAll(rendererPrelude+test.script, "´", "`")+"})()")
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -155,7 +155,7 @@ func TestRenderer(t *testing.T) {
 			}
 		})
 	}
-	if faults := tab.wrong(); len(faults) > 0 {
+	if faults := tab.pageFaults(); len(faults) > 0 {
 		t.Errorf("the browser reported errors: %q", faults)
 	}
 }
@@ -177,7 +177,7 @@ func openRenderer(t *testing.T) *Tab {
 	})
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
-	tab, stop, err := open(newBrowser(t), server.URL+"/empty", desktop)
+	tab, stop, err := openBrowserTab(newBrowser(t), server.URL+"/empty", desktop)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +185,7 @@ func openRenderer(t *testing.T) *Tab {
 	if err := tab.eval("import('./page/render.js').then((m) => { window.renderer = m; })"); err != nil {
 		t.Fatal(err)
 	}
-	if err := tab.until("window.renderer"); err != nil {
+	if err := tab.waitUntil("window.renderer"); err != nil {
 		t.Fatal(err)
 	}
 	return tab

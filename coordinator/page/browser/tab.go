@@ -21,20 +21,20 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// named are the keys that are no characters, with the number of each and what it types.
-var named = map[string]struct {
+// specialKeys maps the name of each key that is not a character to its key code and the text that it types.
+var specialKeys = map[string]struct {
 	code int64
 	text string
 }{"Enter": {13, "\r"}, "Escape": {27, ""}, "Tab": {9, ""}}
 
-// patience is how long a page may take to show what is waited for.
-const patience = testenv.Timeout
+// stepTimeout limits each action and each wait for a condition.
+const stepTimeout = testenv.Timeout
 
-// errNoBrowser: there is no Chromium on this machine.
+// errNoBrowser means that Chromium is not installed.
 var errNoBrowser = errors.New("no Chromium was found: install it (apt-get install chromium), or name it in CONCH_CHROMIUM")
 
-// program finds Chromium.
-func program() (string, error) {
+// findChromium returns the path of the Chromium binary.
+func findChromium() (string, error) {
 	if path := os.Getenv("CONCH_CHROMIUM"); path != "" {
 		return path, nil
 	}
@@ -46,15 +46,15 @@ func program() (string, error) {
 	return "", errNoBrowser
 }
 
-// start starts a browser with an empty profile. The contexts of its tabs are made from the one returned.
-func start(ctx context.Context) (context.Context, context.CancelFunc, error) {
-	path, err := program()
+// startBrowser starts a browser with an empty profile. Derive the contexts of its tabs from the returned context.
+func startBrowser(ctx context.Context) (context.Context, context.CancelFunc, error) {
+	path, err := findChromium()
 	if err != nil {
 		return nil, nil, err
 	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("hide-scrollbars", true))
-	if os.Geteuid() == 0 { // as which Chromium does not start otherwise
+	if os.Geteuid() == 0 { // Chromium refuses to run its sandbox as root.
 		options = append(options, chromedp.NoSandbox)
 	}
 	ctx, stopProgram := chromedp.NewExecAllocator(ctx, options...)
@@ -74,31 +74,38 @@ func start(ctx context.Context) (context.Context, context.CancelFunc, error) {
 type Tab struct {
 	ctx context.Context
 
-	mu     sync.Mutex
-	asked  []string // the addresses of all requests
-	faults []string // errors of scripts, what the content policy refused, and dialogs that scripts opened
+	mu            sync.Mutex
+	requestedURLs []string // the addresses of all requests
+	faults        []string // errors of scripts, what the content policy refused, and dialogs that scripts opened
+	// loadAborted is set if Chromium has aborted the load of the page. Chromium does so whenever a network interface of the
+	// machine changes, and other tests add and remove interfaces.
+	loadAborted bool
 }
 
-// size is that of a window; a phone also has touch and four times as many dots.
-type size struct {
+// windowSize is the size of a browser window. A phone also has a touch screen and twice the resolution.
+type windowSize struct {
 	width, height int64
 	phone         bool
 }
 
 var (
-	desktop = size{1440, 900, false}
-	phone   = size{390, 844, true}
+	desktop = windowSize{1440, 900, false}
+	phone   = windowSize{390, 844, true}
 )
 
-// open opens an address in a tab of its own.
-func open(browser context.Context, address string, s size) (*Tab, context.CancelFunc, error) {
+// openBrowserTab opens an address in a tab of its own.
+func openBrowserTab(browser context.Context, address string, s windowSize) (*Tab, context.CancelFunc, error) {
 	t := &Tab{}
 	ctx, stop := chromedp.NewContext(browser, chromedp.WithListener(func(event any) {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		switch e := event.(type) {
 		case *network.EventRequestWillBeSent:
-			t.asked = append(t.asked, e.Request.URL)
+			t.requestedURLs = append(t.requestedURLs, e.Request.URL)
+		case *network.EventLoadingFailed:
+			if e.ErrorText == "net::ERR_NETWORK_CHANGED" && e.Type != network.ResourceTypeFetch {
+				t.loadAborted = true
+			}
 		case *runtime.EventExceptionThrown:
 			text := e.ExceptionDetails.Text
 			if e.ExceptionDetails.Exception != nil {
@@ -125,33 +132,33 @@ func open(browser context.Context, address string, s size) (*Tab, context.Cancel
 	if err != nil {
 		return t, stop, err
 	}
-	err = t.run(chromedp.EmulateViewport(s.width, s.height, options...), chromedp.Navigate(address))
+	err = t.runActions(chromedp.EmulateViewport(s.width, s.height, options...), chromedp.Navigate(address))
 	return t, stop, err
 }
 
-func (t *Tab) run(actions ...chromedp.Action[chromedp.Void]) error {
-	ctx, cancel := context.WithTimeout(t.ctx, patience)
+func (t *Tab) runActions(actions ...chromedp.Action[chromedp.Void]) error {
+	ctx, cancel := context.WithTimeout(t.ctx, stepTimeout)
 	defer cancel()
 	return chromedp.Do(ctx, actions...)
 }
 
-// requests are the addresses that the page has asked for.
-func (t *Tab) requests() []string {
+// requestURLs returns the URLs that the page has requested.
+func (t *Tab) requestURLs() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return append([]string(nil), t.asked...)
+	return append([]string(nil), t.requestedURLs...)
 }
 
-// wrong returns the faults of the page so far.
-func (t *Tab) wrong() []string {
+// pageFaults returns the faults of the page so far.
+func (t *Tab) pageFaults() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return append([]string(nil), t.faults...)
 }
 
-// value returns the value of an expression.
-func value[T any](t *Tab, expression string) (T, error) {
-	ctx, cancel := context.WithTimeout(t.ctx, patience)
+// evalValue returns the value of an expression.
+func evalValue[T any](t *Tab, expression string) (T, error) {
+	ctx, cancel := context.WithTimeout(t.ctx, stepTimeout)
 	defer cancel()
 	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression))
 	if err != nil {
@@ -162,13 +169,13 @@ func value[T any](t *Tab, expression string) (T, error) {
 
 // eval runs a script.
 func (t *Tab) eval(script string) error {
-	_, err := value[bool](t, "(() => {"+script+"; return true})()")
+	_, err := evalValue[bool](t, "(() => {"+script+"; return true})()")
 	return err
 }
 
-// until waits until an expression is true. The page may be another one meanwhile.
-func (t *Tab) until(expression string) error {
-	ctx, cancel := context.WithTimeout(t.ctx, patience)
+// waitUntil waits until an expression is true. The tab may navigate to another page meanwhile.
+func (t *Tab) waitUntil(expression string) error {
+	ctx, cancel := context.WithTimeout(t.ctx, stepTimeout)
 	defer cancel()
 	last := error(nil)
 	for {
@@ -177,28 +184,39 @@ func (t *Tab) until(expression string) error {
 		if fine {
 			return nil
 		}
+		t.reloadIfAborted(ctx)
 		select {
 		case <-time.After(20 * time.Millisecond):
 		case <-ctx.Done():
-			// Read the visible text.
-			text, _ := value[string](t,
+			text, _ := evalValue[string](t,
 				"location.href + \"\\n\" + document.activeElement?.outerHTML.slice(0, 300) + \"\\n\" + document.body.innerText")
 			return fmt.Errorf("waited in vain for %s (%w); the page says:\n%.3000s", expression, errors.Join(ctx.Err(), last), text)
 		}
 	}
 }
 
-// sees waits until the page shows a text.
-func (t *Tab) sees(text string) error {
-	return t.until(fmt.Sprintf("document.body.innerText.replace(/\\s+/g, ' ').includes(%q)", text))
+// reloadIfAborted loads the page again if a change of the machine's network has aborted the load.
+func (t *Tab) reloadIfAborted(ctx context.Context) {
+	t.mu.Lock()
+	aborted := t.loadAborted
+	t.loadAborted = false
+	t.mu.Unlock()
+	if aborted {
+		_, _ = chromedp.Call(ctx, cdppage.Reload, cdppage.ReloadParams{}) // After a failure, the caller's wait times out.
+	}
 }
 
-// press presses keys one after the other: characters, or names such as Enter. What a key types goes with the press, so
+// waitForText waits until the page shows a text.
+func (t *Tab) waitForText(text string) error {
+	return t.waitUntil(fmt.Sprintf("document.body.innerText.replace(/\\s+/g, ' ').includes(%q)", text))
+}
+
+// pressKeys presses keys one after the other: characters, or names such as Enter. What a key types goes with the press, so
 // that a page which handles the press can prevent it.
-func (t *Tab) press(keys ...string) error {
+func (t *Tab) pressKeys(keys ...string) error {
 	for _, key := range keys {
 		p := input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: key, Text: key}
-		if k, ok := named[key]; ok {
+		if k, ok := specialKeys[key]; ok {
 			p.WindowsVirtualKeyCode, p.Text = k.code, k.text
 		}
 		if _, err := chromedp.Call(t.ctx, input.DispatchKeyEvent, p); err != nil {
@@ -212,8 +230,8 @@ func (t *Tab) press(keys ...string) error {
 	return nil
 }
 
-// dark switches to the dark colours or back.
-func (t *Tab) dark(on bool) error {
+// setDarkMode sets the preferred color scheme to dark or light.
+func (t *Tab) setDarkMode(on bool) error {
 	scheme := "light"
 	if on {
 		scheme = "dark"
@@ -224,8 +242,8 @@ func (t *Tab) dark(on bool) error {
 	return err
 }
 
-// do runs steps until one fails.
-func do(steps ...func() error) error {
+// runInOrder runs steps until one fails.
+func runInOrder(steps ...func() error) error {
 	for i, step := range steps {
 		if err := step(); err != nil {
 			return fmt.Errorf("step %d: %w", i+1, err)

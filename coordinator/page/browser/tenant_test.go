@@ -61,7 +61,7 @@ func TestTenant(t *testing.T) {
 		if listed { // rows come after the heading
 			w.runSteps(waitForText(tab, "team-a/job"))
 		}
-		text, err := value[string](tab, "document.querySelector('main').innerText")
+		text, err := evalValue[string](tab, "document.querySelector('main').innerText")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ import (
 func TestWays(t *testing.T) {
 	browser, address := newBrowser(t), serveDemoCluster(t)
 	w := &uiHarness{t: t}
-	tab, stop, err := open(browser, address+"/#/locks", desktop)
+	tab, stop, err := openBrowserTab(browser, address+"/#/locks", desktop)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,7 +21,7 @@ func TestWays(t *testing.T) {
 	at := func(view string) func() error { return waitUntil(tab, fmt.Sprintf("location.hash === %q", view)) }
 	enter := func(search string) func() error {
 		return func() error {
-			return do(pressKeys(tab, "/"), func() error { return tab.eval("document.activeElement.select()") },
+			return runInOrder(pressKeys(tab, "/"), func() error { return tab.eval("document.activeElement.select()") },
 				pressKeys(tab, append(strings.Split(search, ""), "Enter")...))
 		}
 	}
@@ -40,12 +40,12 @@ func TestWays(t *testing.T) {
 		return tab.eval(
 			"import('./page/head.js').then((m) => { window.hues = ['production', 'eu-prod', 'staging', 'preprod', 'conch'].map(m.hue); })")
 	}, waitUntil(tab, "window.hues"))
-	hues, err := value[[]int](tab, "window.hues")
+	hues, err := evalValue[[]int](tab, "window.hues")
 	if err != nil || hues[0] != hues[1] || hues[2] != hues[3] || hues[0] == hues[2] || hues[4] < 140 {
 		t.Errorf("production twice, staging twice and another cluster have the hues %v, %v", hues, err)
 	}
 
-	small, stop, err := open(browser, address+"/#/sessions", phone)
+	small, stop, err := openBrowserTab(browser, address+"/#/sessions", phone)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +58,7 @@ func TestWays(t *testing.T) {
 		},
 		waitForText(small, "TTL:"), waitForText(small, "End session…"),
 	)
-	if faults := slices.Concat(tab.wrong(), small.wrong()); len(faults) > 0 {
+	if faults := slices.Concat(tab.pageFaults(), small.pageFaults()); len(faults) > 0 {
 		t.Errorf("the page has faults: %q", faults)
 	}
 }
@@ -77,7 +77,7 @@ func TestCommandsToCopy(t *testing.T) {
 	}
 	browser, address := newBrowser(t), serveDemoCluster(t, more...)
 	w := &uiHarness{t: t}
-	tab, stop, err := open(browser, address, desktop)
+	tab, stop, err := openBrowserTab(browser, address, desktop)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,7 +85,7 @@ func TestCommandsToCopy(t *testing.T) {
 	for i, name := range names {
 		w.runSteps(func() error { return tab.eval(fmt.Sprintf("location.hash = '#/lock/' + encodeURIComponent(%q)", name)) },
 			waitForText(tab, fmt.Sprint("Held by odd-", i)))
-		line, err := value[string](tab, "document.querySelector('.commands code').textContent")
+		line, err := evalValue[string](tab, "document.querySelector('.commands code').textContent")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -47,7 +47,7 @@ type uiHarness struct {
 // newBrowser starts a browser. If no browser is installed, the test is skipped, unless browser tests are required.
 func newBrowser(t *testing.T) context.Context {
 	t.Helper()
-	browser, stop, err := start(t.Context())
+	browser, stop, err := startBrowser(t.Context())
 	if errors.Is(err, errNoBrowser) && os.Getenv("REQUIRE_BROWSER")+os.Getenv("PICTURES") == "" {
 		t.Skip(err)
 	}
@@ -70,7 +70,7 @@ func newUIHarness(t *testing.T) *uiHarness {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.nodes.Close)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), stepTimeout)
 	defer cancel()
 	if err := w.nodes.Start(ctx); err != nil {
 		t.Fatal(err)
@@ -147,10 +147,10 @@ func (w *uiHarness) lockInfo(name string) sdk.LockInfo {
 
 // openTab opens the web UI of a node. When the test ends, the tab must have had no errors and must have contacted no other
 // host.
-func (w *uiHarness) openTab(node int, view string, s size) *Tab {
+func (w *uiHarness) openTab(node int, view string, s windowSize) *Tab {
 	w.t.Helper()
 	endpoint := w.nodes.Nodes()[node].Endpoint
-	tab, stop, err := open(w.browser, "http://"+endpoint+"/"+view, s)
+	tab, stop, err := openBrowserTab(w.browser, "http://"+endpoint+"/"+view, s)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -159,12 +159,12 @@ func (w *uiHarness) openTab(node int, view string, s size) *Tab {
 		for _, e := range w.nodes.Endpoints() {
 			hosts = append(hosts, "http://"+e)
 		}
-		for _, address := range tab.requests() {
+		for _, address := range tab.requestURLs() {
 			if !slices.ContainsFunc(hosts, func(host string) bool { return strings.HasPrefix(address, host+"/") }) {
 				w.t.Errorf("the page asked another host: %s", address)
 			}
 		}
-		for _, fault := range tab.wrong() {
+		for _, fault := range tab.pageFaults() {
 			w.t.Errorf("the page has a fault: %s", fault)
 		}
 		stop()
@@ -175,19 +175,23 @@ func (w *uiHarness) openTab(node int, view string, s size) *Tab {
 // runSteps runs the steps in order, and fails the test if a step fails.
 func (w *uiHarness) runSteps(steps ...func() error) {
 	w.t.Helper()
-	if err := do(steps...); err != nil {
+	if err := runInOrder(steps...); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func waitForText(t *Tab, text string) func() error { return func() error { return t.sees(text) } }
-func waitUntil(t *Tab, expression string) func() error {
-	return func() error { return t.until(expression) }
+func waitForText(t *Tab, text string) func() error {
+	return func() error { return t.waitForText(text) }
 }
-func pressKeys(t *Tab, keys ...string) func() error { return func() error { return t.press(keys...) } }
+func waitUntil(t *Tab, expression string) func() error {
+	return func() error { return t.waitUntil(expression) }
+}
+func pressKeys(t *Tab, keys ...string) func() error {
+	return func() error { return t.pressKeys(keys...) }
+}
 func clickElement(t *Tab, selector string) func() error {
 	return func() error {
-		if err := t.until(fmt.Sprintf("document.querySelector(%q)", selector)); err != nil {
+		if err := t.waitUntil(fmt.Sprintf("document.querySelector(%q)", selector)); err != nil {
 			return err
 		}
 		return t.eval(fmt.Sprintf("document.querySelector(%q).click()", selector))
