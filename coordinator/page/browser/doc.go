@@ -1,4 +1,4 @@
-// Package browser tests the page of a node in headless Chromium, against a cluster of real processes, and
+// Package browser tests the web UI in headless Chromium, against a cluster of real processes, and
 // makes the pictures of it for the documentation.
 //
 // It is a module of its own, so that users do not download what drives a browser. Chromium is the program
