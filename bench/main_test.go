@@ -18,7 +18,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestMain is one of the program's helpers when it is called as one.
+// TestMain runs the test binary as one of the benchmark's helper processes if it is started as such.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && (os.Args[1] == roleFloor || os.Args[1] == roleHolder) {
 		if err := runRole(context.Background(), os.Args[1:]); err != nil {
@@ -69,7 +69,8 @@ func runComparison(ctx context.Context, t *testing.T, stages ...options) string 
 
 func TestWholeRunInMemory(t *testing.T) {
 	o := smallOptions(t, "-rounds", "2")
-	o.workloads = slices.DeleteFunc(o.workloads, func(k string) bool { return k == "crash" }) // it takes a process that can be killed
+	// This workload needs a process that can be killed.
+	o.workloads = slices.DeleteFunc(o.workloads, func(k string) bool { return k == "crash" })
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
 	text := runComparison(t.Context(), t, o)
 	for _, want := range []string{
@@ -115,7 +116,7 @@ func TestMissingSystemIsANote(t *testing.T) {
 	}
 }
 
-// TestTwoRunsDoNotMix: the second one is refused, and works when the first is over.
+// TestTwoRunsDoNotMix checks that a second run is rejected while the first is running, and succeeds afterwards.
 func TestTwoRunsDoNotMix(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles")
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System { return &memory.System{} }
@@ -154,8 +155,8 @@ func (s *customLockSystem) Lock(_ context.Context, name string) (func(context.Co
 	return func(context.Context) error { return nil }, s.lock(name)
 }
 
-// TestFailedWorkloadFailsTheRun: whoever looks only at how the run ended learns of
-// it, and the table has all that was measured before and after.
+// TestFailedWorkloadFailsTheRun checks that a failed workload makes the whole run return an error, and that the table
+// still has everything that was measured before and after the failure.
 func TestFailedWorkloadFailsTheRun(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles,handover,kv")
 	o.systems, o.findSystem = []string{"memory"}, func(string) system.System {
@@ -181,7 +182,8 @@ func TestFailedWorkloadFailsTheRun(t *testing.T) {
 	}
 }
 
-// TestSeveralHoldersEndTheRun: nothing else of such a system is worth measuring.
+// TestSeveralHoldersEndTheRun checks that the run stops if a lock has several holders at once, because nothing else about
+// such a system is worth measuring.
 func TestSeveralHoldersEndTheRun(t *testing.T) {
 	o := smallOptions(t, "-work", "handover,kv,cycles", "-rounds", "50", "-time", "1s")
 	o.waiters = []int{16}
@@ -268,7 +270,7 @@ func (b *fakeBuild) Dial(ctx context.Context, endpoints []string, recipe, client
 	return b.System.Dial(ctx, endpoints, recipe, clients, ttl)
 }
 
-// TestBuildsTakeTurns: each round has new clusters, and the build that goes first changes.
+// TestBuildsTakeTurns checks that each round starts new clusters, and that the builds take turns to go first.
 func TestBuildsTakeTurns(t *testing.T) {
 	o := smallOptions(t, "-work", "cycles,idle", "-rounds", "2", "-time", "10ms")
 	var used []string

@@ -12,12 +12,12 @@ import (
 	"github.com/conch-lock/conch/bench/load"
 )
 
-// TestMain is a node of the quorum when it is called as one.
+// TestMain runs the test binary as a quorum node if it is started with that subcommand.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "node" {
 		f := flag.NewFlagSet("node", flag.ExitOnError)
 		listen, file, followers := f.String("listen", "", ""), f.String("file", "", ""), f.String("followers", "", "")
-		_ = f.Parse(os.Args[2:]) // ends the process when it fails
+		_ = f.Parse(os.Args[2:]) // Parse exits the process on an error.
 		fmt.Fprintln(os.Stderr, floor.Node(*listen, *file, *followers))
 		os.Exit(1)
 	}
@@ -45,7 +45,7 @@ func TestQuorum(t *testing.T) {
 	if samples[0].Value < 1 {
 		t.Errorf("%+v", samples)
 	}
-	// A floor of which a part is broken is none: it ends when the leader notices.
+	// A baseline with a broken node is invalid, so commits must fail once the leader notices the killed node.
 	cluster.Servers()[0].Kill()
 	for err == nil {
 		_, err = f.Clients[0].Lock(ctx, "")

@@ -48,7 +48,8 @@ func (c *blockingClient) Lock(context.Context, string) (func(context.Context) er
 	return func(context.Context) error { return nil }, nil
 }
 
-// TestOnlookerGoesOn: acquires begin while earlier ones wait, and what fails is in the answer.
+// TestOnlookerGoesOn checks that the latency probe starts new acquires while earlier ones still wait, and that its result
+// reports a failure.
 func TestOnlookerGoesOn(t *testing.T) {
 	const hang = 3
 	client := &blockingClient{free: make(chan struct{}), left: hang}

@@ -88,8 +88,8 @@ func TestRateAndLatency(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A sleep takes longer on a busy machine, never shorter. However long they took, half of
-	// them took at most twice the mean: some of them are not counted.
+	// A sleep takes longer on a busy machine, never shorter. However long the cycles took, the median is at most twice the
+	// mean. The check allows more, because some cycles are not counted.
 	rate, median := sampleValue(t, samples, "acquire+release"), sampleValue(t, samples, "acquire, median")
 	if most := 2 / took.Seconds(); rate > most+10 || rate <= 0 {
 		t.Errorf("%v cycles a second of at most %v", rate, most)
@@ -136,7 +136,7 @@ func TestHandOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	rate, median := sampleValue(t, samples, "hand-overs"), sampleValue(t, samples, "release called to next holder knowing, median")
-	if mean := 1000 / rate; rate <= 0 || median <= 0 || median > 4*mean { // however busy the machine is
+	if mean := 1000 / rate; rate <= 0 || median <= 0 || median > 4*mean { // This holds however busy the machine is.
 		t.Errorf("%v a second, and a median of %v ms", rate, median)
 	}
 }
@@ -189,7 +189,8 @@ func TestObservers(t *testing.T) {
 	}
 }
 
-// TestCommits: the floor's times are in the rows of the workloads that they bound.
+// TestCommits checks that the baseline's commit latencies appear in the rows of the workloads for which they are the lower
+// bound.
 func TestCommits(t *testing.T) {
 	ctx, _, cluster, clients := startMemorySystem(t, 0, 12)
 	commits := []system.Client{slowClient{5 * time.Millisecond}}
@@ -253,7 +254,7 @@ type noServers struct{ system.Cluster }
 
 func (noServers) Servers() []*process.Process { return nil }
 
-// TestRunIn: the warm-up continues while a system gets faster, and ends at its time limit.
+// TestRunIn checks that the warm-up continues while a system gets faster, and ends at its time limit.
 func TestRunIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const window = 200 * time.Millisecond
@@ -313,7 +314,7 @@ func TestFailOver(t *testing.T) {
 func TestCrash(t *testing.T) {
 	ctx, _, _, clients := startMemorySystem(t, 0, 2)
 	const ttl = 60 * time.Millisecond
-	// The holder's lock is free a time to live after it was killed.
+	// The holder's lock is released one TTL after the holder was killed.
 	hold := func(ctx context.Context, lock string, ttl time.Duration) (func(), error) {
 		unlock, err := clients[0].Lock(ctx, lock)
 		return func() { time.AfterFunc(ttl, func() { _ = unlock(ctx) }) }, err
@@ -325,7 +326,7 @@ func TestCrash(t *testing.T) {
 	if v := sampleValue(t, samples, "to the next holder knowing"); v < 60 || v > maxPlausibleMillis {
 		t.Errorf("%v ms after a time to live of %v", v, ttl)
 	}
-	// One who does not hold anything is found out.
+	// Crash must detect a holder that does not really hold the lock.
 	none := func(context.Context, string, time.Duration) (func(), error) { return func() {}, nil }
 	_, err = load.Crash(ctx, none, clients[1], "crash", ttl)
 	if !strings.Contains(fmt.Sprint(err), "granted while another process held it") {

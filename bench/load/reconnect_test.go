@@ -43,7 +43,7 @@ func TestReconnect(t *testing.T) {
 	fleet := reconnectingFleet(
 		reconnectingClient{slowClient: slowClient{20 * time.Millisecond}},
 		reconnectingClient{lost: true, err: errBroken},
-		reconnectingClient{lost: true}, // lost after it has its lock
+		reconnectingClient{lost: true}, // This client loses its session after it has acquired its lock.
 	)
 	samples, err := load.Reconnect(ctx, cluster, fleet, time.Millisecond)
 	if err != nil {

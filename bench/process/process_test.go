@@ -25,7 +25,7 @@ func TestLife(t *testing.T) {
 	if !p.Running() {
 		t.Fatal(p.Complaint("it does not run"))
 	}
-	// A process that has only just become the program has no memory of its own yet.
+	// Right after exec, a process has no memory of its own yet.
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
 	if err := system.Until(ctx, func(context.Context) error {

@@ -43,8 +43,8 @@ func TestMedianAndRatio(t *testing.T) {
 	}
 }
 
-// TestRoundsAreCompared: a machine that gets slower from round to round changes
-// no ratio, nor does a round in which one of the two was not measured.
+// TestRoundsAreCompared checks that the ratios are affected neither by a machine that gets slower from round to round, nor
+// by a round in which one of the two systems was not measured.
 func TestRoundsAreCompared(t *testing.T) {
 	s := table.New([]string{"b"}, []string{"Us", "Them"})
 	for round, slow := range []float64{1, 2, 16} {
