@@ -63,8 +63,7 @@ func rejectingHandler(status int, code, message string) http.HandlerFunc {
 	}
 }
 
-// TestCopy: a node that gives no backup is passed over, and one that is not complete is refused
-// with the reason.
+// TestCopy checks that Copy skips a node that returns no backup, and rejects an incomplete backup with the reason.
 func TestCopy(t *testing.T) {
 	file := sampleBackup(t, "conch", time.Now())
 	gives := func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) }
@@ -130,8 +129,7 @@ func (fullDiskWriter) Write([]byte) (int, error) {
 	return 0, &fs.PathError{Op: "write", Path: "/backup/.part", Err: syscall.ENOSPC}
 }
 
-// TestUnwritten: the error names the file that cannot be written and the cause, and not the node that the backup comes
-// from.
+// TestUnwritten checks that a write error names the file and the cause, and not the node that the backup comes from.
 func TestUnwritten(t *testing.T) {
 	file := sampleBackup(t, "conch", time.Now())
 	s := newTestSource(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(file) })
@@ -179,7 +177,7 @@ func listFileNames(t *testing.T, dir string) []string {
 	return out
 }
 
-// TestSave: a failure leaves what was there, and nothing else.
+// TestSave checks that a failed Save keeps the existing file and leaves no other file behind.
 func TestSave(t *testing.T) {
 	dir := t.TempDir()
 	file, link := filepath.Join(dir, "backup"), filepath.Join(dir, "link")
@@ -226,7 +224,8 @@ func TestSave(t *testing.T) {
 	}
 }
 
-// TestSeries: the newest stay, of this cluster, and what a Series did not write is left alone.
+// TestSeries checks that pruning keeps this cluster's newest backups, and leaves alone files that the Series did not
+// write.
 func TestSeries(t *testing.T) {
 	dir := t.TempDir()
 	begin := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
@@ -245,7 +244,7 @@ func TestSeries(t *testing.T) {
 	}
 	foreign := []string{
 		"conch-20200101T000000Z.snapshot",     // not a backup
-		"conch-20200102T000000Z.snapshot",     // a copy of one from another time
+		"conch-20200102T000000Z.snapshot",     // a copy of a backup that was taken at a different time
 		"notes", "conch-20200103T000000Z.tar", // other names
 	}
 	for i, name := range foreign {
@@ -289,7 +288,7 @@ func TestSeries(t *testing.T) {
 	}
 }
 
-// TestWrongClock: the backups that were made last stay, whatever times their names have.
+// TestWrongClock checks that pruning keeps the backups that were made last, regardless of the times in their names.
 func TestWrongClock(t *testing.T) {
 	dir := t.TempDir()
 	s, err := OpenSeries(dir, 3)
@@ -321,7 +320,7 @@ func TestWrongClock(t *testing.T) {
 	}
 }
 
-// TestFolderWithAnOddName: the name of a directory is no pattern.
+// TestFolderWithAnOddName checks that a directory name is not interpreted as a glob pattern.
 func TestFolderWithAnOddName(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "backups [old")
 	partial := filepath.Join(dir, dirLockFile+"-1.part")

@@ -90,7 +90,7 @@ func openTestBucket(t *testing.T, env map[string]string, name string) *Bucket {
 	return b
 }
 
-// TestBucket saves to object storage and reads from there. A backup that fails leaves what was there.
+// TestBucket saves a backup to object storage and reads it back. A failed backup must leave the existing object unchanged.
 func TestBucket(t *testing.T) {
 	t.Parallel() // the storage takes some seconds to start
 	env := startSeaweedFS(t)
@@ -142,7 +142,7 @@ func TestBucket(t *testing.T) {
 			t.Fatal(err)
 		}
 		made = append(made, b.File)
-		time.Sleep(time.Second) // the storage dates objects by the second
+		time.Sleep(time.Second) // The storage's timestamps have a resolution of one second.
 	}
 	if left, err := series.names(); err != nil || !slices.Equal(left, made[2:]) || path.Base(left[0]) != "conch-20260103T000000Z.snapshot" {
 		t.Errorf("%v, %v, want %v", left, err, made[2:])
@@ -163,7 +163,7 @@ func readBackup(t *testing.T, b *Bucket) []byte {
 	return content
 }
 
-// TestBucketSilent: a storage that does not answer, or is not there, ends each operation in time.
+// TestBucketSilent checks that each operation times out or fails if the storage does not respond or is unreachable.
 func TestBucketSilent(t *testing.T) {
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }))
 	defer silent.Close()
@@ -186,7 +186,7 @@ func TestBucketSilent(t *testing.T) {
 	}
 }
 
-// TestBucketNames: what is missing or wrong is said before anything is connected to.
+// TestBucketNames checks that missing or invalid settings are reported before any connection is made.
 func TestBucketNames(t *testing.T) {
 	env := map[string]string{"AWS_ACCESS_KEY_ID": "a", "AWS_SECRET_ACCESS_KEY": "b"}
 	for _, x := range []struct{ name, variable, value, says string }{
@@ -207,7 +207,8 @@ func TestBucketNames(t *testing.T) {
 	}
 }
 
-// TestBucketVariables: values from a file that was saved on Windows, or from a secret, end with the end of a line.
+// TestBucketVariables checks that values may end with a line break, as they do when they come from a Windows file or from
+// a secret.
 func TestBucketVariables(t *testing.T) {
 	shown := make(chan string, 1)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

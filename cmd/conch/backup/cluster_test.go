@@ -90,7 +90,7 @@ func TestAllCells(t *testing.T) {
 	for _, tt := range []struct {
 		name, cell string
 		faults     []error
-		want       string // empty: the backup fails
+		want       string // empty if the backup must fail
 	}{
 		{"healthy", "a", nil, "default a b"},
 		{"no quorum", "a", []error{noLeader}, "default a:stale b"},
@@ -118,7 +118,7 @@ func TestAllCells(t *testing.T) {
 	}
 }
 
-// TestInterruptedClusterBackup checks that a signal does not turn the remaining cells into missing ones.
+// TestInterruptedClusterBackup checks that an interrupted backup does not record the remaining cells as missing.
 func TestInterruptedClusterBackup(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

@@ -171,7 +171,7 @@ func TestListOddFiles(t *testing.T) {
 	}
 }
 
-// TestCopiedBackups checks the place of backups that an operator has copied into the directory.
+// TestCopiedBackups checks how backups that an operator has copied into the directory are ordered among the other backups.
 func TestCopiedBackups(t *testing.T) {
 	s, _ := openSeries(t, 3)
 	elsewhere, _ := openSeries(t, 3)

@@ -11,7 +11,7 @@ import (
 func TestDamageSparesOtherCells(t *testing.T) {
 	file := sampleArchive(t)
 	cells := []string{"default", "a", "b"}
-	var starts []int // of each cell, and of the manifest
+	var starts []int // the offsets of each cell and of the manifest
 	for i := frameHeaderBytes; i < len(file); i++ {
 		if bytes.HasPrefix(file[i:], []byte(cellMagic)) || bytes.HasPrefix(file[i:], []byte(manifestStart)) {
 			starts = append(starts, i-frameHeaderBytes)

@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 )
 
-// TestSchedule runs for hours of virtual time: backups succeed, fail, and hang. What happened is
-// told with the time since the begin.
+// TestSchedule runs for hours of virtual time, in which backups succeed, fail and hang. Each event is recorded with the
+// time since the start.
 func TestSchedule(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestSchedule(t *testing.T) {
 			events = append(events, time.Since(begun).String()+" "+fmt.Sprintf(format, args...))
 		}
 		var ctx context.Context
-		var attempts []string // how the next ones go
+		var attempts []string // the outcomes of the next attempts
 		s := &Schedule{
 			Series: series, Every: time.Hour,
 			Get: func(out io.Writer) (Backup, error) {
@@ -62,8 +62,8 @@ func TestSchedule(t *testing.T) {
 		}
 		run(4*time.Hour+30*time.Minute, "save", "fail", "fail", "save", "hang")
 		time.Sleep(30 * time.Minute)
-		run(30*time.Minute, "save") // the newest is old
-		run(time.Hour, "save")      // the newest is young
+		run(30*time.Minute, "save") // The newest backup is old.
+		run(time.Hour, "save")      // The newest backup is recent.
 		want := []string{
 			"0s saved",
 			"1h0m0s no leader, again in 1m0s",
@@ -87,7 +87,7 @@ type unreachableStore struct{ store }
 func (unreachableStore) names() ([]string, error)   { return nil, errors.New("it is away") }
 func (unreachableStore) add(Getter) (Backup, error) { return Backup{}, errors.New("it is away") }
 
-// TestScheduleBeginsWithoutItsStorage: a machine can start before the storage does.
+// TestScheduleBeginsWithoutItsStorage covers a machine that starts before its backup storage is available.
 func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestTimed: a slow pipe is waited for, and one that stands still is not.
+// TestTimed checks that a slow pipe is waited for, and that a stalled pipe times out.
 func TestTimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
