@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Whoever kills hundreds of processes lists all of them once for many deaths,
-// not once for each.
+// TestAllThatAreDeadAreReapedAtOnce checks that one call of reapDead reaps all dead processes. When hundreds of processes
+// are killed, the process list is then read once for many exits, not once for each.
 func TestAllThatAreDeadAreReapedAtOnce(t *testing.T) {
 	start := func(args ...string) int {
 		cmd := exec.Command(args[0], args[1:]...)
@@ -21,7 +21,7 @@ func TestAllThatAreDeadAreReapedAtOnce(t *testing.T) {
 		_ = cmd.Process.Release() // reaped below
 		return pid
 	}
-	c := &conchProcess{t: t, dir: t.TempDir()} // for its patience
+	c := &conchProcess{t: t, dir: t.TempDir()} // only needed for waitUntil
 	lives := start("sleep", "1000")
 	dead := make(map[int]bool)
 	for range 20 {

@@ -23,8 +23,7 @@ import (
 // waitTimeout limits every wait for a condition.
 const waitTimeout = testenv.Timeout
 
-// The test binary also plays conch: as the guard, and as a process that calls
-// Run and prints the result.
+// TestMain also lets the test binary act as conch: as the guard, and as a process that calls Run and prints the result.
 func TestMain(m *testing.M) {
 	if os.Getenv("CHILD_RUN") != "" {
 		os.Exit(playConch(os.Args[1:]))

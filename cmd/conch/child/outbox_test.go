@@ -73,8 +73,8 @@ func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order)
 	}
 }
 
-// Nothing but superseded orders is lost on a guard that does not read, and
-// what waits is bounded.
+// TestOutboxOfAGuardThatDoesNotRead checks that the queue for a guard that does not read is bounded, and that only
+// superseded orders are dropped.
 func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
 	ours, theirs := socketPair(t)
 	b := &outbox{socket: ours}
@@ -91,7 +91,7 @@ func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
 	}
 	b.send(order{Stop: 1})
 	all := readOrdersUntilStop(t, b, theirs)
-	want := []order{ // after what was in the socket, and the one that was on its way
+	want := []order{ // These orders follow those in the socket buffer and the order that was being written.
 		{Deadline: 1000},
 		{Signal: int(unix.SIGCONT)}, {Signal: int(unix.SIGTERM)}, {Signal: int(unix.SIGTSTP)},
 		{Stop: 1},
@@ -101,7 +101,7 @@ func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
 	}
 }
 
-// An order of which only a part fits is finished later.
+// TestOutboxFinishesAnOrder checks that an order that only partly fits into the socket buffer is completed later.
 func TestOutboxFinishesAnOrder(t *testing.T) {
 	ours, theirs := socketPair(t)
 	conn, err := ours.SyscallConn()
@@ -127,8 +127,8 @@ func TestOutboxFinishesAnOrder(t *testing.T) {
 	}
 }
 
-// The guard is stopped so long before the loss that it has more to read than
-// the socket holds.
+// TestGuardStoppedLongBeforeTheLossIsGivenUp checks that conch kills a guard that was stopped so long before the lock was
+// lost that its unread orders exceed the socket buffer.
 func TestGuardStoppedLongBeforeTheLossIsGivenUp(t *testing.T) {
 	ours, _ := socketPair(t)
 	fit := fillOutbox(t, &outbox{socket: ours})
@@ -138,7 +138,7 @@ func TestGuardStoppedLongBeforeTheLossIsGivenUp(t *testing.T) {
 	pids := c.waitForPIDs(1)
 	guard := c.guardPID()
 	t.Cleanup(func() {
-		if t.Failed() { // then it is there still, and has to see the end of conch
+		if t.Failed() { // After a failure the guard still exists, and must be resumed to notice that conch has exited.
 			_ = unix.Kill(guard, unix.SIGCONT)
 		}
 	})
@@ -157,8 +157,8 @@ func TestGuardStoppedLongBeforeTheLossIsGivenUp(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// Whoever asks conch again and again to end or to go on does not put off the
-// end of a guard that does not obey.
+// TestLossHeardTwicePutsNothingOff checks that a further signal to conch does not restart the timer that kills an
+// unresponsive guard.
 func TestLossHeardTwicePutsNothingOff(t *testing.T) {
 	ours, _ := socketPair(t)
 	r := &runner{spec: Spec{Deadline: func() time.Time { return time.Now().Add(-time.Second) }}, orders: outbox{socket: ours}}
@@ -170,7 +170,8 @@ func TestLossHeardTwicePutsNothingOff(t *testing.T) {
 	}
 }
 
-// Without deadlines, too, the guard hears in the end what did not fit.
+// TestWhatDidNotFitIsToldLater checks that the guard eventually receives orders that did not fit into the socket buffer,
+// even if no deadline updates follow.
 func TestWhatDidNotFitIsToldLater(t *testing.T) {
 	ours, theirs := socketPair(t)
 	r := &runner{spec: Spec{KillAfter: waitTimeout}, orders: outbox{socket: ours}}

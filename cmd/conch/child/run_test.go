@@ -65,7 +65,8 @@ func TestNotExecutableInPath(t *testing.T) {
 	}
 }
 
-// Words, environment, streams and further descriptors arrive byte for byte.
+// TestPassesEverythingOn checks that the command receives its arguments, environment, standard streams and additional file
+// descriptors byte for byte.
 func TestPassesEverythingOn(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -91,7 +92,8 @@ func TestPassesEverythingOn(t *testing.T) {
 	if !strings.HasPrefix(string(out), want) {
 		t.Errorf("stdout %q, want %q first", out, want)
 	}
-	// 0, 1, 2, 9 and the one with which ls reads the folder: nothing of conch's leaks.
+	// The expected descriptors are 0, 1, 2, 9 and the descriptor with which ls reads the directory. None of conch's own
+	// may leak.
 	bare := exec.Command("/bin/sh", "-c", `exec 9<"$0"; ls -1 /proc/self/fd | sort -n | tr '\n' ' '`, exe)
 	plain, err := bare.Output()
 	if err != nil {
@@ -105,7 +107,7 @@ func TestPassesEverythingOn(t *testing.T) {
 	}
 }
 
-// A limit of a few open files is enough.
+// TestFewOpenFiles checks that conch works with a low limit on open files.
 func TestFewOpenFiles(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -126,7 +128,7 @@ func TestSignalsReachTheGroup(t *testing.T) {
 		"QUIT": unix.SIGQUIT, "USR1": unix.SIGUSR1, "USR2": unix.SIGUSR2,
 	} {
 		t.Run(name, func(t *testing.T) {
-			// The shell and a process that it started both hear the signal.
+			// Both the shell and its child process receive the signal.
 			c := startConch(t, `
 				trap 'echo outer > outer; exit 42' `+name+`
 				echo $$ >> pids
@@ -145,8 +147,8 @@ func TestSignalsReachTheGroup(t *testing.T) {
 	}
 }
 
-// A command that stopped itself hears that it is to end, and so does what it
-// started.
+// TestSignalToEndReachesAStoppedCommand checks that a termination signal reaches a command that has stopped itself, and
+// also the command's children.
 func TestSignalToEndReachesAStoppedCommand(t *testing.T) {
 	for name, sig := range map[string]unix.Signal{"TERM": unix.SIGTERM, "HUP": unix.SIGHUP} {
 		for _, stop := range []string{"STOP", "TSTP"} {
@@ -177,7 +179,8 @@ func TestDeathBySignalIsPassedOn(t *testing.T) {
 	}
 }
 
-// What nohup did for conch it did for the command.
+// TestIgnoredSignalStaysIgnored checks that a signal that conch inherits as ignored, as under nohup, is also ignored in
+// the command.
 func TestIgnoredSignalStaysIgnored(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -216,7 +219,7 @@ func TestLossLetsTheCommandCleanUp(t *testing.T) {
 }
 
 func TestLossKillsWhatStays(t *testing.T) {
-	// One that ignores SIGTERM, one outside of the process group.
+	// One process ignores SIGTERM, and another is outside the process group.
 	c := startConch(t, `trap '' TERM; echo $$ >> pids
 		`+detachPrefix+`sh -c 'trap "" TERM; echo $$ >> pids; while :; do sleep 0.01; done' &
 		while :; do sleep 0.01; done`, "CHILD_KILL_AFTER=100ms")
@@ -298,7 +301,7 @@ func TestNoOrphanWhenConchIsKilled(t *testing.T) {
 }
 
 func TestNoOrphanWhenConchIsKilledAtOnce(t *testing.T) {
-	// Killed somewhere during the start, each time a little later.
+	// conch is killed during its startup, a little later in each iteration.
 	for i := range 20 {
 		c := startConch(t, `echo $$ >> pids; exec sleep 1000`)
 		deadline := time.Now().Add(time.Duration(i) * time.Millisecond)
@@ -385,7 +388,7 @@ func TestLeftoverThatEndsByItselfIsLeftAlone(t *testing.T) {
 }
 
 func TestLossWhileLeftoversRun(t *testing.T) {
-	// It names itself when CMD has ended: before that it would be no leftover.
+	// The background process writes its PID only after CMD has exited, because it is not a leftover process before then.
 	c := startConch(t, `sh -c 'trap "" TERM; while kill -0 '$$' 2>/dev/null; do sleep 0.01; done; echo $$ >> pids; while :; do sleep 0.01; done' & exit 0`,
 		"CHILD_KILL_AFTER=50ms")
 	pids := c.waitForPIDs(1)

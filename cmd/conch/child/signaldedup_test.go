@@ -42,8 +42,8 @@ func awaitSleeper(t *testing.T, conch int) {
 	t.Fatalf("waited %v in vain for the command", waitTimeout)
 }
 
-// The stop of a service signals every process, and timeout(1) signals conch twice: the
-// command hears it once.
+// TestSignalToAllComesOnce checks that the command receives a signal only once, although stopping a service signals every
+// process, and timeout(1) signals conch twice.
 func TestSignalToAllComesOnce(t *testing.T) {
 	for name, to := range map[string]func(conch, guard, command int) []int{
 		"every process": func(conch, guard, command int) []int { return []int{conch, guard, command} },
@@ -57,7 +57,7 @@ func TestSignalToAllComesOnce(t *testing.T) {
 			command := c.waitForPIDs(1)[0]
 			terminateProcesses(t, to(c.cmd.Process.Pid, c.guardPID(), command)...)
 			c.waitUntil("it was heard", func() bool { return c.readFile("heard") != "" })
-			time.Sleep(2 * broadcastWindowAfter) // in which a second one would come
+			time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
 			c.createFile("end")
 			if code, _ := c.waitForExit(); code != 7 || c.readFile("heard") != "x\n" {
 				t.Errorf("exit status %d, heard %q, want 7 and once", code, c.readFile("heard"))
@@ -66,7 +66,8 @@ func TestSignalToAllComesOnce(t *testing.T) {
 	}
 }
 
-// kill $(pidof conch) finds the guard, too, and not the command, which hears of it.
+// TestSignalToBothProcessesOfConch covers kill $(pidof conch), which signals conch and the guard but not the command. The
+// signal must still reach the command.
 func TestSignalToBothProcessesOfConch(t *testing.T) {
 	for name, script := range map[string]string{
 		"with a child":     `trap 'exit 7' TERM; sleep 1000 & wait`,
@@ -82,7 +83,7 @@ func TestSignalToBothProcessesOfConch(t *testing.T) {
 		})
 	}
 	t.Run("nothing shows", func(t *testing.T) {
-		t.Setenv("INVOCATION_ID", "") // restores it at the end
+		t.Setenv("INVOCATION_ID", "") // This restores the variable when the test ends.
 		os.Unsetenv("INVOCATION_ID")
 		c := startConch(t, countSIGTERMScript)
 		c.waitForPIDs(1)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// A command that cannot be started is reported with the cause and what to do.
+// TestReasonsNotToStart checks that a command that cannot be started is reported with the cause and the remedy.
 func TestReasonsNotToStart(t *testing.T) {
 	t.Chdir(t.TempDir())
 	elf, err := os.ReadFile("/proc/self/exe")
@@ -18,7 +18,7 @@ func TestReasonsNotToStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := append([]byte(nil), elf[:4096]...)
-	other[18] ^= 0xff // the kind of processor
+	other[18] ^= 0xff // the CPU architecture in the ELF header
 	for name, text := range map[string]string{
 		"crlf": "#!/bin/sh\r\nexit\r\n", "lost": "#!/no/such/sh -e\n", "other": string(other), "here": "#!/bin/sh\n",
 	} {
@@ -59,7 +59,7 @@ func TestReasonsNotToStart(t *testing.T) {
 	}
 }
 
-// A fork that fails for want of processes is no passing trouble.
+// TestTooManyProcesses checks that a fork that fails because of the process limit is not treated as a transient error.
 func TestTooManyProcesses(t *testing.T) {
 	err := &StartError{Path: "/bin/true", Err: syscall.EAGAIN}
 	if !strings.Contains(err.Error(), "ulimit -u") || err.ExitCode() != 126 {
@@ -67,9 +67,9 @@ func TestTooManyProcesses(t *testing.T) {
 	}
 }
 
-// Without PATH the folders of the system are searched, as execvp(3) does it.
+// TestLookupWithoutPath checks that the system directories are searched if PATH is unset, as in execvp(3).
 func TestLookupWithoutPath(t *testing.T) {
-	t.Setenv("PATH", "") // restores it at the end
+	t.Setenv("PATH", "") // This restores the variable when the test ends.
 	os.Unsetenv("PATH")
 	if path, err := Lookup("true"); err != nil || filepath.Base(path) != "true" {
 		t.Errorf("%s, %v", path, err)

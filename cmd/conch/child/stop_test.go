@@ -17,7 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SIGKILL does not wait for KillAfter when the cell gives the lock away before.
+// TestKilledBeforeTheNextOneBegins checks that SIGKILL is sent before KillAfter has elapsed if the cell would grant the
+// lock to the next holder earlier.
 func TestKilledBeforeTheNextOneBegins(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_GRACE=50ms")
 	pids := c.waitForPIDs(1)
@@ -28,8 +29,8 @@ func TestKilledBeforeTheNextOneBegins(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// The time for SIGKILL counts from the deadline. A guard that stood still past that does
-// not give the command all of KillAfter on top.
+// TestKilledAtOnceAfterAStandstill checks that the time for SIGKILL counts from the deadline. A guard that was paused
+// beyond that time must not give the command another full KillAfter.
 func TestKilledAtOnceAfterAStandstill(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_ROLLING=2s", "CHILD_GRACE=50ms")
 	pids := c.waitForPIDs(1)
@@ -38,7 +39,7 @@ func TestKilledAtOnceAfterAStandstill(t *testing.T) {
 	if err := unix.Kill(guard, unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(2100 * time.Millisecond) // the deadline has to pass, and nothing else happens
+	time.Sleep(2100 * time.Millisecond) // The deadline has to pass, and there is no event to wait for.
 	if !isAlive(pids[0]) {
 		t.Fatal("the command has ended while conch and its guard stood still")
 	}
@@ -54,7 +55,7 @@ func TestLeftoversAreWaitedFor(t *testing.T) {
 	c := startConch(t, `sh -c 'echo $$ >> pids; while [ ! -e end ]; do sleep 0.01; done; echo done > tail' & exit 3`,
 		"CHILD_LEFTOVERS=wait")
 	pids := c.waitForPIDs(1)
-	time.Sleep(LeftoverGrace + 100*time.Millisecond) // longer than leftovers get otherwise
+	time.Sleep(LeftoverGrace + 100*time.Millisecond) // longer than the usual grace period for leftover processes
 	if !isAlive(pids[0]) {
 		t.Error("the leftover did not get its time")
 	}
@@ -64,7 +65,8 @@ func TestLeftoversAreWaitedFor(t *testing.T) {
 	}
 }
 
-// Waiting for leftovers ends like the command: by a loss of the lock, or by a signal.
+// TestWaitForLeftoversEnds checks that the wait for leftover processes ends in the same ways as the command: when the lock
+// is lost, or on a signal.
 func TestWaitForLeftoversEnds(t *testing.T) {
 	daemon := detachPrefix + `sh -c 'echo $$ >> pids; exec sleep 1000' & exit 0`
 	c := startConch(t, daemon, "CHILD_LEFTOVERS=wait")
@@ -81,7 +83,7 @@ func TestWaitForLeftoversEnds(t *testing.T) {
 		return !slices.ContainsFunc(processesByParent()[c.guardPID()], func(p proc) bool { return p.pid != pids[0] })
 	})
 	c.sendSignal(unix.SIGTERM)
-	if code, _ := c.waitForExit(); code != 143 && code != 0 { // 0: conch had not heard yet that the command had ended
+	if code, _ := c.waitForExit(); code != 143 && code != 0 { // The code is 0 if conch had not yet noticed that the command had exited.
 		t.Errorf("exit status %d, want 143", code)
 	}
 	c.waitUntilDead(pids...)
@@ -99,7 +101,8 @@ func TestLeftoversAreLeft(t *testing.T) {
 	}
 }
 
-// A loss ends also what would be left after an ordinary end.
+// TestLossEndsWhatWouldBeLeft checks that losing the lock also kills the processes that would be left running after a
+// normal exit.
 func TestLossEndsWhatWouldBeLeft(t *testing.T) {
 	c := startConch(t, detachPrefix+`sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`, "CHILD_LEFTOVERS=leave")
 	pids := c.waitForPIDs(2)
@@ -108,12 +111,13 @@ func TestLossEndsWhatWouldBeLeft(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// A parent sees the death by a signal that came to conch, and only that.
+// TestDeathIsPassedOn checks that conch dies from a signal only if that signal was sent to conch and terminated the
+// command.
 func TestDeathIsPassedOn(t *testing.T) {
 	for _, tt := range []struct {
 		name, script string
 		send         unix.Signal
-		death        unix.Signal // of conch
+		death        unix.Signal // the signal from which conch must die
 		code         int
 	}{
 		{"SIGINT", `echo $$ >> pids; exec sleep 1000`, unix.SIGINT, unix.SIGINT, 130},
@@ -178,8 +182,8 @@ func rootProgram(t *testing.T) (dir string) {
 	return dir
 }
 
-// What conch may not signal is named at the loss, with its user, and not counted as
-// killed. It lasts until the test ends it.
+// TestNamesWhatItMayNotSignal checks that a process that conch may not signal is reported with its user when the lock is
+// lost, and is not counted as killed. The process runs until the test kills it.
 func TestNamesWhatItMayNotSignal(t *testing.T) {
 	dir := rootProgram(t)
 	asRoot := `./root -e '$) = 0; $( = 0; $< = 0; $> = 0; $ENV{PATH} = "/bin:/usr/bin"; open(F, ">>pids"); print F "$$\n"; close(F); exec "/bin/sleep", "1000"'`
@@ -220,7 +224,7 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 				return strings.Contains(c.readFile("stderr"),
 					"unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=true\n")
 			})
-			time.Sleep(500 * time.Millisecond) // past the time for SIGKILL, and for killing the guard
+			time.Sleep(500 * time.Millisecond) // long enough for SIGKILL to be sent and for the guard to be killed
 			if !isAlive(pid) || !isAlive(c.cmd.Process.Pid) {
 				t.Errorf("it lives %t, and conch, which waits for it, %t", isAlive(pid), isAlive(c.cmd.Process.Pid))
 			}
@@ -235,7 +239,7 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 	}
 }
 
-// Where /proc hides the processes of others, the command is named all the same.
+// TestNamesACommandThatIsHidden checks that the command is reported even if /proc hides other users' processes.
 func TestNamesACommandThatIsHidden(t *testing.T) {
 	dir := rootProgram(t)
 	if out, err := exec.Command("unshare", "-m", "mount", "-t", "proc", "-o", "hidepid=2", "proc", "/proc").CombinedOutput(); err != nil {
@@ -274,13 +278,13 @@ func TestNamesACommandThatIsHidden(t *testing.T) {
 	}
 }
 
-// What a daemon runs for the command is named, and waited for.
+// TestNamesTheWorkOfADaemon checks that a process that a daemon runs on behalf of the command is reported and waited for.
 func TestNamesTheWorkOfADaemon(t *testing.T) {
 	requireNative(t, "cannot read the environment of other processes")
 	mark := itoa(os.Getpid()) + "-" + t.Name()
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_MARK="+mark)
 	c.waitForPIDs(1)
-	work := exec.Command("sleep", "1000") // this test is the daemon
+	work := exec.Command("sleep", "1000") // This test acts as the daemon.
 	work.Env = append(os.Environ(), "CHILD_MARK="+mark)
 	if err := work.Start(); err != nil {
 		t.Fatal(err)
@@ -298,7 +302,8 @@ func TestNamesTheWorkOfADaemon(t *testing.T) {
 	c.waitForExit()
 }
 
-// Processes are named again after pauses that grow, and another one at once.
+// TestWarner checks that the warning about a process is repeated at growing intervals, and that a new process is reported
+// immediately.
 func TestWarner(t *testing.T) {
 	one, other := Process{PID: 1}, Process{PID: 2}
 	w := warningThrottle{}
@@ -312,7 +317,7 @@ func TestWarner(t *testing.T) {
 	}
 }
 
-// A conch without a command hears of the end of the process that started it.
+// TestHearsOfTheEndOfItsStarter checks that conch without a command notices when its parent process exits.
 func TestHearsOfTheEndOfItsStarter(t *testing.T) {
 	for name, tt := range map[string]struct {
 		script string
@@ -330,13 +335,13 @@ func TestHearsOfTheEndOfItsStarter(t *testing.T) {
 			c := &conchProcess{t: t, dir: t.TempDir()}
 			starter := exec.Command("/bin/sh", "-c", tt.script, exe)
 			starter.Dir, starter.Env = c.dir, append(os.Environ(), "CHILD_LISTEN=1")
-			starter.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // process 1 may be in the session of this test
+			starter.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // Process 1 may be in the same session as this test.
 			if err := starter.Start(); err != nil {
 				t.Fatal(err)
 			}
 			c.waitUntil("it listens", func() bool { return c.readFile("listens") != "" })
 			if strings.Contains(tt.script, "go") {
-				time.Sleep(parentPollInterval + 100*time.Millisecond) // it looks, and finds the starter
+				time.Sleep(parentPollInterval + 100*time.Millisecond) // During this time conch polls, and finds its parent alive.
 				if said := c.readFile("heard"); said != "" {
 					t.Errorf("heard %s while the starter is there", said)
 				}

@@ -103,7 +103,8 @@ func (s *terminalProcess) typeKeys(keys string) {
 	}
 }
 
-// Alone in its group, conch hands the terminal over at the start.
+// TestTerminalIsHandedOver checks that conch gives the terminal to the command at startup if conch is alone in its process
+// group.
 func TestTerminalIsHandedOver(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -127,8 +128,8 @@ func TestInterruptKeyReachesTheCommand(t *testing.T) {
 	s.waitForText("result: code=130")
 }
 
-// In a script the shell shares conch's group: the terminal is handed over when
-// the command asks for it, and comes back afterwards.
+// TestTerminalIsHandedOverOnDemand covers a script, whose shell shares conch's process group. The command gets the
+// terminal when it first uses it, and the shell gets the terminal back afterwards.
 func TestTerminalIsHandedOverOnDemand(t *testing.T) {
 	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'echo ready; read x; echo "got <$x>"'; read y; echo "then <$y>"`)
 	s.waitForText("ready")
@@ -139,7 +140,7 @@ func TestTerminalIsHandedOverOnDemand(t *testing.T) {
 	s.waitForText("then <two>")
 }
 
-// Without the terminal handed over, Ctrl-C reaches conch and is sent on.
+// TestInterruptKeyInAScript checks that Ctrl-C reaches conch and is forwarded if the command does not have the terminal.
 func TestInterruptKeyInAScript(t *testing.T) {
 	s := startOnTerminal(t, "/bin/sh",
 		"-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
@@ -148,7 +149,7 @@ func TestInterruptKeyInAScript(t *testing.T) {
 	s.waitForText("status 9")
 }
 
-// Ctrl-Z stops the job as the shell sees it, fg continues it.
+// TestStopKey checks that Ctrl-Z stops the job from the shell's point of view, and that fg resumes the job.
 func TestStopKey(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -170,7 +171,8 @@ func TestStopKey(t *testing.T) {
 	s.waitForText("result: code=0")
 }
 
-// Nobody could continue a session leader: Ctrl-Z then has no effect.
+// TestStopKeyWithoutAShell checks that Ctrl-Z has no effect if conch is a session leader, because no shell could resume
+// it.
 func TestStopKeyWithoutAShell(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -183,7 +185,7 @@ func TestStopKeyWithoutAShell(t *testing.T) {
 	s.waitForText("got <still here>")
 }
 
-// Ctrl-C ends the script around conch, as if it were not there.
+// TestInterruptKeyEndsTheScript checks that Ctrl-C ends the script that runs conch, as it would without conch.
 func TestInterruptKeyEndsTheScript(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -213,7 +215,8 @@ func TestInterruptKeyEndsTheScript(t *testing.T) {
 	}
 }
 
-// A command whose input is a file or a pipe asks the user at the terminal all the same.
+// TestTerminalBesideOtherInput checks that a command can prompt the user at the terminal even if its standard input is a
+// file or a pipe.
 func TestTerminalBesideOtherInput(t *testing.T) {
 	for name, input := range map[string]string{
 		"a file": `"$CONCH" sh -c "$0" </dev/null`, "a pipe": `(sleep 0.1; echo data) | "$CONCH" sh -c "$0"`,
@@ -228,7 +231,8 @@ func TestTerminalBesideOtherInput(t *testing.T) {
 	}
 }
 
-// A question of the command and the pager behind conch both have the terminal.
+// TestTerminalIsShared checks that both the command and a pager that conch's output is piped into can read from the
+// terminal.
 func TestTerminalIsShared(t *testing.T) {
 	requireNative(t, "gives the terminal to only one process group")
 	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'read x </dev/tty; echo "got <$x>"; read y </dev/tty; echo "and <$y>"' |
@@ -240,8 +244,8 @@ func TestTerminalIsShared(t *testing.T) {
 	s.waitForText("and <")
 }
 
-// CMD gets a signal once, whether a key sends it to the whole group or it came to conch
-// alone.
+// TestSignalComesOnce checks that CMD receives a signal once, whether a key press sends it to the whole process group or
+// it is sent to conch alone.
 func TestSignalComesOnce(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
@@ -252,7 +256,7 @@ func TestSignalComesOnce(t *testing.T) {
 	s.waitForText("ready")
 	s.typeKeys("\x03")
 	s.waitForText("heard 1")
-	time.Sleep(broadcastWindowBefore + broadcastWindowAfter) // in which a second one would come
+	time.Sleep(broadcastWindowBefore + broadcastWindowAfter) // A duplicate signal would arrive within this time.
 	if err := s.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
