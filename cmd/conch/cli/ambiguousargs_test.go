@@ -24,8 +24,8 @@ func usageMessage(t *testing.T, args ...string) string {
 	return strings.TrimPrefix(first, "conch: ")
 }
 
-// The flags of a command that follows without -- are not taken for conch's own:
-// the command does not run, and the exit status and the message say so.
+// TestCommandWithoutDashes checks that the flags of a command that follows without -- are not parsed as conch's own flags.
+// The command must not run, and the exit code and the message must say so.
 func TestCommandWithoutDashes(t *testing.T) {
 	for _, command := range []string{"lock", "elect", "kv watch"} {
 		conch := strings.Fields(command)
@@ -51,7 +51,7 @@ func TestCommandWithoutDashes(t *testing.T) {
 	}
 }
 
-// What is right is not taken for a missing --.
+// TestCommandWithDashes checks that valid command lines are not mistaken for ones with a missing --.
 func TestCommandWithDashes(t *testing.T) {
 	for _, args := range []string{
 		"lock x --try -- df -h", "lock --try x -- df -h", "lock --wait 1s -E 5 x --ttl 1s -- df",
@@ -101,7 +101,7 @@ func TestMistypedCommand(t *testing.T) {
 	}
 }
 
-// FuzzWords: the words of a command line are those that the flags leave.
+// FuzzWords checks that PositionalIndexes finds the same positional arguments as the flag parser.
 func FuzzWords(f *testing.F) {
 	vocabulary := []string{
 		"x", "", "-", "--", "df", "-h", "--help", "--try", "--try=false", "-E", "-E5", "-E=5", "7", "--wait", "1s", "--wait=1s",

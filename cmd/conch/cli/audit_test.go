@@ -83,7 +83,7 @@ func TestAuditReports(t *testing.T) {
 		c := clitest.NewCell(t)
 		memcell.On(c, func(q *api.AuditRequest) memcell.Fault {
 			if len(q.After) > 0 {
-				return memcell.Fault{Lose: true} // nothing more happens
+				return memcell.Fault{Lose: true} // No further events arrive.
 			}
 			return memcell.Answer(&api.AuditResponse{Events: events, Next: []byte{1}})
 		})

@@ -132,7 +132,8 @@ func TestAuthReports(t *testing.T) {
 	checkGolden(t, "auth.txt", script.String())
 }
 
-// The first administrator's access token is shown once, or written to a file of its own.
+// TestFirstAdministrator checks that the first administrator's access token is either printed once or written to its own
+// file.
 func TestFirstAdministrator(t *testing.T) {
 	c := clitest.NewCell(t)
 	got := execute(c, "auth", "enable")
@@ -163,7 +164,7 @@ func TestFirstAdministrator(t *testing.T) {
 		!strings.Contains(got.err, fmt.Sprintf("1 session open, such as session %d (host=a)", open)) {
 		t.Errorf("%d, %q", got.code, got.err)
 	}
-	// What cannot be made leaves no file behind.
+	// A credential that cannot be created leaves no file behind.
 	c.FailAll(memcell.Refuse(api.Code_PERMISSION_DENIED, "no"))
 	other := filepath.Join(t.TempDir(), "x.token")
 	if got := execute(c, "auth", "credential", "create", "x", "--out", other); got.code != 1 {
@@ -172,7 +173,7 @@ func TestFirstAdministrator(t *testing.T) {
 	if _, err := os.Stat(other); err == nil {
 		t.Error("the access token of a refused credential is on the disk")
 	}
-	// A token that the cell may have taken in place of all others is kept.
+	// If the outcome is unknown, the file is kept, because its token may have replaced all other tokens.
 	err = app.SaveTokenAndCreate("--out", other, "secret", func() error { return fmt.Errorf("administer cell: %w", sdk.ErrUnknownOutcome) })
 	if text, _ := os.ReadFile(other); string(text) != "secret\n" ||
 		!strings.Contains(fmt.Sprint(err), "x.token because its access token may be valid") {

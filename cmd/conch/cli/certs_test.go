@@ -14,14 +14,14 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 )
 
-// The certificates that are made are those that nodes and clients need.
+// TestCertsCreate checks that the created certificates are the ones that nodes and clients need.
 func TestCertsCreate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	got := execute(nil, "certs", "create", "--dir", dir, "--node", "n1=10.0.0.1,one.example", "--client", "ann")
 	if got.code != 0 || !strings.Contains(got.out, "ann.pem") {
 		t.Fatalf("%d %s %s", got.code, got.out, got.err)
 	}
-	// More of them, by the same authority.
+	// Create more certificates with the same CA.
 	if got := execute(nil, "certs", "create", "--dir", dir, "--node", "n2=10.0.0.2", "-o", "json"); got.code != 0 {
 		t.Fatalf("%d %s", got.code, got.err)
 	}
@@ -67,8 +67,8 @@ func TestCertsCreate(t *testing.T) {
 	}
 }
 
-// Renewed certificates are valid for longer, for the same names and with the same keys. A node accepts them in place of the
-// old ones.
+// TestCertsRenew checks that renewed certificates expire later, and keep their names and keys. A node must accept them in
+// place of the old certificates.
 func TestCertsRenew(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs [1]")
 	if got := execute(
@@ -104,7 +104,7 @@ func TestCertsRenew(t *testing.T) {
 	if got := execute(nil, "certs", "renew", "--dir", dir); got.code != 0 || !strings.Contains(got.out, "2026-03-16") {
 		t.Errorf("%d %s %s", got.code, got.out, got.err)
 	}
-	// On a node there is no key of an authority.
+	// A node does not have the private key of a CA.
 	if err := os.Remove(file("nodes-ca.key")); err != nil {
 		t.Fatal(err)
 	}
@@ -117,7 +117,8 @@ func TestCertsRenew(t *testing.T) {
 	}
 }
 
-// No certificate is left to expire without a word, and no file loses what else it has.
+// TestCertsRenewFilesAsPeopleKeepThem renews files in the forms in which users keep them. No certificate may be skipped
+// silently, and no file may lose its other contents.
 func TestCertsRenewFilesAsPeopleKeepThem(t *testing.T) {
 	t.Chdir(t.TempDir())
 	got := execute(nil, "certs", "create", "--dir", ".", "--node", "n1=10.0.0.1", "--node", "n2=10.0.0.2", "--client", "ann")

@@ -381,7 +381,9 @@ func TestCluster(t *testing.T) {
 	})
 
 	t.Run("session ended", func(t *testing.T) {
-		h := c.holdLock("ended", "--endpoints", c.leaderEndpoint()) // a client that is moving there is not told the reason
+		// Connect to the leader directly, because a client that is still switching to the leader does not learn why its
+		// session ended.
+		h := c.holdLock("ended", "--endpoints", c.leaderEndpoint())
 		var lock lockJSON
 		c.mustRunJSON(&lock, "locks", "show", "ended")
 		c.mustRun("sessions", "end", strconv.FormatUint(lock.Holders[0].Session, 10), "--reason", "test")
@@ -538,7 +540,7 @@ func TestCluster(t *testing.T) {
 		}
 		next("no leader")
 
-		// 1. One leads, two wait.
+		// 1. One candidate leads, and two wait.
 		a := c.startHolder("elect", "primary", "--value", "a", "--ttl", "30s", "--kill-after", "100ms")
 		a.waitForCommand()
 		standing := func(n int) electionJSON {
@@ -570,7 +572,7 @@ func TestCluster(t *testing.T) {
 			t.Errorf("wait: exit status %d: %s", got.code, got.err)
 		}
 
-		// 2. A command under the leadership proclaims for it.
+		// 2. A command that runs under the leadership sets the leader's value.
 		proclaim := c.newCommand("elections", "proclaim", "primary", "a, ready")
 		proclaim.Env = append(proclaim.Env, "CONCH_ELECTION=primary", "CONCH_TOKEN="+a.commandEnv("CONCH_TOKEN"))
 		if got := runToExit(t, proclaim); got.code != 0 {
@@ -578,7 +580,7 @@ func TestCluster(t *testing.T) {
 		}
 		next("  a, ready")
 
-		// 3. What cannot be done is said, and nothing happens.
+		// 3. Invalid operations are reported and change nothing.
 		for says, args := range map[string][]string{
 			"not the token of the current leader": {"elections", "proclaim", "primary", "x", "--token", "999999"},
 			"not the token":                       {"elections", "resign", "primary", "--token", "999999"},
@@ -592,8 +594,8 @@ func TestCluster(t *testing.T) {
 			}
 		}
 
-		// 4. Handed over to the last in line, once the command of the old leader has
-		// ended, which stands again.
+		// 4. The leadership is transferred to the last candidate in the queue once the old leader's command has exited.
+		// The old leader campaigns again.
 		c.mustRun("elections", "transfer", "primary", "--to", "d", "--reason", "test")
 		d.waitForCommand()
 		next("no leader, the last one transferred")
@@ -606,7 +608,7 @@ func TestCluster(t *testing.T) {
 		waitUntil(t, "the command of a is gone", func() bool { return !a.isAlive() })
 		standing(2)
 
-		// 5. The leader is killed: the next in line leads, and was told how.
+		// 5. The leader is killed. The next candidate leads, and learns how its predecessor's term ended.
 		begin := time.Now()
 		if err := d.cmd.Process.Kill(); err != nil {
 			t.Fatal(err)
@@ -621,7 +623,7 @@ func TestCluster(t *testing.T) {
 				b.commandEnv("CONCH_PREDECESSOR_ENDED"), b.commandEnv("CONCH_PREDECESSOR_VALUE"))
 		}
 
-		// 6. The command of b ends by itself, and a leads again.
+		// 6. The command of candidate b exits by itself, and candidate a leads again.
 		if err := os.WriteFile(filepath.Join(b.dir, "end"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -842,7 +844,7 @@ func TestCluster(t *testing.T) {
 	}
 }
 
-// The data of a folder is there again.
+// TestDevKeepsItsData checks that conch dev finds its data again when it is restarted with the same data directory.
 func TestDevKeepsItsData(t *testing.T) {
 	dir := t.TempDir()
 	port := freePort(t)

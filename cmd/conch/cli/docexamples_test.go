@@ -100,8 +100,8 @@ func documentationPages(t *testing.T) []docexamples.Page {
 	return all
 }
 
-// What is shown is right: a shell makes commands of it that conch does not refuse
-// as wrong usage.
+// TestShownCommandsAreRight runs the example commands through a shell, and checks that conch rejects none of them as a
+// usage error.
 func TestShownCommandsAreRight(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
@@ -111,7 +111,7 @@ func TestShownCommandsAreRight(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(home, "conch"), []byte(recordingConch), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, file := range []string{"state.json", "motd.txt", "reboot.handle"} { // that examples read
+	for _, file := range []string{"state.json", "motd.txt", "reboot.handle"} { // The examples read these files.
 		if err := os.WriteFile(filepath.Join(home, file), []byte("{}"), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -127,15 +127,15 @@ func TestShownCommandsAreRight(t *testing.T) {
 	if len(all) < 80 {
 		t.Fatalf("%d examples: some are not found", len(all))
 	}
-	t.Chdir(home) // for what the commands write
+	t.Chdir(home) // The commands write their files here.
 	for _, it := range all {
 		recorded := t.TempDir()
-		// No program but conch is there: what else a line would do is not done.
+		// No program but conch is available, so the other commands on a line have no effect.
 		shell := exec.Command(bash, "-c", shellPrelude+it.text+"\nwait")
 		shell.Dir, shell.Env = home, []string{
 			"PATH=" + home, "HOME=" + home, "RECORDED=" + recorded, "CONCH_TOKEN=91", "HANDLE=" + exampleHandle,
 		}
-		said, _ := shell.CombinedOutput() // jq and others are missing
+		said, _ := shell.CombinedOutput() // The error is ignored because jq and other programs are missing.
 		calls, err := os.ReadDir(recorded)
 		if err != nil || len(calls) == 0 {
 			t.Errorf("%s: %s\nthe shell ran no conch: %s", it.where, it.text, said)
@@ -190,7 +190,7 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	return runCommandLine(a, args), said.String()
 }
 
-// The settings that the documentation shows are those of a node.
+// TestShownSettingsAreRight checks that the settings in the documentation are valid node settings.
 func TestShownSettingsAreRight(t *testing.T) {
 	found := 0
 	for _, page := range documentationPages(t) {

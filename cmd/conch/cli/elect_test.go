@@ -81,8 +81,8 @@ func TestElectOnce(t *testing.T) {
 	}
 }
 
-// A SIGTERM that went on to the command is not forgotten when the leadership is
-// lost before the command has ended.
+// TestElectTerminatedAndLost checks that a SIGTERM that was forwarded to the command still takes effect if the leadership
+// is lost before the command exits.
 func TestElectTerminatedAndLost(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	whenFileExists(t, filepath.Join(dir, "runs"), signalOnce(syscall.SIGTERM))
@@ -94,8 +94,8 @@ func TestElectTerminatedAndLost(t *testing.T) {
 	}
 }
 
-// After a session was lost it stands in another one, also when that takes a
-// while to open.
+// TestElectAfterALostSession checks that conch campaigns in a new session after losing its session, even if opening the
+// new session takes a while.
 func TestElectAfterALostSession(t *testing.T) {
 	dir, c := t.TempDir(), clitest.NewCell(t)
 	var refused atomic.Bool
@@ -164,7 +164,7 @@ func TestSignalEndsTheCandidacy(t *testing.T) {
 	awaitSessions(t, c, leader.Session)
 }
 
-// Without a command it says how it stands.
+// TestStandings checks that conch elect without a command prints each change of its state.
 func TestStandings(t *testing.T) {
 	for format, want := range map[string][2]string{
 		"text": {
@@ -204,8 +204,8 @@ func TestStandings(t *testing.T) {
 	}
 }
 
-// Commands under conch elect act for their own leadership, others for the
-// present one.
+// TestActsForTheLeader checks that commands that run under conch elect act on their own leadership, and that other
+// commands act on the current leadership.
 func TestActsForTheLeader(t *testing.T) {
 	// $S and $T are the session and token of the leader, and 60 is another token. The candidates have the values b, c, d and d.
 	const own, stale, other = "CONCH_ELECTION=primary CONCH_TOKEN=$T", "CONCH_ELECTION=primary CONCH_TOKEN=60",
@@ -213,7 +213,7 @@ func TestActsForTheLeader(t *testing.T) {
 	for _, tt := range []struct {
 		env, args string
 		code      int
-		then      string // the value of the leader, and how the terms have ended
+		then      string // the leader's value afterwards, and how the terms ended
 		says      string
 	}{
 		{"", "proclaim primary v", 0, "v: none", ""},
@@ -266,8 +266,8 @@ func TestObserveEndsWithTheReason(t *testing.T) {
 	})
 }
 
-// An election that nobody has led is waited for, and said to be unknown; or it
-// is refused.
+// TestObserveOfAnUnknownElection checks that observe reports an election that never had a leader as unknown and waits for
+// it, or fails with --must-exist.
 func TestObserveOfAnUnknownElection(t *testing.T) {
 	got := execute(clitest.NewCell(t), "elections", "observe", "nobody", "--must-exist")
 	if got.code != 1 || got.out != "" || !strings.HasPrefix(got.err, `conch: observe "nobody": `) {

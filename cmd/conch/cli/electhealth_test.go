@@ -81,7 +81,8 @@ func TestElectHealthErrors(t *testing.T) {
 	}
 }
 
-// --timeout is for reaching the cluster, so a check that hangs must run until --health-timeout.
+// TestTimeoutDoesNotCutTheHealthCheck checks that a hanging health check runs until --health-timeout, because --timeout
+// only limits the time to reach the cluster.
 func TestTimeoutDoesNotCutTheHealthCheck(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for two health checks to time out")
 	for _, flag := range []string{"--try", "--wait=0s"} {

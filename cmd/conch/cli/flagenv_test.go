@@ -18,7 +18,7 @@ func TestMistypedVariables(t *testing.T) {
 		// These variables are set by conch.
 		"CONCH_LOCK": "", "CONCH_SESSION": "", "CONCH_PREDECESSOR_BY": "", "CONCH_OUTER_SESSIONS": "", "CONCH_PREV_VALUE": "",
 		"CONCH_PORT": "", "CONCH_SERVICE_HOST": "", "CONCH_PEER_PORT": "", // set by Kubernetes
-		"CONCH_HOME": "", "CONCH_STATE": "", "CONCH_BACKUP_DIR": "", "OTHER_ENDPOINT": "", // of other programs
+		"CONCH_HOME": "", "CONCH_STATE": "", "CONCH_BACKUP_DIR": "", "OTHER_ENDPOINT": "", // variables of other programs
 	} {
 		want := ""
 		if meant != "" {

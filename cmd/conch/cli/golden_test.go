@@ -49,7 +49,7 @@ func checkGoldenFile(t *testing.T, path, text string) {
 	}
 }
 
-// Every command has help with an example, and only known commands are there.
+// TestHelp checks that every command has help with an example, and that there are no unexpected commands.
 func TestHelp(t *testing.T) {
 	a, _, _ := newTestApp(nil, nil, nil)
 	var walk func(c *cobra.Command)
@@ -362,8 +362,7 @@ func addSampleLeaders(c *memcell.Node) {
 		}}))
 }
 
-// A script of commands and what they print: testdata/reports.txt. The cell is
-// the sample.
+// TestReports runs the commands in testdata/reports.txt against the sample cell, and compares their output with that file.
 func TestReports(t *testing.T) {
 	var script strings.Builder
 	commands := []string{
@@ -409,7 +408,7 @@ func TestReports(t *testing.T) {
 
 func TestNothingToReport(t *testing.T) {
 	c := clitest.NewCell(t)
-	c.Set(&api.LockHistoryResponse{}, &api.ElectionHistoryResponse{}) // of names that are known
+	c.Set(&api.LockHistoryResponse{}, &api.ElectionHistoryResponse{}) // The names are known, but their histories are empty.
 	for command, want := range map[string]string{
 		"locks ls":                  "no locks\n",
 		"locks ls -o json":          `{"locks":[]}` + "\n",
@@ -514,7 +513,7 @@ func TestKeyWatchAndHistory(t *testing.T) {
 	}
 }
 
-// A watch that fell behind goes on; any other error ends it.
+// TestWatchFallsBehind checks that a watch that has fallen behind continues, and that any other error ends the watch.
 func TestWatchFallsBehind(t *testing.T) {
 	c := clitest.NewCell(t)
 	put := c.Put("k", "v", 0)
@@ -538,7 +537,7 @@ func TestWatchFallsBehind(t *testing.T) {
 func TestErrorsOfTheCell(t *testing.T) {
 	for _, tt := range []struct {
 		refusal *api.Error
-		dialErr error // without a refusal
+		dialErr error // used if refusal is nil
 		code    int
 		json    string
 	}{
@@ -564,7 +563,7 @@ func TestErrorsOfTheCell(t *testing.T) {
 
 func TestBench(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
-		c.FailAll(memcell.Fault{Delay: time.Millisecond}) // or no time would pass
+		c.FailAll(memcell.Fault{Delay: time.Millisecond}) // Without a delay, no time would pass.
 		for _, load := range []string{"own", "contended", "kv"} {
 			got := execute(c, "bench", load, "--clients", "2", "--duration", "20500us", "-o", "json")
 			if got.code != 0 || !strings.Contains(got.out, `"load":"`+load+`","clients":2,`) || !strings.Contains(got.out, `"p99":`) {
@@ -593,7 +592,7 @@ func TestCompletion(t *testing.T) {
 func TestVersion(t *testing.T) {
 	for _, format := range []string{"text", "json"} {
 		want := execute(nil, "version", "-o", format)
-		a, out, errs := newTestApp(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // as images of containers have it
+		a, out, errs := newTestApp(nil, nil, map[string]string{"CONCH_VERSION": "2.1"}) // Container images often set such a variable.
 		code := runCommandLine(a, []string{"--version", "-o", format})
 		if code != 0 || out.String() != want.out || (!strings.Contains(want.out, "conch ") && format == "text") {
 			t.Errorf("exit status %d, %s%s, want %s", code, out, errs, want.out)

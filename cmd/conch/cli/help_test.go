@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestShortHelp: a help begins with usage and examples, and has the explanation only with --long.
+// TestShortHelp checks that the help starts with the usage and examples, and includes the explanation only with --long.
 func TestShortHelp(t *testing.T) {
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
@@ -43,7 +43,7 @@ func TestShortHelp(t *testing.T) {
 	}
 }
 
-// TestWelcome: conch alone succeeds, and says what fits.
+// TestWelcome checks that conch without arguments succeeds, and prints advice that matches the state of the cluster.
 func TestWelcome(t *testing.T) {
 	for err, says := range map[error]string{
 		sdk.ErrUnreachable:     "No cluster is reachable at 127.0.0.1:7654.\n\n  conch dev",
@@ -56,7 +56,8 @@ func TestWelcome(t *testing.T) {
 	}
 }
 
-// TestNamesCompleted: shells are offered the names in the cell, except those that they would expand.
+// TestNamesCompleted checks that shell completion offers the names in the cell, except for names that the shell would
+// expand.
 func TestNamesCompleted(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	for _, name := range []string{"backup", "back/größe", "back$(echo)", "back up", "deploy"} {

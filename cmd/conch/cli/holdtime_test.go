@@ -15,7 +15,7 @@ type historyJSON struct {
 	}
 }
 
-// With --at-most the command is stopped after so long, and the next one begins.
+// TestAtMost checks that the command is stopped after the duration of --at-most, and that the next holder then starts.
 func TestAtMost(t *testing.T) {
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
@@ -31,10 +31,10 @@ func TestAtMost(t *testing.T) {
 	}
 }
 
-// With --at-least nobody else gets in for so long, however short the command is.
+// TestAtLeast checks that nobody else acquires the lock for the duration of --at-least, however soon the command exits.
 func TestAtLeast(t *testing.T) {
 	const least = 1500 * time.Millisecond
-	const shown = least - 50*time.Millisecond // the times of the history are wall time, which the nodes correct
+	const shown = least - 50*time.Millisecond // The history uses wall-clock time, which the nodes adjust.
 	c := startCluster(t)
 	for _, tt := range []struct{ command, history string }{{"lock", "locks"}, {"elect", "elections"}} {
 		t.Run(tt.command, func(t *testing.T) {

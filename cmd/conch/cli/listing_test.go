@@ -11,12 +11,12 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// TestLongListing: a listing may take longer than --timeout, which bounds the wait for each page.
-// Who waits at a terminal sees how far it is, and nothing of that afterwards.
+// TestLongListing checks that a listing may take longer than --timeout, which limits the wait for each page. A terminal
+// shows the progress, which is erased afterwards.
 func TestLongListing(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pause     time.Duration
-		terminals string // standard error, output
+		terminals string // which streams are terminals: e for standard error, o for standard output
 		args      string
 		code      int
 		shown     string

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// TestNodeHere: on the machine of a node, commands find it by its settings, and the first administrator is made through
-// the socket in its data directory. A reset finds the directory, too.
+// TestNodeHere checks that commands on a node's machine find the node through its configuration file, and that the first
+// administrator is created through the socket in its data directory. A reset must find that directory too.
 func TestNodeHere(t *testing.T) {
 	dir := t.TempDir()
 	settings := filepath.Join(dir, "conch.toml")

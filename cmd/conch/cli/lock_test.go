@@ -37,7 +37,8 @@ func TestLockRunsTheCommand(t *testing.T) {
 	awaitSessions(t, c, before.Session)
 }
 
-// A command knows all sessions that it runs under, to notice when it waits for itself.
+// TestOuterSessions checks that a command knows all sessions that it runs under, so that it can detect that it is waiting
+// for itself.
 func TestOuterSessions(t *testing.T) {
 	for _, tt := range []struct {
 		env  map[string]string
@@ -64,7 +65,7 @@ func describeHolder(holder memcell.Claim) string {
 	return fmt.Sprintf("by session %d since 12:00:00, token %d", holder.Session, holder.Token)
 }
 
-// A refusal of several locks names the one that is held.
+// TestWhichOfSeveralLocks checks that the error for a request of several locks names the lock that is held.
 func TestWhichOfSeveralLocks(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		y, z := c.Claim("y"), c.Claim("z")
@@ -177,7 +178,8 @@ func TestLossStopsTheCommand(t *testing.T) {
 	}
 }
 
-// Of --try and --wait the one that was given beats the one of the environment.
+// TestTryAndWaitFromTheEnvironment checks that --try or --wait on the command line overrides the other option in the
+// environment.
 func TestTryAndWaitFromTheEnvironment(t *testing.T) {
 	for _, tt := range []struct {
 		env  map[string]string
@@ -208,7 +210,7 @@ func TestUnconfirmedReleaseIsSaid(t *testing.T) {
 	}
 }
 
-// Ctrl-C after the end of the command ends the wait for a cluster that is away.
+// TestSignalEndsTheRelease checks that Ctrl-C after the command has exited ends the wait for an unreachable cluster.
 func TestSignalEndsTheRelease(t *testing.T) {
 	c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
 	memcell.On(c, func(*api.ReleaseRequest) memcell.Fault {
@@ -248,7 +250,7 @@ func TestHoldWithoutACommand(t *testing.T) {
 		c, interrupt := clitest.NewCell(t), signalOnce(syscall.SIGINT)
 		a, out, _ := newTestApp(c, nil, nil)
 		var held memcell.Claim
-		a.Out = afterEachWrite(out, func(string) { // interrupted once it has said that it holds
+		a.Out = afterEachWrite(out, func(string) { // Interrupt conch once it has printed that it holds the lock.
 			for _, h := range c.Lock("y").GetHolders() {
 				held = memcell.Claim{Session: h.Session, Token: h.Token}
 			}
@@ -273,7 +275,7 @@ func TestHoldIsLost(t *testing.T) {
 	})
 }
 
-// A user at a terminal is told soon who holds the lock.
+// TestTellsWhomItWaitsFor checks that a user at a terminal soon learns who holds the lock.
 func TestTellsWhomItWaitsFor(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		holder := c.Claim("x")

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestLogin: a login is kept in a file that only its owner can read, and shown to the same cell alone.
+// TestLogin checks that a login is saved in a file that only its owner can read, and is sent only to the same cell.
 func TestLogin(t *testing.T) {
 	dir := t.TempDir()
 	var shown []string
@@ -62,7 +62,7 @@ func TestLogin(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	at("", "auth", "whoami")
-	if got := strings.Join(shown, ","); got != "conch_of_ann,," { // logout parses it, and finds no access token
+	if got := strings.Join(shown, ","); got != "conch_of_ann,," { // logout parses the saved login and finds no access token in it.
 		t.Errorf("shown: %q", got)
 	}
 	for _, x := range []struct {

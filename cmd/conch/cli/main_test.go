@@ -24,7 +24,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// The test binary is also conch, and the guard of the commands that it runs.
+// TestMain also lets the test binary act as conch, and as the guard of the commands that conch runs.
 func TestMain(m *testing.M) {
 	if os.Getenv("PLAY_CONCH") != "" {
 		os.Exit(New().Run(os.Args[1:]))

@@ -13,7 +13,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMembersEnd: a change of members ends with an answer: by --timeout, or when the cell has had no leader for so long.
+// TestMembersEnd checks that a membership change never hangs. It fails after --timeout, or when the cell has had no leader
+// for that long.
 func TestMembersEnd(t *testing.T) {
 	const id = "00000000000000ab"
 	none := &api.StatusResponse{}

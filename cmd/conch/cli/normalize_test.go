@@ -18,7 +18,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// What people type means the same on the command line, in the environment and in the
+// TestSettingsAsTyped checks that a value has the same meaning on the command line, in the environment and in the
 // configuration file.
 func TestSettingsAsTyped(t *testing.T) {
 	typed := map[string]string{
@@ -183,7 +183,7 @@ func forwardAndDropResponse(client net.Conn, endpoints, mark string, lost *atomi
 }
 
 func TestNumbersAsTyped(t *testing.T) {
-	for _, text := range []string{"5", " 5 ", "5\r", `"5"`} { // of a file with line ends of Windows, for example
+	for _, text := range []string{"5", " 5 ", "5\r", `"5"`} { // Such values come from a file with Windows line endings, for example.
 		if n, err := app.ParseNumber("TOKEN", text); n != 5 || err != nil {
 			t.Errorf("%q: %d, %v", text, n, err)
 		}

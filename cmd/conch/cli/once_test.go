@@ -87,7 +87,7 @@ func TestOnce(t *testing.T) {
 	}
 }
 
-// A call that has lost the lock before its run is written down starts nothing.
+// TestOnceLostBeforeTheStart checks that the command does not start if the lock is lost before the run is recorded.
 func TestOnceLostBeforeTheStart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := cellWithRuns(t, nightlyRun(1, 0))
@@ -103,8 +103,8 @@ func TestOnceLostBeforeTheStart(t *testing.T) {
 	}
 }
 
-// Ctrl-C ends the call also when the command handles it and exits with a status of its own, as
-// rsync does.
+// TestOnceInterruptedIsNotRepeated checks that Ctrl-C ends conch once even if the command handles the signal and exits
+// with its own code, as rsync does.
 func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 0))
 	script := `[ ! -e "$1" ] || exit 0; touch "$1"; trap "exit 20" INT; kill -INT "$0"; while :; do sleep 0.05; done`
@@ -116,7 +116,8 @@ func TestOnceInterruptedIsNotRepeated(t *testing.T) {
 	}
 }
 
-// An extra run is for the present period, and needs to know the periods.
+// TestOnceRun checks that a manual run belongs to the current period, and fails unless an earlier run has recorded the
+// schedule.
 func TestOnceRun(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "ran")
 	c := cellWithRuns(t, nightlyRun(0, 1))
@@ -139,7 +140,7 @@ func TestOnceSaysWhyItRepeats(t *testing.T) {
 	}
 }
 
-// Go takes a time zone that it does not know for UTC.
+// TestOnceInAnUnknownTimeZone checks that an unknown time zone is rejected, because Go would silently use UTC instead.
 func TestOnceInAnUnknownTimeZone(t *testing.T) {
 	for _, tt := range []struct {
 		tz, every string
@@ -147,7 +148,7 @@ func TestOnceInAnUnknownTimeZone(t *testing.T) {
 	}{
 		{"Europe/Rom", "24h", app.ExitUsage},
 		{"CET-1CEST", "24h", app.ExitUsage},
-		{"Europe/Rom", "1h", 0}, // counted in UTC anyway
+		{"Europe/Rom", "1h", 0}, // Hourly periods are counted in UTC anyway.
 		{"UTC", "24h", 0},
 		{"", "24h", 0},
 	} {
@@ -183,7 +184,8 @@ func TestOnceStatus(t *testing.T) {
 	}
 }
 
-// With --every the word after once is a job, also where it is a command without that.
+// TestOnceJobNamedLikeACommand checks that with --every, the argument after once is a job name even if it is also the name
+// of a subcommand.
 func TestOnceJobNamedLikeACommand(t *testing.T) {
 	names := []string{"help", "ls", "run"}
 	a, _, _ := newTestApp(nil, nil, nil)
@@ -208,7 +210,7 @@ func TestOnceJobNamedLikeACommand(t *testing.T) {
 	}
 }
 
-// A line of the crontab with run put into it is told what to leave out.
+// TestOnceRunWithASchedule inserts run into a crontab line, and checks that the error says which flags to remove.
 func TestOnceRunWithASchedule(t *testing.T) {
 	for _, line := range []string{"once run backup --every 24h --at 02:30 -- true", "once run --every=24h backup -- true"} {
 		got := execute(nil, strings.Fields(line)...)
@@ -219,7 +221,8 @@ func TestOnceRunWithASchedule(t *testing.T) {
 	}
 }
 
-// The key of a job may have been written by another program: it is left out of the list, and no run replaces it.
+// TestOnceForeignKey covers a job's key that another program has written. The key is left out of the list, and no run
+// overwrites it.
 func TestOnceForeignKey(t *testing.T) {
 	for _, value := range []string{`{"owner":"me"}`, `{"at_ms":0,"runs":[{"called":"2026-01-01T00:00:00Z","moved_ms":5000}]}`} {
 		for line, want := range map[string]int{

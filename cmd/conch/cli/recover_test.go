@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// A node that has lost its disk is the wrong place for a recovery.
+// TestRecoverWithoutData checks that recovery is rejected on a node that has lost its data.
 func TestRecoverWithoutData(t *testing.T) {
 	empty := t.TempDir()
 	for _, dir := range []string{empty, empty + "/none"} {

@@ -38,7 +38,7 @@ func TestRoundTripsOfACommand(t *testing.T) {
 				if n := len(memcell.Asked[*api.CloseSessionRequest](c)); n != 1 {
 					t.Errorf("got %d requests to close the session, want 1", n)
 				}
-				time.Sleep(time.Second) // the delayed close
+				time.Sleep(time.Second) // Wait for the delayed close.
 			})
 		})
 	}

@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// With --quiet the exit status alone tells of conch. What would come back at each
-// run without anybody learning of it is said all the same.
+// TestQuiet checks that with --quiet, only the exit code reports conch's outcome. Problems that would otherwise recur
+// unnoticed on every run are still printed.
 func TestQuiet(t *testing.T) {
 	taken := func(c *memcell.Node) {
 		c.Claim("x")
@@ -25,7 +25,7 @@ func TestQuiet(t *testing.T) {
 	unreleased := func(c *memcell.Node) {
 		memcell.Fail[*api.ReleaseRequest](c, memcell.Refuse(api.Code_INTERNAL, "out of order"))
 	}
-	lost := func(c *memcell.Node) { // --on-contention asks for the queue when the lock is held
+	lost := func(c *memcell.Node) { // --on-contention starts to watch the queue once the lock is held.
 		breakOnce := sync.OnceFunc(func() { c.Break("x") })
 		memcell.On(c, func(*api.WatchContentionRequest) memcell.Fault {
 			breakOnce()
@@ -85,7 +85,7 @@ func TestQuiet(t *testing.T) {
 	}
 }
 
-// Others are shown the name of the program, and its arguments on request alone.
+// TestOwnLabels checks that the session's labels show the program's name, and show its arguments only on request.
 func TestOwnLabels(t *testing.T) {
 	cmd := []string{"/opt/job/run.sh", "--password", "secret"}
 	if got := app.ProcessLabels(cmd, false)["cmd"]; got != "run.sh" {
@@ -103,8 +103,8 @@ func TestOwnLabels(t *testing.T) {
 	}
 }
 
-// --try finds the lock of an outer command taken each time: also with --quiet that
-// is said.
+// TestTryUnderItself checks that conch reports, even with --quiet, that an outer command holds the lock, because --try
+// would then fail every time.
 func TestTryUnderItself(t *testing.T) {
 	clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
 		for _, tt := range []struct {
@@ -121,8 +121,8 @@ func TestTryUnderItself(t *testing.T) {
 	})
 }
 
-// A command that does not end on SIGTERM is gone before the next one begins, however the
-// lock was lost.
+// TestNeverTwoAtOnce checks that a command that ignores SIGTERM is killed before the next holder starts, however the lock
+// was lost.
 func TestNeverTwoAtOnce(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	waitUntil(t, "the cell keeps delays of elections", func() bool {

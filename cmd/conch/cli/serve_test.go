@@ -109,9 +109,9 @@ n2 = "127.0.0.1:3"
 	}
 }
 
-// A wrong setting is named after where it came from.
-// A single node needs neither a name nor a list of nodes. A list that is there and
-// empty, as a variable that is not set leaves it, does not make a node a single one.
+// TestServeSingleNode checks that the error for an invalid setting names the setting's source, and that a single node
+// needs neither a name nor a node list. An empty list, as from an unset shell variable, must not start a single-node
+// cluster.
 func TestServeSingleNode(t *testing.T) {
 	for _, tt := range []struct{ args, cluster string }{
 		{"--data-dir /d", "n1=127.0.0.1:7754"},
@@ -222,7 +222,8 @@ func TestDev(t *testing.T) {
 	}
 }
 
-// An error of a later node stops the earlier ones, and nothing is left.
+// TestDevStopsWhatItStarted checks that the nodes that have started are stopped if a later node fails, and that nothing is
+// left behind.
 func TestDevStopsWhatItStarted(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	a, out, errs := newTestApp(nil, nil, nil)

@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// What is no backup is named as what it is, and a pipe that stands still ends with --timeout.
+// TestBackupThatCannotBeRead checks that the error for input that is not a backup says what the input is, and that a
+// stalled pipe fails after --timeout.
 func TestBackupThatCannotBeRead(t *testing.T) {
 	var packed bytes.Buffer
 	if err := gzip.NewWriter(&packed).Close(); err != nil {

@@ -11,10 +11,11 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// conch status --check tells by its exit status how the cell is. Without the flag the status is 0 when a node has answered.
+// TestStatusCheck checks that the exit code of conch status --check reports the cell's health. Without the flag, the exit
+// code is 0 if any node has responded.
 func TestStatusCheck(t *testing.T) {
 	for name, x := range map[string]struct {
-		status *api.StatusResponse // nil: the node is down
+		status *api.StatusResponse // nil if the node is down
 		check  int
 		plain  int
 		says   string
@@ -69,7 +70,7 @@ func TestStatusOfACluster(t *testing.T) {
 		for lines := bufio.NewScanner(out); lines.Scan() && !strings.Contains(lines.Text(), " leader "); {
 		}
 		_ = leader.Process.Kill()
-		_ = leader.Wait() // it was killed
+		_ = leader.Wait() // The error is expected, because the process was killed.
 		awaitWarning := func(want bool) {
 			for end := time.Now().Add(time.Minute); ; {
 				got := c.runCommand("status", "--check")

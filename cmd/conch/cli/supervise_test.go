@@ -22,7 +22,8 @@ func requireHandlerDetection(t *testing.T) {
 	}
 }
 
-// A command is sent the signal of --on-contention when others wait, and gives way.
+// TestOnContention checks that a command receives the --on-contention signal when others wait for the lock, and then gives
+// the lock up.
 func TestOnContention(t *testing.T) {
 	c := startCluster(t)
 	for _, command := range []string{"lock", "elect"} {
@@ -49,7 +50,8 @@ func fileExists(dir, name string) bool {
 	return err == nil
 }
 
-// A node that cannot tell who waits is named, once, and the command runs on.
+// TestContentionIsNotTold checks that conch warns once if the node cannot report contention, and that the command keeps
+// running.
 func TestContentionIsNotTold(t *testing.T) {
 	c, said := clitest.NewCell(t), filepath.Join(t.TempDir(), "said")
 	memcell.Fail[*api.WatchContentionRequest](c, memcell.Refuse(api.Code_NOT_ENABLED, "upgrade it"))
@@ -62,7 +64,8 @@ func TestContentionIsNotTold(t *testing.T) {
 	}
 }
 
-// A command whose file does not change loses its lock, although conch renews the session.
+// TestWatchFile checks that a command loses its lock if its watched file does not change, even though conch renews the
+// session.
 func TestWatchFile(t *testing.T) {
 	c := startCluster(t)
 	const stale = 1500 * time.Millisecond
@@ -80,7 +83,8 @@ func TestWatchFile(t *testing.T) {
 	c.mustRun("lock", "hangs", "--", "true")
 }
 
-// A file that is not there is told from one that does not change, before the lock is lost and then.
+// TestWatchFileThatIsNotThere checks that the messages distinguish a missing file from an unchanged file, both before and
+// when the lock is lost.
 func TestWatchFileThatIsNotThere(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()
@@ -112,8 +116,8 @@ func TestWatchFileThatIsNotThere(t *testing.T) {
 	}
 }
 
-// The signal comes when the command handles it, however long others have waited then, and ends no
-// step at which the command works.
+// TestContentionFromTheStart checks that the signal is sent only once the command has installed its handler, however long
+// others have waited by then. The signal must not kill the command's child processes.
 func TestContentionFromTheStart(t *testing.T) {
 	requireHandlerDetection(t)
 	c := startCluster(t)
@@ -138,7 +142,8 @@ done`)
 	}
 }
 
-// A command that does not handle the signal gets some time to work, and then ends with all its steps.
+// TestContentionThatIsNotHandled checks that a command without a handler for the signal gets some time to work, and is
+// then terminated together with its child processes.
 func TestContentionThatIsNotHandled(t *testing.T) {
 	requireHandlerDetection(t)
 	c := startCluster(t)
@@ -155,7 +160,8 @@ func TestContentionThatIsNotHandled(t *testing.T) {
 	}
 }
 
-// Calls of conch once for the same job are no contention, but a conch lock behind them is.
+// TestContentionAmongCalls checks that other calls of conch once for the same job do not count as contention, but that a
+// conch lock queued behind them does.
 func TestContentionAmongCalls(t *testing.T) {
 	c := startCluster(t)
 	dir := t.TempDir()

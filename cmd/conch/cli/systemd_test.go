@@ -98,8 +98,8 @@ func TestHangup(t *testing.T) {
 	}
 }
 
-// TestFirstMachine: the first node of three tells systemd what it waits for, and counts as started, so that
-// `systemctl enable --now` goes on to the next machine.
+// TestFirstMachine checks that the first of three nodes tells systemd what it is waiting for and counts as started, so
+// that `systemctl enable --now` returns and the operator can go on to the next machine.
 func TestFirstMachine(t *testing.T) {
 	t.Parallel()
 	m := newFakeSystemd(t)
@@ -129,7 +129,7 @@ func TestFirstMachine(t *testing.T) {
 	}
 }
 
-// A node whose loop stands still gives no sign of life.
+// TestWatchdog checks that a node whose main loop is stalled sends no watchdog notifications.
 func TestWatchdog(t *testing.T) {
 	m := newFakeSystemd(t)
 	m.env["WATCHDOG_USEC"] = "60000"
@@ -146,7 +146,7 @@ func TestWatchdog(t *testing.T) {
 		t.Fatalf("heard %q", got)
 	}
 	nodes[0].hangs.Store(true)
-	for m.nextMessage(200*time.Millisecond) != "" { // those that were under way
+	for m.nextMessage(200*time.Millisecond) != "" { // Drain the messages that were already in flight.
 	}
 	nodes[0].hangs.Store(false)
 	if got := m.nextMessage(10 * time.Second); got != "WATCHDOG=1" {

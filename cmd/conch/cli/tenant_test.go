@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-// TestNarrowRights: commands work with the rights that they are about, whatever else they ask the cell.
+// TestNarrowRights checks that each command works with only the permission for its purpose, whatever other requests it
+// sends to the cell.
 func TestNarrowRights(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	dir := t.TempDir()
@@ -44,7 +45,7 @@ func TestNarrowRights(t *testing.T) {
 	}
 }
 
-// TestEmptyKeys: a file of keys that was not written is no reason to fetch them from the issuer.
+// TestEmptyKeys checks that an empty --keys file is an error, and does not cause the keys to be fetched from the issuer.
 func TestEmptyKeys(t *testing.T) {
 	got := execute(clitest.NewCell(t), "auth", "issuer", "add", "ci", "--url", "https://ci.example", "--keys", os.DevNull)
 	if got.code == 0 || !strings.Contains(got.err, "--keys: the file /dev/null is empty") {

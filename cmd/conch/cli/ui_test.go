@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
 
-// The page of the first node that has one is opened, and its address is printed where there is no browser.
+// TestUI checks that conch opens the web UI of the first node that serves it, and prints the URL if there is no browser.
 func TestUI(t *testing.T) {
 	page := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer page.Close()
@@ -51,7 +51,7 @@ func TestUI(t *testing.T) {
 	}
 }
 
-// Where no node is, the message says how to name others.
+// TestNoPage checks that the error explains how to set other endpoints if no node is reachable.
 func TestNoPage(t *testing.T) {
 	var messages strings.Builder
 	a := app.New()

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 )
 
-// A lock without a command seems to hang. At a terminal conch says what it does, and a name that is
-// also a command is taken for a slip everywhere.
+// TestHoldingIsExplained covers conch lock without a command, which appears to hang. At a terminal, conch must explain
+// what it is doing. A name that is also a subcommand gets a hint about the likely typo, with or without a terminal.
 func TestHoldingIsExplained(t *testing.T) {
 	const until = " until you press Ctrl-C; to run a command instead, use conch "
 	for _, tt := range []struct {
@@ -30,7 +30,7 @@ func TestHoldingIsExplained(t *testing.T) {
 	} {
 		c := clitest.NewCell(t)
 		a, out, errs := newTestApp(c, nil, nil)
-		a.Out = afterEachWrite(out, func(line string) { // it ends when it holds or leads
+		a.Out = afterEachWrite(out, func(line string) { // End the session once conch holds the lock or leads.
 			if !strings.Contains(line, "candidate") {
 				c.End(c.Sessions()...)
 			}
@@ -43,8 +43,8 @@ func TestHoldingIsExplained(t *testing.T) {
 	}
 }
 
-// The line with which the documentation has a script lock itself takes a lock of its own, also where
-// the environment is that of an earlier holder, or of one that still holds the lock.
+// TestScriptThatLocksItself runs the documented line with which a script locks itself. The script must acquire its own
+// lock, even if it inherits the environment of an earlier holder or of the current holder.
 func TestScriptThatLocksItself(t *testing.T) {
 	var line string
 	for _, page := range documentationPages(t) {

@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// What is wrong with a command line is said without a cluster, with status 64.
+// TestUsageErrors checks that an invalid command line is reported with exit code 64, without needing a cluster.
 func TestUsageErrors(t *testing.T) {
 	long := strings.Repeat("n", 513)
 	tests := []struct {
@@ -182,7 +182,8 @@ func TestUsageErrorAsJSON(t *testing.T) {
 	}
 }
 
-// A flag beats its variable; a variable that is wrong is named.
+// TestEnvironment checks that a flag overrides its environment variable, and that the error for an invalid variable names
+// the variable.
 func TestEnvironment(t *testing.T) {
 	env := map[string]string{
 		"CONCH_TTL": "3s", "CONCH_LABEL": "a=1,b=2", "CONCH_TRY": "true", "CONCH_CONFLICT_EXIT_CODE": "7",
@@ -213,8 +214,8 @@ func TestEnvironment(t *testing.T) {
 	}
 }
 
-// What a command under a lock has in its environment does not become a flag of
-// the conch commands that it runs.
+// TestChildEnvironmentIsNoFlag checks that the variables that conch sets for a command under a lock are not read as flags
+// by nested conch commands.
 func TestChildEnvironmentIsNoFlag(t *testing.T) {
 	env := map[string]string{"CONCH_TOKEN": "91", "CONCH_SESSION": "17", "CONCH_LOCK": "x"}
 	a, _, errs := newTestApp(nil, nil, env)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestWatchUnderNohup: a command that watches goes on when its terminal is closed, if SIGHUP was
-// ignored at its start, and ends in order at SIGTERM.
+// TestWatchUnderNohup checks that a watch command survives the closing of its terminal if SIGHUP was ignored at startup,
+// and exits cleanly on SIGTERM.
 func TestWatchUnderNohup(t *testing.T) {
 	c := startCluster(t, "--nodes", "1")
 	self, err := os.Executable()

@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// TestLastWordsDoNotWait: a node that failed ends although nobody reads its
-// standard error.
+// TestLastWordsDoNotWait checks that a failed node exits even if nobody reads its standard error.
 func TestLastWordsDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader, pipe := io.Pipe()

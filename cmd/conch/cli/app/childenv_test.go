@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Conch commands that a command runs reach the same cluster: also over TLS, from another
-// folder, and under conch kv watch, where CONCH_KEY is the key of the event.
+// TestWayToTheClusterIsHandedDown checks that nested conch commands reach the same cluster. This includes TLS, a different
+// working directory, and conch kv watch, where CONCH_KEY is the key of the event.
 func TestWayToTheClusterIsHandedDown(t *testing.T) {
 	for _, name := range []string{"CONCH_CACERT", "CONCH_CERT", "CONCH_CELL"} {
 		t.Setenv(name, "of an outer command")

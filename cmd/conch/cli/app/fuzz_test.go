@@ -9,8 +9,7 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// FuzzArguments: names, labels and numbers of the command line that pass are
-// within the bounds of the contract.
+// FuzzArguments checks that the names, labels and numbers that the command line accepts are within the API's limits.
 func FuzzArguments(f *testing.F) {
 	f.Add("a", "k=v", "7", "2s")
 	f.Add("", "=", "0", "")

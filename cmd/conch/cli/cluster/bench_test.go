@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestDeleteAll: what a benchmark left is deleted in parts, however much it is.
+// TestDeleteAll checks that the keys that a benchmark left behind are deleted in batches, however many there are.
 func TestDeleteAll(t *testing.T) {
 	for keys, want := range map[int]int{0: 0, 1: 1, 10: 1, 11: 2, 95: 10} {
 		clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {

@@ -12,7 +12,8 @@ import (
 	"github.com/conch-lock/conch/coordinator"
 )
 
-// The cluster has the name that conch serve would take from CONCH_CONFIG, also with --data-dir.
+// TestRecoverFindsTheCluster checks that recovery uses the cluster name that conch serve would read from CONCH_CONFIG,
+// even with --data-dir.
 func TestRecoverFindsTheCluster(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	if err := os.WriteFile(file, []byte("cluster = 'prod'\n"), 0o600); err != nil {
@@ -20,7 +21,7 @@ func TestRecoverFindsTheCluster(t *testing.T) {
 	}
 	for named, want := range map[string]string{file: "prod", "": "conch"} {
 		a, _ := clitest.NewApp(map[string]string{"CONCH_CONFIG": named})
-		a.DefaultConfigFile = file // of another folder
+		a.DefaultConfigFile = file // This file belongs to another data directory.
 		root, cmd := &cobra.Command{}, membersRecoverCommand()
 		root.AddCommand(server.ServeCommand(), cmd)
 		cfg := coordinator.RestoreConfig{DataDir: "data", Cluster: "conch"}

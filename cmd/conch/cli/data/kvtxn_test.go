@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
-// FuzzTxn: any text is a transaction or refused with its line; it is never
-// taken for more than it says.
+// FuzzTxn checks that any text is either parsed as a transaction or rejected with its line number. The transaction never
+// contains more than the text says.
 func FuzzTxn(f *testing.F) {
 	f.Add("if lock backup = 7\nput backup/last \"now \\\"x\\\"\"\nelse\nget prefix a\ndel k\n")
 	f.Add("# comment\n\n  put k v 9\nif value k < \"\\xff\"")
@@ -47,7 +47,7 @@ func FuzzTxn(f *testing.F) {
 		if n := len(txn.If) + len(txn.Then) + len(txn.Else); n == 0 || n > lines {
 			t.Fatalf("%q: %d conditions and operations of %d lines", text, n, lines)
 		}
-		// Quoting is exact: what was split and quoted again splits the same.
+		// Quoting must round-trip: splitting a line, quoting the words and splitting again gives the same words.
 		for line := range strings.Lines(text) {
 			words, err := splitWords(line)
 			if err != nil {

@@ -27,7 +27,7 @@ func TestKeyLocks(t *testing.T) {
 	c.Put("zk/jobs//a-0000000005", "", second)
 	memcell.On(c, func(q *api.RangeRequest) memcell.Fault {
 		if string(q.Key) == "jobs/gone/" {
-			c.Delete(place("jobs/gone", first)) // it ends meanwhile
+			c.Delete(place("jobs/gone", first)) // The lock is released during the listing.
 		}
 		q.Limit = cmp.Or(q.Limit, 2)
 		return memcell.Fault{}
