@@ -25,9 +25,8 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// TestRestore: a backup is taken from a follower under load, all nodes are killed, and the cluster
-// begins again from the backup. The other nodes join it, and old data, sessions, watches and
-// tokens are refused.
+// TestRestore takes a backup from a follower under load, kills all nodes, and restores the cluster from the backup. The
+// other nodes must join the restored cluster, and old data directories, sessions, watches and tokens must be rejected.
 func TestRestore(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
@@ -47,7 +46,7 @@ func TestRestore(t *testing.T) {
 		}
 	}()
 
-	// 1. Under load, a follower gives a backup with all that was acknowledged before.
+	// 1. Under load, a follower returns a backup that contains every write that was acknowledged before.
 	loading, stop := context.WithCancel(timeoutContext(t, time.Minute))
 	var written atomic.Int64
 	loaded := make(chan struct{})
@@ -90,7 +89,7 @@ func TestRestore(t *testing.T) {
 		t.Errorf("the backup has %d keys, and %d were acknowledged before", saved.Keys, least)
 	}
 
-	// 2. The cluster grants another lock, which the backup lacks, and is lost.
+	// 2. The cluster grants another lock, which the backup lacks. Then all nodes are lost.
 	lost, err := session.Lock(timeoutContext(t, 10*time.Second), "later")
 	must(t, err)
 	stop()
@@ -100,7 +99,8 @@ func TestRestore(t *testing.T) {
 	must(t, guard.Check("disk", lost.Token()))
 	must(t, c.KillAll())
 
-	// 3. It begins again. A node with old data cannot take part, and the others join without.
+	// 3. The cluster is restored. A node with old data cannot take part, and the other nodes join with empty data
+	// directories.
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	n1.Data = filepath.Join(t.TempDir(), "restored")
 	backup, err := os.Open(file)
@@ -126,7 +126,7 @@ func TestRestore(t *testing.T) {
 	}
 	n3.Data = lostData
 	must(t, n2.Start())
-	waitForNotReady(t, n2, "") // It is running, and does not serve.
+	waitForNotReady(t, n2, "") // The node is running, but does not serve requests.
 	longerThanElection, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
 	if err := n2.Ready(longerThanElection); err == nil {
@@ -152,7 +152,7 @@ func TestRestore(t *testing.T) {
 		waitFor(t, n.Name+" to dial only its two current peers", func() bool { return slices.Equal(peerStates(t, n), []string{"1", "1"}) })
 	}
 
-	// 4. Nobody of the old cluster gets in the way of the new one.
+	// 4. No client of the old cluster interferes with the new cluster.
 	watch := testenv.StartStopwatch(t)
 	mustReceive(t, "the old holder to lose its lock", held.Done())
 	watch.AtMost(t, 20*time.Second, "stopping the old holder")
@@ -195,8 +195,8 @@ func peerStates(t *testing.T, n *cluster.Node) (values []string) {
 	return values
 }
 
-// TestScheduledBackups: conch snapshot save --every runs beside a node and outlives it. It says
-// that backups fail and are overdue, goes on when the node is back, and leaves whole files alone.
+// TestScheduledBackups checks that conch snapshot save --every keeps running when its node dies. It must report failed and
+// overdue backups, resume when the node is back, and leave only complete files.
 func TestScheduledBackups(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several backup intervals")
 	t.Parallel()
@@ -228,13 +228,13 @@ func TestScheduledBackups(t *testing.T) {
 		says("saved " + dir)
 	}
 	must(t, c.KillAll())
-	must(t, save.Process.Signal(syscall.SIGHUP)) // its terminal is closed
+	must(t, save.Process.Signal(syscall.SIGHUP)) // as if its terminal were closed
 	says("backup failed: ")
 	says("backup is overdue")
 	startAll(t, c)
 	says("saved " + dir)
 	must(t, save.Process.Signal(syscall.SIGTERM))
-	for lines.Scan() { // to the end
+	for lines.Scan() { // Read the remaining output.
 	}
 	if err := save.Wait(); err != nil {
 		t.Errorf("after SIGTERM: %v", err)
@@ -243,7 +243,8 @@ func TestScheduledBackups(t *testing.T) {
 	must(t, err)
 	all, err := os.ReadDir(dir)
 	must(t, err)
-	if len(kept) != 2 || len(all) != 5 { // and the foreign file, the lock, and the order
+	// The other three are the unrelated file, the lock file and the file that records the order of the backups.
+	if len(kept) != 2 || len(all) != 5 {
 		t.Errorf("these files are there: %v", all)
 	}
 	if o := runConch(timeoutContext(t, 30*time.Second), "", nil, "snapshot", "verify", kept[1]); o.code != 0 {

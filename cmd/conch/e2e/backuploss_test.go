@@ -55,7 +55,7 @@ func TestReleasedBackupsSurviveLoss(t *testing.T) {
 	tier.Require(t, tier.CI, "needs the released binaries")
 	t.Parallel()
 	for _, r := range released.All {
-		if r.Level < 4 { // no backups
+		if r.Level < 4 { // These releases do not support backups.
 			continue
 		}
 		t.Run(r.Commit, func(t *testing.T) {

@@ -15,9 +15,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestEditedList: a cell of one node runs. Its list of nodes is changed to three,
-// and all three are started. Were the other two to begin, two cells of one name
-// would both grant what the first one has granted.
+// TestEditedList runs a single-node cell, changes its node list to three nodes, and starts all three. The two new nodes
+// must not bootstrap, because two cells with the same name would then grant the same locks.
 func TestEditedList(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
@@ -55,8 +54,8 @@ func TestEditedList(t *testing.T) {
 	}
 }
 
-// TestWipedData: a node whose data directory is gone waits and says what to do, the
-// others go on, it can be told to stop, and with its directory it is back.
+// TestWipedData checks that a node whose data directory is gone waits and says what to do, while the other nodes keep
+// working. The node can be stopped, and rejoins once its directory is back.
 func TestWipedData(t *testing.T) {
 	tier.Require(t, tier.CI, "it repeats a test of chaos/founding with real processes")
 	t.Parallel()
@@ -102,10 +101,9 @@ func waitForNotReady(t *testing.T, n *cluster.Node, why string) {
 	t.Fatalf("%s does not say that it waits because %q: %s", n.Name, why, last)
 }
 
-// TestFoundingWithReleasedNodes: a node of the first release does not know the question how it
-// stands, and begins at once. Nodes of today begin with it, and where all others are
-// released a node behaves as they do: one that has lost its data is refused by them,
-// and stops.
+// TestFoundingWithReleasedNodes bootstraps a cluster with nodes of the first release, which do not support the query for
+// their bootstrap state and bootstrap immediately. Current nodes must bootstrap with them. If all its peers run that
+// release, a current node behaves as they do: after losing its data, it is rejected by the peers and stops.
 func TestFoundingWithReleasedNodes(t *testing.T) {
 	t.Parallel()
 	old := released.All[0].NeedProgram(t)

@@ -98,7 +98,8 @@ func (cs *lockCyclers) stopAll() time.Duration {
 	return time.Duration(cs.longest.Load()).Round(time.Millisecond)
 }
 
-// TestLongCellsApart: one cell is flooded, one fills its quota, and one is damaged. No session of another one ends.
+// TestLongCellsApart floods one cell, fills the quota of a second and damages a third. No session in any other cell may
+// end.
 func TestLongCellsApart(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with a flood of writes")
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -149,7 +150,7 @@ func TestLongCellsApart(t *testing.T) {
 	t.Logf("%d values of 64 KiB in the flood; the longest cycle in another cell took %v", written.Load(), others.stopAll())
 }
 
-// TestLongCellsKilled: a node is killed while 64 cells are in use, and comes back to all.
+// TestLongCellsKilled kills a node while 64 cells are in use, and checks that the node rejoins all of them.
 func TestLongCellsKilled(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 64 cells")
 	f := newMultiCellCluster(t, cluster.Config{})
@@ -173,7 +174,7 @@ func TestLongCellsKilled(t *testing.T) {
 	t.Logf("the longest cycle took %v", all.stopAll())
 }
 
-// TestLongCellsMoved: 10,000 sessions live through a move of their cell, from its leader's node and back.
+// TestLongCellsMoved checks that 10,000 sessions survive when their cell is moved off its leader's node and back.
 func TestLongCellsMoved(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU with 10,000 sessions")
 	f := newMultiCellCluster(t, cluster.Config{Nodes: 4})
@@ -205,7 +206,7 @@ func TestLongCellsMoved(t *testing.T) {
 	f.mustRun("cells move orders %s n4", leader)
 	f.mustRun("cells move orders n4 %s", leader)
 	took := time.Since(began)
-	safe := time.Now().Add(9 * time.Second) // only a keep-alive that is sent from now on takes a deadline past this
+	safe := time.Now().Add(9 * time.Second) // Only a keep-alive that is sent from now on can extend a deadline past this time.
 	f.waitUntil("each session to be renewed or over", func() bool {
 		return !slices.ContainsFunc(sessions, func(s *sdk.Session) bool { return s.Err() == nil && !s.Deadline().After(safe) })
 	})
@@ -248,8 +249,8 @@ curl() { command curl --url-query cell=billing "$@"; }
 	runDocExamples(t, repository, pages)
 }
 
-// TestCapacityOfCells prints how many cycles of lock and unlock a fleet does in a second, when each node has 8 % of a core. Cells
-// have three nodes each, of their own where there are enough.
+// TestCapacityOfCells prints how many lock and unlock cycles per second a cluster completes when each node is limited to
+// 8% of a core. Each cell has three nodes, which it does not share if there are enough nodes.
 func TestCapacityOfCells(t *testing.T) {
 	if !*capacity {
 		t.Skip("this measurement needs root and an idle machine: run it with -capacity")
@@ -259,7 +260,7 @@ func TestCapacityOfCells(t *testing.T) {
 	for _, size := range [][2]int{{1, 3}, {2, 3}, {4, 3}, {2, 6}, {4, 6}, {4, 12}} {
 		cells, nodes := size[0], size[1]
 		t.Run(fmt.Sprintf("%d-on-%d", cells, nodes), func(t *testing.T) {
-			bind := newCPULimiter(t) // which go after the nodes
+			bind := newCPULimiter(t) // Create the limiter first, so that it is cleaned up after the nodes.
 			t.Setenv("GOMAXPROCS", "1")
 			f := newMultiCellCluster(t, cluster.Config{Nodes: nodes})
 			var clients []*sdk.Client

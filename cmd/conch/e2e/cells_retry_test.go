@@ -45,19 +45,20 @@ func (c lossyConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestLostAnswersAboutCells: a change whose answer is lost does not happen again, when another operator has changed the cell since.
+// TestLostAnswersAboutCells checks that a change whose response is lost is not applied again after another operator has
+// changed the cell.
 func TestLostAnswersAboutCells(t *testing.T) {
 	tier.Require(t, tier.CI, "starts many commands")
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{})
 	ctx, network := timeoutContext(t, 5*time.Minute), &lossyNetwork{}
 	exists := func() bool { return f.listCells()["c"].Name != "" }
-	// lose makes a change, waits until it has happened, does more, and then breaks the connection.
+	// lose sends a change, waits until it has been applied, calls meanwhile, and then breaks the connection.
 	lose := func(change func(*sdk.Client) error, happened func() bool, meanwhile func()) error {
 		client, err := sdk.Dial(ctx, sdk.Config{Endpoints: f.Endpoints(), Dial: network.dial, DialTimeout: time.Minute})
 		must(t, err)
 		defer client.Close()
-		_, err = client.Cells(ctx) // its node has caught up afterwards
+		_, err = client.Cells(ctx) // After this call, the client's node has caught up.
 		must(t, err)
 		mended, result := make(chan struct{}), make(chan error, 1)
 		func() {

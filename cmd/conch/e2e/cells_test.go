@@ -253,7 +253,7 @@ func (f *multiCellCluster) corruptLog(n *cluster.Node, cell string) {
 	}
 }
 
-// TestCells: cells on the nodes of a cluster, from their creation to a second life of a name.
+// TestCells follows the life cycle of cells in a cluster, from their creation to the reuse of a deleted cell's name.
 func TestCells(t *testing.T) {
 	t.Parallel()
 	f := newMultiCellCluster(t, cluster.Config{Args: []string{"--etcd-cell", "billing", "--zookeeper-cell", "billing"}})
@@ -261,7 +261,7 @@ func TestCells(t *testing.T) {
 	first := f.dialCell("default")
 	outside := f.holdLock(first, "invoices")
 
-	// 1. A cell begins while a node is down, and has its own names.
+	// 1. A cell is created while a node is down, and has its own namespace.
 	must(t, n3.Kill())
 	f.mustRun("cells create billing --quota 64MiB")
 	f.expectRejected("exists already", "cells create billing")
@@ -278,7 +278,7 @@ func TestCells(t *testing.T) {
 		t.Errorf("billing: %+v", c)
 	}
 
-	// 2. Other ways in.
+	// 2. The cell is also reachable through the other APIs.
 	f.expectHTTPResponse(n3, "GET", "/keys/k?cell=billing", "", 200, `"value":"billing"`)
 	f.expectHTTPResponse(n3, "PUT", "/keys/put?cell=orders", "v", 200, "")
 	f.expectHTTPResponse(n1, "GET", "/keys/put", "", 404, "NOT_FOUND")
@@ -299,7 +299,7 @@ func TestCells(t *testing.T) {
 	f.expectHTTPResponse(n2, "GET", "/metrics", "", 200, `conch_cell_failed{cell="billing"} 0`)
 	f.expectHTTPResponse(n2, "GET", "/metrics", "", 200, `conch_raft_term{cell="orders"}`)
 
-	// 3. Damage ends one cell on one node, which gets a new copy.
+	// 3. Damaged data stops one cell on one node, which then gets a new replica.
 	must(t, n2.Kill())
 	f.corruptLog(n2, "billing")
 	f.startNodes(n2)
@@ -313,7 +313,7 @@ func TestCells(t *testing.T) {
 	f.mustRun("cells move billing n2 n2")
 	f.waitCellsHealthy("billing")
 
-	// 4. A node that is replaced gets all cells.
+	// 4. A replacement node gets replicas of all cells.
 	must(t, n3.Kill())
 	must(t, os.RemoveAll(n3.Data))
 	must(t, n3.Start())
@@ -321,7 +321,7 @@ func TestCells(t *testing.T) {
 	f.waitCellsHealthy("billing", "orders")
 	f.checkHeld(billing, l)
 
-	// 5. A name that is used again has larger tokens, with and without a backup.
+	// 5. A cell that reuses a deleted cell's name issues larger tokens, whether or not it is created from a backup.
 	f.mustRun("--cell billing snapshot save billing.snapshot")
 	f.expectRejected("is in use", "cells delete billing")
 	for _, how := range []string{"", "--from billing.snapshot"} {
@@ -351,7 +351,7 @@ func TestCells(t *testing.T) {
 	}
 	f.checkHeld(first, outside)
 
-	// 6. With rights on, a cell has them from its first state, and they are its own.
+	// 6. With authentication enabled, a new cell enforces it from the start, and has its own credentials and permissions.
 	f.mustRun("auth enable --now --out admin.token")
 	f.env = append(f.env, "CONCH_CREDENTIAL_FILE=admin.token")
 	f.expectRejected("--out FILE", "cells create secret")
@@ -368,7 +368,8 @@ func TestCells(t *testing.T) {
 	}
 }
 
-// TestFleet: cells on some of the nodes move, are found, and outlive `default`.
+// TestFleet checks that cells that run on only some of the nodes can be moved, are found by clients, and survive the loss
+// of the default cell.
 func TestFleet(t *testing.T) {
 	tier.Require(t, tier.CI, "runs six nodes")
 	t.Parallel()
@@ -394,7 +395,7 @@ func TestFleet(t *testing.T) {
 		})
 	}
 
-	// 2. It leaves a node and comes back, and then leaves that for good.
+	// 2. The cell moves off a node and back, and then leaves a node permanently.
 	f.mustRun("cells move orders n4 n1")
 	f.waitCellRemoved(n4, "orders")
 	f.mustRun("cells move orders n1 n4")
@@ -407,7 +408,7 @@ func TestFleet(t *testing.T) {
 	f.waitCellsHealthy("orders")
 	f.checkHeld(orders, l)
 
-	// 3. Without a majority of default, it elects a leader and starts from its disks.
+	// 3. While the default cell has no quorum, the other cell still elects a leader and restarts from its disks.
 	f.mustRun("kv put before lost")
 	f.mustRun("kv get before --endpoints %s", n4.Endpoint)
 	must(t, n1.Kill())
@@ -420,7 +421,7 @@ func TestFleet(t *testing.T) {
 	f.checkHeld(orders, l)
 	second := f.holdLock(f.dialCell("orders"), "other")
 
-	// 4. default begins again in place, on a node without a vote.
+	// 4. The default cell is recovered in place, on a node that is not one of its voters.
 	if out := f.mustRun("members recover --data-dir %s", n4.Data); !strings.Contains(out, "only voter of default") {
 		t.Errorf("recover says:\n%s", out)
 	}

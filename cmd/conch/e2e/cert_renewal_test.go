@@ -63,8 +63,8 @@ func (a *testCA) signCertificate(name string, template x509.Certificate) {
 
 func (a *testCA) filePath(name string) string { return filepath.Join(a.dir, name) }
 
-// TestRenewedCertificates: certificates that are replaced on disk in time expire without
-// a restart and without being noticed.
+// TestRenewedCertificates checks that certificates that are replaced on disk in time can expire without a restart and
+// without any disruption.
 func TestRenewedCertificates(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for a certificate to expire")
 	t.Parallel()
@@ -136,11 +136,11 @@ func TestRenewedCertificates(t *testing.T) {
 	})
 }
 
-// TestNodeWithoutReaders: a node outlives those who read its output, and SIGHUP.
+// TestNodeWithoutReaders checks that a node survives SIGHUP and the exit of the processes that read its output.
 func TestNodeWithoutReaders(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	c := prepareCluster(t) // for its ports
+	c := prepareCluster(t) // only needed for its ports
 	address := c.Endpoints()[0]
 	node := exec.CommandContext(timeoutContext(t, time.Minute), binary, "serve", "--data-dir", t.TempDir(), "--listen-client", address,
 		"--listen-peer", c.Endpoints()[1], "--log-level", "debug")
@@ -163,7 +163,7 @@ func TestNodeWithoutReaders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 3 { // each is logged
+	for range 3 { // The node logs each signal.
 		if err := node.Process.Signal(syscall.SIGHUP); err != nil {
 			t.Fatal(err)
 		}
@@ -180,7 +180,8 @@ func TestNodeWithoutReaders(t *testing.T) {
 	}
 }
 
-// TestLockWithoutReaders: conch has something to say about its command, and nobody reads it.
+// TestLockWithoutReaders checks that conch still returns its command's exit code if it prints a message while nobody reads
+// its standard error.
 func TestLockWithoutReaders(t *testing.T) {
 	requireShell(t)
 	t.Parallel()

@@ -22,8 +22,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestPythonAndNodeFailedCalls loses the responses to claims, which the cluster grants. Only a claim with default options may
-// travel with OpenSession. Any other claim is cancelled, or the error says how long its lock may stay held.
+// TestPythonAndNodeFailedCalls drops the responses to lock requests that the cluster grants. Only a request with default
+// options may be sent together with OpenSession. Any other request must be cancelled, or the error must say how long its
+// lock may stay held.
 func TestPythonAndNodeFailedCalls(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for calls to time out")
 	t.Parallel()

@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestClientsWithOldNodes checks that the clients use what the oldest release with JSON in text form has, and name what it lacks.
+// TestClientsWithOldNodes runs the clients against the oldest release that supports the text form of JSON. The clients
+// must use the features of that release, and name the features that it lacks.
 func TestClientsWithOldNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "builds a release")
 	t.Parallel()

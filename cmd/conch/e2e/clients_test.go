@@ -52,11 +52,11 @@ func TestClients(t *testing.T) {
 	runClientSuite(t, filepath.Join(repository, "clients"), binary)
 }
 
-// TestReleasedClients: what each release has of it works with today's nodes.
+// TestReleasedClients checks that the clients of each release work with current nodes.
 func TestReleasedClients(t *testing.T) {
 	tier.Require(t, tier.CI, "runs all client cases again for each release")
 	t.Parallel()
-	for _, r := range released.All[1:] { // the first one has only the client for Go
+	for _, r := range released.All[1:] { // The first release has only the Go client.
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
 			t.Parallel()

@@ -42,7 +42,7 @@ func TestClusterBackup(t *testing.T) {
 	}
 	settings := f.mustRun("--cell billing settings -o json")
 
-	// 1. One file has all cells. A plain backup names those that it leaves out.
+	// 1. One file contains all cells. A backup of a single cell names the cells that it leaves out.
 	must(t, os.Mkdir(filepath.Join(f.dir, "backups"), 0o700))
 	save := fmt.Sprintf("snapshot save --all-cells --endpoints %s ", n1.Endpoint)
 	f.expectOutput(0, save+"backups", "3 cells (default, billing, orders)")
@@ -53,7 +53,7 @@ func TestClusterBackup(t *testing.T) {
 		tokens[cell] = uint64(f.holdLock(f.dialCell(cell), "after the backup").Token())
 	}
 
-	// 2. A cell without a quorum is named.
+	// 2. A cell without a quorum is reported.
 	must(t, n5.Kill())
 	f.expectOutput(1, save+"stale --timeout 3s", "cell orders was saved from a replica")
 	must(t, n4.Kill())
@@ -98,7 +98,7 @@ func TestClusterBackup(t *testing.T) {
 		t.Error("billing no longer follows the voters")
 	}
 
-	// 4. One cell comes back from the same file, and both ways keep its settings.
+	// 4. A single cell is restored from the same file. Both ways of restoring keep the cell's settings.
 	f.retryUntilAccepted("cells create copy --from backups --from-cell billing")
 	for _, cell := range []string{"billing", "copy"} {
 		var got, want map[string]any
@@ -135,7 +135,8 @@ func TestClusterBackupWithAuthentication(t *testing.T) {
 	f.expectOutput(1, root+"--cell team snapshot save plain")
 	f.expectOutput(1, "--credential-file admin snapshot save --all-cells denied")
 
-	// 2. Neither the permission to save default nor an open default gives access to the cell.
+	// 2. Neither the permission to back up the default cell nor a default cell without authentication gives access to the
+	// team's cell.
 	f.mustRun(root + "auth credential create timer --out timer")
 	o := runConch(timeoutContext(t, time.Minute), f.dir, f.env, "--credential-file", "root", "auth", "role",
 		"set", "saver", "read snapshots")

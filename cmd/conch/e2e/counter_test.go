@@ -117,8 +117,8 @@ func startIncrements(t *testing.T, c *cluster.Cluster, dir string) (updates *ato
 	return updates, stop
 }
 
-// TestCounterWithoutLock makes sure that lost updates are seen: without the
-// lock, the very same commands lose some.
+// TestCounterWithoutLock checks that the test setup detects lost updates: without the lock, the same commands must lose
+// some.
 func TestCounterWithoutLock(t *testing.T) {
 	requireShell(t)
 	t.Parallel()

@@ -12,8 +12,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestKillAll: all nodes are killed at once under load, and everything that was
-// acknowledged is there when they are back.
+// TestKillAll kills all nodes at once under load, and checks that every acknowledged write is present after the restart.
 func TestKillAll(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)

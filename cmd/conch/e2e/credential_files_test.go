@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// The clients in other languages read access tokens and certificates as editors, Windows and Kubernetes leave them, or
-// say what is wrong.
+// TestFormsOfFiles checks that the clients in other languages read access tokens and certificates in the forms that
+// editors, Windows and Kubernetes produce, or report what is wrong.
 func TestFormsOfFiles(t *testing.T) {
 	t.Parallel()
 	s := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -14,12 +14,12 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestDevIsReadySoon measures conch dev from its start to its ready line, takes
-// a lock, and sees that nothing is left at the end.
+// TestDevIsReadySoon measures the time from the start of conch dev to its ready line, acquires a lock, and checks that
+// nothing is left behind after the exit.
 func TestDevIsReadySoon(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	const bound = 10 * time.Second // the aim is 2 s, on an idle machine
+	const bound = 10 * time.Second // The target is 2 s on an idle machine.
 	var took []time.Duration
 	for range 3 {
 		temp := t.TempDir()

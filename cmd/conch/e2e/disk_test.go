@@ -20,9 +20,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestDiskFull fills the leader's disk: another node leads, and clients go on. Then all
-// disks: requests are refused, and locks stay held. With room again, all is as before. No
-// node is restarted.
+// TestDiskFull first fills the leader's disk: another node must take over, and clients keep working. It then fills all
+// disks: requests must be rejected, and locks stay held. Once space is freed, the cluster must work as before. No node is
+// restarted.
 func TestDiskFull(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
@@ -81,7 +81,7 @@ func TestDiskFull(t *testing.T) {
 	select {
 	case <-held.Done():
 		t.Errorf("a lock was lost: %v", held.Err())
-	case <-time.After(15 * time.Second): // longer than its session lives without the cell
+	case <-time.After(15 * time.Second): // longer than the session would survive without the cell
 	}
 	for _, d := range disks {
 		freeDisk(t, d)
@@ -98,8 +98,8 @@ func TestDiskFull(t *testing.T) {
 	}
 }
 
-// TestDiskThatFails: the leader's disk fails: its process ends, says so, and is
-// replaced; what it had acknowledged is there.
+// TestDiskThatFails makes the leader's disk fail. The leader must exit with an error message and be replaced, and every
+// write that it acknowledged must survive.
 func TestDiskThatFails(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()
@@ -112,7 +112,7 @@ func TestDiskThatFails(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	must(t, disks[leader].cutPower()) // from here on every operation on it is an I/O error
+	must(t, disks[leader].cutPower()) // From here on, every operation on the disk returns an I/O error.
 	for range 20 {
 		if err := w.putNext(timeoutContext(t, 20*time.Second)); err != nil && !errors.Is(err, sdk.ErrUnknownOutcome) {
 			t.Error(err)

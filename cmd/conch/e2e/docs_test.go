@@ -45,8 +45,8 @@ func (s loopbackSubnet) rewriteAddresses(text string) string {
 	return strings.ReplaceAll(text, "127.0.0.", string(s))
 }
 
-// TestDocumentation runs the examples of each page in one shell, in their order. Package shown
-// says how an example is written that cannot run here.
+// TestDocumentation runs the examples of each page in order, in one shell. Package docexamples describes how to mark an
+// example that cannot run here.
 func TestDocumentation(t *testing.T) {
 	t.Parallel()
 	runDocExamples(t, repository,
@@ -62,7 +62,7 @@ func TestReleasedDocumentation(t *testing.T) {
 	for _, p := range append(markdownPages(t, repository), packageDocExamples(t, repository)) {
 		today[p.Name] = commandsIn(p)
 	}
-	for _, r := range released.All[1:] { // the pages of the first one do not say which examples can run
+	for _, r := range released.All[1:] { // The pages of the first release do not mark which examples can run.
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
 			t.Parallel()
@@ -74,7 +74,7 @@ func TestReleasedDocumentation(t *testing.T) {
 			pages = slices.DeleteFunc(pages, func(p docexamples.Page) bool { return commandsIn(p) == today[p.Name] })
 			for _, p := range pages {
 				for i := range p.Examples {
-					p.Examples[i].Prints = nil // texts for people may change
+					p.Examples[i].Prints = nil // Human-readable output may change between releases.
 				}
 			}
 			runDocExamples(t, source, append(pages, clientHeaderExamples(t, source)))

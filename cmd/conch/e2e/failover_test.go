@@ -129,7 +129,8 @@ func roundDurations(all []time.Duration) []time.Duration {
 	return out
 }
 
-// TestWithoutMajority: commands that take long say within --timeout that no leader is there, and what works without.
+// TestWithoutMajority checks that long-running commands report within --timeout that the cell has no leader, and say what
+// still works without one.
 func TestWithoutMajority(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for timeouts")
 	t.Parallel()

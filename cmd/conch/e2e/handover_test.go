@@ -16,8 +16,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHandOverTakesAsLongAsTheCommand: when an operator ends or moves a tenure, the next command begins as soon as the one
-// before has ended, and not an hour later, when the lock delay is over.
+// TestHandOverTakesAsLongAsTheCommand has an operator break a lock or transfer a leadership. The next command must start
+// as soon as the previous command has exited, and not an hour later, when the lock delay ends.
 func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
@@ -26,7 +26,7 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	waitForLevel(t, c, newest, "")
 	client, ctx := dialCluster(t, c), timeoutContext(t, testenv.Timeout)
 	log := filepath.Join(t.TempDir(), "log")
-	words := func(n int) []string { // that the commands wrote, once there are so many
+	words := func(n int) []string { // words waits until the commands have written n words, and returns them.
 		t.Helper()
 		for {
 			text, _ := os.ReadFile(log)
@@ -66,7 +66,7 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	done(client.BreakLock(ctx, "job", held.Token, "planned"))
 	words(3)
 
-	leader := func() (l sdk.ElectionInfo) { // once a candidate waits
+	leader := func() (l sdk.ElectionInfo) { // leader waits until the election has a candidate, and returns its state.
 		t.Helper()
 		for l.CandidateCount == 0 {
 			l, err = client.ShowElection(ctx, "primary")

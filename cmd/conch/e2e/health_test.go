@@ -12,7 +12,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// An operator who trusts the exit codes never costs a cell its quorum, and a broken cell blocks no repair.
+// TestMaintenanceWithSeveralCells checks that an operator who trusts the exit codes never causes a cell to lose its
+// quorum, and that a broken cell blocks no repair.
 func TestMaintenanceWithSeveralCells(t *testing.T) {
 	tier.Require(t, tier.CI, "replaces and stops nodes")
 	t.Parallel()
@@ -40,7 +41,7 @@ func TestMaintenanceWithSeveralCells(t *testing.T) {
 	must(t, n3.Start())
 	expect("members replace n3 --force", 0, "were skipped: solo")
 
-	must(t, f.nodeNamed("n2").Kill()) // at once, so that team needs its new replica
+	must(t, f.nodeNamed("n2").Kill()) // Kill n2 immediately, so that the cell team depends on its new replica.
 	f.mustRun("--cell team kv put after 1")
 	must(t, n3.Kill())
 	f.waitUntil("the loss of quorum", func() bool {
@@ -49,7 +50,8 @@ func TestMaintenanceWithSeveralCells(t *testing.T) {
 	expect("members ok-to-stop n1", 0, "n1 can be stopped")
 }
 
-// One endpoint and the role reader are enough, also if that endpoint is cut off and has just been restarted.
+// TestOKToStopAsksAllMembers checks that the check needs only one endpoint and the reader role, even if that endpoint is
+// partitioned and has just been restarted.
 func TestOKToStopAsksAllMembers(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts and stops nodes")
 	t.Parallel()

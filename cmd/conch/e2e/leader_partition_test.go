@@ -13,9 +13,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestSilentLeader measures how long after the leader's network went silent a
-// new lock can be taken. Nothing is closed or refused then: packets vanish, so
-// that only the lack of a sign of life tells the others.
+// TestSilentLeader measures how soon a new lock can be acquired after the leader's network goes silent. No connection is
+// closed or refused. Packets are dropped, so the other nodes notice only the missing heartbeats.
 func TestSilentLeader(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root for network namespaces")
 	parallelUnlessFull(t)
@@ -49,7 +48,7 @@ func TestSilentLeader(t *testing.T) {
 				port = j
 			}
 		}
-		// One lock on the way, so that the client is where it wants to be.
+		// Acquire one lock first, so that the client has settled on its preferred node.
 		if _, err := session.Lock(ctx, fmt.Sprintf("before/%d", i)); err != nil {
 			t.Fatal(err)
 		}

@@ -29,10 +29,10 @@ var testBinary, _ = os.Executable()
 
 func TestMain(m *testing.M) {
 	if os.Getenv(writerVariable) != "" {
-		os.Exit(runWriter()) // this program is the child of a conch lock, see paused_holder_test.go
+		os.Exit(runWriter()) // The test binary runs as the command of a conch lock; see paused_holder_test.go.
 	}
 	if os.Getenv(goDriverVariable) != "" {
-		os.Exit(runGoDriver()) // it plays the part of the Go client, see clients_test.go
+		os.Exit(runGoDriver()) // The test binary acts as the Go client; see clients_test.go.
 	}
 	testenv.Reset()
 	if err := buildAndRun(m); err != nil {

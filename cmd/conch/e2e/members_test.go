@@ -12,9 +12,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestMembers changes the members while a session holds a lock: a node is added, the disk
-// of another one is lost and it is replaced, one moves to another address, and one is
-// removed. The lock is kept all the time.
+// TestMembers changes the membership while a session holds a lock. One node is added, one loses its disk and is replaced,
+// one moves to another address, and one is removed. The lock must stay held throughout.
 func TestMembers(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 5})
@@ -47,7 +46,7 @@ func TestMembers(t *testing.T) {
 		}
 	}
 
-	// 1. A fourth node, whose list names the others.
+	// 1. A fourth node is added, whose node list names the other nodes.
 	n3, n4 := nodes[2], nodes[3]
 	n4.Members = strings.Join(append(first, n4.Name+"="+n4.Peer), ",")
 	must(t, n4.Start())
@@ -65,7 +64,7 @@ func TestMembers(t *testing.T) {
 	must(t, n3.Ready(timeoutContext(t, time.Minute)))
 	waitForVoters(t, client, 4)
 
-	// 3. n3 moves. The others have its old address in their configuration.
+	// 3. n3 moves to another address. The other nodes still have its old address in their configuration.
 	must(t, n3.Kill())
 	spare := nodes[4].Peer
 	n3.Members, n3.Peer = strings.Replace(n3.Members, n3.Peer, spare, 1), spare
@@ -77,7 +76,7 @@ func TestMembers(t *testing.T) {
 		}
 	}
 
-	// 4. n4 leaves, stops by itself, and does not come back with its data.
+	// 4. n4 is removed, stops by itself, and cannot rejoin with its old data.
 	changed("remove", n4.Name)
 	for range 2 {
 		if code, err := n4.Ended(timeoutContext(t, time.Minute)); code != 78 || err != nil {
@@ -87,7 +86,7 @@ func TestMembers(t *testing.T) {
 		must(t, n4.Start())
 	}
 
-	// 5. What would end the cluster is refused, with the numbers.
+	// 5. A change that would lose the quorum is rejected, and the error gives the numbers of voters.
 	if o := change("remove", "n2"); o.code != 1 || !strings.Contains(o.errors, "2 of 2 voters are reachable and quorum is 2") {
 		t.Errorf("remove a live one of three: exit status %d: %s", o.code, o.errors)
 	}
@@ -96,7 +95,7 @@ func TestMembers(t *testing.T) {
 		t.Errorf("remove a live one while another one is down: exit status %d: %s", o.code, o.errors)
 	}
 
-	// 6. The leader leaves, which is the node that was asked, and the last one stays.
+	// 6. The leader, which also handles the request, is removed. The last member cannot be removed.
 	changed("remove", n3.Name)
 	leader := leaderName(t, client)
 	changed("remove", leader, "--force")
@@ -138,9 +137,8 @@ func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus 
 	return nil
 }
 
-// TestRejoin is a fleet whose nodes have the same settings apart from their names, as in a
-// StatefulSet. They are started late and in any order, one after the other loses its disk,
-// and the fleet grows, all without a command.
+// TestRejoin runs nodes whose settings differ only in their names, as in a StatefulSet. The nodes start late and in any
+// order, lose their disks one after another, and are joined by new nodes, all without an operator's command.
 func TestRejoin(t *testing.T) {
 	tier.Require(t, tier.CI, "repeats TestMembers with automatic rejoining")
 	t.Parallel()
@@ -162,7 +160,7 @@ func TestRejoin(t *testing.T) {
 	}
 	client := dialCluster(t, c)
 	waitForVoters(t, client, 3)
-	// Twice, so that the second one meets a node with an id of its own.
+	// Two nodes lose their disks in turn, so that the second meets a peer that has already rejoined under a new ID.
 	for _, n := range nodes[1:3] {
 		must(t, n.Kill())
 		must(t, os.RemoveAll(n.Data))

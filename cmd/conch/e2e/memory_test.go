@@ -16,8 +16,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestNodeShortOfMemory fills a cell of which one node has little memory. That node must not be
-// lost: the cell refuses further growth, says why, and takes writes again after a deletion.
+// TestNodeShortOfMemory fills a cell in which one node has little memory. That node must survive: the cell rejects further
+// growth with the reason, and accepts writes again after a deletion.
 func TestNodeShortOfMemory(t *testing.T) {
 	tier.Require(t, tier.Full, "writes hundreds of megabytes")
 	t.Parallel()
@@ -68,7 +68,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 	must(t, err)
 	again(sdk.ErrUnavailable, func() error {
 		err := client.Compact(timeoutContext(t, 10*time.Second), s.Revision)
-		if errors.Is(err, sdk.ErrCompacted) { // the last attempt has done it
+		if errors.Is(err, sdk.ErrCompacted) { // The previous attempt has already compacted.
 			return nil
 		}
 		return err
@@ -80,9 +80,9 @@ func TestNodeShortOfMemory(t *testing.T) {
 	checkSameState(t, c, client)
 }
 
-// TestMemoryOfState measures what nodes need with a nearly full state, and checks the limit that
-// the guide advises for a quota: also a node that takes over the state of another one, and has two
-// states for a moment, stays below. CONCH_E2E_QUOTA has quotas in MiB, with commas between.
+// TestMemoryOfState measures the memory that nodes need when the state nearly fills the quota, and checks the memory limit
+// that the guide recommends for that quota. Even a node that receives another node's state, and briefly holds two states,
+// must stay below the limit. CONCH_E2E_QUOTA is a comma-separated list of quotas in MiB.
 func TestMemoryOfState(t *testing.T) {
 	tier.Require(t, tier.Full, "writes hundreds of megabytes")
 	t.Parallel()

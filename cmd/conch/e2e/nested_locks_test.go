@@ -30,7 +30,8 @@ func startAtLevel4(t *testing.T) (*sdk.Client, []string) {
 	}
 }
 
-// TestLocksUnderLocks: the command line and the clients get one of several locks, and are refused a wait that can never end.
+// TestLocksUnderLocks checks that the command line and the clients can acquire any one of several locks, and that a wait
+// that would deadlock is rejected.
 func TestLocksUnderLocks(t *testing.T) {
 	requireShell(t)
 	t.Parallel()

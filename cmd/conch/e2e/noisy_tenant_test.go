@@ -133,8 +133,8 @@ const (
 
 func encodeBase64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
 
-// TestCarelessTenant: whatever way a tenant takes to ask for all it can get, another one keeps its sessions, is
-// refused nothing, and waits little longer than just before.
+// TestCarelessTenant checks that a tenant cannot harm another tenant, however it tries to use up resources. The other
+// tenant must keep its sessions, have no request rejected, and wait only slightly longer than before.
 func TestCarelessTenant(t *testing.T) {
 	tier.Require(t, tier.Full, "saturates the CPU for over a minute")
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--quota=128MiB"}})

@@ -37,8 +37,8 @@ func TestOnce(t *testing.T) {
 	}
 }
 
-// TestOnceRetry: the first run of each period fails. Later ones follow until one has
-// succeeded, and never two at once.
+// TestOnceRetry makes the first run of each period fail. Retries must follow until one succeeds, and two must never run at
+// once.
 func TestOnceRetry(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for several periods")
 	requirePrograms(t, "flock")

@@ -97,8 +97,8 @@ func (r *fencedResource) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 }
 
-// TestStoppedHolder: a holder is stopped past its time with everything that
-// belongs to it. The next one gets in, and the late write is refused.
+// TestStoppedHolder pauses a holder and all its processes beyond its TTL. The next holder must acquire the lock, and the
+// first holder's late write must be rejected.
 func TestStoppedHolder(t *testing.T) {
 	t.Parallel()
 	if _, err := os.Stat("/proc/self/stat"); err != nil {
@@ -109,13 +109,13 @@ func TestStoppedHolder(t *testing.T) {
 	server := httptest.NewServer(r)
 	defer server.Close()
 
-	// 1. The first holder has begun.
+	// 1. The first holder has started.
 	first := lockWriter(t, c, server.URL, "--ttl=3s", "--kill-after=1m", "--lock-delay=0s")
 	if token := mustReceive(t, "the first holder", r.began); token != 1 {
 		t.Fatalf("the first token of a new cell is %d, want 1", token)
 	}
 
-	// 2. It is stopped: conch, its guard and the command.
+	// 2. The first holder is paused: conch, its guard and the command.
 	family := append([]int{first.cmd.Process.Pid}, descendantPIDs(t, first.cmd.Process.Pid)...)
 	if len(family) < 3 {
 		t.Fatalf("the processes of the first holder are %v: want conch, its guard and the command", family)
@@ -123,7 +123,7 @@ func TestStoppedHolder(t *testing.T) {
 	signalAll(t, family, syscall.SIGSTOP)
 	stopped := time.Now()
 
-	// 3. The next one gets in and writes.
+	// 3. The second holder acquires the lock and writes.
 	second := lockWriter(t, c, server.URL)
 	if token := mustReceive(t, "the second holder", r.began); token != 2 {
 		t.Fatalf("the second token is %d, want 2", token)
@@ -133,7 +133,7 @@ func TestStoppedHolder(t *testing.T) {
 		t.Errorf("the second ended with %d: %s%s", code, second.out.String(), second.errors.String())
 	}
 
-	// 4. The command of the first wakes up, before anybody can end it, and writes.
+	// 4. The first holder's command resumes before anything can kill it, and writes.
 	signalAll(t, family[2:], syscall.SIGCONT)
 	close(r.gate)
 	select {
@@ -143,7 +143,7 @@ func TestStoppedHolder(t *testing.T) {
 		t.Error("the late write was not refused, or never came")
 	}
 
-	// 5. Then conch wakes up and says that the lock was lost.
+	// 5. Then conch resumes and reports that the lock was lost.
 	signalAll(t, family[:2], syscall.SIGCONT)
 	if code := first.waitForExit(t); code != 70 || !strings.Contains(first.errors.String(), "lost") {
 		t.Errorf("the first ended with %d, want 70 and a message: %s", code, first.errors.String())

@@ -31,8 +31,8 @@ const (
 	noLogFlush   = 2
 )
 
-// TestPowerCut: all nodes lose their power at once under load, and everything
-// that was acknowledged is there when they are back.
+// TestPowerCut cuts the power of all nodes at once under load, and checks that every acknowledged write is present after
+// the restart.
 func TestPowerCut(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount disk images")
 	t.Parallel()

@@ -71,7 +71,8 @@ func TestPythonVersions(t *testing.T) {
 	}
 }
 
-// TestPythonJobsWithReleasedNodes checks that every works with nodes that lack PlanRun, and that the newer options say what they need.
+// TestPythonJobsWithReleasedNodes checks that the every option works with nodes that lack PlanRun, and that the newer
+// options say what they need.
 func TestPythonJobsWithReleasedNodes(t *testing.T) {
 	tier.Require(t, tier.Full, "starts a cluster of version 1.1.0")
 	t.Parallel()

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// TestPythonProcess: threads take turns with a lock, which can be used again, and a child does not hold its parent's.
+// TestPythonProcess checks that threads exclude each other with a lock, that the lock object is reusable, and that a child
+// process does not hold its parent's lock.
 func TestPythonProcess(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()
@@ -88,7 +89,8 @@ assert next(values) is None and next(leaders) is None
 `)
 }
 
-// TestPythonTasks: the same for tasks of asyncio, and one that is cancelled while it waits never has the lock.
+// TestPythonTasks checks that asyncio tasks exclude each other with a reusable lock, and that a task that is cancelled
+// while it waits never acquires the lock.
 func TestPythonTasks(t *testing.T) {
 	requirePrograms(t, "python3")
 	t.Parallel()

@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLostMajority: a copy of a node ends while the node runs. When two of three nodes have lost their disks, they name
-// the way out, and the cluster goes on with the keys of the third.
+// TestLostMajority first checks that a clone of a node exits while the original is running. Then two of three nodes lose
+// their disks. They must print the recovery command, and the recovered cluster must have the third node's keys.
 func TestLostMajority(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes many times")
 	t.Parallel()
@@ -36,7 +36,7 @@ func TestLostMajority(t *testing.T) {
 
 	// 1. The machine of n3 is cloned.
 	must(t, n3.Kill())
-	must(t, os.RemoveAll(filepath.Join(n3.Data, "local"))) // its socket
+	must(t, os.RemoveAll(filepath.Join(n3.Data, "local"))) // This removes the node's socket.
 	must(t, os.CopyFS(clone.Data, os.DirFS(n3.Data)))
 	must(t, n3.Start())
 	must(t, n3.Ready(timeoutContext(t, time.Minute)))
@@ -47,7 +47,7 @@ func TestLostMajority(t *testing.T) {
 	}
 	must(t, n3.Ready(timeoutContext(t, time.Minute)))
 
-	// 2. A majority loses its disks.
+	// 2. A majority of the nodes lose their disks.
 	awaitStoredAddresses(t, n1, n2, n3)
 	for _, n := range []*cluster.Node{n2, n3} {
 		must(t, n.Kill())
@@ -56,7 +56,7 @@ func TestLostMajority(t *testing.T) {
 	}
 	waitForNotReady(t, n2, "conch members recover --data-dir "+n1.Data)
 
-	// 3. The cluster goes on with n1.
+	// 3. The cluster is recovered from n1.
 	must(t, n1.Kill())
 	if o := runConch(timeoutContext(t, time.Minute), "", nil, "members", "recover", "--data-dir", n1.Data); o.code != 0 {
 		t.Fatalf("conch members recover: exit status %d: %s", o.code, o.errors)

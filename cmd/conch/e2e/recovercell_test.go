@@ -37,7 +37,7 @@ func TestRecoverCell(t *testing.T) {
 	f.mustRun("--cell team kv put lost unseen")
 	old := f.holdLock(f.dialCell("team", n4), "job").Token()
 
-	// 2. Without a quorum it is, and its tokens exceed those that the survivor has never seen.
+	// 2. Without a quorum, the cell is recovered. Its new tokens exceed even the tokens that the survivor has never seen.
 	must(t, n4.Kill())
 	must(t, n5.Kill())
 	f.mustRun("--cell team members recover --data-dir %s", n3.Data)

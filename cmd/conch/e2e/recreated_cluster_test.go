@@ -14,10 +14,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestClusterBegunAnew: all data is deleted while a holder is away for a moment,
-// and the nodes begin a new cluster at the same addresses, in which the numbers of
-// the holder's session and token are given again. The holder stops when it is back,
-// before anybody else gets the lock, and the new owner of its number is left alone.
+// TestClusterBegunAnew deletes all data while a holder is briefly disconnected. The nodes bootstrap a new cluster at the
+// same addresses, which reissues the holder's session ID and token. When the holder reconnects, it must stop before
+// anybody else acquires the lock, and must not affect the new owner of its session ID.
 func TestClusterBegunAnew(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
@@ -71,7 +70,7 @@ func TestClusterBegunAnew(t *testing.T) {
 	}()
 	mustReceive(t, "the watch to start", inPlace)
 
-	// 1. The cluster is begun anew, and has as many revisions as the old one had.
+	// 1. The cluster is recreated, and reaches the same revision as the old cluster.
 	away.Store(true)
 	if err := c.KillAll(); err != nil {
 		t.Fatal(err)
@@ -96,7 +95,7 @@ func TestClusterBegunAnew(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// 2. The holder is back, and stops.
+	// 2. The holder reconnects and stops.
 	if err := held.Err(); err != nil {
 		t.Fatalf("it has stopped before: %v", err)
 	}
@@ -114,7 +113,7 @@ func TestClusterBegunAnew(t *testing.T) {
 	}
 	watch.AtMost(t, 20*time.Second, "ending the watch")
 
-	// 3. A third one gets the lock; the owner of the number has kept its own.
+	// 3. A third session acquires the lock. The new owner of the session ID still holds its own lock.
 	if _, err := open(others).TryLock(timeoutContext(t, 10*time.Second), "job"); err != nil {
 		t.Errorf("the lock is not free: %v", err)
 	}

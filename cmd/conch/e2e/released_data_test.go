@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestReleasedData: the data directory of a node of each release, which was killed, has for
-// today's program all that it had, rights and jobs as well as what ended and what is held.
+// TestReleasedData kills a node of each release, and opens its data directory with the current binary. All data must be
+// present: permissions, jobs, history and held locks.
 func TestReleasedData(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {

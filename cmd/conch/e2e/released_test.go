@@ -19,8 +19,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestReleasedScripts: a script that was written for a released conch sees the same
-// exit codes and the same JSON when the program, the server or both are today's.
+// TestReleasedScripts checks that a script that was written for a released conch sees the same exit codes and the same
+// JSON when the command-line binary, the server or both are the current version.
 func TestReleasedScripts(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
@@ -247,8 +247,7 @@ func fieldNames(t *testing.T, root string) []string {
 	return slices.Compact(out)
 }
 
-// TestDifferences: what is missing or other than it was is found, however deep, and
-// what was added is none.
+// TestDifferences checks that findDifferences reports missing and changed values at any depth, and ignores added fields.
 func TestDifferences(t *testing.T) {
 	then := parseJSONLines([]byte(`{"locks":[{"name":"a","mode":"shared","token":5}],"more":false}`))
 	for now, want := range map[string]string{

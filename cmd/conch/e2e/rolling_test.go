@@ -14,16 +14,16 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestRollingRestart restarts node after node, as soon as conch status shows that all are
-// healthy. Some of them are killed, which leaves no last word. The restarted node must
-// serve by then, so that stopping the next one leaves a majority.
+// TestRollingRestart restarts the nodes one by one, each as soon as conch status shows that all nodes are healthy. Some
+// nodes are killed, so they cannot announce their exit. The restarted node must be serving by then, so that stopping the
+// next node leaves a quorum.
 func TestRollingRestart(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts nodes with 24 MiB of data")
 	t.Parallel()
 	c := startCluster(t)
 	client := dialCluster(t, c)
 	value := incompressibleBytes(t, 1<<20)
-	for i := range 24 { // to be read at a restart
+	for i := range 24 { // Each node has to load this data when it restarts.
 		_, err := client.Put(timeoutContext(t, 30*time.Second), fmt.Sprint("load/", i), value)
 		must(t, err)
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestNoSecretLeaks plants the secret of an access token, a private key and the value of a key in a cluster of
-// processes, uses them, also wrongly, and searches all that comes out for them.
+// TestNoSecretLeaks gives a cluster of real processes three secrets: an access token, a private key and the value of a
+// key. It uses them correctly and incorrectly, and searches all output for them.
 func TestNoSecretLeaks(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
@@ -102,12 +102,12 @@ func TestNoSecretLeaks(t *testing.T) {
 		processes[n.Name] = n.Pid()
 	}
 	for name, pid := range processes {
-		if line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); err == nil { // Linux has it
+		if line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)); err == nil { // This file exists on Linux.
 			outputs["the command line of "+name] = line
 		}
 	}
 	run(false, "admin.token", "", "locks", "break", "held", "--token", "1", "--reason", "a test")
-	_ = holder.Wait() // its lock is lost
+	_ = holder.Wait() // The error is expected, because the holder has lost its lock.
 	outputs["conch lock"] = said.Bytes()
 	run(false, "admin.token", "", "kv", "del", "planted", "--prefix")
 	run(false, "admin.token", value, "kv", "put", "planted", "-")

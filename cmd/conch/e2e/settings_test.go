@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestSettings: the settings with which a cell begins are on all nodes, the error at the quota
-// names the remedy, and settings that were changed outlast a restart with other flags.
+// TestSettings checks that a cell's bootstrap settings reach all nodes, that the quota error names the remedy, and that
+// changed settings survive a restart with different flags.
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Args: []string{"--quota", "4MiB", "--history-age", "2h"}})

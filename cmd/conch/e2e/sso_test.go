@@ -16,8 +16,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLoginElsewhere: a person logs in at the company's provider, by a browser and by a code. The login is renewed
-// before it ends, until the person logs out.
+// TestLoginElsewhere logs a user in at an OIDC provider, with a browser and with a device code. The login must be renewed
+// before it expires, until the user logs out.
 func TestLoginElsewhere(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for logins to be renewed")
 	requireShell(t)
@@ -44,7 +44,7 @@ func TestLoginElsewhere(t *testing.T) {
 	waitFor(t, "authentication to be enabled", func() bool {
 		return command("auth", "enable", "--now", "--out", "admin.token").Run() == nil
 	})
-	waitFor(t, "the issuer to be added", func() bool { // until the cell's level has risen
+	waitFor(t, "the issuer to be added", func() bool { // This fails until the cell's feature level has risen.
 		return command("--credential-file", "admin.token", "auth", "issuer", "add", "work", "--url", p.URL,
 			"--client-id", p.ClientID, "--claim", "email", "--keys-cacert", "ca.pem").Run() == nil
 	})

@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRefusedStarts: a node that is started with data, ports or settings that
-// are not right says what is wrong and does not run, and the others go on.
+// TestRefusedStarts checks that a node that is started with invalid data, ports or settings reports the problem and exits,
+// while the other nodes keep working.
 func TestRefusedStarts(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a node with twelve wrong configurations")
 	requireShell(t)
@@ -54,7 +54,7 @@ func TestRefusedStarts(t *testing.T) {
 	for _, x := range []struct {
 		name string
 		code int
-		// change what is in dir, a copy of the third node's data, or the settings.
+		// change modifies the settings, or dir, which is a copy of the third node's data directory.
 		change func(t *testing.T, dir string, settings map[string]string)
 		want   []string
 	}{
@@ -137,17 +137,17 @@ func TestRefusedStarts(t *testing.T) {
 		})
 	}
 
-	// With its own data it is back as if nothing had been.
+	// With its original data, the node rejoins normally.
 	startAll(t, c)
 	checkSameState(t, c, client)
 }
 
-// TestUnreachable: a client that reaches nobody says whom it tried and why that
-// failed, in time.
+// TestUnreachable checks that a client that cannot reach any node promptly reports which endpoints it tried and why each
+// failed.
 func TestUnreachable(t *testing.T) {
 	tier.Require(t, tier.CI, "waits for timeouts")
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and says nothing
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections and never responds.
 	if err != nil {
 		t.Fatal(err)
 	}

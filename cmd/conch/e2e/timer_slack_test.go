@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestTimerSlack: every thread of a server has the timer slack that saves it half
-// of its wakings, and the process is the one that was started.
+// TestTimerSlack checks that every thread of a server has the timer slack that halves its wakeups, and that the server is
+// still the process that was started.
 func TestTimerSlack(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to read the timer slack of another process")
 	t.Parallel()
@@ -29,7 +29,7 @@ func TestTimerSlack(t *testing.T) {
 			t.Skipf("cannot read the timer slack of another process: run the test as root: %v", err)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // it has ended
+			continue // The thread has exited.
 		}
 		if err != nil {
 			t.Fatal(err)

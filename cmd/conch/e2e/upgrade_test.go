@@ -21,10 +21,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestUpgrade: under load, three nodes of a release become three of today's, one by one,
-// with steps back in between. No session is lost, no request fails, tokens grow, and
-// what the release wrote is read whole. Then the level rises, and the data refuses the
-// released program. A release that has cells is upgraded with several: see upgradeCells.
+// TestUpgrade upgrades three nodes from a release to the current version, one by one, under load and with rollbacks in
+// between. No session may be lost, no request may fail, tokens must increase, and all data that the release wrote must be
+// readable. Then the feature level rises, and the released binary can no longer open the data. A release that supports
+// cells is upgraded with several cells; see upgradeCells.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
