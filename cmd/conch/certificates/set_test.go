@@ -112,7 +112,8 @@ func (f certificateDir) openSet() *Set {
 	return s
 }
 
-// What is worse than before is refused, and the set serves on with what it had.
+// TestRenew checks that Reload accepts valid replacements. It must reject files that are worse than the current ones, and
+// keep serving the current certificates.
 func TestRenew(t *testing.T) {
 	ca, other := newTestCA(t), newTestCA(t)
 	cert, key := ca.issueKeyPair(t, time.Hour)
@@ -124,8 +125,8 @@ func TestRenew(t *testing.T) {
 	both := append(bytes.Clone(ca.pem), other.pem...)
 	for _, x := range []struct {
 		name                   string
-		cert, key, authorities []byte // nil: as it was
-		refused                string // empty: it is used
+		cert, key, authorities []byte // nil leaves the file unchanged
+		refused                string // a part of the error; empty if the files are accepted
 	}{
 		{"renewed", newCert, newKey, nil, ""},
 		{"another authority in addition", nil, nil, both, ""},
@@ -172,7 +173,8 @@ func TestRenew(t *testing.T) {
 	}
 }
 
-// A node whose certificate has expired loads any replacement, but still reports one that its peers would reject.
+// TestBadRenewalOfExpiredCertificate checks that a node whose certificate has expired loads any replacement, but still
+// reports a replacement that its peers would reject.
 func TestBadRenewalOfExpiredCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, f := newTestCA(t), certificateDir{t, t.TempDir()}
@@ -193,7 +195,7 @@ func TestBadRenewalOfExpiredCertificate(t *testing.T) {
 	})
 }
 
-// Kubernetes has the files behind a symbolic link to a folder, and replaces the link.
+// TestSwappedLinks updates the files as Kubernetes does, by replacing a symbolic link to their directory.
 func TestSwappedLinks(t *testing.T) {
 	ca := newTestCA(t)
 	dir := t.TempDir()

@@ -18,7 +18,8 @@ func good() Serve {
 	}
 }
 
-// A node that asks to be added need not be listed, if it says where it is.
+// TestListed checks that a node that asks to join the cluster need not be in the initial cluster list, provided that it
+// advertises its address.
 func TestListed(t *testing.T) {
 	s := good()
 	s.Name, s.Rejoin, s.AdvertisePeer = "n4", true, "10.0.0.4:7754"
@@ -39,7 +40,7 @@ func TestCheck(t *testing.T) {
 	tests := []struct {
 		name   string
 		change func(*Serve)
-		want   string // "" : allowed
+		want   string // empty if the settings are valid
 	}{
 		{"good", func(*Serve) {}, ""},
 		{"one node", func(s *Serve) { s.InitialCluster = s.InitialCluster[:1] }, ""},

@@ -11,7 +11,7 @@ var knownKeys = []string{
 	KeyJoin, KeyLogLevel, KeyLogFormat,
 }
 
-// FuzzFile: any text is settings of known names, or refused.
+// FuzzFile checks that any text either yields only known settings or is rejected.
 func FuzzFile(f *testing.F) {
 	const valid = "name = \"n1\"\njoin = true\ninitial-cluster = [\"n1=h:1\", \"n2=h:2\"]\n"
 	f.Add(valid)
@@ -38,8 +38,7 @@ func FuzzFile(f *testing.F) {
 	})
 }
 
-// TestDeepFile: a file that nests without end is refused, and does not take the
-// stack.
+// TestDeepFile checks that a very deeply nested file is rejected without overflowing the stack.
 func TestDeepFile(t *testing.T) {
 	for _, text := range []string{
 		"a = " + strings.Repeat("[", 1<<20-8), strings.Repeat("[", 1<<20), "a = " + strings.Repeat("{a=", 1<<18),
@@ -50,8 +49,7 @@ func TestDeepFile(t *testing.T) {
 	}
 }
 
-// FuzzServe: settings that pass are those of a node that can be reached; none
-// panics.
+// FuzzServe checks that accepted settings describe a reachable node, and that no settings cause a panic.
 func FuzzServe(f *testing.F) {
 	f.Add("n1", "n1=127.0.0.1:7754,n2=h:2", "127.0.0.1:7654", "[::1]:7754", "", "/var/lib/conch")
 	f.Add("", ",", ":", "::1", "h:0", "/..")

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestSlips: for a line as people write it in other formats, the refusal has the line as it should be. With that line
-// the file is read.
+// TestSlips checks that the error for a line in another format's syntax contains the corrected line, and that the file
+// parses with that correction.
 func TestSlips(t *testing.T) {
 	known := append([]string{KeyHistoryAge, KeyQuota, KeyHistoryRevs, KeyAllowHost, KeyFoundWithout}, knownKeys...)
 	for line, want := range map[string]string{

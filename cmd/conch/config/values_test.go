@@ -146,8 +146,8 @@ func TestText(t *testing.T) {
 	}
 }
 
-// FuzzValues: what is read is read the same once it is written in the plain form, and
-// all that Go takes for a duration is that.
+// FuzzValues checks that a parsed value parses the same after it is formatted canonically, and that every duration that Go
+// accepts keeps its meaning.
 func FuzzValues(f *testing.F) {
 	for _, seed := range []string{
 		"1h30m", "1 min", "2d 3h", "-5M", "n1 = http://a:1, n2=b:2,", "a:1;b:2 ", "\"x\"", "10s\r\n", "9999999w", "=,=", "http://",

@@ -108,7 +108,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
-// TestProblems replaces the lines 2 and 3 of a valid file.
+// TestProblems replaces lines 2 and 3 of a valid file with invalid ones, and checks the reported problems.
 func TestProblems(t *testing.T) {
 	const name, job = "# conch: b\n", "0 3 * * * true"
 	parse := func(lines string) File { return parseBytes(t, "# title\n"+lines+"\n# conch: a\n"+job) }

@@ -108,7 +108,7 @@ func TestScheduler(t *testing.T) {
 		signals <- syscall.SIGHUP
 		time.Sleep(time.Minute)
 		signals <- syscall.SIGTERM
-		signals <- syscall.SIGTERM // as from timeout(1)
+		signals <- syscall.SIGTERM // A second signal arrives, as timeout(1) sends it.
 		p.exit(child.Exit{PID: 3})
 		time.Sleep(2 * time.Minute)
 		signals <- syscall.SIGINT

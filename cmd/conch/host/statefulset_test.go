@@ -9,7 +9,8 @@ import (
 	"testing/fstest"
 )
 
-// Only a pod that its StatefulSet leaves out, and that of one that still runs others, leaves the cluster.
+// TestLeavesOut checks that a pod leaves the cluster only if its StatefulSet was scaled down to exclude the pod and still
+// runs other pods.
 func TestLeavesOut(t *testing.T) {
 	answer, asked := "", ""
 	api := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

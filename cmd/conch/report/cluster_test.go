@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// A node without a hash hides no difference between the others, and is none itself.
+// TestHashes checks that a node without a hash neither hides a mismatch between the other nodes nor counts as a mismatch.
 func TestHashes(t *testing.T) {
 	a, b, none := sdk.NodeHash{Name: "a", Hash: "1f"}, sdk.NodeHash{Name: "b", Hash: "2f"}, sdk.NodeHash{Name: "c", Error: "it starts"}
 	for _, c := range []struct {

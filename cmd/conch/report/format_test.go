@@ -77,7 +77,7 @@ func TestClock(t *testing.T) {
 	}
 }
 
-// An error of several lines is one line of text, without escaped white space.
+// TestExplainOnOneLine checks that a multi-line error is printed as one line, without escaped white space.
 func TestExplainOnOneLine(t *testing.T) {
 	err := fmt.Errorf("serve: %w\n\n\tsee\tthe log\n", errors.Join(errors.New("first"), errors.New("second \x1b[31m")))
 	p := &Printer{Now: time.Now, Zone: time.UTC}

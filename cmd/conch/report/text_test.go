@@ -45,7 +45,7 @@ var texts = map[string]string{
 	"❤\ufe0f\ufe0e\u200d🌈":            `❤` + "\ufe0f" + `\ufe0e\u200d🌈`,
 }
 
-// Nothing that others chose can hide, reverse what stands beside it, or move the cursor.
+// TestText checks that untrusted text cannot hide characters, reverse the adjacent text or move the cursor.
 func TestText(t *testing.T) {
 	for s, want := range texts {
 		if got := Escape(s); got != want {
@@ -60,9 +60,11 @@ func TestText(t *testing.T) {
 	}
 }
 
-// What Unicode calls invisible, a control, a space or a direction is in the list.
+// TestHiddenCharacters checks that the list of invisible characters has every character that Unicode classifies as
+// ignorable, a control, a space or a direction mark.
 func TestHiddenCharacters(t *testing.T) {
-	visible := parseRanges("20 600-605 6dd 70f 890-891 8e2 110bd 110cd") // signs that stand before or around numbers, and the usual space
+	// These are the ordinary space, and signs that stand before or around numbers.
+	visible := parseRanges("20 600-605 6dd 70f 890-891 8e2 110bd 110cd")
 	lists := loadCharacterClasses()
 	for c := rune(0); c <= unicode.MaxRune; c++ {
 		hides := unicode.In(c, unicode.Other_Default_Ignorable_Code_Point, unicode.Variation_Selector,
@@ -81,7 +83,7 @@ func TestHiddenCharacters(t *testing.T) {
 	}
 }
 
-// The page shows the same.
+// TestTextOfThePage checks that the web UI escapes text in the same way.
 func TestTextOfThePage(t *testing.T) {
 	script, err := os.ReadFile(pageText)
 	if err != nil {
@@ -100,7 +102,7 @@ func TestTextOfThePage(t *testing.T) {
 	for s := range texts {
 		in = append(in, s)
 	}
-	for c := rune(0); c < 0x20000; c++ { // beyond are hidden ones and Chinese
+	for c := rune(0); c < 0x20000; c++ { // Higher code points are only invisible and Chinese characters.
 		if utf8.ValidRune(c) {
 			in = append(in, fmt.Sprintf(`a%c\`, c))
 		}
@@ -128,7 +130,8 @@ func TestTextOfThePage(t *testing.T) {
 	}
 }
 
-// A log has exact values, and nothing in it hides from those who look at the file.
+// TestLines checks that the log preserves exact values, and escapes the characters that would be invisible to a reader of
+// the file.
 func TestLines(t *testing.T) {
 	const name = "größe \u202edorp \U000e0041\ufe0f"
 	var out bytes.Buffer

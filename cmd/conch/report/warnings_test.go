@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestAttention: everything that needs a look is a sentence, and the status fits 100 columns whatever the names are.
+// TestAttention checks that every warning is a sentence, and that the status fits into 100 columns whatever the names are.
 func TestAttention(t *testing.T) {
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	ago, soon := now.Add(-14*time.Hour), now.Add(3*time.Second)
@@ -82,7 +82,7 @@ func TestAttention(t *testing.T) {
 	}
 }
 
-// TestMajorityAway: without a leader, the nodes are named that are missing for a majority.
+// TestMajorityAway checks that the status of a cell without a leader names the nodes that are missing for a quorum.
 func TestMajorityAway(t *testing.T) {
 	up, away := sdk.NodeStatus{Name: "n1", Role: "candidate"}, sdk.NodeStatus{Name: "n2", Role: "unknown"}
 	for _, x := range []struct {
@@ -105,7 +105,7 @@ func TestMajorityAway(t *testing.T) {
 	}
 }
 
-// TestNoSpareWithoutALeader: a cell that has stopped is not told how many nodes may still fail.
+// TestNoSpareWithoutALeader checks that the status of a cell without a leader does not say how many more nodes may fail.
 func TestNoSpareWithoutALeader(t *testing.T) {
 	s := sdk.Status{
 		Nodes: []sdk.NodeStatus{{Name: "n1", Role: "candidate", State: "leaderless"}},
@@ -116,7 +116,8 @@ func TestNoSpareWithoutALeader(t *testing.T) {
 	}
 }
 
-// TestStatusOfANewCluster: a cell without nodes says so, and a command is not broken over two lines.
+// TestStatusOfANewCluster checks that the status says that a cell has no nodes yet, and does not wrap a command over two
+// lines.
 func TestStatusOfANewCluster(t *testing.T) {
 	var out strings.Builder
 	if err := New(&out, false).Status(sdk.Status{Cell: "default", Exposed: "10.0.0.1:7654"}); err != nil {

@@ -31,7 +31,8 @@ func rejectFor[Q interface {
 	})
 }
 
-// A request gets no response within --timeout. conch waits for its cancellation, and names the lock if that is not confirmed.
+// TestExitWaitsForTheCancellation covers a request that gets no response within --timeout. conch must wait for the
+// request's cancellation, and name the lock if the cancellation is not confirmed.
 func TestExitWaitsForTheCancellation(t *testing.T) {
 	const warning = `"x" may stay held for up to 1h0m0s`
 	for name, run := range map[string]func(*testing.T, *Program, Request) error{
@@ -87,7 +88,8 @@ func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
 	})
 }
 
-// A leader behind a load balancer leaves its resignation to the end of its session, which conch must not take for granted.
+// TestExitReportsAnUnconfirmedResignation covers a leader behind a load balancer, which resigns by ending its session.
+// conch must not assume that ending the session has succeeded.
 func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var lines []string

@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// The message of a loss names the lock or election once.
+// TestLossNamesItOnce checks that the message about a lost lock or leadership names the lock or election only once.
 func TestLossNamesItOnce(t *testing.T) {
 	for _, tt := range []struct{ op, name, message, want string }{
 		{"lock", "x", `broken by an operator (root@a): why`, "broken by an operator (root@a): why"},
@@ -41,8 +41,8 @@ func TestQuietNamesWhatRunsOn(t *testing.T) {
 	}
 }
 
-// The lock delay is as long as the command may take to end, and with a shorter one the
-// command has less time.
+// TestLockDelayCoversTheEndOfTheCommand checks that the default lock delay covers the time that the command may take to
+// exit, and that a shorter lock delay gives the command less time.
 func TestLockDelayCoversTheEndOfTheCommand(t *testing.T) {
 	for _, tt := range []struct {
 		flags        string
@@ -72,13 +72,13 @@ func TestLockDelayCoversTheEndOfTheCommand(t *testing.T) {
 	}
 }
 
-// The time counts from the deadline when that has passed, however late that is noticed,
-// and a leader that resigned has all of --kill-after.
+// TestTimeOfTheCommandAfterALoss checks that the command's time to exit counts from the deadline if the deadline has
+// passed, however late that is noticed. A leader that has resigned gets the full --kill-after.
 func TestTimeOfTheCommandAfterALoss(t *testing.T) {
 	r := &Request{KillAfter: time.Minute}
 	for _, tt := range []struct {
 		name     string
-		deadline time.Duration // from the loss
+		deadline time.Duration // relative to the time of the loss
 		why      error
 		want     time.Duration
 	}{
@@ -138,7 +138,7 @@ func (o overdueTenure) Deadline() time.Time {
 func TestDeadlineStopsTheCommand(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "runs")
 	_, s := newTestHolder(t, "sh", "-c", `trap "" TERM; touch "$0"; while :; do sleep 0.01; done`, file)
-	s.tenure, s.request.TTL = overdueTenure{s.tenure, file}, sdk.MinTTL // for frequent looks at the deadline
+	s.tenure, s.request.TTL = overdueTenure{s.tenure, file}, sdk.MinTTL // With the minimum TTL, the deadline is checked frequently.
 	if err := s.run(); exitCodeOf(err) != ExitLost || err.Error() != "lost lock x: the lease expired; killed sh" {
 		t.Errorf("exit status %d, %v", exitCodeOf(err), err)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// The test binary is also the guard of the commands that it runs.
+// TestMain also lets the test binary act as the guard of the commands that it runs.
 func TestMain(m *testing.M) {
 	testenv.Reset()
 	// The first use of package signal starts a goroutine, which must not belong to a test in virtual time.

@@ -73,11 +73,11 @@ func scheduleOutage(c *memcell.Node, from, length time.Duration) {
 	time.AfterFunc(from+length, func() { c.Down(false) })
 }
 
-// A claim goes on waiting through an outage, for as long as --wait says.
+// TestWaitThroughAnOutage checks that a lock request keeps waiting through an outage, for as long as --wait allows.
 func TestWaitThroughAnOutage(t *testing.T) {
-	const from, length = 61 * time.Second, 8 * time.Minute // the last keep-alive before is that of the 60th second
+	const from, length = 61 * time.Second, 8 * time.Minute // The last keep-alive before the outage is sent at 60 s.
 	var holder memcell.Claim
-	var back time.Duration // when it stood in line again
+	var back time.Duration // when the request was queued again
 	w := runWait(t, 10*time.Minute, func(s *waitSetup) {
 		began := time.Now()
 		holder = s.c.Claim("x")
@@ -87,7 +87,7 @@ func TestWaitThroughAnOutage(t *testing.T) {
 			back = time.Since(began)
 			return memcell.Fault{}
 		})
-		time.AfterFunc(11*time.Minute, func() { s.c.Break("x") }) // of the one that came meanwhile
+		time.AfterFunc(11*time.Minute, func() { s.c.Break("x") }) // This breaks the lock of the client that queued during the outage.
 	})
 	if w.err != nil || w.took != 11*time.Minute || back < from+length || back > from+length+5*time.Second || len(w.lines) != 3 {
 		t.Fatalf("without --wait, back after %v: %v", back, w)
@@ -122,7 +122,7 @@ func TestWaitThroughAnOutage(t *testing.T) {
 	}
 }
 
-// A new place in line is for what is left of the wait.
+// TestWhatIsLeftToWait checks that a request that is queued again waits only for the remainder of --wait.
 func TestWhatIsLeftToWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, p := newTestWaiter(t, &Request{Wait: time.Minute, HasWait: true}, func(string) {})
@@ -152,7 +152,8 @@ func TestFirstContact(t *testing.T) {
 	}
 }
 
-// A long wait says for whom, soon, and then ever more seldom.
+// TestSilenceGrows checks that a long wait soon prints who holds the lock, and then repeats the message at growing
+// intervals.
 func TestSilenceGrows(t *testing.T) {
 	var holder memcell.Claim
 	forHours := func(terminal, quiet bool) waitResult {
@@ -178,7 +179,7 @@ func TestSilenceGrows(t *testing.T) {
 	}
 }
 
-// What is in the way is said whatever it is.
+// TestObstacles checks that the waiting message names whatever blocks the request.
 func TestObstacles(t *testing.T) {
 	under := func(s *waitSetup, outer memcell.Claim) (says string) {
 		s.a.Getenv = lookupEnvIn(map[string]string{"CONCH_SESSION": fmt.Sprint(outer.Session), "CONCH_LOCK": "x"})
@@ -247,7 +248,7 @@ func TestObstacles(t *testing.T) {
 	}
 }
 
-// The silence before the first message counts from when the claim is in line.
+// TestSlowWayToTheCluster checks that the delay before the first waiting message counts from when the request is queued.
 func TestSlowWayToTheCluster(t *testing.T) {
 	var holder memcell.Claim
 	w := runWait(t, time.Minute, func(s *waitSetup) {
@@ -259,7 +260,8 @@ func TestSlowWayToTheCluster(t *testing.T) {
 	}
 }
 
-// Candidates learn of the leader, and when they run under it.
+// TestCandidateLearnsOfTheLeader checks that a waiting candidate reports the current leader, and detects that it is
+// running under that leader.
 func TestCandidateLearnsOfTheLeader(t *testing.T) {
 	for name, prepare := range map[string]func(c *memcell.Node, a *Program, leader memcell.Claim) (says string){
 		"a leader": func(_ *memcell.Node, _ *Program, leader memcell.Claim) string {
@@ -296,7 +298,7 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 	}
 }
 
-// A grant that comes together with the signal is given back.
+// TestSignalRacesTheGrant checks that a lock that is granted at the same moment as a signal arrives is released.
 func TestSignalRacesTheGrant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(string) {})
@@ -316,7 +318,8 @@ func TestSignalRacesTheGrant(t *testing.T) {
 	})
 }
 
-// A candidate that has stood tries again while the cluster is away; a new one ends.
+// TestStandingAgainWithoutACluster checks that a candidate that has campaigned before retries while the cluster is
+// unavailable, and that a new candidate gives up.
 func TestStandingAgainWithoutACluster(t *testing.T) {
 	for _, err := range []error{sdk.ErrUnreachable, sdk.ErrNoLeader, context.DeadlineExceeded} {
 		if !shouldCampaignAgain(err, true) || shouldCampaignAgain(err, false) {
