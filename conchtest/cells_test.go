@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/conchtest"
 )
 
-// TestCell: clients of two cells hold locks of the same name.
+// TestCell checks that clients of two cells can hold locks with the same name at the same time.
 func TestCell(t *testing.T) {
 	c := conchtest.New(t)
 	for _, name := range []string{"billing", "orders"} {

@@ -53,7 +53,7 @@ func lost(t *testing.T, l *sdk.Lock, reason error) {
 	}
 }
 
-// Everything that this version offers works at once.
+// TestReady checks that all features of this version work as soon as the cluster has started.
 func TestReady(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		s, err := c.Client().NewSession(within(t))
@@ -63,7 +63,7 @@ func TestReady(t *testing.T) {
 		if _, err := s.Lock(within(t), "a", sdk.AtMost(time.Hour)); err != nil {
 			t.Errorf("a lock with a feature of the newest level: %v", err)
 		}
-		for _, e := range c.Endpoints() { // each node serves by itself
+		for _, e := range c.Endpoints() { // Each node serves requests by itself.
 			client, err := sdk.Dial(within(t), sdk.Config{Endpoints: []string{e}, IgnoreLeader: true})
 			if err != nil {
 				t.Fatal(err)
@@ -118,7 +118,7 @@ func TestLoseLeader(t *testing.T) {
 			}
 			return s.Leader
 		}
-		for range 3 { // more than a cluster of three can miss at a time
+		for range 3 { // Three losses are more than a three-node cluster can tolerate at the same time.
 			before := leader()
 			c.LoseLeader()
 			if now := leader(); now == before && len(c.Endpoints()) > 1 {
@@ -136,7 +136,7 @@ func TestDisconnect(t *testing.T) {
 	client := c.Client()
 	short, long := hold(t, client, "short", sdk.WithTTL(2*time.Second)), hold(t, client, "long")
 	reconnect := c.Disconnect(client)
-	next := hold(t, c.Client(), "short") // once the cell has given the session up
+	next := hold(t, c.Client(), "short") // This returns once the cell has expired the session.
 	if short.Err() == nil {
 		t.Error("two clients hold the lock")
 	}
@@ -153,7 +153,8 @@ func TestDisconnect(t *testing.T) {
 	}
 }
 
-// Nothing of a cluster is left, also when a client is cut off and none was closed.
+// TestCloseLeavesNothing checks that Close leaves nothing of the cluster behind, even if a client is disconnected and no
+// client was closed.
 func TestCloseLeavesNothing(t *testing.T) {
 	before := runtime.NumGoroutine()
 	c, err := conchtest.Start(conchtest.Nodes(3))
@@ -178,7 +179,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 	}
 }
 
-// What cannot be done is refused with a reason.
+// TestMisuse checks that invalid operations are rejected with a reason.
 func TestMisuse(t *testing.T) {
 	for _, n := range []int{-1, 0, 6} {
 		if _, err := conchtest.Start(conchtest.Nodes(n)); err == nil || !strings.Contains(err.Error(), "must be between 1 and 5") {
@@ -210,7 +211,7 @@ func TestMisuse(t *testing.T) {
 			f()
 		}()
 	}
-	hold(t, foreign, "x") // a refusal leaves the cluster as it was
+	hold(t, foreign, "x") // A rejected operation leaves the cluster unchanged.
 	if err := errors.Join(c.Close(), c.Close()); err != nil {
 		t.Errorf("closed twice: %v", err)
 	}

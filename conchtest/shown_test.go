@@ -30,7 +30,7 @@ func runImport(ctx context.Context, _ sdk.Token) error {
 	return context.Cause(ctx)
 }
 
-// The manual shows the test above as it is.
+// TestShown checks that the documentation shows TestImportStops exactly as it is in this file.
 func TestShown(t *testing.T) {
 	source, err := os.ReadFile("shown_test.go")
 	if err != nil {
