@@ -178,7 +178,7 @@ func TestStaleWriteAfterTheSuccessorsReadIsRejected(t *testing.T) {
 	}
 }
 
-// A runner that died between the ledger and the move leaves a file that must
+// TestBookedFileIsOnlyMoved covers a runner that died after updating the ledger and before moving the file. The file must
 // not be processed twice.
 func TestBookedFileIsOnlyMoved(t *testing.T) {
 	s := newFilledStore(t, 1)

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	testenv.Reset()
-	os.Setenv(asCommand, "1") // for the members that show starts
+	os.Setenv(asCommand, "1") // for the member processes that the demonstration starts
 	os.Exit(m.Run())
 }
 
@@ -37,7 +37,7 @@ func TestCampaign(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// A hand-over and a kill, with a cluster of real processes.
+	// Transfer the leadership and kill a member, on a cluster of real processes.
 	t.Run("show", func(t *testing.T) {
 		var out strings.Builder
 		err := runCommand(ctx, []string{"show", "--conch", binary, "--ttl", "3s"}, writerFunc(func(p []byte) (int, error) {
@@ -96,8 +96,7 @@ func TestCampaign(t *testing.T) {
 				t.Fatalf("got %d, %v, want %d", n, err, want)
 			}
 		}
-		// A request that was given up may or may not have got its number; the
-		// ones after it get others.
+		// A cancelled request may or may not have used up a number. Later requests get different numbers.
 		gaveUp, cancel := context.WithCancel(ctx)
 		cancel()
 		if n, err := old.issueNumber(gaveUp); !errors.Is(err, context.Canceled) {
@@ -119,7 +118,7 @@ func TestCampaign(t *testing.T) {
 		if n, err := old.issueNumber(ctx); !errors.Is(err, errNotPrimary) {
 			t.Errorf("a late primary handed out %d, %v", n, err)
 		}
-		// A candidate that is not there is refused, and the primary goes on.
+		// A transfer to an unknown candidate is rejected, and the primary keeps leading.
 		if err := young.transferLeadership(ctx, 999_999); !errors.Is(err, sdk.ErrNotFound) {
 			t.Errorf("handed over to nobody: %v", err)
 		}
@@ -156,7 +155,7 @@ func TestCampaign(t *testing.T) {
 		}
 	})
 
-	// A member refuses what only the primary may do.
+	// A standby rejects operations that only the primary may perform.
 	t.Run("a standby", func(t *testing.T) {
 		m := &member{client: client, name: "s", out: io.Discard}
 		for _, ask := range []http.HandlerFunc{m.handleNext, m.handleHandover} {

@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 		os.Exit(0)
 	}
 	testenv.Reset()
-	os.Setenv(asCommand, "1") // for the workers that show starts
+	os.Setenv(asCommand, "1") // for the worker processes that the demonstration starts
 	os.Exit(m.Run())
 }
 

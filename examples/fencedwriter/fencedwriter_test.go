@@ -35,8 +35,8 @@ func forEachDatabase(t *testing.T, test func(t *testing.T, dsn string)) {
 	t.Run("postgres", func(t *testing.T) { test(t, postgres.StartForTest(t).DSN("conch", "postgres")) })
 }
 
-// The whole demonstration, with real processes, on a real cluster, for both
-// databases: with the fence nothing is lost, without it something is.
+// TestRace runs the whole demonstration with real processes, on a real cluster, for both databases. With fencing no update
+// may be lost, and without fencing an update must be lost.
 func TestRace(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testenv.Timeout)
 	defer cancel()
@@ -113,15 +113,15 @@ func TestWriteChecksTheToken(t *testing.T) {
 		}{
 			{5, true, nil, 1},
 			{4, true, fence.ErrStale, 1},
-			{5, true, nil, 3}, // the same grant writes again
+			{5, true, nil, 3}, // The same holder writes again.
 			{9, true, nil, 4},
 			{6, true, fence.ErrStale, 4},
-			{6, false, nil, 6}, // what the fence is for
+			{6, false, nil, 6}, // Without fencing, the stale write succeeds.
 			{0, true, fence.ErrInvalid, 6},
 		} {
 			amount := step.left
 			if step.want != nil {
-				amount = 77 // must not be there afterwards
+				amount = 77 // This amount must not be stored.
 			}
 			if err := writeBalance(t.Context(), db, "a", amount, step.token, step.fence); !errors.Is(err, step.want) {
 				t.Errorf("token %d, fence %t: %v, want %v", step.token, step.fence, err, step.want)
@@ -133,7 +133,8 @@ func TestWriteChecksTheToken(t *testing.T) {
 	})
 }
 
-// Whatever the order in which transactions come, the largest token writes last.
+// TestConcurrentTokens checks that the transaction with the largest token writes last, in whatever order the transactions
+// arrive.
 func TestConcurrentTokens(t *testing.T) {
 	forEachDatabase(t, func(t *testing.T, dsn string) {
 		db := openPreparedDatabase(t, dsn)
