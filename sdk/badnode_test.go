@@ -46,7 +46,8 @@ func TestHolderMovesToAnotherAddressOfItsName(t *testing.T) {
 	}
 }
 
-// A node that is cut off still answers pings, and holds all other requests.
+// TestRequestLeavesNodeThatOnlyAnswersPings checks that a client moves a request away from a partitioned node, which still responds to
+// pings but blocks all other requests.
 func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.setHook("n1:1", func(r *api.Request) fault {
@@ -64,7 +65,7 @@ func TestRequestLeavesNodeThatOnlyAnswersPings(t *testing.T) {
 }
 
 func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
-	cert, pool := newTestCertificate(t) // for 127.0.0.1
+	cert, pool := newTestCertificate(t) // The certificate is valid for 127.0.0.1.
 	address := serveOnLoopback(t, &tls.Config{Certificates: []tls.Certificate{cert}})
 	host, port, _ := net.SplitHostPort(address)
 	cfg, err := Config{Endpoints: []string{address}, TLS: &tls.Config{RootCAs: pool}}.withDefaults()

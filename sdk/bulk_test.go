@@ -11,7 +11,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestManySessions: many sessions are opened in the time of one, and closed in that of another.
+// TestManySessions checks that NewSessions and CloseSessions send their requests concurrently, so that many sessions take only a few
+// round trips.
 func TestManySessions(t *testing.T) {
 	const n, answer = 2*maxBulkInFlight + 10, 100 * time.Millisecond
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -49,7 +50,7 @@ func TestManySessions(t *testing.T) {
 	})
 }
 
-// TestAllSessionsOrNone: a refusal in the midst, or the end of the context, leaves none open.
+// TestAllSessionsOrNone checks that NewSessions leaves no session open if one request is rejected midway, or if the context ends.
 func TestAllSessionsOrNone(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.MaxPending = 16 }, func(t *testing.T, f *fakeCell, c *Client) {
 		full := &api.Error{Code: api.Code_LIMIT_REACHED, Message: "too many sessions", Definite: true}

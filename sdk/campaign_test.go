@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestElectionDelay: a candidacy has the delay that it asks for, or none where the
-// cell does not know of delays; it is one candidacy in any case, also when one node
-// accepted it, its answer was lost, and another node does not know of the level yet.
+// TestElectionDelay checks that a candidate gets the lock delay that it requests, or no delay if the cell does not support delays. The
+// campaign must create exactly one candidate, even if one node accepted it, the response was lost, and the next node does not know the
+// new feature level yet.
 func TestElectionDelay(t *testing.T) {
 	const asked = 1500 * time.Millisecond
 	older := func(r *api.Request) fault {
@@ -57,7 +57,7 @@ func TestElectionDelay(t *testing.T) {
 	}
 }
 
-// TestElectionDelayIsTold: an election that is delayed says until when.
+// TestElectionDelayIsTold checks that an election in its lock delay reports when the delay ends.
 func TestElectionDelayIsTold(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)
 	info := electionInfoOf(&api.ElectionInfo{DelayedMs: 1500}, now)

@@ -29,9 +29,9 @@ func (f *fakeCell) checkUntouched(id SessionID) {
 	})
 }
 
-// A holder that comes back to a cell that was begun anew finds sessions of other
-// clients under the numbers of its own. It believes in nothing more, long before
-// its deadline, and does nothing in those.
+// TestHolderComesBackToAnotherCell reconnects a lock holder to a recreated cell, in which other clients' sessions have the same IDs as
+// the holder's sessions. The holder must give up its sessions long before their deadlines, and must not act in the other clients'
+// sessions.
 func TestHolderComesBackToAnotherCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, waits := mustOpenSession(t, c, WithTTL(time.Minute)), mustOpenSession(t, c, WithTTL(time.Minute))
@@ -49,7 +49,7 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 			for _, lock := range []string{"job", "b", "c"} {
 				owners = append(owners, f.openOtherHolder(lock))
 			}
-			for _, n := range f.nodes { // an event of the owner's comes before the answer
+			for _, n := range f.nodes { // Events for the ID's new owner arrive before the attach response.
 				n.hook = func(r *api.Request) fault {
 					if a := r.GetAttachSession(); a != nil {
 						for st := range n.streams {
@@ -90,8 +90,8 @@ func TestHolderComesBackToAnotherCell(t *testing.T) {
 	})
 }
 
-// A session that ran out while no node was reached is closed when the client is
-// back, and another one of the same number is not.
+// TestClosesItsOwnSessionsAlone checks that a client that reconnects closes a session that expired during the outage, but does not
+// close another client's session with the same ID.
 func TestClosesItsOwnSessionsAlone(t *testing.T) {
 	for _, same := range []bool{true, false} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -119,8 +119,8 @@ func TestClosesItsOwnSessionsAlone(t *testing.T) {
 	}
 }
 
-// The new cell gives out the numbers of the old one, also to a client that has a
-// session of that number still.
+// TestNumberIsGivenAgain checks that a client can open a session in a recreated cell that reuses the ID of one of the client's old
+// sessions.
 func TestNumberIsGivenAgain(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		old := mustOpenSession(t, c)
@@ -148,8 +148,8 @@ func TestNumberIsGivenAgain(t *testing.T) {
 	})
 }
 
-// Nothing revives the belief in a session but the answer to its attachment. Until
-// then its deadline stands.
+// TestNothingCountsBeforeTheAttachment checks that after a reconnect, only the response to AttachSession confirms a session. Until
+// that response arrives, the session's deadline is not extended.
 func TestNothingCountsBeforeTheAttachment(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(10*time.Second))
@@ -174,7 +174,8 @@ func TestNothingCountsBeforeTheAttachment(t *testing.T) {
 	})
 }
 
-// Released servers compare no nonces: sessions come back there as they always did.
+// TestComesBackToAReleasedServer checks that a client can reattach its sessions to a server of an earlier release, which does not
+// compare nonces.
 func TestComesBackToAReleasedServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.actsAsReleased = true
@@ -189,12 +190,12 @@ func TestComesBackToAReleasedServer(t *testing.T) {
 	})
 }
 
-// A watch and an observer do not go on silently in another cell, whose revisions
-// have nothing to do with those that they have seen.
+// TestWatchEndsWithItsCell checks that a watch and an observer fail if the cell is recreated. The new cell's revisions are unrelated
+// to the revisions that they have seen.
 func TestWatchEndsWithItsCell(t *testing.T) {
 	for _, x := range []struct {
 		name   string
-		before uint64 // what nodes say of their life first
+		before uint64 // the cell instance ("life") that the nodes report at first
 		after  uint64
 		ends   bool
 	}{
@@ -208,7 +209,7 @@ func TestWatchEndsWithItsCell(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				f.withLock(func() { f.life = x.before })
-				whileDisconnected(f, 0, func() {}) // the client hears of that
+				whileDisconnected(f, 0, func() {}) // The client learns the new value when it reconnects.
 				mustLead(t, mustOpenSession(t, c), "primary", "a")
 				watched, observed := make(chan error, 1), make(chan error, 1)
 				go func() {

@@ -31,9 +31,8 @@ func whileDisconnected(f *fakeCell, d time.Duration, do func()) {
 	f.restoreNodes()
 }
 
-// What became of a claim that was queued is asked for after a reconnect: the
-// attachment lists those that the cell still has, and what ended without ever
-// having been granted to the client's knowledge is in no list of its own.
+// TestQueuedClaimEndsUnheard checks that after a reconnect, the client asks what happened to its queued claims. The attach response
+// lists only the claims that still exist, so it does not mention a claim that ended before the client saw a grant.
 func TestQueuedClaimEndsUnheard(t *testing.T) {
 	t.Run("its wait ran out", func(t *testing.T) {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -69,15 +68,15 @@ func TestQueuedClaimEndsUnheard(t *testing.T) {
 	})
 }
 
-// The list of what a session has may be too large for an answer, or fail for
-// another reason. A grant that ended unheard is not believed in for that.
+// TestGrantEndsUnheardAndUnlisted checks that the client detects a grant that ended while it was disconnected, even if the request
+// that lists the session's claims fails, for example because the response is too large.
 func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other := mustOpenSession(t, c), mustOpenSession(t, c)
 		gone, stays := mustLock(t, s, "gone"), mustLock(t, s, "stays")
 		broken, leads := mustLock(t, s, "broken"), mustLead(t, s, "leads", "")
 		unsure := mustLock(t, s, "unsure")
-		if err := mustLock(t, s, "last").Unlock(t.Context()); err != nil { // acknowledges those before it
+		if err := mustLock(t, s, "last").Unlock(t.Context()); err != nil { // This call acknowledges the earlier responses.
 			t.Fatal(err)
 		}
 		whileDisconnected(f, 0, func() {
@@ -112,8 +111,8 @@ func TestGrantEndsUnheardAndUnlisted(t *testing.T) {
 	})
 }
 
-// A node that lags reports a grant that had ended when another node listed the
-// claims. A client that has that list accepts no older grant.
+// TestGrantThatWasGoneBefore checks that a client that has received the list of its claims ignores older grants. A lagging node
+// reports a grant that had already ended when another node listed the claims.
 func TestGrantThatWasGoneBefore(t *testing.T) {
 	for what, reason := range map[string]string{"lock": "it hung", "lead": "host b is drained"} {
 		t.Run(what, func(t *testing.T) {
@@ -143,7 +142,7 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 						case repeats(r):
 							return fault{lose: true}
 						case r.GetAttachSession().GetSession() == uint64(b.ID()):
-							// It says at once that it lists nothing, and then what it learns.
+							// The lagging node responds at once without a list of claims, and then sends the outdated grant.
 							time.AfterFunc(time.Millisecond, func() {
 								f.withLock(func() {
 									for st := range n.streams {
@@ -161,7 +160,7 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 				}
 				listed := 0
 				whileDisconnected(f, 0, func() {
-					// 1. It is granted and taken away while the client is not connected.
+					// 1. The claim is granted and revoked while the client is disconnected.
 					takeAway := f.breakLock
 					if what == "lead" {
 						takeAway = f.breakLeadership
@@ -174,8 +173,7 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 					takeAway("job", reason)
 					takeAway("job", reason)
 					elsewhere.Close()
-					// 2. The first node that answers lists what there is, and is cut off
-					// before it says more. Those after it lag.
+					// 2. The first node that responds lists the claims, and is disconnected before it sends more. The later nodes lag.
 					for _, n := range f.nodes {
 						n.hook = func(r *api.Request) fault {
 							switch {
@@ -183,7 +181,8 @@ func TestGrantThatWasGoneBefore(t *testing.T) {
 								for _, other := range f.nodes {
 									other.hook = lag(other)
 								}
-								time.AfterFunc(time.Millisecond, func() { f.breakConnections(n.endpoint) }) // the list has arrived
+								// The list has arrived by then.
+								time.AfterFunc(time.Millisecond, func() { f.breakConnections(n.endpoint) })
 								return fault{lose: true}
 							case r.GetAttachSession() != nil:
 								listed++

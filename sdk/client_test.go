@@ -316,7 +316,7 @@ func TestUnlockGoesOnWithoutItsContext(t *testing.T) {
 	})
 }
 
-// A node that lives and has lost a request is asked again.
+// TestLostRequestOnALiveConnection checks that the client resends a request that a node has lost while the connection stayed open.
 func TestLostRequestOnALiveConnection(t *testing.T) {
 	for name, endpoints := range map[string]int{"one node": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {
@@ -351,20 +351,20 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 		if f.requestCount("break_lock") != 1 {
 			t.Errorf("%d breaks", f.requestCount("break_lock"))
 		}
-		// A refusal that says that nothing happened is repeated.
+		// The client retries after a rejection that guarantees that the request had no effect.
 		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Definite: true}}, func(r *api.Request) bool {
 			return r.GetTxn() != nil
 		}))
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
 			t.Errorf("Put: %v", err)
 		}
-		// One that does not is not.
+		// The client does not retry after a rejection without that guarantee.
 		f.setHook("n2:1", faultOnNth(1, fault{refuse: &api.Error{Code: api.Code_NO_LEADER}}, func(r *api.Request) bool {
 			return r.GetTxn() != nil
 		}))
 		_, err = c.Put(t.Context(), "k", []byte("v"))
 		wantError(t, "Put", err, ErrUnknownOutcome)
-		// A cell whose level rises is asked again, and one that waits for an upgrade is not.
+		// The client retries while the cell is raising its feature level, but not if the cell is waiting for an upgrade.
 		rises := &api.Error{Code: api.Code_NOT_ENABLED, Definite: true, RetryAfterMs: 100}
 		f.setHook("n2:1", faultOnNth(1, fault{refuse: rises}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		if _, err := c.Put(t.Context(), "k", []byte("v")); err != nil {
@@ -375,7 +375,7 @@ func TestUnknownOutcomeIsTold(t *testing.T) {
 		}))
 		_, err = c.Put(t.Context(), "k", []byte("v"))
 		wantError(t, "Put", err, ErrNotEnabled)
-		// With a session it is exactly-once.
+		// In a session, the transaction runs exactly once.
 		f.setHook("n2:1", faultOnNth(1, fault{loseReply: true, kill: true}, func(r *api.Request) bool { return r.GetTxn() != nil }))
 		before := f.requestCount("txn")
 		if _, err := s.Txn(t.Context(), Txn{Then: []Op{PutOp("k", []byte("w"))}}); err != nil {
@@ -399,8 +399,8 @@ func TestNoLeaderIsToldWhenTheWaitEnds(t *testing.T) {
 	})
 }
 
-// TestARefusalOfARepetitionIsNotDefinite: the first attempt was done and its
-// reply lost; that the second was refused does not say that nothing happened.
+// TestARefusalOfARepetitionIsNotDefinite checks that the rejection of a retry is reported as an unknown outcome. The first attempt
+// took effect and its response was lost, so the rejection does not prove that nothing happened.
 func TestARefusalOfARepetitionIsNotDefinite(t *testing.T) {
 	withFakeCell(t, func(c *Config) { c.Endpoints = c.Endpoints[:1] }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -459,7 +459,7 @@ func TestLeavesASilentConnection(t *testing.T) {
 	})
 }
 
-// Without a leader no request is answered, and the error of a call says that this is why.
+// TestNoAnswerForWantOfALeader checks that a call that gets no response because the cell has no leader names that cause in its error.
 func TestNoAnswerForWantOfALeader(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ask := func() error {
@@ -503,7 +503,7 @@ func TestFollowsTheLeaderWithoutFlapping(t *testing.T) {
 				}
 			}
 		}
-		// Hints change faster than a client could follow.
+		// The leader hints change faster than a client could follow them.
 		for i := 0; time.Since(start) < 20*time.Second; i++ {
 			f.withLock(func() { point([]string{"n2:1", "n3:1", "n1:1"}[i%3]) })
 			time.Sleep(1100 * time.Millisecond)

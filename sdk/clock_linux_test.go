@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// The clock counts every suspension and no correction of the wall clock, wherever they fall between its readings.
+// TestClockFollowsBoot checks that the clock counts every system suspension and ignores every adjustment of the wall clock, at
+// whichever point between its clock readings they happen.
 func TestClockFollowsBoot(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -16,7 +17,7 @@ func TestClockFollowsBoot(t *testing.T) {
 			d := time.Duration(rng.IntN(1000))
 			switch n := rng.IntN(30); {
 			case quiet:
-			case n == 0: // a suspension
+			case n == 0: // The machine is suspended.
 				slept := time.Millisecond << rng.IntN(25)
 				wall, boot = wall+slept, boot+slept
 			case n == 1:
@@ -28,7 +29,7 @@ func TestClockFollowsBoot(t *testing.T) {
 		}
 		now := newCachedBootClock(func() (time.Duration, time.Duration) {
 			pass()
-			w := wall // time.Now reads it first
+			w := wall // time.Now reads the wall clock first.
 			pass()
 			return monotonic, w
 		}, func() time.Duration {

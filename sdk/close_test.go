@@ -19,8 +19,9 @@ func anotherSession(t *testing.T, f *fakeCell) (*Session, func() error) {
 	return mustOpenSession(t, c), c.Close
 }
 
-// The next leader begins when the function of Lead has returned: at once if that is within the grace period of Close, and
-// otherwise after the TTL. TestOptionPairs has the same for Do.
+// TestCloseWaitsForTheFunctionOfLead checks that after Close, the next leader takes over once the function passed to Lead has
+// returned: at once if it returns within the grace period of Close, and otherwise after the TTL. TestOptionPairs checks the same for
+// Do.
 func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
 	for drain, reason := range map[time.Duration]EndReason{closeGrace / 2: ReasonReleased, 3 * closeGrace: ReasonExpired} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -48,7 +49,8 @@ func TestCloseWaitsForTheFunctionOfLead(t *testing.T) {
 	}
 }
 
-// One function that does not return in time keeps only its own lock.
+// TestCloseReleasesWhatHasReturned checks that a function that does not return in time keeps only its own lock, and that Close
+// releases the other locks.
 func TestCloseReleasesWhatHasReturned(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		for name, drain := range map[string]time.Duration{"quick": 0, "slow": time.Minute} {
@@ -72,7 +74,8 @@ func TestCloseReleasesWhatHasReturned(t *testing.T) {
 	})
 }
 
-// A function that has entered the lock of another session keeps that session in the cell, also when it closes it itself.
+// TestSessionCloseInsideAFunction checks that a session stays open in the cell while a function holds one of its locks reentrantly
+// from another session, even if that function itself closes the session.
 func TestSessionCloseInsideAFunction(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -91,7 +94,7 @@ func TestSessionCloseInsideAFunction(t *testing.T) {
 	})
 }
 
-// A release that is under way when the client closes still counts as one.
+// TestCloseFollowsARelease checks that an Unlock that is in flight when the client closes still counts as a release.
 func TestCloseFollowsARelease(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		next, closeNext := anotherSession(t, f)
@@ -107,7 +110,8 @@ func TestCloseFollowsARelease(t *testing.T) {
 	})
 }
 
-// Responses that take longer than Close waits do not leave the locks to the TTL, however many waiters it withdraws.
+// TestCloseOnASlowConnection checks that the locks are released without waiting for the TTL, even if responses take longer than Close
+// waits, and however many waiters Close has to cancel.
 func TestCloseOnASlowConnection(t *testing.T) {
 	withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
 		next, closeNext := anotherSession(t, f)
@@ -133,7 +137,8 @@ func TestCloseOnASlowConnection(t *testing.T) {
 	})
 }
 
-// A lock is released when the functions that have entered it have returned, too.
+// TestCloseWaitsForAnInnerFunction checks that Close releases a lock only after the functions that hold it reentrantly have returned
+// too.
 func TestCloseWaitsForAnInnerFunction(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		go c.Do(t.Context(), "a", func(ctx context.Context, _ Token) error {

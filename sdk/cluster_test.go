@@ -105,7 +105,7 @@ func TestOr(t *testing.T) {
 	if _, err := s.TryLock(c.ctx, "gpu0", sdk.Or("gpu1")); !errors.Is(err, sdk.ErrHeld) {
 		t.Errorf("try: %v", err)
 	}
-	// The caller holds one of them, and can be granted the other.
+	// The caller holds one of the two locks, and can still be granted the other lock.
 	third := c.lockInBackground(first.Context(), client, s, "gpu0", sdk.Or("gpu1"))
 	c.must(second.Unlock(c.ctx))
 	l := <-third
@@ -185,7 +185,8 @@ func TestValueOfALock(t *testing.T) {
 	}
 }
 
-// The cell accepts each token of a block, and the client lets only the tenure that stands write.
+// TestKeptLockFencesKeys checks that only the current holder of a cached lock can make fenced writes. The cell accepts every token of
+// the token block, so the client has to reject the other tokens.
 func TestKeptLockFencesKeys(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
@@ -213,7 +214,7 @@ func TestKeptLockFencesKeys(t *testing.T) {
 	}
 }
 
-// A holder that asks hears of calls of its own session, too.
+// TestContentionOfAKeptLock checks that Contended also notifies the holder of a cached lock about waiters in the holder's own session.
 func TestContentionOfAKeptLock(t *testing.T) {
 	c := newRealCluster(t)
 	client, s := c.newSession()
@@ -225,8 +226,8 @@ func TestContentionOfAKeptLock(t *testing.T) {
 	<-got
 }
 
-// Goroutines of several clients use kept locks while clients are cut off and the leader changes: a writer is alone, and has a larger
-// token than all tenures before it.
+// TestKeptLocksUnderFaults has goroutines of several clients use cached locks while clients are partitioned and the leader changes. An
+// exclusive holder must be the only holder, and must have a larger token than all earlier holders.
 func TestKeptLocksUnderFaults(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(3))
 	var resources [3]struct {
@@ -302,7 +303,7 @@ func TestKeptLocksUnderFaults(t *testing.T) {
 	c.waitUntil("tenures that clients grant", func() bool { return local.Load() > 100 || t.Failed() })
 }
 
-// BenchmarkKeptLock locks and unlocks a lock that no other client wants.
+// BenchmarkKeptLock locks and unlocks a cached lock that no other client wants.
 func BenchmarkKeptLock(b *testing.B) {
 	for _, d := range []time.Duration{0, time.Second} {
 		b.Run(d.String(), func(b *testing.B) {

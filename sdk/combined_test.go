@@ -23,7 +23,8 @@ func delayedSession(t *testing.T, f *fakeCell, late time.Duration, names ...stri
 	return far, s
 }
 
-// TestTryAgainstFarCachedLock checks that a try or a short wait gets a cached lock exactly if it is idle, one round trip later.
+// TestTryAgainstFarCachedLock checks that TryLock or a short wait gets a lock that another client has cached, one round trip later, if
+// and only if the lock is idle.
 func TestTryAgainstFarCachedLock(t *testing.T) {
 	const maxGrace = time.Duration(locks.MaxGrace) * time.Microsecond
 	claims := map[string]struct {
@@ -91,7 +92,7 @@ func TestPredecessorIsThatOfName(t *testing.T) {
 	})
 }
 
-// TestHolderPassesClaimForBoth checks that the holder of a gets b although a claim for both waits ahead of it.
+// TestHolderPassesClaimForBoth checks that the holder of lock a gets lock b, although a request for both locks is queued ahead of it.
 func TestHolderPassesClaimForBoth(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var both <-chan *Lock

@@ -19,9 +19,8 @@ func bareClient() (*Client, *conn) {
 	return c, c.conns.newConn(&link.Link{})
 }
 
-// TestResendsManyDelayed: on a new connection the heap of delayed calls is put
-// in order once, however many there are. A quarter of the work of doing so for
-// each of them is far more than all of it may take.
+// TestResendsManyDelayed checks that a new connection rebuilds the heap of delayed calls only once, however many calls there are. The
+// resend must take less time than a quarter of the work of rebuilding the heap for each affected call.
 func TestResendsManyDelayed(t *testing.T) {
 	const n = 10_000
 	c, l := bareClient()
@@ -41,7 +40,7 @@ func TestResendsManyDelayed(t *testing.T) {
 		heap.Push(&c.calls.retries, ca)
 	}
 	least := never
-	for range 5 { // it may be held up
+	for range 5 { // A busy machine can disturb one measurement.
 		start := time.Now()
 		c.calls.resendLocked(l, now)
 		took := time.Since(start)
@@ -65,9 +64,9 @@ func TestResendsManyDelayed(t *testing.T) {
 	}
 }
 
-// TestQueueIsCompactedSeldom: requests without a call, such as watches, cannot be
-// dropped; looking for those that can takes a part of each that comes at most.
-// Requests whose callers have given up do not pile up.
+// TestQueueIsCompactedSeldom checks that compacting the send queue takes amortized constant time per request, even if the queue is
+// full of requests that cannot be dropped because they have no call, such as watches. It also checks that requests whose callers have
+// given up do not pile up.
 func TestQueueIsCompactedSeldom(t *testing.T) {
 	const n = 50_000
 	c, l := bareClient()
@@ -96,8 +95,8 @@ func TestQueueIsCompactedSeldom(t *testing.T) {
 	}
 }
 
-// TestPausesWhenConnectionsBreak: a cell whose nodes greet and hang up is not
-// asked without a pause, and one that has recovered is found again soon.
+// TestPausesWhenConnectionsBreak checks that the client backs off if the nodes close each connection right after the greeting, and
+// that it reconnects soon after they recover.
 func TestPausesWhenConnectionsBreak(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -161,8 +160,8 @@ func clientWithoutWriter(t *testing.T, hook func(*api.Request) fault) (*Client, 
 	return c, l
 }
 
-// TestLonelyRequest: while nothing else is under way, the caller writes its request
-// itself. There is no writer here that could.
+// TestLonelyRequest checks that the calling goroutine writes its request itself if no other request is in flight. The test's client
+// has no writer goroutine that could write the request instead.
 func TestLonelyRequest(t *testing.T) {
 	c, l := clientWithoutWriter(t, nil)
 	for range 3 {
@@ -175,8 +174,8 @@ func TestLonelyRequest(t *testing.T) {
 	}
 }
 
-// TestCompany: while something is under way, or if its request is large, the caller
-// leaves it to the writer, which collects requests.
+// TestCompany checks that the calling goroutine leaves its request to the writer goroutine, which batches requests, if another request
+// is in flight or the request is large.
 func TestCompany(t *testing.T) {
 	for name, tt := range map[string]struct{ under, large bool }{"company": {under: true}, "large": {large: true}} {
 		t.Run(name, func(t *testing.T) {
@@ -194,7 +193,7 @@ func TestCompany(t *testing.T) {
 				done := make(chan struct{})
 				go func() {
 					defer close(done)
-					_, _ = c.Put(ctx, "k", value) // is cancelled
+					_, _ = c.Put(ctx, "k", value) // The cleanup cancels this call.
 				}()
 				t.Cleanup(func() {
 					cancel()
@@ -209,7 +208,7 @@ func TestCompany(t *testing.T) {
 				}
 				put()
 			}
-			<-l.wake // the writer would be here
+			<-l.wake // The writer goroutine would normally receive this signal.
 			c.mu.Lock()
 			queued := len(l.queue)
 			c.mu.Unlock()

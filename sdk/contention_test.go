@@ -6,7 +6,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// With a server that does not report queues, the channel closes once, and the error says why.
+// TestContentionThatIsNotTold checks that the contention channel closes once, and that an error gives the reason, if the server does
+// not report waiters.
 func TestContentionThatIsNotTold(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		setHookOnAllNodes(f, func(r *api.Request) fault {

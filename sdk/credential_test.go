@@ -31,7 +31,7 @@ func TestCredentialFile(t *testing.T) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.Chmod(file, mode); err != nil { // whatever the umask is
+		if err := os.Chmod(file, mode); err != nil { // Chmod sets the mode regardless of the umask.
 			t.Fatal(err)
 		}
 	}
@@ -39,7 +39,7 @@ func TestCredentialFile(t *testing.T) {
 	for _, x := range []struct {
 		text string
 		mode os.FileMode
-		want string // of the error
+		want string // expected in the error message
 	}{
 		{"first\n", 0o600, ""},
 		{"second", 0o440, ""},
@@ -73,7 +73,8 @@ func TestCredentialFile(t *testing.T) {
 	}
 }
 
-// Kubernetes lets all users of a container read what it mounts. A file of one's own is another matter.
+// TestMountedCredential checks that a world-readable credential file is accepted only if Kubernetes mounted it. Kubernetes lets all
+// users of a container read a mounted Secret.
 func TestMountedCredential(t *testing.T) {
 	for _, x := range []struct {
 		folder string
@@ -104,7 +105,8 @@ func TestMountedCredential(t *testing.T) {
 	}
 }
 
-// A credential goes in plain text to this machine alone, unless that is allowed.
+// TestCredentialInPlainText checks that a credential is sent without TLS only to the local machine, unless the configuration allows
+// more.
 func TestCredentialInPlainText(t *testing.T) {
 	get := func() (string, error) { return "secret", nil }
 	for _, x := range []struct {
@@ -128,7 +130,7 @@ func TestCredentialInPlainText(t *testing.T) {
 	}
 }
 
-// A credential that is refused fails Dial at once, and not after its timeout.
+// TestDialWithAWrongCredential checks that Dial fails at once, not after its timeout, if the credential is rejected.
 func TestDialWithAWrongCredential(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
@@ -143,8 +145,8 @@ func TestDialWithAWrongCredential(t *testing.T) {
 	})
 }
 
-// A new credential is read at the next connection. Until it is there, sessions and locks are not
-// given up before their time.
+// TestReplacedCredential checks that the client reads a new credential when it next connects, and keeps its sessions and locks until
+// their deadlines while it waits for that credential.
 func TestReplacedCredential(t *testing.T) {
 	shown := atomic.Value{}
 	shown.Store("old")
@@ -156,7 +158,7 @@ func TestReplacedCredential(t *testing.T) {
 		f.mu.Unlock()
 		f.disconnectAll()
 		f.restoreNodes()
-		time.Sleep(3 * time.Second) // of virtual time
+		time.Sleep(3 * time.Second) // virtual time
 		if l.Err() != nil {
 			t.Fatalf("the lock is given up: %v", l.Err())
 		}
@@ -168,7 +170,8 @@ func TestReplacedCredential(t *testing.T) {
 	})
 }
 
-// When the cell rejects the credential for long, watches end with that reason, and a lost session names it.
+// TestRejectedCredential checks that if the cell keeps rejecting the credential, watches fail with that error, and the error of a lost
+// session mentions it.
 func TestRejectedCredential(t *testing.T) {
 	withCredential := func(c *Config) { c.GetCredential = func() (string, error) { return "old", nil } }
 	withFakeCell(t, withCredential, func(t *testing.T, f *fakeCell, c *Client) {
@@ -179,7 +182,7 @@ func TestRejectedCredential(t *testing.T) {
 				ended <- err
 			}
 		}()
-		time.Sleep(time.Second) // of virtual time
+		time.Sleep(time.Second) // virtual time
 		f.mu.Lock()
 		f.credential = "new"
 		f.mu.Unlock()

@@ -77,7 +77,7 @@ func TestRealSockets(t *testing.T) {
 	for _, tc := range []struct {
 		name           string
 		server, client *tls.Config
-		want           string // in the error; empty: it works
+		want           string // expected in the error message; empty if the call succeeds
 	}{
 		{name: "plain"},
 		{name: "tls", server: server, client: &tls.Config{RootCAs: pool}},
@@ -86,7 +86,7 @@ func TestRealSockets(t *testing.T) {
 		{name: "plain to a tls port", server: server, want: "handshake"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			t.Parallel() // a refused client tries until the time is up, which is long enough for a slow machine
+			t.Parallel() // A rejected client retries until its timeout, which is long enough for a slow machine.
 			c, err := Dial(t.Context(), Config{
 				Endpoints:   []string{serveOnLoopback(t, tc.server)},
 				TLS:         tc.client,
@@ -113,7 +113,7 @@ func TestRealSockets(t *testing.T) {
 	}
 }
 
-// A port of another program is recognized as such.
+// TestDialOfAWebServer checks that Dial reports when another program, not Conch, listens on the port.
 func TestDialOfAWebServer(t *testing.T) {
 	web := httptest.NewServer(http.NotFoundHandler())
 	defer web.Close()
@@ -144,8 +144,7 @@ type lateContext struct{ context.Context }
 
 func (lateContext) Deadline() (time.Time, bool) { return time.Now().Add(-time.Millisecond), true }
 
-// TestDeadlineHidesNoReason: an attempt that is cut short by the deadline does not
-// replace the reason of an earlier one.
+// TestDeadlineHidesNoReason checks that an attempt that the deadline interrupts does not replace the error of an earlier attempt.
 func TestDeadlineHidesNoReason(t *testing.T) {
 	refused := errors.New("refused")
 	d := newClient(Config{Endpoints: []string{"n1:1"}, Now: func() time.Duration { return 0 }}).conns.dialer

@@ -90,7 +90,7 @@ func TestCampaign(t *testing.T) {
 		if time.Since(start) != 3*time.Second {
 			t.Errorf("waited %v", time.Since(start))
 		}
-		// Given up by its context: no candidate stays behind.
+		// A campaign whose context ends leaves no candidate behind.
 		ctx := timeoutContext(t, time.Second)
 		_, err = a.Campaign(ctx, "e", nil)
 		wantError(t, "given up", err, context.DeadlineExceeded)
@@ -105,7 +105,8 @@ func TestCampaign(t *testing.T) {
 	})
 }
 
-// What a leader does happens once, though answers are lost and connections break.
+// TestLeaderCommandsHappenOnce checks that a leader's commands take effect exactly once, although responses are lost and connections
+// break.
 func TestLeaderCommandsHappenOnce(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
@@ -150,7 +151,7 @@ func TestTransferToADeadCandidate(t *testing.T) {
 	})
 }
 
-// A leader is notified of its end at once, or when it is connected again.
+// TestLeaderIsOusted checks that a leader learns at once that its leadership has ended, or when it reconnects.
 func TestLeaderIsOusted(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
@@ -172,7 +173,7 @@ func TestLeaderIsOusted(t *testing.T) {
 		wantError(t, "another token", c.ResignElection(t.Context(), "e", one.Token(), ""), ErrTokenMismatch)
 		wantError(t, "another session", c.ResignAs(t.Context(), "e", a.ID(), two.Token(), ""), ErrNotHolder)
 		wantError(t, "no session", c.ResignAs(t.Context(), "e", 0, two.Token(), ""), ErrInvalid)
-		// What acts for the leader resigns in its name.
+		// Another client can resign on the leader's behalf.
 		own := mustLead(t, a, "own", "")
 		if err := c.ResignAs(t.Context(), "own", a.ID(), own.Token(), "enough"); err != nil {
 			t.Error(err)
@@ -190,7 +191,7 @@ func TestLeaderIsOusted(t *testing.T) {
 		if err := c.ProclaimAs(t.Context(), "e", two.Token(), []byte("by hand")); err != nil {
 			t.Error(err)
 		}
-		// Without a connection it goes on believing, until there is one.
+		// A disconnected leader considers itself the leader until it reconnects.
 		f.disconnectAll()
 		f.withLock(func() { f.breakLeadership("e", "it hung") })
 		if two.Err() != nil {
@@ -202,8 +203,8 @@ func TestLeaderIsOusted(t *testing.T) {
 	})
 }
 
-// The reason for which a leadership or a lock ended while its client was not connected comes with
-// the attachment, as the cell remembers it.
+// TestEndedUnheardIsToldTruthfully checks that a leadership or lock that ends while its client is disconnected reports the reason that
+// the cell has recorded. The reason arrives when the session is reattached.
 func TestEndedUnheardIsToldTruthfully(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a := mustOpenSession(t, c)
@@ -229,8 +230,8 @@ func TestEndedUnheardIsToldTruthfully(t *testing.T) {
 	})
 }
 
-// A candidate that is connected again learns that it leads, and a leader that
-// it still does.
+// TestCandidatesReattach checks that after a reconnect, a candidate learns that it was elected, and a leader learns that it still
+// leads.
 func TestCandidatesReattach(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
@@ -239,7 +240,7 @@ func TestCandidatesReattach(t *testing.T) {
 		next := campaignInBackground(t, b, "e", "two")
 		f.withLock(func() {
 			for _, n := range f.nodes {
-				n.dropsTraffic = true // what is pushed is lost
+				n.dropsTraffic = true // Events that the node pushes are lost.
 			}
 			f.breakLeadership("e", "it hung")
 		})

@@ -9,11 +9,11 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// The cell learns that what ran under a lost grant has ended: by EndDelay, by the end of the function of Do or Lead, and
-// by another candidacy of the session.
+// TestEndDelay checks that the client tells the cell when the work under a lost grant has stopped: on EndDelay, when the function
+// passed to Do or Lead returns, and when the session campaigns again.
 func TestEndDelay(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-		var ended []string // names
+		var ended []string // the names of the locks and elections
 		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetRelease().GetEnded() {
 				ended = append(ended, r.GetRelease().GetName())
@@ -43,7 +43,7 @@ func TestEndDelay(t *testing.T) {
 			if err := c.BreakLock(t.Context(), name, token, "late"); err != nil {
 				t.Fatal(err)
 			}
-			synctest.Wait() // the holder hears of it after the operator
+			synctest.Wait() // The holder learns of the break later than the operator.
 		}
 		s := mustOpenSession(t, c)
 

@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// An error names what was tried, and on what, once.
+// TestErrorsNameAThingOnce checks that an error message names the operation and its object only once.
 func TestErrorsNameAThingOnce(t *testing.T) {
 	for _, tt := range []struct{ op, name, message, want string }{
 		{"show election", "e", `election "e": nobody ever led it`, `show election "e": nobody ever led it`},
@@ -44,7 +44,7 @@ func TestErrorsNameAThingOnce(t *testing.T) {
 	}
 }
 
-// An endpoint that was tried in vain is named once.
+// TestUnreachableNamesEndpointsOnce checks that the error message names each unreachable endpoint only once.
 func TestUnreachableNamesEndpointsOnce(t *testing.T) {
 	refused := &net.OpError{
 		Op:   "dial",
@@ -59,7 +59,7 @@ func TestUnreachableNamesEndpointsOnce(t *testing.T) {
 	}
 }
 
-// A node of the first release refuses what it does not know as malformed.
+// TestRequestUnknownToTheFirstRelease covers a node of the first release, which rejects an unknown request as malformed.
 func TestRequestUnknownToTheFirstRelease(t *testing.T) {
 	err := errorFromWire("add member", "n4", &api.Error{
 		Code:     api.Code_INVALID_ARGUMENT,

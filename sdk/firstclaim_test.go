@@ -118,7 +118,7 @@ func TestCloseNoWait(t *testing.T) {
 				wantError(t, "unlock", l.Unlock(t.Context()), nil)
 			}
 			wantError(t, "close", errors.Join(s.CloseNoWait(t.Context()), c.Close()), nil)
-			if trips() != 3 { // Without the release, the close is what frees the lock, and needs its response.
+			if trips() != 3 { // Without the release, closing the session frees the lock, so the client must wait for the response.
 				t.Errorf("release %v: got %d round trips, want 3", release, trips())
 			}
 			wantState(t, f, 0, 0, 0)
@@ -126,7 +126,8 @@ func TestCloseNoWait(t *testing.T) {
 	}
 }
 
-// A command under conch lock or conch elect can attach keys to the session. They must be gone when conch exits.
+// TestCloseNoWaitWaitsForTheKeysOfASession checks that the keys attached to a session are gone when the client has closed. A command
+// under conch lock or conch elect can attach such keys, and they must be gone when conch exits.
 func TestCloseNoWaitWaitsForTheKeysOfASession(t *testing.T) {
 	for _, campaign := range []bool{false, true} {
 		withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, trips func() int) {
@@ -191,13 +192,14 @@ func TestFirstLockExecutesOnce(t *testing.T) {
 						t.Errorf("got token %v, want the first", l.Token())
 					}
 					wantState(t, f, 1, 1, 0)
-					time.Sleep(time.Second) // the slow node's responses
+					time.Sleep(time.Second) // Wait for the slow node's responses.
 				})
 		})
 	}
 }
 
-// A caller gives up while its request is in flight, and exits. The lock must not stay held until the session expires.
+// TestCloseCancelsAFirstLockInFlight checks that the lock does not stay held until the session expires if a caller gives up and exits
+// while its request is in flight.
 func TestCloseCancelsAFirstLockInFlight(t *testing.T) {
 	withDistantCell(t, nil, func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -210,7 +212,8 @@ func TestCloseCancelsAFirstLockInFlight(t *testing.T) {
 	})
 }
 
-// A caller gives up during an outage. The client still looks for the session afterwards, but must not request the lock again.
+// TestAbandonedFirstLockIsNotResent checks that the client does not request the lock again after its caller gave up during an outage.
+// The client still looks up the session afterwards.
 func TestAbandonedFirstLockIsNotResent(t *testing.T) {
 	withDistantCell(t, func(_ *fakeCell, c *Config) { c.Endpoints = c.Endpoints[:1] },
 		func(t *testing.T, f *fakeCell, c *Client, _ func() int) {
@@ -254,7 +257,7 @@ func TestFirstUseFailsLikeDial(t *testing.T) {
 						t.Errorf("got %v, want %v", err, dialErr)
 					}
 				}
-				time.Sleep(time.Second) // responses on closed connections
+				time.Sleep(time.Second) // Wait for the responses on closed connections.
 			})
 		})
 	}

@@ -68,9 +68,8 @@ func seedResponses() []*api.Response {
 
 var messageEnd = []byte("\xff\xffmessage\xff\xff")
 
-// FuzzServer: a server may say anything at any time, to a client with calls of
-// all kinds under way. The client does not panic, every call ends, and so does
-// everything of it once it is closed: the bubble would notice what hangs.
+// FuzzServer sends arbitrary server messages at any time to a client that has calls of all kinds in flight. The client must not panic,
+// every call must return, and all goroutines must exit after Close. The synctest bubble detects any goroutine that hangs.
 func FuzzServer(f *testing.F) {
 	var every [][]byte
 	shapes := api.NewShapes()
@@ -95,7 +94,7 @@ func FuzzServer(f *testing.F) {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c)
 			mustLock(t, s, "a")
-			f.withLock(func() { // from here on the real one says nothing
+			f.withLock(func() { // From here on, the fake cell sends nothing itself.
 				for _, n := range f.nodes {
 					n.dropsTraffic = true
 				}
@@ -137,7 +136,7 @@ func FuzzServer(f *testing.F) {
 				synctest.Wait()
 				frames := new(api.ServerFrames)
 				if shapes.Measure(frames, part, api.MaxServerParts) != nil || frames.UnmarshalVT(part) != nil {
-					break // the link would end
+					break // Such input would close the connection.
 				}
 				c.mu.Lock()
 				l := c.conns.current
@@ -148,7 +147,7 @@ func FuzzServer(f *testing.F) {
 					break
 				}
 				for i, r := range frames.GetResponses() {
-					if r.Id != 0 && len(ids) > 0 { // answers are to something
+					if r.Id != 0 && len(ids) > 0 { // Address each response to a pending request.
 						r.Id = ids[(int(shift)+i)%len(ids)]
 					}
 				}
@@ -161,14 +160,14 @@ func FuzzServer(f *testing.F) {
 	})
 }
 
-// TestSessionOfNothing: a session that no cell gives is refused. With a time to
-// live of 0 the client was busy with nothing but keep-alives.
+// TestSessionOfNothing checks that the client rejects an OpenSession response that no correct cell would send. A TTL of 0 once made
+// the client send keep-alives in a busy loop.
 func TestSessionOfNothing(t *testing.T) {
 	for _, r := range []*api.OpenSessionResponse{
 		nil, {Session: 5}, {Session: 5, TtlMs: 1 << 63}, {TtlMs: 10_000}, {Session: 1, TtlMs: 10_000},
 	} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
-			first := mustOpenSession(t, c) // session 1
+			first := mustOpenSession(t, c) // This session gets ID 1.
 			f.withLock(func() {
 				for _, n := range f.nodes {
 					n.dropsTraffic = true

@@ -111,7 +111,8 @@ func TestLeaderStepsDownAfterConsecutiveFailures(t *testing.T) {
 	})
 }
 
-// A process that hangs entirely loses its leadership: neither its check nor its work ever returns.
+// TestHungLeaderStepsDown checks that a process that hangs completely, so that neither its health check nor its work returns, loses
+// its leadership.
 func TestHungLeaderStepsDown(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var calls atomic.Int32
@@ -186,7 +187,8 @@ func TestLeadReturnsAfterRecovery(t *testing.T) {
 	})
 }
 
-// However a leadership ends, the handler responds with 503 for the whole lock delay before the next leader begins.
+// TestLoadBalancerGetsTheLockDelay checks that the HTTP handler responds with 503 for the whole lock delay before the next leader
+// takes over, however the leadership ends.
 func TestLoadBalancerGetsTheLockDelay(t *testing.T) {
 	const delay = 20 * time.Second
 	type scene struct {

@@ -24,11 +24,12 @@ func (valuesOnlyContext) Deadline() (t time.Time, _ bool) { return t, false }
 func (b foreignCancelContext) Done() <-chan struct{}      { return b.ends.Done() }
 func (b foreignCancelContext) Err() error                 { return b.ends.Err() }
 
-// A caller that waits for its own lock is refused, and everyone whose wait can end gets the lock.
+// TestLockOfACallerThatHoldsIt checks that a request is rejected if the caller would wait for a lock that it holds itself, and that
+// every caller whose wait can end gets the lock.
 func TestLockOfACallerThatHoldsIt(t *testing.T) {
 	derive := map[string]struct {
 		from  func(inner, outer context.Context) (context.Context, context.CancelFunc)
-		waits bool // outlives the outer lock
+		waits bool // The wait outlives the outer lock.
 	}{
 		"itself": {func(in, _ context.Context) (context.Context, context.CancelFunc) { return in, func() {} }, false},
 		"timeout": {func(in, _ context.Context) (context.Context, context.CancelFunc) {
@@ -76,13 +77,14 @@ func TestLockOfACallerThatHoldsIt(t *testing.T) {
 	}
 }
 
-// Which claims of a holder could never be granted.
+// TestClaimsBesideOwnLocks checks that the client rejects exactly the requests that could never be granted because of the caller's own
+// locks.
 func TestClaimsBesideOwnLocks(t *testing.T) {
 	type opts = []LockOption
 	const already = "the caller already holds it, with token 1; pass Reentrant to enter it again"
 	for name, tt := range map[string]struct {
 		held, wanted opts
-		refusal      string // empty: it is sent to the cell
+		refusal      string // the expected error; empty if the request is sent to the cell
 	}{
 		"exclusive":           {nil, nil, `lock "a": ` + already},
 		"with a bound":        {nil, opts{WithWait(time.Minute)}, `lock "a": ` + already},
@@ -146,7 +148,8 @@ func TestClaimsBesideOwnLocks(t *testing.T) {
 	})
 }
 
-// A lock that is entered again has one token, and is free when the outermost holder has released it.
+// TestReentrant checks that a reentrant lock has the same token as the outer lock, and becomes free when the outermost holder releases
+// it.
 func TestReentrant(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var deepest *Lock
@@ -185,7 +188,8 @@ func TestReentrant(t *testing.T) {
 	})
 }
 
-// An inner holder is told why the lock was lost, and does not end its delay: the outer one may still run.
+// TestReentrantLockIsLost checks that an inner holder learns why the lock was lost, and does not end the lock delay, because the outer
+// holder may still be running.
 func TestReentrantLockIsLost(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		err := c.Do(t.Context(), "a", func(outer context.Context, _ Token) error {
@@ -204,7 +208,8 @@ func TestReentrantLockIsLost(t *testing.T) {
 	})
 }
 
-// Callers that take a before b never deadlock, although a claim for both waits at b ahead of the holder of a.
+// TestHolderPassesAWaiterThatItBlocks checks that callers that acquire lock a before lock b never deadlock, although a request for
+// both locks is queued at b ahead of the holder of a.
 func TestHolderPassesAWaiterThatItBlocks(t *testing.T) {
 	for name, opts := range map[string][]LockOption{
 		"wait": nil, "try": {WithWait(0)}, "cached": {KeepFor(time.Second)}, "shared": {Shared()},

@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
-// A holder that is cut off from the cell ends with its time, not with its session.
+// TestAtMostWithoutTheCell checks that a disconnected holder loses its lock when its maximum hold time is over, without waiting for
+// its session to expire.
 func TestAtMostWithoutTheCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Hour))
@@ -38,7 +39,8 @@ func TestAtMostWithoutTheCell(t *testing.T) {
 	})
 }
 
-// A server of the first release grants the lock and ignores for how long: it is given back.
+// TestBoundsThatTheCellDoesNotKeep checks that the client releases a lock that a server of the first release has granted, because that
+// server ignores hold times.
 func TestBoundsThatTheCellDoesNotKeep(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
@@ -75,8 +77,9 @@ func TestBoundsThatAreNotAllowed(t *testing.T) {
 	})
 }
 
-// A leader with AtMost stops when the cell ends its leadership: not later if responses are late, and not earlier because it
-// waited, even if it was disconnected at its grant. TestOptionPairs has the same for locks.
+// TestAtMostOfALeaderThatWaited checks that a leader with AtMost stops when the cell ends its leadership. It must not stop later if
+// responses are delayed, or earlier because it waited in the queue, even if it was disconnected when it was elected. TestOptionPairs
+// checks the same for locks.
 func TestAtMostOfALeaderThatWaited(t *testing.T) {
 	for _, disconnected := range []bool{false, true} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
@@ -102,7 +105,8 @@ func TestAtMostOfALeaderThatWaited(t *testing.T) {
 	}
 }
 
-// Time that a request spends on its way to the cell is not deducted for good.
+// TestAtMostAfterASlowRequest checks that the time that a request takes to reach the cell is not permanently deducted from the maximum
+// hold time.
 func TestAtMostAfterASlowRequest(t *testing.T) {
 	for _, delay := range []time.Duration{300 * time.Millisecond, 900 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {

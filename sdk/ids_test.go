@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestSessionInJSON: no program loses a digit of an id.
+// TestSessionInJSON checks that session IDs are encoded so that no JSON parser loses digits.
 func TestSessionInJSON(t *testing.T) {
 	for id, want := range map[SessionID]string{
 		7:         `7`,

@@ -8,8 +8,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// Scripts rely on the names of these fields, on lists and maps that are never
-// null, and on null where there is no time.
+// TestJSON pins the JSON output that scripts rely on: the field names, lists and maps that are never null, and null for an unset time.
 func TestJSON(t *testing.T) {
 	at := time.UnixMilli(1_700_000_000_000).UTC()
 	info := lockInfoOf(&api.LockInfo{Name: "job", Mode: api.Mode_SHARED, Token: 7, Revision: 9, DelayedMs: 1000,

@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/bounds"
 )
 
-// TestLabels: operators see where a client runs at each session and claim, beside what the user says.
+// TestLabels checks that each session and lock request has labels that tell operators where the client runs, in addition to the user's
+// labels.
 func TestLabels(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.Name = "billing" }, func(t *testing.T, f *fakeCell, c *Client) {
 		sent := map[string]map[string]string{}
@@ -34,7 +35,7 @@ func TestLabels(t *testing.T) {
 		}
 		mustLead(t, s, "e", "v")
 		f.withLock(func() {
-			if l := sent["candidate"]; l != nil { // the cell gives it those of the session
+			if l := sent["candidate"]; l != nil { // The cell copies the session's labels to a candidate.
 				t.Errorf("the labels of the candidate: %v", l)
 			}
 			for what, team := range map[string]string{"session": "a", "lock": "b"} {
@@ -48,7 +49,7 @@ func TestLabels(t *testing.T) {
 	})
 }
 
-// TestLabelsWithoutRoom: what the user says goes first.
+// TestLabelsWithoutRoom checks that the user's labels take precedence over the default labels when not all labels fit.
 func TestLabelsWithoutRoom(t *testing.T) {
 	large := map[string]string{
 		"a": strings.Repeat("x", 256),

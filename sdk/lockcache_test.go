@@ -77,11 +77,12 @@ func recordReleases(f *fakeCell) (list func() []*api.ReleaseRequest) {
 	}
 }
 
-// The client numbers its tenures from the block, claims anew when that is used up, and releases an idle lock after its time.
+// TestKeptLockHasRisingTokens checks that the client takes the tokens of a cached lock from its token block, requests the lock again
+// when the block is used up, and releases an idle lock after the KeepFor time.
 func TestKeptLockHasRisingTokens(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithStall(time.Second))
-		first, sent := lockAndUnlock(t, s, "a"), recordReleases(f) // it gets no block
+		first, sent := lockAndUnlock(t, s, "a"), recordReleases(f) // The first grant has no token block.
 		for i := range Token(locks.TokenBlockSize + 3) {
 			l := mustLock(t, s, "a", keepFiveSeconds)
 			p := l.Predecessor()
@@ -107,7 +108,8 @@ func TestKeptLockHasRisingTokens(t *testing.T) {
 	})
 }
 
-// After a notice the lock goes to the other session: at once, or after the present tenure and before the next one.
+// TestKeptLockIsGivenBack checks that a cached lock passes to another session when the cell recalls it: at once if it is idle, and
+// otherwise after the current holder and before the next local holder.
 func TestKeptLockIsGivenBack(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, other, began := sessionAllowedToCache(t, f, c, "idle", "a"), mustOpenSession(t, c), time.Now()
@@ -121,7 +123,7 @@ func TestKeptLockIsGivenBack(t *testing.T) {
 		second, third := startLock(t.Context(), t, s, "a", keepFiveSeconds), startLock(t.Context(), t, s, "a", keepFiveSeconds)
 		wantQueue(t, f, "a", 1, 0)
 		rival := startLock(t.Context(), t, other, "a")
-		wantQueue(t, f, "a", 1, 2) // the session has one place
+		wantQueue(t, f, "a", 1, 2) // The session has only one entry in the queue.
 		last := first
 		for _, next := range []<-chan *Lock{rival, second, third} {
 			wantError(t, "unlock", last.Unlock(t.Context()), nil)
@@ -155,7 +157,8 @@ func TestNoticeBeforeTheGrant(t *testing.T) {
 	})
 }
 
-// A notice could be lost without a connection, so the client grants nothing then, and keeps nothing from before.
+// TestNothingIsKeptInJeopardy checks that a disconnected client grants no cached lock locally, and drops the locks that it had cached,
+// because it could miss a recall from the cell.
 func TestNothingIsKeptInJeopardy(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "asked", "idle", "busy")
@@ -175,7 +178,8 @@ func TestNothingIsKeptInJeopardy(t *testing.T) {
 	})
 }
 
-// Calls that wait behind a tenure of their own session end as they would in the cell.
+// TestWaitsWithinTheSession checks that calls that wait locally for a cached lock of their own session have the same outcomes as calls
+// that wait in the cell.
 func TestWaitsWithinTheSession(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
@@ -198,7 +202,8 @@ func TestWaitsWithinTheSession(t *testing.T) {
 	})
 }
 
-// The cell must see what the holder of another lock waits for, and must not take a later tenure for that holder.
+// TestNestedWaitGoesToTheCell checks that a caller that holds one cached lock waits for another lock in the cell, which must see that
+// dependency. The cell must not mistake a later holder of the first lock for that caller.
 func TestNestedWaitGoesToTheCell(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a", "b")
@@ -218,7 +223,8 @@ func TestNestedWaitGoesToTheCell(t *testing.T) {
 	})
 }
 
-// Readers hold one grant together. After a notice new ones wait for the next.
+// TestKeptLockOfReaders checks that shared holders of a cached lock use one grant together. After a recall, new shared requests wait
+// for the next grant.
 func TestKeptLockOfReaders(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := sessionAllowedToCache(t, f, c, "a")
@@ -238,11 +244,11 @@ func TestKeptLockOfReaders(t *testing.T) {
 		if a, b := <-late, <-later; a.Token() <= w.Token() || b.Token() != a.Token()+1 {
 			t.Errorf("the tokens %d and %d after %d", a.Token(), b.Token(), w.Token())
 		}
-		wantQueue(t, f, "a", 2, 0) // the cell lets a session keep only what it has released last
+		wantQueue(t, f, "a", 2, 0) // The cell lets a session cache a lock only if that session was the last to release it.
 	})
 }
 
-// Without a block, as from an older server, locks work as without the option.
+// TestKeepForWithoutABlock checks that KeepFor has no effect if the server grants no token block, as older servers do.
 func TestKeepForWithoutABlock(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
@@ -260,7 +266,8 @@ func TestKeepForWithoutABlock(t *testing.T) {
 	})
 }
 
-// A broken lock ends its delay when nothing runs under it: at once if it is idle, and otherwise after its last reader.
+// TestBrokenKeptLockEndsItsDelay checks that the lock delay of a broken cached lock ends when no work runs under the lock: at once if
+// it is idle, and otherwise after its last shared holder.
 func TestBrokenKeptLockEndsItsDelay(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, sent, delay := sessionAllowedToCache(t, f, c, "idle", "a"), recordReleases(f), WithLockDelay(time.Minute)
@@ -320,13 +327,14 @@ func TestOnlyTheNewestIdleLocksAreKept(t *testing.T) {
 	})
 }
 
-// A server that ignores Or would grant all locks.
+// TestOrOnAnOlderServer checks that Or fails with ErrNotEnabled on an older server, which would ignore the option and grant all the
+// locks.
 func TestOrOnAnOlderServer(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.actsAsReleased = true })
 		s := mustOpenSession(t, c)
 		mustLock(t, s, "c")
-		for _, other := range []string{"b", "c"} { // granted, and queued
+		for _, other := range []string{"b", "c"} { // The request with b is granted, and the request with c is queued.
 			_, err := s.Lock(t.Context(), "a", Or(other))
 			wantError(t, "lock", err, ErrNotEnabled)
 			wantQueue(t, f, "a", 0, 0)

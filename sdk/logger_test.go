@@ -11,7 +11,7 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// Both loggers get the same fields.
+// TestLoggers checks that both kinds of logger receive the same fields.
 func TestLoggers(t *testing.T) {
 	write := func(cfg Config) {
 		log := loggerOf(cfg)
@@ -41,16 +41,16 @@ level=INFO msg="campaigning again" pause=1.5s
 	if strings.Count(old.String(), "\n") != 2 {
 		t.Errorf("zerolog got lines beside slog: %s", old.String())
 	}
-	write(Config{}) // silent
+	write(Config{}) // Without a logger, nothing is logged.
 }
 
-// A client logs its connections.
+// TestSlogHearsOfConnections checks that a client logs its connections to a slog logger.
 func TestSlogHearsOfConnections(t *testing.T) {
 	var out bytes.Buffer
 	withFakeCell(t, func(cfg *Config) {
 		cfg.Slog = slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}, func(t *testing.T, _ *fakeCell, c *Client) {
-		if err := c.Close(); err != nil { // nothing writes afterwards
+		if err := c.Close(); err != nil { // Nothing writes to the log after Close.
 			t.Fatal(err)
 		}
 		if !strings.Contains(out.String(), "msg=connected endpoint=") {

@@ -77,7 +77,8 @@ func wantHealthy(t *testing.T, sessions []*Session) {
 	}
 }
 
-// A node that responds slowly because of the crowd gets one connection from each client, and no other node gets a second one.
+// TestCrowdConnectsOnceToABusyNode checks that a node that responds slowly because many clients connect at once gets one connection
+// from each client, and that no other node gets a second connection.
 func TestCrowdConnectsOnceToABusyNode(t *testing.T) {
 	withManyClients(t, 50, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.withLock(func() { f.nodes["n2:1"].responseDelay = 800 * time.Millisecond })
@@ -90,7 +91,8 @@ func TestCrowdConnectsOnceToABusyNode(t *testing.T) {
 	})
 }
 
-// Responses that take longer than the silence timeout make no client of the crowd reconnect again.
+// TestCrowdStaysWithASlowNode checks that when many clients reconnect at once, responses that take longer than the silence timeout do
+// not make them reconnect again.
 func TestCrowdStaysWithASlowNode(t *testing.T) {
 	withManyClients(t, 20, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		f.setHook("n2:1", func(r *api.Request) fault {
@@ -110,7 +112,7 @@ func TestCrowdStaysWithASlowNode(t *testing.T) {
 	})
 }
 
-// The clients of a node with many connections return at 2,000 a second.
+// TestLargeCrowdSpreadsItsReconnects checks that the clients of a node with many connections reconnect at a rate of 2,000 per second.
 func TestLargeCrowdSpreadsItsReconnects(t *testing.T) {
 	withManyClients(t, 300, nil, func(f *fakeCell, dials *dialLog, sessions []*Session) {
 		time.Sleep(DefaultTTL / keepAlivesPerTTL)
@@ -153,7 +155,7 @@ func TestSecondAttemptsAreSpreadOut(t *testing.T) {
 	}
 }
 
-// Killed nodes refuse connections, so a client loses no time on them.
+// TestFailoverFromKilledNodesIsImmediate checks that a client loses no time on killed nodes, which refuse connections.
 func TestFailoverFromKilledNodesIsImmediate(t *testing.T) {
 	withManyClients(t, 1, nil, func(f *fakeCell, dials *dialLog, _ []*Session) {
 		f.killNode("n2:1")
@@ -183,7 +185,8 @@ func TestCrowdSpreadsItsMovesToANewLeader(t *testing.T) {
 	})
 }
 
-// A new client tries the second endpoint after 250 ms, and is on the leader one second later.
+// TestNewClientDoesNotWaitForTheCrowd checks that a new client tries the second endpoint after 250 ms, and is connected to the leader
+// one second later.
 func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
@@ -208,7 +211,8 @@ func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
 	})
 }
 
-// Clients that start at unrelated times send their keep-alives at common times, and still once per interval.
+// TestKeepAlivesShareAGrid checks that clients that start at unrelated times send their keep-alives at the same moments, and still
+// once per interval.
 func TestKeepAlivesShareAGrid(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")

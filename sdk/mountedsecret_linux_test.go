@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// A single file of a Secret, and those of Docker, are in memory that is mounted to be read only.
+// TestCredentialInReadOnlyMemory covers credential files on a read-only in-memory mount, which is how Docker secrets and single files
+// of a Kubernetes Secret are mounted.
 func TestCredentialInReadOnlyMemory(t *testing.T) {
 	const mounted = "CONCH_TEST_MOUNTED"
 	if dir := os.Getenv(mounted); dir != "" {

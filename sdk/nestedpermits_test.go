@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Nested requests for one permit each pass the capacity 2. The cell's capacity decides how many of them fit.
+// TestNestedPermitsFollowAResize checks that the capacity in the cell decides how many nested requests are granted. Each request asks
+// for one permit and states a capacity of 2.
 func TestNestedPermitsFollowAResize(t *testing.T) {
 	for _, capacity := range []int{2, 3, 8} {
 		withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
@@ -38,7 +39,8 @@ func TestReentrantPermitsWithTheNewCapacity(t *testing.T) {
 	})
 }
 
-// A resize to the capacity in use changes nothing at first, but must outlast the holders like any other resize.
+// TestResizeToTheCapacityInUseStaysInForce checks that a resize to the current capacity, which changes nothing at first, outlasts the
+// holders like any other resize.
 func TestResizeToTheCapacityInUseStaysInForce(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, _ *fakeCell, c *Client) {
 		ctx, s := t.Context(), mustOpenSession(t, c)

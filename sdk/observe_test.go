@@ -56,7 +56,7 @@ func TestObserve(t *testing.T) {
 		expectChanges(t, early, "e elected 1 one", "e proclaimed 1 one again")
 		late := make(chan string, 100)
 		go describeChanges(c.Observe(ctx, "e"), late)
-		expectChanges(t, late, "e elected 1 one again") // present, and new to this observer
+		expectChanges(t, late, "e elected 1 one again") // A new observer first sees the current leader as newly elected.
 		if err := one.Resign(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -114,7 +114,7 @@ func TestObserveTellsHowALeaderEnded(t *testing.T) {
 	})
 }
 
-// Every change once and in order, though connections break again and again.
+// TestObserveOverReconnects checks that an observer gets every change once and in order, although its connection breaks repeatedly.
 func TestObserveOverReconnects(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -152,7 +152,7 @@ func TestObservePrefixBeginsWithAll(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		s := mustOpenSession(t, c)
-		for i := range 5 { // more than a page
+		for i := range 5 { // more than one page of elections
 			mustLead(t, s, fmt.Sprintf("e/%d", i), "v")
 		}
 		if err := mustLead(t, s, "e/5", "").Resign(t.Context()); err != nil {
@@ -175,7 +175,7 @@ func TestObservePrefixBeginsWithAll(t *testing.T) {
 	})
 }
 
-// A consumer that is slow gets everything, too.
+// TestObserveSlowly checks that a slow consumer also gets every change.
 func TestObserveSlowly(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.WatchBuffer = 2 }, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -214,7 +214,7 @@ func TestObserveCompacted(t *testing.T) {
 	})
 }
 
-// The observer itself finds changes that the cell has left out.
+// TestObserveFindsGaps checks that the observer detects changes that the cell has skipped.
 func TestObserveFindsGaps(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -248,7 +248,7 @@ func TestObserveFindsGaps(t *testing.T) {
 	})
 }
 
-// An election that the cell has forgotten begins again, and its observer goes on.
+// TestObserveForgotten checks that an observer keeps working when the cell deletes an election and the election later starts again.
 func TestObserveForgotten(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -259,15 +259,15 @@ func TestObserveForgotten(t *testing.T) {
 			if err := mustLead(t, s, "e1", fmt.Sprint(i)).Resign(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			f.withLock(func() { f.writeAndCompact(3000) }) // the history goes in chunks
-			time.Sleep(time.Second)                        // in which the cell drops the history
+			f.withLock(func() { f.writeAndCompact(3000) }) // The history is dropped in chunks.
+			time.Sleep(time.Second)                        // The cell drops the history during this time.
 			expectChanges(t, told, fmt.Sprintf("e1 elected 1 %d", i), "e1 vacant 1")
 		}
 	})
 }
 
-// TestObserverForgets: of what the cell has forgotten the observer keeps nothing,
-// and knows a repeat of it still.
+// TestObserverForgets checks that the observer keeps no state for elections that the cell has deleted, but still detects a duplicate
+// record of such an election.
 func TestObserverForgets(t *testing.T) {
 	o := observer{from: 10, elections: map[string]observedElection{}}
 	take := func(name string, revision uint64) error {
@@ -301,7 +301,7 @@ func TestObserverForgets(t *testing.T) {
 	}
 }
 
-// TestAfter: which record may follow which.
+// TestAfter checks which election record may follow which other record.
 func TestAfter(t *testing.T) {
 	first := observedElection{createRevision: 10, term: 1, revision: 10, token: 4, hasLeader: true}
 	for _, x := range []struct {
@@ -365,21 +365,21 @@ func TestLead(t *testing.T) {
 			}
 			told = append(told, fmt.Sprintf("%d after %q", l.Term(), l.Predecessor().Value))
 			switch runs {
-			case 1: // it failed: another one has a go
+			case 1: // The function fails, and another candidate gets a turn.
 				return errors.New("a database is not there")
-			case 2: // lost
+			case 2: // The leadership is lost.
 				if err := c.ResignElection(t.Context(), "e", token, "test"); err != nil {
 					t.Error(err)
 				}
 				<-ctx.Done()
 				wantError(t, "cause", context.Cause(ctx), ErrBroken)
 				return nil
-			case 3: // given up by itself
+			case 3: // The function gives up the leadership itself.
 				if err := l.Resign(t.Context()); err != nil {
 					t.Error(err)
 				}
 				return nil
-			default: // done
+			default: // The work is done.
 				return l.Proclaim(ctx, []byte("done"))
 			}
 		}, WithValue([]byte("worker")))
@@ -402,7 +402,7 @@ func TestLeadStops(t *testing.T) {
 		if err := c.Lead(t.Context(), "e", func(context.Context, Token) error { return fatal }); err != fatal {
 			t.Errorf("Lead: %v, want %v", err, fatal)
 		}
-		// By its context, while it leads and while it waits.
+		// Lead stops when its context ends, both while it leads and while it waits.
 		ctx, cancel := context.WithCancelCause(t.Context())
 		leads, waits := make(chan error), make(chan error)
 		began := make(chan struct{})
@@ -431,7 +431,7 @@ func TestLeadStops(t *testing.T) {
 		if holders, waiting := f.queueSizes("election e"); holders+waiting != 0 {
 			t.Errorf("%d lead and %d wait afterwards", holders, waiting)
 		}
-		// Where there is no use.
+		// Lead stops at errors that a retry cannot fix.
 		nothing := func(context.Context, Token) error {
 			t.Error("it leads")
 			return nil
@@ -444,8 +444,8 @@ func TestLeadStops(t *testing.T) {
 	})
 }
 
-// A worker that fails at once does not keep the cell busy, and one that loses
-// its session stands again in a new one.
+// TestLeadPauses checks that Lead backs off if its function fails at once, and campaigns again in a new session if it loses its
+// session.
 func TestLeadPauses(t *testing.T) {
 	withFakeCell(t, func(cfg *Config) { cfg.SessionTTL = time.Second }, func(t *testing.T, f *fakeCell, c *Client) {
 		ctx := timeoutContext(t, 5*time.Minute)
@@ -490,7 +490,7 @@ func TestLeadPauses(t *testing.T) {
 	})
 }
 
-// A panic of the function resigns on its way.
+// TestLeadPanics checks that Lead resigns if its function panics.
 func TestLeadPanics(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		func() {
@@ -507,8 +507,8 @@ func TestLeadPanics(t *testing.T) {
 	})
 }
 
-// The pages of what is observed are of one revision, and it may be compacted
-// between two of them.
+// TestObservePrefixOverCompactions covers a compaction between two pages of the observer's initial read. All pages must come from one
+// revision.
 func TestObservePrefixOverCompactions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -544,8 +544,8 @@ func TestObservePrefixOverCompactions(t *testing.T) {
 	})
 }
 
-// An observer that was not connected while the history was compacted continues if its
-// election is unchanged, and ends with ErrCompacted if not.
+// TestObserveAwayOverCompactions compacts the history while an observer is disconnected. The observer must continue if its election is
+// unchanged, and otherwise fail with ErrCompacted.
 func TestObserveAwayOverCompactions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		mustLead(t, mustOpenSession(t, c), "e", "v")
@@ -578,8 +578,8 @@ func TestObserveAwayOverCompactions(t *testing.T) {
 	})
 }
 
-// The observer gets a change that happens, and is compacted, while it reads the present
-// state.
+// TestObserveWhileItIsCompacted checks that the observer gets a change that happens, and is compacted, while the observer reads the
+// current state.
 func TestObserveWhileItIsCompacted(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		mustLead(t, mustOpenSession(t, c), "e", "v")

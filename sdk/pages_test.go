@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 )
 
-// TestRangePages: the keys of all pages are those of one revision, in order and up to the limit, and
-// the cell counts them once.
+// TestRangePages checks that the pages of a range read return the keys of a single revision, in order and up to the limit, and that
+// the cell counts the keys only once.
 func TestRangePages(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const keys = 2*keyPageSize + 500
@@ -60,8 +60,8 @@ func TestRangePages(t *testing.T) {
 	})
 }
 
-// TestPages: the next page is requested while one is used, and none beyond the last or after the
-// consumer has stopped.
+// TestPages checks that the next page is prefetched while the consumer processes the current page, and that no page is requested after
+// the last page or after the consumer has stopped.
 func TestPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked, broken := 0, errors.New("broken")

@@ -68,8 +68,8 @@ var rejectedPairs = map[[2]string]string{
 	{"ResizeSemaphore", "Proclaim"}: "exclusive",
 }
 
-// TestOptionPairs crosses every option and every pair of options with every way to end, with prompt and with late responses.
-// The promises of docs/semantics.md are the oracle; see pairScenario.
+// TestOptionPairs combines every option and every pair of options with every way in which a lock can end, with prompt and with late
+// responses. The guarantees in docs/semantics.md define the expected results; see pairScenario.
 func TestOptionPairs(t *testing.T) {
 	for i, first := range pairOptions {
 		for _, second := range pairOptions[i:] {

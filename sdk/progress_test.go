@@ -6,11 +6,11 @@ import (
 	"time"
 )
 
-// A session whose owner reports no progress ends while it holds something, and only then.
+// TestProgress checks that a session whose owner reports no progress ends only while it holds a lock or leadership.
 func TestProgress(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithStall(time.Minute))
-		time.Sleep(time.Hour) // as in a queue
+		time.Sleep(time.Hour) // This is like a long wait in a queue.
 		l := mustLock(t, s, "job")
 		for range 10 {
 			time.Sleep(59 * time.Second)

@@ -65,7 +65,8 @@ func logWatch(t *testing.T, c *Client) *watchLog {
 	return l
 }
 
-// The fake nodes send no client away, like the released servers.
+// TestLeavesStaleNode checks that the client leaves a node without a quorum on its own. Like the released servers, the fake nodes do
+// not disconnect their clients.
 func TestLeavesStaleNode(t *testing.T) {
 	faults := map[string]func(*fakeCell){
 		"cut off":     func(f *fakeCell) { f.nodes["n1:1"].cutOff = true },
@@ -75,7 +76,7 @@ func TestLeavesStaleNode(t *testing.T) {
 			f.nodes["n1:1"].dropsTraffic, f.nodes["n2:1"].cutOff = true, true
 		},
 	}
-	// Each client returns a change, and a function that reports whether the client has learned of the change.
+	// Each case returns a function that makes a change, and a function that reports whether the client has seen the change.
 	clients := map[string]func(*testing.T, *fakeCell, *Client) (change func(), learned func() bool){
 		"watch": func(t *testing.T, f *fakeCell, c *Client) (func(), func() bool) {
 			l := logWatch(t, c)
@@ -197,7 +198,7 @@ func TestLeaderChangeDisturbsNoWatch(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
 		for endpoint := range f.nodes {
-			f.setHook(endpoint, func(r *api.Request) fault { // every probe meets an election
+			f.setHook(endpoint, func(r *api.Request) fault { // Every probe arrives during an election.
 				if r.GetWhoAmI() != nil {
 					return fault{delay: quorumTimeout - 100*time.Millisecond}
 				}
@@ -232,7 +233,7 @@ func TestQuorumProbes(t *testing.T) {
 			t.Errorf("%d probes from a client without sessions and watches", n)
 		}
 
-		// The first release has no WhoAmI, and no life in its greeting.
+		// The first release has no WhoAmI, and its greeting does not identify the cell instance ("life").
 		f.withLock(func() { f.life = 0 })
 		f.breakConnections("n1:1")
 		logWatch(t, c)

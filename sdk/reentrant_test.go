@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A function that enters a lock and passes on the holder's context, not that of its own lock, does not wait for itself.
+// TestReentrantNestsOnOneGoroutine checks that nested reentrant calls on one goroutine do not deadlock if they pass on the outer
+// holder's context instead of the context of their own lock.
 func TestReentrantNestsOnOneGoroutine(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -30,7 +31,8 @@ func TestReentrantNestsOnOneGoroutine(t *testing.T) {
 	})
 }
 
-// The wait for a turn ends as the wait for a lock does. TestOptionPairs checks that siblings exclude each other.
+// TestReentrantWaitForATurn checks that a reentrant request that waits for a sibling (another reentrant holder of the same outer lock)
+// can end in the same ways as a wait for an ordinary lock. TestOptionPairs checks that siblings exclude each other.
 func TestReentrantWaitForATurn(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -63,7 +65,8 @@ func TestReentrantReadersEnterTogether(t *testing.T) {
 	})
 }
 
-// Inner locks of one goroutine can be released in any order. Siblings wait for the last of them.
+// TestReentrantReleasesOutOfOrder checks that one goroutine can release its reentrant locks in any order, and that other reentrant
+// requests wait until all of these locks are released.
 func TestReentrantReleasesOutOfOrder(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)

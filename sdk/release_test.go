@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestBackgroundRelease: nothing waits for a cell that cannot be reached, and the releases arrive once it can.
+// TestBackgroundRelease checks that a background release does not block while the cell is unreachable, and that it arrives once the
+// cell is reachable again.
 func TestBackgroundRelease(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(1))
 	client := c.Dial(sdk.Config{SessionTTL: time.Minute})
@@ -39,7 +40,8 @@ func TestBackgroundRelease(t *testing.T) {
 	}
 }
 
-// TestCloseFollowsBackgroundRelease: the lock is released, and does not end with its session.
+// TestCloseFollowsBackgroundRelease checks that a background release followed by Close ends the lock as released, not as a result of
+// its session's end.
 func TestCloseFollowsBackgroundRelease(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(1))
 	client, s := c.newSession()
@@ -63,7 +65,8 @@ func TestCloseFollowsBackgroundRelease(t *testing.T) {
 	}
 }
 
-// TestBackgroundReleasePrecedesTheNextClaim: a session that tries its own lock again at once finds it free.
+// TestBackgroundReleasePrecedesTheNextClaim checks that a session that tries a lock right after releasing it in the background finds
+// the lock free.
 func TestBackgroundReleasePrecedesTheNextClaim(t *testing.T) {
 	c := newRealCluster(t, conchtest.Nodes(1))
 	_, s := c.newSession()

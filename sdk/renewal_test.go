@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// TestRenewedCredential: a credential is read again before it expires, and shown on the same connection.
+// TestRenewedCredential checks that the client rereads a credential before it expires, and presents the new credential on the same
+// connection.
 func TestRenewedCredential(t *testing.T) {
 	read := atomic.Int64{}
 	withCredential := func(c *Config) {
@@ -21,7 +22,7 @@ func TestRenewedCredential(t *testing.T) {
 		f.mu.Unlock()
 		f.disconnectAll()
 		f.restoreNodes()
-		time.Sleep(5 * time.Second) // of virtual time
+		time.Sleep(5 * time.Second) // virtual time
 		before := read.Load()
 		time.Sleep(7 * time.Minute)
 		if n := read.Load(); n != before {
@@ -30,7 +31,7 @@ func TestRenewedCredential(t *testing.T) {
 		time.Sleep(12 * time.Minute)
 		f.mu.Lock()
 		renewals := f.renewals
-		f.credential = "another" // the next ones are refused
+		f.credential = "another" // The cell rejects the following credentials.
 		f.mu.Unlock()
 		if n := read.Load() - before; n != 2 || renewals != 2 {
 			t.Errorf("in 19 minutes read %d times and shown %d times, want 2", n, renewals)
@@ -44,7 +45,8 @@ func TestRenewedCredential(t *testing.T) {
 	})
 }
 
-// A program is told once that its access token expires soon, and again after it was replaced.
+// TestCredentialExpires checks that the application is warned once that its access token expires soon, and is warned again after the
+// token was replaced.
 func TestCredentialExpires(t *testing.T) {
 	told := make(chan time.Time, 9)
 	withHook := func(c *Config) { c.CredentialExpires = func(at time.Time) { told <- at } }
@@ -58,7 +60,7 @@ func TestCredentialExpires(t *testing.T) {
 			f.mu.Unlock()
 			f.disconnectAll()
 			f.restoreNodes()
-			time.Sleep(5 * time.Second) // of virtual time
+			time.Sleep(5 * time.Second) // virtual time
 			if len(told) != x.want {
 				t.Errorf("after connection %d: told %d times, want %d", i+1, len(told), x.want)
 			}

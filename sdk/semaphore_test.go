@@ -24,14 +24,14 @@ func TestGateIsBoundedAndFair(t *testing.T) {
 		order := make(chan int, 2)
 		for i := range 2 {
 			go func() {
-				if err := g.acquire(t.Context(), 500); err != nil { // larger than everything: counts as all
+				if err := g.acquire(t.Context(), 500); err != nil { // A request above the capacity takes the whole capacity.
 					t.Error(err)
 				}
 				order <- i
 			}()
 			synctest.Wait()
 		}
-		g.release(10) // room for a small one, which does not pass the large ones
+		g.release(10) // A small request would now fit, but must not overtake the large requests.
 		ctx, cancel = context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := g.acquire(ctx, 10); !errors.Is(err, context.DeadlineExceeded) {

@@ -64,7 +64,8 @@ func withDelayedCell(t *testing.T, test func(t *testing.T, f *fakeCell, c *Clien
 	})
 }
 
-// Any number of goroutines can share a client, and the cell never rejects one of their commands for lack of room.
+// TestBurstStaysWithinTheRememberedResponses checks that any number of goroutines can share a client, and that the cell never rejects
+// a command because the session has too many stored responses.
 func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 	n := manyCommands
 	if tier.Includes(tier.Full) {
@@ -87,7 +88,8 @@ func TestBurstStaysWithinTheRememberedResponses(t *testing.T) {
 	}
 }
 
-// Cancellations of claims that are queued, under way or still held back leave nothing behind, and block nothing.
+// TestBurstOfCancellations checks that cancelled lock requests leave nothing behind and block nothing, whether they are queued in the
+// cell, in flight, or not yet sent.
 func TestBurstOfCancellations(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Second} {
 		withDelayedCell(t, func(t *testing.T, f *fakeCell, c *Client) {
@@ -111,7 +113,7 @@ func TestBurstOfCancellations(t *testing.T) {
 	}
 }
 
-// Commands that the cell delays, as under a request quota, neither fail nor hold up releases.
+// TestBurstUnderAQuota checks that commands that the cell delays, for example under a request quota, neither fail nor block releases.
 func TestBurstUnderAQuota(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s, start, admitted := mustOpenSession(t, c), time.Now(), 0
@@ -136,8 +138,8 @@ func TestBurstUnderAQuota(t *testing.T) {
 	})
 }
 
-// Large responses fill the room of a session long before their number does. Each transaction still takes effect once, also
-// if the connection breaks while they are under way.
+// TestBurstOfLargeResponses covers responses so large that a session reaches its byte limit for stored responses long before its count
+// limit. Each transaction must still take effect exactly once, even if the connection breaks while transactions are in flight.
 func TestBurstOfLargeResponses(t *testing.T) {
 	const n = 50
 	for _, reconnect := range []bool{false, true} {
@@ -164,7 +166,8 @@ func TestBurstOfLargeResponses(t *testing.T) {
 	}
 }
 
-// The cell remembers why only the last few claims of a session ended. The callers of the others get the right error, too.
+// TestClaimsThatEndWhileTheClientIsAway checks that every caller gets the right error when many claims end during a disconnect,
+// although the cell remembers the reasons for only the last few claims of a session.
 func TestClaimsThatEndWhileTheClientIsAway(t *testing.T) {
 	const n = 100
 	for name, tt := range map[string]struct {

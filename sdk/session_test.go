@@ -27,8 +27,8 @@ func TestSessionLivesOn(t *testing.T) {
 	})
 }
 
-// The deadline counts from sending: nine tenths of the time to live after the
-// last acknowledged keep-alive was sent, and before the cell lets go.
+// TestHolderKnowsFirst checks that the client's deadline is nine tenths of the TTL after the last acknowledged keep-alive was sent,
+// which is before the cell expires the session.
 func TestHolderKnowsFirst(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(9*time.Second))
@@ -76,7 +76,8 @@ func TestHolderKnowsFirst(t *testing.T) {
 	})
 }
 
-// An acknowledgement that was long under way does not count from its arrival.
+// TestDeadlineCountsFromSending checks that a delayed acknowledgement extends the deadline from the time when the keep-alive was sent,
+// not from its own arrival.
 func TestDeadlineCountsFromSending(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
@@ -87,15 +88,15 @@ func TestDeadlineCountsFromSending(t *testing.T) {
 			}
 			return fault{}
 		})
-		time.Sleep(5500 * time.Millisecond) // sent after 3 s, acknowledged after 5 s
+		time.Sleep(5500 * time.Millisecond) // The keep-alive is sent after 3 s, and acknowledged after 5 s.
 		if safe := s.Deadline().Sub(start); safe != 11100*time.Millisecond {
 			t.Errorf("the deadline is %v after the start, want 3s + 8.1s", safe)
 		}
 	})
 }
 
-// A claim that waits for long does not keep the cell from forgetting the
-// replies of those after it.
+// TestLongWaiterHoldsUpNoAcknowledgements checks that a long wait for one lock does not keep the cell from discarding the stored
+// responses of later requests.
 func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -126,7 +127,7 @@ func TestLongWaiterHoldsUpNoAcknowledgements(t *testing.T) {
 	})
 }
 
-// A machine that was suspended finds its sessions over although no timer has
+// TestSuspendedMachine checks that after a system suspension, the client reports its sessions as expired even though no timer has
 // fired yet.
 func TestSuspendedMachine(t *testing.T) {
 	var suspended atomic.Int64
@@ -145,7 +146,7 @@ func TestSuspendedMachine(t *testing.T) {
 	})
 }
 
-// A grant that arrives after the session's own deadline is not handed out.
+// TestLateGrantIsNotHandedOut checks that the caller does not get a grant that arrives after the session's deadline.
 func TestLateGrantIsNotHandedOut(t *testing.T) {
 	var suspended atomic.Int64
 	withFakeCell(t, func(c *Config) {
@@ -155,7 +156,7 @@ func TestLateGrantIsNotHandedOut(t *testing.T) {
 		s := mustOpenSession(t, c)
 		f.setHook("n1:1", func(r *api.Request) fault {
 			if r.GetAcquire() != nil {
-				suspended.Store(int64(time.Minute)) // while the reply is under way
+				suspended.Store(int64(time.Minute)) // The machine is suspended while the response is in flight.
 			}
 			return fault{}
 		})
@@ -164,8 +165,7 @@ func TestLateGrantIsNotHandedOut(t *testing.T) {
 	})
 }
 
-// TestEndsItsOwnCalls: a session that is lost ends the calls that were made in it
-// and no others, of which a client of many sessions has many.
+// TestEndsItsOwnCalls checks that a lost session fails only its own calls, and not the calls of the client's many other sessions.
 func TestEndsItsOwnCalls(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		a, b := mustOpenSession(t, c), mustOpenSession(t, c)
@@ -226,7 +226,7 @@ func TestReasonsAreTyped(t *testing.T) {
 		if b.Err() != nil {
 			t.Errorf("its session: %v", b.Err())
 		}
-		// Ended while not connected: the answer to the attachment has the reason.
+		// If the session ends while the client is disconnected, the attach response has the reason.
 		f.withLock(func() {
 			for _, n := range f.nodes {
 				n.down = true
@@ -248,7 +248,7 @@ func TestReasonsAreTyped(t *testing.T) {
 	})
 }
 
-// Closing a session that has expired returns at once.
+// TestCloseOfWhatExpired checks that closing an expired session returns at once.
 func TestCloseOfWhatExpired(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -282,7 +282,8 @@ func TestKeepAlivesAreBatched(t *testing.T) {
 	})
 }
 
-// A node that answers and acknowledges nothing may be cut off from the others.
+// TestLeavesANodeThatAcknowledgesNothing checks that the client leaves a node that responds but acknowledges no keep-alives, because
+// that node may be partitioned from the others.
 func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -299,9 +300,8 @@ func TestLeavesANodeThatAcknowledgesNothing(t *testing.T) {
 	})
 }
 
-// Answers that are merely late are no reason to break a connection that brings
-// them: as slow as the whole cell has become, another node would be no better, and
-// what is under way would be lost.
+// TestSlowAnswersLoseNoSession checks that the client keeps a connection on which responses are merely late. If the whole cell is
+// slow, another node would be no faster, and the requests in flight would be lost.
 func TestSlowAnswersLoseNoSession(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
@@ -330,10 +330,11 @@ func TestSlowAnswersLoseNoSession(t *testing.T) {
 	})
 }
 
-// A client moves to the leader also while answers are late. The keep-alives that are under way then count, or a short
-// session would not outlive the two answers that the next one takes.
+// TestMoveLosesNoSession checks that a client keeps its session when it moves to the leader while responses are late. The keep-alives
+// that are in flight during the move must count. Otherwise, a session with a short TTL would expire during the two round trips that
+// the next keep-alive takes.
 func TestMoveLosesNoSession(t *testing.T) {
-	for i := range 12 { // at any time between two keep-alives
+	for i := range 12 { // Try different moments between two keep-alives.
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 			time.Sleep(time.Second + time.Duration(i)*14*time.Millisecond)
@@ -359,8 +360,8 @@ func TestMoveLosesNoSession(t *testing.T) {
 	}
 }
 
-// A node that gets slower and slower, while the others are well, is left before it
-// costs the session its life.
+// TestLeavesANodeThatGetsSlower checks that the client leaves a node that keeps getting slower, while the other nodes are healthy,
+// before the session expires.
 func TestLeavesANodeThatGetsSlower(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
@@ -379,8 +380,8 @@ func TestLeavesANodeThatGetsSlower(t *testing.T) {
 	})
 }
 
-// That the session is over is no sign that the node it was lost on is well: the
-// client goes to the one that it has found meanwhile.
+// TestLeavesTheNodeThatLostTheSession checks that the client still switches to another node if its session expires during the search
+// for that node. The end of the session does not mean that the old node has recovered.
 func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
@@ -398,15 +399,15 @@ func TestLeavesTheNodeThatLostTheSession(t *testing.T) {
 	})
 }
 
-// While no other node can be reached, a suspect one goes on being used, and the
-// client can be closed at once.
+// TestDoubtsTheOnlyNode checks that the client keeps using a suspect node while no other node is reachable, and that Close still
+// returns at once.
 func TestDoubtsTheOnlyNode(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 		f.withLock(func() {
 			f.nodes["n1:1"].ignoresKeepAlives, f.nodes["n2:1"].down, f.nodes["n3:1"].down = true, true, true
 		})
-		time.Sleep(400 * time.Millisecond) // suspect after 291
+		time.Sleep(400 * time.Millisecond) // The node becomes suspect after 291 ms.
 		if _, err := c.Put(timeoutContext(t, time.Second), "key", []byte("x")); err != nil {
 			t.Errorf("a write while other nodes are tried: %v", err)
 		}
@@ -432,10 +433,10 @@ func TestDoubtsTheOnlyNode(t *testing.T) {
 	})
 }
 
-// A client leaves two nodes that acknowledge nothing in time for a session of the
-// shortest TTL.
+// TestLeavesTwoNodesInTime checks that a client fails over from two nodes that acknowledge no keep-alives quickly enough to keep a
+// session with the minimum TTL.
 func TestLeavesTwoNodesInTime(t *testing.T) {
-	for i := range 10 { // at any time between two keep-alives
+	for i := range 10 { // Try different moments between two keep-alives.
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 			s := mustOpenSession(t, c, WithTTL(500*time.Millisecond))
 			time.Sleep(time.Second + time.Duration(i)*17*time.Millisecond)
@@ -453,14 +454,15 @@ func TestLeavesTwoNodesInTime(t *testing.T) {
 	}
 }
 
-// A keep-alive that was lost with the leader is sent again as soon as there is another
-// leader.
+// TestKeepAliveAgainWhenTheLeaderChanges checks that a keep-alive that was lost when the leader failed is resent as soon as there is a
+// new leader.
 func TestKeepAliveAgainWhenTheLeaderChanges(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		start := time.Now()
 		s := mustOpenSession(t, c, WithTTL(9*time.Second))
 		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives = true })
-		time.Sleep(3500 * time.Millisecond) // sent after 3 s, lost with the leader; the next one is due after 4.5 s
+		// A keep-alive is sent after 3 s and lost with the leader. The next keep-alive is due after 4.5 s.
+		time.Sleep(3500 * time.Millisecond)
 		f.withLock(func() {
 			n := f.nodes["n1:1"]
 			if len(n.keepAliveSizes) != 1 {
@@ -494,8 +496,8 @@ func TestAbandonedOpeningIsClosed(t *testing.T) {
 	})
 }
 
-// An opening that took almost as long as the session lives proves itself
-// before it is handed out.
+// TestSlowOpeningProvesItself checks that a session whose opening took almost its whole TTL is confirmed by a keep-alive before the
+// caller gets it.
 func TestSlowOpeningProvesItself(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		until := time.Now().Add(1200 * time.Millisecond)
@@ -558,7 +560,7 @@ func TestDo(t *testing.T) {
 		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Error("it is not released")
 		}
-		// The lock is lost: the context ends with the reason.
+		// If the lock is lost, the context is cancelled with the reason.
 		err := c.Do(t.Context(), "job", func(ctx context.Context, token Token) error {
 			go func() { _ = c.BreakLock(t.Context(), "job", token, "test") }()
 			<-ctx.Done()
@@ -568,7 +570,7 @@ func TestDo(t *testing.T) {
 			return nil
 		})
 		wantError(t, "Do", err, ErrBroken)
-		// The job's context ends: the release does not depend on it.
+		// If the job's context ends, the lock is still released.
 		ctx, cancel := context.WithCancel(t.Context())
 		err = c.Do(ctx, "job", func(ctx context.Context, token Token) error {
 			cancel()
@@ -579,7 +581,7 @@ func TestDo(t *testing.T) {
 		if h, _ := f.queueSizes("job"); h != 0 {
 			t.Error("it is not released after its context ended")
 		}
-		// A panic passes, and releases.
+		// A panic propagates to the caller, and the lock is released.
 		func() {
 			defer func() { _ = recover() }()
 			_ = c.Do(t.Context(), "job", func(context.Context, Token) error { panic("boom") })
@@ -590,8 +592,8 @@ func TestDo(t *testing.T) {
 	})
 }
 
-// Calls that wait for the shared session get the error of its opening and do not try
-// again, unless the opening failed because the context of its caller ended.
+// TestSharedSessionIsRefused checks that calls that wait for the shared session get the error of the attempt to open it, and do not
+// retry. The exception is an attempt that failed because its caller's context ended.
 func TestSharedSessionIsRefused(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		const n = 50
@@ -619,8 +621,8 @@ func TestSharedSessionIsRefused(t *testing.T) {
 			go do(t.Context(), others)
 		}
 		wantError(t, "Do of who opens", <-first, context.DeadlineExceeded)
-		synctest.Wait()            // one of the others asks
-		f.breakConnections("n1:1") // and is answered when it asks again
+		synctest.Wait()            // One of the other callers sends the request.
+		f.breakConnections("n1:1") // That caller gets a response when it resends the request.
 		for range n {
 			wantError(t, "Do", <-others, ErrLimitReached)
 		}

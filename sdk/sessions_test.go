@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cost"
 )
 
-// TestBeatsGoTogether: sessions that were opened one after the other share the
-// frames of their keep-alives, and none is lost for it.
+// TestBeatsGoTogether checks that sessions that were opened one after another send their keep-alives in shared frames, and that no
+// session expires as a result.
 func TestBeatsGoTogether(t *testing.T) {
 	const n, slots, ttl = 1100, 2, 10 * time.Second
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -37,7 +37,7 @@ func TestBeatsGoTogether(t *testing.T) {
 			for _, b := range beats {
 				sum += b
 			}
-			if want := n * 18; sum != want { // three in a time to live
+			if want := n * 18; sum != want { // There are three keep-alives per TTL.
 				t.Errorf("%d keep-alives in a minute, want %d", sum, want)
 			}
 			if most := slots * 18; len(beats) > most {
@@ -47,8 +47,7 @@ func TestBeatsGoTogether(t *testing.T) {
 	})
 }
 
-// TestBeatsPartAgain: keep-alives that were held up together, by a process that
-// stood still or a connection that was broken, do not go together for ever.
+// TestBeatsPartAgain checks that keep-alives spread out again after a paused process or a broken connection has bunched them together.
 func TestBeatsPartAgain(t *testing.T) {
 	const n, slots, ttl = 2100, 4, 10 * time.Second
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
@@ -65,7 +64,7 @@ func TestBeatsPartAgain(t *testing.T) {
 		synctest.Wait()
 		f.withLock(func() {
 			most := 0
-			for _, n := range f.nodes { // to whichever it went
+			for _, n := range f.nodes { // The client may have reconnected to any node.
 				for _, b := range n.keepAliveSizes[max(0, len(n.keepAliveSizes)-slots):] {
 					most = max(most, b)
 				}
@@ -77,8 +76,8 @@ func TestBeatsPartAgain(t *testing.T) {
 	})
 }
 
-// TestAgenda: the heap knows each session once, with what falls due first in
-// front, whatever is opened, lost and moved.
+// TestAgenda checks that the timer heap holds each session exactly once, ordered by due time, while sessions are opened, ended and
+// rescheduled.
 func TestAgenda(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var all []*Session
@@ -110,8 +109,7 @@ func TestAgenda(t *testing.T) {
 	})
 }
 
-// TestCostOfTending: looking after ten thousand sessions of which none is due
-// costs nothing for each.
+// TestCostOfTending checks that a pass of the keep-alive loop over ten thousand sessions has no cost per session if no session is due.
 func TestCostOfTending(t *testing.T) {
 	c := manySessions(10_000)
 	now := c.cfg.Now()
@@ -153,7 +151,8 @@ func BenchmarkTend(b *testing.B) {
 	}
 }
 
-// A release in the background and the claim that follows it travel in one frame. One that is waited for cannot.
+// TestReleaseSharesAFrame checks that a background release and the next lock request travel in one frame. A synchronous release cannot
+// share that frame.
 func TestReleaseSharesAFrame(t *testing.T) {
 	for _, opts := range [][]LockOption{nil, {BackgroundRelease()}} {
 		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {

@@ -29,7 +29,8 @@ func wantUnconfirmed(t *testing.T, err error, heldFor time.Duration) *Unconfirme
 	return u
 }
 
-// A caller that gives up before its session has opened cannot cancel a claim, so only a harmless claim travels with the session.
+// TestOnlyAHarmlessClaimOpensASession checks that the request that opens a session includes the first claim only if that claim is
+// harmless when abandoned. A caller that gives up before its session has opened cannot cancel the claim.
 func TestOnlyAHarmlessClaimOpensASession(t *testing.T) {
 	for name, tt := range map[string]struct {
 		opts []SessionOption
@@ -59,8 +60,8 @@ func TestOnlyAHarmlessClaimOpensASession(t *testing.T) {
 	}
 }
 
-// The cell grants a claim, but its client hears nothing more. The call's error must say what may stay held, and the claim must
-// end without its minimum hold time once the cell can be reached again.
+// TestFailedClaimIsCancelled has the cell grant a claim whose client then receives no more responses. The call's error must say what
+// may stay held. Once the cell is reachable again, the claim must end without waiting for its minimum hold time.
 func TestFailedClaimIsCancelled(t *testing.T) {
 	for name, tt := range map[string]struct {
 		ttl, atLeast, timeout time.Duration
@@ -73,7 +74,7 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 	} {
 		for _, kind := range []string{"lock", "campaign"} {
 			t.Run(name+"/"+kind, func(t *testing.T) {
-				// The client stays on one node, whose cell keeps hearing the keep-alives.
+				// The client stays on one node, so the cell keeps receiving the keep-alives.
 				oneNode := func(c *Config) { c.Endpoints, c.SilenceTimeout = c.Endpoints[:1], time.Hour }
 				withFakeCell(t, oneNode, func(t *testing.T, f *fakeCell, c *Client) {
 					claim := func(ctx context.Context, s *Session, opt ClaimOption) (err error) {
@@ -107,7 +108,8 @@ func TestFailedClaimIsCancelled(t *testing.T) {
 	}
 }
 
-// The end of a session does not waive the minimum hold time of a grant that its caller never received.
+// TestExpiryDoesNotConfirmACancellation covers a session that expires with a grant that its caller never received. The expiry does not
+// waive the grant's minimum hold time.
 func TestExpiryDoesNotConfirmACancellation(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
@@ -242,7 +244,8 @@ func TestDiscardWaivesTheMinimumHoldTime(t *testing.T) {
 	})
 }
 
-// A release that the cell rejects leaves the lock to the end of the session, which must then be neither skipped nor put off.
+// TestRejectedReleaseIsNotForgotten checks that the client neither skips nor postpones closing the session after the cell has rejected
+// a release, because only the end of the session frees the lock then.
 func TestRejectedReleaseIsNotForgotten(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c, WithTTL(time.Hour))

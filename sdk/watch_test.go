@@ -21,12 +21,11 @@ func mustPut(t *testing.T, c *Client, key string) uint64 {
 	return res.Revision
 }
 
-// A watch sees every change once and in order, though its connection breaks
-// again and again.
+// TestWatchResumes checks that a watch sees every change once and in order, although its connection breaks repeatedly.
 func TestWatchResumes(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		s := mustOpenSession(t, c)
-		put := func(key string) uint64 { // exactly once, whatever breaks
+		put := func(key string) uint64 { // put writes exactly once, even if connections break.
 			res, err := s.Txn(t.Context(), Txn{Then: []Op{PutOp(key, nil)}})
 			if err != nil {
 				t.Fatalf("Txn: %v", err)
@@ -92,7 +91,7 @@ func TestWatchFromNowMissesNothingOnceInPlace(t *testing.T) {
 			close(events)
 		}()
 		<-inPlace
-		for e := range f.nodes { // it changes while no client is connected
+		for e := range f.nodes { // The key changes while the client is disconnected.
 			f.breakConnections(e)
 		}
 		f.withLock(func() {
@@ -119,7 +118,7 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 			var next uint64 = 2
 			for b, err := range c.Watch(t.Context(), Prefix(""), FromRevision(2)) {
 				if seen == 0 {
-					<-step // slow to begin with
+					<-step // The consumer is slow at first.
 				}
 				var e *Error
 				switch {
@@ -145,7 +144,7 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 				}
 			}
 		}()
-		synctest.Wait() // it is in place, and gets each change by itself
+		synctest.Wait() // The watch is established, and gets each change separately.
 		for range 20 {
 			mustPut(t, c, "a")
 		}
@@ -158,8 +157,8 @@ func TestWatchTellsOfLaggingAndGoesOn(t *testing.T) {
 	})
 }
 
-// A revision too large for one response comes in parts. It is yielded as a
-// whole, also when the connection breaks between two parts.
+// TestWatchYieldsWholeRevisions checks that a revision that arrives in several responses because of its size is yielded as one batch,
+// even if the connection breaks between two of the responses.
 func TestWatchYieldsWholeRevisions(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		f.withLock(func() { f.eventsPerPart = 2 })
@@ -172,7 +171,7 @@ func TestWatchYieldsWholeRevisions(t *testing.T) {
 				batches <- b
 			}
 		}()
-		<-batches // in place
+		<-batches // The watch is established.
 		f.withLock(func() { f.breakAfterPart = true })
 		s := mustOpenSession(t, c)
 		var then []Op
@@ -183,7 +182,7 @@ func TestWatchYieldsWholeRevisions(t *testing.T) {
 			t.Fatal(err)
 		}
 		b := <-batches
-		for len(b.Events) == 0 { // in place again
+		for len(b.Events) == 0 { // Wait for the watch to be established again.
 			b = <-batches
 		}
 		if len(b.Events) != 7 || b.Revision != b.Events[0].KV.ModRevision {
@@ -273,7 +272,8 @@ func TestPrefix(t *testing.T) {
 	}
 }
 
-// A watch from an old revision without a change in its range reports that everything was delivered, also when no new change comes.
+// TestQuietWatch checks that a watch from an old revision reports progress up to the current revision, even if no key in its range has
+// changed and no new write happens.
 func TestQuietWatch(t *testing.T) {
 	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
 		var last uint64

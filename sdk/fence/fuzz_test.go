@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// FuzzGuard: whatever tokens come in whatever order for whatever resources, a
-// write happens with no smaller token than one that was let through before.
+// FuzzGuard checks that a write never happens with a smaller token than one that was already accepted for its resource, for any
+// sequence of tokens and resources.
 func FuzzGuard(f *testing.F) {
 	f.Add("r", "s", []byte{0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0, 0, 0, 0, 0, 0, 2})
 	f.Add("", "\xff", []byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})

@@ -59,7 +59,8 @@ func TestGuardIsBounded(t *testing.T) {
 	}
 }
 
-// Whatever the order, what was written last in memory has the largest token.
+// TestGuardDoIsAtomicWithTheWrite checks that the last value written to memory has the largest token, in whatever order the writers
+// run.
 func TestGuardDoIsAtomicWithTheWrite(t *testing.T) {
 	var g Guard
 	var wg sync.WaitGroup

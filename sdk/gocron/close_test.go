@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// A job that closes its Elector or Locker, and then the client, keeps the others out until it returns.
+// TestCloseDoesNotHandOverUnderAJob checks that other processes stay excluded until a job returns, even if the job closes its Elector
+// or Locker and then the client.
 func TestCloseDoesNotHandOverUnderAJob(t *testing.T) {
 	t.Run("elector", func(t *testing.T) {
 		t.Parallel()

@@ -34,7 +34,7 @@ func TestOneOfTwoLeads(t *testing.T) {
 		t.Fatalf("the first does not lead: %v, %v", err, first.IsLeader(t.Context()))
 	}
 	second, client := newTestElector(t, name)
-	for ctx := timeoutContext(t); ; { // until it stands
+	for ctx := timeoutContext(t); ; { // Wait until the elector is a candidate.
 		e, err := client.ShowElection(ctx, name)
 		if err != nil {
 			t.Fatal(err)
@@ -61,8 +61,8 @@ func TestOneOfTwoLeads(t *testing.T) {
 	}
 }
 
-// A tick that a leader has run is not run again by the one that follows it in
-// the same tick, and the next tick is.
+// TestTickRunsOnceAcrossLeaders checks that a new leader does not repeat a tick that the previous leader has run, but does run the
+// next tick.
 func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 	name := uniqueName(t)
 	now := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
@@ -71,7 +71,7 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 	ran := 0
 	tasks := map[*Elector]func(context.Context) error{}
 	for _, e := range []*Elector{first, second} {
-		e.ticks.now = func() time.Time { return now.Add(7 * time.Second) } // late by that
+		e.ticks.now = func() time.Time { return now.Add(7 * time.Second) } // The scheduler is 7 s late.
 		tasks[e] = e.Task("job", func(_ context.Context, r Run) error {
 			if r.Token == 0 || !r.Due.Equal(now) {
 				t.Errorf("it was told of %+v", r)
@@ -108,7 +108,7 @@ func TestTickRunsOnceAcrossLeaders(t *testing.T) {
 	if err := tasks[b](t.Context()); !errors.Is(err, ErrRan) || ran != 1 {
 		t.Errorf("the next leader in the same tick: %v, ran %d times", err, ran)
 	}
-	b.ticks.now = func() time.Time { return now.Add(55 * time.Second) } // its clock is early
+	b.ticks.now = func() time.Time { return now.Add(55 * time.Second) } // The clock of b is ahead.
 	err := b.Task("job", func(context.Context, Run) error {
 		ran++
 		return nil
@@ -145,7 +145,7 @@ func TestJobEndsWithTheLead(t *testing.T) {
 	}
 }
 
-// With gocron itself: of three schedulers one runs.
+// TestSchedulersWithElectors checks that only one of three real gocron schedulers runs the job.
 func TestSchedulersWithElectors(t *testing.T) {
 	name := uniqueName(t)
 	type run struct {

@@ -30,7 +30,7 @@ func newTestLocker(t *testing.T, prefix string, every time.Duration) (*Locker, *
 // tests set.
 func noClock(sdk.RangeResult) once.Clock { return once.Clock{} }
 
-// A process whose clock is years ahead keeps no other from later ticks.
+// TestProcessWithAWrongClock checks that a process whose clock is years ahead does not keep other processes from running later ticks.
 func TestProcessWithAWrongClock(t *testing.T) {
 	prefix := uniqueName(t) + "/"
 	wrong, _ := newTestLocker(t, prefix, time.Second)
@@ -66,7 +66,7 @@ func TestOneOfTwoLocks(t *testing.T) {
 	a, client := newTestLocker(t, name+"/", time.Minute)
 	b, _ := newTestLocker(t, name+"/", time.Minute)
 	a.ticks.now = func() time.Time { return now }
-	b.ticks.now = func() time.Time { return now.Add(20 * time.Second) } // its clock is ahead
+	b.ticks.now = func() time.Time { return now.Add(20 * time.Second) } // The clock of b is ahead.
 
 	held, err := a.Lock(t.Context(), "job")
 	if err != nil {
@@ -130,7 +130,7 @@ func TestLockedTask(t *testing.T) {
 	}
 }
 
-// What has run stands where conch once status finds it, with how it ended.
+// TestRunsAreRecorded checks that each run and its result are recorded where `conch once status` reads them.
 func TestRunsAreRecorded(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
@@ -186,8 +186,8 @@ func TestPauseDuringARun(t *testing.T) {
 	}
 }
 
-// A session that an operator ended is replaced at the next tick; a closed
-// locker locks nothing.
+// TestLockerGoesOnInAnotherSession checks that a Locker opens a new session at the next tick if an operator has ended its session, and
+// that a closed Locker acquires no lock.
 func TestLockerGoesOnInAnotherSession(t *testing.T) {
 	name := uniqueName(t)
 	l, client := newTestLocker(t, name+"/", time.Hour)
@@ -215,7 +215,7 @@ func TestLockerGoesOnInAnotherSession(t *testing.T) {
 	}
 }
 
-// With gocron itself: three schedulers, every tick once.
+// TestSchedulersWithLockers checks that three real gocron schedulers together run every tick exactly once.
 func TestSchedulersWithLockers(t *testing.T) {
 	name := uniqueName(t)
 	const every = 200 * time.Millisecond

@@ -49,16 +49,16 @@ func (p *schedulerProcess) tryTick(t *testing.T, at time.Time) (Run, bool) {
 	return run, true
 }
 
-// A cron schedule is due at the same times in all processes, as each one's clock
-// shows them. The clocks are some seconds apart, and schedulers are late.
+// TestCronSchedules covers cron schedules, which are due at the same times in all processes, each by its own clock. The clocks differ
+// by a few seconds, and the schedulers fire late.
 func TestCronSchedules(t *testing.T) {
 	for _, x := range []struct {
 		crontab string
 		every   time.Duration
-		late    time.Duration // at the most
+		late    time.Duration // the maximum delay of a scheduler
 	}{
 		{"0 * * * *", time.Hour, 10 * time.Second},
-		{"29 * * * *", time.Hour, 2 * time.Minute}, // some are asked for after half past
+		{"29 * * * *", time.Hour, 2 * time.Minute}, // Some schedulers fire after half past.
 		{"30 * * * *", time.Hour, 10 * time.Second},
 		{"31 * * * *", time.Hour, 10 * time.Second},
 		{"59 * * * *", time.Hour, 2 * time.Minute},
@@ -66,7 +66,7 @@ func TestCronSchedules(t *testing.T) {
 		{"0,7 * * * *", 7 * time.Minute, 10 * time.Second},
 		{"45 17 * * *", 24 * time.Hour, time.Minute},
 		{"45 17 * * *", time.Minute, 10 * time.Second},
-		{"TZ=Europe/Berlin 30 12 * * *", 24 * time.Hour, time.Minute}, // over the end of March
+		{"TZ=Europe/Berlin 30 12 * * *", 24 * time.Hour, time.Minute}, // This spans the clock change at the end of March.
 		{"1-59/2 * * * * *", 2 * time.Second, 400 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprintf("%s every %v", x.crontab, x.every), func(t *testing.T) {
@@ -81,8 +81,7 @@ func TestCronSchedules(t *testing.T) {
 			seen := map[time.Time]bool{}
 			for range 12 {
 				at = cron.Next(at)
-				// The clock that is ahead shows the time of the tick first. How far they are apart
-				// is nothing that a process sees.
+				// The process whose clock is furthest ahead reaches the tick first. No process can see the offsets between the clocks.
 				slices.SortFunc(all, func(a, b *schedulerProcess) int { return int(b.ahead - a.ahead) })
 				runs := 0
 				for _, p := range all {
@@ -107,9 +106,8 @@ func TestCronSchedules(t *testing.T) {
 	}
 }
 
-// Jobs with an interval are due from when each process was started, which is at
-// random. Together they run once in an interval, also after the one that ran them
-// has gone, and a process that is alone misses nothing.
+// TestRandomStarts covers interval jobs, whose ticks count from each process's random start time. Together, the processes must run the
+// job once per interval, also after the process that ran it has exited. A single process must miss no tick.
 func TestRandomStarts(t *testing.T) {
 	const every = time.Minute
 	rng := rand.New(rand.NewPCG(3, 4))
@@ -126,7 +124,7 @@ func TestRandomStarts(t *testing.T) {
 				phase := time.Duration(rng.Int64N(int64(every)))
 				for k := range intervals {
 					if i == 0 && n > 1 && k >= intervals/2 {
-						break // it has gone
+						break // The process has exited.
 					}
 					late := time.Duration(rng.Int64N(int64(200 * time.Millisecond)))
 					asks = append(asks, ask{p, begin.Add(phase + time.Duration(k)*every + late)})
@@ -158,8 +156,8 @@ func TestRandomStarts(t *testing.T) {
 	}
 }
 
-// Processes of the first release write down the nearest multiple of Every, and
-// compare it. While a fleet is upgraded both kinds run one schedule.
+// TestBesideTheFirstRelease checks that processes of the first release and current processes can share a schedule during a rolling
+// upgrade. The first release stores and compares the nearest multiple of Every.
 func TestBesideTheFirstRelease(t *testing.T) {
 	const every = time.Hour
 	for _, minute := range []int{0, 10, 29, 31, 50} {
@@ -188,7 +186,7 @@ func TestBesideTheFirstRelease(t *testing.T) {
 			for hour := range 8 {
 				at := time.Date(2026, 3, 27, hour, minute, 0, 0, time.UTC)
 				runs := 0
-				for i := range 3 { // another one is first each time
+				for i := range 3 { // A different process comes first each hour.
 					var ran bool
 					if late := at.Add(time.Duration(i) * time.Second); (i+hour)%3 == 0 {
 						ran = released(late)

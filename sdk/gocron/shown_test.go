@@ -36,7 +36,7 @@ func schedule(client *sdk.Client, report func()) error {
 
 var reported = make(chan struct{})
 
-// TestShown: the documentation of the package begins with the lines above, and they run the job.
+// TestShown checks that the package documentation begins with the code above, and that this code runs the job.
 func TestShown(t *testing.T) {
 	if err := schedule(conchcron.Dial(t), func() { reported <- struct{}{} }); err != nil {
 		t.Fatal(err)

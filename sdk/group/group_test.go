@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sdk/group"
 )
 
-// A member leaves with its session, and a name is free again then.
+// TestMemberDies checks that a member leaves the group when its session ends, and that its name becomes available again.
 func TestMemberDies(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
@@ -62,7 +62,7 @@ func TestMemberDies(t *testing.T) {
 	}
 }
 
-// Who comes last meets the others, also those that have left already.
+// TestMeetOthersThatHaveLeft checks that the last member to arrive sees all other members, including members that have already left.
 func TestMeetOthersThatHaveLeft(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {
@@ -88,8 +88,8 @@ func TestMeetOthersThatHaveLeft(t *testing.T) {
 	}
 }
 
-// Each member of a barrier hears of each other one, so three times as many cost nine times as much at most. What is allocated
-// stands for the cost, since it does not depend on the machine.
+// TestCostOfABarrier checks that three times as many members cost at most nine times as much, because each member of a barrier is
+// notified of every other member. The test measures allocations, which do not depend on the machine.
 func TestCostOfABarrier(t *testing.T) {
 	client, err := dial(t.Context())
 	if err != nil {

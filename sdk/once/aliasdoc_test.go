@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// go doc does not show the members of an alias, so each alias's comment must list exactly its exported fields and methods.
+// TestAliasCommentsListMembers checks that the comment of each type alias lists exactly the exported fields and methods of the type,
+// because go doc does not show them for an alias.
 func TestAliasCommentsListMembers(t *testing.T) {
 	aliases := map[string]reflect.Type{
 		"Schedule": reflect.TypeFor[Schedule](),

@@ -120,7 +120,7 @@ func TestRemovalDuringARun(t *testing.T) {
 func TestClockSkew(t *testing.T) {
 	for _, tt := range []struct {
 		name            string
-		caller, cluster time.Duration // the errors of the two clocks
+		caller, cluster time.Duration // the offsets of the two clocks from the true time
 		exit, runs      int
 		want            *ClockSkewError
 	}{

@@ -223,9 +223,9 @@ func (w *simulatedCell) endCommand() {
 	w.running = false
 }
 
-// Two hundred machines, whose clocks and the cell's differ by up to a minute, call at the
-// begin of each of many days by their own clocks, some again later, and a third of them
-// dies on the way. Half of the calls do not know the cell's clock. Each day is started once, and with Retry until it has succeeded.
+// TestSimulation simulates two hundred machines whose clocks differ from each other and from the cell's clock by up to a minute. Each
+// machine calls at the start of each of many days by its own clock, some call again later, and a third of them die midway. Half of the
+// calls do not know the cell's clock. Each day's job must start once, or with Retry until it has succeeded.
 func TestSimulation(t *testing.T) {
 	for _, retry := range []bool{false, true} {
 		name := "once"

@@ -29,7 +29,7 @@ func (s *sink) Write(p []byte) (int, error) {
 }
 func (s *sink) SetWriteDeadline(time.Time) error { return nil }
 
-// TestCostOfFrame: a frame is encoded into the memory of the one before.
+// TestCostOfFrame checks that encoding a frame reuses the buffer of the previous frame.
 func TestCostOfFrame(t *testing.T) {
 	const n = 64
 	conn := &sink{}
@@ -51,7 +51,7 @@ func TestCostOfFrame(t *testing.T) {
 	}
 }
 
-// TestCostOfDecoding: what a client does with the bytes of a frame.
+// TestCostOfDecoding limits the allocations per response when a client decodes a frame.
 func TestCostOfDecoding(t *testing.T) {
 	const n = 64
 	var frame api.ServerFrames

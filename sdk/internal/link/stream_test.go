@@ -16,7 +16,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestStreamInPieces: a message larger than a piece arrives as it was sent.
+// TestStreamInPieces checks that a message that is split into several chunks arrives unchanged.
 func TestStreamInPieces(t *testing.T) {
 	w, far := newStreamPair(t)
 	for _, n := range []int{0, 1, 64<<10 - 20, 64 << 10, 300 << 10, 1 << 20, 5} {
@@ -81,7 +81,7 @@ func (h *header) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
-// TestStreamReceives: what ends a stream, and what may be passed over.
+// TestStreamReceives checks which packets end a stream, and which packets are skipped.
 func TestStreamReceives(t *testing.T) {
 	message, err := (&api.ServerFrames{Responses: []*api.Response{{Id: 9}}}).MarshalVT()
 	if err != nil {
@@ -138,8 +138,7 @@ func TestStreamReceives(t *testing.T) {
 	}
 }
 
-// TestHostileFrames: messages that take much more memory or stack than they have
-// bytes are refused before they are decoded.
+// TestHostileFrames checks that a message is rejected before decoding if it would need far more memory or stack than its encoded size.
 func TestHostileFrames(t *testing.T) {
 	result := &api.OpResult{}
 	for range api.MaxNesting {
