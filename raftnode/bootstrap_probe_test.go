@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// A node that has lost its data must not join under its old id because a recently added member answers first.
+// TestJoinAwaitsFirstAnswers checks that a node that has lost its data does not join under its old ID just because a recently added
+// member responds first.
 func TestJoinAwaitsFirstAnswers(t *testing.T) {
 	for delay, joins := range map[time.Duration]bool{firstResponsesTimeout / 2: false, time.Hour: true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -17,7 +17,7 @@ func listOf(ids ...int) []Member {
 	return out
 }
 
-// TestDecide: how a node without data, n1, begins, by what the others say.
+// TestDecide checks how n1, a node without data, decides to start, based on the probe responses of the other nodes.
 func TestDecide(t *testing.T) {
 	three := listOf(1, 2, 3)
 	empty := probeResponse{Stage: stageEmpty, InitialMembers: encodeMembers(three)}
@@ -37,7 +37,7 @@ func TestDecide(t *testing.T) {
 		name    string
 		agreed  []Member
 		without []NodeID
-		answers []probeResponse // of n2 and n3; fewer: not asked yet
+		answers []probeResponse // the responses of n2 and n3; a missing response means that the node was not probed yet
 		want    bootstrapStep
 		why     string
 	}{
@@ -207,11 +207,11 @@ type bootstrapModelNode struct {
 	bootstrapState
 }
 
-// TestFoundingIsUnique plays foundings in which answers come late, nodes restart at any moment, and operators give them
-// other lists: two lists with a common node are never both founded.
+// TestFoundingIsUnique simulates bootstraps in which responses arrive late, nodes restart at any moment, and operators change the
+// nodes' member lists. Two different lists that share a node must never both be bootstrapped.
 func TestFoundingIsUnique(t *testing.T) {
 	lists := [][]Member{listOf(1), listOf(1, 2), listOf(2, 3), listOf(1, 2, 3), listOf(1, 2, 3), listOf(1, 2, 4), listOf(1, 2, 3, 4)}
-	foundings := map[int]int{} // by the number of their nodes
+	foundings := map[int]int{} // the number of bootstraps, by cluster size
 	for seed := range uint64(5_000) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		nodes := map[NodeID]*bootstrapModelNode{}
@@ -224,13 +224,13 @@ func TestFoundingIsUnique(t *testing.T) {
 			var list []Member
 			for !slices.ContainsFunc(list, func(m Member) bool { return m.ID == id }) {
 				list = lists[rng.IntN(len(lists))]
-				if seed%2 == 0 && id != 4 { // most foundings end only when all lists are the same
+				if seed%2 == 0 && id != 4 { // Most bootstraps complete only if all lists are the same.
 					list = listOf(1, 2, 3)
 				}
 			}
 			n.bootstrapState = bootstrapState{self: id, configured: list, agreedMembers: n.agreed, responses: map[NodeID]probeResponse{}}
 			if n.begun == nil && n.agreed == nil && len(list) == 1 {
-				n.begun = list // it need not ask
+				n.begun = list // A single node does not need to probe.
 			}
 		}
 		says := func(n *bootstrapModelNode, to NodeID) probeResponse {
@@ -259,7 +259,8 @@ func TestFoundingIsUnique(t *testing.T) {
 			if n.begun != nil || n.joined {
 				continue
 			}
-			if others := n.otherMembers(); len(others) > 0 && rng.IntN(3) > 0 { // else it decides by what it heard before
+			// Otherwise, the node decides from its earlier responses.
+			if others := n.otherMembers(); len(others) > 0 && rng.IntN(3) > 0 {
 				from := others[rng.IntN(len(others))].ID
 				n.responses[from] = says(nodes[from], n.self)
 			}

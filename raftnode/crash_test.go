@@ -283,10 +283,8 @@ func crashTrace(t *testing.T, seed uint64, operations int, wrong func(*acknowled
 	return crashes, failure
 }
 
-// TestCrashOfTheWholeDirectory: power is cut before every operation that a node
-// does on its disk: its identity, whom it knows, the log, snapshots, and the
-// removal of what is not needed any more. What it told anybody is there
-// afterwards.
+// TestCrashOfTheWholeDirectory cuts the power before every disk operation of a node: writes of its identity, known peers, log and
+// snapshots, and the removal of obsolete files. Everything that the node has acknowledged must survive.
 func TestCrashOfTheWholeDirectory(t *testing.T) {
 	operations, seeds := intFromEnv(t, crashOperations, 250), intFromEnv(t, crashSeeds, 1)
 	for seed := range uint64(seeds) {
@@ -301,8 +299,8 @@ func TestCrashOfTheWholeDirectory(t *testing.T) {
 	}
 }
 
-// TestCrashTraceFindsLosses: the enumeration finds what it is for. Each change
-// claims that a bit more was acknowledged than is on disk.
+// TestCrashTraceFindsLosses checks that the crash test detects data loss. Each case claims that slightly more was acknowledged than is
+// on disk.
 func TestCrashTraceFindsLosses(t *testing.T) {
 	if _, err := crashTrace(t, 3, 250, func(*acknowledgedState) {}); err != nil {
 		t.Fatalf("without a loss: %v", err)

@@ -16,14 +16,14 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Not twice at a time.
+	// Two hosts cannot use the directory at the same time.
 	if _, err := NewHost(f.hostConfig(0)); !errors.Is(err, disk.ErrLocked) {
 		t.Errorf("a second host in the same directory: %v", err)
 	}
 	if err := h.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// Not by another node or cluster.
+	// Another node or cluster cannot use the directory.
 	for _, change := range []func(*Identity){
 		func(id *Identity) { id.Node = 2 }, func(id *Identity) { id.Cluster = 8 },
 	} {
@@ -33,7 +33,7 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 			t.Errorf("as %+v: %v", cfg.Identity, err)
 		}
 	}
-	// A damaged file is damage, not a new directory.
+	// A corrupt identity file is an error, and the directory is not treated as new.
 	if err := f.fs[0].FlipBit("/data/identity", 20, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -58,8 +58,8 @@ func TestDataDirectoryIsOneNodes(t *testing.T) {
 	}
 }
 
-// TestFloor: once a floor is written, a program that knows less refuses the
-// directory, and one that knows as much opens it.
+// TestFloor checks that once a minimum feature level is stored in the data directory, an older binary rejects the directory, and a
+// binary that supports the level opens it.
 func TestFloor(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 1, Node: 2, Name: "a"}
 	if err := fs.MkdirAll("/d"); err != nil {
@@ -82,8 +82,8 @@ func TestFloor(t *testing.T) {
 	}
 }
 
-// A node that replaces a learner runs with the learner's id for a moment after its invitation. The removal of that id must not
-// mark the directory, which has a new id already.
+// TestRemovalOfTheIDBeforeAnInvitation covers a node that replaces a learner, and still runs with the learner's ID for a moment after
+// its invitation. The removal of that ID must not mark the data directory as removed, because the directory already has a new ID.
 func TestRemovalOfTheIDBeforeAnInvitation(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 1, Node: 2, Name: "n2"}
 	if err := fs.MkdirAll("/d"); err != nil {

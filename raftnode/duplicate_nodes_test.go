@@ -29,10 +29,11 @@ func (w duplicateReportingPeer) Ask(_ context.Context, _ GroupID, _ Member, b []
 	return json.Marshal(probeResponse{Stage: stageStarting, Name: "n2", Duplicate: w.seen()})
 }
 
-// TestSingle: a node with data starts at once unless another process is heard as this node all the time.
+// TestSingle checks that a node with data starts without delay, unless its peers keep hearing from another process with the same node
+// ID.
 func TestSingle(t *testing.T) {
 	for name, x := range map[string]struct {
-		seen  func(since time.Duration) *duplicateNode // since the start
+		seen  func(since time.Duration) *duplicateNode // The argument is the time since the node started.
 		twin  bool
 		least time.Duration
 		most  time.Duration
@@ -96,7 +97,7 @@ func TestSingle(t *testing.T) {
 	}
 }
 
-// TestSightings: nodes tell two processes of each other, and forget one that has ended.
+// TestSightings checks that a node reports two processes with the same node ID to each other, and forgets a process that has exited.
 func TestSightings(t *testing.T) {
 	s := newProcessTracker()
 	starting := processInfo{ID: 3, Starting: true}

@@ -15,11 +15,10 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestFailStopAtEveryOperation fails every single operation on a node's disk, one
-// a run, of a leader and of a follower. After one of the log the node promises
-// nothing, applies nothing, and does nothing on the disk any more; after one of a
-// snapshot, which no promise rests on, it ends at the latest a turn later. The
-// reason stays with it, and what was acknowledged is there.
+// TestFailStopAtEveryOperation fails each disk operation of a leader and of a follower, one operation per run. After a failed log
+// operation, the node must not acknowledge, apply or access the disk any more. After a failed snapshot operation, on which no
+// acknowledgement depends, the node must stop within one more turn. The node must keep the error, and all acknowledged data must
+// survive.
 func TestFailStopAtEveryOperation(t *testing.T) {
 	tier.Require(t, tier.CI, "it injects a failure into each of several hundred disk operations")
 	kinds := []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync, memdisk.OpCreate, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpRemove}
@@ -29,7 +28,7 @@ func TestFailStopAtEveryOperation(t *testing.T) {
 			for nth := 1; nth <= 400; nth += 1 + nth/8 {
 				what := failOperation(t, lead, kind, nth)
 				if what == "" {
-					break // there are no more
+					break // All operations have been tried.
 				}
 				ended[fmt.Sprintf("%v of a leader: %v", kind, lead)]++
 			}

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestFullFollower: a follower without room for entries stays up and votes, and catches up
-// when there is room.
+// TestFullFollower checks that a follower whose disk is too full for entries keeps running and voting, and catches up when there is
+// space again.
 func TestFullFollower(t *testing.T) {
 	c := newSimCluster(t, 60, 3, smallTuning())
 	l := c.waitForLeader()
@@ -28,7 +28,7 @@ func TestFullFollower(t *testing.T) {
 		t.Fatalf("it has %d values, the leader %d", have, all)
 	}
 
-	// Its vote counts, and the other one leads once it has caught up.
+	// The full follower's vote counts, and the other follower becomes the leader once it has caught up.
 	l.crashNode(memdisk.DropUnsynced(), true)
 	third := c.nodeByID(f.id%3 + 1)
 	c.runUntil("an election", 10*time.Second, func() bool { return third.replica.Status().Role == Leader })
@@ -40,8 +40,7 @@ func TestFullFollower(t *testing.T) {
 	}
 }
 
-// TestAllFull: with all disks full the group stands still, and goes on without a restart when
-// there is room.
+// TestAllFull checks that the group stalls while all disks are full, and continues without a restart when there is space again.
 func TestAllFull(t *testing.T) {
 	c := newSimCluster(t, 61, 3, smallTuning())
 	l := c.waitForLeader()

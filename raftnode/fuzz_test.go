@@ -111,10 +111,9 @@ func pointerOrZero(p *uint64) *uint64 {
 	return p
 }
 
-// FuzzStep: whatever a node of the cluster says to a leader or a follower,
-// through the check and raft itself, nothing panics or hangs, and the replica
-// goes on unless it is told to end by its own disk. It is allowed to believe
-// lies: nodes are trusted not to tell any.
+// FuzzStep sends arbitrary peer messages to a leader or a follower, through message validation and Raft itself. Nothing may panic or
+// hang, and the replica must keep running unless its own disk makes it stop. The replica may accept false information, because peers
+// are trusted.
 func FuzzStep(f *testing.F) {
 	f.Add([]byte{0})
 	c := newSimCluster(f, 77, 3, snapshotTuning())
@@ -136,7 +135,7 @@ func FuzzStep(f *testing.F) {
 	for kind := range byte(25) {
 		whole := fromLeader(raftpb.MessageType(kind))
 		f.Add(whole)
-		f.Add(whole[:9]) // without the entry
+		f.Add(whole[:9]) // This input omits the entry.
 		for _, flags := range []byte{0, 1, 2, 4, 8, 16} {
 			f.Add([]byte{1, kind, 0, 0, 0, 0, flags, 1, 0, 'x', 3, 2, kind, 1, 0, 0, 0, flags, 2, 0, 'y', 2, 0, 1, 4})
 		}
@@ -181,7 +180,7 @@ func FuzzStep(f *testing.F) {
 		if !n.isUp() {
 			return
 		}
-		// It comes up again with what it took in.
+		// The node restarts with the data that it has accepted.
 		n.fs.Crash(memdisk.DropUnsynced())
 		n.startReplica()
 		if n.err != nil {
@@ -191,8 +190,8 @@ func FuzzStep(f *testing.F) {
 	})
 }
 
-// FuzzSpool: a snapshot that arrives as any bytes under any message is refused or
-// is whole; an incomplete one leaves no file.
+// FuzzSpool checks that a received snapshot, with any content and any Raft message, is either rejected or complete. An incomplete
+// snapshot must leave no file.
 func FuzzSpool(f *testing.F) {
 	c := newSimCluster(f, 16, 1, snapshotTuning())
 	n := c.waitForLeader()
@@ -245,8 +244,8 @@ func FuzzSpool(f *testing.F) {
 	})
 }
 
-// FuzzDataDir: a data directory whose small files hold any bytes is refused with
-// a reason or used; none panics.
+// FuzzDataDir checks that a data directory whose metadata files hold arbitrary bytes is either opened or rejected with a reason,
+// without a panic.
 func FuzzDataDir(f *testing.F) {
 	fs := memdisk.New()
 	_ = fs.MkdirAll("/d")
@@ -269,7 +268,7 @@ func FuzzDataDir(f *testing.F) {
 		[]byte(`{"version":1,"directories":{"2":"x"}}`), true)
 	f.Add([]byte("null"), []byte("[]"), true)
 	f.Fuzz(func(t *testing.T, identity, peers []byte, right bool) {
-		if right { // with the checksum that it ought to have
+		if right { // Give the file a valid checksum.
 			identity = []byte(string(identity) + "\n" + checksum(string(identity)) + "\n")
 			peers = []byte(string(peers) + "\n" + checksum(string(peers)) + "\n")
 		}

@@ -119,7 +119,8 @@ func (f *hostCluster) proposeValue(i int, v string) {
 	}
 }
 
-// A real host measures its disk: with one that has become slow it does not lead on.
+// TestHostWithASlowDiskHandsOver checks that a real host measures its disk latency, and transfers the leadership when its disk becomes
+// slow.
 func TestHostWithASlowDiskHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
@@ -172,7 +173,7 @@ func TestGroupsReplicate(t *testing.T) {
 		}
 		f.waitAppliedEverywhere("v49")
 
-		// A read on a follower sees it.
+		// A read on a follower sees the write.
 		read := make(chan error, 1)
 		if err := f.groups[(l+1)%3].ReadIndex(func(err error) { read <- err }); err != nil {
 			t.Fatal(err)
@@ -180,7 +181,7 @@ func TestGroupsReplicate(t *testing.T) {
 		if err := <-read; err != nil {
 			t.Errorf("read: %v", err)
 		}
-		// Application messages arrive, at home too.
+		// Application messages arrive, including a message to the sender itself.
 		for i := range 3 {
 			if !f.groups[l].Send(NodeID(i+1), []byte("hello")) {
 				t.Errorf("a message to node %d was refused", i+1)
@@ -194,7 +195,7 @@ func TestGroupsReplicate(t *testing.T) {
 		if f.groups[l].Send(9, []byte("nobody")) {
 			t.Error("a message to nobody was accepted")
 		}
-		// Leadership goes where it is told to.
+		// The leadership moves to the requested node.
 		to := NodeID((l+1)%3 + 1)
 		if err := f.groups[l].TransferLeader(context.Background(), to); err != nil {
 			t.Errorf("transfer: %v", err)
@@ -277,7 +278,7 @@ func TestFailedGroupSaysWhy(t *testing.T) {
 		f.proposeValue(l, "doomed")
 		read := make(chan error, 1)
 		if err := f.groups[0].ReadIndex(func(err error) { read <- err }); errors.Is(err, ErrStopped) {
-			read <- err // it has stopped by now
+			read <- err // The group has already stopped.
 		} else if err != nil {
 			t.Fatal(err)
 		}

@@ -70,15 +70,15 @@ func TestSilentLeaderIsReplaced(t *testing.T) {
 	}
 }
 
-// A leader that is started again before anybody has noticed that it was gone asks the others for their votes. What it had
-// sent before, and is still on its way, must not keep them from voting for it.
+// TestLeaderOfAFormerLifeIsVotedFor restarts a leader before any follower has noticed its failure, so that it requests their votes.
+// Messages from before the restart that are still in flight must not keep the followers from voting for it.
 func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 	for seed := range uint64(10) {
 		c := newSimCluster(t, seed, 3, smallTuning())
 		l := c.waitForLeader()
 		l.proposeValues("before")
 		c.waitAppliedEverywhere("before")
-		var alive []byte // a sign of life
+		var alive []byte // a heartbeat from before the restart
 		c.onSend = func(from *simNode, m *raftpb.Message) {
 			if from == l && m.GetType() == raftpb.MsgHeartbeat {
 				alive, _ = proto.Marshal(m)
@@ -117,7 +117,8 @@ func TestLeaderOfAFormerLifeIsVotedFor(t *testing.T) {
 	}
 }
 
-// A request for a vote that comes after what its sender did when it had been elected is no news.
+// TestRequestForAVoteThatComesLate checks that a follower ignores a vote request that arrives after its sender's first heartbeat as
+// the leader.
 func TestRequestForAVoteThatComesLate(t *testing.T) {
 	c := newSimCluster(t, 1, 3, smallTuning())
 	l := c.waitForLeader()
@@ -146,7 +147,8 @@ func TestRequestForAVoteThatComesLate(t *testing.T) {
 	}
 }
 
-// A node that did not run for a while finds the messages of its leader and does not call an election over its own pause.
+// TestPausedFollowerDoesNotDisturb checks that a follower that resumes after a pause processes its leader's queued messages, and does
+// not start an election because of the pause.
 func TestPausedFollowerDoesNotDisturb(t *testing.T) {
 	c := newSimCluster(t, 4, 3, smallTuning())
 	l := c.waitForLeader()
@@ -169,8 +171,8 @@ func TestPausedFollowerDoesNotDisturb(t *testing.T) {
 	}
 }
 
-// The only one with the whole log may be the one with the oldest term. Its first question is refused for the term, and it
-// does not wait for another election time before it asks again.
+// TestElectionRefusedForItsTerm covers the case in which the only node with the complete log has the oldest term. Its first vote
+// request is rejected because of the term, and it must retry without waiting for another election timeout.
 func TestElectionRefusedForItsTerm(t *testing.T) {
 	for seed := range uint64(10) {
 		c := newSimCluster(t, seed, 3, smallTuning())
@@ -207,7 +209,7 @@ func TestTransfer(t *testing.T) {
 	if result != nil {
 		t.Errorf("transfer: %v", result)
 	}
-	// Only the leader can do this.
+	// Only the leader can transfer the leadership.
 	l.in.Transfers = []TransferRequest{{To: 0, Done: func(err error) { result = err }}}
 	l.runTurn()
 	if !errors.Is(result, ErrNotLeader) {
@@ -215,8 +217,8 @@ func TestTransfer(t *testing.T) {
 	}
 }
 
-// Raft takes no proposal while it hands over. Whoever asks for a hand-over to a node that is cut off, again and again,
-// must not stop the group with it.
+// TestTransferToOneThatIsCutOffStopsNobody checks that repeated requests to transfer the leadership to a partitioned node do not stall
+// the group. Raft accepts no proposals during a transfer.
 func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
 	c := newSimCluster(t, 7, 3, smallTuning())
 	l := c.waitForLeader()
@@ -248,7 +250,8 @@ func TestTransferToOneThatIsCutOffStopsNobody(t *testing.T) {
 	}
 }
 
-// A hand-over that has not begun, and turns out not to be needed, got what it wanted.
+// TestTransferOfALeadThatIsLost checks that a transfer that has not started yet succeeds if the leadership moves as requested for
+// another reason.
 func TestTransferOfALeadThatIsLost(t *testing.T) {
 	for _, anybody := range []bool{false, true} {
 		c := newSimCluster(t, 9, 3, smallTuning())
@@ -290,8 +293,8 @@ func TestTransferToADeadNodeFails(t *testing.T) {
 	c.waitAppliedEverywhere("after")
 }
 
-// A wish to hand over that comes in the turn in which the node loses the lead is not passed on to the new leader, in
-// the name of who was to lead.
+// TestTransfersAreNotPassedOn checks that a transfer request that arrives in the turn in which the node loses the leadership fails,
+// and is not forwarded to the new leader in the name of the target node.
 func TestTransfersAreNotPassedOn(t *testing.T) {
 	c := newSimCluster(t, 9, 3, smallTuning())
 	l := c.waitForLeader()
@@ -317,12 +320,12 @@ func TestTransfersAreNotPassedOn(t *testing.T) {
 	}
 }
 
-// A leader whose disk is slow, while the others make a majority without it, hands over, and does not take the lead back and
-// forth where all are slow.
+// TestSlowLeaderHandsOver checks that a leader with a slow disk transfers the leadership if the other nodes form a quorum without it.
+// The leadership must not move back and forth if all disks are slow.
 func TestSlowLeaderHandsOver(t *testing.T) {
 	for _, slow := range []struct {
 		name           string
-		nodes, members int // slow ones, the leader first
+		nodes, members int // nodes is the number of slow nodes, starting with the leader.
 		moves          bool
 	}{
 		{"the leader of three", 1, 3, true},

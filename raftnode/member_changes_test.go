@@ -46,7 +46,7 @@ func TestAddPromoteRemove(t *testing.T) {
 	if s := fourth.replica.Status(); s.Role != Learner {
 		t.Errorf("the new node is a %v", s.Role)
 	}
-	c.runFor(time.Second) // the leader hears of what it has
+	c.runFor(time.Second) // The leader learns the learner's progress.
 	if err := l.changeMembers(Promote, new); err != nil {
 		t.Fatalf("promote: %v", err)
 	}
@@ -63,7 +63,7 @@ func TestAddPromoteRemove(t *testing.T) {
 			t.Errorf("node %v knows the members %+v", n.id, n.members)
 		}
 	}
-	// The leader removes itself: another one takes over, and says when that is complete.
+	// The leader removes itself. Another node takes over, and reports when the change is complete.
 	if err := l.changeMembers(Remove, Member{ID: l.id}); !errors.Is(err, ErrUnknownOutcome) {
 		t.Fatalf("remove: %v", err)
 	}
@@ -83,7 +83,7 @@ func TestAddPromoteRemove(t *testing.T) {
 	l.crashNode(memdisk.KeepUnsynced(), true)
 	next.proposeValues("after")
 	c.waitAppliedEverywhere("after")
-	// Everybody starts again with the members as they are now.
+	// All remaining nodes restart with the current membership.
 	for _, n := range c.nodes {
 		if n != l {
 			n.crashNode(memdisk.DropUnsynced(), false)
@@ -102,8 +102,8 @@ func TestAddPromoteRemove(t *testing.T) {
 	}
 }
 
-// TestMembersAreChanging: from the moment in which a change is proposed until it is
-// complete a leader says so, also when whoever asked for it has given up.
+// TestMembersAreChanging checks that a leader reports a pending membership change from its proposal until its completion, even if the
+// caller has given up.
 func TestMembersAreChanging(t *testing.T) {
 	c := newSimCluster(t, 26, 3, snapshotTuning())
 	l := c.waitForLeader()
@@ -131,12 +131,12 @@ func TestMembersAreChanging(t *testing.T) {
 	})
 }
 
-// Whoever was removed cannot call elections, even with what would make everybody
-// listen: a newer term, the newest log, and the mark of a transfer. Its messages are no sign of a defect, and are not counted.
+// TestRemovedMemberIsNotHeard checks that a removed member cannot trigger an election, even with a newer term, the newest log, and the
+// flag of a leadership transfer. Its messages do not indicate a bug, so they are not counted as invalid.
 func TestRemovedMemberIsNotHeard(t *testing.T) {
 	c := newSimCluster(t, 22, 3, smallTuning())
 	l := c.waitForLeader()
-	c.runFor(livenessWindow) // it hears its voters
+	c.runFor(livenessWindow) // The leader hears from all voters.
 	gone := c.nodeByID(l.id%3 + 1)
 	if err := l.changeMembers(Remove, Member{ID: gone.id}); err != nil {
 		t.Fatalf("remove: %v", err)
@@ -181,8 +181,8 @@ func TestLearnerThatLagsIsNotPromoted(t *testing.T) {
 	}
 }
 
-// A learner that needs a snapshot has nothing, even if it lacks few entries: with
-// its vote and without the snapshot the group could not commit.
+// TestLearnerWithoutSnapshotIsNotPromoted checks that a learner that needs a snapshot does not count as caught up, even if it lacks
+// only a few entries. If it became a voter without the snapshot, the group could be unable to commit.
 func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 	c := newSimCluster(t, 23, 3, snapshotTuning())
 	l := c.waitForLeader()
@@ -198,11 +198,11 @@ func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 	if err := l.changeMembers(Promote, Member{ID: 4}); !errors.Is(err, ErrNotCaughtUp) {
 		t.Errorf("promote a node that waits for a snapshot: %v", err)
 	}
-	// One of the three may be lost meanwhile.
+	// The group tolerates the loss of one of its three voters in the meantime.
 	c.nodeByID(l.id%3+1).crashNode(memdisk.KeepUnsynced(), false)
 	l.proposeValues("goes on")
 	c.runUntil("the next value", time.Second, func() bool { return slices.Contains(l.machine.values, "goes on") })
-	// A snapshot that somebody waits for is taken soon after there is room.
+	// A snapshot that a learner is waiting for is taken soon after the disk has space again.
 	l.fs.ClearFaults()
 	c.runUntil("a snapshot for the learner", urgentRetryDelay+500*time.Millisecond, func() bool {
 		return slices.Contains(learner.machine.values, "goes on")
@@ -213,8 +213,8 @@ func TestLearnerWithoutSnapshotIsNotPromoted(t *testing.T) {
 	}
 }
 
-// A member that was removed is switched off as soon as that is complete, and so is
-// the only one that knew. The others must not need its vote.
+// TestRemovedMemberIsNotNeeded stops a member as soon as its removal is complete, along with the leader, which may be the only node
+// that knows of the completion. The remaining nodes must elect a leader without the removed member's vote.
 func TestRemovedMemberIsNotNeeded(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newSimCluster(t, seed, 4, smallTuning())
@@ -242,8 +242,8 @@ func TestRemovedMemberIsNotNeeded(t *testing.T) {
 	}
 }
 
-// TestRemoveBesideABrokenConnection: a voter whose process has just ended does not answer any more. It can leave at once,
-// and no other one, not even by force.
+// TestRemoveBesideABrokenConnection checks that a voter whose process has just exited counts as down. That voter can be removed at
+// once, but no other voter can, not even by force.
 func TestRemoveBesideABrokenConnection(t *testing.T) {
 	c := newSimCluster(t, 28, 3, smallTuning())
 	l := c.waitForLeader()
@@ -267,7 +267,7 @@ func TestLastVoterStays(t *testing.T) {
 	}
 }
 
-// TestReplace: a member whose disk is gone leaves in the change in which the new one gets its vote.
+// TestReplace checks that a member that has lost its disk is removed in the same change that promotes its replacement.
 func TestReplace(t *testing.T) {
 	c := newSimCluster(t, 27, 3, snapshotTuning())
 	l := c.waitForLeader()
@@ -300,7 +300,7 @@ func TestReplace(t *testing.T) {
 	}
 }
 
-// TestQuorumOfAChange: a live voter does not leave while another one is silent.
+// TestQuorumOfAChange checks that a live voter cannot be removed while another voter is unresponsive.
 func TestQuorumOfAChange(t *testing.T) {
 	c := newSimCluster(t, 28, 3, snapshotTuning())
 	l := c.waitForLeader()
@@ -324,7 +324,8 @@ func TestQuorumOfAChange(t *testing.T) {
 	}
 }
 
-// TestNewLeaderCountsItsVoters: a voter whose first answer is still on its way is not taken for down.
+// TestNewLeaderCountsItsVoters checks that a new leader does not treat a voter as down while the voter's first response is still in
+// flight.
 func TestNewLeaderCountsItsVoters(t *testing.T) {
 	c := newSimCluster(t, 28, 3, smallTuning())
 	l := c.waitForLeader()

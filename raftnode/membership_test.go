@@ -66,7 +66,7 @@ func FuzzDecodeMembership(f *testing.F) {
 	})
 }
 
-// TestChangerOf: the short way to a changer ends where raft's own does.
+// TestChangerOf checks that changerOf builds the same configuration as the Raft library's confchange.Restore.
 func TestChangerOf(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var cs raftpb.ConfState
@@ -80,7 +80,7 @@ func TestChangerOf(t *testing.T) {
 		cs.Learners = take("learners", 0, 2)
 		cs.AutoLeave = new(bool)
 		if joint := take("leaving", 0, 2); len(joint) > 0 {
-			// Some voters stay, and one that leaves may do so to be a learner.
+			// Some voters remain voters, and an outgoing voter may become a learner.
 			stay := rapid.IntRange(0, len(cs.Voters)).Draw(t, "stay")
 			cs.VotersOutgoing = append(slices.Clone(cs.Voters[:stay]), joint...)
 			if rapid.Bool().Draw(t, "demoted") {

@@ -86,7 +86,8 @@ func badMessages() map[string]*raftpb.Message {
 	}
 }
 
-// Every bad message is refused by name, by leaders and followers, and changes nothing.
+// TestBadMessagesAreRefused checks that leaders and followers reject every invalid message with a specific error, and that the message
+// has no effect.
 func TestBadMessagesAreRefused(t *testing.T) {
 	for name, m := range badMessages() {
 		for _, lead := range []bool{true, false} {
@@ -133,7 +134,7 @@ func TestBadMessagesAreRefused(t *testing.T) {
 			if after := n.replica.Status(); after.Term != before.Term || after.Role != before.Role || after.Last != before.Last {
 				t.Errorf("%s: it had an effect: %+v, then %+v", name, before, after)
 			}
-			defect := !errors.Is(err, errNotMember) // a correct peer sends those while members change
+			defect := !errors.Is(err, errNotMember) // A correct peer can cause errNotMember during a membership change.
 			if counted := n.replica.invalidMessages > before.Refused; from != 0 && m.GetType() != raftpb.MsgSnap && counted != defect {
 				t.Errorf("%s: counted: %v, want %v", name, counted, defect)
 			}
@@ -141,7 +142,8 @@ func TestBadMessagesAreRefused(t *testing.T) {
 	}
 }
 
-// A replica that has not begun knows no members. What they send it is dropped, and is not counted.
+// TestMessagesBeforeTheFirstMembers checks that a replica that is not bootstrapped yet, and so knows no members, drops their messages
+// without counting them as invalid.
 func TestMessagesBeforeTheFirstMembers(t *testing.T) {
 	l := newSimCluster(t, 5, 3, smallTuning()).waitForLeader()
 	r, from := l.replica, l.id%3+1
@@ -154,7 +156,7 @@ func TestMessagesBeforeTheFirstMembers(t *testing.T) {
 	}
 }
 
-// A sender is who the connection says it is.
+// TestSenderIsTheConnection checks that the sender of a message is identified by its connection.
 func TestSenderIsTheConnection(t *testing.T) {
 	c := newSimCluster(t, 31, 3, smallTuning())
 	m := &raftpb.Message{Type: raftpb.MsgVote.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2))}
@@ -166,7 +168,7 @@ func TestSenderIsTheConnection(t *testing.T) {
 	}
 }
 
-// What raft itself sends always passes; all other tests rest on that.
+// TestGoodMessagesPass checks that validation accepts every message that Raft itself sends. All other tests depend on that.
 func TestGoodMessagesPass(t *testing.T) {
 	for seed := range uint64(5) {
 		c := newSimCluster(t, seed, 3, snapshotTuning())

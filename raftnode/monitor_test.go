@@ -24,7 +24,7 @@ func (*peerRecorder) Ask(context.Context, GroupID, Member, []byte) ([]byte, erro
 	return nil, syscall.ECONNREFUSED
 }
 
-// TestFollow: a member that was away connects to those that have replaced the others, also after its next start.
+// TestFollow checks that a member that was offline connects to the nodes that have replaced its peers, also after its next restart.
 func TestFollow(t *testing.T) {
 	fs := memdisk.New()
 	for range 2 {
@@ -54,7 +54,7 @@ func TestFollow(t *testing.T) {
 	}
 }
 
-// TestTrouble: a member without a leader says what is missing, and what to do.
+// TestTrouble checks that a member without a leader reports the cause and a remedy.
 func TestTrouble(t *testing.T) {
 	members := []Member{{ID: 1, Name: "n1"}, {ID: 2, Name: "n2"}, {ID: 3, Name: "n3"}, {ID: 4, Name: "copy", Learner: true}}
 	knows, empty := probeResponse{Stage: stageMember, SenderStatus: senderIsMember}, probeResponse{Stage: stageEmpty}
@@ -64,7 +64,7 @@ func TestTrouble(t *testing.T) {
 	}
 	for name, x := range map[string]struct {
 		answers []probeResponse
-		says    string // empty: nothing
+		says    string // the expected report; empty if there is none
 	}{
 		"an election goes on": {[]probeResponse{from("n2", knows), from("n3", knows)}, ""},
 		"one is away":         {[]probeResponse{from("n2", knows)}, ""},

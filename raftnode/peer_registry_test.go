@@ -48,9 +48,9 @@ func TestAdmissionRemembers(t *testing.T) {
 	}
 }
 
-// TestFoundersKnowEachOther checks that the initial members learn each other's directory IDs during bootstrap, before any
-// connection. A node that follows already bootstrapped members may have heard from only one of them. Until a node has data, it
-// may see several directory IDs for one peer, and the last ID counts.
+// TestFoundersKnowEachOther checks that the initial members learn each other's directory IDs during bootstrap, before any connection.
+// A node that follows already bootstrapped members may have heard from only one of them. Until a node has data, it may see several
+// directory IDs for one peer, and the last ID counts.
 func TestFoundersKnowEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
@@ -86,7 +86,7 @@ func TestFoundersKnowEachOther(t *testing.T) {
 	}
 }
 
-// TestAdmissionIsDurable: a node that was admitted is known after a crash.
+// TestAdmissionIsDurable checks that a node still knows an admitted peer after a crash.
 func TestAdmissionIsDurable(t *testing.T) {
 	fs := memdisk.New()
 	if err := fs.MkdirAll("/data"); err != nil {
@@ -112,7 +112,8 @@ func TestAdmissionIsDurable(t *testing.T) {
 	}
 }
 
-// An emptied node that is started with --join has the id of the member that it is to replace.
+// TestExpelledNodeWithoutDataAwaitsAnInvitation covers a node whose data was wiped and that is started with --join. Such a node has
+// the ID of the member that it will replace, and must wait for an invitation.
 func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
@@ -150,7 +151,7 @@ func TestExpelledNodeEnds(t *testing.T) {
 		if err := f.groups[0].Err(); !errors.Is(err, ErrOtherDirectory) || !strings.Contains(err.Error(), "node 2 says so") {
 			t.Errorf("it ended with: %v", err)
 		}
-		// Nor does another group run there any more.
+		// No other group can start on the expelled node either.
 		_, err := f.hosts[0].StartGroup(GroupConfig{ID: 2, Cell: "other", Initial: f.initialMembers(), Machine: &recordingMachine{}})
 		if !errors.Is(err, ErrOtherDirectory) {
 			t.Errorf("another group: %v", err)
@@ -204,8 +205,8 @@ func TestFullDiskOutlastsNewPeers(t *testing.T) {
 	})
 }
 
-// TestLostDataIsNotBegunAgain: a node whose files were removed, all or some, does not make a fresh start under the same
-// identity.
+// TestLostDataIsNotBegunAgain checks that a node whose files were deleted, completely or in part, does not bootstrap again under the
+// same identity.
 func TestLostDataIsNotBegunAgain(t *testing.T) {
 	remove := func(t *testing.T, fs *memdisk.Disk, dir string) {
 		t.Helper()

@@ -6,13 +6,13 @@ import (
 	"time"
 )
 
-// These cases are the table under "Remove a node" in docs/operations.md.
+// TestQuorumRule checks the cases of the table under "Remove a node" in docs/operations.md.
 func TestQuorumRule(t *testing.T) {
 	const now = time.Minute
 	for _, tt := range []struct {
 		what          string
 		voters        int
-		answer        int // the first ones
+		answer        int // how many voters respond, starting with node 1
 		joins, leaves NodeID
 		force         bool
 		want          error

@@ -31,13 +31,13 @@ func TestReadRounds(t *testing.T) {
 	if ctx := r.startRound(50 * time.Millisecond); ctx != nil {
 		t.Fatalf("a second round began while the first was under way: %x", ctx)
 	}
-	// No answer: the next try has another context, and takes everybody along.
+	// Without a response, the retry uses a new request context and includes all waiting reads.
 	second := slices.Clone(r.startRound(100 * time.Millisecond))
 	if second == nil || slices.Equal(first, second) {
 		t.Fatalf("the round is tried again with context %x after %x", second, first)
 	}
 	r.add(0, []func(error){read("c")})
-	// The answer to the first try comes late: it says nothing about b.
+	// The response to the first attempt arrives late, and does not confirm read b.
 	r.confirm([]raft.ReadState{{Index: 3, RequestCtx: first}})
 	r.release(100)
 	if len(answers) != 0 {
@@ -90,7 +90,8 @@ func TestReadsSeeEverythingBefore(t *testing.T) {
 	}
 }
 
-// A leader that is cut off must not confirm a read, since others may decide without it.
+// TestReadsOfACutOffLeaderFail checks that a partitioned leader does not confirm a read, because the other nodes may commit writes
+// without it.
 func TestReadsOfACutOffLeaderFail(t *testing.T) {
 	tuning := smallTuning()
 	tuning.ReadTimeout = 3 * time.Second
@@ -116,8 +117,9 @@ func TestReadsOfACutOffLeaderFail(t *testing.T) {
 	}
 }
 
-// The others may have a new leader, and have written, while the old one has not noticed yet that it is cut off: their
-// connections to it broke, and they do not wait until its time is over. It must not answer from what it has.
+// TestReadsOfAReplacedLeaderFail checks that an old leader that has not yet noticed its partition does not serve a read from its own
+// state. The other nodes may already have a new leader and new writes, because after their connections to the old leader break, they
+// do not wait for an election timeout.
 func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 	for seed := range uint64(10) {
 		tuning := smallTuning()
@@ -155,8 +157,8 @@ func TestReadsOfAReplacedLeaderFail(t *testing.T) {
 	}
 }
 
-// A read that reaches a node after it has lost the lead is not passed on in the
-// name of who asked, which no peer takes; who asked asks again.
+// TestReadsAreNotPassedOn checks that a node that is no longer the leader does not forward a read request in the name of the original
+// sender, because no peer would accept such a message. The sender retries instead.
 func TestReadsAreNotPassedOn(t *testing.T) {
 	c := newSimCluster(t, 9, 3, smallTuning())
 	l := c.waitForLeader()

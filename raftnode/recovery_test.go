@@ -55,7 +55,7 @@ func TestSnapshotsAreTheSameEverywhere(t *testing.T) {
 func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	c := newSimCluster(t, 13, 1, snapshotTuning())
 	n := c.waitForLeader()
-	// Large enough to fill several files of the log.
+	// The values are large enough to fill several log segments.
 	want := numberedValues(strings.Repeat("x", 3000), 35)
 	for _, v := range want {
 		n.proposeValues(v)
@@ -80,7 +80,8 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	if !slices.Equal(n.machine.values, want) {
 		t.Errorf("restored %d values", len(n.machine.values))
 	}
-	// With both damaged the start is refused, and says which files. The node may have made a new snapshot meanwhile.
+	// If both snapshots are corrupt, the start fails with an error that names the files. The node may have taken a new snapshot in the
+	// meantime.
 	c.runFor(time.Second)
 	files = slices.Clone(n.replica.snapshots.files)
 	n.crashNode(memdisk.KeepUnsynced(), false)
@@ -96,8 +97,8 @@ func TestDamagedSnapshotFallsBackToTheOneBefore(t *testing.T) {
 	}
 }
 
-// A power cut at every single operation on the disk, with everything unsynced lost, or a part of it, loses nothing that
-// was applied, and the replica comes up again.
+// TestCrashAtEveryDiskOperation cuts the power at every disk operation, and loses all or part of the unsynced data. The replica must
+// restart, and must not lose any applied entry.
 func TestCrashAtEveryDiskOperation(t *testing.T) {
 	survivals := map[string]func(*rand.Rand) memdisk.Survival{
 		"drop": func(*rand.Rand) memdisk.Survival { return memdisk.DropUnsynced() },
@@ -167,8 +168,8 @@ func crashAt(t *testing.T, at uint64, survival memdisk.Survival) bool {
 	return true
 }
 
-// Nodes crash at random operations, connections are cut, messages are lost, doubled and late, members' logs are compacted
-// all the time: no two replicas ever apply different entries, and in the end all go on.
+// TestChaos crashes nodes at random operations, breaks connections, drops, duplicates and delays messages, and compacts the logs
+// constantly. No two replicas may ever apply different entries, and all replicas must make progress in the end.
 func TestChaos(t *testing.T) {
 	seeds := uint64(30)
 	if !tier.Includes(tier.CI) {

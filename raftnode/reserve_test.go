@@ -15,7 +15,7 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 	const writes = 12
 	large := func() []byte { return make([]byte, 1500<<10) }
 	for _, x := range []struct {
-		age  int // large entries before the disks are filled
+		age  int // the number of large entries that are written before the disks are filled
 		full string
 	}{{0, "followers"}, {0, "all"}, {3, "one follower, the other is down"}, {5, "followers"}} {
 		t.Run(fmt.Sprint(x.age, " ", x.full), func(t *testing.T) {
@@ -24,8 +24,8 @@ func TestReserveSurvivesLargeWrites(t *testing.T) {
 			l.machine.paced = true
 			f, third := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
 			for _, n := range c.nodes {
-				n.machine.onApply = nil         // comparing large entries takes long
-				n.replica.snapshots.files = nil // so do snapshots, none of which is due without a previous one
+				n.machine.onApply = nil         // Comparing large entries is slow.
+				n.replica.snapshots.files = nil // Snapshots are slow too, and no snapshot is due without a previous snapshot.
 			}
 			proposeLarge := func(n int) {
 				for range n {

@@ -8,7 +8,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// TestRoutes: a message of a group with stays arrives whole, and only at the stay that it is for.
+// TestRoutes checks that a message of a group with incarnation numbers arrives unchanged, and only at the incarnation that it is
+// addressed to.
 func TestRoutes(t *testing.T) {
 	const a, b NodeID = 0xa0001234, 0xb0005678
 	replicaOn := func(node, other NodeID, stay uint16) *Group {
@@ -21,7 +22,8 @@ func TestRoutes(t *testing.T) {
 	}
 	from, to := replicaOn(a, b, 65535), replicaOn(b, a, 4)
 	m := &raftpb.Message{}
-	for fields, i := m.ProtoReflect().Descriptor().Fields(), 0; i < fields.Len(); i++ { // also those that raft may get
+	// Set every field, including fields that Raft may add later.
+	for fields, i := m.ProtoReflect().Descriptor().Fields(), 0; i < fields.Len(); i++ {
 		switch f := fields.Get(i); {
 		case f.IsList():
 			m.ProtoReflect().Mutable(f).List().AppendMutable()

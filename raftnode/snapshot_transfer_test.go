@@ -31,14 +31,14 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 	}
 	c.unblockLinks()
 	c.waitAppliedEverywhere("v49")
-	if behind.machine.restores < 2 { // the first is the start
+	if behind.machine.restores < 2 { // The first restore happens at startup.
 		t.Errorf("the follower restored %d snapshots", behind.machine.restores)
 	}
 	if want := numberedValues("v", 50); !slices.Equal(behind.machine.values, want) {
 		t.Errorf("after the snapshot the follower has %q", behind.machine.values)
 	}
 	c.runUntil("the holds to end", 5*time.Second, func() bool { return len(l.replica.snapshotSends.holds) == 0 })
-	// It starts again from the snapshot it was sent.
+	// The follower restarts from the snapshot that it received.
 	behind.crashNode(memdisk.DropUnsynced(), true)
 	behind.startReplica()
 	if behind.err != nil {
@@ -51,7 +51,7 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 	}
 }
 
-// A snapshot that does not arrive is sent again.
+// TestFailedSnapshotIsSentAgain checks that the leader resends a snapshot that did not arrive.
 func TestFailedSnapshotIsSentAgain(t *testing.T) {
 	c := newSimCluster(t, 13, 3, snapshotTuning())
 	l := c.waitForLeader()
@@ -115,8 +115,8 @@ func newSpoolDisk(t testing.TB) *memdisk.Disk {
 	return fs
 }
 
-// A snapshot may come from the leader while the node writes one of the same entry:
-// neither gets into the other's way.
+// TestReceivedSnapshotOfTheEntryThatIsBeingTaken checks that a snapshot from the leader and a local snapshot that is being written for
+// the same index do not interfere with each other.
 func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SnapshotEntries = 1 << 40
@@ -161,7 +161,7 @@ func TestReceivedSnapshotOfTheEntryThatIsBeingTaken(t *testing.T) {
 	}
 }
 
-// A snapshot that found no room when it was whole is still due.
+// TestSnapshotIsTriedAgain checks that a snapshot is retried if its final sync fails because the disk is full.
 func TestSnapshotIsTriedAgain(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SnapshotEntries, tuning.SnapshotBytes = 1<<40, 4<<10

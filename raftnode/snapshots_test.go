@@ -91,8 +91,8 @@ func (k *snapshotNode) hasTemporaryFile(t *testing.T) bool {
 	return slices.ContainsFunc(names, func(s string) bool { return strings.HasSuffix(s, ".tmp") })
 }
 
-// Between two pieces of a snapshot is a pause, which asks for no turn before it is over, and is shorter when the next
-// snapshot comes nearer.
+// TestPiecesAreApart checks that the replica pauses between two chunks of a snapshot, and schedules no turn before the pause is over.
+// The pause gets shorter as the next snapshot gets closer.
 func TestPiecesAreApart(t *testing.T) {
 	const pause = 10 * time.Millisecond
 	k := newSnapshotNode(t, pause, 1<<30)
@@ -125,7 +125,8 @@ func TestPiecesAreApart(t *testing.T) {
 	}
 }
 
-// A long snapshot is synced now and then, beside the turns, and goes on when that has ended.
+// TestPartsAreSynced checks that a large snapshot is synced periodically in the background, and that writing continues after each
+// sync.
 func TestPartsAreSynced(t *testing.T) {
 	k := newSnapshotNode(t, -1, 3*snapshotChunkBytes)
 	syncs := 0
@@ -151,7 +152,7 @@ func TestPartsAreSynced(t *testing.T) {
 	}
 }
 
-// The pause goes on while a part is synced, and after it.
+// TestSyncEndsNoPause checks that the pause between two chunks of a snapshot continues during and after a background sync.
 func TestSyncEndsNoPause(t *testing.T) {
 	const pause = 10 * time.Millisecond
 	k := newSnapshotNode(t, pause, 1)
@@ -163,7 +164,8 @@ func TestSyncEndsNoPause(t *testing.T) {
 	}
 }
 
-// A snapshot that is given up while a part of it is synced leaves no file, whether the sync has ended or not.
+// TestGivenUpWhileItSyncs checks that a snapshot that is aborted during a background sync leaves no file, whether or not the sync has
+// finished.
 func TestGivenUpWhileItSyncs(t *testing.T) {
 	for _, ended := range []bool{false, true} {
 		k := newSnapshotNode(t, -1, 1)
@@ -182,7 +184,8 @@ func TestGivenUpWhileItSyncs(t *testing.T) {
 	}
 }
 
-// A sync of a part that finds the disk full puts the snapshot off, as one of the whole does; another error ends the node.
+// TestFailedSyncOfAPart checks that a full disk during an intermediate sync postpones the snapshot, as it does during the final sync.
+// Any other error stops the node.
 func TestFailedSyncOfAPart(t *testing.T) {
 	for _, failure := range []error{syscall.ENOSPC, syscall.EIO} {
 		k := newSnapshotNode(t, -1, 1)
@@ -221,8 +224,8 @@ func TestNoRoomForSnapshotIsNoFailure(t *testing.T) {
 	c.runUntil("a snapshot", time.Minute, func() bool { return n.replica.Status().Snapshot > firstIndex })
 }
 
-// A node that lost its newest snapshot continues from the one before it. While it applies the log again, it takes no
-// snapshot before the index at which the log is marked: the log refuses to move its mark back.
+// TestNoSnapshotBelowTheMarkOfTheLog covers a node that has lost its newest snapshot and restarts from the previous snapshot. While it
+// replays the log, it must take no snapshot below the log's snapshot mark, because the log does not let its mark move backwards.
 func TestNoSnapshotBelowTheMarkOfTheLog(t *testing.T) {
 	tuning := snapshotTuning()
 	tuning.SegmentBytes, tuning.SnapshotEntries = 1<<20, 25

@@ -105,7 +105,8 @@ type unlistableDisk struct{ disk.FS }
 
 func (unlistableDisk) List(string) ([]string, error) { return nil, syscall.EIO }
 
-// A directory that cannot be listed may hold data, so it must not get a new identity.
+// TestNewIdentityNeedsReadableDirectory checks that a directory that cannot be listed does not get a new identity, because it may hold
+// data.
 func TestNewIdentityNeedsReadableDirectory(t *testing.T) {
 	fs, self := memdisk.New(), Identity{Cluster: 7, Node: 1, Name: "n1"}
 	if err := fs.MkdirAll("/d"); err != nil {

@@ -63,7 +63,7 @@ func (d *actionLog) expectActions(t *testing.T, what string, want ...string) {
 
 func TestOrderOfAFollowersTurn(t *testing.T) {
 	r, d, _ := newLoggedReplica(t)
-	// One message brings entries and tells that they are committed.
+	// One message carries entries and also marks them as committed.
 	m := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: new(uint64(2)), To: new(uint64(1)), Term: new(uint64(2)),
 		Index: new(uint64(1)), LogTerm: new(uint64(1)), Commit: new(uint64(3)),
@@ -110,16 +110,16 @@ func TestOrderOfALeadersTurn(t *testing.T) {
 	d.lines = nil
 	m.queue = [][]byte{[]byte("a"), []byte("b")}
 	turn()
-	// One message and one sync for both, and the message first.
+	// Both proposals share one message and one sync, and the message is sent first.
 	d.expectActions(t, "proposals", "send MsgApp", "sync")
 	turn(&raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(uint64(4))})
-	// Nobody has to write: whoever waits for the two is answered before others are told.
+	// The commit needs no disk write. The two entries are applied before the followers are told of the commit.
 	if len(d.lines) < 2 || d.lines[0] != "apply a" || d.lines[1] != "apply b" || slices.Contains(d.lines, "sync") {
 		t.Errorf("an acknowledgement: did %q", d.lines)
 	}
 	d.lines = nil
 
-	// Another leader decides something else: this one learns of it before it applies that.
+	// Another leader commits a different entry. This node must learn that it has lost the leadership before it applies that entry.
 	m.queue = [][]byte{[]byte("late")}
 	turn()
 	d.lines = nil
@@ -166,8 +166,8 @@ func ackMessage(index uint64) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgAppResp.Enum(), Term: new(uint64(2)), Index: new(index)}
 }
 
-// TestRoundsGather: what comes while a large round is under way waits for its commit, and then goes out in the very turn
-// that learns of it, before the write begins.
+// TestRoundsGather checks that proposals that arrive while a large replication round is in flight wait for its commit. They are sent
+// in the turn that learns of the commit, before the disk write starts.
 func TestRoundsGather(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	big := strings.Repeat("a", largeBatchBytes)
@@ -183,8 +183,8 @@ func TestRoundsGather(t *testing.T) {
 	turn(2 * time.Microsecond)
 	d.expectActions(t, "while it is under way")
 
-	// Node 2 has it: the news of that travels with the second round, not on its own. Node 3 is being probed and hears
-	// nothing before it has answered.
+	// Node 2 acknowledges the first round. The new commit index travels with the second round, not in a separate message. Node 3 is
+	// being probed, and gets nothing until it has responded.
 	turn(3*time.Microsecond, ackMessage(3))
 	d.expectActions(t, "its commit", "send MsgApp", "sync", "apply "+big)
 	if want := []string{"b", "c"}; !slices.Equal(m.proposed, want) {
@@ -192,7 +192,7 @@ func TestRoundsGather(t *testing.T) {
 	}
 }
 
-// TestGatheringEnds: a round that is not committed in time does not hold others up.
+// TestGatheringEnds checks that a replication round that is not committed in time stops delaying later proposals.
 func TestGatheringEnds(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	m.queue = [][]byte{[]byte(strings.Repeat("a", largeBatchBytes))}
@@ -207,7 +207,7 @@ func TestGatheringEnds(t *testing.T) {
 	d.expectActions(t, "after the time to gather", "send MsgApp", "sync")
 }
 
-// TestSmallRoundsOverlap: a round of few requests holds nobody up.
+// TestSmallRoundsOverlap checks that a replication round with few requests does not delay later proposals.
 func TestSmallRoundsOverlap(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	for range 3 {
@@ -217,7 +217,7 @@ func TestSmallRoundsOverlap(t *testing.T) {
 	}
 }
 
-// TestTurnForTheMachine: there is a turn when the machine wants to propose more.
+// TestTurnForTheMachine checks that the replica schedules a turn for the time at which the state machine wants to propose again.
 func TestTurnForTheMachine(t *testing.T) {
 	_, _, m, turn := newLoggedLeader(t)
 	m.proposeAgain = 3 * time.Millisecond
@@ -259,7 +259,8 @@ func TestSuperseded(t *testing.T) {
 	}
 }
 
-// TestNewsWaits: a peer that nobody waits on hears of a commit with the next round, or when the delay is over.
+// TestNewsWaits checks that a follower on which no request is waiting learns of a commit with the next replication round, or after a
+// short delay.
 func TestNewsWaits(t *testing.T) {
 	_, d, m, turn := newLoggedLeader(t)
 	m.lazyFollower = 2

@@ -217,7 +217,8 @@ func TestMemberChangeLimits(t *testing.T) {
 	wantError(t, "too many members", check(AddLearner, 1000), "too many members")
 }
 
-// The caller learns of the lost leadership at once, and not after the timeout of the change.
+// TestChangeEndsWithLeadership checks that the caller of a membership change learns of a lost leadership at once, not after the
+// change's timeout.
 func TestChangeEndsWithLeadership(t *testing.T) {
 	c := newSimCluster(t, 23, 3, smallTuning())
 	l := c.waitForLeader()

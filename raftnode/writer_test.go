@@ -85,7 +85,8 @@ func TestPromisesWaitForTheirOwnSync(t *testing.T) {
 	}
 }
 
-// TestEntriesAreReplacedOnTheirWay: a new leader replaces an entry that is being written, and one that waits for that.
+// TestEntriesAreReplacedOnTheirWay checks that a new leader can replace an entry that is being written to disk, and an entry that is
+// queued behind that write.
 func TestEntriesAreReplacedOnTheirWay(t *testing.T) {
 	r, d, _, turn := heldFollower(t)
 	err := errors.Join(
@@ -123,7 +124,8 @@ func TestNothingIsPromisedAfterAFailedWrite(t *testing.T) {
 	d.expectActions(t, "after a failed write")
 }
 
-// TestLeaderWithAHungDiskIsReplaced: it could go on sending heartbeats, but would never apply anything again.
+// TestLeaderWithAHungDiskIsReplaced checks that a leader whose disk hangs loses the leadership. It could keep sending heartbeats, but
+// would never apply another entry.
 func TestLeaderWithAHungDiskIsReplaced(t *testing.T) {
 	c := newSimCluster(t, 62, 3, smallTuning())
 	l := c.waitForLeader()
@@ -156,7 +158,7 @@ func TestIdleSessionCostsOneSyncAnEntry(t *testing.T) {
 	}
 }
 
-// TestLogIsSealed: after a silence, and by Close, damage of the last entry is noticed.
+// TestLogIsSealed checks that the log is sealed after an idle period and by Close, so that corruption of the last entry is detected.
 func TestLogIsSealed(t *testing.T) {
 	for name, seal := range map[string]func(*simCluster, *simNode){
 		"silence": func(c *simCluster, n *simNode) {
@@ -194,13 +196,14 @@ func TestLogIsSealed(t *testing.T) {
 	}
 }
 
-// TestVotesFitIntoAFullFirstSegment: the disk fills while the log has its first segment.
+// TestVotesFitIntoAFullFirstSegment checks that a node can still store its votes if the disk fills up while the log has only its first
+// segment.
 func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 	c := newSimCluster(t, 64, 3, Tuning{})
 	l := c.waitForLeader()
 	f, third := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
 	f.fs.SetFreeSpace(0)
-	for size := 512 << 10; size >= 16; size /= 4 { // until not even a small entry fits
+	for size := 512 << 10; size >= 16; size /= 4 { // Fill the log until not even a small entry fits.
 		for range 20 {
 			l.proposeValues(strings.Repeat("x", size))
 			c.runFor(5 * time.Millisecond)
@@ -221,7 +224,8 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 	}
 }
 
-// The turn waits for writes while the disk is quick, and for a bounded number of slow ones.
+// TestWriterFollowsTheDisk checks that a turn waits for its disk write while the disk is fast, and switches to background writes after
+// a limited number of slow writes.
 func TestWriterFollowsTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		origin, woken := time.Now(), 0

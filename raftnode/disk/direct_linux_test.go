@@ -8,12 +8,13 @@ import (
 	"testing"
 )
 
-// TestDirect: a log is written past the page cache where the file system can, and
-// otherwise written and synced, with the same bytes.
+// TestDirect checks that a log is written with direct I/O if the file system supports it, and otherwise with a write and a sync. Both
+// ways must store the same bytes.
 func TestDirect(t *testing.T) {
 	for name, break_ := range map[string]func(d *directWriter){
 		"direct": func(*directWriter) {},
-		"odd memory": func(d *directWriter) { // which a disk does not write from, and memory does
+		// Direct I/O from an unaligned buffer fails on a disk, but works on an in-memory file system.
+		"odd memory": func(d *directWriter) {
 			d.buf = append(make([]byte, 1, 1+len(d.buf)), d.buf...)[1:]
 		},
 		"cannot be opened": func(d *directWriter) {

@@ -12,8 +12,7 @@ import (
 	"testing"
 )
 
-// TestLockOtherProcess starts this test a second time and has it take a lock
-// that the first holds.
+// TestLockOtherProcess runs this test in a second process, which tries to take a lock that the first process holds.
 func TestLockOtherProcess(t *testing.T) {
 	if name := os.Getenv("DISK_TEST_LOCK"); name != "" {
 		_, err := OS{}.Lock(name)

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// TestOwner: a node that runs as the owner of a folder can use what root makes there.
+// TestOwner checks that a node that runs as the owner of a directory can use the files that root creates there.
 func TestOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root makes files for others")
@@ -46,7 +46,8 @@ func TestOwner(t *testing.T) {
 	}
 }
 
-// TestOwnerOfTheNearestFolder: a data directory can be in a folder of a third user, such as a home or a mount point.
+// TestOwnerOfTheNearestFolder checks that a data directory can be inside a directory of a third user, such as a home directory or a
+// mount point.
 func TestOwnerOfTheNearestFolder(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root makes files for others")
@@ -79,7 +80,7 @@ func TestOwnerOfTheNearestFolder(t *testing.T) {
 	}
 }
 
-// TestLinks: the owner of a folder cannot lead root to other files.
+// TestLinks checks that the owner of a directory cannot use links to make root access other files.
 func TestLinks(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("only root has to be careful")
@@ -115,7 +116,7 @@ func TestLinks(t *testing.T) {
 			t.Errorf("%s through a link out of the folder: %v", what, err)
 		}
 	}
-	for _, name := range []string{"file", "hard"} { // a new file takes the place of the link
+	for _, name := range []string{"file", "hard"} { // A new file replaces the link.
 		f, err := OS{}.Create(filepath.Join(dir, name))
 		must(t, err)
 		write(t, f, "new", 0)

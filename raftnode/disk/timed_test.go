@@ -12,14 +12,13 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestTimed: every sync is told of, with the file and how long it took, and nothing
-// else is.
+// TestTimed checks that every sync, and no other operation, is reported with its file and duration.
 func TestTimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem := memdisk.New()
 		mem.SetHook(func(op memdisk.Op) error {
 			if op.Kind == memdisk.OpSync {
-				time.Sleep(time.Second) // in a bubble: it costs nothing
+				time.Sleep(time.Second) // This is virtual time, so the test does not wait.
 			}
 			return nil
 		})

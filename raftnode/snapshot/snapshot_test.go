@@ -103,7 +103,7 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// TestSameBytes checks that the file depends on meta and content alone.
+// TestSameBytes checks that the file's bytes depend only on the snapshot's metadata and content.
 func TestSameBytes(t *testing.T) {
 	m := newDir(t)
 	data := content(2*BlockBytes + 5)
@@ -120,8 +120,8 @@ func TestSameBytes(t *testing.T) {
 	}
 }
 
-// TestEveryDamage flips every bit, zeroes every sector and truncates to every
-// length: never is a content other than the written one read to its end.
+// TestEveryDamage flips every bit, zeroes every sector, and truncates the file to every length. A read must never reach the end
+// successfully with content that differs from what was written.
 func TestEveryDamage(t *testing.T) {
 	m := newDir(t)
 	data := content(6000)
@@ -179,8 +179,8 @@ func TestSwappedBlocks(t *testing.T) {
 	}
 }
 
-// TestCrashAtEveryOperation checks that whatever has a snapshot's name is
-// whole, and that a committed one stays.
+// TestCrashAtEveryOperation checks that after a crash, every file with a snapshot's name is complete, and that a committed snapshot
+// survives.
 func TestCrashAtEveryOperation(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))
 	old, data := testMeta, content(2*BlockBytes+100)
@@ -310,7 +310,7 @@ func FuzzOpen(f *testing.F) {
 		if err := verify(m, path); err != nil {
 			return
 		}
-		// What is read to its end is what a writer makes of it.
+		// A file that is read without an error must be identical to the file that a writer produces for the same content.
 		r, err := Open(m, path)
 		must(t, err)
 		data, err := io.ReadAll(r)

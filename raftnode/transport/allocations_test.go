@@ -18,8 +18,8 @@ const (
 	allocsOfAppend    = 77 // per received append message with 16 entries
 )
 
-// TestCostOfMessages: who writes messages uses the memory of the one before, and
-// who reads them takes what they hold.
+// TestCostOfMessages checks that sending a message reuses the previous message's buffer, and that receiving a message allocates only
+// its contents.
 func TestCostOfMessages(t *testing.T) {
 	entries := appendMessage(1, 2, 1, make([]byte, 200))
 	for len(entries.Entries) < 16 {

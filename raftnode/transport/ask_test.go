@@ -14,8 +14,7 @@ import (
 	"storj.io/drpc/drpcmanager"
 )
 
-// TestAsk: a node answers one that is no peer of it, and hears who asks and with
-// which data directory.
+// TestAsk checks that a node responds to a request from a node that is not its peer, and learns the sender's node ID and directory ID.
 func TestAsk(t *testing.T) {
 	checkLeaks(t)
 	b := startNode(t, 2, nil)
@@ -33,7 +32,7 @@ func TestAsk(t *testing.T) {
 	}
 	defer a.Close()
 	to := raftnode.Member{ID: 2, Address: b.addr}
-	for range 50 { // more than may wait in a handshake
+	for range 50 { // This exceeds the limit of concurrent handshakes.
 		got, err := a.Ask(t.Context(), 9, to, []byte("how?"))
 		if err != nil || string(got) != "9 0000000000000001 77 how?" {
 			t.Fatalf("the answer is %q, %v", got, err)
@@ -54,7 +53,7 @@ func TestAsk(t *testing.T) {
 	}
 }
 
-// TestAskEnds: a node that is silent, or gone, holds nobody up.
+// TestAskEnds checks that Ask does not hang on a node that is unresponsive or down.
 func TestAskEnds(t *testing.T) {
 	checkLeaks(t)
 	a := startNode(t, 1, func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond })
@@ -83,7 +82,7 @@ func TestAskEnds(t *testing.T) {
 	close(answer)
 }
 
-// TestAskTakenBack: a node that closes its connection before it asks is not refused.
+// TestAskTakenBack checks that a connection that is closed before it sends its request is not counted as rejected.
 func TestAskTakenBack(t *testing.T) {
 	checkLeaks(t)
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
@@ -100,8 +99,7 @@ func TestAskTakenBack(t *testing.T) {
 	}
 }
 
-// TestAskReleased: a node of release 690a838 refuses the method before it reads the
-// hello, in these words.
+// TestAskReleased covers a node of release 690a838, which rejects the Ask method with this exact message before it reads the hello.
 func TestAskReleased(t *testing.T) {
 	l := listenTCP(t, "127.0.0.1:0")
 	defer l.Close()

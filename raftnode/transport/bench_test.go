@@ -65,7 +65,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 	})
 }
 
-// An append of 16 entries of 200 bytes.
+// BenchmarkAppend measures an append message with 16 entries of 200 bytes.
 func BenchmarkAppend(b *testing.B) {
 	m := appendMessage(1, 2, 1, make([]byte, 200))
 	for len(m.Entries) < 16 {

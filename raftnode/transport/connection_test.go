@@ -97,7 +97,7 @@ func TestKilledProcessIsReportedAtOnce(t *testing.T) {
 	receiveOrFail(t, a.lost, "the loss")
 	watch.AtMost(t, 500*time.Millisecond, "the report of a kill")
 	_ = cmd.Wait()
-	// The connection is marked as closed before its end is counted.
+	// The connection is marked as closed before the disconnect is counted.
 	counted := func(s PeerStats) bool { return !s.Connected && s.Broken+s.Silent > 0 }
 	if s := a.waitFor(t, 2, "gone", counted); s.Broken != 1 || s.Silent != 0 {
 		t.Errorf("stats: %+v", s)
@@ -218,7 +218,7 @@ func TestSilenceIsNotALoss(t *testing.T) {
 	toB.setMuted(true)
 	data := make([]byte, 256<<10)
 	a.waitFor(t, 2, "silent", func(s PeerStats) bool {
-		a.Send(1, appendMessage(1, 2, 1, data)) // until the buffers between are full
+		a.Send(1, appendMessage(1, 2, 1, data)) // Send until the buffers between the nodes are full.
 		return s.Silent == 1
 	})
 	a.waitFor(t, 2, "failing to reconnect", func(s PeerStats) bool { return s.DialFailures > 0 })
@@ -227,7 +227,7 @@ func TestSilenceIsNotALoss(t *testing.T) {
 	}
 	receiveOrFail(t, a.unreachable, "notice of what was dropped")
 
-	// Its process has ended meanwhile, as the first refused attempt shows.
+	// The peer's process has exited in the meantime, which the first refused connection attempt reveals.
 	_ = toB.Close()
 	toB.setMuted(false)
 	toB.closeConns()
@@ -280,7 +280,7 @@ func TestCloseEndsEverythingUnderLoad(t *testing.T) {
 			}
 		})
 		go func() {
-			for range n.got { // until the end of the test
+			for range n.got { // Drain the channel until the end of the test.
 			}
 		}()
 	}
@@ -296,7 +296,7 @@ func TestCloseEndsEverythingUnderLoad(t *testing.T) {
 	}
 	close(stop)
 	senders.Wait()
-	close(a.got) // a call of the receiver from here on would panic
+	close(a.got) // Any later call of the receiver would panic.
 	close(b.got)
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// A name server that does not answer costs a part of an attempt to connect, and a name that
-// was found before is still reached.
+// TestSilentNameServer checks that an unresponsive DNS server uses up only part of a connection attempt's time, and that a host that
+// was resolved earlier is still reached.
 func TestSilentNameServer(t *testing.T) {
 	server, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -46,7 +46,7 @@ func TestSilentNameServer(t *testing.T) {
 	_ = c.Close()
 }
 
-// A peer is tried at each of its addresses, and stays where it was reached.
+// TestSecondAddress checks that the transport tries each address of a peer, and keeps using the address that worked.
 func TestSecondAddress(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})

@@ -45,8 +45,8 @@ func seedFrames(tb testing.TB) [][]byte {
 	return list
 }
 
-// FuzzFrame: bytes from another node are a message, which is spelt again as it
-// was understood, or an error; reading them takes memory in proportion.
+// FuzzFrame checks that bytes from a peer either fail to decode, or decode to a message that survives re-encoding. Decoding must use
+// memory in proportion to the input.
 func FuzzFrame(f *testing.F) {
 	for _, b := range seedFrames(f) {
 		if err := (&codec{maxMessageBytes: maxMessageBytes}).decode(b, new(frame)); err != nil {
@@ -79,8 +79,8 @@ func FuzzFrame(f *testing.F) {
 	})
 }
 
-// TestLargeMessagesAreMeasured: what would take much more memory than it has
-// bytes is refused before it is decoded, and what a leader sends is not.
+// TestLargeMessagesAreMeasured checks that a message that would need far more memory than its encoded size is rejected before
+// decoding, and that a leader's normal messages are accepted.
 func TestLargeMessagesAreMeasured(t *testing.T) {
 	fields := (&raftpb.Message{}).ProtoReflect().Descriptor().Fields()
 	if fields.ByNumber(fieldEntries).Name() != "entries" || fields.ByNumber(fieldResponses).Name() != "responses" {

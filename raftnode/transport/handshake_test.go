@@ -119,8 +119,8 @@ func TestHelloIsChecked(t *testing.T) {
 	}
 }
 
-// TestMoreThanAHello: whoever does not wait for the welcome is refused, and holds
-// nothing up.
+// TestMoreThanAHello checks that a peer that sends more messages before it has received the welcome is rejected, and does not block
+// other handshakes.
 func TestMoreThanAHello(t *testing.T) {
 	checkLeaks(t)
 	b := startNode(t, 2, func(c *Config) { c.HandshakeTimeout = 5 * time.Second })
@@ -168,7 +168,7 @@ func TestNodeWithoutPeersListensToItsCluster(t *testing.T) {
 	if joining.SendPayload(1, 1, []byte("x")) {
 		t.Error("took a payload for a node whose address it does not know")
 	}
-	// Being told where the others are does not disturb the connection.
+	// Setting the peers' addresses does not disturb the connection.
 	joining.SetPeers(map[raftnode.NodeID][]string{1: {leader.addr}, 2: {joining.addr}})
 	joining.waitFor(t, 1, "connected", func(s PeerStats) bool { return s.Connected && s.Receiving })
 	leader.Send(1, heartbeatMessage(1, 2, 2))
@@ -195,7 +195,7 @@ func TestRandomBytesDoNoHarm(t *testing.T) {
 		for i := range junk {
 			junk[i] = byte(rng.Uint32())
 		}
-		if rng.IntN(2) == 0 { // a frame that promises to be long
+		if rng.IntN(2) == 0 { // The frame's header announces a large frame.
 			copy(junk, []byte{byte(drpcwire.KindInvoke) << 1, 1, 1, 0xff, 0xff, 0xff, 0x7f})
 		}
 		_, _ = c.Write(junk)
@@ -205,7 +205,7 @@ func TestRandomBytesDoNoHarm(t *testing.T) {
 		}
 		open = append(open, c)
 	}
-	for _, c := range open { // the node ends them
+	for _, c := range open { // The node closes these connections.
 		_ = c.SetReadDeadline(time.Now().Add(waitTimeout))
 		if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Fatal("a connection of random bytes was kept open")
@@ -245,14 +245,13 @@ func TestSilentConnectionsAreBoundedAndEnded(t *testing.T) {
 			t.Fatalf("a silent connection was kept open: %v", err)
 		}
 	}
-	// There is room again.
+	// The node accepts handshakes again.
 	if err := handshakeWith(t, b, rpcMessages, hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}.encode()); err != nil {
 		t.Errorf("a good hello was refused: %v", err)
 	}
 }
 
-// TestUnidentifiedDoNotKeepNodesOut: while silent connections take all places of the
-// handshake, a node gets in.
+// TestUnidentifiedDoNotKeepNodesOut checks that a peer can connect while silent connections occupy all handshake slots.
 func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
 	b := startNode(t, 2, func(c *Config) {
 		c.HandshakeTimeout = time.Hour
@@ -271,7 +270,7 @@ func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
 	if err := handshakeWith(t, b, rpcMessages, hello{version: protocolVersion, cluster: testCluster, from: 1, to: 2}.encode()); err != nil {
 		t.Errorf("a node among unidentified connections: %v", err)
 	}
-	// Those that came first were closed for it.
+	// The oldest silent connections were closed to admit the peer.
 	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the oldest unidentified connection is still there: %v", err)
@@ -281,8 +280,8 @@ func TestUnidentifiedDoNotKeepNodesOut(t *testing.T) {
 	}
 }
 
-// TestOtherDirectoryIsRefused: each node tells the number of its data directory; one that the other side will not admit
-// with it hears that it is expelled, and no message of it is taken.
+// TestOtherDirectoryIsRefused covers the data directory ID that each node sends in its handshake. If the peer does not admit that ID,
+// the node must learn that it is expelled, and none of its messages may be delivered.
 func TestOtherDirectoryIsRefused(t *testing.T) {
 	a, b := startNode(t, 1, nil), startNode(t, 2, nil)
 	var asked atomic.Uint64
@@ -292,7 +291,7 @@ func TestOtherDirectoryIsRefused(t *testing.T) {
 		return raftnode.ErrOtherDirectory
 	}
 	b.recorder.mu.Unlock()
-	a.self.Directory = 77 // before it connects to anybody
+	a.self.Directory = 77 // The node has not connected to any peer yet.
 	a.SetPeers(map[raftnode.NodeID][]string{2: {b.addr}})
 	b.SetPeers(map[raftnode.NodeID][]string{1: {a.addr}})
 	err := receiveOrFail(t, a.expelled, "being expelled")
@@ -309,7 +308,7 @@ func TestOtherDirectoryIsRefused(t *testing.T) {
 	}
 }
 
-// TestRemovedNodeIsExpelled: a node that was removed hears so, also when the others know no address of it.
+// TestRemovedNodeIsExpelled checks that a removed node learns of its removal, even if the other nodes know no address for it.
 func TestRemovedNodeIsExpelled(t *testing.T) {
 	a, b := startNode(t, removedNode, nil), startNode(t, 2, nil)
 	b.SetPeers(map[raftnode.NodeID][]string{3: {"127.0.0.1:1"}})

@@ -50,8 +50,8 @@ func TestMessagesArriveInOrderAndUnchanged(t *testing.T) {
 	}
 }
 
-// Raft shares entries between messages, its own log and what the disk writes.
-// Run with -race, this shows that the writers only read them.
+// TestEntriesAreSharedBetweenPeers shows, when run with -race, that the connection writers only read entries. Raft shares entries
+// between messages, its own log and the disk writer.
 func TestEntriesAreSharedBetweenPeers(t *testing.T) {
 	a, b, c := startNode(t, 1, nil), startNode(t, 2, nil), startNode(t, 3, nil)
 	connectNodes(t, a, b, c)
@@ -103,7 +103,7 @@ func TestTooLargeIsRefused(t *testing.T) {
 	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{4, 2}) {
 		t.Errorf("notice %v", n)
 	}
-	// Too large only once it is marshaled: found by the writer.
+	// This message is too large only after marshaling, so the writer detects it.
 	a.Send(5, appendMessage(1, 2, 1, make([]byte, max-10)))
 	if n := receiveOrFail(t, a.unreachable, "notice"); n != (destination{5, 2}) {
 		t.Errorf("notice %v", n)
@@ -111,7 +111,7 @@ func TestTooLargeIsRefused(t *testing.T) {
 	if s, _ := a.statsOf(2); s.DroppedTooLarge != 3 || !s.Connected || s.Connects != 1 {
 		t.Errorf("stats: %+v", s)
 	}
-	// The largest that is allowed arrives, on the same connection.
+	// A payload of the maximum size arrives, on the same connection.
 	payload := bytes.Repeat([]byte("conch"), max)[:max-2]
 	if !a.SendPayload(1, 2, payload) {
 		t.Fatal("the largest payload was not taken")
@@ -125,7 +125,7 @@ func TestTooLargeIsRefused(t *testing.T) {
 }
 
 func TestFullQueueDropsAndSaysSo(t *testing.T) {
-	dead := listenTCP(t, "127.0.0.1:0") // connections stay in its backlog
+	dead := listenTCP(t, "127.0.0.1:0") // Connections stay in this listener's backlog.
 	defer dead.Close()
 	a := startNode(t, 1, func(c *Config) {
 		c.HandshakeTimeout = waitTimeout
@@ -151,12 +151,12 @@ func TestFullQueueDropsAndSaysSo(t *testing.T) {
 	if before.QueuedBytes > 10_000+2000 || before.DroppedFull < 10 {
 		t.Errorf("stats: %+v", before)
 	}
-	// Bulk that is full leaves room for heartbeats.
+	// A full bulk queue still leaves room for heartbeats.
 	a.Send(6, heartbeatMessage(1, 2, 1))
 	if after, _ := a.statsOf(2); after.QueuedMessages != before.QueuedMessages+1 || after.DroppedFull != before.DroppedFull {
 		t.Errorf("heartbeat not queued: before %+v, after %+v", before, after)
 	}
-	// Unknown peers are answered alike.
+	// An unknown peer is also reported as unreachable.
 	a.Send(6, heartbeatMessage(1, 99, 1))
 	pollUntil(t, func() bool { return receiveOrFail(t, a.unreachable, "notice") == destination{6, 99} }, nil)
 	if a.SendPayload(1, 99, []byte("x")) {
@@ -165,7 +165,8 @@ func TestFullQueueDropsAndSaysSo(t *testing.T) {
 }
 
 func TestSlowReceiverBoundsTheSender(t *testing.T) {
-	for _, size := range []int{64 << 10, 4 << 10} { // by the writer, and by whoever flushes
+	// The writer goroutine writes large messages, and the flushing goroutine writes small messages.
+	for _, size := range []int{64 << 10, 4 << 10} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) { slowReceiver(t, size) })
 	}
 }

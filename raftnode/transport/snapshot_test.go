@@ -105,7 +105,7 @@ func TestMessagesPassASnapshot(t *testing.T) {
 	a.Send(8, heartbeatMessage(1, 2, 1))
 	receiveOrFail(t, b.got, "a heartbeat while a snapshot stands still")
 
-	// One snapshot of a group at a time.
+	// A group can send only one snapshot at a time.
 	a.SendSnapshot(8, snapshotMessage(1, 2, 43), func() (io.ReadCloser, error) {
 		t.Error("opened")
 		return nil, io.EOF
@@ -122,11 +122,11 @@ func TestMessagesPassASnapshot(t *testing.T) {
 func TestAbortedSnapshotFailsOnBothSides(t *testing.T) {
 	broken := errors.New("the disk is broken")
 	for name, c := range map[string]struct {
-		sender error            // of the source, in the middle
-		during func(a, b *node) // called in the middle
-		refuse error            // of the receiver, in the middle
-		sent   []string         // in the sender's error
-		got    []string         // in the receiver's
+		sender error            // returned by the source during the transfer
+		during func(a, b *node) // called during the transfer
+		refuse error            // returned by the receiver during the transfer
+		sent   []string         // expected in the sender's error
+		got    []string         // expected in the receiver's error
 	}{
 		"source fails": {
 			sender: broken,
@@ -197,7 +197,7 @@ func TestSnapshotThatStandsStillIsGivenUp(t *testing.T) {
 	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 100 * time.Millisecond })
 	got := make(chan receivedSnapshot, 1)
 	b.onSnapshot(reportSnapshotsTo(got))
-	r, w := io.Pipe() // gives nothing
+	r, w := io.Pipe() // This source never delivers data.
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), func() (io.ReadCloser, error) { return r, nil })
 	if s := receiveOrFail(t, got, "the receiver's error"); !errors.Is(s.err, ErrAborted) {
 		t.Errorf("receiver saw %v", s.err)
@@ -215,7 +215,7 @@ func TestSlowRestoreIsWaitedFor(t *testing.T) {
 	a, b := startConnectedPair(t, func(c *Config) { c.SnapshotStallTimeout = 500 * time.Millisecond })
 	b.onSnapshot(func(_ raftnode.GroupID, _ raftnode.NodeID, _ *raftpb.Message, r io.Reader) error {
 		_, err := io.Copy(io.Discard, r)
-		time.Sleep(time.Second) // the time it takes, not a wait for something
+		time.Sleep(time.Second) // This simulates a slow restore. It does not wait for a condition.
 		return err
 	})
 	a.SendSnapshot(8, snapshotMessage(1, 2, 42), newRandomContent(100, nil).open)

@@ -168,8 +168,8 @@ func TestTLSMigration(t *testing.T) {
 	}
 }
 
-// While a node was told of no peers, it takes every node of its cluster, but
-// nobody whose certificate it cannot compare with anything.
+// TestUnidentifiedCannotProveThemselves checks that a node without configured peers, which normally accepts every node of its cluster,
+// rejects a node whose certificate it has nothing to verify against.
 func TestUnidentifiedCannotProveThemselves(t *testing.T) {
 	ca := newTestCA(t)
 	a, b := startNode(t, 1, ca.configureTLS(t, ca, 1)), startNode(t, 2, ca.configureTLS(t, ca, 2))

@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// BenchmarkAppend appends batches of entries of 200 bytes to the real disk,
-// one sync a batch, and releases what lies 8 segments back.
+// BenchmarkAppend appends batches of 200-byte entries to a real disk, with one sync per batch, and releases entries that are 8
+// segments old.
 func BenchmarkAppend(b *testing.B) {
 	for _, n := range []int{1, 16, 128} {
 		b.Run(fmt.Sprintf("batch=%d", n), func(b *testing.B) {
@@ -62,7 +62,7 @@ func BenchmarkOpen(b *testing.B) {
 	}
 }
 
-// BenchmarkMem is what a simulation pays: appends, and an Open.
+// BenchmarkMem measures the log's cost in a simulation: appends and an Open on an in-memory disk.
 func BenchmarkMem(b *testing.B) {
 	m := memdisk.New()
 	l, _ := openLog(b, m, smallSegments)

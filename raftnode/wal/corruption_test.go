@@ -126,7 +126,7 @@ func TestEveryBitFlip(t *testing.T) {
 					requireNoError(t, l.Close())
 					requireNoError(t, d.m.WriteFile(path, data))
 				}
-				// A refusal changes nothing: every flip was turned back, and this is the same log.
+				// A failed Open changes nothing. Every flip was reverted, so the file must equal the original.
 				if now, err := d.m.ReadFile(path); err != nil || !bytes.Equal(now, data) {
 					t.Fatalf("%s was changed although it was refused: %v", path, err)
 				}
@@ -141,7 +141,7 @@ func TestEveryBitFlip(t *testing.T) {
 
 func TestEveryZeroedSector(t *testing.T) {
 	for _, segment := range []int64{64 << 10, MinSegment} {
-		// Many lengths, so that the end falls everywhere in a sector.
+		// Try many lengths, so that the log ends at many different offsets in a sector.
 		for n := int64(0); n < 40; n += int64(samplingStride(8)) {
 			d := newDamageLog(t, segment, 50<<10+n*101, true)
 			for path, data := range d.files {
@@ -155,8 +155,8 @@ func TestEveryZeroedSector(t *testing.T) {
 	}
 }
 
-// TestUnsealedLosesOnlyTheLast shows what Seal is for: without it damage of
-// the last frame, and of it alone, is taken for a torn write.
+// TestUnsealedLosesOnlyTheLast shows why Seal is needed. Without Seal, corruption of the last frame, and only of that frame, is
+// mistaken for a torn write.
 func TestUnsealedLosesOnlyTheLast(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 50<<10, false)
 	data := d.files[d.last]
@@ -195,9 +195,8 @@ func TestEveryTruncation(t *testing.T) {
 	}
 }
 
-// TestEveryZeroFill writes zeros from every byte on to the end of the log: what
-// a torn tail looks like. It is cut after the last whole frame, and the log
-// goes on there. In a segment with a successor it is refused.
+// TestEveryZeroFill zeroes the log from each offset to its end, which is what a torn write looks like. Open must truncate the log
+// after the last complete frame, and continue there. In any segment but the last, the zeros must be reported as corruption.
 func TestEveryZeroFill(t *testing.T) {
 	d := newDamageLog(t, 64<<10, 58<<10, false)
 	data := d.files[d.last]
@@ -211,7 +210,7 @@ func TestEveryZeroFill(t *testing.T) {
 			whole++
 		}
 		if err != nil {
-			// Only the head, which was durable before the file had its name.
+			// Open may fail only if the segment header is damaged, because the header was durable before the file got its name.
 			var corrupt *CorruptError
 			if !errors.As(err, &corrupt) || at > headerBytes+segmentHeaderBytes {
 				t.Fatalf("zeros from %d: %v", at, err)
@@ -257,9 +256,8 @@ func checkStillAppends(t *testing.T, m *memdisk.Disk, l *Log, o Options, c Conte
 	requireNoError(t, l.Close())
 }
 
-// TestTornTailIsNeverRead cuts the frames of a torn tail, writes another frame
-// of the same size as the first of them, and checks that those after it do not
-// come back.
+// TestTornTailIsNeverRead truncates a torn tail, and then writes a new frame of the same size as the first truncated frame. The later
+// truncated frames must not reappear.
 func TestTornTailIsNeverRead(t *testing.T) {
 	m := memdisk.New()
 	o := Options{SegmentBytes: 64 << 10}

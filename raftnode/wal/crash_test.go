@@ -145,10 +145,9 @@ func (d *crashDriver) randomBatch(cur model) Batch {
 	return b
 }
 
-// TestCrashAtEveryOperation runs random batches and cuts the power before every
-// operation on the disk, in several ways. What is found has to be what was
-// acknowledged, or that and some of the batches begun since, in order; a crash
-// is never taken for corruption. Some recoveries crash again on the way.
+// TestCrashAtEveryOperation appends random batches, and cuts the power in several ways before every disk operation. The recovered log
+// must hold all acknowledged batches, optionally followed by some later batches in order. A crash must never be mistaken for
+// corruption. Some recoveries are interrupted by another crash.
 func TestCrashAtEveryOperation(t *testing.T) {
 	seeds, steps := uint64(6), 250
 	if !tier.Includes(tier.Full) {
@@ -166,14 +165,14 @@ func TestCrashAtEveryOperation(t *testing.T) {
 				term:           1,
 			}
 			crash := rand.New(rand.NewPCG(seed, 2))
-			if seed%2 == 1 { // the next segment is prepared some time, beside the rest
+			if seed%2 == 1 { // The next segment is preallocated in the background, at arbitrary times.
 				d.o.Background = func(work func()) { d.backgroundTasks = append(d.backgroundTasks, work) }
 			}
 			d.l, _ = openLog(t, d.m, d.o)
 			crashes, torn := 0, 0
 			d.m.SetHook(func(op memdisk.Op) error {
 				if op.Kind == memdisk.OpRead || op.Kind == memdisk.OpList || op.Kind == memdisk.OpOpen {
-					return nil // nothing changed since the operation before
+					return nil // Nothing has changed since the previous operation.
 				}
 				for _, s := range []memdisk.Survival{
 					memdisk.DropUnsynced(), memdisk.KeepUnsynced(), memdisk.TearLast(crash), memdisk.KeepSome(crash),

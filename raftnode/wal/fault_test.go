@@ -37,8 +37,8 @@ func TestFailedSyncEndsTheLog(t *testing.T) {
 		t.Fatal("the disk was touched after a failed sync")
 	}
 
-	// A new process finds the bytes in memory. If it returns them they have to
-	// be on the disk by then, though the sync of the first never succeeded.
+	// A new process finds the unsynced bytes in the page cache. If Open returns them, they must be durable by then, although the first
+	// process's sync never succeeded.
 	_, c := openLog(t, m, smallSegments)
 	m.Crash(memdisk.DropUnsynced())
 	_, after := openLog(t, m, smallSegments)
@@ -48,8 +48,8 @@ func TestFailedSyncEndsTheLog(t *testing.T) {
 	}
 }
 
-// TestFailuresAreFinal fails every kind of operation at every place where the
-// log does it; the log ends, and what was acknowledged is there.
+// TestFailuresAreFinal fails every kind of disk operation at every place where the log performs it. The log must fail permanently, and
+// all acknowledged data must survive.
 func TestFailuresAreFinal(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{
 		memdisk.OpWrite, memdisk.OpSync, memdisk.OpRename, memdisk.OpSyncDir, memdisk.OpCreate, memdisk.OpRemove,
@@ -93,15 +93,15 @@ func TestFailuresAreFinal(t *testing.T) {
 	}
 }
 
-// TestFullDisk fills the disk: it is told a segment ahead, the batch for which
-// there is no room is refused whole, and with room again the log goes on.
+// TestFullDisk fills the disk. The log must warn one segment in advance, reject a batch that does not fit as a whole, and continue
+// when there is space again.
 func TestFullDisk(t *testing.T) {
 	for _, early := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		m := memdisk.New()
 		l, _ := openLog(t, m, smallSegments)
 		if early == memdisk.OpWrite {
 			m.SetFreeSpace(5000)
-		} else { // a file system that allocates late
+		} else { // Simulate a file system with delayed allocation.
 			m.Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: preallocFileName, Err: syscall.ENOSPC, Always: true})
 		}
 		var all []Entry
@@ -125,7 +125,7 @@ func TestFullDisk(t *testing.T) {
 			t.Fatalf("%v: only %d appends went into a segment", early, len(all))
 		}
 		requireNoError(t, l.Close())
-		l, c := openLog(t, m, smallSegments) // still full: what is there can be read
+		l, c := openLog(t, m, smallSegments) // The disk is still full, but the existing entries can be read.
 		wantEntries(t, c.Entries, all)
 		if c.Torn != 0 {
 			t.Fatalf("%v: %d bytes were half written", early, c.Torn)
@@ -138,7 +138,7 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// TestSpaceComesBack checks that the warning ends without a restart.
+// TestSpaceComesBack checks that the disk-full warning clears without a restart.
 func TestSpaceComesBack(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
@@ -154,8 +154,8 @@ func TestSpaceComesBack(t *testing.T) {
 	}
 }
 
-// TestReserve checks that a log knows before an append for what a full disk has room, and
-// that it finds new room without one.
+// TestReserve checks that Reserve reports before an append whether the data fits on a full disk, and that the log detects freed space
+// without an append.
 func TestReserve(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
@@ -173,7 +173,7 @@ func TestReserve(t *testing.T) {
 		if l.Reserve(need+spare) || m.Ops() != before {
 			t.Fatalf("a full disk has room, or is asked for it: %d operations", m.Ops()-before)
 		}
-		requireNoError(t, l.Append(Batch{State: []byte{byte(term)}, Sync: true})) // goes into the spare part
+		requireNoError(t, l.Append(Batch{State: []byte{byte(term)}, Sync: true})) // This write uses the spare bytes.
 	}
 	m.SetFreeSpace(-1)
 	requireNoError(t, l.Retry())
@@ -202,7 +202,7 @@ func TestNewLogOnFullDisk(t *testing.T) {
 	}
 }
 
-// TestUnreadable checks that an error of the disk is not called damage.
+// TestUnreadable checks that an I/O error is not reported as corruption.
 func TestUnreadable(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
@@ -217,9 +217,8 @@ func TestUnreadable(t *testing.T) {
 	}
 }
 
-// FuzzOpen opens arbitrary bytes, with zeros up to the size of a segment, as the
-// only segment. Nothing panics; what opens can be appended to and reads back
-// the same.
+// FuzzOpen opens a log whose only segment is arbitrary bytes, padded with zeros to the segment size. Open must not panic. If it
+// succeeds, the log must accept appends and read back the same data.
 func FuzzOpen(f *testing.F) {
 	var valid [][]byte
 	for _, n := range []uint64{0, 1, 30} {
@@ -256,8 +255,7 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// FuzzFrames puts arbitrary payloads, in frames that check, into a segment: what
-// a bug in a writer could leave.
+// FuzzFrames puts arbitrary payloads into frames with valid checksums, as a bug in the writer could.
 func FuzzFrames(f *testing.F) {
 	valid := Batch{Entries: makeEntries(1, 3, 1)}
 	for _, b := range []Batch{{}, {State: []byte("s")}, valid, {Mark: Mark{9, 9}, Entries: makeEntries(10, 11, 9)}} {

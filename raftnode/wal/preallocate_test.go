@@ -38,8 +38,8 @@ func countPreallocationOps(m *memdisk.Disk) *int {
 	return &n
 }
 
-// TestPreparedBeside: no append writes anything of the next segment, as long as
-// it is prepared beside; if it is never, the append that needs it does.
+// TestPreparedBeside checks that no append writes to the next segment while background preallocation runs. If the background task
+// never runs, the append that needs the segment preallocates it.
 func TestPreparedBeside(t *testing.T) {
 	for _, runs := range []bool{true, false} {
 		t.Run(fmt.Sprint("runs ", runs), func(t *testing.T) {
@@ -54,7 +54,7 @@ func TestPreparedBeside(t *testing.T) {
 				all = append(all, e)
 				if rotated := l.Stats().Segments > segments; !rotated && *touched != before {
 					t.Fatalf("append %d wrote %d times to the next segment", i, *touched-before)
-				} else if rotated && runs && *touched-before != 2 { // its head
+				} else if rotated && runs && *touched-before != 2 { // Only the segment header is written.
 					t.Fatalf("append %d began a segment with %d operations on it, want 2", i, *touched-before)
 				}
 				if runs {
@@ -68,8 +68,8 @@ func TestPreparedBeside(t *testing.T) {
 	}
 }
 
-// TestPreparedBesideFails: that a step failed is known when it has ended, and
-// ends the log; for want of room it is only noted.
+// TestPreparedBesideFails checks that a failed background preallocation step is noticed when it has finished, and fails the log
+// permanently. A full disk only sets a warning.
 func TestPreparedBesideFails(t *testing.T) {
 	for _, kind := range []memdisk.OpKind{memdisk.OpWrite, memdisk.OpSync} {
 		for _, wrong := range []error{syscall.EIO, syscall.ENOSPC} {
@@ -106,8 +106,7 @@ func TestPreparedBesideFails(t *testing.T) {
 	}
 }
 
-// TestPreparedByAnother appends while other goroutines prepare, for the race
-// detector; Close waits for them.
+// TestPreparedByAnother appends while other goroutines preallocate, for the race detector. Close must wait for those goroutines.
 func TestPreparedByAnother(t *testing.T) {
 	m := memdisk.New()
 	var others sync.WaitGroup
@@ -126,7 +125,8 @@ func TestPreparedByAnother(t *testing.T) {
 	wantEntries(t, c.Entries, all)
 }
 
-// TestSegmentsGrow: each is twice as large as the one before, and ready while that still has a ninth of its room.
+// TestSegmentsGrow checks that each segment is twice as large as the previous segment, and is preallocated while a ninth of the
+// previous segment is still free.
 func TestSegmentsGrow(t *testing.T) {
 	l, _ := openLog(t, memdisk.New(), Options{SegmentBytes: 20 << 20})
 	data := make([]byte, 16<<10)

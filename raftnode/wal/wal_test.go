@@ -110,26 +110,27 @@ func TestMark(t *testing.T) {
 	l, _ := openLog(t, m, smallSegments)
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(1, 10, 1), Sync: true}))
 
-	requireNoError(t, l.Mark(4, 1)) // a snapshot of our own: the entries stay
+	requireNoError(t, l.Mark(4, 1)) // The mark matches the log, as for a local snapshot, so the entries stay.
 	l, c := reopenLog(t, m, l, smallSegments)
 	if c.Base != 4 || c.BaseTerm != 1 {
 		t.Fatalf("mark %d, %d", c.Base, c.BaseTerm)
 	}
 	wantEntries(t, c.Entries, makeEntries(1, 10, 1))
 
-	requireNoError(t, l.Mark(8, 2)) // another entry is at 8: what we have is void
+	requireNoError(t, l.Mark(8, 2)) // The log has another term at index 8, so its entries are discarded.
 	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Base != 8 || c.BaseTerm != 2 || len(c.Entries) != 0 {
 		t.Fatalf("%+v", c)
 	}
 
-	requireNoError(t, l.Append(Batch{Mark: Mark{20, 3}, State: []byte("s"), Entries: makeEntries(21, 22, 3), Sync: true})) // past the end
+	// The mark is past the end of the log.
+	requireNoError(t, l.Append(Batch{Mark: Mark{20, 3}, State: []byte("s"), Entries: makeEntries(21, 22, 3), Sync: true}))
 	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Base != 20 || c.BaseTerm != 3 || string(c.State) != "s" {
 		t.Fatalf("%+v", c)
 	}
 	wantEntries(t, c.Entries, makeEntries(21, 22, 3))
-	requireNoError(t, l.Mark(20, 3)) // again: nothing changes
+	requireNoError(t, l.Mark(20, 3)) // Repeating the mark changes nothing.
 	if err := l.Mark(19, 3); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("a mark went back: %v", err)
 	}
@@ -195,20 +196,20 @@ func TestSegmentsAndRelease(t *testing.T) {
 		t.Fatalf("%d %q", c.Base, c.State)
 	}
 	wantEntries(t, c.Entries, all[first-1:])
-	requireNoError(t, l.Release(500)) // no further than the mark
+	requireNoError(t, l.Release(500)) // Release stops at the mark.
 	l, c = reopenLog(t, m, l, smallSegments)
 	if c.Entries[0].Index > 121 || c.Entries[0].Index <= first {
 		t.Fatalf("entries from %d", c.Entries[0].Index)
 	}
 
-	// A batch larger than a segment gets one of its own.
+	// A batch that is larger than a segment gets its own segment.
 	big := Entry{Index: 201, Term: 5, Data: bytes.Repeat([]byte("x"), 100<<10)}
 	requireNoError(t, l.Append(Batch{Entries: []Entry{big}, Sync: true}))
 	requireNoError(t, l.Append(Batch{Entries: makeEntries(202, 203, 5), Sync: true}))
 	l, c = reopenLog(t, m, l, smallSegments)
 	wantEntries(t, c.Entries[len(c.Entries)-3:], append([]Entry{big}, makeEntries(202, 203, 5)...))
 
-	// A snapshot ahead of the log frees all of it but the active segment.
+	// A snapshot beyond the end of the log frees all segments but the active segment.
 	requireNoError(t, l.Mark(1000, 9))
 	requireNoError(t, l.Release(1000))
 	if s := l.Stats(); s.Segments != 1 && s.Segments != 2 {
@@ -235,11 +236,11 @@ func TestLockedAndIdentity(t *testing.T) {
 	if _, _, err := Open(m, testDir, Options{SegmentBytes: 1}); !errors.Is(err, ErrInvalid) {
 		t.Fatalf("tiny segments: %v", err)
 	}
-	_, c := openLog(t, m, o) // the refusals left no lock behind
+	_, c := openLog(t, m, o) // The failed attempts left no lock behind.
 	wantEntries(t, c.Entries, makeEntries(1, 1, 1))
 }
 
-// TestLockedOnDisk checks the same on the real disk.
+// TestLockedOnDisk checks that an open log is also locked on a real disk.
 func TestLockedOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	l, _, err := Open(disk.OS{}, dir, smallSegments)
@@ -256,9 +257,8 @@ func TestLockedOnDisk(t *testing.T) {
 	requireNoError(t, l.Close())
 }
 
-// TestSegmentOfStateAlone: a segment is cut by a hard state without entries, and
-// one has nothing but such states. What the log holds survives that, with a crash
-// and with the segments before it gone.
+// TestSegmentOfStateAlone covers a segment that is started by a hard state without entries, and a segment that holds only hard states.
+// The log's contents must survive a crash, and the removal of the earlier segments.
 func TestSegmentOfStateAlone(t *testing.T) {
 	m := memdisk.New()
 	l, _ := openLog(t, m, smallSegments)
@@ -281,7 +281,7 @@ func TestSegmentOfStateAlone(t *testing.T) {
 		}
 		wantEntries(t, c.Entries, want)
 	}
-	for _, segments := range []int{2, 3} { // the second has states alone when the third begins
+	for _, segments := range []int{2, 3} { // The second segment holds only hard states when the third segment starts.
 		votes(segments)
 		m.Crash(memdisk.DropUnsynced())
 		var c Contents
