@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestReset: somebody with the disk of a stopped node gets in again, once, and the lost access token
-// is of no more use.
+// TestReset checks that someone with access to the data directory of a stopped node can reset the administrator, that the
+// reset is applied once, and that the lost access token no longer works.
 func TestReset(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
@@ -37,7 +37,7 @@ func TestReset(t *testing.T) {
 	})
 }
 
-// TestDamagedReset is refused by name.
+// TestDamagedReset checks that a damaged reset file is rejected with an error that names the file.
 func TestDamagedReset(t *testing.T) {
 	fs, dir := disk.OS{}, t.TempDir()
 	for _, text := range []string{"", "id", "id zz\n", "id 00ff\n"} {

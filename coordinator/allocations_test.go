@@ -18,8 +18,7 @@ const (
 	allocsOfRequests  = 6.2 // for decoding one request: the request, its body, its lock and the lock's name
 )
 
-// TestCostOfAnswers: who writes answers to a client uses the memory of the frame
-// before.
+// TestCostOfAnswers checks that writing responses to a client reuses the memory of the previous frame.
 func TestCostOfAnswers(t *testing.T) {
 	const n = 64
 	written := 0
@@ -55,7 +54,7 @@ func TestCostOfAnswers(t *testing.T) {
 	}
 }
 
-// TestCostOfRequests: what a server does with the bytes of a frame.
+// TestCostOfRequests limits the allocations that a server needs to measure and decode a frame of requests.
 func TestCostOfRequests(t *testing.T) {
 	const n = 64
 	var frame api.ClientFrames
@@ -71,7 +70,7 @@ func TestCostOfRequests(t *testing.T) {
 	}
 	shapes := api.NewShapes()
 	allocs := testing.AllocsPerRun(100, func() {
-		fresh := new(api.ClientFrames) // requests outlive the frame, so each has its own
+		fresh := new(api.ClientFrames) // requests outlive their frame, so the message cannot be reused
 		if err := shapes.Measure(fresh, b, api.MaxClientParts); err != nil {
 			t.Fatal(err)
 		}

@@ -18,8 +18,8 @@ func readAudit(id, from uint64, wait time.Duration) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_Audit{Audit: &api.AuditRequest{FromRevision: from, WaitMs: uint32(wait.Milliseconds())}}}
 }
 
-// TestAudit: what an administrator does to others stands in the audit with who it was, and what is refused
-// does not.
+// TestAudit checks that the audit log records an administrator's actions on other clients with the administrator's
+// identity, and does not record rejected requests.
 func TestAudit(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
@@ -69,8 +69,8 @@ type clientAddress string
 func (clientAddress) Network() string  { return "tcp" }
 func (a clientAddress) String() string { return string(a) }
 
-// TestAuditFollowed: a request waits for the next event, and for no longer than it wants. One whose sender
-// loses the right to it meanwhile is refused.
+// TestAuditFollowed checks that a request for the audit log waits for the next event, but no longer than its timeout. The
+// request is rejected if its sender loses the permission while it waits.
 func TestAuditFollowed(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "operator")
 	st, root := b.loginAs("me"), b.loginAs("root")
@@ -110,8 +110,8 @@ func TestAuditFollowed(t *testing.T) {
 	b.stopAndCheck(st, root)
 }
 
-// TestReusedLease: a command that was judged while the lease was its sender's does nothing to the next
-// owner of the same id.
+// TestReusedLease checks that a command that was authorized while its sender owned a lease does not affect the next owner
+// of the same lease ID.
 func TestReusedLease(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	const wanted = 1 << 40
@@ -121,7 +121,7 @@ func TestReusedLease(t *testing.T) {
 	open(1, "me")
 	st := b.loginAs("me")
 	judged := b.server.cell.Machine().Rights().AuthRevision()
-	_ = b.Do(func() { // all of this gets into one entry, and the acquire is judged before it
+	_ = b.Do(func() { // these commands share one log entry, and the acquire is authorized before that entry is applied
 		b.server.cell.SubmitCommand(b.server.loop.Now(),
 			machine.Command{Judged: judged, Op: &machine.EndSession{Session: wanted, Why: locks.Ended}}, func(machine.Reply, error) {})
 		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: judged, Op: &machine.OpenSession{
@@ -142,7 +142,7 @@ func TestReusedLease(t *testing.T) {
 	b.stopAndCheck(st)
 }
 
-// TestAuditPicked: events are picked on the node, by what they are about, who did it and when.
+// TestAuditPicked checks that the node filters audit events by subject, identity and time.
 func TestAuditPicked(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, me, root := b.openSession("me"), b.loginAs("me"), b.loginAs("root")

@@ -239,8 +239,8 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 	return names, list
 }
 
-// TestRightsOfRequests is the golden table: every request of the contract, by every built-in role,
-// with rights off, on trial and on.
+// TestRightsOfRequests compares authorization with a golden table. The table covers every API request and every built-in
+// role, with access control disabled, in dry-run mode and enabled.
 func TestRightsOfRequests(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rights.txt", func(t *testing.T, d *datadriven.TestData) string {
 		mode := map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[d.Cmd]

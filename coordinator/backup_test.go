@@ -47,8 +47,9 @@ func parseBackup(t *testing.T, file []byte) *Backup {
 	return b
 }
 
-// TestBackup: a backup of a follower has what was acknowledged before, and becomes a new cell, to
-// which the old client, its lock and its token are unknown. All nodes record the time of the backup.
+// TestBackup checks that a backup from a follower contains all writes that were acknowledged earlier. The backup is
+// restored as a new cell, which does not know the old client, its lock or its token. All nodes record the time of the
+// backup.
 func TestBackup(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 3, nil)
@@ -69,7 +70,7 @@ func TestBackup(t *testing.T) {
 			t.Errorf("%s knows of a backup at %v", s.Name(), at)
 		}
 	}
-	session := old.openSession(5 * time.Second) // nothing keeps it alive
+	session := old.openSession(5 * time.Second) // no keep-alives are sent for this session
 	held := old.mustAcquire(session, 1, "held")
 	last := old.mustPut("last", "value")
 	begun := time.Now()
@@ -120,8 +121,8 @@ func TestBackup(t *testing.T) {
 	}
 }
 
-// TestBackupSlowReader: a client that does not read cannot make the node keep any amount of former
-// rows. It is told why its backup ends.
+// TestBackupSlowReader checks that a client that does not read its backup cannot make the node retain an unlimited number
+// of old rows. The client is told why its backup was aborted.
 func TestBackupSlowReader(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.maxBackupMemory, cfg.WriteTimeout = 1<<20, time.Minute })
 	client := node.connectClient()
@@ -148,8 +149,8 @@ func TestBackupSlowReader(t *testing.T) {
 	}
 }
 
-// TestBackupStopped: the directory of a stopped node gives a backup with all that it has, and stays as
-// it is. That of a node that runs is refused.
+// TestBackupStopped checks that a backup of a stopped node's data directory is complete and leaves the directory
+// unchanged. The directory of a running node is rejected.
 func TestBackupStopped(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	client := connectClient(t, c.addressOf(0))
@@ -199,8 +200,8 @@ func hashFiles(t *testing.T, dir string) map[string][32]byte {
 	return out
 }
 
-// TestBackupRefusals: damaged and cut files are refused by name, and the reason for an end is
-// told.
+// TestBackupRefusals checks that damaged and truncated backup files are rejected with a specific error, and that an
+// aborted backup reports the reason.
 func TestBackupRefusals(t *testing.T) {
 	node := newMemNode(t, nil)
 	client := node.connectClient()
@@ -243,7 +244,8 @@ func TestBackupRefusals(t *testing.T) {
 	}
 }
 
-// TestRestoredAccessTokens: a restore names the access tokens that are valid again, unless all have ended.
+// TestRestoredAccessTokens checks that a restore lists the access tokens that become valid again, unless it revokes them
+// all by setting a new administrator.
 func TestRestoredAccessTokens(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 1, nil)

@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// BenchmarkAcquireRelease has one client with many requests under way acquire
-// and release locks that nobody else wants, on one node with a real disk.
+// BenchmarkAcquireRelease measures one client that acquires and releases uncontended locks with many requests in flight,
+// on one node with a real disk.
 func BenchmarkAcquireRelease(b *testing.B) {
 	dir := b.TempDir()
 	cfg := Config{
@@ -47,7 +47,7 @@ func BenchmarkAcquireRelease(b *testing.B) {
 			session = max(session, r.GetOpenSession().GetSession())
 		}
 	}
-	const window = 256 // locks, each either being acquired or being released
+	const window = 256 // the number of locks that are being acquired or released at any time
 	sequence := uint64(0)
 	next := func(lock int, token uint64) *api.Request {
 		sequence++

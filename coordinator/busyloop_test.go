@@ -21,8 +21,8 @@ func (g *busyGroup) Do(f func()) error {
 	return g.cellHarness.Do(f)
 }
 
-// TestBusyGroup: what comes while the queue of the group is full is refused as
-// overload, and what comes afterwards is served; after the group's end nothing is.
+// TestBusyGroup checks that requests are rejected as overload while the queue of the Raft group is full, and that later
+// requests are served. No request is served after the group has stopped.
 func TestBusyGroup(t *testing.T) {
 	b := newCellHarness(t)
 	g := &busyGroup{cellHarness: b}
@@ -53,7 +53,7 @@ func TestBusyGroup(t *testing.T) {
 			t.Errorf("step %d: %v, %d handled: want %v and %d", i, e, handled, step.code, step.handled)
 		}
 	}
-	// The queue becomes full while there is more to do than one turn does.
+	// The queue fills up while more requests are pending than one turn of the event loop handles.
 	b = newCellHarness(t)
 	g = &busyGroup{cellHarness: b}
 	b.server.loop.Group = g

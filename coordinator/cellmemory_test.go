@@ -8,7 +8,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// A node that is low on memory stops the cell that filled it, and no other.
+// TestLowMemoryStopsOneCell checks that a node that is low on memory stops the cell that used up the memory, and no other
+// cell.
 func TestLowMemoryStopsOneCell(t *testing.T) {
 	s := newMemNode(t, nil).Server
 	createCells(t, s, "big", "small")

@@ -44,7 +44,8 @@ func putInCell(t *testing.T, s *Server, cell string) *api.Error {
 	return e
 }
 
-// TestFailureOfOneCell: a panic, and a state that differs, end one cell on one node. Its other nodes and the other cells go on.
+// TestFailureOfOneCell checks that a panic or a diverged state stops only one cell on one node. The cell's other replicas
+// and the other cells keep running.
 func TestFailureOfOneCell(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
@@ -81,7 +82,7 @@ func TestFailureOfOneCell(t *testing.T) {
 	})
 }
 
-// TestFailedSyncOfACell ends the node, since all its cells share the disk.
+// TestFailedSyncOfACell checks that a failed fsync in one cell stops the node, because all its cells share the disk.
 func TestFailedSyncOfACell(t *testing.T) {
 	var failing atomic.Bool
 	memory := memdisk.New()
@@ -104,7 +105,8 @@ func TestFailedSyncOfACell(t *testing.T) {
 	}
 }
 
-// TestQuotaWithinMemory: a cell's quota does not rise beyond the memory of its node, and rises within it while `default` is away.
+// TestQuotaWithinMemory checks that a cell's quota cannot be raised beyond the memory of its node, and can be raised
+// within that memory while `default` is unavailable.
 func TestQuotaWithinMemory(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
@@ -122,7 +124,7 @@ func TestQuotaWithinMemory(t *testing.T) {
 	}
 	var allowed api.Code
 	quota("default", 512, allowed)
-	quota("default", 4096, allowed) // it is the only cell
+	quota("default", 4096, allowed) // `default` is the only cell
 	quota("default", 512, allowed)
 	eventually(t, "the cell to be created", func() bool {
 		_, e := callInCell(t, s, "", &api.ChangeCellRequest{
@@ -138,7 +140,8 @@ func TestQuotaWithinMemory(t *testing.T) {
 	quota("billing", 512, allowed)
 }
 
-// A stream that opens while its cell stops is ended, and does not wait for events for ever.
+// TestStreamOfAStoppingCell checks that a stream that opens while its cell is stopping is closed, instead of waiting for
+// events forever.
 func TestStreamOfAStoppingCell(t *testing.T) {
 	s := newMemNode(t, nil).Server
 	createCells(t, s, "billing")

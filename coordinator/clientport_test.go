@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestRandomBytes throws bytes at the client port in all the ways there are.
+// TestRandomBytes sends random bytes to the client port at every stage of the protocols.
 func TestRandomBytes(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.idleTimeout = 500 * time.Millisecond })
 	good := connectClient(t, c.addressOf(0))
@@ -36,10 +36,10 @@ func TestRandomBytes(t *testing.T) {
 		switch i % 4 {
 		case 0: // neither protocol
 			b.Write(junk(1 + rng.IntN(300)))
-		case 1: // DRPC, and then no frame
+		case 1: // the DRPC header, followed by bytes that are not a frame
 			b.WriteString(drpcmigrate.DRPCHeader)
 			b.Write(junk(1 + rng.IntN(300)))
-		case 2: // a message of the stream that is none
+		case 2: // a valid frame with an invalid stream message
 			b.WriteString(drpcmigrate.DRPCHeader)
 			frame := func(message uint64, kind drpcwire.Kind, data []byte) {
 				b.Write(drpcwire.AppendFrame(nil, drpcwire.Frame{
@@ -54,14 +54,14 @@ func TestRandomBytes(t *testing.T) {
 		case 3: // half a header
 			b.WriteString(drpcmigrate.DRPCHeader[:1+rng.IntN(7)])
 		}
-		_, _ = raw.Write(b.Bytes()) // it may be closed already
+		_, _ = raw.Write(b.Bytes()) // the server may have closed the connection already
 		_ = raw.Close()
 	}
 	good.mustPut("k", "v")
 	eventually(t, "the connections to be closed", func() bool { return c.nodes[0].listener.Stats().Connections == 1 })
 }
 
-// TestAcceptSurvives: a port whose Accept fails for a while works again.
+// TestAcceptSurvives checks that the port recovers after Accept has failed for a while.
 func TestAcceptSurvives(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.ClientListener = &failingListener{Listener: cfg.ClientListener, failures: 5} })
@@ -102,7 +102,7 @@ func TestConnectionCap(t *testing.T) {
 	a.mustPut("k", "w")
 }
 
-// TestStrangersMakeRoom: connections that ask for nothing do not keep clients out.
+// TestStrangersMakeRoom checks that connections that send no request do not lock clients out.
 func TestStrangersMakeRoom(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
 	good := connectClient(t, c.addressOf(0))
@@ -112,7 +112,7 @@ func TestStrangersMakeRoom(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer raw.Close()
-		if i%3 > 0 { // some say what they talk, and no more
+		if i%3 > 0 { // some connections send only the protocol header, or a part of it
 			_, _ = raw.Write([]byte(drpcmigrate.DRPCHeader[:i%3*4]))
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestCompareAndSwap holds the one-call forms of a transaction against a cell.
+// TestCompareAndSwap tests the single-call shortcuts for transactions against a real cell.
 func TestCompareAndSwap(t *testing.T) {
 	node := newMemNode(t, nil)
 	client := node.dialSDK()

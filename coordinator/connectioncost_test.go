@@ -43,7 +43,8 @@ func (c *countedConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// TestCostOfConnection: what a node does for a client that has a connection of its own, and shares no frame with others.
+// TestCostOfConnection limits the resources that a node uses for a client that has its own connection and shares no frames
+// with other clients.
 func TestCostOfConnection(t *testing.T) {
 	const clients, cycles = 16, 5
 	base, err := net.Listen("tcp", "127.0.0.1:0")
@@ -52,7 +53,7 @@ func TestCostOfConnection(t *testing.T) {
 	}
 	l := &countingListener{Listener: base}
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.ClientListener = l })
-	connectClient(t, c.addressOf(0)).openSession(time.Hour) // whatever a node starts once, it has started
+	connectClient(t, c.addressOf(0)).openSession(time.Hour) // warm up, so that one-time startup work is not counted
 	before := runtime.NumGoroutine()
 	var all []*testClient
 	var sessions []uint64
@@ -60,7 +61,7 @@ func TestCostOfConnection(t *testing.T) {
 		a := connectClient(t, c.addressOf(0))
 		all, sessions = append(all, a), append(sessions, a.openSession(time.Hour))
 	}
-	const ofClient = 2 // the test's own
+	const ofClient = 2 // goroutines of the test's own client
 	cost.AtMost(t, "goroutines of a connection", float64(runtime.NumGoroutine()-before)/clients-ofClient, goroutinesOfConnection)
 	reads, writes := l.reads.Load(), l.writes.Load()
 	for i := range uint64(cycles) {

@@ -15,8 +15,8 @@ func watchContention(session, sequence uint64) *api.Request {
 	}
 }
 
-// TestContention: a holder that asks is told of its queue and of every change; others get no
-// message, however busy their queues are.
+// TestContention checks that a holder that asks for contention events is notified of its queue and of every change. Other
+// holders get no message, however busy their queues are.
 func TestContention(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, nil)
@@ -60,7 +60,8 @@ func TestContention(t *testing.T) {
 		cancel(1003, 1001)
 		cancel(1004, 1002)
 		told(0)
-		quiet.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}) // comes after whatever was pushed before
+		// The response arrives after any events that were pushed earlier.
+		quiet.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}})
 		quiet.mu.Lock()
 		for _, r := range quiet.pushed {
 			if r.GetLeader() == nil {

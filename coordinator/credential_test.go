@@ -68,8 +68,8 @@ func modeChange(m api.RightsMode) *api.RightsChange {
 	return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Mode{Mode: m}}}
 }
 
-// TestRightsOverHTTP: every path of the port is judged, by the header Authorization alone, and no
-// secret is in a log, a metric or a backup.
+// TestRightsOverHTTP checks that every HTTP path of the client port is authorized, using only the Authorization header,
+// and that no secret appears in a log, a metric or a backup.
 func TestRightsOverHTTP(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Log = log })
@@ -138,8 +138,8 @@ func TestRightsOverHTTP(t *testing.T) {
 	}
 }
 
-// TestClientCertificate: a certificate of the clients' authority is an identity, and others are
-// refused with a reason once rights are on.
+// TestClientCertificate checks that a certificate from the client CA identifies a client, and that other certificates are
+// rejected with a reason once access control is enabled.
 func TestClientCertificate(t *testing.T) {
 	nodes, clients, strangers := newTestCA(t), newTestCA(t), newTestCA(t)
 	serverCert, serverKey := nodes.signCertificate(t, &x509.Certificate{DNSNames: []string{"localhost"}})

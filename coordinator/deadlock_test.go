@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestCircleOfLocksThatAreHidden: a deadlock and the waits of a holder name only locks that the caller may know.
+// TestCircleOfLocksThatAreHidden checks that a deadlock error and the list of locks that a holder waits for name only
+// locks that the caller may see.
 func TestCircleOfLocksThatAreHidden(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "client", Within: rights.Under("my")}}, revokeRole("me", "client"))
@@ -41,7 +42,8 @@ func TestCircleOfLocksThatAreHidden(t *testing.T) {
 	b.stopAndCheck(st, other)
 }
 
-// TestKeptLockOfAWithdrawnRight: the holder is asked to give it back, since it would otherwise use the lock without the cell.
+// TestKeptLockOfAWithdrawnRight checks that the holder of a cached lock is asked to release it when the holder loses its
+// permission. Otherwise the holder would keep using the lock without contacting the cell.
 func TestKeptLockOfAWithdrawnRight(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})

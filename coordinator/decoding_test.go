@@ -69,8 +69,8 @@ func measureMemory(f func()) (heap, stacks uint64) {
 	return after.TotalAlloc - before.TotalAlloc, after.StackSys
 }
 
-// TestMeasure: what would blow up in memory is refused before it is decoded, and
-// whatever a correct client can say is not.
+// TestMeasure checks that a message that would use excessive memory is rejected before it is decoded, and that every
+// message of a correct client is accepted.
 func TestMeasure(t *testing.T) {
 	s := api.NewShapes()
 	for name, b := range map[string][]byte{
@@ -80,7 +80,7 @@ func TestMeasure(t *testing.T) {
 		"a group":    bytes.Repeat([]byte{0x0b, 0x0c}, 1000),
 	} {
 		if name == "deep" {
-			// The input is what it is meant to be: a small one decodes, and goes deep.
+			// Check the test input itself: a small version must decode into a deeply nested transaction.
 			var f api.ClientFrames
 			err := f.UnmarshalVT(deepTxn(4096))
 			if err != nil || f.GetRequests()[0].GetTxn().GetSuccess()[0].GetTxn().GetSuccess()[0].GetTxn() == nil {
@@ -129,8 +129,8 @@ func sendRaw(t *testing.T, raw net.Conn, message []byte) net.Conn {
 	return raw
 }
 
-// TestMeasuredFrames: a server to which such frames are sent ends their streams
-// and takes little for it.
+// TestMeasuredFrames checks that a server closes streams that send deeply nested frames or frames with too many requests,
+// and allocates little memory for them.
 func TestMeasuredFrames(t *testing.T) {
 	node := newMemNode(t, nil)
 	good := node.connectClient()
@@ -159,7 +159,7 @@ func TestMeasuredFrames(t *testing.T) {
 			t.Errorf("%s: the stacks grew from %d to %d bytes", name, before, after)
 		}
 	}
-	// The same as JSON, and as a protocol that is not served.
+	// Send the same messages as JSON, and in an unsupported protocol.
 	for name, body := range map[string]string{
 		"deep": `{"success":[` + strings.Repeat(`{"txn":{"success":[`, 200_000),
 		"flat": `{"success":[` + strings.Repeat(`{},`, 1_000_000),
@@ -184,7 +184,7 @@ func TestMeasuredFrames(t *testing.T) {
 	good.mustPut("k", "v")
 }
 
-// TestWeight: what a request is reckoned with is at least about what it takes.
+// TestWeight checks that the estimated size of a request is not much lower than the memory that the request really uses.
 func TestWeight(t *testing.T) {
 	acquire := &api.AcquireRequest{Session: 1, Sequence: 1}
 	for range 64 {
@@ -214,13 +214,13 @@ func TestWeight(t *testing.T) {
 	}
 }
 
-// TestIntake: unfinished messages are kept within a bound. The connection that
-// stands still the longest goes first, and whoever keeps to little is not touched.
+// TestIntake checks that the memory for partially received messages is limited. The connection that has been stalled
+// longest is closed first, and connections that use little memory are not affected.
 func TestIntake(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.maxInboundBytes, cfg.inboundGracePeriod = 8<<20, time.Nanosecond })
 	port := c.nodes[0].listener
 	good := connectClient(t, c.addressOf(0))
-	half := make([]byte, 3<<20) // of a message of 4 MiB
+	half := make([]byte, 3<<20) // the first part of a 4 MiB message
 	frame := drpcwire.AppendFrame([]byte(drpcmigrate.DRPCHeader), drpcwire.Frame{
 		ID: drpcwire.ID{Stream: 1, Message: 1}, Kind: drpcwire.KindInvoke, Data: []byte(streamMethod), Done: true,
 	})
@@ -253,7 +253,7 @@ func TestIntake(t *testing.T) {
 		t.Errorf("the first connection: %v", err)
 	}
 	good.mustPut("k", "v")
-	// What ended is not reckoned any more.
+	// Closed connections no longer count against the limit.
 	for _, raw := range conns {
 		_ = raw.Close()
 	}

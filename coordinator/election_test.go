@@ -87,8 +87,8 @@ func infoOf(t *testing.T, kv *api.KeyValue) *api.ElectionInfo {
 	return info
 }
 
-// TestElectionRefusals: what cannot be is refused for certain, with what it is
-// about, and nothing happens. The level is held: the sentences differ between levels.
+// TestElectionRefusals checks that invalid election requests get a definite rejection that names the cause, and have no
+// effect. The feature level is pinned, because the error messages differ between levels.
 func TestElectionRefusals(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
 	a := node.connectClient()
@@ -133,7 +133,7 @@ func TestElectionRefusals(t *testing.T) {
 			t.Errorf("%d. %s: %v, want %v with %q", i, x.name, e, x.code, x.want)
 		}
 	}
-	// A sequence is of a lock or of a candidacy.
+	// A sequence number belongs either to a lock request or to a candidacy.
 	e := a.callAcquire(acquireRequest(leader, 1, "x")).GetError()
 	if e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "candidacy") {
 		t.Errorf("a lock with the sequence of a candidacy: %v", e)
@@ -143,7 +143,7 @@ func TestElectionRefusals(t *testing.T) {
 		after.GetCandidateCount() != 1 {
 		t.Errorf("after all the refusals: %v", after)
 	}
-	// A candidate that is dead is one no more.
+	// A candidate whose session has ended is no longer a candidate.
 	a.mustCall(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: waiter}}})
 	if e := a.callAndWait(transferTo(leader, 7, "e", token, waiter)).GetError(); e.GetCode() != api.Code_NOT_FOUND || !e.GetDefinite() {
 		t.Errorf("transfer to a dead candidate: %v", e)
@@ -217,7 +217,7 @@ func TestElectionBounds(t *testing.T) {
 			t.Errorf("%s: %v, want INVALID_ARGUMENT with %q", x.name, e, x.want)
 		}
 	}
-	// What is just within bounds is accepted.
+	// A request that is just within the limits is accepted.
 	q := campaignRequest(s, 1, "e", large[1:])
 	q.Priority, q.TenureMs, q.AgingMs = -1000, 2_592_000_000, 31_536_000_000
 	if r := a.callCampaign(q); r.GetCampaign().GetState() != api.ClaimState_CLAIM_GRANTED {
@@ -231,8 +231,8 @@ func campaignWithDelay(session, sequence uint64, name string, delay time.Duratio
 	return q
 }
 
-// TestElectionDelayBelowItsLevel: a cell that does not know of lock delays refuses
-// one, and the client stands without.
+// TestElectionDelayBelowItsLevel checks that a cell whose feature level has no lock delays for elections rejects a
+// campaign with a delay, and that the client then campaigns without the delay.
 func TestElectionDelayBelowItsLevel(t *testing.T) {
 	for _, x := range []struct {
 		level machine.Level
@@ -260,11 +260,11 @@ func TestElectionDelayBelowItsLevel(t *testing.T) {
 	}
 }
 
-// TestElectionPages: large values do not make an answer too large.
+// TestElectionPages checks that large values do not make a response exceed its size limit.
 func TestElectionPages(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
-	const n = 60 // times 64 KiB is more than an answer may have
+	const n = 60 // 60 values of 64 KiB exceed the maximum response size
 	large := strings.Repeat("v", 64<<10)
 	var s [n]uint64
 	for i := range s {
@@ -292,7 +292,7 @@ func TestElectionPages(t *testing.T) {
 	if seen != n || pages < 2 {
 		t.Errorf("%d elections on %d pages, want %d on some", seen, pages, n)
 	}
-	// Candidates: as many as fit, the first ones.
+	// The response lists the first candidates, as many as fit.
 	leads := a.mustLead(s[0], 2, "x", large)
 	for i := 1; i < n; i++ {
 		a.mustQueue(s[i], 2, "x", large)
@@ -301,7 +301,7 @@ func TestElectionPages(t *testing.T) {
 	if l := info.GetCandidates(); info.GetCandidateCount() != n-1 || len(l) == 0 || len(l) >= n-1 || l[0].GetSession() != s[1] {
 		t.Errorf("%d candidates shown of %d counted", len(l), info.GetCandidateCount())
 	}
-	// The history: the newest tenures that fit.
+	// The history lists the newest tenures, as many as fit.
 	token := leads.GetToken()
 	for i := range n - 1 {
 		a.mustCall(resignRequest(s[i], 3, "x", token))

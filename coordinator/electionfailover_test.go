@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// TestLeadOverLeaderKill: three workers of which one runs. It runs on while the
-// node that leads the cell is killed; when its own process goes another one
-// takes over, and is told what its predecessor did last.
+// TestLeadOverLeaderKill starts three workers, one of which is elected and runs. That worker keeps running while the Raft
+// leader is killed. When the worker's own process exits, another worker takes over and is told what its predecessor did
+// last.
 func TestLeadOverLeaderKill(t *testing.T) {
 	endpoints, change := fixedPorts(t, "n1", "n2", "n3")
 	c := newTestCluster(t, 3, change)

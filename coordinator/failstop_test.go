@@ -66,9 +66,8 @@ func (f failingFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.File.WriteAt(p, off)
 }
 
-// TestFailStop: a node whose log cannot be written or fsynced answers nothing
-// that would rest on it, ends with the reason, and touches the log no more. What
-// it had answered before is there after a restart.
+// TestFailStop checks that a node whose log cannot be written or fsynced acknowledges nothing that depends on the failed
+// write, stops with the reason, and does not touch the log again. Writes that were acknowledged earlier survive a restart.
 func TestFailStop(t *testing.T) {
 	for kind, what := range map[int32]string{1: "fsync", 2: "write"} {
 		t.Run(what, func(t *testing.T) {
@@ -80,7 +79,7 @@ func TestFailStop(t *testing.T) {
 				last = a.mustPut(fmt.Sprint("k", i), "v")
 			}
 			fs.arm.Store(kind)
-			// Many at once, so that some are behind the one that fails.
+			// Send many writes at once, so that some are queued behind the write that fails.
 			var ids []uint64
 			for i := range 50 {
 				req := putRequest(fmt.Sprint("doomed", i), "v")
@@ -90,7 +89,7 @@ func TestFailStop(t *testing.T) {
 				a.mu.Unlock()
 				ids = append(ids, req.Id)
 				if a.stream.Send(&api.ClientFrames{Requests: []*api.Request{req}}) != nil {
-					break // it has ended
+					break // the node has stopped
 				}
 			}
 			<-c.nodes[0].Done()
@@ -98,8 +97,8 @@ func TestFailStop(t *testing.T) {
 				t.Errorf("it ended with %v", err)
 			}
 			a.awaitStreamEnd()
-			// No entry was applied after the one that failed, and there is one voter:
-			// what was acknowledged is what is in the log below.
+			// No entry was applied after the failed entry, and there is only one voter. The acknowledged writes must
+			// therefore match the log, which is checked below.
 			acked := map[string]uint64{}
 			a.mu.Lock()
 			for i, id := range ids {

@@ -16,9 +16,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/watch"
 )
 
-// TestFloods: a client that opens sessions, queues claims and begins watches
-// until each is refused takes what is allowed and no more, and another one is
-// served all the while.
+// TestFloods checks that a client that opens sessions, queues claims and starts watches until it is rejected gets no more
+// than the limits allow, and that another client is served throughout.
 func TestFloods(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.Limits.Sessions, cfg.Limits.Waiters, cfg.Limits.ClaimsOfSession = 500, 300, 1000
@@ -35,7 +34,7 @@ func TestFloods(t *testing.T) {
 		}
 	}
 	bad := node.connectClient()
-	// send sends requests until one is refused, at most most of them.
+	// flood sends requests until a request is rejected. The parameter most limits the number of requests.
 	flood := func(what string, most int, want api.Code, request func(i int) *api.Request) {
 		t.Helper()
 		var ids []uint64
@@ -74,7 +73,7 @@ func TestFloods(t *testing.T) {
 	flood("watches", watch.MaxWatches+100, api.Code_LIMIT_REACHED, func(i int) *api.Request {
 		return &api.Request{Op: &api.Request_Watch{Watch: watchKeys(fmt.Sprint("k", i), "", 0)}}
 	})
-	// What is refused for a limit does not hold up what makes the load smaller.
+	// Rejections at a limit do not delay requests that reduce the load.
 	bad.sendKeepAlive(own, 1)
 	bad.awaitEvent("that the session is alive", func(r *api.Response) bool { return r.GetAlive() != nil })
 	r := bad.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: own}}})
@@ -84,9 +83,8 @@ func TestFloods(t *testing.T) {
 	served()
 }
 
-// TestReliefIsNeverRefused: with the quota used up and with as many requests under
-// way as are allowed, keep-alives, releases, cancellations, resigning and ends of
-// sessions are carried out.
+// TestReliefIsNeverRefused checks that keep-alives, releases, cancellations, resignations and session closes are executed
+// even when the quota is exhausted and the limit of in-flight requests is reached.
 func TestReliefIsNeverRefused(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
 	a, b := node.connectClient(), node.connectClient()
@@ -102,7 +100,7 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	if waits.GetAcquire().GetState() != api.ClaimState_CLAIM_QUEUED {
 		t.Fatal(waits)
 	}
-	// 1. The quota.
+	// 1. Exhaust the quota.
 	full := false
 	for i := 0; i < 100 && !full; i++ {
 		e := a.callAndWait(putRequest(fmt.Sprint("fill", i), strings.Repeat("v", 200<<10))).GetError()
@@ -114,7 +112,7 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	if !full {
 		t.Fatal("the quota was not reached")
 	}
-	// 2. Requests under way: reads that wait for an answer as long as the loop stands.
+	// 2. Reach the limit of in-flight requests with reads, which get no response while the event loop is blocked.
 	gate := make(chan struct{})
 	if err := node.defaultCell.loop.Group.Do(func() { <-gate }); err != nil {
 		t.Fatal(err)
@@ -138,7 +136,8 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	a.sendKeepAlive(session, 7)
 	relief = append(relief,
 		a.sendRequest(&api.Request{Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: other, Reason: "test"}}}))
-	// Those past the bound are refused at once, by who reads them: the loop still stands.
+	// The goroutine that reads the stream immediately rejects requests beyond the limit, while the event loop is still
+	// blocked.
 	refused = a.awaitResponse(reads[7]).GetError()
 	if refused.GetCode() != api.Code_OVERLOADED || refused.GetRetryAfterMs() == 0 || !refused.GetDefinite() {
 		t.Errorf("the eighth of four: %v", refused)
@@ -172,7 +171,7 @@ func TestOverload(t *testing.T) {
 		}
 	}
 	eventually(t, "the loss of the leader", func() bool { return c.nodes[follower].Leader() == "" })
-	// Nothing is answered now, so requests pile up.
+	// No request gets a response now, so requests pile up.
 	var ids []uint64
 	for i := range 5 {
 		ids = append(ids, a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(2+i), "x")}}))
@@ -181,7 +180,7 @@ func TestOverload(t *testing.T) {
 	if e.GetCode() != api.Code_OVERLOADED || e.GetRetryAfterMs() == 0 || !e.GetDefinite() {
 		t.Errorf("the fifth of four: %v", e)
 	}
-	// A release is not refused for it.
+	// A release is not rejected because of the overload.
 	r := a.callRelease(session, 20, "held", grant.GetToken())
 	if r.GetError().GetCode() != api.Code_NO_LEADER && r.GetError().GetCode() != api.Code_UNKNOWN_OUTCOME {
 		t.Errorf("release: %v", r)
@@ -205,8 +204,8 @@ func randomJunk(rng *rand.Rand) []byte {
 	return b
 }
 
-// TestRandomBytesWithTLS throws bytes at both ports of a cluster that talks TLS,
-// within it and without. Clients and nodes do not notice.
+// TestRandomBytesWithTLS sends random bytes to both ports of a TLS cluster, inside and outside a TLS connection. Clients
+// and nodes must not be affected.
 func TestRandomBytesWithTLS(t *testing.T) {
 	cert, _ := newTestCertificate(t)
 	insecure := &tls.Config{InsecureSkipVerify: true}
@@ -242,7 +241,7 @@ func TestRandomBytesWithTLS(t *testing.T) {
 				conn = secured
 			}
 		}
-		_, _ = conn.Write(randomJunk(rng)) // it may be closed already
+		_, _ = conn.Write(randomJunk(rng)) // the server may have closed the connection already
 		if i%3 == 0 {
 			_ = raw.Close()
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// TestFullDisks fills the leader's disk and then all of them.
+// TestFullDisks fills the leader's disk, and then the disks of all nodes.
 func TestFullDisks(t *testing.T) {
 	disks := map[string]*memdisk.Disk{"n1": memdisk.New(), "n2": memdisk.New(), "n3": memdisk.New()}
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.FS = disks[cfg.Name] })
@@ -33,7 +33,7 @@ func TestFullDisks(t *testing.T) {
 		}
 		return c.waitForLeader() != full
 	})
-	for range 60 { // more than its log has room for
+	for range 60 { // more writes than fit into the log of the node with the full disk
 		eventually(t, "a write, which is repeated while the leader changes", func() bool {
 			e := write(a)
 			if c := e.GetCode(); e != nil && c != api.Code_UNKNOWN_OUTCOME && c != api.Code_NO_LEADER {
@@ -58,7 +58,7 @@ func TestFullDisks(t *testing.T) {
 		beat++
 		a.sendKeepAlive(session, beat)
 		e := write(a)
-		if e == nil || e.GetCode() == api.Code_UNKNOWN_OUTCOME { // it was under way when the disks were full
+		if e == nil || e.GetCode() == api.Code_UNKNOWN_OUTCOME { // the write was in flight when the disks filled up
 			return false
 		}
 		if e.GetCode() != api.Code_OVERLOADED || !e.GetDefinite() || e.GetRetryAfterMs() == 0 ||
@@ -67,7 +67,7 @@ func TestFullDisks(t *testing.T) {
 		}
 		return true
 	})
-	// Locks are kept and released meanwhile.
+	// Locks can still be held and released while the disks are full.
 	for range 30 {
 		beat++
 		a.sendKeepAlive(session, beat)

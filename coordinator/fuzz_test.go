@@ -347,9 +347,8 @@ func seedRequests() []*api.Request {
 
 var frameEnd = []byte("\xff\xffframe\xff\xff")
 
-// FuzzStream: whatever a client says on its stream is answered or refused, by
-// the real state machine, without a panic; everything is booked out at the end,
-// and the state keeps its invariants.
+// FuzzStream checks that the real state machine answers or rejects anything that a client sends on its stream, without a
+// panic. At the end, all accounted resources must be released and the state must satisfy its invariants.
 func FuzzStream(f *testing.F) {
 	hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Client: "c"}}}
 	all := &api.ClientFrames{Requests: []*api.Request{hello}}
@@ -368,7 +367,7 @@ func FuzzStream(f *testing.F) {
 	f.Add(deepTxn(2000))
 	s := newCellHarness(f)
 	st := s.newStream()
-	_ = st.readLoop(f.Context(), &frameList{b}) // It ends with the frames.
+	_ = st.readLoop(f.Context(), &frameList{b}) // The loop returns after the last frame.
 	if !slices.ContainsFunc(responsesOf(st), func(r *api.Response) bool { return r.GetAcquire().GetToken() != 0 }) {
 		f.Fatalf("the valid seed was granted no lock: %v", responsesOf(st))
 	}
@@ -395,8 +394,8 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// TestSeedRequests: what the targets begin with is in order, so that they get
-// behind the checks.
+// TestSeedRequests checks that the seed requests of the fuzz targets are valid, so that fuzzing gets past input
+// validation.
 func TestSeedRequests(t *testing.T) {
 	s := newCellHarness(t)
 	s.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
@@ -407,7 +406,7 @@ func TestSeedRequests(t *testing.T) {
 		list = append(list, q)
 	}
 	first, _ := (&api.ClientFrames{Requests: list[:len(list)-2]}).MarshalVT()
-	last, _ := (&api.ClientFrames{Requests: list[len(list)-2:]}).MarshalVT() // the end of the session
+	last, _ := (&api.ClientFrames{Requests: list[len(list)-2:]}).MarshalVT() // the requests that end the session
 	if err := st.readLoop(context.Background(), &frameList{first, last}); err != io.EOF {
 		t.Fatal(err)
 	}
@@ -447,8 +446,8 @@ func checkText(t *testing.T, msg proto.Message) {
 	}
 }
 
-// FuzzJSON: the body of an HTTP call, of every method: decoded within bounds or
-// refused, and then handled as a request of a stream is.
+// FuzzJSON checks that the body of an HTTP call to any method is either rejected, or decoded within the limits and then
+// handled like a request on a stream.
 func FuzzJSON(f *testing.F) {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for _, q := range seedRequests() {
@@ -501,7 +500,7 @@ func FuzzJSON(f *testing.F) {
 			}
 		}
 		if slices.Contains([]string{"hello", "watch", "cancel_watch", "attach_session"}, k.Name) {
-			return // only streams have these
+			return // these requests exist only on streams
 		}
 		if it, _, e := c.admit(t.Context(), nil, q, 0); e != nil {
 			c.Reject(e)
@@ -516,10 +515,11 @@ func FuzzJSON(f *testing.F) {
 	})
 }
 
-// FuzzPeerPayload: what the servers of a cell say to each other, the commands
-// that they forward among it: from any node, any bytes.
+// FuzzPeerPayload sends arbitrary bytes from any node as a message between the servers of a cell. Such messages include
+// forwarded commands.
 func FuzzPeerPayload(f *testing.F) {
-	// The messages of package peers: a report, a hash, the wish for one, a hand-over, and its failure.
+	// Seed the messages of package peers: a status report, a state hash, a hash request, a leadership transfer, and a
+	// failed transfer.
 	f.Add(byte(2), reportFrom("n2", "serving"))
 	f.Add(byte(2), record.AppendString([]byte{0x81, 4, 3}, make([]byte, 32)))
 	f.Add(byte(3), []byte{0x82, 4})
@@ -555,7 +555,7 @@ func FuzzPeerPayload(f *testing.F) {
 		}).MarshalVT()
 		_ = st.readLoop(context.Background(), &frameList{b})
 		heap, _ := measureMemory(func() {
-			for range 3 { // it may come more than once
+			for range 3 { // a message may arrive more than once
 				_ = s.Do(func() { s.server.raftMachine().Receive(raftnode.NodeID(from), payload) })
 			}
 		})

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHold: the cell ends what was held for as long as it may be, and keeps everybody else
-// out for as long as it was to be held.
+// TestHold checks that the cell ends a grant at its maximum hold time, and keeps other clients out until its minimum hold
+// time has passed.
 func TestHold(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const most, least = 300 * time.Millisecond, 600 * time.Millisecond
@@ -61,7 +61,7 @@ func TestHold(t *testing.T) {
 	})
 }
 
-// TestHoldBelowItsLevel: a cell that does not know of bounds refuses them by name.
+// TestHoldBelowItsLevel checks that a cell whose feature level has no hold time limits rejects them with a specific error.
 func TestHoldBelowItsLevel(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
 	s := node.newSession()

@@ -100,7 +100,7 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
-// Below /text keys and values are text, and base64 where they are something else.
+// TestTextOverHTTP checks that keys and values under the /text path are plain text, or base64 if they are not valid text.
 func TestTextOverHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	call := func(method, body string, status int) string {
@@ -139,8 +139,8 @@ func TestTextOverHTTP(t *testing.T) {
 	}
 }
 
-// A web page takes no locks: not one of another site, and not one of a site that
-// has pointed its own name at this node. Other programs use any name.
+// TestWebPages checks that a web page in a browser cannot acquire locks, neither from another origin nor through DNS
+// rebinding. Clients other than browsers may use any host name.
 func TestWebPages(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.AllowHosts, cfg.AllowOrigins = []string{"Locks.example", "conch.*.svc"}, []string{"https://App.example"}

@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestIdentitiesOfHolders: who holds a lock or waits for it is known by the identity that opened the session, to itself and to
-// those who may see its sessions. The history keeps it when the session is over.
+// TestIdentitiesOfHolders checks that holders and waiters are shown with the identity that opened their session, to that
+// identity and to callers who may see its sessions. The history keeps the identity after the session has ended.
 func TestIdentitiesOfHolders(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, next := b.openSession("me"), b.openSession("other")

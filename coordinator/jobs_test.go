@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestJobMetrics: the record of a job is in the metrics. What conch did not write is left out, and breaks nothing.
+// TestJobMetrics checks that job records appear in the metrics. Values that conch did not write are ignored and cause no
+// failure.
 func TestJobMetrics(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
@@ -39,7 +40,7 @@ func TestJobMetrics(t *testing.T) {
 	if _, body := node.httpGet("/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
 		t.Error("the metrics do not follow the record")
 	}
-	// The machine of a run has died: the run has no end, and its token is over.
+	// The machine that ran the job has died: the run has no end time, and its fencing token is no longer valid.
 	a.mustPut("once/nightly/backup",
 		`{"every_ms":86400000,"runs":[{"end":"2026-03-16T00:00:00Z","started":"2026-03-15T00:00:00Z","token":7}]}`)
 	_, body = node.httpGet("/metrics")
@@ -73,7 +74,7 @@ func TestLateJobIsInMetricsAndStatus(t *testing.T) {
 	}
 }
 
-// TestPlanRun follows a plan on the stream, and asks again as a unary call.
+// TestPlanRun follows the plan for a job run over the stream, and then repeats the request as a unary call.
 func TestPlanRun(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()

@@ -62,8 +62,8 @@ func (b *cellHarness) presentCredential(credential string) (*stream, *api.Respon
 	return st, b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: credential}}})
 }
 
-// TestIssuedTokens: a stream with a token of a trusted issuer goes on with a newer one of the same
-// identity, and ends with the trust in the issuer.
+// TestIssuedTokens checks that a stream with a JWT from a trusted issuer continues with a newer token of the same
+// identity, and is closed when the issuer is no longer trusted.
 func TestIssuedTokens(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
@@ -111,8 +111,8 @@ func TestIssuedTokens(t *testing.T) {
 	}
 }
 
-// TestRevocationByTime: streams with older tokens of an identity, or of a whole issuer, end, newer tokens are
-// accepted, and those of others do not matter.
+// TestRevocationByTime checks that revoking the older tokens of an identity or of a whole issuer closes their streams.
+// Newer tokens are accepted, and the tokens of other identities are not affected.
 func TestRevocationByTime(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	b := newAuthHarness(t, rights.On, "client")

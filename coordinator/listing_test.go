@@ -21,15 +21,15 @@ func callUnary[R any](b *cellHarness, q any) (R, int) {
 	return r.(R), b.turns - turns
 }
 
-// TestLongAnswers: an answer about many records takes many short turns of the loop, and a page of
-// them a single one.
+// TestLongAnswers checks that a response that covers many records is built in many short turns of the event loop, and that
+// one page takes a single turn.
 func TestLongAnswers(t *testing.T) {
 	const (
 		keys     = 40_000
 		sessions = 60
-		held     = 1280 // of each
+		held     = 1280 // locks per session
 	)
-	b := newHarnessWithConfig(t, 1<<30, Config{timeSlice: time.Nanosecond}) // a turn for each step
+	b := newHarnessWithConfig(t, 1<<30, Config{timeSlice: time.Nanosecond}) // each step takes a separate turn
 	for i := 0; i < keys; i += 100 {
 		txn := &api.TxnRequest{}
 		for j := range 100 {
@@ -98,8 +98,7 @@ func TestLongAnswers(t *testing.T) {
 	b.stopAndCheck()
 }
 
-// TestPages lists more locks than a page and than one step have room for, with
-// what is left of free ones between them.
+// TestPages lists more locks than fit into one page or one step, with the leftover records of released locks in between.
 func TestPages(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()

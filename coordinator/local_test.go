@@ -48,7 +48,7 @@ func newEchoFrontend(t *testing.T) (*echoFrontend, *testCluster) {
 	return e, newTestCluster(t, 1, func(cfg *Config) { cfg.Fronts = []func(*Local) Frontend{e.open} })
 }
 
-// TestPort: a connection goes to the server of its protocol, however its first bytes arrive.
+// TestPort checks that a connection is routed to the server for its protocol, however its first bytes are split.
 func TestPort(t *testing.T) {
 	e, c := newEchoFrontend(t)
 	for first, want := range map[string]string{
@@ -108,8 +108,7 @@ func TestOneFrontServesHTTP2(t *testing.T) {
 	}
 }
 
-// TestLocal: a client in the process is served as others are, and what one does another one
-// sees.
+// TestLocal checks that an in-process client is served like a remote client, and that each sees the other's changes.
 func TestLocal(t *testing.T) {
 	e, c := newEchoFrontend(t)
 	remote := connectClient(t, c.addressOf(0))
@@ -130,7 +129,7 @@ func TestLocal(t *testing.T) {
 	if _, refused := e.local.Do(ctx, Caller{}, &api.RangeRequest{}); refused.GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("a range without a key: %v", refused)
 	}
-	// A stream with a watch from the past, one of a revision to come, and a refused one.
+	// Open a stream with a watch from a past revision, a watch from a future revision, and a watch that is rejected.
 	s := e.local.Stream(Caller{})
 	defer s.Close()
 	for id, w := range map[uint64]*api.WatchRequest{
@@ -167,8 +166,8 @@ func TestLocal(t *testing.T) {
 	if values[1] != "012" || values[2] != "2" || refused != api.Code_FUTURE_REVISION {
 		t.Errorf("values: %v, the third watch: %v", values, refused)
 	}
-	// A stream ends with the node, and says so.
-	go func() { _ = c.nodes[0].Stop(ctx) }() // the test ends with it
+	// A stream ends with an error when the node stops.
+	go func() { _ = c.nodes[0].Stop(ctx) }() // stopping the node is the last step of the test
 	for {
 		if _, e := s.Receive(ctx); e != nil {
 			if e.GetCode() != api.Code_UNAVAILABLE {

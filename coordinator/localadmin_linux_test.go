@@ -44,8 +44,8 @@ func createFirstAdmin(
 	return resp.StatusCode, string(text)
 }
 
-// TestFirstAdministrator: only those who can read the data directory of a node make the first administrator, however
-// near others seem to be.
+// TestFirstAdministrator checks that only a user who can read a node's data directory can create the first administrator,
+// even if other callers appear to be local.
 func TestFirstAdministrator(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		t.Run(fmt.Sprintf("AdminBySocket=%v", alone), func(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestTenuresAfterCompaction: the last tenures of a lock are shown, and how long it is usually held, when its history was
-// compacted.
+// TestTenuresAfterCompaction checks that the last tenures of a lock and its typical hold time are still shown after its
+// history was compacted.
 func TestTenuresAfterCompaction(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
@@ -34,7 +34,7 @@ func TestTenuresAfterCompaction(t *testing.T) {
 		t.Fatalf("%d tenures before the compaction, want 25", n)
 	}
 	last := uint64(0)
-	for i := range 200 { // so that the changes of the lock are in parts of the history that can go
+	for i := range 200 { // push the lock's changes into history chunks that can be dropped
 		last = a.mustPut("k", fmt.Sprint(i))
 	}
 	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: last}}})
@@ -53,7 +53,7 @@ func TestTenuresAfterCompaction(t *testing.T) {
 			}
 		}
 		r := a.callAndWait(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("x")}}})
-		return len(r.GetRange().GetKvs()) == 0 // the lock's own record goes with its history
+		return len(r.GetRange().GetKvs()) == 0 // the lock's record is dropped with its history
 	})
 	held := a.mustAcquire(session, 100, "x").GetToken()
 	show := a.mustCall(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).GetShowLock()
@@ -65,14 +65,14 @@ func TestTenuresAfterCompaction(t *testing.T) {
 	}
 }
 
-// TestHistoryThatHasAged: when all history was dropped for its age, a lock still says who holds it, and a watch from a
-// revision that is gone is refused.
+// TestHistoryThatHasAged checks that a lock still reports its holder after all history has expired, and that a watch from
+// a dropped revision is rejected.
 func TestHistoryThatHasAged(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.Settings = store.Settings{KeepMillis: 1000} })
 		a := node.connectClient()
 		token := a.mustAcquire(a.openSession(time.Minute), 1, "x").GetToken()
-		last := a.mustPut("k", strings.Repeat("v", 20<<10)) // which closes a part of the history
+		last := a.mustPut("k", strings.Repeat("v", 20<<10)) // the large value closes a history chunk
 		eventually(t, "the end of the history", func() bool {
 			return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().
 				GetCompactedRevision() == last

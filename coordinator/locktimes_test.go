@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestLockTimesOfACell: of three nodes the leader counts alone.
+// TestLockTimesOfACell checks that only the leader of three nodes records lock times in its metrics.
 func TestLockTimesOfACell(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())

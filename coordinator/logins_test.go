@@ -18,7 +18,8 @@ func passwordChange(identity, text string) *api.RightsChange {
 	return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Password{Password: password.New(identity, text)}}}
 }
 
-// TestLogin: a login at one node is good at the others, and a wrong one says nothing of what is wrong.
+// TestLogin checks that a login on one node is valid on the other nodes, and that a failed login does not reveal what was
+// wrong.
 func TestLogin(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Log = log })
@@ -57,7 +58,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// TestLoginInUse: each use renews a login, but not each time.
+// TestLoginInUse checks that using a login extends its expiry, but not on every single use.
 func TestLoginInUse(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.mustApplyOp(&machine.ChangeRights{
@@ -94,7 +95,8 @@ func TestLoginInUse(t *testing.T) {
 	}
 }
 
-// TestManyHashes: a node refuses logins when too many different ones wait for their hash.
+// TestManyHashes checks that a node rejects logins when too many distinct logins are waiting for their password to be
+// hashed.
 func TestManyHashes(t *testing.T) {
 	b := newCellHarness(t)
 	waiting := 0

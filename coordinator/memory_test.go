@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/peers"
 )
 
-// While a follower is short of memory, the cell refuses what makes its state grow, also when the
-// leader changes, and takes it again when the follower has room or is gone.
+// TestShortOfMemory checks that the cell rejects commands that grow its state while a follower is low on memory, even
+// across a leader change. The cell accepts them again when the follower has enough memory or is gone.
 func TestShortOfMemory(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	small := c.anyFollower()
@@ -53,7 +53,7 @@ func TestShortOfMemory(t *testing.T) {
 		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},
 	})
 
-	needed.Store(760) // some room, but not enough
+	needed.Store(760) // some memory is free, but not enough
 	eventually(t, "what it needs", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 760 })
 	if !refused(a) {
 		t.Error("at 76 % the state can grow again")

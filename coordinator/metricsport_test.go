@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestMetricsPort: metrics and health need no credential at an address of their own, also once rights are on, and
-// nothing else can be reached there.
+// TestMetricsPort checks that the metrics port serves metrics and health checks without a credential, even with access
+// control enabled, and serves nothing else.
 func TestMetricsPort(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -31,7 +31,7 @@ func TestMetricsPort(t *testing.T) {
 	if p := <-enabled; p.Code != machine.OK {
 		t.Fatalf("%v %s", p.Code, p.Message)
 	}
-	s.loop.Do(t.Context(), func() {}) // the gate gets the rights later in the turn of the reply
+	s.loop.Do(t.Context(), func() {}) // wait, because the gate receives the new permissions after the reply, in the same turn
 	for _, x := range []struct {
 		address, path string
 		status        int
@@ -58,7 +58,7 @@ func TestMetricsPort(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header.Set("X-Prometheus-Scrape-Timeout-Seconds", "10") // for Prometheus a refusal is an outage
+	r.Header.Set("X-Prometheus-Scrape-Timeout-Seconds", "10") // Prometheus treats a rejected scrape as an outage
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)

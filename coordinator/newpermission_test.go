@@ -33,7 +33,8 @@ func (n *laggingNode) ReadIndex(done func(error)) error {
 	return n.cellHarness.ReadIndex(done)
 }
 
-// TestRightOverAnotherNode: a node that has not applied a new right yet catches up before it refuses a request.
+// TestRightOverAnotherNode checks that a node that has not applied a new permission yet catches up before it rejects a
+// request.
 func TestRightOverAnotherNode(t *testing.T) {
 	grant := func(role string) []rights.Change { return []rights.Change{{Item: &rights.Grant{To: "me", Role: role}}} }
 	status := &api.Request{Id: 9, Op: &api.Request_Status{Status: &api.StatusRequest{}}}

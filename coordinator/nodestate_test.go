@@ -20,7 +20,7 @@ func stateOf(t *testing.T, a *testClient, name string) *api.NodeStatus {
 	return nil
 }
 
-// TestStatesOfNodes: every node knows the state and the free disk space of all nodes.
+// TestStatesOfNodes checks that every node knows the state and the free disk space of all nodes.
 func TestStatesOfNodes(t *testing.T) {
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
 	stays, stops := 0, []int{1, 2}
@@ -47,10 +47,10 @@ func TestStatesOfNodes(t *testing.T) {
 		t.Error("the metric of the state is missing")
 	}
 
-	a.mustPut("k", strings.Repeat("x", 600<<10)) // once as a record, and once in the history
+	a.mustPut("k", strings.Repeat("x", 600<<10)) // the value is stored once as a record and once in the history
 	all(peers.ReadOnly, true)
 
-	// A node that was restarted is not judged by what it said before.
+	// The state that a node reported before its restart no longer counts.
 	c.killNode(stops[0])
 	eventually(t, "the loss of a node", func() bool { return !stateOf(t, a, c.members[stops[0]].Name).GetHealthy() })
 	if heard := stateOf(t, a, c.members[stops[0]].Name).GetHeardMs(); heard > 1000 {

@@ -87,9 +87,9 @@ func observeUntilEnd(
 	return o
 }
 
-// TestObserversOverLeaderKills: 100 observers, 1,000 leaders, and the node that
-// leads the cell killed again and again. Each observer sees every leader, every
-// proclamation and every moment without a leader, once and in order.
+// TestObserversOverLeaderKills runs 100 observers through 1,000 election leaders while the Raft leader is killed
+// repeatedly. Each observer must see every leader, every value change and every period without a leader, exactly once and
+// in order.
 func TestObserversOverLeaderKills(t *testing.T) {
 	const observers, leaders, kills = 100, 1000, 6
 	count := leaders
@@ -105,9 +105,9 @@ func TestObserversOverLeaderKills(t *testing.T) {
 	defer cancel()
 	candidates := dialSDK(t, endpoints)
 
-	// 1. Observers, each with a connection of its own, spread over the nodes:
-	// from now, from a revision, and of a prefix. Those from now have seen that
-	// nobody leads before it begins.
+	// 1. Start observers with separate connections, spread over the nodes. They observe from the current revision, from a
+	// given revision, or a prefix. Observers of the current revision see that there is no leader before the campaigns
+	// begin.
 	var watching, ready sync.WaitGroup
 	seen := make([]observerLog, observers)
 	for i := range observers {
@@ -131,7 +131,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 	}
 	ready.Wait()
 
-	// 2. Candidates come to lead by all ways there are.
+	// 2. Candidates become the leader in every possible way.
 	sessions := make([]*sdk.Session, 3)
 	for i := range sessions {
 		s, err := candidates.NewSession(ctx, sdk.WithTTL(30*time.Second))
@@ -175,7 +175,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 			t.Fatalf("term %d leads, want %d", leads.Term(), term)
 		}
 		if term%(count/kills) == count/kills/2 {
-			// The one killed before comes back, so that there is a majority.
+			// Restart the node that was killed earlier, to keep a quorum.
 			for _, i := range down {
 				waitReady(t, c.startNode(i, nil))
 			}
@@ -187,17 +187,17 @@ func TestObserversOverLeaderKills(t *testing.T) {
 		value := fmt.Sprintf("value %d", term+1)
 		var err error
 		switch term % 4 {
-		case 0: // somebody waits, and follows in the same revision
+		case 0: // a waiting candidate takes over in the same revision
 			next := stand(heir, value)
 			waits()
 			err = leads.Resign(ctx)
 			leads = take(next)
-		case 1: // nobody leads for a while
+		case 1: // the election has no leader for a while
 			err = leads.Resign(ctx)
 			if err == nil {
 				leads = take(stand(heir, value))
 			}
-		case 2: // handed over by name, after a proclamation
+		case 2: // the leader sets a value and then transfers to a named candidate
 			next := stand(heir, value)
 			waits()
 			err = leads.Proclaim(ctx, []byte("the last word of "+value))
@@ -207,7 +207,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 					leads = take(next)
 				}
 			}
-		case 3: // pre-empted
+		case 3: // the leader is preempted
 			var l *sdk.Leadership
 			l, err = heir.Campaign(ctx, "e/main", []byte(value), sdk.WithPriority(term%500+1), sdk.WithPreemption())
 			if err == nil {
@@ -225,7 +225,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 	t.Logf("%d leaders with %d kills in %v", count, kills, time.Since(began).Round(time.Millisecond))
 	watching.Wait()
 
-	// 3. All saw the same, and it is whole.
+	// 3. All observers saw the same, complete sequence.
 	for i, o := range seen {
 		if o.err != nil {
 			t.Fatalf("observer %d: %v, after %d changes", i, o.err, len(o.changes))

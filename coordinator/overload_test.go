@@ -53,14 +53,12 @@ const maxOverloadMemory = 2 * (2*hostileClientsPerKind*(16<<20) + // unread resp
 // the overload. The hostile clients use most of that time.
 const minCyclesPerCPUSecond = 2.0
 
-// TestOverloadIsOver measures: 16 clients take and give back locks of three nodes,
-// then hostile ones do what they can for a while, then they are gone. Memory
-// stays within the bound that is stated, the 16 are served meanwhile, and within
-// ten seconds they do 90 % of what they did before.
+// TestOverloadIsOver measures recovery from overload. Sixteen clients acquire and release locks on three nodes, while
+// hostile clients overload the nodes for a while and then disconnect. Memory must stay within the documented limit, the 16
+// clients must be served throughout, and within ten seconds they must regain 90 % of their earlier throughput.
 //
-// What a shared machine does in a second changes by half within ten of them. So
-// each second is held against one of a control: the same nodes and clients in
-// another process, which nobody is hostile to and which have turns with these.
+// The speed of a shared machine can change by half within ten seconds. Each second is therefore compared with a second of
+// a control group: the same nodes and clients in another process, without hostile clients. The two groups take turns.
 func TestOverloadIsOver(t *testing.T) {
 	text := os.Getenv(overloadVariable)
 	switch text {
@@ -84,7 +82,7 @@ func TestOverloadIsOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := startHelper(t, roleControl)
-	// both is what the two do in a second, one after the other.
+	// both measures one second of throughput for the tested group and one for the control group, one after the other.
 	both := func() (here, there float64) {
 		here = w.runOneSecond()
 		there, err := strconv.ParseFloat(other.sendLine(""), 64)
@@ -93,7 +91,7 @@ func TestOverloadIsOver(t *testing.T) {
 		}
 		return here, there
 	}
-	both() // begins the sessions
+	both() // opens the sessions
 	before, beforeThere := 0.0, 0.0
 	for range baselineSeconds {
 		here, there := both()

@@ -84,7 +84,7 @@ func TestCertificateOfANode(t *testing.T) {
 	for _, x := range []struct {
 		name, address string
 		cert          x509.Certificate
-		refused       string // empty: it is accepted
+		refused       string // empty if the certificate is accepted
 	}{
 		{"the node's own", "n2.example:7754", x509.Certificate{DNSNames: []string{"n2.example"}}, ""},
 		{"by address", "10.0.0.2:7754", x509.Certificate{IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}}, ""},
@@ -134,8 +134,8 @@ func TestCertificateOfANode(t *testing.T) {
 	}
 }
 
-// A certificate that a client has from the authority of the nodes does not make
-// it one of them.
+// TestNodeWithTheCertificateOfAClient checks that a client certificate from the nodes' CA does not let its owner act as a
+// node.
 func TestNodeWithTheCertificateOfAClient(t *testing.T) {
 	ca := newTestCA(t)
 	shared := x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}

@@ -31,7 +31,8 @@ func namesOf(list []*api.RightsItem) (names []string) {
 	return names
 }
 
-// TestAdministratorOfAPath: the lists of such a one have what lies inside its path, and no sign of anything else.
+// TestAdministratorOfAPath checks that the administrator of a path can list the items under that path, and sees no trace
+// of other items.
 func TestAdministratorOfAPath(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "")
 	set := func(items ...rights.Item) {
@@ -64,7 +65,7 @@ func TestAdministratorOfAPath(t *testing.T) {
 				Id: b.index + 100,
 				Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: items, Name: name, After: after, Limit: limit}},
 			})
-			b.applyEntry(nil) // another id for the next request
+			b.applyEntry(nil) // gives the next request a different ID
 			if r.GetError() != nil {
 				return nil, r.GetError().GetCode()
 			}
@@ -93,7 +94,7 @@ func TestAdministratorOfAPath(t *testing.T) {
 			}
 		}
 		got, refused := list(stranger, items, "", 0)
-		if items == api.RightsItems_RIGHTS_QUOTAS { // those that apply to it, of which there is none
+		if items == api.RightsItems_RIGHTS_QUOTAS { // a client may list the quotas that apply to it, and here none applies
 			if len(got) != 0 || refused != 0 {
 				t.Errorf("the quotas for a client to which none applies: %v %v", got, refused)
 			}

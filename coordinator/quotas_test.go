@@ -34,8 +34,8 @@ func meteredRequest(id uint64) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}
 }
 
-// A tenant that asks too often is refused before the loop hears of it. Another tenant is answered
-// in as many turns as if it were alone, and so is whatever gives something back.
+// TestGreedyTenant checks that a tenant that exceeds its rate limit is rejected before its requests reach the event loop.
+// Another tenant's requests take as many turns as they would without that load, and so do requests that release resources.
 func TestGreedyTenant(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
@@ -159,10 +159,11 @@ func TestProbeAllowance(t *testing.T) {
 	})
 }
 
-// All quotas that apply must have room, and one that has none takes nothing from the others.
+// TestNestedRates checks that a request must fit into every quota that applies, and that a request which one quota rejects
+// is not charged to the other quotas.
 func TestNestedRates(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		b := newAuthHarness(t, rights.Off, "client") // all are anonymous
+		b := newAuthHarness(t, rights.Off, "client") // all clients are anonymous
 		b.setQuota(rights.Everybody, rights.Amounts{rights.RequestRate: 15})
 		b.setQuota(rights.Anonymous, rights.Amounts{rights.RequestRate: 10})
 		count := func(st *stream, n int) (served int) {
@@ -187,7 +188,8 @@ func TestNestedRates(t *testing.T) {
 	})
 }
 
-// What a quota limits is shown with what is used, and a refusal says what to do.
+// TestQuotaOverTheWire checks that a quota's limits are shown together with the usage, and that a rejection tells the
+// client what to do.
 func TestQuotaOverTheWire(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	admin, me := b.loginAs("root"), b.loginAs("me")
@@ -247,7 +249,8 @@ func TestQuotaOverTheWire(t *testing.T) {
 	b.stopAndCheck(admin, me)
 }
 
-// TestScarceQuotas: the status of a cell names the quotas that are nearly used up, and to a tenant only its own.
+// TestScarceQuotas checks that a cell's status names the quotas that are nearly exhausted, and that a tenant sees only its
+// own quotas.
 func TestScarceQuotas(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	for _, of := range []string{"me", "other", rights.Everybody} {

@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// The hint depends on the clients that would reconnect: those of every cell, but not the in-process streams of frontends.
+// TestReconnectSpreadCountsRemoteClientsOfAllCells checks that the hint for spreading reconnects depends on the clients
+// that would reconnect. The clients of every cell count, but the in-process streams of frontends do not.
 func TestReconnectSpreadCountsRemoteClientsOfAllCells(t *testing.T) {
 	const clients = 300
 	n := newMemNode(t, nil)

@@ -16,7 +16,7 @@ func TestForwardingAndReattaching(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	leader, follower := c.waitForLeader(), c.anyFollower()
 	a, b := connectClient(t, c.addressOf(follower)), connectClient(t, c.addressOf(leader))
-	// A session opened at a follower: its requests are forwarded.
+	// A follower forwards the requests of a session that was opened there.
 	nonce := newNonce()
 	first, second := a.openNonce(nonce, 30*time.Second), b.openSession(30*time.Second)
 	if again := b.openNonce(nonce, 30*time.Second); again != first {
@@ -26,7 +26,7 @@ func TestForwardingAndReattaching(t *testing.T) {
 	if again := b.mustAcquire(first, 1, "y", "x"); again.GetToken() != grant.GetToken() {
 		t.Errorf("the same sequence was granted with token %d and then %d", grant.GetToken(), again.GetToken())
 	}
-	// A keep-alive taken by a follower reaches the leader.
+	// A keep-alive that a follower receives reaches the leader.
 	a.sendKeepAlive(first, 1)
 	a.awaitEvent("alive", func(r *api.Response) bool { return len(r.GetAlive().GetSessions()) > 0 })
 	// A grant is pushed to a follower's stream.
@@ -53,7 +53,7 @@ func TestForwardingAndReattaching(t *testing.T) {
 	if len(list.GetLocks()) != 1 || list.GetLocks()[0].GetName() != "x" {
 		t.Errorf("locks: %v", list)
 	}
-	// An unknown session is refused by all of them.
+	// All nodes reject an unknown session.
 	r := d.callAndWait(&api.Request{Op: &api.Request_AttachSession{AttachSession: &api.AttachSessionRequest{Session: 99}}})
 	if r.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
 		t.Errorf("attach of nothing: %v", r)
@@ -73,7 +73,7 @@ func TestLeaderKilled(t *testing.T) {
 	elected := a.mustLead(session, 2, "e", "one")
 	a.mustQueue(waiter, 2, "e", "two")
 	c.killNode(leader)
-	// What is asked while there is no leader is answered by the next one.
+	// A request that is sent while there is no leader is answered by the next leader.
 	resigned := a.sendRequest(resignRequest(session, 3, "e", elected.GetToken()))
 	if e := a.callRelease(session, 4, "x", grant.GetToken()).GetError(); e != nil {
 		t.Fatalf("release over a change of the leader: %v", e)
@@ -140,7 +140,7 @@ func TestStatusHashAndTransfer(t *testing.T) {
 		h.GetNodes()[0].GetIndex() != h.GetNodes()[2].GetIndex() {
 		t.Errorf("hash: %v", h)
 	}
-	// Leadership goes where it is asked to, whoever is asked.
+	// Leadership moves to the requested node, whichever node receives the request.
 	for range 2 {
 		to := c.nodes[c.anyFollower()].Name()
 		r := a.mustCall(&api.Request{Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: to}}}).
@@ -155,8 +155,8 @@ func TestStatusHashAndTransfer(t *testing.T) {
 	}
 }
 
-// A node that is gone is not healthy as soon as its connections break, and it is said how
-// long ago it was heard. A comparison of the state hashes names the missing node.
+// TestStatusOfADeadNode checks that a dead node is reported as unhealthy as soon as its connections break, with the time
+// since its last contact. A comparison of the state hashes names the missing node.
 func TestStatusOfADeadNode(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	gone := c.anyFollower()
@@ -208,7 +208,7 @@ func TestNoLeader(t *testing.T) {
 	if e := r.GetError(); e.GetCode() != api.Code_NO_LEADER {
 		t.Errorf("show: %v", r)
 	}
-	// What needs no leader works.
+	// Requests that need no leader still work.
 	a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}})
 	a.mustCall(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("k"), Serializable: true}}})
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
@@ -236,7 +236,7 @@ func TestStopHandsOver(t *testing.T) {
 	if last.GetCode() != api.Code_UNAVAILABLE {
 		t.Errorf("the stream ended with %v", last)
 	}
-	// The others have a leader already: one election, and no waiting for it.
+	// The other nodes already have a new leader. It took one election, without waiting for an election timeout.
 	next := c.waitForLeader()
 	if now := c.nodes[next].defaultCell.loop.Group.Status().Term; now != term+1 {
 		t.Errorf("term %d after the hand-over, want %d", now, term+1)
@@ -244,8 +244,8 @@ func TestStopHandsOver(t *testing.T) {
 	b.mustAcquire(session, 2, "y")
 }
 
-// A session that was not connected when its lead, its lock and its candidacy
-// ended is told how, whichever node it comes back to.
+// TestEndedWhileAway checks that a session that was disconnected when its leadership, its lock and its candidacy ended is
+// told how they ended, whichever node it reconnects to.
 func TestEndedWhileAway(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	a, operator := connectClient(t, c.addressOf(0)), connectClient(t, c.addressOf(1))
@@ -281,8 +281,7 @@ func TestEndedWhileAway(t *testing.T) {
 	})
 }
 
-// TestWatchOverLeaderChange watches at a follower while the leader is killed:
-// nothing is missing and nothing comes twice.
+// TestWatchOverLeaderChange watches on a follower while the leader is killed. No event may be missing or duplicated.
 func TestWatchOverLeaderChange(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	leader, follower := c.waitForLeader(), c.anyFollower()
@@ -298,7 +297,7 @@ func TestWatchOverLeaderChange(t *testing.T) {
 			if r.GetError() == nil {
 				break
 			}
-			// It may have happened: the same value once more would be seen twice.
+			// The write may have succeeded, in which case a retry would make the watch see the same value twice.
 			got := a.mustCall(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Key: []byte("k")}}}).GetRange().GetKvs()
 			if len(got) == 1 && string(got[0].GetValue()) == fmt.Sprint(i) {
 				break
@@ -308,7 +307,7 @@ func TestWatchOverLeaderChange(t *testing.T) {
 	checkValues(t, a.collectEvents(w, n), 0)
 }
 
-// TestContendedAfterAFailover: the next node tells of the queue, too.
+// TestContendedAfterAFailover checks that the node that a client fails over to also reports the lock's queue.
 func TestContendedAfterAFailover(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	all := []string{c.addressOf(0), c.addressOf(1), c.addressOf(2)}
@@ -321,7 +320,7 @@ func TestContendedAfterAFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	contended := l.Contended()
-	c.killNode(c.waitForLeader()) // which the client is connected to
+	c.killNode(c.waitForLeader()) // the client is connected to the leader
 	other, err := dialSDK(t, all).NewSession(t.Context())
 	if err != nil {
 		t.Fatal(err)

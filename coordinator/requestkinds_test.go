@@ -18,8 +18,8 @@ func kindNamed(name string) *service.Kind {
 	panic(name + " is no kind of request")
 }
 
-// TestTable: every request of the contract has one row, under its name there, and
-// every unary method one that answers it.
+// TestTable checks that every API request has exactly one row in the table of request kinds, under its protocol name, and
+// that every unary method has a row that handles it.
 func TestTable(t *testing.T) {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {

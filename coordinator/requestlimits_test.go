@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestBounds: what is refused at the edge, with the field, the value and what is
-// allowed in the message.
+// TestBounds checks that request validation rejects invalid input with a message that names the field, the value and the
+// allowed values.
 func TestBounds(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
@@ -113,13 +113,14 @@ func TestBounds(t *testing.T) {
 	if r.GetError().GetCode() != api.Code_CELL_NOT_FOUND {
 		t.Errorf("another cell: %v", r)
 	}
-	// Items are sorted here, so a claim in any order is one claim.
+	// The server sorts the items, so the order of the locks in a claim does not matter.
 	if got := a.mustAcquire(s, 1, "c", "a", "b").GetNames(); strings.Join(got, "") != "abc" {
 		t.Errorf("names: %v", got)
 	}
 }
 
-// TestLargeAnswers: a range is cut, a transaction's answer is refused.
+// TestLargeAnswers checks that an oversized range response is truncated, and that an oversized transaction response is
+// rejected.
 func TestLargeAnswers(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()

@@ -42,8 +42,8 @@ func revokeRole(to, role string) rights.Change {
 	return rights.Change{Item: &rights.Grant{To: to, Role: role}, Remove: true}
 }
 
-// TestRevokedCredential: its stream ends at once, its session stays for its TTL, and the access
-// token is refused from then on.
+// TestRevokedCredential checks that revoking an access token closes its stream immediately, leaves its session alive for
+// the TTL, and rejects the token from then on.
 func TestRevokedCredential(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine := b.openSession("me")
@@ -70,8 +70,8 @@ func TestRevokedCredential(t *testing.T) {
 	b.stopAndCheck(st, other, again)
 }
 
-// TestNarrowerRole: watches and waiting claims that are no longer allowed end, and what is held
-// stays.
+// TestNarrowerRole checks that narrowing a role ends the watches and waiting claims that are no longer permitted, but not
+// the held locks.
 func TestNarrowerRole(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
@@ -112,7 +112,8 @@ func TestNarrowerRole(t *testing.T) {
 	b.stopAndCheck(st, other)
 }
 
-// TestBackupOfAFormerReader: a backup that is under way ends with the right to it, and says why.
+// TestBackupOfAFormerReader checks that a running backup is aborted with the reason when its client loses the permission
+// for it.
 func TestBackupOfAFormerReader(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "admin")
 	writer := b.loginAs("me")
@@ -141,14 +142,14 @@ func TestBackupOfAFormerReader(t *testing.T) {
 	b.stopAndCheck(writer)
 }
 
-// TestCommandJudgedBeforeARestriction: it is judged again when it is applied, and only refused if
-// the restriction concerns it.
+// TestCommandJudgedBeforeARestriction checks that a command that was authorized before a restriction is authorized again
+// when it is applied, and is rejected only if the restriction affects it.
 func TestCommandJudgedBeforeARestriction(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other := b.loginAs("me"), b.loginAs("other")
 	old := b.server.cell.Machine().Rights().AuthRevision()
-	_ = b.Do(func() { // all of this gets into one entry
+	_ = b.Do(func() { // these commands share one log entry
 		b.server.cell.SubmitCommand(b.server.loop.Now(), machine.Command{Judged: old,
 			Op: &machine.ChangeRights{By: "root", Changes: []rights.Change{revokeRole("me", "client")}}}, func(machine.Reply, error) {})
 		b.sendRequest(st, acquireOf(mine, 1, "x"))
@@ -170,8 +171,8 @@ func TestCommandJudgedBeforeARestriction(t *testing.T) {
 	b.stopAndCheck(st, other)
 }
 
-// TestSessionsFromBefore: those that were opened while rights were off go on, take nothing new, and
-// become the client's that shows their nonce.
+// TestSessionsFromBefore checks that sessions that were opened while access control was disabled stay alive after it is
+// enabled, but cannot acquire anything. A client that presents the nonce of such a session becomes its owner.
 func TestSessionsFromBefore(t *testing.T) {
 	b := newAuthHarness(t, rights.Off, "client")
 	mine := b.openSession("")
@@ -206,7 +207,7 @@ func TestSessionsFromBefore(t *testing.T) {
 	b.stopAndCheck(early, st)
 }
 
-// TestExpiredCredential: the stream ends when cluster time reaches the end of its credential.
+// TestExpiredCredential checks that a stream is closed when cluster time reaches the expiry of its credential.
 func TestExpiredCredential(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	token := tokenOf("brief")
@@ -228,7 +229,7 @@ func TestExpiredCredential(t *testing.T) {
 	b.stopAndCheck(st)
 }
 
-// TestFirstAdministratorIsMadeNearby: a stranger on the network cannot be first.
+// TestFirstAdministratorIsMadeNearby checks that a remote client cannot create the first administrator.
 func TestFirstAdministratorIsMadeNearby(t *testing.T) {
 	b := newCellHarness(t)
 	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
@@ -243,8 +244,8 @@ func TestFirstAdministratorIsMadeNearby(t *testing.T) {
 	b.stopAndCheck()
 }
 
-// TestClaimsThatStay: a restriction ends the waiting claims of several locks without granting
-// others that it forbids as well.
+// TestClaimsThatStay checks that a restriction ends waiting claims on several locks without granting other claims that it
+// also forbids.
 func TestClaimsThatStay(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
@@ -272,8 +273,8 @@ func TestClaimsThatStay(t *testing.T) {
 	b.stopAndCheck()
 }
 
-// TestSessionsOfOthers: the list of one's own sessions has no others, and the names in another's
-// session are for those who may see them.
+// TestSessionsOfOthers checks that the list of a client's own sessions contains no other sessions, and that the names in
+// another identity's session are shown only to callers who may see them.
 func TestSessionsOfOthers(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")

@@ -24,25 +24,25 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestStreams replays what clients say, and compares what the node n1 tells each of them, word for word and in its order:
-// answers, events, notices, refusals and ends. Each file of testdata/streams is a node of its own, in virtual time. It is the
-// first of three members, and whatever is proposed is applied at once.
+// TestStreams replays client requests, and compares everything that node n1 sends to each client with the expected output, in
+// order: responses, events, notices, rejections and stream closes. Each file in testdata/streams runs on its own node, in virtual
+// time. The node is the first of three members, and every proposal is applied immediately.
 //
 //	begin [rights=off|trial|on] [queue=BYTES] [decode=locks|elections]
-//	                            the node begins, and lets so much wait for a client. The identities root, me and other have
+//	                            starts the node; queue limits each client's send queue. The identities root, me and other have
 //	                            the roles admin, client and client. With decode, the values that reads and watches return
 //	                            are shown as decoded records of locks or elections
 //	hello A [as=IDENTITY]       a client opens the stream A
 //	A                           the client A sends the requests of the input in one frame; they are numbered from 2 on
 //	call A [as=IDENTITY]        a client makes a call without a stream
-//	pass 5s                     time passes
+//	pass 5s                     time advances
 //	leader n2                   another node leads; none: there is no leader
 //	report n2 [state=serving]   another node reports its state
 //	echo n2                     another node sends the last hash of n1 back, as its own
-//	deaf A, listen A            the client A does not read what it is sent, and reads it
-//	leave A                     the client A is gone
-//	restored                    the node takes over the state of another one
-//	stop                        the node ends what is under way
+//	deaf A, listen A            the client A stops reading from its stream, or resumes reading
+//	leave A                     the client A disconnects
+//	restored                    the node's state is replaced by a snapshot
+//	stop                        the node stops and ends all pending requests
 func TestStreams(t *testing.T) {
 	datadriven.Walk(t, "testdata/streams", func(t *testing.T, path string) {
 		inVirtualTime(t, func(t *testing.T) {

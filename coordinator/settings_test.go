@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// All nodes have the same settings, whatever they were started with, and keep those that
-// were changed over a restart.
+// TestSettingsAreTheCells checks that all nodes have the same settings, regardless of their startup configuration, and
+// that changed settings survive a restart.
 func TestSettingsAreTheCells(t *testing.T) {
 	n := int64(0)
 	c := newTestCluster(t, 3, func(cfg *Config) {
@@ -58,7 +58,8 @@ func TestSettingsAreTheCells(t *testing.T) {
 	}
 }
 
-// A cell below level 3 has the defaults, and says which node keeps it from having others.
+// TestSettingsNeedLevel checks that a cell below feature level 3 uses the default settings, and names the node that
+// prevents changing them.
 func TestSettingsNeedLevel(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel, cfg.Settings.QuotaBytes = 2, 4<<20 })
 	a := node.connectClient()
@@ -72,8 +73,8 @@ func TestSettingsNeedLevel(t *testing.T) {
 	}
 }
 
-// A full cell says what takes the space and how much must go, and takes writes again when
-// the quota is raised.
+// TestFullState checks that a full cell reports what uses the space and how much must be freed, and accepts writes again
+// when the quota is raised.
 func TestFullState(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Settings.QuotaBytes = 4 << 20 })
 	a := node.connectClient()

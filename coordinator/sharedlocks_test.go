@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestSharedHoldersAreListed: whoever reads a lock gets all of its holders, live or from the history, although each of them has
-// a record of its own.
+// TestSharedHoldersAreListed checks that reading a lock, live or from the history, returns all its holders, although each
+// holder is stored in a separate record.
 func TestSharedHoldersAreListed(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
@@ -63,7 +63,7 @@ func TestSharedHoldersAreListed(t *testing.T) {
 		if len(info.GetHolders()) != want {
 			t.Fatalf("event %d has %d holders, want %d", i, len(info.GetHolders()), want)
 		}
-		// The same at its revision, by a range and in a transaction.
+		// A range read and a transaction return the same holders at the event's revision.
 		q := &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("index"), Revision: e.GetKv().GetModRevision()}
 		at := a.mustCall(&api.Request{Op: &api.Request_Range{Range: q}}).GetRange()
 		txn := a.mustCall(&api.Request{
@@ -75,7 +75,7 @@ func TestSharedHoldersAreListed(t *testing.T) {
 			}
 		}
 	}
-	// The history of the lock is told with every tenure, also if it began before what is kept.
+	// The lock's history includes every tenure, even a tenure that began before the retained history.
 	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: told[holders].GetKv().GetModRevision()}}})
 	r := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "index"}}}).GetLockHistory()
 	if len(r.GetTenures()) != holders {

@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestStopEndsWhatIsUnderWay: a unary call that waits is answered, the port is
-// closed, and the state is there again after a start.
+// TestStopEndsWhatIsUnderWay checks that stopping a node answers a waiting unary call and closes the port, and that the
+// state survives a restart.
 func TestStopEndsWhatIsUnderWay(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	a := connectClient(t, c.addressOf(0))
@@ -49,8 +49,7 @@ func TestStopEndsWhatIsUnderWay(t *testing.T) {
 	}
 }
 
-// TestFailedSync: a log that cannot be made durable ends the node, with the
-// reason.
+// TestFailedSync checks that a failed fsync of the log stops the node with the reason.
 func TestFailedSync(t *testing.T) {
 	boom := errors.New("boom")
 	var broken brokenSync

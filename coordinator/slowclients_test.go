@@ -15,13 +15,13 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestSlowReader: a client that asks for much and reads nothing is cut off, and
-// another one does not notice.
+// TestSlowReader checks that a client that requests much data and reads nothing is disconnected, and that another client
+// is not affected.
 func TestSlowReader(t *testing.T) {
 	t.Run("too much waits", func(t *testing.T) {
 		checkSlowReader(t, 64, func(cfg *Config) {
 			cfg.MaxQueueBytes = 8 << 20
-			cfg.WriteTimeout = 30 * time.Second // it is the queue that has to be full
+			cfg.WriteTimeout = 30 * time.Second // the full queue must close the connection, not the write timeout
 		})
 	})
 	t.Run("it waits too long", func(t *testing.T) {
@@ -75,8 +75,8 @@ func checkSlowReader(t *testing.T, ranges uint64, configure func(*Config)) {
 	good.mustPut("k", "v")
 }
 
-// TestSlowWatcher: a watcher that does not read is told LAGGING and where to go
-// on, once it reads again; its other requests go on.
+// TestSlowWatcher checks that a watcher that has stopped reading gets LAGGING and the revision to resume from once it
+// reads again. Its other requests continue to work.
 func TestSlowWatcher(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) {
@@ -106,7 +106,7 @@ func TestSlowWatcher(t *testing.T) {
 		if next > last {
 			t.Fatal("the watch missed nothing: it was not slow")
 		}
-		// It goes on where it was told to, more than once where the machine is slow.
+		// The watcher resumes from the reported revision, more than once on a slow machine.
 		for again := slow.startWatch(watchKeys("k", "", next)); next <= last; {
 			r := slow.awaitResponse(again)
 			if e := r.GetError(); e.GetCode() == api.Code_LAGGING && e.GetRevision() == next {
@@ -147,8 +147,8 @@ func untilLagging(c *testClient, watch, next uint64) uint64 {
 	}
 }
 
-// TestWatcherBehindCompaction: a watcher that reads too late for the history is
-// told so, and is not led on past what is gone.
+// TestWatcherBehindCompaction checks that a watcher that falls behind the retained history gets an error, instead of
+// skipping the dropped revisions.
 func TestWatcherBehindCompaction(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.MaxQueueBytes = 8 << 20

@@ -16,7 +16,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/openid"
 )
 
-// TestAccounts: the node gets tokens for a code at the issuer alone, and says in time what is wrong.
+// TestAccounts checks that the node exchanges an authorization code for tokens only at the issuer, and reports failures
+// promptly.
 func TestAccounts(t *testing.T) {
 	p := openid.New(t)
 	c := newTestCluster(t, 1, nil)
@@ -50,7 +51,8 @@ func TestAccounts(t *testing.T) {
 	}
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 
-	// enter has the provider send a browser back to an address, with the code for good.
+	// enter makes the provider redirect a browser to an address, which issues the authorization code in the request body
+	// good.
 	verifier := oauth2.GenerateVerifier()
 	good := fmt.Sprintf(`{"provider":"work","code":"the-code","verifier":%q}`, verifier)
 	enter := func(redirect string) {
@@ -77,7 +79,7 @@ func TestAccounts(t *testing.T) {
 	}
 	for _, x := range []struct {
 		what, redirect, origin, body string
-		token                        http.HandlerFunc // of the provider; nil: it works
+		token                        http.HandlerFunc // the provider's token endpoint; nil for a working endpoint
 		status                       int
 		want                         string
 	}{
@@ -115,13 +117,13 @@ func TestAccounts(t *testing.T) {
 			t.Errorf("%s: %d %.300s, want %d with %s", x.what, status, text, x.status, x.want)
 		}
 	}
-	p.Lock() // so that no answer comes, but to the one that is too many
+	p.Lock() // block the provider, so that only the request beyond the limit gets a response
 	ctx, cancel := context.WithCancel(t.Context())
 	answers := make(chan int, authn.MaxSSORequestsPerAddress+1)
 	for range cap(answers) {
 		go func() {
 			status := 0
-			// It is well formed.
+			// The request is well formed, so NewRequestWithContext cannot fail.
 			q, _ := http.NewRequestWithContext(ctx, http.MethodPost, home+"/page/account", strings.NewReader(`{"provider":"work"}`))
 			if answer, err := http.DefaultClient.Do(q); err == nil {
 				status = answer.StatusCode

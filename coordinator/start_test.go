@@ -73,7 +73,7 @@ func TestStartedNode(t *testing.T) {
 		t.Errorf("hello: %v", h)
 	}
 	started := c.nodes[0]
-	started.handleJoinRequest("n1", started.PeerAddress()) // which is one already
+	started.handleJoinRequest("n1", started.PeerAddress()) // n1 is already a member
 	select {
 	case <-started.groupAttached:
 	default:
@@ -94,8 +94,8 @@ func TestStartedNode(t *testing.T) {
 	}
 }
 
-// A node without data that waits for others has no members to show: its status says
-// what it waits for.
+// TestStatusBeforeTheCellBegins checks that the status of a node that waits for its peers to bootstrap the cell says what
+// it is waiting for, because it has no members to show.
 func TestStatusBeforeTheCellBegins(t *testing.T) {
 	checkGoroutines(t)
 	free, err := net.Listen("tcp", "127.0.0.1:0")

@@ -22,8 +22,8 @@ func corruptState(t *testing.T, s *Server) {
 	}
 }
 
-// A node whose state differs from that of the majority ends, says so, and does not start
-// again with its data. The others name it in their status.
+// TestDifferingNodeEnds checks that a node whose state differs from the majority stops with an error, and refuses to
+// restart with its data. The other nodes name it in their status.
 func TestDifferingNodeEnds(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	wrong := c.waitForLeader()
@@ -56,7 +56,7 @@ func TestDifferingNodeEnds(t *testing.T) {
 	}
 }
 
-// While a state is hashed, the node goes on with its other work.
+// TestHashingBesideTheTurns checks that a node continues its other work while its state is being hashed.
 func TestHashingBesideTheTurns(t *testing.T) {
 	node := newMemNode(t, nil)
 	node.runOnLoop(func() {

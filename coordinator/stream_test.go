@@ -39,12 +39,12 @@ func TestOversizedFrame(t *testing.T) {
 	if err == nil {
 		t.Error("a frame of 5 MiB was taken")
 	}
-	// Within the frame's bound and over the value's: refused, and the stream lives.
+	// A value above the value limit but within the frame limit is rejected, and the stream stays open.
 	r := good.callAndWait(putRequest("k", strings.Repeat("v", 2<<20)))
 	if r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
 		t.Errorf("a value of 2 MiB: %v", r)
 	}
-	// Too many requests at once: the stream is told, and ends.
+	// Too many requests at once close the stream with an error.
 	many := node.connectClient()
 	frame := &api.ClientFrames{}
 	for range maxRequestsPerFrame + 1 {
@@ -58,7 +58,7 @@ func TestOversizedFrame(t *testing.T) {
 	good.mustPut("k", "v")
 }
 
-// TestRestored: when the state was replaced, clients have to ask again.
+// TestRestored checks that clients have to repeat their requests after the state was replaced by a snapshot.
 func TestRestored(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
@@ -68,7 +68,7 @@ func TestRestored(t *testing.T) {
 	node.connectClient().mustPut("k", "v")
 }
 
-// TestPanic: a defect in serving one request is that request's end alone.
+// TestPanic checks that a panic while serving a request fails only that request.
 func TestPanic(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()

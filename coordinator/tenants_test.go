@@ -119,8 +119,8 @@ func (x *tenantGenerator) drawRequest(t *rapid.T) *api.Request {
 	return q
 }
 
-// TestTenantsDoNotSeeEachOther: what a tenant is answered does not depend on whether another one
-// exists, apart from counters.
+// TestTenantsDoNotSeeEachOther checks that the responses to a tenant, apart from counters, do not depend on whether
+// another tenant exists.
 func TestTenantsDoNotSeeEachOther(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		alone, shared := newTenantHarness(t), newTenantHarness(t)

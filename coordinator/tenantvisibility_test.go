@@ -15,8 +15,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestTenantSeesItsPart: an identity that is limited to a path learns how the cell is, its settings, what it has, and
-// which quotas apply to it, and nothing of others. A client without a credential is refused.
+// TestTenantSeesItsPart checks that an identity that is restricted to a path can see the cell's health and settings, its
+// own resources and the quotas that apply to it, but nothing about other tenants. A client without a credential is
+// rejected.
 func TestTenantSeesItsPart(t *testing.T) {
 	b := newTenantHarness(t)
 	for _, of := range []string{"tenant/", "tenant/a", "tenant/b", "other/"} {
@@ -59,7 +60,8 @@ func TestTenantSeesItsPart(t *testing.T) {
 	b.stopAndCheck(me, stranger, root)
 }
 
-// TestOwnShareIsScarce: the status tells those who have nearly all that each identity may have, and nobody else.
+// TestOwnShareIsScarce checks that the status warns an identity that has nearly exhausted the per-identity quota, and
+// nobody else.
 func TestOwnShareIsScarce(t *testing.T) {
 	b := newTenantHarness(t)
 	each := &rights.Quota{Of: "tenant/", Each: rights.Amounts{rights.OpenSessions: 1}}
@@ -80,7 +82,8 @@ func TestOwnShareIsScarce(t *testing.T) {
 	b.stopAndCheck(streams...)
 }
 
-// TestPageOfATenant: the page shows a tenant what its rights cover, a reader all but sessions, and others nothing.
+// TestPageOfATenant checks that the web UI shows a tenant what its permissions cover, shows a reader everything except
+// sessions, and shows other users nothing.
 func TestPageOfATenant(t *testing.T) {
 	b := newTenantHarness(t)
 	b.changeAsAdmin(append(withIdentity("ann", ""), rights.Change{Item: &rights.Grant{To: "ann", Role: "reader"}})...)

@@ -10,11 +10,12 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// The status of a cell names access tokens that are in use and expire soon, and to a client only its own.
+// TestExpiringTokens checks that a cell's status names access tokens that are in use and expire soon, and that a client
+// sees only its own tokens.
 func TestExpiringTokens(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
-		time.Sleep(time.Minute) // the next entry tells the cell what time it is
+		time.Sleep(time.Minute) // the next entry updates the cell's wall time
 		for _, who := range []string{"job", "idle"} {
 			b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: &rights.Credential{
 				ID: tokenOf(who).ID(), Identity: who, Hash: tokenOf(who).Hash(), Expires: time.Hour.Microseconds(),
@@ -42,7 +43,7 @@ func TestExpiringTokens(t *testing.T) {
 		if who, n := named("root"); n != 0 {
 			t.Errorf("the token of %s expires soon, although it is new", who)
 		}
-		time.Sleep(3 * time.Hour) // by the clock, while cluster time stands still
+		time.Sleep(3 * time.Hour) // wall time advances, while cluster time stands still
 		for who, want := range map[string]int{"root": 1, "job": 1, "me": 0} {
 			if name, n := named(who); n != want || (n > 0 && name != "job") {
 				t.Errorf("%s is told of %d, the first one of %q, want %d", who, n, name, want)

@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestLastUse: the list of access tokens tells in which hour each was used last, also of one whose stream
-// stays open, and costs the log one command an hour for it.
+// TestLastUse checks that the list of access tokens shows the hour in which each token was last used, even for a token
+// whose stream stays open. Recording the use costs one log command per hour.
 func TestLastUse(t *testing.T) {
 	for _, mode := range []rights.Mode{rights.Off, rights.Trial, rights.On} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestLastUse(t *testing.T) {
 						time.Sleep(time.Second)
 						sweep()
 					}
-					if b.index > index+1 { // and that of root
+					if b.index > index+1 { // one more entry records the use of root's token
 						t.Errorf("%d entries for the uses of an hour", b.index-index)
 					}
 				}

@@ -44,8 +44,8 @@ func repeatOp(op *api.Op, n int) (ops []*api.Op) {
 	return ops
 }
 
-// TestLongTransactions: however much a transaction reads, others have turns meanwhile, and what is applied on every node
-// is short. The answer is that of one moment.
+// TestLongTransactions checks that other requests are served while a transaction reads a lot of data, and that the part
+// which every node applies is short. The response must reflect a single point in time.
 func TestLongTransactions(t *testing.T) {
 	const keys, ranges = 2000, 50
 	b := newHarnessWithKeys(t, keys, 2<<10)
@@ -68,7 +68,7 @@ func TestLongTransactions(t *testing.T) {
 		t.Errorf("%d results and %d entries of the log, want %d and none", len(r.GetResults()), b.index-entries, ranges)
 	}
 
-	// Between the ranges, a key is written that comes first from then on.
+	// Between the range reads, the transaction writes a key that sorts first from then on.
 	ops := append(append(repeatOp(smallestValueOp(), ranges), putOp("k/first", "a")), repeatOp(smallestValueOp(), ranges)...)
 	r, turns = callUnary[*api.TxnResponse](b, &api.TxnRequest{Success: ops})
 	check("with a write between", r, turns, "k/001999", "k/first")
@@ -77,7 +77,7 @@ func TestLongTransactions(t *testing.T) {
 		t.Errorf("%d results of revision %d", len(r.GetResults()), r.GetRevision())
 	}
 
-	// It is exactly-once: a repetition gets the answer of then.
+	// The transaction runs exactly once: a retry gets the original response.
 	s, _ := callUnary[*api.OpenSessionResponse](b, &api.OpenSessionRequest{Nonce: newNonce(), TtlMs: 60_000})
 	once := &api.TxnRequest{
 		Session:  s.GetSession(),
@@ -93,7 +93,8 @@ func TestLongTransactions(t *testing.T) {
 	b.stopAndCheck()
 }
 
-// TestEndlessTransaction: what takes seconds is refused by name, before anything has happened.
+// TestEndlessTransaction checks that a transaction that would take seconds is rejected with a specific error before it has
+// any effect.
 func TestEndlessTransaction(t *testing.T) {
 	b := newHarnessWithKeys(t, 2000, 30<<10)
 	revision := b.server.cell.Machine().Store().Revision()

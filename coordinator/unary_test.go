@@ -24,7 +24,7 @@ func TestUnary(t *testing.T) {
 	}
 	holder := a.openSession(time.Minute)
 	grant := a.mustAcquire(holder, 1, "x")
-	// It waits for the decision.
+	// The unary call blocks until the claim is decided.
 	decided := make(chan *api.AcquireResponse, 1)
 	go func() {
 		r, err := unary.Acquire(ctx, acquireRequest(opened.GetSession(), 1, "x"))
@@ -40,7 +40,7 @@ func TestUnary(t *testing.T) {
 	if r := <-decided; r.GetState() != api.ClaimState_CLAIM_GRANTED {
 		t.Errorf("acquire: %v", r)
 	}
-	// Every other method once.
+	// Call each remaining method once.
 	check := func(what string, err error) {
 		t.Helper()
 		if err != nil {
@@ -95,7 +95,7 @@ func TestUnary(t *testing.T) {
 	}
 }
 
-// TestElectionUnary: the unary methods, of which Campaign waits.
+// TestElectionUnary tests the unary election methods, including the blocking Campaign.
 func TestElectionUnary(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, nil)

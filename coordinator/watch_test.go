@@ -60,7 +60,7 @@ func TestWatch(t *testing.T) {
 	checkValues(t, a.collectEvents(past, 5), 10)
 	checkValues(t, a.collectEvents(live, 5), 10)
 	checkValues(t, a.collectEvents(next, 5), 10)
-	// Deletes, values before, filters.
+	// Check delete events, previous values and filters.
 	a.mustCall(&api.Request{
 		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},
 	})
@@ -68,7 +68,7 @@ func TestWatch(t *testing.T) {
 	if !e.GetDeleted() || string(e.GetPrev().GetValue()) != "14" || e.GetUnixMs() == 0 {
 		t.Errorf("delete: %v", e)
 	}
-	// A watch that was cancelled tells nothing any more.
+	// A cancelled watch delivers no more events.
 	a.callAndWait(&api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: live}}})
 	a.mustPut("k", "15")
 	a.collectEvents(past, 2)
@@ -81,7 +81,7 @@ func TestWatch(t *testing.T) {
 		}
 	}
 	a.mu.Unlock()
-	// History that is gone is said to be gone.
+	// A watch from a compacted revision gets an error.
 	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: first + 5}}})
 	r := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", first)}})
 	if e := r.GetError(); e.GetCode() != api.Code_COMPACTED || e.GetRevision() != first+5 {
@@ -130,7 +130,7 @@ func TestWatchFromTheFuture(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	a := connectClient(t, c.addressOf(0))
 	newest := a.mustPut("k", "1")
-	for i := range 3 { // a node that is late for that revision does not refuse the next one
+	for i := range 3 { // a node that has not applied the newest revision yet must still accept the next revision
 		b := connectClient(t, c.addressOf(i))
 		b.startWatch(watchKeys("k", "", newest+1))
 		r := b.awaitResponse(b.sendRequest(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", newest+2)}}))

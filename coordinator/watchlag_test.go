@@ -137,9 +137,8 @@ func (d *writeHistory) expectedEvents(revision uint64, prev bool, keys ...string
 	return list
 }
 
-// TestWatchFromEveryRevision: a watch from any revision begins with exactly that
-// one, whether it has happened or is the next to come, and goes on with what
-// comes then.
+// TestWatchFromEveryRevision checks that a watch starts at exactly the requested revision, whether that revision is in the
+// past or is the next revision, and then continues with new events.
 func TestWatchFromEveryRevision(t *testing.T) {
 	b := newCellHarness(t)
 	d := newWriteHistory(b, 0)
@@ -171,9 +170,8 @@ func TestWatchFromEveryRevision(t *testing.T) {
 	b.stopAndCheck(c.stream, d.writer.stream)
 }
 
-// TestWatchThatFallsBehind: a client reads a frame for every so many changes, so
-// that its watches fall behind and catch up at one place or another, again and
-// again. Nothing is missing and nothing comes twice.
+// TestWatchThatFallsBehind lets a client read only one frame per several changes, so that its watches repeatedly fall
+// behind and catch up at different points. No event may be missing or duplicated.
 func TestWatchThatFallsBehind(t *testing.T) {
 	for _, pace := range []int{1, 6, 9, 30} {
 		b := newHarnessWithLimits(t, 1<<30, 8<<20)

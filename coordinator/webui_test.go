@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// TestPage: a node serves the page, and a stream that tells of locks and queues and ends with the node.
+// TestPage checks that a node serves the web UI and its event stream, which reports locks and queues and ends when the
+// node stops.
 func TestPage(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 3, nil)

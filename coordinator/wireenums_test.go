@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestNumbersAreThoseOfTheWire: what is converted by its number alone.
+// TestNumbersAreThoseOfTheWire checks that the enums that are converted by a plain cast have the same values as their wire
+// counterparts.
 func TestNumbersAreThoseOfTheWire(t *testing.T) {
 	for code, want := range map[machine.Code]api.Code{
 		machine.OK: api.Code_OK, machine.InvalidArgument: api.Code_INVALID_ARGUMENT,

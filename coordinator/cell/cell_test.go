@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestForward: any node takes requests; the node that has the client answers
-// from its own apply.
+// TestForward checks that any node accepts requests, and that the client's node responds when it applies the command
+// itself.
 func TestForward(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
@@ -37,7 +37,7 @@ func TestForward(t *testing.T) {
 	}
 }
 
-// TestBadRequests are answered at once and go nowhere.
+// TestBadRequests checks that invalid requests get an immediate response and are neither forwarded nor proposed.
 func TestBadRequests(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -48,7 +48,7 @@ func TestBadRequests(t *testing.T) {
 	for _, id := range c.nodeIDs() {
 		expectOutcome(t, c.submitOp(id, long), "code 1")
 	}
-	// It may be in the log, but not in one entry of the size that the log takes.
+	// This command is valid in the log, but does not fit into one entry of the maximum size.
 	long.Txn.Success = long.Txn.Success[:1]
 	a := c.submitOp(1, long)
 	b := c.submitOp(1, openSession(1, 1000))
@@ -60,8 +60,8 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// TestDoubledMessages: a message that arrives twice takes effect once, whatever
-// the receiver has become in between.
+// TestDoubledMessages checks that a message that arrives twice takes effect once, even if the receiver's role has changed
+// in between.
 func TestDoubledMessages(t *testing.T) {
 	put := func() *machine.Txn {
 		return &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}}
@@ -94,7 +94,7 @@ func TestDoubledMessages(t *testing.T) {
 	})
 	t.Run("refused and then taken", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
-		c.cells[2].Unlead(1) // node 1 does not know yet that it leads
+		c.cells[2].Unlead(1) // node 1 does not know yet that it is the leader
 		a := c.submitOp(2, put())
 		mail := c.cells[2].undelivered
 		c.runRound(1, 0)
@@ -118,7 +118,7 @@ func TestDoubledMessages(t *testing.T) {
 		c.cells[1].Unlead(0) // node 2 does not know yet
 		c.cells[1].Receive(2, mail[0].payload)
 		c.deliverMessages(1, 1)
-		c.commitEntries(payloads...) // it was committed all the same
+		c.commitEntries(payloads...) // the proposal was committed anyway
 		expectOutcome(t, a, "ok")
 		c.electLeader(1)
 		c.runRound(1, time.Second)
@@ -133,8 +133,8 @@ func keyVersion(c *cluster, key string) uint64 {
 	return r.Version
 }
 
-// TestLostMessages: what can be repeated is sent again after a while; the rest is
-// unknown in the end.
+// TestLostMessages checks that a repeatable request is sent again some time after its message was lost, and that any other
+// request eventually fails with an unknown outcome.
 func TestLostMessages(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -152,7 +152,8 @@ func TestLostMessages(t *testing.T) {
 	expectOutcome(t, b, "unknown")
 }
 
-// TestRefusal: a node that does not lead refuses, and the request is asked again.
+// TestRefusal checks that a node that is not the leader rejects a forwarded request, and that the sender retries the
+// request.
 func TestRefusal(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
@@ -167,7 +168,7 @@ func TestRefusal(t *testing.T) {
 	expectOutcome(t, a, "code 15")
 }
 
-// TestSendFails: what could not be sent is certain not to have happened.
+// TestSendFails checks that a request that could not be sent is known to have had no effect.
 func TestSendFails(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -184,20 +185,20 @@ func TestSendFails(t *testing.T) {
 	expectOutcome(t, b, "code 15")
 }
 
-// TestLeaderChange: in each state that a request can be in when the leader is
-// lost, each reported outcome is true, and nothing takes effect twice.
+// TestLeaderChange loses the leader in each state that a request can be in. Every reported outcome must be true, and no
+// request may take effect twice.
 func TestLeaderChange(t *testing.T) {
 	const (
 		held     = "held"     // no leader was known
-		sent     = "sent"     // the message is under way
-		queued   = "queued"   // the leader has it, in no proposal yet
-		proposed = "proposed" // it is in a payload
+		sent     = "sent"     // the message is in flight
+		queued   = "queued"   // the leader has queued the request, but not proposed it
+		proposed = "proposed" // the request is in a proposed payload
 	)
 	ops := map[string]func() machine.Op{
 		"repeatable":   func() machine.Op { return acquireOp(1, 1, "a") },
 		"unrepeatable": func() machine.Op { return breakLock(1) },
 	}
-	for _, by := range []raftnode.NodeID{1, 2} { // the leader, a follower
+	for _, by := range []raftnode.NodeID{1, 2} { // node 1 is the leader, and node 2 is a follower
 		for _, state := range []string{held, sent, queued, proposed} {
 			for kind, op := range ops {
 				for _, survives := range []bool{false, true} {
@@ -223,11 +224,11 @@ func TestLeaderChange(t *testing.T) {
 						c.cells[by].undelivered = nil
 						c.loseLeader()
 						if survives {
-							c.commitEntries(payloads...) // under the old leader, seen after it was lost
+							c.commitEntries(payloads...) // committed under the old leader, but applied after that leader was lost
 						}
 						unknown := kind == "unrepeatable" && (state == proposed || (by == 2 && (state == sent || state == queued)))
-						// Of a queued request the old leader says that it did not happen; the follower
-						// has given it up as unknown by then.
+						// The old leader reports that a queued request had no effect, but by then the follower has already
+						// reported an unknown outcome.
 						if unknown {
 							expectOutcome(t, a, "unknown")
 						} else if a.n > 0 && !survives {
@@ -256,8 +257,8 @@ func TestLeaderChange(t *testing.T) {
 	}
 }
 
-// TestAnsweredWhenApplied: nothing is answered before it is in the log for good,
-// neither where it is queued nor where it was proposed.
+// TestAnsweredWhenApplied checks that no request gets a response before it is committed, neither on the node that queued
+// it nor on the node that proposed it.
 func TestAnsweredWhenApplied(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, nil)
@@ -283,8 +284,8 @@ func TestAnsweredWhenApplied(t *testing.T) {
 	}
 }
 
-// TestUnnumberedIsNotRepeated: a transaction without a sequence that may be in a
-// log is reported as unknown, and takes effect once at most.
+// TestUnnumberedIsNotRepeated checks that a transaction without a sequence number is reported with an unknown outcome if
+// it may be in a log, and takes effect at most once.
 func TestUnnumberedIsNotRepeated(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		for _, survives := range []bool{false, true} {
@@ -309,8 +310,8 @@ func TestUnnumberedIsNotRepeated(t *testing.T) {
 	}
 }
 
-// TestNoLeaderAfterLeader: a request that may be in a log is never reported as not
-// having happened, even when it waits for a leader again.
+// TestNoLeaderAfterLeader checks that a request that may be in a log is never reported as having had no effect, even when
+// it is waiting for a leader again.
 func TestNoLeaderAfterLeader(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, nil)
@@ -327,8 +328,8 @@ func TestNoLeaderAfterLeader(t *testing.T) {
 	}
 }
 
-// TestBecomesLeaderItself: what was sent to the old leader is not forgotten when
-// this node is the next.
+// TestBecomesLeaderItself checks that a node does not forget the requests that it sent to the old leader when it becomes
+// the next leader.
 func TestBecomesLeaderItself(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -344,8 +345,8 @@ func TestBecomesLeaderItself(t *testing.T) {
 	expectOutcome(t, a, "ok")
 }
 
-// TestElectedButNotLeading: a node that is elected, and has not applied an entry
-// of its term, holds its requests.
+// TestElectedButNotLeading checks that a newly elected node holds back its requests until it has applied an entry of its
+// own term.
 func TestElectedButNotLeading(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.cells[1].Unlead(1)
@@ -358,7 +359,7 @@ func TestElectedButNotLeading(t *testing.T) {
 	expectOutcome(t, a, "ok")
 }
 
-// TestProposalDropped: what raft refused is asked again, keep-alives included.
+// TestProposalDropped checks that proposals that Raft dropped are retried, including keep-alives.
 func TestProposalDropped(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -383,8 +384,8 @@ func TestProposalDropped(t *testing.T) {
 	}
 }
 
-// TestOverload: past the bound requests are refused, those that bring relief are
-// not, and everything is taken again once there is room.
+// TestOverload checks that requests beyond the queue limit are rejected, except for requests that reduce the load. All
+// requests are accepted again once the queue has space.
 func TestOverload(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, func(cfg *Config) { cfg.MaxQueue = 1000 })
@@ -407,7 +408,8 @@ func TestOverload(t *testing.T) {
 		expectOutcome(t, relief, "code 8")
 		expectOutcome(t, c.submitOp(by, acquireOp(1, 1, "a")), "waits")
 	}
-	// The leader's queue is full of others' requests: it refuses, they wait.
+	// The leader's queue is full of forwarded requests. The leader rejects further requests, and the followers keep theirs
+	// waiting.
 	c := newCluster(t, 3, func(cfg *Config) { cfg.MaxQueue = 1000 })
 	c.electLeader(1)
 	for n := range 25 {
@@ -425,7 +427,7 @@ func TestOverload(t *testing.T) {
 	if n := c.cells[2].Pending() + c.cells[3].Pending(); n != 0 {
 		t.Fatalf("%d pending", n)
 	}
-	// Without a leader they are counted too, and room is made by giving up.
+	// Requests also count against the limit while there is no leader. Timeouts free the space.
 	c.loseLeader()
 	for n := range 100 {
 		c.submitOp(2, acquireOp(1, sessions.Sequence(n+1), "a"))
@@ -436,7 +438,7 @@ func TestOverload(t *testing.T) {
 	expectOutcome(t, c.submitOp(2, acquireOp(1, 1, "a")), "waits")
 }
 
-// TestStop ends everything, once.
+// TestStop checks that Stop completes every pending request exactly once.
 func TestStop(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)

@@ -47,7 +47,8 @@ func (c *skewedCluster) clockError() time.Duration {
 	return time.Duration(c.cells[c.leader].Machine().Wall()-firstMillis)*time.Millisecond - c.now
 }
 
-// TestWrongClocks: whatever the clocks of a minority show, whoever leads, and however late messages come, the cell's time is right.
+// TestWrongClocks checks that the cell's wall time is correct regardless of a minority of wrong clocks, of which node is
+// the leader, and of message delays.
 func TestWrongClocks(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{3, 5}).Draw(rt, "nodes"))
@@ -66,7 +67,7 @@ func TestWrongClocks(t *testing.T) {
 			case 2:
 				c.leader = id
 				c.electLeader(id)
-			case 3: // messages are on their way for long
+			case 3: // messages are delayed for a long time
 				for range rapid.IntRange(1, 80).Draw(rt, "late") {
 					c.now += 100 * time.Millisecond
 					for _, id := range ids {
@@ -85,7 +86,8 @@ func TestWrongClocks(t *testing.T) {
 	})
 }
 
-// TestCorrectedTime: when the clocks of a majority were wrong, or the only one, the cell's time is right soon after them.
+// TestCorrectedTime checks that the cell's wall time is correct soon after a majority of wrong clocks, or the only clock,
+// has been corrected.
 func TestCorrectedTime(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		for _, off := range []time.Duration{365 * 24 * time.Hour, -3 * time.Hour} {
@@ -108,7 +110,8 @@ func TestCorrectedTime(t *testing.T) {
 	}
 }
 
-// TestClocksOfHalf: with the third node away nobody knows which of two clocks is wrong. Time runs on.
+// TestClocksOfHalf checks that time keeps advancing steadily when the third node is unreachable, so that nobody can tell
+// which of the two remaining clocks is wrong.
 func TestClocksOfHalf(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.cells[3].sendFails = true
@@ -122,8 +125,8 @@ func TestClocksOfHalf(t *testing.T) {
 	}
 }
 
-// TestClockFromSnapshot: a node that has its state from a snapshot tells the cell's time before it has applied an entry or
-// knows the clocks of others, whatever its own clock shows.
+// TestClockFromSnapshot checks that a node that was restored from a snapshot reports the cell's wall time, whatever its
+// own clock shows, before it has applied an entry or read the clocks of other nodes.
 func TestClockFromSnapshot(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.offsets[3], c.cells[3].sendFails = time.Hour, true
@@ -138,7 +141,8 @@ func TestClockFromSnapshot(t *testing.T) {
 	}
 }
 
-// TestClockAfterLateEntry: a node knows a right clock and one that is behind. An entry that it applies late does not take its time back.
+// TestClockAfterLateEntry checks that an entry that a node applies late does not move its time back, when the node knows
+// one correct clock and one clock that is behind.
 func TestClockAfterLateEntry(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.offsets[2], c.cells[3].sendFails = -time.Hour, true
@@ -154,15 +158,15 @@ func TestClockAfterLateEntry(t *testing.T) {
 	}
 }
 
-// TestClockOfPausedLeader: to a leader a pause can look as if its clock was set, so that it forgets the clocks of the others.
-// Its own wrong one does not count alone then.
+// TestClockOfPausedLeader checks that a leader does not rely on its own wrong clock alone after a pause. The pause can
+// look like a clock adjustment, which makes the leader discard the clock readings of the other nodes.
 func TestClockOfPausedLeader(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.offsets[1] = -time.Hour
 	c.advanceClocks(time.Second)
 	c.now += 1900 * time.Millisecond
-	c.offsets[1] += 100 * time.Millisecond // its steady clock is slow
-	c.cells[1].WallMillis()                // before it is given the new time
+	c.offsets[1] += 100 * time.Millisecond // the leader's monotonic clock is slow
+	c.cells[1].WallMillis()                // read before the leader is given the new time
 	c.submitOp(1, putOp("k"))
 	proposed := c.takeProposals(1)
 	c.commitEntries(proposed...)
@@ -171,8 +175,9 @@ func TestClockOfPausedLeader(t *testing.T) {
 	}
 }
 
-// TestClockOfEachNode: while the clocks of a majority go wrong and are set again, nodes see that at different moments. A job
-// that is recorded with a wrong time and without its correction is never moved back, and skips all periods up to then.
+// TestClockOfEachNode checks the time on every node while a majority of clocks goes wrong and is corrected, which the
+// nodes notice at different moments. A job that is recorded with a wrong time but without the matching correction is never
+// moved back, and skips all periods until that time.
 func TestClockOfEachNode(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
@@ -198,7 +203,8 @@ func TestClockOfEachNode(t *testing.T) {
 	})
 }
 
-// A node's clock is corrected, the node stops responding, and another clock goes wrong. The two clocks were never wrong together.
+// TestCorrectedClockFormsNoMajority corrects a node's clock, stops that node from responding, and then makes another clock
+// wrong. The two clocks were never wrong at the same time, so they must not form a majority.
 func TestCorrectedClockFormsNoMajority(t *testing.T) {
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
 		c := newSkewedCluster(t, 3)

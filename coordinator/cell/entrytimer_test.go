@@ -27,8 +27,8 @@ func (c *cluster) clusterTime() time.Duration {
 	return time.Duration(c.cells[1].Machine().Now()) * time.Microsecond
 }
 
-// TestNoTicksWhenIdle: a cell without sessions or timers proposes nothing, and
-// no session loses the time in which it was idle.
+// TestNoTicksWhenIdle checks that a cell without sessions or timers proposes nothing, and that the idle time is not
+// deducted from any session's TTL.
 func TestNoTicksWhenIdle(t *testing.T) {
 	c := newLeaderWithSession(t, 0)
 	put := &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}}
@@ -51,8 +51,8 @@ func TestNoTicksWhenIdle(t *testing.T) {
 	}
 }
 
-// TestHistoryAges: an idle cell ticks now and then as long as there is history
-// that time will let go, and then no more.
+// TestHistoryAges checks that an idle cell proposes occasional ticks while it has history that will expire, and then
+// stops.
 func TestHistoryAges(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Limits.Store.KeepMillis = 60_000 })
 	c.electLeader(1)
@@ -72,13 +72,13 @@ func TestHistoryAges(t *testing.T) {
 	}
 }
 
-// TestCompactionGoesOn: after a compaction an idle cell ticks until the history is gone, and
-// then no more.
+// TestCompactionGoesOn checks that an idle cell proposes ticks after a compaction until the history is dropped, and then
+// stops.
 func TestCompactionGoesOn(t *testing.T) {
 	c := newLeaderWithSession(t, 0)
 	const revisions = 150
 	for range revisions {
-		value := make([]byte, 20<<10) // a part of the history for itself
+		value := make([]byte, 20<<10) // large enough to fill a history chunk of its own
 		c.submitOp(1, &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k", Value: value}}}}})
 		c.runRound(1, 0)
 	}
@@ -97,13 +97,13 @@ func TestCompactionGoesOn(t *testing.T) {
 	}
 }
 
-// TestWorkPauses: between two entries that only go on with a compaction there is a pause, after which the cell asks for a turn. It
-// is short while the cell is full.
+// TestWorkPauses checks that the cell pauses between two entries that only continue a compaction, and asks to be called
+// again after the pause. The pause is short while the cell is full.
 func TestWorkPauses(t *testing.T) {
 	for _, x := range []struct {
 		quota   int64
 		pause   time.Duration
-		entries int // after which it may not be full any more
+		entries int // the number of entries to check; after them the cell may no longer be full
 	}{{0, backgroundWorkInterval, 10}, {4 << 20, fullCompactionInterval, 3}} {
 		c := newCluster(t, 1, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = x.quota })
 		c.electLeader(1)
@@ -137,8 +137,8 @@ func TestWorkPauses(t *testing.T) {
 	}
 }
 
-// TestPauseNotCounted: time in which the leader was paused, and heard no client, is
-// not counted. Nor is a jump of its clock.
+// TestPauseNotCounted checks that cluster time does not count the time in which the leader was paused and received nothing
+// from clients, nor a jump of the leader's clock.
 func TestPauseNotCounted(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	c.runRound(1, 50*time.Millisecond)
@@ -156,8 +156,7 @@ func TestPauseNotCounted(t *testing.T) {
 	}
 }
 
-// TestSlowLeader: on a leader whose turns are always late sessions end, too,
-// if later.
+// TestSlowLeader checks that sessions still expire, although later, on a leader whose event loop always runs late.
 func TestSlowLeader(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	turns := 0
@@ -172,8 +171,8 @@ func TestSlowLeader(t *testing.T) {
 	}
 }
 
-// TestStall: while entries do not commit, time stands still, and no tick is
-// proposed after another.
+// TestStall checks that cluster time stands still while entries do not commit, and that no tick is proposed while another
+// tick is in flight.
 func TestStall(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	c.now += 100 * time.Millisecond
@@ -195,7 +194,7 @@ func TestStall(t *testing.T) {
 	}
 }
 
-// TestFailOver: a new leader counts from its first turn on.
+// TestFailOver checks that a new leader counts elapsed time only from its first turn as the leader.
 func TestFailOver(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -216,8 +215,8 @@ func TestFailOver(t *testing.T) {
 	}
 }
 
-// TestDueTick: an entry is proposed in the turn in which a deadline falls due,
-// whatever the interval is, and the session of a silent client ends on time.
+// TestDueTick checks that an entry is proposed in the turn in which a deadline is reached, whatever the tick interval is,
+// so that the session of a silent client expires on time.
 func TestDueTick(t *testing.T) {
 	c := newLeaderWithSession(t, 60_000)
 	b := c.submitOp(1, acquireOp(1, 1, "a"))
@@ -256,14 +255,15 @@ func TestExpiryOnTime(t *testing.T) {
 		if took < time.Duration(ttl)*time.Millisecond || took > time.Duration(ttl)*time.Millisecond+50*time.Millisecond {
 			t.Errorf("TTL %d ms: ended after %v", ttl, took)
 		}
-		// It ticks a tenth of the TTL, at least every half second, and not more.
+		// The leader ticks every tenth of the TTL, at least every half second, and no more often.
 		if n, most := len(c.log)-entries, 14+int(ttl/500); n > most {
 			t.Errorf("TTL %d ms: %d entries, at most %d are wanted", ttl, n, most)
 		}
 	}
 }
 
-// TestHeardSession: a session lives as long as its keep-alives are heard, and each is acknowledged.
+// TestHeardSession checks that a session stays alive as long as its keep-alives arrive, and that each keep-alive is
+// acknowledged.
 func TestHeardSession(t *testing.T) {
 	c := newLeaderWithSession(t, 500)
 	for n := uint64(1); n <= 200; n++ {
@@ -287,8 +287,9 @@ func TestHeardSession(t *testing.T) {
 	}
 }
 
-// TestAwaitedKeepAlives: when clients wait for the acknowledgement, an idle cell has an entry at once
-// for the first keep-alive, and for many. For single ones that follow, it has one every 50 ms.
+// TestAwaitedKeepAlives checks keep-alives whose clients wait for the acknowledgement. An idle cell proposes an entry
+// immediately for the first keep-alive and for a large batch. For single keep-alives that follow, it proposes one entry
+// every 50 ms.
 func TestAwaitedKeepAlives(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)

@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestDisksFull: a release passes the commands that wait, which are refused on their own nodes, or applied once there is space.
+// TestDisksFull checks that a release overtakes the commands that wait for disk space. The waiting commands are either
+// rejected on the nodes that received them, or applied once there is space.
 func TestDisksFull(t *testing.T) {
 	var refusal error
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return refusal } })

@@ -51,12 +51,12 @@ func (r *upgradingCluster) expectLevel(want machine.Level) {
 	}
 }
 
-// TestRise: the level rises soon after all nodes can, also where nothing else
-// happens, and the requests that need it are taken from then on.
+// TestRise checks that the feature level rises soon after all nodes support it, even in an idle cell, and that requests
+// which need the level are accepted from then on.
 func TestRise(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
-	a := r.submitOp(2, &machine.Break{Name: "a", Token: 1, Reason: "x", By: "root"}) // its name is dropped
+	a := r.submitOp(2, &machine.Break{Name: "a", Token: 1, Reason: "x", By: "root"}) // the By field is dropped at the old level
 	r.runRound(1, 0)
 	expectOutcome(t, a, "code 15")
 	campaign := func(q byte) *machine.Campaign {
@@ -76,8 +76,8 @@ func TestRise(t *testing.T) {
 	expectOutcome(t, c, "ok")
 }
 
-// TestNoRise: any one node that cannot go along, was not heard of, or has not written
-// its floor keeps the level down, and so does a change of the members.
+// TestNoRise checks that the feature level does not rise while any node does not support it, has not reported, or has not
+// persisted its floor (its minimum level), nor during a membership change.
 func TestNoRise(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(id raftnode.NodeID, cfg *Config)
@@ -147,7 +147,7 @@ func TestRiseFollowsCluster(t *testing.T) {
 	r.expectLevel(machine.Newest)
 }
 
-// TestRiseLost: a new leader begins anew with what the lost one had proposed.
+// TestRiseLost checks that a level change starts over under a new leader if the leader that proposed it was lost.
 func TestRiseLost(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
@@ -173,8 +173,8 @@ func TestRiseLost(t *testing.T) {
 	t.Fatal("the level was never proposed")
 }
 
-// TestMemberAddedAtTheRise: a member that is added when everything is ready for the
-// new level is waited for, be it in the moment of the proposal.
+// TestMemberAddedAtTheRise checks that a level change waits for a member that is added when everything is ready for the
+// new level, even at the moment of the proposal.
 func TestMemberAddedAtTheRise(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
@@ -184,7 +184,7 @@ func TestMemberAddedAtTheRise(t *testing.T) {
 	}
 	r.now += 50 * time.Millisecond
 	r.cells[1].Tick(r.now)
-	r.deliverMessages(3, 1) // the last floor is there
+	r.deliverMessages(3, 1) // the last node reports its floor
 	r.changing = true
 	if p := r.takeProposals(1); p != nil {
 		t.Fatalf("an entry of level %d was proposed while a member was being added", p[0][0])

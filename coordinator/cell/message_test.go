@@ -12,8 +12,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestSnapshotSkipsReplies: a node that gets a snapshot in place of entries asks
-// again, and gets the same answer.
+// TestSnapshotSkipsReplies checks that a node that receives a snapshot instead of the entries retries its request, and
+// gets the same response.
 func TestSnapshotSkipsReplies(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -39,8 +39,8 @@ func TestSnapshotSkipsReplies(t *testing.T) {
 	}
 }
 
-// TestKeepAlivesForwarded: keep-alives reach the leader from any node, survive a
-// change of the leader, and a session of number 0 goes nowhere.
+// TestKeepAlivesForwarded checks that keep-alives reach the leader from any node and survive a leader change, and that a
+// keep-alive for session 0 is dropped.
 func TestKeepAlivesForwarded(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -65,7 +65,7 @@ func TestKeepAlivesForwarded(t *testing.T) {
 	if l := alive(); fmt.Sprint(l) != "[5]" {
 		t.Fatal(l)
 	}
-	// Heard by a leader that was lost before it could propose.
+	// The keep-alive reaches a leader that is lost before it can propose.
 	c.cells[1].RecordKeepAlive(1, 6)
 	c.electLeader(2)
 	c.runRound(2, 100*time.Millisecond)
@@ -73,7 +73,7 @@ func TestKeepAlivesForwarded(t *testing.T) {
 	if l := alive(); fmt.Sprint(l) != "[5 6]" {
 		t.Fatal(l)
 	}
-	// Heard while there is no leader, and while the message cannot be sent.
+	// Keep-alives arrive while there is no leader, and while the message cannot be sent.
 	c.loseLeader()
 	c.cells[1].RecordKeepAlive(1, 7)
 	c.cells[1].sendFails = true
@@ -85,7 +85,7 @@ func TestKeepAlivesForwarded(t *testing.T) {
 	if l := alive(); fmt.Sprint(l) != "[5 6 7]" {
 		t.Fatal(l)
 	}
-	// From the first release, which does not say at the end whether clients wait.
+	// A message from the first release lacks the last byte, which says whether clients wait for the acknowledgement.
 	older := encodeKeepAlives(map[sessions.ID]uint64{1: 8}, false)
 	c.cells[2].Receive(1, older[:len(older)-1])
 	c.runRound(2, 100*time.Millisecond)
@@ -94,8 +94,8 @@ func TestKeepAlivesForwarded(t *testing.T) {
 	}
 }
 
-// TestManyKeepAlives: however many there are, entries stay within their size, and
-// none is lost.
+// TestManyKeepAlives checks that entries stay within their size limit and that no keep-alive is lost, however many
+// keep-alives there are.
 func TestManyKeepAlives(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
@@ -122,7 +122,7 @@ func TestManyKeepAlives(t *testing.T) {
 	}
 }
 
-// TestSplit: what is more than one entry takes is proposed as several, in order.
+// TestSplit checks that commands that do not fit into one entry are proposed as several entries, in order.
 func TestSplit(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
@@ -149,7 +149,7 @@ func TestSplit(t *testing.T) {
 	}
 }
 
-// TestGarbage: messages that cannot be read are dropped.
+// TestGarbage checks that messages that cannot be decoded are dropped.
 func TestGarbage(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)

@@ -40,8 +40,8 @@ func countAnswered(list []*outcome) (n int) {
 	return n
 }
 
-// TestPace: transactions that take long are applied one after the other with pauses, whichever nodes they come from. Others
-// do not wait for them.
+// TestPace checks that expensive transactions are applied one at a time with pauses, whichever nodes they come from. Other
+// commands do not wait for them.
 func TestPace(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
@@ -73,7 +73,8 @@ func TestPace(t *testing.T) {
 	}
 }
 
-// TestPaceUnderway: there is no second one before the first is applied, however long that takes.
+// TestPaceUnderway checks that a second expensive transaction is not proposed before the first is applied, however long
+// that takes.
 func TestPaceUnderway(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
@@ -93,7 +94,7 @@ func TestPaceUnderway(t *testing.T) {
 	expectOutcome(t, second, "waits")
 	c.runRound(1, longPause)
 	expectOutcome(t, second, "ok")
-	// One that does not get into the log makes room for the next.
+	// A transaction that does not reach the log no longer blocks the next transaction.
 	third := c.submitLong(1, "c", machine.Request{})
 	c.now += longPause
 	for _, e := range c.takeProposals(1) {
@@ -105,8 +106,8 @@ func TestPaceUnderway(t *testing.T) {
 	expectOutcome(t, third, "ok")
 }
 
-// TestPaceLeaders: a new leader waits first, since the one before may just have proposed one. What waited there is sent again
-// if it can be.
+// TestPaceLeaders checks that a new leader waits before it proposes an expensive transaction, because the previous leader
+// may just have proposed one. Transactions that were queued at the previous leader are sent again if they are repeatable.
 func TestPaceLeaders(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
@@ -143,7 +144,7 @@ func TestPaceLeaders(t *testing.T) {
 	}
 }
 
-// TestPaceCrowded: what would wait for too long is refused at once on every node.
+// TestPaceCrowded checks that every node immediately rejects an expensive transaction that would have to wait too long.
 func TestPaceCrowded(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
@@ -172,7 +173,8 @@ func TestPaceCrowded(t *testing.T) {
 	}
 }
 
-// TestWorkIsSkipped: a program that does not know how a follower tells of long transactions takes it for a malformed command.
+// TestWorkIsSkipped checks that a binary that does not know work hints, with which a follower marks expensive
+// transactions, treats a hint as a malformed command.
 func TestWorkIsSkipped(t *testing.T) {
 	for _, work := range []int{maxUnthrottledWork + 1, longTxnWork, store.MaxWork} {
 		b := appendWorkHint(nil, work)

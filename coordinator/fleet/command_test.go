@@ -47,7 +47,7 @@ func TestCommand(t *testing.T) {
 	const create, move, remove = api.CellChange_CREATE_CELL, api.CellChange_MOVE_CELL, api.CellChange_DELETE_CELL
 	for _, c := range []struct {
 		q    *api.ChangeCellRequest
-		want string // the nodes, or a part of the refusal
+		want string // the expected nodes, or a part of the error message
 	}{
 		{&api.ChangeCellRequest{Change: create, Name: "new"}, "[n3 n4 n5]"},
 		{&api.ChangeCellRequest{
@@ -90,7 +90,7 @@ func TestCreateAbove(t *testing.T) {
 		level  machine.Level
 		backup *api.CellBackup
 		above  uint64
-		code   api.Code // of the error, if one is expected
+		code   api.Code // the code of the error, if an error is expected
 	}{
 		{level: 5},
 		{level: 5, backup: &api.CellBackup{Above: 9}, above: 9},
@@ -109,21 +109,22 @@ func TestCreateAbove(t *testing.T) {
 	}
 }
 
-// TestRaise: a quota rises as far as the memory of the cell's nodes allows, where several cells share a node and have fitted so far.
+// TestRaise checks that a quota can be raised only as far as the memory of the cell's nodes allows. The limit applies
+// where several cells share a node and their quotas have fitted so far.
 func TestRaise(t *testing.T) {
 	for _, c := range []struct {
 		cell       string
-		quota      uint64 // MiB, as is the limit
+		quota      uint64 // in MiB, like the limit
 		node       int
 		limit      uint64
-		wouldBeMiB string // empty: it is allowed
+		wouldBeMiB string // empty if the change is allowed
 	}{
 		{"billing", 512, 4, 1024, ""},
 		{"billing", 513, 4, 1024, "1025"},
 		{"default", 769, 4, 1024, "1025"},
-		{"billing", 9000, 5, 1024, ""}, // it is not on that node
-		{"default", 9000, 5, 1024, ""}, // it is alone there
-		{"billing", 9000, 4, 700, ""},  // the limit was overruled
+		{"billing", 9000, 5, 1024, ""}, // the cell is not on that node
+		{"default", 9000, 5, 1024, ""}, // the cell is alone on that node
+		{"billing", 9000, 4, 700, ""},  // the quotas already exceed the limit
 		{"billing", 9000, 4, 0, ""},
 		{"unknown", 9000, 4, 1024, ""},
 	} {
@@ -138,7 +139,8 @@ func TestRaise(t *testing.T) {
 	}
 }
 
-// TestKeeps: a node stays while a cell names it, or could not go on without it.
+// TestKeeps checks that a node cannot be removed while a cell is assigned to it, or while a cell could not continue
+// without it.
 func TestKeeps(t *testing.T) {
 	k := someCluster()
 	keeps := func(id uint64) string {

@@ -15,7 +15,7 @@ func TestPlacement(t *testing.T) {
 	for _, tt := range []struct {
 		drained, small string
 		q              *api.ChangeCellRequest
-		want           string // the nodes and the nodes that are named again, or a part of the error
+		want           string // the chosen nodes and the explicitly named drained nodes, or a part of the error
 	}{
 		{drained: "n5", q: &api.ChangeCellRequest{Change: move, From: "n4"}, want: "[n1 n2 n3] []"},
 		{drained: "n2 n5", q: &api.ChangeCellRequest{Change: move, From: "n4"}, want: "[n1 n2 n3] []"},

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestAccessToSessions: a session serves its owner, those with a verb on it that suffices, and without an owner only what it has.
+// TestAccessToSessions checks that a session may be used by its owner and by identities with a sufficient permission on
+// it. A session without an owner may release what it holds, but may acquire nothing.
 func TestAccessToSessions(t *testing.T) {
 	var none rights.Permissions
 	own, takes, breaks := UsedSession{ID: 1}, UsedSession{ID: 1, Takes: true}, UsedSession{ID: 1, Others: rights.Break}
@@ -32,7 +33,8 @@ func TestAccessToSessions(t *testing.T) {
 	}
 }
 
-// TestAccessOfTxn: a transaction needs the rights and sessions of both branches, at every depth.
+// TestAccessOfTxn checks that a transaction needs the permissions and the sessions of both branches, at every nesting
+// depth.
 func TestAccessOfTxn(t *testing.T) {
 	put := func(key string, session uint64) store.Op {
 		return store.Op{Put: &store.PutOp{Key: key, Session: session}}
@@ -50,7 +52,8 @@ func TestAccessOfTxn(t *testing.T) {
 	}
 }
 
-// TestAccessOfNumberedPut: it needs every key that it may get, and it writes and shows its counter.
+// TestAccessOfNumberedPut checks that a numbered put needs write permission for every key that it may create, and read and
+// write permission for its counter.
 func TestAccessOfNumberedPut(t *testing.T) {
 	n := (&Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "q", Counter: "n", Numbered: true}}}}}).Access()
 	want := []rights.Need{

@@ -64,7 +64,8 @@ func (x *recordingMachine) openSession(nonce byte, owner string) sessions.ID {
 	return x.applyOp(owner, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 3_600_000, Opener: owner}).Session
 }
 
-// Who held a lock is known by the identity that opened the session, also when the session and the history of the lock are gone.
+// TestIdentitiesOfTenures checks that a tenure records the identity that opened the holder's session, even after the
+// session has ended and the lock's history has been dropped.
 func TestIdentitiesOfTenures(t *testing.T) {
 	x := newRecordingMachine(t, recordedLimits)
 	x.applyOp("", &Configure{QuotaBytes: 64 << 20, KeepRevisions: 5})
@@ -93,7 +94,7 @@ func TestIdentitiesOfTenures(t *testing.T) {
 	x.applyOp("", &EndSession{Session: thief, Why: locks.Closed})
 	x.applyOp("", &Acquire{Request: Request{nobody, 1, 0}, Items: []locks.Item{{Name: "other"}}})
 	x.applyOp("", &Release{Request: Request{nobody, 2, 1}, Name: "other", Token: x.m.Token()})
-	for range 100 { // until the history of those locks is gone
+	for range 100 { // until the history of those locks is dropped
 		x.applyOp("", &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
 	}
 	if _, ok := x.m.Store().Row(tableTenure, []byte("db")); !ok {
@@ -112,10 +113,11 @@ func TestIdentitiesOfTenures(t *testing.T) {
 	x.saveLog("identities")
 }
 
-// Who fills the audit loses the own events first: not what an operator did, nor the few of other teams.
+// TestAuditIsShared checks that an identity that fills the audit log evicts its own events first, not an operator's events
+// or the few events of other teams.
 func TestAuditIsShared(t *testing.T) {
 	x := newRecordingMachine(t, recordedLimits)
-	x.applyOp("", &Configure{QuotaBytes: 1 << 20, KeepRevisions: 50}) // the audit has room for 20 events
+	x.applyOp("", &Configure{QuotaBytes: 1 << 20, KeepRevisions: 50}) // the audit log holds 20 events
 	session := x.openSession(1, "team-b/job")
 	deletes := func(identity string, n int) {
 		for range n {
@@ -129,10 +131,10 @@ func TestAuditIsShared(t *testing.T) {
 		}).Claim.Token
 		x.applyOp("team-a/oncall", &Break{Name: "production", Token: token, Reason: "incident 42"})
 	}
-	deletes("team-a/cron", 30) // of the same team
+	deletes("team-a/cron", 30) // another identity of the same team
 	deletes("k8s/team-a/cron", 30)
 	for i := range 20 {
-		deletes(fmt.Sprintf("team-a/job-%d", i), 2) // many identities have no larger share together
+		deletes(fmt.Sprintf("team-a/job-%d", i), 2) // many identities of one team do not get a larger share
 	}
 	of, newest := map[string]int{}, uint64(0)
 	x.m.Audit("", func(_ string, e *AuditEvent) bool {
@@ -154,7 +156,8 @@ func TestAuditIsShared(t *testing.T) {
 	x.saveLog("audit")
 }
 
-// Below level 4 the oldest event goes first, whose ever it is.
+// TestAuditBelowLevel4 checks that the oldest audit event is evicted first below feature level 4, regardless of its
+// identity.
 func TestAuditBelowLevel4(t *testing.T) {
 	x := newRecordingMachine(t, Limits{Audit: 10})
 	x.h.Level = 3
@@ -172,7 +175,7 @@ func TestAuditBelowLevel4(t *testing.T) {
 	if !slices.Equal(left, []uint64{21, 22, 23, 24, 25, 26, 27, 28, 29, 30}) {
 		t.Errorf("%v", left)
 	}
-	x.h.Level = 4 // from here on the team with most events
+	x.h.Level = 4 // from now on, the team with the most events loses its events first
 	for i := range 20 {
 		x.applyOp("bob", &RecordAudit{Action: ActionAdd, Kind: rights.Cluster, Name: fmt.Sprint(i), Outcome: Done})
 	}

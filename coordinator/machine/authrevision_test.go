@@ -35,7 +35,7 @@ func (r *replica) applyAuthorizedAt(t *testing.T, at uint64, op Op) Reply {
 	return r.m.Commit().Results[0].Reply
 }
 
-// TestJudgedBefore: a command that was judged before the newest restriction does nothing.
+// TestJudgedBefore checks that a command has no effect if it was authorized before the latest restriction of permissions.
 func TestJudgedBefore(t *testing.T) {
 	r := newEnforcingReplica(t)
 	old := r.m.Rights().AuthRevision()
@@ -52,7 +52,7 @@ func TestJudgedBefore(t *testing.T) {
 	}
 }
 
-// TestBlockedWaits: the waiting claims of an identity end when it is blocked, and what it holds stays.
+// TestBlockedWaits checks that blocking an identity ends its waiting claims, but not the locks that it holds.
 func TestBlockedWaits(t *testing.T) {
 	r := newEnforcingReplica(t)
 	now := r.m.Rights().AuthRevision()

@@ -225,8 +225,7 @@ func snapshotBytes(m *Machine) []byte {
 	}
 }
 
-// BenchmarkRestore loads a snapshot in memory with a million locks that a hundred thousand
-// sessions hold.
+// BenchmarkRestore loads an in-memory snapshot in which a hundred thousand sessions hold a million locks.
 func BenchmarkRestore(b *testing.B) {
 	m := machineWithLocks(b, 1_000_000)
 	all := snapshotBytes(m)
@@ -242,8 +241,8 @@ func BenchmarkRestore(b *testing.B) {
 	}
 }
 
-// BenchmarkSnapshot takes a snapshot of a million held locks as a replica does: a piece
-// between two entries of 128 requests. It reports the time that the piece adds.
+// BenchmarkSnapshot takes a snapshot of a million held locks as a replica does, with one piece between two entries of 128
+// requests. It reports the time that each piece adds.
 func BenchmarkSnapshot(b *testing.B) {
 	m := machineWithLocks(b, 1_000_000)
 	index, _ := m.Applied()
@@ -274,8 +273,8 @@ func BenchmarkSnapshot(b *testing.B) {
 	b.ReportMetric(float64(all.Microseconds())/1000/float64(turns), "ms-mean")
 }
 
-// BenchmarkChurn acquires and releases locks in turn while the history has its full length. The locks have more changes in it
-// than their last tenures need, or fewer.
+// BenchmarkChurn alternately acquires and releases locks while the history is at its maximum length. In one case the
+// history has more changes of each lock than its last tenures need, and in the other case fewer.
 func BenchmarkChurn(b *testing.B) {
 	for _, n := range []int{2_000, 20_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

@@ -120,7 +120,8 @@ func seatsOf(c *CellRow) string {
 	return fmt.Sprintf("wanted%s, leaving%s, left%s", text(c.Wanted), text(c.Leaving), text(c.Left))
 }
 
-// TestSeats: a seat is wanted, leaves, has left and is gone, and a node that is wanted again gets another one.
+// TestSeats checks that a seat (a cell's replica on a node) goes through the states wanted, leaving and left, and is then
+// removed. A node that is assigned to the cell again gets a new seat.
 func TestSeats(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&NoteNodes{Nodes: someNodes, At: 1})
@@ -190,7 +191,8 @@ func TestRefusedCells(t *testing.T) {
 	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d"}, LimitReached, "node n1 has 100 cells")
 }
 
-// TestRepeatedCreation has no effect, whether its cell lives, has ended, or has a successor.
+// TestRepeatedCreation checks that a repeated command to create a cell has no effect, whether the cell still exists, was
+// deleted, or has a successor.
 func TestRepeatedCreation(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
@@ -206,7 +208,9 @@ func TestRepeatedCreation(t *testing.T) {
 	}
 }
 
-// TestTokensOfAName rise over its deletion, also at once, with a clock that was set back, and when its row was dropped.
+// TestTokensOfAName checks that fencing tokens keep increasing when a cell is deleted and created again under the same
+// name. This must also hold for an immediate re-creation, with a clock that was set back, and after the cell's directory
+// row was dropped.
 func TestTokensOfAName(t *testing.T) {
 	l, highest := newDirectoryDriver(t), uint64(0)
 	create := func(name string) *CellRow {
@@ -216,7 +220,7 @@ func TestTokensOfAName(t *testing.T) {
 			if err != nil || uint64(m.Token()) < highest || m.Check() != nil {
 				t.Fatalf("tokens go on at %d after %d: %v", m.Token(), highest, err)
 			}
-			// 400 ms at the full rate.
+			// Assume that the cell issues tokens at the maximum rate for 400 ms.
 			highest = max(uint64(m.Token())+watermarkRatePerSec*2/5, uint64(cachedTokenCeiling(true, l.millis+maxClockLagMillis-1000)))
 			m.Close()
 		}
@@ -237,7 +241,8 @@ func TestTokensOfAName(t *testing.T) {
 	create("c")
 }
 
-// TestFirstState has the rights and the quota, is the same on every node, and adopts each administrator once.
+// TestFirstState checks that the initial state of a cell has its access control settings and its quota, is identical on
+// every node, and adopts each administrator only once.
 func TestFirstState(t *testing.T) {
 	l, key := newDirectoryDriver(t), Key{ID: "first", Hash: [32]byte{1}}
 	l.applyOp(&ResetRights{ID: "root"})
@@ -276,7 +281,8 @@ func TestFirstState(t *testing.T) {
 	}
 }
 
-// TestRenewedDirectory: a restore ends the other cells, and a recovery in place keeps them on their nodes.
+// TestRenewedDirectory checks that a restore removes the other cells, and that an in-place recovery keeps them on their
+// nodes.
 func TestRenewedDirectory(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
 		l := newDirectoryDriver(t)

@@ -158,7 +158,7 @@ func TestCostOfKeepAlives(t *testing.T) {
 	}
 }
 
-// TestCostOfOpening: a session is opened at the same cost beside a hundred others and beside ten thousand.
+// TestCostOfOpening checks that opening a session costs the same with a hundred and with ten thousand other sessions.
 func TestCostOfOpening(t *testing.T) {
 	const batch = 100
 	for _, others := range []int{100, 10_000} {
@@ -238,7 +238,7 @@ func TestCostOfIdleSession(t *testing.T) {
 		a.entry = a.h.Append(nil)
 		a.applyEntry(t)
 	}
-	for range 2 { // small entries follow, which need less
+	for range 2 { // small entries follow, which need smaller buffers
 		a.h = Header{Elapsed: 1}
 		a.entry = a.h.Append(nil)
 		a.applyEntry(t)

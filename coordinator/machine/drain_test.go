@@ -92,7 +92,8 @@ func TestRecoveryKeepsAdoptions(t *testing.T) {
 	}
 }
 
-// A recovered replica can commit alone, so its cell's name is not free while its node may run it.
+// TestRecoveredCellLingers checks that a cell's name cannot be reused while a node may still run a recovered replica of
+// the cell, because such a replica can commit alone.
 func TestRecoveredCellLingers(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})

@@ -156,12 +156,13 @@ func TestFirstClaimNeedsLevel5(t *testing.T) {
 	}
 }
 
-// TestEarlyNonceStaysRejected checks that a request from a clock that is ahead opens no session when its time has come.
+// TestEarlyNonceStaysRejected checks that a request that was rejected because its client's clock is ahead still opens no
+// session once the cluster reaches that time.
 func TestEarlyNonceStaysRejected(t *testing.T) {
 	m := New(Limits{Nonces: 4})
 	defer m.Close()
 	const early = openingMillis + 15_000
-	for n := range byte(4) { // more than the table takes
+	for n := range byte(4) { // more nonces than the table holds
 		for range 2 {
 			if p := applyAt(t, m, openingMillis, openWithLock(1+n, early)); p.Code != SessionNotFound {
 				t.Fatalf("early nonce %d: got %v, want SessionNotFound", n, p.Code)

@@ -37,8 +37,8 @@ func fuzzSeeds() (entries, commands [][]byte) {
 	return entries, commands
 }
 
-// FuzzApply: no entry causes a panic or breaks an invariant, and two machines give the same
-// results. Only an unknown level is an error. Zero bytes in a row divide an input into entries.
+// FuzzApply checks that no entry causes a panic or breaks an invariant, and that two state machines produce the same
+// results. Only an unknown feature level is an error. A run of zero bytes separates the entries in the input.
 func FuzzApply(f *testing.F) {
 	entries, _ := fuzzSeeds()
 	for i := range entries {
@@ -98,8 +98,8 @@ func FuzzApply(f *testing.F) {
 
 var separator = []byte("\xffnext\xff")
 
-// FuzzDecode: a command that can be read has the same fields when it is encoded and read again, and
-// reading takes memory in proportion to its size.
+// FuzzDecode checks that a decodable command keeps its fields when it is encoded and decoded again, and that decoding uses
+// memory in proportion to the command's size.
 func FuzzDecode(f *testing.F) {
 	_, commands := fuzzSeeds()
 	for _, c := range commands {
@@ -120,7 +120,7 @@ func FuzzDecode(f *testing.F) {
 			again := c.Append(nil)
 			one, _, err := Split(again)
 			if err != nil {
-				return // longer than allowed
+				return // the encoded command exceeds the size limit
 			}
 			d, err := Decode(one)
 			if err != nil || !bytes.Equal(d.Append(nil), again) {
@@ -153,7 +153,7 @@ func waitingClaimRow(tb testing.TB) (row []byte) {
 	return row
 }
 
-// FuzzRecords: no row or record of the store causes a panic when it is read.
+// FuzzRecords checks that decoding a row or a record of the store never panics.
 func FuzzRecords(f *testing.F) {
 	w := rapid.Custom(func(t *rapid.T) [][]byte {
 		m := New(testLimits(0))

@@ -30,7 +30,8 @@ func (a *entryApplier) holdRepeatedly(t *testing.T, from, to int, how locks.Item
 	}
 }
 
-// TestCostOfSharedHolders: an acquire and a release write the same with one, a hundred and a thousand other holders.
+// TestCostOfSharedHolders checks that an acquire and a release write the same amount of data with one, a hundred and a
+// thousand other holders.
 func TestCostOfSharedHolders(t *testing.T) {
 	for _, how := range []locks.Item{{Name: "many", Mode: locks.Shared}, {Name: "many", Mode: locks.Permits, Permits: 1, Capacity: 2000}} {
 		for _, others := range []int{1, 100, 1000} {
@@ -61,8 +62,8 @@ func TestCostOfSharedHolders(t *testing.T) {
 	}
 }
 
-// TestHoldersGetRows: below level 3, the record of a lock has its holders in it. From then on, they get rows with the next change
-// of the lock. A snapshot restores both forms.
+// TestHoldersGetRows checks that a lock's record contains its holders below feature level 3. From level 3 on, the holders
+// move to separate rows with the next change of the lock. A snapshot restores both formats.
 func TestHoldersGetRows(t *testing.T) {
 	const many = 50
 	a := newEntryApplier(t, 1)
@@ -92,7 +93,7 @@ func TestHoldersGetRows(t *testing.T) {
 	a.h.Level = Newest
 	a.entry = a.h.Append(a.entry[:0])
 	a.applyEntry(t)
-	check(0, many) // nothing is rewritten at once
+	check(0, many) // the level change alone rewrites nothing
 	first := a.m.Locks().Get("many").Holder().Token
 	a.entry = Command{
 		Op: &Release{Request: Request{Session: 1, Sequence: many + 2}, Name: "many", Token: first},

@@ -6,7 +6,8 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// Below level 4, issuers are known by their URLs alone, and the same bytes say so as ever.
+// TestIssuersBelowLevel4 checks that issuers are identified only by their URLs below feature level 4, and that their
+// encoding at those levels is unchanged.
 func TestIssuersBelowLevel4(t *testing.T) {
 	change := func(apart, login bool) *ChangeRights {
 		return &ChangeRights{

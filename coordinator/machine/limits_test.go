@@ -7,8 +7,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestLargerTransactions: from level 3 on transactions may be larger. Below it, every node treats
-// them as malformed, as the first release does.
+// TestLargerTransactions checks that larger transactions are allowed from feature level 3 on. Below that level, every node
+// treats them as malformed, as the first release does.
 func TestLargerTransactions(t *testing.T) {
 	get := store.Op{Range: &store.Query{Key: "k"}}
 	deep := store.Txn{Success: []store.Op{get}}

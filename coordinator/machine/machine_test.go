@@ -42,7 +42,8 @@ func newMachine(t *testing.T) *Machine {
 	return m
 }
 
-// TestVersion: only an entry of an unknown level is an error, and it changes nothing.
+// TestVersion checks that only an entry of an unknown feature level causes an error, and that such an entry changes
+// nothing.
 func TestVersion(t *testing.T) {
 	m := newMachine(t)
 	m.Begin()
@@ -56,8 +57,8 @@ func TestVersion(t *testing.T) {
 	}
 }
 
-// TestLaterFields: a command with fields of a higher level is malformed below it, as for the first
-// release, and takes effect from that level on.
+// TestLaterFields checks that a command with fields of a higher feature level is malformed below that level, as in the
+// first release, and takes effect from that level on.
 func TestLaterFields(t *testing.T) {
 	m := newMachine(t)
 	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
@@ -76,8 +77,8 @@ func TestLaterFields(t *testing.T) {
 	}
 }
 
-// TestMalformedHeader: an entry with a malformed header is counted, and changes nothing else, not even
-// the time.
+// TestMalformedHeader checks that an entry with a malformed header is counted, and changes nothing else, not even the
+// time.
 func TestMalformedHeader(t *testing.T) {
 	m := newMachine(t)
 	for i, header := range [][]byte{
@@ -98,7 +99,7 @@ func TestMalformedHeader(t *testing.T) {
 	}
 }
 
-// TestNewState: a snapshot of the state of a new cell can be restored.
+// TestNewState checks that a snapshot of a new cell's state can be restored.
 func TestNewState(t *testing.T) {
 	a, b := New(Limits{}), New(Limits{})
 	defer func() {
@@ -123,8 +124,8 @@ func TestNewState(t *testing.T) {
 	}
 }
 
-// TestLargeReply: a reply that is too large to be remembered is given once. A repeated request is
-// refused for that reason, and has no effect.
+// TestLargeReply checks that a reply that is too large to be stored for retries is returned once. A retry is rejected for
+// that reason, and has no effect.
 func TestLargeReply(t *testing.T) {
 	m := newMachine(t)
 	big := store.Op{Put: &store.PutOp{Key: "big", Value: make([]byte, 300<<10)}}
@@ -141,8 +142,8 @@ func TestLargeReply(t *testing.T) {
 	}
 }
 
-// TestTransactionBudget: a transaction that would read or write too much is refused with that reason,
-// and has no effect. A repeated one gets the same answer.
+// TestTransactionBudget checks that a transaction that would read or write too much is rejected for that reason, and has
+// no effect. A retry gets the same response.
 func TestTransactionBudget(t *testing.T) {
 	m := newMachine(t)
 	var gets []store.Op
@@ -168,7 +169,7 @@ func TestTransactionBudget(t *testing.T) {
 	}
 }
 
-// TestRememberedSize: minEncodedSize is no larger than the encoded size of a result, and not much smaller.
+// TestRememberedSize checks that minEncodedSize is no larger than the encoded size of a result, and not much smaller.
 func TestRememberedSize(t *testing.T) {
 	r := store.Record{Key: "key", Value: strings.Repeat("v", 50), Create: 2, Mod: 3, Version: 1}
 	results := []store.OpResult{
@@ -184,8 +185,8 @@ func TestRememberedSize(t *testing.T) {
 	}
 }
 
-// TestReleaseNeverRefused: a session that acknowledges no replies can release all that it holds, and
-// acquire nothing more.
+// TestReleaseNeverRefused checks that a session that acknowledges no replies can release all its locks, but cannot acquire
+// more.
 func TestReleaseNeverRefused(t *testing.T) {
 	m := newMachine(t)
 	q := sessions.Sequence(0)
@@ -220,8 +221,8 @@ func TestReleaseNeverRefused(t *testing.T) {
 	}
 }
 
-// TestManyUnacknowledged: many claims end without a request, and the session acknowledges none of the
-// outcomes. A late copy of such a claim takes no effect.
+// TestManyUnacknowledged ends many claims without a request, while the session acknowledges none of the outcomes. A
+// delayed duplicate of such a claim must have no effect.
 func TestManyUnacknowledged(t *testing.T) {
 	m := newMachine(t)
 	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
@@ -245,7 +246,7 @@ func TestManyUnacknowledged(t *testing.T) {
 	}
 }
 
-// TestSessionsAfter: pages have all open sessions in order, and there is none after the largest id.
+// TestSessionsAfter checks that the pages list all open sessions in order, and that no session follows the largest ID.
 func TestSessionsAfter(t *testing.T) {
 	a := newEntryApplier(t, 300)
 	a.entry = a.h.Append(a.entry[:0])

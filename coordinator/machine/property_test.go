@@ -71,8 +71,8 @@ func (r *replica) reloadSnapshot(t rapid.TB) {
 	}
 }
 
-// TestReplicasAgree: three machines apply the same random entries in different groups, and one of them
-// is restored from a snapshot again and again. All have the same state and output.
+// TestReplicasAgree applies the same random entries to three state machines in different batches, and repeatedly restores
+// one machine from a snapshot. All machines must have the same state and output.
 func TestReplicasAgree(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(int64(rapid.SampledFrom([]int{0, 6000, 12000}).Draw(rt, "quota")))
@@ -145,8 +145,8 @@ func applyAlone(t *rapid.T, m *Machine, op Op) Reply {
 	return m.Commit().Results[0].Reply
 }
 
-// TestExactlyOnce: a request that is repeated at any time gets the same reply, or a refusal because the
-// reply is forgotten. Another request with its sequence is refused. Neither changes anything.
+// TestExactlyOnce checks that a request that is retried at any time gets the same reply, or is rejected because the reply
+// is no longer stored. A different request with the same sequence number is rejected. Neither request changes the state.
 func TestExactlyOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(0)
@@ -154,7 +154,7 @@ func TestExactlyOnce(t *testing.T) {
 		r := &replica{m: m, limit: limits}
 		defer func() { r.m.Close() }()
 		w := newEntryGenerator(rt)
-		w.noAuthChanges = true // a command that was judged too early is not answered as before
+		w.noAuthChanges = true // a retry that was authorized before a permission change would get a different reply
 		w.level = rapid.SampledFrom([]Level{Released, 4, Newest}).Draw(rt, "level")
 		taken := sequenceUses{}
 		for range rapid.IntRange(1, 80).Draw(rt, "entries") {
@@ -173,7 +173,7 @@ func TestExactlyOnce(t *testing.T) {
 			}
 			out := m.Commit()
 			w.recordGrants(out)
-			if m.Sessions().Get(wanted) != was { // a lease whose id comes back is another session
+			if m.Sessions().Get(wanted) != was { // a lease that reuses an ID is a different session
 				maps.DeleteFunc(taken, func(id locks.ClaimID, _ sequenceUse) bool { return id.Session == wanted })
 			}
 			taken.checkReply(rt, op, out.Results[0].Reply, w.level)
@@ -310,7 +310,7 @@ func sameOutcome(first, again Reply) bool {
 	return fmt.Sprint(a) == fmt.Sprint(b)
 }
 
-// TestCommandsRoundTrip: Decode reads what Append has written.
+// TestCommandsRoundTrip checks that Decode reads what Append has written.
 func TestCommandsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newEntryGenerator(rt)

@@ -55,7 +55,8 @@ func expectQuotaResult(t *testing.T, p Reply, want string) {
 	}
 }
 
-// Sessions count for the identity that opened them and for every path above it.
+// TestQuotaOfSessions checks that a session counts against the quota of the identity that opened it, and against the quota
+// of every parent path.
 func TestQuotaOfSessions(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
 		Of: "a/x", Limits: rights.Amounts{rights.OpenSessions: 2},
@@ -73,7 +74,7 @@ func TestQuotaOfSessions(t *testing.T) {
 	expectQuotaResult(t, applyOps(t, r.m, &EndSession{Session: p[0].Session, Why: locks.Closed})[0], "")
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(8, "a/z"))[0], "")
 
-	// A lowered quota takes nothing away.
+	// Lowering a quota does not end existing sessions.
 	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
 	if used := r.m.Used("a/")[rights.OpenSessions]; used != 3 {
 		t.Errorf("%d sessions", used)
@@ -81,7 +82,8 @@ func TestQuotaOfSessions(t *testing.T) {
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(9, "a/z"))[0], "a/: 3 of 1 sessions")
 }
 
-// While rights are off, every client is anonymous, and the quota of all identities applies to it.
+// TestQuotaOfEverybody checks that every client is anonymous while access control is disabled, and that the quota for all
+// identities applies to it.
 func TestQuotaOfEverybody(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
 		Of: rights.Anonymous, Limits: rights.Amounts{rights.OpenSessions: 2},
@@ -91,7 +93,7 @@ func TestQuotaOfEverybody(t *testing.T) {
 	for i, want := range []string{"", "", "anonymous: 2 of 2 sessions", "", "/: 3 of 3 sessions"} {
 		expectQuotaResult(t, p[i], want)
 	}
-	// The session becomes that of the identity that shows its nonce, with what it holds.
+	// An identity that presents a session's nonce becomes the owner of the session and of its locks.
 	expectQuotaResult(t, applyOps(t, r.m, &Acquire{
 		Request: Request{Session: p[0].Session, Sequence: 1}, Items: []locks.Item{{Name: "l"}},
 	})[0], "")
@@ -104,8 +106,8 @@ func TestQuotaOfEverybody(t *testing.T) {
 	}
 }
 
-// A claim that is granted at once needs room in the quota of held locks, and one that waits in that of
-// waiting claims. A release is never refused.
+// TestQuotaOfClaims checks that an immediately granted claim counts against the quota of held locks, and a waiting claim
+// against the quota of waiting claims. A release is never rejected.
 func TestQuotaOfClaims(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.HeldLocks: 2, rights.WaitingClaims: 1}})
 	a, b := applyOps(t, r.m, openSessionOp(1, "a/x"))[0].Session, applyOps(t, r.m, openSessionOp(2, "b"))[0].Session
@@ -138,12 +140,12 @@ func TestQuotaOfClaims(t *testing.T) {
 	r.reloadSnapshot(t)
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 
-	// Its turn comes, although two locks are held.
+	// The waiting claim is granted, although two locks are already held.
 	expectQuotaResult(t, applyOps(t, r.m, &EndSession{Session: b, Why: locks.Closed})[0], "")
 	if used := r.m.Used("a/"); used[rights.HeldLocks] != 3 || used[rights.WaitingClaims] != 0 {
 		t.Errorf("%v", used)
 	}
-	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // waiting again, it would come to hold four
+	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // another waiting claim could lead to four held locks
 	sequence[a]++
 	expectQuotaResult(t, applyOps(t, r.m, &Release{
 		Request: Request{Session: a, Sequence: sequence[a]}, Name: "4", Token: held.Claim.Token,
@@ -151,8 +153,8 @@ func TestQuotaOfClaims(t *testing.T) {
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 }
 
-// All keys under a path count, also those of other identities and those from before the quota. A command that
-// leaves fewer or smaller keys is never refused.
+// TestQuotaOfKeys checks that all keys under a path count against its quota, including keys of other identities and keys
+// that are older than the quota. A command that leaves fewer or smaller keys is never rejected.
 func TestQuotaOfKeys(t *testing.T) {
 	r := newQuotaReplica(t)
 	r.m.limits.Counted = 2
@@ -180,7 +182,7 @@ func TestQuotaOfKeys(t *testing.T) {
 	expectQuotaResult(t, do(put("a/5", 0), put("b", 1000)), "")
 	expectQuotaResult(t, do(put("a/6", 0)), "a/: 5 of 5 keys")
 	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 1}})
-	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 3)), "") // as large, and smaller
+	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 3)), "") // one value keeps its size, and the other shrinks
 	expectQuotaResult(t, do(put("a/2", 4)), "a/: 39 of 1 bytes of keys and values")
 	expectQuotaResult(t, do(store.Op{Delete: &store.DeleteOp{Key: "a/", End: "a0"}}), "")
 	if used := r.m.Used("a/"); used[rights.StoredKeys] != 0 || used[rights.KeyBytes] != 0 {
@@ -190,7 +192,8 @@ func TestQuotaOfKeys(t *testing.T) {
 	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7)), "")
 }
 
-// TestQuotaOfEach: an identity is refused what it would have beyond what each may have, beside others that are not.
+// TestQuotaOfEach checks that an identity that would exceed the per-identity quota is rejected, while other identities are
+// not affected.
 func TestQuotaOfEach(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}},
 		&rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
@@ -209,7 +212,7 @@ func TestQuotaOfEach(t *testing.T) {
 	}
 }
 
-// TestFirstQuota: a new cell begins with a quota of each identity, and one that was there before gets none.
+// TestFirstQuota checks that a new cell starts with a per-identity quota, and that an existing cell does not get one.
 func TestFirstQuota(t *testing.T) {
 	for _, x := range []struct {
 		level Level

@@ -30,8 +30,8 @@ var recordedLimits = Limits{
 	Store: store.Options{QuotaBytes: 40_000, KeepRevisions: 90, KeepMillis: 20_000, DropEvents: 40},
 }
 
-// TestRecorded: what an entry does never changes. Each recorded log gives the states that it gave when it was
-// recorded, also when the machine is restored from a snapshot on the way.
+// TestRecorded checks that the effect of a log entry never changes. Each recorded log must produce the states that it
+// produced when it was recorded, even if the machine is restored from a snapshot along the way.
 func TestRecorded(t *testing.T) {
 	if *recordAs != "" {
 		recordLog(t, filepath.Join(recordedDir, *recordAs+".txt"))
@@ -70,7 +70,8 @@ func stateAfter(m *Machine) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// TestAdditionsAreRecorded: whatever random commands use of a level that no release has is in a recorded log.
+// TestAdditionsAreRecorded checks that the recorded logs cover every feature of an unreleased feature level that the
+// random commands use.
 func TestAdditionsAreRecorded(t *testing.T) {
 	if missing := unrecordedAdditions(t); len(missing) > 0 {
 		t.Fatalf("no recorded log has %q: go test ./coordinator/machine -run TestRecorded -record NAME records one", missing)

@@ -12,8 +12,8 @@ import (
 
 const year2027 = 1_800_000_000_000 // in milliseconds since 1970
 
-// TestRenewAny renews the states of random entries. The new state keeps the invariants, has no sessions,
-// claims and owned keys, has new numbers, and can be restored.
+// TestRenewAny calls Renew on states that were built from random entries. The new state must satisfy the invariants, have
+// no sessions, claims or session-owned keys, have new counter values, and be restorable.
 func TestRenewAny(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(0)
@@ -85,8 +85,8 @@ func TestRenewAny(t *testing.T) {
 	})
 }
 
-// TestRenewNumbers: a cell that is restored later has larger numbers than any earlier one, also
-// when it is from an older backup.
+// TestRenewNumbers checks that a cell that is restored later has higher counters than any earlier cell, even if it is
+// restored from an older backup.
 func TestRenewNumbers(t *testing.T) {
 	newest := func(millis int64, above uint64, generations ...int64) uint64 {
 		m := newMachine(t)
@@ -138,7 +138,8 @@ func applyAt(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
 	return m.Commit().Results[len(ops)-1].Reply
 }
 
-// TestRenewLongLease: the lock of a lease of 30 days is not closed for so long.
+// TestRenewLongLease checks that a lock that was held under a 30-day lease is unavailable after a restore only for the
+// maximum lock delay.
 func TestRenewLongLease(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
@@ -152,8 +153,8 @@ func TestRenewLongLease(t *testing.T) {
 	}
 }
 
-// TestBlocksStayBelowTheNextRenewal: a renewed cell begins where a restore at that time would, so it grants blocks only when
-// time has passed.
+// TestBlocksStayBelowTheNextRenewal checks that a renewed cell grants the token blocks for cached locks only after time
+// has passed, because its counters start where a restore at that time would start.
 func TestBlocksStayBelowTheNextRenewal(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()

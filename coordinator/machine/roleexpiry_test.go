@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// A role that is granted for a time is gone with the entry that reaches its end, which the audit says.
+// TestGrantsEnd checks that a temporary role grant is removed by the entry that reaches its expiry, and that the audit log
+// records the removal.
 func TestGrantsEnd(t *testing.T) {
 	m, index := New(Limits{}), uint64(0)
 	pass := func(d sessions.Duration, ops ...Op) {
@@ -52,11 +53,12 @@ func TestGrantsEnd(t *testing.T) {
 	}
 }
 
-// A field of a later program ends this one, and does not count as malformed; below its level it does.
+// TestFieldOfALaterProgram checks that a command with a field from a newer binary stops this binary, instead of being
+// counted as malformed. Below feature level 4, the command is counted as malformed.
 func TestFieldOfALaterProgram(t *testing.T) {
 	c := Command{Op: &ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{To: "x", Role: "client", Until: 5}}}}}.Append(nil)
 	later := append([]byte(nil), c...)
-	for i := range later { // the number of the field, behind kind, origin, request and the length of the block
+	for i := range later { // find the field number, which follows the kind, the origin, the request and the block length
 		if later[i] == byte(record.RightsFields) {
 			later[i] = 127
 			break

@@ -18,7 +18,7 @@ import (
 
 // TestScripts runs testdata/*.txt. Each block is one step:
 //
-//	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES   before all else
+//	limits sessions=N claims=N of-session=N waiters=N audit=N quota=BYTES   must come first
 //	entry [level=N] [later=MS] [corrects=MS] [elapsed=MS] [heard=SESSION:NUMBER,…] [repeat=N] [from=IDENTITY]
 //	    (one entry of the log, followed by its commands, one on each line)
 //	    open NONCE ttl=MS [label=KEY:VALUE]
@@ -35,21 +35,21 @@ import (
 //	    renew-handle SESSION NONCE LOCK TOKEN [ttl=MS] | release-handle SESSION NONCE LOCK TOKEN
 //	    campaign SESSION SEQUENCE ELECTION VALUE [priority=N] [preempt] [tenure=MS] [aging=MS]
 //	        [try] [wait=MS] [delay=MS] [least=MS] [most=MS] [acked=N]
-//	    proclaim SESSION SEQUENCE ELECTION TOKEN VALUE      these three with session and sequence 0: an operator's
+//	    proclaim SESSION SEQUENCE ELECTION TOKEN VALUE      an operator sends these three with session and sequence 0
 //	    resign SESSION SEQUENCE ELECTION TOKEN [REASON]
 //	    transfer SESSION SEQUENCE ELECTION TOKEN TO [REASON]
-//	    put SESSION SEQUENCE KEY VALUE [owner=SESSION] [if=LOCK:TOKEN]   session and sequence 0: plainly
+//	    put SESSION SEQUENCE KEY VALUE [owner=SESSION] [if=LOCK:TOKEN]   session and sequence 0: no session
 //	    delete KEY [END] | compact REVISION | hash | garbage
 //	    attest ACTION NAME OUTCOME
 //	    short [NODE]   the state does not grow while a node is short of memory
 //	    configure [quota=BYTES] [revisions=N] [age=MS] [initial]
 //	restart   the state is written to a snapshot and read again
 //	show      sessions, locks, elections and keys as they are
-//	settings  the present ones
+//	settings  the current settings
 //	wall      the wall time, and what history is kept
 //	audit [revision=R]   the events from a revision on
 //
-// The output of an entry follows it, in order: replies, then events; that of a repeated entry is empty.
+// The output of an entry follows it, in order: replies, then events; a repeated entry has no output.
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {

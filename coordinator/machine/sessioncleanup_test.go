@@ -41,8 +41,9 @@ func newLargeSession(t *testing.T, each int) *entryApplier {
 	return a
 }
 
-// TestLargeSessionEndsInPieces: no entry changes many records, no lock is granted before the claim of its former holder has
-// ended, and other sessions are served meanwhile. Up to Limits.Together records end in one revision.
+// TestLargeSessionEndsInPieces ends a session with many locks. No entry may change many records, no lock may be granted
+// before its former holder's claim has ended, and other sessions must be served meanwhile. Up to Limits.Together records
+// end in one revision.
 func TestLargeSessionEndsInPieces(t *testing.T) {
 	for _, x := range []struct {
 		each, most int
@@ -71,7 +72,7 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 				if at, ok := a.m.NextDue(); !ok || at > a.m.Now() {
 					break
 				}
-				// Another session's request and keep-alive go with the next piece.
+				// Another session's request and keep-alive share an entry with the next cleanup step.
 				a.h.Heard = []KeepAlive{{Session: 2, Number: uint64(entries + 1)}}
 				free := locks.Name(fmt.Sprint("free/", entries))
 				a.entry = Command{
@@ -102,7 +103,8 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 	}
 }
 
-// TestManyEndAtOnce: sessions whose time runs out together end in several entries, and so do waits.
+// TestManyEndAtOnce checks that sessions that expire at the same time are ended over several entries, and so are waits
+// that time out together.
 func TestManyEndAtOnce(t *testing.T) {
 	const n = 3000
 	a := newEntryApplier(t, n+1)
@@ -137,7 +139,8 @@ func TestManyEndAtOnce(t *testing.T) {
 	}
 }
 
-// TestShare: an entry does as much of the work that is left as there was time since the last one, within bounds.
+// TestShare checks that the amount of pending cleanup work that an entry does is proportional to the time since the
+// previous entry, within limits.
 func TestShare(t *testing.T) {
 	m := New(Limits{Piece: 500})
 	for elapsed, want := range map[sessions.Duration]int{0: 50, 999: 50, 1000: 50, 3000: 150, 10_000: 500, 60 * sessions.Second: 500} {
@@ -150,7 +153,8 @@ func TestShare(t *testing.T) {
 	}
 }
 
-// TestManySessionsEndInPieces: sessions that are closed together end in as few entries as one session with all their locks.
+// TestManySessionsEndInPieces checks that sessions that are closed together are cleaned up in as few entries as a single
+// session with all their locks.
 func TestManySessionsEndInPieces(t *testing.T) {
 	const n, each = 300, 100
 	a := newEntryApplier(t, n)
@@ -191,7 +195,8 @@ func TestManySessionsEndInPieces(t *testing.T) {
 	}
 }
 
-// TestLeaseWhoseRecordsEnd: no new lease gets the id of one whose records have not ended.
+// TestLeaseWhoseRecordsEnd checks that a new lease cannot reuse the ID of a lease whose records have not been cleaned up
+// yet.
 func TestLeaseWhoseRecordsEnd(t *testing.T) {
 	a := &entryApplier{m: New(Limits{Together: 1, Piece: 1})}
 	t.Cleanup(func() { a.m.Close() })

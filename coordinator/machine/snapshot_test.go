@@ -55,9 +55,9 @@ func (w *snapshotReader) readPieces(pieces int) {
 	}
 }
 
-// TestSnapshotBesideChanges: a snapshot has the sessions as they were at its beginning, although
-// keep-alives, replies, ends and new sessions change their rows while it is read. A second snapshot and a
-// hash begin meanwhile.
+// TestSnapshotBesideChanges checks that a snapshot contains the sessions as they were when it started, although
+// keep-alives, replies, closed sessions and new sessions change the rows while it is read. A second snapshot and a state
+// hash start meanwhile.
 func TestSnapshotBesideChanges(t *testing.T) {
 	const n = 200
 	for read := range 6 {
@@ -74,7 +74,7 @@ func TestSnapshotBesideChanges(t *testing.T) {
 		hear(1) // from here on, the rows in the store are older than the sessions
 		long := &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k", Value: make([]byte, 100<<10)}}}}}
 		get := &Txn{Request: Request{Session: 150, Sequence: 1}, Txn: store.Txn{Success: []store.Op{{Range: &store.Query{Key: "k"}}}}}
-		a.entry = Command{Op: get}.Append(Command{Op: long}.Append(a.entry)) // a row of more than a piece
+		a.entry = Command{Op: get}.Append(Command{Op: long}.Append(a.entry)) // a row that is larger than one piece of a snapshot
 		a.applyEntry(t)
 		hear(1)
 		a.applyEntry(t)
@@ -121,8 +121,9 @@ func TestSnapshotBesideChanges(t *testing.T) {
 	}
 }
 
-// TestSizeOfHeard: the size of the state does not depend on keep-alives. They are not written, but restored
-// nodes have the newest ones in their rows, and must refuse the same commands for the quota.
+// TestSizeOfHeard checks that the size of the state does not depend on keep-alives. Keep-alives are not written to the
+// store, but a restored node has the newest keep-alives in its rows, and all nodes must reject the same commands at the
+// quota.
 func TestSizeOfHeard(t *testing.T) {
 	a := newEntryApplier(t, 10)
 	bytesOf := func() int64 { return a.m.Store().Bytes() }

@@ -92,8 +92,8 @@ func formatTenures(l []PastTenure) (out []string) {
 	return out
 }
 
-// TestTenuresOutliveHistory: the machine has the last tenures of a lock before, while and after its history is dropped, for all
-// modes and ends, and after a restart.
+// TestTenuresOutliveHistory checks that the state machine keeps the last tenures of a lock before, while and after its
+// history is dropped. It covers all lock modes, all ways in which a tenure ends, and a restart.
 func TestTenuresOutliveHistory(t *testing.T) {
 	x := newTenureRecorder(t, Limits{})
 	names := []locks.Name{"alone", "shared", "permits"}
@@ -102,7 +102,7 @@ func TestTenuresOutliveHistory(t *testing.T) {
 		x.endTenure("alone", x.acquireLock(locks.Item{Name: "alone"}), i%7 == 0)
 		open = append(open, x.acquireLock(locks.Item{Name: "shared", Mode: locks.Shared}))
 		if i > 5 {
-			k := i % len(open) // not in the order of their begins
+			k := i % len(open) // tenures do not end in the order in which they began
 			x.endTenure("shared", open[k], i%5 == 0)
 			open = slices.Delete(open, k, k+1)
 		}
@@ -146,7 +146,8 @@ func TestTenuresOutliveHistory(t *testing.T) {
 	}
 }
 
-// TestTenuresAreBounded: past a number, a size or an age, the oldest rows are dropped. A lock that changes hands often has none.
+// TestTenuresAreBounded checks that the oldest tenure rows are dropped beyond a limit on their number, size or age. A lock
+// that changes holders often has no such rows.
 func TestTenuresAreBounded(t *testing.T) {
 	name := func(i int) locks.Name { return locks.Name(fmt.Sprintf("job/%08d", i)) }
 	run := func(x *tenureRecorder, n int) {
@@ -192,8 +193,8 @@ func TestTenuresAreBounded(t *testing.T) {
 	old.checkTenures("hot")
 }
 
-// TestTenuresWhileARevisionIsDropped: while the end of a session with many locks is dropped in parts, each lock has the same
-// tenures as before, also after a restart.
+// TestTenuresWhileARevisionIsDropped checks that each lock keeps its tenures, even across a restart, while the revision
+// that ended a session with many locks is dropped from the history in steps.
 func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 	limits := Limits{Store: store.Options{DropEvents: 3}}
 	x := newTenureRecorder(t, limits)

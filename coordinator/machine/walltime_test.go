@@ -2,8 +2,8 @@ package machine
 
 import "testing"
 
-// TestRestoreAfterACorrection: a cell whose wall time was years ahead for a while can be restored by a right clock, and its
-// numbers are above those of a cell that was restored while the time was wrong.
+// TestRestoreAfterACorrection checks that a cell whose wall time was temporarily years ahead can be restored with a
+// correct clock, and that its counters exceed the counters of a cell that was restored while the time was wrong.
 func TestRestoreAfterACorrection(t *testing.T) {
 	const year = 365 * 24 * 3_600_000
 	m := newMachine(t)

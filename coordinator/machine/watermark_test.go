@@ -172,7 +172,7 @@ func TestCountersRiseOverAnyRestores(t *testing.T) {
 func TestRestoreWithWrongClock(t *testing.T) {
 	const hour, year = 3_600_000, 365 * 24 * 3_600_000
 	for name, test := range map[string]struct {
-		earlier        Renewal // of the cell that is backed up
+		earlier        Renewal // the earlier renewal of the cell that is backed up
 		millis         int64
 		above          uint64
 		risesWithClock bool

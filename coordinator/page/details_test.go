@@ -19,7 +19,8 @@ func campaignOp(session, sequence int, value, host string) *machine.Campaign {
 	}
 }
 
-// TestHostPage: a host has what its whole name is on, also where only its session has the label.
+// TestHostPage checks that a host's view lists the items whose host label matches the whole name, even if only their
+// session has the label.
 func TestHostPage(t *testing.T) {
 	s := newPageHarness(t)
 	bare, longer := acquireOp(1, 2, "bare"), acquireOp(1, 3, "other")
@@ -40,7 +41,8 @@ func TestHostPage(t *testing.T) {
 	}
 }
 
-// TestSessionAndElectionPages: each shows its claims, and a session that the tab may not see is not found.
+// TestSessionAndElectionPages checks that the views of a session and of an election show their claims, and that a session
+// which the user may not see is reported as not found.
 func TestSessionAndElectionPages(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(2, 1, "deploy"), acquireOp(1, 1, "deploy"), campaignOp(1, 2, "a", "db-1"), campaignOp(2, 2, "b", "db-2"))
@@ -69,7 +71,7 @@ func TestSessionAndElectionPages(t *testing.T) {
 	}
 }
 
-// TestRightsOfDetails: the view of one thing needs the rights of its list.
+// TestRightsOfDetails checks that the detail view of an item needs the same permissions as the list of such items.
 func TestRightsOfDetails(t *testing.T) {
 	s := newPageHarness(t)
 	none := Among{Has: func(string) bool { return false }}
@@ -86,7 +88,8 @@ func TestRightsOfDetails(t *testing.T) {
 	}
 }
 
-// TestRecent: the overview has the locks that are free again, the latest first, as far as the rights of the reader go.
+// TestRecent checks that the overview lists recently released locks, newest first, as far as the reader's permissions
+// allow.
 func TestRecent(t *testing.T) {
 	s := newPageHarness(t)
 	at := time.Now().Add(-time.Hour)

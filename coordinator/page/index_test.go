@@ -63,7 +63,8 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// Every list has what sorting and searching all things would give, whatever changed.
+// TestAnyChanges checks that after any change, every list equals the result of sorting and searching all items from
+// scratch.
 func TestAnyChanges(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r, things, texts := newSortedIndex(50), map[string]Entry{}, map[string]string{}

@@ -146,7 +146,7 @@ func (s *pageHarness) nextFrame(q Request) *frame {
 	return nil
 }
 
-// TestPart: a reader whose rights are limited sees what they cover, in all lists and numbers.
+// TestPart checks that a reader with limited permissions sees only the permitted items, in all lists and counts.
 func TestPart(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "a/x"), acquireOp(1, 2, "b/x"), acquireOp(2, 1, "b/y"), acquireOp(2, 2, "a/x"))
@@ -173,7 +173,7 @@ func TestPart(t *testing.T) {
 	}
 }
 
-// TestManyLocks: with 100,000 locks, a tick costs what has changed and what is on the screen.
+// TestManyLocks checks that with 100,000 locks, the cost of a tick depends only on the changes and on the visible rows.
 func TestManyLocks(t *testing.T) {
 	const many = 100_000
 	s := newPageHarness(t)
@@ -232,7 +232,7 @@ func TestManyLocks(t *testing.T) {
 	}
 }
 
-// BenchmarkOpen is the first picture of a tab that nobody else has open, with 100,000 locks and as many sessions.
+// BenchmarkOpen measures the first frame of a view that no other tab has open, with 100,000 locks and as many sessions.
 func BenchmarkOpen(b *testing.B) {
 	s := newPageHarness(b)
 	for i := 0; i < 100_000; i += 100 {
@@ -256,8 +256,8 @@ func BenchmarkOpen(b *testing.B) {
 	}
 }
 
-// TestLockPage: a lock shows its holder with the other locks of its claim, and a part of its queue. Identities show as far as the
-// tab may see their sessions.
+// TestLockPage checks that a lock's view shows its holder, the other locks of the holder's claim, and a part of the queue.
+// Identities are shown only if the user may see their sessions.
 func TestLockPage(t *testing.T) {
 	s := newPageHarness(t)
 	taken := acquireOp(1, 1, "deploy", "stage")
@@ -284,7 +284,8 @@ func TestLockPage(t *testing.T) {
 	}
 }
 
-// TestWaitsOfAHolder: the page of a lock says what its holder waits for, without the names that the reader may not see.
+// TestWaitsOfAHolder checks that a lock's view shows what its holder is waiting for, without the names that the reader may
+// not see.
 func TestWaitsOfAHolder(t *testing.T) {
 	s := newPageHarness(t)
 	again, under := acquireOp(1, 3, "a/x"), acquireOp(1, 4, "a/y", "b")
@@ -303,7 +304,8 @@ func TestWaitsOfAHolder(t *testing.T) {
 	}
 }
 
-// TestSearch: a search finds names and labels of all who hold or wait, and tells where else something matches.
+// TestSearch checks that a search finds the names and labels of all holders and waiters, and reports matches in other
+// views.
 func TestSearch(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "deploy"), acquireOp(2, 1, "deploy"), acquireOp(1, 2, "Backup/main"))
@@ -326,7 +328,7 @@ func TestSearch(t *testing.T) {
 	}
 }
 
-// TestLook: what needs a look is found among all locks, and is ordered by importance.
+// TestLook checks that warnings are collected from all locks, and are ordered by importance.
 func TestLook(t *testing.T) {
 	s := newPageHarness(t)
 	at := yesterday()
@@ -354,7 +356,7 @@ func TestLook(t *testing.T) {
 	if r := p.tables["look"].rows[2].(warnings.Warning); time.Since(time.UnixMilli(r.Since)).Abs() > time.Minute || r.Term != 1 {
 		t.Errorf("an election that has just lost its leader: %+v", r)
 	}
-	// conch status gets the same, and with limited rights the part that they cover.
+	// conch status gets the same warnings. With limited permissions, it gets only the warnings about permitted items.
 	names := func(part *Part) (list []string) {
 		for _, l := range s.Look(t.Context(), part) {
 			list = append(list, l.GetWhat()+"/"+l.GetName())
@@ -374,7 +376,7 @@ func TestLook(t *testing.T) {
 	}
 }
 
-// TestStream: a browser gets all rows first, and then what changes.
+// TestStream checks that a browser receives all rows first, and then only changes.
 func TestStream(t *testing.T) {
 	s := newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "a"), acquireOp(1, 2, "b"))
@@ -431,7 +433,7 @@ func TestStream(t *testing.T) {
 	}
 }
 
-// TestRightsOfATab: a stream ends when its tab may see less or more than when it was opened.
+// TestRightsOfATab checks that a tab's stream ends when the tab's permissions shrink or grow.
 func TestRightsOfATab(t *testing.T) {
 	s := newPageHarness(t)
 	mux := http.NewServeMux()
@@ -452,13 +454,13 @@ func TestRightsOfATab(t *testing.T) {
 			t.Errorf("%q is hidden: %v", hidden, err)
 		}
 		_ = resp.Body.Close()
-		if hidden == "locks" { // the next tab could not be opened
+		if hidden == "locks" { // otherwise the next tab could not be opened
 			s.hidden.Store(KeyLocks)
 		}
 	}
 }
 
-// TestRestored: when the state is replaced by a snapshot, an open tab goes on with the new one.
+// TestRestored checks that an open tab continues with the new state when the state is replaced by a snapshot.
 func TestRestored(t *testing.T) {
 	s, other := newPageHarness(t), newPageHarness(t)
 	s.applyOps(acquireOp(1, 1, "old"))
@@ -504,7 +506,8 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
-// TestAssets: the files come with a policy that allows no code of others, and only when they are new.
+// TestAssets checks that static files are served with a content security policy that allows no third-party code, and are
+// not sent again if the browser's copy is current.
 func TestAssets(t *testing.T) {
 	get := func(path, tag string) *http.Response {
 		r := httptest.NewRequest(http.MethodGet, path, nil)
@@ -551,8 +554,8 @@ func TestAssets(t *testing.T) {
 	}
 }
 
-// TestKeyLocks: the view of locks also has those that clients of etcd make of keys, both what there
-// was when the page was opened and what comes then.
+// TestKeyLocks checks that the locks view also shows the key-based locks of etcd clients, both those that existed when the
+// page was opened and later ones.
 func TestKeyLocks(t *testing.T) {
 	s := newPageHarness(t)
 	put := func(key, value string, session uint64) store.Op {
@@ -576,7 +579,7 @@ func TestKeyLocks(t *testing.T) {
 	night, day := keyLockRow{Name: "night", Session: 2, Value: "two", Waiting: 1}, keyLockRow{Name: "day", Session: 1}
 	shows("", night, day)
 	shows("two", night)
-	s.Restored() // the page is opened anew
+	s.Restored() // the page is opened again
 	shows("", night, day)
 	change(store.Op{Delete: &store.DeleteOp{Key: "night/2"}}, store.Op{Delete: &store.DeleteOp{Key: "day/1"}})
 	shows("", keyLockRow{Name: "night", Session: 1, Value: "one"})
@@ -594,7 +597,7 @@ func TestKeyLocks(t *testing.T) {
 	shows("", keyLockRow{Name: "night", Waiting: maxQueueKeys})
 }
 
-// However many tabs are open, one at a time has work on the loop.
+// TestTabsTakeTurns checks that only one tab at a time has work queued on the event loop, however many tabs are open.
 func TestTabsTakeTurns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var waiting atomic.Int64

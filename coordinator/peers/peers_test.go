@@ -152,7 +152,8 @@ func (b beside) Hash(next func([]byte) ([]byte, bool, bool), took func([sha256.S
 	})
 }
 
-// TestWrongClock: a node whose clock differs from those of most says so, and the others do not.
+// TestWrongClock checks that a node whose clock differs from the majority reports a wrong clock, and that the other nodes
+// do not.
 func TestWrongClock(t *testing.T) {
 	for _, ahead := range []time.Duration{time.Minute, -time.Hour, 100 * 365 * 24 * time.Hour} {
 		c := newTrio(t)
@@ -167,12 +168,13 @@ func TestWrongClock(t *testing.T) {
 	}
 }
 
-// TestReportsOfOtherVersions: a later version may have other words, and the first release reports less.
+// TestReportsOfOtherVersions checks that a node accepts status reports from a later version, which may have unknown
+// states, and from the first release, which has fewer fields.
 func TestReportsOfOtherVersions(t *testing.T) {
 	c := newTrio(t)
 	here, later := c.nodes[0], c.nodes[1].localReport()
 	later.healthy, later.state, later.frontends = false, "a-later-word", "doors"
-	later.plainText = &api.PlainText{AcceptsClients: true} // its additions follow all of today's fields
+	later.plainText = &api.PlainText{AcceptsClients: true} // the later version's additions follow all current fields
 	here.Receive(2, append(later.appendEncoded([]byte{messageReport}), "and more"...))
 	if got := here.Overview().GetNodes()[1]; got.GetHealthy() || got.GetState() != later.state || got.GetRole() == "unknown" {
 		t.Errorf("a node of a later version: %v", got)
@@ -184,7 +186,8 @@ func TestReportsOfOtherVersions(t *testing.T) {
 	}
 }
 
-// TestLeaderComparesStates: once an hour all nodes hash their states by themselves, and one that differs ends.
+// TestLeaderComparesStates checks that all nodes hash their states automatically once an hour, and that a node with a
+// diverged state stops.
 func TestLeaderComparesStates(t *testing.T) {
 	c := newTrio(t)
 	c.pass(consistencyCheckInterval / 2)
@@ -209,7 +212,7 @@ func TestLeaderComparesStates(t *testing.T) {
 	}
 }
 
-// TestFailedHandOver: the node that was asked learns why the leader could not hand over.
+// TestFailedHandOver checks that the node that received a leadership transfer request learns why the transfer failed.
 func TestFailedHandOver(t *testing.T) {
 	c := newTrio(t)
 	errand, e := c.nodes[1].Transfer("n3")
@@ -223,8 +226,9 @@ func TestFailedHandOver(t *testing.T) {
 	}
 }
 
-// TestChangeOfMembers: a change goes to the leader, and its answer comes back. A node that stops refuses it only when no leader
-// was asked. Otherwise clients would repeat the removal of the node itself, and learn that there is no such member.
+// TestChangeOfMembers checks that a membership change is forwarded to the leader, and that the response comes back. A
+// stopping node rejects the change only if it has not forwarded it to a leader. Otherwise a client would retry the removal
+// of that same node, and be told that there is no such member.
 func TestChangeOfMembers(t *testing.T) {
 	c := newTrio(t)
 	asked, q := c.nodes[1], &api.ChangeMemberRequest{Change: api.MemberChange_REMOVE_MEMBER, Node: "n3"}

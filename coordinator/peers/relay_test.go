@@ -27,7 +27,8 @@ func (n *node) unheard() (names []string) {
 	return names
 }
 
-// TestReportsOfLearners grow with their number, not with its square, and each node shows all others at all times.
+// TestReportsOfLearners checks that the number of status reports grows linearly with the number of learners, not
+// quadratically, and that each node shows all other nodes at all times.
 func TestReportsOfLearners(t *testing.T) {
 	const learners, rounds = 30, 10
 	c := newTrioWith(t, learners)
@@ -40,17 +41,18 @@ func TestReportsOfLearners(t *testing.T) {
 			}
 		}
 	})
-	// The voters report to all, the learners to the voters, and the leader passes that on.
+	// The voters report to all nodes, the learners report to the voters, and the leader relays the learners' reports.
 	if want := rounds * (3*(learners+2) + learners*3 + learners); c.sent != want {
 		t.Errorf("%d messages, want %d", c.sent, want)
 	}
 }
 
-// TestLearnersInTrouble: whenever a fault begins, a learner goes on to show the nodes that run, and soon not those that do not.
+// TestLearnersInTrouble checks that a learner keeps showing the running nodes and soon stops showing the failed nodes,
+// whenever a fault begins.
 func TestLearnersInTrouble(t *testing.T) {
 	for name, f := range map[string]struct {
 		begin   func(c *trio)
-		unheard []string // by n4 in the end; all others it hears at all times
+		unheard []string // the nodes that n4 eventually stops hearing from; n4 hears from all other nodes throughout
 	}{
 		"a learner stops": {func(c *trio) { c.nodes[4].down = true }, []string{"n5"}},
 		"all voters stop": {
@@ -82,7 +84,8 @@ func TestLearnersInTrouble(t *testing.T) {
 	}
 }
 
-// TestRelayIsOlder: a learner that has said that it stops is not shown as serving again.
+// TestRelayIsOlder checks that an older relayed report does not show a learner as serving after the learner has reported
+// that it is stopping.
 func TestRelayIsOlder(t *testing.T) {
 	c := newTrioWith(t, 2)
 	c.ticks(time.Second, func() {})
@@ -96,7 +99,8 @@ func TestRelayIsOlder(t *testing.T) {
 	})
 }
 
-// FuzzRelayed: no message makes a node panic, or keep a report that is not of the past.
+// FuzzRelayed checks that no relayed message makes a node panic, or store a report whose time of receipt is not in the
+// past.
 func FuzzRelayed(f *testing.F) {
 	valid := record.AppendString([]byte{1, 5, 100}, (&statusReport{endpoint: "h:1", wallMillis: 1}).appendEncoded(nil))
 	f.Add(valid)

@@ -44,7 +44,8 @@ func TestClockReadWaitsForOtherClocks(t *testing.T) {
 	}
 }
 
-// Stopped learners leave a node without a majority of clocks for a long time, although it serves reads.
+// TestClockReadWaitsOncePerOutage checks that reads of the time wait for other clocks only once per outage. Stopped
+// learners can leave a node without a majority of clocks for a long time, although the node still serves reads.
 func TestClockReadWaitsOncePerOutage(t *testing.T) {
 	all := []raftnode.NodeID{1, 2, 3}
 	members := all

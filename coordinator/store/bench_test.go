@@ -26,7 +26,7 @@ func newFilledStore(b testing.TB, n int) (*Store, []string) {
 	return s, keys
 }
 
-// BenchmarkPut is one put of a record that exists, a revision each, in batches.
+// BenchmarkPut measures a put of an existing record. Each put has its own revision, and the puts are batched.
 func BenchmarkPut(b *testing.B) {
 	for _, n := range []int{1000, 1_000_000} {
 		for _, batch := range []int{1, 16, 200} {
@@ -88,7 +88,7 @@ func BenchmarkRange100(b *testing.B) {
 	}
 }
 
-// BenchmarkVisit looks at a million records.
+// BenchmarkVisit iterates over a million records.
 func BenchmarkVisit(b *testing.B) {
 	if testing.Short() {
 		b.Skip("short")

@@ -59,8 +59,8 @@ func newBudgetStore(t *testing.T, n, weight int) (*Store, func(Txn) (TxnResult, 
 	}
 }
 
-// TestReturnedBytes: what the operations of a transaction return together has a
-// bound, of whatever operations it is, and what earlier ones wrote is counted.
+// TestReturnedBytes checks that the total size of a transaction's results is limited for every kind of operation, and that
+// data written by earlier operations counts too.
 func TestReturnedBytes(t *testing.T) {
 	const n = 64
 	const weight = MaxReturned / n
@@ -80,10 +80,10 @@ func TestReturnedBytes(t *testing.T) {
 			swapsOfMost = append(swapsOfMost, op)
 		}
 	}
-	const size = weight - recordOverhead - 7 // of a value
+	const size = weight - recordOverhead - 7 // the size of a value
 	for name, x := range map[string]struct {
 		ops []Op
-		is  int // bytes returned; 0: more than are allowed
+		is  int // the bytes returned; 0 if the limit is exceeded
 	}{
 		"all":                          {[]Op{all(Query{})}, MaxReturned},
 		"all by value":                 {[]Op{all(Query{Order: ByValue, Descending: true})}, MaxReturned},
@@ -115,7 +115,7 @@ func TestReturnedBytes(t *testing.T) {
 			del("a/", "a0", false), all(Query{Revision: 2}), {Range: &Query{Key: "a/00000", Revision: 2}},
 		}, 0},
 	} {
-		for _, other := range []bool{false, true} { // whichever way it goes
+		for _, other := range []bool{false, true} { // test the success branch and the failure branch
 			_, do := newBudgetStore(t, n, weight)
 			txn := Txn{Success: x.ops}
 			if other {
@@ -135,7 +135,8 @@ func TestReturnedBytes(t *testing.T) {
 	}
 }
 
-// TestVisitedRecords: what a transaction looks at has a bound, whatever for.
+// TestVisitedRecords checks that the number of records that a transaction visits is limited, whichever operations visit
+// them.
 func TestVisitedRecords(t *testing.T) {
 	const n = MaxVisited / MaxOps
 	ops := func(q Query, many int) (l []Op) {
@@ -158,7 +159,7 @@ func TestVisitedRecords(t *testing.T) {
 		for i, txn := range []Txn{
 			{Success: ops(Query{CountOnly: true}, MaxOps)},
 			{Compares: same(MaxOps)},
-			{Compares: same(MaxOps - 1), Success: []Op{{Txn: &Txn{}}}}, // one less
+			{Compares: same(MaxOps - 1), Success: []Op{{Txn: &Txn{}}}}, // one operation fewer visits the records
 			{Compares: same(MaxOps / 2), Success: mixed},
 		} {
 			r, err := do(txn)
@@ -173,8 +174,8 @@ func TestVisitedRecords(t *testing.T) {
 	}
 }
 
-// TestDeletedRecords: what a transaction deletes has a bound, and more is deleted
-// by several.
+// TestDeletedRecords checks that the number of records that a transaction deletes is limited, and that several
+// transactions can delete more.
 func TestDeletedRecords(t *testing.T) {
 	del := func(key, end string) Op { return Op{Delete: &DeleteOp{Key: key, End: end}} }
 	for _, x := range []struct{ n, weight, refusals int }{
@@ -186,7 +187,7 @@ func TestDeletedRecords(t *testing.T) {
 		s, do := newBudgetStore(t, x.n, x.weight)
 		refusals := 0
 		for _, ops := range [][]Op{
-			{del("a/", Everything), del("a/", Everything)}, // what is gone does not count again
+			{del("a/", Everything), del("a/", Everything)}, // deleted records do not count again
 			{del("a/0000", "a/00002"), del("a/00000", "")},
 			{del("a/", "b")},
 		} {

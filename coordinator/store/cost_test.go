@@ -57,8 +57,8 @@ func TestCostOfRange(t *testing.T) {
 	cost.AtMost(t, "allocations of an event", allocs, allocsOfEvent)
 }
 
-// TestCostOfPage: a page without the count looks at its own records and no others, at any revision
-// since which little has changed. A count is read in steps.
+// TestCostOfPage checks that a page without a count visits only its own records, at any revision that few changes have
+// followed. A count is computed in steps.
 func TestCostOfPage(t *testing.T) {
 	s, keys := newFilledStore(t, 10_000)
 	steps := func(q Query, most int) (n int) {

@@ -97,7 +97,8 @@ func TestLargeTransaction(t *testing.T) {
 	}
 }
 
-// TestTallies: a count is right while keys come and go between its steps, and from the second one on it visits no key.
+// TestTallies checks that a count is correct while keys are added and deleted between its steps, and that subsequent
+// counts visit no keys.
 func TestTallies(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
@@ -130,7 +131,8 @@ func TestTallies(t *testing.T) {
 	if err := s.Check(); err != nil {
 		t.Error(err)
 	}
-	// The log counts by visits, so the work of a transaction that writes must include them.
+	// A transaction in the log counts keys by visiting them, so the work of a writing transaction must include those
+	// visits.
 	r := s.ReadTxn(&Txn{Success: []Op{{Put: &PutOp{Key: "k"}}, {Range: &Query{Key: "d/", End: "d0", CountOnly: true}}}})
 	if done, err := r.Step(MaxWork); !done || err != nil || r.Work() < minCachedCount {
 		t.Errorf("work %d: %v, %v", r.Work(), done, err)

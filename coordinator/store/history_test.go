@@ -11,9 +11,8 @@ import (
 	"time"
 )
 
-// TestHistoryBytes: history that grows fast is dropped by its size, so that it
-// never fills the quota, whether in many revisions or in one batch; the state
-// itself may take the rest.
+// TestHistoryBytes checks that fast-growing history is dropped by size, so that it never fills the quota, whether it grows
+// in many revisions or in one batch. The current state may use the rest of the quota.
 func TestHistoryBytes(t *testing.T) {
 	const quota, value = 4 << 20, 40_000
 	s := New(Options{QuotaBytes: quota})
@@ -31,7 +30,7 @@ func TestHistoryBytes(t *testing.T) {
 		}
 		tx.AutoCompact(int64(n))
 		tx.Commit()
-		// One chunk may have come since the last look, with a record as it is and as it was.
+		// One chunk may have been added since the last check, with the new and the previous value of a record.
 		if most := int64(quota/historyQuotaDivisor + 2*(value+300+100)); s.history.closedBytes > most {
 			t.Fatalf("%d bytes of history at revision %d, want at most %d", s.history.closedBytes, s.Revision(), most)
 		}
@@ -50,7 +49,8 @@ func TestHistoryBytes(t *testing.T) {
 	}
 }
 
-// TestLargeWritesAfterSmallOnes: history of many small changes makes room for that of large ones, and the store is never full.
+// TestLargeWritesAfterSmallOnes checks that the history of many small changes is dropped to make space for large changes,
+// so that the store is never full.
 func TestLargeWritesAfterSmallOnes(t *testing.T) {
 	s := New(Options{QuotaBytes: 16 << 20})
 	s.Gradual = true
@@ -75,7 +75,8 @@ func TestLargeWritesAfterSmallOnes(t *testing.T) {
 	}
 }
 
-// TestHistoryBytesRestored: what a snapshot brings back forgets at the same places.
+// TestHistoryBytesRestored checks that a store that was restored from a snapshot drops its history at the same revisions
+// as the original store.
 func TestHistoryBytesRestored(t *testing.T) {
 	options := Options{QuotaBytes: 1 << 20}
 	a := New(options)
@@ -109,11 +110,11 @@ func TestHistoryBytesRestored(t *testing.T) {
 	}
 }
 
-// TestReadWithinRead: rows can be read and listed while others are listed, however long that takes.
+// TestReadWithinRead checks that rows can be read and listed during another listing, however long that listing takes.
 func TestReadWithinRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Options{})
-		defer time.Sleep(2 * time.Second) // buntdb notices within one that it is closed
+		defer time.Sleep(2 * time.Second) // buntdb notices within a second that it is closed
 		defer s.Close()
 		tx := s.Begin()
 		for _, key := range []string{"a", "b"} {
@@ -144,8 +145,8 @@ func TestReadWithinRead(t *testing.T) {
 	})
 }
 
-// TestLargeRevisionIsDroppedInSteps: no step drops many changes, each change is passed on once, what is left of a revision is
-// never shown, and a restored store continues in the same way.
+// TestLargeRevisionIsDroppedInSteps checks that no step drops many changes, that each dropped change is reported once,
+// that a partly dropped revision is never visible, and that a restored store continues in the same way.
 func TestLargeRevisionIsDroppedInSteps(t *testing.T) {
 	const changes = 10_000
 	dropped := map[string]int{}
@@ -206,7 +207,8 @@ func TestLargeRevisionIsDroppedInSteps(t *testing.T) {
 	}
 }
 
-// TestFullWhileHistoryIsDropped: a store whose large revision is dropped in steps stays full until it is smaller than Room.
+// TestFullWhileHistoryIsDropped checks that a store whose large revision is dropped in steps stays full until its size
+// falls below Room.
 func TestFullWhileHistoryIsDropped(t *testing.T) {
 	s := New(Options{QuotaBytes: 400_000, KeepMillis: 1000})
 	s.Gradual = true

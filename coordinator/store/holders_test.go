@@ -10,15 +10,15 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHolderLists holds the lists of three locks, at every revision and however they are read, against lists that are written
-// down in full.
+// TestHolderLists compares the holder lists of three locks with a model that stores every list in full, at every revision
+// and for every way of reading them.
 func TestHolderLists(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := New(Options{KeepRevisions: 1 << 20, KeepMillis: 1 << 40})
 		defer s.Close()
 		names := []string{"a", "a/b", "b"}
 		held := map[string][]uint64{}
-		was := []map[string]string{{}, {}} // what the locks were at each revision
+		was := []map[string]string{{}, {}} // the state of the locks at each revision
 		var reading *IncrementalRead
 		var began uint64
 		step := func(most int) {
@@ -88,7 +88,7 @@ func TestHolderLists(t *testing.T) {
 			}
 			checkHeld(rt, r.Records, was[rev])
 		}
-		// From some revision on, in steps.
+		// Read the changes in steps, starting at a random revision.
 		from := uint64(rapid.IntRange(2, len(was)-1).Draw(rt, "from"))
 		l := s.HoldersAt(from - 1)
 		for !l.Learn(5) {
@@ -132,7 +132,7 @@ func completeEvents(t *rapid.T, l *HolderLists, events []Event, was []map[string
 	}
 }
 
-// TestHoldersAreHidden: users name the other spaces alone.
+// TestHoldersAreHidden checks that users cannot read the internal Holders space.
 func TestHoldersAreHidden(t *testing.T) {
 	s := New(testOptions)
 	defer s.Close()

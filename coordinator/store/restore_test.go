@@ -28,7 +28,7 @@ func newSampleStore(t testing.TB) *Store {
 	return s
 }
 
-// TestRestoreRefusesEveryCut restores every beginning of a snapshot.
+// TestRestoreRefusesEveryCut checks that Restore rejects every truncated prefix of a snapshot.
 func TestRestoreRefusesEveryCut(t *testing.T) {
 	all := snapshotBytes(newSampleStore(t))
 	for n := range all {
@@ -52,9 +52,8 @@ func TestRestoreReturnsErrorsOfTheReader(t *testing.T) {
 	}
 }
 
-// TestRestoreFlippedBits restores a snapshot with one bit or another of each byte flipped: it is
-// refused, or gives a store that can be read to the end. (What the bits mean is
-// guarded by the checksums of the file that a snapshot lies in.)
+// TestRestoreFlippedBits flips a bit in each byte of a snapshot. Restore must either reject the snapshot or return a store
+// that can be read completely. The checksums of the snapshot file, not Restore, protect the contents.
 func TestRestoreFlippedBits(t *testing.T) {
 	all := snapshotBytes(newSampleStore(t))
 	refused := 0
@@ -122,7 +121,7 @@ func FuzzRestore(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) { restoreAndUse(t, b) })
 }
 
-// TestRestoredValuesAreFreed: a value from a snapshot takes no memory once its row has another one.
+// TestRestoredValuesAreFreed checks that a value from a snapshot is freed once its row is overwritten.
 func TestRestoredValuesAreFreed(t *testing.T) {
 	const rows, size = 64, 128 << 10
 	s := New(Options{})

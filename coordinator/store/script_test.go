@@ -10,9 +10,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestScripts runs testdata/*.txt. Each directive is a revision of its own,
-// unless it only reads; arguments of the form name=value set fields. Run with
-// -rewrite to take what the store says as what it should say.
+// TestScripts runs testdata/*.txt. Each directive that writes creates its own revision, and arguments of the form
+// name=value set fields. Run with -rewrite to replace the expected output with the actual output.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		if strings.Contains(path, "fuzz") {

@@ -22,8 +22,8 @@ func (l *listener) Tell(id uint64, r *api.WatchResponse) {
 }
 func (l *listener) End(id uint64, e *api.Error) { l.t.Errorf("watch %d ended: %v", id, e) }
 
-// TestListsOfHolders: a watch that reads the history gets the same lists of holders as a live one, also when the lists take more
-// than one step and are far in the past.
+// TestListsOfHolders checks that a watch that replays the history gets the same holder lists as a live watch, even if the
+// lists take more than one step and lie far in the past.
 func TestListsOfHolders(t *testing.T) {
 	s := store.New(store.Options{})
 	t.Cleanup(s.Close)
@@ -87,7 +87,7 @@ func TestListsOfHolders(t *testing.T) {
 		})
 	}
 	watch(2, 2)
-	if n := run(); n < 5 { // the lists alone have five times maxHolderListBytes and more
+	if n := run(); n < 5 { // the lists alone are at least five times maxHolderListBytes
 		t.Errorf("all was read in %d steps", n)
 	}
 	live, past := heard.events[1], heard.events[2]

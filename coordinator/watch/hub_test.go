@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestStartWhereHistoryEnds: when compaction has dropped even the newest revision, a watch from
-// it is refused, and one from the next revision hears of what comes.
+// TestStartWhereHistoryEnds checks that a watch from the newest revision is rejected when compaction has dropped even that
+// revision, and that a watch from the next revision receives new events.
 func TestStartWhereHistoryEnds(t *testing.T) {
 	s := store.New(store.Options{})
 	var steps []func()
@@ -24,7 +24,7 @@ func TestStartWhereHistoryEnds(t *testing.T) {
 	put := func(after func(tx *store.Tx)) {
 		tx := s.Begin()
 		tx.BeginRevision(0)
-		if _, err := tx.Put(store.Keys, "k", make([]byte, 20<<10), 0); err != nil { // a chunk of its own
+		if _, err := tx.Put(store.Keys, "k", make([]byte, 20<<10), 0); err != nil { // fills a history chunk
 			t.Fatal(err)
 		}
 		tx.EndRevision()
@@ -50,8 +50,8 @@ func TestStartWhereHistoryEnds(t *testing.T) {
 	}
 }
 
-// TestLargeStepsOfWatches: a large revision, and thousands of watches from an old one, take many steps. Each watch gets each
-// change once.
+// TestLargeStepsOfWatches checks that a large revision, and thousands of watches from an old revision, are processed in
+// many steps. Each watch gets each change once.
 func TestLargeStepsOfWatches(t *testing.T) {
 	const keys, watches = 2*maxCatchUpWork + 500, 3 * maxCatchUpWork
 	s := store.New(store.Options{})
@@ -157,7 +157,8 @@ func (s *slow) End(id uint64, e *api.Error) {
 	s.told = append(s.told, fmt.Sprintf("%d: %v", id, e.GetCode()))
 }
 
-// TestConfirm: a sink is told that its watches are complete when they are, also if it reads slowly, and not before all have begun.
+// TestConfirm checks that a sink is told when its watches have received all events, even if it reads slowly, and not
+// before all its watches have started.
 func TestConfirm(t *testing.T) {
 	s := store.New(store.Options{})
 	var steps []func()

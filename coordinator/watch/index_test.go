@@ -9,9 +9,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestWatchesOf: the live watches that are looked at for a change are all that want
-// it, whether they are of a key, of a prefix or of another range; and those of other
-// prefixes, of which there may be thousands, are not looked at.
+// TestWatchesOf checks that the index returns every live watch that matches a change, whether it watches a key, a prefix
+// or another range. Watches of other prefixes, of which there may be thousands, are not visited.
 func TestWatchesOf(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.Map(rapid.SliceOfN(rapid.SampledFrom([]byte("ab\xff")), 0, 4), func(b []byte) string { return string(b) })

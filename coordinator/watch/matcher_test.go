@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestMatches: the events that are found for a watch are those that it wants, in their order.
+// TestMatches checks that the matcher returns exactly the events that a watch selects, in order.
 func TestMatches(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key := rapid.StringMatching(`[ab]{1,3}`)

@@ -133,7 +133,7 @@ func TestResumePastCompaction(t *testing.T) {
 		name            string
 		busy            string // the prefix of the keys that keep changing
 		compacted, kept func(*resumeWorld)
-		key, prefix     bool // whether a watch of the key, and of /db/, resumes
+		key, prefix     bool // whether a watch of the key, and a watch of the prefix /db/, can resume
 	}{
 		{"no change", "/other/", nothing, nothing, true, true},
 		{"a recent put", "/other/", nothing, put, true, true},

@@ -193,7 +193,7 @@ var mapRanges = map[string]string{
 	"coordinator/watch: *index.forEachCandidate: ws.ranges":        sortedWatches,
 }
 
-// TestImportDirection holds the rule that imports point one way.
+// TestImportDirection enforces the rule that imports point in one direction.
 func TestImportDirection(t *testing.T) {
 	for _, p := range packages(t) {
 		if p.Error != nil {
@@ -270,7 +270,7 @@ func TestImportDirectionSeesBadImports(t *testing.T) {
 	}
 }
 
-// TestOnlyTheFrontHasGRPC: who embeds a node, or uses the client, links none of it.
+// TestOnlyTheFrontHasGRPC checks that a program that embeds a node or uses the client does not link gRPC.
 func TestOnlyTheFrontHasGRPC(t *testing.T) {
 	found := false
 	for _, p := range packages(t) {

@@ -10,8 +10,8 @@ import (
 // btreeUsers are the packages that create B-trees, and so compile their methods.
 var btreeUsers = []string{"internal/ordered", "rights", "coordinator/store", "coordinator/watch", "coordinator/service", "coordinator/page"}
 
-// TestBTreesAreHidden checks that no other package compiles those methods again, which doubles the
-// time of a build after a change in the core. Package ordered has the explanation.
+// TestBTreesAreHidden checks that no other package recompiles the generic B-tree methods, which would double the build
+// time after a change in the core. Package ordered has the explanation.
 func TestBTreesAreHidden(t *testing.T) {
 	exports := exportData(t)
 	for _, p := range packages(t) {

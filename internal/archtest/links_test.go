@@ -17,7 +17,8 @@ var (
 	notAnchor = regexp.MustCompile(`[^\pL\pN _-]`)
 )
 
-// Every link between the pages leads to a file, and to a heading if it names one.
+// TestLinks checks that every link between documentation pages points to an existing file, and to an existing heading if
+// it has an anchor.
 func TestLinks(t *testing.T) {
 	pages, err := docexamples.Pages(root)
 	if err != nil {

@@ -55,7 +55,7 @@ var impureImports = map[string]string{
 // time it is comes in with the entry of the log.
 var timeAllowed = []string{"Duration", "Nanosecond", "Microsecond", "Millisecond", "Second", "Minute", "Hour"}
 
-// TestPurity holds the rule that the state machine is a function of the log.
+// TestPurity enforces the rule that the state machine is a pure function of the log.
 func TestPurity(t *testing.T) {
 	exports := exportData(t)
 	used := make(map[string]bool)

@@ -15,7 +15,7 @@ func TestRetry(t *testing.T) {
 	slowDown := &api.Error{Code: api.Code_OVERLOADED, Definite: true, RetryAfterMs: 60_000}
 	for _, c := range []struct {
 		name     string
-		errors   []*api.Error // of the attempts; the last one repeats
+		errors   []*api.Error // the error of each attempt; the last error repeats
 		timeout  time.Duration
 		want     api.Code
 		definite bool

@@ -112,7 +112,7 @@ func TestStopNeedsProof(t *testing.T) {
 func TestStopCombinesViews(t *testing.T) {
 	majority := provenCluster(3)
 	majority.stop("n3")
-	formerLeader := provenCluster(3) // believes that all is well, from before the election
+	formerLeader := provenCluster(3) // has a stale view from before the election, in which everything is healthy
 	for _, r := range slices.Concat(formerLeader.first.Replicas, formerLeader.team.Replicas) {
 		r.Term = 1
 	}

@@ -8,16 +8,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Machines call for a job by right clocks, while that of the cell is wrong at times. From the call on after which it is right
-// again, each period has its run, and a period that had one before has no second one.
+// TestCorrectedClock simulates machines with correct clocks that call for a job while the cell's clock is sometimes wrong.
+// From the first call after the cell's clock is corrected, each period gets a run, and a period that already had a run
+// gets no second run.
 func TestCorrectedClock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		every := rapid.SampledFrom([]time.Duration{time.Minute, time.Hour, 24 * time.Hour, 7 * 24 * time.Hour}).Draw(t, "every")
 		s := Schedule{Every: every, At: 150 * time.Minute, Zone: zone(t, rapid.SampledFrom(zones).Draw(t, "zone"))}
 		var r Record
-		var off, moved time.Duration // of the cell's clock
+		var off, moved time.Duration // the error of the cell's clock, and the sum of its adjustments
 		now := drawTime(t).Add(400 * 24 * time.Hour)
-		ran := map[time.Time]bool{} // by the true begins of periods
+		ran := map[time.Time]bool{} // keyed by the true start time of each period
 		for range rapid.IntRange(2, 40).Draw(t, "calls") {
 			now = now.Add(time.Duration(rapid.Float64Range(0.1, 1.5).Draw(t, "later") * float64(every)))
 			if rapid.IntRange(0, 4).Draw(t, "set") == 0 {
@@ -29,7 +30,8 @@ func TestCorrectedClock(t *testing.T) {
 						90 * time.Second, 26 * time.Hour, -400 * 24 * time.Hour}).Draw(t, "off")
 				}
 				moved += off - was
-				if rapid.Bool().Draw(t, "restarted") { // as all nodes are, to set their clocks; a longer pause hides the correction
+				// All nodes restart to set their clocks; a longer downtime would hide the correction.
+				if rapid.Bool().Draw(t, "restarted") {
 					most := min(2*every, (off-was).Abs()/3)
 					away := time.Duration(rapid.Float64Range(0, 1).Draw(t, "away") * float64(most)).Truncate(time.Millisecond)
 					now, moved = now.Add(away), moved+away
@@ -38,7 +40,7 @@ func TestCorrectedClock(t *testing.T) {
 			p := s.Period(now)
 			clock := Clock{now.Add(off), moved}
 			told := off != 0 || rapid.Bool().Draw(t, "told")
-			if !told { // as to programs that were written for the released package
+			if !told { // programs that were written for the released package pass no clock
 				clock = Clock{}
 			}
 			r.Correct(s.Zone, clock)
@@ -56,7 +58,8 @@ func TestCorrectedClock(t *testing.T) {
 	})
 }
 
-// The history shows corrected runs where they were, and no periods that were missed by a wrong clock alone.
+// TestCorrectedHistory checks that the history shows corrected runs in their true periods, and counts no period as missed
+// only because of a wrong clock.
 func TestCorrectedHistory(t *testing.T) {
 	s := Schedule{Every: 24 * time.Hour, Zone: time.UTC}
 	night := time.Date(2031, 6, 1, 0, 0, 1, 0, time.UTC)
@@ -82,14 +85,15 @@ func TestCorrectedHistory(t *testing.T) {
 	}
 }
 
-// A run that was recorded a year ahead keeps no later night from its run, also if no correction is written beside it.
+// TestRunInTheFuture checks that a run that was recorded a year ahead does not block the runs of later nights, even if no
+// correction is recorded with it.
 func TestRunInTheFuture(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	s := Schedule{Every: 24 * time.Hour, Zone: time.UTC}
 	night := time.Date(2031, 6, 1, 0, 0, 1, 0, time.UTC)
 	for name, tt := range map[string]struct {
 		called time.Time
-		moved  time.Duration // afterwards
+		moved  time.Duration // the adjustment of the clock after the run
 	}{
 		"by a released program, before the cell could correct its clock": {time.Time{}, -year},
 		"through a node that had not seen the correction yet":            {night, 0},
@@ -105,7 +109,8 @@ func TestRunInTheFuture(t *testing.T) {
 	}
 }
 
-// A run of a released program follows a clock that is set back by mistake, and returns with it.
+// TestRunReturnsWithTheClock checks that a run that a released version recorded moves with a clock that is set back by
+// mistake, and moves back when the clock is corrected.
 func TestRunReturnsWithTheClock(t *testing.T) {
 	s := Schedule{Every: time.Hour, Zone: time.UTC}
 	nine := time.Date(2031, 6, 1, 9, 0, 1, 0, time.UTC)

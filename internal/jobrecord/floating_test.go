@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Callers with phases of their own run once in each period of a floating schedule, and none is
-// missed while one of them calls in time.
+// TestFloating checks that callers with different phases run once in each period of a floating schedule, and that no
+// period is missed as long as one caller calls in time.
 func TestFloating(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := Schedule{

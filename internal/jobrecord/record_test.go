@@ -32,7 +32,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// FuzzParse: any client can write the key of a job. No value makes a call or a listing panic or hang.
+// FuzzParse checks that no record value makes a call or a listing panic or hang, because any client can write the key of a
+// job.
 func FuzzParse(f *testing.F) {
 	for value, problem := range parsed {
 		if _, err := Parse([]byte(value)); problem == "" && err != nil {

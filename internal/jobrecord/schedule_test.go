@@ -35,7 +35,8 @@ func drawTime(t *rapid.T) time.Time {
 	return time.UnixMilli(rapid.Int64Range(0, 100*366*24*3600*1000).Draw(t, "ms"))
 }
 
-// Periods follow each other without a gap, and each time is in its own.
+// TestPeriodsCoverTime checks that periods follow each other without gaps, and that every time lies within the period that
+// is computed for it.
 func TestPeriodsCoverTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, at := drawSchedule(t, zones), drawTime(t)
@@ -66,12 +67,14 @@ func TestSummerTime(t *testing.T) {
 		in, begin string
 		length    time.Duration
 	}{
-		// 02:30 is left out.
+		// The clocks skip 02:30.
 		{24 * time.Hour, 150 * time.Minute, "2026-03-28T12:00:00+01:00", "2026-03-28T02:30:00+01:00", 24*time.Hour - 30*time.Minute},
 		{24 * time.Hour, 150 * time.Minute, "2026-03-29T03:00:00+02:00", "2026-03-29T03:00:00+02:00", 23*time.Hour + 30*time.Minute},
 		{24 * time.Hour, 150 * time.Minute, "2026-10-25T02:40:00+02:00", "2026-10-25T02:30:00+02:00", 25 * time.Hour},
-		{24 * time.Hour, 150 * time.Minute, "2026-10-25T02:10:00+01:00", "2026-10-25T02:30:00+02:00", 25 * time.Hour}, // again before 02:30
-		{24 * time.Hour, 150 * time.Minute, "2026-10-25T02:40:00+01:00", "2026-10-25T02:30:00+02:00", 25 * time.Hour}, // again after it
+		// The repeated hour, before 02:30.
+		{24 * time.Hour, 150 * time.Minute, "2026-10-25T02:10:00+01:00", "2026-10-25T02:30:00+02:00", 25 * time.Hour},
+		// The repeated hour, after 02:30.
+		{24 * time.Hour, 150 * time.Minute, "2026-10-25T02:40:00+01:00", "2026-10-25T02:30:00+02:00", 25 * time.Hour},
 		{6 * time.Hour, 0, "2026-03-29T05:00:00+02:00", "2026-03-29T00:00:00+01:00", 5 * time.Hour},
 		{time.Hour, 0, "2026-10-25T02:10:00+01:00", "2026-10-25T02:00:00+01:00", time.Hour},
 		{7 * 24 * time.Hour, 150 * time.Minute, "2026-12-24T00:00:00+01:00", "2026-12-21T02:30:00+01:00", 7 * 24 * time.Hour}, // a Monday
@@ -84,14 +87,15 @@ func TestSummerTime(t *testing.T) {
 	}
 }
 
-// Whatever time zones and clocks the callers have, no started period begins before the last one is over, but for one
-// after a change of the zone, which no other follows soon. A run is only repeated while its period lasts.
+// TestStartedPeriodsAreDisjoint checks that no started period begins before the previous period has ended, whatever time
+// zones and clocks the callers have. The exception is one period after a time zone change, and no second exception may
+// follow soon. A run is retried only during its period.
 func TestStartedPeriodsAreDisjoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var r Record
 		s := drawSchedule(t, zones)
 		now := drawTime(t)
-		after := zoneChangeWindowRuns // runs since one was early
+		after := zoneChangeWindowRuns // the number of runs since the last early run
 		for range rapid.IntRange(1, 30).Draw(t, "calls") {
 			now = now.Add(time.Duration(rapid.Float64Range(0, 2).Draw(t, "later") * float64(s.Every)))
 			s.Zone = zone(t, rapid.SampledFrom(zones).Draw(t, "zone"))
@@ -126,7 +130,8 @@ func TestStartedPeriodsAreDisjoint(t *testing.T) {
 	})
 }
 
-// Package time gives the last day of some leap years a zone that ends before that day.
+// TestEndOfALeapYear covers a quirk of package time, which gives the last day of some leap years a zone that ends before
+// that day.
 func TestEndOfALeapYear(t *testing.T) {
 	berlin := zone(t, "Europe/Berlin")
 	s := Schedule{Every: 24 * time.Hour, At: hours(2.5), Zone: berlin}
@@ -139,7 +144,7 @@ func TestEndOfALeapYear(t *testing.T) {
 }
 
 func TestChangedSchedule(t *testing.T) {
-	day := Schedule{Every: 24 * time.Hour} // without a zone that of UTC counts
+	day := Schedule{Every: 24 * time.Hour} // a schedule without a zone uses UTC
 	hour := Schedule{Every: time.Hour, Zone: time.UTC}
 	noon := time.Date(2026, 3, 14, 12, 0, 0, 0, time.UTC)
 	var r Record
@@ -162,8 +167,8 @@ func TestChangedSchedule(t *testing.T) {
 
 func hours(h float64) time.Duration { return time.Duration(h * float64(time.Hour)) }
 
-// A nightly job that is moved to an earlier or later time runs in each night, and machines that
-// still have the old crontab start no second run.
+// TestMovedSchedule checks that a nightly job that is moved to an earlier or later time runs every night, and that
+// machines which still have the old crontab start no second run.
 func TestMovedSchedule(t *testing.T) {
 	midnight := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
@@ -210,7 +215,7 @@ func TestMovedSchedule(t *testing.T) {
 	}
 }
 
-// The nights after the machines have moved to another time zone have their run, and no second one. Machines
+// TestChangedZone checks that each night has exactly one run after the machines have moved to another time zone. Machines
 // that always have different zones run the job once a day.
 func TestChangedZone(t *testing.T) {
 	zones := []string{"Europe/Berlin", "America/Los_Angeles", "Asia/Tokyo", "Pacific/Auckland", "UTC", "Pacific/Kiritimati"}
@@ -258,8 +263,8 @@ func TestChangedZone(t *testing.T) {
 	}
 }
 
-// A run on purpose is one more for the present period, and the next one has its own. If it fails after a success, no retry
-// follows.
+// TestExtraRun checks that a manual run is an additional run in the current period, and that the next period still gets
+// its own run. A manual run that fails after a successful run is not retried.
 func TestExtraRun(t *testing.T) {
 	day := Schedule{Every: 24 * time.Hour, At: hours(2.5), Zone: time.UTC}
 	var r Record
@@ -280,7 +285,7 @@ func TestExtraRun(t *testing.T) {
 	if run, due := r.Next(day, night.Add(24*time.Hour), false); !due || run.Missed > 0 {
 		t.Errorf("the next night: %+v, %t", run, due)
 	}
-	late := ExtraRun(&r, LastSchedule(&r, time.UTC), night.Add(56*time.Hour)) // the second night had none, nor the third
+	late := ExtraRun(&r, LastSchedule(&r, time.UTC), night.Add(56*time.Hour)) // neither the second nor the third night had a run
 	if late.Attempt != 1 || late.Missed != 1 || !late.Begin.Equal(night.Add(48*time.Hour)) {
 		t.Errorf("after two nights without a run: %+v", late)
 	}
@@ -290,7 +295,8 @@ func TestExtraRun(t *testing.T) {
 	}
 }
 
-// A call with another schedule, right after a run for a period that had begun long before, starts no second one.
+// TestChangedScheduleRightAfterARun checks that a call with a different schedule starts no second run right after a run
+// whose period began long before.
 func TestChangedScheduleRightAfterARun(t *testing.T) {
 	day := Schedule{Every: 24 * time.Hour, At: hours(2.5), Zone: time.UTC}
 	now := time.Date(2026, 3, 14, 1, 37, 0, 0, time.UTC)
@@ -310,7 +316,7 @@ func TestChangedScheduleRightAfterARun(t *testing.T) {
 	}
 }
 
-// A record stays small: it is written twice for each run.
+// TestRecordIsBounded checks that a job record stays small, because it is written twice for each run.
 func TestRecordIsBounded(t *testing.T) {
 	var r Record
 	s := Schedule{Every: time.Minute, Zone: time.UTC}

@@ -22,7 +22,7 @@ func written(f func(w *Writer)) []byte {
 	return b.Bytes()
 }
 
-// TestCalls: a server reads one call after the other, also when a client gives up on one.
+// TestCalls checks that a server reads calls one after another, even when the client abandons a call.
 func TestCalls(t *testing.T) {
 	large := strings.Repeat("x", 300_000)
 	r := NewReader(bytes.NewReader(written(func(w *Writer) {
@@ -53,7 +53,7 @@ func TestCalls(t *testing.T) {
 	message(large, nil)
 	message("", nil)
 	message("", io.EOF)
-	r.AwaitCancel() // by beginning the next call
+	r.AwaitCancel() // the client cancels by starting the next call
 	call(2, "second")
 	message("unread", nil)
 	message("", context.Canceled)
@@ -68,7 +68,7 @@ func TestCalls(t *testing.T) {
 	r.Drain()
 }
 
-// TestLargeMessage: a message for a client that reads slowly is not copied whole.
+// TestLargeMessage checks that a message for a slow reader is not copied as a whole.
 func TestLargeMessage(t *testing.T) {
 	var writes sizes
 	w := NewWriter(&writes)
@@ -87,8 +87,8 @@ func (s *sizes) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// FuzzReader: whatever the other side sends, it is read to its end or refused, in bounded
-// memory, and in the order of calls.
+// FuzzReader checks that any input from the peer is either read completely or rejected, with limited memory and in the
+// order of the calls.
 func FuzzReader(f *testing.F) {
 	valid := written(func(w *Writer) {
 		w.OpenFirstCall("m")

@@ -78,8 +78,8 @@ func (q *queue) fill(t *testing.T) (written []byte) {
 	}
 }
 
-// TestOrder: Now never blocks, the writer goroutine writes the rest, and everything
-// arrives in the order of the queue.
+// TestOrder checks that WriteInline never blocks, that the writer goroutine writes the rest, and that all messages arrive
+// in queue order.
 func TestOrder(t *testing.T) {
 	near, far := pair(t)
 	direct := 0
@@ -114,8 +114,8 @@ func TestOrder(t *testing.T) {
 	}
 }
 
-// TestBothWrite: goroutines that queue messages and the writer goroutine write in
-// turn, and nothing is lost or written twice.
+// TestBothWrite checks that no message is lost or duplicated when the goroutines that queue messages and the writer
+// goroutine take turns writing.
 func TestBothWrite(t *testing.T) {
 	const writers, each = 8, 500
 	near, far := pair(t)
@@ -153,7 +153,7 @@ func TestBothWrite(t *testing.T) {
 	}
 }
 
-// TestLostRest: nothing follows bytes that could not be written.
+// TestLostRest checks that nothing more is written after a failed write.
 func TestLostRest(t *testing.T) {
 	near, _ := pair(t)
 	w := NewSender(near, near, func(int) {})
@@ -173,7 +173,7 @@ func TestLostRest(t *testing.T) {
 	}
 }
 
-// TestError: an error of Next in Now ends the writer goroutine, and nothing is
+// TestError checks that an error from the Next callback in WriteInline stops the writer goroutine, and that nothing is
 // written afterwards.
 func TestError(t *testing.T) {
 	near, _ := pair(t)
@@ -207,7 +207,7 @@ func TestClosedConnection(t *testing.T) {
 	}
 }
 
-// TestOtherConnections: where every write may block, Now writes nothing.
+// TestOtherConnections checks that WriteInline writes nothing to a connection on which any write may block.
 func TestOtherConnections(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()

@@ -54,7 +54,7 @@ func TestRoomForAnswers(t *testing.T) {
 			t.Error("there is no room for a third")
 		}
 		forget()
-		for range 8 { // each is followed by one that waits
+		for range 8 { // each released response lets a waiting request proceed
 			u.add("greedy", -2*answer)
 		}
 		synctest.Wait()

@@ -38,7 +38,8 @@ func TestShareOfACrowdedNode(t *testing.T) {
 	}
 }
 
-// A crowded node is divided among tenants first, and among the streams of each second.
+// TestShareOfTenant checks that the capacity of an overloaded node is divided among tenants first, and then among the
+// streams of each tenant.
 func TestShareOfTenant(t *testing.T) {
 	l := &Load{maxInFlight: 1000}
 	whole := &tenant{name: "team-a/"}

@@ -34,7 +34,7 @@ func TestOutboxesTogether(t *testing.T) {
 	if n := all.Used(); n != others+100<<10 {
 		t.Errorf("%d bytes stay reckoned", n-others-100<<10)
 	}
-	// A writer that takes and writes gives back the same.
+	// Responses that a writer takes and writes are returned to the budget in the same way.
 	c := NewOutbox(8<<20, all, me)
 	c.Add(response(100 << 10))
 	c.Take(nil)

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestRateOfLargeRequests: a request that took many steps is served and counts as so many, and those after it wait for a
-// minute at most.
+// TestRateOfLargeRequests checks that an expensive request is served and is charged as one request per step, and that
+// later requests wait for at most a minute.
 func TestRateOfLargeRequests(t *testing.T) {
 	b := &quota{tenant: tenant{name: "team-a/"}}
 	b.setRate(10)
@@ -21,7 +21,7 @@ func TestRateOfLargeRequests(t *testing.T) {
 	if wait := refusedFor(); wait != 0 {
 		t.Errorf("the first request waits for %v", wait)
 	}
-	s.charge(now, 28) // 9 of them were left
+	s.charge(now, 28) // the rate limit had 9 requests left
 	if wait := refusedFor(); wait != 2*time.Second {
 		t.Errorf("after a request that counts as 28, the next one waits for %v, want 2 s", wait)
 	}

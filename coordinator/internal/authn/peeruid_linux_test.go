@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestOwnerOfFarEnd: the system names the user of each connection that ends on this machine, and of no other.
+// TestOwnerOfFarEnd checks that the operating system reports the user of a connection whose peer is on this machine, and
+// of no other connection.
 func TestOwnerOfFarEnd(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0", "[::]:0"} {
 		l, err := net.Listen("tcp", address)
@@ -20,7 +21,7 @@ func TestOwnerOfFarEnd(t *testing.T) {
 		defer l.Close()
 		to := l.Addr().(*net.TCPAddr)
 		if to.IP.IsUnspecified() {
-			to.IP = net.IPv4(127, 0, 0, 1) // which the listener sees as an address of IPv6
+			to.IP = net.IPv4(127, 0, 0, 1) // the listener sees this address as an IPv4-mapped IPv6 address
 		}
 		client, err := net.DialTCP("tcp", nil, to)
 		if err != nil {
@@ -36,7 +37,7 @@ func TestOwnerOfFarEnd(t *testing.T) {
 		if uid, err := peerUID(local, remote); uid != os.Getuid() || err != nil {
 			t.Errorf("%s: %d, %v", address, uid, err)
 		}
-		if _, err := peerUID(remote, local); err != nil { // this end
+		if _, err := peerUID(remote, local); err != nil { // look up the local end of the connection
 			t.Errorf("%s: %v", address, err)
 		}
 		if err := client.CloseWrite(); err != nil {

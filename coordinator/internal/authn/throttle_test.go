@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// TestAttempts: after ten wrong passwords in a minute an address waits, and no other one does.
+// TestAttempts checks that an address is throttled after ten wrong passwords in a minute, and that other addresses are
+// not.
 func TestAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newLoginThrottle()

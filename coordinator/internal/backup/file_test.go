@@ -72,8 +72,8 @@ func backupFile(t testing.TB, state []byte, info BackupInfo) []byte {
 // keptBackups are backups that each level has written.
 const keptBackups = "testdata/backups"
 
-// TestKeptBackups: backups of every level can be restored. The test writes that of a new level,
-// which is to be committed.
+// TestKeptBackups checks that the stored backups of every feature level can be restored. For a new level, the test writes
+// a backup file, which must be committed.
 func TestKeptBackups(t *testing.T) {
 	newest := filepath.Join(keptBackups, fmt.Sprintf("level%d.snapshot", machine.Newest))
 	if _, err := os.Stat(newest); os.IsNotExist(err) {
@@ -115,7 +115,8 @@ func kept(t testing.TB) map[string][]byte {
 	return out
 }
 
-// FuzzBackup reads damaged files, and states that no cell had. What is accepted can be restored.
+// FuzzBackup reads damaged backup files, and states that no real cell could have. Every accepted backup must be
+// restorable.
 func FuzzBackup(f *testing.F) {
 	for _, file := range kept(f) {
 		f.Add(true, file)

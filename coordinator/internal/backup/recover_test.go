@@ -11,7 +11,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestFinishRecovery: a recovery that was interrupted at any rename goes on, and until then no node starts there.
+// TestFinishRecovery checks that a recovery that was interrupted at any rename can be resumed, and that no node starts in
+// the directory until then.
 func TestFinishRecovery(t *testing.T) {
 	old := map[string]string{"identity": "old", "peers": "old", "boot": "old", "cells/log": "old", "lock": "", "lost+found/x": ""}
 	fresh := map[string]string{"identity": "new", "cells/log": "new", "lock": ""}
@@ -33,7 +34,7 @@ func TestFinishRecovery(t *testing.T) {
 		write(dir, old)
 		write(filepath.Join(dir, raftnode.RecoveredDir), fresh)
 		must(os.Mkdir(filepath.Join(dir, KeptDir), 0o700))
-		// The renames in their order, up to the crash.
+		// Perform the renames in order, up to the simulated crash.
 		done := true
 		for i, name := range []string{"identity", "boot", "peers", "cells", "+cells", "+identity"} {
 			if i == crash {

@@ -15,7 +15,8 @@ import (
 
 func newestLevel() machine.Level { return machine.Newest }
 
-// TestUploadsMakeRoom: the backups of refused creations give way to new ones, and those that cells wait for do not.
+// TestUploadsMakeRoom checks that uploaded backups of rejected cell creations are evicted for new uploads, and that
+// backups which a cell still needs are kept.
 func TestUploadsMakeRoom(t *testing.T) {
 	d := &machine.Directory{}
 	u := newTestUploads(d, newestLevel)

@@ -155,7 +155,7 @@ func TestRejectedCertificatesAffectNoCell(t *testing.T) {
 
 func TestStallDetector(t *testing.T) {
 	for name, c := range map[string]struct {
-		checking, steps, syncs bool // what goes on in every tick
+		checking, steps, syncs bool // which activities occur in every tick
 		want                   time.Duration
 	}{
 		"no check in progress":  {want: 0},

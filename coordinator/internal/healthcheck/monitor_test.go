@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/internal/health"
 )
 
-// Callers share a check, but never one that started before they called.
+// TestHealthChecksAreFreshAndShared checks that concurrent callers share a health check, but never a check that started
+// before their call.
 func TestHealthChecksAreFreshAndShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var checks []*health.Report

@@ -22,7 +22,7 @@ func (w *chunkRecorder) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
-// TestJSON: messages of all sizes are read as they were, and are written on one line in small parts.
+// TestJSON checks that messages of all sizes survive a round trip, and are written as one line in small chunks.
 func TestJSON(t *testing.T) {
 	kv := func(value byte, size int) *api.KeyValue {
 		return &api.KeyValue{Key: []byte("k\n\"\\\x01"), Value: bytes.Repeat([]byte{value}, size), ModRevision: 7}

@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// TestSocket: the socket in a data directory opens after a crash, at any length of the path, and for nobody but the
-// directory's owner.
+// TestSocket checks that the socket in a data directory can be opened after a crash and with a path of any length, and
+// that only the directory's owner can access it.
 func TestSocket(t *testing.T) {
 	for _, dir := range []string{t.TempDir(), filepath.Join(t.TempDir(), strings.Repeat("long", 50))} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}
-		killed, err := Listen(dir) // its file stays
+		killed, err := Listen(dir) // leaves its socket file behind, like a killed process
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -12,7 +12,7 @@ func TestLogNeverBlocks(t *testing.T) {
 		<-gate
 		return got.Write(p)
 	}))
-	const lines = maxQueuedLines + 101 // one is in the writer's hands
+	const lines = maxQueuedLines + 101 // the writer has already taken one line from the queue
 	for range lines {
 		if _, err := w.Write([]byte("line\n")); err != nil {
 			t.Fatal(err)

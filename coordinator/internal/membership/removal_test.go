@@ -14,7 +14,7 @@ import (
 // The poor health of a cell never blocks the removal of a node that is down, and a voter that lags does not count for the quorum.
 func TestRemovalAndHealth(t *testing.T) {
 	for name, x := range map[string]struct {
-		states string // of team's replicas on n1 to n4: l leads, f follows, c catches up, e has no leader, - is down
+		states string // team's replicas on n1 to n4: l is leader, f is follower, c is catching up, e has no leader, - is down
 		force  bool
 		why    string
 	}{

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestWork: Stop waits for the running goroutines, and none starts after Cancel.
+// TestWork checks that Stop waits for the running goroutines, and that no goroutine starts after Cancel.
 func TestWork(t *testing.T) {
 	w, ended, late := New(), false, false
 	w.Go(func(ctx context.Context) {

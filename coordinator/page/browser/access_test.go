@@ -16,8 +16,8 @@ import (
 // axeScriptPath is the path of the accessibility checker axe-core, which make page-types installs.
 const axeScriptPath = "../../../tools/page/node_modules/axe-core/axe.min.js"
 
-// TestAccessible: no view, state or dialog has a fault that WCAG 2.2 names at level A or AA, in light or dark
-// colours, on a desk or, unless the test is to be short, on a phone.
+// TestAccessible checks that no view, state or dialog violates WCAG 2.2 at level A or AA. It covers the light and dark
+// themes on a desktop and, unless -short is set, on a phone.
 func TestAccessible(t *testing.T) {
 	source, err := os.ReadFile(axeScriptPath)
 	if err != nil && os.Getenv("REQUIRE_BROWSER") == "" {
@@ -33,9 +33,9 @@ func TestAccessible(t *testing.T) {
 		s := w.openSession(host)
 		go func() {
 			_, _ = s.Campaign(t.Context(), "primary", []byte(host), sdk.WithCandidateLabels(hostLabels(host)))
-		}() // one leads, one waits
+		}() // one candidate leads, and the other waits
 	}
-	owner := w.openSession("batch-03").ID() // as a client of etcd, it holds a lock made of keys
+	owner := w.openSession("batch-03").ID() // holds a key-based lock, as an etcd client does
 	if _, err := w.client.Put(t.Context(), fmt.Sprintf("night/%x", uint64(owner)), []byte("import"), sdk.OwnedBy(owner)); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestAccessible(t *testing.T) {
 		check(tab, "the dialog")
 		w.runSteps(pressKeys(tab, "Escape"), waitUntil(tab, "!document.querySelector('dialog[open]')"))
 	}
-	// A page that was made worse is found out.
+	// The checker must detect a page with deliberate violations.
 	tab := w.openTab(0, "#/locks", desktop)
 	w.runSteps(waitForText(tab, "deploy"), func() error {
 		return tab.eval("document.getElementById('search').removeAttribute('aria-label'); document.getElementById('search').removeAttribute('placeholder')")
@@ -77,7 +77,7 @@ func TestAccessible(t *testing.T) {
 	if len(accessibilityViolations(t, tab, string(source))) == 0 {
 		t.Error("a field without a name is not found: the check does not work")
 	}
-	// Without a leader, and without the node.
+	// Check the page without a leader, and then with its node down.
 	tab = w.openTab(0, "#/lock/deploy", desktop)
 	w.runSteps(waitForText(tab, "Break…"))
 	for _, n := range w.nodes.Nodes()[1:] {
@@ -120,7 +120,8 @@ func accessibilityViolations(t *testing.T, tab *Tab, source string) []string {
 	return list
 }
 
-// TestManyLocks: the page stays small and quick with 100,000 locks and 10,000 waiters. Times are logged, and fail nothing.
+// TestManyLocks checks that the web UI stays small and responsive with 100,000 locks and 10,000 waiters. Timings are only
+// logged, and never fail the test.
 func TestManyLocks(t *testing.T) {
 	tier.Require(t, tier.Full, "creates 100,000 locks and takes minutes")
 	w := newUIHarness(t)

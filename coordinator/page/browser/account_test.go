@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestAccount: a person logs in with the account at a provider, comes back to the view that was left, and stays logged in
-// until the login is ended here and there.
+// TestAccount checks that a user logs in through a single sign-on provider, returns to the previous view, and stays logged
+// in until the login is ended both in Conch and at the provider.
 func TestAccount(t *testing.T) {
 	w, p, dir := newUIHarness(t), openid.New(t), t.TempDir()
 	w.allowedHosts = []string{p.URL}

@@ -7,7 +7,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestCells: the head leads to another cell, whose page shows and breaks its own lock, and not that of the same name in default.
+// TestCells checks that the page header links to another cell, and that the web UI then shows and breaks that cell's lock,
+// not the lock of the same name in `default`.
 func TestCells(t *testing.T) {
 	w := newUIHarness(t)
 	inDefault := w.holdLock("of-default", "deploy")

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestLogin: where rights are on, the page asks who is there, and offers the actions that the person may do.
+// TestLogin checks that the web UI asks for a login when access control is enabled, and offers the actions that the user
+// is permitted to perform.
 func TestLogin(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("ci-runner-07", "deploy")

@@ -11,7 +11,8 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestBreakByKeyboard: somebody finds out on the overview who has held a lock, and takes it away, without a mouse.
+// TestBreakByKeyboard checks that a user can find the holder of a lock on the overview and break the lock, without a
+// mouse.
 func TestBreakByKeyboard(t *testing.T) {
 	w := newUIHarness(t)
 	for name, s := range map[string]windowSize{"deploy": desktop, "deploy-phone": phone} {
@@ -49,7 +50,7 @@ func TestBreakByKeyboard(t *testing.T) {
 	}
 }
 
-// TestChangedUnderTheDialog: what was not seen is not broken.
+// TestChangedUnderTheDialog checks that a confirmation dialog does not break a grant that the user has not seen.
 func TestChangedUnderTheDialog(t *testing.T) {
 	w := newUIHarness(t)
 	held := w.holdLock("ci-runner-07", "deploy", sdk.And("stage"))
@@ -68,7 +69,7 @@ func TestChangedUnderTheDialog(t *testing.T) {
 	}
 }
 
-// TestGrantShows: a grant is on the page soon, and disturbs nobody who types there.
+// TestGrantShows checks that a new grant appears on the page promptly, and does not disturb a user who is typing.
 func TestGrantShows(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("a-1", "first")
@@ -84,7 +85,7 @@ func TestGrantShows(t *testing.T) {
 	w.runSteps(waitUntil(tab, "document.activeElement.id === 'search' && document.activeElement.value === 'host=' && document.activeElement.selectionStart === 1 && document.activeElement.selectionEnd === 3"))
 }
 
-// TestRowsStay: while the focus is on a row, no row changes its place, but all rows are current.
+// TestRowsStay checks that rows keep their order while a row has the focus, but their contents stay current.
 func TestRowsStay(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("a-1", "a")
@@ -101,10 +102,11 @@ func TestRowsStay(t *testing.T) {
 	w.queueForLock("a-3", "a")
 	w.runSteps(func() error { return short.Unlock(t.Context()) }, waitForText(tab, "c removed"))
 	w.runSteps(waitForText(tab, "Update order (2 changes)"), order("b a c"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
-	w.runSteps(waitUntil(tab, "document.querySelectorAll('main tbody tr')[1].innerText.includes('2')")) // it waits for a
+	// The row of lock a shows the new waiter.
+	w.runSteps(waitUntil(tab, "document.querySelectorAll('main tbody tr')[1].innerText.includes('2')"))
 	w.runSteps(clickElement(tab, ".moved button"), order("a b"), waitUntil(tab, "!document.querySelector('.moved button')"))
 	w.runSteps(waitUntil(tab, "document.activeElement.textContent === 'b'")) // The focus has moved with its row.
-	// The way back from a lock leads to its row.
+	// Going back from a lock's view focuses the row of that lock.
 	w.runSteps(pressKeys(tab, "j", "j", "Enter"), waitForText(tab, "Held by b-1"), pressKeys(tab, "Escape"),
 		order("a b"), waitUntil(tab, "document.activeElement.textContent === 'b'"))
 }
@@ -125,7 +127,7 @@ func TestHolderLabels(t *testing.T) {
 	}
 }
 
-// TestSingleKeys: keys without Ctrl can be switched off, and stay off when the page is loaded again.
+// TestSingleKeys checks that single-key shortcuts can be disabled, and stay disabled after a reload.
 func TestSingleKeys(t *testing.T) {
 	w := newUIHarness(t)
 	tab := w.openTab(0, "#/locks", desktop)
@@ -138,7 +140,8 @@ func TestSingleKeys(t *testing.T) {
 	w.runSteps(clickElement(tab, "footer input"), pressKeys(tab, "5"), waitUntil(tab, "location.hash === '#/cluster'"))
 }
 
-// TestJobs: the views show the runs of conch once, and a job's name, output and pause stay text.
+// TestJobs checks that the views show the runs of conch once, and that a job's name, output and pause are rendered as
+// text.
 func TestJobs(t *testing.T) {
 	w := newUIHarness(t)
 	w.runSteps(
@@ -167,7 +170,8 @@ func TestJobs(t *testing.T) {
 	)
 }
 
-// TestNothingHeld: a new cell says how to begin, and one whose jobs have ended shows them.
+// TestNothingHeld checks that the web UI shows how to get started on a new cell, and shows the finished jobs of a cell
+// that has some.
 func TestNothingHeld(t *testing.T) {
 	w := newUIHarness(t)
 	tab := w.openTab(0, "", desktop)
@@ -179,7 +183,7 @@ func TestNothingHeld(t *testing.T) {
 		waitForText(tab, "Authentication is disabled"), waitForText(tab, "3 of 3 nodes are up"))
 }
 
-// TestActions: a session is ended, and an election is handed over.
+// TestActions ends a session and transfers the leadership of an election in the web UI.
 func TestActions(t *testing.T) {
 	w := newUIHarness(t)
 	a, b := w.openSession("db-1"), w.openSession("db-2")
@@ -187,7 +191,7 @@ func TestActions(t *testing.T) {
 		t.Fatal(err)
 	}
 	go func() {
-		// It leads after the hand-over.
+		// This candidate becomes the leader after the transfer.
 		_, _ = b.Campaign(t.Context(), "primary", []byte("10.0.0.2:5432"), sdk.WithCandidateLabels(hostLabels("db-2")))
 	}()
 	tab := w.openTab(2, "#/elections", desktop)
@@ -206,8 +210,8 @@ func TestActions(t *testing.T) {
 	}
 }
 
-// TestNodeKilled: when its node is gone, the page says so and goes on at another one. Without a leader it
-// offers no action.
+// TestNodeKilled checks that the web UI reports the loss of its node and continues on another node. While there is no
+// leader, the web UI offers no actions.
 func TestNodeKilled(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("ci-runner-07", "deploy")
@@ -238,8 +242,8 @@ func TestNodeKilled(t *testing.T) {
 		waitUntil(tab, "!document.querySelector('[data-break]')"))
 }
 
-// TestHiddenText: characters that hide or reverse others are seen, and the lock that has them in its name can be broken. Other
-// languages are shown as they are.
+// TestHiddenText checks that invisible and text-reversing characters are made visible, and that a lock with such
+// characters in its name can be broken. Text in other languages is shown unchanged.
 func TestHiddenText(t *testing.T) {
 	w := newUIHarness(t)
 	const name, shown = "pay/\u202edorp/bd", `pay/\u202edorp/bd`
@@ -257,7 +261,8 @@ func TestHiddenText(t *testing.T) {
 		waitUntil(tab, `!/[\u200b\u202e]/.test(document.documentElement.outerHTML)`))
 }
 
-// TestNamesStayText: names and labels of users become neither code nor addresses, and a page of another site changes nothing.
+// TestNamesStayText checks that user-supplied names and labels are never interpreted as code or URLs, and that a page from
+// another origin cannot change anything.
 func TestNamesStayText(t *testing.T) {
 	w := newUIHarness(t)
 	const evil = `<img src=x onerror=alert(1)>`

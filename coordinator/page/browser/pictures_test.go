@@ -22,8 +22,8 @@ import (
 // maxScreenshotBytes limits the size of a screenshot, because every clone of the repository contains the screenshots.
 const maxScreenshotBytes = 60 << 10
 
-// TestPictures makes the pictures of the documentation in the folder that PICTURES names; make pictures does. Without
-// it the pictures are made and thrown away.
+// TestPictures writes the screenshots for the documentation to the directory in PICTURES, which `make pictures` sets.
+// Without that variable, the screenshots are taken and discarded.
 func TestPictures(t *testing.T) {
 	dir := os.Getenv("PICTURES")
 	if dir == "" {
@@ -72,7 +72,7 @@ const overlappingRowsScript = `[...document.querySelectorAll('tbody tr')].filter
 	return cells.some((a, i) => cells.slice(i + 1).some((b) => a.left < b.right - 1 && b.left < a.right - 1 && a.top < b.bottom - 1 && b.top < a.bottom - 1));
 }).map((row) => row.innerText).join('; ')`
 
-// TestFits: no view is wider than its window, and long names are not cut off.
+// TestFits checks that no view is wider than its window, and that long names are not cut off.
 func TestFits(t *testing.T) {
 	const name = "billing/europe/invoices-and-credit-notes/nightly-consolidation-of-all-subsidiaries"
 	const long = "worker-with-a-long-name-01.eu-central-1.internal"

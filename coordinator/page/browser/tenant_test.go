@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestTenant: an identity that is limited to a path sees its part in each view, and no figures of what it may not know.
+// TestTenant checks that an identity that is restricted to a path sees its own part in each view, and no counts of items
+// that it may not see.
 func TestTenant(t *testing.T) {
 	w := newUIHarness(t)
 	w.holdLock("host-a", "team-a/job")
@@ -50,7 +51,7 @@ func TestTenant(t *testing.T) {
 		)
 	}
 	login(admin, "admin")
-	// The next identity sees nothing of this.
+	// The next identity sees nothing of what the previous identity saw.
 	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "team-b/nightly"), clickElement(tab, "#who button"))
 	login(tenant, "team-a/ann")
 	for key, view := range map[string]string{

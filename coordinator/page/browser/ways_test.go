@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// TestWays: names lead to their views, Enter opens the only match of a search, and a phone has rows to tap.
+// TestWays checks that names link to their views, that Enter opens the only match of a search, and that rows can be tapped
+// on a phone.
 func TestWays(t *testing.T) {
 	browser, address := newBrowser(t), serveDemoCluster(t)
 	w := &uiHarness{t: t}
@@ -30,11 +31,12 @@ func TestWays(t *testing.T) {
 		clickElement(tab, "[data-table=elections] a"), waitForText(tab, "Led by batch-01 for"),
 		clickElement(tab, "[data-table=queue] a[href^='#/session/']"), waitForText(tab, "Host: batch-02"),
 		waitForText(tab, "scheduler candidate"),
-		enter("pay-01"), at("#/lock/payments%2Fsettlement"), waitForText(tab, "Held by pay-02"), // a host that waits
+		enter("pay-01"), at("#/lock/payments%2Fsettlement"), waitForText(tab, "Held by pay-02"), // search for a waiter's host
 		waitUntil(tab,
 			"document.querySelectorAll('.time rect.waits').length === 1 && document.querySelectorAll('.time rect.held').length === 1"),
-		enter("ledger/"), at("#/election/ledger%2Fwriter"), waitForText(tab, "Led by ledger-1"), // in another view than that of locks
-		enter("etl/"), waitUntil(tab, "document.activeElement.textContent === 'etl/clickstream'"), at("#/locks?q=etl%2F"), // one of two
+		enter("ledger/"), at("#/election/ledger%2Fwriter"), waitForText(tab, "Led by ledger-1"), // a match outside the locks view
+		// One of two matches.
+		enter("etl/"), waitUntil(tab, "document.activeElement.textContent === 'etl/clickstream'"), at("#/locks?q=etl%2F"),
 	)
 	w.runSteps(func() error {
 		return tab.eval(
@@ -63,7 +65,8 @@ func TestWays(t *testing.T) {
 	}
 }
 
-// TestCommandsToCopy: a shell reads each name in a command as it is, and runs nothing in it.
+// TestCommandsToCopy checks that a shell reads each name in a copyable command literally, and executes no part of the
+// name.
 func TestCommandsToCopy(t *testing.T) {
 	names := []string{"it's $(echo a) `echo b` \\ \"c\" *;d", "-x", "=ls", "~", "a\u202e'b\\n"}
 	var more []lockScenario

@@ -11,15 +11,15 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestCrashesIn: whatever a log tells of panics and races is found, with what
-// follows it, and nothing else is.
+// TestCrashesIn checks that every panic and data race in a log is found, together with the lines that follow it, and that
+// nothing else is reported.
 func TestCrashesIn(t *testing.T) {
 	const quiet = `{"level":"info","message":"a value may say \"panic\": or panic: and fatal error: x"}` + "\n" +
 		"conch: serve: the node ended: panic: is only a word here\n" +
 		"SIGQUIT: quit\nPC=0x1 m=0\n\ngoroutine 1 [running]:\npanic({0x1, 0x2})\n"
 	for name, c := range map[string]struct {
 		log   string
-		found []string // what the crashes begin with
+		found []string // the beginning of each expected crash report
 	}{
 		"nothing":        {"", nil},
 		"all is well":    {quiet, nil},
@@ -49,8 +49,8 @@ func TestCrashesIn(t *testing.T) {
 	}
 }
 
-// TestCrashIsSeen: a node that panics is told of once, with its exit status and
-// what it said, and so is one that a signal ends.
+// TestCrashIsSeen checks that a node's panic is reported once, with the exit status and the output, and so is a node that
+// a signal terminates.
 func TestCrashIsSeen(t *testing.T) {
 	dir := t.TempDir()
 	program := filepath.Join(dir, "crasher")
@@ -85,7 +85,7 @@ func TestCrashIsSeen(t *testing.T) {
 		}
 	}
 	life(2, 1)
-	life(2, 1) // another one, and the first is not told again
+	life(2, 1) // a second crash; the first crash is not reported again
 	if err := os.WriteFile(filepath.Join(dir, "calm"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Without reservations, 600 of 14,000 ports have a dozen pairs.
+// TestPortsAreHandedOutOnce checks that FreePorts never returns a port twice. Without reservations, 600 random ports out
+// of 14,000 would contain about a dozen duplicates.
 func TestPortsAreHandedOutOnce(t *testing.T) {
 	seen := map[int]bool{}
 	for range 60 {

@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestMute: what a node writes comes to its log, nothing does while nobody reads
-// it, and everything that it wrote is there once it has ended, muted or not.
+// TestMute checks that a node's output reaches its log, except while the node is muted and nobody reads the output. After
+// the node has exited, the log has all its output, whether or not it was muted.
 func TestMute(t *testing.T) {
 	if _, err := exec.LookPath("sh"); err != nil {
 		t.Skip("there is no shell")

@@ -62,8 +62,8 @@ func TestCrashTakesBackNames(t *testing.T) {
 	}
 }
 
-// TestCrashKeepsSectors checks that a sector is one of the versions it went
-// through, whole, and that every version is met.
+// TestCrashKeepsSectors checks that after a crash, each sector holds one complete version that was written to it, and that
+// every version occurs.
 func TestCrashKeepsSectors(t *testing.T) {
 	m := New()
 	must(t, m.WriteFile("/f", sectorsOf("aaa")))
@@ -128,8 +128,8 @@ func TestCrashTearsTheLastWrite(t *testing.T) {
 	}
 }
 
-// TestFailedSyncIsNotRepaired checks that a second sync does not bring back
-// what the first one lost, and that writing again does.
+// TestFailedSyncIsNotRepaired checks that a second sync does not restore the data that a failed sync lost, and that
+// writing the data again does.
 func TestFailedSyncIsNotRepaired(t *testing.T) {
 	m := New()
 	must(t, m.WriteFile("/f", sectorsOf("aa")))
@@ -166,7 +166,7 @@ func TestFaults(t *testing.T) {
 	if n, err := f.WriteAt([]byte("0123456789"), 6); n != 6 || !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("write on a full disk: %d, %v", n, err)
 	}
-	mustWrite(t, f, "ab", 10) // replaces bytes, for which there is room
+	mustWrite(t, f, "ab", 10) // overwriting existing bytes needs no free space
 	m.SetFreeSpace(-1)
 	mustWrite(t, f, "0123456789", 20)
 

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestFS holds both implementations to the same behaviour.
+// TestFS checks that both file system implementations behave in the same way.
 func TestFS(t *testing.T) {
 	t.Run("os", func(t *testing.T) { testFS(t, disk.OS{}, t.TempDir()) })
 	t.Run("mem", func(t *testing.T) { testFS(t, New(), "/data") })

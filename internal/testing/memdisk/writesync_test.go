@@ -11,8 +11,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestWriteSync holds both implementations to what WriteSync promises, beside
-// other writes, and to the bytes that an array would have.
+// TestWriteSync checks that both implementations keep the guarantees of WriteSync when it is mixed with other writes, and
+// compares the file contents with a byte array.
 func TestWriteSync(t *testing.T) {
 	for seed := range uint64(20) {
 		testWriteSync(t, disk.OS{}, t.TempDir(), seed)
@@ -70,7 +70,8 @@ func testWriteSync(t *testing.T, fsys disk.FS, dir string, seed uint64) {
 	}
 }
 
-// TestWriteSyncRefuses: what a disk need not survive is an error in memory.
+// TestWriteSyncRefuses checks that the in-memory disk rejects uses of WriteSync that are not guaranteed to be safe on a
+// real disk.
 func TestWriteSyncRefuses(t *testing.T) {
 	m := New()
 	f, err := m.Create("/f")

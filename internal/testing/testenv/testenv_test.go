@@ -25,7 +25,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// What is handed on by nohup, a strict umask and a user's environment reaches no process of a test.
+// TestUsual checks that settings inherited from nohup, a strict umask or the user's environment do not reach the processes
+// of a test.
 func TestUsual(t *testing.T) {
 	cmd := exec.Command("sh", "-c", `trap '' HUP INT; umask 077; exec "$0"`, os.Args[0])
 	cmd.Env = append(os.Environ(), childTestVariable+"=1",
@@ -46,7 +47,7 @@ type failureRecorder struct {
 
 func (r *failureRecorder) Errorf(string, ...any) { r.failed = true }
 
-// A slow thing is a fault on an idle machine, and not on a busy one.
+// TestStopwatch checks that a slow operation fails a test on an idle machine, but not on a busy machine.
 func TestStopwatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := StartStopwatch(t)
