@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestCircles: of callers that keep what they hold while they wait, those are refused that would never be granted, and no
-// others.
+// TestCircles checks deadlock detection for callers that keep their locks while they wait. Exactly the requests that could never be
+// granted must be rejected.
 func TestCircles(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newModelHarness(rt)
@@ -25,14 +25,14 @@ func TestCircles(t *testing.T) {
 				c.holds, c.waits = append(c.holds, c.waits), nil
 			}
 			switch {
-			case c.waits != nil: // it can do nothing else
+			case c.waits != nil: // A waiting caller can do nothing else.
 			case len(c.holds) > 0 && rapid.IntRange(0, 3).Draw(rt, "release") == 0:
 				last := c.holds[len(c.holds)-1]
 				c.holds = c.holds[:len(c.holds)-1]
 				w.releaseClaim(w.drawClaim(func(m *modelClaim) bool { return m.ID == last.ID }))
 			default:
 				w.sequence++
-				q := Request{ID: ClaimID{sessions.ID(i%3 + 1), w.sequence}} // some share a session
+				q := Request{ID: ClaimID{sessions.ID(i%3 + 1), w.sequence}} // Some callers share a session.
 				for _, n := range testNames {
 					if rapid.IntRange(0, 2).Draw(rt, "take") == 0 {
 						q.Items = append(q.Items, Item{
@@ -101,7 +101,7 @@ func (c *modelClaim) hasPermits() bool {
 	return slices.ContainsFunc(c.Items, func(it Item) bool { return it.Mode == Permits })
 }
 
-// BenchmarkCircle claims a lock behind 1,000 others, without and with a grant that the caller keeps.
+// BenchmarkCircle requests a lock behind 1,000 waiters, with and without another lock that the caller holds while it waits.
 func BenchmarkCircle(b *testing.B) {
 	for name, under := range map[string][]Token{"plain": nil, "under": {1 << 40}} {
 		b.Run(name, func(b *testing.B) {

@@ -287,7 +287,7 @@ func sortedKeys[K interface{ ~string | ~uint64 }, V any](m map[K]V) []K {
 func TestTableAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newModelHarness(rt)
-		rise := rapid.IntRange(0, 60).Draw(rt, "rise") // from then on holders get rows
+		rise := rapid.IntRange(0, 60).Draw(rt, "rise") // From this step on, holders are stored in separate rows.
 		for i := range rapid.IntRange(1, 120).Draw(rt, "steps") {
 			w.sink.separateHolderRows = i >= rise
 			switch rapid.IntRange(0, 18).Draw(rt, "step") {
@@ -323,8 +323,7 @@ func TestTableAgainstModel(t *testing.T) {
 	})
 }
 
-// TestHoldersFitARecord: as many holders as there may be, with the largest
-// labels, leave a record of less than 1 MiB.
+// TestHoldersFitARecord checks that a lock's record stays below 1 MiB with the maximum number of holders and the largest labels.
 func TestHoldersFitARecord(t *testing.T) {
 	for _, labels := range []int{0, 1, sessions.MaxLabels} {
 		var token Token

@@ -9,8 +9,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// FuzzName: a name that passes is what is promised of names, whoever checks it:
-// of locks, elections, and the labels beside them.
+// FuzzName checks that validation accepts only names that meet the documented rules, for locks, elections and their labels.
 func FuzzName(f *testing.F) {
 	for _, s := range []string{"", "a", "a/b c", "ä€", "\x00", "a\nb", "\xff", "\u0085"} {
 		f.Add(s, s)

@@ -87,12 +87,12 @@ func (w *modelHarness) grantInModel() (granted []ClaimID) {
 	}
 }
 
-// TestLockOrder checks that callers which keep one lock order are never refused, and all finish.
+// TestLockOrder checks that callers that acquire locks in one consistent order are never rejected, and that they all finish.
 func TestLockOrder(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newModelHarness(rt)
 		w.model.level5 = true
-		var callers [6][]*modelClaim // of each caller, the innermost last
+		var callers [6][]*modelClaim // the claims of each caller, with the innermost claim last
 		waits := func(i int) bool { return len(callers[i]) > 0 && callers[i][len(callers[i])-1].token == 0 }
 		release := func(i int) {
 			w.releaseClaim(callers[i][len(callers[i])-1])
@@ -153,7 +153,7 @@ func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelC
 	return w.model.claims[len(w.model.claims)-1]
 }
 
-// TestPassingLongQueues checks that the limit of the search does not stop a claim from passing a long queue.
+// TestPassingLongQueues checks that the search limit does not stop a claim from overtaking a long queue.
 func TestPassingLongQueues(t *testing.T) {
 	const many = 2 * maxSearchCost
 	var token Token

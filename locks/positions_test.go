@@ -202,8 +202,8 @@ func (w *queueHarness) checkPositions() {
 	}
 }
 
-// TestCrowdAgainstModel: who waits, holds and stands where is the same in queues
-// of all lengths, whether they have places or not.
+// TestCrowdAgainstModel checks that the holders, waiters and queue positions match a model for queues of all lengths, with or without
+// a position index.
 func TestCrowdAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &queueHarness{
@@ -245,7 +245,7 @@ func TestCrowdAgainstModel(t *testing.T) {
 	})
 }
 
-// TestJoinAnywhere lets a claim join between any two others, and leave again.
+// TestJoinAnywhere inserts a claim between any two queued claims, and removes it again.
 func TestJoinAnywhere(t *testing.T) {
 	const n = 4 * maxIndexBlockLen
 	table, waiters := newTableWithQueue(t, 0, -1)
@@ -298,8 +298,8 @@ func (discardSink) Wanted(*Claim)        {}
 func (discardSink) Queue(uint64, []byte) {}
 func (discardSink) Settle(uint64)        {}
 
-// TestCostOfPlaces: only who needs places of a long queue has them, they take
-// little, and to look something up there takes nothing.
+// TestCostOfPlaces checks that only a long queue whose positions were requested has a position index, that the index is small, and
+// that a lookup allocates nothing.
 func TestCostOfPlaces(t *testing.T) {
 	short, waiters := newTableWithQueue(t, maxLinearScan, 0)
 	for i, c := range waiters {
@@ -354,7 +354,7 @@ func TestCostOfPlaces(t *testing.T) {
 
 // The following tests and benchmarks cover the position index of long queues.
 
-// BenchmarkPosition asks for the places of waiters all over a queue.
+// BenchmarkPosition looks up the positions of waiters throughout a queue.
 func BenchmarkPosition(b *testing.B) {
 	for _, n := range []int{64, 10_000, 40_000} {
 		b.Run(fmt.Sprintf("waiters=%d", n), func(b *testing.B) {
@@ -372,7 +372,7 @@ func BenchmarkPosition(b *testing.B) {
 	}
 }
 
-// BenchmarkOvertake lets a claim join a queue before all that wait, and leave.
+// BenchmarkOvertake inserts a claim ahead of all waiters, and removes it again.
 func BenchmarkOvertake(b *testing.B) {
 	for _, n := range []int{64, 10_000, 40_000} {
 		b.Run(fmt.Sprintf("waiters=%d", n), func(b *testing.B) {
@@ -394,7 +394,7 @@ func BenchmarkOvertake(b *testing.B) {
 	}
 }
 
-// BenchmarkQueue lets the holder of a lock leave, and another claim join.
+// BenchmarkQueue removes the holder of a lock, and adds another claim to the queue.
 func BenchmarkQueue(b *testing.B) {
 	for _, n := range []int{16, 10_000, 40_000} {
 		b.Run(fmt.Sprintf("waiters=%d", n), func(b *testing.B) {

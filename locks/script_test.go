@@ -11,16 +11,17 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestScripts runs testdata/*.txt. Each block is one step of a table, at the time
-// it names; what the step changed follows it:
+// TestScripts runs testdata/*.txt. Each block is one step of a lock table at the given time, followed by the changes that the
+// step made:
 //
-//	(under=N: the caller keeps the grant with that token while it waits)
 //	claim SESSION SEQUENCE LOCK[:shared|:PERMITS/CAPACITY]… [any] [try] [wait=N] [delay=N] [least=N] [most=N] [now=N]
 //	release SESSION LOCK TOKEN | break LOCK TOKEN | cancel SESSION SEQUENCE
-//	end SESSION       the session expires
-//	expire now=N      everything due until then happens, one thing after the other
-//	restore           a table made of the records and rows written so far takes over
-//	show              who holds and who waits
+//	end SESSION       expires the session
+//	expire now=N      processes every deadline up to that time, in order
+//	restore           replaces the table with a table restored from the records and rows written so far
+//	show              prints the holders and waiters
+//
+// A claim with under=N means that the caller keeps the grant with token N while it waits.
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {

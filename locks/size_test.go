@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestSizes: a held lock has one Lock and one Claim, and there may be millions.
-// The runtime hands out memory in steps of 240, 256, 288 and 320 bytes.
+// TestSizes limits the sizes of Lock and Claim, because each held lock needs one of each, and there may be millions. The Go
+// allocator's size classes in this range are 240, 256, 288 and 320 bytes.
 func TestSizes(t *testing.T) {
 	if n := reflect.TypeFor[Lock]().Size(); n > 240 {
 		t.Errorf("a Lock has %d bytes, at most 240 are wanted", n)

@@ -15,7 +15,7 @@ func TestNodeQueue(t *testing.T) {
 	} {
 		var q NodeQueue
 		first := ""
-		q.Add("zk/jobs//kept-0000000000", 0) // of no session
+		q.Add("zk/jobs//kept-0000000000", 0) // This znode belongs to no session.
 		for _, name := range c.names {
 			if q.Add("zk/jobs//"+name, 1) {
 				first = name
