@@ -46,8 +46,7 @@ func fuzzSeedsWith(delay, most sessions.Duration) (records, rows [][]byte) {
 	return append(records, c.store.records["a"]), rows
 }
 
-// FuzzReadRecord: whatever the bytes, a record is read or refused, and what was
-// read is written as it was.
+// FuzzReadRecord checks that arbitrary bytes are either rejected, or decode to a record that survives re-encoding.
 func FuzzReadRecord(f *testing.F) {
 	records, _ := fuzzSeeds()
 	for _, r := range records {
@@ -71,8 +70,8 @@ func FuzzReadRecord(f *testing.F) {
 	})
 }
 
-// FuzzRestore: whatever the bytes of records and rows, a table is restored or
-// refused; one that is restored and sound goes on.
+// FuzzRestore checks that arbitrary records and rows are either rejected or restored to a table. A restored table that passes its
+// invariant check must keep working.
 func FuzzRestore(f *testing.F) {
 	records, rows := fuzzSeeds()
 	for _, r := range records {

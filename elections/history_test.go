@@ -7,7 +7,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// The oldest tenures go first, and the newest stays whatever its size.
+// TestHistoryTrims checks that the oldest tenures are dropped first, and that the newest tenure is kept whatever its size.
 func TestHistoryTrims(t *testing.T) {
 	for _, x := range []struct {
 		bytes, left int
@@ -23,5 +23,5 @@ func TestHistoryTrims(t *testing.T) {
 			t.Errorf("Trim(%d) leaves %s, want the newest %d of 4", x.bytes, fmt.Sprint(list), x.left)
 		}
 	}
-	NewHistory(1).Trim(0) // of none
+	NewHistory(1).Trim(0) // Trimming an empty history works.
 }

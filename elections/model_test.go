@@ -208,8 +208,8 @@ func TestTableAgainstModel(t *testing.T) {
 	})
 }
 
-// TestNobodyStarves: whoever stands is overtaken by no more than those who stand
-// within so many intervals as their priority is higher.
+// TestNobodyStarves checks that aging prevents starvation. A later candidate can overtake an earlier candidate only if it arrives
+// within as many aging intervals as its priority is higher.
 func TestNobodyStarves(t *testing.T) {
 	c := newStoredTable(locks.Limits{Claims: 1 << 20, ClaimsOfSession: 1 << 20, Waiters: 1 << 20})
 	stand := func(id uint64, priority int) {
@@ -225,7 +225,7 @@ func TestNobodyStarves(t *testing.T) {
 	}
 	stand(1, 0)
 	stand(2, MinPriority)
-	// A newcomer of the highest priority each second, and one leader each second.
+	// Each second, a candidate with the highest priority arrives, and the current leader leaves.
 	for i := range uint64(MaxPriority - MinPriority + 10) {
 		c.now += MinAging
 		stand(3+i, MaxPriority)
@@ -241,7 +241,7 @@ func TestNobodyStarves(t *testing.T) {
 	t.Fatal("it never led")
 }
 
-// TestRecordFits: the largest record is far below what the store takes.
+// TestRecordFits checks that the largest election record is far below the store's size limit.
 func TestRecordFits(t *testing.T) {
 	c := newStoredTable(locks.Limits{Claims: 9, ClaimsOfSession: 9, Waiters: 9})
 	value := bytes.Repeat([]byte("v"), MaxValue)
@@ -265,7 +265,7 @@ func TestRecordFits(t *testing.T) {
 	}
 }
 
-// TestHistoryIsBounded: a limit keeps memory in bounds whatever the history.
+// TestHistoryIsBounded checks that the history's limit caps its memory use, whatever the history contains.
 func TestHistoryIsBounded(t *testing.T) {
 	h := NewHistory(3)
 	for i := range uint64(1000) {

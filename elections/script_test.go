@@ -11,9 +11,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestScripts runs testdata/*.txt. Each directive but show, list, history and
-// restore is a step; time is in milliseconds. Run with -rewrite to take what the
-// table says as what it should say.
+// TestScripts runs testdata/*.txt. Every directive except show, list, history and restore is one step, and times are in milliseconds.
+// Run with -rewrite to replace the expected output with the actual output.
 func TestScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		if strings.Contains(path, "fuzz") || strings.Contains(path, "rapid") {
