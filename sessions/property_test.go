@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestRepliesAgainstModel: a table remembers what a plain map does, minus what was
-// acknowledged, through restarts.
+// TestRepliesAgainstModel checks that a table stores the same responses as a plain map, minus the acknowledged responses, also across
+// restarts.
 func TestRepliesAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		table := NewTable(10)
@@ -19,7 +19,7 @@ func TestRepliesAgainstModel(t *testing.T) {
 		if err != nil {
 			rt.Fatal(err)
 		}
-		done := map[Sequence]string{} // over, never to take effect again
+		done := map[Sequence]string{} // completed requests, which must never take effect again
 		var acked Sequence
 		for range rapid.IntRange(1, 200).Draw(rt, "steps") {
 			q := Sequence(rapid.IntRange(1, 40).Draw(rt, "sequence"))
@@ -66,7 +66,7 @@ func TestRepliesAgainstModel(t *testing.T) {
 	})
 }
 
-// TestDeadlinesAgainstModel: sessions fall due in order of deadline and ID.
+// TestDeadlinesAgainstModel checks that sessions expire in the order of their deadlines and IDs.
 func TestDeadlinesAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		table := NewTable(1000)
@@ -122,7 +122,7 @@ func TestDeadlinesAgainstModel(t *testing.T) {
 	})
 }
 
-// TestLabels: what keeps the bounds is read as it was spelt, what does not is named.
+// TestLabels checks that labels within the limits survive encoding and decoding.
 func TestLabels(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := rapid.MapOfN(rapid.StringN(0, 20, 70), rapid.StringN(0, 80, 300), 0, 20).Draw(rt, "labels")

@@ -12,12 +12,14 @@ import (
 
 // TestScripts runs testdata/*.txt. Each block is one step:
 //
-//	open NONCE ttl=MS now=MS           request SESSION SEQUENCE [acked=N] [needed]   begin, and keep "reply N"
-//	hear SESSION NUMBER now=MS         late SESSION SEQUENCE                         an outcome after the answer
-//	end SESSION                        due                                           who ends next
-//	restore                            fill SESSION N                                 replies 1 to N are kept
-//
-// restore makes a table of the rows, which takes over.
+//	open NONCE ttl=MS now=MS                      opens a session
+//	hear SESSION NUMBER now=MS                    records a keep-alive
+//	request SESSION SEQUENCE [acked=N] [needed]   begins a request, and stores the response "reply N"
+//	late SESSION SEQUENCE                         stores an outcome that arrives after the response
+//	fill SESSION N                                stores the responses 1 to N
+//	end SESSION                                   ends a session
+//	due                                           prints the session that expires next
+//	restore                                       replaces the table with a table restored from its rows
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
