@@ -2,7 +2,7 @@ package rights
 
 import "testing"
 
-// TestBlocksStay: an identity whose records are removed stays blocked, unless the same request accepts it.
+// TestBlocksStay checks that a blocked identity stays blocked when its records are removed, unless the same request unblocks it.
 func TestBlocksStay(t *testing.T) {
 	b := newTableWithAdmin(t)
 	rm := Change{Item: &Identity{Name: "cert/ann"}, Remove: true}
@@ -30,7 +30,7 @@ func TestBlocksStay(t *testing.T) {
 	}
 }
 
-// TestBlock: a restored cell refuses identities from the start, also one without rights.
+// TestBlock checks that a restored cell can block identities from the start, including an identity without any permissions.
 func TestBlock(t *testing.T) {
 	b := newTableWithAdmin(t)
 	next, rows, err := b.table.Block([]string{"cert/ann", "team-a/cron"})

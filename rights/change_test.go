@@ -84,7 +84,7 @@ func TestFirstAdministrator(t *testing.T) {
 	if b.table.AuthRevision() == 0 || b.table.Mode() != On {
 		t.Errorf("%v, judged at %d", b.table.Mode(), b.table.AuthRevision())
 	}
-	// Another one who comes second gets nothing.
+	// A second caller cannot make itself an administrator.
 	b.expectRejected(ErrDenied, Anonymous, setChange(testCredential("b1", "me")), setChange(&Grant{To: "me", Role: "admin"}))
 	b.expectRejected(ErrDenied, "admin", removeChange(testCredential("a1", "")))
 	b.expectRejected(ErrDenied, "admin", setChange(&Identity{Name: "admin", Blocked: true}))
@@ -110,7 +110,7 @@ func TestGrants(t *testing.T) {
 	}{
 		{"team-a/cron", Need{Locks, Acquire, Exactly("team-a/x")}, true},
 		{"team-a/cron", Need{Locks, Acquire, Exactly("x")}, false},
-		{"team-a/cron", Need{Cluster, Observe, Everything}, false}, // narrowed
+		{"team-a/cron", Need{Cluster, Observe, Everything}, false}, // The grant is restricted to a path.
 		{"team-a/sub/cron", Need{Locks, Acquire, Exactly("team-a/x")}, true},
 		{"team-a", Need{Locks, Acquire, Exactly("team-a/x")}, false},
 		{"team-a2/cron", Need{Locks, Acquire, Exactly("team-a/x")}, false},
@@ -123,14 +123,14 @@ func TestGrants(t *testing.T) {
 			t.Errorf("%s may %s: %v, want %v", x.who, x.need, !x.may, x.may)
 		}
 	}
-	// A deputy gives what it holds, to whom it administers.
+	// A delegated administrator can grant its own permissions to the identities that it administers.
 	b.mustApply("team-a/lead", setChange(testCredential("c1", "team-a/cron")))
 	b.mustApply("team-a/lead", setChange(&Grant{To: "team-a/cron", Role: "reader", Within: Under("team-a")}))
 	b.expectRejected(ErrDenied, "team-a/lead", setChange(&Grant{To: "team-a/cron", Role: "reader"}))
 	b.expectRejected(ErrDenied, "team-a/lead", setChange(&Grant{To: "team-b/cron", Role: "reader", Within: Under("team-a")}))
 	b.expectRejected(ErrDenied, "team-a/lead", setChange(&Role{Name: "mine", Rules: []Rule{{Locks, Break, Everything}}}))
 	b.expectRejected(ErrDenied, "team-a/cron", setChange(testCredential("c2", "team-a/cron")))
-	// Nor does it get more by a credential of somebody who has more.
+	// It cannot gain permissions by creating a credential for a more privileged identity.
 	b.mustApply("admin", setChange(&Grant{To: "team-a/boss", Role: "admin"}))
 	b.expectRejected(ErrDenied, "team-a/lead", setChange(testCredential("c3", "team-a/boss")))
 }
@@ -149,7 +149,8 @@ func TestBadChanges(t *testing.T) {
 	b.expectRejected(ErrInvalid, "admin", setChange(testCredential("c", "cert/x")))
 	b.expectRejected(ErrInvalid, "admin", setChange(&Grant{To: "x//", Role: "client"}))
 	b.mustApply("admin", setChange(&Role{Name: "r", Rules: []Rule{{Locks, Observe, Under("a")}}}), setChange(&Grant{To: "x", Role: "r"}))
-	b.expectRejected(ErrInvalid, "admin", setChange(&Grant{To: "x", Role: "r", Within: Under("b")})) // would allow nothing
+	// This grant would allow nothing.
+	b.expectRejected(ErrInvalid, "admin", setChange(&Grant{To: "x", Role: "r", Within: Under("b")}))
 	b.expectRejected(ErrInvalid, "admin", removeChange(&Role{Name: "r"}))
 	b.expectRejected(ErrInvalid, "admin", removeChange(&Settings{}))
 	for i := range MaxGrants {
@@ -165,7 +166,7 @@ func TestCredentials(t *testing.T) {
 	c := testCredential("c1", "x")
 	c.Expires = 500
 	b.mustApply("admin", setChange(c), setChange(&Grant{To: "x", Role: "client"}))
-	b.mustApply("admin", setChange(c)) // repeated
+	b.mustApply("admin", setChange(c)) // Repeating the change succeeds.
 	who, ok := b.table.Identify("c1", c.Hash, 1499)
 	if who != "x" || !ok {
 		t.Errorf("%q, %v", who, ok)
@@ -194,7 +195,7 @@ func TestCredentials(t *testing.T) {
 	}
 }
 
-// TestTablesComeBackFromTheirRows, and older tables stay as they were.
+// TestTablesComeBackFromTheirRows checks that a table can be restored from its rows, and that changes do not modify older tables.
 func TestTablesComeBackFromTheirRows(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		b := newTableWithAdmin(t)
@@ -255,7 +256,7 @@ func rowsOf(t *Table) map[string]string {
 	return rows
 }
 
-// FuzzRows: no row and no change makes the package panic.
+// FuzzRows checks that no row and no change makes the package panic.
 func FuzzRows(f *testing.F) {
 	for _, x := range []Item{
 		&Settings{On, 3, true, 9}, &Role{"r", []Rule{{Keys, Read, Everything}}},
@@ -283,7 +284,7 @@ func FuzzRows(f *testing.F) {
 	})
 }
 
-// TestAge: a credential that expired while there was only a backup stays expired.
+// TestAge checks that a credential that expired between a backup and its restore stays expired.
 func TestAge(t *testing.T) {
 	b := newTableWithAdmin(t)
 	brief, long := testCredential("c1", "x"), testCredential("c2", "x")
@@ -303,7 +304,7 @@ func TestAge(t *testing.T) {
 	}
 }
 
-// TestResetAll: of a restored cell only the new administrator has a credential, and roles and grants stay.
+// TestResetAll checks that after a restore with a reset, only the new administrator has a credential, while roles and grants are kept.
 func TestResetAll(t *testing.T) {
 	var table *Table
 	at := Moment{Now: 5, Millis: 7}
@@ -330,7 +331,7 @@ func TestResetAll(t *testing.T) {
 		t.Errorf("mode %v, administrators %q, restriction %d after %d",
 			reset.Mode(), reset.Administrators(), reset.AuthRevision(), next.AuthRevision())
 	}
-	// The rows give the same table.
+	// Restoring the rows gives the same table.
 	kept := map[string][]byte{}
 	next.Each("", "", func(key string, x Item) bool {
 		kept[key] = encodeRow(x)
@@ -355,7 +356,8 @@ func TestResetAll(t *testing.T) {
 	}
 }
 
-// A client without a credential is told what to show, whatever it lacks; others know who they are.
+// TestRefusalTellsTheRemedy checks that the denial tells an anonymous client to present a token, whichever permission it lacks. For
+// other clients, the denial names their identity.
 func TestRefusalTellsTheRemedy(t *testing.T) {
 	need := Need{Locks, Acquire, Exactly("x")}
 	if text := need.Refusal(Anonymous); !strings.Contains(text, "anonymous may not acquire locks exactly x: show an access token") {

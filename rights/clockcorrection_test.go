@@ -2,10 +2,10 @@ package rights
 
 import "testing"
 
-// TestSetBack: after the wall time was ahead and is right again, what was revoked stays so, what was valid too, a new
-// revocation reaches older tokens, and an older one refuses no new ones.
+// TestSetBack corrects a wall clock that was ahead. Revoked tokens must stay revoked, and valid tokens must stay valid. A new
+// revocation must apply to older tokens, and an older revocation must not reject new tokens.
 func TestSetBack(t *testing.T) {
-	b := newTableWithAdmin(t) // at 5
+	b := newTableWithAdmin(t) // The table's clock is at 5.
 	at := func(millis int64, changes ...Change) {
 		t.Helper()
 		next, _, err := b.table.Change("admin", Moment{b.now, millis}, changes)

@@ -9,7 +9,8 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// TestFields: the numbered fields of records come back in a change and in a row, and damaged ones are refused.
+// TestFields checks that the numbered fields of records survive encoding, both in a change and in a row, and that corrupt fields are
+// rejected.
 func TestFields(t *testing.T) {
 	list := []Change{
 		setChange(&Role{Name: "r"}), setChange(&Grant{To: "x", Role: "r", Until: 7}),
@@ -47,7 +48,8 @@ func TestFields(t *testing.T) {
 	}
 }
 
-// TestQuotaOfEach: the narrowest quota that says something of an identity decides, and what a change does not name stays.
+// TestQuotaOfEach checks that the most specific quota that covers an identity applies, and that a change keeps the limits that it does
+// not mention.
 func TestQuotaOfEach(t *testing.T) {
 	b := newTableWithAdmin(t)
 	each := func(of string, n uint64) Change { return setChange(&Quota{Of: of, Each: Amounts{OpenSessions: n}}) }

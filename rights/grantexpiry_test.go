@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// A grant with a lifetime ends by itself, is no reason to do without a lasting administrator, and can be
-// made longer, shorter and lasting.
+// TestGrantsEnd checks that a grant with a lifetime expires, does not count as the required permanent administrator, and can be
+// extended, shortened or made permanent.
 func TestGrantsEnd(t *testing.T) {
 	b := newTableWithAdmin(t)
 	grant := func(lasts int64) Change { return setChange(&Grant{To: "ann", Role: "operator", Until: lasts}) }

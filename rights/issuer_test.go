@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// Issuers may have one URL if something tells their tokens apart, and if the command says so, which is new in level 4.
+// TestIssuersWithOneURL checks that issuers can share a URL if their audiences or keys differ and the command sets Apart, which is new
+// in feature level 4.
 func TestIssuersWithOneURL(t *testing.T) {
 	issuer := func(name, audience, keys string, apart bool) *Issuer {
 		return &Issuer{Name: name, URL: "https://kubernetes.default.svc", Audience: audience, Keys: keys, Apart: apart}
@@ -18,7 +19,7 @@ func TestIssuersWithOneURL(t *testing.T) {
 		{issuer("east", "conch", "a", false), ""},
 		{issuer("west", "conch", "b", false), `"east" has this URL already`},
 		{issuer("west", "conch", "b", true), ""},
-		{issuer("west", "conch", "b", true), ""}, // again
+		{issuer("west", "conch", "b", true), ""}, // Repeating the change succeeds.
 		{issuer("people", "app", "a", true), ""},
 		{issuer("north", "conch", "a", true), `"east" has this URL, audience and keys already`},
 	} {

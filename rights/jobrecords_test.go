@@ -2,7 +2,7 @@ package rights
 
 import "testing"
 
-// TestRuns: who may take a lock may write the record of its runs, and no other key.
+// TestRuns checks that the permission to acquire a lock allows writing the record of its job's runs, but no other key.
 func TestRuns(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(&Role{"locker", []Rule{{Locks, Acquire, Everything}}}),

@@ -50,7 +50,8 @@ func TestLoginLimits(t *testing.T) {
 	wantError(t, "a long identity", (&Login{ID: "a", Identity: identity + "b"}).Check(), "an identity of 257")
 }
 
-// Whoever sets a password can act as that identity, so the password must not give the caller more permissions.
+// TestPasswordDoesNotEscalate checks that a caller cannot gain permissions by setting a password. A caller that sets an identity's
+// password can act as that identity.
 func TestPasswordDoesNotEscalate(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin",

@@ -20,7 +20,7 @@ func (b *storedTable) isValidCredential(id string) bool {
 	return ok
 }
 
-// TestLogin: a login is valid until it was not used for an hour, or the password changes.
+// TestLogin checks that a login is valid until it has been unused for an hour, or until the password changes.
 func TestLogin(t *testing.T) {
 	b := newTableWithAdmin(t)
 	if err := b.logIn("l1", "ann"); !errors.Is(err, ErrDenied) {
@@ -67,7 +67,7 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// TestManyLogins: the login that was not used for longest makes room.
+// TestManyLogins checks that the least recently used login is evicted at the limit.
 func TestManyLogins(t *testing.T) {
 	b := newTableWithAdmin(t)
 	b.mustApply("admin", setChange(passwordOf("ann", 1)), setChange(passwordOf("bob", 1)))
@@ -89,8 +89,8 @@ func TestManyLogins(t *testing.T) {
 	}
 }
 
-// TestPasswordOfAdministrator: a password is enough for the administrator of a cell. Until rights
-// are on, others may still be given theirs.
+// TestPasswordOfAdministrator checks that a password is a sufficient credential for a cell's administrator. Until authentication is
+// enabled, other identities can still be given passwords.
 func TestPasswordOfAdministrator(t *testing.T) {
 	b := newStoredTable(t)
 	b.mustApply(Anonymous, setChange(passwordOf("admin", 1)), setChange(&Grant{To: "admin", Role: "admin"}))
@@ -99,14 +99,14 @@ func TestPasswordOfAdministrator(t *testing.T) {
 	if err := b.logIn("l1", "admin"); err != nil {
 		t.Fatal(err)
 	}
-	b.expectRejected(ErrDenied, "admin", removeChange(passwordOf("admin", 1))) // the login alone would soon be over
+	b.expectRejected(ErrDenied, "admin", removeChange(passwordOf("admin", 1))) // A login alone would expire soon.
 	b.mustApply("admin", setChange(&Settings{Mode: Off}))
 	b.expectRejected(ErrDenied, Anonymous, setChange(passwordOf("admin", 2)))
 	b.expectRejected(ErrInvalid, "admin", setChange(passwordOf(Anonymous, 1)))
 	b.expectRejected(ErrMissing, "admin", removeChange(passwordOf("nobody", 1)))
 }
 
-// TestRoleRule: one rule of a role changes, and the others stay.
+// TestRoleRule checks that changing one rule of a role keeps the other rules.
 func TestRoleRule(t *testing.T) {
 	b := newTableWithAdmin(t)
 	rule := func(verbs Verbs, names Range) *RoleRule { return &RoleRule{"r", Rule{Keys, verbs, names}} }

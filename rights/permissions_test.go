@@ -64,8 +64,8 @@ func drawRange(t *rapid.T) Range {
 	return r
 }
 
-// TestAllowedNamesAreThoseOfSomeRule: a range is allowed exactly when each of its names is
-// allowed by some rule. The names are all those that a boundary can tell apart.
+// TestAllowedNamesAreThoseOfSomeRule checks that a range is allowed if and only if each name in it is allowed by some rule. The test's
+// names cover every case that a range boundary can distinguish.
 func TestAllowedNamesAreThoseOfSomeRule(t *testing.T) {
 	var names []string
 	for _, a := range []string{"", "a", "b", "c"} {
@@ -107,7 +107,7 @@ func TestAllowedNamesAreThoseOfSomeRule(t *testing.T) {
 	})
 }
 
-// TestIssuerOfAPath: the administrator of a path sees the issuers that vouch for identities in it.
+// TestIssuerOfAPath checks that the administrator of a path sees the issuers that authenticate identities under that path.
 func TestIssuerOfAPath(t *testing.T) {
 	h := newHeld([]Rule{{Identities, Admin, Under("k8s/team-a")}})
 	for name, want := range map[string]bool{"k8s": true, "ci": false, "k8s2": false} {

@@ -19,7 +19,7 @@ func TestQuotas(t *testing.T) {
 		setChange(testQuota("/registry/", StoredKeys, 5)))
 	restricted, changes := b.table.Restriction(), b.table.Changes()
 
-	// Whoever administers a path changes what is within it, but not what it has as a whole.
+	// The administrator of a path can change the quotas within the path, but not the quota of the path itself.
 	b.expectRejected(ErrDenied, "team-a/admin", setChange(testQuota("team-a/", OpenSessions, 11)))
 	b.expectRejected(ErrDenied, "team-a/admin", removeChange(testQuota("team-a/", OpenSessions, 0)))
 	b.expectRejected(ErrDenied, "team-a/admin", setChange(testQuota(Everybody, OpenSessions, 11)))
@@ -40,7 +40,7 @@ func TestQuotas(t *testing.T) {
 	for of, want := range map[string]string{
 		"":           "a path like team-a/cron",
 		"a//":        "a path like team-a/cron",
-		"/registry/": "a path like team-a/cron", // no identity is there
+		"/registry/": "a path like team-a/cron", // No identity can be under this path.
 		"a":          "",
 		"a/b/":       "",
 	} {

@@ -5,11 +5,12 @@ import (
 	"testing"
 )
 
-// TestRevocation: access tokens and logins from before a moment end, for one identity or a whole path, and
-// newer ones are accepted.
+// TestRevocation checks that a revocation invalidates the access tokens and logins from before a given time, for one identity or a
+// whole path, and that newer ones are accepted.
 func TestRevocation(t *testing.T) {
 	b := newTableWithAdmin(t)
-	b.mustApply("admin", setChange(testCredential("old", "team-a/cron")), setChange(testCredential("far", "team-b/cron"))) // at 5
+	// These credentials are created at time 5.
+	b.mustApply("admin", setChange(testCredential("old", "team-a/cron")), setChange(testCredential("far", "team-b/cron")))
 	revoke := func(of string, before int64) Change { return setChange(&Revocation{of, before}) }
 	valid := func(id string) bool { return b.table.Valid(b.table.Credential(id).Identity, id, b.now) }
 	judged := b.table.AuthRevision()
@@ -20,7 +21,7 @@ func TestRevocation(t *testing.T) {
 	if b.table.AuthRevision() == judged {
 		t.Error("what was judged before is not judged again")
 	}
-	b.mustApply("admin", revoke("team-a/", 0)) // until now
+	b.mustApply("admin", revoke("team-a/", 0)) // 0 revokes everything up to now.
 	if !valid("old") {
 		t.Error("a token that is as old as its revocation is refused")
 	}
@@ -34,7 +35,7 @@ func TestRevocation(t *testing.T) {
 		t.Error("a token is refused after its revocation was lifted")
 	}
 
-	b.expectRejected(ErrDenied, "admin", revoke(Everybody, 6)) // nobody would be left
+	b.expectRejected(ErrDenied, "admin", revoke(Everybody, 6)) // No administrator would be left.
 	b.expectRejected(ErrDenied, "team-a/cron", revoke("team-a/cron", 6))
 	b.expectRejected(ErrInvalid, "admin", revoke("team-a/", 5+maxClockSkewMillis+1))
 	b.expectRejected(ErrInvalid, "admin", revoke("team-a/", -1))

@@ -55,7 +55,7 @@ func TestWrongRulesSayWhatIsAllowed(t *testing.T) {
 
 func longName(n int) string { return strings.Repeat("x", n) }
 
-// FuzzParseRule: a rule that can be read is spelt so that it is read again as the same.
+// FuzzParseRule checks that formatting a parsed rule and parsing it again gives the same rule.
 func FuzzParseRule(f *testing.F) {
 	for _, seed := range []string{
 		"acquire,observe locks under team-a", `read keys from "a" to "b"`, "admin cluster", `break sessions exactly " x"`,

@@ -8,7 +8,7 @@ import (
 func TestExpiresSoon(t *testing.T) {
 	const day = 24 * 3600 * 1_000_000
 	for _, x := range []struct {
-		lasts, old float64 // days
+		lasts, old float64 // in days
 		login      bool
 		want       bool
 	}{
@@ -23,7 +23,7 @@ func TestExpiresSoon(t *testing.T) {
 	}
 }
 
-// The access tokens that expire are found in the order of their ends, whatever happened to them.
+// TestExpiring checks that expiring access tokens are listed in the order of their expiry, also after tokens were added and removed.
 func TestExpiring(t *testing.T) {
 	change := func(table *Table, id string, expires int64, remove bool) *Table {
 		t.Helper()

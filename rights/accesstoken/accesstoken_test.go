@@ -56,7 +56,7 @@ func TestDamagedTokenIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzParse: what is read is spelt as it was.
+// FuzzParse checks that a token that parses is formatted as the same text again.
 func FuzzParse(f *testing.F) {
 	f.Add(example(1).Reveal())
 	f.Add("conch_a_b_c")
