@@ -38,7 +38,7 @@ func TestCommands(t *testing.T) {
 	if left := n.Keys(keyPrefix); len(left) > 0 {
 		t.Errorf("keys are left: %v", left)
 	}
-	expectNoSessions(t, n) // one of them would last for a month
+	expectNoSessions(t, n) // A leaked session could last for a month.
 }
 
 func TestKeysEnd(t *testing.T) {
@@ -59,7 +59,7 @@ func TestKeysEnd(t *testing.T) {
 	}
 }
 
-// TestOneAtATime has clients of three nodes take a lock, and count in a script.
+// TestOneAtATime has clients of three nodes compete for a lock, and increment a counter in a Lua script.
 func TestOneAtATime(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
@@ -114,7 +114,8 @@ func TestForeignSessionStays(t *testing.T) {
 		Nonce: []byte("0123456789abcdef"), TtlMs: 3_600_000,
 	}).GetSession()
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put("redis/k", []byte("v"), s)}})
-	dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed") // the connection ends after the work that it has left
+	// The connection closes only after its remaining work is done.
+	dialRedis(t, n).Expect("DEL k → :1", "QUIT → +OK", "PING → closed")
 	if len(n.Sessions()) != 1 {
 		t.Error("the session of another client was closed")
 	}
@@ -195,7 +196,7 @@ func TestRights(t *testing.T) {
 		"DEL a/lock → :1", "RESET → +RESET", "GET b/free → -NOAUTH…")
 	c.Expect("HELLO 3 AUTH any "+n.Token("ann")+" → %7…", "GET a/lock → _", "GET b/free → -NOPERM…")
 
-	// A pool that connects at once shares one login, and so one hash of the password.
+	// The connections of a pool that connect at the same time share one login, so the password is hashed only once.
 	n.Grant("pool", "client", "under redis")
 	var all sync.WaitGroup
 	for range 20 {
@@ -231,7 +232,7 @@ func TestScriptsAreForgotten(t *testing.T) {
 	}
 }
 
-// FuzzCommands: no command on keys panics, whatever it is given and whatever other clients have stored.
+// FuzzCommands checks that no key command panics, whatever its arguments are and whatever other clients have stored.
 func FuzzCommands(f *testing.F) {
 	for _, seed := range []string{"SET k v NX PX 1;GETRANGE k -9 9;INCR k", "ZADD k CH 1 a;ZREVRANGE k 0 -1 WITHSCORES;EXPIREAT k 5 LT"} {
 		f.Add(seed, sortedSetMarker+"1 a\n")

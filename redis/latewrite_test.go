@@ -11,7 +11,8 @@ import (
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
 )
 
-// A DEL waits for another connection's write to the same key, and its client gives up meanwhile.
+// TestWriteAbandonedBehindAnotherIsDropped checks that a DEL is dropped if its client gives up while the DEL waits for another
+// connection's write to the same key.
 func TestWriteAbandonedBehindAnotherIsDropped(t *testing.T) {
 	t.Parallel()
 	var f *server

@@ -107,7 +107,7 @@ func TestTimeIsBounded(t *testing.T) {
 	}
 }
 
-// TestMemoryIsBounded measures what scripts allocate that would take all memory, each by another construct.
+// TestMemoryIsBounded measures the allocations of scripts that would use all memory, each through a different Lua construct.
 func TestMemoryIsBounded(t *testing.T) {
 	const big = `local s, t = ("x"):rep(200000), {} `
 	for _, source := range []string{
@@ -139,14 +139,14 @@ func TestMemoryIsBounded(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		got := outcome(source)
 		runtime.ReadMemStats(&after)
-		// What is allocated includes garbage, such as that of growing lists.
+		// The total includes garbage, such as the old arrays of growing lists.
 		if used := after.TotalAlloc - before.TotalAlloc; !strings.HasPrefix(got, "ended: ") || used > 5*MaxMemory {
 			t.Errorf("%s: %d MiB, %.100s", source, used>>20, got)
 		}
 	}
 }
 
-// FuzzScript: no script makes the interpreter panic, or goes on for ever.
+// FuzzScript checks that no script makes the interpreter panic or run forever.
 func FuzzScript(f *testing.F) {
 	const valid = `if redis.call("get", KEYS[1]) ~= ARGV[1] then return {string.format("%d", #ARGV) .. "x"} end`
 	if got := outcome(valid); got != "*1 $2 2x" {
