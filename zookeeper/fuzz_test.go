@@ -36,7 +36,7 @@ func FuzzWire(f *testing.F) {
 			return
 		}
 		p := openSession(t, n)
-		defer p.conn.(*net.TCPConn).SetLinger(0) // or the ports run out
+		defer p.conn.(*net.TCPConn).SetLinger(0) // Otherwise, the fuzzer runs out of ports.
 		p.writeBytes(encodeMessage(body)[4:])
 		q := parseRequest(body)
 		for q.xid != eventXid {

@@ -81,7 +81,7 @@ func TestRights(t *testing.T) {
 	p = sendConnect(t, n, p.connectRequest)
 	p.mustSucceed(authOp("admin:"+frontendtest.Password), authOp("any:"+n.Token("ann")),
 		deleteOp("/team/box/0000000000"), []any{opGetEphemerals, "/"})
-	p.expectRejected(createOp("/other/a", 0), tree.NoAuth) // the session is that of ann
+	p.expectRejected(createOp("/other/a", 0), tree.NoAuth) // The session belongs to ann.
 	poll.Eventually(t, "the door to delete the container", func() bool { return !p.znodeExists("/team/box") })
 
 	early = sendConnect(t, n, early.connectRequest) // opened while authentication was disabled

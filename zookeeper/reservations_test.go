@@ -15,8 +15,8 @@ import (
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
 
-// TestContendedWrites checks that a write which depends on a busy znode needs only a few tries. It counts how many
-// writes of other clients, on all nodes, are committed for each of its own.
+// TestContendedWrites checks that a write that depends on a busy znode needs only a few attempts. The test counts how many writes of
+// other clients, on all nodes, are committed for each such write.
 func TestContendedWrites(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
@@ -94,7 +94,7 @@ func TestReservations(t *testing.T) {
 	})
 }
 
-// FuzzReservations checks that no value of the key ends a reservation of another revision than it names.
+// FuzzReservations checks that a value of the key can end only a reservation of the revision that the value names.
 func FuzzReservations(f *testing.F) {
 	for _, value := range []string{"", "reserve", "reserve 1 zz ffffffffffffffffff", "release 1", "release 2 2"} {
 		f.Add(value)

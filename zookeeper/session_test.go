@@ -26,7 +26,7 @@ func TestSessions(t *testing.T) {
 			t.Errorf("the password %x gets %+v", wrong, p.connectRequest)
 		}
 	}
-	// A write of the connection before must not appear once the client has moved on.
+	// A write from the previous connection must not take effect once the client has reconnected.
 	second := sendConnect(t, nodes[1], first.connectRequest)
 	first.sendRequests(createOp("/late", 0))
 	if said := first.readUntilClosed(); said != "" || second.session != first.session || !second.znodeExists("/e") {

@@ -23,7 +23,7 @@ func TestWatches(t *testing.T) {
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
 	w.expectRejected(readPathOp(opExists, "/a", true), tree.NoNode)
-	w.expectRejected(readPathOp(opGetData, "/b", true), tree.NoNode) // leaves none
+	w.expectRejected(readPathOp(opGetData, "/b", true), tree.NoNode) // The failed read sets no watch.
 	w.mustSucceed(readPathOp(opGetChildren, "/", true))
 	p.mustSucceed(createOp("/a", 0), createOp("/b", 0), setDataOp("/a", "", -1))
 	w.expectEvents("created /a", "children /")
@@ -56,7 +56,7 @@ func TestEventsAndAnswers(t *testing.T) {
 	n := startNode(t)
 	p, w := openSession(t, n), openSession(t, n)
 	p.mustSucceed(createOp("/n", 0), setDataOp("/n", "0", -1))
-	w.mustSucceed(readPathOp(opGetChildren, "/", true)) // a watch that stays, so that the node's feed does too
+	w.mustSucceed(readPathOp(opGetChildren, "/", true)) // This watch never fires, which keeps the node's change feed running.
 	const writes = 300
 	for i := range writes {
 		p.sendRequests(setDataOp("/n", strconv.Itoa(i+1), -1))
@@ -109,7 +109,7 @@ func (p *rawClient) watchMissing(count int) {
 	}
 }
 
-// TestManyWatches checks that the limit of a native stream does not apply, and that watches end with their connection.
+// TestManyWatches checks that the watch limit of a native stream does not apply, and that watches end with their connection.
 func TestManyWatches(t *testing.T) {
 	t.Parallel()
 	n := startNode(t)
@@ -123,7 +123,7 @@ func TestManyWatches(t *testing.T) {
 	})
 }
 
-// TestWatchLimit checks that the watch past the limit ends the connection without a response, and leaves the session.
+// TestWatchLimit checks that a watch beyond the limit closes the connection without a response, and that the session survives.
 func TestWatchLimit(t *testing.T) {
 	tier.Require(t, tier.Full, "sets 250,000 watches")
 	t.Parallel()

@@ -105,7 +105,8 @@ func TestWritesSentAhead(t *testing.T) {
 	}
 }
 
-// TestRaces: clients that write one node or one parent at once get each version and each number once.
+// TestRaces checks that clients that concurrently write one znode, or create children of one parent, get each version and each
+// sequence number exactly once.
 func TestRaces(t *testing.T) {
 	t.Parallel()
 	nodes := frontendtest.Cluster(t, 3, Front("default"))
@@ -150,7 +151,8 @@ func TestMulti(t *testing.T) {
 	if !slices.Equal(got, []tree.Code{tree.OK, tree.BadVersion, tree.NotTried}) || p.znodeExists("/m") {
 		t.Errorf("a multi that fails: %d", got)
 	}
-	// A node that comes and goes is counted, and a sequential one can be named by a later operation.
+	// A znode that is created and deleted again counts in the parent's Cversion, and a later operation can refer to a sequential
+	// znode.
 	if got := codes(
 		createOp("/m", 0), createOp("/m/a", 0), deleteOp("/m/a"), createOp("/m/s", tree.Sequential),
 		setDataOp("/m/s0000000001", "x", 0), setDataOp("/m", "y", 0), setDataOp("/m", "z", 1),
@@ -198,7 +200,7 @@ func TestBounds(t *testing.T) {
 	if p.statZnode("/many").Children != 0 {
 		t.Errorf("%+v", p.statZnode("/many"))
 	}
-	for range 4 { // their names are more than a transaction returns
+	for range 4 { // The names of these znodes exceed what one transaction can return.
 		p.mustSucceed(multiOp(opMulti, slices.Repeat([][]any{createOp("/many/"+long, tree.Sequential)}, maxMultiOps)...))
 	}
 	if got := p.mustSucceed(readPathOp(opGetChildren, "/many", false)).Texts(); len(got) != 4*maxMultiOps {

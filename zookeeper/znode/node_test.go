@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestValue: a node is read as it was written over any record, and new data leaves the fixed part as it is.
+// TestValue checks that a znode decodes as it was encoded, whichever record it overwrites, and that new data leaves the fixed part of
+// the value unchanged.
 func TestValue(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.Make[Node]().Draw(t, "node")
@@ -66,7 +67,7 @@ func FuzzKeysAndValues(f *testing.F) {
 	})
 }
 
-// The hash is that of ZooKeeper's own tool for super:test.
+// TestDigestOf checks that the digest of super:test equals the output of ZooKeeper's own tool.
 func TestDigestOf(t *testing.T) {
 	if got := DigestOf("super:test"); got != "super:D/InIHSb7yEEbrWz8b9l71RjZJU=" {
 		t.Error(got)
