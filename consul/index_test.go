@@ -42,7 +42,8 @@ func (c client) keyIndex(key string) uint64 {
 	return index
 }
 
-// TestOneIndex runs at the newest feature level, and at the level of a rolling upgrade.
+// TestOneIndex checks that a key's index rises exactly when the key or its lock changes. The test runs at the newest feature level,
+// and at the level of a rolling upgrade.
 func TestOneIndex(t *testing.T) {
 	for _, level := range []int{unlockLevel - 1, 0} {
 		t.Run(fmt.Sprint("max level ", level), func(t *testing.T) {
@@ -93,7 +94,8 @@ func TestOneIndex(t *testing.T) {
 	}
 }
 
-// TestIndexOfLostKeyIsStable: the lock's record changes when its delay ends, and is then compacted away.
+// TestIndexOfLostKeyIsStable checks that a key's index stays the same after the key has lost its lock, although the lock's record
+// changes when the lock delay ends, and is later removed by compaction.
 func TestIndexOfLostKeyIsStable(t *testing.T) {
 	n, c := startNode(t)
 	s := c.createSession(`{"LockDelay":"300ms"}`)
@@ -103,7 +105,7 @@ func TestIndexOfLostKeyIsStable(t *testing.T) {
 	_, before := c.sendRequest("GET kv/?recurse", "")
 	c.expectResponse("PUT session/destroy/"+s, "", "200 true")
 	lost, list := c.keyIndex("k"), c.expectResponse("GET kv/?recurse", "", "200 ")
-	c.expectResponse("GET kv/k?index="+before, "", `null,"CreateIndex"`) // does not wait
+	c.expectResponse("GET kv/k?index="+before, "", `null,"CreateIndex"`) // This query returns without blocking.
 	lock := func() *api.KeyValue {
 		return frontend.FirstRecord(frontendtest.Ask[*api.RangeResponse](n, &api.RangeRequest{
 			Space: api.Space_LOCKS, Key: []byte("consul/k"),
@@ -124,7 +126,8 @@ func TestIndexOfLostKeyIsStable(t *testing.T) {
 	}
 }
 
-// TestReleasedKeyOfVersion1: version 1.0.0 left the token in a key after a release and later writes.
+// TestReleasedKeyOfVersion1 covers a key stored by version 1.0.0, which left the fencing token in a key after a release and later
+// writes.
 func TestReleasedKeyOfVersion1(t *testing.T) {
 	n, c := startNode(t)
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{
@@ -139,7 +142,8 @@ func TestReleasedKeyOfVersion1(t *testing.T) {
 	c.expectResponse("PUT kv/k?acquire="+c.createSession(""), "", "200 true")
 }
 
-// TestEqualAcquiresDoNotFillTheSession: a session remembers 1,024 replies, and no revision passes that would acknowledge them.
+// TestEqualAcquiresDoNotFillTheSession checks that a session survives many identical acquires. A session stores at most 1,024
+// responses, and these acquires create no new revision that would acknowledge them.
 func TestEqualAcquiresDoNotFillTheSession(t *testing.T) {
 	_, c := startNode(t)
 	acquire := "PUT kv/k?acquire=" + c.createSession("")
@@ -198,7 +202,8 @@ func TestDeleteRacesWithAcquire(t *testing.T) {
 	}
 }
 
-// TestFailedAcquireLeavesRetryItsLock: two requests of one session share a grant, and a quota rejects one of them.
+// TestFailedAcquireLeavesRetryItsLock checks that a request keeps its lock if a quota rejects another request of the same session that
+// shares the grant.
 func TestFailedAcquireLeavesRetryItsLock(t *testing.T) {
 	n, c := startNode(t)
 	n.EnableRights()

@@ -106,7 +106,7 @@ func TestKeys(t *testing.T) {
 		t.Errorf("in the audit: %v", got)
 	}
 
-	for i := range 5 { // more than a page
+	for i := range 5 { // more than one page of keys
 		c.expectResponse(fmt.Sprint("PUT kv/large/", i), strings.Repeat("x", maxValueBytes), "true")
 	}
 	c.expectResponse("GET kv/large/?recurse", "", `"Key":"large/4"`)
@@ -125,7 +125,7 @@ func TestBadRequests(t *testing.T) {
 		{"GET kv/a?index=1&wait=x", "", "400 Invalid wait time"},
 		{"PUT kv/a", strings.Repeat("x", maxValueBytes+1), "413 "},
 		{"PUT kv/a?acquire=", "", "500 missing session"},
-		{"PUT kv/a?acquire=00000000-0000-0001-" + s[19:], "", "500 invalid session"}, // of a cell before this one
+		{"PUT kv/a?acquire=00000000-0000-0001-" + s[19:], "", "500 invalid session"}, // a session of an earlier cell
 		{"PUT kv/" + strings.Repeat("k", 600) + "?acquire=" + s, "", "400 "},
 		{"PUT session/renew/x", "", "404 Session id 'x' not found"},
 		{"PUT session/create", "{", "400 Request decode failed"},
@@ -159,7 +159,7 @@ func TestLocks(t *testing.T) {
 		t.Errorf("released: %+v", e)
 	}
 
-	// Deleting a key frees it, without a delay.
+	// Deleting a key releases its lock, without a lock delay.
 	for _, how := range []string{"lock", "lo?recurse"} {
 		c.expectResponse("PUT kv/lock?acquire="+a, "", "200 true")
 		c.expectResponse("DELETE kv/"+how, "", "200 true")
@@ -170,7 +170,7 @@ func TestLocks(t *testing.T) {
 		t.Errorf("the token has not grown: %+v", e)
 	}
 
-	// The end of a session releases or deletes its keys, and begins its delay.
+	// The end of a session releases or deletes its keys, and starts its lock delay.
 	c.expectResponse("PUT kv/delayed?acquire="+a, "", "200 true")
 	c.expectResponse("PUT session/destroy/"+a, "", "200 true")
 	c.expectResponse("GET session/info/"+a, "", "200 []")
@@ -185,7 +185,8 @@ func TestLocks(t *testing.T) {
 	}
 }
 
-// TestSessionLastsThroughManyLocks: a session remembers 1,024 replies that are not acknowledged.
+// TestSessionLastsThroughManyLocks checks that a session keeps working through many acquires and releases, although it can store only
+// 1,024 unacknowledged responses.
 func TestSessionLastsThroughManyLocks(t *testing.T) {
 	_, c := startNode(t)
 	s := c.createSession("")
@@ -205,7 +206,7 @@ func TestSessionLastsThroughManyLocks(t *testing.T) {
 	all.Wait()
 }
 
-// TestCachedLocks checks that a lock which a Go client caches can be acquired exactly while it is idle.
+// TestCachedLocks checks that a lock that a Go client has cached can be acquired if and only if the lock is idle.
 func TestCachedLocks(t *testing.T) {
 	n, c := startNode(t)
 	s := c.createSession(`{"TTL":"1h"}`)
@@ -254,7 +255,7 @@ func TestWaits(t *testing.T) {
 		if got := <-answer; !strings.Contains(got, want) {
 			t.Errorf("%s: %s, want %s", read, got, want)
 		}
-		c.expectResponse("GET "+read+"&index="+index, "", want) // a change before the wait
+		c.expectResponse("GET "+read+"&index="+index, "", want) // The change happened before the query.
 	}
 	s := c.createSession(`{"LockDelay":"0s"}`)
 	after("kv/a/k?", func() { c.expectResponse("PUT kv/a/k", "", "true") }, `"Key":"a/k"`)
@@ -262,7 +263,7 @@ func TestWaits(t *testing.T) {
 	c.expectResponse("PUT kv/a/k?acquire="+s, "", "true")
 	after("kv/a/k?", func() { c.expectResponse("PUT session/destroy/"+s, "", "true") }, `null,"CreateIndex"`)
 
-	// An index that the history does not have ends the wait.
+	// A blocking query returns at once if its index is not in the history.
 	revision := frontendtest.Ask[*api.StatusResponse](n, &api.StatusRequest{}).GetRevision()
 	frontendtest.Ask[*api.CompactResponse](n, &api.CompactRequest{Revision: revision})
 	for _, read := range []string{"kv/a/?recurse&index=1", "kv/a/?keys&index=99999", "kv/a/k?index=99999"} {

@@ -73,7 +73,7 @@ func TestTxn(t *testing.T) {
 	}
 	c.expectTxn("200 ", many...)
 	c.expectTxn("413 Transaction contains too many operations", append(many, many[0])...)
-	c.expectTxn("too large", setOp("k", strings.Repeat("x", maxValueBytes))) // OpenTofu then splits its state
+	c.expectTxn("too large", setOp("k", strings.Repeat("x", maxValueBytes))) // OpenTofu splits its state when it gets this error.
 	c.expectTxn(`409 {"Results":null,"Errors":[{"OpIndex":0,"What":"unknown KV verb`, operation{Verb: "increment", Key: "k"})
 	c.expectResponse("PUT txn", `[{"Node":{"Verb":"get"}}]`, "501 a transaction on nodes")
 	c.expectResponse("PUT txn", "", "400 Failed to parse body")
@@ -104,7 +104,7 @@ func TestTxnWithLocks(t *testing.T) {
 	c.expectResponse("GET kv/data?raw", "", "200 1")
 }
 
-// TestTxnUnderContention checks that transactions are atomic, and that all writers of the same keys get through.
+// TestTxnUnderContention checks that transactions are atomic, and that all concurrent writers of the same keys succeed.
 func TestTxnUnderContention(t *testing.T) {
 	_, c := startNode(t)
 	var all sync.WaitGroup
@@ -158,7 +158,7 @@ func FuzzStoredValue(f *testing.F) {
 	f.Add("value", uint64(7), uint64(9), true)
 	f.Fuzz(func(t *testing.T, value string, flags, token uint64, released bool) {
 		var got kvEntry
-		got.decodeValue([]byte(value)) // native clients can store anything
+		got.decodeValue([]byte(value)) // Native clients can store any bytes.
 		got = kvEntry{}
 		got.decodeValue((&kvEntry{Value: []byte(value), Flags: flags, LockIndex: token, released: released}).encodeValue())
 		if string(got.Value) != value || got.Flags != flags || got.LockIndex != token || got.released != released {
