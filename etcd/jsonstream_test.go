@@ -28,7 +28,7 @@ func TestWatchOverJSON(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	go ask(`{"create_request":{"key":"YQ=="}}`) // Do sends it
+	go ask(`{"create_request":{"key":"YQ=="}}`) // The HTTP client's Do call sends this request.
 	r, err := http.DefaultClient.Do(q)
 	if err != nil {
 		t.Fatal(err)

@@ -21,8 +21,8 @@ var (
 	runs = flag.Int("runs", 15, "random clients of TestWatches")
 )
 
-// TestWatches runs random clients against a store, the node's watch hub and the stream logic, without a network. Watches fall
-// behind, and large revisions arrive in parts.
+// TestWatches runs random clients against a store, the node's watch hub and the stream logic, without a network. Watches fall behind,
+// and large revisions arrive in parts.
 func TestWatches(t *testing.T) {
 	for i := range uint64(*runs) {
 		if err := reader.Run(*seed+i, 300, newDesk(t, *seed+i)); err != nil {

@@ -78,7 +78,7 @@ func TestSizes(t *testing.T) {
 		var heard []Heard
 		for i, n := range []int{1, 3, 1, 1} {
 			h := Heard{Watch: 1, Events: events(uint64(6+i), n), Revision: uint64(6 + i)}
-			h.Events[0].Kv.Value = make([]byte, 400<<10) // of all
+			h.Events[0].Kv.Value = make([]byte, 400<<10) // All events of the revision share this Kv.
 			heard = append(heard, h)
 		}
 		if got := spell(s.Hear(heard, 9)); !slices.Equal(got, want) {
