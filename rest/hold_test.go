@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestHold: a lock is held for as long as a connection is open, beyond the TTL, and goes to the
-// next one as soon as it is closed.
+// TestHold checks that a lock is held for as long as its HTTP connection is open, even beyond the TTL, and that the next waiter gets
+// the lock as soon as the connection closes.
 func TestHold(t *testing.T) {
 	_, node := newNode(t)
 	lock := node + "/locks/jobs%2Fbackup"
@@ -32,7 +32,7 @@ func TestHold(t *testing.T) {
 		fmt.Sprint(refusal["holder_labels"]) != "map[host:web1]" {
 		t.Errorf("a try: %d %v", status, refusal)
 	}
-	// Three signs of life are a TTL.
+	// Three heartbeats take one TTL.
 	for alive := 0; alive < 4; {
 		if !first.lines.Scan() {
 			t.Fatalf("the lock was lost: %v", first.lines.Err())
@@ -79,7 +79,8 @@ func TestOrAndUnder(t *testing.T) {
 	}
 }
 
-// TestSequencesOfAHeldSession: others use the session of a connection with sequences of their own, each for one request.
+// TestSequencesOfAHeldSession checks that other requests can use the session of a lock-holding connection with their own sequence
+// numbers, and that each number identifies only one request.
 func TestSequencesOfAHeldSession(t *testing.T) {
 	_, node := newNode(t)
 	session := fmt.Sprint(follow(t, "POST", node+"/locks/a").expect("granted")["session"])
@@ -103,7 +104,8 @@ func TestSequencesOfAHeldSession(t *testing.T) {
 	use(http.StatusOK, "DELETE", fmt.Sprintf("/locks/b?sequence=2&token=%v&", token))
 }
 
-// TestHoldIsLost: the client learns why, and a node that stops leaves the session to its TTL.
+// TestHoldIsLost checks that the client learns why it has lost its lock, and that a stopping node lets the session expire after its
+// TTL.
 func TestHoldIsLost(t *testing.T) {
 	s, node := newNode(t)
 	waits := follow(t, "POST", node+"/locks/a")
@@ -154,8 +156,8 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestNames: a browser can be led to the node under the name of a site, whose pages may then
-// read what a GET returns.
+// TestNames checks that the node rejects an unknown Host header. With DNS rebinding, a website could otherwise make a browser read the
+// responses to GET requests.
 func TestNames(t *testing.T) {
 	_, node := newNode(t)
 	for host, want := range map[string]int{"127.0.0.1": 200, "localhost:1": 200, "site.example": 403} {

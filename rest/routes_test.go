@@ -14,7 +14,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/inproc"
 )
 
-// TestRoutes calls the routes that have no stream, one after the other.
+// TestRoutes calls each non-streaming route in turn.
 func TestRoutes(t *testing.T) {
 	_, node := newNode(t)
 	owner := follow(t, "POST", node+"/sessions?labels=app=x")
@@ -138,7 +138,8 @@ func TestSilence(t *testing.T) {
 	}
 }
 
-// TestEventsWithoutLeader: a browser that follows a lock gives up for good at any status but 200.
+// TestEventsWithoutLeader checks that an event stream responds with status 200 even without a leader, because a browser stops
+// reconnecting after any other status.
 func TestEventsWithoutLeader(t *testing.T) {
 	t.Parallel()
 	configs := clusterConfigs(t, 2)
