@@ -95,14 +95,15 @@ func TestRuns(t *testing.T) {
 		t.Errorf("the key has %s", got)
 	}
 
-	c.expectResponse("PUT", `{"serial":2}`, 200, "") // with -lock=false
+	c.expectResponse("PUT", `{"serial":2}`, 200, "") // a write with -lock=false
 	c.expectResponse("POST ?lock", lockInfoJSON("three"), 200, "")
 	c.expectResponse("DELETE ?lock", lockInfoJSON("three"), 200, "")
 	c.expectResponse("GET", "", 200, `{"serial":2}`)
 	if broken := n.Audited("break"); len(broken) > 0 {
 		t.Errorf("broken: %v", broken)
 	}
-	for _, forced := range []string{"", `{"ID":"dead","Who":"","Created":"0001-01-01T00:00:00Z"}`} { // by Terraform, and by OpenTofu
+	// the force-unlock bodies of Terraform and of OpenTofu
+	for _, forced := range []string{"", `{"ID":"dead","Who":"","Created":"0001-01-01T00:00:00Z"}`} {
 		c.expectResponse("LOCK", lockInfoJSON("dead"), 200, "")
 		c.expectResponse("UNLOCK", forced, 200, "")
 		c.expectResponse("POST ?ID=dead", `{"serial":9}`, 409, "")
@@ -145,7 +146,8 @@ func TestBadRequests(t *testing.T) {
 	c.expectResponse("LOCK", `{"ID":"a\n"}`, 400, "invalid lock ID")
 	c.expectResponse("LOCK", strings.Repeat(" ", maxLockInfoBytes+1), 400, "limit")
 	c.expectResponse("PATCH", "", 400, "no route")
-	c.expectResponse("GET ?cell=other", "", 400, "CELL_NOT_FOUND") // 404 would mean that there are no resources
+	// Terraform would take a 404 to mean that there are no resources.
+	c.expectResponse("GET ?cell=other", "", 400, "CELL_NOT_FOUND")
 	c.expectResponse("GET ?Cell=other", "", 400, "unknown parameter")
 	c.expectResponse("LOCK ?lock?cell=other", lockInfoJSON("1"), 400, "unknown parameter")
 	c.expectResponse("GET ?cell=other;lock", "", 400, "invalid query parameters")
@@ -165,7 +167,7 @@ func TestLargeStates(t *testing.T) {
 	states := []string{largeState(1, 2), largeState(2, 1), `{"serial":3}`}
 	c.expectResponse("POST", states[0], 200, "")
 
-	// A reader sees whole states while they are replaced.
+	// A reader sees only complete states while the state is being replaced.
 	done, read := make(chan struct{}), make(chan error, 1)
 	go func() {
 		for {
@@ -194,7 +196,7 @@ func TestLargeStates(t *testing.T) {
 		t.Errorf("a reader has seen something else than a state: %v", err)
 	}
 
-	// A write that ends half way leaves the old state, and the next one removes what a dead node has left.
+	// An interrupted write leaves the old state, and the next write removes the parts that a dead node has left behind.
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(parts+"dead/000", []byte("x"), 0)}})
 	n.EnableRights()
 	c = c.withCredentials("admin", frontendtest.Password)
@@ -210,10 +212,10 @@ func TestLargeStates(t *testing.T) {
 		t.Fatalf("%d parts, want 3", len(keys))
 	}
 
-	// A state that another client has damaged is never sent as if it were whole.
+	// A state that another client has corrupted is never sent as if it were intact.
 	last := string(keys[2].GetKey())
 	value := []byte(n.Value(last))
-	value[len(value)-5]++ // in the checksum
+	value[len(value)-5]++ // Corrupt the checksum.
 	frontendtest.Ask[*api.TxnResponse](n, &api.TxnRequest{Success: []*api.Op{frontend.Put(last, value, 0)}})
 	if _, _, err := c.sendRequest("GET", ""); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("a damaged state: got the error %v", err)
@@ -244,7 +246,7 @@ func TestRights(t *testing.T) {
 	bob.expectResponse("LOCK", lockInfoJSON("two"), 423, `"ID":"one"`)
 	bob.expectResponse("UNLOCK", "", 403, "break")
 	bob.expectResponse("UNLOCK", lockInfoJSON("one"), 403, "break")
-	ann.expectResponse("UNLOCK", "", 200, "") // its own
+	ann.expectResponse("UNLOCK", "", 200, "") // Ann can force-unlock her own lock.
 	bob.expectResponse("LOCK", lockInfoJSON("two"), 200, "")
 	stranger.withCredentials("admin", frontendtest.Password).expectResponse("UNLOCK", `{"ID":"two"}`, 200, "")
 	if got, left := n.Audited("break"), n.Sessions(); !slices.Equal(got, []string{"admin terraform/a/prod"}) || len(left) > 0 {
@@ -252,7 +254,7 @@ func TestRights(t *testing.T) {
 	}
 }
 
-// TestCachedLocks checks that a run gets a lock which a Go client caches exactly while it is idle.
+// TestCachedLocks checks that a run gets a lock that a Go client has cached if and only if the lock is idle.
 func TestCachedLocks(t *testing.T) {
 	n, c := startNode(t)
 	used := cachedlock.Hold(t, n.ClientAddress(), "terraform/a/prod")
