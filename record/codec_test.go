@@ -87,12 +87,13 @@ func (s *sample) appended() (b, block []byte) {
 	return b, block
 }
 
-// TestCodec: an Encoder gives the bytes of the Append functions, and a Decoder the value again.
+// TestCodec checks that an Encoder produces the same bytes as the Append functions, and that a Decoder restores the value.
 func TestCodec(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := rapid.Make[sample]().Draw(rt, "sample")
 		s.Value, s.Names = append([]byte(nil), s.Value...), append([]string(nil), s.Names[:min(len(s.Names), 2)]...)
-		s.Comment = strings.Repeat(s.Comment, rapid.IntRange(0, 200).Draw(rt, "times")) // also lengths of two bytes
+		// Also cover strings whose length takes two bytes to encode.
+		s.Comment = strings.Repeat(s.Comment, rapid.IntRange(0, 200).Draw(rt, "times"))
 		s.On = s.Next != nil
 		b, block := s.appended()
 		if got := s.serialize(Encoder([]byte("x"))).Encoded(); string(got) != "x"+string(b) {
@@ -108,7 +109,7 @@ func TestCodec(t *testing.T) {
 		if err == nil && len(block) > 0 {
 			err = ReadFields(block, FieldReader(got.fields))
 		}
-		clear(b) // nothing shares memory with the input
+		clear(b) // The decoded value must not share memory with the input.
 		if err != nil || !reflect.DeepEqual(got, s) {
 			rt.Fatalf("%+v became %+v: %v", s, got, err)
 		}
@@ -142,7 +143,8 @@ func TestDecoderRefuses(t *testing.T) {
 	}
 }
 
-// TestEncoderAllocatesNothing: also through an interface, as commands are encoded.
+// TestEncoderAllocatesNothing checks that an Encoder does not allocate, even when it is called through an interface, as it is for
+// commands.
 func TestEncoderAllocatesNothing(t *testing.T) {
 	s := &sample{On: true, Next: new(int64), Names: []string{"a"}, By: "ann", Until: 7, Comment: "c", Ended: true}
 	all, memory := []coded{s, s}, make([]byte, 0, 256)

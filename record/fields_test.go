@@ -48,7 +48,7 @@ func TestBlocks(t *testing.T) {
 	}
 }
 
-// TestBlockLevel checks that a block needs the level of its newest field, wherever that field is.
+// TestBlockLevel checks that a block requires the feature level of its newest field, wherever that field is.
 func TestBlockLevel(t *testing.T) {
 	defer func(level uint8) { fieldLevels[GrantUntil] = level }(fieldLevels[GrantUntil])
 	fieldLevels[GrantUntil] = 9
