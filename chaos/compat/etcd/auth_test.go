@@ -13,8 +13,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// TestRights: a client of etcd logs in with an access token as its password, and is judged as
-// others are.
+// TestRights checks that an etcd client can log in with an access token as its password, and is authorized like any other client.
 func TestRights(t *testing.T) {
 	endpoint := startOwnCluster(t, 1).Endpoints()[0]
 	if r := must[*clientv3.AuthStatusResponse](t)(dialEtcd(t, endpoint).AuthStatus(timeoutContext(t))); r.Enabled {

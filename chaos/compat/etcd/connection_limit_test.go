@@ -23,8 +23,8 @@ func (h *multiAPINode) openIdleConn(first string) net.Conn {
 	return c
 }
 
-// TestCrowdedPort: connections that nothing is done on end neither what others hold nor what they wait for, whatever way
-// they came in. Then one client takes all places with what it needs them for, and others still get in.
+// TestCrowdedPort checks that a flood of idle connections ends neither the locks nor the waits of other clients, whichever API they
+// use. Then one client fills all connection slots with connections that are in use, and other clients must still be able to connect.
 func TestCrowdedPort(t *testing.T) {
 	const most = 96
 	h := newMultiAPINode(t, sdk.RightsOn, func(cfg *coordinator.Config) { cfg.MaxConnections = most })
@@ -68,7 +68,7 @@ func TestCrowdedPort(t *testing.T) {
 		well(what)
 	}
 
-	// Now one client fills the node with locks that it holds.
+	// Now one client fills the node's connection slots with connections that hold locks.
 	full := false
 	for i := 0; i < 2*most && !full; i++ {
 		c := h.openIdleConn(fmt.Sprintf("POST /locks/leak-%d HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nAuthorization: Bearer %s\r\n\r\n",

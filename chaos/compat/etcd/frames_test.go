@@ -44,8 +44,8 @@ func (t *recordingConn) countFrames() map[http2.FrameType]int {
 	}
 }
 
-// TestFrames: a node answers calls, and sends nothing beside that: measuring how fast each
-// connection is would take a ping, and its answer, for each call.
+// TestFrames checks that a node sends only the responses to calls, and no other frames. Estimating each connection's bandwidth would
+// cost a ping and its acknowledgement for each call.
 func TestFrames(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	var tapped recordingConn

@@ -33,7 +33,7 @@ func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) 
 func TestGateway(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	key, value := b64("gateway/a"), b64("v")
-	// 1. Numbers are strings, bytes are base64, and names are those of the contract.
+	// 1. Numbers are strings, bytes are base64, and field names are the names in the protobuf definitions.
 	code, granted := postJSON(t, endpoint, "/v3/lease/grant", `{"TTL": 60}`)
 	id, _ := granted["ID"].(string)
 	if code != 200 || id == "" || granted["TTL"] != "60" {
@@ -54,7 +54,7 @@ func TestGateway(t *testing.T) {
 	if kv["key"] != key || kv["value"] != value || kv["lease"] != id || kv["create_revision"] != header["revision"] {
 		t.Errorf("record: %v", kv)
 	}
-	// 2. A transaction with names of enumerations.
+	// 2. A transaction can use the names of enum values.
 	_, txn := postJSON(t, endpoint, "/v3/kv/txn", `{
 		"compare": [{"target": "CREATE", "result": "GREATER", "key": "`+key+`", "create_revision": "0"}],
 		"success": [{"request_delete_range": {"key": "`+key+`"}}]}`)
@@ -64,7 +64,7 @@ func TestGateway(t *testing.T) {
 	if _, older := postJSON(t, endpoint, "/v3beta/kv/range", `{"key": "`+key+`"}`); older["header"] == nil {
 		t.Errorf("range by an older path: %v", older)
 	}
-	// 3. An older path, and an error with all the fields that clients look for.
+	// 3. An older URL path works, and an error has all the fields that clients look for.
 	postJSON(t, endpoint, "/v3/kv/lease/revoke", `{"ID": "`+id+`"}`)
 	code, refused := postJSON(t, endpoint, "/v3/lease/revoke", `{"ID": "`+id+`"}`)
 	text := "etcdserver: requested lease not found"
@@ -76,7 +76,7 @@ func TestGateway(t *testing.T) {
 	}
 }
 
-// TestGatewayWatch: the body of the request ends at once, and the watch goes on.
+// TestGatewayWatch checks that a watch continues after the request body has ended.
 func TestGatewayWatch(t *testing.T) {
 	_, endpoint := sharedClient(t)
 	r, err := http.Post("http://"+endpoint+"/v3/watch", "application/json",

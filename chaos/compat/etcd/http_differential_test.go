@@ -32,8 +32,8 @@ type httpCase struct {
 // clusterSpecificFields are the JSON fields whose values differ between any two clusters.
 var clusterSpecificFields = map[string]bool{"cluster_id": true, "member_id": true, "raft_term": true}
 
-// TestExchanges sends the same requests to an etcd and to a node. The node answers with the same status, and with every
-// field that etcd has. Errors also have what older versions of etcd call them.
+// TestExchanges sends the same requests to etcd and to a Conch node. The node must respond with the same status, and with every field
+// that etcd sends. Errors must also have the field names that older versions of etcd use.
 func TestExchanges(t *testing.T) {
 	key, value := b64("k"), b64("v")
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
@@ -181,7 +181,7 @@ func TestExchanges(t *testing.T) {
 	}
 }
 
-// TestExchangesWithRights is the same with users.
+// TestExchangesWithRights is like TestExchanges, with authentication enabled.
 func TestExchangesWithRights(t *testing.T) {
 	key := b64("k")
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
@@ -226,7 +226,7 @@ func TestExchangesWithRights(t *testing.T) {
 	}
 }
 
-// TestHealthService asks both as probes of Kubernetes do.
+// TestHealthService queries the health service of etcd and of Conch, as Kubernetes probes do.
 func TestHealthService(t *testing.T) {
 	ask := func(endpoint string) (told []string) {
 		conn := must[*grpc.ClientConn](t)(grpc.NewClient(endpoint, grpc.WithTransportCredentials(insecure.NewCredentials())))
@@ -356,8 +356,8 @@ func compareValues(path string, want, got any) (list []string) {
 	return list
 }
 
-// TestClusterID: Patroni and others leave a node whose term is lower than one that they have seen of the same cluster. So a
-// cluster that begins anew has another id, and keeps it when it is restarted.
+// TestClusterID checks that a recreated cluster gets a new ID, and that a restart keeps the ID. Patroni and other clients leave a node
+// whose term is lower than a term that they have seen for the same cluster ID.
 func TestClusterID(t *testing.T) {
 	id := func(c *cluster.Cluster) any {
 		t.Helper()

@@ -50,7 +50,7 @@ func runEtcd(t *testing.T, cfg *embed.Config) (stop func()) {
 	return stop
 }
 
-// TestImport moves from an etcd to Conch while the etcd is written to.
+// TestImport migrates from etcd to Conch while etcd is being written to.
 func TestImport(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
@@ -72,12 +72,12 @@ func TestImport(t *testing.T) {
 		r, err := to.Get(timeoutContext(t), "moved/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		return err == nil && r.Count == 2500
 	})
-	for i := range 200 { // the same key several times, and deletions
+	for i := range 200 { // Write the same key several times, and delete keys too.
 		must[*clientv3.PutResponse](t)(from.Put(timeoutContext(t), fmt.Sprintf("moved/new/%d", i%20), fmt.Sprint(i)))
 	}
 	must[*clientv3.DeleteResponse](t)(from.Delete(timeoutContext(t), "moved/000", clientv3.WithPrefix()))
 	last := must[*clientv3.PutResponse](t)(from.Put(timeoutContext(t), "moved/last", "v")).Header.Revision
-	if err := c.Process.Signal(os.Interrupt); err != nil { // at once: what was written before still comes
+	if err := c.Process.Signal(os.Interrupt); err != nil { // Interrupt the import at once. The earlier writes must still be copied.
 		t.Fatal(err)
 	}
 	if err := c.Wait(); err != nil {
@@ -99,7 +99,7 @@ func TestImport(t *testing.T) {
 	}
 	want, got := all(from), all(to)
 	want = want[:len(want)-1]
-	if strings.Join(want, "\n") != strings.Join(got, "\n") { // all but "other"
+	if strings.Join(want, "\n") != strings.Join(got, "\n") { // Every key except "other" is copied.
 		t.Errorf("%d keys, want %d", len(got), len(want))
 	}
 }
@@ -168,7 +168,7 @@ func (i *importProcess) interrupt(t *testing.T) {
 	}
 }
 
-// TestImportAgain: what was deleted in the etcd between two runs is deleted, and nothing else.
+// TestImportAgain checks that a second import deletes the keys that were deleted in etcd since the first import, and no other keys.
 func TestImportAgain(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
@@ -199,7 +199,7 @@ func TestImportAgain(t *testing.T) {
 		set(from, key, "old")
 	}
 	run("7 keys")
-	// 1. Others use the cell already. One key gets a lease, one is changed before it is deleted, and one is deleted twice.
+	// 1. Other clients already use the cell. One key gets a lease, one is changed before it is deleted, and one is deleted twice.
 	set(from, "rewritten", "new")
 	set(to, "changed", "here")
 	set(to, "ours", "v")
@@ -215,7 +215,7 @@ func TestImportAgain(t *testing.T) {
 	have("a changed deleted leased ours owned rewritten twice z-last")
 	run("kept 2 keys that are not in etcd, such as again/changed")
 	have("a changed ours owned")
-	// 2. The etcd does not know any more what it had.
+	// 2. etcd has compacted its history, so it no longer knows which keys it had.
 	set(from, "compacted", "v")
 	run("2 keys of")
 	remove("compacted")
@@ -226,7 +226,7 @@ func TestImportAgain(t *testing.T) {
 	have("a owned")
 }
 
-// TestImportLongKeys: the longest key that fits is copied. A longer one is named for as long as the etcd has it.
+// TestImportLongKeys checks that the longest key that fits is copied, and that a longer key is reported for as long as etcd has it.
 func TestImportLongKeys(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)
@@ -252,9 +252,9 @@ func TestImportLongKeys(t *testing.T) {
 	i.expectExit(t, 0, "import complete: all writes to etcd were copied")
 }
 
-// TestImportEnds: a copy that follows the changes ends when it is interrupted, and says whether everything has arrived.
+// TestImportEnds checks that an import with --follow ends when it is interrupted, and reports whether all writes were copied.
 func TestImportEnds(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // The test mostly waits.
 	const all, some = "import complete: all writes to etcd were copied", "import incomplete"
 	t.Run("idle", func(t *testing.T) {
 		address := startRealEtcd(t)
@@ -289,7 +289,7 @@ func TestImportEnds(t *testing.T) {
 		}
 		i := startImport(t, address, "--prefix", "user/", "--follow", "--from-user", "ann", "--from-password-file", secret)
 		i.awaitMessage(t, "following changes")
-		// A new password, also the same one, ends all logins of a user.
+		// Setting a password, even the same password, ends all logins of the user.
 		_, root := postJSON(t, address, "/v3/auth/authenticate", `{"name":"root","password":"secret"}`)
 		change := httpCase{
 			path:  "/v3/auth/user/changepw",
@@ -323,7 +323,7 @@ func TestImportEnds(t *testing.T) {
 	})
 }
 
-// TestImportWithoutUser: an etcd with users says what is missing.
+// TestImportWithoutUser checks that an import without a user name reports what is missing if etcd has authentication enabled.
 func TestImportWithoutUser(t *testing.T) {
 	address := startRealEtcd(t)
 	from := dialEtcd(t, address)

@@ -12,7 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// TestRefusals compares what programs compare: the error of a request that is refused.
+// TestRefusals checks the exact errors of rejected requests, because programs compare them.
 func TestRefusals(t *testing.T) {
 	c, _ := sharedClient(t)
 	must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "refusals/a", "v"))
@@ -66,11 +66,11 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// TestWholeRanges reads more than the cell answers at a time: a client takes an answer without
-// a limit for the whole.
+// TestWholeRanges reads more data than fits into one response of the cell. An etcd client assumes that the response to a request
+// without a limit is complete.
 func TestWholeRanges(t *testing.T) {
 	c, _ := sharedClient(t)
-	const n = 3000 // of 2 KiB: 6 MB
+	const n = 3000 // values of 2 KiB each, 6 MB in total
 	putKeys(t, c, "whole/", n, 2048)
 	for name, options := range map[string][]clientv3.OpOption{
 		"by key":           nil,
@@ -97,7 +97,7 @@ func TestWholeRanges(t *testing.T) {
 	}
 }
 
-// TestHeaders: some clients leave a node whose headers do not fit together.
+// TestHeaders checks that response headers are consistent, because some clients leave a node whose headers are not.
 func TestHeaders(t *testing.T) {
 	c, _ := sharedClient(t)
 	p := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "headers/a", "v"))

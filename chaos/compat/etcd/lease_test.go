@@ -19,7 +19,7 @@ func grantLease(t *testing.T, c *clientv3.Client, id, ttl int64) (*etcdserverpb.
 		LeaseGrant(timeoutContext(t), &etcdserverpb.LeaseGrantRequest{ID: id, TTL: ttl})
 }
 
-// TestChosenLeases: an id can be chosen, also after another one was ended.
+// TestChosenLeases checks that a client can choose a lease ID, and can reuse the ID after the lease was revoked.
 func TestChosenLeases(t *testing.T) {
 	c, _ := sharedClient(t)
 	for _, id := range []int64{4000, 3000, -7, 1 << 62} {
@@ -81,15 +81,15 @@ func TestLeaseOfKeys(t *testing.T) {
 	}
 }
 
-// TestKeepAlive keeps many leases of a client, which has one stream for all, and lets one end.
+// TestKeepAlive keeps many leases alive over a client's single keep-alive stream, and lets one lease expire.
 func TestKeepAlive(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // The test mostly waits.
 	c, _ := sharedClient(t)
 	var kept []clientv3.LeaseID
 	for range 200 {
 		l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 5))
 		answers := must[<-chan *clientv3.LeaseKeepAliveResponse](t)(c.KeepAlive(t.Context(), l.ID))
-		go func() { // ends with the client
+		go func() { // This goroutine ends when the client closes.
 			for range answers {
 			}
 		}()
@@ -106,7 +106,7 @@ func TestKeepAlive(t *testing.T) {
 	}
 }
 
-// TestLeaseLeases: those that end next come first.
+// TestLeaseLeases checks that the leases that expire soonest are listed first.
 func TestLeaseLeases(t *testing.T) {
 	c, _ := sharedClient(t)
 	var want []clientv3.LeaseID
@@ -125,8 +125,7 @@ func TestLeaseLeases(t *testing.T) {
 	}
 }
 
-// TestKeepAliveAgain: a client that sends keep-alives at once after each other gets true answers, also after the end of
-// the lease.
+// TestKeepAliveAgain checks that back-to-back keep-alives get correct responses, also after the lease was revoked.
 func TestKeepAliveAgain(t *testing.T) {
 	c, _ := sharedClient(t)
 	l := must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 60))
@@ -150,8 +149,8 @@ func TestKeepAliveAgain(t *testing.T) {
 	}
 }
 
-// TestKeepAlivesKeepTheirOrder: a repeated keep-alive, which the node answers by itself, does not overtake one that the cell
-// has to hear.
+// TestKeepAlivesKeepTheirOrder checks that a repeated keep-alive, which the node answers locally, does not overtake a keep-alive that
+// has to reach the cell.
 func TestKeepAlivesKeepTheirOrder(t *testing.T) {
 	c, _ := sharedClient(t)
 	grant := func() int64 { return int64(must[*clientv3.LeaseGrantResponse](t)(c.Grant(timeoutContext(t), 600)).ID) }

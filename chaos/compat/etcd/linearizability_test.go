@@ -210,16 +210,16 @@ func disruptLeaders(ctx context.Context, t *testing.T, nodes *cluster.Cluster) {
 	}
 }
 
-// TestHistory: the answers to clients of etcd are linearizable while nodes are killed and stopped.
+// TestHistory checks that the responses to etcd clients are linearizable while nodes are killed and paused.
 func TestHistory(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // The test mostly waits.
 	nodes := startOwnCluster(t, 3)
 	r := &recorder{begin: time.Now()}
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	all.Go(func() {
-		for time.Since(r.begin) < 15*time.Second || (!r.hasEnoughOperations() && ctx.Err() == nil) { // a busy machine takes longer
+		for time.Since(r.begin) < 15*time.Second || (!r.hasEnoughOperations() && ctx.Err() == nil) { // A busy machine takes longer.
 			time.Sleep(50 * time.Millisecond)
 		}
 		cancel()
@@ -235,7 +235,7 @@ func TestHistory(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := dialEtcd(t, nodes.Endpoints()...)
-	// A last write, after which nothing that was given up can still happen.
+	// After this last write, no abandoned request can still take effect.
 	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "last", "v")).Header.Revision
 	put := &check.Txn{Then: []check.KeyOp{{Action: check.Put, Key: "last", Value: "v"}}}
 	r.history.Operations = append(r.history.Operations, check.Operation{

@@ -24,7 +24,7 @@ func newEtcdSession(t *testing.T, c *clientv3.Client) *concurrency.Session {
 	return s
 }
 
-// TestMutex: locks of the library and of the service are one lock.
+// TestMutex checks that etcd's concurrency library and etcd's lock service operate on the same lock.
 func TestMutex(t *testing.T) {
 	c, endpoint := sharedClient(t)
 	service := v3lockpb.NewLockClient(c.ActiveConnection())
@@ -73,7 +73,7 @@ func TestMutex(t *testing.T) {
 	}
 }
 
-// TestLockGivenUp: a caller that goes leaves the queue, and its key does not hold up others.
+// TestLockGivenUp checks that a caller that gives up leaves the queue, and that its key does not block other callers.
 func TestLockGivenUp(t *testing.T) {
 	c, endpoint := sharedClient(t)
 	service := v3lockpb.NewLockClient(c.ActiveConnection())
@@ -81,7 +81,7 @@ func TestLockGivenUp(t *testing.T) {
 		return service.Lock(ctx, &v3lockpb.LockRequest{Name: []byte("given-up"), Lease: int64(s.Lease())})
 	}
 	held := must[*v3lockpb.LockResponse](t)(lock(timeoutContext(t), newEtcdSession(t, c)))
-	for ms := range 20 { // some go before they have a place in the queue, or just then
+	for ms := range 20 { // Some callers give up before they are queued, or at that very moment.
 		short, cancel := context.WithTimeout(t.Context(), time.Duration(ms)*time.Millisecond)
 		defer cancel()
 		if _, err := lock(short, newEtcdSession(t, c)); err == nil {
@@ -121,7 +121,7 @@ func TestElection(t *testing.T) {
 		Leader: led.Leader, Value: []byte("changed"),
 	}))
 	sees("changed")
-	// The next one uses the library.
+	// The next candidate uses the concurrency library.
 	e := concurrency.NewElection(newEtcdSession(t, c), string(name))
 	leads := make(chan error, 1)
 	go func() { leads <- e.Campaign(timeoutContext(t), "second") }()
@@ -136,7 +136,7 @@ func TestElection(t *testing.T) {
 	}
 }
 
-// TestLeaderKilled: clients notice no more than a pause when the node that leads is killed.
+// TestLeaderKilled checks that clients notice only a pause when the leader node is killed.
 func TestLeaderKilled(t *testing.T) {
 	nodes := startOwnCluster(t, 3)
 	c := dialEtcd(t, nodes.Endpoints()...)
@@ -161,7 +161,7 @@ func TestLeaderKilled(t *testing.T) {
 					return
 				}
 			}
-			for { // the outcome of a put may be unknown: it is repeated, and changes nothing by that
+			for { // The outcome of a put may be unknown. The put is idempotent, so it is retried.
 				_, err := c.Put(timeoutContext(t), fmt.Sprintf("killed/%03d", i), "v")
 				if err == nil {
 					break

@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestOperators runs what etcdctl and dashboards ask about a cluster.
+// TestOperators sends the requests with which etcdctl and dashboards inspect a cluster.
 func TestOperators(t *testing.T) {
 	nodes := startOwnCluster(t, 3)
 	c := dialEtcd(t, nodes.Endpoints()...)
@@ -31,7 +31,7 @@ func TestOperators(t *testing.T) {
 			continue
 		}
 		one := dialEtcd(t, m.ClientURLs[0])
-		must[*clientv3.GetResponse](t)(one.Get(timeoutContext(t), "operators/")) // it has caught up
+		must[*clientv3.GetResponse](t)(one.Get(timeoutContext(t), "operators/")) // After this read, the node has caught up.
 		st := must[*clientv3.StatusResponse](t)(one.Status(timeoutContext(t), m.ClientURLs[0]))
 		if st.Header.MemberId != m.ID || st.Version != "3.6.0" || st.Leader == 0 || (leader != 0 && st.Leader != leader) ||
 			st.DbSize < 3_000_000 || st.RaftIndex == 0 {
@@ -62,7 +62,7 @@ func TestOperators(t *testing.T) {
 	if r := must[*clientv3.AlarmResponse](t)(c.AlarmList(timeoutContext(t))); len(r.Alarms) != 0 {
 		t.Errorf("alarms: %v", r.Alarms)
 	}
-	// What changes members in another way is refused with the command to use instead.
+	// A membership change that Conch does differently is rejected, and the error names the command to use instead.
 	if _, err := c.MemberAdd(timeoutContext(t), []string{"http://127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), "conch members add") {
 		t.Errorf("add a member: %v", err)
 	}
@@ -78,8 +78,8 @@ func TestOperators(t *testing.T) {
 	}
 }
 
-// TestAlarm: at its quota the cell refuses what etcd refuses, and goes on by itself when there
-// is room.
+// TestAlarm checks that at its storage quota, the cell rejects the same requests as etcd, and recovers by itself when there is space
+// again.
 func TestAlarm(t *testing.T) {
 	c := dialEtcd(t, startOwnCluster(t, 1, "--quota=1MiB").Endpoints()...)
 	value, keys := strings.Repeat("v", 50_000), 0
@@ -97,11 +97,11 @@ func TestAlarm(t *testing.T) {
 		return len(r.Alarms) == 1 && r.Alarms[0].Alarm == etcdserverpb.AlarmType_NOSPACE
 	}
 	poll.Eventually(t, "the alarm", func() bool {
-		fill() // again and again: the cell makes room by dropping history
+		fill() // Fill the cell repeatedly, because it frees space by dropping history.
 		return alarmed()
 	})
 	last := must[*clientv3.DeleteResponse](t)(c.Delete(timeoutContext(t), "full/", clientv3.WithPrefix())).Header.Revision
-	// The cell compacts by itself, too.
+	// The cell also compacts automatically, so the revision may be compacted already.
 	if _, err := c.Compact(timeoutContext(t), last); err != nil && !errors.Is(err, rpctypes.ErrCompacted) {
 		t.Fatal(err)
 	}

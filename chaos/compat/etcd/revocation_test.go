@@ -29,7 +29,7 @@ var revocations = map[string]func(h *multiAPINode, identity string) sdk.RightsCh
 	},
 }
 
-// TestWithdrawn: whatever is taken from an identity, each way in on which it waits or watches ends at once.
+// TestWithdrawn checks that an identity's waits and watches end at once on every API, however its access is revoked.
 func TestWithdrawn(t *testing.T) {
 	for name, withdraw := range revocations {
 		t.Run(name, func(t *testing.T) {
@@ -59,7 +59,8 @@ func TestWithdrawn(t *testing.T) {
 	}
 }
 
-// TestTrialEndsNothing: clients without any right go on when requests begin to be judged, and others begin then.
+// TestTrialEndsNothing checks that enabling dry-run authorization does not disturb clients without any permissions, and that such
+// clients can still start new requests.
 func TestTrialEndsNothing(t *testing.T) {
 	h := newMultiAPINode(t, sdk.RightsOff)
 	h.changeRights(h.root, h.newCredential("nobody"))

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// TestUsers: users and roles are made, used and taken away through etcd's API alone.
+// TestUsers checks that users and roles can be created, used and deleted through etcd's API alone.
 func TestUsers(t *testing.T) {
 	endpoint := startOwnCluster(t, 1).Endpoints()[0]
 	c := dialEtcd(t, endpoint)
@@ -75,7 +75,7 @@ func TestUsers(t *testing.T) {
 		t.Cleanup(func() { _ = c.Close() })
 		return c
 	}
-	early := login("ann", "not yet") // a wrong password does not matter while rights are off
+	early := login("ann", "not yet") // A wrong password does not matter while authentication is disabled.
 	must[*clientv3.AuthEnableResponse](t)(login("root", "toor").AuthEnable(timeoutContext(t)))
 	refused(rpctypes.ErrAuthFailed, func(ctx context.Context) error {
 		_, err := early.Put(ctx, "job/1", "v")
@@ -108,7 +108,7 @@ func TestUsers(t *testing.T) {
 	must[*clientv3.DefragmentResponse](t)(admin.Defragment(timeoutContext(t), endpoint))
 	r := <-ann.Watch(timeoutContext(t), "job/", clientv3.WithFromKey())
 	if r.Err() == nil || r.Err().Error() != rpctypes.ErrGRPCPermissionDenied.Error() {
-		t.Errorf("a watch of others' keys: %v", r.Err()) // older clients compare all of it
+		t.Errorf("a watch of others' keys: %v", r.Err()) // Older clients compare the whole error text.
 	}
 	must[*clientv3.PutResponse](t)(ann.Put(timeoutContext(t), "job/1", "v"))
 	refused(rpctypes.ErrPermissionDenied, func(ctx context.Context) error {
@@ -134,7 +134,7 @@ func TestUsers(t *testing.T) {
 		return err
 	})
 
-	// The client logs in again by itself, and the gateway takes the bare token.
+	// The client logs in again automatically, and the gateway accepts the bare token.
 	must[*clientv3.AuthUserChangePasswordResponse](t)(admin.UserChangePassword(timeoutContext(t), "ann", "word"))
 	refused(rpctypes.ErrAuthFailed, func(ctx context.Context) error {
 		_, err := ann.Put(ctx, "job/1", "v")

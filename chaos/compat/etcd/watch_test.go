@@ -57,7 +57,7 @@ func TestWatchFromThePast(t *testing.T) {
 	}
 }
 
-// TestWatchTheFuture waits for a revision to come, and sees none before.
+// TestWatchTheFuture checks that a watch from a future revision waits for that revision, and sees no earlier events.
 func TestWatchTheFuture(t *testing.T) {
 	c, _ := sharedClient(t)
 	now := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "future/a", "0")).Header.Revision
@@ -82,7 +82,7 @@ func TestWatchCompacted(t *testing.T) {
 	if !r.Canceled || r.CompactRevision != last || r.Err() != rpctypes.ErrCompacted {
 		t.Errorf("watch from %d: %+v, %v; compacted is %d", first, r, r.Err(), last)
 	}
-	// From the compacted revision on there are events, but what was before it is gone.
+	// A watch can start at the compacted revision, but the previous values are gone.
 	e := nextEvents(t, c.Watch(timeoutContext(t), "compacted", clientv3.WithRev(last), clientv3.WithPrevKV()), 1)[0]
 	if e.Kv.ModRevision != last || e.PrevKv != nil {
 		t.Errorf("watch from %d: %v", last, e)
@@ -92,8 +92,8 @@ func TestWatchCompacted(t *testing.T) {
 	}
 }
 
-// TestWatchLargeRevision: a revision of more than a message of the cell comes as a whole, or in
-// parts for clients that want those.
+// TestWatchLargeRevision checks that a revision that exceeds one message of the cell arrives whole, or in fragments for clients that
+// request them.
 func TestWatchLargeRevision(t *testing.T) {
 	c, _ := sharedClient(t)
 	for name, options := range map[string][]clientv3.OpOption{"whole": nil, "in parts": {clientv3.WithFragment()}} {
@@ -156,7 +156,7 @@ func TestWatchIDs(t *testing.T) {
 	}
 }
 
-// TestWatchProgress: an answer for all watches of a stream comes behind all events.
+// TestWatchProgress checks that a progress response for all watches of a stream arrives after all earlier events.
 func TestWatchProgress(t *testing.T) {
 	c, _ := sharedClient(t)
 	first := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "progress/0", "v")).Header.Revision
@@ -183,9 +183,9 @@ func TestWatchProgress(t *testing.T) {
 	}
 }
 
-// TestWatchProgressNotify: a watch that asks for it hears of its progress while nothing changes.
+// TestWatchProgressNotify checks that a watch that requests progress notifications gets them while nothing changes.
 func TestWatchProgressNotify(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // The test mostly waits.
 	c, _ := sharedClient(t)
 	w := c.Watch(timeoutContext(t), "quiet", clientv3.WithProgressNotify())
 	last := must[*clientv3.PutResponse](t)(c.Put(timeoutContext(t), "quiet", "v")).Header.Revision
@@ -197,17 +197,17 @@ func TestWatchProgressNotify(t *testing.T) {
 	}
 }
 
-// TestWatchSlowReader: a client that reads slowly misses nothing.
+// TestWatchSlowReader checks that a client that reads slowly misses no event.
 func TestWatchSlowReader(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // The test mostly waits.
 	c, _ := sharedClient(t)
 	s := openWatchStream(t, c)
 	createWatch(t, s, &etcdserverpb.WatchCreateRequest{Key: []byte("slow/"), RangeEnd: []byte("slow0")})
-	const rounds, each = 30, 100 // of 8 KiB: 24 MB, more than waits for a client
+	const rounds, each = 30, 100 // values of 8 KiB each, 24 MB in total, which is more than is buffered for a client
 	for range rounds {
 		putKeys(t, c, "slow/", each, 8192)
 	}
-	time.Sleep(9 * time.Second) // longer than clients of Conch may take
+	time.Sleep(9 * time.Second) // This is longer than a native Conch client may stall.
 	seen, last := 0, int64(0)
 	for seen < rounds*each {
 		r := must[*etcdserverpb.WatchResponse](t)(s.Recv())

@@ -40,7 +40,7 @@ func exchangeMessages(t *testing.T, endpoint, path string, protocols, messages [
 	return strings.Join(told, "\n")
 }
 
-// TestWebSockets: pages in a browser use the gateway over WebSockets, with the same messages as with etcd.
+// TestWebSockets checks that browsers can use the gateway over WebSockets, with the same messages as with etcd.
 func TestWebSockets(t *testing.T) {
 	key := b64("k")
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1).Endpoints()[0]
@@ -69,7 +69,7 @@ func TestWebSockets(t *testing.T) {
 			}
 		})
 	}
-	// A method with one answer gives it at once, for which etcd waits until the client closes.
+	// Conch responds to a unary method at once, whereas etcd waits until the client closes its side.
 	for _, body := range []string{`{"key":"` + key + `"}`, `{}`, `{"key":1}`} {
 		_, want := httpCase{path: "/v3/kv/range", body: body}.sendTo(t, ours)
 		if got := exchangeMessages(t, ours, "/v3/kv/range", nil, []string{body}, 0); got != strings.TrimSpace(want) {
@@ -78,7 +78,7 @@ func TestWebSockets(t *testing.T) {
 	}
 }
 
-// TestOtherSites: with --allow-origin '*', pages of other sites may do what they may with etcd.
+// TestOtherSites checks that with --allow-origin '*', Conch sends the same CORS responses as etcd.
 func TestOtherSites(t *testing.T) {
 	theirs, ours := startRealEtcd(t), startOwnCluster(t, 1, "--allow-origin", "*").Endpoints()[0]
 	ask := func(endpoint, method string) (status int, headers []string) {

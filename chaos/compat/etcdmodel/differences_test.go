@@ -68,8 +68,8 @@ var differences = []difference{
 	},
 }
 
-// TestDifferences holds each difference, so that the list is neither too long nor
-// too short for what the random sequences leave out.
+// TestDifferences checks that each listed difference from etcd still exists, so that the list matches exactly what the random
+// sequences avoid.
 func TestDifferences(t *testing.T) {
 	for _, d := range differences {
 		t.Run(d.name, func(t *testing.T) {

@@ -31,7 +31,7 @@ func TestRandomCell(t *testing.T) {
 	compareRandomSequence(t, *seed, func(t *testing.T) system { return newSDKSystem(t) })
 }
 
-// TestRandomFront asks a cell with the client of etcd: it must not differ from etcd.
+// TestRandomFront sends random requests to a cell with etcd's client. The responses must not differ from etcd's responses.
 func TestRandomFront(t *testing.T) {
 	tier.Require(t, tier.CI, "starts real servers")
 	compareRandomSequence(t, *seed, func(t *testing.T) system { return newEtcdFrontend(t) })

@@ -308,7 +308,7 @@ func TestConsulDifferential(t *testing.T) {
 				for i := range s.sessions {
 					s.openSession(i, "0s")
 				}
-				s.runKV(consulOp{verb: consul.KVSet, key: "z"}) // Consul gives an empty tree the index of the whole store
+				s.runKV(consulOp{verb: consul.KVSet, key: "z"}) // Consul gives an empty tree the index of the whole store.
 				s.describeState("", false)
 				return s
 			}

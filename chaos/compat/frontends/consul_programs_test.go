@@ -36,7 +36,7 @@ func TestTofuWithConsulBackend(t *testing.T) {
 		t.Errorf("the saved output is %q", got)
 	}
 
-	second.writeFile("load", strings.Repeat(rand.Text(), 15_000)) // the state has it twice
+	second.writeFile("load", strings.Repeat(rand.Text(), 15_000)) // The state contains this text twice.
 	second.runTofu("apply", "-auto-approve", "-var", "text=large")
 	chunks, _, err := consulClient(t, c.Endpoints()[0], token).KV().Keys("team/prod/tfstate.", "", nil)
 	must(t, err)

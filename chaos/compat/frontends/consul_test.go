@@ -68,11 +68,12 @@ func consulLocker(t *testing.T, c *consul.Client, limit int) locker {
 
 // TestConsulGoClient has clients of all nodes compete for a lock and a semaphore. In the full tier each node is killed.
 func TestConsulGoClient(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // The test mostly waits.
 	c := startCluster(t, 3)
 	for _, limit := range []int{1, 2} {
 		t.Run(fmt.Sprint(limit, " at once"), func(t *testing.T) {
-			contest := newContest(10*time.Second, 80*time.Millisecond) // a loser that misses the holder sleeps for 5 s
+			// A client that fails to acquire the lock and sees no holder sleeps for 5 s.
+			contest := newContest(10*time.Second, 80*time.Millisecond)
 			ctx, end := context.WithCancel(t.Context())
 			defer contest.checkExclusion(t, limit)
 			defer end()
@@ -187,7 +188,7 @@ func startConsul(t *testing.T) string {
 	return address
 }
 
-// TestConsulAnswersAlike compares what the command consul prints for a Consul and for Conch, but for the indexes.
+// TestConsulAnswersAlike compares the output of the consul command against Consul and against Conch, ignoring the indexes.
 func TestConsulAnswersAlike(t *testing.T) {
 	requireFullTier(t)
 	address := startConsul(t)

@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestRedisLibraries has two clients of each library share a lock, with rights on.
+// TestRedisLibraries has two clients of each library share a lock, with authentication enabled.
 func TestRedisLibraries(t *testing.T) {
 	c, _ := startWithAuth(t, "default", "redis")
 	for name, open := range libraries {
@@ -37,10 +37,10 @@ func TestRedisLibraries(t *testing.T) {
 	}
 }
 
-// TestRedisOverKilledNodes has clients of several libraries compete for one lock, with the nodes as their sentinels. The
-// leader is killed while the lock is held; in the full tier each node is, twice.
+// TestRedisOverKilledNodes has clients of several libraries compete for one lock, with the nodes as their Redis Sentinels. The leader
+// is killed while the lock is held. In the full tier, each node is killed twice.
 func TestRedisOverKilledNodes(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // The test mostly waits.
 	c := startCluster(t, 3)
 	s := lockSettings{Addresses: c.Endpoints(), Name: "shared", Seconds: 3}
 	contest := newContest(s.ttl(), 5*time.Millisecond)
@@ -54,7 +54,7 @@ func TestRedisOverKilledNodes(t *testing.T) {
 		if !t.Run(name, func(t *testing.T) {
 			libraries[name](t, s)
 			clients = append(clients, name)
-		}) { // says what is missing
+		}) { // The subtest reports what is missing.
 			return
 		}
 	}
@@ -82,10 +82,10 @@ func TestRedisOverKilledNodes(t *testing.T) {
 	}
 }
 
-// TestRedisAnswersAlike sends the commands of the door's own test to a Redis.
+// TestRedisAnswersAlike sends the commands of the Redis frontend's own test to a real Redis.
 func TestRedisAnswersAlike(t *testing.T) {
 	requireProgram(t, "redis-server")
-	dir, err := os.MkdirTemp("", "redis") // the path of a socket is short
+	dir, err := os.MkdirTemp("", "redis") // The path of a Unix socket must be short.
 	must(t, err)
 	defer os.RemoveAll(dir)
 	socket := filepath.Join(dir, "socket")
@@ -93,7 +93,7 @@ func TestRedisAnswersAlike(t *testing.T) {
 	must(t, server.Start())
 	t.Cleanup(func() { _ = server.Wait() })
 	poll.Eventually(t, "the socket of Redis", func() bool {
-		conn, err := net.Dial("unix", socket) // the file exists before Redis listens
+		conn, err := net.Dial("unix", socket) // The socket file exists before Redis listens.
 		return err == nil && conn.Close() == nil
 	})
 	frontendtest.DialRedis(t, "unix", socket).ExpectFile("../../../redis/testdata/commands.txt", false)

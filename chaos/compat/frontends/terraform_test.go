@@ -152,7 +152,7 @@ func TestTofuForceUnlock(t *testing.T) {
 	}
 }
 
-// TestTofuLargeState also takes the state there and back, and over a killed node.
+// TestTofuLargeState applies a large state while a node is killed, and then migrates the state to a local backend and back.
 func TestTofuLargeState(t *testing.T) {
 	requireFullTier(t)
 	requireProgram(t, "tofu")
@@ -183,7 +183,7 @@ func TestTofuLargeState(t *testing.T) {
 	}
 }
 
-// TestLargestState replaces and deletes a state whose parts are more than one transaction may delete.
+// TestLargestState replaces and deletes a state that has more parts than one transaction may delete.
 func TestLargestState(t *testing.T) {
 	requireFullTier(t)
 	c := startCluster(t, 1)

@@ -14,7 +14,7 @@ import (
 	"github.com/go-zookeeper/zk"
 )
 
-// TestSameAnswers has clients say the same to Conch and to a ZooKeeper, and compares what they get.
+// TestSameAnswers has clients send the same requests to Conch and to ZooKeeper, and compares the responses.
 func TestSameAnswers(t *testing.T) {
 	theirs := startZooKeeper(t)
 	ours := joinEndpoints(startConch(t, 1))
@@ -52,7 +52,7 @@ func TestSameAnswers(t *testing.T) {
 			cmd.Stdin = strings.NewReader(
 				"create /cli one\ncreate -s -e /cli/n\ncreate -c /cli/box\nset /cli two\nget /cli\nls -R /cli\nstat /cli\ngetAcl /cli\n" +
 					"delete /cli\ngetAllChildrenNumber /cli\nls /zookeeper\nconfig\ndeleteall /cli\nget /cli\nquit\n")
-			out, _ := cmd.CombinedOutput() // its last command fails
+			out, _ := cmd.CombinedOutput() // The last command is expected to fail.
 			return slices.DeleteFunc(strings.Split(string(out), "\n"),
 				regexp.MustCompile(`^$|Zxid|time =|Connecting|WATCHER|WatchedEvent|SLF4J`).MatchString)
 		})
@@ -150,7 +150,7 @@ func randomCalls(t *testing.T, address string, calls int) (lines []string) {
 
 func pathOf(request any) string { return reflect.ValueOf(request).Elem().FieldByName("Path").String() }
 
-// TestClientInC has the shell of ZooKeeper's library in C write and read.
+// TestClientInC writes and reads with the shell of ZooKeeper's C library.
 func TestClientInC(t *testing.T) {
 	const shell = "/usr/lib/zookeeper/bin/cli_mt"
 	requirePrograms(t, shell)

@@ -93,8 +93,8 @@ func TestCuratorWhileNodesDie(t *testing.T) {
 	killInTurn(t, c, startBackground(t, exec.Command("java", javaArgs("Turns.java", joinEndpoints(c))...)).output, "mutex", "latch")
 }
 
-// TestGoLockWhileNodesDie: the lock of Go's zk leaves its node behind when a call fails. So a client goes on with a new
-// session then, and the queue waits for the end of the old one.
+// TestGoLockWhileNodesDie uses the lock of the Go zk library while nodes are killed. That lock leaves its znode behind when a call
+// fails, so the client continues with a new session, and the queue waits until the old session expires.
 func TestGoLockWhileNodesDie(t *testing.T) {
 	c := startConch(t, 3)
 	var mu sync.Mutex

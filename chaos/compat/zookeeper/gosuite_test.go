@@ -29,7 +29,7 @@ var (
 // portsPerTest covers the largest cluster of the suite: three servers with three ports each.
 const portsPerTest = 9
 
-// TestGoSuite runs the integration tests of Go's zk, each in its own process and with its own servers.
+// TestGoSuite runs the integration tests of the Go zk library, each in its own process and with its own servers.
 func TestGoSuite(t *testing.T) {
 	dir := t.TempDir()
 	suite := buildGoSuite(t, dir)

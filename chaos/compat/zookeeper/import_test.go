@@ -95,7 +95,7 @@ func testImport(t *testing.T, source string) {
 	}
 }
 
-// TestWayBack runs the program of docs/compatibility/zookeeper.md.
+// TestWayBack runs the rollback program from docs/compatibility/zookeeper.md.
 func TestWayBack(t *testing.T) {
 	requirePrograms(t, python, "/usr/lib/python3/dist-packages/kazoo")
 	page := must[[]byte](t)(os.ReadFile("../../../docs/compatibility/zookeeper.md"))

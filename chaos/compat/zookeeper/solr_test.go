@@ -32,7 +32,7 @@ func fetchBody(t *testing.T, url, body string) string {
 	return ""
 }
 
-// TestSolr makes a collection below a chroot, and goes on to write and query it when Conch's leader is killed.
+// TestSolr creates a collection under a chroot, and keeps writing to and querying it after Conch's leader is killed.
 func TestSolr(t *testing.T) {
 	requirePrograms(t, "solr")
 	c, dir := startConch(t, 3), t.TempDir()

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
-// TestElection runs two controller managers, which elect a leader by a Lease. The leader stays while
-// the leading node of the cell is killed, and is followed by the other one when it is killed
-// itself. Each does its work with what is stored.
+// TestElection runs two controller managers, which elect a leader through a Lease. The elected manager must stay the leader when the
+// cell's leader node is killed, and the other manager must take over when the elected manager is killed. Each manager must act on the
+// stored objects.
 func TestElection(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := findProgram(t, "kube-controller-manager")

@@ -36,8 +36,8 @@ type pod struct {
 	}
 }
 
-// TestExampleManifest applies the manifest of examples/campaign, and runs the pods that Kubernetes makes of it as processes. Each
-// gives numbers, also after the primary was ended as in a rolling update.
+// TestExampleManifest applies the manifest of examples/campaign, and runs the resulting pods as local processes. Each pod must hand
+// out numbers, also after the primary was terminated as in a rolling update.
 func TestExampleManifest(t *testing.T) {
 	s, dir := sharedControlPlane(t), t.TempDir()
 	manager, err := startProcess(findProgram(t, "kube-controller-manager"), filepath.Join(dir, "log"),
@@ -76,7 +76,7 @@ func TestExampleManifest(t *testing.T) {
 		}
 		last = n
 	}
-	for i, p := range pods.Items { // one after the other, so that the first one leads
+	for i, p := range pods.Items { // Start the pods one after another, so that the first pod leads.
 		ip := fmt.Sprintf("127.%d.%d.%d", 1+os.Getpid()/250%250, 1+os.Getpid()%250, 101+i)
 		c := p.Spec.Containers[0]
 		address := fmt.Sprintf("http://%s:%d", ip, c.Ports[0].ContainerPort)

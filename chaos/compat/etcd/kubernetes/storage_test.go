@@ -148,8 +148,8 @@ func checkPagination(t *testing.T, api *apiServer, path, name string) bool {
 	return true
 }
 
-// TestConflicts has many writers change one object, through both servers. No change is lost, and
-// a watch tells of each once, in order.
+// TestConflicts has many writers change one object, through both API servers. No change may be lost, and a watch must report each
+// change once, in order.
 func TestConflicts(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "conflicts")
@@ -193,8 +193,8 @@ func TestConflicts(t *testing.T) {
 	}
 }
 
-// TestReadsAfterWrites: a list that a server answers from its memory has what another one has
-// written, which it learns from the progress of its watches.
+// TestReadsAfterWrites checks that a list that an API server serves from its cache includes the writes of another API server. The
+// server relies on the progress notifications of its watches for that.
 func TestReadsAfterWrites(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "reads")
@@ -208,7 +208,7 @@ func TestReadsAfterWrites(t *testing.T) {
 	}
 }
 
-// TestBookmarks: a quiet watch hears how far it is, and a watch can begin with all objects.
+// TestBookmarks checks that an idle watch receives bookmarks, and that a watch can start with all existing objects.
 func TestBookmarks(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "bookmarks")
@@ -216,7 +216,7 @@ func TestBookmarks(t *testing.T) {
 	s.cached.mustCall(t, http.MethodPost, path, nil, newWidget("w", nil), &made)
 	s.cached.mustCall(t, http.MethodPost, "/api/v1/namespaces/bookmarks/configmaps", nil,
 		object{Metadata: metadata{Name: "elsewhere"}}, &later)
-	// A server sends one before the watch ends.
+	// An API server sends a bookmark before the watch times out.
 	quiet := s.cached.startWatch(t, path, url.Values{
 		"resourceVersion":     {made.Metadata.ResourceVersion},
 		"allowWatchBookmarks": {"true"},
@@ -247,8 +247,8 @@ func revisionOf(t *testing.T, o object) int {
 	return n
 }
 
-// TestCompaction: the servers compact the storage every few seconds. A list goes on after that with
-// a new token, and a watch from before is refused as too old.
+// TestCompaction has the API servers compact the storage every few seconds. After a compaction, a paginated list must continue with a
+// new token, and a watch from an earlier revision must be rejected as too old.
 func TestCompaction(t *testing.T) {
 	s := sharedControlPlane(t)
 	path := s.createNamespace(t, "compaction")
@@ -292,7 +292,7 @@ func TestLargeObject(t *testing.T) {
 	}
 }
 
-// TestEventsEnd: an event has a lease of the storage, and ends with it.
+// TestEventsEnd checks that a Kubernetes Event is stored with a lease, and is deleted when the lease expires.
 func TestEventsEnd(t *testing.T) {
 	s := sharedControlPlane(t)
 	const path = "/api/v1/namespaces/default/events"

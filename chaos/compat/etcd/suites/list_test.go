@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-// TestReasons: what is left out has a reason, and the quick part is not.
+// TestReasons checks that every exclusion has a reason, and that sample tests are excluded or included as intended.
 func TestReasons(t *testing.T) {
 	for _, s := range suites {
 		for _, w := range s.exclusions {
