@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestRightsChange runs seeds in which clients lose and get rights while they work.
+// TestRightsChange runs seeds in which clients lose and gain permissions while they work.
 func TestRightsChange(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(4, uint64(*seeds)/10); s++ {
@@ -30,7 +30,7 @@ func TestRightsChange(t *testing.T) {
 	}
 }
 
-// TestSight: a watch that leaves something out, invents something or shows it twice is found.
+// TestSight checks that the checker detects a watch that omits, invents or duplicates an event.
 func TestSight(t *testing.T) {
 	var history []store.Event
 	for i, key := range []string{"a", "b", "c", "b"} {

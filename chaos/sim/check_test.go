@@ -73,7 +73,7 @@ func TestSnapshotCheck(t *testing.T) {
 	wantViolation(t, "other bytes", c.checkSnapshot(3, 10, 78))
 }
 
-// TestStaleMessages: only late messages count that elections or writes wait for.
+// TestStaleMessages checks that a delayed message counts as stale only if an election or a write waits for it.
 func TestStaleMessages(t *testing.T) {
 	n := newNetwork(rand.New(rand.NewPCG(1, 2)))
 	well := func(id raftnode.NodeID) bool { return id == 1 }
@@ -98,7 +98,7 @@ func TestStaleMessages(t *testing.T) {
 }
 
 func TestPrompt(t *testing.T) {
-	const election = 950 * time.Millisecond // a second by the slowest clock
+	const election = 950 * time.Millisecond // This is one second on the slowest clock.
 	wantNoViolation(t, "a leader from before", checkRecoveryTime(-time.Hour, 10*time.Millisecond, election, 0))
 	wantNoViolation(t, "both just in time", checkRecoveryTime(3*time.Second, 4*time.Second, election, 0))
 	wantViolation(t, "a late leader", checkRecoveryTime(3001*time.Millisecond, 3500*time.Millisecond, election, 0))

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestParse: what String wrote is read back, and what would silently mean
-// something else is refused.
+// TestParse checks that the output of String parses back to the same configuration, and that input that would silently mean something
+// else is rejected.
 func TestParse(t *testing.T) {
 	for _, c := range []Config{
 		{Seed: 42}, {Seed: 42, Only: []int{}},
@@ -45,8 +45,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestUnplanned: a run with faults that are not in its plan is no run, and no
-// violation either.
+// TestUnplanned checks that selecting a fault that is not in the run's plan is an ordinary error, not a violation.
 func TestUnplanned(t *testing.T) {
 	c := Config{Seed: 42, Length: 6 * time.Second}
 	_, plan := c.faultPlan()

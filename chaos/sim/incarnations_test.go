@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestStaying: nodes leave a cell and come back, while messages of their earlier stays arrive.
+// TestStaying has nodes leave a cell and rejoin it, while messages from their earlier incarnations still arrive.
 func TestStaying(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(3, uint64(*seeds)/8); s++ {
@@ -26,7 +26,8 @@ func TestStaying(t *testing.T) {
 	}
 }
 
-// A leader that takes the progress of an earlier stay for that of the next one is found.
+// TestProgressOfAnEarlierStay checks that the checker detects a leader that mistakes the progress of a node's earlier incarnation for
+// the progress of the next incarnation.
 func TestProgressOfAnEarlierStay(t *testing.T) {
 	w := newQuietWith(t, Config{Seed: 1, Work: Incarnations | Exclusive})
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })

@@ -8,8 +8,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestStranded: a member that meets what its program does not know is found, and one
-// that was removed before is not taken for it.
+// TestStranded checks that the checker detects a member that reaches a log entry that its binary does not support, but ignores a node
+// that was removed before that entry.
 func TestStranded(t *testing.T) {
 	two, three := []raftnode.Member{{ID: 1}, {ID: 2}}, []raftnode.Member{{ID: 1}, {ID: 2}, {ID: 3, Learner: true}}
 	c := &levelCheck{}
@@ -20,7 +20,7 @@ func TestStranded(t *testing.T) {
 	wantViolation(t, "a learner", c.checkMembers(17, three))
 }
 
-// TestLateRise: the level has to rise soon after all can go along, under one leader.
+// TestLateRise checks that the feature level must rise soon after all members support it, as long as the leader stays the same.
 func TestLateRise(t *testing.T) {
 	const second = time.Second
 	c := &levelCheck{}
@@ -34,8 +34,8 @@ func TestLateRise(t *testing.T) {
 	wantNoViolation(t, "and came back", c.checkRiseTime(31*second, 0, 2, true))
 }
 
-// TestOlderProgramIsRefused: once the level has risen, a node that is stepped back runs
-// today's program all the same, since its directory refuses the release.
+// TestOlderProgramIsRefused downgrades a node after the feature level has risen. The node must run the current version anyway, because
+// its data directory rejects the released version.
 func TestOlderProgramIsRefused(t *testing.T) {
 	w := newQuiet(t, 5)
 	w.until(t, "the rise", 20*time.Second, func() bool { return w.witness.machine.Level() == machine.Newest })

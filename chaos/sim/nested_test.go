@@ -8,7 +8,8 @@ import (
 	"github.com/conch-lock/conch/chaos/sim/invariants"
 )
 
-// TestNesting checks that runs with claims for several locks exercise passing and passing on.
+// TestNesting checks that runs with claims for several locks reach two situations: a claim overtakes a waiter that its caller
+// blocks, and a grant inherits its predecessor.
 func TestNesting(t *testing.T) {
 	var all Tally
 	wanted := []coverage.Situation{invariants.NestedClaimPassed, invariants.NestedClaimPassedAfterWaiting, invariants.PredecessorInherited}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// TestShrink: of a failure that needs two of the faults, one client and a tenth
-// of the time, little more is left.
+// TestShrink shrinks a failure that needs only two of the faults, one client and a tenth of the time. Little more than that may
+// remain.
 func TestShrink(t *testing.T) {
 	runs := 0
 	fails := func(c Config) error {
@@ -39,8 +39,7 @@ func TestShrink(t *testing.T) {
 	}
 }
 
-// TestShrinkKeepsTheProperty: a smaller run that breaks something else is not
-// taken for the same failure.
+// TestShrinkKeepsTheProperty checks that a smaller run that violates another property is not mistaken for the same failure.
 func TestShrinkKeepsTheProperty(t *testing.T) {
 	fails := func(c Config) error { return &Violation{Property: Progress, At: time.Second} }
 	v := Shrinker{run: fails}.Shrink(&Violation{Config: Config{Seed: 9}, Property: Beliefs, At: time.Second})
@@ -49,8 +48,7 @@ func TestShrinkKeepsTheProperty(t *testing.T) {
 	}
 }
 
-// TestShorterIsTheSame: cutting a run short changes nothing before the cut, which
-// shrinking relies on.
+// TestShorterIsTheSame checks that cutting a run short changes nothing before the cut. Shrinking relies on that.
 func TestShorterIsTheSame(t *testing.T) {
 	long := newPlan(pcg(3), newRunSettings(pcg(4), Config{}), time.Minute)
 	short := newPlan(pcg(3), newRunSettings(pcg(4), Config{}), 20*time.Second)

@@ -22,7 +22,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestSeeds runs some seeds, and logs which situations they did not meet. A run of the nightly size has to meet all.
+// TestSeeds runs a range of seeds, and logs which situations they did not reach. A run of the nightly size has to reach all
+// situations.
 func TestSeeds(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+uint64(*seeds); s++ {
@@ -39,8 +40,8 @@ func TestSeeds(t *testing.T) {
 	t.Logf("not met in %d seeds: %q", *seeds, all.Missing())
 }
 
-// TestOneDownOrSlow: with one node down or slow, or while a session with many locks ends, clients of the other nodes wait
-// for an acquire at most three times as long as before. Beside a careless tenant they wait little longer, too.
+// TestOneDownOrSlow checks that clients of the other nodes wait at most three times as long as usual for a lock while one node is down
+// or slow, or while a session with many locks ends. A noisy tenant must not slow them down much either.
 func TestOneDownOrSlow(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(10, uint64(*seeds)/4); s++ {
@@ -57,7 +58,7 @@ func TestOneDownOrSlow(t *testing.T) {
 	}
 }
 
-// TestReplay: the same seed gives the same run, to the last event.
+// TestReplay checks that the same seed produces the same run, down to the last event.
 func TestReplay(t *testing.T) {
 	for _, cfg := range []Config{{Seed: 42}, {Seed: 45, Work: Watching}, {Seed: 46, Work: Auth}} {
 		a, err := Run(cfg)
@@ -74,8 +75,8 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-// TestDamaged: in runs of damaged files some damage is refused by name, and some nodes go on with an older snapshot, without
-// the help of the others.
+// TestDamaged runs seeds that corrupt files. In some runs, a node must refuse to start and name the corrupt file. In other runs, a
+// node must recover from an older snapshot without help from its peers.
 func TestDamaged(t *testing.T) {
 	var sum Tally
 	for seed := range uint64(10) {
@@ -94,7 +95,7 @@ func TestDamaged(t *testing.T) {
 	}
 }
 
-// TestKeeping: in runs in which clients keep locks, they grant tenures themselves and are asked to give the locks back.
+// TestKeeping checks that in runs with lock caching, clients grant cached locks locally, and the cell recalls such locks.
 func TestKeeping(t *testing.T) {
 	var all Tally
 	for s := *from; s < *from+max(5, uint64(*seeds)/8); s++ {
@@ -114,13 +115,13 @@ func TestKeeping(t *testing.T) {
 	}
 }
 
-// BenchmarkSeed measures the virtual seconds for each second of real time on one core, with three nodes and all faults.
+// BenchmarkSeed measures the simulated seconds per real second on one core, with three nodes and all faults.
 func BenchmarkSeed(b *testing.B) {
 	virtual, seed := 0.0, uint64(0)
 	for b.Loop() {
 		seed++
 		if seed%4 == 0 {
-			seed++ // of five nodes
+			seed++ // Skip the seeds that have five nodes.
 		}
 		r, err := Run(Config{Seed: seed})
 		if err != nil {

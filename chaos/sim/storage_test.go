@@ -30,8 +30,8 @@ func TestNamed(t *testing.T) {
 	}
 }
 
-// TestRefusalWithoutAName: a node whose data were damaged may not refuse to start
-// without saying what is damaged, and one whose data were not may not do so at all.
+// TestRefusalWithoutAName checks that a node with corrupt data may refuse to start only if it names what is corrupt, and that a node
+// with intact data may not refuse to start at all.
 func TestRefusalWithoutAName(t *testing.T) {
 	for _, x := range []struct {
 		what    string

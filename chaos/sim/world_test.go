@@ -52,12 +52,12 @@ func (w *world) until(t *testing.T, what string, within time.Duration, holds fun
 	}
 }
 
-// A message that arrives twice is the same each time, even if the receiver has changed the first one: raft changes a read
-// that it forwards to the leader.
+// TestDoubledMessagesShareNothing checks that both copies of a duplicated message are equal, even if the receiver modifies the first
+// copy. Raft modifies a read request that it forwards to the leader.
 func TestDoubledMessagesShareNothing(t *testing.T) {
 	w := newQuiet(t, 1)
 	from, to := w.nodes[0], w.nodes[1]
-	to.paused = time.Hour // its messages stay where the test can see them
+	to.paused = time.Hour // The paused node's messages stay queued, where the test can see them.
 	w.net.double, w.net.loss, w.net.tail = 1, 0, 0.3
 	reads := func() (l []*raftpb.Message) {
 		for _, m := range to.in.Messages {
@@ -100,7 +100,8 @@ func TestDoubledMessagesShareNothing(t *testing.T) {
 	}
 }
 
-// The operator does not take the time limit of an old request, whose leader has crashed, for the answer to a new one.
+// TestOperatorWaitsForItsAnswer checks that the simulated operator does not mistake the timeout of an old request, whose leader has
+// crashed, for the response to a new request.
 func TestOperatorWaitsForItsAnswer(t *testing.T) {
 	w := newQuiet(t, 2)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
@@ -111,7 +112,7 @@ func TestOperatorWaitsForItsAnswer(t *testing.T) {
 	first.crash("in the test")
 	w.until(t, "another leader", 9*time.Second, func() bool { return w.currentLeader() != nil && w.currentLeader() != first })
 	next := w.currentLeader()
-	next.paused = begun + time.Minute // it does not answer
+	next.paused = begun + time.Minute // The paused node does not respond.
 	o.requestChange(next, raftnode.AddLearner, w.newNode(), nil)
 	w.runUntil(begun + 11*time.Second)
 	if !o.changePending || o.outcomeUnknown {
@@ -119,8 +120,8 @@ func TestOperatorWaitsForItsAnswer(t *testing.T) {
 	}
 }
 
-// The operator goes on with replacing a node when the new one is lost before the old one
-// has left.
+// TestOperatorReplacesTheNewNodeToo checks that the simulated operator completes the replacement of a node even if the new node is
+// lost before the old node has left.
 func TestOperatorReplacesTheNewNodeToo(t *testing.T) {
 	w := newQuiet(t, 6)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
@@ -137,7 +138,7 @@ func TestOperatorReplacesTheNewNodeToo(t *testing.T) {
 	}
 }
 
-// The probe finds a healed cell that answers no write.
+// TestProbeFindsACellOfNoUse checks that the probe detects a cell that responds to no write after all faults have ended.
 func TestProbeFindsACellOfNoUse(t *testing.T) {
 	w := newQuiet(t, 3)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
@@ -155,7 +156,8 @@ func TestProbeFindsACellOfNoUse(t *testing.T) {
 	w.failed = nil
 }
 
-// The sender of a snapshot gets an error when the receiver's process ends, and does not wait for ever.
+// TestSnapshotAtANodeThatEnds checks that the sender of a snapshot gets an error, and does not wait forever, when the receiver's
+// process exits.
 func TestSnapshotAtANodeThatEnds(t *testing.T) {
 	w := newQuiet(t, 4)
 	w.until(t, "a leader", 10*time.Second, func() bool { return w.currentLeader() != nil })
@@ -171,7 +173,7 @@ func TestSnapshotAtANodeThatEnds(t *testing.T) {
 	}
 }
 
-// A segment that was cut to a few bytes has no frame whose damage could be noticed.
+// TestLastFrameOfLittle covers a segment that was truncated to a few bytes, and so has no frame whose corruption could be detected.
 func TestLastFrameOfLittle(t *testing.T) {
 	for n := range 32 {
 		if at := lastFrame(make([]byte, n)); at != 0 {
@@ -180,7 +182,8 @@ func TestLastFrameOfLittle(t *testing.T) {
 	}
 }
 
-// An event that does not go to the stream on which its session was confirmed is found.
+// TestEventOnAnotherStream checks that the checker detects an event that is sent on a stream other than the stream on which its
+// session was attached.
 func TestEventOnAnotherStream(t *testing.T) {
 	w := newQuiet(t, 5)
 	c := w.clients[0]

@@ -43,8 +43,8 @@ func TestAdoptionCheck(t *testing.T) {
 	}
 }
 
-// TestRightsCheck: the checker finds what takes effect without a right, and allows what had one when it
-// took effect.
+// TestRightsCheck checks that the checker detects a request that takes effect without permission, and accepts a request that had
+// permission when it took effect.
 func TestRightsCheck(t *testing.T) {
 	c := NewAuthChecker(nil)
 	acquire := func(name locks.Name) error {
@@ -96,7 +96,8 @@ func TestRightsCheck(t *testing.T) {
 	}
 }
 
-// TestShownAndRefused: the checker judges what a node shows and refuses by the entry that the node has applied.
+// TestShownAndRefused checks that the checker evaluates the reads that a node serves or denies against the permissions at the node's
+// last applied entry.
 func TestShownAndRefused(t *testing.T) {
 	c := NewAuthChecker(nil)
 	low := &rights.Grant{To: "a", Role: "reader", Within: rights.Range{From: "k1", To: "k3"}}
@@ -108,7 +109,7 @@ func TestShownAndRefused(t *testing.T) {
 		space         store.Space
 		key, end      string
 		applied       uint64
-		shown, denied bool // whether that is right
+		shown, denied bool // whether serving the read is correct, and whether denying it is correct
 	}{
 		{store.Keys, "k0", "k2", 9, true, false},
 		{store.Keys, "k0", "k2", 10, false, true},

@@ -32,7 +32,7 @@ func TestDelayCheck(t *testing.T) {
 	wantViolation(t, "the same token again", after(locks.Broken, 0, 5))
 }
 
-// TestDelayEndsEarly: a lost holder ends its own delay, and not that of another.
+// TestDelayEndsEarly checks that a holder that has lost its lock may end its own lock delay, but not another holder's delay.
 func TestDelayEndsEarly(t *testing.T) {
 	next := func(stopped ...locks.Token) error {
 		c := NewDelayChecker()
@@ -53,7 +53,8 @@ func TestDelayEndsEarly(t *testing.T) {
 	wantNoViolation(t, "a grant after both have ended", next(5, 6))
 }
 
-// TestElectionDelayCheck: an election has no leader during the delay of one that was lost. One that resigned causes none.
+// TestElectionDelayCheck checks that the checker allows no new leader during the lock delay of a lost leadership. A leader that
+// resigns causes no delay.
 func TestElectionDelayCheck(t *testing.T) {
 	operator := &locks.Note{Reason: "x"}
 	for _, x := range []struct {

@@ -42,7 +42,7 @@ func TestFirstCome(t *testing.T) {
 	wantNoViolation(t, "after the end of a session", f.checkGrant(id(4)))
 }
 
-// TestPassingCheck checks that a claim may, and must, pass exactly the waiters that its caller blocks.
+// TestPassingCheck checks that a claim may, and must, overtake exactly the waiters that its caller blocks.
 func TestPassingCheck(t *testing.T) {
 	held := map[locks.Name][]locks.Holder{"a": {{Token: 1}}, "z": {{Token: 2}}}
 	holders := func(n locks.Name) []locks.Holder { return held[n] }

@@ -10,7 +10,8 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestForced: a tenure that an operator ended for nothing, and a holder that is not notified, are found.
+// TestForced checks that the checker detects an operator's command that reports success without ending the tenure, and a holder that
+// is not notified.
 func TestForced(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()

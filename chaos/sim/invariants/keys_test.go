@@ -7,11 +7,11 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestKeyCheck: each way in which an answer about keys can be wrong is found.
+// TestKeyCheck checks that the checker detects each way in which a key-value response can be wrong.
 func TestKeyCheck(t *testing.T) {
 	old := store.Record{Key: "key-0", Value: "1", Create: 2, Mod: 2, Version: 1}
 	put := store.Record{Key: "key-0", Value: "2", Create: 2, Mod: 3, Version: 2, Session: 9}
-	// begin is a cell in which revision 3 puts a key that revision 2 had put.
+	// begin returns a checker for a cell in which revision 3 overwrites a key that revision 2 has written.
 	begin := func(rec store.Record) *KeyChecker {
 		c := NewKeyChecker([]string{"key-0", "key-1", "key-2", "key-3"})
 		c.recordChange(&store.Event{Record: old})
@@ -86,7 +86,7 @@ func TestKeyCheck(t *testing.T) {
 		wantViolation(t, what, c.checkTxn(txn(), answer(old, put)))
 	}
 
-	// Deletions, and changes without a request.
+	// The following cases cover deletions, and changes that no request caused.
 	drop := &store.Txn{Success: []store.Op{{Delete: &store.DeleteOp{Key: "key-0", Prev: true}}}}
 	dropped := func(n uint64, prevs ...store.Record) *store.TxnResult {
 		return &store.TxnResult{

@@ -9,7 +9,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestKnown: a level that falls, and a command above it, are found.
+// TestKnown checks that the checker detects a feature level that decreases, and a command that needs a higher level than the cell has.
 func TestKnown(t *testing.T) {
 	plain, named := []Command{{Op: &machine.Break{}}}, []Command{{Op: &machine.Break{By: "x"}}}
 	wantNoViolation(t, "a command of the release", checkLevel(2, 2, plain))
@@ -18,7 +18,7 @@ func TestKnown(t *testing.T) {
 	wantViolation(t, "a fall", checkLevel(2, 3, plain))
 }
 
-// TestLost: a session or a claim that is gone without an event is found.
+// TestLost checks that the checker detects a session or a claim that disappears without an event.
 func TestLost(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()

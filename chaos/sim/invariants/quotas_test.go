@@ -10,7 +10,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestQuotaCheck: usage above a quota, and a wrong count, are found.
+// TestQuotaCheck checks that the checker detects usage above a quota, and a wrong usage count.
 func TestQuotaCheck(t *testing.T) {
 	limits := rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 2, rights.WaitingClaims: 1}
 	for name, x := range map[string]struct {

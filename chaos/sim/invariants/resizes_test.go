@@ -6,7 +6,7 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestResizeCheck checks that the checker accepts holders above a smaller capacity, and nothing else that breaks a capacity.
+// TestResizeCheck checks that the checker accepts holders that exceed a reduced capacity, but no other violation of a capacity.
 func TestResizeCheck(t *testing.T) {
 	var c ResizeChecker
 	c.beginEntry()

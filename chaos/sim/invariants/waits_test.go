@@ -11,14 +11,14 @@ import (
 func TestWaitCheck(t *testing.T) {
 	id := locks.ClaimID{Session: 1, Sequence: 1}
 	at := func(ms int64) sessions.Time { return sessions.Time(ms) * sessions.Millisecond }
-	// begin has a claim wait from 100 ms on, for 50 ms, and later entries at some times.
+	// begin returns a checker with a claim that starts a 50 ms wait at 100 ms, followed by log entries at the given times.
 	begin := func(later ...int64) *WaitChecker {
 		c := NewWaitChecker(nil)
 		c.beginEntry(at(100), at(100))
 		c.startWait(id, 50)
 		for _, ms := range later {
 			c.beginEntry(at(ms), at(ms))
-			c.startWait(id, 50) // repeated
+			c.startWait(id, 50) // The request is retried.
 		}
 		return c
 	}
