@@ -9,7 +9,7 @@ import (
 )
 
 // TestNesting checks that runs with claims for several locks reach two situations: a claim overtakes a waiter that its caller
-// blocks, and a grant inherits its predecessor.
+// blocks, and a cancelled grant passes its predecessor on to the next holder.
 func TestNesting(t *testing.T) {
 	var all Tally
 	wanted := []coverage.Situation{invariants.NestedClaimPassed, invariants.NestedClaimPassedAfterWaiting, invariants.PredecessorInherited}
