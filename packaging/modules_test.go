@@ -87,7 +87,7 @@ func TestGetPrivate(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(firstExample(t, "docs/go-client.md", "go")), 0o644))
 	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)
 
-	// This module brings the version of the other one that its go.mod names.
+	// The gocron module pulls in the version of the root module that its go.mod requires.
 	lines, user = strings.ReplaceAll(lines, "conch/sdk\n", "conch/sdk/gocron\n"), t.TempDir()
 	must(t, os.WriteFile(filepath.Join(user, "main.go"), []byte(importingProgram), 0o644))
 	runBash(t, user, "go mod init user\n"+lines+"go build", isolatedGoEnv(t)...)

@@ -26,8 +26,8 @@ const peersFile = "peers"
 
 const maxPeersBytes = 64 << 10
 
-// storedPeers is the content of peersFile: the directory ID and the address of each node, with all IDs in hexadecimal. The first
-// release drops the addresses when it rewrites the file.
+// storedPeers is the content of peersFile: the directory ID and the address of each node, with all IDs in hexadecimal. Conch's
+// earliest version drops the addresses when it rewrites the file.
 type storedPeers struct {
 	Version     int                      `json:"version"`
 	Directories map[string]string        `json:"directories"`

@@ -95,7 +95,7 @@ func (r *runner) allClients() []*worker {
 // progressTimeout is how soon every client must be served after all faults have healed. Host stalls do not count.
 const progressTimeout = 15 * time.Second
 
-// maxProgressWait is the same limit with host stalls included.
+// maxProgressWait is the longest time that a client may stay unserved after all faults have healed, including stalls of the host.
 const maxProgressWait = 3 * time.Minute
 
 // progressOverdue reports whether a client has waited too long since all faults healed. stallTime is the part of the wait in which the

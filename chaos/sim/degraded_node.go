@@ -115,7 +115,7 @@ func (a *degradedRun) checkLatencies() {
 	}
 	for _, c := range a.w.clients {
 		for _, q := range slices.Sorted(maps.Keys(c.open)) {
-			a.recordLatency(c.open[q]) // it has waited for so long at least
+			a.recordLatency(c.open[q]) // The wait so far is a lower bound on an open request's latency.
 		}
 	}
 	if len(a.before) < enough || len(a.after) < enough {

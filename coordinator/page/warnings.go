@@ -22,8 +22,8 @@ const (
 	maxLeaderlessWarningAge = 24 * time.Hour
 )
 
-// Look returns the overview's warnings, the most important first. A part that is not nil restricts them to the viewer's names.
-// Look omits [Config.Problems], whose result may be several seconds old.
+// Look returns the overview's warnings, the most important first. If part is not nil, the result covers only the locks, elections
+// and jobs that the viewer is permitted to see. Look omits [Config.Problems], whose result may be several seconds old.
 func (p *Page) Look(ctx context.Context, part *Part) []*api.Look {
 	jobs := p.jobWarnings(ctx, part, 0)
 	lists := warningLists(part)

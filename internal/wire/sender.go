@@ -83,7 +83,7 @@ func (w *Sender) writeNext(next Next) (wrote bool, err error) {
 	return wrote, w.err
 }
 
-// markClosed prevents further writes by Now.
+// markClosed prevents further writes by WriteInline.
 func (w *Sender) markClosed() {
 	w.nextMu.Lock()
 	defer w.nextMu.Unlock()
