@@ -35,7 +35,7 @@ func parseStages(args []string) ([]options, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !strings.HasPrefix(flags, "-systems "+strings.Join(stage.systems, ",")+" -work "+strings.Join(stage.workloads, ",")+" ") {
+		if !strings.HasPrefix(flags+" ", "-systems "+strings.Join(stage.systems, ",")+" -work "+strings.Join(stage.workloads, ",")+" ") {
 			return nil, errors.New("-report chooses its systems and workloads: remove -systems, -work and -nodes")
 		}
 		stages = append(stages, stage)
