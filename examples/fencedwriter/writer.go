@@ -13,7 +13,7 @@ import (
 )
 
 // aboutToWrite is the end of the line that a writer prints just before it writes.
-const aboutToWrite = "about to write"
+const aboutToWrite = "next is the write"
 
 // writer makes one deposit.
 type writer struct {
