@@ -174,8 +174,7 @@ func (c *Cell) missing() []string {
 	return without(c.assignedNodes, c.stableVoters()...)
 }
 
-// stableVoters lists the voters that have caught up, except for those that the cell removes to make room for a new replica on the same
-// node.
+// stableVoters lists the voters that have caught up, except voters that the cell is replacing with a new replica on the same node.
 func (c *Cell) stableVoters() []string {
 	return slices.DeleteFunc(slices.Clone(c.caughtUp), func(node string) bool {
 		return slices.Contains(c.assignedNodes, node) && slices.Contains(c.leavingNodes, node)

@@ -36,8 +36,10 @@ type DamageError struct {
 	first error
 }
 
+// Unwrap returns the error about the first damage that was found.
 func (e *DamageError) Unwrap() error { return e.first }
 
+// Error describes the damage, and names the intact cells.
 func (e *DamageError) Error() string {
 	list := func(names []string) string { return cmp.Or(strings.Join(names, ", "), "none") }
 	if len(e.Damaged) == 0 {

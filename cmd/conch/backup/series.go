@@ -175,6 +175,7 @@ type LossError struct {
 	Newest, Older string
 }
 
+// Error names the two backups between which the cluster was lost.
 func (e *LossError) Error() string {
 	return fmt.Sprintf("the cluster was lost and recreated between %s and the newest backup, %s, which may therefore lack the data",
 		e.Older, e.Newest)

@@ -57,6 +57,7 @@ func UsageErrorf(format string, args ...any) error {
 // UsageError is the error about an invalid command line. UsageErrorf creates it.
 type UsageError struct{ text string }
 
+// Error returns the message for the user.
 func (e *UsageError) Error() string { return e.text }
 
 // ExitCodeOf returns the exit code for a command's error.
