@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/admission"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -23,7 +23,7 @@ func (b *cellHarness) setQuota(of string, limits rights.Amounts) {
 
 // inVirtualTime runs a test that uses a harness in virtual time. The store's goroutine ends a second after the harness.
 func inVirtualTime(t *testing.T, f func(t *testing.T)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(2 * time.Second) })
 		f(t)
 	})

@@ -6,15 +6,16 @@ import (
 	"errors"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestJoinAwaitsFirstAnswers checks that a node that has lost its data does not join under its old ID just because a recently added
 // member responds first.
 func TestJoinAwaitsFirstAnswers(t *testing.T) {
 	for delay, joins := range map[time.Duration]bool{firstResponsesTimeout / 2: false, time.Hour: true} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var wg sync.WaitGroup
 			defer wg.Wait()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -59,7 +59,7 @@ func TestSingle(t *testing.T) {
 		}, false, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				fs := memdisk.New()
 				begun := time.Now()
 				open := func(seen func() *duplicateNode) (*Host, error) {

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -122,7 +122,7 @@ func (f *hostCluster) proposeValue(i int, v string) {
 // TestHostWithASlowDiskHandsOver checks that a real host measures its disk latency, and transfers the leadership when its disk becomes
 // slow.
 func TestHostWithASlowDiskHandsOver(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		l := f.waitForLeader()
 		f.fs[l].SetHook(func(op memdisk.Op) error {
@@ -165,7 +165,7 @@ func (f *hostCluster) waitAppliedEverywhere(v string) {
 }
 
 func TestGroupsReplicate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		l := f.waitForLeader()
 		for i := range 50 {
@@ -208,7 +208,7 @@ func TestGroupsReplicate(t *testing.T) {
 }
 
 func TestHostStopsAndStartsAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		l := f.waitForLeader()
 		for i := range 30 {
@@ -242,7 +242,7 @@ func TestHostStopsAndStartsAgain(t *testing.T) {
 }
 
 func TestNewMemberJoins(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		l := f.waitForLeader()
 		f.proposeValue(l, "before")
@@ -271,7 +271,7 @@ func TestNewMemberJoins(t *testing.T) {
 }
 
 func TestFailedGroupSaysWhy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		l := f.waitForLeader()
 		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Always: true})

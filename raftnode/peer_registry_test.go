@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -52,7 +53,7 @@ func TestAdmissionRemembers(t *testing.T) {
 // A node that follows already bootstrapped members may have heard from only one of them. Until a node has data, it may see several
 // directory IDs for one peer, and the last ID counts.
 func TestFoundersKnowEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.proposeValue(f.waitForLeader(), "x")
 		f.waitAppliedEverywhere("x")
@@ -115,7 +116,7 @@ func TestAdmissionIsDurable(t *testing.T) {
 // TestExpelledNodeWithoutDataAwaitsAnInvitation covers a node whose data was wiped and that is started with --join. Such a node has
 // the ID of the member that it will replace, and must wait for an invitation.
 func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.waitForLeader()
 		for i := range 3 {
@@ -143,7 +144,7 @@ func TestExpelledNodeWithoutDataAwaitsAnInvitation(t *testing.T) {
 }
 
 func TestExpelledNodeEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 3)
 		f.waitForLeader()
 		f.hosts[0].Expelled(2, errors.New("node 2 says so"))
@@ -163,7 +164,7 @@ func TestExpelledNodeEnds(t *testing.T) {
 }
 
 func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		f.waitForLeader()
 		f.fs[0].Inject(memdisk.Fault{Kind: memdisk.OpSync, Name: "peers"})
@@ -179,7 +180,7 @@ func TestFailureToTakeNoteOfANodeIsFinal(t *testing.T) {
 
 // TestFullDiskOutlastsNewPeers checks that a node with a full disk keeps running when a node joins the cluster or changes its address.
 func TestFullDiskOutlastsNewPeers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newHostCluster(t, 1)
 		f.waitForLeader()
 		h := f.hosts[0]
@@ -240,7 +241,7 @@ func TestLostDataIsNotBegunAgain(t *testing.T) {
 		}, `identity file "identity" is missing`},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				f := newHostCluster(t, 1)
 				f.waitForLeader()
 				f.stopHost(0)

@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -42,7 +42,7 @@ func TestProbeStopsNode(t *testing.T) {
 		"a copy started earlier":              {false, duplicate(1 << 30), ErrDuplicateNode},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				tt.response.Stage, tt.response.Name = stageMember, peer.Name
 				h, err := NewHost(HostConfig{
 					Identity: Identity{Cluster: 7, Node: self.ID, Name: self.Name}, Dir: "/data", FS: memdisk.New(), Logger: zerolog.Nop(),

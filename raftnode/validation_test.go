@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -70,7 +71,7 @@ func TestReplicaValidatesTuning(t *testing.T) {
 }
 
 func TestHostIdentityIsValidated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		longest := strings.Repeat("n", maxNameBytes)
 		for identity, want := range map[Identity]string{
 			{Cluster: 7, Node: maxNodeID - 1, Name: longest}: "",
@@ -95,7 +96,7 @@ func TestHostIdentityIsValidated(t *testing.T) {
 }
 
 func TestIncarnationNumbersAreValidated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		list := newHostCluster(t, 1).hosts[0].Incarnations()
 		wantError(t, "the highest group ID", list.Add("a", maxIncarnationGroupID, 1), "")
 		const invalid = "invalid replica number"
@@ -135,7 +136,7 @@ func TestInboxLimits(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				f := newHostCluster(t, 1)
 				g := f.groups[f.waitForLeader()]
 				resume := make(chan struct{})

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -227,7 +227,7 @@ func TestVotesFitIntoAFullFirstSegment(t *testing.T) {
 // TestWriterFollowsTheDisk checks that a turn waits for its disk write while the disk is fast, and switches to background writes after
 // a limited number of slow writes.
 func TestWriterFollowsTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		origin, woken := time.Now(), 0
 		w := &asyncWriter{now: func() time.Duration { return time.Since(origin) }, wake: func() { woken++ }}
 		beside := 0

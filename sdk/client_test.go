@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // withFakeCell runs a test in virtual time against the real service behind three endpoints. The synctest bubble ends only
 // when every goroutine has ended, so each test also checks that Close leaks no goroutine.
 func withFakeCell(t *testing.T, change func(*Config), test func(t *testing.T, f *fakeCell, c *Client)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		cfg := f.clientConfig()
 		if change != nil {
@@ -93,7 +94,7 @@ func isRelease(r *api.Request) bool { return r.GetRelease() != nil }
 func isOpen(r *api.Request) bool    { return r.GetOpenSession() != nil }
 
 func TestDialTellsWhyEachEndpointFailed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1")
 		f.nodes["n1:1"].down, f.nodes["n2:1"].dropsTraffic = true, true
 		cfg := f.clientConfig()
@@ -529,7 +530,7 @@ func TestFollowsTheLeaderWithoutFlapping(t *testing.T) {
 }
 
 func TestEverythingEndsWithTheClient(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1")
 		c, err := Dial(t.Context(), f.clientConfig())
 		if err != nil {

@@ -10,8 +10,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // remoteConn is a connection whose addresses make the peer look like another machine.
@@ -132,7 +133,7 @@ func TestCredentialInPlainText(t *testing.T) {
 
 // TestDialWithAWrongCredential checks that Dial fails at once, not after its timeout, if the credential is rejected.
 func TestDialWithAWrongCredential(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		f.credential = "right"
 		cfg := f.clientConfig()

@@ -14,8 +14,9 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // serveOnLoopback serves a fake node on a real loopback socket.
@@ -124,7 +125,7 @@ func TestDialOfAWebServer(t *testing.T) {
 }
 
 func TestHelloRefusals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1")
 		f.nodes["n1:1"].full = true
 		cfg := f.clientConfig()

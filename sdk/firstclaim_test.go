@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // roundTrip is the virtual time that the TCP handshake and each response take in these tests.
@@ -18,7 +19,7 @@ const roundTrip = 20 * time.Millisecond
 // since the start.
 func withDistantCell(t *testing.T, change func(*fakeCell, *Config), test func(t *testing.T, f *fakeCell, c *Client, trips func() int)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
 		for _, n := range f.nodes {

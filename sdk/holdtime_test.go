@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -109,7 +110,7 @@ func TestAtMostOfALeaderThatWaited(t *testing.T) {
 // hold time.
 func TestAtMostAfterASlowRequest(t *testing.T) {
 	for _, delay := range []time.Duration{300 * time.Millisecond, 900 * time.Millisecond} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			node, start := memcell.NewNode(t, time.Now()), time.Now()
 			first := true
 			memcell.On(node, func(*api.AcquireRequest) (f memcell.Fault) {

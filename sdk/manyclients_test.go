@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // dialLog records when clients connect to each endpoint of a fakeCell.
@@ -37,7 +38,7 @@ func (l *dialLog) dialTimes(endpoint string) (times []time.Duration) {
 // withManyClients runs a test in virtual time with n clients. Each client has a session, and has been connected to n1 for
 // a while.
 func withManyClients(t *testing.T, n int, change func(*Config), test func(f *fakeCell, dials *dialLog, sessions []*Session)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
 		dials := &dialLog{cell: f}
@@ -188,7 +189,7 @@ func TestCrowdSpreadsItsMovesToANewLeader(t *testing.T) {
 // TestNewClientDoesNotWaitForTheCrowd checks that a new client tries the second endpoint after 250 ms, and is connected to the leader
 // one second later.
 func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
 		f.nodes["n1:1"].dropsTraffic, f.nodes["n2:1"].hint = true, &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"}
@@ -214,7 +215,7 @@ func TestNewClientDoesNotWaitForTheCrowd(t *testing.T) {
 // TestKeepAlivesShareAGrid checks that clients that start at unrelated times send their keep-alives at the same moments, and still
 // once per interval.
 func TestKeepAlivesShareAGrid(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeCell(t, "n1:1", "n2:1", "n3:1")
 		defer f.wg.Wait()
 		const clients, interval = 100, DefaultTTL / keepAlivesPerTTL

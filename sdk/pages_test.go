@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestRangePages checks that the pages of a range read return the keys of a single revision, in order and up to the limit, and that
@@ -63,7 +65,7 @@ func TestRangePages(t *testing.T) {
 // TestPages checks that the next page is prefetched while the consumer processes the current page, and that no page is requested after
 // the last page or after the consumer has stopped.
 func TestPages(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		asked, broken := 0, errors.New("broken")
 		ask := func(_ context.Context, before int) (int, bool, error) {
 			asked++

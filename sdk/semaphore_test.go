@@ -6,10 +6,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 func TestGateIsBoundedAndFair(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := newSemaphore(2, 100)
 		for range 2 {
 			if err := g.acquire(t.Context(), 10); err != nil {

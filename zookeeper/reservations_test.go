@@ -6,11 +6,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/internal/frontend/frontendtest"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/zookeeper/tree"
 	"github.com/conch-lock/conch/zookeeper/znode"
 )
@@ -65,7 +65,7 @@ func putRequest(key string) *api.TxnRequest {
 func skipNone(uint64) bool { return false }
 
 func TestReservations(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var rs reservationTable
 		reserve := fmt.Sprintf("reserve %x", hashKey([]byte("a")))
 		rs.apply(10, reserve)

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/bench/load"
@@ -16,6 +15,7 @@ import (
 	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
@@ -256,7 +256,7 @@ func (noServers) Servers() []*process.Process { return nil }
 
 // TestRunIn checks that the warm-up continues while a system gets faster, and ends at its time limit.
 func TestRunIn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const window = 200 * time.Millisecond
 		w := &warmingClient{}
 		w.took.Store(int64(20 * time.Millisecond))

@@ -3,12 +3,12 @@ package load_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/bench/load"
 	"github.com/conch-lock/conch/bench/relay"
 	"github.com/conch-lock/conch/bench/system"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // distantSystem has one lock. Its operations take a known number of round trips, plus one millisecond.
@@ -56,7 +56,7 @@ func (s *distantSystem) Lock(context.Context, string) (func(context.Context) err
 }
 
 func TestNetworkMarksUnconfirmedCount(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &distantSystem{held: make(chan struct{}, 1), stall: time.Second}
 		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}
 		if samples, err := network.Run(t.Context()); err != nil || samples[1].Text != "4.0+2.0?" {
@@ -66,7 +66,7 @@ func TestNetworkMarksUnconfirmedCount(t *testing.T) {
 }
 
 func TestNetworkCountsRoundTrips(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := &distantSystem{held: make(chan struct{}, 1)}
 		network := load.Network{System: s, Cluster: s, SetDelays: func(d relay.Delays) { s.delays = d }, Runs: 2}
 		samples, err := network.Run(t.Context())

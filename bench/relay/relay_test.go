@@ -4,8 +4,9 @@ import (
 	"io"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 const testDelay = 10 * time.Millisecond
@@ -33,7 +34,7 @@ func connect() (caller, node pipeEnd) {
 }
 
 func TestHandshakeCountsAsRoundTrip(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		caller, node := connect()
 		defer caller.CloseWrite()
 		go func() {
@@ -57,7 +58,7 @@ func TestHandshakeCountsAsRoundTrip(t *testing.T) {
 }
 
 func TestDataSentBeforeCloseArrives(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		caller, node := connect()
 		_, _ = caller.Write([]byte("last"))
 		_ = caller.CloseWrite()

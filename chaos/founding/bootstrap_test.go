@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -108,7 +108,7 @@ func (f *testCluster) expectOneCell() {
 }
 
 func withTestCluster(t *testing.T, f func(t *testing.T, f *testCluster)) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		nodes := newTestCluster(t, 3)
 		defer nodes.stopAll()
 		f(t, nodes)

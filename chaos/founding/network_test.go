@@ -8,8 +8,9 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // connectHosts returns two hosts and a connection between the hosts.
@@ -44,7 +45,7 @@ func send(t *testing.T, c net.Conn, text string) {
 
 // TestEnds checks that a peer learns at once of an exited process, but learns of a power cut only after the host has restarted.
 func TestEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n, a, b, here, _ := connectHosts(t)
 		n.stopHost(b, false)
 		begin := time.Now()
@@ -67,7 +68,7 @@ func TestEnds(t *testing.T) {
 
 // TestWindow checks that a peer that does not read blocks the writer until the write deadline.
 func TestWindow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, _, _, here, there := connectHosts(t)
 		_ = here.SetWriteDeadline(time.Now().Add(time.Second))
 		sent, err := here.Write(make([]byte, 2*windowSize))

@@ -7,9 +7,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
@@ -20,7 +20,7 @@ func TestEveryFaultKindIsInjected(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r := newRunner(t.Context(), config{nodes: 3, maxActiveFaults: 4, faultInterval: time.Second, out: io.Discard})
 		r.cluster = c
 		fs := &faultFactory{nodeSet: r.nodeSet, rng: rand.New(rand.NewPCG(1, 1))}

@@ -23,6 +23,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
@@ -599,7 +600,7 @@ func TestKeyLocks(t *testing.T) {
 
 // TestTabsTakeTurns checks that only one tab at a time has work queued on the event loop, however many tabs are open.
 func TestTabsTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var waiting atomic.Int64
 		p := New(Config{Do: func(ctx context.Context, _ func()) bool {
 			waiting.Add(1)

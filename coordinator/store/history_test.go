@@ -7,8 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestHistoryBytes checks that fast-growing history is dropped by size, so that it never fills the quota, whether it grows
@@ -112,7 +113,7 @@ func TestHistoryBytesRestored(t *testing.T) {
 
 // TestReadWithinRead checks that rows can be read and listed during another listing, however long that listing takes.
 func TestReadWithinRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := New(Options{})
 		defer time.Sleep(2 * time.Second) // buntdb notices within a second that it is closed
 		defer s.Close()

@@ -7,8 +7,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestRace gives each address, or each connection to a load balancer, one of the behaviors good, degraded, hung, dead and denied.
@@ -34,7 +35,7 @@ func TestRace(t *testing.T) {
 		{"balancer", "degraded degraded", "", "degraded", 0},
 	} {
 		t.Run(c.form+"/"+c.nodes, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				nodes, got := strings.Fields(c.nodes), ""
 				var attempts, open atomic.Int64
 				race := Race[string]{

@@ -4,10 +4,12 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 func TestKeyMutex(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var keys KeyMutex
 		first, waited := keys.Lock(t.Context(), "a")
 		other, waitedToo := keys.Lock(t.Context(), "b")

@@ -3,10 +3,10 @@ package frontend
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 func TestRetry(t *testing.T) {
@@ -27,7 +27,7 @@ func TestRetry(t *testing.T) {
 		{"the policy gives up", []*api.Error{slowDown}, time.Hour, api.Code_OVERLOADED, true, int(RetryTimeout / maxRetryDelay)},
 		{"the context ends", []*api.Error{noLeader}, minRetryDelay * 3 / 2, api.Code_NO_LEADER, true, 2},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 			defer cancel()
 			attempts := 0

@@ -5,16 +5,16 @@ import (
 	"os"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
 // TestTimed checks that every sync, and no other operation, is reported with its file and duration.
 func TestTimed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		mem := memdisk.New()
 		mem.SetHook(func(op memdisk.Op) error {
 			if op.Kind == memdisk.OpSync {

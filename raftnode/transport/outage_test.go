@@ -4,15 +4,16 @@ import (
 	"bytes"
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestOutageWarning checks that a restarting peer causes no warning, and a peer that stays away causes one.
 func TestOutageWarning(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		p, current := &peer{log: zerolog.New(&log)}, &outage{}
 		failFor := func(d time.Duration) (infos, warnings int) {

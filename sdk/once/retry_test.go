@@ -8,6 +8,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // sharedJob holds the lock and the record of a job in virtual time. Several hosts share the job, and no host crashes.
@@ -99,7 +101,7 @@ func (f *sharedJob) startCall(host string, options Caller, command func(Run) End
 }
 
 func withSharedJob(t *testing.T, test func(t *testing.T, f *sharedJob)) {
-	synctest.Test(t, func(t *testing.T) { test(t, &sharedJob{lock: make(chan struct{}, 1)}) })
+	bubble.Test(t, func(t *testing.T) { test(t, &sharedJob{lock: make(chan struct{}, 1)}) })
 }
 
 // commandExiting returns a command that takes the given time, and exits with the next code on each attempt. The last code

@@ -6,10 +6,10 @@ import (
 	"runtime"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 	_ "time/tzdata"
 
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -234,7 +234,7 @@ func TestSimulation(t *testing.T) {
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			synctest.Test(t, func(t *testing.T) { runSimulation(t, retry) })
+			bubble.Test(t, func(t *testing.T) { runSimulation(t, retry) })
 		})
 	}
 }

@@ -7,17 +7,17 @@ import (
 	"io"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestSchedule runs for hours of virtual time, in which backups succeed, fail and hang. Each event is recorded with the
 // time since the start.
 func TestSchedule(t *testing.T) {
 	dir := t.TempDir()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		series, err := OpenSeries(dir, 9)
 		if err != nil {
 			t.Fatal(err)
@@ -89,7 +89,7 @@ func (unreachableStore) add(Getter) (Backup, error) { return Backup{}, errors.Ne
 
 // TestScheduleBeginsWithoutItsStorage covers a machine that starts before its backup storage is available.
 func TestScheduleBeginsWithoutItsStorage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
 		failed := 0

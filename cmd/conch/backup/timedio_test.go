@@ -5,13 +5,14 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestTimed checks that a slow pipe is waited for, and that a stalled pipe times out.
 func TestTimed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
 		go func() {
 			for range 3 {

@@ -12,8 +12,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // testCA is a certificate authority for tests. The field pem holds the CA's own certificate.
@@ -176,7 +177,7 @@ func TestRenew(t *testing.T) {
 // TestBadRenewalOfExpiredCertificate checks that a node whose certificate has expired loads any replacement, but still
 // reports a replacement that its peers would reject.
 func TestBadRenewalOfExpiredCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ca, f := newTestCA(t), certificateDir{t, t.TempDir()}
 		cert, key := ca.issueKeyPair(t, time.Minute)
 		f.writeFiles(cert, key, ca.pem)

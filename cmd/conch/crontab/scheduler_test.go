@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 func jobsOf(t *testing.T, text string) []Job {
@@ -97,7 +98,7 @@ func (p *fakeProcesses) exit(exits ...child.Exit) {
 
 func TestScheduler(t *testing.T) {
 	jobs := jobsOf(t, "# conch: tick\n* * * * * true")
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p, signals := &fakeProcesses{changed: make(chan os.Signal)}, make(chan os.Signal)
 		s := &Scheduler{Load: func() []Job { return jobs }, Processes: p, Signals: signals, Log: p.log}
 		time.Sleep(45 * time.Second)

@@ -6,10 +6,11 @@ import (
 	"runtime/debug"
 	"testing"
 	"testing/fstest"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 func TestMemoryOfCgroup(t *testing.T) {
@@ -61,7 +62,7 @@ func TestMemoryLimitFollowsCgroup(t *testing.T) {
 		},
 		12 << 30: {{"21474836480", 12 << 30}, {"10737418240", 9 << 30}, {"max", 12 << 30}},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			debug.SetMemoryLimit(configured)
 			limit := &fstest.MapFile{}
 			limiter := newMemoryLimiter(fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": limit})

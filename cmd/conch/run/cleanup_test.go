@@ -5,13 +5,13 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -49,7 +49,7 @@ func TestExitWaitsForTheCancellation(t *testing.T) {
 	} {
 		for outage, confirmed := range map[time.Duration]bool{8 * time.Second: true, time.Hour: false} {
 			t.Run(name+"/"+outage.String(), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					c := memcell.NewNode(t, time.Now())
 					memcell.Fail[*api.AcquireRequest](c, memcell.Fault{Lose: true})
 					memcell.Fail[*api.CampaignRequest](c, memcell.Fault{Lose: true})
@@ -71,7 +71,7 @@ func TestExitWaitsForTheCancellation(t *testing.T) {
 }
 
 func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var lines []string
 		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(line string) { lines = append(lines, line) })
 		p.program.Quiet, p.program.Timeout = true, time.Second
@@ -91,7 +91,7 @@ func TestUnconfirmedReleaseIsReportedOnceDespiteQuiet(t *testing.T) {
 // TestExitReportsAnUnconfirmedResignation covers a leader behind a load balancer, which resigns by ending its session.
 // conch must not assume that ending the session has succeeded.
 func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var lines []string
 		c, p := newTestWaiter(t, &Request{Description: "election x"}, func(line string) { lines = append(lines, line) })
 		p.program.Timeout = time.Second
@@ -108,7 +108,7 @@ func TestExitReportsAnUnconfirmedResignation(t *testing.T) {
 }
 
 func TestFailedDetachReleasesTheLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := memcell.NewNode(t, time.Now())
 		memcell.Fail[*api.RenewHandleRequest](c, memcell.Fault{Lose: true})
 		r := Request{Description: "lock x", TTL: time.Hour, AtLeast: time.Hour}
@@ -120,7 +120,7 @@ func TestFailedDetachReleasesTheLock(t *testing.T) {
 }
 
 func TestLockThatCannotBePrintedIsNotBlocked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := memcell.NewNode(t, time.Now())
 		a := newTestProgram(c, func(string) {})
 		reader, writer := io.Pipe()
@@ -134,7 +134,7 @@ func TestLockThatCannotBePrintedIsNotBlocked(t *testing.T) {
 }
 
 func TestOnceWarnsOfAStartThatMayBeRecorded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var said string
 		c := memcell.NewNode(t, time.Now())
 		memcell.Fail[*api.TxnRequest](c, memcell.Fault{Lose: true})

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -40,7 +41,7 @@ type waitSetup struct {
 // runWait calls prepare and then runs "conch lock x". The sessions that prepare opened end after the duration free.
 func runWait(t *testing.T, free time.Duration, prepare func(*waitSetup)) (w waitResult) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		began := time.Now()
 		s := &waitSetup{
 			c:       memcell.NewNode(t, began),
@@ -124,7 +125,7 @@ func TestWaitThroughAnOutage(t *testing.T) {
 
 // TestWhatIsLeftToWait checks that a request that is queued again waits only for the remainder of --wait.
 func TestWhatIsLeftToWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, p := newTestWaiter(t, &Request{Wait: time.Minute, HasWait: true}, func(string) {})
 		var waits []time.Duration
 		_, err := acquireWithRetry(t.Context(), p, func(_ context.Context, _ *sdk.Session, wait time.Duration) (int, error) {
@@ -282,7 +283,7 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 			return "deadlock: x is led " + describeHolder(leader) + ", and this command already runs under that leadership"
 		},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var errs string
 			c, p := newTestWaiter(t, &Request{}, func(line string) { errs += line + "\n" })
 			leader := c.Campaign(&api.CampaignRequest{Name: "x", LockDelayMs: 25_000})
@@ -300,7 +301,7 @@ func TestCandidateLearnsOfTheLeader(t *testing.T) {
 
 // TestSignalRacesTheGrant checks that a lock that is granted at the same moment as a signal arrives is released.
 func TestSignalRacesTheGrant(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, p := newTestWaiter(t, &Request{Description: "lock x"}, func(string) {})
 		signals := make(chan os.Signal, 1)
 		p.signals = signals

@@ -6,10 +6,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"golang.org/x/oauth2"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestPollForTokens checks the pause between each response and the next request of the device flow.
@@ -27,7 +28,7 @@ func TestPollForTokens(t *testing.T) {
 		{1, []error{&providerError{status: 400, Code: "access_denied"}}, "[1s]", "access_denied"},
 		{40, []error{pending}, "[40s]", "not confirmed in time"},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			var pauses []time.Duration
 			last := time.Now()
 			device := &oauth2.DeviceAuthResponse{Interval: x.interval, Expiry: last.Add(time.Minute)}

@@ -7,12 +7,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestRoomForAnswers checks that a greedy tenant leaves as much memory free as it uses, so that the next tenant gets memory at
 // once. Requests that get no memory wait, and tenants are served round-robin.
 func TestRoomForAnswers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const answer = 1 << 20
 		var u ResponseBudget
 		u.SetMemoryLimit(memoryDivisor * 64 * answer)

@@ -5,17 +5,17 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rs/zerolog"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestRefusalsLogged checks that the log has one message a minute for each denied identity, with the number of denials.
 func TestRefusalsLogged(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		log := &strings.Builder{}
 		to := zerolog.New(log)
 		r := newDenialCounter(&to)

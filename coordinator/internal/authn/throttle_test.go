@@ -3,14 +3,15 @@ package authn
 import (
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestAttempts checks that an address is throttled after ten wrong passwords in a minute, and that other addresses are
 // not.
 func TestAttempts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		a := newLoginThrottle()
 		from := func(text string) net.Addr {
 			addr, err := net.ResolveTCPAddr("tcp", text)

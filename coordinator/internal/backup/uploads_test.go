@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
@@ -63,7 +63,7 @@ func TestUploadOfAWrongFile(t *testing.T) {
 func TestUploadAboveClusterLevel(t *testing.T) {
 	m := smallCell(t)
 	file := backupFile(t, rowsOf(m), Describe(m, "conch", machine.DefaultCell, "n1"))
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		defer time.Sleep(time.Minute) // the goroutine of a closed store exits at its next tick
 		risesAt := time.Now().Add(levelWaitTimeout * 3 / 2)
 		level := func() machine.Level {

@@ -6,10 +6,10 @@ import (
 	"io"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/fleet"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // smallDisk counts the free bytes that remain after writes.
@@ -22,7 +22,7 @@ func (d *smallDisk) Write(p []byte) (int, error) {
 }
 
 func TestSnapshotDoesNotFillTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const mib = 1 << 20
 		disk, aborts := &smallDisk{lowest: 64 * mib}, 0
 		space := &SnapshotGuard{Measure: func() (uint64, uint64) { return 64 * mib, disk.free }, OnAbort: func() { aborts++ }}

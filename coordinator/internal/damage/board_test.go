@@ -2,10 +2,10 @@ package damage
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/internal/health"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -14,7 +14,7 @@ const node, otherNode raftnode.NodeID = 7 << 32, 8 << 32
 var hungDisk = []Finding{{Kind: health.DamageDiskHung, Text: "the disk has not responded"}}
 
 func TestBoardKeepsRecentAnnouncements(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var b Board
 		b.Receive(node, Announcement(hungDisk))
 		got := b.Of(raftnode.ReplicaID(node, 3))

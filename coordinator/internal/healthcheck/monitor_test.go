@@ -4,16 +4,16 @@ import (
 	"context"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/internal/health"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestHealthChecksAreFreshAndShared checks that concurrent callers share a health check, but never a check that started
 // before their call.
 func TestHealthChecksAreFreshAndShared(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var checks []*health.Report
 		m := NewMonitor(func(context.Context) *health.Report {
 			time.Sleep(time.Second)

@@ -8,8 +8,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // childTestVariable makes the test binary start a shell as a test would.
@@ -49,7 +50,7 @@ func (r *failureRecorder) Errorf(string, ...any) { r.failed = true }
 
 // TestStopwatch checks that a slow operation fails a test on an idle machine, but not on a busy machine.
 func TestStopwatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := StartStopwatch(t)
 		time.Sleep(10 * time.Second)
 		fails := func(most time.Duration) bool {

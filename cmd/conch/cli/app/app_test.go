@@ -5,13 +5,14 @@ import (
 	"io"
 	"os"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
 // TestLastWordsDoNotWait checks that a failed node exits even if nobody reads its standard error.
 func TestLastWordsDoNotWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		reader, pipe := io.Pipe()
 		defer pipe.Close()
 		w := &TimeoutWriter{To: pipe}

@@ -5,11 +5,11 @@ import (
 	"context"
 	"io"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
@@ -28,7 +28,7 @@ func NewCell(t *testing.T) *memcell.Node {
 // AtNoon runs f with an empty cell in virtual time. It must not start processes or send signals.
 func AtNoon(t *testing.T, f func(t *testing.T, c *memcell.Node)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		time.Sleep(time.Until(Noon))
 		f(t, NewCell(t))
 	})

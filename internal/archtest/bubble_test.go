@@ -1,0 +1,31 @@
+package archtest
+
+import (
+	"os"
+	"path"
+	"regexp"
+	"testing"
+)
+
+// TestBubblesAreSafeForTheRaceDetector checks, in all modules, that only package bubble starts a bubble of testing/synctest.
+func TestBubblesAreSafeForTheRaceDetector(t *testing.T) {
+	const owner = "internal/testing/bubble"
+	call := regexp.MustCompile(`\bsynctest\.Test\(`)
+	foundInOwner := false
+	for _, file := range goFiles(t, ".") {
+		source, err := os.ReadFile(path.Join(root, file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		switch {
+		case !call.Match(source):
+		case path.Dir(file) == owner:
+			foundInOwner = true
+		default:
+			t.Errorf("%s: synctest.Test can abort the race detector: call bubble.Test", file)
+		}
+	}
+	if !foundInOwner {
+		t.Errorf("the pattern does not match the call in %s", owner)
+	}
+}

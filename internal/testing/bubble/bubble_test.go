@@ -1,0 +1,47 @@
+package bubble
+
+import (
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// TestDueTimersFireConcurrently aborts the race detector if it runs in a bubble with several CPUs.
+func TestDueTimersFireConcurrently(t *testing.T) {
+	const goroutines, timers = 100, 1000
+	before := runtime.GOMAXPROCS(0)
+	var fired atomic.Int64
+	Test(t, func(*testing.T) {
+		var wg sync.WaitGroup
+		for range goroutines {
+			wg.Go(func() {
+				for range timers {
+					<-time.After(0)
+				}
+				fired.Add(timers)
+			})
+		}
+		wg.Wait()
+	})
+	if got := fired.Load(); got != goroutines*timers {
+		t.Errorf("%d timers fired, want %d", got, goroutines*timers)
+	}
+	if got := runtime.GOMAXPROCS(0); got != before {
+		t.Errorf("GOMAXPROCS is %d after the bubble, want %d", got, before)
+	}
+}
+
+func TestLimitLastsUntilTheLastRelease(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(3))
+	var limit cpuLimit
+	limit.acquire()
+	limit.acquire()
+	for _, want := range []int{1, 3} {
+		limit.release()
+		if got := runtime.GOMAXPROCS(0); got != want {
+			t.Errorf("GOMAXPROCS is %d with %d holders, want %d", got, limit.holders, want)
+		}
+	}
+}
