@@ -94,15 +94,27 @@ func (f *testCluster) expectWaiting(x *node, why string) {
 	}
 }
 
-// expectOneCell fails the test unless all nodes are ready and follow the same leader.
-func (f *testCluster) expectOneCell() {
-	f.t.Helper()
-	f.awaitReady(f.nodes...)
+// leaders returns the set of leaders that the nodes follow. It contains the empty name if a node knows no leader.
+func (f *testCluster) leaders() map[string]bool {
 	leaders := map[string]bool{}
 	for _, x := range f.nodes {
 		leaders[x.runningServer().Leader()] = true
 	}
-	if len(leaders) != 1 {
+	return leaders
+}
+
+// expectOneCell fails the test unless all nodes are ready and follow the same leader. A node stays ready during an election, so it
+// first waits until each node knows a leader.
+func (f *testCluster) expectOneCell() {
+	f.t.Helper()
+	f.awaitReady(f.nodes...)
+	deadline := time.Now().Add(10 * time.Second)
+	leaders := f.leaders()
+	for leaders[""] && time.Now().Before(deadline) {
+		time.Sleep(10 * time.Millisecond)
+		leaders = f.leaders()
+	}
+	if leaders[""] || len(leaders) != 1 {
 		f.t.Errorf("the leaders are %v", leaders)
 	}
 }
