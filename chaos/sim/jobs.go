@@ -61,16 +61,38 @@ func newJobs(w *world) {
 
 // trackClocks records since when the cell is required to know the correct time.
 func (j *jobs) trackClocks() {
-	voters, wrong := j.w.knownVoters(), 0
-	for _, n := range voters {
-		if n.wall != 0 || !n.up {
-			wrong++
-		}
-	}
-	if len(voters) == 0 || 2*wrong >= len(voters) || j.w.witness.machine.Level() < 4 {
+	if !j.w.correctClocksPrevail(j.w.knownVoters()) || j.w.witness.machine.Level() < 4 {
 		j.right = j.w.now
 	}
 	j.w.after(50*time.Millisecond, j.trackClocks)
+}
+
+// correctClocksPrevail reports whether a majority of the voters is running with a correct clock. It excludes the limit that
+// docs/jobs.md states: with two wrong clocks out of five, all three other nodes must respond.
+func (w *world) correctClocksPrevail(voters []*node) bool {
+	var wrong, correct, silent int
+	for _, n := range voters {
+		switch {
+		case n.wall != 0:
+			wrong++
+		case n.up:
+			correct++
+			if w.isSilent(n, voters) {
+				silent++
+			}
+		}
+	}
+	if len(voters) == 5 && wrong == 2 && silent > 0 {
+		return false
+	}
+	return 2*correct > len(voters)
+}
+
+// isSilent reports whether a running node is paused, or cannot exchange messages with one of the other voters.
+func (w *world) isSilent(n *node, voters []*node) bool {
+	return w.now < n.paused || slices.ContainsFunc(voters, func(peer *node) bool {
+		return peer != n && (w.isCut(n.id, peer.id) || w.isCut(peer.id, n.id))
+	})
 }
 
 // timeKnownSince reports whether the cell has been required to know the correct time since the given moment.
