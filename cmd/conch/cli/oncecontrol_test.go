@@ -16,6 +16,7 @@ import (
 // TestOnceControl follows one job through a failure, a pause and its removal.
 func TestOnceControl(t *testing.T) {
 	c := cellWithRuns(t, nightlyRun(1, 3))
+	c.StopWallClock()
 	c.Set(&api.StatusResponse{Level: 5})
 	for _, step := range []struct {
 		line   string

@@ -16,6 +16,7 @@ import (
 // withJobs returns a cell in which the named jobs ran yesterday.
 func withJobs(t *testing.T, names ...string) *memcell.Node {
 	c := clitest.NewCell(t)
+	c.StopWallClock()
 	c.Set(&api.StatusResponse{Level: 5})
 	record, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{nightlyRun(1, 0)}})
 	for _, name := range names {

@@ -42,6 +42,7 @@ type Cell struct {
 	startTime time.Time
 	lastTick  time.Duration
 	frozen    bool        // if set, only requests trigger a turn
+	stillWall bool        // if set, the wall clock stays at its start
 	timer     *time.Timer // triggers the next turn; nil once the cell is closed
 	index     uint64
 	opened    uint64 // the number of streams opened so far
@@ -55,7 +56,12 @@ func New(tb testing.TB, mu sync.Locker) *Cell { return newCell(tb, mu, time.Now(
 // newCell is like New, but starts the cell's clock at the given time.
 func newCell(tb testing.TB, mu sync.Locker, at time.Time) *Cell {
 	c := &Cell{tb: tb, startTime: time.Now()}
-	wall := func() int64 { return at.Add(c.now()).UnixMilli() }
+	wall := func() int64 {
+		if c.stillWall {
+			return at.UnixMilli()
+		}
+		return at.Add(c.now()).UnixMilli()
+	}
 	c.cell = cell.New(cell.Config{
 		Self: 1, Boot: 1, Wall: wall, Send: func(raftnode.NodeID, []byte) bool { return false },
 		Output: func(out machine.Output) { c.service.Output(out) }, Leadership: func(raftnode.NodeID) {}, Restored: func() {},

@@ -96,6 +96,14 @@ func (n *Node) Freeze() {
 	n.cell.frozen = true
 }
 
+// StopWallClock keeps the time of day at its start. A test that compares times of day needs this if it cannot use virtual
+// time, for example because it starts processes.
+func (n *Node) StopWallClock() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.cell.stillWall = true
+}
+
 // On installs a hook that chooses the fault for each request of kind Q. The hook may change the request and call the node.
 // Later requests of the same client wait while the hook runs.
 func On[Q proto.Message](n *Node, hook func(Q) Fault) {
