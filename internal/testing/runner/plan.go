@@ -80,6 +80,7 @@ func fullSteps() []step {
 	var steps []step
 	for _, s := range append(ciSteps(),
 		goTest("race-slow", "", slowWithRace, "-race"),
+		goTest("redis-scripts", "", []string{"redis"}, "-run=TestDifferentialScripts"), // It is not built with the race detector.
 		goTest("portable-all", "", []string{"cmd/conch/child", "cmd/conch/run", "cmd/conch/cli/..."}, portableSupervisor),
 		goTest("packaging", "packaging", []string{"./..."}),
 		goTest("bench", "bench", []string{"./..."}),
