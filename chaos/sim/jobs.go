@@ -135,7 +135,16 @@ func (c *jobCaller) readRecord() {
 	of := c.called
 	c.retryLater(of)
 	c.sendUnary(c.w.nodeByID(c.node), c.newCall("range", &api.RangeRequest{Key: []byte(jobKey), Clock: true}, func(r *api.Response) {
-		if found := r.GetRange(); found != nil && c.called == of {
+		found := r.GetRange()
+		switch {
+		case found == nil || c.called != of:
+		case found.Clock == nil:
+			// Without the cell's clock nothing caps a caller's skew, as docs/upgrading.md states. A caller with a wrong clock
+			// therefore retries on another node.
+			if c.off == 0 {
+				c.runIfDue(recordOf(found), once.Clock{})
+			}
+		default:
 			c.runIfDue(recordOf(found), once.Clock{
 				Now:   time.UnixMilli(found.Clock.UnixMs),
 				Moved: time.Duration(found.Clock.MovedMs) * time.Millisecond,

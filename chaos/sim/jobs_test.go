@@ -4,6 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -48,6 +50,25 @@ func TestCorrectClocksPrevail(t *testing.T) {
 		}
 		if got := w.correctClocksPrevail(voters); got != want {
 			t.Errorf("voters %q: got %v, want %v", states, got, want)
+		}
+	}
+}
+
+// TestOlderReleasesReportNoClock checks that a simulated release reports the cell's clock only if the real release does.
+func TestOlderReleasesReportNoClock(t *testing.T) {
+	w := newQuiet(t, 5)
+	w.until(t, "a leader", 20*time.Second, func() bool { return w.currentLeader() != nil })
+	c := &client{process: newProcess(w, 1<<22, w.newRNG(rngJobs, jobCallers))}
+	n := w.currentLeader()
+	n.version = releasedVersion
+	for level, want := range map[machine.Level]bool{2: false, 3: false, 4: true, 5: true} {
+		w.settings.release = level
+		var found *api.RangeResponse
+		request := &api.RangeRequest{Key: []byte(jobKey), Clock: true}
+		c.sendUnary(n, c.newCall("range", request, func(r *api.Response) { found = r.GetRange() }))
+		w.until(t, "the response", 5*time.Second, func() bool { return found != nil })
+		if got := found.Clock != nil; got != want {
+			t.Errorf("a release of level %d reports a clock: got %v, want %v", level, got, want)
 		}
 	}
 }

@@ -60,5 +60,6 @@ func RegressionSeeds() []RegressionSeed {
 			"the simulation's own: it compared a job's period with the time of the commit, which a quorum loss had delayed"},
 		{"1798376768420", "the old reading of a clock that had been corrected formed a majority with another wrong clock, and a job ran for a future period"},
 		{"1798400000320 work=shared", "the simulation's own: a cell restored its snapshot before it knew the time, and reported the node's uptime as a clock correction"},
+		{"1798521225201", "the simulation's own: a node of a release without the cell's clock reported its own wrong clock as the cell's"},
 	}
 }

@@ -46,6 +46,9 @@ func (n *node) announcesLevels() bool {
 	return n.version != releasedVersion || n.w.settings.release > machine.Released
 }
 
+// reportsClock reports whether the node's version includes the cell's clock in the response to a range read.
+func (n *node) reportsClock() bool { return n.maxSupportedLevel() >= 4 }
+
 // VersionMix says which versions the nodes run until the faults heal. After that, all nodes run the current version.
 type VersionMix uint8
 
