@@ -2,6 +2,7 @@ package service
 
 import (
 	"fmt"
+	"math"
 	"strings"
 
 	"github.com/conch-lock/conch/api"
@@ -363,8 +364,8 @@ func (g *authorizer) auditActor(c Caller, from fmt.Stringer) *machine.Asker {
 // adoptSession makes the caller the owner of a session that was opened while authentication was disabled, and then calls f. The
 // caller must have presented the session's nonce. adoptSession returns false, without calling f, if no adoption is needed.
 func (g *authorizer) adoptSession(c *Call, s *sessions.Session, f func()) bool {
-	// With a creation time in the distant past, the command finds the session while it lives, but cannot open a new one.
-	op := &machine.OpenSession{Nonce: s.Nonce, TTL: uint64(s.TTL / sessions.Millisecond), Labels: s.Labels, CreatedMillis: 1}
+	// With a creation time that no clock reaches, the command finds the session while it lives, but cannot open a new one.
+	op := &machine.OpenSession{Nonce: s.Nonce, TTL: uint64(s.TTL / sessions.Millisecond), Labels: s.Labels, CreatedMillis: math.MaxInt64}
 	if e := g.stampIdentity(c, op); e != nil || op.Opener == "" || s.Owner() != "" {
 		return false
 	}
