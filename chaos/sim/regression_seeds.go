@@ -61,5 +61,7 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798376768420", "the old reading of a clock that had been corrected formed a majority with another wrong clock, and a job ran for a future period"},
 		{"1798400000320 work=shared", "the simulation's own: a cell restored its snapshot before it knew the time, and reported the node's uptime as a clock correction"},
 		{"1798521225201", "the simulation's own: a node of a release without the cell's clock reported its own wrong clock as the cell's"},
+		{"1798530000201", "a node that knew half of the clocks reported the time of an entry that it had applied late, and a period had no run"},
+		{"1798530005545", "while the clock showed the first seconds of 1970, the adoption of a session that had ended opened a new session"},
 	}
 }

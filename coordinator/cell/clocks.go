@@ -14,7 +14,8 @@ import (
 //     the round trip was slow, because the delay would make the clock seem behind.
 //  2. The leader proposes the median reading with every entry. With an even number of clocks, the time keeps running as long as
 //     it is between the two middle readings. If the earlier reading is clearly behind the cell's time, the later reading is
-//     used, unless it is maxApplyLagMillis or more ahead.
+//     used, unless it is maxApplyLagMillis or more ahead. A node that knows exactly half of at least four clocks applies this
+//     rule to its earliest and latest reading.
 //  3. An entry that sets the time back, or far ahead, is marked as a correction ([machine.Header]).
 //
 // A new leader waits briefly for the clocks of a quorum. Without them the time keeps running, or follows the known clocks if the
@@ -169,8 +170,12 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 	slices.Sort(l.readingsBuf)
 	lowMedian, highMedian := l.readingsBuf[(len(l.readingsBuf)-1)/2], l.readingsBuf[len(l.readingsBuf)/2]
 	extrapolated = l.baseMillis + (l.now - l.baseSetAt).Milliseconds()
+	knowsHalf := len(l.peers) > 0 && 2*len(l.readingsBuf) == l.memberCount
+	if knowsHalf { // Half of the clocks include a correct one, but it may be any of them.
+		lowMedian, highMedian = l.readingsBuf[0], l.readingsBuf[len(l.readingsBuf)-1]
+	}
 	switch {
-	case !l.hasQuorum() && (l.baseIsCurrent || !l.leading): // the few known clocks may be the wrong ones
+	case !l.hasQuorum() && !knowsHalf && (l.baseIsCurrent || !l.leading): // the few known clocks may be the wrong ones
 		return extrapolated, extrapolated
 	case !l.baseIsCurrent && lowMedian < extrapolated: // no node ran for a while, so a clock that is behind is wrong
 		return highMedian, extrapolated

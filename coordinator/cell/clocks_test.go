@@ -158,6 +158,26 @@ func TestClockAfterLateEntry(t *testing.T) {
 	}
 }
 
+// TestClockOfHalfAfterLateEntry checks that a late entry does not move a node's time back when the node knows only half of the
+// clocks. Two of three voters are in this state while the third voter and a learner do not respond.
+func TestClockOfHalfAfterLateEntry(t *testing.T) {
+	for _, off := range []time.Duration{0, time.Hour, -time.Hour} {
+		c := newSkewedCluster(t, 4)
+		c.offsets[2], c.cells[3].sendFails, c.cells[4].sendFails = off, true, true
+		c.advanceClocks(maxClockSampleAge + time.Second)
+		c.now += 100 * time.Millisecond
+		c.submitOp(1, putOp("k"))
+		late := c.takeProposals(1)
+		c.now += 5 * time.Second
+		c.cells[2].Tick(c.now)
+		c.commitEntries(late...)
+		wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now
+		if len(late) == 0 || wrong.Abs() > time.Second {
+			t.Errorf("with its own clock wrong by %v, its time is wrong by %v after %d late entries", off, wrong, len(late))
+		}
+	}
+}
+
 // TestClockOfPausedLeader checks that a leader does not rely on its own wrong clock alone after a pause. The pause can
 // look like a clock adjustment, which makes the leader discard the clock readings of the other nodes.
 func TestClockOfPausedLeader(t *testing.T) {
