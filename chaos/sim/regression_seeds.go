@@ -63,5 +63,6 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798521225201", "the simulation's own: a node of a release without the cell's clock reported its own wrong clock as the cell's"},
 		{"1798530000201", "a node that knew half of the clocks reported the time of an entry that it had applied late, and a period had no run"},
 		{"1798530005545", "while the clock showed the first seconds of 1970, the adoption of a session that had ended opened a new session"},
+		{"1798540005828", "below level 5, the adoption of a session that had ended opened a new session for an identity without permissions"},
 	}
 }

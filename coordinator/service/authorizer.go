@@ -362,11 +362,16 @@ func (g *authorizer) auditActor(c Caller, from fmt.Stringer) *machine.Asker {
 }
 
 // adoptSession makes the caller the owner of a session that was opened while authentication was disabled, and then calls f. The
-// caller must have presented the session's nonce. adoptSession returns false, without calling f, if no adoption is needed.
+// caller must have presented the session's nonce. adoptSession returns false, without calling f, if no adoption is needed or
+// possible.
 func (g *authorizer) adoptSession(c *Call, s *sessions.Session, f func()) bool {
 	// With a creation time that no clock reaches, the command finds the session while it lives, but cannot open a new one.
 	op := &machine.OpenSession{Nonce: s.Nonce, TTL: uint64(s.TTL / sessions.Millisecond), Labels: s.Labels, CreatedMillis: math.MaxInt64}
 	if e := g.stampIdentity(c, op); e != nil || op.Opener == "" || s.Owner() != "" {
+		return false
+	}
+	// Lower levels drop the creation time, so the command may open a session and needs the permission for that.
+	if p := g.principalOf(c.Caller); g.machine().Level() < 5 && p.Mode.Enforced() && !p.Held.MayAcquireOrWrite() {
 		return false
 	}
 	g.cell.SubmitCommand(g.now(), g.newCommand(c, op), func(p machine.Reply, err error) {
