@@ -20,6 +20,15 @@ const now = () => Number(process.hrtime.bigint()) + spec.Suspended;
 const say = (message) => process.stdout.write(JSON.stringify(message) + "\n");
 const oneOf = (list) => list[Math.floor(Math.random() * list.length)];
 
+/** Records the request that the client gives up when it queues again after an outage. The cluster may have granted it. */
+function recordRepeat(message) {
+  const thing = things.find(({ name }) => message.endsWith(`requesting "${name}" again when the cluster is back`));
+  if (!thing) return;
+  say({ Begin: { ...who, Kind: thing.elect ? "campaign" : "acquire", Claim: [{ Name: thing.name }], Invoke: now() } });
+  say({ Count: "requests that the client for Node repeated with a new session" });
+}
+
+const client = new conch.Client(undefined, { logger: { info: recordRepeat, warn() {} } });
 let uses = 0;
 
 /** One use of a lock or an election, from the request to the end. */
@@ -31,7 +40,7 @@ class Use {
 
   async run() {
     say({ Begin: this.operation, ID: this.id });
-    const take = this.thing.elect ? conch.elect : conch.lock;
+    const take = this.thing.elect ? client.elect : client.lock;
     const options = { ttlMs, ...oneOf([{}, {}, { waitMs: 0 }, { waitMs: Math.random() * 1000 }, { signal: AbortSignal.timeout(Math.floor(Math.random() * 1000)) }]) };
     try {
       if (Math.random() < 0.5) {

@@ -6,6 +6,7 @@ the lock is safe, or until it begins to give the lock back.
 
 import asyncio
 import json
+import logging
 import os
 import random
 import sys
@@ -98,6 +99,19 @@ class Use:
             say(Session=self.session())
             say(Lost={**who, "Session": session, "TTL": spec["TTL"], "At": min(now(), self.safe), "Reason": str(e)})
         say(Write=name, Token=token)  # like a process that was paused and does not know
+
+
+def record_repeat(record: logging.LogRecord) -> bool:
+    """Record the request that the client gives up when it queues again after an outage. The cluster may have granted it."""
+    if "again when the cluster is back" in record.getMessage():
+        kind, claim, _ = next(c for c in claims if f"requesting {c[1].name!r} again" in record.getMessage())
+        say(Begin={**who, "Kind": kind, "Claim": [{"Name": claim.name}], "Invoke": now()})
+        say(Count="requests that the client for Python repeated with a new session")
+    return record.levelno > logging.INFO
+
+
+logging.getLogger("conch").setLevel(logging.INFO)
+logging.getLogger("conch").addFilter(record_repeat)
 
 
 def work() -> None:

@@ -42,7 +42,8 @@ func TestShortRunWithFailingSyncs(t *testing.T) {
 	shortRun(t, "", "a sync fails")
 }
 
-// shortRun injects faults until enough has happened to check, including the required kind of fault, if any.
+// shortRun injects faults until enough has happened to check, including the required kind of fault, if any. The run
+// makes its own directory, which it keeps after a violation.
 func shortRun(t *testing.T, binary, requiredFault string) {
 	var out bytes.Buffer
 	want := workload{operations: 300, revisions: 200, writes: 50, faultKinds: 3, fault: requiredFault}
@@ -55,7 +56,6 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 		maxActiveFaults: 4,
 		healInterval:    10 * time.Second,
 		binary:          binary,
-		dir:             t.TempDir(),
 		out:             &out,
 		withoutJava:     true,
 	}

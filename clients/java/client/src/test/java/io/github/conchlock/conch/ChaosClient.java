@@ -23,6 +23,7 @@ final class ChaosClient {
       new Thing("slow/3", 1000, false), new Thing("hot/0", PACE_MILLIS, false), new Thing("hot/1", PACE_MILLIS, false),
       new Thing("boss", PACE_MILLIS, true), new Thing("brittle", 1000, false), new Thing("contested", 1000, true));
   private static final AtomicInteger USES = new AtomicInteger();
+  private static final ThreadLocal<ChaosClient> CURRENT_USE = new ThreadLocal<>();
 
   // An object is one use of a lock or an election, from the request to the end.
   private final int id = USES.incrementAndGet();
@@ -36,7 +37,7 @@ final class ChaosClient {
   private record Thing(String name, int maxHoldMillis, boolean isElection) {}
 
   public static void main(String[] arguments) {
-    LOGGER.setLevel(java.util.logging.Level.SEVERE); // Any output on standard error is a violation.
+    LOGGER.setFilter(ChaosClient::recordRepeat);
     Conch conch = Conch.fromEnvironment();
     for (int i = 0; i < 3; i++) {
       new Thread(() -> {
@@ -46,6 +47,18 @@ final class ChaosClient {
         }
       }).start();
     }
+  }
+
+  /**
+   * Records the request that the client gives up when it queues again after an outage. The cluster may have granted it. Only severe
+   * messages are logged, because any output on standard error is a violation.
+   */
+  private static boolean recordRepeat(java.util.logging.LogRecord entry) {
+    if (entry.getMessage().endsWith("again when the cluster is back") && CURRENT_USE.get() != null) {
+      say("\"Begin\":{%s}", CURRENT_USE.get().operation);
+      say("\"Count\":\"requests that the client for Java repeated with a new session\"");
+    }
+    return entry.getLevel().intValue() >= java.util.logging.Level.SEVERE.intValue();
   }
 
   /** Reads the clock of the run, which includes the time for which the machine was suspended. */
@@ -81,6 +94,7 @@ final class ChaosClient {
   }
 
   private void run(Conch conch) {
+    CURRENT_USE.set(this);
     say("\"Begin\":{%s},\"ID\":%d", operation, id);
     try {
       if (thing.isElection()) {
