@@ -26,15 +26,19 @@ async function startNodeWithOutage(t, withdrawalsToRecover = 2) {
       ? { session: "1", acquire: {}, campaign: {} }
       : { ...granted, session: "2", acquire: granted, campaign: granted };
   });
-  return { client: new Client(node.endpoint), decided, withdrawals: () => withdrawals };
+  const logged = [];
+  const logger = { info: (message) => logged.push(message), warn() {} };
+  return { client: new Client(node.endpoint, { logger }), logged, decided, withdrawals: () => withdrawals };
 }
 
 test("without a timeout, a waiter outlasts an outage, and withdraws its old request first", async (t) => {
   const play = async (method) => {
-    const { client, decided } = await startNodeWithOutage(t);
+    const { client, logged, decided } = await startNodeWithOutage(t);
     const claim = await client[method]("primary", { ttlMs: 2000 });
     assert.equal(claim.session, "2");
     assert.equal(decided[1], "CancelClaim");
+    // chaos/procs/client.mjs recognizes a repeated request by this text.
+    assert.match(logged.join("\n"), /requesting "primary" again when the cluster is back$/m);
     await client.close();
   };
   const withTimeout = async () => {

@@ -105,7 +105,8 @@ def test_a_standby_survives_an_outage(name, relay, caplog, kind):
             waiting, giving_up = pool.submit(standby.acquire), pool.submit(limited.acquire)
             until(lambda: standby.session and limited.session and queued())
             relay.cut()
-            until(lambda: "again when the cluster is back" in caplog.text)
+            # chaos/procs/client.py recognizes a repeated request by this text.
+            until(lambda: f"requesting {name!r} again when the cluster is back" in caplog.text)
             with raises("SESSION_OVER"):
                 giving_up.result(TIMEOUT)
             relay.heal()

@@ -17,6 +17,8 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.logging.Filter;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
@@ -37,6 +39,7 @@ abstract class ClusterFixture {
   Relay relay;
   Conch conch;
   Conch other;
+  private final Logger logger = Logger.getLogger(Core.LOG.getName());
 
   /** A function on a thread of its own. */
   record Background<T>(Thread thread, FutureTask<T> task) {
@@ -71,6 +74,7 @@ abstract class ClusterFixture {
   @AfterEach
   void disconnect() throws IOException {
     Thread.interrupted();
+    logger.setFilter(null);
     conch.close();
     other.close();
     relay.close();
@@ -86,6 +90,12 @@ abstract class ClusterFixture {
   static void assertCode(String code, Executable call) {
     ConchException error = assertThrows(ConchException.class, call);
     assertEquals(code, error.code(), error.getMessage());
+  }
+
+  /** Calls the action for each log message of the client that contains the text. */
+  void onMessage(String text, Filter action) {
+    var formatter = new java.util.logging.SimpleFormatter();
+    logger.setFilter(record -> !formatter.formatMessage(record).contains(text) || action.isLoggable(record));
   }
 
   boolean isFree(String lock) {

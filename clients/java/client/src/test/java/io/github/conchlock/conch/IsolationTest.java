@@ -15,14 +15,11 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ForkJoinPool;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
-import java.util.logging.Filter;
-import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 
 /** Code of the application that blocks or fails harms no other lock, and the client runs no such code where it does not belong. */
 class IsolationTest extends ClusterFixture {
-  private final Logger logger = Logger.getLogger(Core.LOG.getName());
   private final CompletableFuture<Void> unblocked = new CompletableFuture<>();
 
   /** Like a FileChannel on a slow disk, it blocks whoever interrupts its user. */
@@ -45,7 +42,6 @@ class IsolationTest extends ClusterFixture {
   @AfterEach
   void unblock() {
     unblocked.complete(null);
-    logger.setFilter(null);
   }
 
   @Test
@@ -141,10 +137,5 @@ class IsolationTest extends ClusterFixture {
       lock.unlock();
     });
     assertFalse(hasIntruded.get());
-  }
-
-  private void onMessage(String prefix, Filter action) {
-    var formatter = new java.util.logging.SimpleFormatter();
-    logger.setFilter(record -> !formatter.formatMessage(record).startsWith(prefix) || action.isLoggable(record));
   }
 }
