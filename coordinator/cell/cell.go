@@ -154,7 +154,7 @@ func (c *Cell) WallMillis() int64 {
 func (c *Cell) Clock() (millis, movedMillis int64) { return c.clocks.timeAndCorrection() }
 
 // AwaitsClocks reports whether this node is still asking for the clocks of a majority of the nodes. Until it has them, Clock
-// follows the last entry, and is behind if the node applied that entry late.
+// depends on the last entry, and can be behind if the node applied that entry late. clockSync has the rules.
 func (c *Cell) AwaitsClocks() bool { return c.levelUpgrader.Level() >= 4 && !c.clocks.hasQuorum() }
 
 // Pending returns the number of this node's requests that await a reply.

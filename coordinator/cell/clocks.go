@@ -15,11 +15,12 @@ import (
 //  2. The leader proposes the median reading with every entry. With an even number of clocks, the time keeps running as long as
 //     it is between the two middle readings. If the earlier reading is clearly behind the cell's time, the later reading is
 //     used, unless it is maxApplyLagMillis or more ahead. A node that knows exactly half of at least four clocks applies this
-//     rule to its earliest and latest reading.
+//     rule to its earliest and latest reading, unless its last entry may be old.
 //  3. An entry that sets the time back, or far ahead, is marked as a correction ([machine.Header]).
 //
-// A new leader waits briefly for the clocks of a quorum. Without them the time keeps running, or follows the known clocks if the
-// last entry may be old. Below feature level 4, only the leader's own clock is used, and the time never goes back.
+// A new leader waits briefly for the clocks of a quorum. On a node that knows only its own clock, or fewer than half of the clocks,
+// the time keeps running from the last entry (see compensateApplyLag). A leader whose last entry may be old follows the known
+// clocks. Below feature level 4, only the leader's own clock is used, and the time never goes back.
 type clockSync struct {
 	*sharedState
 	peers         []peerClock
@@ -171,19 +172,38 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 	lowMedian, highMedian := l.readingsBuf[(len(l.readingsBuf)-1)/2], l.readingsBuf[len(l.readingsBuf)/2]
 	extrapolated = l.baseMillis + (l.now - l.baseSetAt).Milliseconds()
 	knowsHalf := len(l.peers) > 0 && 2*len(l.readingsBuf) == l.memberCount
-	if knowsHalf { // Half of the clocks include a correct one, but it may be any of them.
+	if knowsHalf && l.baseIsCurrent { // Half of the clocks include a correct one, but it may be any of them.
 		lowMedian, highMedian = l.readingsBuf[0], l.readingsBuf[len(l.readingsBuf)-1]
 	}
+	isMinority := !l.hasQuorum() && !knowsHalf // the few known clocks may be the wrong ones
 	switch {
-	case !l.hasQuorum() && !knowsHalf && (l.baseIsCurrent || !l.leading): // the few known clocks may be the wrong ones
+	case isMinority && !l.leading:
+		return compensateApplyLag(extrapolated, l.readingsBuf), extrapolated
+	case isMinority && l.baseIsCurrent: // a leader does not compensate, because its entries would make an error permanent
 		return extrapolated, extrapolated
-	case !l.baseIsCurrent && lowMedian < extrapolated: // no node ran for a while, so a clock that is behind is wrong
+	case !l.baseIsCurrent && extrapolated-lowMedian >= minCorrectionMillis:
+		// No node ran for a while, so a clock that is behind is wrong.
 		return highMedian, extrapolated
 	case extrapolated-lowMedian >= minCorrectionMillis && highMedian-extrapolated < maxApplyLagMillis:
 		// One clock is behind, and the last entry may have been applied late.
 		return highMedian, extrapolated
 	}
 	return min(max(extrapolated, lowMedian), highMedian), extrapolated
+}
+
+// compensateApplyLag returns the time of a follower that knows a minority of the clocks. The extrapolated time is behind if the last
+// entry was applied late, so the time advances to the earliest of the sorted readings that such a delay can explain. A single
+// reading is not enough, because it may come from the only wrong clock.
+func compensateApplyLag(extrapolated int64, readings []int64) int64 {
+	if len(readings) < 2 {
+		return extrapolated
+	}
+	for _, reading := range readings {
+		if lag := reading - extrapolated; lag > -minCorrectionMillis && lag < maxApplyLagMillis {
+			return max(extrapolated, reading)
+		}
+	}
+	return extrapolated
 }
 
 // timeForProposal returns the wall time for a new entry, and whether that time is a correction.

@@ -42,6 +42,14 @@ func (c *skewedCluster) advanceClocks(d time.Duration) {
 	}
 }
 
+// silenceAllButTwo stops all nodes except 1 and 2 from responding, and waits until their clock readings have expired.
+func (c *skewedCluster) silenceAllButTwo() {
+	for _, id := range c.nodeIDs()[2:] {
+		c.cells[id].sendFails = true
+	}
+	c.advanceClocks(maxClockSampleAge + time.Second)
+}
+
 // clockError returns how far the cell's time is ahead of the true time.
 func (c *skewedCluster) clockError() time.Duration {
 	return time.Duration(c.cells[c.leader].Machine().Wall()-firstMillis)*time.Millisecond - c.now
@@ -114,8 +122,7 @@ func TestCorrectedTime(t *testing.T) {
 // which of the two remaining clocks is wrong.
 func TestClocksOfHalf(t *testing.T) {
 	c := newSkewedCluster(t, 3)
-	c.cells[3].sendFails = true
-	c.advanceClocks(maxClockSampleAge + time.Second)
+	c.silenceAllButTwo()
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
 		c.offsets[1] = off
 		c.advanceClocks(10 * time.Second)
@@ -141,39 +148,58 @@ func TestClockFromSnapshot(t *testing.T) {
 	}
 }
 
-// TestClockAfterLateEntry checks that an entry that a node applies late does not move its time back, when the node knows
-// one correct clock and one clock that is behind.
+// TestClockAfterLateEntry checks that an entry that a node applies late does not move its time back, when the node knows only its
+// own clock and the leader's. Those two nodes can form a quorum of any number of members, if the others include learners.
 func TestClockAfterLateEntry(t *testing.T) {
-	c := newSkewedCluster(t, 3)
-	c.offsets[2], c.cells[3].sendFails = -time.Hour, true
-	c.advanceClocks(maxClockSampleAge + time.Second)
-	c.now += 100 * time.Millisecond
-	c.submitOp(1, putOp("k"))
-	late := c.takeProposals(1)
-	c.now += 3 * time.Second
-	c.cells[2].Tick(c.now)
-	c.commitEntries(late...)
-	if wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now; wrong.Abs() > time.Second {
-		t.Errorf("its time is wrong by %v", wrong)
+	for _, members := range []int{3, 4, 5, 7} {
+		for _, off := range []time.Duration{0, time.Hour, -time.Hour} {
+			c := newSkewedCluster(t, members)
+			c.offsets[2] = off
+			c.silenceAllButTwo()
+			c.now += 100 * time.Millisecond
+			c.submitOp(1, putOp("k"))
+			late := c.takeProposals(1)
+			c.now += 3 * time.Second
+			c.cells[2].Tick(c.now)
+			c.commitEntries(late...)
+			wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now
+			if len(late) == 0 || wrong.Abs() > time.Second {
+				t.Errorf("%d members, own clock wrong by %v: the time is wrong by %v after %d late entries", members, off, wrong, len(late))
+			}
+		}
 	}
 }
 
-// TestClockOfHalfAfterLateEntry checks that a late entry does not move a node's time back when the node knows only half of the
-// clocks. Two of three voters are in this state while the third voter and a learner do not respond.
-func TestClockOfHalfAfterLateEntry(t *testing.T) {
-	for _, off := range []time.Duration{0, time.Hour, -time.Hour} {
-		c := newSkewedCluster(t, 4)
-		c.offsets[2], c.cells[3].sendFails, c.cells[4].sendFails = off, true, true
-		c.advanceClocks(maxClockSampleAge + time.Second)
-		c.now += 100 * time.Millisecond
-		c.submitOp(1, putOp("k"))
-		late := c.takeProposals(1)
-		c.now += 5 * time.Second
-		c.cells[2].Tick(c.now)
-		c.commitEntries(late...)
-		wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now
-		if len(late) == 0 || wrong.Abs() > time.Second {
-			t.Errorf("with its own clock wrong by %v, its time is wrong by %v after %d late entries", off, wrong, len(late))
+// TestTimeFromFewClocks checks the time of a node that does not know all clocks. Times are in seconds after the true time.
+func TestTimeFromFewClocks(t *testing.T) {
+	for name, tc := range map[string]struct {
+		members             int
+		leading, entryIsOld bool
+		lastEntry           int64
+		clocks              []int64 // the first is the node's own clock
+		want                int64
+	}{
+		"half corrects a time that is ahead":  {members: 4, leading: true, lastEntry: 3600, clocks: []int64{0, 0}},
+		"half corrects a time that is behind": {members: 4, leading: true, lastEntry: -3600, clocks: []int64{0, 0}},
+		"half with one correct clock":         {members: 6, clocks: []int64{0, 3600, 3600}},
+		"half after an outage":                {members: 6, entryIsOld: true, lastEntry: -600, clocks: []int64{0, 0, -300}},
+		"drift does not make a clock wrong":   {members: 3, entryIsOld: true, lastEntry: 1, clocks: []int64{0, 3600}, want: 1},
+		"a leader ignores a minority":         {members: 5, leading: true, clocks: []int64{30, 30}},
+		"a minority is far ahead":             {members: 5, clocks: []int64{3600, 3600}},
+		"a minority is behind":                {members: 5, clocks: []int64{-30, -30}},
+		"a minority with one wrong clock":     {members: 5, lastEntry: -17, clocks: []int64{30, 0}},
+		"only the node's own clock":           {members: 3, clocks: []int64{30}},
+	} {
+		clocks := newClockSync(&sharedState{leading: tc.leading})
+		clocks.cfg.Wall = func() int64 { return firstMillis + tc.clocks[0]*1000 }
+		clocks.memberCount = tc.members
+		clocks.readLocalClock()
+		clocks.setBase(firstMillis+tc.lastEntry*1000, !tc.entryIsOld)
+		for _, reading := range tc.clocks[1:] {
+			clocks.peers = append(clocks.peers, peerClock{offsetMillis: (reading - tc.clocks[0]) * 1000})
+		}
+		if got, _ := clocks.wallTime(); got != firstMillis+tc.want*1000 {
+			t.Errorf("%s: the time is wrong by %d ms, want %d s", name, got-firstMillis, tc.want)
 		}
 	}
 }
