@@ -5,6 +5,8 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/cell"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/sessions"
 )
 
@@ -38,6 +40,55 @@ func TestAdoptionBelowLevel5NeedsPermission(t *testing.T) {
 		_, it := n.prepareRequest(&fakeCaller{name: identity}, nil, "range", &api.RangeRequest{Key: []byte("k")})
 		if got := n.service.authorizer.adoptSession(it.Call, ended, func() {}); got != want {
 			t.Errorf("%s starts an adoption: got %v, want %v", identity, got, want)
+		}
+	}
+}
+
+// TestAttachDuringAdoption checks that only the new owner attaches a session that was adopted while the request waited for its read.
+// An owner whose credential expired meanwhile must not be told that the session has ended.
+func TestAttachDuringAdoption(t *testing.T) {
+	for _, tc := range []struct {
+		identity string
+		expires  bool
+		want     api.Code
+	}{{"me", false, api.Code_OK}, {"stranger", false, api.Code_SESSION_NOT_FOUND}, {"me", true, api.Code_UNAUTHENTICATED}} {
+		n := newNodeWith(t, 1, func(*cell.Config) {})
+		nonce := sessions.Nonce{1}
+		n.cell.Submit(n.now, &machine.OpenSession{Nonce: nonce, TTL: 10_000}, func(machine.Reply, error) {})
+		n.runUntilIdle()
+		n.enableAuth()
+		id := uint64(n.cell.Machine().Sessions().FindByNonce(nonce).ID)
+		attach := func(caller *fakeCaller, number uint64, nonce []byte) *client {
+			stream := &Stream{Number: number, Out: noopOutlet{}, Caller: caller}
+			c, item := n.prepareRequest(caller, stream, "attach_session", &api.AttachSessionRequest{Session: id, Nonce: nonce})
+			n.Submit(item)
+			return c
+		}
+		turn := func() {
+			items := n.inbox
+			n.inbox = nil
+			n.service.Turn(items)
+			n.service.Flush()
+		}
+
+		attach(&fakeCaller{name: "me"}, 1, nonce[:])
+		turn()
+		finishRead := n.reads[0]
+		n.reads = nil
+		finishRead(nil) // This submits the adoption.
+		caller := &fakeCaller{name: tc.identity}
+		waiting := attach(caller, 2, nil)
+		turn()
+		if tc.expires {
+			caller.last.Identity, caller.last.Refusal = rights.Anonymous, &api.Error{Code: api.Code_UNAUTHENTICATED}
+		}
+		adoption, _ := n.cell.Propose(n.now, 1<<20)
+		for _, entry := range adoption {
+			n.applyEntry(entry)
+		}
+		n.runUntilIdle()
+		if waiting.answer == nil || waiting.answer.GetError().GetCode() != tc.want {
+			t.Errorf("%+v: got %v", tc, waiting.answer)
 		}
 	}
 }

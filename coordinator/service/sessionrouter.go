@@ -2,6 +2,7 @@ package service
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -103,6 +104,11 @@ func (a *sessionRouter) attachSession(c *Call, q *api.AttachSessionRequest) {
 		if s == nil || (len(nonce) > 0 && !bytes.Equal(nonce, s.Nonce[:])) {
 			a.detach(c.Stream, id)
 			a.reject(c, sessionNotFound(id))
+			return
+		}
+		// During the wait, another identity may have adopted the session, or the owner's credential may have expired.
+		if may, _ := a.authorizer.mayKeepAlive(c, id); !may {
+			a.reject(c, cmp.Or(a.principalOf(c.Caller).Refusal, sessionNotFound(id)))
 			return
 		}
 		if len(nonce) > 0 && a.authorizer.adoptSession(c, s, func() { a.attachSession(c, q) }) {
