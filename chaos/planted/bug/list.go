@@ -106,6 +106,10 @@ const (
 	LeaderDatesAlone
 	CorrectedClockCounts
 	ClocksNotAwaited
+	HalfOfClocksIgnored
+	ApplyLagIgnored
+	DriftCountsAsWrong
+	HalfWithoutMedian
 
 	// Feature levels.
 
@@ -123,6 +127,9 @@ const (
 	FirstNameDecides
 	QuotaOutwaited
 	RangesInLog
+	AdoptionDated1970
+	AdoptionUnchecked
+	AttachIgnoresOwner
 
 	// Cached locks.
 	CounterDoesNotJump
@@ -266,6 +273,10 @@ var bugs = [...]struct{ name, breaks string }{
 	LeaderDatesAlone:     {"leader-dates-alone", "the clock of the leader alone decides the wall time"},
 	CorrectedClockCounts: {"corrected-clock-counts", "the old reading of a corrected clock forms a majority with another wrong clock"},
 	ClocksNotAwaited:     {"clocks-not-awaited", "a node reports the cell's time before it knows the clocks of a majority"},
+	HalfOfClocksIgnored:  {"half-of-clocks-ignored", "a node that knows half of the clocks reports a time that none of them shows"},
+	ApplyLagIgnored:      {"apply-lag-ignored", "a node that knows a minority of the clocks reports the time of a late entry"},
+	DriftCountsAsWrong:   {"drift-counts-as-wrong", "after an outage, a clock that is slightly behind loses against a wrong clock"},
+	HalfWithoutMedian:    {"half-without-median", "after an outage, one wrong clock outvotes two correct ones in a cell of six nodes"},
 
 	LearnersIgnored:     {"learners-ignored", "the level rises without a look at the learners"},
 	SilentMemberIgnored: {"silent-member-ignored", "the level rises without a member that is not heard of"},
@@ -279,6 +290,9 @@ var bugs = [...]struct{ name, breaks string }{
 	FirstNameDecides:    {"first-name-decides", "permission to read the first name of a range allows reading the whole range"},
 	QuotaOutwaited:      {"quota-outwaited", "locks that are granted after a wait can exceed the holder's quota"},
 	RangesInLog:         {"ranges-in-log", "every node reads what a transaction reads while all others wait"},
+	AdoptionDated1970:   {"adoption-dated-1970", "in the first seconds of 1970, adopting an ended session opens a new session"},
+	AdoptionUnchecked:   {"adoption-unchecked", "below level 5, an identity without permissions opens a session through an adoption"},
+	AttachIgnoresOwner:  {"attach-ignores-owner", "a waiting request attaches a session that another identity has just adopted"},
 
 	CounterDoesNotJump: {"counter-does-not-jump", "the tokens of a block are granted again"},
 	NoticeLost:         {"notice-lost", "the holder of a kept lock is not told of the first waiter"},
