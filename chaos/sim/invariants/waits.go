@@ -28,6 +28,7 @@ var (
 type WaitChecker struct {
 	holders *HolderChecker
 
+	entries  uint64                          // the number of entries so far, including the current entry
 	now      sessions.Time                   // the time of the current entry
 	done     sessions.Time                   // the current entry has processed all deadlines up to this time
 	prevDone sessions.Time                   // the value of done after the previous entry
@@ -43,6 +44,9 @@ type gracePeriod struct {
 	// guaranteed means that the claim must not be rejected before until. That applies to a try-lock that waits alone, as long as
 	// nothing shows that the lock is in use.
 	guaranteed bool
+	// shortenedIn is the value of WaitChecker.entries when the holder's report ended the grace period early, or 0. No earlier
+	// entry had to end the claim, even if that entry has the same time.
+	shortenedIn uint64
 }
 
 // NewWaitChecker returns a checker for an empty log.
@@ -167,6 +171,7 @@ func (c *WaitChecker) checkEvent(e *AppliedEntry, event machine.Event) error {
 
 // beginEntry records the time of an entry, and the time up to which the entry has processed deadlines.
 func (c *WaitChecker) beginEntry(now, done sessions.Time) {
+	c.entries++
 	c.prevDone, c.now, c.done = c.done, now, done
 }
 
@@ -186,6 +191,7 @@ func (c *WaitChecker) startWait(id locks.ClaimID, wait uint64) {
 func (c *WaitChecker) endWait(id locks.ClaimID, granted bool, code machine.Code) error {
 	until, known := c.waiting[id]
 	latest, early := c.latestEnd(id, until), c.checkEarlyRejection(id, code)
+	wasOverdue := latest <= c.prevDone && c.graces[id].shortenedIn != c.entries
 	delete(c.waiting, id)
 	delete(c.graces, id)
 	if code == machine.Held { // a try that waited for a kept lock
@@ -195,7 +201,7 @@ func (c *WaitChecker) endWait(id locks.ClaimID, granted bool, code machine.Code)
 	case !known || (until == 0 && code != machine.WaitTimedOut):
 	case code == machine.WaitTimedOut && (until == 0 || c.now < until):
 		return fmt.Errorf("claim %v was to wait until %v, and its time was over at %v", id, until, c.now)
-	case granted && latest <= c.prevDone: // an entry before this one was to end it
+	case granted && wasOverdue: // an entry before this one was to end it
 		return fmt.Errorf("claim %v was to wait until %v, and was granted after %v", id, latest, c.prevDone)
 	}
 	return early
@@ -229,8 +235,8 @@ func (c *WaitChecker) endGrace(n locks.Name, certain bool) {
 	for id, g := range c.graces {
 		if g.lock == n {
 			g.guaranteed = false
-			if certain {
-				g.until = min(g.until, c.now)
+			if certain && c.now < g.until {
+				g.until, g.shortenedIn = c.now, c.entries
 			}
 			c.graces[id] = g
 		}

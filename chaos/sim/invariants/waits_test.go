@@ -64,3 +64,24 @@ func TestGraceCheck(t *testing.T) {
 	c = after(false, locks.MaxGrace)
 	wantViolation(t, "waiting beyond the limit", c.checkOverdue())
 }
+
+// TestGrantAfterReportOfUse checks a grant that follows the report that a cached lock is in use, in entries that all have the same
+// time. The grant is valid only in the entry of the report, and only if the grace period was still running.
+func TestGrantAfterReportOfUse(t *testing.T) {
+	id := locks.ClaimID{Session: 1, Sequence: 1}
+	reportAt := func(at sessions.Time) *WaitChecker {
+		c := NewWaitChecker(nil)
+		c.startWait(id, 100)
+		c.allowGrace(id, &machine.Acquire{Items: []locks.Item{{Name: "a"}}, Try: true}, true, true)
+		c.beginEntry(at, at)
+		c.beginEntry(at, at)
+		c.endGrace("a", true)
+		return c
+	}
+	wantNoViolation(t, "granted in the entry of the report", reportAt(sessions.Second).endWait(id, true, machine.OK))
+	wantViolation(t, "reported after the grace period", reportAt(locks.MaxGrace).endWait(id, true, machine.OK))
+	c := reportAt(sessions.Second)
+	c.beginEntry(sessions.Second, sessions.Second)
+	c.endGrace("a", true)
+	wantViolation(t, "granted in the next entry, after a second report", c.endWait(id, true, machine.OK))
+}
