@@ -80,7 +80,10 @@ func runFailover(args []string) int {
 		// with the load of TestLongCells, and leave no CPU for more parallel tests.
 		t := longTest{
 			pkg: "./cmd/conch/e2e", args: []string{"-parallel", "2", "-skip", "^(TestDiskFull|TestLongCells.*)$"}, count: countFailover,
-			env: []string{"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1"},
+			env: []string{
+				"CONCH_BINARY=" + program, "CONCH_E2E_LENGTH=" + length.String(), tier.FullVariable + "=1",
+				"GORACE=atexit_sleep_ms=0", // By default, each command's supervisor sleeps for 1 s at its exit, while the lock is held.
+			},
 		}
 		if *tests != "" {
 			t.args = append(t.args, "-run", *tests)
