@@ -247,7 +247,7 @@ func (g *authorizer) checkSessions(c *Call) (unknown bool, d *denial) {
 	return false, nil
 }
 
-// mayKeepAlive reports whether a caller may keep a session alive. known is false if this node does not have the session.
+// mayKeepAlive reports whether a caller may keep a session alive or attach it. known is false if this node does not have the session.
 func (g *authorizer) mayKeepAlive(c *Call, id sessions.ID) (may, known bool) {
 	if !g.machine().Rights().Mode().Enforced() {
 		return true, true

@@ -17,6 +17,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Predicate;
 import java.util.logging.Filter;
 import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterAll;
@@ -92,10 +93,10 @@ abstract class ClusterFixture {
     assertEquals(code, error.code(), error.getMessage());
   }
 
-  /** Calls the action for each log message of the client that contains the text. */
-  void onMessage(String text, Filter action) {
+  /** Calls the action for each log message of the client whose text matches. */
+  void onMessage(Predicate<String> matches, Filter action) {
     var formatter = new java.util.logging.SimpleFormatter();
-    logger.setFilter(record -> !formatter.formatMessage(record).contains(text) || action.isLoggable(record));
+    logger.setFilter(record -> !matches.test(formatter.formatMessage(record)) || action.isLoggable(record));
   }
 
   boolean isFree(String lock) {

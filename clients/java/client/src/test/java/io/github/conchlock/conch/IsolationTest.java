@@ -64,7 +64,7 @@ class IsolationTest extends ClusterFixture {
     int count = 20;
     Set<Thread> threads = ConcurrentHashMap.newKeySet();
     AtomicInteger messages = new AtomicInteger();
-    onMessage("lost " + name + "/", record -> {
+    onMessage(text -> text.startsWith("lost " + name + "/"), record -> {
       threads.add(Thread.currentThread());
       unblocked.join();
       return messages.incrementAndGet() < 0;
@@ -83,7 +83,7 @@ class IsolationTest extends ClusterFixture {
   void timerOutlastsAnError() throws Exception {
     Core core = conch.lock(name, LONG_TTL).claim.core;
     CompletableFuture<Void> recovered = new CompletableFuture<>();
-    onMessage("the timer has recovered", record -> !recovered.complete(null));
+    onMessage(text -> text.startsWith("the timer has recovered"), record -> !recovered.complete(null));
     TestNode.await(() -> {
       synchronized (core) {
         boolean isHealthy = core.watches.remove(null);

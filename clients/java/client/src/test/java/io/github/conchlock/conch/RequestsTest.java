@@ -170,7 +170,7 @@ class RequestsTest extends ClusterFixture {
   void waiterWithoutATimeoutOutlastsItsSession() throws Exception {
     // ChaosClient recognizes a repeated request by this text, and by the thread that logs it.
     CompletableFuture<Thread> repeater = new CompletableFuture<>();
-    onMessage("requesting it again when the cluster is back", record -> repeater.complete(Thread.currentThread()));
+    onMessage(text -> text.endsWith("again when the cluster is back"), record -> repeater.complete(Thread.currentThread()));
     Lease blocker = other.lock(name, LONG_TTL);
     relay.hidden = response -> response.hasAlive() || response.hasSessionEnded() || response.getClaim().hasError();
     Background<Lease> waiter = start(() -> conch.lock(name, LockOptions.builder().ttl(Duration.ofSeconds(1)).build()));
