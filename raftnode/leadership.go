@@ -220,6 +220,22 @@ func (l *leadership) retryAfterTermRejection(now time.Duration) {
 	}
 }
 
+// postponeAfterVote postpones the next early campaign if m is a vote request that this replica has granted. The candidate is about
+// to win, and a campaign before its first message would depose it. Raft resets its own election timer for the same reason.
+func (l *leadership) postponeAfterVote(now time.Duration, m *raftpb.Message) {
+	if l.election.attemptsLeft == 0 || m.GetType() != raftpb.MsgVote {
+		return
+	}
+	if s := l.node.BasicStatus(); s.GetTerm() == m.GetTerm() && s.GetVote() == m.GetFrom() {
+		l.postponeCampaign(now)
+	}
+}
+
+// postponeCampaign gives the election in progress time to finish before the next early campaign.
+func (l *leadership) postponeCampaign(now time.Duration) {
+	l.election.nextAttemptAt = now + 2*l.cfg.Tuning.Tick + l.jitter()
+}
+
 // fromLostLeader reports whether m is a delayed message from the leader whose connection broke.
 func (l *leadership) fromLostLeader(now time.Duration, from NodeID, m *raftpb.Message) bool {
 	return l.election.attemptsLeft > 0 && from == l.election.lostLeader && now < l.election.ignoreUntil &&
@@ -253,7 +269,7 @@ func (l *leadership) campaignIfDue(now time.Duration) {
 		return
 	}
 	l.election.attemptsLeft--
-	l.election.nextAttemptAt = now + 2*l.cfg.Tuning.Tick + l.jitter()
+	l.postponeCampaign(now)
 	_ = l.node.Campaign() // fails only where an election is impossible anyway
 }
 

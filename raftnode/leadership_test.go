@@ -25,6 +25,60 @@ func TestBrokenConnectionFindsNewLeaderSoon(t *testing.T) {
 	}
 }
 
+// TestEarlyCampaignAfterVote checks that a follower that lost its leader gives the candidate that it voted for time to win, and
+// campaigns early if that candidate stays silent. A rejected candidate causes no delay.
+func TestEarlyCampaignAfterVote(t *testing.T) {
+	for seed := range uint64(20) {
+		c := newSimCluster(t, seed, 3, smallTuning())
+		l := c.waitForLeader()
+		c.runFor(time.Second)
+		voter, candidate := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
+		c.blockLinks(voter.id, l.id, candidate.id)
+		voter.in.Lost = append(voter.in.Lost, l.id)
+		voter.runTurn()
+
+		tuning, term := voter.replica.cfg.Tuning, l.machine.leaderTerm
+		lastIndex, earliest := voter.replica.log.lastIndex(), 2*tuning.Tick
+		if seed%2 == 1 { // The candidate's log is too short.
+			lastIndex, earliest = lastIndex-1, 0
+		}
+		voter.in.Messages = append(voter.in.Messages, PeerMessage{From: candidate.id, At: c.now, Message: &raftpb.Message{
+			Type: raftpb.MsgVote.Enum(), From: new(uint64(candidate.id)), To: new(uint64(voter.id)),
+			Term: new(term + 1), Index: new(lastIndex), LogTerm: new(term),
+		}})
+		voter.runTurn()
+		took := c.runUntil("a campaign", 5*time.Second, func() bool { return voter.replica.leadership.role == Candidate })
+		if latest := earliest + tuning.CampaignJitter; took < earliest || took > latest {
+			t.Errorf("seed %d: the voter campaigned after %v, want %v to %v", seed, took, earliest, latest)
+		}
+	}
+}
+
+// TestRejectionAfterVote delivers a candidate's vote request and its rejection of the voter's own pre-vote in one turn. The rejection
+// brings no newer term than the vote did, so the voter must not campaign early.
+func TestRejectionAfterVote(t *testing.T) {
+	c := newSimCluster(t, 1, 3, smallTuning())
+	l := c.waitForLeader()
+	c.runFor(time.Second)
+	voter, candidate := c.nodeByID(l.id%3+1), c.nodeByID((l.id+1)%3+1)
+	c.blockLinks(voter.id, l.id, candidate.id)
+	campaigns := func() bool { return voter.replica.leadership.role == Candidate }
+	c.runUntil("the election timeout", 5*time.Second, campaigns)
+
+	term := l.machine.leaderTerm
+	for _, m := range []*raftpb.Message{
+		{Type: raftpb.MsgVote.Enum(), Index: new(voter.replica.log.lastIndex()), LogTerm: new(term)},
+		{Type: raftpb.MsgPreVoteResp.Enum(), Reject: new(true)},
+	} {
+		m.From, m.To, m.Term = new(uint64(candidate.id)), new(uint64(voter.id)), new(term+1)
+		voter.in.Messages = append(voter.in.Messages, PeerMessage{From: candidate.id, Message: m, At: c.now})
+	}
+	voter.runTurn()
+	if took := c.runUntil("a campaign", 5*time.Second, campaigns); took <= voter.replica.cfg.Tuning.CampaignJitter {
+		t.Errorf("the voter campaigned %v after its vote", took)
+	}
+}
+
 func TestBrokenConnectionOfOneFollowerDisturbsNobody(t *testing.T) {
 	c := newSimCluster(t, 2, 3, smallTuning())
 	l := c.waitForLeader()

@@ -49,12 +49,13 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 		if r.leadership.leaderSteppedDown(p.From, m) {
 			r.leadership.startFastElection(now, p.From)
 		}
-		newer := m.GetType() == raftpb.MsgPreVoteResp && m.GetReject() && m.GetTerm() > r.log.hardState.GetTerm()
+		newer := m.GetType() == raftpb.MsgPreVoteResp && m.GetReject() && m.GetTerm() > r.node.BasicStatus().GetTerm()
 		// The error only says that raft ignored the message.
 		_ = r.node.Step(m)
 		if newer {
 			r.leadership.retryAfterTermRejection(now)
 		}
+		r.leadership.postponeAfterVote(now, m)
 	}
 }
 

@@ -36,6 +36,7 @@ const (
 	ReadBeforeOwnTerm
 	RemovedMemberHeard
 	SlowLeaderStays
+	CampaignAfterVote
 	FormerLifeBelieved
 
 	// Sessions.
@@ -212,6 +213,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ReadBeforeOwnTerm:  {"read-before-own-term", "a single voter confirms a learner's read before it has committed in its term"},
 	RemovedMemberHeard: {"removed-member-heard", "a node that was removed still takes part"},
 	SlowLeaderStays:    {"slow-leader-stays", "a leader whose disk is slow does not hand over"},
+	CampaignAfterVote:  {"campaign-after-vote", "a follower campaigns just after its vote, and deposes the winner"},
 	FormerLifeBelieved: {"former-life-believed", "a follower keeps trusting a leader that has restarted and is campaigning again"},
 
 	ExpiresEarly:       {"expires-early", "a keep-alive gives three quarters of the TTL"},
