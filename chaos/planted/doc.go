@@ -7,7 +7,7 @@
 //     workload, such as permission changes, gets 150 seeds of that workload.
 //  3. For storage bugs, 150 seeds of the simulation with corrupted files.
 //  4. If the bug is still not found, the tests of the importing packages: the closest importers first, and
-//     tests with real processes last.
+//     last the packages that import the code only in their tests.
 //
 // Everything is built with bugs.diff applied. A failed seed or test is repeated with the bug disabled, because a test that
 // always fails proves nothing.

@@ -80,3 +80,14 @@ func transitiveImporters(all []*goPackage, p *goPackage) []*goPackage {
 	}
 	return found[1:]
 }
+
+// testOnlyImporters returns the other packages whose tests import one of the given packages.
+func testOnlyImporters(all, imported []*goPackage) []*goPackage {
+	var found []*goPackage
+	for _, q := range all {
+		if !slices.Contains(imported, q) && slices.ContainsFunc(imported, func(p *goPackage) bool { return q.testsImport(p.ImportPath) }) {
+			found = append(found, q)
+		}
+	}
+	return found
+}

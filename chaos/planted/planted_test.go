@@ -12,6 +12,20 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
+func TestImporters(t *testing.T) {
+	home := &goPackage{ImportPath: "home", XTestImports: []string{"home"}}
+	importer := &goPackage{ImportPath: "importer", Imports: []string{"home"}}
+	direct := &goPackage{ImportPath: "direct", TestImports: []string{"home"}}
+	indirect := &goPackage{ImportPath: "indirect", XTestImports: []string{"importer"}}
+	all := []*goPackage{home, importer, direct, indirect, {ImportPath: "unrelated", Imports: []string{"direct"}}}
+	if got := transitiveImporters(all, home); !slices.Equal(got, []*goPackage{importer}) {
+		t.Errorf("got %d importers, want only the package that imports home in its code", len(got))
+	}
+	if got := testOnlyImporters(all, []*goPackage{home, importer}); !slices.Equal(got, []*goPackage{direct, indirect}) {
+		t.Errorf("got %d test-only importers, want direct and indirect", len(got))
+	}
+}
+
 // TestHandful enables a few bugs that the simulation finds immediately.
 func TestHandful(t *testing.T) {
 	tier.Require(t, tier.Full, "it builds the simulation with the bugs in it")

@@ -109,6 +109,7 @@ func (r *runner) searchForBug(ctx context.Context, b bug.Bug) (res *bugResult, e
 		res.ranExtra = true
 		res.extra, err = r.runLayer(ctx, b, name, build)
 	}
+	others = append(others, testOnlyImporters(r.packages, append([]*goPackage{home}, others...))...)
 	for _, p := range others {
 		if err == nil && res.survived() {
 			test(p)
