@@ -1,0 +1,30 @@
+package sessions
+
+import (
+	"bytes"
+	"testing"
+)
+
+// TestChangesSeesOldRow checks that a snapshot in progress can save a session's row before the row changes.
+func TestChangesSeesOldRow(t *testing.T) {
+	for name, change := range map[string]func(*Table, ID){
+		"keep-alive": func(table *Table, id ID) { table.RecordKeepAlive(id, 500*Millisecond) },
+		"new owner":  func(table *Table, id ID) { table.Own(id, "worker") },
+		"end":        func(table *Table, id ID) { table.End(id) },
+	} {
+		table := NewTable(1)
+		var labels Labels
+		s, err := table.Open(Nonce{1}, 10_000*Millisecond, labels, 0, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		table.Flush(func(ID, *Session) {}, func(ID) {})
+		want := s.Append(nil)
+		var got []byte
+		table.Changes = func(s *Session) { got = s.Append(nil) }
+		change(table, s.ID)
+		if !bytes.Equal(got, want) {
+			t.Errorf("%s: the hook saw the row %x, want %x", name, got, want)
+		}
+	}
+}
