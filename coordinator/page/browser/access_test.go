@@ -61,10 +61,10 @@ func TestAccessible(t *testing.T) {
 			{fmt.Sprint("#/session/", uint64(owner)), "Owns 1 key"},
 			{"#/locks?q=night", fmt.Sprint("session ", uint64(owner))},
 		} {
-			w.runSteps(func() error { return tab.eval(fmt.Sprintf("location.hash = %q", x.view)) }, waitForText(tab, x.says))
+			w.runSteps(visitView(tab, x.view), waitForText(tab, x.says))
 			check(tab, x.view)
 		}
-		w.runSteps(func() error { return tab.eval("location.hash = '#/lock/deploy'") }, clickElement(tab, "[data-break]"),
+		w.runSteps(visitView(tab, "#/lock/deploy"), clickElement(tab, "[data-break]"),
 			waitForText(tab, "What will happen"))
 		check(tab, "the dialog")
 		w.runSteps(pressKeys(tab, "Escape"), waitUntil(tab, "!document.querySelector('dialog[open]')"))

@@ -51,10 +51,6 @@ func (w *uiHarness) deleteKey(key string) {
 	}
 }
 
-func visitView(t *Tab, hash string) func() error {
-	return func() error { return t.eval(fmt.Sprintf("location.hash = %q", hash)) }
-}
-
 // typeLine types a text and presses Enter.
 func typeLine(t *Tab, text string) func() error {
 	return pressKeys(t, append(strings.Split(text, ""), "Enter")...)

@@ -24,6 +24,7 @@ func TestBreakByKeyboard(t *testing.T) {
 			waitForText(tab, "n"),
 			waitUntil(tab, fmt.Sprintf("[...document.querySelectorAll('main td a')].some((a) => a.textContent === %q)", name)),
 			pressKeys(tab, "/"), pressKeys(tab, strings.Split(name, "")...), waitUntil(tab, "location.hash.includes('q=deploy')"),
+			waitUntil(tab, "document.title.startsWith('Locks')"),
 			waitUntil(tab, fmt.Sprintf("document.querySelector('main td a')?.textContent.startsWith(%q)", "deploy")),
 			func() error { // the row of this lock
 				for range 5 {
@@ -156,9 +157,9 @@ func TestJobs(t *testing.T) {
 		},
 	)
 	tab := w.openTab(0, "#/locks", desktop)
-	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "nightly/<b>"), waitForText(tab, "succeeded"), waitForText(tab, "exit code 3"))
+	w.runSteps(switchView(tab, "6"), waitForText(tab, "nightly/<b>"), waitForText(tab, "succeeded"), waitForText(tab, "exit code 3"))
 	w.runSteps(
-		pressKeys(tab, "1"), waitForText(tab, "job report failed with exit code 3"), clickElement(tab, `.look a[href="#/job/report"]`),
+		switchView(tab, "1"), waitForText(tab, "job report failed with exit code 3"), clickElement(tab, `.look a[href="#/job/report"]`),
 		waitForText(tab, "This job failed with exit code 3."), waitForText(tab, "0 * * * *"),
 		waitForText(tab, "Next due"), waitForText(tab, "<i>no such table</i>"),
 		func() error {
@@ -199,7 +200,7 @@ func TestActions(t *testing.T) {
 		waitForText(tab, "10.0.0.1:5432"), clickElement(tab, "main td button"), waitForText(tab, "db-2 becomes the leader"),
 		pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
 		waitForText(tab, "10.0.0.2:5432"), waitUntil(tab, "!document.querySelector('dialog[open]')"),
-		pressKeys(tab, "4"), waitForText(tab, fmt.Sprint(b.ID())), clickElement(tab, fmt.Sprintf("[aria-label='End session %d']", b.ID())),
+		switchView(tab, "4"), waitForText(tab, fmt.Sprint(b.ID())), clickElement(tab, fmt.Sprintf("[aria-label='End session %d']", b.ID())),
 		waitForText(tab, "leads primary"), pressKeys(tab, "Tab", "m", "Tab", "Tab", "Enter"),
 		waitUntil(tab, fmt.Sprintf("!document.querySelector(\"[aria-label='End session %d']\")", b.ID())),
 	)
@@ -273,9 +274,9 @@ func TestNamesStayText(t *testing.T) {
 	}
 	tab := w.openTab(0, "", desktop)
 	for _, view := range []string{"1", "2", "3", "4"} {
-		w.runSteps(pressKeys(tab, view), waitForText(tab, evil))
+		w.runSteps(switchView(tab, view), waitForText(tab, evil))
 	}
-	w.runSteps(pressKeys(tab, "2"), clickElement(tab, "main td a"), waitForText(tab, "Held by "+evil),
+	w.runSteps(switchView(tab, "2"), clickElement(tab, "main td a"), waitForText(tab, "Held by "+evil),
 		waitUntil(tab, "location.hash === '#/lock/' + encodeURIComponent("+fmt.Sprintf("%q", evil)+")"),
 		pressKeys(tab, "b"), waitForText(tab, " '"+evil+"' --token"), pressKeys(tab, "Escape"),
 		waitUntil(tab, "!document.querySelector('main img')"))

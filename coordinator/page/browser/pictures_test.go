@@ -97,7 +97,7 @@ func TestFits(t *testing.T) {
 			{"job/" + url.PathEscape(failingJob), failingJob, "Runs"},
 		} {
 			if err := runInOrder(
-				func() error { return tab.eval(fmt.Sprintf("location.hash = %q", "#/"+x.view)) },
+				visitView(tab, "#/"+x.view),
 				func() error {
 					return tab.waitUntil(fmt.Sprintf(
 						"document.title.startsWith(%q) && document.querySelector('[data-table=%[2]s] td, [aria-label=%[2]s] td')",

@@ -52,7 +52,7 @@ func TestTenant(t *testing.T) {
 	}
 	login(admin, "admin")
 	// The next identity sees nothing of what the previous identity saw.
-	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "team-b/nightly"), clickElement(tab, "#who button"))
+	w.runSteps(switchView(tab, "6"), waitForText(tab, "team-b/nightly"), clickElement(tab, "#who button"))
 	login(tenant, "team-a/ann")
 	for key, view := range map[string]string{
 		"1": "Overview", "2": "Locks", "3": "Elections", "4": "Sessions", "5": "Cluster", "6": "Jobs",
@@ -75,5 +75,5 @@ func TestTenant(t *testing.T) {
 			}
 		}
 	}
-	w.runSteps(pressKeys(tab, "6"), waitForText(tab, "conch once ls PREFIX"))
+	w.runSteps(switchView(tab, "6"), waitForText(tab, "conch once ls PREFIX"))
 }

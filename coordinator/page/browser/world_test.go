@@ -189,6 +189,29 @@ func waitUntil(t *Tab, expression string) func() error {
 func pressKeys(t *Tab, keys ...string) func() error {
 	return func() error { return t.pressKeys(keys...) }
 }
+
+// drawnAfter runs a step that may change the address, and waits until the new view is drawn. The previous view stays on the screen
+// until the browser delivers the hashchange event.
+func drawnAfter(t *Tab, step func() error) func() error {
+	return func() error {
+		if err := t.eval("window.oldHash = location.hash; window.onhashchange = () => { delete window.oldHash }"); err != nil {
+			return err
+		}
+		if err := step(); err != nil {
+			return err
+		}
+		return t.waitUntil("[undefined, location.hash].includes(window.oldHash)")
+	}
+}
+
+// switchView opens a view with its number key.
+func switchView(t *Tab, key string) func() error { return drawnAfter(t, pressKeys(t, key)) }
+
+// visitView opens a view by its address.
+func visitView(t *Tab, hash string) func() error {
+	return drawnAfter(t, func() error { return t.eval(fmt.Sprintf("location.hash = %q", hash)) })
+}
+
 func clickElement(t *Tab, selector string) func() error {
 	return func() error {
 		if err := t.waitUntil(fmt.Sprintf("document.querySelector(%q)", selector)); err != nil {
