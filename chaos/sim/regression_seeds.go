@@ -65,5 +65,6 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798530005545", "while the clock showed the first seconds of 1970, the adoption of a session that had ended opened a new session"},
 		{"1798540005828", "below level 5, the adoption of a session that had ended opened a new session for an identity without permissions"},
 		{"1798517791101", "the simulation's own: an entry without elapsed time ended a grace period and granted the claim, which counted as overdue"},
+		{"1798524292219", "a clock that was corrected while its node was cut off formed a majority with the next wrong clock"},
 	}
 }

@@ -107,10 +107,26 @@ func (l *clockSync) receive(from raftnode.NodeID, r *record.Reader) {
 		return
 	}
 	c := peerClock{from, wall - asked - took/2, l.now}
+	l.discardOldOutliers(c, time.Duration(took)*time.Millisecond)
 	if i := slices.IndexFunc(l.peers, func(c peerClock) bool { return c.node == from }); i >= 0 {
 		l.peers[i] = c
 	} else if len(l.peers) < maxPeerClocks {
 		l.peers = append(l.peers, c)
+	}
+}
+
+// discardOldOutliers discards the outliers of earlier polls if a new reading is an outlier too. An outlier contradicts both this
+// node's clock and the cell's time. An old one may have been corrected while its node was unreachable, and only clocks that are
+// wrong at the same time may form a majority.
+func (l *clockSync) discardOldOutliers(latest peerClock, roundTrip time.Duration) {
+	cellMillis, _ := l.wallTime()
+	isOutlier := func(c peerClock) bool {
+		return exceedsDrift(c.offsetMillis, 0) && exceedsDrift(l.localMillis+c.offsetMillis, cellMillis)
+	}
+	if l.baseIsCurrent && isOutlier(latest) {
+		// The margin covers the rounding of roundTrip, so that the responses to one poll do not discard each other.
+		polledAt := l.now - roundTrip - minClockPollInterval
+		l.peers = slices.DeleteFunc(l.peers, func(c peerClock) bool { return c.receivedAt < polledAt && isOutlier(c) })
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/record"
 	"pgregory.net/rapid"
 )
 
@@ -252,18 +253,59 @@ func TestClockOfEachNode(t *testing.T) {
 // TestCorrectedClockFormsNoMajority corrects a node's clock, stops that node from responding, and then makes another clock
 // wrong. The two clocks were never wrong at the same time, so they must not form a majority.
 func TestCorrectedClockFormsNoMajority(t *testing.T) {
-	for _, off := range []time.Duration{time.Hour, -time.Hour} {
-		c := newSkewedCluster(t, 3)
+	for _, tc := range []struct{ off, reachableFor time.Duration }{
+		{time.Hour, 300 * time.Millisecond}, {-time.Hour, 300 * time.Millisecond},
+		{time.Hour, 0}, {-time.Hour, 0}, // No other node learns of the correction.
+	} {
+		c, off := newSkewedCluster(t, 3), tc.off
 		c.offsets[3] = off
 		c.advanceClocks(clockPollInterval)
 		delete(c.offsets, 3)
-		c.advanceClocks(300 * time.Millisecond)
+		c.advanceClocks(tc.reachableFor)
+		for _, reading := range c.cells[1].clocks.peers {
+			if tc.reachableFor > 0 && exceedsDrift(reading.offsetMillis, 0) {
+				t.Errorf("the leader keeps the reading %+v, although the node has polled with its corrected clock", reading)
+			}
+		}
 		c.cells[3].sendFails, c.offsets[2] = true, off
 		for range 2 * clockPollInterval / time.Second {
 			c.advanceClocks(time.Second)
 			if c.clockError().Abs() > time.Second {
 				t.Fatalf("with clocks that are wrong by %v in turn, the cell's time is wrong by %v", off, c.clockError())
 			}
+		}
+	}
+}
+
+// TestFollowersMoveTime checks that the clocks of a majority move the cell's time against the leader's clock.
+func TestFollowersMoveTime(t *testing.T) {
+	for _, n := range []int{3, 5} {
+		c := newSkewedCluster(t, n)
+		for _, id := range c.nodeIDs()[n/2:] {
+			c.offsets[id] = time.Hour
+			c.advanceClocks(clockPollInterval + time.Second)
+		}
+		if moved := c.clockError(); (moved - time.Hour).Abs() > time.Second {
+			t.Errorf("%d nodes: the cell's time moved by %v, want 1h", n, moved)
+		}
+	}
+}
+
+// TestTimeDuringPoll checks that the time of a majority holds between the responses to a poll, also if that time differs from the
+// node's own clock and from the last entry.
+func TestTimeDuringPoll(t *testing.T) {
+	const hourMillis = 3_600_000
+	for _, entryLagMillis := range []int64{3000, hourMillis} {
+		clocks := newClockSync(&sharedState{now: clockPollInterval})
+		clocks.cfg.Wall = func() int64 { return firstMillis - hourMillis }
+		clocks.memberCount = 5
+		clocks.readLocalClock()
+		clocks.setBase(firstMillis-entryLagMillis, true)
+		clocks.peers = []peerClock{{2, hourMillis, 0}, {3, hourMillis, 0}, {4, hourMillis, 0}, {5, 0, 0}}
+		response := record.NewReader(record.AppendUint(record.AppendUint(nil, uint64(clocks.localMillis)), uint64(firstMillis)))
+		clocks.receive(2, response)
+		if got, _ := clocks.wallTime(); got != firstMillis {
+			t.Errorf("last entry %d ms behind: the time is wrong by %d ms after the first response", entryLagMillis, got-firstMillis)
 		}
 	}
 }

@@ -109,6 +109,7 @@ const (
 	ClocksNotAwaited
 	HalfOfClocksIgnored
 	ApplyLagIgnored
+	OldOutlierCounts
 	DriftCountsAsWrong
 	HalfWithoutMedian
 
@@ -277,6 +278,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ClocksNotAwaited:     {"clocks-not-awaited", "a node reports the cell's time before it knows the clocks of a majority"},
 	HalfOfClocksIgnored:  {"half-of-clocks-ignored", "a node that knows half of the clocks reports a time that none of them shows"},
 	ApplyLagIgnored:      {"apply-lag-ignored", "a node that knows a minority of the clocks reports the time of a late entry"},
+	OldOutlierCounts:     {"old-outlier-counts", "the old reading of a corrected clock forms a majority with the next wrong clock"},
 	DriftCountsAsWrong:   {"drift-counts-as-wrong", "after an outage, a clock that is slightly behind loses against a wrong clock"},
 	HalfWithoutMedian:    {"half-without-median", "after an outage, one wrong clock outvotes two correct ones in a cell of six nodes"},
 
