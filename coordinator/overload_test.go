@@ -282,7 +282,7 @@ func (w *lockCyclers) serveTurns() {
 // startOverload prepares the cluster for the hostile clients, and sends the addresses to the hostile process. The returned
 // function undoes what the hostile clients did in their session.
 func (w *lockCyclers) startOverload(bad *helperProcess) (relieve func()) {
-	seed := connectClient(w.t, w.c.addressOf(0))
+	seed := &returningClient{connectClient(w.t, w.c.addressOf(0)), w.c.addressOf(0)}
 	for i := range 3 {
 		seed.mustPut(fmt.Sprint("big", i), strings.Repeat("v", 1<<20))
 	}
@@ -293,10 +293,8 @@ func (w *lockCyclers) startOverload(bad *helperProcess) (relieve func()) {
 	}
 	bad.sendLine(line)
 	return func() {
-		r := seed.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: claimant}}})
-		if r.GetError() != nil {
-			w.t.Errorf("the end of the session with all the claims: %v", r)
-		}
+		request := &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: claimant}}}
+		w.retryUntilDone(func() *api.Response { return seed.callWithReconnect(request) })
 	}
 }
 
