@@ -2,10 +2,12 @@ package raftnode
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/conch-lock/conch/record"
 )
@@ -226,6 +228,37 @@ func (c *memberChanges) finishPending(err error) {
 	done := c.pending.done
 	c.pending = nil
 	done(err)
+}
+
+// trimAppendsToLeavingVoters keeps a voter that is being removed from getting ahead of the remaining voters. Once it knows that its
+// removal is committed, it no longer campaigns, but the others may still need its vote, which it refuses if its log is longer. Past
+// the change itself, it therefore gets only entries that a majority of the remaining voters has on disk. Raft resends the rest, as
+// after a lost message.
+func (c *memberChanges) trimAppendsToLeavingVoters(messages []*raftpb.Message) {
+	conf := c.applied.members.conf
+	for _, m := range messages {
+		leaving := slices.Contains(conf.GetVotersOutgoing(), m.GetTo()) && !slices.Contains(conf.GetVoters(), m.GetTo())
+		if !leaving || m.GetType() != raftpb.MsgApp {
+			continue
+		}
+		stored, n := c.indexOnMajority(conf.GetVoters()), len(m.Entries)
+		for n > 0 && m.Entries[n-1].GetIndex() > stored && m.Entries[n-1].GetType() == raftpb.EntryNormal {
+			n--
+		}
+		m.Entries = m.Entries[:n]
+	}
+}
+
+// indexOnMajority returns the highest index that a majority of the given voters has acknowledged.
+func (c *memberChanges) indexOnMajority(voters []uint64) uint64 {
+	matches := make([]uint64, len(voters))
+	c.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if i := slices.Index(voters, id); i >= 0 {
+			matches[i] = p.Match
+		}
+	})
+	slices.Sort(matches)
+	return matches[(len(matches)-1)/2]
 }
 
 // resetPropagation forgets that a majority knows the membership. It is called after a membership change, and on a new leader,

@@ -242,6 +242,45 @@ func TestRemovedMemberIsNotNeeded(t *testing.T) {
 	}
 }
 
+// TestLeaderCrashAtEndOfRemoval crashes a busy leader when only the removed voter has been told that its removal is committed. The
+// others still need its vote, and it no longer campaigns, so its log must not be longer than theirs.
+func TestLeaderCrashAtEndOfRemoval(t *testing.T) {
+	for _, size := range []int{2, 4} {
+		for seed := range uint64(20) {
+			c := newSimCluster(t, seed, size, smallTuning())
+			l := c.waitForLeader()
+			c.runFor(time.Second)
+			removed := l.id%NodeID(size) + 1
+			l.in.Changes = append(l.in.Changes, ChangeRequest{Kind: Remove, Member: Member{ID: removed}, Force: true, Done: func(error) {}})
+			l.due = c.now
+			c.runUntil("a joint configuration", time.Second, func() bool { return l.replica.applied.members.isJoint() })
+			leaveIndex := l.replica.log.lastIndex()
+			c.onSend = func(from *simNode, m *raftpb.Message) {
+				if to := NodeID(m.GetTo()); from == l && to != removed && max(m.GetCommit(), m.GetIndex()) >= leaveIndex {
+					c.blocked[[2]NodeID{l.id, to}] = true
+				}
+			}
+			c.runUntil("the commit of the removal", time.Second, func() bool {
+				due := l.due
+				l.proposeValues(fmt.Sprint("at ", c.now))
+				l.due = due // A turn for each value would keep the time from advancing.
+				return !l.replica.applied.members.isJoint()
+			})
+			c.onSend = nil
+			l.crashNode(memdisk.DropUnsynced(), true)
+			if size == 2 { // The leader is the only remaining voter. It crashes again while it writes the first entry of its next term.
+				l.startReplica()
+				c.runUntil("the next term", 20*time.Second, func() bool { return l.replica.leadership.role == Leader })
+				l.crashNode(memdisk.DropUnsynced(), true)
+				l.startReplica()
+			}
+			c.runUntil(fmt.Sprintf("a leader (%d nodes, seed %d)", size, seed), 20*time.Second, func() bool {
+				return slices.ContainsFunc(c.nodes, func(n *simNode) bool { return n.isUp() && n.machine.leaderTerm != 0 })
+			})
+		}
+	}
+}
+
 // TestRemoveBesideABrokenConnection checks that a voter whose process has just exited counts as down. That voter can be removed at
 // once, but no other voter can, not even by force.
 func TestRemoveBesideABrokenConnection(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 // handleReady processes one Ready from Raft. Safety depends on the order of the steps.
 func (r *Replica) handleReady(now time.Duration, rd raft.Ready) error {
 	messages, acks, applying := splitReadyMessages(rd.Messages)
+	r.changes.trimAppendsToLeavingVoters(messages)
 
 	// 1. The state machine learns that it has lost leadership before it applies any entry that another leader committed.
 	voted := r.updateState(rd)

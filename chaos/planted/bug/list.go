@@ -36,6 +36,7 @@ const (
 	ReadBeforeOwnTerm
 	RemovedMemberHeard
 	SlowLeaderStays
+	RemovedVoterAhead
 	CampaignAfterVote
 	FormerLifeBelieved
 
@@ -214,6 +215,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ReadBeforeOwnTerm:  {"read-before-own-term", "a single voter confirms a learner's read before it has committed in its term"},
 	RemovedMemberHeard: {"removed-member-heard", "a node that was removed still takes part"},
 	SlowLeaderStays:    {"slow-leader-stays", "a leader whose disk is slow does not hand over"},
+	RemovedVoterAhead:  {"removed-voter-ahead", "a removed voter has the longest log, and blocks every election"},
 	CampaignAfterVote:  {"campaign-after-vote", "a follower campaigns just after its vote, and deposes the winner"},
 	FormerLifeBelieved: {"former-life-believed", "a follower keeps trusting a leader that has restarted and is campaigning again"},
 
