@@ -36,7 +36,7 @@ func TestSeeds(t *testing.T) {
 	for seed := *from; seed < *from+*seeds && found < 5; seed++ {
 		if v := Run(seed, tally, out); v != nil {
 			found++
-			t.Errorf("%v\ngo test ./chaos/fleetsim -run TestSeeds -from %d -seeds 1 -trace -v", v, seed)
+			t.Errorf("%v\ngo test ./chaos/fleetsim -run TestSeeds -v -args -from %d -seeds 1 -trace", v, seed)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(tally)) {
@@ -45,6 +45,15 @@ func TestSeeds(t *testing.T) {
 	for _, name := range situations {
 		if *seeds >= 150 && found == 0 && tally[name] == 0 {
 			t.Errorf("in no seed: %s", name)
+		}
+	}
+}
+
+// TestRegressionSeeds runs the seeds that found bugs. A code change alters what a seed does, so each bug also has its own test.
+func TestRegressionSeeds(t *testing.T) {
+	for seed, reason := range map[uint64]string{15652: "a removed voter with the longest log blocked every election"} {
+		if v := Run(seed, Tally{}, nil); v != nil {
+			t.Errorf("seed %d (%s): %v", seed, reason, v)
 		}
 	}
 }
