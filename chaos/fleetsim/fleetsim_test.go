@@ -51,7 +51,10 @@ func TestSeeds(t *testing.T) {
 
 // TestRegressionSeeds runs the seeds that found bugs. A code change alters what a seed does, so each bug also has its own test.
 func TestRegressionSeeds(t *testing.T) {
-	for seed, reason := range map[uint64]string{15652: "a removed voter with the longest log blocked every election"} {
+	for seed, reason := range map[uint64]string{
+		15652: "a removed voter with the longest log blocked every election",
+		17256: "the health check allowed the stop of a leaving voter that the joint configuration still needed",
+	} {
 		if v := Run(seed, Tally{}, nil); v != nil {
 			t.Errorf("seed %d (%s): %v", seed, reason, v)
 		}

@@ -58,6 +58,28 @@ func loseLeader(info *api.CellInfo) {
 	info.Replicas[0].Role, info.Replicas[0].Voters = "candidate", nil
 }
 
+// TestVoterThatReportsAsLearner checks that a node cannot be stopped while the cell may need its vote, whatever role it reports.
+func TestVoterThatReportsAsLearner(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change  func(team *api.CellInfo)
+		blocked bool
+	}{
+		"the voters are changing": {func(team *api.CellInfo) { team.Replicas[0].Voters = nil }, true},
+		"no leader knows":         {loseLeader, true},
+		"the leader counts it":    {func(team *api.CellInfo) { team.Replicas[0].Voters = []uint32{1, 2, 4} }, true},
+		"it has been removed":     {func(*api.CellInfo) {}, false},
+	} {
+		c := newCluster()
+		c.stop("n2")
+		c.team.Leaving = []string{"n4"}
+		c.team.Replicas = append(c.team.Replicas, &api.CellReplica{Node: "n4", Stay: 4, Role: "learner", State: "serving", Term: 2})
+		tc.change(c.team)
+		if got := slices.Contains(c.evaluate().Stop("n4").Blocking, "team"); got != tc.blocked {
+			t.Errorf("%s: the stop is blocked: %v, want %v", name, got, tc.blocked)
+		}
+	}
+}
+
 func TestEvaluate(t *testing.T) {
 	for name, x := range map[string]struct {
 		change  func(*cluster)

@@ -186,14 +186,12 @@ func (e Evidence) confirmNoQuorum(newest *Report, c *Cell, node string) cellVerd
 // judgeCell returns the verdict for a cell that has a quorum in this view.
 func (r *Report) judgeCell(c *Cell, node string) cellVerdict {
 	reachable := r.responded[node]
-	// A node that did not respond may still be voting.
-	mayVote := slices.Contains(c.running, node) || (!reachable && slices.Contains(union(c.assignedNodes, c.leavingNodes), node))
 	others := without(c.stableVoters(), node)
 	switch {
 	case c.Name == DefaultCell && c.Leader != "" && r.status.GetLeader() == "":
 		return cellVerdict{unsettled: true, blocker: fmt.Sprintf(
 			"%s is out of contact with the leader, and may not know all cells: connect to another node", r.status.GetNode())}
-	case !mayVote:
+	case !c.mayVote(node, reachable):
 		return cellVerdict{}
 	case c.isSmall():
 		return cellVerdict{small: true}
@@ -206,6 +204,23 @@ func (r *Report) judgeCell(c *Cell, node string) cellVerdict {
 		return cellVerdict{blocker: r.describe(c), unsettled: !reachable || !isMajority(len(c.running), c.voters)}
 	}
 	return r.judgeProofs(c, others)
+}
+
+// mayVote reports whether the cell may be counting a node's vote. A node that did not respond may still be voting. So may a replica
+// that reports the role of a learner during its promotion or removal, unless the leader's list of voters rules that out.
+func (c *Cell) mayVote(node string, reachable bool) bool {
+	placed, replica := slices.Contains(union(c.assignedNodes, c.leavingNodes), node), c.replicaOn(node)
+	switch {
+	case slices.Contains(c.running, node):
+		return true
+	case !reachable:
+		return placed
+	case replica.GetRole() != "learner":
+		return false
+	case c.Leader == "" || c.joint || c.Name == DefaultCell: // the replicas of the default cell are not numbered
+		return placed
+	}
+	return slices.Contains(c.replicaOn(c.Leader).GetVoters(), replica.GetStay())
 }
 
 // isQuorum reports whether voters form a quorum, now and after the cell has removed surplus voters.
