@@ -78,6 +78,11 @@ func TestVoterThatReportsAsLearner(t *testing.T) {
 			t.Errorf("%s: the stop is blocked: %v, want %v", name, got, tc.blocked)
 		}
 	}
+	c := newCluster()
+	c.first.Replicas[0].Voters = nil
+	if got := c.evaluate().Stop("n4").Blocking; !slices.Equal(got, []string{DefaultCell}) {
+		t.Errorf("while the default cell changes its voters, the stop is blocked by %v, want that cell", got)
+	}
 }
 
 func TestEvaluate(t *testing.T) {

@@ -217,7 +217,9 @@ func (c *Cell) mayVote(node string, reachable bool) bool {
 		return placed
 	case replica.GetRole() != "learner":
 		return false
-	case c.Leader == "" || c.joint || c.Name == DefaultCell: // the replicas of the default cell are not numbered
+	case c.Name == DefaultCell: // this cell neither numbers its replicas nor lists its leaving nodes
+		return placed || c.joint
+	case c.Leader == "" || c.joint:
 		return placed
 	}
 	return slices.Contains(c.replicaOn(c.Leader).GetVoters(), replica.GetStay())
