@@ -176,9 +176,9 @@ func TestExactlyOnce(t *testing.T) {
 			if m.Sessions().Get(wanted) != was { // a lease that reuses an ID is a different session
 				maps.DeleteFunc(taken, func(id locks.ClaimID, _ sequenceUse) bool { return id.Session == wanted })
 			}
-			taken.checkReply(rt, op, out.Results[0].Reply, w.level)
+			taken.checkReply(rt, r.m, op, out.Results[0].Reply, w.level)
 			if p := out.Results[0].Reply; p.FirstClaim != nil {
-				taken.checkReply(rt, op.(*OpenSession).FirstClaimOf(p.Session), *p.FirstClaim, w.level)
+				taken.checkReply(rt, r.m, op.(*OpenSession).FirstClaimOf(p.Session), *p.FirstClaim, w.level)
 			}
 			if rapid.IntRange(0, 5).Draw(rt, "restart") == 0 {
 				r.reloadSnapshot(rt)
@@ -187,12 +187,15 @@ func TestExactlyOnce(t *testing.T) {
 			if _, known := taken[idOf(again)]; !known {
 				continue
 			}
+			if _, ok := op.(*InUse); ok { // The report ends a grace period, whose waiters leave in the next entry of any kind.
+				applyAlone(rt, r.m, op)
+			}
 			before, token := visibleState(r.m), r.m.Token()
 			p := applyAlone(rt, r.m, again)
 			if visibleState(r.m) != before || r.m.Token() != token {
 				rt.Fatalf("%T %+v took effect again", again, again)
 			}
-			taken.checkReply(rt, again, p, w.level)
+			taken.checkReply(rt, r.m, again, p, w.level)
 			if err := r.m.Check(); err != nil {
 				rt.Fatal(err)
 			}
@@ -215,7 +218,7 @@ func idOf(op Op) locks.ClaimID {
 }
 
 // checkReply checks the reply to a request whose sequence number was used before, and records a request with a new number.
-func (s sequenceUses) checkReply(t *rapid.T, op Op, p Reply, l Level) {
+func (s sequenceUses) checkReply(t *rapid.T, m *Machine, op Op, p Reply, l Level) {
 	if _, err := Decode(Command{Op: op}.Append(nil)[4:]); err != nil { // A malformed command uses no sequence number.
 		if p.Code != InvalidArgument {
 			t.Fatalf("%T %+v is malformed (%v), and was answered %s", op, op, err, formatFullReply(p))
@@ -224,13 +227,16 @@ func (s sequenceUses) checkReply(t *rapid.T, op Op, p Reply, l Level) {
 	}
 	id := idOf(op)
 	first, known := s[id]
-	p.Audit = nil                                               // A retry adds no audit event.
-	absent := p.Code == SessionNotFound && p.Key == ""          // The missing session is not a key's owner.
+	p.Audit = nil // A retry adds no audit event.
+	// A transaction gets the same code if it names another session that is missing, but then it has used its number.
+	absent := p.Code == SessionNotFound && m.Sessions().Get(id.Session) == nil
 	if id.Sequence == 0 || absent || p.Code == SequenceTooOld { // The first copy may precede its session.
 		return
 	}
 	if !known {
-		s[id] = sequenceUse{op, p, l}
+		if p.Code != Outdated { // An outdated command uses no number, because the node submits it again.
+			s[id] = sequenceUse{op, p, l}
+		}
 		return
 	}
 	same := bytes.Equal(withoutAcked(first.op), withoutAcked(op))
@@ -295,6 +301,9 @@ func sameOutcome(first, again Reply) bool {
 	}
 	if first.Claim == nil {
 		return formatFullReply(first) == formatFullReply(again)
+	}
+	if again.Code == CapacityMismatch { // A resize rejects a waiter whose permits (Limit) exceed the new capacity (Number).
+		return !first.Claim.Granted && slices.Contains(first.Claim.Names, locks.Name(again.Key)) && again.Limit > again.Number
 	}
 	if again.Claim == nil { // The claim has ended since.
 		return again.Code == ClaimCancelled || again.Code == WaitTimedOut || again.Code == ClaimBroken ||
