@@ -180,6 +180,7 @@ const (
 	DamageSpoilsRest
 	NameUsedTooSoon
 	MissingReplicaIgnored
+	LeavingVoterIgnored
 
 	// Jobs.
 
@@ -345,6 +346,7 @@ var bugs = [...]struct{ name, breaks string }{
 	NameUsedTooSoon:  {"name-used-too-soon", "a name gets a new cell while the deleted one can still commit"},
 
 	MissingReplicaIgnored: {"missing-replica-ignored", "the health check passes while a node that responds has no replica of a cell yet"},
+	LeavingVoterIgnored:   {"leaving-voter-ignored", "ok-to-stop passes for a leaving voter whose vote the cell still needs"},
 
 	LateRunUnreported: {"late-run-unreported", "a cron job whose run has not started within the grace time gets no warning"},
 }
