@@ -292,9 +292,24 @@ func (w *lockCyclers) startOverload(bad *helperProcess) (relieve func()) {
 		line += " " + w.c.addressOf(i) + " " + w.c.nodes[i].PeerAddress()
 	}
 	bad.sendLine(line)
-	return func() {
-		request := &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: claimant}}}
-		w.retryUntilDone(func() *api.Response { return seed.callWithReconnect(request) })
+	return func() { seed.closeAfterOverload(claimant) }
+}
+
+// closeAfterOverload closes a session. The node may still be catching up, but must never reject the request for load.
+func (c *returningClient) closeAfterOverload(session uint64) {
+	request := &api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}}
+	deadline, firstConnection := time.Now().Add(10*time.Second), c.testClient
+	for attempt := 0; ; attempt++ {
+		e := c.callWithReconnect(request).GetError()
+		code, repeated := e.GetCode(), attempt > 0 || c.testClient != firstConnection
+		if code == api.Code_OK || (code == api.Code_SESSION_NOT_FOUND && repeated) { // The first response may have been lost.
+			return
+		}
+		if (code != api.Code_NO_LEADER && code != api.Code_UNKNOWN_OUTCOME) || time.Now().After(deadline) {
+			c.t.Errorf("closing session %d after the overload: %v", session, e)
+			return
+		}
+		time.Sleep(time.Duration(max(10, e.GetRetryAfterMs())) * time.Millisecond)
 	}
 }
 
