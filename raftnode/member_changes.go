@@ -235,18 +235,29 @@ func (c *memberChanges) finishPending(err error) {
 // the change itself, it therefore gets only entries that a majority of the remaining voters has on disk. Raft resends the rest, as
 // after a lost message.
 func (c *memberChanges) trimAppendsToLeavingVoters(messages []*raftpb.Message) {
-	conf := c.applied.members.conf
 	for _, m := range messages {
-		leaving := slices.Contains(conf.GetVotersOutgoing(), m.GetTo()) && !slices.Contains(conf.GetVoters(), m.GetTo())
-		if !leaving || m.GetType() != raftpb.MsgApp {
+		if !c.isLeavingVoter(m.GetTo()) || m.GetType() != raftpb.MsgApp {
 			continue
 		}
-		stored, n := c.indexOnMajority(conf.GetVoters()), len(m.Entries)
+		stored, n := c.indexOnMajority(c.applied.members.conf.GetVoters()), len(m.Entries)
 		for n > 0 && m.Entries[n-1].GetIndex() > stored && m.Entries[n-1].GetType() == raftpb.EntryNormal {
 			n--
 		}
 		m.Entries = m.Entries[:n]
 	}
+}
+
+// awaitsOwnRemoval reports whether this leader is being removed and must propose nothing, so that its log does not get ahead of the
+// remaining voters either. With nothing left to apply it may propose: Raft drops the entry that completes the change during a
+// leadership transfer, and repeats that entry only after the next apply.
+func (c *memberChanges) awaitsOwnRemoval() bool {
+	return c.isLeavingVoter(uint64(c.cfg.Node)) && (c.applied.index < c.log.lastIndex() || c.node.HasReady())
+}
+
+// isLeavingVoter reports whether a node votes only in the old half of a joint configuration.
+func (c *memberChanges) isLeavingVoter(id uint64) bool {
+	conf := c.applied.members.conf
+	return slices.Contains(conf.GetVotersOutgoing(), id) && !slices.Contains(conf.GetVoters(), id)
 }
 
 // indexOnMajority returns the highest index that a majority of the given voters has acknowledged.

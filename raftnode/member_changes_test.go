@@ -260,12 +260,7 @@ func TestLeaderCrashAtEndOfRemoval(t *testing.T) {
 					c.blocked[[2]NodeID{l.id, to}] = true
 				}
 			}
-			c.runUntil("the commit of the removal", time.Second, func() bool {
-				due := l.due
-				l.proposeValues(fmt.Sprint("at ", c.now))
-				l.due = due // A turn for each value would keep the time from advancing.
-				return !l.replica.applied.members.isJoint()
-			})
+			c.proposeUntilChangeEnds(l)
 			c.onSend = nil
 			l.crashNode(memdisk.DropUnsynced(), true)
 			if size == 2 { // The leader is the only remaining voter. It crashes again while it writes the first entry of its next term.
@@ -279,6 +274,59 @@ func TestLeaderCrashAtEndOfRemoval(t *testing.T) {
 			})
 		}
 	}
+}
+
+// TestLeaderCutOffAtEndOfOwnRemoval loses the messages in which a busy leader announces that its own removal is committed. The
+// remaining voter still needs the leader's vote, so the leader's log must not be longer.
+func TestLeaderCutOffAtEndOfOwnRemoval(t *testing.T) {
+	for seed := range uint64(20) {
+		c := newSimCluster(t, seed, 2, smallTuning())
+		l := c.waitForLeader()
+		c.runFor(time.Second)
+		remaining := c.nodeByID(l.id%2 + 1)
+		l.in.Changes = append(l.in.Changes, ChangeRequest{Kind: Remove, Member: Member{ID: l.id}, Force: true, Done: func(error) {}})
+		l.due = c.now
+		c.runUntil("a joint configuration", time.Second, func() bool { return l.replica.applied.members.isJoint() })
+		leaveIndex := l.replica.log.lastIndex()
+		c.onSend = func(from *simNode, m *raftpb.Message) {
+			if from == l && m.GetCommit() >= leaveIndex {
+				c.blocked[[2]NodeID{l.id, remaining.id}] = true
+			}
+		}
+		c.proposeUntilChangeEnds(l)
+		c.runFor(20 * time.Millisecond)
+		c.onSend = nil
+		c.unblockLinks()
+		c.runUntil(fmt.Sprintf("a leader (seed %d)", seed), 20*time.Second, func() bool { return remaining.machine.leaderTerm != 0 })
+	}
+}
+
+// TestOwnRemovalAfterFailedTransfer checks that a leader completes its own removal although a failed leadership transfer made Raft
+// drop the entry that leaves the joint configuration.
+func TestOwnRemovalAfterFailedTransfer(t *testing.T) {
+	c := newSimCluster(t, 1, 5, smallTuning())
+	l := c.waitForLeader()
+	c.runFor(time.Second)
+	successor := l.id%5 + 1
+	c.blockLinks(l.id, successor)
+	l.in.Changes = append(l.in.Changes, ChangeRequest{Kind: Remove, Member: Member{ID: l.id}, Force: true, Done: func(error) {}})
+	l.runTurn()
+	l.replica.node.TransferLeader(uint64(successor))
+	c.runUntil("the end of the transfer", 5*time.Second, func() bool { return l.replica.node.BasicStatus().LeadTransferee == 0 })
+	if !l.replica.applied.members.isJoint() || l.replica.applied.index != l.replica.log.lastIndex() {
+		t.Fatal("Raft did not drop the entry that leaves the joint configuration")
+	}
+	c.proposeUntilChangeEnds(l)
+}
+
+// proposeUntilChangeEnds keeps a leader busy with proposals until it has left the joint configuration.
+func (c *simCluster) proposeUntilChangeEnds(l *simNode) {
+	c.runUntil("the commit of the change", time.Second, func() bool {
+		due := l.due
+		l.proposeValues(fmt.Sprint("at ", c.now))
+		l.due = due // A turn for each value would keep the time from advancing.
+		return !l.replica.applied.members.isJoint()
+	})
 }
 
 // TestRemoveBesideABrokenConnection checks that a voter whose process has just exited counts as down. That voter can be removed at

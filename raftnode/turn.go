@@ -204,7 +204,7 @@ type proposalBatch struct {
 // propose pulls the waiting payloads from the machine and proposes them together.
 func (r *Replica) propose(now time.Duration) {
 	r.nextProposeAt = 0
-	if !r.leadership.leading || r.leadership.transferInProgress() {
+	if !r.leadership.leading || r.leadership.transferInProgress() || r.changes.awaitsOwnRemoval() {
 		return
 	}
 	r.reserve.update()

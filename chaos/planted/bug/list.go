@@ -37,6 +37,7 @@ const (
 	RemovedMemberHeard
 	SlowLeaderStays
 	RemovedVoterAhead
+	RemovedLeaderAhead
 	CampaignAfterVote
 	FormerLifeBelieved
 
@@ -217,6 +218,7 @@ var bugs = [...]struct{ name, breaks string }{
 	RemovedMemberHeard: {"removed-member-heard", "a node that was removed still takes part"},
 	SlowLeaderStays:    {"slow-leader-stays", "a leader whose disk is slow does not hand over"},
 	RemovedVoterAhead:  {"removed-voter-ahead", "a removed voter has the longest log, and blocks every election"},
+	RemovedLeaderAhead: {"removed-leader-ahead", "a leader keeps proposing during its own removal, and then blocks every election"},
 	CampaignAfterVote:  {"campaign-after-vote", "a follower campaigns just after its vote, and deposes the winner"},
 	FormerLifeBelieved: {"former-life-believed", "a follower keeps trusting a leader that has restarted and is campaigning again"},
 
