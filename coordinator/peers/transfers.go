@@ -68,14 +68,14 @@ func (ts *leaderTransfers) resolveTarget(name string) (raftnode.NodeID, *api.Err
 	}
 	voter, learner := Named(ts.group.Status().Members, name)
 	switch {
+	case ts.cell.Leader() == 0: // This comes first, because a node without a leader may not know the members.
+		e := refusal.New(api.Code_NO_LEADER, "cannot transfer leadership: the cluster has no leader")
+		e.RetryAfterMs = refusal.RetryElection
+		return 0, e
 	case learner.ID != 0:
 		return 0, refusal.Invalid("node: %q is a learner and cannot become leader", name)
 	case voter.ID == 0:
 		return 0, refusal.New(api.Code_NOT_FOUND, "node %q is not a member of the cluster", name)
-	case ts.cell.Leader() == 0:
-		e := refusal.New(api.Code_NO_LEADER, "cannot transfer leadership: the cluster has no leader")
-		e.RetryAfterMs = refusal.RetryElection
-		return 0, e
 	}
 	return voter.ID, nil
 }

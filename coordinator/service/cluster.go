@@ -135,7 +135,7 @@ func (cl *clusterHandler) transferLeader(c *Call, q *api.TransferLeaderRequest) 
 // changeMember performs a membership change. The audit log records the change before it begins, and records the outcome before
 // the client is told.
 func (cl *clusterHandler) changeMember(c *Call, q *api.ChangeMemberRequest) {
-	e := cmp.Or(cl.requireDefaultCell("the members of the cluster"), cl.cfg.Peers.CheckChange(q))
+	e := cmp.Or(cl.requireDefaultCell("the members of the cluster"), cl.cfg.Peers.CheckChange(q), cl.outOfSyncError())
 	if e == nil && cl.polled.countSameKind(c) >= maxClusterOps {
 		e = refusal.Overloaded("too many membership changes are in progress (limit %d)", maxClusterOps)
 	}

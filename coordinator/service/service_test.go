@@ -69,6 +69,8 @@ func (n *node) Look(Caller, func([]*api.Look)) {}
 func (n *node) Panicked(p any, _ *Call)        { n.tb.Errorf("panic: %v\n%s", p, debug.Stack()) }
 func (n *node) Refuses(machine.Op) *api.Error  { return nil }
 
+func (n *node) CheckChange(*api.ChangeMemberRequest) *api.Error { return nil }
+
 func (n *node) Hint() *api.LeaderHint               { return nil }
 func (n *node) Warn(string, ...any)                 {}
 func (n *node) Error(message string, fields ...any) { n.tb.Error(message, fields) }

@@ -92,6 +92,7 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 	proposed := acquire(nil, fourth)
 	n.stallFor(ProbeInterval + StaleAfter)
 	newWatch, newAcquire := watch(idle), acquire(nil, third)
+	newChange := n.submitRequest("me", nil, "change_member", &api.ChangeMemberRequest{Change: api.MemberChange_REMOVE_MEMBER, Node: "n2"})
 	n.stallFor(100 * time.Millisecond)
 	for _, c := range []struct {
 		name     string
@@ -108,6 +109,7 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 		{"proposed acquire", proposed.answer.GetError(), api.Code_UNKNOWN_OUTCOME, false},
 		{"new watch", newWatch.answer.GetError(), api.Code_NO_LEADER, true},
 		{"new acquire", newAcquire.answer.GetError(), api.Code_NO_LEADER, true},
+		{"new membership change", newChange.answer.GetError(), api.Code_NO_LEADER, true},
 	} {
 		if c.got.GetCode() != c.want || c.got.GetDefinite() != c.definite {
 			t.Errorf("%s: got %v, want %v with definite=%t", c.name, c.got, c.want, c.definite)

@@ -149,6 +149,7 @@ const (
 	FragmentsMixed
 	OldStreamAttached
 	StaleNodeTrustsLeader
+	MemberChangeHeld
 
 	// The client.
 
@@ -314,6 +315,7 @@ var bugs = [...]struct{ name, breaks string }{
 	FragmentsMixed:        {"fragments-mixed", "other responses come between the fragments of a revision, where clients of etcd drop them"},
 	OldStreamAttached:     {"old-stream-attached", "a late message on an abandoned stream moves the session back to that stream"},
 	StaleNodeTrustsLeader: {"stale-node-trusts-leader", "a node that knows a leader keeps its watchers, although no read succeeds"},
+	MemberChangeHeld:      {"member-change-held", "a node that is out of sync holds a membership change, which no client may resend"},
 
 	BelievesTooLong:   {"believes-too-long", "a client believes in its session for two times the TTL"},
 	CountsFromReceipt: {"counts-from-receipt", "a client counts its deadline from the answer to a keep-alive, not from its sending"},

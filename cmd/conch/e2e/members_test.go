@@ -1,7 +1,9 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"strings"
 	"testing"
@@ -135,6 +137,32 @@ func waitForVoters(t *testing.T, client *sdk.Client, want int) []sdk.NodeStatus 
 	}
 	t.Fatalf("there are no %d healthy nodes with a vote: %s", want, last)
 	return nil
+}
+
+// TestRequestsToUnjoinedNode checks that a node that is no member yet rejects cluster operations with an error that makes clients
+// try another node.
+func TestRequestsToUnjoinedNode(t *testing.T) {
+	t.Parallel()
+	nodes := prepareCluster(t).Nodes()
+	must(t, nodes[0].Start())
+	waitForNotReady(t, nodes[0], "")
+	for _, tc := range []struct{ method, body, want string }{
+		{"ChangeMember", fmt.Sprintf(`{"change": "ADD_MEMBER", "node": "n2", "peer": %q}`, nodes[1].Peer), "has not joined"},
+		{"TransferLeader", `{"node": "n2"}`, "has no leader"},
+	} {
+		url := "http://" + nodes[0].Endpoint + "/text/conch.v1.Conch/" + tc.method
+		response, err := http.Post(url, "application/json", strings.NewReader(tc.body))
+		must(t, err)
+		var got struct {
+			Code, Message string
+			Definite      bool
+		}
+		must(t, json.NewDecoder(response.Body).Decode(&got))
+		must(t, response.Body.Close())
+		if got.Code != "NO_LEADER" || !got.Definite || !strings.Contains(got.Message, tc.want) {
+			t.Errorf("%s: got %+v, want a definite NO_LEADER that says %q", tc.method, got, tc.want)
+		}
+	}
 }
 
 // TestRejoin runs nodes whose settings differ only in their names, as in a StatefulSet. The nodes start late and in any
