@@ -57,6 +57,23 @@ func TestElectionDelay(t *testing.T) {
 	}
 }
 
+// TestElectionDelayInNewCell checks that a campaign keeps its lock delay if the cell enables delays a moment later.
+func TestElectionDelayInNewCell(t *testing.T) {
+	const asked = 1500 * time.Millisecond
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		s, enabledAt := mustOpenSession(t, c), time.Now().Add(newCellLevelTimeout*9/10)
+		setHookOnAllNodes(f, func(r *api.Request) fault {
+			if r.GetCampaign().GetLockDelayMs() != 0 && time.Now().Before(enabledAt) {
+				return fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Message: "n3 has not reported its version yet", Definite: true}}
+			}
+			return fault{}
+		})
+		if l := mustLead(t, s, "e", "", WithElectionDelay(asked)); l.Delay() != asked {
+			t.Errorf("the delay is %v, want %v", l.Delay(), asked)
+		}
+	})
+}
+
 // TestElectionDelayIsTold checks that an election in its lock delay reports when the delay ends.
 func TestElectionDelayIsTold(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)

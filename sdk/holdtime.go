@@ -1,7 +1,6 @@
 package sdk
 
 import (
-	"errors"
 	"time"
 
 	"github.com/conch-lock/conch/api"
@@ -67,28 +66,6 @@ func (cl *claim) requestedHoldTime() holdTimeFields {
 		return c
 	}
 	return cl.req.GetAcquire()
-}
-
-// newCellLevelTimeout is how long a new cell may take to reach its highest feature level.
-const newCellLevelTimeout = time.Second
-
-// retryIfCellIsNewLocked resends a claim with AtLeast, AtMost or Or after a backoff if the cell rejected it with ErrNotEnabled,
-// because a new cell enables these options within a second. It reports whether it resends the claim.
-func (cl *claim) retryIfCellIsNewLocked(err error) bool {
-	now, rejection := cl.session.table.cfg.Now(), (*Error)(nil)
-	requested := cl.requestedHoldTime()
-	if cl.decided || (requested.GetAtLeastMs()+requested.GetAtMostMs() == 0 && !cl.req.GetAcquire().GetAny()) ||
-		!errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
-		return false
-	}
-	if cl.firstErrNotEnabledAt == 0 {
-		cl.firstErrNotEnabledAt = now
-	}
-	if now-cl.firstErrNotEnabledAt >= newCellLevelTimeout {
-		return false
-	}
-	cl.resendAfterBackoffLocked(rejection)
-	return true
 }
 
 // withdrawIfHoldTimeIgnoredLocked withdraws the claim if the node has ignored AtLeast or AtMost, as the first release does, and

@@ -213,8 +213,9 @@ func WithAging(interval time.Duration) CampaignOption {
 }
 
 // WithElectionDelay sets a lock delay of up to 1 h. If the leadership ends without the leader's own Resign or
-// Transfer, no other candidate is elected for d, so that the leader's work has time to stop. The option has no
-// effect until all nodes are upgraded to support it. [Leadership.Delay] returns the delay in effect.
+// Transfer, no other candidate is elected for d, so that the leader's work has time to stop. The campaign waits
+// up to a second for a new cluster to enable the option. If a node is too old for it, or has never been started, the
+// campaign continues without a delay and logs a warning. [Leadership.Delay] returns the delay in effect.
 func WithElectionDelay(d time.Duration) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.delay = d })
 }
@@ -280,6 +281,7 @@ func (cl *claim) retryWithoutLockDelayLocked(err error) bool {
 	if cl.decided || cl.req.GetCampaign().GetLockDelayMs() == 0 || !errors.Is(err, ErrNotEnabled) {
 		return false
 	}
+	cl.session.table.log.Warn("campaigning without the lock delay", "name", cl.name(), "error", err)
 	req := proto.Clone(cl.req).(*api.Request)
 	req.GetCampaign().LockDelayMs = 0
 	cl.req = req

@@ -172,6 +172,7 @@ const (
 	BusyNodeAbandoned
 	StaysOnBadNode
 	SettingsRepeated
+	NewCellDropsDelay
 
 	FilesWithoutRow
 	StayIgnored
@@ -338,6 +339,7 @@ var bugs = [...]struct{ name, breaks string }{
 	BusyNodeAbandoned:   {"busy-node-abandoned", "a client leaves a node that is only slow because other clients are reconnecting"},
 	StaysOnBadNode:      {"stays-on-bad-node", "a new client stays on a node without a leader until its call times out"},
 	SettingsRepeated:    {"settings-repeated", "a client repeats a change of the settings, whose late copy undoes a later change"},
+	NewCellDropsDelay:   {"new-cell-drops-delay", "a candidate gives up its lock delay without waiting for a new cell to enable it"},
 
 	LossNotNoticed:   {"loss-not-noticed", "the backups of a cluster that was recreated empty replace those of the lost cluster"},
 	DamageSpoilsRest: {"damage-spoils-rest", "a damaged frame in a cluster backup makes all later cells unreadable"},
