@@ -92,7 +92,8 @@
 //
 // A change is reported as complete when a majority of the new members knows that it is committed. A member that does not know
 // still needs votes from the old configuration, and the removed node may be shut down by then. For the same reason, a
-// voter that is being removed gets later entries only after a majority of the new members has them, and proposes none as leader.
+// voter that is being removed gets later entries only after a majority of the new members has them, and proposes none as leader,
+// except to complete the change after a failed leadership transfer.
 //
 // The ID of a removed node is rejected permanently. A node that lost its disk has also lost its votes and acknowledgements, and
 // must come back with a new ID. To enforce this, every data directory has a random ID, which nodes exchange when they connect,
