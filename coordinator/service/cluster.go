@@ -120,6 +120,10 @@ func RedactStatus(all *api.StatusResponse) *api.StatusResponse {
 }
 
 func (cl *clusterHandler) transferLeader(c *Call, q *api.TransferLeaderRequest) {
+	if e := cl.outOfSyncError(); e != nil {
+		cl.reject(c, e)
+		return
+	}
 	if cl.polled.countSameKind(c) >= maxClusterOps {
 		cl.reject(c, refusal.Overloaded("too many leadership transfers are in progress (limit %d)", maxClusterOps))
 		return

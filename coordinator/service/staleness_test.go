@@ -93,6 +93,7 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 	n.stallFor(ProbeInterval + StaleAfter)
 	newWatch, newAcquire := watch(idle), acquire(nil, third)
 	newChange := n.submitRequest("me", nil, "change_member", &api.ChangeMemberRequest{Change: api.MemberChange_REMOVE_MEMBER, Node: "n2"})
+	newTransfer := n.submitRequest("me", nil, "transfer_leader", &api.TransferLeaderRequest{Node: "n2"})
 	n.stallFor(100 * time.Millisecond)
 	for _, c := range []struct {
 		name     string
@@ -110,6 +111,7 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 		{"new watch", newWatch.answer.GetError(), api.Code_NO_LEADER, true},
 		{"new acquire", newAcquire.answer.GetError(), api.Code_NO_LEADER, true},
 		{"new membership change", newChange.answer.GetError(), api.Code_NO_LEADER, true},
+		{"new leadership transfer", newTransfer.answer.GetError(), api.Code_NO_LEADER, true},
 	} {
 		if c.got.GetCode() != c.want || c.got.GetDefinite() != c.definite {
 			t.Errorf("%s: got %v, want %v with definite=%t", c.name, c.got, c.want, c.definite)
