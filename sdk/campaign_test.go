@@ -1,6 +1,7 @@
 package sdk
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -72,6 +73,31 @@ func TestElectionDelayInNewCell(t *testing.T) {
 			t.Errorf("the delay is %v, want %v", l.Delay(), asked)
 		}
 	})
+}
+
+// TestElectionDelayInOldCell checks that waiting for a cell to enable lock delays stays within the caller's time limits.
+func TestElectionDelayInOldCell(t *testing.T) {
+	for _, wait := range []time.Duration{time.Millisecond, 500 * time.Millisecond, 5 * time.Second} {
+		withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+			s, began := mustOpenSession(t, c), time.Now()
+			ctx, cancel := context.WithTimeout(t.Context(), wait+time.Second)
+			defer cancel()
+			setHookOnAllNodes(f, func(r *api.Request) fault {
+				q := r.GetCampaign()
+				if q.GetLockDelayMs() != 0 {
+					return fault{refuse: &api.Error{Code: api.Code_NOT_ENABLED, Definite: true}}
+				}
+				left := max(0, wait-time.Since(began)) + 10*time.Millisecond
+				if got := durationFromMillis(q.GetWaitMs()); q != nil && (got == 0 || got > left) {
+					t.Errorf("wait limit %v: after %v, the campaign asks to wait for %v", wait, time.Since(began), got)
+				}
+				return fault{}
+			})
+			if _, err := s.Campaign(ctx, "e", nil, WithElectionDelay(time.Second), WithWait(wait)); err != nil {
+				t.Errorf("wait limit %v: %v", wait, err)
+			}
+		})
+	}
 }
 
 // TestElectionDelayIsTold checks that an election in its lock delay reports when the delay ends.

@@ -151,11 +151,12 @@ func (s *Session) takeFirstClaim(cl *claim) *claim {
 	if !overlaps || !s.firstClaim.CompareAndSwap(first, nil) {
 		return nil
 	}
-	if proto.Equal(first.prefetchedFor, cl.req) {
-		return first
-	}
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
+	if proto.Equal(first.prefetchedFor, cl.req) {
+		first.callerTimeout = cl.callerTimeout
+		return first
+	}
 	first.cancelLocked(errFirstClaimReplaced)
 	return nil
 }

@@ -2,11 +2,8 @@ package sdk
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/conch-lock/conch/api"
 )
@@ -214,8 +211,8 @@ func WithAging(interval time.Duration) CampaignOption {
 
 // WithElectionDelay sets a lock delay of up to 1 h. If the leadership ends without the leader's own Resign or
 // Transfer, no other candidate is elected for d, so that the leader's work has time to stop. The campaign waits
-// up to a second for a new cluster to enable the option. If a node is too old for it, or has never been started, the
-// campaign continues without a delay and logs a warning. [Leadership.Delay] returns the delay in effect.
+// up to a second for a new cluster to enable the option. If a node is too old for it, the campaign continues
+// without a delay. [Leadership.Delay] returns the delay in effect.
 func WithElectionDelay(d time.Duration) CampaignOption {
 	return campaignOption(func(o *campaignOptions) { o.delay = d })
 }
@@ -273,18 +270,4 @@ func checkValue(op, name string, value []byte) error {
 		return invalidArgument(op, name, "value is too large: %d bytes (limit %d)", len(value), MaxValue)
 	}
 	return nil
-}
-
-// retryWithoutLockDelayLocked resends a campaign without its lock delay if the cell does not support election delays yet, and reports
-// whether it did. The sequence number stays the same, so that the first request's result counts if another node accepted it.
-func (cl *claim) retryWithoutLockDelayLocked(err error) bool {
-	if cl.decided || cl.req.GetCampaign().GetLockDelayMs() == 0 || !errors.Is(err, ErrNotEnabled) {
-		return false
-	}
-	cl.session.table.log.Warn("campaigning without the lock delay", "name", cl.name(), "error", err)
-	req := proto.Clone(cl.req).(*api.Request)
-	req.GetCampaign().LockDelayMs = 0
-	cl.req = req
-	cl.resendLocked()
-	return true
 }

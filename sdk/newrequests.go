@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/conch-lock/conch/api"
 )
 
@@ -29,24 +31,49 @@ func (c *callTable) doAtNewestLevel(ctx context.Context, op, name string, req *a
 // them within newCellLevelTimeout. It reports whether it resends the claim.
 func (cl *claim) retryIfCellIsNewLocked(err error) bool {
 	now, rejection := cl.session.table.cfg.Now(), (*Error)(nil)
-	if cl.decided || !cl.hasOptionAboveFirstLevel() || !errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
+	usesHigherLevel := cl.requiresHigherLevel() || cl.req.GetCampaign().GetLockDelayMs() != 0
+	if cl.decided || !usesHigherLevel || !errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
 		return false
 	}
 	if cl.firstErrNotEnabledAt == 0 {
 		cl.firstErrNotEnabledAt = now
 	}
-	if now-cl.firstErrNotEnabledAt >= newCellLevelTimeout {
+	if now-cl.firstErrNotEnabledAt >= cl.levelTimeoutLocked() {
 		return false
 	}
 	cl.resendAfterBackoffLocked(rejection)
 	return true
 }
 
-// hasOptionAboveFirstLevel reports whether the claim has an option that a cell rejects at the feature level at which it starts.
-func (cl *claim) hasOptionAboveFirstLevel() bool {
-	if cl.req.GetCampaign().GetLockDelayMs() != 0 {
-		return true
+// levelTimeoutLocked returns how long the claim waits for the cell to enable its options. A campaign that can do without its lock delay
+// leaves most of the caller's time for that attempt. A quarter allows for the last backoff, which may be longer than all before it.
+func (cl *claim) levelTimeoutLocked() time.Duration {
+	if cl.callerTimeout == 0 || cl.requiresHigherLevel() {
+		return newCellLevelTimeout
 	}
+	return min(newCellLevelTimeout, cl.callerTimeout/4)
+}
+
+// requiresHigherLevel reports whether the claim fails at the feature level at which a cell starts.
+func (cl *claim) requiresHigherLevel() bool {
 	holdTime := cl.requestedHoldTime()
 	return holdTime.GetAtLeastMs() != 0 || holdTime.GetAtMostMs() != 0 || cl.req.GetAcquire().GetAny()
+}
+
+// retryWithoutLockDelayLocked resends a campaign without its lock delay if the cell does not support election delays, and reports
+// whether it did. The sequence number stays the same, so that the first request's result counts if another node accepted it.
+func (cl *claim) retryWithoutLockDelayLocked(err error) bool {
+	if cl.decided || cl.req.GetCampaign().GetLockDelayMs() == 0 || cl.requiresHigherLevel() || !errors.Is(err, ErrNotEnabled) {
+		return false
+	}
+	c := cl.session.table
+	c.log.Warn("campaigning without the lock delay", "name", cl.name(), "error", err)
+	cl.req = proto.Clone(cl.req).(*api.Request)
+	campaign := cl.req.GetCampaign()
+	campaign.LockDelayMs = 0
+	if campaign.WaitMs != 0 { // The wait for the feature level counts towards the wait limit.
+		campaign.WaitMs -= min(campaign.WaitMs-1, ceilMillis(c.cfg.Now()-cl.firstErrNotEnabledAt))
+	}
+	cl.resendLocked()
+	return true
 }
