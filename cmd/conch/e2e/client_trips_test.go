@@ -92,7 +92,7 @@ func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <
 	}
 	l.connections[remote] = true
 	fault = l.fault
-	if fault == "lost-response" {
+	if fault == "lost-response" && method == "OpenSession" { // A late request of the previous step must not use up the fault.
 		l.fault = ""
 	}
 	if fault != "slow-close" || method != "CloseSession" { // A background request would arrive in any step.
