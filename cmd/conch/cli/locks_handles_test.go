@@ -86,10 +86,10 @@ func TestHandleExpiryIsShown(t *testing.T) {
 			} {
 				got := execute(c, strings.Fields(step.command)...)
 				text := got.out + got.err
-				if strings.Contains(step.command, "json") {
+				if strings.Contains(step.command, "-o json") {
 					text = strings.Join(strings.Fields(text), "")
 				}
-				if want := 1 + strings.Count(step.command, "6s"); strings.Count(text, step.prints) != want {
+				if want := 1 + strings.Count(step.command, "--wait 6s"); strings.Count(text, step.prints) != want {
 					t.Errorf("conch %s: %+v, want %q %d times", step.command, got, step.prints, want)
 				}
 			}
