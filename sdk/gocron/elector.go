@@ -182,7 +182,7 @@ func (e *Elector) Task(job string, fn Func) func(ctx context.Context) error {
 
 // recordTick records the start of a job's run in the cell. It gives up after half of Every, when the tick has passed.
 func (e *Elector) recordTick(ctx context.Context, l *sdk.Leadership, job string) (*activeRun, error) {
-	ctx, cancel := context.WithTimeout(ctx, e.ticks.every/2)
+	ctx, cancel := context.WithTimeout(ctx, e.ticks.beginTimeout)
 	defer cancel()
 	return e.ticks.beginRun(ctx, e.client, l, job)
 }

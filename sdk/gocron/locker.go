@@ -62,7 +62,7 @@ func NewLocker(client *sdk.Client, cfg LockerConfig) (*Locker, error) {
 // ErrLocked, ErrRan or another error. Lock does not wait for another holder, and waits for the cluster for less
 // than half of Every.
 func (l *Locker) Lock(ctx context.Context, key string) (gocron.Lock, error) {
-	ctx, cancel := context.WithTimeout(ctx, l.ticks.every/2)
+	ctx, cancel := context.WithTimeout(ctx, l.ticks.beginTimeout)
 	defer cancel()
 	s, err := l.session.get(ctx)
 	if err != nil {

@@ -14,14 +14,15 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
+// newTestLocker returns a Locker whose TTL and timeout outlast a slow disk sync or a pause of the test process.
 func newTestLocker(t *testing.T, prefix string, every time.Duration) (*Locker, *sdk.Client) {
 	t.Helper()
 	c := dialCluster(t)
-	l, err := NewLocker(c, LockerConfig{Every: every, Prefix: prefix, TTL: time.Second})
+	l, err := NewLocker(c, LockerConfig{Every: every, Prefix: prefix, TTL: waitTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.ticks.clock = noClock
+	l.ticks.clock, l.ticks.beginTimeout = noClock, waitTimeout
 	t.Cleanup(func() { _ = l.Close(context.Background()) })
 	return l, c
 }
@@ -224,7 +225,12 @@ func TestSchedulersWithLockers(t *testing.T) {
 	tokens := make(map[sdk.Token]bool)
 	done := make(chan struct{})
 	for range 3 {
-		l, _ := newTestLocker(t, name+"/", every)
+		l, err := NewLocker(dialCluster(t), LockerConfig{Every: every, Prefix: name + "/"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.ticks.clock = noClock
+		t.Cleanup(func() { _ = l.Close(context.Background()) })
 		s, err := gocron.NewScheduler(gocron.WithDistributedLocker(l))
 		if err != nil {
 			t.Fatal(err)

@@ -21,9 +21,10 @@ const MinEvery = 10 * time.Millisecond
 // gocron passes a locker only the job's name, and an elector nothing at all. Neither sees the schedule, so a tick is identified
 // by the time at which gocron requests it.
 type tickRecorder struct {
-	every time.Duration // the shortest interval between two ticks
-	now   func() time.Time
-	clock func(sdk.RangeResult) once.Clock // extracts the cluster's clock from a read
+	every        time.Duration // the shortest interval between two ticks
+	beginTimeout time.Duration // how long a tick may wait for the cluster before its run begins
+	now          func() time.Time
+	clock        func(sdk.RangeResult) once.Clock // extracts the cluster's clock from a read
 }
 
 func newTickRecorder(every time.Duration) (tickRecorder, error) {
@@ -32,7 +33,7 @@ func newTickRecorder(every time.Duration) (tickRecorder, error) {
 			"conchcron: invalid Every %v: must be the shortest interval between two scheduled runs of the job, and at least %v",
 			every, MinEvery)
 	}
-	return tickRecorder{every: every, now: time.Now, clock: clockOf}, nil
+	return tickRecorder{every: every, beginTimeout: every / 2, now: time.Now, clock: clockOf}, nil
 }
 
 func clockOf(r sdk.RangeResult) once.Clock { return once.Clock{Now: r.Clock.Now, Moved: r.Clock.Moved} }
