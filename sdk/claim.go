@@ -24,7 +24,7 @@ type claim struct {
 
 	unsupportedErr       error         // set while the claim is being withdrawn because the node ignores AtLeast, AtMost or Or
 	firstErrNotEnabledAt time.Duration // when the cell first rejected the claim with ErrNotEnabled; 0 if it has not
-	callerTimeout        time.Duration // what was left of the caller's context when it began to wait; 0 without a deadline
+	callerTimeout        time.Duration // the caller's remaining time; set only for a campaign with a lock delay and a deadline
 	call                 *call         // the request in flight; nil once the cell has queued or decided the claim
 	sentAt               time.Duration // when the request was first sent; valid once the response has arrived
 	grantEventPending    bool          // a grant event arrived while call was in flight; see handleGrantEventLocked
@@ -50,9 +50,7 @@ func (cl *claim) heldNamesLocked() []string {
 // await sends the claim, and waits until it is granted or fails. setSequence must write the sequence numbers into the request.
 func (cl *claim) await(ctx context.Context, setSequence func(seq, acked uint64)) (*cellGrant, error) {
 	s, c := cl.session, cl.session.table
-	if deadline, ok := ctx.Deadline(); ok {
-		cl.callerTimeout = time.Until(deadline)
-	}
+	cl.recordCallerTimeout(ctx)
 	if first := s.takeFirstClaim(cl); first != nil {
 		return first.awaitGrant(ctx)
 	}

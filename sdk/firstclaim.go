@@ -151,9 +151,10 @@ func (s *Session) takeFirstClaim(cl *claim) *claim {
 	if !overlaps || !s.firstClaim.CompareAndSwap(first, nil) {
 		return nil
 	}
+	sameRequest := proto.Equal(first.prefetchedFor, cl.req)
 	s.table.mu.Lock()
 	defer s.table.mu.Unlock()
-	if proto.Equal(first.prefetchedFor, cl.req) {
+	if sameRequest {
 		first.callerTimeout = cl.callerTimeout
 		return first
 	}

@@ -45,8 +45,18 @@ func (cl *claim) retryIfCellIsNewLocked(err error) bool {
 	return true
 }
 
+// recordCallerTimeout records how much time the caller has left, if the claim is a campaign with a lock delay.
+func (cl *claim) recordCallerTimeout(ctx context.Context) {
+	if cl.req.GetCampaign().GetLockDelayMs() == 0 {
+		return
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		cl.callerTimeout = time.Until(deadline)
+	}
+}
+
 // levelTimeoutLocked returns how long the claim waits for the cell to enable its options. A campaign that can do without its lock delay
-// leaves most of the caller's time for that attempt. A quarter allows for the last backoff, which may be longer than all before it.
+// leaves most of the caller's time for that attempt.
 func (cl *claim) levelTimeoutLocked() time.Duration {
 	if cl.callerTimeout == 0 || cl.requiresHigherLevel() {
 		return newCellLevelTimeout
