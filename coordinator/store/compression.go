@@ -1,6 +1,10 @@
 package store
 
-import "github.com/klauspost/compress/s2"
+import (
+	"cmp"
+
+	"github.com/klauspost/compress/s2"
+)
 
 const (
 	// compressedMark is the first byte of a compressed chunk. A plain chunk starts with the flags of an event, which are smaller.
@@ -21,17 +25,26 @@ type chunkCompressor struct {
 // isCompressed reports whether the stored form of a chunk is compressed.
 func isCompressed(stored string) bool { return stored[0] == compressedMark }
 
-// compress returns the stored form of a chunk. A chunk stays plain unless compression saves a quarter of its size.
+// compress returns the stored form of a chunk, which is text itself if the chunk stays plain.
 func (c *chunkCompressor) compress(text string) (stored string) {
 	if len(text) > maxCompressedChunkBytes {
 		return text
 	}
 	c.plain = append(c.plain[:0], text...)
-	c.compressed = growSlice(c.compressed[:0], 1+s2.MaxEncodedLen(len(text)))
+	return cmp.Or(c.tryCompress(c.plain), text)
+}
+
+// tryCompress returns the compressed form of a chunk. It returns "" if the chunk stays plain, because it is too large or compression
+// saves less than a quarter of its size.
+func (c *chunkCompressor) tryCompress(plain []byte) string {
+	if len(plain) > maxCompressedChunkBytes {
+		return ""
+	}
+	c.compressed = growSlice(c.compressed[:0], 1+s2.MaxEncodedLen(len(plain)))
 	c.compressed = append(c.compressed, compressedMark)
-	size := 1 + len(s2.Encode(c.compressed[1:cap(c.compressed)], c.plain))
-	if size > len(text)-len(text)/4 {
-		return text
+	size := 1 + len(s2.Encode(c.compressed[1:cap(c.compressed)], plain))
+	if size > len(plain)-len(plain)/4 {
+		return ""
 	}
 	return string(c.compressed[:size])
 }

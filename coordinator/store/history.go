@@ -94,7 +94,7 @@ func (h *history) openText() string {
 // closeChunk stores the open chunk as a history row, and starts a new open chunk.
 func (h *history) closeChunk() {
 	h.rows.resize(-len(h.openChunk))
-	h.rows.putChunk(chunkKey(h.openFirstRevision), h.openText())
+	h.rows.putChunk(chunkKey(h.openFirstRevision), h.openChunk)
 	h.addClosedChunk(chunkInfo{h.openFirstRevision, h.openLastMillis, int64(len(h.openChunk))})
 	h.resetOpenChunk(h.revision + 1)
 	if cap(h.openChunk) > 4*chunkBytes {

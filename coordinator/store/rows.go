@@ -224,11 +224,15 @@ func (r *rows) buildIndexes() {
 	}
 }
 
-// putChunk stores a closed history chunk as a row.
-func (r *rows) putChunk(key, text string) {
-	r.engine.put(dbItem{key, r.compressor.compress(text)})
+// putChunk stores a closed history chunk as a row. It keeps no reference to plain.
+func (r *rows) putChunk(key string, plain []byte) {
+	stored := r.compressor.tryCompress(plain)
+	if stored == "" {
+		stored = string(plain)
+	}
+	r.engine.put(dbItem{key, stored})
 	r.engine.flush()
-	r.resize(len(key) + len(text) + rowOverhead)
+	r.resize(len(key) + len(plain) + rowOverhead)
 	r.savePreimage(key, "", false)
 }
 
