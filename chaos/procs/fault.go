@@ -250,24 +250,6 @@ func (fs *faultFactory) dropRandomPackets() *fault {
 	return f
 }
 
-func (fs *faultFactory) flapLink() *fault {
-	i := fs.pickNode()
-	length := fs.randomDuration(time.Second, 6*time.Second)
-	step := fs.randomDuration(50*time.Millisecond, 300*time.Millisecond)
-	return &fault{nodes: []int{i}, target: targetNetwork,
-		begin: func() error {
-			for since := time.Now(); time.Since(since) < length && fs.ctx.Err() == nil; {
-				for _, blocked := range []bool{true, false} {
-					if err := fs.net.setPortBlocked(i, blocked); err != nil {
-						return err
-					}
-					time.Sleep(step)
-				}
-			}
-			return nil
-		}}
-}
-
 func (fs *faultFactory) resetConnections() *fault {
 	i := fs.pickNode()
 	return &fault{nodes: []int{i}, target: targetNetwork, begin: func() error { return fs.net.resetConnections(i) }}
