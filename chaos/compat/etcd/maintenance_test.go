@@ -46,6 +46,8 @@ func TestOperators(t *testing.T) {
 		t.Errorf("checksums of the same revision: %v", sums)
 	}
 	putKeys(t, c, "operators/", 1, 1)
+	// HashKV uses the node's own revision, so the node must first catch up with the change.
+	must[*clientv3.GetResponse](t)(dialEtcd(t, nodes.Endpoints()[0]).Get(timeoutContext(t), "operators/"))
 	if h := must[*clientv3.HashKVResponse](t)(c.HashKV(timeoutContext(t), nodes.Endpoints()[0], 0)); sums[h.Hash] {
 		t.Error("the checksum is the same after a change")
 	}
