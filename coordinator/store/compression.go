@@ -27,7 +27,7 @@ func isCompressed(stored string) bool { return stored[0] == compressedMark }
 
 // compress returns the stored form of a chunk, which is text itself if the chunk stays plain.
 func (c *chunkCompressor) compress(text string) (stored string) {
-	if len(text) > maxCompressedChunkBytes {
+	if len(text) > maxCompressedChunkBytes { // Avoids copying a chunk that is too large to compress.
 		return text
 	}
 	c.plain = append(c.plain[:0], text...)
