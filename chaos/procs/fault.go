@@ -24,6 +24,7 @@ type fault struct {
 	target           faultTarget
 	client           *worker // The only affected client, or nil.
 	delaysAllClients bool    // The fault may delay every client.
+	flapping         bool    // The link of the node is blocked and unblocked repeatedly.
 	mustTolerate     bool    // The nodes must keep working: the fault excuses no failure, and no other fault may affect the nodes.
 	length           time.Duration
 	begin            func() error                    // Starts the fault. After errNoEffect, end is still called.

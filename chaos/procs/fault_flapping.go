@@ -3,29 +3,22 @@
 package procs
 
 import (
-	"context"
-	"net/http"
-	"sync"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"os"
 	"time"
-)
 
-// readinessPollInterval is how often the followers of a flapping leader are asked whether they are ready. It also limits each request.
-const readinessPollInterval = 200 * time.Millisecond
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
 
 // flapLink returns a fault that blocks and unblocks a node's link in quick succession.
 func (fs *faultFactory) flapLink() *fault {
 	i := fs.pickNode()
 	length := fs.randomDuration(time.Second, 6*time.Second)
 	step := fs.randomDuration(50*time.Millisecond, 300*time.Millisecond)
-	return &fault{nodes: []int{i}, target: targetNetwork,
+	return &fault{nodes: []int{i}, target: targetNetwork, flapping: true,
 		begin: func() error {
-			if fs.findLeader() == i {
-				stop := make(chan struct{})
-				var wg sync.WaitGroup
-				wg.Go(func() { repeatEvery(readinessPollInterval, stop, func() { fs.recordCutOffFollowers(i) }) })
-				defer wg.Wait()
-				defer close(stop)
-			}
 			for since := time.Now(); time.Since(since) < length && fs.ctx.Err() == nil; {
 				for _, blocked := range []bool{true, false} {
 					if err := fs.net.setPortBlocked(i, blocked); err != nil {
@@ -38,43 +31,63 @@ func (fs *faultFactory) flapLink() *fault {
 		}}
 }
 
-// recordCutOffFollowers records a cut link for each follower that has lost a flapping leader while another follower is still served.
+// findCutLinks returns an outage for each time that a follower lost a flapping leader which stayed in office.
 // TCP doubles its delay after each lost retransmission, so flapping can silence a single connection for seconds.
-func (fs *faultFactory) recordCutOffFollowers(leader int) {
-	var cutOff []string
-	served := false
-	for i, n := range fs.cluster.Nodes() {
-		if i == leader {
-			continue
+// The source is the nodes' logs, because the probes and metrics of a node without a leader take seconds to respond.
+func findCutLinks(nodes []*cluster.Node, outages []outage) ([]outage, error) {
+	var cuts []outage
+	for _, n := range nodes {
+		log, err := os.ReadFile(n.LogFile)
+		if err != nil {
+			return nil, fmt.Errorf("node %s: %w", n.Name, err)
 		}
-		switch readinessStatus(fs.ctx, n.Endpoint) {
-		case http.StatusOK:
-			served = true
-		case http.StatusServiceUnavailable:
-			cutOff = append(cutOff, n.Name)
+		for _, gap := range parseLeaderGaps(log) {
+			for _, o := range outages {
+				if o.flapping && o.nodes[0] == gap.leader && o.from <= gap.from && gap.from < o.to {
+					cuts = append(cuts, outage{nodes: o.nodes, cutPeer: n.Name, from: gap.from, to: min(gap.to, o.to)})
+				}
+			}
 		}
 	}
-	if !served {
-		return
-	}
-	for _, name := range cutOff {
-		end := fs.outages.recordOutage(outage{nodes: []string{fs.node(leader).Name}, cutPeer: name, from: now()})
-		end()
-	}
+	return cuts, nil
 }
 
-// readinessStatus returns the HTTP status of a node's readiness probe, or 0 if the node does not respond.
-func readinessStatus(ctx context.Context, endpoint string) int {
-	ctx, cancel := context.WithTimeout(ctx, readinessPollInterval)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, "http://"+endpoint+"/readyz", nil)
-	if err != nil {
-		return 0
+// leaderGap is an interval in which a follower had lost a leader that stayed in office.
+type leaderGap struct {
+	leader   string
+	from, to instant
+}
+
+// leaderChange is a log entry with the message "leader changed".
+type leaderChange struct {
+	Message string    `json:"message"`
+	Cell    string    `json:"cell"`
+	Leader  string    `json:"leader_name"` // Empty if the node knows no leader.
+	Term    uint64    `json:"term"`
+	Time    time.Time `json:"time"`
+}
+
+// parseLeaderGaps returns the intervals after which a node followed the same leader of the default cell again, in the same term.
+// A leader that steps down needs a new term to lead again, so this leader stayed in office.
+func parseLeaderGaps(log []byte) []leaderGap {
+	var gaps []leaderGap
+	var followed leaderChange
+	var lostAt time.Time // Zero while the node knows a leader.
+	for line := range bytes.Lines(log) {
+		var c leaderChange
+		if json.Unmarshal(line, &c) != nil || c.Message != "leader changed" || c.Cell != "default" {
+			continue
+		}
+		if c.Leader == "" {
+			if lostAt.IsZero() {
+				lostAt = c.Time
+			}
+			continue
+		}
+		if !lostAt.IsZero() && c.Term == followed.Term {
+			gaps = append(gaps, leaderGap{leader: c.Leader, from: now() - time.Since(lostAt), to: now() - time.Since(c.Time)})
+		}
+		followed, lostAt = c, time.Time{}
 	}
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
-	if err != nil {
-		return 0
-	}
-	defer resp.Body.Close()
-	return resp.StatusCode
+	return gaps
 }

@@ -188,7 +188,7 @@ const readyTimeout = 30 * time.Second
 
 // runFault starts a fault, waits for the fault's duration or the end of ctx, and heals the fault.
 func (n *nemesis) runFault(ctx context.Context, f *fault) error {
-	x := outage{delaysAllClients: f.delaysAllClients, from: now()}
+	x := outage{delaysAllClients: f.delaysAllClients, flapping: f.flapping, from: now()}
 	if f.client != nil {
 		x.client = f.client.Name
 	}

@@ -193,7 +193,11 @@ func (r *runner) verifyRun(ctx context.Context, report *report) {
 	add := func(bad ...string) { report.violations = append(report.violations, bad...) }
 	outages, losses := r.outages.listOutages(), r.history.Losses()
 	report.losses = len(losses)
-	bad, excused := checkLosses(losses, outages, r.cfg.nodes)
+	cuts, err := findCutLinks(r.cluster.Nodes(), outages)
+	if err != nil {
+		add(err.Error())
+	}
+	bad, excused := checkLosses(losses, append(cuts, outages...), r.cfg.nodes)
 	add(bad...)
 	add(checkCommands(r.failedCommands, outages, r.cfg.nodes)...)
 	report.excused, report.hostStallTime = excused, hostStallTime(outages, r.began, now())
