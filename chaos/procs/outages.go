@@ -23,7 +23,7 @@ type outage struct {
 	cutPeer          string // The only peer that the nodes cannot reach. Empty if several peers are unreachable.
 	client           string
 	delaysAllClients bool // The outage may delay every client, as when the leader loses packets.
-	flapping         bool // The link of the only node flapped.
+	flapping         bool // The link of nodes[0] flapped.
 	hostStall        bool // The host was overloaded. No fault caused the outage.
 	from             instant
 	to               instant // Zero while the outage lasts.

@@ -193,11 +193,13 @@ func (r *runner) verifyRun(ctx context.Context, report *report) {
 	add := func(bad ...string) { report.violations = append(report.violations, bad...) }
 	outages, losses := r.outages.listOutages(), r.history.Losses()
 	report.losses = len(losses)
-	cuts, err := findCutLinks(r.cluster.Nodes(), outages)
+	views, err := readLeaderViews(r.cluster.Nodes())
 	if err != nil {
 		add(err.Error())
 	}
-	bad, excused := checkLosses(losses, append(cuts, outages...), r.cfg.nodes)
+	others := slices.DeleteFunc(slices.Clone(losses), func(l recorder.Loss) bool { return isCutOffByFlapping(l, views, outages) })
+	bad, excused := checkLosses(others, outages, r.cfg.nodes)
+	excused += len(losses) - len(others)
 	add(bad...)
 	add(checkCommands(r.failedCommands, outages, r.cfg.nodes)...)
 	report.excused, report.hostStallTime = excused, hostStallTime(outages, r.began, now())
