@@ -290,6 +290,9 @@ func (m raftMachine) Propose(now time.Duration, maxBytes int) (payloads [][]byte
 // AppliedRequests lets the Raft group limit how many requests a restart has to replay.
 func (m raftMachine) AppliedRequests() uint64 { return m.server.appliedRequests }
 
+// SnapshotBytes lets the Raft group keep its log in proportion to the state.
+func (m raftMachine) SnapshotBytes() int64 { return m.server.cell.Machine().Store().SnapshotBytes() }
+
 // publishRevisions makes the current and the compacted revision visible to other goroutines.
 func (s *cellServer) publishRevisions() {
 	st := s.cell.Machine().Store()

@@ -9,7 +9,7 @@ import (
 
 // A snapshot is due when the log after the previous snapshot reaches one of three limits:
 //
-//   - Memory: half the size of that snapshot, but at least minLogBudget. A snapshot thus costs two bytes for each byte of log.
+//   - Memory: half the size of the state, but at least minLogBudget. A snapshot thus costs two bytes for each byte of log.
 //   - Disk space: Tuning.SnapshotBytes. The disk holds two such intervals.
 //   - Replay time: maxReplayRequests, and Tuning.SnapshotEntries.
 //
@@ -25,22 +25,33 @@ const (
 	maxExtraLogBytes = 16 << 20
 )
 
-// requestCounter is a [Machine] whose entries hold many requests.
-type requestCounter interface {
-	// AppliedRequests returns how many requests the machine has applied in this process.
+// meteredMachine is a [Machine] that reports its work and its size.
+type meteredMachine interface {
+	// AppliedRequests returns how many requests the machine has applied in this process. One entry may hold many requests.
 	AppliedRequests() uint64
+	// SnapshotBytes estimates the size of a snapshot of the current state.
+	SnapshotBytes() int64
 }
 
 // appliedRequests returns the machine's count of requests, or 0 if the machine does not count them.
 func (s *snapshotStore) appliedRequests() uint64 {
-	if m, ok := s.cfg.Machine.(requestCounter); ok {
+	if m, ok := s.cfg.Machine.(meteredMachine); ok {
 		return m.AppliedRequests()
 	}
 	return 0
 }
 
+// stateBytes returns the size of the current state, or of the newest snapshot if the machine does not report its size.
+// With the size of the snapshot, a growing state is rewritten more often than its log requires.
+func (s *snapshotStore) stateBytes() int64 {
+	if m, ok := s.cfg.Machine.(meteredMachine); ok {
+		return m.SnapshotBytes()
+	}
+	return s.newestBytes
+}
+
 // logBudget returns how many bytes of memory the log may use.
-func (s *snapshotStore) logBudget() int64 { return max(minLogBudget, s.newestBytes/2) }
+func (s *snapshotStore) logBudget() int64 { return max(minLogBudget, s.stateBytes()/2) }
 
 // extraLogBytes returns maxExtraLogBytes, or less if snapshots are more frequent than that.
 func (s *snapshotStore) extraLogBytes() int64 {

@@ -8,15 +8,19 @@ import (
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
 
-// fixedState is a machine whose snapshots have a given size, and whose entries each hold a given number of requests.
-type fixedState struct {
+// sizedState is a machine whose state has a given size, and whose entries each hold a given number of requests.
+type sizedState struct {
 	*recordingMachine
-	bytes    int
+	bytes    int // the initial size
+	growth   int // bytes that each entry adds; may be negative
 	requests uint64
 }
 
-func (m fixedState) Snapshot() SnapshotSource { return &zeroSource{m.bytes} }
-func (m fixedState) AppliedRequests() uint64  { return uint64(len(m.values)) * m.requests }
+var _ meteredMachine = sizedState{}
+
+func (m sizedState) Snapshot() SnapshotSource { return &zeroSource{int(m.SnapshotBytes())} }
+func (m sizedState) SnapshotBytes() int64     { return int64(max(1, m.bytes+len(m.values)*m.growth)) }
+func (m sizedState) AppliedRequests() uint64  { return uint64(len(m.values)) * m.requests }
 
 // zeroSource is a snapshot of zeros.
 type zeroSource struct{ left int }
@@ -34,12 +38,14 @@ func TestLogFollowsState(t *testing.T) {
 	const entry, entries = 64 << 10, 192
 	for _, x := range []struct {
 		name                 string
-		state                fixedState
+		state                sizedState
 		maxMemory, snapshots int
 	}{
-		{"small state", fixedState{bytes: 1000}, 1 << 20, 12},
-		{"large state", fixedState{bytes: 8 << 20}, 4 << 20, 3},
-		{"many requests", fixedState{bytes: 8 << 20, requests: maxReplayRequests / 32}, 4 << 20, 6},
+		{"small state", sizedState{bytes: 1000}, 1 << 20, 12},
+		{"large state", sizedState{bytes: 8 << 20}, 4 << 20, 2},
+		{"many requests", sizedState{bytes: 8 << 20, requests: maxReplayRequests / 32}, 4 << 20, 5},
+		{"growing state", sizedState{bytes: 2 << 20, growth: 3 * entry}, entries * entry, 0},
+		{"state that is deleted", sizedState{bytes: 16 << 20, growth: -16 << 20}, 1 << 20, 12},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			c := newSimCluster(t, 65, 1, Tuning{SnapshotPause: -1})

@@ -28,6 +28,14 @@ func newSampleStore(t testing.TB) *Store {
 	return s
 }
 
+// TestSnapshotBytes checks that the estimate lacks only the header and the length prefixes of the sample's few rows.
+func TestSnapshotBytes(t *testing.T) {
+	s := newSampleStore(t)
+	if got, want := s.SnapshotBytes(), int64(len(snapshotBytes(s))); got > want || got < want-80 {
+		t.Errorf("estimated %d bytes, but the snapshot has %d", got, want)
+	}
+}
+
 // TestRestoreRefusesEveryCut checks that Restore rejects every truncated prefix of a snapshot.
 func TestRestoreRefusesEveryCut(t *testing.T) {
 	all := snapshotBytes(newSampleStore(t))

@@ -76,6 +76,16 @@ func (s *Store) Snapshot() *Snapshot {
 	return w
 }
 
+// SnapshotBytes estimates the size of a snapshot of the current state, in constant time. It omits the snapshot's header and the
+// length prefixes of the rows.
+func (s *Store) SnapshotBytes() int64 {
+	count := int64(len(s.machineRows) + len(s.closedChunks))
+	for _, n := range s.records {
+		count += int64(n)
+	}
+	return s.bytes - count*rowOverhead
+}
+
 // Close releases the snapshot, whether or not it was read to the end. It is idempotent.
 func (w *Snapshot) Close() {
 	if w.s == nil {
