@@ -194,7 +194,7 @@ func (s *Session) Owner() string {
 func (s *Session) Detached() bool { return s.detached }
 
 // Append encodes the session's row without its ID, which is the key. The length does not
-// depend on the deadline, so that a keep-alive need not write the row.
+// depend on the deadline, so that a keep-alive need not write the row. [Session.RowBytes] must match this encoding.
 func (s *Session) Append(b []byte) []byte {
 	b = s.appendBaseFields(b)
 	if s.owner != nil || s.detached {

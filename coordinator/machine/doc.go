@@ -37,9 +37,9 @@
 //
 //   - Fencing tokens come from one counter for the whole cell. A deleted lock therefore needs no record to keep its tokens
 //     increasing, and a claim for several locks needs only one token.
-//   - Keep-alives are not written to the store. They change only a deadline, many thousand times a second, so the deadline lives
-//     in the session table, where snapshots and hashes read it. Deadlines have a fixed length in a session's row, so that the
-//     state's size, which the quota limits, is the same on a node that loaded a snapshot.
+//   - Sessions change with every request and keep-alive, so they live in the session table, where snapshots and hashes read them.
+//     The store counts only the length of a session's row, for the quota. Deadlines have a fixed length in the row, so that a
+//     keep-alive does not touch the store.
 //   - The cost of a transaction is limited before it runs, because every node applies it, and applies it again at each restart.
 //     The records that it would read, return and delete are counted first.
 //

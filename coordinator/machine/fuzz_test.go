@@ -170,7 +170,10 @@ func FuzzRecords(f *testing.F) {
 				l = append(l, []byte(r.Value))
 				return true
 			})
-			for _, table := range []store.Table{tableSession, tableClaim, tableMeta} {
+			for _, s := range m.SessionsAfter(0, m.Sessions().Len()) {
+				l = append(l, s.Append(nil))
+			}
+			for _, table := range []store.Table{tableClaim, tableMeta} {
 				m.Store().Rows(table, nil, func(_, row string) bool {
 					l = append(l, []byte(row))
 					return true

@@ -180,12 +180,11 @@ func (m *Machine) pinSnapshot() HashSnapshot {
 	return p
 }
 
-// flushRows writes the rows of the sessions that changed since the last call, and the metadata row.
+// flushRows updates the rows of the sessions that changed since the last call, and writes the metadata row.
 func (m *Machine) flushRows() {
 	m.sessions.Flush(
 		func(id sessions.ID, s *sessions.Session) {
-			m.rowBuf = s.Append(m.rowBuf[:0])
-			m.tx.Set(tableSession, m.rowKey(uint64(id)), m.rowBuf)
+			m.tx.SetLazy(tableSession, m.rowKey(uint64(id)), s.RowBytes())
 			m.notifySessionChanged(id)
 		},
 		func(id sessions.ID) {

@@ -60,25 +60,8 @@ func newCommandState(l Limits) *commandState {
 // attachStore sets the store that holds the rows of the state.
 func (s *commandState) attachStore(rows *store.Store) {
 	s.store = rows
-	// Keep-alives update only the in-memory session table, so snapshots must take session rows from that table.
-	var row []byte
-	s.sessions.Changes = func(x *sessions.Session) {
-		s.tx.SavePreimage(tableSession, s.rowKey(uint64(x.ID)), func() []byte {
-			row = x.Append(row[:0])
-			return row
-		})
-	}
-	s.store.Newest = func(table store.Table, key, stored string) string {
-		if table != tableSession {
-			return stored
-		}
-		x := s.sessions.Get(sessions.ID(binary.BigEndian.Uint64([]byte(key))))
-		if x == nil || !x.Behind() {
-			return stored
-		}
-		row = x.Append(row[:0])
-		return string(row)
-	}
+	source := &sessionRows{state: s}
+	s.sessions.Changes, s.store.Newest = source.savePreimage, source.newest
 }
 
 // isDisposable reports whether compaction may delete the record of a lock or election together with its history. That is the

@@ -55,6 +55,7 @@ func (c *checker) checkRows() {
 		if key[0] == tableHistory {
 			value = s.compressor.text(value)
 		}
+		value = s.currentValue(key, value)
 		c.bytes += int64(len(key) + len(value) + rowOverhead)
 		switch key[0] {
 		case tableHistory:

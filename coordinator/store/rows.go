@@ -19,7 +19,8 @@ type Table byte
 // rows holds the current rows of a store, and tracks their number and size.
 type rows struct {
 	// Newest, if not nil, returns the current value of a state machine row that was last set to row. The result must have the
-	// same length. It lets the state machine update rows lazily, because snapshots and hashes use this value. See [Tx.SavePreimage].
+	// same length, or the length given to [Tx.SetLazy]. It lets the state machine update rows lazily, because snapshots and hashes
+	// use this value. See [Tx.SavePreimage].
 	Newest func(table Table, key, row string) string
 
 	options      Options
@@ -76,7 +77,7 @@ func (r *rows) Visit(q Query, fn func(Record) bool) {
 	r.engine.ascend(first, last, func(x dbItem) bool { return fn(mustRecord(x.key[2:], r.slab.at(x).value)) })
 }
 
-// Row returns the value with which a state machine row was last set.
+// Row returns the value with which a state machine row was last set. The value is empty after [Tx.SetLazy].
 func (r *rows) Row(table Table, key []byte) (value string, ok bool) {
 	if x := r.machineRow(table, key); x != nil {
 		return x.value, true
@@ -91,7 +92,7 @@ func (r *rows) machineRow(table Table, key []byte) *row {
 }
 
 // Rows calls fn for each row of a state machine table, in key order and starting at from, until fn returns false. fn gets the
-// values as last set, and must not write to the store.
+// values that Row returns, and must not write to the store.
 func (r *rows) Rows(table Table, from []byte, fn func(key, value string) bool) {
 	r.engine.ascend(rowKey(table, from), string([]byte{tableRows, byte(table) + 1}), func(x dbItem) bool {
 		return fn(x.key[2:], r.slab.at(x).value)
@@ -153,25 +154,24 @@ func (r *rows) write(x *row, space Space, key, value string) string {
 	if x != nil {
 		r.replace(x, value)
 	} else {
-		x = r.add(recordKey(space, key), value)
+		x = r.slab.alloc(recordKey(space, key), value)
+		r.add(x)
 	}
 	return x.key[2:]
 }
 
-// add inserts a new row. Outside of a restore, all records and state machine rows are written through add, replace and remove.
-func (r *rows) add(key, value string) *row {
-	x := r.slab.alloc(key, value)
+// add inserts a new row. Outside of a restore, all records and state machine rows are created by add and deleted by remove.
+func (r *rows) add(x *row) {
 	r.indexRow(x)
 	r.engine.add(x)
-	r.account(key, 1, len(key)+len(value)+rowOverhead)
-	r.savePreimage(key, "", false)
-	return x
+	r.account(x.key, 1, len(x.key)+x.valueBytes()+rowOverhead)
+	r.savePreimage(x.key, "", false)
 }
 
 func (r *rows) replace(x *row, value string) {
-	r.account(x.key, 0, len(value)-len(x.value))
+	r.account(x.key, 0, len(value)-x.valueBytes())
 	r.savePreimage(x.key, x.value, true)
-	x.value = value
+	x.value, x.lazyBytes = value, 0
 }
 
 func (r *rows) remove(x *row) {
@@ -181,7 +181,7 @@ func (r *rows) remove(x *row) {
 		delete(r.machineRows, x.key)
 	}
 	r.engine.remove(x)
-	r.account(x.key, -1, -len(x.key)-len(x.value)-rowOverhead)
+	r.account(x.key, -1, -len(x.key)-x.valueBytes()-rowOverhead)
 	r.savePreimage(x.key, x.value, true)
 	r.slab.release(x)
 }

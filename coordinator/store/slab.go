@@ -6,7 +6,11 @@ import "encoding/binary"
 type row struct {
 	key, value string
 	slot       uint32 // the row's index in the slab
+	lazyBytes  uint32 // the length of a value that the store does not hold; see Tx.SetLazy
 }
+
+// valueBytes returns the length of the row's value.
+func (x *row) valueBytes() int { return len(x.value) + int(x.lazyBytes) }
 
 // item returns the row's buntdb entry, which maps its key to its slot number.
 func (x *row) item() dbItem {
@@ -42,12 +46,12 @@ func (s *rowSlab) alloc(key, value string) *row {
 		last++
 	}
 	n := len(s.pages[last])
-	s.pages[last] = append(s.pages[last], row{key, value, uint32(last*rowsPerPage + n)})
+	s.pages[last] = append(s.pages[last], row{key: key, value: value, slot: uint32(last*rowsPerPage + n)})
 	return &s.pages[last][n]
 }
 
 // release clears a row and frees its slot.
 func (s *rowSlab) release(x *row) {
-	x.key, x.value = "", ""
+	*x = row{slot: x.slot}
 	s.free = append(s.free, x)
 }

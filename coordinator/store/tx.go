@@ -176,19 +176,41 @@ func growSlice[T any](list []T, n int) []T {
 // caller may reuse key and value afterwards.
 func (t *Tx) Set(table Table, key, value []byte) {
 	s := t.s
+	checkRowSize(len(key), len(value))
 	s.rowBuf = append(s.rowBuf[:0], tableRows, byte(table))
 	s.rowBuf = append(s.rowBuf, key...)
 	n := len(s.rowBuf)
-	if n > maxRowKey || len(key) == 0 || len(value) > maxRowValue {
-		panic(fmt.Sprintf("store: row with a key of %d and a value of %d bytes", len(key), len(value)))
-	}
 	if x := s.machineRows[string(s.rowBuf)]; x != nil {
 		s.replace(x, string(value))
 		return
 	}
 	s.rowBuf = append(s.rowBuf, value...)
 	row := string(s.rowBuf) // one allocation for key and value, which have the same lifetime
-	s.rows.add(row[:n], row[n:])
+	s.rows.add(s.slab.alloc(row[:n], row[n:]))
+}
+
+// SetLazy is like Set, but stores only the length of the value. Snapshots and hashes get the value from Store.Newest, which must
+// be set. Newest, Row and Rows see an empty stored value. Call [Tx.SavePreimage] before the value changes or the row is deleted:
+// the store cannot save the old value for an open snapshot by itself.
+func (t *Tx) SetLazy(table Table, key []byte, valueBytes int) {
+	s := t.s
+	checkRowSize(len(key), valueBytes)
+	if x := s.machineRow(table, key); x != nil {
+		s.account(x.key, 0, valueBytes-x.valueBytes())
+		x.value, x.lazyBytes = "", uint32(valueBytes)
+		return
+	}
+	x := s.slab.alloc(rowKey(table, key), "")
+	x.lazyBytes = uint32(valueBytes)
+	s.rows.add(x)
+}
+
+// checkRowSize panics if a state machine row cannot have a key and a value of these lengths.
+func checkRowSize(keyBytes, valueBytes int) {
+	const tablePrefixBytes = 2
+	if keyBytes == 0 || tablePrefixBytes+keyBytes > maxRowKey || valueBytes < 0 || valueBytes > maxRowValue {
+		panic(fmt.Sprintf("store: row with a key of %d and a value of %d bytes", keyBytes, valueBytes))
+	}
 }
 
 // SavePreimage must be called before a state machine row changes, even lazily without Set. Open snapshots that have not reached the

@@ -1,0 +1,56 @@
+package store
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// TestLazyRowsMatchStoredRows makes the same changes to two stores, of which one sets some rows lazily. Sizes and snapshots must
+// agree, also for a snapshot that is open during the changes.
+func TestLazyRowsMatchStoredRows(t *testing.T) {
+	const table = 's'
+	rapid.Check(t, func(rt *rapid.T) {
+		plain, lazy := New(Options{QuotaBytes: 600}), New(Options{QuotaBytes: 600})
+		defer plain.Close()
+		defer lazy.Close()
+		values := map[string]string{}
+		lazy.Newest = func(_ Table, key, _ string) string { return values[key] }
+		for range 5 {
+			want, open := snapshotBytes(plain), lazy.Snapshot()
+			plainTx, lazyTx := plain.Begin(), lazy.Begin()
+			for range 10 {
+				key := []byte(rapid.SampledFrom([]string{"a", "b", "c", "d"}).Draw(rt, "key"))
+				value := strings.Repeat("v", rapid.IntRange(0, 200).Draw(rt, "length"))
+				lazyTx.SavePreimage(table, key, func() []byte { return []byte(values[string(key)]) })
+				values[string(key)] = value
+				switch rapid.SampledFrom([]string{"lazy", "stored", "deleted"}).Draw(rt, "change") {
+				case "lazy":
+					plainTx.Set(table, key, []byte(value))
+					lazyTx.SetLazy(table, key, len(value))
+				case "stored":
+					plainTx.Set(table, key, []byte(value))
+					lazyTx.Set(table, key, []byte(value))
+				default:
+					plainTx.Unset(table, key)
+					lazyTx.Unset(table, key)
+				}
+				if lazy.Bytes() != plain.Bytes() || lazy.Full() != plain.Full() {
+					rt.Fatalf("%d bytes and full is %v, want %d and %v", lazy.Bytes(), lazy.Full(), plain.Bytes(), plain.Full())
+				}
+			}
+			plainTx.Commit()
+			lazyTx.Commit()
+			got, _ := open.Next(nil)
+			open.Close()
+			if !bytes.Equal(got, want) {
+				rt.Fatalf("the open snapshot is %q, want %q", got, want)
+			}
+			if err := lazy.Check(); err != nil {
+				rt.Fatal(err)
+			}
+		}
+	})
+}
