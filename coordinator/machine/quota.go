@@ -137,10 +137,16 @@ func (a *quotaUsage) checkLimit(of string, r rights.Resource, amount int, limit,
 	return p, false
 }
 
+// mayBeLimited reports whether a quota can apply to a session. Per-identity limits do not apply to a session without an owner.
+func (a *quotaUsage) mayBeLimited(id sessions.ID) bool {
+	t := a.authority.rights
+	return t.Quotas() > 0 || (t.Limits() && a.grants.sessions.Get(id).Owner() != "")
+}
+
 // checkClaimQuota rejects a claim that exceeds the quotas of its session's owner. A claim that has to wait is checked only
 // against the quota for waiting claims: it is granted in its turn, however many locks the owner holds by then.
 func (a *quotaUsage) checkClaimQuota(q *locks.Request) (Reply, bool) {
-	if !a.authority.rights.Limits() {
+	if !a.mayBeLimited(q.ID.Session) {
 		return Reply{}, false
 	}
 	items, free := len(q.Items), a.grants.locks.Free(q)
@@ -158,7 +164,7 @@ func (a *quotaUsage) checkClaimQuota(q *locks.Request) (Reply, bool) {
 
 // checkCandidacyQuota is like checkClaimQuota, for an election candidate.
 func (a *quotaUsage) checkCandidacyQuota(q *elections.Request) (Reply, bool) {
-	if !a.authority.rights.Limits() {
+	if !a.mayBeLimited(q.ID.Session) {
 		return Reply{}, false
 	}
 	return a.checkHoldOrWaitQuota(q.ID.Session, 1, a.grants.elections.Free(locks.Step{Now: a.grants.now}, q), q.Try)
