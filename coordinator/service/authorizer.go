@@ -89,8 +89,13 @@ func (g *authorizer) preauthorize(c *Call, t *rights.Table, now int64, run func(
 		return func() { g.runIfHandleAllowed(c, run) }
 	}
 	if decision == CountOnly {
-		run = g.withTrialDenial(c, run)
+		return g.withSessionCheck(c, g.withTrialDenial(c, run))
 	}
+	return g.withSessionCheck(c, run)
+}
+
+// withSessionCheck wraps the work of a call, if the call names sessions that its caller must be allowed to use.
+func (g *authorizer) withSessionCheck(c *Call, run func()) func() {
 	if len(c.authz.requiredAccess.Sessions) == 0 {
 		return run
 	}

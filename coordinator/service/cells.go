@@ -164,7 +164,7 @@ func (cs cellsHandler) configure(c *Call, op *machine.Configure) {
 			return
 		}
 		cs.resubmit(c, func() {
-			cs.submitCommand(c, op, func(s *Service, c *Call, p *machine.Reply) *api.Response {
+			cs.submitCommand(c, op, func(s *Service, c *Call, p machine.Reply) *api.Response {
 				r := encodeConfigure(s, c, p)
 				r.GetConfigure().MemoryWarning = checked.GetConfigure().GetMemoryWarning()
 				return r
@@ -183,7 +183,7 @@ func (l *eventLoop) maxCellQuota() uint64 {
 
 // encodeChangeCell responds to a cell change. For a deletion it waits until the nodes have stopped the cell, for at most
 // cellDeletionTimeout.
-func encodeChangeCell(s *Service, c *Call, p *machine.Reply) *api.Response {
+func encodeChangeCell(s *Service, c *Call, p machine.Reply) *api.Response {
 	number, deadline := p.Number, s.now()+cellDeletionTimeout
 	s.cluster.awaitResponse(c, func(last bool) *api.Response {
 		r := &api.ChangeCellResponse{Number: number}

@@ -180,7 +180,7 @@ func MemberChangeAuditEvent(q *api.ChangeMemberRequest, o machine.Outcome) *mach
 
 func decodeHash(*api.HashRequest) (*machine.Hash, *api.Error) { return &machine.Hash{}, nil }
 
-func encodeHash(s *Service, c *Call, _ *machine.Reply) *api.Response {
+func encodeHash(s *Service, c *Call, _ machine.Reply) *api.Response {
 	if s.polled.countSameKind(c) >= maxClusterOps {
 		return &api.Response{Error: refusal.Overloaded("too many hash checks are in progress (limit %d)", maxClusterOps)}
 	}
@@ -203,7 +203,7 @@ func decodeConfigure(q *api.ConfigureRequest) (*machine.Configure, *api.Error) {
 	}, nil
 }
 
-func encodeConfigure(s *Service, _ *Call, _ *machine.Reply) *api.Response {
+func encodeConfigure(s *Service, _ *Call, _ machine.Reply) *api.Response {
 	has := s.machine().Store().Settings()
 	return &api.Response{Result: &api.Response_Configure{Configure: &api.ConfigureResponse{
 		QuotaBytes:         uint64(has.QuotaBytes),

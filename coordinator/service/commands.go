@@ -83,7 +83,7 @@ func (s *Service) propose(c *Call, op machine.Op, work int, encode replyEncoder)
 			return
 		}
 		s.logAudit(asker, p.Audit)
-		if r := encode(s, c, &p); r != nil {
+		if r := encode(s, c, p); r != nil {
 			s.reply(c, r)
 		}
 	})

@@ -20,8 +20,8 @@ func decodeCampaign(q *api.CampaignRequest) (*machine.Campaign, *api.Error) {
 	}, e
 }
 
-func encodeCampaign(s *Service, c *Call, p *machine.Reply) *api.Response {
-	return s.respondToClaim(c, p)
+func encodeCampaign(s *Service, c *Call, p machine.Reply) *api.Response {
+	return s.respondToClaim(c, &p)
 }
 
 // encodeCandidacy encodes the state of a candidacy.
@@ -54,7 +54,7 @@ func decodeProclaim(q *api.ProclaimRequest) (*machine.Proclaim, *api.Error) {
 	return &machine.Proclaim{Leadership: decodeLeadership(q), Value: q.GetValue(), OfLock: q.GetLock()}, nil
 }
 
-func encodeProclaim(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeProclaim(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_Proclaim{Proclaim: &api.ProclaimResponse{Revision: p.Revision}}}
 }
 
@@ -68,7 +68,7 @@ func decodeResign(q *api.ResignRequest) (*machine.Resign, *api.Error) {
 	}, nil
 }
 
-func encodeResign(s *Service, c *Call, p *machine.Reply) *api.Response {
+func encodeResign(s *Service, c *Call, p machine.Reply) *api.Response {
 	return &api.Response{
 		Result: &api.Response_Resign{Resign: &api.ResignResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}},
 	}
@@ -78,7 +78,7 @@ func decodeTransfer(q *api.TransferRequest) (*machine.Transfer, *api.Error) {
 	return &machine.Transfer{Leadership: decodeLeadership(q), To: sessions.ID(q.GetTo()), Reason: q.GetReason(), By: q.GetBy()}, nil
 }
 
-func encodeTransfer(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeTransfer(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_Transfer{Transfer: &api.TransferResponse{Revision: p.Revision, Token: uint64(p.Token)}}}
 }
 

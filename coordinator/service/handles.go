@@ -27,7 +27,7 @@ func decodeRenewHandle(q *api.RenewHandleRequest) (*machine.RenewHandle, *api.Er
 	return &machine.RenewHandle{Handle: h, TTLMillis: q.GetTtlMs(), Detach: true}, e
 }
 
-func encodeRenewHandle(s *Service, c *Call, p *machine.Reply) *api.Response {
+func encodeRenewHandle(s *Service, c *Call, p machine.Reply) *api.Response {
 	h := handleOf(c.request)
 	remaining := max(1, handleExpiryMillis(s.machine(), h.Session, h.Token)) // a later command may have ended the grant
 	return &api.Response{Result: &api.Response_RenewHandle{RenewHandle: &api.RenewHandleResponse{
@@ -40,7 +40,7 @@ func decodeReleaseHandle(q *api.ReleaseHandleRequest) (*machine.ReleaseHandle, *
 	return &machine.ReleaseHandle{Handle: h}, e
 }
 
-func encodeReleaseHandle(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeReleaseHandle(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{
 		Result: &api.Response_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleResponse{Revision: p.Revision, WasHeld: p.WasGranted}},
 	}

@@ -271,7 +271,7 @@ func decodeTxn(q *api.TxnRequest) (*machine.Txn, *api.Error) {
 	return op, e
 }
 
-func encodeTxn(s *Service, c *Call, p *machine.Reply) *api.Response {
+func encodeTxn(s *Service, c *Call, p machine.Reply) *api.Response {
 	txnHandler{s.queries}.replyCommitted(c, p.Txn)
 	return nil
 }
@@ -352,6 +352,6 @@ func decodeCompact(q *api.CompactRequest) (*machine.Compact, *api.Error) {
 	return &machine.Compact{Revision: q.GetRevision()}, nil
 }
 
-func encodeCompact(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeCompact(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_Compact{Compact: &api.CompactResponse{Revision: p.Revision}}}
 }

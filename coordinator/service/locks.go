@@ -74,8 +74,8 @@ func decodeHoldLimits(q interface {
 	return machine.Hold{Least: q.GetAtLeastMs(), Most: q.GetAtMostMs()}
 }
 
-func encodeAcquire(s *Service, c *Call, p *machine.Reply) *api.Response {
-	return s.respondToClaim(c, p)
+func encodeAcquire(s *Service, c *Call, p machine.Reply) *api.Response {
+	return s.respondToClaim(c, &p)
 }
 
 // respondToClaim returns the response to an accepted acquire or campaign. If the call is unary and its claim is still queued,
@@ -166,7 +166,7 @@ func decodeRelease(q *api.ReleaseRequest) (*machine.Release, *api.Error) {
 	}, nil
 }
 
-func encodeRelease(s *Service, c *Call, p *machine.Reply) *api.Response {
+func encodeRelease(s *Service, c *Call, p machine.Reply) *api.Response {
 	return &api.Response{
 		Result: &api.Response_Release{Release: &api.ReleaseResponse{Revision: p.Revision, SessionHasKeys: s.sessionHasKeys(c)}},
 	}
@@ -183,7 +183,7 @@ func decodeCancelClaim(q *api.CancelClaimRequest) (*machine.Cancel, *api.Error) 
 	return &machine.Cancel{Request: decodeRequestID(q), Claim: sessions.Sequence(q.GetClaimSequence())}, nil
 }
 
-func encodeCancelClaim(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeCancelClaim(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{
 		Result: &api.Response_CancelClaim{CancelClaim: &api.CancelClaimResponse{WasGranted: p.WasGranted, Revision: p.Revision}},
 	}
@@ -199,7 +199,7 @@ func decodeBreakLock(q *api.BreakLockRequest) (*machine.Break, *api.Error) {
 	}, nil
 }
 
-func encodeBreakLock(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeBreakLock(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_BreakLock{BreakLock: &api.BreakLockResponse{Revision: p.Revision}}}
 }
 
@@ -209,7 +209,7 @@ func decodeResizeSemaphore(q *api.ResizeSemaphoreRequest) (*machine.Resize, *api
 	}, nil
 }
 
-func encodeResizeSemaphore(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeResizeSemaphore(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_ResizeSemaphore{ResizeSemaphore: &api.ResizeSemaphoreResponse{
 		Revision: p.Revision, PreviousCapacity: uint32(p.Number), RejectedWaiters: uint32(p.Position),
 	}}}

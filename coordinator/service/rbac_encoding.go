@@ -214,7 +214,7 @@ func decodePassword(x *api.RightsPassword) (rights.Item, error) {
 	return p, password.Cost{KiB: p.KiB, Passes: p.Passes, Threads: p.Threads}.Check()
 }
 
-func encodeChangeRights(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeChangeRights(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_ChangeRights{ChangeRights: &api.ChangeRightsResponse{Revision: p.Revision}}}
 }
 

@@ -203,7 +203,7 @@ func loginHandlerOf(s *Service) *loginHandler             { return s.logins }
 func auditHandlerOf(s *Service) *auditHandler             { return s.audit }
 
 // replyEncoder converts the state machine's reply to a command into a response. It returns nil if the response is sent later.
-type replyEncoder func(s *Service, c *Call, p *machine.Reply) *api.Response
+type replyEncoder func(s *Service, c *Call, p machine.Reply) *api.Response
 
 // commandHandler returns the handler for a request that goes through the Raft log. decode rejects only input that a command
 // cannot represent; the command validates its own limits.

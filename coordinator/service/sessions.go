@@ -28,7 +28,7 @@ func decodeOpenSession(q *api.OpenSessionRequest) (*machine.OpenSession, *api.Er
 	return op, decodeFirstClaim(op, q)
 }
 
-func encodeOpenSession(s *Service, c *Call, p *machine.Reply) *api.Response {
+func encodeOpenSession(s *Service, c *Call, p machine.Reply) *api.Response {
 	switch {
 	case c.WithHello:
 		s.sessionStreams.attachProvisionally(c.Stream, p.Session)
@@ -46,7 +46,7 @@ func decodeCloseSession(q *api.CloseSessionRequest) (*machine.EndSession, *api.E
 	return &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Closed}, nil
 }
 
-func encodeCloseSession(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeCloseSession(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_CloseSession{CloseSession: &api.CloseSessionResponse{Revision: p.Revision}}}
 }
 
@@ -54,7 +54,7 @@ func decodeEndSession(q *api.EndSessionRequest) (*machine.EndSession, *api.Error
 	return &machine.EndSession{Session: sessions.ID(q.GetSession()), Why: locks.Ended, Reason: q.GetReason(), By: q.GetBy()}, nil
 }
 
-func encodeEndSession(_ *Service, _ *Call, p *machine.Reply) *api.Response {
+func encodeEndSession(_ *Service, _ *Call, p machine.Reply) *api.Response {
 	return &api.Response{Result: &api.Response_EndSession{EndSession: &api.EndSessionResponse{Revision: p.Revision}}}
 }
 
