@@ -11,7 +11,7 @@ import (
 
 // minFlappingCut is longer than a leader stays in office without a quorum after its followers have lost it.
 // A shorter cut may therefore be the start of an ordinary failover.
-const minFlappingCut = 1500 * time.Millisecond
+const minFlappingCut = maxStepDownTime + 300*time.Millisecond
 
 // flapLink returns a fault that blocks and unblocks a node's link in quick succession.
 func (fs *faultFactory) flapLink() *fault {

@@ -4,10 +4,12 @@ package procs
 
 import (
 	"fmt"
+	"os"
 	"testing"
 	"time"
 
 	"github.com/conch-lock/conch/chaos/recorder"
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // TestFlappingLeaderExcusesOnlyCutOffFollowers checks whether a 4 s session may be lost at second 6, while the link of n1 flaps.
@@ -53,6 +55,23 @@ func TestFlappingLeaderExcusesOnlyCutOffFollowers(t *testing.T) {
 			if got, want := isCutOffByFlapping(loss, views, c.outages), c.excused && pinned == "n2"; got != want {
 				t.Errorf("%s, client pinned to %q: excused is %v, want %v", name, pinned, got, want)
 			}
+		}
+	}
+}
+
+// TestLogsWithoutLeaderAreAnError checks that a run fails if the checker no longer understands the nodes' logs.
+func TestLogsWithoutLeaderAreAnError(t *testing.T) {
+	for log, understood := range map[string]bool{
+		`{"cell":"default","leader_name":"n1","term":2,"message":"leader changed"}`: true,
+		`{"cell":"default","leader_name":"n1","term":2,"message":"new leader"}`:     false,
+		`{"cell":"default","leader":"n1","term":2,"message":"leader changed"}`:      false,
+	} {
+		node := &cluster.Node{Name: "n1", LogFile: t.TempDir() + "/log"}
+		if err := os.WriteFile(node.LogFile, []byte(log), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := readLeaderViews([]*cluster.Node{node}); (err == nil) != understood {
+			t.Errorf("%s: error %v, but understood should be %v", log, err, understood)
 		}
 	}
 }

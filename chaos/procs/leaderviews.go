@@ -5,9 +5,11 @@ package procs
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
@@ -22,14 +24,19 @@ type leaderView struct {
 
 // readLeaderViews returns the views of each node by the node's name.
 // The source is the logs, because the probes and metrics of a node without a leader take seconds to respond.
+// Every run elects a leader, so logs without one mean that their format has changed.
 func readLeaderViews(nodes []*cluster.Node) (map[string][]leaderView, error) {
-	views := map[string][]leaderView{}
+	views, sawLeader := map[string][]leaderView{}, false
 	for _, n := range nodes {
 		log, err := os.ReadFile(n.LogFile)
 		if err != nil {
 			return nil, fmt.Errorf("node %s: %w", n.Name, err)
 		}
 		views[n.Name] = parseLeaderViews(log)
+		sawLeader = sawLeader || slices.ContainsFunc(views[n.Name], func(v leaderView) bool { return v.leader != "" && v.term != 0 })
+	}
+	if !sawLeader {
+		return nil, errors.New("no node has logged a leader: adapt parseLeaderViews to the format of the log")
 	}
 	return views, nil
 }

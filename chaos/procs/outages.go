@@ -196,9 +196,12 @@ const shortTTL = 4 * time.Second
 // recoveryTime is how long the consequences of a fault may last after the fault has healed.
 const recoveryTime = 3 * time.Second
 
-// failoverTime is how long a leader failover takes. The old leader steps down after at most 1.2 s, and the other nodes start an
+// maxStepDownTime is how long a leader stays in office at most after it has lost its quorum.
+const maxStepDownTime = 1200 * time.Millisecond
+
+// failoverTime is how long a leader failover takes. The old leader steps down within maxStepDownTime, and the other nodes start an
 // election at most 1.2 s later. Both maximums together are too rare to allow for.
-const failoverTime = 2200 * time.Millisecond
+const failoverTime = maxStepDownTime + time.Second
 
 // toleratedOutage returns the longest interruption that a session is sure to survive. The client gives the session up after 90 % of
 // the TTL, and the next keep-alive may be due a third of the TTL after the last acknowledged keep-alive.
