@@ -129,7 +129,12 @@ func measureState(t *testing.T, mib uint64) {
 			puts = append(puts, sdk.PutOp(fmt.Sprintf("key/%08d", next), incompressibleBytes(t, 1<<10)))
 			next++
 		}
-		_, err := client.Txn(timeoutContext(t, 30*time.Second), sdk.Txn{Then: puts})
+		// On a busy machine, a collection that stops the world can outlast the election timeout. Repeating the puts is harmless.
+		ctx := timeoutContext(t, 30*time.Second)
+		_, err := client.Txn(ctx, sdk.Txn{Then: puts})
+		for errors.Is(err, sdk.ErrUnknownOutcome) && ctx.Err() == nil {
+			_, err = client.Txn(ctx, sdk.Txn{Then: puts})
+		}
 		must(t, err)
 	}
 	for status().Usage.Keys < mib<<20/10*7 {
