@@ -170,10 +170,7 @@ func FuzzRecords(f *testing.F) {
 				l = append(l, []byte(r.Value))
 				return true
 			})
-			for _, s := range m.SessionsAfter(0, m.Sessions().Len()) {
-				l = append(l, s.Append(nil))
-			}
-			for _, table := range []store.Table{tableClaim, tableMeta} {
+			for _, table := range []store.Table{tableSession, tableClaim, tableMeta} {
 				m.Store().Rows(table, nil, func(_, row string) bool {
 					l = append(l, []byte(row))
 					return true

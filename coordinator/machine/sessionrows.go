@@ -11,7 +11,7 @@ import (
 // rowBlockBytes is the size of the memory blocks that encoded session rows share, so that a snapshot needs few allocations.
 const rowBlockBytes = 16 << 10
 
-// sessionRows encodes the rows of sessions for snapshots and hashes. The store itself has a row's value only after a restore,
+// sessionRows encodes the rows of sessions whenever the store needs them. The store itself has a row's value only after a restore,
 // until the session changes.
 type sessionRows struct {
 	state *commandState

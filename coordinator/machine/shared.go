@@ -134,7 +134,7 @@ func (s *commandState) SessionsAfter(id sessions.ID, limit int) []*sessions.Sess
 		return nil
 	}
 	var l []*sessions.Session
-	s.store.Rows(tableSession, s.rowKey(uint64(id)+1), func(key, _ string) bool {
+	s.store.RowKeys(tableSession, s.rowKey(uint64(id)+1), func(key string) bool {
 		l = append(l, s.sessions.Get(sessions.ID(binary.BigEndian.Uint64([]byte(key)))))
 		return len(l) < limit
 	})

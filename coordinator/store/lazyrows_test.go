@@ -2,14 +2,15 @@ package store
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 )
 
-// TestLazyRowsMatchStoredRows makes the same changes to two stores, of which one sets some rows lazily. Sizes and snapshots must
-// agree, also for a snapshot that is open during the changes.
+// TestLazyRowsMatchStoredRows makes the same changes to two stores, of which one sets some rows lazily. Sizes, reads and snapshots
+// must agree, also for a snapshot that is open during the changes.
 func TestLazyRowsMatchStoredRows(t *testing.T) {
 	const table = 's'
 	rapid.Check(t, func(rt *rapid.T) {
@@ -43,6 +44,9 @@ func TestLazyRowsMatchStoredRows(t *testing.T) {
 			}
 			plainTx.Commit()
 			lazyTx.Commit()
+			if got, want := readTable(lazy, table), readTable(plain, table); !slices.Equal(got, want) {
+				rt.Fatalf("read %q, want %q", got, want)
+			}
 			got, _ := open.Next(nil)
 			open.Close()
 			if !bytes.Equal(got, want) {
@@ -53,4 +57,18 @@ func TestLazyRowsMatchStoredRows(t *testing.T) {
 			}
 		}
 	})
+}
+
+// readTable returns what Rows, RowKeys and Row report about a table.
+func readTable(s *Store, table Table) (results []string) {
+	s.Rows(table, nil, func(key, value string) bool {
+		results = append(results, key, value)
+		return true
+	})
+	s.RowKeys(table, nil, func(key string) bool {
+		value, _ := s.Row(table, []byte(key))
+		results = append(results, key, value)
+		return true
+	})
+	return results
 }

@@ -20,7 +20,7 @@ type Table byte
 type rows struct {
 	// Newest, if not nil, returns the current value of a state machine row that was last set to row. The result must have the
 	// same length, or the length given to [Tx.SetLazy]. It lets the state machine update rows lazily, because snapshots and hashes
-	// use this value. See [Tx.SavePreimage].
+	// use this value. Row and Rows call it for a row that was set with SetLazy. See [Tx.SavePreimage].
 	Newest func(table Table, key, row string) string
 
 	options      Options
@@ -77,12 +77,20 @@ func (r *rows) Visit(q Query, fn func(Record) bool) {
 	r.engine.ascend(first, last, func(x dbItem) bool { return fn(mustRecord(x.key[2:], r.slab.at(x).value)) })
 }
 
-// Row returns the value with which a state machine row was last set. The value is empty after [Tx.SetLazy].
+// Row returns the value with which a state machine row was last set. After [Tx.SetLazy], it gets the value from Newest.
 func (r *rows) Row(table Table, key []byte) (value string, ok bool) {
 	if x := r.machineRow(table, key); x != nil {
-		return x.value, true
+		return r.machineValue(x), true
 	}
 	return "", false
+}
+
+// machineValue returns the value of a state machine row, even if the store holds only its length.
+func (r *rows) machineValue(x *row) string {
+	if x.lazyBytes > 0 {
+		return r.Newest(Table(x.key[1]), x.key[2:], "")
+	}
+	return x.value
 }
 
 // machineRow returns a row of the state machine, or nil.
@@ -94,9 +102,12 @@ func (r *rows) machineRow(table Table, key []byte) *row {
 // Rows calls fn for each row of a state machine table, in key order and starting at from, until fn returns false. fn gets the
 // values that Row returns, and must not write to the store.
 func (r *rows) Rows(table Table, from []byte, fn func(key, value string) bool) {
-	r.engine.ascend(rowKey(table, from), string([]byte{tableRows, byte(table) + 1}), func(x dbItem) bool {
-		return fn(x.key[2:], r.slab.at(x).value)
-	})
+	r.engine.ascend(rowKey(table, from), tableEnd(table), func(x dbItem) bool { return fn(x.key[2:], r.machineValue(r.slab.at(x))) })
+}
+
+// RowKeys is like Rows, but does not compute the values.
+func (r *rows) RowKeys(table Table, from []byte, fn func(key string) bool) {
+	r.engine.ascend(rowKey(table, from), tableEnd(table), func(x dbItem) bool { return fn(x.key[2:]) })
 }
 
 // ascend calls fn with all rows from a key on, in order, until it returns false. History rows are in their stored form, which may
@@ -270,6 +281,9 @@ func rowKey(table Table, key []byte) string {
 	b = append(b, tableRows, byte(table))
 	return string(append(b, key...))
 }
+
+// tableEnd returns the first key after all rows of a state machine table.
+func tableEnd(table Table) string { return string([]byte{tableRows, byte(table) + 1}) }
 
 func recordKey(space Space, key string) string {
 	b := make([]byte, 0, 64)

@@ -189,8 +189,8 @@ func (t *Tx) Set(table Table, key, value []byte) {
 	s.rows.add(s.slab.alloc(row[:n], row[n:]))
 }
 
-// SetLazy is like Set, but stores only the length of the value. Snapshots and hashes get the value from Store.Newest, which must
-// be set. Newest, Row and Rows see an empty stored value. Call [Tx.SavePreimage] before the value changes or the row is deleted:
+// SetLazy is like Set, but stores only the length of the value. Reads, snapshots and hashes get the value from Store.Newest,
+// which must be set, and receives an empty stored value. Call [Tx.SavePreimage] before the value changes or the row is deleted:
 // the store cannot save the old value for an open snapshot by itself.
 func (t *Tx) SetLazy(table Table, key []byte, valueBytes int) {
 	s := t.s
