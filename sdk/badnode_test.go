@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -83,5 +84,42 @@ func TestTLSVerifiesTheNameAndNotItsAddress(t *testing.T) {
 	if l := d.dialFirst(t.Context(), []string{name}, d.open); l != nil ||
 		!errors.As(d.failures[name], new(*tls.CertificateVerificationError)) {
 		t.Errorf("got the error %v, want a certificate that is not valid for the name", d.failures[name])
+	}
+}
+
+// TestHolderLeavesCutOffLeaderBehindLoadBalancer checks that a holder is back on a good node with a fifth of its TTL to spare. The
+// leader has told the client its own address, which must not be tried first, even after the leader has stepped down.
+func TestHolderLeavesCutOffLeaderBehindLoadBalancer(t *testing.T) {
+	hints := []*api.LeaderHint{{Node: "n1:1", Endpoint: "n1:1"}, {}, {Endpoint: "n1:1"}, {}} // An error's hint has no node name.
+	for _, ttl := range []time.Duration{DefaultTTL, DefaultTTL / 2} {
+		for _, disconnects := range []bool{false, true} {
+			t.Run(fmt.Sprintf("TTL %v, disconnects %v", ttl, disconnects), func(t *testing.T) {
+				withFakeCell(t, behindLoadBalancer, func(t *testing.T, f *fakeCell, c *Client) {
+					s, leader := mustOpenSession(t, c, WithTTL(ttl)), f.nodes["n1:1"]
+					f.withLock(func() {
+						for st := range leader.streams {
+							for _, hint := range hints {
+								st.sendResponse(&api.Response{Result: &api.Response_Leader{Leader: hint}})
+							}
+						}
+						leader.cutOff = true
+					})
+					time.Sleep(ttl / 2)
+					if disconnects {
+						f.breakConnections(leader.endpoint)
+					}
+					time.Sleep(ttl * 3 / 10)
+					synctest.Wait()
+					if state := s.State(); state != Healthy {
+						t.Errorf("the session is %v, want %v", state, Healthy)
+					}
+					f.withLock(func() {
+						if leader.accepted != 1 {
+							t.Errorf("the cut-off leader accepted %d connections, want only the first", leader.accepted)
+						}
+					})
+				})
+			})
+		}
 	}
 }

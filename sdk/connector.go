@@ -387,7 +387,7 @@ func (c *connector) recordLeaderHintLocked(l *conn, h *api.LeaderHint) {
 	}
 	l.leader = h
 	if h.GetEndpoint() != "" {
-		c.dialer.recordLeaderLocked(h.GetEndpoint())
+		c.dialer.recordLeaderLocked(h)
 	}
 	signal(c.leaderChanged)
 }

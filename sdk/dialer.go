@@ -37,7 +37,7 @@ type dialer struct {
 
 	// Guarded by core.mu.
 	lazy       lazyStart
-	leader     string           // the leader's most recently reported endpoint
+	leader     *api.LeaderHint  // the most recent hint that has an endpoint, or nil
 	discovered []string         // endpoints that host the cell, from the last redirect
 	failures   map[string]error // latest failure of each endpoint
 	firstCall  *call            // the call to send with the next hello, or nil; see takeFirstCall
@@ -191,7 +191,7 @@ func (d *dialer) orderedEndpoints() []string {
 		}
 	}
 	d.mu.Lock()
-	leader, learned := d.leader, d.discovered
+	leader, learned := d.leader.GetEndpoint(), d.discovered
 	d.mu.Unlock()
 	if !d.cfg.IgnoreLeader {
 		add(leader)
@@ -250,16 +250,21 @@ func (d *dialer) handleDialError(ctx context.Context, endpoint string, err error
 func (d *dialer) recordFailureLocked(endpoint string, err error) { d.failures[endpoint] = err }
 
 // avoidLocked moves the node of a connection to the end of the dial order, also if the node is known as the leader under another
-// address.
+// address. It uses the dialer's hint, because a cut-off leader steps down and clears the connection's hint.
 func (d *dialer) avoidLocked(l *conn) {
 	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
-	if l.Node != "" && l.leader.GetNode() == l.Node && l.leader.GetEndpoint() != l.Endpoint {
-		d.leader = ""
+	if l.Node != "" && d.leader.GetNode() == l.Node && d.leader.GetEndpoint() != l.Endpoint {
+		d.leader = nil
 	}
 }
 
-// recordLeaderLocked stores the leader's endpoint, which is tried first.
-func (d *dialer) recordLeaderLocked(endpoint string) { d.leader = endpoint }
+// recordLeaderLocked stores the leader, whose endpoint is tried first. A hint from an error lacks the node's name, so it does not
+// replace a hint with the same endpoint.
+func (d *dialer) recordLeaderLocked(h *api.LeaderHint) {
+	if h.GetNode() != "" || h.GetEndpoint() != d.leader.GetEndpoint() {
+		d.leader = h
+	}
+}
 
 // recordSuccessLocked clears the stored error of an endpoint.
 func (d *dialer) recordSuccessLocked(endpoint string) { delete(d.failures, endpoint) }

@@ -170,18 +170,22 @@ func (s *Session) handleTimersLocked(now time.Duration) time.Duration {
 	if s.state == Jeopardy {
 		next = min(next, now+clockPollInterval) // The client may discover another node meanwhile.
 	}
-	if failoverAt, ok := s.failoverTimeLocked(l); ok && now < failoverAt {
+	switch failoverAt, ok := s.failoverTimeLocked(l); {
+	case !ok:
+	case now < failoverAt:
 		next = min(next, failoverAt)
-	} else if ok {
+	case s.table.conns.dialer.hasOtherEndpointsLocked(l.Endpoint):
 		l.markSuspectLocked()
+	default: // The only endpoint may be a name or a load balancer. A failed quorum check looks for another node behind it.
+		l.expediteQuorumCheckLocked(now)
 	}
 	return next
 }
 
 // failoverTimeLocked returns when to try another node because the node of l does not acknowledge the session's keep-alives, and may be
-// partitioned. ok is false if there is no reason to switch, or no other node.
+// partitioned. ok is false if there is no reason to switch.
 func (s *Session) failoverTimeLocked(l *conn) (from time.Duration, ok bool) {
-	if s.err != nil || s.state != Jeopardy || !s.table.conns.dialer.hasOtherEndpointsLocked(l.Endpoint) {
+	if s.err != nil || s.state != Jeopardy {
 		return 0, false
 	}
 	b := &s.keepAlives

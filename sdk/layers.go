@@ -31,7 +31,8 @@ type connListener interface {
 
 	// awaitsEventsLocked reports whether anything depends on events from the cell.
 	awaitsEventsLocked() bool
-	// needsFailoverLocked reports whether a keep-alive on l has been unacknowledged for too long.
+	// needsFailoverLocked reports whether a keep-alive on l has been unacknowledged for too long,
+	// and the client knows another endpoint.
 	needsFailoverLocked(l *conn) bool
 	// shortestTTLLocked returns the shortest TTL of all sessions, or never.
 	shortestTTLLocked() time.Duration

@@ -32,7 +32,7 @@ var errNoQuorum = errors.New("the node is not in sync with a leader: it may be c
 type quorumCheck struct {
 	confirmedAt  time.Duration // when the node was last known to be in sync; 0: never
 	waitingSince time.Duration // when the pending check began; 0: none is pending
-	expeditedAt  time.Duration // when a request stalled or was rejected for lack of a leader; 0: not since the last check
+	expeditedAt  time.Duration // when a stall or a NO_LEADER error shortened the check; 0: not since the last check
 	probeID      uint64        // request ID of the probe in flight; 0: none is
 	retryAt      time.Duration // when to repeat a rejected probe
 	failed       bool          // the pending check has timed out

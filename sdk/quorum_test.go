@@ -6,6 +6,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -124,15 +125,22 @@ func TestLeavesStaleNode(t *testing.T) {
 	}
 }
 
-func TestLeavesStaleNodeBehindLoadBalancer(t *testing.T) {
-	withFakeCell(t, func(cfg *Config) {
-		dial, backends, next := cfg.Dial, cfg.Endpoints, -1
-		cfg.Endpoints = []string{"balancer:1"}
-		cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
-			next++
-			return dial(ctx, backends[next%len(backends)])
+// behindLoadBalancer replaces the endpoints with a round-robin load balancer. The nodes stay reachable at their own addresses.
+func behindLoadBalancer(cfg *Config) {
+	const balancer = "balancer:1"
+	dial, backends := cfg.Dial, cfg.Endpoints
+	var connections atomic.Int64
+	cfg.Endpoints = []string{balancer}
+	cfg.Dial = func(ctx context.Context, endpoint string) (net.Conn, error) {
+		if endpoint == balancer {
+			endpoint = backends[int(connections.Add(1)-1)%len(backends)]
 		}
-	}, func(t *testing.T, f *fakeCell, c *Client) {
+		return dial(ctx, endpoint)
+	}
+}
+
+func TestLeavesStaleNodeBehindLoadBalancer(t *testing.T) {
+	withFakeCell(t, behindLoadBalancer, func(t *testing.T, f *fakeCell, c *Client) {
 		l := logWatch(t, c)
 		f.withLock(func() {
 			f.nodes["n1:1"].cutOff = true

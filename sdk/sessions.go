@@ -330,8 +330,12 @@ func (c *sessionTable) updateStatesLocked(now time.Duration) {
 	}
 }
 
-// needsFailoverLocked reports whether any session has waited too long for a keep-alive acknowledgement on connection l.
+// needsFailoverLocked reports whether any session has waited too long for a keep-alive acknowledgement on connection l, and
+// the client knows another endpoint.
 func (c *sessionTable) needsFailoverLocked(l *conn) bool {
+	if !c.conns.dialer.hasOtherEndpointsLocked(l.Endpoint) {
+		return false
+	}
 	now := c.cfg.Now()
 	for _, s := range c.byID {
 		s.updateStateLocked(now)
