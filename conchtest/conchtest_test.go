@@ -110,7 +110,7 @@ func TestBreak(t *testing.T) {
 func TestLoseLeader(t *testing.T) {
 	sizes(t, func(t *testing.T, c *conchtest.Cluster) {
 		client := c.Client()
-		l := hold(t, client, "x")
+		l := hold(t, client, "x", sdk.WithTTL(time.Hour)) // On an overloaded machine, an election can outlast the default TTL.
 		leader := func() string {
 			s, err := client.Status(within(t))
 			if err != nil {
