@@ -9,8 +9,13 @@ import { Core } from "../src/core.mjs";
 import { take } from "../src/take.mjs";
 import { Transport } from "../src/transport.mjs";
 
-// A busy machine must not look like a node that hangs.
-Transport.prototype.timeoutMs = () => 60_000;
+// A busy machine must not look like a node that hangs, so these timeouts replace the client's own.
+const responseTimeoutMs = 60_000;
+const { attempt } = Transport.prototype;
+Transport.prototype.timeoutMs = () => responseTimeoutMs;
+Transport.prototype.attempt = function (method, body, _, options) {
+  return attempt.call(this, method, body, responseTimeoutMs, options);
+};
 
 /** A response that opens a session, and grants a claim. */
 export const granted = { session: "1", token: "1", revision: "1" };
@@ -27,7 +32,7 @@ export const times = (n, call) => Promise.all(Array.from({ length: n }, (_, i) =
 export const cli = (...args) => execFileSync(process.env.CONCH, args.map(String));
 
 /** Returns a lock as the cluster shows it. */
-export const shown = async (name) => (await new Core().transport.attempt("ShowLock", { name }, 60_000)).lock;
+export const shown = async (name) => (await new Core().transport.attempt("ShowLock", { name }, responseTimeoutMs)).lock;
 
 /** Returns a client whose private parts the test can reach. */
 export function openClient(endpoints, options) {
