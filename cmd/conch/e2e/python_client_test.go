@@ -21,7 +21,8 @@ import (
 // runPytest runs the tests in clients/python/tests that have the given markers. They start a node of their own.
 func runPytest(t *testing.T, python, markers string) {
 	t.Helper()
-	cmd := exec.CommandContext(timeoutContext(t, 15*time.Minute), python, "-B", "-m", "pytest", "-q", "--tb=short", "-m", markers)
+	// The timeout is for a hung test. The whole suite can take over 15 minutes beside the other tests of the full tier.
+	cmd := exec.CommandContext(timeoutContext(t, 30*time.Minute), python, "-B", "-m", "pytest", "-q", "--tb=short", "-m", markers)
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "python"), append(os.Environ(), "CONCH_BINARY="+binary)
 	cmd.WaitDelay = time.Minute // The node may keep the output open after a timeout.
 	if out, err := cmd.CombinedOutput(); err != nil {
