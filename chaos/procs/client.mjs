@@ -20,9 +20,9 @@ const now = () => Number(process.hrtime.bigint()) + spec.Suspended;
 const say = (message) => process.stdout.write(JSON.stringify(message) + "\n");
 const oneOf = (list) => list[Math.floor(Math.random() * list.length)];
 
-/** Records the request that the client gives up when it queues again after an outage. The cluster may have granted it. */
+/** Records the request that the client abandons when it retries with a new session. The cluster may have granted it. */
 function recordRepeat(message) {
-  const thing = things.find(({ name }) => message.endsWith(`requesting "${name}" again when the cluster is back`));
+  const thing = things.find(({ name }) => message.includes(`requesting "${name}" again`));
   if (!thing) return;
   say({ Begin: { ...who, Kind: thing.elect ? "campaign" : "acquire", Claim: [{ Name: thing.name }], Invoke: now() } });
   say({ Count: "requests that the client for Node repeated with a new session" });

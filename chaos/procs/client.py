@@ -102,11 +102,11 @@ class Use:
 
 
 def record_repeat(record: logging.LogRecord) -> bool:
-    """Record the request that the client gives up when it queues again after an outage. The cluster may have granted it."""
-    if "again when the cluster is back" in record.getMessage():
-        kind, claim, _ = next(c for c in claims if f"requesting {c[1].name!r} again" in record.getMessage())
-        say(Begin={**who, "Kind": kind, "Claim": [{"Name": claim.name}], "Invoke": now()})
-        say(Count="requests that the client for Python repeated with a new session")
+    """Record the request that the client abandons when it retries with a new session. The cluster may have granted it."""
+    for kind, claim, _ in claims:
+        if f"requesting {claim.name!r} again" in record.getMessage():
+            say(Begin={**who, "Kind": kind, "Claim": [{"Name": claim.name}], "Invoke": now()})
+            say(Count="requests that the client for Python repeated with a new session")
     return record.levelno > logging.INFO
 
 

@@ -2166,6 +2166,8 @@ class _Acquisition:
                 hold.opening = None
             if hold.opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
                 raise
+            if e.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended
+                _log_later(logging.INFO, "the new session has ended, or the clocks differ; requesting %r again", hold.name)
         response = send(body, None)
         self._runtime.separate_until = _now() + _SEPARATE_CLAIMS
         return response

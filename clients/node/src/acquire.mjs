@@ -190,6 +190,10 @@ class Acquisition {
       hold.signal.throwIfAborted();
       hold.openRequest = undefined;
       if (!hasCode(error, "NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND")) throw error;
+      if (hasCode(error, "SESSION_NOT_FOUND")) {
+        // An earlier attempt may have acquired the lock in a session that has since ended.
+        this.#core.log("info", `the new session has ended, or the clocks differ; requesting ${JSON.stringify(hold.name)} again`);
+      }
     }
     const response = await this.#sendOpen(() => body);
     this.#core.separateClaimsUntil = now() + separateClaimsMs;

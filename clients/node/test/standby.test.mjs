@@ -58,6 +58,19 @@ test("without a timeout, a waiter outlasts an outage, and withdraws its old requ
   await Promise.all([play("elect"), play("lock"), withTimeout(), aborted()]);
 });
 
+test("a claim is sent again if its session has ended before the response", async (t) => {
+  const ended = { code: "SESSION_NOT_FOUND", message: "the session that this request opened has ended" };
+  const node = await startFakeNode(t, (method, body) => {
+    if (method.startsWith("/")) return undefined;
+    return body.createdUnixMs ? ended : granted;
+  });
+  const info = t.mock.fn();
+  const client = new Client(node.endpoint, { logger: { info, warn() {} } });
+  assert.equal(await client.lock("primary", (lock) => lock.token), 1);
+  // chaos/procs/client.mjs recognizes a repeated request by this text.
+  assert.match(info.mock.calls[0].arguments[0], /; requesting "primary" again$/);
+});
+
 test("a waiter whose session an operator ends does not queue again", async (t) => {
   const ended = { code: "SESSION_NOT_FOUND", message: "no such session" };
   const node = await startFakeNode(t, (method) => (method === "OpenSession" ? granted : ended));

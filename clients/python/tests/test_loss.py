@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import conch
 import pytest
-from support import TIMEOUT, async_until, break_lock, cli, free, raises, rpc, shown, until
+from support import TIMEOUT, async_until, break_lock, cli, free, raises, rpc, shown, spy, until
 
 
 def depose(leader):
@@ -130,6 +130,22 @@ def test_threads_that_share_a_standby_survive_an_outage(name, relay, caplog):
             until(lambda: caplog.text.count("again when the cluster is back") >= 2)
             relay.heal()
         assert all([use.result(TIMEOUT) for use in uses])
+
+
+def test_a_claim_is_sent_again_if_its_session_ends_before_the_response(client, name, caplog):
+    caplog.set_level(logging.INFO, "conch")
+    tokens = []
+
+    def deliver_first_attempt(method, body):
+        if method == "OpenSession" and not tokens:
+            opened = rpc(method, **body)
+            tokens.append(int(opened["acquire"]["token"]))
+            rpc("CloseSession", session=opened["session"])
+
+    spy(client, deliver_first_attempt)
+    with client.lock(name) as lock:
+        assert lock.token > tokens[0]
+    until(lambda: f"requesting {name!r} again" in caplog.text)  # chaos/procs/client.py recognizes a repeated request by this text
 
 
 def test_an_operator_can_end_a_wait(client, name):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import functools
+import logging
 import math
 import os
 from typing import Any, Dict, List, Mapping, Optional
@@ -19,7 +20,7 @@ from ._messages import _http_error
 from ._monitor import _monitor
 from ._options import _labels, _with_defaults
 from ._transport import _Body
-from ._workers import _workers
+from ._workers import _log_later, _workers
 
 _DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _UPGRADE_TIMEOUT = 1.0  # seconds that a new cluster may take to enable its newest features
@@ -139,6 +140,8 @@ class _Acquisition:
                 hold.opening = None
             if hold.opening or e.code not in ("NOT_ENABLED", "INVALID_ARGUMENT", "SESSION_NOT_FOUND"):
                 raise
+            if e.code == "SESSION_NOT_FOUND":  # an earlier attempt may have acquired the lock in a session that has since ended
+                _log_later(logging.INFO, "the new session has ended, or the clocks differ; requesting %r again", hold.name)
         response = send(body, None)
         self._runtime.separate_until = _now() + _SEPARATE_CLAIMS
         return response

@@ -43,7 +43,7 @@ final class Acquirer {
         if (!mayQueueAgain(claim, e)) {
           throw withdraw(claim) ? e : withLeftBehind(claim, e);
         }
-        Core.LOG.log(Level.INFO, "{0}; requesting it again when the cluster is back", e.getMessage());
+        Core.LOG.log(Level.INFO, e.getMessage() + "; requesting \"" + claim.spec.name() + "\" again when the cluster is back");
       } catch (Exception interrupt) {
         if (!withdraw(claim)) {
           Core.LOG.log(Level.WARNING, describeLeftBehind(claim));

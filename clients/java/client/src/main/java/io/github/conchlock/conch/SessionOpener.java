@@ -5,6 +5,7 @@ import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.OpenSessionRequest;
 import io.github.conchlock.conch.internal.api.OpenSessionResponse;
 import io.github.conchlock.conch.internal.api.Request;
+import java.lang.System.Logger.Level;
 import java.security.SecureRandom;
 import java.util.concurrent.CompletableFuture;
 
@@ -81,7 +82,11 @@ final class SessionOpener {
 
   private void noteAttempts() {
     mayHaveOpened |= call.mayHaveEffect;
-    mayHaveClaimed |= call.mayHaveEffect && (request.hasAcquire() || request.hasCampaign());
+    mayHaveClaimed |= call.mayHaveEffect && hasClaim();
+  }
+
+  private boolean hasClaim() {
+    return request.hasAcquire() || request.hasCampaign();
   }
 
   private void onOpened(OpenSessionResponse response) {
@@ -101,6 +106,9 @@ final class SessionOpener {
     call = null;
     if (request.getCreatedUnixMs() != 0 && error.is(Code.SESSION_NOT_FOUND, Code.NOT_ENABLED, Code.INVALID_ARGUMENT)) {
       wasCombinationRejected = !mayHaveOpened && Clock.now() - startedAt < Transport.SILENCE_TIMEOUT_MILLIS;
+      if (mayHaveClaimed && hasClaim()) { // An earlier attempt may have acquired the lock in a session that has since ended.
+        core.workers.log(Level.INFO, "the new session was not confirmed in time; requesting \"" + claim.spec.name() + "\" again");
+      }
       request.clearCreatedUnixMs().clearAcquire().clearCampaign();
       send();
     } else if (!error.is(Code.LIMIT_REACHED) || !retryAfterClosings()) {

@@ -23,13 +23,11 @@ final class ChaosClient {
       new Thing("slow/3", 1000, false), new Thing("hot/0", PACE_MILLIS, false), new Thing("hot/1", PACE_MILLIS, false),
       new Thing("boss", PACE_MILLIS, true), new Thing("brittle", 1000, false), new Thing("contested", 1000, true));
   private static final AtomicInteger USES = new AtomicInteger();
-  private static final ThreadLocal<ChaosClient> CURRENT_USE = new ThreadLocal<>();
 
   // An object is one use of a lock or an election, from the request to the end.
   private final int id = USES.incrementAndGet();
   private final Thing thing = THINGS.get(random(THINGS.size()));
-  private final String operation = WHO + ",\"Kind\":\"" + (thing.isElection() ? "campaign" : "acquire") + "\",\"Claim\":[{\"Name\":\""
-      + thing.name() + "\"}],\"Invoke\":" + now();
+  private final String operation = describeRequest(thing);
   private Lease held;
   /** Until when the client has said that it holds the lock. */
   private long safe;
@@ -49,14 +47,22 @@ final class ChaosClient {
     }
   }
 
+  /** Returns the JSON fields of a request that is made now. */
+  private static String describeRequest(Thing thing) {
+    return WHO + ",\"Kind\":\"" + (thing.isElection() ? "campaign" : "acquire") + "\",\"Claim\":[{\"Name\":\"" + thing.name()
+        + "\"}],\"Invoke\":" + now();
+  }
+
   /**
-   * Records the request that the client gives up when it queues again after an outage. The cluster may have granted it. Only severe
+   * Records the request that the client abandons when it retries with a new session. The cluster may have granted it. Only severe
    * messages are logged, because any output on standard error is a violation.
    */
   private static boolean recordRepeat(java.util.logging.LogRecord entry) {
-    if (entry.getMessage().endsWith("again when the cluster is back") && CURRENT_USE.get() != null) {
-      say("\"Begin\":{%s}", CURRENT_USE.get().operation);
-      say("\"Count\":\"requests that the client for Java repeated with a new session\"");
+    for (Thing thing : THINGS) {
+      if (entry.getMessage().contains("requesting \"" + thing.name() + "\" again")) {
+        say("\"Begin\":{%s}", describeRequest(thing));
+        say("\"Count\":\"requests that the client for Java repeated with a new session\"");
+      }
     }
     return entry.getLevel().intValue() >= java.util.logging.Level.SEVERE.intValue();
   }
@@ -94,7 +100,6 @@ final class ChaosClient {
   }
 
   private void run(Conch conch) {
-    CURRENT_USE.set(this);
     say("\"Begin\":{%s},\"ID\":%d", operation, id);
     try {
       if (thing.isElection()) {

@@ -168,9 +168,7 @@ class RequestsTest extends ClusterFixture {
 
   @Test
   void waiterWithoutATimeoutOutlastsItsSession() throws Exception {
-    // ChaosClient recognizes a repeated request by this text, and by the thread that logs it.
-    CompletableFuture<Thread> repeater = new CompletableFuture<>();
-    onMessage(text -> text.endsWith("again when the cluster is back"), record -> repeater.complete(Thread.currentThread()));
+    CompletableFuture<Void> logged = expectRepeatInLog();
     Lease blocker = other.lock(name, LONG_TTL);
     relay.hidden = response -> response.hasAlive() || response.hasSessionEnded() || response.getClaim().hasError();
     Background<Lease> waiter = start(() -> conch.lock(name, LockOptions.builder().ttl(Duration.ofSeconds(1)).build()));
@@ -178,7 +176,32 @@ class RequestsTest extends ClusterFixture {
     relay.hidden = response -> false;
     blocker.close();
     assertTrue(waiter.get().token() > blocker.token());
-    assertEquals(waiter.thread(), repeater.getNow(null));
+    assertTrue(logged.isDone());
+  }
+
+  @Test
+  void claimIsSentAgainIfItsSessionEndsBeforeTheResponse() throws Exception {
+    CompletableFuture<Void> logged = expectRepeatInLog();
+    CompletableFuture<Long> firstSession = new CompletableFuture<>();
+    relay.hidden = response -> {
+      if (response.hasOpenSession()) {
+        firstSession.complete(response.getOpenSession().getSession());
+      }
+      return response.hasOpenSession();
+    };
+    Background<Lease> call = start(() -> conch.lock(name));
+    node.succeed("sessions end " + firstSession.get() + " --reason test");
+    relay.hidden = response -> false;
+    relay.cut();
+    assertTrue(call.get().session() > firstSession.get());
+    logged.get();
+  }
+
+  /** Returns a future that completes when the client logs the text by which ChaosClient recognizes a repeated request. */
+  private CompletableFuture<Void> expectRepeatInLog() {
+    CompletableFuture<Void> logged = new CompletableFuture<>();
+    onMessage(text -> text.contains("requesting \"" + name + "\" again"), record -> logged.complete(null));
+    return logged;
   }
 
   @Test
