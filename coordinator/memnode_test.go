@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"time"
 
 	"storj.io/drpc/drpcconn"
 	"storj.io/drpc/drpcmigrate"
@@ -108,6 +109,7 @@ func (n *memNode) dialSDK() *sdk.Client {
 	n.t.Helper()
 	c, err := sdk.Dial(n.t.Context(), sdk.Config{
 		Endpoints: []string{memNodeAddress}, Dial: func(ctx context.Context, _ string) (net.Conn, error) { return n.pipes.dial(ctx) },
+		SilenceTimeout: time.Hour, // A busy machine must not look like a node that hangs.
 	})
 	if err != nil {
 		n.t.Fatal(err)

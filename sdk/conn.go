@@ -40,7 +40,7 @@ type conn struct {
 	suspectSince          time.Duration     // when the client began to look for another node; 0 if it is not looking
 	ackedAt               time.Duration     // when a keep-alive was last acknowledged
 	adoptedAt             time.Duration     // when this became the client's current connection
-	// busyUntil says until when the node may be slow because other clients are reconnecting too; 0 for a planned connection.
+	// busyUntil says until when responses may be slow, because of other reconnecting clients or a slow link; 0 for a planned connection.
 	busyUntil        time.Duration
 	reconnectSpread  time.Duration // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt   time.Duration // when the last message arrived
@@ -68,6 +68,11 @@ func (l *conn) start() {
 	if l.CredentialTTL > 0 {
 		l.goroutines.Go(l.renewCredential)
 	}
+}
+
+// allowSlowResponses suspends the silence and stall checks; see busySilenceFactor. Call it before the connection is adopted.
+func (l *conn) allowSlowResponses() {
+	l.busyUntil = l.cfg.Now() + busySilenceFactor*l.cfg.SilenceTimeout
 }
 
 // closeAndWait closes the connection and waits for its goroutines. The caller must not hold mu.

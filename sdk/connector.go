@@ -23,7 +23,7 @@ const (
 	leaderMoveSpread = 5 * time.Second
 	// When a node dies, all its clients reconnect at once, and the other nodes respond slowly. Reconnecting again would prolong
 	// that. So for busySilenceFactor times Config.SilenceTimeout, a connection that replaces a failed one is neither dropped for
-	// silence nor left for the leader. The keep-alive and quorum checks still apply.
+	// silence or a stall, nor left for the leader. The keep-alive checks and the periodic quorum check still apply.
 	busySilenceFactor = 4
 	// credentialRetryTimeout is how long the client keeps reconnecting while the cell rejects its credential, because the
 	// credential may be in the middle of a rotation. After that, the client's watches fail.
@@ -94,7 +94,7 @@ func (c *connector) run(first *link.Link) {
 				continue
 			}
 			l = c.newConn(next)
-			l.busyUntil = c.cfg.Now() + busySilenceFactor*c.cfg.SilenceTimeout
+			l.allowSlowResponses()
 		}
 		c.adopt(l)
 		if old != nil {
@@ -270,7 +270,11 @@ func (c *connector) tryFailover(l *conn, pause *backoff.ExponentialBackOff) *con
 		next = c.dialOther(ctx, l)
 	}
 	if next != nil && c.abandonUnlessRecovered(l) {
-		return c.newConn(next)
+		replacement := c.newConn(next)
+		if l.failedSilently() { // The cause may be a large message on a slow link, which needs more time.
+			replacement.allowSlowResponses()
+		}
+		return replacement
 	}
 	if next != nil {
 		next.Close(ErrClosed)

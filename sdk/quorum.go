@@ -17,7 +17,7 @@ const (
 	// quorumTimeout is how long a probe may take before other nodes are tried. A leader election takes less time.
 	quorumTimeout = 3 * time.Second
 	// If the node serves none of the requests in flight for stallDelay, it is probed, and the probe has stallTimeout. A caller
-	// with a timeout of 5 s then still has time for another node.
+	// with a timeout of 5 s then still has time for another node. The delay grows by any excess of Config.SilenceTimeout over its default.
 	stallDelay   = 500 * time.Millisecond
 	stallTimeout = 500 * time.Millisecond
 	// quorumRetryDelay is the pause before a rejected probe is repeated.
@@ -83,7 +83,7 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	return min(next, stallsAt)
 }
 
-// stallTimeLocked returns when the requests in flight count as stalled. A node that is busy with reconnecting clients gets more time.
+// stallTimeLocked returns when the requests in flight count as stalled. That is never before busyUntil.
 func (l *conn) stallTimeLocked() time.Duration {
 	requests := l.inFlight
 	if l.quorum.probeID != 0 {
@@ -95,7 +95,15 @@ func (l *conn) stallTimeLocked() time.Duration {
 	if requests <= 0 {
 		return never
 	}
-	return max(max(l.waitingSince, l.servedAt, l.ackedAt, l.quorum.confirmedAt)+stallDelay, l.busyUntil)
+	delay := stallDelay + max(0, l.cfg.SilenceTimeout-defaultSilenceTimeout)
+	return max(max(l.waitingSince, l.servedAt, l.ackedAt, l.quorum.confirmedAt)+delay, l.busyUntil)
+}
+
+// failedSilently reports whether the quorum check has failed and the node has not responded to a ping either.
+func (l *conn) failedSilently() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.quorum.failed && l.pingedAt > l.lastReceivedAt
 }
 
 // expediteQuorumCheckLocked starts a check with a short timeout, or shortens the timeout of the pending check.
