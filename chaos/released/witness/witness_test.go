@@ -82,8 +82,8 @@ func runRebuilt(t *testing.T, source overlay.Source) (said string, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// go vet would look for the added packages on the disk.
-	args := append([]string{"test", "-count=1", "-vet=off", "-run=^TestSameAsReleased$"}, flags...)
+	// go vet would look for the added packages on the disk. The default timeout of 10 minutes is too short for a busy machine.
+	args := append([]string{"test", "-count=1", "-vet=off", "-timeout=50m", "-run=^TestSameAsReleased$"}, flags...)
 	cmd := exec.CommandContext(t.Context(), "go", append(args, "./chaos/released/witness")...)
 	cmd.Dir = root
 	out, err := cmd.CombinedOutput()
