@@ -147,6 +147,16 @@ func dialCluster(t *testing.T, c *cluster.Cluster) *sdk.Client {
 	return client
 }
 
+// putWithRetry writes a key, and repeats the write while its outcome is unknown. That happens if the node stops, or if the client
+// leaves a node that a busy machine has stalled for a second.
+func putWithRetry(ctx context.Context, client *sdk.Client, key string, value []byte) error {
+	for {
+		if _, err := client.Put(ctx, key, value); !errors.Is(err, sdk.ErrUnknownOutcome) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
 // shellStatus is the exit status that a script sees: 128+n after a death by signal n.
 func shellStatus(p *os.ProcessState) int {
 	if status, ok := p.Sys().(syscall.WaitStatus); ok && status.Signaled() {

@@ -27,8 +27,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 	startAll(t, c)
 	client := dialCluster(t, c)
 	put := func(key string) error {
-		_, err := client.Put(timeoutContext(t, 30*time.Second), key, incompressibleBytes(t, 900<<10))
-		return err
+		return putWithRetry(timeoutContext(t, 30*time.Second), client, key, incompressibleBytes(t, 900<<10))
 	}
 	var err error
 	written := 0

@@ -31,8 +31,7 @@ func TestLostMajority(t *testing.T) {
 		must(t, n.Ready(timeoutContext(t, time.Minute)))
 	}
 	client := dialCluster(t, c)
-	_, err = client.Put(timeoutContext(t, 10*time.Second), "key", []byte("value"))
-	must(t, err)
+	must(t, putWithRetry(timeoutContext(t, 10*time.Second), client, "key", []byte("value")))
 
 	// 1. The machine of n3 is cloned.
 	must(t, n3.Kill())

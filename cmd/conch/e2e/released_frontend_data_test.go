@@ -137,8 +137,7 @@ func forceSnapshot(t *testing.T, c *cluster.Cluster, cell string) {
 	client, ctx, before := dialCell(t, c, cell), timeoutContext(t, 30*time.Second), snapshots()
 	for written := 0; slices.Equal(snapshots(), before); written++ {
 		if written < 20 { // a node takes a snapshot after 16 MiB of entries
-			_, err := client.Put(ctx, "filler", make([]byte, 1<<20))
-			must(t, err)
+			must(t, putWithRetry(ctx, client, "filler", make([]byte, 1<<20)))
 		} else if !sleepContext(ctx, 20*time.Millisecond) {
 			t.Fatalf("cell %s has no new snapshot beside %q", cell, before)
 		}

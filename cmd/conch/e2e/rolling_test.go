@@ -24,8 +24,7 @@ func TestRollingRestart(t *testing.T) {
 	client := dialCluster(t, c)
 	value := incompressibleBytes(t, 1<<20)
 	for i := range 24 { // Each node has to load this data when it restarts.
-		_, err := client.Put(timeoutContext(t, 30*time.Second), fmt.Sprint("load/", i), value)
-		must(t, err)
+		must(t, putWithRetry(timeoutContext(t, 30*time.Second), client, fmt.Sprint("load/", i), value))
 	}
 	for round, how := range []os.Signal{syscall.SIGTERM, os.Kill} {
 		for _, n := range c.Nodes() {

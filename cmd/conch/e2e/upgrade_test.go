@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"reflect"
@@ -267,8 +266,7 @@ func createHistory(t *testing.T, client *sdk.Client) {
 	lead(s, "third")
 	do(client.EndSession(ctx, s.ID(), "ended"))
 	for i := range 300 {
-		_, err := client.Put(ctx, fmt.Sprintf("past/%d", i), []byte(strings.Repeat("x", 10*i)))
-		do(err)
+		do(putWithRetry(ctx, client, fmt.Sprintf("past/%d", i), []byte(strings.Repeat("x", 10*i))))
 	}
 }
 
@@ -353,7 +351,7 @@ func (l *upgradeLoad) writeUnderLock(s *sdk.Session, key, value string) {
 		l.t.Errorf("token %d was given after token %d", lock.Token(), l.newest)
 	}
 	l.newest = lock.Token()
-	if l.mustRequest("put", func(ctx context.Context) error { return l.putWithRetry(ctx, key, value) }) {
+	if l.mustRequest("put", func(ctx context.Context) error { return putWithRetry(ctx, l.client, key, []byte(value)) }) {
 		l.written[key] = value
 	}
 	l.turns.Unlock()
@@ -370,16 +368,6 @@ func (l *upgradeLoad) mustRequest(what string, send func(context.Context) error)
 	}
 	l.done.Add(1)
 	return true
-}
-
-// putWithRetry writes a key. A write without a session has an unknown outcome if the node stops before the response. The
-// caller must then send the write again.
-func (l *upgradeLoad) putWithRetry(ctx context.Context, key, value string) error {
-	for {
-		if _, err := l.client.Put(ctx, key, []byte(value)); !errors.Is(err, sdk.ErrUnknownOutcome) || ctx.Err() != nil {
-			return err
-		}
-	}
 }
 
 // transferLeader waits until a node has caught up and leads the cell.
