@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/sdk"
 )
 
 // runWithInput runs a command with a standard input.
@@ -19,6 +20,21 @@ func (c *testCluster) runWithInput(input string, args ...string) commandResult {
 	cmd := c.newCommand(args...)
 	cmd.Stdin = strings.NewReader(input)
 	return runToExit(c.t, cmd)
+}
+
+// mustWrite runs a write that is safe to repeat, and returns its output. It repeats the write while the outcome is unknown, which
+// happens when a busy machine stalls a node.
+func (c *testCluster) mustWrite(input string, args ...string) string {
+	c.t.Helper()
+	var got commandResult
+	waitUntil(c.t, "the outcome of the write is known", func() bool {
+		got = c.runWithInput(input, args...)
+		return !strings.Contains(got.err, sdk.ErrUnknownOutcome.Error())
+	})
+	if got.code != 0 {
+		c.t.Fatalf("conch %s: exit status %d: %s", strings.Join(args, " "), got.code, got.err)
+	}
+	return got.out
 }
 
 // checkKVEdgeCases is the part of TestCluster that checks edge cases of the kv commands.
@@ -61,9 +77,9 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 	// More data than one response can carry.
 	large := strings.Repeat("x", 1<<20)
 	for i := range 4 {
-		got := c.runWithInput(large, "kv", "put", fmt.Sprintf("large/%d", i), "-", "-o", "json")
-		if err := json.Unmarshal([]byte(got.out), &last); err != nil || got.code != 0 {
-			t.Fatalf("put: exit status %d: %s", got.code, got.err)
+		out := c.mustWrite(large, "kv", "put", fmt.Sprintf("large/%d", i), "-", "-o", "json")
+		if err := json.Unmarshal([]byte(out), &last); err != nil {
+			t.Fatalf("put: %v in %s", err, out)
 		}
 	}
 	for _, args := range [][]string{
@@ -78,7 +94,7 @@ func checkKVEdgeCases(t *testing.T, c *testCluster) {
 			t.Errorf("%v: %+v", args, list)
 		}
 	}
-	c.mustRun("kv", "del", "large/", "--prefix")
+	c.mustWrite("", "kv", "del", "large/", "--prefix")
 
 	// A transaction runs completely or not at all, even if the input is too long.
 	long := "put cut 1\n" + strings.Repeat("# "+strings.Repeat("x", 1<<20)+"\n", 4) + "del cut\nput cut 2\n"
