@@ -67,8 +67,18 @@ func reservedPort(i int) (port int) {
 }
 `
 
+// waitThenPauseSource is appended to the suite's helper, and replaces its wait for a stopped server. The pause lets the client
+// notice that its connection has closed. DNSHostProviderReconnect writes immediately after a restart, and a write that the client
+// sends on the old connection fails with any server.
+const waitThenPauseSource = `
+func waitThenPause(wait func() error) error {
+	defer time.Sleep(100 * time.Millisecond)
+	return wait()
+}
+`
+
 // buildGoSuite builds the suite and the replacement for zkServer.sh into dir, and returns the path of the suite.
-// The tests are unchanged; only the helper that starts their servers is patched to use reserved ports.
+// The tests are unchanged; only the helpers that start and stop their servers are patched.
 func buildGoSuite(t *testing.T, dir string) string {
 	t.Helper()
 	testcache.Disable()
@@ -81,7 +91,10 @@ func buildGoSuite(t *testing.T, dir string) string {
 	assertContains(t, helper, "startPort := ", "startPort + ")
 	helper = strings.Replace(helper, "startPort := ", "_ = ", 1)
 	helper = regexp.MustCompile(`startPort \+ ([^,\n]+)`).ReplaceAllString(helper, "reservedPort($1)")
-	writeFile(t, source, "server_help_test.go", "%s", helper+reservedPortSource)
+	writeFile(t, source, "server_help_test.go", "%s", helper+reservedPortSource+waitThenPauseSource)
+	server := string(must[[]byte](t)(os.ReadFile(filepath.Join(source, "server_java_test.go"))))
+	assertContains(t, server, "srv.cmd.Wait()")
+	writeFile(t, source, "server_java_test.go", "%s", strings.Replace(server, "srv.cmd.Wait()", "waitThenPause(srv.cmd.Wait)", 1))
 	runProgram(t, "env", "GOWORK=off", "go", "test", "-C", source, "-vet=off", "-c", "-o", suite) // the copy is in no workspace
 	return suite
 }
