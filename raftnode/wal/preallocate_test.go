@@ -142,3 +142,28 @@ func TestSegmentsGrow(t *testing.T) {
 		}
 	}
 }
+
+// TestGrowingReservation reserves a batch of several segments in small pieces, as a follower does when it handles a backlog of
+// messages in one turn. The number of syncs must not grow with the number of pieces.
+func TestGrowingReservation(t *testing.T) {
+	m := memdisk.New()
+	l, _ := openLog(t, m, smallSegments)
+	const piece = 256
+	total, before := 6*int(smallSegments.SegmentBytes), l.Stats().Syncs
+	for n := piece; n <= total; n += piece {
+		if !l.Reserve(n) {
+			t.Fatalf("no space for %d bytes", n)
+		}
+	}
+	if syncs := l.Stats().Syncs - before; syncs > 4 {
+		t.Errorf("%d syncs for %d pieces, want at most 4", syncs, total/piece)
+	}
+
+	// The reserved space suffices, even if the disk has no other space.
+	m.SetFreeSpace(0)
+	requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: 1, Term: 1, Data: make([]byte, total-piece)}}, Sync: true}))
+	m.SetFreeSpace(-1)
+	if _, c := reopenLog(t, m, l, smallSegments); len(c.Entries) != 1 || len(c.Entries[0].Data) != total-piece {
+		t.Errorf("the log has %d entries after reopening, want the large entry", len(c.Entries))
+	}
+}
