@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -452,6 +453,28 @@ func TestLeavesTwoNodesInTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestLeavesTwoHungNodesInTime checks the margin that docs/semantics.md states. Two nodes accept the client and then acknowledge no
+// keep-alives, and the two reconnects together take almost a fifteenth of the TTL.
+func TestLeavesTwoHungNodesInTime(t *testing.T) {
+	const ttl = 5 * time.Second
+	dialSlowly := func(cfg *Config) {
+		dial := cfg.Dial
+		cfg.Dial = func(ctx context.Context, endpoint string) (net.Conn, error) {
+			time.Sleep(ttl / 32)
+			return dial(ctx, endpoint)
+		}
+	}
+	withFakeCell(t, dialSlowly, func(t *testing.T, f *fakeCell, c *Client) {
+		s := mustOpenSession(t, c, WithTTL(ttl))
+		time.Sleep(2 * ttl) // The first keep-alive is early, which leaves a larger margin.
+		f.withLock(func() { f.nodes["n1:1"].ignoresKeepAlives, f.nodes["n2:1"].ignoresKeepAlives = true, true })
+		time.Sleep(3 * ttl)
+		if err := s.Err(); err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 // TestKeepAliveAgainWhenTheLeaderChanges checks that a keep-alive that was lost when the leader failed is resent as soon as there is a
