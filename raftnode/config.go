@@ -113,7 +113,7 @@ type Tuning struct {
 	// snapshot. Default 60 s.
 	SnapshotHold time.Duration
 	// SegmentBytes is the maximum size of a write-ahead log segment. The first segment has at most 8 MiB, and each further
-	// segment doubles in size. Default 64 MiB.
+	// segment doubles in size. Only a batch that does not fit makes a segment larger. Default 64 MiB.
 	SegmentBytes int64
 
 	// ReadRetry is how long to wait for the response to a ReadIndex request before repeating the request. Default 4 ticks.

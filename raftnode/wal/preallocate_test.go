@@ -167,3 +167,24 @@ func TestGrowingReservation(t *testing.T) {
 		t.Errorf("the log has %d entries after reopening, want the large entry", len(c.Entries))
 	}
 }
+
+// TestLargeReservationOnNearlyFullDisk checks that a reservation succeeds if the disk has space for it, but not for a doubled segment.
+// All the space that the attempt took must stay usable.
+func TestLargeReservationOnNearlyFullDisk(t *testing.T) {
+	m := memdisk.New()
+	l, _ := openLog(t, m, smallSegments)
+	segment := int(smallSegments.SegmentBytes)
+	if !l.Reserve(segment - 2<<10) {
+		t.Fatal("no space on an empty disk")
+	}
+	requireNoError(t, l.Preallocate())
+	m.SetFreeSpace(int64(segment / 2))
+	want := l.next.size + int64(segment/2)
+	if !l.Reserve(segment+1<<10) || l.Full() {
+		t.Fatalf("the reservation failed although it fits; full: %v", l.Full())
+	}
+	requireNoError(t, l.Append(Batch{Entries: []Entry{{Index: 1, Term: 1, Data: make([]byte, segment)}}, Sync: true}))
+	if got := l.Stats().Active; got != want {
+		t.Errorf("the new segment has %d bytes, want %d", got, want)
+	}
+}

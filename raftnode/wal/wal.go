@@ -52,8 +52,8 @@ type Batch struct {
 // Options configure a log. The zero value is good for production.
 type Options struct {
 	// SegmentBytes is the maximum size of a segment file, between MinSegment and MaxSegment; 0 selects DefaultSegmentBytes. The
-	// first segment has at most 8 MiB, and each further segment doubles in size. A segment is larger if a single batch requires
-	// it, and smaller if the disk is full. The value may change between two calls of Open.
+	// first segment has at most 8 MiB, and each further segment doubles in size. A segment is smaller if the disk is full. If a
+	// batch or a reservation does not fit, the segment has up to twice the required size. The value may change between two calls of Open.
 	SegmentBytes int64
 
 	// Identity identifies the Raft group. It is stored in every segment, and Open rejects a log with a different identity
