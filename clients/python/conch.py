@@ -1143,7 +1143,7 @@ class _Transport:
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
-        if connection.reusable and not self.closed.is_set:
+        if connection.reusable and status != 503 and not self.closed.is_set:  # 503: no other thread may reuse this bad node
             idle.put(endpoint, connection)
         else:
             connection.close()

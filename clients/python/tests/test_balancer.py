@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import conch
 import pytest
-from conch import _sessions
+from conch import _sessions, _transport
 from support import TIMEOUT, until
 
 ALIVE = 200, {"alive": [{"session": "1"}]}
@@ -70,6 +70,13 @@ def test_the_second_keep_alive_gets_past_the_bad_node(balancer, fault):
     balancer.next = 1
     assert balancer.renew()
     assert len([node for node in balancer.requests if node]) == 2, "after a success, a keep-alive is one request"
+
+
+def test_a_late_copy_does_not_reuse_the_connection_to_the_bad_node(balancer, monkeypatch):
+    monkeypatch.setattr(_transport._Transport, "_avoid", lambda *_: None)  # as if the next request began before the pool was emptied
+    assert not balancer.renew()
+    assert balancer.renew()
+    assert balancer.requests.count(0) == 1
 
 
 def test_an_overloaded_node_gets_no_second_copy(balancer):
