@@ -1143,11 +1143,18 @@ class _Transport:
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
-        if connection.reusable and status != 503 and not self.closed.is_set:  # 503: no other thread may reuse this bad node
-            idle.put(endpoint, connection)
-        else:
-            connection.close()
-        return self._decode(endpoint, address, method, status, text)
+        reusable = connection.reusable
+        try:
+            return self._decode(endpoint, address, method, status, text)
+        except ConchError as e:
+            if e.code in _REPEAT and e.code != "OVERLOADED":  # in the pool, even briefly, it would lead another thread to this bad node
+                reusable = False
+            raise
+        finally:
+            if reusable and not self.closed.is_set:
+                idle.put(endpoint, connection)
+            else:
+                connection.close()
 
     def _headers(self, endpoint: str) -> Dict[str, str]:
         host = endpoint if endpoint.isascii() else f"{_host_of(endpoint).encode('idna').decode()}:{endpoint.rpartition(':')[2]}"

@@ -14,6 +14,8 @@ from support import TIMEOUT, until
 ALIVE = 200, {"alive": [{"session": "1"}]}
 NO_LEADER = 503, {"code": "NO_LEADER", "message": "the node is cut off", "definite": True}
 OVERLOADED = 429, {"code": "OVERLOADED", "message": "rate limit", "definite": True}
+LATE_ERROR = 200, {"code": "UNKNOWN_OUTCOME", "message": "the leader failed", "definite": False}
+BAD_GATEWAY = 502, "the proxy cannot reach the node"
 HANG = None
 
 
@@ -72,7 +74,9 @@ def test_the_second_keep_alive_gets_past_the_bad_node(balancer, fault):
     assert len([node for node in balancer.requests if node]) == 2, "after a success, a keep-alive is one request"
 
 
-def test_a_late_copy_does_not_reuse_the_connection_to_the_bad_node(balancer, monkeypatch):
+@pytest.mark.parametrize("fault", [NO_LEADER, LATE_ERROR, BAD_GATEWAY], ids=["cut off", "late error", "bad gateway"])
+def test_a_late_copy_does_not_reuse_the_connection_to_the_bad_node(balancer, monkeypatch, fault):
+    balancer.nodes[0] = fault
     monkeypatch.setattr(_transport._Transport, "_avoid", lambda *_: None)  # as if the next request began before the pool was emptied
     assert not balancer.renew()
     assert balancer.renew()
