@@ -106,8 +106,9 @@ class _Hold:
             raise over
 
     def is_abandoned(self) -> bool:
+        """Report whether the guard has died. It is read again last, because acquire may remove it and return meanwhile."""
         guard = self.guard
-        return guard is not None and guard() is None
+        return guard is not None and guard() is None and self.guard is guard
 
     def end(self, code: str, why: str) -> None:
         """End the claim for its user, with the first reason. Its keep-alives stop."""
