@@ -1151,10 +1151,12 @@ class _Transport:
                 reusable = False
             raise
         finally:
-            if reusable and not self.closed.is_set:
+            if reusable:
                 idle.put(endpoint, connection)
             else:
                 connection.close()
+            if self.closed.is_set:  # after put, because the client may be closed at any moment
+                idle.close()
 
     def _headers(self, endpoint: str) -> Dict[str, str]:
         host = endpoint if endpoint.isascii() else f"{_host_of(endpoint).encode('idna').decode()}:{endpoint.rpartition(':')[2]}"
@@ -1422,7 +1424,8 @@ class _Monitor:
         due = _now() + _MAX_TICK
         renewed: Dict[_Runtime, List[_Hold]] = {}
         for hold in list(self.holds):
-            abandoned = hold.is_abandoned()  # first, because a with statement gives its hold back before it abandons it
+            guarded = hold.guard is not None  # before report_loss, which tells no caller whose acquire has yet to return
+            abandoned = hold.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
             if abandoned and not hold.given_back and hold.delivered and hold.scoped:
                 _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
             if abandoned or hold.given_back:
@@ -1431,7 +1434,7 @@ class _Monitor:
                 hold.ended.set()  # the thread that ended it may have been interrupted
                 hold.report_loss()
                 hold.observer.interrupter.interrupt()
-                if not hold.guard:  # only a call of release is left
+                if not guarded:  # only a call of release is left
                     self.holds.pop(hold, None)
             elif hold.renewing:
                 renewed.setdefault(hold.runtime, []).append(hold)
@@ -1817,8 +1820,9 @@ class _Hold:
 
     def give_back(self) -> None:
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
+        lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
-            self._was_lost, self._given_back_at = not self.is_live(), _now()
+            self._was_lost, self._given_back_at = lost, _now()
             self.given_back = True
         if not self._closing_submitted:
             self.end("NOT_HOLDER", "it was released")
@@ -2386,12 +2390,13 @@ class _Lock:
         self.runtimes, self.options = runtimes, options
         self._under = under  # each returns the present hold of a lock that the caller has named
         self.holds = _Holds(options.exclusive)
+        self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
     async def acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
         """Return a hold that is granted. Without a timeout, a waiter whose session ends in an outage queues again."""
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
-            self.holds = _Holds(self.options.exclusive)
+            self.holds = self._holds_after_fork.setdefault(os.getpid(), _Holds(self.options.exclusive))
         began, waiter = _now(), _caller()  # under asyncio.wait_for, the waiter is not the caller
         await self._clear_the_way(caller, waiter, wait, blocking)
         self.holds.remember(caller, None)

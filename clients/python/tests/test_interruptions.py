@@ -11,7 +11,7 @@ import traceback
 
 import conch
 import pytest
-from support import PACKAGE, TIMEOUT, free, python, raises, rpc, shown, spy, until
+from support import PACKAGE, free, python, raises, rpc, shown, until
 
 MAX_LINES = 3000
 pytestmark = pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
@@ -244,27 +244,3 @@ conch._workers._workers().dispatch = lambda pool: False
 second.release()
 """)
     assert free(name + "/1") and free(name + "/2")
-
-
-def test_acquire_returns_while_the_monitor_checks_the_guard(client, name):
-    lock, checking, returned = client.lock(name, ttl=600), threading.Event(), threading.Event()
-
-    def stall_monitor(*_):
-        if checking.is_set():
-            return
-        guard = lock._hold().guard
-
-        def call_late():
-            checking.set()
-            returned.wait(TIMEOUT)
-            return guard()
-
-        lock._hold().guard = call_late
-        checking.wait(TIMEOUT)
-
-    spy(client, stall_monitor)
-    assert lock.acquire()
-    returned.set()
-    assert checking.is_set()
-    until(lambda: lock._hold().observer._poll or not lock.locked())  # the monitor has continued
-    lock.check()

@@ -130,8 +130,9 @@ class _Hold:
 
     def give_back(self) -> None:
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
+        lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
-            self._was_lost, self._given_back_at = not self.is_live(), _now()
+            self._was_lost, self._given_back_at = lost, _now()
             self.given_back = True
         if not self._closing_submitted:
             self.end("NOT_HOLDER", "it was released")

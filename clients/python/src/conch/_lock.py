@@ -8,7 +8,7 @@ import math
 import os
 import threading
 import weakref
-from typing import Callable, List, Optional, Sequence
+from typing import Callable, Dict, List, Optional, Sequence
 
 from ._acquisition import _Acquisition, _pass_gate
 from ._callers import _Caller, _caller, _running_task
@@ -37,12 +37,13 @@ class _Lock:
         self.runtimes, self.options = runtimes, options
         self._under = under  # each returns the present hold of a lock that the caller has named
         self.holds = _Holds(options.exclusive)
+        self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
     async def acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool, scoped: bool) -> _Hold:
         """Return a hold that is granted. Without a timeout, a waiter whose session ends in an outage queues again."""
         wait = self._check_arguments(wait)
         if self.holds.process != os.getpid():  # this is a copy of the parent's, whose threads are not here
-            self.holds = _Holds(self.options.exclusive)
+            self.holds = self._holds_after_fork.setdefault(os.getpid(), _Holds(self.options.exclusive))
         began, waiter = _now(), _caller()  # under asyncio.wait_for, the waiter is not the caller
         await self._clear_the_way(caller, waiter, wait, blocking)
         self.holds.remember(caller, None)

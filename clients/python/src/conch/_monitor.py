@@ -60,7 +60,8 @@ class _Monitor:
         due = _now() + _MAX_TICK
         renewed: Dict[_Runtime, List[_Hold]] = {}
         for hold in list(self.holds):
-            abandoned = hold.is_abandoned()  # first, because a with statement gives its hold back before it abandons it
+            guarded = hold.guard is not None  # before report_loss, which tells no caller whose acquire has yet to return
+            abandoned = hold.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
             if abandoned and not hold.given_back and hold.delivered and hold.scoped:
                 _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
             if abandoned or hold.given_back:
@@ -69,7 +70,7 @@ class _Monitor:
                 hold.ended.set()  # the thread that ended it may have been interrupted
                 hold.report_loss()
                 hold.observer.interrupter.interrupt()
-                if not hold.guard:  # only a call of release is left
+                if not guarded:  # only a call of release is left
                     self.holds.pop(hold, None)
             elif hold.renewing:
                 renewed.setdefault(hold.runtime, []).append(hold)

@@ -241,10 +241,12 @@ class _Transport:
                 reusable = False
             raise
         finally:
-            if reusable and not self.closed.is_set:
+            if reusable:
                 idle.put(endpoint, connection)
             else:
                 connection.close()
+            if self.closed.is_set:  # after put, because the client may be closed at any moment
+                idle.close()
 
     def _headers(self, endpoint: str) -> Dict[str, str]:
         host = endpoint if endpoint.isascii() else f"{_host_of(endpoint).encode('idna').decode()}:{endpoint.rpartition(':')[2]}"
