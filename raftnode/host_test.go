@@ -143,6 +143,40 @@ func TestHostWithASlowDiskHandsOver(t *testing.T) {
 	})
 }
 
+// TestVerySlowDiskHandsOverSoon checks that a leader with a very slow disk transfers the leadership before a session with a TTL of 5 s
+// is at risk, but not because of a short burst of slow syncs.
+func TestVerySlowDiskHandsOverSoon(t *testing.T) {
+	for _, disk := range []struct {
+		syncTime, slowFor time.Duration
+		moves             bool
+	}{
+		{200 * time.Millisecond, time.Minute, true},
+		{300 * time.Millisecond, time.Minute, true},
+		{400 * time.Millisecond, 500 * time.Millisecond, false},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			f := newHostCluster(t, 3)
+			l, began := f.waitForLeader(), time.Now()
+			f.fs[l].SetHook(func(op memdisk.Op) error {
+				if op.Kind == memdisk.OpSync && time.Since(began) < disk.slowFor {
+					time.Sleep(disk.syncTime)
+				}
+				return nil
+			})
+			n := 0
+			f.waitUntil("the end of the writes", func() bool {
+				n++
+				f.proposeValue(f.waitForLeader(), fmt.Sprint("v", n))
+				return time.Since(began) > 2500*time.Millisecond
+			})
+			if moved := f.waitForLeader() != l; moved != disk.moves {
+				t.Errorf("syncs of %v for %v: the leadership moved: %v", disk.syncTime, disk.slowFor, moved)
+			}
+			f.fs[l].SetHook(nil)
+		})
+	}
+}
+
 // hasApplied reports whether a node has applied a value. The check runs on the group's goroutine.
 func (f *hostCluster) hasApplied(i int, v string) bool {
 	result := make(chan bool, 1)

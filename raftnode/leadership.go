@@ -279,6 +279,10 @@ const (
 	slowSyncThreshold = 50 * time.Millisecond
 	// maxSlowSyncs is the surplus of slow writes over normal writes that triggers a leadership transfer.
 	maxSlowSyncs = 10
+	// A surplus of minSlowSyncs is enough if that many writes like the last one take maxSlowSyncTime. On a very slow disk, waiting
+	// for maxSlowSyncs would take longer than a session with a TTL of a few seconds can survive.
+	minSlowSyncs    = 3
+	maxSlowSyncTime = 750 * time.Millisecond
 	// slowDiskTransferInterval is the minimum time between two leadership transfers caused by a slow disk. It keeps leadership
 	// from moving constantly when all disks are about equally slow.
 	slowDiskTransferInterval = 30 * time.Second
@@ -306,6 +310,11 @@ func (p *slowDiskDetector) sampleEntry(now time.Duration, index uint64) {
 	}
 }
 
+// isTooSlow reports whether enough slow writes have occurred to transfer leadership.
+func (p *slowDiskDetector) isTooSlow() bool {
+	return p.slowCount >= maxSlowSyncs || (p.slowCount >= minSlowSyncs && time.Duration(p.slowCount)*p.maxSyncTime >= maxSlowSyncTime)
+}
+
 // checkDisk transfers leadership after too many slow writes. A write is slow if the local sync took at least slowSyncThreshold,
 // and a majority without this node acknowledged the same entries in half that time.
 func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
@@ -327,7 +336,7 @@ func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 		return
 	}
 	p.slowCount++
-	if p.slowCount < maxSlowSyncs || l.transfer != nil || (p.lastTransferAt != 0 && now-p.lastTransferAt < slowDiskTransferInterval) {
+	if !p.isTooSlow() || l.transfer != nil || (p.lastTransferAt != 0 && now-p.lastTransferAt < slowDiskTransferInterval) {
 		return
 	}
 	l.cfg.Logger.Warn().Dur("sync", p.maxSyncTime).Int("syncs", p.slowCount).
