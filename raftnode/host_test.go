@@ -120,38 +120,16 @@ func (f *hostCluster) proposeValue(i int, v string) {
 }
 
 // TestHostWithASlowDiskHandsOver checks that a real host measures its disk latency, and transfers the leadership when its disk becomes
-// slow.
+// slow. With a very slow disk, it must do so before a session with a TTL of 5 s is at risk. A short burst of slow syncs is no reason.
 func TestHostWithASlowDiskHandsOver(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		f := newHostCluster(t, 3)
-		l := f.waitForLeader()
-		f.fs[l].SetHook(func(op memdisk.Op) error {
-			if op.Kind == memdisk.OpSync {
-				time.Sleep(100 * time.Millisecond)
-			}
-			return nil
-		})
-		n := 0
-		f.waitUntil("a hand-over", func() bool {
-			n++
-			f.proposeValue(f.waitForLeader(), fmt.Sprint("v", n))
-			return f.waitForLeader() != l
-		})
-		f.fs[l].SetHook(nil)
-		f.proposeValue(f.waitForLeader(), "the end")
-		f.waitAppliedEverywhere("the end")
-	})
-}
-
-// TestVerySlowDiskHandsOverSoon checks that a leader with a very slow disk transfers the leadership before a session with a TTL of 5 s
-// is at risk, but not because of a short burst of slow syncs.
-func TestVerySlowDiskHandsOverSoon(t *testing.T) {
 	for _, disk := range []struct {
 		syncTime, slowFor time.Duration
 		moves             bool
 	}{
+		{100 * time.Millisecond, time.Minute, true},
 		{200 * time.Millisecond, time.Minute, true},
 		{300 * time.Millisecond, time.Minute, true},
+		{100 * time.Millisecond, 500 * time.Millisecond, false},
 		{400 * time.Millisecond, 500 * time.Millisecond, false},
 	} {
 		bubble.Test(t, func(t *testing.T) {
@@ -173,6 +151,8 @@ func TestVerySlowDiskHandsOverSoon(t *testing.T) {
 				t.Errorf("syncs of %v for %v: the leadership moved: %v", disk.syncTime, disk.slowFor, moved)
 			}
 			f.fs[l].SetHook(nil)
+			f.proposeValue(f.waitForLeader(), "the end")
+			f.waitAppliedEverywhere("the end")
 		})
 	}
 }

@@ -279,10 +279,13 @@ const (
 	slowSyncThreshold = 50 * time.Millisecond
 	// maxSlowSyncs is the surplus of slow writes over normal writes that triggers a leadership transfer.
 	maxSlowSyncs = 10
-	// A surplus of minSlowSyncs is enough if that many writes like the last one take maxSlowSyncTime. On a very slow disk, waiting
-	// for maxSlowSyncs would take longer than a session with a TTL of a few seconds can survive.
-	minSlowSyncs    = 3
-	maxSlowSyncTime = 750 * time.Millisecond
+	// stallFactor is how many times faster than the leader a majority must be for a slow write to count as a stall. Equally slow
+	// disks rarely differ that much by chance.
+	stallFactor = 8
+	// At least minStalls stalls that take maxStallTime together also trigger a transfer. On a very slow disk, waiting for
+	// maxSlowSyncs would take longer than a session with a TTL of a few seconds can survive.
+	minStalls    = 3
+	maxStallTime = 750 * time.Millisecond
 	// slowDiskTransferInterval is the minimum time between two leadership transfers caused by a slow disk. It keeps leadership
 	// from moving constantly when all disks are about equally slow.
 	slowDiskTransferInterval = 30 * time.Second
@@ -299,6 +302,8 @@ type slowDiskDetector struct {
 	ackedAt      map[NodeID]time.Duration // when each follower acknowledged the entry
 
 	slowCount      int           // the surplus of slow writes over normal writes
+	stalls         int           // the number of stalls since the last normal write
+	stallTime      time.Duration // the total sync time of those stalls
 	lastTransferAt time.Duration // when leadership was last transferred because of a slow disk, or 0
 }
 
@@ -312,7 +317,7 @@ func (p *slowDiskDetector) sampleEntry(now time.Duration, index uint64) {
 
 // isTooSlow reports whether enough slow writes have occurred to transfer leadership.
 func (p *slowDiskDetector) isTooSlow() bool {
-	return p.slowCount >= maxSlowSyncs || (p.slowCount >= minSlowSyncs && time.Duration(p.slowCount)*p.maxSyncTime >= maxSlowSyncTime)
+	return p.slowCount >= maxSlowSyncs || (p.stalls >= minStalls && p.stallTime >= maxStallTime)
 }
 
 // checkDisk transfers leadership after too many slow writes. A write is slow if the local sync took at least slowSyncThreshold,
@@ -320,7 +325,7 @@ func (p *slowDiskDetector) isTooSlow() bool {
 func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 	p := &l.disk
 	if !l.leading {
-		p.sampledIndex, p.slowCount = 0, 0
+		p.sampledIndex, p.slowCount, p.stalls, p.stallTime = 0, 0, 0, 0
 	}
 	if p.sampledIndex == 0 {
 		return
@@ -332,8 +337,12 @@ func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 	}
 	p.sampledIndex = 0
 	if p.maxSyncTime < slowSyncThreshold || !l.applied.members.isQuorum(p.ackedBy(p.sentAt+p.maxSyncTime/2)) {
-		p.slowCount = max(p.slowCount-1, 0)
+		p.slowCount, p.stalls, p.stallTime = max(p.slowCount-1, 0), 0, 0
 		return
+	}
+	if l.applied.members.isQuorum(p.ackedBy(p.sentAt + p.maxSyncTime/stallFactor)) {
+		p.stalls++
+		p.stallTime += p.maxSyncTime
 	}
 	p.slowCount++
 	if !p.isTooSlow() || l.transfer != nil || (p.lastTransferAt != 0 && now-p.lastTransferAt < slowDiskTransferInterval) {
@@ -341,7 +350,7 @@ func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
 	}
 	l.cfg.Logger.Warn().Dur("sync", p.maxSyncTime).Int("syncs", p.slowCount).
 		Msg("transferring leadership because the disk is slow")
-	p.slowCount, p.lastTransferAt = 0, now
+	p.slowCount, p.stalls, p.stallTime, p.lastTransferAt = 0, 0, 0, now
 	l.beginTransfer(now, TransferRequest{Done: func(err error) {
 		if err != nil {
 			l.cfg.Logger.Warn().Err(err).Msg("leadership transfer failed")

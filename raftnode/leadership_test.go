@@ -3,6 +3,8 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+	"math"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -402,6 +404,24 @@ func TestSlowLeaderHandsOver(t *testing.T) {
 		}
 		if slow.moves && c.waitForLeader().slow != 0 {
 			t.Errorf("%s slow: a slow one leads", slow.name)
+		}
+	}
+}
+
+// TestEquallySlowDisksKeepTheirLeader checks that the leadership does not move by chance if all disks have the same, widely varying
+// sync times.
+func TestEquallySlowDisksKeepTheirLeader(t *testing.T) {
+	const median = 100 * time.Millisecond
+	c := newSimCluster(t, 11, 3, smallTuning())
+	l, random := c.waitForLeader(), rand.New(rand.NewPCG(11, 0))
+	for i := range 2000 {
+		for _, n := range c.nodes {
+			n.slow = min(time.Duration(float64(median)*math.Exp(random.NormFloat64())), 4*median)
+		}
+		l.proposeValues(fmt.Sprint(i))
+		c.runFor(5 * median)
+		if c.waitForLeader() != l {
+			t.Fatalf("the leadership moved at write %d", i)
 		}
 	}
 }
