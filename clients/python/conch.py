@@ -2485,7 +2485,8 @@ class _Lock:
         """Start a release, which no cancellation stops. Return the loss of the hold, if this is its first release."""
         if hold.process != os.getpid():
             return hold.over()
-        lost = None if hold.given_back else hold.over()
+        over = hold.over()  # before given_back, or another thread's release could pass for a loss
+        lost = None if hold.given_back else over
         hold.releaser = hold.releaser or weakref.ref(caller)
         hold.give_back()
         return lost

@@ -61,7 +61,8 @@ def test_a_loss_just_before_acquire_returns_is_reported(client, name, pause):
     until(lambda: losses)
 
 
-def test_two_releases_at_once_are_no_loss(client, name):
+@pytest.mark.parametrize("release", [lambda lock, _: lock.release(), lambda _, hold: hold.give_back()], ids=["release", "give_back"])
+def test_two_releases_at_once_are_no_loss(client, name, release):
     lock = client.lock(name, ttl=600)
     assert lock.acquire()
     hold, this_thread = lock._hold(), threading.current_thread()
@@ -75,7 +76,7 @@ def test_two_releases_at_once_are_no_loss(client, name):
         return is_live()
 
     hold.is_live = release_in_another_thread
-    hold.give_back()
+    release(lock, hold)
     assert not hold._was_lost
 
 
