@@ -67,5 +67,6 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798517791101", "the simulation's own: an entry without elapsed time ended a grace period and granted the claim, which counted as overdue"},
 		{"1798524292219", "a clock that was corrected while its node was cut off formed a majority with the next wrong clock"},
 		{"1798622267576", "a follower whose backlog exceeded a log segment synced once for each further message, and stalled for 13 s"},
+		{"1798640263418", "two of four clocks were wrong by different amounts, and the cell kept a wrong time although the other two agreed"},
 	}
 }

@@ -12,10 +12,11 @@ import (
 //
 //  1. Each node polls the clocks of the others. A reading is attributed to the midpoint of its round trip, and is discarded if
 //     the round trip was slow, because the delay would make the clock seem behind.
-//  2. The leader proposes the median reading with every entry. With an even number of clocks, the time keeps running as long as
-//     it is between the two middle readings. If the earlier reading is clearly behind the cell's time, the later reading is
-//     used, unless it is maxApplyLagMillis or more ahead. A node that knows exactly half of at least four clocks applies this
-//     rule to its earliest and latest reading, unless its last entry may be old.
+//  2. The leader proposes the median reading with every entry. With an even number of clocks, that is the middle reading which
+//     more clocks confirm. In a tie, the time keeps running as long as it is between the two middle readings. If the earlier
+//     reading is clearly behind the cell's time, the later reading is used, unless it is maxApplyLagMillis or more ahead. A node
+//     that knows exactly half of at least four clocks applies the rule for a tie to its earliest and latest reading, unless its
+//     last entry may be old.
 //  3. An entry that sets the time back, or far ahead, is marked as a correction ([machine.Header]).
 //
 // A new leader waits briefly for the clocks of a quorum. On a node that knows only its own clock, or fewer than half of the clocks,
@@ -185,7 +186,7 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 		l.readingsBuf = append(l.readingsBuf, l.localMillis+c.offsetMillis)
 	}
 	slices.Sort(l.readingsBuf)
-	lowMedian, highMedian := l.readingsBuf[(len(l.readingsBuf)-1)/2], l.readingsBuf[len(l.readingsBuf)/2]
+	lowMedian, highMedian := medians(l.readingsBuf)
 	extrapolated = l.baseMillis + (l.now - l.baseSetAt).Milliseconds()
 	knowsHalf := len(l.peers) > 0 && 2*len(l.readingsBuf) == l.memberCount
 	if knowsHalf && l.baseIsCurrent { // Half of the clocks include a correct one, but it may be any of them.
@@ -205,6 +206,32 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 		return highMedian, extrapolated
 	}
 	return min(max(extrapolated, lowMedian), highMedian), extrapolated
+}
+
+// medians returns the two middle values of the sorted readings. If they contradict each other and more clocks confirm one of them,
+// it returns that value twice, because wrong clocks rarely agree.
+func medians(readings []int64) (low, high int64) {
+	low, high = readings[(len(readings)-1)/2], readings[len(readings)/2]
+	if !exceedsDrift(low, high) {
+		return low, high
+	}
+	switch forLow, forHigh := countAgreeing(readings, low), countAgreeing(readings, high); {
+	case forLow > forHigh:
+		return low, low
+	case forHigh > forLow:
+		return high, high
+	}
+	return low, high
+}
+
+// countAgreeing returns the number of readings that differ from millis only by drift.
+func countAgreeing(readings []int64, millis int64) (n int) {
+	for _, reading := range readings {
+		if !exceedsDrift(reading, millis) {
+			n++
+		}
+	}
+	return n
 }
 
 // compensateApplyLag returns the time of a follower that knows a minority of the clocks. The extrapolated time is behind if the last

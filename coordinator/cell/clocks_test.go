@@ -189,6 +189,10 @@ func TestTimeFromFewClocks(t *testing.T) {
 		"a minority is far ahead":             {members: 5, clocks: []int64{3600, 3600}},
 		"a minority is behind":                {members: 5, clocks: []int64{-30, -30}},
 		"a minority with one wrong clock":     {members: 5, lastEntry: -17, clocks: []int64{30, 0}},
+		"two agree, two are ahead":            {members: 4, leading: true, lastEntry: 2000, clocks: []int64{2000, 0, 400, 0}},
+		"two agree, two are behind":           {members: 5, lastEntry: -400, clocks: []int64{0, -400, -2000, 0}},
+		"two against two":                     {members: 4, leading: true, clocks: []int64{400, 0, 400, 0}},
+		"two against two that are behind":     {members: 4, leading: true, clocks: []int64{-400, 0, -400, 0}},
 		"only the node's own clock":           {members: 3, clocks: []int64{30}},
 	} {
 		clocks := newClockSync(&sharedState{leading: tc.leading})
