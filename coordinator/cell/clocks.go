@@ -186,7 +186,7 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 		l.readingsBuf = append(l.readingsBuf, l.localMillis+c.offsetMillis)
 	}
 	slices.Sort(l.readingsBuf)
-	lowMedian, highMedian := medians(l.readingsBuf)
+	lowMedian, highMedian := medians(l.readingsBuf, l.memberCount)
 	extrapolated = l.baseMillis + (l.now - l.baseSetAt).Milliseconds()
 	knowsHalf := len(l.peers) > 0 && 2*len(l.readingsBuf) == l.memberCount
 	if knowsHalf && l.baseIsCurrent { // Half of the clocks include a correct one, but it may be any of them.
@@ -209,10 +209,11 @@ func (l *clockSync) wallTime() (now, extrapolated int64) {
 }
 
 // medians returns the two middle values of the sorted readings. If they contradict each other and more clocks confirm one of them,
-// it returns that value twice, because wrong clocks rarely agree.
-func medians(readings []int64) (low, high int64) {
+// it returns that value twice, because wrong clocks rarely agree. That does not apply if more than two of the members' clocks are
+// unknown, because most readings may then be wrong.
+func medians(readings []int64, members int) (low, high int64) {
 	low, high = readings[(len(readings)-1)/2], readings[len(readings)/2]
-	if !exceedsDrift(low, high) {
+	if !exceedsDrift(low, high) || members-len(readings) > 2 {
 		return low, high
 	}
 	switch forLow, forHigh := countAgreeing(readings, low), countAgreeing(readings, high); {

@@ -180,20 +180,21 @@ func TestTimeFromFewClocks(t *testing.T) {
 		clocks              []int64 // the first is the node's own clock
 		want                int64
 	}{
-		"half corrects a time that is ahead":  {members: 4, leading: true, lastEntry: 3600, clocks: []int64{0, 0}},
-		"half corrects a time that is behind": {members: 4, leading: true, lastEntry: -3600, clocks: []int64{0, 0}},
-		"half with one correct clock":         {members: 6, clocks: []int64{0, 3600, 3600}},
-		"half after an outage":                {members: 6, entryIsOld: true, lastEntry: -600, clocks: []int64{0, 0, -300}},
-		"drift does not make a clock wrong":   {members: 3, entryIsOld: true, lastEntry: 1, clocks: []int64{0, 3600}, want: 1},
-		"a leader ignores a minority":         {members: 5, leading: true, clocks: []int64{30, 30}},
-		"a minority is far ahead":             {members: 5, clocks: []int64{3600, 3600}},
-		"a minority is behind":                {members: 5, clocks: []int64{-30, -30}},
-		"a minority with one wrong clock":     {members: 5, lastEntry: -17, clocks: []int64{30, 0}},
-		"two agree, two are ahead":            {members: 4, leading: true, lastEntry: 2000, clocks: []int64{2000, 0, 400, 0}},
-		"two agree, two are behind":           {members: 5, lastEntry: -400, clocks: []int64{0, -400, -2000, 0}},
-		"two against two":                     {members: 4, leading: true, clocks: []int64{400, 0, 400, 0}},
-		"two against two that are behind":     {members: 4, leading: true, clocks: []int64{-400, 0, -400, 0}},
-		"only the node's own clock":           {members: 3, clocks: []int64{30}},
+		"half corrects a time that is ahead":    {members: 4, leading: true, lastEntry: 3600, clocks: []int64{0, 0}},
+		"half corrects a time that is behind":   {members: 4, leading: true, lastEntry: -3600, clocks: []int64{0, 0}},
+		"half with one correct clock":           {members: 6, clocks: []int64{0, 3600, 3600}},
+		"half after an outage":                  {members: 6, entryIsOld: true, lastEntry: -600, clocks: []int64{0, 0, -300}},
+		"drift does not make a clock wrong":     {members: 3, entryIsOld: true, lastEntry: 1, clocks: []int64{0, 3600}, want: 1},
+		"a leader ignores a minority":           {members: 5, leading: true, clocks: []int64{30, 30}},
+		"a minority is far ahead":               {members: 5, clocks: []int64{3600, 3600}},
+		"a minority is behind":                  {members: 5, clocks: []int64{-30, -30}},
+		"a minority with one wrong clock":       {members: 5, lastEntry: -17, clocks: []int64{30, 0}},
+		"two agree, two are ahead":              {members: 4, leading: true, lastEntry: 2000, clocks: []int64{2000, 0, 400, 0}},
+		"two agree, two are behind":             {members: 5, lastEntry: -400, clocks: []int64{0, -400, -2000, 0}},
+		"two against two":                       {members: 4, leading: true, clocks: []int64{400, 0, 400, 0}},
+		"two against two that are behind":       {members: 4, leading: true, clocks: []int64{-400, 0, -400, 0}},
+		"one correct clock among four of seven": {members: 7, leading: true, clocks: []int64{0, -400, 400, 400}},
+		"only the node's own clock":             {members: 3, clocks: []int64{30}},
 	} {
 		clocks := newClockSync(&sharedState{leading: tc.leading})
 		clocks.cfg.Wall = func() int64 { return firstMillis + tc.clocks[0]*1000 }
