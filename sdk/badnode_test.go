@@ -123,3 +123,32 @@ func TestHolderLeavesCutOffLeaderBehindLoadBalancer(t *testing.T) {
 		}
 	}
 }
+
+// TestHolderSkipsLeaderlessNodeAfterHungLeader checks that a holder whose leader hangs does not spend the rest of its TTL on the next
+// node, if that node says in its hello that it has no leader.
+func TestHolderSkipsLeaderlessNodeAfterHungLeader(t *testing.T) {
+	for _, ttl := range []time.Duration{4 * time.Second, 5 * time.Second, DefaultTTL} {
+		for idle := ttl; idle < ttl*4/3; idle += ttl / 12 {
+			withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+				s, leader := mustOpenSession(t, c, WithTTL(ttl)), f.nodes["n1:1"]
+				f.withLock(func() {
+					hint := &api.LeaderHint{Node: "n1:1", Endpoint: "n1:1"}
+					for st := range leader.streams {
+						st.sendResponse(&api.Response{Result: &api.Response_Leader{Leader: hint}})
+					}
+				})
+				time.Sleep(idle)
+				f.withLock(func() {
+					leader.dropsTraffic = true
+					f.nodes["n2:1"].cutOff, f.nodes["n2:1"].hint = true, &api.LeaderHint{}
+					f.nodes["n3:1"].hint = &api.LeaderHint{Node: "n3:1", Endpoint: "n3:1"}
+				})
+				time.Sleep(ttl)
+				synctest.Wait()
+				if state := s.State(); state != Healthy {
+					t.Errorf("TTL %v, after %v: the session is %v, want %v", ttl, idle, state, Healthy)
+				}
+			})
+		}
+	}
+}

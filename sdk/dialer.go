@@ -34,6 +34,7 @@ type dialer struct {
 	// Only the connecting goroutine uses these fields.
 	reconnecting bool            // Dial has succeeded
 	lastFailed   failover.Target // where a connection broke last
+	timedOut     bool            // that connection's node had stopped responding, so an election has had time to finish
 
 	// Guarded by core.mu.
 	lazy       lazyStart
@@ -131,7 +132,7 @@ func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.L
 type openFunc func(context.Context, failover.Target) (*link.Link, error)
 
 // dialFirst races the endpoints, and returns the first connection that succeeds. It returns nil if all attempts fail. The client's
-// first connection goes to a node without a leader only if no other node has one.
+// first connection, and one that follows a timeout, goes to a node without a leader only if no other node has one.
 func (d *dialer) dialFirst(parent context.Context, endpoints []string, open openFunc) *link.Link {
 	ctx, cancel := context.WithTimeout(parent, d.cfg.DialTimeout)
 	defer cancel()
@@ -140,7 +141,7 @@ func (d *dialer) dialFirst(parent context.Context, endpoints []string, open open
 		Discard: func(l *link.Link) { l.Close(ErrClosed) },
 		Failed:  func(endpoint string, err error) { d.handleDialError(ctx, endpoint, err) },
 	}
-	if !d.reconnecting { // After a failover all clients reconnect, and must not each connect to all nodes.
+	if !d.reconnecting || d.timedOut { // After a crash all clients reconnect during the election, and must not each connect to all nodes.
 		race.Degraded = func(l *link.Link) bool { return l.Leader != nil && l.Leader.GetNode() == "" }
 	}
 	l, _ := race.Run(ctx)
@@ -253,6 +254,7 @@ func (d *dialer) recordFailureLocked(endpoint string, err error) { d.failures[en
 // address. It uses the dialer's hint, because a cut-off leader steps down and clears the connection's hint.
 func (d *dialer) avoidLocked(l *conn) {
 	d.lastFailed = failover.Target{Endpoint: l.Endpoint, Address: l.Address}
+	d.timedOut = l.suspectSince != 0 || l.pingedAt > l.lastReceivedAt
 	if l.Node != "" && d.leader.GetNode() == l.Node && d.leader.GetEndpoint() != l.Endpoint {
 		d.leader = nil
 	}
