@@ -152,3 +152,21 @@ func TestHolderSkipsLeaderlessNodeAfterHungLeader(t *testing.T) {
 		}
 	}
 }
+
+// TestReconnectDuringElectionWaitsLittleForHungNode checks that a client settles for a node without a leader soon, if the only
+// other candidate hangs.
+func TestReconnectDuringElectionWaitsLittleForHungNode(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.withLock(func() { f.nodes["n2:1"].hint, f.nodes["n3:1"].dropsTraffic = &api.LeaderHint{}, true })
+		d, began := newClient(c.cfg).conns.dialer, time.Now()
+		d.reconnecting, d.timedOut = true, true
+		l := d.dialFirst(t.Context(), []string{"n2:1", "n3:1"}, d.open)
+		if l == nil {
+			t.Fatal("no connection")
+		}
+		l.Close(ErrClosed)
+		if took := time.Since(began); took > dialStagger {
+			t.Errorf("connected after %v, want at most %v", took, dialStagger)
+		}
+	})
+}

@@ -34,7 +34,7 @@ type dialer struct {
 	// Only the connecting goroutine uses these fields.
 	reconnecting bool            // Dial has succeeded
 	lastFailed   failover.Target // where a connection broke last
-	timedOut     bool            // that connection's node had stopped responding, so an election has had time to finish
+	timedOut     bool            // that connection's node had stopped responding, so an election has usually finished
 
 	// Guarded by core.mu.
 	lazy       lazyStart

@@ -21,6 +21,8 @@ import (
 const (
 	// repeatDelay is the least time between the last attempt of one pass through the endpoints and the next pass.
 	repeatDelay = time.Second
+	// maxFallbackWait limits the stagger delay once there is a degraded result, which is better than a long wait for a hung node.
+	maxFallbackWait = 250 * time.Millisecond
 	// maxAttemptsPerTarget limits the concurrent attempts for one endpoint or address.
 	maxAttemptsPerTarget = 3
 	// maxAddresses limits how many addresses of a name are tried.
@@ -133,7 +135,7 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 			if len(s.queue) > 0 {
 				timer.Reset(0)
 			} else if s.fallback != nil {
-				timer.Reset(s.Stagger)
+				timer.Reset(s.nextDelay())
 			}
 		}
 	}
@@ -147,7 +149,10 @@ func (s *run[T]) beginPass() {
 }
 
 func (s *run[T]) nextDelay() time.Duration {
-	if len(s.queue) == 0 && s.fallback == nil {
+	if s.fallback != nil {
+		return min(s.Stagger, maxFallbackWait)
+	}
+	if len(s.queue) == 0 {
 		return max(s.Stagger, repeatDelay)
 	}
 	return s.Stagger
