@@ -112,14 +112,20 @@ func (c *testClient) waitUntil(what string, f func() bool) {
 // sendRequest sends a request and returns the request's ID.
 func (c *testClient) sendRequest(req *api.Request) uint64 {
 	c.t.Helper()
+	id, err := c.trySendRequest(req)
+	if err != nil {
+		c.t.Fatalf("send %T: %v", req.GetOp(), err)
+	}
+	return id
+}
+
+// trySendRequest is like sendRequest, but returns the error of the stream.
+func (c *testClient) trySendRequest(req *api.Request) (uint64, error) {
 	c.mu.Lock()
 	c.id++
 	req.Id = c.id
 	c.mu.Unlock()
-	if err := c.stream.Send(&api.ClientFrames{Requests: []*api.Request{req}}); err != nil {
-		c.t.Fatalf("send %T: %v", req.GetOp(), err)
-	}
-	return req.Id
+	return req.Id, c.stream.Send(&api.ClientFrames{Requests: []*api.Request{req}})
 }
 
 // awaitResponse waits for the next response to a request.

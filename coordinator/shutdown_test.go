@@ -58,7 +58,8 @@ func TestFailedSync(t *testing.T) {
 	a := node.connectClient()
 	session := a.openSession(time.Minute)
 	broken.arm()
-	id := a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, 1, "x")}})
+	// The node may stop, and end the stream, before the send returns.
+	id, _ := a.trySendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, 1, "x")}})
 	select {
 	case <-node.Done():
 	case <-time.After(waitTimeout):
