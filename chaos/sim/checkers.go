@@ -58,7 +58,7 @@ func newCheckers(w *world, initialLevel machine.Level) checkers {
 		{Invariants, predecessors},
 		{Invariants, c.resizes},
 		{Leaders, c.elections},
-		{Interventions, invariants.InterventionChecker{}},
+		{Interventions, invariants.NewInterventionChecker()},
 		{Specification, c.keys},
 		{Quotas, invariants.NewQuotaChecker(usage)},
 		{FIFO, &invariants.WakeupChecker{FIFO: fifo, Holders: c.holders, Delays: c.delays, Resizes: c.resizes}},

@@ -8,6 +8,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/elections"
 	"github.com/conch-lock/conch/locks"
+	"github.com/conch-lock/conch/sessions"
 )
 
 // The situations that this file counts.
@@ -19,10 +20,24 @@ var (
 )
 
 // InterventionChecker checks that an operator's command ends the tenure that it names, and that the holder is notified.
-type InterventionChecker struct{}
+//
+// The locks of a session outlast it if they are removed over several revisions. The end of the session has then notified their holder.
+type InterventionChecker struct {
+	sessionEnds map[sessions.ID]uint64 // the revision at which each session was notified of its end
+}
+
+// NewInterventionChecker returns a checker for a new cell.
+func NewInterventionChecker() *InterventionChecker {
+	return &InterventionChecker{sessionEnds: map[sessions.ID]uint64{}}
+}
 
 // Check implements [Checker].
-func (InterventionChecker) Check(e *AppliedEntry) error {
+func (c *InterventionChecker) Check(e *AppliedEntry) error {
+	for _, event := range e.Output.Events {
+		if event.Kind == machine.SessionOver && event.Why != locks.NotEnded {
+			c.sessionEnds[event.Session] = event.Revision
+		}
+	}
 	for r := range e.validResponses {
 		t, ok := forcedEndOf(r.Op, e.Machine.Level())
 		if !ok || !r.succeeded() {
@@ -31,7 +46,7 @@ func (InterventionChecker) Check(e *AppliedEntry) error {
 		if e.Machine.Level() >= 5 {
 			t.note.Identity = r.Identity
 		}
-		if err := checkForcedEnd(t, r.Reply.Revision, e.Output); err != nil {
+		if err := c.checkForcedEnd(t, r.Reply.Revision, e.Output); err != nil {
 			return err
 		}
 		if t.note.By != "" {
@@ -82,7 +97,7 @@ func (t forcedEnd) coveredSituation() coverage.Situation {
 }
 
 // checkForcedEnd returns an error unless the revision ended the tenure with the operator's note, and the holder was notified.
-func checkForcedEnd(t forcedEnd, revision uint64, out machine.Output) error {
+func (c *InterventionChecker) checkForcedEnd(t forcedEnd, revision uint64, out machine.Output) error {
 	var ended locks.Tenure
 	for i := range out.Changes {
 		e := &out.Changes[i]
@@ -120,6 +135,9 @@ func checkForcedEnd(t forcedEnd, revision uint64, out machine.Output) error {
 	}
 	if note != t.note {
 		return fmt.Errorf("the tenure of %s with token %d was ended with %+v, and the history has %+v", t.name, t.token, t.note, note)
+	}
+	if at, ok := c.sessionEnds[ended.Session]; ok && at < revision {
+		return nil
 	}
 	for _, e := range out.Events {
 		if e.Kind == machine.ClaimOver && e.Session == ended.Session && e.Reply.Token == ended.Token && e.Reply.Code == t.code {

@@ -15,6 +15,7 @@ import (
 func TestForced(t *testing.T) {
 	m := machine.New(machine.Limits{})
 	defer m.Close()
+	c := NewInterventionChecker()
 	var index uint64
 	apply := func(ops ...machine.Op) machine.Output {
 		index++
@@ -49,28 +50,44 @@ func TestForced(t *testing.T) {
 		if p.Code != machine.OK || !ok {
 			t.Fatalf("%T: code %d: %s", op, p.Code, p.Message)
 		}
-		if err := checkForcedEnd(o, p.Revision, out); err != nil {
+		if err := c.checkForcedEnd(o, p.Revision, out); err != nil {
 			t.Errorf("%T: %v", op, err)
 		}
 		silent := out
 		silent.Events = nil
-		if err := checkForcedEnd(o, p.Revision, silent); !strings.Contains(fmt.Sprint(err), "is not notified") {
+		if err := c.checkForcedEnd(o, p.Revision, silent); !strings.Contains(fmt.Sprint(err), "is not notified") {
 			t.Errorf("%T, without an event: %v", op, err)
 		}
+		holder := sessions.ID(1)
+		if o.token == 3 {
+			holder = 2
+		}
+		wantNoViolation(t, "it ended before", checkerAfterSessionEnd(t, holder, p.Revision-1).checkForcedEnd(o, p.Revision, silent))
+		wantViolation(t, "it ended later", checkerAfterSessionEnd(t, holder, p.Revision).checkForcedEnd(o, p.Revision, silent))
+		wantViolation(t, "another one ended", checkerAfterSessionEnd(t, 3-holder, p.Revision-1).checkForcedEnd(o, p.Revision, silent))
 		idle := out
 		idle.Changes = nil
-		if err := checkForcedEnd(o, p.Revision, idle); !strings.Contains(fmt.Sprint(err), "did not do it") {
+		if err := c.checkForcedEnd(o, p.Revision, idle); !strings.Contains(fmt.Sprint(err), "did not do it") {
 			t.Errorf("%T, nothing done: %v", op, err)
 		}
-		if err := checkForcedEnd(o, p.Revision+1, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
+		if err := c.checkForcedEnd(o, p.Revision+1, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
 			t.Errorf("%T, at another revision: %v", op, err)
 		}
 		o.token++
-		if err := checkForcedEnd(o, p.Revision, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
+		if err := c.checkForcedEnd(o, p.Revision, out); !strings.Contains(fmt.Sprint(err), "did not do it") {
 			t.Errorf("%T, another token: %v", op, err)
 		}
 	}
 	if _, ok := forcedEndOf(&machine.Resign{Leadership: machine.Leadership{Request: request(1, 3), Name: "e", Token: 2}}, m.Level()); ok {
 		t.Error("a leader that resigns is taken for an operator")
 	}
+}
+
+// checkerAfterSessionEnd returns a checker that has seen a session expire at a revision.
+func checkerAfterSessionEnd(t *testing.T, id sessions.ID, revision uint64) *InterventionChecker {
+	t.Helper()
+	c := NewInterventionChecker()
+	end := machine.Event{Kind: machine.SessionOver, Session: id, Why: locks.Expired, Revision: revision}
+	wantNoViolation(t, "a session ends", c.Check(&AppliedEntry{Output: machine.Output{Events: []machine.Event{end}}}))
+	return c
 }
