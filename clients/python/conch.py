@@ -678,6 +678,11 @@ def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
     return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
 
 
+def _is_cut_short(status: int, text: bytes) -> bool:
+    """Report whether invalid JSON is the start of a node's response. A proxy that speaks HTTP/1.0 takes a node's failure for the end."""
+    return status == 200 and text.lstrip()[:1] in (b"", b"{")
+
+
 def _lossy_value(message: Mapping[str, Any]) -> str:
     """Return the value of a holder or candidate, with invalid UTF-8 replaced."""
     return message.get("value") or base64.b64decode(message.get("valueBase64", "")).decode(errors="replace")
@@ -1175,6 +1180,8 @@ class _Transport:
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
             _failed_addresses[address] = _now()
         if answer is None:
+            if _is_cut_short(status, text):
+                raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} ended its response early")
             code = "UNKNOWN_OUTCOME" if status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
             raise ConchError(code, f"{endpoint} answered {status} {text[:200]!r}, which is not of Conch")
         self._heard = _now()

@@ -70,3 +70,22 @@ test("an overloaded node gets no second copy of a keep-alive", async (t) => {
   const { renew } = openSession(node.endpoint);
   assert.deepEqual([await renew(), await renew(), requests], [false, false, 2]);
 });
+
+/** Starts a proxy whose first response is complete as HTTP, but has the given body. Returns a function that sends one request. */
+async function startProxyWithFirstBody(t, body) {
+  let requests = 0;
+  const proxy = await startFakeNode(t, (_method, _body, response) => (requests++ ? { lock: { name: "a" } } : void response.end(body)));
+  return () => openClient(proxy.endpoint).core.transport.request("ShowLock", { name: "a" });
+}
+
+for (const body of ["", "  ", ' {"lock": {"na']) {
+  test(`a response that a proxy cut short to ${JSON.stringify(body)} is retried`, async (t) => {
+    const request = await startProxyWithFirstBody(t, body);
+    assert.deepEqual(await request(), { lock: { name: "a" } });
+  });
+}
+
+test("the page of another server is not retried", async (t) => {
+  const request = await startProxyWithFirstBody(t, "<html>");
+  await assert.rejects(request(), { code: "INTERNAL" });
+});

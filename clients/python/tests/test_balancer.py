@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import conch
 import pytest
 from conch import _sessions, _transport
+from conch._clock import _now
 from support import TIMEOUT, until
 
 ALIVE = 200, {"alive": [{"session": "1"}]}
@@ -45,7 +46,7 @@ class Node(BaseHTTPRequestHandler):
         self.server.requests.append(node)
         if self.server.nodes[node] is not HANG:
             status, message = self.server.nodes[node]
-            body = json.dumps(message).encode()
+            body = message if isinstance(message, bytes) else json.dumps(message).encode()
             with contextlib.suppress(OSError):  # the other copy has won
                 self.wfile.write(b"HTTP/1.1 %d -\r\nContent-Length: %d\r\n\r\n%s" % (status, len(body), body))
 
@@ -86,3 +87,18 @@ def test_a_late_copy_does_not_reuse_the_connection_to_the_bad_node(balancer, mon
 def test_an_overloaded_node_gets_no_second_copy(balancer):
     balancer.nodes = [OVERLOADED]
     assert [balancer.renew(), balancer.renew(), len(balancer.requests)] == [False, False, 2]
+
+
+@pytest.mark.parametrize("body", [b"", b"  ", b' {"lock": {"na'])
+def test_a_response_that_a_proxy_cut_short_is_retried(balancer, body):
+    balancer.nodes = [(200, body), (200, {"lock": {"name": "a"}})]
+    with conch.Client(f"127.0.0.1:{balancer.server_port}") as client:
+        assert client._runtimes.current.transport.call("ShowLock", {"name": "a"}, _now(), TIMEOUT) == {"lock": {"name": "a"}}
+    assert balancer.requests == [0, 1]
+
+
+def test_the_page_of_another_server_is_not_retried(balancer):
+    balancer.nodes = [(200, b"<html>")]
+    with conch.Client(f"127.0.0.1:{balancer.server_port}") as client, pytest.raises(conch.ConchError, match="not of Conch"):
+        client._runtimes.current.transport.call("ShowLock", {"name": "a"}, _now(), TIMEOUT)
+    assert balancer.requests == [0]

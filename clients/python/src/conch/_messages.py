@@ -49,6 +49,11 @@ def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
     return answer if isinstance(answer, dict) and (status not in (502, 503, 504) or "definite" in answer) else None
 
 
+def _is_cut_short(status: int, text: bytes) -> bool:
+    """Report whether invalid JSON is the start of a node's response. A proxy that speaks HTTP/1.0 takes a node's failure for the end."""
+    return status == 200 and text.lstrip()[:1] in (b"", b"{")
+
+
 def _lossy_value(message: Mapping[str, Any]) -> str:
     """Return the value of a holder or candidate, with invalid UTF-8 replaced."""
     return message.get("value") or base64.b64decode(message.get("valueBase64", "")).decode(errors="replace")

@@ -28,7 +28,7 @@ from ._connections import (
 from ._errors import ConchError
 from ._events import _Event
 from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _OPENING, _PAUSE, _REPEAT
-from ._messages import _in_cell, _parse_answer, _utf8
+from ._messages import _in_cell, _is_cut_short, _parse_answer, _utf8
 from ._workers import _log_later
 
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
@@ -265,6 +265,8 @@ class _Transport:
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
             _failed_addresses[address] = _now()
         if answer is None:
+            if _is_cut_short(status, text):
+                raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} ended its response early")
             code = "UNKNOWN_OUTCOME" if status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
             raise ConchError(code, f"{endpoint} answered {status} {text[:200]!r}, which is not of Conch")
         self._heard = _now()
