@@ -911,7 +911,9 @@ function parseResponse(endpoint, method, { status, text }) {
     message = JSON.parse(text);
   } catch {
     // A proxy that speaks HTTP/1.0 takes a node's failure for the end of the body. Other invalid JSON is reported below.
-    if (status === 200 && /^\s*(\{|$)/.test(text)) throw new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} ended its response early`);
+    const start = text.trimStart().slice(0, 1);
+    const cutShort = start === "{" || (status === 200 && !start);
+    if (cutShort) throw new ConchError("UNKNOWN_OUTCOME", `${endpoint.text} ended its response early`);
   }
   const fromGateway = [502, 503, 504].includes(status); // a proxy may have answered, also with JSON
   if (!message || typeof message !== "object" || (fromGateway && !("definite" in message))) {

@@ -72,15 +72,20 @@ test("an overloaded node gets no second copy of a keep-alive", async (t) => {
 });
 
 /** Starts a proxy whose first response is complete as HTTP, but has the given body. Returns a function that sends one request. */
-async function startProxyWithFirstBody(t, body) {
+async function startProxyWithFirstBody(t, body, status = 200) {
   let requests = 0;
-  const proxy = await startFakeNode(t, (_method, _body, response) => (requests++ ? { lock: { name: "a" } } : void response.end(body)));
+  const proxy = await startFakeNode(t, (_method, _body, response) => {
+    if (requests++) return { lock: { name: "a" } };
+    response.writeHead(status).end(body);
+  });
   return () => openClient(proxy.endpoint).core.transport.request("ShowLock", { name: "a" });
 }
 
-for (const body of ["", "  ", ' {"lock": {"na']) {
+const shortenedBodies = { "": 200, "  ": 200, ' {"lock": {"na': 200, '{"code": "HE': 409 };
+
+for (const [body, status] of Object.entries(shortenedBodies)) {
   test(`a response that a proxy cut short to ${JSON.stringify(body)} is retried`, async (t) => {
-    const request = await startProxyWithFirstBody(t, body);
+    const request = await startProxyWithFirstBody(t, body, status);
     assert.deepEqual(await request(), { lock: { name: "a" } });
   });
 }

@@ -89,9 +89,9 @@ def test_an_overloaded_node_gets_no_second_copy(balancer):
     assert [balancer.renew(), balancer.renew(), len(balancer.requests)] == [False, False, 2]
 
 
-@pytest.mark.parametrize("body", [b"", b"  ", b' {"lock": {"na'])
-def test_a_response_that_a_proxy_cut_short_is_retried(balancer, body):
-    balancer.nodes = [(200, body), (200, {"lock": {"name": "a"}})]
+@pytest.mark.parametrize("response", [(200, b""), (200, b"  "), (200, b' {"lock": {"na'), (409, b'{"code": "HE')])
+def test_a_response_that_a_proxy_cut_short_is_retried(balancer, response):
+    balancer.nodes = [response, (200, {"lock": {"name": "a"}})]
     with conch.Client(f"127.0.0.1:{balancer.server_port}") as client:
         assert client._runtimes.current.transport.call("ShowLock", {"name": "a"}, _now(), TIMEOUT) == {"lock": {"name": "a"}}
     assert balancer.requests == [0, 1]

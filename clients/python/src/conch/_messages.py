@@ -51,7 +51,8 @@ def _parse_answer(status: int, text: bytes) -> Optional[Dict[str, Any]]:
 
 def _is_cut_short(status: int, text: bytes) -> bool:
     """Report whether invalid JSON is the start of a node's response. A proxy that speaks HTTP/1.0 takes a node's failure for the end."""
-    return status == 200 and text.lstrip()[:1] in (b"", b"{")
+    start = text.lstrip()[:1]
+    return start == b"{" or (status == 200 and not start)
 
 
 def _lossy_value(message: Mapping[str, Any]) -> str:

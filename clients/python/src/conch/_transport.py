@@ -265,9 +265,10 @@ class _Transport:
         if answer is None or answer.get("code") in ("NO_LEADER", "UNAVAILABLE", "UNKNOWN_OUTCOME", "CELL_ELSEWHERE"):
             _failed_addresses[address] = _now()
         if answer is None:
-            if _is_cut_short(status, text):
+            from_gateway = status in (502, 503, 504)  # a proxy may have answered
+            if not from_gateway and _is_cut_short(status, text):
                 raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} ended its response early")
-            code = "UNKNOWN_OUTCOME" if status in (502, 503, 504) else "INTERNAL"  # a proxy may have answered
+            code = "UNKNOWN_OUTCOME" if from_gateway else "INTERNAL"
             raise ConchError(code, f"{endpoint} answered {status} {text[:200]!r}, which is not of Conch")
         self._heard = _now()
         if answer.get("code") == "CELL_ELSEWHERE":  # the nodes that have it come first from now on
