@@ -3,22 +3,22 @@
 package child
 
 import (
-	"bytes"
 	"os"
 	"slices"
 	"strconv"
+	"strings"
 )
 
-// daemonStartedProcesses lists the processes that a daemon started for CMD: they are not descendants, but have all of marks in
-// their environment. Only root can see such processes of other users.
-func daemonStartedProcesses(marks []string) []Process {
-	if len(marks) == 0 {
+// daemonStartedProcesses lists the processes that a daemon started for CMD: they are not descendants, but their environment
+// marks them as its work. Only root can see such processes of other users.
+func daemonStartedProcesses(spec Spec) []Process {
+	if len(spec.MarkerVariables) == 0 {
 		return nil
 	}
 	var out []Process
 	for _, children := range processesByParent() {
 		for _, p := range children {
-			if !p.zombie && p.hasEnvEntries(marks) && p.isOutsideTree() {
+			if !p.zombie && p.isMarkedFor(spec) && p.isOutsideTree() {
 				out = append(out, p.asUnstoppable(StartedByDaemon))
 			}
 		}
@@ -41,14 +41,17 @@ func (p proc) isOutsideTree() bool {
 	return false
 }
 
-// hasEnvEntries reports whether p was started with all of marks in its environment.
-func (p proc) hasEnvEntries(marks []string) bool {
-	env, err := os.ReadFile("/proc/" + strconv.Itoa(p.pid) + "/environ")
-	if err != nil || len(env) == 0 {
+// isMarkedFor reports whether the environment that p was started with has all marker variables of spec, and no foreign entry.
+func (p proc) isMarkedFor(spec Spec) bool {
+	text, err := os.ReadFile("/proc/" + strconv.Itoa(p.pid) + "/environ")
+	if err != nil {
 		return false
 	}
-	env = append([]byte{0}, env...)
-	return !slices.ContainsFunc(marks, func(mark string) bool {
-		return !bytes.Contains(env, []byte("\x00"+mark+"\x00"))
-	})
+	env := strings.Split(string(text), "\x00")
+	for _, mark := range spec.MarkerVariables {
+		if !slices.Contains(env, mark) {
+			return false
+		}
+	}
+	return spec.IsForeignEntry == nil || !slices.ContainsFunc(env, spec.IsForeignEntry)
 }

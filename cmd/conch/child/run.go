@@ -371,7 +371,7 @@ func (r *runner) findUnstoppable(afterKill bool) []Process {
 // that daemons run for CMD. more is false if there are no such processes.
 func (r *runner) warnUnstoppable(ps []Process) (more bool) {
 	if r.result.Lost {
-		ps = append(ps, daemonStartedProcesses(r.spec.MarkerVariables)...)
+		ps = append(ps, daemonStartedProcesses(r.spec)...)
 	}
 	if r.warnings.shouldWarn(ps) && r.spec.Unstoppable != nil {
 		r.spec.Unstoppable(ps, r.result.Lost)

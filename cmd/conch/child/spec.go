@@ -35,9 +35,12 @@ type Spec struct {
 	// Unstoppable is called with the processes that conch cannot stop, immediately and then periodically until they have exited.
 	// It may be nil.
 	Unstoppable func(ps []Process, lost bool)
-	// MarkerVariables are the entries of Env that are unique to this tenure. After the lock is lost, a process that has all of them in its
-	// environment counts as part of the command's work, even if a daemon started it.
+	// MarkerVariables are the entries of Env that identify this tenure in its cell. After the lock is lost, a process that has all of
+	// them in its environment counts as part of the command's work, even if a daemon started it.
 	MarkerVariables []string
+	// IsForeignEntry reports whether an environment entry shows that a process belongs to another tenure, although the process has all
+	// MarkerVariables. IsForeignEntry may be nil.
+	IsForeignEntry func(entry string) bool
 
 	// Signals delivers the signals that conch receives; see Listen.
 	Signals <-chan os.Signal

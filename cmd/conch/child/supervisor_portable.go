@@ -140,7 +140,7 @@ func (g *guard) signalAll(sig unix.Signal) { g.tree.signal(sig) }
 func handlesSignal(int, unix.Signal) bool { return true }
 
 // daemonStartedProcesses finds nothing, because there is no portable way to read the environment of another process.
-func daemonStartedProcesses([]string) []Process { return nil }
+func daemonStartedProcesses(Spec) []Process { return nil }
 
 // suspendAndWait stops this process, and returns when it is continued.
 func suspendAndWait() {

@@ -499,7 +499,8 @@ func TestKeyWatchAndHistory(t *testing.T) {
 			"sh", "-c", `echo "$CONCH_EVENT $CONCH_KEY $CONCH_REVISION ${CONCH_VALUE-none} ${CONCH_PREV_VALUE-none} $CONCH_ENDPOINTS" >> "$0"; test "$CONCH_EVENT" = put || exit 4`,
 			file)
 		seen, _ := os.ReadFile(file)
-		want := fmt.Sprintf("put k %d new %s 127.0.0.1:7654\ndelete k %d none %s 127.0.0.1:7654\n", put, before[0], deleted, before[1])
+		want := fmt.Sprintf("put k %d new %s %s\ndelete k %d none %s %s\n",
+			put, before[0], processEndpoint, deleted, before[1], processEndpoint)
 		if got.code != 4 || string(seen) != want || got.err != fmt.Sprintf("conch: sh failed with exit code 4 at revision %d\n", deleted) {
 			t.Errorf("watch %s: exit status %d, %q want %q; stderr %s", prev, got.code, seen, want, got.err)
 		}

@@ -44,6 +44,10 @@ type commandResult struct {
 	out, err string
 }
 
+// processEndpoint is the endpoint of the in-memory cells of this process. After a loss, conch recognizes a command's processes by
+// the endpoints, lock, session and token in their environment. The last three are the same in concurrent runs of a test.
+var processEndpoint = fmt.Sprintf("test-%d:7654", os.Getpid())
+
 // newTestApp returns an App that writes to buffers and has the environment env. The App connects to c, or fails with
 // dialErr if c is nil. In real time, no session or timeout expires unless the test arranges that.
 func newTestApp(c *memcell.Node, dialErr error, env map[string]string) (*app.App, *bytes.Buffer, *bytes.Buffer) {
@@ -53,10 +57,16 @@ func newTestApp(c *memcell.Node, dialErr error, env map[string]string) (*app.App
 	a.Version, a.Out = Release, &out
 	a.Getenv = func(name string) (string, bool) {
 		v, ok := env[name]
-		if !ok && patient && (name == "CONCH_TTL" || name == "CONCH_TIMEOUT") {
-			return testenv.Timeout.String(), true
+		if ok || !patient {
+			return v, ok
 		}
-		return v, ok
+		switch name {
+		case "CONCH_TTL", "CONCH_TIMEOUT":
+			return testenv.Timeout.String(), true
+		case "CONCH_ENDPOINTS":
+			return processEndpoint, true
+		}
+		return "", false
 	}
 	a.Dial = func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error) {
 		if c == nil {

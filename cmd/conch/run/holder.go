@@ -60,6 +60,7 @@ func (s *holder) run(extraEnv ...string) error {
 		Deadline:        s.tenure.Deadline,
 		DeadlineEvery:   min(max(t.TTL/20, 10*time.Millisecond), time.Second),
 		MarkerVariables: append(extraEnv, a.Endpoints),
+		IsForeignEntry:  func(entry string) bool { return a.isFromOtherCell(entry, s.tenure.Token()) },
 		Unstoppable:     s.warnUnstoppable,
 		StderrCopy:      s.stderrCopy,
 	})

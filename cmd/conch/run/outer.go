@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -42,6 +43,12 @@ func (p *waiter) wrapIfOuterHolder(err error) error {
 // checksum of its cell and endpoints, and the tokens of the locks that stay held until the child has ended.
 const UnderVariable = "CONCH_UNDER"
 
+var enclosingCommandPattern = regexp.MustCompile(`^\d+ [0-9a-f]{8}( \d+)+$`)
+
+// DescribesEnclosingCommand reports whether a conch command wrote this value of UnderVariable. Users set the same variable to a
+// path, for the --under flag.
+func DescribesEnclosingCommand(value string) bool { return enclosingCommandPattern.MatchString(value) }
+
 // deadlockRecheckDelay is how long to wait after ErrDeadlock before checking again that the enclosing command still waits for
 // this process. That command may have been about to end.
 const deadlockRecheckDelay = 200 * time.Millisecond
@@ -78,6 +85,16 @@ func (a *Program) underEnv(own sdk.Token) string {
 		env += " " + t.String()
 	}
 	return env
+}
+
+// isFromOtherCell reports whether an environment entry is the UnderVariable of a holder that got the same token in another cell.
+func (a *Program) isFromOtherCell(entry string, token sdk.Token) bool {
+	value, ok := strings.CutPrefix(entry, UnderVariable+"=")
+	if !ok || !DescribesEnclosingCommand(value) {
+		return false
+	}
+	words := strings.Fields(value)
+	return words[1] != a.cellChecksum() && words[len(words)-1] == token.String()
 }
 
 // isAwaitedBy reports whether the conch process with the given ID cannot continue until this process has ended. That process

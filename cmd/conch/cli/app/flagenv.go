@@ -67,7 +67,17 @@ func (a *App) lookupFlagEnv(f *pflag.Flag) (value string, ok bool) {
 			return "", false
 		}
 	}
+	if EnvVarName(f) == run.UnderVariable && a.IsUnderVariableReplaced() {
+		return "", false
+	}
 	return a.Getenv(EnvVarName(f))
+}
+
+// IsUnderVariableReplaced reports whether an enclosing conch command has set CONCH_UNDER for its own purpose. That value is no path for
+// --under, and it replaces any path that the user had set.
+func (a *App) IsUnderVariableReplaced() bool {
+	value, _ := a.Getenv(run.UnderVariable)
+	return run.DescribesEnclosingCommand(value)
 }
 
 // ApplyEnvironment sets the flags that are not on the command line from their environment variables.

@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// TestLossIgnoresTheCommandOfAnotherCell checks that a holder that loses its lock does not take the command of another holder for its
+// own work, although the lock, the session and the token are the same in both cells.
+func TestLossIgnoresTheCommandOfAnotherCell(t *testing.T) {
+	c := startCluster(t, "--nodes", "1")
+	c.mustRun("cells", "create", "a")
+	c.mustRun("cells", "create", "b")
+	loser, other := c.holdLock("x", "--cell", "a"), c.holdLock("x", "--cell", "b")
+	for _, name := range []string{"CONCH_SESSION", "CONCH_TOKEN"} {
+		if loser.commandEnv(name) != other.commandEnv(name) {
+			t.Fatalf("the test needs the same %s in both cells, got %s and %s", name, loser.commandEnv(name), other.commandEnv(name))
+		}
+	}
+	c.mustRun("locks", "break", "x", "--cell", "a", "--token", loser.commandEnv("CONCH_TOKEN"), "--reason", "a test")
+	if got := loser.waitForExit(); got.code != 70 || strings.Contains(got.err, "daemon") {
+		t.Errorf("exit status %d, stderr %s", got.code, got.err)
+	}
+	if !other.isAlive() {
+		t.Error("the command of the other cell was stopped")
+	}
+}
+
+// TestGrantsUnderALock checks that the CONCH_UNDER of an enclosing command neither sets --under, nor widens a grant by replacing the
+// user's path.
+func TestGrantsUnderALock(t *testing.T) {
+	c := startCluster(t, "--nodes", "1")
+	conch, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		script string
+		code   int
+		says   string
+	}{
+		{`"$0" auth grant add client a`, 64, "pass --under or --exactly"},
+		{`"$0" auth grant rm client a`, 64, "pass --under or --exactly"},
+		{`"$0" auth grant add client a --under team`, 0, "a has the role client under team\n"},
+		{`"$0" auth grant add client a --exactly x`, 0, "a has the role client exactly x\n"},
+		{`CONCH_UNDER="team 1" "$0" auth grant add client a`, 0, "a has the role client under team 1\n"},
+		{`CONCH_UNDER= "$0" auth grant add client a`, 0, "a has the role client\n"},
+		{`CONCH_UNDER= "$0" auth grant rm client a`, 0, "a does not have the role client\n"},
+	} {
+		lock := c.newCommand("lock", "deploy", "--", "sh", "-c", tt.script, conch)
+		lock.Env = append(lock.Env, "CONCH_UNDER=outside")
+		if got := runToExit(t, lock); got.code != tt.code || !strings.Contains(got.out+got.err, tt.says) {
+			t.Errorf("%s: exit status %d: %s%s", tt.script, got.code, got.out, got.err)
+		}
+	}
+}
