@@ -85,6 +85,12 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 			f.compareReads(leased, f.readLeased())
 			f.continueWork()
 
+			// The node serves the cell shortly before the status stops listing the node as starting.
+			waitForSuccess(t, "conch status --check", func() error {
+				args := []string{"status", "--check", "--cell", frontendCell, "--endpoints", n.Endpoint}
+				return runConch(timeoutContext(t, time.Minute), "", nil, args...).err()
+			})
+
 			// A cell from before level 5 lists client addresses until an operator turns that off. The note does not fail the check.
 			hasNote := func() bool {
 				return strings.Contains(mustRun(t, binary, n, "--cell "+frontendCell+" status --check"), "--zookeeper-addresses off")
