@@ -38,6 +38,13 @@ type node struct {
 func newTrio(t *testing.T) *trio { return newTrioWith(t, 0) }
 
 func newTrioWith(t *testing.T, learners raftnode.NodeID) *trio {
+	c := newSilentTrio(t, learners, machine.Newest)
+	c.pass(time.Second)
+	return c
+}
+
+// newSilentTrio returns nodes that have a leader, but have not exchanged reports yet.
+func newSilentTrio(t *testing.T, learners raftnode.NodeID, level machine.Level) *trio {
 	c := &trio{now: time.Second}
 	for id := raftnode.NodeID(1); id <= 3+learners; id++ {
 		n := &node{of: c}
@@ -55,12 +62,11 @@ func newTrioWith(t *testing.T, learners raftnode.NodeID) *trio {
 		n.Join(n)
 		c.nodes = append(c.nodes, n)
 	}
-	c.apply((&machine.Header{Level: machine.Newest}).Append(nil))
+	c.apply((&machine.Header{Level: level}).Append(nil))
 	c.nodes[0].cell.Lead(1)
 	for _, n := range c.nodes[1:] {
 		n.cell.Unlead(1)
 	}
-	c.pass(time.Second)
 	return c
 }
 

@@ -32,6 +32,9 @@ type clusterView struct {
 	localMemory  memoryUse     // this node's memory use, set by memoryMonitor
 	relay        reportRelay
 
+	// graceEndsAt is the end of the [startupGracePeriod], or 0 if this node has not sent a report as a member yet.
+	graceEndsAt time.Duration
+
 	hint                  *api.LeaderHint // the leader hint that was last passed to Node.Hint
 	leader                raftnode.NodeID // the last known leader, or 0
 	leaderChangedAtMillis int64           // when the leader last changed, in Unix milliseconds
@@ -179,6 +182,9 @@ func (ns *clusterView) storeReport(from raftnode.NodeID, n statusReport, age tim
 	}
 	old := ns.reports[from]
 	ns.reports[from] = n
+	if old.receivedAt == 0 {
+		ns.graceEndsAt = ns.now() + startupGracePeriod
+	}
 	if old.addresses != n.addresses {
 		if list, err := decodeAddresses(n.addresses); err == nil {
 			ns.cfg.Beside.NotePlaces(list)
@@ -234,7 +240,11 @@ func (ns *clusterView) sendReport(now time.Duration, all bool) {
 	ns.lastReportAt, ns.relay.reliedOnRelay = now, !all
 	n := ns.localReport()
 	b := n.appendEncoded([]byte{messageReport})
-	for _, m := range ns.group.Status().Members {
+	members := ns.group.Status().Members
+	if ns.graceEndsAt == 0 && len(members) > 0 {
+		ns.graceEndsAt = now + startupGracePeriod
+	}
+	for _, m := range members {
 		if m.ID != ns.self && (all || !ns.servedByRelay(m)) {
 			ns.group.Send(m.ID, b) // the next report replaces a lost report
 		}

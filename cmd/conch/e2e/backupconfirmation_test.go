@@ -22,7 +22,7 @@ func TestOnlyStoredBackupsCount(t *testing.T) {
 	run := func(args ...string) commandResult {
 		return runConch(ctx, dir, env, append([]string{endpointsFlag(c)}, args...)...)
 	}
-	waitFor(t, "the cell to be created", func() bool { return run("cells", "create", "billing").code == 0 })
+	must(t, run("cells", "create", "billing").err())
 
 	if o := run("snapshot", "save", "--all-cells", "s3://backups/conch.snapshot"); o.code != 1 {
 		t.Fatalf("the storage rejects uploads: %+v", o)

@@ -161,10 +161,7 @@ func TestCarelessTenant(t *testing.T) {
 		}
 		return path
 	}
-	waitForSuccess(t, "the feature level that has authentication", func() error {
-		return runConch(timeoutContext(t, 30*time.Second), dir, nil, endpointsFlag(c), "auth", "enable",
-			"--now", "--out", filepath.Join(dir, "admin")).err()
-	})
+	must(t, runConch(timeoutContext(t, 30*time.Second), dir, nil, endpointsFlag(c), "auth", "enable", "--now", "--out", "admin").err())
 	as := func(path string) *sdk.Client {
 		client, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e", CredentialFile: path})
 		must(t, err)

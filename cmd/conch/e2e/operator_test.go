@@ -39,9 +39,7 @@ func TestHistoryNamesOperator(t *testing.T) {
 		return runConch(ctx, dir, []string{"CONCH_TIMEOUT=30s"},
 			append([]string{endpointsFlag(c), "--credential-file", identity}, args...)...)
 	}
-	waitFor(t, "authentication to be enabled", func() bool {
-		return runConch(ctx, dir, nil, endpointsFlag(c), "auth", "enable", "--now", "--out", "admin").code == 0
-	})
+	must(t, runConch(ctx, dir, nil, endpointsFlag(c), "auth", "enable", "--now", "--out", "admin").err())
 	must(t, as("admin", "auth", "role", "set", "onlooker", "observe locks under team", "observe elections under team").err())
 	for identity, role := range map[string]string{"ann": "admin", "job": "client", "guest": "onlooker"} {
 		must(t, as("admin", "auth", "credential", "create", "team/"+identity, "--out", identity).err())

@@ -63,14 +63,7 @@ func TestNoSecretLeaks(t *testing.T) {
 			t.Fatalf("conch %q: %v\n%s", args, err, out)
 		}
 	}
-	waitForSuccess(t, "the feature level that has authentication", func() error {
-		out, err := command("", "", "auth", "enable", "--now", "--out", "admin.token").CombinedOutput()
-		outputs["conch auth enable"] = out
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, out)
-		}
-		return nil
-	})
+	run(false, "", "", "auth", "enable", "--now", "--out", "admin.token")
 	text, err := os.ReadFile(filepath.Join(dir, "admin.token"))
 	if err != nil {
 		t.Fatal(err)

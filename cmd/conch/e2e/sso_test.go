@@ -41,13 +41,9 @@ func TestLoginElsewhere(t *testing.T) {
 			t.Fatalf("conch %q: %v\n%s", args, err, out)
 		}
 	}
-	waitFor(t, "authentication to be enabled", func() bool {
-		return command("auth", "enable", "--now", "--out", "admin.token").Run() == nil
-	})
-	waitFor(t, "the issuer to be added", func() bool { // This fails until the cell's feature level has risen.
-		return command("--credential-file", "admin.token", "auth", "issuer", "add", "work", "--url", p.URL,
-			"--client-id", p.ClientID, "--claim", "email", "--keys-cacert", "ca.pem").Run() == nil
-	})
+	run("", "auth", "enable", "--now", "--out", "admin.token")
+	run("", "--credential-file", "admin.token", "auth", "issuer", "add", "work", "--url", p.URL,
+		"--client-id", p.ClientID, "--claim", "email", "--keys-cacert", "ca.pem")
 	run("", "--credential-file", "admin.token", "auth", "grant", "add", "client", "work/ann@work.example")
 
 	login := command("login", "--sso")

@@ -187,11 +187,9 @@ func TestRealProvider(t *testing.T) {
 			t.Fatalf("four commands made %d renewals", n)
 		}
 	}
-	waitFor(t, "authentication to be enabled", func() bool { return run("auth", "enable", "--now", "--out", "admin") == nil })
-	waitFor(t, "the issuer to be added", func() bool {
-		return run("--credential-file", "admin", "auth", "issuer", "add", "work", "--url", p.URL,
-			"--client-id", "conch", "--claim", "sub", "--keys-cacert", "ca.pem") == nil
-	})
+	must(t, run("auth", "enable", "--now", "--out", "admin"))
+	must(t, run("--credential-file", "admin", "auth", "issuer", "add", "work", "--url", p.URL,
+		"--client-id", "conch", "--claim", "sub", "--keys-cacert", "ca.pem"))
 	must(t, run("--credential-file", "admin", "auth", "grant", "add", "client", "work/ann"))
 
 	t.Log("the web UI's login")

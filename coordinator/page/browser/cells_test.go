@@ -3,7 +3,6 @@ package browser
 import (
 	"testing"
 
-	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -12,9 +11,7 @@ import (
 func TestCells(t *testing.T) {
 	w := newUIHarness(t)
 	inDefault := w.holdLock("of-default", "deploy")
-	poll.Eventually(t, "a feature level with cells", func() bool {
-		return w.runConch("cells", "create", "billing", "--timeout", "1m") == nil
-	})
+	w.runSteps(func() error { return w.runConch("cells", "create", "billing", "--timeout", "1m") })
 	client, err := sdk.Dial(t.Context(), sdk.Config{Endpoints: w.nodes.Endpoints(), Cell: "billing", DialTimeout: stepTimeout})
 	if err != nil {
 		t.Fatal(err)

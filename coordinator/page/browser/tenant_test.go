@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // TestTenant checks that an identity that is restricted to a path sees its own part in each view, and no counts of items
@@ -30,8 +28,8 @@ func TestTenant(t *testing.T) {
 			return err
 		}
 	}
-	poll.Eventually(t, "a feature level with access control", func() bool { return conch("auth enable --now --out "+admin)() == nil })
 	w.runSteps(
+		conch("auth enable --now --out "+admin),
 		conch("--credential-file "+admin+" auth credential create team-a/ann --out "+tenant),
 		conch("--credential-file "+admin+" auth grant add client team-a/ --under team-a"),
 		conch("--credential-file "+admin+" once team-b/nightly --every 24h -- true"),

@@ -98,9 +98,7 @@ func (w *uiHarness) runConch(args ...string) error {
 // enableAuth enables authentication, and writes the administrator's access token to the file admin.
 func (w *uiHarness) enableAuth(admin string) {
 	w.t.Helper()
-	poll.Eventually(w.t, "a feature level with access control", func() bool {
-		return w.runConch("auth", "enable", "--now", "--out", admin) == nil
-	})
+	w.runSteps(func() error { return w.runConch("auth", "enable", "--now", "--out", admin) })
 }
 
 // openSession opens a session of a host.
