@@ -55,7 +55,7 @@ func newMultiCellCluster(t *testing.T, cfg cluster.Config) *multiCellCluster {
 	}
 	f.startNodes(c.Nodes()[:3]...)
 	_, newest := coordinator.Levels()
-	f.waitUntil("the newest level", func() bool { return strings.Contains(f.mustRun("status -o json"), fmt.Sprintf(`"level":%d`, newest)) })
+	waitForLevel(t, c, newest, "")
 	for _, n := range c.Nodes()[3:] {
 		must(t, n.Start())
 	}

@@ -46,10 +46,11 @@ public final class TestNode implements AutoCloseable {
 
   /** Starts a node, and waits until it has enabled the features of version 1.1. */
   public static TestNode start(Path directory, Map<String, String> clientEnvironment, String flags) throws Exception {
+    String cellAtLevel5 = "(?s).*\"node\":\"[^\"]*\",\"level\":([5-9]|\\d\\d).*"; // Each node has a field "level" too.
     for (int i = 0; i < MAX_STARTS; i++) { // Another process may take a port first.
       TestNode node = new TestNode(directory, clientEnvironment, flags);
       try {
-        await(() -> !node.process.isAlive() || node.run("status -o json").output().matches("(?s).*\"level\": ?([5-9]|\\d\\d).*"));
+        await(() -> !node.process.isAlive() || node.run("status -o json").output().matches(cellAtLevel5));
       } catch (Exception | AssertionError e) {
         node.close();
         throw e;
