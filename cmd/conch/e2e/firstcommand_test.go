@@ -30,7 +30,7 @@ func TestFirstCommandWaitsForTheCluster(t *testing.T) {
 			var background sync.WaitGroup
 			var got commandResult
 			background.Go(func() { got = run("1m") })
-			startAll(t, c)
+			must(t, c.Start(ctx)) // The health check of startAll fails once authentication is enabled.
 			background.Wait()
 			must(t, got.err())
 		})
