@@ -5,11 +5,15 @@ package procs
 import (
 	"context"
 	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/chaos/check"
 	"github.com/conch-lock/conch/chaos/recorder"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/sdk"
 )
 
 func TestProgressOverdue(t *testing.T) {
@@ -87,5 +91,53 @@ func TestProgress(t *testing.T) {
 	r.awaitProgress(ctx, out, now())
 	if len(out.violations) != 0 || out.slowestRecovery == 0 {
 		t.Errorf("after %v: found %q", out.slowestRecovery, out.violations)
+	}
+}
+
+// lastingGrant is a grant that is never lost.
+type lastingGrant struct{ *sdk.Lock }
+
+func (lastingGrant) ID() int               { return 0 }
+func (lastingGrant) Err() error            { return nil }
+func (lastingGrant) Done() <-chan struct{} { return nil }
+
+// TestLongHoldDoesNotFailProgress checks that a client is not reported merely because it waits behind a long hold, and that later
+// holds run their full length again.
+func TestLongHoldDoesNotFailProgress(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var holding sync.WaitGroup
+	defer holding.Wait()
+	defer cancel()
+	r := namedRunner(t, 3)
+	r.history.Begin(check.Operation{}) // The acquire of the holder.
+	holder := newWorker(clientSpec{Name: "holder", YieldFile: r.yieldFile()}, r.history)
+	waiter := newWorker(clientSpec{Name: "waiter"}, r.history)
+	r.workers = []*worker{waiter}
+
+	holding.Go(func() {
+		holder.recorder.Hold(ctx, lastingGrant{}, time.Hour)
+		repeatEvery(time.Millisecond, ctx.Done(), func() { waiter.recorder.Served.Add(1) })
+	})
+	out := &report{}
+	r.awaitProgress(ctx, out, now()-yieldAfter)
+	if len(out.violations) != 0 || out.slowestRecovery < yieldAfter {
+		t.Errorf("after %v: found %q", out.slowestRecovery, out.violations)
+	}
+	if holder.mustYield() {
+		t.Error("the holder must still yield after every client was served")
+	}
+}
+
+// TestQuitNodesExcuseOnlyLaterLosses checks that the diagnostics of a stuck run neither add lost sessions to the report nor hide any.
+func TestQuitNodesExcuseOnlyLaterLosses(t *testing.T) {
+	r := namedRunner(t, 3)
+	losses := []recorder.Loss{{Client: "earlier", TTL: 5 * time.Second, At: now() - time.Second}}
+	for i := range 3 {
+		r.quitNode(i)
+	}
+	losses = append(losses, recorder.Loss{Client: "later", TTL: 5 * time.Second, At: now() + 4*time.Second})
+	bad, excused := checkLosses(losses, r.outages.listOutages(), 3)
+	if excused != 1 || len(bad) != 1 || !strings.Contains(bad[0], "earlier") {
+		t.Errorf("%d losses were excused, and the violations are %q", excused, bad)
 	}
 }

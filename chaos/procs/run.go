@@ -266,6 +266,7 @@ func (r *runner) createClients() error {
 			TTL:       ttl,
 			Endpoints: r.cluster.Endpoints(),
 			Seed:      seed,
+			YieldFile: r.yieldFile(),
 			Suspended: suspended,
 		}
 		if pinned >= 0 {

@@ -83,64 +83,6 @@ func (r *runner) compactPeriodically(ctx context.Context) {
 	}
 }
 
-// allClients returns the in-process clients and the clients that run as separate processes.
-func (r *runner) allClients() []*worker {
-	out := slices.Clone(r.workers)
-	for _, p := range r.processes {
-		out = append(out, p.worker)
-	}
-	return out
-}
-
-// progressTimeout is how soon every client must be served after all faults have healed. Host stalls do not count.
-const progressTimeout = 15 * time.Second
-
-// maxProgressWait is the longest time that a client may stay unserved after all faults have healed, including stalls of the host.
-const maxProgressWait = 3 * time.Minute
-
-// progressOverdue reports whether a client has waited too long since all faults healed. stallTime is the part of the wait in which the
-// host was stalled.
-func progressOverdue(took, stallTime time.Duration) bool {
-	return took-stallTime > progressTimeout || took > maxProgressWait
-}
-
-// awaitProgress waits until every client has been served since all faults healed. After a timeout, awaitProgress records a violation
-// and marks the run as stuck.
-func (r *runner) awaitProgress(ctx context.Context, report *report, since instant) {
-	before := map[*worker]int64{}
-	for _, w := range r.allClients() {
-		before[w] = w.recorder.Served.Load()
-	}
-	for ctx.Err() == nil {
-		waiting, took := r.unservedClients(before), now()-since
-		if len(waiting) == 0 {
-			report.slowestRecovery = max(report.slowestRecovery, took)
-			r.logf("every client was served within %v", took.Round(time.Millisecond))
-			return
-		}
-		if held := hostStallTime(r.outages.listOutages(), since, now()); progressOverdue(took, held) {
-			report.violations = append(report.violations, fmt.Sprintf(
-				"liveness: %v after all faults had healed, with the host stalled for %v, these clients were not served: %v",
-				took.Round(time.Millisecond), held.Round(time.Millisecond), waiting))
-			report.stuck = true
-			r.dumpDiagnostics()
-			return
-		}
-		recorder.Sleep(ctx, 20*time.Millisecond)
-	}
-}
-
-// unservedClients returns the names of the clients whose count of served requests has not risen above the count in before.
-func (r *runner) unservedClients(before map[*worker]int64) (names []string) {
-	for w, n := range before {
-		if w.recorder.Served.Load() <= n {
-			names = append(names, w.Name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
 // cutPowerRepeatedly cuts the power of one, two or all nodes as often as configured, and waits after each cut until all clients are
 // served. The history then shows whether an acknowledged change was lost.
 func (r *runner) cutPowerRepeatedly(ctx context.Context, fs *faultFactory, report *report) error {
@@ -291,10 +233,16 @@ func (r *runner) dumpDiagnostics() {
 			_ = resp.Body.Close()
 		}
 		put(n.Name+".metrics", string(b), err)
-		r.down[i].Store(true)
-		_ = n.Signal(syscall.SIGQUIT) // The node logs its goroutine stacks and exits.
+		r.quitNode(i)
 	}
 	r.logf("diagnostics are in %s: stuck-*, and the goroutines of the nodes at the end of their logs", r.cfg.dir)
+}
+
+// quitNode makes a node log its goroutine stacks and exit. The clients are still running, so the exit is an outage.
+func (r *runner) quitNode(i int) {
+	r.outages.recordOutage(outage{nodes: []string{r.node(i).Name}, from: now()})
+	r.down[i].Store(true)
+	_ = r.node(i).Signal(syscall.SIGQUIT)
 }
 
 // shutDownNodes shuts the nodes down cleanly, and searches the logs of nodes and clients for failures.

@@ -49,6 +49,7 @@ type clientSpec struct {
 	Endpoints []string
 	Pinned    string // The only node that the client connects to. If empty, the client follows the leader.
 	Seed      uint64
+	YieldFile string        // While this file exists, a Go client releases its grants early.
 	Suspended time.Duration // How long the host has been suspended, for clients whose clock does not count that time.
 }
 
@@ -62,8 +63,13 @@ type worker struct {
 func newWorker(s clientSpec, to recorder.Sink) *worker {
 	return &worker{s, &recorder.Worker{
 		Client: recorder.Client{Name: s.Name, Sink: to, Now: now}, Rand: rand.New(rand.NewPCG(s.Seed, 0)),
-		TTL: s.TTL, Pace: 12 * time.Millisecond, Pinned: s.Pinned,
+		TTL: s.TTL, Pace: 12 * time.Millisecond, Pinned: s.Pinned, MustYield: s.mustYield,
 	}, newClientGate()}
+}
+
+func (s clientSpec) mustYield() bool {
+	_, err := os.Stat(s.YieldFile)
+	return err == nil
 }
 
 // runWorkload connects to the cluster and repeats the worker's job until ctx ends.

@@ -22,6 +22,7 @@ type Worker struct {
 	Pace      time.Duration      // The usual upper limit for holding a lock, and for the pause between jobs.
 	Pinned    string             // The only node that the worker connects to. Empty if the worker uses any node.
 	OnSession func(*sdk.Session) // Called with every new session. May be nil.
+	MustYield func() bool        // Reports whether the worker must release its grant early. May be nil.
 	Served    atomic.Int64       // The number of successful requests so far.
 
 	session    *sdk.Session
@@ -105,17 +106,11 @@ type heldGrant interface {
 	Deadline() time.Time
 }
 
-// Hold holds a grant for a duration, or until the grant is lost. It writes to the resources that the grant protects, and records until
-// when the client believed that it held the grant.
+// Hold holds a grant for a duration, or until the grant is lost or the worker must yield. It writes to the resources that the grant
+// protects, and records until when the client believed that it held the grant.
 func (w *Worker) Hold(ctx context.Context, g heldGrant, hold time.Duration, protected ...string) {
 	w.writeProtected(g, protected)
-	timer := time.NewTimer(hold)
-	select {
-	case <-timer.C:
-	case <-g.Done():
-	case <-ctx.Done():
-	}
-	timer.Stop()
+	w.awaitEndOfHold(ctx, g, hold)
 	w.writeProtected(g, protected)
 	w.Sink.Until(g.ID(), w.believedHeldUntil(g))
 	err := g.Err()
@@ -128,6 +123,26 @@ func (w *Worker) Hold(ctx context.Context, g heldGrant, hold time.Duration, prot
 	for _, n := range protected { // Write like a process that was paused and has not noticed the loss.
 		if w.Sink.Write(n, g.Token()) != nil {
 			w.Sink.Count("late writes refused for their token")
+		}
+	}
+}
+
+// yieldCheckInterval is how often a worker that holds a grant calls MustYield.
+const yieldCheckInterval = 100 * time.Millisecond
+
+func (w *Worker) awaitEndOfHold(ctx context.Context, g heldGrant, hold time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, hold)
+	defer cancel()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-g.Done():
+			return
+		case <-time.After(yieldCheckInterval):
+			if w.MustYield != nil && w.MustYield() {
+				return
+			}
 		}
 	}
 }
