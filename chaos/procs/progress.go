@@ -29,11 +29,12 @@ const progressTimeout = 15 * time.Second
 const maxProgressWait = 3 * time.Minute
 
 // yieldAfter is how long awaitProgress waits before it tells the clients to release their grants early. Some clients hold a grant for
-// 10 s, so a correct cluster may otherwise keep a client in a queue for longer than progressTimeout. The delay lets most holds run
-// their full length.
+// 10 s, so a correct cluster may otherwise keep a client in a queue for longer than progressTimeout. The delay leaves holds
+// unchanged when all clients are served quickly.
 const yieldAfter = 3 * time.Second
 
-// yieldFile returns the file whose presence tells the clients to release their grants early. A file also reaches client processes.
+// yieldFile returns the file whose presence tells the clients to release their grants early. The signal is a file because client
+// processes must see it too.
 func (r *runner) yieldFile() string { return filepath.Join(r.cfg.dir, "yield") }
 
 // progressOverdue reports whether a client has waited too long since all faults healed. stallTime is the part of the wait in which the

@@ -233,13 +233,13 @@ func (r *runner) dumpDiagnostics() {
 			_ = resp.Body.Close()
 		}
 		put(n.Name+".metrics", string(b), err)
-		r.quitNode(i)
+		r.dumpAndStopNode(i)
 	}
 	r.logf("diagnostics are in %s: stuck-*, and the goroutines of the nodes at the end of their logs", r.cfg.dir)
 }
 
-// quitNode makes a node log its goroutine stacks and exit. The clients are still running, so the exit is an outage.
-func (r *runner) quitNode(i int) {
+// dumpAndStopNode makes a node log its goroutine stacks and exit. The clients are still running, so the exit is an outage.
+func (r *runner) dumpAndStopNode(i int) {
 	r.outages.recordOutage(outage{nodes: []string{r.node(i).Name}, from: now()})
 	r.down[i].Store(true)
 	_ = r.node(i).Signal(syscall.SIGQUIT)
