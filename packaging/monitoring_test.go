@@ -14,6 +14,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/poll"
 )
 
 // TestMonitoring has Prometheus evaluate the alerts and the queries of the dashboard against
@@ -99,6 +100,9 @@ func scrapeMetrics(t *testing.T) (all []series) {
 	}
 	for _, endpoint := range c.Endpoints() {
 		get(endpoint + "/locks/unknown")
+		poll.Eventually(t, "the node's first measurement of its memory", func() bool {
+			return !strings.Contains(get(endpoint+"/metrics"), "\nconch_memory_limit_bytes 0\n")
+		})
 		target := `{job="conch",namespace="prod",app="locks",instance="` + endpoint + `"`
 		all = append(all, series{Series: "up" + target + "}", Values: "1x120"})
 		for _, m := range regexp.MustCompile(`(?m)^(\w+)(?:\{(.*)\})? (\S+)$`).FindAllStringSubmatch(get(endpoint+"/metrics"), -1) {

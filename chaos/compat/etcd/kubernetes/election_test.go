@@ -59,6 +59,12 @@ func TestElection(t *testing.T) {
 	if err := node.Kill(); err != nil {
 		t.Fatal(err)
 	}
+	// The API server does not repeat a write that it has sent on a broken connection, so a write must succeed before the deployment.
+	poll.Eventually(t, "a write after the end of a node", func() bool {
+		probe := object{Metadata: metadata{Name: "probe"}}
+		err := s.cached.callJSON(timeoutContext(t), http.MethodPost, "/api/v1/namespaces", nil, probe, nil)
+		return err == nil || statusCode(err) == http.StatusConflict
+	})
 	s.deployPods(t, "second")
 	poll.Eventually(t, "the leader to renew its lease", func() bool { return s.readLease(t).renewed != before.renewed })
 	if now := s.readLease(t); now.holder != before.holder || now.changes != before.changes {
