@@ -62,7 +62,7 @@ func (ns *clusterView) whyBlocksLevel(m raftnode.Member, s cell.LevelReport, kno
 		lastSeen = max(lastSeen, s.At)
 	}
 	switch silent := ns.now() - lastSeen; {
-	case lastSeen == 0:
+	case lastSeen == 0 && !known: // a level report that arrives before the first tick has the time 0
 		return fmt.Sprintf("%s has not been seen: start it", m.Name)
 	case silent > MaxReportAge:
 		return fmt.Sprintf("%s has been unreachable for %v: start it", m.Name, silent.Round(time.Second))

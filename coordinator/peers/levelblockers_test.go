@@ -5,7 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/coordinator/cell"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/raftnode"
 )
 
 // TestNotEnabledWhileTheClusterStarts checks that a missing level report causes a retry only just after a node has started.
@@ -46,4 +48,24 @@ func TestNotEnabledWhileTheClusterStarts(t *testing.T) {
 	c.nodes[2].down = false
 	c.pass(reportInterval)
 	check(false, "n3 runs an older version")
+}
+
+// TestLevelReportBeforeTheFirstTick checks that a level report counts although it arrives while the cell's clock is still 0.
+func TestLevelReportBeforeTheFirstTick(t *testing.T) {
+	c := newSilentTrio(t, 0, machine.Released)
+	sender := cell.New(cell.Config{
+		Self: 2, Boot: 1, Wall: func() int64 { return 1_800_000_000_000 },
+		Members: func() ([]raftnode.NodeID, bool) { return []raftnode.NodeID{1, 2}, false },
+		Send: func(_ raftnode.NodeID, message []byte) bool {
+			c.nodes[0].cell.Receive(2, message)
+			return true
+		},
+	})
+	t.Cleanup(sender.Machine().Close)
+	sender.Tick(c.now)
+
+	e := c.nodes[0].NotEnabled("")
+	if e.GetRetryAfterMs() == 0 || strings.Contains(e.GetMessage(), "n2") {
+		t.Errorf("got %v, want a retry and no mention of n2", e)
+	}
 }
