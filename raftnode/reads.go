@@ -1,9 +1,9 @@
 package raftnode
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -14,7 +14,9 @@ const readContextBytes = 16
 
 // readQueue confirms linearizable reads in rounds, one round at a time. Each round is one ReadIndex request: the leader confirms
 // that it still leads, and returns its commit index. The response confirms all reads that arrived before the round began. An
-// unanswered round is repeated with a new context, because an old response must never confirm newer reads.
+// unanswered round is repeated with a new context, because an old response must never confirm newer reads. A late response still
+// confirms the reads that arrived before its own round began. Otherwise no read would succeed on a node whose rounds take longer
+// than the retry interval.
 type readQueue struct {
 	retryInterval, timeout time.Duration
 	limit                  int
@@ -25,12 +27,13 @@ type readQueue struct {
 	roundStartedAt time.Duration
 	waiting        []waitingRead    // reads that arrived after the current ReadIndex request was sent
 	inFlight       []waitingRead    // reads that the current ReadIndex request will confirm
-	confirmed      []confirmedReads // reads that wait for their index to be applied, sorted by index
+	confirmed      []confirmedReads // reads that wait for their index to be applied, in the order of their confirmation
 }
 
 type waitingRead struct {
 	done     func(error)
 	deadline time.Duration
+	round    uint64 // the number of the first round that begins after the read has arrived
 }
 
 type confirmedReads struct {
@@ -45,7 +48,7 @@ func (r *readQueue) add(now time.Duration, done []func(error)) {
 			d(ErrBusy)
 			continue
 		}
-		r.waiting = append(r.waiting, waitingRead{d, now + r.timeout})
+		r.waiting = append(r.waiting, waitingRead{done: d, deadline: now + r.timeout, round: r.readIndexCount + 1})
 	}
 }
 
@@ -81,15 +84,31 @@ func (r *readQueue) cancelRound() {
 	r.inFlight = nil
 }
 
-// confirm handles the leader's ReadIndex responses, and ignores responses to earlier requests.
+// confirm handles the leader's ReadIndex responses. Each confirms the reads that arrived before its round began.
 func (r *readQueue) confirm(states []raft.ReadState) {
 	for _, s := range states {
-		if r.context == nil || !bytes.Equal(s.RequestCtx, r.context) {
+		round, ok := r.roundOf(s.RequestCtx)
+		if !ok {
 			continue
 		}
-		r.confirmed = append(r.confirmed, confirmedReads{s.Index, r.inFlight})
-		r.context, r.inFlight = nil, nil
+		n := slices.IndexFunc(r.inFlight, func(w waitingRead) bool { return w.round > round })
+		if n < 0 {
+			n, r.context = len(r.inFlight), nil
+		}
+		if n > 0 {
+			r.confirmed = append(r.confirmed, confirmedReads{s.Index, r.inFlight[:n:n]})
+		}
+		r.inFlight = r.inFlight[n:]
 	}
+}
+
+// roundOf returns the number of the round with the given context, or false if this queue has begun no such round.
+func (r *readQueue) roundOf(context []byte) (uint64, bool) {
+	if len(context) != readContextBytes || binary.LittleEndian.Uint64(context) != r.nonce {
+		return 0, false
+	}
+	round := binary.LittleEndian.Uint64(context[8:])
+	return round, round <= r.readIndexCount
 }
 
 // release completes the reads whose index has been applied.

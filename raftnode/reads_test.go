@@ -37,16 +37,16 @@ func TestReadRounds(t *testing.T) {
 		t.Fatalf("the round is tried again with context %x after %x", second, first)
 	}
 	r.add(0, []func(error){read("c")})
-	// The response to the first attempt arrives late, and does not confirm read b.
+	// The response to the first attempt arrives late. It confirms read a, but not read b, which arrived after that attempt.
 	r.confirm([]raft.ReadState{{Index: 3, RequestCtx: first}})
 	r.release(100)
-	if len(answers) != 0 {
-		t.Fatalf("an old answer confirmed %q", answers)
+	if !slices.Equal(answers, []string{"a"}) {
+		t.Fatalf("the late response confirmed the reads %q, want only a", answers)
 	}
 	r.confirm([]raft.ReadState{{Index: 7, RequestCtx: second}})
 	r.release(6)
-	if len(answers) != 0 {
-		t.Fatalf("answered before entry 7 was applied: %q", answers)
+	if !slices.Equal(answers, []string{"a"}) {
+		t.Fatalf("the reads %q completed before entry 7 was applied, want only a", answers)
 	}
 	r.release(7)
 	if !slices.Equal(answers, []string{"a", "b"}) {
