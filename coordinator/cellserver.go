@@ -416,7 +416,7 @@ func (s *cellServer) checkCell(cell string) *api.Error {
 	return nil
 }
 
-// transferLeadership hands the leadership to the most up-to-date voter, if this node is the leader and not the only voter.
+// transferLeadership hands the leadership to the best other voter, if this node is the leader and not the only voter.
 func (s *cellServer) transferLeadership(ctx context.Context) {
 	st := s.loop.Group.Status()
 	voters := 0

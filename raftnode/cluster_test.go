@@ -36,7 +36,8 @@ type simCluster struct {
 	onSend    func(from *simNode, m *raftpb.Message) // if set, called first with every message
 	blocked   map[[2]NodeID]bool                     // the blocked links, as from and to
 	loss      float64
-	committed map[uint64]string // the entry that the first replica applied at each index
+	roundTrip func(a, b NodeID) time.Duration // if set, the distance between two nodes, which adds to the usual delay
+	committed map[uint64]string               // the entry that the first replica applied at each index
 	trace     hash.Hash64
 }
 
@@ -125,6 +126,7 @@ func (n *simNode) startReplica() {
 	n.replica, n.err = NewReplica(ReplicaConfig{
 		Cluster: 7, Group: 1, Node: n.id, FS: n.fs, Dir: "/data/g", Initial: n.initial, Machine: n.machine, Outbox: n, Writer: n,
 		MembersChanged: func(m []Member, _ []NodeID) { n.members = m },
+		RoundTrip:      func(to NodeID) time.Duration { return n.c.roundTripBetween(n.id, to) },
 		Tuning:         n.c.tuning, Rand: rand.New(rand.NewPCG(n.c.rng.Uint64(), 2)), Logger: zerolog.Nop(),
 	})
 	n.due = n.c.now
@@ -175,8 +177,15 @@ func (c *simCluster) sendDelayed(from, to NodeID, deliver func(*simNode)) {
 		if c.loss > 0 && c.rng.IntN(100) == 0 {
 			delay += time.Duration(c.rng.Int64N(int64(300 * time.Millisecond)))
 		}
-		c.deliverAt(c.now+delay, to, deliver)
+		c.deliverAt(c.now+delay+c.roundTripBetween(from, to)/2, to, deliver)
 	}
+}
+
+func (c *simCluster) roundTripBetween(a, b NodeID) time.Duration {
+	if c.roundTrip == nil {
+		return 0
+	}
+	return c.roundTrip(a, b)
 }
 
 // deliverAt calls deliver at a node at the given time.

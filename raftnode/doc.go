@@ -30,7 +30,7 @@
 //	raftLog        log.go                entries and hard state, in memory
 //	diskLog        writer.go             entries and hard state on disk, and the write in progress
 //	appliedState   machine.go            the state machine and the membership, as of the applied index
-//	leadership     leadership.go         role and leader, early elections, transfers, slow disks
+//	leadership     leadership.go         role, leader and transfers; election.go has early elections, and slow_disk.go slow disks
 //	memberChanges  member_changes.go     membership changes
 //	snapshotStore  snapshots.go          snapshot files, and the snapshot being written
 //	snapshotSends  snapshot_transfer.go  outgoing snapshots; the file also receives and installs snapshots
@@ -111,8 +111,11 @@
 //   - A broken connection is a hint, not a proof. The connection breaks as soon as the leader's process dies, so an immediate
 //     pre-vote replaces a dead leader within a few hundred milliseconds. After a false alarm the other nodes reject the
 //     pre-vote, because they still hear from the leader.
+//   - A timer may repeat a request, but never discards its response. A distant node therefore works, only more slowly.
+//   - Measured round trips decide only what would otherwise be arbitrary: who campaigns first, who gives way in a split vote, and
+//     who succeeds a leader that stops. They cannot tell where the clients are, so they never move a leader by themselves.
 //   - A leader with a slow disk transfers leadership. Every operation waits for the leader's own log, even if two other nodes
-//     could commit it. As a follower, the node slows down only its own clients. See leadership.go.
+//     could commit it. As a follower, the node slows down only its own clients. See slow_disk.go.
 //   - A replica accepts no entry for which its disk has no space. It stays up, reserves the rest of its log for votes, and
 //     receives the entry later. An entry that Raft has accepted and the disk rejects would stop the process. See writer.go.
 //   - Snapshots are written slowly: in small chunks with pauses, and synced every MiB in the background. At full speed, a

@@ -124,6 +124,7 @@ func (g *Group) replicaConfig() ReplicaConfig {
 		Machine:        g.machine,
 		Outbox:         outbox,
 		MembersChanged: func(m []Member, removed []NodeID) { h.membersChanged(g, m, removed) },
+		RoundTrip:      g.roundTrip,
 		Tuning:         g.cfg.Tuning,
 		Rand:           g.rand,
 		Background:     g.runInBackground,

@@ -5,12 +5,11 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// leadership tracks this replica's role and the leader that it knows. It starts an election early when the leader's connection
-// breaks, runs leadership transfers, and gives up leadership when the local disk is slow.
+// leadership tracks this replica's role and the leader that it knows, and runs leadership transfers. It also starts an election
+// early when the leader's connection breaks (election.go), and gives up leadership when the local disk is slow (slow_disk.go).
 type leadership struct {
 	cfg     *ReplicaConfig
 	node    *raft.RawNode
@@ -22,6 +21,7 @@ type leadership struct {
 	leading bool   // Machine.Lead has been called for the current term
 
 	election fastElection
+	yielding bool            // this replica's current pre-vote gives way to another node's; see yieldToRival
 	transfer *leaderTransfer // the transfer in progress, or nil
 	disk     slowDiskDetector
 }
@@ -65,6 +65,22 @@ func (l *leadership) electionTimeout() time.Duration {
 	return time.Duration(l.cfg.Tuning.ElectionTicks) * l.cfg.Tuning.Tick
 }
 
+// sameSiteRoundTrip is the round-trip time up to which two nodes count as being in one place.
+const sameSiteRoundTrip = 10 * time.Millisecond
+
+// distance returns the round-trip time to a member, or 0 if the member is near or the time is unknown. The result is at most half
+// an election timeout, so that a congested link cannot delay an election for long.
+func (l *leadership) distance(id NodeID) time.Duration {
+	if l.cfg.RoundTrip == nil {
+		return 0
+	}
+	roundTrip := l.cfg.RoundTrip(id)
+	if roundTrip <= sameSiteRoundTrip {
+		return 0
+	}
+	return min(roundTrip, l.electionTimeout()/2)
+}
+
 // checkCaughtUp returns ErrNotCaughtUp if a member lags or is unreachable, so that the group could not commit with that member
 // right away. The number of missing entries alone is not enough: a member that needs a snapshot has no state, however short the
 // log is.
@@ -86,7 +102,7 @@ func (l *leadership) checkCaughtUp(id NodeID) error {
 // leaderTransfer is a leadership transfer in progress. Raft accepts no proposals during a transfer, so the transfer starts only
 // when the successor is reachable and has almost the whole log. Otherwise the group would stall for nothing.
 type leaderTransfer struct {
-	to       NodeID // 0 means the voter with the longest log, which is chosen when the transfer starts
+	to       NodeID // 0 means the best successor, which is chosen when the transfer starts
 	started  bool
 	done     func(error)
 	deadline time.Duration
@@ -111,7 +127,8 @@ func (l *leadership) beginTransfer(now time.Duration, req TransferRequest) {
 	}
 }
 
-// bestSuccessor returns the recently active voter with the longest log, other than this node, or 0 if there is no such voter.
+// bestSuccessor returns the recently active voter with the longest log, other than this node, or 0 if there is no such voter. A
+// voter that has caught up is preferred if it is less than half as far away, because the clients are usually near the leader.
 func (l *leadership) bestSuccessor() NodeID {
 	var best NodeID
 	var match uint64
@@ -120,6 +137,11 @@ func (l *leadership) bestSuccessor() NodeID {
 			best, match = NodeID(id), p.Match
 		}
 	})
+	for _, id := range nodeIDs(l.applied.members.conf.GetVoters()) {
+		if id != l.cfg.Node && 2*l.distance(id) < l.distance(best) && l.checkCaughtUp(id) == nil {
+			best = id
+		}
+	}
 	return best
 }
 
@@ -166,215 +188,4 @@ func (l *leadership) endTransfer(err error) {
 	done := l.transfer.done
 	l.transfer = nil
 	done(err)
-}
-
-// maxFastCampaigns limits how often a replica campaigns early after losing the connection to its leader. After that, only Raft's
-// election timeout applies.
-const maxFastCampaigns = 6
-
-// fastElection schedules campaigns after the connection to the leader broke, so that a follower need not wait for a whole
-// election timeout. Every campaign begins with a pre-vote, which the other nodes reject while they hear from their leader, so a
-// false alarm does no harm.
-type fastElection struct {
-	attemptsLeft  int // 0 if no campaign is scheduled
-	nextAttemptAt time.Duration
-	// Heartbeats and appends that lostLeader sent before the disconnect may still arrive. They are ignored until ignoreUntil,
-	// because they do not prove that the leader is alive. A live leader keeps sending after that.
-	lostLeader  NodeID
-	ignoreUntil time.Duration
-}
-
-// handleDisconnect handles a broken connection to a peer. If the peer was the leader, it schedules an early campaign.
-func (l *leadership) handleDisconnect(now time.Duration, id NodeID) {
-	if l.role == Leader {
-		l.node.ReportUnreachable(uint64(id))
-		return
-	}
-	if id != l.leader || l.role == Learner {
-		return
-	}
-	l.cfg.Logger.Info().Stringer("leader", id).Str("leader_name", l.applied.members.name(id)).Msg("lost the connection to the leader")
-	l.startFastElection(now, id)
-}
-
-// startFastElection forgets the lost leader and schedules a campaign.
-func (l *leadership) startFastElection(now time.Duration, id NodeID) {
-	// Forgetting the leader also allows this replica to vote for another candidate immediately.
-	if err := l.node.ForgetLeader(); err != nil {
-		return
-	}
-	l.election = fastElection{
-		attemptsLeft:  maxFastCampaigns,
-		nextAttemptAt: now + l.jitter(),
-		lostLeader:    id,
-		ignoreUntil:   now + l.cfg.Tuning.Tick,
-	}
-}
-
-// retryAfterTermRejection schedules one more campaign after a peer rejected a pre-vote because the peer knows a newer term. Raft
-// adopts that term and waits for another election timeout, but this replica may be the only one whose log is complete enough to
-// win. A second rejection in the same term is about the log, and causes no further campaign.
-func (l *leadership) retryAfterTermRejection(now time.Duration) {
-	if l.election.attemptsLeft == 0 {
-		l.election = fastElection{attemptsLeft: 1, nextAttemptAt: now + l.jitter()}
-	}
-}
-
-// postponeAfterVote postpones the next early campaign if m is a vote request that this replica has granted. The candidate is about
-// to win, and a campaign before its first message would depose it. Raft resets its own election timer for the same reason.
-func (l *leadership) postponeAfterVote(now time.Duration, m *raftpb.Message) {
-	if l.election.attemptsLeft == 0 || m.GetType() != raftpb.MsgVote {
-		return
-	}
-	if s := l.node.BasicStatus(); s.GetTerm() == m.GetTerm() && s.GetVote() == m.GetFrom() {
-		l.postponeCampaign(now)
-	}
-}
-
-// postponeCampaign gives the election in progress time to finish before the next early campaign.
-func (l *leadership) postponeCampaign(now time.Duration) {
-	l.election.nextAttemptAt = now + 2*l.cfg.Tuning.Tick + l.jitter()
-}
-
-// fromLostLeader reports whether m is a delayed message from the leader whose connection broke.
-func (l *leadership) fromLostLeader(now time.Duration, from NodeID, m *raftpb.Message) bool {
-	return l.election.attemptsLeft > 0 && from == l.election.lostLeader && now < l.election.ignoreUntil &&
-		m.GetTerm() <= l.log.hardState.GetTerm() &&
-		(m.GetType() == raftpb.MsgHeartbeat || m.GetType() == raftpb.MsgApp)
-}
-
-// leaderSteppedDown reports whether m is a vote request from this replica's own leader, which therefore no longer leads. The
-// leader's process may have restarted before any connection broke. Without this check, delayed messages from its old term would
-// keep this replica from voting for any node.
-func (l *leadership) leaderSteppedDown(from NodeID, m *raftpb.Message) bool {
-	switch m.GetType() {
-	case raftpb.MsgPreVote, raftpb.MsgVote:
-		s := l.node.BasicStatus()
-		return NodeID(s.Lead) == from && m.GetTerm() > s.GetTerm()
-	}
-	return false
-}
-
-func (l *leadership) jitter() time.Duration {
-	return time.Duration(l.cfg.Rand.Int64N(int64(l.cfg.Tuning.CampaignJitter) + 1))
-}
-
-// campaignIfDue starts an election if a scheduled early campaign is due.
-func (l *leadership) campaignIfDue(now time.Duration) {
-	if l.election.attemptsLeft == 0 || now < l.election.nextAttemptAt {
-		return
-	}
-	if st := l.node.BasicStatus(); st.Lead != 0 || l.role == Learner {
-		l.election = fastElection{}
-		return
-	}
-	l.election.attemptsLeft--
-	l.postponeCampaign(now)
-	_ = l.node.Campaign() // fails only where an election is impossible anyway
-}
-
-// Thresholds at which a leader transfers leadership because its disk is slow.
-const (
-	// slowSyncThreshold is the sync time at which a log write counts as slow.
-	slowSyncThreshold = 50 * time.Millisecond
-	// maxSlowSyncs is the surplus of slow writes over normal writes that triggers a leadership transfer.
-	maxSlowSyncs = 10
-	// stallFactor is how many times faster than the leader a majority must be for a slow write to count as a stall. Equally slow
-	// disks rarely differ that much by chance.
-	stallFactor = 8
-	// At least minStalls stalls that take maxStallTime together also trigger a transfer. On a very slow disk, waiting for
-	// maxSlowSyncs would take longer than a session with a TTL of a few seconds can survive.
-	minStalls    = 3
-	maxStallTime = 750 * time.Millisecond
-	// slowDiskTransferInterval is the minimum time between two leadership transfers caused by a slow disk. It keeps leadership
-	// from moving constantly when all disks are about equally slow.
-	slowDiskTransferInterval = 30 * time.Second
-)
-
-// slowDiskDetector compares the leader's disk latency with the followers' latency. The leader applies only entries that are on
-// its own disk, so a leader with a slow disk slows down the whole group, even if the followers could commit without it. As a
-// follower, the node slows down only its own clients.
-type slowDiskDetector struct {
-	// These fields describe the log entry whose latency is being sampled.
-	sampledIndex uint64                   // 0 if no entry is being sampled
-	sentAt       time.Duration            // when the entry was proposed
-	maxSyncTime  time.Duration            // the longest sync time of any turn since sentAt
-	ackedAt      map[NodeID]time.Duration // when each follower acknowledged the entry
-
-	slowCount      int           // the surplus of slow writes over normal writes
-	stalls         int           // the number of stalls since the last normal write
-	stallTime      time.Duration // the total sync time of those stalls
-	lastTransferAt time.Duration // when leadership was last transferred because of a slow disk, or 0
-}
-
-// sampleEntry starts to measure the latency of a newly proposed entry, unless an earlier entry is still being measured.
-func (p *slowDiskDetector) sampleEntry(now time.Duration, index uint64) {
-	if p.sampledIndex == 0 {
-		p.sampledIndex, p.sentAt, p.maxSyncTime = index, now, 0
-		clear(p.ackedAt)
-	}
-}
-
-// isTooSlow reports whether enough slow writes have occurred to transfer leadership.
-func (p *slowDiskDetector) isTooSlow() bool {
-	return p.slowCount >= maxSlowSyncs || (p.stalls >= minStalls && p.stallTime >= maxStallTime)
-}
-
-// checkDisk transfers leadership after too many slow writes. A write is slow if the local sync took at least slowSyncThreshold,
-// and a majority without this node acknowledged the same entries in half that time.
-func (l *leadership) checkDisk(now time.Duration, in *Inputs) {
-	p := &l.disk
-	if !l.leading {
-		p.sampledIndex, p.slowCount, p.stalls, p.stallTime = 0, 0, 0, 0
-	}
-	if p.sampledIndex == 0 {
-		return
-	}
-	p.maxSyncTime = max(p.maxSyncTime, in.Synced)
-	l.recordAcks(in.Messages)
-	if l.applied.index < p.sampledIndex {
-		return
-	}
-	p.sampledIndex = 0
-	if p.maxSyncTime < slowSyncThreshold || !l.applied.members.isQuorum(p.ackedBy(p.sentAt+p.maxSyncTime/2)) {
-		p.slowCount, p.stalls, p.stallTime = max(p.slowCount-1, 0), 0, 0
-		return
-	}
-	if l.applied.members.isQuorum(p.ackedBy(p.sentAt + p.maxSyncTime/stallFactor)) {
-		p.stalls++
-		p.stallTime += p.maxSyncTime
-	}
-	p.slowCount++
-	if !p.isTooSlow() || l.transfer != nil || (p.lastTransferAt != 0 && now-p.lastTransferAt < slowDiskTransferInterval) {
-		return
-	}
-	l.cfg.Logger.Warn().Dur("sync", p.maxSyncTime).Int("syncs", p.slowCount).
-		Msg("transferring leadership because the disk is slow")
-	p.slowCount, p.stalls, p.stallTime, p.lastTransferAt = 0, 0, 0, now
-	l.beginTransfer(now, TransferRequest{Done: func(err error) {
-		if err != nil {
-			l.cfg.Logger.Warn().Err(err).Msg("leadership transfer failed")
-		}
-	}})
-}
-
-// recordAcks records when each follower first acknowledged the sampled entry.
-func (l *leadership) recordAcks(messages []PeerMessage) {
-	d := &l.disk
-	for _, p := range messages {
-		m := p.Message
-		if _, known := d.ackedAt[p.From]; !known && m.GetType() == raftpb.MsgAppResp && !m.GetReject() && m.GetIndex() >= d.sampledIndex &&
-			m.GetTerm() == l.log.hardState.GetTerm() && p.At >= d.sentAt && p.From != l.cfg.Node {
-			d.ackedAt[p.From] = p.At
-		}
-	}
-}
-
-// ackedBy reports, for each follower, whether it had acknowledged the sampled entry by the given time.
-func (p *slowDiskDetector) ackedBy(until time.Duration) map[NodeID]bool {
-	acked := map[NodeID]bool{}
-	for id, at := range p.ackedAt {
-		acked[id] = at <= until
-	}
-	return acked
 }

@@ -36,6 +36,13 @@ type raftLog struct {
 
 func (l *raftLog) lastIndex() uint64 { return l.baseIndex + uint64(len(l.entries)) }
 
+// isNewerThan reports whether this log is more up to date than a log that ends with the given entry, so that Raft denies that log
+// its vote.
+func (l *raftLog) isNewerThan(term, index uint64) bool {
+	lastTerm, _ := l.Term(l.lastIndex()) // the term of the last entry is always known
+	return lastTerm > term || (lastTerm == term && l.lastIndex() > index)
+}
+
 // InitialState implements raft.Storage.
 func (l *raftLog) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	conf := l.snapshot.GetMetadata().GetConfState()

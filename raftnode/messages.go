@@ -36,6 +36,12 @@ func (r *Replica) step(now time.Duration, messages []PeerMessage) {
 				m = proto.Clone(m).(*raftpb.Message)
 				m.Commit = new(safeIndex)
 			}
+		case raftpb.MsgPreVote:
+			r.leadership.yieldToRival(now, p.From, m)
+		case raftpb.MsgPreVoteResp:
+			if r.leadership.yielding && !m.GetReject() {
+				continue
+			}
 		case raftpb.MsgReadIndex:
 			if !r.leadership.leading {
 				r.deferRead(m)

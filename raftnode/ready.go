@@ -131,6 +131,8 @@ func (r *Replica) send(m *raftpb.Message) {
 		r.delayedCommits.drop(m.GetTo()) // this message reports the commit too
 	case raftpb.MsgAppResp:
 		m = r.reserve.markIfFull(m)
+	case raftpb.MsgPreVote:
+		r.leadership.yielding = false
 	case raftpb.MsgHeartbeat:
 		r.lastHeartbeat = max(r.lastHeartbeat, decodeHeartbeatContext(m.GetContext()))
 	case raftpb.MsgReadIndex:

@@ -50,6 +50,8 @@ type ReplicaConfig struct {
 	// MembersChanged, if not nil, is called at startup and after every membership change, with the current members and the
 	// sorted IDs of all removed members.
 	MembersChanged func(members []Member, removed []NodeID)
+	// RoundTrip, if not nil, returns the round-trip time to a member without queueing delays, or 0 if it is unknown.
+	RoundTrip func(NodeID) time.Duration
 	// Tuning holds size limits and timeouts.
 	Tuning Tuning
 	// Rand provides the replica's own random numbers. Election timeouts inside raft come from crypto/rand.Reader.

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"io"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -57,6 +58,21 @@ func (g *Group) route(to NodeID) (GroupID, NodeID) {
 		return g.id, to
 	}
 	return incarnationFlag | g.id<<(2*incarnationBits) | GroupID(g.cfg.Stay)<<incarnationBits | GroupID(to.Incarnation()), g.host.NodeOf(to)
+}
+
+// roundTripMeter is a Transport that measures the distance to its peers.
+type roundTripMeter interface {
+	RoundTrip(NodeID) time.Duration
+}
+
+// roundTrip returns the round-trip time to a member, or 0 if it is unknown.
+func (g *Group) roundTrip(member NodeID) time.Duration {
+	meter, ok := g.host.transport.(roundTripMeter)
+	if !ok {
+		return 0
+	}
+	_, node := g.route(member)
+	return meter.RoundTrip(node)
 }
 
 // resolveSender returns the local group for an incoming message, and the sender's member ID. The group is nil if the message is

@@ -211,7 +211,7 @@ func (p *peer) readPongs(o *frameStream) error {
 			return err
 		}
 		if f.kind == kindPong && len(f.data) == 8 {
-			p.roundTrip.Store(int64(time.Since(p.t.start)) - int64(binary.BigEndian.Uint64(f.data)))
+			p.roundTrips.record(time.Since(p.t.start) - time.Duration(binary.BigEndian.Uint64(f.data)))
 		}
 	}
 }

@@ -59,7 +59,7 @@ type counters struct {
 	droppedTooLarge                   atomic.Uint64
 	snapshotsSent, snapshotsReceived  atomic.Uint64
 	snapshotsFailed                   atomic.Uint64
-	roundTrip                         atomic.Int64 // nanoseconds
+	roundTrips                        roundTripMeter
 }
 
 // Losses returns how often the connection to a peer was lost.
@@ -101,7 +101,7 @@ func (p *peer) stats() PeerStats {
 		Address:           p.addressLocked(),
 		Connected:         p.connected,
 		Receiving:         p.in != nil,
-		RoundTrip:         time.Duration(p.roundTrip.Load()),
+		RoundTrip:         p.roundTrips.latest(),
 		QueuedMessages:    messages,
 		QueuedBytes:       bytes,
 		SentMessages:      p.sentMessages.Load(),
