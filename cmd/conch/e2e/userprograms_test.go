@@ -1,0 +1,209 @@
+//go:build unix
+
+package e2e
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// comparedReleases are the releases whose clients run the user programs, by version.
+var comparedReleases = map[string]released.Release{
+	"1.1.0": {Commit: "752f373", Level: 5},
+	"1.2.0": {Commit: "8040c79", Level: 6},
+}
+
+// programLanguage says where the user programs of a client are, and how to run them.
+type programLanguage struct {
+	client     string   // the directory under clients
+	programs   string   // relative to that directory
+	extensions []string // of the files that are programs
+	command    []string
+}
+
+var programLanguages = []programLanguage{
+	{"python", "tests/programs", []string{".py"}, []string{"python3", "-B"}},
+	{"node", "test/programs", []string{".mjs", ".cjs"}, []string{"node"}},
+}
+
+// TestUserPrograms runs short programs, written as users of the released clients write them, with each released client
+// and with the current one. The standard output and the exit code must be the same.
+//
+// A program finds its client in the directory CONCH_CLIENT_DIR, which is also PYTHONPATH. CONCH names the conch binary.
+// Each client has a node of its own, which the programs of a language share, so a program needs its own lock names.
+// The programs of a language run one after the other. A file whose name begins with "_" is a helper, not a program.
+//
+// The file differences.txt beside the programs lists the intended differences, one on a line, as in
+// "exit_stack.py 1.1.0 1.2.0: the reason". A line that begins with "#" is a comment. If a program differs from every
+// release, a file such as exit_stack.py.out has its expected output.
+func TestUserPrograms(t *testing.T) {
+	tier.Require(t, tier.CI, "runs every program with the client of each release")
+	t.Parallel()
+	for _, language := range programLanguages {
+		t.Run(language.client, func(t *testing.T) {
+			t.Parallel()
+			language.comparePrograms(t)
+		})
+	}
+}
+
+func (l programLanguage) comparePrograms(t *testing.T) {
+	requirePrograms(t, l.command[0])
+	dir := absolutePath(t, filepath.Join(repository, "clients", l.client, l.programs))
+	programs := l.listPrograms(t, dir)
+	intended := readDifferences(t, filepath.Join(dir, "differences.txt"), programs)
+	current := l.newRunner(t, absolutePath(t, repository))
+	runners := map[string]programRunner{}
+	for version, release := range comparedReleases {
+		runners[version] = l.newRunner(t, release.NeedSource(t))
+	}
+	for _, program := range programs {
+		t.Run(program, func(t *testing.T) {
+			path := filepath.Join(dir, program)
+			got := current.run(t, path)
+			if got.stdout == "" || got.exitCode == 1 { // Both languages exit with 1 after an uncaught exception.
+				t.Fatalf("the current client: %v\nwant some output, and no uncaught exception", got)
+			}
+			for _, version := range slices.Sorted(maps.Keys(runners)) {
+				before, listed := runners[version].run(t, path), intended[program][version]
+				if before.equal(got) && listed {
+					t.Errorf("differences.txt lists a difference from %s, but both clients have this outcome: %v", version, got)
+				}
+				if !before.equal(got) && !listed {
+					t.Errorf("the current client: %v\nwant the outcome of %s: %v", got, version, before)
+				}
+			}
+			if len(intended[program]) == len(runners) {
+				checkRecordedOutput(t, path+".out", got)
+			}
+		})
+	}
+}
+
+// listPrograms returns the names of the programs in a directory. The test is skipped if the directory is missing.
+func (l programLanguage) listPrograms(t *testing.T, dir string) []string {
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		t.Skipf("%s does not exist", dir)
+	}
+	must(t, err)
+	var programs []string
+	for _, entry := range entries {
+		if slices.Contains(l.extensions, filepath.Ext(entry.Name())) && !strings.HasPrefix(entry.Name(), "_") {
+			programs = append(programs, entry.Name())
+		}
+	}
+	if len(programs) == 0 {
+		t.Fatalf("%s has no programs, want files that end in %q", dir, l.extensions)
+	}
+	return programs
+}
+
+// readDifferences returns, for each program, the set of versions from which the program is meant to differ.
+func readDifferences(t *testing.T, path string, programs []string) map[string]map[string]bool {
+	text, err := os.ReadFile(path)
+	must(t, err)
+	intended := map[string]map[string]bool{}
+	for i, line := range strings.Split(string(text), "\n") {
+		if line == "" || strings.HasPrefix(line, "#") {
+			continue
+		}
+		subject, reason, _ := strings.Cut(line, ":")
+		fields := strings.Fields(subject)
+		if len(fields) < 2 || strings.TrimSpace(reason) == "" {
+			t.Fatalf("%s:%d: got %q, want \"PROGRAM VERSION...: REASON\"", path, i+1, line)
+		}
+		program := fields[0]
+		if !slices.Contains(programs, program) {
+			t.Fatalf("%s:%d: there is no program %s", path, i+1, program)
+		}
+		if intended[program] == nil {
+			intended[program] = map[string]bool{}
+		}
+		for _, version := range fields[1:] {
+			if _, known := comparedReleases[version]; !known {
+				t.Fatalf("%s:%d: got version %s, want one of %q", path, i+1, version, slices.Sorted(maps.Keys(comparedReleases)))
+			}
+			intended[program][version] = true
+		}
+	}
+	return intended
+}
+
+// checkRecordedOutput compares the output of a program with a file, because no release shows what is right.
+func checkRecordedOutput(t *testing.T, path string, got programOutcome) {
+	want, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatalf("a program that differs from every release needs its expected output: %v\nthe current client: %v", err, got)
+	}
+	if got.stdout != string(want) {
+		t.Errorf("the current client: %v\nwant the output in %s:\n%s", got, filepath.Base(path), want)
+	}
+}
+
+// programRunner runs programs with one version of a client, against a node that no other version uses.
+type programRunner struct {
+	command, env []string
+}
+
+// newRunner returns a runner for the client in a source tree.
+func (l programLanguage) newRunner(t *testing.T, source string) programRunner {
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
+	must(t, err)
+	closeAtCleanup(t, c)
+	startAll(t, c)
+	client := dialCluster(t, c)
+	waitFor(t, "the newest feature level", func() bool {
+		status, err := client.Status(t.Context())
+		return err == nil && status.Level >= comparedReleases["1.2.0"].Level
+	})
+	dir := filepath.Join(source, "clients", l.client)
+	if _, err := os.Stat(filepath.Join(dir, "src", "conch")); err == nil {
+		dir = filepath.Join(dir, "src") // This is the Python package, as pip installs it.
+	}
+	return programRunner{command: l.command, env: append(scriptEnv(c), "CONCH_CLIENT_DIR="+dir, "PYTHONPATH="+dir)}
+}
+
+func (r programRunner) run(t *testing.T, path string) programOutcome {
+	ctx := timeoutContext(t, time.Minute)
+	cmd := exec.CommandContext(ctx, r.command[0], append(slices.Clone(r.command[1:]), path)...)
+	var stdout, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &stdout, &stderr
+	cmd.Dir, cmd.Env = t.TempDir(), append(os.Environ(), r.env...)
+	cmd.WaitDelay = 10 * time.Second // A child process may keep the output open.
+	err := cmd.Run()
+	var exit *exec.ExitError
+	if ctx.Err() != nil || (err != nil && !errors.As(err, &exit)) {
+		t.Fatalf("the program did not finish with %q: %v\n%s%s", r.env, err, &stdout, &stderr)
+	}
+	return programOutcome{stdout: stdout.String(), stderr: stderr.String(), exitCode: cmd.ProcessState.ExitCode()}
+}
+
+// programOutcome is the result of a program's run.
+type programOutcome struct {
+	stdout   string
+	stderr   string // explains a failure, and is not compared
+	exitCode int    // -1 if a signal ended the program
+}
+
+func (o programOutcome) equal(other programOutcome) bool {
+	return o.stdout == other.stdout && o.exitCode == other.exitCode
+}
+
+func (o programOutcome) String() string {
+	return fmt.Sprintf("exit code %d\n--- stdout\n%s--- stderr\n%s", o.exitCode, o.stdout, o.stderr)
+}
