@@ -4,6 +4,7 @@ package procs
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -12,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
 // deadPid returns the PID of a process that has exited.
@@ -114,10 +117,11 @@ func TestFolders(t *testing.T) {
 func TestNoFolder(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("TMPDIR", dir)
-	t.Setenv("PATH", "") // Without mkfs.ext4, even root cannot create a disk.
-	cfg := config{nodes: 3, seed: 1, out: io.Discard, loopback: true, diskFaults: true, binary: filepath.Join(dir, "conch")}
-	if _, err := runChaos(context.Background(), cfg); !strings.Contains(fmt.Sprint(err), "mkfs.ext4") {
-		t.Fatalf("without mkfs: got the error %v", err)
+	t.Setenv(cluster.BinaryVariable, "")
+	t.Setenv("PATH", "") // Without the go command, the run cannot build conch.
+	cfg := config{nodes: 3, seed: 1, out: io.Discard, loopback: true}
+	if _, err := runChaos(context.Background(), cfg); !errors.Is(err, exec.ErrNotFound) {
+		t.Fatalf("got the error %v, want %v", err, exec.ErrNotFound)
 	}
 	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("it left %v (%v)", left, err)
