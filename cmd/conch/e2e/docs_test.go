@@ -310,6 +310,7 @@ func runInShell(t *testing.T, dir string, env []string, begin string, steps []ex
 	}
 	shell := exec.CommandContext(timeoutContext(t, 2*time.Minute), "bash", "-c", script)
 	shell.Dir, shell.Env = dir, append(os.Environ(), env...)
+	shell.Env = append(shell.Env, "TMPDIR="+t.TempDir()) // conch dev cannot remove its data when it is killed below.
 	shell.SysProcAttr = cluster.ProcessAttributes()
 	shell.Cancel = func() error { return syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }
 	file := filepath.Join(dir, "printed") // A background process would keep a pipe open.

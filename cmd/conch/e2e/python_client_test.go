@@ -24,7 +24,8 @@ func runPytest(t *testing.T, python, markers string) {
 	// The timeout is for a hung test. The whole suite can take over 15 minutes beside the other tests of the full tier.
 	cmd := exec.CommandContext(timeoutContext(t, 30*time.Minute), python, "-B", "-m", "pytest", "-q", "--tb=short", "-m", markers)
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "python"), append(os.Environ(), "CONCH_BINARY="+binary)
-	cmd.WaitDelay = time.Minute // The node may keep the output open after a timeout.
+	cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir()) // pytest keeps its temporary files.
+	cmd.WaitDelay = time.Minute                      // The node may keep the output open after a timeout.
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("pytest: %v\n%s", err, out)
 	}
