@@ -38,9 +38,11 @@ examples: build ## build the examples
 
 TIER := quick
 STEPS :=
+# For root: this user runs the tests that do not need root. The user must own the repository.
+TEST_USER :=
 
 test: ## run the quick test tier; TIER=ci runs the steps of CI, STEPS=unit runs one step
-	@go run ./internal/testing/runner -tier '$(TIER)' -steps '$(STEPS)'
+	@go run ./internal/testing/runner -tier '$(TIER)' -steps '$(STEPS)' -user '$(TEST_USER)'
 
 full: ## run every test, every planted bug, and CHAOS=45m of faults
 	@$(MAKE) --no-print-directory test TIER=full

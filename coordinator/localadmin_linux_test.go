@@ -6,13 +6,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/rights"
 )
 
@@ -54,7 +54,7 @@ func TestFirstAdministrator(t *testing.T) {
 			port := func(ctx context.Context, _, _ string) (net.Conn, error) {
 				return new(net.Dialer).DialContext(ctx, "tcp", c.addressOf(0))
 			}
-			refused := func(what, why string, status int, answer string) {
+			refused := func(t *testing.T, what, why string, status int, answer string) {
 				t.Helper()
 				if status != http.StatusForbidden || !strings.Contains(answer, why) {
 					t.Errorf("%s: %d %s, want %q", what, status, answer, why)
@@ -64,21 +64,24 @@ func TestFirstAdministrator(t *testing.T) {
 				"X-Forwarded-For", "Forwarded", "Via", "X-Real-IP", "X-Forwarded-Proto", "X-Envoy-External-Address", "CF-Connecting-IP",
 			} {
 				status, answer := createFirstAdmin(t, port, header)
-				refused(header, "proxy", status, answer)
+				refused(t, header, "proxy", status, answer)
 			}
 			if alone {
 				status, answer := createFirstAdmin(t, port)
-				refused("the client port", "socket", status, answer)
+				refused(t, "the client port", "socket", status, answer)
 			}
-			if os.Getuid() == 0 && !alone {
-				status, answer := createFirstAdmin(t, func(ctx context.Context, network, address string) (net.Conn, error) {
-					runtime.LockOSThread()
-					defer runtime.UnlockOSThread()
-					defer func() { _ = syscall.Setfsuid(0) }()
-					_ = syscall.Setfsuid(65534) // the sockets of this thread belong to another user
-					return port(ctx, network, address)
+			if !alone {
+				t.Run("another user", func(t *testing.T) {
+					testenv.RequireRoot(t, "it opens a socket as another user")
+					status, answer := createFirstAdmin(t, func(ctx context.Context, network, address string) (net.Conn, error) {
+						runtime.LockOSThread()
+						defer runtime.UnlockOSThread()
+						defer func() { _ = syscall.Setfsuid(0) }()
+						_ = syscall.Setfsuid(65534) // the sockets of this thread belong to another user
+						return port(ctx, network, address)
+					})
+					refused(t, "another user", "uid 65534", status, answer)
 				})
-				refused("another user", "uid 65534", status, answer)
 			}
 			if c.nodes[0].defaultCell.auth.Table().Administers("cert/first") {
 				t.Fatal("there is an administrator")

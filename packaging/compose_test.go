@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // composeService is a service in the output of docker compose config.
@@ -60,9 +60,7 @@ func TestComposeConfig(t *testing.T) {
 // TestComposeCluster starts the services without a container engine, in a private network namespace with one loopback address
 // for each service. The health check must fail until the cluster has formed, and must pass afterwards.
 func TestComposeCluster(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("this needs root")
-	}
+	testenv.RequireRoot(t, "it creates a network namespace")
 	services, binary := composeServices(t), filepath.Join(unpackArchive(t), "conch")
 	root := scratchRoot(t)
 	must(t, copyFile(binary, filepath.Join(root, "usr/bin/conch")))

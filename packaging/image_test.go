@@ -14,14 +14,14 @@ import (
 	"testing"
 
 	"github.com/google/go-containerregistry/pkg/v1/layout"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestImage unpacks the image and runs it as a container does: with nothing else in its
 // root, as its own user, and with a network of its own.
 func TestImage(t *testing.T) {
-	if os.Getuid() != 0 {
-		t.Skip("this needs root")
-	}
+	testenv.RequireRoot(t, "it changes the root directory and the user")
 	dir := t.TempDir()
 	unpack := func(to string, r io.Reader) {
 		t.Helper()

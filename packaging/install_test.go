@@ -10,13 +10,16 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestInstall installs the Debian package into a root of its own, runs the node as the
 // unit does, and removes the package.
 func TestInstall(t *testing.T) {
-	if _, err := exec.LookPath("dpkg"); err != nil || os.Getuid() != 0 {
-		t.Skip("this needs dpkg and root")
+	testenv.RequireRoot(t, "it installs a package")
+	if _, err := exec.LookPath("dpkg"); err != nil {
+		t.Skip("dpkg is not on PATH: install it to run this test")
 	}
 	root := scratchRoot(t)
 	content, err := os.ReadFile(filepath.Join(buildTestRelease(t), "conch_"+testVersion+"_"+runtime.GOARCH+".deb"))

@@ -18,6 +18,8 @@ import (
 
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // podRunner runs the manifest's container as Kubernetes does: with the container's arguments and environment, the pod
@@ -140,8 +142,9 @@ func (p *podRunner) waitForMembers(what string, names ...string) {
 
 // TestScaling: a node leaves the cluster when its StatefulSet leaves it out, and only then. Scaled up again, it is back.
 func TestScaling(t *testing.T) {
-	if _, err := exec.LookPath("jq"); err != nil || os.Getuid() != 0 {
-		t.Skip("this needs jq and root")
+	testenv.RequireRoot(t, "it runs pods in namespaces")
+	if _, err := exec.LookPath("jq"); err != nil {
+		t.Skip("jq is not on PATH: install it to run this test")
 	}
 	p := newPodRunner(t)
 	p.replicas.Store(3)

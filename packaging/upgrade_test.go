@@ -12,13 +12,15 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestUpgrade installs this release over the package of the last one, whose node runs with settings and data of its own.
 // No question is asked, although the settings were changed: dpkg would, if files/conch.toml had changed since then.
 func TestUpgrade(t *testing.T) {
-	if _, err := exec.LookPath("dpkg"); err != nil || os.Getuid() != 0 {
-		t.Skip("this needs dpkg and root")
+	testenv.RequireRoot(t, "it installs a package")
+	if _, err := exec.LookPath("dpkg"); err != nil {
+		t.Skip("dpkg is not on PATH: install it to run this test")
 	}
 	old := released.Newest()
 	binary, source := old.NeedProgram(t), old.NeedSource(t)

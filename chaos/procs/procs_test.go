@@ -59,13 +59,7 @@ func shortRun(t *testing.T, binary, requiredFault string) {
 		out:             &out,
 		withoutJava:     true,
 	}
-	if err := checkNetworkFaults(); err != nil {
-		if os.Getenv(requireNetwork) != "" {
-			t.Fatalf("%s is set, and the network cannot be broken here: %v", requireNetwork, err)
-		}
-		skipPart(t, "network faults", "run the test as root, with iproute2 and nftables installed", err)
-		cfg.loopback = true
-	}
+	cfg.loopback = !canBreakNetwork(t)
 	for _, client := range foreignClients {
 		if _, err := exec.LookPath(client.program[0]); err != nil {
 			skipPart(t, string(client.language)+" client", "install "+client.program[0], err)

@@ -3,17 +3,27 @@
 package procs
 
 import (
-	"errors"
 	"os"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// requireNetwork names the environment variable that makes the test fail if network faults are not possible.
+// requireNetwork names the environment variable that makes the test fail if root lacks the tools for network faults.
 const requireNetwork = "REQUIRE_NETWORK"
 
-// checkNetworkFaults returns why network faults are not possible, or nil.
-func checkNetworkFaults() error {
-	if os.Geteuid() != 0 {
-		return errors.New("only root makes network namespaces")
-	}
-	return checkNetworkTools()
+// canBreakNetwork reports whether network faults are possible. Otherwise it reports the reason as a skipped subtest.
+func canBreakNetwork(t *testing.T) (possible bool) {
+	t.Run("network faults", func(t *testing.T) {
+		testenv.RequireRoot(t, "it creates network namespaces")
+		err := checkNetworkTools()
+		if err != nil && os.Getenv(requireNetwork) != "" {
+			t.Fatalf("%s is set, and the network cannot be broken here: %v", requireNetwork, err)
+		}
+		if err != nil {
+			t.Skipf("%v: install iproute2 and nftables", err)
+		}
+		possible = true
+	})
+	return possible
 }

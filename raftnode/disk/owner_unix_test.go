@@ -10,13 +10,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestOwner checks that a node that runs as the owner of a directory can use the files that root creates there.
 func TestOwner(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root makes files for others")
-	}
+	testenv.RequireRoot(t, "it creates files for other users")
 	const conch = 65532
 	dir := t.TempDir()
 	if err := os.Chown(dir, conch, conch); err != nil {
@@ -49,9 +49,7 @@ func TestOwner(t *testing.T) {
 // TestOwnerOfTheNearestFolder checks that a data directory can be inside a directory of a third user, such as a home directory or a
 // mount point.
 func TestOwnerOfTheNearestFolder(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root makes files for others")
-	}
+	testenv.RequireRoot(t, "it creates files for other users")
 	const ann, conch = 65531, 65532
 	for _, owner := range []int{conch, 0} {
 		home := t.TempDir()
@@ -82,9 +80,7 @@ func TestOwnerOfTheNearestFolder(t *testing.T) {
 
 // TestLinks checks that the owner of a directory cannot use links to make root access other files.
 func TestLinks(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root has to be careful")
-	}
+	testenv.RequireRoot(t, "it opens files in another user's directory")
 	const conch = 65532
 	outside, dir := t.TempDir(), t.TempDir()
 	secret := filepath.Join(outside, "secret")

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestKilledBeforeTheNextOneBegins checks that SIGKILL is sent before KillAfter has elapsed if the cell would grant the
@@ -150,9 +152,10 @@ func TestDeathIsPassedOn(t *testing.T) {
 // does.
 func rootProgram(t *testing.T) (dir string) {
 	t.Helper()
+	testenv.RequireRoot(t, "it creates a program that changes its user")
 	perl, err := exec.LookPath("perl")
-	if os.Getuid() != 0 || err != nil {
-		t.Skip("only root can make a program that changes its user, and this one takes perl")
+	if err != nil {
+		t.Skip("perl is not on PATH: install it to run this test")
 	}
 	dir, err = os.MkdirTemp("", "conch-child")
 	if err != nil {

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -19,9 +19,7 @@ import (
 func TestFireDrill(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root and the newest release")
 	t.Parallel()
-	if os.Geteuid() != 0 {
-		t.Skip("the fire drill mounts a small disk: run the test as root")
-	}
+	testenv.RequireRoot(t, "the fire drill mounts a small disk")
 	requireShell(t)
 	requirePrograms(t, "bash", "openssl")
 	dir := t.TempDir()

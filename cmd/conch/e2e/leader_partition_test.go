@@ -79,9 +79,7 @@ type bridgedNetwork struct {
 // newBridgedNetwork creates n namespaces that can reach each other and the test's namespace.
 func newBridgedNetwork(t *testing.T, n int) *bridgedNetwork {
 	t.Helper()
-	if os.Geteuid() != 0 {
-		t.Skip("network namespaces need root: run the test as root")
-	}
+	testenv.RequireRoot(t, "it creates network namespaces")
 	if os.Getenv("REQUIRE_NETWORK") == "" {
 		requirePrograms(t, "ip", "bridge", "nsenter")
 	}

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -105,6 +106,7 @@ type loopDisk struct {
 // newLoopDisk creates and mounts a disk, or skips the test if mounting is not allowed.
 func newLoopDisk(t *testing.T, name string) *loopDisk {
 	t.Helper()
+	testenv.RequireRoot(t, "it mounts a disk image")
 	dir := t.TempDir()
 	d := &loopDisk{image: filepath.Join(dir, name+".ext4"), mount: filepath.Join(dir, name)}
 	t.Cleanup(func() {
@@ -113,9 +115,6 @@ func newLoopDisk(t *testing.T, name string) *loopDisk {
 		}
 	})
 	err := func() error {
-		if os.Geteuid() != 0 {
-			return errors.New("mounting needs root: run the test as root")
-		}
 		if err := os.Mkdir(d.mount, 0o755); err != nil {
 			return err
 		}

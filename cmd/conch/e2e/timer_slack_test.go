@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -16,6 +17,7 @@ import (
 // still the process that was started.
 func TestTimerSlack(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to read the timer slack of another process")
+	testenv.RequireRoot(t, "it reads the timer slack of another process")
 	t.Parallel()
 	c := startCluster(t)
 	pid := c.Nodes()[0].Pid()
@@ -26,7 +28,7 @@ func TestTimerSlack(t *testing.T) {
 	for _, thread := range threads {
 		b, err := os.ReadFile(fmt.Sprintf("/proc/%s/timerslack_ns", thread.Name()))
 		if errors.Is(err, fs.ErrPermission) {
-			t.Skipf("cannot read the timer slack of another process: run the test as root: %v", err)
+			t.Skipf("cannot read the timer slack of another process: run the test with CAP_SYS_NICE: %v", err)
 		}
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // The thread has exited.

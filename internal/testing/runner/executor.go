@@ -27,6 +27,7 @@ const (
 // result is the outcome of a step.
 type result struct {
 	step     step
+	tempDir  string
 	err      error
 	wall     time.Duration
 	cpu      time.Duration // includes the child processes that were waited for
@@ -36,8 +37,9 @@ type result struct {
 
 // executor runs steps and prints their progress.
 type executor struct {
-	root   string
-	binary string // the binary that a step has built; only exclusive steps write it
+	root    string
+	account *account // runs the steps that do not need root; if nil, the current user runs all steps
+	binary  string   // the binary that a step has built; only exclusive steps write it
 
 	mu  sync.Mutex
 	out io.Writer
@@ -81,11 +83,7 @@ func (e *executor) runStep(ctx context.Context, s step) result {
 	}
 	fmt.Fprintf(e, "=== %s\n", s.name)
 	began := time.Now()
-	if len(s.packages) > 0 {
-		r.err = e.runTests(ctx, &r)
-	} else {
-		r.err = e.runCommand(ctx, &r)
-	}
+	r.err = e.runInTempDir(ctx, &r)
 	r.wall = time.Since(began)
 	if r.err != nil {
 		fmt.Fprintf(e, "=== %s FAILED: %v\n", s.name, r.err)
@@ -93,11 +91,32 @@ func (e *executor) runStep(ctx context.Context, s step) result {
 	return r
 }
 
+// runInTempDir runs a step with a temporary directory of its own, which the step must leave empty. The files of a failed step
+// are kept, because they may explain the failure.
+func (e *executor) runInTempDir(ctx context.Context, r *result) (err error) {
+	r.tempDir, err = createTempDir(e.root, r.step.name)
+	if err != nil {
+		return err
+	}
+	if len(r.step.packages) > 0 {
+		err = e.runTests(ctx, r)
+	} else {
+		err = e.runCommand(ctx, r)
+	}
+	if err == nil {
+		return removeTempDir(r.tempDir)
+	}
+	if os.Remove(r.tempDir) != nil {
+		return fmt.Errorf("%w; its temporary files are in %s", err, r.tempDir)
+	}
+	return err
+}
+
 // runCommand runs a step's command. The output is printed when the command has ended, or immediately if no other step is
 // running.
 func (e *executor) runCommand(ctx context.Context, r *result) error {
 	var output bytes.Buffer
-	cmd := e.newCommand(ctx, r.step, r.step.command...)
+	cmd := e.newCommand(ctx, r, r.step.command...)
 	cmd.Stdout = &output
 	if r.step.exclusive {
 		cmd.Stdout = e
@@ -115,12 +134,12 @@ func (e *executor) runCommand(ctx context.Context, r *result) error {
 }
 
 func (e *executor) runTests(ctx context.Context, r *result) error {
-	packages, err := e.listPackages(ctx, r.step)
+	packages, err := e.listPackages(ctx, r)
 	if err != nil {
 		return err
 	}
 	events := newEventReader(e)
-	cmd := e.newCommand(ctx, r.step, slices.Concat([]string{"go", "test", "-json"}, r.step.flags, packages)...)
+	cmd := e.newCommand(ctx, r, slices.Concat([]string{"go", "test", "-json"}, r.step.flags, packages)...)
 	cmd.Stdout, cmd.Stderr = events, events
 	err = r.runAndMeasure(cmd)
 	r.skips, r.failures = events.skips, events.failures
@@ -128,8 +147,12 @@ func (e *executor) runTests(ctx context.Context, r *result) error {
 }
 
 // listPackages returns the import paths of the packages that a step selects.
-func (e *executor) listPackages(ctx context.Context, s step) ([]string, error) {
-	cmd := e.newCommand(ctx, s, "go", "list", "-e", "-find", "-f", "{{.ImportPath}} {{.Module.Path}}", "./...")
+func (e *executor) listPackages(ctx context.Context, r *result) ([]string, error) {
+	s := r.step
+	if len(s.onlyPackages) > 0 {
+		return s.onlyPackages, nil
+	}
+	cmd := e.newCommand(ctx, r, "go", "list", "-e", "-find", "-f", "{{.ImportPath}} {{.Module.Path}}", "./...")
 	cmd.Stderr = e
 	listed, err := cmd.Output()
 	if err != nil {
@@ -149,10 +172,18 @@ func (e *executor) listPackages(ctx context.Context, s step) ([]string, error) {
 	return packages, nil
 }
 
-func (e *executor) newCommand(ctx context.Context, s step, args ...string) *exec.Cmd {
+func (e *executor) newCommand(ctx context.Context, r *result, args ...string) *exec.Cmd {
+	s := r.step
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = filepath.Join(e.root, s.dir)
 	cmd.Env = append(cmd.Environ(), s.env...)
+	cmd.Env = append(cmd.Env, "TMPDIR="+r.tempDir, "NODE_DISABLE_COMPILE_CACHE=1") // Node keeps that cache in TMPDIR.
+	if e.account != nil {
+		cmd.Env = append(cmd.Env, e.account.environment()...)
+		if !s.needsRoot {
+			switchUser(cmd, e.account)
+		}
+	}
 	if e.binary != "" && len(s.packages) > 0 { // With this variable, a chaos run would not build its variants of conch.
 		cmd.Env = append(cmd.Env, binaryVariable+"="+e.binary)
 	}

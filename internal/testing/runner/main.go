@@ -1,8 +1,10 @@
 // Runner runs one test tier for make test, .ci/run and make full.
 //
 //  1. It selects the steps of the tier from the table in plan.go.
-//  2. It runs a few steps at a time, and continues after a failure.
-//  3. It prints a summary: each skipped test with its reason, the time of each step, and for each
+//  2. It runs a few steps at a time, and continues after a failure. A step also fails if it leaves anything in its
+//     temporary directory.
+//  3. With -user, it has run those steps as that user, and now runs as root the tests that were skipped for lack of root.
+//  4. It prints a summary: each skipped test with its reason, the time of each step, and for each
 //     failure a command that repeats it with the same flags and seed.
 //
 // The exit code is 0 if all steps passed, 1 if a step failed, and 2 for invalid arguments.
@@ -27,6 +29,7 @@ import (
 func main() {
 	tierName := flag.String("tier", "quick", "the tier to run: quick, ci or full")
 	only := flag.String("steps", "", "run only these steps of the tier, separated by spaces or commas")
+	userName := flag.String("user", "", "run the steps as this user, and only the tests that need root as root")
 	flag.Parse()
 
 	t, err := tier.Parse(*tierName)
@@ -41,13 +44,22 @@ func main() {
 	if err != nil {
 		exitUsage(err)
 	}
+	e := newExecutor(root, os.Stdout)
+	run := e.runAll
+	if *userName != "" {
+		e.account, err = lookUpAccount(*userName)
+		if err != nil {
+			exitUsage(err)
+		}
+		run = e.runWithLeastPrivilege
+	}
 	if os.Getenv(seedVariable) == "" {
 		_ = os.Setenv(seedVariable, defaultSeed(t))
 	}
 
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	began := time.Now()
-	results := newExecutor(root, os.Stdout).runAll(ctx, steps)
+	results := run(ctx, steps)
 	stop()
 	if !printSummary(os.Stdout, t, results, time.Since(began)) {
 		os.Exit(1)

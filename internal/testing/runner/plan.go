@@ -95,8 +95,8 @@ func fullSteps() []step {
 	return append(steps,
 		step{name: "fleet-simulation", command: strings.Fields("go test -count=1 -timeout=60m ./chaos/fleetsim -seeds 20000")},
 		step{name: "etcd-suites", dir: "chaos/compat/etcd", command: strings.Fields("go run ./suites")},
-		step{name: "planted", command: strings.Fields("go run ./chaos planted -first")},
-		step{name: "chaos", command: makeTargets("full-chaos"), exclusive: true},
+		step{name: "planted", command: strings.Fields("go run ./chaos planted -first"), needsRoot: true},
+		step{name: "chaos", command: makeTargets("full-chaos"), exclusive: true, needsRoot: true},
 	)
 }
 

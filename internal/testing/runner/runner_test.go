@@ -130,6 +130,32 @@ func TestRerunCommandKeepsSettings(t *testing.T) {
 	}
 }
 
+func TestLeftoverFilesFailAStep(t *testing.T) {
+	temp := t.TempDir()
+	t.Setenv("TMPDIR", temp)
+	_, summary, _ := runSteps(t, t.TempDir(), nil,
+		step{name: "tidy", command: []string{"sh", "-c", `touch "$TMPDIR/file" && rm "$TMPDIR/file"`}},
+		step{name: "untidy", command: []string{"sh", "-c", `mkdir "$TMPDIR/conch-dev-1"`}},
+	)
+	requireContains(t, summary, "FAILED in untidy after", "left in its temporary directory: conch-dev-1")
+	if left, _ := os.ReadDir(temp); len(left) > 0 {
+		t.Errorf("the runner left %v, want nothing", left)
+	}
+}
+
+func TestFailedStepKeepsItsFiles(t *testing.T) {
+	temp := t.TempDir()
+	t.Setenv("TMPDIR", temp)
+	failing := step{name: "failing", command: []string{"sh", "-c", `touch "$TMPDIR/log"; exit 1`}}
+	for range 2 { // The second run must not see or remove the files of the first run.
+		_, summary, _ := runSteps(t, "/", nil, failing)
+		requireContains(t, summary, "its temporary files are in "+temp)
+	}
+	if logs, _ := filepath.Glob(filepath.Join(temp, "*", "log")); len(logs) != 2 {
+		t.Errorf("got the logs %q, want one for each of 2 runs", logs)
+	}
+}
+
 func TestOnlyAFreshBinaryIsTested(t *testing.T) {
 	t.Setenv(binaryVariable, "")
 	root := t.TempDir()

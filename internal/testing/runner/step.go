@@ -18,9 +18,12 @@ type step struct {
 	packages []string
 	flags    []string // the flags of go test
 
+	onlyPackages []string // if not empty, the import paths that go test runs in place of the selected packages
+
 	command []string // the command to run if packages is empty
 
 	exclusive bool   // no other step runs at the same time
+	needsRoot bool   // with -user, the step runs as root, after the steps that do not
 	builds    string // the conch binary that the command writes, which later runs of go test then use
 }
 

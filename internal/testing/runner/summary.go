@@ -32,14 +32,14 @@ func printSummary(out io.Writer, t tier.Tier, results []result, elapsed time.Dur
 	printSkips(out, "Skipped for other reasons:", unavailable)
 
 	var failed []string
-	fmt.Fprintf(out, "\n  %-7s %-20s %7s %7s\n", "result", "step", "wall", "CPU")
+	fmt.Fprintf(out, "\n  %-7s %-24s %7s %7s\n", "result", "step", "wall", "CPU")
 	for _, r := range results {
 		verdict := "ok"
 		if r.err != nil {
 			verdict = "FAILED"
 			failed = append(failed, r.step.name)
 		}
-		fmt.Fprintf(out, "  %-7s %-20s %5.0f s %5.0f s\n", verdict, r.step.name, r.wall.Seconds(), r.cpu.Seconds())
+		fmt.Fprintf(out, "  %-7s %-24s %5.0f s %5.0f s\n", verdict, r.step.name, r.wall.Seconds(), r.cpu.Seconds())
 	}
 	for _, r := range results {
 		if r.err != nil {
