@@ -33,7 +33,8 @@ type Transport interface {
 	Send(group GroupID, m *raftpb.Message)
 
 	// SendPayload queues an application message. It returns false, and sends nothing, if the queue is full or the node is
-	// unknown. The payload must not be modified afterwards.
+	// unknown. The payload must not be modified afterwards. Its first byte is its type: payloads of different types often overtake
+	// each other, and payloads of one type only after a failure.
 	SendPayload(group GroupID, to NodeID, payload []byte) bool
 
 	// SendSnapshot starts to send a snapshot to the node m.To on a separate connection: first m, a MsgSnap without

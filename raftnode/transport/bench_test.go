@@ -61,7 +61,7 @@ func BenchmarkPayload64(b *testing.B) {
 func BenchmarkHeartbeat(b *testing.B) {
 	m := heartbeatMessage(1, 2, 1)
 	benchmarkSend(b, func(t *node) bool {
-		return t.peer(2).enqueue(LaneUrgent, frame{kind: kindRaft, group: 1, msg: m, queueBytes: estimateSize(m)})
+		return t.peer(2).enqueue(frame{kind: kindRaft, group: 1, msg: m, queueBytes: estimateSize(m)})
 	})
 }
 
@@ -72,7 +72,7 @@ func BenchmarkAppend(b *testing.B) {
 		m.Entries = append(m.Entries, m.Entries[0])
 	}
 	benchmarkSend(b, func(t *node) bool {
-		return t.peer(2).enqueue(LaneBulk, frame{kind: kindRaft, group: 1, msg: m, queueBytes: estimateSize(m)})
+		return t.peer(2).enqueue(frame{kind: kindRaft, group: 1, msg: m, queueBytes: estimateSize(m)})
 	})
 }
 

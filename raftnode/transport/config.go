@@ -45,7 +45,8 @@ type Config struct {
 	MaxMessageBytes int
 
 	// Urgent, App and Bulk limit the three lanes of each peer's send queue. Defaults: 4,096 messages and 4 MiB; 16,384 and 16
-	// MiB; 4,096 and 32 MiB.
+	// MiB; 4,096 and 32 MiB. A message is diverted to the bulk connection only if all queued messages together stay
+	// within the limits of its lane.
 	Urgent, App, Bulk LaneLimits
 
 	// DialTimeout limits one connection attempt. Default 1 s.
@@ -63,7 +64,8 @@ type Config struct {
 	// PingInterval is how often the round-trip time to a peer is measured. Default 1 s.
 	PingInterval time.Duration
 
-	// SnapshotStallTimeout is how long a snapshot transfer may make no progress, on either side. Default 30 s.
+	// SnapshotStallTimeout is how long a snapshot transfer may make no progress, on either side, and how long the peer may leave
+	// the bulk connection unanswered. Default 30 s.
 	SnapshotStallTimeout time.Duration
 	// SnapshotFinishTimeout is how long the receiver may take after the last
 	// byte, to make the snapshot durable and load it. Default 5 min.
@@ -74,7 +76,7 @@ type Config struct {
 
 	// MaxConnections limits the accepted connections, and MaxHandshakes the connections that are still in the handshake. At
 	// either limit, the oldest connection in the handshake is evicted; if there is none, the new connection is closed. Defaults
-	// 256 and 32.
+	// 512 and 32.
 	MaxConnections, MaxHandshakes int
 }
 
@@ -117,7 +119,7 @@ func (c Config) withDefaults() Config {
 	setDuration(&c.SnapshotStallTimeout, 30*time.Second)
 	setDuration(&c.SnapshotFinishTimeout, 5*time.Minute)
 	setInt(&c.MaxSnapshots, 4)
-	setInt(&c.MaxConnections, 256)
+	setInt(&c.MaxConnections, 512)
 	setInt(&c.MaxHandshakes, 32)
 	return c
 }

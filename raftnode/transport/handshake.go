@@ -20,12 +20,16 @@ const protocolVersion = 1
 // helloMagic starts every hello and welcome.
 const helloMagic = "CNPR"
 
+// welcomeOffersBulk is a flag in the seventh byte of a welcome, which nodes up to version 1.2.0 neither send nor read. It says that
+// the node accepts rpcBulk.
+const welcomeOffersBulk = 1
+
 // hello is the first message of a stream:
 //
 //	4 bytes magic, 2 bytes version, 8 bytes each: cluster, from, to, directory
 //
-// The response is a welcome (magic, version), or a DRPC error whose code is a Refusal. The dialing node sends nothing more until
-// it has the response.
+// The response is a welcome (magic, version, 1 byte of flags), or a DRPC error whose code is a Refusal. The dialing node sends
+// nothing more until it has the response.
 type hello struct {
 	version   uint16
 	cluster   uint64
@@ -110,13 +114,14 @@ func (t *Transport) sendHello(l *frameStream, to raftnode.NodeID) error {
 	if b := reply.data; reply.kind != kindWelcome || len(b) < 6 || string(b[:4]) != helloMagic {
 		return fmt.Errorf("transport: node %v responded to the handshake with the unexpected message type %d", to, reply.kind)
 	}
+	l.offersBulk = len(reply.data) > 6 && reply.data[6]&welcomeOffersBulk != 0
 	return nil
 }
 
 // sendWelcome completes the accepting side of the handshake.
 func (t *Transport) sendWelcome(l *frameStream) error {
-	f := frame{kind: kindWelcome, data: binary.BigEndian.AppendUint16([]byte(helloMagic), protocolVersion)}
-	return l.send(&f)
+	data := binary.BigEndian.AppendUint16([]byte(helloMagic), protocolVersion)
+	return l.send(&frame{kind: kindWelcome, data: append(data, welcomeOffersBulk)})
 }
 
 // dial connects to the peer and performs the handshake for the given RPC method.
@@ -225,7 +230,7 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 	}
 	in.rpc = call.Method
 	in.out.SetCall(call.Number)
-	if in.rpc != rpcMessages && in.rpc != rpcSnapshot && in.rpc != rpcAsk {
+	if in.rpc != rpcMessages && in.rpc != rpcBulk && in.rpc != rpcSnapshot && in.rpc != rpcAsk {
 		return in, rejectionf(RefusedMessage, "unknown method %.64q: this is the peer port; clients must use the client port", in.rpc)
 	}
 	var f frame

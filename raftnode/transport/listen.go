@@ -126,9 +126,12 @@ func (t *Transport) serve(c *conn) {
 		return
 	}
 	defer in.peer.unregister(c)
-	if in.rpc == rpcSnapshot {
+	switch in.rpc {
+	case rpcSnapshot:
 		in.peer.receiveSnapshot(in)
-	} else {
+	case rpcBulk:
+		in.peer.deliverUntilClosed(in)
+	default:
 		in.peer.receive(in)
 	}
 }
@@ -160,7 +163,7 @@ func (p *peer) unregister(c *conn) {
 	delete(p.inboundConns, c)
 }
 
-// receive passes the peer's messages to the Receiver until the connection ends.
+// receive serves the main connection from the peer until the connection ends.
 func (p *peer) receive(in *inboundStream) {
 	p.mu.Lock()
 	old := p.in
@@ -174,17 +177,7 @@ func (p *peer) receive(in *inboundStream) {
 	// The peer is alive, so dial it without waiting for the backoff.
 	p.dialNow()
 
-	var err error
-	if panicked := p.t.callWithRecover(p.id, func() { err = p.deliverMessages(in) }); panicked != nil {
-		err = panicked
-	}
-	cause := in.conn.failureCause()
-	if asRejection(p.id, err) != nil {
-		p.log.Error().Err(err).Msg("connection from peer closed")
-		in.sendError(err)
-		in.linger(p.t.cfg.HandshakeTimeout)
-	}
-
+	cause := p.deliverUntilClosed(in)
 	p.mu.Lock()
 	if p.in == in.conn {
 		p.in = nil
@@ -193,6 +186,22 @@ func (p *peer) receive(in *inboundStream) {
 	if closedByPeer(cause) {
 		p.reportLost()
 	}
+}
+
+// deliverUntilClosed passes the peer's messages to the Receiver until the connection ends. It returns the connection's first
+// error, or nil if this node has rejected a message.
+func (p *peer) deliverUntilClosed(in *inboundStream) (cause error) {
+	var err error
+	if panicked := p.t.callWithRecover(p.id, func() { err = p.deliverMessages(in) }); panicked != nil {
+		err = panicked
+	}
+	cause = in.conn.failureCause()
+	if asRejection(p.id, err) != nil {
+		p.log.Error().Err(err).Msg("connection from peer closed")
+		in.sendError(err)
+		in.linger(p.t.cfg.HandshakeTimeout)
+	}
+	return cause
 }
 
 func (p *peer) deliverMessages(in *inboundStream) error {

@@ -15,12 +15,12 @@ import (
 	"github.com/rs/zerolog"
 )
 
-// peer holds the send queue and the connections for one other node.
+// peer holds the send queues and the connections for one other node.
 type peer struct {
 	t      *Transport
 	id     raftnode.NodeID
 	log    zerolog.Logger
-	queue  *sendQueue
+	router *router
 	redial chan struct{} // signaled to end the backoff and dial immediately
 	counters
 
@@ -32,10 +32,10 @@ type peer struct {
 	addressIndex       int      // the address that is connected or is dialed next
 	queueing           bool     // messages are accepted, because a connection exists or is being dialed
 	connected          bool
-	out                *conn              // the outbound connection to the peer
-	sender             *sender            // writes the queue to the outbound connection; nil if not connected
-	in                 *conn              // the inbound connection on which the peer's messages arrive
-	inboundConns       map[*conn]struct{} // all inbound connections from the peer, including snapshot transfers
+	out                *conn              // the main connection to the peer
+	sender             *sender            // writes to the main connection; nil if not connected
+	in                 *conn              // the main connection from the peer
+	inboundConns       map[*conn]struct{} // all inbound connections from the peer, including bulk and snapshot connections
 	lastError          string
 	sendingSnapshots   map[raftnode.GroupID]struct{}
 	receivingSnapshots map[raftnode.GroupID]struct{}
@@ -56,7 +56,7 @@ func newPeer(t *Transport, id raftnode.NodeID, addresses ...string) *peer {
 		t:                  t,
 		id:                 id,
 		log:                t.peerLogger(id),
-		queue:              newSendQueue(t.cfg.Urgent, t.cfg.App, t.cfg.Bulk),
+		router:             newRouter(&t.cfg),
 		redial:             make(chan struct{}, 1),
 		addresses:          addresses,
 		queueing:           len(addresses) > 0,
@@ -69,7 +69,7 @@ func newPeer(t *Transport, id raftnode.NodeID, addresses ...string) *peer {
 }
 
 // enqueue queues a frame for sending. If it drops the frame instead, it counts the drop and returns false.
-func (p *peer) enqueue(l Lane, f frame) bool {
+func (p *peer) enqueue(f frame) bool {
 	if minSize := f.minWireSize(); minSize > p.t.cfg.MaxMessageBytes {
 		p.recordOversizedMessage(&f, minSize)
 		return false
@@ -81,7 +81,7 @@ func (p *peer) enqueue(l Lane, f frame) bool {
 		p.droppedDisconnected.Add(1)
 		return false
 	}
-	if !p.queue.put(l, f) {
+	if !p.router.put(f) {
 		p.droppedFull.Add(1)
 		return false
 	}
@@ -91,9 +91,9 @@ func (p *peer) enqueue(l Lane, f frame) bool {
 // maxInlineFlushBytes is the largest amount of queued data that flush writes on the caller's goroutine.
 const maxInlineFlushBytes = 64 << 10
 
-// flush writes the queued messages on the caller's goroutine if that does not block, and otherwise wakes the writer goroutine.
+// flush writes the queue of the main connection on the caller's goroutine if that does not block, and otherwise wakes the writer goroutine.
 func (p *peer) flush() {
-	messages, bytes := p.queue.size()
+	messages, bytes := p.router.main.size()
 	if messages == 0 {
 		return
 	}
@@ -101,7 +101,7 @@ func (p *peer) flush() {
 	s := p.sender
 	p.mu.Unlock()
 	if s == nil || bytes > maxInlineFlushBytes || !s.out.conn.WriteInline(s.next) {
-		p.queue.wake()
+		p.router.main.wake()
 	}
 }
 
@@ -249,8 +249,7 @@ func (p *peer) setQueueing(on bool) {
 	p.queueing = on
 	p.mu.Unlock()
 	if !on {
-		n := p.queue.clear(func(g raftnode.GroupID) { p.t.dropped.add(g, p.id) })
-		p.droppedDisconnected.Add(uint64(n))
+		p.droppedDisconnected.Add(uint64(p.router.clear(p.reportDrop)))
 	}
 }
 

@@ -295,11 +295,12 @@ func TestAMessageLargerThanItsLaneFitsAlone(t *testing.T) {
 }
 
 func TestClearTellsGroupsOfRaftMessages(t *testing.T) {
-	q := testQueue()
+	r := newRouter(new(Config{}.withDefaults()))
+	q := r.main
 	q.put(LaneBulk, frame{kind: kindRaft, group: 3, queueBytes: 1})
 	q.put(LaneApp, frame{kind: kindApp, group: 4, queueBytes: 1})
 	var groups []raftnode.GroupID
-	if n := q.clear(func(g raftnode.GroupID) { groups = append(groups, g) }); n != 2 {
+	if n := r.clear(func(g raftnode.GroupID) { groups = append(groups, g) }); n != 2 {
 		t.Errorf("%d dropped", n)
 	}
 	if len(groups) != 1 || groups[0] != 3 || len(q.take(nil)) != 0 {

@@ -31,7 +31,7 @@ type PeerStats struct {
 	Receiving bool          // a connection from the peer is open
 	RoundTrip time.Duration // the last measured round-trip time, or 0
 
-	QueuedMessages, QueuedBytes int // waiting to be written
+	QueuedMessages, QueuedBytes int // waiting to be written to the main or the bulk connection
 
 	SentMessages, ReceivedMessages uint64
 	SentBytes, ReceivedBytes       uint64 // on the wire, snapshots included
@@ -93,7 +93,7 @@ func (t *Transport) Stats() Stats {
 }
 
 func (p *peer) stats() PeerStats {
-	messages, bytes := p.queue.size()
+	messages, bytes := p.router.size()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return PeerStats{

@@ -20,6 +20,8 @@ type frameStream struct {
 	in    *wire.Reader
 	out   *wire.Writer
 	buf   []byte // encoded frame
+
+	offersBulk bool // the peer's welcome had the flag welcomeOffersBulk
 }
 
 func newFrameStream(c *conn, codec *codec) *frameStream {

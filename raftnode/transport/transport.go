@@ -100,7 +100,7 @@ func Maker(cfg Config) raftnode.NewTransport {
 func (t *Transport) Send(group raftnode.GroupID, m *raftpb.Message) {
 	to := raftnode.NodeID(m.GetTo())
 	p := t.peer(to)
-	if p == nil || !p.enqueue(laneOf(m.GetType()), frame{kind: kindRaft, group: group, msg: m, queueBytes: estimateSize(m)}) {
+	if p == nil || !p.enqueue(frame{kind: kindRaft, group: group, msg: m, queueBytes: estimateSize(m)}) {
 		t.dropped.add(group, to)
 	}
 }
@@ -119,7 +119,7 @@ func (t *Transport) Flush() {
 // Config.MaxMessageBytes, or if there is no connection and none is being dialed.
 func (t *Transport) SendPayload(group raftnode.GroupID, to raftnode.NodeID, payload []byte) bool {
 	p := t.peer(to)
-	return p != nil && p.enqueue(LaneApp, frame{kind: kindApp, group: group, data: payload, queueBytes: 64 + len(payload)})
+	return p != nil && p.enqueue(frame{kind: kindApp, group: group, data: payload, queueBytes: 64 + len(payload)})
 }
 
 // SendSnapshot starts to send a snapshot; see raftnode.Transport. Receiver.SnapshotSent is called from another goroutine, with

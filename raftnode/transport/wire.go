@@ -15,6 +15,7 @@ import (
 // accepting node; see handshake.go. A node rejects an unknown method before it reads the hello.
 const (
 	rpcMessages = "/conch.peer.v1.Peer/Messages" // carries Raft messages, payloads and pings; the peer returns pongs
+	rpcBulk     = "/conch.peer.v1.Peer/Bulk"     // like rpcMessages, for large messages; dialed only if the peer's welcome offers it
 	rpcSnapshot = "/conch.peer.v1.Peer/Snapshot" // carries a snapshot's header, chunks and trailer; the peer returns the result
 	rpcAsk      = "/conch.peer.v1.Peer/Ask"      // carries one request and its response; release 690a838 lacks this method
 )
@@ -28,8 +29,8 @@ const (
 	kindWelcome        frameKind = 2  // see handshake.go
 	kindRaft           frameKind = 3  // varint group, raftpb.Message
 	kindApp            frameKind = 4  // varint group, payload
-	kindPing           frameKind = 5  // 8 bytes that the peer echoes
-	kindPong           frameKind = 6  // the 8 bytes of the ping
+	kindPing           frameKind = 5  // bytes that the peer echoes: a time of 8 bytes, or a marker (see router.go)
+	kindPong           frameKind = 6  // the bytes of the ping
 	kindSnapshotHeader frameKind = 7  // varint group, raftpb.Message: announces a snapshot
 	kindSnapshotChunk  frameKind = 8  // bytes of a snapshot
 	kindSnapshotEnd    frameKind = 9  // 8 bytes length, 4 bytes CRC32C of all chunks

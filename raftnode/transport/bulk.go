@@ -1,0 +1,50 @@
+package transport
+
+import (
+	"context"
+	"time"
+
+	"github.com/conch-lock/conch/raftnode"
+)
+
+// runBulk maintains the bulk connection to the peer until ctx, the context of the main connection, ends. The loss of the bulk
+// connection says nothing about the peer's process, and is not reported as PeerLost.
+//
+// Diverted messages wait while the connection is being dialed, because Raft repeats a lost entry sooner than a distant peer can
+// accept a new connection. They take the main connection only after a dial has failed.
+func (p *peer) runBulk(ctx context.Context, address string) {
+	for failing := false; ; {
+		pause := p.t.cfg.RetryMin
+		stream, err := p.dial(ctx, address, rpcBulk)
+		p.router.setBulkAvailable(err == nil)
+		if err == nil {
+			p.sendBulk(ctx, stream)
+		} else {
+			pause = p.t.cfg.RetryMax
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+		// The main connection has outlived the pause, so the cause is not that the peer has stopped.
+		if err != nil && !failing {
+			p.log.Warn().Err(err).Msg("cannot open the bulk connection to peer; large writes may delay heartbeats")
+		}
+		failing = err != nil
+	}
+}
+
+// sendBulk writes the diverted messages to a bulk connection until the connection fails or ctx ends.
+func (p *peer) sendBulk(ctx context.Context, stream *frameStream) {
+	// Raft notices nothing if only this connection hangs, because the heartbeats still arrive. So missing pongs end the connection.
+	if err := stream.conn.setReadTimeout(p.t.cfg.SnapshotStallTimeout); err != nil {
+		stream.conn.fail(err)
+	}
+	err := p.newSender(p.router.bulk, stream).run(ctx)
+	p.log.Debug().Err(err).Msg("bulk connection to peer closed")
+	p.droppedDisconnected.Add(uint64(p.router.handleBulkLost(p.reportDrop)))
+}
+
+// reportDrop tells the Receiver that a Raft message of a group to the peer was dropped.
+func (p *peer) reportDrop(group raftnode.GroupID) { p.t.dropped.add(group, p.id) }

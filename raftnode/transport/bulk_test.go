@@ -1,0 +1,181 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// bulkFaults injects faults into the bulk connections that a node dials. The node's first connection is its main connection.
+type bulkFaults struct {
+	dials  atomic.Int64
+	refuse atomic.Bool
+	stall  sync.RWMutex // writes block while the test holds the lock
+	mute   atomic.Bool  // writes are discarded until the next dial
+	latest atomic.Pointer[faultyConn]
+}
+
+type faultyConn struct {
+	net.Conn
+	faults *bulkFaults
+}
+
+func (f *bulkFaults) dial(ctx context.Context, address string) (net.Conn, error) {
+	isBulk := f.dials.Add(1) > 1
+	if isBulk && f.refuse.Load() {
+		return nil, errors.New("refused by the test")
+	}
+	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	if err != nil || !isBulk {
+		return c, err
+	}
+	f.mute.Store(false)
+	wrapped := &faultyConn{c, f}
+	f.latest.Store(wrapped)
+	return wrapped, nil
+}
+
+func (c *faultyConn) Write(p []byte) (int, error) {
+	c.faults.stall.RLock()
+	defer c.faults.stall.RUnlock()
+	if c.faults.mute.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+// forPlainAndTLS runs a test with two connected nodes, without and with TLS. The faults apply to the connections from a to b.
+func forPlainAndTLS(t *testing.T, change func(*Config, *bulkFaults), test func(t *testing.T, a, b *node, faults *bulkFaults)) {
+	for _, useTLS := range []bool{false, true} {
+		t.Run(fmt.Sprintf("TLS=%v", useTLS), func(t *testing.T) {
+			checkLeaks(t)
+			secureA, secureB := func(*Config) {}, func(*Config) {}
+			if useTLS {
+				ca := newTestCA(t)
+				secureA, secureB = ca.configureTLS(t, ca, 1), ca.configureTLS(t, ca, 2)
+			}
+			faults := &bulkFaults{}
+			b := startNode(t, 2, secureB)
+			a := startNode(t, 1, func(c *Config) {
+				secureA(c)
+				c.Dial, c.HandshakeTimeout, c.WriteTimeout = faults.dial, waitTimeout, waitTimeout
+				if change != nil {
+					change(c, faults)
+				}
+			})
+			connectNodes(t, b, a) // The order lets b know its peer before a dials, so that the first dial of a succeeds.
+			a.Send(1, appendMessage(1, 2, 0, largeEntry))
+			receiveOrFail(t, b.got, "the first large append")
+			test(t, a, b, faults)
+		})
+	}
+}
+
+var largeEntry = make([]byte, 1400<<10)
+
+func TestLargeMessagesDelayOnlyTheirOwnFlow(t *testing.T) {
+	forPlainAndTLS(t, nil, func(t *testing.T, a, b *node, faults *bulkFaults) {
+		faults.stall.Lock()
+		resume := sync.OnceFunc(faults.stall.Unlock)
+		defer resume()
+		a.Send(1, appendMessage(1, 2, 1, largeEntry))
+		a.Send(1, appendMessage(1, 2, 2, []byte("behind the large entry")))
+		a.SendPayload(1, 2, append([]byte("C"), largeEntry...))
+		a.SendPayload(1, 2, []byte("C behind the large payload"))
+
+		a.Send(1, heartbeatMessage(1, 2, 5))
+		if got := receiveOrFail(t, b.got, "the heartbeat"); got.msg.GetCommit() != 5 {
+			t.Fatalf("got a message with the commit index %d, want the heartbeat", got.msg.GetCommit())
+		}
+		a.Send(2, appendMessage(1, 2, 9, []byte("another group")))
+		if got := receiveOrFail(t, b.got, "the append of another group"); got.group != 2 {
+			t.Fatalf("got a message of group %v, want the append of group 2", got.group)
+		}
+		a.SendPayload(1, 2, []byte("K"))
+		if got := receiveOrFail(t, b.got, "the payload of another type"); string(got.payload) != "K" {
+			t.Fatalf("got a payload of %d bytes, want the payload of another type", len(got.payload))
+		}
+		if s, _ := a.statsOf(2); s.QueuedMessages < 2 {
+			t.Errorf("the statistics show %d queued messages, want at least the 2 that wait behind the large ones", s.QueuedMessages)
+		}
+
+		resume()
+		var appends, payloads []int
+		for range 4 {
+			if got := receiveOrFail(t, b.got, "the delayed messages"); got.msg != nil {
+				appends = append(appends, int(got.msg.GetIndex()))
+			} else {
+				payloads = append(payloads, len(got.payload))
+			}
+		}
+		if got, want := fmt.Sprint(appends, payloads), fmt.Sprint([]int{1, 2}, []int{len(largeEntry) + 1, 26}); got != want {
+			t.Errorf("got the append indexes and payload sizes %s, want %s", got, want)
+		}
+	})
+}
+
+func TestLostBulkConnectionIsReplaced(t *testing.T) {
+	quickTimeout := func(c *Config, _ *bulkFaults) {
+		c.SnapshotStallTimeout, c.PingInterval = 3*time.Second, 20*time.Millisecond
+	}
+	for name, tt := range map[string]struct {
+		change func(*Config, *bulkFaults)
+		closes bool
+	}{"closed": {closes: true}, "hung": {change: quickTimeout}} {
+		t.Run(name, func(t *testing.T) {
+			if !tt.closes {
+				tier.Require(t, tier.CI, "waits for a timeout")
+			}
+			forPlainAndTLS(t, tt.change, func(t *testing.T, a, b *node, faults *bulkFaults) {
+				faults.mute.Store(true)
+				a.Send(7, appendMessage(1, 2, 1, largeEntry))
+				if tt.closes {
+					_ = faults.latest.Load().Close()
+				}
+				pollUntil(t, func() bool {
+					return receiveOrFail(t, a.unreachable, "the report of the lost append") == destination{7, 2}
+				}, nil)
+
+				a.Send(7, appendMessage(1, 2, 1, largeEntry))
+				if got := receiveOrFail(t, b.got, "the repeated append"); got.group != 7 {
+					t.Errorf("got a message of group %v, want the append of group 7", got.group)
+				}
+				if dials := faults.dials.Load(); dials < 3 {
+					t.Errorf("the node dialed %d times, want the main connection and two bulk connections", dials)
+				}
+				if n := len(a.lost) + len(b.lost); n != 0 {
+					t.Errorf("PeerLost was called %d times, want no call", n)
+				}
+				if s, _ := a.statsOf(2); s.Connects != 1 {
+					t.Errorf("the main connection was opened %d times, want once", s.Connects)
+				}
+			})
+		})
+	}
+}
+
+func TestRefusedBulkConnectionLosesNothing(t *testing.T) {
+	refuse := func(_ *Config, faults *bulkFaults) { faults.refuse.Store(true) }
+	forPlainAndTLS(t, refuse, func(t *testing.T, a, b *node, faults *bulkFaults) {
+		a.Send(1, appendMessage(1, 2, 1, largeEntry))
+		receiveOrFail(t, b.got, "a large append on the main connection")
+		pollUntil(t, func() bool { return strings.Contains(a.log.String(), "cannot open the bulk connection") }, func() string {
+			return "want a warning about the bulk connection, got:\n" + a.log.String()
+		})
+
+		faults.refuse.Store(false)
+		pollUntil(t, func() bool { return b.Stats().Connections == 2 }, func() string {
+			return fmt.Sprintf("node b has %d connections, want the main and the bulk connection", b.Stats().Connections)
+		})
+		a.Send(1, appendMessage(1, 2, 2, largeEntry))
+		receiveOrFail(t, b.got, "a large append after the bulk connection was accepted")
+	})
+}
