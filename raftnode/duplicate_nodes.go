@@ -22,11 +22,12 @@ const (
 	sightingRetention       = 10 * time.Second       // how long a node remembers the processes that it has seen
 	duplicateProbeInterval  = 300 * time.Millisecond // the time between two probes at startup; running nodes send messages more often
 	duplicateSilenceTimeout = time.Second            // a duplicate process that is silent for longer counts as stopped
-	extraResponsesTimeout   = 200 * time.Millisecond // how long a node waits for more probe responses after the first
-	probeTimeout            = time.Second            // how long a node waits for the first probe response
-	// suspiciousConnLosses is how many connections a node must lose within monitorInterval before it probes for a duplicate of
-	// itself.
+	extraResponsesTimeout   = time.Second            // how long a node waits for more probe responses after the first
+	probeTimeout            = 3 * time.Second        // how long a node waits for probe responses; with TLS, they take four round trips
+	// A node that has lost suspiciousConnLosses connections within connLossWindow probes for a duplicate of itself. Two copies
+	// displace each other only every six round trips.
 	suspiciousConnLosses = 4
+	connLossWindow       = 10 * time.Second
 )
 
 // processInfo identifies one run of a node's process to its peers.
@@ -129,29 +130,32 @@ func (h *Host) localProcess(starting bool) processInfo {
 	return processInfo{ID: h.processID(), Starting: starting, UptimeMillis: (h.now() - h.startedAt).Milliseconds()}
 }
 
-// probeForDuplicate probes the other nodes, and returns the most recently seen duplicate of this node, or nil.
-func (h *Host) probeForDuplicate(ctx context.Context, starting bool) (newest *duplicateNode) {
+// probeForDuplicate probes the other nodes, and returns the most recently seen duplicate of this node, or nil. It returns an error
+// if no node responded, although some may be running.
+func (h *Host) probeForDuplicate(ctx context.Context, starting bool) (newest *duplicateNode, err error) {
 	b, err := json.Marshal(probeRequest{Stage: stageStarting, Name: h.cfg.Identity.Name, Process: new(h.localProcess(starting))})
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	answers, asked := h.probeAll(ctx, 0, b)
-	defer asked()
-	var enough <-chan time.Time
+	results, done := h.probeAll(ctx, 0, b)
+	defer done()
+	var enough <-chan time.Time // nil until a node has responded
 	for {
 		select {
-		case a, more := <-answers:
-			if !more {
-				return newest
+		case r, more := <-results:
+			switch {
+			case !more:
+				return newest, err
+			case r.err == nil && enough == nil:
+				enough, err = time.After(extraResponsesTimeout), nil
+			case mayBeRunning(r.err) && enough == nil:
+				err = r.err
 			}
-			if a.Duplicate != nil && (newest == nil || a.Duplicate.LastSeenAgoMillis < newest.LastSeenAgoMillis) {
-				newest = a.Duplicate
-			}
-			if enough == nil {
-				enough = time.After(extraResponsesTimeout)
+			if d := r.response.Duplicate; d != nil && (newest == nil || d.LastSeenAgoMillis < newest.LastSeenAgoMillis) {
+				newest = d
 			}
 		case <-enough:
-			return newest
+			return newest, nil
 		}
 	}
 }
@@ -163,7 +167,11 @@ func (h *Host) checkNoDuplicate(ctx context.Context) error {
 		return nil
 	}
 	for seen, last := 0, h.now(); ; {
-		t := h.probeForDuplicate(ctx, true)
+		t, err := h.probeForDuplicate(ctx, true)
+		if err != nil {
+			h.cfg.Logger.Warn().Err(err).
+				Msg("cannot check whether another process runs with a copy of this data directory, because no peer responds; starting anyway")
+		}
 		if t == nil || !h.localProcess(true).startedAfter(*t) || ctx.Err() != nil {
 			return nil
 		}
@@ -196,19 +204,20 @@ func duplicateNodeError(t duplicateNode, name string) error {
 
 // duplicateDetector checks, while the node runs, whether another process runs with a copy of the node's data directory.
 type duplicateDetector struct {
-	lastLostConns        uint64 // the host's count of lost connections at the previous check
-	consecutiveSightings int    // how many checks in a row have found a duplicate
+	lostConns            [connLossWindow / monitorInterval]uint64 // the host's count of lost connections at the previous checks, oldest first
+	consecutiveSightings int                                      // how many checks in a row have found a duplicate
 }
 
 // check runs every monitorInterval, and stops the node if an older duplicate process is running.
 func (s *duplicateDetector) check(ctx context.Context, h *Host) {
 	losses := h.lostConns.Load()
-	lost := losses - s.lastLostConns
-	s.lastLostConns = losses
+	lost := losses - s.lostConns[0]
+	copy(s.lostConns[:], s.lostConns[1:])
+	s.lostConns[len(s.lostConns)-1] = losses
 	if lost < suspiciousConnLosses && s.consecutiveSightings == 0 {
 		return
 	}
-	t := h.probeForDuplicate(ctx, false)
+	t, _ := h.probeForDuplicate(ctx, false) // after an error, further losses repeat the probe
 	if t == nil || time.Duration(t.LastSeenAgoMillis)*time.Millisecond > 3*monitorInterval {
 		s.consecutiveSightings = 0
 		return
@@ -226,20 +235,31 @@ func (s *duplicateDetector) check(ctx context.Context, h *Host) {
 	s.consecutiveSightings = 0
 }
 
-// probeAll sends a probe to every known peer address. The returned channel delivers the responses, and is closed after the last.
-// The caller must call done when it needs no more responses.
-func (h *Host) probeAll(ctx context.Context, group GroupID, question []byte) (answers <-chan probeResponse, done func()) {
+// addressProbe is the result of a probe to one address: a response or an error.
+type addressProbe struct {
+	response probeResponse
+	err      error
+}
+
+// probeAll sends a probe to every known peer address. The returned channel delivers the results, and is closed after the last.
+// The caller must call done when it needs no more results.
+func (h *Host) probeAll(ctx context.Context, group GroupID, question []byte) (results <-chan addressProbe, done func()) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	list := h.knownAddresses()
-	found := make(chan probeResponse, len(list))
+	found := make(chan addressProbe, len(list))
 	var probes sync.WaitGroup
 	for _, address := range list {
 		probes.Go(func() {
 			b, err := h.transport.Ask(ctx, group, Member{Address: address}, question)
 			var a probeResponse
-			if err == nil && json.Unmarshal(b, &a) == nil {
-				found <- a
+			if err == nil {
+				err = json.Unmarshal(b, &a)
 			}
+			if err != nil {
+				found <- addressProbe{err: fmt.Errorf("%s: %w", address, err)}
+				return
+			}
+			found <- addressProbe{response: a}
 		})
 	}
 	go func() {

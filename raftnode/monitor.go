@@ -55,11 +55,13 @@ func (g *Group) diagnoseNoLeader(s Status) {
 	if err != nil {
 		return
 	}
-	answers, done := h.probeAll(g.ctx, g.id, b)
+	results, done := h.probeAll(g.ctx, g.id, b)
 	defer done()
 	found := noLeaderDiagnosis{self: h.cfg.Identity, dir: h.cfg.Dir, members: s.Members, directoryIDOf: h.registry.directoryIDOf}
-	for a := range answers {
-		found.add(a)
+	for r := range results {
+		if r.err == nil {
+			found.add(r.response)
+		}
 	}
 	if g.ctx.Err() != nil {
 		return
