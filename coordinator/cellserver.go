@@ -66,9 +66,10 @@ type cellServer struct {
 	streamsOpened atomic.Uint64  // total number of streams so far
 
 	startedAt             time.Duration // the host's time at the zero point of the loop's clock
-	appliedRequests       uint64        // commands applied in this process; a command with several changes counts once for each
-	proposedEntries       uint64        // total number of Raft entries that this node has proposed
-	loggedClockCorrection int64         // sum of the corrections of the cluster's wall clock that have been logged, in milliseconds
+	largeEntries          largeEntryTimer
+	appliedRequests       uint64 // commands applied in this process; a command with several changes counts once for each
+	proposedEntries       uint64 // total number of Raft entries that this node has proposed
+	loggedClockCorrection int64  // sum of the corrections of the cluster's wall clock that have been logged, in milliseconds
 
 	// The loop publishes the following fields for other goroutines.
 	revision, compacted atomic.Uint64
@@ -254,7 +255,7 @@ func (s *cellServer) runTicker(ctx context.Context) {
 }
 
 // raftMachine is the state machine that the Raft group drives. It is the cell, except that it routes the messages of package
-// peers and counts proposals.
+// peers, and counts and times proposals.
 type raftMachine struct {
 	*cell.Cell
 	server *cellServer
@@ -284,7 +285,14 @@ func (m raftMachine) Propose(now time.Duration, maxBytes int) (payloads [][]byte
 		again += m.server.startedAt
 	}
 	m.server.proposedEntries += uint64(len(payloads))
+	m.server.largeEntries.recordProposed(now, payloads)
 	return payloads, again
+}
+
+// Apply implements [raftnode.Machine].
+func (m raftMachine) Apply(entries []raftnode.Entry) error {
+	m.server.warnOfSlowLargeEntry(entries)
+	return m.Cell.Apply(entries)
 }
 
 // AppliedRequests lets the Raft group limit how many requests a restart has to replay.

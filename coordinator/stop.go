@@ -12,9 +12,9 @@ import (
 
 // Timeouts for the steps of a graceful stop.
 const (
-	drainTimeout           = time.Second            // for frontends to finish the requests that they have read
-	pendingRequestsTimeout = 500 * time.Millisecond // for proposed commands to be applied
-	flushTimeout           = time.Second            // for streams to write their queued responses
+	drainTimeout           = time.Second // for frontends to finish the requests that they have read
+	pendingRequestsTimeout = time.Second // for proposed commands to be applied
+	flushTimeout           = time.Second // for streams to write their queued responses
 )
 
 // Stop stops the node gracefully: it transfers the leadership, rejects new requests, ends the requests in flight, lets streams

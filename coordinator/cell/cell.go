@@ -67,7 +67,7 @@ type Config struct {
 	// proposed. The default is 32 MiB.
 	MaxQueue int
 	// Patience is the total timeout of a request, across leader changes. A repeatable request that was sent to the leader is
-	// resent after a quarter of this time without a reply. The default is 10 s.
+	// resent after a quarter of this time without a reply, and later if it is large. The default is 10 s.
 	Patience time.Duration
 }
 
@@ -197,8 +197,8 @@ func (c *Cell) Tick(now time.Duration) {
 	}
 	retry := c.cfg.Patience / 4
 	for r := c.pending.oldest; r != nil && c.now >= r.deadline-c.cfg.Patience+retry; r = r.newer {
-		if r.dispatched && c.remoteLeader() != 0 && c.now >= r.dispatchedAt+retry+c.maxThrottleWait(r.estimatedCost) &&
-			r.command.Op.Repeatable() {
+		retryAt := r.dispatchedAt + retry + c.maxThrottleWait(r.estimatedCost) + maxTransferTime(r.sizeBytes)
+		if r.dispatched && c.remoteLeader() != 0 && c.now >= retryAt && r.command.Op.Repeatable() {
 			r.mayBeInLog = true
 			c.holdForLeader(r)
 		}
@@ -207,6 +207,14 @@ func (c *Cell) Tick(now time.Duration) {
 	c.Flush()
 	c.levelUpgrader.tick()
 	c.clocks.pollPeers()
+	c.timer.roundTrip = c.clocks.quorumRoundTrip()
+}
+
+// maxTransferTime returns how long a slow link may need to carry a command to the leader and back. Sending a large command again
+// before then would only delay its first copy.
+func maxTransferTime(commandBytes int) time.Duration {
+	const bytesPerSecond = 400 << 10 // what TCP achieves with a round trip of 150 ms and a loss of 0.1 %
+	return time.Duration(2*commandBytes/bytesPerSecond) * time.Second
 }
 
 // Apply implements [raftnode.Machine].

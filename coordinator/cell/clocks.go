@@ -43,6 +43,7 @@ type peerClock struct {
 	node         raftnode.NodeID
 	offsetMillis int64 // how far the peer's clock is ahead of this node's clock
 	receivedAt   time.Duration
+	roundTrip    time.Duration
 }
 
 const (
@@ -107,8 +108,8 @@ func (l *clockSync) receive(from raftnode.NodeID, r *record.Reader) {
 	if r.Err() != nil || took < 0 || took >= clockPollTimeout.Milliseconds() {
 		return
 	}
-	c := peerClock{from, wall - asked - took/2, l.now}
-	l.discardOldOutliers(c, time.Duration(took)*time.Millisecond)
+	c := peerClock{from, wall - asked - took/2, l.now, time.Duration(took) * time.Millisecond}
+	l.discardOldOutliers(c)
 	if i := slices.IndexFunc(l.peers, func(c peerClock) bool { return c.node == from }); i >= 0 {
 		l.peers[i] = c
 	} else if len(l.peers) < maxPeerClocks {
@@ -116,17 +117,31 @@ func (l *clockSync) receive(from raftnode.NodeID, r *record.Reader) {
 	}
 }
 
+// quorumRoundTrip returns how long the last polls took to reach a majority of the members, or 0 if no majority has responded.
+func (l *clockSync) quorumRoundTrip() time.Duration {
+	needed := l.memberCount / 2
+	if needed == 0 || len(l.peers) < needed {
+		return 0
+	}
+	roundTrips := make([]time.Duration, 0, 8)
+	for _, c := range l.peers {
+		roundTrips = append(roundTrips, c.roundTrip)
+	}
+	slices.Sort(roundTrips)
+	return roundTrips[needed-1]
+}
+
 // discardOldOutliers discards the outliers of earlier polls if a new reading is an outlier too. An outlier contradicts both this
 // node's clock and the cell's time. An old one may have been corrected while its node was unreachable, and only clocks that are
 // wrong at the same time may form a majority.
-func (l *clockSync) discardOldOutliers(latest peerClock, roundTrip time.Duration) {
+func (l *clockSync) discardOldOutliers(latest peerClock) {
 	cellMillis, _ := l.wallTime()
 	isOutlier := func(c peerClock) bool {
 		return exceedsDrift(c.offsetMillis, 0) && exceedsDrift(l.localMillis+c.offsetMillis, cellMillis)
 	}
 	if l.baseIsCurrent && isOutlier(latest) {
-		// The margin covers the rounding of roundTrip, so that the responses to one poll do not discard each other.
-		polledAt := l.now - roundTrip - minClockPollInterval
+		// The margin covers the rounding of the round trip, so that the responses to one poll do not discard each other.
+		polledAt := l.now - latest.roundTrip - minClockPollInterval
 		l.peers = slices.DeleteFunc(l.peers, func(c peerClock) bool { return c.receivedAt < polledAt && isOutlier(c) })
 	}
 }

@@ -306,7 +306,7 @@ func TestTimeDuringPoll(t *testing.T) {
 		clocks.memberCount = 5
 		clocks.readLocalClock()
 		clocks.setBase(firstMillis-entryLagMillis, true)
-		clocks.peers = []peerClock{{2, hourMillis, 0}, {3, hourMillis, 0}, {4, hourMillis, 0}, {5, 0, 0}}
+		clocks.peers = []peerClock{{2, hourMillis, 0, 0}, {3, hourMillis, 0, 0}, {4, hourMillis, 0, 0}, {5, 0, 0, 0}}
 		response := record.NewReader(record.AppendUint(record.AppendUint(nil, uint64(clocks.localMillis)), uint64(firstMillis)))
 		clocks.receive(2, response)
 		if got, _ := clocks.wallTime(); got != firstMillis {

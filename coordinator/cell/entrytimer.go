@@ -20,6 +20,9 @@ const (
 	// maxCommitDelay is how long an entry may be in flight before cluster time stops. A leader that cannot commit cannot
 	// acknowledge keep-alives either.
 	maxCommitDelay = 250 * time.Millisecond
+	// Between distant nodes, an entry may be in flight for a round trip and roundTripMargin, if that is longer. Otherwise every
+	// entry would stop the time, and sessions would expire late.
+	roundTripMargin = 100 * time.Millisecond
 
 	minEntryInterval = 50 * time.Millisecond
 	maxEntryInterval = 500 * time.Millisecond
@@ -48,6 +51,7 @@ type entryTimer struct {
 	inFlight          []inFlightEntry        // entries proposed and not yet applied
 	sessionIDBuf      []sessions.ID
 	recentPauses      []time.Duration // end times of the latest long gaps, at most maxIgnoredPauses
+	roundTrip         time.Duration   // how long a message to a majority and its responses take
 }
 
 type inFlightEntry struct {
@@ -78,10 +82,15 @@ func (t *entryTimer) countElapsed(now time.Duration) {
 		gap = t.recordPause(now)
 	}
 	t.lastTurnAt = max(t.lastTurnAt, now)
-	if len(t.inFlight) > 0 && now-t.inFlight[0].proposedAt > maxCommitDelay {
+	if len(t.inFlight) > 0 && now-t.inFlight[0].proposedAt > t.commitDelayLimit() {
 		return
 	}
 	t.elapsed += gap
+}
+
+// commitDelayLimit returns how long an entry may be in flight before cluster time stops.
+func (t *entryTimer) commitDelayLimit() time.Duration {
+	return max(maxCommitDelay, min(t.roundTrip+roundTripMargin, 2*maxCommitDelay))
 }
 
 // recordPause records a gap longer than maxTurnGap, and returns how much of it counts as elapsed time.

@@ -111,7 +111,7 @@ func (l *levelUpgrader) broadcastReport() {
 func (l *levelUpgrader) receiveReport(from raftnode.NodeID, r *record.Reader) {
 	s := LevelReport{Can: machine.Level(r.Byte()), Floor: machine.Level(r.Byte()), Held: r.Bool(), At: l.now}
 	ask := machine.Level(r.Byte())
-	if r.Err() != nil || (len(l.peerReports) >= 256 && l.peerReports[from].At == 0) {
+	if _, known := l.peerReports[from]; r.Err() != nil || (len(l.peerReports) >= 256 && !known) {
 		return
 	}
 	l.peerReports[from] = s
