@@ -11,9 +11,9 @@ import (
 
 const (
 	// healthReadTimeout is how long a health check waits for the leader to confirm that this node knows all cells and members.
-	healthReadTimeout = 500 * time.Millisecond
+	healthReadTimeout = time.Second
 	// healthCheckTimeout limits a whole health check, whose survey waits up to 2 s for a node.
-	healthCheckTimeout = 3 * time.Second
+	healthCheckTimeout = healthReadTimeout + 2500*time.Millisecond
 )
 
 // checkHealth surveys all nodes, and returns the health of the cluster, or nil if the event loop did not respond in time. It must not be

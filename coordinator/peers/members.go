@@ -159,7 +159,8 @@ func (cs *memberChanger) timeoutError(e *pendingChange) *api.Error {
 	if e.leader == 0 {
 		return refusal.New(api.Code_NO_LEADER, "cannot change the membership: the cluster had no leader for %v", ChangeTimeout)
 	}
-	if _, others := cs.cell.Levels(); e.leader != cs.self && others[e.leader].At == 0 {
+	_, others := cs.cell.Levels()
+	if _, reportsLevel := others[e.leader]; e.leader != cs.self && !reportsLevel {
 		return refusal.New(api.Code_NOT_ENABLED,
 			"the leader %s runs a version that cannot change the membership: run conch leader transfer %s, and retry",
 			cs.nameOf(e.leader), cs.cfg.Self.Name)

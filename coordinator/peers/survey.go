@@ -11,10 +11,12 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// surveyTimeout is how long a survey waits for a node that has reported recently. surveyRetryInterval is how often the request
-// is sent again.
 const (
-	surveyTimeout       = 2 * time.Second
+	// surveyTimeout is how long a survey waits for a node that has reported recently.
+	surveyTimeout = 2 * time.Second
+	// silentNodeTimeout is how long a survey waits for a node without a recent report, if a request could be sent to that node.
+	silentNodeTimeout = time.Second
+	// surveyRetryInterval is how often the request is sent again. A survey waits this long for a node without a connection.
 	surveyRetryInterval = 250 * time.Millisecond
 )
 
@@ -51,6 +53,7 @@ func (ss *replicaStatusCollector) start(prove bool) func(last bool) (replicas []
 	ss.lastNumber++
 	number, began, sentAt, members := ss.lastNumber, ss.now(), -surveyRetryInterval, ss.group.Status().Members
 	responses := map[raftnode.NodeID][]*api.CellReplica{ss.self: ss.localReplicas(prove)}
+	asked := map[raftnode.NodeID]bool{} // the transport has accepted a request to the node
 	ss.responses[number] = responses
 	delete(ss.responses, number-maxSurveys)
 	return func(last bool) (replicas []*api.CellReplica, done bool) {
@@ -60,15 +63,16 @@ func (ss *replicaStatusCollector) start(prove bool) func(last bool) (replicas []
 			if _, ok := responses[m.ID]; ok {
 				continue
 			}
+			if repeat {
+				sentAt = now
+				sent := ss.group.Send(m.ID, record.AppendBool(record.AppendUint([]byte{messageSurveyRequest}, number), prove))
+				asked[m.ID] = asked[m.ID] || sent
+			}
 			// Older nodes do not respond to surveys. Below SurveyLevel, a status report that is newer than the survey describes
 			// the node's only replica.
 			reported := ss.machine().Level() < clusterhealth.SurveyLevel && ss.reports[m.ID].receivedAt > began
-			waiting = waiting || (!reported &&
-				(ss.reportIsFresh(m.ID, ss.reports[m.ID]) || now < MaxReportAge || now-began < surveyRetryInterval))
-			if repeat {
-				sentAt = now
-				ss.group.Send(m.ID, record.AppendBool(record.AppendUint([]byte{messageSurveyRequest}, number), prove))
-			}
+			mayRespond := now-began < surveyRetryInterval || (asked[m.ID] && now-began < silentNodeTimeout)
+			waiting = waiting || (!reported && (ss.reportIsFresh(m.ID, ss.reports[m.ID]) || now < MaxReportAge || mayRespond))
 		}
 		if waiting && !last && now-began < surveyTimeout {
 			return nil, false

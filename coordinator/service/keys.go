@@ -43,7 +43,7 @@ func (in *queryHandler) rangeKeys(c *Call, q *api.RangeRequest) {
 // maxClockWait is how long reads of the cell's time wait for the clocks of the other nodes. It applies once per outage, because a
 // node can serve reads without those clocks indefinitely: learners count towards the majority of clocks, but not towards the
 // Raft quorum.
-const maxClockWait = 500 * time.Millisecond
+const maxClockWait = time.Second
 
 // runWithClocks runs f, which responds to the call, once the node knows the clocks of a majority, or after maxClockWait. A node
 // that was cut off can serve reads again before it has those clocks, and would report a past time.
