@@ -11083,7 +11083,7 @@ func (x *StatusRequest) GetLook() bool {
 type Look struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind of warning: node, differs, disk, memory, quota, clock, certificate, held, expiring,
-	// lost, cell, vote, frontend or damage. More kinds may be added.
+	// lost, cell, vote, frontend, zone or damage. More kinds may be added.
 	What          string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                     // the node, lock or election; empty if the warning concerns all data
 	Host          string `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`                                     // the holder's host
@@ -11093,7 +11093,7 @@ type Look struct {
 	Waiting       uint64 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	Next          string `protobuf:"bytes,8,opt,name=next,proto3" json:"next,omitempty"`    // the first waiter's host
 	Spare         uint64 `protobuf:"varint,9,opt,name=spare,proto3" json:"spare,omitempty"` // how many more nodes may fail
-	Text          string `protobuf:"bytes,40,opt,name=text,proto3" json:"text,omitempty"`   // the complete warning, for the kinds cell, vote, frontend and damage, and for lost after a failed health check
+	Text          string `protobuf:"bytes,40,opt,name=text,proto3" json:"text,omitempty"`   // the complete warning, for the kinds cell, vote, frontend, zone and damage, and for lost after a failed health check
 	Cell          string `protobuf:"bytes,41,opt,name=cell,proto3" json:"cell,omitempty"`   // the cell that such a warning concerns, if any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11236,8 +11236,13 @@ type NodeStatus struct {
 	Doors            string `protobuf:"bytes,21,opt,name=doors,proto3" json:"doors,omitempty"`                                                  // non-default settings for the compatible APIs, such as "etcd-cell=billing"
 	// What the node has found wrong with its own files, at most one item of each kind. Empty if the
 	// node is unreachable, or its version does not check.
-	Damage        []*NodeDamage `protobuf:"bytes,156,rep,name=damage,proto3" json:"damage,omitempty"`
-	PlainText     *PlainText    `protobuf:"bytes,159,opt,name=plain_text,json=plainText,proto3" json:"plain_text,omitempty"` // set while the node has certificates and still allows plain connections
+	Damage     []*NodeDamage `protobuf:"bytes,156,rep,name=damage,proto3" json:"damage,omitempty"`
+	PlainText  *PlainText    `protobuf:"bytes,159,opt,name=plain_text,json=plainText,proto3" json:"plain_text,omitempty"`    // set while the node has certificates and still allows plain connections
+	Zone       string        `protobuf:"bytes,170,opt,name=zone,proto3" json:"zone,omitempty"`                               // its --zone; for a node that is down, the last known zone
+	LeaderZone string        `protobuf:"bytes,171,opt,name=leader_zone,json=leaderZone,proto3" json:"leader_zone,omitempty"` // its --leader-zone
+	// The round-trip time from the responding node, in microseconds. 0 for the responding node, for
+	// a node that it cannot reach, and while no node has a zone.
+	RoundTripUs   uint64 `protobuf:"varint,172,opt,name=round_trip_us,json=roundTripUs,proto3" json:"round_trip_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11447,6 +11452,80 @@ func (x *NodeStatus) GetPlainText() *PlainText {
 	return nil
 }
 
+func (x *NodeStatus) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetLeaderZone() string {
+	if x != nil {
+		return x.LeaderZone
+	}
+	return ""
+}
+
+func (x *NodeStatus) GetRoundTripUs() uint64 {
+	if x != nil {
+		return x.RoundTripUs
+	}
+	return 0
+}
+
+// CriticalZone is a zone without which some cells have no quorum.
+type CriticalZone struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Zone          string                 `protobuf:"bytes,1,opt,name=zone,proto3" json:"zone,omitempty"`
+	Cells         []string               `protobuf:"bytes,2,rep,name=cells,proto3" json:"cells,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CriticalZone) Reset() {
+	*x = CriticalZone{}
+	mi := &file_conch_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CriticalZone) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CriticalZone) ProtoMessage() {}
+
+func (x *CriticalZone) ProtoReflect() protoreflect.Message {
+	mi := &file_conch_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CriticalZone.ProtoReflect.Descriptor instead.
+func (*CriticalZone) Descriptor() ([]byte, []int) {
+	return file_conch_proto_rawDescGZIP(), []int{109}
+}
+
+func (x *CriticalZone) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *CriticalZone) GetCells() []string {
+	if x != nil {
+		return x.Cells
+	}
+	return nil
+}
+
 // PlainText describes the connections without TLS that a node allows while TLS is being enabled on
 // a running cluster.
 type PlainText struct {
@@ -11465,7 +11544,7 @@ type PlainText struct {
 
 func (x *PlainText) Reset() {
 	*x = PlainText{}
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11477,7 +11556,7 @@ func (x *PlainText) String() string {
 func (*PlainText) ProtoMessage() {}
 
 func (x *PlainText) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[109]
+	mi := &file_conch_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11490,7 +11569,7 @@ func (x *PlainText) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlainText.ProtoReflect.Descriptor instead.
 func (*PlainText) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{109}
+	return file_conch_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PlainText) GetAcceptsClients() bool {
@@ -11547,7 +11626,7 @@ type NodeDamage struct {
 
 func (x *NodeDamage) Reset() {
 	*x = NodeDamage{}
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11559,7 +11638,7 @@ func (x *NodeDamage) String() string {
 func (*NodeDamage) ProtoMessage() {}
 
 func (x *NodeDamage) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[110]
+	mi := &file_conch_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11572,7 +11651,7 @@ func (x *NodeDamage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeDamage.ProtoReflect.Descriptor instead.
 func (*NodeDamage) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{110}
+	return file_conch_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *NodeDamage) GetKind() string {
@@ -11645,13 +11724,16 @@ type StatusResponse struct {
 	MaxCellQuotaBytes uint64  `protobuf:"varint,70,opt,name=max_cell_quota_bytes,json=maxCellQuotaBytes,proto3" json:"max_cell_quota_bytes,omitempty"` // the largest storage quota that cells other than `default` may set; 0 if there is no maximum
 	// Whether /zookeeper/config lists the client addresses of the nodes: "on" or "off".
 	ZookeeperAddresses string `protobuf:"bytes,90,opt,name=zookeeper_addresses,json=zookeeperAddresses,proto3" json:"zookeeper_addresses,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The zones whose loss would stop this cell or, in the cell `default`, any cell. Empty unless
+	// all voters have a zone.
+	CriticalZones []*CriticalZone `protobuf:"bytes,170,rep,name=critical_zones,json=criticalZones,proto3" json:"critical_zones,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11663,7 +11745,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[111]
+	mi := &file_conch_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11676,7 +11758,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{111}
+	return file_conch_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *StatusResponse) GetCell() string {
@@ -11931,6 +12013,13 @@ func (x *StatusResponse) GetZookeeperAddresses() string {
 	return ""
 }
 
+func (x *StatusResponse) GetCriticalZones() []*CriticalZone {
+	if x != nil {
+		return x.CriticalZones
+	}
+	return nil
+}
+
 // Configure changes only the non-zero settings. It is unavailable until all nodes are upgraded.
 type ConfigureRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -11950,7 +12039,7 @@ type ConfigureRequest struct {
 
 func (x *ConfigureRequest) Reset() {
 	*x = ConfigureRequest{}
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11962,7 +12051,7 @@ func (x *ConfigureRequest) String() string {
 func (*ConfigureRequest) ProtoMessage() {}
 
 func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[112]
+	mi := &file_conch_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11975,7 +12064,7 @@ func (x *ConfigureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureRequest.ProtoReflect.Descriptor instead.
 func (*ConfigureRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{112}
+	return file_conch_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ConfigureRequest) GetCell() string {
@@ -12042,7 +12131,7 @@ type ConfigureResponse struct {
 
 func (x *ConfigureResponse) Reset() {
 	*x = ConfigureResponse{}
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12054,7 +12143,7 @@ func (x *ConfigureResponse) String() string {
 func (*ConfigureResponse) ProtoMessage() {}
 
 func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[113]
+	mi := &file_conch_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12067,7 +12156,7 @@ func (x *ConfigureResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfigureResponse.ProtoReflect.Descriptor instead.
 func (*ConfigureResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{113}
+	return file_conch_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ConfigureResponse) GetQuotaBytes() uint64 {
@@ -12121,7 +12210,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12133,7 +12222,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[114]
+	mi := &file_conch_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12146,7 +12235,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{114}
+	return file_conch_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *HashRequest) GetCell() string {
@@ -12170,7 +12259,7 @@ type NodeHash struct {
 
 func (x *NodeHash) Reset() {
 	*x = NodeHash{}
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12182,7 +12271,7 @@ func (x *NodeHash) String() string {
 func (*NodeHash) ProtoMessage() {}
 
 func (x *NodeHash) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[115]
+	mi := &file_conch_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12195,7 +12284,7 @@ func (x *NodeHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHash.ProtoReflect.Descriptor instead.
 func (*NodeHash) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{115}
+	return file_conch_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *NodeHash) GetName() string {
@@ -12250,7 +12339,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12262,7 +12351,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[116]
+	mi := &file_conch_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12275,7 +12364,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{116}
+	return file_conch_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *HashResponse) GetNodes() []*NodeHash {
@@ -12302,7 +12391,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12314,7 +12403,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[117]
+	mi := &file_conch_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12327,7 +12416,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{117}
+	return file_conch_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *TransferLeaderRequest) GetCell() string {
@@ -12353,7 +12442,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12365,7 +12454,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[118]
+	mi := &file_conch_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12378,7 +12467,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{118}
+	return file_conch_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *TransferLeaderResponse) GetLeader() string {
@@ -12402,7 +12491,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12414,7 +12503,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[119]
+	mi := &file_conch_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12427,7 +12516,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{119}
+	return file_conch_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ChangeMemberRequest) GetCell() string {
@@ -12482,7 +12571,7 @@ type ChangeMemberResponse struct {
 
 func (x *ChangeMemberResponse) Reset() {
 	*x = ChangeMemberResponse{}
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12494,7 +12583,7 @@ func (x *ChangeMemberResponse) String() string {
 func (*ChangeMemberResponse) ProtoMessage() {}
 
 func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[120]
+	mi := &file_conch_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12507,7 +12596,7 @@ func (x *ChangeMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{120}
+	return file_conch_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ChangeMemberResponse) GetId() string {
@@ -12536,7 +12625,7 @@ type ListCellsRequest struct {
 
 func (x *ListCellsRequest) Reset() {
 	*x = ListCellsRequest{}
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12548,7 +12637,7 @@ func (x *ListCellsRequest) String() string {
 func (*ListCellsRequest) ProtoMessage() {}
 
 func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[121]
+	mi := &file_conch_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12561,7 +12650,7 @@ func (x *ListCellsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsRequest.ProtoReflect.Descriptor instead.
 func (*ListCellsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{121}
+	return file_conch_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ListCellsRequest) GetCell() string {
@@ -12588,7 +12677,7 @@ type ListCellsResponse struct {
 
 func (x *ListCellsResponse) Reset() {
 	*x = ListCellsResponse{}
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12600,7 +12689,7 @@ func (x *ListCellsResponse) String() string {
 func (*ListCellsResponse) ProtoMessage() {}
 
 func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[122]
+	mi := &file_conch_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12613,7 +12702,7 @@ func (x *ListCellsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCellsResponse.ProtoReflect.Descriptor instead.
 func (*ListCellsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{122}
+	return file_conch_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ListCellsResponse) GetCells() []*CellInfo {
@@ -12658,7 +12747,7 @@ type CellInfo struct {
 
 func (x *CellInfo) Reset() {
 	*x = CellInfo{}
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12670,7 +12759,7 @@ func (x *CellInfo) String() string {
 func (*CellInfo) ProtoMessage() {}
 
 func (x *CellInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[123]
+	mi := &file_conch_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12683,7 +12772,7 @@ func (x *CellInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellInfo.ProtoReflect.Descriptor instead.
 func (*CellInfo) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{123}
+	return file_conch_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *CellInfo) GetName() string {
@@ -12845,7 +12934,7 @@ type CellReplica struct {
 
 func (x *CellReplica) Reset() {
 	*x = CellReplica{}
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12857,7 +12946,7 @@ func (x *CellReplica) String() string {
 func (*CellReplica) ProtoMessage() {}
 
 func (x *CellReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[124]
+	mi := &file_conch_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12870,7 +12959,7 @@ func (x *CellReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellReplica.ProtoReflect.Descriptor instead.
 func (*CellReplica) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{124}
+	return file_conch_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *CellReplica) GetNode() string {
@@ -13006,7 +13095,7 @@ type WriteProof struct {
 
 func (x *WriteProof) Reset() {
 	*x = WriteProof{}
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13018,7 +13107,7 @@ func (x *WriteProof) String() string {
 func (*WriteProof) ProtoMessage() {}
 
 func (x *WriteProof) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[125]
+	mi := &file_conch_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13031,7 +13120,7 @@ func (x *WriteProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteProof.ProtoReflect.Descriptor instead.
 func (*WriteProof) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{125}
+	return file_conch_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *WriteProof) GetSyncedAgeMs() uint64 {
@@ -13079,7 +13168,7 @@ type PeerContact struct {
 
 func (x *PeerContact) Reset() {
 	*x = PeerContact{}
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13091,7 +13180,7 @@ func (x *PeerContact) String() string {
 func (*PeerContact) ProtoMessage() {}
 
 func (x *PeerContact) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[126]
+	mi := &file_conch_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13104,7 +13193,7 @@ func (x *PeerContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerContact.ProtoReflect.Descriptor instead.
 func (*PeerContact) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{126}
+	return file_conch_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PeerContact) GetNode() string {
@@ -13145,7 +13234,7 @@ type ChangeCellRequest struct {
 
 func (x *ChangeCellRequest) Reset() {
 	*x = ChangeCellRequest{}
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13157,7 +13246,7 @@ func (x *ChangeCellRequest) String() string {
 func (*ChangeCellRequest) ProtoMessage() {}
 
 func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[127]
+	mi := &file_conch_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13170,7 +13259,7 @@ func (x *ChangeCellRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellRequest.ProtoReflect.Descriptor instead.
 func (*ChangeCellRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{127}
+	return file_conch_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ChangeCellRequest) GetCell() string {
@@ -13278,7 +13367,7 @@ type CellBackup struct {
 
 func (x *CellBackup) Reset() {
 	*x = CellBackup{}
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13290,7 +13379,7 @@ func (x *CellBackup) String() string {
 func (*CellBackup) ProtoMessage() {}
 
 func (x *CellBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[128]
+	mi := &file_conch_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13303,7 +13392,7 @@ func (x *CellBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CellBackup.ProtoReflect.Descriptor instead.
 func (*CellBackup) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{128}
+	return file_conch_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CellBackup) GetNode() string {
@@ -13344,7 +13433,7 @@ type ChangeCellResponse struct {
 
 func (x *ChangeCellResponse) Reset() {
 	*x = ChangeCellResponse{}
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13356,7 +13445,7 @@ func (x *ChangeCellResponse) String() string {
 func (*ChangeCellResponse) ProtoMessage() {}
 
 func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[129]
+	mi := &file_conch_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13369,7 +13458,7 @@ func (x *ChangeCellResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeCellResponse.ProtoReflect.Descriptor instead.
 func (*ChangeCellResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{129}
+	return file_conch_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ChangeCellResponse) GetNumber() uint64 {
@@ -13395,7 +13484,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13407,7 +13496,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[130]
+	mi := &file_conch_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13420,7 +13509,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{130}
+	return file_conch_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WhoAmIRequest) GetCell() string {
@@ -13445,7 +13534,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13457,7 +13546,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[131]
+	mi := &file_conch_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13470,7 +13559,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{131}
+	return file_conch_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *WhoAmIResponse) GetIdentity() string {
@@ -13529,7 +13618,7 @@ type LoginProvider struct {
 
 func (x *LoginProvider) Reset() {
 	*x = LoginProvider{}
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13541,7 +13630,7 @@ func (x *LoginProvider) String() string {
 func (*LoginProvider) ProtoMessage() {}
 
 func (x *LoginProvider) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[132]
+	mi := &file_conch_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13554,7 +13643,7 @@ func (x *LoginProvider) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginProvider.ProtoReflect.Descriptor instead.
 func (*LoginProvider) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{132}
+	return file_conch_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *LoginProvider) GetName() string {
@@ -13599,7 +13688,7 @@ type RightsRole struct {
 
 func (x *RightsRole) Reset() {
 	*x = RightsRole{}
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13611,7 +13700,7 @@ func (x *RightsRole) String() string {
 func (*RightsRole) ProtoMessage() {}
 
 func (x *RightsRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[133]
+	mi := &file_conch_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13624,7 +13713,7 @@ func (x *RightsRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRole.ProtoReflect.Descriptor instead.
 func (*RightsRole) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{133}
+	return file_conch_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *RightsRole) GetName() string {
@@ -13662,7 +13751,7 @@ type RightsGrant struct {
 
 func (x *RightsGrant) Reset() {
 	*x = RightsGrant{}
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13674,7 +13763,7 @@ func (x *RightsGrant) String() string {
 func (*RightsGrant) ProtoMessage() {}
 
 func (x *RightsGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[134]
+	mi := &file_conch_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13687,7 +13776,7 @@ func (x *RightsGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsGrant.ProtoReflect.Descriptor instead.
 func (*RightsGrant) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{134}
+	return file_conch_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RightsGrant) GetIdentity() string {
@@ -13729,7 +13818,7 @@ type RightsIdentity struct {
 
 func (x *RightsIdentity) Reset() {
 	*x = RightsIdentity{}
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13741,7 +13830,7 @@ func (x *RightsIdentity) String() string {
 func (*RightsIdentity) ProtoMessage() {}
 
 func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[135]
+	mi := &file_conch_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13754,7 +13843,7 @@ func (x *RightsIdentity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIdentity.ProtoReflect.Descriptor instead.
 func (*RightsIdentity) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{135}
+	return file_conch_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *RightsIdentity) GetName() string {
@@ -13799,7 +13888,7 @@ type RightsCredential struct {
 
 func (x *RightsCredential) Reset() {
 	*x = RightsCredential{}
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13811,7 +13900,7 @@ func (x *RightsCredential) String() string {
 func (*RightsCredential) ProtoMessage() {}
 
 func (x *RightsCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[136]
+	mi := &file_conch_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13824,7 +13913,7 @@ func (x *RightsCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsCredential.ProtoReflect.Descriptor instead.
 func (*RightsCredential) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{136}
+	return file_conch_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RightsCredential) GetId() string {
@@ -13906,7 +13995,7 @@ type RightsPassword struct {
 
 func (x *RightsPassword) Reset() {
 	*x = RightsPassword{}
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13918,7 +14007,7 @@ func (x *RightsPassword) String() string {
 func (*RightsPassword) ProtoMessage() {}
 
 func (x *RightsPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[137]
+	mi := &file_conch_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13931,7 +14020,7 @@ func (x *RightsPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsPassword.ProtoReflect.Descriptor instead.
 func (*RightsPassword) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{137}
+	return file_conch_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *RightsPassword) GetIdentity() string {
@@ -13993,7 +14082,7 @@ type RightsIssuer struct {
 
 func (x *RightsIssuer) Reset() {
 	*x = RightsIssuer{}
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14005,7 +14094,7 @@ func (x *RightsIssuer) String() string {
 func (*RightsIssuer) ProtoMessage() {}
 
 func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[138]
+	mi := &file_conch_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14018,7 +14107,7 @@ func (x *RightsIssuer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsIssuer.ProtoReflect.Descriptor instead.
 func (*RightsIssuer) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{138}
+	return file_conch_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *RightsIssuer) GetName() string {
@@ -14090,7 +14179,7 @@ type RightsRevocation struct {
 
 func (x *RightsRevocation) Reset() {
 	*x = RightsRevocation{}
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14102,7 +14191,7 @@ func (x *RightsRevocation) String() string {
 func (*RightsRevocation) ProtoMessage() {}
 
 func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[139]
+	mi := &file_conch_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14115,7 +14204,7 @@ func (x *RightsRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRevocation.ProtoReflect.Descriptor instead.
 func (*RightsRevocation) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{139}
+	return file_conch_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *RightsRevocation) GetIdentity() string {
@@ -14144,7 +14233,7 @@ type RightsRoleRule struct {
 
 func (x *RightsRoleRule) Reset() {
 	*x = RightsRoleRule{}
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14156,7 +14245,7 @@ func (x *RightsRoleRule) String() string {
 func (*RightsRoleRule) ProtoMessage() {}
 
 func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[140]
+	mi := &file_conch_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14169,7 +14258,7 @@ func (x *RightsRoleRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsRoleRule.ProtoReflect.Descriptor instead.
 func (*RightsRoleRule) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{140}
+	return file_conch_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RightsRoleRule) GetRole() string {
@@ -14201,7 +14290,7 @@ type RightsAmounts struct {
 
 func (x *RightsAmounts) Reset() {
 	*x = RightsAmounts{}
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14213,7 +14302,7 @@ func (x *RightsAmounts) String() string {
 func (*RightsAmounts) ProtoMessage() {}
 
 func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[141]
+	mi := &file_conch_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14226,7 +14315,7 @@ func (x *RightsAmounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsAmounts.ProtoReflect.Descriptor instead.
 func (*RightsAmounts) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{141}
+	return file_conch_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *RightsAmounts) GetSessions() uint64 {
@@ -14287,7 +14376,7 @@ type RightsQuota struct {
 
 func (x *RightsQuota) Reset() {
 	*x = RightsQuota{}
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14299,7 +14388,7 @@ func (x *RightsQuota) String() string {
 func (*RightsQuota) ProtoMessage() {}
 
 func (x *RightsQuota) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[142]
+	mi := &file_conch_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14312,7 +14401,7 @@ func (x *RightsQuota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsQuota.ProtoReflect.Descriptor instead.
 func (*RightsQuota) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{142}
+	return file_conch_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RightsQuota) GetIdentity() string {
@@ -14364,7 +14453,7 @@ type RightsItem struct {
 
 func (x *RightsItem) Reset() {
 	*x = RightsItem{}
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14376,7 +14465,7 @@ func (x *RightsItem) String() string {
 func (*RightsItem) ProtoMessage() {}
 
 func (x *RightsItem) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[143]
+	mi := &file_conch_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14389,7 +14478,7 @@ func (x *RightsItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsItem.ProtoReflect.Descriptor instead.
 func (*RightsItem) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{143}
+	return file_conch_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *RightsItem) GetItem() isRightsItem_Item {
@@ -14567,7 +14656,7 @@ type ListRightsRequest struct {
 
 func (x *ListRightsRequest) Reset() {
 	*x = ListRightsRequest{}
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14579,7 +14668,7 @@ func (x *ListRightsRequest) String() string {
 func (*ListRightsRequest) ProtoMessage() {}
 
 func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[144]
+	mi := &file_conch_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14592,7 +14681,7 @@ func (x *ListRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsRequest.ProtoReflect.Descriptor instead.
 func (*ListRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{144}
+	return file_conch_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ListRightsRequest) GetCell() string {
@@ -14641,7 +14730,7 @@ type ListRightsResponse struct {
 
 func (x *ListRightsResponse) Reset() {
 	*x = ListRightsResponse{}
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14653,7 +14742,7 @@ func (x *ListRightsResponse) String() string {
 func (*ListRightsResponse) ProtoMessage() {}
 
 func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[145]
+	mi := &file_conch_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14666,7 +14755,7 @@ func (x *ListRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRightsResponse.ProtoReflect.Descriptor instead.
 func (*ListRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{145}
+	return file_conch_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ListRightsResponse) GetItems() []*RightsItem {
@@ -14702,7 +14791,7 @@ type RightsChange struct {
 
 func (x *RightsChange) Reset() {
 	*x = RightsChange{}
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14714,7 +14803,7 @@ func (x *RightsChange) String() string {
 func (*RightsChange) ProtoMessage() {}
 
 func (x *RightsChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[146]
+	mi := &file_conch_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14727,7 +14816,7 @@ func (x *RightsChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RightsChange.ProtoReflect.Descriptor instead.
 func (*RightsChange) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{146}
+	return file_conch_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RightsChange) GetItem() *RightsItem {
@@ -14754,7 +14843,7 @@ type ChangeRightsRequest struct {
 
 func (x *ChangeRightsRequest) Reset() {
 	*x = ChangeRightsRequest{}
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14766,7 +14855,7 @@ func (x *ChangeRightsRequest) String() string {
 func (*ChangeRightsRequest) ProtoMessage() {}
 
 func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[147]
+	mi := &file_conch_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14779,7 +14868,7 @@ func (x *ChangeRightsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeRightsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{147}
+	return file_conch_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ChangeRightsRequest) GetCell() string {
@@ -14805,7 +14894,7 @@ type ChangeRightsResponse struct {
 
 func (x *ChangeRightsResponse) Reset() {
 	*x = ChangeRightsResponse{}
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14817,7 +14906,7 @@ func (x *ChangeRightsResponse) String() string {
 func (*ChangeRightsResponse) ProtoMessage() {}
 
 func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[148]
+	mi := &file_conch_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14830,7 +14919,7 @@ func (x *ChangeRightsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeRightsResponse.ProtoReflect.Descriptor instead.
 func (*ChangeRightsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{148}
+	return file_conch_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ChangeRightsResponse) GetRevision() uint64 {
@@ -14853,7 +14942,7 @@ type LoginRequest struct {
 
 func (x *LoginRequest) Reset() {
 	*x = LoginRequest{}
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14865,7 +14954,7 @@ func (x *LoginRequest) String() string {
 func (*LoginRequest) ProtoMessage() {}
 
 func (x *LoginRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[149]
+	mi := &file_conch_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14878,7 +14967,7 @@ func (x *LoginRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginRequest.ProtoReflect.Descriptor instead.
 func (*LoginRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{149}
+	return file_conch_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *LoginRequest) GetCell() string {
@@ -14913,7 +15002,7 @@ type LoginResponse struct {
 
 func (x *LoginResponse) Reset() {
 	*x = LoginResponse{}
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14925,7 +15014,7 @@ func (x *LoginResponse) String() string {
 func (*LoginResponse) ProtoMessage() {}
 
 func (x *LoginResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[150]
+	mi := &file_conch_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14938,7 +15027,7 @@ func (x *LoginResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoginResponse.ProtoReflect.Descriptor instead.
 func (*LoginResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{150}
+	return file_conch_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *LoginResponse) GetToken() string {
@@ -14964,7 +15053,7 @@ type ReportRefusalsRequest struct {
 
 func (x *ReportRefusalsRequest) Reset() {
 	*x = ReportRefusalsRequest{}
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -14976,7 +15065,7 @@ func (x *ReportRefusalsRequest) String() string {
 func (*ReportRefusalsRequest) ProtoMessage() {}
 
 func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[151]
+	mi := &file_conch_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -14989,7 +15078,7 @@ func (x *ReportRefusalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsRequest.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{151}
+	return file_conch_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ReportRefusalsRequest) GetCell() string {
@@ -15014,7 +15103,7 @@ type Refusals struct {
 
 func (x *Refusals) Reset() {
 	*x = Refusals{}
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15026,7 +15115,7 @@ func (x *Refusals) String() string {
 func (*Refusals) ProtoMessage() {}
 
 func (x *Refusals) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[152]
+	mi := &file_conch_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15039,7 +15128,7 @@ func (x *Refusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Refusals.ProtoReflect.Descriptor instead.
 func (*Refusals) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{152}
+	return file_conch_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *Refusals) GetIdentity() string {
@@ -15095,7 +15184,7 @@ type ReportRefusalsResponse struct {
 
 func (x *ReportRefusalsResponse) Reset() {
 	*x = ReportRefusalsResponse{}
-	mi := &file_conch_proto_msgTypes[153]
+	mi := &file_conch_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15107,7 +15196,7 @@ func (x *ReportRefusalsResponse) String() string {
 func (*ReportRefusalsResponse) ProtoMessage() {}
 
 func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[153]
+	mi := &file_conch_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15120,7 +15209,7 @@ func (x *ReportRefusalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRefusalsResponse.ProtoReflect.Descriptor instead.
 func (*ReportRefusalsResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{153}
+	return file_conch_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ReportRefusalsResponse) GetNode() string {
@@ -15166,7 +15255,7 @@ type AuditRequest struct {
 
 func (x *AuditRequest) Reset() {
 	*x = AuditRequest{}
-	mi := &file_conch_proto_msgTypes[154]
+	mi := &file_conch_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15178,7 +15267,7 @@ func (x *AuditRequest) String() string {
 func (*AuditRequest) ProtoMessage() {}
 
 func (x *AuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[154]
+	mi := &file_conch_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15191,7 +15280,7 @@ func (x *AuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRequest.ProtoReflect.Descriptor instead.
 func (*AuditRequest) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{154}
+	return file_conch_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *AuditRequest) GetCell() string {
@@ -15276,7 +15365,7 @@ type AuditEvent struct {
 
 func (x *AuditEvent) Reset() {
 	*x = AuditEvent{}
-	mi := &file_conch_proto_msgTypes[155]
+	mi := &file_conch_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15288,7 +15377,7 @@ func (x *AuditEvent) String() string {
 func (*AuditEvent) ProtoMessage() {}
 
 func (x *AuditEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[155]
+	mi := &file_conch_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15301,7 +15390,7 @@ func (x *AuditEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditEvent.ProtoReflect.Descriptor instead.
 func (*AuditEvent) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{155}
+	return file_conch_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *AuditEvent) GetNumber() uint64 {
@@ -15435,7 +15524,7 @@ type AuditResponse struct {
 
 func (x *AuditResponse) Reset() {
 	*x = AuditResponse{}
-	mi := &file_conch_proto_msgTypes[156]
+	mi := &file_conch_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -15447,7 +15536,7 @@ func (x *AuditResponse) String() string {
 func (*AuditResponse) ProtoMessage() {}
 
 func (x *AuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conch_proto_msgTypes[156]
+	mi := &file_conch_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -15460,7 +15549,7 @@ func (x *AuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditResponse.ProtoReflect.Descriptor instead.
 func (*AuditResponse) Descriptor() ([]byte, []int) {
-	return file_conch_proto_rawDescGZIP(), []int{156}
+	return file_conch_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *AuditResponse) GetEvents() []*AuditEvent {
@@ -16426,7 +16515,7 @@ const file_conch_proto_rawDesc = "" +
 	"\x04next\x18\b \x01(\tR\x04next\x12\x14\n" +
 	"\x05spare\x18\t \x01(\x04R\x05spare\x12\x12\n" +
 	"\x04text\x18( \x01(\tR\x04text\x12\x12\n" +
-	"\x04cell\x18) \x01(\tR\x04cell\"\xa8\x06\n" +
+	"\x04cell\x18) \x01(\tR\x04cell\"\x84\a\n" +
 	"\n" +
 	"NodeStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -16457,7 +16546,14 @@ const file_conch_proto_rawDesc = "" +
 	"\x05doors\x18\x15 \x01(\tR\x05doors\x12-\n" +
 	"\x06damage\x18\x9c\x01 \x03(\v2\x14.conch.v1.NodeDamageR\x06damage\x123\n" +
 	"\n" +
-	"plain_text\x18\x9f\x01 \x01(\v2\x13.conch.v1.PlainTextR\tplainText\"\xf9\x01\n" +
+	"plain_text\x18\x9f\x01 \x01(\v2\x13.conch.v1.PlainTextR\tplainText\x12\x13\n" +
+	"\x04zone\x18\xaa\x01 \x01(\tR\x04zone\x12 \n" +
+	"\vleader_zone\x18\xab\x01 \x01(\tR\n" +
+	"leaderZone\x12#\n" +
+	"\rround_trip_us\x18\xac\x01 \x01(\x04R\vroundTripUs\"8\n" +
+	"\fCriticalZone\x12\x12\n" +
+	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x14\n" +
+	"\x05cells\x18\x02 \x03(\tR\x05cells\"\xf9\x01\n" +
 	"\tPlainText\x12'\n" +
 	"\x0faccepts_clients\x18\x01 \x01(\bR\x0eacceptsClients\x12#\n" +
 	"\raccepts_peers\x18\x02 \x01(\bR\facceptsPeers\x12\x1f\n" +
@@ -16470,7 +16566,7 @@ const file_conch_proto_rawDesc = "" +
 	"\n" +
 	"NodeDamage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\x93\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\xd3\n" +
 	"\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1a\n" +
@@ -16516,7 +16612,8 @@ const file_conch_proto_rawDesc = "" +
 	"\rcells_checked\x18( \x01(\bR\fcellsChecked\x121\n" +
 	"\fjob_warnings\x18A \x03(\v2\x0e.conch.v1.LookR\vjobWarnings\x12/\n" +
 	"\x14max_cell_quota_bytes\x18F \x01(\x04R\x11maxCellQuotaBytes\x12/\n" +
-	"\x13zookeeper_addresses\x18Z \x01(\tR\x12zookeeperAddresses\"\xaf\x02\n" +
+	"\x13zookeeper_addresses\x18Z \x01(\tR\x12zookeeperAddresses\x12>\n" +
+	"\x0ecritical_zones\x18\xaa\x01 \x03(\v2\x16.conch.v1.CriticalZoneR\rcriticalZones\"\xaf\x02\n" +
 	"\x10ConfigureRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1f\n" +
 	"\vquota_bytes\x18\x02 \x01(\x04R\n" +
@@ -16987,7 +17084,7 @@ func file_conch_proto_rawDescGZIP() []byte {
 }
 
 var file_conch_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 171)
+var file_conch_proto_msgTypes = make([]protoimpl.MessageInfo, 172)
 var file_conch_proto_goTypes = []any{
 	(Code)(0),                       // 0: conch.v1.Code
 	(Cause)(0),                      // 1: conch.v1.Cause
@@ -17112,75 +17209,76 @@ var file_conch_proto_goTypes = []any{
 	(*StatusRequest)(nil),           // 120: conch.v1.StatusRequest
 	(*Look)(nil),                    // 121: conch.v1.Look
 	(*NodeStatus)(nil),              // 122: conch.v1.NodeStatus
-	(*PlainText)(nil),               // 123: conch.v1.PlainText
-	(*NodeDamage)(nil),              // 124: conch.v1.NodeDamage
-	(*StatusResponse)(nil),          // 125: conch.v1.StatusResponse
-	(*ConfigureRequest)(nil),        // 126: conch.v1.ConfigureRequest
-	(*ConfigureResponse)(nil),       // 127: conch.v1.ConfigureResponse
-	(*HashRequest)(nil),             // 128: conch.v1.HashRequest
-	(*NodeHash)(nil),                // 129: conch.v1.NodeHash
-	(*HashResponse)(nil),            // 130: conch.v1.HashResponse
-	(*TransferLeaderRequest)(nil),   // 131: conch.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 132: conch.v1.TransferLeaderResponse
-	(*ChangeMemberRequest)(nil),     // 133: conch.v1.ChangeMemberRequest
-	(*ChangeMemberResponse)(nil),    // 134: conch.v1.ChangeMemberResponse
-	(*ListCellsRequest)(nil),        // 135: conch.v1.ListCellsRequest
-	(*ListCellsResponse)(nil),       // 136: conch.v1.ListCellsResponse
-	(*CellInfo)(nil),                // 137: conch.v1.CellInfo
-	(*CellReplica)(nil),             // 138: conch.v1.CellReplica
-	(*WriteProof)(nil),              // 139: conch.v1.WriteProof
-	(*PeerContact)(nil),             // 140: conch.v1.PeerContact
-	(*ChangeCellRequest)(nil),       // 141: conch.v1.ChangeCellRequest
-	(*CellBackup)(nil),              // 142: conch.v1.CellBackup
-	(*ChangeCellResponse)(nil),      // 143: conch.v1.ChangeCellResponse
-	(*WhoAmIRequest)(nil),           // 144: conch.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 145: conch.v1.WhoAmIResponse
-	(*LoginProvider)(nil),           // 146: conch.v1.LoginProvider
-	(*RightsRole)(nil),              // 147: conch.v1.RightsRole
-	(*RightsGrant)(nil),             // 148: conch.v1.RightsGrant
-	(*RightsIdentity)(nil),          // 149: conch.v1.RightsIdentity
-	(*RightsCredential)(nil),        // 150: conch.v1.RightsCredential
-	(*RightsPassword)(nil),          // 151: conch.v1.RightsPassword
-	(*RightsIssuer)(nil),            // 152: conch.v1.RightsIssuer
-	(*RightsRevocation)(nil),        // 153: conch.v1.RightsRevocation
-	(*RightsRoleRule)(nil),          // 154: conch.v1.RightsRoleRule
-	(*RightsAmounts)(nil),           // 155: conch.v1.RightsAmounts
-	(*RightsQuota)(nil),             // 156: conch.v1.RightsQuota
-	(*RightsItem)(nil),              // 157: conch.v1.RightsItem
-	(*ListRightsRequest)(nil),       // 158: conch.v1.ListRightsRequest
-	(*ListRightsResponse)(nil),      // 159: conch.v1.ListRightsResponse
-	(*RightsChange)(nil),            // 160: conch.v1.RightsChange
-	(*ChangeRightsRequest)(nil),     // 161: conch.v1.ChangeRightsRequest
-	(*ChangeRightsResponse)(nil),    // 162: conch.v1.ChangeRightsResponse
-	(*LoginRequest)(nil),            // 163: conch.v1.LoginRequest
-	(*LoginResponse)(nil),           // 164: conch.v1.LoginResponse
-	(*ReportRefusalsRequest)(nil),   // 165: conch.v1.ReportRefusalsRequest
-	(*Refusals)(nil),                // 166: conch.v1.Refusals
-	(*ReportRefusalsResponse)(nil),  // 167: conch.v1.ReportRefusalsResponse
-	(*AuditRequest)(nil),            // 168: conch.v1.AuditRequest
-	(*AuditEvent)(nil),              // 169: conch.v1.AuditEvent
-	(*AuditResponse)(nil),           // 170: conch.v1.AuditResponse
-	nil,                             // 171: conch.v1.Error.HolderLabelsEntry
-	nil,                             // 172: conch.v1.CircleStep.LabelsEntry
-	nil,                             // 173: conch.v1.OpenSessionRequest.LabelsEntry
-	nil,                             // 174: conch.v1.SessionInfo.LabelsEntry
-	nil,                             // 175: conch.v1.AcquireRequest.LabelsEntry
-	nil,                             // 176: conch.v1.Contention.FirstLabelsEntry
-	nil,                             // 177: conch.v1.LockHolder.LabelsEntry
-	nil,                             // 178: conch.v1.LockWaiter.LabelsEntry
-	nil,                             // 179: conch.v1.LockTenure.LabelsEntry
-	nil,                             // 180: conch.v1.CampaignRequest.LabelsEntry
-	nil,                             // 181: conch.v1.Candidate.LabelsEntry
-	nil,                             // 182: conch.v1.Leader.LabelsEntry
-	nil,                             // 183: conch.v1.LeaderTenure.LabelsEntry
-	nil,                             // 184: conch.v1.SessionRenewal.LabelsEntry
+	(*CriticalZone)(nil),            // 123: conch.v1.CriticalZone
+	(*PlainText)(nil),               // 124: conch.v1.PlainText
+	(*NodeDamage)(nil),              // 125: conch.v1.NodeDamage
+	(*StatusResponse)(nil),          // 126: conch.v1.StatusResponse
+	(*ConfigureRequest)(nil),        // 127: conch.v1.ConfigureRequest
+	(*ConfigureResponse)(nil),       // 128: conch.v1.ConfigureResponse
+	(*HashRequest)(nil),             // 129: conch.v1.HashRequest
+	(*NodeHash)(nil),                // 130: conch.v1.NodeHash
+	(*HashResponse)(nil),            // 131: conch.v1.HashResponse
+	(*TransferLeaderRequest)(nil),   // 132: conch.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 133: conch.v1.TransferLeaderResponse
+	(*ChangeMemberRequest)(nil),     // 134: conch.v1.ChangeMemberRequest
+	(*ChangeMemberResponse)(nil),    // 135: conch.v1.ChangeMemberResponse
+	(*ListCellsRequest)(nil),        // 136: conch.v1.ListCellsRequest
+	(*ListCellsResponse)(nil),       // 137: conch.v1.ListCellsResponse
+	(*CellInfo)(nil),                // 138: conch.v1.CellInfo
+	(*CellReplica)(nil),             // 139: conch.v1.CellReplica
+	(*WriteProof)(nil),              // 140: conch.v1.WriteProof
+	(*PeerContact)(nil),             // 141: conch.v1.PeerContact
+	(*ChangeCellRequest)(nil),       // 142: conch.v1.ChangeCellRequest
+	(*CellBackup)(nil),              // 143: conch.v1.CellBackup
+	(*ChangeCellResponse)(nil),      // 144: conch.v1.ChangeCellResponse
+	(*WhoAmIRequest)(nil),           // 145: conch.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 146: conch.v1.WhoAmIResponse
+	(*LoginProvider)(nil),           // 147: conch.v1.LoginProvider
+	(*RightsRole)(nil),              // 148: conch.v1.RightsRole
+	(*RightsGrant)(nil),             // 149: conch.v1.RightsGrant
+	(*RightsIdentity)(nil),          // 150: conch.v1.RightsIdentity
+	(*RightsCredential)(nil),        // 151: conch.v1.RightsCredential
+	(*RightsPassword)(nil),          // 152: conch.v1.RightsPassword
+	(*RightsIssuer)(nil),            // 153: conch.v1.RightsIssuer
+	(*RightsRevocation)(nil),        // 154: conch.v1.RightsRevocation
+	(*RightsRoleRule)(nil),          // 155: conch.v1.RightsRoleRule
+	(*RightsAmounts)(nil),           // 156: conch.v1.RightsAmounts
+	(*RightsQuota)(nil),             // 157: conch.v1.RightsQuota
+	(*RightsItem)(nil),              // 158: conch.v1.RightsItem
+	(*ListRightsRequest)(nil),       // 159: conch.v1.ListRightsRequest
+	(*ListRightsResponse)(nil),      // 160: conch.v1.ListRightsResponse
+	(*RightsChange)(nil),            // 161: conch.v1.RightsChange
+	(*ChangeRightsRequest)(nil),     // 162: conch.v1.ChangeRightsRequest
+	(*ChangeRightsResponse)(nil),    // 163: conch.v1.ChangeRightsResponse
+	(*LoginRequest)(nil),            // 164: conch.v1.LoginRequest
+	(*LoginResponse)(nil),           // 165: conch.v1.LoginResponse
+	(*ReportRefusalsRequest)(nil),   // 166: conch.v1.ReportRefusalsRequest
+	(*Refusals)(nil),                // 167: conch.v1.Refusals
+	(*ReportRefusalsResponse)(nil),  // 168: conch.v1.ReportRefusalsResponse
+	(*AuditRequest)(nil),            // 169: conch.v1.AuditRequest
+	(*AuditEvent)(nil),              // 170: conch.v1.AuditEvent
+	(*AuditResponse)(nil),           // 171: conch.v1.AuditResponse
+	nil,                             // 172: conch.v1.Error.HolderLabelsEntry
+	nil,                             // 173: conch.v1.CircleStep.LabelsEntry
+	nil,                             // 174: conch.v1.OpenSessionRequest.LabelsEntry
+	nil,                             // 175: conch.v1.SessionInfo.LabelsEntry
+	nil,                             // 176: conch.v1.AcquireRequest.LabelsEntry
+	nil,                             // 177: conch.v1.Contention.FirstLabelsEntry
+	nil,                             // 178: conch.v1.LockHolder.LabelsEntry
+	nil,                             // 179: conch.v1.LockWaiter.LabelsEntry
+	nil,                             // 180: conch.v1.LockTenure.LabelsEntry
+	nil,                             // 181: conch.v1.CampaignRequest.LabelsEntry
+	nil,                             // 182: conch.v1.Candidate.LabelsEntry
+	nil,                             // 183: conch.v1.Leader.LabelsEntry
+	nil,                             // 184: conch.v1.LeaderTenure.LabelsEntry
+	nil,                             // 185: conch.v1.SessionRenewal.LabelsEntry
 }
 var file_conch_proto_depIdxs = []int32{
 	0,   // 0: conch.v1.Error.code:type_name -> conch.v1.Code
-	171, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
+	172, // 1: conch.v1.Error.holder_labels:type_name -> conch.v1.Error.HolderLabelsEntry
 	1,   // 2: conch.v1.Error.cause:type_name -> conch.v1.Cause
 	15,  // 3: conch.v1.Error.circle:type_name -> conch.v1.CircleStep
-	172, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
+	173, // 4: conch.v1.CircleStep.labels:type_name -> conch.v1.CircleStep.LabelsEntry
 	18,  // 5: conch.v1.ClientFrames.requests:type_name -> conch.v1.Request
 	19,  // 6: conch.v1.ServerFrames.responses:type_name -> conch.v1.Response
 	20,  // 7: conch.v1.Request.hello:type_name -> conch.v1.Hello
@@ -17205,8 +17303,8 @@ var file_conch_proto_depIdxs = []int32{
 	112, // 26: conch.v1.Request.watch:type_name -> conch.v1.WatchRequest
 	113, // 27: conch.v1.Request.cancel_watch:type_name -> conch.v1.CancelWatchRequest
 	120, // 28: conch.v1.Request.status:type_name -> conch.v1.StatusRequest
-	128, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
-	131, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
+	129, // 29: conch.v1.Request.hash:type_name -> conch.v1.HashRequest
+	132, // 30: conch.v1.Request.transfer_leader:type_name -> conch.v1.TransferLeaderRequest
 	76,  // 31: conch.v1.Request.campaign:type_name -> conch.v1.CampaignRequest
 	78,  // 32: conch.v1.Request.proclaim:type_name -> conch.v1.ProclaimRequest
 	80,  // 33: conch.v1.Request.resign:type_name -> conch.v1.ResignRequest
@@ -17214,18 +17312,18 @@ var file_conch_proto_depIdxs = []int32{
 	87,  // 35: conch.v1.Request.list_elections:type_name -> conch.v1.ListElectionsRequest
 	89,  // 36: conch.v1.Request.show_election:type_name -> conch.v1.ShowElectionRequest
 	91,  // 37: conch.v1.Request.election_history:type_name -> conch.v1.ElectionHistoryRequest
-	133, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
-	126, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
+	134, // 38: conch.v1.Request.change_member:type_name -> conch.v1.ChangeMemberRequest
+	127, // 39: conch.v1.Request.configure:type_name -> conch.v1.ConfigureRequest
 	48,  // 40: conch.v1.Request.watch_contention:type_name -> conch.v1.WatchContentionRequest
-	144, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
-	158, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
-	161, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
-	165, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
-	163, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
-	168, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
+	145, // 41: conch.v1.Request.who_am_i:type_name -> conch.v1.WhoAmIRequest
+	159, // 42: conch.v1.Request.list_rights:type_name -> conch.v1.ListRightsRequest
+	162, // 43: conch.v1.Request.change_rights:type_name -> conch.v1.ChangeRightsRequest
+	166, // 44: conch.v1.Request.report_refusals:type_name -> conch.v1.ReportRefusalsRequest
+	164, // 45: conch.v1.Request.login:type_name -> conch.v1.LoginRequest
+	169, // 46: conch.v1.Request.audit:type_name -> conch.v1.AuditRequest
 	22,  // 47: conch.v1.Request.authenticate:type_name -> conch.v1.AuthenticateRequest
-	135, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
-	141, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
+	136, // 48: conch.v1.Request.list_cells:type_name -> conch.v1.ListCellsRequest
+	142, // 49: conch.v1.Request.change_cell:type_name -> conch.v1.ChangeCellRequest
 	69,  // 50: conch.v1.Request.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreRequest
 	72,  // 51: conch.v1.Request.renew_handle:type_name -> conch.v1.RenewHandleRequest
 	74,  // 52: conch.v1.Request.release_handle:type_name -> conch.v1.ReleaseHandleRequest
@@ -17251,9 +17349,9 @@ var file_conch_proto_depIdxs = []int32{
 	109, // 72: conch.v1.Response.txn:type_name -> conch.v1.TxnResponse
 	111, // 73: conch.v1.Response.compact:type_name -> conch.v1.CompactResponse
 	115, // 74: conch.v1.Response.watch:type_name -> conch.v1.WatchResponse
-	125, // 75: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
-	130, // 76: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
-	132, // 77: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
+	126, // 75: conch.v1.Response.status:type_name -> conch.v1.StatusResponse
+	131, // 76: conch.v1.Response.hash:type_name -> conch.v1.HashResponse
+	133, // 77: conch.v1.Response.transfer_leader:type_name -> conch.v1.TransferLeaderResponse
 	47,  // 78: conch.v1.Response.claim:type_name -> conch.v1.ClaimEvent
 	37,  // 79: conch.v1.Response.session_ended:type_name -> conch.v1.SessionEnded
 	24,  // 80: conch.v1.Response.leader:type_name -> conch.v1.LeaderHint
@@ -17264,24 +17362,24 @@ var file_conch_proto_depIdxs = []int32{
 	88,  // 85: conch.v1.Response.list_elections:type_name -> conch.v1.ListElectionsResponse
 	90,  // 86: conch.v1.Response.show_election:type_name -> conch.v1.ShowElectionResponse
 	93,  // 87: conch.v1.Response.election_history:type_name -> conch.v1.ElectionHistoryResponse
-	134, // 88: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
-	127, // 89: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
+	135, // 88: conch.v1.Response.change_member:type_name -> conch.v1.ChangeMemberResponse
+	128, // 89: conch.v1.Response.configure:type_name -> conch.v1.ConfigureResponse
 	49,  // 90: conch.v1.Response.contention:type_name -> conch.v1.Contention
-	145, // 91: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
-	159, // 92: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
-	162, // 93: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
-	167, // 94: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
-	164, // 95: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
-	170, // 96: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
+	146, // 91: conch.v1.Response.who_am_i:type_name -> conch.v1.WhoAmIResponse
+	160, // 92: conch.v1.Response.list_rights:type_name -> conch.v1.ListRightsResponse
+	163, // 93: conch.v1.Response.change_rights:type_name -> conch.v1.ChangeRightsResponse
+	168, // 94: conch.v1.Response.report_refusals:type_name -> conch.v1.ReportRefusalsResponse
+	165, // 95: conch.v1.Response.login:type_name -> conch.v1.LoginResponse
+	171, // 96: conch.v1.Response.audit:type_name -> conch.v1.AuditResponse
 	23,  // 97: conch.v1.Response.authenticate:type_name -> conch.v1.AuthenticateResponse
-	136, // 98: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
-	143, // 99: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
+	137, // 98: conch.v1.Response.list_cells:type_name -> conch.v1.ListCellsResponse
+	144, // 99: conch.v1.Response.change_cell:type_name -> conch.v1.ChangeCellResponse
 	70,  // 100: conch.v1.Response.resize_semaphore:type_name -> conch.v1.ResizeSemaphoreResponse
 	73,  // 101: conch.v1.Response.renew_handle:type_name -> conch.v1.RenewHandleResponse
 	75,  // 102: conch.v1.Response.release_handle:type_name -> conch.v1.ReleaseHandleResponse
 	117, // 103: conch.v1.Response.plan_run:type_name -> conch.v1.PlanRunResponse
 	24,  // 104: conch.v1.HelloResponse.leader:type_name -> conch.v1.LeaderHint
-	173, // 105: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
+	174, // 105: conch.v1.OpenSessionRequest.labels:type_name -> conch.v1.OpenSessionRequest.LabelsEntry
 	44,  // 106: conch.v1.OpenSessionRequest.acquire:type_name -> conch.v1.AcquireRequest
 	76,  // 107: conch.v1.OpenSessionRequest.campaign:type_name -> conch.v1.CampaignRequest
 	46,  // 108: conch.v1.OpenSessionResponse.acquire:type_name -> conch.v1.AcquireResponse
@@ -17294,22 +17392,22 @@ var file_conch_proto_depIdxs = []int32{
 	77,  // 115: conch.v1.AttachSessionResponse.candidacies:type_name -> conch.v1.CampaignResponse
 	47,  // 116: conch.v1.AttachSessionResponse.ended:type_name -> conch.v1.ClaimEvent
 	2,   // 117: conch.v1.SessionEnded.reason:type_name -> conch.v1.EndReason
-	174, // 118: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
+	175, // 118: conch.v1.SessionInfo.labels:type_name -> conch.v1.SessionInfo.LabelsEntry
 	38,  // 119: conch.v1.ListSessionsResponse.sessions:type_name -> conch.v1.SessionInfo
 	38,  // 120: conch.v1.ShowSessionResponse.session:type_name -> conch.v1.SessionInfo
 	3,   // 121: conch.v1.ClaimItem.mode:type_name -> conch.v1.Mode
 	43,  // 122: conch.v1.AcquireRequest.items:type_name -> conch.v1.ClaimItem
-	175, // 123: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
+	176, // 123: conch.v1.AcquireRequest.labels:type_name -> conch.v1.AcquireRequest.LabelsEntry
 	2,   // 124: conch.v1.Predecessor.ended:type_name -> conch.v1.EndReason
 	4,   // 125: conch.v1.AcquireResponse.state:type_name -> conch.v1.ClaimState
 	45,  // 126: conch.v1.AcquireResponse.predecessor:type_name -> conch.v1.Predecessor
 	46,  // 127: conch.v1.ClaimEvent.granted:type_name -> conch.v1.AcquireResponse
 	14,  // 128: conch.v1.ClaimEvent.error:type_name -> conch.v1.Error
 	77,  // 129: conch.v1.ClaimEvent.leads:type_name -> conch.v1.CampaignResponse
-	176, // 130: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
-	177, // 131: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
+	177, // 130: conch.v1.Contention.first_labels:type_name -> conch.v1.Contention.FirstLabelsEntry
+	178, // 131: conch.v1.LockHolder.labels:type_name -> conch.v1.LockHolder.LabelsEntry
 	55,  // 132: conch.v1.LockHolder.waits:type_name -> conch.v1.HolderWait
-	178, // 133: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
+	179, // 133: conch.v1.LockWaiter.labels:type_name -> conch.v1.LockWaiter.LabelsEntry
 	3,   // 134: conch.v1.LockWaiter.mode:type_name -> conch.v1.Mode
 	3,   // 135: conch.v1.LockInfo.mode:type_name -> conch.v1.Mode
 	54,  // 136: conch.v1.LockInfo.holders:type_name -> conch.v1.LockHolder
@@ -17318,23 +17416,23 @@ var file_conch_proto_depIdxs = []int32{
 	45,  // 139: conch.v1.LockInfo.ended:type_name -> conch.v1.Predecessor
 	57,  // 140: conch.v1.ListLocksResponse.locks:type_name -> conch.v1.LockInfo
 	57,  // 141: conch.v1.ShowLockResponse.lock:type_name -> conch.v1.LockInfo
-	179, // 142: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
+	180, // 142: conch.v1.LockTenure.labels:type_name -> conch.v1.LockTenure.LabelsEntry
 	2,   // 143: conch.v1.LockTenure.ended:type_name -> conch.v1.EndReason
 	63,  // 144: conch.v1.LockHistoryResponse.tenures:type_name -> conch.v1.LockTenure
 	71,  // 145: conch.v1.RenewHandleRequest.handle:type_name -> conch.v1.LockHandle
 	71,  // 146: conch.v1.ReleaseHandleRequest.handle:type_name -> conch.v1.LockHandle
-	180, // 147: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
+	181, // 147: conch.v1.CampaignRequest.labels:type_name -> conch.v1.CampaignRequest.LabelsEntry
 	4,   // 148: conch.v1.CampaignResponse.state:type_name -> conch.v1.ClaimState
 	45,  // 149: conch.v1.CampaignResponse.predecessor:type_name -> conch.v1.Predecessor
-	181, // 150: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
-	182, // 151: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
+	182, // 150: conch.v1.Candidate.labels:type_name -> conch.v1.Candidate.LabelsEntry
+	183, // 151: conch.v1.Leader.labels:type_name -> conch.v1.Leader.LabelsEntry
 	85,  // 152: conch.v1.ElectionInfo.leader:type_name -> conch.v1.Leader
 	84,  // 153: conch.v1.ElectionInfo.candidates:type_name -> conch.v1.Candidate
 	45,  // 154: conch.v1.ElectionInfo.last:type_name -> conch.v1.Predecessor
 	45,  // 155: conch.v1.ElectionInfo.ended:type_name -> conch.v1.Predecessor
 	86,  // 156: conch.v1.ListElectionsResponse.elections:type_name -> conch.v1.ElectionInfo
 	86,  // 157: conch.v1.ShowElectionResponse.election:type_name -> conch.v1.ElectionInfo
-	183, // 158: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
+	184, // 158: conch.v1.LeaderTenure.labels:type_name -> conch.v1.LeaderTenure.LabelsEntry
 	2,   // 159: conch.v1.LeaderTenure.ended:type_name -> conch.v1.EndReason
 	92,  // 160: conch.v1.ElectionHistoryResponse.tenures:type_name -> conch.v1.LeaderTenure
 	5,   // 161: conch.v1.RangeRequest.space:type_name -> conch.v1.Space
@@ -17353,7 +17451,7 @@ var file_conch_proto_depIdxs = []int32{
 	105, // 174: conch.v1.TxnRequest.unlocks:type_name -> conch.v1.TxnUnlock
 	104, // 175: conch.v1.TxnRequest.renewals:type_name -> conch.v1.SessionRenewal
 	103, // 176: conch.v1.TxnRequest.job_audit:type_name -> conch.v1.JobAudit
-	184, // 177: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
+	185, // 177: conch.v1.SessionRenewal.labels:type_name -> conch.v1.SessionRenewal.LabelsEntry
 	94,  // 178: conch.v1.PutResult.prev:type_name -> conch.v1.KeyValue
 	94,  // 179: conch.v1.DeleteResult.prevs:type_name -> conch.v1.KeyValue
 	96,  // 180: conch.v1.OpResult.range:type_name -> conch.v1.RangeResponse
@@ -17368,136 +17466,137 @@ var file_conch_proto_depIdxs = []int32{
 	13,  // 189: conch.v1.PlanRunResponse.action:type_name -> conch.v1.PlanRunResponse.Action
 	118, // 190: conch.v1.PlanRunResponse.run:type_name -> conch.v1.JobRun
 	119, // 191: conch.v1.PlanRunResponse.pause:type_name -> conch.v1.JobPause
-	124, // 192: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
-	123, // 193: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
+	125, // 192: conch.v1.NodeStatus.damage:type_name -> conch.v1.NodeDamage
+	124, // 193: conch.v1.NodeStatus.plain_text:type_name -> conch.v1.PlainText
 	122, // 194: conch.v1.StatusResponse.nodes:type_name -> conch.v1.NodeStatus
 	9,   // 195: conch.v1.StatusResponse.rights:type_name -> conch.v1.RightsMode
-	156, // 196: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
-	150, // 197: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
+	157, // 196: conch.v1.StatusResponse.quotas:type_name -> conch.v1.RightsQuota
+	151, // 197: conch.v1.StatusResponse.expiring:type_name -> conch.v1.RightsCredential
 	121, // 198: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
 	121, // 199: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
-	129, // 200: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 201: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	137, // 202: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	125, // 203: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
-	9,   // 204: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	138, // 205: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 206: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	139, // 207: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
-	140, // 208: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
-	8,   // 209: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	150, // 210: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	142, // 211: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 212: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	146, // 213: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	155, // 214: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	155, // 215: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	155, // 216: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 217: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	147, // 218: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	148, // 219: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	149, // 220: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	150, // 221: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	156, // 222: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	151, // 223: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	154, // 224: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	152, // 225: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	153, // 226: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 227: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	157, // 228: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	157, // 229: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	160, // 230: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	166, // 231: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	169, // 232: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	16,  // 233: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	25,  // 234: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	27,  // 235: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	31,  // 236: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	33,  // 237: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	39,  // 238: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	41,  // 239: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	44,  // 240: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	50,  // 241: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	52,  // 242: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	58,  // 243: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	60,  // 244: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	62,  // 245: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	65,  // 246: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	67,  // 247: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	76,  // 248: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	78,  // 249: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	80,  // 250: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	82,  // 251: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	87,  // 252: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	89,  // 253: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	91,  // 254: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	95,  // 255: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	102, // 256: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	110, // 257: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	120, // 258: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	128, // 259: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	131, // 260: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	126, // 261: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	133, // 262: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	135, // 263: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	141, // 264: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	144, // 265: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	158, // 266: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	161, // 267: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	165, // 268: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	163, // 269: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	168, // 270: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	69,  // 271: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	72,  // 272: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	74,  // 273: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	116, // 274: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
-	17,  // 275: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	26,  // 276: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	29,  // 277: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	32,  // 278: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	34,  // 279: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	40,  // 280: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	42,  // 281: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	46,  // 282: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	51,  // 283: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	53,  // 284: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	59,  // 285: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	61,  // 286: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	64,  // 287: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	66,  // 288: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	68,  // 289: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	77,  // 290: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	79,  // 291: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	81,  // 292: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	83,  // 293: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	88,  // 294: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	90,  // 295: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	93,  // 296: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	96,  // 297: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	109, // 298: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	111, // 299: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	125, // 300: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	130, // 301: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	132, // 302: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	127, // 303: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	134, // 304: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	136, // 305: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	143, // 306: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	145, // 307: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	159, // 308: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	162, // 309: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	167, // 310: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	164, // 311: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	170, // 312: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	70,  // 313: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	73,  // 314: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	75,  // 315: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	117, // 316: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
-	275, // [275:317] is the sub-list for method output_type
-	233, // [233:275] is the sub-list for method input_type
-	233, // [233:233] is the sub-list for extension type_name
-	233, // [233:233] is the sub-list for extension extendee
-	0,   // [0:233] is the sub-list for field type_name
+	123, // 200: conch.v1.StatusResponse.critical_zones:type_name -> conch.v1.CriticalZone
+	130, // 201: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 202: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	138, // 203: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	126, // 204: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
+	9,   // 205: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	139, // 206: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 207: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	140, // 208: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
+	141, // 209: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
+	8,   // 210: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	151, // 211: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	143, // 212: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 213: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	147, // 214: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	156, // 215: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	156, // 216: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	156, // 217: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 218: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	148, // 219: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	149, // 220: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	150, // 221: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	151, // 222: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	157, // 223: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	152, // 224: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	155, // 225: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	153, // 226: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	154, // 227: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 228: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	158, // 229: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	158, // 230: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	161, // 231: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	167, // 232: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	170, // 233: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	16,  // 234: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	25,  // 235: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	27,  // 236: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	31,  // 237: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	33,  // 238: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	39,  // 239: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	41,  // 240: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	44,  // 241: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	50,  // 242: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	52,  // 243: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	58,  // 244: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	60,  // 245: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	62,  // 246: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	65,  // 247: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	67,  // 248: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	76,  // 249: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	78,  // 250: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	80,  // 251: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	82,  // 252: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	87,  // 253: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	89,  // 254: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	91,  // 255: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	95,  // 256: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	102, // 257: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	110, // 258: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	120, // 259: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	129, // 260: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	132, // 261: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	127, // 262: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	134, // 263: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	136, // 264: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	142, // 265: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	145, // 266: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	159, // 267: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	162, // 268: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	166, // 269: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	164, // 270: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	169, // 271: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	69,  // 272: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	72,  // 273: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	74,  // 274: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	116, // 275: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
+	17,  // 276: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	26,  // 277: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	29,  // 278: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	32,  // 279: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	34,  // 280: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	40,  // 281: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	42,  // 282: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	46,  // 283: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	51,  // 284: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	53,  // 285: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	59,  // 286: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	61,  // 287: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	64,  // 288: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	66,  // 289: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	68,  // 290: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	77,  // 291: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	79,  // 292: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	81,  // 293: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	83,  // 294: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	88,  // 295: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	90,  // 296: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	93,  // 297: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	96,  // 298: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	109, // 299: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	111, // 300: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	126, // 301: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	131, // 302: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	133, // 303: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	128, // 304: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	135, // 305: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	137, // 306: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	144, // 307: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	146, // 308: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	160, // 309: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	163, // 310: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	168, // 311: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	165, // 312: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	171, // 313: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	70,  // 314: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	73,  // 315: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	75,  // 316: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	117, // 317: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
+	276, // [276:318] is the sub-list for method output_type
+	234, // [234:276] is the sub-list for method input_type
+	234, // [234:234] is the sub-list for extension type_name
+	234, // [234:234] is the sub-list for extension extendee
+	0,   // [0:234] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }
@@ -17617,7 +17716,7 @@ func file_conch_proto_init() {
 		(*OpResult_Delete)(nil),
 		(*OpResult_Txn)(nil),
 	}
-	file_conch_proto_msgTypes[143].OneofWrappers = []any{
+	file_conch_proto_msgTypes[144].OneofWrappers = []any{
 		(*RightsItem_Mode)(nil),
 		(*RightsItem_Role)(nil),
 		(*RightsItem_Grant)(nil),
@@ -17635,7 +17734,7 @@ func file_conch_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conch_proto_rawDesc), len(file_conch_proto_rawDesc)),
 			NumEnums:      14,
-			NumMessages:   171,
+			NumMessages:   172,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -69,6 +69,8 @@ type cellConfig struct {
 	shared        *sharedResources // nil gives the cell its own resources
 	// platform gives access to all cells of the node. It is nil in tests without a node.
 	platform nodeCells
+	// site is nil in tests without a node.
+	site *nodeSite
 	// damage is nil in tests without a node.
 	damage *nodeDamage
 	// health checks all cells of the cluster. It is nil in tests without a node.

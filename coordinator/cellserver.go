@@ -125,7 +125,7 @@ func newCellServer(cfg cellConfig) *cellServer {
 	if cfg.platform != nil && cfg.replicaReports != nil {
 		provenReplicas = cfg.platform.provenReplicaReports
 	}
-	s.peers = peers.New(peers.Config{
+	peersConfig := peers.Config{
 		Cell:           s.cell,
 		CellName:       cfg.cellName,
 		Self:           raftnode.AdvertisedAddress{Node: s.self, Name: cfg.Name, Address: cfg.AdvertisePeer, Start: cfg.bootCount},
@@ -143,7 +143,11 @@ func newCellServer(cfg cellConfig) *cellServer {
 		Node:           peersAdapter{s},
 		Beside:         peersAdapter{s},
 		Log:            logAdapter{&s.log},
-	})
+	}
+	if cfg.site != nil {
+		peersConfig.Site = cfg.site
+	}
+	s.peers = peers.New(peersConfig)
 	s.members = membership.New(l, s.self, cfg.host, s.peers.TimeSinceReport, cellsAdapter{s}.checkMemberRemoval)
 	counters := cfg.counters
 	s.planner = &runPlanner{background: cfg.background, logPanic: l.LogPanic}

@@ -72,6 +72,9 @@ type Config struct {
 	AdvertiseClient string
 	// AdvertisePeer is the address at which the other nodes reach this node. The default is its address in InitialCluster.
 	AdvertisePeer string
+	// Zone is the node's site or availability zone. Once every voter has a zone, cells are spread over the zones. If Zone equals
+	// LeaderZone, leaders in other zones transfer their leadership to this node's zone. Both are optional.
+	Zone, LeaderZone string
 	// AllowHosts lists the host names under which web browsers may call the HTTP API, in addition to the names in the node's
 	// client addresses. Other programs may use any name. A * matches one label, as in a.*.example.
 	AllowHosts []string
@@ -219,6 +222,12 @@ func (c Config) validate() error {
 	}
 	if err := peers.CheckName(c.Cluster); err != nil {
 		bad("Cluster: %w", err)
+	}
+	if err := peers.CheckName(c.Zone); err != nil && c.Zone != "" {
+		bad("Zone: %w", err)
+	}
+	if err := peers.CheckName(c.LeaderZone); err != nil && c.LeaderZone != "" {
+		bad("LeaderZone: %w", err)
 	}
 	if c.DataDir == "" {
 		bad("DataDir is required: set it to the data directory of this node")

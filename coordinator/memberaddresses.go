@@ -13,8 +13,9 @@ import (
 // memberAddressInterval is how often a node checks whether the addresses of the members have changed.
 const memberAddressInterval = 500 * time.Millisecond
 
-// recordMemberAddresses keeps the addresses of the members in the data directory, until ctx ends. The Raft log has no client
-// addresses, but conch members ok-to-stop and recover have to reach the members that this node cannot reach.
+// recordMemberAddresses keeps the addresses and zones of the members in the data directory, until ctx ends. The Raft log has neither
+// client addresses nor zones. But conch members ok-to-stop and recover have to reach the members that this node cannot reach, and
+// placement needs the zones of members that are down.
 func (cs *cellRegistry) recordMemberAddresses(ctx context.Context) {
 	s := cs.defaultCell
 	saved, _ := datadir.ReadMemberAddresses(s.cfg.FS, s.cfg.DataDir) // a missing or damaged file is written anew
@@ -33,7 +34,9 @@ func (cs *cellRegistry) recordMemberAddresses(ctx context.Context) {
 		}
 		var current []datadir.MemberAddresses
 		for _, n := range (<-overview).GetNodes() {
-			current = append(current, datadir.MemberAddresses{Name: n.GetName(), Client: n.GetEndpoint(), Peer: n.GetPeer()})
+			current = append(current, datadir.MemberAddresses{
+				Name: n.GetName(), Client: n.GetEndpoint(), Peer: n.GetPeer(), Zone: n.GetZone(),
+			})
 		}
 		if len(current) == 0 || slices.Equal(current, saved) {
 			continue

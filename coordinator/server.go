@@ -220,6 +220,7 @@ func (s *Server) startDefaultCell() error {
 		hostNow:           s.hostNow,
 		background:        s.tasks.Go,
 		damage:            &s.damage,
+		site:              s.newSite(),
 		certExpiry:        s.certificates.Earliest,
 		certRenewal:       s.certificates.EarliestRenewal,
 		plainText:         s.plainTextStatus,
@@ -307,6 +308,7 @@ func (s *Server) awaitReady(ctx context.Context) {
 			s.log.Info().Msg("the node is ready")
 			s.logIfMembersDiffer()
 			s.warnIfExposed()
+			s.warnIfZoneMissing()
 			if floor := s.host.Floor(); s.cfg.MaxLevel != 0 && s.cfg.MaxLevel < floor {
 				s.log.Warn().Int("max_level", s.cfg.MaxLevel).Int("level", floor).
 					Msg("--max-level has no effect: the feature level is already higher")

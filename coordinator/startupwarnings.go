@@ -20,6 +20,13 @@ func (s *Server) warnIfExposed() {
 		Msg("AUTHENTICATION IS DISABLED: any client that reaches this port can acquire and break any lock; run conch auth enable, or silence this warning with --insecure")
 }
 
+// warnIfZoneMissing logs a warning if the node has a leader zone, but no zone.
+func (s *Server) warnIfZoneMissing() {
+	if s.cfg.LeaderZone != "" && s.cfg.Zone == "" {
+		s.log.Warn().Str("leader_zone", s.cfg.LeaderZone).Msg("this node has no zone, so it is never in the leader zone: set --zone")
+	}
+}
+
 // logIfMembersDiffer notes that InitialCluster differs from the current members, because editing that list has no effect after the
 // first start. The difference is normal after a restore or a membership change.
 func (s *Server) logIfMembersDiffer() {

@@ -296,6 +296,8 @@ type Status struct {
 	Full uint64
 	// Late counts turns that were late by more than an election timeout.
 	Late uint64
+	// SlowDiskAt is when this replica last gave up leadership because its disk was slow, on the host's clock, or 0.
+	SlowDiskAt time.Duration
 	// Log has the counters of the log on disk.
 	Log wal.Stats
 }
@@ -334,6 +336,7 @@ func (r *Replica) Status() Status {
 		Late:     r.lateTurns,
 		Log:      r.log.disk.Stats(),
 	}
+	s.SlowDiskAt = r.leadership.disk.lastTransferAt
 	if len(r.snapshots.files) > 0 {
 		s.Snapshot = r.snapshots.files[0].index
 	}

@@ -204,10 +204,16 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 			Drained:            n.GetDrained(),
 			CertificateExpires: optionalTime(int64(n.GetCertificateExpiresUnixMs())),
 			PlainText:          plainTextOf(n.GetPlainText()),
+			Zone:               n.GetZone(),
+			LeaderZone:         n.GetLeaderZone(),
+			RoundTripMicros:    int64(n.GetRoundTripUs()),
 		})
 		if withWarnings && !s.GetLooked() && !n.GetHealthy() {
 			out.Looks = append(out.Looks, Look{What: "node", Name: n.GetName()})
 		}
+	}
+	for _, z := range s.GetCriticalZones() {
+		out.CriticalZones = append(out.CriticalZones, CriticalZone{Zone: z.GetZone(), Cells: z.GetCells()})
 	}
 	for _, l := range s.GetLooks() {
 		out.Looks = append(out.Looks, warningOf(l))

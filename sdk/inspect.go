@@ -221,6 +221,9 @@ type Status struct {
 	// JobWarnings names the periodic jobs whose last run failed, or that have missed a period since. These warnings have the
 	// kind job and a Text, and say nothing about the cluster's health. Only [Client.Inspect] sets them.
 	JobWarnings []Look `json:"job_warnings,omitempty"`
+	// CriticalZones lists the zones whose loss would stop this cell or, in the cell "default", any cell. It is empty unless all
+	// voters have a zone.
+	CriticalZones []CriticalZone `json:"critical_zones,omitempty"`
 }
 
 // Look is a warning for the operator, such as a node that is down. The field What determines which other fields are
@@ -229,7 +232,8 @@ type Look struct {
 	// What is the kind of warning: node, differs (a node's state has diverged), disk, memory, quota, clock,
 	// certificate, held (a lock is held much longer than usual), expiring (a holder's session is about to expire), lost
 	// (an election has lost its leader and has no candidate), cell (a cell lacks a leader or a replica), vote (a node
-	// should vote, and does not) or frontend (a compatible API is misconfigured). More kinds may be added.
+	// should vote, and does not), frontend (a compatible API is misconfigured) or zone (a cell may not survive the loss of a
+	// zone). More kinds may be added.
 	What string `json:"what"`
 	Name string `json:"name,omitempty"` // the node, lock or election; empty if the warning concerns all data
 	Host string `json:"host,omitempty"` // the holder's host
@@ -308,6 +312,18 @@ type NodeStatus struct {
 	Doors string `json:"doors,omitempty"`
 	// Drained is true if no cell is placed on the node unless a request names it: see [Client.DrainNode].
 	Drained bool `json:"drained,omitempty"`
+	// Zone and LeaderZone are the node's settings --zone and --leader-zone. A node that is down has its last known zone.
+	Zone       string `json:"zone,omitempty"`
+	LeaderZone string `json:"leader_zone,omitempty"`
+	// RoundTripMicros is the round-trip time from the responding node. It is 0 for the responding node, for a node that it cannot
+	// reach, and while no node has a zone.
+	RoundTripMicros int64 `json:"round_trip_us,omitempty"`
+}
+
+// CriticalZone is a zone without which some cells have no quorum.
+type CriticalZone struct {
+	Zone  string   `json:"zone"`
+	Cells []string `json:"cells"`
 }
 
 // Hashes holds the state hashes of all nodes.

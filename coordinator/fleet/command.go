@@ -13,11 +13,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// Defaults of a new cell.
-const (
-	DefaultQuota    = 256 << 20
-	defaultReplicas = 3
-)
+// DefaultQuota is the storage quota of a new cell, unless the request sets one.
+const DefaultQuota = 256 << 20
 
 // DiskReserve is how many bytes a new replica leaves free on its node's disk, for the logs of all cells.
 const DiskReserve = 8 << 20
@@ -121,17 +118,12 @@ func (k Cluster) prepareCreate(op *machine.ChangeCell, q *api.ChangeCellRequest)
 	if k.Directory.Named(op.Name) != nil || k.Directory.Created(op.Name, op.Nonce) != nil {
 		return nil // applying the command rejects the duplicate, or treats it as a retry
 	}
-	fleet := slices.ContainsFunc(k.Nodes, func(n *api.NodeStatus) bool {
-		return n.GetLearner() && n.GetHealthy() && !n.GetAwaitsVote() && !k.Directory.IsDrained(n.GetName())
-	})
-	avoidsVoter := len(k.drainedAmong(k.voters())) > 0 && len(k.Nodes) > 1 // a cluster's only node cannot be retired
-	if len(op.On) == 0 && (fleet || avoidsVoter) {
-		candidates := k.leastLoadedNodes(nil)
-		if want := min(defaultReplicas, len(k.Nodes)); len(candidates) < want {
-			return rejectf("only %d nodes are healthy%s, but a new cell needs %d: start the other nodes, or choose nodes with --on",
-				len(candidates), k.drainedNote(), want)
+	if len(op.On) == 0 {
+		var e *api.Error
+		op.On, e = k.chooseNodes(op.Name, q.GetForce())
+		if e != nil {
+			return e
 		}
-		op.On = slices.Sorted(slices.Values(candidates[:min(defaultReplicas, len(candidates))]))
 	}
 	return k.checkQuotaFits(op.On, nil, op.QuotaBytes, q.GetForce())
 }
@@ -169,13 +161,11 @@ func (k Cluster) prepareMove(op *machine.ChangeCell, c *machine.CellRow, q *api.
 	case slices.Contains(current, to):
 		return rejectf("cell %s is already on %s: to run it on fewer nodes, list them with --on", c.Name, to)
 	case to == "":
-		candidates := k.leastLoadedNodes(current)
-		if len(candidates) == 0 {
-			return rejectf("no other healthy node can host cell %s%s: add one with conch members add --learner, or use fewer nodes: conch cells move %[1]s --on NODES",
-				c.Name, k.drainedNote())
+		var e *api.Error
+		to, e = k.chooseReplacement(c, from, q.GetForce())
+		if e != nil {
+			return e
 		}
-		// If no node has enough disk space, choose the first, which checkTargets then rejects with an explanation.
-		to = candidates[max(0, slices.IndexFunc(candidates, func(name string) bool { return k.checkDisk(name, c) == nil }))]
 	}
 	op.On = append(slices.DeleteFunc(slices.Clone(current), func(name string) bool { return name == from }), to)
 	slices.Sort(op.On)
@@ -242,40 +232,6 @@ func (k Cluster) drainCommand(node string) (*machine.ChangeCell, *api.Error) {
 // drainedAmong returns the names that belong to drained nodes.
 func (k Cluster) drainedAmong(names []string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !k.Directory.IsDrained(name) })
-}
-
-// drainedNote names the drained nodes for an error message. It is empty if there are none.
-func (k Cluster) drainedNote() string {
-	var names []string
-	for _, n := range k.Directory.Nodes {
-		if slices.Contains(k.Directory.Drained, n.ID) {
-			names = append(names, n.Name)
-		}
-	}
-	if len(names) == 0 {
-		return ""
-	}
-	slices.Sort(names)
-	return " (not counting the drained nodes: " + strings.Join(names, ", ") + ")"
-}
-
-// leastLoadedNodes returns the healthy nodes that are neither drained nor excluded, sorted by their number of cells, fewest
-// first. Being a voter of the default cell counts as one cell.
-func (k Cluster) leastLoadedNodes(exclude []string) (names []string) {
-	cells := map[string]int{}
-	for _, c := range k.Cells.GetCells() {
-		for _, name := range c.GetNodes() {
-			cells[name]++
-		}
-	}
-	for _, n := range k.Nodes {
-		if n.GetHealthy() && !k.Directory.IsDrained(n.GetName()) && !slices.Contains(exclude, n.GetName()) &&
-			!slices.Contains(names, n.GetName()) {
-			names = append(names, n.GetName())
-		}
-	}
-	slices.SortFunc(names, func(a, b string) int { return cmp.Or(cmp.Compare(cells[a], cells[b]), cmp.Compare(a, b)) })
-	return names
 }
 
 // checkQuotaFits rejects placing a cell on nodes where the quotas of all cells would then exceed the memory limit. It skips the

@@ -19,7 +19,7 @@
 //
 // # The path of creating a cell
 //
-//  1. [Command] chooses the nodes.
+//  1. [Command] chooses the nodes, and spreads them over the zones (placement.go). The command carries only their names.
 //  2. The default cell applies the command, which adds a row to the directory.
 //  3. The cell manager of each listed node starts its replica from machine.InitialState.
 //  4. The new cell's leader reconciles its members with the row, one step at a time.

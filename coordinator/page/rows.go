@@ -362,6 +362,7 @@ type nodeRow struct {
 	Endpoint          string `json:"endpoint,omitempty"`
 	Role              string `json:"role"`
 	State             string `json:"state,omitempty"`
+	Zone              string `json:"zone,omitempty"`
 	Up                bool   `json:"up"`
 	Voter             bool   `json:"voter"`
 	LastSeen          int64  `json:"heard,omitempty"`  // set only if the node is down
@@ -389,6 +390,7 @@ func nodeRows(s *api.StatusResponse, now int64) (rows []nodeRow) {
 			Endpoint:          n.GetEndpoint(),
 			Role:              n.GetRole(),
 			State:             n.GetState(),
+			Zone:              n.GetZone(),
 			Up:                n.GetHealthy(),
 			Voter:             !n.GetLearner(),
 			Version:           n.GetVersion(),

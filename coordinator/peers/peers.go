@@ -11,7 +11,8 @@ import (
 	"github.com/conch-lock/conch/record"
 )
 
-// Config configures Peers. All fields are required, except Exposed, Settings, Doors, Replicas, ProvenReplicas and CellSizes.
+// Config configures Peers. All fields are required, except Exposed, Settings, Doors, Replicas, ProvenReplicas, CellSizes,
+// Damage and Site.
 type Config struct {
 	Cell     *cell.Cell
 	CellName string
@@ -30,6 +31,8 @@ type Config struct {
 	CellSizes func() map[string]uint64
 	// Damage returns what the node of a member has found wrong with its own files. It is optional.
 	Damage func(raftnode.NodeID) []*api.NodeDamage
+	// Site describes where the node runs. If Site is nil, the node has no zone.
+	Site site
 
 	Now  func() time.Duration // returns the time since this replica started
 	Wall func() int64         // returns the node's wall clock, in Unix milliseconds
@@ -109,24 +112,29 @@ type Log interface {
 // Peers exchanges status reports, state hashes and administrative requests with the other nodes of one cell.
 type Peers struct {
 	*clusterView
-	health    healthChecker
-	memory    memoryMonitor
-	disks     diskMonitor
-	settings  settingsInitializer
-	hashes    consistencyChecker
-	transfers leaderTransfers
-	changes   memberChanger
-	surveys   replicaStatusCollector
+	health     healthChecker
+	memory     memoryMonitor
+	disks      diskMonitor
+	settings   settingsInitializer
+	hashes     consistencyChecker
+	transfers  leaderTransfers
+	changes    memberChanger
+	surveys    replicaStatusCollector
+	leaderZone leaderZoneMonitor
 }
 
 // New returns the Peers of a node whose Raft group has not started yet; see [Peers.Join].
 func New(cfg Config) *Peers {
+	if cfg.Site == nil {
+		cfg.Site = noSite{}
+	}
 	ns := &clusterView{
 		cfg:     cfg,
 		cell:    cfg.Cell,
 		self:    cfg.Self.Node,
 		log:     cfg.Log,
 		reports: map[raftnode.NodeID]statusReport{},
+		labels:  map[raftnode.NodeID]receivedLabel{},
 		state:   Starting,
 	}
 	p := &Peers{
@@ -148,6 +156,7 @@ func New(cfg Config) *Peers {
 		responses:   map[uint64]map[raftnode.NodeID][]*api.CellReplica{},
 	}
 	p.disks = diskMonitor{clusterView: ns, transfers: &p.transfers}
+	p.leaderZone = leaderZoneMonitor{clusterView: ns, transfers: &p.transfers}
 	return p
 }
 
@@ -166,6 +175,7 @@ const (
 	messageSurveyRequest                     // requests the status of the receiver's replicas of all cells
 	messageSurveyResponse                    // the status of the sender's replicas of all cells
 	messageRelay                             // the reports of all learners, from the leader
+	messageZoneLabel                         // the sender's zone; it precedes each status report
 )
 
 // IsPeerMessage reports whether a message from another node is for [Peers.Receive] instead of package cell.
@@ -179,6 +189,8 @@ func (p *Peers) Receive(from raftnode.NodeID, payload []byte) {
 	switch r := record.NewReader(payload[1:]); payload[0] {
 	case messageReport:
 		p.clusterView.handleReport(from, r)
+	case messageZoneLabel:
+		p.clusterView.handleLabel(from, r)
 	case messageRelay:
 		p.clusterView.handleRelayedReports(r)
 	case messageHash:
@@ -217,6 +229,7 @@ func (p *Peers) Tick() {
 	p.memory.tick(now)
 	p.health.tick(now)
 	p.disks.tick(now)
+	p.leaderZone.tick(now)
 	p.clusterView.reportIfDue(now)
 	p.changes.promoteLearners(now)
 }

@@ -27,12 +27,16 @@ type trio struct {
 // node is all that the peers of one have around them.
 type node struct {
 	*Peers
-	of         *trio
-	ahead      time.Duration // of its wall clock
-	distrusted uint64
-	down       bool                         // it has no ticks
-	cut        raftnode.NodeID              // what it sends there is lost
-	changing   func(raftnode.Member, error) // ends the change that it makes
+	of          *trio
+	ahead       time.Duration // of its wall clock
+	distrusted  uint64
+	down        bool                         // it has no ticks
+	cut         raftnode.NodeID              // what it sends there is lost
+	changing    func(raftnode.Member, error) // ends the change that it makes
+	site        testSite
+	slowDiskAt  time.Duration     // see [raftnode.Status.SlowDiskAt]
+	handedTo    []raftnode.NodeID // the targets of its leadership transfers
+	unreachable raftnode.NodeID   // it has no connection to this node
 }
 
 func newTrio(t *testing.T) *trio { return newTrioWith(t, 0) }
@@ -47,7 +51,7 @@ func newTrioWith(t *testing.T, learners raftnode.NodeID) *trio {
 func newSilentTrio(t *testing.T, learners raftnode.NodeID, level machine.Level) *trio {
 	c := &trio{now: time.Second}
 	for id := raftnode.NodeID(1); id <= 3+learners; id++ {
-		n := &node{of: c}
+		n := &node{of: c, site: testSite{now: &c.now}}
 		wall := func() int64 { return 1_800_000_000_000 + (c.now + n.ahead).Milliseconds() }
 		own := cell.New(cell.Config{
 			Self: id, Boot: 1, Wall: wall, Send: func(raftnode.NodeID, []byte) bool { return true },
@@ -57,7 +61,7 @@ func newSilentTrio(t *testing.T, learners raftnode.NodeID, level machine.Level) 
 		n.Peers = New(Config{
 			Cell: own, Self: raftnode.AdvertisedAddress{Node: id, Name: fmt.Sprint("n", uint64(id))}, Endpoint: "h:1", Version: "test",
 			Now: func() time.Duration { return c.now }, Wall: wall, Node: process{}, Beside: beside{n: n}, Log: process{},
-			Replicas: func() []*api.CellReplica { return []*api.CellReplica{{}} },
+			Replicas: func() []*api.CellReplica { return []*api.CellReplica{{}} }, Site: &n.site,
 		})
 		n.Join(n)
 		c.nodes = append(c.nodes, n)
@@ -99,6 +103,7 @@ func (c *trio) run() {
 }
 
 func (n *node) Status() (s raftnode.Status) {
+	s.SlowDiskAt = n.slowDiskAt
 	for _, m := range n.of.nodes {
 		s.Members = append(s.Members, raftnode.Member{ID: m.self, Name: m.cfg.Self.Name, Learner: m.self > 3})
 	}
@@ -106,6 +111,9 @@ func (n *node) Status() (s raftnode.Status) {
 }
 
 func (n *node) Send(to raftnode.NodeID, payload []byte) bool {
+	if to == n.unreachable {
+		return false
+	}
 	n.of.sent++
 	if to != n.cut {
 		n.of.todo = append(n.of.todo, func() { n.of.nodes[to-1].Receive(n.self, payload) })
@@ -142,7 +150,8 @@ func (b beside) Change(_ *api.ChangeMemberRequest, done func(raftnode.Member, er
 	b.n.changing = done
 }
 
-func (b beside) HandOver(_ raftnode.NodeID, failed func(error)) {
+func (b beside) HandOver(to raftnode.NodeID, failed func(error)) {
+	b.n.handedTo = append(b.n.handedTo, to)
 	b.n.of.todo = append(b.n.of.todo, func() { failed(errors.New("it is behind")) })
 }
 
@@ -270,5 +279,26 @@ func TestSurveysThatWereGivenUpAreForgotten(t *testing.T) {
 	c.run()
 	if replicas, done := survey(false); !done || len(replicas) != 3 {
 		t.Errorf("the next survey has %d replicas, and is done: %t", len(replicas), done)
+	}
+}
+
+// TestSurveyWaitsForSilentNode checks that a distant node whose reports are late still counts, and that a node without a connection
+// delays a survey only briefly.
+func TestSurveyWaitsForSilentNode(t *testing.T) {
+	for connected, want := range map[bool]time.Duration{true: time.Second, false: 250 * time.Millisecond} {
+		c := newTrio(t)
+		here := c.nodes[0]
+		c.nodes[2].cut = here.self
+		if !connected {
+			here.unreachable = 3
+		}
+		c.pass(2 * MaxReportAge)
+		began, survey := c.now, here.Survey()
+		for _, done := survey(false); !done; _, done = survey(false) {
+			c.pass(50 * time.Millisecond)
+		}
+		if got := c.now - began; got != want {
+			t.Errorf("connected %t: the survey took %v, want %v", connected, got, want)
+		}
 	}
 }

@@ -41,6 +41,7 @@ func (ns *clusterView) servedByRelay(m raftnode.Member) bool {
 
 // relayLearnerReports makes the leader send the recent reports of all learners to each learner. Each item has the learner's ID,
 // the report's age in milliseconds, and the report. Addresses are omitted, because learners get them from the voters' reports.
+// The zone labels of the same learners follow the last item, where older nodes ignore them.
 func (ns *clusterView) relayLearnerReports(now time.Duration) {
 	if !ns.cell.Leading() || now-ns.relay.lastRelayedAt < reportInterval || ns.machine().Level() < minRelayLevel {
 		return
@@ -60,18 +61,23 @@ func (ns *clusterView) relayLearnerReports(now time.Duration) {
 		b = record.AppendString(b, n.appendEncoded(nil))
 	}
 	for _, m := range learners {
+		b = ns.labelOf(m).appendEncoded(b)
+	}
+	for _, m := range learners {
 		ns.group.Send(m.ID, b)
 	}
 }
 
 // handleRelayedReports stores the reports that the leader has relayed, unless this node has newer reports.
 func (ns *clusterView) handleRelayedReports(r *record.Reader) {
+	var learners []raftnode.NodeID
 	for range r.Count() {
 		id, millis := raftnode.NodeID(r.Uint()), r.Uint()
 		n, ok := readReport(record.NewReader(r.Bytes()))
 		if !ok || r.Err() != nil {
 			return
 		}
+		learners = append(learners, id)
 		switch old, age := ns.reports[id], time.Duration(millis)*time.Millisecond; {
 		case millis > uint64(MaxReportAge.Milliseconds()):
 		case id == ns.self:
@@ -80,6 +86,11 @@ func (ns *clusterView) handleRelayedReports(r *record.Reader) {
 			// The report is newer by the sender's clock, or certainly newer by the local clock.
 			n.addresses = old.addresses
 			ns.storeReport(id, n, age)
+		}
+	}
+	for _, id := range learners {
+		if r.Len() > 0 { // an older leader relays no labels
+			ns.handleLabel(id, r)
 		}
 	}
 }

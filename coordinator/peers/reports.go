@@ -18,6 +18,9 @@ const (
 	MaxReportAge   = 1100 * time.Millisecond
 )
 
+// maxReportingNodes limits the number of nodes whose reports and zone labels are stored.
+const maxReportingNodes = 256
+
 // clusterView holds the other nodes' latest status reports and the current leader. All components of Peers share it.
 type clusterView struct {
 	cfg   Config
@@ -27,6 +30,7 @@ type clusterView struct {
 	group Group // nil until the node has applied its own log
 
 	reports      map[raftnode.NodeID]statusReport
+	labels       map[raftnode.NodeID]receivedLabel
 	lastReportAt time.Duration // when this node last sent its own report
 	state        State         // this node's health state, set by healthChecker
 	localMemory  memoryUse     // this node's memory use, set by memoryMonitor
@@ -167,12 +171,13 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 func (ns *clusterView) handleReport(from raftnode.NodeID, r *record.Reader) {
 	if n, ok := readReport(r); ok {
 		ns.storeReport(from, n, 0)
+		ns.ageLabel(from)
 	}
 }
 
 // storeReport stores a node's status report. age is nonzero if the leader has relayed the report.
 func (ns *clusterView) storeReport(from raftnode.NodeID, n statusReport, age time.Duration) {
-	if len(ns.reports) >= 256 && ns.reports[from].receivedAt == 0 {
+	if len(ns.reports) >= maxReportingNodes && ns.reports[from].receivedAt == 0 {
 		return
 	}
 	n.receivedAt, n.connLosses = max(ns.now()-age, 1), ns.cfg.Node.Losses(from)
@@ -244,10 +249,15 @@ func (ns *clusterView) sendReport(now time.Duration, all bool) {
 	if ns.graceEndsAt == 0 && len(members) > 0 {
 		ns.graceEndsAt = now + startupGracePeriod
 	}
+	label := ns.labelMessage()
 	for _, m := range members {
-		if m.ID != ns.self && (all || !ns.servedByRelay(m)) {
-			ns.group.Send(m.ID, b) // the next report replaces a lost report
+		if m.ID == ns.self || (!all && ns.servedByRelay(m)) {
+			continue
 		}
+		if label != nil {
+			ns.group.Send(m.ID, label)
+		}
+		ns.group.Send(m.ID, b) // the next report replaces a lost report
 	}
 }
 
@@ -266,6 +276,7 @@ func (ns *clusterView) pruneReports(now time.Duration) {
 	for id, n := range ns.reports {
 		if now-n.receivedAt > time.Minute && !slices.ContainsFunc(members, func(m raftnode.Member) bool { return m.ID == id }) {
 			delete(ns.reports, id)
+			delete(ns.labels, id)
 		}
 	}
 }

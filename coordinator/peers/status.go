@@ -35,6 +35,7 @@ func (p *Peers) Overview() *api.StatusResponse {
 		n.DiffersIndex = p.hashes.divergedAt[member.ID]
 		r.Nodes = append(r.Nodes, n)
 	}
+	p.addZones(r, s.Members)
 	return r
 }
 

@@ -46,7 +46,7 @@ var direction = []struct {
 		"coordinator/cell", "coordinator/refusal",
 	},
 		"it talks to other nodes in turns, and knows no client"},
-	{"coordinator/fleet", []string{"api", "raftnode", "coordinator/machine", "coordinator/refusal"},
+	{"coordinator/fleet", []string{"api", "internal/health", "raftnode", "coordinator/machine", "coordinator/refusal"},
 		"it decides steps, so that a simulation runs it"},
 	{"coordinator/internal/admission",
 		[]string{"api", "rights", "coordinator/clientport", "coordinator/machine", "coordinator/refusal", "coordinator/service",

@@ -7,6 +7,8 @@
 //  2. Every node that a cell is assigned to has a replica that votes and has caught up, and the cell has no other voters.
 //  3. Every node that should vote in the default cell does.
 //  4. All nodes enable the same frontends for the same cells, and these cells exist.
+//  5. If every voter of the default cell has a zone, so has every node that hosts a cell. If these voters are in three or more
+//     zones, every cell of three or more voters keeps its quorum without any one zone.
 //
 // Every cell of a healthy cluster survives the loss of as many nodes as its size allows.
 //

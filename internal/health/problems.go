@@ -13,9 +13,10 @@ const (
 	KindCell     = "cell"     // a cell lacks a leader or a replica
 	KindVote     = "vote"     // a node should vote, and does not
 	KindFrontend = "frontend" // the nodes disagree about a frontend's cell, or that cell does not exist
+	KindZone     = "zone"     // a cell would lose quorum with one zone, or runs on a node without a zone
 )
 
-// maxCellWarnings is how many unhealthy cells [Report.Warnings] describes one by one.
+// maxCellWarnings is how many problems of the kinds cell and zone [Report.Warnings] describes one by one, for each kind.
 const maxCellWarnings = 20
 
 // Problems lists everything that makes the cluster unhealthy, each with a complete sentence in Text.
@@ -26,7 +27,7 @@ func (r *Report) Problems() []*api.Look {
 			list = append(list, &api.Look{What: KindCell, Name: c.Name, Cell: c.Name, Text: r.describe(c)})
 		}
 	}
-	return slices.Concat(list, r.voteProblems(), r.frontendProblems())
+	return slices.Concat(list, r.voteProblems(), r.frontendProblems(), r.zoneProblems())
 }
 
 // Warnings returns the problems to add to the other warnings in the status of one cell. The default cell shows
@@ -35,30 +36,38 @@ func (r *Report) Warnings(cell string, details bool, others []*api.Look) []*api.
 	// A warning about a node already explains why the cell itself lacks that replica. A cluster that has not formed yet has no nodes.
 	explained := len(r.status.GetNodes()) == 0 || slices.ContainsFunc(others, func(l *api.Look) bool { return l.GetWhat() == "node" })
 	var list []*api.Look
-	cells := 0
 	for _, p := range r.Problems() {
 		if (cell != DefaultCell && p.GetCell() != cell) || (explained && p.GetWhat() == KindCell && p.GetCell() == cell) {
 			continue
 		}
-		if p.GetWhat() == KindCell {
-			cells++
-			if cells > maxCellWarnings {
-				continue
-			}
-		}
 		list = append(list, p)
 	}
-	if more := cells - maxCellWarnings; more > 0 {
-		list = slices.Insert(list, maxCellWarnings, &api.Look{
-			What: KindCell, Text: fmt.Sprintf("more cells are unhealthy (%d): see conch cells ls", more),
-		})
-	}
+	list = summarizeExcess(list, KindCell, "more cells are unhealthy (%d): see conch cells ls")
+	list = summarizeExcess(list, KindZone, "more warnings about zones (%d): see conch cells ls")
 	if len(list) > 0 && !details {
 		list = []*api.Look{
 			{What: KindCell, Text: "a cell or a compatible API is unhealthy: the details require the permission to observe the cluster"},
 		}
 	}
 	return list
+}
+
+// summarizeExcess replaces the problems of one kind beyond maxCellWarnings by one warning, whose text is format with their number.
+// The problems of a kind must be adjacent.
+func summarizeExcess(list []*api.Look, kind, format string) []*api.Look {
+	first := slices.IndexFunc(list, func(l *api.Look) bool { return l.GetWhat() == kind })
+	if first < 0 {
+		return list
+	}
+	end := first
+	for end < len(list) && list[end].GetWhat() == kind {
+		end++
+	}
+	more := end - first - maxCellWarnings
+	if more <= 0 {
+		return list
+	}
+	return slices.Replace(list, end-more, end, &api.Look{What: kind, Text: fmt.Sprintf(format, more)})
 }
 
 // describe says why a cell is unhealthy.

@@ -41,6 +41,8 @@ type Cell struct {
 	voters int
 	// joint is set while the leader does not know the final set of voters.
 	joint bool
+	// follows is set if the cell runs on whichever nodes are the voters of the default cell.
+	follows bool
 	// outdated is set while the cell follows the voters of the default cell, and its assignment lags behind them.
 	outdated bool
 	replicas []*api.CellReplica
@@ -110,6 +112,7 @@ func evaluateCell(info *api.CellInfo) *Cell {
 		assignedNodes:  info.GetNodes(),
 		leavingNodes:   info.GetLeaving(),
 		nonMemberNodes: info.GetUnjoined(),
+		follows:        info.GetFollows(),
 		voters:         len(leader.GetVoters()),
 		replicas:       info.GetReplicas(),
 	}

@@ -83,6 +83,8 @@ data-dir = "/from/file"
 listen-client = "127.0.0.1:1"
 listen-peer = "127.0.0.1:2"
 log-level = "debug"
+zone = "a"
+leader-zone = "b"
 [initial-cluster]
 n1 = "127.0.0.1:2"
 n2 = "127.0.0.1:3"
@@ -103,6 +105,9 @@ n2 = "127.0.0.1:3"
 	s := nodes[0].spec
 	if s.Name != "n1" || s.DataDir != "/from/env" || s.ListenPeer != "127.0.0.1:2" || s.LogLevel != "debug" || s.LogFormat != "json" {
 		t.Errorf("settings %+v: flag beats environment beats file beats default", s.Serve)
+	}
+	if s.Zone != "a" || s.LeaderZone != "b" {
+		t.Errorf("zone %q and leader zone %q, want a and b", s.Zone, s.LeaderZone)
 	}
 	if want := []config.Node{{Name: "n1", Peer: "127.0.0.1:2"}, {Name: "n2", Peer: "127.0.0.1:3"}}; !slices.Equal(s.InitialCluster, want) {
 		t.Errorf("cluster %v", s.InitialCluster)
@@ -137,6 +142,17 @@ func TestServeSingleNode(t *testing.T) {
 	}
 }
 
+// TestServeWithEmptyZoneVariable checks that a pod without a zone label starts, although the Helm chart sets a leader zone.
+func TestServeWithEmptyZoneVariable(t *testing.T) {
+	a, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_ZONE": "", "CONCH_LEADER_ZONE": "a"})
+	var nodes []*fakeNode
+	useFakeNodes(a, &nodes, func(*fakeNode) error { return nil })
+	interruptOnOutput(a)
+	if code := runCommandLine(a, []string{"serve", "--data-dir", "/d"}); code != 0 {
+		t.Errorf("exit code %d, want 0: %s", code, errs)
+	}
+}
+
 func TestServeNamesTheSource(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "conch.toml")
 	write := func(text string) {
@@ -163,6 +179,10 @@ func TestServeNamesTheSource(t *testing.T) {
 			`CONCH_FOUND_WITHOUT: "n1": must be another node`},
 		{"founded without a majority", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n2=b:1", "--found-without", "n2"},
 			"a majority of the 2 nodes"},
+		{"invalid zone", `zone = "eu/1"`, nil, []string{"--name", "n1"}, file + `: zone: "eu/1": a zone name must be 1 to 64 letters`},
+		{"invalid leader zone", "", map[string]string{"CONCH_LEADER_ZONE": "a,b"}, []string{"--name", "n1", "--zone", "a"},
+			`CONCH_LEADER_ZONE: "a,b": a zone name must be`},
+		{"leader zone without a zone", "", nil, []string{"--name", "n1", "--leader-zone", "a"}, `--leader-zone: "a": requires --zone`},
 		{"two of one name", "", nil, []string{"--name", "n1", "--initial-cluster", "n1=a:1,n1=b:1"}, "node names must be unique"},
 		{"not a list of nodes", "", nil, []string{"--name", "n1", "--initial-cluster", "n1"},
 			"--initial-cluster: \"n1\": \"n1\" must be NAME=HOST:PORT"},

@@ -25,6 +25,8 @@ const (
 	KeyListenMetrics       = "listen-metrics"
 	KeyAdvertiseClient     = "advertise-client"
 	KeyAdvertisePeer       = "advertise-peer"
+	KeyZone                = "zone"
+	KeyLeaderZone          = "leader-zone"
 	KeyAllowHost           = "allow-host"
 	KeyAllowOrigin         = "allow-origin"
 	KeyAdminSocket         = "admin-by-socket"
@@ -77,6 +79,9 @@ type Serve struct {
 	AdvertiseClient string
 	// AdvertisePeer is the address at which peers reach the node. It defaults to the node's address in InitialCluster.
 	AdvertisePeer string
+	// Zone is the node's site or availability zone, and LeaderZone is the zone to which Raft leadership returns. Both are
+	// optional, and have the same syntax as Name.
+	Zone, LeaderZone string
 	// AllowHosts are additional host names that the node accepts in HTTP requests. A * matches one inner label, as in
 	// conch.*.svc.
 	AllowHosts []string
@@ -195,8 +200,8 @@ func (s Serve) Check() error {
 	if err := checkNodeName(KeyName, s.Name); err != nil {
 		return err
 	}
-	if s.Cluster != "" {
-		if err := checkNodeName(KeyCluster, s.Cluster); err != nil {
+	for _, optional := range []struct{ key, name string }{{KeyCluster, s.Cluster}, {KeyZone, s.Zone}, {KeyLeaderZone, s.LeaderZone}} {
+		if err := checkNodeName(optional.key, optional.name); err != nil && optional.name != "" {
 			return err
 		}
 	}
@@ -333,8 +338,11 @@ func checkNodeName(key, name string) error {
 		return invalidSetting(key, "", "the node name must not be empty: use 1 to %d letters, digits, '-', '_' or '.'", maxNodeName)
 	}
 	what := "a node name"
-	if key == KeyCluster {
+	switch key {
+	case KeyCluster:
 		what = "a cluster name"
+	case KeyZone, KeyLeaderZone:
+		what = "a zone name"
 	}
 	ok := len(name) <= maxNodeName && utf8.ValidString(name)
 	for _, r := range name {

@@ -106,6 +106,8 @@ func Start(s Spec) (Node, error) {
 		ListenClient:    s.ListenClient,
 		ListenPeer:      s.ListenPeer,
 		AdvertiseClient: s.AdvertiseClient,
+		Zone:            s.Zone,
+		LeaderZone:      s.LeaderZone,
 		AllowHosts:      s.AllowHosts,
 		AllowOrigins:    s.AllowOrigins,
 		ClientListener:  s.Client,

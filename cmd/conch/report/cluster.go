@@ -81,7 +81,8 @@ func (p *Printer) Status(s sdk.Status) error {
 	}
 	healthy := 0
 	var rows [][]string
-	for _, n := range slices.SortedFunc(slices.Values(s.Nodes), func(a, b sdk.NodeStatus) int { return cmp.Compare(a.Name, b.Name) }) {
+	nodes := slices.SortedFunc(slices.Values(s.Nodes), func(a, b sdk.NodeStatus) int { return cmp.Compare(a.Name, b.Name) })
+	for _, n := range nodes {
 		if n.Healthy {
 			healthy++
 		}
@@ -104,6 +105,13 @@ func (p *Printer) Status(s sdk.Status) error {
 		headings = headings[:3]
 	} else {
 		t.addCellSummary(s)
+	}
+	if hasZones(nodes) {
+		t.addZoneSummary(s)
+		headings = slices.Insert(headings, zoneColumn, "ZONE", "RTT")
+		for i, n := range nodes {
+			rows[i] = slices.Insert(rows[i], zoneColumn, Escape(n.Zone), formatRoundTrip(n.RoundTripMicros))
+		}
 	}
 	list := p.Warnings(s)
 	for _, w := range s.JobWarnings {
@@ -195,7 +203,14 @@ func (p *Printer) Members(s sdk.Status) error {
 		}
 		rows = append(rows, []string{n.Name, vote, state, n.Peer, n.Endpoint, n.ID})
 	}
-	return p.Table("", []string{"NODE", "VOTE", "HEALTH", "PEERS", "CLIENTS", "ID"}, rows)
+	headings := []string{"NODE", "VOTE", "HEALTH", "PEERS", "CLIENTS", "ID"}
+	if hasZones(nodes) {
+		headings = slices.Insert(headings, zoneColumn, "ZONE")
+		for i, n := range nodes {
+			rows[i] = slices.Insert(rows[i], zoneColumn, Escape(n.Zone))
+		}
+	}
+	return p.Table("", headings, rows)
 }
 
 // CatchUpProgress describes how much of the Raft log a new node has applied.

@@ -10,16 +10,17 @@ import (
 )
 
 const (
-	// membersFile lists the last known addresses of the members. A node also works without the file.
+	// membersFile lists the last known addresses and zones of the members. A node also works without the file.
 	membersFile     = "members"
 	maxMembersBytes = 1 << 20
 )
 
-// MemberAddresses are the last known addresses of a member.
+// MemberAddresses are the last known addresses and the zone of a member.
 type MemberAddresses struct {
 	Name   string `json:"name"`
 	Client string `json:"client,omitempty"` // empty if the member has never reported it
 	Peer   string `json:"peer"`
+	Zone   string `json:"zone,omitempty"` // versions without zones ignore and drop this field
 }
 
 // WriteMemberAddresses stores the addresses, so that the members can be asked directly while this node is cut off or stopped.

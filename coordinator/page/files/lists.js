@@ -152,10 +152,17 @@ function doing(v, n) {
   return html`${role}${n.state && n.state !== 'serving' ? html`, <b class="amber">${n.state}</b>` : nothing}`;
 }
 
+/** @type {Column<Node>} */
+const zone = { head: 'Zone', class: 'rest', show: (n) => n.zone ?? '' };
+
+/** @param {View} v */
+const hasZones = (v) => [...v.picture.tables.nodes?.rows.values() ?? []].some((n) => n.zone);
+
 /** @param {View} v @returns {Record<string, Column<Node>>} */
 const ofNode = (v) => ({
   name: { head: 'Node', show: (n) => html`<b class="name">${n.name}</b>` },
   state: { head: 'State', class: 'top', show: (n) => doing(v, n) },
+  ...(hasZones(v) ? { zone } : {}),
   clients: { head: 'Client address', class: 'code rest spare', show: (n) => n.endpoint },
   heard: { head: 'Last seen', class: 'right rest', show: (n) => (n.up ? 'now' : n.heard ? `${lasting(v.now - n.heard)} ago` : 'never') },
   behind: { head: 'Lag (entries)', class: 'right rest', show: (n) => (n.up ? count(n.behind ?? 0) : '') },

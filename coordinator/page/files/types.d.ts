@@ -34,7 +34,7 @@ export interface SessionFact extends Session { found: boolean; all?: Labels; ide
 export interface Recent { name: string; labels?: Labels; session: string; since?: Time; until: Time; ended: string }
 export interface Node {
   name: string; endpoint?: string; role: string; state?: string; up: boolean; voter: boolean; heard?: Time; behind?: number; version?: string;
-  certificate?: Time; expiring?: boolean; disk?: number; free?: number; scarce?: boolean; differs?: boolean;
+  certificate?: Time; expiring?: boolean; disk?: number; free?: number; scarce?: boolean; differs?: boolean; zone?: string;
 }
 export interface Look {
   what: string; name?: string; host?: string; since?: Time; ends?: Time; usual?: number; waiting?: number; next?: string; term?: string;

@@ -30,7 +30,8 @@ commands with --cell NAME or CONCH_CELL.
 The storage quota is 256 MiB by default, and the history retention is copied from the default cell.
 Without --on, the new cell runs on the cluster's voting members, and moves when they change. If the
 cluster has learners (non-voting members), the cell is placed on the three nodes with the fewest
-cells. If authentication is enabled, it is also enabled in the new cell, and --out is required.
+cells, spread over the zones if the nodes have any. If authentication is enabled, it is also enabled
+in the new cell, and --out is required.
 
 --from restores the keys, permissions and settings of a backup, with the same options and effects as
 conch snapshot restore. From a backup that was saved with --all-cells, it restores the cell NAME, or
@@ -48,7 +49,7 @@ unless you pass --revoke-credentials.`,
 	f.StringVar(&x.tokenFile, "out", "", "write the access token of the cell's first administrator to the new `FILE`")
 	f.StringVar(&x.from, "from", "", "restore the backup in `FILE`; a FILE of - reads standard input")
 	f.StringVar(&x.fromCell, "from-cell", "", "the `CELL` to restore from a backup of all cells (default: NAME)")
-	f.BoolVar(&x.cfg.Force, "force", false, forceMemoryUsage)
+	f.BoolVar(&x.cfg.Force, "force", false, forceMemoryUsage+", or one zone would hold a quorum")
 	c.RunE = app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 		x.name, x.cfg.Settings = args[0], x.options.settings
 		if err := x.check(c); err != nil {

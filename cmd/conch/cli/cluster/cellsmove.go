@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-const forceMoveUsage = "proceed even if a new node reports too little memory or disk space"
+const forceMoveUsage = "proceed even if a new node reports too little memory or disk space, or one zone would hold a quorum"
 
 func cellsMoveCommand() *cobra.Command {
 	to, follow := sdk.CellMove{}, false
@@ -23,6 +23,9 @@ func cellsMoveCommand() *cobra.Command {
 		Use: "move NAME [FROM [TO]]", Short: "Move a cell to other nodes without downtime",
 		Long: `Replaces the cell's replica on node FROM with a replica on node TO. TO defaults to the node with the
 fewest cells. If TO equals FROM, the replica is rebuilt, which repairs corrupt data.
+
+If the nodes have zones, TO defaults to a node in the zone with the fewest replicas of the cell. With
+three zones, that choice is rejected if the cell would no longer survive the loss of a zone.
 
 The move is rejected if the cell's data does not fit on a new node's disk. Moving a cell to a drained
 node ends the drain, so the node can receive other cells again.
@@ -61,6 +64,9 @@ func membersDrainCommand() *cobra.Command {
 		Long: `Moves each cell on node NAME to the node with the fewest cells, one cell at a time. Draining works
 even if node NAME is down. Draining does not move cells that follow the cluster's voting members (see
 conch cells move --follow): those cells stay on the node until you run conch members remove.
+
+If the nodes have zones, each cell moves to the zone with the fewest of its replicas. With three
+zones, the drain stops at a cell that would no longer survive the loss of a zone.
 
 A drained node receives no new cells. A drained node can receive cells again once you name it in
 conch cells create --on, conch cells move, conch members promote or conch members replace.`,

@@ -40,6 +40,9 @@ membership is stored in the data directory, and --initial-cluster is used only t
 mTLS. Clients may also authenticate with a certificate. Use --peer-cert, --peer-key and --peer-cacert
 for separate certificates on the peer port.
 
+Once every voter has a --zone, new and moved cells are spread over the zones. With three zones,
+conch status --check also requires that the cells survive the loss of any one zone.
+
 Certificates are reloaded when their files change. SIGHUP immediately reloads the certificates, and
 the log-level setting in the configuration file.
 
@@ -65,6 +68,9 @@ are the flag names.`,
 		"`HOST:PORT` at which clients reach this node; :PORT uses the host name (default: --listen-client)")
 	f.StringVar(&s.AdvertisePeer, config.KeyAdvertisePeer, "",
 		"`HOST:PORT` at which peers reach this node (default: its address in --initial-cluster)")
+	f.StringVar(&s.Zone, config.KeyZone, "", "`NAME` of this node's site or availability zone; cells are spread over the zones")
+	f.StringVar(&s.LeaderZone, config.KeyLeaderZone, "",
+		"`NAME` of the zone to which Raft leadership returns, the same on all nodes; requires --zone")
 	f.StringSliceVar(&s.AllowHosts, config.KeyAllowHost, nil, allowHostUsage)
 	f.StringSliceVar(&s.AllowOrigins, config.KeyAllowOrigin, nil, allowOriginUsage)
 	addFrontendFlags(f, &s.Frontends)
@@ -118,6 +124,9 @@ are the flag names.`,
 		}
 		if err == nil {
 			err = s.Check()
+		}
+		if err == nil {
+			err = checkLeaderZone(a, c, s)
 		}
 		if err == nil {
 			err = app.CheckSettings(c, s.Settings)
@@ -213,4 +222,14 @@ func checkPlainFlags(node config.Serve, secure host.TLS) error {
 			config.KeyDialPlainPeers, config.KeyAcceptPlainPeers)
 	}
 	return nil
+}
+
+// checkLeaderZone rejects --leader-zone without --zone. It accepts an empty variable for the zone, which is what Kubernetes sets
+// for a pod without a zone label. Such a node starts, and logs a warning.
+func checkLeaderZone(a *app.App, c *cobra.Command, s config.Serve) error {
+	_, hasVariable := a.Getenv(app.EnvVarName(c.Flags().Lookup(config.KeyZone)))
+	if s.LeaderZone == "" || s.Zone != "" || hasVariable {
+		return nil
+	}
+	return &config.Error{Key: config.KeyLeaderZone, Value: s.LeaderZone, Requirement: "requires --zone, the zone of this node"}
 }

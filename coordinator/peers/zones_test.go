@@ -1,0 +1,198 @@
+package peers
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/raftnode"
+	"github.com/conch-lock/conch/record"
+)
+
+// testSite is a site whose round trip to node N is N milliseconds.
+type testSite struct {
+	zone, leaderZone string
+	lastKnown        map[string]string
+	now              *time.Duration
+	slowDiskAt       time.Duration
+}
+
+func (s *testSite) Zones() (zone, leaderZone string) { return s.zone, s.leaderZone }
+func (s *testSite) LastKnownZone(name string) string { return s.lastKnown[name] }
+func (s *testSite) NoteSlowDisk(at time.Duration)    { s.slowDiskAt = at }
+
+func (s *testSite) DiskWasSlow(within time.Duration) bool {
+	return s.slowDiskAt != 0 && *s.now-s.slowDiskAt < within
+}
+
+func (s *testSite) RoundTrips(members []raftnode.Member) (list []time.Duration) {
+	for _, m := range members {
+		list = append(list, time.Duration(m.ID)*time.Millisecond)
+	}
+	return list
+}
+
+// label gives each node a zone, and all nodes the same leader zone.
+func (c *trio) label(leaderZone string, zones ...string) {
+	for i, zone := range zones {
+		c.nodes[i].site.zone, c.nodes[i].site.leaderZone = zone, leaderZone
+	}
+}
+
+// tickFor lets time pass in steps of one report.
+func (c *trio) tickFor(d time.Duration) {
+	for end := c.now + d; c.now < end; {
+		c.pass(reportInterval)
+	}
+}
+
+func (n *node) checkZones(t *testing.T, when, want string) {
+	t.Helper()
+	var zones []string
+	for _, m := range n.Overview().GetNodes() {
+		zones = append(zones, m.GetZone())
+	}
+	if got := strings.Join(zones, ","); got != want {
+		t.Errorf("%s: %s sees the zones %q, want %q", when, n.cfg.Self.Name, got, want)
+	}
+}
+
+func (n *node) checkTransfers(t *testing.T, when string, want ...raftnode.NodeID) {
+	t.Helper()
+	if !slices.Equal(n.handedTo, want) {
+		t.Fatalf("%s: the leader tried transfers to %v, want %v", when, n.handedTo, want)
+	}
+}
+
+func TestZoneLastsUntilNodeReportsWithoutIt(t *testing.T) {
+	c := newTrio(t)
+	c.label("", "a", "b", "c")
+	c.pass(reportInterval)
+	c.nodes[0].checkZones(t, "with the first report", "a,b,c")
+	c.nodes[1].down, c.nodes[2].site.zone = true, ""
+	c.pass(reportInterval)
+	c.nodes[0].checkZones(t, "after one missing label", "a,b,c")
+	c.tickFor(2 * time.Minute)
+	c.nodes[0].checkZones(t, "n2 is down, and n3 has no zone", "a,b,")
+}
+
+func TestLastKnownZoneAppliesUntilNodeReports(t *testing.T) {
+	c := newSilentTrio(t, 0, machine.Newest)
+	c.label("", "a", "moved", "")
+	c.nodes[0].site.lastKnown = map[string]string{"n2": "b", "n3": "c"}
+	c.nodes[0].checkZones(t, "before any report", "a,b,c")
+	c.tickFor(2 * time.Second)
+	c.nodes[0].checkZones(t, "after the reports", "a,moved,")
+}
+
+func TestLeaderRelaysZonesOfLearners(t *testing.T) {
+	c := newTrioWith(t, 2)
+	c.tickFor(2 * time.Second)
+	c.nodes[4].cut = 4
+	c.label("", "a", "b", "c", "a", "r")
+	c.tickFor(time.Second)
+	c.nodes[3].checkZones(t, "n5 has a zone", "a,b,c,a,r")
+	c.nodes[4].site.zone = ""
+	c.tickFor(2 * time.Second)
+	c.nodes[3].checkZones(t, "n5 has lost its zone", "a,b,c,a,")
+}
+
+func TestStatusHasRoundTripsOnlyWithZones(t *testing.T) {
+	c := newTrio(t)
+	check := func(when, want string) {
+		t.Helper()
+		var micros []uint64
+		for _, n := range c.nodes[0].Overview().GetNodes() {
+			micros = append(micros, n.GetRoundTripUs())
+		}
+		if got := fmt.Sprint(micros); got != want {
+			t.Errorf("%s: the round trips are %s, want %s", when, got, want)
+		}
+	}
+	check("without zones", "[0 0 0]")
+	c.label("", "a", "b", "c")
+	c.tickFor(time.Second)
+	check("with zones", "[0 2000 3000]")
+	c.nodes[2].cut = 1
+	c.tickFor(2 * time.Second)
+	check("n3 is cut off", "[0 2000 0]")
+}
+
+func TestStatusNamesCriticalZone(t *testing.T) {
+	c := newTrio(t)
+	c.label("", "a", "b", "b")
+	c.tickFor(time.Second)
+	if got := c.nodes[0].Overview().GetCriticalZones(); len(got) != 1 || got[0].GetZone() != "b" {
+		t.Errorf("the critical zones are %v, want b", got)
+	}
+}
+
+func TestLeadershipReturnsToLeaderZone(t *testing.T) {
+	c := newTrio(t)
+	leader := c.nodes[0]
+	c.label("b", "a", "b", "b")
+	c.tickFor(leaderZoneDelay)
+	leader.checkTransfers(t, "before the delay has passed")
+	c.tickFor(time.Second)
+	leader.checkTransfers(t, "after the delay", 2)
+	c.tickFor(leaderZoneInterval - time.Second)
+	leader.checkTransfers(t, "soon after the failed transfer", 2)
+	c.tickFor(time.Second)
+	leader.checkTransfers(t, "after the interval", 2, 3)
+}
+
+func TestUnstableVoterGetsNoLeadership(t *testing.T) {
+	c := newTrio(t)
+	c.label("b", "a", "b", "c")
+	for range 5 {
+		c.nodes[1].cut = 0
+		c.tickFor(3 * time.Second)
+		c.nodes[1].cut = 1
+		c.tickFor(2 * time.Second)
+	}
+	c.nodes[0].checkTransfers(t, "n2 is cut off every 5 s")
+}
+
+func TestLeaderStays(t *testing.T) {
+	for name, label := range map[string]func(c *trio){
+		"no leader zone":                func(c *trio) { c.label("", "a", "b", "c", "b") },
+		"the leader is in the zone":     func(c *trio) { c.label("a", "a", "a", "c", "b") },
+		"only a learner is in the zone": func(c *trio) { c.label("r", "a", "b", "c", "r") },
+		"each node prefers its own zone": func(c *trio) {
+			c.label("b", "a", "b", "c")
+			c.label("a", "a")
+		},
+	} {
+		c := newTrioWith(t, 1)
+		label(c)
+		c.tickFor(2 * leaderZoneDelay)
+		c.nodes[0].checkTransfers(t, name)
+	}
+}
+
+func TestSlowDiskWithdrawsFromLeaderZone(t *testing.T) {
+	c := newTrio(t)
+	c.label("b", "a", "b", "c")
+	c.nodes[1].slowDiskAt = c.now
+	c.tickFor(10 * time.Minute)
+	c.nodes[0].checkTransfers(t, "for 10 minutes after n2 gave up leadership")
+	c.tickFor(leaderZoneDelay + time.Second)
+	c.nodes[0].checkTransfers(t, "afterwards", 2)
+}
+
+// FuzzZoneLabel checks that a peer's label is either dropped or has valid names.
+func FuzzZoneLabel(f *testing.F) {
+	f.Add(zoneLabel{zone: "a", leaderZone: "b"}.appendEncoded(nil))
+	f.Add(zoneLabel{zone: "a\n", attractsLeaders: true}.appendEncoded(nil))
+	f.Add(record.AppendString(nil, strings.Repeat("z", maxNameBytes+1)))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		here := newTrio(t).nodes[0]
+		here.Receive(2, append([]byte{messageZoneLabel}, b...))
+		if n := here.Overview().GetNodes()[1]; !isOptionalName(n.GetZone()) || !isOptionalName(n.GetLeaderZone()) {
+			t.Errorf("the status has the zone %q and the leader zone %q, want valid names", n.GetZone(), n.GetLeaderZone())
+		}
+	})
+}
