@@ -24,7 +24,8 @@ var situations = []string{
 	"a name is refused while its cell may commit", "a name is used again", "a node gets a new copy", "a node is replaced during a move",
 	"a node sees an older directory", "a node sees the directory late", "a replica fails", "the directory is recovered in place",
 	"the health check delays a disk replacement", "the health check delays a restart", "the operator replaces a disk",
-	"the operator restarts a node",
+	"the operator restarts a node", "a zone is lost", "a placement is rejected", "the nodes of a cell are chosen by zone",
+	"the health check finds a critical zone", "the health check finds a node without a zone",
 }
 
 func TestSeeds(t *testing.T) {

@@ -21,6 +21,8 @@ const (
 	invariantNoSpontaneousFailure = "no step and no replica fails by itself"
 	invariantHealthCheckSafe      = "no cell loses its quorum by a step that the health check allows"
 	invariantHealthCheckLive      = "the health check allows the next step in the end"
+	invariantZoneLoss             = "if the health check passes with three zones, every cell commits without any one zone"
+	invariantPlacementSpreads     = "a chosen placement stays in the voters' zones, and makes no zone critical"
 )
 
 // cellModel is what the checks know about a cell. The knowledge comes from the replicas and the operator, not from the directory.
@@ -161,14 +163,17 @@ func (w *world) runWithoutDirectory() {
 			c.mustCommit = c.proposed + 1
 		}
 	}
-	w.stepUntil(invariantIndependentElections, func() string {
-		for _, c := range w.cellList {
-			if c.mustCommit != 0 {
-				return c.name + " commits nothing"
-			}
+	w.stepUntil(invariantIndependentElections, w.describePendingCommit)
+}
+
+// describePendingCommit names a cell that has yet to commit a required value, or returns "".
+func (w *world) describePendingCommit() string {
+	for _, c := range w.cellList {
+		if c.mustCommit != 0 {
+			return c.name + " commits nothing"
 		}
-		return ""
-	})
+	}
+	return ""
 }
 
 // awaitConvergence makes the directory available again, and waits until all cells match the directory.

@@ -23,6 +23,9 @@ type node struct {
 	voter bool
 	fs    *memdisk.Disk
 
+	zone    string // Where the node runs. It is empty until the phase with zones.
+	labeled bool   // The node announces its zone.
+
 	up           bool
 	incarnations raftnode.Incarnations
 	replicas     []*replica

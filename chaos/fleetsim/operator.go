@@ -71,13 +71,20 @@ func (w *world) restartNode(n *node) {
 	}
 }
 
-// evaluateHealth runs the health check on the running nodes. The default cell is not simulated: the first running voter counts as its
-// leader.
-func (w *world) evaluateHealth() *health.Report {
+// evaluateHealth runs the health check on the running nodes.
+func (w *world) evaluateHealth() *health.Report { return health.Evaluate(w.survey()) }
+
+// survey returns the status of the default cell and the list of cells. The default cell is not simulated: the first running voter
+// counts as its leader.
+func (w *world) survey() (*api.StatusResponse, *api.ListCellsResponse) {
 	status := &api.StatusResponse{Level: uint32(machine.Newest)}
 	var replicas []*api.CellReplica
 	for _, n := range w.nodes {
-		status.Nodes = append(status.Nodes, &api.NodeStatus{Name: n.name, Learner: !n.voter})
+		member := &api.NodeStatus{Name: n.name, Learner: !n.voter, Healthy: n.up}
+		if n.labeled {
+			member.Zone = n.zone
+		}
+		status.Nodes = append(status.Nodes, member)
 		if !n.up {
 			continue
 		}
@@ -92,7 +99,7 @@ func (w *world) evaluateHealth() *health.Report {
 			replicas = append(replicas, r.surveyReport())
 		}
 	}
-	return health.Evaluate(status, fleet.Describe(w.latestDirectory(), status.GetNodes(), replicas))
+	return status, fleet.Describe(w.latestDirectory(), status.GetNodes(), replicas)
 }
 
 // surveyReport describes a replica as a real node does in a survey.

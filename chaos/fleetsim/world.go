@@ -119,8 +119,11 @@ func Run(seed uint64, tally Tally, trace io.Writer) (v *Violation) {
 	}
 	w.runWithoutDirectory()
 	w.awaitConvergence()
-	if seed%3 == 0 {
+	switch seed % 3 {
+	case 0:
 		w.runMaintenance()
+	case 1:
+		w.runZoneLosses()
 	}
 	return nil
 }
