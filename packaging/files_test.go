@@ -53,6 +53,37 @@ func TestChart(t *testing.T) {
 	}
 }
 
+// TestChartWithZones checks that zones.enabled spreads the pods over the zones, and passes each pod its zone.
+func TestChartWithZones(t *testing.T) {
+	manifest := renderChart(t, map[string]any{"zones": map[string]any{"enabled": true, "leader": "1"}})
+	checkZones(t, decodeManifest(t, manifest)["StatefulSet"].(*apps.StatefulSet), "1")
+	if renderChart(t, map[string]any{"zones": nil}) != renderChart(t, nil) {
+		t.Error("values without zones, as from an older release, give another manifest than the defaults")
+	}
+}
+
+func checkZones(t *testing.T, set *apps.StatefulSet, leaderZone string) {
+	t.Helper()
+	const label = "topology.kubernetes.io/zone"
+	pod := set.Spec.Template.Spec
+	spread := pod.TopologySpreadConstraints[len(pod.TopologySpreadConstraints)-1]
+	if got, want := spread.TopologyKey+" "+string(spread.WhenUnsatisfiable), label+" DoNotSchedule"; got != want {
+		t.Errorf("the last spread constraint is %q, want %q", got, want)
+	}
+	env := map[string]string{}
+	for _, v := range pod.Containers[0].Env {
+		env[v.Name] = v.Value
+		if v.ValueFrom != nil {
+			env[v.Name] = v.ValueFrom.FieldRef.FieldPath
+		}
+	}
+	for name, want := range map[string]string{"CONCH_ZONE": "metadata.labels['" + label + "']", "CONCH_LEADER_ZONE": leaderZone} {
+		if env[name] != want {
+			t.Errorf("%s is %q, want %q", name, env[name], want)
+		}
+	}
+}
+
 // checkRestricted runs the checks with which Kubernetes admits a pod to a namespace with the pod security level "restricted".
 func checkRestricted(t *testing.T, set *apps.StatefulSet) {
 	t.Helper()

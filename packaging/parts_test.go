@@ -60,6 +60,8 @@ func TestHelm(t *testing.T) {
 	if image := set.Spec.Template.Spec.Containers[0].Image; set.Name != "locks" || image != "conch:"+cli.Release {
 		t.Errorf("the release locks has the StatefulSet %q with the image %q", set.Name, image)
 	}
+	manifest = runBash(t, dir, "helm template locks "+archive+" --set zones.enabled=true,zones.leader=eu-1a 2>/dev/null")
+	checkZones(t, decodeManifest(t, strings.TrimPrefix(manifest, "---\n"))["StatefulSet"].(*apps.StatefulSet), "eu-1a")
 }
 
 // TestRootPackageJSON checks that npm installs the same package from a git URL as from the tarball.

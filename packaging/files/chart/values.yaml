@@ -4,6 +4,13 @@ image: conch
 imagePullSecrets: []
 # Number of nodes. Three tolerate one failure, and five tolerate two.
 replicas: 3
+zones:
+  # Spread the pods evenly over topology.kubernetes.io/zone, and give each node the zone in its pod's label of that name.
+  # Kubernetes 1.35 and later copy that label from the Kubernetes node. Without it, the pods are spread, but Conch has no zones.
+  # Existing volumes stay in their zones.
+  enabled: false
+  # The zone to which Raft leadership returns. It requires enabled.
+  leader: ""
 # The volume of each node. An empty storageClass selects the default class.
 storage: 20Gi
 storageClass: ""

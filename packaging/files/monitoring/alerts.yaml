@@ -142,6 +142,16 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The cell of a compatible API of {{ or $labels.app $labels.job }} differs between nodes, or does not exist: see conch status."
+      - alert: ConchZoneRisk
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster) (
+            conch_health_problems{kind="zone"} * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+            or ignoring (conch_cluster) conch_health_problems{kind="zone"}
+          ) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A cell of {{ or $labels.app $labels.job }} may not survive the loss of a zone: see conch status."
       - alert: ConchWrongClock
         expr: conch_node_state{state="wrong-clock"} == 1
         for: 1m

@@ -1,3 +1,6 @@
+{{- /* helm upgrade --reuse-values passes no zones if the release was installed without them. */ -}}
+{{- $zones := .Values.zones | default dict -}}
+{{- if and $zones.leader (not $zones.enabled) }}{{ fail "zones.leader requires zones.enabled=true" }}{{ end -}}
 # {{ .Values.replicas }} nodes, each with a disk of its own.
 # Clients connect to {{ .Release.Name }}:7654. Keep the port in a network that you trust, or give the nodes
 # certificates (docs/security.md, "Enable TLS").
@@ -90,6 +93,13 @@ spec:
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {app: {{ .Release.Name }}}
+        {{- if $zones.enabled }}
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: DoNotSchedule
+          labelSelector:
+            matchLabels: {app: {{ .Release.Name }}}
+        {{- end }}
       containers:
         - name: {{ .Release.Name }}
           image: {{ .Values.image }}
@@ -112,6 +122,14 @@ spec:
             - {name: CONCH_ADVERTISE_PEER, value: "$(CONCH_NAME).{{ .Release.Name }}-nodes:7754"}
             - name: CONCH_INITIAL_CLUSTER
               value: {{ range $i := until (int .Values.replicas) }}{{ if $i }},{{ end }}{{ $.Release.Name }}-{{ $i }}={{ $.Release.Name }}-{{ $i }}.{{ $.Release.Name }}-nodes:7754{{ end }}
+            {{- if $zones.enabled }}
+            - name: CONCH_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+            {{- with $zones.leader }}
+            - {name: CONCH_LEADER_ZONE, value: {{ quote . }}}
+            {{- end }}
+            {{- end }}
             {{- with .Values.env }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
