@@ -49,6 +49,17 @@ func TestBounds(t *testing.T) {
 			"2 permits of a capacity of 0",
 		},
 		{
+			"shared with a minimum hold time", claim(func(q *api.AcquireRequest) { q.Items[0].Mode, q.AtLeastMs = api.Mode_SHARED, 1000 }),
+			`at_least_ms: requires an exclusive lock, but "x" is shared`,
+		},
+		{
+			"permits with a minimum hold time", claim(func(q *api.AcquireRequest) {
+				q.Items[0] = &api.ClaimItem{Name: "x", Mode: api.Mode_PERMITS, Permits: 1, Capacity: 2}
+				q.AtLeastMs = 1000
+			}),
+			`at_least_ms: requires an exclusive lock, but "x" is a semaphore`,
+		},
+		{
 			"long wait", claim(func(q *api.AcquireRequest) { q.WaitMs = 1 << 40 }),
 			"a wait of 1099511627776 ms: at most 31536000000 are allowed",
 		},

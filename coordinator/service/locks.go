@@ -21,6 +21,9 @@ func decodeAcquire(q *api.AcquireRequest) (*machine.Acquire, *api.Error) {
 	if e != nil {
 		return nil, e
 	}
+	if e := checkMinimumHold(items, q.GetAtLeastMs()); e != nil {
+		return nil, e
+	}
 	labels, e := decodeLabels(q.GetLabels())
 	op := &machine.Acquire{
 		Request: decodeRequestID(q), Items: items, Try: q.GetTry(), Wait: q.GetWaitMs(), Delay: q.GetLockDelayMs(), Labels: labels,
@@ -64,6 +67,19 @@ func decodeClaimItems(list []*api.ClaimItem) ([]locks.Item, *api.Error) {
 		}
 	}
 	return items, nil
+}
+
+// checkMinimumHold rejects a minimum hold time for a shared lock or a semaphore.
+func checkMinimumHold(items []locks.Item, atLeastMillis uint64) *api.Error {
+	i := slices.IndexFunc(items, func(it locks.Item) bool { return it.Mode != locks.Exclusive })
+	if i < 0 || atLeastMillis == 0 {
+		return nil
+	}
+	kind := "shared"
+	if items[i].Mode != locks.Shared {
+		kind = "a semaphore"
+	}
+	return refusal.Invalid("at_least_ms: requires an exclusive lock, but %q is %s", string(items[i].Name), kind)
 }
 
 // decodeHoldLimits returns the minimum and maximum hold time of a request.
