@@ -5,7 +5,7 @@
   <parent>
     <groupId>io.github.conch-lock</groupId>
     <artifactId>conch-parent</artifactId>
-    <version>1.2.0</version>
+    <version>1.3.0</version>
   </parent>
   <artifactId>conch-spring-integration</artifactId>
   <name>Conch for Spring Integration</name>
@@ -23,7 +23,7 @@
     <dependency>
       <groupId>org.springframework.integration</groupId>
       <artifactId>spring-integration-core</artifactId>
-      <version>7.2.0</version>
+      <version>7.2.1</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
