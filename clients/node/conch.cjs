@@ -23,48 +23,65 @@
 // The types of the public API.
 
 /**
+ * The options that locks and elections share.
  * @typedef {object} Options
- * @property {number} [waitMs] For how long to wait; 0: not at all. Without it, the call waits for ever, also through an outage.
- * @property {number} [ttlMs] For how long the cluster keeps the claim of a silent process; 10,000 without it.
- * @property {AbortSignal} [signal] Ends the waiting. What is held stays held.
- * @property {Record<string, string>} [labels] Shown to operators and waiters, in addition to host, pid, user and cmd.
+ * @property {number} [waitMs] The longest wait; 0 makes a try-lock. By default the call waits without a limit, also through an outage.
+ * @property {number} [ttlMs] How long the lock outlives a holder that is paused, cut off or killed; 10,000 by default.
+ * @property {AbortSignal} [signal] Cancels the wait. It does not release a lock that was already granted.
+ * @property {Record<string, string>} [labels] Labels for operators and waiters, in addition to host, pid, user and cmd.
  * @property {number} [lockDelayMs] How long the lock stays unavailable if it is lost instead of released.
  * @property {number} [atLeastMs] Minimum hold time. Nobody else gets the lock for this long, even after an earlier release.
  * @property {number} [atMostMs] Maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
  */
 /**
+ * The options that only locks have.
  * @typedef {object} ModeOptions
- * @property {boolean} [shared] Other callers that pass shared hold the lock at the same time.
- * @property {string[]} [or] Acquires the first free lock of the name and these names. The claim's name says which.
+ * @property {boolean} [shared] Requests a shared lock, which excludes only exclusive holders.
+ * @property {string[]} [or] Accepts one of these locks instead. The claim's name says which lock was granted.
  * @property {string[]} [and] Acquires these locks too, atomically and with one token.
  * @property {Claim[]} [under] The locks that the caller keeps while it waits. A wait that could never end because of them throws a
  *   ConchError with the code DEADLOCK, and the request passes the waiters that they block.
  * @property {number} [capacity] Makes the lock a semaphore with this many permits in total.
  * @property {number} [permits] How many of the semaphore's permits to acquire; 1 by default.
  */
-/** @typedef {Options & ModeOptions} LockOptions */
 /**
+ * The options of lock.
+ * @typedef {Options & ModeOptions} LockOptions
+ */
+/**
+ * The options that only elections have.
  * @typedef {object} CandidateOptions
- * @property {string} [value] All clients can read the value of a leader.
- * @property {number} [priority] From -1000 to 1000. Candidates with a higher priority are elected first.
+ * @property {string} [value] The value that observers see while this candidate leads, such as its address.
+ * @property {number} [priority] The priority, from -1000 to 1000. Candidates with a higher priority are elected first.
  * @property {boolean} [preempt] Replaces a leader that has a lower priority.
  * @property {number} [tenureMs] For how long this leader cannot be preempted.
  * @property {number} [agingMs] How much waiting counts as one priority point; 60,000 by default, and the same for all candidates.
  */
-/** @typedef {Options & CandidateOptions} ElectOptions */
 /**
- * @typedef {object} Predecessor Describes how the previous holder of a lock, or the previous leader of an election, ended.
- * @property {number} token
- * @property {string} session
- * @property {string} ended One of released, transferred, closed, expired, ended and broken.
+ * The options of elect and lead.
+ * @typedef {Options & CandidateOptions} ElectOptions
+ */
+/**
+ * How the previous holder of a lock, or the previous leader of an election, ended.
+ * @typedef {object} Predecessor
+ * @property {number} token The previous holder's fencing token.
+ * @property {string} session The ID of the previous holder's session.
+ * @property {string} ended How the hold ended: released, transferred, closed, expired, ended (by an operator) or broken.
  * @property {string} value The last value that the holder set, with invalid UTF-8 replaced.
  * @property {string} reason The operator's reason, if an operator ended the hold.
- * @property {string} by That operator's name, as reported by the operator's client.
- * @property {string} byIdentity That operator's authenticated identity, if it is known.
+ * @property {string} by The name of the operator who ended the hold, as reported by the operator's client.
+ * @property {string} byIdentity The authenticated identity of the operator who ended the hold, if it is known.
  */
-/** @typedef {{ session: string, value: string, priority: number, labels: Record<string, string> }} Candidate */
 /**
- * Waits for a claim. It is held while work runs, whose result is returned; without work, until its release.
+ * A candidate that waits in an election.
+ * @typedef {object} Candidate
+ * @property {string} session The ID of the candidate's session.
+ * @property {string} value The value that the candidate will have as the leader.
+ * @property {number} priority The priority that the candidate requested.
+ * @property {Record<string, string>} labels The labels of the candidate's request, such as host and pid.
+ */
+/**
+ * The type of lock and elect. With a function, a call returns the function's result; without a function, it returns the claim.
  * @template {Options} O
  * @typedef {{
  *   (name: string, options?: O): Promise<Claim>;
@@ -73,34 +90,41 @@
  * }} Take
  */
 /**
+ * The type of lead, which runs a function whenever this process is the leader.
  * @typedef {{
  *   <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
  *   <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
  * }} Lead
  */
 /**
+ * When the periods of a job start, and whether a failed job is retried.
  * @typedef {object} ScheduleOptions
  * @property {number} everyMs The length of a period, from 1 s to 366 days.
  * @property {string} [at] The time of day at which a period starts, as HH:MM; 00:00 by default.
  * @property {string} [timeZone] The time zone of cron, and of at for periods over one hour, such as Europe/Rome. The default is the zone
  *   of this machine, or CRON_TZ with cron.
  * @property {number} [graceMs] The job is reported as late if no run has started this long after its due time.
- * @property {number} [attempts] Is retry, but with at most this many runs in a period, on all machines together.
+ * @property {number} [attempts] Retries a failed job, with at most this many runs in a period on all machines together.
  * @property {boolean} [retry] Reruns a failed job, here or on another machine, until it succeeds or the period ends.
  */
-/** @typedef {ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">} OnceOptions */
 /**
- * cron gives the due times, such as "30 2 * * 1-5", and each starts a period. cron, graceMs and attempts need nodes of version 1.2.
+ * The options of once for a job with periods of a fixed length.
+ * @typedef {ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">} OnceOptions
+ */
+/**
+ * The options of once for a job with a cron expression, such as "30 2 * * 1-5". Each due time starts a period.
+ * cron, graceMs and attempts need nodes of version 1.2.
  * @typedef {{ cron: string } & Omit<OnceOptions, "everyMs" | "at">} CronOptions
  */
 /**
- * @typedef {object} JobRun A run of a once-per-period job.
+ * A run of a once-per-period job.
+ * @typedef {object} JobRun
  * @property {Date} begin The start of the period.
  * @property {Date} end The start of the next period.
  * @property {number} attempt Numbers the runs within the period, starting at 1.
  * @property {number} missed How many periods had no run between the previous run and this one.
- * @property {string} host
- * @property {Date} started
+ * @property {string} host The machine of the run.
+ * @property {Date} started When the run started.
  * @property {number} [exit] The exit code; undefined while the job runs, or if its machine or lock was lost.
  */
 /**
@@ -112,24 +136,33 @@
  *   | { ran: false, paused: boolean, value?: undefined, run?: JobRun, recordError?: undefined }} JobResult
  */
 /**
+ * The options of watch and watchLeader.
  * @typedef {object} WatchOptions
  * @property {AbortSignal} [signal] Ends the watch.
  * @property {(connected: boolean) => void} [onConnection] Is called with false when no node with a quorum has answered for 3 s,
  *   so that the last value may be stale, and with true when the watch has resumed. Both happen while the next value is awaited.
  */
-/** @typedef {{ ca?: string | Buffer, cert?: string | Buffer, key?: string | Buffer }} TLS Texts in PEM. */
 /**
+ * The certificates for TLS, as PEM texts.
+ * @typedef {object} TLS
+ * @property {string | Buffer} [ca] The CAs of the nodes.
+ * @property {string | Buffer} [cert] The client's certificate chain, for mTLS.
+ * @property {string | Buffer} [key] The private key of the client's certificate.
+ */
+/**
+ * The settings of a Client. Environment variables provide the settings that are not given.
  * @typedef {object} ClientOptions
- * @property {string} [token] The access token.
- * @property {TLS} [tls]
+ * @property {string} [token] The access token; by default the content of the file that CONCH_CREDENTIAL_FILE names.
+ * @property {TLS} [tls] Enables TLS. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
  * @property {boolean} [insecure] Lets the access token go to other machines without TLS.
- * @property {string} [cell] The cell; without it that of CONCH_CELL, or else default.
- * @property {{ info(message: string): void, warn(message: string): void }} [logger] Is told of lost locks and changes of the node.
+ * @property {string} [cell] The name of the cell; by default the value of CONCH_CELL, or else "default".
+ * @property {{ info(message: string): void, warn(message: string): void }} [logger] Logs lost locks and changes of the node.
  */
 
 Object.defineProperty(exports, Symbol.toStringTag, { value: 'Module' });
 
 const node_util = require('node:util');
+const promises = require('node:timers/promises');
 const node_net = require('node:net');
 const node_fs = require('node:fs');
 const node_tls = require('node:tls');
@@ -138,7 +171,6 @@ const https = require('node:https');
 const node_dns = require('node:dns');
 const node_os = require('node:os');
 const node_perf_hooks = require('node:perf_hooks');
-const promises = require('node:timers/promises');
 const node_path = require('node:path');
 const node_crypto = require('node:crypto');
 
@@ -147,6 +179,7 @@ const node_crypto = require('node:crypto');
 /** The cluster has rejected a request, or no node responds. */
 class ConchError extends Error {
   /**
+   * Creates an error whose message ends with its code.
    * @param {string} code The error code of the API, such as HELD.
    * @param {string} message
    * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
@@ -154,7 +187,9 @@ class ConchError extends Error {
   constructor(code, message, details = {}) {
     super(`${message} (${code})`);
     this.name = new.target.name;
+    /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
     this.code = code;
+    /** The fields of the cluster's error response, such as holder, since and holder_labels. */
     this.details = details;
   }
 }
@@ -270,11 +305,21 @@ function readOptions(name, options, known, onUnknown = "throw") {
 }
 
 /**
+ * Reports whether a function was called as in names.map(client.lock), which passes an index and the array after the name.
+ * @param {unknown} name @param {unknown[]} rest
+ */
+function isMapCallback(name, rest) {
+  const [index, array] = rest;
+  return rest.length === 2 && typeof index === "number" && Array.isArray(array) && array[index] === name;
+}
+
+/**
  * Splits the arguments after a name into optional options and an optional final function.
  * @param {string} name @param {unknown[]} rest
  * @returns {{ options: any, work?: (...args: any[]) => unknown }}
  */
 function splitArguments(name, rest) {
+  if (isMapCallback(name, rest)) return { options: undefined };
   const given = rest.filter((argument) => argument !== undefined && argument !== null); // a wrapper passes on what it did not get
   const [first, second] = given;
   if (given.length > 2 || (given.length === 2 && typeof first === "function")) {
@@ -447,22 +492,62 @@ class Config {
 // The clock, pauses, and cancellation.
 
 
-const reuseUptimeMs = 2;
-const clockStepMs = 10 + reuseUptimeMs; // by which now() can lag
+const clockErrorMs = 12; // a margin for the rounding of the cluster's clock and of timers
 const maxTimerMs = 2 ** 31 - 1; // Node fires a longer timer at once
 
-let lastReading = { uptimeMs: 0, monotonicMs: -Infinity, wallMs: 0 };
+const fineUptimeStepMs = 10;
+const coarseUptimeStepMs = 1_000; // without /proc/uptime, as under systemd's ProcSubset=pid
+const maxReadingAgeMs = 100;
+const wallClockNoiseMs = 2;
 
-/** Returns milliseconds on a clock that goes on while the machine is suspended. On Linux, only the uptime does. */
-function now() {
-  const monotonicMs = node_perf_hooks.performance.now();
-  if (process.platform !== "linux") return monotonicMs;
-  // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+/** Reads the uptime and the wall clock. The monotonic clock is read before and after, because the process may be paused in between. */
+function readClocks() {
+  const beforeMs = node_perf_hooks.performance.now();
+  const uptimeMs = node_os.uptime() * 1000;
   const wallMs = Date.now();
-  const fresh = monotonicMs - lastReading.monotonicMs < reuseUptimeMs && Math.abs(wallMs - lastReading.wallMs) <= reuseUptimeMs;
-  if (!fresh) lastReading = { uptimeMs: node_os.uptime() * 1000, monotonicMs, wallMs };
-  return lastReading.uptimeMs;
+  return { beforeMs, uptimeMs, wallMs, afterMs: node_perf_hooks.performance.now() };
 }
+
+/**
+ * The monotonic clock plus the time for which the machine was suspended. On Linux, the monotonic clock stands still in a suspension.
+ * The uptime goes on, but its steps are too large for deadlines, so it only measures suspensions, and they are rounded up.
+ */
+class SuspendAwareClock {
+  #last = readClocks();
+  #baseline = this.#last; // the first reading after the last suspension
+  #offsetMs = this.#last.uptimeMs - this.#last.afterMs;
+  #uptimeStepMs = coarseUptimeStepMs; // until a reading has a fraction of a second
+
+  now() {
+    const monotonicMs = node_perf_hooks.performance.now();
+    // Node reads the uptime from a file, which is slow. After a suspension, the wall clock shows that a reading is old.
+    const ageMs = monotonicMs - this.#last.afterMs;
+    const fresh = ageMs < maxReadingAgeMs && Math.abs(Date.now() - this.#last.wallMs - ageMs) <= wallClockNoiseMs;
+    if (!fresh) this.#countSuspension(readClocks());
+    return monotonicMs + this.#offsetMs;
+  }
+
+  /** @param {ReturnType<typeof readClocks>} reading */
+  #countSuspension(reading) {
+    const baseline = this.#baseline;
+    if (reading.uptimeMs % 1000 || baseline.uptimeMs % 1000) this.#uptimeStepMs = fineUptimeStepMs;
+    const elapsedMs = reading.uptimeMs - baseline.uptimeMs;
+    const minMs = elapsedMs - this.#uptimeStepMs - (reading.afterMs - baseline.beforeMs);
+    const maxMs = elapsedMs + this.#uptimeStepMs - (reading.beforeMs - baseline.afterMs);
+    // A coarse uptime can hide a short suspension, which then shows only as a jump of the wall clock.
+    const jumpMs = reading.wallMs - this.#last.wallMs - (reading.afterMs - this.#last.beforeMs);
+    const mayBeHidden = this.#uptimeStepMs === coarseUptimeStepMs && jumpMs > wallClockNoiseMs;
+    this.#last = reading;
+    if (minMs <= 0 && !mayBeHidden) return;
+    this.#offsetMs += minMs > 0 ? maxMs : Math.min(jumpMs, maxMs);
+    this.#baseline = reading;
+  }
+}
+
+const clock = process.platform === "linux" ? new SuspendAwareClock() : node_perf_hooks.performance;
+
+/** Returns milliseconds on a clock that goes on while the machine is suspended. */
+const now = () => clock.now();
 
 /** Returns a random time between half of the given time and all of it. @param {number} ms */
 const jitter = (ms) => (ms * (1 + Math.random())) / 2;
@@ -1237,8 +1322,8 @@ class Hold {
   hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
-  /** Says what may stay held, if the cluster did not confirm the withdrawal. */
-  leftBehind = "";
+  /** The cluster did not confirm the cancellation of the claim. */
+  leftBehind = false;
   /** No node has decided the withdrawal, so the request may still be queued or granted. */
   withdrawalPending = false;
 
@@ -1412,7 +1497,7 @@ class Hold {
   async #sendWithdrawal(began) {
     const { transport } = this.core;
     this.withdrawalPending = false;
-    this.leftBehind = "";
+    this.leftBehind = false;
     if (!this.session && this.openRequest) {
       const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch((error) => {
         this.withdrawalPending = isRetryable(error);
@@ -1433,11 +1518,15 @@ class Hold {
   /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
   #noteLeftBehind(error) {
     this.withdrawalPending = isRetryable(error);
+    this.leftBehind = isTransient(error) || Boolean(this.fields.atLeastMs && hasCodePrefix(error, "SESSION_"));
+  }
+
+  /** Says which locks may stay held after an unconfirmed withdrawal, and for how long. */
+  describeLeftBehind() {
     const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
-    if (!isTransient(error) && !(atLeastMs && hasCodePrefix(error, "SESSION_"))) return;
     const names = items.map((/** @type {any} */ item) => item.name).join(", ");
     const seconds = (this.ttlMs + atLeastMs + lockDelayMs) / 1000;
-    this.leftBehind = `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
+    return `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
   }
 
   /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */
@@ -1811,6 +1900,8 @@ class Core {
   separateClaimsUntil = -Infinity;
   /** The holds that are granted and have not ended. @type {Set<Hold>} */
   held = new Set();
+  /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
+  acquisitions = new Set();
   /** The releases and withdrawals in progress. @type {Set<Promise<void>>} */
   releases = new Set();
   /** @type {Set<Promise<unknown>>} */
@@ -1870,8 +1961,10 @@ class Core {
         .then(resolve)
         .finally(() => clearTimeout(timer));
     });
+    await Promise.allSettled(this.acquisitions); // each starts its withdrawal before it ends
     await Promise.all(this.releases);
     await Promise.all(closingSessions);
+    await promises.setImmediate(); // Node emits warnings asynchronously, and the caller may exit at once
     this.monitor.abandonPolls();
     this.transport.closeIdleConnections();
   }
@@ -1935,7 +2028,7 @@ function checkLabels(name, labels) {
 // The handle that a caller gets for a lock or a leadership.
 
 
-/** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
+/** One acquisition of a lock or a leadership. It has a session of its own. A lost or released claim is never held again. */
 class Claim {
   #hold;
   #lossReported = false; // the caller has got the error Lost
@@ -1943,6 +2036,7 @@ class Claim {
   /** @internal @param {Hold} hold */
   constructor(hold) {
     this.#hold = hold;
+    /** The name of the lock or the election. With the option or, it is the lock that was granted. */
     this.name = hold.name;
     /** The fencing token. It is larger than the tokens of all earlier holders. */
     this.token = hold.token;
@@ -1979,7 +2073,7 @@ class Claim {
   }
 
   /**
-   * Sets a key. The cluster does it only while the lock is held; otherwise this throws Lost.
+   * Sets a key if the lock is still held, which the cluster checks. Otherwise it throws Lost.
    * @param {string} key @param {string} value
    * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
    * @returns {Promise<void>}
@@ -2052,6 +2146,7 @@ class Claim {
     }
   };
 
+  /** Releases the lock at the end of a block with await using. */
   [Symbol.asyncDispose]() {
     return this.release();
   }
@@ -2210,6 +2305,17 @@ const separateClaimsMs = 60_000; // for which sessions open without their claims
  * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
  */
 async function acquire(core, options, signal) {
+  const acquisition = acquireThroughOutages(core, options, signal);
+  core.acquisitions.add(acquisition);
+  try {
+    return await acquisition;
+  } finally {
+    core.acquisitions.delete(acquisition);
+  }
+}
+
+/** @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal */
+async function acquireThroughOutages(core, options, signal) {
   let hasWaited = false; // until then an unreachable cluster is an error, because the endpoints may be wrong
   for (;;) {
     const hold = new Hold(core, options);
@@ -2238,12 +2344,15 @@ async function acquire(core, options, signal) {
 async function giveUp(hold, error, signal) {
   const withdrawn = hold.withdraw();
   if (signal.aborted) {
-    withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
+    withdrawn.then(() => {
+      // A request without a session blocks others for at most the default TTL, so only close reports it.
+      if (hold.leftBehind || (hold.withdrawalPending && hold.core.signal.aborted)) warn(hold.describeLeftBehind());
+    });
     return signal.reason;
   }
   await withdrawn;
   if (hold.leftBehind && error instanceof ConchError) {
-    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
+    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
   }
   return error;
 }
@@ -2487,7 +2596,7 @@ class Acquisition {
       });
       deadline = Math.max(deadline, sent + Number(atMostMs));
     }
-    hold.endAt(deadline - clockStepMs);
+    hold.endAt(deadline - clockErrorMs);
   }
 }
 
@@ -3603,23 +3712,50 @@ function watchedName(what, name) {
   return String(name);
 }
 
+/** Returns the options of a watch, without the index that map passes. @param {IArguments} given @param {WatchOptions} options */
+function watchOptions([name, ...rest], options) {
+  return isMapCallback(name, rest) ? {} : options;
+}
+
+/** Reports whether a subclass of Client defines a member. @param {Client} client @param {string} member */
+function isOverridden(client, member) {
+  for (let level = Object.getPrototypeOf(client); level && level !== Client.prototype; level = Object.getPrototypeOf(level)) {
+    if (Object.hasOwn(level, member)) return true;
+  }
+  return false;
+}
+
 /** A client of one cluster. Any number of tasks can share it. */
 class Client {
   #core;
 
   /**
-   * The environment provides the settings that are not given.
+   * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
    * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
    * @param {ClientOptions} [options]
    */
   constructor(endpoints, options = {}) {
     this.#core = new Core(endpoints, options);
+    // Version 1.1 lacked lead, so a subclass may have a member of that name, which the property of the instance would hide.
+    if (isOverridden(this, "lead")) Reflect.deleteProperty(this, "lead");
   }
 
-  /** @type {Take<LockOptions>} */
+  /**
+   * Waits for the lock name, calls the function with the claim, releases the lock, and returns the function's result. Without a
+   * function, it returns the claim, which the caller must release. The lock is exclusive unless the options say otherwise.
+   *
+   * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
+   * @type {Take<LockOptions>}
+   */
   lock = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "locks", name, rest);
 
-  /** @type {Take<ElectOptions>} */
+  /**
+   * Waits until this process leads the election name, calls the function with the claim, resigns, and returns the function's result.
+   * Without a function, it returns the claim, which the caller must release. To campaign again after a loss, use lead.
+   *
+   * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
+   * @type {Take<ElectOptions>}
+   */
   elect = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "elections", name, rest);
 
   /**
@@ -3632,6 +3768,14 @@ class Client {
    * @type {Lead}
    */
   lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);
+
+  static {
+    /** Serves super.lead in a subclass. @this {Client} @param {string} name @param {unknown[]} rest */
+    function lead(name, ...rest) {
+      return runLead(this.#core, name, rest);
+    }
+    Object.defineProperty(this.prototype, "lead", { value: lead, writable: true, configurable: true });
+  }
 
   /**
    * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
@@ -3685,7 +3829,7 @@ class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watch(key, options = {}) {
-    return new Watch(this.#core, new KeySource(watchedName("the key", key)), options).values();
+    return new Watch(this.#core, new KeySource(watchedName("the key", key)), watchOptions(arguments, options)).values();
   }
 
   /**
@@ -3695,18 +3839,20 @@ class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watchLeader(name, options = {}) {
-    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), options).values();
+    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), watchOptions(arguments, options)).values();
   }
 
   /**
    * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
    * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+   * When close returns, every waiting request has been withdrawn, or a process warning of the type ConchWarning has named its lock.
    * @returns {Promise<void>}
    */
   close() {
     return this.#core.close();
   }
 
+  /** Closes the client at the end of a block with await using. */
   [Symbol.asyncDispose]() {
     return this.close();
   }
@@ -3731,25 +3877,47 @@ function defaultClient() {
 const callDefault = (method, name, rest) => Reflect.apply(defaultClient()[method], undefined, [name, ...rest]);
 
 /**
- * Client.lock, for the cluster of the environment.
+ * Waits for the lock name, calls the function with the claim, releases the lock, and returns the function's result. Without a
+ * function, it returns the claim, which the caller must release. The lock is exclusive unless the options say otherwise.
+ *
+ * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<LockOptions>}
  */
 const lock = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lock", name, rest);
 
 /**
- * Client.elect, for the cluster of the environment.
+ * Waits until this process leads the election name, calls the function with the claim, resigns, and returns the function's result.
+ * Without a function, it returns the claim, which the caller must release. To campaign again after a loss, use lead.
+ *
+ * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<ElectOptions>}
  */
 const elect = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("elect", name, rest);
 
 /**
- * Client.lead, for the cluster of the environment.
+ * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
+ * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+ *
+ * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
+ * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
+ * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Lead}
  */
 const lead = async (/** @type {string} */ name, /** @type {any[]} */ ...rest) => callDefault("lead", name, rest);
 
 /**
- * Client.once, for the cluster of the environment.
+ * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
+ * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
+ * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
+ * that could not be recorded, and the clock skew of a job that failed.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @template T
  * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
@@ -3759,7 +3927,11 @@ async function once(name, options, job) {
 }
 
 /**
- * Client.resize, for the cluster of the environment.
+ * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
+ * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
+ * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
  */
 async function resize(name, capacity, options) {
@@ -3767,7 +3939,9 @@ async function resize(name, capacity, options) {
 }
 
 /**
- * Client.get, for the cluster of the environment.
+ * Returns the text of a key, or undefined if there is no such key.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} key
  */
 async function get(key) {

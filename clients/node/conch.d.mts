@@ -16,21 +16,24 @@
  * command, CONCH_CREDENTIAL_FILE names the file with the access token, and CONCH_CACERT, CONCH_CERT and CONCH_KEY name the
  * files for TLS. If the cluster does not respond, a lock counts as lost before the cluster can give it to another client.
  */
+/**
+ * The options that locks and elections share.
+ */
 export type Options = {
     /**
-     * For how long to wait; 0: not at all. Without it, the call waits for ever, also through an outage.
+     * The longest wait; 0 makes a try-lock. By default the call waits without a limit, also through an outage.
      */
     waitMs?: number;
     /**
-     * For how long the cluster keeps the claim of a silent process; 10,000 without it.
+     * How long the lock outlives a holder that is paused, cut off or killed; 10,000 by default.
      */
     ttlMs?: number;
     /**
-     * Ends the waiting. What is held stays held.
+     * Cancels the wait. It does not release a lock that was already granted.
      */
     signal?: AbortSignal;
     /**
-     * Shown to operators and waiters, in addition to host, pid, user and cmd.
+     * Labels for operators and waiters, in addition to host, pid, user and cmd.
      */
     labels?: Record<string, string>;
     /**
@@ -46,13 +49,16 @@ export type Options = {
      */
     atMostMs?: number;
 };
+/**
+ * The options that only locks have.
+ */
 export type ModeOptions = {
     /**
-     * Other callers that pass shared hold the lock at the same time.
+     * Requests a shared lock, which excludes only exclusive holders.
      */
     shared?: boolean;
     /**
-     * Acquires the first free lock of the name and these names. The claim's name says which.
+     * Accepts one of these locks instead. The claim's name says which lock was granted.
      */
     or?: string[];
     /**
@@ -73,14 +79,20 @@ export type ModeOptions = {
      */
     permits?: number;
 };
+/**
+ * The options of lock.
+ */
 export type LockOptions = Options & ModeOptions;
+/**
+ * The options that only elections have.
+ */
 export type CandidateOptions = {
     /**
-     * All clients can read the value of a leader.
+     * The value that observers see while this candidate leads, such as its address.
      */
     value?: string;
     /**
-     * From -1000 to 1000. Candidates with a higher priority are elected first.
+     * The priority, from -1000 to 1000. Candidates with a higher priority are elected first.
      */
     priority?: number;
     /**
@@ -96,12 +108,24 @@ export type CandidateOptions = {
      */
     agingMs?: number;
 };
+/**
+ * The options of elect and lead.
+ */
 export type ElectOptions = Options & CandidateOptions;
+/**
+ * How the previous holder of a lock, or the previous leader of an election, ended.
+ */
 export type Predecessor = {
+    /**
+     * The previous holder's fencing token.
+     */
     token: number;
+    /**
+     * The ID of the previous holder's session.
+     */
     session: string;
     /**
-     * One of released, transferred, closed, expired, ended and broken.
+     * How the hold ended: released, transferred, closed, expired, ended (by an operator) or broken.
      */
     ended: string;
     /**
@@ -113,29 +137,53 @@ export type Predecessor = {
      */
     reason: string;
     /**
-     * That operator's name, as reported by the operator's client.
+     * The name of the operator who ended the hold, as reported by the operator's client.
      */
     by: string;
     /**
-     * That operator's authenticated identity, if it is known.
+     * The authenticated identity of the operator who ended the hold, if it is known.
      */
     byIdentity: string;
 };
+/**
+ * A candidate that waits in an election.
+ */
 export type Candidate = {
+    /**
+     * The ID of the candidate's session.
+     */
     session: string;
+    /**
+     * The value that the candidate will have as the leader.
+     */
     value: string;
+    /**
+     * The priority that the candidate requested.
+     */
     priority: number;
+    /**
+     * The labels of the candidate's request, such as host and pid.
+     */
     labels: Record<string, string>;
 };
+/**
+ * The type of lock and elect. With a function, a call returns the function's result; without a function, it returns the claim.
+ */
 export type Take<O extends Options> = {
     (name: string, options?: O): Promise<Claim>;
     <T>(name: string, work: (claim: Claim) => T): Promise<Awaited<T>>;
     <T>(name: string, options: O, work: (claim: Claim) => T): Promise<Awaited<T>>;
 };
+/**
+ * The type of lead, which runs a function whenever this process is the leader.
+ */
 export type Lead = {
     <T>(name: string, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
     <T>(name: string, options: ElectOptions, work: (leader: Claim, signal: AbortSignal) => T): Promise<Awaited<T>>;
 };
+/**
+ * When the periods of a job start, and whether a failed job is retried.
+ */
 export type ScheduleOptions = {
     /**
      * The length of a period, from 1 s to 366 days.
@@ -155,7 +203,7 @@ export type ScheduleOptions = {
      */
     graceMs?: number;
     /**
-     * Is retry, but with at most this many runs in a period, on all machines together.
+     * Retries a failed job, with at most this many runs in a period on all machines together.
      */
     attempts?: number;
     /**
@@ -163,10 +211,20 @@ export type ScheduleOptions = {
      */
     retry?: boolean;
 };
+/**
+ * The options of once for a job with periods of a fixed length.
+ */
 export type OnceOptions = ScheduleOptions & Pick<Options, "ttlMs" | "signal" | "labels" | "lockDelayMs" | "atMostMs">;
+/**
+ * The options of once for a job with a cron expression, such as "30 2 * * 1-5". Each due time starts a period.
+ * cron, graceMs and attempts need nodes of version 1.2.
+ */
 export type CronOptions = {
     cron: string;
 } & Omit<OnceOptions, "everyMs" | "at">;
+/**
+ * A run of a once-per-period job.
+ */
 export type JobRun = {
     /**
      * The start of the period.
@@ -184,13 +242,24 @@ export type JobRun = {
      * How many periods had no run between the previous run and this one.
      */
     missed: number;
+    /**
+     * The machine of the run.
+     */
     host: string;
+    /**
+     * When the run started.
+     */
     started: Date;
     /**
      * The exit code; undefined while the job runs, or if its machine or lock was lost.
      */
     exit?: number;
 };
+/**
+ * The result of a call of once. value is what the job returned. run is this call's run, or the run because of which the call
+ * was skipped. paused is true if the call was skipped because of conch once pause. recordError is why the run's result could
+ * not be recorded; the run then counts as lost.
+ */
 export type JobResult<T> = {
     ran: true;
     paused: false;
@@ -204,6 +273,9 @@ export type JobResult<T> = {
     run?: JobRun;
     recordError?: undefined;
 };
+/**
+ * The options of watch and watchLeader.
+ */
 export type WatchOptions = {
     /**
      * Ends the watch.
@@ -215,27 +287,45 @@ export type WatchOptions = {
      */
     onConnection?: (connected: boolean) => void;
 };
+/**
+ * The certificates for TLS, as PEM texts.
+ */
 export type TLS = {
+    /**
+     * The CAs of the nodes.
+     */
     ca?: string | Buffer;
+    /**
+     * The client's certificate chain, for mTLS.
+     */
     cert?: string | Buffer;
+    /**
+     * The private key of the client's certificate.
+     */
     key?: string | Buffer;
 };
+/**
+ * The settings of a Client. Environment variables provide the settings that are not given.
+ */
 export type ClientOptions = {
     /**
-     * The access token.
+     * The access token; by default the content of the file that CONCH_CREDENTIAL_FILE names.
      */
     token?: string;
+    /**
+     * Enables TLS. By default CONCH_CACERT, CONCH_CERT and CONCH_KEY name the files.
+     */
     tls?: TLS;
     /**
      * Lets the access token go to other machines without TLS.
      */
     insecure?: boolean;
     /**
-     * The cell; without it that of CONCH_CELL, or else default.
+     * The name of the cell; by default the value of CONCH_CELL, or else "default".
      */
     cell?: string;
     /**
-     * Is told of lost locks and changes of the node.
+     * Logs lost locks and changes of the node.
      */
     logger?: {
         info(message: string): void;
@@ -244,9 +334,12 @@ export type ClientOptions = {
 };
 /** The cluster has rejected a request, or no node responds. */
 declare class ConchError extends Error {
+    /** The error code of the API, such as HELD, or one of the client's codes, such as CLOSED. */
     code: string;
+    /** The fields of the cluster's error response, such as holder, since and holder_labels. */
     details: Record<string, any>;
     /**
+     * Creates an error whose message ends with its code.
      * @param {string} code The error code of the API, such as HELD.
      * @param {string} message
      * @param {Record<string, any>} [details] Such as holder, since and holder_labels.
@@ -259,9 +352,10 @@ declare class NotGranted extends ConchError {
 /** Another client may hold the lock now: stop the work that it protects. */
 declare class Lost extends ConchError {
 }
-/** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
+/** One acquisition of a lock or a leadership. It has a session of its own. A lost or released claim is never held again. */
 declare class Claim {
     #private;
+    /** The name of the lock or the election. With the option or, it is the lock that was granted. */
     name: string;
     /** The fencing token. It is larger than the tokens of all earlier holders. */
     token: number;
@@ -283,7 +377,7 @@ declare class Claim {
     /** Throws Lost if another client may hold the lock. */
     check(): void;
     /**
-     * Sets a key. The cluster does it only while the lock is held; otherwise this throws Lost.
+     * Sets a key if the lock is still held, which the cluster checks. Otherwise it throws Lost.
      * @param {string} key @param {string} value
      * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
      * @returns {Promise<void>}
@@ -311,20 +405,33 @@ declare class Claim {
     transfer(to: Candidate | string): Promise<void>;
     /** Releases the lock. It throws Lost if the lock was lost and no call has thrown that yet. A second call does nothing. */
     release: () => Promise<void>;
+    /** Releases the lock at the end of a block with await using. */
     [Symbol.asyncDispose](): Promise<void>;
 }
 /** A client of one cluster. Any number of tasks can share it. */
 declare class Client {
     #private;
     /**
-     * The environment provides the settings that are not given.
+     * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
      * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
      * @param {ClientOptions} [options]
      */
     constructor(endpoints?: string | readonly string[], options?: ClientOptions);
-    /** @type {Take<LockOptions>} */
+    /**
+     * Waits for the lock name, calls the function with the claim, releases the lock, and returns the function's result. Without a
+     * function, it returns the claim, which the caller must release. The lock is exclusive unless the options say otherwise.
+     *
+     * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
+     * @type {Take<LockOptions>}
+     */
     lock: Take<LockOptions>;
-    /** @type {Take<ElectOptions>} */
+    /**
+     * Waits until this process leads the election name, calls the function with the claim, resigns, and returns the function's result.
+     * Without a function, it returns the claim, which the caller must release. To campaign again after a loss, use lead.
+     *
+     * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
+     * @type {Take<ElectOptions>}
+     */
     elect: Take<ElectOptions>;
     /**
      * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
@@ -380,42 +487,72 @@ declare class Client {
     /**
      * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
      * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+     * When close returns, every waiting request has been withdrawn, or a process warning of the type ConchWarning has named its lock.
      * @returns {Promise<void>}
      */
     close(): Promise<void>;
+    /** Closes the client at the end of a block with await using. */
     [Symbol.asyncDispose](): Promise<void>;
 }
 /**
- * Client.lock, for the cluster of the environment.
+ * Waits for the lock name, calls the function with the claim, releases the lock, and returns the function's result. Without a
+ * function, it returns the claim, which the caller must release. The lock is exclusive unless the options say otherwise.
+ *
+ * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<LockOptions>}
  */
 declare const lock: Take<LockOptions>;
 /**
- * Client.elect, for the cluster of the environment.
+ * Waits until this process leads the election name, calls the function with the claim, resigns, and returns the function's result.
+ * Without a function, it returns the claim, which the caller must release. To campaign again after a loss, use lead.
+ *
+ * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Take<ElectOptions>}
  */
 declare const elect: Take<ElectOptions>;
 /**
- * Client.lead, for the cluster of the environment.
+ * Runs a singleton worker: it campaigns, calls work while this process leads, and resigns. The signal that work gets aborts when the
+ * leadership is lost, or when the option signal aborts. work must then stop; lead always waits for it.
+ *
+ * If work returns while it still leads, lead returns its result. After a loss, an outage or an error from work, lead campaigns again,
+ * with a pause that grows from 0.1 s to 15 s. Errors are reported as process warnings of the type ConchWarning. lead throws only
+ * if the option signal aborts, the client is closed, waitMs is over, or the options are invalid.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @type {Lead}
  */
 declare const lead: Lead;
 /**
- * Client.once, for the cluster of the environment.
+ * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
+ * with conch once. An error from the job is recorded as a failure, and thrown. If this machine's clock is so wrong that the
+ * call counts for another period, it ends with the code CLOCK_SKEW. A process warning of the type ConchWarning reports a result
+ * that could not be recorded, and the clock skew of a job that failed.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @template T
  * @param {string} name @param {OnceOptions | CronOptions} options @param {(lock: Claim, run: JobRun) => T} job
  * @returns {Promise<JobResult<Awaited<T>>>}
  */
 declare function once<T>(name: string, options: OnceOptions | CronOptions, job: (lock: Claim, run: JobRun) => T): Promise<JobResult<Awaited<T>>>;
 /**
- * Client.resize, for the cluster of the environment.
+ * Changes the capacity of a semaphore, even while it is in use. Growing admits waiters immediately. Shrinking takes nothing
+ * from holders, and rejects waiters that need more than the new capacity. Callers that still pass the old capacity keep working.
+ * If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} name @param {number} capacity @param {{ reason?: string }} [options]
  */
 declare function resize(name: string, capacity: number, options?: {
     reason?: string;
 }): Promise<void>;
 /**
- * Client.get, for the cluster of the environment.
+ * Returns the text of a key, or undefined if there is no such key.
+ *
+ * The environment selects the cluster: CONCH_ENDPOINTS, CONCH_CELL, and the variables for TLS and the access token.
  * @param {string} key
  */
 declare function get(key: string): Promise<string | undefined>;

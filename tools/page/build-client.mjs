@@ -52,7 +52,17 @@ for (const project of ["src/tsconfig.json", "tsconfig.json"]) {
   const { status } = spawnSync(process.execPath, [tsc, "-p", join(client, project)], { stdio: "inherit" });
   if (status !== 0) process.exit(1);
 }
+/** The compiler drops the description of a typedef, so it is copied from the source. @param {string} declarations */
+function addTypeSummaries(declarations) {
+  const typedefs = intro.matchAll(/^\/\*\*\n((?: \* [^@].*\n)+)(?: \* @template.*\n)?(?: \* @typedef [^]*?\} (\w+)\n)/gm);
+  const summaries = new Map(Array.from(typedefs, ([, summary, name]) => [name, summary]));
+  return declarations.replace(/^export type (\w+)/gm, (declaration, name) => {
+    if (!summaries.has(name)) throw new Error(`clients/node/src/types.mjs: the type ${name} needs a summary before its @typedef`);
+    return `/**\n${summaries.get(name)} */\n${declaration}`;
+  });
+}
+
 // The compiler marks each class with the member #private, which the linter takes for an unused one.
-const declarations = `/* oxlint-disable no-unused-private-class-members */\n${read(root, ".cache/types/conch.d.mts")}`;
+const declarations = `/* oxlint-disable no-unused-private-class-members */\n${addTypeSummaries(read(root, ".cache/types/conch.d.mts"))}`;
 for (const name of ["conch.d.mts", "conch.d.cts"]) emit(name, declarations);
 emit("LICENSE", read(root, "LICENSE")); // npm packs no links

@@ -7,7 +7,7 @@ import { safeFraction } from "./keep-alives.mjs";
 import { processLabels, withDefaultLabels } from "./labels.mjs";
 import { maxPolls } from "./limits.mjs";
 import { defaultTtlMs } from "./options.mjs";
-import { clockStepMs, now, onAbort, pause } from "./timing.mjs";
+import { clockErrorMs, now, onAbort, pause } from "./timing.mjs";
 import { leaderlessTimeoutMs, maxProbeTimeoutMs, retryPauseMs, silenceTimeoutMs } from "./transport.mjs";
 import { heldDetails, lossyValue } from "./wire.mjs";
 
@@ -25,6 +25,17 @@ const separateClaimsMs = 60_000; // for which sessions open without their claims
  * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal Ends the waiting.
  */
 export async function acquire(core, options, signal) {
+  const acquisition = acquireThroughOutages(core, options, signal);
+  core.acquisitions.add(acquisition);
+  try {
+    return await acquisition;
+  } finally {
+    core.acquisitions.delete(acquisition);
+  }
+}
+
+/** @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal */
+async function acquireThroughOutages(core, options, signal) {
   let hasWaited = false; // until then an unreachable cluster is an error, because the endpoints may be wrong
   for (;;) {
     const hold = new Hold(core, options);
@@ -53,12 +64,15 @@ export async function acquire(core, options, signal) {
 async function giveUp(hold, error, signal) {
   const withdrawn = hold.withdraw();
   if (signal.aborted) {
-    withdrawn.then(() => hold.leftBehind && warn(hold.leftBehind));
+    withdrawn.then(() => {
+      // A request without a session blocks others for at most the default TTL, so only close reports it.
+      if (hold.leftBehind || (hold.withdrawalPending && hold.core.signal.aborted)) warn(hold.describeLeftBehind());
+    });
     return signal.reason;
   }
   await withdrawn;
   if (hold.leftBehind && error instanceof ConchError) {
-    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.leftBehind}`);
+    error.message = error.message.replace(/(?= \(\w+\)$)/, () => `; ${hold.describeLeftBehind()}`);
   }
   return error;
 }
@@ -302,6 +316,6 @@ class Acquisition {
       });
       deadline = Math.max(deadline, sent + Number(atMostMs));
     }
-    hold.endAt(deadline - clockStepMs);
+    hold.endAt(deadline - clockErrorMs);
   }
 }

@@ -81,11 +81,21 @@ export function readOptions(name, options, known, onUnknown = "throw") {
 }
 
 /**
+ * Reports whether a function was called as in names.map(client.lock), which passes an index and the array after the name.
+ * @param {unknown} name @param {unknown[]} rest
+ */
+export function isMapCallback(name, rest) {
+  const [index, array] = rest;
+  return rest.length === 2 && typeof index === "number" && Array.isArray(array) && array[index] === name;
+}
+
+/**
  * Splits the arguments after a name into optional options and an optional final function.
  * @param {string} name @param {unknown[]} rest
  * @returns {{ options: any, work?: (...args: any[]) => unknown }}
  */
 export function splitArguments(name, rest) {
+  if (isMapCallback(name, rest)) return { options: undefined };
   const given = rest.filter((argument) => argument !== undefined && argument !== null); // a wrapper passes on what it did not get
   const [first, second] = given;
   if (given.length > 2 || (given.length === 2 && typeof first === "function")) {

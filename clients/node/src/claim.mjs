@@ -8,7 +8,7 @@ import { allowNotFound, lossyValue } from "./wire.mjs";
 /** @import { Hold } from "./hold.mjs" */
 /** @import { Candidate } from "./types.mjs" */
 
-/** One acquisition of a lock or a leadership. It has a session of its own. Once it is lost or released, it stays so. */
+/** One acquisition of a lock or a leadership. It has a session of its own. A lost or released claim is never held again. */
 export class Claim {
   #hold;
   #lossReported = false; // the caller has got the error Lost
@@ -16,6 +16,7 @@ export class Claim {
   /** @internal @param {Hold} hold */
   constructor(hold) {
     this.#hold = hold;
+    /** The name of the lock or the election. With the option or, it is the lock that was granted. */
     this.name = hold.name;
     /** The fencing token. It is larger than the tokens of all earlier holders. */
     this.token = hold.token;
@@ -52,7 +53,7 @@ export class Claim {
   }
 
   /**
-   * Sets a key. The cluster does it only while the lock is held; otherwise this throws Lost.
+   * Sets a key if the lock is still held, which the cluster checks. Otherwise it throws Lost.
    * @param {string} key @param {string} value
    * @param {{ temporary?: boolean }} [options] A temporary key is deleted when the lock is released or lost.
    * @returns {Promise<void>}
@@ -125,6 +126,7 @@ export class Claim {
     }
   };
 
+  /** Releases the lock at the end of a block with await using. */
   [Symbol.asyncDispose]() {
     return this.release();
   }

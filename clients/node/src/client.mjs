@@ -1,6 +1,6 @@
 // The public client.
 
-import { checkString, readOptions } from "./arguments.mjs";
+import { checkString, isMapCallback, readOptions } from "./arguments.mjs";
 import { Core } from "./core.mjs";
 import { processLabels } from "./labels.mjs";
 import { runLead } from "./lead.mjs";
@@ -19,23 +19,50 @@ function watchedName(what, name) {
   return String(name);
 }
 
+/** Returns the options of a watch, without the index that map passes. @param {IArguments} given @param {WatchOptions} options */
+function watchOptions([name, ...rest], options) {
+  return isMapCallback(name, rest) ? {} : options;
+}
+
+/** Reports whether a subclass of Client defines a member. @param {Client} client @param {string} member */
+function isOverridden(client, member) {
+  for (let level = Object.getPrototypeOf(client); level && level !== Client.prototype; level = Object.getPrototypeOf(level)) {
+    if (Object.hasOwn(level, member)) return true;
+  }
+  return false;
+}
+
 /** A client of one cluster. Any number of tasks can share it. */
 export class Client {
   #core;
 
   /**
-   * The environment provides the settings that are not given.
+   * Creates a client, which connects at its first call. Environment variables provide the settings that are not given.
    * @param {string | readonly string[]} [endpoints] A list of host:port, or one string with commas between them.
    * @param {ClientOptions} [options]
    */
   constructor(endpoints, options = {}) {
     this.#core = new Core(endpoints, options);
+    // Version 1.1 lacked lead, so a subclass may have a member of that name, which the property of the instance would hide.
+    if (isOverridden(this, "lead")) Reflect.deleteProperty(this, "lead");
   }
 
-  /** @type {Take<LockOptions>} */
+  /**
+   * Waits for the lock name, calls the function with the claim, releases the lock, and returns the function's result. Without a
+   * function, it returns the claim, which the caller must release. The lock is exclusive unless the options say otherwise.
+   *
+   * It throws NotGranted if the option waitMs is over, and Lost if the lock was lost before the function returned.
+   * @type {Take<LockOptions>}
+   */
   lock = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "locks", name, rest);
 
-  /** @type {Take<ElectOptions>} */
+  /**
+   * Waits until this process leads the election name, calls the function with the claim, resigns, and returns the function's result.
+   * Without a function, it returns the claim, which the caller must release. To campaign again after a loss, use lead.
+   *
+   * It throws NotGranted if the option waitMs is over, and Lost if the leadership was lost before the function returned.
+   * @type {Take<ElectOptions>}
+   */
   elect = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => take(this.#core, "elections", name, rest);
 
   /**
@@ -48,6 +75,14 @@ export class Client {
    * @type {Lead}
    */
   lead = (/** @type {string} */ name, /** @type {any[]} */ ...rest) => runLead(this.#core, name, rest);
+
+  static {
+    /** Serves super.lead in a subclass. @this {Client} @param {string} name @param {unknown[]} rest */
+    function lead(name, ...rest) {
+      return runLead(this.#core, name, rest);
+    }
+    Object.defineProperty(this.prototype, "lead", { value: lead, writable: true, configurable: true });
+  }
 
   /**
    * Calls job under the lock name, unless the job already ran in this period on any machine. The job shares its lock and history
@@ -101,7 +136,7 @@ export class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watch(key, options = {}) {
-    return new Watch(this.#core, new KeySource(watchedName("the key", key)), options).values();
+    return new Watch(this.#core, new KeySource(watchedName("the key", key)), watchOptions(arguments, options)).values();
   }
 
   /**
@@ -111,18 +146,20 @@ export class Client {
    * @returns {AsyncGenerator<string | undefined, void, void>}
    */
   watchLeader(name, options = {}) {
-    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), options).values();
+    return new Watch(this.#core, new LeaderSource(watchedName("the name", name)), watchOptions(arguments, options)).values();
   }
 
   /**
    * Closes the client. Waits, watches and later calls throw a ConchError with the code CLOSED, and the signals of held locks abort.
    * The locks are released, but a lock with a function only when that function returns. close waits up to 1 s for such functions.
+   * When close returns, every waiting request has been withdrawn, or a process warning of the type ConchWarning has named its lock.
    * @returns {Promise<void>}
    */
   close() {
     return this.#core.close();
   }
 
+  /** Closes the client at the end of a block with await using. */
   [Symbol.asyncDispose]() {
     return this.close();
   }

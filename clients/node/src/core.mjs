@@ -1,5 +1,6 @@
 // The parts that the locks, jobs and watches of one client share, and how they are closed.
 
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { debuglog } from "node:util";
 import { Config } from "./config.mjs";
 import { ConchError } from "./errors.mjs";
@@ -22,6 +23,8 @@ export class Core {
   separateClaimsUntil = -Infinity;
   /** The holds that are granted and have not ended. @type {Set<Hold>} */
   held = new Set();
+  /** The waits and acquisitions in progress. @type {Set<Promise<Hold>>} */
+  acquisitions = new Set();
   /** The releases and withdrawals in progress. @type {Set<Promise<void>>} */
   releases = new Set();
   /** @type {Set<Promise<unknown>>} */
@@ -81,8 +84,10 @@ export class Core {
         .then(resolve)
         .finally(() => clearTimeout(timer));
     });
+    await Promise.allSettled(this.acquisitions); // each starts its withdrawal before it ends
     await Promise.all(this.releases);
     await Promise.all(closingSessions);
+    await nextTurn(); // Node emits warnings asynchronously, and the caller may exit at once
     this.monitor.abandonPolls();
     this.transport.closeIdleConnections();
   }

@@ -46,8 +46,8 @@ export class Hold {
   hasWork = false;
   /** A transfer is in flight, or has succeeded. */
   transferring = false;
-  /** Says what may stay held, if the cluster did not confirm the withdrawal. */
-  leftBehind = "";
+  /** The cluster did not confirm the cancellation of the claim. */
+  leftBehind = false;
   /** No node has decided the withdrawal, so the request may still be queued or granted. */
   withdrawalPending = false;
 
@@ -221,7 +221,7 @@ export class Hold {
   async #sendWithdrawal(began) {
     const { transport } = this.core;
     this.withdrawalPending = false;
-    this.leftBehind = "";
+    this.leftBehind = false;
     if (!this.session && this.openRequest) {
       const opened = await transport.retryUntil("OpenSession", this.openRequest, now() + transport.timeoutMs()).catch((error) => {
         this.withdrawalPending = isRetryable(error);
@@ -242,11 +242,15 @@ export class Hold {
   /** The end of the session ends the claim too, but not its minimum hold time. @param {unknown} error Of the cancellation. */
   #noteLeftBehind(error) {
     this.withdrawalPending = isRetryable(error);
+    this.leftBehind = isTransient(error) || Boolean(this.fields.atLeastMs && hasCodePrefix(error, "SESSION_"));
+  }
+
+  /** Says which locks may stay held after an unconfirmed withdrawal, and for how long. */
+  describeLeftBehind() {
     const { items = [this.fields], atLeastMs = 0, lockDelayMs = 0 } = this.fields;
-    if (!isTransient(error) && !(atLeastMs && hasCodePrefix(error, "SESSION_"))) return;
     const names = items.map((/** @type {any} */ item) => item.name).join(", ");
     const seconds = (this.ttlMs + atLeastMs + lockDelayMs) / 1000;
-    this.leftBehind = `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
+    return `the cluster did not confirm the cancellation, so ${names} may stay held for up to ${seconds} s`;
   }
 
   /** @param {boolean} empty The session has no claim, so the caller need not wait. @param {number} deadline */

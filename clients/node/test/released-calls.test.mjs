@@ -73,3 +73,35 @@ test("an unknown option of Client, put, watch or resize causes one warning", asy
   }
   assert.deepEqual(warned, ["endpoints", "logger", "temporay", "waitMs", "by"]);
 });
+
+test("lock, elect and watch may be the callback of map", async (t) => {
+  const { endpoint } = await startRecordingNode(t);
+  const client = new Client(endpoint);
+  for (const take of [client.lock, client.elect]) {
+    const claims = await Promise.all(["a", "b"].map(take));
+    assert.deepEqual([claims[0].name, claims[1].name], ["a", "b"]);
+    await Promise.all(claims.map((claim) => claim.release()));
+  }
+  const [, watch] = ["a", "b"].map(client.watch, client);
+  assert.equal((await watch.next()).value, "value");
+  await assert.rejects(client.lock("name", 1, ["other"]), TypeError);
+});
+
+test("a subclass may have its own member lead, and call the client's", async (t) => {
+  const { endpoint } = await startRecordingNode(t);
+  class Wrapper extends Client {
+    async lead(name) {
+      return `own ${await super.lead(name, () => "work")}`;
+    }
+  }
+  class Flagged extends Client {
+    #leads = false;
+    get lead() {
+      return this.#leads;
+    }
+  }
+  assert.equal(await new (class extends Wrapper {})(endpoint).lead("name"), "own work");
+  assert.equal(new Flagged(endpoint).lead, false);
+  const { lead } = new Client(endpoint);
+  assert.equal(await lead("name", () => "unbound"), "unbound");
+});

@@ -3,15 +3,72 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { performance } from "node:perf_hooks";
 import { test } from "node:test";
-import { now } from "../src/timing.mjs";
+import { SuspendAwareClock } from "../src/timing.mjs";
 
-test("the clock counts a suspension, in which the monotonic clock stands still", { skip: process.platform !== "linux" }, (t) => {
-  let suspendedMs = 0;
-  t.mock.method(performance, "now", () => 1e12);
-  t.mock.method(Date, "now", () => suspendedMs);
-  const uptime = t.mock.method(os, "uptime", () => 100 + suspendedMs / 1000);
+/** Returns a machine whose uptime has the given step, and a clock on that machine. measure returns how far the clock goes. */
+function simulate(t, stepMs, startMs) {
+  const machine = { runningMs: startMs, suspendedMs: 0, wallShiftMs: 0, readDelayMs: 0, reads: 0 };
+  const originals = [performance.now, Date.now, os.uptime];
+  performance.now = () => machine.runningMs;
+  Date.now = () => machine.runningMs + machine.suspendedMs + machine.wallShiftMs;
+  os.uptime = () => {
+    machine.reads++;
+    machine.runningMs += machine.readDelayMs;
+    return (Math.floor((machine.runningMs + machine.suspendedMs) / stepMs) * stepMs) / 1000;
+  };
   syncBuiltinESMExports();
-  assert.deepEqual([now(), now(), uptime.mock.callCount()], [100_000, 100_000, 1]);
-  suspendedMs = 60_000;
-  assert.equal(now(), 160_000);
+  t.after(() => {
+    [performance.now, Date.now, os.uptime] = originals;
+    syncBuiltinESMExports();
+  });
+  const clock = new SuspendAwareClock();
+  const measure = (changes) => {
+    const before = clock.now();
+    for (const [field, ms] of Object.entries(changes)) machine[field] += ms;
+    return clock.now() - before;
+  };
+  return { machine, measure };
+}
+
+function assertBetween(got, min, max) {
+  assert(got >= min && got <= max, `the clock advanced by ${got} ms, want ${min} to ${max} ms`);
+}
+
+for (const stepMs of [10, 1000]) {
+  for (const startMs of [100_000, 100_437, 100_999]) {
+    const setting = `with uptime steps of ${stepMs} ms from ${startMs} ms`;
+
+    test(`the clock is exact while the machine runs, ${setting}`, (t) => {
+      const { measure } = simulate(t, stepMs, startMs);
+      for (let i = 0; i < 200; i++) assert.equal(measure({ runningMs: 37 }), 37);
+    });
+
+    test(`the clock counts at least the whole of a suspension, ${setting}`, (t) => {
+      const { measure } = simulate(t, stepMs, startMs);
+      for (const suspendedMs of [300, 999, 1500, 60_000]) {
+        assertBetween(measure({ suspendedMs }), suspendedMs, suspendedMs + 2 * stepMs);
+        measure({ runningMs: 123 });
+      }
+    });
+
+    test(`a step of the wall clock costs at most two steps of the uptime, ${setting}`, (t) => {
+      const { measure } = simulate(t, stepMs, startMs);
+      measure({ runningMs: 123 });
+      assertBetween(measure({ wallShiftMs: 3_600_000 }), 0, 2 * stepMs);
+      assert.equal(measure({ wallShiftMs: -7_200_000 }), 0);
+      assertBetween(measure({ wallShiftMs: -60_000, suspendedMs: 60_000, runningMs: 100 }), 60_100, 60_100 + 2 * stepMs);
+    });
+  }
+}
+
+test("a pause while the uptime is read is no suspension", (t) => {
+  const { machine, measure } = simulate(t, 10, 100_437);
+  machine.readDelayMs = 5_000;
+  assert.equal(measure({ runningMs: 200 }), 200);
+});
+
+test("the uptime is not read for each call", (t) => {
+  const { machine, measure } = simulate(t, 10, 100_437);
+  for (let i = 0; i < 50; i++) measure({ runningMs: 1 });
+  assert.equal(machine.reads, 1);
 });
