@@ -46,7 +46,7 @@ final class Acquirer {
         Core.LOG.log(Level.INFO, e.getMessage() + "; requesting \"" + claim.spec.name() + "\" again when the cluster is back");
       } catch (Exception interrupt) {
         if (!withdraw(claim)) {
-          Core.LOG.log(Level.WARNING, describeLeftBehind(claim));
+          Core.LOG.log(Level.WARNING, claim.spec.describeLeftBehind());
         }
         throw interrupt;
       }
@@ -71,20 +71,13 @@ final class Acquirer {
     }
     boolean isConfirmed = release.await();
     synchronized (claim.core) {
-      return isConfirmed || !(claim.session == null ? claim.opener.mayHaveClaimed : claim.mayExist);
+      return isConfirmed || !claim.mayBeInCluster();
     }
   }
 
   private static ConchException withLeftBehind(Claim claim, ConchException error) {
-    String text = error.description() + "; " + describeLeftBehind(claim);
+    String text = error.description() + "; " + claim.spec.describeLeftBehind();
     return error instanceof NotGrantedException ? new NotGrantedException(error.code(), text, error.details)
         : new ConchException(error.code(), text, error.details);
-  }
-
-  private static String describeLeftBehind(Claim claim) {
-    ClaimSpec spec = claim.spec;
-    long seconds = (spec.ttlMillis() + spec.atLeastMillis() + spec.lockDelayMillis() + 999) / 1000;
-    return "the cluster has not confirmed the cancellation, so " + String.join(", ", spec.names()) + " may stay held for up to " + seconds
-        + " s";
   }
 }

@@ -78,6 +78,11 @@ final class Claim {
     return granted.isDone() && !granted.isCompletedExceptionally() && !wasAbandoned;
   }
 
+  /** Reports whether the cluster may have queued or granted the claim, also if the ID of its session is still unknown. */
+  boolean mayBeInCluster() {
+    return session == null ? opener.mayHaveClaimed : mayExist;
+  }
+
   /** Returns until when the lock is safe without another keep-alive. */
   long deadline() {
     return session == null ? Clock.NEVER : Math.min(session.deadline, maxHoldDeadline);

@@ -64,6 +64,13 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
     return ttlMillis <= DEFAULT_TTL_MILLIS && atLeastMillis() == 0 && !template.getCampaign().getPreempt();
   }
 
+  /** Says which locks may stay held after an unconfirmed withdrawal, and for how long. */
+  String describeLeftBehind() {
+    long seconds = (ttlMillis + atLeastMillis() + lockDelayMillis() + 999) / 1000;
+    return "the cluster has not confirmed the cancellation, so " + String.join(", ", names()) + " may stay held for up to " + seconds
+        + " s";
+  }
+
   ClaimSpec withWait(long millis) {
     return new ClaimSpec(name, template, ttlMillis, millis);
   }

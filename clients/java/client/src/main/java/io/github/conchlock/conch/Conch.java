@@ -78,13 +78,13 @@ public final class Conch implements AutoCloseable {
     return new Conch(config);
   }
 
-  /** Waits for an exclusive lock. */
+  /** Waits without a time limit for an exclusive lock. Closing the lease releases the lock. */
   public Lease lock(String name) throws InterruptedException {
     return lock(name, LockOptions.DEFAULTS);
   }
 
   /**
-   * Waits for a lock.
+   * Waits for a lock with the given options. Closing the lease releases the lock.
    *
    * @throws NotGrantedException if the time for waiting is over
    */
@@ -106,7 +106,7 @@ public final class Conch implements AutoCloseable {
     }
   }
 
-  /** Is {@link #withLock(String, LockOptions, Task)} for an exclusive lock. */
+  /** Waits for an exclusive lock, runs the task on the current thread, and releases the lock. A loss interrupts the task. */
   public <E extends Exception> void withLock(String name, Task<Lease, E> task) throws E, InterruptedException {
     withLock(name, LockOptions.DEFAULTS, task);
   }
@@ -122,18 +122,18 @@ public final class Conch implements AutoCloseable {
     callWithLock(name, options, asWork(task));
   }
 
-  /** Is {@link #withLock(String, LockOptions, Task)} for a function with a result, which may be null. */
+  /** Waits for a lock, calls the function on the current thread, releases the lock, and returns the result. A loss interrupts the call. */
   public <T, E extends Exception> T callWithLock(String name, LockOptions options, Work<Lease, T, E> work) throws E, InterruptedException {
     Objects.requireNonNull(work);
     return LockScope.runAndRelease(new Lease(Acquirer.acquire(core, options.toSpec(name), Thread.currentThread())), work);
   }
 
-  /** Returns a {@link Lock} for an exclusive lock. It sends no request. */
+  /** Returns a reentrant {@link java.util.concurrent.locks.Lock} for an exclusive lock. It sends no request. */
   public FencedLock newLock(String name) {
     return newLock(name, LockOptions.DEFAULTS);
   }
 
-  /** Returns a {@link Lock} with options, of which maxWait is ignored. It sends no request. */
+  /** Returns a reentrant {@link java.util.concurrent.locks.Lock} with options, of which maxWait is ignored. It sends no request. */
   public FencedLock newLock(String name, LockOptions options) {
     return new FencedLock(core, options.toSpec(name));
   }
@@ -144,7 +144,7 @@ public final class Conch implements AutoCloseable {
   }
 
   /**
-   * Is {@link #elect(String, String)} with options.
+   * Waits until this client leads the election, with options such as a priority. Observers see the value, such as the leader's address.
    *
    * @throws NotGrantedException if the time for waiting is over
    */
@@ -152,7 +152,7 @@ public final class Conch implements AutoCloseable {
     return new Leadership(Acquirer.acquire(core, options.toSpec(name, value), null));
   }
 
-  /** Is {@link #lead(String, String, ElectionOptions, Task)} with the default options. */
+  /** Campaigns with the default options, and runs the task while this client leads. After a loss, it campaigns again. */
   public void lead(String name, String value, Task<Leadership, ?> task) throws InterruptedException {
     lead(name, value, ElectionOptions.DEFAULTS, task);
   }
@@ -169,7 +169,7 @@ public final class Conch implements AutoCloseable {
     LeadLoop.run(core, options.toSpec(name, value), Objects.requireNonNull(task));
   }
 
-  /** Is {@link #once(String, Schedule, JobOptions, Job)} with the default options. */
+  /** Runs the job on the current thread with the default options, unless it already ran in this period on any machine. */
   public <E extends Exception> JobResult once(String name, Schedule schedule, Job<E> job) throws E, InterruptedException {
     return once(name, schedule, JobOptions.DEFAULTS, job);
   }
@@ -227,6 +227,7 @@ public final class Conch implements AutoCloseable {
    * Closes the client. Waits and later calls fail with the code CLOSED, watches end, and leases are lost with that code. Leases from
    * lock and elect are released now, unless they have the option outliveClient. The lock of a running function or a {@link FencedLock}
    * stays held, and is renewed, until the function returns or the thread unlocks. This method waits for that for up to 5 s.
+   * When it returns, every waiting request has been withdrawn, or a logged warning has named its lock.
    */
   @Override
   public void close() {

@@ -90,7 +90,7 @@ final class Core {
 
   /** Implements {@link Conch#close}. The connection stays open for as long as a lock is in use. */
   void close() {
-    List<CompletableFuture<?>> pending = new ArrayList<>();
+    List<Claim> pending = new ArrayList<>();
     synchronized (this) {
       closed.countDown();
       closedAt = Math.min(closedAt, Clock.now());
@@ -98,14 +98,28 @@ final class Core {
       for (Claim claim : List.copyOf(claims)) {
         claim.onClientClosed();
         if (claim.user != Thread.currentThread() && !shutDown) {
-          pending.add(claim.finished);
+          pending.add(claim);
         }
       }
       transport.failPlainCalls();
     }
-    Futures.joinDone(CompletableFuture.allOf(pending.toArray(new CompletableFuture<?>[0])), CLOSE_TIMEOUT_MILLIS);
+    CompletableFuture<?>[] finished = pending.stream().map(claim -> claim.finished).toArray(CompletableFuture<?>[]::new);
+    Futures.joinDone(CompletableFuture.allOf(finished), CLOSE_TIMEOUT_MILLIS);
     synchronized (this) {
       shutDownIfUnused(Clock.now());
+      pending.removeIf(claim -> claim.finished.isDone() || claim.wasDelivered() || !claim.mayBeInCluster());
+    }
+    // The waiting threads get the same text, but the JVM may exit before they run.
+    pending.forEach(claim -> warnBeforeExit(claim.spec.describeLeftBehind()));
+  }
+
+  /** Logs a warning. In a shutdown hook it also prints the warning, because java.util.logging removes its handlers then. */
+  private static void warnBeforeExit(String message) {
+    Workers.runLogged(() -> LOG.log(Level.WARNING, message));
+    try {
+      Runtime.getRuntime().removeShutdownHook(Thread.currentThread());
+    } catch (IllegalStateException shuttingDown) {
+      System.err.println("conch: " + message);
     }
   }
 

@@ -22,7 +22,7 @@ public final class ElectionOptions {
     waitMillis = builder.waitMillis;
   }
 
-  /** Returns a builder with the {@link #DEFAULTS}. */
+  /** Returns a builder that starts with the default options. */
   public static Builder builder() {
     return new Builder();
   }

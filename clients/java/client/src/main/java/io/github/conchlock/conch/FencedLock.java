@@ -85,7 +85,7 @@ public final class FencedLock implements Lock {
     }
   }
 
-  /** Throws UnsupportedOperationException. */
+  /** Throws UnsupportedOperationException, because a distributed lock has no conditions. */
   @Override
   public Condition newCondition() {
     throw new UnsupportedOperationException("a distributed lock has no conditions");

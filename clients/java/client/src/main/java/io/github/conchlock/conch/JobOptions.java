@@ -16,7 +16,7 @@ public final class JobOptions {
     lock = builder.lock.build();
   }
 
-  /** Returns a builder with the {@link #DEFAULTS}. */
+  /** Returns a builder that starts with the default options. */
   public static Builder builder() {
     return new Builder();
   }
@@ -34,7 +34,7 @@ public final class JobOptions {
       return this;
     }
 
-    /** Is {@link #retry}, with a limit for the runs of all callers in one period. */
+    /** Repeats a failed run, with at most this many runs of all callers in one period. */
     public Builder attempts(int limit) {
       if (limit < 1) {
         throw ConchException.invalid("attempts must be at least 1, got " + limit);
@@ -49,25 +49,25 @@ public final class JobOptions {
       return this;
     }
 
-    /** See {@link ClaimBuilder#ttl}. */
+    /** Sets how long the job's lock outlives a holder that is paused or cut off: 500 ms to 24 hours, by default 10 s. */
     public Builder ttl(Duration duration) {
       lock.ttl(duration);
       return this;
     }
 
-    /** See {@link ClaimBuilder#lockDelay}. */
+    /** Sets for how long nobody gets the job's lock after it ended without a release: at most one hour. */
     public Builder lockDelay(Duration duration) {
       lock.lockDelay(duration);
       return this;
     }
 
-    /** See {@link ClaimBuilder#atMost}. */
+    /** Sets a maximum time for a run, after which the job loses its lock. Zero, the default, means no limit. */
     public Builder atMost(Duration duration) {
       lock.atMost(duration);
       return this;
     }
 
-    /** See {@link ClaimBuilder#label}. */
+    /** Adds a label for operators to the job's lock, beside the default labels host, pid, cmd and user. */
     public Builder label(String key, String value) {
       lock.label(key, value);
       return this;

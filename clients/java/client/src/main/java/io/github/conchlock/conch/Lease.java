@@ -96,7 +96,7 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   }
 
   /**
-   * Sets a key. The cluster does that only while the lock is held. After an interrupt or a loss, the key may have been set.
+   * Sets a key if the lock is still held, which the cluster checks. After an interrupt or a loss, the key may have been set.
    *
    * @throws LockLostException if another client may hold the lock
    */
@@ -104,7 +104,7 @@ public sealed class Lease implements AutoCloseable permits Leadership {
     put(PutOp.newBuilder().setKey(ByteString.copyFromUtf8(key)).setValue(ByteString.copyFromUtf8(value)));
   }
 
-  /** Is {@link #put(String, String)} for a key that is deleted when the lease is closed, or its session expires. */
+  /** Sets a key while the lock is held. The key is deleted when the lease is closed, or its session expires. */
   public void putTemporary(String key, String value) throws InterruptedException {
     synchronized (core) {
       claim.hasTemporaryKeys = true;
@@ -152,6 +152,7 @@ public sealed class Lease implements AutoCloseable permits Leadership {
     }
   }
 
+  /** Returns the names of the locks and the fencing token. */
   @Override
   public String toString() {
     return String.join(", ", names()) + " (token " + token() + ")";

@@ -32,7 +32,7 @@ public final class LockOptions {
     outlivesClient = builder.outlivesClient;
   }
 
-  /** Returns a builder with the {@link #DEFAULTS}. */
+  /** Returns a builder that starts with the default options. */
   public static Builder builder() {
     return new Builder();
   }

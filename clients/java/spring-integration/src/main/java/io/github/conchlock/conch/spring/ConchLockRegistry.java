@@ -34,7 +34,7 @@ public final class ConchLockRegistry implements LockRegistry<ConchLockRegistry.K
     this(conch, prefix, LockOptions.DEFAULTS);
   }
 
-  /** Is {@link #ConchLockRegistry(Conch, String)} with options for all locks, such as the TTL. */
+  /** Creates a registry whose lock names are the prefix and the key, with options for all locks, such as the TTL. */
   public ConchLockRegistry(Conch conch, String prefix, LockOptions options) {
     this.conch = Objects.requireNonNull(conch);
     this.prefix = Objects.requireNonNull(prefix);
@@ -102,7 +102,7 @@ public final class ConchLockRegistry implements LockRegistry<ConchLockRegistry.K
       }
     }
 
-    /** Throws UnsupportedOperationException. */
+    /** Throws UnsupportedOperationException, because a distributed lock has no conditions. */
     @Override
     public Condition newCondition() {
       throw new UnsupportedOperationException("a distributed lock has no conditions");
