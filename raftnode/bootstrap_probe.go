@@ -23,9 +23,12 @@ import (
 const (
 	minProbeInterval = 10 * time.Millisecond
 	maxProbeInterval = time.Second
-	// probeStallTimeout is the age at which a pending probe is canceled and repeated, once the probed node has shown that it is
-	// up. A connection attempt to a powered-off machine hangs until long after the machine is back.
+	// probeStallTimeout is the age at which a pending probe is canceled and repeated, if the probed node has come up since the
+	// probe began. A connection attempt to a powered-off machine hangs until long after the machine is back. Other probes are never
+	// canceled, or distant nodes would keep canceling each other's probes.
 	probeStallTimeout = 50 * time.Millisecond
+	// peerDownTimeout is how long a peer must have sent no probe to count as down.
+	peerDownTimeout = 5 * maxProbeInterval
 	// firstResponsesTimeout is how long a starting node waits for responses from all peers before it joins under its configured
 	// ID. A recently added member cannot tell that this node has lost its data directory, but an older member can.
 	firstResponsesTimeout = 2 * time.Second
@@ -55,9 +58,10 @@ type bootstrapper struct {
 type peerProbe struct {
 	probeNow chan struct{} // signaled to probe the peer immediately
 
-	// These fields describe the latest probe, and are guarded by bootstrapper.mu.
-	startedAt time.Time
-	cancel    context.CancelFunc
+	// The following fields are guarded by bootstrapper.mu.
+	startedAt        time.Time          // when the latest probe began
+	cancel           context.CancelFunc // cancels the latest probe
+	upSince, heardAt time.Time          // the first and the latest of the peer's own probes since it was down
 }
 
 func newBootstrapper(g *Group, agreed []Member) *bootstrapper {
@@ -290,10 +294,17 @@ func (f *bootstrapper) reprobeIfStageChanged(from NodeID, now bootstrapStage) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	other := f.probes[from]
-	if other == nil || now == f.state.responseOf(from).Stage {
+	if other == nil {
 		return
 	}
-	if other.cancel != nil && time.Since(other.startedAt) > probeStallTimeout {
+	if time.Since(other.heardAt) > peerDownTimeout {
+		other.upSince = time.Now()
+	}
+	other.heardAt = time.Now()
+	if now == f.state.responseOf(from).Stage {
+		return
+	}
+	if other.cancel != nil && other.startedAt.Before(other.upSince) && time.Since(other.startedAt) > probeStallTimeout {
 		other.cancel()
 	}
 	notify(other.probeNow)

@@ -45,3 +45,45 @@ func TestJoinAwaitsFirstAnswers(t *testing.T) {
 		})
 	}
 }
+
+// TestProbeOfADistantPeerIsNotCanceled lets a peer's own probes arrive more often than a probe of that peer can finish. Only the
+// probe that began before the peer was up may be canceled.
+func TestProbeOfADistantPeerIsNotCanceled(t *testing.T) {
+	const probeTime = 600 * time.Millisecond
+	bubble.Test(t, func(t *testing.T) {
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		peer := Member{ID: 2, Name: "far"}
+		f := &bootstrapper{
+			done: make(chan struct{}), changed: make(chan struct{}, 1), probes: map[NodeID]*peerProbe{2: {probeNow: make(chan struct{}, 1)}},
+			state: bootstrapState{self: 1, configured: []Member{{ID: 1, Name: "near"}, peer}, responses: map[NodeID]probeResponse{}},
+		}
+		defer close(f.done)
+		upAt := time.Now().Add(200 * time.Millisecond)
+		f.sendProbe = func(ctx context.Context, _ Member, _ []byte) ([]byte, error) {
+			takes := probeTime
+			if time.Now().Before(upAt) {
+				takes = time.Hour
+			}
+			select {
+			case <-time.After(takes):
+				return json.Marshal(probeResponse{Stage: stageEmpty, Name: peer.Name})
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+		wg.Go(func() { f.probeLoop(ctx, peer) })
+		time.Sleep(time.Until(upAt))
+		for range 7 {
+			f.handleProbe(peer.ID, probeRequest{Stage: stageEmpty})
+			time.Sleep(100 * time.Millisecond)
+		}
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		if got := f.state.responseOf(peer.ID); got.Stage != stageEmpty {
+			t.Errorf("700ms after the peer came up, its latest response is %+v, want the stage %q", got, stageEmpty)
+		}
+	})
+}
