@@ -90,6 +90,10 @@ func allLayers(root bool, faults time.Duration) []layer {
 	}
 	if root && runtime.GOOS == "linux" {
 		all = append(all, layer{
+			name: "sites", weight: 4, seedStep: 1, command: func(length time.Duration, seed uint64, dir string) []string {
+				return []string{"procs", "-sites", "-for", length.Round(time.Second).String(), "-seed", fmt.Sprint(seed), "-dir", dir}
+			},
+		}, layer{
 			name: "cuts", weight: 2, seedStep: 1, command: func(length time.Duration, seed uint64, dir string) []string {
 				return []string{
 					"procs", "-cuts", fmt.Sprint(max(1, int(length/(1200*time.Millisecond)))), "-seed", fmt.Sprint(seed), "-dir", dir,

@@ -11,13 +11,21 @@ import (
 
 // clientGate injects network faults into the connections of one client: it can break, reject and stall connections.
 type clientGate struct {
+	connect func(ctx context.Context, endpoint string) (net.Conn, error) // Opens the underlying connection.
+
 	mu           sync.Mutex
 	disconnected bool          // New connections are rejected.
 	unblocked    chan struct{} // Closed when traffic resumes. Nil while traffic is not blocked.
 	conns        map[*gatedConn]struct{}
 }
 
-func newClientGate() *clientGate { return &clientGate{conns: map[*gatedConn]struct{}{}} }
+func newClientGate() *clientGate {
+	connect := func(ctx context.Context, endpoint string) (net.Conn, error) {
+		var d net.Dialer
+		return d.DialContext(ctx, "tcp", endpoint)
+	}
+	return &clientGate{connect: connect, conns: map[*gatedConn]struct{}{}}
+}
 
 var errDisconnected = errors.New("the client's network is cut")
 
@@ -31,8 +39,7 @@ func (g *clientGate) dial(ctx context.Context, endpoint string) (net.Conn, error
 	if err := g.waitUnblocked(ctx.Done()); err != nil {
 		return nil, err
 	}
-	var d net.Dialer
-	conn, err := d.DialContext(ctx, "tcp", endpoint)
+	conn, err := g.connect(ctx, endpoint)
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,10 @@ func Command(args []string) int {
 			"chaos procs: the command takes no arguments, -nodes must be 3 or 5, and durations and counts must be positive")
 		return 2
 	}
+	if err := cfg.checkSiteFlags(); err != nil {
+		fmt.Fprintln(os.Stderr, "chaos procs:", err)
+		return 2
+	}
 	if cfg.powerCuts > 0 {
 		cfg.diskFaults, cfg.loopback = true, true
 	}
@@ -82,6 +86,7 @@ func (cfg *config) registerFlags(f *flag.FlagSet) {
 	f.StringVar(&cfg.binary, "binary", "", "conch binary to use instead of building one")
 	f.StringVar(&cfg.reportFile, "report", "", "file for the JSON report")
 	f.StringVar(&cfg.dir, "dir", "", "directory for data and logs (default a temporary directory, kept after a violation)")
+	cfg.sites.registerFlags(f)
 }
 
 // replayCommand returns a command line that runs the same fault plan again, without the -dir and -report flags.

@@ -34,6 +34,7 @@ type failedCommand struct {
 	line     string
 	from, to instant
 	outcome  string
+	site     string // The node at whose site the command ran. Empty in a run without sites.
 }
 
 // createCommandCell creates the cell of the commands on all nodes.
@@ -42,11 +43,11 @@ func (r *runner) createCommandCell(ctx context.Context) error {
 	defer cancel()
 	endpoints := strings.Join(r.cluster.Endpoints(), ",")
 	for {
-		out, err := r.runConch(ctx, "cells", "create", commandCell, "--endpoints", endpoints)
+		out, err := r.runConch(ctx, nil, "cells", "create", commandCell, "--endpoints", endpoints)
 		if err == nil {
 			return nil
 		}
-		if _, err := r.runConch(ctx, "locks", "ls", "--cell", commandCell, "--endpoints", endpoints); err == nil {
+		if _, err := r.runConch(ctx, nil, "locks", "ls", "--cell", commandCell, "--endpoints", endpoints); err == nil {
 			return nil // An earlier attempt has created the cell.
 		}
 		if ctx.Err() != nil {
@@ -56,9 +57,11 @@ func (r *runner) createCommandCell(ctx context.Context) error {
 	}
 }
 
-// runConch runs a conch command without the settings in this process's environment, and returns the command's output.
-func (r *runner) runConch(ctx context.Context, args ...string) ([]byte, error) {
-	cmd := exec.CommandContext(ctx, r.cluster.Nodes()[0].Binary, args...)
+// runConch runs a conch command without the settings in this process's environment, and returns the command's output. enter is
+// the command prefix of a site, or nil.
+func (r *runner) runConch(ctx context.Context, enter []string, args ...string) ([]byte, error) {
+	line := slices.Concat(enter, []string{r.cluster.Nodes()[0].Binary}, args)
+	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
 	cmd.Env, cmd.WaitDelay = []string{"PATH=" + os.Getenv("PATH")}, time.Second
 	return cmd.CombinedOutput()
 }
@@ -76,17 +79,22 @@ func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
 		rng.Shuffle(len(endpoints), func(i, j int) { endpoints[i], endpoints[j] = endpoints[j], endpoints[i] })
 		args = append(args, "--cell", commandCell, "--endpoints", strings.Join(endpoints, ","), "--", "echo", "job done")
 
+		var enter []string
+		pause, site := commandPause, ""
+		if r.sites != nil {
+			enter, pause, site = r.sites.Enter(i%r.cfg.nodes), siteCommandPause, r.node(i%r.cfg.nodes).Name
+		}
 		call, cancel := context.WithTimeout(r.ctx, maxCommandTime)
 		from := now()
-		out, err := r.runConch(call, args...)
+		out, err := r.runConch(call, enter, args...)
 		cancel()
 		if err == nil && strings.Contains(string(out), "job done") {
 			r.history.Count("conch " + args[0])
 		} else if r.ctx.Err() == nil {
 			r.history.Count("conch " + args[0] + " that failed")
-			failed = append(failed, failedCommand{strings.Join(args, " "), from, now(), fmt.Sprintf("%v: %s", err, out)})
+			failed = append(failed, failedCommand{strings.Join(args, " "), from, now(), fmt.Sprintf("%v: %s", err, out), site})
 		}
-		recorder.Sleep(ctx, commandPause)
+		recorder.Sleep(ctx, pause)
 	}
 	return failed
 }
@@ -94,6 +102,10 @@ func (r *runner) runCommands(ctx context.Context) (failed []failedCommand) {
 // checkCommands returns a violation for each command that failed although the same quorum was healthy while the command ran.
 func checkCommands(failed []failedCommand, outages []outage, nodes int) (violations []string) {
 	for _, c := range failed {
+		ownSiteLost := func(o outage) bool { return slices.Contains(o.nodes, c.site) && o.overlapsInterval(c.from, c.to) }
+		if slices.ContainsFunc(outages, ownSiteLost) {
+			continue
+		}
 		if quorumHealthy(outages, nodes, c.from, c.to) && hostStallTime(outages, c.from, c.to) <= commandStallLimit {
 			violations = append(violations, fmt.Sprintf("conch %s failed at %v after %v, although a quorum was healthy: %s",
 				c.line, c.to, (c.to-c.from).Round(time.Millisecond), c.outcome))

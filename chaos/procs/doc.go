@@ -6,6 +6,8 @@
 //	go run ./chaos procs -for 5m -seed 7 -nodes 5   five nodes
 //	go run ./chaos procs -for 5m -power             adds disks that lose power, stall, fail and fill up (needs root)
 //	go run ./chaos procs -cuts 250                  only power cuts, one after the other (needs root)
+//	go run ./chaos procs -for 5m -sites             three distant sites, each of which is lost in turn (needs root)
+//	go run ./chaos procs -for 30m -sites -steady    three distant sites without faults (needs root)
 //
 // As root, each node runs in its own network namespace, connected by a bridge. Otherwise all nodes use loopback, and network
 // faults are left out. The seed determines the order of faults and the clients' requests, but not the scheduling of processes,
@@ -24,6 +26,10 @@
 //     The schedule covers every kind of fault before it deliberately repeats one.
 //  3. Periodically, and at the end, all faults heal, and every client must make progress within 15 seconds.
 //     Finally, package check verifies the whole history, and the nodes are shut down.
+//
+// A run with -sites has its own clients and faults. Each site has one node and clients with a TTL of 10 s, and the links between
+// the sites have latency, limited bandwidth and loss. First the sites take turns to write 1.4 MB, and any election or lost session
+// is a violation. Then each site is cut off in turn, and the clients of the other sites must keep their sessions.
 //
 // Every node exit is checked against its exit code and last log lines. The code must be 0 after a requested shutdown, or 1 with
 // the reason after a failed disk, a full disk or exhausted file descriptors. A node may die from a signal only if a fault killed

@@ -48,7 +48,9 @@ func TestFlappingLeaderExcusesOnlyCutOffFollowers(t *testing.T) {
 		"the cut is in another cell":    {steady, steady + change(3, "cron", "", 7), flap, false},
 	} {
 		views := map[string][]leaderView{
-			"n1": parseLeaderViews([]byte(c.n1)), "n2": parseLeaderViews([]byte(c.n2)), "n3": parseLeaderViews([]byte(steady)),
+			"n1": parseLeaderViews([]byte(c.n1), defaultCell),
+			"n2": parseLeaderViews([]byte(c.n2), defaultCell),
+			"n3": parseLeaderViews([]byte(steady), defaultCell),
 		}
 		for _, pinned := range []string{"", "n2", "n3"} {
 			loss := recorder.Loss{Client: "c", TTL: 4 * time.Second, At: from + 6*time.Second, Pinned: pinned}

@@ -15,14 +15,17 @@ import (
 	"github.com/conch-lock/conch/internal/testing/cluster"
 )
 
-// leaderView is an interval in which a node knew one leader of the default cell, or none.
+// defaultCell is the cell of the recorded clients.
+const defaultCell = "default"
+
+// leaderView is an interval in which a node knew one leader of a cell, or none.
 type leaderView struct {
 	leader   string // Empty if the node knew no leader.
 	term     uint64
 	from, to instant
 }
 
-// readLeaderViews returns the views of each node by the node's name.
+// readLeaderViews returns the views of the default cell on each node, by the node's name.
 // The source is the logs, because the probes and metrics of a node without a leader take seconds to respond.
 // Every run elects a leader, so logs without one mean that their format has changed.
 func readLeaderViews(nodes []*cluster.Node) (map[string][]leaderView, error) {
@@ -32,7 +35,7 @@ func readLeaderViews(nodes []*cluster.Node) (map[string][]leaderView, error) {
 		if err != nil {
 			return nil, fmt.Errorf("node %s: %w", n.Name, err)
 		}
-		views[n.Name] = parseLeaderViews(log)
+		views[n.Name] = parseLeaderViews(log, defaultCell)
 		sawLeader = sawLeader || slices.ContainsFunc(views[n.Name], func(v leaderView) bool { return v.leader != "" && v.term != 0 })
 	}
 	if !sawLeader {
@@ -41,8 +44,8 @@ func readLeaderViews(nodes []*cluster.Node) (map[string][]leaderView, error) {
 	return views, nil
 }
 
-// parseLeaderViews returns the views in a node's log, in order. The last view never ends.
-func parseLeaderViews(log []byte) []leaderView {
+// parseLeaderViews returns the views of a cell in a node's log, in order. The last view never ends.
+func parseLeaderViews(log []byte, cell string) []leaderView {
 	var views []leaderView
 	for line := range bytes.Lines(log) {
 		var entry struct {
@@ -52,7 +55,7 @@ func parseLeaderViews(log []byte) []leaderView {
 			Term    uint64    `json:"term"`
 			Time    time.Time `json:"time"`
 		}
-		if json.Unmarshal(line, &entry) != nil || entry.Message != "leader changed" || entry.Cell != "default" {
+		if json.Unmarshal(line, &entry) != nil || entry.Message != "leader changed" || entry.Cell != cell {
 			continue
 		}
 		at := now() - time.Since(entry.Time)

@@ -15,6 +15,7 @@ import (
 	"github.com/conch-lock/conch/chaos/overlay"
 	"github.com/conch-lock/conch/chaos/recorder"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/wan"
 )
 
 // nodeSet manages the processes of the cluster, with their network and disks. It checks every process exit, and records a violation if
@@ -22,7 +23,8 @@ import (
 type nodeSet struct {
 	cluster      *cluster.Cluster
 	down         []atomic.Bool // By node, whether a fault has stopped the process or may stop it.
-	net          *network      // Nil if all nodes use the loopback address.
+	net          *network      // Nil if the run has no network faults.
+	sites        *wan.Network  // Nil unless each node has its own site.
 	disks        []*loopDisk   // Empty if the run has no disk faults.
 	probeDisk    *loopDisk     // An extra disk that no fault touches, or nil.
 	syncTriggers []string      // By node, the file whose creation makes a log sync fail. Empty if the binary lacks that hook.
@@ -32,7 +34,15 @@ type nodeSet struct {
 // createCluster creates the network, the nodes and their disks in the run directory.
 func (n *nodeSet) createCluster(cfg config, binary string) (err error) {
 	c := cluster.Config{Binary: binary, Dir: cfg.dir, Nodes: cfg.nodes, Piped: true}
-	if os.Geteuid() == 0 && !cfg.loopback {
+	if cfg.sites.enabled {
+		n.sites, err = wan.New(wan.Config{Sites: cfg.nodes, Link: cfg.sites.link(), CongestionControl: cfg.sites.congestionControl})
+		if err != nil {
+			return err
+		}
+		for i := range cfg.nodes {
+			c.Hosts = append(c.Hosts, cluster.Host{Address: n.sites.Address(i), Enter: n.sites.Enter(i)})
+		}
+	} else if os.Geteuid() == 0 && !cfg.loopback {
 		if err := checkNetworkTools(); err != nil {
 			return fmt.Errorf("%w: install iproute2 and nftables, or leave the network alone with -loopback", err)
 		}
@@ -77,6 +87,9 @@ func (n *nodeSet) destroyCluster() {
 	}
 	if n.net != nil {
 		n.net.destroyNetwork()
+	}
+	if n.sites != nil {
+		n.sites.Close()
 	}
 }
 

@@ -46,8 +46,13 @@ func progressOverdue(took, stallTime time.Duration) bool {
 // awaitProgress waits until every client has been served since all faults healed. After a timeout, awaitProgress records a violation
 // and marks the run as stuck.
 func (r *runner) awaitProgress(ctx context.Context, report *report, since instant) {
+	r.awaitProgressOf(ctx, report, since, r.allClients())
+}
+
+// awaitProgressOf is awaitProgress for some of the clients.
+func (r *runner) awaitProgressOf(ctx context.Context, report *report, since instant, clients []*worker) {
 	before := map[*worker]int64{}
-	for _, w := range r.allClients() {
+	for _, w := range clients {
 		before[w] = w.recorder.Served.Load()
 	}
 	defer os.Remove(r.yieldFile())

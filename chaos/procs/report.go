@@ -78,7 +78,7 @@ func (r *report) toTally() *runs.Tally {
 	for k, n := range r.noEffect {
 		t.Vain[k] = uint64(n)
 	}
-	if r.powerCuts == 0 { // A run with -cuts is not expected to exercise every checker.
+	if r.cfg.hasAllWorkloads() { // Other runs are not expected to exercise every checker.
 		for _, c := range r.checked {
 			t.Judged[c.Checker+": "+c.What] = uint64(c.N)
 		}

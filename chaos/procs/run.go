@@ -41,11 +41,15 @@ type config struct {
 	dir             string
 	powerCuts       int    // If positive, the run injects this many power cuts and no other faults.
 	reportFile      string // The file for the JSON report. May be empty.
+	sites           siteConfig
 	out             io.Writer
 	minimum         workload // The run continues beyond length until it has done this much work.
 
 	withoutJava bool // Starting the JVMs would take much of a short test.
 }
+
+// hasAllWorkloads reports whether the run has the faults and workloads that exercise every checker.
+func (cfg config) hasAllWorkloads() bool { return cfg.powerCuts == 0 && !cfg.sites.enabled }
 
 // workload is an amount of work that a run has done.
 type workload struct {
@@ -83,6 +87,7 @@ type runner struct {
 	violationFound chan struct{} // Closed at the first violation.
 	outages        *outageLog
 	workers        []*worker
+	clientCount    uint64 // The number of clients that newClient has created.
 	processes      []*clientProcess
 	consumers      *recorder.ConsumerGroup
 	watchClients   []*sdk.Client   // The clients that the watch consumers use.
@@ -136,6 +141,9 @@ func runChaos(ctx context.Context, cfg config) (_ *report, err error) {
 		return nil, err
 	}
 	r.logf("seed %d, %d nodes, %v, in %s, network %v, power %v", cfg.seed, cfg.nodes, cfg.length, r.cfg.dir, r.net != nil, len(r.disks) > 0)
+	if s := cfg.sites; s.enabled {
+		r.logf("three sites: round trip %v, %v Mbit/s, %v %% loss", s.roundTrip, s.megabits, s.lossPercent)
+	}
 	defer r.watchHostStalls()()
 	if err := r.injectFaults(ctx, report); err != nil {
 		if ctx.Err() != nil {
@@ -255,46 +263,61 @@ func (r *runner) buildBinary() (string, error) {
 	return binary, overlay.Build(r.ctx, root, "./cmd/conch", binary, overlay.FailingSync())
 }
 
+// newClient returns a client that is pinned to a node, or follows the leader if pinned is negative.
+func (r *runner) newClient(job recorder.Job, ttl time.Duration, pinned int) *worker {
+	r.clientCount++
+	s := clientSpec{
+		Name:      fmt.Sprintf("%s-%d", job, r.clientCount),
+		Job:       job,
+		TTL:       ttl,
+		Endpoints: r.cluster.Endpoints(),
+		Seed:      r.cfg.seed*1000 + r.clientCount,
+		YieldFile: r.yieldFile(),
+		Suspended: now() - readClock(unix.CLOCK_MONOTONIC),
+	}
+	if pinned >= 0 {
+		n := r.node(pinned % r.cfg.nodes)
+		s.Endpoints, s.Pinned = []string{n.Endpoint}, n.Name
+	}
+	return newWorker(s, r.history)
+}
+
 // createClients creates the in-process clients and prepares the client processes.
 func (r *runner) createClients() error {
-	seed, suspended := r.cfg.seed*1000, now()-readClock(unix.CLOCK_MONOTONIC)
-	newClient := func(job recorder.Job, ttl time.Duration, pinned int) *worker {
-		seed++
-		s := clientSpec{
-			Name:      fmt.Sprintf("%s-%d", job, seed%1000),
-			Job:       job,
-			TTL:       ttl,
-			Endpoints: r.cluster.Endpoints(),
-			Seed:      seed,
-			YieldFile: r.yieldFile(),
-			Suspended: suspended,
-		}
-		if pinned >= 0 {
-			n := r.node(pinned % r.cfg.nodes)
-			s.Endpoints, s.Pinned = []string{n.Endpoint}, n.Name
-		}
-		return newWorker(s, r.history)
+	if r.sites != nil {
+		return r.createSiteClients()
 	}
 	for i := range 3 {
 		for _, job := range []recorder.Job{
 			recorder.JobContend, recorder.JobShare, recorder.JobCampaign, recorder.JobKeys, recorder.JobChurn,
 		} {
-			r.workers = append(r.workers, newClient(job, 5*time.Second, -1), newClient(job, 4*time.Second, i))
+			r.workers = append(r.workers, r.newClient(job, 5*time.Second, -1), r.newClient(job, 4*time.Second, i))
 		}
-		r.workers = append(r.workers, newClient(recorder.JobShortSessions, 0, -1),
-			newClient(recorder.JobRevocable, time.Duration(2+i)*time.Second, -1))
+		r.workers = append(r.workers, r.newClient(recorder.JobShortSessions, 0, -1),
+			r.newClient(recorder.JobRevocable, time.Duration(2+i)*time.Second, -1))
 	}
 	for _, job := range []recorder.Job{
 		recorder.JobContend, recorder.JobChurn, recorder.JobKeys, recorder.JobCampaign, recorder.JobRevocable,
 	} {
-		r.processes = append(r.processes, &clientProcess{worker: newClient(job, 2*time.Second, -1)})
+		r.processes = append(r.processes, &clientProcess{worker: r.newClient(job, 2*time.Second, -1)})
 	}
-	r.workers = append(r.workers, newClient(recorder.JobCachedLocks, 5*time.Second, -1),
-		newClient(recorder.JobCachedLocks, 4*time.Second, 0))
-	r.processes = append(r.processes, &clientProcess{worker: newClient(recorder.JobCachedLocks, 2*time.Second, -1)})
-	root, err := overlay.Root(r.ctx)
+	r.workers = append(r.workers, r.newClient(recorder.JobCachedLocks, 5*time.Second, -1),
+		r.newClient(recorder.JobCachedLocks, 4*time.Second, 0))
+	r.processes = append(r.processes, &clientProcess{worker: r.newClient(recorder.JobCachedLocks, 2*time.Second, -1)})
+	clients, root, err := r.installedForeignClients()
+	for _, c := range clients {
+		for _, ttl := range []time.Duration{5 * time.Second, 2 * time.Second} {
+			r.addForeignProcess(c, r.newClient(c.language, ttl, -1), root)
+		}
+	}
+	return err
+}
+
+// installedForeignClients returns the clients in other languages that can run on this machine, and the directory in which they run.
+func (r *runner) installedForeignClients() (installed []foreignClient, root string, err error) {
+	root, err = overlay.Root(r.ctx)
 	if err != nil {
-		return err
+		return nil, "", err
 	}
 	clients := foreignClients
 	if err := javaclient.Check(filepath.Join(root, "clients")); err != nil {
@@ -307,13 +330,15 @@ func (r *runner) createClients() error {
 			r.logf("the client for %s is left out: %v", c.language, err)
 			continue
 		}
-		for _, ttl := range []time.Duration{5 * time.Second, 2 * time.Second} {
-			p := &clientProcess{worker: newClient(c.language, ttl, -1), program: slices.Clone(c.program), dir: root}
-			p.stderrFile = filepath.Join(r.cfg.dir, p.worker.Name+".log")
-			r.processes = append(r.processes, p)
-		}
+		installed = append(installed, c)
 	}
-	return nil
+	return installed, root, nil
+}
+
+// addForeignProcess prepares a process that runs a client in another language.
+func (r *runner) addForeignProcess(c foreignClient, w *worker, root string) {
+	r.processes = append(r.processes,
+		&clientProcess{worker: w, program: c.program, dir: root, stderrFile: filepath.Join(r.cfg.dir, w.Name+".log")})
 }
 
 // injectFaults runs the clients and injects faults. Periodically, all faults heal and every client must make progress.
@@ -335,6 +360,9 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 	wg.Go(func() { r.monitorNodes(work) })
 	wg.Go(func() { r.compactPeriodically(work) })
 	wg.Go(func() { r.failedCommands = r.runCommands(work) })
+	if r.sites != nil {
+		return r.exerciseSites(ctx, report)
+	}
 	wg.Go(func() {
 		by := &recorder.Operator{
 			SDK:           r.admin,

@@ -122,7 +122,7 @@ var cancellationWarning = regexp.MustCompile(`(?m)^(\(node:\d+\) ConchWarning: )
 	`the cluster did not confirm the cancellation, so .* may stay held for up to [\d.]+ s\n(\(Use .node --trace-warnings .*\n)?`)
 
 // minFullCoverageRun is the run length from which every kind of fault must take effect and every checker must have cases to check.
-// Runs with -cuts are exempt.
+// Runs with -cuts or -sites are exempt.
 const minFullCoverageRun = 5 * time.Minute
 
 // checkGCPercent limits garbage to a quarter of the live heap, because a history of millions of operations takes gigabytes.
@@ -175,7 +175,7 @@ func (r *runner) verifyRun(ctx context.Context, report *report) {
 	}
 	result := check.RunAll(h)
 	report.historySize, report.revisions, report.checked = len(h.Operations), h.AuditTo, result.Counts
-	if r.cfg.powerCuts == 0 && r.cfg.length >= minFullCoverageRun && ctx.Err() == nil &&
+	if r.cfg.hasAllWorkloads() && r.cfg.length >= minFullCoverageRun && ctx.Err() == nil &&
 		len(report.violations)+len(r.history.Violations()) == 0 {
 		for _, kind := range report.toTally().MissingFaults() {
 			add(fmt.Sprintf("in a run of %v a fault never took effect: %s (tried %d times)", r.cfg.length, kind, report.noEffect[kind]))

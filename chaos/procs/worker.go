@@ -58,13 +58,14 @@ type worker struct {
 	clientSpec
 	recorder *recorder.Worker
 	gate     *clientGate
+	site     int // The index of the node beside which the client runs, in a run with sites.
 }
 
 func newWorker(s clientSpec, to recorder.Sink) *worker {
-	return &worker{s, &recorder.Worker{
+	return &worker{clientSpec: s, gate: newClientGate(), recorder: &recorder.Worker{
 		Client: recorder.Client{Name: s.Name, Sink: to, Now: now}, Rand: rand.New(rand.NewPCG(s.Seed, 0)),
 		TTL: s.TTL, Pace: 12 * time.Millisecond, Pinned: s.Pinned, MustYield: s.mustYield,
-	}, newClientGate()}
+	}}
 }
 
 func (s clientSpec) mustYield() bool {
@@ -172,7 +173,7 @@ type foreignClient struct {
 	program  []string
 }
 
-// foreignClients lists the clients that need no build. createClients adds the Java client if that client has been built.
+// foreignClients lists the clients that need no build. installedForeignClients adds the Java client if it has been built.
 var foreignClients = []foreignClient{
 	{"python", []string{"python3", "-B", "chaos/procs/client.py"}},
 	{"node", []string{"node", "chaos/procs/client.mjs"}},
