@@ -124,29 +124,30 @@ func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) 
 
 // StartOn implements [system.Networked].
 func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
-	nodes := s.nodeCount()
-	addresses, err := process.Addresses(2 * nodes)
+	placements, err := system.PlaceOnLoopback(s.nodeCount(), network)
 	if err != nil {
 		return nil, err
 	}
-	endpoints, peers, err := network.Advertise(addresses[:nodes], addresses[nodes:2*nodes])
-	if err != nil {
-		return nil, err
-	}
-	var members []string
-	for i := range nodes {
-		members = append(members, fmt.Sprintf("n%d=%s", i+1, peers[i]))
+	return s.StartAt(ctx, dir, placements)
+}
+
+// StartAt implements [system.Placeable].
+func (s *System) StartAt(ctx context.Context, dir string, placements []system.Placement) (system.Cluster, error) {
+	var members, endpoints []string
+	for i, at := range placements {
+		endpoints = append(endpoints, at.Client)
+		members = append(members, fmt.Sprintf("n%d=%s", i+1, at.Peer))
 	}
 	c := &servers{binary: s.binary, endpoints: endpoints}
-	for i := range nodes {
+	for i, at := range placements {
 		name := fmt.Sprintf("n%d", i+1)
 		c.dirs = append(c.dirs, filepath.Join(dir, name))
 		p, err := process.Start(process.Spec{
-			Name: "conch " + name, Path: s.binary, Log: filepath.Join(dir, name+".log"),
+			Name: "conch " + name, Path: s.binary, Log: filepath.Join(dir, name+".log"), Enter: at.Enter,
 			Args: append([]string{
 				"serve", "--name", name, "--data-dir", c.dirs[i], "--log-level", "warn",
-				"--listen-client", addresses[i], "--advertise-client", endpoints[i],
-				"--listen-peer", addresses[nodes+i], "--initial-cluster", strings.Join(members, ","),
+				"--listen-client", at.ListenClient, "--advertise-client", at.Client,
+				"--listen-peer", at.ListenPeer, "--initial-cluster", strings.Join(members, ","),
 			}, strings.Fields(s.Flags)...),
 		})
 		if err != nil {

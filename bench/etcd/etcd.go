@@ -107,28 +107,29 @@ func (s *System) Start(ctx context.Context, dir string) (system.Cluster, error) 
 
 // StartOn implements [system.Networked].
 func (s *System) StartOn(ctx context.Context, dir string, network *relay.Network) (system.Cluster, error) {
-	nodes := s.nodeCount()
-	addresses, err := process.Addresses(2 * nodes)
+	placements, err := system.PlaceOnLoopback(s.nodeCount(), network)
 	if err != nil {
 		return nil, err
 	}
-	endpoints, peers, err := network.Advertise(addresses[:nodes], addresses[nodes:2*nodes])
-	if err != nil {
-		return nil, err
-	}
-	var members []string
-	for i := range nodes {
-		members = append(members, fmt.Sprintf("n%d=http://%s", i+1, peers[i]))
+	return s.StartAt(ctx, dir, placements)
+}
+
+// StartAt implements [system.Placeable].
+func (s *System) StartAt(ctx context.Context, dir string, placements []system.Placement) (system.Cluster, error) {
+	var members, endpoints []string
+	for i, at := range placements {
+		endpoints = append(endpoints, at.Client)
+		members = append(members, fmt.Sprintf("n%d=http://%s", i+1, at.Peer))
 	}
 	c := &servers{endpoints: endpoints}
-	for i := range nodes {
+	for i, at := range placements {
 		name := fmt.Sprintf("n%d", i+1)
 		p, err := process.Start(process.Spec{
-			Name: "etcd " + name, Path: s.binary, Log: filepath.Join(dir, name+".log"),
+			Name: "etcd " + name, Path: s.binary, Log: filepath.Join(dir, name+".log"), Enter: at.Enter,
 			Args: []string{
 				"--name", name, "--data-dir", filepath.Join(dir, name), "--log-level", "warn",
-				"--listen-client-urls", "http://" + addresses[i], "--advertise-client-urls", "http://" + endpoints[i],
-				"--listen-peer-urls", "http://" + addresses[nodes+i], "--initial-advertise-peer-urls", "http://" + peers[i],
+				"--listen-client-urls", "http://" + at.ListenClient, "--advertise-client-urls", "http://" + at.Client,
+				"--listen-peer-urls", "http://" + at.ListenPeer, "--initial-advertise-peer-urls", "http://" + at.Peer,
 				"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new",
 			},
 		})

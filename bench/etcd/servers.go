@@ -36,6 +36,21 @@ func (c *servers) Leader(ctx context.Context) (int, error) {
 	return 0, fmt.Errorf("etcd: no member leads: %w", last)
 }
 
+// Term implements [system.TermReporter].
+func (c *servers) Term(ctx context.Context) (term uint64, err error) {
+	for i, endpoint := range c.endpoints {
+		if !c.processes[i].Running() {
+			continue
+		}
+		s, err := fetchStatus(ctx, endpoint)
+		if err != nil {
+			return 0, err
+		}
+		term = max(term, s.RaftTerm)
+	}
+	return term, nil
+}
+
 func (c *servers) Restart(ctx context.Context, server int) error {
 	p, err := c.processes[server].Again()
 	if err != nil {

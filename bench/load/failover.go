@@ -61,7 +61,7 @@ func FailOver(ctx context.Context, cluster system.Cluster, clients []system.Clie
 	}
 	var took time.Duration
 	if err == nil {
-		took, err = timeFirstWrite(ctx, begin, stores)
+		took, err = TimeFirstWrite(ctx, begin, stores)
 	}
 	err = errors.Join(err, recoverServer(ctx, cluster, leader, fault))
 	if err != nil {
@@ -101,8 +101,8 @@ func recoverServer(ctx context.Context, cluster system.Cluster, server int, faul
 	return nil
 }
 
-// timeFirstWrite returns how long after begin a write was first acknowledged.
-func timeFirstWrite(ctx context.Context, begin time.Time, stores []system.KV) (time.Duration, error) {
+// TimeFirstWrite returns how long after begin a write was first acknowledged. The stores take turns to begin a write every 10 ms.
+func TimeFirstWrite(ctx context.Context, begin time.Time, stores []system.KV) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, failoverTimeout)
 	defer cancel()
 	var tries sync.WaitGroup

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 )
 
@@ -16,6 +17,8 @@ type Spec struct {
 	Env  []string // variables that are added to this process's environment
 	Dir  string   // the working directory; empty means this process's directory
 	Log  string   // the file to which stdout and stderr are appended
+	// Enter is a command prefix that replaces itself with the program, such as nsenter with its flags. It may be empty.
+	Enter []string
 }
 
 // Process is a started program.
@@ -33,7 +36,8 @@ func Start(s Spec) (*Process, error) {
 		return nil, fmt.Errorf("start %s: %w", s.Name, err)
 	}
 	defer log.Close()
-	cmd := exec.Command(s.Path, s.Args...)
+	line := slices.Concat(s.Enter, []string{s.Path}, s.Args)
+	cmd := exec.Command(line[0], line[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.Dir = log, log, s.Dir
 	cmd.Env = append(os.Environ(), s.Env...)
 	// A separate process group shields the process from Ctrl-C, so that the parent does the cleanup.
