@@ -99,6 +99,7 @@ func parseSimFlags(args []string) (*seedBatch, error) {
 	f.StringVar(&b.ReportFile, "report", "", "file for the JSON report")
 	f.DurationVar(&b.Length, "length", sim.Length, "virtual time with faults, for each seed")
 	work := f.String("work", "", "client workload, such as exclusive,keys, or a kind of run: crowd, ailing (a node is down or slow, or many locks end), damaged (corrupt files) or rights (changing permissions and quotas)")
+	links := f.String("links", "", "distance between the nodes: near or distant (default distant for one seed in 8)")
 	f.Uint64Var(&b.Step, "step", 1, "difference between consecutive seeds")
 	f.IntVar(&b.Jobs, "jobs", 1, "number of parallel processes")
 	f.IntVar(&b.MaxViolations, "violations", 1, "stop after this many violations")
@@ -136,6 +137,13 @@ func parseSimFlags(args []string) (*seedBatch, error) {
 			return nil, fmt.Errorf("-work: %w", err)
 		}
 		b.Work = c.Work
+	}
+	if set["links"] {
+		c, err := sim.Parse("1 links=" + *links)
+		if err != nil {
+			return nil, fmt.Errorf("-links: %w", err)
+		}
+		b.Links = c.Links
 	}
 	if set["for"] && !set["seeds"] {
 		b.Seeds = 1 << 62 // The time limit ends the batch.

@@ -19,7 +19,8 @@ type seedBatch struct {
 	From, Seeds, Step uint64
 	Length, Budget    time.Duration
 	Work              sim.Work // If zero, each seed picks its own workload.
-	MaxViolations     int      // The batch stops after this many violations.
+	Links             sim.Links
+	MaxViolations     int // The batch stops after this many violations.
 	RegressionSeeds   bool
 	Released          bool // The released state machines apply the same entries.
 	Complete          bool // Every kind of fault and every situation must occur.
@@ -81,7 +82,7 @@ func (b *seedBatch) runSeeds(t *runs.Tally) {
 		if b.Budget > 0 && i > 0 && time.Since(start) > b.Budget {
 			break
 		}
-		c := sim.Config{Seed: b.From + i*b.Step, Work: b.Work}
+		c := sim.Config{Seed: b.From + i*b.Step, Work: b.Work, Links: b.Links}
 		if b.Length != sim.Length {
 			c.Length = b.Length
 		}
@@ -150,6 +151,9 @@ func (b *seedBatch) runInProcesses(jobs int) (*runs.Tally, error) {
 			"-released=false", "-report", file)
 		if b.Work != 0 {
 			cmd.Args = append(cmd.Args, "-work", b.Work.String())
+		}
+		if b.Links != 0 {
+			cmd.Args = append(cmd.Args, "-links", b.Links.String())
 		}
 		if b.Budget > 0 {
 			cmd.Args = append(cmd.Args, "-for", b.Budget.String())

@@ -71,6 +71,7 @@ func safeDuration(ttl time.Duration) time.Duration { return ttl * 9 / 10 }
 
 // restartSession abandons the session and its locks, and opens a new session.
 func (c *client) restartSession() {
+	c.w.distance.checkSessionEnd(c)
 	c.sessionCount++
 	c.session, c.lastKeepAlive, c.ackedKeepAlive, c.waiting, c.held = 0, 0, 0, 0, nil
 	c.sent = c.sent[:0]

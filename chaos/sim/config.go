@@ -17,6 +17,7 @@ type Config struct {
 	Length   time.Duration // the duration of the phase with faults; default 60 s
 	Work     Work          // the clients' workloads
 	Versions VersionMix    // the versions that the nodes run
+	Links    Links         // how far apart the nodes are
 	Only     []int         // the numbers of the planned faults that happen; nil: all, empty: none
 	Log      io.Writer     // receives a line for each event; may be nil
 }
@@ -60,6 +61,9 @@ func (c Config) String() string {
 	}
 	if c.Versions != 0 {
 		b += fmt.Sprint(" programs=", c.Versions)
+	}
+	if c.Links != 0 {
+		b += fmt.Sprint(" links=", c.Links)
 	}
 	if c.Only != nil {
 		list := make([]string, len(c.Only))
@@ -134,6 +138,8 @@ func Parse(s string) (Config, error) {
 			c.Work, err = parseWork(value)
 		case "programs":
 			c.Versions, err = parseVersionMix(value)
+		case "links":
+			c.Links, err = parseLinks(value)
 		case "faults":
 			c.Only = []int{}
 			for _, n := range strings.FieldsFunc(value, func(r rune) bool { return r == ',' }) {
@@ -144,7 +150,7 @@ func Parse(s string) (Config, error) {
 				c.Only = append(c.Only, int(i))
 			}
 		default:
-			err = fmt.Errorf("known are nodes, clients, pace, length, work, programs and faults")
+			err = fmt.Errorf("known are nodes, clients, pace, length, work, programs, links and faults")
 		}
 		if err != nil {
 			return c, fmt.Errorf("%q: %w", f, err)

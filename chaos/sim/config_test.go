@@ -22,6 +22,7 @@ func TestParse(t *testing.T) {
 			Length:   1500 * time.Millisecond,
 			Work:     Keys | MultiLock,
 			Versions: RollingUpgrade,
+			Links:    Distant,
 			Only:     []int{3, 7},
 		},
 	} {
@@ -33,7 +34,7 @@ func TestParse(t *testing.T) {
 		"", "x", "-1", "42 nodes=0", "42 nodes=10", "42 nodes=-1", "42 nodes=", "42 clients=0", "42 clients=1001",
 		"42 pace=0", "42 pace=101",
 		"42 length=0s", "42 length=-1s", "42 length=6", "42 work=", "42 work=none", "42 programs=",
-		"42 programs=new", "42 faults=x", "42 faults=-1", "42 faults=1,x", "42 speed=3",
+		"42 programs=new", "42 faults=x", "42 faults=-1", "42 faults=1,x", "42 speed=3", "42 links=", "42 links=far",
 	} {
 		want := "a seed is missing"
 		if fields := strings.Fields(s); len(fields) > 0 {

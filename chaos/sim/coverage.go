@@ -107,6 +107,8 @@ var (
 	slowLeader               = coverage.Register("acquires timed while the leader was slow")
 	largeSessionEnded        = coverage.Register("acquires timed while a session with many locks ended")
 	noisyTenantMeasured      = coverage.Register("acquires timed beside a careless tenant")
+	servedAtDistance         = coverage.Register("request timed between distant nodes")
+	largeWriteAtDistance     = coverage.Register("large write between distant nodes")
 )
 
 // situations is an upper bound on the number of situations.

@@ -52,7 +52,7 @@ type degradedRun struct {
 func newDegradedRun(w *world) *degradedRun {
 	a := &degradedRun{w: w, kind: w.settings.ailment}
 	// What one node forwards to another does not overtake on a connection.
-	w.net.steady, w.net.loss, w.net.double = true, 0, 0
+	w.net.stopNoise()
 	w.after(degradationStart, a.startDegradation)
 	return a
 }

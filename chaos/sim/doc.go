@@ -38,6 +38,9 @@
 //   - In one run in 16, replica IDs include an incarnation, as in every cell except default ([Incarnations]). Membership
 //     changes more often. Most new members are former members, which return with a new incarnation and no files
 //     while messages of their earlier incarnation still arrive. Package fleetsim tests replica placement.
+//   - In one run in 8, the nodes are in three sites ([Distant]). Each directed link has a latency of up to 150 ms and a
+//     bandwidth for the whole run, and a first-in, first-out queue for its main and its bulk connection (geography).
+//     Clients are near every node. After the cell has recovered, such a run continues without faults for 14 s.
 //
 // At most a minority of the voters ever loses its data. The last batch of a log is never corrupted, because package wal cannot
 // distinguish that from a write torn by a crash.
@@ -88,6 +91,9 @@
 //   - A response, including that of a read, is at least as new as any revision that a client had seen when the request
 //     was sent. A read is correct for its revision (realTimeCheck, KeyChecker).
 //   - Soon after the faults heal, the cell has a leader and acknowledges writes (checkRecoveryTime).
+//   - With round trips of up to 150 ms, at least 10 Mbit/s and no faults, a read and a write on every node finish within four
+//     round trips, the time for the queued bytes and one second. The term stays the same, and no session with a TTL of 10 s
+//     or more is lost, even during a write of 1.4 MB (distanceCheck).
 //   - With one node down or slow, or while a session with many locks ends, other clients wait at most three times as
 //     long as before (checkSlowdown). Ending that session causes no leader change and ends no other session (largeSession).
 //   - A tenant whose requests are as large as the limits allow ends no other session, and barely delays others (noisyTenant).

@@ -14,7 +14,8 @@ import (
 type network struct {
 	rng                *rand.Rand
 	loss, tail, double float64
-	steady             bool                                 // whether all messages have the same latency
+	steady             bool                                 // whether randomDelay is constant
+	geography          *geography                           // nil if the nodes are near
 	cut                map[[2]raftnode.NodeID]time.Duration // until when each directed link is cut
 	arriving           []arrival                            // of stale messages, the last ten seconds' at least
 	spare              []*raftMessage                       // processed messages whose memory can be reused
@@ -36,8 +37,8 @@ type arrival struct {
 	leader raftnode.NodeID // the leader that sent the message; 0 if any node can send it
 }
 
-// recordStale records when a stale message was due, and when it arrives.
-func (n *network) recordStale(now, after time.Duration, m *raftpb.Message) {
+// recordStale records when a stale message was due, and when it arrives. Without a delay, the message would arrive at the time due.
+func (n *network) recordStale(due, after time.Duration, m *raftpb.Message) {
 	if after < staleAfter {
 		return
 	}
@@ -50,10 +51,10 @@ func (n *network) recordStale(now, after time.Duration, m *raftpb.Message) {
 		return
 	}
 	if len(n.arriving)+2 > cap(n.arriving) {
-		n.arriving = slices.DeleteFunc(n.arriving, func(a arrival) bool { return a.at < now-10*time.Second })
+		n.arriving = slices.DeleteFunc(n.arriving, func(a arrival) bool { return a.at < due-10*time.Second })
 	}
 	// Its absence does harm from the first moment on, and its arrival at the second.
-	n.arriving = append(n.arriving, arrival{now + staleAfter, 0}, arrival{now + after, leader})
+	n.arriving = append(n.arriving, arrival{due + staleAfter, 0}, arrival{due + after, leader})
 }
 
 // lastStale returns when the last stale message arrived before a given time, but not a time before since. A leader's message does
@@ -69,7 +70,23 @@ func (n *network) lastStale(since, before time.Duration, well func(raftnode.Node
 
 func (n *network) resetFaults() { n.loss, n.tail, n.double = 0.001, 0.001, 0.001 }
 
+// stopNoise ends the loss, duplication and reordering that even a healed network has.
+func (n *network) stopNoise() { n.steady, n.loss, n.double = true, 0, 0 }
+
 func (n *network) withProbability(p float64) bool { return n.rng.Float64() < p }
+
+// peerDelay returns what a message between nodes takes in addition to its link's queue and latency. Between distant nodes, only a
+// slow message has such a delay, so that the other messages stay in order.
+func (n *network) peerDelay() time.Duration {
+	d := n.randomDelay()
+	if n.geography != nil && d <= maxUsualDelay {
+		return 0
+	}
+	return d
+}
+
+// maxUsualDelay is the largest random delay of a message that is not slow.
+const maxUsualDelay = 2 * time.Millisecond
 
 // randomDelay returns a random latency for a message. Some messages are slow, so later messages overtake them.
 func (n *network) randomDelay() time.Duration {
@@ -79,7 +96,7 @@ func (n *network) randomDelay() time.Duration {
 	if n.withProbability(n.tail) {
 		return randomDuration(n.rng, time.Millisecond, 3*time.Second)
 	}
-	return randomDuration(n.rng, 50*time.Microsecond, 2*time.Millisecond)
+	return randomDuration(n.rng, 50*time.Microsecond, maxUsualDelay)
 }
 
 func (w *world) isCut(from, to raftnode.NodeID) bool {
@@ -104,7 +121,7 @@ func (n *network) deliveryDelays() (after [2]time.Duration, times int) {
 	}
 	for range sent {
 		if !n.withProbability(n.loss) {
-			after[times] = n.randomDelay()
+			after[times] = n.peerDelay()
 			times++
 		}
 	}

@@ -154,6 +154,7 @@ func (n *node) start() {
 	replica, err := raftnode.NewReplica(raftnode.ReplicaConfig{
 		Cluster: clusterID, Group: groupID, Node: n.id, FS: n.fs, Dir: "cell", Initial: initial, Begun: n.hasHadData,
 		Machine: observedCell{n.cell, n}, Outbox: n, MembersChanged: n.membersChanged,
+		RoundTrip:  func(to raftnode.NodeID) time.Duration { return n.w.net.geography.roundTrip(n.id, to) },
 		Tuning:     n.w.settings.tuning,
 		Rand:       rand.New(rand.NewPCG(n.rng.Uint64(), 2)),
 		Background: n.runInBackground,
@@ -210,7 +211,7 @@ func (n *node) notifyPeersOfExit() {
 	for _, p := range n.w.nodes {
 		if p != n && n.w.net.withProbability(0.9) {
 			run := p.run
-			n.w.after(randomDuration(n.w.net.rng, 100*time.Microsecond, 5*time.Millisecond), func() {
+			n.w.after(n.w.net.geography.latency(n.id, p.id)+randomDuration(n.w.net.rng, 100*time.Microsecond, 5*time.Millisecond), func() {
 				if p.run == run && p.up {
 					p.in.Lost = append(p.in.Lost, n.id)
 					p.scheduleTurn(0)

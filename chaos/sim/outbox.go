@@ -50,13 +50,17 @@ func (n *node) Send(m *raftpb.Message) {
 	if place := n.sampleSlot(); place != nil {
 		*place = n.w.net.copyMessage(routeTo(n, to), m)
 	}
+	transit, sent := n.w.net.geography.sendMessage(n.w.now+n.lag, m, n.id, to.id)
+	if !sent {
+		return
+	}
 	after, times := n.w.net.deliveryDelays()
 	if times == 0 {
-		n.w.net.recordStale(n.w.now, staleAfter, m) // lost, which is no better
+		n.w.net.recordStale(n.w.now+transit, staleAfter, m) // lost, which is no better
 	}
 	for _, d := range after[:times] {
-		n.w.net.recordStale(n.w.now, n.lag+d, m)
-		n.w.later(n.lag+d, n.w.net.copyMessage(routeTo(n, to), m))
+		n.w.net.recordStale(n.w.now+transit, n.lag+d, m)
+		n.w.later(n.lag+transit+d, n.w.net.copyMessage(routeTo(n, to), m))
 	}
 }
 
@@ -80,9 +84,10 @@ func (n *node) sendPayload(id raftnode.NodeID, payload []byte) bool {
 	if place := n.sampleSlot(); place != nil {
 		*place = &payloadMessage{routeTo(n, to), bytes.Clone(payload)}
 	}
+	transit := n.w.net.geography.sendPayload(n.w.now+n.lag, len(payload), n.id, to.id)
 	after, times := n.w.net.deliveryDelays()
 	for _, d := range after[:times] {
-		n.w.later(n.lag+d, &payloadMessage{routeTo(n, to), bytes.Clone(payload)})
+		n.w.later(n.lag+transit+d, &payloadMessage{routeTo(n, to), bytes.Clone(payload)})
 	}
 	return true
 }
@@ -105,7 +110,7 @@ func (p *payloadMessage) execute() {
 func (n *node) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, error)) {
 	to, index, run := n.w.nodeByID(raftnode.NodeID(m.GetTo())), m.GetSnapshot().GetMetadata().GetIndex(), n.run
 	done := func(err error) {
-		n.w.after(n.w.net.randomDelay(), func() {
+		n.w.after(n.w.net.geography.latency(raftnode.NodeID(m.GetTo()), n.id)+n.w.net.randomDelay(), func() {
 			if n.run == run && n.up {
 				n.in.SnapshotsSent = append(n.in.SnapshotsSent, raftnode.SnapshotResult{
 					To: raftnode.NodeID(m.GetTo()), Index: index, Err: err,
@@ -133,7 +138,8 @@ func (n *node) SendSnapshot(m *raftpb.Message, open func() (io.ReadCloser, error
 	if !n.up {
 		return // it crashed at reading the file
 	}
-	n.w.after(n.lag+randomDuration(n.w.net.rng, time.Millisecond, 200*time.Millisecond), func() {
+	transit := n.w.net.geography.sendSnapshot(n.w.now+n.lag, len(content), n.id, to.id)
+	n.w.after(n.lag+transit+randomDuration(n.w.net.rng, time.Millisecond, 200*time.Millisecond), func() {
 		if !to.up || to.retired || n.w.isCut(n.id, to.id) {
 			done(fmt.Errorf("the link broke"))
 			return

@@ -14,3 +14,17 @@ func TestRegressionSeeds(t *testing.T) {
 		}
 	}
 }
+
+// TestRegressionSeedsKeepTheirLinks checks that no seed draws distant nodes unless its run says so. A seed that found a defect
+// between near nodes would no longer reach it.
+func TestRegressionSeedsKeepTheirLinks(t *testing.T) {
+	for _, g := range RegressionSeeds() {
+		c, err := Parse(g.Run)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if settings, _ := c.faultPlan(); c.Links == 0 && settings.links == Distant {
+			t.Errorf("%q has distant nodes: add links=near or links=distant", g.Run)
+		}
+	}
+}

@@ -64,6 +64,7 @@ const (
 	Progress        Property = "L1 progress after everything healed"
 	FastRecovery    Property = "L1 a leader and a write soon after everything healed"
 	Degraded        Property = "L2 one node down or slow"
+	Distance        Property = "L3 distance alone is no fault"
 	Specification   Property = "the client's view is what the specification allows"
 	Interventions   Property = "a holder is notified when an operator takes its lock"
 	Permitted       Property = "nothing takes effect after the change of rights that forbids it"

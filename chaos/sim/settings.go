@@ -19,6 +19,7 @@ type runSettings struct {
 	tuning  raftnode.Tuning
 	limits  machine.Limits
 	ailment degradation
+	links   Links
 	pace    time.Duration // the factor by which clients pause longer than in the busiest runs
 
 	versions VersionMix
@@ -40,6 +41,9 @@ const watchingOneIn = 3
 
 // incarnationsOneIn means that one in this many runs with only the current version uses incarnations.
 const incarnationsOneIn = 4
+
+// distantOneIn means that one in this many runs has distant nodes.
+const distantOneIn = 8
 
 func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 	s := runSettings{work: randomWork(rng)}
@@ -148,6 +152,12 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 		s.work, s.versions = s.work|Incarnations, AllCurrent // no release has such cells
 		s.weights[faultAdd], s.weights[faultRemove], s.weights[faultReplace] = 3, 3, 12
 	}
+	s.links = Near
+	drawn = cfg.Links == 0 && cfg.Work == 0 && s.work&Crowd == 0 && rng.IntN(distantOneIn) == 0
+	if (drawn || cfg.Links == Distant) && s.work != Degradation {
+		s.links = Distant
+		s.tuning.MaxProposal = 2 << 20 // A server has this limit, which the large write needs.
+	}
 	return s
 }
 
@@ -174,6 +184,9 @@ func (s *runSettings) electionTimeout() time.Duration {
 
 // sessionTTLs returns the TTLs from which clients choose.
 func (s *runSettings) sessionTTLs() [4]time.Duration {
+	if s.links == Distant {
+		return [...]time.Duration{2 * time.Second, envelopeTTL, envelopeTTL, 20 * time.Second}
+	}
 	if s.pace > 1 {
 		return [...]time.Duration{time.Second, 3 * time.Second, 10 * time.Second, 20 * time.Second}
 	}

@@ -30,6 +30,7 @@ func (s Shrinker) Shrink(v *Violation) *Violation {
 	s.shrinkFaults()
 	s.shrinkClients()
 	s.shrinkNodes()
+	s.shrinkLinks()
 	s.shrinkWork()
 	s.shrinkVersions()
 	s.shrinkFaults()
@@ -117,6 +118,18 @@ func (s *Shrinker) shrinkNodes() {
 		if s.tryConfig(c) {
 			return
 		}
+	}
+}
+
+// shrinkLinks tries a distant run with near nodes. Otherwise it names the distance, which a run with a given workload does not draw.
+func (s *Shrinker) shrinkLinks() {
+	c := s.best.Config
+	if set, _ := c.faultPlan(); set.links != Distant {
+		return
+	}
+	c.Links = Near
+	if !s.tryConfig(c) {
+		s.best.Config.Links = Distant
 	}
 }
 

@@ -29,11 +29,12 @@ type world struct {
 	witness  *witness
 	plan     []plannedFault
 
-	healed   time.Duration // when all faults ended; 0: they go on
-	probe    *probe        // nil until the faults heal
-	degraded *degradedRun  // nil in most runs
-	backup   *backup       // nil until there is one
-	jobs     *jobs         // nil in some runs
+	healed   time.Duration  // when all faults ended; 0: they go on
+	probe    *probe         // nil until the faults heal
+	degraded *degradedRun   // nil in most runs
+	distance *distanceCheck // nil except in the steady phase of a run with distant nodes
+	backup   *backup        // nil until there is one
+	jobs     *jobs          // nil in some runs
 }
 
 // after calls do later.
@@ -67,6 +68,7 @@ const (
 	rngTenant
 	rngJobs
 	rngIncarnations
+	rngDistance
 )
 
 // seededReader is the source of raft's election jitter during a run.
@@ -115,6 +117,7 @@ func Run(cfg Config) (report Report, err error) {
 		for w.now < w.healed+recoveryTimeout && w.failed == nil && w.pendingRecovery() != "" {
 			w.runUntil(w.now + 500*time.Millisecond)
 		}
+		w.checkDistance()
 		w.checkFinalState()
 	}
 	for _, n := range w.nodes {
@@ -136,6 +139,9 @@ func Run(cfg Config) (report Report, err error) {
 func (w *world) createActors() {
 	w.settings = newRunSettings(w.newRNG(rngSettings, 0), w.cfg)
 	w.net = newNetwork(w.newRNG(rngNetwork, 0))
+	if w.settings.links == Distant {
+		w.net.geography = newGeography(w.newRNG(rngDistance, 0))
+	}
 	if w.settings.work == Degradation {
 		w.cfg.Length, w.cfg.Clients = degradedRunLength, degradedRunClients
 		w.degraded = newDegradedRun(w)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	crand "crypto/rand"
 	"slices"
 	"testing"
@@ -21,7 +22,7 @@ func newQuiet(t *testing.T, seed uint64) *world {
 // newQuietWith makes one of three nodes in which clients work as configured.
 func newQuietWith(t *testing.T, cfg Config) *world {
 	t.Helper()
-	cfg.Nodes, cfg.Only = 3, []int{}
+	cfg.Nodes, cfg.Only, cfg.Links = 3, []int{}, cmp.Or(cfg.Links, Near)
 	if cfg.Versions == 0 {
 		cfg.Versions = AllCurrent
 	}

@@ -32,6 +32,7 @@ const (
 	ReadNotConfirmed
 	ReadBeforeApplied
 	ReadContextReused
+	LateReadDiscarded
 	ReadByLease
 	ReadBeforeOwnTerm
 	RemovedMemberHeard
@@ -215,6 +216,7 @@ var bugs = [...]struct{ name, breaks string }{
 	ReadNotConfirmed:   {"read-not-confirmed", "a read does not ask whether the leader still leads"},
 	ReadBeforeApplied:  {"read-before-applied", "a confirmed read does not wait for the log to be applied so far"},
 	ReadContextReused:  {"read-context-reused", "all rounds of reads have one context, so that an old answer confirms new reads"},
+	LateReadDiscarded:  {"late-read-discarded", "the retry of a read discards the response to its first round, so a distant node never reads"},
 	ReadByLease:        {"read-by-lease", "a leader confirms reads by its clock alone"},
 	ReadBeforeOwnTerm:  {"read-before-own-term", "a single voter confirms a learner's read before it has committed in its term"},
 	RemovedMemberHeard: {"removed-member-heard", "a node that was removed still takes part"},
