@@ -185,6 +185,9 @@ const (
 	NameUsedTooSoon
 	MissingReplicaIgnored
 	LeavingVoterIgnored
+	CriticalZoneIgnored
+	MissingZoneIgnored
+	PlacementIgnoresZones
 
 	// Jobs.
 
@@ -355,6 +358,9 @@ var bugs = [...]struct{ name, breaks string }{
 
 	MissingReplicaIgnored: {"missing-replica-ignored", "the health check passes while a node that responds has no replica of a cell yet"},
 	LeavingVoterIgnored:   {"leaving-voter-ignored", "ok-to-stop passes for a leaving voter whose vote the cell still needs"},
+	CriticalZoneIgnored:   {"critical-zone-ignored", "the health check passes while one of three zones holds the quorum of a cell"},
+	MissingZoneIgnored:    {"missing-zone-ignored", "the health check passes while a cell runs on a node whose zone is unknown"},
+	PlacementIgnoresZones: {"placement-ignores-zones", "a cell is placed in a recovery site that no request has named"},
 
 	LateRunUnreported: {"late-run-unreported", "a cron job whose run has not started within the grace time gets no warning"},
 }
