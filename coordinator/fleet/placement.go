@@ -121,7 +121,7 @@ func (k Cluster) excludedNote(zones health.Zones) string {
 		}
 	}
 	for _, n := range k.Nodes {
-		if !zones.Admits(n.GetName()) {
+		if !zones.Admits(n.GetName()) && !slices.Contains(drained, n.GetName()) {
 			outside = append(outside, n.GetName())
 		}
 	}

@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -135,5 +136,6 @@ func (ns *clusterView) addZones(s *api.StatusResponse, members []raftnode.Member
 			cells = append(cells, &api.CellInfo{Name: c.Name, Nodes: machine.SeatNodeNames(c.Wanted)})
 		}
 	}
+	slices.SortFunc(cells[1:], func(a, b *api.CellInfo) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	s.CriticalZones = clusterhealth.ZonesOf(s.Nodes).CriticalZones(cells)
 }

@@ -58,13 +58,14 @@ func (t *textReport) addLeaderZone(nodes []sdk.NodeStatus) {
 		}
 	}
 	slices.Sort(zones)
+	attractsLeaders := func(n sdk.NodeStatus) bool { return !n.Learner && n.Zone != "" && n.Zone == n.LeaderZone }
 	switch names := Escape(strings.Join(zones, ", ")); {
 	case len(zones) == 0:
 	case len(zones) > 1:
 		t.addLine("the nodes disagree about --leader-zone (%s): start all nodes with the same setting", names)
-	case slices.ContainsFunc(nodes, func(n sdk.NodeStatus) bool { return !n.Learner && n.Zone == zones[0] }):
+	case slices.ContainsFunc(nodes, attractsLeaders):
 		t.addLine("leadership returns to zone %s", names)
 	default:
-		t.addLine("--leader-zone %s has no effect: no voter of this cell is in that zone", names)
+		t.addLine("--leader-zone %s has no effect: no voter of this cell runs in that zone with this setting", names)
 	}
 }

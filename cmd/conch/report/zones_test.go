@@ -12,6 +12,7 @@ func TestStatusWithZones(t *testing.T) {
 		"n2 follower healthy b 0.4ms n3 follower healthy a 81ms":               func(*sdk.Status) {},
 		"zones are not in use until every voter has one: start n2 with --zone": func(s *sdk.Status) { s.Nodes[1].Zone = "" },
 		"leadership returns to zone b":                                         func(s *sdk.Status) { s.Nodes[1].LeaderZone = "b" },
+		"--leader-zone a has no effect":                                        func(s *sdk.Status) { s.Nodes[1].LeaderZone = "a" },
 		"--leader-zone B has no effect":                                        func(s *sdk.Status) { s.Nodes[1].LeaderZone = "B" },
 		"the nodes disagree about --leader-zone (a, b)": func(s *sdk.Status) {
 			s.Nodes[0].LeaderZone, s.Nodes[1].LeaderZone = "b", "a"
