@@ -59,7 +59,7 @@ func deploy(ctx context.Context, s system.Placeable, l layout, parent string) (*
 	if err != nil {
 		return nil, err
 	}
-	network, err := wan.New(wan.Config{Sites: siteCount})
+	network, err := wan.New(wan.Config{Sites: siteCount, CongestionControl: "cubic"})
 	if err != nil {
 		return nil, err
 	}

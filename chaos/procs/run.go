@@ -142,7 +142,8 @@ func runChaos(ctx context.Context, cfg config) (_ *report, err error) {
 	}
 	r.logf("seed %d, %d nodes, %v, in %s, network %v, power %v", cfg.seed, cfg.nodes, cfg.length, r.cfg.dir, r.net != nil, len(r.disks) > 0)
 	if s := cfg.sites; s.enabled {
-		r.logf("three sites: round trip %v, %v Mbit/s, %v %% loss", s.roundTrip, s.megabits, s.lossPercent)
+		r.logf("three sites: round trip %v, %v Mbit/s, %v %% loss, TCP with %s, TTL %v",
+			s.roundTrip, s.megabits, s.lossPercent, s.congestionControl, s.ttl)
 	}
 	defer r.watchHostStalls()()
 	if err := r.injectFaults(ctx, report); err != nil {

@@ -29,6 +29,7 @@ type siteConfig struct {
 	lossPercent        float64
 	congestionControl  string
 	largeWriteInterval time.Duration
+	ttl                time.Duration
 }
 
 // registerFlags defines the flags of a run with sites. The defaults are the worst links that Conch supports.
@@ -38,7 +39,8 @@ func (c *siteConfig) registerFlags(f *flag.FlagSet) {
 	f.DurationVar(&c.roundTrip, "rtt", 150*time.Millisecond, "with -sites: round-trip time between two sites")
 	f.Float64Var(&c.megabits, "mbit", 10, "with -sites: bandwidth between two sites, in Mbit/s")
 	f.Float64Var(&c.lossPercent, "loss", 0.1, "with -sites: packet loss between two sites, in percent")
-	f.StringVar(&c.congestionControl, "congestion", "", "with -sites: TCP congestion control, such as cubic or bbr (default the system's)")
+	f.StringVar(&c.congestionControl, "congestion", "cubic", "with -sites: TCP congestion control, such as cubic or bbr")
+	f.DurationVar(&c.ttl, "ttl", 10*time.Second, "with -sites: TTL of all sessions")
 	f.DurationVar(&c.largeWriteInterval, "large-every", 30*time.Second, "with -sites: time between two writes of 1.4 MB")
 }
 
@@ -57,6 +59,8 @@ func (cfg config) checkSiteFlags() error {
 		return fmt.Errorf("-mbit must be at least 0.1, got %v", c.megabits)
 	case !(c.lossPercent >= 0 && c.lossPercent < 100):
 		return fmt.Errorf("-loss must be at least 0 and below 100, got %v", c.lossPercent)
+	case c.ttl < sdk.MinTTL || c.ttl > time.Minute:
+		return fmt.Errorf("-ttl must be between %v and 1m, got %v", sdk.MinTTL, c.ttl)
 	case c.largeWriteInterval <= 0:
 		return fmt.Errorf("-large-every must be positive, got %v", c.largeWriteInterval)
 	}
@@ -69,8 +73,6 @@ func (c siteConfig) link() wan.Link {
 }
 
 const (
-	// siteTTL is the shortest TTL that Conch supports across sites.
-	siteTTL = 10 * time.Second
 	// sitePace is the usual upper limit of a client's holds and pauses.
 	sitePace = 100 * time.Millisecond
 	// siteCommandPause is the time between two commands. Starting a process costs more CPU than all other clients.
@@ -79,8 +81,6 @@ const (
 	largeValueBytes = 1_400_000
 	// largeWriteTimeout is how long a large write may take.
 	largeWriteTimeout = 20 * time.Second
-	// siteOutageTime is how long a site stays cut off at least. The sessions of its clients expire in that time.
-	siteOutageTime = siteTTL + 5*time.Second
 	// siteLossFault is the name of the only kind of fault in a run with sites.
 	siteLossFault = "site lost"
 )
@@ -107,7 +107,7 @@ func (r *runner) createSiteClients() error {
 
 // newSiteClient returns a client that runs at a site, and lists that site's node first.
 func (r *runner) newSiteClient(job recorder.Job, site int, pinned bool) *worker {
-	w := r.newClient(job, siteTTL, site)
+	w := r.newClient(job, r.cfg.sites.ttl, site)
 	if !pinned {
 		all := r.cluster.Endpoints()
 		w.Endpoints, w.Pinned, w.recorder.Pinned = slices.Concat(all[site:], all[:site]), "", ""
@@ -187,12 +187,15 @@ func checkTermStays(views []leaderView, since instant) error {
 func (r *runner) writeLargeValues(ctx context.Context, until instant) {
 	for i := 0; now() < until && ctx.Err() == nil; i++ {
 		site, began := i%r.cfg.nodes, now()
-		if err := r.writeLargeValue(ctx, site, i); err == nil {
+		err := r.writeLargeValue(ctx, site, i)
+		write := fmt.Sprintf("a write of 1.4 MB through %s took %v (host stalls: %v)", r.node(site).Name,
+			(now() - began).Round(time.Millisecond), hostStallTime(r.outages.listOutages(), began, now()).Round(time.Millisecond))
+		if err == nil {
 			r.history.Count(largeWrites)
-			r.logf("wrote 1.4 MB through %s in %v", r.node(site).Name, (now() - began).Round(time.Millisecond))
+			r.logf("%s; sessions lost so far: %d", write, len(r.history.Losses()))
 		} else if ctx.Err() == nil {
-			r.logf("a write of 1.4 MB failed: %v", err)
-			r.history.Violation("a write of 1.4 MB through %s failed without a fault: %v", r.node(site).Name, err)
+			r.logf("%s, and failed: %v", write, err)
+			r.history.Violation("%s, and failed without a fault: %v", write, err)
 		}
 		recorder.Sleep(ctx, min(began+r.cfg.sites.largeWriteInterval, until)-now())
 	}
@@ -232,7 +235,7 @@ func (r *runner) loseSite(ctx context.Context, report *report, site int) {
 	}
 	r.logf("the site of %s is lost", name)
 	r.setSiteLinks(site, wan.Link{Loss: 1})
-	recorder.Sleep(ctx, siteOutageTime)
+	recorder.Sleep(ctx, r.cfg.sites.ttl+failoverTime+recoveryTime) // The sessions of the site expire, and their locks become free.
 	r.awaitProgressOf(ctx, report, now(), survivors)
 	r.setSiteLinks(site, r.cfg.sites.link())
 	r.logf("the site of %s is back", name)
@@ -242,7 +245,7 @@ func (r *runner) loseSite(ctx context.Context, report *report, site int) {
 	for _, end := range ends { // TCP's retransmission timers keep a site away for seconds after its links are back.
 		end()
 	}
-	recorder.Sleep(ctx, siteTTL+recoveryTime) // This outage must not excuse a session that the next outage ends.
+	recorder.Sleep(ctx, r.cfg.sites.ttl+recoveryTime) // This outage must not excuse a session that the next outage ends.
 }
 
 // setSiteLinks sets the links between a site and all other sites.

@@ -61,6 +61,7 @@ func TestSiteFlags(t *testing.T) {
 		"-sites -nodes 5":        "cannot be combined",
 		"-sites -rtt 2s":         "-rtt must be",
 		"-sites -mbit NaN":       "-mbit must be",
+		"-sites -ttl 1ms":        "-ttl must be",
 		"-sites -loss 100":       "-loss must be",
 		"-sites -large-every 0s": "-large-every must be",
 	} {

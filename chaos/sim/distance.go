@@ -47,8 +47,8 @@ const (
 const (
 	// siteCount is the number of sites. The nodes are assigned to the sites in turn.
 	siteCount = 3
-	// smallMessageBytes is the size up to which the transport sends an append or a payload on the main connection.
-	smallMessageBytes = 4 << 10
+	// mainWindowBytes is the size up to which the transport sends an append or a payload on an idle main connection.
+	mainWindowBytes = 64 << 10
 	// maxSharedDelay is how long a message on the main connection waits at most behind bulk data, in the buffer of a router.
 	maxSharedDelay = 100 * time.Millisecond
 	// packetBytes is the payload of one TCP packet.
@@ -80,10 +80,16 @@ type geography struct {
 type link struct {
 	sitePath
 	main, bulk connection
-	// bulkAppend is the position of the last append with entries on the bulk connection.
-	bulkAppend [2]uint64
-	// bulkPayloadUntil is when the sender learns that the last large payload has arrived.
-	bulkPayloadUntil time.Duration
+	back       time.Duration // the latency of the other direction
+	appends    flow
+	payloads   [256]flow // by their first byte
+	lastAppend [2]uint64 // the term and index of the last append with entries
+}
+
+// flow is a sequence of messages that keep their order, even if they take different connections.
+type flow struct {
+	divertedUntil time.Duration // when the sender learns that the flow's last large message has arrived
+	lastArrival   time.Duration
 }
 
 // connection is a first-in, first-out queue.
@@ -119,7 +125,8 @@ func newGeography(rng *rand.Rand) *geography {
 func (g *geography) link(from, to raftnode.NodeID) *link {
 	key := [2]raftnode.NodeID{from, to}
 	if g.links[key] == nil {
-		g.links[key] = &link{sitePath: g.paths[from.Incarnation()%siteCount][to.Incarnation()%siteCount]}
+		a, b := from.Incarnation()%siteCount, to.Incarnation()%siteCount
+		g.links[key] = &link{sitePath: g.paths[a][b], back: g.paths[b][a].latency}
 	}
 	return g.links[key]
 }
@@ -172,35 +179,27 @@ func (g *geography) sendMessage(now time.Duration, m *raftpb.Message, from, to r
 		return 0, true
 	}
 	l, size := g.link(from, to), proto.Size(m)
-	bulkInUse := now < l.bulk.lastArrival+g.latency(to, from) // The receiver has not yet confirmed the delivery.
-	if m.GetType() != raftpb.MsgApp || (size <= smallMessageBytes && !bulkInUse) {
+	if m.GetType() != raftpb.MsgApp {
 		return g.sendOnMain(now, l, size), true
 	}
 	if len(m.GetEntries()) > 0 {
 		position := [2]uint64{m.GetTerm(), m.GetIndex()}
-		if bulkInUse && position == l.bulkAppend {
+		if now < l.appends.divertedUntil && position == l.lastAppend {
 			return 0, false
 		}
-		l.bulkAppend = position
+		l.lastAppend = position
 	}
-	return g.sendOnBulk(now, l, size), true
+	return g.sendInFlow(now, l, &l.appends, size), true
 }
 
-// sendPayload queues a payload, and returns how long the payload takes. Payloads keep their order, because a leader ignores a forwarded
-// command that a later command has overtaken.
-func (g *geography) sendPayload(now time.Duration, size int, from, to raftnode.NodeID) time.Duration {
+// sendPayload queues a payload, and returns how long the payload takes. Like the real transport, the link keeps payloads with the
+// same first byte in order, because a leader ignores a forwarded command that a later command has overtaken.
+func (g *geography) sendPayload(now time.Duration, payload []byte, from, to raftnode.NodeID) time.Duration {
 	if g == nil {
 		return 0
 	}
 	l := g.link(from, to)
-	if size <= smallMessageBytes && now >= l.bulkPayloadUntil {
-		return g.sendOnMain(now, l, size)
-	}
-	transit := g.sendOnBulk(now, l, size)
-	if size > smallMessageBytes {
-		l.bulkPayloadUntil = now + transit + g.latency(to, from)
-	}
-	return transit
+	return g.sendInFlow(now, l, &l.payloads[payload[0]], len(payload))
 }
 
 // sendSnapshot returns how long a snapshot takes. A snapshot first opens its own connection, and shares the bandwidth of bulk data.
@@ -223,16 +222,29 @@ func (g *geography) sendOnMain(now time.Duration, l *link, size int) time.Durati
 	return l.main.enqueue(now, l.transmitTime(size), l.latency+shared+g.retransmitDelay(l, size))
 }
 
-// sendOnBulk queues bytes on the bulk connection. They do not overtake the earlier messages on the main connection.
-func (g *geography) sendOnBulk(now time.Duration, l *link, size int) time.Duration {
-	l.bulk.lastArrival = max(l.bulk.lastArrival, l.main.lastArrival)
-	return l.bulk.enqueue(now, l.transmitTime(size), l.latency+g.retransmitDelay(l, size))
+// sendInFlow queues a large message on the bulk connection, after one round trip that confirms the flow's earlier messages. A small
+// message takes the main connection, but waits at the sender until the flow's large messages are confirmed.
+func (g *geography) sendInFlow(now time.Duration, l *link, f *flow, size int) time.Duration {
+	arrival := f.divertedUntil + l.transmitTime(size) + l.latency
+	switch {
+	case size > mainWindowBytes:
+		start := now
+		if now >= f.divertedUntil {
+			start += l.latency + l.back
+		}
+		arrival = start + l.bulk.enqueue(start, l.transmitTime(size), l.latency+g.retransmitDelay(l, size))
+		f.divertedUntil = arrival + l.back
+	case now >= f.divertedUntil:
+		arrival = now + g.sendOnMain(now, l, size)
+	}
+	f.lastArrival = max(f.lastArrival, arrival)
+	return f.lastArrival - now
 }
 
 // retransmitDelay returns a round trip if TCP must send a packet of a message again, and otherwise 0.
 func (g *geography) retransmitDelay(l *link, size int) time.Duration {
 	if g.rng.Float64() < envelopeLoss*float64(1+size/packetBytes) {
-		return 2 * l.latency
+		return l.latency + l.back
 	}
 	return 0
 }

@@ -41,10 +41,14 @@ func TestOnlyTheMainConnectionOvertakesALargeAppend(t *testing.T) {
 	}
 }
 
-func TestPayloadsKeepTheirOrder(t *testing.T) {
+func TestPayloadsOfOneTypeKeepTheirOrder(t *testing.T) {
 	g := cornerGeography()
-	if large, small := g.sendPayload(0, largeValueBytes, 1, 2), g.sendPayload(0, 10, 1, 2); small < large {
-		t.Errorf("a small payload took %v, want it behind the large payload at %v", small, large)
+	large := g.sendPayload(0, make([]byte, largeValueBytes), 1, 2)
+	if same := g.sendPayload(0, []byte{0}, 1, 2); same < large {
+		t.Errorf("a payload of the same type took %v, want it behind the large payload at %v", same, large)
+	}
+	if other := g.sendPayload(0, []byte{1}, 1, 2); other >= large {
+		t.Errorf("a payload of another type took %v, want it before the large payload at %v", other, large)
 	}
 }
 

@@ -84,7 +84,7 @@ func (n *node) sendPayload(id raftnode.NodeID, payload []byte) bool {
 	if place := n.sampleSlot(); place != nil {
 		*place = &payloadMessage{routeTo(n, to), bytes.Clone(payload)}
 	}
-	transit := n.w.net.geography.sendPayload(n.w.now+n.lag, len(payload), n.id, to.id)
+	transit := n.w.net.geography.sendPayload(n.w.now+n.lag, payload, n.id, to.id)
 	after, times := n.w.net.deliveryDelays()
 	for _, d := range after[:times] {
 		n.w.later(n.lag+transit+d, &payloadMessage{routeTo(n, to), bytes.Clone(payload)})
