@@ -15,7 +15,7 @@ import (
 func (p *peer) runBulk(ctx context.Context, address string) {
 	for failing := false; ; {
 		pause := p.t.cfg.RetryMin
-		stream, err := p.dial(ctx, address, rpcBulk)
+		stream, err := p.dialBulk(ctx, address)
 		p.router.setBulkAvailable(err == nil)
 		if err == nil {
 			p.sendBulk(ctx, stream)
@@ -33,6 +33,34 @@ func (p *peer) runBulk(ctx context.Context, address string) {
 		}
 		failing = err != nil
 	}
+}
+
+// dialBulk opens a bulk connection with its stripes.
+func (p *peer) dialBulk(ctx context.Context, address string) (*frameStream, error) {
+	began := time.Now()
+	stream, err := p.dial(ctx, address, rpcBulk)
+	if err != nil {
+		return nil, err
+	}
+	stripes := 0
+	if time.Since(began) > nearDialTime {
+		stripes = stripesPerPeer
+	}
+	defer context.AfterFunc(ctx, stream.close)()
+	if err := p.dialStripes(ctx, address, stream, stripes); err != nil {
+		stream.close()
+		return nil, err
+	}
+	return stream, nil
+}
+
+// serveBulk passes the messages of an accepted bulk connection to the Receiver until the connection ends.
+func (p *peer) serveBulk(in *inboundStream) {
+	err := p.acceptStripes(in)
+	if err == nil {
+		err = p.deliverUntilClosed(in)
+	}
+	p.log.Debug().Err(err).Msg("bulk connection from peer closed")
 }
 
 // sendBulk writes the diverted messages to a bulk connection until the connection fails or ctx ends.

@@ -1,9 +1,11 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"strings"
 	"sync"
@@ -16,11 +18,12 @@ import (
 
 // bulkFaults injects faults into the bulk connections that a node dials. The node's first connection is its main connection.
 type bulkFaults struct {
-	dials  atomic.Int64
-	refuse atomic.Bool
-	stall  sync.RWMutex // writes block while the test holds the lock
-	mute   atomic.Bool  // writes are discarded until the next dial
-	latest atomic.Pointer[faultyConn]
+	distant bool // dials take so long that the bulk connection gets stripes
+	dials   atomic.Int64
+	refuse  atomic.Bool
+	stall   sync.RWMutex // writes block while the test holds the lock
+	mute    atomic.Bool  // writes are discarded until the next dial
+	latest  atomic.Pointer[faultyConn]
 }
 
 type faultyConn struct {
@@ -32,6 +35,9 @@ func (f *bulkFaults) dial(ctx context.Context, address string) (net.Conn, error)
 	isBulk := f.dials.Add(1) > 1
 	if isBulk && f.refuse.Load() {
 		return nil, errors.New("refused by the test")
+	}
+	if f.distant {
+		time.Sleep(nearDialTime + time.Millisecond)
 	}
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil || !isBulk {
@@ -52,17 +58,18 @@ func (c *faultyConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// forPlainAndTLS runs a test with two connected nodes, without and with TLS. The faults apply to the connections from a to b.
-func forPlainAndTLS(t *testing.T, change func(*Config, *bulkFaults), test func(t *testing.T, a, b *node, faults *bulkFaults)) {
-	for _, useTLS := range []bool{false, true} {
-		t.Run(fmt.Sprintf("TLS=%v", useTLS), func(t *testing.T) {
+// forEachLink runs a test with two connected nodes, without and with TLS and stripes.
+// The faults apply to the connections from a to b.
+func forEachLink(t *testing.T, change func(*Config, *bulkFaults), test func(t *testing.T, a, b *node, faults *bulkFaults)) {
+	for _, link := range []struct{ tls, distant bool }{{false, false}, {false, true}, {true, false}, {true, true}} {
+		t.Run(fmt.Sprintf("%+v", link), func(t *testing.T) {
 			checkLeaks(t)
 			secureA, secureB := func(*Config) {}, func(*Config) {}
-			if useTLS {
+			if link.tls {
 				ca := newTestCA(t)
 				secureA, secureB = ca.configureTLS(t, ca, 1), ca.configureTLS(t, ca, 2)
 			}
-			faults := &bulkFaults{}
+			faults := &bulkFaults{distant: link.distant}
 			b := startNode(t, 2, secureB)
 			a := startNode(t, 1, func(c *Config) {
 				secureA(c)
@@ -73,16 +80,26 @@ func forPlainAndTLS(t *testing.T, change func(*Config, *bulkFaults), test func(t
 			})
 			connectNodes(t, b, a) // The order lets b know its peer before a dials, so that the first dial of a succeeds.
 			a.Send(1, appendMessage(1, 2, 0, largeEntry))
-			receiveOrFail(t, b.got, "the first large append")
+			if got := receiveOrFail(t, b.got, "the first large append"); !bytes.Equal(got.msg.GetEntries()[0].GetData(), largeEntry) {
+				t.Fatal("the large entry arrived with other content, want it unchanged")
+			}
+			if got, want := b.connectionsFrom(1), 2+stripesPerPeer; link.distant && !faults.refuse.Load() && got != want {
+				t.Fatalf("the distant peer has %d connections, want %d", got, want)
+			}
 			test(t, a, b, faults)
 		})
 	}
 }
 
-var largeEntry = make([]byte, 1400<<10)
+// largeEntry has 1.4 MB, in which no two fragments are equal.
+var largeEntry = func() []byte {
+	b := make([]byte, 1400<<10)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+}()
 
 func TestLargeMessagesDelayOnlyTheirOwnFlow(t *testing.T) {
-	forPlainAndTLS(t, nil, func(t *testing.T, a, b *node, faults *bulkFaults) {
+	forEachLink(t, nil, func(t *testing.T, a, b *node, faults *bulkFaults) {
 		faults.stall.Lock()
 		resume := sync.OnceFunc(faults.stall.Unlock)
 		defer resume()
@@ -124,7 +141,7 @@ func TestLargeMessagesDelayOnlyTheirOwnFlow(t *testing.T) {
 
 func TestLostBulkConnectionIsReplaced(t *testing.T) {
 	quickTimeout := func(c *Config, _ *bulkFaults) {
-		c.SnapshotStallTimeout, c.PingInterval = 3*time.Second, 20*time.Millisecond
+		c.SnapshotStallTimeout, c.PingInterval = 2*time.Second, 20*time.Millisecond
 	}
 	for name, tt := range map[string]struct {
 		change func(*Config, *bulkFaults)
@@ -134,7 +151,7 @@ func TestLostBulkConnectionIsReplaced(t *testing.T) {
 			if !tt.closes {
 				tier.Require(t, tier.CI, "waits for a timeout")
 			}
-			forPlainAndTLS(t, tt.change, func(t *testing.T, a, b *node, faults *bulkFaults) {
+			forEachLink(t, tt.change, func(t *testing.T, a, b *node, faults *bulkFaults) {
 				faults.mute.Store(true)
 				a.Send(7, appendMessage(1, 2, 1, largeEntry))
 				if tt.closes {
@@ -164,7 +181,7 @@ func TestLostBulkConnectionIsReplaced(t *testing.T) {
 
 func TestRefusedBulkConnectionLosesNothing(t *testing.T) {
 	refuse := func(_ *Config, faults *bulkFaults) { faults.refuse.Store(true) }
-	forPlainAndTLS(t, refuse, func(t *testing.T, a, b *node, faults *bulkFaults) {
+	forEachLink(t, refuse, func(t *testing.T, a, b *node, faults *bulkFaults) {
 		a.Send(1, appendMessage(1, 2, 1, largeEntry))
 		receiveOrFail(t, b.got, "a large append on the main connection")
 		pollUntil(t, func() bool { return strings.Contains(a.log.String(), "cannot open the bulk connection") }, func() string {
@@ -172,8 +189,8 @@ func TestRefusedBulkConnectionLosesNothing(t *testing.T) {
 		})
 
 		faults.refuse.Store(false)
-		pollUntil(t, func() bool { return b.Stats().Connections == 2 }, func() string {
-			return fmt.Sprintf("node b has %d connections, want the main and the bulk connection", b.Stats().Connections)
+		pollUntil(t, func() bool { return b.connectionsFrom(1) >= 2 }, func() string {
+			return fmt.Sprintf("node b has %d connections, want the main and the bulk connection", b.connectionsFrom(1))
 		})
 		a.Send(1, appendMessage(1, 2, 2, largeEntry))
 		receiveOrFail(t, b.got, "a large append after the bulk connection was accepted")

@@ -76,7 +76,7 @@ type Config struct {
 
 	// MaxConnections limits the accepted connections, and MaxHandshakes the connections that are still in the handshake. At
 	// either limit, the oldest connection in the handshake is evicted; if there is none, the new connection is closed. Defaults
-	// 512 and 32.
+	// 1,024 and 64.
 	MaxConnections, MaxHandshakes int
 }
 
@@ -119,8 +119,8 @@ func (c Config) withDefaults() Config {
 	setDuration(&c.SnapshotStallTimeout, 30*time.Second)
 	setDuration(&c.SnapshotFinishTimeout, 5*time.Minute)
 	setInt(&c.MaxSnapshots, 4)
-	setInt(&c.MaxConnections, 512)
-	setInt(&c.MaxHandshakes, 32)
+	setInt(&c.MaxConnections, 1024)
+	setInt(&c.MaxHandshakes, 64)
 	return c
 }
 

@@ -7,7 +7,8 @@
 //   - The main connection carries all heartbeats, votes and responses, messages up to 4 KiB, and up to 64 KiB of other data that
 //     the peer has not confirmed yet.
 //   - The bulk connection carries the appends and payloads that exceed this window; router.go has the rules. If the peer does
-//     not offer or accept a bulk connection, all messages take the main connection.
+//     not offer or accept a bulk connection, all messages take the main connection. To a distant peer, the bulk connection
+//     is spread over four TCP connections; stripes.go says why.
 //   - A snapshot gets a connection of its own for the transfer.
 //
 // A node that has not bootstrapped or joined yet sends only one-off requests, each on a separate connection (Ask).

@@ -35,6 +35,7 @@ func seedFrames(tb testing.TB) [][]byte {
 		{kind: kindSnapshotChunk, data: []byte("chunk")},
 		{kind: kindSnapshotEnd, data: make([]byte, 12)},
 		{kind: kindSnapshotAck},
+		*stripeHeader{id: 7, number: 3}.frame(),
 	} {
 		b, err := c.encode(nil, &f)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/conch-lock/conch/internal/wire"
@@ -21,7 +22,7 @@ const protocolVersion = 1
 const helloMagic = "CNPR"
 
 // welcomeOffersBulk is a flag in the seventh byte of a welcome, which nodes up to version 1.2.0 neither send nor read. It says that
-// the node accepts rpcBulk.
+// the node accepts rpcBulk and rpcStripe.
 const welcomeOffersBulk = 1
 
 // hello is the first message of a stream:
@@ -230,7 +231,7 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 	}
 	in.rpc = call.Method
 	in.out.SetCall(call.Number)
-	if in.rpc != rpcMessages && in.rpc != rpcBulk && in.rpc != rpcSnapshot && in.rpc != rpcAsk {
+	if !slices.Contains([]string{rpcMessages, rpcBulk, rpcStripe, rpcSnapshot, rpcAsk}, in.rpc) {
 		return in, rejectionf(RefusedMessage, "unknown method %.64q: this is the peer port; clients must use the client port", in.rpc)
 	}
 	var f frame

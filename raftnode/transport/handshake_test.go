@@ -214,8 +214,8 @@ func TestRandomBytesDoNoHarm(t *testing.T) {
 	}
 	a.Send(1, heartbeatMessage(1, 2, 1))
 	receiveOrFail(t, b.got, "a message")
-	pollUntil(t, func() bool { return b.Stats().Connections == 2 }, func() string {
-		return fmt.Sprintf("want only the main and the bulk connection of the peer, got %+v", b.Stats())
+	pollUntil(t, func() bool { return b.Stats().Connections == b.connectionsFrom(1) }, func() string {
+		return fmt.Sprintf("want only the connections of the peer, got %+v", b.Stats())
 	})
 	if s, _ := a.statsOf(2); s.Connects != 1 {
 		t.Errorf("the peer's connection was disturbed: %+v", s)

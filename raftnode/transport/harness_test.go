@@ -237,6 +237,14 @@ func (n *node) statsOf(id raftnode.NodeID) (PeerStats, bool) {
 	return PeerStats{}, false
 }
 
+// connectionsFrom returns the number of open connections that a peer has dialed.
+func (n *node) connectionsFrom(id raftnode.NodeID) int {
+	p := n.peer(id)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.inboundConns)
+}
+
 // waitFor waits until the statistics of a peer satisfy a condition.
 func (n *node) waitFor(t testing.TB, id raftnode.NodeID, what string, ok func(PeerStats) bool) PeerStats {
 	t.Helper()

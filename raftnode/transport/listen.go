@@ -130,7 +130,9 @@ func (t *Transport) serve(c *conn) {
 	case rpcSnapshot:
 		in.peer.receiveSnapshot(in)
 	case rpcBulk:
-		in.peer.deliverUntilClosed(in)
+		in.peer.serveBulk(in)
+	case rpcStripe:
+		in.peer.serveStripe(in)
 	default:
 		in.peer.receive(in)
 	}

@@ -17,11 +17,12 @@ import (
 
 // peer holds the send queues and the connections for one other node.
 type peer struct {
-	t      *Transport
-	id     raftnode.NodeID
-	log    zerolog.Logger
-	router *router
-	redial chan struct{} // signaled to end the backoff and dial immediately
+	t       *Transport
+	id      raftnode.NodeID
+	log     zerolog.Logger
+	router  *router
+	redial  chan struct{}      // signaled to end the backoff and dial immediately
+	stripes chan inboundStripe // passes accepted stripes to their bulk connection
 	counters
 
 	ctx    context.Context // canceled when the peer is removed or the transport is closed
@@ -58,6 +59,7 @@ func newPeer(t *Transport, id raftnode.NodeID, addresses ...string) *peer {
 		log:                t.peerLogger(id),
 		router:             newRouter(&t.cfg),
 		redial:             make(chan struct{}, 1),
+		stripes:            make(chan inboundStripe),
 		addresses:          addresses,
 		queueing:           len(addresses) > 0,
 		inboundConns:       map[*conn]struct{}{},

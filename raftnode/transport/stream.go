@@ -21,7 +21,9 @@ type frameStream struct {
 	out   *wire.Writer
 	buf   []byte // encoded frame
 
-	offersBulk bool // the peer's welcome had the flag welcomeOffersBulk
+	offersBulk bool           // the peer's welcome had the flag welcomeOffersBulk
+	stripes    []*frameStream // the stripes of a bulk connection; see stripes.go
+	fragment   []byte         // encoded fragment
 }
 
 func newFrameStream(c *conn, codec *codec) *frameStream {
@@ -31,6 +33,9 @@ func newFrameStream(c *conn, codec *codec) *frameStream {
 // receive waits for the next frame. If the peer rejects the call, receive returns the peer's error.
 func (l *frameStream) receive(f *frame) error {
 	b, err := l.in.NextMessage()
+	if err == nil && len(l.stripes) > 0 && len(b) > 0 && frameKind(b[0]) == kindFragment {
+		b, err = l.readFragments(b)
+	}
 	if err != nil {
 		return err
 	}
@@ -46,9 +51,14 @@ func (l *frameStream) write(f *frame) error {
 	if cap(buf) <= maxReusedBufferBytes {
 		l.buf = buf
 	}
-	l.out.Add(drpcwire.KindMessage, buf)
+	if len(l.stripes) > 0 && len(buf) > fragmentBytes {
+		return l.writeFragments(buf)
+	}
+	l.writeEncoded(buf)
 	return nil
 }
+
+func (l *frameStream) writeEncoded(frame []byte) { l.out.Add(drpcwire.KindMessage, frame) }
 
 func (l *frameStream) flush() error { return l.out.Flush() }
 

@@ -16,6 +16,7 @@ import (
 const (
 	rpcMessages = "/conch.peer.v1.Peer/Messages" // carries Raft messages, payloads and pings; the peer returns pongs
 	rpcBulk     = "/conch.peer.v1.Peer/Bulk"     // like rpcMessages, for large messages; dialed only if the peer's welcome offers it
+	rpcStripe   = "/conch.peer.v1.Peer/Stripe"   // carries fragments for an rpcBulk stream
 	rpcSnapshot = "/conch.peer.v1.Peer/Snapshot" // carries a snapshot's header, chunks and trailer; the peer returns the result
 	rpcAsk      = "/conch.peer.v1.Peer/Ask"      // carries one request and its response; release 690a838 lacks this method
 )
@@ -39,6 +40,11 @@ const (
 	// These kinds may appear only in an rpcAsk stream, because nodes of older releases close the connection on an unknown kind.
 	kindAskRequest  frameKind = 11 // varint group, request
 	kindAskResponse frameKind = 12 // varint group, response
+
+	// These kinds may appear only in rpcBulk and rpcStripe streams; see stripes.go.
+	kindStripeHeader frameKind = 13
+	kindFragment     frameKind = 14 // a part of an encoded frame
+	kindLastFragment frameKind = 15 // the last part of an encoded frame
 )
 
 // frame is one DRPC message between nodes, and one item of a send queue.
@@ -126,7 +132,7 @@ func (c *codec) decode(buf []byte, f *frame) error {
 			return fmt.Errorf("transport: cannot decode a Raft message: %w", err)
 		}
 		return nil
-	case kindHello, kindWelcome, kindPing, kindPong, kindSnapshotChunk, kindSnapshotEnd, kindSnapshotAck:
+	case kindHello, kindWelcome, kindPing, kindPong, kindSnapshotChunk, kindSnapshotEnd, kindSnapshotAck, kindStripeHeader:
 		f.data = append(f.data, buf...)
 		return nil
 	default:
