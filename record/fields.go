@@ -12,11 +12,7 @@ type Field uint64
 // The field numbers. A number is never reused, even if nothing writes it any more. A field may be written only once the cell has
 // reached the field's feature level.
 //
-// Levels 4 and 5 are closed, and own the numbers below 140. Level 6 assigns numbers by area:
-//
-//	140-149  requests and lock handles
-//	150-159  cluster operations
-//	160-169  jobs and elections
+// The levels up to 6 are closed, and own the numbers below 170.
 const (
 	RightsFields Field = 10 // in an access control command: the optional fields of its records
 	GrantUntil   Field = 11 // in a role grant: the cluster time at which the grant expires

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/overlay"
+	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -23,6 +24,9 @@ import (
 // allowedChanges lists the only incompatible changes that the comparison accepts: constants whose purpose is to change.
 // Each entry is the beginning of a reported line, and must occur.
 func (r Release) allowedChanges() []string {
+	if machine.Level(r.Level) == machine.Newest {
+		return nil
+	}
 	return []string{
 		// Newest is the highest feature level that a binary supports, so each version that opens a level raises it.
 		fmt.Sprintf("%s/coordinator/machine: Newest: value changed from %d to ", module, r.Level),

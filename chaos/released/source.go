@@ -26,10 +26,21 @@ var All = []Release{
 	{Commit: "c2e00c8", Level: 3},
 	{Commit: "84e56e2", Level: 4}, // version 1.0.0
 	{Commit: "752f373", Level: 5}, // version 1.1.0
+	{Commit: "8040c79", Level: 6}, // version 1.2.0
 }
 
 // Newest returns the latest release.
 func Newest() Release { return All[len(All)-1] }
+
+// NewestBelow returns the latest release that does not support a feature level.
+func NewestBelow(level int) (newest Release) {
+	for _, r := range All {
+		if r.Level < level {
+			newest = r
+		}
+	}
+	return newest
+}
 
 // RequireTier leaves a slow comparison to the full tier, unless r is the first or the latest release.
 func (r Release) RequireTier(t testing.TB) {

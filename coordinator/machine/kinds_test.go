@@ -22,14 +22,14 @@ func TestKindsBeyondTheKindByte(t *testing.T) {
 		op := &renumberedOp{Release{Request: Request{Session: 1, Sequence: 2}, Name: "a", Token: 3, Ended: true}, byte(kind)}
 		want := Command{Origin: 4, Request: 5, Judged: 6, Op: op}
 		encoded := want.Append(nil)[4:]
-		got, err := decodeCommand(record.NewReader(encoded), newRenumbered, 6)
+		got, err := decodeCommand(record.NewReader(encoded), newRenumbered, openLevel)
 		if err != nil || !reflect.DeepEqual(got, want) {
 			t.Fatalf("kind %d was decoded as %+v: %v", kind, got, err)
 		}
 		// A closed level rejects the command, and can still respond to its sender.
-		got, err = decodeCommand(record.NewReader(encoded), newRenumbered, 5)
+		got, err = decodeCommand(record.NewReader(encoded), newRenumbered, closedLevel)
 		if err == nil || !strings.Contains(err.Error(), "is not known") || got.Origin != 4 || got.Request != 5 {
-			t.Fatalf("at level 5, kind %d was decoded as %+v: %v", kind, got, err)
+			t.Fatalf("at level %d, kind %d was decoded as %+v: %v", closedLevel, kind, got, err)
 		}
 	}
 }

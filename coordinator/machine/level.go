@@ -11,7 +11,7 @@ import (
 // serve. The level is part of the replicated state. It rises when an entry of a higher level is applied, and never falls. At a
 // lower level, this binary writes the same bytes as the releases of that level, so that both can run in one cell.
 //
-// Each level adds the following. Only the newest level may still change, until it is released:
+// Each level adds the following. A level is closed once a release has it, and new data then opens the next level:
 //
 //	2  the first release
 //	3  the reply cache stores codes and numbers instead of messages ([Reply]);
@@ -56,10 +56,10 @@ import (
 //	   grants that are renewed and released through a [Handle], and their sessions ([sessions.Table.Detach]);
 //	   sessions that open together with their first claim, and never open again ([OpenSession]);
 //	   closed by version 1.1.0
-//	6  open until version 1.2.0 is released:
-//	   one rules number in the header instead of a flag for each rule ([Header]); command kinds above 30;
+//	6  one rules number in the header instead of a flag for each rule ([Header]); command kinds above 30;
 //	   a forced [Break] ends the wait after a restore; a [Resize] to the capacity in use is stored;
-//	   the history records that a leader has failed its health check ([Resign])
+//	   the history records that a leader has failed its health check ([Resign]);
+//	   closed by version 1.2.0
 //
 // The effect of an entry at a given level never changes once a binary with that level is in use. Each addition comes with a
 // recorded log and the hash of the resulting state, which tests check.

@@ -22,10 +22,10 @@ import (
 
 // closedLevel is the highest level that a release has. The lists below describe the closed levels, and change only
 // when a release closes another level.
-const closedLevel Level = 5
+const closedLevel Level = 6
 
 // firstOpenField is the lowest number that a field of an open level may have.
-const firstOpenField record.Field = 140
+const firstOpenField record.Field = 170
 
 // closedFields lists the fields of each closed level.
 var closedFields = [closedLevel + 1]map[string]record.Field{
@@ -42,6 +42,7 @@ var closedFields = [closedLevel + 1]map[string]record.Field{
 		"ResizedCapacity": 120, "TxnJobAudit": 125, "Detached": 126,
 		"RecordOperators": 130, "OperatorIdentity": 131, "NonceCreated": 133, "FirstClaim": 134,
 	},
+	6: {"ForceBreak": 140, "PinCapacity": 141, "RulesNumber": 149, "Unhealthy": 160},
 }
 
 // closedKinds lists the commands of each closed level, in the order of their kinds.
@@ -56,6 +57,12 @@ var closedKinds = [closedLevel + 1][]Op{
 }
 
 const closedTables = "abcdelmnoqstuwz"
+
+// closedRules is the highest rules number of the closed levels.
+const closedRules rulesNumber = 2
+
+// openLevel is the level to which new data belongs. Newest reaches it with the first such addition.
+const openLevel = closedLevel + 1
 
 // openTables lists the row tables that are new in the open level.
 const openTables = ""
@@ -74,10 +81,40 @@ func TestClosedFields(t *testing.T) {
 	}
 	for name, literal := range declared {
 		number, err := strconv.ParseUint(literal, 10, 64)
-		if f := record.Field(number); err != nil || f < firstOpenField || Level(f.Level()) != Newest {
+		if f := record.Field(number); err != nil || f < firstOpenField || Level(f.Level()) != openLevel {
 			t.Errorf("new field %s = %s has level %d: it must have level %d and a literal number of at least %d",
-				name, literal, f.Level(), Newest, firstOpenField)
+				name, literal, f.Level(), openLevel, firstOpenField)
 		}
+	}
+}
+
+// TestClosedRules checks that entries of a closed level have a rules number that its releases know.
+func TestClosedRules(t *testing.T) {
+	var h Header
+	if _, err := h.read((&Header{Level: closedLevel}).Append(nil)); err != nil {
+		t.Fatal(err)
+	}
+	if h.rules != closedRules {
+		t.Errorf("an entry of level %d has rules number %d, want %d: new rules belong to level %d", closedLevel, h.rules, closedRules, openLevel)
+	}
+}
+
+// TestNewestLevelHasAnAddition checks that Newest rises only together with new data, because a higher level ends the rollback
+// to the last release.
+func TestNewestLevelHasAnAddition(t *testing.T) {
+	hasAddition := openTables != "" || newestRules > closedRules
+	for kind := range byte(math.MaxUint8) {
+		hasAddition = hasAddition || (newOp(kind) != nil && kindLevel(kind) == openLevel)
+	}
+	for f := firstOpenField; f < 2*firstOpenField; f++ {
+		hasAddition = hasAddition || f.Level() != 0
+	}
+	want := closedLevel
+	if hasAddition {
+		want = openLevel
+	}
+	if Newest != want {
+		t.Errorf("Newest is %d, want %d", Newest, want)
 	}
 }
 
@@ -96,8 +133,8 @@ func TestClosedKinds(t *testing.T) {
 		if kindLevel(kind) <= closedLevel {
 			t.Errorf("kind %d is decoded at the closed level %d", kind, kindLevel(kind))
 		}
-		if op := newOp(kind); op != nil && MinLevel(op) != Newest {
-			t.Errorf("new command %T needs level %d: it must need level %d", op, MinLevel(op), Newest)
+		if op := newOp(kind); op != nil && MinLevel(op) != openLevel {
+			t.Errorf("new command %T needs level %d: it must need level %d", op, MinLevel(op), openLevel)
 		}
 	}
 }
@@ -118,7 +155,7 @@ func TestClosedTables(t *testing.T) {
 	slices.Sort(listed)
 	if !bytes.Equal(declared, listed) {
 		t.Errorf("the declared tables are %q, want %q: list a new table in openTables, and write to it only at level %d",
-			declared, listed, Newest)
+			declared, listed, openLevel)
 	}
 	for seed := range 10 {
 		rapid.Custom(func(rt *rapid.T) bool {

@@ -56,7 +56,7 @@ func (w *entryGenerator) drawInt(n int, what string) int {
 func (w *entryGenerator) drawHeader() Header {
 	w.now += int64(w.drawInt(3, "millis")) * 40
 	if w.drawInt(40, "rise") == 0 {
-		w.level = max(w.level, []Level{w.maxLevel, 4, closedLevel}[w.drawInt(3, "level")])
+		w.level = max(w.level, []Level{w.maxLevel, 4, 5}[w.drawInt(3, "level")])
 	}
 	h := Header{
 		Level:           w.level,

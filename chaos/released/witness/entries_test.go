@@ -15,19 +15,20 @@ import (
 // generator reads the current holders from the state. Some commands are repeated, late, out of range or corrupted.
 type entryGenerator struct {
 	*rand.Rand
-	machine *machine.Machine
-	millis  int64
-	request uint64
-	newest  map[sessions.ID]sessions.Sequence
-	heard   uint64
-	sent    []machine.Op // Earlier operations, which may be repeated.
-	large   bool         // Some values are large.
-	lasting bool         // A single long-lived session acknowledges no reply.
-	level   machine.Level
-	target  machine.Level    // the level to which the entries rise
-	rises   int              // the number of entries until the next rise
-	cacher  sessions.ID      // the session that caches a lock
-	broken  *machine.Release // for a grant that an operator has just broken
+	machine  *machine.Machine
+	millis   int64
+	request  uint64
+	newest   map[sessions.ID]sessions.Sequence
+	heard    uint64
+	sent     []machine.Op // Earlier operations, which may be repeated.
+	large    bool         // Some values are large.
+	lasting  bool         // A single long-lived session acknowledges no reply.
+	level    machine.Level
+	target   machine.Level    // the level to which the entries rise
+	rises    int              // the number of entries until the next rise
+	cacher   sessions.ID      // the session that caches a lock
+	restored []*machine.Break // for the grants that the last restore has ended
+	broken   *machine.Release // for a grant that an operator has just broken
 }
 
 // newEntryGenerator returns a generator whose entries begin at the level of the first release. Depending on the seed, the level rises
@@ -134,6 +135,8 @@ func (w *entryGenerator) nextOp() machine.Op {
 	}
 	var op machine.Op
 	switch {
+	case (w.level >= 6 && w.oneIn(8)) || (w.target >= 6 && w.oneIn(200)):
+		op = w.level6Op()
 	case (w.level >= 5 && w.oneIn(4)) || (w.target >= 5 && w.oneIn(100)):
 		op = w.level5Op()
 	case (w.level >= 4 && w.oneIn(2)) || w.oneIn(100):

@@ -41,6 +41,9 @@ func TestSameAsReleased(t *testing.T) {
 			if r.Level >= 5 {
 				met.checkLevel5(t)
 			}
+			if r.Level >= 6 {
+				met.checkLevel6(t)
+			}
 		})
 	}
 }
@@ -58,6 +61,10 @@ func TestSeesDifference(t *testing.T) {
 		{"84e56e2", "coordinator/machine/first.go", "m.tx.Jump(c.Above)", "m.tx.Jump(c.Above + 1)"},
 		{"752f373", "coordinator/machine/usednonces.go", "maxNonceSkewMillis = 10_000", "maxNonceSkewMillis = 9_000"},
 		{"752f373", "coordinator/machine/handle.go", "case held+waiting == 0:", "case held == 0 && waiting < 0:"},
+		{"8040c79", "coordinator/machine/session.go", "m.header.rules >= earlyNonceRules", "m.header.rules > earlyNonceRules"},
+		{"8040c79", "coordinator/machine/restorewait.go", "the wait follows a restore", "this wait follows a restore"},
+		{"8040c79", "coordinator/machine/resize.go", "(resized || !o.Pin)", "(resized || o.Pin)"},
+		{"8040c79", "coordinator/machine/campaign.go", "note.Unhealthy = true", "note.Unhealthy = false"},
 	} {
 		source := released.NeedMachines(t)
 		file := "chaos/released/code/" + x.release + "/" + x.file
@@ -102,6 +109,13 @@ func compareRandomLog(seed uint64, level machine.Level, entries int, met situati
 	}()
 	w.machine = current
 	for i := range uint64(entries) {
+		if i == 200 && current.Level() >= 6 { // The generator finds no session after a restore, so the restore comes late.
+			if err := w.restoreFromBackup(old); err != nil {
+				return fmt.Errorf("restore: %w", err)
+			}
+		}
+		index, term := current.Applied()
+		index, term = index+1, max(term, 1+i/50)
 		data, ops := w.nextEntry()
 		err := func() error {
 			if len(data) > 0 && machine.Level(data[0]) > current.Level() {
@@ -111,9 +125,9 @@ func compareRandomLog(seed uint64, level machine.Level, entries int, met situati
 			}
 			before := observe(current)
 			current.Begin()
-			if err := current.Apply(i+1, 1+i/50, data); errors.Is(err, record.ErrField) {
+			if err := current.Apply(index, term, data); errors.Is(err, record.ErrField) {
 				current.Commit()
-				return bothStop(old, i+1, 1+i/50, data)
+				return bothStop(old, index, term, data)
 			} else if err != nil {
 				return err
 			}

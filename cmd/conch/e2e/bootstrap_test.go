@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
@@ -130,14 +131,20 @@ func TestFoundingWithReleasedNodes(t *testing.T) {
 // and can create cells.
 func TestBootstrapWithLastRelease(t *testing.T) {
 	t.Parallel()
-	r := released.Newest()
+	_, newest := coordinator.Levels()
+	for r, waits := range map[released.Release]string{released.Newest(): "", released.NewestBelow(newest): "n3 runs an older version"} {
+		t.Run(r.Commit, func(t *testing.T) { bootstrapWithRelease(t, r, waits) })
+	}
+}
+
+func bootstrapWithRelease(t *testing.T, r released.Release, waits string) {
 	old := r.NeedProgram(t)
 	c := prepareCluster(t)
 	c.Nodes()[2].Binary = old
 	startAll(t, c)
-	waitForLevel(t, c, r.Level, "n3 runs an older version")
+	waitForLevel(t, c, r.Level, waits)
 	mustRun(t, binary, c.Nodes()[0], "cells create billing")
-	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, "n3 runs an older version")
+	awaitCellLevel(t, c.Nodes()[0], "billing", r.Level, waits)
 	checkSameState(t, c, dialCluster(t, c))
 	checkSameState(t, c, dialCell(t, c, "billing"))
 }

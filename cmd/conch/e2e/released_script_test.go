@@ -70,6 +70,9 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	if r.Level >= 5 {
 		u.useLevel5Features()
 	}
+	if r.Level >= 6 {
+		u.useLevel6Features()
+	}
 	u.runCommand("hash")
 	u.runCommand("leader transfer n1")
 	u.runCommand("bench own --clients 2 --duration 100ms")

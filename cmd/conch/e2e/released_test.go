@@ -159,6 +159,7 @@ var uncoveredFields = map[released.Release][]string{
 		"memory_limit_bytes", "memory_warning", "moved", "omitted_cells", "other_administrators", "own", "providers",
 		"short_of_memory", "spare", "too_large", "unfit", "usual_ms",
 	},
+	released.All[4]: {},
 }
 
 // checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an

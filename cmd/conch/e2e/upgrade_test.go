@@ -22,13 +22,15 @@ import (
 
 // TestUpgrade upgrades three nodes from a release to the current version, one by one, under load and with rollbacks in
 // between. No session may be lost, no request may fail, tokens must increase, and all data that the release wrote must be
-// readable. Then the feature level rises, and the released binary can no longer open the data. A release that supports
-// cells is upgraded with several cells; see upgradeCells.
+// readable. Then the feature level rises, and the released binary can no longer open the data. If the release has the
+// newest level, all nodes are rolled back instead. A release that supports cells is upgraded with several cells; see upgradeCells.
 func TestUpgrade(t *testing.T) {
 	t.Parallel()
 	for _, r := range released.All {
 		t.Run(r.Commit, func(t *testing.T) {
-			r.RequireTier(t)
+			if _, newest := coordinator.Levels(); r != released.NewestBelow(newest) { // CI also tests the last rise of the level.
+				r.RequireTier(t)
+			}
 			t.Parallel()
 			runUpgrade(t, r)
 		})
@@ -84,7 +86,7 @@ func runUpgrade(t *testing.T, r released.Release) {
 		for _, l := range loads { // Each binary leads cells with nodes of both versions, and leaders are replaced too.
 			l.transferLeader(n.Name)
 		}
-		if step.waits != "" {
+		if step.waits != "" && r.Level < newest {
 			waitForLevel(t, c, r.Level, step.waits)
 		}
 		if cells != nil && i == 1 { // n1 and n2 are upgraded, and n2 is rolled back next.
@@ -100,7 +102,15 @@ func runUpgrade(t *testing.T, r released.Release) {
 	if cells != nil {
 		cells.checkAll(newest, "")
 	}
-	checkOldBinaryRejectsData(t, c.Nodes()[2], r, then)
+	if r.Level < newest {
+		checkOldBinaryRejectsData(t, c.Nodes()[2], r, then)
+	} else {
+		for _, n := range c.Nodes() {
+			replaceBinary(t, n, then)
+			must(t, c.Healthy(timeoutContext(t, 30*time.Second)))
+		}
+		cells.checkAll(newest, "")
+	}
 	for _, l := range loads {
 		l.waitForProgress(t)
 		l.stopAndVerify(t)

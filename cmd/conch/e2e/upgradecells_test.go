@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -48,7 +49,11 @@ func (u *upgradeCells) checkMixed() {
 	mustRun(t, binary, n2, "cells create "+restoredCell+" --from", backup)
 	mustRun(t, binary, n2, "cells create "+mixedCell)
 	mustRun(t, binary, n2, "--cell "+mixedCell+" kv put origin release")
-	u.checkAll(u.release.Level, "n3 runs an older version")
+	waits := ""
+	if _, newest := coordinator.Levels(); u.release.Level < newest {
+		waits = "n3 runs an older version"
+	}
+	u.checkAll(u.release.Level, waits)
 }
 
 // checkAll waits until every cell is at a level, and checks that its replicas agree and have their data.
