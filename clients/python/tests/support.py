@@ -83,9 +83,10 @@ def spy(client, observe):
 
 
 class Relay:
-    """A TCP proxy in front of the node. While it is cut, it closes every connection."""
+    """A TCP proxy in front of the node. While it is cut, it closes every connection. It delays data by half a round trip."""
 
-    def __init__(self):
+    def __init__(self, round_trip=0):
+        self._delay = round_trip / 2
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.endpoint = f"127.0.0.1:{self._listener.getsockname()[1]}"
         self._sockets, self._cut = [], False
@@ -104,6 +105,7 @@ class Relay:
     def _copy(self, source, target):
         with contextlib.suppress(OSError):
             while (data := source.recv(65536)) and not self._cut:
+                time.sleep(self._delay)
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)

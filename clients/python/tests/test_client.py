@@ -3,17 +3,19 @@
 import asyncio
 import contextlib
 import http.server
+import inspect
 import json
 import logging
 import pickle
 import ssl
 import threading
+import typing
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import conch
 import pytest
-from support import TIMEOUT, cli, free, raises, rpc, shown, spy, until
+from support import TIMEOUT, async_until, cli, free, raises, rpc, shown, spy, until
 
 
 def test_released_names():
@@ -21,6 +23,23 @@ def test_released_names():
     for name in [*names.split(), "lock", "elect", "once", "resize", "get"]:
         assert name in conch.__all__ and getattr(conch, name).__module__ == "conch"
     assert pickle.loads(pickle.dumps(conch.Lost("CLAIM_BROKEN", "why"))).code == "CLAIM_BROKEN"
+
+
+@pytest.mark.parametrize("function", ["lock", "elect", "lead", "once", "resize", "get"])
+def test_a_function_of_the_module_has_the_help_of_its_method(function):
+    assert inspect.getdoc(getattr(conch, function)).startswith(inspect.getdoc(getattr(conch.Client, function)))
+
+
+def test_the_help_of_lock_explains_every_option():
+    options = list(inspect.signature(conch.lock).parameters)[1:]
+    assert [option for option in options if f"\n{option}:" not in inspect.getdoc(conch.lock)] == []
+
+
+def test_all_public_annotations_can_be_resolved():
+    for public in [getattr(conch, name) for name in conch.__all__]:
+        typing.get_type_hints(public)
+        for name, method in inspect.getmembers(public, inspect.isfunction):
+            assert name.startswith("_") or "return" in typing.get_type_hints(method), name
 
 
 def test_endpoints_as_a_list(name, relay, caplog, monkeypatch):
@@ -68,6 +87,8 @@ def test_invalid_options(client, name, options):
 def test_requests_that_are_rejected(client, name):
     with raises("INVALID_ARGUMENT"):
         client.lock(name, and_=[name]).acquire()
+    with pytest.raises(conch.ConchError, match="at_least requires an exclusive lock"):
+        client.lock(name, shared=True, at_least=1).acquire()
     with client.lock(name) as lock, raises("INVALID_ARGUMENT"):
         lock.transfer("1")
 
@@ -122,6 +143,65 @@ def test_close(client, name):
     for call in client.lock(name).acquire, lambda: client.get(name), lambda: next(client.watch(name)):
         with raises("CLOSED"):
             call()
+
+
+@pytest.mark.parametrize("granted", [False, True])
+def test_close_withdraws_the_request_of_a_waiter_that_does_not_run(client, name, granted):
+    """The waiter is a task whose event loop is blocked. A daemon thread may not run again either, if the process exits."""
+    blocker = conch.lock(name)
+
+    async def wait():
+        async with client.lock(name, ttl=600):
+            pytest.fail("the body ran after close()")
+
+    async def main():
+        waiter = asyncio.ensure_future(wait())
+        await async_until(lambda: shown(name).get("waiterCount"))
+        if granted:
+            blocker.release()
+        client.close()
+        assert not shown(name).get("waiterCount")
+        assert free(name) == granted
+        with raises("CLOSED"):
+            await waiter
+
+    blocker.acquire()
+    asyncio.run(main())
+    blocker.release()
+
+
+def test_close_just_before_a_with_statement_gets_its_lock(client, name):
+    lock = client.lock(name, ttl=600)
+    freed = []
+
+    def close_at_the_grant(_, hold):
+        if hold:
+            client.close()
+            freed.append(free(name))
+
+    lock._lock.holds.remember = close_at_the_grant
+    with raises("CLOSED"), lock:
+        pytest.fail("the body ran after close()")
+    assert freed == [True]
+
+
+@pytest.mark.parametrize("unanswered", ["CancelClaim", "OpenSession"])
+def test_close_warns_of_a_request_that_it_cannot_withdraw(client, name, caplog, monkeypatch, unanswered):
+    monkeypatch.setattr(conch._hold, "_LEAST", 0.2)
+    sent = threading.Event()
+
+    def lose(method, _):
+        if method == unanswered:
+            sent.set()
+            raise conch.ConchError("UNKNOWN_OUTCOME", "the node does not answer")
+
+    spy(client, lose)
+    with ThreadPoolExecutor(1) as pool, conch.lock(name):
+        waiting = pool.submit(client.lock(name).acquire)
+        until(lambda: sent.is_set() or shown(name).get("waiterCount"))
+        client.close()
+        assert until(lambda: caplog.text).count(f"so {name} may stay held for up to 10 s") == 1
+        assert waiting.exception(TIMEOUT).code == "CLOSED"
 
 
 def test_another_thread_closes_a_watch(client, name):

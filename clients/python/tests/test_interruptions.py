@@ -218,6 +218,35 @@ def test_only_a_lock_from_acquire_stays_held_without_a_reference(client, name, c
     assert free(name + "/kept")
 
 
+@pytest.mark.parametrize("kept", ["lock", "yielded"])
+def test_a_lock_outlives_its_exit_stack_while_it_can_be_reached(client, name, caplog, kept):
+    with contextlib.ExitStack() as stack:
+        objects = {"lock": client.lock(name, ttl=600)}
+        objects["yielded"] = stack.enter_context(objects["lock"])
+        stack.pop_all()
+    objects = [objects[kept]]
+    until(lambda: f"keeping '{name}'" in caplog.text)
+    objects[0].check()
+    assert not free(name)
+    objects.clear()
+    until(lambda: gc.collect() >= 0 and free(name))
+    assert caplog.text.count(f"keeping '{name}'") == 1
+
+
+def test_an_exception_before_the_first_line_of_exit_frees_a_reachable_lock(client, name):
+    def trace(frame, *_):
+        if frame.f_code.co_name == "__exit__" and frame.f_code.co_filename.startswith(str(PACKAGE)):
+            raise TimeoutError
+
+    lock = client.lock(name, ttl=600)
+    try:
+        with pytest.raises(TimeoutError), lock:
+            sys.settrace(trace)
+    finally:
+        sys.settrace(None)
+    until(lambda: free(name))
+
+
 def test_a_stored_exit_method_does_not_end_another_lock(client, name):
     first, second, canary = (client.lock(f"{name}/{i}") for i in range(3))
     with contextlib.ExitStack() as stack:

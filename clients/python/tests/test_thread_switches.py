@@ -31,7 +31,8 @@ def test_acquire_returns_while_the_monitor_checks_the_guard(client, name, pause)
     def pause_monitor(*_):
         if not pause.reached.is_set():
             guard = lock._hold().guard
-            lock._hold().guard = lambda: pause.wait() or guard()
+            is_over = guard.is_over
+            guard.is_over = lambda: pause.wait() or is_over()
             pause.reached.wait(TIMEOUT)
 
     spy(client, pause_monitor)

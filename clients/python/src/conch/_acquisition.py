@@ -23,7 +23,7 @@ from ._transport import _Body
 from ._workers import _log_later, _workers
 
 _DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
-_UPGRADE_TIMEOUT = 1.0  # seconds that a new cluster may take to enable its newest features
+_UPGRADE_TIMEOUT = 3.0  # seconds that a new cluster may take to enable its newest features
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
 
 

@@ -9,13 +9,20 @@ import weakref
 from concurrent.futures import Future
 from contextvars import ContextVar
 from types import FrameType
-from typing import Any, Optional, Union
+from typing import Any, Optional, Protocol, Union
 
-_Runner = Union["asyncio.Task[Any]", "Future[Any]", threading.Thread]
+from ._green import _green
+
+
+class _Greenlet(Protocol):
+    dead: bool
+
+
+_Runner = Union["asyncio.Task[Any]", "Future[Any]", threading.Thread, _Greenlet]
 
 
 class _Caller:
-    """A task, a thread, or one job of a thread pool.
+    """A task, a thread, a greenlet, or one job of a thread pool.
 
     The pools of web frameworks run each job in a copy of the request's context. A caller lives in a context variable, so each such
     job is a caller of its own, which is collected when the job ends.
@@ -34,12 +41,17 @@ def _running_task() -> Optional[asyncio.Task[Any]]:
 
 
 def _caller() -> _Caller:
-    runner: _Runner = _running_task() or _executor_job() or threading.current_thread()
+    runner: _Runner = _running_task() or _executor_job() or _thread_or_greenlet()
     caller = _current_caller.get()
     if caller is None or caller.runner() is not runner:
         caller = _Caller(runner)
         _current_caller.set(caller)
     return caller
+
+
+def _thread_or_greenlet() -> Union[threading.Thread, _Greenlet]:
+    green = _green()
+    return green.current() if green else threading.current_thread()
 
 
 def _executor_job() -> Optional[Future[Any]]:
@@ -69,4 +81,6 @@ def _has_ended(caller: Optional[_Caller]) -> bool:
     runner = caller.runner() if caller else None
     if isinstance(runner, threading.Thread):
         return not runner.is_alive()
-    return runner is None or runner.done()
+    if isinstance(runner, (asyncio.Future, Future)):
+        return runner.done()
+    return runner is None or runner.dead

@@ -21,7 +21,7 @@ from ._lock import _finish_release, _Lock
 from ._loss import _LossHandler
 from ._messages import Candidate, Predecessor, _lossy_value, _read_or_missing, _utf8
 from ._options import _Duration, _timeout_seconds
-from ._scope import _enters_scope, _exits_scope, _Scope
+from ._scope import _enter_scope, _exits_scope, _Scope
 
 _C = TypeVar("_C", bound="_Claim")
 
@@ -40,12 +40,11 @@ class _Claim:
     and shares the attributes that a program sets.
     """
 
-    __slots__ = "_lock", "_pinned", "_entered", "__dict__", "__weakref__"
+    __slots__ = "_lock", "_pinned", "__dict__", "__weakref__"
 
     def __init__(self, lock: _Lock, hold: Optional[_Hold] = None) -> None:
         self._lock = lock
         self._pinned = hold  # the acquisition for which a with statement has yielded this object, until it acquires again
-        self._entered: Optional[_Claim] = None  # the object whose __enter__ was called directly; its collection ends the hold
 
     def __repr__(self) -> str:
         hold = self._hold()
@@ -73,19 +72,19 @@ class _Claim:
 
     @property
     def name(self) -> str:
-        """The name of the lock or election; with or_, that of the lock that was granted."""
+        """The name of the lock or election. With or_, this is the name of the lock that was granted."""
         hold = self._hold()
         return hold.name if hold else self._lock.options.name
 
     @property
     def token(self) -> int:
-        """Larger than those of all earlier holders."""
+        """The fencing token, which is larger than the tokens of all earlier holders; 0 before the lock is acquired."""
         hold = self._hold()
         return hold.token if hold else 0
 
     @property
     def session(self) -> str:
-        """The session that holds it, under which operators see this process."""
+        """The ID of the session (lease) that holds the lock, as conch sessions ls shows it."""
         hold = self._hold()
         return hold.session if hold else ""
 
@@ -113,22 +112,21 @@ class _Claim:
         return Predecessor(int(p.get("token", 0)), p.get("session", ""), ended, _lossy_value(p), *operator)
 
     def locked(self) -> bool:
-        """Report whether this object holds the lock."""
+        """Return True if this object holds the lock."""
         return self.remaining() > 0
 
     def remaining(self) -> float:
-        """Return for how many seconds the lock is safe if nothing more is heard; 0: it is lost."""
+        """Return for how many seconds the lock stays valid without another renewal, or 0 if it is not held."""
         hold = self._hold()
         return max(0.0, min(hold.deadline, hold.max_hold_deadline) - _now()) if hold and hold.token and not hold.over() else 0.0
 
     def check(self) -> None:
-        """Raise Lost if the lock may be another's."""
+        """Raise Lost unless the lock is still held. This sends no request, so call it before each step of the protected work."""
         self._checked(_caller())
 
-    @_enters_scope
     @_coroutine_function
-    def __aenter__(self: _C, *, scope: Optional[_Scope] = None) -> Coroutine[Any, Any, _C]:
-        return self._enter(scope, self._lock.options.wait, blocking=False)
+    def __aenter__(self: _C) -> Coroutine[Any, Any, _C]:
+        return self._enter(self._scope("__aexit__"), self._lock.options.wait, blocking=False)
 
     @_exits_scope
     @_coroutine_function
@@ -138,15 +136,19 @@ class _Claim:
     ) -> Coroutine[Any, Any, None]:
         return self._exit(scope, error, blocking=False)
 
-    async def _enter(self: _C, statement: Optional[_Scope], wait: Optional[float], blocking: bool) -> _C:
-        scope = statement or _Scope(weakref.ref(self))
+    def _scope(self, exit_name: str) -> _Scope:
+        """Return the scope for the program's call of __enter__ or __aenter__."""
+        scope = _enter_scope(self, exit_name)
+        scope.guard.lock = weakref.ref(self._lock)
+        return scope
+
+    async def _enter(self: _C, scope: _Scope, wait: Optional[float], blocking: bool) -> _C:
         try:
             hold = await self._lock.acquire(scope, wait, _caller(), blocking, scoped=True)
             self._pinned, yielded = None, object.__new__(type(self))
             _Claim.__init__(yielded, self._lock, hold)
             yielded.__dict__ = vars(self)
-            if not statement:
-                yielded._entered = self
+            if not scope.guard.awaits_exit():
                 self._lock.holds.entered_directly[hold] = None
             return yielded
         except BaseException:
@@ -159,7 +161,10 @@ class _Claim:
         """End a with statement, and return the wait for the release. That raises Lost if the work was not protected until its end."""
         caller, holds = _caller(), self._lock.holds
         hold = scope.hold if scope else None
-        if not hold or hold.options is not self._lock.options:
+        if scope and hold and hold.options is not self._lock.options:
+            scope.guard.disregard_exit()
+            hold = None
+        if not hold:
             hold = self._pinned if self._pinned in holds.entered_directly else holds.to_exit(caller)
         elif scope:
             scope.hold = None  # a program may have stored the method, and call it again
@@ -185,7 +190,6 @@ class _Claim:
         return 0 if not blocking else self._lock.options.wait if seconds is None or seconds < 0 else seconds
 
     async def _acquire(self, scope: _Scope, wait: Optional[float], caller: _Caller, blocking: bool) -> bool:
-        scope.guard = weakref.ref(scope)  # in case a second exception interrupts the withdrawal
         try:
             hold = await self._lock.acquire(scope, wait, caller, blocking, scoped=False)
             self._pinned = hold.guard = None
@@ -216,7 +220,7 @@ class _Claim:
         if not hold or not hold.token or hold.over():
             return True
         await _wait_for((hold.ended,), _timeout_seconds(timeout), blocking)
-        return not hold.is_live()
+        return hold.over() is not None
 
     async def _put(self, key: str, value: str, temporary: bool, caller: _Caller, blocking: bool) -> None:
         _utf8(value)
@@ -249,15 +253,19 @@ class _Claim:
 
 
 class Claim(_Claim):
-    """A lock or a leadership, held within a with statement, or from acquire() to release().
+    """A distributed lock or a leadership, held within a with statement, or from acquire() to release().
 
-    Threads can share it and use it repeatedly. It admits as many of them at a time as the lock allows, each with a session of its
-    own. A with statement yields an object that stands for that one acquisition, in any thread.
+    Threads can share the object and use it repeatedly. It admits as many threads at a time as the lock allows, each with a
+    session of its own. A with statement yields an object that stands for that one acquisition, in any thread.
     """
 
-    @_enters_scope
-    def __enter__(self, *, scope: Optional[_Scope] = None) -> Claim:
-        return _complete(self._enter(scope, self._lock.options.wait, blocking=True))
+    def __enter__(self) -> Claim:
+        scope = self._scope("__exit__")
+        try:
+            return _complete(self._enter(scope, self._lock.options.wait, blocking=True))
+        except BaseException:
+            scope.give_back()
+            raise
 
     @_exits_scope
     def __exit__(
@@ -267,7 +275,10 @@ class Claim(_Claim):
         _complete(self._exit(scope, error, blocking=True))
 
     def acquire(self, blocking: bool = True, timeout: Optional[_Duration] = None) -> bool:
-        """Take the lock, as that of a threading.Lock. False: it is held by another. Without arguments it waits as lock() said."""
+        """Acquire the lock, like threading.Lock.acquire. Return False if it was not granted in time.
+
+        Without a timeout, the option wait of the lock applies.
+        """
         scope = _Scope()
         try:
             return _complete(self._acquire(scope, self._wait_of(blocking, timeout), _caller(), True))
@@ -276,35 +287,38 @@ class Claim(_Claim):
             raise
 
     def release(self, *, token: Optional[int] = None) -> None:
-        """Give the lock back. It raises Lost if the lock was lost; a second time does nothing.
+        """Release the lock. Raise Lost if the lock was lost before. A second call does nothing.
 
-        A thread that has called acquire() releases only its own use of the lock. Another thread may release for the holder.
+        A thread that has called acquire() releases only its own acquisition. Another thread may release for the holder.
         If that holder is inside a with statement, it finds the lock lost, and the lock is free after the statement or the TTL.
-        With a token, any thread releases the acquisition that has this token, and no other.
+        With a token, any thread releases the acquisition that has this fencing token, and no other.
         """
         _complete(self._release(token, _caller(), True))
 
     def wait_lost(self, timeout: Optional[_Duration] = None) -> bool:
-        """Wait until the lock is lost or released. False: it is still held after the timeout. check() raises the reason."""
+        """Wait until the lock is lost or released, and return True. Return False if it is still held after the timeout.
+
+        check() then raises the reason.
+        """
         return _complete(self._wait_lost(timeout, _caller(), True))
 
     def put(self, key: str, value: str, *, temporary: bool = False) -> None:
-        """Set a key. The cell does it only while the lock is held; else this raises Lost.
+        """Set a key in the key-value store, but only while the lock is held. Raise Lost otherwise.
 
         A temporary key is deleted when the lock is released or lost.
         """
         _complete(self._put(key, value, temporary, _caller(), True))
 
     def set_value(self, value: str) -> None:
-        """Set the value of a leader or of an exclusive lock. The next holder finds the last value in its predecessor."""
+        """Set the value of a leader or of an exclusive lock. The next holder finds the last value in its attribute predecessor."""
         _complete(self._set_value(value, _caller(), True))
 
     def candidates(self) -> List[Candidate]:
-        """Return the waiting candidates of the election, next first."""
+        """Return the waiting candidates of the election, in the order in which they would be elected."""
         return _complete(self._candidates(True))
 
     def transfer(self, to: Union[Candidate, str]) -> None:
-        """Pass the leadership to a waiting candidate, or its session. Stop the leader's work first.
+        """Transfer the leadership to a waiting candidate, given as a Candidate or a session ID. Stop the leader's work first.
 
         If that candidate is not waiting, this raises ConchError with the code NOT_FOUND, and the caller remains the leader.
         """
@@ -312,42 +326,42 @@ class Claim(_Claim):
 
 
 class AsyncClaim(_Claim):
-    """The same for tasks of asyncio: async with, or await acquire() and await release()."""
+    """A distributed lock or a leadership for asyncio, held within async with, or from await acquire() to await release()."""
 
     # These methods note the calling task before they return a coroutine, because wait_for and shield run it in another task.
 
     @_coroutine_function
     def acquire(self, blocking: bool = True, timeout: Optional[_Duration] = None) -> Coroutine[Any, Any, bool]:
-        """Take the lock. False: it is held by another. Without arguments it waits as lock() said."""
+        """Acquire the lock. Return False if it was not granted in time. Without a timeout, the option wait of the lock applies."""
         return self._acquire(_Scope(), self._wait_of(blocking, timeout), _caller(), False)
 
     @_coroutine_function
     def release(self, *, token: Optional[int] = None) -> Coroutine[Any, Any, None]:
-        """Give the lock back, as Claim.release. It raises Lost if the lock was lost; a second time does nothing."""
+        """Release the lock. Raise Lost if the lock was lost before. A second call does nothing. See Claim.release."""
         return self._release(token, _caller(), False)
 
     @_coroutine_function
     def wait_lost(self, timeout: Optional[_Duration] = None) -> Coroutine[Any, Any, bool]:
-        """Wait until the lock is lost or released, as Claim.wait_lost."""
+        """Wait until the lock is lost or released, and return True. Return False if it is still held after the timeout."""
         return self._wait_lost(timeout, _caller(), False)
 
     @_coroutine_function
     def put(self, key: str, value: str, *, temporary: bool = False) -> Coroutine[Any, Any, None]:
-        """Set a key, as Claim.put."""
+        """Set a key in the key-value store, but only while the lock is held. Raise Lost otherwise. See Claim.put."""
         return self._put(key, value, temporary, _caller(), False)
 
     @_coroutine_function
     def set_value(self, value: str) -> Coroutine[Any, Any, None]:
-        """Set the value of a leader or of an exclusive lock, as Claim.set_value."""
+        """Set the value of a leader or of an exclusive lock. The next holder finds the last value in its attribute predecessor."""
         return self._set_value(value, _caller(), False)
 
     async def candidates(self) -> List[Candidate]:
-        """Return the waiting candidates of the election, next first."""
+        """Return the waiting candidates of the election, in the order in which they would be elected."""
         return await self._candidates(False)
 
     @_coroutine_function
     def transfer(self, to: Union[Candidate, str]) -> Coroutine[Any, Any, None]:
-        """Pass the leadership to a waiting candidate, as Claim.transfer."""
+        """Transfer the leadership to a waiting candidate, given as a Candidate or a session ID. Stop the leader's work first."""
         return self._transfer(to, _caller(), False)
 
 
@@ -361,9 +375,8 @@ class _Section:
         self._claim, self._wait, self._blocking = claim, wait, blocking
         self.hold: Optional[_Hold] = None  # once the statement has begun
 
-    @_enters_scope
-    async def __aenter__(self, *, scope: Optional[_Scope] = None) -> _Claim:
-        held = await self._claim._enter(scope, self._wait, self._blocking)
+    async def __aenter__(self) -> _Claim:
+        held = await self._claim._enter(_enter_scope(self, "__aexit__"), self._wait, self._blocking)
         self.hold = held._pinned
         return held
 

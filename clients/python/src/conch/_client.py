@@ -7,7 +7,6 @@ import inspect
 import os
 import ssl
 from typing import (
-    TYPE_CHECKING,
     Any,
     AsyncGenerator,
     Awaitable,
@@ -28,12 +27,13 @@ from ._config import _Credentials, _Endpoints, _endpoints_text
 from ._events import _T, _complete, _wait_for
 from ._job_result import JobRun, _JobOutcome
 from ._lead import _lead
-from ._limits import _OPENING
+from ._limits import _FIRST, _OPENING
 from ._lock import _Lock
 from ._messages import _text_of, _utf8
 from ._monitor import _monitor
 from ._once import _JobCall
 from ._options import (
+    Unpack,
     _check_on_lost,
     _claim_fields,
     _Duration,
@@ -53,9 +53,6 @@ from ._transport import _Transport
 from ._watch import _KeyWatch, _LeaderWatch, _OnConnection, _Values
 from ._workers import _workers
 from ._zone_name import _Zone
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class _LeadOptions(TypedDict, total=False):
@@ -90,15 +87,18 @@ class _BaseClient(Generic[_C]):
     ) -> None:
         """Create a client, which connects at its first call. A setting that is not given comes from the environment.
 
-        endpoints: host:port of the nodes, as a list or with commas between them.
+        endpoints: host:port of the nodes, as a list or with commas between them. The client prefers the first node that works.
         token:     the access token.
         tls:       the context for TLS connections.
         insecure:  send the access token to other machines even without TLS.
-        cell:      the name of the cell.
+        cell:      the name of the cell (Raft group), if the cluster has several.
         """
         cell = cell or os.environ.get("CONCH_CELL", "").strip()
-        self._transport = _Transport(_endpoints_text(endpoints), _Credentials(token, tls, insecure), cell)
-        self._runtimes = _Runtimes(self._transport)
+        self._runtimes = _Runtimes(_endpoints_text(endpoints), _Credentials(token, tls, insecure), cell)
+
+    @property
+    def _transport(self) -> _Transport:
+        return self._runtimes.transport
 
     def __repr__(self) -> str:
         transport = self._transport
@@ -124,24 +124,24 @@ class _BaseClient(Generic[_C]):
         on_lost: _OnLost = None,
         cancel_on_loss: bool = False,
     ) -> _C:
-        """Return a lock for a with statement. A duration is a number of seconds, or a timedelta.
+        """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
 
         wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
-        ttl:        how long the cluster keeps the lock of a silent process.
+        ttl:        how long the cluster keeps the lock after this process has stopped renewing it.
         shared:     acquire a shared (read) lock.
-        or_:        acquire the first free lock of name and these names. The lock's name then says which.
-        and_:       acquire these locks too, atomically and with one token.
+        or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
+        and_:       acquire these locks too, atomically and with one fencing token.
         under:      locks that the caller holds while it waits, besides those of enclosing with statements. A wait that
-                    could never end because of them raises ConchError with the code DEADLOCK.
+                    could never end because of these locks raises ConchError with the code DEADLOCK.
         capacity:   use the lock as a semaphore with this many permits in total.
         permits:    how many of the semaphore's permits to acquire; 1 by default.
         labels:     shown to operators and waiters, in addition to host, pid, user and cmd.
         lock_delay: how long the lock stays unavailable if it is lost instead of released.
-        at_least:   minimum hold time. Nobody else gets the lock for this long, even after an earlier release.
+        at_least:   minimum hold time of an exclusive lock. Nobody else gets the lock for this long, even after an earlier release.
         at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
-        on_lost:    called once if an acquisition is lost, with the error Lost if it takes an argument. It runs on a thread of the
-                    client, or for a task in its event loop.
-        cancel_on_loss: cancel the task that has acquired the lock if it is lost. async with then raises Lost.
+        on_lost:    called once if the lock is lost, with the exception Lost if the function takes an argument. It runs on a thread
+                    of the client, or in the event loop if a task holds the lock.
+        cancel_on_loss: cancel the asyncio task that holds the lock if the lock is lost. async with then raises Lost.
         """
         fields = {**_items(name, shared, or_, and_, permits, capacity), **_claim_fields(name, labels, lock_delay, at_least, at_most)}
         return self._new_claim("locks", name, fields, wait, ttl, under, on_lost, cancel_on_loss)
@@ -164,12 +164,17 @@ class _BaseClient(Generic[_C]):
         on_lost: _OnLost = None,
         cancel_on_loss: bool = False,
     ) -> _C:
-        """Return a candidacy, whose with statement begins when it leads. See lock for the options that are not listed here.
+        """Return a candidate for a leader election. A with statement campaigns, runs its body as the leader, and resigns.
 
+        value:    what observers see while this candidate leads, such as its address.
+        wait:     how many seconds to campaign before raising NotGranted; None waits forever.
+        ttl:      for how many seconds the cluster keeps the leadership after this process has stopped renewing it.
         priority: from -1000 to 1000. Candidates with a higher priority are elected first.
         preempt:  replace a leader that has a lower priority.
         tenure:   for how many seconds this leader cannot be preempted.
         aging:    how many seconds of waiting count as one priority point; 60 by default, and the same for all candidates.
+
+        The other options are the same as for lock.
         """
         fields = {
             "name": name, "value": value, "priority": priority, "preempt": bool(preempt),
@@ -217,24 +222,31 @@ class _BaseClient(Generic[_C]):
         await self._runtimes.current.request(write, blocking)
 
     async def _close(self, blocking: bool) -> None:
-        self._transport.closed.set()
-        runtime, releases = self._runtimes.current, []
-        for hold in [hold for hold in list(_monitor().holds) if hold.runtime is runtime]:
-            if hold.given_back or (hold.delivered and not hold.scoped):
-                hold.give_back()
-                releases.append(hold.closing)
-            else:  # a lock must not change hands while the body of its with statement runs, and a waiter withdraws by itself
+        runtime, workers = self._runtimes.current, _workers()
+        runtime.transport.closed.set()
+        holds = [hold for hold in list(_monitor().holds) if hold.runtime is runtime]
+        for hold in holds:
+            delivered = hold.decide_delivery(False)
+            if not delivered or hold.scoped:
                 hold.end("CLOSED", "the client is closed")
-        for job in releases:
+            if not delivered or not hold.scoped or hold.given_back:  # a lock must not change hands while its with statement runs
+                hold.give_back()
+        for hold in holds:
+            if hold.given_back:
+                await _wait_for((hold.closing.done,), None, blocking)
+                hold.warn_if_unconfirmed()
+        for warn in list(runtime.unconfirmed):
+            warn()
+        for job in workers.closing_sessions():
             await _wait_for((job.done,), None, blocking)
-        for job in _workers().closing_sessions():
-            await _wait_for((job.done,), None, blocking)
-        await runtime.releases.run(self._transport.close_idle, blocking)
-        _workers().retire()
+        await runtime.releases.run(runtime.transport.close_idle, blocking)
+        for job in workers.pending_logs()[-1:]:  # for a limited time, because a signal handler may have interrupted a log handler
+            await _wait_for((job.done,), _FIRST, blocking)
+        workers.retire()
 
 
 class Client(_BaseClient[Claim]):
-    """Sends requests to any node that answers. Threads may share it."""
+    """A client of a Conch cluster, which fails over between the nodes. Threads may share it."""
 
     _claim_type = Claim
 
@@ -245,17 +257,22 @@ class Client(_BaseClient[Claim]):
         self.close()
 
     def close(self) -> None:
-        """Release the locks from acquire(), end all watches, and close the connections. Any thread may call it, also repeatedly.
+        """Release the locks from acquire(), withdraw all waiting lock requests, end all watches, and close the connections.
 
-        Waits and later calls raise ConchError with the code CLOSED. The lock of a with statement that is still running counts as lost.
+        Any thread may call close, also repeatedly. Waiting and later calls raise ConchError with the code CLOSED. If the cluster does
+        not confirm a withdrawal, the logger conch names the lock in a warning. The lock of a with statement that is still running
+        counts as lost, and is freed at the end of the statement or after its TTL.
         """
         _complete(self._close(blocking=True))
 
     def lead(self, name: str, fn: Callable[[Claim], _T], **options: Unpack[_LeadOptions]) -> _T:
-        """Campaign, call fn(leader) while this process leads, resign, and return the result of fn. The options are those of elect.
+        """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
 
-        fn must return, or raise Lost, when the leadership is lost: see check and wait_lost. lead then campaigns again, as it does
-        after an outage, with a pause that grows from 0.1 s to 15 s. Any other exception from fn resigns and reaches the caller.
+        When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
+        as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns
+        and raises that exception.
+
+        The options are the same as for elect.
         """
         result: _T = _complete(_lead(self.elect(name, **options), fn, blocking=True))
         return result
@@ -277,7 +294,7 @@ class Client(_BaseClient[Claim]):
         lock_delay: _Duration = 0,
         at_most: _Duration = 0,
     ) -> _JobOutcome[_T]:
-        """Call job(lock, run) under the lock name, unless the job already ran in this period on any machine.
+        """Call job(lock, run) while holding the named lock, unless the job already ran in this period on any machine.
 
         The job shares its lock and history with conch once. An exception from the job is recorded as a failure, and raised.
         If this machine's clock is so wrong that the call counts for another period, it ends with the code CLOCK_SKEW.
@@ -292,7 +309,7 @@ class Client(_BaseClient[Claim]):
         attempts: like retry, but with at most this many runs in a period, on all machines together.
 
         cron, grace and attempts need nodes of version 1.2. With one of them, zone may also be a name such as "Europe/Rome".
-        See lock for the other options.
+        The other options are the same as for lock.
         """
         if inspect.iscoroutinefunction(job):
             raise TypeError(f"{name}: the job is a coroutine function: use AsyncClient.once")
@@ -300,7 +317,7 @@ class Client(_BaseClient[Claim]):
         return _complete(call.call(job))
 
     def get(self, key: str) -> Optional[str]:
-        """Return the text of a key; None: there is no such key."""
+        """Return the value of a key in the key-value store, or None if the key does not exist."""
         return _complete(self._get(key, blocking=True))
 
     def resize(self, name: str, capacity: int, *, reason: str = "") -> None:
@@ -308,26 +325,26 @@ class Client(_BaseClient[Claim]):
 
         Growing admits waiters immediately. Shrinking takes nothing from holders, and rejects waiters that need more than the
         new capacity. Callers that still pass the old capacity keep working. reason goes to the audit log.
-        If the response is lost, the code is UNKNOWN_OUTCOME, and the resize may still take effect.
+        If the response is lost, this raises ConchError with the code UNKNOWN_OUTCOME, and the resize may still take effect.
         """
         _complete(self._resize(name, capacity, reason, blocking=True))
 
     def watch(self, key: str, *, on_connection: _OnConnection = None) -> Generator[Optional[str], None, None]:
-        """Yield the text of a key, and again whenever it has changed; None: there is no such key.
+        """Yield the value of a key, and again after each change. None means that the key does not exist.
 
-        on_connection is called with False when no node with a quorum has answered for 3 s, so that the last value may be
+        on_connection is called with False when no node with a quorum has responded for 3 s, so that the last value may be
         stale, and with True when the watch has resumed. It runs in the thread or task that waits for the next value.
         Any thread can end the watch with its method close.
         """
         return _Values(_KeyWatch(self._runtimes, key, on_connection))
 
     def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> Generator[Optional[str], None, None]:
-        """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads. See watch."""
+        """Yield the value of an election's leader, and again after each change. None means that there is no leader. See watch."""
         return _Values(_LeaderWatch(self._runtimes, name, on_connection))
 
 
 class AsyncClient(_BaseClient[AsyncClaim]):
-    """Client for tasks of asyncio, with the same arguments. Its requests run on threads, so it works with any event loop."""
+    """A client of a Conch cluster for asyncio. Its requests run on threads, so it works with any event loop."""
 
     _claim_type = AsyncClaim
 
@@ -338,11 +355,17 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         await self.close()
 
     async def close(self) -> None:
-        """Release the locks from acquire(), end all watches, and close the connections. See Client.close."""
+        """Release the locks from acquire(), withdraw all waiting lock requests, end all watches, and close the connections.
+
+        See Client.close for the details.
+        """
         await self._close(blocking=False)
 
     async def lead(self, name: str, fn: Callable[[AsyncClaim], Awaitable[_T]], **options: Unpack[_LeadOptions]) -> _T:
-        """Await fn(leader) while this process leads. A loss cancels fn, unless cancel_on_loss is False. See Client.lead."""
+        """Campaign in an election, await fn(leader) as the leader, resign, and return the result of fn.
+
+        The loss of the leadership cancels fn, unless cancel_on_loss is False. See Client.lead for the details.
+        """
         options.setdefault("cancel_on_loss", True)
         result: _T = await _lead(self.elect(name, **options), fn, blocking=False)
         return result
@@ -364,12 +387,12 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         lock_delay: _Duration = 0,
         at_most: _Duration = 0,
     ) -> _JobOutcome[_T]:
-        """Await job(lock, run), unless the job already ran in this period on any machine. See Client.once."""
+        """Await job(lock, run) while holding the named lock, unless the job already ran in this period on any machine. See Client.once."""
         call = self._job_call(name, cron, every, at, zone, grace, retry, attempts, ttl, labels, lock_delay, at_most, blocking=False)
         return await call.call(job)
 
     async def get(self, key: str) -> Optional[str]:
-        """Return the text of a key; None: there is no such key."""
+        """Return the value of a key in the key-value store, or None if the key does not exist."""
         return await self._get(key, blocking=False)
 
     async def resize(self, name: str, capacity: int, *, reason: str = "") -> None:
@@ -377,9 +400,9 @@ class AsyncClient(_BaseClient[AsyncClaim]):
         await self._resize(name, capacity, reason, blocking=False)
 
     def watch(self, key: str, *, on_connection: _OnConnection = None) -> AsyncGenerator[Optional[str], None]:
-        """Yield the text of a key, and again whenever it has changed; None: there is no such key. See Client.watch."""
+        """Yield the value of a key, and again after each change. None means that the key does not exist. See Client.watch."""
         return _KeyWatch(self._runtimes, key, on_connection).async_values()
 
     def watch_leader(self, name: str, *, on_connection: _OnConnection = None) -> AsyncGenerator[Optional[str], None]:
-        """Yield the value of an election's leader, and again whenever it has changed; None: nobody leads. See Client.watch."""
+        """Yield the value of an election's leader, and again after each change. None means that there is no leader. See watch."""
         return _LeaderWatch(self._runtimes, name, on_connection).async_values()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import _socket
 import contextlib
 import errno
 import http.client
@@ -11,11 +12,13 @@ import socket
 import ssl
 import threading
 from collections import deque
-from typing import Any, Dict, Iterator, List, Mapping, Optional, Tuple
+from typing import Any, Dict, Iterator, List, Mapping, Optional, Tuple, cast
 
 from ._clock import _now
 from ._events import _Event
+from ._green import _green, _start_thread
 from ._limits import _MAX_CHECKS, _descriptor_limit
+from ._streams import _Stream
 
 _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS are closed
 
@@ -23,7 +26,7 @@ _SURPLUS_IDLE = 1.0  # seconds after which idle connections beyond _MAX_CHECKS a
 _failed: Dict[str, float] = {}  # when the last request failed
 _failed_addresses: Dict[str, float] = {}  # the same by IP address and port, since each address of a name is a node
 _addresses: Dict[str, List[Any]] = {}  # where the node is, so that a name server that is away harms nothing
-_lookups: Dict[str, threading.Thread] = {}  # a thread each, since nothing else ends one that gets no answer
+_lookups: Dict[Tuple[int, str], _Event] = {}  # by process ID and endpoint; set when the lookup's thread is done
 
 
 class _OutOfDescriptors(Exception):
@@ -33,18 +36,17 @@ class _OutOfDescriptors(Exception):
 class _Connection:
     """An HTTP/1.1 connection. It sends a request in one write, which HTTPConnection cannot; http.client parses the response."""
 
-    def __init__(self, sock: socket.socket, address: str) -> None:
-        self.sock, self.address = sock, address
+    def __init__(self, stream: _Stream, address: str) -> None:
+        self.stream, self.address = stream, address
         self.reusable = True
 
     def request(self, verb: str, path: str, headers: Mapping[str, str], body: bytes, timeout: float) -> Tuple[int, bytes]:
         """Return the status and the body of the response. The path and the headers must be ASCII without line breaks."""
         fields = "".join([f"{name}: {value}\r\n" for name, value in headers.items()])
         head = f"{verb} {path} HTTP/1.1\r\n{fields}Accept-Encoding: identity\r\nContent-Length: {len(body)}\r\n\r\n"
-        if self.sock.gettimeout() != timeout:
-            self.sock.settimeout(timeout)
-        self.sock.sendall(head.encode("ascii") + body)
-        response = http.client.HTTPResponse(self.sock, method=verb)
+        self.stream.set_timeout(timeout)
+        self.stream.send(head.encode("ascii") + body)
+        response = http.client.HTTPResponse(cast(socket.socket, self.stream), method=verb)  # it calls only makefile
         try:
             response.begin()
             self.reusable = not response.will_close
@@ -53,7 +55,7 @@ class _Connection:
             response.close()
 
     def close(self) -> None:
-        self.sock.close()
+        self.stream.close()
 
 
 class _IdleConnections:
@@ -61,13 +63,9 @@ class _IdleConnections:
 
     def __init__(self) -> None:
         self._entries: deque[Tuple[str, _Connection, float]] = deque()  # endpoint, connection, idle since
-        self._process = os.getpid()
 
     def take(self, endpoint: str) -> Optional[_Connection]:
         """Return a connection to a node, and close those to other nodes."""
-        if self._process != os.getpid():  # the parent goes on to use them
-            self.close()
-            self._process = os.getpid()
         with contextlib.suppress(IndexError):
             while True:
                 at, connection, _ = self._entries.pop()
@@ -117,26 +115,28 @@ class _Interrupter:
         with self._lock:
             connection, self._connection = self._connection, None
             if connection:
-                with contextlib.suppress(OSError):  # it is closed
-                    socket.socket.shutdown(connection.sock, socket.SHUT_RDWR)  # below TLS, which another thread reads
+                connection.stream.shut_down()
 
 
 def _look_up(endpoint: str, timeout: float) -> None:
-    """Ask the name server for the address of a node, for a limited time."""
+    """Ask the name server for the address of a node, for a limited time. Each lookup has a thread, since nothing can interrupt it."""
+    key, green = (os.getpid(), endpoint), _green()
+    resolve = _socket.getaddrinfo if green and not green.threads else socket.getaddrinfo
 
-    def ask() -> None:
-        host, _, port = endpoint.rpartition(":")
+    def ask(done: _Event) -> None:
         try:
-            _addresses[endpoint] = socket.getaddrinfo(host.strip("[]"), int(port), type=socket.SOCK_STREAM)
+            _addresses[endpoint] = resolve(_host_of(endpoint), int(endpoint.rpartition(":")[2]), 0, socket.SOCK_STREAM)
         except (OSError, UnicodeError):
             pass  # a known address stays
+        finally:
+            done.set()
 
-    thread = _lookups.get(endpoint)
-    if not thread or not thread.is_alive():
-        thread = threading.Thread(target=ask, name=f"conch finds {endpoint}", daemon=True)
-        thread.start()
-        _lookups[endpoint] = thread
-    thread.join(timeout)
+    done = _lookups.get(key)
+    if not done or done.is_set:
+        done = _Event()
+        _start_thread(f"conch finds {endpoint}", ask, done)
+        _lookups[key] = done
+    done.wait(timeout)
 
 
 def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optional: bool) -> _Connection:
@@ -147,20 +147,19 @@ def _connect(endpoint: str, timeout: float, tls: Optional[ssl.SSLContext], optio
     known = sorted(_addresses.get(endpoint, []), key=lambda a: _failed_addresses.get(_format_address(a[4]), -math.inf))
     for family, kind, protocol, _, address in known:
         try:
-            connection = _Connection(socket.socket(family, kind, protocol), _format_address(address))
+            connection = _Connection(_Stream(family, kind, protocol), _format_address(address))
         except OSError as e:
             if optional and e.errno in (errno.EMFILE, errno.ENFILE):
                 raise _OutOfDescriptors from e
             raise
-        if optional and connection.sock.fileno() >= _descriptor_limit() * 3 // 4:  # a new file gets the lowest free number
+        if optional and connection.stream.fileno() >= _descriptor_limit() * 3 // 4:  # a new file gets the lowest free number
             connection.close()
             raise _OutOfDescriptors
         try:
-            connection.sock.settimeout(timeout)
-            connection.sock.connect(address)
-            connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            connection.stream.set_timeout(timeout)
+            connection.stream.connect(address)
             if tls:
-                connection.sock = tls.wrap_socket(connection.sock, server_hostname=_host_of(endpoint))
+                connection.stream.start_tls(tls, _host_of(endpoint))
             return connection
         except (OSError, ValueError) as e:
             connection.close()

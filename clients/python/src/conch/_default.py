@@ -3,30 +3,31 @@
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING, Callable, Iterable, List, Mapping, Optional, Tuple
+import sys
+from typing import Callable, Iterable, List, Mapping, Optional, Tuple
 
 from ._claim import Claim, _Claim
 from ._client import Client, _LeadOptions
+from ._config import _Credentials
 from ._events import _T
 from ._job_result import JobRun, _JobOutcome
-from ._options import _Duration, _OnLost
+from ._options import Unpack, _Duration, _OnLost
 from ._zone_name import _Zone
 
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
-
 _VARIABLES = "CONCH_ENDPOINTS", "CONCH_CELL", "CONCH_INSECURE", "CONCH_CACERT", "CONCH_CERT"  # that a client or its connections keep
-_default: Optional[Tuple[List[Optional[str]], Client]] = None  # the client of the functions below, and its environment
+_PUBLIC_MODULE = __name__.rpartition("._default")[0] or __name__  # the package, or the single file
+_default: Optional[Tuple[List[object], Client]] = None  # the client of the functions below, and its class and environment
 
 
 def _default_client() -> Client:
     """Return the same client while the environment stays the same, so that its limits hold for all callers together."""
     global _default
-    environment, default = [os.environ.get(name) for name in _VARIABLES], _default
-    if default and default[0] == environment:
-        default[1]._transport.credentials.check()
+    new_client = getattr(sys.modules.get(_PUBLIC_MODULE), "Client", Client)  # a program's tests may have replaced conch.Client
+    origin, default = [new_client, *[os.environ.get(name) for name in _VARIABLES]], _default
+    if default and default[0] == origin:
+        _Credentials(None, None, False).check()
     else:
-        default = _default = environment, Client()
+        default = _default = origin, new_client()
     return default[1]
 
 
@@ -48,7 +49,27 @@ def lock(
     on_lost: _OnLost = None,
     cancel_on_loss: bool = False,
 ) -> Claim:
-    """Client().lock, for the cluster of the environment."""
+    """Return a distributed lock, which a with statement or acquire() acquires. Durations are seconds or a timedelta.
+
+    wait:       how long to wait before raising NotGranted; None waits forever, also through an outage of the cluster.
+    ttl:        how long the cluster keeps the lock after this process has stopped renewing it.
+    shared:     acquire a shared (read) lock.
+    or_:        acquire the first free lock among name and these names. The attribute name then tells which lock is held.
+    and_:       acquire these locks too, atomically and with one fencing token.
+    under:      locks that the caller holds while it waits, besides those of enclosing with statements. A wait that
+                could never end because of these locks raises ConchError with the code DEADLOCK.
+    capacity:   use the lock as a semaphore with this many permits in total.
+    permits:    how many of the semaphore's permits to acquire; 1 by default.
+    labels:     shown to operators and waiters, in addition to host, pid, user and cmd.
+    lock_delay: how long the lock stays unavailable if it is lost instead of released.
+    at_least:   minimum hold time of an exclusive lock. Nobody else gets the lock for this long, even after an earlier release.
+    at_most:    maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
+    on_lost:    called once if the lock is lost, with the exception Lost if the function takes an argument. It runs on a thread
+                of the client, or in the event loop if a task holds the lock.
+    cancel_on_loss: cancel the asyncio task that holds the lock if the lock is lost. async with then raises Lost.
+
+    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    """
     return _default_client().lock(
         name, wait=wait, ttl=ttl, shared=shared, or_=or_, under=under, and_=and_, permits=permits, capacity=capacity,
         labels=labels, lock_delay=lock_delay, at_least=at_least, at_most=at_most, on_lost=on_lost, cancel_on_loss=cancel_on_loss,
@@ -72,7 +93,20 @@ def elect(
     on_lost: _OnLost = None,
     cancel_on_loss: bool = False,
 ) -> Claim:
-    """Client().elect, for the cluster of the environment."""
+    """Return a candidate for a leader election. A with statement campaigns, runs its body as the leader, and resigns.
+
+    value:    what observers see while this candidate leads, such as its address.
+    wait:     how many seconds to campaign before raising NotGranted; None waits forever.
+    ttl:      for how many seconds the cluster keeps the leadership after this process has stopped renewing it.
+    priority: from -1000 to 1000. Candidates with a higher priority are elected first.
+    preempt:  replace a leader that has a lower priority.
+    tenure:   for how many seconds this leader cannot be preempted.
+    aging:    how many seconds of waiting count as one priority point; 60 by default, and the same for all candidates.
+
+    The other options are the same as for lock.
+
+    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    """
     return _default_client().elect(
         name, value, wait=wait, ttl=ttl, priority=priority, preempt=preempt, tenure=tenure, aging=aging,
         labels=labels, lock_delay=lock_delay, at_least=at_least, at_most=at_most, on_lost=on_lost, cancel_on_loss=cancel_on_loss,
@@ -80,7 +114,16 @@ def elect(
 
 
 def lead(name: str, fn: Callable[[Claim], _T], **options: Unpack[_LeadOptions]) -> _T:
-    """Client().lead, for the cluster of the environment."""
+    """Campaign in an election, call fn(leader) as the leader, resign, and return the result of fn.
+
+    When the leadership is lost, fn must return or raise Lost: see Claim.check and Claim.wait_lost. lead then campaigns again,
+    as it does after an outage, with a pause that grows from 0.1 s to 15 s. After any other exception from fn, lead resigns
+    and raises that exception.
+
+    The options are the same as for elect.
+
+    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    """
     return _default_client().lead(name, fn, **options)
 
 
@@ -100,7 +143,25 @@ def once(
     lock_delay: _Duration = 0,
     at_most: _Duration = 0,
 ) -> _JobOutcome[_T]:
-    """Client().once, for the cluster of the environment."""
+    """Call job(lock, run) while holding the named lock, unless the job already ran in this period on any machine.
+
+    The job shares its lock and history with conch once. An exception from the job is recorded as a failure, and raised.
+    If this machine's clock is so wrong that the call counts for another period, it ends with the code CLOCK_SKEW.
+    The logger conch reports a result that could not be recorded, and the clock skew of a job that failed.
+
+    cron:     the due times, such as "30 2 * * 1-5". Each starts a period.
+    every:    instead of cron, the length of a period, from 1 s to 366 days.
+    at:       with every, the time of day at which a period starts, as HH:MM.
+    zone:     the time zone of cron, and of at for periods over one hour; by default that of this machine, or CRON_TZ with cron.
+    grace:    the job is reported as late if no run has started this long after its due time.
+    retry:    rerun a failed job, here or on another machine, until it succeeds or the period ends.
+    attempts: like retry, but with at most this many runs in a period, on all machines together.
+
+    cron, grace and attempts need nodes of version 1.2. With one of them, zone may also be a name such as "Europe/Rome".
+    The other options are the same as for lock.
+
+    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    """
     return _default_client().once(
         name, job, cron=cron, every=every, at=at, zone=zone, grace=grace, retry=retry, attempts=attempts,
         ttl=ttl, labels=labels, lock_delay=lock_delay, at_most=at_most,
@@ -108,10 +169,20 @@ def once(
 
 
 def resize(name: str, capacity: int, *, reason: str = "") -> None:
-    """Client().resize, for the cluster of the environment."""
+    """Change the capacity of a semaphore, even while it is in use.
+
+    Growing admits waiters immediately. Shrinking takes nothing from holders, and rejects waiters that need more than the
+    new capacity. Callers that still pass the old capacity keep working. reason goes to the audit log.
+    If the response is lost, this raises ConchError with the code UNKNOWN_OUTCOME, and the resize may still take effect.
+
+    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    """
     _default_client().resize(name, capacity, reason=reason)
 
 
 def get(key: str) -> Optional[str]:
-    """Client().get, for the cluster of the environment."""
+    """Return the value of a key in the key-value store, or None if the key does not exist.
+
+    The environment variable CONCH_ENDPOINTS names the nodes of the cluster.
+    """
     return _default_client().get(key)

@@ -9,7 +9,7 @@ _log = logging.getLogger("conch")
 
 
 class ConchError(Exception):
-    """A refusal of the cluster, or that no node answers. code is that of the contract."""
+    """The cluster rejected a request, or no node responded. The attribute code is the API error code, such as UNAVAILABLE."""
 
     def __init__(self, code: str, message: str, details: Optional[Mapping[str, Any]] = None) -> None:
         super().__init__(f"{message} ({code})")
@@ -22,11 +22,11 @@ class ConchError(Exception):
 
 
 class NotGranted(ConchError):
-    """The lock is held by another, and the time for waiting is over."""
+    """The lock was not acquired within the wait time, because another client or thread holds it."""
 
 
 class Lost(ConchError):
-    """The lock may be another's: stop what it protects."""
+    """The lock or the leadership is no longer held, and another client may have it. Stop the work that it protects."""
 
 
 def _invalid(name: str, problem: str) -> ConchError:
@@ -35,3 +35,7 @@ def _invalid(name: str, problem: str) -> ConchError:
 
 def _client_closed() -> ConchError:
     return ConchError("CLOSED", "the client is closed")
+
+
+def _forked() -> ConchError:
+    return ConchError("CLOSED", "the call belongs to the process that this one was forked from")

@@ -14,10 +14,14 @@ import functools
 import math
 import threading
 import time
+from contextvars import ContextVar
 from typing import Any, Callable, Coroutine, Dict, Hashable, Optional, Sequence, TypeVar
+
+from ._green import _green, _Sleeper
 
 _T = TypeVar("_T")
 _MAX_BLOCK = 1.0  # seconds; Windows delivers Ctrl-C only between two waits, and a wake-up may have been interrupted
+_on_worker = ContextVar("conch worker", default=False)  # the running thread is one of the client's
 
 
 def _complete(coroutine: Coroutine[Any, Any, _T]) -> _T:
@@ -62,15 +66,29 @@ def _any_set(events: Sequence[_Event]) -> bool:
     return False
 
 
+class _ThreadSleeper:
+    def __init__(self) -> None:
+        self._asleep, self._first = threading.Lock(), threading.Lock()
+        self._asleep.acquire()
+
+    def sleep(self, seconds: float) -> None:
+        self._asleep.acquire(True, seconds)
+
+    def wake(self) -> None:
+        if self._first.acquire(False):
+            self._asleep.release()
+
+
+def _new_sleeper() -> _Sleeper:
+    """Return a sleeper that lets the other greenlets of a caller's thread run, even if locks are not patched."""
+    green = None if _on_worker.get() else _green()
+    return (green and not green.threads and green.new_sleeper()) or _ThreadSleeper()
+
+
 def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
     end = math.inf if timeout is None else time.monotonic() + timeout
-    sleeper, first = threading.Lock(), threading.Lock()
-    sleeper.acquire()
-
-    def wake() -> None:
-        if first.acquire(False):
-            sleeper.release()
-
+    sleeper = _new_sleeper()
+    wake = sleeper.wake
     try:
         for event in events:
             event.wakers[wake] = None
@@ -78,11 +96,16 @@ def _block(events: Sequence[_Event], timeout: Optional[float]) -> bool:
             left = end - time.monotonic()
             if left <= 0:
                 return False
-            sleeper.acquire(True, min(left, _MAX_BLOCK))
+            sleeper.sleep(min(left, _MAX_BLOCK))
         return True
     finally:
         for event in events:
             event.wakers.pop(wake, None)
+
+
+def _pause(seconds: float) -> None:
+    """Sleep. A patched time.sleep would give each native worker thread an event loop of its own."""
+    _block((), seconds)
 
 
 async def _wait_for(events: Sequence[_Event], timeout: Optional[float], blocking: bool) -> bool:

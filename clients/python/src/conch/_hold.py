@@ -16,6 +16,7 @@ from ._clock import _now
 from ._connections import _Interrupter
 from ._errors import ConchError, Lost, _log
 from ._events import _Event, _Ticket
+from ._guard import _Guard
 from ._limits import _FIRST, _LEAST, _RENEWED, _REPEAT
 from ._monitor import _monitor
 from ._observer import _Observer
@@ -43,8 +44,8 @@ class _Hold:
         self.releaser: Optional[weakref.ref[_Caller]] = None
         self.blocked_thread: Optional[threading.Thread] = None  # that waited for it, if a task did not
         self.scoped = scoped  # it belongs to a with statement
-        self.guard: Optional[Callable[[], object]] = None  # a weak reference that dies when nobody can release the hold any more
-        self.delivered = False  # its caller has got it
+        self.guard: Optional[_Guard] = None  # None: only a call of release ends the hold
+        self._delivery: Dict[str, bool] = {}  # has the first decision whether its caller gets it, which setdefault makes
         self.given_back = False
         self.tickets: List[_Ticket] = []  # its places at the gates of the client
         self.was_queued = False  # it has waited at one of them
@@ -78,8 +79,18 @@ class _Hold:
         self.left_behind = ""  # says what may then stay held
         self._reasons: Dict[str, Tuple[str, str]] = {}  # has the code and text of the first reason, which setdefault decides
         self._reporting = threading.Lock()  # taken by the thread that reports the loss
+        self._warning = threading.Lock()  # taken by the thread that warns of left_behind
         self._closing_submitted = False
         self._was_lost, self._given_back_at = False, 0.0
+
+    @property
+    def delivered(self) -> bool:
+        """Whether its caller has got the hold."""
+        return self._delivery.get("first", False)
+
+    def decide_delivery(self, deliver: bool) -> bool:
+        """Report whether the caller gets the hold. The caller and Client.close may race for that, and the first of them decides."""
+        return self._delivery.setdefault("first", deliver)
 
     def is_live(self) -> bool:
         """Report whether the claim is still requested or held. A deadline that has passed ends it."""
@@ -106,9 +117,9 @@ class _Hold:
             raise over
 
     def is_abandoned(self) -> bool:
-        """Report whether the guard has died. It is read again last, because acquire may remove it and return meanwhile."""
+        """Report whether nobody will release the hold. The guard is read again last, because acquire may remove it meanwhile."""
         guard = self.guard
-        return guard is not None and guard() is None and self.guard is guard
+        return guard is not None and guard.is_over() and not (self.delivered and guard.keeps_hold()) and self.guard is guard
 
     def end(self, code: str, why: str) -> None:
         """End the claim for its user, with the first reason. Its keep-alives stop."""
@@ -130,6 +141,8 @@ class _Hold:
 
     def give_back(self) -> None:
         """Start to release the hold, or to withdraw it if its caller never got it. The job closing does the rest."""
+        if self.process != os.getpid():  # the hold is the parent's
+            return
         lost = not self.is_live()  # before given_back, or another thread's release could pass for a loss
         if not self.given_back:
             self._was_lost, self._given_back_at = lost, _now()
@@ -243,16 +256,28 @@ class _Hold:
         if not self.session:
             return
         until = min(max(self.deadline, _now() + _FIRST), max(began, self.transport.served) + _LEAST)
-        self.withdrawal_pending, self.left_behind = False, ""
+        self.withdrawal_pending = bool(claim)
         if claim:
             try:
                 body = {"session": self.session, "sequence": next(self.sequences), "claimSequence": claim}
                 self.transport.repeat("CancelClaim", body, until)
+                self.withdrawal_pending, self.left_behind = False, ""
             except ConchError as e:  # the end of the session ends the claim too, but not its minimum hold time
                 self.withdrawal_pending = e.code in _RENEWED
-                if self.withdrawal_pending or (e.code.startswith("SESSION_") and self.options.fields.get("atLeastMs")):
-                    self.left_behind = self._describe_left_behind()
+                may_stay = self.withdrawal_pending or (e.code.startswith("SESSION_") and self.options.fields.get("atLeastMs"))
+                self.left_behind = self._describe_left_behind() if may_stay else ""
         self._close_session(not claim, until)
+
+    def warn_if_left_behind(self) -> None:
+        """Log once what may stay held after the withdrawal."""
+        if self.left_behind and self._warning.acquire(False):
+            _log_later(logging.WARNING, "%s", self.left_behind)
+
+    def warn_if_unconfirmed(self) -> None:
+        """Also warn if no node has answered the request that opens the session, which may have acquired the lock."""
+        if self.withdrawal_pending or (self.opening and not self.session):
+            self.left_behind = self._describe_left_behind()
+        self.warn_if_left_behind()
 
     def _describe_left_behind(self) -> str:
         names, fields = ", ".join(item["name"] for item in self.options.items), self.options.fields

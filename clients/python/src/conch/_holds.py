@@ -87,7 +87,9 @@ class _Holds:
 
     def to_exit(self, caller: _Caller) -> Optional[_Hold]:
         """Return the hold that a direct call of __exit__ means. It may come from another thread or task than __enter__."""
-        entered = list(self.entered_directly) or [hold for hold in self._held() if hold.scoped and hold.owner() is caller]
+        scoped = [hold for hold in self._held() if hold.scoped]
+        entered = list(self.entered_directly) or [hold for hold in scoped if hold.owner() is caller]
+        entered = entered or [hold for hold in scoped if hold.guard and not hold.guard.awaits_exit()]
         return self._own(entered, caller) or (entered[0] if entered else None)
 
     def _may_act_for(self, caller: _Caller, hold: _Hold) -> bool:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import inspect
 import logging
+import os
 from typing import Any, Callable
 
 from ._claim import _Claim, _Section
 from ._clock import _jitter, _now
-from ._errors import ConchError, Lost
+from ._errors import ConchError, Lost, _forked
 from ._events import _wait_for
 from ._limits import _RENEWED
 from ._options import _accepts
@@ -31,8 +32,8 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
     """Return the result of the first call of function that ends while this process still leads."""
     name, closed = candidate.name, candidate._lock.runtimes.transport.closed
     _check_leader_function(name, function, blocking)
-    pause = _MIN_CAMPAIGN_PAUSE
-    while True:
+    pause, process = _MIN_CAMPAIGN_PAUSE, os.getpid()
+    while process == os.getpid():  # a forked child must not campaign in its parent's place
         section, lost = _Section(candidate, candidate._lock.options.wait, blocking), False
         try:
             async with section as leader:
@@ -49,11 +50,12 @@ async def _lead(candidate: _Claim, function: Callable[[Any], Any], blocking: boo
                 leader.check()
                 return result
         except ConchError as e:
-            if not _may_campaign_again(e, section, lost, candidate._lock.options.wait is None):
+            if process != os.getpid() or not _may_campaign_again(e, section, lost, candidate._lock.options.wait is None):
                 raise
             _log_later(logging.INFO if section.hold else logging.WARNING, "election %r: %s; campaigning again", name, str(e))
         await _wait_for((closed,), _jitter(pause), blocking)
         pause = min(2 * pause, _MAX_CAMPAIGN_PAUSE)
+    raise _forked()
 
 
 def _may_campaign_again(error: ConchError, section: _Section, lost: bool, waits_forever: bool) -> bool:

@@ -13,7 +13,7 @@ from typing import Callable, Dict, List, Optional, Sequence
 from ._acquisition import _Acquisition, _pass_gate
 from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
-from ._errors import ConchError, Lost, NotGranted, _client_closed, _invalid
+from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid
 from ._events import _Ticket, _wait_for
 from ._hold import _Hold
 from ._holds import _enclose, _enclosing, _Holds
@@ -58,16 +58,21 @@ class _Lock:
                 outer = named + enclosing
                 await _Acquisition(hold, began, blocking).run([h.token for h in named], [h.token for h in enclosing], wait)
                 self.holds.remember(caller, hold)
-                hold.delivered = True
+                if not hold.decide_delivery(True):
+                    raise _client_closed()
                 _monitor().wake()  # it reports a loss since the grant
                 return hold
             except BaseException as e:  # also Ctrl-C and cancellation: nobody waits for the claim any more
+                if hold.process != os.getpid() and isinstance(e, ConchError):  # a child has inherited the greenlet that waits
+                    raise _forked() from None
                 has_waited = has_waited or bool(hold.session) or (hold.was_queued and hold.transport.served > -math.inf)
                 again = wait is None and has_waited and _is_outage(e, hold) and not [h for h in outer if h.over()]
+                if again:
+                    hold.runtime.unconfirmed[hold.warn_if_unconfirmed] = None
                 hold.give_back()
                 if not again:
                     await _await_withdrawal(hold, e, blocking)
-                    if isinstance(e, Lost) and e.code == "CLOSED":
+                    if isinstance(e, ConchError) and (over := hold.over()) and over.code == "CLOSED":
                         raise _client_closed() from None
                     raise
                 _log_later(logging.INFO, "%s; requesting %r again when the cluster is back", str(e), hold.name)
@@ -80,6 +85,8 @@ class _Lock:
         if not name:
             raise _invalid("name", "it is empty: 1 to 512 bytes are allowed")
         _utf8(name)
+        if "atLeastMs" in self.options.fields and self.options.items[0].get("mode", "EXCLUSIVE") != "EXCLUSIVE":
+            raise _invalid(name, "at_least requires an exclusive lock, so it cannot be combined with shared or capacity")
         if not (ttl > 0 and (wait is None or wait >= 0)):
             raise _invalid(name, f"wait {wait}, ttl {ttl}: want seconds")
         return None if wait is None or wait >= _YEAR else wait
@@ -161,25 +168,28 @@ def _is_outage(error: BaseException, hold: _Hold) -> bool:
 async def _await_withdrawal(hold: _Hold, error: BaseException, blocking: bool) -> None:
     """Tell the caller if its lock may stay held: in the error of the client, or after an interruption in a warning."""
     withdrawn = hold.closing.done
+    if hold.process != os.getpid():
+        return
     if isinstance(error, ConchError) and hold.request:
         await _wait_for((withdrawn,), None, blocking)
         if hold.left_behind:
             error.message += f"; {hold.left_behind}"
             error.args = (f"{error.message} ({error.code})",)
         return
-    once = threading.Lock()
-
-    def warn() -> None:
-        if hold.left_behind and once.acquire(False):
-            _log_later(logging.WARNING, "%s", hold.left_behind)
-
-    withdrawn.wakers[warn] = None
+    withdrawn.wakers[hold.warn_if_left_behind] = None
     if not isinstance(error, GeneratorExit) and await _wait_for((withdrawn,), _FIRST, blocking):  # later it goes on in the background
-        warn()
+        hold.warn_if_left_behind()
 
 
 async def _withdraw_for_certain(hold: _Hold, blocking: bool) -> None:
     """Withdraw a claim, however long the cluster is away. Sessions outlive an outage, so the claim could otherwise be granted."""
-    await _wait_for((hold.closing.done,), None, blocking)
-    while not await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking) and hold.withdrawal_pending:
-        await hold.runtime.request(functools.partial(hold.withdraw, _now()), blocking)
+    try:
+        await _wait_for((hold.closing.done,), None, blocking)
+        while not await _wait_for((hold.transport.closed,), _jitter(_MAX_PAUSE), blocking) and hold.withdrawal_pending:
+            await hold.runtime.request(functools.partial(hold.withdraw, _now()), blocking)
+    finally:
+        if hold.process == os.getpid():
+            hold.warn_if_left_behind()
+        hold.runtime.unconfirmed.pop(hold.warn_if_unconfirmed, None)
+    if hold.process != os.getpid():
+        raise _forked()

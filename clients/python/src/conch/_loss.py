@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import functools
 import inspect
+import os
 from typing import Any, Callable, Optional, Set
 
 from ._callers import _Caller
@@ -37,6 +38,8 @@ class _LossHandler:
             _workers().callbacks.submit(_Job(functools.partial(self._handle, error)), inline=True)
 
     def _handle(self, error: Lost) -> None:
+        if self._hold.process != os.getpid():  # a child has inherited the greenlet that runs this
+            return
         options, task = self._hold.options, self._runner()
         if options.cancel_on_loss and not self._hold.given_back and isinstance(task, asyncio.Task):
             self._cancelled = task

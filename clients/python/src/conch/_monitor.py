@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import logging
 import os
-import time
 from typing import TYPE_CHECKING, Dict, List
 
 from ._clock import _now
-from ._events import _Event
+from ._events import _Event, _pause
 from ._runtime import _Runtime
 from ._workers import _LONG_LINGER, _Job, _log_later, _Pool
 
 if TYPE_CHECKING:
     from ._hold import _Hold
 
+_MIN_PAUSE = 0.001  # seconds; without a pause, a monitor that is a greenlet would keep its requests from running
 _MIN_TICK = 0.1  # seconds for which the monitor ignores changes, so that short holds do not wake it
 _MAX_TICK = 1.0  # seconds after which it looks again in any case, since the machine may have been suspended
 
@@ -29,6 +29,7 @@ class _Monitor:
 
     def __init__(self) -> None:
         self.holds: Dict[_Hold, None] = {}
+        self._process = os.getpid()
         self._pool = _Pool(1, _LONG_LINGER)
         self._running = False
         self._changed = _Event()
@@ -44,16 +45,19 @@ class _Monitor:
         self._changed.set()
 
     def _run(self) -> None:
-        while self.holds:
+        while self.holds and self._process == os.getpid():
             self._running = True
             try:
                 self._changed = _Event()
                 due = self._inspect()
-                time.sleep(max(0.0, min(due - _now(), _MIN_TICK)))
+                _pause(max(_MIN_PAUSE, min(due - _now(), _MIN_TICK)))
                 if self.holds:
                     self._changed.wait(due - _now())
             finally:
                 self._running = False
+        if self._process != os.getpid():  # a child has inherited this greenlet, and perhaps greenlets that wait for these holds
+            for hold in list(self.holds):
+                hold.ended.set()
 
     def _inspect(self) -> float:
         """Do what is due, and return when to look again."""
@@ -62,8 +66,8 @@ class _Monitor:
         for hold in list(self.holds):
             guarded = hold.guard is not None  # before report_loss, which tells no caller whose acquire has yet to return
             abandoned = hold.is_abandoned()  # before given_back, because a with statement gives its hold back before it abandons it
-            if abandoned and not hold.given_back and hold.delivered and hold.scoped:
-                _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
+            if hold.scoped and hold.delivered and not hold.given_back:
+                _warn_of_missing_exit(hold, abandoned)
             if abandoned or hold.given_back:
                 hold.give_back()
             elif not hold.is_live():
@@ -78,6 +82,18 @@ class _Monitor:
         for runtime, holds in renewed.items():
             due = min(due, runtime.sessions.schedule(holds, self.wake))
         return due
+
+
+def _warn_of_missing_exit(hold: _Hold, abandoned: bool) -> None:
+    guard = hold.guard
+    if not guard or not guard.is_over() or guard.was_exited():
+        return
+    if abandoned:
+        _log_later(logging.WARNING, "releasing %r, whose __exit__ was not called; acquire() needs no reference", hold.name)
+    elif guard.lost_its_statement() and guard.keeps_hold() and not guard.warned:
+        guard.warned = True
+        advice = "it stays held until release() is called, or its object is garbage collected"
+        _log_later(logging.WARNING, "keeping %r, whose with statement or ExitStack is gone without calling __exit__; %s", hold.name, advice)
 
 
 _monitors: Dict[int, _Monitor] = {}  # by process ID

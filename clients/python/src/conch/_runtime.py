@@ -6,8 +6,9 @@ import math
 import os
 from typing import Callable, Dict
 
-from ._errors import _client_closed
-from ._events import _T, _Gate
+from ._config import _Credentials, _read_endpoints
+from ._errors import ConchError, _client_closed
+from ._events import _T, _Event, _Gate
 from ._limits import _MAX_CHECKS, _MAX_LOCK_POLLS, _MAX_POLLS, _MAX_REQUESTS, _descriptor_limit
 from ._sessions import _Sessions
 from ._transport import _Transport
@@ -31,6 +32,8 @@ class _Runtime:
         self.admission = _Gate(_MIN_WAITERS, self.max_polls * 3 // 4)  # to the cluster's queues; further waiters queue here
         self.sessions = _Sessions(transport)
         self.separate_until = -math.inf  # until when sessions open without their claims
+        # Each function warns of a lock request that an outage has interrupted, and whose waiter still tries to withdraw it.
+        self.unconfirmed: Dict[Callable[[], None], None] = {}
 
     def check_open(self) -> None:
         if self.transport.closed.is_set:
@@ -43,13 +46,20 @@ class _Runtime:
 
 
 class _Runtimes:
-    """Gives each process that uses a client a runtime of its own, because a forked process has none of its parent's threads."""
+    """Gives each process that uses a client a runtime of its own, because a forked process must not use its parent's connections."""
 
-    def __init__(self, transport: _Transport) -> None:
-        self.transport = transport
+    def __init__(self, endpoints: str, credentials: _Credentials, cell: str) -> None:
+        self._settings = _read_endpoints(endpoints), credentials, cell, _Event()
+        if not credentials.uses_tls() and "https://" in endpoints.lower():
+            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
+        credentials.check()
         self._runtimes: Dict[int, _Runtime] = {}  # by process ID
 
     @property
     def current(self) -> _Runtime:
         process = os.getpid()
-        return self._runtimes.get(process) or self._runtimes.setdefault(process, _Runtime(self.transport))
+        return self._runtimes.get(process) or self._runtimes.setdefault(process, _Runtime(_Transport(*self._settings)))
+
+    @property
+    def transport(self) -> _Transport:
+        return self.current.transport

@@ -6,13 +6,12 @@ import contextlib
 import functools
 import itertools
 import math
-import time
 from typing import TYPE_CHECKING, Any, Callable, Dict, List, Mapping, Optional
 
 from ._clock import _jitter, _now, _random
 from ._connections import _Interrupter
 from ._errors import ConchError
-from ._events import _block, _Event
+from ._events import _block, _Event, _pause
 from ._limits import _MAX_LOCK_POLLS, _MAX_PAUSE, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED, _SAFE
 from ._transport import _Transport
 from ._workers import _LONG_LINGER, _Job, _Pool
@@ -81,7 +80,7 @@ class _Sessions:
             if e.code not in _RENEWED:
                 for hold in holds:
                     hold.end(e.code, e.message)
-            time.sleep(_jitter(min(1.0, ttl / 20)))
+            _pause(_jitter(min(1.0, ttl / 20)))
             return False
         self._last_failed = False
         alive = {a["session"] for a in answer.get("alive", [])}

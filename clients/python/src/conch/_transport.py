@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
+import itertools
 import json
 import logging
 import math
+import os
 import re
 import socket
-import time
 import weakref
-from typing import Any, Callable, Dict, Mapping, Optional, Union
+from typing import Any, Callable, Dict, List, Mapping, Optional, Union
 
 from ._clock import _now, _random
 from ._config import _Credentials, _read_endpoints
@@ -25,35 +27,40 @@ from ._connections import (
     _Interrupter,
     _look_up,
 )
-from ._errors import ConchError
-from ._events import _Event
+from ._errors import ConchError, _forked
+from ._events import _Event, _pause
 from ._limits import _FIRST, _LEAST, _MAX_PAUSE, _OPENING, _PAUSE, _REPEAT
 from ._messages import _in_cell, _is_cut_short, _parse_answer, _utf8
-from ._workers import _log_later
+from ._workers import _Job, _log_later, _Pool
 
 _Body = Union[Mapping[str, Any], Callable[[], Mapping[str, Any]], None]  # a function is called for each attempt
 _MAX_RETRY_AFTER = 1.0  # seconds by which an overloaded node can extend a pause
 _MAX_NODES = 128  # that a client knows of
+_RETURN_INTERVAL = 30.0  # seconds after a node's failure, and between the checks whether the node serves again
 _NEWER_SERVICES = {"ResizeSemaphore": "Locks", "PlanRun": "Jobs"}  # by method
 _UNREPEATABLE = {"ResizeSemaphore"}  # writes that neither a sequence number nor a nonce protects
 
 
 class _Transport:
-    """The connections of a client, and what it knows of its nodes."""
+    """The connections of a client in one process, and what the client knows of its nodes.
 
-    def __init__(self, endpoints: str, credentials: _Credentials, cell: str) -> None:
-        self.endpoints, self.credentials, self.cell = _read_endpoints(endpoints), credentials, cell
-        self.cluster = frozenset(self.endpoints), cell or "default"  # clients that are equal in this share their tokens
-        if not credentials.uses_tls() and "https://" in endpoints.lower():
-            raise ConchError("INVALID_ARGUMENT", "https:// asks for TLS: name the file with the authorities of the nodes in CONCH_CACERT")
-        credentials.check()
-        self.closed = _Event()  # no connection is kept any more
+    A transport sends nothing in a forked child. That stops the workers that the child inherits under gevent and eventlet.
+    """
+
+    def __init__(self, listed: List[str], credentials: _Credentials, cell: str, closed: _Event) -> None:
+        self._listed = self.endpoints = listed  # the best first; a redirect changes endpoints
+        self.credentials, self.cell = credentials, cell
+        self.cluster = frozenset(listed), cell or "default"  # clients that are equal in this share their tokens
+        self.closed = closed  # no connection is kept any more
+        self._process = os.getpid()
         self.latency = 0.0  # seconds that recent responses took, with more weight on slow ones
         self.served = -math.inf  # when a node last decided a request
         self._heard = -math.inf  # when a node last responded
         self._gave_up = -math.inf  # when a request last failed because no node decided it in time
         self._failing_since = math.inf  # when the first request failed after the last decided one
         self._serving = ""  # the endpoint that decided the last request
+        self._return_checks = _Pool(1)
+        self._return_checked = -math.inf  # when the last check began
         self._idle = _IdleConnections()
         # Long polls for changes have connections of their own. A poll usually ends by closing its connection, so taking
         # one from _idle would make the next request, such as the release, connect again.
@@ -75,7 +82,7 @@ class _Transport:
             except ConchError as e:
                 if e.code not in _REPEAT or not e.details.get("definite") or _now() > began + _OPENING:
                     raise
-                time.sleep(self.backoff(e))
+                _pause(self.backoff(e))
 
     def call(
         self, method: str, body: _Body, began: float, limit: float, stop: Optional[_Event] = None,
@@ -106,7 +113,7 @@ class _Transport:
                     if silent:
                         raise ConchError("UNAVAILABLE", f"{'; '.join(silent.values())}; the nodes are named in CONCH_ENDPOINTS") from e
                     raise
-                time.sleep(min(self.backoff(e), left))
+                _pause(min(self.backoff(e), left))
             tries += 1
 
     def repeat(self, method: str, body: Mapping[str, Any], until: float, stop: Optional[_Event] = None) -> Dict[str, Any]:
@@ -119,7 +126,7 @@ class _Transport:
                 left = until - _PAUSE - _now()
                 if e.code not in _REPEAT or left <= 0 or (stop and stop.is_set):
                     raise
-                time.sleep(min(self.backoff(e), left))
+                _pause(min(self.backoff(e), left))
             tries += 1
 
     def backoff(self, error: ConchError) -> float:
@@ -182,6 +189,26 @@ class _Transport:
         before, self._serving = self._serving, endpoint
         if before and before != endpoint:
             _log_later(logging.INFO, "switched from node %s to node %s", before, endpoint)
+        if endpoint != self.endpoints[0]:
+            self._check_better_nodes(endpoint)
+
+    def _check_better_nodes(self, serving: str) -> None:
+        """Now and then, check in the background whether a node that is listed before the serving one has recovered."""
+        long_ago = _now() - _RETURN_INTERVAL
+        if self._return_checked > long_ago or self.closed.is_set or not self._return_checks.has_free_slot():
+            return
+        better = [e for e in itertools.takewhile(serving.__ne__, self.endpoints) if _failed.get(e, math.inf) <= long_ago]
+        if better:
+            self._return_checked = _now()
+            self._return_checks.submit(_Job(functools.partial(self._return_to_first, better)))
+
+    def _return_to_first(self, endpoints: List[str]) -> None:
+        """Forget the failure of the first of these nodes that has the cell and a quorum, so that the next requests go there."""
+        for endpoint in endpoints:
+            with contextlib.suppress(ConchError), contextlib.closing(_IdleConnections()) as separate:
+                self.exchange(endpoint, "WhoAmI", {}, self.timeout(), idle=separate)
+                _failed.pop(endpoint, None)
+                return
 
     def _avoid(self, endpoint: str, error: ConchError) -> None:
         """Send the next requests to another node. Idle connections may be as dead as the one that failed, so close them."""
@@ -199,15 +226,17 @@ class _Transport:
 
     def exchange(
         self, endpoint: str, method: str, body: Optional[Mapping[str, Any]], timeout: float,
-        interrupter: Optional[_Interrupter] = None, polling: bool = False,
+        interrupter: Optional[_Interrupter] = None, polling: bool = False, idle: Optional[_IdleConnections] = None,
     ) -> Dict[str, Any]:
-        """Send a request to one node, and return its response."""
+        """Send a request to one node, and return its response. idle replaces the client's own idle connections."""
+        if self._process != os.getpid():
+            raise _forked()
         verb, path, data = "GET", method, b""
         if body is not None:
             service = _NEWER_SERVICES.get(method, "Conch")
             verb, path, data = "POST", f"/text/conch.v1.{service}/{method}", _utf8(json.dumps(body, ensure_ascii=False))
         optional = polling and body is None
-        idle = self._idle_polls if optional else self._idle
+        idle = idle or (self._idle_polls if optional else self._idle)
         try:
             headers = self._headers(endpoint)
             kept = idle.take(endpoint)
@@ -229,7 +258,7 @@ class _Transport:
                 raise
             closed = kept and not isinstance(e, (socket.timeout, InterruptedError))  # by the node, probably since the last request
             if closed and method not in _UNREPEATABLE:
-                return self.exchange(endpoint, method, body, timeout, interrupter, polling)
+                return self.exchange(endpoint, method, body, timeout, interrupter, polling, idle)
             if not isinstance(e, InterruptedError) and not (polling and isinstance(e, socket.timeout)):
                 _failed_addresses[address] = _now()
             raise ConchError("UNKNOWN_OUTCOME", f"{endpoint} does not answer: {str(e) or repr(e)}") from e
@@ -273,7 +302,8 @@ class _Transport:
         self._heard = _now()
         if answer.get("code") == "CELL_ELSEWHERE":  # the nodes that have it come first from now on
             named = _read_endpoints(",".join(answer["endpoints"]))
-            self.endpoints = [*named, *(e for e in self.endpoints if e not in named)][:_MAX_NODES]
+            ordered = [*(e for e in self._listed if e in named), *named, *self.endpoints]
+            self.endpoints = list(dict.fromkeys(ordered))[:_MAX_NODES]
             raise ConchError("UNAVAILABLE", answer["message"], answer)
         if answer.get("code") == "INVALID_ARGUMENT":
             unknown = re.search(r'^(?:unknown rpc:|the body of .* unknown field) "[^"]*"', answer["message"])

@@ -14,6 +14,7 @@ from ._events import _T, _complete, _Event, _wait_for
 from ._limits import _LISTEN, _MAX_PAUSE, _OPENING, _PAUSE, _PROBE, _PROBE_TIMEOUT, _RENEWED
 from ._messages import _path, _read_or_missing, _text_of
 from ._runtime import _Runtimes
+from ._transport import _Transport
 from ._workers import _Job, _Pool
 
 _OnConnection = Optional[Callable[[bool], object]]
@@ -33,7 +34,7 @@ class _Watch:
     """
 
     def __init__(self, runtimes: _Runtimes, kind: str, name: str, on_connection: _OnConnection) -> None:
-        self._runtimes, self._transport = runtimes, runtimes.transport
+        self._runtimes = runtimes
         self._name, self._path, self._on_connection = name, _path(kind, name), on_connection
         self.closed = _Event()
         self._poll: Optional[Tuple[_Job[Optional[_Update]], _Interrupter]] = None
@@ -41,6 +42,10 @@ class _Watch:
         self._seen_at = 0.0
         self._pending: deque[Optional[str]] = deque()  # values that the caller has not got yet
         self._last: Optional[str] = None  # the newest value
+
+    @property
+    def _transport(self) -> _Transport:
+        return self._runtimes.transport
 
     async def async_values(self) -> AsyncGenerator[Optional[str], None]:
         try:

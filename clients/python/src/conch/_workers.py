@@ -13,7 +13,8 @@ from collections import deque
 from typing import Any, Callable, Dict, Generic, List, Optional
 
 from ._errors import _log
-from ._events import _T, _Event, _wait_for
+from ._events import _T, _Event, _on_worker, _wait_for
+from ._green import _start_thread
 from ._limits import _LEAST, _MAX_REQUESTS
 
 _SHORT_LINGER = 0.5  # seconds for which a thread waits for more work after a request
@@ -159,12 +160,13 @@ class _Workers:
     def _start(self, pool: _Pool, started: _Event, failed: _Event) -> None:
         """Start a worker thread. Thread.start takes mutexes, so it must not run on a caller's thread."""
         try:
-            threading.Thread(target=self._work, args=(pool, started), name="conch", daemon=True).start()
+            _start_thread("conch", self._work, pool, started)
         except RuntimeError:
             failed.set()
             started.set()
 
     def _work(self, pool: Optional[_Pool], unreported: _Event) -> None:
+        _on_worker.set(True)
         while pool:
             unreported, idle = pool.drain(unreported), _IdleThread()
             self._idle[idle] = True
@@ -202,6 +204,9 @@ class _Workers:
 
     def closing_sessions(self) -> List[_Job[None]]:
         return [job for job, pool in self._background.copy().items() if pool is self._closes]
+
+    def pending_logs(self) -> List[_Job[None]]:
+        return [job for job, pool in self._background.copy().items() if pool is self.logs]
 
     def finish(self) -> None:
         end = time.monotonic() + _LEAST
