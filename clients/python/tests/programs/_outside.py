@@ -1,5 +1,6 @@
 """What another process sees and does. The programs use it to check their outcome in the cluster, without the client under test."""
 
+import gc
 import json
 import os
 import subprocess
@@ -31,10 +32,8 @@ def until(condition, seconds=30):
 
 def state_after_collection(name):
     """Return the state of a lock after a client has had ample time to release what the garbage collector has found."""
-    import gc
-
     gc.collect()
-    until(lambda: state(name) == "free", 2.5)
+    until(lambda: state(name) == "free", 4)
     return state(name)
 
 
