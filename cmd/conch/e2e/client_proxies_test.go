@@ -73,7 +73,7 @@ func TestClientsBehindProxies(t *testing.T) {
 			}
 			startHTTPProxy(t, address, fmt.Sprintf(proxy.config, address, nodes), proxy.program, strings.Fields(proxy.flags))
 			s := &clientSuite{c: c, operator: dialCluster(t, c), endpoints: []string{address}, onlyHTTP: true}
-			s.runCases(t, clients, basics)
+			s.runCases(t, drivers, clients, basics)
 		})
 	}
 }

@@ -31,12 +31,15 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// drivers are the programs through which the tests control each client library. clients/README.md describes the protocol.
-var drivers = []struct {
+// clientDriver is a program through which the tests control a client library. clients/README.md describes the protocol.
+type clientDriver struct {
 	client  string
 	command []string // relative to clients/
 	env     string
-}{
+}
+
+// drivers has one driver for each client library.
+var drivers = []clientDriver{
 	{"go", []string{testBinary}, goDriverVariable + "=1"},
 	{"python", []string{"python3", "python/driver.py"}, "PYTHONDONTWRITEBYTECODE=1"},
 	{"node", []string{"node", "node/driver.mjs"}, ""},
@@ -86,6 +89,11 @@ const (
 // runClientSuite runs the cases of a directory with that directory's clients and the Go client, against nodes of the
 // binary server. All sections run at the same time.
 func runClientSuite(t *testing.T, clients, server string) {
+	runClientSuiteWith(t, drivers, clients, server)
+}
+
+// runClientSuiteWith is like runClientSuite, with the given drivers.
+func runClientSuiteWith(t *testing.T, drivers []clientDriver, clients, server string) {
 	text, err := os.ReadFile(filepath.Join(clients, "cases.txt"))
 	must(t, err)
 	sections := strings.Split(string(text), "\n"+faultHeading)
@@ -102,7 +110,8 @@ func runClientSuite(t *testing.T, clients, server string) {
 		t.Run("basics", func(t *testing.T) {
 			c := prepared(t)
 			startAll(t, c)
-			(&clientSuite{c: c, operator: dialCluster(t, c), endpoints: c.Endpoints()}).runCases(t, clients, sections[0])
+			s := &clientSuite{c: c, operator: dialCluster(t, c), endpoints: c.Endpoints()}
+			s.runCases(t, drivers, clients, sections[0])
 		})
 	})
 	lines := strings.Count(sections[0], "\n") + 1
@@ -113,7 +122,7 @@ func runClientSuite(t *testing.T, clients, server string) {
 		for fault := range strings.SplitSeq(heading, ", ") {
 			running.Go(func() {
 				t.Run(fault, func(t *testing.T) {
-					newRelayedSuite(t, prepared(t)).runCases(t, clients, strings.ReplaceAll(cases, faultStep, fault))
+					newRelayedSuite(t, prepared(t)).runCases(t, drivers, clients, strings.ReplaceAll(cases, faultStep, fault))
 				})
 			})
 		}
@@ -149,7 +158,7 @@ func newRelayedSuite(t *testing.T, c *cluster.Cluster) *clientSuite {
 }
 
 // runCases runs cases. All clients execute each step at the same time.
-func (s *clientSuite) runCases(t *testing.T, clients, cases string) {
+func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, cases string) {
 	for _, d := range drivers {
 		if s.onlyHTTP && (d.client == "go" || d.client == "java") {
 			continue

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,10 +20,12 @@ import (
 )
 
 // runPytest runs the tests in clients/python/tests that have the given markers. They start a node of their own.
-func runPytest(t *testing.T, python, markers string) {
+// Further arguments go to pytest.
+func runPytest(t *testing.T, python, markers string, arguments ...string) {
 	t.Helper()
 	// The timeout is for a hung test. The whole suite can take over 15 minutes beside the other tests of the full tier.
 	cmd := exec.CommandContext(timeoutContext(t, 30*time.Minute), python, "-B", "-m", "pytest", "-q", "--tb=short", "-m", markers)
+	cmd.Args = append(cmd.Args, arguments...)
 	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "python"), append(os.Environ(), "CONCH_BINARY="+binary)
 	cmd.Env = append(cmd.Env, "TMPDIR="+t.TempDir()) // pytest keeps its temporary files.
 	cmd.WaitDelay = time.Minute                      // The node may keep the output open after a timeout.
@@ -58,12 +61,13 @@ func TestPythonClient(t *testing.T) {
 	})
 }
 
-// TestPythonVersions runs all of those tests on the oldest Python that the package allows, and on a recent one with Celery and FastAPI.
+// TestPythonVersions runs all of those tests on the oldest Python that the package allows, and on a recent one with Celery
+// and FastAPI. Both have gevent.
 func TestPythonVersions(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Python from conda-forge")
 	requirePrograms(t, "micromamba")
 	t.Parallel()
-	for _, packages := range []string{"python=3.8", "python=3.13 celery=5 fastapi uvicorn"} {
+	for _, packages := range []string{"python=3.8 gevent", "python=3.13 celery=5 fastapi uvicorn gevent"} {
 		t.Run(packages, func(t *testing.T) {
 			prefix := filepath.Join(t.TempDir(), "python")
 			create := []string{"micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "pytest"}
@@ -130,8 +134,21 @@ with conch.lock("installed") as lock:
     lock.check()
 `
 
-// BenchmarkPythonCycle reports the Python client's CPU time for one acquire and release, beside that of the client of version 1.1.0.
+// BenchmarkPythonCycle reports the Python client's CPU time for one acquire and release, beside that of version 1.2.0.
 func BenchmarkPythonCycle(b *testing.B) {
+	env := startPythonBenchmarkCluster(b)
+	for _, style := range []string{"threads", "asyncio"} {
+		b.Run(style, func(b *testing.B) { comparePythonClients(b, env, []string{"cycle_cpu.py", style}, "cpu-ms/cycle") })
+	}
+}
+
+// BenchmarkPythonThousandLocks reports what a process uses while it holds 1,000 locks, beside version 1.2.0.
+func BenchmarkPythonThousandLocks(b *testing.B) {
+	comparePythonClients(b, startPythonBenchmarkCluster(b), []string{"thousand_locks.py"}, "threads", "cpu-ms/s")
+}
+
+// startPythonBenchmarkCluster starts a cluster, and returns the environment for its clients.
+func startPythonBenchmarkCluster(b *testing.B) []string {
 	if _, err := exec.LookPath("python3"); err != nil {
 		b.Skip("python3 is not on PATH: install it to run this benchmark")
 	}
@@ -139,34 +156,46 @@ func BenchmarkPythonCycle(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	defer c.Close()
+	b.Cleanup(func() { c.Close() })
 	if err := errors.Join(c.Start(b.Context()), c.Healthy(b.Context())); err != nil {
 		b.Fatal(err)
 	}
-	baselineSource := released.All[3].NeedSource(b)
-	for _, style := range []string{"threads", "asyncio"} {
-		b.Run(style, func(b *testing.B) {
-			measure := func(source string) float64 {
-				cmd := exec.CommandContext(b.Context(), "python3",
-					"-B", filepath.Join(repository, "clients/python/tests/cycle_cpu.py"), style)
-				cmd.Env, cmd.Stderr = append(append(os.Environ(), scriptEnv(c)...),
-					"PYTHONPATH="+filepath.Join(source, "clients/python")), os.Stderr
-				out, runErr := cmd.Output()
-				millis, parseErr := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
-				if err := errors.Join(runErr, parseErr); err != nil {
+	return append(os.Environ(), scriptEnv(c)...)
+}
+
+// comparePythonClients runs a script of clients/python/tests, which prints one number for each unit. It reports the medians of
+// the current client and of version 1.2.0, and their ratio.
+func comparePythonClients(b *testing.B, env, script []string, units ...string) {
+	current, err := filepath.Abs(repository)
+	if err != nil {
+		b.Fatal(err)
+	}
+	sources := []string{current, comparedReleases["1.2.0"].NeedSource(b)}
+	samples := [2]map[string][]float64{{}, {}}
+	for b.Loop() { // The clients take turns, so that a change of the machine's load affects both.
+		for i, source := range sources {
+			cmd := exec.CommandContext(b.Context(), "python3", append([]string{"-B"}, script...)...)
+			cmd.Dir, cmd.Stderr = filepath.Join(repository, "clients", "python", "tests"), os.Stderr
+			cmd.Env = append(slices.Clone(env), "PYTHONPATH="+filepath.Join(source, "clients", "python"))
+			out, err := cmd.Output()
+			numbers := strings.Fields(string(out))
+			if err != nil || len(numbers) != len(units) {
+				b.Fatalf("%s printed %q (%v), want %q", script[0], out, err, units)
+			}
+			for j, unit := range units {
+				value, err := strconv.ParseFloat(numbers[j], 64)
+				if err != nil {
 					b.Fatal(err)
 				}
-				return millis
+				samples[i][unit] = append(samples[i][unit], value)
 			}
-			var current, baseline float64
-			for b.Loop() { // The clients take turns, so that a change of the machine's load affects both.
-				current += measure(repository)
-				baseline += measure(baselineSource)
-			}
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(current/float64(b.N), "cpu-ms/cycle")
-			b.ReportMetric(baseline/float64(b.N), "1.1.0-cpu-ms/cycle")
-			b.ReportMetric(100*current/baseline, "%-of-1.1.0")
-		})
+		}
+	}
+	b.ReportMetric(0, "ns/op")
+	for _, unit := range units {
+		median := func(client int) float64 { return slices.Sorted(slices.Values(samples[client][unit]))[b.N/2] }
+		b.ReportMetric(median(0), unit)
+		b.ReportMetric(median(1), "1.2.0-"+unit)
+		b.ReportMetric(100*median(0)/median(1), "%-of-1.2.0-"+unit)
 	}
 }
