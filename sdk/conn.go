@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/slowlink"
 	"github.com/conch-lock/conch/sdk/internal/link"
 )
 
@@ -42,6 +43,7 @@ type conn struct {
 	adoptedAt             time.Duration     // when this became the client's current connection
 	// busyUntil says until when responses may be slow, because of other reconnecting clients or a slow link; 0 for a planned connection.
 	busyUntil        time.Duration
+	transferUntil    time.Duration // until when a large request may be on its way between the nodes
 	reconnectSpread  time.Duration // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt   time.Duration // when the last message arrived
 	servedAt         time.Duration // when a request other than a ping last succeeded
@@ -190,6 +192,9 @@ func (l *conn) Next() *api.ClientFrames {
 		}
 		size += n
 		taken++
+		if transfer := slowlink.MaxTransferTime(n); transfer > 0 {
+			l.transferUntil = max(l.transferUntil, now+transfer)
+		}
 		frame.Requests = append(frame.Requests, o.req)
 		if o.call != nil {
 			o.call.markSentLocked(l, now)
@@ -230,6 +235,9 @@ func (l *conn) addInFlightLocked(k retryPolicy, now time.Duration) {
 // removeInFlightLocked stops counting a request that has completed or was abandoned.
 func (l *conn) removeInFlightLocked(k retryPolicy) {
 	l.inFlight--
+	if l.inFlight == 0 {
+		l.transferUntil = 0
+	}
 	if k != nonIdempotent {
 		return
 	}

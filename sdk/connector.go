@@ -232,11 +232,15 @@ func (c *connector) setCancelMove(l *conn, end context.CancelFunc) {
 }
 
 // drain holds back non-idempotent requests, and waits until none is in flight. On a timeout, or if ctx is done, it resumes
-// sending them and returns false.
+// sending them and returns false. It returns false at once while a large request is in flight, which would have to be sent again.
 func (c *connector) drain(ctx context.Context, l *conn) bool {
 	timer := time.NewTimer(drainTimeout)
 	defer timer.Stop()
 	c.mu.Lock()
+	if c.cfg.Now() < l.transferUntil {
+		c.mu.Unlock()
+		return false
+	}
 	drained := l.beginDrainLocked()
 	c.mu.Unlock()
 	if drained == nil {

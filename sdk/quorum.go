@@ -42,7 +42,7 @@ type quorumCheck struct {
 // times out. It returns when to call it again.
 func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	q := &l.quorum
-	stallsAt := l.stallTimeLocked()
+	stallsAt := max(l.stallTimeLocked(), l.transferUntil)
 	if now >= stallsAt {
 		l.expediteQuorumCheckLocked(now)
 	}

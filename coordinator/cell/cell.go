@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/slowlink"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -197,7 +198,7 @@ func (c *Cell) Tick(now time.Duration) {
 	}
 	retry := c.cfg.Patience / 4
 	for r := c.pending.oldest; r != nil && c.now >= r.deadline-c.cfg.Patience+retry; r = r.newer {
-		retryAt := r.dispatchedAt + retry + c.maxThrottleWait(r.estimatedCost) + maxTransferTime(r.sizeBytes)
+		retryAt := r.dispatchedAt + retry + c.maxThrottleWait(r.estimatedCost) + slowlink.MaxTransferTime(r.sizeBytes)
 		if r.dispatched && c.remoteLeader() != 0 && c.now >= retryAt && r.command.Op.Repeatable() {
 			r.mayBeInLog = true
 			c.holdForLeader(r)
@@ -208,13 +209,6 @@ func (c *Cell) Tick(now time.Duration) {
 	c.levelUpgrader.tick()
 	c.clocks.pollPeers()
 	c.timer.roundTrip = c.clocks.quorumRoundTrip()
-}
-
-// maxTransferTime returns how long a slow link may need to carry a command to the leader and back. Sending a large command again
-// before then would only delay its first copy.
-func maxTransferTime(commandBytes int) time.Duration {
-	const bytesPerSecond = 400 << 10 // what TCP achieves with a round trip of 150 ms and a loss of 0.1 %
-	return time.Duration(2*commandBytes/bytesPerSecond) * time.Second
 }
 
 // Apply implements [raftnode.Machine].

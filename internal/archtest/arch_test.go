@@ -19,6 +19,7 @@ var direction = []struct {
 }{
 	{"bounds", nil, "every package may import it"},
 	{"internal/ordered", nil, "every package may import it"},
+	{"internal/slowlink", nil, "every package may import it"},
 	{"internal/cron", nil, "it knows only the calendar"},
 	{"internal/jobrecord", []string{"internal/cron"}, "servers and clients share the record of a periodic job"},
 	{"internal/health", []string{"api"}, "servers and clients share the definition of health"},
@@ -147,7 +148,8 @@ const releasedPath = module + "/chaos/released"
 // pure are the packages that must give the same outputs for the same inputs on
 // every node, today and at every replay of the log.
 var pure = []string{
-	"bounds", "internal/health", "internal/ordered", "record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
+	"bounds", "internal/health", "internal/ordered", "internal/slowlink",
+	"record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/cell",
 	"coordinator/refusal", "coordinator/service", "coordinator/peers", "coordinator/watch", "coordinator/fleet", "etcd/watching",
 }
@@ -291,10 +293,12 @@ func TestOnlyTheFrontHasGRPC(t *testing.T) {
 	}
 }
 
+var importableByAll = []string{"bounds", "internal/ordered", "internal/slowlink"}
+
 // forbidden says why the package at path, below the module, may not import a
 // package; empty: it may.
 func forbidden(path, imported string) string {
-	if !below(imported, module) || imported == module+"/bounds" || imported == module+"/internal/ordered" {
+	if !below(imported, module) || slices.Contains(importableByAll, strings.TrimPrefix(imported, module+"/")) {
 		return ""
 	}
 	imported = strings.TrimPrefix(strings.TrimPrefix(imported, module), "/")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/slowlink"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -42,7 +43,8 @@ func kvPut() *cobra.Command {
 	c := &cobra.Command{
 		Use: "put KEY VALUE|-", Short: "Write a key; a VALUE of - reads standard input", SuggestFor: []string{"set"},
 		Annotations: app.Traits{FirstArg: app.KeyName}.Annotations(),
-		Long: `The write is applied exactly once. If the cluster does not respond, conch retries until --timeout.
+		Long: `The write is applied exactly once. If the cluster does not respond, conch retries until --timeout,
+whose default grows by 1s for every 200 KiB of the value.
 With --if-absent or --if-mod-revision, conch writes only if the condition is met, and exits with
 code 1 otherwise.`,
 		Example: "  conch kv put config/limit 12\n  conch kv put config/offset -5\n  conch kv put motd - < motd.txt\n  conch kv put config/limit 13 --if-mod-revision 7",
@@ -69,6 +71,9 @@ code 1 otherwise.`,
 				w.conditions = []sdk.Compare{sdk.VersionIs(args[0], sdk.Equal, 0)}
 			case byMod:
 				w.conditions = []sdk.Compare{sdk.ModRevisionIs(args[0], sdk.Equal, ifMod)}
+			}
+			if !app.IsFlagSet(a.Cmd, "timeout") {
+				a.Global.Timeout += slowlink.MaxTransferTime(len(value))
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				// A session's sequence numbers make it safe to retry the write if the response is lost. The session's TTL
