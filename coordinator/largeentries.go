@@ -1,6 +1,7 @@
 package coordinator
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/conch-lock/conch/raftnode"
@@ -35,12 +36,12 @@ func (t *largeEntryTimer) recordProposed(now time.Duration, payloads [][]byte) {
 }
 
 // takeCommitted returns the size of the timed entry if it is among the committed entries, and otherwise 0.
-func (t *largeEntryTimer) takeCommitted(entries []raftnode.Entry) (bytes int) {
+func (t *largeEntryTimer) takeCommitted(entries []raftnode.Entry) int {
 	if t.entry == nil {
 		return 0
 	}
 	for _, e := range entries {
-		if len(e.Data) == len(t.entry) && &e.Data[0] == &t.entry[0] { // A leader applies the very payload that it proposed.
+		if bytes.Equal(e.Data, t.entry) {
 			t.entry = nil
 			return len(e.Data)
 		}
@@ -51,8 +52,8 @@ func (t *largeEntryTimer) takeCommitted(entries []raftnode.Entry) (bytes int) {
 // warnOfSlowLargeEntry logs a warning if a large entry took more than a third of the cell's shortest TTL to commit. Keep-alives are
 // log entries too, and wait behind such an entry.
 func (s *cellServer) warnOfSlowLargeEntry(committed []raftnode.Entry) {
-	bytes := s.largeEntries.takeCommitted(committed)
-	if bytes == 0 {
+	size := s.largeEntries.takeCommitted(committed)
+	if size == 0 {
 		return
 	}
 	now, sessions := s.cfg.hostNow(), s.cell.Machine().Sessions()
@@ -61,6 +62,6 @@ func (s *cellServer) warnOfSlowLargeEntry(committed []raftnode.Entry) {
 		return
 	}
 	s.largeEntries.quietUntil = now + largeEntryWarningInterval
-	s.log.Warn().Int("bytes", bytes).Int64("commit_ms", took.Milliseconds()).Int64("shortest_ttl_ms", ttl.Milliseconds()).
+	s.log.Warn().Int("bytes", size).Int64("commit_ms", took.Milliseconds()).Int64("shortest_ttl_ms", ttl.Milliseconds()).
 		Msg("a large write delayed the keep-alives of its cell; keep large values in a cell of their own, or use a longer TTL")
 }
