@@ -30,9 +30,7 @@ func TestBadFlagsAreRejected(t *testing.T) {
 // TestMeasurementsCrossTheLinks checks that no figure is below the round trips that its operation needs.
 func TestMeasurementsCrossTheLinks(t *testing.T) {
 	tier.Require(t, tier.Full, "runs real processes in network namespaces")
-	if err := wan.Check(); err != nil {
-		t.Skip(err)
-	}
+	wan.Require(t)
 	s, dir := &conch.System{}, t.TempDir()
 	if err := s.Prepare(t.Context(), dir); err != nil {
 		t.Fatal(err)

@@ -30,9 +30,7 @@ func parseFlags(t *testing.T, line string) config {
 // TestSteadySites makes one large write from each site, on the worst links that Conch supports.
 func TestSteadySites(t *testing.T) {
 	tier.Require(t, tier.Full, "runs real processes for a minute")
-	if err := wan.Check(); err != nil {
-		t.Skip(err)
-	}
+	wan.Require(t)
 	binary, err := cluster.Build(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ type Node struct {
 	Data     string   // the data directory; may be changed before Start
 	LogFile  string   // the file that collects the standard error of all the node's processes
 	Env      []string // additional environment variables, as NAME=VALUE; may be changed before Start
-	Members  string   // the value of --initial-cluster; may be changed before Start
+	Members  string   // the value of --initial-cluster, or empty to omit the flag; may be changed before Start
 
 	extraArgs   []string      // additional arguments of conch serve
 	hostCommand []string      // the command prefix that runs a program on the node's host
@@ -72,8 +72,11 @@ func (n *Node) Start() error {
 	}
 	args := slices.Concat(n.hostCommand, []string{
 		n.Binary, "serve", "--name", n.Name, "--data-dir", n.Data,
-		"--listen-client", n.Endpoint, "--listen-peer", n.Peer, "--initial-cluster", n.Members,
+		"--listen-client", n.Endpoint, "--listen-peer", n.Peer,
 	}, n.extraArgs)
+	if n.Members != "" {
+		args = append(args, "--initial-cluster", n.Members)
+	}
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stderr = stderr
 	cmd.Env = slices.Concat(os.Environ(), []string{raceOptions(os.Getenv("GORACE"))}, n.Env)

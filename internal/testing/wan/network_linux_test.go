@@ -10,9 +10,7 @@ import (
 
 // TestConnectionCrossesTheLink connects from a site to this process's namespace, first over a slow link and then over a cut link.
 func TestConnectionCrossesTheLink(t *testing.T) {
-	if err := Check(); err != nil {
-		t.Skip(err)
-	}
+	Require(t)
 	n, err := New(Config{Sites: 2})
 	if err != nil {
 		t.Fatal(err)

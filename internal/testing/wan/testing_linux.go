@@ -1,0 +1,33 @@
+package wan
+
+import (
+	"os"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
+)
+
+// Require skips a test unless this process can create a network. For root, the variable REQUIRE_NETWORK turns the skip into a failure.
+func Require(t testing.TB) {
+	t.Helper()
+	testenv.RequireRoot(t, "it creates network namespaces")
+	err := Check()
+	if err != nil && os.Getenv("REQUIRE_NETWORK") != "" {
+		t.Fatalf("REQUIRE_NETWORK is set, and no network can be created: %v", err)
+	}
+	if err != nil {
+		t.Skip(err)
+	}
+}
+
+// NewForTest creates a network that is closed at the end of a test, or skips the test as [Require] does.
+func NewForTest(t testing.TB, cfg Config) *Network {
+	t.Helper()
+	Require(t)
+	n, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(n.Close)
+	return n
+}
