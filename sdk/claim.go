@@ -24,7 +24,7 @@ type claim struct {
 
 	unsupportedErr       error         // set while the claim is being withdrawn because the node ignores AtLeast, AtMost or Or
 	firstErrNotEnabledAt time.Duration // when the cell first rejected the claim with ErrNotEnabled; 0 if it has not
-	callerTimeout        time.Duration // the caller's remaining time; set only for a campaign with a lock delay and a deadline
+	callerTimeout        time.Duration // the caller's remaining time; set only with a deadline and options of a higher level
 	call                 *call         // the request in flight; nil once the cell has queued or decided the claim
 	sentAt               time.Duration // when the request was first sent; valid once the response has arrived
 	grantEventPending    bool          // a grant event arrived while call was in flight; see handleGrantEventLocked

@@ -454,7 +454,7 @@ func TestLeavesASilentConnection(t *testing.T) {
 		f.withLock(func() { f.nodes["n1:1"].dropsTraffic = true })
 		start := time.Now()
 		mustLock(t, s, "job")
-		if took := time.Since(start); took != stallDelay+stallTimeout+recoveryGrace {
+		if took := time.Since(start); took != 2*minStallTimeout+recoveryGrace {
 			t.Errorf("a lock took %v with a silent node, want the time of a failed quorum check", took)
 		}
 	})

@@ -47,6 +47,7 @@ type conn struct {
 	reconnectSpread  time.Duration // over how long the node's clients should spread their reconnects if the node dies
 	lastReceivedAt   time.Duration // when the last message arrived
 	servedAt         time.Duration // when a request other than a ping last succeeded
+	latency          time.Duration // how long recent responses took, with more weight on slow ones
 	waitingSince     time.Duration // when inFlight last rose from 0
 	pingedAt         time.Duration // when the unanswered ping was sent; 0 if there is none
 	overdueCheckedAt time.Duration // when the client last scanned for overdue requests
@@ -225,7 +226,7 @@ func (l *conn) addInFlightLocked(k retryPolicy, now time.Duration) {
 	l.inFlight++
 	if l.inFlight == 1 {
 		l.waitingSince = now
-		l.wakeByLocked(now + min(l.cfg.SilenceTimeout/3, stallDelay))
+		l.wakeByLocked(now + min(l.cfg.SilenceTimeout/3, minStallTimeout))
 	}
 	if k == nonIdempotent {
 		l.nonIdempotentInFlight++

@@ -70,6 +70,7 @@ func (c *connector) newConn(l *link.Link) *conn {
 		core:           c.core,
 		conns:          c,
 		leader:         l.Leader,
+		latency:        l.ConnectTime,
 		wake:           make(chan struct{}, 1),
 		suspected:      make(chan struct{}, 1),
 		keepAliveAcked: make(chan struct{}, 1),
@@ -209,6 +210,10 @@ func (c *connector) moveToLeader(l *conn, target string) *conn {
 	c.setCancelMove(l, cancel)
 	defer c.setCancelMove(l, nil)
 	next := c.dialer.dialFirst(ctx, []string{target}, c.dialer.open)
+	if next != nil && next.Endpoint != target { // The leader's endpoint has redirected the client, so it leads to another node.
+		next.Close(ErrClosed)
+		next = nil
+	}
 	if next == nil {
 		if ctx.Err() == nil {
 			c.cooldownUntil[target] = c.cfg.Now() + failedMoveCooldown

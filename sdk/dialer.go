@@ -46,6 +46,7 @@ type dialer struct {
 
 // open connects to a node and performs the handshake.
 func (d *dialer) open(ctx context.Context, target failover.Target) (*link.Link, error) {
+	began := d.cfg.Now()
 	raw, err := d.cfg.Dial(ctx, target.Address)
 	if err != nil {
 		return nil, err
@@ -73,7 +74,7 @@ func (d *dialer) open(ctx context.Context, target failover.Target) (*link.Link, 
 	if err != nil {
 		return nil, err
 	}
-	l.Address = target.Address
+	l.Address, l.ConnectTime = target.Address, d.cfg.Now()-began
 	return l, nil
 }
 
@@ -109,15 +110,8 @@ func (d *dialer) dialOnce(ctx context.Context) (*link.Link, error) {
 func (d *dialer) connect(ctx context.Context, authTimeout time.Duration) *link.Link {
 	pause, began := newBackoff(50*time.Millisecond, 2*time.Second), d.cfg.Now()
 	for {
-		tried := d.orderedEndpoints()
-		if l := d.dialFirst(ctx, tried, d.open); l != nil {
+		if l := d.dialFirst(ctx, d.orderedEndpoints(), d.open); l != nil {
 			return l
-		}
-		redirects := slices.DeleteFunc(d.orderedEndpoints(), func(e string) bool { return slices.Contains(tried, e) })
-		if len(redirects) > 0 {
-			if l := d.dialFirst(ctx, redirects, d.open); l != nil {
-				return l
-			}
 		}
 		if d.cfg.Now()-began >= authTimeout && d.authError() != nil {
 			return nil
@@ -140,6 +134,9 @@ func (d *dialer) dialFirst(parent context.Context, endpoints []string, open open
 		Endpoints: endpoints, LookupHost: d.cfg.lookupHost, Avoid: d.lastFailed.Address, Stagger: d.staggerDelay(len(endpoints)), Try: open,
 		Discard: func(l *link.Link) { l.Close(ErrClosed) },
 		Failed:  func(endpoint string, err error) { d.handleDialError(ctx, endpoint, err) },
+		Redirects: func(err error) []string { // A caller that has left out the failed endpoint does not want it back.
+			return slices.DeleteFunc(slices.Clone(d.redirectsIn(err)), func(e string) bool { return e == d.lastFailed.Endpoint })
+		},
 	}
 	if !d.reconnecting || d.timedOut { // After a crash all clients reconnect during the election, and must not each connect to all nodes.
 		race.Degraded = func(l *link.Link) bool { return l.Leader != nil && l.Leader.GetNode() == "" }
@@ -225,6 +222,15 @@ func (d *dialer) knownEndpointsLocked() []string {
 // maxDiscoveredEndpoints limits how many endpoints the client accepts from a redirect.
 const maxDiscoveredEndpoints = 32
 
+// redirectsIn returns the endpoints to which an error redirects the client, unless the client follows no redirects.
+func (d *dialer) redirectsIn(err error) []string {
+	var e *Error
+	if !errors.As(err, &e) || d.cfg.IgnoreLeader {
+		return nil
+	}
+	return e.Endpoints[:min(len(e.Endpoints), maxDiscoveredEndpoints)]
+}
+
 // handleDialError records why a connection attempt failed, and the endpoints to which the node redirected the client.
 func (d *dialer) handleDialError(ctx context.Context, endpoint string, err error) {
 	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
@@ -232,8 +238,8 @@ func (d *dialer) handleDialError(ctx context.Context, endpoint string, err error
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if e := (*Error)(nil); errors.As(err, &e) && len(e.Endpoints) > 0 && !d.cfg.IgnoreLeader {
-		d.discovered = e.Endpoints[:min(len(e.Endpoints), maxDiscoveredEndpoints)]
+	if redirects := d.redirectsIn(err); len(redirects) > 0 {
+		d.discovered = redirects
 	}
 	// The attempt can hit the deadline shortly before ctx reports that it is done.
 	deadline, ok := ctx.Deadline()

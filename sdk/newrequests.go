@@ -10,29 +10,50 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// newCellLevelTimeout is how long a new cell may take to reach its highest feature level.
-const newCellLevelTimeout = time.Second
+const (
+	// newCellLevelTimeout is how long a new cell may take to reach its highest feature level.
+	newCellLevelTimeout = 3 * time.Second
+	// minLevelTimeout is how long a caller with a near deadline waits for that level. It is enough unless the nodes are far apart.
+	minLevelTimeout = time.Second
+)
 
 // newCellRetryInterval is the time between two attempts of a request that a new cell has not enabled yet.
 const newCellRetryInterval = 50 * time.Millisecond
 
 // doAtNewestLevel is like do, for a request that needs the newest feature level. A new cell starts at an older level, so
-// doAtNewestLevel retries after ErrNotEnabled until newCellLevelTimeout has passed.
+// doAtNewestLevel retries after ErrNotEnabled for a while.
 func (c *callTable) doAtNewestLevel(ctx context.Context, op, name string, req *api.Request, k retryPolicy) (*api.Response, error) {
-	for waited := time.Duration(0); ; waited += newCellRetryInterval {
+	deadline := c.cfg.Now() + levelTimeout(timeLeft(ctx))
+	for {
 		resp, err := c.do(ctx, op, name, &api.Request{Op: req.Op}, k)
-		if !errors.Is(err, ErrNotEnabled) || waited >= newCellLevelTimeout || !sleepContext(ctx, newCellRetryInterval) {
+		if !errors.Is(err, ErrNotEnabled) || c.cfg.Now() >= deadline || !sleepContext(ctx, newCellRetryInterval) {
 			return resp, err
 		}
 	}
+}
+
+// timeLeft returns the time until the deadline of ctx, or 0 without a deadline.
+func timeLeft(ctx context.Context) time.Duration {
+	if deadline, ok := ctx.Deadline(); ok {
+		return time.Until(deadline)
+	}
+	return 0
+}
+
+// levelTimeout returns how long a request waits for the newest feature level. The wait ends well before the caller's timeout, so that
+// the caller of an old cell gets ErrNotEnabled. callerTimeout is 0 without a deadline.
+func levelTimeout(callerTimeout time.Duration) time.Duration {
+	if callerTimeout == 0 {
+		return newCellLevelTimeout
+	}
+	return min(max(callerTimeout/2, minLevelTimeout), newCellLevelTimeout)
 }
 
 // retryIfCellIsNewLocked resends a claim after a backoff if the cell has not enabled one of its options, because a new cell enables
 // them within newCellLevelTimeout. It reports whether it resends the claim.
 func (cl *claim) retryIfCellIsNewLocked(err error) bool {
 	now, rejection := cl.session.table.cfg.Now(), (*Error)(nil)
-	usesHigherLevel := cl.requiresHigherLevel() || cl.req.GetCampaign().GetLockDelayMs() != 0
-	if cl.decided || !usesHigherLevel || !errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
+	if cl.decided || !cl.usesHigherLevel() || !errors.As(err, &rejection) || rejection.Code != CodeNotEnabled {
 		return false
 	}
 	if cl.firstErrNotEnabledAt == 0 {
@@ -45,13 +66,10 @@ func (cl *claim) retryIfCellIsNewLocked(err error) bool {
 	return true
 }
 
-// recordCallerTimeout records how much time the caller has left, if the claim is a campaign with a lock delay.
+// recordCallerTimeout records how much time the caller has left, if the claim may have to wait for a feature level.
 func (cl *claim) recordCallerTimeout(ctx context.Context) {
-	if cl.req.GetCampaign().GetLockDelayMs() == 0 {
-		return
-	}
-	if deadline, ok := ctx.Deadline(); ok {
-		cl.callerTimeout = time.Until(deadline)
+	if cl.usesHigherLevel() {
+		cl.callerTimeout = timeLeft(ctx)
 	}
 }
 
@@ -59,9 +77,14 @@ func (cl *claim) recordCallerTimeout(ctx context.Context) {
 // leaves most of the caller's time for that attempt.
 func (cl *claim) levelTimeoutLocked() time.Duration {
 	if cl.callerTimeout == 0 || cl.requiresHigherLevel() {
-		return newCellLevelTimeout
+		return levelTimeout(cl.callerTimeout)
 	}
 	return min(newCellLevelTimeout, cl.callerTimeout/4)
+}
+
+// usesHigherLevel reports whether the claim has an option that the feature level at which a cell starts lacks.
+func (cl *claim) usesHigherLevel() bool {
+	return cl.requiresHigherLevel() || cl.req.GetCampaign().GetLockDelayMs() != 0
 }
 
 // requiresHigherLevel reports whether the claim fails at the feature level at which a cell starts.

@@ -16,10 +16,11 @@ const (
 	quorumInterval = 4 * time.Second
 	// quorumTimeout is how long a probe may take before other nodes are tried. A leader election takes less time.
 	quorumTimeout = 3 * time.Second
-	// If the node serves none of the requests in flight for stallDelay, it is probed, and the probe has stallTimeout. A caller
-	// with a timeout of 5 s then still has time for another node. The delay grows by any excess of Config.SilenceTimeout over its default.
-	stallDelay   = 500 * time.Millisecond
-	stallTimeout = 500 * time.Millisecond
+	// If the node serves none of the requests in flight for the stall timeout, it is probed, and the probe has the same timeout.
+	// The timeout is twice the measured latency, within these limits. A caller with a timeout of 5 s then still has time for
+	// another node. The delay before the probe grows by any excess of Config.SilenceTimeout over its default.
+	minStallTimeout = 500 * time.Millisecond
+	maxStallTimeout = 1250 * time.Millisecond
 	// quorumRetryDelay is the pause before a rejected probe is repeated.
 	quorumRetryDelay = 250 * time.Millisecond
 )
@@ -33,6 +34,7 @@ type quorumCheck struct {
 	confirmedAt  time.Duration // when the node was last known to be in sync; 0: never
 	waitingSince time.Duration // when the pending check began; 0: none is pending
 	expeditedAt  time.Duration // when a stall or a NO_LEADER error shortened the check; 0: not since the last check
+	probedAt     time.Duration // when the probe in flight was sent
 	probeID      uint64        // request ID of the probe in flight; 0: none is
 	retryAt      time.Duration // when to repeat a rejected probe
 	failed       bool          // the pending check has timed out
@@ -65,7 +67,7 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	}
 	next := q.waitingSince + quorumTimeout
 	if q.expeditedAt != 0 {
-		next = min(next, q.expeditedAt+stallTimeout)
+		next = min(next, q.expeditedAt+l.stallTimeoutLocked())
 	}
 	if now >= next {
 		q.failed, next = true, now+clockPollInterval
@@ -76,7 +78,7 @@ func (l *conn) checkQuorumLocked(now time.Duration) time.Duration {
 	case now < q.retryAt:
 		next = min(next, q.retryAt)
 	default:
-		q.probeID = l.conns.calls.nextIDLocked()
+		q.probeID, q.probedAt = l.conns.calls.nextIDLocked(), now
 		l.enqueueAndWakeLocked(queuedRequest{req: l.QuorumProbe(q.probeID)})
 		l.addInFlightLocked(connScoped, now)
 	}
@@ -95,9 +97,18 @@ func (l *conn) stallTimeLocked() time.Duration {
 	if requests <= 0 {
 		return never
 	}
-	delay := stallDelay + max(0, l.cfg.SilenceTimeout-defaultSilenceTimeout)
+	delay := l.stallTimeoutLocked() + max(0, l.cfg.SilenceTimeout-defaultSilenceTimeout)
 	return max(max(l.waitingSince, l.servedAt, l.ackedAt, l.quorum.confirmedAt)+delay, l.busyUntil)
 }
+
+// stallTimeoutLocked returns how long a healthy node may take to respond. A read through a distant follower takes two round trips
+// between the nodes, in addition to the client's own.
+func (l *conn) stallTimeoutLocked() time.Duration {
+	return min(max(2*l.latency, minStallTimeout), maxStallTimeout)
+}
+
+// recordLatencyLocked records how long a response took.
+func (l *conn) recordLatencyLocked(took time.Duration) { l.latency = max(took, l.latency/2) }
 
 // failedSilently reports whether the quorum check has failed and the node has not responded to a ping either.
 func (l *conn) failedSilently() bool {
@@ -117,6 +128,7 @@ func (l *conn) expediteQuorumCheckLocked(now time.Duration) {
 // receiveProbeLocked handles the response to the probe in flight.
 func (l *conn) receiveProbeLocked(r *api.Response, now time.Duration) {
 	if !link.LacksQuorum(r) {
+		l.recordLatencyLocked(now - l.quorum.probedAt)
 		l.confirmQuorumLocked(now)
 		return
 	}

@@ -50,6 +50,7 @@ func (l *conn) Receive(frames *api.ServerFrames) {
 		}
 		if ca.policy != connScoped {
 			l.rejectingSince, l.servedAt = 0, now
+			l.recordLatencyLocked(now - ca.sentAt)
 		}
 		l.conns.calls.completeLocked(ca, r, nil)
 	}
@@ -82,6 +83,7 @@ func (l *conn) handleKeepAliveAcksLocked(r *api.Alive, now time.Duration) {
 		}
 		l.ackedAt = now
 		if l.conns.current == l {
+			l.recordLatencyLocked(now - sentAt)
 			l.confirmQuorumLocked(sentAt)
 		}
 		signal(l.keepAliveAcked)

@@ -5,8 +5,9 @@
 //
 //  1. It starts one attempt after the other: when the previous attempt has failed, or has taken longer than the stagger delay.
 //  2. It resolves a name when the name's turn comes, and tries all its addresses before the next endpoint.
-//  3. While an attempt hangs, it goes through the endpoints again every second.
-//  4. The first success wins. A degraded success wins only if no better one follows soon.
+//  3. If a node redirects to other endpoints, they come next, also while other attempts hang.
+//  4. While an attempt hangs, it goes through the endpoints again every second.
+//  5. The first success wins. A degraded success wins only if no better one follows soon.
 package failover
 
 import (
@@ -27,6 +28,8 @@ const (
 	maxAttemptsPerTarget = 3
 	// maxAddresses limits how many addresses of a name are tried.
 	maxAddresses = 64
+	// maxRedirectEndpoints limits how many endpoints a race takes from redirects.
+	maxRedirectEndpoints = 32
 )
 
 // Target is one way to reach a node.
@@ -51,6 +54,8 @@ type Race[T any] struct {
 	Discard func(T)
 	// Failed reports an attempt that failed before the race was decided.
 	Failed func(endpoint string, err error)
+	// Redirects returns the endpoints to which the error of an attempt refers. It may be nil.
+	Redirects func(err error) []string
 }
 
 // event is the end of an attempt, or else the further addresses of a name.
@@ -66,6 +71,7 @@ type event[T any] struct {
 type run[T any] struct {
 	*Race[T]
 	events   chan event[T]
+	learned  []string       // endpoints from redirects that Endpoints lacks
 	queue    []Target       // the rest of this pass; Address is empty until the endpoint is resolved
 	running  map[Target]int // has no zero values
 	started  int
@@ -73,7 +79,8 @@ type run[T any] struct {
 	fallback *T              // the first degraded result
 }
 
-// Run returns the winning result, or false if all attempts have failed or ctx is done. All attempts have ended by then.
+// Run returns the winning result, or false if all attempts have failed or ctx is done. All attempts have ended by then,
+// but a name lookup may still run until the resolver gives up.
 func (r *Race[T]) Run(ctx context.Context) (result T, ok bool) {
 	s := &run[T]{Race: r, events: make(chan event[T]), running: map[Target]int{}, reached: map[string]bool{}}
 	attempts, cancel := context.WithCancel(ctx)
@@ -127,6 +134,7 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 			switch {
 			case e.err != nil:
 				s.reportFailure(e)
+				s.followRedirects(e.err)
 			case s.Degraded == nil || !s.Degraded(e.result):
 				return &e.result
 			default:
@@ -143,7 +151,7 @@ func (s *run[T]) awaitWinner(ctx context.Context) *T {
 }
 
 func (s *run[T]) beginPass() {
-	for _, endpoint := range s.Endpoints {
+	for _, endpoint := range slices.Concat(s.learned, s.Endpoints) {
 		s.queue = append(s.queue, Target{Endpoint: endpoint})
 	}
 }
@@ -193,6 +201,22 @@ func (s *run[T]) reportFailure(e event[T]) {
 	}
 }
 
+// followRedirects queues the new endpoints to which an error refers, ahead of the rest of the pass.
+func (s *run[T]) followRedirects(err error) {
+	if s.Redirects == nil {
+		return
+	}
+	var targets []Target
+	for _, endpoint := range s.Redirects(err) {
+		known := slices.Contains(s.Endpoints, endpoint) || slices.Contains(s.learned, endpoint)
+		if !known && len(s.learned) < maxRedirectEndpoints {
+			s.learned = append(s.learned, endpoint)
+			targets = append(targets, Target{Endpoint: endpoint})
+		}
+	}
+	s.queue = slices.Concat(targets, s.queue)
+}
+
 func (s *run[T]) startNext(ctx context.Context) {
 	queued := s.queue[0]
 	s.queue = s.queue[1:]
@@ -223,7 +247,7 @@ func (r *Race[T]) resolve(ctx context.Context, endpoint string) ([]Target, error
 	if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil || host == "" || r.LookupHost == nil {
 		return []Target{{endpoint, endpoint}}, nil
 	}
-	hosts, err := r.LookupHost(ctx, host)
+	hosts, err := r.lookUpUntilDone(ctx, host)
 	if err != nil {
 		return nil, err
 	}
@@ -236,4 +260,23 @@ func (r *Race[T]) resolve(ctx context.Context, endpoint string) ([]Target, error
 	}
 	next := slices.Index(targets, Target{endpoint, r.Avoid}) + 1
 	return slices.Concat(targets[next:], targets[:next]), nil
+}
+
+// lookUpUntilDone is LookupHost, but returns as soon as ctx is done. Go's resolver ignores a cancellation while it waits for a silent
+// name server, which would keep the race from returning its winner. Nobody waits for such a lookup: the resolver's timeout ends it.
+func (r *Race[T]) lookUpUntilDone(ctx context.Context, host string) ([]string, error) {
+	var hosts []string
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		hosts, err = r.LookupHost(ctx, host)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return hosts, err
+	case <-ctx.Done():
+		timedOut := errors.Is(ctx.Err(), context.DeadlineExceeded)
+		return nil, &net.DNSError{Err: "no response from the name server", UnwrapErr: ctx.Err(), Name: host, IsTimeout: timedOut}
+	}
 }

@@ -81,3 +81,90 @@ func TestRace(t *testing.T) {
 		})
 	}
 }
+
+// redirectError refers to other endpoints.
+type redirectError []string
+
+func (e redirectError) Error() string { return "redirected" }
+
+// runNamedRace runs a race for up to 5 s, in which the name of an endpoint says how it behaves. It returns the winner, the last
+// reported error, and the time that the race took.
+func runNamedRace(t *testing.T, endpoints ...string) (winner string, failure error, took time.Duration) {
+	resolverTimeout := make(chan struct{})
+	defer close(resolverTimeout)
+	race := Race[string]{
+		Endpoints: endpoints, Stagger: 250 * time.Millisecond,
+		Discard: func(string) {},
+		Failed:  func(_ string, err error) { failure = err },
+		LookupHost: func(_ context.Context, host string) ([]string, error) {
+			if host == "slow-name" {
+				<-resolverTimeout // Like Go's resolver, it ignores its context.
+			}
+			return []string{host}, nil
+		},
+		Redirects: func(err error) []string {
+			var to redirectError
+			errors.As(err, &to)
+			return to
+		},
+		Try: func(ctx context.Context, to Target) (string, error) {
+			node := strings.TrimSuffix(to.Address, ":1")
+			if next, ok := strings.CutPrefix(node, "to-"); ok {
+				return "", redirectError{next + ":1"}
+			}
+			switch {
+			case node == "good":
+				return node, nil
+			case node == "hung":
+				<-ctx.Done()
+				return "", ctx.Err()
+			}
+			return "", redirectError{to.Endpoint, "x" + to.Endpoint}
+		},
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	began := time.Now()
+	winner, _ = race.Run(ctx)
+	return winner, failure, time.Since(began)
+}
+
+func TestRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
+	for endpoints, want := range map[string]time.Duration{
+		"slow-name:1 good:1":    250 * time.Millisecond,
+		"slow-name:1 to-good:1": 250 * time.Millisecond,
+		"hung:1 to-good:1":      250 * time.Millisecond,
+		"to-good:1 hung:1":      0,
+		"to-to-good:1 hung:1":   0,
+		"to-hung:1 to-good:1":   250 * time.Millisecond,
+	} {
+		t.Run(endpoints, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				winner, failure, took := runNamedRace(t, strings.Fields(endpoints)...)
+				if winner != "good" {
+					t.Fatalf("got no winner and the error %v, want the good node", failure)
+				}
+				if took != want {
+					t.Errorf("the race took %v, want %v", took, want)
+				}
+			})
+		})
+	}
+}
+
+func TestRaceReportsHungLookup(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		_, failure, _ := runNamedRace(t, "slow-name:1")
+		if want := "lookup slow-name: no response from the name server"; failure == nil || failure.Error() != want {
+			t.Errorf("got the error %v, want %q", failure, want)
+		}
+	})
+}
+
+func TestRaceEndsDespiteEndlessRedirects(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		if _, _, took := runNamedRace(t, "endless:1"); took != 0 {
+			t.Errorf("the race took %v, want it to end at the limit of redirects", took)
+		}
+	})
+}

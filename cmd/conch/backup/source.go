@@ -183,6 +183,12 @@ func (s *Source) requestFromAnyEndpoint(ctx context.Context) (*http.Response, *f
 			return s.requestBackup(ctx, attempt, to)
 		},
 		Discard: response.close,
+		Redirects: func(err error) []string {
+			if e := (*sdk.Error)(nil); errors.As(err, &e) {
+				return e.Endpoints
+			}
+			return nil
+		},
 		Failed: func(endpoint string, err error) {
 			if errors.As(err, &rejection) { // the rejection may list the nodes that host the cell
 				for _, e := range rejection.Endpoints {

@@ -61,6 +61,7 @@ type FrameHandler interface {
 type Link struct {
 	Endpoint              string
 	Address               string          // the address of Endpoint that was dialed; set by the caller of Handshake
+	ConnectTime           time.Duration   // how long dialing and the handshakes took; set by the caller of Handshake
 	Node                  string          // name of the connected node
 	CellIncarnation       uint64          // distinguishes the cell from an earlier cell with the same name; 0 if unknown
 	Leader                *api.LeaderHint // the leader at the time of the handshake; nil if unknown
