@@ -13,7 +13,7 @@ import (
 )
 
 // optionalRequestTimeout replaces the default --timeout for commands that also work without a cluster.
-const optionalRequestTimeout = time.Second
+const optionalRequestTimeout = 2 * time.Second
 
 // These are the next steps that conch suggests when it runs without a command.
 const (

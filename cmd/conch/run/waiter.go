@@ -16,7 +16,7 @@ import (
 
 const (
 	// waitTimeoutSlack is how long after --wait has expired the client still waits for the cell to report the timeout.
-	waitTimeoutSlack = time.Second
+	waitTimeoutSlack = 2 * time.Second
 	// minRequeueMessageInterval is the shortest time between two messages about a lost queue position.
 	minRequeueMessageInterval = time.Minute
 )

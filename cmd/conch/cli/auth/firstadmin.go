@@ -33,7 +33,7 @@ func (e *authEditor) createFirstAdmin(changes ...sdk.RightsChange) error {
 		if err != nil {
 			return err
 		}
-		cfg.Endpoints, cfg.IgnoreLeader, cfg.DialTimeout = []string{endpoint}, true, min(cfg.DialTimeout, time.Second)
+		cfg.Endpoints, cfg.IgnoreLeader, cfg.DialTimeout = []string{endpoint}, true, min(cfg.DialTimeout, 2*time.Second)
 		if try(e.a.Dial(e.ctx, cfg)) == nil {
 			return nil
 		}

@@ -20,7 +20,7 @@ import (
 
 const (
 	// runStartTimeout is how long a pause waits for the holder of the job's lock to record a run. The holder may be no job at all.
-	runStartTimeout      = time.Second
+	runStartTimeout      = 2 * time.Second
 	runStartPollInterval = 50 * time.Millisecond
 )
 
