@@ -625,12 +625,26 @@ const addressFailures = new Map(); // the same by IP address and port
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
 
-/** @param {string} host @param {(error: Error | null) => void} [done] */
-function refreshAddresses(host, done) {
-  lookup(host, { all: true }, (error, found) => {
-    if (!error) hostAddresses.set(host, found);
-    done?.(error);
-  });
+/** @type {Map<string, Promise<Error | null>>} */
+const lookups = new Map(); // in progress, by name
+
+/**
+ * Looks a name up, and returns the error or null. Callers share one lookup of each name, because Node runs only two lookups at a
+ * time: repeated lookups of one name that hangs would block those of all other names.
+ * @param {string} host
+ */
+function refreshAddresses(host) {
+  /** @type {Promise<Error | null>} */
+  const running =
+    lookups.get(host) ??
+    new Promise((resolve) => {
+      lookup(host, { all: true }, (error, found) => {
+        if (!error) hostAddresses.set(host, found);
+        resolve(error);
+      });
+    }).finally(() => lookups.delete(host));
+  lookups.set(host, running);
+  return running;
 }
 
 /** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
@@ -649,7 +663,7 @@ function lookupFor(endpoint) {
       done(null, first.address, first.family);
     };
     if (hostAddresses.has(host)) process.nextTick(report, null);
-    else refreshAddresses(host, report);
+    else refreshAddresses(host).then(report, report);
   };
 }
 
@@ -661,6 +675,11 @@ function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address) {
   if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
   endpointFailures.set(endpoint.text, now());
   if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
+}
+
+/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint */
+function markServing(endpoint) {
+  endpointFailures.delete(endpoint.text);
 }
 
 // Limits on how many callers do something at the same time.
@@ -1055,6 +1074,7 @@ const pollSilenceMs = 30_000; // for which the connection of a long poll may be 
 const minBackoffMs = 100; // the longest pause between attempts at the start of an outage
 const maxBackoffMs = 500; // the same in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
 const maxEndpoints = 128;
 
 /** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
@@ -1075,6 +1095,7 @@ class Transport {
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
+  #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
 
   /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
   constructor(config, limits, log) {
@@ -1254,6 +1275,24 @@ class Transport {
     this.#failingSince = Infinity;
     this.decidedAt = now();
     this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
+    if (endpoint !== this.#endpoints[0] && !this.#probingEarlier) this.#probeEarlierEndpoint();
+  }
+
+  /** Returns to an earlier endpoint of the list if it serves again, so that the client does not stay at a distant site. */
+  async #probeEarlierEndpoint() {
+    const earlier = this.#endpoints.slice(0, this.#endpoints.indexOf(this.#bestEndpoint()));
+    const endpoint = earlier.find((candidate) => now() - lastFailure(candidate) >= returnDelayMs);
+    if (!endpoint) return;
+    const exchange = new Exchange(undefined, true);
+    this.#probingEarlier = true;
+    try {
+      await this.#send(endpoint, "WhoAmI", {}, this.timeoutMs(), exchange); // only a node with a quorum responds
+      markServing(endpoint);
+    } catch {
+      markFailed(endpoint, exchange.address);
+    } finally {
+      this.#probingEarlier = false;
+    }
   }
 
   /**
@@ -1273,9 +1312,11 @@ class Transport {
     this.#respondedAt = now();
     if (response.status === 200 && !("definite" in message)) return message; // an error after a long wait has the status 200, too
     if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
-    // The nodes that have the cell come first from now on.
+    // The nodes that have the cell come first from now on, and the configured ones among them keep their order.
+    const configured = this.#config.endpoints.map(({ text }) => text).filter((text) => message.endpoints.includes(text));
+    const hosts = parseEndpoints([...new Set([...configured, ...message.endpoints])].join(","));
     const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
-    this.#endpoints = [...parseEndpoints(message.endpoints.join(",")), ...others].slice(0, maxEndpoints);
+    this.#endpoints = [...hosts, ...others].slice(0, maxEndpoints);
     throw new ConchError("UNAVAILABLE", message.message, message);
   }
 }
@@ -2292,7 +2333,7 @@ function modeFields(name, { shared, permits, capacity }) {
 
 
 const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
-const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
+const upgradeTimeoutMs = 3_000; // that a new cluster may take to enable its newest features
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 
 /**

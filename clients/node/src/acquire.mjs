@@ -16,7 +16,7 @@ import { heldDetails, lossyValue } from "./wire.mjs";
 /** @import { Predecessor } from "./types.mjs" */
 
 const maxWaitMs = 31_536_000_000; // a year, which is the cluster's limit
-const upgradeTimeoutMs = 1_000; // that a new cluster may take to enable its newest features
+const upgradeTimeoutMs = 3_000; // that a new cluster may take to enable its newest features
 const separateClaimsMs = 60_000; // for which sessions open without their claims, after a node has rejected the combination
 
 /**

@@ -13,12 +13,26 @@ const addressFailures = new Map(); // the same by IP address and port
 /** @type {Map<string, import("node:dns").LookupAddress[]>} */
 const hostAddresses = new Map(); // cached, so that an outage of the name server harms nothing
 
-/** @param {string} host @param {(error: Error | null) => void} [done] */
-function refreshAddresses(host, done) {
-  lookup(host, { all: true }, (error, found) => {
-    if (!error) hostAddresses.set(host, found);
-    done?.(error);
-  });
+/** @type {Map<string, Promise<Error | null>>} */
+const lookups = new Map(); // in progress, by name
+
+/**
+ * Looks a name up, and returns the error or null. Callers share one lookup of each name, because Node runs only two lookups at a
+ * time: repeated lookups of one name that hangs would block those of all other names.
+ * @param {string} host
+ */
+function refreshAddresses(host) {
+  /** @type {Promise<Error | null>} */
+  const running =
+    lookups.get(host) ??
+    new Promise((resolve) => {
+      lookup(host, { all: true }, (error, found) => {
+        if (!error) hostAddresses.set(host, found);
+        resolve(error);
+      });
+    }).finally(() => lookups.delete(host));
+  lookups.set(host, running);
+  return running;
 }
 
 /** Returns the known addresses of an endpoint, ordered by their last failure, oldest first. @param {Endpoint} endpoint */
@@ -37,7 +51,7 @@ export function lookupFor(endpoint) {
       done(null, first.address, first.family);
     };
     if (hostAddresses.has(host)) process.nextTick(report, null);
-    else refreshAddresses(host, report);
+    else refreshAddresses(host).then(report, report);
   };
 }
 
@@ -49,4 +63,9 @@ export function markFailed(endpoint, address = addressesOf(endpoint)[0]?.address
   if (address) addressFailures.set(`${address} ${endpoint.port}`, now());
   endpointFailures.set(endpoint.text, now());
   if (hostAddresses.has(endpoint.host)) refreshAddresses(endpoint.host); // the name may have moved
+}
+
+/** Gives an endpoint its place in the configured order back. @param {Endpoint} endpoint */
+export function markServing(endpoint) {
+  endpointFailures.delete(endpoint.text);
 }

@@ -1,6 +1,6 @@
 // Requests to the cluster: the choice of a node, timeouts and retries.
 
-import { addressesOf, lastFailure, markFailed } from "./addresses.mjs";
+import { addressesOf, lastFailure, markFailed, markServing } from "./addresses.mjs";
 import { parseEndpoints } from "./config.mjs";
 import { ConchError, isOverloaded, isRetryable, messageOf } from "./errors.mjs";
 import { Abandoned, Exchange, closeIdleConnections } from "./exchange.mjs";
@@ -20,6 +20,7 @@ export const pollSilenceMs = 30_000; // for which the connection of a long poll 
 const minBackoffMs = 100; // the longest pause between attempts at the start of an outage
 const maxBackoffMs = 500; // the same in a long outage
 const maxRetryAfterMs = 1_000; // by which an overloaded node can extend a pause
+const returnDelayMs = 30_000; // after which an endpoint that has failed is probed, if it is listed before the one in use
 const maxEndpoints = 128;
 
 /** Returns the pause of a background task after a number of failures in a row. @param {number} failures */
@@ -40,6 +41,7 @@ export class Transport {
   #respondedAt = -Infinity; // when a node last responded
   #gaveUpAt = -Infinity; // when a request last failed because no node decided it in time
   #failingSince = Infinity; // when the first request failed after the last decided one
+  #probingEarlier = false; // an endpoint that is listed before the one in use is being probed
 
   /** @param {Config} config @param {Limits} limits @param {(message: string) => void} log Reports a change of the node. */
   constructor(config, limits, log) {
@@ -219,6 +221,24 @@ export class Transport {
     this.#failingSince = Infinity;
     this.decidedAt = now();
     this.latencyMs = Math.max(this.decidedAt - sent, this.latencyMs / 2);
+    if (endpoint !== this.#endpoints[0] && !this.#probingEarlier) this.#probeEarlierEndpoint();
+  }
+
+  /** Returns to an earlier endpoint of the list if it serves again, so that the client does not stay at a distant site. */
+  async #probeEarlierEndpoint() {
+    const earlier = this.#endpoints.slice(0, this.#endpoints.indexOf(this.#bestEndpoint()));
+    const endpoint = earlier.find((candidate) => now() - lastFailure(candidate) >= returnDelayMs);
+    if (!endpoint) return;
+    const exchange = new Exchange(undefined, true);
+    this.#probingEarlier = true;
+    try {
+      await this.#send(endpoint, "WhoAmI", {}, this.timeoutMs(), exchange); // only a node with a quorum responds
+      markServing(endpoint);
+    } catch {
+      markFailed(endpoint, exchange.address);
+    } finally {
+      this.#probingEarlier = false;
+    }
   }
 
   /**
@@ -238,9 +258,11 @@ export class Transport {
     this.#respondedAt = now();
     if (response.status === 200 && !("definite" in message)) return message; // an error after a long wait has the status 200, too
     if (message.code !== "CELL_ELSEWHERE") throw responseError(endpoint, message, response.text);
-    // The nodes that have the cell come first from now on.
+    // The nodes that have the cell come first from now on, and the configured ones among them keep their order.
+    const configured = this.#config.endpoints.map(({ text }) => text).filter((text) => message.endpoints.includes(text));
+    const hosts = parseEndpoints([...new Set([...configured, ...message.endpoints])].join(","));
     const others = this.#endpoints.filter(({ text }) => !message.endpoints.includes(text));
-    this.#endpoints = [...parseEndpoints(message.endpoints.join(",")), ...others].slice(0, maxEndpoints);
+    this.#endpoints = [...hosts, ...others].slice(0, maxEndpoints);
     throw new ConchError("UNAVAILABLE", message.message, message);
   }
 }

@@ -5,12 +5,18 @@ import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.UnknownHostException;
 import java.util.ArrayList;
+import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.FutureTask;
 import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
+import java.util.regex.Pattern;
 import java.util.stream.Stream;
 
 /**
@@ -22,12 +28,15 @@ final class Dialer {
   private static final long STAGGER_MILLIS = 1_000;
   private static final long MIN_PAUSE_MILLIS = 100;
   private static final long MAX_PAUSE_MILLIS = 500;
+  private static final Pattern IP_ADDRESS = Pattern.compile("(\\d+\\.){3}\\d+|.*:.*");
 
   private final Core core;
   private final Transport transport;
   /** The address that has just failed, which is tried last; null if there is none. */
   private final InetSocketAddress avoided;
   private final Set<Connection> attempts = new HashSet<>(); // guarded by core
+  /** The lookups whose results no round has used yet, by name. Only the thread of the rounds uses the map. */
+  private final Map<String, FutureTask<InetAddress[]>> lookups = new HashMap<>();
   private final Semaphore failures = new Semaphore(0);
   private final CountDownLatch stopped = new CountDownLatch(1);
   /** The nodes that host the cell, if a node has named them. */
@@ -76,7 +85,7 @@ final class Dialer {
     List<Connection> last = new ArrayList<>();
     // Each name is resolved only when its turn comes, so that a slow name delays no earlier endpoint.
     for (Endpoint endpoint : Stream.concat(redirects.stream(), core.config.endpoints.stream()).distinct().toList()) {
-      for (InetAddress host : resolve(endpoint)) {
+      for (InetAddress host : resolve(endpoint, staggerMillis)) {
         Connection connection = new Connection(endpoint, new InetSocketAddress(host, endpoint.port()));
         if (connection.address.equals(avoided)) {
           last.add(connection);
@@ -90,15 +99,40 @@ final class Dialer {
     }
   }
 
-  private List<InetAddress> resolve(Endpoint endpoint) {
-    try {
-      return isStopped() ? List.of() : List.of(InetAddress.getAllByName(endpoint.host()));
-    } catch (UnknownHostException e) {
-      synchronized (core) {
-        transport.onDialFailed(endpoint, e);
-      }
+  /** Returns no address if the lookup fails or is slow. A slow lookup goes on, and a later round uses its result. */
+  private List<InetAddress> resolve(Endpoint endpoint, long staggerMillis) throws InterruptedException {
+    if (isStopped()) {
       return List.of();
     }
+    String host = endpoint.host();
+    long waitMillis = lookups.containsKey(host) ? 0 : staggerMillis;
+    Throwable failure;
+    try {
+      InetAddress[] found = lookups.computeIfAbsent(host, this::startLookup).get(waitMillis, TimeUnit.MILLISECONDS);
+      lookups.remove(host);
+      return List.of(found);
+    } catch (ExecutionException e) {
+      lookups.remove(host);
+      failure = e.getCause();
+    } catch (TimeoutException e) {
+      failure = new UnknownHostException(host + ": no response from the name server");
+    }
+    synchronized (core) {
+      if (!isStopped()) {
+        transport.onDialFailed(endpoint, failure);
+      }
+    }
+    return List.of();
+  }
+
+  private FutureTask<InetAddress[]> startLookup(String host) {
+    FutureTask<InetAddress[]> lookup = new FutureTask<>(() -> InetAddress.getAllByName(host));
+    if (IP_ADDRESS.matcher(host).matches()) {
+      lookup.run();
+    } else {
+      core.workers.run(lookup);
+    }
+    return lookup;
   }
 
   private void launch(Connection connection, long staggerMillis) throws InterruptedException {

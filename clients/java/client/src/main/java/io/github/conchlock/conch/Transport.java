@@ -20,7 +20,7 @@ final class Transport {
   /** How long a call waits if the nodes respond, but have no leader. */
   static final long LEADERLESS_TIMEOUT_MILLIS = 30_000;
   /** How long a new cluster may take to enable its newest features. */
-  private static final long UPGRADE_TIMEOUT_MILLIS = 1_000;
+  private static final long UPGRADE_TIMEOUT_MILLIS = 3_000;
   /** How long sessions and watches wait for a valid credential. Other calls try one new connection. */
   private static final long REAUTHENTICATION_MILLIS = 60_000;
   private static final long MAX_RETRY_PAUSE_MILLIS = 100;
