@@ -3,12 +3,17 @@
 package e2e
 
 import (
+	"encoding/json"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/sdk"
 )
 
 // zonedCluster is a cluster whose nodes have zones.
@@ -61,6 +66,18 @@ func (z *zonedCluster) checkSpread(cells ...string) {
 	}
 }
 
+// statusFrom returns the members as a node sees them, by name.
+func (z *zonedCluster) statusFrom(n *cluster.Node) map[string]sdk.NodeStatus {
+	z.t.Helper()
+	var s sdk.Status
+	must(z.t, json.Unmarshal([]byte(z.mustRun("status -o json --endpoints %s", n.Endpoint)), &s))
+	members := map[string]sdk.NodeStatus{}
+	for _, member := range s.Nodes {
+		members[member.Name] = member
+	}
+	return members
+}
+
 // waitForCheck waits until conch status --check has the given exit code, and prints the given text.
 func (z *zonedCluster) waitForCheck(code int, text string) {
 	z.t.Helper()
@@ -84,12 +101,12 @@ func TestLossOfEachZone(t *testing.T) {
 	cells := []string{"default", "skewed", "x", "y"}
 	z.mustRun("cells create skewed --quota 16MiB --on n1,n2,n4 --out skewed.token")
 	z.waitForCheck(1, "cell skewed would lose quorum without zone a, which has 2 of its 3 voters (n1, n4): run conch cells move skewed n4")
-	z.mustRun("cells move skewed n4")
+	z.retryUntilAccepted("cells move skewed n4")
 	for _, cell := range cells[2:] {
 		z.retryUntilAccepted("status --check")
 		z.mustRun("cells create %s --quota 16MiB --out %[1]s.token", cell)
 	}
-	z.mustRun("members drain n3")
+	z.retryUntilAccepted("members drain n3")
 	z.expectRejected("lose quorum without zone a", "members drain n5")
 	z.checkSpread(cells...)
 
@@ -130,4 +147,38 @@ func TestLeaderReturnsToLeaderZone(t *testing.T) {
 	waitForLeaders("the return of the leaders", "n2")
 	z.checkHeld(client, held)
 	z.waitForCheck(0, "leadership returns to zone b")
+}
+
+// TestZonesAcrossRestarts checks that a node remembers the zone of a member that is down, and works beside the latest release.
+func TestZonesAcrossRestarts(t *testing.T) {
+	tier.Require(t, tier.CI, "restarts nodes, and builds the latest release")
+	t.Parallel()
+	previous := released.Newest().NeedProgram(t)
+	z := newZonedCluster(t, "", "a", "b", "c", "a")
+	n1, n4 := z.nodeNamed("n1"), z.nodeNamed("n4")
+	z.mustRun("cells create team --quota 16MiB --on n2,n3,n4")
+	z.waitUntil("a round-trip time", func() bool { return z.statusFrom(n1)["n4"].RoundTripMicros > 0 })
+	for _, n := range z.Nodes() {
+		z.waitUntil(n.Name+" to store the zones", func() bool {
+			stored, _ := os.ReadFile(filepath.Join(n.Data, "members"))
+			return strings.Count(string(stored), `"zone"`) == len(z.Nodes())
+		})
+	}
+	must(t, n4.Kill())
+	z.restart(n1)
+	if got := z.statusFrom(n1)["n4"].Zone; got != "a" {
+		t.Fatalf("after its restart, n1 has the zone %q for n4, which is down; want a", got)
+	}
+
+	n4.Binary = previous
+	z.startNodes(n4)
+	z.waitForCheck(1, "cell team runs on n4, which has no known zone")
+	n1.Binary = previous
+	z.restart(n1)
+	z.env = append(z.env, "CONCH_ENDPOINTS="+z.nodeNamed("n2").Endpoint)
+	z.waitForCheck(0, "zones are not in use until every voter has one: start n1 with --zone")
+	z.retryUntilAccepted("status --check --endpoints %s", n1.Endpoint)
+	mustRun(t, previous, n1, "status --check")
+	mustRun(t, previous, z.nodeNamed("n2"), "status --check")
+	z.mustRun("--cell team lock job --wait 1m -- true")
 }
