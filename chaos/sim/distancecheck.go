@@ -29,7 +29,7 @@ const (
 	// largeValueBytes is close to the size limit of a value.
 	largeValueBytes = 1_400_000
 	// largeWriteOneIn means that one in this many checks has a large write. The large value makes every later snapshot expensive.
-	largeWriteOneIn = 2
+	largeWriteOneIn = 3
 	// distanceKey is the key that the check reads and writes.
 	distanceKey = "distance"
 )
@@ -92,10 +92,9 @@ func (w *world) checkDistance() {
 	}
 }
 
-// allowsLargeWrite reports whether the run has the links, limits and permissions for a large write.
+// allowsLargeWrite reports whether the run has the links and permissions for a large write.
 func (d *distanceCheck) allowsLargeWrite() bool {
-	s := d.w.settings
-	return d.w.net.geography.withinEnvelope() && s.tuning.MaxUncommitted > largeValueBytes && s.work&Auth == 0
+	return d.w.net.geography.withinEnvelope() && d.w.settings.work&Auth == 0
 }
 
 // highestTerm returns the highest term of the running voters.

@@ -156,7 +156,8 @@ func newRunSettings(rng *rand.Rand, cfg Config) runSettings {
 	drawn = cfg.Links == 0 && cfg.Work == 0 && s.work&Crowd == 0 && rng.IntN(distantOneIn) == 0
 	if (drawn || cfg.Links == Distant) && s.work != Degradation {
 		s.links = Distant
-		s.tuning.MaxProposal = 2 << 20 // A server has this limit, which the large write needs.
+		// These are the limits of a server. One KiB of uncommitted entries per round trip would be a permanent overload.
+		s.tuning.MaxProposal, s.tuning.MaxUncommitted = 2<<20, 64<<20
 	}
 	return s
 }
