@@ -57,8 +57,9 @@ func TestProbeOfADistantPeerIsNotCanceled(t *testing.T) {
 		defer cancel()
 		peer := Member{ID: 2, Name: "far"}
 		f := &bootstrapper{
-			done: make(chan struct{}), changed: make(chan struct{}, 1), probes: map[NodeID]*peerProbe{2: {probeNow: make(chan struct{}, 1)}},
-			state: bootstrapState{self: 1, configured: []Member{{ID: 1, Name: "near"}, peer}, responses: map[NodeID]probeResponse{}},
+			done: make(chan struct{}), changed: make(chan struct{}, 1),
+			probes: map[NodeID]*peerProbe{2: {probeNow: make(chan struct{}, 1)}},
+			state:  bootstrapState{self: 1, configured: []Member{{ID: 1, Name: "near"}, peer}, responses: map[NodeID]probeResponse{}},
 		}
 		defer close(f.done)
 		upAt := time.Now().Add(200 * time.Millisecond)

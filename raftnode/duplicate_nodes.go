@@ -204,8 +204,9 @@ func duplicateNodeError(t duplicateNode, name string) error {
 
 // duplicateDetector checks, while the node runs, whether another process runs with a copy of the node's data directory.
 type duplicateDetector struct {
-	lostConns            [connLossWindow / monitorInterval]uint64 // the host's count of lost connections at the previous checks, oldest first
-	consecutiveSightings int                                      // how many checks in a row have found a duplicate
+	// lostConns holds the host's count of lost connections at the previous checks, oldest first.
+	lostConns            [connLossWindow / monitorInterval]uint64
+	consecutiveSightings int // how many checks in a row have found a duplicate
 }
 
 // check runs every monitorInterval, and stops the node if an older duplicate process is running.

@@ -27,7 +27,8 @@ func stripedBuffers(maxBytes int) *frameStream {
 func TestFramesOfEverySizeSurviveStripes(t *testing.T) {
 	const overhead = 2 // the kind and the group
 	bulk := stripedBuffers(maxMessageBytes)
-	for _, encodedBytes := range []int{10, fragmentBytes, fragmentBytes + 1, 2 * fragmentBytes, 2*fragmentBytes + 1, 7 * fragmentBytes, 10} {
+	sizes := []int{10, fragmentBytes, fragmentBytes + 1, 2 * fragmentBytes, 2*fragmentBytes + 1, 7 * fragmentBytes, 10}
+	for _, encodedBytes := range sizes {
 		want := largeEntry[:encodedBytes-overhead]
 		if err := bulk.send(&frame{kind: kindApp, group: 1, data: want}); err != nil {
 			t.Fatal(err)
