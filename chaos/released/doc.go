@@ -12,4 +12,5 @@
 //	wire_test.go      api/conch.proto and etcd/queue/queue.proto
 //	openapi_test.go   the HTTP routes and JSON fields in docs/openapi.json
 //	commands_test.go  commands and flags of conch
+//	java_test.go      the public classes of the Java client and its adapters
 package released

@@ -63,17 +63,22 @@ func TestReleasedClients(t *testing.T) {
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
 			t.Parallel()
-			runClientSuite(t, filepath.Join(r.NeedSource(t), "clients"), binary)
+			clients := filepath.Join(r.NeedSource(t), "clients")
+			if r.HasJavaClient() && includesJava(t, tier.CI) {
+				clients = r.NeedJavaBuild(t, "client")
+			}
+			runClientSuite(t, clients, binary)
 		})
 	}
 }
 
 // TestClientsWithReleasedNodes runs today's cases with the nodes of each release since 1.0.0.
 func TestClientsWithReleasedNodes(t *testing.T) {
-	tier.Require(t, tier.Full, "runs all client cases again")
+	tier.Require(t, tier.CI, "runs all client cases again")
 	t.Parallel()
 	for _, r := range released.All[2:] {
 		t.Run(r.Commit, func(t *testing.T) {
+			r.RequireTier(t)
 			runClientSuite(t, filepath.Join(repository, "clients"), r.NeedProgram(t))
 		})
 	}
@@ -163,8 +168,8 @@ func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, ca
 		if s.onlyHTTP && (d.client == "go" || d.client == "java") {
 			continue
 		}
-		if d.client == "java" && (clients != filepath.Join(repository, "clients") || !includesJava(t, tier.CI)) {
-			continue // Earlier releases have no Java client.
+		if d.client == "java" && (!includesJava(t, tier.CI) || javaclient.Check(clients) != nil) {
+			continue // Releases before 1.2.0 have no Java client.
 		}
 		if _, err := exec.LookPath(d.command[0]); err != nil {
 			t.Run(d.client, func(t *testing.T) { requirePrograms(t, d.command[0]) }) // Reports the skip.
@@ -181,6 +186,9 @@ func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, ca
 		_, err := p.readResponse("first")
 		must(t, err)
 	}
+	status, err := s.operator.Status(timeoutContext(t, time.Minute))
+	must(t, err)
+	s.hasOldNodes = status.Level < 6
 	datadriven.RunTestFromString(t, cases, func(t *testing.T, d *datadriven.TestData) string {
 		if answer, err := s.runSharedStep(t, d); err != nil {
 			t.Fatalf("%s: %v", d.Pos, err)
@@ -192,7 +200,7 @@ func (s *clientSuite) runCases(t *testing.T, drivers []clientDriver, clients, ca
 		for i, p := range s.drivers {
 			all.Go(func() {
 				answer, err := s.runClientStep(t, p, d)
-				if p.client == "java" && s.c.Nodes()[0].Binary != binary {
+				if p.client == "java" && s.hasOldNodes {
 					answer, err = withoutPlanRun(d, answer, err)
 				}
 				if err != nil {
@@ -221,6 +229,8 @@ type clientSuite struct {
 	drivers  []*driverProcess
 	onlyHTTP bool // the endpoints do not speak the protocol of the Go client
 
+	hasOldNodes bool // the nodes run a release before 1.2.0
+
 	endpoints                []string // the endpoints that the drivers get
 	clientRelays, peerRelays []*relay // in front of each node; empty without relays
 }
@@ -231,8 +241,8 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 	var err error
 	switch strings.TrimSpace(d.Cmd + " " + d.CmdArgs[0].Key) {
 	case "require current":
-		if s.c.Nodes()[0].Binary != binary {
-			t.Skip("the cases up to here have passed, and released nodes lack the features of the remaining cases")
+		if s.hasOldNodes {
+			t.Skip("the cases up to here have passed, and nodes before 1.2.0 lack the features of the remaining cases")
 		}
 	case "kill leader":
 		var leader *cluster.Node

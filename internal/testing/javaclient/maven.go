@@ -29,12 +29,19 @@ func Install(ctx context.Context, root, dir string) (Maven, error) {
 
 // Run runs mvn in a project. The error has Maven's output.
 func (m Maven) Run(ctx context.Context, project string, arguments ...string) error {
-	cmd := exec.CommandContext(ctx, "mvn", append([]string{"-B", "-q", "-Dmaven.repo.local=" + m.repository}, arguments...)...)
-	cmd.Dir = project
+	cmd := MavenCommand(ctx, project, append([]string{"-Dmaven.repo.local=" + m.repository}, arguments...)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("mvn %s: %w\n%s", strings.Join(arguments, " "), err, out)
 	}
 	return nil
+}
+
+// MavenCommand returns a quiet mvn command for a project, with JVM options that make a short run cheaper.
+func MavenCommand(ctx context.Context, project string, arguments ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, "mvn", append([]string{"-B", "-q"}, arguments...)...)
+	cmd.Dir = project
+	cmd.Env = append(cmd.Environ(), "MAVEN_OPTS=-XX:TieredStopAtLevel=1 -XX:+UseSerialGC "+os.Getenv("MAVEN_OPTS"))
+	return cmd
 }
 
 // CopySources copies a file or directory below root to the same path below to, without the output of Maven.

@@ -1,0 +1,88 @@
+package released
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+const japicmpVersion = "0.27.0"
+
+// TestJavaAPI checks that code which compiles or links with the jars of a release also does so with today's jars.
+func TestJavaAPI(t *testing.T) {
+	tier.Require(t, tier.CI, "it builds the released Java client")
+	t.Parallel()
+	today := filepath.Join(repositoryRoot(t), "clients")
+	skipWithoutJava(t, javaclient.Check(today))
+	tool := downloadJapicmp(t)
+	for _, r := range All {
+		if !r.HasJavaClient() {
+			continue
+		}
+		for _, module := range []string{"client", "shedlock", "spring-integration"} {
+			t.Run(r.Commit+"/"+module, func(t *testing.T) {
+				r.RequireTier(t)
+				if module != "client" {
+					tier.Require(t, tier.Full, "it needs make java-all")
+					_, err := os.Stat(moduleJar(today, module))
+					skipWithoutJava(t, err)
+				}
+				old := moduleJar(r.NeedJavaBuild(t, module), module)
+				if report, err := compareJars(t, tool, old, moduleJar(today, module)); err != nil {
+					t.Errorf("japicmp: %v\n%s", err, report)
+				}
+			})
+		}
+	}
+	t.Run("removed classes are found", func(t *testing.T) {
+		jar := moduleJar(today, "client")
+		report, err := compareJars(t, tool, jar, strings.TrimSuffix(jar, ".jar")+"-tests.jar")
+		if err == nil {
+			t.Error("the comparison with an unrelated jar passed")
+		}
+		if want := "io.github.conchlock.conch.FencedLock"; !strings.Contains(report, want) {
+			t.Errorf("the report does not name %s:\n%s", want, report)
+		}
+	})
+}
+
+func skipWithoutJava(t *testing.T, missing error) {
+	t.Helper()
+	if missing != nil && os.Getenv(javaclient.RequireVariable) != "" {
+		t.Fatal(missing)
+	}
+	if missing != nil {
+		t.Skip(missing)
+	}
+}
+
+func moduleJar(clients, module string) string {
+	return filepath.Join(clients, "java", module, "target", "conch-"+module+".jar")
+}
+
+// downloadJapicmp returns the path of the jar of japicmp, which compares the APIs of two jars.
+func downloadJapicmp(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	artifact := "com.github.siom79.japicmp:japicmp:" + japicmpVersion + ":jar:jar-with-dependencies"
+	cmd := javaclient.MavenCommand(t.Context(), dir,
+		"org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy", "-Dartifact="+artifact, "-DoutputDirectory="+dir)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("download japicmp: %v\n%s", err, out)
+	}
+	return filepath.Join(dir, "japicmp-"+japicmpVersion+"-jar-with-dependencies.jar")
+}
+
+// compareJars returns an error if a change outside the internal packages can break the source or the classes of a caller.
+func compareJars(t *testing.T, tool, old, current string) (report string, err error) {
+	out, err := exec.CommandContext(t.Context(), "java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-jar", tool,
+		"--old", old, "--new", current, "--exclude", "io.github.conchlock.conch.internal",
+		"--ignore-missing-classes", // The adapters implement interfaces of their frameworks.
+		"--only-incompatible", "--error-on-binary-incompatibility", "--error-on-source-incompatibility").CombinedOutput()
+	return string(out), err
+}
