@@ -117,6 +117,8 @@ var direction = []struct {
 	{"cmd/conch/cli/...", commandImports("cmd/conch/cli/app"), "command groups share code only through package app"},
 	{"cmd/...", commandImports("cmd/..."),
 		"the command is the top of the tree, and tools for breaking things stay out of it"},
+	{"examples/internal/sqltest", []string{"examples/...", "sdk/...", "internal/testing/...", "chaos/released"},
+		"it has only tests, which also compare with the releases"},
 	{"examples/...", []string{"examples/...", "sdk/...", "internal/testing/cluster/...", "internal/testing/testenv",
 		"internal/testing/testcache", "internal/testing/tier", "internal/testing/docexamples", "internal/testing/poll",
 		"internal/testing/javaclient"},

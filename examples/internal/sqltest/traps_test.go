@@ -121,7 +121,21 @@ func (c *scriptConn) runStatement(ctx context.Context, statement string, advance
 func TestPostgresTraps(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
-	for name, script := range postgresTraps {
+	runPostgresTraps(t, server, postgresTraps, func(t *testing.T, db *sql.DB) {
+		server.installFence(t, db)
+		protectOrders(t, db)
+	})
+}
+
+// protectOrders creates the state with which every script of postgresTraps starts.
+func protectOrders(t *testing.T, db *sql.DB) {
+	t.Helper()
+	execAll(t, db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'r')", "CALL conch_fence_advance('r', 5)")
+}
+
+// runPostgresTraps runs each script in a new database, which setUp prepares.
+func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, setUp func(*testing.T, *sql.DB)) {
+	for name, script := range traps {
 		for _, advanceInGo := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s/go=%t", name, advanceInGo), func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
@@ -132,9 +146,7 @@ func TestPostgresTraps(t *testing.T) {
 					conns[conn] = &scriptConn{db: openDB(t, "pgx", server.DSN(role, database))}
 					conns[conn].db.SetMaxOpenConns(1)
 				}
-				server.installFence(t, conns["c"].db)
-				execAll(t, conns["c"].db, "CREATE TABLE orders (id int)", "CALL conch_fence_protect('orders', 'r')",
-					"CALL conch_fence_advance('r', 5)")
+				setUp(t, conns["c"].db)
 				for line := range strings.Lines(strings.TrimSpace(script)) {
 					conn, rest, _ := strings.Cut(strings.TrimSpace(line), ": ")
 					statement, want, _ := strings.Cut(rest, " => ")
