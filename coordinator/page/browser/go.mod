@@ -5,8 +5,8 @@ go 1.26.0
 replace github.com/conch-lock/conch => ../../../
 
 require (
-	github.com/chromedp/cdproto v0.161.4
-	github.com/chromedp/chromedp v0.24.8
+	github.com/chromedp/cdproto v0.162.7
+	github.com/chromedp/chromedp v0.24.9
 	github.com/conch-lock/conch v0.0.0-20261225191843-9ccb8ce6b059
 )
 
