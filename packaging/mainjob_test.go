@@ -112,7 +112,6 @@ func runMainJob(t *testing.T, dir, binDir, worker string) {
 	must(t, err)
 	defer c.Close()
 	must(t, c.Start(ctx))
-	must(t, c.Healthy(ctx))
 
 	names := []string{"a", "b", "c"}
 	exited := make(chan error, len(names))

@@ -88,7 +88,6 @@ func scrapeMetrics(t *testing.T) (all []series) {
 		n.Env = []string{"GOMEMLIMIT=4GiB"}
 	}
 	must(t, c.Start(t.Context()))
-	must(t, c.Healthy(t.Context()))
 	get := func(url string) string {
 		t.Helper()
 		r, err := http.Get("http://" + url)

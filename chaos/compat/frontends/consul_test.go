@@ -93,7 +93,7 @@ func TestConsulGoClient(t *testing.T) {
 				contest.whileHeld(t, func() { err = c.Nodes()[i].Kill() })
 				must(t, err)
 				contest.awaitTurns(t, []string{all[(i+1)%3], all[(i+2)%3]})
-				must(t, c.Start(timeoutContext(t)))
+				must(t, c.Launch(timeoutContext(t)))
 				must(t, c.Healthy(timeoutContext(t)))
 				contest.awaitTurns(t, all)
 			}

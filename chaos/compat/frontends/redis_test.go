@@ -74,7 +74,7 @@ func TestRedisOverKilledNodes(t *testing.T) {
 	}
 	contest.awaitTurns(t, all)
 	for _, n := range victims {
-		must(t, c.Start(timeoutContext(t)))
+		must(t, c.Launch(timeoutContext(t)))
 		must(t, c.Healthy(timeoutContext(t)))
 		contest.whileHeld(t, func() { err = n.Kill() })
 		must(t, err)

@@ -165,7 +165,7 @@ func TestTofuLargeState(t *testing.T) {
 	wait := w.startApply("-var", "text=large", "-var", "gate=open")
 	w.awaitBegun()
 	must(t, c.Nodes()[0].Kill())
-	must(t, c.Start(timeoutContext(t)))
+	must(t, c.Launch(timeoutContext(t)))
 	w.writeFile("open", "")
 	if out, err := wait(); err != nil {
 		t.Fatalf("%v: %.3000s", err, out)

@@ -30,9 +30,8 @@ import (
 func TestRestore(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	waitForLifeField(t, c)
 	client := dialCluster(t, c)
-	session, err := client.NewSession(timeoutContext(t, 10*time.Second))
+	session, err := client.NewSession(timeoutContext(t, 10*time.Second), sdk.WithTTL(sdk.DefaultTTL)) // The restored lock waits this long.
 	must(t, err)
 	held, err := session.Lock(timeoutContext(t, 10*time.Second), "job")
 	must(t, err)
@@ -159,8 +158,7 @@ func TestRestore(t *testing.T) {
 	if err := mustReceive(t, "the old watch to end", watched); !errors.Is(err, sdk.ErrCellReplaced) {
 		t.Errorf("the old watch ended with %v", err)
 	}
-	fresh, err := others.NewSession(timeoutContext(t, 10*time.Second))
-	must(t, err)
+	fresh := cluster.MustOpenSession(t, others)
 	for _, name := range []string{"job", "later"} {
 		l, err := fresh.Lock(timeoutContext(t, 20*time.Second), name)
 		must(t, err)

@@ -27,8 +27,7 @@ func TestEditedList(t *testing.T) {
 	n1.Members = n1.Name + "=" + n1.Peer
 	must(t, n1.Start())
 	must(t, n1.Ready(timeoutContext(t, time.Minute)))
-	session, err := dialCluster(t, c).NewSession(timeoutContext(t, 10*time.Second))
-	must(t, err)
+	session := cluster.MustOpenSession(t, dialCluster(t, c))
 	held, err := session.Lock(timeoutContext(t, 10*time.Second), "L")
 	must(t, err)
 	must(t, n1.Signal(os.Interrupt))

@@ -163,10 +163,7 @@ func (f *multiCellCluster) dialCell(cell string, at ...*cluster.Node) *sdk.Clien
 	for _, n := range at {
 		cfg.Endpoints = append(cfg.Endpoints, n.Endpoint)
 	}
-	if len(at) == 0 {
-		cfg.Endpoints = f.Endpoints()
-	}
-	c, err := sdk.Dial(timeoutContext(f.t, time.Minute), cfg)
+	c, err := f.Dial(timeoutContext(f.t, time.Minute), cfg)
 	must(f.t, err)
 	f.t.Cleanup(func() { c.Close() })
 	return c

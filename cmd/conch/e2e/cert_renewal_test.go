@@ -107,13 +107,13 @@ func TestRenewedCertificates(t *testing.T) {
 	for _, n := range c.Nodes() {
 		must(t, n.Start())
 	}
-	if err := c.Start(beforeRenewal); !errors.Is(err, context.DeadlineExceeded) {
+	if err := c.Launch(beforeRenewal); !errors.Is(err, context.DeadlineExceeded) {
 		must(t, err)
 	}
 	waitForLogs("node certificate") // It "expires soon" or "has expired".
 	ca.signCertificate("node", node(time.Now().Add(time.Hour)))
 	waitForLogs("certificates reloaded")
-	must(t, c.Start(timeoutContext(t, time.Minute)))
+	must(t, c.Launch(timeoutContext(t, time.Minute)))
 	waitFor(t, "the first certificate to expire", func() bool { return time.Now().After(expires) })
 
 	n := c.Nodes()[2]

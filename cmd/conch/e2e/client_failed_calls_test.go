@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -71,8 +72,7 @@ await conch[process.argv[1]](process.argv[2], JSON.parse(process.argv[3])).catch
 					if row.call != "lock" || row.withOpen {
 						return
 					}
-					session, err := operator.NewSession(t.Context())
-					must(t, err)
+					session := cluster.MustOpenSession(t, operator)
 					if _, err := session.TryLock(t.Context(), name); (err != nil) != row.cancelIsLost {
 						t.Errorf("the cancellation was lost: %v; the next caller got: %v", row.cancelIsLost, err)
 					}

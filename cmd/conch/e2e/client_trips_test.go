@@ -105,11 +105,6 @@ func (l *requestLog) recordRPC(method, remote string) (fault string, stepEnded <
 func TestClientRoundTrips(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	operator := dialCluster(t, c)
-	waitFor(t, "the newest feature level", func() bool {
-		status, err := operator.Status(t.Context())
-		return err == nil && status.Level >= 5
-	})
 	leader, err := c.Leader(t.Context())
 	must(t, err)
 	for client, command := range map[string][]string{

@@ -285,7 +285,7 @@ func (s *clientSuite) runSharedStep(t *testing.T, d *datadriven.TestData) (strin
 			}
 		}
 	case "start all":
-		err = s.c.Start(timeoutContext(t, time.Minute))
+		err = s.c.Launch(timeoutContext(t, time.Minute))
 		if err == nil {
 			err = s.c.Healthy(timeoutContext(t, time.Minute))
 		}

@@ -73,11 +73,10 @@ func scriptEnv(c *cluster.Cluster) []string {
 // TestNodeCancelledAtGrant checks that a waiter that is aborted at the moment of its grant does not become the predecessor.
 func TestNodeCancelledAtGrant(t *testing.T) {
 	t.Parallel()
-	c := startAtNewestLevel(t)
+	c := startCluster(t)
 	runNode(t, c, nodeCancelledAtGrant)
 	ctx := timeoutContext(t, time.Minute)
-	session, err := dialCluster(t, c).NewSession(ctx)
-	must(t, err)
+	session := cluster.MustOpenSession(t, dialCluster(t, c))
 	lock, err := session.Lock(ctx, "granted/node")
 	must(t, err)
 	if p := lock.Predecessor(); p.Reason != "evidence" {

@@ -20,7 +20,7 @@ func TestKillAll(t *testing.T) {
 		if err := c.KillAll(); err != nil {
 			return err
 		}
-		return c.Start(timeoutContext(t, time.Minute))
+		return c.Launch(timeoutContext(t, time.Minute))
 	})
 }
 

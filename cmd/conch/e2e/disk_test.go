@@ -52,10 +52,9 @@ func TestDiskFull(t *testing.T) {
 		t.Errorf("with a full disk, conch status says: %s%s", o.out, o.errors)
 	}
 	freeDisk(t, disks[full])
-	waitAllHealthy(t, endpointsFlag(c))
+	must(t, c.Healthy(timeoutContext(t, time.Minute)))
 
-	session, err := client.NewSession(timeoutContext(t, 30*time.Second))
-	must(t, err)
+	session := cluster.MustOpenSession(t, client)
 	held, err := session.Lock(timeoutContext(t, 30*time.Second), "held")
 	must(t, err)
 	for _, d := range disks {
@@ -88,7 +87,7 @@ func TestDiskFull(t *testing.T) {
 	}
 	w.waitForProgress(t)
 	must(t, held.Unlock(timeoutContext(t, 30*time.Second)))
-	waitAllHealthy(t, endpointsFlag(c))
+	must(t, c.Healthy(timeoutContext(t, time.Minute)))
 	w.checkKeys(t)
 	checkSameState(t, c, client)
 	for i, n := range c.Nodes() {

@@ -30,7 +30,7 @@ func TestFirstCommandWaitsForTheCluster(t *testing.T) {
 			var background sync.WaitGroup
 			var got commandResult
 			background.Go(func() { got = run("1m") })
-			must(t, c.Start(ctx)) // The health check of startAll fails once authentication is enabled.
+			must(t, c.Launch(ctx)) // The health check of Start fails once authentication is enabled.
 			background.Wait()
 			must(t, got.err())
 		})

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
@@ -26,8 +25,6 @@ type locksRunner struct {
 
 func newLocksRunner(t *testing.T) *locksRunner {
 	c := startCluster(t)
-	_, newest := coordinator.Levels()
-	waitForLevel(t, c, newest, "")
 	return &locksRunner{t, c, dialCluster(t, c)}
 }
 

@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
@@ -22,8 +21,6 @@ func TestHandOverTakesAsLongAsTheCommand(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
 	c := startCluster(t)
-	_, newest := coordinator.Levels()
-	waitForLevel(t, c, newest, "")
 	client, ctx := dialCluster(t, c), timeoutContext(t, testenv.Timeout)
 	log := filepath.Join(t.TempDir(), "log")
 	words := func(n int) []string { // words waits until the commands have written n words, and returns them.

@@ -89,7 +89,7 @@ func TestJavaPackage(t *testing.T) {
 	if jars, err := filepath.Glob(filepath.Join(project, "target", "dependency", "*")); len(jars) != 1 {
 		t.Fatalf("the project has the dependencies %q, want only the client: %v", jars, err)
 	}
-	env := append(os.Environ(), scriptEnv(startAtNewestLevel(t))...)
+	env := append(os.Environ(), scriptEnv(startCluster(t))...)
 	const module = "io.github.conchlock.conch"
 	for want, arguments := range map[string][]string{
 		"75\n": {"-cp", "target/classes:target/dependency/*", "Holder", binary, "lock", "outside", "--try", "--", "true"},

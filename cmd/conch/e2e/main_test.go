@@ -67,7 +67,8 @@ func buildAndRun(m *testing.M) error {
 	return nil
 }
 
-// startCluster starts three nodes that are killed at the end of the test. The nodes' logs are shown if the test fails.
+// startCluster starts three healthy nodes at the newest feature level, which are killed at the end of the test.
+// The nodes' logs are shown if the test fails.
 func startCluster(t *testing.T) *cluster.Cluster {
 	t.Helper()
 	c := prepareCluster(t)
@@ -123,9 +124,6 @@ func startAll(t *testing.T, c *cluster.Cluster) {
 	if err := c.Start(timeoutContext(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Healthy(timeoutContext(t, time.Minute)); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // timeoutContext returns a context for an operation that takes at most d on an idle machine. The context ends with the
@@ -139,22 +137,12 @@ func timeoutContext(t *testing.T, d time.Duration) context.Context {
 // dialCluster returns a client of the cluster that is closed at the end of the test.
 func dialCluster(t *testing.T, c *cluster.Cluster) *sdk.Client {
 	t.Helper()
-	client, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Name: "e2e"})
+	client, err := c.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Name: "e2e"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { client.Close() })
 	return client
-}
-
-// putWithRetry writes a key, and repeats the write while its outcome is unknown. That happens if the node stops, or if the client
-// leaves a node that a busy machine has stalled for a second.
-func putWithRetry(ctx context.Context, client *sdk.Client, key string, value []byte) error {
-	for {
-		if _, err := client.Put(ctx, key, value); !errors.Is(err, sdk.ErrUnknownOutcome) || ctx.Err() != nil {
-			return err
-		}
-	}
 }
 
 // shellStatus is the exit status that a script sees: 128+n after a death by signal n.

@@ -34,8 +34,7 @@ func TestMembers(t *testing.T) {
 		must(t, n.Ready(timeoutContext(t, time.Minute)))
 	}
 	client := dialCluster(t, c)
-	session, err := client.NewSession(timeoutContext(t, 10*time.Second))
-	must(t, err)
+	session := cluster.MustOpenSession(t, client)
 	held, err := session.Lock(timeoutContext(t, 10*time.Second), "kept")
 	must(t, err)
 	change := func(args ...string) commandResult {

@@ -27,7 +27,7 @@ func TestNodeShortOfMemory(t *testing.T) {
 	startAll(t, c)
 	client := dialCluster(t, c)
 	put := func(key string) error {
-		return putWithRetry(timeoutContext(t, 30*time.Second), client, key, incompressibleBytes(t, 900<<10))
+		return cluster.Put(timeoutContext(t, 30*time.Second), client, key, incompressibleBytes(t, 900<<10))
 	}
 	var err error
 	written := 0
@@ -130,11 +130,10 @@ func measureState(t *testing.T, mib uint64) {
 		}
 		// On a busy machine, a collection that stops the world can outlast the election timeout. Repeating the puts is harmless.
 		ctx := timeoutContext(t, 30*time.Second)
-		_, err := client.Txn(ctx, sdk.Txn{Then: puts})
-		for errors.Is(err, sdk.ErrUnknownOutcome) && ctx.Err() == nil {
-			_, err = client.Txn(ctx, sdk.Txn{Then: puts})
-		}
-		must(t, err)
+		must(t, cluster.RetryUnknown(ctx, func() error {
+			_, err := client.Txn(ctx, sdk.Txn{Then: puts})
+			return err
+		}))
 	}
 	for status().Usage.Keys < mib<<20/10*7 {
 		write()

@@ -12,19 +12,10 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// startAtLevel4 starts a cluster that supports Or and deadlock detection, and returns a client and the environment for
-// scripts.
-func startAtLevel4(t *testing.T) (*sdk.Client, []string) {
+// startClusterForScripts starts a cluster, and returns a client and the environment for scripts.
+func startClusterForScripts(t *testing.T) (*sdk.Client, []string) {
 	c := startCluster(t)
-	client := dialCluster(t, c)
-	for ctx := timeoutContext(t, time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		s, err := client.Status(ctx)
-		must(t, err)
-		if s.Level >= 4 {
-			break
-		}
-	}
-	return client, []string{
+	return dialCluster(t, c), []string{
 		"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), pathWithConch(t),
 		"PYTHONDONTWRITEBYTECODE=1", "PYTHONPATH=" + filepath.Join(absolutePath(t, repository), "clients", "python"),
 	}
@@ -35,7 +26,7 @@ func startAtLevel4(t *testing.T) (*sdk.Client, []string) {
 func TestLocksUnderLocks(t *testing.T) {
 	requireShell(t)
 	t.Parallel()
-	client, env := startAtLevel4(t)
+	client, env := startClusterForScripts(t)
 	s, err := client.NewSession(timeoutContext(t, time.Minute), sdk.WithTTL(5*time.Minute))
 	must(t, err)
 	_, err = s.Lock(timeoutContext(t, time.Minute), "a-busy")

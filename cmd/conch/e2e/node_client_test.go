@@ -45,7 +45,7 @@ func TestNodeUnits(t *testing.T) {
 func TestNodeWithCluster(t *testing.T) {
 	requirePrograms(t, "node")
 	t.Parallel()
-	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startAtNewestLevel(t)))
+	runNodeTests(t, "node", "cluster/*.test.mjs", scriptEnv(startCluster(t)))
 }
 
 // TestNodeJobsWithReleasedNodes checks that everyMs works with nodes that lack PlanRun, and that the newer options say what they need.
@@ -66,16 +66,6 @@ assert((await conch.once("job", { everyMs }, () => {})).ran);
 `)
 }
 
-func startAtNewestLevel(t *testing.T) *cluster.Cluster {
-	c := startCluster(t)
-	client := dialCluster(t, c)
-	waitFor(t, "the newest feature level", func() bool {
-		status, err := client.Status(t.Context())
-		return err == nil && status.Level >= 5
-	})
-	return c
-}
-
 // TestNodeOldestVersion runs the tests of the Node client, and its package, on the oldest Node that package.json allows.
 func TestNodeOldestVersion(t *testing.T) {
 	tier.Require(t, tier.Full, "installs Node 18 from conda-forge")
@@ -83,7 +73,7 @@ func TestNodeOldestVersion(t *testing.T) {
 	t.Parallel()
 	prefix := filepath.Join(t.TempDir(), "node18")
 	runInstaller(t, "", "micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", "nodejs=18")
-	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startAtNewestLevel(t))
+	node, env := filepath.Join(prefix, "bin", "node"), scriptEnv(startCluster(t))
 	runNodeTests(t, node, "*.test.mjs", nil)
 	runNodeTests(t, node, "cluster/*.test.mjs", env)
 	mustRunProgram(t, installNodePackage(t), env, node, "program.cjs")
@@ -155,7 +145,7 @@ func BenchmarkNodeCycle(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer c.Close()
-	if err := errors.Join(c.Start(b.Context()), c.Healthy(b.Context())); err != nil {
+	if err := c.Start(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 	measure := func(source string) float64 {

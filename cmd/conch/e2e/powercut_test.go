@@ -65,7 +65,7 @@ func powerCut(t *testing.T, c *cluster.Cluster, disks []*loopDisk) error {
 			return err
 		}
 	}
-	return c.Start(timeoutContext(t, time.Minute))
+	return c.Launch(timeoutContext(t, time.Minute))
 }
 
 // checkPowerCutWorks checks that the simulation works on this machine: an fsynced file survives, and an unsynced file is

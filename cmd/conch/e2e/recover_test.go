@@ -31,7 +31,7 @@ func TestLostMajority(t *testing.T) {
 		must(t, n.Ready(timeoutContext(t, time.Minute)))
 	}
 	client := dialCluster(t, c)
-	must(t, putWithRetry(timeoutContext(t, 10*time.Second), client, "key", []byte("value")))
+	cluster.MustPut(t, client, "key", []byte("value"))
 
 	// 1. The machine of n3 is cloned.
 	must(t, n3.Kill())

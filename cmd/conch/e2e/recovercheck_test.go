@@ -28,7 +28,7 @@ func TestRecoverRefusesWorkingCluster(t *testing.T) {
 	}})
 	must(t, err)
 	closeAtCleanup(t, c)
-	must(t, c.Start(timeoutContext(t, time.Minute)))
+	must(t, c.Launch(timeoutContext(t, time.Minute)))
 	n1, n2, n3 := c.Nodes()[0], c.Nodes()[1], c.Nodes()[2]
 	trust, addresses := "--cacert="+ca.filePath("ca.crt"), filepath.Join(n3.Data, "members")
 	waitForSuccess(t, "authentication", func() error {

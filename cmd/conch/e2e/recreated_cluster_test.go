@@ -9,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -20,7 +19,6 @@ import (
 func TestClusterBegunAnew(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	waitForLifeField(t, c)
 	var away atomic.Bool
 	holder, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{
 		Endpoints: c.Endpoints(), Dial: func(ctx context.Context, endpoint string) (net.Conn, error) {
@@ -81,7 +79,6 @@ func TestClusterBegunAnew(t *testing.T) {
 		}
 	}
 	startAll(t, c)
-	waitForLifeField(t, c)
 	others := dialCluster(t, c)
 	for range 10 {
 		put(others)
@@ -119,21 +116,5 @@ func TestClusterBegunAnew(t *testing.T) {
 	}
 	if err := kept.Unlock(timeoutContext(t, 10*time.Second)); err != nil || owner.Err() != nil {
 		t.Errorf("the new owner of the number: its lock %v, its session %v", err, owner.Err())
-	}
-}
-
-// waitForLifeField waits until the cell reaches the feature level at which hello responses have the field life.
-func waitForLifeField(t *testing.T, c *cluster.Cluster) {
-	t.Helper()
-	for ctx := timeoutContext(t, 30*time.Second); ; {
-		s, err := c.Status(ctx)
-		if err == nil && s.Level >= 3 {
-			return
-		}
-		select {
-		case <-ctx.Done():
-			t.Fatalf("the cell does not rise to level 3: level %d, which waits for %q: %v", s.Level, s.LevelWaits, err)
-		case <-time.After(20 * time.Millisecond):
-		}
 	}
 }

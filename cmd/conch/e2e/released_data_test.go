@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
-	"github.com/conch-lock/conch/coordinator"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -28,7 +27,6 @@ func TestReleasedData(t *testing.T) {
 			n := c.Nodes()[0]
 			u := &scriptUser{t: t, program: then, endpoint: n.Endpoint}
 			if r.Level >= 3 {
-				waitForLevel(t, c, r.Level, "")
 				u.runCommand("once job --every 24h --", "true")
 				u.runCommand("settings --quota 1GiB --history-age 2h")
 				u.runCommand("auth role set deploys", "acquire locks under deploy")
@@ -59,8 +57,6 @@ func TestReleasedData(t *testing.T) {
 
 			n.Binary, u.program, u.results = binary, binary, nil
 			startAll(t, c)
-			_, newest := coordinator.Levels()
-			waitForLevel(t, c, newest, "")
 			for i, words := range reports {
 				u.runCommand(words)
 				if got := u.results[i]; got.code != 0 || want[i].code != 0 {

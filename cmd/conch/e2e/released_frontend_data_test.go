@@ -48,7 +48,6 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 	c := frontendNode(t, old)
 	n := c.Nodes()[0]
 	startAll(t, c)
-	waitForLevel(t, c, r.Level, "")
 	mustRun(t, old, n, "cells create "+frontendCell)
 	awaitCellLevel(t, n, frontendCell, r.Level, "")
 	f := &frontends{t: t, node: n}
@@ -74,7 +73,6 @@ func releasedFrontendData(t *testing.T, r released.Release) {
 		n.Binary, n.Data = binary, data
 		t.Cleanup(func() { must(t, n.Kill()) })
 		startAll(t, c)
-		waitForLevel(t, c, newest, "")
 		return &frontends{t: t, node: n, consulSession: f.consulSession}
 	}
 	for _, source := range []struct{ name, data string }{{"snapshot", n.Data}, {"log", logOnly}} {
@@ -143,7 +141,7 @@ func forceSnapshot(t *testing.T, c *cluster.Cluster, cell string) {
 	client, ctx, before := dialCell(t, c, cell), timeoutContext(t, 30*time.Second), snapshots()
 	for written := 0; slices.Equal(snapshots(), before); written++ {
 		if written < 20 { // a node takes a snapshot after 16 MiB of entries
-			must(t, putWithRetry(ctx, client, "filler", make([]byte, 1<<20)))
+			cluster.MustPut(t, client, "filler", make([]byte, 1<<20))
 		} else if !sleepContext(ctx, 20*time.Millisecond) {
 			t.Fatalf("cell %s has no new snapshot beside %q", cell, before)
 		}

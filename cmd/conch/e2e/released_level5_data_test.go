@@ -32,7 +32,6 @@ func releasedHandlesResizesAndPauses(t *testing.T, r released.Release) {
 	must(t, err)
 	closeAtCleanup(t, c)
 	startAll(t, c)
-	waitForLevel(t, c, r.Level, "")
 	n := c.Nodes()[0]
 	u := &scriptUser{t: t, program: old, endpoint: n.Endpoint}
 	expect := func(code int, words string, more ...string) {

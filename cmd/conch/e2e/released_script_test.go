@@ -39,9 +39,6 @@ func runCompatScript(t *testing.T, r released.Release, client, server string, le
 	u.useServerCommands(n)
 	if level == 0 {
 		startAll(t, c)
-		if r != released.All[0] {
-			waitForLevel(t, c, r.Level, "")
-		}
 	} else {
 		n.Env = []string{"CONCH_MAX_LEVEL=" + strconv.Itoa(level)}
 		startAll(t, c)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -24,7 +25,7 @@ func TestRollingRestart(t *testing.T) {
 	client := dialCluster(t, c)
 	value := incompressibleBytes(t, 1<<20)
 	for i := range 24 { // Each node has to load this data when it restarts.
-		must(t, putWithRetry(timeoutContext(t, 30*time.Second), client, fmt.Sprint("load/", i), value))
+		cluster.MustPut(t, client, fmt.Sprint("load/", i), value)
 	}
 	for round, how := range []os.Signal{syscall.SIGTERM, os.Kill} {
 		for _, n := range c.Nodes() {
@@ -33,7 +34,10 @@ func TestRollingRestart(t *testing.T) {
 			must(t, err)
 			must(t, n.Start())
 			begin := time.Now()
-			waitAllHealthy(t, endpointsFlag(c))
+			waitFor(t, "conch status to report 3 healthy nodes", func() bool { // An operator goes on when this command says so.
+				status := runConch(timeoutContext(t, time.Minute), "", nil, endpointsFlag(c), "status")
+				return strings.Contains(status.out, "3 of 3 nodes healthy")
+			})
 			took := time.Since(begin)
 			r, err := http.Get("http://" + n.Endpoint + "/readyz")
 			if err != nil {
@@ -51,17 +55,4 @@ func TestRollingRestart(t *testing.T) {
 		}
 	}
 	checkSameState(t, c, client)
-}
-
-// waitAllHealthy runs conch status until all nodes are healthy.
-func waitAllHealthy(t *testing.T, endpoints string) {
-	t.Helper()
-	var last commandResult
-	for ctx := timeoutContext(t, time.Minute); ctx.Err() == nil; {
-		last = runConch(ctx, "", nil, endpoints, "status")
-		if strings.Contains(last.out, "3 of 3 nodes healthy") {
-			return
-		}
-	}
-	t.Fatalf("conch status says: %s%s", last.out, last.errors)
 }

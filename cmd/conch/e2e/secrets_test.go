@@ -39,7 +39,7 @@ func TestNoSecretLeaks(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeAtCleanup(t, c)
-	if err := c.Start(timeoutContext(t, time.Minute)); err != nil {
+	if err := c.Launch(timeoutContext(t, time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 

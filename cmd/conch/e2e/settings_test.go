@@ -34,14 +34,14 @@ func TestSettings(t *testing.T) {
 
 	client := dialCluster(t, c)
 	for i := 0; err == nil && i < 50; i++ {
-		err = putWithRetry(timeoutContext(t, 30*time.Second), client, fmt.Sprint("k", i), make([]byte, 500<<10))
+		err = cluster.Put(timeoutContext(t, 30*time.Second), client, fmt.Sprint("k", i), make([]byte, 500<<10))
 	}
 	if !errors.Is(err, sdk.ErrNoSpace) || !strings.Contains(err.Error(), "until it is below 3.8 MiB") ||
 		!strings.Contains(err.Error(), "conch settings") {
 		t.Errorf("at the quota: %v", err)
 	}
 	settings(`"quota_bytes":16777216`, "--quota", "16MiB")
-	must(t, putWithRetry(timeoutContext(t, 30*time.Second), client, "k", []byte("x")))
+	cluster.MustPut(t, client, "k", []byte("x"))
 
 	must(t, c.KillAll())
 	startAll(t, c)

@@ -16,10 +16,6 @@ func TestUnhealthyLastLeaderIsReported(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
 	ctx, client := timeoutContext(t, 2*time.Minute), dialCluster(t, c)
-	waitFor(t, "the newest feature level", func() bool {
-		status, err := client.Status(ctx)
-		return err == nil && status.Level >= 6
-	})
 	session, err := client.NewSession(ctx, sdk.WithTTL(time.Minute))
 	must(t, err)
 	var sick atomic.Bool

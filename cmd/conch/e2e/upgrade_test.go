@@ -50,9 +50,6 @@ func runUpgrade(t *testing.T, r released.Release) {
 	}
 	closeAtCleanup(t, c)
 	startAll(t, c)
-	if r != released.All[0] {
-		waitForLevel(t, c, r.Level, "")
-	}
 	client := dialCluster(t, c)
 	past := readHistory(t, client)
 	loads := []*upgradeLoad{newUpgradeLoad(t, c, "default", then)}
@@ -276,7 +273,7 @@ func createHistory(t *testing.T, client *sdk.Client) {
 	lead(s, "third")
 	do(client.EndSession(ctx, s.ID(), "ended"))
 	for i := range 300 {
-		do(putWithRetry(ctx, client, fmt.Sprintf("past/%d", i), []byte(strings.Repeat("x", 10*i))))
+		do(cluster.Put(ctx, client, fmt.Sprintf("past/%d", i), []byte(strings.Repeat("x", 10*i))))
 	}
 }
 
@@ -361,7 +358,7 @@ func (l *upgradeLoad) writeUnderLock(s *sdk.Session, key, value string) {
 		l.t.Errorf("token %d was given after token %d", lock.Token(), l.newest)
 	}
 	l.newest = lock.Token()
-	if l.mustRequest("put", func(ctx context.Context) error { return putWithRetry(ctx, l.client, key, []byte(value)) }) {
+	if l.mustRequest("put", func(ctx context.Context) error { return cluster.Put(ctx, l.client, key, []byte(value)) }) {
 		l.written[key] = value
 	}
 	l.turns.Unlock()

@@ -92,7 +92,7 @@ func mustRun(t *testing.T, program string, n *cluster.Node, words string, more .
 // dialCell returns a client of one cell, which is closed at the end of the test.
 func dialCell(t *testing.T, c *cluster.Cluster, cell string) *sdk.Client {
 	t.Helper()
-	client, err := sdk.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Endpoints: c.Endpoints(), Cell: cell, Name: "e2e"})
+	client, err := c.Dial(timeoutContext(t, 10*time.Second), sdk.Config{Cell: cell, Name: "e2e"})
 	must(t, err)
 	t.Cleanup(func() { client.Close() })
 	return client

@@ -166,11 +166,6 @@ func (l programLanguage) newRunner(t *testing.T, source string) programRunner {
 	must(t, err)
 	closeAtCleanup(t, c)
 	startAll(t, c)
-	client := dialCluster(t, c)
-	waitFor(t, "the newest feature level", func() bool {
-		status, err := client.Status(t.Context())
-		return err == nil && status.Level >= comparedReleases["1.2.0"].Level
-	})
 	dir := filepath.Join(source, "clients", l.client)
 	if _, err := os.Stat(filepath.Join(dir, "src", "conch")); err == nil {
 		dir = filepath.Join(dir, "src") // This is the Python package, as pip installs it.

@@ -40,7 +40,6 @@ func TestSpringBootExample(t *testing.T) {
 	requireNoError(t, err)
 	defer c.Close()
 	requireNoError(t, c.Start(ctx))
-	requireNoError(t, c.Healthy(ctx))
 	psql := func(script string) string {
 		cmd := exec.CommandContext(ctx, "sh", "-c", script+` | "$0" -qtA -v ON_ERROR_STOP=1 -h "$1" -U conch postgres`,
 			filepath.Join(database.Bin, "psql"), database.Dir, binary)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -85,8 +86,31 @@ func New(cfg Config) (*Cluster, error) {
 	return c, nil
 }
 
-// Start starts every node that is not running, and waits until all nodes are ready.
+// Start starts every node that is not running. It waits until all nodes are healthy, and the cluster has the newest feature level
+// that its nodes support.
 func (c *Cluster) Start(ctx context.Context) error {
+	if err := c.Launch(ctx); err != nil {
+		return err
+	}
+	if err := c.Healthy(ctx); err != nil {
+		return err
+	}
+	return c.waitForStatus(ctx, "the newest feature level", c.hasFinalLevel)
+}
+
+// hasFinalLevel reports whether the feature level has stopped rising. A test that mixes binaries or sets --max-level waits for
+// the level that it expects.
+func (c *Cluster) hasFinalLevel(s sdk.Status) bool {
+	isMixed := slices.ContainsFunc(c.nodes, func(n *Node) bool { return n.Binary != c.nodes[0].Binary })
+	if isMixed || strings.Contains(s.LevelWaits, "--max-level") {
+		return true
+	}
+	return !slices.ContainsFunc(s.Nodes, func(n sdk.NodeStatus) bool { return n.Level > s.Level })
+}
+
+// Launch is like Start, but waits only until the nodes are ready. It is for tests of a cluster's first moments, for clusters with
+// faults, and for clusters whose status needs TLS or a credential.
+func (c *Cluster) Launch(ctx context.Context) error {
 	for _, n := range c.nodes {
 		if n.Running() {
 			continue

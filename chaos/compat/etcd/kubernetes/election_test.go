@@ -70,7 +70,7 @@ func TestElection(t *testing.T) {
 	if now := s.readLease(t); now.holder != before.holder || now.changes != before.changes {
 		t.Errorf("%+v leads after the end of a node, before that %+v", now, before)
 	}
-	if err := s.cell.Start(timeoutContext(t)); err != nil {
+	if err := s.cell.Launch(timeoutContext(t)); err != nil {
 		t.Fatal(err)
 	}
 
