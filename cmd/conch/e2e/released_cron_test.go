@@ -33,7 +33,7 @@ func TestReleasedCallersShareACronJob(t *testing.T) {
 					f := newMixedVersionCallers(t, server, old)
 					f.checkEveryOrder()
 					f.checkDaysWithoutADueTime()
-					f.checkOldManualRun()
+					f.checkOldManualRun(r)
 					if r.Level >= 5 {
 						f.checkOldPause()
 					}
@@ -154,16 +154,20 @@ func (f *mixedVersionCallers) checkDaysWithoutADueTime() {
 	}
 }
 
-// checkOldManualRun has the released version make up for a missed night. That version treats the cron job as a job with a
-// floating period.
-func (f *mixedVersionCallers) checkOldManualRun() {
+// checkOldManualRun has the released version make up for a missed night. A version before 1.2.0 treats the cron job as a
+// job with a floating period.
+func (f *mixedVersionCallers) checkOldManualRun(r released.Release) {
 	f.expectOneRun("manual", "the first night", binary)
 	f.moveBack("manual", 24*time.Hour)
 	f.runProgram(f.old, "once", "run", "manual", "--", "true")
 	if f.callJob(binary, "manual") != 0 {
 		f.t.Error("the job ran again after a manual run")
 	}
-	f.moveBack("manual", 6*time.Hour) // The manual run was in the evening before the due time.
+	if r.Level < 6 {
+		f.moveBack("manual", 6*time.Hour) // The manual run was in the evening before the due time.
+	} else {
+		f.moveBack("manual", 24*time.Hour) // The record has the cron period, which can only move by whole days.
+	}
 	f.expectOneRun("manual", "the night after a manual run", binary, f.old, binary)
 }
 

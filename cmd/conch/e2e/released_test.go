@@ -137,7 +137,7 @@ func toJSON(v any) []byte {
 
 // uncoveredFields are the fields that the script cannot trigger. For the first release, such a field needs a node that
 // does not report its hash. For other releases, the fields need TLS, several nodes, little memory or disk, years of time,
-// clients of other systems, or a login provider.
+// clients of other systems, a failed health check, or a login provider.
 var uncoveredFields = map[released.Release][]string{
 	released.All[0]: {"error"},
 	released.All[1]: {
@@ -159,7 +159,14 @@ var uncoveredFields = map[released.Release][]string{
 		"memory_limit_bytes", "memory_warning", "moved", "omitted_cells", "other_administrators", "own", "providers",
 		"short_of_memory", "spare", "too_large", "unfit", "usual_ms",
 	},
-	released.All[4]: {},
+	released.All[4]: {
+		"accepts_clients", "accepts_peers", "admin_pending", "anonymous_sessions", "awaits", "backup_time", "by_identity",
+		"certificate_expires", "certificates", "circle", "client", "client_connections", "command", "data_dir", "dials_peers",
+		"differs_index", "doors", "drained", "ends", "ephemeral", "error", "expired", "expiring", "exposed", "foreign_acl", "hosted",
+		"kept", "last_client", "last_client_at", "last_token", "late", "leased", "leaving", "level_waits", "longest_hold_ms", "looks",
+		"memory_limit_bytes", "memory_warning", "moved", "other_administrators", "own", "plain_text", "providers", "short_of_memory",
+		"spare", "too_large", "unfit", "unhealthy", "usual_ms",
+	},
 }
 
 // checkEveryFieldCovered fails unless the responses have every JSON field that the released source names, because an

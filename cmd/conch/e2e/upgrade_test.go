@@ -37,6 +37,14 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
+// upgradeStep restarts a node with a program.
+type upgradeStep struct {
+	node    int
+	program string
+	env     []string
+	waits   string // the reason why the level cannot rise then, as the first node reports
+}
+
 func runUpgrade(t *testing.T, r released.Release) {
 	then := r.NeedProgram(t)
 	_, newest := coordinator.Levels()
@@ -60,12 +68,7 @@ func runUpgrade(t *testing.T, r released.Release) {
 	}
 
 	held := fmt.Sprintf("CONCH_MAX_LEVEL=%d", r.Level)
-	for i, step := range []struct {
-		node    int
-		program string
-		env     []string
-		waits   string // the reason why the level cannot rise then, as the first node reports
-	}{
+	steps := []upgradeStep{
 		{node: 1, program: binary, waits: "n2" + runs + "; n3" + runs},
 		{node: 2, program: binary, waits: "n3" + runs},
 		{node: 2, program: then, waits: "n2" + runs + "; n3" + runs},
@@ -73,7 +76,11 @@ func runUpgrade(t *testing.T, r released.Release) {
 		{node: 3, program: binary, env: []string{held}, waits: fmt.Sprintf("--max-level %d on n3", r.Level)},
 		{node: 3, program: then, waits: "n3" + runs},
 		{node: 3, program: binary},
-	} {
+	}
+	if r.Level == newest {
+		steps = append(steps, []upgradeStep{{node: 1, program: then}, {node: 2, program: then}, {node: 3, program: then}}...)
+	}
+	for i, step := range steps {
 		begin := time.Now()
 		n := c.Nodes()[step.node-1]
 		replaceBinary(t, n, step.program, step.env...)
@@ -101,12 +108,6 @@ func runUpgrade(t *testing.T, r released.Release) {
 	}
 	if r.Level < newest {
 		checkOldBinaryRejectsData(t, c.Nodes()[2], r, then)
-	} else {
-		for _, n := range c.Nodes() {
-			replaceBinary(t, n, then)
-			must(t, c.Healthy(timeoutContext(t, 30*time.Second)))
-		}
-		cells.checkAll(newest, "")
 	}
 	for _, l := range loads {
 		l.waitForProgress(t)
