@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -157,7 +156,7 @@ func startPythonBenchmarkCluster(b *testing.B) []string {
 		b.Fatal(err)
 	}
 	b.Cleanup(func() { c.Close() })
-	if err := errors.Join(c.Start(b.Context()), c.Healthy(b.Context())); err != nil {
+	if err := c.Start(b.Context()); err != nil {
 		b.Fatal(err)
 	}
 	return append(os.Environ(), scriptEnv(c)...)
