@@ -11,7 +11,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-const japicmpVersion = "0.27.0"
+// japicmpVersion is a version for which Maven Central has the jar with dependencies.
+const japicmpVersion = "0.23.1"
 
 // TestJavaAPI checks that code which compiles or links with the jars of a release also does so with today's jars.
 func TestJavaAPI(t *testing.T) {
