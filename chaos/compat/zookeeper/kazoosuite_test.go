@@ -61,7 +61,7 @@ func TestKazooSuite(t *testing.T) {
 				args...)...)
 		cmd.Dir = kazoo
 		cmd.Env = append(os.Environ(), "PYTHONPATH="+must[string](t)(filepath.Abs("testdata")),
-			"NODES="+joinEndpoints(c), "CONTROL="+control.URL, "ZOOKEEPER_VERSION=3.9.3")
+			"NODES="+joinEndpoints(c), "CONTROL="+control.URL, "ZOOKEEPER_VERSION=3.9.3", "TMPDIR="+t.TempDir())
 		out, err := cmd.CombinedOutput()
 		if _, failures, _ := strings.Cut(string(out), "\n====="); err != nil {
 			t.Logf("%v:\n%s", err, failures[max(0, len(failures)-8000):])

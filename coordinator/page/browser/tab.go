@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -52,22 +53,39 @@ func startBrowser(ctx context.Context) (context.Context, context.CancelFunc, err
 	if err != nil {
 		return nil, nil, err
 	}
+	dir, err := os.MkdirTemp("", "chromium-") // Chromium is killed at the end, and cannot remove its own files.
+	if err != nil {
+		return nil, nil, err
+	}
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path),
+		chromedp.Env("TMPDIR="+dir), chromedp.UserDataDir(filepath.Join(dir, "profile")),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("hide-scrollbars", true))
 	if os.Geteuid() == 0 { // Chromium refuses to run its sandbox as root.
 		options = append(options, chromedp.NoSandbox)
 	}
 	ctx, stopProgram := chromedp.NewExecAllocator(ctx, options...)
-	ctx, stop := chromedp.NewContext(ctx)
+	ctx, stopTab := chromedp.NewContext(ctx)
+	stop := func() {
+		stopTab()
+		stopProgram()
+		removeProfile(dir)
+	}
 	if err := chromedp.Do(ctx); err != nil {
 		stop()
-		stopProgram()
 		return nil, nil, fmt.Errorf("start %s: %w", path, err)
 	}
-	return ctx, func() {
-		stop()
-		stopProgram()
-	}, nil
+	return ctx, stop, nil
+}
+
+// removeProfile removes the directory of a browser that has exited. The browser's child processes may write for a moment longer.
+func removeProfile(dir string) {
+	for deadline := time.Now().Add(stepTimeout); time.Now().Before(deadline); {
+		err := os.RemoveAll(dir)
+		time.Sleep(100 * time.Millisecond)
+		if _, statErr := os.Stat(dir); err == nil && statErr != nil {
+			return
+		}
+	}
 }
 
 // Tab is a page in a browser.
