@@ -23,8 +23,8 @@ import (
 
 // comparedReleases are the releases whose clients run the user programs, by version.
 var comparedReleases = map[string]released.Release{
-	"1.1.0": {Commit: "752f373", Level: 5},
-	"1.2.0": {Commit: "8040c79", Level: 6},
+	"1.1.0": released.All[3],
+	"1.2.0": released.All[4],
 }
 
 // programLanguage says where the user programs of a client are, and how to run them.
