@@ -95,7 +95,8 @@ func TestClosedRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	if h.rules != closedRules {
-		t.Errorf("an entry of level %d has rules number %d, want %d: new rules belong to level %d", closedLevel, h.rules, closedRules, openLevel)
+		t.Errorf("an entry of level %d has rules number %d, want %d: new rules belong to level %d",
+			closedLevel, h.rules, closedRules, openLevel)
 	}
 }
 
