@@ -179,6 +179,24 @@ func TestLostBulkConnectionIsReplaced(t *testing.T) {
 	}
 }
 
+// TestIdleBulkConnectionIsReplaced closes a stripe, if the link has stripes. Nothing repeats a payload, so the node must not need a
+// message to notice the loss.
+func TestIdleBulkConnectionIsReplaced(t *testing.T) {
+	forEachLink(t, nil, func(t *testing.T, a, b *node, faults *bulkFaults) {
+		a.Send(1, appendMessage(1, 2, 1, nil))
+		receiveOrFail(t, b.got, "the append that waits until the bulk connection is idle")
+		before := faults.dials.Load()
+		_ = faults.latest.Load().Close()
+		pollUntil(t, func() bool { return faults.dials.Load() > before }, func() string {
+			return "the node did not dial again, want a new bulk connection"
+		})
+		a.SendPayload(1, 2, largeEntry)
+		if got := receiveOrFail(t, b.got, "the large payload"); !bytes.Equal(got.payload, largeEntry) {
+			t.Errorf("got a payload of %d other bytes, want the large payload", len(got.payload))
+		}
+	})
+}
+
 func TestRefusedBulkConnectionLosesNothing(t *testing.T) {
 	refuse := func(_ *Config, faults *bulkFaults) { faults.refuse.Store(true) }
 	forEachLink(t, refuse, func(t *testing.T, a, b *node, faults *bulkFaults) {

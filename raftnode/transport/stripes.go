@@ -59,6 +59,14 @@ func (p *peer) receiveStripeHeader(in *inboundStream) (stripeHeader, error) {
 // attach makes a stripe end with the connection of l.
 func (l *frameStream) attach(stripe *frameStream) { context.AfterFunc(l.conn.ctx, stripe.close) }
 
+// watchStripe waits until a dialed stripe ends, and then closes the connection of l. The peer sends nothing on a stripe, but without a
+// read, the loss of an idle stripe would be noticed only by losing the next large message.
+func (l *frameStream) watchStripe(stripe *frameStream) {
+	stripe.in.Drain()
+	l.conn.fail(stripe.conn.failureCause())
+	l.close()
+}
+
 // dialStripes opens count stripes for a new bulk connection, and announces them.
 func (p *peer) dialStripes(ctx context.Context, address string, bulk *frameStream, count int) error {
 	header := stripeHeader{id: rand.Uint64(), number: count}
@@ -69,6 +77,7 @@ func (p *peer) dialStripes(ctx context.Context, address string, bulk *frameStrea
 			stripes[i], errs[i] = p.dial(ctx, address, rpcStripe)
 			if errs[i] == nil {
 				bulk.attach(stripes[i])
+				p.t.wg.Go(func() { bulk.watchStripe(stripes[i]) })
 				errs[i] = stripes[i].send(stripeHeader{header.id, i + 1}.frame())
 			}
 		})
