@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"strings"
@@ -193,6 +195,21 @@ func TestIdleBulkConnectionIsReplaced(t *testing.T) {
 		a.SendPayload(1, 2, largeEntry)
 		if got := receiveOrFail(t, b.got, "the large payload"); !bytes.Equal(got.payload, largeEntry) {
 			t.Errorf("got a payload of %d other bytes, want the large payload", len(got.payload))
+		}
+	})
+}
+
+func TestBulkConnectionEndsWithTheMainConnection(t *testing.T) {
+	forEachLink(t, nil, func(t *testing.T, _, b *node, _ *bulkFaults) {
+		p := b.peer(1)
+		p.mu.Lock()
+		main, inbound := p.in, maps.Clone(p.inboundConns)
+		p.mu.Unlock()
+		main.fail(io.EOF) // The socket stays open, so the dialing node closes nothing.
+		for c := range inbound {
+			if c != main {
+				receiveOrFail(t, c.ctx.Done(), "the end of the bulk connection and its stripes")
+			}
 		}
 	})
 }
