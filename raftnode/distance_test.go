@@ -1,9 +1,13 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/conch-lock/conch/internal/testing/memdisk"
 )
@@ -111,6 +115,34 @@ func TestLeadershipStaysInItsSite(t *testing.T) {
 			if next := c.waitForLeader(); next.id == far || next == old {
 				t.Errorf("%s, seed %d: node %v leads, want the node beside node %v and not the far node %v", name, seed, next.id, old.id, far)
 			}
+		}
+	}
+}
+
+// TestTransferWaitsForALargeEntry holds back all appends for longer than Raft allows for a transfer, as a large entry on a slow link does.
+func TestTransferWaitsForALargeEntry(t *testing.T) {
+	for _, named := range []bool{false, true} {
+		c := newSimCluster(t, 1, 3, smallTuning())
+		old := c.waitForLeader()
+		c.roundTrip = equalDistances(150 * time.Millisecond)
+		c.runFor(time.Second)
+		arrivesAt := c.now + 1300*time.Millisecond
+		c.onSend = func(from *simNode, m *raftpb.Message) {
+			c.blocked[[2]NodeID{from.id, NodeID(m.GetTo())}] = m.GetType() == raftpb.MsgApp && c.now < arrivesAt
+		}
+		old.proposeValues(strings.Repeat("x", maxTransferLagBytes+1))
+		c.runFor(100 * time.Millisecond)
+
+		result := errors.New("no result")
+		request := TransferRequest{Done: func(err error) { result = err }}
+		if named {
+			request.To = old.id%3 + 1
+		}
+		old.in.Transfers = []TransferRequest{request}
+		old.runTurn()
+		c.runFor(3 * time.Second)
+		if result != nil {
+			t.Errorf("the transfer to node %v ended with %v, want success", request.To, result)
 		}
 	}
 }

@@ -106,6 +106,8 @@ type leaderTransfer struct {
 	started  bool
 	done     func(error)
 	deadline time.Duration
+	// waitUntil is the latest time until which the start waits for a large entry to reach distant voters.
+	waitUntil time.Duration
 }
 
 // beginTransfer starts a leadership transfer, or rejects the request.
@@ -122,7 +124,8 @@ func (l *leadership) beginTransfer(now time.Duration, req TransferRequest) {
 	case req.To != 0 && !l.applied.members.isVoter(req.To):
 		req.Done(fmt.Errorf("%w: %v is not a voter", ErrTransferFailed, req.To))
 	default:
-		l.transfer = &leaderTransfer{to: req.To, done: req.Done, deadline: now + 2*l.electionTimeout()}
+		timeout := l.electionTimeout()
+		l.transfer = &leaderTransfer{to: req.To, done: req.Done, deadline: now + 2*timeout, waitUntil: now + 4*timeout}
 		l.checkTransfer(now)
 	}
 }
@@ -169,6 +172,8 @@ func (l *leadership) checkTransfer(now time.Duration) {
 			err = l.checkCaughtUp(to)
 		}
 		switch {
+		case err == nil && now < t.waitUntil && l.isSendingLargeEntry(t.to):
+			t.deadline = now + 2*l.electionTimeout()
 		case err == nil:
 			// Raft aborts a transfer after one election timeout. The second timeout allows for the new leader's first message.
 			t.to, t.started, t.deadline = to, true, now+2*l.electionTimeout()
@@ -177,6 +182,27 @@ func (l *leadership) checkTransfer(now time.Duration) {
 			l.endTransfer(fmt.Errorf("%w: %w", ErrTransferFailed, err))
 		}
 	}
+}
+
+// maxTransferLagBytes is how much of the log a distant successor can receive before Raft aborts the transfer.
+const maxTransferLagBytes = 128 << 10
+
+// isSendingLargeEntry reports whether a large entry is on its way to the distant voter to, so that a transfer would fail now. If to is
+// 0, all voters count: this node may be about to stop, and its successor would then have to send the entry again, while the
+// keep-alives of the group wait for the second time.
+func (l *leadership) isSendingLargeEntry(to NodeID) bool {
+	match := l.log.lastIndex()
+	l.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
+		counts := to == NodeID(id) || (to == 0 && NodeID(id) != l.cfg.Node && kind == raft.ProgressTypePeer)
+		if counts && p.State == tracker.StateReplicate && l.distance(NodeID(id)) > 0 {
+			match = min(match, p.Match)
+		}
+	})
+	missing := 0
+	for _, e := range l.log.entries[max(match, l.log.baseIndex)-l.log.baseIndex:] {
+		missing += len(e.GetData())
+	}
+	return missing > maxTransferLagBytes
 }
 
 // transferInProgress reports whether raft would drop a proposal because of a transfer.
