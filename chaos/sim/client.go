@@ -137,9 +137,9 @@ func (c *client) safeDeadline(id sessions.ID, n uint64) time.Duration {
 
 func (c *client) keepAlive() {
 	c.lastKeepAlive++
-	n, id := c.lastKeepAlive, c.session
+	n := c.lastKeepAlive
 	c.sent = append(c.sent, c.localTime())
-	c.ensureStream().send(c.newCall("keep_alive", &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: uint64(id), Number: n}}}, nil))
+	c.sendLastKeepAlive()
 	c.afterLocal(c.ttl/3, c.keepAlive)
 	if n > c.ackedKeepAlive+2 {
 		if at := c.w.nodeByID(c.node); at.up && at.cell.Leading() && !c.isCut(at.id) {
@@ -154,6 +154,11 @@ func (c *client) keepAlive() {
 		c.ensureStream()
 		c.retryOpenRequests()
 	}
+}
+
+func (c *client) sendLastKeepAlive() {
+	request := &api.KeepAliveRequest{Sessions: []*api.KeepAlive{{Session: uint64(c.session), Number: c.lastKeepAlive}}}
+	c.ensureStream().send(c.newCall("keep_alive", request, nil))
 }
 
 // keepAliveStall is the keep-alive delay above which the client may reconnect to the same node.
@@ -220,6 +225,11 @@ func (c *client) handleAttachReply(r *api.Response) {
 	if r.Error.GetCode() == api.Code_SESSION_NOT_FOUND {
 		c.restartSession()
 		return
+	}
+	// Like the SDK, the client repeats a keep-alive whose acknowledgement an earlier stream has lost. Between near nodes, such a
+	// loss is rare, and is left as one more fault.
+	if c.w.settings.links == Distant && r.Error == nil && c.lastKeepAlive > c.ackedKeepAlive {
+		c.sendLastKeepAlive()
 	}
 	a := r.GetAttachSession()
 	for _, x := range a.GetClaims() {

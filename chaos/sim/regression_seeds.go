@@ -70,5 +70,6 @@ func RegressionSeeds() []RegressionSeed {
 		{"1798622267576", "a follower whose backlog exceeded a log segment synced once for each further message, and stalled for 13 s"},
 		{"1798640263418", "two of four clocks were wrong by different amounts, and the cell kept a wrong time although the other two agreed"},
 		{"1798675726544", "the simulation's own: an operator broke a lock that had outlasted its session, which had been notified of its own end"},
+		{"373 links=distant", "the simulation's own: a client that changed streams did not repeat its unacknowledged keep-alive"},
 	}
 }
