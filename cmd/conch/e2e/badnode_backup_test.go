@@ -18,7 +18,7 @@ func TestStaleBackupSkipsAnEmptiedNode(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	t.Parallel()
 	emptied := nodeFaults[slices.IndexFunc(nodeFaults, func(f nodeFault) bool { return f.name == "emptied" })]
-	c := startFaultyCluster(t, emptied, false)
+	c := startFaultyCluster(t, badNodeRow{fault: emptied})
 	emptied.inject(t, c)
 	stored, err := c.operator.Get(timeoutContext(t, time.Minute), storedKey)
 	must(t, err)
@@ -35,7 +35,7 @@ func TestStaleBackupSkipsAnEmptiedNode(t *testing.T) {
 func TestBackupWithACredentialThatACutOffNodeLacks(t *testing.T) {
 	tier.Require(t, tier.CI, "starts a cluster")
 	t.Parallel()
-	c := startFaultyCluster(t, nodeFault{}, false)
+	c := startFaultyCluster(t, badNodeRow{})
 	dir := t.TempDir()
 	admin, newer := filepath.Join(dir, "admin"), filepath.Join(dir, "newer")
 	run := func(addresses []string, credential string, args ...string) commandResult {

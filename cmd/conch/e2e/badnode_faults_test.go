@@ -9,6 +9,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,13 +26,20 @@ import (
 // nodeFault is a way in which the first node of a cluster fails.
 type nodeFault struct {
 	name                  string
-	needsDisk, needsProxy bool // the node has a file system of its own; clients reach the node through a proxy
+	needsDisk, needsProxy bool           // the node has a file system of its own; clients reach the node through a proxy
+	needsNameServer       bool           // the test runs in a network of its own, whose name server never responds
+	forms                 []endpointForm // how callers reach the cluster; nil stands for commonForms
 	inject                func(*testing.T, *faultyCluster)
 }
 
 var nodeFaults = []nodeFault{
 	{name: "dead", inject: func(t *testing.T, c *faultyCluster) { must(t, c.bad.Kill()) }},
-	{name: "hung", inject: func(t *testing.T, c *faultyCluster) { must(t, c.bad.Signal(syscall.SIGSTOP)) }},
+	{name: "hung", inject: hangBadNode},
+	{name: "hung-beside-redirect", forms: redirectForms, inject: hangBadNode},
+	{name: "slow-name", needsNameServer: true, forms: nodeNameForms, inject: func(t *testing.T, c *faultyCluster) {
+		must(t, c.bad.Kill())
+		c.writeHostsFile(t, c.bad.Name) // The resolver now asks the name server for the node's name.
+	}},
 	{name: "cut-off", inject: func(_ *testing.T, c *faultyCluster) { c.peerProxy.setMode(proxyDrops) }}, // It hears no peer.
 	{name: "emptied", inject: func(t *testing.T, c *faultyCluster) {
 		must(t, c.bad.Kill())
@@ -59,6 +67,8 @@ var nodeFaults = []nodeFault{
 	{name: "502-proxy", needsProxy: true, inject: func(_ *testing.T, c *faultyCluster) { c.clientProxy.setMode(proxyAnswers502) }},
 }
 
+func hangBadNode(t *testing.T, c *faultyCluster) { must(t, c.bad.Signal(syscall.SIGSTOP)) }
+
 // freezeDisk makes all writes to a disk hang until the test ends.
 func freezeDisk(t *testing.T, d *loopDisk) {
 	const freeze, thaw = 0xc0045877, 0xc0045878 // FIFREEZE and FITHAW
@@ -73,7 +83,9 @@ func freezeDisk(t *testing.T, d *loopDisk) {
 
 const (
 	clusterName            = "conch.test"
+	defaultCell            = "default"
 	otherCell              = "other"
+	remoteCell             = "remote"                     // runs on the third node alone
 	storedKey, storedValue = "stored", "before-the-fault" // storedKey is also the name of a lock that is held
 )
 
@@ -84,7 +96,10 @@ type faultyCluster struct {
 	bad       *cluster.Node
 	addresses []string // the nodes' client addresses
 	port      string
-	hostsFile string      // resolves clusterName to all addresses
+	names     []string    // the nodes' names, in the same order
+	hostsFile string      // resolves clusterName to all addresses, and nodeHostName to the address of each node
+	caFile    string      // empty without TLS and authentication
+	tokenDir  string      // has the access token of each cell's administrator, under the cell's name
 	operator  *sdk.Client // uses only the good nodes
 
 	disk                   *loopDisk   // the bad node's disk; nil unless the fault needs a disk
@@ -94,55 +109,138 @@ type faultyCluster struct {
 	probeErr  error
 }
 
-// startFaultyCluster starts a cluster that is still healthy. The bad node leads all cells, or none.
-func startFaultyCluster(t *testing.T, fault nodeFault, badNodeLeads bool) *faultyCluster {
+// badNodeRow is a fault, and the setting in which it occurs.
+type badNodeRow struct {
+	fault  nodeFault
+	leads  bool // the bad node leads all its cells, and otherwise none
+	secure bool // the cluster has TLS and authentication
+}
+
+// startFaultyCluster starts a cluster that is still healthy.
+func startFaultyCluster(t *testing.T, row badNodeRow) *faultyCluster {
 	nodes := prepareCluster(t)
-	c := &faultyCluster{fault: fault, bad: nodes.Nodes()[0], hostsFile: filepath.Join(t.TempDir(), "hosts")}
+	c := &faultyCluster{fault: row.fault, bad: nodes.Nodes()[0], hostsFile: filepath.Join(t.TempDir(), "hosts"), tokenDir: t.TempDir()}
 	_, c.port, _ = net.SplitHostPort(c.bad.Endpoint)
 	c.peerProxy = startFaultProxy(t, "127.0.0.1:0", c.bad.Peer)
-	hosts := "127.0.0.1 localhost\n"
 	for i, n := range nodes.Nodes() {
-		host := fmt.Sprintf("127.0.0.%d", i+2)
-		hosts += host + " " + clusterName + "\n"
-		address := net.JoinHostPort(host, c.port)
-		c.addresses = append(c.addresses, address)
+		address := net.JoinHostPort(nodeIP(i), c.port)
+		c.addresses, c.names = append(c.addresses, address), append(c.names, n.Name)
 		n.Members = strings.Replace(n.Members, "="+c.bad.Peer, "="+c.peerProxy.address, 1)
-		n.Env = []string{"CONCH_ADVERTISE_CLIENT=" + address, "CONCH_ALLOW_HOST=" + clusterName}
-		if n == c.bad && fault.needsProxy {
+		n.Env = []string{"CONCH_ADVERTISE_CLIENT=" + address, "CONCH_ALLOW_HOST=" + clusterName + "," + nodeHostName(n.Name)}
+		if n == c.bad && row.fault.needsProxy {
 			c.clientProxy = startFaultProxy(t, address, n.Endpoint)
 		} else {
 			n.Endpoint = address
 		}
 	}
-	must(t, os.WriteFile(c.hostsFile, []byte(hosts), 0o644))
-	if fault.needsDisk {
+	c.writeHostsFile(t, "")
+	if row.fault.needsDisk {
 		c.disk = newLoopDisk(t, c.bad.Name)
 		c.bad.Data = filepath.Join(c.disk.mount, "data")
 		t.Cleanup(nodes.Close) // before the disk is unmounted
 	}
-	startAll(t, nodes)
+	if row.secure {
+		c.startSecurely(t, nodes)
+	} else {
+		startAll(t, nodes)
+	}
 
-	ctx, leader := timeoutContext(t, time.Minute), nodes.Nodes()[1].Name
-	if badNodeLeads {
+	leader := c.names[1]
+	if row.leads {
 		leader = c.bad.Name
 	}
-	for _, args := range [][]string{
-		{"cells", "create", otherCell}, {"leader", "transfer", leader, "--cell", otherCell}, {"leader", "transfer", leader},
-		{"kv", "put", storedKey, storedValue},
-	} {
-		waitForSuccess(t, fmt.Sprint("conch ", args), func() error {
-			return runConch(ctx, "", nil, append(args, endpointsFlag(nodes))...).err()
-		})
+	c.createCell(t, otherCell)
+	c.administer(t, otherCell, "leader", "transfer", leader)
+	c.administer(t, defaultCell, "leader", "transfer", leader)
+	c.operator = c.storeKeyAndLock(t, defaultCell)
+	if slices.ContainsFunc(row.fault.forms, func(form endpointForm) bool { return form.cell == remoteCell }) {
+		c.createCell(t, remoteCell, "--on", c.names[2])
+		c.storeKeyAndLock(t, remoteCell)
 	}
-	var err error
-	c.operator, err = sdk.Dial(ctx, sdk.Config{Endpoints: c.addresses[1:], IgnoreLeader: true})
+	return c
+}
+
+func nodeIP(index int) string { return fmt.Sprintf("127.0.0.%d", index+2) }
+
+func nodeHostName(node string) string { return node + "." + clusterName }
+
+// writeHostsFile writes the names of the cluster and of its nodes, except the node omitted. It keeps the file, which callers have mounted.
+func (c *faultyCluster) writeHostsFile(t *testing.T, omitted string) {
+	ownName, err := os.Hostname() // Java looks it up.
 	must(t, err)
-	t.Cleanup(func() { c.operator.Close() })
-	session, err := c.operator.NewSession(ctx, sdk.WithTTL(time.Hour))
+	hosts := "127.0.0.1 localhost " + ownName + "\n"
+	for i, name := range c.names {
+		hosts += nodeIP(i) + " " + clusterName + "\n"
+		if name != omitted {
+			hosts += nodeIP(i) + " " + nodeHostName(name) + "\n"
+		}
+	}
+	must(t, os.WriteFile(c.hostsFile, []byte(hosts), 0o644))
+}
+
+// startSecurely starts the nodes with TLS, and enables authentication.
+func (c *faultyCluster) startSecurely(t *testing.T, nodes *cluster.Cluster) {
+	ctx, dir := timeoutContext(t, time.Minute), t.TempDir()
+	c.caFile = filepath.Join(dir, "nodes-ca.pem")
+	create := []string{"certs", "create", "--dir", dir}
+	for i, n := range nodes.Nodes() {
+		create = append(create, "--node", n.Name+"="+strings.Join([]string{"127.0.0.1", nodeIP(i), clusterName, nodeHostName(n.Name)}, ","))
+		file := filepath.Join(dir, n.Name)
+		n.Env = append(n.Env, "CONCH_CERT="+file+".pem", "CONCH_KEY="+file+".key", "CONCH_CACERT="+c.caFile)
+	}
+	must(t, runConch(ctx, "", nil, create...).err())
+	must(t, nodes.Launch(ctx))
+	env := []string{"CONCH_ENDPOINTS=" + strings.Join(c.addresses, ","), "CONCH_CACERT=" + c.caFile}
+	waitForSuccess(t, "a healthy cluster", func() error { return runConch(ctx, "", env, "status", "--check").err() })
+	must(t, runConch(ctx, "", env, "auth", "enable", "--now", "--data-dir", c.bad.Data, "--out", c.tokenFile(defaultCell)).err())
+}
+
+// tokenFile returns the path of the access token for a cell, or "" without authentication.
+func (c *faultyCluster) tokenFile(cell string) string {
+	if c.caFile == "" {
+		return ""
+	}
+	return filepath.Join(c.tokenDir, cell)
+}
+
+// cellEnv returns the variables with which a caller uses a cell.
+func (c *faultyCluster) cellEnv(cell string) []string {
+	env := []string{"CONCH_CELL=" + cell}
+	if c.caFile != "" {
+		env = append(env, "CONCH_CACERT="+c.caFile, "CONCH_CREDENTIAL_FILE="+c.tokenFile(cell))
+	}
+	return env
+}
+
+// administer repeats a command until it succeeds.
+func (c *faultyCluster) administer(t *testing.T, cell string, args ...string) {
+	ctx, env := timeoutContext(t, time.Minute), append(c.cellEnv(cell), "CONCH_ENDPOINTS="+strings.Join(c.addresses, ","))
+	waitForSuccess(t, fmt.Sprint("conch ", args), func() error { return runConch(ctx, "", env, args...).err() })
+}
+
+func (c *faultyCluster) createCell(t *testing.T, cell string, flags ...string) {
+	if token := c.tokenFile(cell); token != "" {
+		flags = append(flags, "--out", token)
+	}
+	c.administer(t, defaultCell, append([]string{"cells", "create", cell}, flags...)...)
+}
+
+// storeKeyAndLock writes storedKey in a cell, and holds the lock of that name. It returns a client that uses only the good nodes.
+func (c *faultyCluster) storeKeyAndLock(t *testing.T, cell string) *sdk.Client {
+	c.administer(t, cell, "kv", "put", storedKey, storedValue)
+	ctx := timeoutContext(t, time.Minute)
+	secure, err := trustCAFile(c.caFile)
+	must(t, err)
+	client, err := sdk.Dial(ctx, sdk.Config{
+		Endpoints: c.addresses[1:], IgnoreLeader: true, Cell: cell, TLS: secure, CredentialFile: c.tokenFile(cell),
+	})
+	must(t, err)
+	t.Cleanup(func() { client.Close() })
+	session, err := client.NewSession(ctx, sdk.WithTTL(time.Hour))
 	must(t, err)
 	_, err = session.Lock(ctx, storedKey)
 	must(t, err)
-	return c
+	return client
 }
 
 // restartBadNode returns as soon as the node accepts connections.
@@ -152,12 +250,6 @@ func (c *faultyCluster) restartBadNode(t *testing.T) {
 		conn, err := net.Dial("tcp", c.bad.Endpoint)
 		return err == nil && conn.Close() == nil
 	})
-}
-
-// probeHostsFile returns an error if the command wrapper cannot replace /etc/hosts.
-func (c *faultyCluster) probeHostsFile(wrapper []string) error {
-	c.probeOnce.Do(func() { _, c.probeErr = route{wrapper: wrapper}.runCaller(context.Background(), []string{"true"}) })
-	return c.probeErr
 }
 
 // proxyMode is what a faultProxy does with connections.

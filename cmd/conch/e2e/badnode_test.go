@@ -3,10 +3,8 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -19,27 +17,43 @@ import (
 )
 
 // TestOneBadNode checks that no call with default settings fails, and no holder loses its lock, because one node of three is
-// bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. The callers of one
-// fault share a cluster. A client that is added to drivers is tested here too.
+// bad. It combines every fault, as leader and as follower, with every form of endpoints and every caller. Some rows run again with
+// TLS and authentication. The callers of one row share a cluster. A client that is added to drivers is tested here too.
 func TestOneBadNode(t *testing.T) {
 	t.Parallel()
 	for _, fault := range nodeFaults {
 		for _, role := range []string{"leader", "follower"} {
-			name := fault.name + " " + role
-			t.Run(name, func(t *testing.T) {
-				if from, early := earlyBadNodeRows[name]; early {
-					tier.Require(t, from, "starts a cluster and some 50 processes")
-				} else {
-					tier.Require(t, tier.Full, "starts a cluster and some 100 processes")
-				}
-				runBadNodeRow(t, startFaultyCluster(t, fault, role == "leader"))
-			})
+			name, row := fault.name+" "+role, badNodeRow{fault: fault, leads: role == "leader"}
+			t.Run(name, func(t *testing.T) { row.run(t, name) })
+			if slices.Contains(secureBadNodeRows, name) {
+				name, row.secure = name+" secure", true
+				t.Run(name, func(t *testing.T) { row.run(t, name) })
+			}
 		}
 	}
 }
 
+// secureBadNodeRows are the rows that run again with TLS and authentication.
+var secureBadNodeRows = []string{"hung leader", "cut-off leader", "emptied follower", "hung-beside-redirect follower", "slow-name follower"}
+
 // earlyBadNodeRows are the rows that run before the full tier.
-var earlyBadNodeRows = map[string]tier.Tier{"emptied follower": tier.Quick, "hung leader": tier.CI, "cut-off leader": tier.CI}
+var earlyBadNodeRows = map[string]tier.Tier{
+	"emptied follower": tier.Quick, "hung leader": tier.CI, "cut-off leader": tier.CI,
+	"hung-beside-redirect follower": tier.CI, "slow-name follower": tier.CI,
+}
+
+func (row badNodeRow) run(t *testing.T, name string) {
+	if from, early := earlyBadNodeRows[name]; early {
+		tier.Require(t, from, "starts a cluster and some 50 processes")
+	} else {
+		tier.Require(t, tier.Full, "starts a cluster and some 100 processes")
+	}
+	if row.fault.needsNameServer {
+		withSilentNameServer(t, func() { runBadNodeRow(t, startFaultyCluster(t, row)) })
+		return
+	}
+	runBadNodeRow(t, startFaultyCluster(t, row))
+}
 
 // runBadNodeRow makes calls just after the fault, while the bad node may still believe in its leader. Beyond the quick
 // tier, the row also has holders, and calls again after their TTL, when the node knows that it is stale.
@@ -47,10 +61,10 @@ func runBadNodeRow(t *testing.T, c *faultyCluster) {
 	var holders []func()
 	withJava := includesJava(t, tier.Full) // Starting so many JVMs takes too long for CI.
 	if tier.Includes(tier.CI) {
-		for _, form := range endpointForms {
+		for _, form := range c.forms() {
 			for _, start := range holderKinds(withJava) {
 				t.Run("start holder/"+form.name+"/"+start.name, func(starting *testing.T) {
-					check := start.hold(t, form.route(starting, t, c), "held/"+form.name+"/"+start.name)
+					check := start.hold(t, c.newRoute(starting, t, form), "held/"+form.name+"/"+start.name)
 					holders = append(holders, func() { t.Run("holder/"+form.name+"/"+start.name, check) })
 				})
 			}
@@ -77,12 +91,12 @@ func runNewCallers(t *testing.T, c *faultyCluster, wave string, withJava bool) {
 	defer running.Wait()
 	slots := make(chan struct{}, maxConcurrentCallers)
 	for _, caller := range newCallers(withJava) {
-		for _, form := range endpointForms {
+		for _, form := range c.forms() {
 			name := wave + "/" + form.name + "/" + caller.name
 			slots <- struct{}{}
 			running.Go(func() {
 				defer func() { <-slots }()
-				t.Run(name, func(t *testing.T) { caller.call(t, form.route(t, t, c), strings.ReplaceAll(name, " ", "-")) })
+				t.Run(name, func(t *testing.T) { caller.call(t, c.newRoute(t, t, form), strings.ReplaceAll(name, " ", "-")) })
 			})
 		}
 	}
@@ -118,8 +132,11 @@ func newCallers(withJava bool) []newCaller {
 		{"conch once", command("ran", "once", "NAME", "--every", "1d", "--", "echo", "ran")},
 		{"conch elect", command("ran", "elect", "NAME", "--", "echo", "ran")},
 		{"conch locks ls", command(storedKey, "locks", "ls")},
-		{"conch ui", command("http://", "ui", "--print")},
-		{"conch lock in a cell", command("ran", "lock", "NAME", "--cell", otherCell, "--", "echo", "ran")},
+		{"conch ui", func(t *testing.T, r route, name string) { command(r.cluster.scheme(), "ui", "--print")(t, r, name) }},
+		{"conch lock in a cell", func(t *testing.T, r route, name string) {
+			r.cell = otherCell
+			command("ran", "lock", "NAME", "--", "echo", "ran")(t, r, name)
+		}},
 	}
 	for i, d := range drivers {
 		if d.client == "java" && !withJava {
@@ -152,6 +169,7 @@ func holderKinds(withJava bool) []holderKind {
 	kinds := []holderKind{{"conch lock", func(t *testing.T, r route, lock string) func(*testing.T) {
 		script := `echo "call granted $CONCH_TOKEN"; read line`
 		p := r.startCaller(t, "conch", []string{"sh", "-c", `"$0" lock "$1" -- sh -c "$2"; echo "call exit $?"`, binary, lock, script}, "")
+		t.Cleanup(func() { _, _ = fmt.Fprintln(p.in) }) // After a failure, the command would otherwise keep the output open for ever.
 		answer, err := p.readResponse("call")
 		if answer != "granted" {
 			t.Fatalf("conch lock: got %q, %v", answer, err)
@@ -187,45 +205,4 @@ func expectResponse(t *testing.T, p *driverProcess, q map[string]any, want strin
 		t.Fatalf("%s: got %q, %v; want %q", q["do"], got, err, want)
 	}
 	watch.AtMost(t, limit, fmt.Sprint(q["do"]))
-}
-
-// route is how one caller reaches the cluster.
-type route struct {
-	endpoints []string
-	wrapper   []string // the command that runs the caller; may be empty
-}
-
-func (r route) runCaller(ctx context.Context, command []string) (string, error) {
-	command = slices.Concat(r.wrapper, command)
-	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
-	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+strings.Join(r.endpoints, ","))
-	out, err := cmd.CombinedOutput()
-	return string(out), err
-}
-
-func (r route) startCaller(t *testing.T, name string, command []string, env string) *driverProcess {
-	return startDriverProcess(t, r.endpoints, filepath.Join(repository, "clients"), name, slices.Concat(r.wrapper, command), env)
-}
-
-func (r route) startDriver(t *testing.T, i int) *driverProcess {
-	return r.startCaller(t, drivers[i].client, drivers[i].command, drivers[i].env)
-}
-
-// endpointForms make the bad node a caller's first choice. route skips the test t if the form is unavailable. The route lasts as
-// long as the test owner.
-var endpointForms = []struct {
-	name  string
-	route func(t, owner *testing.T, c *faultyCluster) route
-}{
-	{"list", func(_, _ *testing.T, c *faultyCluster) route { return route{endpoints: c.addresses} }},
-	{"name", func(t, _ *testing.T, c *faultyCluster) route {
-		wrapper := []string{"unshare", "-rm", "sh", "-c", `mount --bind "$0" /etc/hosts && RESOLV_MULTI=on exec "$@"`, c.hostsFile}
-		if err := c.probeHostsFile(wrapper); err != nil {
-			t.Skipf("a private /etc/hosts needs unshare and user namespaces: %v", err)
-		}
-		return route{endpoints: []string{clusterName + ":" + c.port}, wrapper: wrapper}
-	}},
-	{"balancer", func(_, owner *testing.T, c *faultyCluster) route {
-		return route{endpoints: []string{startFaultProxy(owner, "127.0.0.1:0", c.addresses...).address}}
-	}},
 }

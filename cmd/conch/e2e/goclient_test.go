@@ -3,6 +3,8 @@ package e2e
 import (
 	"bufio"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -120,8 +122,31 @@ type heldClaim interface {
 	EndDelay(ctx context.Context) error
 }
 
+// dialFromEnvironment connects with the variables that the other clients read by themselves.
+func dialFromEnvironment() (*sdk.Client, error) {
+	secure, err := trustCAFile(os.Getenv("CONCH_CACERT"))
+	if err != nil {
+		return nil, err
+	}
+	return sdk.Dial(context.Background(), sdk.Config{
+		Endpoints: strings.Split(os.Getenv("CONCH_ENDPOINTS"), ","), Cell: os.Getenv("CONCH_CELL"),
+		TLS: secure, CredentialFile: os.Getenv("CONCH_CREDENTIAL_FILE"),
+	})
+}
+
+// trustCAFile returns a TLS configuration that trusts the CAs in a file. It returns nil if the path is empty.
+func trustCAFile(path string) (*tls.Config, error) {
+	if path == "" {
+		return nil, nil
+	}
+	pem, err := os.ReadFile(path)
+	secure := &tls.Config{RootCAs: x509.NewCertPool()}
+	secure.RootCAs.AppendCertsFromPEM(pem)
+	return secure, err
+}
+
 func runGoDriver() int {
-	client, err := sdk.Dial(context.Background(), sdk.Config{Endpoints: strings.Split(os.Getenv("CONCH_ENDPOINTS"), ",")})
+	client, err := dialFromEnvironment()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1

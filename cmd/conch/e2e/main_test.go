@@ -24,6 +24,9 @@ import (
 // binary is the path of the conch binary under test.
 var binary string
 
+// builtBinaryVariable passes binary to a test that runs again in a new process.
+const builtBinaryVariable = "CONCH_E2E_BUILT_BINARY"
+
 // testBinary is the path of this test binary, which some tests start as a client.
 var testBinary, _ = os.Executable()
 
@@ -49,6 +52,11 @@ func buildAndRun(m *testing.M) error {
 	// The command line is parsed later, and overrides this value.
 	if err := flag.Set("test.parallel", strconv.Itoa(max(minParallel, runtime.GOMAXPROCS(0)))); err != nil {
 		return err
+	}
+	binary = os.Getenv(builtBinaryVariable)
+	if binary != "" {
+		m.Run()
+		return nil
 	}
 	dir, err := os.MkdirTemp("", "conch-e2e-")
 	if err != nil {

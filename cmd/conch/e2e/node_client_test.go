@@ -135,7 +135,7 @@ func TestNodePackageWithTools(t *testing.T) {
 	}
 }
 
-// BenchmarkNodeCycle reports the Node client's CPU time for one acquire and release, beside that of the client of version 1.1.0.
+// BenchmarkNodeCycle reports the Node client's CPU time for one acquire and release, beside that of the client of version 1.2.0.
 func BenchmarkNodeCycle(b *testing.B) {
 	if _, err := exec.LookPath("node"); err != nil {
 		b.Skip("node is not on PATH: install it to run this benchmark")
@@ -159,7 +159,7 @@ func BenchmarkNodeCycle(b *testing.B) {
 		}
 		return millis
 	}
-	baselineSource := released.All[3].NeedSource(b)
+	baselineSource := released.All[4].NeedSource(b)
 	var current, baseline float64
 	for b.Loop() { // The clients take turns, so that a change of the machine's load affects both.
 		current += measure(repository)
@@ -167,6 +167,6 @@ func BenchmarkNodeCycle(b *testing.B) {
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(current/float64(b.N), "cpu-ms/cycle")
-	b.ReportMetric(baseline/float64(b.N), "1.1.0-cpu-ms/cycle")
-	b.ReportMetric(100*current/baseline, "%-of-1.1.0")
+	b.ReportMetric(baseline/float64(b.N), "1.2.0-cpu-ms/cycle")
+	b.ReportMetric(100*current/baseline, "%-of-1.2.0")
 }

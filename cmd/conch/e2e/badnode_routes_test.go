@@ -1,0 +1,160 @@
+//go:build linux
+
+package e2e
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+)
+
+// route is how one caller reaches the cluster.
+type route struct {
+	cluster   *faultyCluster
+	cell      string
+	endpoints []string
+	wrapper   []string // the command that runs the caller; may be empty
+}
+
+func (r route) wrap(command []string) []string {
+	return slices.Concat(r.wrapper, []string{"env"}, r.cluster.cellEnv(r.cell), command)
+}
+
+func (r route) runCaller(ctx context.Context, command []string) (string, error) {
+	command = r.wrap(command)
+	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
+	cmd.Env = append(cmd.Environ(), "CONCH_ENDPOINTS="+strings.Join(r.endpoints, ","))
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func (r route) startCaller(t *testing.T, name string, command []string, env string) *driverProcess {
+	return startDriverProcess(t, r.endpoints, filepath.Join(repository, "clients"), name, r.wrap(command), env)
+}
+
+func (r route) startDriver(t *testing.T, i int) *driverProcess {
+	return r.startCaller(t, drivers[i].client, drivers[i].command, drivers[i].env)
+}
+
+// endpointForm is a way to configure callers so that they meet the bad node.
+type endpointForm struct {
+	name string
+	cell string // empty for the default cell
+	// endpoints returns addresses that stay valid as long as the test owner runs.
+	endpoints func(owner *testing.T, c *faultyCluster) []string
+	usesNames bool
+}
+
+// commonForms make the bad node a caller's first choice.
+var commonForms = []endpointForm{
+	{name: "list", endpoints: func(_ *testing.T, c *faultyCluster) []string { return c.addresses }},
+	{name: "name", usesNames: true, endpoints: func(_ *testing.T, c *faultyCluster) []string { return []string{clusterName + ":" + c.port} }},
+	{name: "balancer", endpoints: func(owner *testing.T, c *faultyCluster) []string {
+		return []string{startFaultProxy(owner, "127.0.0.1:0", c.addresses...).address}
+	}},
+}
+
+// redirectForms list only nodes that lack the caller's cell: the bad node, and a node that redirects.
+var redirectForms = []endpointForm{
+	{name: "bad-first", cell: remoteCell, endpoints: func(_ *testing.T, c *faultyCluster) []string { return c.addresses[:2] }},
+	{name: "bad-last", cell: remoteCell, endpoints: func(_ *testing.T, c *faultyCluster) []string {
+		return []string{c.addresses[1], c.addresses[0]}
+	}},
+}
+
+// nodeNameForms list a name for each node.
+var nodeNameForms = []endpointForm{{name: "node-names", usesNames: true, endpoints: func(_ *testing.T, c *faultyCluster) []string {
+	var endpoints []string
+	for _, node := range c.names {
+		endpoints = append(endpoints, nodeHostName(node)+":"+c.port)
+	}
+	return endpoints
+}}}
+
+func (c *faultyCluster) forms() []endpointForm {
+	if c.fault.forms == nil {
+		return commonForms
+	}
+	return c.fault.forms
+}
+
+// scheme returns how the URLs of the cluster begin.
+func (c *faultyCluster) scheme() string {
+	if c.caFile == "" {
+		return "http://"
+	}
+	return "https://"
+}
+
+// newRoute skips the test t if the form is unavailable. The route lasts as long as the test owner.
+func (c *faultyCluster) newRoute(t, owner *testing.T, form endpointForm) route {
+	r := route{cluster: c, cell: cmp.Or(form.cell, defaultCell), endpoints: form.endpoints(owner, c)}
+	if !form.usesNames {
+		return r
+	}
+	r.wrapper = []string{"unshare", "-rm", "sh", "-c", `mount --bind "$0" /etc/hosts && RESOLV_MULTI=on exec "$@"`, c.hostsFile}
+	c.probeOnce.Do(func() { _, c.probeErr = r.runCaller(context.Background(), []string{"true"}) })
+	if c.probeErr != nil {
+		t.Skipf("a private /etc/hosts needs unshare and user namespaces: %v", c.probeErr)
+	}
+	return r
+}
+
+// privateNetworkVariable is set in the process that withSilentNameServer starts.
+const privateNetworkVariable = "CONCH_E2E_PRIVATE_NETWORK"
+
+// enterPrivateNetwork is a script for new namespaces. It makes the resolver ask only the hosts file and a name server on loopback.
+// $0 is a directory with the two configuration files.
+const enterPrivateNetwork = `ip link set lo up && mount --bind "$0/resolv.conf" /etc/resolv.conf &&
+	{ [ ! -e /etc/nsswitch.conf ] || mount --bind "$0/nsswitch.conf" /etc/nsswitch.conf; } &&
+	{ [ ! -d /var/run/nscd ] || mount -t tmpfs none /var/run/nscd; } && exec "$@"`
+
+// withSilentNameServer runs the body of a test in a network whose name server never responds. A name server needs port 53, so the
+// test runs again in a process with namespaces of its own, which has only a loopback interface.
+func withSilentNameServer(t *testing.T, body func()) {
+	if os.Getenv(privateNetworkVariable) == "" {
+		rerunInPrivateNetwork(t)
+		return
+	}
+	server, err := net.ListenPacket("udp", "127.0.0.1:53")
+	must(t, err)
+	defer server.Close()
+	body()
+	must(t, server.SetReadDeadline(time.Now().Add(time.Second)))
+	if _, _, err := server.ReadFrom(make([]byte, 512)); err != nil {
+		t.Errorf("the name server got no query (%v), want the lookups of the bad node's name", err)
+	}
+}
+
+func rerunInPrivateNetwork(t *testing.T) {
+	requirePrograms(t, "unshare", "ip")
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "resolv.conf"), []byte("nameserver 127.0.0.1\n"), 0o644))
+	must(t, os.WriteFile(filepath.Join(dir, "nsswitch.conf"), []byte("passwd: files\ngroup: files\nhosts: files dns\n"), 0o644))
+	run := func(command ...string) ([]byte, error) {
+		args := slices.Concat([]string{"-rmn", "sh", "-c", enterPrivateNetwork, dir}, command)
+		cmd := exec.CommandContext(timeoutContext(t, 5*time.Minute), "unshare", args...)
+		cmd.Env = append(cmd.Environ(), privateNetworkVariable+"=1", builtBinaryVariable+"="+binary)
+		cmd.SysProcAttr = cluster.ProcessAttributes()
+		return cmd.CombinedOutput()
+	}
+	if out, err := run("true"); err != nil {
+		t.Skipf("a private name server needs user namespaces: %v: %s", err, out)
+	}
+	out, err := run(testBinary, "-test.v", "-test.run", "^"+strings.ReplaceAll(regexp.QuoteMeta(t.Name()), "/", "$/^")+"$")
+	// The prefix keeps go test from taking these lines for its own.
+	t.Logf("the output in the private network:\n%s", regexp.MustCompile(`(?m)^`).ReplaceAll(out, []byte("| ")))
+	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()+" ") {
+		t.Errorf("the test in the private network did not pass: %v", err)
+	}
+}
