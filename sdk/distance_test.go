@@ -56,6 +56,24 @@ func TestSlowResponsesLeaveTimeForAnotherNode(t *testing.T) {
 	})
 }
 
+func TestSlowNodeWithoutLeaderGetsNoExtraTime(t *testing.T) {
+	withFakeCell(t, nil, func(t *testing.T, f *fakeCell, c *Client) {
+		f.putKeys("value", "key")
+		synctest.Wait() // The client has adopted its connection.
+		c.mu.Lock()
+		c.conns.current.recordLatencyLocked(time.Minute)
+		c.mu.Unlock()
+		f.setHook("n1:1", func(*api.Request) fault {
+			return fault{refuse: &api.Error{Code: api.Code_NO_LEADER, Message: "no leader", Definite: true}}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Get(ctx, "key"); err != nil {
+			t.Errorf("got %v, want the value from another node", err)
+		}
+	})
+}
+
 // TestWaitForFeatureLevelAtADistance checks that a request outlasts the start of a cell whose nodes are far apart, and that a caller
 // with a short timeout still learns that an old cell lacks the feature.
 func TestWaitForFeatureLevelAtADistance(t *testing.T) {

@@ -102,8 +102,11 @@ func (l *conn) stallTimeLocked() time.Duration {
 }
 
 // stallTimeoutLocked returns how long a healthy node may take to respond. A read through a distant follower takes two round trips
-// between the nodes, in addition to the client's own.
+// between the nodes, in addition to the client's own. A node that rejects requests is not merely slow, so it gets no extra time.
 func (l *conn) stallTimeoutLocked() time.Duration {
+	if l.rejectingSince != 0 {
+		return minStallTimeout
+	}
 	return min(max(2*l.latency, minStallTimeout), maxStallTimeout)
 }
 
