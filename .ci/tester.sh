@@ -59,7 +59,7 @@ drop_private_paths() {
 	PATH=$path
 	unset GOROOT GOPATH GOCACHE GOMODCACHE GOENV GOTMPDIR "${!XDG_@}"
 	for name in $(compgen -e); do
-		if [[ $name != PWD && ${!name} == "$HOME"/* ]]; then
+		if [[ $name != PWD && $name != PATH && ${!name} == "$HOME"/* ]]; then
 			unset "$name"
 		fi
 	done

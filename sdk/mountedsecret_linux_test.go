@@ -6,6 +6,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // TestCredentialInReadOnlyMemory covers credential files on a read-only in-memory mount, which is how Docker secrets and single files
@@ -29,6 +31,7 @@ mount -o remount,ro none fixed; echo mounted; exec "$2" -test.run '^TestCredenti
 	c.Env = append(os.Environ(), mounted+"="+dir)
 	out, err := c.CombinedOutput()
 	if !strings.Contains(string(out), "mounted") {
+		testenv.RequireRoot(t, "this system denies user namespaces to other users")
 		t.Skipf("file systems cannot be mounted here: %v: %s", err, out)
 	}
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
 // route is how one caller reaches the cluster.
@@ -105,6 +106,7 @@ func (c *faultyCluster) newRoute(t, owner *testing.T, form endpointForm) route {
 	r.wrapper = []string{"unshare", "-rm", "sh", "-c", `mount --bind "$0" /etc/hosts && RESOLV_MULTI=on exec "$@"`, c.hostsFile}
 	c.probeOnce.Do(func() { _, c.probeErr = r.runCaller(context.Background(), []string{"true"}) })
 	if c.probeErr != nil {
+		testenv.RequireRoot(t, "this system denies user namespaces to other users")
 		t.Skipf("a private /etc/hosts needs unshare and user namespaces: %v", c.probeErr)
 	}
 	return r
