@@ -30,8 +30,8 @@
  * @property {AbortSignal} [signal] Cancels the wait. It does not release a lock that was already granted.
  * @property {Record<string, string>} [labels] Labels for operators and waiters, in addition to host, pid, user and cmd.
  * @property {number} [lockDelayMs] How long the lock stays unavailable if it is lost instead of released.
- * @property {number} [atLeastMs] Minimum hold time. Nobody else gets the lock for this long, even after an earlier release.
- * @property {number} [atMostMs] Maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
+ * @property {number} [atLeastMs] The minimum hold time, for which nobody else gets the lock, even after an earlier release.
+ * @property {number} [atMostMs] The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED.
  */
 /**
  * The options that only locks have.

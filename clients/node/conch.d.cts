@@ -41,11 +41,11 @@ export type Options = {
      */
     lockDelayMs?: number;
     /**
-     * Minimum hold time. Nobody else gets the lock for this long, even after an earlier release.
+     * The minimum hold time, for which nobody else gets the lock, even after an earlier release.
      */
     atLeastMs?: number;
     /**
-     * Maximum hold time. The lock is then lost with the code CLAIM_EXPIRED.
+     * The maximum hold time, after which the lock is lost with the code CLAIM_EXPIRED.
      */
     atMostMs?: number;
 };

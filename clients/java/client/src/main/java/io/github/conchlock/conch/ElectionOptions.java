@@ -70,7 +70,7 @@ public final class ElectionOptions {
       return this;
     }
 
-    /** Returns the options. */
+    /** Creates immutable election options from the builder's settings. */
     public ElectionOptions build() {
       return new ElectionOptions(this);
     }

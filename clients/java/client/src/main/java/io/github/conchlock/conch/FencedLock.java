@@ -64,7 +64,7 @@ public final class FencedLock implements Lock {
   }
 
   /**
-   * Undoes one acquisition. The last one releases the lease.
+   * Releases the lock, once the current thread has unlocked it as often as it has locked it.
    *
    * @throws OwnershipLostException if the lock was lost; the acquisition is undone nevertheless
    * @throws IllegalMonitorStateException if the current thread has not acquired the lock

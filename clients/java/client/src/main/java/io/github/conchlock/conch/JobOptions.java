@@ -73,7 +73,7 @@ public final class JobOptions {
       return this;
     }
 
-    /** Returns the options. */
+    /** Creates immutable job options from the builder's settings. */
     public JobOptions build() {
       return new JobOptions(this);
     }

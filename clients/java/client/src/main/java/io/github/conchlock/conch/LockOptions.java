@@ -101,7 +101,7 @@ public final class LockOptions {
     }
 
     /**
-     * Returns the options.
+     * Creates immutable lock options from the builder's settings.
      *
      * @throws ConchException with the code INVALID_ARGUMENT if two options exclude each other
      */
