@@ -462,6 +462,59 @@ class _Ticket(_Event):
                 ticket.set()
 
 
+# ---- _guard.py ----
+# Decides whether a hold must be given back although its caller has not asked for that.
+
+def _follow_lifetime(target: object) -> weakref.ref[Any]:
+    """Return a weak reference that dies only when no code can use the target any more.
+
+    The collector clears the weak references to a reference cycle before it runs the cycle's finalizers, such as the finally block of
+    a generator. The collector does not track code objects, so a code object that only the target refers to outlasts the finalizers.
+    """
+    return weakref.ref(vars(target).setdefault("_lifetime", _follow_lifetime.__code__.replace()))
+
+
+class _Guard:
+    """Follows a with statement, or a call of acquire or __enter__, through an object that lives exactly as long.
+
+    Once that is over, the hold is abandoned in these cases:
+
+    1. The caller never got the hold.
+    2. The statement has called __exit__, but an exception kept the method from running.
+    3. The program has no object of the lock any more.
+
+    Otherwise the program may still rely on the lock, as after ExitStack.pop_all, so the hold stays.
+    """
+
+    def __init__(self, user: object, exit_method: Any = None) -> None:
+        self._user = _follow_lifetime(user)
+        self._exit_method = exit_method  # counts its calls; None without a statement
+        self._earlier_exits = 0  # calls that were not meant for this hold
+        self.lock: Optional[weakref.ref[Any]] = None  # lives as long as any object of the lock; None: the hold never outlives its user
+        self.warned = False  # that the hold has outlived its statement
+
+    def is_over(self) -> bool:
+        return self._user() is None
+
+    def awaits_exit(self) -> bool:
+        """Report whether a with statement, or an ExitStack, is still going to call __exit__."""
+        return self._exit_method is not None and not self.is_over()
+
+    def lost_its_statement(self) -> bool:
+        return self._exit_method is not None and self.is_over()
+
+    def was_exited(self) -> bool:
+        return self._exit_method is not None and self._exit_method.cache_info().misses > self._earlier_exits
+
+    def disregard_exit(self) -> None:
+        """Note that the last call of __exit__ was for another hold."""
+        self._earlier_exits += 1
+
+    def keeps_hold(self) -> bool:
+        """Report whether a hold that its caller has got stays after is_over."""
+        return self.lock is not None and self.lock() is not None and not self.was_exited()
+
+
 # ---- _limits.py ----
 # Timeouts and limits that several modules share. Times are seconds.
 
@@ -782,50 +835,6 @@ def _host_of(endpoint: str) -> str:
 def _format_address(address: Tuple[Any, ...]) -> str:
     host, port = address[:2]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-
-# ---- _guard.py ----
-# Decides whether a hold must be given back although its caller has not asked for that.
-
-class _Guard:
-    """Follows a with statement, or a call of acquire or __enter__, through an object that lives exactly as long.
-
-    Once that is over, the hold is abandoned in these cases:
-
-    1. The caller never got the hold.
-    2. The statement has called __exit__, but an exception kept the method from running.
-    3. The program has no object of the lock any more.
-
-    Otherwise the program may still rely on the lock, as after ExitStack.pop_all, so the hold stays.
-    """
-
-    def __init__(self, user: object, exit_method: Any = None) -> None:
-        self._user = weakref.ref(user)
-        self._exit_method = exit_method  # counts its calls; None without a statement
-        self._earlier_exits = 0  # calls that were not meant for this hold
-        self.lock: Optional[weakref.ref[Any]] = None  # what all objects of the lock refer to; None: the hold never outlives its user
-        self.warned = False  # that the hold has outlived its statement
-
-    def is_over(self) -> bool:
-        return self._user() is None
-
-    def awaits_exit(self) -> bool:
-        """Report whether a with statement, or an ExitStack, is still going to call __exit__."""
-        return self._exit_method is not None and not self.is_over()
-
-    def lost_its_statement(self) -> bool:
-        return self._exit_method is not None and self.is_over()
-
-    def was_exited(self) -> bool:
-        return self._exit_method is not None and self._exit_method.cache_info().misses > self._earlier_exits
-
-    def disregard_exit(self) -> None:
-        """Note that the last call of __exit__ was for another lock."""
-        self._earlier_exits += 1
-
-    def keeps_hold(self) -> bool:
-        """Report whether a hold that its caller has got stays after is_over."""
-        return self.lock is not None and self.lock() is not None and not self.was_exited()
 
 
 # ---- _config.py ----
@@ -2786,7 +2795,7 @@ def _exits_scope(method: _F) -> _F:
 def _enter_scope(instance: object, exit_name: str) -> _Scope:
     """Return the scope of the with statement that is entering an object, or a new scope if the program calls __enter__ directly."""
     scope: Optional[_Scope] = vars(_lookups_of_exit).pop("scope", None)
-    if not scope or scope.guard.is_over():
+    if not scope or scope.guard.is_over() or scope.guard.was_exited():
         return _Scope()
     if scope.subject is None:  # a wrapper that has replaced the method uses one lookup for all statements
         return scope if isinstance(inspect.getattr_static(type(instance), exit_name), _ScopedExit) else _Scope()
@@ -3084,7 +3093,7 @@ class _Claim:
     def _scope(self, exit_name: str) -> _Scope:
         """Return the scope for the program's call of __enter__ or __aenter__."""
         scope = _enter_scope(self, exit_name)
-        scope.guard.lock = weakref.ref(self._lock)
+        scope.guard.lock = _follow_lifetime(self._lock)
         return scope
 
     async def _enter(self: _C, scope: _Scope, wait: Optional[float], blocking: bool) -> _C:
@@ -3106,11 +3115,12 @@ class _Claim:
         """End a with statement, and return the wait for the release. That raises Lost if the work was not protected until its end."""
         caller, holds = _caller(), self._lock.holds
         hold = scope.hold if scope else None
-        if scope and hold and hold.options is not self._lock.options:
+        entered = self._pinned if self._pinned in holds.entered_directly else None
+        if scope and hold and (entered or hold.options is not self._lock.options):  # the scope's hold came after ExitStack.push
             scope.guard.disregard_exit()
             hold = None
         if not hold:
-            hold = self._pinned if self._pinned in holds.entered_directly else holds.to_exit(caller)
+            hold = entered or holds.to_exit(caller)
         elif scope:
             scope.hold = None  # a program may have stored the method, and call it again
         if not hold:

@@ -352,3 +352,14 @@ def test_all_long_polls_of_waiters_are_taken(name):
         await client.close()
 
     asyncio.run(main())
+
+
+def test_exit_stack_releases_the_pushed_acquisition_and_not_a_later_one(client, name):
+    lock = client.lock(name, shared=True)
+    with contextlib.ExitStack() as stack:
+        pushed = stack.push(lock.__enter__())
+        later = lock.__enter__()
+    assert not pushed.locked()
+    assert later.locked()
+    later.__exit__(None, None, None)
+    assert free(name)

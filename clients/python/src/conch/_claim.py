@@ -6,7 +6,6 @@ import asyncio
 import functools
 import inspect
 import warnings
-import weakref
 from types import TracebackType
 from typing import Any, Coroutine, List, Optional, Type, TypeVar, Union
 
@@ -14,6 +13,7 @@ from ._callers import _Caller, _caller
 from ._clock import _now
 from ._errors import Lost, NotGranted, _invalid
 from ._events import _T, _complete, _wait_for
+from ._guard import _follow_lifetime
 from ._hold import _Hold
 from ._holds import _enclosing
 from ._limits import _OPENING
@@ -139,7 +139,7 @@ class _Claim:
     def _scope(self, exit_name: str) -> _Scope:
         """Return the scope for the program's call of __enter__ or __aenter__."""
         scope = _enter_scope(self, exit_name)
-        scope.guard.lock = weakref.ref(self._lock)
+        scope.guard.lock = _follow_lifetime(self._lock)
         return scope
 
     async def _enter(self: _C, scope: _Scope, wait: Optional[float], blocking: bool) -> _C:
@@ -161,11 +161,12 @@ class _Claim:
         """End a with statement, and return the wait for the release. That raises Lost if the work was not protected until its end."""
         caller, holds = _caller(), self._lock.holds
         hold = scope.hold if scope else None
-        if scope and hold and hold.options is not self._lock.options:
+        entered = self._pinned if self._pinned in holds.entered_directly else None
+        if scope and hold and (entered or hold.options is not self._lock.options):  # the scope's hold came after ExitStack.push
             scope.guard.disregard_exit()
             hold = None
         if not hold:
-            hold = self._pinned if self._pinned in holds.entered_directly else holds.to_exit(caller)
+            hold = entered or holds.to_exit(caller)
         elif scope:
             scope.hold = None  # a program may have stored the method, and call it again
         if not hold:

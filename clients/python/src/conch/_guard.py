@@ -6,6 +6,15 @@ import weakref
 from typing import Any, Optional
 
 
+def _follow_lifetime(target: object) -> weakref.ref[Any]:
+    """Return a weak reference that dies only when no code can use the target any more.
+
+    The collector clears the weak references to a reference cycle before it runs the cycle's finalizers, such as the finally block of
+    a generator. The collector does not track code objects, so a code object that only the target refers to outlasts the finalizers.
+    """
+    return weakref.ref(vars(target).setdefault("_lifetime", _follow_lifetime.__code__.replace()))
+
+
 class _Guard:
     """Follows a with statement, or a call of acquire or __enter__, through an object that lives exactly as long.
 
@@ -19,10 +28,10 @@ class _Guard:
     """
 
     def __init__(self, user: object, exit_method: Any = None) -> None:
-        self._user = weakref.ref(user)
+        self._user = _follow_lifetime(user)
         self._exit_method = exit_method  # counts its calls; None without a statement
         self._earlier_exits = 0  # calls that were not meant for this hold
-        self.lock: Optional[weakref.ref[Any]] = None  # what all objects of the lock refer to; None: the hold never outlives its user
+        self.lock: Optional[weakref.ref[Any]] = None  # lives as long as any object of the lock; None: the hold never outlives its user
         self.warned = False  # that the hold has outlived its statement
 
     def is_over(self) -> bool:
@@ -39,7 +48,7 @@ class _Guard:
         return self._exit_method is not None and self._exit_method.cache_info().misses > self._earlier_exits
 
     def disregard_exit(self) -> None:
-        """Note that the last call of __exit__ was for another lock."""
+        """Note that the last call of __exit__ was for another hold."""
         self._earlier_exits += 1
 
     def keeps_hold(self) -> bool:

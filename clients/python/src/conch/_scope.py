@@ -71,7 +71,7 @@ def _exits_scope(method: _F) -> _F:
 def _enter_scope(instance: object, exit_name: str) -> _Scope:
     """Return the scope of the with statement that is entering an object, or a new scope if the program calls __enter__ directly."""
     scope: Optional[_Scope] = vars(_lookups_of_exit).pop("scope", None)
-    if not scope or scope.guard.is_over():
+    if not scope or scope.guard.is_over() or scope.guard.was_exited():
         return _Scope()
     if scope.subject is None:  # a wrapper that has replaced the method uses one lookup for all statements
         return scope if isinstance(inspect.getattr_static(type(instance), exit_name), _ScopedExit) else _Scope()
