@@ -59,7 +59,9 @@ type endpointForm struct {
 // commonForms make the bad node a caller's first choice.
 var commonForms = []endpointForm{
 	{name: "list", endpoints: func(_ *testing.T, c *faultyCluster) []string { return c.addresses }},
-	{name: "name", usesNames: true, endpoints: func(_ *testing.T, c *faultyCluster) []string { return []string{clusterName + ":" + c.port} }},
+	{name: "name", usesNames: true, endpoints: func(_ *testing.T, c *faultyCluster) []string {
+		return []string{clusterName + ":" + c.port}
+	}},
 	{name: "balancer", endpoints: func(owner *testing.T, c *faultyCluster) []string {
 		return []string{startFaultProxy(owner, "127.0.0.1:0", c.addresses...).address}
 	}},
