@@ -53,6 +53,7 @@ func startSeaweedFS(t *testing.T) map[string]string {
 	}
 	var log bytes.Buffer
 	cmd := exec.Command(weed, args...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+t.TempDir()) // SeaweedFS writes its log files there.
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &log, &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
