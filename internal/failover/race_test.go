@@ -87,9 +87,9 @@ type redirectError []string
 
 func (e redirectError) Error() string { return "redirected" }
 
-// runNamedRace runs a race for up to 5 s, in which the name of an endpoint says how it behaves. It returns the winner, the last
-// reported error, and the time that the race took.
-func runNamedRace(t *testing.T, endpoints ...string) (winner string, failure error, took time.Duration) {
+// runNamedRace runs a race for up to 5 s, in which the name of an endpoint says how it behaves. It returns the winner, the time
+// that the race took, and the last reported error.
+func runNamedRace(t *testing.T, endpoints ...string) (winner string, took time.Duration, failure error) {
 	resolverTimeout := make(chan struct{})
 	defer close(resolverTimeout)
 	race := Race[string]{
@@ -126,7 +126,7 @@ func runNamedRace(t *testing.T, endpoints ...string) (winner string, failure err
 	defer cancel()
 	began := time.Now()
 	winner, _ = race.Run(ctx)
-	return winner, failure, time.Since(began)
+	return winner, time.Since(began), failure
 }
 
 func TestRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
@@ -140,7 +140,7 @@ func TestRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
 	} {
 		t.Run(endpoints, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				winner, failure, took := runNamedRace(t, strings.Fields(endpoints)...)
+				winner, took, failure := runNamedRace(t, strings.Fields(endpoints)...)
 				if winner != "good" {
 					t.Fatalf("got no winner and the error %v, want the good node", failure)
 				}
@@ -154,7 +154,7 @@ func TestRaceIsNotDelayedByHungLookupsAndNodes(t *testing.T) {
 
 func TestRaceReportsHungLookup(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		_, failure, _ := runNamedRace(t, "slow-name:1")
+		_, _, failure := runNamedRace(t, "slow-name:1")
 		if want := "lookup slow-name: no response from the name server"; failure == nil || failure.Error() != want {
 			t.Errorf("got the error %v, want %q", failure, want)
 		}
@@ -163,7 +163,7 @@ func TestRaceReportsHungLookup(t *testing.T) {
 
 func TestRaceEndsDespiteEndlessRedirects(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		if _, _, took := runNamedRace(t, "endless:1"); took != 0 {
+		if _, took, _ := runNamedRace(t, "endless:1"); took != 0 {
 			t.Errorf("the race took %v, want it to end at the limit of redirects", took)
 		}
 	})
