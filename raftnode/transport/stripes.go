@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// On a long link, TCP needs many seconds to recover its speed after one lost packet. With a round trip of 150 ms and a loss of
-// 0.1 %, one connection with CUBIC, the default of Linux, can need 8 s for 1.4 MB at 10 Mbit/s. Keep-alives wait behind such an
-// entry, so that would cost locks. The bulk connection to a distant peer therefore gets stripes, which are further TCP connections:
+// On a long link, TCP needs many seconds to recover its speed after one lost packet. With a round trip of 150 ms, 10 Mbit/s and a
+// loss of 0.1 %, one connection with CUBIC, the default of Linux, can need 8 s for 1.4 MB. Keep-alives wait behind such an entry,
+// so that would cost locks. The bulk connection to a distant peer therefore gets stripes, which are further TCP connections:
 //
 //  1. The dialing node opens the stripes, and sends on each a header with a random ID and the stripe's number.
 //  2. It sends a header with that ID and the number of stripes on the bulk connection. The peer then attaches the stripes.
