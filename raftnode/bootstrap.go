@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -218,7 +219,8 @@ func (q bootstrapState) checkExistingCluster() (next bootstrapStep, why string, 
 		case senderHasOtherDirectory:
 			return stepWait,
 				q.joinWaitReason(fmt.Sprintf("%s knows this node with a different data directory, so its votes and log are lost", m.Name),
-					"restore the original directory (is the disk mounted?), or run conch members replace "+q.name()), true
+					"restore the original directory (is the disk mounted?), or run "+
+						shellcmd.Format("conch members replace %s", q.name())), true
 		case senderIsMember:
 			own = &m
 		default:
@@ -240,7 +242,7 @@ func (q bootstrapState) checkExistingCluster() (next bootstrapStep, why string, 
 	case foreign != nil:
 		return stepWait, q.joinWaitReason(fmt.Sprintf("%s already belongs to a cluster with the members %s, and this node is not a member",
 			foreign.Name, strings.Join(q.responses[foreign.ID].Members, ", ")),
-			fmt.Sprintf("run conch members add %s %s, or correct --initial-cluster", q.name(), q.address())), true
+			"run "+shellcmd.Format("conch members add %s %s", q.name(), q.address())+", or correct --initial-cluster"), true
 	}
 	return stepWait, "", false
 }
@@ -285,7 +287,8 @@ func (q bootstrapState) unreachableReason(missing []Member) string {
 	}
 	text := fmt.Sprintf("waiting for %s; start %s", strings.Join(parts, ", "), what)
 	if gone := len(missing) + len(q.skipped); 2*gone < len(q.initialMembers()) {
-		text += ", or use --bootstrap-without " + strings.Join(append(namesOfIDs(q.initialMembers(), q.skipped), names...), ",")
+		absent := append(namesOfIDs(q.initialMembers(), q.skipped), names...)
+		text += ", or use --bootstrap-without " + shellcmd.Quote(strings.Join(absent, ","))
 	}
 	return text + q.agreedListHint()
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -100,7 +101,7 @@ func openDataDir(filesystem disk.FS, dir string, self Identity, level int) (*dat
 
 // rejoinHint tells the operator how to add a removed node again.
 func rejoinHint(name string) string {
-	return fmt.Sprintf("to add it again, start it with an empty directory and run: conch members add %s ADDRESS", name)
+	return "to add it again, start it with an empty directory and run: " + shellcmd.Format("conch members add %s ADDRESS", name)
 }
 
 // assignJoinID durably gives the node an ID derived from the directory ID, with which the node can join an existing group. The
@@ -155,8 +156,8 @@ func (d *dataDir) markDiverged(index uint64) error {
 }
 
 func (d *dataDir) divergedError() error {
-	return fmt.Errorf("%w at entry %d; to resynchronize it, empty %s, start the node and run: conch members replace %s",
-		ErrStateDiverged, d.stored.DivergedIndex, d.path, d.self.Name)
+	return fmt.Errorf("%w at entry %d; to resynchronize it, empty %s, start the node and run: %s",
+		ErrStateDiverged, d.stored.DivergedIndex, d.path, shellcmd.Format("conch members replace %s", d.self.Name))
 }
 
 // create writes the identity file of a new data directory, with a random directory ID.

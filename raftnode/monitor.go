@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // A member without a leader may just have been offline while all other members were replaced, with new IDs and addresses. Or
@@ -152,7 +154,7 @@ func (f *noLeaderDiagnosis) reason() string {
 	}
 	slices.Sort(f.votersWithoutData)
 	slices.Sort(unreachable)
-	recover := fmt.Sprintf("stop %s and run on its machine: conch members recover --data-dir %s", f.self.Name, f.dir)
+	recover := fmt.Sprintf("stop %s and run on its machine: %s", f.self.Name, shellcmd.Format("conch members recover --data-dir=%s", f.dir))
 	emptied := strings.Join(f.votersWithoutData, ", ") + " has lost its data"
 	if len(f.votersWithoutData) > 1 {
 		emptied = strings.Join(f.votersWithoutData, ", ") + " have lost their data"

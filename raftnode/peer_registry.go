@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
@@ -211,15 +212,15 @@ func (h *Host) Expelled(by NodeID, reason error) {
 	}
 	if h.awaitsInvitation() {
 		if !h.dropIncoming.Swap(true) {
-			h.cfg.Logger.Warn().Str("remedy", "conch members replace "+self.Name).
+			h.cfg.Logger.Warn().Str("remedy", shellcmd.Format("conch members replace %s", self.Name)).
 				Msg("the cluster has a member of this name with a different data directory; waiting to replace it")
 		}
 		return
 	}
 	h.fail(fmt.Errorf("%w, so its votes and log are lost: node %v has recorded that this node, %v (%q), used a data directory other than the one now in %s. "+
-		"Restore the original directory, or start the node with an empty directory and run: conch members replace %s. "+
+		"Restore the original directory, or start the node with an empty directory and run: %s. "+
 		"If the peers belong to another cluster, check their addresses (%w)",
-		ErrOtherDirectory, by, self.Node, self.Name, h.cfg.Dir, self.Name, reason))
+		ErrOtherDirectory, by, self.Node, self.Name, h.cfg.Dir, shellcmd.Format("conch members replace %s", self.Name), reason))
 }
 
 // awaitsInvitation reports whether this node has no data and no list of initial members, and has not been invited. Its id comes from

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
@@ -33,7 +34,8 @@ func readCredential(path string) (string, error) {
 	}
 	worldPerm := info.Mode().Perm() & 0o007
 	if runtime.GOOS != "windows" && info.Mode().IsRegular() && worldPerm != 0 && (worldPerm != 0o004 || !isMountedSecret(path, f)) {
-		return "", fmt.Errorf("cannot read the credential: %s is readable or writable by all users: run chmod 600 %[1]s", path)
+		return "", fmt.Errorf("cannot read the credential: %s is readable or writable by all users: run %s",
+			path, shellcmd.Format("chmod 600 %s", path))
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxCredentialBytes+1))
 	if err != nil {

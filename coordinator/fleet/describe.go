@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // defaultCellNumber is the default cell's number in the directory.
@@ -79,7 +80,7 @@ func describeCell(
 		problems = append(problems, "no leader")
 	}
 	if leader.GetState() == "read-only" {
-		problems = append(problems, "writes that add data are rejected: see conch --cell "+c.Name+" status")
+		problems = append(problems, "writes that add data are rejected: see "+shellcmd.Format("conch --cell=%s status", c.Name))
 	}
 	for _, s := range c.Wanted {
 		r := replicaOf(replicas, s)
@@ -89,17 +90,15 @@ func describeCell(
 		case strings.HasPrefix(r.GetProblem(), NoDiskSpace):
 			info.Settled = false
 			problems = append(problems,
-				fmt.Sprintf("%s has %s; free disk space there, or choose other nodes with conch cells move %s --on NODES",
-					s.Name, r.GetProblem(), c.Name))
+				fmt.Sprintf("%s has %s; free disk space there, or choose other nodes with %s", s.Name, r.GetProblem(), moveCommand(c.Name)))
 		case r.GetState() == "disk-full" && !isRunningVoter(r):
 			info.Settled = false
 			problems = append(problems,
-				fmt.Sprintf(
-					"%s has %s for its new replica; free disk space there, or choose other nodes with conch cells move %s --on NODES",
-					s.Name, NoDiskSpace, c.Name))
+				fmt.Sprintf("%s has %s for its new replica; free disk space there, or choose other nodes with %s",
+					s.Name, NoDiskSpace, moveCommand(c.Name)))
 		case r.GetProblem() != "" && len(c.Wanted) > 1:
-			problems = append(problems, fmt.Sprintf("failed on %s: %s; to rebuild that replica, run conch cells move %s %s %[1]s",
-				s.Name, r.GetProblem(), c.Name, s.Name))
+			problems = append(problems, fmt.Sprintf("failed on %s: %s; to rebuild that replica, run %s",
+				s.Name, r.GetProblem(), shellcmd.Format("conch cells move %s %s %s", c.Name, s.Name, s.Name)))
 		case r.GetProblem() != "":
 			problems = append(problems, fmt.Sprintf("failed on %s: %s", s.Name, r.GetProblem()))
 		case isRunningVoter(r):
@@ -112,8 +111,8 @@ func describeCell(
 	established := newest.GetTerm() > 1
 	if leader == nil && established && c.Number != defaultCellNumber && 2*len(info.Endpoints) <= len(c.Wanted) {
 		problems = append(problems, fmt.Sprintf("the responding node may only be cut off, so check that no other node has a leader; "+
-			"if none has, and most replicas are permanently lost, stop %s and run on its machine: conch --cell %s members recover",
-			newest.GetNode(), c.Name))
+			"if none has, and most replicas are permanently lost, stop %s and run on its machine: %s",
+			newest.GetNode(), shellcmd.Format("conch --cell=%s members recover", c.Name)))
 	}
 	info.Problem = strings.Join(problems, "; ")
 	return info
@@ -163,12 +162,16 @@ func WhyNotRemovable(d *machine.Directory, list *api.ListCellsResponse, node mac
 		case !info.GetSettled():
 			why = fmt.Sprintf("cell %s has no leader, or its membership is changing: check conch cells ls, and retry", c.Name)
 		case 2*others <= len(c.Wanted):
-			why = fmt.Sprintf("cell %s would lose quorum, with %d of its %d nodes left: first run conch cells move %[1]s --on NODES",
-				c.Name, others, len(c.Wanted))
+			why = fmt.Sprintf("cell %s would lose quorum, with %d of its %d nodes left: first run %s",
+				c.Name, others, len(c.Wanted), moveCommand(c.Name))
 		}
 	}
 	if len(named) > 0 {
-		return fmt.Sprintf("the node still hosts cells (%.200s): first run conch members drain %s", strings.Join(named, ", "), node.Name)
+		return fmt.Sprintf("the node still hosts cells (%.200s): first run %s",
+			strings.Join(named, ", "), shellcmd.Format("conch members drain %s", node.Name))
 	}
 	return why
 }
+
+// moveCommand returns the command that places a cell on other nodes.
+func moveCommand(cell string) string { return shellcmd.Format("conch cells move %s --on=NODES", cell) }

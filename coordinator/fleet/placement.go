@@ -48,8 +48,8 @@ func (k Cluster) chooseReplacement(c *machine.CellRow, from string, force bool) 
 	staying := slices.DeleteFunc(slices.Clone(current), func(name string) bool { return name == from })
 	candidates := k.rankByZone(zones, k.leastLoadedNodes(zones, current), staying)
 	if len(candidates) == 0 {
-		return "", rejectf("no other healthy node can host cell %s%s: add one with conch members add --learner, or use fewer nodes: conch cells move %[1]s --on NODES",
-			c.Name, k.excludedNote(zones))
+		return "", rejectf("no other healthy node can host cell %s%s: add one with conch members add --learner, or use fewer nodes: %s",
+			c.Name, k.excludedNote(zones), moveCommand(c.Name))
 	}
 	if !force {
 		alreadyCritical := zones.Critical(current)

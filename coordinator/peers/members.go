@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode"
 	"github.com/conch-lock/conch/record"
 )
@@ -162,8 +163,8 @@ func (cs *memberChanger) timeoutError(e *pendingChange) *api.Error {
 	_, others := cs.cell.Levels()
 	if _, reportsLevel := others[e.leader]; e.leader != cs.self && !reportsLevel {
 		return refusal.New(api.Code_NOT_ENABLED,
-			"the leader %s runs a version that cannot change the membership: run conch leader transfer %s, and retry",
-			cs.nameOf(e.leader), cs.cfg.Self.Name)
+			"the leader %s runs a version that cannot change the membership: run %s, and retry",
+			cs.nameOf(e.leader), shellcmd.Format("conch leader transfer %s", cs.cfg.Self.Name))
 	}
 	return &api.Error{
 		Code: api.Code_UNKNOWN_OUTCOME,

@@ -19,6 +19,7 @@ var direction = []struct {
 }{
 	{"bounds", nil, "every package may import it"},
 	{"internal/ordered", nil, "every package may import it"},
+	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
 	{"internal/cron", nil, "it knows only the calendar"},
 	{"internal/jobrecord", []string{"internal/cron"}, "servers and clients share the record of a periodic job"},
@@ -151,7 +152,7 @@ const releasedPath = module + "/chaos/released"
 // pure are the packages that must give the same outputs for the same inputs on
 // every node, today and at every replay of the log.
 var pure = []string{
-	"bounds", "internal/health", "internal/ordered", "internal/slowlink",
+	"bounds", "internal/health", "internal/ordered", "internal/shellcmd", "internal/slowlink",
 	"record", "sessions", "locks", "elections", "rights", "rights/accesstoken",
 	"coordinator/store", "coordinator/machine", "coordinator/cell",
 	"coordinator/refusal", "coordinator/service", "coordinator/peers", "coordinator/watch", "coordinator/fleet", "etcd/watching",
@@ -296,7 +297,7 @@ func TestOnlyTheFrontHasGRPC(t *testing.T) {
 	}
 }
 
-var importableByAll = []string{"bounds", "internal/ordered", "internal/slowlink"}
+var importableByAll = []string{"bounds", "internal/ordered", "internal/shellcmd", "internal/slowlink"}
 
 // forbidden says why the package at path, below the module, may not import a
 // package; empty: it may.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // disabled is the cell of a frontend that is switched off.
@@ -53,8 +54,8 @@ func (r *Report) frontendProblems() (list []*api.Look) {
 			settings = append(settings, cell+" on "+on)
 			if r.Cell(cell) == nil {
 				list = append(list, &api.Look{What: KindFrontend, Name: frontend, Cell: cell, Text: fmt.Sprintf(
-					"--%s-cell on %s names the cell %s, which does not exist: correct the setting, or run conch cells create %[3]s",
-					frontend, on, cell)})
+					"--%s-cell on %s names the cell %s, which does not exist: correct the setting, or run %s",
+					frontend, on, cell, shellcmd.Format("conch cells create %s", cell))})
 			}
 		}
 		if len(settings) > 1 {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // The kinds of problems, as in [api.Look].
@@ -78,8 +79,8 @@ func (r *Report) describe(c *Cell) string {
 		reasons = append(reasons, r.describeReplica(c, node))
 	}
 	for _, node := range c.nonMemberNodes {
-		reasons = append(reasons,
-			fmt.Sprintf("%s is not a member (run conch members add %[1]s HOST:PORT, with --learner if it was a learner)", node))
+		reasons = append(reasons, fmt.Sprintf("%s is not a member (run %s, with --learner if it was a learner)",
+			node, shellcmd.Format("conch members add %s HOST:PORT", node)))
 	}
 	why := strings.Join(reasons, ", ")
 	switch {
@@ -103,7 +104,8 @@ func (r *Report) describeReplica(c *Cell, node string) string {
 	case replica == nil:
 		return node + " has no replica yet"
 	case replica.GetProblem() != "" && c.Leader != "":
-		return fmt.Sprintf("the replica on %s has failed (to rebuild it, run conch cells move %s %[1]s %[1]s)", node, c.Name)
+		return fmt.Sprintf("the replica on %s has failed (to rebuild it, run %s)",
+			node, shellcmd.Format("conch cells move %s %s %s", c.Name, node, node))
 	case replica.GetProblem() != "":
 		return fmt.Sprintf("the replica on %s has failed (see conch cells ls)", node)
 	case loading(replica):
@@ -130,7 +132,7 @@ func (r *Report) voteProblems() (list []*api.Look) {
 		}
 		remedy := "it is promoted automatically once it has caught up"
 		if n.GetState() == "" {
-			remedy = "start it, or run conch members replace " + n.GetName() + " if its data is lost"
+			remedy = "start it, or run " + shellcmd.Format("conch members replace %s", n.GetName()) + " if its data is lost"
 		}
 		list = append(list, &api.Look{What: KindVote, Name: n.GetName(), Text: n.GetName() + " should vote, but is a learner: " + remedy})
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // minTolerantZones is the smallest number of zones over which a cell can be spread so that it survives the loss of any one.
@@ -116,12 +117,12 @@ func (r *Report) zoneProblems() (list []*api.Look) {
 func (c *Cell) describeCriticalZone(z Zones, zone string) string {
 	inside := slices.DeleteFunc(slices.Clone(c.assignedNodes), func(node string) bool { return z.Of(node) != zone })
 	slices.Sort(inside)
-	remedy := fmt.Sprintf("run conch cells move %s %s", c.Name, inside[len(inside)-1])
+	remedy := "run " + shellcmd.Format("conch cells move %s %s", c.Name, inside[len(inside)-1])
 	switch voters, zones := len(c.assignedNodes), len(z.voting); {
 	case c.Name == DefaultCell || c.follows:
 		remedy = "add voters in other zones, or remove one there, with conch members"
 	case !isMajority(voters-(voters+zones-1)/zones, voters): // even the most even spread fails, as with four voters in three zones
-		remedy = fmt.Sprintf("choose three or five nodes with conch cells move %s --on NODES", c.Name)
+		remedy = "choose three or five nodes with " + shellcmd.Format("conch cells move %s --on=NODES", c.Name)
 	}
 	return fmt.Sprintf("cell %s would lose quorum without zone %s, which has %d of its %d voters (%s): %s",
 		c.Name, zone, len(inside), len(c.assignedNodes), strings.Join(inside, ", "), remedy)

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"unicode"
+
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // StartError means that the command could not be started, so nothing is running.
@@ -62,7 +64,7 @@ func (e *StartError) reason() string {
 	case e.Err != syscall.ENOENT:
 		return e.Err.Error()
 	case file && !named:
-		return "not found in PATH: to run the file in the current directory, write ./" + e.Path
+		return "not found in PATH: to run the file in the current directory, write " + shellcmd.Quote("./"+e.Path)
 	case strings.ContainsFunc(e.Path, unicode.IsSpace):
 		return "command not found: to run a whole command line, use sh -c '…'"
 	case slices.Contains(shellWords, e.Path):

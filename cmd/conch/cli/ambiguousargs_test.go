@@ -34,7 +34,7 @@ func TestCommandWithoutDashes(t *testing.T) {
 			{[]string{"disk", "df", "--help"}, []string{"disk -- df --help"}},
 			{[]string{"disk", "-h", "df"}, []string{"disk -- df"}},
 			{[]string{"disk", "sh", "-c", "exit 3"}, []string{"disk -- sh -c 'exit 3'"}},
-			{[]string{"disk", "ls", "-lh", "it's"}, []string{`disk -- ls -lh 'it'\''s'`}},
+			{[]string{"disk", "ls", "-lh", "it's"}, []string{`disk -- ls -lh 'it'"'"'s'`}},
 			{[]string{"disk", "curl", "-o", "json", "-E", "cert"}, []string{"disk -- curl -o json -E cert"}},
 			{[]string{"disk", "tar", "--timeout", "5", "-h", "--", "x"}, []string{"disk -- tar --timeout 5 -h -- x"}},
 			{[]string{"--timeout", "3s", "disk", "--cell=default", "df", "-h"}, []string{"--timeout 3s disk --cell=default -- df -h"}},

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -133,7 +134,7 @@ func (h *Host) leaveIfScaledDown(s Spec, n Node) bool {
 		err = n.Leave(ctx)
 	}
 	if err != nil {
-		n.Log().Error().Err(err).Str("remedy", "conch members remove "+s.Name).
+		n.Log().Error().Err(err).Str("remedy", shellcmd.Format("conch members remove %s", s.Name)).
 			Msg("cannot leave the cluster after the scale-down; this node remains a member")
 	}
 	return err == nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // SurvivorState prints the Raft position and key count of a node that survived a loss of quorum.
@@ -70,9 +71,9 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 		return p.recoveredJSON(r, b, s.Hosted, dir)
 	}
 	node, cell, isDefault := Escape(r.Name), Escape(b.Cell), b.Cell == coordinator.DefaultCell
-	command := "conch members recover --data-dir " + Escape(dir)
+	command := shellcmd.Format("conch members recover --data-dir=%s", dir)
 	if r.Cluster != "conch" {
-		command += " --cluster " + Escape(r.Cluster)
+		command += " --cluster " + shellcmd.Quote(r.Cluster)
 	}
 	lines := []string{
 		fmt.Sprintf("%s is now the only voter of %s, with %s, up to term %d, index %d", node, cell, Count(r.Keys, "key"), b.Term, b.Index),
@@ -91,7 +92,7 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 	step("Make sure that the lost nodes stay stopped. Keep the other nodes running, with their data.")
 	var hosted []string
 	for _, c := range s.Hosted {
-		hosted = append(hosted, fmt.Sprintf("%s --cell %s    # runs on %s", command, Escape(c.Name), Escape(strings.Join(c.Nodes, ","))))
+		hosted = append(hosted, command+" --cell "+shellcmd.Quote(c.Name)+"    # runs on "+Escape(strings.Join(c.Nodes, ",")))
 	}
 	switch {
 	case !isDefault:
@@ -112,7 +113,7 @@ func (p *Printer) RecoveredInPlace(r coordinator.Restored, b *coordinator.Backup
 	default:
 		var commands []string
 		for _, name := range former {
-			commands = append(commands, "conch members promote "+Escape(name))
+			commands = append(commands, shellcmd.Format("conch members promote %s", name))
 		}
 		step("Give the former voters their votes again:", commands...)
 	}

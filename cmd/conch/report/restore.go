@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // maxListedTokens limits how many of a cell's access tokens are listed after a restore.
@@ -49,15 +50,14 @@ func (p *Printer) Restored(r coordinator.Restored, b *coordinator.Backup, cfg co
 
 // restoreSteps returns what the operator does after a restore, as the lines of each step.
 func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longestHold time.Duration) [][]string {
-	cluster := ""
+	serve := shellcmd.Format("conch serve --name=%s", r.Name)
 	if r.Cluster != "conch" {
-		cluster = " --cluster " + r.Cluster
+		serve += " --cluster " + shellcmd.Quote(r.Cluster)
 	}
 	steps := [][]string{
 		{"Stop all nodes of the old cluster."},
 		holdersStep("This node", longestHold),
-		{"Start this node: conch serve --name " + r.Name + cluster + " --data-dir " + Escape(cfg.DataDir) +
-			" --listen-peer " + cfg.Peer + " …"},
+		{"Start this node: " + serve + " " + shellcmd.Format("--data-dir=%s --listen-peer=%s …", cfg.DataDir, cfg.Peer)},
 		{
 			"Start the other nodes with empty data directories and --join, and add each: conch members add NAME HOST:PORT",
 			"Do not restore the backup on them: each restore creates a separate cluster, which would grant the same locks.",
@@ -66,9 +66,9 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 	add := []string{"Use the old names of the nodes, so that each cell returns to its nodes:"}
 	for _, n := range r.FormerNodes {
 		if n.Name != r.Name && n.Learner {
-			add = append(add, "conch members add --learner "+Escape(n.Name)+" HOST:PORT")
+			add = append(add, shellcmd.Format("conch members add --learner %s HOST:PORT", n.Name))
 		} else if n.Name != r.Name {
-			add = append(add, "conch members add "+Escape(n.Name)+" HOST:PORT")
+			add = append(add, shellcmd.Format("conch members add %s HOST:PORT", n.Name))
 		}
 	}
 	if len(add) > 1 {
@@ -86,7 +86,7 @@ func restoreSteps(r coordinator.Restored, cfg coordinator.RestoreConfig, longest
 	for _, c := range r.RestoredCells {
 		if cfg.Administrator != nil && c.Authenticates {
 			steps = append(steps, []string{
-				fmt.Sprintf("Cell %s has no valid credentials. Issue one: conch cells admin %[1]s --out FILE", c.Name),
+				"Cell " + c.Name + " has no valid credentials. Issue one: " + shellcmd.Format("conch cells admin %s --out=FILE", c.Name),
 			})
 		}
 		steps = append(steps, credentialSteps(c, cfg)...)
@@ -110,7 +110,7 @@ func holdersStep(subject string, longestHold time.Duration) []string {
 func credentialSteps(c coordinator.RestoredCell, cfg coordinator.RestoreConfig) (steps [][]string) {
 	conch, in := "conch", ""
 	if c.Name != coordinator.DefaultCell {
-		conch, in = "conch --cell "+c.Name, " in cell "+c.Name
+		conch, in = shellcmd.Format("conch --cell=%s", c.Name), " in cell "+c.Name
 	}
 	if c.Authenticates {
 		step := []string{
@@ -126,7 +126,7 @@ func credentialSteps(c coordinator.RestoredCell, cfg coordinator.RestoreConfig) 
 	if list := c.AccessTokens; len(list) > 0 {
 		step := []string{"These access tokens are valid" + in + ". Revoke any that you had revoked after the backup:"}
 		for _, t := range list[:min(len(list), maxListedTokens)] {
-			step = append(step, conch+" auth credential revoke "+t.ID+"   # "+Escape(t.Identity))
+			step = append(step, conch+" "+shellcmd.Format("auth credential revoke %s", t.ID)+"   # "+Escape(t.Identity))
 		}
 		if more := len(list) - maxListedTokens; more > 0 {
 			step = append(step, fmt.Sprintf("and %d more: %s auth credential ls", more, conch))

@@ -36,10 +36,42 @@ func (t *textReport) addLine(format string, args ...any) {
 		if at := strings.LastIndex(text, " conch "); at > len(indent) && at < end && len(indent)+len(text)-at <= t.maxWidth {
 			end = at // keep a suggested command on one line, so that it can be copied
 		}
+		if start, stop := commandAround(text, end); start > len(indent) {
+			end = start
+		} else if start >= 0 {
+			end = stop
+		}
+		if end == len(text) {
+			break
+		}
 		fmt.Fprintln(&t.text, text[:end])
 		text = indent + text[end+1:]
 	}
 	fmt.Fprintln(&t.text, text)
+}
+
+// commandAround returns the offsets of the space before and of the end of the suggested command that contains offset, or -1 for
+// both. A line must not wrap there, because a shell would run the second half as a command of its own.
+//
+// A command ends at the next punctuation. If a quoted word follows, it ends with the text, because the word can contain anything.
+func commandAround(text string, offset int) (start, stop int) {
+	for {
+		at := strings.Index(text[stop:], " conch ")
+		if at < 0 || stop+at >= offset {
+			return -1, -1
+		}
+		start, stop = stop+at, len(text)
+		if rest := text[start:]; !strings.Contains(rest, " '") && !strings.Contains(rest, " $'") {
+			for _, punctuation := range []string{", ", "; ", ": ", ". ", ") "} {
+				if i := strings.Index(rest, punctuation); i >= 0 {
+					stop = min(stop, start+i+1)
+				}
+			}
+		}
+		if offset < stop {
+			return start, stop
+		}
+	}
 }
 
 // addTable adds aligned rows under headings. Columns that are empty in every row are omitted.

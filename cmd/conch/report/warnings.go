@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -22,7 +23,7 @@ func (p *Printer) HasClusterWarnings(s sdk.Status) bool {
 	return len(p.Warnings(s)) > 0
 }
 
-// Warnings returns one sentence for each problem in a status, except for failed jobs.
+// Warnings returns one sentence for each problem in a status, except for failed jobs and unsafe settings.
 func (p *Printer) Warnings(s sdk.Status) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
 	if away := votersBlockingQuorum(s); len(away) > 0 {
@@ -88,8 +89,8 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		}
 		return fmt.Sprintf("%s: %s; the cluster tolerates the loss of %s", name, describeHealth(n), Count(l.Spare, "more node"))
 	case "differs":
-		return fmt.Sprintf("the data of %[1]s DIFFERS from the majority at log index %[2]d: empty its data directory, start it, and run: conch members replace %[1]s",
-			name, n.DiffersIndex)
+		return fmt.Sprintf("the data of %s DIFFERS from the majority at log index %d: empty its data directory, start it, and run: %s",
+			name, n.DiffersIndex, shellcmd.Format("conch members replace %s", l.Name))
 	case "disk":
 		return fmt.Sprintf("%s is low on disk space (%s free): writes fail when the disk is full", name, Bytes(n.DiskFreeBytes))
 	case "memory":
@@ -106,7 +107,7 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		if l.Waiting > 0 {
 			text += fmt.Sprintf("; %d waiting", l.Waiting)
 		}
-		return text + ": conch locks show " + name
+		return text + ": " + shellcmd.Format("conch locks show %s", l.Name)
 	case "expiring":
 		text := fmt.Sprintf("%s may expire: no keep-alive from %s for %s, and its session expires %s",
 			name, host, p.formatElapsed(l.Since), p.Until(l.Ends))
@@ -122,7 +123,11 @@ func (p *Printer) describeWarning(s sdk.Status, l sdk.Look) string {
 		if l.Since != nil {
 			text = "election " + name + " has had no leader for " + p.formatElapsed(l.Since)
 		}
-		return text + ", and has no candidates; to clear this warning, run conch elect " + name + " -- true"
+		text += ", and has no candidates"
+		if strings.HasPrefix(l.Name, "-") { // conch elect cannot take such a name, because its command follows "--"
+			return text
+		}
+		return text + "; to clear this warning, run " + shellcmd.Format("conch elect %s -- true", l.Name)
 	}
 	return strings.TrimSpace(Escape(l.What) + " " + name)
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -16,7 +17,7 @@ func (t *textReport) addZooKeeperAddressesNote(s sdk.Status) {
 	}
 	command := "conch settings --zookeeper-addresses off"
 	if s.Cell != "default" {
-		command += " --cell " + Escape(s.Cell)
+		command += " --cell " + shellcmd.Quote(s.Cell)
 	}
 	t.addLine("note: /zookeeper/config lists client addresses, so Curator can drop its chroot and bypass its load balancer; "+
 		"give ZooKeeper clients all addresses, then run: %s", command)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -86,6 +87,7 @@ func (l *lockRun) releaseHandle(h sdk.Handle) {
 	defer done()
 	c, _ := l.clientAndSession()
 	if _, err := c.ReleaseHandle(ctx, h); err != nil {
-		l.program.PrintAlways("%s: the cluster did not confirm the release: run conch locks release %s", l.request.Description, h)
+		l.program.PrintAlways("%s: the cluster did not confirm the release: run %s",
+			l.request.Description, shellcmd.Format("conch locks release %s", h.String()))
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/coordinator/internal/eventloop"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/raftnode"
 )
 
@@ -80,7 +81,8 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 	case api.MemberChange_ADD_MEMBER:
 		if voter.ID != 0 {
 			return voter, peers.RefuseChange(api.Code_MEMBER_REFUSED,
-				"the node is already a member, at %s; if it lost its data directory, run conch members replace %s", voter.Address, name)
+				"the node is already a member, at %s; if it lost its data directory, run %s",
+				voter.Address, shellcmd.Format("conch members replace %s", name))
 		}
 		for _, m := range mgr.loop.Group.Status().Members {
 			if m.Name != name && mgr.host.AddressOf(m) == q.GetPeer() {
@@ -96,7 +98,7 @@ func (mgr *Manager) Change(ctx context.Context, q *api.ChangeMemberRequest, leve
 		}
 		if voter.ID == 0 {
 			return voter, peers.RefuseChange(api.Code_NOT_FOUND,
-				"no member has this name; to add a new member, run conch members add %s ADDRESS", name)
+				"no member has this name; to add a new member, run %s", shellcmd.Format("conch members add %s ADDRESS", name))
 		}
 		if err := mgr.awaitSilence(ctx, voter, q.GetForce()); err != nil {
 			return voter, err

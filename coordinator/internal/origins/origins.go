@@ -14,6 +14,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/apierror"
 	"github.com/conch-lock/conch/coordinator/refusal"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // Guard rejects HTTP requests that a browser sends for a web page of another site.
@@ -79,7 +80,7 @@ func (g *Guard) check(r *http.Request) error {
 	browser := r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != ""
 	if name := hostName(r.Host); browser && r.Method != http.MethodGet && r.Method != http.MethodHead && !g.isKnownHost(name) {
 		return fmt.Errorf("browser request rejected: %q is not a known host name of this node: "+
-			"use the node's address, or start the node with --allow-host %s", name, name)
+			"use the node's address, or start the node with --allow-host %s", name, shellcmd.Quote(name))
 	}
 	return nil
 }
@@ -107,7 +108,7 @@ func (g *Guard) RequireKnownHost(h http.Handler) http.Handler {
 		if name := hostName(r.Host); read && !g.isKnownHost(name) && !hasToken {
 			apierror.WriteHTTP(w, refusal.New(api.Code_PERMISSION_DENIED,
 				"%q is not a known host name of this node, and is rejected to prevent DNS rebinding: "+
-					"use the node's address, or start the node with --allow-host %s", name, name))
+					"use the node's address, or start the node with --allow-host %s", name, shellcmd.Quote(name)))
 			return
 		}
 		h.ServeHTTP(w, r)

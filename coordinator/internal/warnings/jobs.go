@@ -7,6 +7,7 @@ import (
 	"unicode"
 
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // maxJobHostBytes limits the host name in a warning, because any client can write a job's record.
@@ -31,7 +32,7 @@ func ForJobs(s *jobindex.Snapshot, isVisible func(job string) bool) (list []Warn
 		if w.Host != "" {
 			problem += " (last run on " + quoteIfNeeded(w.Host) + ")"
 		}
-		w.Text = fmt.Sprintf("job %s %s: see conch once status %s", name, problem, name)
+		w.Text = fmt.Sprintf("job %s %s: see %s", name, problem, shellcmd.Format("conch once status %s", j.Name))
 		list = append(list, w)
 	}
 	if omitted > 0 {

@@ -5,10 +5,10 @@ import { html } from './html.js';
 import { cell } from './route.js';
 import { text } from './text.js';
 
-/** A word on a line of a shell. What is escaped to be seen is written for bash. @param {string} s */
+/** A word on a line of a shell. What is escaped to be seen is written for bash, and is harmless in other shells. @param {string} s */
 export function quoted(s) {
   const seen = text(s);
-  if (seen !== s) return `$'${seen.replaceAll("'", "\\'")}'`;
+  if (seen !== s) return `$'${seen.replaceAll("'", '\\047')}'`;
   return /^[\w./:@+-]+$/.test(s) ? s : `'${s.replaceAll("'", `'\\''`)}'`;
 }
 

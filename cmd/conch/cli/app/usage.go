@@ -2,13 +2,13 @@ package app
 
 import (
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // MaxEchoedCommandBytes limits the length of a command line that an error message quotes.
@@ -100,7 +100,7 @@ func ExplainFlagError(cmd *cobra.Command, err error) error {
 	return UsageErrorf("%v", err)
 }
 
-// ShellQuote joins args into a command line with shell quoting, and truncates a long line.
+// ShellQuote repeats arguments that the user has typed, with shell quoting, and truncates a long line.
 func ShellQuote(args []string) string {
 	var b strings.Builder
 	for i, arg := range args {
@@ -111,14 +111,7 @@ func ShellQuote(args []string) string {
 			b.WriteString("…")
 			break
 		}
-		plain := arg != "" && !strings.ContainsFunc(arg, func(r rune) bool {
-			return !strings.ContainsRune("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-+=./:,@%^", r)
-		})
-		if plain {
-			b.WriteString(arg)
-		} else {
-			fmt.Fprintf(&b, "'%s'", strings.ReplaceAll(arg, "'", `'\''`))
-		}
+		b.WriteString(shellcmd.Quote(arg))
 	}
 	return b.String()
 }

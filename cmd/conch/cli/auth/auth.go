@@ -14,6 +14,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/sdk"
@@ -89,8 +90,9 @@ CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
 			open := cellsWithoutAuth(ctx, a, c)
 			err = (&authEditor{ctx, a, c}).enable(mode, now, token)
 			if err == nil && len(open) > 0 {
-				a.Notify("authentication is configured per cell, and is not enforced in: %s; enable it for each cell, for example: conch --cell %s auth enable --out %[2]s.token",
-					report.Escape(strings.Join(open, ", ")), report.Escape(open[0]))
+				a.Notify("authentication is configured per cell, and is not enforced in: %s; enable it for each cell, for example: %s",
+					report.Escape(strings.Join(open, ", ")),
+					shellcmd.Format("conch --cell=%s auth enable --out=%s", open[0], open[0]+".token"))
 			}
 			if err == nil && mode == sdk.RightsOn {
 				warnOfOpenDefault(ctx, a)

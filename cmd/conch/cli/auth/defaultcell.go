@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -25,6 +26,6 @@ func warnOfOpenDefault(ctx context.Context, a *app.App) {
 	if me, err := c.WhoAmI(ctx); err == nil && me.Mode != sdk.RightsOn {
 		a.Notify(
 			"authentication is not enforced in cell %s, so any client can still create and move cells, and change the cluster's members: "+
-				"run conch --cell %[1]s auth enable", app.DefaultCell)
+				"run %s", app.DefaultCell, shellcmd.Format("conch --cell=%s auth enable", app.DefaultCell))
 	}
 }

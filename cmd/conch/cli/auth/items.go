@@ -12,6 +12,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
 	"github.com/conch-lock/conch/sdk"
@@ -167,8 +168,8 @@ func (e *authEditor) warnOfUnknownIdentity(identity string) {
 		slices.ContainsFunc(passwords, within) ||
 		slices.ContainsFunc(issuers, func(x sdk.Issuer) bool { return x.Name == identity }) {
 		e.a.Notify(
-			"%s matches a single identity, which has no access token or password; to match all identities with that prefix, write %[1]s/",
-			report.Escape(identity))
+			"%s matches a single identity, which has no access token or password; to match all identities with that prefix, write %s",
+			report.Escape(identity), shellcmd.Quote(identity+"/"))
 		return
 	}
 	e.a.Notify("%s has no access token, password or issuer yet; check the name", report.Escape(identity))
@@ -189,7 +190,8 @@ func identityCommand() *cobra.Command {
 				}
 				list, err := e.c.Identities(e.ctx)
 				if err == nil && slices.ContainsFunc(list, func(x sdk.IdentityRecord) bool { return x.Name == args[0] && x.Blocked }) {
-					e.a.Notify("the identity remains blocked; to unblock it, run conch auth identity unblock %s", report.Escape(args[0]))
+					e.a.Notify("the identity remains blocked; to unblock it, run %s",
+						shellcmd.Format("conch auth identity unblock %s", args[0]))
 				}
 				return nil
 			}),

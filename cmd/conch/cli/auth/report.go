@@ -11,6 +11,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -108,8 +109,8 @@ func grantCommandLine(roles []sdk.Role, identity string, rules []string) string 
 			rules = slices.Concat(r.Rules, rules)
 		}
 	}
-	return app.ShellQuote(append([]string{"conch", "auth", "role", "set", role}, rules...)) + " && " +
-		app.ShellQuote([]string{"conch", "auth", "grant", "add", role, identity})
+	return shellcmd.Format("conch auth role set %s"+strings.Repeat(" %s", len(rules)), append([]string{role}, rules...)...) + " && " +
+		shellcmd.Format("conch auth grant add %s %s", role, identity)
 }
 
 // minTrialWithoutDenials is how long the dry run must last without a denial before `conch auth enable` works without --now.

@@ -14,6 +14,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/host"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // urlSchemePattern matches the scheme at the start of a URL.
@@ -115,7 +116,7 @@ func checkPlain(a *app.App, name string, content *bufio.Reader) error {
 func openBackupFile(ctx context.Context, a *app.App, name string) (in io.ReadCloser, called string, err error) {
 	openNewest := func(newest string, err error) (io.ReadCloser, string, error) {
 		if errors.As(err, new(*backup.LossError)) {
-			return nil, "", fmt.Errorf("%w; give the name of one backup: see conch snapshot ls %s", err, name)
+			return nil, "", fmt.Errorf("%w; give the name of one backup: see %s", err, shellcmd.Format("conch snapshot ls %s", name))
 		}
 		if err != nil {
 			return nil, "", err

@@ -12,6 +12,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -155,8 +156,8 @@ func warnOfFollowingCells(ctx context.Context, a *app.App, node string) {
 		return err
 	})
 	if len(names) > 0 {
-		a.Notify("cells that run on all voting members stay on %s until you run conch members remove %[1]s: %s",
-			node, report.Escape(strings.Join(names, ", ")))
+		a.Notify("cells that run on all voting members stay on %s until you run %s: %s",
+			node, shellcmd.Format("conch members remove %s", node), report.Escape(strings.Join(names, ", ")))
 	}
 }
 
@@ -225,7 +226,7 @@ const minFaultTolerantReplicas = 3
 func warnOfFewReplicas(a *app.App, x sdk.Cell, had int) {
 	if len(x.Nodes) < min(had, minFaultTolerantReplicas) {
 		a.Notify(
-			"cell %s now runs on %s instead of %d, and cannot survive a node failure: add nodes with conch cells move %[1]s --on NODES",
-			x.Name, report.Count(len(x.Nodes), "node"), had)
+			"cell %s now runs on %s instead of %d, and cannot survive a node failure: add nodes with %s",
+			x.Name, report.Count(len(x.Nodes), "node"), had, shellcmd.Format("conch cells move %s --on=NODES", x.Name))
 	}
 }

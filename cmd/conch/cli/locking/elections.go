@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -253,7 +254,7 @@ delay, CANDIDATE is elected if it is still waiting.
 				return err
 			}
 			if to == "" {
-				return app.UsageErrorf("--to is required: list the candidates with conch elections show %s", f.name)
+				return app.UsageErrorf("--to is required: list the candidates with %s", shellcmd.Format("conch elections show %s", f.name))
 			}
 			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				t, err := f.leaderToken(ctx, c)

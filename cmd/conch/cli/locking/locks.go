@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -64,7 +65,8 @@ ends that wait on all locks that T held. Use it only if all their former holders
 		Args:    nameAndArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if token == "" {
-				return app.UsageErrorf("--token is required: find the current token with conch locks show %s", args[0])
+				return app.UsageErrorf("--token is required: find the current token with %s",
+					shellcmd.Format("conch locks show %s", args[0]))
 			}
 			t, err := app.ParseNumber("--token", token)
 			if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -163,7 +164,7 @@ func explainIdleHold(a *app.App, what, name string) {
 		return
 	}
 	text := fmt.Sprintf("%s until you press Ctrl-C; to run a command instead, use %s %s -- CMD",
-		what, a.Cmd.CommandPath(), app.ShellQuote([]string{name}))
+		what, a.Cmd.CommandPath(), shellcmd.Quote(name))
 	if meant != "" {
 		text += "; did you mean " + meant + "?"
 	}

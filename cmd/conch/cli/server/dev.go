@@ -16,6 +16,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/host"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 const (
@@ -110,7 +111,7 @@ func runDevCluster(ctx context.Context, a *app.App, r devOptions) error {
 	h.Ready = func(endpoints []string) {
 		printReady(a, endpoints)
 		if a.ErrTerminal {
-			a.Notify("to open the web UI, run conch ui --endpoints %s", endpoints[0])
+			a.Notify("to open the web UI, run %s", shellcmd.Format("conch ui --endpoints=%s", endpoints[0]))
 		}
 	}
 	if err := h.ServeCluster(specs); err != nil {

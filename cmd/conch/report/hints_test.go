@@ -1,0 +1,36 @@
+package report
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/shellcmd"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// TestStatusKeepsEachHintOnOneLine checks that no name makes the status wrap inside a command, whose second half a shell would
+// run as a command of its own.
+func TestStatusKeepsEachHintOnOneLine(t *testing.T) {
+	long := strings.Repeat("x", statusWidth)
+	for _, name := range []string{
+		"a", "-a", "x;>marker", "/bin/" + long, long + " ;touch marker; ", "it's conch a, b: " + long + " conch c d", "\u202e " + long,
+	} {
+		job := shellcmd.Format("conch once status %s", name)
+		var out strings.Builder
+		err := New(&out, false).Status(sdk.Status{
+			Leader:      "n1",
+			Looks:       []sdk.Look{{What: "held", Name: name}, {What: "lost", Name: "e" + name}},
+			JobWarnings: []sdk.Look{{What: "job", Text: "job " + Escape(name) + " failed: see " + job}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{
+			job, shellcmd.Format("conch locks show %s", name), shellcmd.Format("conch elect %s -- true", "e"+name),
+		} {
+			if !strings.Contains(out.String(), " "+want+"\n") {
+				t.Errorf("no line ends with %s:\n%s", want, &out)
+			}
+		}
+	}
+}
