@@ -11538,8 +11538,12 @@ type PlainText struct {
 	// and 0 if the node has had none since it started.
 	LastClient       string `protobuf:"bytes,5,opt,name=last_client,json=lastClient,proto3" json:"last_client,omitempty"`
 	LastClientUnixMs int64  `protobuf:"varint,6,opt,name=last_client_unix_ms,json=lastClientUnixMs,proto3" json:"last_client_unix_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// How long the client port and the peer port have had no plain connection, at most since the node
+	// started. 0 while one is open.
+	ClientsIdleMs uint64 `protobuf:"varint,7,opt,name=clients_idle_ms,json=clientsIdleMs,proto3" json:"clients_idle_ms,omitempty"`
+	PeersIdleMs   uint64 `protobuf:"varint,8,opt,name=peers_idle_ms,json=peersIdleMs,proto3" json:"peers_idle_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlainText) Reset() {
@@ -11610,6 +11614,20 @@ func (x *PlainText) GetLastClient() string {
 func (x *PlainText) GetLastClientUnixMs() int64 {
 	if x != nil {
 		return x.LastClientUnixMs
+	}
+	return 0
+}
+
+func (x *PlainText) GetClientsIdleMs() uint64 {
+	if x != nil {
+		return x.ClientsIdleMs
+	}
+	return 0
+}
+
+func (x *PlainText) GetPeersIdleMs() uint64 {
+	if x != nil {
+		return x.PeersIdleMs
 	}
 	return 0
 }
@@ -11727,8 +11745,11 @@ type StatusResponse struct {
 	// The zones whose loss would stop this cell or, in the cell `default`, any cell. Empty unless
 	// all voters have a zone.
 	CriticalZones []*CriticalZone `protobuf:"bytes,170,rep,name=critical_zones,json=criticalZones,proto3" json:"critical_zones,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The warnings about unsafe settings that the client may see, of the kinds job-quota and
+	// plaintext. Each has a `text`. Like `job_warnings`, they say nothing about the cluster's health.
+	ConfigWarnings []*Look `protobuf:"bytes,180,rep,name=config_warnings,json=configWarnings,proto3" json:"config_warnings,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
@@ -12016,6 +12037,13 @@ func (x *StatusResponse) GetZookeeperAddresses() string {
 func (x *StatusResponse) GetCriticalZones() []*CriticalZone {
 	if x != nil {
 		return x.CriticalZones
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetConfigWarnings() []*Look {
+	if x != nil {
+		return x.ConfigWarnings
 	}
 	return nil
 }
@@ -16553,7 +16581,7 @@ const file_conch_proto_rawDesc = "" +
 	"\rround_trip_us\x18\xac\x01 \x01(\x04R\vroundTripUs\"8\n" +
 	"\fCriticalZone\x12\x12\n" +
 	"\x04zone\x18\x01 \x01(\tR\x04zone\x12\x14\n" +
-	"\x05cells\x18\x02 \x03(\tR\x05cells\"\xf9\x01\n" +
+	"\x05cells\x18\x02 \x03(\tR\x05cells\"\xc5\x02\n" +
 	"\tPlainText\x12'\n" +
 	"\x0faccepts_clients\x18\x01 \x01(\bR\x0eacceptsClients\x12#\n" +
 	"\raccepts_peers\x18\x02 \x01(\bR\facceptsPeers\x12\x1f\n" +
@@ -16562,12 +16590,13 @@ const file_conch_proto_rawDesc = "" +
 	"\x12client_connections\x18\x04 \x01(\x04R\x11clientConnections\x12\x1f\n" +
 	"\vlast_client\x18\x05 \x01(\tR\n" +
 	"lastClient\x12-\n" +
-	"\x13last_client_unix_ms\x18\x06 \x01(\x03R\x10lastClientUnixMs\"4\n" +
+	"\x13last_client_unix_ms\x18\x06 \x01(\x03R\x10lastClientUnixMs\x12&\n" +
+	"\x0fclients_idle_ms\x18\a \x01(\x04R\rclientsIdleMs\x12\"\n" +
+	"\rpeers_idle_ms\x18\b \x01(\x04R\vpeersIdleMs\"4\n" +
 	"\n" +
 	"NodeDamage\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\xd3\n" +
-	"\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\"\x8d\v\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
@@ -16613,7 +16642,8 @@ const file_conch_proto_rawDesc = "" +
 	"\fjob_warnings\x18A \x03(\v2\x0e.conch.v1.LookR\vjobWarnings\x12/\n" +
 	"\x14max_cell_quota_bytes\x18F \x01(\x04R\x11maxCellQuotaBytes\x12/\n" +
 	"\x13zookeeper_addresses\x18Z \x01(\tR\x12zookeeperAddresses\x12>\n" +
-	"\x0ecritical_zones\x18\xaa\x01 \x03(\v2\x16.conch.v1.CriticalZoneR\rcriticalZones\"\xaf\x02\n" +
+	"\x0ecritical_zones\x18\xaa\x01 \x03(\v2\x16.conch.v1.CriticalZoneR\rcriticalZones\x128\n" +
+	"\x0fconfig_warnings\x18\xb4\x01 \x03(\v2\x0e.conch.v1.LookR\x0econfigWarnings\"\xaf\x02\n" +
 	"\x10ConfigureRequest\x12\x12\n" +
 	"\x04cell\x18\x01 \x01(\tR\x04cell\x12\x1f\n" +
 	"\vquota_bytes\x18\x02 \x01(\x04R\n" +
@@ -17475,128 +17505,129 @@ var file_conch_proto_depIdxs = []int32{
 	121, // 198: conch.v1.StatusResponse.looks:type_name -> conch.v1.Look
 	121, // 199: conch.v1.StatusResponse.job_warnings:type_name -> conch.v1.Look
 	123, // 200: conch.v1.StatusResponse.critical_zones:type_name -> conch.v1.CriticalZone
-	130, // 201: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
-	7,   // 202: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
-	138, // 203: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
-	126, // 204: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
-	9,   // 205: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
-	139, // 206: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
-	9,   // 207: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
-	140, // 208: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
-	141, // 209: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
-	8,   // 210: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
-	151, // 211: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
-	143, // 212: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
-	9,   // 213: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
-	147, // 214: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
-	156, // 215: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
-	156, // 216: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
-	156, // 217: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
-	9,   // 218: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
-	148, // 219: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
-	149, // 220: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
-	150, // 221: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
-	151, // 222: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
-	157, // 223: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
-	152, // 224: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
-	155, // 225: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
-	153, // 226: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
-	154, // 227: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
-	10,  // 228: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
-	158, // 229: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
-	158, // 230: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
-	161, // 231: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
-	167, // 232: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
-	170, // 233: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
-	16,  // 234: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
-	25,  // 235: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
-	27,  // 236: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
-	31,  // 237: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
-	33,  // 238: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
-	39,  // 239: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
-	41,  // 240: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
-	44,  // 241: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
-	50,  // 242: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
-	52,  // 243: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
-	58,  // 244: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
-	60,  // 245: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
-	62,  // 246: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
-	65,  // 247: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
-	67,  // 248: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
-	76,  // 249: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
-	78,  // 250: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
-	80,  // 251: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
-	82,  // 252: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
-	87,  // 253: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
-	89,  // 254: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
-	91,  // 255: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
-	95,  // 256: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
-	102, // 257: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
-	110, // 258: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
-	120, // 259: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
-	129, // 260: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
-	132, // 261: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
-	127, // 262: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
-	134, // 263: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
-	136, // 264: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
-	142, // 265: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
-	145, // 266: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
-	159, // 267: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
-	162, // 268: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
-	166, // 269: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
-	164, // 270: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
-	169, // 271: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
-	69,  // 272: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
-	72,  // 273: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
-	74,  // 274: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
-	116, // 275: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
-	17,  // 276: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
-	26,  // 277: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
-	29,  // 278: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
-	32,  // 279: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
-	34,  // 280: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
-	40,  // 281: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
-	42,  // 282: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
-	46,  // 283: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
-	51,  // 284: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
-	53,  // 285: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
-	59,  // 286: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
-	61,  // 287: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
-	64,  // 288: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
-	66,  // 289: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
-	68,  // 290: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
-	77,  // 291: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
-	79,  // 292: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
-	81,  // 293: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
-	83,  // 294: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
-	88,  // 295: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
-	90,  // 296: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
-	93,  // 297: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
-	96,  // 298: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
-	109, // 299: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
-	111, // 300: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
-	126, // 301: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
-	131, // 302: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
-	133, // 303: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
-	128, // 304: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
-	135, // 305: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
-	137, // 306: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
-	144, // 307: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
-	146, // 308: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
-	160, // 309: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
-	163, // 310: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
-	168, // 311: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
-	165, // 312: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
-	171, // 313: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
-	70,  // 314: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
-	73,  // 315: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
-	75,  // 316: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
-	117, // 317: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
-	276, // [276:318] is the sub-list for method output_type
-	234, // [234:276] is the sub-list for method input_type
-	234, // [234:234] is the sub-list for extension type_name
-	234, // [234:234] is the sub-list for extension extendee
-	0,   // [0:234] is the sub-list for field type_name
+	121, // 201: conch.v1.StatusResponse.config_warnings:type_name -> conch.v1.Look
+	130, // 202: conch.v1.HashResponse.nodes:type_name -> conch.v1.NodeHash
+	7,   // 203: conch.v1.ChangeMemberRequest.change:type_name -> conch.v1.MemberChange
+	138, // 204: conch.v1.ListCellsResponse.cells:type_name -> conch.v1.CellInfo
+	126, // 205: conch.v1.ListCellsResponse.status:type_name -> conch.v1.StatusResponse
+	9,   // 206: conch.v1.CellInfo.rights:type_name -> conch.v1.RightsMode
+	139, // 207: conch.v1.CellInfo.replicas:type_name -> conch.v1.CellReplica
+	9,   // 208: conch.v1.CellReplica.rights:type_name -> conch.v1.RightsMode
+	140, // 209: conch.v1.CellReplica.proof:type_name -> conch.v1.WriteProof
+	141, // 210: conch.v1.WriteProof.contacts:type_name -> conch.v1.PeerContact
+	8,   // 211: conch.v1.ChangeCellRequest.change:type_name -> conch.v1.CellChange
+	151, // 212: conch.v1.ChangeCellRequest.administrator:type_name -> conch.v1.RightsCredential
+	143, // 213: conch.v1.ChangeCellRequest.backup:type_name -> conch.v1.CellBackup
+	9,   // 214: conch.v1.WhoAmIResponse.mode:type_name -> conch.v1.RightsMode
+	147, // 215: conch.v1.WhoAmIResponse.providers:type_name -> conch.v1.LoginProvider
+	156, // 216: conch.v1.RightsQuota.limits:type_name -> conch.v1.RightsAmounts
+	156, // 217: conch.v1.RightsQuota.used:type_name -> conch.v1.RightsAmounts
+	156, // 218: conch.v1.RightsQuota.each:type_name -> conch.v1.RightsAmounts
+	9,   // 219: conch.v1.RightsItem.mode:type_name -> conch.v1.RightsMode
+	148, // 220: conch.v1.RightsItem.role:type_name -> conch.v1.RightsRole
+	149, // 221: conch.v1.RightsItem.grant:type_name -> conch.v1.RightsGrant
+	150, // 222: conch.v1.RightsItem.identity:type_name -> conch.v1.RightsIdentity
+	151, // 223: conch.v1.RightsItem.credential:type_name -> conch.v1.RightsCredential
+	157, // 224: conch.v1.RightsItem.quota:type_name -> conch.v1.RightsQuota
+	152, // 225: conch.v1.RightsItem.password:type_name -> conch.v1.RightsPassword
+	155, // 226: conch.v1.RightsItem.role_rule:type_name -> conch.v1.RightsRoleRule
+	153, // 227: conch.v1.RightsItem.issuer:type_name -> conch.v1.RightsIssuer
+	154, // 228: conch.v1.RightsItem.revocation:type_name -> conch.v1.RightsRevocation
+	10,  // 229: conch.v1.ListRightsRequest.items:type_name -> conch.v1.RightsItems
+	158, // 230: conch.v1.ListRightsResponse.items:type_name -> conch.v1.RightsItem
+	158, // 231: conch.v1.RightsChange.item:type_name -> conch.v1.RightsItem
+	161, // 232: conch.v1.ChangeRightsRequest.changes:type_name -> conch.v1.RightsChange
+	167, // 233: conch.v1.ReportRefusalsResponse.refusals:type_name -> conch.v1.Refusals
+	170, // 234: conch.v1.AuditResponse.events:type_name -> conch.v1.AuditEvent
+	16,  // 235: conch.v1.Conch.Stream:input_type -> conch.v1.ClientFrames
+	25,  // 236: conch.v1.Conch.OpenSession:input_type -> conch.v1.OpenSessionRequest
+	27,  // 237: conch.v1.Conch.KeepAlive:input_type -> conch.v1.KeepAliveRequest
+	31,  // 238: conch.v1.Conch.CloseSession:input_type -> conch.v1.CloseSessionRequest
+	33,  // 239: conch.v1.Conch.EndSession:input_type -> conch.v1.EndSessionRequest
+	39,  // 240: conch.v1.Conch.ListSessions:input_type -> conch.v1.ListSessionsRequest
+	41,  // 241: conch.v1.Conch.ShowSession:input_type -> conch.v1.ShowSessionRequest
+	44,  // 242: conch.v1.Conch.Acquire:input_type -> conch.v1.AcquireRequest
+	50,  // 243: conch.v1.Conch.Release:input_type -> conch.v1.ReleaseRequest
+	52,  // 244: conch.v1.Conch.CancelClaim:input_type -> conch.v1.CancelClaimRequest
+	58,  // 245: conch.v1.Conch.ListLocks:input_type -> conch.v1.ListLocksRequest
+	60,  // 246: conch.v1.Conch.ShowLock:input_type -> conch.v1.ShowLockRequest
+	62,  // 247: conch.v1.Conch.LockHistory:input_type -> conch.v1.LockHistoryRequest
+	65,  // 248: conch.v1.Conch.BreakLock:input_type -> conch.v1.BreakLockRequest
+	67,  // 249: conch.v1.Conch.CheckToken:input_type -> conch.v1.CheckTokenRequest
+	76,  // 250: conch.v1.Conch.Campaign:input_type -> conch.v1.CampaignRequest
+	78,  // 251: conch.v1.Conch.Proclaim:input_type -> conch.v1.ProclaimRequest
+	80,  // 252: conch.v1.Conch.Resign:input_type -> conch.v1.ResignRequest
+	82,  // 253: conch.v1.Conch.Transfer:input_type -> conch.v1.TransferRequest
+	87,  // 254: conch.v1.Conch.ListElections:input_type -> conch.v1.ListElectionsRequest
+	89,  // 255: conch.v1.Conch.ShowElection:input_type -> conch.v1.ShowElectionRequest
+	91,  // 256: conch.v1.Conch.ElectionHistory:input_type -> conch.v1.ElectionHistoryRequest
+	95,  // 257: conch.v1.Conch.Range:input_type -> conch.v1.RangeRequest
+	102, // 258: conch.v1.Conch.Txn:input_type -> conch.v1.TxnRequest
+	110, // 259: conch.v1.Conch.Compact:input_type -> conch.v1.CompactRequest
+	120, // 260: conch.v1.Conch.Status:input_type -> conch.v1.StatusRequest
+	129, // 261: conch.v1.Conch.Hash:input_type -> conch.v1.HashRequest
+	132, // 262: conch.v1.Conch.TransferLeader:input_type -> conch.v1.TransferLeaderRequest
+	127, // 263: conch.v1.Conch.Configure:input_type -> conch.v1.ConfigureRequest
+	134, // 264: conch.v1.Conch.ChangeMember:input_type -> conch.v1.ChangeMemberRequest
+	136, // 265: conch.v1.Conch.ListCells:input_type -> conch.v1.ListCellsRequest
+	142, // 266: conch.v1.Conch.ChangeCell:input_type -> conch.v1.ChangeCellRequest
+	145, // 267: conch.v1.Conch.WhoAmI:input_type -> conch.v1.WhoAmIRequest
+	159, // 268: conch.v1.Conch.ListRights:input_type -> conch.v1.ListRightsRequest
+	162, // 269: conch.v1.Conch.ChangeRights:input_type -> conch.v1.ChangeRightsRequest
+	166, // 270: conch.v1.Conch.ReportRefusals:input_type -> conch.v1.ReportRefusalsRequest
+	164, // 271: conch.v1.Conch.Login:input_type -> conch.v1.LoginRequest
+	169, // 272: conch.v1.Conch.Audit:input_type -> conch.v1.AuditRequest
+	69,  // 273: conch.v1.Locks.ResizeSemaphore:input_type -> conch.v1.ResizeSemaphoreRequest
+	72,  // 274: conch.v1.Locks.RenewHandle:input_type -> conch.v1.RenewHandleRequest
+	74,  // 275: conch.v1.Locks.ReleaseHandle:input_type -> conch.v1.ReleaseHandleRequest
+	116, // 276: conch.v1.Jobs.PlanRun:input_type -> conch.v1.PlanRunRequest
+	17,  // 277: conch.v1.Conch.Stream:output_type -> conch.v1.ServerFrames
+	26,  // 278: conch.v1.Conch.OpenSession:output_type -> conch.v1.OpenSessionResponse
+	29,  // 279: conch.v1.Conch.KeepAlive:output_type -> conch.v1.KeepAliveResponse
+	32,  // 280: conch.v1.Conch.CloseSession:output_type -> conch.v1.CloseSessionResponse
+	34,  // 281: conch.v1.Conch.EndSession:output_type -> conch.v1.EndSessionResponse
+	40,  // 282: conch.v1.Conch.ListSessions:output_type -> conch.v1.ListSessionsResponse
+	42,  // 283: conch.v1.Conch.ShowSession:output_type -> conch.v1.ShowSessionResponse
+	46,  // 284: conch.v1.Conch.Acquire:output_type -> conch.v1.AcquireResponse
+	51,  // 285: conch.v1.Conch.Release:output_type -> conch.v1.ReleaseResponse
+	53,  // 286: conch.v1.Conch.CancelClaim:output_type -> conch.v1.CancelClaimResponse
+	59,  // 287: conch.v1.Conch.ListLocks:output_type -> conch.v1.ListLocksResponse
+	61,  // 288: conch.v1.Conch.ShowLock:output_type -> conch.v1.ShowLockResponse
+	64,  // 289: conch.v1.Conch.LockHistory:output_type -> conch.v1.LockHistoryResponse
+	66,  // 290: conch.v1.Conch.BreakLock:output_type -> conch.v1.BreakLockResponse
+	68,  // 291: conch.v1.Conch.CheckToken:output_type -> conch.v1.CheckTokenResponse
+	77,  // 292: conch.v1.Conch.Campaign:output_type -> conch.v1.CampaignResponse
+	79,  // 293: conch.v1.Conch.Proclaim:output_type -> conch.v1.ProclaimResponse
+	81,  // 294: conch.v1.Conch.Resign:output_type -> conch.v1.ResignResponse
+	83,  // 295: conch.v1.Conch.Transfer:output_type -> conch.v1.TransferResponse
+	88,  // 296: conch.v1.Conch.ListElections:output_type -> conch.v1.ListElectionsResponse
+	90,  // 297: conch.v1.Conch.ShowElection:output_type -> conch.v1.ShowElectionResponse
+	93,  // 298: conch.v1.Conch.ElectionHistory:output_type -> conch.v1.ElectionHistoryResponse
+	96,  // 299: conch.v1.Conch.Range:output_type -> conch.v1.RangeResponse
+	109, // 300: conch.v1.Conch.Txn:output_type -> conch.v1.TxnResponse
+	111, // 301: conch.v1.Conch.Compact:output_type -> conch.v1.CompactResponse
+	126, // 302: conch.v1.Conch.Status:output_type -> conch.v1.StatusResponse
+	131, // 303: conch.v1.Conch.Hash:output_type -> conch.v1.HashResponse
+	133, // 304: conch.v1.Conch.TransferLeader:output_type -> conch.v1.TransferLeaderResponse
+	128, // 305: conch.v1.Conch.Configure:output_type -> conch.v1.ConfigureResponse
+	135, // 306: conch.v1.Conch.ChangeMember:output_type -> conch.v1.ChangeMemberResponse
+	137, // 307: conch.v1.Conch.ListCells:output_type -> conch.v1.ListCellsResponse
+	144, // 308: conch.v1.Conch.ChangeCell:output_type -> conch.v1.ChangeCellResponse
+	146, // 309: conch.v1.Conch.WhoAmI:output_type -> conch.v1.WhoAmIResponse
+	160, // 310: conch.v1.Conch.ListRights:output_type -> conch.v1.ListRightsResponse
+	163, // 311: conch.v1.Conch.ChangeRights:output_type -> conch.v1.ChangeRightsResponse
+	168, // 312: conch.v1.Conch.ReportRefusals:output_type -> conch.v1.ReportRefusalsResponse
+	165, // 313: conch.v1.Conch.Login:output_type -> conch.v1.LoginResponse
+	171, // 314: conch.v1.Conch.Audit:output_type -> conch.v1.AuditResponse
+	70,  // 315: conch.v1.Locks.ResizeSemaphore:output_type -> conch.v1.ResizeSemaphoreResponse
+	73,  // 316: conch.v1.Locks.RenewHandle:output_type -> conch.v1.RenewHandleResponse
+	75,  // 317: conch.v1.Locks.ReleaseHandle:output_type -> conch.v1.ReleaseHandleResponse
+	117, // 318: conch.v1.Jobs.PlanRun:output_type -> conch.v1.PlanRunResponse
+	277, // [277:319] is the sub-list for method output_type
+	235, // [235:277] is the sub-list for method input_type
+	235, // [235:235] is the sub-list for extension type_name
+	235, // [235:235] is the sub-list for extension extendee
+	0,   // [0:235] is the sub-list for field type_name
 }
 
 func init() { file_conch_proto_init() }

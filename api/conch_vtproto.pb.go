@@ -10141,6 +10141,16 @@ func (m *PlainText) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.PeersIdleMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.PeersIdleMs))
+		i--
+		dAtA[i] = 0x40
+	}
+	if m.ClientsIdleMs != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ClientsIdleMs))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.LastClientUnixMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.LastClientUnixMs))
 		i--
@@ -10267,6 +10277,20 @@ func (m *StatusResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.ConfigWarnings) > 0 {
+		for iNdEx := len(m.ConfigWarnings) - 1; iNdEx >= 0; iNdEx-- {
+			size, err := m.ConfigWarnings[iNdEx].MarshalToSizedBufferVT(dAtA[:i])
+			if err != nil {
+				return 0, err
+			}
+			i -= size
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+			i--
+			dAtA[i] = 0xb
+			i--
+			dAtA[i] = 0xa2
+		}
 	}
 	if len(m.CriticalZones) > 0 {
 		for iNdEx := len(m.CriticalZones) - 1; iNdEx >= 0; iNdEx-- {
@@ -18330,6 +18354,12 @@ func (m *PlainText) SizeVT() (n int) {
 	if m.LastClientUnixMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.LastClientUnixMs))
 	}
+	if m.ClientsIdleMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ClientsIdleMs))
+	}
+	if m.PeersIdleMs != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.PeersIdleMs))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -18490,6 +18520,12 @@ func (m *StatusResponse) SizeVT() (n int) {
 	}
 	if len(m.CriticalZones) > 0 {
 		for _, e := range m.CriticalZones {
+			l = e.SizeVT()
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
+	}
+	if len(m.ConfigWarnings) > 0 {
+		for _, e := range m.ConfigWarnings {
 			l = e.SizeVT()
 			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 		}
@@ -46082,6 +46118,44 @@ func (m *PlainText) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ClientsIdleMs", wireType)
+			}
+			m.ClientsIdleMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ClientsIdleMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field PeersIdleMs", wireType)
+			}
+			m.PeersIdleMs = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.PeersIdleMs |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -47132,6 +47206,40 @@ func (m *StatusResponse) UnmarshalVT(dAtA []byte) error {
 			}
 			m.CriticalZones = append(m.CriticalZones, &CriticalZone{})
 			if err := m.CriticalZones[len(m.CriticalZones)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
+				return err
+			}
+			iNdEx = postIndex
+		case 180:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ConfigWarnings", wireType)
+			}
+			var msglen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				msglen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if msglen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + msglen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.ConfigWarnings = append(m.ConfigWarnings, &Look{})
+			if err := m.ConfigWarnings[len(m.ConfigWarnings)-1].UnmarshalVT(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
 			iNdEx = postIndex

@@ -11,6 +11,7 @@ import (
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/internal/authn"
 	"github.com/conch-lock/conch/coordinator/internal/hostport"
+	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/peers"
 	"github.com/conch-lock/conch/coordinator/service"
@@ -53,12 +54,16 @@ func (n serviceAdapter) Look(c service.Caller, then func([]*api.Look)) {
 	}
 	part := n.s.visiblePart(c.(*authn.Caller))
 	details := n.s.auth.Allows(c.(*authn.Caller), rights.ToAll(rights.Cluster, rights.Observe))
+	var quotas []*api.Look
+	if n.s.auth.Allows(c.(*authn.Caller), rights.ToAll(rights.Identities, rights.Observe)) {
+		quotas = warnings.Messages(warnings.ForJobQuotas(n.s.cell.Machine().Rights()))
+	}
 	n.s.loop.Go(func(ctx context.Context) { // computing the warnings takes several turns of the loop
 		list := n.s.page.Look(ctx, part)
 		if monitor := n.s.cfg.health; monitor != nil {
 			list = monitor.Warnings(ctx, n.s.name, details, list)
 		}
-		n.s.loop.Post(func() { then(list) })
+		n.s.loop.Post(func() { then(append(list, quotas...)) })
 	})
 }
 

@@ -1,6 +1,8 @@
 package coordinator
 
 import (
+	"time"
+
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/clientport"
 )
@@ -21,11 +23,16 @@ func (s *Server) plainTextStatus() *api.PlainText {
 	default:
 		return status
 	}
-	clients := s.listener.PlainClients()
+	clients, idleSince := s.listener.PlainClients(), s.hostStarted
 	if clients.LastAddress != nil {
+		idleSince = clients.LastSeen
 		status.ClientConnections = uint64(clients.Connections)
 		status.LastClient, status.LastClientUnixMs = clients.LastAddress.String(), clients.LastSeen.UnixMilli()
 	}
+	if clients.Connections == 0 {
+		status.ClientsIdleMs = uint64(time.Since(idleSince).Milliseconds())
+	}
+	status.PeersIdleMs = uint64(s.transport.PlainIdle().Milliseconds())
 	return status
 }
 

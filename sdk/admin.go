@@ -218,6 +218,9 @@ func (c *Client) status(ctx context.Context, withWarnings bool) (Status, error) 
 	for _, l := range s.GetLooks() {
 		out.Looks = append(out.Looks, warningOf(l))
 	}
+	for _, l := range s.GetConfigWarnings() {
+		out.ConfigWarnings = append(out.ConfigWarnings, warningOf(l))
+	}
 	for _, l := range s.GetJobWarnings() {
 		out.JobWarnings = append(out.JobWarnings, warningOf(l))
 	}

@@ -221,6 +221,9 @@ type Status struct {
 	// JobWarnings names the periodic jobs whose last run failed, or that have missed a period since. These warnings have the
 	// kind job and a Text, and say nothing about the cluster's health. Only [Client.Inspect] sets them.
 	JobWarnings []Look `json:"job_warnings,omitempty"`
+	// ConfigWarnings names unsafe settings. These warnings have the kind job-quota or plaintext and a Text, and say nothing about
+	// the cluster's health. Only [Client.Inspect] sets them.
+	ConfigWarnings []Look `json:"config_warnings,omitempty"`
 	// CriticalZones lists the zones whose loss would stop this cell or, in the cell "default", any cell. It is empty unless all
 	// voters have a zone.
 	CriticalZones []CriticalZone `json:"critical_zones,omitempty"`

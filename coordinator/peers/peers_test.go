@@ -189,10 +189,13 @@ func TestReportsOfOtherVersions(t *testing.T) {
 	c := newTrio(t)
 	here, later := c.nodes[0], c.nodes[1].localReport()
 	later.healthy, later.state, later.frontends = false, "a-later-word", "doors"
-	later.plainText = &api.PlainText{AcceptsClients: true} // the later version's additions follow all current fields
+	later.plainText = &api.PlainText{ClientsIdleMs: 5, PeersIdleMs: 7} // the later version's additions follow all current fields
 	here.Receive(2, append(later.appendEncoded([]byte{messageReport}), "and more"...))
 	if got := here.Overview().GetNodes()[1]; got.GetHealthy() || got.GetState() != later.state || got.GetRole() == "unknown" {
 		t.Errorf("a node of a later version: %v", got)
+	}
+	if got := here.Overview().GetNodes()[1].GetPlainText(); got.GetClientsIdleMs() != 5 || got.GetPeersIdleMs() != 7 {
+		t.Errorf("the idle times of the plain ports: got %v, want %v", got, later.plainText)
 	}
 	released := record.AppendString(record.AppendString([]byte{messageReport}, "h:1"), "first")
 	here.Receive(2, append(released, byte(raftnode.Follower), 7, 9))

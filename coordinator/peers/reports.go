@@ -102,6 +102,8 @@ func (n *statusReport) appendEncoded(b []byte) []byte {
 		b = record.AppendUint(b, n.plainText.ClientConnections)
 		b = record.AppendString(b, n.plainText.LastClient)
 		b = record.AppendUint(b, uint64(n.plainText.LastClientUnixMs))
+		b = record.AppendUint(b, n.plainText.ClientsIdleMs)
+		b = record.AppendUint(b, n.plainText.PeersIdleMs)
 	}
 	return b
 }
@@ -161,6 +163,9 @@ func readReport(r *record.Reader) (n statusReport, ok bool) {
 			AcceptsClients: r.Bool(), AcceptsPeers: r.Bool(), DialsPeers: r.Bool(),
 			ClientConnections: r.Uint(), LastClient: r.String(), LastClientUnixMs: int64(r.Uint()),
 		}
+	}
+	if r.Len() > 0 && n.plainText != nil {
+		n.plainText.ClientsIdleMs, n.plainText.PeersIdleMs = r.Uint(), r.Uint()
 	}
 	withinLimits := len(n.frontends) <= 1024 && len(n.endpoint) <= 255 && len(n.version) <= 255 && len(n.state) <= 32 &&
 		len(n.plainText.GetLastClient()) <= 255

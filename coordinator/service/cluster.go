@@ -73,9 +73,12 @@ func (cl *clusterHandler) status(c *Call, q *api.StatusRequest) {
 	cl.cfg.Node.Look(c.Caller, func(list []*api.Look) {
 		r.Looked, r.CellsChecked = true, true
 		for _, w := range list {
-			if w.GetWhat() == "job" { // scripts take any entry of Looks for an unhealthy cluster
+			switch w.GetWhat() { // scripts take any entry of Looks for an unhealthy cluster
+			case "job":
 				r.JobWarnings = append(r.JobWarnings, w)
-			} else {
+			case "job-quota", "plaintext":
+				r.ConfigWarnings = append(r.ConfigWarnings, w)
+			default:
 				r.Looks = append(r.Looks, w)
 			}
 		}

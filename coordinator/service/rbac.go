@@ -173,8 +173,13 @@ func (a *rbacHandler) visibleItemFilter(c *Call, q *api.ListRightsRequest) (sees
 	}
 	return func(x rights.Item) bool {
 		quota, ok := x.(*rights.Quota)
-		return who.Sees(x) || (ok && quota.Applies(who.Identity))
+		return who.Sees(x) || (ok && isOwnQuota(quota, who.Identity))
 	}, nil
+}
+
+// isOwnQuota reports whether a quota limits an identity, or the job records under one of the identity's paths.
+func isOwnQuota(q *rights.Quota, identity string) bool {
+	return q.Applies(identity) || q.Applies(rights.Runs+identity)
 }
 
 // reportDenials responds with the node's counts of denied requests, for the identities that the caller may see.
@@ -204,7 +209,7 @@ func (a *rbacHandler) nearlyExhaustedQuotas(c Caller) (list []*api.RightsQuota) 
 	who, viewer := a.standingOf(c), a.principalOf(c)
 	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
 		q := x.(*rights.Quota)
-		if used := a.machine().Used(q.Of); q.NearLimit(used) && (viewer.Sees(q) || q.Applies(who.Identity)) {
+		if used := a.machine().Used(q.Of); q.NearLimit(used) && (viewer.Sees(q) || isOwnQuota(q, who.Identity)) {
 			list = append(list, encodeQuota(q, used))
 		}
 		return len(list) < maxQuotasInStatus

@@ -183,9 +183,10 @@ func (p *peer) dial(ctx context.Context, address, rpc string) (_ *frameStream, e
 // inboundStream is an accepted connection that has completed the handshake.
 type inboundStream struct {
 	*frameStream
-	peer *peer // nil for an Ask request
-	from hello // the sender's hello; set only for an Ask request
-	rpc  string
+	peer    *peer // nil for an Ask request
+	from    hello // the sender's hello; set only for an Ask request
+	rpc     string
+	isPlain bool // the connection does not use TLS
 }
 
 // acceptTLS performs the accepting side of the TLS handshake. It returns nil for a plain connection that the node allows.
@@ -221,7 +222,7 @@ func (t *Transport) acceptHandshake(c *conn) (*inboundStream, error) {
 	if err != nil {
 		return nil, fmt.Errorf("transport: TLS handshake failed: %w", err)
 	}
-	in := &inboundStream{frameStream: newFrameStream(c, t.codec)}
+	in := &inboundStream{frameStream: newFrameStream(c, t.codec), isPlain: secured == nil}
 	call, err := in.in.NextCall()
 	if err != nil {
 		if cause := c.failureCause(); cause != nil && cause != errClosedLocally {

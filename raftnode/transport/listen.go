@@ -102,6 +102,10 @@ func (t *Transport) serve(c *conn) {
 		t.mu.Unlock()
 	}()
 	in, err := t.acceptHandshake(c)
+	if err == nil && in.isPlain {
+		t.plain.add(1)
+		defer t.plain.add(-1)
+	}
 	if err == nil && in.rpc == rpcAsk {
 		err = t.serveAsk(in)
 	}

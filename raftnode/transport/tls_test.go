@@ -168,6 +168,33 @@ func TestTLSMigration(t *testing.T) {
 	}
 }
 
+// TestPlainIdle checks that only an open connection without TLS keeps the idle time at 0.
+func TestPlainIdle(t *testing.T) {
+	ca := newTestCA(t)
+	acceptor := startNode(t, 2, func(c *Config) {
+		ca.configureTLS(t, ca, 2)(c)
+		c.AcceptPlain = true
+	})
+	secure, plain := startNode(t, 1, ca.configureTLS(t, ca, 1)), startNode(t, 3, nil)
+	acceptor.SetPeers(map[raftnode.NodeID][]string{1: {secure.addr}, 3: {plain.addr}})
+	secure.SetPeers(map[raftnode.NodeID][]string{2: {acceptor.addr}})
+	acceptor.waitFor(t, 1, "connected both ways", func(s PeerStats) bool {
+		dialed, _ := secure.statsOf(2)
+		return s.Connects > 0 && dialed.Connects > 0
+	})
+	if least, idle := time.Since(acceptor.start), acceptor.PlainIdle(); idle < least {
+		t.Errorf("with only a TLS peer: idle for %v, want the uptime of %v", idle, least)
+	}
+	plain.SetPeers(map[raftnode.NodeID][]string{2: {acceptor.addr}})
+	acceptor.waitFor(t, 3, "counted as a plain connection", func(PeerStats) bool { return acceptor.PlainIdle() == 0 })
+	closing := time.Now()
+	_ = plain.Close()
+	acceptor.waitFor(t, 3, "no longer counted", func(PeerStats) bool { return acceptor.PlainIdle() > 0 })
+	if idle, most := acceptor.PlainIdle(), time.Since(closing); idle > most {
+		t.Errorf("after the plain peer has left: idle for %v, want at most %v", idle, most)
+	}
+}
+
 // TestUnidentifiedCannotProveThemselves checks that a node without configured peers, which normally accepts every node of its cluster,
 // rejects a node whose certificate it has nothing to verify against.
 func TestUnidentifiedCannotProveThemselves(t *testing.T) {

@@ -29,6 +29,7 @@ type Transport struct {
 	codec    *codec
 	dropped  *dropTracker
 	logLimit logLimiter
+	plain    plainPeers
 	start    time.Time // the origin of the timestamps in pings
 
 	ctx    context.Context // canceled by Close

@@ -114,7 +114,7 @@ func (p *Printer) Status(s sdk.Status) error {
 		}
 	}
 	list := p.Warnings(s)
-	for _, w := range s.JobWarnings {
+	for _, w := range slices.Concat(s.ConfigWarnings, s.JobWarnings) {
 		list = append(list, p.describeWarning(s, w))
 	}
 	if len(list) > 0 {

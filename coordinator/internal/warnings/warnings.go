@@ -19,7 +19,8 @@ const (
 
 // Warning is one condition that needs attention. Kind determines which other fields are set. Times are Unix milliseconds.
 type Warning struct {
-	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend or job.
+	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend, plaintext,
+	// job-quota or job.
 	Kind        string `json:"what"`
 	Name        string `json:"name,omitempty"` // the node, lock, election or job
 	Cell        string `json:"-"`              // set only for a problem from the health check
@@ -33,8 +34,8 @@ type Warning struct {
 	// FailureTolerance is how many more voters may fail without a loss of quorum.
 	FailureTolerance int    `json:"spare"`
 	FreeBytes        uint64 `json:"free,omitempty"`
-	// Text is the complete message, for problems from the health check, for jobs, for an unhealthy leader, and for memory
-	// that another cell uses.
+	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for an unhealthy
+	// leader, and for memory that another cell uses.
 	Text string `json:"text,omitempty"`
 }
 
@@ -136,6 +137,7 @@ func Find(s State) []Warning {
 			list = appendOnce(list, Warning{Kind: "certificate", Name: n.GetName(), Expiry: int64(n.GetCertificateExpiresUnixMs())})
 		}
 	}
+	list = append(list, forPlainText(s.Status)...)
 	return append(list, s.Jobs...)
 }
 

@@ -40,6 +40,7 @@ const kinds = {
     says: (v, l) => `The election has no candidates${l.since ? `, and lost its leader ${lasting(v.now - l.since)} ago` : ''}. Last term: ${l.term}.`,
   },
   job: { word: 'job', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
+  plaintext: { word: 'TLS not required', colour: 'amber', view: 'cluster', says: (_, l) => l.text },
   certificate: {
     word: 'certificate', colour: 'amber', view: 'cluster',
     says: (v, l) => `${(l.ends ?? 0) > v.now ? `Expires in ${lasting((l.ends ?? 0) - v.now)}, on` : 'Expired on'} ${moment(l.ends ?? 0, v.now).slice(0, -3)}. Run conch certs renew on the machine that has the CA keys.`,

@@ -24,6 +24,10 @@ any quota that applies to it.
 With --each, the limits apply separately to each identity with the prefix, unless the identity has its
 own quota. If a prefix has both a shared quota and an --each quota, both apply.
 
+--keys and --key-bytes also set a second quota with the same key limits on once/IDENTITY, which holds
+the records of the jobs under the prefix. The second quota is not set if the existing records exceed
+it, or if you have given once/IDENTITY other limits.
+
 Lowering a limit does not remove existing sessions, locks or keys. Keep-alives and requests that free
 resources are never rejected. Clients without credentials count as the identity anonymous. While
 authentication is disabled, all clients count as anonymous.`,
@@ -44,8 +48,13 @@ authentication is disabled, all clients count as anonymous.`,
 	}
 	app.NormalizeWith(set.Flags(), app.NormalizeSize, "key-bytes")
 	set.Flags().BoolVar(&each, "each", false, "apply --sessions, --locks and --waiting to each identity with the prefix separately")
-	rm := rmCommand("IDENTITY", "Remove a quota", "conch auth quota rm team-a/",
-		"the quota of %s is removed", sdk.RemoveQuota)
+	rm := &cobra.Command{
+		Use: "rm IDENTITY", Short: "Remove a quota",
+		Long:    "Also removes the quota of the job records under once/IDENTITY, unless that quota has other limits.",
+		Example: "  conch auth quota rm team-a/",
+		Args:    app.ExactArgs("IDENTITY"),
+		RunE:    runWithAuthEditor(func(e *authEditor, args []string) error { return e.removeQuota(args[0]) }),
+	}
 	return app.CommandGroup("quota", "Manage per-identity quotas", "  conch auth quota ls",
 		listItemsCommand("List quotas and their usage", "conch auth quota ls", (*sdk.Client).Quotas, (*report.Printer).Quotas), set, rm)
 }
@@ -74,16 +83,10 @@ func (e *authEditor) setQuota(identity string, limits sdk.Amounts, each bool) er
 		return e.applyChanges("the quota of each identity under "+identity+" is set",
 			map[string]any{"identity": identity, "each": limits}, sdk.SetQuotaOfEach(identity, limits))
 	}
-	quota := func() (q sdk.Quota) {
-		list, _ := e.c.Quotas(e.ctx)
-		if i := slices.IndexFunc(list, func(q sdk.Quota) bool { return q.Identity == identity }); i >= 0 {
-			q = list[i]
-		}
-		return q
-	}
-	was := quota().Limits
-	err := e.applyChanges("the quota of "+identity+" is set", map[string]any{"identity": identity, "limits": limits},
-		sdk.SetQuota(identity, limits))
+	before, err := e.c.Quotas(e.ctx)
+	was, plan := findQuota(before, identity).Limits, e.planJobQuota(identity, limits, before, err)
+	err = e.applyWithJobQuota("the quota of "+identity+" is set", map[string]any{"identity": identity, "limits": limits},
+		sdk.SetQuota(identity, limits), plan)
 	if err != nil {
 		return err
 	}
@@ -96,12 +99,29 @@ func (e *authEditor) setQuota(identity string, limits sdk.Amounts, each bool) er
 	if ended != "" {
 		e.a.Notify("removed the limits of %s that this command did not repeat:%s", report.Escape(identity), ended)
 	}
-	if text := report.QuotaWarning(quota()); text != "" {
-		e.a.Notify("%s", text)
+	after, _ := e.c.Quotas(e.ctx)
+	for _, path := range []string{identity, plan.path} {
+		if text := report.QuotaWarning(findQuota(after, path)); text != "" {
+			e.a.Notify("%s", text)
+		}
 	}
 	// Key limits apply to a key prefix, which need not be an identity.
 	if limits.Sessions+limits.Locks+limits.Waiting+limits.RequestsPerSecond > 0 && identity != "/" {
 		e.warnOfUnknownIdentity(identity)
 	}
 	return nil
+}
+
+func (e *authEditor) removeQuota(identity string) error {
+	before, err := e.c.Quotas(e.ctx)
+	return e.applyWithJobQuota("the quota of "+identity+" is removed", map[string]any{"identity": identity},
+		sdk.RemoveQuota(identity), e.planJobQuota(identity, sdk.Amounts{}, before, err))
+}
+
+// findQuota returns the quota of exactly this identity or path, or the zero value.
+func findQuota(list []sdk.Quota, identity string) sdk.Quota {
+	if i := slices.IndexFunc(list, func(q sdk.Quota) bool { return q.Identity == identity }); i >= 0 {
+		return list[i]
+	}
+	return sdk.Quota{}
 }

@@ -23,8 +23,8 @@ not, and compatible APIs (such as etcd's) that are configured for a missing cell
 cells on different nodes. With three zones, they also name the cells that would not survive the loss
 of a zone.
 
-Warnings about long holds, expiring sessions, elections without a leader and failed jobs do not affect
---check. To check jobs, use conch once ls --check.`,
+Warnings about long holds, expiring sessions, elections without a leader, unsafe settings and failed
+jobs do not affect --check. To check jobs, use conch once ls --check.`,
 		Example: "  conch status\n  conch status -o json | jq -r .leader\n  conch status --check >/dev/null || echo \"conch is unhealthy\"",
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, _ []string) error {

@@ -1,0 +1,124 @@
+package auth
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/internal/shellcmd"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// A team that may acquire the locks under PATH may also write any key under once/PATH, where its jobs keep their records. This
+// file keeps a second, ordinary quota on once/PATH in step with the key limits of PATH.
+
+// jobQuotaPlan says what a change of a path's quota does to the quota of its job records. The zero value does nothing.
+type jobQuotaPlan struct {
+	path   string      // once/PATH
+	limits sdk.Amounts // the new key limits; zero if the quota is to be removed
+	change *sdk.RightsChange
+	// obstacle is the reason why the quota does not follow.
+	obstacle error
+}
+
+func keyLimitsOf(x sdk.Amounts) sdk.Amounts { return sdk.Amounts{Keys: x.Keys, KeyBytes: x.KeyBytes} }
+
+// planJobQuota plans for the change of a path's limits to the given ones, which are zero for a removal. before lists the current
+// quotas, unless listErr is set.
+func (e *authEditor) planJobQuota(path string, limits sdk.Amounts, before []sdk.Quota, listErr error) jobQuotaPlan {
+	records, needsQuota := jobrecord.QuotaPath(path)
+	none, was, current := sdk.Amounts{}, keyLimitsOf(findQuota(before, path).Limits), findQuota(before, records)
+	plan := jobQuotaPlan{path: records, limits: keyLimitsOf(limits)}
+	removes := plan.limits == none
+	switch {
+	case !needsQuota || (removes && (was == none || current.Limits == none)):
+		return jobQuotaPlan{}
+	case listErr != nil:
+		plan.obstacle = fmt.Errorf("cannot list the quotas: %w", listErr)
+	case current.Limits == plan.limits:
+		plan.change = new(sdk.SetQuota(records, plan.limits))
+	case (current.Limits != none && current.Limits != was) || (removes && current.Each != none):
+		plan.obstacle = errors.New("it has limits of its own")
+	case removes:
+		plan.change = new(sdk.RemoveQuota(records))
+	default:
+		plan.obstacle = e.checkRecordsFit(records, plan.limits)
+		if plan.obstacle == nil {
+			plan.change = new(sdk.SetQuota(records, plan.limits))
+		}
+	}
+	return plan
+}
+
+// checkRecordsFit returns an error if the keys under a path exceed the limits, or cannot be measured. A quota that is already
+// exceeded would stop the jobs. The check takes at most half of the remaining time, so that the first quota can still be set.
+func (e *authEditor) checkRecordsFit(path string, limits sdk.Amounts) error {
+	deadline, _ := e.ctx.Deadline()
+	ctx, cancel := context.WithTimeout(e.ctx, time.Until(deadline)/2)
+	defer cancel()
+	var options []sdk.RangeOption
+	if limits.KeyBytes == 0 {
+		options = append(options, sdk.KeysOnly())
+	}
+	var keys, bytes uint64
+	for page, err := range e.c.RangePages(ctx, sdk.Prefix(path), options...) {
+		if err != nil {
+			return fmt.Errorf("cannot measure the existing records: %w", err)
+		}
+		for _, kv := range page.KVs {
+			keys++
+			bytes += uint64(len(kv.Key) + len(kv.Value))
+		}
+		if limits.Keys > 0 && keys > limits.Keys {
+			return fmt.Errorf("the existing records exceed the limit of %s, which would stop jobs", report.Count(limits.Keys, "key"))
+		}
+		if limits.KeyBytes > 0 && bytes > limits.KeyBytes {
+			return fmt.Errorf("the existing records exceed the limit of %s, which would stop jobs", report.Bytes(limits.KeyBytes))
+		}
+	}
+	return nil
+}
+
+// applyWithJobQuota is like applyChanges, and also carries out the plan in the same atomic request. If the cell rejects that
+// request, the change is applied alone: the administrator of a team may change the quotas below the team's path, but none
+// under once/.
+func (e *authEditor) applyWithJobQuota(done string, fields map[string]any, change sdk.RightsChange, plan jobQuotaPlan) error {
+	if plan.change != nil {
+		err := e.c.ChangeRights(e.ctx, change, *plan.change)
+		if err == nil {
+			return e.confirmWithJobQuota(done, fields, plan)
+		}
+		if !errors.Is(err, sdk.ErrPermissionDenied) && !errors.Is(err, sdk.ErrLimitReached) && !errors.Is(err, sdk.ErrInvalid) {
+			return err
+		}
+		plan.obstacle = err
+	}
+	if err := e.applyChanges(done, fields, change); err != nil || plan.obstacle == nil {
+		return err
+	}
+	if plan.limits == (sdk.Amounts{}) {
+		e.a.Notify("the quota of the job records under %s was not removed: %v; to remove it, run %s",
+			plan.path, plan.obstacle, shellcmd.Format("conch auth quota rm %s", plan.path))
+		return nil
+	}
+	e.a.NotifyAlways("the quota of the job records under %s was not set: %v; to choose its limits, run %s",
+		plan.path, plan.obstacle, shellcmd.Format("conch auth quota set %s --keys=N --key-bytes=SIZE", plan.path))
+	return nil
+}
+
+// confirmWithJobQuota prints the confirmation of a change that has included the quota of the job records.
+func (e *authEditor) confirmWithJobQuota(done string, fields map[string]any, plan jobQuotaPlan) error {
+	fields["job_quota"] = plan.path
+	if err := e.a.StdoutPrinter().Done(done, fields); err != nil {
+		return err
+	}
+	if plan.limits == (sdk.Amounts{}) {
+		e.a.Notify("also removed the quota of the job records under %s", plan.path)
+	} else {
+		e.a.Notify("also set the key limits on the job records under %s, as a second quota", plan.path)
+	}
+	return nil
+}

@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/conch-lock/conch/sdk"
+)
+
+// TestJobQuota checks that the quota of a path's job records follows the key limits of the path, and never stops existing jobs.
+func TestJobQuota(t *testing.T) {
+	c := startCluster(t, "--nodes", "1")
+	dir := t.TempDir()
+	as := func(who, line string) []string {
+		return append([]string{"--credential-file", filepath.Join(dir, who)}, strings.Fields(line)...)
+	}
+	c.mustRun("auth", "enable", "--out", filepath.Join(dir, "admin"))
+	c.mustRun(as("admin", "auth credential create a/ann --out "+filepath.Join(dir, "ann"))...)
+	c.mustRun(as("admin", "auth grant add admin a/ann --under a")...)
+	c.mustRun(as("admin", "kv put once/b/1 0123456789")...)
+	c.mustRun(as("admin", "kv put once/b/2 0123456789")...)
+	limitsOf := func(who, path string) sdk.Amounts {
+		var list struct{ Quotas []sdk.Quota }
+		c.mustRunJSON(&list, as(who, "auth quota ls")...)
+		for _, q := range list.Quotas {
+			if q.Identity == path {
+				return q.Limits
+			}
+		}
+		return sdk.Amounts{}
+	}
+	for _, step := range []struct {
+		who, command, says string
+		path               string
+		want               sdk.Amounts
+	}{
+		{"admin", "set a/ --keys 5 --locks 9", "also set the key limits", "once/a/", sdk.Amounts{Keys: 5}},
+		{"admin", "set a/ --key-bytes 99", "also set the key limits", "once/a/", sdk.Amounts{KeyBytes: 99}},
+		{"admin", "set a/ --locks 9", "also removed", "once/a/", sdk.Amounts{}},
+		{"admin", "set a/ --keys 5", "also set the key limits", "once/a/", sdk.Amounts{Keys: 5}},
+		{"admin", "rm a/", "also removed", "once/a/", sdk.Amounts{}},
+		{"admin", "set once/a/ --keys 50", "", "once/once/a/", sdk.Amounts{}},
+		{"admin", "set a/ --keys 5", "not set: it has limits of its own", "once/a/", sdk.Amounts{Keys: 50}},
+		{"admin", "rm a/", "not removed: it has limits of its own", "once/a/", sdk.Amounts{Keys: 50}},
+		{"admin", "set / --keys 1000", "", "once//", sdk.Amounts{}},
+		{"admin", "set b/ --keys 1", "exceed the limit of 1 key", "once/b/", sdk.Amounts{}},
+		{"admin", "set b/ --key-bytes 35", "exceed the limit of 35 B", "once/b/", sdk.Amounts{}},
+		{"admin", "set b/ --key-bytes 36", "the quota of once/b/ IS EXHAUSTED", "once/b/", sdk.Amounts{KeyBytes: 36}},
+		{"admin", "set b/ --keys 1", "exceed the limit of 1 key", "once/b/", sdk.Amounts{KeyBytes: 36}},
+		{"admin", "rm once/b/", "", "b/", sdk.Amounts{Keys: 1}},
+		{"ann", "set a/sub/ --keys 3", "not set: ", "a/sub/", sdk.Amounts{Keys: 3}},
+	} {
+		got := c.runCommand(as(step.who, "auth quota "+step.command)...)
+		if got.code != 0 || !strings.Contains(got.err, step.says) || (step.says == "" && got.err != "") {
+			t.Fatalf("%s: exit code %d and the message %q, want 0 and %q", step.command, got.code, got.err, step.says)
+		}
+		if limits := limitsOf("admin", step.path); limits != step.want {
+			t.Fatalf("after %s, %s has the limits %+v, want %+v", step.command, step.path, limits, step.want)
+		}
+	}
+	const warning = "the quota of b/ does not limit the job records under once/b/"
+	if got := c.mustRun(as("admin", "status --check")...); !strings.Contains(got, warning) {
+		t.Errorf("the administrator's status lacks %q: %s", warning, got)
+	}
+	if got := c.mustRun(as("ann", "status")...); strings.Contains(got, warning) {
+		t.Errorf("a team's status names the quota of another team: %s", got)
+	}
+	if got := limitsOf("ann", "once/a/"); got.Keys != 50 {
+		t.Errorf("the team sees the limits %+v for its job records, want 50 keys", got)
+	}
+}

@@ -1,0 +1,94 @@
+package warnings
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/health"
+	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/internal/shellcmd"
+	"github.com/conch-lock/conch/rights"
+)
+
+// This file has the warnings about unsafe settings. They do not make a cluster unhealthy, because the health check must pass
+// after an upgrade, and during the restarts that change the settings.
+
+// maxPlainIdle is how long a port may accept plain connections without a warning after the cluster's last one.
+const maxPlainIdle = time.Hour
+
+// forPlainText returns a warning for each flag that still allows plain connections although no healthy node has had one for
+// maxPlainIdle. One node's idle port proves nothing, because the plain clients of another node may fail over to it. For the same
+// reason, only the default cell has these warnings: it knows all nodes.
+func forPlainText(s *api.StatusResponse) (list []Warning) {
+	if s.GetCell() != health.DefaultCell {
+		return nil
+	}
+	for _, port := range []struct {
+		flag       string
+		accepts    func(*api.PlainText) bool
+		idleMillis func(*api.PlainText) uint64
+	}{
+		{"--accept-plain-clients", (*api.PlainText).GetAcceptsClients, (*api.PlainText).GetClientsIdleMs},
+		{"--accept-plain-peers", (*api.PlainText).GetAcceptsPeers, (*api.PlainText).GetPeersIdleMs},
+	} {
+		var nodes []string
+		isInUse := false
+		for _, n := range nodesByName(s) {
+			if plain := n.GetPlainText(); n.GetHealthy() && port.accepts(plain) {
+				nodes = append(nodes, n.GetName())
+				isInUse = isInUse || port.idleMillis(plain) < uint64(maxPlainIdle.Milliseconds())
+			}
+		}
+		if len(nodes) > 0 && !isInUse {
+			list = append(list, Warning{Kind: "plaintext", Name: port.flag, Text: fmt.Sprintf(
+				"%s is still set on %s, but nothing has connected without TLS for over an hour: to require TLS, restart without this flag",
+				port.flag, strings.Join(nodes, ", "))})
+		}
+	}
+	return list
+}
+
+// ForJobQuotas returns a warning for each quota that limits the keys under a path, but not the records of the jobs under that
+// path. After MaxPerKind warnings, one more warning counts the remaining quotas.
+func ForJobQuotas(t *rights.Table) (list []Warning) {
+	if !t.Limits() {
+		return nil
+	}
+	omitted := 0
+	t.Each(rights.KeyQuota, "", func(_ string, x rights.Item) bool {
+		q := x.(*rights.Quota)
+		records, needsQuota := jobrecord.QuotaPath(q.Of)
+		switch {
+		case !needsQuota || !limitsKeys(q) || limitsKeys(t.Quota(records)):
+		case len(list) == MaxPerKind:
+			omitted++
+		default:
+			list = append(list, Warning{Kind: "job-quota", Name: q.Of, Text: fmt.Sprintf(
+				"the quota of %s does not limit the job records under %s: to limit them, set it again with %s",
+				quoteIfNeeded(q.Of), quoteIfNeeded(records), setQuotaCommand(q))})
+		}
+		return true
+	})
+	if omitted > 0 {
+		text := fmt.Sprintf("more quotas do not limit their job records (%d): see conch auth quota ls", omitted)
+		list = append(list, Warning{Kind: "job-quota", Text: text})
+	}
+	return list
+}
+
+func limitsKeys(q *rights.Quota) bool {
+	return q != nil && (q.Limits[rights.StoredKeys] > 0 || q.Limits[rights.KeyBytes] > 0)
+}
+
+// setQuotaCommand returns the command that sets a quota again. It repeats every limit, because the command replaces them all.
+func setQuotaCommand(q *rights.Quota) string {
+	flags := ""
+	for r, limit := range q.Limits {
+		if limit > 0 {
+			flags += fmt.Sprintf(" --%s=%d", strings.ReplaceAll(rights.Resource(r).Label(), "_", "-"), limit)
+		}
+	}
+	return shellcmd.Format("conch auth quota set %s"+flags, q.Of)
+}

@@ -1,0 +1,45 @@
+package warnings
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/rights"
+)
+
+func TestPlainTextWarningNeedsAnIdleHourOnAllNodes(t *testing.T) {
+	const hour = 3_600_000
+	node := func(healthy bool, clientsIdle, peersIdle uint64) *api.NodeStatus {
+		return &api.NodeStatus{Name: "n", Healthy: healthy, PlainText: &api.PlainText{
+			AcceptsClients: true, AcceptsPeers: true, ClientsIdleMs: clientsIdle, PeersIdleMs: peersIdle,
+		}}
+	}
+	clients, peers := "--accept-plain-clients", "--accept-plain-peers"
+	for name, c := range map[string]struct {
+		other *api.NodeStatus
+		want  []string
+	}{
+		"both ports are idle":        {node(true, hour, hour), []string{clients, peers}},
+		"a client has left recently": {node(true, hour-1, hour), []string{peers}},
+		"a peer is connected":        {node(true, hour, 0), []string{clients}},
+		"the other node is down":     {node(false, 0, 0), []string{clients, peers}},
+		"the other node needs TLS":   {&api.NodeStatus{Healthy: true}, []string{clients, peers}},
+	} {
+		var got []string
+		for _, w := range forPlainText(&api.StatusResponse{Cell: "default", Nodes: []*api.NodeStatus{node(true, hour, hour), c.other}}) {
+			got = append(got, w.Name)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got warnings about %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestJobQuotaHintRepeatsEveryLimit(t *testing.T) {
+	q := &rights.Quota{Of: "-a;b/", Limits: rights.Amounts{0, 1, 2, 3, 4, 5, 6}}
+	const want = "conch auth quota set --sessions 1 --locks 2 --waiting 3 --requests 4 --keys 5 --key-bytes 6 -- '-a;b/'"
+	if got := setQuotaCommand(q); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
