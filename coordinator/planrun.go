@@ -15,11 +15,44 @@ type runPlanner struct {
 	background func(f func(ctx context.Context))
 	logPanic   func(p any, c *service.Call)
 
-	mu sync.Mutex // allows one plan at a time, so that a cell's plans cannot occupy all CPUs
+	mu     sync.Mutex
+	queues map[string]*planQueue // by tenant; only for tenants with requests in progress
+}
+
+// planQueue allows one plan at a time for a tenant. One tenant's plans can thus neither occupy all CPUs, nor delay another tenant.
+type planQueue struct {
+	running  sync.Mutex
+	requests int // running and waiting requests; guarded by runPlanner.mu
+}
+
+// awaitTurn waits until the tenant has no other plan in progress. The caller must call done after its plan.
+func (r *runPlanner) awaitTurn(tenant string) (done func()) {
+	r.mu.Lock()
+	if r.queues == nil {
+		r.queues = map[string]*planQueue{}
+	}
+	queue := r.queues[tenant]
+	if queue == nil {
+		queue = &planQueue{}
+		r.queues[tenant] = queue
+	}
+	queue.requests++
+	r.mu.Unlock()
+	queue.running.Lock()
+	return func() {
+		queue.running.Unlock()
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		queue.requests--
+		if queue.requests == 0 {
+			delete(r.queues, tenant)
+		}
+	}
 }
 
 // plan implements [service.Config.PlanRun].
 func (r *runPlanner) plan(c *service.Call, q *api.PlanRunRequest, record *api.KeyValue, clock *api.CellClock) {
+	tenant := c.Tenant()
 	r.background(func(ctx context.Context) {
 		defer func() {
 			if p := recover(); p != nil {
@@ -27,8 +60,8 @@ func (r *runPlanner) plan(c *service.Call, q *api.PlanRunRequest, record *api.Ke
 				c.Reject(refusal.Internal(p))
 			}
 		}()
-		r.mu.Lock()
-		defer r.mu.Unlock()
+		done := r.awaitTurn(tenant)
+		defer done()
 		if ctx.Err() != nil || c.Over() {
 			c.Reject(refusal.Stopping())
 			return

@@ -3,19 +3,25 @@ package cron
 import (
 	"errors"
 	"fmt"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// maxExpressionBytes limits an expression, because every recorded run stores a copy.
-const maxExpressionBytes = 512
+// MaxExpressionBytes limits an expression, because every recorded run stores a copy.
+const MaxExpressionBytes = 512
 
 // valueSet has bit n set if the value n matches.
 type valueSet uint64
 
 func (s valueSet) has(n int) bool { return s&(1<<n) != 0 }
+
+// distanceToNext returns the distance from n to the next value in the set, or to end if there is none.
+func (s valueSet) distanceToNext(n, end int) int {
+	return min(bits.TrailingZeros64(uint64(s>>n)), end-n)
+}
 
 // field describes one of the five fields of an expression.
 type field struct {
@@ -49,10 +55,16 @@ var macros = map[string]string{
 // Parse returns the schedule of an expression in a time zone. The expression has five fields, or is a macro such as @daily. The error
 // gives the reason and the remedy, but does not repeat the expression.
 func Parse(expression string, zone *time.Location) (*Schedule, error) {
-	words := strings.Fields(expression)
+	var words []string
+	for word := range strings.FieldsSeq(expression) {
+		words = append(words, word)
+		if len(words) > MaxExpressionBytes { // The expression is too long in any case.
+			break
+		}
+	}
 	s := &Schedule{text: strings.Join(words, " "), zone: zone}
-	if len(s.text) > maxExpressionBytes {
-		return nil, fmt.Errorf("must be at most %d bytes long", maxExpressionBytes)
+	if len(s.text) > MaxExpressionBytes {
+		return nil, fmt.Errorf("must be at most %d bytes long", MaxExpressionBytes)
 	}
 	words, err := expandFields(words)
 	if err != nil {

@@ -33,9 +33,11 @@ type Schedule struct {
 func (s *Schedule) String() string { return s.text }
 
 // Next returns the first due time after t, in UTC.
-func (s *Schedule) Next(t time.Time) time.Time {
-	t = t.UTC()
-	limit := t.Add(horizon)
+func (s *Schedule) Next(t time.Time) time.Time { return s.nextBefore(t.UTC(), t.UTC().Add(horizon)) }
+
+// nextBefore returns the first due time after t. If there is none before limit, it may instead return a time within maxOffset of limit.
+// Both times are in UTC, and limit is more than maxOffset after t.
+func (s *Schedule) nextBefore(t, limit time.Time) time.Time {
 	if s.followsClock {
 		return s.nextOnClock(t.Add(time.Nanosecond), limit)
 	}
@@ -65,8 +67,17 @@ func (s *Schedule) nextOnClock(t, limit time.Time) time.Time {
 
 // Latest returns the last due time at or before t, in UTC. It is a binary search with Next, so that the two always agree.
 func (s *Schedule) Latest(t time.Time) time.Time {
-	dueSince := func(secondsAgo int) time.Time { return s.Next(t.Add(-time.Duration(secondsAgo) * time.Second)) }
-	return dueSince(sort.Search(int(horizon/time.Second), func(secondsAgo int) bool { return !dueSince(secondsAgo).After(t) }))
+	t = t.UTC()
+	before := func(seconds int) time.Time { return t.Add(-time.Duration(seconds) * time.Second) }
+	end := t // There is no due time between end and t, so no step of the search visits that time again.
+	return s.Next(before(sort.Search(int(horizon/time.Second), func(secondsAgo int) bool {
+		from := before(secondsAgo)
+		if s.nextBefore(from, end.Add(2*maxOffset)).After(end) {
+			end = from
+			return false
+		}
+		return true
+	})))
 }
 
 // nextMatch returns the first matching wall time from wall on, or limit if there is none before limit.
@@ -79,9 +90,9 @@ func (s *Schedule) nextMatch(wall, limit time.Time) time.Time {
 		case !s.matchesDay(wall):
 			wall = wall.Truncate(day).Add(day)
 		case !s.hours.has(wall.Hour()):
-			wall = wall.Truncate(time.Hour).Add(time.Hour)
+			wall = wall.Truncate(time.Hour).Add(time.Duration(s.hours.distanceToNext(wall.Hour(), 24)) * time.Hour)
 		case !s.minutes.has(wall.Minute()):
-			wall = wall.Add(time.Minute)
+			wall = wall.Add(time.Duration(s.minutes.distanceToNext(wall.Minute(), 60)) * time.Minute)
 		default:
 			return wall
 		}

@@ -24,6 +24,7 @@ func countMissed(old, current Schedule, from, to time.Time) int {
 	case old.hasPeriodsOf(current):
 		return current.Between(from, to)
 	}
+	to = limitCountedSpan(from, to)
 	oldDue, currentDue := from, current.Period(from.Add(-time.Nanosecond)).End
 	unchanged, changed := 0, 0 // the lowest counts so far, if the change is still to come and if it has happened
 	for range 2 * maxCountedPeriods {

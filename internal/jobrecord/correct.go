@@ -20,6 +20,7 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 	}
 	skewLimit := Schedule{Every: r.every()}
 	var moved map[int]bool // by index in Runs
+	crons := cronCache{}
 	// Only a foreign writer stores more than MaxRuns runs, and moving each of them would evaluate a cron expression.
 	for i := max(0, len(r.Runs)-MaxRuns); i < len(r.Runs); i++ {
 		run := &r.Runs[i]
@@ -30,7 +31,7 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 			}
 			// The rest of the correction may be a wrong clock setting that is undone later.
 			run.MovedMillis += ran.Sub(counted).Milliseconds()
-			run.shiftTimes(r.scheduleOf(run, zone), ran.Sub(counted), ran)
+			run.shiftTimes(r.scheduleOf(run, zone, crons), ran.Sub(counted), ran)
 			if moved == nil {
 				moved = map[int]bool{}
 			}
@@ -38,14 +39,21 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 		}
 	}
 	if moved != nil && !IsFloating(r) {
-		r.recountPeriods(zone, moved)
+		r.recountPeriods(zone, moved, crons)
 	}
 }
 
+// cronCache holds the schedules that one correction has parsed, by expression and time zone. An invalid schedule has no due times.
+type cronCache map[[2]string]Schedule
+
 // scheduleOf reconstructs the schedule of one of the record's runs. The record has Every and At only for the last run, so an
 // earlier run whose period has another length counts as floating.
-func (r *Record) scheduleOf(run *Run, zone *time.Location) Schedule {
-	if s, ok := r.recordedCron(run); ok {
+func (r *Record) scheduleOf(run *Run, zone *time.Location, crons cronCache) Schedule {
+	key := [2]string{run.Cron, run.Zone}
+	if _, ok := crons[key]; !ok {
+		crons[key], _ = r.recordedCron(run)
+	}
+	if s := crons[key]; s.cron != nil {
 		return s
 	}
 	length, daylightSaving := run.End.Sub(run.Begin), time.Duration(0)
@@ -87,9 +95,14 @@ func (r *Run) correctedStart(s Schedule, by time.Duration, now time.Time) (count
 	return counted, ran
 }
 
+// maxRecountedCronGaps limits how many gaps of a cron schedule one correction counts again, because each count visits up to 2,000 due
+// times. It applies separately to the gaps between moved runs, which hardly change, and to the gaps next to the other runs.
+const maxRecountedCronGaps = 4
+
 // recountPeriods recomputes the missed periods before and after each moved run, and keeps only the last run of each period.
-func (r *Record) recountPeriods(zone *time.Location, moved map[int]bool) {
+func (r *Record) recountPeriods(zone *time.Location, moved map[int]bool, crons cronCache) {
 	var runs []Run
+	innerGaps, outerGaps := 0, 0 // the gaps so far between two moved runs, and next to a run that has not moved
 	for i, run := range r.Runs {
 		n := len(runs)
 		switch {
@@ -98,7 +111,17 @@ func (r *Record) recountPeriods(zone *time.Location, moved map[int]bool) {
 			run.Missed, run.Paused, run.Attempt = runs[n-1].Missed, runs[n-1].Paused, runs[n-1].Attempt+1
 			runs = runs[:n-1]
 		case moved[i-1] || moved[i]:
-			old, current := r.scheduleOf(&r.Runs[i-1], zone), r.scheduleOf(&r.Runs[i], zone)
+			old, current := r.scheduleOf(&r.Runs[i-1], zone, crons), r.scheduleOf(&r.Runs[i], zone, crons)
+			if (old.cron != nil || current.cron != nil) && run.Begin.After(runs[n-1].End) {
+				gaps := &outerGaps
+				if moved[i-1] && moved[i] {
+					gaps = &innerGaps
+				}
+				*gaps++
+				if *gaps > maxRecountedCronGaps {
+					break
+				}
+			}
 			run.Missed = max(0, countMissed(old, current, runs[n-1].End, run.Begin)-run.Paused)
 		}
 		runs = append(runs, run)

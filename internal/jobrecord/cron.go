@@ -16,6 +16,8 @@ const (
 	maxDefaultGrace = 10 * time.Minute
 	// maxCountedPeriods limits a count of periods that has to visit each due time.
 	maxCountedPeriods = 1000
+	// maxCountedSpan limits the time that such a count covers, because the search for a rare due time visits each month.
+	maxCountedSpan = 200 * MaxEvery
 	// maxZoneBytes limits the name of a time zone.
 	maxZoneBytes = 64
 )
@@ -85,10 +87,19 @@ func (s Schedule) firstDue(t time.Time) time.Time { return s.cron.Next(t.Add(-ti
 // countCronPeriods implements Between for a cron schedule.
 func (s Schedule) countCronPeriods(from, to time.Time) int {
 	n := 0
+	to = limitCountedSpan(from, to)
 	for end := s.cron.Next(s.firstDue(from)); !end.After(to) && n < maxCountedPeriods; end = s.cron.Next(end) {
 		n++
 	}
 	return n
+}
+
+// limitCountedSpan returns the end of a count of periods that should reach from one time to another.
+func limitCountedSpan(from, to time.Time) time.Time {
+	if to.Sub(from) > maxCountedSpan {
+		return from.Add(maxCountedSpan)
+	}
+	return to
 }
 
 // isCronPeriodDue reports whether the period p of a cron schedule needs a run. The job must have a run.

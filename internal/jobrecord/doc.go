@@ -1,6 +1,7 @@
 // Package jobrecord defines the record of a periodic job, which is stored as JSON in the key once/NAME, and the rules for periods,
 // pauses and missed runs. Clients write the record through package sdk/once, whose comment explains the rules. Servers read the
-// record for metrics and warnings.
+// record for metrics, warnings and the web UI. A record is untrusted input: limits.go limits its size before it is decoded, and every
+// count of periods has a limit.
 //
 // sdk/once exports the types of this package as aliases, so their methods are public API. Operations for Conch's own use are
 // functions instead.

@@ -104,14 +104,17 @@ func (r *Run) At(called time.Time, cell Clock) {
 func (r Run) Succeeded() bool { return r.Exit != nil && *r.Exit == 0 }
 
 // Parse decodes a record. Empty input is an empty record. Parse rejects a value that another program wrote, so that
-// a run never overwrites it.
+// a run never overwrites it. It also rejects a value that is too large or has too many runs, before it decodes that value.
 func Parse(value []byte) (Record, error) {
 	var r storedRecord
 	if len(value) == 0 {
 		return Record{}, nil
 	}
+	if err := checkLimits(value); err != nil {
+		return Record{}, fmt.Errorf("%w: %w", errNoRecord, err)
+	}
 	if err := json.Unmarshal(value, &r); err != nil {
-		return Record{}, fmt.Errorf("not a job record: %w", err)
+		return Record{}, fmt.Errorf("%w: %w", errNoRecord, shortenError(err))
 	}
 	var fields map[string]json.RawMessage
 	if r.EveryMillis == 0 && json.Unmarshal(value, &fields) == nil && len(r.Runs) == 0 {
@@ -124,9 +127,9 @@ func Parse(value []byte) (Record, error) {
 	}
 	switch {
 	case r.EveryMillis <= 0 || r.EveryMillis > maxRecordedEvery.Milliseconds():
-		return Record{}, fmt.Errorf("not a job record: every_ms %d is not a valid period", r.EveryMillis)
+		return Record{}, fmt.Errorf("%w: every_ms %d is not a valid period", errNoRecord, r.EveryMillis)
 	case r.AtMillis != nil && (*r.AtMillis < 0 || *r.AtMillis >= (24*time.Hour).Milliseconds()):
-		return Record{}, fmt.Errorf("not a job record: at_ms %d is not a valid time of day", *r.AtMillis)
+		return Record{}, fmt.Errorf("%w: at_ms %d is not a valid time of day", errNoRecord, *r.AtMillis)
 	}
 	parsed := Record{EveryMillis: r.EveryMillis, AtMillis: r.AtMillis, version: r.Version}
 	parsed.setRuns(r.Runs)
@@ -327,7 +330,7 @@ func (r *Record) Put(s Schedule, run Run) {
 	r.Runs = r.Runs[max(0, len(r.Runs)-keep):]
 }
 
-// Encode returns the record in the format that Parse reads.
+// Encode returns the record in the format that Parse reads. It fails if the record exceeds the limits of Parse.
 func (r *Record) Encode() ([]byte, error) {
 	stored := storedRecord{Version: formatVersion, EveryMillis: r.EveryMillis, AtMillis: r.AtMillis}
 	for _, run := range r.Runs {
@@ -336,7 +339,14 @@ func (r *Record) Encode() ([]byte, error) {
 	if r.Pause != nil {
 		stored.Runs = append(stored.Runs, pauseEntry(r.Pause, r.Last()))
 	}
-	return json.Marshal(stored)
+	value, err := json.Marshal(stored)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkLimits(value); err != nil {
+		return nil, fmt.Errorf("cannot store the job's record: %w", err)
+	}
+	return value, nil
 }
 
 // EndRun records that a run ended after the given time. exit is nil if the outcome is unknown. EndRun returns false if the record

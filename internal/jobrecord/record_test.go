@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conch-lock/conch/internal/testing/jobfuzz"
 )
 
 // parsed are values of a job's key, and what Parse says about them.
@@ -32,8 +34,8 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that no record value makes a call or a listing panic or hang, because any client can write the key of a
-// job.
+// FuzzParse checks that no record value makes a call or a listing panic, or take much time or memory, because any client can write the
+// key of a job.
 func FuzzParse(f *testing.F) {
 	for value, problem := range parsed {
 		if _, err := Parse([]byte(value)); problem == "" && err != nil {
@@ -41,24 +43,37 @@ func FuzzParse(f *testing.F) {
 		}
 		f.Add([]byte(value))
 	}
-	now := time.Date(2026, 3, 14, 1, 0, 0, 0, time.UTC)
+	for _, value := range jobfuzz.Seeds() {
+		f.Add([]byte(value))
+	}
 	f.Fuzz(func(t *testing.T, value []byte) {
-		r, err := Parse(value)
-		if err != nil {
-			return
-		}
-		r.Correct(time.UTC, Clock{Now: now, Moved: time.Hour})
-		r.Missed(now)
-		if s, ok := Summarize(r); ok {
-			s.Problem(now, false)
-		}
-		if r.Last() != nil {
-			ExtraRun(&r, LastSchedule(&r, time.UTC), now)
-		}
-		for _, s := range []Schedule{{Every: time.Second, Floating: true}, {Every: 24 * time.Hour}} {
-			if run, due := r.Next(s, now, true); due && run.Attempt == 1 && !run.End.After(now) {
-				t.Errorf("a call at %v starts a run for %v", now, run.Period)
-			}
-		}
+		jobfuzz.CheckCost(t, func() { useRecord(t, value, Clock{Now: jobfuzz.Now, Moved: jobfuzz.Moved}) })
 	})
+}
+
+// useRecord does everything with a value that servers and clients do.
+func useRecord(t *testing.T, value []byte, clock Clock) {
+	now := clock.Now
+	r, err := Parse(value)
+	if err != nil {
+		if n := len(err.Error()); n > 2*maxDecodeErrorBytes {
+			t.Errorf("the error has %d bytes, want at most %d", n, 2*maxDecodeErrorBytes)
+		}
+		return
+	}
+	r.Correct(time.UTC, clock)
+	r.Missed(now)
+	if s, ok := Summarize(r); ok {
+		s.Problem(now, false)
+		last := s.Last()
+		if n := len(last.Host + last.User + last.Under + last.Cron + last.Zone + last.Stderr); n > 2<<10 {
+			t.Errorf("the summary keeps %d bytes of text, want at most 2 KiB", n)
+		}
+		ExtraRun(&r, LastSchedule(&r, time.UTC), now)
+	}
+	for _, s := range []Schedule{{Every: time.Second, Floating: true}, {Every: 24 * time.Hour}} {
+		if run, due := r.Next(s, now, true); due && run.Attempt == 1 && !run.End.After(now) {
+			t.Errorf("a call at %v starts a run for %v", now, run.Period)
+		}
+	}
 }

@@ -79,7 +79,7 @@ func (s Schedule) Period(t time.Time) Period {
 	return Period{s.periodBegin(n), s.periodBegin(n + 1)}
 }
 
-// Between counts the whole periods between two times. With a cron expression, it stops counting at 1,000.
+// Between counts the whole periods between two times. With a cron expression, it stops counting at 1,000 periods or 200 years.
 func (s Schedule) Between(from, to time.Time) int {
 	if s.cron != nil {
 		return s.countCronPeriods(from, to)

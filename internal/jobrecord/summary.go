@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/conch-lock/conch/internal/cron"
 )
+
+// maxLockNameBytes is the length of the longest lock or election name.
+const maxLockNameBytes = 512
 
 // A job without a recorded grace time gets impliedGrace if its period is longer than that and at most maxImpliedGracePeriod, and its
 // last run started within maxPunctualDelay of its period. Other such jobs are called at an unknown time within their periods.
@@ -16,7 +21,7 @@ const (
 
 // Summary is what monitoring needs to know about a job. It is much smaller than the job's record.
 type Summary struct {
-	// Record contains only the last run and the pause.
+	// Record contains only the last run, without its standard error, and the pause. Each text has a limited length.
 	Record
 	// NextPeriod is the start of the first period that has no run and does not overlap a pause.
 	NextPeriod time.Time
@@ -35,12 +40,14 @@ func Summarize(r Record) (s Summary, ok bool) {
 		return s, false
 	}
 	s = Summary{Record: r, NextPeriod: r.nextPeriodBegin()}
-	s.Runs = []Run{*r.Last()}
+	s.Runs = []Run{shortenRun(*r.Last())}
 	if grace := r.effectiveGrace(); grace > 0 {
 		s.LateAfter = s.NextPeriod.Add(grace)
 	}
 	if r.Pause != nil {
-		s.MissedPeriods = r.Pause.Missed
+		pause := *r.Pause
+		pause.User, pause.Reason = clonePrefix(pause.User, maxTextBytes), clonePrefix(pause.Reason, maxTextBytes)
+		s.Pause, s.MissedPeriods = &pause, pause.Missed
 	}
 	for i, run := range r.Runs {
 		s.MissedPeriods += run.Missed
@@ -52,6 +59,22 @@ func Summarize(r Record) (s Summary, ok bool) {
 		}
 	}
 	return s, true
+}
+
+// shortenRun drops a run's standard error, and cuts its other texts to the lengths that clients write.
+func shortenRun(run Run) Run {
+	run.Host, run.User = clonePrefix(run.Host, maxTextBytes), clonePrefix(run.User, maxTextBytes)
+	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
+	run.Zone, run.Stderr = clonePrefix(run.Zone, maxZoneBytes), ""
+	return run
+}
+
+// clonePrefix returns at most n bytes of s, and does not keep the rest of s in memory.
+func clonePrefix(s string, n int) string {
+	if len(s) <= n {
+		return s
+	}
+	return strings.Clone(s[:n])
 }
 
 // effectiveGrace returns how long after nextPeriodBegin the next run may start, or 0 if the time of the job's calls is unknown.

@@ -30,7 +30,7 @@ const MaxRuns = jobrecord.MaxRuns
 //
 // Methods:
 //
-//	Between(from, to time.Time) int          // counts the whole periods between two times; with cron, at most 1,000
+//	Between(from, to time.Time) int          // counts the whole periods between two times; with cron, up to 1,000 or 200 years
 //	Called(caller, cell time.Time) time.Time // returns the effective time of a call, with the caller's clock skew capped
 //	Check() error                            // returns an error if the schedule is invalid
 //	Cron() string                            // returns the cron expression, or ""
@@ -131,5 +131,5 @@ func ParseCron(expression string, zone *time.Location) (Schedule, error) {
 func Key(job string) string { return jobrecord.KeyPrefix + job }
 
 // Parse decodes a record. Empty input is an empty record. Parse rejects a value that another program wrote, so that
-// a run never overwrites it.
+// a run never overwrites it. It also rejects a value of more than 512 KiB or 100 runs.
 func Parse(value []byte) (Record, error) { return jobrecord.Parse(value) }

@@ -1,0 +1,74 @@
+package jobrecord
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+)
+
+// largestRecord returns a record in which every text has its greatest length, and consists of bytes that JSON escapes.
+func largestRecord() Record {
+	escaped := func(n int) string { return strings.Repeat("<", n) }
+	at, exit := time.Date(2026, 3, 14, 1, 0, 0, 123456789, time.FixedZone("", 3600)), -1<<31
+	r := Record{EveryMillis: 60_000}
+	for range MaxRuns {
+		r.Runs = append(r.Runs, Run{
+			Period: Period{at, at.Add(time.Minute)}, Missed: 1 << 30, Paused: 1 << 30, Attempt: 1 << 30, Token: 1 << 63,
+			Under: escaped(512), Host: escaped(256), User: escaped(256), Started: at, Ended: &at, Exit: &exit, Called: at,
+			MovedMillis: 1 << 40, Done: true, Cron: strings.Repeat("1", 512), Zone: strings.Repeat("z", 64), GraceMillis: 1 << 34,
+			MaxAttempts: 1 << 30,
+		})
+	}
+	r.Last().Stderr = escaped(MaxStderrBytes)
+	StartPause(&r, at, 0, escaped(256), escaped(256))
+	return r
+}
+
+func TestLargestRecordLeavesSpaceForLaterFields(t *testing.T) {
+	r := largestRecord()
+	value, err := r.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	host, _ := json.Marshal(r.Last().Host)
+	replaced := `{"replaced":{"host":` + string(host) + `,"started":"2026-03-14T01:00:00.123456789+01:00","exit":-2147483648},"begin"`
+	declared := `{"declared":{"cron":"` + r.Last().Cron + `","tz":"` + r.Last().Zone + `","grace_ms":600000,"since":"2027-01-04T10:12:00Z"},`
+	extended := declared + strings.ReplaceAll(string(value[1:]), `{"begin"`, replaced)
+	t.Logf("%d bytes, and %d bytes with later fields", len(value), len(extended))
+	if parsed, err := Parse([]byte(extended)); err != nil || len(parsed.Runs) != MaxRuns {
+		t.Errorf("got %d runs and the error %v, want %d runs", len(parsed.Runs), err, MaxRuns)
+	}
+}
+
+func TestParseLimits(t *testing.T) {
+	const start = `{"every_ms":1000,`
+	for want, c := range map[string]struct {
+		build func(n int) string
+		limit int
+	}{
+		"exceed the limit of 524288": {func(n int) string { return start + strings.Repeat(" ", n-len(start)-6) + `"x":0}` }, MaxBytes},
+		"more than 100 runs":         {func(n int) string { return start + `"RUNS":[{}` + strings.Repeat(",{}", n-1) + "]}" }, 100},
+		"more than 4096 JSON values": {func(n int) string { return start + `"x":0` + strings.Repeat(`,"x":0`, n-2) + "}" }, 4096},
+		"more than 16 levels deep": {
+			func(n int) string { return start + `"x":` + strings.Repeat("[", n-1) + strings.Repeat("]", n-1) + "}" }, 16,
+		},
+	} {
+		if _, err := Parse([]byte(c.build(c.limit))); err != nil {
+			t.Errorf("%s: a value at the limit is rejected: %v", want, err)
+		}
+		if _, err := Parse([]byte(c.build(c.limit + 1))); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("above the limit, got %v, want %q", err, want)
+		}
+	}
+	if _, err := Parse([]byte(start + `"x":"` + strings.Repeat(`\"[{,\\`, 5000) + `"}`)); err != nil {
+		t.Errorf("the contents of a string count against the limits: %v", err)
+	}
+}
+
+func TestEncodeRejectsWhatParseRejects(t *testing.T) {
+	r := Record{EveryMillis: 1000, Runs: []Run{{Host: strings.Repeat("<", MaxBytes/5)}}}
+	if _, err := r.Encode(); err == nil || !strings.Contains(err.Error(), "exceed the limit") {
+		t.Errorf("got %v, want an error about the size", err)
+	}
+}
