@@ -9,8 +9,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestJobMetrics checks that job records appear in the metrics. Values that conch did not write are ignored and cause no
-// failure.
+// TestJobMetrics checks that job records appear in the metrics. A value that conch did not write is reported as invalid.
 func TestJobMetrics(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
@@ -27,6 +26,8 @@ func TestJobMetrics(t *testing.T) {
 		`conch_job_last_run_failed{name="nightly/backup"} 1`,
 		`conch_job_failed_runs{name="nightly/backup"} 2`,
 		`conch_job_missed_periods{name="nightly/backup"} 2`,
+		`conch_job_record_invalid{name="other"} 1`,
+		`conch_job_monitoring_incomplete 0`,
 	} {
 		if !strings.Contains(body, line+"\n") {
 			t.Errorf("the metrics lack %s", line)
@@ -71,6 +72,20 @@ func TestLateJobIsInMetricsAndStatus(t *testing.T) {
 	want := "job strict is late for its run of " + due.Format(time.DateTime) + " UTC"
 	if list := status.GetJobWarnings(); len(list) != 1 || !strings.HasPrefix(list[0].GetText(), want) {
 		t.Errorf("the job warnings are %v, want only %q", list, want)
+	}
+}
+
+func TestPlanDoesNotWaitForAnotherTenant(t *testing.T) {
+	planner := &runPlanner{}
+	doneA := planner.awaitTurn("team-a")
+	doneB := planner.awaitTurn("team-b")
+	if planner.queues["team-a"].running.TryLock() {
+		t.Error("a second plan of team-a could start during the first")
+	}
+	doneA()
+	doneB()
+	if len(planner.queues) != 0 {
+		t.Errorf("%d queues remain, want none", len(planner.queues))
 	}
 }
 

@@ -2,47 +2,203 @@ package page
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
+	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/internal/jobrecord"
 )
 
 const (
-	// jobsView provides the state of all jobs or, if the request has a name, of one job. The browser reads the jobs' records itself.
+	// jobsView shows one page of the jobs or, if the request has a name, one job with its runs.
 	jobsView = "jobs"
-	// maxJobRows is how many jobs the list shows.
-	maxJobRows = 500
+	// jobsPerPage is how many jobs a page of the list has, regardless of the request's number of rows.
+	jobsPerPage = 500
+	// tabJobParseTime limits the time that one update of a tab spends on changed job records. The browser reconnects after 3 s of silence.
+	tabJobParseTime = 500 * time.Millisecond
 )
 
-// jobRow has the facts about a job that follow from its schedule, so that the browser needs no rules for them.
+// jobRow is a job's summary. If the job's record is invalid, only Name, Invalid and Problem are set. Times are Unix milliseconds.
 type jobRow struct {
+	Name    string `json:"name"`
+	Invalid bool   `json:"invalid,omitempty"`
 	Problem string `json:"problem,omitempty"`
-	NextDue int64  `json:"next,omitempty"` // in Unix milliseconds; 0 during a pause without an end
+
+	EveryMillis int64  `json:"every,omitempty"`
+	AtMillis    *int64 `json:"at,omitempty"`
+	Cron        string `json:"cron,omitempty"`
+	Zone        string `json:"tz,omitempty"`
+	GraceMillis int64  `json:"grace,omitempty"`
+	NextDue     int64  `json:"next,omitempty"` // 0 during a pause without an end
+
+	Last          *jobRunRow   `json:"last,omitempty"`
+	FailedRuns    int          `json:"failed,omitempty"`
+	MissedPeriods int          `json:"missed,omitempty"`
+	Pause         *jobPauseRow `json:"pause,omitempty"` // nil unless the job is paused now
+}
+
+// jobRunRow is one run of a job. Times are Unix milliseconds.
+type jobRunRow struct {
+	Due         int64  `json:"due"`
+	Started     int64  `json:"started"`
+	Ended       int64  `json:"ended,omitempty"`
+	Result      string `json:"result"` // running, lost, ended, succeeded or "exit code N"
+	Failed      bool   `json:"failed,omitempty"`
+	Host        string `json:"host,omitempty"`
+	Attempt     int    `json:"attempt,omitempty"`
+	MaxAttempts int    `json:"attempts,omitempty"`
+	Missed      int    `json:"missed,omitempty"` // periods without a run before this run
+	Stderr      string `json:"stderr,omitempty"` // only in the view of one job
+}
+
+// jobPauseRow is an active pause. Times are Unix milliseconds.
+type jobPauseRow struct {
+	From   int64  `json:"from"`
+	Until  int64  `json:"until,omitempty"` // 0 if the pause has no end
+	User   string `json:"user,omitempty"`
+	Reason string `json:"reason,omitempty"`
+}
+
+// jobsState is what a tab in the view of jobs shows. The tab's goroutine computes it outside the event loop.
+type jobsState struct {
+	updated time.Time
+	jobs    table
+	notice  string // says which jobs a limit has left out
+	runs    table  // only in the view of one job
+	runsOf  jobindex.Job
 }
 
 // updateJobs keeps the jobs of a tab that shows them up to date. It must not be called on the event loop.
 func (p *Page) updateJobs(ctx context.Context, t *tab) {
-	if t.request.View == jobsView && p.cfg.Jobs != nil && time.Since(t.jobsUpdated) >= warningInterval {
-		t.jobs, t.jobsUpdated = jobTable(p.cfg.Jobs.Refresh(ctx, warningInterval), &t.request), time.Now()
+	q, state := &t.request, &t.jobs
+	if q.View != jobsView || p.cfg.Jobs == nil || time.Since(state.updated) < warningInterval {
+		return
+	}
+	s := p.cfg.Jobs.Read(ctx, jobindex.Query{
+		MaxAge:    warningInterval,
+		ParseTime: tabJobParseTime,
+		IsVisible: func(name string) bool { return (q.Name == "" || name == q.Name) && q.visiblePart.showsJob(name) },
+	})
+	state.updated, state.jobs, state.notice = time.Now(), jobTable(s, q), ""
+	for _, w := range warnings.ForUnmonitoredJobs(s) {
+		state.notice = w.Text
+	}
+	if s.Unparsed > 0 {
+		state.notice = fmt.Sprintf("reading the remaining jobs (%d)", s.Unparsed)
+	}
+	switch {
+	case q.Name == "" || len(s.Jobs) == 0 || s.Jobs[0].Invalid != nil:
+		state.runs, state.runsOf = table{}, jobindex.Job{}
+	case s.Jobs[0] != state.runsOf:
+		if runs, ok := p.cfg.Jobs.ReadRuns(ctx, q.Name); ok {
+			state.runs, state.runsOf = jobRunTable(runs, s.Jobs[0]), s.Jobs[0]
+		}
 	}
 }
 
-func jobTable(s *jobindex.Snapshot, q *Request) *table {
-	result := &table{}
-	for _, j := range s.Jobs {
-		if (q.Name != "" && j.Name != q.Name) || !q.visiblePart.showsJob(j.Name) {
-			continue
+// addTo adds the state to a frame.
+func (s *jobsState) addTo(f *frame) {
+	jobs, runs := s.jobs, s.runs
+	f.tables[jobsView], f.tables["runs"], f.objects["jobsNotice"] = &jobs, &runs, s.notice
+}
+
+// jobTable returns the requested page of the jobs that match the request's search. If the page starts beyond the end, jobTable returns
+// the last page.
+func jobTable(s *jobindex.Snapshot, q *Request) table {
+	jobs := s.Jobs
+	if words := strings.Fields(q.search()); len(words) > 0 && q.Name == "" {
+		jobs = slices.DeleteFunc(slices.Clone(jobs), func(j jobindex.Job) bool { return !jobMatches(j, s.Now, words) })
+	}
+	result := table{total: len(jobs), firstRow: q.First}
+	if q.First >= len(jobs) {
+		result.firstRow = max(0, len(jobs)-1) / jobsPerPage * jobsPerPage
+	}
+	seen := map[string]bool{} // Names that are not UTF-8 may look alike, and the keys of rows must differ.
+	for _, j := range jobs[result.firstRow:min(len(jobs), result.firstRow+jobsPerPage)] {
+		if row := newJobRow(j, s.Now); !seen[row.Name] {
+			seen[row.Name] = true
+			result.add(row.Name, row)
 		}
-		result.total++
-		if result.total > maxJobRows {
-			continue
-		}
-		row := jobRow{Problem: j.Problem(s.Now, j.Running)}
-		if !j.Paused(s.Now) || !j.Pause.Indefinite() {
-			row.NextDue = j.NextPeriod.UnixMilli()
-		}
-		result.add(strings.ToValidUTF8(j.Name, "\uFFFD"), row)
 	}
 	return result
+}
+
+// jobMatches reports whether each word occurs in the job's name, its last host or its state. The words are in lower case.
+func jobMatches(j jobindex.Job, now time.Time, words []string) bool {
+	text := j.Name + " " + j.Problem(now)
+	if j.Invalid == nil {
+		text += " " + j.Last().Host
+		if j.Paused(now) {
+			text += " paused"
+		}
+		if j.IsLate(now) {
+			text += " late"
+		}
+		if j.LastRunFailed(j.Running) {
+			text += " failed"
+		}
+	}
+	text = strings.ToLower(text)
+	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
+}
+
+func newJobRow(j jobindex.Job, now time.Time) jobRow {
+	row := jobRow{Name: strings.ToValidUTF8(j.Name, "\uFFFD"), Invalid: j.Invalid != nil, Problem: j.Problem(now)}
+	if row.Invalid {
+		return row
+	}
+	last := j.Last()
+	lastRow := newJobRunRow(last, j.Running)
+	row.EveryMillis, row.AtMillis, row.Cron, row.Zone, row.GraceMillis = j.EveryMillis, j.AtMillis, last.Cron, last.Zone, last.GraceMillis
+	row.Last, row.FailedRuns, row.MissedPeriods = &lastRow, j.FailedRuns(j.Running), j.MissedPeriods
+	row.NextDue = j.NextPeriod.UnixMilli()
+	if j.Paused(now) {
+		pause := j.Pause
+		row.Pause = &jobPauseRow{From: pause.From.UnixMilli(), Until: pause.Until.UnixMilli(), User: pause.User, Reason: pause.Reason}
+		if pause.Indefinite() {
+			row.NextDue, row.Pause.Until = 0, 0
+		}
+	}
+	return row
+}
+
+// jobRunTable returns a job's runs, the newest first. runs may be newer than the job's summary.
+func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
+	result := table{total: len(runs)}
+	hasStderr := false
+	for i, run := range slices.Backward(runs) {
+		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || run.Token != j.Last().Token))
+		if !hasStderr && run.Stderr != "" {
+			row.Stderr, hasStderr = run.Stderr[max(0, len(run.Stderr)-jobrecord.MaxStderrBytes):], true
+		}
+		result.add(fmt.Sprint(i), row)
+	}
+	return result
+}
+
+// newJobRunRow describes a run. holdsLock says that the run, if it has not ended, is still in progress.
+func newJobRunRow(run *jobrecord.Run, holdsLock bool) jobRunRow {
+	row := jobRunRow{
+		Due: run.Begin.UnixMilli(), Started: run.Started.UnixMilli(), Host: jobrecord.TruncateText(run.Host),
+		Attempt: run.Attempt, MaxAttempts: run.MaxAttempts, Missed: run.Missed,
+	}
+	if run.Ended != nil {
+		row.Ended = run.Ended.UnixMilli()
+	}
+	switch {
+	case run.Succeeded():
+		row.Result = "succeeded"
+	case run.Exit != nil:
+		row.Result, row.Failed = fmt.Sprintf("exit code %d", *run.Exit), true
+	case run.Ended != nil:
+		row.Result = "ended"
+	case holdsLock:
+		row.Result = "running"
+	default:
+		row.Result, row.Failed = "lost", true
+	}
+	return row
 }

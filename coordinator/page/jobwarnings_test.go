@@ -1,8 +1,8 @@
 package page
 
 import (
+	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -55,38 +55,50 @@ func TestJobWarnings(t *testing.T) {
 	if texts := jobTexts(teamB); len(texts) != 1 || texts[0] != want {
 		t.Errorf("team-b sees %q", texts)
 	}
+	for name, want := range map[string]string{"": "[team-b/backup] 0", "team-b/backup": "[team-b/backup] 1", "team-a/001": "[] 0"} {
+		viewer := &tab{request: Request{View: jobsView, Name: name, visiblePart: teamB}}
+		s.updateJobs(t.Context(), viewer)
+		if got := fmt.Sprint(viewer.jobs.jobs.keys, " ", viewer.jobs.runs.total); got != want {
+			t.Errorf("in the view of the job %q, team-b sees the jobs and number of runs %s, want %s", name, got, want)
+		}
+	}
 	put("team-b/backup", 0)
 	if texts := jobTexts(teamB); len(texts) != 0 {
 		t.Errorf("after a successful run, team-b sees %q", texts)
 	}
 }
 
-func TestJobTable(t *testing.T) {
-	now := time.Date(2027, 1, 9, 12, 0, 0, 0, time.UTC) // a Saturday
-	job := func(name, run string) jobindex.Job {
-		record, err := jobrecord.Parse([]byte(`{"every_ms":86400000,"runs":[{` + run + `,"ended":"2027-01-08T03:00:00Z"}]}`))
+func TestJobTableIsSearchedAndPaged(t *testing.T) {
+	s := &jobindex.Snapshot{Now: time.Date(2027, 1, 9, 12, 0, 0, 0, time.UTC)} // a Saturday
+	for i := range 1200 {
+		record, err := jobrecord.Parse(fmt.Appendf(nil, `{"every_ms":86400000,"runs":[{"begin":"2027-01-08T02:30:00Z",`+
+			`"end":"2027-01-11T02:30:00Z","cron":"30 2 * * 1-5","tz":"UTC","host":"Host-%d","exit":%d}]}`, i%2, i/1199*3))
 		summary, ok := jobrecord.Summarize(record)
-		if err != nil || !ok {
-			t.Fatal(name, err)
+		if !ok {
+			t.Fatal(err)
 		}
-		return jobindex.Job{Name: name, Summary: &summary}
+		s.Jobs = append(s.Jobs, jobindex.Job{Name: fmt.Sprintf("a/%04d", i), Summary: &summary})
 	}
-	const weekdays = `"begin":"2027-01-08T02:30:00Z","end":"2027-01-11T02:30:00Z","cron":"30 2 * * 1-5","tz":"UTC","grace_ms":600000`
-	s := &jobindex.Snapshot{Now: now, Jobs: []jobindex.Job{job("a/report", weekdays+`,"exit":0`), job("b/dump", weekdays+`,"exit":3`)}}
-	monday := time.Date(2027, 1, 11, 2, 30, 0, 0, time.UTC).UnixMilli()
-	teamA := &Part{MaySeeJob: func(name string) bool { return strings.HasPrefix(name, "a/") }}
-	healthy, failed := jobRow{NextDue: monday}, jobRow{Problem: "failed with exit code 3", NextDue: monday}
+	s.Jobs = append(s.Jobs, jobindex.Job{Name: "b/odd", Invalid: errors.New("no JSON")})
 	for _, c := range []struct {
 		request Request
-		want    []any
+		want    string
 	}{
-		{Request{}, []any{healthy, failed}},
-		{Request{Name: "b/dump"}, []any{failed}},
-		{Request{visiblePart: teamA}, []any{healthy}},
-		{Request{Name: "b/dump", visiblePart: teamA}, nil},
+		{Request{}, "500 of 1201, from a/0000"},
+		{Request{First: 500}, "500 of 1201, from a/0500"},
+		{Request{First: 9000}, "201 of 1201, from a/1000"},
+		{Request{Search: "host-1", First: 500}, "100 of 600, from a/1001"},
+		{Request{Search: "A/ Failed"}, "1 of 1, from a/1199"},
+		{Request{Search: "invalid"}, "1 of 1, from b/odd"},
 	} {
-		if got := jobTable(s, &c.request); !slices.Equal(got.rows, c.want) || got.total != len(c.want) {
-			t.Errorf("%+v shows %+v, want %+v", c.request, got, c.want)
+		page := jobTable(s, &c.request)
+		if got := fmt.Sprintf("%d of %d, from %s", len(page.keys), page.total, page.keys[0]); got != c.want {
+			t.Errorf("%+v shows %s, want %s", c.request, got, c.want)
 		}
+	}
+	row := newJobRow(s.Jobs[1199], s.Now)
+	monday := time.Date(2027, 1, 11, 2, 30, 0, 0, time.UTC).UnixMilli()
+	if row.Problem != "failed with exit code 3" || row.NextDue != monday || row.Last.Result != "exit code 3" {
+		t.Errorf("the failed job is %+v with the last run %+v, want exit code 3 and a next run on Monday", row, row.Last)
 	}
 }

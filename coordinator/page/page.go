@@ -37,7 +37,7 @@ type Config struct {
 	// Problems returns the problems that a recent health check of the cells found, without details if part is true. It omits
 	// problems that the given node warnings already explain. It is called within Do.
 	Problems func(part bool, nodes []*api.Look) []*api.Look
-	// Jobs provides the state of the cell's periodic jobs, for warnings.
+	// Jobs provides the state of the cell's periodic jobs.
 	Jobs *jobindex.Index
 	// See authorizes a request for a view. It returns the denial, or nil if the client may see the view.
 	See func(r *http.Request, view string) *api.Error
@@ -115,8 +115,7 @@ type tab struct {
 	warningsUpdated    time.Time
 	jobWarnings        []warnings.Warning
 	jobWarningsUpdated time.Time
-	jobs               *table // nil except in the view of jobs
-	jobsUpdated        time.Time
+	jobs               jobsState
 	recentLocks        *table // free locks that were held recently
 	recentLocksUpdated time.Time
 }

@@ -1,7 +1,6 @@
 package page
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -131,7 +130,7 @@ func (p *Page) renderFrame(t *tab, acceptPartial bool) (f *frame, complete bool)
 			q.history.addTo(f, c.m.Store())
 		}
 	case jobsView:
-		f.tables[jobsView] = cmp.Or(t.jobs, &table{})
+		t.jobs.addTo(f)
 	case KeysView, AuditView: // the browser reads their rows through the JSON API
 	default:
 		f.tables[q.View] = p.visibleRows(t, t.lists[0], q.First, q.Rows, q.Reverse)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
 	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/sessions"
@@ -15,6 +16,8 @@ const (
 	warningInterval = time.Second
 	// warningTimeout is how long [Page.Look] indexes a large state before it returns the warnings found so far.
 	warningTimeout = time.Second
+	// lookJobParseTime limits the time that [Page.Look] spends on changed job records. By default, conch status waits for 5 s.
+	lookJobParseTime = 2500 * time.Millisecond
 	// maxOverdueCandidates is how many of the most contended locks, and of the longest held locks, are checked for being overdue.
 	maxOverdueCandidates = 50
 	// maxLeaderlessWarningAge ends the warning about an abandoned election, which never gets another leader. The warning ends
@@ -25,7 +28,7 @@ const (
 // Look returns the overview's warnings, the most important first. If part is not nil, the result covers only the locks, elections
 // and jobs that the viewer is permitted to see. Look omits [Config.Problems], whose result may be several seconds old.
 func (p *Page) Look(ctx context.Context, part *Part) []*api.Look {
-	jobs := p.jobWarnings(ctx, part, 0)
+	jobs := p.jobWarnings(ctx, part, jobindex.Query{ParseTime: lookJobParseTime})
 	lists := warningLists(part)
 	p.lookups.Add(1)
 	defer p.lookups.Add(-1)
@@ -61,19 +64,21 @@ func warningLists(part *Part) []listRef {
 	}
 }
 
-// jobWarnings returns the warnings about the jobs that a viewer may see, as of at most maxAge ago. It must not be called on the
-// event loop.
-func (p *Page) jobWarnings(ctx context.Context, part *Part, maxAge time.Duration) []warnings.Warning {
+// jobWarnings returns the warnings about the jobs that a viewer may see. It must not be called on the event loop.
+func (p *Page) jobWarnings(ctx context.Context, part *Part, q jobindex.Query) []warnings.Warning {
 	if p.cfg.Jobs == nil {
 		return nil
 	}
-	return warnings.ForJobs(p.cfg.Jobs.Refresh(ctx, maxAge), part.showsJob)
+	q.IsVisible = part.showsJob
+	s := p.cfg.Jobs.Read(ctx, q)
+	return append(warnings.ForUnmonitoredJobs(s), warnings.ForJobs(s)...)
 }
 
 // updateJobWarnings keeps the job warnings of a tab that shows the overview up to date.
 func (p *Page) updateJobWarnings(ctx context.Context, t *tab) {
 	if t.request.View == "overview" && time.Since(t.jobWarningsUpdated) >= warningInterval {
-		t.jobWarnings, t.jobWarningsUpdated = p.jobWarnings(ctx, t.request.visiblePart, warningInterval), time.Now()
+		q := jobindex.Query{MaxAge: warningInterval, ParseTime: tabJobParseTime}
+		t.jobWarnings, t.jobWarningsUpdated = p.jobWarnings(ctx, t.request.visiblePart, q), time.Now()
 	}
 }
 
@@ -107,6 +112,9 @@ func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64
 		return c.collectionOf(kind).list(part.list(kind, Key{Order: order}).key).Names(0, n, false)
 	}
 	s := warnings.State{Status: status, NowMillis: now}
+	if part == nil {
+		s.ElectionCount = int(c.m.Store().Len(store.Elections))
+	}
 	for _, name := range append(top(kindLocks, ByWaiting, maxOverdueCandidates), top(kindLocks, BySince, maxOverdueCandidates)...) {
 		if r, ok := c.lockRow(name); ok {
 			host := labelValue(sessions.Labels(r.Labels), "host")

@@ -1,10 +1,19 @@
-// Package jobindex keeps a summary of each periodic job in a cell, for metrics and warnings. It parses a job's record only after
-// the record has changed, and never on the cell's event loop.
+// Package jobindex keeps a summary of each periodic job in a cell, for metrics, warnings and the web UI.
+//
+// A read has three steps:
+//
+//  1. List the keys under once/ with their revisions. Concurrent reads share this scan.
+//  2. Parse the records that have changed, on the reader's goroutine and for a limited time. A reader parses only the records that it
+//     may see, and holds no lock of the index meanwhile, so one team's records cannot delay another team's reads.
+//  3. Check which unfinished runs still hold their locks.
+//
+// The cell's event loop only looks up keys and locks, in short steps. A snapshot says if a limit has left jobs out.
 package jobindex
 
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,28 +25,53 @@ import (
 )
 
 const (
-	// maxKeys is how many keys under once/ are indexed, in name order.
-	maxKeys = 10_000
+	// MaxJobs is how many keys under once/ are indexed, in name order.
+	MaxJobs = 20_000
 	// keysPerStep is how many keys one step on the event loop visits.
 	keysPerStep = 500
-	// refreshTimeout is how long a refresh waits for the event loop.
-	refreshTimeout = time.Second
+	// stepTimeout is how long a step waits for the event loop.
+	stepTimeout = time.Second
 )
 
-// Job is the state of one job that has run at least once.
+// Job is the state of a job that has run at least once, or whose record is invalid.
 type Job struct {
 	Name string
+	// Summary is nil if the record is invalid. Invalid is then the reason.
 	*jobrecord.Summary
+	Invalid error
 	// Running is true if the last run has not ended, and still holds its lock or leadership.
 	Running bool
 }
 
-// Snapshot is the state of a cell's jobs. It is immutable.
+// Problem says why the job needs attention, or returns "" for a healthy job.
+func (j *Job) Problem(now time.Time) string {
+	if j.Invalid != nil {
+		return jobrecord.DescribeInvalid(j.Invalid)
+	}
+	return j.Summary.Problem(now, j.Running)
+}
+
+// Snapshot is the state of the jobs that one reader may see.
 type Snapshot struct {
 	Jobs []Job     // in name order
-	Now  time.Time // the cluster's clock when the snapshot was taken
+	Now  time.Time // the cluster's clock when the keys were listed
 
-	started time.Time // the node's clock when the refresh started
+	Truncated bool // the cell has more than MaxJobs jobs, and the last jobs by name are missing
+	Unparsed  int  // how many jobs are missing because the time for parsing ran out; the next read continues with them
+	Stale     bool // the event loop did not respond, so the snapshot repeats an earlier state
+}
+
+// IsIncomplete reports whether the snapshot may lack a job or a job's problem.
+func (s *Snapshot) IsIncomplete() bool { return s.Truncated || s.Unparsed > 0 || s.Stale }
+
+// Query describes one read.
+type Query struct {
+	// MaxAge is how much older than the call the list of keys may be.
+	MaxAge time.Duration
+	// ParseTime limits the time that the read spends on changed records.
+	ParseTime time.Duration
+	// IsVisible selects jobs by name. If it is nil, the read covers all jobs.
+	IsVisible func(name string) bool
 }
 
 // Config connects an Index to its cell.
@@ -50,139 +84,165 @@ type Config struct {
 	Clock   func() (millis, movedMillis int64)
 }
 
-// Index provides snapshots of a cell's jobs. It is safe for concurrent use.
+// Index provides snapshots of a cell's jobs. It is safe for concurrent use. Its methods must not be called on the event loop.
 type Index struct {
 	cfg Config
 
-	mu     sync.Mutex // serializes refreshes
-	latest *Snapshot
-	parsed map[string]parsedRecord // by key
-	moved  time.Duration           // the clock correction that the parsed records include
+	mu     sync.Mutex // serializes scans
+	latest *keyScan
 }
 
-// parsedRecord is the result of parsing one revision of a key.
-type parsedRecord struct {
-	modRevision uint64
-	summary     *jobrecord.Summary // nil if the key holds no job record with a run
+// keyScan is the list of the keys under once/ at one time. It is immutable.
+type keyScan struct {
+	entries   []*entry // in name order
+	truncated bool
+	clock     jobrecord.Clock
+	started   time.Time // on the node's clock
 }
 
 // New returns an empty Index.
-func New(cfg Config) *Index { return &Index{cfg: cfg, latest: &Snapshot{}} }
+func New(cfg Config) *Index { return &Index{cfg: cfg, latest: &keyScan{}} }
 
-// Refresh returns a snapshot that is at most maxAge older than the call. Concurrent calls share one scan. If the event loop does
-// not respond in time, Refresh returns the previous snapshot. It must not be called on the event loop.
-func (x *Index) Refresh(ctx context.Context, maxAge time.Duration) *Snapshot {
-	oldest := time.Now().Add(-maxAge)
-	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+// Read returns the current state of the selected jobs.
+func (x *Index) Read(ctx context.Context, q Query) *Snapshot {
+	scan, ok := x.scanKeys(ctx, q.MaxAge)
+	var visible []*entry
+	for _, e := range scan.entries {
+		if q.IsVisible == nil || q.IsVisible(e.name) {
+			visible = append(visible, e)
+		}
+	}
+	ok = ok && x.parseChanged(ctx, visible, scan.clock, q.ParseTime)
+	// A run is reported only after its lock was checked, so records that other readers parse from now on do not count.
+	s := &Snapshot{Now: scan.clock.Now, Truncated: scan.truncated, Unparsed: len(visible)}
+	parsed := slices.DeleteFunc(visible, func(e *entry) bool { return e.parsed.Load() == nil })
+	s.Unparsed -= len(parsed)
+	s.Stale = !ok || !x.markLost(ctx, parsed)
+	s.Jobs = make([]Job, 0, len(parsed))
+	for _, e := range parsed {
+		if p := e.parsed.Load(); p.summary != nil || p.err != nil {
+			s.Jobs = append(s.Jobs, Job{Name: e.name, Summary: p.summary, Invalid: p.err, Running: p.isUnfinished() && !e.lost.Load()})
+		}
+	}
+	return s
+}
+
+// ReadRuns returns the recorded runs of a job, oldest first. ok is false if the event loop does not respond, or the record is invalid.
+func (x *Index) ReadRuns(ctx context.Context, name string) (runs []jobrecord.Run, ok bool) {
+	var rec store.Record
+	var clock jobrecord.Clock
+	if !x.runStep(ctx, func() { rec, clock = x.getRecord(name), x.readClock() }) {
+		return nil, false
+	}
+	r, err := parseRecord(rec.Value, clock)
+	return r.Runs, err == nil
+}
+
+// runStep runs f on the event loop. It returns false if the loop does not respond in time.
+func (x *Index) runStep(ctx context.Context, f func()) bool {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return x.cfg.Do(ctx, f)
+}
+
+// readClock returns the cluster's clock. It runs on the event loop.
+func (x *Index) readClock() jobrecord.Clock {
+	millis, movedMillis := x.cfg.Clock()
+	return jobrecord.Clock{Now: time.UnixMilli(millis), Moved: time.Duration(movedMillis) * time.Millisecond}
+}
+
+// getRecord returns a job's key, whose value shares its memory with the store. It runs on the event loop.
+func (x *Index) getRecord(name string) store.Record {
+	rec, _ := x.cfg.Machine().Store().Get(store.Keys, jobrecord.KeyPrefix+name)
+	return rec
+}
+
+// scanKeys returns a scan that is at most maxAge older than the call. If the event loop does not respond, it returns the previous scan
+// and false.
+func (x *Index) scanKeys(ctx context.Context, maxAge time.Duration) (*keyScan, bool) {
+	called := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, 2*stepTimeout) // Readers that queue behind a stalled scan do not each wait again.
 	defer cancel()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if x.latest.started.After(oldest) {
-		return x.latest
+	if x.latest.started.After(called.Add(-maxAge)) {
+		return x.latest, true
 	}
-	s := &Snapshot{started: time.Now()}
-	records, clock, ok := x.readRecords(ctx)
-	if !ok {
-		return x.latest
-	}
-	s.Now, s.Jobs = clock.Now, x.parseChanged(records, clock)
-	if x.markRunning(context.WithoutCancel(ctx), s.Jobs) { // Parsing does not count against the timeout.
-		x.latest = s
-	}
-	return x.latest
-}
-
-// readRecords returns the keys under once/ and the cluster's clock. The values share their memory with the store.
-func (x *Index) readRecords(ctx context.Context) (records []store.Record, clock jobrecord.Clock, ok bool) {
+	scan := &keyScan{started: time.Now()}
+	var records []store.Record
 	query := store.Query{Space: store.Keys, Key: jobrecord.KeyPrefix, End: store.PrefixEnd(jobrecord.KeyPrefix)}
-	for {
+	for len(records) <= MaxJobs {
 		var step []store.Record
-		var millis, movedMillis int64
-		if !x.cfg.Do(ctx, func() {
-			millis, movedMillis = x.cfg.Clock()
+		var clock jobrecord.Clock
+		if !x.runStep(ctx, func() {
+			clock = x.readClock()
 			x.cfg.Machine().Store().Visit(query, func(rec store.Record) bool {
 				step = append(step, rec)
 				return len(step) < keysPerStep
 			})
 		}) {
-			return nil, clock, false
+			return x.latest, false
 		}
-		records = append(records, step...)
-		if len(step) < keysPerStep || len(records) >= maxKeys {
-			return records, jobrecord.Clock{Now: time.UnixMilli(millis), Moved: time.Duration(movedMillis) * time.Millisecond}, true
+		records, scan.clock = append(records, step...), clock
+		if len(step) < keysPerStep {
+			break
 		}
 		query.Key = step[len(step)-1].Key + "\x00"
 	}
-}
-
-// parseChanged returns the jobs in records. It reuses the summaries of unchanged records, unless the cluster's clock was corrected.
-func (x *Index) parseChanged(records []store.Record, clock jobrecord.Clock) (jobs []Job) {
-	previous := x.parsed
-	if clock.Moved != x.moved {
+	previous := x.latest.entries
+	if scan.clock.Moved != x.latest.clock.Moved { // A correction of the cluster's clock changes the summaries.
 		previous = nil
 	}
-	x.parsed, x.moved = make(map[string]parsedRecord, len(records)), clock.Moved
-	for _, rec := range records {
-		p := previous[rec.Key]
-		if p.modRevision != rec.Mod {
-			p = parsedRecord{rec.Mod, summarize(rec.Value, clock)}
-		}
-		key := strings.Clone(rec.Key) // The key may share its memory with the value.
-		x.parsed[key] = p
-		if p.summary != nil {
-			jobs = append(jobs, Job{Name: strings.TrimPrefix(key, jobrecord.KeyPrefix), Summary: p.summary})
-		}
-	}
-	return jobs
+	scan.entries, scan.truncated = mergeEntries(previous, records[:min(len(records), MaxJobs)]), len(records) > MaxJobs
+	x.latest = scan
+	return scan, true
 }
 
-// summarize parses a job's record. It returns nil for any other value, and for a job that has never run.
-func summarize(value string, clock jobrecord.Clock) *jobrecord.Summary {
-	r, err := jobrecord.Parse([]byte(value))
-	if err != nil {
-		return nil
+// mergeEntries returns an entry for each record, and reuses the entries of unchanged records. Both lists are in name order.
+func mergeEntries(previous []*entry, records []store.Record) []*entry {
+	entries := make([]*entry, len(records))
+	for i, rec := range records {
+		name := strings.TrimPrefix(rec.Key, jobrecord.KeyPrefix)
+		for len(previous) > 0 && previous[0].name < name {
+			previous = previous[1:]
+		}
+		if len(previous) > 0 && previous[0].name == name && previous[0].modRevision == rec.Mod {
+			entries[i] = previous[0]
+		} else {
+			entries[i] = &entry{name: strings.Clone(name), modRevision: rec.Mod} // The key may share its memory with the value.
+		}
 	}
-	r.Correct(time.UTC, clock)
-	if s, ok := jobrecord.Summarize(r); ok {
-		return &s
-	}
-	return nil
+	return entries
 }
 
-// markRunning sets Running for the jobs whose last run has no recorded end. It returns false if the event loop does not respond.
-func (x *Index) markRunning(ctx context.Context, jobs []Job) bool {
-	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
-	defer cancel()
-	var unfinished []*Job
-	for i := range jobs {
-		if last := jobs[i].Last(); last.Ended == nil && last.Exit == nil {
-			unfinished = append(unfinished, &jobs[i])
+// markLost checks the parsed entries whose last run has no recorded end. It returns false if the event loop does not respond.
+func (x *Index) markLost(ctx context.Context, parsed []*entry) bool {
+	var unfinished []*entry
+	for _, e := range parsed {
+		if e.parsed.Load().isUnfinished() {
+			unfinished = append(unfinished, e)
 		}
 	}
-	for len(unfinished) > 0 {
-		step := unfinished[:min(len(unfinished), keysPerStep)]
-		revisions := make([]uint64, len(step))
-		for i, j := range step {
-			revisions[i] = x.parsed[jobrecord.KeyPrefix+j.Name].modRevision
-		}
-		if !x.cfg.Do(ctx, func() {
-			for i, j := range step {
-				j.Running = isRunning(x.cfg.Machine(), j, revisions[i])
+	for step := range slices.Chunk(unfinished, keysPerStep) {
+		if !x.runStep(ctx, func() {
+			for _, e := range step {
+				e.lost.Store(x.isLost(e))
 			}
 		}) {
 			return false
 		}
-		unfinished = unfinished[len(step):]
 	}
 	return true
 }
 
-// isRunning reports whether the job's last run still holds its token. It also returns true if the record has changed since
-// modRevision, because the run may have recorded its end meanwhile.
-func isRunning(m *machine.Machine, j *Job, modRevision uint64) bool {
-	if rec, _ := m.Store().Get(store.Keys, jobrecord.KeyPrefix+j.Name); rec.Mod != modRevision {
-		return true
+// isLost reports whether an unfinished run no longer holds its token. It returns false if the record has changed since it was parsed,
+// because the run may have recorded its end meanwhile. It runs on the event loop.
+func (x *Index) isLost(e *entry) bool {
+	p, m := e.parsed.Load(), x.cfg.Machine()
+	if x.getRecord(e.name).Mod != p.modRevision {
+		return false
 	}
-	name, token := locks.Name(cmp.Or(j.Last().Under, j.Name)), locks.Token(j.Last().Token)
-	return m.Locks().Held(name, token) != nil || m.Elections().Leading(name, token) != nil
+	last := p.summary.Last()
+	name, token := locks.Name(cmp.Or(last.Under, e.name)), locks.Token(last.Token)
+	return m.Locks().Held(name, token) == nil && m.Elections().Leading(name, token) == nil
 }

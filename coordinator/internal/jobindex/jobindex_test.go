@@ -1,26 +1,131 @@
 package jobindex
 
 import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
-	"github.com/conch-lock/conch/coordinator/store"
-	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
+const succeeded = `{"every_ms":1000,"runs":[{"end":"2026-03-14T00:00:00Z","exit":0}]}`
+
+var everything = Query{ParseTime: time.Hour}
+
+// newIndex returns an empty cell and its index.
+func newIndex(t *testing.T) (*memcell.Node, *Index) {
+	now := time.Date(2026, 3, 14, 0, 0, 0, 0, time.UTC)
+	node := memcell.NewNode(t, now)
+	var current *machine.Machine
+	return node, New(Config{
+		Do: func(_ context.Context, f func()) bool {
+			node.Look(func(m *machine.Machine) {
+				current = m
+				f()
+			})
+			return true
+		},
+		Machine: func() *machine.Machine { return current },
+		Clock:   func() (int64, int64) { return now.UnixMilli(), 0 },
+	})
+}
+
 func TestOnlyChangedRecordsAreParsed(t *testing.T) {
-	const value = `{"every_ms":1000,"runs":[{"end":"2026-03-14T00:00:00Z"}]}`
-	records := []store.Record{
-		{Key: "once/a", Value: value, Mod: 1}, {Key: "once/b", Value: value, Mod: 2}, {Key: "once/c", Value: "no record", Mod: 3},
+	node, x := newIndex(t)
+	for _, name := range []string{"a", "b", "c"} {
+		node.Put("once/"+name, succeeded, 0)
 	}
-	x := New(Config{})
-	before := x.parseChanged(records, jobrecord.Clock{})
-	records[1].Mod = 4
-	after := x.parseChanged(records, jobrecord.Clock{})
-	if len(after) != 2 || after[0].Summary != before[0].Summary || after[1].Summary == before[1].Summary {
-		t.Errorf("before a change of b: %+v, and after it: %+v", before, after)
+	before := x.Read(t.Context(), everything).Jobs
+	node.Delete("once/a")
+	node.Put("once/c", succeeded, 0)
+	after := x.Read(t.Context(), everything).Jobs
+	if len(after) != 2 || after[0].Summary != before[1].Summary || after[1].Summary == before[2].Summary {
+		t.Errorf("before a is deleted and c changes: %+v, and afterwards: %+v", before, after)
 	}
-	x.parseChanged(records[:1], jobrecord.Clock{})
-	if len(x.parsed) != 1 {
-		t.Errorf("the index keeps %d records, want 1", len(x.parsed))
+}
+
+func TestInvalidRecordHidesNoOtherJob(t *testing.T) {
+	node, x := newIndex(t)
+	node.Put("once/a", `{"every_ms":1000,"runs":[{}`+strings.Repeat(",{}", 1000)+"]}", 0)
+	node.Put("once/b", succeeded, 0)
+	s := x.Read(t.Context(), everything)
+	var got []string
+	for _, j := range s.Jobs {
+		got = append(got, j.Name+": "+j.Problem(s.Now))
+	}
+	if want := []string{"a: has an invalid record (more than 100 runs or other entries in one list)", "b: "}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestReaderDoesNotWaitForHiddenRecord(t *testing.T) {
+	node, x := newIndex(t)
+	node.Put("once/team-a/slow", succeeded, 0)
+	node.Put("once/team-b/backup", succeeded, 0)
+	scan, _ := x.scanKeys(t.Context(), 0)
+	scan.entries[0].parseOnce.Do(func() { // Another reader is parsing the record of team-a.
+		isVisible := func(name string) bool { return strings.HasPrefix(name, "team-b/") }
+		s := x.Read(t.Context(), Query{ParseTime: time.Hour, IsVisible: isVisible})
+		if len(s.Jobs) != 1 || s.IsIncomplete() {
+			t.Errorf("team-b sees %+v, want its one job", s)
+		}
+	})
+}
+
+func TestSlowPathLeavesTimeForOtherPaths(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var tasks []parseTask
+		for _, path := range []string{"slow/", "team-z/"} {
+			for i := range 1000 {
+				tasks = append(tasks, parseTask{entry: &entry{name: fmt.Sprint(path, i)}})
+			}
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		slow, fast := 0, 0
+		runInTurns(ctx, groupByPath(tasks), func(task parseTask) {
+			if strings.HasPrefix(task.entry.name, "slow/") {
+				slow++
+				time.Sleep(20 * time.Millisecond)
+				return
+			}
+			fast++
+			time.Sleep(150 * time.Microsecond)
+		})
+		if fast != 1000 || slow > 50 {
+			t.Errorf("parsed %d fast and %d slow records in a second, want 1000 and at most 50", fast, slow)
+		}
+	})
+}
+
+func TestSnapshotSaysWhatIsMissing(t *testing.T) {
+	node, x := newIndex(t)
+	for first := 0; first < MaxJobs; first += 100 {
+		txn := &api.TxnRequest{}
+		for i := range 100 {
+			put := &api.PutOp{Key: fmt.Append(nil, "once/", first+i), Value: []byte(succeeded)}
+			txn.Success = append(txn.Success, &api.Op{Op: &api.Op_Put{Put: put}})
+		}
+		node.Ask(txn)
+	}
+	if s := x.Read(t.Context(), Query{}); s.Unparsed != MaxJobs {
+		t.Errorf("without time for parsing, %d jobs count as unparsed, want %d", s.Unparsed, MaxJobs)
+	}
+	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || s.IsIncomplete() {
+		t.Errorf("at the limit, got %d jobs and incomplete = %v", len(s.Jobs), s.IsIncomplete())
+	}
+	node.Put("once/z", succeeded, 0)
+	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || !s.Truncated {
+		t.Errorf("above the limit, got %d jobs and truncated = %v", len(s.Jobs), s.Truncated)
+	}
+	x.cfg.Do = func(context.Context, func()) bool { return false }
+	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || !s.Stale {
+		t.Errorf("with a stalled event loop, got %d jobs and stale = %v", len(s.Jobs), s.Stale)
 	}
 }

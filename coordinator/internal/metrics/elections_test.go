@@ -36,16 +36,25 @@ func TestElectionMetrics(t *testing.T) {
 		"conch_election_has_leader[led]": 1, "conch_election_candidates[led]": 1,
 		"conch_election_has_leader[abandoned]": 0, "conch_election_candidates[abandoned]": 0,
 		"conch_election_has_leader[delayed]": 0, "conch_election_candidates[delayed]": 1,
-		"conch_election_metrics_truncated[]": 0,
+		"conch_election_metrics_truncated[]": 0, "conch_election_monitoring_incomplete[]": 0,
 	}
 	if got := scrape(); !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 
-	for i := range maxElections {
+	for i := range maxDetailedElections {
 		node.Campaign(&api.CampaignRequest{Name: fmt.Sprint("shard/", i)})
 	}
-	if got := scrape(); len(got) != 2*maxElections+1 || got["conch_election_metrics_truncated[]"] != 1 {
-		t.Errorf("%d series, truncated %v", len(got), got["conch_election_metrics_truncated[]"])
+	node.End(node.Campaign(&api.CampaignRequest{Name: "vacant"}).Session)
+	got := scrape()
+	if want := 2*(maxDetailedElections+1) + 2; len(got) != want {
+		t.Errorf("got %d series, want %d", len(got), want)
+	}
+	for name, want := range map[string]float64{
+		"conch_election_has_leader[vacant]": 0, "conch_election_metrics_truncated[]": 1, "conch_election_monitoring_incomplete[]": 0,
+	} {
+		if value, ok := got[name]; !ok || value != want {
+			t.Errorf("%s is %v (exported: %v), want %v", name, value, ok, want)
+		}
 	}
 }

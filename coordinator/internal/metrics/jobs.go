@@ -4,24 +4,53 @@ import (
 	"context"
 	"time"
 	"unicode/utf8"
+
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 )
 
-// maxJobs is how many jobs have metrics.
-const maxJobs = 1000
+const (
+	// maxDetailedJobs is how many jobs have all metrics. Each further job has only the series that can fire an alert.
+	maxDetailedJobs = 1000
+	// jobParseTime limits the time that a scrape spends on changed job records. By default, Prometheus waits for 10 s.
+	jobParseTime = 5 * time.Second
+)
 
 // collectJobs exports the metrics of conch once jobs.
 func (c *Cell) collectJobs(put putFunc) {
-	s := c.Jobs.Refresh(context.Background(), 0)
-	for _, j := range s.Jobs[:min(len(s.Jobs), maxJobs)] {
-		if !utf8.ValidString(j.Name) { // Prometheus accepts only UTF-8 in labels.
-			continue
+	putJobs(put, c.Jobs.Read(context.Background(), jobindex.Query{ParseTime: jobParseTime}))
+}
+
+func putJobs(put putFunc, s *jobindex.Snapshot) {
+	put("conch_job_monitoring_incomplete", oneIf(s.IsIncomplete()))
+	valid := 0
+	for _, j := range s.Jobs {
+		switch {
+		case !utf8.ValidString(j.Name): // Prometheus accepts only UTF-8 in labels. No client can run a job with such a name.
+		case j.Invalid != nil:
+			put("conch_job_record_invalid", 1, j.Name)
+		default:
+			valid++
+			putJob(put, j, s.Now, valid <= maxDetailedJobs)
 		}
-		put("conch_job_period_seconds", float64(j.EveryMillis)/1000, j.Name)
+	}
+}
+
+func putJob(put putFunc, j jobindex.Job, now time.Time, isDetailed bool) {
+	putFlag := func(name string, isSet bool) {
+		if isDetailed || isSet {
+			put(name, oneIf(isSet), j.Name)
+		}
+	}
+	putFlag("conch_job_late", j.IsLate(now))
+	putFlag("conch_job_paused", j.Paused(now))
+	putFlag("conch_job_last_run_failed", j.LastRunFailed(j.Running))
+	period := time.Duration(j.EveryMillis) * time.Millisecond
+	if isDetailed || now.After(j.NextPeriod.Add(period)) { // The alert ConchJobMissed needs these two series.
+		put("conch_job_period_seconds", period.Seconds(), j.Name)
 		put("conch_job_next_period_timestamp_seconds", unixSeconds(j.NextPeriod), j.Name)
-		put("conch_job_late", oneIf(j.IsLate(s.Now)), j.Name)
-		put("conch_job_paused", oneIf(j.Paused(s.Now)), j.Name)
+	}
+	if isDetailed {
 		put("conch_job_last_run_timestamp_seconds", unixSeconds(j.Last().Started), j.Name)
-		put("conch_job_last_run_failed", oneIf(j.LastRunFailed(j.Running)), j.Name)
 		put("conch_job_failed_runs", float64(j.FailedRuns(j.Running)), j.Name)
 		put("conch_job_missed_periods", float64(j.MissedPeriods), j.Name)
 	}

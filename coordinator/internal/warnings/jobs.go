@@ -10,25 +10,24 @@ import (
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-// maxJobHostBytes limits the host name in a warning, because any client can write a job's record.
-const maxJobHostBytes = 256
-
-// ForJobs returns a warning for each job whose last run failed, or that is late or has missed a period since. It considers only the
-// jobs for which isVisible returns true. After MaxPerKind warnings, one more warning counts the remaining jobs.
-func ForJobs(s *jobindex.Snapshot, isVisible func(job string) bool) (list []Warning) {
+// ForJobs returns a warning for each job whose last run failed, that is late or has missed a period since, or whose record is invalid.
+// After MaxPerKind warnings, one more warning counts the remaining jobs.
+func ForJobs(s *jobindex.Snapshot) (list []Warning) {
 	omitted := 0
 	for _, j := range s.Jobs {
-		problem := j.Problem(s.Now, j.Running)
-		if problem == "" || !isVisible(j.Name) {
+		problem := j.Problem(s.Now)
+		if problem == "" {
 			continue
 		}
 		if len(list) == MaxPerKind {
 			omitted++
 			continue
 		}
-		last, name := j.Last(), quoteIfNeeded(j.Name)
-		w := Warning{Kind: "job", Name: strings.ToValidUTF8(j.Name, "\uFFFD"), Since: last.Started.UnixMilli()}
-		w.Host = strings.ToValidUTF8(last.Host[:min(len(last.Host), maxJobHostBytes)], "")
+		name := quoteIfNeeded(j.Name)
+		w := Warning{Kind: "job", Name: strings.ToValidUTF8(j.Name, "\uFFFD")}
+		if j.Invalid == nil {
+			w.Since, w.Host = j.Last().Started.UnixMilli(), strings.ToValidUTF8(j.Last().Host, "")
+		}
 		if w.Host != "" {
 			problem += " (last run on " + quoteIfNeeded(w.Host) + ")"
 		}

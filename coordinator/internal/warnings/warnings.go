@@ -20,7 +20,7 @@ const (
 // Warning is one condition that needs attention. Kind determines which other fields are set. Times are Unix milliseconds.
 type Warning struct {
 	// Kind is node, disk, differs, clock, certificate, quota, memory, held, expiring, lost, cell, vote, frontend, plaintext,
-	// job-quota or job.
+	// job-quota, job or monitoring.
 	Kind        string `json:"what"`
 	Name        string `json:"name,omitempty"` // the node, lock, election or job
 	Cell        string `json:"-"`              // set only for a problem from the health check
@@ -91,8 +91,10 @@ type State struct {
 	Locks         []Lock
 	SilentHolders []SilentHolder
 	Elections     []LeaderlessElection
-	// Jobs is the result of [ForJobs].
+	// Jobs is the result of [ForJobs] and [ForUnmonitoredJobs].
 	Jobs []Warning
+	// ElectionCount is the number of elections in the cell, or 0 if the viewer may not see all of them.
+	ElectionCount int
 }
 
 // Find returns the warnings for a cell, the most important first.
@@ -137,8 +139,7 @@ func Find(s State) []Warning {
 			list = appendOnce(list, Warning{Kind: "certificate", Name: n.GetName(), Expiry: int64(n.GetCertificateExpiresUnixMs())})
 		}
 	}
-	list = append(list, forPlainText(s.Status)...)
-	return append(list, s.Jobs...)
+	return slices.Concat(list, forPlainText(s.Status), ForUnmonitoredElections(s.ElectionCount), s.Jobs)
 }
 
 // appendOnce appends w unless the list has a warning with the same key. Several holders can share a lock, and a node can share

@@ -1,12 +1,14 @@
 package browser
 
 import (
-	"encoding/json"
-	"maps"
-	"net/http"
+	"fmt"
 	"slices"
+	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
@@ -14,7 +16,7 @@ const failingJob = "billing/europe/invoices-and-credit-notes/nightly-consolidati
 
 // sampleJobs returns the conch once records of the demo cluster: jobs that succeeded, failed, are running, were lost or
 // missed periods.
-func sampleJobs(now time.Time) map[string]once.Record {
+func sampleJobs(now time.Time, runningToken uint64) map[string]once.Record {
 	all := map[string]once.Record{}
 	add := func(name, host string, every time.Duration, exits ...int) {
 		r := once.Record{EveryMillis: every.Milliseconds()}
@@ -54,39 +56,44 @@ func sampleJobs(now time.Time) map[string]once.Record {
 
 // running and lost are placeholders for the exit code of an unfinished run. The token of a running job is still valid, and
 // the token of a lost job is not.
-const running, lost, runningToken = -1, -2, 4711
+const running, lost = -1, -2
 
-// serveJobs registers handlers for the requests of the jobs view.
-func serveJobs(mux *http.ServeMux) {
-	answer := func(w http.ResponseWriter, v any) { _ = json.NewEncoder(w).Encode(v) } // fails only if the browser has left
-	mux.HandleFunc("POST /conch.v1.Conch/Range", func(w http.ResponseWriter, r *http.Request) {
-		var q struct{ Key, RangeEnd []byte }
-		err := json.NewDecoder(r.Body).Decode(&q)
+// storeJobs writes the records of the sample jobs.
+func (s *demoCluster) storeJobs(now time.Time) {
+	s.t.Helper()
+	var txn store.Txn
+	for name, record := range sampleJobs(now, uint64(s.m.Locks().Get("catalogue/import").Holder().Token)) {
+		value, err := record.Encode()
 		if err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
+			s.t.Fatal(err)
 		}
-		var kvs []map[string][]byte
-		all := sampleJobs(time.Now())
-		for _, name := range slices.Sorted(maps.Keys(all)) {
-			if len(q.RangeEnd) == 0 && string(q.Key) != once.Key(name) {
-				continue
-			}
-			value, err := json.Marshal(all[name])
-			if err != nil {
-				http.Error(w, err.Error(), http.StatusInternalServerError)
-				return
-			}
-			kvs = append(kvs, map[string][]byte{"key": []byte(once.Key(name)), "value": value})
+		txn.Success = append(txn.Success, store.Op{Put: &store.PutOp{Key: once.Key(name), Value: value}})
+	}
+	s.applyEntry(now, 0, &machine.Txn{Txn: txn})
+}
+
+// TestManyJobs checks that the list has pages of 500 jobs, that its search covers all pages, and that an invalid record has a row.
+func TestManyJobs(t *testing.T) {
+	w := newUIHarness(t)
+	record := sampleJobs(time.Now(), 0)["backup/main-db"]
+	value, err := record.Encode()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ops := []sdk.Op{sdk.PutOp(once.Key("odd"), []byte("42"))}
+	for i := range 600 {
+		ops = append(ops, sdk.PutOp(once.Key(fmt.Sprintf("job/%03d", i)), value))
+	}
+	for chunk := range slices.Chunk(ops, 100) {
+		if _, err := w.client.Txn(t.Context(), sdk.Txn{Then: chunk}); err != nil {
+			t.Fatal(err)
 		}
-		answer(w, map[string]any{"kvs": kvs})
-	})
-	mux.HandleFunc("POST /conch.v1.Conch/CheckToken", func(w http.ResponseWriter, r *http.Request) {
-		var q struct{ Token uint64 }
-		if err := json.NewDecoder(r.Body).Decode(&q); err != nil {
-			http.Error(w, err.Error(), http.StatusBadRequest)
-			return
-		}
-		answer(w, map[string]any{"current": q.Token == runningToken})
-	})
+	}
+	tab := w.openTab(0, "#/jobs", desktop)
+	w.runSteps(
+		waitForText(tab, "1 to 500 of 601"), clickElement(tab, `.pages a[href="#/jobs?first=500"]`),
+		waitForText(tab, "501 to 601 of 601"), waitForText(tab, "has an invalid record"),
+		visitView(tab, "#/jobs?q=job/599"), waitForRows(tab, "job/599"),
+		visitView(tab, "#/job/odd"), waitForText(tab, "The job cannot run until its key once/odd is deleted."),
+	)
 }

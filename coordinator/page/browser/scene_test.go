@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/page"
 	"github.com/conch-lock/conch/locks"
@@ -210,6 +211,7 @@ func serveDemoCluster(t *testing.T, more ...lockScenario) string {
 		next.do()
 	}
 	s.applyEntry(now, 75*sessions.Second) // the holder with the short TTL sent no keep-alive in this time
+	s.storeJobs(now)
 	return s.serveUI()
 }
 
@@ -221,14 +223,19 @@ func (s *demoCluster) serveUI() string {
 	history := func(q *api.LockHistoryRequest) *api.LockHistoryResponse {
 		return &api.LockHistoryResponse{Tenures: s.tenures[q.GetName()]}
 	}
+	do := func(_ context.Context, f func()) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		f()
+		return true
+	}
+	jobs := jobindex.New(jobindex.Config{
+		Do:      do,
+		Machine: func() *machine.Machine { return s.m },
+		Clock:   func() (int64, int64) { return time.Now().UnixMilli(), 0 },
+	})
 	page.New(page.Config{
-		Cluster: "production",
-		Do: func(_ context.Context, f func()) bool {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			f()
-			return true
-		},
+		Cluster: "production", Do: do, Jobs: jobs,
 		Machine: func() *machine.Machine { return s.m },
 		Status:  func(bool) *api.StatusResponse { return sampleStatus(s.m, endpoint) },
 		Part:    func(*http.Request) *page.Part { return nil },
@@ -261,7 +268,6 @@ func (s *demoCluster) serveUI() string {
 		_ = json.NewEncoder(w).Encode(map[string]any{"tenures": list}) // fails only if the browser has left
 	})
 	mux.HandleFunc("POST /conch.v1.Conch/ElectionHistory", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") })
-	serveJobs(mux)
 	return server.URL
 }
 

@@ -33,6 +33,7 @@ func TestTenant(t *testing.T) {
 		conch("--credential-file "+admin+" auth credential create team-a/ann --out "+tenant),
 		conch("--credential-file "+admin+" auth grant add client team-a/ --under team-a"),
 		conch("--credential-file "+admin+" once team-b/nightly --every 24h -- true"),
+		conch("--credential-file "+tenant+" once team-a/nightly --every 24h -- true"),
 	)
 	tab := w.openTab(0, "#/", desktop)
 	login := func(file, who string) {
@@ -73,5 +74,9 @@ func TestTenant(t *testing.T) {
 			}
 		}
 	}
-	w.runSteps(switchView(tab, "6"), waitForText(tab, "conch once ls PREFIX"))
+	w.runSteps(
+		switchView(tab, "6"), waitForRows(tab, "team-a/nightly"),
+		visitView(tab, "#/job/team-a%2Fnightly"), waitForText(tab, "succeeded"),
+		visitView(tab, "#/job/team-b%2Fnightly"), waitForText(tab, "No job has this name."),
+	)
 }

@@ -88,11 +88,12 @@ export function live(v, name, label, columns, kind) {
  * Where the rows on the screen stand in the whole list, and the way to the others.
  * @param {View} v
  * @param {keyof Rows} name
+ * @param {number} [step] how many rows a page has
  */
-export function pages(v, name) {
+export function pages(v, name, step = 100) {
   const t = v.picture.tables[name];
   if (!t || t.total <= t.keys.length) return nothing;
-  const step = 100, end = t.first + t.keys.length;
+  const end = t.first + t.keys.length;
   const to = (/** @type {number} */ at) => address({ ...v.route, first: at });
   return html`<nav class="pages" aria-label="Pages">
     <span>${count(t.first + 1)} to ${count(end)} of ${count(t.total)}</span>

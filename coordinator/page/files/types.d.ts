@@ -41,19 +41,16 @@ export interface Look {
   spare: number; free?: number; text?: string;
 }
 
-/** The stored record of a job. */
-export interface JobRecord { every_ms: number; at_ms?: number; runs: JobRun[] | null }
-/** A run in the record of a job. The page adds the result. */
-export interface JobRun {
-  begin: string; end: string; missed: number; attempt: number; max_attempts?: number; token: number; under?: string; host: string;
-  user: string; started: string; ended: string | null; exit: number | null; cron?: string; tz?: string; grace_ms?: number; stderr?: string;
-  reason?: string; result: string;
+/** A job's summary, one of its runs and its active pause, as jobs.go writes them. */
+export interface Job {
+  name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
+  last?: JobRun; failed?: number; missed?: number; pause?: JobPause;
 }
-export interface JobPause { from: Time; until: Time; user: string; reason: string; missed: number }
-/** A job on the page. Its runs are in the order of their periods. */
-export interface Job { name: string; every: number; at?: number; runs: JobRun[]; last?: JobRun; pause?: JobPause }
-/** What the node derives from a job's schedule. */
-export interface JobState { problem?: string; next?: Time }
+export interface JobRun {
+  due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
+  missed?: number; stderr?: string;
+}
+export interface JobPause { from: Time; until?: Time; user?: string; reason?: string }
 
 /** A tenure as LockHistory of the contract has it. */
 export interface Tenure {
@@ -76,14 +73,16 @@ export interface AuditResponse { events?: AuditEvent[]; next: string; more?: boo
 
 export interface Rows {
   locks: Lock; keylocks: KeyLock; elections: Election; sessions: Session; nodes: Node; look: Look; holders: Holder; queue: Waiter; claims: Has; recent: Recent;
-  versions: KeyVersion; jobs: JobState;
+  versions: KeyVersion; jobs: Job; runs: JobRun;
 }
 export interface Table<R> { total: number; first: number; keys: string[]; rows: Map<string, R> }
 export type Tables = { [K in keyof Rows]?: Table<Rows[K]> };
 
 /** What the node last said. */
 export interface Picture extends Facts { now: Time; at: number; revision: string; tables: Tables }
-export interface Facts { cell?: Cell; lock?: LockFact; election?: ElectionFact; session?: SessionFact; key?: KeySummary }
+export interface Facts {
+  cell?: Cell; lock?: LockFact; election?: ElectionFact; session?: SessionFact; key?: KeySummary; jobsNotice?: string;
+}
 
 export interface StreamEvent {
   now: Time; revision: string; facts?: Facts;

@@ -225,6 +225,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} hit a bug, or another program is connecting to its port. Check its log.
+      # Any client can choose a job's name, so a suggested command has NAME in place of a name that a shell would interpret.
       - alert: ConchJobFailed
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -233,7 +234,7 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: "The last run of {{ $labels.name }} failed: see conch once status {{ $labels.name }}."
+          summary: 'The last run of {{ $labels.name }} failed: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
       - alert: ConchJobLate
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -244,17 +245,21 @@ groups:
           ) == 1
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} did not start within its grace time: see conch once status {{ $labels.name }}."
+          summary: '{{ $labels.name }} did not start within its grace time: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
       - alert: ConchJobMissed
         expr: |
           time() - max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
-            (conch_job_next_period_timestamp_seconds + conch_job_period_seconds)
-              * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
-            or ignoring (conch_cluster) (conch_job_next_period_timestamp_seconds + conch_job_period_seconds)
+            (
+              (conch_job_next_period_timestamp_seconds + conch_job_period_seconds)
+                * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+              or ignoring (conch_cluster) (conch_job_next_period_timestamp_seconds + conch_job_period_seconds)
+            ) unless on (job, namespace, instance, cell) ( # A cut-off node may be the only node with series for the job.
+              conch_raft_has_leader == 0 and on (job, namespace, kubernetes_namespace, app, cell) cell:conch_raft_has_leader:max == 1
+            )
           ) > 3600
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} did not run in its last period: see conch once status {{ $labels.name }}."
+          summary: '{{ $labels.name }} did not run in its last period: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
       - alert: ConchJobPaused
         expr: |
           max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
@@ -264,7 +269,36 @@ groups:
         for: 7d
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.name }} has been paused for a week: see conch once status {{ $labels.name }}."
+          summary: '{{ $labels.name }} has been paused for a week: see conch once status {{ reReplaceAll `^-.*|.*[^\w./:-].*` "NAME" $labels.name }}.'
+      - alert: ConchJobRecordInvalid
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell, name) (
+            conch_job_record_invalid * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+            or ignoring (conch_cluster) conch_job_record_invalid
+          ) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.name }} cannot run, because its record is invalid: see conch once ls --check."
+      - alert: ConchJobsUnmonitored
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell) (
+            conch_job_monitoring_incomplete * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+            or ignoring (conch_cluster) conch_job_monitoring_incomplete
+          ) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some jobs{{ with $labels.cell }} in cell {{ . }}{{ end }} cannot fire an alert: see conch status."
+      - alert: ConchElectionsUnmonitored
+        expr: |
+          max by (job, cluster, namespace, kubernetes_namespace, app, conch_cluster, cell) (
+            conch_election_monitoring_incomplete * on (job, namespace, instance) group_left (conch_cluster) instance:conch_node:info
+            or ignoring (conch_cluster) conch_election_monitoring_incomplete
+          ) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Some elections{{ with $labels.cell }} in cell {{ . }}{{ end }} cannot fire an alert: see conch status."
       # An election without a leader loses its series at the next compaction, so the rule also looks back. A series may instead be
       # missing because the cell has too many elections, or because the cell has no Raft leader, which ConchNoLeader reports.
       - alert: ConchElectionHasNoLeader
