@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/rights/accesstoken"
 )
 
@@ -207,6 +208,7 @@ func listRightsItems[T any](ctx context.Context, c *Client, kind api.RightsItems
 		for _, x := range resp.GetListRights().GetItems() {
 			list = append(list, decode(x))
 		}
+		pagetimer.Reset(ctx)
 		after = resp.GetListRights().GetNext()
 		if len(after) == 0 {
 			return list, nil

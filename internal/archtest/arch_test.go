@@ -21,6 +21,7 @@ var direction = []struct {
 	{"internal/ordered", nil, "every package may import it"},
 	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
+	{"internal/pagetimer", nil, "the command line starts the timer, and the client resets it"},
 	{"internal/cron", nil, "it knows only the calendar"},
 	{"internal/jobrecord", []string{"internal/cron"}, "servers and clients share the record of a periodic job"},
 	{"internal/health", []string{"api"}, "servers and clients share the definition of health"},
@@ -70,6 +71,7 @@ var direction = []struct {
 		"the server must not lean on its own client, nor on the command line"},
 	{"internal/testing/cost", nil, "it is for tests, and no package that is tested may come with it"},
 	{"internal/testing/testenv", nil, "it is for tests, and no package that is tested may come with it"},
+	{"internal/testing/jobfuzz", nil, "it is for tests, and no package that is tested may come with it"},
 	{"internal/testing/tier", nil, "every test may import it"},
 	{"internal/testing/testcache", nil, "every test may import it"},
 	{"internal/testing/lint", nil, "it only starts the linters"},
@@ -93,7 +95,8 @@ var direction = []struct {
 	{"api", nil, "the wire contract depends on nothing"},
 	{"internal/failover", nil, "it finds a node and knows nothing of the protocol"},
 	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/jobrecord",
-		"internal/wire", "rights/accesstoken", "rights/password"}, "whoever imports the client must not get a server with it"},
+		"internal/pagetimer", "internal/wire", "rights/accesstoken", "rights/password"},
+		"whoever imports the client must not get a server with it"},
 	{"conchtest", []string{"api", "sdk", "coordinator", "raftnode", "internal/testing/inproc",
 		"internal/testing/memdisk", "internal/testing/poll"}, "it runs the server for the tests of others, who need no more of it"},
 	{"internal/testing/cluster/...", []string{"sdk/...", "internal/testing/cluster/...", "internal/testing/testcache"},
@@ -136,7 +139,7 @@ func commandImports(own ...string) []string {
 		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
 		"api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform",
 		"internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover",
-		"internal/health", "internal/jobrecord", "internal/lineage", "internal/testing/cluster/...")
+		"internal/health", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/testing/cluster/...")
 }
 
 // frontendImports lists what a frontend may import, in addition to its own packages.

@@ -234,7 +234,8 @@ func TestOnceForeignKey(t *testing.T) {
 			c := cellWithRuns(t)
 			c.Put(once.Key("backup"), value, 0)
 			got := execute(c, strings.Fields(line)...)
-			if got.code != want || strings.Contains(got.out, "backup") || (want == 1 && !strings.Contains(got.err, "not a job record")) {
+			isListed := strings.Contains(got.out, "backup") && strings.Contains(got.out, "invalid record")
+			if got.code != want || isListed != (want == 0) || (want == 1 && (got.out != "" || !strings.Contains(got.err, "not a job record"))) {
 				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)
 			}
 		}

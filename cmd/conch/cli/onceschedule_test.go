@@ -102,7 +102,10 @@ func TestOnceCheckReportsLateAndUnknownJobs(t *testing.T) {
 	foreign := clitest.NewCell(t)
 	foreign.Put(once.Key("backup"), "not a record", 0)
 	named, all := execute(foreign, "once", "ls", "--check", "backup"), execute(foreign, "once", "ls", "--check")
-	if named.code != 1 || all.code != 0 {
-		t.Errorf("without any job: %+v with a name, %+v without", named, all)
+	if named.code != 1 || all.code != 1 {
+		t.Errorf("with an invalid record: %+v with a name, %+v without", named, all)
+	}
+	if got := execute(clitest.NewCell(t), "once", "ls", "--check"); got.code != 0 {
+		t.Errorf("without any job: %+v", got)
 	}
 }

@@ -23,6 +23,7 @@ type Job struct {
 	Name    string
 	Running bool // the job's newest run is still in progress
 	Now     time.Time
+	Invalid error // why the job's key holds no valid record; Record is then empty
 }
 
 func (j *Job) runs() []jobRunJSON {
@@ -35,6 +36,9 @@ func (j *Job) runs() []jobRunJSON {
 
 // Problem says why the job needs attention, such as "failed with exit code 3". It returns "" for a healthy job.
 func (j *Job) Problem() string {
+	if j.Invalid != nil {
+		return jobrecord.DescribeInvalid(j.Invalid)
+	}
 	if s, ok := jobrecord.Summarize(j.Record); ok {
 		return s.Problem(j.Now, j.Running)
 	}
@@ -103,9 +107,10 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		Pause   *pauseJSON `json:"pause,omitempty"`
 		Problem string     `json:"problem,omitempty"`
 		Late    bool       `json:"late,omitempty"`
+		Invalid bool       `json:"invalid,omitempty"`
 	}
 	of := func(j Job) entry {
-		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Problem: j.Problem()}
+		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Problem: j.Problem(), Invalid: j.Invalid != nil}
 		summary, ok := jobrecord.Summarize(j.Record)
 		if !ok {
 			return e
@@ -122,6 +127,9 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 	return writeListing(p, "jobs", pages, func(j Job) any { return of(j) },
 		[]string{"JOB", "EVERY", "LAST RUN", "RESULT", "HOST", "NEXT", "FAILED", "MISSED"}, func(j Job) []string {
 			e := of(j)
+			if e.Invalid {
+				return []string{Escape(e.Name), "", "", "invalid record", "", "", "", ""}
+			}
 			if e.Last == nil {
 				return []string{Escape(e.Name), "", "", "", "", "", "", ""}
 			}

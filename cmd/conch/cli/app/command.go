@@ -31,7 +31,7 @@ func FetchAndPrint[T any](
 	fetch func(*sdk.Client, context.Context) (T, error), print func(*report.Printer, T) error,
 ) func(*cobra.Command, []string) error {
 	return RunWithApp(func(ctx context.Context, a *App, _ []string) error {
-		return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+		return a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 			answer, err := fetch(c, ctx)
 			if err != nil {
 				return err

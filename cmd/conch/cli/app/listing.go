@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -27,24 +28,34 @@ func PrintPagedList[P any](
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	timer := time.AfterFunc(a.Global.Timeout, func() { cancel(responseTimeoutError(a.Global.Timeout)) })
-	defer timer.Stop()
+	ctx, cancel := a.WithPageTimeout(ctx)
+	defer cancel()
 	progressBar := NewProgress(a, what)
 	progressBar.disabled = progressBar.disabled || (streams && a.OutTerminal)
 	return write(func(yield func(P, error) bool) {
 		defer progressBar.Clear()
-		for page, err := range fetch(ctx, c) {
-			timer.Stop() // time spent on writing the output does not count toward the timeout
+		for page, err := range pagetimer.EachPage(ctx, fetch(ctx, c)) {
 			if err == nil {
 				progressBar.Add(count(page))
 			}
 			if !yield(page, err) {
 				return
 			}
-			timer.Reset(a.Global.Timeout)
 		}
+	})
+}
+
+// WithPageTimeout returns a context in which --timeout applies to each page of a listing. See package pagetimer.
+func (a *App) WithPageTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return pagetimer.Start(ctx, a.Global.Timeout, responseTimeoutError(a.Global.Timeout))
+}
+
+// WithListingClient is like WithClient, but --timeout applies to the connection and to each page of a listing separately.
+func (a *App) WithListingClient(ctx context.Context, f func(ctx context.Context, c *sdk.Client) error) error {
+	return a.WithClient(ctx, func(_ context.Context, c *sdk.Client) error {
+		ctx, cancel := a.WithPageTimeout(ctx)
+		defer cancel()
+		return f(ctx, c)
 	})
 }
 

@@ -36,9 +36,9 @@ type authEditor struct {
 	c   *sdk.Client
 }
 
-// withAuthEditor connects to the cell and calls f with an authEditor, all within --timeout.
+// withAuthEditor connects to the cell and calls f with an authEditor. --timeout starts again after each page of a list.
 func withAuthEditor(ctx context.Context, a *app.App, f func(e *authEditor) error) error {
-	return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error { return f(&authEditor{ctx, a, c}) })
+	return a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error { return f(&authEditor{ctx, a, c}) })
 }
 
 // runWithAuthEditor returns the RunE of a conch auth command that needs no validation before it connects.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -25,7 +26,7 @@ is 1 if no version is recorded.`,
 			if err != nil {
 				return err
 			}
-			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+			return a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				return (&keyHistory{c: c, keys: keys, out: a.StdoutPrinter()}).print(ctx)
 			})
 		}),
@@ -90,7 +91,7 @@ func (h *keyHistory) printChanges(ctx context.Context, first, last uint64) error
 	if first > last {
 		return nil
 	}
-	for batch, err := range h.c.Watch(ctx, h.keys, sdk.FromRevision(first), sdk.WithProgress()) {
+	for batch, err := range pagetimer.EachPage(ctx, h.c.Watch(ctx, h.keys, sdk.FromRevision(first), sdk.WithProgress())) {
 		if errors.Is(err, sdk.ErrLagging) {
 			continue // the output is being read slowly; the watch resumes without a gap
 		}
@@ -109,7 +110,7 @@ func (h *keyHistory) printChanges(ctx context.Context, first, last uint64) error
 			return nil
 		}
 	}
-	return ctx.Err()
+	return context.Cause(ctx)
 }
 
 func (h *keyHistory) printEvent(e sdk.Event) error {

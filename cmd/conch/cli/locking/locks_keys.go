@@ -10,6 +10,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sessions"
@@ -30,7 +31,7 @@ release, end the holder's session with conch sessions end ID.`,
 		Example: "  conch locks keys\n  conch locks keys jobs/ -o json",
 		Args:    app.RangeArgs(0, "PREFIX"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			return a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+			return a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				list, err := findKeyLocks(ctx, c, strings.Join(args, ""))
 				if err != nil {
 					return err
@@ -44,7 +45,7 @@ release, end the holder's session with conch sessions end ID.`,
 // findKeyLocks finds key-based locks among the keys that sessions own. The oldest key of a lock belongs to its holder.
 func findKeyLocks(ctx context.Context, c *sdk.Client, prefix string) (list []report.KeyLock, err error) {
 	names := map[string]bool{} // the value is true for a ZooKeeper lock, and false for an etcd lock
-	for page, err := range c.SessionPages(ctx) {
+	for page, err := range pagetimer.EachPage(ctx, c.SessionPages(ctx)) {
 		if err != nil {
 			return nil, err
 		}
@@ -69,6 +70,7 @@ func findKeyLocks(ctx context.Context, c *sdk.Client, prefix string) (list []rep
 			}
 			continue
 		}
+		pagetimer.Reset(ctx)
 		r, err := c.Range(ctx, sdk.Prefix(name+"/"), sdk.SortBy(sdk.ByCreateRevision, false), sdk.Limit(1))
 		if err != nil {
 			return nil, err
@@ -94,6 +96,7 @@ func appendZooKeeperLock(ctx context.Context, c *sdk.Client, list []report.KeyLo
 	var queue locks.NodeQueue
 	var first sdk.KeyValue
 	for span, more := sdk.Prefix(name+"/"), true; more; {
+		pagetimer.Reset(ctx)
 		r, err := c.Range(ctx, span)
 		if err != nil {
 			return nil, err

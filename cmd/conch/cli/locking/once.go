@@ -1,10 +1,8 @@
 package locking
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -253,15 +251,16 @@ lost their lock, and MISSED counts periods without a run. FAILED and MISSED cove
 
 --check is for monitoring. The check lists each job whose last run failed or lost its lock, or that
 is late or has missed a period since its last run. Earlier failures do not count. --check lists a
-paused job only if its last run failed. The check also fails if PREFIX matches no job.`,
+paused job only if its last run failed. The check also fails if a job's record is invalid, or if
+PREFIX matches no job.`,
 		Example: "  conch once ls\n  conch once ls --check >/dev/null || echo \"a job needs attention\"\n  conch once ls -o json | jq -r '.jobs[] | select(.missed > 0).name'",
 		Args:    app.RangeArgs(0, "PREFIX"),
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			var problems []string
 			prefix, found := strings.Join(args, ""), false
-			err := a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
+			err := a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				return a.StdoutPrinter().Jobs(jobPages(ctx, a, c, prefix, func(j report.Job) {
-					found = found || j.Last() != nil
+					found = found || j.Last() != nil || j.Invalid != nil
 					if problem := j.Problem(); check && problem != "" {
 						problems = append(problems, "job "+report.Escape(j.Name)+" "+problem)
 					}
@@ -285,55 +284,4 @@ paused job only if its last run failed. The check also fails if PREFIX matches n
 	c.Flags().BoolVar(&check, "check", false,
 		"exit with code 1 if a job has failed, is late or has missed a period, or PREFIX matches no job")
 	return c
-}
-
-// jobPages reads the jobs whose names start with prefix, and calls visit with each job. It skips keys
-// that do not contain a job record.
-func jobPages(ctx context.Context, a *app.App, c *sdk.Client, prefix string, visit func(report.Job)) iter.Seq2[[]report.Job, error] {
-	return func(yield func([]report.Job, error) bool) {
-		for page, err := range c.RangePages(ctx, sdk.Prefix(once.Key(prefix)), sdk.WithClock()) {
-			var list []report.Job
-			for _, kv := range page.KVs {
-				if _, no := once.Parse(kv.Value); no != nil {
-					continue
-				}
-				var j report.Job
-				j, err = loadJob(ctx, a, c, kv, run.ClockOf(page))
-				if err != nil {
-					break
-				}
-				visit(j)
-				list = append(list, j)
-			}
-			if !yield(list, err) || err != nil {
-				return
-			}
-		}
-	}
-}
-
-// loadJob parses the record of a job, and checks whether the job's last run still holds its lock.
-func loadJob(ctx context.Context, a *app.App, c *sdk.Client, kv sdk.KeyValue, clock once.Clock) (report.Job, error) {
-	j := report.Job{Name: strings.TrimPrefix(kv.Key, once.Key("")), Now: clock.Now}
-	if j.Now.IsZero() {
-		j.Now = a.Now()
-	}
-	r, err := run.ParseRecord(kv)
-	if err != nil {
-		return j, err
-	}
-	r.Correct(a.Zone, clock)
-	j.Record = r
-	if last := r.Last(); last != nil && last.Ended == nil && last.Token != 0 {
-		check, err := c.CheckToken(ctx, cmp.Or(last.Under, j.Name), sdk.Token(last.Token))
-		j.Running = check.Current
-		if err != nil || j.Running {
-			return j, err
-		}
-		// The run may have ended after its record was read. Only an unchanged record means that the run was lost.
-		latest, err := c.Range(ctx, sdk.One(kv.Key))
-		j.Running = len(latest.KVs) > 0 && latest.KVs[0].ModRevision != kv.ModRevision
-		return j, err
-	}
-	return j, nil
 }

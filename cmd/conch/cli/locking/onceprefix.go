@@ -7,6 +7,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -53,9 +54,9 @@ func (j *jobControl) changeAll(ctx context.Context, a *app.App, c *sdk.Client) e
 
 // listJobNames returns the names of the jobs that start with prefix, and have run before.
 func listJobNames(ctx context.Context, a *app.App, c *sdk.Client, prefix string) (names []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
+	ctx, cancel := a.WithPageTimeout(ctx)
 	defer cancel()
-	for page, err := range c.RangePages(ctx, sdk.Prefix(once.Key(prefix))) {
+	for page, err := range pagetimer.EachPage(ctx, c.RangePages(ctx, sdk.Prefix(once.Key(prefix)))) {
 		if err != nil {
 			return nil, err
 		}

@@ -1,0 +1,71 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/internal/testing/memcell"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// TestTimeoutAppliesToEachRequestOfListing delays each request, so that only a whole listing takes longer than --timeout.
+func TestTimeoutAppliesToEachRequestOfListing(t *testing.T) {
+	for _, tc := range []struct {
+		line  string
+		delay time.Duration
+		code  int
+		want  string
+	}{
+		{"once ls --check", 4 * time.Second, app.ExitFailed, "job c lost its lock"},
+		{"once ls --check", 6 * time.Second, app.ExitNoCluster, "no response within 5s"},
+		{"once resume --prefix c", 4 * time.Second, 0, "c2 is not paused"},
+		{"locks keys", 4 * time.Second, 0, "etcd-c"},
+	} {
+		t.Run(fmt.Sprint(tc.line, " ", tc.delay), func(t *testing.T) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
+				run := nightlyRun(1, 0)
+				run.Ended, run.Exit, run.Token = nil, nil, 4711
+				lost, _ := json.Marshal(once.Record{EveryMillis: 24 * 3600 * 1000, Runs: []once.Run{run}})
+				for _, name := range []string{"a", "c", "c2"} {
+					c.Put(once.Key(name), string(lost), 0)
+					session := c.Session(nil)
+					c.Put(fmt.Sprintf("etcd-%s/%x", name, session), "", session)
+				}
+				c.Set(&api.StatusResponse{Level: 5})
+				memcell.On(c, func(q *api.RangeRequest) memcell.Fault {
+					if len(q.GetRangeEnd()) == 0 {
+						return memcell.Fault{}
+					}
+					q.Limit = 1
+					return memcell.Fault{Delay: tc.delay}
+				})
+				if got := execute(c, strings.Fields(tc.line)...); got.code != tc.code || !strings.Contains(got.out+got.err, tc.want) {
+					t.Errorf("exit code %d, %s%s; want %d, %s", got.code, got.out, got.err, tc.code, tc.want)
+				}
+			})
+		})
+	}
+}
+
+func TestInvalidRecordIsListedAndHidesNoJob(t *testing.T) {
+	c := withJobs(t, "z")
+	c.Put(once.Key("broken"), `{"every_ms":-1}`, 0)
+	c.Put(once.Key("odd-lock"), `{"every_ms":1000,"runs":[{"end":"2999-01-01T00:00:00Z","token":7,"under":"\n"}]}`, 0)
+	got := execute(c, "once", "ls", "--check")
+	if got.code != app.ExitFailed {
+		t.Errorf("the exit code is %d, want %d", got.code, app.ExitFailed)
+	}
+	for _, want := range []string{
+		"job broken has an invalid record (every_ms -1 is not a valid period)", "job odd-lock lost its lock", "\nz ",
+	} {
+		if !strings.Contains(got.out+got.err, want) {
+			t.Errorf("the output lacks %q:\n%s%s", want, got.out, got.err)
+		}
+	}
+}
