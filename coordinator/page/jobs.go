@@ -32,9 +32,10 @@ type jobRow struct {
 	Cron        string `json:"cron,omitempty"`
 	Zone        string `json:"tz,omitempty"`
 	GraceMillis int64  `json:"grace,omitempty"`
-	NextDue     int64  `json:"next,omitempty"` // 0 during a pause without an end
+	NextDue     int64  `json:"next,omitempty"`     // 0 during a pause without an end
+	Declared    int64  `json:"declared,omitempty"` // when conch cron installed the schedule, if no run has used it yet
 
-	Last          *jobRunRow   `json:"last,omitempty"`
+	Last          *jobRunRow   `json:"last,omitempty"` // nil if the job has never run
 	FailedRuns    int          `json:"failed,omitempty"`
 	MissedPeriods int          `json:"missed,omitempty"`
 	Pause         *jobPauseRow `json:"pause,omitempty"` // nil unless the job is paused now
@@ -52,6 +53,8 @@ type jobRunRow struct {
 	MaxAttempts int    `json:"attempts,omitempty"`
 	Missed      int    `json:"missed,omitempty"` // periods without a run before this run
 	Stderr      string `json:"stderr,omitempty"` // only in the view of one job
+	// Replaced is the latest failure among the earlier attempts in the run's period. Only the view of one job has it.
+	Replaced *jobRunRow `json:"replaced,omitempty"`
 }
 
 // jobPauseRow is an active pause. Times are Unix milliseconds.
@@ -130,7 +133,9 @@ func jobTable(s *jobindex.Snapshot, q *Request) table {
 func jobMatches(j jobindex.Job, now time.Time, words []string) bool {
 	text := j.Name + " " + j.Problem(now)
 	if j.Invalid == nil {
-		text += " " + j.Last().Host
+		if last := j.Last(); last != nil {
+			text += " " + last.Host
+		}
 		if j.Paused(now) {
 			text += " paused"
 		}
@@ -150,11 +155,16 @@ func newJobRow(j jobindex.Job, now time.Time) jobRow {
 	if row.Invalid {
 		return row
 	}
-	last := j.Last()
-	lastRow := newJobRunRow(last, j.Running)
-	row.EveryMillis, row.AtMillis, row.Cron, row.Zone, row.GraceMillis = j.EveryMillis, j.AtMillis, last.Cron, last.Zone, last.GraceMillis
-	row.Last, row.FailedRuns, row.MissedPeriods = &lastRow, j.FailedRuns(j.Running), j.MissedPeriods
-	row.NextDue = j.NextPeriod.UnixMilli()
+	row.EveryMillis, row.Cron, row.Zone, row.GraceMillis = j.Every.Milliseconds(), j.Cron, j.Zone, j.Grace.Milliseconds()
+	row.NextDue, row.FailedRuns, row.MissedPeriods = j.NextPeriod.UnixMilli(), j.FailedRuns(j.Running), j.MissedPeriods
+	if j.DeclaredSince.IsZero() {
+		row.AtMillis = j.AtMillis
+	} else {
+		row.Declared = j.DeclaredSince.UnixMilli()
+	}
+	if last := j.Last(); last != nil {
+		row.Last = new(newJobRunRow(last, j.Running))
+	}
 	if j.Paused(now) {
 		pause := j.Pause
 		row.Pause = &jobPauseRow{From: pause.From.UnixMilli(), Until: pause.Until.UnixMilli(), User: pause.User, Reason: pause.Reason}
@@ -169,10 +179,18 @@ func newJobRow(j jobindex.Job, now time.Time) jobRow {
 func jobRunTable(runs []jobrecord.Run, j jobindex.Job) table {
 	result := table{total: len(runs)}
 	hasStderr := false
+	addStderr := func(row *jobRunRow, text string) {
+		if !hasStderr && text != "" {
+			row.Stderr, hasStderr = text[max(0, len(text)-jobrecord.MaxStderrBytes):], true
+		}
+	}
 	for i, run := range slices.Backward(runs) {
-		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || run.Token != j.Last().Token))
-		if !hasStderr && run.Stderr != "" {
-			row.Stderr, hasStderr = run.Stderr[max(0, len(run.Stderr)-jobrecord.MaxStderrBytes):], true
+		row := newJobRunRow(&run, i == len(runs)-1 && (j.Running || j.Last() == nil || run.Token != j.Last().Token))
+		addStderr(&row, run.Stderr)
+		if failure := jobrecord.ReplacedFailure(&run); failure != nil {
+			attempt := jobrecord.Run{Period: run.Period, Host: failure.Host, Started: failure.Started, Exit: failure.Exit}
+			row.Replaced = new(newJobRunRow(&attempt, false))
+			addStderr(row.Replaced, failure.Stderr)
 		}
 		result.add(fmt.Sprint(i), row)
 	}

@@ -4,6 +4,9 @@ import "time"
 
 // periodsWithoutRun counts the periods between the last run and the period of s that starts at begin.
 func (r *Record) periodsWithoutRun(s Schedule, begin time.Time) int {
+	if n, ok := r.declaredPeriodsWithoutRun(begin); ok || r.Last() == nil {
+		return n
+	}
 	end := r.Last().End
 	if !begin.After(end) {
 		return 0

@@ -41,6 +41,7 @@ func (r *Record) Correct(zone *time.Location, now Clock) {
 	if moved != nil && !IsFloating(r) {
 		r.recountPeriods(zone, moved, crons)
 	}
+	r.correctDeclaration(now.Now)
 }
 
 // cronCache holds the schedules that one correction has parsed, by expression and time zone. An invalid schedule has no due times.
@@ -135,6 +136,10 @@ func (r *Run) shiftTimes(s Schedule, by time.Duration, ran time.Time) {
 	if r.Ended != nil {
 		ended := r.Ended.Add(by)
 		r.Ended = &ended
+	}
+	if r.replaced != nil {
+		failure := *r.replaced
+		failure.Started, r.replaced = failure.Started.Add(by), &failure
 	}
 	if s.Floating {
 		r.Period = Period{r.Begin.Add(by), r.End.Add(by)}

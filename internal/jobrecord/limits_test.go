@@ -1,7 +1,6 @@
 package jobrecord
 
 import (
-	"encoding/json"
 	"strings"
 	"testing"
 	"time"
@@ -17,10 +16,13 @@ func largestRecord() Record {
 			Period: Period{at, at.Add(time.Minute)}, Missed: 1 << 30, Paused: 1 << 30, Attempt: 1 << 30, Token: 1 << 63,
 			Under: escaped(512), Host: escaped(256), User: escaped(256), Started: at, Ended: &at, Exit: &exit, Called: at,
 			MovedMillis: 1 << 40, Done: true, Cron: strings.Repeat("1", 512), Zone: strings.Repeat("z", 64), GraceMillis: 1 << 34,
-			MaxAttempts: 1 << 30,
+			MaxAttempts: 1 << 30, replaced: &Failure{Host: escaped(256), Started: at, Exit: &exit},
 		})
 	}
 	r.Last().Stderr = escaped(MaxStderrBytes)
+	r.declared = &declaration{
+		Cron: r.Last().Cron, Zone: r.Last().Zone, GraceMillis: 1 << 34, Since: at.Add(time.Hour), Overdue: at, Missed: 1 << 30,
+	}
 	StartPause(&r, at, 0, escaped(256), escaped(256))
 	return r
 }
@@ -31,10 +33,7 @@ func TestLargestRecordLeavesSpaceForLaterFields(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	host, _ := json.Marshal(r.Last().Host)
-	replaced := `{"replaced":{"host":` + string(host) + `,"started":"2026-03-14T01:00:00.123456789+01:00","exit":-2147483648},"begin"`
-	declared := `{"declared":{"cron":"` + r.Last().Cron + `","tz":"` + r.Last().Zone + `","grace_ms":600000,"since":"2027-01-04T10:12:00Z"},`
-	extended := declared + strings.ReplaceAll(string(value[1:]), `{"begin"`, replaced)
+	extended := strings.ReplaceAll(string(value), `{"begin"`, `{"later":"`+strings.Repeat("x", 512)+`","begin"`)
 	t.Logf("%d bytes, and %d bytes with later fields", len(value), len(extended))
 	if parsed, err := Parse([]byte(extended)); err != nil || len(parsed.Runs) != MaxRuns {
 		t.Errorf("got %d runs and the error %v, want %d runs", len(parsed.Runs), err, MaxRuns)

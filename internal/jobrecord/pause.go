@@ -44,6 +44,7 @@ func StartPause(r *Record, now time.Time, d time.Duration, user, reason string) 
 func EndPause(r *Record, now time.Time) {
 	last := r.Last()
 	if last == nil || now.Before(last.End) { // The pause has covered no period without a run.
+		r.restartDeclaration(now) // Without the pause, the declared due times that it has covered would count as missed.
 		r.Pause = nil
 		return
 	}
@@ -71,7 +72,8 @@ func (r *Record) newRun(s Schedule, p Period, withoutRun int) Run {
 // storedRun is an element of the stored list of runs: a run, or a pause entry.
 type storedRun struct {
 	Run
-	Reason string `json:"reason,omitempty"`
+	Reason   string   `json:"reason,omitempty"`
+	Replaced *Failure `json:"replaced,omitempty"`
 }
 
 // isPause reports whether the element is a pause entry, whose period is empty.
@@ -117,6 +119,7 @@ func (r *Record) setRuns(stored []storedRun) {
 			afterPause := min(s.Missed, int(max(0, s.Begin.Sub(p.Until)/r.every())))
 			s.Missed, s.Paused, r.Pause = p.Missed+afterPause, s.Missed-afterPause, nil
 		}
+		s.replaced = s.Replaced
 		r.Runs = append(r.Runs, s.Run)
 	}
 }

@@ -32,15 +32,17 @@ type Record struct {
 	// Pause is the active pause, or an ended pause that no run has followed yet. Otherwise it is nil.
 	Pause *Pause `json:"-"`
 
-	version int // the formatVersion of the record's last writer; 0 up to version 1.0
+	declared *declaration // replaced, never changed, because copies of a Record share it; see activeDeclaration
+	version  int          // the formatVersion of the record's last writer; 0 up to version 1.0
 }
 
 // storedRecord is the JSON form of a Record.
 type storedRecord struct {
-	Version     int         `json:"version,omitempty"`
-	EveryMillis int64       `json:"every_ms"`
-	AtMillis    *int64      `json:"at_ms,omitempty"`
-	Runs        []storedRun `json:"runs"`
+	Version     int          `json:"version,omitempty"`
+	EveryMillis int64        `json:"every_ms"`
+	AtMillis    *int64       `json:"at_ms,omitempty"`
+	Runs        []storedRun  `json:"runs"`
+	Declared    *declaration `json:"declared,omitempty"`
 }
 
 // IsFromOldCaller reports whether the record was last written by a caller that knows no pauses. At the end of its run, such a
@@ -80,6 +82,8 @@ type Run struct {
 	MaxAttempts int `json:"max_attempts,omitempty"`
 	// Stderr is the last 2 KiB of the command's standard error, if the caller kept it. Only the newest failed run has it.
 	Stderr string `json:"stderr,omitempty"`
+
+	replaced *Failure // see ReplacedFailure
 }
 
 // grace returns the recorded grace time, or 0 if there is no valid one.
@@ -131,7 +135,7 @@ func Parse(value []byte) (Record, error) {
 	case r.AtMillis != nil && (*r.AtMillis < 0 || *r.AtMillis >= (24*time.Hour).Milliseconds()):
 		return Record{}, fmt.Errorf("%w: at_ms %d is not a valid time of day", errNoRecord, *r.AtMillis)
 	}
-	parsed := Record{EveryMillis: r.EveryMillis, AtMillis: r.AtMillis, version: r.Version}
+	parsed := Record{EveryMillis: r.EveryMillis, AtMillis: r.AtMillis, version: r.Version, declared: sanitizeDeclaration(r.Declared)}
 	parsed.setRuns(r.Runs)
 	return parsed, nil
 }
@@ -151,11 +155,8 @@ func (r *Record) Next(s Schedule, t time.Time, retry bool) (run Run, ok bool) {
 		return r.nextFloating(s, t)
 	}
 	p, last := s.Period(t), r.Last()
-	if last == nil {
-		return Run{Period: p, Attempt: 1}, true
-	}
 	switch {
-	case r.isDue(s, p):
+	case last == nil || r.isDue(s, p):
 		return r.newRun(s, p, r.periodsWithoutRun(s, p.Begin)), true
 	case retry && !last.Succeeded() && !last.Done && t.Before(last.End):
 		return Run{Period: last.Period, Attempt: last.Attempt + 1, Missed: last.Missed, Paused: last.Paused}, true
@@ -176,7 +177,12 @@ func (r *Record) isDue(s Schedule, p Period) bool {
 }
 
 // IsFloating reports whether the latest run had no fixed times, as in package sdk/gocron.
-func IsFloating(r *Record) bool { return r.AtMillis == nil && (r.Last() == nil || r.Last().Cron == "") }
+func IsFloating(r *Record) bool {
+	if last := r.Last(); last != nil {
+		return r.AtMillis == nil && last.Cron == ""
+	}
+	return r.AtMillis == nil && r.declared == nil
+}
 
 // LastTickKey returns the key in which package sdk/gocron also stores the time of a job's last tick, rounded to a multiple of Every.
 // Processes of the first release read only this key, and may share the schedule.
@@ -204,9 +210,21 @@ func LastSchedule(r *Record, zone *time.Location) Schedule {
 	return s
 }
 
+// ExtraSchedule returns the schedule of a manually requested run. own is the caller's schedule, of which only the time zone is needed.
+// Its cron expression is used if the job has never run. ok is false if the job's periods are unknown.
+func ExtraSchedule(r *Record, own Schedule) (s Schedule, ok bool) {
+	if r.Last() == nil && own.cron != nil {
+		return own, true
+	}
+	if s, _, ok := DeclaredSchedule(r); ok {
+		return s, true
+	}
+	return LastSchedule(r, own.Zone), r.Last() != nil
+}
+
 // ExtraRun returns a manually requested run for the period that contains t. It does not prevent the next period's run.
 func ExtraRun(r *Record, s Schedule, t time.Time) Run {
-	if last := r.Last(); t.Before(last.End) {
+	if last := r.Last(); last != nil && t.Before(last.End) {
 		return Run{
 			Period:  last.Period,
 			Attempt: last.Attempt + 1,
@@ -281,6 +299,9 @@ func (r *Record) every() time.Duration { return time.Duration(r.EveryMillis) * t
 // Missed returns the span and number of the periods that have passed without a run since the last run and the end
 // of any pause. Without a cron expression, daylight saving time can delay the count by an hour.
 func (r *Record) Missed(now time.Time) (Period, int) {
+	if s, _, ok := DeclaredSchedule(r); ok {
+		return r.missedSinceDeclaration(s, now)
+	}
 	last := r.Last()
 	if last == nil || r.every() <= 0 {
 		return Period{}, 0
@@ -313,6 +334,7 @@ func (r *Record) Put(s Schedule, run Run) {
 		r.AtMillis = &at
 	}
 	if last := r.Last(); last != nil && last.Begin.Equal(run.Begin) {
+		run.replaced = last.failureReplacedBy(run)
 		*last = run
 		return
 	}
@@ -332,9 +354,12 @@ func (r *Record) Put(s Schedule, run Run) {
 
 // Encode returns the record in the format that Parse reads. It fails if the record exceeds the limits of Parse.
 func (r *Record) Encode() ([]byte, error) {
-	stored := storedRecord{Version: formatVersion, EveryMillis: r.EveryMillis, AtMillis: r.AtMillis}
+	stored := storedRecord{Version: formatVersion, EveryMillis: r.EveryMillis, AtMillis: r.AtMillis, Declared: r.activeDeclaration()}
+	if stored.Declared != nil {
+		stored.Runs = []storedRun{} // Released Python and Node clients need a list.
+	}
 	for _, run := range r.Runs {
-		stored.Runs = append(stored.Runs, storedRun{Run: run})
+		stored.Runs = append(stored.Runs, storedRun{Run: run, Replaced: run.replaced})
 	}
 	if r.Pause != nil {
 		stored.Runs = append(stored.Runs, pauseEntry(r.Pause, r.Last()))

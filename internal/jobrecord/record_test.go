@@ -1,6 +1,7 @@
 package jobrecord
 
 import (
+	"cmp"
 	"strings"
 	"testing"
 	"time"
@@ -65,11 +66,24 @@ func useRecord(t *testing.T, value []byte, clock Clock) {
 	r.Missed(now)
 	if s, ok := Summarize(r); ok {
 		s.Problem(now, false)
-		last := s.Last()
+		last := cmp.Or(s.Last(), &Run{})
 		if n := len(last.Host + last.User + last.Under + last.Cron + last.Zone + last.Stderr); n > 2<<10 {
 			t.Errorf("the summary keeps %d bytes of text, want at most 2 KiB", n)
 		}
-		ExtraRun(&r, LastSchedule(&r, time.UTC), now)
+		if n := len(s.Cron + s.Zone); n > 1<<10 {
+			t.Errorf("the summary keeps a schedule of %d bytes, want at most 1 KiB", n)
+		}
+		if s.declared != nil || last.replaced != nil {
+			t.Error("the summary keeps a declaration or a replaced failure, whose texts have no limit")
+		}
+	}
+	if s, ok := ExtraSchedule(&r, Schedule{}); ok {
+		ExtraRun(&r, s, now)
+	}
+	WasScheduled(&r, now)
+	declared, hourly := r, cronIn(t, "0 * * * *", "UTC")
+	if Declare(&declared, hourly, now) && Declare(&declared, hourly, now) && declared.activeDeclaration() != nil {
+		t.Error("a schedule is declared twice")
 	}
 	for _, s := range []Schedule{{Every: time.Second, Floating: true}, {Every: 24 * time.Hour}} {
 		if run, due := r.Next(s, now, true); due && run.Attempt == 1 && !run.End.After(now) {

@@ -16,7 +16,7 @@ func KeepStderr(r *Record, token uint64, text string) bool {
 		return false
 	}
 	for i := range r.Runs {
-		r.Runs[i].Stderr = ""
+		r.Runs[i].dropStderr()
 	}
 	text = strings.ToValidUTF8(text, string(utf8.RuneError)) // JSON would replace each invalid byte by three bytes.
 	start := max(0, len(text)-MaxStderrBytes)

@@ -21,8 +21,15 @@ const (
 
 // Summary is what monitoring needs to know about a job. It is much smaller than the job's record.
 type Summary struct {
-	// Record contains only the last run, without its standard error, and the pause. Each text has a limited length.
+	// Record contains only the pause and the last run, without its standard error. A declared job may have no run. Each text has a
+	// limited length.
 	Record
+	// Cron and Zone are the cron expression and time zone of the declared schedule, or else of the last run. They may be empty.
+	Cron, Zone string
+	// Every is the length of that schedule's shortest period, and Grace is its recorded grace time, or 0.
+	Every, Grace time.Duration
+	// DeclaredSince is when the schedule was declared, or zero if a run has used the schedule.
+	DeclaredSince time.Time
 	// NextPeriod is the start of the first period that has no run and does not overlap a pause.
 	NextPeriod time.Time
 	// MissedPeriods counts the missed periods up to the last run or the pause.
@@ -34,14 +41,27 @@ type Summary struct {
 	toleratedGap    int // periods without a run that are normal for this job
 }
 
-// Summarize returns the summary of a record. ok is false if the job has never run.
+// Summarize returns the summary of a record. ok is false if the job has never run and is not declared.
 func Summarize(r Record) (s Summary, ok bool) {
-	if r.Last() == nil {
-		return s, false
+	s.Record, s.declared, s.Runs = r, nil, nil
+	if last := r.Last(); last != nil {
+		s.Runs = []Run{shortenRun(*last)}
 	}
-	s = Summary{Record: r, NextPeriod: r.nextPeriodBegin()}
-	s.Runs = []Run{shortenRun(*r.Last())}
-	if grace := r.effectiveGrace(); grace > 0 {
+	var grace time.Duration
+	switch declared, since, isDeclared := DeclaredSchedule(&r); {
+	case isDeclared:
+		s.Cron, s.Zone, s.Every, s.DeclaredSince = declared.Cron(), declared.Zone.String(), declared.Every, since
+		s.NextPeriod, s.Grace, grace = r.nextDeclaredDue(declared), declared.Grace, declared.Grace
+		if r.isStillOverdue() {
+			s.NextPeriod = r.declared.Overdue
+		}
+	case r.Last() != nil:
+		s.Cron, s.Zone, s.Every, s.Grace = s.Last().Cron, s.Last().Zone, r.every(), s.Last().grace()
+		s.NextPeriod, grace = r.nextPeriodBegin(), r.effectiveGrace()
+	default:
+		return Summary{}, false
+	}
+	if grace > 0 {
 		s.LateAfter = s.NextPeriod.Add(grace)
 	}
 	if r.Pause != nil {
@@ -66,6 +86,7 @@ func shortenRun(run Run) Run {
 	run.Host, run.User = clonePrefix(run.Host, maxTextBytes), clonePrefix(run.User, maxTextBytes)
 	run.Under, run.Cron = clonePrefix(run.Under, maxLockNameBytes), clonePrefix(run.Cron, cron.MaxExpressionBytes)
 	run.Zone, run.Stderr = clonePrefix(run.Zone, maxZoneBytes), ""
+	run.replaced = nil
 	return run
 }
 
@@ -104,7 +125,9 @@ func (r *Run) failed(running bool) bool {
 
 // LastRunFailed reports whether the last run ended with a non-zero exit code, or was lost. running says that the run still holds
 // its lock.
-func (s *Summary) LastRunFailed(running bool) bool { return s.Last().failed(running) }
+func (s *Summary) LastRunFailed(running bool) bool {
+	return s.Last() != nil && s.Last().failed(running)
+}
 
 // FailedRuns counts the recorded runs that failed or were lost.
 func (s *Summary) FailedRuns(running bool) int {
@@ -119,7 +142,7 @@ func (s *Summary) FailedRuns(running bool) int {
 func (s *Summary) Problem(now time.Time, running bool) string {
 	failure := ""
 	switch last := s.Last(); {
-	case !last.failed(running):
+	case !s.LastRunFailed(running):
 	case last.Exit != nil:
 		failure = fmt.Sprintf("failed with exit code %d", *last.Exit)
 	default:
@@ -139,7 +162,7 @@ func (s *Summary) Problem(now time.Time, running bool) string {
 // because a server calls it for thousands of jobs.
 func (s *Summary) describeAbsence(now time.Time) string {
 	isLate, missed := s.IsLate(now), 0
-	if s.Last().Cron == "" && (isLate || s.LateAfter.IsZero()) {
+	if s.Cron == "" && (isLate || s.LateAfter.IsZero()) {
 		_, missed = s.Missed(now)
 	}
 	if s.Pause != nil && !s.Paused(now) {

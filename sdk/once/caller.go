@@ -57,7 +57,7 @@ type Ending struct {
 // Caller makes one attempt to run a job.
 type Caller struct {
 	Cell       Cell
-	Schedule   Schedule         // not needed with Extra
+	Schedule   Schedule         // with Extra, only needed for a job that has never run and that conch cron has not declared
 	Retry      bool             // retry until a run succeeds
 	Extra      bool             // run now, even if the job already ran in this period
 	Host, User string           // the caller, as stored in the record
@@ -175,10 +175,11 @@ func (c *Caller) recordStart(lock Lock) (Record, Run, error) {
 // dueRun returns the run that the call may start. called is the caller's time, and now is the cluster's time, if known.
 func (c *Caller) dueRun(r *Record, called, now time.Time) (Run, error) {
 	if c.Extra {
-		if r.Last() == nil {
+		schedule, ok := jobrecord.ExtraSchedule(r, c.Schedule)
+		if !ok {
 			return Run{}, ErrNone
 		}
-		c.Schedule = jobrecord.LastSchedule(r, c.Schedule.Zone)
+		c.Schedule = schedule
 		return jobrecord.ExtraRun(r, c.Schedule, c.Schedule.Called(called, now)), nil
 	}
 	paused := r.Paused(cmp.Or(now, called))

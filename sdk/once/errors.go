@@ -13,7 +13,8 @@ var ErrLost = errors.New("the lock was lost")
 // was read.
 var ErrChanged = errors.New("the job's record was changed concurrently: an operator paused, resumed or removed the job")
 
-// ErrNone means that an extra run was requested for a job that has never run, so its periods are unknown.
+// ErrNone means that an extra run was requested for a job whose periods are unknown: it has never run, conch cron has not declared it,
+// and the caller has no cron schedule.
 var ErrNone = errors.New("the job has not run yet")
 
 // ErrPeriodEnded means that the period of a call with Join has ended without a run, because the lock was held all the time.

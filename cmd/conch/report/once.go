@@ -15,6 +15,28 @@ type jobRunJSON struct {
 	once.Run
 	// State is "running", "succeeded", "failed", "lost", or "ended" if the exit code is unknown.
 	State string `json:"state"`
+	// Replaced is the latest failure among the earlier attempts in the run's period.
+	Replaced *jobrecord.Failure `json:"replaced,omitempty"`
+}
+
+func newJobRunJSON(run once.Run, running bool) jobRunJSON {
+	return jobRunJSON{run, runState(run, running), jobrecord.ReplacedFailure(&run)}
+}
+
+// declarationJSON is the JSON form of a schedule that conch cron has installed, and that no run has used yet.
+type declarationJSON struct {
+	Cron        string    `json:"cron"`
+	Zone        string    `json:"tz"`
+	GraceMillis int64     `json:"grace_ms"`
+	Since       time.Time `json:"since"`
+}
+
+// newDeclarationJSON returns a job's declaration, or nil if it has none.
+func newDeclarationJSON(s *jobrecord.Summary) *declarationJSON {
+	if s.DeclaredSince.IsZero() {
+		return nil
+	}
+	return &declarationJSON{s.Cron, s.Zone, s.Grace.Milliseconds(), s.DeclaredSince}
 }
 
 // Job is the state of a conch once job at the time Now on the cell's clock.
@@ -29,7 +51,7 @@ type Job struct {
 func (j *Job) runs() []jobRunJSON {
 	runs := make([]jobRunJSON, 0, len(j.Runs))
 	for i, run := range j.Runs {
-		runs = append(runs, jobRunJSON{run, runState(run, j.Running && i == len(j.Runs)-1)})
+		runs = append(runs, newJobRunJSON(run, j.Running && i == len(j.Runs)-1))
 	}
 	return runs
 }
@@ -45,12 +67,12 @@ func (j *Job) Problem() string {
 	return ""
 }
 
-// describeSchedule returns the schedule of the job's last run, such as "every 24h" or "30 2 * * 1-5 (Europe/Rome)".
-func (j *Job) describeSchedule() string {
-	if last := j.Last(); last.Cron != "" {
-		return fmt.Sprintf("%s (%s)", SingleLine(last.Cron), Escape(last.Zone))
+// describeSchedule returns a job's schedule, such as "every 24h" or "30 2 * * 1-5 (Europe/Rome)".
+func describeSchedule(s *jobrecord.Summary) string {
+	if s.Cron != "" {
+		return fmt.Sprintf("%s (%s)", SingleLine(s.Cron), Escape(s.Zone))
 	}
-	return "every " + ExactDuration(time.Duration(j.EveryMillis)*time.Millisecond)
+	return "every " + ExactDuration(s.Every)
 }
 
 // pauseJSON is the JSON form of an active pause.
@@ -101,13 +123,16 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 		EveryMillis int64       `json:"every_ms"`
 		Last        *jobRunJSON `json:"last"` // the newest run, or null if the job has never run
 		// The start of the next period; in the past if the current period has no run yet; null in an indefinite pause.
-		Next    *time.Time `json:"next"`
-		Failed  int        `json:"failed"`
-		Missed  int        `json:"missed"`
-		Pause   *pauseJSON `json:"pause,omitempty"`
-		Problem string     `json:"problem,omitempty"`
-		Late    bool       `json:"late,omitempty"`
-		Invalid bool       `json:"invalid,omitempty"`
+		Next     *time.Time       `json:"next"`
+		Failed   int              `json:"failed"`
+		Missed   int              `json:"missed"`
+		Pause    *pauseJSON       `json:"pause,omitempty"`
+		Problem  string           `json:"problem,omitempty"`
+		Late     bool             `json:"late,omitempty"`
+		Invalid  bool             `json:"invalid,omitempty"`
+		Declared *declarationJSON `json:"declared,omitempty"`
+
+		schedule string // empty if the record describes no job
 	}
 	of := func(j Job) entry {
 		e := entry{Name: j.Name, EveryMillis: j.EveryMillis, Pause: j.activePause(), Problem: j.Problem(), Invalid: j.Invalid != nil}
@@ -116,8 +141,10 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 			return e
 		}
 		gap, missed := j.Missed(j.Now)
-		e.Late = summary.IsLate(j.Now)
-		e.Last = &jobRunJSON{*j.Last(), runState(*j.Last(), j.Running)}
+		e.Late, e.Declared, e.schedule = summary.IsLate(j.Now), newDeclarationJSON(&summary), describeSchedule(&summary)
+		if last := j.Last(); last != nil {
+			e.Last = new(newJobRunJSON(*last, j.Running))
+		}
 		e.Next, e.Failed, e.Missed = &gap.End, summary.FailedRuns(j.Running), summary.MissedPeriods+missed
 		if e.Pause != nil && e.Pause.Until == nil {
 			e.Next = nil
@@ -130,7 +157,7 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 			if e.Invalid {
 				return []string{Escape(e.Name), "", "", "invalid record", "", "", "", ""}
 			}
-			if e.Last == nil {
+			if e.schedule == "" {
 				return []string{Escape(e.Name), "", "", "", "", "", "", ""}
 			}
 			next := "paused"
@@ -142,9 +169,12 @@ func (p *Printer) Jobs(pages iter.Seq2[[]Job, error]) error {
 			if e.Late {
 				next += " (late)"
 			}
+			started, result, host := "never", "", ""
+			if e.Last != nil {
+				started, result, host = p.FormatTime(e.Last.Started), describeRunResult(*e.Last), Escape(e.Last.Host)
+			}
 			return []string{
-				Escape(e.Name), strings.TrimPrefix(j.describeSchedule(), "every "), p.FormatTime(e.Last.Started),
-				describeRunResult(*e.Last), Escape(e.Last.Host),
+				Escape(e.Name), strings.TrimPrefix(e.schedule, "every "), started, result, host,
 				next, fmt.Sprint(e.Failed), fmt.Sprint(e.Missed),
 			}
 		})
@@ -160,25 +190,61 @@ func describeRunResult(run jobRunJSON) string {
 
 // Job prints the runs of a job, oldest first, and its missed and paused periods.
 func (p *Printer) Job(j Job) error {
-	name, r, runs := j.Name, &j.Record, j.runs()
-	gap, missed := r.Missed(j.Now)
-	missedBeforePause := 0
-	if r.Pause != nil {
-		missedBeforePause = r.Pause.Missed
-	}
+	runs := j.runs()
+	summary, isJob := jobrecord.Summarize(j.Record)
 	if p.JSON {
+		_, missed := j.Missed(j.Now)
 		return p.WriteJSON(struct {
-			Name        string       `json:"name"`
-			EveryMillis int64        `json:"every_ms"`
-			Runs        []jobRunJSON `json:"runs"`
-			Missed      int          `json:"missed"` // the number of periods missed since the newest run
-			Pause       *pauseJSON   `json:"pause,omitempty"`
-		}{name, r.EveryMillis, runs, missedBeforePause + missed, j.activePause()})
+			Name        string           `json:"name"`
+			EveryMillis int64            `json:"every_ms"`
+			Runs        []jobRunJSON     `json:"runs"`
+			Missed      int              `json:"missed"` // the number of periods missed since the newest run
+			Pause       *pauseJSON       `json:"pause,omitempty"`
+			Declared    *declarationJSON `json:"declared,omitempty"`
+		}{j.Name, j.EveryMillis, runs, j.missedBeforePause() + missed, j.activePause(), newDeclarationJSON(&summary)})
+	}
+	if !isJob {
+		return p.Line("no recorded run of %s", Escape(j.Name))
+	}
+	t := p.newTextReport()
+	t.addLine("%s: %s", Escape(j.Name), describeSchedule(&summary))
+	if since := summary.DeclaredSince; !since.IsZero() {
+		t.addLine("scheduled by conch cron since %s", p.FormatTime(since))
+	}
+	switch {
+	case summary.IsLate(j.Now):
+		t.addLine("late: a run was due at %s", p.FormatTime(summary.NextPeriod))
+	case !summary.DeclaredSince.IsZero() && !j.Paused(j.Now):
+		t.addLine("next run due at %s", p.FormatTime(summary.NextPeriod))
+	}
+	if j.Paused(j.Now) {
+		t.addLine("%s", p.DescribePause(j.Pause))
 	}
 	if len(runs) == 0 {
-		return p.Line("no recorded run of %s", Escape(name))
+		t.addLine("no recorded run")
 	}
-	var rows [][]string
+	if rows := p.historyRows(&j, runs); len(rows) > 0 {
+		t.addTable("", []string{"PERIOD", "RESULT", "STARTED", "TOOK", "HOST", "USER", "TOKEN"}, rows)
+	}
+	for _, run := range runs {
+		if run.Replaced != nil {
+			t.addStderr(p.FormatTime(run.Replaced.Started), run.Replaced.Stderr)
+		}
+		t.addStderr(p.FormatTime(run.Started), run.Stderr)
+	}
+	return t.write()
+}
+
+// missedBeforePause returns the number of periods without a run between the last run and the pause.
+func (j *Job) missedBeforePause() int {
+	if j.Pause == nil {
+		return 0
+	}
+	return j.Pause.Missed
+}
+
+// historyRows returns a row for each run of a job, for each failure that a run has replaced, and for each gap between the runs.
+func (p *Printer) historyRows(j *Job, runs []jobRunJSON) (rows [][]string) {
 	addGap := func(from string, missed, paused int) {
 		var counts []string
 		if missed > 0 {
@@ -191,12 +257,17 @@ func (p *Printer) Job(j Job) error {
 			rows = append(rows, []string{from, strings.Join(counts, ", ")})
 		}
 	}
-	for i, run := range runs {
-		from := "before"
-		if i > 0 {
-			from = p.FormatTime(runs[i-1].End)
+	gapBegin := "before"
+	for _, run := range runs {
+		addGap(gapBegin, run.Missed, run.Paused)
+		gapBegin = p.FormatTime(run.End)
+		if failure := run.Replaced; failure != nil {
+			result := "lost, repeated"
+			if failure.Exit != nil {
+				result = fmt.Sprintf("exit code %d, repeated", *failure.Exit)
+			}
+			rows = append(rows, []string{p.FormatTime(run.Begin), result, p.FormatTime(failure.Started), "", Escape(failure.Host)})
 		}
-		addGap(from, run.Missed, run.Paused)
 		result, took := describeRunResult(run), ""
 		if run.Attempt > 1 {
 			result += ", " + Ordinal(run.Attempt) + " run"
@@ -211,21 +282,10 @@ func (p *Printer) Job(j Job) error {
 			p.FormatTime(run.Begin), result, p.FormatTime(run.Started), took, Escape(run.Host), Escape(run.User), fmt.Sprint(run.Token),
 		})
 	}
-	addGap(p.FormatTime(r.Last().End), missedBeforePause, 0)
+	addGap(gapBegin, j.missedBeforePause(), 0)
+	gap, missed := j.Missed(j.Now)
 	addGap(p.FormatTime(gap.Begin), missed, 0)
-	t := p.newTextReport()
-	t.addLine("%s: %s", Escape(name), j.describeSchedule())
-	if summary, _ := jobrecord.Summarize(*r); summary.IsLate(j.Now) {
-		t.addLine("late: a run was due at %s", p.FormatTime(summary.NextPeriod))
-	}
-	if r.Paused(j.Now) {
-		t.addLine("%s", p.DescribePause(r.Pause))
-	}
-	t.addTable("", []string{"PERIOD", "RESULT", "STARTED", "TOOK", "HOST", "USER", "TOKEN"}, rows)
-	for _, run := range runs {
-		t.addStderr(p.FormatTime(run.Started), run.Stderr)
-	}
-	return t.write()
+	return rows
 }
 
 // addStderr adds the standard error that a failed run has kept, if there is any. A line cannot move the cursor or pose as a row.

@@ -33,7 +33,7 @@ const (
 	stepTimeout = time.Second
 )
 
-// Job is the state of a job that has run at least once, or whose record is invalid.
+// Job is the state of a job that has run or is declared, or whose record is invalid.
 type Job struct {
 	Name string
 	// Summary is nil if the record is invalid. Invalid is then the reason.

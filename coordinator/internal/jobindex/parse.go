@@ -28,13 +28,13 @@ type entry struct {
 // parsedRecord is the result of parsing a key. It is immutable.
 type parsedRecord struct {
 	modRevision uint64             // newer than the entry's revision if the key changed after the scan
-	summary     *jobrecord.Summary // nil if the record is invalid, or has no run
+	summary     *jobrecord.Summary // nil if the record is invalid, or describes no job
 	err         error
 }
 
 // isUnfinished reports whether the record has a last run without a recorded end.
 func (p *parsedRecord) isUnfinished() bool {
-	return p.summary != nil && p.summary.Last().Ended == nil && p.summary.Last().Exit == nil
+	return p.summary != nil && p.summary.Last() != nil && p.summary.Last().Ended == nil && p.summary.Last().Exit == nil
 }
 
 // parseTask is an entry and its key's current value.

@@ -44,13 +44,14 @@ func putJob(put putFunc, j jobindex.Job, now time.Time, isDetailed bool) {
 	putFlag("conch_job_late", j.IsLate(now))
 	putFlag("conch_job_paused", j.Paused(now))
 	putFlag("conch_job_last_run_failed", j.LastRunFailed(j.Running))
-	period := time.Duration(j.EveryMillis) * time.Millisecond
-	if isDetailed || now.After(j.NextPeriod.Add(period)) { // The alert ConchJobMissed needs these two series.
-		put("conch_job_period_seconds", period.Seconds(), j.Name)
+	if isDetailed || now.After(j.NextPeriod.Add(j.Every)) { // The alert ConchJobMissed needs these two series.
+		put("conch_job_period_seconds", j.Every.Seconds(), j.Name)
 		put("conch_job_next_period_timestamp_seconds", unixSeconds(j.NextPeriod), j.Name)
 	}
+	if last := j.Last(); isDetailed && last != nil {
+		put("conch_job_last_run_timestamp_seconds", unixSeconds(last.Started), j.Name)
+	}
 	if isDetailed {
-		put("conch_job_last_run_timestamp_seconds", unixSeconds(j.Last().Started), j.Name)
 		put("conch_job_failed_runs", float64(j.FailedRuns(j.Running)), j.Name)
 		put("conch_job_missed_periods", float64(j.MissedPeriods), j.Name)
 	}

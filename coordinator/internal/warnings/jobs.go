@@ -25,7 +25,12 @@ func ForJobs(s *jobindex.Snapshot) (list []Warning) {
 		}
 		name := quoteIfNeeded(j.Name)
 		w := Warning{Kind: "job", Name: strings.ToValidUTF8(j.Name, "\uFFFD")}
-		if j.Invalid == nil {
+		switch {
+		case j.Invalid != nil:
+		case j.Last() == nil:
+			w.Since = j.DeclaredSince.UnixMilli()
+			problem += " (it has never run)"
+		default:
 			w.Since, w.Host = j.Last().Started.UnixMilli(), strings.ToValidUTF8(j.Last().Host, "")
 		}
 		if w.Host != "" {

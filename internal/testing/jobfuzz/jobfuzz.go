@@ -35,6 +35,17 @@ func Seeds() map[string]string {
 		"long cron": record(1, func(int) string {
 			return `{"end":"2026-01-01T00:00:00Z","tz":"UTC","cron":"` + strings.Repeat("1 ", 250_000) + `"}`
 		}),
+		"long replaced failure": record(1, func(int) string {
+			text := strings.Repeat("<", 250_000)
+			return `{"end":"2026-01-01T00:00:00Z","attempt":2,"replaced":{"host":"` + text + `","stderr":"` + text + `"}}`
+		}),
+		"long declared cron":    declared(strings.Repeat("1 ", 250_000), "2026-01-01", ""),
+		"declared long ago":     declared("* * * * *", "1800-01-01", ""),
+		"declared in year 9999": declared("0 0 1 1 *", "9999-12-31", ""),
+		"declared rare due times": declared("0 23 29 2 */7", "1800-01-01",
+			`{"begin":"1700-01-01T00:00:00Z","end":"9000-01-01T00:00:00Z","started":"1801-01-01T00:00:00Z"}`),
+		"declared before a late run": declared("* * * * *", "2026-01-01",
+			`{"begin":"2025-01-01T00:00:00Z","end":"9999-12-31T23:59:59Z","started":"9999-12-31T23:59:59Z","exit":0}`),
 		"frequent due times": zigzag(func(i int) string { return fmt.Sprintf("%d 23 * * *", i+10) }),
 		"rare due times":     zigzag(func(i int) string { return fmt.Sprintf("*/%d 23 29 2 */7", i+1) }),
 	}
@@ -47,6 +58,12 @@ func record(n int, run func(i int) string) string {
 		runs[i] = run(i)
 	}
 	return `{"every_ms":86400000,"runs":[` + strings.Join(runs, ",") + "]}"
+}
+
+// declared returns a record with a declared schedule, which follows an overdue schedule.
+func declared(expression, sinceDate, runs string) string {
+	return fmt.Sprintf(`{"every_ms":86400000,"runs":[%s],"declared":{"cron":%q,"tz":"America/New_York","grace_ms":1,`+
+		`"since":"%sT00:00:00Z","overdue":"1799-01-01T00:00:00Z","missed":9223372036854775807}}`, runs, expression, sinceDate)
 }
 
 // zigzag returns a record whose runs each have another schedule, and jump back and forth by thousands of years.

@@ -13,6 +13,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/cmd/conch/run"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -246,7 +247,7 @@ func onceLs() *cobra.Command {
 	c := &cobra.Command{
 		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
-		Long: `Lists the jobs run by conch once or by the Go package sdk/gocron. FAILED counts runs that failed or
+		Long: `Lists the jobs that have run, and the jobs that conch cron has loaded. FAILED counts runs that failed or
 lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
 
 --check is for monitoring. The check lists each job whose last run failed or lost its lock, or that
@@ -260,7 +261,7 @@ PREFIX matches no job.`,
 			prefix, found := strings.Join(args, ""), false
 			err := a.WithListingClient(ctx, func(ctx context.Context, c *sdk.Client) error {
 				return a.StdoutPrinter().Jobs(jobPages(ctx, a, c, prefix, func(j report.Job) {
-					found = found || j.Last() != nil || j.Invalid != nil
+					found = found || jobrecord.IsJob(&j.Record) || j.Invalid != nil
 					if problem := j.Problem(); check && problem != "" {
 						problems = append(problems, "job "+report.Escape(j.Name)+" "+problem)
 					}

@@ -50,7 +50,7 @@ func oncePause() *cobra.Command {
 		Long: `While a job is paused, its scheduled calls exit with code 0 without running CMD. A period that
 overlaps the pause does not count as missed. A run that is in progress continues, and conch once run
 still works. Pausing a job again replaces the end time of its pause, but --prefix never shortens a
-pause. Only a job that has run before can be paused.`,
+pause. A job can be paused once it has run, or once conch cron has loaded its line.`,
 		Example: `  conch once pause backup --for 2h --reason "database migration"
   conch once pause --prefix db/   # until conch once resume --prefix db/`,
 	})
@@ -189,7 +189,7 @@ func (j *jobControl) apply(ctx context.Context, a *app.App, c *sdk.Client) (repo
 		case err != nil:
 			return job, err
 		case applied:
-		case kv.Key == "", job.Last() == nil && j.action != sdk.RemoveJob:
+		case kv.Key == "", !jobrecord.IsJob(&job.Record) && j.action != sdk.RemoveJob:
 			return job, fmt.Errorf("job %s not found: list the jobs with conch once ls", app.Quote(j.name))
 		case j.action == sdk.ResumeJob && !job.Paused(job.Now):
 			return job, errNotPaused

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
@@ -52,7 +53,7 @@ func (j *jobControl) changeAll(ctx context.Context, a *app.App, c *sdk.Client) e
 	return err
 }
 
-// listJobNames returns the names of the jobs that start with prefix, and have run before.
+// listJobNames returns the names of the jobs that start with prefix.
 func listJobNames(ctx context.Context, a *app.App, c *sdk.Client, prefix string) (names []string, err error) {
 	ctx, cancel := a.WithPageTimeout(ctx)
 	defer cancel()
@@ -61,7 +62,7 @@ func listJobNames(ctx context.Context, a *app.App, c *sdk.Client, prefix string)
 			return nil, err
 		}
 		for _, kv := range page.KVs {
-			if r, err := once.Parse(kv.Value); err == nil && r.Last() != nil {
+			if r, err := once.Parse(kv.Value); err == nil && jobrecord.IsJob(&r) {
 				names = append(names, strings.TrimPrefix(kv.Key, once.Key("")))
 			}
 		}

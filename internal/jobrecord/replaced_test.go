@@ -1,0 +1,53 @@
+package jobrecord
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestRepeatKeepsTheLatestFailure(t *testing.T) {
+	var r Record
+	s, now, token := Schedule{Every: day}, friday, uint64(0)
+	attempt := func(host string, exit *int, stderr string) *Failure {
+		now, token = now.Add(time.Minute), token+1
+		run := ExtraRun(&r, s, now)
+		run.Host, run.Started, run.Token = host, now, token
+		r.Put(s, run)
+		if exit != nil {
+			EndRun(&r, run, time.Second, exit)
+			KeepStderr(&r, token, stderr)
+		}
+		r = reparse(t, r)
+		return ReplacedFailure(r.Last())
+	}
+	countStderr := func() int {
+		value, _ := r.Encode()
+		return strings.Count(string(value), `"stderr"`)
+	}
+	if got := attempt("a", nil, ""); got != nil {
+		t.Errorf("the first attempt replaces %+v", got)
+	}
+	if got := attempt("b", new(3), "first"); got == nil || got.Host != "a" || got.Exit != nil {
+		t.Errorf("got %+v, want the lost attempt on a", got)
+	}
+	if got := attempt("c", new(4), "second"); got.Host != "b" || got.Stderr != "" {
+		t.Errorf("got %+v, want the attempt on b without its standard error", got)
+	}
+	for _, host := range []string{"d", "e"} { // The second run is a manual run after a success.
+		got := attempt(host, new(0), "")
+		if got.Host != "c" || *got.Exit != 4 || got.Stderr != "second" || !got.Started.Equal(friday.Add(3*time.Minute)) {
+			t.Errorf("on %s, got %+v, want the attempt on c with its standard error", host, got)
+		}
+	}
+	if summary, _ := Summarize(r); summary.FailedRuns(false) != 0 {
+		t.Errorf("%d runs count as failed, want 0", summary.FailedRuns(false))
+	}
+	now = now.Add(day)
+	if got := attempt("f", new(5), "third"); got != nil {
+		t.Errorf("the next period's run replaces %+v", got)
+	}
+	if n := countStderr(); n != 1 {
+		t.Errorf("the record has %d standard errors, want 1", n)
+	}
+}
