@@ -31,6 +31,16 @@ type Clocked interface {
 	Clock() Clock
 }
 
+// Abortable is a Cell that can leave the lock's queue. Without it, a call that has queued before another call recorded the period's run
+// waits until that run has ended.
+type Abortable interface {
+	Cell
+	// LockUnless is like Lock, but calls check about once a second while it waits. If check returns an error, LockUnless withdraws its
+	// request, releases the lock if it was granted meanwhile, and returns that error. check calls Read, and must not be running when
+	// LockUnless returns.
+	LockUnless(check func() error) (Lock, error)
+}
+
 // Lock is a job's lock while it is held.
 type Lock interface {
 	Token() uint64
@@ -134,7 +144,34 @@ func (c *Caller) acquireLock() (Lock, error) {
 		c.noteSkew(called, clock.Now)
 		return nil, &Skipped{Run: *last}
 	}
+	return c.waitForLock()
+}
+
+// waitForLock queues for the job's lock. The call leaves the queue once it has nothing to run, unless it needs the result of another
+// caller's run.
+func (c *Caller) waitForLock() (Lock, error) {
+	if cell, ok := c.Cell.(Abortable); ok && !c.Extra && !c.Join && !c.state.hasFailed {
+		return cell.LockUnless(c.checkStillDue)
+	}
 	return c.Cell.Lock()
+}
+
+// checkStillDue returns a [*Skipped] if the job is paused, or if the period has a run that this call would not repeat.
+func (c *Caller) checkStillDue() error {
+	r, clock, err := c.readRecord()
+	if err != nil {
+		return nil // The call keeps its place, and reads the record again once it has the lock.
+	}
+	called := c.Now()
+	if r.Paused(cmp.Or(clock.Now, called)) {
+		return &Skipped{Pause: r.Pause}
+	}
+	run, due := r.Next(c.Schedule, c.Schedule.Called(called, clock.Now), c.retries())
+	if due && (run.Attempt == 1 || c.mayRepeat(*r.Last())) {
+		return nil
+	}
+	c.noteSkew(called, clock.Now)
+	return &Skipped{Run: *r.Last()}
 }
 
 // noteSkew makes Call return a ClockSkewError if the skew between the two clocks moves the call into another period.

@@ -26,7 +26,8 @@
 //
 // A call takes these steps:
 //
-//  1. It acquires the lock. If another call is running the command in this period, it stops here.
+//  1. It acquires the lock. If another call is running the command in this period, it stops here. With an
+//     [Abortable] Cell, it also stops if that run starts while the call is waiting.
 //  2. It reads the [Record], which is stored in one key. If the job has a [Pause], it stops here.
 //  3. It continues only if its period starts at or after the end of the last started period. So a late clock cannot
 //     repeat a period, and an early clock cannot start the next period twice.

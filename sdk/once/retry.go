@@ -54,7 +54,7 @@ func (c *Caller) runUntilDone() error {
 		}
 		err = c.Cell.Pause(time.Duration(delay))
 		if err == nil {
-			lock, err = c.Cell.Lock()
+			lock, err = c.waitForLock()
 		}
 	}
 	return err
