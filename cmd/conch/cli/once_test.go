@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -234,9 +235,20 @@ func TestOnceForeignKey(t *testing.T) {
 			c := cellWithRuns(t)
 			c.Put(once.Key("backup"), value, 0)
 			got := execute(c, strings.Fields(line)...)
-			isListed := strings.Contains(got.out, "backup") && strings.Contains(got.out, "invalid record")
-			if got.code != want || isListed != (want == 0) || (want == 1 && (got.out != "" || !strings.Contains(got.err, "not a job record"))) {
-				t.Errorf("%s with %s: exit status %d, %s%s", line, value, got.code, got.out, got.err)
+			if got.code != want {
+				t.Errorf("%s with %s: got exit code %d, want %d: %s", line, value, got.code, want, got.err)
+			}
+			if want == 0 {
+				if !regexp.MustCompile(`backup[ -]+invalid record`).MatchString(got.out) {
+					t.Errorf("%s with %s printed %q, want a row for the invalid record", line, value, got.out)
+				}
+				continue
+			}
+			if got.out != "" {
+				t.Errorf("%s with %s printed %q, want no output", line, value, got.out)
+			}
+			if !strings.Contains(got.err, "not a job record") {
+				t.Errorf("%s with %s: got the error %q, want \"not a job record\"", line, value, got.err)
 			}
 		}
 	}

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conch-lock/conch/api"
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/internal/testing/memcell"
 )
 
@@ -79,7 +79,7 @@ func TestReaderDoesNotWaitForHiddenRecord(t *testing.T) {
 }
 
 func TestSlowPathLeavesTimeForOtherPaths(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var tasks []parseTask
 		for _, path := range []string{"slow/", "team-z/"} {
 			for i := range 1000 {

@@ -1,13 +1,12 @@
 package auth
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/internal/jobrecord"
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -54,17 +53,14 @@ func (e *authEditor) planJobQuota(path string, limits sdk.Amounts, before []sdk.
 }
 
 // checkRecordsFit returns an error if the keys under a path exceed the limits, or cannot be measured. A quota that is already
-// exceeded would stop the jobs. The check takes at most half of the remaining time, so that the first quota can still be set.
+// exceeded would stop the jobs.
 func (e *authEditor) checkRecordsFit(path string, limits sdk.Amounts) error {
-	deadline, _ := e.ctx.Deadline()
-	ctx, cancel := context.WithTimeout(e.ctx, time.Until(deadline)/2)
-	defer cancel()
 	var options []sdk.RangeOption
 	if limits.KeyBytes == 0 {
 		options = append(options, sdk.KeysOnly())
 	}
 	var keys, bytes uint64
-	for page, err := range e.c.RangePages(ctx, sdk.Prefix(path), options...) {
+	for page, err := range pagetimer.EachPage(e.ctx, e.c.RangePages(e.ctx, sdk.Prefix(path), options...)) {
 		if err != nil {
 			return fmt.Errorf("cannot measure the existing records: %w", err)
 		}
