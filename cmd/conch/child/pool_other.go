@@ -14,7 +14,10 @@ type Pool struct{}
 func NewPool() (*Pool, error) { return nil, errUnsupported }
 
 // Start always fails.
-func (*Pool) Start(_, _ []string) (pid int, err error) { return 0, errUnsupported }
+func (*Pool) Start(_, _ []string) (pid int, link *Link, err error) { return 0, nil, errUnsupported }
+
+// Exec always fails on this system.
+func Exec(_, _ []string) error { return errUnsupported }
 
 // Changed returns nil.
 func (*Pool) Changed() <-chan os.Signal { return nil }
@@ -22,11 +25,8 @@ func (*Pool) Changed() <-chan os.Signal { return nil }
 // Reap returns nil.
 func (*Pool) Reap() []Exit { return nil }
 
-// RequestStop has no effect.
-func (*Pool) RequestStop() {}
-
 // Signal has no effect.
 func (*Pool) Signal(int, syscall.Signal) {}
 
-// ListenForStop always fails on this system.
-func ListenForStop() (<-chan struct{}, error) { return nil, errUnsupported }
+// OpenPoolLink always fails on this system.
+func OpenPoolLink() (*PoolLink, error) { return nil, errUnsupported }

@@ -9,7 +9,18 @@
 // Names are required because they connect the replicas. A name derived from the command would join two applications that run
 // the same command, and every edit of a command would leave a job behind that is late for ever.
 //
-// [Parse] rejects every line that cron implementations read differently, or that a shell would run in an unintended way. A
-// [Planner] turns the passing time into calls. It guarantees nothing across replicas: each call is a conch once process, which
-// runs the command only if no other call has done so.
+// [Parse] rejects every line that cron implementations read differently, or that a shell would run in an unintended way.
+//
+// # Scheduling
+//
+// The [Scheduler] decides only when to try, and guarantees nothing across replicas. Each call is a conch once process, whose lock and
+// fenced write decide who runs the command. Each job has a worker, which takes these steps after a load, a due time or its own call:
+//
+//  1. It waits for a random part of a second, and for its turn among the jobs that share its connection.
+//  2. It reads the job's record. After a load or a due time, it declares the job's schedule there if the record has another.
+//  3. It continues only if the job is not paused, and one of these cases applies. Due: this replica saw the due time pass, and the
+//     period has no run. Catch-up: the due time is within its grace time, and the record shows that the job was installed for it.
+//     Retry: the line asks for retries, attempts are left, and the backoff has passed.
+//  4. While another call runs the job, it checks that call's fencing token every second, and then returns to step 2.
+//  5. It starts a call, which makes one attempt. A changed line ends the call if it still waits, but never stops its command.
 package crontab

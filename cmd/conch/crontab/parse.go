@@ -37,8 +37,13 @@ type Job struct {
 	Variables  []string // the NAME=VALUE entries above the line, in their order
 	Line       int      // counted from 1
 
-	// Schedule is set by [Machine.Resolve], because it also depends on the flags and the environment.
+	// The other fields are set by [Machine.Resolve], because they also depend on the flags and the environment.
 	Schedule once.Schedule
+	Retry    bool     // a failed run is repeated
+	Attempts int      // the limit of runs in one period, or 0
+	Defaults []string // the flags for which conch cron has other defaults than conch once, unless the job sets them
+	// Connection is equal for jobs that reach the cluster with the same settings.
+	Connection string
 }
 
 // Variable returns the value that the file gives a variable for this job.
@@ -72,7 +77,7 @@ type File struct {
 
 // Machine answers the questions about a file that depend on where the file is used.
 type Machine interface {
-	// Resolve checks the flags of a job, and sets its Schedule.
+	// Resolve checks the flags of a job, and sets the fields that follow from them.
 	Resolve(j *Job) error
 	IsUser(name string) bool
 	// IsProgram reports whether the job can start a program of that name.

@@ -1,52 +1,83 @@
 package crontab
 
 import (
+	"cmp"
+	"context"
+	"maps"
+	"math"
 	"os"
+	"slices"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-const (
-	// maxCallsPerJob limits the processes of one job: a long run, a call that waits for it, and that call's successor.
-	maxCallsPerJob = 3
-	// duplicateSignalWindow is the time within which a second signal is no second request. timeout(1) signals a process, and
-	// then its process group.
-	duplicateSignalWindow = 100 * time.Millisecond
-)
+// duplicateSignalWindow is the time within which a second signal is no second request. timeout(1) signals a process, and then its
+// process group.
+const duplicateSignalWindow = 100 * time.Millisecond
 
 // Processes starts and observes the conch once processes. See [child.Pool] for the methods.
 type Processes interface {
-	Start(c Call) (pid int, err error)
+	Start(job *Job) (pid int, link Link, err error)
 	Changed() <-chan os.Signal
 	Reap() []child.Exit
-	RequestStop()
 	Signal(pid int, sig syscall.Signal)
 }
 
-// Scheduler is the main loop of conch cron.
-type Scheduler struct {
-	// Load returns the current jobs. It is called before each plan, so that an edit applies to the next due time.
-	Load      func() []Job
-	Processes Processes
-	Signals   <-chan os.Signal
-	Log       func(format string, args ...any)
+// Link is the connection to a conch once process. See [child.Link] for the methods.
+type Link interface {
+	Receive() (r child.Report, ok bool)
+	RequestStop()
+	Close()
+}
 
-	planner Planner
+// Scheduler is the main loop of conch cron. It keeps a worker for each job, and tells the workers about edits and due times.
+type Scheduler struct {
+	// Load returns the current jobs. It is called at each tick, so that an edit applies to the next due time.
+	Load func() []Job
+	// Open returns the store for all jobs that have the Connection of the given job.
+	Open       func(job *Job) Store
+	Processes  Processes
+	MaxRunning int // the limit of simultaneous calls, or 0
+	Signals    <-chan os.Signal
+
+	Messages *report.Printer // formats times and errors for the log
+	// Warn logs a problem, and Inform logs an expected event. Both must be safe for concurrent use.
+	Warn, Inform func(format string, args ...any)
+
+	jobs     map[string]*scheduledJob // by name
+	groups   map[string]*group        // by Job.Connection
+	lastTick time.Time
+	workers  sync.WaitGroup
+	slots    chan struct{} // holds a value for each call
+
+	mu      sync.Mutex
 	running map[int]string // the job of each process, by process ID
+}
+
+// scheduledJob is the scheduler's side of a worker.
+type scheduledJob struct {
+	order      order // the latest order
+	orders     chan order
+	ctx        context.Context // ends the worker
+	cancel     context.CancelFunc
+	cancelLine context.CancelFunc // ends order.lineCtx
 }
 
 // Run calls the jobs until a signal asks it to stop, and then waits for the running commands. It returns 0, or the signal that it
 // has forwarded to those commands because the request was repeated.
 func (s *Scheduler) Run() syscall.Signal {
-	s.running = map[int]string{}
-	tick := time.NewTimer(s.callDueJobs())
-	defer tick.Stop()
+	s.running, s.slots = map[int]string{}, make(chan struct{}, cmp.Or(s.MaxRunning, math.MaxInt32))
+	timer := time.NewTimer(s.tick())
+	defer timer.Stop()
 	for {
 		select {
-		case <-tick.C:
-			tick.Reset(s.callDueJobs())
+		case <-timer.C:
+			timer.Reset(s.tick())
 		case <-s.Processes.Changed():
 			s.reap(0)
 		case sig := <-s.Signals:
@@ -56,7 +87,7 @@ func (s *Scheduler) Run() syscall.Signal {
 			if child.Suspends(sig) {
 				child.Suspend()
 			}
-			tick.Reset(s.callDueJobs()) // Operators send SIGHUP after an edit, and SIGCONT follows a suspension.
+			timer.Reset(s.tick()) // Operators send SIGHUP after an edit, and SIGCONT follows a suspension.
 		}
 	}
 }
@@ -65,72 +96,129 @@ func isStopRequest(sig os.Signal) bool {
 	return sig == syscall.SIGTERM || sig == syscall.SIGINT || sig == syscall.SIGQUIT
 }
 
-// callDueJobs starts the calls that are due, and returns the time until the next tick.
-func (s *Scheduler) callDueJobs() time.Duration {
+// tick loads the jobs, gives each worker its changed line or its due time, and returns the time until the next tick.
+func (s *Scheduler) tick() time.Duration {
 	jobs := s.Load()
 	now := time.Now()
-	calls, overdue := s.planner.Plan(jobs, now)
-	for _, call := range overdue {
-		s.Log("%s: not called for its run of %s, because the grace time has passed: this machine was suspended, or its clock jumped",
-			call.Job.Name, call.Period.Begin.In(call.Job.Schedule.Zone).Format(time.RFC3339))
+	oldJobs, oldGroups := s.jobs, s.groups
+	s.jobs, s.groups = make(map[string]*scheduledJob, len(jobs)), map[string]*group{}
+	for i := range jobs {
+		job := &jobs[i]
+		g := cmp.Or(s.groups[job.Connection], oldGroups[job.Connection])
+		if g == nil {
+			g = newGroup(s.Open(job))
+		}
+		scheduled := oldJobs[job.Name]
+		if scheduled == nil {
+			scheduled = s.startWorker()
+		}
+		s.jobs[job.Name], s.groups[job.Connection] = scheduled, g
+		delete(oldJobs, job.Name)
+		delete(oldGroups, job.Connection)
+		s.update(scheduled, job, g, now)
 	}
-	for _, call := range calls {
-		s.start(call)
+	for _, name := range slices.Sorted(maps.Keys(oldJobs)) {
+		oldJobs[name].cancel()
+		s.Warn("%s: removed from the file, and will be reported as late: when no replica has the line any more, run %s",
+			report.Escape(name), shellcmd.Format("conch once rm %s", name))
 	}
+	for _, g := range oldGroups {
+		g.store.Close()
+	}
+	s.lastTick = now
 	return time.Until(now.Truncate(tickInterval).Add(tickInterval))
 }
 
-func (s *Scheduler) start(call Call) {
-	name, unfinished := call.Job.Name, 0
-	for _, other := range s.running {
-		if other == name {
-			unfinished++
-		}
-	}
-	if unfinished >= maxCallsPerJob {
-		s.Log("%s: not called, because %d earlier calls have not ended: limit its runs with --at-most", name, unfinished)
-		return
-	}
-	pid, err := s.Processes.Start(call)
-	if err != nil {
-		s.Log("%s: not called: %v", name, err)
-		return
-	}
-	s.running[pid] = name
+func (s *Scheduler) startWorker() *scheduledJob {
+	j := &scheduledJob{orders: make(chan order, 1), cancelLine: func() {}}
+	j.ctx, j.cancel = context.WithCancel(context.Background())
+	w := &worker{scheduler: s, orders: j.orders}
+	s.workers.Go(func() { w.run(j.ctx) })
+	return j
 }
 
-// reap forgets the processes that have exited. A call logs its own result, unless a signal other than forwarded has killed it.
-func (s *Scheduler) reap(forwarded syscall.Signal) {
+// update sends a worker a new order if its job has changed or has become due.
+func (s *Scheduler) update(j *scheduledJob, job *Job, g *group, now time.Time) {
+	previous := j.order.loadedJob
+	if isOverdue := j.order.advance(job, s.lastTick, now); isOverdue {
+		s.Warn("%s: not called for %s, because the grace time has passed: this machine was suspended, or its clock jumped",
+			report.Escape(job.Name), s.Messages.FormatTime(job.Schedule.Period(now).Begin))
+	}
+	if j.order.job != previous.job {
+		j.cancelLine()
+		j.order.group = g
+		j.order.lineCtx, j.cancelLine = context.WithCancel(j.ctx)
+	} else if j.order.due.Equal(previous.due) {
+		return
+	}
+	select {
+	case <-j.orders: // The new order includes the order that the worker has not taken yet.
+	default:
+	}
+	j.orders <- j.order
+}
+
+// start starts a call, unless ctx has ended. Workers call it concurrently.
+func (s *Scheduler) start(ctx context.Context, job *Job) (Link, error) {
+	s.mu.Lock() // reap and stop must not miss the new process.
+	defer s.mu.Unlock()
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	pid, link, err := s.Processes.Start(job)
+	if err == nil {
+		s.running[pid] = job.Name
+	}
+	return link, err
+}
+
+// reap forgets the processes that have exited, and returns how many are left. A call logs its own result, unless a signal other than
+// forwarded has killed it.
+func (s *Scheduler) reap(forwarded syscall.Signal) (running int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, exit := range s.Processes.Reap() {
 		name, isCall := s.running[exit.PID]
 		delete(s.running, exit.PID)
 		if isCall && exit.Signal != 0 && exit.Signal != forwarded {
-			s.Log("%s: conch once died from signal %d (%v)", name, exit.Signal, exit.Signal)
+			s.Warn("%s: conch once died from signal %d (%v)", report.Escape(name), exit.Signal, exit.Signal)
 		}
 	}
+	return len(s.running)
 }
 
-// stop ends the calls that only wait, and returns when the others have finished their commands.
+// stop ends the workers and the calls that only wait, and returns when the other calls have finished their commands.
 func (s *Scheduler) stop() (forwarded syscall.Signal) {
 	requested := time.Now()
-	s.Processes.RequestStop()
-	s.reap(0)
-	if len(s.running) > 0 {
-		s.Log("stopping when the running jobs have ended; a second signal is forwarded to them")
+	for _, j := range s.jobs {
+		j.cancel()
 	}
-	for len(s.running) > 0 {
+	running := s.reap(0)
+	if running > 0 {
+		s.Warn("stopping when the running jobs have ended; a second signal is forwarded to them")
+	}
+	for running > 0 {
 		select {
 		case <-s.Processes.Changed():
-			s.reap(forwarded)
+			running = s.reap(forwarded)
 		case sig := <-s.Signals:
-			if !isStopRequest(sig) || time.Since(requested) < duplicateSignalWindow {
-				continue
-			}
-			forwarded = sig.(syscall.Signal)
-			for pid := range s.running {
-				s.Processes.Signal(pid, forwarded)
+			if isStopRequest(sig) && time.Since(requested) >= duplicateSignalWindow {
+				forwarded = sig.(syscall.Signal)
+				s.signalCalls(forwarded)
 			}
 		}
 	}
+	s.workers.Wait()
+	for _, g := range s.groups {
+		g.store.Close()
+	}
 	return forwarded
+}
+
+func (s *Scheduler) signalCalls(sig syscall.Signal) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for pid := range s.running {
+		s.Processes.Signal(pid, sig)
+	}
 }

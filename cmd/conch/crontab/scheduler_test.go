@@ -2,128 +2,139 @@ package crontab
 
 import (
 	"fmt"
-	"os"
-	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
-
-	"github.com/conch-lock/conch/cmd/conch/child"
-	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-func jobsOf(t *testing.T, text string) []Job {
-	t.Helper()
-	file := Parse(text, testMachine{})
-	if file.Errors != nil {
-		t.Fatal(file.Errors)
-	}
-	return file.Jobs
+// line returns a crontab with one job. Its name may be followed by flags.
+func line(name, schedule, command string) string {
+	return fmt.Sprintf("# conch: %s\n%s %s\n", name, schedule, command)
 }
 
-func TestPlan(t *testing.T) {
-	nightly := jobsOf(t, "# conch: nightly\n30 2 * * * true")
-	for name, steps := range map[string][]struct {
-		at   string
-		jobs []Job
-		want string
-	}{
-		"a due time":                   {{"02:29:59", nightly, ""}, {"02:30:00", nightly, "call 10m0s"}, {"02:31:00", nightly, ""}},
-		"a start within the grace":     {{"02:36:00", nightly, "catch-up 4m0s"}, {"02:37:00", nightly, ""}},
-		"a start after the grace":      {{"02:40:01", nightly, ""}},
-		"added before its due time":    {{"02:29:00", nil, ""}, {"02:30:00", nightly, "call 10m0s"}},
-		"missing at its due time":      {{"02:29:00", nightly, ""}, {"02:30:00", nil, ""}, {"02:31:00", nightly, "catch-up 9m0s"}},
-		"a short suspension":           {{"02:00:00", nightly, ""}, {"02:39:00", nightly, "call 1m0s"}},
-		"a long suspension":            {{"02:00:00", nightly, ""}, {"09:00:00", nightly, "overdue"}, {"09:01:00", nightly, ""}},
-		"a clock that was turned back": {{"09:00:00", nightly, ""}, {"02:29:00", nightly, ""}, {"02:30:00", nightly, "call 10m0s"}},
+// nightly is due ten minutes after the start of a simulation, with a grace time of ten minutes.
+const nightly = "10 0 * * *"
+
+// nightlyJobs returns a crontab with n jobs.
+func nightlyJobs(n int, flags, command string) string {
+	var text strings.Builder
+	for i := range n {
+		text.WriteString(line(fmt.Sprint("job", i, " ", flags), nightly, command))
+	}
+	return text.String()
+}
+
+func TestTickFindsDueTimes(t *testing.T) {
+	job := &jobsOf(t, line("job", "30 2 * * *", "true"))[0]
+	for _, c := range []struct{ name, lastTick, now, want string }{
+		{"before a due time", "02:28:00", "02:29:00", ""},
+		{"a due time", "02:29:59", "02:30:00", "due"},
+		{"after a due time", "02:30:00", "02:31:00", ""},
+		{"the first tick", "", "02:30:00", ""},
+		{"a short suspension", "02:00:00", "02:39:00", "due"},
+		{"a long suspension", "02:00:00", "09:00:00", "overdue"},
+		{"a clock that was turned back", "09:00:00", "02:31:00", ""},
 	} {
-		var planner Planner
-		for _, step := range steps {
-			now, _ := time.Parse(time.DateTime, "2026-03-14 "+step.at)
-			calls, overdue := planner.Plan(step.jobs, now)
-			got := strings.Repeat("overdue", len(overdue))
-			for _, c := range calls {
-				got += fmt.Sprint(map[bool]string{false: "call ", true: "catch-up "}[c.CatchUp], c.Timeout)
-			}
-			if got != step.want {
-				t.Errorf("%s, at %s: got %q, want %q", name, step.at, got, step.want)
-			}
+		lastTick, _ := time.Parse(time.DateTime, "2026-03-14 "+c.lastTick)
+		now, _ := time.Parse(time.DateTime, "2026-03-14 "+c.now)
+		var loaded loadedJob
+		got := ""
+		if loaded.advance(job, lastTick, now) {
+			got = "overdue"
+		}
+		if !loaded.due.IsZero() {
+			got += "due"
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-// fakeProcesses records what a Scheduler does. Its processes end when the test says so.
-type fakeProcesses struct {
-	changed chan os.Signal
-
-	mu      sync.Mutex
-	lastPID int
-	exits   []child.Exit
-	events  []string
-}
-
-func (p *fakeProcesses) log(format string, args ...any) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.events = append(p.events, time.Now().UTC().Format("04:05 ")+fmt.Sprintf(format, args...))
-}
-
-func (p *fakeProcesses) Start(c Call) (int, error) {
-	p.lastPID++
-	p.log("start %s as %d", c.Job.Name, p.lastPID)
-	return p.lastPID, nil
-}
-
-func (p *fakeProcesses) Reap() (exits []child.Exit) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	exits, p.exits = p.exits, nil
-	return exits
-}
-
-func (p *fakeProcesses) Changed() <-chan os.Signal          { return p.changed }
-func (p *fakeProcesses) RequestStop()                       { p.log("request stop") }
-func (p *fakeProcesses) Signal(pid int, sig syscall.Signal) { p.log("signal %d to %d", sig, pid) }
-
-func (p *fakeProcesses) exit(exits ...child.Exit) {
-	p.mu.Lock()
-	p.exits = exits
-	p.mu.Unlock()
-	p.changed <- nil
-	synctest.Wait()
-}
-
-func TestScheduler(t *testing.T) {
-	jobs := jobsOf(t, "# conch: tick\n* * * * * true")
-	bubble.Test(t, func(t *testing.T) {
-		p, signals := &fakeProcesses{changed: make(chan os.Signal)}, make(chan os.Signal)
-		s := &Scheduler{Load: func() []Job { return jobs }, Processes: p, Signals: signals, Log: p.log}
-		time.Sleep(45 * time.Second)
-		result := make(chan syscall.Signal)
-		go func() { result <- s.Run() }()
-		time.Sleep(4 * time.Minute)
-		p.exit(child.Exit{PID: 1}, child.Exit{PID: 2, Signal: syscall.SIGKILL}, child.Exit{PID: 99, Signal: syscall.SIGKILL})
-		signals <- syscall.SIGHUP
-		time.Sleep(time.Minute)
-		signals <- syscall.SIGTERM
-		signals <- syscall.SIGTERM // A second signal arrives, as timeout(1) sends it.
-		p.exit(child.Exit{PID: 3})
-		time.Sleep(2 * time.Minute)
-		signals <- syscall.SIGINT
-		p.exit(child.Exit{PID: 4, Signal: syscall.SIGINT})
-		want := []string{
-			"01:00 start tick as 1", "02:00 start tick as 2", "03:00 start tick as 3",
-			"04:00 tick: not called, because 3 earlier calls have not ended",
-			"04:45 tick: conch once died from signal 9",
-			"05:00 start tick as 4",
-			"05:45 request stop", "05:45 stopping when the running jobs have ended",
-			"07:45 signal 2 to 4",
+func TestStopWaitsForCommandsAndForwardsASecondSignal(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		r := c.startReplica("a", line("long", nightly, "1h 0")+line("later", "12 0 * * *", "1s 0"), 0)
+		c.advanceTo("11m")
+		r.signal(syscall.SIGTERM)
+		r.signal(syscall.SIGTERM) // timeout(1) sends its signal twice.
+		c.advanceTo("13m")
+		select {
+		case <-r.done:
+			c.t.Fatal("the scheduler did not wait for the running command")
+		default:
 		}
-		if forwarded := <-result; forwarded != syscall.SIGINT || !slices.EqualFunc(p.events, want, strings.HasPrefix) {
-			t.Errorf("Run returned %v after:\n%s", forwarded, strings.Join(p.events, "\n"))
+		r.signal(syscall.SIGINT)
+		<-r.done
+		if r.forwarded != syscall.SIGINT {
+			c.t.Errorf("Run returned %v, want SIGINT", r.forwarded)
+		}
+		c.expectRuns("1h 0 in 10m..10m1s")
+		r.expectLog("stopping when the running jobs have ended", 1)
+		r.expectLog("died from signal", 0)
+	})
+}
+
+func TestKilledCallIsLogged(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		r := c.startReplica("a", line("job", nightly, "1h 0"), 0)
+		c.advanceTo("11m")
+		r.Signal(1, syscall.SIGKILL)
+		c.advanceTo("12m")
+		r.expectLog("job: conch once died from signal 9", 1)
+	})
+}
+
+func TestRemovedLineIsLoggedWithTheCommandThatRetiresIt(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		r := c.startReplica("a", line("kept", nightly, "1s 0")+line("'old job'", nightly, "2s 0"), 0)
+		c.advanceTo("1m")
+		r.reload(line("kept", nightly, "1s 0"))
+		c.advanceTo("11m")
+		r.expectLog("conch once rm", 1)
+		r.expectLog("conch once rm 'old job'", 1)
+		c.expectRuns("1s 0 in 10m..10m1s")
+	})
+}
+
+func TestMaxRunningLimitsTheCallsOfEachReplica(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		text := nightlyJobs(12, "", "10m 0")
+		replicas := []*fakeReplica{c.startReplica("a", text, 2), c.startReplica("b", text, 2)}
+		c.advanceTo("31m") // The last four jobs start after their grace time.
+		if len(c.runs) != 12 {
+			c.t.Errorf("12 jobs had these runs: %v", c.runs)
+		}
+		for _, r := range replicas {
+			if r.peakCalls != 2 {
+				c.t.Errorf("%s had up to %d calls, want 2", r.name, r.peakCalls)
+			}
+		}
+	})
+}
+
+func TestManyJobsAreSpreadOverDistantReplicas(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		const jobs = 150
+		c.latency = 50 * time.Millisecond
+		c.advanceTo("9m")
+		for _, name := range []string{"a", "b", "c"} {
+			c.startReplica(name, nightlyJobs(jobs, "", "1s 0"), 0)
+		}
+		c.advanceTo("10m5s")
+		byJob, byReplica := map[string]int{}, map[string]int{}
+		for _, run := range c.runs {
+			byJob[run.job]++
+			byReplica[run.replica]++
+		}
+		if len(c.runs) != jobs || len(byJob) != jobs {
+			c.t.Errorf("after 5 s, %d jobs have had %d runs, want %d jobs with one run each", len(byJob), len(c.runs), jobs)
+		}
+		if min(byReplica["a"], byReplica["b"], byReplica["c"]) < jobs/6 {
+			c.t.Errorf("the replicas have %v runs, want about a third each", byReplica)
+		}
+		if c.calls > jobs*3/2 {
+			c.t.Errorf("%d jobs needed %d calls, want at most 1.5 for each", jobs, c.calls)
 		}
 	})
 }

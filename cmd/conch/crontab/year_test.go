@@ -1,7 +1,6 @@
 package crontab
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -41,6 +40,7 @@ type yearJob struct {
 	reportedLate   map[int]bool // by index in dueTimes
 	couldRun       map[int]bool // by index in dueTimes: a replica could reach the cluster within the grace time
 	recordedMisses int
+	declarations   int
 }
 
 func (j *yearJob) TryLock() (once.Lock, uint64, error) {
@@ -55,6 +55,10 @@ func (j *yearJob) Write(record []byte) error {
 		return err
 	}
 	r.Runs = r.Runs[len(r.Runs)-1:]
+	return j.store(r)
+}
+
+func (j *yearJob) store(r once.Record) (err error) {
 	j.summary, _ = jobrecord.Summarize(r)
 	j.record, err = r.Encode()
 	return err
@@ -79,17 +83,18 @@ func (j *yearJob) Unlock()                   {}
 
 // replica is a conch cron process.
 type replica struct {
-	planner   Planner
+	jobs      []replicaJob // in the order of the file; nil until the first tick
+	lastTick  time.Time
 	skew      time.Duration // how far its clock is ahead
 	downUntil time.Time
 	wasDown   bool
-	waiting   []waitingCall
 }
 
-// waitingCall is a conch once process that has not reached the cluster yet.
-type waitingCall struct {
-	Call
-	deadline time.Time
+// replicaJob is what the scheduler and the worker of a replica know about a job.
+type replicaJob struct {
+	loaded  loadedJob
+	state   jobState
+	hasStep bool // the worker has not reached the cluster since its last order
 }
 
 // year is the state of the simulation. Its steps are minutes, and commands take no time.
@@ -145,10 +150,10 @@ func newYear(t *testing.T, zone *time.Location, seed uint64) *year {
 	return y
 }
 
-// run simulates a year of faults. They start once every job has run, and end early enough for every job to run again.
+// run simulates a year of faults. They start before the first due time, and end early enough for every job to run again.
 func (y *year) run(zone *time.Location) {
 	start := time.Date(2026, time.December, 31, 18, 0, 0, 0, zone)
-	faults := once.Period{Begin: start.AddDate(0, 0, 2), End: start.AddDate(1, 0, -2)}
+	faults := once.Period{Begin: start, End: start.AddDate(1, 0, -2)}
 	end := start.AddDate(1, 0, 4)
 	handled := wallTime(start, zone)
 	for minute := start; minute.Before(end); minute = minute.Add(time.Minute) {
@@ -206,35 +211,61 @@ func (y *year) injectFault(minute time.Time) {
 	}
 }
 
-// tick runs a replica at the start of a minute on its own clock. It leaves out the plans that cannot contain a call.
+// tick runs a replica at the start of a minute on its own clock. It leaves out the ticks that cannot give an order.
 func (y *year) tick(r *replica, minute time.Time, isAnyDue bool) {
 	if minute.Before(r.downUntil) {
 		return
 	}
-	if isAnyDue || r.wasDown {
-		calls, _ := r.planner.Plan(y.file, minute)
-		for _, call := range calls {
-			r.waiting = append(r.waiting, waitingCall{call, minute.Add(call.Timeout)})
+	if r.jobs == nil {
+		r.jobs = make([]replicaJob, len(y.file))
+	}
+	for i := range r.jobs {
+		j := &r.jobs[i]
+		if isAnyDue || r.wasDown {
+			previous := j.loaded
+			j.loaded.advance(&y.file[i], r.lastTick, minute)
+			if j.loaded != previous {
+				j.state.assign(j.loaded)
+				j.hasStep = true
+			}
+		}
+		switch {
+		case !j.hasStep:
+		case minute.Before(y.outageEnd):
+			j.state.noteFailure(minute.Add(time.Minute - pollInterval)) // This is the minute's last read.
+		default:
+			y.step(&j.state, minute, r.skew)
+			j.hasStep = false
 		}
 	}
-	r.wasDown = false
-	r.waiting = slices.DeleteFunc(r.waiting, func(c waitingCall) bool { return !minute.Before(c.deadline) })
-	if minute.Before(y.outageEnd) {
-		return
+	r.lastTick, r.wasDown = minute, false
+}
+
+// step does what a worker does when it can reach the cluster.
+func (y *year) step(s *jobState, now time.Time, skew time.Duration) {
+	j := y.jobs[s.job.Name]
+	y.now = now.Add(-skew)
+	record, err := once.Parse(j.record)
+	if err != nil {
+		y.t.Fatal(err)
 	}
-	y.now = minute.Add(-r.skew)
-	for _, call := range r.waiting {
-		j := y.jobs[call.Job.Name]
-		if call.CatchUp && j.record == nil {
-			continue
-		}
-		caller := once.Caller{Cell: j, Schedule: call.Job.Schedule, Now: func() time.Time { return minute }}
-		var skipped *once.Skipped
-		if err := caller.Call(); err != nil && !errors.As(err, &skipped) {
-			y.t.Fatalf("at %v, %s: %v", minute, call.Job.Name, err)
+	s.noteContact()
+	if s.examine(&record, now, once.Clock{Now: y.now}) {
+		j.declarations++
+		if err := j.store(record); err != nil {
+			y.t.Fatal(err)
 		}
 	}
-	r.waiting = nil
+	switch d := s.decide(&record, now, once.Clock{Now: y.now}); {
+	case d.delay > 0:
+		y.step(s, now.Add(d.delay), skew)
+	case d.isCall:
+		caller := once.Caller{Cell: j, Schedule: s.job.Schedule, Now: func() time.Time { return now }}
+		if err := caller.Call(); err != nil { // A call that is skipped has cost a process for nothing.
+			y.t.Fatalf("at %v, %s: %v", now, s.job.Name, err)
+		}
+		s.owed = time.Time{}
+	}
 }
 
 // monitor checks in the middle of a minute that a job is reported exactly if a due time since its last run is past its grace time.
@@ -279,6 +310,9 @@ func (y *year) checkDueTimes() {
 		}
 		if j.recordedMisses != missed {
 			y.t.Errorf("%s: the history has %d missed periods, want %d", name, j.recordedMisses, missed)
+		}
+		if j.declarations != 1 {
+			y.t.Errorf("%s was declared %d times, want only at the first start", name, j.declarations)
 		}
 		total, late = total+len(j.dueTimes), late+missed
 	}

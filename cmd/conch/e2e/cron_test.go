@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/internal/testing/cluster"
 	"github.com/conch-lock/conch/internal/testing/tier"
 	"github.com/conch-lock/conch/sdk"
@@ -28,11 +29,17 @@ type cronReplica struct {
 // startCron starts a replica, whose commands find its name in $REPLICA.
 func startCron(t *testing.T, dir, name string, flags ...string) *cronReplica {
 	t.Helper()
+	return startCronOf(t, binary, dir, name, flags...)
+}
+
+// startCronOf is startCron for a given conch binary.
+func startCronOf(t *testing.T, program, dir, name string, flags ...string) *cronReplica {
+	t.Helper()
 	r := &cronReplica{logFile: filepath.Join(dir, name+".log"), exited: make(chan struct{})}
 	log, err := os.Create(r.logFile)
 	must(t, err)
 	defer log.Close()
-	r.cmd = exec.Command(binary, append([]string{"cron", "crontab"}, flags...)...)
+	r.cmd = exec.Command(program, append([]string{"cron", "crontab"}, flags...)...)
 	r.cmd.Dir, r.cmd.Stdout, r.cmd.Stderr, r.cmd.SysProcAttr = dir, log, log, cluster.ProcessAttributes()
 	r.cmd.Env = append(os.Environ(), "REPLICA="+name, "TZ=UTC")
 	must(t, r.cmd.Start())
@@ -98,15 +105,24 @@ func (r *cronReplica) killAll() {
 	<-r.exited
 }
 
-// recordOldRun gives a job a successful run of long ago, so that conch cron catches up on its last due time.
-func recordOldRun(t *testing.T, client *sdk.Client, job string) {
+// declaredRecord returns the record of a job that was installed for its last due time, so that conch cron catches up on that time.
+func declaredRecord(t *testing.T, expression, zoneName string) []byte {
 	t.Helper()
-	s, then, exit := once.Schedule{Every: 24 * time.Hour}, time.Now().AddDate(-10, 0, 0), 0
+	zone, err := time.LoadLocation(zoneName)
+	must(t, err)
+	s, err := once.ParseCron(expression, zone)
+	must(t, err)
 	var r once.Record
-	r.Put(s, once.Run{Period: s.Period(then), Attempt: 1, Token: 1, Started: then, Ended: &then, Exit: &exit})
+	jobrecord.Declare(&r, s, s.Period(time.Now()).Begin)
 	value, err := r.Encode()
 	must(t, err)
-	_, err = client.Txn(timeoutContext(t, time.Minute), sdk.Txn{Then: []sdk.Op{sdk.PutOp(once.Key(job), value)}})
+	return value
+}
+
+// declareLastDueTime stores a declaredRecord.
+func declareLastDueTime(t *testing.T, client *sdk.Client, job, expression, zoneName string) {
+	t.Helper()
+	_, err := client.Put(timeoutContext(t, time.Minute), once.Key(job), declaredRecord(t, expression, zoneName))
 	must(t, err)
 }
 
@@ -121,7 +137,7 @@ func TestCron(t *testing.T) {
 	c, dir, due := startCluster(t), t.TempDir(), anHourAgo()
 	client := dialCluster(t, c)
 	for _, job := range []string{"slow", "expired", "added"} {
-		recordOldRun(t, client, job)
+		declareLastDueTime(t, client, job, due, "UTC")
 	}
 	text := `CONCH_TTL=1m
 CONCH_TIMEOUT=1m
@@ -136,12 +152,14 @@ WORD = "two words"
 	write("crontab", text)
 	a := startCron(t, dir, "a", endpointsFlag(c))
 	waitFor(t, "the first run", func() bool { return fileText(dir, "runs") != "" })
-	a.awaitLog(t, "new: waiting for its first due time")
-	b := startCron(t, dir, "b", endpointsFlag(c))
-	waitFor(t, "b to queue for a retry", func() bool {
-		lock, err := client.ShowLock(t.Context(), "slow")
-		return err == nil && len(lock.Waiters) == 1
+	a.awaitLog(t, "using the cluster at "+strings.TrimPrefix(endpointsFlag(c), "--endpoints="))
+	a.awaitLog(t, "slow: started for ")
+	waitFor(t, "the declaration of the new job", func() bool {
+		_, err := client.Get(t.Context(), once.Key("new"))
+		return err == nil
 	})
+	b := startCron(t, dir, "b", endpointsFlag(c))
+	b.awaitLog(t, "slow: skipped, already started")
 
 	write("crontab", text+"# conch: added --grace 2h\n"+due+"echo output of added\n")
 	must(t, b.cmd.Process.Signal(syscall.SIGHUP))
@@ -177,16 +195,14 @@ func TestCronWaitsForTheCluster(t *testing.T) {
 	tier.Require(t, tier.CI, "restarts a cluster")
 	requireShell(t)
 	t.Parallel()
-	c, dir := startCluster(t), t.TempDir()
-	recordOldRun(t, dialCluster(t, c), "late")
+	c, dir, due := startCluster(t), t.TempDir(), anHourAgo()
+	declareLastDueTime(t, dialCluster(t, c), "late", due, "UTC")
 	must(t, c.KillAll())
-	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2d\n"+anHourAgo()+"true\n"), 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2d\n"+due+"true\n"), 0o600))
 	patient, stopped := startCron(t, dir, "a", endpointsFlag(c), "--timeout", "1s"), startCron(t, dir, "b", endpointsFlag(c))
 	must(t, stopped.cmd.Process.Signal(syscall.SIGTERM))
 	stopped.awaitExit(t, 0)
-	stopped.awaitLog(t, "late: stopped waiting")
-	patient.awaitLog(t, "warning: late cannot run until this is resolved")
-	patient.awaitLog(t, "; trying again until")
+	patient.awaitLog(t, "warning: jobs such as late cannot run until this is resolved")
 	startAll(t, c)
 	patient.awaitLog(t, "late: succeeded")
 }

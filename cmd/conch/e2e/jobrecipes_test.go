@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -143,11 +144,15 @@ func (r *recipe) wantCalls(n int, text string) {
 // runWithConchCron starts two replicas with the command of the packaged unit. A long grace time makes each job due at once.
 func (r *recipe) runWithConchCron(text string) {
 	r.writeExecutable("crontab", text)
-	r.waitForAll(r.startShell("conch cron --check crontab"))
+	r.waitForAll(r.startShell("conch cron --check crontab -o json >jobs.json"))
+	var checked struct {
+		Jobs []struct{ Name, Cron, TZ string }
+	}
+	must(r.T, json.Unmarshal([]byte(fileText(r.dir, "jobs.json")), &checked))
 	r.writeExecutable("crontab", regexp.MustCompile(`(?m)^# conch:.*`).ReplaceAllString(text, "$0 --grace 366d"))
 	client := dialCluster(r.T, r.cluster)
-	for _, m := range regexp.MustCompile(`# conch: (\S+)`).FindAllStringSubmatch(text, -1) {
-		recordOldRun(r.T, client, m[1])
+	for _, job := range checked.Jobs {
+		declareLastDueTime(r.T, client, job.Name, job.Cron, job.TZ)
 	}
 	unit := strings.ReplaceAll(fileText(repository, "packaging/files/conch-cron.service"), "/etc/conch.crontab", "crontab")
 	replicas := []*exec.Cmd{r.startShell(unitScript(unit)), r.startShell(unitScript(unit))}

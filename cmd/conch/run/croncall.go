@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
@@ -14,64 +13,58 @@ import (
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// outageRetryInterval is the time between two calls for one due time while the cluster is unavailable.
-const outageRetryInterval = time.Second
-
 var (
-	errStopped  = errors.New("stopped waiting, because conch cron is stopping")
+	errStopped  = errors.New("stopped waiting, because conch cron is stopping or the job's line has changed")
 	errNeverRan = errors.New("waiting for its first due time")
 )
 
-// CronCall is Once for a process that conch cron has started. It stops waiting when conch cron stops, but lets a running command
-// finish. Every result is reported with the job's name, because all jobs share one log. clusterWait is how long an outage may
-// delay the run.
-func CronCall(ctx context.Context, a *Program, r Request, j Job, clusterWait time.Duration) (err error) {
-	r.stop, err = child.ListenForStop()
+// busyError ends a call of conch cron that would have to wait for another call. The scheduler waits instead, which needs no process.
+type busyError struct {
+	holder uint64 // the fencing token of the other call, or 0 if that call has ended
+}
+
+func (busyError) Error() string { return "another call is running the job" }
+
+// CronCall is Once for a process that conch cron has started. It makes one attempt, and reports its progress to conch cron. It stops
+// waiting when conch cron asks it to, but lets a running command finish. Every result is logged with the job's name, because all jobs
+// share one log.
+func CronCall(ctx context.Context, a *Program, r Request, j Job) (err error) {
+	j.link, err = child.OpenPoolLink()
 	if err != nil {
 		return err
 	}
-	took, err := callUntil(ctx, a, r, j, time.Now().Add(clusterWait))
+	r.stop = j.link.Stop
+	took, err := callOnce(ctx, a, r, j)
 	name := report.Escape(j.Name)
 	var status *Status
+	var busy busyError
 	switch {
 	case err == nil:
 		a.printf("%s: succeeded in %s", name, report.Duration(took))
 		return nil
+	case errors.As(err, &busy):
+		j.link.Send(child.Report{Progress: child.Busy, Holder: busy.holder})
+		return nil
+	case took == 0 && IsOutage(err):
+		j.link.Send(child.Report{Progress: child.Unavailable})
 	case errors.Is(err, errStopped), errors.Is(err, errNeverRan):
 		a.printf("%s: %v", name, err)
 		return nil
 	case errors.As(err, &status) && status.Err == nil:
 		a.PrintAlways("%s: failed with exit code %d after %s", name, status.Code, report.Duration(took))
 		return err
-	case strings.HasPrefix(err.Error(), name+": "):
+	}
+	if strings.HasPrefix(err.Error(), name+": ") {
 		return err
 	}
 	return fmt.Errorf("%s: %w", name, err)
 }
 
-// callUntil repeats callOnce until the deadline, as long as an outage ends the call before its command has started.
-func callUntil(ctx context.Context, a *Program, r Request, j Job, deadline time.Time) (took time.Duration, err error) {
-	for isFirst := true; ; isFirst = false {
-		took, err = callOnce(ctx, a, r, j)
-		if took > 0 || !isOutage(err) || time.Until(deadline) < outageRetryInterval {
-			return took, err
-		}
-		if isFirst {
-			a.PrintAlways("%s: %s; trying again until %s",
-				report.Escape(j.Name), a.Messages.DescribeError(err), a.Messages.FormatTime(deadline))
-		}
-		select {
-		case <-time.After(outageRetryInterval):
-		case <-r.stop:
-			return 0, errStopped
-		}
-	}
-}
-
-// isOutage reports whether a call failed because the cluster was unreachable or had no leader.
-func isOutage(err error) bool {
+// IsOutage reports whether a request failed because the cluster was unreachable, overloaded or without a leader.
+func IsOutage(err error) bool {
 	causes := []error{
-		sdk.ErrUnreachable, sdk.ErrNoLeader, sdk.ErrUnavailable, sdk.ErrSessionExpired, context.DeadlineExceeded, once.ErrLost,
+		sdk.ErrUnreachable, sdk.ErrNoLeader, sdk.ErrUnavailable, sdk.ErrOverloaded, sdk.ErrUnknownOutcome, sdk.ErrSessionExpired,
+		context.DeadlineExceeded, once.ErrLost,
 	}
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }

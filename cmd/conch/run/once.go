@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
@@ -26,7 +27,12 @@ type Job struct {
 	CatchUp         bool // run only if the job has run before
 	Manual          bool // run now, even if the job already ran in this period
 	SkippedExitCode int  // exit code if the job is paused or, without Join, already ran in this period
+
+	link *child.PoolLink // nil unless conch cron has started this process
 }
+
+// retries reports whether a failed run is repeated.
+func (j *Job) retries() bool { return j.Retry || j.Attempts > 0 }
 
 // ExitClockSkew is the exit code of a call that a wrong clock has moved into another period.
 const ExitClockSkew = 71
@@ -59,6 +65,7 @@ type onceRun struct {
 	modRevision uint64        // the record's mod revision as of the last Read or Write; 0 if there is no record
 	took        time.Duration // the duration of this call's last run
 	isNested    bool          // an enclosing conch command holds the job's lock
+	hasRun      bool          // this call has started the command
 }
 
 // run runs the command if it is due in the current period.
@@ -80,24 +87,31 @@ func (j *onceRun) run() error {
 // TryLock implements once.Cell.
 func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 	j.request.Try, j.request.HasWait = true, false
-	l, err := j.acquireJob()
+	l, err := j.acquireJob(j.ctx)
 	j.isNested = errors.As(err, new(OuterHolderError))
 	var rejection *sdk.Error
-	if errors.Is(err, sdk.ErrHeld) && errors.As(err, &rejection) {
-		return nil, uint64(rejection.Token), nil
+	switch {
+	case !errors.Is(err, sdk.ErrHeld) || !errors.As(err, &rejection):
+		return l, 0, err
+	case j.job.link.TakesReports() && rejection.HolderLabels[CallLabel] != "" && !j.isNested:
+		return nil, 0, busyError{uint64(rejection.Token)}
 	}
-	return l, 0, err
+	return nil, uint64(rejection.Token), nil
 }
 
 // Lock implements once.Cell. An extra run and a call with --join wait without a timeout.
 func (j *onceRun) Lock() (once.Lock, error) {
 	j.request.Try, j.request.HasWait = false, !j.job.Manual && !j.job.Join
 	j.request.Wait = jobrecord.LockTimeout(j.job.Schedule, j.program.Results.Now())
-	return j.acquireJob()
+	j.job.link.Send(child.Report{Progress: child.Waiting})
+	if j.job.Manual || j.isNested || j.hasRun || (j.job.Join && !j.job.link.TakesReports()) {
+		return j.acquireJob(j.ctx) // The call needs the lock for its result, whoever runs the job meanwhile.
+	}
+	return j.acquireUnlessRunElsewhere()
 }
 
-func (j *onceRun) acquireJob() (once.Lock, error) {
-	h, err := j.acquire(j.ctx)
+func (j *onceRun) acquireJob(ctx context.Context) (once.Lock, error) {
+	h, err := j.acquire(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -142,8 +156,13 @@ func ParseRecord(kv sdk.KeyValue) (once.Record, error) {
 	return r, err
 }
 
-// Pause implements once.Cell.
-func (j *onceRun) Pause(d time.Duration) error { return j.sleep(d) }
+// Pause implements once.Cell. A call of conch cron leaves the backoff to the scheduler.
+func (j *onceRun) Pause(d time.Duration) error {
+	if j.job.link.TakesReports() {
+		return busyError{}
+	}
+	return j.sleep(d)
+}
 
 // jobLock is a job's lock while this process holds it. It implements once.Lock.
 type jobLock struct {
@@ -162,7 +181,7 @@ func (l *jobLock) Write(record []byte) error {
 	defer cancel()
 	name := l.lock.Names[0]
 	_, s := l.clientAndSession()
-	ifUnchanged := putIfUnchanged(once.Key(name), record, l.modRevision)
+	ifUnchanged := PutIfUnchanged(once.Key(name), record, l.modRevision)
 	res, err := s.Txn(ctx, sdk.Txn{If: []sdk.Compare{sdk.LockHeld(name, l.held.Token())}, Then: []sdk.Op{sdk.TxnOp(ifUnchanged)}})
 	var rejection *sdk.Error
 	mayBeWritten := res.Succeeded || (err != nil && !(errors.As(err, &rejection) && rejection.Definite))
@@ -196,16 +215,30 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 		h.stderrCopy = &tail
 		h.afterLoss = func() { l.keepStderrOfLostRun(string(tail.text)) }
 	}
+	l.announceStart(run)
 	began := time.Now()
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
-	l.ran, l.took = true, time.Since(began)
-	retries := l.job.Retry || l.job.Attempts > 0
+	l.ran, l.hasRun, l.took = true, true, time.Since(began)
 	final := isFinal(err) || l.request.isStopRequested()
-	if err != nil && retries && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final {
+	if err != nil && l.job.retries() && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final {
 		l.program.printf("%s, attempt %d: %s; retrying in this period",
 			report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
+	final = final || l.job.link.TakesReports() // The scheduler starts the next attempt, with the job's current line.
 	return once.Ending{Exit: exitCodeOf(err), Err: err, Lost: l.held.Err() != nil, Final: final, Stderr: string(tail.text)}
+}
+
+// announceStart tells conch cron and its log that the command starts.
+func (l *jobLock) announceStart(run once.Run) {
+	if l.job.link == nil {
+		return
+	}
+	l.job.link.Send(child.Report{Progress: child.Started})
+	attempt := ""
+	if run.Attempt > 1 {
+		attempt = fmt.Sprintf(", attempt %d", run.Attempt)
+	}
+	l.program.printf("%s: started for %s%s", report.Escape(l.job.Name), l.program.Messages.FormatTime(run.Begin), attempt)
 }
 
 // keepStderrOfLostRun adds the text to a run that has lost its lock, for example to --at-most. The write needs no lock, because it
@@ -224,12 +257,12 @@ func (l *jobLock) keepStderrOfLostRun(text string) {
 		return
 	}
 	if value, err := r.Encode(); err == nil {
-		_, _ = c.Txn(ctx, putIfUnchanged(key, value, found.KVs[0].ModRevision))
+		_, _ = c.Txn(ctx, PutIfUnchanged(key, value, found.KVs[0].ModRevision))
 	}
 }
 
-// putIfUnchanged returns a transaction that writes a key if it still has the given mod revision.
-func putIfUnchanged(key string, value []byte, modRevision uint64) sdk.Txn {
+// PutIfUnchanged returns a transaction that writes a key if it still has the given mod revision.
+func PutIfUnchanged(key string, value []byte, modRevision uint64) sdk.Txn {
 	return sdk.Txn{If: []sdk.Compare{sdk.ModRevisionIs(key, sdk.Equal, modRevision)}, Then: []sdk.Op{sdk.PutOp(key, value)}}
 }
 

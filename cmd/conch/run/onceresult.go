@@ -38,17 +38,14 @@ func (j *onceRun) explainResult(err error) error {
 
 // skippedError returns the result of a call that ran nothing, because the given run already covers the period.
 func (j *onceRun) skippedError(run once.Run) error {
-	verb, result, joinedCode := "ran", "", 0
+	isLost, joinedCode := false, 0
 	switch {
 	case run.Exit != nil && *run.Exit != 0:
-		result, joinedCode = fmt.Sprintf(" and failed with exit code %d", *run.Exit), *run.Exit
+		joinedCode = *run.Exit
 	case run.Ended == nil && j.job.Join:
-		result, joinedCode = " and lost its lock", ExitLost
-	case run.Exit == nil:
-		verb = "started"
+		isLost, joinedCode = true, ExitLost
 	}
-	err := fmt.Errorf("%s: skipped, already %s on %s at %s%s",
-		report.Escape(j.job.Name), verb, report.Escape(run.Host), j.program.Messages.FormatTime(run.Started), result)
+	err := fmt.Errorf("%s: skipped, %s", report.Escape(j.job.Name), DescribeEarlierRun(j.program.Messages, run, isLost))
 	switch {
 	case !j.job.Join:
 		return exitWith(j.job.SkippedExitCode, err)
@@ -56,6 +53,20 @@ func (j *onceRun) skippedError(run once.Run) error {
 		return exitWith(1, err)
 	}
 	return exitWith(joinedCode, err)
+}
+
+// DescribeEarlierRun says which run makes a call unnecessary. isLost says that the run is known to have lost its lock.
+func DescribeEarlierRun(p *report.Printer, run once.Run, isLost bool) string {
+	verb, result := "ran", ""
+	switch {
+	case run.Exit != nil && *run.Exit != 0:
+		result = fmt.Sprintf(" and failed with exit code %d", *run.Exit)
+	case isLost:
+		result = " and lost its lock"
+	case run.Exit == nil:
+		verb = "started"
+	}
+	return fmt.Sprintf("already %s on %s at %s%s", verb, report.Escape(run.Host), p.FormatTime(run.Started), result)
 }
 
 // stderrTail keeps the last bytes that are written to it. It keeps a few more than a record stores, so that the record can start

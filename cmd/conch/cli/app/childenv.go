@@ -1,7 +1,9 @@
 package app
 
 import (
+	"errors"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 )
@@ -77,4 +79,37 @@ func (a *App) ChildEnvironment(not []string, own ...string) []string {
 		}
 	}
 	return append(env, own...)
+}
+
+// WithEnvironment returns an App without flags that sees the given NAME=VALUE entries, as a child command would. It can connect to a
+// cell, and logs to the same stream as a.
+func WithEnvironment(a *App, env []string) *App {
+	getenv := func(name string) (string, bool) {
+		for _, entry := range env {
+			if value, ok := strings.CutPrefix(entry, name+"="); ok {
+				return value, true
+			}
+		}
+		return "", false
+	}
+	return &App{
+		Err: a.Err, Now: a.Now, Zone: a.Zone, Quiet: a.Quiet, Getenv: getenv, Environ: func() []string { return env },
+		Dial: a.Dial, DefaultConfigFile: a.DefaultConfigFile, interfaceAddrs: a.interfaceAddrs,
+		ConfigDir: func() (string, error) { return userConfigDir(getenv) },
+	}
+}
+
+// userConfigDir is os.UserConfigDir for another environment on a Unix system.
+func userConfigDir(getenv func(string) (string, bool)) (string, error) {
+	home, _ := getenv("HOME")
+	dir, _ := getenv("XDG_CONFIG_HOME")
+	switch {
+	case dir != "" && runtime.GOOS != "darwin":
+		return dir, nil
+	case home == "":
+		return "", errors.New("$HOME is not defined")
+	case runtime.GOOS == "darwin":
+		return filepath.Join(home, "Library", "Application Support"), nil
+	}
+	return filepath.Join(home, ".config"), nil
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,27 +11,19 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
 	"github.com/conch-lock/conch/cmd/conch/report"
-	"github.com/conch-lock/conch/sdk"
-	"github.com/conch-lock/conch/sdk/once"
+	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-// The hidden flags with which conch cron starts conch once.
-const (
-	cronCallFlag    = "cron-call" // its value is how long the call may wait for the cluster
-	cronCatchUpFlag = "cron-catch-up"
-)
-
-// addCronCallFlags adds the hidden flags to conch once.
-func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
-	f := c.Flags()
-	f.DurationVar(&r.clusterWait, cronCallFlag, 0, "set by conch cron")
-	f.BoolVar(&r.CatchUp, cronCatchUpFlag, false, "set by conch cron")
-	f.Lookup(cronCallFlag).Hidden, f.Lookup(cronCatchUpFlag).Hidden = true, true
+// cronOptions holds the flags of conch cron.
+type cronOptions struct {
+	check      bool
+	jobName    string // the value of --run
+	maxRunning int
 }
 
 // CronCommand returns the command conch cron.
 func CronCommand() *cobra.Command {
-	check := false
+	o := &cronOptions{}
 	c := &cobra.Command{
 		Use: "cron FILE", Short: "Run a crontab in the foreground, each line once across all replicas",
 		Long: fmt.Sprintf(`FILE is a crontab without a user column, or - for standard input. The comment before each job gives its
@@ -43,9 +33,13 @@ name, and any flags of conch once:
   # conch: backup --attempts 3 --at-most 2h
   30 2 * * 1-5  /srv/backup.sh
 
-At each due time, conch cron starts conch once for the job, and logs the result. That call waits for an
-unreachable cluster until the job's --grace has passed. At the start, conch cron also calls each job
-whose last due time is within its --grace, unless the job has never run.
+conch cron declares each job in the cluster, so that the job is listed and monitored before its first
+run. At each due time, one replica starts the job within about a second, and logs the start and the
+result. A due time that falls into an outage or a restart is caught up until the job's --grace has
+passed. Any replica can take the next attempt of a job with --retry or --attempts.
+
+Two defaults differ from conch once. --leftovers is leave, so background processes may finish. Without
+retries, --ttl is a tenth of the period, at most half of --grace, and between 10s and 5m.
 
 Commands run in the working directory of conch cron, and their output passes through. Each %% in a
 command needs a backslash before it.
@@ -53,28 +47,44 @@ command needs a backslash before it.
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
 SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. MAILTO has no effect.
 
-FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use. FILE
-may have %d jobs, %d variables, %d KiB per line and %d MiB in total.
+FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use. A
+running command is never stopped by an edit, and retries use the new line.
+FILE may have %d jobs, %d variables, %d KiB per line and %d MiB in total.
 
 After SIGTERM or SIGINT, conch cron starts no more runs or retries, waits for the running commands, and
 exits with code 0. A second signal is forwarded to the commands.`,
 			crontab.MaxJobs, crontab.MaxVariables, crontab.MaxLineBytes>>10, crontab.MaxFileBytes>>20),
-		Example: "  conch cron /etc/conch.crontab\n  conch cron --check /etc/conch.crontab",
+		Example: "  conch cron /etc/conch.crontab\n  conch cron --check /etc/conch.crontab\n  conch cron /etc/conch.crontab --run backup",
 		Args:    app.ExactArgs("FILE"),
-		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
-			file := &crontabFile{app: a, path: args[0]}
-			if err := file.loadFirst(); err != nil {
-				return err
-			}
-			if check {
-				return printCrontab(a, file.jobs)
-			}
-			return runCrontab(ctx, a, file)
-		}),
+		RunE:    app.RunWithApp(o.run),
 	}
-	c.Flags().BoolVar(&check, "check", false, "only validate FILE, and print each job's next due times; needs no cluster")
-	c.Flags().Bool("quiet", false, "log no successful or skipped runs")
+	f := c.Flags()
+	f.BoolVar(&o.check, "check", false, "only validate FILE, and print each job's next due times; needs no cluster")
+	f.StringVar(&o.jobName, "run", "", "run the job `NAME` now, even if it is paused or already ran, and exit with its code")
+	f.IntVar(&o.maxRunning, "max-running", 0, "run at most `N` jobs at a time on this replica (default: no limit)")
+	f.Bool("quiet", false, "log no started, successful or skipped runs")
 	return c
+}
+
+func (o *cronOptions) run(_ context.Context, a *app.App, args []string) error {
+	runsOneJob := app.IsFlagSet(a.Cmd, "run")
+	switch {
+	case runsOneJob && o.check:
+		return app.UsageErrorf("--check and --run cannot be used together")
+	case app.IsFlagSet(a.Cmd, "max-running") && o.maxRunning < 1:
+		return app.UsageErrorf("--max-running must be at least 1, got %d; for no limit, omit the flag", o.maxRunning)
+	}
+	file := &crontabFile{app: a, path: args[0]}
+	if err := file.loadFirst(); err != nil {
+		return err
+	}
+	switch {
+	case o.check:
+		return printCrontab(a, file.jobs)
+	case runsOneJob:
+		return o.runJob(a, file)
+	}
+	return o.schedule(a, file)
 }
 
 func printCrontab(a *app.App, jobs []crontab.Job) error {
@@ -85,12 +95,22 @@ func printCrontab(a *app.App, jobs []crontab.Job) error {
 	return a.StdoutPrinter().Crontab(list)
 }
 
-// runCrontab calls the file's jobs until a signal asks conch to exit.
-func runCrontab(ctx context.Context, a *app.App, file *crontabFile) error {
-	if _, err := a.ClientTLS(); err != nil { // Otherwise the first error would come with the first due time.
+// runJob replaces this process by the call of the job that --run names.
+func (o *cronOptions) runJob(a *app.App, file *crontabFile) error {
+	i := slices.IndexFunc(file.jobs, func(job crontab.Job) bool { return job.Name == o.jobName })
+	if i < 0 {
+		return app.UsageErrorf("%s has no job %s: list its jobs with %s",
+			file.path, app.Quote(o.jobName), shellcmd.Format("conch cron --check %s", file.path))
+	}
+	job := &file.jobs[i]
+	return child.Exec(callArguments(a, job, "--"+cronRunFlag), jobEnvironment(a, job))
+}
+
+// schedule calls the file's jobs until a signal asks conch to exit.
+func (o *cronOptions) schedule(a *app.App, file *crontabFile) error {
+	if _, err := a.ClientTLS(); err != nil { // A wrong certificate of this process is a usage error, and no outage.
 		return err
 	}
-	warnIfJobsUnreadable(ctx, a, file.jobs)
 	pool, err := child.NewPool()
 	if err != nil {
 		return err
@@ -98,79 +118,19 @@ func runCrontab(ctx context.Context, a *app.App, file *crontabFile) error {
 	signals, stopListening := child.Listen()
 	defer stopListening()
 	a.Notify("scheduling %s of %s", report.Count(len(file.jobs), "job"), file.path)
-	scheduler := crontab.Scheduler{Load: file.reload, Processes: cronProcesses{pool, a}, Signals: signals, Log: a.NotifyAlways}
+	connector := &cronConnector{app: a}
+	scheduler := crontab.Scheduler{
+		Load:       file.reload,
+		Open:       connector.open,
+		Processes:  cronProcesses{pool, a},
+		MaxRunning: o.maxRunning,
+		Signals:    signals,
+		Messages:   a.Printer(a.Err),
+		Warn:       a.NotifyAlways,
+		Inform:     a.Notify,
+	}
 	if forwarded := scheduler.Run(); forwarded != 0 {
 		return app.ExitWith(128+int(forwarded), nil)
 	}
 	return nil
-}
-
-// warnIfJobsUnreadable reads the record of one job, so that a wrong endpoint or credential shows before the first due time.
-// A failure is only a warning, because the cluster may start later than this process.
-func warnIfJobsUnreadable(ctx context.Context, a *app.App, jobs []crontab.Job) {
-	i := slices.IndexFunc(jobs, usesDefaultConnection)
-	if i < 0 {
-		return
-	}
-	err := a.WithClient(ctx, func(ctx context.Context, c *sdk.Client) error {
-		_, err := c.Range(ctx, sdk.One(once.Key(jobs[i].Name)))
-		return err
-	})
-	if err != nil {
-		a.NotifyAlways("warning: %s cannot run until this is resolved: %v", report.Escape(jobs[i].Name), err)
-	}
-}
-
-// usesDefaultConnection reports whether a job has no connection settings of its own.
-func usesDefaultConnection(job crontab.Job) bool {
-	return !slices.ContainsFunc(slices.Concat(job.Variables, job.Flags), func(setting string) bool {
-		name := flagName(setting)
-		return strings.HasPrefix(name, "CONCH_") || slices.Contains(connectionFlags, name)
-	})
-}
-
-// connectionFlags select the cluster, the cell and the identity of a call.
-var connectionFlags = []string{"--endpoints", "--cell", "--credential-file", "--cacert", "--cert", "--key"}
-
-// cronProcesses implements crontab.Processes. Each call needs its own process, because conch once takes over the signals and the
-// orphans of its process.
-type cronProcesses struct {
-	*child.Pool
-	app *app.App
-}
-
-// Start implements crontab.Processes. The job's own flags come last, so that they take precedence.
-func (p cronProcesses) Start(c crontab.Call) (pid int, err error) {
-	job := c.Job
-	args := []string{
-		"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(),
-		"--" + cronCallFlag, max(c.Timeout, 0).Round(time.Second).String(),
-	}
-	if c.CatchUp {
-		args = append(args, "--"+cronCatchUpFlag)
-	}
-	if app.IsOnCommandLine(p.app.Cmd, "timeout") {
-		args = append(args, "--timeout", p.app.Global.Timeout.String())
-	}
-	if p.app.Quiet {
-		args = append(args, "--quiet")
-	}
-	return p.Pool.Start(slices.Concat(args, job.Flags, []string{"--", job.Shell(), "-c", job.Command}), jobEnvironment(p.app, job))
-}
-
-// jobEnvironment returns the environment of a job's calls: that of this process, its connection flags, and the file's variables.
-func jobEnvironment(a *app.App, job *crontab.Job) []string {
-	inherited := a.ChildEnvironment(nil)
-	if !app.IsFlagSet(a.Cmd, "endpoints") { // Each call looks for the local node, which may start later than this process.
-		inherited = slices.DeleteFunc(inherited, func(entry string) bool { return entry == app.EndpointsVariable(a) })
-	}
-	var env []string
-	isSet := map[string]bool{}
-	for _, entry := range slices.Backward(slices.Concat(inherited, job.Variables)) {
-		if name, _, _ := strings.Cut(entry, "="); !isSet[name] {
-			isSet[name] = true
-			env = append(env, entry)
-		}
-	}
-	return env
 }

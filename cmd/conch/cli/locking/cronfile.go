@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
 	"github.com/conch-lock/conch/cmd/conch/report"
@@ -121,21 +119,15 @@ func (f *crontabFile) use(text string) (problems []string) {
 
 // Resolve implements crontab.Machine. It checks the job's flags with the code of conch once, in the job's environment.
 func (f *crontabFile) Resolve(job *crontab.Job) error {
-	options := &onceOptions{}
-	call := &app.App{Err: io.Discard, Now: f.app.Now, Zone: f.app.Zone, Getenv: f.getenv(job), Cmd: options.command()}
-	root := &cobra.Command{}
-	root.AddCommand(call.Cmd)
-	call.Global.Register(root.PersistentFlags())
-	app.VisitFlags(root, call.InstallNormalizer)
-	call.Cmd.Use, call.Cmd.Annotations = "once", nil // No command follows the flags, so errors must not ask for one.
-	call.Cmd.InitDefaultHelpFlag()
+	call := &app.App{Err: io.Discard, Now: f.app.Now, Zone: f.app.Zone, Getenv: f.getenv(job)}
+	options := installOnceCommand(call)
 	if err := call.Cmd.ParseFlags(job.Flags); err != nil {
 		return app.ExplainFlagError(call.Cmd, err)
 	}
 	if call.Cmd.Flags().NArg() > 0 || call.Cmd.ArgsLenAtDash() >= 0 {
 		return fmt.Errorf("only flags may follow the name, got %s: start a remark with #", app.Quote(strings.Join(job.Flags, " ")))
 	}
-	for _, name := range []string{"cron", "every", "at", "help", cronCallFlag, cronCatchUpFlag} {
+	for _, name := range []string{"cron", "every", "at", "help", cronCallFlag, cronCatchUpFlag, cronRunFlag} {
 		if call.Cmd.Flags().Changed(name) {
 			return fmt.Errorf("remove --%s: the job's own line gives its schedule and command", name)
 		}
@@ -148,7 +140,7 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 	}
 	options.Name, options.Cmd = job.Name, []string{job.Shell()}
 	err := options.check(call)
-	job.Schedule = options.Schedule
+	options.describeJob(call.Cmd, job)
 	return err
 }
 

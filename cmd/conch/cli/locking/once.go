@@ -24,6 +24,7 @@ type onceOptions struct {
 	run.Job
 	scheduleFlags scheduleFlags
 	clusterWait   time.Duration // the value of cronCallFlag
+	isCronRun     bool          // the value of cronRunFlag
 }
 
 // OnceCommand returns the command conch once.
@@ -113,7 +114,11 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 		return err
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) {
-		return run.CronCall(ctx, newProgram(a), r.Request, r.Job, r.clusterWait)
+		a.Global.Timeout = max(a.Global.Timeout, r.clusterWait)
+		return run.CronCall(ctx, newProgram(a), r.Request, r.Job)
+	}
+	if r.isCronRun {
+		r.Manual, r.Retry, r.Attempts, r.Join = true, false, 0, false
 	}
 	return run.Once(ctx, newProgram(a), r.Request, r.Job)
 }

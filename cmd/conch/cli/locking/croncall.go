@@ -1,0 +1,111 @@
+package locking
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conch-lock/conch/cmd/conch/child"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/crontab"
+	"github.com/conch-lock/conch/sdk"
+)
+
+// This file turns a line of the crontab into a conch once process.
+
+// The hidden flags with which conch cron starts conch once. Where an upgrade replaces the binary of a running process, the scheduler of
+// version 1.2 starts this version. Only that scheduler sets cronCatchUpFlag, or a value of cronCallFlag other than 0.
+const (
+	cronCallFlag    = "cron-call" // a scheduled call; its value raises --timeout
+	cronCatchUpFlag = "cron-catch-up"
+	cronRunFlag     = "cron-run" // the call of conch cron --run
+)
+
+// maxDefaultCronTTL limits the default --ttl of a job without retries.
+const maxDefaultCronTTL = 5 * time.Minute
+
+// addCronCallFlags adds the hidden flags to conch once.
+func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.DurationVar(&r.clusterWait, cronCallFlag, 0, "set by conch cron")
+	f.BoolVar(&r.CatchUp, cronCatchUpFlag, false, "set by conch cron")
+	f.BoolVar(&r.isCronRun, cronRunFlag, false, "set by conch cron")
+	for _, name := range []string{cronCallFlag, cronCatchUpFlag, cronRunFlag} {
+		f.Lookup(name).Hidden = true
+	}
+}
+
+// installOnceCommand sets call.Cmd to a new conch once command, with which the flags of a job can be parsed.
+func installOnceCommand(call *app.App) *onceOptions {
+	options := &onceOptions{}
+	call.Cmd = options.command()
+	root := &cobra.Command{}
+	root.AddCommand(call.Cmd)
+	call.Global.Register(root.PersistentFlags())
+	app.VisitFlags(root, call.InstallNormalizer)
+	call.Cmd.Use = "once"
+	call.Cmd.Annotations = nil // No command follows the flags, so errors must not ask for one.
+	call.Cmd.InitDefaultHelpFlag()
+	return options
+}
+
+// describeJob sets the fields of a job that follow from its checked options. cmd has parsed those options.
+func (r *onceOptions) describeJob(cmd *cobra.Command, job *crontab.Job) {
+	job.Schedule, job.Retry, job.Attempts = r.Schedule, r.Retry || r.Attempts > 0, r.Attempts
+	job.Connection = connectionKey(cmd, job)
+	if !app.IsFlagSet(cmd, "leftovers") { // Cron lets background work finish.
+		job.Defaults = append(job.Defaults, "--leftovers=leave")
+	}
+	if !app.IsFlagSet(cmd, "ttl") && !job.Retry { // No other replica may run the job, so stopping it in a short outage gains nothing.
+		ttl := max(min(maxDefaultCronTTL, r.Schedule.Every/10, r.Schedule.Grace/2), sdk.DefaultTTL)
+		job.Defaults = append(job.Defaults, "--ttl="+ttl.Truncate(time.Second).String())
+	}
+}
+
+// cronProcesses implements crontab.Processes. Each call needs its own process, because conch once takes over the signals and the
+// orphans of its process.
+type cronProcesses struct {
+	*child.Pool
+	app *app.App
+}
+
+// Start implements crontab.Processes.
+func (p cronProcesses) Start(job *crontab.Job) (pid int, link crontab.Link, err error) {
+	return p.Pool.Start(callArguments(p.app, job, "--"+cronCallFlag+"=0"), jobEnvironment(p.app, job))
+}
+
+// callArguments returns the arguments of a job's call. mode is the hidden flag that says why the job is called.
+func callArguments(a *app.App, job *crontab.Job, mode string) []string {
+	own := []string{"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(), mode}
+	return slices.Concat(own, job.Defaults, callFlags(a, job), []string{"--", job.Shell(), "-c", job.Command})
+}
+
+// callFlags returns the flags that conch cron passes on, and then the job's own flags, which therefore take precedence.
+func callFlags(a *app.App, job *crontab.Job) (flags []string) {
+	if app.IsOnCommandLine(a.Cmd, "timeout") {
+		flags = append(flags, "--timeout", a.Global.Timeout.String())
+	}
+	if a.Quiet {
+		flags = append(flags, "--quiet")
+	}
+	return append(flags, job.Flags...)
+}
+
+// jobEnvironment returns the environment of a job's calls: that of this process, its connection flags, and the file's variables.
+func jobEnvironment(a *app.App, job *crontab.Job) []string {
+	inherited := a.ChildEnvironment(nil)
+	if !app.IsFlagSet(a.Cmd, "endpoints") { // Each call looks for the local node, which may start later than this process.
+		inherited = slices.DeleteFunc(inherited, func(entry string) bool { return entry == app.EndpointsVariable(a) })
+	}
+	var env []string
+	isSet := map[string]bool{}
+	for _, entry := range slices.Backward(slices.Concat(inherited, job.Variables)) {
+		if name, _, _ := strings.Cut(entry, "="); !isSet[name] {
+			isSet[name] = true
+			env = append(env, entry)
+		}
+	}
+	return env
+}
