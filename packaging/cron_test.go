@@ -1,10 +1,16 @@
 package main
 
 import (
+	"context"
 	"os"
+	"os/exec"
 	"path"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
@@ -41,4 +47,57 @@ func TestCronUnitRunsJobsAsCronDoes(t *testing.T) {
 			t.Errorf("the unit lacks %s", setting)
 		}
 	}
+}
+
+// cronUnitSetting returns the value of a setting in the unit of conch cron, or "".
+func cronUnitSetting(t *testing.T, name string) string {
+	t.Helper()
+	unit, err := os.ReadFile("files/conch-cron.service")
+	must(t, err)
+	_, rest, _ := strings.Cut(string(unit), "\n"+name+"=")
+	value, _, _ := strings.Cut(rest, "\n")
+	return value
+}
+
+// TestCronUnitWaitsForMountsAndUsers checks the order that Debian's cron.service has. systemd reverses the order at a shutdown.
+func TestCronUnitWaitsForMountsAndUsers(t *testing.T) {
+	after := strings.Fields(cronUnitSetting(t, "After"))
+	for _, target := range []string{"remote-fs.target", "nss-user-lookup.target"} {
+		if !slices.Contains(after, target) {
+			t.Errorf("the unit starts after %v, want also %s", after, target)
+		}
+	}
+}
+
+// TestCronUnitSendsTheFirstSIGTERM checks that ExecStop signals the main process, and waits for its exit. Only then is systemd's
+// own SIGTERM the second signal, which conch cron forwards to the jobs.
+func TestCronUnitSendsTheFirstSIGTERM(t *testing.T) {
+	line := strings.ReplaceAll(strings.TrimPrefix(cronUnitSetting(t, "ExecStop"), "-"), "$$", "$")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	stop := func(mainPID string) {
+		cmd := exec.CommandContext(ctx, "sh", "-c", "exec "+line)
+		cmd.Env = append(os.Environ(), "MAINPID="+mainPID)
+		if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
+			t.Fatalf("ExecStop with MAINPID=%s printed %q and returned %v, want a silent success", mainPID, out, err)
+		}
+	}
+	stop("") // systemd also runs ExecStop after the main process has died.
+
+	// The main process takes longer to exit than ExecStop would without its wait.
+	marker := filepath.Join(t.TempDir(), "finished")
+	service := exec.CommandContext(ctx, "sh", "-c", `trap 'sleep 0.5; : >"$0"; exit' TERM; echo; while :; do sleep 0.05; done`, marker)
+	ready, err := service.StdoutPipe()
+	must(t, err)
+	must(t, service.Start())
+	_, err = ready.Read(make([]byte, 1))
+	must(t, err)
+	exited := make(chan error, 1)
+	go func() { exited <- service.Wait() }()
+	stop(strconv.Itoa(service.Process.Pid))
+	if _, err := os.Stat(marker); err != nil {
+		t.Errorf("ExecStop has returned, but the main process has not finished handling SIGTERM: %v", err)
+	}
+	cancel()
+	<-exited
 }
