@@ -114,6 +114,8 @@ type parser struct {
 	pending   *pendingName   // nil unless a name waits for its job
 	// timeZoneLine is the line that set TZ, until that variable has had its warning. Otherwise it is 0.
 	timeZoneLine int
+	// homeLine is the same for HOME.
+	homeLine int
 }
 
 // pendingName is a comment that names the next job.
@@ -279,5 +281,7 @@ func (p *parser) addJob(job Job, nameLine int) error {
 		p.warn(p.timeZoneLine, "unlike in cron, TZ also applies to the schedules below it: set CRON_TZ to choose their time zone")
 		p.timeZoneLine = 0
 	}
+	p.warnAboutDirectory(&job)
+	p.warnAboutUserColumn(&job)
 	return nil
 }

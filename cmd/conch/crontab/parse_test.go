@@ -83,6 +83,10 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 			Variables: []string{"GREETING=  two words ", "GREETING=später", "SHELL=/bin/bash"},
 		},
 	}}
+	want.Warnings = []Problem{
+		{2, "the value of GREETING keeps its final blanks, which Debian's cron removes: remove them unless you need them"},
+		{10, `the shell gets \\ as written, but Debian's cron reduces it to \: if the line comes from cron, halve the backslashes`},
+	}
 	with := func(old, new string) string { return strings.ReplaceAll(sample, old, new) }
 	for name, raw := range map[string]string{
 		"plain":                 sample,
@@ -155,6 +159,25 @@ func TestProblems(t *testing.T) {
 		{"TZ=Asia/Tokyo", "warning 2: unlike in cron, TZ also applies to the schedules"},
 		{name + "0 3 * * * echo “x”", "warning 3: the command has a typographic quote"},
 		{`MAILTO=""` + "\nA='$x'\nTZ=UTC\nCRON_TZ=UTC", ""},
+		{name + `0 3 * * * /bin/find . -exec rm {} \\;`, `warning 3: the shell gets \\ as written`},
+		{name + `0 3 * * * /bin/find . -exec date +\%F \;`, ""},
+		{"HOME=/srv/app", "warning 2: unlike in cron, HOME does not set the working directory"},
+		{"HOME=/srv/app\n" + name + job, "warning 2: unlike in cron, HOME does not set the working directory"},
+		{name + "0 3 * * * deploy /srv/job --all", `warning 3: "deploy" is not a command on this machine`},
+		{name + "0 3 * * * www-data\tsync", `warning 3: "www-data" is not a command`},
+		{name + "0 3 * * * deploy cd /srv && ./job", `warning 3: "deploy" is not a command`},
+		{name + "0 3 * * * deploy [ -x /srv/job ] && /srv/job", `warning 3: "deploy" is not a command`},
+		{name + "0 3 * * * deploy (sync)", `warning 3: "deploy" is not a command`},
+		{name + "0 3 * * * deploy MODE=fast sync", `warning 3: "deploy" is not a command`},
+		{name + "0 3 * * * deploy sync; sync", `warning 3: "deploy" is not a command`},
+		{name + "0 3 * * * deploy --all", ""},
+		{name + "0 3 * * * deploy >/dev/null", ""},
+		{name + "0 3 * * * sync /srv", ""},
+		{name + "0 3 * * * cd /srv", ""},
+		{name + "0 3 * * * exec sync", ""},
+		{name + "0 3 * * * if sync; then sync; fi", ""},
+		{name + "0 3 * * * MODE=fast sync", ""},
+		{name + "0 3 * * * . /etc/profile; sync", ""},
 		{name + "0 3 * * * backup", ""},
 		{name + "0 3 * * * conch once other --every 24h --join -- true", ""},
 	} {
@@ -168,6 +191,13 @@ func TestProblems(t *testing.T) {
 		if len(got) != min(len(tt.want), 1) || !strings.HasPrefix(strings.Join(got, ""), tt.want) {
 			t.Errorf("%.80q: got %q, want %q", tt.lines, got, tt.want)
 		}
+	}
+}
+
+func TestHomeNeedsNoWarningIfTheCommandsChangeTheirDirectory(t *testing.T) {
+	file := parseBytes(t, "HOME=/srv\n# conch: a\n@daily cd && ./job\n# conch: b\n@daily cd; ./job\n# conch: c\n@daily (cd /tmp && ./job)")
+	if len(file.Jobs) != 3 || file.Warnings != nil {
+		t.Errorf("got %d jobs and the warnings %v, want 3 jobs and no warning", len(file.Jobs), file.Warnings)
 	}
 }
 

@@ -42,6 +42,8 @@ func (p *parser) parseVariable(number int, line string) error {
 		p.warn(number, "the text from # on is part of the value of %s: put a comment on its own line, or the value in quotes", name)
 	case quote == "" && strings.IndexAny(value, typographic) == 0:
 		p.warn(number, "the value of %s starts with a typographic quote or dash, which is part of the value: type it in ASCII", name)
+	case strings.TrimRight(value, " \t") != value:
+		p.warn(number, "the value of %s keeps its final blanks, which Debian's cron removes: remove them unless you need them", name)
 	}
 	if err := p.checkVariable(number, name, value); err != nil {
 		return err
@@ -67,6 +69,8 @@ func (p *parser) checkVariable(number int, name, value string) error {
 		}
 	case "TZ":
 		p.timeZoneLine = number
+	case "HOME":
+		p.homeLine = number
 	case "MAILTO":
 		p.warn(number, "MAILTO has no effect: output goes to the log of conch cron, and conch once ls --check reports failed jobs")
 	case "RANDOM_DELAY":
