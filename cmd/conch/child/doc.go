@@ -31,6 +31,11 @@
 //
 // If conch and the guard get SIGKILL at the same instant, CMD dies, but its descendants may survive.
 //
+// # Output
+//
+// Spec.Output and Spec.StderrCopy can give CMD pipes for its output, which conch copies to its own. If a process that CMD left
+// behind still has such a pipe when Run returns, a third process (conch __relay) copies the rest, and exits when the pipe ends.
+//
 // # Terminals
 //
 // With a controlling terminal, the guard and CMD stay in conch's process group, as if the shell had started CMD directly. Keys

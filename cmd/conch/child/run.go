@@ -63,16 +63,12 @@ func Run(s Spec) (Result, error) {
 	}
 	r := &runner{spec: s, tty: hasTerminal()}
 	r.sharedGroup = r.tty && !Portable
-	stderr := os.Stderr
-	if s.StderrCopy != nil {
-		copier, err := startStderrCopier(s.StderrCopy)
-		if err != nil {
-			return Result{}, err
-		}
-		defer copier.finish()
-		stderr = copier.writer
+	output, err := openOutput(s.Output, s.StderrCopy)
+	if err != nil {
+		return Result{}, err
 	}
-	socket, err := r.startGuard(stderr)
+	defer output.finish()
+	socket, err := r.startGuard(output.stdout, output.stderr)
 	if err != nil {
 		return Result{}, err
 	}
@@ -100,7 +96,7 @@ func Run(s Spec) (Result, error) {
 }
 
 // startGuard starts the conch binary again as the guard, and returns conch's end of the socket to it.
-func (r *runner) startGuard(stderr *os.File) (socket *os.File, err error) {
+func (r *runner) startGuard(stdout, stderr *os.File) (socket *os.File, err error) {
 	path, err := guardExecutable()
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the guard process that supervises the command: %w", err)
@@ -121,7 +117,7 @@ func (r *runner) startGuard(stderr *os.File) (socket *os.File, err error) {
 			append([]string{"conch", GuardArg, strconv.Itoa(guardFD), "--"}, r.spec.Args...),
 			&os.ProcAttr{
 				Env:   r.spec.Env,
-				Files: []*os.File{os.Stdin, os.Stdout, stderr},
+				Files: []*os.File{os.Stdin, stdout, stderr},
 				Sys:   &syscall.SysProcAttr{Setpgid: !r.sharedGroup},
 			})
 	}

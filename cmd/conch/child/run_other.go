@@ -19,6 +19,9 @@ func Run(Spec) (Result, error) { return Result{}, errUnsupported }
 // Guard always fails on this system, where Run never starts a guard process.
 func Guard([]string) int { return 64 }
 
+// runRelay has no effect on this system, where Run never starts a relay.
+func runRelay(string) {}
+
 // Suspend has no effect.
 func Suspend() {}
 

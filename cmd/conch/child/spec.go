@@ -20,6 +20,7 @@ type Spec struct {
 
 	// StderrCopy, if set, receives a copy of CMD's standard error until Run returns. CMD then writes to a pipe, never to a terminal.
 	StderrCopy io.Writer
+	Output     Output
 
 	// KillAfter is the time between SIGTERM and SIGKILL; 0 sends both at once.
 	KillAfter time.Duration
@@ -56,6 +57,15 @@ type Spec struct {
 	// function or a zero time means no deadline.
 	Deadline      func() time.Time
 	DeadlineEvery time.Duration
+}
+
+// Output says how CMD's standard output and error reach those of conch. With the zero value, CMD inherits them.
+type Output struct {
+	// Reopenable lets CMD open /dev/stdout and /dev/stderr. CMD gets a pipe in place of a socket, which cannot be opened, and in
+	// place of a regular file, which a shell's > would truncate.
+	Reopenable bool
+	// Prefix, if set, is written before each line. CMD then writes to pipes, never to a terminal.
+	Prefix string
 }
 
 // Leftovers is the policy for processes that outlive CMD.

@@ -63,6 +63,7 @@ func (s *holder) run(extraEnv ...string) error {
 		IsForeignEntry:  func(entry string) bool { return a.isFromOtherCell(entry, s.tenure.Token()) },
 		Unstoppable:     s.warnUnstoppable,
 		StderrCopy:      s.stderrCopy,
+		Output:          t.Output,
 	})
 	if err != nil {
 		if errors.As(err, new(*child.StartError)) && s.request.AtLeast > 0 {

@@ -28,6 +28,7 @@ type Request struct {
 	KillAfter       time.Duration
 	LockDelay       LockDelayFlag
 	Leftovers       child.Leftovers
+	Output          child.Output
 
 	Contention ContentionSignal // sent to the command when others wait for the lock
 	WatchFile  string           // the command modifies this file while it makes progress
