@@ -26,6 +26,8 @@ func TestTimeoutAppliesToEachRequestOfListing(t *testing.T) {
 		{"once ls --check", 6 * time.Second, app.ExitNoCluster, "no response within 5s"},
 		{"once resume --prefix c", 4 * time.Second, 0, "c2 is not paused"},
 		{"locks keys", 4 * time.Second, 0, "etcd-c"},
+		{"kv get --prefix etcd- --descending", 4 * time.Second, 0, "etcd-c"},
+		{"auth enable", 4 * time.Second, app.ExitFailed, "3 sessions open"},
 	} {
 		t.Run(fmt.Sprint(tc.line, " ", tc.delay), func(t *testing.T) {
 			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
@@ -42,6 +44,10 @@ func TestTimeoutAppliesToEachRequestOfListing(t *testing.T) {
 					if len(q.GetRangeEnd()) == 0 {
 						return memcell.Fault{}
 					}
+					q.Limit = 1
+					return memcell.Fault{Delay: tc.delay}
+				})
+				memcell.On(c, func(q *api.ListSessionsRequest) memcell.Fault {
 					q.Limit = 1
 					return memcell.Fault{Delay: tc.delay}
 				})

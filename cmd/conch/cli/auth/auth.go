@@ -14,6 +14,7 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/rights"
 	"github.com/conch-lock/conch/rights/accesstoken"
@@ -79,13 +80,15 @@ CONCH_DATA_DIR, or the configuration file (CONCH_CONFIG or /etc/conch.toml).
 			if trial {
 				mode = sdk.RightsTrial
 			}
-			ctx, cancel := context.WithTimeout(ctx, a.Global.Timeout)
-			defer cancel()
-			c, err := app.ConnectViaDataDir(ctx, a, dir)
+			connectCtx, cancelConnect := context.WithTimeout(ctx, a.Global.Timeout)
+			defer cancelConnect()
+			c, err := app.ConnectViaDataDir(connectCtx, a, dir)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
+			ctx, cancel := a.WithPageTimeout(ctx)
+			defer cancel()
 			// List the cells first, because enabling authentication may take away this client's permission.
 			open := cellsWithoutAuth(ctx, a, c)
 			err = (&authEditor{ctx, a, c}).enable(mode, now, token)
@@ -168,7 +171,7 @@ func (e *authEditor) enable(mode sdk.RightsMode, now bool, token tokenRequest) e
 // checkNoOpenSessions fails if the cell has sessions, because their clients may lack credentials when authentication is enabled.
 func (e *authEditor) checkNoOpenSessions() error {
 	count, example := 0, ""
-	for page, err := range e.c.SessionPages(e.ctx) {
+	for page, err := range pagetimer.EachPage(e.ctx, e.c.SessionPages(e.ctx)) {
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/report"
+	"github.com/conch-lock/conch/internal/pagetimer"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -128,7 +129,7 @@ func (q *keyListQuery) pages(ctx context.Context, c *sdk.Client) iter.Seq2[sdk.R
 	}
 	return func(yield func(sdk.RangeResult, error) bool) {
 		var all sdk.RangeResult
-		for page, err := range pages {
+		for page, err := range pagetimer.EachPage(ctx, pages) {
 			if err != nil {
 				yield(page, err)
 				return
