@@ -56,7 +56,7 @@ func (n serviceAdapter) Look(c service.Caller, then func([]*api.Look)) {
 	details := n.s.auth.Allows(c.(*authn.Caller), rights.ToAll(rights.Cluster, rights.Observe))
 	var quotas []*api.Look
 	if n.s.auth.Allows(c.(*authn.Caller), rights.ToAll(rights.Identities, rights.Observe)) {
-		quotas = warnings.Messages(warnings.ForJobQuotas(n.s.cell.Machine().Rights()))
+		quotas = warnings.Messages(warnings.ForJobQuotas(n.s.name, n.s.cell.Machine().Rights()))
 	}
 	n.s.loop.Go(func(ctx context.Context) { // computing the warnings takes several turns of the loop
 		list := n.s.page.Look(ctx, part)

@@ -5,6 +5,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conch-lock/conch/api"
+	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
+	"github.com/conch-lock/conch/internal/testing/memcell"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -41,15 +45,16 @@ func TestJobQuota(t *testing.T) {
 		{"admin", "set a/ --keys 5", "also set the key limits", "once/a/", sdk.Amounts{Keys: 5}},
 		{"admin", "rm a/", "also removed", "once/a/", sdk.Amounts{}},
 		{"admin", "set once/a/ --keys 50", "", "once/once/a/", sdk.Amounts{}},
-		{"admin", "set a/ --keys 5", "not set: it has limits of its own", "once/a/", sdk.Amounts{Keys: 50}},
-		{"admin", "rm a/", "not removed: it has limits of its own", "once/a/", sdk.Amounts{Keys: 50}},
+		{"admin", "set a/ --keys 5", "not set: it differs from the previous quota of a/", "once/a/", sdk.Amounts{Keys: 50}},
+		{"admin", "rm a/", "to remove it, run conch --cell default auth quota rm once/a/", "once/a/", sdk.Amounts{Keys: 50}},
 		{"admin", "set / --keys 1000", "", "once//", sdk.Amounts{}},
 		{"admin", "set b/ --keys 1", "exceed the limit of 1 key", "once/b/", sdk.Amounts{}},
 		{"admin", "set b/ --key-bytes 35", "exceed the limit of 35 B", "once/b/", sdk.Amounts{}},
 		{"admin", "set b/ --key-bytes 36", "the quota of once/b/ IS EXHAUSTED", "once/b/", sdk.Amounts{KeyBytes: 36}},
 		{"admin", "set b/ --keys 1", "exceed the limit of 1 key", "once/b/", sdk.Amounts{KeyBytes: 36}},
 		{"admin", "rm once/b/", "", "b/", sdk.Amounts{Keys: 1}},
-		{"ann", "set a/sub/ --keys 3", "not set: ", "a/sub/", sdk.Amounts{Keys: 3}},
+		{"admin", "set once/ --keys 999", "", "once/", sdk.Amounts{Keys: 999}},
+		{"ann", "set a/sub/ --keys 3", "ask an administrator of the cell to run conch --cell default", "a/sub/", sdk.Amounts{Keys: 3}},
 	} {
 		got := c.runCommand(as(step.who, "auth quota "+step.command)...)
 		if got.code != 0 || !strings.Contains(got.err, step.says) || (step.says == "" && got.err != "") {
@@ -63,10 +68,34 @@ func TestJobQuota(t *testing.T) {
 	if got := c.mustRun(as("admin", "status --check")...); !strings.Contains(got, warning) {
 		t.Errorf("the administrator's status lacks %q: %s", warning, got)
 	}
+	if got := c.mustRun(as("admin", "status")...); strings.Contains(got, "the quota of a/sub/") {
+		t.Errorf("the status warns about a/sub/, although the quota of once/a/ limits its job records: %s", got)
+	}
 	if got := c.mustRun(as("ann", "status")...); strings.Contains(got, warning) {
 		t.Errorf("a team's status names the quota of another team: %s", got)
 	}
 	if got := limitsOf("ann", "once/a/"); got.Keys != 50 {
 		t.Errorf("the team sees the limits %+v for its job records, want 50 keys", got)
+	}
+}
+
+// TestQuotaChangeReportsCauseOfTimeout covers the list of quotas that a change reads first, and that can use up the timeout.
+func TestQuotaChangeReportsCauseOfTimeout(t *testing.T) {
+	for _, line := range []string{"auth quota set a/ --keys 5", "auth quota rm a/"} {
+		t.Run(line, func(t *testing.T) {
+			clitest.AtNoon(t, func(t *testing.T, c *memcell.Node) {
+				const cause = "out of sync with a leader"
+				memcell.On(c, func(*api.ListRightsRequest) memcell.Fault {
+					return memcell.Refuse(api.Code_UNAVAILABLE, cause)
+				})
+				got := execute(c, strings.Fields(line)...)
+				if got.code != app.ExitNoCluster {
+					t.Errorf("got exit code %d, want %d", got.code, app.ExitNoCluster)
+				}
+				if !strings.Contains(got.err, cause) {
+					t.Errorf("got the error %q, want %q in it", got.err, cause)
+				}
+			})
+		})
 	}
 }

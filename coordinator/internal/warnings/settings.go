@@ -50,9 +50,9 @@ func forPlainText(s *api.StatusResponse) (list []Warning) {
 	return list
 }
 
-// ForJobQuotas returns a warning for each quota that limits the keys under a path, but not the records of the jobs under that
-// path. After MaxPerKind warnings, one more warning counts the remaining quotas.
-func ForJobQuotas(t *rights.Table) (list []Warning) {
+// ForJobQuotas returns a warning for each of a cell's quotas that limits the keys under a path, but not the records of the jobs
+// under that path. After MaxPerKind warnings, one more warning counts the remaining quotas.
+func ForJobQuotas(cell string, t *rights.Table) (list []Warning) {
 	if !t.Limits() {
 		return nil
 	}
@@ -61,13 +61,13 @@ func ForJobQuotas(t *rights.Table) (list []Warning) {
 		q := x.(*rights.Quota)
 		records, needsQuota := jobrecord.QuotaPath(q.Of)
 		switch {
-		case !needsQuota || !limitsKeys(q) || limitsKeys(t.Quota(records)):
+		case !needsQuota || !limitsKeys(q) || areRecordsLimited(t, records):
 		case len(list) == MaxPerKind:
 			omitted++
 		default:
 			list = append(list, Warning{Kind: "job-quota", Name: q.Of, Text: fmt.Sprintf(
 				"the quota of %s does not limit the job records under %s: to limit them, set it again with %s",
-				quoteIfNeeded(q.Of), quoteIfNeeded(records), setQuotaCommand(q))})
+				quoteIfNeeded(q.Of), quoteIfNeeded(records), setQuotaCommand(cell, q))})
 		}
 		return true
 	})
@@ -78,17 +78,29 @@ func ForJobQuotas(t *rights.Table) (list []Warning) {
 	return list
 }
 
+// areRecordsLimited reports whether a path of job records, or a path above it, has key limits. A quota on all job records does not
+// count, because one team could exhaust it for the others.
+func areRecordsLimited(t *rights.Table, records string) bool {
+	for path := records; len(path) > len(jobrecord.KeyPrefix); path = rights.Wider(path) {
+		if limitsKeys(t.Quota(path)) {
+			return true
+		}
+	}
+	return false
+}
+
 func limitsKeys(q *rights.Quota) bool {
 	return q != nil && (q.Limits[rights.StoredKeys] > 0 || q.Limits[rights.KeyBytes] > 0)
 }
 
 // setQuotaCommand returns the command that sets a quota again. It repeats every limit, because the command replaces them all.
-func setQuotaCommand(q *rights.Quota) string {
+// It names the cell, because in another cell it would replace that cell's quota.
+func setQuotaCommand(cell string, q *rights.Quota) string {
 	flags := ""
 	for r, limit := range q.Limits {
 		if limit > 0 {
 			flags += fmt.Sprintf(" --%s=%d", strings.ReplaceAll(rights.Resource(r).Label(), "_", "-"), limit)
 		}
 	}
-	return shellcmd.Format("conch auth quota set %s"+flags, q.Of)
+	return shellcmd.Format("conch --cell=%s auth quota set %s"+flags, cell, q.Of)
 }

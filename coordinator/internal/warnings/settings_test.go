@@ -36,10 +36,10 @@ func TestPlainTextWarningNeedsAnIdleHourOnAllNodes(t *testing.T) {
 	}
 }
 
-func TestJobQuotaHintRepeatsEveryLimit(t *testing.T) {
+func TestJobQuotaHintNamesTheCellAndRepeatsEveryLimit(t *testing.T) {
 	q := &rights.Quota{Of: "-a;b/", Limits: rights.Amounts{0, 1, 2, 3, 4, 5, 6}}
-	const want = "conch auth quota set --sessions 1 --locks 2 --waiting 3 --requests 4 --keys 5 --key-bytes 6 -- '-a;b/'"
-	if got := setQuotaCommand(q); got != want {
+	const want = "conch --cell two auth quota set --sessions 1 --locks 2 --waiting 3 --requests 4 --keys 5 --key-bytes 6 -- '-a;b/'"
+	if got := setQuotaCommand("two", q); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -40,7 +40,7 @@ func (e *authEditor) planJobQuota(path string, limits sdk.Amounts, before []sdk.
 	case current.Limits == plan.limits:
 		plan.change = new(sdk.SetQuota(records, plan.limits))
 	case (current.Limits != none && current.Limits != was) || (removes && current.Each != none):
-		plan.obstacle = errors.New("it has limits of its own")
+		plan.obstacle = fmt.Errorf("it differs from the previous quota of %s", path)
 	case removes:
 		plan.change = new(sdk.RemoveQuota(records))
 	default:
@@ -95,14 +95,24 @@ func (e *authEditor) applyWithJobQuota(done string, fields map[string]any, chang
 	if err := e.applyChanges(done, fields, change); err != nil || plan.obstacle == nil {
 		return err
 	}
-	if plan.limits == (sdk.Amounts{}) {
-		e.a.Notify("the quota of the job records under %s was not removed: %v; to remove it, run %s",
-			plan.path, plan.obstacle, shellcmd.Format("conch auth quota rm %s", plan.path))
-		return nil
-	}
-	e.a.NotifyAlways("the quota of the job records under %s was not set: %v; to choose its limits, run %s",
-		plan.path, plan.obstacle, shellcmd.Format("conch auth quota set %s --keys=N --key-bytes=SIZE", plan.path))
+	e.explainObstacle(plan)
 	return nil
+}
+
+// explainObstacle says why the quota of the job records is unchanged, and how to change it. The command names the cell, because
+// in another cell it would change that cell's quota.
+func (e *authEditor) explainObstacle(plan jobQuotaPlan) {
+	run, cell := "run", e.a.Global.Cell
+	if errors.Is(plan.obstacle, sdk.ErrPermissionDenied) {
+		run = "ask an administrator of the cell to run"
+	}
+	if plan.limits == (sdk.Amounts{}) {
+		e.a.Notify("the quota of the job records under %s was not removed: %v; to remove it, %s %s",
+			plan.path, plan.obstacle, run, shellcmd.Format("conch --cell=%s auth quota rm %s", cell, plan.path))
+		return
+	}
+	e.a.NotifyAlways("the quota of the job records under %s was not set: %v; to choose its limits, %s %s", plan.path, plan.obstacle,
+		run, shellcmd.Format("conch --cell=%s auth quota set %s --keys=N --key-bytes=SIZE", cell, plan.path))
 }
 
 // confirmWithJobQuota prints the confirmation of a change that has included the quota of the job records.

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -84,6 +85,9 @@ func (e *authEditor) setQuota(identity string, limits sdk.Amounts, each bool) er
 			map[string]any{"identity": identity, "each": limits}, sdk.SetQuotaOfEach(identity, limits))
 	}
 	before, err := e.c.Quotas(e.ctx)
+	if errors.Is(err, context.Canceled) { // No time is left for the change, and only this error gives the cause.
+		return err
+	}
 	was, plan := findQuota(before, identity).Limits, e.planJobQuota(identity, limits, before, err)
 	err = e.applyWithJobQuota("the quota of "+identity+" is set", map[string]any{"identity": identity, "limits": limits},
 		sdk.SetQuota(identity, limits), plan)
@@ -114,6 +118,9 @@ func (e *authEditor) setQuota(identity string, limits sdk.Amounts, each bool) er
 
 func (e *authEditor) removeQuota(identity string) error {
 	before, err := e.c.Quotas(e.ctx)
+	if errors.Is(err, context.Canceled) { // No time is left for the change, and only this error gives the cause.
+		return err
+	}
 	return e.applyWithJobQuota("the quota of "+identity+" is removed", map[string]any{"identity": identity},
 		sdk.RemoveQuota(identity), e.planJobQuota(identity, sdk.Amounts{}, before, err))
 }
