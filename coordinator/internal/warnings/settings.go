@@ -27,11 +27,15 @@ func forPlainText(s *api.StatusResponse) (list []Warning) {
 	}
 	for _, port := range []struct {
 		flag       string
+		condition  string // what the operator must know before removing the flag
 		accepts    func(*api.PlainText) bool
 		idleMillis func(*api.PlainText) uint64
 	}{
-		{"--accept-plain-clients", (*api.PlainText).GetAcceptsClients, (*api.PlainText).GetClientsIdleMs},
-		{"--accept-plain-peers", (*api.PlainText).GetAcceptsPeers, (*api.PlainText).GetPeersIdleMs},
+		{
+			"--accept-plain-clients", " once your rarest job has run with TLS",
+			(*api.PlainText).GetAcceptsClients, (*api.PlainText).GetClientsIdleMs,
+		},
+		{"--accept-plain-peers", "", (*api.PlainText).GetAcceptsPeers, (*api.PlainText).GetPeersIdleMs},
 	} {
 		var nodes []string
 		isInUse := false
@@ -43,8 +47,8 @@ func forPlainText(s *api.StatusResponse) (list []Warning) {
 		}
 		if len(nodes) > 0 && !isInUse {
 			list = append(list, Warning{Kind: "plaintext", Name: port.flag, Text: fmt.Sprintf(
-				"%s is still set on %s, but nothing has connected without TLS for over an hour: to require TLS, restart without this flag",
-				port.flag, strings.Join(nodes, ", "))})
+				"%s is still set on %s, but nothing has connected without TLS for over an hour: to require TLS, restart without this flag%s",
+				port.flag, strings.Join(nodes, ", "), port.condition)})
 		}
 	}
 	return list

@@ -2,6 +2,7 @@ package warnings
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/api"
@@ -33,6 +34,15 @@ func TestPlainTextWarningNeedsAnIdleHourOnAllNodes(t *testing.T) {
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: got warnings about %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+// An idle hour says nothing about a nightly job, which the restart would lock out.
+func TestPlainClientWarningMentionsRareJobs(t *testing.T) {
+	n := &api.NodeStatus{Healthy: true, PlainText: &api.PlainText{AcceptsClients: true, ClientsIdleMs: 3_600_000}}
+	got := forPlainText(&api.StatusResponse{Cell: "default", Nodes: []*api.NodeStatus{n}})
+	if len(got) != 1 || !strings.Contains(got[0].Text, "rarest job") {
+		t.Errorf("got %+v, want one warning that mentions the rarest job", got)
 	}
 }
 
