@@ -1,15 +1,55 @@
--- Fencing tokens of Conch for PostgreSQL 14 or newer. This script can be run again.
+-- Fencing tokens of Conch for PostgreSQL 14 or newer. This script can be run again, and upgrades an earlier version in place.
+-- Stop at the first error: with psql, pass -v ON_ERROR_STOP=1.
 --
 -- SQLSTATE  meaning
 -- ZC001     the token is stale
 -- ZC002     the fence was not advanced to the token
--- ZC003     the setting conch.token is missing
+-- ZC003     the connection has no token
 -- ZC004     an argument is invalid
 -- ZC005     a transaction that cannot be identified blocks the fence
 -- ZC006     this role may not end the transaction of the previous holder
+-- ZC007     the fence belongs to another kind of holder, or to another cell
+-- ZC008     a table was replaced, and cannot be protected again
+--
+-- A check holds a shared advisory lock on its resource and token until its transaction ends, and the token changes only under
+-- the exclusive lock. A transaction that has passed its check therefore ends before the next holder reads.
 
 -- The highest token of each resource. The Go package sdk/fence uses the same table.
 CREATE TABLE IF NOT EXISTS conch_fence (resource VARCHAR(512) PRIMARY KEY, token BIGINT NOT NULL);
+
+-- Internal: the trigger of conch_fence. A statement that changes or deletes a token waits for the transactions that checked it.
+CREATE OR REPLACE FUNCTION conch_fence_drain() RETURNS trigger
+LANGUAGE plpgsql AS $$
+BEGIN
+  IF TG_OP = 'DELETE' OR NEW.token <> OLD.token THEN
+    PERFORM pg_advisory_xact_lock(hashtextextended(OLD.resource, OLD.token));
+  END IF;
+  RETURN coalesce(NEW, OLD);
+END $$;
+
+-- The columns and the trigger are added in one transaction, before any routine relies on them.
+--   next    the token of an unfinished advance, which already makes the checks of lower tokens fail
+--   kind    the holders that may advance the fence, such as "lock of cell default"
+--   tables  the tables that were protected at the last advance: {"public.orders": {"id": OID, "resource": "import"}}
+DO $$
+DECLARE
+  caller_timeout text := current_setting('lock_timeout');
+BEGIN
+  IF EXISTS (SELECT FROM pg_trigger WHERE tgrelid = 'conch_fence'::regclass AND tgname = 'conch_fence_drain') THEN
+    RETURN;
+  END IF;
+  -- New checks queue behind ALTER TABLE, so its wait must be short.
+  SET LOCAL lock_timeout = '5s';
+  ALTER TABLE conch_fence
+    ADD IF NOT EXISTS next bigint, ADD IF NOT EXISTS kind text, ADD IF NOT EXISTS tables jsonb NOT NULL DEFAULT '{}';
+  CREATE INDEX IF NOT EXISTS conch_fence_token ON conch_fence (token);
+  CREATE TRIGGER conch_fence_drain BEFORE UPDATE OR DELETE ON conch_fence FOR EACH ROW EXECUTE FUNCTION conch_fence_drain();
+  ALTER TABLE conch_fence ENABLE ALWAYS TRIGGER conch_fence_drain;
+  PERFORM set_config('lock_timeout', caller_timeout, true);
+EXCEPTION WHEN lock_not_available THEN
+  RAISE 'fence: cannot upgrade the table conch_fence: a transaction has used it for more than 5 s'
+    USING ERRCODE = 'lock_not_available', HINT = 'Run the script again when that transaction has ended.';
+END $$;
 
 -- Internal: rejects an invalid resource name or token.
 CREATE OR REPLACE FUNCTION conch_fence_validate(resource_name text, holder_token bigint) RETURNS void
@@ -23,25 +63,39 @@ BEGIN
 END $$;
 
 -- Fails unless the fence stands at the token. The fence then cannot advance until the calling transaction ends.
--- The locks are shared, so the transactions of one holder do not block each other.
+-- The lock is shared, so the transactions of one holder do not block each other. Locking the row instead would create multixacts.
 CREATE OR REPLACE FUNCTION conch_fence_check(resource_name text, holder_token bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
+  stored bigint;
   seen bigint;
+  unused text; -- An assignment is faster than PERFORM.
 BEGIN
-  PERFORM conch_fence_validate(resource_name, holder_token);
-  -- The next holder finds this transaction by the advisory lock.
-  PERFORM pg_advisory_xact_lock_shared(hashtextextended(resource_name, holder_token));
-  SELECT token INTO seen FROM conch_fence WHERE resource = resource_name FOR SHARE;
-  IF seen > holder_token THEN
-    RAISE 'fence: "%": token % is stale: % has been seen', resource_name, holder_token, seen USING ERRCODE = 'ZC001';
-  ELSIF seen IS DISTINCT FROM holder_token THEN
-    RAISE 'fence: "%": the fence was not advanced to token %', resource_name, holder_token
-      USING ERRCODE = 'ZC002', HINT = 'Call conch_fence_advance after acquiring the lock, and before reading.';
+  unused := pg_advisory_xact_lock_shared(hashtextextended(resource_name, holder_token));
+  -- The column next also makes this statement fail if the table was created again without its trigger.
+  SELECT token, greatest(token, next) INTO stored, seen FROM conch_fence WHERE resource = resource_name;
+  IF stored = holder_token AND seen = holder_token THEN
+    IF current_setting('transaction_isolation') = 'read committed' THEN
+      -- This statement locks no row. An advance ends only transactions that hold this lock on the table, or a stronger one.
+      PERFORM FROM conch_fence WHERE false FOR SHARE;
+      RETURN;
+    END IF;
+    -- The snapshot can be older than the advisory lock. This statement fails with 40001 if the row has changed since.
+    INSERT INTO conch_fence (resource, token) VALUES (resource_name, holder_token) ON CONFLICT (resource) DO NOTHING;
+    IF NOT FOUND THEN
+      RETURN;
+    END IF;
   END IF;
+  PERFORM conch_fence_validate(resource_name, holder_token);
+  IF seen > holder_token THEN
+    RAISE 'fence: "%": token % is stale: % has been seen', resource_name, holder_token, seen
+      USING ERRCODE = 'ZC001', HINT = 'The lock has a newer holder. Stop, and acquire the lock again.';
+  END IF;
+  RAISE 'fence: "%": the fence was not advanced to token %', resource_name, holder_token
+    USING ERRCODE = 'ZC002', HINT = 'Pass --fence for this lock, or call conch_fence_advance after acquiring it and before reading.';
 END $$;
 
--- Internal: ends the transactions that block a higher token.
+-- Internal: ends the transactions that block a higher token, unless a still higher token has been announced.
 --   * fence.SQL.Check in Go updates the row, so the row's xmax names its transaction.
 --   * conch_fence_check holds an advisory lock on the hash of the resource and its token.
 --   * The first fence.SQL.Check of a resource inserts a row that others cannot see. That transaction is known only if no
@@ -57,72 +111,248 @@ BEGIN
       WHERE relation = 'conch_fence'::regclass AND mode IN ('RowShareLock', 'RowExclusiveLock')
         AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
     ), fence AS (
-      SELECT xmax AS locker, token FROM conch_fence WHERE resource = resource_name
+      SELECT xmax AS locker, token, next FROM conch_fence WHERE resource = resource_name
     )
     SELECT pid FROM users JOIN held USING (pid), fence
-    WHERE token < holder_token AND (transactionid = locker
+    WHERE token < holder_token AND greatest(token, next) <= holder_token AND (transactionid = locker
       OR (locktype = 'advisory' AND ((classid::bigint << 32) | objid::bigint) = hashtextextended(resource_name, token)))
     UNION
     SELECT pid FROM users WHERE NOT EXISTS (SELECT FROM fence) AND (SELECT count(*) FROM users) = 1
   ) AS stale;
 EXCEPTION WHEN insufficient_privilege THEN
   RAISE 'fence: "%": cannot end the transaction of the previous holder: %', resource_name, SQLERRM
-    USING ERRCODE = 'ZC006', HINT = 'Run all holders as one role, or grant pg_signal_backend to this role and run no holder as a superuser.';
+    USING ERRCODE = 'ZC006',
+      HINT = 'Run all holders as one role, or grant pg_signal_backend to this role and run no holder as a superuser.';
+END $$;
+
+-- Internal: ends the open transactions whose application name lists a replaced token. They can no longer write, but they can
+-- hold locks, such as those of SELECT FOR UPDATE.
+CREATE OR REPLACE FUNCTION conch_fence_evict(resource_name text, stale_token bigint, stale_kind text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  backend int;
+BEGIN
+  -- Another cell can have issued the same number to a current holder.
+  IF EXISTS (SELECT FROM conch_fence WHERE token = stale_token AND kind IS DISTINCT FROM stale_kind) THEN
+    RETURN;
+  END IF;
+  FOR backend IN
+    SELECT pid FROM pg_stat_activity
+    WHERE datname = current_database() AND pid <> pg_backend_pid() AND pid IN (SELECT pid FROM pg_locks)
+      AND application_name ~ ('^conch:([0-9]+,)*' || stale_token || '($|,| - )')
+  LOOP
+    BEGIN
+      PERFORM pg_terminate_backend(backend);
+    EXCEPTION WHEN insufficient_privilege THEN
+      RAISE WARNING 'fence: "%": cannot end process % of the previous holder, which may hold locks: %', resource_name, backend, SQLERRM
+        USING HINT = 'Run all holders as one role, or grant pg_signal_backend to this role and run no holder as a superuser.';
+    END;
+  END LOOP;
+END $$;
+
+-- Lists the protected tables and their resources, without partitions.
+CREATE OR REPLACE FUNCTION conch_fence_tables() RETURNS TABLE (name text, id oid, resource text)
+LANGUAGE sql STABLE AS $$
+  SELECT format('%s.%I', relnamespace::regnamespace, relname), tgrelid,
+    convert_from(substr(tgargs, 1, length(tgargs) - 1), getdatabaseencoding()) -- A zero byte ends each argument.
+  FROM pg_trigger JOIN pg_class ON pg_class.oid = tgrelid
+  WHERE tgname = 'conch_fence' AND tgnargs = 1 AND NOT EXISTS (SELECT FROM pg_inherits WHERE inhrelid = tgrelid)
+$$;
+
+-- Internal: returns the name that stands for a resource and its siblings: orders/* for orders/3.
+CREATE OR REPLACE FUNCTION conch_fence_wildcard(resource_name text) RETURNS text
+LANGUAGE sql IMMUTABLE AS $$
+  SELECT regexp_replace(resource_name, '/[^/]*$', '/*')
+$$;
+
+-- Internal: lists the recorded tables that are gone, with the unprotected table that now has the name, if there is one.
+-- A table that has kept its OID and lost its trigger is not listed, because its protection was removed on purpose.
+CREATE OR REPLACE FUNCTION conch_fence_lost_tables(resource_name text) RETURNS TABLE (name text, entry jsonb, replacement oid)
+LANGUAGE sql STABLE AS $$
+  SELECT key, value, c.oid
+  FROM conch_fence CROSS JOIN jsonb_each(tables)
+    LEFT JOIN pg_class c ON relname = (parse_ident(key))[2]::name AND format('%s.%I', relnamespace::regnamespace, relname) = key
+  WHERE resource = resource_name AND c.oid IS DISTINCT FROM (value ->> 'id')::oid
+    AND NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = c.oid AND tgname = 'conch_fence')
+$$;
+
+-- Internal: records the tables of a resource. It skips a locked row, so that a repeated advance does not wait for its own holder.
+CREATE OR REPLACE FUNCTION conch_fence_record_tables(resource_name text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  entries jsonb;
+BEGIN
+  SELECT coalesce(jsonb_object_agg(name, entry), '{}') INTO entries FROM (
+    SELECT name, entry FROM conch_fence_lost_tables(resource_name)
+    UNION ALL
+    SELECT name, jsonb_build_object('id', id, 'resource', resource) FROM conch_fence_tables()
+    WHERE resource IN (resource_name, conch_fence_wildcard(resource_name))
+  ) AS known;
+  UPDATE conch_fence SET tables = entries
+  WHERE resource = (SELECT resource FROM conch_fence WHERE resource = resource_name AND tables <> entries FOR UPDATE SKIP LOCKED);
+END $$;
+
+-- Internal: protects the tables that have replaced protected tables.
+CREATE OR REPLACE FUNCTION conch_fence_repair(resource_name text, must_succeed boolean) RETURNS void
+LANGUAGE plpgsql SET lock_timeout = '5s' AS $$
+DECLARE
+  lost record;
+  remedy text;
+BEGIN
+  FOR lost IN SELECT * FROM conch_fence_lost_tables(resource_name) WHERE replacement IS NOT NULL LOOP
+    BEGIN
+      CALL conch_fence_protect(lost.replacement::regclass, lost.entry ->> 'resource');
+      RAISE WARNING 'fence: "%": the table % was replaced, and accepted stale writes until now', resource_name, lost.name
+        USING HINT = 'Reload it with TRUNCATE, or call conch_fence_protect in the transaction that replaces it.';
+    EXCEPTION WHEN OTHERS THEN
+      remedy := format('As the owner of the table, run: CALL conch_fence_protect(%1$L, %2$L). '
+        'To leave it unprotected, run: UPDATE conch_fence SET tables = tables - %1$L', lost.name, lost.entry ->> 'resource');
+      IF must_succeed THEN
+        RAISE 'fence: "%": the table % was replaced, and cannot be protected again: %', resource_name, lost.name, SQLERRM
+          USING ERRCODE = 'ZC008', HINT = remedy;
+      END IF;
+      RAISE WARNING 'fence: "%": the table % was replaced, and accepts stale writes: %', resource_name, lost.name, SQLERRM
+        USING HINT = remedy;
+    END;
+  END LOOP;
+  PERFORM conch_fence_record_tables(resource_name);
 END $$;
 
 -- Commits a new holder's token, so that earlier holders can no longer write. Call it after acquiring the lock and before
--- reading. Transactions of the previous holder get 200 ms to finish, and are then ended.
-CREATE OR REPLACE PROCEDURE conch_fence_advance(resource_name text, holder_token bigint)
+-- reading. Transactions of the previous holder get 200 ms to finish, and are then ended. The first holder_kind that is not
+-- NULL stays with the fence, and a holder of another kind is rejected. Each attempt takes one of these steps:
+--   1. Announce the token in the column next. Later checks fail, so the set of transactions to wait for only shrinks.
+--   2. Store the token, which waits for those transactions.
+--   3. End the previous holder's other transactions, and protect replaced tables.
+CREATE OR REPLACE PROCEDURE conch_fence_advance(resource_name text, holder_token bigint, holder_kind text)
 LANGUAGE plpgsql AS $$
 DECLARE
-  seen bigint;
+  fence record;
+  previous_token bigint;
+  reset_command text := format('stop all holders and run: DELETE FROM conch_fence WHERE resource = %L', resource_name);
 BEGIN
   PERFORM conch_fence_validate(resource_name, holder_token);
   FOR attempt IN 1..100 LOOP
     -- Inside a transaction block, this fails with "invalid transaction termination". Use autocommit.
     COMMIT;
-    SELECT token INTO seen FROM conch_fence WHERE resource = resource_name;
-    IF seen > holder_token THEN
-      RAISE 'fence: "%": token % is stale: % has been seen', resource_name, holder_token, seen USING ERRCODE = 'ZC001';
-    END IF;
-    IF seen = holder_token THEN
+    SET TRANSACTION ISOLATION LEVEL READ COMMITTED;
+    SELECT token, next, greatest(token, next) AS seen, kind INTO fence FROM conch_fence WHERE resource = resource_name;
+    IF fence.kind <> holder_kind THEN
+      RAISE 'fence: "%": the fence belongs to the %, not to the %', resource_name, fence.kind, holder_kind
+        USING ERRCODE = 'ZC007', HINT = 'These holders do not exclude each other. To change the owner of the fence, ' || reset_command;
+    ELSIF fence.seen > holder_token THEN
+      RAISE 'fence: "%": token % is stale: % has been seen', resource_name, holder_token, fence.seen
+        USING ERRCODE = 'ZC001', HINT = 'The lock has a newer holder. If the Conch cluster was recreated instead, ' || reset_command;
+    ELSIF fence.token = holder_token THEN
+      IF previous_token IS NOT NULL THEN
+        PERFORM conch_fence_evict(resource_name, previous_token, fence.kind);
+      END IF;
+      PERFORM conch_fence_repair(resource_name, holder_kind IS NOT NULL);
       RETURN;
     END IF;
+    previous_token := fence.token;
     BEGIN
       SET LOCAL lock_timeout = '200ms';
-      INSERT INTO conch_fence (resource, token) VALUES (resource_name, holder_token)
-        ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE conch_fence.token < excluded.token;
+      IF fence.token IS NULL THEN
+        INSERT INTO conch_fence (resource, token, kind) VALUES (resource_name, holder_token, holder_kind) ON CONFLICT DO NOTHING;
+      ELSIF fence.next IS DISTINCT FROM holder_token THEN
+        UPDATE conch_fence SET next = holder_token, kind = coalesce(kind, holder_kind)
+        WHERE resource = resource_name AND greatest(token, next) < holder_token AND (kind <> holder_kind) IS NOT TRUE;
+        CONTINUE;
+      ELSE
+        UPDATE conch_fence SET token = holder_token, next = NULL WHERE resource = resource_name AND token < next AND next = holder_token;
+      END IF;
+      PERFORM conch_fence_record_tables(resource_name);
     EXCEPTION
       WHEN lock_not_available THEN PERFORM conch_fence_terminate(resource_name, holder_token);
-      WHEN serialization_failure OR deadlock_detected THEN NULL;
+      WHEN deadlock_detected THEN NULL;
     END;
   END LOOP;
   RAISE 'fence: "%": cannot advance to token %: another transaction has locked the fence for 20 s', resource_name, holder_token
-    USING ERRCODE = 'ZC005', HINT = 'Find the transaction in pg_locks, and end it with pg_terminate_backend.';
+    USING ERRCODE = 'ZC005', HINT = 'Find the transaction in pg_locks or pg_prepared_xacts, and end it.';
 END $$;
 
--- Internal: the trigger of protected tables. Its argument is the resource name.
-CREATE OR REPLACE FUNCTION conch_fence_trigger() RETURNS trigger
+-- Advances the fence for a holder of any kind.
+CREATE OR REPLACE PROCEDURE conch_fence_advance(resource_name text, holder_token bigint)
+LANGUAGE plpgsql AS $$
+BEGIN
+  CALL conch_fence_advance(resource_name, holder_token, NULL);
+END $$;
+
+-- Returns the connection's tokens, separated by commas: from conch.token, or else from an application name such as conch:12,15.
+-- Behind a pooler, a client without a name inherits another client's name. A name therefore counts only if it came in the startup
+-- packet, or if PgBouncer has appended the client's address, which shows that PgBouncer names every client.
+CREATE OR REPLACE FUNCTION conch_fence_tokens() RETURNS text
 LANGUAGE plpgsql AS $$
 DECLARE
-  setting text := coalesce(current_setting('conch.token', true), '');
+  tokens text := current_setting('conch.token', true);
+  client_name text;
 BEGIN
-  IF setting = '' THEN
-    RAISE 'fence: "%": a write to % needs the setting conch.token', TG_ARGV[0], TG_TABLE_NAME
-      USING ERRCODE = 'ZC003', HINT = 'Acquire the lock, call conch_fence_advance, and set conch.token to the fencing token.';
-  ELSIF setting !~ '^[0-9]{1,19}$' OR lpad(setting, 19, '0') > '9223372036854775807' COLLATE "C" THEN
-    RAISE 'fence: "%": conch.token is "%": must be a fencing token', TG_ARGV[0], setting USING ERRCODE = 'ZC004';
+  IF tokens <> '' THEN
+    RETURN tokens;
   END IF;
-  PERFORM conch_fence_check(TG_ARGV[0], setting::bigint);
-  RETURN NULL;
+  client_name := current_setting('application_name');
+  IF client_name !~ '^conch:[0-9,]+($| - )' THEN
+    RETURN NULL;
+  END IF;
+  -- Reading pg_settings is slow, so the session remembers a name that came in its startup packet.
+  IF client_name NOT LIKE '% - %' AND client_name IS DISTINCT FROM current_setting('conch.startup_name', true) THEN
+    IF NOT EXISTS (SELECT FROM pg_settings WHERE name = 'application_name' AND source = 'client') THEN
+      RETURN NULL;
+    END IF;
+    PERFORM set_config('conch.startup_name', client_name, false);
+  END IF;
+  RETURN split_part(substr(client_name, length('conch:') + 1), ' ', 1);
 END $$;
 
--- The trigger finds the same table conch_fence for every writer, whatever its role and search_path.
-DO $$ BEGIN
+-- Replacing a function clears its search_path, so one transaction does both, and no concurrent write sees the gap.
+DO $install$ BEGIN
+  -- Internal: the trigger of protected tables. Its argument is the resource name of conch_fence_protect.
+  CREATE OR REPLACE FUNCTION conch_fence_trigger() RETURNS trigger
+  LANGUAGE plpgsql AS $$
+  DECLARE
+    setting text := conch_fence_tokens();
+    -- The checks that this transaction has passed. A rollback to a savepoint undoes an entry together with the check's lock.
+    passed text[] := nullif(current_setting('conch.passed', true), '');
+    entry text := setting || ' ' || TG_ARGV[0];
+    tokens bigint[];
+    fence record;
+    unused text; -- An assignment is faster than PERFORM.
+  BEGIN
+    IF entry = ANY (passed) THEN
+      RETURN NULL;
+    ELSIF setting IS NULL THEN
+      RAISE 'fence: "%": a write to % needs the setting conch.token', TG_ARGV[0], TG_TABLE_NAME
+        USING ERRCODE = 'ZC003', HINT = 'Run the program under its lock with --fence. If you did, its driver does not send the token: '
+          'pass $PGAPPNAME as the application name of the connection.';
+    ELSIF setting !~ '^[0-9]{1,19}(,[0-9]{1,19})*$' THEN
+      RAISE 'fence: "%": conch.token is "%": must be a fencing token', TG_ARGV[0], setting USING ERRCODE = 'ZC004';
+    ELSIF length(setting) >= 19 AND 9223372036854775807 < ANY (string_to_array(setting, ',')::numeric[]) THEN
+      RAISE 'fence: "%": conch.token is "%": must be a fencing token below 2^63', TG_ARGV[0], setting USING ERRCODE = 'ZC004';
+    END IF;
+    tokens := string_to_array(setting, ',');
+    IF cardinality(tokens) = 1 AND TG_ARGV[0] NOT LIKE '%/*' THEN
+      unused := conch_fence_check(TG_ARGV[0], tokens[1]);
+    ELSE
+      -- A cell never issues a token twice, so a token identifies its fence.
+      SELECT resource, token INTO fence FROM conch_fence
+      WHERE token = ANY (tokens) AND TG_ARGV[0] IN (resource, conch_fence_wildcard(resource));
+      IF NOT FOUND THEN
+        RAISE 'fence: "%": token % is stale, or belongs to another lock', TG_ARGV[0], setting
+          USING ERRCODE = 'ZC001', HINT = 'Stop, and acquire the lock of this table with --fence.';
+      END IF;
+      unused := conch_fence_check(fence.resource, fence.token);
+    END IF;
+    unused := set_config('conch.passed', array_append(passed, entry)::text, true);
+    RETURN NULL;
+  END $$;
+
+  -- The trigger finds the same table conch_fence for every writer, whatever its role and search_path.
   EXECUTE format('ALTER FUNCTION conch_fence_trigger() SET search_path = %I, pg_temp', current_schema());
-END $$;
+END $install$;
 
--- Makes a table and its existing partitions reject writes unless conch.token is the newest token of the resource.
+-- Makes a table and its existing partitions reject writes unless the connection has the newest token of the resource.
+-- The resource PREFIX/* stands for every resource directly under PREFIX.
 CREATE OR REPLACE PROCEDURE conch_fence_protect(target regclass, resource_name text)
 LANGUAGE plpgsql AS $$
 DECLARE
