@@ -36,7 +36,7 @@ func advance(ctx context.Context, d dialect, db *sql.DB, resource string, token 
 		switch {
 		case err != nil:
 		case seen > token:
-			return &StaleError{Resource: resource, Token: token, Seen: seen}
+			return staleAdvanceError(resource, token, seen)
 		case seen == token:
 			return nil
 		default:
@@ -45,6 +45,8 @@ func advance(ctx context.Context, d dialect, db *sql.DB, resource string, token 
 		}
 		switch {
 		case err == nil:
+		case errors.Is(err, ErrStale):
+			return err
 		case ctx.Err() != nil && blocked:
 			return advanceError(resource, token, fmt.Errorf("%w: %w", ctx.Err(), errBlocked))
 		case ctx.Err() != nil:
@@ -63,4 +65,8 @@ func advance(ctx context.Context, d dialect, db *sql.DB, resource string, token 
 
 func advanceError(resource string, token sdk.Token, err error) error {
 	return fmt.Errorf("fence: %q: cannot advance to token %d: %w", resource, token, err)
+}
+
+func staleAdvanceError(resource string, token, seen sdk.Token) error {
+	return &StaleError{Resource: resource, Token: token, Seen: seen, fromAdvance: true}
 }

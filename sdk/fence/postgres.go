@@ -17,7 +17,7 @@ const (
 SELECT $1::text, $2::bigint FROM set_config('lock_timeout', '200ms', true)
 ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE conch_fence.token < excluded.token`
 
-	// This statement ends the transactions that block a higher token. The script of conch fence sql has the same statement.
+	// This statement ends the transactions that block a higher token.
 	//   - SQL.Check updates the row, so the row's xmax names its transaction.
 	//   - conch_fence_check holds an advisory lock on the hash of the resource and its token.
 	//   - The first Check of a resource inserts a row that others cannot see. That transaction is known only if no other
@@ -38,6 +38,15 @@ ON CONFLICT (resource) DO UPDATE SET token = excluded.token WHERE conch_fence.to
 	SELECT pid FROM users WHERE NOT EXISTS (SELECT FROM fence) AND (SELECT count(*) FROM users) = 1
 )
 SELECT pg_terminate_backend(pid) FROM stale`
+
+	// The procedure with three arguments announces a token before it waits. It needs the columns that come with the trigger,
+	// which a table lacks if it was dropped and created again.
+	postgresHasProcedureSQL = `SELECT to_regprocedure('conch_fence_advance(text, bigint, text)') IS NOT NULL
+	AND EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('conch_fence') AND tgname = 'conch_fence_drain')`
+
+	postgresCallSQL = `CALL conch_fence_advance($1::text, $2::bigint, NULL)`
+
+	postgresSelectAnnouncedSQL = `SELECT greatest(token, next) FROM conch_fence WHERE resource = $1`
 )
 
 // The SQLSTATE codes that Advance handles.
@@ -47,9 +56,24 @@ const (
 	deadlockDetected      = "40P01"
 	adminShutdown         = "57P01" // a concurrent Advance ended the connection
 	insufficientPrivilege = "42501"
+	staleToken            = "ZC001"
+	fenceBlocked          = "ZC005"
+	mayNotTerminate       = "ZC006"
 )
 
-// postgres is the dialect of PostgreSQL.
+// detectPostgresDialect prefers the procedure of conch fence sql, if the database has it.
+func detectPostgresDialect(ctx context.Context, db *sql.DB) (dialect, error) {
+	var hasProcedure bool
+	if err := db.QueryRowContext(ctx, postgresHasProcedureSQL).Scan(&hasProcedure); err != nil {
+		return nil, err
+	}
+	if hasProcedure {
+		return postgresProcedure{}, nil
+	}
+	return postgres{}, nil
+}
+
+// postgres is the dialect of PostgreSQL that needs only the table.
 type postgres struct{}
 
 func (postgres) load(ctx context.Context, db *sql.DB, resource string) (sdk.Token, error) {
@@ -65,8 +89,7 @@ func (postgres) raise(ctx context.Context, db *sql.DB, resource string, token sd
 	_, err := db.ExecContext(ctx, postgresTerminateSQL, resource, int64(token))
 	switch {
 	case sqlState(err) == insufficientPrivilege:
-		return fmt.Errorf("cannot end the transaction of the previous holder: "+
-			"run all holders as one role, or grant pg_signal_backend to this role and run no holder as a superuser: %w", err)
+		return terminateDeniedError(err)
 	case err != nil:
 		return fmt.Errorf("cannot end the transaction of the previous holder: %w", err)
 	}
@@ -74,7 +97,31 @@ func (postgres) raise(ctx context.Context, db *sql.DB, resource string, token sd
 }
 
 func (postgres) isConflict(err error) bool {
-	return slices.Contains([]string{lockNotAvailable, serializationFailure, deadlockDetected, adminShutdown}, sqlState(err))
+	return slices.Contains([]string{lockNotAvailable, serializationFailure, deadlockDetected, adminShutdown, fenceBlocked}, sqlState(err))
+}
+
+// postgresProcedure is the dialect of PostgreSQL that calls conch_fence_advance. A busy stale holder cannot delay that procedure.
+type postgresProcedure struct{ postgres }
+
+func (postgresProcedure) raise(ctx context.Context, db *sql.DB, resource string, token sdk.Token) error {
+	_, err := db.ExecContext(ctx, postgresCallSQL, resource, int64(token))
+	switch sqlState(err) {
+	case staleToken:
+		// The higher token may only have been announced, and load does not return such a token.
+		var seen int64
+		if err := db.QueryRowContext(ctx, postgresSelectAnnouncedSQL, resource).Scan(&seen); err != nil {
+			return err
+		}
+		return staleAdvanceError(resource, token, sdk.Token(seen))
+	case mayNotTerminate:
+		return terminateDeniedError(err)
+	}
+	return err
+}
+
+func terminateDeniedError(err error) error {
+	return fmt.Errorf("cannot end the transaction of the previous holder: "+
+		"run all holders as one role, or grant pg_signal_backend to this role and run no holder as a superuser: %w", err)
 }
 
 // sqlState returns the SQLSTATE code of an error from pgx or lib/pq, or "" for any other error.

@@ -52,6 +52,9 @@ func createTable(ctx context.Context, db Execer, statement string) error {
 // ends that transaction's connection. This needs the driver pgx or lib/pq, and the paused holder's role or membership in
 // pg_signal_backend. On SQLite, Advance waits until that transaction or ctx ends.
 //
+// If the database has the routines of conch fence sql, Advance calls conch_fence_advance, which also stops a stale holder that keeps
+// starting new transactions on protected tables.
+//
 // A token is invisible until it is committed. If a newer holder calls only Check, a stale holder's Advance can therefore end that
 // holder's first transaction.
 func (SQL) Advance(ctx context.Context, db *sql.DB, resource string, token sdk.Token) error {
@@ -71,7 +74,7 @@ func detectDialect(ctx context.Context, db *sql.DB) (dialect, error) {
 	err := db.QueryRowContext(ctx, `SELECT version()`).Scan(&version)
 	switch {
 	case err == nil && strings.HasPrefix(version, "PostgreSQL"):
-		return postgres{}, nil
+		return detectPostgresDialect(ctx, db)
 	case err == nil:
 		return nil, fmt.Errorf("the database %q is not PostgreSQL or SQLite: for MySQL and MariaDB, use fence.MySQL", version)
 	case strings.Contains(err.Error(), "no such function") || (sqlite{}).isConflict(err):

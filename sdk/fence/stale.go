@@ -22,11 +22,18 @@ type StaleError struct {
 	Resource string
 	Token    sdk.Token // the rejected token
 	Seen     sdk.Token // the highest token seen
+
+	// fromAdvance adds the remedy to the message. Advance is the first call to fail after a cluster was recreated.
+	fromAdvance bool
 }
 
 // Error names the resource and both tokens.
 func (e *StaleError) Error() string {
-	return fmt.Sprintf("fence: %q: token %d is stale: %d has been seen; nothing was written", e.Resource, e.Token, e.Seen)
+	message := fmt.Sprintf("fence: %q: token %d is stale: %d has been seen; nothing was written", e.Resource, e.Token, e.Seen)
+	if e.fromAdvance {
+		message += "; if the Conch cluster was recreated, stop all holders and delete this resource's row from the table conch_fence"
+	}
+	return message
 }
 
 // Is reports whether target is ErrStale.
