@@ -2702,6 +2702,51 @@ async function runLead(core, name, rest) {
   });
 }
 
+// How a call of once acquires its job's lock, whether the client or the cluster plans the call.
+
+
+const checkIntervalMs = 1000; // between two looks at the job while a call is queued
+
+/** @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal */
+async function lockJob(core, options, signal) {
+  const lock = await acquire(core, options, signal);
+  lock.hasWork = true;
+  lock.needsRelease = true;
+  return lock;
+}
+
+/**
+ * Is lockJob, but leaves the queue once findSkip returns a value, because the call has nothing to run any more. An error of findSkip is
+ * ignored: the call keeps its place, and looks at the job again once it has the lock.
+ * @template T
+ * @param {Core} core @param {ClaimOptions} options @param {AbortSignal} signal
+ * @param {(signal: AbortSignal) => Promise<T | undefined>} findSkip
+ * @returns {Promise<{ lock: Hold, skip?: undefined } | { lock?: undefined, skip: T }>}
+ */
+async function lockJobUnless(core, options, signal, findSkip) {
+  const [leave, stopChecks] = [new AbortController(), new AbortController()];
+  const waiting = linkSignals(signal, leave.signal);
+  /** @type {T | undefined} */
+  let skip;
+  const check = async () => {
+    while (!skip) {
+      await pause(checkIntervalMs, stopChecks.signal, true);
+      skip = await findSkip(stopChecks.signal).catch(() => undefined);
+    }
+    leave.abort();
+  };
+  check().catch(() => {}); // only the end of the wait rejects the pause
+  try {
+    return { lock: await lockJob(core, options, waiting.signal) };
+  } catch (error) {
+    if (!skip || signal.aborted) throw error;
+    return { skip };
+  } finally {
+    stopChecks.abort();
+    waiting.unlink();
+  }
+}
+
 // How a call of once stores and reports its outcome, whether the client or the cluster plans the call.
 
 
@@ -2858,6 +2903,12 @@ function countMissed(old, current, start, end) {
   return changed;
 }
 
+/** Returns the latest failure of a run's period, for the attempt that takes the place of the run. @param {Record<string, any>} run */
+function failureReplaced({ host = "", started, ended = null, exit = null, stderr, replaced }) {
+  const hasFailed = exit === null ? ended === null : exit !== 0;
+  return hasFailed ? { host, started: new Date(started), exit, stderr } : replaced;
+}
+
 /** The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know. */
 class JobRecord {
   /** As in the record, but with their times as numbers. @type {Record<string, any>[]} */
@@ -2939,7 +2990,8 @@ class JobRecord {
   put(schedule, run) {
     [this.#every, this.#at] = [schedule.every, schedule.at];
     if (this.runs.at(-1)?.begin === run.begin) {
-      this.runs[this.runs.length - 1] = run;
+      const last = this.runs.length - 1;
+      this.runs[last] = { ...run, replaced: failureReplaced(this.runs[last]) };
       return;
     }
     this.runs = [...this.runs, run].slice(-50);
@@ -3148,16 +3200,32 @@ class PlannedJobCall {
       plan ??= await this.#plan(undefined, {}, this.#signal);
       if (plan.action !== "WAIT") return this.#skipped(plan);
       await pause(Number(plan.delayMs ?? 0), this.#signal);
-      lock = await this.#lock(Number(plan.waitMs ?? 0));
+      const waited = await this.#waitForLock(Number(plan.waitMs ?? 0));
+      if (!waited.lock) return this.#skipped(waited.skip);
+      lock = waited.lock;
     }
   }
 
   /** @param {number} waitMs */
+  #claimOptions(waitMs) {
+    return new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs });
+  }
+
+  /** @param {number} waitMs */
   async #lock(waitMs) {
-    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
-    lock.hasWork = true;
-    lock.needsRelease = true;
-    return lock;
+    return lockJob(this.#core, this.#claimOptions(waitMs), this.#signal);
+  }
+
+  /**
+   * Waits for the lock, or for a plan that ends the call. After a failure of its own, the call needs the result of the next run.
+   * @param {number} waitMs
+   */
+  async #waitForLock(waitMs) {
+    if (this.#failure) return { lock: await this.#lock(waitMs) };
+    return lockJobUnless(this.#core, this.#claimOptions(waitMs), this.#signal, async (signal) => {
+      const plan = await this.#plan(undefined, {}, signal);
+      return plan.action === "WAIT" ? undefined : plan;
+    });
   }
 
   /** Returns the next step. undefined: the lock was lost, and the call may try again. @param {Hold | undefined} lock */
@@ -3333,8 +3401,13 @@ class JobCall {
       const last = state.record.runs.at(-1);
       const running = last && String(last.token) === String(held.details.token) && state.callTime < last.end;
       // With retry, the call may have to take over from the holder.
-      if (state.paused || (running && !this.#retry)) return this.#skipped(state);
-      lock = await this.#lock(every);
+      if ((running && !this.#retry) || !this.#dueRun(state)) return this.#skipped(state);
+      const waited = await lockJobUnless(this.#core, this.#claimOptions(every), this.#signal, async (signal) => {
+        const latest = await this.#read(undefined, signal);
+        return this.#dueRun(latest) ? undefined : latest;
+      });
+      if (!waited.lock) return this.#skipped(waited.skip);
+      lock = waited.lock;
     }
     for (;;) {
       try {
@@ -3349,11 +3422,13 @@ class JobCall {
   }
 
   /** @param {number} waitMs */
+  #claimOptions(waitMs) {
+    return new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs });
+  }
+
+  /** @param {number} waitMs */
   async #lock(waitMs) {
-    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
-    lock.hasWork = true;
-    lock.needsRelease = true;
-    return lock;
+    return lockJob(this.#core, this.#claimOptions(waitMs), this.#signal);
   }
 
   /**
@@ -3385,6 +3460,11 @@ class JobCall {
     return { ran: true, paused: false, value: outcome.value, run: jobRun({ ...run, exit }), ...(recordError && { recordError }) };
   }
 
+  /** Returns the run that the call may start. undefined: the job is paused, or already ran in this period. @param {JobState} state */
+  #dueRun(state) {
+    return state.paused ? undefined : state.record.nextRun(this.#schedule, state.callTime, this.#retry);
+  }
+
   /**
    * Records and returns the run that is due, if any. It throws the last failure if that cannot be retried any more.
    * @param {Hold} lock
@@ -3395,7 +3475,7 @@ class JobCall {
     for (let i = 0; i < maxWriteAttempts; i++) {
       const state = await this.#read(lock, this.#signal);
       const { record } = state;
-      const run = state.paused ? undefined : record.nextRun(this.#schedule, state.callTime, this.#retry);
+      const run = this.#dueRun(state);
       if (this.#failure && (state.paused || run?.attempt === 1)) {
         this.#retry = false;
         throw this.#failure.error;

@@ -2480,14 +2480,17 @@ class _Holds:
 _DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _UPGRADE_TIMEOUT = 3.0  # seconds that a new cluster may take to enable its newest features
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
+_CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
+
+_WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
 
 
 class _Acquisition:
     """The coroutines run on the caller's thread, and the other methods on worker threads."""
 
-    def __init__(self, hold: _Hold, began: float, blocking: bool) -> None:
+    def __init__(self, hold: _Hold, began: float, blocking: bool, check: Optional[_WaitCheck]) -> None:
         self._hold, self._runtime, self._transport = hold, hold.runtime, hold.transport
-        self._began, self._blocking = began, blocking
+        self._began, self._blocking, self._check = began, blocking, check
         self._sent_at = 0.0  # when the claim was last sent
         self._upgrade_deadline = 0.0  # until when a claim that failed with NOT_ENABLED is retried
 
@@ -2499,7 +2502,7 @@ class _Acquisition:
         ticket = None
         if wait != 0:
             ticket = _Ticket(self._runtime.admission, queue)
-            await _pass_gate(hold, ticket, wait, blocking)  # after a timeout, the cluster has the last word
+            await self._wait_for_admission(ticket, wait)  # after a timeout, the cluster has the last word
         nested = {**fields, "under": under + enclosing} if under or enclosing else fields
         granted = await self._runtime.request(functools.partial(self._open, nested, wait, _now()), blocking)
         try:
@@ -2523,6 +2526,16 @@ class _Acquisition:
         hold.token = int(granted["token"])
         hold.observer.granted(granted["revision"])
         _monitor().wake()
+
+    async def _wait_for_admission(self, ticket: _Ticket, wait: Optional[float]) -> None:
+        if not self._check or wait is None:
+            await _pass_gate(self._hold, ticket, wait, self._blocking)
+            return
+        await _pass_gate(self._hold, ticket, min(wait, _CHECK_INTERVAL), self._blocking)
+        while not ticket.is_set and (left := self._began + wait - _now()) > 0:
+            await self._check()
+            await _wait_for((ticket, self._hold.ended), min(left, _CHECK_INTERVAL), self._blocking)
+            self._hold.check()
 
     def _check_supported(self, granted: Mapping[str, Any]) -> None:
         """Raise NOT_ENABLED if the grant shows that the node has ignored an option."""
@@ -2644,6 +2657,8 @@ class _Acquisition:
                 granted = await waiters.run_within(send, left, first, self._blocking)
             if granted:
                 return granted
+            if self._check:
+                await self._check()
             first = False
 
     def _send(self, fields: Mapping[str, Any], wait: Optional[float]) -> Optional[Dict[str, Any]]:
@@ -2657,6 +2672,8 @@ class _Acquisition:
                 return transport.repeat(hold.method, request, hold.deadline, hold.ended)
             # The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
             timeout = min(_PROBE_TIMEOUT, hold.ttl / 2) * polls / (polls + self._runtime.waiters.queued())
+            if self._check:
+                timeout = min(timeout, _CHECK_INTERVAL)
             return transport.poll(hold.method, request, max(timeout, 0.25 + 2 * transport.latency), hold.observer.interrupter)
         except ConchError as e:
             if e.details.get("code") == "NOT_ENABLED":  # the node knows the feature, so the cluster may be about to enable it
@@ -2815,6 +2832,7 @@ class _Lock:
     def __init__(self, runtimes: _Runtimes, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
         self.runtimes, self.options = runtimes, options
         self._under = under  # each returns the present hold of a lock that the caller has named
+        self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
         self.holds = _Holds(options.exclusive)
         self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
@@ -2835,7 +2853,8 @@ class _Lock:
                 named = [h for h in [present() for present in self._under] if h and h.token and not h.over()]
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
                 outer = named + enclosing
-                await _Acquisition(hold, began, blocking).run([h.token for h in named], [h.token for h in enclosing], wait)
+                acquisition = _Acquisition(hold, began, blocking, self.wait_check)
+                await acquisition.run([h.token for h in named], [h.token for h in enclosing], wait)
                 self.holds.remember(caller, hold)
                 if not hold.decide_delivery(True):
                     raise _client_closed()
@@ -3559,6 +3578,15 @@ def _count_missed(old: _Periods, current: _Periods, start: int, end: int) -> int
     return changed
 
 
+def _failure_replaced(run: _Run) -> Optional[Dict[str, Any]]:
+    """Return the latest failure of a run's period, for the attempt that takes the place of the run."""
+    has_failed = run.get("ended") is None if run.get("exit") is None else run["exit"] != 0
+    if not has_failed:
+        return run.get("replaced")
+    failure = {"host": run.get("host", ""), "started": _format_time(run["started"]), "exit": run.get("exit")}
+    return {**failure, "stderr": run["stderr"]} if run.get("stderr") else failure
+
+
 class _JobRecord:
     """The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know."""
 
@@ -3613,7 +3641,8 @@ class _JobRecord:
         """Record a run, and replace any earlier attempt in the same period."""
         self._every, self._at = schedule.every, schedule.at
         if self.runs and self.runs[-1]["begin"] == run["begin"]:
-            self.runs[-1] = run
+            replaced = _failure_replaced(self.runs[-1])
+            self.runs[-1] = {**run, "replaced": replaced} if replaced else run
             return
         self.runs = [*self.runs, run][-_MAX_RUNS:]
         self._pause = {**self._pause, "missed": 0} if self._pause and self.is_paused(run["started"]) else None
@@ -3758,6 +3787,13 @@ def _clock_skew_error(name: str, skew: int, ran: bool) -> ConchError:
     return ConchError("CLOCK_SKEW", f"{name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
 
 
+class _NothingToRun(Exception):
+    """Ends a call's wait for the lock, because the job was paused or another call has started the period's run.
+
+    Its argument is the state or plan that shows this.
+    """
+
+
 @dataclass
 class _JobState:
     """A job's record and both clocks, as one read has found them."""
@@ -3785,6 +3821,7 @@ class _JobCall:
         _check_job(self._claim.name, job)
         result, wait = None, 0.0
         while result is None:
+            self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
             section = _Section(self._claim, wait, self._blocking)
             try:
                 async with section as held:
@@ -3795,6 +3832,8 @@ class _JobCall:
                 if wait or section.hold:
                     raise
                 result = await self._skip_for_holder(str(e.details.get("token")))
+            except _NothingToRun as e:
+                result = self._skip(e.args[0])
             if result is None and section.hold:
                 delay = min(2.0 ** min(max(self._attempt - 1, 0), 10), 300, self._schedule.every / 10_000)
                 await _wait_for((self._runtime.transport.closed,), delay, self._blocking)
@@ -3802,15 +3841,31 @@ class _JobCall:
         return cast("_JobOutcome[Any]", result)
 
     async def _skip_for_holder(self, token: str) -> Optional[JobResult[Any]]:
-        """Return the result of the call if the job is paused, or if the lock's holder is running it for this period."""
+        """Return the result of the call if the job is paused, or if the lock's holder or an earlier call has this period's run."""
         state = await self._read(None)
-        if state.record.is_paused(state.now):
-            return JobResult(False, None, None, paused=True)
         last = state.record.runs[-1] if state.record.runs else None
         running = last and str(last.get("token")) == token and self._schedule.call_time(state.called, state.now) < last["end"]
-        if last and running and not self._retry:  # with retry, the call may have to take over from the holder
-            return self._result(state, last, ran=False)
+        if (running and not self._retry) or not self._due_run(state):  # with retry, the call may have to take over from the holder
+            return self._skip(state)
         return None
+
+    def _skip(self, state: _JobState) -> JobResult[Any]:
+        """Return the result of a call that has nothing to run."""
+        if state.record.is_paused(state.now):
+            return JobResult(False, None, None, paused=True)
+        return self._result(state, state.record.runs[-1], ran=False)
+
+    async def _check_still_due(self) -> None:
+        with contextlib.suppress(ConchError):  # the call keeps its place, and reads the record again once it has the lock
+            state = await self._read(None)
+            if not self._due_run(state):
+                raise _NothingToRun(state)
+
+    def _due_run(self, state: _JobState) -> Optional[_Run]:
+        """Return the run that the call may start, or None if the job is paused or already ran in this period."""
+        if state.record.is_paused(state.now):
+            return None
+        return state.record.next_run(self._schedule, self._schedule.call_time(state.called, state.now), self._retry)
 
     async def _run_if_due(self, job: Callable[[JobRun], Any]) -> Optional[JobResult[Any]]:
         """Run the job under its lock, if this period needs a run. None: the attempt has failed, and may be retried."""
@@ -3819,8 +3874,7 @@ class _JobCall:
         except Lost as e:
             return self._fail(e)
         if not run:
-            paused = state.record.is_paused(state.now)
-            return JobResult(False, None, None, paused=True) if paused else self._result(state, state.record.runs[-1], ran=False)
+            return self._skip(state)
         self._attempt, began, value, error = run["attempt"], _now(), None, None
         try:
             value = await _invoke(self._claim.name, job, _job_run(run), self._blocking)
@@ -3848,7 +3902,7 @@ class _JobCall:
         for _ in range(_MAX_WRITE_ATTEMPTS):
             state = await self._read(self._hold)
             paused = state.record.is_paused(state.now)
-            run = None if paused else state.record.next_run(self._schedule, self._schedule.call_time(state.called, state.now), self._retry)
+            run = self._due_run(state)
             if self._failure is not None and (paused or run and run["attempt"] == 1):
                 self._retry = False
                 raise self._failure
@@ -4030,6 +4084,7 @@ class _PlannedJobCall:
             self._fields["tz"] = await self._runtime.request(find, self._blocking)
         result, wait = None, None
         while result is None:
+            self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
             section, plan = _Section(self._claim, wait or 0, self._blocking), None
             try:
                 async with section as held:
@@ -4039,6 +4094,8 @@ class _PlannedJobCall:
             except NotGranted:
                 if wait is not None or section.hold:
                     raise
+            except _NothingToRun as e:
+                plan = e.args[0]
             if result is None:
                 plan = plan or await self._plan(None, {})
                 if plan["action"] == "WAIT":
@@ -4047,6 +4104,12 @@ class _PlannedJobCall:
                 else:
                     result = self._skip(plan)
         return cast("_JobOutcome[Any]", result)
+
+    async def _check_still_due(self) -> None:
+        with contextlib.suppress(ConchError):  # the call keeps its place, and asks again once it has the lock
+            plan = await self._plan(None, {})
+            if plan["action"] != "WAIT":
+                raise _NothingToRun(plan)
 
     async def _run_if_due(self, hold: _Hold, job: Callable[[JobRun], Any]) -> Tuple[Optional[JobResult[Any]], Optional[_Plan]]:
         """Return the result of a run that has succeeded, or else the next step if that is known."""

@@ -137,10 +137,6 @@ func (r *Run) shiftTimes(s Schedule, by time.Duration, ran time.Time) {
 		ended := r.Ended.Add(by)
 		r.Ended = &ended
 	}
-	if r.replaced != nil {
-		failure := *r.replaced
-		failure.Started, r.replaced = failure.Started.Add(by), &failure
-	}
 	if s.Floating {
 		r.Period = Period{r.Begin.Add(by), r.End.Add(by)}
 		return

@@ -5,7 +5,7 @@ import "time"
 // Failure is a failed or lost attempt that a later attempt in the same period has replaced.
 type Failure struct {
 	Host    string    `json:"host"`
-	Started time.Time `json:"started"` // on the cluster's clock
+	Started time.Time `json:"started"` // on the cluster's clock; later corrections of that clock do not change it
 	Exit    *int      `json:"exit"`    // the exit code; nil if the attempt was lost
 	// Stderr is the attempt's [Run.Stderr], until a later run fails.
 	Stderr string `json:"stderr,omitempty"`

@@ -30,6 +30,12 @@ function countMissed(old, current, start, end) {
   return changed;
 }
 
+/** Returns the latest failure of a run's period, for the attempt that takes the place of the run. @param {Record<string, any>} run */
+function failureReplaced({ host = "", started, ended = null, exit = null, stderr, replaced }) {
+  const hasFailed = exit === null ? ended === null : exit !== 0;
+  return hasFailed ? { host, started: new Date(started), exit, stderr } : replaced;
+}
+
 /** The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know. */
 export class JobRecord {
   /** As in the record, but with their times as numbers. @type {Record<string, any>[]} */
@@ -111,7 +117,8 @@ export class JobRecord {
   put(schedule, run) {
     [this.#every, this.#at] = [schedule.every, schedule.at];
     if (this.runs.at(-1)?.begin === run.begin) {
-      this.runs[this.runs.length - 1] = run;
+      const last = this.runs.length - 1;
+      this.runs[last] = { ...run, replaced: failureReplaced(this.runs[last]) };
       return;
     }
     this.runs = [...this.runs, run].slice(-maxRuns);

@@ -1,10 +1,10 @@
 // One call of a once-per-period job.
 
 import { performance } from "node:perf_hooks";
-import { acquire } from "./acquire.mjs";
 import { checkString, checkWork, readOptions } from "./arguments.mjs";
 import { Claim } from "./claim.mjs";
 import { Lost, NotGranted, invalid, warn } from "./errors.mjs";
+import { lockJob, lockJobUnless } from "./job-lock.mjs";
 import { clockSkewError, maxWriteAttempts, recordConflictError, warnNotRecorded, writeRecord } from "./job-outcome.mjs";
 import { JobRecord } from "./job-record.mjs";
 import { checkLabels, processLabels, withDefaultLabels } from "./labels.mjs";
@@ -106,8 +106,13 @@ class JobCall {
       const last = state.record.runs.at(-1);
       const running = last && String(last.token) === String(held.details.token) && state.callTime < last.end;
       // With retry, the call may have to take over from the holder.
-      if (state.paused || (running && !this.#retry)) return this.#skipped(state);
-      lock = await this.#lock(every);
+      if ((running && !this.#retry) || !this.#dueRun(state)) return this.#skipped(state);
+      const waited = await lockJobUnless(this.#core, this.#claimOptions(every), this.#signal, async (signal) => {
+        const latest = await this.#read(undefined, signal);
+        return this.#dueRun(latest) ? undefined : latest;
+      });
+      if (!waited.lock) return this.#skipped(waited.skip);
+      lock = waited.lock;
     }
     for (;;) {
       try {
@@ -122,11 +127,13 @@ class JobCall {
   }
 
   /** @param {number} waitMs */
+  #claimOptions(waitMs) {
+    return new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs });
+  }
+
+  /** @param {number} waitMs */
   async #lock(waitMs) {
-    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
-    lock.hasWork = true;
-    lock.needsRelease = true;
-    return lock;
+    return lockJob(this.#core, this.#claimOptions(waitMs), this.#signal);
   }
 
   /**
@@ -158,6 +165,11 @@ class JobCall {
     return { ran: true, paused: false, value: outcome.value, run: jobRun({ ...run, exit }), ...(recordError && { recordError }) };
   }
 
+  /** Returns the run that the call may start. undefined: the job is paused, or already ran in this period. @param {JobState} state */
+  #dueRun(state) {
+    return state.paused ? undefined : state.record.nextRun(this.#schedule, state.callTime, this.#retry);
+  }
+
   /**
    * Records and returns the run that is due, if any. It throws the last failure if that cannot be retried any more.
    * @param {Hold} lock
@@ -168,7 +180,7 @@ class JobCall {
     for (let i = 0; i < maxWriteAttempts; i++) {
       const state = await this.#read(lock, this.#signal);
       const { record } = state;
-      const run = state.paused ? undefined : record.nextRun(this.#schedule, state.callTime, this.#retry);
+      const run = this.#dueRun(state);
       if (this.#failure && (state.paused || run?.attempt === 1)) {
         this.#retry = false;
         throw this.#failure.error;

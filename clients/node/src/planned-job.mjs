@@ -1,9 +1,9 @@
 // One call of a job whose steps the cluster plans, with the request PlanRun. Such a call needs no cron parser.
 
 import { performance } from "node:perf_hooks";
-import { acquire } from "./acquire.mjs";
 import { Claim } from "./claim.mjs";
 import { ConchError, Lost, NotGranted, hasCode, invalid, warn } from "./errors.mjs";
+import { lockJob, lockJobUnless } from "./job-lock.mjs";
 import { clockSkewError, maxWriteAttempts, recordConflictError, warnNotRecorded, writeRecord } from "./job-outcome.mjs";
 import { checkLabels, processLabels, withDefaultLabels } from "./labels.mjs";
 import { ClaimOptions } from "./options.mjs";
@@ -102,16 +102,32 @@ export class PlannedJobCall {
       plan ??= await this.#plan(undefined, {}, this.#signal);
       if (plan.action !== "WAIT") return this.#skipped(plan);
       await pause(Number(plan.delayMs ?? 0), this.#signal);
-      lock = await this.#lock(Number(plan.waitMs ?? 0));
+      const waited = await this.#waitForLock(Number(plan.waitMs ?? 0));
+      if (!waited.lock) return this.#skipped(waited.skip);
+      lock = waited.lock;
     }
   }
 
   /** @param {number} waitMs */
+  #claimOptions(waitMs) {
+    return new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs });
+  }
+
+  /** @param {number} waitMs */
   async #lock(waitMs) {
-    const lock = await acquire(this.#core, new ClaimOptions("locks", this.#name, { ...this.#lockOptions, waitMs }), this.#signal);
-    lock.hasWork = true;
-    lock.needsRelease = true;
-    return lock;
+    return lockJob(this.#core, this.#claimOptions(waitMs), this.#signal);
+  }
+
+  /**
+   * Waits for the lock, or for a plan that ends the call. After a failure of its own, the call needs the result of the next run.
+   * @param {number} waitMs
+   */
+  async #waitForLock(waitMs) {
+    if (this.#failure) return { lock: await this.#lock(waitMs) };
+    return lockJobUnless(this.#core, this.#claimOptions(waitMs), this.#signal, async (signal) => {
+      const plan = await this.#plan(undefined, {}, signal);
+      return plan.action === "WAIT" ? undefined : plan;
+    });
   }
 
   /** Returns the next step. undefined: the lock was lost, and the call may try again. @param {Hold | undefined} lock */

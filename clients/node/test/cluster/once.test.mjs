@@ -2,7 +2,7 @@ import assert from "node:assert";
 import { hostname } from "node:os";
 import { test } from "node:test";
 import * as conch from "../../src/index.mjs";
-import { cli, until } from "../helpers.mjs";
+import { cli, shown, times, until } from "../helpers.mjs";
 
 const everyMs = 366 * 86_400_000;
 const record = async (name) => JSON.parse(await conch.get("once/" + name));
@@ -100,3 +100,32 @@ test("a result that cannot be recorded is a warning", async (t) => {
   assert.deepEqual([overwritten.value, overwritten.recordError.code], ["value", "INVALID_ARGUMENT"]);
   assert(warned.length === 1 && warned[0].includes("could not be recorded"), warned.join());
 });
+
+for (const schedule of [{ everyMs }, { cron: "@yearly", timeZone: "UTC" }]) {
+  const name = `node/queued-${Object.keys(schedule)[0]}`;
+  test(`${name}: a queued call returns while the winner runs`, async () => {
+    const countWaiters = async () => (await shown(name)).waiters?.length ?? 0;
+    const results = [];
+    let finish, calls;
+    const finished = new Promise((resolve) => (finish = resolve));
+    await conch.lock(name, async () => {
+      calls = times(3, async () => results.push(await conch.once(name, schedule, () => finished)));
+      await until(async () => (await countWaiters()) === 3);
+    });
+    try {
+      await until(() => results.length === 2);
+      await until(async () => (await countWaiters()) === 0);
+    } finally {
+      finish();
+    }
+    await calls;
+    assert.deepEqual(
+      results.map(({ ran, run }) => [ran, run.exit]),
+      [
+        [false, undefined],
+        [false, undefined],
+        [true, 0],
+      ],
+    );
+  });
+}

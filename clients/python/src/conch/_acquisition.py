@@ -8,7 +8,7 @@ import functools
 import logging
 import math
 import os
-from typing import Any, Dict, List, Mapping, Optional
+from typing import Any, Awaitable, Callable, Dict, List, Mapping, Optional
 
 from ._clock import _now, _wall_clock
 from ._connections import _Interrupter
@@ -25,14 +25,17 @@ from ._workers import _log_later, _workers
 _DEFAULT_TTL = 10.0  # seconds; a claim with a longer TTL does not travel with OpenSession
 _UPGRADE_TIMEOUT = 3.0  # seconds that a new cluster may take to enable its newest features
 _SEPARATE_CLAIMS = 60.0  # seconds for which sessions open without their claims, after a node has rejected the combination
+_CHECK_INTERVAL = 1.0  # seconds between two calls of a _WaitCheck
+
+_WaitCheck = Callable[[], Awaitable[None]]  # called while a claim is queued; an exception withdraws the claim
 
 
 class _Acquisition:
     """The coroutines run on the caller's thread, and the other methods on worker threads."""
 
-    def __init__(self, hold: _Hold, began: float, blocking: bool) -> None:
+    def __init__(self, hold: _Hold, began: float, blocking: bool, check: Optional[_WaitCheck]) -> None:
         self._hold, self._runtime, self._transport = hold, hold.runtime, hold.transport
-        self._began, self._blocking = began, blocking
+        self._began, self._blocking, self._check = began, blocking, check
         self._sent_at = 0.0  # when the claim was last sent
         self._upgrade_deadline = 0.0  # until when a claim that failed with NOT_ENABLED is retried
 
@@ -44,7 +47,7 @@ class _Acquisition:
         ticket = None
         if wait != 0:
             ticket = _Ticket(self._runtime.admission, queue)
-            await _pass_gate(hold, ticket, wait, blocking)  # after a timeout, the cluster has the last word
+            await self._wait_for_admission(ticket, wait)  # after a timeout, the cluster has the last word
         nested = {**fields, "under": under + enclosing} if under or enclosing else fields
         granted = await self._runtime.request(functools.partial(self._open, nested, wait, _now()), blocking)
         try:
@@ -68,6 +71,16 @@ class _Acquisition:
         hold.token = int(granted["token"])
         hold.observer.granted(granted["revision"])
         _monitor().wake()
+
+    async def _wait_for_admission(self, ticket: _Ticket, wait: Optional[float]) -> None:
+        if not self._check or wait is None:
+            await _pass_gate(self._hold, ticket, wait, self._blocking)
+            return
+        await _pass_gate(self._hold, ticket, min(wait, _CHECK_INTERVAL), self._blocking)
+        while not ticket.is_set and (left := self._began + wait - _now()) > 0:
+            await self._check()
+            await _wait_for((ticket, self._hold.ended), min(left, _CHECK_INTERVAL), self._blocking)
+            self._hold.check()
 
     def _check_supported(self, granted: Mapping[str, Any]) -> None:
         """Raise NOT_ENABLED if the grant shows that the node has ignored an option."""
@@ -189,6 +202,8 @@ class _Acquisition:
                 granted = await waiters.run_within(send, left, first, self._blocking)
             if granted:
                 return granted
+            if self._check:
+                await self._check()
             first = False
 
     def _send(self, fields: Mapping[str, Any], wait: Optional[float]) -> Optional[Dict[str, Any]]:
@@ -202,6 +217,8 @@ class _Acquisition:
                 return transport.repeat(hold.method, request, hold.deadline, hold.ended)
             # The connection may be dead, so ask again now and then, and sooner if other waiters need a connection.
             timeout = min(_PROBE_TIMEOUT, hold.ttl / 2) * polls / (polls + self._runtime.waiters.queued())
+            if self._check:
+                timeout = min(timeout, _CHECK_INTERVAL)
             return transport.poll(hold.method, request, max(timeout, 0.25 + 2 * transport.latency), hold.observer.interrupter)
         except ConchError as e:
             if e.details.get("code") == "NOT_ENABLED":  # the node knows the feature, so the cluster may be about to enable it

@@ -41,6 +41,15 @@ def _count_missed(old: _Periods, current: _Periods, start: int, end: int) -> int
     return changed
 
 
+def _failure_replaced(run: _Run) -> Optional[Dict[str, Any]]:
+    """Return the latest failure of a run's period, for the attempt that takes the place of the run."""
+    has_failed = run.get("ended") is None if run.get("exit") is None else run["exit"] != 0
+    if not has_failed:
+        return run.get("replaced")
+    failure = {"host": run.get("host", ""), "started": _format_time(run["started"]), "exit": run.get("exit")}
+    return {**failure, "stderr": run["stderr"]} if run.get("stderr") else failure
+
+
 class _JobRecord:
     """The run history of a job, as stored in the key once/NAME. It keeps the fields that it does not know."""
 
@@ -95,7 +104,8 @@ class _JobRecord:
         """Record a run, and replace any earlier attempt in the same period."""
         self._every, self._at = schedule.every, schedule.at
         if self.runs and self.runs[-1]["begin"] == run["begin"]:
-            self.runs[-1] = run
+            replaced = _failure_replaced(self.runs[-1])
+            self.runs[-1] = {**run, "replaced": replaced} if replaced else run
             return
         self.runs = [*self.runs, run][-_MAX_RUNS:]
         self._pause = {**self._pause, "missed": 0} if self._pause and self.is_paused(run["started"]) else None

@@ -10,7 +10,7 @@ import threading
 import weakref
 from typing import Callable, Dict, List, Optional, Sequence
 
-from ._acquisition import _Acquisition, _pass_gate
+from ._acquisition import _Acquisition, _pass_gate, _WaitCheck
 from ._callers import _Caller, _caller, _running_task
 from ._clock import _jitter, _now
 from ._errors import ConchError, Lost, NotGranted, _client_closed, _forked, _invalid
@@ -36,6 +36,7 @@ class _Lock:
     def __init__(self, runtimes: _Runtimes, options: _Options, under: Sequence[Callable[[], Optional[_Hold]]]) -> None:
         self.runtimes, self.options = runtimes, options
         self._under = under  # each returns the present hold of a lock that the caller has named
+        self.wait_check: Optional[_WaitCheck] = None  # set by a call of once, which has the object to itself
         self.holds = _Holds(options.exclusive)
         self._holds_after_fork: Dict[int, _Holds] = {}  # by process ID, so that the threads of a child agree on one
 
@@ -56,7 +57,8 @@ class _Lock:
                 named = [h for h in [present() for present in self._under] if h and h.token and not h.over()]
                 enclosing = [h for h in self._enclosing_locks(waiter) if h not in named][: max(0, _MAX_UNDER - len(named))]
                 outer = named + enclosing
-                await _Acquisition(hold, began, blocking).run([h.token for h in named], [h.token for h in enclosing], wait)
+                acquisition = _Acquisition(hold, began, blocking, self.wait_check)
+                await acquisition.run([h.token for h in named], [h.token for h in enclosing], wait)
                 self.holds.remember(caller, hold)
                 if not hold.decide_delivery(True):
                     raise _client_closed()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
 from dataclasses import dataclass
@@ -69,6 +70,13 @@ def _clock_skew_error(name: str, skew: int, ran: bool) -> ConchError:
     return ConchError("CLOCK_SKEW", f"{name}: {problem}, so {effect}: correct the clock that is wrong", {"ran": ran})
 
 
+class _NothingToRun(Exception):
+    """Ends a call's wait for the lock, because the job was paused or another call has started the period's run.
+
+    Its argument is the state or plan that shows this.
+    """
+
+
 @dataclass
 class _JobState:
     """A job's record and both clocks, as one read has found them."""
@@ -96,6 +104,7 @@ class _JobCall:
         _check_job(self._claim.name, job)
         result, wait = None, 0.0
         while result is None:
+            self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
             section = _Section(self._claim, wait, self._blocking)
             try:
                 async with section as held:
@@ -106,6 +115,8 @@ class _JobCall:
                 if wait or section.hold:
                     raise
                 result = await self._skip_for_holder(str(e.details.get("token")))
+            except _NothingToRun as e:
+                result = self._skip(e.args[0])
             if result is None and section.hold:
                 delay = min(2.0 ** min(max(self._attempt - 1, 0), 10), 300, self._schedule.every / 10_000)
                 await _wait_for((self._runtime.transport.closed,), delay, self._blocking)
@@ -113,15 +124,31 @@ class _JobCall:
         return cast("_JobOutcome[Any]", result)
 
     async def _skip_for_holder(self, token: str) -> Optional[JobResult[Any]]:
-        """Return the result of the call if the job is paused, or if the lock's holder is running it for this period."""
+        """Return the result of the call if the job is paused, or if the lock's holder or an earlier call has this period's run."""
         state = await self._read(None)
-        if state.record.is_paused(state.now):
-            return JobResult(False, None, None, paused=True)
         last = state.record.runs[-1] if state.record.runs else None
         running = last and str(last.get("token")) == token and self._schedule.call_time(state.called, state.now) < last["end"]
-        if last and running and not self._retry:  # with retry, the call may have to take over from the holder
-            return self._result(state, last, ran=False)
+        if (running and not self._retry) or not self._due_run(state):  # with retry, the call may have to take over from the holder
+            return self._skip(state)
         return None
+
+    def _skip(self, state: _JobState) -> JobResult[Any]:
+        """Return the result of a call that has nothing to run."""
+        if state.record.is_paused(state.now):
+            return JobResult(False, None, None, paused=True)
+        return self._result(state, state.record.runs[-1], ran=False)
+
+    async def _check_still_due(self) -> None:
+        with contextlib.suppress(ConchError):  # the call keeps its place, and reads the record again once it has the lock
+            state = await self._read(None)
+            if not self._due_run(state):
+                raise _NothingToRun(state)
+
+    def _due_run(self, state: _JobState) -> Optional[_Run]:
+        """Return the run that the call may start, or None if the job is paused or already ran in this period."""
+        if state.record.is_paused(state.now):
+            return None
+        return state.record.next_run(self._schedule, self._schedule.call_time(state.called, state.now), self._retry)
 
     async def _run_if_due(self, job: Callable[[JobRun], Any]) -> Optional[JobResult[Any]]:
         """Run the job under its lock, if this period needs a run. None: the attempt has failed, and may be retried."""
@@ -130,8 +157,7 @@ class _JobCall:
         except Lost as e:
             return self._fail(e)
         if not run:
-            paused = state.record.is_paused(state.now)
-            return JobResult(False, None, None, paused=True) if paused else self._result(state, state.record.runs[-1], ran=False)
+            return self._skip(state)
         self._attempt, began, value, error = run["attempt"], _now(), None, None
         try:
             value = await _invoke(self._claim.name, job, _job_run(run), self._blocking)
@@ -159,7 +185,7 @@ class _JobCall:
         for _ in range(_MAX_WRITE_ATTEMPTS):
             state = await self._read(self._hold)
             paused = state.record.is_paused(state.now)
-            run = None if paused else state.record.next_run(self._schedule, self._schedule.call_time(state.called, state.now), self._retry)
+            run = self._due_run(state)
             if self._failure is not None and (paused or run and run["attempt"] == 1):
                 self._retry = False
                 raise self._failure

@@ -6,6 +6,7 @@ docs/wire-protocol.md describes the steps.
 from __future__ import annotations
 
 import base64
+import contextlib
 import functools
 from typing import Any, Callable, Dict, Mapping, Optional, Tuple, cast
 
@@ -16,7 +17,16 @@ from ._events import _wait_for
 from ._hold import _Hold
 from ._job_result import JobResult, JobRun, _JobOutcome
 from ._limits import _OPENING
-from ._once import _MAX_WRITE_ATTEMPTS, _check_job, _clock_skew_error, _conflict_error, _exit_code, _invoke, _warn_not_recorded
+from ._once import (
+    _MAX_WRITE_ATTEMPTS,
+    _check_job,
+    _clock_skew_error,
+    _conflict_error,
+    _exit_code,
+    _invoke,
+    _NothingToRun,
+    _warn_not_recorded,
+)
 from ._options import _Duration, _labels, _seconds
 from ._schedule import _HOUR, _MAX_EVERY, _Schedule
 from ._zone_name import _machine_zone_name, _Zone, _zone_name
@@ -80,6 +90,7 @@ class _PlannedJobCall:
             self._fields["tz"] = await self._runtime.request(find, self._blocking)
         result, wait = None, None
         while result is None:
+            self._claim._lock.wait_check = self._check_still_due if self._failure is None else None
             section, plan = _Section(self._claim, wait or 0, self._blocking), None
             try:
                 async with section as held:
@@ -89,6 +100,8 @@ class _PlannedJobCall:
             except NotGranted:
                 if wait is not None or section.hold:
                     raise
+            except _NothingToRun as e:
+                plan = e.args[0]
             if result is None:
                 plan = plan or await self._plan(None, {})
                 if plan["action"] == "WAIT":
@@ -97,6 +110,12 @@ class _PlannedJobCall:
                 else:
                     result = self._skip(plan)
         return cast("_JobOutcome[Any]", result)
+
+    async def _check_still_due(self) -> None:
+        with contextlib.suppress(ConchError):  # the call keeps its place, and asks again once it has the lock
+            plan = await self._plan(None, {})
+            if plan["action"] != "WAIT":
+                raise _NothingToRun(plan)
 
     async def _run_if_due(self, hold: _Hold, job: Callable[[JobRun], Any]) -> Tuple[Optional[JobResult[Any]], Optional[_Plan]]:
         """Return the result of a run that has succeeded, or else the next step if that is known."""

@@ -21,6 +21,14 @@ final class Acquirer {
     return acquire(core, spec, user, Futures::await);
   }
 
+  /** Is acquire, but runs check at each interval while the claim is queued. An exception of check withdraws the claim. */
+  static Claim acquire(Core core, ClaimSpec spec, Thread user, long intervalMillis, Runnable check) throws InterruptedException {
+    if (Thread.interrupted()) {
+      throw new InterruptedException();
+    }
+    return acquire(core, spec, user, granted -> Futures.await(granted, intervalMillis, check));
+  }
+
   static Claim acquireUninterruptibly(Core core, ClaimSpec spec, Thread user) {
     return acquire(core, spec, user, Futures::join);
   }

@@ -15,6 +15,15 @@ final class Futures {
     return resultOf(future);
   }
 
+  /** Is await, but runs check on this thread at each interval. An exception of check ends the wait. */
+  static <T> T await(CompletableFuture<T> future, long intervalMillis, Runnable check) throws InterruptedException {
+    Phaser done = completionOf(future);
+    while (!awaitAdvance(done, intervalMillis)) {
+      check.run();
+    }
+    return resultOf(future);
+  }
+
   /** Is await, but ignores interrupts, and keeps the interrupt flag. */
   static <T> T join(CompletableFuture<T> future) {
     joinDone(future, Clock.NEVER);
@@ -26,8 +35,16 @@ final class Futures {
    * would run other tasks of the application on this thread, and so inside the locks that the thread holds.
    */
   private static boolean awaitDone(CompletableFuture<?> future, long timeoutMillis) throws InterruptedException {
+    return awaitAdvance(completionOf(future), timeoutMillis);
+  }
+
+  private static Phaser completionOf(CompletableFuture<?> future) {
     Phaser done = new Phaser(1); // Unlike a latch, a phaser lets a pool replace the waiting thread.
     future.whenComplete((result, error) -> done.arrive());
+    return done;
+  }
+
+  private static boolean awaitAdvance(Phaser done, long timeoutMillis) throws InterruptedException {
     try {
       done.awaitAdvanceInterruptibly(0, timeoutMillis, TimeUnit.MILLISECONDS);
       return true;

@@ -17,6 +17,19 @@ import java.util.Optional;
 /** One call of {@link Conch#once}. It follows the cluster's plans, as "Periodic jobs" in docs/wire-protocol.md describes. */
 final class JobCall<E extends Exception> {
   private static final int MAX_RECORD_ATTEMPTS = 10;
+  /** The time between two plans while the call is queued. */
+  private static final long CHECK_INTERVAL_MILLIS = 1000;
+
+  /** Ends the wait for the lock, because the job was paused or another call has started the period's run. */
+  private static final class NothingToRun extends RuntimeException {
+    private static final long serialVersionUID = 1;
+    private final transient PlanRunResponse plan;
+
+    NothingToRun(PlanRunResponse plan) {
+      super(null, null, false, false);
+      this.plan = plan;
+    }
+  }
 
   private final Core core;
   private final ClaimSpec spec;
@@ -39,7 +52,7 @@ final class JobCall<E extends Exception> {
   JobResult run() throws E, InterruptedException {
     try {
       try {
-        acquire(0);
+        hold(Acquirer.acquire(core, spec.withWait(0), Thread.currentThread()));
       } catch (NotGrantedException e) {
         Core.LOG.log(Level.DEBUG, "the job's lock is held: {0}", e.getMessage());
       }
@@ -58,12 +71,26 @@ final class JobCall<E extends Exception> {
     }
   }
 
-  private void acquire(long waitMillis) throws InterruptedException {
-    Claim claim = Acquirer.acquire(core, spec.withWait(waitMillis), Thread.currentThread());
+  private void hold(Claim claim) {
     synchronized (core) {
       claim.needsRelease = true;
     }
     lease = new Lease(claim);
+  }
+
+  /** After a failure of its own, the call stays in the queue, because it needs the result of the next run. */
+  private void checkStillDue() {
+    if (failure != null) {
+      return;
+    }
+    try {
+      PlanRunResponse plan = plan();
+      if (plan.getAction() != PlanRunResponse.Action.WAIT) {
+        throw new NothingToRun(plan);
+      }
+    } catch (ConchException e) {
+      Core.LOG.log(Level.DEBUG, "the queued call cannot read its job, and keeps its place: {0}", e.getMessage());
+    }
   }
 
   private void release() {
@@ -106,7 +133,9 @@ final class JobCall<E extends Exception> {
     release();
     core.sleep(plan.getDelayMs());
     try {
-      acquire(plan.getWaitMs());
+      hold(Acquirer.acquire(core, spec.withWait(plan.getWaitMs()), Thread.currentThread(), CHECK_INTERVAL_MILLIS, this::checkStillDue));
+    } catch (NothingToRun e) {
+      return e.plan;
     } catch (NotGrantedException e) {
       if (failure == null) {
         throw e;

@@ -1,6 +1,7 @@
 package io.github.conchlock.conch;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -11,6 +12,8 @@ import java.time.ZoneOffset;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 
@@ -35,6 +38,21 @@ class OnceTest extends ClusterFixture {
     assertTrue(first.ran());
     assertEquals(new JobResult(false, false, first.run(), Optional.empty()), other.once(name, YEARLY, NEVER_RUNS));
     assertTrue(node.succeed("once " + name + " --cron @yearly --tz UTC -- false").contains("skipped"));
+  }
+
+  @Test
+  void queuedCallReturnsWhenAnotherCallStartsTheRun() throws Exception {
+    CountDownLatch finish = new CountDownLatch(1);
+    Lease blocker = other.tryLock(name).orElseThrow();
+    Background<JobResult> winner = start(() -> other.once(name, YEARLY, (lease, run) -> finish.await()));
+    awaitWaiters(name, 1);
+    Background<JobResult> loser = start(() -> conch.once(name, YEARLY, NEVER_RUNS));
+    awaitWaiters(name, 2);
+    blocker.close();
+    assertFalse(loser.task().get(20, TimeUnit.SECONDS).ran());
+    awaitWaiters(name, 0);
+    finish.countDown();
+    assertTrue(winner.get().ran());
   }
 
   @Test
