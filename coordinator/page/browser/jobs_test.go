@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/coordinator/machine"
 	"github.com/conch-lock/conch/coordinator/store"
+	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
@@ -72,7 +73,31 @@ func (s *demoCluster) storeJobs(now time.Time) {
 	s.applyEntry(now, 0, &machine.Txn{Txn: txn})
 }
 
+// storeDeclaredAndRepeatedJobs writes the job invoices, which has never run, and the job repeated, whose run has replaced a failure.
+func storeDeclaredAndRepeatedJobs(t *testing.T, client *sdk.Client) {
+	monthly, err := once.ParseCron("0 6 1 * *", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var declared once.Record
+	jobrecord.Declare(&declared, monthly, time.Now().AddDate(0, -2, 0))
+	repeated := sampleJobs(time.Now(), 0)[failingJob]
+	run := *repeated.Last()
+	run.Attempt, run.Host, run.Exit, run.Stderr = run.Attempt+1, "worker-02", new(0), ""
+	repeated.Put(once.Schedule{Every: 24 * time.Hour}, run)
+	for name, record := range map[string]once.Record{"invoices": declared, "repeated": repeated} {
+		value, err := record.Encode()
+		if err == nil {
+			_, err = client.Txn(t.Context(), sdk.Txn{Then: []sdk.Op{sdk.PutOp(once.Key(name), value)}})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // TestManyJobs checks that the list has pages of 500 jobs, that its search covers all pages, and that an invalid record has a row.
+// It also checks the views of a job that has never run, and of a run that has replaced a failure.
 func TestManyJobs(t *testing.T) {
 	w := newUIHarness(t)
 	record := sampleJobs(time.Now(), 0)["backup/main-db"]
@@ -95,5 +120,12 @@ func TestManyJobs(t *testing.T) {
 		waitForText(tab, "501 to 601 of 601"), waitForText(tab, "has an invalid record"),
 		visitView(tab, "#/jobs?q=job/599"), waitForRows(tab, "job/599"),
 		visitView(tab, "#/job/odd"), waitForText(tab, "The job cannot run until its key once/odd is deleted."),
+	)
+	storeDeclaredAndRepeatedJobs(t, w.client)
+	w.runSteps(
+		visitView(tab, "#/jobs?q=invoices"), waitForText(tab, "never run"), waitForText(tab, "0 6 1 * *"),
+		visitView(tab, "#/job/invoices"), waitForText(tab, "This job is late for its run of"), waitForText(tab, "Scheduled since"),
+		waitForText(tab, "This job has never run."),
+		visitView(tab, "#/job/repeated"), waitForText(tab, "exit code 137 on worker-with-a-long-name-01"), waitForText(tab, "Killed"),
 	)
 }

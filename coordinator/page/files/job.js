@@ -17,6 +17,11 @@ function duration(v, run) {
 /** @param {JobRun} run */
 const attempt = ({ attempt: n = 0, attempts }) => (attempts ? `${n} of ${attempts}` : n > 1 && n);
 
+/** Describes the failed attempt that a run has replaced. @param {View} v @param {JobRun} run */
+function earlierFailure(v, { replaced }) {
+  return replaced && `${replaced.result}${replaced.host ? ` on ${replaced.host}` : ''} at ${moment(replaced.started, v.now)}`;
+}
+
 /** @type {(v: View) => Column<JobRun>[]} */
 const columns = (v) => [
   { head: 'Started', show: (r) => moment(r.started, v.now) },
@@ -25,6 +30,7 @@ const columns = (v) => [
   { head: 'Duration', class: 'right low', label: 'took', show: (r) => duration(v, r) },
   { head: 'Due', class: 'right quiet rest', show: (r) => moment(r.due, v.now) },
   { head: 'Attempt', optional: true, class: 'right full', label: 'attempt', show: attempt },
+  { head: 'Earlier failure', optional: true, class: 'full wrap', label: 'earlier', mark: () => 'amber', show: (r) => earlierFailure(v, r) },
   {
     head: 'Missed before', optional: true, class: 'right full', label: 'missed before', mark: () => 'amber',
     show: (r) => r.missed && count(r.missed),
@@ -33,10 +39,11 @@ const columns = (v) => [
 
 /** @param {View} v @param {Job} job */
 function facts(v, job) {
-  const { pause, grace, next } = job;
+  const { pause, grace, next, declared } = job;
   const relative = next && (next > v.now ? `in ${lasting(next - v.now)}` : `${lasting(v.now - next)} ago`);
   return html`<h2>Schedule</h2><dl>
     <dt>Runs</dt><dd>${schedule(job)}</dd>
+    ${declared ? html`<dt>Scheduled since</dt><dd>${moment(declared, v.now)}</dd>` : nothing}
     ${grace ? html`<dt>Grace time</dt><dd>${interval(grace)}</dd>` : nothing}
     ${next ? html`<dt>Next due</dt><dd>${moment(next, v.now)} (${relative})</dd>` : nothing}
     ${pause ? html`<dt>Pause</dt><dd><span class="amber">${pauseState(v, job)}</span>, since ${moment(pause.from, v.now)}${
@@ -46,7 +53,7 @@ function facts(v, job) {
 
 /** Renders the standard error that a failed run has kept. @param {View} v @param {JobRun[]} runs */
 function keptOutput(v, runs) {
-  const run = runs.find((r) => r.stderr);
+  const run = runs.flatMap((r) => [r, r.replaced]).find((r) => r?.stderr);
   if (!run?.stderr) return nothing;
   const lines = run.stderr.trimEnd().split(/\r?\n/).map((line) => html`${line.replaceAll('\t', '    ')}<br>`);
   return html`<h2>Standard error <small>of the run at ${moment(run.started, v.now)}</small></h2>
@@ -67,7 +74,7 @@ export function draw(v) {
   const list = [...runs.rows.values()];
   return html`${title}${problem}${facts(v, job)}${keptOutput(v, list)}
     <h2>Runs <small>newest first</small></h2>
-    ${table(v, 'Runs', columns(v), list, runs.keys)}
+    ${list.length ? table(v, 'Runs', columns(v), list, runs.keys) : html`<p class="none">This job has never run.</p>`}
     ${commands(v, [
     ['Show the runs', conch(v, 'once status', name)],
     job.pause ? ['Resume the job', conch(v, 'once resume', name)] : ['Pause the job', conch(v, 'once pause', name)],

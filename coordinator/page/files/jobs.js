@@ -11,11 +11,14 @@ import { count, moment } from './words.js';
 /** The same number as in jobs.go. */
 const jobsPerPage = 500;
 
+/** @param {Job} job */
+const lastResult = (job) => job.last?.result ?? (job.invalid ? 'unknown' : 'never run');
+
 /** @type {(v: View) => Column<Job>[]} */
 const columns = (v) => [
   { head: 'Job', class: 'wrap', show: (j) => jobLink(j.name) },
   { head: 'Last run', class: 'top right', label: 'last run', show: (j) => j.last && moment(j.last.started, v.now) },
-  { head: 'Result', class: 'sub', mark: (j) => (j.invalid || j.last?.failed ? 'red' : ''), show: (j) => j.last?.result ?? 'unknown' },
+  { head: 'Result', class: 'sub', mark: (j) => (j.invalid || j.last?.failed ? 'red' : ''), show: lastResult },
   { head: 'Host', class: 'rest wrap', show: (j) => hostLink(j.last?.host) },
   { head: 'Schedule', class: 'quiet rest spare', show: schedule },
   { head: 'Next due', class: 'right rest', show: (j) => j.next && moment(j.next, v.now) },

@@ -44,11 +44,11 @@ export interface Look {
 /** A job's summary, one of its runs and its active pause, as jobs.go writes them. */
 export interface Job {
   name: string; invalid?: boolean; problem?: string; every?: number; at?: number; cron?: string; tz?: string; grace?: number; next?: Time;
-  last?: JobRun; failed?: number; missed?: number; pause?: JobPause;
+  declared?: Time; last?: JobRun; failed?: number; missed?: number; pause?: JobPause;
 }
 export interface JobRun {
   due: Time; started: Time; ended?: Time; result: string; failed?: boolean; host?: string; attempt?: number; attempts?: number;
-  missed?: number; stderr?: string;
+  missed?: number; stderr?: string; replaced?: JobRun;
 }
 export interface JobPause { from: Time; until?: Time; user?: string; reason?: string }
 
