@@ -75,6 +75,36 @@ func TestLateJobIsInMetricsAndStatus(t *testing.T) {
 	}
 }
 
+func TestDeclaredJobIsInMetricsAndStatus(t *testing.T) {
+	node := newMemNode(t, nil)
+	a := node.connectClient()
+	due := time.Now().UTC().Add(-time.Hour).Truncate(time.Minute)
+	record := func(since time.Time) string {
+		return fmt.Sprintf(`{"version":2,"every_ms":86400000,"runs":[],"declared":{"cron":"%d %d * * *","tz":"UTC","grace_ms":600000,"since":%q}}`,
+			due.Minute(), due.Hour(), since.Format(time.RFC3339))
+	}
+	a.mustPut("once/late", record(due.Add(-time.Minute)))
+	a.mustPut("once/new", record(due.Add(time.Minute)))
+	_, body := node.httpGet("/metrics")
+	for _, line := range []string{
+		`conch_job_late{name="late"} 1`, `conch_job_late{name="new"} 0`, `conch_job_last_run_failed{name="late"} 0`,
+		`conch_job_period_seconds{name="new"} 86400`,
+		fmt.Sprintf(`conch_job_next_period_timestamp_seconds{name="new"} %v`, float64(due.AddDate(0, 0, 1).Unix())),
+	} {
+		if !strings.Contains(body, line+"\n") {
+			t.Errorf("the metrics lack %s", line)
+		}
+	}
+	if strings.Contains(body, "conch_job_last_run_timestamp_seconds{") {
+		t.Error("a job without a run has the time of a last run")
+	}
+	status := a.callAndWait(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}}).GetStatus()
+	want := "job late is late for its run of " + due.Format(time.DateTime) + " UTC (it has never run): see conch once status late"
+	if list := status.GetJobWarnings(); len(list) != 1 || list[0].GetText() != want {
+		t.Errorf("the job warnings are %v, want only %q", list, want)
+	}
+}
+
 func TestPlanDoesNotWaitForAnotherTenant(t *testing.T) {
 	planner := &runPlanner{}
 	doneA := planner.awaitTurn("team-a")

@@ -139,6 +139,19 @@ func TestPlansWriteTheSameRecordsAsTheGoCaller(t *testing.T) {
 	})
 }
 
+func TestPlannedRepeatKeepsTheFailure(t *testing.T) {
+	j, q := &job{now: friday, exits: []int{3, 4}}, weekdays()
+	q.Attempts, q.Host = 3, "a"
+	j.call(t, q, 0)
+	r, err := once.Parse(j.record)
+	if err != nil || !r.Last().Succeeded() {
+		t.Fatalf("got %v and the record %s, want a successful run", err, j.record)
+	}
+	if failure := jobrecord.ReplacedFailure(r.Last()); failure == nil || failure.Host != "a" || *failure.Exit != 4 {
+		t.Errorf("the record is %s, want the replaced failure with exit code 4 on a", j.record)
+	}
+}
+
 func TestCallersShareAttemptsAndBackoff(t *testing.T) {
 	j := &job{now: friday}
 	a, b := weekdays(), weekdays()
