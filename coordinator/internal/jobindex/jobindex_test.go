@@ -89,7 +89,7 @@ func TestSlowPathLeavesTimeForOtherPaths(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		slow, fast := 0, 0
-		runInTurns(ctx, groupByPath(tasks), func(task parseTask) {
+		runInTurns(ctx, groupByTeam(tasks), func(task parseTask) {
 			if strings.HasPrefix(task.entry.name, "slow/") {
 				slow++
 				time.Sleep(20 * time.Millisecond)

@@ -63,21 +63,24 @@ func (x *Index) parseChanged(ctx context.Context, entries []*entry, clock jobrec
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	runInTurns(ctx, groupByPath(tasks), func(t parseTask) {
+	runInTurns(ctx, groupByTeam(tasks), func(t parseTask) {
 		t.entry.parseOnce.Do(func() { t.entry.parsed.Store(summarize(t.record, clock)) })
 	})
 	return true
 }
 
-// groupByPath groups tasks by the job's name up to its first slash, which is usually a team. Names without a slash form one group.
-func groupByPath(tasks []parseTask) (groups [][]parseTask) {
+// TeamOf returns a job's name up to its first slash, which usually names a team. It returns "" for a name without a slash.
+func TeamOf(name string) string { return name[:strings.IndexByte(name, '/')+1] }
+
+// groupByTeam groups tasks by [TeamOf].
+func groupByTeam(tasks []parseTask) (groups [][]parseTask) {
 	indexes := map[string]int{}
 	for _, t := range tasks {
-		path := t.entry.name[:strings.IndexByte(t.entry.name, '/')+1]
-		i, ok := indexes[path]
+		team := TeamOf(t.entry.name)
+		i, ok := indexes[team]
 		if !ok {
 			i = len(groups)
-			indexes[path], groups = i, append(groups, nil)
+			indexes[team], groups = i, append(groups, nil)
 		}
 		groups[i] = append(groups[i], t)
 	}

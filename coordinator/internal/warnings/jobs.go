@@ -1,51 +1,68 @@
 package warnings
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 
+	"github.com/conch-lock/conch/bounds"
 	"github.com/conch-lock/conch/coordinator/internal/jobindex"
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
 // ForJobs returns a warning for each job whose last run failed, that is late or has missed a period since, or whose record is invalid.
-// After MaxPerKind warnings, one more warning counts the remaining jobs.
+// After MaxPerKind warnings, one more warning counts the remaining jobs. The teams take turns, so that one team's problems do not
+// displace another team's.
 func ForJobs(s *jobindex.Snapshot) (list []Warning) {
-	omitted := 0
-	for _, j := range s.Jobs {
-		problem := j.Problem(s.Now)
-		if problem == "" {
-			continue
-		}
-		if len(list) == MaxPerKind {
-			omitted++
-			continue
-		}
-		name := quoteIfNeeded(j.Name)
-		w := Warning{Kind: "job", Name: strings.ToValidUTF8(j.Name, "\uFFFD")}
-		switch {
-		case j.Invalid != nil:
-		case j.Last() == nil:
-			w.Since = j.DeclaredSince.UnixMilli()
-			problem += " (it has never run)"
-		default:
-			w.Since, w.Host = j.Last().Started.UnixMilli(), strings.ToValidUTF8(j.Last().Host, "")
-		}
-		if w.Host != "" {
-			problem += " (last run on " + quoteIfNeeded(w.Host) + ")"
-		}
-		w.Text = fmt.Sprintf("job %s %s: see %s", name, problem, shellcmd.Format("conch once status %s", j.Name))
-		list = append(list, w)
+	type candidate struct {
+		job  *jobindex.Job
+		turn int // how many of the team's jobs come before this job
 	}
-	if omitted > 0 {
-		list = append(list, Warning{
-			Kind: "job",
-			Text: fmt.Sprintf("more jobs have failed or missed a run (%d): see conch once ls --check", omitted),
-		})
+	var candidates []candidate
+	turns := map[string]int{}
+	for i := range s.Jobs {
+		if j := &s.Jobs[i]; j.Problem(s.Now) != "" {
+			team := jobindex.TeamOf(j.Name)
+			candidates = append(candidates, candidate{j, turns[team]})
+			turns[team]++
+		}
+	}
+	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(a.turn, b.turn) })
+	shown := candidates[:min(len(candidates), MaxPerKind)]
+	slices.SortFunc(shown, func(a, b candidate) int { return cmp.Compare(a.job.Name, b.job.Name) })
+	for _, c := range shown {
+		list = append(list, forJob(c.job, s.Now))
+	}
+	if omitted := len(candidates) - len(shown); omitted > 0 {
+		list = append(list, Warning{Kind: "job", Text: fmt.Sprintf("more jobs have a problem (%d): see conch once ls --check", omitted)})
 	}
 	return list
+}
+
+// forJob returns the warning for a job that has a problem.
+func forJob(j *jobindex.Job, now time.Time) Warning {
+	w, problem := Warning{Kind: "job", Name: strings.ToValidUTF8(j.Name, "\uFFFD")}, j.Problem(now)
+	switch {
+	case j.Invalid != nil:
+	case j.Last() == nil:
+		w.Since = j.DeclaredSince.UnixMilli()
+		problem += " (it has never run)"
+	default:
+		w.Since, w.Host = j.Last().Started.UnixMilli(), strings.ToValidUTF8(j.Last().Host, "")
+	}
+	if w.Host != "" {
+		problem += " (last run on " + quoteIfNeeded(w.Host) + ")"
+	}
+	hint := shellcmd.Format("conch once status %s", j.Name)
+	if bounds.CheckName(j.Name) != nil { // Any key can be written, but conch once status accepts only the name of a lock.
+		hint = "conch once ls --check"
+	}
+	w.Text = fmt.Sprintf("job %s %s: see %s", quoteIfNeeded(j.Name), problem, hint)
+	return w
 }
 
 // quoteIfNeeded quotes a name that contains spaces, control characters or invalid UTF-8.
