@@ -55,3 +55,19 @@ func TestCronChecksTheFlagsOfAJob(t *testing.T) {
 		}
 	}
 }
+
+func TestCronRejectsItsOwnInvalidFlags(t *testing.T) {
+	for flags, want := range map[string]string{
+		"--check --max-running 1": "",
+		"--check --max-running 0": "--max-running must be at least 1",
+		"--check --run a":         "--check and --run cannot be used together",
+		"--run b":                 `has no job "b"`,
+	} {
+		a, _, errs := newTestApp(nil, nil, map[string]string{"TZ": "UTC"})
+		a.In = strings.NewReader("# conch: a\n@daily true\n")
+		code := runCommandLine(a, strings.Fields("cron - "+flags))
+		if (code == app.ExitUsage) != (want != "") || (code == 0) != (want == "") || !strings.Contains(errs.String(), want) {
+			t.Errorf("%s: exit code %d, %s; want %q", flags, code, errs, want)
+		}
+	}
+}

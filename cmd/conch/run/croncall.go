@@ -34,6 +34,7 @@ func CronCall(ctx context.Context, a *Program, r Request, j Job) (err error) {
 		return err
 	}
 	r.stop = j.link.Stop
+	j.Join = j.Join && !j.link.TakesReports() // The scheduler has no use for the result of another replica's run.
 	took, err := callOnce(ctx, a, r, j)
 	name := report.Escape(j.Name)
 	var status *Status

@@ -54,8 +54,8 @@ func callOnce(ctx context.Context, a *Program, r Request, j Job) (took time.Dura
 	return took, err
 }
 
-// onceRun is one invocation of conch once. It implements once.Clocked, which gives package once access to the job's lock and
-// record.
+// onceRun is one invocation of conch once. It implements once.Clocked and once.Abortable, which give package once access to the
+// job's lock and record.
 type onceRun struct {
 	lockRun
 	ctx         context.Context
@@ -63,9 +63,9 @@ type onceRun struct {
 	grantedAt   time.Time     // when the lock was last acquired, on the cluster's clock
 	clock       once.Clock    // the cluster's clock as of the last Read
 	modRevision uint64        // the record's mod revision as of the last Read or Write; 0 if there is no record
+	lastRun     *once.Run     // the record's latest run as of the last Read, or nil
 	took        time.Duration // the duration of this call's last run
 	isNested    bool          // an enclosing conch command holds the job's lock
-	hasRun      bool          // this call has started the command
 }
 
 // run runs the command if it is due in the current period.
@@ -87,7 +87,7 @@ func (j *onceRun) run() error {
 // TryLock implements once.Cell.
 func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 	j.request.Try, j.request.HasWait = true, false
-	l, err := j.acquireJob(j.ctx)
+	l, err := j.jobLockOf(j.acquire(j.ctx))
 	j.isNested = errors.As(err, new(OuterHolderError))
 	var rejection *sdk.Error
 	switch {
@@ -99,19 +99,19 @@ func (j *onceRun) TryLock() (once.Lock, uint64, error) {
 	return nil, uint64(rejection.Token), nil
 }
 
-// Lock implements once.Cell. An extra run and a call with --join wait without a timeout.
-func (j *onceRun) Lock() (once.Lock, error) {
+// Lock implements once.Cell.
+func (j *onceRun) Lock() (once.Lock, error) { return j.jobLockOf(j.queue()) }
+
+// queue waits for the job's lock. An extra run and a call with --join wait without a timeout.
+func (j *onceRun) queue() (*sdk.Lock, error) {
 	j.request.Try, j.request.HasWait = false, !j.job.Manual && !j.job.Join
 	j.request.Wait = jobrecord.LockTimeout(j.job.Schedule, j.program.Results.Now())
 	j.job.link.Send(child.Report{Progress: child.Waiting})
-	if j.job.Manual || j.isNested || j.hasRun || (j.job.Join && !j.job.link.TakesReports()) {
-		return j.acquireJob(j.ctx) // The call needs the lock for its result, whoever runs the job meanwhile.
-	}
-	return j.acquireUnlessRunElsewhere()
+	return j.acquire(j.ctx)
 }
 
-func (j *onceRun) acquireJob(ctx context.Context) (once.Lock, error) {
-	h, err := j.acquire(ctx)
+// jobLockOf converts the result of a lock request.
+func (j *onceRun) jobLockOf(h *sdk.Lock, err error) (once.Lock, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -129,16 +129,17 @@ func (j *onceRun) Read() ([]byte, error) {
 	if j.clock.Now.IsZero() {
 		j.clock.Now = j.grantedAt // Older servers do not report their clock.
 	}
-	if err == nil && len(found.KVs) == 0 && j.job.CatchUp {
+	var kv sdk.KeyValue
+	var r once.Record
+	if err == nil && len(found.KVs) > 0 {
+		kv = found.KVs[0]
+		r, err = ParseRecord(kv)
+	}
+	j.modRevision, j.lastRun = kv.ModRevision, r.Last()
+	if err == nil && j.lastRun == nil && j.job.CatchUp {
 		err = errNeverRan
 	}
-	j.modRevision = 0
-	if err != nil || len(found.KVs) == 0 {
-		return nil, err
-	}
-	j.modRevision = found.KVs[0].ModRevision
-	_, err = ParseRecord(found.KVs[0])
-	return found.KVs[0].Value, err
+	return kv.Value, err
 }
 
 // Clock implements once.Clocked.
@@ -218,7 +219,7 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	l.announceStart(run)
 	began := time.Now()
 	err := h.run("CONCH_LOCK="+name, "CONCH_PERIOD="+run.Begin.In(l.zoneOf(run)).Format(time.RFC3339))
-	l.ran, l.hasRun, l.took = true, true, time.Since(began)
+	l.ran, l.took = true, time.Since(began)
 	final := isFinal(err) || l.request.isStopRequested()
 	if err != nil && l.job.retries() && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final {
 		l.program.printf("%s, attempt %d: %s; retrying in this period",

@@ -2,81 +2,66 @@ package run
 
 import (
 	"context"
+	"time"
 
-	"github.com/conch-lock/conch/internal/jobrecord"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/once"
 )
 
-// acquireUnlessRunElsewhere waits for the job's lock, and leaves the queue as soon as the record shows that another call has the period's
-// run. Otherwise the calls that queued before the winner recorded its run would wait for the whole run.
-func (j *onceRun) acquireUnlessRunElsewhere() (once.Lock, error) {
-	ctx, cancel := context.WithCancel(j.ctx)
+// queueCheckInterval is how often a queued call reads the job's record.
+const queueCheckInterval = time.Second
+
+// LockUnless implements once.Abortable.
+func (j *onceRun) LockUnless(check func() error) (once.Lock, error) {
+	outer := j.ctx
+	ctx, cancel := context.WithCancel(outer)
+	j.ctx = ctx // The end of the wait also ends a Read of check.
 	verdict := make(chan error, 1)
 	go func() {
-		err := j.awaitRunElsewhere(ctx)
-		verdict <- err
-		if err != nil {
-			cancel()
-		}
+		verdict <- j.checkWhileQueued(ctx, check)
+		cancel()
 	}()
-	lock, err := j.acquireJob(ctx)
+	h, err := j.queue()
 	cancel()
-	if result := <-verdict; result != nil && err != nil && !isInterrupt(err) {
-		return nil, result
+	result := <-verdict
+	j.ctx = outer
+	if result == nil || isInterrupt(err) {
+		return j.jobLockOf(h, err)
 	}
-	return lock, err
+	if err == nil {
+		j.unlock(h)
+	}
+	return nil, result
 }
 
-// awaitRunElsewhere returns the call's result once another call has made this call unnecessary. It returns nil if ctx ends or the record
-// cannot be followed, and the call then learns its result under the lock.
-func (j *onceRun) awaitRunElsewhere(ctx context.Context) error {
-	c, _ := j.clientAndSession()
-	key := sdk.One(once.Key(j.job.Name))
+// checkWhileQueued returns the first error of check, or nil when ctx ends. A call of conch cron also leaves the queue for a run that it
+// might have to repeat, because the scheduler stands by without a process.
+func (j *onceRun) checkWhileQueued(ctx context.Context, check func() error) error {
+	ticker := time.NewTicker(queueCheckInterval)
+	defer ticker.Stop()
 	for {
-		found, err := c.Range(ctx, key, sdk.WithClock())
-		if err != nil {
+		select {
+		case <-ctx.Done():
 			return nil
+		case <-ticker.C:
 		}
-		if result := j.resultWithoutLock(ctx, found); result != nil {
-			return result
+		if err := check(); err != nil {
+			return err
 		}
-		for _, err := range c.Watch(ctx, key, sdk.FromRevision(found.Revision+1)) {
-			if err != nil {
-				return nil
-			}
-			break
+		if j.job.link.TakesReports() && j.isLastRunRunning(ctx) {
+			return busyError{j.lastRun.Token}
 		}
 	}
 }
 
-// resultWithoutLock returns the result of a queued call, given the job's record, or nil if the call still needs the lock.
-func (j *onceRun) resultWithoutLock(ctx context.Context, found sdk.RangeResult) error {
-	if len(found.KVs) == 0 {
-		return nil
+// isLastRunRunning reports whether the latest run, as of the last Read, is known to hold the job's lock.
+func (j *onceRun) isLastRunRunning(ctx context.Context) bool {
+	if j.lastRun == nil || j.lastRun.Ended != nil {
+		return false
 	}
-	r, err := once.Parse(found.KVs[0].Value)
-	if err != nil {
-		return nil
-	}
-	s, now, clock := j.job.Schedule, j.program.Results.Now(), ClockOf(found)
-	r.Correct(s.Zone, clock)
-	next, isDue := r.Next(s, s.Called(now, clock.Now), j.job.retries())
-	last := r.Last()
-	switch {
-	case isDue && next.Attempt == 1:
-		return nil
-	case j.job.link.TakesReports() && last.Ended == nil:
-		c, _ := j.clientAndSession()
-		if check, err := c.CheckToken(ctx, j.job.Name, sdk.Token(last.Token)); err == nil && check.Current {
-			return busyError{last.Token}
-		}
-	}
-	switch {
-	case isDue && jobrecord.HasAttemptsLeft(*last, j.job.Attempts):
-		return nil
-	case jobrecord.IsMovedBySkew(s, now, clock.Now):
-		return &once.ClockSkewError{Skew: now.Sub(clock.Now), Skipped: true}
-	}
-	return &once.Skipped{Run: *last}
+	ctx, cancel := context.WithTimeout(ctx, j.program.Timeout)
+	defer cancel()
+	c, _ := j.clientAndSession()
+	check, err := c.CheckToken(ctx, j.job.Name, sdk.Token(j.lastRun.Token))
+	return err == nil && check.Current
 }

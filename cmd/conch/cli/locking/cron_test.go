@@ -9,6 +9,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/cli/clitest"
 	"github.com/conch-lock/conch/cmd/conch/crontab"
+	"github.com/conch-lock/conch/sdk"
 )
 
 func TestCronKeepsTheLastValidFile(t *testing.T) {
@@ -52,5 +53,79 @@ func TestCronPassesItsSettingsOn(t *testing.T) {
 	slices.Sort(got)
 	if want := []string{"CONCH_CELL=team", "CONCH_ENDPOINTS=127.0.0.1:1", "INHERITED=yes", "WORD=second"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// resolveJobs returns the jobs of a crontab, for a conch cron with the given environment.
+func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job {
+	t.Helper()
+	a, _ := clitest.NewApp(env)
+	file := &crontabFile{app: a}
+	if problems := file.use("CRON_TZ=UTC\n" + text); problems != nil {
+		t.Fatal(problems)
+	}
+	return file.jobs
+}
+
+func TestCronDefaults(t *testing.T) {
+	for _, c := range []struct {
+		text string
+		env  map[string]string
+		want string
+	}{
+		{"# conch: a\n@daily", nil, "--leftovers=leave --ttl=5m0s"},
+		{"# conch: a --grace 12h\n@daily", nil, "--leftovers=leave --ttl=5m0s"},
+		{"# conch: a --grace 1m\n@daily", nil, "--leftovers=leave --ttl=30s"},
+		{"# conch: a\n*/10 * * * *", nil, "--leftovers=leave --ttl=1m0s"},
+		{"# conch: a\n* * * * *", nil, "--leftovers=leave --ttl=10s"},
+		{"# conch: a --retry\n@daily", nil, "--leftovers=leave"},
+		{"# conch: a --attempts 2\n@daily", nil, "--leftovers=leave"},
+		{"# conch: a --ttl 10s --leftovers end\n@daily", nil, ""},
+		{"CONCH_TTL=10s\n# conch: a\n@daily", nil, "--leftovers=leave"},
+		{"# conch: a\n@daily", map[string]string{"CONCH_LEFTOVERS": "end"}, "--ttl=5m0s"},
+	} {
+		if got := strings.Join(resolveJobs(t, c.env, c.text+" true")[0].Defaults, " "); got != c.want {
+			t.Errorf("%q with %v: got %q, want %q", c.text, c.env, got, c.want)
+		}
+	}
+}
+
+func TestCronJobsShareAConnectionOnlyIfTheirSettingsAreEqual(t *testing.T) {
+	for second, want := range map[string]bool{
+		"WORD=x\n# conch: b --attempts 2":     true,
+		"# conch: b --cell team":              false,
+		"CONCH_CREDENTIAL_FILE=b\n# conch: b": false,
+		"CONCH_CONFIG=other.toml\n# conch: b": false,
+	} {
+		jobs := resolveJobs(t, nil, "# conch: a\n@daily true\n"+second+"\n@hourly true")
+		if got := jobs[0].Connection == jobs[1].Connection; got != want {
+			t.Errorf("%q shares the connection of a plain job: %t, want %t", second, got, want)
+		}
+	}
+}
+
+func TestCronSaysWhichClusterItUses(t *testing.T) {
+	for _, c := range []struct{ flags, text, want string }{
+		{"", "# conch: a", "using the cluster of this machine's node at 127.0.0.1:7654; a replica that uses another cluster runs"},
+		{"--endpoints 127.0.0.1:1,127.0.0.1:2", "# conch: a", "using the cluster at 127.0.0.1:1,127.0.0.1:2\n"},
+		{"--endpoints 127.0.0.1:1", "CONCH_ENDPOINTS=127.0.0.1:2\n# conch: a --cell b", "using cell b of the cluster at 127.0.0.1:2\n"},
+	} {
+		a, errs := clitest.NewApp(nil)
+		a.Cmd, a.Dial = CronCommand(), sdk.Dial // The client connects with its first request, and sends none.
+		a.Global.Register(a.Cmd.Flags())
+		if err := a.Cmd.ParseFlags(strings.Fields(c.flags)); err != nil {
+			t.Fatal(err)
+		}
+		connector := &cronConnector{app: a}
+		for range 2 {
+			conn, err := connector.connect(&resolveJobs(t, nil, c.text+"\n@daily true")[0])
+			if err != nil {
+				t.Fatal(err)
+			}
+			conn.Close()
+		}
+		if strings.Count(errs.String(), c.want) != 1 {
+			t.Errorf("%q with %q: the log is %q, want %q once", c.text, c.flags, errs, c.want)
+		}
 	}
 }

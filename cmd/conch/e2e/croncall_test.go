@@ -1,0 +1,267 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/tier"
+	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/once"
+)
+
+// cronSite is a node, and the directory in which replicas and commands work.
+type cronSite struct {
+	t       *testing.T
+	cluster *cluster.Cluster
+	client  *sdk.Client
+	dir     string
+}
+
+func newCronSite(t *testing.T) *cronSite {
+	tier.Require(t, tier.CI, "starts a node and several processes")
+	requireShell(t)
+	t.Parallel()
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
+	must(t, err)
+	closeAtCleanup(t, c)
+	startAll(t, c)
+	return &cronSite{t: t, cluster: c, client: dialCluster(t, c), dir: t.TempDir()}
+}
+
+func (s *cronSite) write(name, text string) {
+	s.t.Helper()
+	must(s.t, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o600))
+}
+
+// conch runs a command against the node.
+func (s *cronSite) conch(args ...string) commandResult {
+	return runConch(timeoutContext(s.t, time.Minute), s.dir, []string{"TZ=UTC", "CONCH_TIMEOUT=1m"},
+		append([]string{endpointsFlag(s.cluster)}, args...)...)
+}
+
+// holdLock acquires a lock, and returns a function that releases it.
+func (s *cronSite) holdLock(name string) (release func()) {
+	session, err := s.client.NewSession(timeoutContext(s.t, time.Minute), sdk.WithTTL(time.Minute))
+	must(s.t, err)
+	lock, err := session.Lock(timeoutContext(s.t, time.Minute), name)
+	must(s.t, err)
+	return func() { must(s.t, lock.Unlock(timeoutContext(s.t, time.Minute))) }
+}
+
+func (s *cronSite) awaitWaiters(name string, want int) {
+	s.t.Helper()
+	waitFor(s.t, fmt.Sprint(want, " waiters for ", name), func() bool {
+		lock, err := s.client.ShowLock(s.t.Context(), name)
+		return err == nil && len(lock.Waiters) == want
+	})
+}
+
+// untilFinish is a command that runs until the file finish exists.
+const untilFinish = "until [ -e finish ]; do sleep 0.05; done"
+
+func TestQueuedCallsLeaveWhenAnotherCallStartsTheRun(t *testing.T) {
+	s := newCronSite(t)
+	release := s.holdLock("job")
+	results := make(chan commandResult, 3)
+	for range cap(results) {
+		go func() {
+			results <- s.conch("once", "job", "--cron=@yearly", "-E", "9", "--", "sh", "-c", "echo run >>runs; "+untilFinish)
+		}()
+	}
+	s.awaitWaiters("job", 3)
+	release()
+	for range 2 {
+		if got := <-results; got.code != 9 || !strings.Contains(got.errors, "skipped, already started") {
+			t.Errorf("a losing call exited with code %d and %q, want 9 and a skipped run", got.code, got.errors)
+		}
+	}
+	s.awaitWaiters("job", 0)
+	s.write("finish", "")
+	must(t, (<-results).err())
+	if runs := fileText(s.dir, "runs"); runs != "run\n" {
+		t.Errorf("the commands wrote %q, want one run", runs)
+	}
+}
+
+// TestCronQueuesBehindOtherHolders has two replicas wait for a lock. An edit replaces their calls, and the loser stands by without a call.
+func TestCronQueuesBehindOtherHolders(t *testing.T) {
+	s, due := newCronSite(t), anHourAgo()
+	declareLastDueTime(t, s.client, "job", due, "UTC")
+	release := s.holdLock("job")
+	const header = "CONCH_TTL=1m\nCONCH_TIMEOUT=1m\n# conch: job --grace 2h --retry\n"
+	s.write("crontab", header+due+"echo old >>runs\n")
+	replicas := []*cronReplica{startCron(t, s.dir, "a", endpointsFlag(s.cluster)), startCron(t, s.dir, "b", endpointsFlag(s.cluster))}
+	s.awaitWaiters("job", 2)
+	s.write("next", header+due+"echo new >>runs; "+untilFinish+"\n")
+	must(t, os.Rename(filepath.Join(s.dir, "next"), filepath.Join(s.dir, "crontab")))
+	for _, r := range replicas {
+		must(t, r.cmd.Process.Signal(syscall.SIGHUP))
+		r.awaitLog(t, "job: stopped waiting")
+	}
+	s.awaitWaiters("job", 2)
+	release()
+	s.awaitWaiters("job", 0)
+	s.write("finish", "")
+	for _, r := range replicas {
+		must(t, r.cmd.Process.Signal(syscall.SIGTERM))
+		r.awaitExit(t, 0)
+	}
+	if runs := fileText(s.dir, "runs"); runs != "new\n" {
+		t.Errorf("the commands wrote %q, want one run of the new line", runs)
+	}
+}
+
+func TestCronRunsOneJobNow(t *testing.T) {
+	s := newCronSite(t)
+	s.write("crontab", `WORD=word
+# conch: job --attempts 3
+@yearly echo "$WORD $CONCH_LOCK"; (`+untilFinish+`; touch background) >/dev/null 2>&1 & exit 7
+# conch: other
+@yearly echo other
+`)
+	for _, when := range []string{"without a record", "while the job is paused"} {
+		if got := s.conch("cron", "crontab", "--run", "job"); got.code != 7 || got.out != "word job\n" {
+			t.Errorf("%s: exit code %d and the output %q, %q; want 7 and one run", when, got.code, got.out, got.errors)
+		}
+		must(t, s.conch("once", "pause", "job").err())
+	}
+	s.write("finish", "")
+	waitFor(t, "the background work to finish", func() bool {
+		_, err := os.Stat(filepath.Join(s.dir, "background"))
+		return err == nil
+	})
+}
+
+// TestCronFollowsItsSettings starts a replica whose local node and access token are wrong, and corrects both while it runs. The job is in
+// a second cell, and its role is limited to a prefix.
+func TestCronFollowsItsSettings(t *testing.T) {
+	s, due := newCronSite(t), anHourAgo()
+	must(t, s.conch("cells", "create", "team").err())
+	must(t, s.conch("--cell=team", "kv", "put", once.Key("a/job"), string(declaredRecord(t, due, "UTC"))).err())
+	for _, command := range []string{
+		"auth enable --out admin.token",
+		"--credential-file=admin.token auth credential create a/cron --out valid.token",
+		"--credential-file=admin.token auth grant add client a/cron --under a",
+		"--credential-file=admin.token auth credential create b/cron --out cron.token",
+	} {
+		must(t, s.conch(strings.Fields("--cell=team "+command)...).err())
+	}
+	s.write("node.toml", `listen-client = "127.0.0.1:1"`)
+	s.write("crontab", "CONCH_CONFIG=node.toml\n# conch: a/job --grace 2h\n"+due+"true\n# conch: b/job\n@yearly true\n")
+	r := startCron(t, s.dir, "a", "--cell=team", "--credential-file=cron.token", "--timeout=2s")
+	r.awaitLog(t, "using cell team of the cluster of this machine's node at 127.0.0.1:1;")
+	s.write("node.toml", fmt.Sprintf("listen-client = %q", s.cluster.Endpoints()[0]))
+	r.awaitLog(t, "warning: a/job cannot run until this is resolved")
+	r.awaitLog(t, "warning: b/job cannot run until this is resolved")
+	must(t, os.Rename(filepath.Join(s.dir, "valid.token"), filepath.Join(s.dir, "cron.token")))
+	r.awaitLog(t, "a/job: succeeded")
+}
+
+// TestReleasedSchedulerStartsTodaysCalls passes the flags and the pipe of conch cron 1.2, which starts a newer binary after an upgrade on
+// macOS and the BSDs.
+func TestReleasedSchedulerStartsTodaysCalls(t *testing.T) {
+	s, due := newCronSite(t), anHourAgo()
+	declareLastDueTime(t, s.client, "job", due, "UTC")
+	stop, keepOpen, err := os.Pipe()
+	must(t, err)
+	defer stop.Close()
+	defer keepOpen.Close()
+	call := func(flags ...string) string {
+		args := slices.Concat([]string{"once", "job", endpointsFlag(s.cluster), "--cron", due, "--tz=UTC", "--cron-call", "10m0s"},
+			flags, []string{"--attempts=2", "--", "sh", "-c", "echo RUN; false"})
+		cmd := exec.CommandContext(timeoutContext(t, time.Minute), binary, args...)
+		cmd.ExtraFiles = []*os.File{stop}
+		out, _ := cmd.CombinedOutput() // The output shows the result.
+		return string(out)
+	}
+	if out := call("--cron-catch-up"); !strings.Contains(out, "waiting for its first due time") {
+		t.Errorf("the catch-up of a job without a run printed %q, want it to wait", out)
+	}
+	if out := call(); strings.Count(out, "RUN\n") != 2 {
+		t.Errorf("the call printed %q, want both attempts", out)
+	}
+}
+
+// TestReleasedReplicasShareACrontab runs conch cron 1.2 beside today's version. Each version takes over a failed run of the other, and then
+// both race for the same jobs.
+func TestReleasedReplicasShareACrontab(t *testing.T) {
+	s, due := newCronSite(t), anHourAgo()
+	i := slices.IndexFunc(released.All, func(r released.Release) bool { return r.Commit == "8040c79" })
+	released.All[i].RequireTier(t)
+	programs := map[string]string{"old": released.All[i].NeedProgram(t), "new": binary}
+	const header = "CONCH_TTL=1m\nCONCH_TIMEOUT=1m\n"
+	runsOf := func(job string) []string { return strings.Fields(fileText(s.dir, job)) }
+	for first, second := range map[string]string{"old": "new", "new": "old"} {
+		job := "handover-" + first
+		recordRunOfLastYear(t, s.client, job, due)
+		s.write("crontab", fmt.Sprintf("%s# conch: %s --grace 2h --attempts 2\n%secho $REPLICA >>%[2]s; %[4]s; [ $REPLICA = %s ]\n",
+			header, job, due, untilFinish, second))
+		leaving := startCronOf(t, programs[first], s.dir, first, endpointsFlag(s.cluster))
+		waitFor(t, "the first attempt", func() bool { return len(runsOf(job)) == 1 })
+		staying := startCronOf(t, programs[second], s.dir, second, endpointsFlag(s.cluster))
+		must(t, leaving.cmd.Process.Signal(syscall.SIGTERM))
+		leaving.awaitLog(t, "stopping when the running jobs have ended")
+		s.write("finish", "")
+		staying.awaitLog(t, job+": succeeded")
+		if got := runsOf(job); !slices.Equal(got, []string{first, second}) {
+			t.Errorf("the attempts ran on %v, want %s and then %s", got, first, second)
+		}
+		leaving.killAll()
+		staying.killAll()
+		must(t, os.Remove(filepath.Join(s.dir, "finish")))
+	}
+
+	jobs, text := []string{"a", "b", "c", "d"}, header
+	var releases []func()
+	for _, job := range jobs {
+		recordRunOfLastYear(t, s.client, job, due)
+		releases = append(releases, s.holdLock(job))
+		text += fmt.Sprintf("# conch: %s --grace 2h\n%secho $REPLICA >>%[1]s\n", job, due)
+	}
+	s.write("crontab", text)
+	var replicas []*cronReplica
+	for name, program := range programs {
+		replicas = append(replicas, startCronOf(t, program, s.dir, name, endpointsFlag(s.cluster)))
+	}
+	for i, job := range jobs {
+		s.awaitWaiters(job, 2)
+		releases[i]()
+	}
+	for _, r := range replicas {
+		waitFor(t, "the result of each job", func() bool {
+			log := fileText(r.logFile)
+			return strings.Count(log, ": succeeded")+strings.Count(log, ": skipped") == len(jobs)
+		})
+	}
+	for _, job := range jobs {
+		if got := runsOf(job); len(got) != 1 {
+			t.Errorf("job %s ran on %v, want one run", job, got)
+		}
+	}
+	must(t, s.conch("once", "ls", "--check").err())
+}
+
+// recordRunOfLastYear gives a job a successful run for its previous due time, so that every version catches up on the last due time.
+func recordRunOfLastYear(t *testing.T, client *sdk.Client, job, expression string) {
+	t.Helper()
+	s, err := once.ParseCron(expression, time.UTC)
+	must(t, err)
+	previous, exit := s.Period(s.Period(time.Now()).Begin.Add(-time.Minute)), 0
+	var r once.Record
+	r.Put(s, once.Run{Period: previous, Attempt: 1, Token: 1, Started: previous.Begin, Ended: &previous.Begin, Exit: &exit})
+	value, err := r.Encode()
+	must(t, err)
+	_, err = client.Put(timeoutContext(t, time.Minute), once.Key(job), value)
+	must(t, err)
+}
