@@ -3,6 +3,10 @@
 // record for metrics, warnings and the web UI. A record is untrusted input: limits.go limits its size before it is decoded, and every
 // count of periods has a limit.
 //
+// Besides its runs and its pause, a record may have a declaration (declare.go), with which conch cron announces a schedule before the
+// schedule's first run. A run may have the failure that it has replaced (replaced.go). Versions up to 1.2 may drop both fields, so
+// neither decides whether a call may run the job.
+//
 // sdk/once exports the types of this package as aliases, so their methods are public API. Operations for Conch's own use are
 // functions instead.
 package jobrecord

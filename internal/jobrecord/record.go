@@ -21,7 +21,7 @@ const KeyPrefix = "once/"
 // formatVersion is stored by callers that know pauses. They replace a record only if it has not changed since they read it.
 const formatVersion = 2
 
-// Record is a job's run history and its pause, which are stored in one key.
+// Record is a job's run history, its pause and its declared schedule, which are stored in one key.
 type Record struct {
 	// EveryMillis is the period length in the latest run's schedule, or the shortest period of its cron expression.
 	EveryMillis int64 `json:"every_ms"`
