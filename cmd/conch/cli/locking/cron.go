@@ -41,8 +41,9 @@ passed. Any replica can take the next attempt of a job with --retry or --attempt
 Two defaults differ from conch once. --leftovers is leave, so background processes may finish. Without
 retries, --ttl is a tenth of the period, at most half of --grace, and between 10s and 5m.
 
-Commands run in the working directory of conch cron, and their output passes through. Each %% in a
-command needs a backslash before it.
+Commands run in the working directory of conch cron, and their output passes through. If that
+output is a socket or a file, they get a pipe, so that they can open /dev/stdout and /dev/stderr. Each
+%% in a command needs a backslash before it. --check warns about lines that cron reads differently.
 
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
 SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. MAILTO has no effect.
@@ -63,6 +64,7 @@ exits with code 0. A second signal is forwarded to the commands.`,
 	f.StringVar(&o.jobName, "run", "", "run the job `NAME` now, even if it is paused or already ran, and exit with its code")
 	f.IntVar(&o.maxRunning, "max-running", 0, "run at most `N` jobs at a time on this replica (default: no limit)")
 	f.Bool("quiet", false, "log no started, successful or skipped runs")
+	addPrefixOutputFlag(c)
 	return c
 }
 

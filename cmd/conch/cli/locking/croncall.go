@@ -35,6 +35,7 @@ func (r *onceOptions) addCronCallFlags(c *cobra.Command) {
 	for _, name := range []string{cronCallFlag, cronCatchUpFlag, cronRunFlag} {
 		f.Lookup(name).Hidden = true
 	}
+	addCronOutputFlag(c)
 }
 
 // installOnceCommand sets call.Cmd to a new conch once command, with which the flags of a job can be parsed.
@@ -79,7 +80,7 @@ func (p cronProcesses) Start(job *crontab.Job) (pid int, link crontab.Link, err 
 // callArguments returns the arguments of a job's call. mode is the hidden flag that says why the job is called.
 func callArguments(a *app.App, job *crontab.Job, mode string) []string {
 	own := []string{"once", job.Name, "--cron", job.Expression, "--tz", job.Schedule.Zone.String(), mode}
-	return slices.Concat(own, job.Defaults, callFlags(a, job), []string{"--", job.Shell(), "-c", job.Command})
+	return slices.Concat(own, cronOutputArgs(a.Cmd), job.Defaults, callFlags(a, job), []string{"--", job.Shell(), "-c", job.Command})
 }
 
 // callFlags returns the flags that conch cron passes on, and then the job's own flags, which therefore take precedence.

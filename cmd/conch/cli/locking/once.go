@@ -113,6 +113,9 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 	if err := r.check(a); err != nil {
 		return err
 	}
+	if a.Cmd.Flags().Changed(cronCallFlag) || r.isCronRun {
+		r.Output = cronOutput(a.Cmd, r.Name)
+	}
 	if a.Cmd.Flags().Changed(cronCallFlag) {
 		a.Global.Timeout = max(a.Global.Timeout, r.clusterWait)
 		return run.CronCall(ctx, newProgram(a), r.Request, r.Job)
