@@ -55,7 +55,8 @@ func (p *parser) parseScheduleAndCommand(job *Job, line string) error {
 	var err error
 	job.Command, err = unescape(command)
 	if err == nil && strings.Contains(command, `\\`) {
-		p.warn(job.Line, `the shell gets \\ as written, but Debian's cron reduces it to \: if the line comes from cron, halve the backslashes`)
+		p.warn(job.Line,
+			`the shell gets \\ as written, but Debian's cron reduces it to \: if the line comes from cron, halve the backslashes`)
 	}
 	return err
 }

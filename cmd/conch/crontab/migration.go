@@ -41,8 +41,8 @@ func (p *parser) warnAboutUserColumn(job *Job) {
 	second, _ := cutWord(rest)
 	second, _, _ = strings.Cut(second, ";")
 	if commandSyntax.MatchString(second) || p.isCommand(job, second) {
-		p.warn(job.Line, "%.80q is not a command on this machine: if it is a user, remove it, because all jobs run as the user of conch cron",
-			first)
+		p.warn(job.Line,
+			"%.80q is not a command on this machine: if it is a user, remove it, because all jobs run as the user of conch cron", first)
 	}
 }
 

@@ -152,6 +152,7 @@ func TestProblems(t *testing.T) {
 		{"SHELL=/bin/bash -e", "error 2: SHELL must be a program"},
 		{"CRON_TZ=Europe/Rom", `error 2: CRON_TZ: unknown time zone "Europe/Rom"`},
 		{name + "#" + job, `warning 2: job "b" is commented out`},
+		{"LOGNAME=app", "warning 2: the jobs get this LOGNAME"},
 		{"MAILTO=ops", "warning 2: MAILTO has no effect"},
 		{"PATH=$PATH:/opt/bin", "warning 2: $ and ~ are not expanded in the value of PATH"},
 		{"A=1 # remark", "warning 2: the text from # on is part of the value of A"},

@@ -71,6 +71,8 @@ func (p *parser) checkVariable(number int, name, value string) error {
 		p.timeZoneLine = number
 	case "HOME":
 		p.homeLine = number
+	case "LOGNAME":
+		p.warn(number, "the jobs get this LOGNAME, which Debian's cron ignores: remove it unless they need it")
 	case "MAILTO":
 		p.warn(number, "MAILTO has no effect: output goes to the log of conch cron, and conch once ls --check reports failed jobs")
 	case "RANDOM_DELAY":

@@ -1,0 +1,216 @@
+//go:build linux
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+const debianCron = "/usr/sbin/cron"
+
+// isolatedCron starts Debian's cron for the file "crontab", in a mount namespace that hides the machine's own crontabs and
+// the settings that PAM gives to jobs.
+const isolatedCron = `
+for dir in /var/spool/cron /etc/cron.d /etc/security/limits.d /run; do mount -t tmpfs -o mode=755 tmpfs $dir; done
+: >/run/empty
+mount --bind /run/empty /etc/crontab
+echo FROM_ETC=yes >/run/environment
+[ ! -e /etc/environment ] || mount --bind /run/environment /etc/environment
+echo root soft stack 7000 >/run/limits.conf
+mount --bind /run/limits.conf /etc/security/limits.conf
+mkdir -m 1730 /var/spool/cron/crontabs
+crontab crontab
+exec ` + debianCron + ` -f`
+
+// cronProbe is a job that writes what it sees to the file $OUT.
+type cronProbe struct {
+	name      string
+	variables string // lines above the job, which also apply to the later probes
+	command   string
+	want      string // under cron; DIR stands for the directory of the scheduler, and ~ for the home directory of root
+
+	// The other fields are set if conch cron differs.
+	conchWant string
+	docsRow   string // the row of the table in docs/jobs.md
+	message   string // what conch cron --check says, if the file shows the difference
+	rejected  bool   // the message is an error
+}
+
+// inDirectory starts a command in the directory of the scheduler.
+const inDirectory = `cd "$DIR"; `
+
+var cronProbes = []cronProbe{
+	{name: "user", command: `echo $(id -u) $LOGNAME $HOME >$OUT`, want: "0 root ~"},
+	{name: "shell", command: `echo $0 >$OUT`, want: "/bin/sh"},
+	{name: "umask", command: `umask >$OUT`, want: "0022"},
+	{name: "stdin", command: `wc -c >$OUT`, want: "0"},
+	{name: "terminal", command: `[ -t 0 ] || [ -t 1 ] || [ -t 2 ] || echo none >$OUT`, want: "none"},
+	{name: "descriptors", command: `[ -e /proc/$$/fd/3 ] && is=open; echo ${is-closed} >$OUT`, want: "closed"},
+	{name: "sigpipe", command: `sh -c 'kill -PIPE $$'; echo $? >$OUT`, want: "141"},
+	{name: "dev-stdout", command: `echo text >/dev/stdout; echo $? >$OUT`, want: "0"},
+	{name: "dev-stderr", command: `echo text >/dev/stderr; echo $? >$OUT`, want: "0"},
+	{name: "escaped-percent", command: `echo '100\%' >$OUT`, want: "100%"},
+	{name: "one-backslash", command: `printf '\%s\n' 'a\b' >$OUT`, want: `a\b`},
+	{name: "comment", command: `echo a#b >$OUT # remark`, want: "a#b"},
+	{
+		name: "values", variables: "A = two  words \nB=' padded'\nC=\"\"\nD='$HOME'\nE=1\nE=2",
+		command: `echo "[$A][$B][${C-unset}][$D][$E]" >$OUT`, want: "[two  words][ padded][][$HOME][2]",
+	},
+	{
+		name: "background", want: "finished",
+		command: inDirectory + "(touch background.started; " + awaitRelease + "; echo text && echo text >&2 && echo finished >$OUT) &",
+	},
+	{
+		name: "stop", want: "finished",
+		command: inDirectory + "trap 'echo signaled >$OUT; exit' TERM HUP INT; touch stop.started; " +
+			awaitRelease + "; echo finished >$OUT",
+	},
+
+	{name: "inherited", command: `echo ${FROM_PARENT-unset} >$OUT`, want: "unset", conchWant: "yes", docsRow: "Environment"},
+	{name: "etc-environment", command: `echo ${FROM_ETC-unset} >$OUT`, want: "yes", conchWant: "unset", docsRow: "Environment"},
+	{name: "path", command: `echo $PATH >$OUT`, want: "/usr/bin:/bin", conchWant: servicePath, docsRow: "`PATH`"},
+	{name: "shell-variable", command: `echo $SHELL >$OUT`, want: "/bin/sh", conchWant: "/bin/bash", docsRow: "`SHELL`"},
+	{name: "limits", command: `ulimit -Ss >$OUT`, want: "7000", conchWant: "8000", docsRow: "Resource limits"},
+	{
+		name: "final-blank", variables: "F='a '\nG=\"b \"", command: `echo "[$F][$G]" >$OUT`, want: "[a][b]",
+		conchWant: "[a ][b ]", docsRow: "Blanks at the end of a quoted value", message: "warning: the value of F keeps its final blanks",
+	},
+	{name: "directory", command: `pwd >$OUT`, want: "~", conchWant: "DIR", docsRow: "Working directory"},
+	{
+		name: "two-backslashes", command: `printf '\%s\n' 'a\\b' >$OUT`, want: `a\b`,
+		conchWant: `a\\b`, docsRow: "`\\\\` in a command", message: `warning: the shell gets \\ as written`,
+	},
+	{
+		name: "percent", command: `cat >$OUT%one%two`, want: "one\ntwo",
+		docsRow: "`%` without a backslash", message: "cron ends a command at %", rejected: true,
+	},
+	{
+		name: "home", variables: "HOME=/usr", command: `pwd >$OUT`, want: "/usr",
+		conchWant: "DIR", docsRow: "Working directory", message: "warning: unlike in cron, HOME does not set the working directory",
+	},
+	{name: "chosen-shell", variables: "SHELL=/bin/bash", command: `echo $0 $SHELL >$OUT`, want: "/bin/bash /bin/bash"},
+	{
+		name: "chosen-logname", variables: "LOGNAME=app", command: `echo $LOGNAME >$OUT`, want: "root",
+		conchWant: "app", docsRow: "`LOGNAME` in the file", message: "warning: the jobs get this LOGNAME",
+	},
+	{name: "chosen-path", variables: "PATH=/bin", command: `echo $PATH >$OUT`, want: "/bin"},
+}
+
+// servicePath is the PATH that systemd gives to a service.
+const servicePath = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+// probeCrontab returns a crontab that is valid for both schedulers.
+func probeCrontab(dir string, due time.Time, probes ...cronProbe) string {
+	text := "MAILTO=\"\"\nDIR=" + dir + "\n"
+	for _, p := range probes {
+		text += fmt.Sprintf("%s\nOUT=%s/%s.out\n# conch: %s\n%d * * * * %s\n", p.variables, dir, p.name, p.name, due.Minute(), p.command)
+	}
+	return text
+}
+
+// startProbes starts a scheduler as systemd does: with few variables, with SIGPIPE as its unit says, and with a socket for output.
+func startProbes(t *testing.T, home string, due time.Time, probes []cronProbe, args ...string) *cronReplica {
+	t.Helper()
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Dir = t.TempDir()
+	cmd.Env = []string{"PATH=" + servicePath, "HOME=" + home, "LOGNAME=root", "SHELL=/bin/bash", "TZ=UTC", "FROM_PARENT=yes"}
+	must(t, os.WriteFile(filepath.Join(cmd.Dir, "crontab"), []byte(probeCrontab(cmd.Dir, due, probes...)), 0o600))
+	sink := newOutputSink(t, "socket")
+	return startCronWithOutput(t, cmd, sink, sink)
+}
+
+// TestJobsSeeWhatTheySeeInDebiansCron runs the same lines under both schedulers, and stops the schedulers while a job and
+// background work are running. Every difference must be in the manual.
+func TestJobsSeeWhatTheySeeInDebiansCron(t *testing.T) {
+	tier.Require(t, tier.Full, "waits for a due time")
+	testenv.RequireRoot(t, "runs cron in a mount namespace")
+	requireShell(t)
+	requirePrograms(t, debianCron, "crontab", "unshare", "mount", "bash")
+	t.Parallel()
+	root, err := user.LookupId("0")
+	must(t, err)
+	c := startSingleNode(t)
+	due := time.Now().UTC().Add(10 * time.Second).Truncate(time.Minute).Add(time.Minute)
+	accepted := slices.DeleteFunc(slices.Clone(cronProbes), func(p cronProbe) bool { return p.rejected })
+	debian := startProbes(t, root.HomeDir, due, cronProbes,
+		"unshare", "--mount", "--propagation", "private", "sh", "-ec", "umask 022"+isolatedCron)
+	conch := startProbes(t, root.HomeDir, due, accepted,
+		"sh", "-c", `umask 022; ulimit -Ss 8000; trap '' PIPE; exec "$@"`, "sh", binary, "cron", "crontab", endpointsFlag(c))
+	waitFor(t, "the due time", func() bool { return time.Now().After(due) || debian.hasExited() || conch.hasExited() })
+	if debian.hasExited() || conch.hasExited() {
+		t.Fatal("a scheduler has exited before the due time")
+	}
+
+	fromDebian := collectProbes(t, debian, cronProbes, func() { mustReceive(t, "cron to exit", debian.exited) })
+	conch.awaitLog(t, "background: succeeded")
+	fromConch := collectProbes(t, conch, accepted, func() { conch.awaitLog(t, "stopping when the running jobs have ended") })
+	conch.awaitExit(t, 0)
+	for _, p := range cronProbes {
+		if got, want := fromDebian[p.name], strings.ReplaceAll(p.want, "~", root.HomeDir); got != want {
+			t.Errorf("%s: under cron, the job wrote %q, want %q", p.name, got, want)
+		}
+		want := fromDebian[p.name]
+		if p.docsRow != "" {
+			want = p.conchWant
+		}
+		if got := fromConch[p.name]; got != want {
+			t.Errorf("%s: under conch cron, the job wrote %q, want %q", p.name, got, want)
+		}
+	}
+}
+
+// collectProbes sends SIGTERM to a scheduler once the probes have run, or wait for their release. It releases them after
+// awaitStop, and returns the text of each probe.
+func collectProbes(t *testing.T, r *cronReplica, probes []cronProbe, awaitStop func()) map[string]string {
+	t.Helper()
+	exists := func(name string) bool {
+		_, err := os.Stat(filepath.Join(r.cmd.Dir, name))
+		return err == nil
+	}
+	for _, p := range probes {
+		waitFor(t, "the start of "+p.name+" in "+r.cmd.Dir, func() bool { return exists(p.name+".out") || exists(p.name+".started") })
+	}
+	must(t, r.cmd.Process.Signal(syscall.SIGTERM))
+	awaitStop()
+	must(t, os.WriteFile(filepath.Join(r.cmd.Dir, "release"), nil, 0o600))
+	texts := map[string]string{}
+	for _, p := range probes {
+		out := filepath.Join(r.cmd.Dir, p.name+".out")
+		waitFor(t, "a line in "+out, func() bool { return strings.HasSuffix(fileText(out), "\n") })
+		texts[p.name] = strings.ReplaceAll(strings.TrimSpace(fileText(out)), r.cmd.Dir, "DIR")
+	}
+	return texts
+}
+
+// TestDifferencesFromCronAreReported checks that each difference has its row in the manual, and its message in conch cron --check.
+func TestDifferencesFromCronAreReported(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a process for each line")
+	requirePrograms(t, "bash")
+	t.Parallel()
+	dir, manual := t.TempDir(), fileText(repository, "docs/jobs.md")
+	for _, p := range cronProbes {
+		if p.docsRow != "" && !strings.Contains(manual, "\n| "+p.docsRow+" |") {
+			t.Errorf("%s: docs/jobs.md has no row %q", p.name, p.docsRow)
+		}
+		must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte(probeCrontab(dir, time.Time{}, p)), 0o600))
+		got := runConch(timeoutContext(t, time.Minute), dir, []string{"TZ=UTC"}, "cron", "--check", "crontab")
+		if (got.code != 0) != p.rejected {
+			t.Errorf("%s: the check exited with code %d, want a rejection: %t", p.name, got.code, p.rejected)
+		}
+		if !strings.Contains(got.errors, p.message) || (p.message == "" && got.errors != "") {
+			t.Errorf("%s: the check said %q, want %q", p.name, got.errors, p.message)
+		}
+	}
+}
