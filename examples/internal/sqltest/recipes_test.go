@@ -57,10 +57,11 @@ func TestPostgresRecipes(t *testing.T) {
 	t.Parallel()
 	server := startPostgres(t)
 	endpoints := startConch(t, server.conch)
-	wrapperDir, err := filepath.Abs("../../fencedjob")
+	wrapperDir, err := filepath.Abs("testdata") // Copies of the wrapper that came with version 1.2.0 must keep working.
 	requireNoError(t, err)
 	modules, err := filepath.Abs("node_modules")
 	requireNoError(t, err)
+	const wrapped = "conch lock import -- fenced ./import"
 	const insert = `"INSERT INTO orders VALUES ('book')"`
 	for _, client := range []struct{ name, probe, interpreter, unchanged, documented string }{
 		{"psql", "psql --version", "sh", "psql -Xc " + insert, ""},
@@ -101,17 +102,19 @@ func TestPostgresRecipes(t *testing.T) {
 
 			install(client.unchanged)
 			sh.mustRun(t, `printf '#!/bin/sh\neval "$PAUSE"\nexec `+client.interpreter+` program.mjs\n' >import; chmod +x import`)
-			expect(recipeFromDocs(t, "fenced ./import"), "", 1)
+			expect(wrapped, "", 1)
 			expect("./import", "needs the setting conch.token", 1)
 			if client.documented != "" {
 				install(client.documented)
 				expect("conch lock import -- ./import", "", 2)
 				expect("CONCH_TOKEN=1 ./import", "is stale", 2)
+				install(strings.Replace(client.documented, `os.environ["CONCH_TOKEN"]`, `int(os.environ["CONCH_TOKEN"])`, 1))
+				expect("conch lock import -- ./import", "", 3) // The token of the Python library is an integer.
 				install(client.unchanged)
 			}
 			// A successor advances the fence after the wrapper has started the program.
 			const successor = `export PAUSE='CONCH_TOKEN=$((CONCH_TOKEN + 1)) fenced true'; `
-			expect(successor+recipeFromDocs(t, "fenced ./import"), "is stale", queryInt(t, db, "SELECT count(*) FROM orders"))
+			expect(successor+wrapped, "is stale", queryInt(t, db, "SELECT count(*) FROM orders"))
 		})
 	}
 }
@@ -157,6 +160,10 @@ func TestMySQLRecipe(t *testing.T) {
 	execAll(t, openDB(t, "mysql", dsn), "CREATE TABLE report (body TEXT)", "INSERT INTO report VALUES ('')")
 	connect := fmt.Sprintf("mariadb() { %s --no-defaults -S %s app \"$@\"; }\n", client, socket)
 	shell{}.mustRun(t, connect+recipeFromDocs(t, "mariadb -Ne")+"setup"+staleHolderScript)
+
+	proxy := startFaultProxy(t, "unix", socket)
+	connect = fmt.Sprintf("mariadb() { %s --no-defaults -h 127.0.0.1 -P %s app \"$@\"; }\n", client, proxy.port)
+	testStoreFaults(t, proxy, shell{}, connect+recipeFromDocs(t, "mariadb -Ne"), mysqlFaults)
 }
 
 func TestRedisRecipe(t *testing.T) {
@@ -166,6 +173,10 @@ func TestRedisRecipe(t *testing.T) {
 	connect := fmt.Sprintf("redis-cli() { command redis-cli -p %s \"$@\"; }\n", port)
 	shell{}.retryUntilSuccess(t, connect+"redis-cli PING")
 	shell{}.mustRun(t, connect+recipeFromDocs(t, "redis-cli")+staleHolderScript)
+
+	proxy := startFaultProxy(t, "tcp", "127.0.0.1:"+port)
+	connect = fmt.Sprintf("redis-cli() { command redis-cli -p %s \"$@\"; }\n", proxy.port)
+	testStoreFaults(t, proxy, shell{}, connect+recipeFromDocs(t, "redis-cli"), redisFaults)
 }
 
 func TestS3Recipe(t *testing.T) {
@@ -188,4 +199,8 @@ curl() {
 rejected store 9007199254740993 stale
 [ "$(fetch)" = second ]
 `)
+
+	proxy := startFaultProxy(t, "tcp", address)
+	sh.env = append(sh.env, "BUCKET=http://127.0.0.1:"+proxy.port+"/reports")
+	testStoreFaults(t, proxy, sh, functions, s3Faults)
 }

@@ -4,10 +4,20 @@ import (
 	"database/sql"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/chaos/released"
+	"github.com/conch-lock/conch/internal/testing/tier"
 )
+
+// releasedFenceScript returns the file that a released conch fence sql prints. Reading the file saves the build of the release.
+func releasedFenceScript(t testing.TB, r released.Release) string {
+	t.Helper()
+	script, err := os.ReadFile(filepath.Join(r.NeedSource(t), "cmd", "conch", "cli", "locking", "fence.sql"))
+	requireNoError(t, err)
+	return string(script)
+}
 
 // TestReleasedFenceScript sets up databases with the script of a released conch fence sql. They must work with today's sdk/fence,
 // with today's script on top, and after a return to the released script. The protection and the token must survive each change.
@@ -20,10 +30,8 @@ func TestReleasedFenceScript(t *testing.T) {
 		}
 		t.Run(r.Commit, func(t *testing.T) {
 			r.RequireTier(t)
-			// The command prints this file. Reading the file saves the build of the release.
-			script, err := os.ReadFile(filepath.Join(r.NeedSource(t), "cmd", "conch", "cli", "locking", "fence.sql"))
-			requireNoError(t, err)
-			installReleased := func(t *testing.T, db *sql.DB) { execAll(t, db, string(script)) }
+			script := releasedFenceScript(t, r)
+			installReleased := func(t *testing.T, db *sql.DB) { execAll(t, db, script) }
 			for name, change := range map[string]func(*testing.T, *sql.DB){
 				"unchanged": func(*testing.T, *sql.DB) {},
 				"upgraded":  server.installFence,
@@ -47,4 +55,58 @@ func TestReleasedFenceScript(t *testing.T) {
 			}
 		})
 	}
+}
+
+// psqlShell returns a shell in which psql connects to a database as the role app.
+func (s *pgServer) psqlShell(t *testing.T, database string) shell {
+	return shell{t.TempDir(), []string{
+		"PATH=" + strings.Join([]string{filepath.Dir(s.conch), s.Bin, os.Getenv("PATH")}, ":"),
+		"PGHOST=" + s.Dir, "PGUSER=app", "PGDATABASE=" + database,
+	}}
+}
+
+const upgradeCommand = "conch fence sql | psql -Xq -v ON_ERROR_STOP=1"
+
+// The script is upgraded, and later rolled back, while holders write and take over.
+func TestUpgradeUnderLoad(t *testing.T) {
+	tier.Require(t, tier.Full, "it keeps a server busy for several seconds")
+	server := startPostgres(t)
+	script := releasedFenceScript(t, released.NewestBelow(7))
+	for _, isolation := range isolationLevels {
+		t.Run(isolation, func(t *testing.T) {
+			r := newRace(t, server, script, raceConfig{advance: advanceBySQL, isolation: isolation, writers: 6, hold: shortHold})
+			r.startWriters()
+			r.takeOver(t, 3)
+			server.psqlShell(t, r.database).mustRun(t, upgradeCommand)
+			r.takeOver(t, 5)
+			server.psqlShell(t, r.database).mustRun(t, upgradeCommand)
+			r.takeOver(t, 2)
+			execAll(t, r.db, script)
+			r.takeOver(t, 3)
+			r.requireSafe(t)
+		})
+	}
+}
+
+func TestBlockedUpgradeLeavesTheChecksWorking(t *testing.T) {
+	tier.Require(t, tier.Full, "it waits for a timeout of 5 s")
+	t.Parallel()
+	server := startPostgres(t)
+	database := server.newDatabase(t)
+	db, sh := openDB(t, "pgx", server.DSN("app", database)), server.psqlShell(t, database)
+	execAll(t, db, releasedFenceScript(t, released.NewestBelow(7)))
+	protectOrders(t, db)
+	const write = "SET LOCAL conch.token = 5; INSERT INTO orders VALUES (1)"
+	tx, err := db.Begin()
+	requireNoError(t, err)
+	_, err = tx.Exec(write)
+	requireNoError(t, err)
+
+	if out, err := sh.runScript(upgradeCommand); err == nil || !strings.Contains(out, "Run the script again") {
+		t.Fatalf("an upgrade behind an open transaction: %v, want a failure that says what to do\n%s", err, out)
+	}
+	execAll(t, db, write)
+	requireNoError(t, tx.Commit())
+	sh.mustRun(t, upgradeCommand)
+	execAll(t, db, write)
 }

@@ -45,7 +45,7 @@ func runTests(m *testing.M) int {
 	return m.Run()
 }
 
-func requireNoError(t *testing.T, err error) {
+func requireNoError(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func startInBackground(t *testing.T, cmd *exec.Cmd, user *syscall.Credential) {
 	})
 }
 
-func openDB(t *testing.T, driver, dsn string) *sql.DB {
+func openDB(t testing.TB, driver, dsn string) *sql.DB {
 	t.Helper()
 	db, err := sql.Open(driver, dsn)
 	requireNoError(t, err)
@@ -95,7 +95,7 @@ func openDB(t *testing.T, driver, dsn string) *sql.DB {
 	return db
 }
 
-func execAll(t *testing.T, db *sql.DB, statements ...string) {
+func execAll(t testing.TB, db *sql.DB, statements ...string) {
 	t.Helper()
 	for _, statement := range statements {
 		if _, err := db.Exec(statement); err != nil {
@@ -104,13 +104,13 @@ func execAll(t *testing.T, db *sql.DB, statements ...string) {
 	}
 }
 
-func queryInt(t *testing.T, db *sql.DB, query string) (n int) {
+func queryInt(t testing.TB, db *sql.DB, query string) (n int) {
 	t.Helper()
 	requireNoError(t, db.QueryRow(query).Scan(&n))
 	return n
 }
 
-func buildConch(t *testing.T) string {
+func buildConch(t testing.TB) string {
 	t.Helper()
 	binary, err := conchBinary()
 	requireNoError(t, err)
@@ -125,7 +125,7 @@ type pgServer struct {
 	databases int
 }
 
-func startPostgres(t *testing.T) *pgServer {
+func startPostgres(t testing.TB) *pgServer {
 	t.Helper()
 	s := &pgServer{Server: postgres.StartForTest(t), conch: buildConch(t)}
 	s.admin = openDB(t, "pgx", s.DSN("conch", "postgres"))
@@ -134,7 +134,7 @@ func startPostgres(t *testing.T) *pgServer {
 }
 
 // newDatabase returns the name of an empty database that belongs to the role app.
-func (s *pgServer) newDatabase(t *testing.T) string {
+func (s *pgServer) newDatabase(t testing.TB) string {
 	t.Helper()
 	s.databases++
 	name := fmt.Sprint("test", s.databases)
@@ -145,9 +145,16 @@ func (s *pgServer) newDatabase(t *testing.T) string {
 // installFence runs the script of conch fence sql twice, because the script must be idempotent.
 func (s *pgServer) installFence(t *testing.T, db *sql.DB) {
 	t.Helper()
+	script := s.fenceScript(t)
+	execAll(t, db, script, script)
+}
+
+// fenceScript returns the output of conch fence sql.
+func (s *pgServer) fenceScript(t testing.TB) string {
+	t.Helper()
 	script, err := exec.Command(s.conch, "fence", "sql").Output()
 	requireNoError(t, err)
-	execAll(t, db, string(script), string(script))
+	return string(script)
 }
 
 // startPgBouncer returns the DSN of a database behind PgBouncer in transaction mode.

@@ -19,6 +19,7 @@ import (
 // postgresTraps are scripts whose lines read "CONNECTION: STATEMENT", with " => TEXT" if the statement must fail with that text.
 // Each starts with the table orders, protected by the resource r at token 5. The connection "other" has another role.
 // "advance" stands for conch_fence_advance in one run and for fence.SQL.Advance in another. "check" is fence.SQL.Check.
+// "connect NAME" opens the connection again with an application name. These scripts also hold for the released routines.
 var postgresTraps = map[string]string{
 	"only the newest token writes": `
 		a: SET conch.token = 5; INSERT INTO orders VALUES (1)
@@ -137,6 +138,9 @@ func protectOrders(t *testing.T, db *sql.DB) {
 func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, setUp func(*testing.T, *sql.DB)) {
 	for name, script := range traps {
 		for _, advanceInGo := range []bool{false, true} {
+			if advanceInGo && !strings.Contains(script, ": advance ") {
+				continue
+			}
 			t.Run(fmt.Sprintf("%s/go=%t", name, advanceInGo), func(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), poll.Timeout)
 				defer cancel()
@@ -151,12 +155,21 @@ func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, s
 					conn, rest, _ := strings.Cut(strings.TrimSpace(line), ": ")
 					statement, want, _ := strings.Cut(rest, " => ")
 					c := conns[conn]
+					if name, found := strings.CutPrefix(statement, "connect "); found {
+						*c = scriptConn{db: openDB(t, "pgx", server.DSN("app", database)+"&application_name="+name)}
+						c.db.SetMaxOpenConns(1)
+						continue
+					}
 					var err error
 					if strings.HasPrefix(statement, "check") || strings.HasPrefix(statement, "BEGIN") {
 						c.tx, err = c.db.BeginTx(ctx, nil) // pins the connection
 						requireNoError(t, err)
 					}
 					err = c.runStatement(ctx, statement, advanceInGo)
+					if c.tx != nil && statement == "ROLLBACK" {
+						requireNoError(t, c.tx.Rollback()) // unpins the connection
+						c.tx = nil
+					}
 					if errors.Is(err, driver.ErrBadConn) || strings.Contains(fmt.Sprint(err), "57P01") {
 						err = fmt.Errorf("disconnected: %w", err)
 					}
