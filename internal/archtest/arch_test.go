@@ -136,7 +136,7 @@ var direction = []struct {
 // commandImports lists what a package of the conch binary may import, in addition to own.
 func commandImports(own ...string) []string {
 	return append(own, "cmd/conch/backup", "cmd/conch/certificates", "cmd/conch/child", "cmd/conch/config", "cmd/conch/crontab",
-		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
+		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/pgfence", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
 		"api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform",
 		"internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover",
 		"internal/health", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/testing/cluster/...")
@@ -297,6 +297,19 @@ func TestOnlyTheFrontHasGRPC(t *testing.T) {
 	}
 	if !found {
 		t.Error("no package imports gRPC: this test looks for something else")
+	}
+}
+
+// TestOnlyTheCommandHasPgx checks that a program that embeds a node or uses the client does not link a PostgreSQL driver.
+func TestOnlyTheCommandHasPgx(t *testing.T) {
+	var importers []string
+	for _, p := range packages(t) {
+		if slices.ContainsFunc(p.Imports, func(imported string) bool { return below(imported, "github.com/jackc") }) {
+			importers = append(importers, p.path())
+		}
+	}
+	if want := []string{"cmd/conch/pgfence"}; !slices.Equal(importers, want) {
+		t.Errorf("%v import pgx, want only %v", importers, want)
 	}
 }
 

@@ -34,6 +34,10 @@ type holder struct {
 // session.
 func (s *holder) run(extraEnv ...string) error {
 	a, t := s.program, s.request
+	fenceEnv, err := s.advanceFence()
+	if err != nil {
+		return err
+	}
 	if err := s.tenure.Err(); err != nil {
 		s.endLockDelay(child.Result{Lost: true})
 		return exitWith(ExitLost, t.newLossError(err, " before %[3]s was started: %[2]v", t.Cmd[0]))
@@ -49,7 +53,7 @@ func (s *holder) run(extraEnv ...string) error {
 		Path: t.path,
 		Args: t.Cmd,
 		Env: a.Environment(Variables(),
-			slices.Concat(extraEnv, predecessorEnv(s.tenure.Predecessor()), []string{a.underEnv(s.tenure.Token())})...),
+			slices.Concat(extraEnv, fenceEnv, predecessorEnv(s.tenure.Predecessor()), []string{a.underEnv(s.tenure.Token())})...),
 		KillAfter:       t.KillAfter,
 		Overrun:         t.gracePeriod(s.lockDelay),
 		Until:           func() time.Time { return t.killDeadline(s.tenure.Deadline(), s.tenure.Err(), s.lockDelay) },

@@ -30,6 +30,7 @@ type Request struct {
 	Leftovers       child.Leftovers
 	Output          child.Output
 
+	Fence      bool             // advance the fence in PostgreSQL before the command starts
 	Contention ContentionSignal // sent to the command when others wait for the lock
 	WatchFile  string           // the command modifies this file while it makes progress
 	StaleAfter time.Duration    // the lock is given up if WatchFile does not change for this long

@@ -49,6 +49,9 @@ func (r *Request) withWaiter(a *Program, f func(p *waiter) error) (err error) {
 	if err := r.lookUpCommand(); err != nil {
 		return err
 	}
+	if err := r.checkFenceConfig(a); err != nil {
+		return err
+	}
 	signals, stop := r.listenForSignals()
 	defer stop(&err)
 	p := &waiter{program: a, request: r, signals: signals}

@@ -31,7 +31,7 @@ var ExitCodes = []struct{ Code, Meaning string }{
 	{fmt.Sprint(run.ExitClockSkew), "conch once: this machine's clock is wrong, so the call counted for a different period"},
 	{fmt.Sprint(ExitNotAcquired), "not acquired: lock held by another client, --wait timed out, or deadlock (-E sets another code)"},
 	{fmt.Sprint(ExitMustNotRun), "do not restart conch serve: node removed, binary too old, or data diverged or from another cluster"},
-	{"126", "the command is not executable"},
+	{"126", "the command is not executable, or --fence could not advance the fence"},
 	{"127", "the command was not found"},
 	{"128+n", "signal n killed the command, or interrupted the wait"},
 	{"any", "conch lock, once and elect return the exit code of the command that they ran"},

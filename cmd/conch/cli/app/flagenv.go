@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/config"
+	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/run"
 )
 
@@ -133,7 +134,8 @@ const minSuggestedNameLength = 6
 
 // WarnOfMisspelledVariables warns of unknown CONCH_ variables whose names are close to a known variable.
 func WarnOfMisspelledVariables(a *App, root *cobra.Command) {
-	known := slices.Concat(run.Variables(), EventVariables(), []string{tlsKeyVariable, run.OuterVariable, run.UnderVariable})
+	known := slices.Concat(run.Variables(), pgfence.Variables(), EventVariables(),
+		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable})
 	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
 	for _, kv := range a.Environ() {
 		name, _, _ := strings.Cut(kv, "=")

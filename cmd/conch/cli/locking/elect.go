@@ -33,9 +33,9 @@ a SIGTERM, conch does not campaign again: it exits with code 70 if the leadershi
 
 When CMD exits, conch resigns and returns the exit code of CMD (128+n if signal n killed it).
 
-Signals, the lock delay and waiting through an outage work as in conch lock. CMD is also stopped if
-the leadership is transferred, or taken by a candidate with --preempt. CMD gets these environment
-variables:
+Signals, the lock delay, --fence and waiting through an outage work as in conch lock. CMD is also
+stopped if the leadership is transferred, or taken by a candidate with --preempt. CMD gets these
+environment variables:
 
   CONCH_ELECTION            the election's name
   CONCH_TOKEN               the fencing token; send it before the first read, and with every write
@@ -93,6 +93,9 @@ exits:
 				return err
 			}
 			if err := checkHealthFlags(a.Cmd, r.Health); err != nil {
+				return err
+			}
+			if err := r.checkFenceNesting(a); err != nil {
 				return err
 			}
 			return run.Elect(ctx, newProgram(a), r.Request, r.Candidacy)

@@ -57,7 +57,9 @@ Connection settings are also passed on: CONCH_CELL, CONCH_CACERT, CONCH_CERT, CO
 
 A paused holder can write after it has lost the lock. To prevent that, CMD first advances the protected
 resource's fence to CONCH_TOKEN, then reads, and sends the token with every write. The resource rejects
-a token that is lower than the highest it has seen. For PostgreSQL, see conch fence sql --help.
+a token that is lower than the highest it has seen.
+
+` + fenceHelp + `
 
 With --or, conch acquires whichever lock is free first, and CONCH_LOCK names that lock. A nested
 conch lock that would deadlock fails with exit code 75, and lists the locks in the cycle.
@@ -79,6 +81,7 @@ is held, use --try -E 0 --quiet: a skipped run prints nothing and exits with cod
 		Example: `  conch lock backup -- ./backup.sh /srv
   conch lock backup --try --at-least 1m -E 0 --quiet -- ./backup.sh || echo "backup: exit code $?"   # in a crontab
   conch lock report --wait 30s --ttl 5s -- make report
+  conch lock import --fence -- ./import            # PostgreSQL rejects the writes of a stale holder
   conch lock index --shared -- ./query             # share the lock with other readers
   conch lock db --and cache -- ./migrate           # acquire both locks atomically
   conch lock gpu0 --or gpu1 -- ./train             # acquire whichever lock is free first
@@ -86,6 +89,9 @@ is held, use --try -E 0 --quiet: a skipped run prints nothing and exits with cod
 		Args: checkNameAndCommand,
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
 			if err := r.resolve(a.Cmd, args); err != nil {
+				return err
+			}
+			if err := r.checkFenceNesting(a); err != nil {
 				return err
 			}
 			return run.Lock(ctx, newProgram(a), r.Request, r.Claim)
@@ -156,6 +162,8 @@ func (r *lockOptions) check(cmd *cobra.Command) error {
 	switch {
 	case r.AtLeast > 0 && (permits || r.Shared):
 		return app.UsageErrorf("--at-least %v requires an exclusive lock: remove --shared or --permits", r.AtLeast)
+	case r.Fence && (permits || r.Shared):
+		return app.UsageErrorf("--fence requires an exclusive lock: remove --shared or --permits")
 	case permits && r.Shared:
 		return app.UsageErrorf("--shared and --permits %d cannot be used together", r.Permits)
 	case permits && !cmd.Flags().Changed("capacity"):

@@ -75,7 +75,8 @@ With --keep-stderr, CMD's standard error is a pipe, and is still passed on. Only
 lost run keeps its text. Everyone who may observe the lock can read that text, and backups contain it.
 
 CMD runs under the lock NAME, with the same signal handling and environment variables as in
-conch lock. CONCH_PERIOD contains the start time of the period.
+conch lock. CONCH_PERIOD contains the start time of the period. If --fence cannot advance the fence,
+the run fails with exit code 126.
 
 If this machine's clock differs from the cluster's by more than 2 minutes, and the two clocks
 therefore disagree about the current period, conch reports the clock skew and exits with code 71
@@ -111,6 +112,9 @@ func (r *onceOptions) run(ctx context.Context, a *app.App, args []string) error 
 	r.Name, r.Cmd = args[0], args[1:]
 	r.Description = "lock " + args[0]
 	if err := r.check(a); err != nil {
+		return err
+	}
+	if err := r.checkFenceNesting(a); err != nil {
 		return err
 	}
 	if a.Cmd.Flags().Changed(cronCallFlag) || r.isCronRun {

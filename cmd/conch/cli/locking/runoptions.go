@@ -8,6 +8,7 @@ import (
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
@@ -46,6 +47,14 @@ and always if the lock is lost.
 --on-contention signals only CMD, once it has a handler and has run for 1s. Without a handler, CMD and
 its children get the signal after 10s. Other conch once calls for the same job do not count as waiters.`
 
+// fenceHelp is the help text about --fence.
+const fenceHelp = `--fence does this for PostgreSQL; conch fence sql --help shows the setup. Conch advances the fence of
+each lock before CMD starts, and passes the token in PGOPTIONS and PGAPPNAME, which most drivers send
+without a change (see docs/fencing.md). Conch connects to CONCH_FENCE_URL, or else to DATABASE_URL if
+it is a PostgreSQL URL, or else with PGHOST and the other PG variables. If CMD uses a connection
+pooler, conch must use it too. If the fence cannot be advanced within a minute, or the lock protects no
+table, conch releases the lock and exits with code 126. Nested --fence commands must use one cell.`
+
 // leftoverPolicies maps the values of --leftovers to their policies.
 var leftoverPolicies = map[string]child.Leftovers{
 	"end": child.EndLeftovers, "wait": child.AwaitLeftovers, "leave": child.LeaveLeftovers,
@@ -72,6 +81,8 @@ func (r *runOptions) addFlags(c *cobra.Command, held string) {
 	f.StringVar(&r.leftovers, "leftovers", "end",
 		"`ACTION` for processes that outlive CMD: end (stop them after 1s), wait (keep the "+held+" until they exit) or leave")
 	app.NormalizeWith(f, app.NormalizeKeyword, "leftovers")
+	f.BoolVar(&r.Fence, "fence", false,
+		"make PostgreSQL reject the writes of CMD once the "+held+" has a new holder (see conch fence sql --help)")
 	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)
 	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
 	f.DurationVar(&r.StaleAfter, "stale", defaultStale, "maximum time between modifications of --watch-file")
@@ -111,12 +122,25 @@ func (r *runOptions) check() error {
 		return app.UsageErrorf("--leftovers must be end, wait or leave, got %s", app.Quote(r.leftovers))
 	case len(r.Cmd) == 0 && r.Contention.Signal != 0:
 		return app.UsageErrorf("--on-contention %v requires a command after -- to send the signal to", &r.Contention)
+	case len(r.Cmd) == 0 && r.Fence:
+		return app.UsageErrorf("--fence requires a command after -- to pass the token to; to check the setup, use --fence -- true")
 	case len(r.Cmd) == 0 && r.WatchFile != "":
 		return app.UsageErrorf("--watch-file %s requires a command after -- that updates the file", app.Quote(r.WatchFile))
 	case r.WatchFile == "" && r.StaleAfter != defaultStale:
 		return app.UsageErrorf("--stale %v requires --watch-file", r.StaleAfter)
 	case r.StaleAfter <= 0:
 		return app.UsageErrorf("--stale must be positive, got %v", r.StaleAfter)
+	}
+	return nil
+}
+
+// checkFenceNesting rejects a --fence that conflicts with the --fence of an enclosing command.
+func (r *runOptions) checkFenceNesting(a *app.App) error {
+	if !r.Fence {
+		return nil
+	}
+	if err := pgfence.CheckNesting(a.Getenv, a.Global.Cell); err != nil {
+		return app.UsageErrorf("%v", err)
 	}
 	return nil
 }

@@ -1,0 +1,85 @@
+package pgfence
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// This file finds the database, and keeps its password out of messages.
+
+const (
+	urlVariable         = "CONCH_FENCE_URL"
+	fallbackURLVariable = "DATABASE_URL"
+)
+
+var (
+	// urlScheme matches the start of a PostgreSQL URL. SQLAlchemy adds the name of a driver to the scheme.
+	urlScheme = regexp.MustCompile(`^postgres(ql)?(\+\w+)?://`)
+	// misplacedAt matches the rest of a URL with an @ that may not end the credentials. pgconn would take a part of the password for
+	// the host or the database, and print that part in its errors.
+	misplacedAt = regexp.MustCompile(`(?s)(@|/|\?.*=).*@`)
+	// printableCause matches the causes of a pgconn.ParseConfigError that never quote the credentials.
+	printableCause = regexp.MustCompile("^cannot parse ``: ((failed to configure TLS|failed to read service|invalid connect_timeout).*)")
+)
+
+// Getenv looks up an environment variable, as os.LookupEnv does.
+type Getenv func(name string) (string, bool)
+
+func (g Getenv) value(name string) string {
+	value, _ := g(name)
+	return strings.TrimSpace(value)
+}
+
+// CheckConfig returns an error if the connection settings are invalid. It does not contact the database.
+func CheckConfig(getenv Getenv) error {
+	_, _, err := loadConfig(getenv)
+	return err
+}
+
+// loadConfig returns the connection settings, and the name of their source for messages. pgconn itself reads the PG variables of this
+// process, and the files of passwords and certificates.
+func loadConfig(getenv Getenv) (config *pgconn.Config, source string, err error) {
+	switch {
+	case getenv.value(urlVariable) != "":
+		source = urlVariable
+	case urlScheme.MatchString(getenv.value(fallbackURLVariable)):
+		source = fallbackURLVariable
+	default:
+		config, err = pgconn.ParseConfig("")
+		if err != nil {
+			return nil, "", fmt.Errorf("the PG variables are invalid: %s", strings.TrimPrefix(err.Error(), "cannot parse ``: "))
+		}
+		return config, "the PG variables", nil
+	}
+	config, err = parseURL(getenv.value(source))
+	if err != nil {
+		return nil, "", fmt.Errorf("%s is invalid: %w", source, err)
+	}
+	return config, source, nil
+}
+
+// parseURL parses a PostgreSQL URL. The error quotes no part of the credentials, even if the URL is malformed.
+func parseURL(url string) (*pgconn.Config, error) {
+	const form = "must be postgresql://USER:PASSWORD@HOST:PORT/DATABASE, with special characters percent-encoded (%40 for @, %2F for /)"
+	scheme := urlScheme.FindString(url)
+	rest := url[len(scheme):]
+	if scheme == "" || misplacedAt.MatchString(rest) {
+		return nil, errors.New(form)
+	}
+	config, err := pgconn.ParseConfig("postgresql://" + rest)
+	if err == nil {
+		return config, nil
+	}
+	var invalid *pgconn.ParseConfigError
+	if errors.As(err, &invalid) {
+		invalid.ConnString = "" // pgconn cannot always find the password in a malformed URL.
+		if cause := printableCause.FindStringSubmatch(invalid.Error()); cause != nil {
+			return nil, errors.New(cause[1])
+		}
+	}
+	return nil, errors.New(form + ", and valid parameters")
+}
