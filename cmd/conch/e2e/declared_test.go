@@ -93,7 +93,7 @@ func TestDeclaredJobInCommands(t *testing.T) {
 	f := newDeclaredJobs(t, binary)
 	f.declare("new", time.Now())
 	f.expect(binary, "once ls --check new", 0, "new @yearly (UTC) never")
-	f.expect(binary, "once status new", 0, "new: @yearly (UTC) scheduled by conch cron since", "next run due at", "no recorded run")
+	f.expect(binary, "once status new", 0, "new: @yearly (UTC) scheduled since", "next run due at", "no recorded run")
 	f.expect(binary, "once status new -o json", 0, `"runs":[]`, `"declared":{"cron":"@yearly","tz":"UTC","grace_ms":600000,"since":`)
 	f.expect(binary, "once pause --prefix ne", 0, "paused new until it is resumed")
 	f.expect(binary, "once ls new -o json", 0, `"last":null,"next":null`)

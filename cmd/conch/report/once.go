@@ -209,7 +209,7 @@ func (p *Printer) Job(j Job) error {
 	t := p.newTextReport()
 	t.addLine("%s: %s", Escape(j.Name), describeSchedule(&summary))
 	if since := summary.DeclaredSince; !since.IsZero() {
-		t.addLine("scheduled by conch cron since %s", p.FormatTime(since))
+		t.addLine("scheduled since %s", p.FormatTime(since))
 	}
 	switch {
 	case summary.IsLate(j.Now):
