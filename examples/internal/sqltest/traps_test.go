@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/conch-lock/conch/internal/testing/poll"
 	"github.com/conch-lock/conch/sdk"
 	"github.com/conch-lock/conch/sdk/fence"
@@ -172,6 +174,9 @@ func runPostgresTraps(t *testing.T, server *pgServer, traps map[string]string, s
 					}
 					if errors.Is(err, driver.ErrBadConn) || strings.Contains(fmt.Sprint(err), "57P01") {
 						err = fmt.Errorf("disconnected: %w", err)
+					}
+					if failure := (*pgconn.PgError)(nil); errors.As(err, &failure) {
+						err = fmt.Errorf("%w: %s", err, failure.Hint)
 					}
 					if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
 						t.Fatalf("%s: got %v", strings.TrimSpace(line), err)

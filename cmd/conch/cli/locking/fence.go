@@ -18,19 +18,21 @@ func FenceCommand() *cobra.Command {
 	const example = `  conch fence sql | psql -v ON_ERROR_STOP=1`
 	script := &cobra.Command{
 		Use: "sql", Short: "Print the SQL script that makes PostgreSQL reject stale writes",
-		Long: `The script needs PostgreSQL 14 or newer, but no extension and no superuser. It can be run again. It
-creates the table conch_fence and these routines:
+		Long: `The script needs PostgreSQL 14 or newer, but no extension and no superuser. It can be run again, and
+upgrades an earlier version in place. It creates the table conch_fence and these routines:
 
   CALL conch_fence_protect('orders', 'import');  once: guard the table orders with the lock import
+  SELECT * FROM conch_fence_tables();            list the protected tables
   CALL conch_fence_advance('import', 42);        each new holder, before it reads
   SELECT conch_fence_check('import', 42);        first in a transaction that writes to other tables
 
-A protected table accepts a write only if the connection's setting conch.token is the newest fencing
-token. Most programs need no change, and get the setting from their environment:
+A protected table accepts a write only with the newest fencing token. The flag --fence advances the
+fence, and passes the token to most database drivers:
 
-  PGOPTIONS="-c conch.token=$CONCH_TOKEN" ./import
+  conch lock import --fence -- ./import
 
-Call conch_fence_advance outside a transaction. It ends the open transactions of the previous holder.`,
+Without that flag, call conch_fence_advance outside a transaction, and set conch.token to the token.
+An advance ends the open transactions of the previous holder.`,
 		Example: example,
 		Args:    app.ExactArgs(),
 		RunE: app.RunWithApp(func(_ context.Context, a *app.App, _ []string) error {
