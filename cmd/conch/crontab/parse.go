@@ -42,6 +42,7 @@ type Job struct {
 	Retry    bool     // a failed run is repeated
 	Attempts int      // the limit of runs in one period, or 0
 	Defaults []string // the flags for which conch cron has other defaults than conch once, unless the job sets them
+	Cell     string   // empty for the default cell
 	// Connection is equal for jobs that reach the cluster with the same settings.
 	Connection string
 }

@@ -120,13 +120,21 @@ func (s *Scheduler) tick() time.Duration {
 	for _, name := range slices.Sorted(maps.Keys(oldJobs)) {
 		oldJobs[name].cancel()
 		s.Warn("%s: removed from the file, and will be reported as late: when no replica has the line any more, run %s",
-			report.Escape(name), shellcmd.Format("conch once rm %s", name))
+			report.Escape(name), removalCommand(oldJobs[name].order.job))
 	}
 	for _, g := range oldGroups {
 		g.store.Close()
 	}
 	s.lastTick = now
 	return time.Until(now.Truncate(tickInterval).Add(tickInterval))
+}
+
+// removalCommand returns the command that retires a job.
+func removalCommand(job *Job) string {
+	if job.Cell == "" {
+		return shellcmd.Format("conch once rm %s", job.Name)
+	}
+	return shellcmd.Format("conch once rm --cell %s %s", job.Cell, job.Name)
 }
 
 func (s *Scheduler) startWorker() *scheduledJob {

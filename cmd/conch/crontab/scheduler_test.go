@@ -95,6 +95,9 @@ func TestRemovedLineIsLoggedWithTheCommandThatRetiresIt(t *testing.T) {
 		r.expectLog("conch once rm 'old job'", 1)
 		c.expectRuns("1s 0 in 10m..10m1s")
 	})
+	if got, want := removalCommand(&Job{Name: "job", Cell: "team"}), "conch once rm --cell team job"; got != want {
+		t.Errorf("in another cell, the command is %q, want %q", got, want)
+	}
 }
 
 func TestMaxRunningLimitsTheCallsOfEachReplica(t *testing.T) {

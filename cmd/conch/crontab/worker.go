@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
@@ -72,7 +73,7 @@ func (w *worker) run(ctx context.Context) {
 			w.hasSlot = true
 		case <-timer.C:
 		}
-		delay, needsSlot := w.step()
+		delay, needsSlot := w.stepOnOwnStack()
 		w.releaseSlot()
 		freeSlot = nil
 		if needsSlot {
@@ -87,6 +88,14 @@ func (w *worker) accept(o order) {
 	if superseded := w.state.assign(o.loadedJob); !superseded.IsZero() {
 		w.warn("not called for %s, because it was still waiting at its next due time", w.formatTime(superseded))
 	}
+}
+
+// stepOnOwnStack calls step in another goroutine. Decoding a record grows a stack, which each idle worker would otherwise keep.
+func (w *worker) stepOnOwnStack() (delay time.Duration, needsSlot bool) {
+	var step sync.WaitGroup
+	step.Go(func() { delay, needsSlot = w.step() })
+	step.Wait()
+	return delay, needsSlot
 }
 
 // step reads the job's record, and starts a call if the job needs one. It returns the time until the next step.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -51,7 +52,9 @@ func startCronOf(t *testing.T, program, dir, name string, flags ...string) *cron
 		r.killAll()
 		t.Logf("the log of %s:\n%s", name, fileText(r.logFile))
 	})
-	r.awaitLog(t, "scheduling")
+	if !slices.Contains(flags, "--quiet") {
+		r.awaitLog(t, "scheduling")
+	}
 	return r
 }
 
@@ -81,6 +84,13 @@ func (r *cronReplica) awaitExit(t *testing.T, code int) {
 	if got := shellStatus(r.cmd.ProcessState); got != code {
 		t.Errorf("conch cron exited with code %d, want %d", got, code)
 	}
+}
+
+// stop asks the replica to stop, and waits until it has.
+func (r *cronReplica) stop(t *testing.T) {
+	t.Helper()
+	must(t, r.cmd.Process.Signal(syscall.SIGTERM))
+	r.awaitExit(t, 0)
 }
 
 // killAll kills the replica and its calls, as the end of a container does.
@@ -168,8 +178,7 @@ WORD = "two words"
 		return strings.Contains(logs, "output of added\n") && strings.Contains(logs, "added: succeeded")
 	})
 
-	must(t, b.cmd.Process.Signal(syscall.SIGTERM))
-	b.awaitExit(t, 0)
+	b.stop(t)
 	must(t, a.cmd.Process.Signal(syscall.SIGTERM))
 	a.awaitLog(t, "stopping when the running jobs have ended")
 	write("finish", "")
@@ -200,8 +209,7 @@ func TestCronWaitsForTheCluster(t *testing.T) {
 	must(t, c.KillAll())
 	must(t, os.WriteFile(filepath.Join(dir, "crontab"), []byte("# conch: late --grace 2d\n"+due+"true\n"), 0o600))
 	patient, stopped := startCron(t, dir, "a", endpointsFlag(c), "--timeout", "1s"), startCron(t, dir, "b", endpointsFlag(c))
-	must(t, stopped.cmd.Process.Signal(syscall.SIGTERM))
-	stopped.awaitExit(t, 0)
+	stopped.stop(t)
 	patient.awaitLog(t, "warning: jobs such as late cannot run until this is resolved")
 	startAll(t, c)
 	patient.awaitLog(t, "late: succeeded")
@@ -246,8 +254,7 @@ func TestCronSurvivesCrashes(t *testing.T) {
 	killLeader()
 	awaitFinished(3)
 	for _, r := range replicas {
-		must(t, r.cmd.Process.Signal(syscall.SIGTERM))
-		r.awaitExit(t, 0)
+		r.stop(t)
 	}
 	want := ""
 	for i := range time.Duration(3) {

@@ -114,8 +114,7 @@ func TestCronQueuesBehindOtherHolders(t *testing.T) {
 	s.awaitWaiters("job", 0)
 	s.write("finish", "")
 	for _, r := range replicas {
-		must(t, r.cmd.Process.Signal(syscall.SIGTERM))
-		r.awaitExit(t, 0)
+		r.stop(t)
 	}
 	if runs := fileText(s.dir, "runs"); runs != "new\n" {
 		t.Errorf("the commands wrote %q, want one run of the new line", runs)

@@ -104,6 +104,20 @@ func TestCronJobsShareAConnectionOnlyIfTheirSettingsAreEqual(t *testing.T) {
 	}
 }
 
+func TestCronKnowsTheCellOfEachJob(t *testing.T) {
+	a, _ := clitest.NewApp(map[string]string{"TZ": "UTC", "CONCH_CELL": "inherited"})
+	a.Global.Cell = "flag"
+	file := &crontabFile{app: a}
+	file.use("# conch: a\n@daily true\nCONCH_CELL=file\n# conch: b\n@daily true\n# conch: c --cell default\n@daily true")
+	var got []string
+	for _, job := range file.jobs {
+		got = append(got, job.Cell)
+	}
+	if want := []string{"flag", "file", ""}; !slices.Equal(got, want) {
+		t.Errorf("the cells are %q, want %q", got, want)
+	}
+}
+
 func TestCronSaysWhichClusterItUses(t *testing.T) {
 	for _, c := range []struct{ flags, text, want string }{
 		{"", "# conch: a", "using the cluster of this machine's node at 127.0.0.1:7654; a replica that uses another cluster runs"},

@@ -31,6 +31,18 @@ func connectionKey(cmd *cobra.Command, job *crontab.Job) string {
 	return fmt.Sprintf("%q", settings)
 }
 
+// cellOfJob returns the name of a job's cell, or "" for the default cell. call has parsed the job's flags and environment.
+func cellOfJob(a, call *app.App, job *crontab.Job) string {
+	cell := a.Global.Cell
+	if _, hasVariable := job.Variable("CONCH_CELL"); hasVariable || app.IsOnCommandLine(call.Cmd, "cell") {
+		cell = call.Global.Cell
+	}
+	if cell == app.DefaultCell {
+		return ""
+	}
+	return cell
+}
+
 // cronConnector connects the scheduler to the cluster in the way that a job's own call would.
 type cronConnector struct {
 	app *app.App

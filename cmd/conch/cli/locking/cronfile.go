@@ -141,6 +141,7 @@ func (f *crontabFile) Resolve(job *crontab.Job) error {
 	options.Name, options.Cmd = job.Name, []string{job.Shell()}
 	err := options.check(call)
 	options.describeJob(call.Cmd, job)
+	job.Cell = cellOfJob(f.app, call, job)
 	return err
 }
 
