@@ -49,6 +49,7 @@ type worker struct {
 
 	holder      uint64        // the token of another call that must end before the next decision, or 0
 	endedHolder uint64        // the token that was last found not to hold the lock; if its run has no recorded end, the run was lost
+	runEnded    time.Time     // when the worker's latest run ended
 	hasSlot     bool          // the worker holds one of the scheduler's slots
 	backoff     time.Duration // the delay after the latest of consecutive failures, or 0
 	reported    string        // the failure that was logged last, so that it is not repeated
@@ -88,6 +89,9 @@ func (w *worker) accept(o order) {
 	if superseded := w.state.assign(o.loadedJob); !superseded.IsZero() {
 		w.warn("not called for %s, because it was still waiting at its next due time", w.formatTime(superseded))
 	}
+	if w.runEnded.After(o.due) { // The due time has waited for this replica's previous run, and not for the cluster.
+		w.state.noteContact()
+	}
 }
 
 // stepOnOwnStack calls step in another goroutine. Decoding a record grows a stack, which each idle worker would otherwise keep.
@@ -109,6 +113,9 @@ func (w *worker) step() (delay time.Duration, needsSlot bool) {
 		return idle, false
 	}
 	defer endTurn()
+	if len(w.orders) > 0 { // The next due time has come while the worker waited for its turn.
+		return idle, false
+	}
 	if failed := w.group.failedAt(); failed.After(queued) { // The outage has kept this worker from its turn.
 		w.noteFailure(failed)
 	}
@@ -212,7 +219,11 @@ func (w *worker) call(endTurn func()) (delay time.Duration) {
 		return idle
 	}
 	w.state.owed, w.backoff = time.Time{}, 0
-	if last.Progress == child.Started && w.state.job.Retry {
+	if last.Progress != child.Started {
+		return idle
+	}
+	w.runEnded = time.Now()
+	if w.state.job.Retry {
 		return ownRetryDelay
 	}
 	return idle

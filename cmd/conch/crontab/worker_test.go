@@ -2,6 +2,7 @@ package crontab
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -222,6 +223,33 @@ func TestRunWaitsForThePreviousRun(t *testing.T) {
 		c.expectCalls(2)
 		for _, r := range c.replicas {
 			r.expectLog("not called", 0)
+		}
+	})
+}
+
+func TestOutageAtTheEndOfAnOverlongRunDropsNoRun(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		c.startReplica("a", line("job --grace=1m", "10,20 0 * * *", "15m 0"), 0)
+		c.advanceTo("24m55s")
+		c.set(func() { c.readErr = sdk.ErrUnreachable })
+		c.advanceTo("25m10s")
+		c.set(func() { c.readErr = nil })
+		c.advanceTo("1h")
+		c.expectRuns("15m 0 in 10m..10m1s", "15m 0 in 25m10s..25m11s")
+	})
+}
+
+func TestOverloadedReplicaLogsEachDueTimeThatItMisses(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		const jobs = 100
+		r := c.startReplica("a", strings.ReplaceAll(nightlyJobs(jobs, "", "1s 0"), nightly, "10,11 0 * * *"), 0)
+		c.advanceTo("9m")
+		c.set(func() { c.latency = 500 * time.Millisecond })
+		c.advanceTo("30m")
+		missed := 2*jobs - len(c.runs)
+		logged := strings.Count(strings.Join(r.log, "\n"), "not called for 00:10:00, because it was still waiting")
+		if logged == 0 || logged < missed-minStarting { // A call that is starting at 00:11 counts for that due time.
+			c.t.Errorf("%d due times had no run, and %d were logged", missed, logged)
 		}
 	})
 }
