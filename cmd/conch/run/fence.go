@@ -13,13 +13,16 @@ import (
 // exitNotStarted is the shell's exit code for a command that exists, but could not be started.
 const exitNotStarted = 126
 
+// FenceError means that the command was not started, because --fence failed. It is printed even with --quiet.
+type FenceError struct{ error }
+
 // checkFenceConfig makes invalid connection settings of --fence fail before conch waits for the lock, or uses up a job's period.
 func (t *Request) checkFenceConfig(a *Program) error {
 	if !t.Fence {
 		return nil
 	}
 	if err := pgfence.CheckConfig(a.Getenv); err != nil {
-		return exitWith(exitNotStarted, fmt.Errorf("--fence: %w", err))
+		return exitWith(exitNotStarted, FenceError{fmt.Errorf("--fence: %w", err)})
 	}
 	return nil
 }
@@ -54,7 +57,7 @@ func (s *holder) advanceFence() (env []string, err error) {
 		if s.stderrCopy != nil {
 			fmt.Fprintln(s.stderrCopy, "conch:", report.SingleLine(text))
 		}
-		err = exitWith(exitNotStarted, errors.New(text))
+		err = exitWith(exitNotStarted, FenceError{errors.New(text)})
 	}
 	if s.request.AtLeast > 0 {
 		s.discard(s.tenure)

@@ -109,7 +109,8 @@ func (a *App) PrintError(err error, path string) {
 		if isUsage {
 			f.Code = "USAGE"
 		}
-		f.Definite = f.Definite || isUsage || errors.As(err, new(*child.StartError)) // the command had no effect
+		notStarted := errors.As(err, new(*child.StartError)) || errors.As(err, new(run.FenceError))
+		f.Definite = f.Definite || isUsage || notStarted // the command had no effect
 		_ = p.WriteJSON(f)
 		return
 	}
@@ -144,7 +145,7 @@ func ignoresQuiet(err error) bool {
 	var start *child.StartError
 	var skew *once.ClockSkewError
 	return errors.As(err, &wrong) || errors.As(err, &start) || errors.As(err, &skew) ||
-		errors.As(err, new(run.OuterHolderError)) || errors.Is(err, sdk.ErrInvalid)
+		errors.As(err, new(run.OuterHolderError)) || errors.As(err, new(run.FenceError)) || errors.Is(err, sdk.ErrInvalid)
 }
 
 // Printer returns a Printer that writes to out in the format selected by --output.

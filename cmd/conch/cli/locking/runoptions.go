@@ -2,12 +2,14 @@ package locking
 
 import (
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/child"
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/pgfence"
 	"github.com/conch-lock/conch/cmd/conch/run"
 	"github.com/conch-lock/conch/internal/shellcmd"
@@ -66,6 +68,8 @@ type runOptions struct {
 	labels    []string // the values of --label
 	showArgs  bool
 	leftovers string
+
+	isFenceInvalid bool // --fence has a value other than true or false
 }
 
 // addFlags registers the shared flags. held is the noun for their help texts: "lock" or "leadership".
@@ -83,11 +87,20 @@ func (r *runOptions) addFlags(c *cobra.Command, held string) {
 	app.NormalizeWith(f, app.NormalizeKeyword, "leftovers")
 	f.BoolVar(&r.Fence, "fence", false,
 		"make PostgreSQL reject the writes of CMD once the "+held+" has a new holder (see conch fence sql --help)")
+	app.NormalizeWith(f, r.normalizeFence, "fence")
 	f.Var(&r.Contention, "on-contention", "send this `SIGNAL` (such as USR1 or TERM) to CMD when another client waits for the "+held)
 	f.StringVar(&r.WatchFile, "watch-file", "", "treat CMD as hung, and stop it, if `FILE` is not modified within --stale")
 	f.DurationVar(&r.StaleAfter, "stale", defaultStale, "maximum time between modifications of --watch-file")
 	f.Var(&r.LockDelay, "lock-delay",
 		"how long the cluster waits before it reassigns a lost "+held+", at most 1h (default: --kill-after plus 0.5s; 0s without CMD)")
+}
+
+// normalizeFence reads the value of --fence. It leaves the error to check, because the flag parser would quote the value, which may be
+// a URL with a password.
+func (r *runOptions) normalizeFence(text string) (string, error) {
+	isOn, err := config.ParseBool(text)
+	r.isFenceInvalid = err != nil
+	return strconv.FormatBool(isOn), nil
 }
 
 // check validates the shared flags without contacting the cluster.
@@ -96,6 +109,8 @@ func (r *runOptions) check() error {
 		return err
 	}
 	switch {
+	case r.isFenceInvalid:
+		return app.UsageErrorf("--fence and CONCH_FENCE must be true or false: put the database's URL into CONCH_FENCE_URL")
 	case r.Wait < 0:
 		return app.UsageErrorf("--wait must not be negative, got %v", r.Wait)
 	case r.Try && r.HasWait:
