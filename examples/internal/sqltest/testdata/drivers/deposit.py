@@ -1,0 +1,60 @@
+"""Usage: deposit.py DRIVER URL AMOUNT [KEYWORD=VALUE]. Reads the balance, waits for a line of input, and writes the sum.
+
+The optional argument is passed to the driver's connect function.
+"""
+
+import asyncio
+import sys
+from urllib.parse import urlsplit
+
+
+def cursor_runner(cursor):
+    def run(statement):
+        cursor.execute(statement)
+        return cursor.fetchall() if cursor.description else None
+
+    return run
+
+
+def connect_psycopg(url, keywords):
+    import psycopg
+
+    return cursor_runner(psycopg.connect(url, autocommit=True, **keywords).cursor())
+
+
+def connect_django(url, keywords):
+    from django.conf import settings
+    from django.db import connection
+
+    parts = urlsplit(url)
+    database = {"HOST": parts.hostname, "PORT": parts.port, "USER": parts.username, "NAME": parts.path[1:], "OPTIONS": keywords}
+    settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", **database}})
+    return cursor_runner(connection.cursor())
+
+
+def connect_asyncpg(url, keywords):
+    import asyncpg
+
+    loop = asyncio.new_event_loop()
+    # PgBouncer's transaction mode needs a client without named prepared statements.
+    db = loop.run_until_complete(asyncpg.connect(url, statement_cache_size=0, **keywords))
+    return lambda statement: loop.run_until_complete(db.fetch(statement))
+
+
+def connect_pg8000(url, keywords):
+    import pg8000.native
+
+    parts = urlsplit(url)
+    return pg8000.native.Connection(parts.username, host=parts.hostname, port=parts.port, database=parts.path[1:], **keywords).run
+
+
+def main(driver, url, amount, *keywords):
+    connect = {"psycopg": connect_psycopg, "django": connect_django, "asyncpg": connect_asyncpg, "pg8000": connect_pg8000}[driver]
+    run = connect(url, dict(keyword.split("=", 1) for keyword in keywords))
+    balance = run("SELECT balance FROM account")[0][0]
+    print("read", balance, flush=True)
+    sys.stdin.readline()
+    run(f"UPDATE account SET balance = {balance + int(amount)}")
+
+
+main(*sys.argv[1:])
