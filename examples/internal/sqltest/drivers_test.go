@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/testcache"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -111,6 +112,7 @@ func requireNodeModules(t *testing.T, _ string) {
 }
 
 func buildGoClient(t *testing.T, dir string) {
+	testcache.Disable()
 	mustSucceed(t, exec.Command("go", "build", "-o", dir, "./godeposit"))
 }
 

@@ -157,8 +157,10 @@ func (b bank) securedURL() string { return postgresURL("secured:"+securedPasswor
 
 func testTLS(t *testing.T, b bank) {
 	verified := b.securedURL() + "?sslmode=verify-full&sslrootcert=" + b.rig.certificate
-	b.with("PGPORT="+freePort(t), "DATABASE_URL="+verified).expect(t, `conch lock deposits --fence -- `+psqlAddOne+` "$DATABASE_URL"`, 0, "")
-	b.with("PGUSER=secured", "PGPASSWORD="+securedPassword, "PGSSLMODE=verify-full", "PGSSLROOTCERT="+b.rig.certificate).
+	b.with("PGPORT="+freePort(t), "DATABASE_URL="+verified).
+		expect(t, `conch lock deposits --fence -- `+psqlAddOne+` "$DATABASE_URL"`, 0, "")
+	requireNoError(t, os.WriteFile(filepath.Join(b.dir, ".pgpass"), []byte("*:*:*:secured:"+securedPassword+"\n"), 0o600))
+	b.with("PGUSER=secured", "HOME="+b.dir, "PGSSLMODE=verify-full", "PGSSLROOTCERT="+b.rig.certificate).
 		expect(t, "conch lock deposits --fence -- "+psqlAddOne, 0, "")
 	b.wantBalance(t, 102)
 	for url, want := range map[string]string{
