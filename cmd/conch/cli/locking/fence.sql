@@ -316,7 +316,8 @@ DO $install$ BEGIN
     passed text[] := nullif(current_setting('conch.passed', true), '');
     entry text := setting || ' ' || TG_ARGV[0];
     tokens bigint[];
-    fence record;
+    holder_token bigint;
+    resource_name text;
     unused text; -- An assignment is faster than PERFORM.
   BEGIN
     IF entry = ANY (passed) THEN
@@ -325,7 +326,7 @@ DO $install$ BEGIN
       RAISE 'fence: "%": a write to % needs the setting conch.token', TG_ARGV[0], TG_TABLE_NAME
         USING ERRCODE = 'ZC003', HINT = 'Run the program under its lock with --fence. If you did, its driver does not send the token: '
           'pass $PGAPPNAME as the application name of the connection.';
-    ELSIF setting !~ '^[0-9]{1,19}(,[0-9]{1,19})*$' THEN
+    ELSIF setting !~ '^[0-9]+(,[0-9]+)*$' THEN
       RAISE 'fence: "%": conch.token is "%": must be a fencing token', TG_ARGV[0], setting USING ERRCODE = 'ZC004';
     ELSIF length(setting) >= 19 AND 9223372036854775807 < ANY (string_to_array(setting, ',')::numeric[]) THEN
       RAISE 'fence: "%": conch.token is "%": must be a fencing token below 2^63', TG_ARGV[0], setting USING ERRCODE = 'ZC004';
@@ -334,14 +335,17 @@ DO $install$ BEGIN
     IF cardinality(tokens) = 1 AND TG_ARGV[0] NOT LIKE '%/*' THEN
       unused := conch_fence_check(TG_ARGV[0], tokens[1]);
     ELSE
-      -- A cell never issues a token twice, so a token identifies its fence.
-      SELECT resource, token INTO fence FROM conch_fence
-      WHERE token = ANY (tokens) AND TG_ARGV[0] IN (resource, conch_fence_wildcard(resource));
-      IF NOT FOUND THEN
+      -- A cell never issues a token twice, so a token identifies its fence. A query with ANY would be planned for every call.
+      FOREACH holder_token IN ARRAY tokens LOOP
+        SELECT resource INTO resource_name FROM conch_fence
+        WHERE token = holder_token AND TG_ARGV[0] IN (resource, conch_fence_wildcard(resource));
+        EXIT WHEN FOUND;
+      END LOOP;
+      IF resource_name IS NULL THEN
         RAISE 'fence: "%": token % is stale, or belongs to another lock', TG_ARGV[0], setting
           USING ERRCODE = 'ZC001', HINT = 'Stop, and acquire the lock of this table with --fence.';
       END IF;
-      unused := conch_fence_check(fence.resource, fence.token);
+      unused := conch_fence_check(resource_name, holder_token);
     END IF;
     unused := set_config('conch.passed', array_append(passed, entry)::text, true);
     RETURN NULL;
