@@ -100,7 +100,7 @@ func (postgres) isConflict(err error) bool {
 	return slices.Contains([]string{lockNotAvailable, serializationFailure, deadlockDetected, adminShutdown, fenceBlocked}, sqlState(err))
 }
 
-// postgresProcedure is the dialect of PostgreSQL that calls conch_fence_advance. A busy stale holder cannot delay that procedure.
+// postgresProcedure is the dialect of PostgreSQL that calls conch_fence_advance.
 type postgresProcedure struct{ postgres }
 
 func (postgresProcedure) raise(ctx context.Context, db *sql.DB, resource string, token sdk.Token) error {
