@@ -28,7 +28,8 @@ func BenchmarkTakeover(b *testing.B) {
 	} {
 		for _, hold := range []time.Duration{100 * time.Millisecond, 2 * time.Second} {
 			b.Run(fmt.Sprintf("%s/%v", version.name, hold), func(b *testing.B) {
-				r := newRace(b, server, version.script, raceConfig{advance: advanceBySQL, isolation: "READ COMMITTED", writers: 40, hold: hold})
+				config := raceConfig{advance: advanceBySQL, isolation: "READ COMMITTED", writers: 40, hold: hold}
+				r := newRace(b, server, version.script, config)
 				r.startWriters()
 				timeouts := 0
 				for b.Loop() {
@@ -84,7 +85,8 @@ func BenchmarkWriteOverhead(b *testing.B) {
 	}
 	for _, workload := range []struct{ name, afterWrite string }{{"first write", "COMMIT;"}, {"later write", ""}} {
 		b.Run(workload.name, func(b *testing.B) {
-			loop := fmt.Sprintf("DO $$ BEGIN FOR i IN 1..%d LOOP INSERT INTO orders VALUES (i); %s END LOOP; END $$", writes, workload.afterWrite)
+			loop := fmt.Sprintf("DO $$ BEGIN FOR i IN 1..%d LOOP INSERT INTO orders VALUES (i); %s END LOOP; END $$",
+				writes, workload.afterWrite)
 			measureMicros := func(db *sql.DB) float64 {
 				before := backendCPU(b, db)
 				execAll(b, db, loop)

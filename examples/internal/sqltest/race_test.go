@@ -278,14 +278,15 @@ func TestTakeoverRaceFindsPlantedBugs(t *testing.T) {
 	server := startPostgres(t)
 	script := server.fenceScript(t)
 	const maxTakeovers = 100
+	const isReadCommitted = "current_setting('transaction_isolation') = 'read committed'"
 	for _, bug := range []struct {
 		name, original, planted, isolation string
 		admitsLate                         bool // whether the symptom is a late check instead of a lost update
 	}{
 		{"no shared lock", "pg_advisory_xact_lock_shared(", "abs(", "READ COMMITTED", false},
 		{"no wait for checked transactions", "pg_advisory_xact_lock(", "abs(", "READ COMMITTED", false},
-		{"no test of a repeatable snapshot", "current_setting('transaction_isolation') = 'read committed'", "true", "REPEATABLE READ", false},
-		{"no test of a serializable snapshot", "current_setting('transaction_isolation') = 'read committed'", "true", "SERIALIZABLE", false},
+		{"no test of a repeatable snapshot", isReadCommitted, "true", "REPEATABLE READ", false},
+		{"no test of a serializable snapshot", isReadCommitted, "true", "SERIALIZABLE", false},
 		{"a check outlives its transaction", "entry)::text, true)", "entry)::text, false)", "READ COMMITTED", false},
 		{"no announcement", "greatest(token, next) INTO stored", "token INTO stored", "READ COMMITTED", true},
 	} {

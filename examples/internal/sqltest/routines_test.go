@@ -143,7 +143,7 @@ func followHint(t *testing.T, db *sql.DB, statement, code string) string {
 }
 
 func TestErrorsSayWhatToDo(t *testing.T) {
-	tier.Require(t, tier.CI, "it starts a server")
+	tier.Require(t, tier.Full, "it starts its own server")
 	t.Parallel()
 	server := startPostgres(t)
 	database := server.newDatabase(t)
