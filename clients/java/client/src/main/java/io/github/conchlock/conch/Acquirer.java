@@ -52,11 +52,11 @@ final class Acquirer {
           throw withdraw(claim) ? e : withLeftBehind(claim, e);
         }
         Core.LOG.log(Level.INFO, e.getMessage() + "; requesting \"" + claim.spec.name() + "\" again when the cluster is back");
-      } catch (Exception interrupt) {
+      } catch (Exception | Error failure) {
         if (!withdraw(claim)) {
           Core.LOG.log(Level.WARNING, claim.spec.describeLeftBehind());
         }
-        throw interrupt;
+        throw failure;
       }
     }
   }

@@ -1,6 +1,7 @@
 package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.ClaimItem;
+import io.github.conchlock.conch.internal.api.Mode;
 import io.github.conchlock.conch.internal.api.Request;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
@@ -38,6 +39,11 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
 
   boolean isElection() {
     return template.hasCampaign();
+  }
+
+  /** Reports whether the cluster may grant this request to several callers at once. */
+  boolean admitsSeveralHolders() {
+    return template.getAcquire().getAny() || template.getAcquire().getItems(0).getMode() != Mode.EXCLUSIVE;
   }
 
   long atLeastMillis() {

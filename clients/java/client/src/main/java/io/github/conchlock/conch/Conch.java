@@ -22,6 +22,9 @@ import java.util.Optional;
  *
  * <p>A call throws {@link ConchException} if the cluster rejects it, if no node responds for 5 s, or if the cluster has no leader for
  * 30 s. A queued lock request without a time limit outlasts any outage. An interrupt ends a wait, and withdraws its request.
+ *
+ * <p>Any thread may wait, including a virtual thread. A ForkJoinPool replaces a thread that waits for the cluster, up to the pool's limit
+ * of threads. Beyond that limit, the pool's other tasks stay queued until a wait ends.
  */
 public final class Conch implements AutoCloseable {
   private static final int MAX_OPERATOR_LENGTH = 128;
@@ -133,7 +136,10 @@ public final class Conch implements AutoCloseable {
     return newLock(name, LockOptions.DEFAULTS);
   }
 
-  /** Returns a reentrant {@link java.util.concurrent.locks.Lock} with options, of which maxWait is ignored. It sends no request. */
+  /**
+   * Returns a reentrant {@link java.util.concurrent.locks.Lock} with options, of which maxWait is ignored. It admits as many threads at
+   * once as the options shared, permits and or allow. It sends no request.
+   */
   public FencedLock newLock(String name, LockOptions options) {
     return new FencedLock(core, options.toSpec(name));
   }

@@ -13,6 +13,11 @@ public class ConchException extends RuntimeException {
   /** The error as the node sent it; null if the error arose in the client. */
   final transient io.github.conchlock.conch.internal.api.Error details;
 
+  /** Creates an exception with a {@link #code} such as {@code UNAVAILABLE}, for example for a mock. */
+  public ConchException(String code, String description) {
+    this(code, description, null);
+  }
+
   ConchException(String code, String description, io.github.conchlock.conch.internal.api.Error details) {
     super(description + " (" + code + ")");
     this.code = code;

@@ -2,26 +2,56 @@ package io.github.conchlock.conch;
 
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
-import java.util.concurrent.Phaser;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ForkJoinPool;
+import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.TimeoutException;
 
-/** Waits for futures that fail only with a ConchException, and rethrows that exception with the caller's stack trace. */
+/**
+ * Waits for futures that fail only with a ConchException, and rethrows that exception with the caller's stack trace. The future's own
+ * methods are not safe in a ForkJoinPool: they run other tasks on the waiting thread, and so inside the locks that the thread holds, and
+ * they throw when the pool is at its limit of threads.
+ */
 final class Futures {
+  /** A wait for a latch until a deadline of {@link Clock}. */
+  private record Wait(CountDownLatch done, long deadline) implements ForkJoinPool.ManagedBlocker {
+    @Override
+    public boolean isReleasable() {
+      return done.getCount() == 0;
+    }
+
+    @Override
+    public boolean block() throws InterruptedException {
+      done.await(deadline - Clock.now(), TimeUnit.MILLISECONDS);
+      return true;
+    }
+
+    /** Is block, but a ForkJoinPool replaces the waiting thread if it can, because the holder may depend on a queued task. */
+    void blockManaged() throws InterruptedException {
+      try {
+        ForkJoinPool.managedBlock(this);
+      } catch (RejectedExecutionException | OutOfMemoryError noSpareThread) {
+        block();
+      }
+    }
+  }
+
   private Futures() {}
 
   static <T> T await(CompletableFuture<T> future) throws InterruptedException {
-    awaitDone(future, Clock.NEVER);
-    return resultOf(future);
+    return await(future, Clock.NEVER, () -> { });
   }
 
   /** Is await, but runs check on this thread at each interval. An exception of check ends the wait. */
   static <T> T await(CompletableFuture<T> future, long intervalMillis, Runnable check) throws InterruptedException {
-    Phaser done = completionOf(future);
-    while (!awaitAdvance(done, intervalMillis)) {
+    CountDownLatch done = completionOf(future);
+    while (true) {
+      new Wait(done, Clock.now() + intervalMillis).blockManaged();
+      if (future.isDone()) {
+        return resultOf(future);
+      }
       check.run();
     }
-    return resultOf(future);
   }
 
   /** Is await, but ignores interrupts, and keeps the interrupt flag. */
@@ -30,37 +60,19 @@ final class Futures {
     return resultOf(future);
   }
 
-  /**
-   * Waits until the future is done, or for the timeout. Reports whether the future is done. In the common pool, the future's own methods
-   * would run other tasks of the application on this thread, and so inside the locks that the thread holds.
-   */
-  private static boolean awaitDone(CompletableFuture<?> future, long timeoutMillis) throws InterruptedException {
-    return awaitAdvance(completionOf(future), timeoutMillis);
-  }
-
-  private static Phaser completionOf(CompletableFuture<?> future) {
-    Phaser done = new Phaser(1); // Unlike a latch, a phaser lets a pool replace the waiting thread.
-    future.whenComplete((result, error) -> done.arrive());
-    return done;
-  }
-
-  private static boolean awaitAdvance(Phaser done, long timeoutMillis) throws InterruptedException {
-    try {
-      done.awaitAdvanceInterruptibly(0, timeoutMillis, TimeUnit.MILLISECONDS);
-      return true;
-    } catch (TimeoutException e) {
-      return false;
-    }
-  }
-
-  /** Is awaitDone, but ignores interrupts, and keeps the interrupt flag. */
+  /** Waits until the future is done, or for the timeout, and reports whether it is done. It ignores interrupts, and keeps the flag. */
   static boolean joinDone(CompletableFuture<?> future, long timeoutMillis) {
-    long deadline = Clock.now() + timeoutMillis;
+    Wait wait = new Wait(completionOf(future), Clock.now() + timeoutMillis);
     boolean interrupted = false;
     try {
       while (true) {
         try {
-          return awaitDone(future, deadline - Clock.now());
+          if (interrupted) {
+            wait.block(); // A pool that is stopping interrupts every managed wait at once.
+          } else {
+            wait.blockManaged();
+          }
+          return future.isDone();
         } catch (InterruptedException e) {
           interrupted = true;
         }
@@ -70,6 +82,12 @@ final class Futures {
         Thread.currentThread().interrupt();
       }
     }
+  }
+
+  private static CountDownLatch completionOf(CompletableFuture<?> future) {
+    CountDownLatch done = new CountDownLatch(1);
+    future.whenComplete((result, error) -> done.countDown());
+    return done;
   }
 
   private static <T> T resultOf(CompletableFuture<T> done) {

@@ -4,7 +4,8 @@ package io.github.conchlock.conch;
 public final class LockLostException extends ConchException {
   private static final long serialVersionUID = 1;
 
-  LockLostException(String code, String description) {
+  /** Creates an exception with a {@link #code} such as {@code SESSION_OVER}, for example for a mock. */
+  public LockLostException(String code, String description) {
     super(code, description, null);
   }
 

@@ -6,6 +6,16 @@ import java.util.Map;
 public final class NotGrantedException extends ConchException {
   private static final long serialVersionUID = 1;
 
+  /** Creates an exception without the holder's labels, for example for a mock. */
+  public NotGrantedException(String code, String description) {
+    super(code, description);
+  }
+
+  /** Creates an exception with the holder's labels, for example for a mock. */
+  public NotGrantedException(String code, String description, Map<String, String> holderLabels) {
+    super(code, description, io.github.conchlock.conch.internal.api.Error.newBuilder().putAllHolderLabels(holderLabels).build());
+  }
+
   NotGrantedException(String code, String description, io.github.conchlock.conch.internal.api.Error details) {
     super(code, description, details);
   }

@@ -115,9 +115,13 @@ abstract class ClusterFixture {
   }
 
   static void awaitWaiters(String lock, int count) throws Exception {
+    TestNode.await(() -> count == countWaiters(lock));
+  }
+
+  static int countWaiters(String lock) throws InterruptedException {
     Request.Builder list = Request.newBuilder().setListLocks(ListLocksRequest.newBuilder().setPrefix(lock));
-    TestNode.await(() -> count == ask(list).getListLocks().getLocksList().stream().filter(info -> info.getName().equals(lock))
-        .mapToInt(info -> info.getWaiterCount()).sum());
+    return ask(list).getListLocks().getLocksList().stream().filter(info -> info.getName().equals(lock))
+        .mapToInt(info -> info.getWaiterCount()).sum();
   }
 
   static void breakLock(Lease lease) throws InterruptedException {

@@ -2,12 +2,16 @@ package io.github.conchlock.conch;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** The contract of Lock. */
 class FencedLockTest extends ClusterFixture {
@@ -56,6 +60,37 @@ class FencedLockTest extends ClusterFixture {
     assertFalse(lock.isHeldByCurrentThread());
     TestNode.await(() -> isFree(name));
     assertThrows(UnsupportedOperationException.class, lock::newCondition);
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"shared", "permits", "or"})
+  void threadsHoldTogetherAsTheOptionAllows(String option) throws Exception {
+    LockOptions.Builder options = LockOptions.builder().ttl(HOUR);
+    FencedLock lock = conch.newLock(name, (switch (option) {
+      case "shared" -> options.shared();
+      case "permits" -> options.permits(2, 5);
+      default -> options.or(name + "b");
+    }).build());
+    lock.lock();
+    CompletableFuture<Long> secondToken = new CompletableFuture<>();
+    CompletableFuture<Void> finish = new CompletableFuture<>();
+    Background<Boolean> second = start(() -> {
+      lock.lock();
+      secondToken.complete(lock.token());
+      finish.get();
+      lock.unlock();
+      return true;
+    });
+    assertNotEquals(lock.token(), secondToken.get(), "each thread has its own lease");
+    assertEquals(option.equals("shared"), start(lock::tryLock).get(), "whether a third thread is admitted");
+    assertTrue(lock.tryLock(), "reentering needs no further permit");
+    start(lock::token).failure(IllegalMonitorStateException.class);
+    finish.complete(null);
+    second.get();
+    lock.unlock();
+    assertTrue(lock.isHeldByCurrentThread(), "the other thread's unlock leaves this thread's hold alone");
+    lock.unlock();
+    assertThrows(IllegalMonitorStateException.class, lock::unlock);
   }
 
   @Test
