@@ -16,7 +16,7 @@ var javaModules = []struct{ dir, artifact string }{
 	{".", "conch-parent"}, {"client", "conch-client"}, {"shedlock", "conch-shedlock"}, {"spring-integration", "conch-spring-integration"},
 }
 
-// buildJavaClient makes the jars of the Java client, with their sources and POMs.
+// buildJavaClient makes the jars of the Java client, with their sources, Javadoc and POMs.
 func buildJavaClient(r *artifacts, source string) error {
 	root := filepath.Join(source, "clients", "java")
 	for _, module := range javaModules {
@@ -25,13 +25,13 @@ func buildJavaClient(r *artifacts, source string) error {
 			return err
 		}
 	}
-	cmd := exec.Command("mvn", "-B", "-q", "-DskipTests", "package")
+	cmd := exec.Command("mvn", "-B", "-q", "-DskipTests", "-Pjavadoc", "package")
 	cmd.Dir = root
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("mvn package: %w\n%s", err, bytes.TrimSpace(out))
 	}
 	for _, module := range javaModules[1:] {
-		for _, suffix := range []string{".pom", ".jar", "-sources.jar"} {
+		for _, suffix := range []string{".pom", ".jar", "-sources.jar", "-javadoc.jar"} {
 			name := module.artifact + "-" + r.version + suffix
 			r.addName(name)
 			if err := copyFile(filepath.Join(root, module.dir, "target", module.artifact+suffix), filepath.Join(r.out, name)); err != nil {

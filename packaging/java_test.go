@@ -18,7 +18,7 @@ func TestJavaPackages(t *testing.T) {
 	r, source := &artifacts{out: t.TempDir(), version: "9.0.0-rc.1"}, t.TempDir()
 	must(t, copySources(source))
 	must(t, buildJavaClient(r, source))
-	for _, suffix := range []string{".pom", ".jar", "-sources.jar"} {
+	for _, suffix := range []string{".pom", ".jar", "-sources.jar", "-javadoc.jar"} {
 		if name := "conch-client-9.0.0-rc.1" + suffix; !slices.Contains(r.names, name) {
 			t.Errorf("%s is not among %q", name, r.names)
 		}
@@ -37,11 +37,17 @@ func TestJavaPackages(t *testing.T) {
 			t.Errorf("the jar has the class %s", file.Name)
 		}
 	}
-	for _, name := range []string{
-		"io/github/conchlock/conch/internal/protobuf/ByteString.class", "META-INF/LICENSE-protobuf", "module-info.class",
-	} {
+	for _, name := range []string{"io/github/conchlock/conch/internal/api/Request.class", "META-INF/LICENSE", "module-info.class"} {
 		if !slices.ContainsFunc(jar.File, func(file *zip.File) bool { return file.Name == name }) {
 			t.Errorf("the jar lacks %s", name)
+		}
+	}
+	javadoc, err := zip.OpenReader(filepath.Join(r.out, "conch-client-9.0.0-rc.1-javadoc.jar"))
+	must(t, err)
+	defer javadoc.Close()
+	for page, want := range map[string]bool{"/conch/FencedLock.html": true, "/internal/api/Request.html": false} {
+		if got := slices.ContainsFunc(javadoc.File, func(file *zip.File) bool { return strings.HasSuffix(file.Name, page) }); got != want {
+			t.Errorf("the Javadoc has the page %s: %t, want %t", page, got, want)
 		}
 	}
 }

@@ -150,8 +150,8 @@ conch lock first -- conch locks show first`)
 // TestSums: the files are whole, and the signature is by the key that the variable named.
 func TestSums(t *testing.T) {
 	dir := buildTestRelease(t)
-	if out := runBash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 21 {
-		t.Errorf("want the sums of 21 files, 9 of them for Java:\n%s", out)
+	if out := runBash(t, dir, "sha256sum --check SHA256SUMS"); strings.Count(out, ": OK") != 24 {
+		t.Errorf("want the sums of 24 files, 12 of them for Java:\n%s", out)
 	}
 	open := func(name string) *os.File {
 		t.Helper()

@@ -12,64 +12,67 @@
 
   <properties>
     <module.name>io.github.conchlock.conch</module.name>
-    <protobuf.version>4.36.2</protobuf.version>
+    <javadoc.checks>all,-missing</javadoc.checks>
+    <messages.directory>${project.build.directory}/generated-sources/messages</messages.directory>
   </properties>
-
-  <dependencies>
-    <!-- The jar contains a relocated copy. "optional" keeps the original out of the other modules. -->
-    <dependency>
-      <groupId>com.google.protobuf</groupId>
-      <artifactId>protobuf-javalite</artifactId>
-      <version>${protobuf.version}</version>
-      <optional>true</optional>
-    </dependency>
-  </dependencies>
 
   <build>
     <plugins>
-      <!-- Adds the Java options to a copy of the protocol. In Java, the fields state and state_bytes would have the same getter. -->
+      <!-- Generates the classes of the messages from the protocol. -->
       <plugin>
         <artifactId>maven-antrun-plugin</artifactId>
         <version>3.1.0</version>
         <executions>
           <execution>
-            <phase>initialize</phase>
+            <phase>generate-sources</phase>
             <goals>
               <goal>run</goal>
             </goals>
             <configuration>
               <target>
-                <copy file="${project.basedir}/../../../api/conch.proto" todir="${project.build.directory}/proto" encoding="UTF-8">
-                  <filterchain>
-                    <replacestring from=" state_bytes =" to=" state_size ="/>
-                    <replacestring from="option go_package"
-                        to='option java_multiple_files = true; option java_package = "${module.name}.internal.api"; option go_package'/>
-                  </filterchain>
-                </copy>
+                <exec executable="${java.home}/bin/java" dir="${project.basedir}" failonerror="true">
+                  <arg line="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC src/generator/Generator.java"/>
+                  <arg line="../../../api/conch.proto src/generator/operations.txt"/>
+                  <arg value="${messages.directory}"/>
+                </exec>
               </target>
             </configuration>
           </execution>
         </executions>
       </plugin>
       <plugin>
-        <groupId>io.github.ascopes</groupId>
-        <artifactId>protobuf-maven-plugin</artifactId>
-        <version>3.10.3</version>
-        <configuration>
-          <protocVersion>${protobuf.version}</protocVersion>
-          <liteOnly>true</liteOnly>
-          <ignoreProjectDependencies>true</ignoreProjectDependencies>
-          <sourceDirectories>
-            <sourceDirectory>${project.build.directory}/proto</sourceDirectory>
-          </sourceDirectories>
-        </configuration>
+        <groupId>org.codehaus.mojo</groupId>
+        <artifactId>build-helper-maven-plugin</artifactId>
+        <version>3.6.1</version>
         <executions>
           <execution>
             <goals>
-              <goal>generate</goal>
+              <goal>add-source</goal>
             </goals>
+            <configuration>
+              <sources>
+                <source>${messages.directory}</source>
+              </sources>
+            </configuration>
           </execution>
         </executions>
+      </plugin>
+      <!-- The tests run on the class path, as most applications do. -->
+      <plugin>
+        <artifactId>maven-surefire-plugin</artifactId>
+        <configuration>
+          <useModulePath>false</useModulePath>
+        </configuration>
+      </plugin>
+      <plugin>
+        <artifactId>maven-checkstyle-plugin</artifactId>
+        <configuration>
+          <sourceDirectories combine.children="append">
+            <sourceDirectory>${project.basedir}/src/generator</sourceDirectory>
+          </sourceDirectories>
+          <!-- Checkstyle cannot parse a module declaration. -->
+          <excludes>module-info.java</excludes>
+        </configuration>
       </plugin>
       <plugin>
         <groupId>org.codehaus.mojo</groupId>
@@ -87,60 +90,6 @@
           <execution>
             <goals>
               <goal>test-jar</goal>
-            </goals>
-          </execution>
-        </executions>
-      </plugin>
-      <plugin>
-        <artifactId>maven-shade-plugin</artifactId>
-        <version>3.6.1</version>
-        <configuration>
-          <createDependencyReducedPom>false</createDependencyReducedPom>
-          <relocations>
-            <relocation>
-              <pattern>com.google.protobuf</pattern>
-              <shadedPattern>io.github.conchlock.conch.internal.protobuf</shadedPattern>
-            </relocation>
-          </relocations>
-          <filters>
-            <filter>
-              <artifact>com.google.protobuf:*</artifact>
-              <includes>
-                <include>com/google/protobuf/**/*.class</include>
-              </includes>
-            </filter>
-          </filters>
-        </configuration>
-        <executions>
-          <execution>
-            <goals>
-              <goal>shade</goal>
-            </goals>
-          </execution>
-        </executions>
-      </plugin>
-      <!-- Protobuf needs jdk.unsupported, which an automatic module cannot require. Shading would drop the descriptor, so it comes last. -->
-      <plugin>
-        <groupId>org.moditect</groupId>
-        <artifactId>moditect-maven-plugin</artifactId>
-        <version>1.2.2.Final</version>
-        <configuration>
-          <overwriteExistingFiles>true</overwriteExistingFiles>
-          <module>
-            <moduleInfoSource>
-              module ${module.name} {
-                requires java.logging;
-                requires jdk.unsupported;
-                exports ${module.name};
-              }
-            </moduleInfoSource>
-          </module>
-        </configuration>
-        <executions>
-          <execution>
-            <phase>package</phase>
-            <goals>
-              <goal>add-module-info</goal>
             </goals>
           </execution>
         </executions>

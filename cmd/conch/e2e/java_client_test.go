@@ -71,6 +71,27 @@ func TestJavaWithReleasedNodes(t *testing.T) {
 	}
 }
 
+// TestJavaOnNewJDK runs the JUnit tests of the client on a current JDK that denies sun.misc.Unsafe, and has virtual threads.
+func TestJavaOnNewJDK(t *testing.T) {
+	tier.Require(t, tier.Full, "runs the tests of the Java client again")
+	requireJava(t)
+	home, err := javaclient.NewJDK()
+	if err != nil && os.Getenv(javaclient.RequireVariable) == "" {
+		t.Skip(err)
+	}
+	must(t, err)
+	t.Parallel()
+	// Another test may run Surefire in this module at the same time, so the files get names of their own.
+	cmd := exec.CommandContext(timeoutContext(t, 10*time.Minute), "mvn", "-B", "-pl", "client", "surefire:test",
+		"-Djvm="+filepath.Join(home, "bin", "java"), "-Dtest.jvm.options=--sun-misc-unsafe-memory-access=deny",
+		"-DtempDir=surefire-new-jdk", "-Dsurefire.reportNameSuffix=new-jdk")
+	cmd.Dir, cmd.Env = filepath.Join(repository, "clients", "java"), append(os.Environ(), "CONCH="+binary)
+	out, err := cmd.CombinedOutput()
+	if err != nil || !regexp.MustCompile(`Tests run: [1-9]\d*, .*Skipped: 0, .*PoolTest`).Match(out) {
+		t.Fatalf("%v\n%s", err, out)
+	}
+}
+
 // TestJavaPackage installs the client, and runs a new project outside the checkout, which also has the program of the README.
 func TestJavaPackage(t *testing.T) {
 	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")

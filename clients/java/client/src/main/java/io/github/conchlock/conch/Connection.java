@@ -13,12 +13,14 @@ import java.io.IOException;
 import java.lang.System.Logger.Level;
 import java.net.InetSocketAddress;
 import java.net.Socket;
+import java.net.SocketException;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
 import java.util.Objects;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
 import javax.net.ssl.SSLSocket;
 
@@ -32,6 +34,10 @@ final class Connection {
   private static final long PROBE_ID = 2;
   private static final String CLIENT_NAME =
       "conch-java/" + Objects.requireNonNullElse(Connection.class.getPackage().getImplementationVersion(), "dev");
+  /** A node closes the connection in the same way in both cases. */
+  private static final String PLAIN_CLIENT_HINT = "the node closed the connection without a response: it requires TLS, which this client "
+      + "does not use (set CONCH_CACERT, or call tlsFiles), or it has no free connections";
+  private static final String TLS_CLIENT_HINT = "the TLS handshake failed: check that the node has TLS enabled on this port";
 
   final Endpoint endpoint;
   final InetSocketAddress address;
@@ -42,6 +48,15 @@ final class Connection {
   /** Holds at most the pending calls, and the keep-alives until the transport gives a silent connection up. */
   private final Deque<Request> outbox = new ArrayDeque<>();
   private Drpc drpc;
+
+  /** A failed handshake, whose message names the likely cause and its remedy. */
+  static final class HandshakeException extends IOException {
+    private static final long serialVersionUID = 1;
+
+    HandshakeException(String message, IOException cause) {
+      super(message, cause);
+    }
+  }
 
   Connection(Endpoint endpoint, InetSocketAddress address) {
     this.endpoint = endpoint;
@@ -54,7 +69,7 @@ final class Connection {
   }
 
   /** Returns the first message of a stream. */
-  static byte[] greeting(String cell, String credential) {
+  private static byte[] greeting(String cell, String credential) {
     Hello.Builder hello = Hello.newBuilder().setCell(cell).setClient(CLIENT_NAME).setCredential(credential);
     return ClientFrames.newBuilder()
         .addRequests(Request.newBuilder().setId(HELLO_ID).setHello(hello))
@@ -80,9 +95,13 @@ final class Connection {
     socket.connect(address, HANDSHAKE_TIMEOUT_MILLIS);
     Socket stream = tls == null ? socket : secure(tls);
     drpc = new Drpc(stream.getInputStream(), stream.getOutputStream());
-    drpc.invoke("/conch.v1.Conch/Stream");
-    drpc.write(Drpc.MESSAGE, greeting(config.cell, credential));
-    awaitGreeting(onHello);
+    try {
+      drpc.invoke("/conch.v1.Conch/Stream");
+      drpc.write(Drpc.MESSAGE, greeting(config.cell, credential));
+      awaitGreeting(onHello);
+    } catch (EOFException | SocketException e) {
+      throw tls == null && hello == null ? new HandshakeException(PLAIN_CLIENT_HINT, e) : e;
+    }
     socket.setSoTimeout(0);
   }
 
@@ -129,7 +148,12 @@ final class Connection {
     SSLParameters parameters = secured.getSSLParameters();
     parameters.setEndpointIdentificationAlgorithm("HTTPS");
     secured.setSSLParameters(parameters);
-    secured.startHandshake();
+    try {
+      secured.startHandshake();
+    } catch (SSLException e) {
+      // The subclasses report a TLS peer's failures, such as an untrusted certificate.
+      throw e.getClass() == SSLException.class ? new HandshakeException(TLS_CLIENT_HINT + " (" + e.getMessage() + ")", e) : e;
+    }
     return secured;
   }
 
@@ -171,7 +195,7 @@ final class Connection {
     }
     ClientFrames.Builder batch = ClientFrames.newBuilder();
     int bytes = 0;
-    while (!outbox.isEmpty() && batch.getRequestsCount() < MAX_BATCH) {
+    for (int count = 0; count < MAX_BATCH && !outbox.isEmpty(); count++) {
       bytes += outbox.peek().getSerializedSize() + 8;
       if (bytes > Drpc.MAX_MESSAGE_BYTES) {
         break;

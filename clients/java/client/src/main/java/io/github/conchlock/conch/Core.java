@@ -2,7 +2,6 @@ package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
-import io.github.conchlock.conch.internal.api.ServerFrames;
 import java.lang.System.Logger.Level;
 import java.util.ArrayList;
 import java.util.HashSet;
@@ -42,9 +41,6 @@ final class Core {
   }
 
   static Core start(ClientConfig config) {
-    // Loading the classes of the protocol takes seconds on a busy machine, which must not count towards the first call's timeout.
-    Connection.greeting("", "");
-    ServerFrames.newBuilder().addResponses(Response.getDefaultInstance()).build().toByteArray();
     Core core = new Core(config);
     core.timer.start();
     return core;

@@ -58,9 +58,9 @@ final class Drpc {
     if (packet.kind() != ERROR || data.length < Long.BYTES) {
       throw new EOFException("the node has closed the stream");
     }
-    Code code = Code.forNumber((int) ByteBuffer.wrap(data).getLong());
+    Code code = Code.forNumber(ByteBuffer.wrap(data).getLong());
     String message = new String(data, Long.BYTES, data.length - Long.BYTES, StandardCharsets.UTF_8);
-    throw new ConchException(code == null || code == Code.OK ? Code.UNAVAILABLE : code, message);
+    throw new ConchException(code == Code.UNRECOGNIZED || code == Code.OK ? Code.UNAVAILABLE : code, message);
   }
 
   Packet readPacket() throws IOException {

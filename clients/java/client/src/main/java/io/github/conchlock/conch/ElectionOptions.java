@@ -1,6 +1,6 @@
 package io.github.conchlock.conch;
 
-import com.google.protobuf.ByteString;
+import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.CampaignRequest;
 import io.github.conchlock.conch.internal.api.Request;
 import java.time.Duration;

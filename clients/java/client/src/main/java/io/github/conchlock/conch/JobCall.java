@@ -1,6 +1,6 @@
 package io.github.conchlock.conch;
 
-import com.google.protobuf.ByteString;
+import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Compare;
 import io.github.conchlock.conch.internal.api.Op;
@@ -35,6 +35,7 @@ final class JobCall<E extends Exception> {
   private final ClaimSpec spec;
   private final Conch.Job<E> job;
   private final PlanRunRequest.Builder request;
+  private final boolean retries;
   private Lease lease; // null without the lock
   private JobRun ownRun; // null until this call has run the job
   /** What the last run has thrown; null if it succeeded. It is an E, or unchecked. */
@@ -46,7 +47,9 @@ final class JobCall<E extends Exception> {
     this.core = core;
     this.job = Objects.requireNonNull(job);
     spec = options.lock.toSpec(name);
-    request = schedule.template.toBuilder().mergeFrom(options.template).setName(name).setHost(Labels.host()).setUser(Labels.user());
+    request = schedule.template.toBuilder().setName(name).setHost(Labels.host()).setUser(Labels.user());
+    request.setAll(options.template);
+    retries = options.template.getRetry() || options.template.getAttempts() > 0;
   }
 
   JobResult run() throws E, InterruptedException {
@@ -110,8 +113,7 @@ final class JobCall<E extends Exception> {
       failure = e;
     }
     PlanRunResponse done = PlanRunResponse.newBuilder().setAction(PlanRunResponse.Action.DONE).build();
-    boolean mayRetry = (request.getRetry() || request.getAttempts() > 0) && !(failure instanceof InterruptedException)
-        && !(failure instanceof Error);
+    boolean mayRetry = retries && !(failure instanceof InterruptedException) && !(failure instanceof Error);
     if (failure != null && !lease.isHeld()) {
       release();
       return mayRetry ? plan() : done;

@@ -1,6 +1,6 @@
 package io.github.conchlock.conch;
 
-import com.google.protobuf.ByteString;
+import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Compare;
 import io.github.conchlock.conch.internal.api.Mode;

@@ -1,7 +1,7 @@
 package io.github.conchlock.conch;
 
-import com.google.protobuf.ByteString;
 import io.github.conchlock.conch.internal.api.AttachSessionRequest;
+import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;

@@ -1,6 +1,6 @@
 package io.github.conchlock.conch;
 
-import com.google.protobuf.ByteString;
+import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.OpenSessionRequest;
 import io.github.conchlock.conch.internal.api.OpenSessionResponse;
@@ -82,31 +82,33 @@ final class SessionOpener {
 
   private void noteAttempts() {
     mayHaveOpened |= call.mayHaveEffect;
-    mayHaveClaimed |= call.mayHaveEffect && hasClaim();
+    mayHaveClaimed |= call.mayHaveEffect && hasClaim(call.request.getOpenSession());
   }
 
-  private boolean hasClaim() {
-    return request.hasAcquire() || request.hasCampaign();
+  private static boolean hasClaim(OpenSessionRequest sent) {
+    return sent.hasAcquire() || sent.hasCampaign();
   }
 
   private void onOpened(OpenSessionResponse response) {
     noteAttempts();
     boolean wasRepeated = call.attempts > 1;
+    ByteString nonce = call.request.getOpenSession().getNonce();
     call = null;
     if (wasCombinationRejected) {
       core.sessions.separateClaimsUntil = Clock.now() + SEPARATE_CLAIMS_MILLIS;
     }
-    Session session = new Session(core, claim, response.getSession(), request.getNonce(), startedAt);
+    Session session = new Session(core, claim, response.getSession(), nonce, startedAt);
     core.sessions.add(session);
     claim.onOpened(session, response, startedAt, wasRepeated);
   }
 
   private void onError(ConchException error) {
     noteAttempts();
+    OpenSessionRequest sent = call.request.getOpenSession();
     call = null;
-    if (request.getCreatedUnixMs() != 0 && error.is(Code.SESSION_NOT_FOUND, Code.NOT_ENABLED, Code.INVALID_ARGUMENT)) {
+    if (sent.getCreatedUnixMs() != 0 && error.is(Code.SESSION_NOT_FOUND, Code.NOT_ENABLED, Code.INVALID_ARGUMENT)) {
       wasCombinationRejected = !mayHaveOpened && Clock.now() - startedAt < Transport.SILENCE_TIMEOUT_MILLIS;
-      if (mayHaveClaimed && hasClaim()) { // An earlier attempt may have acquired the lock in a session that has since ended.
+      if (mayHaveClaimed && hasClaim(sent)) { // An earlier attempt may have acquired the lock in a session that has since ended.
         core.workers.log(Level.INFO, "the new session was not confirmed in time; requesting \"" + claim.spec.name() + "\" again");
       }
       request.clearCreatedUnixMs().clearAcquire().clearCampaign();

@@ -305,6 +305,7 @@ final class Transport {
   }
 
   private static String describe(Throwable failure) {
-    return failure instanceof ConchException ? failure.getMessage() : failure.toString();
+    boolean isExplained = failure instanceof ConchException || failure instanceof Connection.HandshakeException;
+    return isExplained ? failure.getMessage() : failure.toString();
   }
 }

@@ -1,7 +1,6 @@
 package io.github.conchlock.conch;
 
-import com.google.protobuf.ByteString;
-import com.google.protobuf.InvalidProtocolBufferException;
+import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.ElectionInfo;
 import io.github.conchlock.conch.internal.api.KeyValue;
@@ -13,6 +12,7 @@ import io.github.conchlock.conch.internal.api.Space;
 import io.github.conchlock.conch.internal.api.WatchEvent;
 import io.github.conchlock.conch.internal.api.WatchRequest;
 import io.github.conchlock.conch.internal.api.WatchResponse;
+import java.net.ProtocolException;
 import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.Objects;
@@ -126,9 +126,9 @@ public final class Watch implements AutoCloseable {
       return Optional.of(record.getValue().toStringUtf8());
     }
     try {
-      ElectionInfo election = ElectionInfo.parseFrom(record.getValue());
+      ElectionInfo election = ElectionInfo.parseFrom(record.getValue().toByteArray());
       return election.hasLeader() ? Optional.of(election.getLeader().getValue().toStringUtf8()) : Optional.empty();
-    } catch (InvalidProtocolBufferException e) {
+    } catch (ProtocolException e) {
       throw new ConchException(Code.INTERNAL, "the record of the election is invalid: " + e.getMessage());
     }
   }

@@ -4,13 +4,19 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
-import io.github.conchlock.conch.internal.api.BreakLockRequest;
-import io.github.conchlock.conch.internal.api.ListLocksRequest;
-import io.github.conchlock.conch.internal.api.Request;
-import io.github.conchlock.conch.internal.api.Response;
 import java.io.IOException;
+import java.io.InputStream;
+import java.io.UncheckedIOException;
+import java.net.HttpURLConnection;
+import java.net.Proxy;
+import java.net.URI;
+import java.net.URLEncoder;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
@@ -105,27 +111,33 @@ abstract class ClusterFixture {
     return lease.isPresent();
   }
 
-  static Response ask(Request.Builder request) throws InterruptedException {
-    Core core = Core.start(ClientConfig.builder().endpoints(node.endpoint()).build());
-    try {
-      return core.read(request);
-    } finally {
-      core.close();
-    }
-  }
-
   static void awaitWaiters(String lock, int count) throws Exception {
     TestNode.await(() -> count == countWaiters(lock));
   }
 
-  static int countWaiters(String lock) throws InterruptedException {
-    Request.Builder list = Request.newBuilder().setListLocks(ListLocksRequest.newBuilder().setPrefix(lock));
-    return ask(list).getListLocks().getLocksList().stream().filter(info -> info.getName().equals(lock))
-        .mapToInt(info -> info.getWaiterCount()).sum();
+  static long countWaiters(String lock) {
+    Map<?, ?> list = callHttp("GET", "/locks?prefix=" + URLEncoder.encode(lock, StandardCharsets.UTF_8));
+    List<?> locks = (List<?>) Objects.requireNonNullElse(list.get("locks"), List.of());
+    return locks.stream().map(info -> (Map<?, ?>) info).filter(info -> info.get("name").equals(lock))
+        .mapToLong(info -> (Long) Objects.requireNonNullElse(info.get("waiterCount"), 0L)).sum();
   }
 
-  static void breakLock(Lease lease) throws InterruptedException {
-    ask(Request.newBuilder().setBreakLock(BreakLockRequest.newBuilder().setName(lease.name()).setToken(lease.token()).setReason("test")));
+  static void breakLock(Lease lease) {
+    callHttp("POST", "/locks/" + URLEncoder.encode(lease.name(), StandardCharsets.UTF_8) + "/break?reason=test&token=" + lease.token());
+  }
+
+  /** Uses the node's HTTP API, for the operations that the client lacks. */
+  static Map<?, ?> callHttp(String method, String path) {
+    try {
+      HttpURLConnection http = (HttpURLConnection) URI.create("http://" + node.endpoint() + path).toURL().openConnection(Proxy.NO_PROXY);
+      http.setRequestMethod(method);
+      http.setRequestProperty("Accept", "application/json");
+      try (InputStream body = http.getInputStream()) {
+        return Json.parseObject(new String(body.readAllBytes(), StandardCharsets.UTF_8));
+      }
+    } catch (IOException e) {
+      throw new UncheckedIOException(e);
+    }
   }
 
   /** Waits until the thread is interrupted. */

@@ -6,9 +6,6 @@ import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import com.google.protobuf.ByteString;
-import io.github.conchlock.conch.internal.api.CompactRequest;
-import io.github.conchlock.conch.internal.api.RangeRequest;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
 import java.io.EOFException;
@@ -199,9 +196,7 @@ class HolderTest extends ClusterFixture {
       lease.put(name, "compacted");
       lease.put(name, "newest");
     });
-    long revision = ask(Request.newBuilder().setRange(RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8(name)))).getRange()
-        .getRevision();
-    ask(Request.newBuilder().setCompact(CompactRequest.newBuilder().setRevision(revision)));
+    node.succeed("kv compact " + callHttp("GET", "/keys?prefix=" + name).get("revision"));
     relay.refusing = false;
     assertEquals(Optional.of("newest"), values.take());
   }

@@ -120,7 +120,7 @@ final class Relay implements AutoCloseable {
         }
         batch.addRequests(rewrite.apply(request));
       }
-      if (batch.getRequestsCount() > 0) {
+      if (batch.build().getRequestsCount() > 0) {
         up.write(Drpc.MESSAGE, batch.build().toByteArray());
       }
     }

@@ -12,6 +12,7 @@ import java.util.HashMap;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.atomic.AtomicReference;
+import javax.net.ssl.SSLContext;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.api.io.TempDir;
@@ -58,11 +59,24 @@ class SecurityTest {
       }
       assertEquals("PERMISSION_DENIED", failure(node, Map.of("CONCH_CREDENTIAL_FILE", "")).code());
       var wrongCa = ClusterFixture.start(() -> failure(node, Map.of("CONCH_CACERT", file("clients-ca.pem"))));
+      var plain = ClusterFixture.start(() -> failure(node, Map.of("CONCH_CACERT", "", "CONCH_CREDENTIAL_FILE", "")));
       Connection misnamed = new Connection(new Endpoint("impostor", node.port), new InetSocketAddress("127.0.0.1", node.port));
       ClientConfig config = ClientConfig.fromEnvironment(node.environment).build();
       assertTrue(assertThrows(IOException.class, () -> misnamed.handshake(config, () -> { })).getMessage().contains("impostor"));
       misnamed.close();
       assertTrue(wrongCa.get().getMessage().contains("SSLHandshakeException"), wrongCa.get().getMessage());
+      assertTrue(plain.get().getMessage().contains("it requires TLS"), plain.get().getMessage());
+    }
+  }
+
+  @Test
+  void clientWithTlsAtAPlainPortSaysSo() throws Exception {
+    try (TestNode node = TestNode.start(directory)) {
+      Connection connection = new Connection(Endpoint.parse(node.endpoint()), new InetSocketAddress("127.0.0.1", node.port));
+      ClientConfig config = ClientConfig.builder().tls(SSLContext.getDefault()).build();
+      String message = assertThrows(IOException.class, () -> connection.handshake(config, () -> { })).getMessage();
+      connection.close();
+      assertTrue(message.contains("check that the node has TLS enabled"), message);
     }
   }
 
