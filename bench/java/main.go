@@ -30,16 +30,28 @@ func main() {
 	rounds := flag.Int("rounds", 5, "number of measured rounds, after as many rounds of warm-up; each figure is their median")
 	length := flag.Duration("round", 2*time.Second, "length of a round for one client")
 	data := flag.String("data", os.TempDir(), "directory for the data of the servers; it should be on a disk")
+	against := flag.String("against", "", "jar of another Conch client to compare with, such as that of a release")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := runComparison(ctx, *data, max(1, *rounds), *length); err != nil {
+	if err := runComparison(ctx, *data, *against, max(1, *rounds), *length); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-func runComparison(ctx context.Context, data string, rounds int, length time.Duration) error {
+func runComparison(ctx context.Context, data, against string, rounds int, length time.Duration) error {
+	options := []string{strconv.Itoa(rounds), strconv.FormatInt(length.Milliseconds(), 10)}
+	if against != "" {
+		jar, err := filepath.Abs(against)
+		if err == nil {
+			_, err = os.Stat(jar)
+		}
+		if err != nil {
+			return fmt.Errorf("-against: %w", err)
+		}
+		options = append(options, jar)
+	}
 	if err := runInProject(ctx, "mvn", "-B", "-q", "-DskipTests", "-Pbench", "-pl", "bench", "-am", "package"); err != nil {
 		return fmt.Errorf("build the benchmark: %w", err)
 	}
@@ -62,7 +74,7 @@ func runComparison(ctx context.Context, data string, rounds int, length time.Dur
 		arguments = append(arguments, endpoints[0])
 		fmt.Println(s.Settings()[0])
 	}
-	return runInProject(ctx, "java", append(arguments, strconv.Itoa(rounds), strconv.FormatInt(length.Milliseconds(), 10))...)
+	return runInProject(ctx, "java", append(arguments, options...)...)
 }
 
 func startCluster(ctx context.Context, s system.System, dir string) (system.Cluster, error) {

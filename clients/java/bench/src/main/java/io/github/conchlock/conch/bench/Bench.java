@@ -2,6 +2,7 @@ package io.github.conchlock.conch.bench;
 
 import com.sun.management.OperatingSystemMXBean;
 import java.lang.management.ManagementFactory;
+import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
@@ -28,10 +29,17 @@ final class Bench {
 
   private Bench() {}
 
-  /** The arguments are the endpoints of Conch, ZooKeeper and etcd, the number of rounds, and the length of a round in milliseconds. */
+  /**
+   * The arguments are the endpoints of Conch, ZooKeeper and etcd, the number of rounds, the length of a round in milliseconds, and
+   * optionally the jar of another Conch client.
+   */
   public static void main(String[] arguments) {
     try {
-      List<Contender> contenders = List.of(Contender.conch(arguments[0]), Contender.curator(arguments[1]), Contender.jetcd(arguments[2]));
+      List<Contender> contenders =
+          new ArrayList<>(List.of(Contender.conch(arguments[0]), Contender.curator(arguments[1]), Contender.jetcd(arguments[2])));
+      if (arguments.length > 5) {
+        contenders.add(2, Contender.otherConch(Path.of(arguments[5]), arguments[0])); // Each Conch client follows another system.
+      }
       System.out.println("| threads | locks | client | cycles/s | Conch's ratio | client CPU in us/cycle |");
       System.out.println("| --- | --- | --- | --- | --- | --- |");
       for (Workload workload : WORKLOADS) {

@@ -2,10 +2,12 @@ package io.github.conchlock.conch.bench;
 
 import io.etcd.jetcd.ByteSequence;
 import io.etcd.jetcd.Client;
-import io.github.conchlock.conch.ClientConfig;
-import io.github.conchlock.conch.Conch;
+import java.net.URL;
+import java.net.URLClassLoader;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
 import java.time.Duration;
+import java.util.function.BiConsumer;
 import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
@@ -23,8 +25,17 @@ record Contender(String name, Factory factory) {
   }
 
   static Contender conch(String endpoint) {
-    Conch conch = Conch.create(ClientConfig.builder().endpoints(endpoint).build());
-    return new Contender("Conch", lock -> section -> conch.withLock(lock, lease -> section.run()));
+    ConchLocks locks = new ConchLocks(endpoint);
+    return new Contender("Conch", lock -> section -> locks.accept(lock, section));
+  }
+
+  /** Uses the client in another jar, such as that of a release. */
+  @SuppressWarnings("unchecked") // ConchLocks implements that interface.
+  static Contender otherConch(Path jar, String endpoint) throws Exception {
+    URL[] classPath = {jar.toUri().toURL(), ConchLocks.class.getProtectionDomain().getCodeSource().getLocation()};
+    Class<?> type = new URLClassLoader(classPath, ClassLoader.getPlatformClassLoader()).loadClass(ConchLocks.class.getName());
+    var locks = (BiConsumer<String, Runnable>) type.getConstructor(String.class).newInstance(endpoint);
+    return new Contender(jar.getFileName().toString(), lock -> section -> locks.accept(lock, section));
   }
 
   static Contender curator(String endpoint) {
