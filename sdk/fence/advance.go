@@ -36,7 +36,7 @@ func advance(ctx context.Context, d dialect, db *sql.DB, resource string, token 
 		switch {
 		case err != nil:
 		case seen > token:
-			return staleAdvanceError(resource, token, seen)
+			return &StaleError{Resource: resource, Token: token, Seen: seen}
 		case seen == token:
 			return nil
 		default:
@@ -65,8 +65,4 @@ func advance(ctx context.Context, d dialect, db *sql.DB, resource string, token 
 
 func advanceError(resource string, token sdk.Token, err error) error {
 	return fmt.Errorf("fence: %q: cannot advance to token %d: %w", resource, token, err)
-}
-
-func staleAdvanceError(resource string, token, seen sdk.Token) error {
-	return &StaleError{Resource: resource, Token: token, Seen: seen, fromAdvance: true}
 }

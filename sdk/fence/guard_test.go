@@ -40,6 +40,15 @@ func TestGuardRefusesSmallerTokens(t *testing.T) {
 	}
 }
 
+func TestOnlyAFarLowerTokenSuggestsAReset(t *testing.T) {
+	for token, want := range map[sdk.Token]bool{1: true, 499: true, 500: false, 999: false} {
+		err := &StaleError{"file", token, 1000}
+		if got := strings.Contains(err.Error(), "reset the fence"); got != want {
+			t.Errorf("%v: suggests a reset: %t, want %t", err, got, want)
+		}
+	}
+}
+
 func TestGuardIsBounded(t *testing.T) {
 	g := NewGuard(2)
 	for _, r := range []string{"a", "b"} {

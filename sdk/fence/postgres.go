@@ -112,7 +112,7 @@ func (postgresProcedure) raise(ctx context.Context, db *sql.DB, resource string,
 		if err := db.QueryRowContext(ctx, postgresSelectAnnouncedSQL, resource).Scan(&seen); err != nil {
 			return err
 		}
-		return staleAdvanceError(resource, token, sdk.Token(seen))
+		return &StaleError{Resource: resource, Token: token, Seen: sdk.Token(seen)}
 	case mayNotTerminate:
 		return terminateDeniedError(err)
 	}

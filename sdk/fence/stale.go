@@ -22,16 +22,15 @@ type StaleError struct {
 	Resource string
 	Token    sdk.Token // the rejected token
 	Seen     sdk.Token // the highest token seen
-
-	// fromAdvance adds the remedy to the message. Advance is the first call to fail after a cluster was recreated.
-	fromAdvance bool
 }
 
-// Error names the resource and both tokens.
+// Error names the resource and both tokens. A recreated cluster issues tokens from 1 again, so the message for a token that is less
+// than half of the highest token also says how to reset the fence.
 func (e *StaleError) Error() string {
 	message := fmt.Sprintf("fence: %q: token %d is stale: %d has been seen; nothing was written", e.Resource, e.Token, e.Seen)
-	if e.fromAdvance {
-		message += "; if the Conch cluster was recreated, stop all holders and delete this resource's row from the table conch_fence"
+	if e.Token < e.Seen/2 {
+		message += "; if the Conch cluster was recreated, stop all holders and reset the fence: " +
+			"in a database, delete this resource's row from the table conch_fence"
 	}
 	return message
 }
