@@ -33,6 +33,14 @@ func (r Release) allowedChanges() []string {
 	}
 }
 
+// allowsUnexportedField reports whether a change is an accepted first unexported field of a struct. The newest release has every such
+// field that can no longer be taken back, so only the comparison with that release counts.
+func (r Release) allowsUnexportedField(change string) bool {
+	field, isField := strings.CutSuffix(change, ": first unexported field added")
+	// Run gains exported fields in most versions, so no program can rely on an unkeyed literal of it.
+	return isField && (r.Commit != Newest().Commit || field == module+"/sdk/once: Run.replaced")
+}
+
 // ciModules are the modules whose API is compared in CI. The others need large downloads, and belong to the full tier.
 var ciModules = []string{".", "bench", "sdk/gocron"}
 
@@ -65,7 +73,7 @@ func TestAPI(t *testing.T) {
 					if r.Level >= 4 && dir == "." {
 						changes = withoutAllowed(t, changes, r.allowedChanges())
 					}
-					for _, change := range changes {
+					for _, change := range slices.DeleteFunc(changes, r.allowsUnexportedField) {
 						t.Error(change)
 					}
 				})
@@ -94,6 +102,7 @@ func TestAPIChangesAreFound(t *testing.T) {
 	old := writeTree(t, map[string]string{
 		"go.mod":          goMod,
 		"a/a.go":          "package a\nconst Limit = 1\ntype T struct{ Field, Kept int }\nfunc (T) Method() {}\nfunc Removed() {}\nfunc Changed(int) {}\nfunc private() {}",
+		"s/s.go":          "package s\ntype Open struct{ A int }\ntype Closed struct{ A, b int }",
 		"a/b/b.go":        "package b\nfunc F() {}",
 		"m/m.go":          "package m\ntype Moved struct{ Kept, Lost int }\nfunc (*Moved) Method() {}\ntype Former int\nfunc Same(Moved) {}\nfunc Swapped(Moved) {}",
 		"u/u.go":          "package u\nimport \"example.com/m/m\"\nfunc Same(m.Former) {}\nfunc Swapped(m.Former) {}",
@@ -107,6 +116,7 @@ func TestAPIChangesAreFound(t *testing.T) {
 	current := writeTree(t, map[string]string{
 		"go.mod": goMod,
 		"a/a.go": "package a\nconst Limit = 2\ntype T struct{ Kept, Added int }\nfunc Changed(string) {}\nfunc Added() {}",
+		"s/s.go": "package s\ntype Open struct{ A, b int }\ntype Closed struct{ A, b, c int }",
 		// An alias is compatible, but must not hide other changes.
 		"internal/i/i.go": "package i\ntype Moved struct{ Kept int }",
 		"m/m.go":          "package m\nimport \"example.com/m/internal/i\"\ntype Moved = i.Moved\ntype Renamed int\ntype Former = Renamed\nfunc Same(Moved) {}\nfunc Swapped(*Moved) {}",
@@ -127,6 +137,7 @@ func TestAPIChangesAreFound(t *testing.T) {
 		"example.com/m/m: (*Moved).Method: removed",
 		"example.com/m/m: Moved.Lost: removed",
 		"example.com/m/m: Swapped: changed from func(Moved) to func(*Moved)",
+		"example.com/m/s: Open.b: first unexported field added",
 		"example.com/m/u: Swapped: changed from func(example.com/m/m.Former) to func(int)",
 		"nested: package removed",
 	}

@@ -43,7 +43,9 @@ func main() {
 			fmt.Printf("%s: package removed\n", path)
 			continue
 		}
-		for _, message := range append(aliases.compare(old[path], current[path]), aliases.compareMovedTypes(old[path])...) {
+		messages := slices.Concat(aliases.compare(old[path], current[path]), aliases.compareMovedTypes(old[path]),
+			compareUnexportedFields(old[path], current[path]))
+		for _, message := range messages {
 			fmt.Printf("%s: %s\n", path, message)
 		}
 	}
