@@ -59,8 +59,14 @@ func testSeveralLocks(t *testing.T, b bank) {
 
 	// The fence of the lock that --or did not acquire stays with its holder.
 	const insert = `psql -Xqc "INSERT INTO audit VALUES (2)"`
-	b.expect(t, "conch lock audit/1 --fence -- sh -ec 'conch lock audit/1 --or audit/2 --fence -- true; "+insert+"'", 0, "")
+	const otherHolder = "env -u CONCH_FENCE_TOKENS conch lock audit/1 --or audit/2 --fence -- true"
+	b.expect(t, "conch lock audit/1 --fence -- sh -ec '"+otherHolder+"; "+insert+"'", 0, "")
 	b.expect(t, "conch lock audit/1 -- conch lock audit/1 --or audit/2 --fence -- "+insert, 0, "")
+
+	// After losing one shard, a holder of two shards would still pass the check with the other shard's fence.
+	b.expect(t, "conch lock audit/1 --and audit/2 --fence -- touch started", 126, `already has "audit/1"`)
+	b.expect(t, "conch lock audit/1 --fence -- conch lock audit/2 --fence -- touch started", 126, `already has "audit/1"`)
+	b.wantNotStarted(t)
 }
 
 func testLockAndElection(t *testing.T, b bank) {

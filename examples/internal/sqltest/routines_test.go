@@ -87,6 +87,23 @@ var routineTraps = map[string]string{
 		c: CALL conch_fence_advance('orders/0', 13)
 		a: INSERT INTO orders VALUES (1) => ZC001
 		b: INSERT INTO orders VALUES (1)`,
+	"a holder has one shard of a table": `
+		a: CALL conch_fence_protect('orders', 'orders/*')
+		a: advance orders/0 10
+		a: advance orders/0 10
+		a: advance orders/1 10 => ZC004
+		a: advance unprotected/0 10
+		a: advance unprotected/1 10
+		b: SET conch.token = '10,11'
+		b: advance orders/1 11 => ZC004
+		b: advance orders/1 12`,
+	"the shards of a table are in one cell": `
+		a: CALL conch_fence_protect('orders', 'orders/*')
+		a: CALL conch_fence_advance('orders/0', 10, 'lock of cell a')
+		a: CALL conch_fence_advance('orders/0', 11, 'lock of cell a')
+		a: CALL conch_fence_advance('orders/1', 10, 'lock of cell b') => ZC007
+		b: SET conch.token = 10; INSERT INTO orders VALUES (1) => ZC001
+		a: CALL conch_fence_advance('orders/1', 12, 'election of cell a')`,
 	"a fence has one kind of holder": `
 		a: CALL conch_fence_advance('r', 6, 'lock of cell default')
 		a: CALL conch_fence_advance('r', 7, 'election of cell default') => ZC007
@@ -152,8 +169,12 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 	protectOrders(t, db)
 
 	// 1. The cluster was recreated.
-	if err := (fence.SQL{}).Advance(t.Context(), db, "r", 1); !strings.Contains(fmt.Sprint(err), "delete this resource's row") {
+	err := fence.SQL{}.Advance(t.Context(), db, "r", 1)
+	if !strings.Contains(fmt.Sprint(err), "delete this resource's row") {
 		t.Errorf("Advance to token 1: got %v, want the way to reset the fence", err)
+	}
+	if stale, ok := err.(*fence.StaleError); !ok || *stale != (fence.StaleError{Resource: "r", Token: 1, Seen: 5}) {
+		t.Errorf("Advance to token 1: got %#v, want an unwrapped StaleError with the tokens 1 and 5", err)
 	}
 	const firstLock = "CALL conch_fence_advance('r', 1, 'lock of cell default')"
 	execAll(t, db, followHint(t, db, firstLock, "ZC001"), firstLock)

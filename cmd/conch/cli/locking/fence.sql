@@ -218,6 +218,38 @@ BEGIN
   PERFORM conch_fence_record_tables(resource_name);
 END $$;
 
+-- Internal: rejects a holder that could write to a table of shards with a stale token. Such a table accepts the token of any shard's
+-- fence, so a holder must not have two of its shards, and two cells must not issue its tokens.
+CREATE OR REPLACE FUNCTION conch_fence_validate_shard(resource_name text, holder_token bigint, holder_kind text) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+  prefix text := conch_fence_wildcard(resource_name);
+  tokens text[] := string_to_array(conch_fence_tokens(), ',');
+  sibling record;
+BEGIN
+  IF prefix NOT LIKE '%/*' OR NOT EXISTS (SELECT FROM conch_fence_tables() WHERE resource = prefix) THEN
+    RETURN;
+  END IF;
+  -- The connection's tokens belong to this holder only if they include its token.
+  IF (holder_token::text = ANY (tokens)) IS NOT TRUE THEN
+    tokens := ARRAY[holder_token::text];
+  END IF;
+  FOR sibling IN
+    SELECT resource, token, kind FROM conch_fence WHERE resource <> resource_name AND conch_fence_wildcard(resource) = prefix
+  LOOP
+    IF split_part(sibling.kind, ' of ', 2) <> split_part(holder_kind, ' of ', 2) THEN
+      RAISE 'fence: "%": "%" belongs to the %, and all shards of % must be in one cell',
+        resource_name, sibling.resource, sibling.kind, prefix
+        USING ERRCODE = 'ZC007', HINT = 'To change the cell, stop all holders and delete the rows of all shards from conch_fence.';
+    ELSIF sibling.token::text = ANY (tokens) THEN
+      RAISE 'fence: "%": this holder already has "%", and a table of % cannot fence a holder of two shards',
+        resource_name, sibling.resource, prefix
+        USING ERRCODE = 'ZC004', HINT = 'Acquire each shard separately. If the Conch cluster was recreated instead, '
+          'stop all holders and delete the rows of all shards from conch_fence.';
+    END IF;
+  END LOOP;
+END $$;
+
 -- Commits a new holder's token, so that earlier holders can no longer write. Call it after acquiring the lock and before
 -- reading. Transactions of the previous holder get 200 ms to finish, and are then ended. The first holder_kind that is not
 -- NULL stays with the fence, and a holder of another kind is rejected. Each attempt takes one of these steps:
@@ -232,6 +264,7 @@ DECLARE
   reset_command text := format('stop all holders and run: DELETE FROM conch_fence WHERE resource = %L', resource_name);
 BEGIN
   PERFORM conch_fence_validate(resource_name, holder_token);
+  PERFORM conch_fence_validate_shard(resource_name, holder_token, holder_kind);
   FOR attempt IN 1..100 LOOP
     -- Inside a transaction block, this fails with "invalid transaction termination". Use autocommit.
     COMMIT;
@@ -335,7 +368,7 @@ DO $install$ BEGIN
     IF cardinality(tokens) = 1 AND TG_ARGV[0] NOT LIKE '%/*' THEN
       unused := conch_fence_check(TG_ARGV[0], tokens[1]);
     ELSE
-      -- A cell never issues a token twice, so a token identifies its fence. A query with ANY would be planned for every call.
+      -- No two shards have the same token: see conch_fence_validate_shard. A query with ANY would be planned for every call.
       FOREACH holder_token IN ARRAY tokens LOOP
         SELECT resource INTO resource_name FROM conch_fence
         WHERE token = holder_token AND TG_ARGV[0] IN (resource, conch_fence_wildcard(resource));
