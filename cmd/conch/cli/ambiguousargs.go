@@ -22,6 +22,10 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 	if cmd.Name() == "help" && cmd.Parent() == root {
 		cmd, rest, _ = root.Find(rest)
 	}
+	if err := locking.CheckFenceArgument(rest); err != nil && app.TakesCommand(cmd) {
+		_ = cmd.ParseFlags(rest) // parse --output, which selects the format of the error
+		return cmd, err
+	}
 	words, most := app.PositionalIndexes(cmd, rest), 0
 	if app.TakesCommand(cmd) {
 		most = 1

@@ -176,6 +176,26 @@ func TestUsageErrors(t *testing.T) {
 	}
 }
 
+func TestURLAfterFenceIsNotQuoted(t *testing.T) {
+	for _, line := range []string{
+		"lock x --fence postgres://user:SECRET@host/db -- true",
+		"lock x --fence postgres://user:SECRET@host/db true",
+		"lock --fence postgresql://user:SECRET@host/db -- true",
+		"elect x --fence password=SECRET -- true",
+		"once --fence postgresql+asyncpg://user:SECRET@host/db x --every 1h -- true",
+		"once run x -o json --fence jdbc:postgresql://host/db?password=SECRET -- true",
+	} {
+		a, _, errs := newTestApp(nil, errors.New("a cluster was asked"), nil)
+		code := runCommandLine(a, strings.Fields(line))
+		if code != 64 || !strings.Contains(errs.String(), "CONCH_FENCE_URL") {
+			t.Errorf("%s: got exit code %d and %q, want 64 and the name of the variable", line, code, errs)
+		}
+		if strings.Contains(errs.String(), "SECRET") {
+			t.Errorf("%s: got %q, want no password", line, errs)
+		}
+	}
+}
+
 func TestUsageErrorAsJSON(t *testing.T) {
 	for _, a := range [][]string{{"-o", "json", "locks", "show"}, {"locks", "show"}} {
 		app, _, errs := newTestApp(nil, nil, map[string]string{"CONCH_OUTPUT": "json"})

@@ -67,6 +67,15 @@ func resolveJobs(t *testing.T, env map[string]string, text string) []crontab.Job
 	return file.jobs
 }
 
+func TestCronDoesNotQuoteAURLAfterFence(t *testing.T) {
+	a, _ := clitest.NewApp(nil)
+	file := &crontabFile{app: a}
+	got := strings.Join(file.use("# conch: a --fence postgres://user:SECRET@host/db\n@daily true"), "\n")
+	if !strings.Contains(got, "CONCH_FENCE_URL") || strings.Contains(got, "SECRET") {
+		t.Errorf("got %q, want the name of the variable and no password", got)
+	}
+}
+
 func TestCronDefaults(t *testing.T) {
 	for _, c := range []struct {
 		text string

@@ -121,6 +121,9 @@ func (f *crontabFile) use(text string) (problems []string) {
 func (f *crontabFile) Resolve(job *crontab.Job) error {
 	call := &app.App{Err: io.Discard, Now: f.app.Now, Zone: f.app.Zone, Getenv: f.getenv(job)}
 	options := installOnceCommand(call)
+	if err := CheckFenceArgument(job.Flags); err != nil {
+		return err
+	}
 	if err := call.Cmd.ParseFlags(job.Flags); err != nil {
 		return app.ExplainFlagError(call.Cmd, err)
 	}

@@ -2,6 +2,8 @@ package locking
 
 import (
 	"fmt"
+	"regexp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -101,6 +103,21 @@ func (r *runOptions) normalizeFence(text string) (string, error) {
 	isOn, err := config.ParseBool(text)
 	r.isFenceInvalid = err != nil
 	return strconv.FormatBool(isOn), nil
+}
+
+// postgresConnectionString matches a PostgreSQL URL, and keyword settings with a password.
+var postgresConnectionString = regexp.MustCompile(`postgres(ql)?(\+\w+)?://|\bpassword\s*=`)
+
+// CheckFenceArgument rejects a connection string that follows --fence. The flag takes no value, so the string and its password would
+// otherwise be quoted in a usage error, or become the name of the lock.
+func CheckFenceArgument(args []string) error {
+	if dash := slices.Index(args, "--"); dash >= 0 {
+		args = args[:dash]
+	}
+	if i := slices.Index(args, "--fence"); i >= 0 && i+1 < len(args) && postgresConnectionString.MatchString(args[i+1]) {
+		return app.UsageErrorf("--fence takes no URL: put the database's URL into CONCH_FENCE_URL")
+	}
+	return nil
 }
 
 // check validates the shared flags without contacting the cluster.
