@@ -235,8 +235,9 @@ BEGIN
     tokens := ARRAY[holder_token::text];
   END IF;
   FOR sibling IN
-    SELECT resource, token, kind FROM conch_fence WHERE resource <> resource_name AND conch_fence_wildcard(resource) = prefix
+    SELECT resource, token, kind FROM conch_fence WHERE resource <> resource_name AND (kind <> holder_kind OR token::text = ANY (tokens))
   LOOP
+    CONTINUE WHEN conch_fence_wildcard(sibling.resource) <> prefix;
     IF split_part(sibling.kind, ' of ', 2) <> split_part(holder_kind, ' of ', 2) THEN
       RAISE 'fence: "%": "%" belongs to the %, and all shards of % must be in one cell',
         resource_name, sibling.resource, sibling.kind, prefix
