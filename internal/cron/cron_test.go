@@ -204,7 +204,8 @@ func FuzzSchedule(f *testing.F) {
 // the latest wall time that it has handled.
 func scanMinutes(s *Schedule, from, to time.Time) time.Time {
 	matches := func(wall time.Time) bool {
-		return s.minutes.has(wall.Minute()) && s.hours.has(wall.Hour()) && s.months.has(int(wall.Month())) && s.matchesDay(wall)
+		return s.minutes.has(wall.Minute()) && s.hours.has(wall.Hour()) && s.months.has(int(wall.Month())) &&
+			s.matchesDay(wall.Day(), int(wall.Weekday()))
 	}
 	t := from.Truncate(time.Minute).Add(-day)
 	for handled := t.Add(Offset(t, s.zone)); t.Before(to); t = t.Add(time.Minute) {
@@ -219,4 +220,14 @@ func scanMinutes(s *Schedule, from, to time.Time) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+func BenchmarkShortestGap(b *testing.B) {
+	s, err := Parse("@monthly", time.UTC)
+	if err != nil {
+		b.Fatal(err)
+	}
+	for b.Loop() {
+		s.ShortestGap()
+	}
 }

@@ -87,7 +87,7 @@ func (s *Schedule) nextMatch(wall, limit time.Time) time.Time {
 		switch {
 		case !s.months.has(int(wall.Month())):
 			wall = time.Date(wall.Year(), wall.Month()+1, 1, 0, 0, 0, 0, time.UTC)
-		case !s.matchesDay(wall):
+		case !s.matchesDay(wall.Day(), int(wall.Weekday())):
 			wall = wall.Truncate(day).Add(day)
 		case !s.hours.has(wall.Hour()):
 			wall = wall.Truncate(time.Hour).Add(time.Duration(s.hours.distanceToNext(wall.Hour(), 24)) * time.Hour)
@@ -100,8 +100,8 @@ func (s *Schedule) nextMatch(wall, limit time.Time) time.Time {
 	return limit
 }
 
-func (s *Schedule) matchesDay(wall time.Time) bool {
-	ofMonth, ofWeek := s.days.has(wall.Day()), s.weekdays.has(int(wall.Weekday()))
+func (s *Schedule) matchesDay(dayOfMonth, weekday int) bool {
+	ofMonth, ofWeek := s.days.has(dayOfMonth), s.weekdays.has(weekday)
 	if s.needsBothDays {
 		return ofMonth && ofWeek
 	}
@@ -125,16 +125,17 @@ func (s *Schedule) ShortestGap() time.Duration {
 
 // shortestDateGap returns the shortest time between the starts of two matching dates.
 func (s *Schedule) shortestDateGap() time.Duration {
-	gap := calendarCycle
-	var previous time.Time
-	for date := calendarStart; date.Sub(calendarStart) < horizon && gap > day; date = date.Add(day) {
-		if !s.months.has(int(date.Month())) || !s.matchesDay(date) {
-			continue
+	gap := int(calendarCycle / day)
+	previous := -gap // Dates are counted in days from calendarStart, which is much faster than a time.Time for each date.
+	for first, month := 0, calendarStart; first < int(horizon/day) && gap > 1; month = month.AddDate(0, 1, 0) {
+		length, firstWeekday := month.AddDate(0, 1, -1).Day(), int(month.Weekday())
+		isMonthDue := s.months.has(int(month.Month()))
+		for i := range length {
+			if isMonthDue && s.matchesDay(i+1, (firstWeekday+i)%7) {
+				gap, previous = min(gap, first+i-previous), first+i
+			}
 		}
-		if !previous.IsZero() {
-			gap = min(gap, date.Sub(previous))
-		}
-		previous = date
+		first += length
 	}
-	return gap
+	return time.Duration(gap) * day
 }
