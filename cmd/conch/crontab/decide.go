@@ -55,21 +55,31 @@ type jobState struct {
 	loadedJob
 
 	owed       time.Time // the due time for which this replica must still try to run the job, or zero
-	giveUpAt   time.Time // from when on an outage drops owed; zero if the cluster has responded since the last failure
+	superseded time.Time // a due time that was still owed at the next due time, until the record shows whether it had a run; or zero
+	giveUpAt   time.Time // the time from which an outage drops owed; zero if the cluster has responded since the last failure
 	isNewLine  bool      // the record has not been examined since the line was loaded
 	mayDeclare bool      // a load or a due time is being handled, which are the only occasions to write
 	standBy    time.Time // the start of the period whose failed runs this replica repeats, or zero
 }
 
-// assign applies what a tick has found. It returns a due time that is given up because the next one has come, or zero.
-func (s *jobState) assign(a loadedJob) (superseded time.Time) {
+// assign applies what a tick has found. It returns a superseded due time for which the record could not be read in time, or zero.
+func (s *jobState) assign(a loadedJob) (missed time.Time) {
 	s.isNewLine = s.isNewLine || a.job != s.job
 	if !a.due.Equal(s.due) {
-		superseded = s.owed
+		missed, s.superseded = s.superseded, s.owed
 		s.owed, s.giveUpAt = a.due, a.due.Add(a.job.Schedule.Grace)
 	}
 	s.loadedJob, s.mayDeclare = a, true
-	return superseded
+	return missed
+}
+
+// settleSuperseded forgets the superseded due time, and returns it unless another replica has run the job for it.
+func (s *jobState) settleSuperseded(r *once.Record) (missed time.Time) {
+	missed, s.superseded = s.superseded, time.Time{}
+	if jobrecord.RunOfPeriod(r, once.Period{Begin: missed, End: s.due}) != nil {
+		return time.Time{}
+	}
+	return missed
 }
 
 // noteFailure applies a failure to read the record at the given time. It returns the due time that is given up, or zero.
@@ -94,14 +104,17 @@ func (s *jobState) examine(r *once.Record, now time.Time, clock once.Clock) (isC
 	if !s.owed.Equal(due) { // The schedule or this machine's clock has changed.
 		s.owed = time.Time{}
 	}
-	if s.isNewLine && now.Sub(due) < schedule.Grace && jobrecord.WasScheduled(r, due) {
+	if s.isNewLine && now.Sub(due) < schedule.Grace && jobrecord.WasScheduled(r, due) && !wasPausedAt(r, due) {
 		s.owed = due
 	}
 	return s.mayDeclare && jobrecord.Declare(r, schedule, s.installedSince(now, clock))
 }
 
-// installedSince returns from when on this replica answers for the job's due times. A wrong clock moves that time no further than it
-// moves a call.
+// wasPausedAt reports whether the record's pause, which may have ended since, covers a time.
+func wasPausedAt(r *once.Record, t time.Time) bool { return r.Paused(t) && !t.Before(r.Pause.From) }
+
+// installedSince returns the time from which this replica is responsible for the job's due times. Clock skew is capped as it is
+// for a call.
 func (s *jobState) installedSince(now time.Time, clock once.Clock) time.Time {
 	since := now
 	if s.isNewLine {

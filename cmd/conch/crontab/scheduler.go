@@ -159,8 +159,14 @@ func (s *Scheduler) update(j *scheduledJob, job *Job, g *group, now time.Time) {
 	} else if j.order.due.Equal(previous.due) {
 		return
 	}
+	j.order.isNewDue = !j.order.due.Equal(previous.due)
 	select {
-	case <-j.orders: // The new order includes the order that the worker has not taken yet.
+	case untaken := <-j.orders: // The new order replaces the order that the worker has not taken yet.
+		if untaken.isNewDue && j.order.isNewDue {
+			s.Warn("%s: not called for %s, because an earlier call has not ended: limit the job's runs with --at-most",
+				report.Escape(job.Name), s.Messages.FormatTime(untaken.due))
+		}
+		j.order.isNewDue = j.order.isNewDue || untaken.isNewDue
 	default:
 	}
 	j.orders <- j.order

@@ -36,6 +36,8 @@ type order struct {
 	group *group
 	// lineCtx ends when the job's line is changed or removed, or the scheduler stops.
 	lineCtx context.Context
+	// isNewDue reports that no earlier order has brought the due time to the worker.
+	isNewDue bool
 }
 
 // worker is the goroutine that calls one job. It has at most one call at a time.
@@ -86,9 +88,7 @@ func (w *worker) run(ctx context.Context) {
 
 func (w *worker) accept(o order) {
 	w.group, w.lineCtx, w.holder, w.backoff, w.reported = o.group, o.lineCtx, 0, 0, ""
-	if superseded := w.state.assign(o.loadedJob); !superseded.IsZero() {
-		w.warn("not called for %s, because it was still waiting at its next due time", w.formatTime(superseded))
-	}
+	w.logMissed(w.state.assign(o.loadedJob))
 	if w.runEnded.After(o.due) { // The due time has waited for this replica's previous run, and not for the cluster.
 		w.state.noteContact()
 	}
@@ -167,6 +167,7 @@ func (w *worker) decide() (decision, error) {
 	now := time.Now()
 	w.group.noteLatency(now.Sub(began))
 	w.noteContact()
+	w.logMissed(w.state.settleSuperseded(&found.Record))
 	if !w.state.examine(&found.Record, now, found.Clock) {
 		w.state.mayDeclare = false
 	} else if isStale := w.declare(found); isStale {
@@ -285,6 +286,13 @@ func (w *worker) noteContact() {
 	w.state.noteContact()
 	if w.group.endOutage() {
 		w.scheduler.Warn("the cluster is available again")
+	}
+}
+
+// logMissed logs a due time that had no run before the next due time. due may be zero.
+func (w *worker) logMissed(due time.Time) {
+	if !due.IsZero() {
+		w.warn("not called for %s, because it was still waiting at its next due time", w.formatTime(due))
 	}
 }
 

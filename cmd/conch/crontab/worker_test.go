@@ -329,3 +329,52 @@ func TestEditReplacesAQueuedCall(t *testing.T) {
 		c.expectCalls(2)
 	})
 }
+
+func TestEachDueTimeThatAHungRunBlocksIsLogged(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		const schedule = "10,20,30,40 0 * * *"
+		r := c.startReplica("a", line("job", schedule, "35m 0"), 0)
+		for i, at := range []string{"15m", "25m", "26m"} { // An edit is no due time, and hides none.
+			c.advanceTo(at)
+			r.reload(line("job", schedule, "1s 0 "+strings.Repeat("x", i+1)))
+		}
+		c.advanceTo("1h")
+		c.expectRuns("35m 0 in 10m..10m1s", "1s 0 xxx in 45m..45m2s")
+		r.expectLog("not called for 00:20:00, because an earlier call has not ended", 1)
+		r.expectLog("not called for 00:30:00, because an earlier call has not ended", 1)
+		r.expectLog("not called", 2)
+	})
+}
+
+func TestDueTimeThatAnotherReplicaRanIsNotLoggedAsMissed(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		text := line("job", "10,20 0 * * *", "1s 0")
+		full := c.startReplica("full", line("hog", "5 0 * * *", "30m 0")+text, 1)
+		c.advanceTo("11m")
+		full.expectLog("job: waiting, because this replica is at its limit", 1)
+		c.startReplica("idle", text, 0)
+		c.advanceTo("1h")
+		c.expectRuns("30m 0 in 5m..5m1s", "1s 0 in 11m..11m1s", "1s 0 in 20m..20m1s")
+		full.expectLog("not called", 0)
+	})
+}
+
+func TestRestartDoesNotCatchUpOnAPausedDueTime(t *testing.T) {
+	const first = "1s 0 in 10m..10m1s"
+	for paused, want := range map[string][]string{"1h9m": {first}, "1h11m": {first, "1s 0 in 1h15m..1h15m1s"}} {
+		simulate(t, func(c *fakeCluster) {
+			text := line("job", "10 * * * *", "1s 0")
+			old := c.startReplica("old", text, 0)
+			c.advanceTo("1h")
+			old.kill()
+			c.advanceTo(paused)
+			c.edit("job", func(r *once.Record) { jobrecord.StartPause(r, time.Now(), 0, "ops", "") })
+			c.advanceTo("1h13m")
+			c.edit("job", func(r *once.Record) { jobrecord.EndPause(r, time.Now()) })
+			c.advanceTo("1h15m")
+			c.startReplica("new", text, 0)
+			c.advanceTo("2h")
+			c.expectRuns(want...)
+		})
+	}
+}
