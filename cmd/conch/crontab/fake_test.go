@@ -329,6 +329,7 @@ type fakeCall struct {
 	stop     chan struct{}
 	signaled chan syscall.Signal
 	token    uint64
+	revision uint64 // of the record, as of the last Read or Write
 	diedFrom syscall.Signal
 }
 
@@ -385,15 +386,20 @@ func (f *fakeCall) Lock() (once.Lock, error) {
 
 func (f *fakeCall) Read() (record []byte, err error) {
 	err = f.replica.cluster.roundTrip(func() error {
-		record = f.replica.cluster.records[f.job.Name]
+		record, f.revision = f.replica.cluster.records[f.job.Name], f.replica.cluster.revision[f.job.Name]
 		return nil
 	})
 	return record, err
 }
 
 func (f *fakeCall) Write(record []byte) error {
-	return f.replica.cluster.roundTrip(func() error {
-		f.replica.cluster.put(f.job.Name, record)
+	c := f.replica.cluster
+	return c.roundTrip(func() error {
+		if c.revision[f.job.Name] != f.revision {
+			return once.ErrChanged
+		}
+		c.put(f.job.Name, record)
+		f.revision++
 		return nil
 	})
 }

@@ -50,6 +50,7 @@ type worker struct {
 	lineCtx context.Context
 
 	holder      uint64        // the token of another call that must end before the next decision, or 0
+	rival       uint64        // the token of a call to which the worker's call has just lost the lock, or 0
 	endedHolder uint64        // the token that was last found not to hold the lock; if its run has no recorded end, the run was lost
 	runEnded    time.Time     // when the worker's latest run ended
 	hasSlot     bool          // the worker holds one of the scheduler's slots
@@ -174,6 +175,10 @@ func (w *worker) decide() (decision, error) {
 		return decision{delay: time.Millisecond}, nil
 	}
 	d := w.state.decide(&found.Record, now, found.Clock)
+	if d.isCall && w.rival != 0 {
+		d.holder = w.rival
+	}
+	w.rival = 0
 	w.logSkip(d.skipped)
 	return d, nil
 }
@@ -211,8 +216,8 @@ func (w *worker) call(endTurn func()) (delay time.Duration) {
 		endTurn()
 	}
 	switch {
-	case last.Progress == child.Busy:
-		w.holder = last.Holder
+	case last.Progress == child.Busy: // By the next read, the record usually shows the rival's run, which settles the due time.
+		w.rival = last.Holder
 		return pollInterval
 	case last.Progress == child.Unavailable:
 		return w.nextBackoff()

@@ -378,3 +378,17 @@ func TestRestartDoesNotCatchUpOnAPausedDueTime(t *testing.T) {
 		})
 	}
 }
+
+func TestReplicaThatLostTheRaceForgetsTheDueTime(t *testing.T) {
+	simulate(t, func(c *fakeCluster) {
+		c.latency = time.Second // Both replicas read the record before either has started the run.
+		text := line("job", nightly, "5m 0")
+		c.startReplica("a", text, 0)
+		c.startReplica("b", text, 0)
+		c.advanceTo("12m")
+		c.expectCalls(2)
+		c.set(func() { c.put("job", nil) }) // An operator removes the job's history during the run.
+		c.advanceTo("1h")
+		c.expectRuns("5m 0 in 10m..10m5s")
+	})
+}
