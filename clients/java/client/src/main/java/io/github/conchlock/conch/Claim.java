@@ -42,6 +42,8 @@ final class Claim {
   /** A transfer is in flight, or has succeeded. */
   boolean transferring;
   boolean wasReleasedWhileHeld;
+  /** The end that the holder has set with {@link Lease#expireAfter}. */
+  long expiresAt = Clock.NEVER;
   /** The lock was granted at the moment at which its caller gave up. */
   private boolean wasAbandoned;
 
@@ -85,7 +87,7 @@ final class Claim {
 
   /** Returns until when the lock is safe without another keep-alive. */
   long deadline() {
-    return session == null ? Clock.NEVER : Math.min(session.deadline, maxHoldDeadline);
+    return session == null ? Clock.NEVER : Math.min(session.deadline, Math.min(maxHoldDeadline, expiresAt));
   }
 
   /** Returns why another client may hold the lock, or null while the lock is held. */
@@ -189,6 +191,10 @@ final class Claim {
       end(new ConchException(Code.NOT_HOLDER, "the thread " + user.getName() + " has ended without unlocking it"));
       release();
     }
+    if (now >= expiresAt && !isClosing()) {
+      needsRelease = false; // The work may still run, so the lock delay must apply.
+      release();
+    }
     if (isClosing() || (session == null && opener.isSending())) {
       return Clock.NEVER;
     }
@@ -266,7 +272,7 @@ final class Claim {
   }
 
   private void expire(long now) {
-    if (now >= session.deadline) {
+    if (now >= session.deadline && session.deadline < expiresAt) {
       end(new ConchException(Code.SESSION_OVER, "no response from the cluster within the TTL of " + session.ttlMillis + " ms"));
     } else {
       end(new ConchException(Code.CLAIM_EXPIRED, "its maximum hold time is over"));

@@ -81,6 +81,30 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   }
 
   /**
+   * Sets a maximum hold time from now, which a later call can extend or shorten. The lease is lost when that time is over. The client
+   * renews the lease only as far as that time, so a holder that dies keeps the lock until then, or for one TTL if that is shorter.
+   * The call waits for the cluster for up to 5 s, and ignores interrupts. It cannot extend the option atMost.
+   *
+   * @throws LockLostException if another client may hold the lock
+   * @throws ConchException with the code UNAVAILABLE if the cluster has not confirmed the renewal, which the client keeps trying
+   */
+  public void expireAfter(Duration duration) {
+    long millis = Clock.toMillis("expireAfter", duration);
+    CompletableFuture<Void> renewal;
+    synchronized (core) {
+      check();
+      claim.expiresAt = Math.min(Clock.NEVER, Clock.now() + millis);
+      core.noteDeadline(claim.expiresAt);
+      renewal = claim.session.renewNow();
+    }
+    Futures.joinDone(CompletableFuture.anyOf(renewal, claim.ended), Transport.SILENCE_TIMEOUT_MILLIS);
+    if (!renewal.isDone()) {
+      check();
+      throw new ConchException(Code.UNAVAILABLE, name() + ": the cluster has not confirmed the renewal of the lock");
+    }
+  }
+
+  /**
    * Returns a new future that completes with the reason when the lock is lost, on a thread that may block. If the lock is released
    * first, the future is cancelled.
    */

@@ -7,6 +7,7 @@ import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.Response;
 import java.util.List;
 import java.util.TreeMap;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import java.util.function.LongFunction;
 
@@ -33,6 +34,9 @@ final class Session {
   private long lastKeepAlive;
   private boolean attached = true;
   private Call attachCall;
+  /** Completes when a keep-alive that was sent at or after renewalRequestedAt is acknowledged. */
+  private CompletableFuture<Void> renewal = CompletableFuture.completedFuture(null);
+  private long renewalRequestedAt;
 
   /** requestedAt is the time before OpenSession was first sent. */
   Session(Core core, Claim claim, long id, ByteString nonce, long requestedAt) {
@@ -53,7 +57,21 @@ final class Session {
   }
 
   boolean isRenewable() {
-    return attached && renewing;
+    return attached && renewing && deadline < claim.expiresAt;
+  }
+
+  /** Has a keep-alive sent now, unless the session lasts until its claim expires. The result completes with the acknowledgement. */
+  CompletableFuture<Void> renewNow() {
+    if (deadline >= claim.expiresAt) {
+      return CompletableFuture.completedFuture(null);
+    }
+    if (renewal.isDone()) {
+      renewal = new CompletableFuture<>();
+    }
+    renewalRequestedAt = Clock.now();
+    renewAt = renewalRequestedAt;
+    core.noteDeadline(renewAt);
+    return renewal;
   }
 
   /** Returns the highest sequence number up to which all responses have arrived. */
@@ -99,6 +117,9 @@ final class Session {
   void onKeepAliveSent(long now, long timeoutMillis) {
     lastKeepAlive = now;
     renewAt = now + ttlMillis / 3;
+    if (now < finalRenewalAt()) {
+      renewAt = Math.min(renewAt, finalRenewalAt());
+    }
     overdueAt = Math.min(overdueAt, now + Math.min(timeoutMillis, ttlMillis / 6));
   }
 
@@ -108,6 +129,12 @@ final class Session {
       return;
     }
     deadline = confirmed ? Math.max(deadline, safeUntil(number)) : safeUntil(number);
+    if (number >= finalRenewalAt()) {
+      deadline = Math.max(deadline, claim.expiresAt);
+    }
+    if (number >= renewalRequestedAt || deadline >= claim.expiresAt) {
+      renewal.complete(null);
+    }
     confirmed = true;
     overdueAt = Clock.NEVER;
     claim.deliverIfReady();
@@ -169,6 +196,14 @@ final class Session {
     renewAt = Clock.now();
     core.noteDeadline(renewAt);
     claim.deliverIfReady();
+  }
+
+  /**
+   * Returns the time of the keep-alive after which the session expires together with its claim, even if the holder dies. As with a maximum
+   * hold time, the only margin is for clocks that count whole milliseconds.
+   */
+  private long finalRenewalAt() {
+    return claim.expiresAt - ttlMillis + 2;
   }
 
   private long safeUntil(long sentAt) {

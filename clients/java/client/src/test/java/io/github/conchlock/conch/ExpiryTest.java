@@ -1,0 +1,38 @@
+package io.github.conchlock.conch;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import java.time.Duration;
+import java.util.Optional;
+import org.junit.jupiter.api.Test;
+
+/** The maximum hold time that a holder sets with {@link Lease#expireAfter}. */
+class ExpiryTest extends ClusterFixture {
+  @Test
+  void expiryFreesTheLockBeforeItsTtl() throws Exception {
+    Lease lease = conch.lock(name, LONG_TTL);
+    lease.expireAfter(Duration.ofMillis(1));
+    other.lock(name).close();
+    assertEquals("CLAIM_EXPIRED", assertThrows(LockLostException.class, () -> lease.expireAfter(HOUR)).code());
+  }
+
+  @Test
+  void leaseIsSafeUntilItsExpiry() throws Exception {
+    try (Lease lease = conch.lock(name, LONG_TTL)) {
+      lease.expireAfter(Duration.ofMinutes(1));
+      assertTrue(lease.remaining().toSeconds() <= 60, "remaining: " + lease.remaining());
+      lease.expireAfter(Duration.ofMinutes(59));
+      assertTrue(lease.remaining().toMinutes() >= 57, "remaining: " + lease.remaining());
+    }
+  }
+
+  @Test
+  void expiryStartsTheLockDelay() throws Exception {
+    Lease lease = conch.lock(name, LockOptions.builder().ttl(HOUR).lockDelay(HOUR).build());
+    lease.expireAfter(Duration.ZERO);
+    lease.claim.finished.get();
+    assertEquals(Optional.empty(), other.tryLock(name));
+  }
+}
