@@ -20,10 +20,12 @@
       <artifactId>conch-client</artifactId>
       <version>${project.version}</version>
     </dependency>
+    <!-- The application chooses the version. Compiling with the older major version keeps the jar usable with both. -->
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>
       <artifactId>shedlock-core</artifactId>
       <version>6.6.1</version>
+      <scope>provided</scope>
     </dependency>
     <dependency>
       <groupId>net.javacrumbs.shedlock</groupId>

@@ -1,6 +1,7 @@
 package io.github.conchlock.conch.shedlock;
 
 import io.github.conchlock.conch.Conch;
+import io.github.conchlock.conch.ConchException;
 import io.github.conchlock.conch.Lease;
 import io.github.conchlock.conch.LockLostException;
 import io.github.conchlock.conch.LockOptions;
@@ -11,61 +12,79 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.ConcurrentHashMap;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
+import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
 import net.javacrumbs.shedlock.core.LockConfiguration;
-import net.javacrumbs.shedlock.core.LockProvider;
 import net.javacrumbs.shedlock.core.SimpleLock;
+import net.javacrumbs.shedlock.support.LockException;
 
 /**
- * Keeps the locks of ShedLock in Conch, under the same names. As with other providers, the lock of a holder that is paused, cut off or
- * killed lasts until lockAtMostFor. A lock cannot be extended. No argument may be null, and no result is null.
+ * Keeps the locks of ShedLock in Conch, under the same names. The end of lockAtLeastFor is stored in the key NAME/shedlock-not-before.
+ * A lock can be extended, and keeps its lease and its fencing token. No argument may be null, and no result is null.
  */
-public final class ConchLockProvider implements LockProvider {
+public final class ConchLockProvider implements ExtensibleLockProvider {
   private static final System.Logger LOG = System.getLogger(ConchLockProvider.class.getName());
   // The cluster's limits.
   private static final Duration MIN_TTL = Duration.ofMillis(500);
   private static final Duration MAX_TTL = Duration.ofHours(24);
-  private static final Duration MAX_AT_LEAST = Duration.ofHours(1);
+  private static final Duration MAX_HOLD_AT_LEAST = Duration.ofHours(1);
+  /**
+   * The part of lockAtLeastFor that the lock itself enforces. It stops holders that ignore the key, such as providers of version 1.2.0,
+   * when their schedule fires at about the same time. It is short because the cluster's time stands still during an outage.
+   */
+  private static final Duration HOLD_AT_LEAST = Duration.ofSeconds(5);
 
   private final Conch conch;
+  private final Duration maxTtl;
   /** The thread is part of the key, so that a task that has outlived its lock never gets the token of its successor. */
   private final Map<Holder, Lease> leases = new ConcurrentHashMap<>();
 
   private record Holder(Thread thread, String name) {}
 
-  /** Creates a provider. The caller remains the owner of the client. */
+  /**
+   * Creates a provider under which the lock of a holder that is paused, cut off or killed lasts until lockAtMostFor, as with other
+   * providers. The caller remains the owner of the client.
+   */
   public ConchLockProvider(Conch conch) {
-    this.conch = Objects.requireNonNull(conch);
+    this(conch, MAX_TTL);
   }
 
   /**
-   * Acquires the lock if it is free.
+   * Creates a provider under which the lock of a holder that is paused, cut off or killed is free within the TTL, once lockAtLeastFor is
+   * over. The task of a holder that is still alive is not interrupted, so it must check its {@link #lease}, or be fenced.
    *
-   * @throws IllegalArgumentException if lockAtMostFor is zero or over 24 hours, or lockAtLeastFor is over one hour
-   * @throws ConchException if the cluster is unreachable, or rejects the request
+   * @throws IllegalArgumentException if the TTL is not between 500 ms and 24 hours
+   */
+  public ConchLockProvider(Conch conch, Duration ttl) {
+    if (ttl.compareTo(MIN_TTL) < 0 || ttl.compareTo(MAX_TTL) > 0) {
+      throw new IllegalArgumentException("the TTL must be between 500 ms and 24 hours, got " + ttl);
+    }
+    this.conch = Objects.requireNonNull(conch);
+    maxTtl = ttl;
+  }
+
+  /**
+   * Acquires the lock if it is free, and the previous holder's lockAtLeastFor is over.
+   *
+   * @throws IllegalArgumentException if lockAtMostFor is zero
+   * @throws LockException if the cluster is unreachable, or rejects a request; the cause is the {@link ConchException}
    */
   @Override
   public Optional<SimpleLock> lock(LockConfiguration configuration) {
     String name = configuration.getName();
-    Duration atMost = configuration.getLockAtMostFor();
-    Duration atLeast = configuration.getLockAtLeastFor();
-    if (atLeast.compareTo(MAX_AT_LEAST) > 0) {
-      throw new IllegalArgumentException(
-          name + ": lockAtLeastFor must be at most one hour, got " + atLeast + ": to run a task once per period, use Conch.once");
+    if (configuration.getLockAtMostFor().isZero()) {
+      throw new IllegalArgumentException(name + ": lockAtMostFor must be above zero");
     }
-    if (atMost.isZero() || atMost.compareTo(MAX_TTL) > 0) {
-      throw new IllegalArgumentException(name + ": lockAtMostFor must be above zero and at most 24 hours, got " + atMost
-          + ": for a longer task, use Conch.withLock, which renews its lock");
+    try {
+      return acquire(configuration);
+    } catch (ConchException e) {
+      throw new LockException("cannot acquire the lock " + name + ": " + e.getMessage(), e);
     }
-    // With this TTL, the session cannot expire before the maximum hold time is over.
-    Duration ttl = atMost.compareTo(MIN_TTL) < 0 ? MIN_TTL : atMost;
-    LockOptions options = LockOptions.builder().ttl(ttl).atMost(atMost).atLeast(atLeast).outliveClient().build();
-    return conch.tryLock(name, options).map(lease -> new HeldLock(configuration, lease));
   }
 
   /**
    * Returns the lease of a lock that the current thread has acquired, for its fencing token.
    *
-   * @throws IllegalStateException if the current thread runs no task with that lock
+   * @throws IllegalStateException if the current thread runs no task with that lock, or an extension has found the lock lost
    */
   public Lease lease(String name) {
     Lease lease = leases.get(new Holder(Thread.currentThread(), name));
@@ -75,24 +94,103 @@ public final class ConchLockProvider implements LockProvider {
     return lease;
   }
 
+  private Optional<SimpleLock> acquire(LockConfiguration configuration) {
+    Duration atLeast = configuration.getLockAtLeastFor();
+    NotBefore notBefore = new NotBefore(conch, configuration.getName());
+    try {
+      if (notBefore.isPending()) {
+        return Optional.empty(); // A skipped run leaves no trace in the lock's history.
+      }
+    } catch (ConchException e) {
+      if (!e.code().equals("PERMISSION_DENIED") || atLeast.compareTo(MAX_HOLD_AT_LEAST) > 0) {
+        throw e;
+      }
+      return tryLock(configuration, atLeast, null); // A role without keys depends on the lock's own minimum hold time.
+    }
+    return tryLock(configuration, min(atLeast, HOLD_AT_LEAST), notBefore);
+  }
+
+  /** notBefore is null if the client may not read that key. */
+  private Optional<SimpleLock> tryLock(LockConfiguration configuration, Duration holdAtLeast, NotBefore notBefore) {
+    Duration atMost = configuration.getLockAtMostFor();
+    Duration ttl = atMost.compareTo(MIN_TTL) < 0 ? MIN_TTL : min(atMost, maxTtl);
+    LockOptions options = LockOptions.builder().ttl(ttl).atLeast(holdAtLeast).outliveClient().build();
+    Lease lease = conch.tryLock(configuration.getName(), options).orElse(null);
+    if (lease == null) {
+      return Optional.empty();
+    }
+    boolean isStarted = false;
+    try {
+      if (notBefore != null && notBefore.isPending()) {
+        return Optional.empty(); // Another holder has run since the first read.
+      }
+      lease.expireAfter(atMost.compareTo(ttl) < 0 ? ttl : atMost);
+      // The key comes after every other step that needs the cluster, so that a failure does not cost the period its run.
+      if (notBefore != null && !configuration.getLockAtLeastFor().isZero()) {
+        notBefore.write(lease, configuration.getLockAtLeastUntil());
+      }
+      if (atMost.compareTo(ttl) < 0) {
+        lease.expireAfter(atMost); // So short a time could have ended before the key was written.
+      }
+      Holder holder = new Holder(Thread.currentThread(), configuration.getName());
+      leases.put(holder, lease);
+      isStarted = true;
+      return Optional.of(new HeldLock(configuration, holder, lease, notBefore));
+    } finally {
+      if (!isStarted) {
+        release(lease);
+      }
+    }
+  }
+
+  private static void release(Lease lease) {
+    try {
+      lease.close();
+    } catch (LockLostException e) { // ShedLock has no way to report a task that has outlived its lock.
+      LOG.log(Level.DEBUG, "the task ended after its lock", e);
+    }
+  }
+
+  private static Duration min(Duration a, Duration b) {
+    return a.compareTo(b) < 0 ? a : b;
+  }
+
   private final class HeldLock extends AbstractSimpleLock {
     private final Holder holder;
     private final Lease lease;
+    private final NotBefore notBefore; // null if the client may not read that key
 
-    HeldLock(LockConfiguration configuration, Lease lease) {
+    HeldLock(LockConfiguration configuration, Holder holder, Lease lease, NotBefore notBefore) {
       super(configuration);
+      this.holder = holder;
       this.lease = lease;
-      holder = new Holder(Thread.currentThread(), configuration.getName());
-      leases.put(holder, lease);
+      this.notBefore = notBefore;
     }
 
     @Override
     protected void doUnlock() {
       leases.remove(holder, lease);
+      release(lease);
+    }
+
+    /** The new lockAtLeastFor replaces the old value, as with other providers. */
+    @Override
+    protected Optional<SimpleLock> doExtend(LockConfiguration next) {
       try {
-        lease.close();
-      } catch (LockLostException e) { // ShedLock has no way to report a task that has outlived its lock.
-        LOG.log(Level.DEBUG, "the task ended after its lock", e);
+        lease.expireAfter(next.getLockAtMostFor());
+        boolean hasAtLeast = !next.getLockAtLeastFor().isZero() || !lockConfiguration.getLockAtLeastFor().isZero();
+        if (notBefore != null && hasAtLeast) {
+          notBefore.write(lease, next.getLockAtLeastUntil());
+        }
+        return Optional.of(new HeldLock(next, holder, lease, notBefore));
+      } catch (LockLostException e) {
+        leases.remove(holder, lease); // ShedLock does not let the caller unlock after this.
+        if (!e.code().equals("CLOSED")) { // After Conch.close the lock is still held, and protects the task until lockAtMostFor.
+          release(lease);
+        }
+        return Optional.empty();
+      } catch (ConchException e) {
+        throw new LockException("cannot extend the lock " + next.getName() + ": " + e.getMessage(), e);
       }
     }
   }
