@@ -34,7 +34,10 @@ public final class ConchLockRegistry implements LockRegistry<ConchLockRegistry.K
     this(conch, prefix, LockOptions.DEFAULTS);
   }
 
-  /** Creates a registry whose lock names are the prefix and the key, with options for all locks, such as the TTL. */
+  /**
+   * Creates a registry whose lock names are the prefix and the key, with options for all locks, such as the TTL. With the options shared
+   * and permits, a key admits as many threads as the option allows.
+   */
   public ConchLockRegistry(Conch conch, String prefix, LockOptions options) {
     this.conch = Objects.requireNonNull(conch);
     this.prefix = Objects.requireNonNull(prefix);

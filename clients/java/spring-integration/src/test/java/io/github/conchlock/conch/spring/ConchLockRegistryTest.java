@@ -6,15 +6,18 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import io.github.conchlock.conch.Conch;
+import io.github.conchlock.conch.LockOptions;
 import io.github.conchlock.conch.TestNode;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -83,6 +86,42 @@ class ConchLockRegistryTest {
     threads.shutdown();
     assertEquals(60, counter);
     assertEquals(0, first.countInUse() + second.countInUse());
+  }
+
+  @Test
+  void sharedLockAdmitsAllThreads() throws Exception {
+    assertEquals(5, countAdmitted(LockOptions.builder().shared().build(), 5));
+  }
+
+  @Test
+  void semaphoreAdmitsAsManyThreadsAsItHasPermits() throws Exception {
+    assertEquals(3, countAdmitted(LockOptions.builder().permits(1, 3).build(), 5));
+  }
+
+  /** Returns how many threads get one key of one registry, if none unlocks before all have tried. */
+  private int countAdmitted(LockOptions options, int threadCount) throws Exception {
+    ConchLockRegistry registry = new ConchLockRegistry(conch, "app/", options);
+    CountDownLatch tried = new CountDownLatch(threadCount);
+    ExecutorService threads = Executors.newFixedThreadPool(threadCount);
+    List<Future<Boolean>> results = new ArrayList<>();
+    for (int i = 0; i < threadCount; i++) {
+      results.add(threads.submit(() -> {
+        boolean isAdmitted = registry.obtain("key").tryLock();
+        tried.countDown();
+        assertTrue(tried.await(1, TimeUnit.MINUTES), "another thread has not tried the lock");
+        if (isAdmitted) {
+          registry.obtain("key").unlock();
+        }
+        return isAdmitted;
+      }));
+    }
+    int admitted = 0;
+    for (Future<Boolean> result : results) {
+      admitted += result.get() ? 1 : 0;
+    }
+    threads.shutdown();
+    assertEquals(0, registry.countInUse(), "keys in use after the last unlock");
+    return admitted;
   }
 
   @Test
