@@ -226,9 +226,9 @@ func commandsOf(t *testing.T, dir string, subnet loopbackSubnet, p docexamples.P
 		}
 	case "toml", "crontab", "ini", "text", "": // Package cli tests the first three.
 		return ""
-	case "java":
+	case "java", "xml":
 		if e.Reason == "" {
-			t.Errorf("%s:%d: an example in Java must name the test that runs it", p.Name, e.Line)
+			t.Errorf("%s:%d: an example for Java must name the test that runs it", p.Name, e.Line)
 		}
 		return ""
 	default:

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -65,6 +66,30 @@ func TestSpringBootExample(t *testing.T) {
 	}
 	if got := psql(`echo "SELECT balance - (SELECT count(*) FROM deposits), balance > 2 FROM account"`); got != "0|t" {
 		t.Errorf("the balance minus the deposits, and whether the balance is above 2: got %s, want 0|t", got)
+	}
+}
+
+// TestSpringBootExcerpts checks that the lines of each excerpt in the Java client's README are in the example, in the same order.
+func TestSpringBootExcerpts(t *testing.T) {
+	page, err := os.ReadFile("../../../clients/java/README.md")
+	requireNoError(t, err)
+	excerpt := regexp.MustCompile("(?s)```java \\(TestSpringBootExample runs it\\)\n// (\\w+\\.java)\n(.*?)```")
+	excerpts := excerpt.FindAllStringSubmatch(string(page), -1)
+	if len(excerpts) != 2 {
+		t.Fatalf("the README has %d excerpts of the example, want 2", len(excerpts))
+	}
+	for _, match := range excerpts {
+		file, lines := match[1], match[2]
+		source, err := os.ReadFile(filepath.Join("../../springboot/src/main/java/example", file))
+		requireNoError(t, err)
+		rest := string(source)
+		for line := range strings.Lines(lines) {
+			_, after, found := strings.Cut(rest, strings.TrimSpace(line))
+			if !found {
+				t.Fatalf("%s lacks the README's line %q", file, line)
+			}
+			rest = after
+		}
 	}
 }
 

@@ -12,6 +12,8 @@ import (
 
 // Maven runs mvn with a local repository of its own, so that a test installs nothing into the user's repository.
 type Maven struct {
+	// Env has further environment variables, as NAME=VALUE.
+	Env        []string
 	repository string
 }
 
@@ -30,6 +32,7 @@ func Install(ctx context.Context, root, dir string) (Maven, error) {
 // Run runs mvn in a project. The error has Maven's output.
 func (m Maven) Run(ctx context.Context, project string, arguments ...string) error {
 	cmd := MavenCommand(ctx, project, append([]string{"-Dmaven.repo.local=" + m.repository}, arguments...)...)
+	cmd.Env = append(cmd.Env, m.Env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("mvn %s: %w\n%s", strings.Join(arguments, " "), err, out)
 	}

@@ -12,9 +12,8 @@ import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.scheduling.annotation.Scheduled;
 import org.springframework.stereotype.Component;
-import org.springframework.transaction.support.TransactionTemplate;
 
-/** Adds 1 to a balance, with a slow step between the read and the write. Without fencing, a paused instance would undo deposits. */
+/** Makes a deposit under a lock. The lock encloses the transaction, so that it covers both the read and the commit. */
 @Component
 class Deposits {
   private static final Logger LOG = LoggerFactory.getLogger(Deposits.class);
@@ -23,19 +22,21 @@ class Deposits {
 
   private final Conch conch;
   private final JdbcTemplate database;
-  private final TransactionTemplate transaction;
+  private final Account account;
 
-  Deposits(Conch conch, JdbcTemplate database, TransactionTemplate transaction) {
+  Deposits(Conch conch, JdbcTemplate database, Account account) {
     this.conch = conch;
     this.database = database;
-    this.transaction = transaction;
+    this.account = account;
   }
 
   @Scheduled(fixedDelay = 500)
   void run() throws InterruptedException {
     // withLock would interrupt a task that has lost its lock. This task goes on, to show that the database rejects its write.
     try (Lease lease = conch.lock("account", OPTIONS)) {
-      deposit(lease.token());
+      database.update("CALL conch_fence_advance('account', ?)", lease.token()); // commits before the transaction begins
+      account.deposit(lease.token());
+      LOG.info("wrote a deposit with token {}", lease.token());
     } catch (LockLostException e) {
       LOG.warn("lost the lock: {}", e.getMessage());
     } catch (DataAccessException e) {
@@ -44,18 +45,5 @@ class Deposits {
       }
       LOG.warn("PostgreSQL rejected the stale token");
     }
-  }
-
-  private void deposit(long token) throws InterruptedException {
-    database.update("CALL conch_fence_advance('account', ?)", token); // commits before the read
-    int balance = database.queryForObject("SELECT balance FROM account", Integer.class);
-    LOG.info("read {} with token {}", balance, token);
-    Thread.sleep(1_000);
-    transaction.executeWithoutResult(status -> {
-      database.queryForObject("SELECT set_config('conch.token', ?, true)", String.class, Long.toString(token));
-      database.update("UPDATE account SET balance = ?", balance + 1);
-      database.update("INSERT INTO deposits (token) VALUES (?)", token);
-    });
-    LOG.info("wrote {} with token {}", balance + 1, token);
   }
 }

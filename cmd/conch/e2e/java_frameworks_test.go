@@ -1,0 +1,67 @@
+//go:build unix
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/javaclient"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// javaReadmeBlock returns the first code block of the Java client's README that has the language, and that TestJavaFrameworks runs.
+func javaReadmeBlock(t *testing.T, language string) string {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join(repository, "clients", "java", "README.md"))
+	must(t, err)
+	block := regexp.MustCompile("(?s)```" + language + ` \(TestJavaFrameworks runs it\)\n(.*?)` + "```").FindSubmatch(page)
+	if block == nil {
+		t.Fatalf("the README has no block in %s for TestJavaFrameworks", language)
+	}
+	return string(block[1])
+}
+
+func TestJavaReadmeHasTheTestedDependency(t *testing.T) {
+	pom, err := os.ReadFile(filepath.Join(repository, "clients", "java", "frameworks", "pom.xml"))
+	must(t, err)
+	withoutSpace := func(text string) string { return strings.Join(strings.Fields(text), "") }
+	if snippet := javaReadmeBlock(t, "xml"); !strings.Contains(withoutSpace(string(pom)), withoutSpace(snippet)) {
+		t.Errorf("clients/java/frameworks/pom.xml lacks the README's dependency:\n%s", snippet)
+	}
+}
+
+// TestJavaFrameworks runs the adapters, and the README's JUnit fixture, in an application with each JDK and each major version of the
+// frameworks.
+func TestJavaFrameworks(t *testing.T) {
+	tier.Require(t, tier.Full, "builds the Java client with an empty Maven repository")
+	requirePrograms(t, "mvn", "java")
+	t.Parallel()
+	ctx, work := timeoutContext(t, 30*time.Minute), t.TempDir()
+	maven, err := javaclient.Install(ctx, repository, work)
+	must(t, err)
+	project := filepath.Join(work, "clients", "java", "frameworks")
+	fixture := filepath.Join(project, "src", "test", "java", "ImportTest.java")
+	must(t, os.WriteFile(fixture, []byte(javaReadmeBlock(t, "java")), 0o600))
+	bin := t.TempDir()
+	must(t, os.Symlink(binary, filepath.Join(bin, "conch")))
+	maven.Env = []string{"CONCH=" + binary, "PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH")}
+
+	for frameworks, profile := range map[string]string{"current": "-P!previous", "previous": "-Pprevious"} {
+		t.Run(frameworks+"/default JDK", func(t *testing.T) {
+			must(t, maven.Run(ctx, project, "test", profile))
+		})
+		t.Run(frameworks+"/new JDK", func(t *testing.T) {
+			home, err := javaclient.NewJDK()
+			if err != nil && os.Getenv(javaclient.RequireVariable) == "" {
+				t.Skip(err)
+			}
+			must(t, err)
+			must(t, maven.Run(ctx, project, "test", profile, "-Djvm="+filepath.Join(home, "bin", "java")))
+		})
+	}
+}
