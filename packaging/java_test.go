@@ -54,7 +54,7 @@ func TestJavaPackages(t *testing.T) {
 
 // TestJavaVersions checks the POMs that packaging does not build.
 func TestJavaVersions(t *testing.T) {
-	for _, pom := range []string{"../clients/java/bench/pom.xml", "../examples/springboot/pom.xml"} {
+	for _, pom := range []string{"../clients/java/bench/pom.xml", "../clients/java/frameworks/pom.xml", "../examples/springboot/pom.xml"} {
 		text, err := os.ReadFile(pom)
 		must(t, err)
 		if !strings.Contains(string(text), "<version>"+cli.Release+"</version>") {
