@@ -12,7 +12,6 @@
 
   <properties>
     <module.name>io.github.conchlock.conch</module.name>
-    <javadoc.checks>all,-missing</javadoc.checks>
     <messages.directory>${project.build.directory}/generated-sources/messages</messages.directory>
   </properties>
 
