@@ -167,7 +167,7 @@ func testTLS(t *testing.T, b bank) {
 		expect(t, `conch lock deposits --fence -- `+psqlAddOne+` "$DATABASE_URL"`, 0, "")
 	requireNoError(t, os.WriteFile(filepath.Join(b.dir, ".pgpass"), []byte("*:*:*:secured:"+securedPassword+"\n"), 0o600))
 	b.with("PGUSER=secured", "HOME="+b.dir, "PGSSLMODE=verify-full", "PGSSLROOTCERT="+b.rig.certificate).
-		expect(t, "conch lock deposits --fence -- "+psqlAddOne, 0, "")
+		expect(t, "conch lock deposits --fence -- env PGPASSFILE=.pgpass "+psqlAddOne, 0, "") // psql 14 ignores HOME.
 	b.wantBalance(t, 102)
 	for url, want := range map[string]string{
 		strings.Replace(verified, "127.0.0.1", "localhost", 1): "failed to verify certificate",

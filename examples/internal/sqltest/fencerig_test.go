@@ -38,7 +38,7 @@ func startFenceRig(t *testing.T) *fenceRig {
 	execAll(t, r.admin, "CREATE ROLE secured LOGIN IN ROLE app PASSWORD '"+securedPassword+"'")
 	r.certificate = filepath.Join(r.Dir, "data", "server.crt")
 	const listenOnTCP = `
-		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -addext subjectAltName=IP:127.0.0.1 \
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=127.0.0.1 -addext subjectAltName=IP:127.0.0.1 \
 			-keyout data/server.key -out data/server.crt
 		printf '%s\n' 'hostssl all secured 127.0.0.1/32 scram-sha-256' 'host all app,conch 127.0.0.1/32 trust' >data/pg_hba.conf
 		"$0/pg_ctl" -D data -l server.log -w -o "-p $1 -k '' -c listen_addresses=127.0.0.1 -c ssl=on -c fsync=off" restart`
