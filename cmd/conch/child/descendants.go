@@ -5,15 +5,20 @@ package child
 import (
 	"bytes"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
 	"golang.org/x/sys/unix"
 )
 
-// descendants lists the living descendants of this process, parents first.
-func descendants() []proc {
+// descendants lists the living descendants of this process, parents first. It omits the running guards and their processes.
+func descendants() []proc { return descendantsWith(0) }
+
+// descendantsWith is like descendants, but includes the given guard and its processes.
+func descendantsWith(guardPID int) []proc {
 	byParent := processesByParent()
+	byParent[os.Getpid()] = slices.DeleteFunc(byParent[os.Getpid()], func(p proc) bool { return p.pid != guardPID && isRunningGuard(p.pid) })
 	var out []proc
 	queue := []int{os.Getpid()}
 	for len(queue) > 0 {
@@ -67,6 +72,8 @@ func killDescendants(onExit func(pid int, status unix.WaitStatus)) (killed, left
 		switch {
 		case !left:
 			return killed, false
+		case !signaled && hasRunningGuards() && len(descendants()) == 0: // The remaining children belong to other commands.
+			return killed, false
 		case reaped:
 			progress, pause = time.Now(), time.Millisecond
 		case !signaled, time.Since(progress) > unkillableTimeout:
@@ -106,4 +113,16 @@ func effectiveUserID(pid int) string {
 		return ""
 	}
 	return string(f[1])
+}
+
+func isRunningGuard(pid int) bool {
+	startMu.Lock()
+	defer startMu.Unlock()
+	return runningGuards[pid]
+}
+
+func hasRunningGuards() bool {
+	startMu.Lock()
+	defer startMu.Unlock()
+	return len(runningGuards) > 0
 }

@@ -22,7 +22,7 @@
 //  5. If the socket is closed, conch has died, and nothing would notice the loss of the lock. The guard then kills all
 //     descendants.
 //  6. If the guard is killed, the kernel kills CMD through the parent-death signal. conch is a subreaper too, and kills the
-//     processes that it adopts.
+//     processes that it adopts. It spares the guards of other commands, and their processes.
 //  7. When CMD exits by itself, the processes that it leaves behind get one second to exit, which the tee in a shell's process
 //     substitution needs. They are then stopped as in step 4. Spec.Leftovers can make conch wait for them or leave them running
 //     instead.

@@ -136,7 +136,7 @@ func (g *guard) run(orders <-chan order) {
 		return
 	}
 	g.cmdPID, g.running, g.startedAt = pid, true, time.Now()
-	g.tree = newProcessTree(pid)
+	g.tree = newProcessTree(pid, 0)
 	g.notify(guardMessage{Started: pid})
 	if first.Deadline != 0 {
 		g.handleOrder(order{Deadline: first.Deadline})

@@ -56,7 +56,7 @@ type runner struct {
 }
 
 // Run runs the command, and returns when it and its descendants have exited. A *StartError means that the command could not be
-// started. Any other error means that the guard could not be started, so nothing ran.
+// started. Any other error means that the guard could not be started, so nothing ran. Several calls may run at once.
 func Run(s Spec) (Result, error) {
 	if err := adoptOrphans(); err != nil {
 		return Result{}, err
@@ -87,6 +87,7 @@ func Run(s Spec) (Result, error) {
 	for range notices { // Drain the channel, so that its goroutine can exit.
 	}
 	_, _ = r.guard.Wait()
+	forgetGuard(r.guard.Pid)
 	r.killSurvivors()
 	if r.tty {
 		r.restoreTerminal()
@@ -128,6 +129,7 @@ func (r *runner) startGuard(stdout, stderr *os.File) (socket *os.File, err error
 		}
 		return nil, fmt.Errorf("cannot start the guard process that supervises the command: %w", err)
 	}
+	runningGuards[r.guard.Pid] = true
 	return socket, nil
 }
 
@@ -176,7 +178,7 @@ func (r *runner) loop(notices <-chan guardMessage) error {
 				return nil
 			case n.Started != 0:
 				signals, hints = r.spec.Signals, r.spec.Hints
-				r.cmdPID, r.tree = n.Started, newProcessTree(n.Started)
+				r.cmdPID, r.tree = n.Started, newProcessTree(n.Started, r.guard.Pid)
 			case n.Failed != 0:
 				return &StartError{Path: r.spec.Path, Err: syscall.Errno(n.Failed)}
 			case n.Stopped != 0:

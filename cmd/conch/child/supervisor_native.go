@@ -15,13 +15,15 @@ import (
 // Portable reports whether this binary has the supervisor that tracks only CMD's process group.
 const Portable = false
 
-// processTree tracks CMD and all its descendants. It needs no state, because the guard and conch adopt every orphan.
-type processTree struct{}
+// processTree tracks CMD and all its descendants. It needs no list of them, because the guard and conch adopt every orphan.
+type processTree struct {
+	guardPID int // tells CMD's guard from those of other commands; 0 in the guard itself
+}
 
-func newProcessTree(int) processTree { return processTree{} }
+func newProcessTree(_, guardPID int) processTree { return processTree{guardPID: guardPID} }
 
 // list returns the living processes.
-func (*processTree) list() []proc { return descendants() }
+func (t *processTree) list() []proc { return descendantsWith(t.guardPID) }
 
 // kill kills all processes; see killDescendants.
 func (*processTree) kill(onExit func(pid int, status unix.WaitStatus)) (killed, left bool) {

@@ -29,7 +29,7 @@ type processTree struct {
 	scanInterval time.Duration
 }
 
-func newProcessTree(cmdPID int) processTree { return processTree{group: cmdPID} }
+func newProcessTree(cmdPID, _ int) processTree { return processTree{group: cmdPID} }
 
 // signal sends sig to all members, and reports whether any member has received it.
 func (t *processTree) signal(sig unix.Signal) bool {
