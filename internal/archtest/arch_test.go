@@ -22,6 +22,8 @@ var direction = []struct {
 	{"internal/shellcmd", nil, "every package may import it"},
 	{"internal/slowlink", nil, "every package may import it"},
 	{"internal/pagetimer", nil, "the command line starts the timer, and the client resets it"},
+	{"internal/shardplan", nil, "servers and clients share the names and the plan of sharded elections"},
+	{"internal/shardworker", []string{"sdk", "internal/shardplan"}, "the Go client and the command line share one worker"},
 	{"internal/cron", nil, "it knows only the calendar"},
 	{"internal/jobrecord", []string{"internal/cron"}, "servers and clients share the record of a periodic job"},
 	{"internal/health", []string{"api"}, "servers and clients share the definition of health"},
@@ -66,7 +68,7 @@ var direction = []struct {
 		"the server writes the lineage of a backup, and the command reads it"},
 	{"coordinator/...", []string{
 		"api", "record", "sessions", "locks", "elections", "rights/...", "coordinator/...", "raftnode/...",
-		"internal/health", "internal/jobrecord", "internal/lineage", "internal/wire",
+		"internal/health", "internal/jobrecord", "internal/lineage", "internal/shardplan", "internal/wire",
 	},
 		"the server must not lean on its own client, nor on the command line"},
 	{"internal/testing/cost", nil, "it is for tests, and no package that is tested may come with it"},
@@ -95,7 +97,7 @@ var direction = []struct {
 	{"api", nil, "the wire contract depends on nothing"},
 	{"internal/failover", nil, "it finds a node and knows nothing of the protocol"},
 	{"sdk/...", []string{"api", "sdk/...", "internal/failover", "internal/health", "internal/jobrecord",
-		"internal/pagetimer", "internal/wire", "rights/accesstoken", "rights/password"},
+		"internal/pagetimer", "internal/shardworker", "internal/wire", "rights/accesstoken", "rights/password"},
 		"whoever imports the client must not get a server with it"},
 	{"conchtest", []string{"api", "sdk", "coordinator", "raftnode", "internal/testing/inproc",
 		"internal/testing/memdisk", "internal/testing/poll"}, "it runs the server for the tests of others, who need no more of it"},
@@ -139,7 +141,8 @@ func commandImports(own ...string) []string {
 		"cmd/conch/host", "cmd/conch/importer", "cmd/conch/pgfence", "cmd/conch/report", "cmd/conch/run", "cmd/conch/sso",
 		"api", "sdk/...", "coordinator/...", "etcd/...", "rest", "zookeeper/...", "redis/...", "consul/...", "terraform",
 		"internal/frontend/disabled", "raftnode/...", "locks", "sessions", "record", "rights/...", "internal/failover",
-		"internal/health", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/testing/cluster/...")
+		"internal/health", "internal/jobrecord", "internal/lineage", "internal/pagetimer", "internal/shardplan",
+		"internal/shardworker", "internal/testing/cluster/...")
 }
 
 // frontendImports lists what a frontend may import, in addition to its own packages.

@@ -18,7 +18,8 @@ func descendants() []proc { return descendantsWith(0) }
 // descendantsWith is like descendants, but includes the given guard and its processes.
 func descendantsWith(guardPID int) []proc {
 	byParent := processesByParent()
-	byParent[os.Getpid()] = slices.DeleteFunc(byParent[os.Getpid()], func(p proc) bool { return p.pid != guardPID && isRunningGuard(p.pid) })
+	isOtherGuard := func(p proc) bool { return p.pid != guardPID && isRunningGuard(p.pid) }
+	byParent[os.Getpid()] = slices.DeleteFunc(byParent[os.Getpid()], isOtherGuard)
 	var out []proc
 	queue := []int{os.Getpid()}
 	for len(queue) > 0 {

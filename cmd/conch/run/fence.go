@@ -39,6 +39,14 @@ func (s *holder) advanceFence() (env []string, err error) {
 	var failure error
 	go func() {
 		defer close(done)
+		if s.advances != nil {
+			select {
+			case s.advances <- struct{}{}:
+				defer func() { <-s.advances }()
+			case <-ctx.Done():
+				return
+			}
+		}
 		env, failure = pgfence.Advance(ctx, s.program.Getenv, s.fenceHolder(), func(text string) {
 			s.program.PrintAlways("warning: %s", report.SingleLine(text))
 		})
@@ -88,7 +96,7 @@ func (s *holder) fenceHolder() pgfence.Holder {
 	switch held := s.tenure.(type) {
 	case *sdk.Lock:
 		h.Kind, h.Names = pgfence.Lock, held.Names()
-	case *sdk.Leadership:
+	case interface{ Name() string }: // a leadership, also that of a shard
 		h.Kind, h.Names = pgfence.Election, []string{held.Name()}
 	}
 	return h

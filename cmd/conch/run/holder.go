@@ -28,6 +28,8 @@ type holder struct {
 	stderrCopy io.Writer
 	// afterLoss is called when the command has ended after a loss, before the lock delay is cut short. It may be nil.
 	afterLoss func()
+	// advances limits the concurrent advances of fences to its capacity. It is nil if this process has only one holder.
+	advances chan struct{}
 }
 
 // run runs the command. extraEnv holds NAME=VALUE entries that describe the lock or election; run adds the token and the

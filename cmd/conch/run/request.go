@@ -108,6 +108,9 @@ func (t *Request) killDeadline(deadline time.Time, why error, delay time.Duratio
 	if errors.Is(why, sdk.ErrResigned) {
 		return now.Add(t.KillAfter) // The command resigned by itself, so its protected work is done.
 	}
+	if errors.Is(why, errKillAfterExpired) {
+		return now
+	}
 	if deadline.Before(now) {
 		now = deadline
 	}

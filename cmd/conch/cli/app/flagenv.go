@@ -135,7 +135,7 @@ const minSuggestedNameLength = 6
 // WarnOfMisspelledVariables warns of unknown CONCH_ variables whose names are close to a known variable.
 func WarnOfMisspelledVariables(a *App, root *cobra.Command) {
 	known := slices.Concat(run.Variables(), pgfence.Variables(), EventVariables(),
-		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable})
+		[]string{tlsKeyVariable, run.OuterVariable, run.UnderVariable, run.ShardVariable, run.ShardCountVariable})
 	VisitFlags(root, func(f *pflag.Flag) { known = append(known, EnvVarName(f)) })
 	for _, kv := range a.Environ() {
 		name, _, _ := strings.Cut(kv, "=")

@@ -18,6 +18,7 @@ import (
 type electOptions struct {
 	runOptions
 	run.Candidacy
+	shards int
 }
 
 // ElectCommand returns the command conch elect.
@@ -71,6 +72,8 @@ With --listen-health, the next leader waits for the lock delay even after an ord
 that the load balancer can first stop routing to the old leader. Set --lock-delay above the time that
 the load balancer needs to mark a backend as down.
 
+` + shardsHelp + `
+
 Without CMD, conch prints a line for each state change, until it is interrupted or its parent process
 exits:
 
@@ -83,6 +86,7 @@ exits:
   conch elect nightly --once --try --at-least 1m -E 0 --quiet -- ./report.sh   # skip if there is a leader
   conch elect primary --priority 10 --preempt -- ./serve # replace a leader with a lower priority
   conch elect web --listen-health :8008 --health-cmd ./check.sh -- ./serve   # behind a load balancer
+  conch elect orders --shards 16 -- ./consume            # spread 16 leaders over all workers
   conch elect primary --value "$(hostname)"              # campaign without a command, and print state changes`,
 		Args: checkNameAndCommand,
 		RunE: app.RunWithApp(func(ctx context.Context, a *app.App, args []string) error {
@@ -98,12 +102,19 @@ exits:
 			if err := r.checkFenceNesting(a); err != nil {
 				return err
 			}
+			if a.Cmd.Flags().Changed("shards") {
+				if err := r.checkShards(a.Cmd); err != nil {
+					return err
+				}
+				return run.ElectShards(ctx, newProgram(a), r.Request, r.Candidacy, r.shards)
+			}
 			return run.Elect(ctx, newProgram(a), r.Request, r.Candidacy)
 		}),
 	}
 	f := c.Flags()
 	f.StringVar(&r.Value, "value", "", "`VALUE` that observers see, such as an address (at most 64 KiB)")
 	f.DurationVar(&r.TTL, "ttl", sdk.DefaultTTL, "session TTL: how long the leadership lasts without contact to the cluster")
+	f.IntVar(&r.shards, "shards", 0, "spread `N` elections evenly over the workers, and run CMD for each one that this worker leads")
 	f.BoolVar(&r.Once, "once", false, "exit after losing the leadership, instead of campaigning again")
 	f.DurationVar(&r.Wait, "wait", 0, "give up if not elected within this time (default: wait forever)")
 	f.BoolVar(&r.Try, "try", false, "give up if not elected immediately")
@@ -122,6 +133,7 @@ exits:
 	r.addFlags(c, "leadership")
 	f.IntVarP(&r.ConflictExitCode, "conflict-exit-code", "E", app.ExitNotAcquired, "exit with code `N` if this candidate was not elected")
 	app.SetEnvVarName(f, "value", "CONCH_ELECT_VALUE")
+	app.SetEnvVarName(f, "shards", "CONCH_ELECT_SHARDS") // CMD gets CONCH_SHARDS, and may run conch elect itself.
 	return c
 }
 
