@@ -68,7 +68,7 @@ func (j *jobs) trackClocks() {
 }
 
 // correctClocksPrevail reports whether a majority of the voters is running with a correct clock. It excludes the limit that
-// docs/jobs.md states: with two wrong clocks out of five, all three other nodes must respond.
+// docs/scheduling.md states: with two wrong clocks out of five, all three other nodes must respond.
 func (w *world) correctClocksPrevail(voters []*node) bool {
 	var wrong, correct, silent int
 	for _, n := range voters {
