@@ -32,6 +32,8 @@ func TestJobRecipes(t *testing.T) {
 		for _, e := range page.Examples {
 			var test func(*recipe, string)
 			switch {
+			case strings.Contains(e.Text, "HEARTBEAT_URL"):
+				continue // TestHeartbeatRecipe runs this example.
 			case e.Language == "crontab" && strings.Contains(e.Text, "# conch:"):
 				test = (*recipe).runWithConchCron
 			case e.Language == "crontab":
