@@ -31,7 +31,7 @@ const (
 	maxEndpoints = 64
 )
 
-// Config configures a Client. Only Endpoints is required.
+// Config configures a Client. Only Endpoints is required. [ConfigFromEnv] reads a Config from the CONCH_ environment variables.
 type Config struct {
 	// Endpoints lists 1 to 64 client addresses (host:port) of nodes, which are tried in order. One reachable node is
 	// enough: the client discovers the leader and connects to it. Each address of a name counts as a node, and the name is

@@ -13,6 +13,8 @@
 //		return err
 //	}
 //
+// [ConfigFromEnv] reads the endpoints, the TLS files and the access token from the same environment variables as the conch command.
+//
 // # Terms
 //
 //   - A session is a lease that owns locks. The client renews it in the background, and the cluster releases its
