@@ -11,6 +11,7 @@ import (
 // the limit.
 const (
 	allocsOfPut     = 2.7  // per overwritten record, in a batch of 200
+	allocsOfTxn     = 3.2  // per transaction with one put, as a client sends it
 	allocsOfRange   = 0.21 // per record, for 100 records read in three transactions
 	allocsOfEvent   = 0.16 // per event, for 100 events
 	allocsOfPiece   = 9.8  // per 64 KiB of a snapshot, read in four transactions into a reused buffer
@@ -37,6 +38,25 @@ func TestCostOfPut(t *testing.T) {
 	if done := s.Revision() - revision; done != uint64(n) {
 		t.Errorf("%d puts made %d revisions", n, done)
 	}
+}
+
+func TestCostOfTxn(t *testing.T) {
+	const batch = 200
+	s, keys := newFilledStore(t, 1000)
+	put := &PutOp{Value: bytes.Repeat([]byte("w"), 150)}
+	txn := Txn{Success: []Op{{Put: put}}}
+	allocs := testing.AllocsPerRun(50, func() {
+		tx := s.Begin()
+		for _, put.Key = range keys[:batch] {
+			tx.BeginRevision(1)
+			if _, err := tx.Txn(txn); err != nil {
+				t.Fatal(err)
+			}
+			tx.EndRevision()
+		}
+		tx.Commit()
+	}) / batch
+	cost.AtMost(t, "allocations of a transaction with one put", allocs, allocsOfTxn)
 }
 
 func TestCostOfRange(t *testing.T) {

@@ -14,6 +14,9 @@ func checkTxn(txn *Txn, b Bounds) error {
 		return err
 	}
 	for _, branch := range [][]Op{txn.Success, txn.Failure} {
+		if len(branch) == 0 || (len(branch) == 1 && branch[0].Txn == nil) {
+			continue // A single operation cannot write a key twice, and the check allocates.
+		}
 		if _, err := checkWrites(branch); err != nil {
 			return err
 		}
