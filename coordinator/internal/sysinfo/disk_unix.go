@@ -11,5 +11,9 @@ func DiskSpace(dir string) (total, free uint64) {
 	if unix.Statfs(dir, &s) != nil {
 		return 0, 0
 	}
-	return s.Blocks * uint64(s.Bsize), s.Bavail * uint64(s.Bsize)
+	return spaceOf(&s)
+}
+
+func spaceOf(s *unix.Statfs_t) (total, free uint64) {
+	return s.Blocks * blockBytes(s), s.Bavail * blockBytes(s)
 }

@@ -1,0 +1,17 @@
+package sysinfo
+
+import (
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestSpaceIsCountedInFragments(t *testing.T) {
+	total, free := spaceOf(&unix.Statfs_t{Bsize: 1 << 20, Frsize: 4096, Blocks: 1000, Bfree: 20, Bavail: 10})
+	if total != 1000*4096 {
+		t.Errorf("the size is %d bytes, want 1000 fragments of 4096 bytes", total)
+	}
+	if free != 10*4096 {
+		t.Errorf("%d bytes are free, want 10 fragments of 4096 bytes", free)
+	}
+}
