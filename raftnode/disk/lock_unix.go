@@ -13,7 +13,8 @@ import (
 	"syscall"
 )
 
-// Lock implements [FS] with flock(2). The file contains the PID of the lock holder, which is used only in error messages.
+// Lock implements [FS] with flock(2). The file contains the PID of the lock holder, which is used only in error messages. The
+// result is also a [File], because on SMB no other descriptor can read or write a locked file.
 func (OS) Lock(name string) (io.Closer, error) {
 	f, writable, err := openLock(name)
 	if err != nil {
@@ -33,12 +34,12 @@ func (OS) Lock(name string) (io.Closer, error) {
 	// Write the PID, which other processes show in their error. The lock works without the PID, so a failure such as a full disk
 	// is ignored.
 	if !writable {
-		return f, nil
+		return newFile(f, nil)
 	}
 	if err := f.Truncate(0); err == nil {
 		f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
-	return f, nil
+	return newFile(f, nil)
 }
 
 // openLock opens or creates a lock file. writable reports whether this process may modify the file; root does not modify an

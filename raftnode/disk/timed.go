@@ -41,4 +41,11 @@ func (f *timedFile) WriteSync(p []byte, off int64) error {
 	return WriteSync(f.File, p, off)
 }
 
+// DisableCopyOnWrite passes the request on to a file that supports it.
+func (f *timedFile) DisableCopyOnWrite() {
+	if file, ok := f.File.(interface{ DisableCopyOnWrite() }); ok {
+		file.DisableCopyOnWrite()
+	}
+}
+
 func (f *timedFile) reportDuration(began time.Time) { f.synced(f.name, time.Since(began)) }

@@ -214,6 +214,13 @@ func (h *trackedHandle) Sync() error {
 	return h.File.Sync()
 }
 
+// DisableCopyOnWrite passes the request on to a file that supports it.
+func (h *trackedHandle) DisableCopyOnWrite() {
+	if file, ok := h.File.(interface{ DisableCopyOnWrite() }); ok {
+		file.DisableCopyOnWrite()
+	}
+}
+
 // Close implements [disk.File].
 func (h *trackedHandle) Close() error {
 	h.release()

@@ -197,6 +197,10 @@ func (m *Monitor) rewriteLockFile() error {
 		return err
 	}
 	defer file.Close()
+	// Opening the file has checked its permissions. On SMB, I/O through any descriptor but the lock's own fails: see flock(2).
+	if locked := m.files.lockHandle.Load(); locked != nil {
+		file = *locked
+	}
 	first := []byte{'\n'}
 	if _, err := file.ReadAt(first, 0); err != nil && !errors.Is(err, io.EOF) {
 		return err

@@ -89,6 +89,37 @@ func TestDamageToDataDirectory(t *testing.T) {
 	}
 }
 
+// mandatoryLockFS behaves like SMB for a locked file: the file can be opened again, but not be read or written that way.
+type mandatoryLockFS struct{ disk.OS }
+
+type deniedFile struct{ disk.File }
+
+func (deniedFile) ReadAt([]byte, int64) (int, error)  { return 0, syscall.EACCES }
+func (deniedFile) WriteAt([]byte, int64) (int, error) { return 0, syscall.EACCES }
+
+func (f mandatoryLockFS) Open(name string) (disk.File, error) {
+	file, err := f.OS.Open(name)
+	return deniedFile{file}, err
+}
+
+func TestWriteCheckWorksWithMandatoryLocks(t *testing.T) {
+	root := t.TempDir()
+	m, path := NewMonitor(Config{FS: mandatoryLockFS{}, DataDir: root}), filepath.Join(root, lockFile)
+	lock, err := m.FS().Lock(path)
+	must(t, err)
+	defer lock.Close()
+	must(t, os.Chtimes(path, longAgo, longAgo))
+	m.checkWritable()
+	if m.unwritable != nil {
+		t.Fatalf("a healthy disk has the damage %+v", *m.unwritable)
+	}
+	info, err := os.Stat(path)
+	must(t, err)
+	if info.ModTime().Equal(longAgo) {
+		t.Error("the check has not written to the lock file")
+	}
+}
+
 func TestOwnChangesAreNoDamage(t *testing.T) {
 	n := newTestNode(t)
 	next := filepath.Join(filepath.Dir(n.logPath), "2.wal")

@@ -19,6 +19,8 @@ type tracker struct {
 	disk.FS
 	root  string
 	syncs atomic.Uint64 // counts the completed syncs of tracked files
+	// lockHandle is the descriptor that has locked the data directory. It is nil if the file system's locks are not files.
+	lockHandle atomic.Pointer[disk.File]
 
 	mu   sync.Mutex
 	dirs map[string]*trackedDir // by path
@@ -96,6 +98,9 @@ func (t *tracker) Lock(name string) (io.Closer, error) {
 	lock, err := t.FS.Lock(name)
 	if err != nil {
 		return nil, err
+	}
+	if file, ok := lock.(disk.File); ok && name == filepath.Join(t.root, lockFile) {
+		t.lockHandle.Store(&file)
 	}
 	if f := d.open(name); f != nil {
 		return &trackedLock{Closer: lock, release: sync.OnceFunc(f.release)}, nil
