@@ -172,7 +172,7 @@ func TestServeNamesTheSource(t *testing.T) {
 		{"file", `name = "n6"`, nil, nil, file + `: name: "n6": must be one of the nodes in`},
 		{"missing", "", nil, nil, "--name: the node name must not be empty"},
 		{"unknown key", `nmae = "n1"`, nil, nil, file + `: unknown key "nmae": did you mean "name"?`},
-		{"not of its type", `join = "perhaps"`, nil, nil, file + `: join: must be true or false without quotes, got "perhaps"`},
+		{"not of its type", `join = "perhaps"`, nil, nil, file + `: join: "perhaps": must be`},
 		{"founded without a stranger", "", nil, []string{"--name", "n1", "--found-without", "n4"},
 			`--found-without: "n4": must be another node in initial-cluster`},
 		{"founded without itself", "", map[string]string{"CONCH_FOUND_WITHOUT": "n1"}, []string{"--name", "n1"},

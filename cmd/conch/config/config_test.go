@@ -155,7 +155,10 @@ func TestParseCluster(t *testing.T) {
 }
 
 func TestFile(t *testing.T) {
-	known := []string{KeyAllowHost, KeyName, KeyDataDir, KeyListenClient, KeyInitialCluster, KeyJoin, KeyFoundWithout, KeyMaxLevel}
+	known := Schema{
+		KeyAllowHost: "stringSlice", KeyName: "string", KeyDataDir: "string", KeyListenClient: "string", KeyInitialCluster: "string",
+		KeyJoin: "bool", KeyFoundWithout: "stringSlice", KeyMaxLevel: "int",
+	}
 	tests := []struct {
 		name, text string
 		want       map[string]string
@@ -180,8 +183,8 @@ func TestFile(t *testing.T) {
 		{"a number with a point", "name = 1.5", nil, "name: must be a quoted string, got 1.5"},
 		{"a date", "name = 2026-01-02", nil, "name: must be a quoted string, got 2026-01-02"},
 		{"a port", "listen-client = 7654", nil, `listen-client: must be a quoted string, got 7654: write listen-client = "127.0.0.1:7654"`},
-		{"text as a switch", `join = "true"`, nil, `join: must be true or false without quotes, got "true"`},
-		{"a number as a switch", "join = 1", nil, "join: must be true or false without quotes, got 1: write join = true"},
+		{"text as a switch", `join = "true"`, map[string]string{"join": "true"}, ""},
+		{"a number as a switch", "join = 1", nil, "join: must be true or false, got 1: write join = true"},
 		{"a switch as the cluster", "initial-cluster = true", nil,
 			"initial-cluster: must be a string, a list of strings or a table of strings, got true"},
 		{"a list of numbers", "initial-cluster = [1]", nil, "initial-cluster: element 1 must be a string, got 1"},

@@ -17,7 +17,7 @@ const maxFileBytes = 1 << 20
 
 // ReadFile reads a TOML configuration file, and returns each value in flag syntax: lists and name=value tables become
 // comma-separated strings. It rejects keys that are not in known.
-func ReadFile(path string, known []string) (map[string]string, error) {
+func ReadFile(path string, known Schema) (map[string]string, error) {
 	info, err := os.Stat(path)
 	if err != nil {
 		return nil, fmt.Errorf("configuration file: %w", err)
@@ -33,7 +33,7 @@ func ReadFile(path string, known []string) (map[string]string, error) {
 }
 
 // parse parses the contents of a configuration file. path is used only in errors.
-func parse(path, text string, known []string) (map[string]string, error) {
+func parse(path, text string, known Schema) (map[string]string, error) {
 	if err := checkNestingDepth(text); err != nil {
 		return nil, fmt.Errorf("configuration file %s: %w", path, err)
 	}
@@ -47,14 +47,14 @@ func parse(path, text string, known []string) (map[string]string, error) {
 	}
 	out := make(map[string]string, len(tree))
 	for _, key := range slices.Sorted(maps.Keys(tree)) {
-		if _, section := tree[key].(map[string]any); section && !slices.Contains(known, key) {
+		if _, section := tree[key].(map[string]any); section && !known.has(key) {
 			return nil, fmt.Errorf("configuration file %s: unknown section [%s]: all settings are top-level, so remove that line",
 				path, key)
 		}
-		if !slices.Contains(known, key) {
-			return nil, fmt.Errorf("configuration file %s: unknown key %q%s", path, key, suggestKey(key, known))
+		if !known.has(key) {
+			return nil, fmt.Errorf("configuration file %s: unknown key %q%s", path, key, suggestKey(key, known.Keys()))
 		}
-		value, err := toFlagValue(key, tree[key])
+		value, err := toFlagValue(key, known.typeOf(key), tree[key])
 		if err != nil {
 			return nil, fmt.Errorf("configuration file %s: %s: %w", path, key, err)
 		}
@@ -85,40 +85,42 @@ func checkNestingDepth(text string) error {
 }
 
 // toFlagValue converts the TOML value of a setting to flag syntax. It rejects a value of the wrong type.
-func toFlagValue(key string, v any) (string, error) {
-	switch key {
-	case KeyJoin, KeyRejoin, KeyAdminSocket:
-		if b, ok := v.(bool); ok {
-			return strconv.FormatBool(b), nil
+func toFlagValue(key string, want valueType, value any) (string, error) {
+	switch v := value.(type) {
+	case string:
+		return v, nil
+	case bool:
+		if want == booleanType {
+			return strconv.FormatBool(v), nil
 		}
-		return "", fmt.Errorf("must be true or false without quotes, got %s%s", formatValue(v), suggestAssignment(key, v))
-	case KeyMaxLevel, KeyQuota, KeyHistoryRevs:
-		if n, ok := v.(int64); ok {
-			return strconv.FormatInt(n, 10), nil
+	case int64:
+		if want == integerType {
+			return strconv.FormatInt(v, 10), nil
 		}
-	case KeyAllowHost, KeyAllowOrigin, KeyBootstrapWithout, KeyFoundWithout:
-		if list, ok := v.([]any); ok {
-			return listAsFlag(list)
+		if _, err := ParseDuration(strconv.FormatInt(v, 10)); err != nil && want == durationType {
+			return "", fmt.Errorf("must be a quoted string, got %d: %w", v, err)
 		}
-	case KeyInitialCluster:
-		switch v := v.(type) {
-		case []any:
+	case []any:
+		if want == listType {
 			return listAsFlag(v)
-		case map[string]any:
+		}
+	case map[string]any:
+		if key == KeyInitialCluster {
 			return tableAsFlag(v)
 		}
 	}
-	if s, ok := v.(string); ok {
-		return s, nil
+	expected := "a quoted string"
+	switch {
+	case key == KeyInitialCluster:
+		return "", fmt.Errorf("must be a string, a list of strings or a table of strings, got %s", formatValue(value))
+	case want == booleanType:
+		expected = "true or false"
+	case want == integerType:
+		expected = "an integer or a quoted string"
+	case want == listType:
+		expected = "a list of strings"
 	}
-	if key == KeyInitialCluster {
-		return "", fmt.Errorf("must be a string, a list of strings or a table of strings, got %s", formatValue(v))
-	}
-	if n, ok := v.(int64); ok && key == KeyHistoryAge {
-		_, err := ParseDuration(strconv.FormatInt(n, 10))
-		return "", fmt.Errorf("must be a quoted string, got %d: %w", n, err)
-	}
-	return "", fmt.Errorf("must be a quoted string, got %s%s", formatValue(v), suggestAssignment(key, v))
+	return "", fmt.Errorf("must be %s, got %s%s", expected, formatValue(value), suggestAssignment(key, want, value))
 }
 
 func listAsFlag(list []any) (string, error) {

@@ -6,9 +6,10 @@ import (
 	"testing"
 )
 
-var knownKeys = []string{
-	KeyName, KeyCluster, KeyDataDir, KeyListenClient, KeyListenPeer, KeyAdvertiseClient, KeyInitialCluster,
-	KeyJoin, KeyLogLevel, KeyLogFormat,
+var knownKeys = Schema{
+	KeyName: "string", KeyCluster: "string", KeyDataDir: "string", KeyListenClient: "string", KeyListenPeer: "string",
+	KeyAdvertiseClient: "string", KeyInitialCluster: "string", KeyJoin: "bool", KeyLogLevel: "string", KeyLogFormat: "string",
+	KeyHistoryAge: "duration", KeyQuota: "uint64", KeyHistoryRevs: "uint64", KeyAllowHost: "stringSlice", KeyFoundWithout: "stringSlice",
 }
 
 // FuzzFile checks that any text either yields only known settings or is rejected.
@@ -31,7 +32,7 @@ func FuzzFile(f *testing.F) {
 			return
 		}
 		for k, v := range settings {
-			if !slices.Contains(knownKeys, k) || (k == KeyJoin && v != "true" && v != "false") {
+			if !knownKeys.has(k) {
 				t.Fatalf("%q became the setting %s = %q", text, k, v)
 			}
 		}

@@ -24,7 +24,7 @@ var (
 
 // explainSyntaxError converts a TOML syntax error to a message for the user. For common mistakes, the message shows the
 // corrected line.
-func explainSyntaxError(text string, syntax toml.ParseError, known []string) error {
+func explainSyntaxError(text string, syntax toml.ParseError, known Schema) error {
 	number := syntax.Position.Line
 	if strings.HasPrefix(strings.TrimSpace(text), "{") {
 		return errors.New(`the file looks like JSON, but must be TOML, with lines such as name = "n1"`)
@@ -44,11 +44,11 @@ func explainSyntaxError(text string, syntax toml.ParseError, known []string) err
 }
 
 // correctLine returns a valid TOML line for each setting on a malformed line, or nil if the intent is unclear.
-func correctLine(line string, known []string) (right []string) {
+func correctLine(line string, known Schema) (right []string) {
 	line = commentPattern.ReplaceAllString(typographyReplacer.Replace(line), "")
 	var begins [][]int
 	for _, at := range assignmentPattern.FindAllStringSubmatchIndex(line, -1) {
-		if slices.Contains(known, normalizeKey(line[at[2]:at[3]])) {
+		if known.has(normalizeKey(line[at[2]:at[3]])) {
 			begins = append(begins, at)
 		}
 	}
@@ -61,7 +61,8 @@ func correctLine(line string, known []string) (right []string) {
 		if !strings.HasPrefix(value, `"`) && !strings.HasPrefix(value, "'") {
 			value, _, _ = strings.Cut(value, " #")
 		}
-		one, ok := formatAssignment(normalizeKey(line[at[2]:at[3]]), strings.Trim(value, " \t,;"))
+		key := normalizeKey(line[at[2]:at[3]])
+		one, ok := formatAssignment(key, known.typeOf(key), strings.Trim(value, " \t,;"))
 		if !ok {
 			return nil
 		}
@@ -76,14 +77,13 @@ func normalizeKey(name string) string {
 }
 
 // formatAssignment returns the valid TOML line that sets key to a loosely written value. ok is false if the value is unclear.
-func formatAssignment(key, value string) (line string, ok bool) {
+func formatAssignment(key string, want valueType, value string) (line string, ok bool) {
 	if list, isList := strings.CutPrefix(value, "["); isList {
 		elements, err := SplitList(strings.Trim(list, "] "))
 		if err != nil || len(elements) == 0 {
 			return "", false
 		}
-		switch key {
-		case KeyAllowHost, KeyAllowOrigin, KeyBootstrapWithout, KeyFoundWithout, KeyInitialCluster:
+		if want == listType {
 			for i, e := range elements {
 				elements[i] = quoteTOML(e)
 			}
@@ -95,19 +95,19 @@ func formatAssignment(key, value string) (line string, ok bool) {
 		value = elements[0]
 	}
 	value = strings.Trim(value, `"' `)
-	switch key {
-	case KeyJoin, KeyRejoin, KeyAdminSocket:
+	switch {
+	case want == booleanType:
 		on, err := ParseBool(value)
 		return fmt.Sprintf("%s = %v", key, on), err == nil
-	case KeyListenClient, KeyListenPeer, KeyListenMetrics:
+	case key == KeyListenClient || key == KeyListenPeer || key == KeyListenMetrics:
 		if value != "" && strings.Trim(value, "0123456789") == "" {
 			value = "127.0.0.1:" + value
 		}
-	case KeyHistoryAge:
+	case want == durationType:
 		if _, err := ParseDuration(value); err != nil {
 			return "", false
 		}
-	case KeyMaxLevel, KeyQuota, KeyHistoryRevs:
+	case want == integerType:
 		if value != "" && strings.Trim(value, "0123456789") == "" {
 			return key + " = " + value, true
 		}
@@ -135,7 +135,7 @@ func fixesSyntaxError(lines []string, number int, right []string) bool {
 
 // suggestAssignment returns the end of the error for a value of the wrong type. It shows the corrected line, or is empty if the
 // intent is unclear.
-func suggestAssignment(key string, v any) string {
+func suggestAssignment(key string, want valueType, v any) string {
 	if list, ok := v.([]any); ok {
 		if len(list) != 1 {
 			return ""
@@ -144,7 +144,7 @@ func suggestAssignment(key string, v any) string {
 	}
 	switch v.(type) {
 	case string, bool, int64, float64:
-		if line, ok := formatAssignment(key, fmt.Sprint(v)); ok {
+		if line, ok := formatAssignment(key, want, fmt.Sprint(v)); ok {
 			return ": write " + line
 		}
 	}

@@ -8,7 +8,6 @@ import (
 // TestSlips checks that the error for a line in another format's syntax contains the corrected line, and that the file
 // parses with that correction.
 func TestSlips(t *testing.T) {
-	known := append([]string{KeyHistoryAge, KeyQuota, KeyHistoryRevs, KeyAllowHost, KeyFoundWithout}, knownKeys...)
 	for line, want := range map[string]string{
 		`name = n1`:                                `name = "n1"`,
 		`name = n1 # it's ours`:                    `name = "n1"`,
@@ -32,7 +31,7 @@ func TestSlips(t *testing.T) {
 		`quota = 2GiB`:                             `quota = "2GiB"`,
 		`join = True`:                              `join = true`,
 		`join = yes`:                               `join = true`,
-		`join = "false"`:                           `join = false`,
+		`join = 0`:                                 `join = false`,
 		`listen-client = 10.0.0.1:7654`:            `listen-client = "10.0.0.1:7654"`,
 		`listen-client = 7654`:                     `listen-client = "127.0.0.1:7654"`,
 		`allow-host = a.example`:                   `allow-host = "a.example"`,
@@ -42,11 +41,11 @@ func TestSlips(t *testing.T) {
 		`name = "n1", data-dir = "/var/lib/conch"`: "name = \"n1\" and data-dir = \"/var/lib/conch\"",
 		`name = n1 join = True`:                    "name = \"n1\" and join = true",
 	} {
-		_, err := parse("conch.toml", "log-level = \"info\"\n"+line+"\nlog-format = \"text\"\n", known)
+		_, err := parse("conch.toml", "log-level = \"info\"\n"+line+"\nlog-format = \"text\"\n", knownKeys)
 		if err == nil || !strings.HasSuffix(err.Error(), " "+want) {
 			t.Errorf("%s\n got %v\nwant %s", line, err, want)
 		}
-		if _, err := parse("conch.toml", strings.ReplaceAll(want, " and ", "\n"), known); err != nil {
+		if _, err := parse("conch.toml", strings.ReplaceAll(want, " and ", "\n"), knownKeys); err != nil {
 			t.Errorf("the remedy for %s: %v", line, err)
 		}
 	}
@@ -62,7 +61,7 @@ func TestSlips(t *testing.T) {
 		"[initial-cluster]\nn1 = \"a:1\"\nlog-level = \"info\"": "put other settings above the line [initial-cluster]",
 		"name = \"n1\"\nname = \"n1\"":                          "line 2",
 	} {
-		if _, err := parse("conch.toml", text, known); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parse("conch.toml", text, knownKeys); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s\n got %v\nwant %s", text, err, want)
 		}
 	}

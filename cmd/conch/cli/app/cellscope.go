@@ -67,7 +67,7 @@ func (a *App) cellFromFile(cmd *cobra.Command) error {
 	if err != nil || file == "" {
 		return nil
 	}
-	values, err := config.ReadFile(file, ConfigFileKeys(serve))
+	values, err := config.ReadFile(file, ConfigFileSchema(serve))
 	cell, ok := values["cell"]
 	a.Global.cellInFile = ok
 	switch {

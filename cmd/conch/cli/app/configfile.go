@@ -9,15 +9,15 @@ import (
 	"github.com/conch-lock/conch/cmd/conch/config"
 )
 
-// ConfigFileKeys returns the keys that a configuration file may contain. A node accepts "cell", but only other commands use it.
-func ConfigFileKeys(cmd *cobra.Command) []string {
-	var out []string
+// ConfigFileSchema returns the keys of a configuration file, with their types. A node accepts "cell", but only other commands use it.
+func ConfigFileSchema(cmd *cobra.Command) config.Schema {
+	schema := config.Schema{"cacert": "string", "cert": "string", "key": "string", "cell": "string"}
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Name != "config" && f.Name != "help" {
-			out = append(out, f.Name)
+			schema[f.Name] = f.Value.Type()
 		}
 	})
-	return append(out, "cacert", "cert", "key", "cell")
+	return schema
 }
 
 // WithSource adds the origin of an invalid setting to its error: the flag, environment variable or configuration file.

@@ -34,7 +34,7 @@ func NodeSettings(a *App, cmd *cobra.Command) func(key string) string {
 	file := configFilePath(a)
 	var values map[string]string
 	if file != "" {
-		values, _ = config.ReadFile(file, ConfigFileKeys(serve)) // conch serve reports errors in the file
+		values, _ = config.ReadFile(file, ConfigFileSchema(serve)) // conch serve reports errors in the file
 	}
 	return func(key string) string {
 		if value, _ := a.Getenv(variablePrefix + strings.ToUpper(strings.ReplaceAll(key, "-", "_"))); value != "" {

@@ -18,11 +18,11 @@ func applyConfigFile(cmd *cobra.Command, file string) (*configFile, error) {
 	if file == "" {
 		return nil, nil
 	}
-	values, err := config.ReadFile(file, app.ConfigFileKeys(cmd))
+	values, err := config.ReadFile(file, app.ConfigFileSchema(cmd))
 	if err != nil {
 		return nil, app.UsageErrorf("%v", err)
 	}
-	for _, name := range app.ConfigFileKeys(cmd) {
+	for _, name := range app.ConfigFileSchema(cmd).Keys() {
 		value, ok := values[name]
 		if !ok || name == "cell" || cmd.Flags().Changed(name) {
 			continue
@@ -46,7 +46,7 @@ type configFile struct {
 // read rereads the file. It returns the effective log level, and the names of other settings that have changed since the node
 // started.
 func (s *configFile) read() (level zerolog.Level, others []string, err error) {
-	values, err := config.ReadFile(s.path, app.ConfigFileKeys(s.cmd))
+	values, err := config.ReadFile(s.path, app.ConfigFileSchema(s.cmd))
 	if err != nil {
 		return 0, nil, err
 	}

@@ -1,12 +1,14 @@
 package server
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 )
@@ -25,6 +27,39 @@ func TestNodeAcceptsCellInFile(t *testing.T) {
 	if err != nil || a.Global.Cell != app.DefaultCell {
 		t.Errorf("the node would start with the cell %q: %v", a.Global.Cell, err)
 	}
+}
+
+// Every flag accepts the TOML value of its type, and also that value as a string.
+func TestEveryFlagHasItsTypeInFile(t *testing.T) {
+	samples := map[string]struct{ natural, quoted, want string }{
+		"bool":        {`true`, `"true"`, "true"},
+		"int":         {`3`, `"3"`, "3"},
+		"uint64":      {`3`, `"3"`, "3"},
+		"duration":    {`"3s"`, `"3s"`, "3s"},
+		"string":      {`"a"`, `"a"`, "a"},
+		"stringSlice": {`["a", "b"]`, `"a,b"`, "[a,b]"},
+	}
+	file := filepath.Join(t.TempDir(), "conch.toml")
+	ServeCommand().Flags().VisitAll(func(f *pflag.Flag) {
+		sample, ok := samples[f.Value.Type()]
+		if !ok {
+			t.Errorf("--%s has the type %s: add the type to config.Schema and to this test", f.Name, f.Value.Type())
+		}
+		if !ok || f.Name == "config" {
+			return
+		}
+		for _, value := range []string{sample.natural, sample.quoted} {
+			if err := os.WriteFile(file, fmt.Appendf(nil, "%s = %s\n", f.Name, value), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			serve := ServeCommand()
+			if _, err := applyConfigFile(serve, file); err != nil {
+				t.Errorf("%s = %s: %v", f.Name, value, err)
+			} else if got := serve.Flags().Lookup(f.Name).Value.String(); got != sample.want {
+				t.Errorf("%s = %s sets the flag to %s, want %s", f.Name, value, got, sample.want)
+			}
+		}
+	})
 }
 
 func TestChanged(t *testing.T) {
