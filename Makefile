@@ -23,7 +23,7 @@ package release: GOFLAGS := $(USER_GOFLAGS)
 .PHONY: help build examples test full vet staticcheck check-tidy lint-other page-types npm-tools compat-clients \
 	demo-binaries demo demo-cut example-batchjob example-campaign example-cronleader example-fencedwriter \
 	example-backup example-shards example-terraform example-postgres example-fencedjob \
-	full-chaos chaos bench microbench pictures package release generate python-client node-client java-client java-all clean
+	full-chaos chaos bench microbench pictures package release generate tzdata python-client node-client java-client java-all clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-22s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -170,6 +170,11 @@ generate: ## api/*.pb.go and etcd/queue/*.pb.go from their protos; needs protoc 
 		--go-drpc_out=api --go-drpc_opt=paths=source_relative,protolib=github.com/planetscale/vtprotobuf/codec/drpc \
 		conch.proto
 	PATH="$(TOOLS):$$PATH" protoc -I etcd/queue --go_out=etcd/queue --go_opt=paths=source_relative queue.proto
+
+tzdata: ## the embedded time zone rules from the newest tzdata on PyPI; TZDATA=tzdata==2026.6 selects a version
+	dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
+		python3 -m pip download --quiet --no-deps --only-binary :all: --dest "$$dir" '$(or $(TZDATA),tzdata)' && \
+		go run ./cmd/conch/tzdata/update "$$dir"/tzdata-*.whl cmd/conch/tzdata
 
 python-client: ## clients/python/conch.py from the modules in clients/python/src
 	python3 clients/python/bundle.py

@@ -27,6 +27,9 @@ func main() {
 	if err == nil && *whole {
 		err = requireCleanTree("..")
 	}
+	if err == nil && *whole {
+		err = requireCurrentTimeZones()
+	}
 	if err == nil {
 		err = buildArtifacts(*out, wanted, *whole, *version, exportCommit)
 	}

@@ -3,12 +3,13 @@ package main
 
 import (
 	"os"
-	_ "time/tzdata" // embed the time zone database, so that conch once works in containers without one
 
 	"github.com/conch-lock/conch/cmd/conch/cli"
+	"github.com/conch-lock/conch/cmd/conch/tzdata"
 )
 
 func main() {
+	tzdata.Install()
 	if len(os.Args) > 1 && (os.Args[1] == "serve" || os.Args[1] == "dev") {
 		raiseTimerSlack()
 	}

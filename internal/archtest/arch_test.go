@@ -119,7 +119,7 @@ var direction = []struct {
 	{"cmd/conch/cli/clitest", []string{"api", "sdk", "cmd/conch/cli/app", "internal/testing/memcell", "internal/testing/testenv",
 		"internal/testing/bubble"}, "the tests of every command group may import it"},
 	{"cmd/conch/cli", commandImports("cmd/conch/cli/app", "cmd/conch/cli/auth", "cmd/conch/cli/cluster", "cmd/conch/cli/data",
-		"cmd/conch/cli/locking", "cmd/conch/cli/server"), "it joins the command groups into one tree"},
+		"cmd/conch/cli/locking", "cmd/conch/cli/server", "cmd/conch/tzdata"), "it joins the command groups into one tree"},
 	{"cmd/conch/cli/...", commandImports("cmd/conch/cli/app"), "command groups share code only through package app"},
 	{"cmd/...", commandImports("cmd/..."),
 		"the command is the top of the tree, and tools for breaking things stay out of it"},

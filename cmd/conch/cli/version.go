@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
+	"github.com/conch-lock/conch/cmd/conch/tzdata"
 )
 
 // Release is the version of this program. `make release` sets another one with -ldflags -X.
@@ -41,8 +42,10 @@ func showVersion(a *app.App) error {
 	if c := commit(); c != "" {
 		text += " " + c[:min(len(c), 12)]
 	}
+	text += " tzdata " + tzdata.Version
 	return a.StdoutPrinter().Done(text, map[string]any{
 		"version": a.Version, "commit": commit(), "go": runtime.Version(), "os": runtime.GOOS, "arch": runtime.GOARCH,
+		"tzdata": tzdata.Version,
 	})
 }
 

@@ -1,0 +1,92 @@
+//go:build linux
+
+package e2e
+
+import (
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// TestLogReserveOnBtrfs checks that a node can still write to its log on a full file system with copy-on-write.
+func TestLogReserveOnBtrfs(t *testing.T) {
+	tier.Require(t, tier.CI, "needs root to mount a disk image")
+	testenv.RequireRoot(t, "it mounts a disk image")
+	t.Parallel()
+	disk := newBtrfsDisk(t)
+	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
+	must(t, err)
+	closeAtCleanup(t, c)
+	c.Nodes()[0].Data = filepath.Join(disk.mount, "data")
+	startAll(t, c)
+	session := cluster.MustOpenSession(t, dialCluster(t, c))
+	// Each write replaces one block, so a log with copy-on-write would soon use up the few blocks that fillDisk leaves.
+	for range 20 {
+		held, err := session.Lock(timeoutContext(t, 30*time.Second), "job")
+		must(t, err)
+		fillDisk(t, disk)
+		must(t, held.Unlock(timeoutContext(t, 10*time.Second)))
+		freeDisk(t, disk)
+	}
+}
+
+// newBtrfsDisk mounts a new btrfs, or skips the test if this machine cannot.
+func newBtrfsDisk(t *testing.T) *loopDisk {
+	t.Helper()
+	d := &loopDisk{image: filepath.Join(t.TempDir(), "image"), mount: t.TempDir()}
+	must(t, os.WriteFile(d.image, nil, 0o600))
+	must(t, os.Truncate(d.image, 256<<20))
+	if out, err := exec.Command("mkfs.btrfs", "-q", d.image).CombinedOutput(); err != nil {
+		t.Skipf("mkfs.btrfs (apt-get install btrfs-progs): %v: %s", err, out)
+	}
+	if err := d.remount(); err != nil {
+		t.Skipf("btrfs cannot be mounted here: %v", err)
+	}
+	t.Cleanup(func() { _ = unix.Unmount(d.mount, unix.MNT_DETACH) })
+	return d
+}
+
+// TestTimeZonesWithoutFiles runs conch without the machine's time zone files, as in the container image.
+func TestTimeZonesWithoutFiles(t *testing.T) {
+	tier.Require(t, tier.CI, "needs root to hide the time zone files")
+	testenv.RequireRoot(t, "it creates a mount namespace")
+	t.Parallel()
+	if out, err := exec.Command("unshare", "--mount", "true").CombinedOutput(); err != nil {
+		t.Skipf("cannot create a mount namespace: %v: %s", err, out)
+	}
+	dir := t.TempDir()
+	run := func(zone string, args ...string) string {
+		const hideFiles = `[ ! -d /usr/share/zoneinfo ] || mount -t tmpfs none /usr/share/zoneinfo && exec "$@"`
+		cmd := exec.CommandContext(t.Context(), "unshare", append([]string{"--mount", "sh", "-c", hideFiles, "sh", binary}, args...)...)
+		cmd.Env = append(os.Environ(), "TZ="+zone, "CRON_TZ=", "ZONEINFO=", "GOROOT="+dir)
+		out, _ := cmd.CombinedOutput()
+		return string(out)
+	}
+	crontab := filepath.Join(dir, "crontab")
+	must(t, os.WriteFile(crontab, []byte("# conch: report\n0 12 15 1 * true\n"), 0o600))
+	got := run("America/Vancouver", "cron", "--check", crontab, "-o", "json")
+	if want := "-01-15T12:00:00-07:00"; !strings.Contains(got, want) {
+		t.Errorf("the due times lack %s, although Vancouver stays at UTC-7 in winter: %s", want, got)
+	}
+	// A daily period uses time.Local, which package time loads separately.
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	defer silent.Close()
+	once := []string{"once", "report", "--every", "1d", "--endpoints", silent.Addr().String(), "--timeout", "10ms", "--", "true"}
+	if got := run("America/Atlantis", once...); !strings.Contains(got, "unknown time zone") {
+		t.Errorf("an unknown local time zone is not rejected: %s", got)
+	}
+	if got := run("America/Vancouver", once...); strings.Contains(got, "unknown time zone") {
+		t.Errorf("the local time zone is not loaded: %s", got)
+	}
+}

@@ -1,0 +1,22 @@
+package main
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/cmd/conch/tzdata"
+)
+
+func TestReleaseNeedsCurrentTimeZones(t *testing.T) {
+	packaged, err := time.Parse(time.DateOnly, tzdata.Date)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := checkTimeZoneAge(packaged.AddDate(1, 0, -1)); err != nil {
+		t.Errorf("rules that are less than a year old: %v", err)
+	}
+	if err := checkTimeZoneAge(packaged.AddDate(1, 0, 1)); err == nil || !strings.Contains(err.Error(), "run make tzdata") {
+		t.Errorf("rules that are over a year old: got %v, want the advice to run make tzdata", err)
+	}
+}
