@@ -210,11 +210,12 @@ func (s *Set) checkUsable(c *loadedFiles) error {
 	}
 	pair, name, now := c.client.Certificates[0], s.files.Cert, time.Now()
 	cert := pair.Leaf
+	if err := s.checkExpiry(cert); err != nil {
+		return err
+	}
 	switch {
-	case now.After(cert.NotAfter):
-		return fmt.Errorf("%v: the certificate expired on %s", name, cert.NotAfter.Format(time.RFC3339))
 	case now.Before(cert.NotBefore):
-		return fmt.Errorf("%v: the certificate is not valid before %s", name, cert.NotBefore.Format(time.RFC3339))
+		return fmt.Errorf("%v: the certificate is not valid before %s; check the clocks", name, cert.NotBefore.Format(time.RFC3339))
 	case !s.files.ForPeers:
 		return nil
 	}
@@ -232,11 +233,31 @@ func (s *Set) checkUsable(c *loadedFiles) error {
 		}
 	}
 	_, err := cert.Verify(check)
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		err = fmt.Errorf("%w; replace the certificate, or add its CA to %s on all nodes", err, s.files.RootCAs.Flag)
+	}
 	if err == nil && s.files.CheckOwner != nil {
 		err = s.files.CheckOwner(cert)
 	}
 	if err != nil {
 		return fmt.Errorf("%v: peers would reject the certificate: %w", name, err)
+	}
+	return nil
+}
+
+// CertFile returns the file of the certificate.
+func (s *Set) CertFile() File { return s.files.Cert }
+
+// CheckCurrent returns the reason why the other side would reject the certificate that is in use, or nil.
+func (s *Set) CheckCurrent() error { return s.checkUsable(s.current.Load()) }
+
+// CheckExpiry returns an error if the certificate that is in use has expired.
+func (s *Set) CheckExpiry() error { return s.checkExpiry(s.ClientConfig().Certificates[0].Leaf) }
+
+func (s *Set) checkExpiry(cert *x509.Certificate) error {
+	if time.Now().After(cert.NotAfter) {
+		return fmt.Errorf("%v: the certificate expired on %s; renew it, for example with conch certs renew",
+			s.files.Cert, cert.NotAfter.Format(time.RFC3339))
 	}
 	return nil
 }

@@ -72,19 +72,17 @@ func (t TLS) byPort() map[string]*certificates.Set {
 	return sets
 }
 
-// firstProblem returns a function that applies a check to each port's certificate files, and returns the first error.
-func (t TLS) firstProblem(check func(*certificates.Set) error) func() error {
-	return func() error {
-		for _, set := range []*certificates.Set{t.Peer, t.Client} {
-			if set == nil {
-				continue
-			}
-			if err := check(set); err != nil {
-				return err
-			}
+// firstProblem applies a check to each port's certificate files, and returns the first error.
+func (t TLS) firstProblem(check func(*certificates.Set) error) error {
+	for _, set := range []*certificates.Set{t.Peer, t.Client} {
+		if set == nil {
+			continue
 		}
-		return nil
+		if err := check(set); err != nil {
+			return err
+		}
 	}
+	return nil
 }
 
 // Start starts a node. After an error, no part of the node is running.
@@ -93,6 +91,7 @@ func Start(s Spec) (Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", config.KeyLogLevel, err)
 	}
+	certificateCheck := &certificateCheck{spec: s}
 	cfg := coordinator.Config{
 		Name:            s.Name,
 		Cluster:         s.Cluster,
@@ -120,8 +119,8 @@ func Start(s Spec) (Node, error) {
 		Fronts:             frontendConstructors(s.Frontends),
 		Doors:              s.Frontends.String(),
 		Insecure:           s.Insecure,
-		CertificateError:   s.TLS.firstProblem((*certificates.Set).Problem),
-		CheckCertificates:  s.TLS.firstProblem((*certificates.Set).CheckFiles),
+		CertificateError:   certificateCheck.problem,
+		CheckCertificates:  func() error { return s.TLS.firstProblem((*certificates.Set).CheckFiles) },
 		AcceptPlainClients: s.AcceptPlainClients,
 		AcceptPlainPeers:   s.AcceptPlainPeers,
 		DialPlainPeers:     s.DialPlainPeers,
@@ -143,6 +142,7 @@ func Start(s Spec) (Node, error) {
 	if err != nil {
 		return nil, err // returning the nil *Server would give a non-nil Node
 	}
+	certificateCheck.begin(server)
 	return server, nil
 }
 

@@ -258,7 +258,8 @@ func (t *textReport) addCertificateExpiry(s sdk.Status) {
 			first = n.CertificateExpires
 		}
 	}
-	if first != nil && !slices.ContainsFunc(s.Looks, func(l sdk.Look) bool { return l.What == "certificate" }) {
+	warned := slices.ContainsFunc(s.Looks, func(l sdk.Look) bool { return l.What == "certificate" || isCertificateDamage(l) })
+	if first != nil && !warned {
 		t.addLine("certificates are valid until %s", t.p.FormatTime(*first))
 	}
 }

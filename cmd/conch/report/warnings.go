@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/internal/shellcmd"
 	"github.com/conch-lock/conch/sdk"
 )
@@ -26,7 +27,12 @@ func (p *Printer) HasClusterWarnings(s sdk.Status) bool {
 // Warnings returns one sentence for each problem in a status, except for failed jobs and unsafe settings.
 func (p *Printer) Warnings(s sdk.Status) (list []string) {
 	add := func(format string, args ...any) { list = append(list, fmt.Sprintf(format, args...)) }
-	if away := votersBlockingQuorum(s); len(away) > 0 {
+	switch away := votersBlockingQuorum(s); {
+	case len(away) == 0:
+	case slices.ContainsFunc(s.Looks, isCertificateDamage):
+		add("quorum lost, no leader: no contact with %s; correct the certificates first, and then start any node that is down",
+			Escape(strings.Join(away, ", ")))
+	default:
 		add("quorum lost, no leader: start %s; the responding node may only be cut off, so check that no other node has a leader; "+
 			"if none has, and their data is permanently lost, see conch members recover --help --long", Escape(strings.Join(away, ", ")))
 	}
@@ -44,6 +50,10 @@ func (p *Printer) Warnings(s sdk.Status) (list []string) {
 		}
 	}
 	return list
+}
+
+func isCertificateDamage(l sdk.Look) bool {
+	return l.What == health.KindDamage && strings.Contains(l.Text, health.UnusableCertificates(l.Name))
 }
 
 // votersBlockingQuorum returns the unreachable voters if the cell has no leader and the remaining voters are no quorum.

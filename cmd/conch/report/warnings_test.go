@@ -6,6 +6,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/conch-lock/conch/internal/health"
 	"github.com/conch-lock/conch/sdk"
 )
 
@@ -151,5 +152,16 @@ func TestLevelOnlyDuringUpgrade(t *testing.T) {
 		if !strings.Contains(out.String(), tt.want) || strings.Contains(out.String(), "level") != tt.level {
 			t.Errorf("want %q, and the level shown: %v\n%s", tt.want, tt.level, &out)
 		}
+	}
+}
+
+func TestRejectedCertificateDoesNotSuggestRecovery(t *testing.T) {
+	p, s := &Printer{}, sdk.Status{Nodes: []sdk.NodeStatus{{Name: "n1"}, {Name: "n2", Role: "unknown"}, {Name: "n3", Role: "unknown"}}}
+	if got := p.Warnings(s)[0]; !strings.Contains(got, "members recover") {
+		t.Errorf("without a known cause, the warning does not mention members recover: %s", got)
+	}
+	s.Looks = []sdk.Look{{What: health.KindDamage, Name: "n1", Text: health.UnusableCertificates("n1")}}
+	if got := p.Warnings(s)[0]; !strings.Contains(got, "correct the certificates first") {
+		t.Errorf("with a rejected certificate, the warning does not point to it: %s", got)
 	}
 }

@@ -32,7 +32,7 @@ func describeDamage(node string, d *api.NodeDamage) string {
 	case health.DamageDiskUnwritable:
 		what, remedy = "the disk of "+node+" REJECTS WRITES", "repair the disk, or replace the node"
 	case health.DamageCertificates:
-		what, remedy = "the certificate files of "+node+" are UNUSABLE", "correct them before the node restarts"
+		what, remedy = health.UnusableCertificates(node), "correct them before the node restarts"
 	}
 	if d.GetText() != "" {
 		what += ": " + d.GetText()

@@ -177,6 +177,10 @@ func runServer(ctx context.Context, a *app.App, s config.Serve, settings *config
 	if err != nil {
 		return err
 	}
+	spec := host.Spec{Serve: s, TLS: secure, Insecure: a.Global.Insecure, Version: a.Version}
+	if err := spec.CheckBootstrap(); err != nil {
+		return app.UsageErrorf("cannot bootstrap the cluster: %v", err)
+	}
 	if err := h.FindManager(a.Getenv); err != nil {
 		a.NotifyAlways("%v", err)
 	}
@@ -184,9 +188,9 @@ func runServer(ctx context.Context, a *app.App, s config.Serve, settings *config
 		h.ReloadConfig = settings.read
 	}
 	h.Ready = func(endpoints []string) { printReady(a, endpoints) }
-	log := logWriter(a, s.LogFormat)
+	spec.Log = logWriter(a, s.LogFormat)
 	a.Err = &app.TimeoutWriter{To: a.Err} // the node must be able to exit even if nothing reads its output
-	if err := h.Serve(host.Spec{Serve: s, TLS: secure, Insecure: a.Global.Insecure, Version: a.Version, Log: log}); err != nil {
+	if err := h.Serve(spec); err != nil {
 		return fmt.Errorf("serve: %w", err)
 	}
 	return nil
