@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/conch-lock/conch/bench/process"
 	"github.com/conch-lock/conch/bench/system"
 	"github.com/conch-lock/conch/bench/table"
 )
@@ -28,7 +29,7 @@ const (
 )
 
 // Memory creates n items in a cluster that has had no other load, and measures how the resident memory of the servers has
-// grown after a tenth of the items and after all items.
+// grown after a tenth of the items and after all items. It also measures their CPU time.
 func Memory(ctx context.Context, cluster system.Cluster, sys system.System, recipe int, item MemoryItem, n int) ([]table.Sample, error) {
 	endpoints, err := system.LeaderFirst(ctx, cluster)
 	if err != nil {
@@ -77,6 +78,9 @@ func Memory(ctx context.Context, cluster system.Cluster, sys system.System, reci
 			Better:  table.Less,
 		}
 		samples = append(samples, table.Sample{Row: row, Value: float64(after.serverMemory()-before.serverMemory()) / float64(total)})
+		row.Measure, row.Unit = "CPU of all servers to create each", "µs"
+		cpu := process.Total(after.servers).CPU - process.Total(before.servers).CPU
+		samples = append(samples, table.Sample{Row: row, Value: float64(cpu.Microseconds()) / float64(total)})
 	}
 	return samples, nil
 }
