@@ -41,9 +41,9 @@ record ClaimSpec(String name, Request template, long ttlMillis, long waitMillis)
     return template.hasCampaign();
   }
 
-  /** Reports whether the cluster may grant this request to several callers at once. */
+  /** Reports whether this is a request for a shared lock or for permits. */
   boolean admitsSeveralHolders() {
-    return template.getAcquire().getAny() || template.getAcquire().getItems(0).getMode() != Mode.EXCLUSIVE;
+    return !isElection() && template.getAcquire().getItems(0).getMode() != Mode.EXCLUSIVE;
   }
 
   long atLeastMillis() {

@@ -138,7 +138,7 @@ public final class Conch implements AutoCloseable {
 
   /**
    * Returns a reentrant {@link java.util.concurrent.locks.Lock} with options, of which maxWait is ignored. It admits as many threads at
-   * once as the options shared, permits and or allow. It sends no request.
+   * once as the options shared and permits allow. It sends no request.
    */
   public FencedLock newLock(String name, LockOptions options) {
     return new FencedLock(core, options.toSpec(name));

@@ -6,9 +6,9 @@ import java.util.concurrent.locks.Lock;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
- * A reentrant lock that belongs to a thread, and has a fencing token. Each holding thread has a lease of its own. For one exclusive
- * lock, the threads that share this object queue locally in order. With the options shared, permits and or, they queue in the cluster,
- * which admits as many threads as the option allows. Two objects with the same name exclude each other like two processes.
+ * A reentrant lock that belongs to a thread, and has a fencing token. Each holding thread has a lease of its own. Without the options
+ * shared and permits, the threads that share this object queue locally in order. With either option, they queue in the cluster, which
+ * admits as many threads as the option allows. Two objects with the same name exclude each other like two processes.
  *
  * <p>A thread that loses the lock is not interrupted: call {@link #check} between steps, and pass {@link #token} to the resource.
  * The methods throw {@link ConchException} if the cluster is unreachable. If a thread ends without unlocking, the client releases the
@@ -78,8 +78,8 @@ public final class FencedLock implements Lock {
   }
 
   /**
-   * Releases the lock, once the current thread has unlocked it as often as it has locked it. Whatever this method throws at a
-   * holder, the acquisition is undone.
+   * Releases the lock, once the current thread has unlocked it as often as it has locked it. A holder's acquisition is undone
+   * even if this method throws.
    *
    * @throws OwnershipLostException if the lock was lost
    * @throws IllegalMonitorStateException if the current thread has not acquired the lock

@@ -3,7 +3,6 @@ package io.github.conchlock.conch;
 import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.Code;
 import io.github.conchlock.conch.internal.api.Compare;
-import io.github.conchlock.conch.internal.api.Mode;
 import io.github.conchlock.conch.internal.api.Op;
 import io.github.conchlock.conch.internal.api.ProclaimRequest;
 import io.github.conchlock.conch.internal.api.PutOp;
@@ -144,7 +143,7 @@ public sealed class Lease implements AutoCloseable permits Leadership {
   public void setValue(String value) throws InterruptedException {
     boolean isLock = !claim.spec.isElection();
     // The cluster would respond with NOT_HOLDER, which looks like a loss.
-    if (isLock && claim.spec.template().getAcquire().getItems(0).getMode() != Mode.EXCLUSIVE) {
+    if (claim.spec.admitsSeveralHolders()) {
       throw ConchException.invalid(name() + ": only an exclusive lock can have a value");
     }
     ProclaimRequest.Builder proclaim = ProclaimRequest.newBuilder()

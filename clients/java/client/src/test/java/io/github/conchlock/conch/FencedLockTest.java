@@ -63,14 +63,10 @@ class FencedLockTest extends ClusterFixture {
   }
 
   @ParameterizedTest
-  @ValueSource(strings = {"shared", "permits", "or"})
+  @ValueSource(strings = {"shared", "permits"})
   void threadsHoldTogetherAsTheOptionAllows(String option) throws Exception {
     LockOptions.Builder options = LockOptions.builder().ttl(HOUR);
-    FencedLock lock = conch.newLock(name, (switch (option) {
-      case "shared" -> options.shared();
-      case "permits" -> options.permits(2, 5);
-      default -> options.or(name + "b");
-    }).build());
+    FencedLock lock = conch.newLock(name, (option.equals("shared") ? options.shared() : options.permits(2, 5)).build());
     lock.lock();
     CompletableFuture<Long> secondToken = new CompletableFuture<>();
     CompletableFuture<Void> finish = new CompletableFuture<>();
@@ -91,6 +87,14 @@ class FencedLockTest extends ClusterFixture {
     assertTrue(lock.isHeldByCurrentThread(), "the other thread's unlock leaves this thread's hold alone");
     lock.unlock();
     assertThrows(IllegalMonitorStateException.class, lock::unlock);
+  }
+
+  @Test
+  void lockWithAlternativesAdmitsOneThread() throws Exception {
+    FencedLock lock = conch.newLock(name, LockOptions.builder().ttl(HOUR).or(name + "b").build());
+    lock.lock();
+    assertFalse(start(lock::tryLock).get(), "whether a second thread is admitted");
+    lock.unlock();
   }
 
   @Test
