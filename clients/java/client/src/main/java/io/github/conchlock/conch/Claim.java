@@ -42,6 +42,8 @@ final class Claim {
   /** A transfer is in flight, or has succeeded. */
   boolean transferring;
   boolean wasReleasedWhileHeld;
+  /** The holder has not used the lock, and gives it up with {@link Lease#cancel}. */
+  boolean isCancelled;
   /** The end that the holder has set with {@link Lease#expireAfter}. */
   long expiresAt = Clock.NEVER;
   /** The lock was granted at the moment at which its caller gave up. */

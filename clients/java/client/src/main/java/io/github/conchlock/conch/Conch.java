@@ -2,11 +2,15 @@ package io.github.conchlock.conch;
 
 import io.github.conchlock.conch.internal.api.ByteString;
 import io.github.conchlock.conch.internal.api.Code;
+import io.github.conchlock.conch.internal.api.Compare;
+import io.github.conchlock.conch.internal.api.DeleteOp;
+import io.github.conchlock.conch.internal.api.Op;
 import io.github.conchlock.conch.internal.api.RangeRequest;
 import io.github.conchlock.conch.internal.api.Request;
 import io.github.conchlock.conch.internal.api.ResizeSemaphoreRequest;
 import io.github.conchlock.conch.internal.api.Response;
 import io.github.conchlock.conch.internal.api.Space;
+import io.github.conchlock.conch.internal.api.TxnRequest;
 import java.util.Objects;
 import java.util.Optional;
 
@@ -217,6 +221,15 @@ public final class Conch implements AutoCloseable {
   public Optional<String> get(String key) throws InterruptedException {
     Response response = core.read(Request.newBuilder().setRange(RangeRequest.newBuilder().setKey(ByteString.copyFromUtf8(key))));
     return response.getRange().getKvsList().stream().findFirst().map(record -> record.getValue().toStringUtf8());
+  }
+
+  /** Deletes a key if it has the expected value, in one atomic step. After an interrupt or an outage, the key may have been deleted. */
+  public void deleteIfEquals(String key, String expected) throws InterruptedException {
+    ByteString keyBytes = ByteString.copyFromUtf8(key);
+    TxnRequest.Builder txn = TxnRequest.newBuilder()
+        .addCompares(Compare.newBuilder().setTarget(Compare.Target.VALUE).setKey(keyBytes).setValue(ByteString.copyFromUtf8(expected)))
+        .addSuccess(Op.newBuilder().setDelete(DeleteOp.newBuilder().setKey(keyBytes)));
+    Futures.await(core.request(Request.newBuilder().setTxn(txn), true)); // A late copy could delete a later write of the same value.
   }
 
   /** Reports the value of a key to the listener, now and after each change. */

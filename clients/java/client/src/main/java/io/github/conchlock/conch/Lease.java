@@ -175,6 +175,17 @@ public sealed class Lease implements AutoCloseable permits Leadership {
     }
   }
 
+  /**
+   * Releases a lock under which no work has started. Unlike {@link #close}, it also ends the minimum hold time of the option atLeast, and
+   * does not report a loss.
+   */
+  public void cancel() {
+    synchronized (core) {
+      claim.isCancelled = true;
+    }
+    releaseQuietly();
+  }
+
   /** Returns the names of the locks and the fencing token. */
   @Override
   public String toString() {

@@ -44,7 +44,7 @@ final class Release {
     claim.session.renewing = false;
     if (claim.session.ended) {
       claim.finish();
-    } else if (!claim.wasDelivered()) {
+    } else if (!claim.wasDelivered() || claim.isCancelled) {
       withdraw();
     } else if (!claim.needsRelease) {
       closeSession(false);
@@ -61,7 +61,7 @@ final class Release {
     }
   }
 
-  /** Cancels a claim that the caller never held. Unlike the end of the session, that starts no lock delay and no minimum hold time. */
+  /** Cancels a claim that the caller never used. Unlike the end of the session, that starts no lock delay and no minimum hold time. */
   void withdraw() {
     Session session = claim.session;
     if (!claim.mayExist) {

@@ -8,7 +8,7 @@ import java.time.Duration;
 import java.util.Optional;
 import org.junit.jupiter.api.Test;
 
-/** The maximum hold time that a holder sets with {@link Lease#expireAfter}. */
+/** The ends of a lease other than close: {@link Lease#expireAfter} and {@link Lease#cancel}. */
 class ExpiryTest extends ClusterFixture {
   @Test
   void expiryFreesTheLockBeforeItsTtl() throws Exception {
@@ -26,6 +26,14 @@ class ExpiryTest extends ClusterFixture {
       lease.expireAfter(Duration.ofMinutes(59));
       assertTrue(lease.remaining().toMinutes() >= 57, "remaining: " + lease.remaining());
     }
+  }
+
+  @Test
+  void cancelEndsTheMinimumHoldTime() throws Exception {
+    Lease lease = conch.lock(name, LockOptions.builder().ttl(HOUR).atLeast(HOUR).build());
+    lease.cancel();
+    assertThrows(LockLostException.class, lease::check);
+    other.tryLock(name).orElseThrow().close();
   }
 
   @Test
