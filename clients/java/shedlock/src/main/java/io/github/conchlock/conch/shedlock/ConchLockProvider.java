@@ -10,6 +10,7 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -32,6 +33,8 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
    * when their schedule fires at about the same time. It is short because the cluster's time stands still during an outage.
    */
   private static final Duration HOLD_AT_LEAST = Duration.ofSeconds(5);
+  /** The codes with which a role, an identity's quota or the storage quota rejects a write of the key. */
+  private static final Set<String> KEY_REJECTIONS = Set.of("PERMISSION_DENIED", "LIMIT_REACHED", "NO_SPACE");
 
   private final Conch conch;
   private final Duration maxTtl;
@@ -39,6 +42,9 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
   private final Map<Holder, Lease> leases = new ConcurrentHashMap<>();
 
   private record Holder(Thread thread, String name) {}
+
+  /** What an attempt does with the not-before key. Without WRITE, all of lockAtLeastFor is the lock's minimum hold time. */
+  private enum KeyAccess { NONE, READ, WRITE }
 
   /**
    * Creates a provider under which the lock of a holder that is paused, cut off or killed lasts until lockAtMostFor, as with other
@@ -94,26 +100,36 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
     return lease;
   }
 
+  /** Enforces lockAtLeastFor with the key. If the cluster rejects the key, the lock's own minimum hold time takes its place. */
   private Optional<SimpleLock> acquire(LockConfiguration configuration) {
     Duration atLeast = configuration.getLockAtLeastFor();
+    boolean fitsMinimumHold = atLeast.compareTo(MAX_HOLD_AT_LEAST) <= 0;
     NotBefore notBefore = new NotBefore(conch, configuration.getName());
     try {
       if (notBefore.isPending()) {
         return Optional.empty(); // A skipped run leaves no trace in the lock's history.
       }
     } catch (ConchException e) {
-      if (!e.code().equals("PERMISSION_DENIED") || atLeast.compareTo(MAX_HOLD_AT_LEAST) > 0) {
+      if (!fitsMinimumHold || !e.code().equals("PERMISSION_DENIED")) {
         throw e;
       }
-      return tryLock(configuration, atLeast, null); // A role without keys depends on the lock's own minimum hold time.
+      return tryLock(configuration, notBefore, KeyAccess.NONE);
     }
-    return tryLock(configuration, min(atLeast, HOLD_AT_LEAST), notBefore);
+    try {
+      return tryLock(configuration, notBefore, KeyAccess.WRITE);
+    } catch (ConchException e) {
+      if (!fitsMinimumHold || !KEY_REJECTIONS.contains(e.code())) {
+        throw e;
+      }
+      return tryLock(configuration, notBefore, KeyAccess.READ); // If the lock itself was rejected, this attempt reports that.
+    }
   }
 
-  /** notBefore is null if the client may not read that key. */
-  private Optional<SimpleLock> tryLock(LockConfiguration configuration, Duration holdAtLeast, NotBefore notBefore) {
+  private Optional<SimpleLock> tryLock(LockConfiguration configuration, NotBefore notBefore, KeyAccess access) {
+    Duration atLeast = configuration.getLockAtLeastFor();
     Duration atMost = configuration.getLockAtMostFor();
     Duration ttl = atMost.compareTo(MIN_TTL) < 0 ? MIN_TTL : min(atMost, maxTtl);
+    Duration holdAtLeast = access == KeyAccess.WRITE ? min(atLeast, HOLD_AT_LEAST) : atLeast;
     LockOptions options = LockOptions.builder().ttl(ttl).atLeast(holdAtLeast).outliveClient().build();
     Lease lease = conch.tryLock(configuration.getName(), options).orElse(null);
     if (lease == null) {
@@ -121,12 +137,12 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
     }
     boolean isStarted = false;
     try {
-      if (notBefore != null && notBefore.isPending()) {
+      if (access != KeyAccess.NONE && notBefore.isPending()) {
         return Optional.empty(); // Another holder has run since the first read.
       }
       lease.expireAfter(atMost.compareTo(ttl) < 0 ? ttl : atMost);
       // The key comes after every other step that needs the cluster, so that a failure does not cost the period its run.
-      if (notBefore != null && !configuration.getLockAtLeastFor().isZero()) {
+      if (access == KeyAccess.WRITE && !atLeast.isZero()) {
         notBefore.write(lease, configuration.getLockAtLeastUntil());
       }
       if (atMost.compareTo(ttl) < 0) {
@@ -135,10 +151,10 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
       Holder holder = new Holder(Thread.currentThread(), configuration.getName());
       leases.put(holder, lease);
       isStarted = true;
-      return Optional.of(new HeldLock(configuration, holder, lease, notBefore));
+      return Optional.of(new HeldLock(configuration, holder, lease, notBefore, access));
     } finally {
       if (!isStarted) {
-        release(lease);
+        lease.cancel(); // No task has run, so no minimum hold time may keep the next attempt out.
       }
     }
   }
@@ -158,19 +174,22 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
   private final class HeldLock extends AbstractSimpleLock {
     private final Holder holder;
     private final Lease lease;
-    private final NotBefore notBefore; // null if the client may not read that key
+    private final NotBefore notBefore;
+    private final KeyAccess access;
 
-    HeldLock(LockConfiguration configuration, Holder holder, Lease lease, NotBefore notBefore) {
+    HeldLock(LockConfiguration configuration, Holder holder, Lease lease, NotBefore notBefore, KeyAccess access) {
       super(configuration);
       this.holder = holder;
       this.lease = lease;
       this.notBefore = notBefore;
+      this.access = access;
     }
 
     @Override
     protected void doUnlock() {
       leases.remove(holder, lease);
       release(lease);
+      notBefore.scheduleDeletion();
     }
 
     /** The new lockAtLeastFor replaces the old value, as with other providers. */
@@ -179,12 +198,13 @@ public final class ConchLockProvider implements ExtensibleLockProvider {
       try {
         lease.expireAfter(next.getLockAtMostFor());
         boolean hasAtLeast = !next.getLockAtLeastFor().isZero() || !lockConfiguration.getLockAtLeastFor().isZero();
-        if (notBefore != null && hasAtLeast) {
+        if (access == KeyAccess.WRITE && hasAtLeast) {
           notBefore.write(lease, next.getLockAtLeastUntil());
         }
-        return Optional.of(new HeldLock(next, holder, lease, notBefore));
+        return Optional.of(new HeldLock(next, holder, lease, notBefore, access));
       } catch (LockLostException e) {
         leases.remove(holder, lease); // ShedLock does not let the caller unlock after this.
+        notBefore.scheduleDeletion();
         if (!e.code().equals("CLOSED")) { // After Conch.close the lock is still held, and protects the task until lockAtMostFor.
           release(lease);
         }

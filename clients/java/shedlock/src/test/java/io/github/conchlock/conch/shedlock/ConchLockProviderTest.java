@@ -221,17 +221,31 @@ class ConchLockProviderTest {
 
   @Test
   void roleWithoutKeysUsesTheMinimumHoldTimeOfTheLock() throws Exception {
+    grantCustomRole("acquire locks under team");
+    assertUsesMinimumHoldTime("PERMISSION_DENIED");
+  }
+
+  @Test
+  void roleThatOnlyReadsKeysUsesTheMinimumHoldTimeOfTheLock() throws Exception {
+    grantCustomRole("acquire locks under team", "read keys under team");
+    assertUsesMinimumHoldTime("PERMISSION_DENIED");
+  }
+
+  @Test
+  void fullKeyQuotaUsesTheMinimumHoldTimeOfTheLock() throws Exception {
     enableAuthentication();
-    ProcessBuilder createRole = new ProcessBuilder(System.getenv("CONCH"), "auth", "role", "set", "locker", "acquire locks under team");
-    createRole.environment().putAll(node.environment);
-    assertEquals(0, createRole.start().waitFor(), "exit code of auth role set");
-    node.succeed("auth grant add locker ann");
-    try (Conch ann = connectAsAnn()) {
-      ConchLockProvider own = new ConchLockProvider(ann);
-      lock(own, "team/hourly", HOUR, HOUR).orElseThrow().unlock();
-      assertEquals(Optional.empty(), lock(own, "team/hourly", HOUR, HOUR));
-      assertEquals("PERMISSION_DENIED", codeOf(assertThrows(LockException.class, () -> lock(own, "team/daily", ofDays(1), ofHours(23)))));
-    }
+    node.succeed("auth grant add client ann --under team");
+    node.succeed("auth quota set team/ --keys 1");
+    node.succeed("kv put team/first value");
+    assertUsesMinimumHoldTime("LIMIT_REACHED");
+  }
+
+  @Test
+  void keyIsDeletedWhenLockAtLeastForIsOver() throws Exception {
+    SimpleLock lock = lock(provider, "task", HOUR, Duration.ofMillis(100)).orElseThrow();
+    assertTrue(conch.get("task/shedlock-not-before").isPresent(), "whether the key exists while the task runs");
+    lock.unlock();
+    TestNode.await(() -> conch.get("task/shedlock-not-before").isEmpty());
   }
 
   @Test
@@ -279,6 +293,27 @@ class ConchLockProviderTest {
   private void enableAuthentication() throws Exception {
     node.succeed("auth enable --out admin.token");
     node.environment.put("CONCH_CREDENTIAL_FILE", directory.resolve("admin.token").toString());
+  }
+
+  private void grantCustomRole(String... rules) throws Exception {
+    enableAuthentication();
+    ProcessBuilder createRole = new ProcessBuilder(System.getenv("CONCH"), "auth", "role", "set", "locker");
+    createRole.command().addAll(List.of(rules));
+    createRole.environment().putAll(node.environment);
+    assertEquals(0, createRole.start().waitFor(), "exit code of auth role set");
+    node.succeed("auth grant add locker ann");
+  }
+
+  /** Checks the provider of the identity ann, whose key the cluster rejects with the code. */
+  private void assertUsesMinimumHoldTime(String code) throws Exception {
+    try (Conch ann = connectAsAnn()) {
+      ConchLockProvider own = new ConchLockProvider(ann);
+      lock(own, "team/hourly", HOUR, HOUR).orElseThrow().extend(HOUR, HOUR).orElseThrow().unlock();
+      assertEquals(code, codeOf(assertThrows(LockException.class, () -> lock(own, "team/daily", ofDays(1), ofHours(23)))));
+      lock(own, "team/daily", HOUR, ofSeconds(6)).orElseThrow().unlock(); // The rejected attempt has left the lock free.
+      TestNode.await(() -> lock(own, "team/daily", HOUR, ZERO).isPresent());
+      assertEquals(Optional.empty(), lock(own, "team/hourly", HOUR, HOUR), "the hourly task after more than 5 s");
+    }
   }
 
   private Conch connectAsAnn() throws Exception {
