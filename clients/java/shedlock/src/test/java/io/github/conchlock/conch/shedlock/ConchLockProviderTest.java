@@ -227,8 +227,17 @@ class ConchLockProviderTest {
 
   @Test
   void roleThatOnlyReadsKeysUsesTheMinimumHoldTimeOfTheLock() throws Exception {
-    grantCustomRole("acquire locks under team", "read keys under team");
+    grantCustomRole("acquire locks under team", "observe elections under team", "read keys under team");
     assertUsesMinimumHoldTime("PERMISSION_DENIED");
+  }
+
+  @Test
+  void customRoleOfTheReadmeStoresTheKey() throws Exception {
+    grantCustomRole("acquire locks under team", "observe elections under team", "read keys under team", "write keys under team");
+    try (Conch ann = connectAsAnn()) {
+      lock(new ConchLockProvider(ann), "team/daily", ofDays(1), ofHours(23)).orElseThrow().unlock();
+      assertTrue(ann.get("team/daily/shedlock-not-before").isPresent());
+    }
   }
 
   @Test
