@@ -30,6 +30,12 @@ func checkAmbiguousArgs(root *cobra.Command, args []string) (*cobra.Command, err
 	if app.TakesCommand(cmd) {
 		most = 1
 	}
+	if cmd.Name() == "cron" && len(words) > 0 {
+		if err := checkCronVerb(cmd, rest[words[0]]); err != nil {
+			_ = cmd.ParseFlags(rest) // parse --output, which selects the format of the error
+			return cmd, err
+		}
+	}
 	if len(words) <= most || (!cmd.HasSubCommands() && !app.TakesCommand(cmd)) {
 		return cmd, nil
 	}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"os"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -73,6 +74,20 @@ func checkMisplacedVerb(cmd *cobra.Command, name string, rest []string, hasEvery
 		return nil
 	}
 	return app.UsageErrorf("did you mean %s %s? (to run a command: %s NAME -- CMD)", meant[0], app.ShellQuote(rest), path)
+}
+
+// checkCronVerb returns the usage error for a command line such as "conch cron ls", whose FILE does not exist and is named like a
+// subcommand of conch once. Otherwise it returns nil.
+func checkCronVerb(cron *cobra.Command, file string) error {
+	once, _, err := cron.Root().Find([]string{"once"})
+	if err != nil {
+		return nil
+	}
+	meant, _ := subcommandsLike(once, file)
+	if _, err := os.Stat(file); err == nil || len(meant) == 0 {
+		return nil
+	}
+	return app.UsageErrorf("there is no crontab file %s: did you mean %s?", app.Quote(file), joinWithOr(meant))
 }
 
 // unknownCommand returns the usage error for word, which is no subcommand of cmd. It suggests the subcommands with the same

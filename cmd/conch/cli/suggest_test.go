@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -39,6 +40,33 @@ func TestVerbsOfOtherTools(t *testing.T) {
 		if got := usageMessage(t, strings.Fields(args)...); got != want {
 			t.Errorf("conch %s: %s\nwant %s", args, got, want)
 		}
+	}
+}
+
+// TestHintsForListingJobs checks that the commands that a newcomer tries for jobs point to conch once.
+func TestHintsForListingJobs(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for args, want := range map[string]string{
+		"jobs":              `unknown command "jobs": did you mean conch once ls?`,
+		"jobs ls":           `unknown command "jobs": did you mean conch once ls?`,
+		"job list":          `unknown command "job": did you mean conch once ls?`,
+		"cron ls":           `there is no crontab file "ls": did you mean conch once ls?`,
+		"cron list":         `there is no crontab file "list": did you mean conch once ls?`,
+		"cron pause backup": `there is no crontab file "pause": did you mean conch once pause?`,
+	} {
+		if got := usageMessage(t, strings.Fields(args)...); got != want {
+			t.Errorf("conch %s: %s\nwant %s", args, got, want)
+		}
+	}
+}
+
+func TestCrontabMayBeNamedLikeAVerb(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.WriteFile("ls", []byte("# conch: backup\n@daily true\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if got := execute(clitest.NewCell(t), "cron", "--check", "ls"); got.code != 0 || !strings.Contains(got.out, "backup") {
+		t.Errorf("conch cron --check ls gave %+v, want the job backup and exit code 0", got)
 	}
 }
 

@@ -258,6 +258,7 @@ func onceLs() *cobra.Command {
 	check := false
 	c := &cobra.Command{
 		Use: "ls [PREFIX]", Short: "List jobs with their last run, next period, failures and missed periods",
+		SuggestFor:  []string{"jobs", "job"},
 		Annotations: app.Traits{FirstArg: app.JobName}.Annotations(),
 		Long: `Lists the jobs that have run, and the jobs that conch cron has loaded. FAILED counts runs that failed or
 lost their lock, and MISSED counts periods without a run. FAILED and MISSED cover the last 50 periods.
