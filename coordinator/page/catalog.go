@@ -33,6 +33,8 @@ type catalog struct {
 
 	keyLockRows map[string]keyLockRow // cached rows, by lock name
 
+	workerSemaphores map[string]struct{} // names of the locks whose holders are the workers of sharded elections
+
 	typicalHolds map[grantKey]int64 // cached results of typicalHoldMillis
 
 	lastSessionSweep time.Time // when sessions were last checked for missing keep-alives
@@ -55,6 +57,7 @@ type collection struct {
 // newCatalog returns a catalog that subscribes to the changes of m.
 func newCatalog(m *machine.Machine) *catalog {
 	c := &catalog{m: m, typicalHolds: map[grantKey]int64{}, keyLockRows: map[string]keyLockRow{}}
+	c.workerSemaphores = map[string]struct{}{}
 	c.locks = collection{read: c.readLock, walk: c.walkSpace(store.Locks)}
 	c.elections = collection{read: c.readElection, walk: c.walkSpace(store.Elections)}
 	c.sessions = collection{read: c.readSession, walk: c.walkSessions}
@@ -155,6 +158,7 @@ func (c *catalog) refreshStep() bool {
 func (c *catalog) wallMillis(t sessions.Time) int64 { return (int64(t) + c.wallOffsetMicros) / 1000 }
 
 func (c *catalog) readLock(name string) (e Entry, text func() string, ok bool) {
+	c.trackWorkerSemaphore(name)
 	l := c.m.Locks().Get(locks.Name(name))
 	if l == nil {
 		return e, nil, false

@@ -27,6 +27,9 @@ func (c *catalog) typicalHoldMillis(r *lockRow) int64 {
 	if r.Token == 0 || r.Cached { // the hold time of a cached lock includes idle time
 		return 0
 	}
+	if _, isWorker := c.shardGroupOf(r.Name); isWorker { // a worker keeps its permit for as long as it runs
+		return 0
+	}
 	g := grantKey{r.Name, r.Token}
 	ms, known := c.typicalHolds[g]
 	if !known {

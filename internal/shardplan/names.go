@@ -37,3 +37,20 @@ func parseNumber(text string) (n int, ok bool) {
 	n, err := strconv.Atoi(text)
 	return n, err == nil && n >= 0 && strconv.Itoa(n) == text
 }
+
+// IsSemaphoreName reports whether a lock has a name that SemaphoreName may return.
+func IsSemaphoreName(lock string) bool { return strings.HasSuffix(lock, semaphoreSuffix) }
+
+// ParsePermit returns the group and its number of shards, if the holder of the named lock is a worker. countLabel is the value of the
+// holder's CountLabel.
+func ParsePermit(lock, countLabel string) (group string, shards int, ok bool) {
+	group, ok = strings.CutSuffix(lock, semaphoreSuffix)
+	if !ok {
+		return "", 0, false
+	}
+	shards, ok = parseNumber(countLabel)
+	if !ok || shards < 1 || shards > MaxShards {
+		return "", 0, false
+	}
+	return group, shards, true
+}

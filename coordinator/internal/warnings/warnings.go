@@ -35,7 +35,7 @@ type Warning struct {
 	FailureTolerance int    `json:"spare"`
 	FreeBytes        uint64 `json:"free,omitempty"`
 	// Text is the complete message, for problems from the health check, for jobs, for unsafe settings, for an unhealthy
-	// leader, and for memory that another cell uses.
+	// leader, for shards, and for memory that another cell uses.
 	Text string `json:"text,omitempty"`
 }
 
@@ -91,6 +91,7 @@ type State struct {
 	Locks         []Lock
 	SilentHolders []SilentHolder
 	Elections     []LeaderlessElection
+	ShardGroups   []ShardGroup
 	// Jobs is the result of [ForJobs] and [ForUnmonitoredJobs].
 	Jobs []Warning
 	// ElectionCount is the number of elections in the cell, or 0 if the viewer may not see all of them.
@@ -127,7 +128,11 @@ func Find(s State) []Warning {
 			Waiting:  h.Waiting,
 		})
 	}
+	list = append(list, forShardGroups(s.ShardGroups, s.NowMillis)...)
 	for _, e := range s.Elections {
+		if isShardOf(s.ShardGroups, e.Name) {
+			continue
+		}
 		w := Warning{Kind: "lost", Name: e.Name, Since: e.Since, Term: e.Term, Waiting: e.Waiting}
 		if e.Unhealthy {
 			w.Text = "election " + e.Name + " has no leader: its last leader failed its health check"

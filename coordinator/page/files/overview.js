@@ -37,7 +37,7 @@ const kinds = {
   },
   lost: {
     word: 'no leader', colour: 'amber', view: 'election',
-    says: (v, l) => `The election has no candidates${l.since ? `, and lost its leader ${lasting(v.now - l.since)} ago` : ''}. Last term: ${l.term}.`,
+    says: (v, l) => l.text || `The election has no candidates${l.since ? `, and lost its leader ${lasting(v.now - l.since)} ago` : ''}. Last term: ${l.term}.`,
   },
   monitoring: { word: 'monitoring', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
   job: { word: 'job', colour: 'amber', view: 'jobs', says: (_, l) => l.text },
