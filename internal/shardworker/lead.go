@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/conch-lock/conch/internal/shardplan"
@@ -59,6 +60,10 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 	if isRescue {
 		options, reason = append(options, sdk.WithWait(0)), "it had no owner"
 	}
+	unhealthy := make(chan error, 1)
+	if m.HasHealthCheck {
+		options = append(options, failHealthCheckOn(unhealthy))
+	}
 	l, err := m.permit.Session().Campaign(ctx, name, m.Value, options...)
 	switch {
 	case err == nil:
@@ -89,8 +94,31 @@ func (m *member) campaignAndWork(ctx context.Context, shard int, isRescue bool) 
 		m.Log(slog.LevelWarn, name, fmt.Sprintf("lost: %v", lost))
 	case ctx.Err() != nil:
 		m.Log(slog.LevelInfo, name, fmt.Sprintf("gave up: %v", context.Cause(ctx)))
+		if m.HasHealthCheck && errors.Is(context.Cause(ctx), sdk.ErrUnhealthy) {
+			unhealthy <- context.Cause(ctx)
+			<-l.Done()
+		}
 	default:
 		return ran, fmt.Errorf("gave up: its work has ended (%w)", cmp.Or(err, errReturned))
 	}
 	return ran, nil
+}
+
+// failHealthCheckOn returns the option for a health check that succeeds until an error arrives. The cluster then records why the leader
+// has resigned, and warns if no other worker takes over.
+func failHealthCheckOn(unhealthy <-chan error) sdk.CampaignOption {
+	isFirst := true
+	check := func(ctx context.Context) error {
+		if isFirst { // The campaign begins after the first result.
+			isFirst = false
+			return nil
+		}
+		select {
+		case err := <-unhealthy:
+			return err
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return sdk.WithHealthCheck(sdk.HealthCheck{Check: check, Interval: time.Millisecond, Timeout: math.MaxInt64, Failures: 1})
 }

@@ -31,6 +31,8 @@ type Config struct {
 	Value          []byte
 	Labels         map[string]string // of the session
 	TTL, LockDelay time.Duration
+	// HasHealthCheck means that the caller may cancel Run with a cause that wraps sdk.ErrUnhealthy.
+	HasHealthCheck bool
 
 	// Work runs in its own goroutine while the worker leads a shard. It must return when ctx is done. After the loss of the leadership,
 	// Work must call EndDelay itself if nothing of its work is still running.

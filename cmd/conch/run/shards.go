@@ -73,7 +73,8 @@ func (w *shardRun) run(ctx context.Context, c Candidacy) error {
 	work := func(ctx context.Context) error {
 		return shardworker.Run(ctx, shardworker.Config{
 			Client: client, Name: c.Name, Shards: w.count, Value: []byte(c.Value), Labels: w.request.Labels,
-			TTL: w.request.TTL, LockDelay: w.request.effectiveLockDelay(), Work: w.runCommand, Log: w.log,
+			TTL: w.request.TTL, LockDelay: w.request.effectiveLockDelay(), HasHealthCheck: c.Health.Cmd != "",
+			Work: w.runCommand, Log: w.log,
 		})
 	}
 	if c.Health.Cmd == "" {
