@@ -19,12 +19,14 @@
 //     breaks locks, removes election leaders, transfers leadership and ends sessions. Watchers and observers
 //     follow all changes while the history is compacted. Everything is recorded. Short-lived conch lock and
 //     conch once calls with default flags, in a second cell, must succeed
-//     whenever a quorum is healthy for their whole timeout.
+//     whenever a quorum is healthy for their whole timeout. Sharded workers in that cell restart and are cut off,
+//     and no shard may run twice.
 //  2. Up to four faults are active at a time: one or all processes are killed, terminated, paused or restarted;
 //     links are cut in one or both directions, flap or drop packets; client and peer connections break; Raft
 //     leadership moves; power fails; an fsync fails; log output is not read; clients are paused or killed.
 //     The schedule covers every kind of fault before it deliberately repeats one.
 //  3. Periodically, and at the end, all faults heal, and every client must make progress within 15 seconds.
+//     The shards must be spread evenly by then.
 //     Finally, package check verifies the whole history, and the nodes are shut down.
 //
 // A run with -sites has its own clients and faults. Each site has one node and clients with a TTL of 10 s, and the links between

@@ -92,7 +92,8 @@ type runner struct {
 	consumers      *recorder.ConsumerGroup
 	watchClients   []*sdk.Client   // The clients that the watch consumers use.
 	failedCommands []failedCommand // Valid after stopClients.
-	started        bool            // The run has tried to start the nodes.
+	shards         shardFleet
+	started        bool // The run has tried to start the nodes.
 
 	mu sync.Mutex // Guards cfg.out.
 }
@@ -386,6 +387,9 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 	if r.cfg.powerCuts > 0 {
 		return r.cutPowerRepeatedly(ctx, fs, report)
 	}
+	if err := r.startShardWorkers(work, &wg); err != nil {
+		return err
+	}
 	faultsBegan, n := now(), newNemesis(r, fs, fs.availableKinds())
 	end := time.Now().Add(r.cfg.length)
 	for last := false; !last && ctx.Err() == nil && len(r.history.Violations()) == 0; {
@@ -395,18 +399,23 @@ func (r *runner) injectFaults(ctx context.Context, report *report) error {
 			healAt = end
 		}
 		faultCtx, cancel := context.WithDeadline(ctx, healAt)
+		var disturbing sync.WaitGroup
+		disturbing.Go(func() { r.shards.disturb(faultCtx) })
 		err := n.injectUntilDone(faultCtx)
 		cancel()
+		disturbing.Wait()
 		report.faults, report.noEffect = n.faultCounts()
 		if err != nil {
 			return err
 		}
 		r.logf("all faults healed")
 		report.faultTime = now() - faultsBegan
-		r.awaitProgress(ctx, report, now())
+		healed := now()
+		r.awaitProgress(ctx, report, healed)
 		if report.stuck {
 			return nil
 		}
+		r.awaitEvenShares(ctx, healed)
 		if last && report.faultTime < r.cfg.length+maxExtension && !r.reachedMinimum(report) {
 			last, end = false, time.Now().Add(r.cfg.healInterval)
 		}

@@ -192,6 +192,11 @@ const (
 	// Jobs.
 
 	LateRunUnreported
+
+	// Sharded elections.
+
+	ShardMovesEarly
+	ShardNotRescued
 )
 
 var bugs = [...]struct{ name, breaks string }{
@@ -363,4 +368,7 @@ var bugs = [...]struct{ name, breaks string }{
 	PlacementIgnoresZones: {"placement-ignores-zones", "a cell is placed in a recovery site that no request has named"},
 
 	LateRunUnreported: {"late-run-unreported", "a cron job whose run has not started within the grace time gets no warning"},
+
+	ShardMovesEarly: {"shard-moves-early", "a worker resigns a shard that moves before the shard's work has returned"},
+	ShardNotRescued: {"shard-not-rescued", "no worker takes the shard that the plan gives to a failing worker"},
 }
