@@ -121,7 +121,7 @@ example-fencedjob: build ## PostgreSQL rejects the stale write of a program that
 example-backup: examples ## a nightly backup that runs on one of three machines
 	examples/backup/run $(BIN)
 
-example-shards: examples ## workers lock any free shard, and one worker is killed
+example-shards: examples ## workers share the shards evenly; one joins, and one is killed
 	examples/shards/run $(BIN)
 
 example-terraform: examples ## state locking for two concurrent runs; needs OpenTofu or Terraform

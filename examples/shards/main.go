@@ -1,5 +1,5 @@
-// Shards is one worker in a pool. A shard's jobs must run in order, so only one worker at a time may own a shard. Each worker
-// locks any free shard that has jobs.
+// Shards is one worker in a pool. A shard's jobs must run in order, so only one worker at a time may own a shard. The workers divide
+// the shards evenly among themselves.
 //
 // A job is the key queue/SHARD/NUMBER. Running the job adds its value to the key book/SHARD.
 package main
@@ -17,30 +17,23 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/sdk"
+	"github.com/conch-lock/conch/sdk/shards"
 )
-
-// maxJobsPerLock is how many jobs a worker runs before it releases its shard and checks again which shards have jobs.
-const maxJobsPerLock = 3
 
 type worker struct {
 	client *sdk.Client
-	name   string
-	shards int
 	pace   time.Duration
 }
 
 func main() {
 	var w worker
-	flag.StringVar(&w.name, "name", fmt.Sprint("pid-", os.Getpid()), "`name` of this worker")
-	flag.IntVar(&w.shards, "shards", 4, "number of shards, from 1 to 64")
+	name := flag.String("name", fmt.Sprint("pid-", os.Getpid()), "`name` of this worker")
+	count := flag.Int("shards", 4, "number of shards, from 1 to 1024")
+	ttl := flag.Duration("ttl", sdk.DefaultTTL, "session TTL: how long a crashed worker keeps its shards")
 	flag.DurationVar(&w.pace, "pace", 100*time.Millisecond, "duration of each job")
-	ttl := flag.Duration("ttl", 10*time.Second, "session TTL: how long a crashed worker keeps its shard")
-	drain := flag.Bool("drain", false, "exit when there are no jobs, instead of waiting for more")
 	flag.Parse()
 	log.SetFlags(0)
-	if w.shards < 1 || w.shards > 64 {
-		log.Fatalf("--shards must be between 1 and 64, not %d", w.shards)
-	}
+	log.SetPrefix(*name + " ")
 	endpoints := os.Getenv("CONCH_ENDPOINTS")
 	if endpoints == "" {
 		endpoints = "127.0.0.1:7654"
@@ -48,80 +41,72 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	var err error
-	w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: strings.Split(endpoints, ","), Name: w.name, SessionTTL: *ttl})
+	w.client, err = sdk.Dial(ctx, sdk.Config{Endpoints: strings.Split(endpoints, ","), Name: *name})
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer w.client.Close() // closing the client releases its shard immediately
-	w.run(ctx, *drain)
-}
-
-// run locks and processes one shard after another until ctx ends.
-func (w *worker) run(ctx context.Context, drain bool) {
-	for ctx.Err() == nil {
-		busy, err := w.shardsWithJobs(ctx)
-		switch {
-		case err != nil:
-		case len(busy) > 0:
-			// The worker waits for all these locks at once, and acquires the first lock that becomes free.
-			err = w.client.Do(ctx, busy[0], w.processShard, sdk.Or(busy[1:]...))
-			if err == nil {
-				continue
-			}
-		case drain:
-			return
-		}
-		if err != nil && ctx.Err() == nil {
-			log.Printf("%s: %v", w.name, err) // for example, a lost lock or no leader; the loop retries
-		}
-		sleep(ctx, time.Second)
+	defer w.client.Close()
+	err = shards.Lead(ctx, w.client, "pool", *count, w.consume, shards.WithValue([]byte(*name)), shards.WithTTL(*ttl))
+	if ctx.Err() == nil {
+		log.Fatal(err)
 	}
 }
 
-// shardsWithJobs returns the lock names of the shards that have jobs.
-func (w *worker) shardsWithJobs(ctx context.Context) (locks []string, err error) {
-	for shard := range w.shards {
-		jobs, err := w.client.Range(ctx, sdk.Prefix(fmt.Sprintf("queue/%d/", shard)), sdk.Limit(1), sdk.KeysOnly())
-		if err != nil {
-			return nil, err
-		}
-		if len(jobs.KVs) > 0 {
-			locks = append(locks, fmt.Sprint("shard/", shard))
-		}
-	}
-	return locks, nil
-}
-
-// processShard runs the next jobs of the shard that the worker has locked.
-func (w *worker) processShard(ctx context.Context, token sdk.Token) error {
-	lock, _ := sdk.HeldLock(ctx)
-	shard := strings.TrimPrefix(lock.Name(), "shard/")
-	jobs, err := w.client.Range(ctx, sdk.Prefix("queue/"+shard+"/"), sdk.Limit(maxJobsPerLock))
-	if err != nil {
+// consume runs the jobs of one shard in order, until the shard moves to another worker.
+func (w *worker) consume(ctx context.Context, shard int, token sdk.Token) error {
+	// Writing the token first makes all later transactions of the previous owner fail.
+	if err := w.advanceFence(ctx, shard, token); err != nil {
 		return err
 	}
-	for _, job := range jobs.KVs {
-		fmt.Printf("%s begins %s with token %d\n", w.name, job.Key, token)
-		results, err := w.client.Get(ctx, "book/"+shard)
-		if err != nil && !errors.Is(err, sdk.ErrNotFound) {
-			return err
-		}
-		sleep(ctx, w.pace) // your work goes here
-
-		// One transaction stores the result and deletes the job, and succeeds only while the token holds the lock. Each job
-		// therefore counts exactly once, even if its worker dies or is paused.
-		done, err := w.client.Txn(ctx, sdk.Txn{
-			If:   []sdk.Compare{sdk.LockHeld(lock.Name(), token), sdk.ModRevisionIs("book/"+shard, sdk.Equal, results.ModRevision)},
-			Then: []sdk.Op{sdk.PutOp("book/"+shard, append(results.Value, job.Value...)), sdk.DeleteOp(sdk.One(job.Key), false)},
-		})
+	for ctx.Err() == nil {
+		jobs, err := w.client.Range(ctx, sdk.Prefix(fmt.Sprintf("queue/%d/", shard)), sdk.Limit(1))
 		if err != nil {
 			return err
 		}
-		if !done.Succeeded {
-			return fmt.Errorf("result of %s discarded: another worker now owns shard %s", job.Key, shard)
+		if len(jobs.KVs) == 0 {
+			sleep(ctx, w.pace)
+		} else if err := w.runJob(ctx, shard, token, jobs.KVs[0]); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// fenceOf returns the key with the highest token of a shard, and the value for a token. The values sort in the order of the tokens.
+func fenceOf(shard int, token sdk.Token) (key string, value []byte) {
+	return fmt.Sprint("fence/", shard), fmt.Appendf(nil, "%020d", uint64(token))
+}
+
+// advanceFence stores the token, unless a later owner has stored a higher one.
+func (w *worker) advanceFence(ctx context.Context, shard int, token sdk.Token) error {
+	key, value := fenceOf(shard, token)
+	_, err := w.client.Txn(ctx, sdk.Txn{If: []sdk.Compare{sdk.ValueIs(key, sdk.Greater, value)}, Else: []sdk.Op{sdk.PutOp(key, value)}})
+	return err
+}
+
+// runJob runs one job and stores its result.
+func (w *worker) runJob(ctx context.Context, shard int, token sdk.Token, job sdk.KeyValue) error {
+	book := fmt.Sprint("book/", shard)
+	results, err := w.client.Get(ctx, book)
+	if err != nil && !errors.Is(err, sdk.ErrNotFound) {
+		return err
+	}
+	sleep(ctx, w.pace) // your work goes here
+	if ctx.Err() != nil {
+		return nil // The next owner runs the job again.
+	}
+
+	// One transaction stores the result and deletes the job, and succeeds only with the newest token. Each job therefore counts exactly
+	// once, even if its worker dies or is paused.
+	fence, value := fenceOf(shard, token)
+	done, err := w.client.Txn(ctx, sdk.Txn{
+		If:   []sdk.Compare{sdk.ValueIs(fence, sdk.Equal, value)},
+		Then: []sdk.Op{sdk.PutOp(book, append(results.Value, job.Value...)), sdk.DeleteOp(sdk.One(job.Key), false)},
+	})
+	if err == nil && !done.Succeeded {
+		return fmt.Errorf("result of %s discarded: another worker now owns shard %d", job.Key, shard)
+	}
+	return err
 }
 
 func sleep(ctx context.Context, d time.Duration) {

@@ -286,6 +286,7 @@ func goSource(name, text, endpoint string) string {
 	for _, path := range []string{
 		"context", "errors", "fmt", "log", "net/http", "os", "time", "github.com/conch-lock/conch/sdk",
 		"github.com/conch-lock/conch/sdk/fence", "github.com/conch-lock/conch/sdk/group", "github.com/conch-lock/conch/sdk/once",
+		"hash/crc32", "github.com/conch-lock/conch/sdk/shards",
 	} {
 		if regexp.MustCompile(`\b` + filepath.Base(path) + `\.`).MatchString(text) {
 			source += fmt.Sprintf("import %q\n", path)
