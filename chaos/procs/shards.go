@@ -106,7 +106,8 @@ func (r *runner) startShardWorkers(ctx context.Context, wg *sync.WaitGroup) erro
 	for i := range shardWorkerCount {
 		w := &shardWorker{gate: newClientGate()}
 		client, err := sdk.Dial(ctx, sdk.Config{
-			Endpoints: r.cluster.Endpoints(), Cell: commandCell, Name: fmt.Sprint("shards-", i), Dial: w.gate.dial, DialTimeout: readyTimeout,
+			Endpoints: r.cluster.Endpoints(), Cell: commandCell, Name: fmt.Sprint("shards-", i),
+			Dial: w.gate.dial, DialTimeout: readyTimeout,
 		})
 		if err != nil {
 			return err
