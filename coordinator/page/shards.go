@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/conch-lock/conch/coordinator/internal/warnings"
+	"github.com/conch-lock/conch/coordinator/store"
 	"github.com/conch-lock/conch/internal/shardplan"
 	"github.com/conch-lock/conch/locks"
 )
@@ -31,8 +32,8 @@ func (c *catalog) trackWorkerSemaphore(lock string) {
 
 // shardGroups returns the groups that have workers, with the ownerless shards that the viewer may see. It examines the groups in name
 // order, up to [warnings.MaxMonitoredElections] shards.
-func (c *catalog) shardGroups(part *Part) (groups []warnings.ShardGroup) {
-	examined := 0
+func (c *catalog) shardGroups(part *Part, now int64) (groups []warnings.ShardGroup) {
+	examined, history := 0, electionHistory{c: c, byRevision: map[uint64]map[string]store.Event{}}
 	for _, lock := range slices.Sorted(maps.Keys(c.workerSemaphores)) {
 		g, ok := c.shardGroupOf(lock)
 		if !ok {
@@ -47,7 +48,7 @@ func (c *catalog) shardGroups(part *Part) (groups []warnings.ShardGroup) {
 		for i := range g.Shards {
 			name := shardplan.ElectionName(g.Name, i)
 			if !c.hasLeader(name) && (part == nil || part.Elections.Has(name)) {
-				g.Ownerless = append(g.Ownerless, warnings.OwnerlessShard{Index: i, Since: max(joined, c.electionChangeMillis(name))})
+				g.Ownerless = append(g.Ownerless, warnings.OwnerlessShard{Index: i, Since: max(joined, history.ownerlessSince(name, now))})
 			}
 		}
 		groups = append(groups, g)
@@ -62,4 +63,47 @@ func (c *catalog) hasLeader(election string) bool {
 	}
 	v, ok := c.m.Election(locks.Name(election), 0)
 	return ok && v.Record.Leader != nil
+}
+
+// maxOwnerlessSteps limits how many changes of one election ownerlessSince follows back.
+const maxOwnerlessSteps = 10
+
+// electionHistory looks up past changes of elections. It reads each revision once, because a crash changes many shards in one revision.
+type electionHistory struct {
+	c          *catalog
+	byRevision map[uint64]map[string]store.Event
+}
+
+// changeAt returns the change of an election at a revision. ok is false if there is none, or it has been compacted.
+func (h electionHistory) changeAt(election string, revision uint64) (e store.Event, ok bool) {
+	if h.byRevision[revision] == nil && revision != 0 {
+		changes := map[string]store.Event{}
+		for _, e := range h.c.m.Store().ChangesAt(revision) {
+			if e.Space == store.Elections {
+				changes[e.Record.Key] = e
+			}
+		}
+		h.byRevision[revision] = changes
+	}
+	e, ok = h.byRevision[revision][election]
+	return e, ok
+}
+
+// ownerlessSince returns since when an election without a leader has had only brief leaders, in Unix milliseconds, or 0 if that is unknown.
+// It looks back no further than a warning needs.
+func (h electionHistory) ownerlessSince(election string, now int64) int64 {
+	limit := warnings.MinOwnerlessTime.Milliseconds()
+	record, _ := h.c.m.Store().Get(store.Elections, election)
+	e, _ := h.changeAt(election, record.Mod)
+	for step := 0; step < maxOwnerlessSteps && now-e.Millis < limit; step++ {
+		before, ok := h.changeAt(election, e.Prev.Mod)
+		if !ok {
+			break
+		}
+		if v, _ := h.c.m.ElectionOf(before.Record, 0); v.Record.Leader != nil && e.Millis-before.Millis >= limit {
+			break
+		}
+		e = before
+	}
+	return e.Millis
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conch-lock/conch/coordinator/machine"
+	"github.com/conch-lock/conch/internal/testing/bubble"
 	"github.com/conch-lock/conch/locks"
 	"github.com/conch-lock/conch/sessions"
 )
@@ -58,6 +59,26 @@ func TestShardsWithoutOwnerCauseOneWarning(t *testing.T) {
 
 	s.applyOps(shardOp(1, 4, 2))
 	s.expectWarnings(nil)
+}
+
+func TestBriefLeadersAreNoOwners(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Second) }) // The store's background goroutine ends at its next tick.
+		s := newPageHarness(t)
+		s.applyOps(permitOp(1, threeShards), shardOp(1, 2, 0), shardOp(1, 3, 1))
+		lead := func(round int, d time.Duration) {
+			s.applyOps(shardOp(2, 2*round+1, 2))
+			time.Sleep(d)
+			request := machine.Request{Session: 2, Sequence: sessions.Sequence(2*round + 2)}
+			s.applyOps(&machine.Resign{Leadership: machine.Leadership{Request: request, Name: "orders/2", Token: locks.Token(4 + round)}})
+			time.Sleep(time.Second)
+		}
+		lead(0, time.Minute)
+		lead(1, 100*time.Millisecond)
+		s.expectWarnings(nil)
+		lead(2, 100*time.Millisecond)
+		s.expectWarnings(nil, "lost orders/2: shard orders/2 has no owner: see the workers' logs, and conch elections ls orders/")
+	})
 }
 
 func TestStartingWorkerCausesNoWarning(t *testing.T) {

@@ -111,7 +111,7 @@ func (c *catalog) warningState(part *Part, status *api.StatusResponse, now int64
 	top := func(kind int, order Order, n int) []string {
 		return c.collectionOf(kind).list(part.list(kind, Key{Order: order}).key).Names(0, n, false)
 	}
-	s := warnings.State{Status: status, NowMillis: now, ShardGroups: c.shardGroups(part)}
+	s := warnings.State{Status: status, NowMillis: now, ShardGroups: c.shardGroups(part, now)}
 	if part == nil {
 		s.ElectionCount = int(c.m.Store().Len(store.Elections))
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/conch-lock/conch/internal/shellcmd"
 )
 
-// minOwnerlessTime is how long a shard may lack an owner without a warning. Other workers rescue a shard within two seconds.
-const minOwnerlessTime = 3 * time.Second
+// MinOwnerlessTime is how long a shard may lack an owner without a warning. Other workers rescue a shard within two seconds.
+// A leader that lasts for less than this time is no owner, because a shard that fails on every worker has a new leader every second.
+const MinOwnerlessTime = 3 * time.Second
 
 // ShardGroup is a group of sharded elections that has workers.
 type ShardGroup struct {
@@ -29,7 +30,7 @@ func forShardGroups(groups []ShardGroup, nowMillis int64) (list []Warning) {
 	for _, g := range groups {
 		var overdue []OwnerlessShard
 		for _, s := range g.Ownerless {
-			if nowMillis-s.Since >= minOwnerlessTime.Milliseconds() {
+			if nowMillis-s.Since >= MinOwnerlessTime.Milliseconds() {
 				overdue = append(overdue, s)
 			}
 		}
