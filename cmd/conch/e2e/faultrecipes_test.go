@@ -1,0 +1,178 @@
+//go:build linux
+
+package e2e
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+// This file tests the recipes for heartbeats and migrations with the faults that they must handle.
+
+// markdownPage returns the page with a path such as docs/jobs.md.
+func markdownPage(t *testing.T, name string) docexamples.Page {
+	t.Helper()
+	pages := markdownPages(t, repository)
+	i := slices.IndexFunc(pages, func(p docexamples.Page) bool { return p.Name == name })
+	if i < 0 {
+		t.Fatalf("there is no page %s", name)
+	}
+	return pages[i]
+}
+
+// exampleIndex returns the index of a page's first example that contains a text.
+func exampleIndex(t *testing.T, page docexamples.Page, text string) int {
+	t.Helper()
+	i := slices.IndexFunc(page.Examples, func(e docexamples.Example) bool { return strings.Contains(e.Text, text) })
+	if i < 0 {
+		t.Fatalf("no example of %s contains %q", page.Name, text)
+	}
+	return i
+}
+
+// exampleWith returns the text of a page's first example that contains a text.
+func exampleWith(t *testing.T, name, text string) string {
+	t.Helper()
+	page := markdownPage(t, name)
+	return page.Examples[exampleIndex(t, page, text)].Text
+}
+
+// wantExit waits for a script, and checks its exit code.
+func (r *recipe) wantExit(cmd *exec.Cmd, want int) {
+	r.Helper()
+	_ = cmd.Wait() // The exit code is checked below.
+	if got := shellStatus(cmd.ProcessState); got != want {
+		r.Fatalf("got the exit code %d, want %d from:\n%s", got, want, cmd.Args[2])
+	}
+}
+
+func TestHeartbeatRecipe(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	requirePrograms(t, "curl")
+	t.Parallel()
+	var pings atomic.Int32
+	monitor := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { pings.Add(1) }))
+	defer monitor.Close()
+	r := newRecipe(t, startCluster(t))
+	crontab := strings.Replace(exampleWith(t, "docs/jobs.md", "HEARTBEAT_URL"), "https://monitor.example.com", monitor.URL, 1)
+	r.writeExecutable("crontab", "no_proxy=127.0.0.1\n"+crontab)
+	wantHeartbeat := func(situation string, wantCode int, wantPings int32) {
+		t.Helper()
+		r.wantExit(r.startShell("conch cron crontab --run heartbeat"), wantCode)
+		if got := pings.Swap(0); got != wantPings {
+			t.Fatalf("%s: the monitor got %d calls, want %d", situation, got, wantPings)
+		}
+	}
+	wantHeartbeat("without another job", 0, 1)
+
+	r.wantExit(r.startShell("conch once backup --cron @yearly -- false"), 1)
+	wantHeartbeat("after a failed job", 1, 0)
+	wantHeartbeat("while the job stays failed", 1, 0)
+	r.waitForAll(r.startShell("conch once run backup -- true"))
+	wantHeartbeat("after the repair, and its own failed runs", 0, 1)
+
+	declareLastDueTime(t, dialCluster(t, r.cluster), "invoices", anHourAgo(), "UTC")
+	wantHeartbeat("while a job is late", 1, 0)
+}
+
+// migrationProgram records its start and its end. In between, it waits while the file block exists, and fails if the file fail exists.
+const migrationProgram = `#!/bin/sh
+echo "begin-$RELEASE" >>calls
+while [ -e block ]; do sleep 0.05; done
+[ ! -e fail ] && echo "end-$RELEASE" >>calls
+`
+
+// migration runs replicas of the recipe "Run a migration once for each release".
+type migration struct {
+	*recipe
+	script string
+}
+
+func (m migration) startReplica(release string) *exec.Cmd {
+	return m.startShell("export RELEASE=" + release + "\n" + m.script)
+}
+
+func (m migration) run(script string) { m.waitForAll(m.startShell(script)) }
+
+// startTwoReplicas returns when the first replica is halfway through the migration, and the second replica waits for the lock.
+func (m migration) startTwoReplicas(release string) (first, second *exec.Cmd) {
+	m.run("touch block")
+	first = m.startReplica(release)
+	m.awaitCalls(1)
+	second = m.startReplica(release)
+	client := dialCluster(m.T, m.cluster)
+	waitFor(m.T, "the second replica's lock request", func() bool {
+		lock, err := client.ShowLock(m.Context(), "shop/migrate")
+		return err == nil && len(lock.Waiters) == 1
+	})
+	return first, second
+}
+
+func (m migration) wantHistory(want string) {
+	m.Helper()
+	if got := strings.Join(m.recordedCalls(), " "); got != want {
+		m.Errorf("got the calls %q, want %q", got, want)
+	}
+}
+
+func TestMigrationRecipe(t *testing.T) {
+	tier.Require(t, tier.CI, "starts a cluster")
+	requireShell(t)
+	t.Parallel()
+	c, script := startCluster(t), exampleWith(t, "docs/pipelines.md", "shop/migrated/")
+	scenario := func(name string, test func(m migration)) {
+		t.Run(name, func(t *testing.T) {
+			m := migration{newRecipe(t, c), script}
+			m.writeExecutable("migrate.sh", migrationProgram)
+			m.writeExecutable("server", "#!/bin/sh\necho server >>calls\n")
+			test(m)
+		})
+	}
+	scenario("two replicas at once", func(m migration) {
+		first, second := m.startTwoReplicas("v10")
+		m.run("rm block")
+		m.waitForAll(first, second)
+		m.wantHistory("begin-v10 end-v10 server server")
+	})
+	scenario("another release, whose name is a prefix", func(m migration) {
+		m.waitForAll(m.startReplica("v1"))
+		m.waitForAll(m.startReplica("v10"))
+		m.wantHistory("begin-v1 end-v1 server server")
+	})
+	scenario("failed migration", func(m migration) {
+		m.run("touch fail")
+		m.wantExit(m.startReplica("v2"), 1)
+		m.run("rm fail")
+		m.waitForAll(m.startReplica("v2"))
+		m.wantHistory("begin-v2 begin-v2 end-v2 server")
+	})
+	scenario("killed halfway", func(m migration) {
+		m.script = "unset CONCH_TTL\n" + m.script // The next replica waits for the default TTL at most.
+		first, second := m.startTwoReplicas("v3")
+		must(m.T, syscall.Kill(-first.Process.Pid, syscall.SIGKILL))
+		m.wantExit(first, 128+int(syscall.SIGKILL))
+		m.awaitCalls(2)
+		m.run("rm block")
+		m.waitForAll(second)
+		m.waitForAll(m.startReplica("v3"))
+		m.wantHistory("begin-v3 begin-v3 end-v3 server server")
+	})
+	scenario("unreadable key", func(m migration) {
+		m.run(`conch auth enable --out admin.token --data-dir ` + c.Nodes()[0].Data + `
+			export CONCH_CREDENTIAL_FILE=admin.token
+			conch auth credential create shop --out shop.token && conch auth grant add client shop --exactly shop/migrate`)
+		m.script = "export CONCH_CREDENTIAL_FILE=shop.token\nconch lock shop/migrate -- true || exit 2\n" + m.script
+		m.wantExit(m.startReplica("v10"), 1)
+		m.wantHistory("")
+	})
+}
