@@ -17,16 +17,22 @@ import (
 // recipeFromDocs returns the code block of docs/fencing.md that contains a text.
 func recipeFromDocs(t *testing.T, text string) string {
 	t.Helper()
+	return recipeFromPage(t, "fencing.md", text)
+}
+
+// recipeFromPage returns the code block that contains a text, from a page of the directory docs.
+func recipeFromPage(t *testing.T, name, text string) string {
+	t.Helper()
 	pages, err := docexamples.Pages("../../../docs")
 	requireNoError(t, err)
 	for _, page := range pages {
 		for _, e := range page.Examples {
-			if page.Name == "fencing.md" && strings.Contains(e.Text, text) {
+			if page.Name == name && strings.Contains(e.Text, text) {
 				return e.Text
 			}
 		}
 	}
-	t.Fatalf("no recipe contains %q", text)
+	t.Fatalf("no recipe of %s contains %q", name, text)
 	return ""
 }
 
