@@ -46,7 +46,13 @@ output is a socket or a file, they get a pipe, so that they can open /dev/stdout
 %% in a command needs a backslash before it. --check warns about lines that cron reads differently.
 
 Variables apply to the lines below them, on top of the inherited environment, and are not expanded.
-SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone. MAILTO has no effect.
+SHELL (default /bin/sh) runs the commands, and CRON_TZ or TZ sets the time zone.
+
+MAILTO has no effect. For failure notices, add a job that calls a heartbeat monitor while all jobs are
+healthy. The monitor alerts you when the calls stop:
+
+  # conch: heartbeat
+  */5 * * * *  conch once ls --check >/dev/null && curl -fsS --max-time 10 "$HEARTBEAT_URL"
 
 FILE is read again every minute and on SIGHUP. While it is invalid, the previous jobs stay in use. A
 running command is never stopped by an edit, and retries use the new line.
