@@ -150,7 +150,8 @@ func TestShownCommandsAreRight(t *testing.T) {
 				words[i] = settings
 			}
 			code, errs := runAgainstRejectingCluster(t, words[0], words[1:])
-			if code == app.ExitUsage && !strings.Contains(errs, "missing S3 credentials") {
+			lacksInput := strings.Contains(errs, "missing S3 credentials") || strings.Contains(errs, os.DevNull+" has no job ")
+			if code == app.ExitUsage && !lacksInput {
 				t.Errorf("%s: %s\n%s", it.where, it.text, errs)
 			}
 		}
@@ -178,7 +179,10 @@ func runAgainstRejectingCluster(t *testing.T, input string, args []string) (code
 	a.StartNode = func(host.Spec) (host.Node, error) { return nil, errors.New("not started") }
 	if args[0] == "cron" { // would run until a signal; TestJobRecipes in package e2e runs the files
 		args = slices.DeleteFunc(args, func(arg string) bool { return strings.Contains(arg, "crontab") })
-		args = append(args, "--check", os.DevNull)
+		args = append(args, os.DevNull)
+		if !slices.Contains(args, "--run") { // --run excludes --check, and stops because the file lacks the job.
+			args = append(args, "--check")
+		}
 	}
 	if args[0] == "dev" { // would take its ports first
 		dev, _, _ := newRootCommand(a).Find(args[:1])
