@@ -150,7 +150,7 @@ func (a *Authority) renew(f pemFile, lifetime time.Duration) (Renewed, error) {
 	return r, replaceFile(f.name, text.Bytes())
 }
 
-// replaceFile atomically replaces the contents of a file, and keeps its permissions.
+// replaceFile atomically replaces the contents of a file, and keeps its permissions, owner and group.
 func replaceFile(file string, content []byte) error {
 	info, err := os.Stat(file)
 	if err != nil {
@@ -161,7 +161,7 @@ func replaceFile(file string, content []byte) error {
 		return err
 	}
 	_, err = next.Write(content)
-	err = errors.Join(err, next.Chmod(info.Mode().Perm()), next.Sync(), next.Close())
+	err = errors.Join(err, copyOwner(next, info), next.Chmod(info.Mode().Perm()), next.Sync(), next.Close())
 	if err == nil {
 		err = os.Rename(next.Name(), file)
 	}

@@ -1,0 +1,11 @@
+//go:build !unix
+
+package certificates
+
+import (
+	"io/fs"
+	"os"
+)
+
+// copyOwner does nothing on this system, where a new file inherits its permissions from the directory.
+func copyOwner(*os.File, fs.FileInfo) error { return nil }
