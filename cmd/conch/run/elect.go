@@ -77,7 +77,7 @@ func (c *electRun) run(ctx context.Context) error {
 		if _, s := c.clientAndSession(); c.election.Once || !shouldCampaignAgain(err, s != nil) {
 			return err
 		}
-		c.program.printf("%s; campaigning again", c.program.Messages.DescribeError(err))
+		c.program.warnf("%s; campaigning again", c.program.Messages.DescribeError(err))
 		if err := c.sleep(pause.next(time.Since(began))); err != nil {
 			if c.request.path == "" {
 				return nil
@@ -130,7 +130,7 @@ func (c *electRun) campaignAndLead(ctx context.Context) error {
 	}
 	defer c.resign(l)
 	if l.Delay() == 0 && c.request.effectiveLockDelay() != 0 {
-		c.program.printf("%s: leading without a lock delay, because the cluster has not enabled it for elections: see conch status",
+		c.program.warnf("%s: leading without a lock delay, because the cluster has not enabled it for elections: see conch status",
 			c.request.Description)
 	}
 	c.health.setLeader(l)

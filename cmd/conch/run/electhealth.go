@@ -135,9 +135,9 @@ func (h *healthCommand) reportResult(err error) {
 		c.program.printf("election %s: --health-cmd succeeds again", name)
 	case err == nil || h.failing:
 	case h.leader == nil:
-		c.program.printf("election %s: not campaigning until --health-cmd succeeds: %v", name, err)
+		c.program.warnf("election %s: not campaigning until --health-cmd succeeds: %v", name, err)
 	default:
-		c.program.printf("election %s: --health-cmd failed (resigning after %d in a row): %v", name, c.election.Health.Failures, err)
+		c.program.warnf("election %s: --health-cmd failed (resigning after %d in a row): %v", name, c.election.Health.Failures, err)
 	}
 	h.failing = err != nil
 

@@ -42,14 +42,15 @@ func newTestProgram(c *memcell.Node, said func(string)) *Program {
 	p := report.New(io.Discard, false)
 	p.Zone = time.UTC
 	var saying sync.Mutex
+	printMessage := func(format string, args ...any) {
+		saying.Lock()
+		defer saying.Unlock()
+		said("conch: " + fmt.Sprintf(format, args...))
+	}
 	return &Program{
 		Connect: func(ctx context.Context) (*sdk.Client, error) { return sdk.Dial(ctx, clientConfig(c)) },
 		Timeout: 5 * time.Second, Results: p, Messages: p,
-		PrintAlways: func(format string, args ...any) {
-			saying.Lock()
-			defer saying.Unlock()
-			said("conch: " + fmt.Sprintf(format, args...))
-		},
+		PrintAlways: printMessage, Inform: printMessage,
 		Getenv:      lookupEnvIn(nil),
 		Environment: func([]string, ...string) []string { return os.Environ() },
 	}

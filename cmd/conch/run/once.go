@@ -222,7 +222,7 @@ func (l *jobLock) Run(run once.Run) once.Ending {
 	l.ran, l.took = true, time.Since(began)
 	final := isFinal(err) || l.request.isStopRequested()
 	if err != nil && l.job.retries() && jobrecord.HasAttemptsLeft(run, l.job.Attempts) && !final {
-		l.program.printf("%s, attempt %d: %s; retrying in this period",
+		l.program.warnf("%s, attempt %d: %s; retrying in this period",
 			report.Escape(name), run.Attempt, l.program.Messages.DescribeError(err))
 	}
 	final = final || l.job.link.TakesReports() // The scheduler starts the next attempt, with the job's current line.

@@ -17,8 +17,9 @@ type Program struct {
 
 	Results  *report.Printer // prints results to standard output
 	Messages *report.Printer // formats times, holders and errors for messages
-	// PrintAlways writes a message to standard error, even if Quiet is set. It is safe for concurrent use.
-	PrintAlways func(format string, args ...any)
+	// PrintAlways writes a warning to standard error, even if Quiet is set. Inform writes a message that is not a problem. Both are
+	// safe for concurrent use.
+	PrintAlways, Inform func(format string, args ...any)
 	// PrintHeld tells the user that a lock or candidacy without a command lasts until Ctrl-C.
 	PrintHeld func(what, name string)
 	Quiet     bool // print only messages that the exit code does not imply
@@ -32,6 +33,13 @@ type Program struct {
 
 // printf writes a message to standard error, unless Quiet is set.
 func (a *Program) printf(format string, args ...any) {
+	if !a.Quiet {
+		a.Inform(format, args...)
+	}
+}
+
+// warnf is printf for a problem.
+func (a *Program) warnf(format string, args ...any) {
 	if !a.Quiet {
 		a.PrintAlways(format, args...)
 	}

@@ -49,7 +49,7 @@ func (s *holder) awaitContention(ctx context.Context, c chan<- syscall.Signal) {
 		queue, err := s.tenure.Contention()
 		if err != nil {
 			if s.tenure.Err() == nil {
-				s.program.printf("%s: --on-contention has no effect: %s", s.request.Description, s.program.Messages.DescribeError(err))
+				s.program.warnf("%s: --on-contention has no effect: %s", s.request.Description, s.program.Messages.DescribeError(err))
 			}
 			return
 		}
@@ -120,7 +120,7 @@ func (s *holder) warnIfWatchFileMissing(ctx context.Context) {
 		return
 	}
 	if problem := t.watchFileProblem(); problem != "" {
-		s.program.printf("--watch-file: %s; giving up %s unless the file is modified within %v",
+		s.program.warnf("--watch-file: %s; giving up %s unless the file is modified within %v",
 			problem, s.request.Description, t.StaleAfter)
 	}
 }

@@ -147,7 +147,7 @@ func (p *waiter) printWaitStatus(ctx context.Context, find blockerFinder) bool {
 	switch {
 	case ctx.Err() != nil: // The wait has ended.
 	case err != nil:
-		a.printf("%s: waiting for the cluster: %s", p.request.Description, describeTimeout(err))
+		a.warnf("%s: waiting for the cluster: %s", p.request.Description, describeTimeout(err))
 	case s.Err() != nil: // The session, and with it the queue position, was lost meanwhile.
 		return false
 	case o.outerKind != "":

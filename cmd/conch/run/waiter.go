@@ -111,7 +111,7 @@ func acquireWithRetry[T any](
 		lost = reported.IsZero() || time.Since(reported) >= minRequeueMessageInterval
 		if lost {
 			reported = time.Now()
-			a.printf("%s: lost the queue position: %s; rejoining the queue", r.Description, a.Messages.DescribeError(err))
+			a.warnf("%s: lost the queue position: %s; rejoining the queue", r.Description, a.Messages.DescribeError(err))
 		}
 		select {
 		case <-time.After(backoff.next(time.Since(entered))):

@@ -39,6 +39,8 @@ type App struct {
 	Environ func() []string
 	// ErrTerminal and OutTerminal report whether Err and Out are terminals.
 	ErrTerminal, OutTerminal bool
+	// ErrJournal reports whether Err is connected to systemd's journal.
+	ErrJournal bool
 
 	// Dial connects to a cell.
 	Dial func(ctx context.Context, cfg sdk.Config) (*sdk.Client, error)
@@ -69,6 +71,7 @@ func New() *App {
 	return &App{
 		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Now: time.Now, Zone: time.Local,
 		Getenv: os.LookupEnv, Environ: os.Environ, ErrTerminal: IsTerminal(os.Stderr), OutTerminal: IsTerminal(os.Stdout),
+		ErrJournal:     isJournal(os.Stderr),
 		interfaceAddrs: localInterfaceAddrs,
 		Dial:           sdk.Dial, Login: sdk.Login, ConfigDir: os.UserConfigDir, DefaultConfigFile: packagedConfigFile,
 		StartNode: host.Start, ExitBySignal: child.Die, OpenURL: openBrowser(os.LookupEnv),
@@ -89,7 +92,8 @@ func (a *App) PrintError(err error, path string) {
 	}
 	var wrong *UsageError
 	isUsage := errors.As(err, &wrong)
-	p, note := a.Printer(a.Err), ""
+	priority := errorPriority(err)
+	p, note := a.Printer(a.ErrWithPriority(priority)), ""
 	switch {
 	case errors.Is(err, sdk.ErrUnreachable) && errors.Is(err, sdk.ErrCellNotFound): // print one message instead of each node's error
 		err = &sdk.Error{
@@ -114,24 +118,60 @@ func (a *App) PrintError(err error, path string) {
 		_ = p.WriteJSON(f)
 		return
 	}
-	a.NotifyAlways("%s%s", p.DescribeError(err), note)
+	a.printMessage(priority, "%s%s", p.DescribeError(err), note)
 	if isUsage {
 		fmt.Fprintf(a.Err, "See %s --help.\n", path)
 	}
 }
 
+// errorPriority returns the journal priority of a command's error. A skipped job and a held lock are expected outcomes.
+func errorPriority(err error) report.Priority {
+	switch ExitCodeOf(err) {
+	case ExitSuccess:
+		return report.PriorityInfo
+	case ExitNotAcquired:
+		return report.PriorityWarning
+	}
+	return report.PriorityError
+}
+
+// ErrWithPriority returns standard error. If standard error is the journal, the lines that are written get the priority.
+func (a *App) ErrWithPriority(priority report.Priority) io.Writer {
+	if !a.ErrJournal {
+		return a.Err
+	}
+	return report.NewJournalWriter(a.Err, priority)
+}
+
 // Notify writes a message to standard error, unless --quiet is set.
 func (a *App) Notify(format string, args ...any) {
+	if !a.Quiet {
+		a.printMessage(report.PriorityInfo, format, args...)
+	}
+}
+
+// Warn is Notify for a problem. The journal records the message as a warning.
+func (a *App) Warn(format string, args ...any) {
 	if !a.Quiet {
 		a.NotifyAlways(format, args...)
 	}
 }
 
+// InformAlways is NotifyAlways for a message that is not a problem.
+func (a *App) InformAlways(format string, args ...any) {
+	a.printMessage(report.PriorityInfo, format, args...)
+}
+
 // NotifyAlways writes a message to standard error even with --quiet. It is for information that the exit code does not convey.
+// The journal records the message as a warning.
 func (a *App) NotifyAlways(format string, args ...any) {
+	a.printMessage(report.PriorityWarning, format, args...)
+}
+
+func (a *App) printMessage(priority report.Priority, format string, args ...any) {
 	a.StderrMu.Lock()
 	defer a.StderrMu.Unlock()
-	fmt.Fprintf(a.Err, "conch: %s\n", report.SingleLine(fmt.Sprintf(format, args...)))
+	fmt.Fprintf(a.ErrWithPriority(priority), "conch: %s\n", report.SingleLine(fmt.Sprintf(format, args...)))
 }
 
 // ignoresQuiet reports whether an error is printed even with --quiet. --quiet hides only the outcomes that scripts expect: a held

@@ -93,7 +93,8 @@ func WithEnvironment(a *App, env []string) *App {
 		return "", false
 	}
 	return &App{
-		Err: a.Err, Now: a.Now, Zone: a.Zone, Quiet: a.Quiet, Getenv: getenv, Environ: func() []string { return env },
+		Err: a.Err, ErrJournal: a.ErrJournal, Now: a.Now, Zone: a.Zone, Quiet: a.Quiet,
+		Getenv: getenv, Environ: func() []string { return env },
 		Dial: a.Dial, DefaultConfigFile: a.DefaultConfigFile, interfaceAddrs: a.interfaceAddrs,
 		ConfigDir: func() (string, error) { return userConfigDir(getenv) },
 	}

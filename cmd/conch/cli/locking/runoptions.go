@@ -206,7 +206,8 @@ func newProgram(a *app.App) *run.Program {
 	return &run.Program{
 		Connect: a.ConnectOnFirstUse,
 		Timeout: a.Global.Timeout, Cell: a.Global.Cell, Endpoints: app.EndpointsVariable(a),
-		Results: a.StdoutPrinter(), Messages: a.Printer(a.Err), PrintAlways: a.NotifyAlways, Quiet: a.Quiet, Terminal: a.ErrTerminal,
+		Results: a.StdoutPrinter(), Messages: a.Printer(a.Err), PrintAlways: a.NotifyAlways, Inform: a.Notify,
+		Quiet: a.Quiet, Terminal: a.ErrTerminal,
 		PrintHeld: func(what, name string) { explainIdleHold(a, what, name) },
 		Getenv:    a.Getenv, Environment: a.ChildEnvironment,
 	}

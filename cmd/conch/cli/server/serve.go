@@ -3,18 +3,15 @@ package server
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"strconv"
 
-	"github.com/rs/zerolog"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/conch-lock/conch/cmd/conch/cli/app"
 	"github.com/conch-lock/conch/cmd/conch/config"
 	"github.com/conch-lock/conch/cmd/conch/host"
-	"github.com/conch-lock/conch/cmd/conch/report"
 	"github.com/conch-lock/conch/coordinator"
 )
 
@@ -194,15 +191,6 @@ func runServer(ctx context.Context, a *app.App, s config.Serve, settings *config
 		return fmt.Errorf("serve: %w", err)
 	}
 	return nil
-}
-
-// logWriter returns the writer for a node's log in the given format.
-func logWriter(a *app.App, format string) io.Writer {
-	out := report.NewLogEscaper(a.Err)
-	if format == "text" {
-		return zerolog.ConsoleWriter{Out: out, NoColor: !a.ErrTerminal, TimeFormat: "15:04:05.000"}
-	}
-	return out
 }
 
 // printReady prints on standard output that clients can connect. A blocked output does not stop the nodes.
