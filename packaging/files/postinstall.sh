@@ -17,6 +17,10 @@ if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload || true
 	if [ $upgrade = yes ]; then
 		systemctl try-restart conch.service conch-backup.service || true
+		# A restart of conch-cron waits for the running jobs, so the operator chooses the time.
+		if systemctl is-active --quiet conch-cron.service; then
+			echo "conch-cron still runs the old binary. To restart it once its running jobs have ended: systemctl restart conch-cron"
+		fi
 	fi
 fi
 if [ $upgrade = no ]; then
