@@ -90,13 +90,12 @@ func runInRoot(t *testing.T, root, script string) string {
 // scratchRoot returns a copy of this system's root file system, which is removed after the test.
 func scratchRoot(t *testing.T) string {
 	t.Helper()
-	top := t.TempDir()
+	top := mountTmpfs(t)
 	mount := func(source, target, kind, options string) {
 		t.Helper()
 		must(t, syscall.Mount(source, target, kind, 0, options))
 		t.Cleanup(func() { must(t, syscall.Unmount(target, syscall.MNT_DETACH)) })
 	}
-	mount("tmpfs", top, "tmpfs", "")
 	for _, dir := range []string{"changes", "work", "root"} {
 		must(t, os.Mkdir(filepath.Join(top, dir), 0o755))
 	}

@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/testenv"
@@ -31,13 +30,8 @@ func TestUpgrade(t *testing.T) {
 	work := t.TempDir()
 	copyTo(t, binary, filepath.Join(work, "conch"))
 	must(t, os.Chmod(filepath.Join(work, "conch"), 0o755))
-	must(t, os.WriteFile(filepath.Join(work, "NOTICE"), nil, 0o644))
-	must(t, writeManPages(filepath.Join(work, "shared"), time.Unix(0, 0)))
 	t.Chdir(filepath.Join(source, "packaging"))
-	r := &artifacts{out: work}
-	must(t, buildLinuxPackage(r, &builtBinary{target: target{"linux", runtime.GOARCH}, dir: work,
-		version: "0.0.0-20261219120000-" + old.Commit + "00000", commitTime: time.Unix(0, 0)}, filepath.Join(work, "shared"), "deb", nil))
-	copyTo(t, filepath.Join(work, r.names[0]), filepath.Join(root, "old.deb"))
+	copyTo(t, packBinary(t, work, "0.0.0-20261219120000-"+old.Commit+"00000"), filepath.Join(root, "old.deb"))
 
 	const node = `
 ip link set lo up
