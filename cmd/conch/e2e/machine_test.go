@@ -30,14 +30,32 @@ func TestLogReserveOnBtrfs(t *testing.T) {
 	c.Nodes()[0].Data = filepath.Join(disk.mount, "data")
 	startAll(t, c)
 	session := cluster.MustOpenSession(t, dialCluster(t, c))
-	// Each write replaces one block, so a log with copy-on-write would soon use up the few blocks that fillDisk leaves.
-	for range 20 {
-		held, err := session.Lock(timeoutContext(t, 30*time.Second), "job")
-		must(t, err)
-		fillDisk(t, disk)
-		must(t, held.Unlock(timeoutContext(t, 10*time.Second)))
-		freeDisk(t, disk)
+	held, err := session.Lock(timeoutContext(t, 30*time.Second), "job")
+	must(t, err)
+	segments, err := filepath.Glob(filepath.Join(c.Nodes()[0].Data, "cells", "default", "*", "*.wal"))
+	must(t, err)
+	if len(segments) == 0 {
+		t.Fatal("the node has no log segment")
 	}
+	// With copy-on-write, a few writes may still find free blocks, so the release below proves too little by itself.
+	for _, segment := range segments {
+		if usesCopyOnWrite(t, segment) {
+			t.Errorf("%s uses copy-on-write, want the attribute C", segment)
+		}
+	}
+	fillDisk(t, disk)
+	must(t, held.Unlock(timeoutContext(t, 30*time.Second)))
+}
+
+func usesCopyOnWrite(t *testing.T, path string) bool {
+	t.Helper()
+	const noCopyOnWriteFlag = 0x00800000 // FS_NOCOW_FL
+	file, err := os.Open(path)
+	must(t, err)
+	defer file.Close()
+	flags, err := unix.IoctlGetUint32(int(file.Fd()), unix.FS_IOC_GETFLAGS)
+	must(t, err)
+	return flags&noCopyOnWriteFlag == 0
 }
 
 // newBtrfsDisk mounts a new btrfs, or skips the test if this machine cannot.
