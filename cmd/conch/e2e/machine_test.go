@@ -37,10 +37,9 @@ func TestLogReserveOnBtrfs(t *testing.T) {
 	if len(segments) == 0 {
 		t.Fatal("the node has no log segment")
 	}
-	// With copy-on-write, a few writes may still find free blocks, so the release below proves too little by itself.
 	for _, segment := range segments {
 		if usesCopyOnWrite(t, segment) {
-			t.Errorf("%s uses copy-on-write, want the attribute C", segment)
+			t.Fatalf("%s uses copy-on-write, want the attribute C", segment)
 		}
 	}
 	fillDisk(t, disk)
