@@ -3,11 +3,14 @@
 package e2e
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/javaclient"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -23,21 +26,54 @@ $secure --credential-file admin.token auth credential create myapp --out conch.t
 $secure --credential-file admin.token auth grant add client myapp
 `
 
+// secureSetup returns a step that starts the secure node, and exports a guide's variables. The first endpoint is a node that is down.
+func secureSetup(t *testing.T, page docexamples.Page) docexamples.Example {
+	t.Helper()
+	localize := strings.NewReplacer("10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654", "127.0.0.3:7654,127.0.0.2:7654", "/etc/myapp", "$PWD")
+	variables := page.Examples[exampleIndex(t, page, "export CONCH_CACERT")].Text
+	return docexamples.Example{Language: "sh", Text: secureNodeSetup + localize.Replace(variables)}
+}
+
 // TestClientGuidesWithTLS sets the variables that each guide gives for a production cluster, and runs the guide's first programs again.
 func TestClientGuidesWithTLS(t *testing.T) {
 	tier.Require(t, tier.CI, "runs the first examples of the clients a second time")
 	t.Parallel()
-	localize := strings.NewReplacer("10.0.0.1:7654,10.0.0.2:7654,10.0.0.3:7654", "127.0.0.3:7654,127.0.0.2:7654", "/etc/myapp", "$PWD")
 	var pages []docexamples.Page
 	for name, last := range map[string]string{"docs/go-client.md": "package main", "clients/README.md": "watchLeader"} {
 		page := markdownPage(t, name)
-		variables := page.Examples[exampleIndex(t, page, "export CONCH_CACERT")].Text
-		setup := docexamples.Example{Language: "sh", Text: secureNodeSetup + localize.Replace(variables)}
 		// The secure node must have granted the lock, although a node without TLS is running too.
 		check := docexamples.Example{Language: "sh", Text: "conch locks history backup -o json\n", Prints: []string{`…"ended":…`}}
-		page.Examples = slices.Concat([]docexamples.Example{setup}, page.Examples[:exampleIndex(t, page, last)+1],
+		page.Examples = slices.Concat([]docexamples.Example{secureSetup(t, page)}, page.Examples[:exampleIndex(t, page, last)+1],
 			[]docexamples.Example{check})
 		pages = append(pages, page)
 	}
 	runDocExamples(t, repository, pages)
+}
+
+// TestJavaGuide inserts the examples of the Java client's guide into its first program, and runs the program with TLS and a token.
+func TestJavaGuide(t *testing.T) {
+	tier.Require(t, tier.Full, "compiles and runs a Java program")
+	requireJava(t)
+	t.Parallel()
+	const placeholder = "// The remaining examples go here."
+	page := markdownPage(t, "clients/java/README.md")
+	first := page.Examples[exampleIndex(t, page, placeholder)]
+	program, prints := first.Text, first.Prints
+	for _, e := range page.Examples {
+		if e.Language == "java" && e.Reason == "TestJavaGuide runs it" {
+			program = strings.Replace(program, placeholder, e.Text+placeholder, 1)
+			prints = append(prints, e.Prints...)
+		}
+	}
+	source := filepath.Join(t.TempDir(), "Example.java")
+	must(t, os.WriteFile(source, []byte(program), 0o600))
+	clients, err := filepath.Abs(filepath.Join(repository, "clients"))
+	must(t, err)
+	java := javaclient.Command(clients, "")
+	java[len(java)-1] = source // The launcher compiles a source file that stands in place of the class.
+	page.Examples = []docexamples.Example{
+		secureSetup(t, page),
+		{Language: "sh", Text: "conch elect primary --value 10.0.0.7:5432 &\n" + strings.Join(java, " "), Prints: prints},
+	}
+	runDocExamples(t, repository, []docexamples.Page{page})
 }
