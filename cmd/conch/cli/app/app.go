@@ -93,7 +93,7 @@ func (a *App) PrintError(err error, path string) {
 	var wrong *UsageError
 	isUsage := errors.As(err, &wrong)
 	priority := errorPriority(err)
-	p, note := a.Printer(a.ErrWithPriority(priority)), ""
+	p, note := a.Printer(ErrWithPriority(a, priority)), ""
 	switch {
 	case errors.Is(err, sdk.ErrUnreachable) && errors.Is(err, sdk.ErrCellNotFound): // print one message instead of each node's error
 		err = &sdk.Error{
@@ -118,60 +118,23 @@ func (a *App) PrintError(err error, path string) {
 		_ = p.WriteJSON(f)
 		return
 	}
-	a.printMessage(priority, "%s%s", p.DescribeError(err), note)
+	printMessage(a, priority, "%s%s", p.DescribeError(err), note)
 	if isUsage {
 		fmt.Fprintf(a.Err, "See %s --help.\n", path)
 	}
 }
 
-// errorPriority returns the journal priority of a command's error. A skipped job and a held lock are expected outcomes.
-func errorPriority(err error) report.Priority {
-	switch ExitCodeOf(err) {
-	case ExitSuccess:
-		return report.PriorityInfo
-	case ExitNotAcquired:
-		return report.PriorityWarning
-	}
-	return report.PriorityError
-}
-
-// ErrWithPriority returns standard error. If standard error is the journal, the lines that are written get the priority.
-func (a *App) ErrWithPriority(priority report.Priority) io.Writer {
-	if !a.ErrJournal {
-		return a.Err
-	}
-	return report.NewJournalWriter(a.Err, priority)
-}
-
 // Notify writes a message to standard error, unless --quiet is set.
 func (a *App) Notify(format string, args ...any) {
 	if !a.Quiet {
-		a.printMessage(report.PriorityInfo, format, args...)
+		printMessage(a, report.PriorityInfo, format, args...)
 	}
-}
-
-// Warn is Notify for a problem. The journal records the message as a warning.
-func (a *App) Warn(format string, args ...any) {
-	if !a.Quiet {
-		a.NotifyAlways(format, args...)
-	}
-}
-
-// InformAlways is NotifyAlways for a message that is not a problem.
-func (a *App) InformAlways(format string, args ...any) {
-	a.printMessage(report.PriorityInfo, format, args...)
 }
 
 // NotifyAlways writes a message to standard error even with --quiet. It is for information that the exit code does not convey.
 // The journal records the message as a warning.
 func (a *App) NotifyAlways(format string, args ...any) {
-	a.printMessage(report.PriorityWarning, format, args...)
-}
-
-func (a *App) printMessage(priority report.Priority, format string, args ...any) {
-	a.StderrMu.Lock()
-	defer a.StderrMu.Unlock()
-	fmt.Fprintf(a.ErrWithPriority(priority), "conch: %s\n", report.SingleLine(fmt.Sprintf(format, args...)))
+	printMessage(a, report.PriorityWarning, format, args...)
 }
 
 // ignoresQuiet reports whether an error is printed even with --quiet. --quiet hides only the outcomes that scripts expect: a held

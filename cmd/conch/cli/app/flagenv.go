@@ -147,7 +147,7 @@ func WarnOfMisspelledVariables(a *App, root *cobra.Command) {
 			return len(k) >= len(variablePrefix)+minSuggestedNameLength && config.EditDistance(name, k) <= typos
 		})
 		if meant >= 0 {
-			a.Warn("%s has no effect: did you mean %s?", name, known[meant])
+			Warn(a, "%s has no effect: did you mean %s?", name, known[meant])
 		}
 	}
 }

@@ -105,7 +105,7 @@ func (a *App) ClientTLS() (func() *tls.Config, error) {
 	var complaint atomic.Value
 	return func() *tls.Config {
 		if _, err := set.Reload(); err != nil && complaint.Swap(err.Error()) != err.Error() {
-			a.Warn("%v; still using the previous certificates", err)
+			Warn(a, "%v; still using the previous certificates", err)
 		}
 		return set.ClientConfig()
 	}, nil

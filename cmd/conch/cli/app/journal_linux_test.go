@@ -35,7 +35,7 @@ func TestMessagesHaveTheirPriorityInTheJournal(t *testing.T) {
 		want  string
 	}{
 		{func(a *App) { a.Notify("progress") }, "conch: progress\n"},
-		{func(a *App) { a.Warn("retrying") }, "<4>conch: retrying\n"},
+		{func(a *App) { Warn(a, "retrying") }, "<4>conch: retrying\n"},
 		{func(a *App) { a.NotifyAlways("unconfirmed") }, "<4>conch: unconfirmed\n"},
 		{func(a *App) { a.PrintError(errors.New("failed"), "conch") }, "<3>conch: failed\n"},
 		{func(a *App) { a.PrintError(ExitWith(ExitSuccess, errors.New("skipped")), "conch") }, "conch: skipped\n"},

@@ -46,7 +46,7 @@ func ReportConnection(a *App) sdk.StartOption {
 			a.Notify("reconnected; resuming without a gap")
 			return
 		}
-		a.Warn("disconnected, the output may be out of date; retrying: %v", err)
+		Warn(a, "disconnected, the output may be out of date; retrying: %v", err)
 	})
 }
 

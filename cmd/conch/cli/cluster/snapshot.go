@@ -148,7 +148,7 @@ func reportSaved(a *app.App, p *report.Printer, b backup.Backup) error {
 	ctx, cancel := context.WithTimeout(context.Background(), backupStallTimeout(a)) // a signal must not skip the confirmation
 	defer cancel()
 	if err := b.ConfirmStored(ctx); err != nil {
-		a.Warn("the backup is saved, but the cluster could not be told, so its metrics show an older backup: %s", a.DescribeError(err))
+		app.Warn(a, "the backup is saved, but the cluster could not be told, so its metrics show an older backup: %s", a.DescribeError(err))
 	}
 	err := p.BackupSaved(b)
 	if len(b.OmittedCells) > 0 {
@@ -266,7 +266,7 @@ func (s snapshotSave) saveToBucket(ctx context.Context, a *app.App, name string,
 func (s snapshotSave) saveSeries(ctx context.Context, a *app.App, series *backup.Series, get backup.Getter) error {
 	defer series.Close()
 	series.OnLoss = func(names []string) {
-		a.Warn("the data was lost and recreated after %s: --keep leaves %s from before the loss, to restore or delete by hand",
+		app.Warn(a, "the data was lost and recreated after %s: --keep leaves %s from before the loss, to restore or delete by hand",
 			names[len(names)-1], report.Count(len(names), "backup"))
 	}
 	if s.every == 0 {
@@ -288,17 +288,17 @@ func (s snapshotSave) saveSeries(ctx context.Context, a *app.App, series *backup
 		Saved: func(b backup.Backup) {
 			// Ignore errors from a closed output.
 			if err := reportSaved(a, a.StdoutPrinter(), b); err != nil && len(b.CellsWithProblems()) > 0 {
-				a.Warn("%s", a.DescribeError(err))
+				app.Warn(a, "%s", a.DescribeError(err))
 			}
 			if err := series.Prune(b); err != nil {
-				a.Warn("failed to remove old backups: %s", a.DescribeError(err))
+				app.Warn(a, "failed to remove old backups: %s", a.DescribeError(err))
 			}
 		},
 		Failed: func(err error, retryIn time.Duration) {
-			a.Warn("backup failed: %s; retrying in %s", a.DescribeError(err), report.Duration(retryIn))
+			app.Warn(a, "backup failed: %s; retrying in %s", a.DescribeError(err), report.Duration(retryIn))
 		},
 		Overdue: func(age time.Duration) {
-			a.Warn("backup is overdue: none for %s (--every is %s)", report.Duration(age), report.Duration(s.every))
+			app.Warn(a, "backup is overdue: none for %s (--every is %s)", report.Duration(age), report.Duration(s.every))
 		},
 	}
 	schedule.Run(ctx)

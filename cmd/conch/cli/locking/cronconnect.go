@@ -79,7 +79,7 @@ func (c *cronConnector) connect(job *crontab.Job) (crontab.Connection, error) {
 	}
 	if text := describeCluster(call.Global, isLocal); !slices.Contains(c.reported, text) {
 		c.reported = append(c.reported[max(0, len(c.reported)-crontab.MaxJobs):], text)
-		c.app.InformAlways("%s", text)
+		app.InformAlways(c.app, "%s", text)
 	}
 	client, err := call.ConnectOnFirstUse(context.Background())
 	if err != nil {

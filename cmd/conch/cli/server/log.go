@@ -14,7 +14,7 @@ import (
 func logWriter(a *app.App, format string) io.Writer {
 	byPriority := priorityRouter{}
 	for _, priority := range []report.Priority{report.PriorityError, report.PriorityWarning, report.PriorityInfo, report.PriorityDebug} {
-		out := report.NewLogEscaper(a.ErrWithPriority(priority))
+		out := report.NewLogEscaper(app.ErrWithPriority(a, priority))
 		if format == "text" {
 			out = zerolog.ConsoleWriter{Out: out, NoColor: !a.ErrTerminal, TimeFormat: "15:04:05.000"}
 		}

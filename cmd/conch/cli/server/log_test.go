@@ -10,7 +10,9 @@ import (
 )
 
 func TestLogLinesHaveTheirPriorityInTheJournal(t *testing.T) {
-	prefixes := map[zerolog.Level]string{zerolog.DebugLevel: "<7>", zerolog.InfoLevel: "", zerolog.WarnLevel: "<4>", zerolog.ErrorLevel: "<3>"}
+	prefixes := map[zerolog.Level]string{
+		zerolog.DebugLevel: "<7>", zerolog.InfoLevel: "", zerolog.WarnLevel: "<4>", zerolog.ErrorLevel: "<3>",
+	}
 	for _, format := range []string{"json", "text"} {
 		for level, prefix := range prefixes {
 			logLine := func(isJournal bool) string {
