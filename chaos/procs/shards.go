@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,7 +23,7 @@ const (
 	shardTTL         = 4 * time.Second
 	shardLockDelay   = 1500 * time.Millisecond
 	// shardStopTime is how long a shard's work continues after its cancellation.
-	shardStopTime = 200 * time.Millisecond
+	shardStopTime = 500 * time.Millisecond
 	// shardStallLimit is the longest host stall that the lock delay must cover.
 	shardStallLimit = time.Second
 )
@@ -46,12 +47,23 @@ type shardLedger struct {
 	mu        sync.Mutex
 	owners    [shardCount][]int // The workers that run each shard.
 	tokens    [shardCount]sdk.Token
+	movedAt   [shardCount]instant // The latest planned move of each shard began after this time.
 	conflicts []shardConflict
 }
 
 type shardConflict struct {
 	at   instant
 	what string
+	// isCertain means that no stall can explain the conflict. The previous owner held its lease when its move began, and less than the
+	// lock delay has passed since.
+	isCertain bool
+}
+
+// noteMove records that the owner of a shard has begun a planned move after the given time.
+func (l *shardLedger) noteMove(after instant, shard int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.movedAt[shard] = after
 }
 
 // begin records that a worker starts a shard, and returns the function that records the end.
@@ -61,9 +73,10 @@ func (l *shardLedger) begin(at instant, worker, shard int, token sdk.Token) (end
 	start := fmt.Sprintf("worker %d started shard %d with token %d", worker, shard, token)
 	switch {
 	case len(l.owners[shard]) > 0:
-		l.conflicts = append(l.conflicts, shardConflict{at, fmt.Sprintf("%s while worker %d was running it", start, l.owners[shard][0])})
+		what := fmt.Sprintf("%s while worker %d was running it", start, l.owners[shard][0])
+		l.conflicts = append(l.conflicts, shardConflict{at: at, what: what, isCertain: at-l.movedAt[shard] < shardLockDelay})
 	case token <= l.tokens[shard]:
-		l.conflicts = append(l.conflicts, shardConflict{at, fmt.Sprintf("%s after token %d", start, l.tokens[shard])})
+		l.conflicts = append(l.conflicts, shardConflict{at: at, what: fmt.Sprintf("%s after token %d", start, l.tokens[shard])})
 	}
 	l.owners[shard], l.tokens[shard] = append(l.owners[shard], worker), token
 	return func() {
@@ -93,7 +106,7 @@ func (l *shardLedger) violations(outages []outage) (list []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range l.conflicts {
-		if hostStallTime(outages, c.at-shardTTL-shardLockDelay, c.at) <= shardStallLimit {
+		if c.isCertain || hostStallTime(outages, c.at-shardTTL-shardLockDelay, c.at) <= shardStallLimit {
 			list = append(list, fmt.Sprintf("shards: at %v, %s", c.at, c.what))
 		}
 	}
@@ -126,7 +139,14 @@ func (r *runner) runShardWorker(ctx context.Context, index int, w *shardWorker, 
 	work := func(ctx context.Context, shard int, token sdk.Token) error {
 		defer r.shards.ledger.begin(now(), index, shard, token)()
 		r.history.Count("start of a shard")
-		<-ctx.Done()
+		var runningAt instant // ctx was not done yet at this time.
+		for at := now(); ctx.Err() == nil; at = now() {
+			runningAt = at
+			recorder.Sleep(ctx, 100*time.Millisecond)
+		}
+		if strings.Contains(context.Cause(ctx).Error(), "moves to worker") {
+			r.shards.ledger.noteMove(runningAt, shard)
+		}
 		time.Sleep(shardStopTime)
 		return nil
 	}

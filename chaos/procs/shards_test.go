@@ -33,6 +33,19 @@ func TestShardLedgerRejectsOverlapsAndOldTokens(t *testing.T) {
 	}
 }
 
+func TestNoStallExcusesAnOverlapEarlyInAMove(t *testing.T) {
+	const s = time.Second
+	for after, want := range map[time.Duration]int{shardLockDelay / 2: 1, shardLockDelay: 0} {
+		var l shardLedger
+		l.begin(10*s, 0, 3, 5)
+		l.noteMove(20*s, 3)
+		l.begin(20*s+after, 1, 3, 6)
+		if got := l.violations([]outage{{hostStall: true, from: 10 * s, to: 30 * s}}); len(got) != want {
+			t.Errorf("an overlap %v after the start of a move gives the violations %q, want %d", after, got, want)
+		}
+	}
+}
+
 func TestShardLedgerRequiresEvenShares(t *testing.T) {
 	for owners, want := range map[string]bool{"00011122": true, "00001122": false, "0001112": false, "00001111": false} {
 		var l shardLedger
