@@ -1,0 +1,234 @@
+//go:build linux
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conch-lock/conch/internal/testing/docexamples"
+	"github.com/conch-lock/conch/internal/testing/testenv"
+	"github.com/conch-lock/conch/internal/testing/tier"
+)
+
+const tutorialPage = "docs/tutorial.md"
+
+// tutorialTimeout limits the wait for an output. The tutorial's job is due every minute.
+const tutorialTimeout = 150 * time.Second
+
+// TestTutorial runs the commands of the tutorial as they are printed, as an ordinary user on three machines with systemd, sudo and
+// SSH. The parentheses after a block's language say where the block runs, and whether the reader repeats it.
+func TestTutorial(t *testing.T) {
+	tier.Require(t, tier.Full, "boots containers, and waits for a job that is due every minute")
+	testenv.RequireRoot(t, "it boots containers")
+	r := &reader{machines: bootMachines(t, 3)}
+	prepareTutorialMachines(t, r.machines)
+
+	start := time.Now()
+	var crashed *machine
+	for _, block := range tutorialBlocks(t) {
+		place, manner, _ := strings.Cut(block.Reason, ", ")
+		for _, m := range r.machinesAt(t, place) {
+			switch manner {
+			case "", "until the output matches":
+				r.follow(t, m, block, manner != "")
+			case "which crashes":
+				crashed = m
+				r.crash(t, m, block)
+			default:
+				t.Fatalf("%s:%d: the test does not know how to run a block %q", tutorialPage, block.Line, manner)
+			}
+		}
+		switch {
+		case strings.Contains(block.Text, "systemctl stop conch"):
+			r.checkFirstRun(t, "running")
+		case strings.Contains(strings.Join(block.Prints, "\n"), "lost") && crashed != nil:
+			if r.jobMachine(t) == crashed {
+				t.Errorf("the second attempt runs on the crashed machine %s, want the other machine", crashed.name)
+			}
+			crashed.powerOn(t) // A container does not boot again by itself.
+			crashed.awaitBoot(t)
+		}
+	}
+	t.Logf("the tutorial took %v", time.Since(start).Round(time.Second))
+	if crashed == nil {
+		t.Fatal("the tutorial crashed no machine")
+	}
+	crashed.await(t, "systemctl is-active conch-cron")
+	r.checkFirstRun(t, "succeeded")
+	r.checkExecutions(t)
+	r.checkAccess(t)
+}
+
+// tutorialBlocks returns all code blocks of the tutorial.
+func tutorialBlocks(t *testing.T) []docexamples.Example {
+	t.Helper()
+	pages, err := docexamples.Pages("..")
+	must(t, err)
+	i := slices.IndexFunc(pages, func(p docexamples.Page) bool { return p.Name == tutorialPage })
+	if i < 0 {
+		t.Fatalf("%s is missing", tutorialPage)
+	}
+	return pages[i].Examples
+}
+
+// prepareTutorialMachines provides what the tutorial lists under "What you need".
+func prepareTutorialMachines(t *testing.T, machines []*machine) {
+	first, work := machines[0], t.TempDir()
+	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
+	copyTo(t, packBinary(t, work, testVersion), filepath.Join(first.shared, "conch_"+testVersion+".deb"))
+	// The machines cannot reach a mirror, so this machine downloads the packages that they lack.
+	runBash(t, first.shared, `mkdir -p packages/partial
+apt-get install --yes --download-only --no-install-recommends -o Dir::State::status="$ROOT/var/lib/dpkg/status" \
+	-o Dir::Cache::archives="$PWD/packages" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= openssh-server sudo`, "ROOT="+first.root)
+	for _, m := range machines {
+		m.run(t, `echo "127.0.1.1 $(hostname)" >>/etc/hosts
+DEBIAN_FRONTEND=noninteractive dpkg -i /shared/packages/*.deb
+systemctl start ssh
+useradd --create-home --shell /bin/bash reader
+echo 'reader ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/reader
+test -e /shared/key || ssh-keygen -q -t ed25519 -N '' -f /shared/key
+cd /home/reader
+mkdir .ssh
+cp /shared/key .ssh/id_ed25519
+cp /shared/key.pub .ssh/authorized_keys
+echo 'StrictHostKeyChecking accept-new' >.ssh/config
+cp /shared/conch_*.deb .
+touch .variables
+chown -R reader: .`)
+	}
+}
+
+// reader is a user who has a terminal on each of the machines n1, n2 and n3.
+type reader struct{ machines []*machine }
+
+// enter runs commands in the terminal on a machine. Exported variables last from one call to the next.
+func (*reader) enter(t *testing.T, m *machine, commands string) (string, error) {
+	t.Helper()
+	m.write(t, "/home/reader/.commands", ". ~/.variables\ntrap 'export -p >~/.variables' EXIT\n"+commands)
+	return m.try("runuser --login reader --command 'bash -e .commands'")
+}
+
+// machinesAt returns the machines that a place in the tutorial stands for.
+func (r *reader) machinesAt(t *testing.T, place string) []*machine {
+	t.Helper()
+	if place == "on the job's machine" {
+		return []*machine{r.jobMachine(t)}
+	}
+	machines, ok := map[string][]*machine{
+		"on each machine": r.machines, "on n2 and n3": r.machines[1:],
+		"on n1": r.machines[:1], "on n2": r.machines[1:2], "on n3": r.machines[2:],
+	}[place]
+	if !ok {
+		t.Fatalf("%s has a block that runs %q, which is no known place", tutorialPage, place)
+	}
+	return machines
+}
+
+// follow runs a block, and checks its output. If repeat is set, follow runs the block again until the output matches.
+func (r *reader) follow(t *testing.T, m *machine, block docexamples.Example, repeat bool) {
+	t.Helper()
+	for deadline := time.Now().Add(tutorialTimeout); ; time.Sleep(time.Second) {
+		out, err := r.enter(t, m, block.Text)
+		missing := block.Missing(out)
+		if err == nil && missing == "" {
+			t.Logf("line %d on %s:\n%s", block.Line, m.name, out)
+			return
+		}
+		if !repeat || time.Now().After(deadline) {
+			t.Fatalf("%s:%d on %s: error %v, missing line %q, output:\n%s", tutorialPage, block.Line, m.name, err, missing, out)
+		}
+	}
+}
+
+// crash runs a block that must end the machine.
+func (r *reader) crash(t *testing.T, m *machine, block docexamples.Example) {
+	t.Helper()
+	out, _ := r.enter(t, m, block.Text) // The crash also ends the command.
+	select {
+	case <-m.exited:
+	case <-time.After(containerTimeout):
+		t.Fatalf("%s:%d: %s is still up, want a crash:\n%s", tutorialPage, block.Line, m.name, out)
+	}
+	m.removeCgroup(t)
+}
+
+// jobRun is a run in the output of conch once status.
+type jobRun struct {
+	State, Host string
+	Attempt     int
+}
+
+// runs returns the runs of the tutorial's job, oldest first. The result is never empty.
+func (r *reader) runs(t *testing.T) []jobRun {
+	t.Helper()
+	out, err := r.enter(t, r.machines[0], "conch once status demo/report -o json")
+	var status struct{ Runs []jobRun }
+	if err != nil || json.Unmarshal([]byte(out), &status) != nil || len(status.Runs) == 0 {
+		t.Fatalf("conch once status printed %s (%v), want the job's runs", out, err)
+	}
+	return status.Runs
+}
+
+// jobMachine returns the machine of the latest run.
+func (r *reader) jobMachine(t *testing.T) *machine {
+	t.Helper()
+	runs := r.runs(t)
+	host := runs[len(runs)-1].Host
+	for i, m := range r.machines {
+		if host == fmt.Sprint("m", i+1) {
+			return m
+		}
+	}
+	t.Fatalf("the job ran on %q, want one of the machines", host)
+	return nil
+}
+
+// checkFirstRun checks the state of the run during which the leader is killed. The run must need no second attempt.
+func (r *reader) checkFirstRun(t *testing.T, state string) {
+	t.Helper()
+	if first := r.runs(t)[0]; first.State != state || first.Attempt > 1 {
+		t.Errorf("the first run is %+v, want the state %s in its first attempt", first, state)
+	}
+}
+
+// checkExecutions checks in the journals that the job's command ran once for each recorded attempt.
+func (r *reader) checkExecutions(t *testing.T) {
+	t.Helper()
+	var journals string
+	for _, m := range r.machines[1:] {
+		m.run(t, "systemctl stop --no-block conch-cron")
+	}
+	for _, m := range r.machines[1:] {
+		journals += m.run(t, "systemctl stop conch-cron; journalctl --sync; journalctl --output cat --unit conch-cron") + "\n"
+	}
+	attempts := 0
+	for _, run := range r.runs(t) {
+		attempts += max(1, run.Attempt)
+	}
+	if got := strings.Count(journals, "\nwriting the report with token "); got != attempts {
+		t.Errorf("the command ran %d times, want %d:\n%s", got, attempts, journals)
+	}
+}
+
+// checkAccess checks that only the job's token gives access to the job's locks, and that it gives no other access.
+func (r *reader) checkAccess(t *testing.T) {
+	t.Helper()
+	const withToken = "conch --credential-file /etc/conch/cron.token "
+	m := r.machines[1]
+	m.expect(t, withToken+"lock demo/other -- echo locked", "locked")
+	for _, c := range []struct{ command, want string }{
+		{withToken + "lock other -- true", "demo/cron may not acquire"},
+		{"conch lock demo/other -- true", "anonymous cannot open a session"},
+		{"CONCH_CONFIG=/dev/null conch --endpoints 10.0.0.1:7654 lock demo/other -- true", "TLS is enabled on both sides"},
+	} {
+		if out, err := m.try(c.command); err == nil || !strings.Contains(out, c.want) {
+			t.Errorf("%s printed %q (%v), want the error %q", c.command, out, err, c.want)
+		}
+	}
+}
