@@ -18,21 +18,34 @@ import (
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
-// TestLogReserveOnBtrfs checks that a node can still write to its log on a full file system with copy-on-write.
-func TestLogReserveOnBtrfs(t *testing.T) {
+// TestLogReserve checks that a node can still write to its log on a full file system. The other disk tests use ext4.
+func TestLogReserve(t *testing.T) {
 	tier.Require(t, tier.CI, "needs root to mount a disk image")
 	testenv.RequireRoot(t, "it mounts a disk image")
 	t.Parallel()
-	disk := newBtrfsDisk(t)
-	c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
-	must(t, err)
-	closeAtCleanup(t, c)
-	c.Nodes()[0].Data = filepath.Join(disk.mount, "data")
-	startAll(t, c)
-	session := cluster.MustOpenSession(t, dialCluster(t, c))
-	held, err := session.Lock(timeoutContext(t, 30*time.Second), "job")
-	must(t, err)
-	segments, err := filepath.Glob(filepath.Join(c.Nodes()[0].Data, "cells", "default", "*", "*.wal"))
+	for _, fileSystem := range []string{"btrfs", "xfs"} {
+		t.Run(fileSystem, func(t *testing.T) {
+			disk := newDiskWith(t, fileSystem)
+			c, err := cluster.New(cluster.Config{Binary: binary, Dir: t.TempDir(), Nodes: 1})
+			must(t, err)
+			closeAtCleanup(t, c)
+			c.Nodes()[0].Data = filepath.Join(disk.mount, "data")
+			startAll(t, c)
+			session := cluster.MustOpenSession(t, dialCluster(t, c))
+			held, err := session.Lock(timeoutContext(t, 30*time.Second), "job")
+			must(t, err)
+			if fileSystem == "btrfs" {
+				expectLogWithoutCopyOnWrite(t, c.Nodes()[0].Data)
+			}
+			fillDisk(t, disk)
+			must(t, held.Unlock(timeoutContext(t, 30*time.Second)))
+		})
+	}
+}
+
+func expectLogWithoutCopyOnWrite(t *testing.T, dataDir string) {
+	t.Helper()
+	segments, err := filepath.Glob(filepath.Join(dataDir, "cells", "default", "*", "*.wal"))
 	must(t, err)
 	if len(segments) == 0 {
 		t.Fatal("the node has no log segment")
@@ -42,8 +55,6 @@ func TestLogReserveOnBtrfs(t *testing.T) {
 			t.Fatalf("%s uses copy-on-write, want the attribute C", segment)
 		}
 	}
-	fillDisk(t, disk)
-	must(t, held.Unlock(timeoutContext(t, 30*time.Second)))
 }
 
 func usesCopyOnWrite(t *testing.T, path string) bool {
@@ -57,17 +68,17 @@ func usesCopyOnWrite(t *testing.T, path string) bool {
 	return flags&noCopyOnWriteFlag == 0
 }
 
-// newBtrfsDisk mounts a new btrfs, or skips the test if this machine cannot.
-func newBtrfsDisk(t *testing.T) *loopDisk {
+// newDiskWith mounts a new file system of the given type, or skips the test if this machine cannot.
+func newDiskWith(t *testing.T, fileSystem string) *loopDisk {
 	t.Helper()
 	d := &loopDisk{image: filepath.Join(t.TempDir(), "image"), mount: t.TempDir()}
 	must(t, os.WriteFile(d.image, nil, 0o600))
-	must(t, os.Truncate(d.image, 256<<20))
-	if out, err := exec.Command("mkfs.btrfs", "-q", d.image).CombinedOutput(); err != nil {
-		t.Skipf("mkfs.btrfs (apt-get install btrfs-progs): %v: %s", err, out)
+	must(t, os.Truncate(d.image, 320<<20)) // XFS needs at least 300 MB.
+	if out, err := exec.Command("mkfs."+fileSystem, "-q", d.image).CombinedOutput(); err != nil {
+		t.Skipf("mkfs.%s (apt-get install btrfs-progs xfsprogs): %v: %s", fileSystem, err, out)
 	}
 	if err := d.remount(); err != nil {
-		t.Skipf("btrfs cannot be mounted here: %v", err)
+		t.Skipf("%s cannot be mounted here: %v", fileSystem, err)
 	}
 	t.Cleanup(func() { _ = unix.Unmount(d.mount, unix.MNT_DETACH) })
 	return d
