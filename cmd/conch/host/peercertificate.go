@@ -52,8 +52,10 @@ func (s Spec) certainRejection() error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%v: peers reject the certificate: %w; replace it, for example from %s", s.TLS.Peer.CertFile(), err,
-		shellcmd.Format("conch certs create --dir DIR --cluster=%s --node=%s", s.Cluster, s.Name+"="+host))
+	// conch certs create overwrites no files, and in any other directory it would create a CA that the peers do not trust.
+	create := shellcmd.Format("conch certs create --dir DIR --cluster=%s --node=%s", s.Cluster, s.Name+"="+host)
+	return fmt.Errorf("%v: peers reject the certificate: %w; to replace it, move %s.pem and %s.key out of the CA's directory DIR, and run %s",
+		s.TLS.Peer.CertFile(), err, s.Name, s.Name, create)
 }
 
 // likelyRejection is like certainRejection, but also assumes that the peers have this node's CAs and clock.
@@ -118,13 +120,13 @@ func (c *certificateCheck) begin(n Node) {
 }
 
 // problem returns why the certificate files are unusable, or nil. The certificate with which the node has started counts only until the
-// node is ready, because readiness proves that the peers accept the node, or that it needs none.
+// node is ready or leads, because either proves that the peers accept the node, or that it needs none.
 func (c *certificateCheck) problem() error {
 	if err := c.spec.TLS.firstProblem((*certificates.Set).Problem); err != nil {
 		return err
 	}
 	n := c.started.Load()
-	if c.spec.TLS.Peer == nil || n == nil || isReady(n) || time.Since(n.at) < peerContactTimeout {
+	if c.spec.TLS.Peer == nil || n == nil || isReady(n) || n.Leader() == c.spec.Name || time.Since(n.at) < peerContactTimeout {
 		return nil
 	}
 	return c.spec.likelyRejection()

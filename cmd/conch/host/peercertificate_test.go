@@ -85,11 +85,21 @@ func TestJoiningNodeDoesNotKnowItsHost(t *testing.T) {
 	expectError(t, "likely rejection", s.likelyRejection(), "")
 }
 
-// readinessStub is a node that has only a readiness.
+// conch certs create fails while the old files exist, and creates a new CA in any other directory.
+func TestRemedyKeepsTheCA(t *testing.T) {
+	s := newSpec(t, "nodes-ca.pem")
+	s.Cluster = "production"
+	expectError(t, "bootstrap", s.CheckBootstrap(), "move n1.pem and n1.key out of the CA's directory DIR, and run conch certs create")
+}
+
+// readinessStub is a node that has only a readiness and a leader.
 type readinessStub struct {
 	Node
-	ready chan struct{}
+	ready  chan struct{}
+	leader string
 }
+
+func (n readinessStub) Leader() string { return n.leader }
 
 func (n readinessStub) Ready() <-chan struct{} { return n.ready }
 
@@ -102,4 +112,13 @@ func TestCertificateIsBlamedUntilNodeIsReady(t *testing.T) {
 	expectError(t, "after the timeout", check.problem(), "conch://production/node/n1")
 	close(node.ready)
 	expectError(t, "once the node is ready", check.problem(), "")
+}
+
+// A single node can lead long before it is ready, as when it replays a large log.
+func TestCertificateOfLeaderIsNotBlamed(t *testing.T) {
+	check := &certificateCheck{spec: newSpec(t, "clients-ca.pem")}
+	for leader, want := range map[string]string{"n1": "", "n2": "add its CA"} {
+		check.started.Store(&startedNode{readinessStub{leader: leader}, time.Now().Add(-peerContactTimeout)})
+		expectError(t, "with the leader "+leader, check.problem(), want)
+	}
 }
