@@ -398,7 +398,7 @@ func (r *runner) killSurvivors() {
 		}
 		select {
 		case s := <-r.spec.Signals:
-			if isTerminating(s.(syscall.Signal)) {
+			if isTerminating(s.(syscall.Signal)) && (r.spec.MayGiveUp == nil || r.spec.MayGiveUp()) {
 				r.result.GaveUp = true
 				return
 			}

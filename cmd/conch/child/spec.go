@@ -45,6 +45,8 @@ type Spec struct {
 
 	// Signals delivers the signals that conch receives; see Listen.
 	Signals <-chan os.Signal
+	// MayGiveUp reports whether a terminating signal ends the wait for unstoppable processes. If it is nil, every such signal does.
+	MayGiveUp func() bool
 
 	// Hints delivers signals that conch itself originates, such as the --on-contention signal. CMD gets a hint once it is ready
 	// to handle it. Hints may be nil.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conch-lock/conch/chaos/released"
 	"github.com/conch-lock/conch/internal/testing/cluster"
+	"github.com/conch-lock/conch/internal/testing/testenv"
 	"github.com/conch-lock/conch/internal/testing/tier"
 )
 
@@ -32,10 +33,13 @@ type shardGroup struct {
 	t   *testing.T
 	dir string
 	env []string
+
+	wrapper []string // the command line that starts conch, if any
+	script  string
 }
 
 func newShardGroup(t *testing.T, c *cluster.Cluster) *shardGroup {
-	return &shardGroup{t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ",")}}
+	return &shardGroup{t: t, dir: t.TempDir(), env: []string{"CONCH_ENDPOINTS=" + strings.Join(c.Endpoints(), ",")}, script: shardScript}
 }
 
 // startWorker starts a worker of the group team/orders, which logs to the file NAME.log.
@@ -44,8 +48,9 @@ func (g *shardGroup) startWorker(name string, shards int, flags ...string) *exec
 	log, err := os.Create(filepath.Join(g.dir, name+".log"))
 	must(g.t, err)
 	defer log.Close()
-	cmd := exec.Command(binary, slices.Concat([]string{"elect", "team/orders", "--shards", strconv.Itoa(shards), "--ttl", "2m"}, flags,
-		[]string{"--", "sh", "-c", shardScript, name})...)
+	args := slices.Concat(g.wrapper, []string{binary, "elect", "team/orders", "--shards", strconv.Itoa(shards), "--ttl", "2m"}, flags,
+		[]string{"--", "sh", "-c", g.script, name})
+	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = g.dir, append(os.Environ(), g.env...), log, cluster.ProcessAttributes()
 	must(g.t, cmd.Start())
 	g.t.Cleanup(func() {
@@ -224,6 +229,34 @@ func TestKilledGuardStopsOnlyItsShard(t *testing.T) {
 
 	must(t, a.Process.Kill())
 	waitFor(t, "the end of the killed worker's processes", func() bool { return !g.isRunning(other.child) })
+}
+
+func TestShardStaysWhileAnUnstoppableProcessRuns(t *testing.T) {
+	tier.Require(t, tier.CI, "it starts a node and several workers")
+	testenv.RequireRoot(t, "it starts a process of another user")
+	t.Parallel()
+	g := newShardGroup(t, startSingleNode(t))
+	// Without CAP_KILL, the worker may not signal the process that each command leaves behind. That process exits at the end of a pipe.
+	must(t, syscall.Mkfifo(filepath.Join(g.dir, "pipe"), 0o600))
+	pipe, err := os.OpenFile(filepath.Join(g.dir, "pipe"), os.O_RDWR, 0)
+	must(t, err)
+	defer pipe.Close()
+	g.wrapper = []string{"setpriv", "--bounding-set", "-kill", "--inh-caps", "-kill"}
+	g.script = "setpriv --reuid 65534 cat <pipe &"
+	g.startWorker("a", 2, "--kill-after", "200ms")
+	warnings := func() int { return strings.Count(g.read("a.log"), "until the process exits") }
+	waitFor(t, "each shard's warnings about both processes", func() bool { return warnings() >= 4 })
+
+	g.wrapper, g.script = nil, shardScript
+	g.startWorker("b", 2)
+	hasMoved := func() bool { return strings.Contains(g.read("a.log"), "gave up: it moves") }
+	waitFor(t, "the attempt to move a shard", func() bool { return hasMoved() || warnings() > 4 })
+	if hasMoved() {
+		t.Fatal("a shard has moved while its process was running, want it to stay")
+	}
+	must(t, pipe.Close())
+	g.awaitLog("a", "gave up: it moves")
+	g.awaitLog("b", "gained with token")
 }
 
 func TestUnhealthyWorkerLeavesItsGroup(t *testing.T) {

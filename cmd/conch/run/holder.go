@@ -30,6 +30,8 @@ type holder struct {
 	afterLoss func()
 	// advances limits the concurrent advances of fences to its capacity. It is nil if this process has only one holder.
 	advances chan struct{}
+	// mayGiveUp is passed on as child.Spec.MayGiveUp. It is nil if every signal comes from outside this process.
+	mayGiveUp func() bool
 }
 
 // run runs the command. extraEnv holds NAME=VALUE entries that describe the lock or election; run adds the token and the
@@ -61,6 +63,7 @@ func (s *holder) run(extraEnv ...string) error {
 		Until:           func() time.Time { return t.killDeadline(s.tenure.Deadline(), s.tenure.Err(), s.lockDelay) },
 		Leftovers:       t.Leftovers,
 		Signals:         s.signals,
+		MayGiveUp:       s.mayGiveUp,
 		Hints:           hints,
 		Lost:            s.tenure.Done(),
 		Deadline:        s.tenure.Deadline,
@@ -124,7 +127,7 @@ func (s *holder) endLockDelay(r child.Result) {
 // command was stopped.
 func (s *holder) warnUnstoppable(ps []child.Process, lost bool) {
 	for _, p := range ps {
-		if lost {
+		if lost && !errors.Is(s.tenure.Err(), errKillAfterExpired) {
 			s.program.PrintAlways("lost %s, but cannot stop process %s: %s", s.request.Description, report.Escape(p.String()), p.Reason)
 		} else {
 			s.program.PrintAlways("cannot stop process %s: %s; keeping %s until the process exits",

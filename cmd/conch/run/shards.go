@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -46,7 +47,7 @@ func ElectShards(ctx context.Context, a *Program, r Request, c Candidacy, count 
 	ctx, stop := w.listen(ctx)
 	defer stop()
 	err := w.run(ctx, c)
-	if errors.As(context.Cause(ctx), &stopSignal{}) {
+	if w.isStopping.Load() {
 		return nil
 	}
 	return err
@@ -58,6 +59,9 @@ type shardRun struct {
 	request  Request
 	count    int
 	advances chan struct{} // has an element for each running advance of a fence
+	// isStopping is true after a terminating signal. Before that, a command's SIGTERM only means that its shard should move, and the
+	// shard must stay while a process of the command is running.
+	isStopping atomic.Bool
 
 	mu       sync.Mutex
 	commands map[int]chan<- os.Signal // by shard; delivers signals to the running command
@@ -117,6 +121,7 @@ func (w *shardRun) listen(parent context.Context) (ctx context.Context, stop fun
 			select {
 			case sig := <-signals:
 				if isTerminating := handleSignal(sig); isTerminating && ctx.Err() == nil {
+					w.isStopping.Store(true)
 					cancel(stopSignal{sig.(syscall.Signal)})
 				} else if !child.Suspends(sig) {
 					w.broadcast(sig)
@@ -173,7 +178,7 @@ func (w *shardRun) runCommand(ctx context.Context, s shardworker.Shard) error {
 
 	h := holder{
 		waiter: &waiter{program: w.program, request: &request, signals: signals, session: l.Session()},
-		tenure: &shardTenure{Leadership: l, held: held}, lockDelay: l.Delay(), advances: w.advances,
+		tenure: &shardTenure{Leadership: l, held: held}, lockDelay: l.Delay(), advances: w.advances, mayGiveUp: w.isStopping.Load,
 	}
 	err := h.run("CONCH_ELECTION="+l.Name(), ShardVariable+"="+strconv.Itoa(s.Index), ShardCountVariable+"="+strconv.Itoa(w.count))
 	switch {
