@@ -22,6 +22,12 @@ contents:
   - src: files/conch.toml
     dst: /etc/conch.toml
     type: config|noreplace
+    packager: rpm
+  # dpkg stops an upgrade with a question if both the package and the user have changed a configuration
+  # file. The Debian package therefore has only a template, which postinstall.sh copies.
+  - src: files/conch.toml
+    dst: /usr/share/conch/conch.toml
+    packager: deb
   - src: files/conch.service
     dst: /usr/lib/systemd/system/conch.service
   - src: files/conch-backup.service

@@ -15,7 +15,7 @@ import (
 )
 
 // TestUpgrade installs this release over the package of the last one, whose node runs with settings and data of its own.
-// No question is asked, although the settings were changed: dpkg would, if files/conch.toml had changed since then.
+// No question is asked, although both the user and the package have changed conch.toml.
 func TestUpgrade(t *testing.T) {
 	testenv.RequireRoot(t, "it installs a package")
 	if _, err := exec.LookPath("dpkg"); err != nil {
@@ -56,6 +56,9 @@ conch kv get color
 conch lock after -- true
 kill $node; wait $node
 ls /etc/conch.toml*`)
+	if strings.Contains(out, "Configuration file '/etc/conch.toml'") { // dpkg prints this even if its options answer the question.
+		t.Errorf("dpkg reported a conflict, want an upgrade without a question:\n%s", out)
+	}
 	for _, want := range []string{"conch " + testVersion, "\nblue\n", "\n/etc/conch.toml\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is missing after the upgrade:\n%s", want, out)

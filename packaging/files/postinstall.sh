@@ -7,6 +7,10 @@ if ! getent passwd conch >/dev/null; then
 	useradd --system --user-group --home-dir /var/lib/conch --no-create-home --shell /usr/sbin/nologin conch
 fi
 
+if [ "$1" = configure ] && [ ! -e /etc/conch.toml ]; then
+	install -m 644 /usr/share/conch/conch.toml /etc/conch.toml
+fi
+
 upgrade=no
 case "$1" in
 configure) [ -z "$2" ] || upgrade=yes ;;
