@@ -82,7 +82,8 @@ func useRecord(t *testing.T, value []byte, clock Clock) {
 	}
 	WasScheduled(&r, now)
 	declared, hourly := r, cronIn(t, "0 * * * *", "UTC")
-	if Declare(&declared, hourly, now) && Declare(&declared, hourly, now) && declared.activeDeclaration() != nil {
+	first, second := Declare(&declared, hourly, now), Declare(&declared, hourly, now)
+	if first && second && declared.activeDeclaration() != nil {
 		t.Error("a schedule is declared twice")
 	}
 	for _, s := range []Schedule{{Every: time.Second, Floating: true}, {Every: 24 * time.Hour}} {
