@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
@@ -94,12 +93,9 @@ func (l programLanguage) comparePrograms(t *testing.T) {
 	}
 }
 
-// listPrograms returns the names of the programs in a directory. The test is skipped if the directory is missing.
+// listPrograms returns the names of the programs in a directory.
 func (l programLanguage) listPrograms(t *testing.T, dir string) []string {
 	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		t.Skipf("%s does not exist", dir)
-	}
 	must(t, err)
 	var programs []string
 	for _, entry := range entries {
