@@ -75,8 +75,8 @@ func installCluster(t *testing.T, machines []*machine) {
 	runBash(t, "..", `go build -o "$WORK/conch" ./cmd/conch`, "WORK="+work)
 	copyTo(t, packBinary(t, work, testVersion), filepath.Join(first.shared, "conch.deb"))
 	for i, m := range machines {
-		m.write(t, "/root/settings", fmt.Sprintf(nodeSettings, i+1))
-		m.run(t, "dpkg -i /shared/conch.deb; cat /root/settings >>/etc/conch.toml; systemctl enable --now --no-block conch")
+		m.write(t, "/srv/settings", fmt.Sprintf(nodeSettings, i+1))
+		m.run(t, "dpkg -i /shared/conch.deb; cat /srv/settings >>/etc/conch.toml; systemctl enable --now --no-block conch")
 	}
 	first.await(t, "conch status --check")
 }
