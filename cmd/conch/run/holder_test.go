@@ -30,11 +30,16 @@ func TestLossNamesItOnce(t *testing.T) {
 	}
 }
 
+// expiredTenure is a Tenure whose session has expired. Only Err may be called.
+type expiredTenure struct{ Tenure }
+
+func (expiredTenure) Err() error { return sdk.ErrSessionExpired }
+
 func TestQuietNamesWhatRunsOn(t *testing.T) {
 	var errs string
 	a := newTestProgram(nil, func(line string) { errs += line })
 	a.Quiet = true
-	under := holder{waiter: &waiter{program: a, request: &Request{Description: "lock x"}}}
+	under := holder{waiter: &waiter{program: a, request: &Request{Description: "lock x"}}, tenure: expiredTenure{}}
 	under.warnUnstoppable([]child.Process{{PID: 9, Name: "backup"}}, true)
 	if !strings.Contains(errs, "lost lock x, but cannot stop process 9 (backup") {
 		t.Errorf("it says %q", errs)
