@@ -62,7 +62,7 @@ func releasedScript(t *testing.T, r released.Release) {
 				if got[i].code != a.code {
 					t.Errorf("%s: status %d, the release has %d: %v", a.request, got[i].code, a.code, got[i].output)
 				}
-				said := got[i].output
+				said := withoutJobQuotaEvent(got[i].output)
 				if r.Level < 4 {
 					said = withoutBackupEnds(said)
 				}
@@ -109,12 +109,46 @@ func findDifferences(at string, then, now any) (out []string) {
 			out = append(out, findDifferences(at+"["+strconv.Itoa(i)+"]", then[i], now[i])...)
 		}
 	default:
+		if strings.HasSuffix(at, ".sql") {
+			return findMissingRoutines(at, fmt.Sprint(then), fmt.Sprint(now))
+		}
 		if randomTokenID.ReplaceAllString(fmt.Sprint(then), "") != randomTokenID.ReplaceAllString(fmt.Sprint(now), "") &&
 			!varyingPaths.MatchString(at) {
 			return []string{fmt.Sprintf("%s is %s, the release has %s", at, toJSON(now), toJSON(then))}
 		}
 	}
 	return out
+}
+
+// sqlRoutine matches the signature of a routine in the script of conch fence sql.
+var sqlRoutine = regexp.MustCompile(`CREATE OR REPLACE (FUNCTION|PROCEDURE) .*`)
+
+// findMissingRoutines returns the routines of a released SQL script that the current script does not create with the same signature.
+// TestReleasedFenceScript compares their behaviour in PostgreSQL.
+func findMissingRoutines(at, then, now string) (out []string) {
+	routines := sqlRoutine.FindAllString(then, -1)
+	if len(routines) == 0 {
+		return []string{at + " of the release has no routine, want an SQL script"}
+	}
+	for _, routine := range routines {
+		if !slices.Contains(sqlRoutine.FindAllString(now, -1), routine) {
+			out = append(out, fmt.Sprintf("%s lacks %q", at, routine))
+		}
+	}
+	return out
+}
+
+// withoutJobQuotaEvent removes the event for the quota of team-a's job records from an audit log. Releases before 1.3.0 did not set
+// that second quota.
+func withoutJobQuotaEvent(v any) any {
+	said, _ := v.(map[string]any)
+	if out, ok := said["out"].([]any); ok {
+		said["out"] = slices.DeleteFunc(out, func(v any) bool {
+			e, _ := v.(map[string]any)
+			return e["action"] == "set" && e["owner"] == "once/team-a/" && e["name"] == "quota keys=30 key_bytes=1048576"
+		})
+	}
+	return v
 }
 
 // withoutBackupEnds removes the events for the ends of backups from an audit log, because releases before 1.0.0 did not
