@@ -23,7 +23,7 @@ func TestRunCheck(t *testing.T) {
 			got = err.Error()
 		}
 		if got != want {
-			t.Errorf("%s: got %q, want %q", line, got, want)
+			t.Errorf("the error of the check %q is %q, want %q", line, got, want)
 		}
 	}
 }
@@ -43,10 +43,10 @@ func TestCanceledCheckIsKilledAndReaped(t *testing.T) {
 	pid := c.waitForPIDs(1)[0]
 	cancel()
 	if err := <-result; !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want context.Canceled", err)
+		t.Errorf("the canceled RunCheck = %v, want context.Canceled", err)
 	}
 	c.waitUntilDead(pid)
 	if !Portable && processState(pid) != "" {
-		t.Errorf("process %d remains in state %s", pid, processState(pid))
+		t.Errorf("process %d of the canceled check remains in state %s, want it reaped", pid, processState(pid))
 	}
 }

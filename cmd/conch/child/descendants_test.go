@@ -3,15 +3,16 @@
 package child
 
 import (
+	"fmt"
 	"os/exec"
 	"testing"
 
 	"golang.org/x/sys/unix"
 )
 
-// TestAllThatAreDeadAreReapedAtOnce checks that one call of reapDead reaps all dead processes. When hundreds of processes
+// TestOneCallReapsAllDeadProcesses checks that one call of reapDead reaps all dead processes. When hundreds of processes
 // are killed, the process list is then read once for many exits, not once for each.
-func TestAllThatAreDeadAreReapedAtOnce(t *testing.T) {
+func TestOneCallReapsAllDeadProcesses(t *testing.T) {
 	start := func(args ...string) int {
 		cmd := exec.Command(args[0], args[1:]...)
 		if err := cmd.Start(); err != nil {
@@ -28,29 +29,36 @@ func TestAllThatAreDeadAreReapedAtOnce(t *testing.T) {
 		dead[start("sh", "-c", "exit 3")] = true
 	}
 	for pid := range dead {
-		c.waitUntil("it is dead", func() bool { return processState(pid) == "Z" })
+		c.waitUntil(fmt.Sprintf("process %d is a zombie", pid), func() bool { return processState(pid) == "Z" })
 	}
 	reap := func() (n int, left bool) {
 		_, left = reapDead(func(pid int, status unix.WaitStatus) {
 			n++
 			if dead[pid] && status.ExitStatus() != 3 {
-				t.Errorf("process %d ended with %v, want 3", pid, status)
+				t.Errorf("process %d ended with exit code %d (wait status %v), want exit code 3", pid, status.ExitStatus(), status)
 			}
 			delete(dead, pid)
 		})
 		return n, left
 	}
-	if n, left := reap(); n != 20 || len(dead) > 0 || !left {
-		t.Errorf("reaped %d, left %t, want 20 and one that lives", n, left)
+	n, left := reap()
+	if n != 20 {
+		t.Errorf("reapDead reaped %d processes, want 20", n)
+	}
+	if len(dead) > 0 {
+		t.Errorf("reapDead skipped the dead processes %v, want none skipped", dead)
+	}
+	if !left {
+		t.Error("reapDead reports that no process remains, although one is still running")
 	}
 	if err := unix.Kill(lives, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	c.waitUntil("all are reaped", func() bool {
+	c.waitUntil("all processes are reaped", func() bool {
 		_, left := reap()
 		return !left
 	})
 	if isAlive(lives) || len(dead) > 0 {
-		t.Errorf("process %d lives, or others were not reaped: %v", lives, dead)
+		t.Errorf("the killed process %d is alive: %t, and %v are not reaped, want all dead and reaped", lives, isAlive(lives), dead)
 	}
 }

@@ -41,7 +41,7 @@ func TestLinePrefixer(t *testing.T) {
 	} {
 		for _, size := range []int{1, 7, 1 << 15} {
 			if got := strings.Join(prefixInChunks(tt.prefix, tt.text, size), ""); got != tt.want {
-				t.Errorf("%s, in chunks of %d bytes: got %q, want %q", name, size, got, tt.want)
+				t.Errorf("%s, in chunks of %d bytes: the output is %q, want %q", name, size, got, tt.want)
 			}
 		}
 	}
@@ -64,7 +64,7 @@ func FuzzLinePrefixer(f *testing.F) {
 			}
 			for line := range strings.Lines(write) {
 				if !strings.HasPrefix(line, "a | ") || !strings.HasSuffix(line, "\n") {
-					t.Fatalf("got %q, want a whole line with its prefix", line)
+					t.Fatalf("a write contains %q, want a whole line with its prefix", line)
 				}
 				got.WriteString(line[len("a | ") : len(line)-1])
 			}

@@ -214,7 +214,8 @@ func (c *conchProcess) waitUntil(what string, condition func() bool) {
 	c.t.Helper()
 	for end := time.Now().Add(waitTimeout); !condition(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			c.t.Fatalf("waited %v in vain until %s\nstdout: %s\nstderr: %s", waitTimeout, what, c.readFile("stdout"), c.readFile("stderr"))
+			c.t.Fatalf("timed out after %v waiting until %s\nstdout: %s\nstderr: %s",
+				waitTimeout, what, c.readFile("stdout"), c.readFile("stderr"))
 		}
 	}
 }
@@ -243,7 +244,7 @@ func (c *conchProcess) waitForPIDs(n int) []int {
 func (c *conchProcess) waitUntilDead(pids ...int) {
 	c.t.Helper()
 	for _, pid := range pids {
-		c.waitUntil(fmt.Sprintf("process %d is gone", pid), func() bool { return !isAlive(pid) })
+		c.waitUntil(fmt.Sprintf("process %d has exited", pid), func() bool { return !isAlive(pid) })
 	}
 }
 
@@ -258,7 +259,7 @@ func (c *conchProcess) waitForExit() (code int, result string) {
 	select {
 	case <-c.done:
 	case <-time.After(waitTimeout):
-		c.t.Fatalf("still running\nstdout: %s\nstderr: %s", c.readFile("stdout"), c.readFile("stderr"))
+		c.t.Fatalf("conch did not exit within %v\nstdout: %s\nstderr: %s", waitTimeout, c.readFile("stdout"), c.readFile("stderr"))
 	}
 	for _, line := range strings.Split(c.readFile("stderr"), "\n") {
 		if strings.HasPrefix(line, "result: ") {
@@ -273,7 +274,7 @@ func (c *conchProcess) waitForExit() (code int, result string) {
 func (c *conchProcess) guardPID() int {
 	c.t.Helper()
 	pid := 0
-	c.waitUntil("the guard is there", func() bool {
+	c.waitUntil("the guard process has started", func() bool {
 		for _, p := range processesByParent()[c.cmd.Process.Pid] {
 			pid = p.pid
 		}

@@ -59,7 +59,7 @@ func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order)
 		select {
 		case o, ok := <-orders:
 			if !ok {
-				t.Fatalf("the stream is garbled after %d orders", len(all))
+				t.Fatalf("the stream ended or is garbled after %d orders, want a stop order", len(all))
 			}
 			all = append(all, o)
 			if o.Stop != 0 {
@@ -68,14 +68,14 @@ func readOrdersUntilStop(t *testing.T, b *outbox, socket *os.File) (all []order)
 		case <-again:
 			b.flush()
 		case <-end:
-			t.Fatalf("heard %d orders and never the one to stop", len(all))
+			t.Fatalf("received %d orders within %v, but no stop order", len(all), waitTimeout)
 		}
 	}
 }
 
-// TestOutboxOfAGuardThatDoesNotRead checks that the queue for a guard that does not read is bounded, and that only
+// TestOutboxDropsOnlySupersededOrders checks that the queue for a guard that does not read is bounded, and that only
 // superseded orders are dropped.
-func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
+func TestOutboxDropsOnlySupersededOrders(t *testing.T) {
 	ours, theirs := socketPair(t)
 	b := &outbox{socket: ours}
 	fit := fillOutbox(t, b)
@@ -87,7 +87,7 @@ func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
 	}
 	b.send(order{Signal: int(unix.SIGTSTP)})
 	if len(b.queue) != 4 {
-		t.Errorf("%d orders wait, want 4: %+v", len(b.queue), b.queue)
+		t.Errorf("%d orders are queued, want 4: %+v", len(b.queue), b.queue)
 	}
 	b.send(order{Stop: 1})
 	all := readOrdersUntilStop(t, b, theirs)
@@ -97,12 +97,12 @@ func TestOutboxOfAGuardThatDoesNotRead(t *testing.T) {
 		{Stop: 1},
 	}
 	if got := all[min(fit+1, len(all)):]; !reflect.DeepEqual(got, want) {
-		t.Errorf("heard %+v after the first %d, want %+v", got, fit+1, want)
+		t.Errorf("the orders after the first %d are %+v, want %+v", fit+1, got, want)
 	}
 }
 
-// TestOutboxFinishesAnOrder checks that an order that only partly fits into the socket buffer is completed later.
-func TestOutboxFinishesAnOrder(t *testing.T) {
+// TestOutboxFinishesPartialWrite checks that an order that only partly fits into the socket buffer is completed later.
+func TestOutboxFinishesPartialWrite(t *testing.T) {
 	ours, theirs := socketPair(t)
 	conn, err := ours.SyscallConn()
 	if err != nil {
@@ -111,25 +111,34 @@ func TestOutboxFinishesAnOrder(t *testing.T) {
 	if broken := conn.Control(func(fd uintptr) {
 		err = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUF, 16<<10)
 	}); broken != nil || err != nil {
-		t.Fatal(broken, err)
+		t.Fatalf("setting the send buffer size: Control = %v, SetsockoptInt = %v, want no errors", broken, err)
 	}
 	b := &outbox{socket: ours}
 	path := make([]byte, 256<<10) // more than the socket holds
 	b.send(order{Start: &startConfig{Path: path}})
 	if !b.hasPending() {
-		t.Fatal("all of it fits")
+		t.Fatal("the whole start order fit into the socket buffer, want a partial write")
 	}
 	b.send(order{Signal: int(unix.SIGINT)})
 	b.send(order{Stop: 1})
 	all := readOrdersUntilStop(t, b, theirs)
-	if len(all) != 3 || all[0].Start == nil || len(all[0].Start.Path) != len(path) || all[1].Signal != int(unix.SIGINT) {
-		t.Errorf("heard %d orders", len(all))
+	if len(all) != 3 {
+		t.Fatalf("received %d orders, want 3", len(all))
+	}
+	if all[0].Start == nil {
+		t.Fatalf("the first order is %+v, want a start order", all[0])
+	}
+	if got := len(all[0].Start.Path); got != len(path) {
+		t.Errorf("the path of the start order has %d bytes, want %d", got, len(path))
+	}
+	if all[1].Signal != int(unix.SIGINT) {
+		t.Errorf("the second order has signal %d, want %d (SIGINT)", all[1].Signal, unix.SIGINT)
 	}
 }
 
-// TestGuardStoppedLongBeforeTheLossIsGivenUp checks that conch kills a guard that was stopped so long before the lock was
+// TestStoppedGuardWithFullSocketIsKilled checks that conch kills a guard that was stopped so long before the lock was
 // lost that its unread orders exceed the socket buffer.
-func TestGuardStoppedLongBeforeTheLossIsGivenUp(t *testing.T) {
+func TestStoppedGuardWithFullSocketIsKilled(t *testing.T) {
 	ours, _ := socketPair(t)
 	fit := fillOutbox(t, &outbox{socket: ours})
 
@@ -147,32 +156,32 @@ func TestGuardStoppedLongBeforeTheLossIsGivenUp(t *testing.T) {
 	}
 	c.waitUntil("the guard is stopped", func() bool { return processState(guard) == "T" })
 	before := len(c.readFile("asked"))
-	c.waitUntil("conch has had twice as many deadlines to tell as the socket holds", func() bool {
+	c.waitUntil("conch has queried twice as many deadlines as the socket holds", func() bool {
 		return len(c.readFile("asked")) > before+2*fit
 	})
 	c.loseLock()
 	if _, result := c.waitForExit(); result != "code=137 lost=true killed=true guard-died=true left=0" {
-		t.Errorf("result %s", result)
+		t.Errorf("the result is %q, want code=137 lost=true killed=true guard-died=true left=0", result)
 	}
 	c.waitUntilDead(pids...)
 }
 
-// TestLossHeardTwicePutsNothingOff checks that a further signal to conch does not restart the timer that kills an
+// TestSignalDoesNotRestartGuardKillTimer checks that a further signal to conch does not restart the timer that kills an
 // unresponsive guard.
-func TestLossHeardTwicePutsNothingOff(t *testing.T) {
+func TestSignalDoesNotRestartGuardKillTimer(t *testing.T) {
 	ours, _ := socketPair(t)
 	r := &runner{spec: Spec{Deadline: func() time.Time { return time.Now().Add(-time.Second) }}, orders: outbox{socket: ours}}
 	r.handleLockLost()
 	hang := r.killGuardTimer
 	r.forwardSignal(unix.SIGTERM)
 	if r.killGuardTimer != hang {
-		t.Error("the time until the guard is given up began anew")
+		t.Error("SIGTERM after the lock loss restarted the timer that kills the guard")
 	}
 }
 
-// TestWhatDidNotFitIsToldLater checks that the guard eventually receives orders that did not fit into the socket buffer,
+// TestPendingOrdersAreSentLater checks that the guard eventually receives orders that did not fit into the socket buffer,
 // even if no deadline updates follow.
-func TestWhatDidNotFitIsToldLater(t *testing.T) {
+func TestPendingOrdersAreSentLater(t *testing.T) {
 	ours, theirs := socketPair(t)
 	r := &runner{spec: Spec{KillAfter: waitTimeout}, orders: outbox{socket: ours}}
 	fillOutbox(t, &r.orders)
@@ -186,11 +195,11 @@ func TestWhatDidNotFitIsToldLater(t *testing.T) {
 		case o := <-orders:
 			stop = o.Stop != 0
 		case <-end:
-			t.Fatal("the order to stop was never heard")
+			t.Fatalf("the stop order did not arrive within %v", waitTimeout)
 		}
 	}
 	notices <- guardMessage{Finished: &exitReport{}}
 	if err := <-ended; err != nil || !r.result.Lost {
-		t.Errorf("ended with %v, %+v", err, r.result)
+		t.Errorf("the loop ended with error %v and result %+v, want no error and Lost", err, r.result)
 	}
 }

@@ -20,7 +20,7 @@ func TestProcessOutsideTheGroupSurvives(t *testing.T) {
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 	c.loseLock()
 	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") || !isAlive(pid) {
-		t.Errorf("result %s, the process lives: %t", result, isAlive(pid))
+		t.Errorf("the result is %q, and the detached process is alive: %t, want lost=true and alive", result, isAlive(pid))
 	}
 }
 
@@ -34,7 +34,7 @@ func TestParseProcesses(t *testing.T) {
 		{pid: 78, parent: 77, group: 501, zombie: true, name: "<defunct>"},
 	}
 	if got := parseProcesses(psOutput); !slices.Equal(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
+		t.Errorf("parseProcesses = %+v, want %+v", got, want)
 	}
 }
 
@@ -47,7 +47,7 @@ func FuzzParseProcesses(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, p := range parseProcesses(text) {
 			if p.pid < 1 {
-				t.Errorf("parsed %+v", p)
+				t.Errorf("parseProcesses returned %+v, want a process ID of at least 1", p)
 			}
 		}
 	})
@@ -61,17 +61,17 @@ func TestGuardPathSurvivesAnUpgrade(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := guardExecutable(); got != path || err != nil {
-			t.Fatalf("got %q, %v, want %q", got, err, path)
+			t.Fatalf("guardExecutable after the rename = %q, %v, want %q and no error", got, err, path)
 		}
 		return
 	}
 	path := filepath.Join(t.TempDir(), "conch")
 	if out, err := exec.Command("cp", executablePath, path).CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, out)
+		t.Fatalf("copying the test binary: %v: %s", err, out)
 	}
 	cmd := exec.Command(path, "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), pathVariable+"="+path)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("the test failed in the copy of the test binary: %v: %s", err, out)
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestExitStatus(t *testing.T) {
+func TestExitCodeOfCommand(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string, mode os.FileMode) string {
 		path := filepath.Join(dir, name)
@@ -30,29 +30,29 @@ func TestExitStatus(t *testing.T) {
 		args []string
 		want int
 	}{
-		{"done", []string{"true"}, 0},
-		{"status", []string{"sh", "-c", "exit 3"}, 3},
-		{"highest status", []string{"sh", "-c", "exit 255"}, 255},
+		{"success", []string{"true"}, 0},
+		{"exit code", []string{"sh", "-c", "exit 3"}, 3},
+		{"highest exit code", []string{"sh", "-c", "exit 255"}, 255},
 		{"killed", []string{"sh", "-c", "kill -KILL $$"}, 137},
 		{"terminated", []string{"sh", "-c", "kill -TERM $$"}, 143},
 		{"not found in PATH", []string{"no-such-command-of-conch"}, 127},
 		{"not found", []string{"/no/such/file"}, 127},
-		{"its interpreter not found", []string{lost}, 127},
+		{"interpreter not found", []string{lost}, 127},
 		{"not executable", []string{plain}, 126},
-		{"a folder", []string{dir}, 126},
+		{"a directory", []string{dir}, 126},
 		{"script without interpreter", []string{bare, "9"}, 9},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			c := startConchArgs(t, tt.args)
 			if code, _ := c.waitForExit(); code != tt.want {
-				t.Errorf("exit status %d, want %d; stderr: %s", code, tt.want, c.readFile("stderr"))
+				t.Errorf("the exit code is %d, want %d; stderr: %s", code, tt.want, c.readFile("stderr"))
 			}
 		})
 	}
 }
 
-func TestNotExecutableInPath(t *testing.T) {
+func TestLookupRejectsNonExecutableFile(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "tool"), nil, 0o644); err != nil {
 		t.Fatal(err)
@@ -61,13 +61,13 @@ func TestNotExecutableInPath(t *testing.T) {
 	_, err := Lookup("tool")
 	start, ok := err.(*StartError)
 	if !ok || start.ExitCode() != 126 {
-		t.Fatalf("Lookup: %v, want a *StartError of status 126", err)
+		t.Fatalf("Lookup = %v, want a *StartError with exit code 126", err)
 	}
 }
 
-// TestPassesEverythingOn checks that the command receives its arguments, environment, standard streams and additional file
+// TestCommandInheritsArgsEnvAndFiles checks that the command receives its arguments, environment, standard streams and additional file
 // descriptors byte for byte.
-func TestPassesEverythingOn(t *testing.T) {
+func TestCommandInheritsArgsEnvAndFiles(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -86,11 +86,11 @@ func TestPassesEverythingOn(t *testing.T) {
 	cmd.Stderr = &errs
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%v: %s", err, errs.String())
+		t.Fatalf("conch failed: %v; stderr: %s", err, errs.String())
 	}
 	want := "a b\xff\n$x|\xfe=1|from zero,from nine\n"
 	if !strings.HasPrefix(string(out), want) {
-		t.Errorf("stdout %q, want %q first", out, want)
+		t.Errorf("stdout is %q, want the prefix %q", out, want)
 	}
 	// The expected descriptors are 0, 1, 2, 9 and the descriptor with which ls reads the directory. None of conch's own
 	// may leak.
@@ -100,15 +100,15 @@ func TestPassesEverythingOn(t *testing.T) {
 		t.Fatal(err)
 	}
 	if fds := strings.TrimPrefix(string(out), want); fds != string(plain) {
-		t.Errorf("open descriptors %s, without conch they are %s", fds, plain)
+		t.Errorf("the command's open descriptors are %q, want %q as without conch", fds, plain)
 	}
 	if !strings.HasPrefix(errs.String(), "err\n") {
-		t.Errorf("stderr %q, want err first", errs.String())
+		t.Errorf("stderr is %q, want the prefix %q", errs.String(), "err\n")
 	}
 }
 
-// TestFewOpenFiles checks that conch works with a low limit on open files.
-func TestFewOpenFiles(t *testing.T) {
+// TestRunsWithLowOpenFileLimit checks that conch works with a low limit on open files.
+func TestRunsWithLowOpenFileLimit(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ func TestFewOpenFiles(t *testing.T) {
 	var errs strings.Builder
 	cmd.Stderr = &errs
 	if out, err := cmd.Output(); err != nil || string(out) != "24\n" {
-		t.Errorf("%v: %q, want 24; %s", err, out, errs.String())
+		t.Errorf("ulimit -n under conch = %q, %v, want 24 and no error; stderr: %s", out, err, errs.String())
 	}
 }
 
@@ -137,19 +137,20 @@ func TestSignalsReachTheGroup(t *testing.T) {
 			pids := c.waitForPIDs(2)
 			c.sendSignal(sig)
 			if code, _ := c.waitForExit(); code != 42 {
-				t.Errorf("exit status %d, want 42", code)
+				t.Errorf("the exit code is %d, want 42 from the signal handler", code)
 			}
 			if c.readFile("outer") == "" || c.readFile("inner") == "" {
-				t.Errorf("outer %q inner %q: both should have heard SIG%s", c.readFile("outer"), c.readFile("inner"), name)
+				t.Errorf("the SIG%s handlers of the shell and its child wrote %q and %q, want output from both",
+					name, c.readFile("outer"), c.readFile("inner"))
 			}
 			c.waitUntilDead(pids...)
 		})
 	}
 }
 
-// TestSignalToEndReachesAStoppedCommand checks that a termination signal reaches a command that has stopped itself, and
+// TestTerminationSignalReachesStoppedCommand checks that a termination signal reaches a command that has stopped itself, and
 // also the command's children.
-func TestSignalToEndReachesAStoppedCommand(t *testing.T) {
+func TestTerminationSignalReachesStoppedCommand(t *testing.T) {
 	for name, sig := range map[string]unix.Signal{"TERM": unix.SIGTERM, "HUP": unix.SIGHUP} {
 		for _, stop := range []string{"STOP", "TSTP"} {
 			t.Run(name+"/"+stop, func(t *testing.T) {
@@ -158,11 +159,11 @@ func TestSignalToEndReachesAStoppedCommand(t *testing.T) {
 					kill -`+stop+` $!; kill -`+stop+` $$; exit 1`)
 				pids := c.waitForPIDs(2)
 				for _, pid := range pids {
-					c.waitUntil("it is stopped", func() bool { return processState(pid) == "T" })
+					c.waitUntil("process "+itoa(pid)+" is stopped", func() bool { return processState(pid) == "T" })
 				}
 				c.sendSignal(sig)
 				if code, result := c.waitForExit(); code != 42 || !strings.Contains(result, "lost=false killed=false") {
-					t.Errorf("exit status %d (%s), want 42", code, result)
+					t.Errorf("got exit code %d and result %q, want 42 and lost=false killed=false", code, result)
 				}
 				c.waitUntilDead(pids...)
 			})
@@ -170,12 +171,12 @@ func TestSignalToEndReachesAStoppedCommand(t *testing.T) {
 	}
 }
 
-func TestDeathBySignalIsPassedOn(t *testing.T) {
+func TestSIGTERMGivesExitCode143(t *testing.T) {
 	c := startConch(t, "echo $$ >> pids; exec sleep 1000")
 	c.waitForPIDs(1)
 	c.sendSignal(unix.SIGTERM)
 	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=false killed=false") {
-		t.Errorf("exit status %d (%s), want 143", code, result)
+		t.Errorf("got exit code %d and result %q, want 143 and lost=false killed=false", code, result)
 	}
 }
 
@@ -191,7 +192,7 @@ func TestIgnoredSignalStaysIgnored(t *testing.T) {
 	cmd.Env = append(os.Environ(), "CHILD_RUN=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "survived") {
-		t.Errorf("%v: %s", err, out)
+		t.Errorf("after an ignored SIGHUP, conch printed %q with error %v, want \"survived\" and no error", out, err)
 	}
 }
 
@@ -201,7 +202,7 @@ func TestLossStopsTheGroup(t *testing.T) {
 	c.loseLock()
 	code, result := c.waitForExit()
 	if code != 143 || result != "code=143 lost=true killed=false guard-died=false left=0" {
-		t.Errorf("exit status %d (%s)", code, result)
+		t.Errorf("got exit code %d and result %q, want 143 and code=143 lost=true killed=false guard-died=false left=0", code, result)
 	}
 	c.waitUntilDead(pids...)
 }
@@ -211,14 +212,14 @@ func TestLossLetsTheCommandCleanUp(t *testing.T) {
 	c.waitForPIDs(1)
 	c.loseLock()
 	if code, result := c.waitForExit(); code != 5 || !strings.Contains(result, "lost=true killed=false") {
-		t.Errorf("exit status %d (%s)", code, result)
+		t.Errorf("got exit code %d and result %q, want 5 and lost=true killed=false", code, result)
 	}
 	if c.readFile("bye") == "" {
-		t.Error("the command did not get to clean up")
+		t.Error("the command's SIGTERM handler did not run after the lock was lost")
 	}
 }
 
-func TestLossKillsWhatStays(t *testing.T) {
+func TestLossKillsProcessesThatIgnoreSIGTERM(t *testing.T) {
 	// One process ignores SIGTERM, and another is outside the process group.
 	c := startConch(t, `trap '' TERM; echo $$ >> pids
 		`+detachPrefix+`sh -c 'trap "" TERM; echo $$ >> pids; while :; do sleep 0.01; done' &
@@ -228,10 +229,10 @@ func TestLossKillsWhatStays(t *testing.T) {
 	c.loseLock()
 	code, result := c.waitForExit()
 	if code != 137 || !strings.Contains(result, "lost=true killed=true") {
-		t.Errorf("exit status %d (%s)", code, result)
+		t.Errorf("got exit code %d and result %q, want 137 and lost=true killed=true", code, result)
 	}
 	if took := time.Since(begin); took < 100*time.Millisecond {
-		t.Errorf("killed after %v, not 100ms", took)
+		t.Errorf("the command was killed %v after the lock loss, want at least 100ms", took)
 	}
 	c.waitUntilDead(pids...)
 }
@@ -239,10 +240,10 @@ func TestLossKillsWhatStays(t *testing.T) {
 func TestLossReachesAStoppedCommand(t *testing.T) {
 	c := startConch(t, `trap 'exit 5' TERM; echo $$ >> pids; kill -STOP $$; exit 1`)
 	pid := c.waitForPIDs(1)[0]
-	c.waitUntil("it is stopped", func() bool { return processState(pid) == "T" })
+	c.waitUntil("the command is stopped", func() bool { return processState(pid) == "T" })
 	c.loseLock()
 	if code, _ := c.waitForExit(); code != 5 {
-		t.Errorf("exit status %d, want 5", code)
+		t.Errorf("the exit code is %d, want 5 from the SIGTERM handler", code)
 	}
 }
 
@@ -260,25 +261,25 @@ func TestDeadlineHoldsWhileConchIsStopped(t *testing.T) {
 	c.sendSignal(unix.SIGSTOP)
 	c.waitUntilDead(pids...)
 	if s := processState(c.cmd.Process.Pid); s != "T" {
-		t.Fatalf("conch is in state %s: it should be stopped still", s)
+		t.Fatalf("conch is in state %q, want T (still stopped)", s)
 	}
 	c.sendSignal(unix.SIGCONT)
 	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=true") {
-		t.Errorf("exit status %d (%s)", code, result)
+		t.Errorf("got exit code %d and result %q, want 143 and lost=true", code, result)
 	}
 }
 
-func TestDeadlineThatIsRenewedDoesNotStop(t *testing.T) {
+func TestRenewedDeadlineKeepsCommandRunning(t *testing.T) {
 	c := startConch(t, `sleep 2; exit 7`, "CHILD_ROLLING=1s")
 	if code, result := c.waitForExit(); code != 7 || !strings.Contains(result, "lost=false") {
-		t.Errorf("exit status %d (%s), want 7", code, result)
+		t.Errorf("got exit code %d and result %q, want 7 and lost=false", code, result)
 	}
 }
 
-func TestDeadlinePassedBeforeTheStart(t *testing.T) {
+func TestDeadlineExpiredAtStartStopsCommand(t *testing.T) {
 	c := startConch(t, `exec sleep 1000`, "CHILD_DEADLINE=-1s")
 	if code, result := c.waitForExit(); code != 143 || !strings.Contains(result, "lost=true") {
-		t.Errorf("exit status %d (%s), want 143", code, result)
+		t.Errorf("got exit code %d and result %q, want 143 and lost=true", code, result)
 	}
 }
 
@@ -300,7 +301,7 @@ func TestNoOrphanWhenConchIsKilled(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-func TestNoOrphanWhenConchIsKilledAtOnce(t *testing.T) {
+func TestNoOrphanWhenConchIsKilledDuringStartup(t *testing.T) {
 	// conch is killed during its startup, a little later in each iteration.
 	for i := range 20 {
 		c := startConch(t, `echo $$ >> pids; exec sleep 1000`)
@@ -312,7 +313,7 @@ func TestNoOrphanWhenConchIsKilledAtOnce(t *testing.T) {
 		}
 		c.sendSignal(unix.SIGKILL)
 		<-c.done
-		c.waitUntil("nothing is left", func() bool { return !anyProcessIn(c.dir) })
+		c.waitUntil("no process remains in the command's directory", func() bool { return !anyProcessIn(c.dir) })
 	}
 }
 
@@ -335,12 +336,12 @@ func TestNoOrphanWhenTheGuardIsKilled(t *testing.T) {
 	}
 	code, result := c.waitForExit()
 	if code != 137 || !strings.Contains(result, "guard-died=true") {
-		t.Errorf("exit status %d (%s), want 137", code, result)
+		t.Errorf("got exit code %d and result %q, want 137 and guard-died=true", code, result)
 	}
 	c.waitUntilDead(pids...)
 }
 
-func TestStoppedGuardIsGivenUpAtALoss(t *testing.T) {
+func TestStoppedGuardIsKilledOnLockLoss(t *testing.T) {
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_KILL_AFTER=10ms")
 	pids := c.waitForPIDs(1)
 	if err := unix.Kill(c.guardPID(), unix.SIGSTOP); err != nil {
@@ -348,7 +349,7 @@ func TestStoppedGuardIsGivenUpAtALoss(t *testing.T) {
 	}
 	c.loseLock()
 	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true killed=true guard-died=true") {
-		t.Errorf("result %s", result)
+		t.Errorf("the result is %q, want lost=true killed=true guard-died=true", result)
 	}
 	c.waitUntilDead(pids...)
 }
@@ -366,7 +367,7 @@ func TestGuardOutlivesSignalsMeantForConch(t *testing.T) {
 	}
 	c.createFile("end")
 	if code, result := c.waitForExit(); code != 6 || !strings.Contains(result, "guard-died=false") {
-		t.Errorf("exit status %d (%s), want 6", code, result)
+		t.Errorf("got exit code %d and result %q, want 6 and guard-died=false", code, result)
 	}
 }
 
@@ -374,7 +375,7 @@ func TestLeftoversAreStopped(t *testing.T) {
 	c := startConch(t, `sleep 1000 & echo $! >> pids; `+detachPrefix+`sleep 1000 & echo $! >> pids; exit 3`)
 	code, result := c.waitForExit()
 	if code != 3 || result != "code=3 lost=false killed=false guard-died=false left=2" {
-		t.Errorf("exit status %d (%s)", code, result)
+		t.Errorf("got exit code %d and result %q, want 3 and code=3 lost=false killed=false guard-died=false left=2", code, result)
 	}
 	c.waitUntilDead(c.waitForPIDs(2)...)
 }
@@ -382,24 +383,27 @@ func TestLeftoversAreStopped(t *testing.T) {
 func TestLeftoverThatEndsByItselfIsLeftAlone(t *testing.T) {
 	c := startConch(t, `(sleep 0.1; echo done > tail) & exit 3`)
 	code, result := c.waitForExit()
-	if code != 3 || !strings.Contains(result, "left=0") || c.readFile("tail") == "" {
-		t.Errorf("exit status %d (%s), tail %q", code, result, c.readFile("tail"))
+	if code != 3 || !strings.Contains(result, "left=0") {
+		t.Errorf("got exit code %d and result %q, want 3 and left=0", code, result)
+	}
+	if c.readFile("tail") == "" {
+		t.Error("the leftover process did not write its file before conch exited")
 	}
 }
 
-func TestLossWhileLeftoversRun(t *testing.T) {
+func TestLossKillsRunningLeftovers(t *testing.T) {
 	// The background process writes its PID only after CMD has exited, because it is not a leftover process before then.
 	c := startConch(t, `sh -c 'trap "" TERM; while kill -0 '$$' 2>/dev/null; do sleep 0.01; done; echo $$ >> pids; while :; do sleep 0.01; done' & exit 0`,
 		"CHILD_KILL_AFTER=50ms")
 	pids := c.waitForPIDs(1)
 	c.loseLock()
 	if code, result := c.waitForExit(); code != 0 || !strings.Contains(result, "lost=true killed=true") {
-		t.Errorf("exit status %d (%s)", code, result)
+		t.Errorf("got exit code %d and result %q, want 0 and lost=true killed=true", code, result)
 	}
 	c.waitUntilDead(pids...)
 }
 
-func TestGuardRefusesStrangers(t *testing.T) {
+func TestGuardRejectsInvalidArguments(t *testing.T) {
 	for _, args := range [][]string{{}, {"3"}, {"x", "--", "true"}, {"999", "--", "true"}, {"1", "--", "true"}} {
 		if code := Guard(args); code != 64 {
 			t.Errorf("Guard(%q) = %d, want 64", args, code)

@@ -39,12 +39,12 @@ func awaitSleeper(t *testing.T, conch int) {
 			}
 		}
 	}
-	t.Fatalf("waited %v in vain for the command", waitTimeout)
+	t.Fatalf("timed out after %v waiting until sleep runs under conch", waitTimeout)
 }
 
-// TestSignalToAllComesOnce checks that the command receives a signal only once, although stopping a service signals every
+// TestDuplicateSignalReachesCommandOnce checks that the command receives a signal only once, although stopping a service signals every
 // process, and timeout(1) signals conch twice.
-func TestSignalToAllComesOnce(t *testing.T) {
+func TestDuplicateSignalReachesCommandOnce(t *testing.T) {
 	for name, to := range map[string]func(conch, guard, command int) []int{
 		"every process": func(conch, guard, command int) []int { return []int{conch, guard, command} },
 		"conch twice":   func(conch, _, _ int) []int { return []int{conch, conch} },
@@ -56,19 +56,19 @@ func TestSignalToAllComesOnce(t *testing.T) {
 			c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
 			command := c.waitForPIDs(1)[0]
 			terminateProcesses(t, to(c.cmd.Process.Pid, c.guardPID(), command)...)
-			c.waitUntil("it was heard", func() bool { return c.readFile("heard") != "" })
+			c.waitUntil("the command has received SIGTERM", func() bool { return c.readFile("heard") != "" })
 			time.Sleep(2 * broadcastWindowAfter) // A duplicate signal would arrive within this time.
 			c.createFile("end")
 			if code, _ := c.waitForExit(); code != 7 || c.readFile("heard") != "x\n" {
-				t.Errorf("exit status %d, heard %q, want 7 and once", code, c.readFile("heard"))
+				t.Errorf("got exit code %d and the signal log %q, want 7 and one line for one SIGTERM", code, c.readFile("heard"))
 			}
 		})
 	}
 }
 
-// TestSignalToBothProcessesOfConch covers kill $(pidof conch), which signals conch and the guard but not the command. The
+// TestSignalToConchAndGuardReachesCommand covers kill $(pidof conch), which signals conch and the guard but not the command. The
 // signal must still reach the command.
-func TestSignalToBothProcessesOfConch(t *testing.T) {
+func TestSignalToConchAndGuardReachesCommand(t *testing.T) {
 	for name, script := range map[string]string{
 		"with a child":     `trap 'exit 7' TERM; sleep 1000 & wait`,
 		"without handlers": `exec sleep 1000`,
@@ -78,30 +78,30 @@ func TestSignalToBothProcessesOfConch(t *testing.T) {
 			awaitSleeper(t, c.cmd.Process.Pid)
 			terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
 			if code, _ := c.waitForExit(); code != 7 && code != 143 {
-				t.Errorf("exit status %d", code)
+				t.Errorf("the exit code after SIGTERM is %d, want 7 or 143", code)
 			}
 		})
 	}
-	t.Run("nothing shows", func(t *testing.T) {
+	t.Run("handler without children", func(t *testing.T) {
 		t.Setenv("INVOCATION_ID", "") // This restores the variable when the test ends.
 		os.Unsetenv("INVOCATION_ID")
 		c := startConch(t, countSIGTERMScript)
 		c.waitForPIDs(1)
 		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
-		c.waitUntil("it was heard", func() bool { return c.readFile("heard") != "" })
+		c.waitUntil("the command has received SIGTERM", func() bool { return c.readFile("heard") != "" })
 		c.createFile("end")
 		c.waitForExit()
 	})
-	t.Run("nothing shows in a service", func(t *testing.T) {
+	t.Run("handler without children in a service", func(t *testing.T) {
 		c := startConch(t, countSIGTERMScript, "INVOCATION_ID=1")
 		c.waitForPIDs(1)
 		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
 		time.Sleep(broadcastWindowBefore + 2*broadcastWindowAfter)
 		terminateProcesses(t, c.cmd.Process.Pid, c.guardPID())
-		c.waitUntil("it was heard when it came again", func() bool { return c.readFile("heard") != "" })
+		c.waitUntil("the command has received the repeated SIGTERM", func() bool { return c.readFile("heard") != "" })
 		c.createFile("end")
 		if code, _ := c.waitForExit(); code != 7 {
-			t.Errorf("exit status %d, want 7", code)
+			t.Errorf("the exit code is %d, want 7", code)
 		}
 	})
 	t.Run("at a terminal", func(t *testing.T) {
@@ -113,7 +113,7 @@ func TestSignalToBothProcessesOfConch(t *testing.T) {
 		}
 		s.waitForText("result: code=7")
 		if n := strings.Count(s.output(), "cleaned up"); n != 1 {
-			t.Errorf("cleaned up %d times", n)
+			t.Errorf("the SIGTERM handler ran %d times, want 1", n)
 		}
 	})
 }

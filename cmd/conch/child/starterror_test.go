@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestReasonsNotToStart checks that a command that cannot be started is reported with the cause and the remedy.
-func TestReasonsNotToStart(t *testing.T) {
+// TestStartErrorNamesCauseAndRemedy checks that a command that cannot be started is reported with the cause and the remedy.
+func TestStartErrorNamesCauseAndRemedy(t *testing.T) {
 	t.Chdir(t.TempDir())
 	elf, err := os.ReadFile("/proc/self/exe")
 	if err != nil {
@@ -53,25 +53,32 @@ func TestReasonsNotToStart(t *testing.T) {
 			_, err = Run(Spec{Path: path, Args: []string{tt.command}, Env: os.Environ()})
 		}
 		start, ok := err.(*StartError)
-		if !ok || start.ExitCode() != tt.code || !strings.Contains(err.Error(), tt.says) {
-			t.Errorf("%q: %v, want status %d and %q", tt.command, err, tt.code, tt.says)
+		if !ok {
+			t.Errorf("starting %q returned %v, want a *StartError", tt.command, err)
+			continue
+		}
+		if got := start.ExitCode(); got != tt.code {
+			t.Errorf("starting %q: the exit code of %q is %d, want %d", tt.command, err, got, tt.code)
+		}
+		if !strings.Contains(err.Error(), tt.says) {
+			t.Errorf("starting %q: the error is %q, want it to contain %q", tt.command, err, tt.says)
 		}
 	}
 }
 
-// TestTooManyProcesses checks that a fork that fails because of the process limit is not treated as a transient error.
-func TestTooManyProcesses(t *testing.T) {
+// TestProcessLimitIsPermanentStartError checks that a fork that fails because of the process limit is not treated as a transient error.
+func TestProcessLimitIsPermanentStartError(t *testing.T) {
 	err := &StartError{Path: "/bin/true", Err: syscall.EAGAIN}
 	if !strings.Contains(err.Error(), "ulimit -u") || err.ExitCode() != 126 {
-		t.Errorf("%v, status %d", err, err.ExitCode())
+		t.Errorf("the error is %q with exit code %d, want a mention of ulimit -u and 126", err, err.ExitCode())
 	}
 }
 
-// TestLookupWithoutPath checks that the system directories are searched if PATH is unset, as in execvp(3).
-func TestLookupWithoutPath(t *testing.T) {
+// TestLookupUsesSystemDirectoriesWithoutPath checks that the system directories are searched if PATH is unset, as in execvp(3).
+func TestLookupUsesSystemDirectoriesWithoutPath(t *testing.T) {
 	t.Setenv("PATH", "") // This restores the variable when the test ends.
 	os.Unsetenv("PATH")
 	if path, err := Lookup("true"); err != nil || filepath.Base(path) != "true" {
-		t.Errorf("%s, %v", path, err)
+		t.Errorf("Lookup(true) without PATH = %q, %v, want a path that ends in true and no error", path, err)
 	}
 }

@@ -19,21 +19,21 @@ import (
 	"github.com/conch-lock/conch/internal/testing/testenv"
 )
 
-// TestKilledBeforeTheNextOneBegins checks that SIGKILL is sent before KillAfter has elapsed if the cell would grant the
+// TestCommandIsKilledBeforeNextHolderStarts checks that SIGKILL is sent before KillAfter has elapsed if the cell would grant the
 // lock to the next holder earlier.
-func TestKilledBeforeTheNextOneBegins(t *testing.T) {
+func TestCommandIsKilledBeforeNextHolderStarts(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_GRACE=50ms")
 	pids := c.waitForPIDs(1)
 	c.loseLock()
 	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true killed=true") {
-		t.Errorf("result %s", result)
+		t.Errorf("the result is %q, want lost=true killed=true", result)
 	}
 	c.waitUntilDead(pids...)
 }
 
-// TestKilledAtOnceAfterAStandstill checks that the time for SIGKILL counts from the deadline. A guard that was paused
+// TestKillTimeCountsFromDeadlineAfterPause checks that the time for SIGKILL counts from the deadline. A guard that was paused
 // beyond that time must not give the command another full KillAfter.
-func TestKilledAtOnceAfterAStandstill(t *testing.T) {
+func TestKillTimeCountsFromDeadlineAfterPause(t *testing.T) {
 	c := startConch(t, `trap '' TERM; echo $$ >> pids; while :; do sleep 0.01; done`, "CHILD_ROLLING=2s", "CHILD_GRACE=50ms")
 	pids := c.waitForPIDs(1)
 	guard := c.guardPID()
@@ -43,7 +43,7 @@ func TestKilledAtOnceAfterAStandstill(t *testing.T) {
 	}
 	time.Sleep(2100 * time.Millisecond) // The deadline has to pass, and there is no event to wait for.
 	if !isAlive(pids[0]) {
-		t.Fatal("the command has ended while conch and its guard stood still")
+		t.Fatal("the command exited while conch and its guard were stopped")
 	}
 	if err := unix.Kill(guard, unix.SIGCONT); err != nil {
 		t.Fatal(err)
@@ -59,53 +59,59 @@ func TestLeftoversAreWaitedFor(t *testing.T) {
 	pids := c.waitForPIDs(1)
 	time.Sleep(LeftoverGrace + 100*time.Millisecond) // longer than the usual grace period for leftover processes
 	if !isAlive(pids[0]) {
-		t.Error("the leftover did not get its time")
+		t.Error("the leftover process ended after the usual grace period, want conch to wait for it")
 	}
 	c.createFile("end")
-	if code, result := c.waitForExit(); code != 3 || !strings.Contains(result, "left=0") || c.readFile("tail") == "" {
-		t.Errorf("exit status %d (%s), tail %q", code, result, c.readFile("tail"))
+	if code, result := c.waitForExit(); code != 3 || !strings.Contains(result, "left=0") {
+		t.Errorf("got exit code %d and result %q, want 3 and left=0", code, result)
+	}
+	if c.readFile("tail") == "" {
+		t.Error("the leftover process did not write its file before conch exited")
 	}
 }
 
-// TestWaitForLeftoversEnds checks that the wait for leftover processes ends in the same ways as the command: when the lock
+// TestLossOrSignalEndsWaitForLeftovers checks that the wait for leftover processes ends in the same ways as the command: when the lock
 // is lost, or on a signal.
-func TestWaitForLeftoversEnds(t *testing.T) {
+func TestLossOrSignalEndsWaitForLeftovers(t *testing.T) {
 	daemon := detachPrefix + `sh -c 'echo $$ >> pids; exec sleep 1000' & exit 0`
 	c := startConch(t, daemon, "CHILD_LEFTOVERS=wait")
 	pids := c.waitForPIDs(1)
 	c.loseLock()
 	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") {
-		t.Errorf("result %s", result)
+		t.Errorf("the result is %q, want lost=true", result)
 	}
 	c.waitUntilDead(pids...)
 
 	c = startConch(t, daemon, "CHILD_LEFTOVERS=wait")
 	pids = c.waitForPIDs(1)
-	c.waitUntil("only the leftover is left", func() bool {
+	c.waitUntil("the leftover process is the guard's only child", func() bool {
 		return !slices.ContainsFunc(processesByParent()[c.guardPID()], func(p proc) bool { return p.pid != pids[0] })
 	})
 	c.sendSignal(unix.SIGTERM)
 	if code, _ := c.waitForExit(); code != 143 && code != 0 { // The code is 0 if conch had not yet noticed that the command had exited.
-		t.Errorf("exit status %d, want 143", code)
+		t.Errorf("the exit code after SIGTERM is %d, want 143 or 0", code)
 	}
 	c.waitUntilDead(pids...)
 }
 
-func TestLeftoversAreLeft(t *testing.T) {
+func TestLeftoversAreLeftRunning(t *testing.T) {
 	c := startConch(t, detachPrefix+
 		`sh -c 'echo $$ >> pids; exec sleep 1000' >/dev/null 2>&1 & while [ ! -s pids ]; do sleep 0.01; done; exit 3`,
 		"CHILD_LEFTOVERS=leave")
 	code, result := c.waitForExit()
 	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
-	if code != 3 || !strings.Contains(result, "killed=false guard-died=false left=0") || !isAlive(pid) {
-		t.Errorf("exit status %d (%s), the leftover lives: %t", code, result, isAlive(pid))
+	if code != 3 || !strings.Contains(result, "killed=false guard-died=false left=0") {
+		t.Errorf("got exit code %d and result %q, want 3 and killed=false guard-died=false left=0", code, result)
+	}
+	if !isAlive(pid) {
+		t.Error("the leftover process has exited, want it left running")
 	}
 }
 
-// TestLossEndsWhatWouldBeLeft checks that losing the lock also kills the processes that would be left running after a
+// TestLossKillsLeftoversDespiteLeaveOption checks that losing the lock also kills the processes that would be left running after a
 // normal exit.
-func TestLossEndsWhatWouldBeLeft(t *testing.T) {
+func TestLossKillsLeftoversDespiteLeaveOption(t *testing.T) {
 	c := startConch(t, detachPrefix+`sleep 1000 & echo $! >> pids; echo $$ >> pids; wait`, "CHILD_LEFTOVERS=leave")
 	pids := c.waitForPIDs(2)
 	c.loseLock()
@@ -113,9 +119,9 @@ func TestLossEndsWhatWouldBeLeft(t *testing.T) {
 	c.waitUntilDead(pids...)
 }
 
-// TestDeathIsPassedOn checks that conch dies from a signal only if that signal was sent to conch and terminated the
+// TestConchDiesOnlyFromForwardedSignal checks that conch dies from a signal only if that signal was sent to conch and terminated the
 // command.
-func TestDeathIsPassedOn(t *testing.T) {
+func TestConchDiesOnlyFromForwardedSignal(t *testing.T) {
 	for _, tt := range []struct {
 		name, script string
 		send         unix.Signal
@@ -126,9 +132,9 @@ func TestDeathIsPassedOn(t *testing.T) {
 		{"SIGQUIT", `echo $$ >> pids; exec sleep 1000`, unix.SIGQUIT, unix.SIGQUIT, 131},
 		{"SIGTERM", `echo $$ >> pids; exec sleep 1000`, unix.SIGTERM, unix.SIGTERM, 143},
 		{"after cleaning up", `trap 'exit 130' INT; echo $$ >> pids; while :; do sleep 0.01; done`, unix.SIGINT, unix.SIGINT, 130},
-		{"with another status", `trap 'exit 4' INT; echo $$ >> pids; while :; do sleep 0.01; done`, unix.SIGINT, 0, 4},
-		{"its own doing", `kill -TERM $$`, 0, 0, 143},
-		{"a chosen status", `exit 130`, 0, 0, 130},
+		{"handler with another exit code", `trap 'exit 4' INT; echo $$ >> pids; while :; do sleep 0.01; done`, unix.SIGINT, 0, 4},
+		{"command signals itself", `kill -TERM $$`, 0, 0, 143},
+		{"exit 130 without a signal", `exit 130`, 0, 0, 130},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			if Portable && tt.death == unix.SIGQUIT {
@@ -141,8 +147,14 @@ func TestDeathIsPassedOn(t *testing.T) {
 			}
 			code, _ := c.waitForExit()
 			status := c.cmd.ProcessState.Sys().(syscall.WaitStatus)
-			if died := status.Signaled(); code != tt.code || died != (tt.death != 0) || status.CoreDump() {
-				t.Errorf("exit status %d, by a signal %t, core dumped %t", code, died, status.CoreDump())
+			if code != tt.code {
+				t.Errorf("the exit code is %d, want %d", code, tt.code)
+			}
+			if died := status.Signaled(); died != (tt.death != 0) {
+				t.Errorf("conch died from a signal: %t, want %t", died, tt.death != 0)
+			}
+			if status.CoreDump() {
+				t.Error("conch dumped core, want no core dump")
 			}
 		})
 	}
@@ -185,9 +197,9 @@ func rootProgram(t *testing.T) (dir string) {
 	return dir
 }
 
-// TestNamesWhatItMayNotSignal checks that a process that conch may not signal is reported with its user when the lock is
+// TestReportsProcessItMayNotSignal checks that a process that conch may not signal is reported with its user when the lock is
 // lost, and is not counted as killed. The process runs until the test kills it.
-func TestNamesWhatItMayNotSignal(t *testing.T) {
+func TestReportsProcessItMayNotSignal(t *testing.T) {
 	dir := rootProgram(t)
 	asRoot := `./root -e '$) = 0; $( = 0; $< = 0; $> = 0; $ENV{PATH} = "/bin:/usr/bin"; open(F, ">>pids"); print F "$$\n"; close(F); exec "/bin/sleep", "1000"'`
 	for name, script := range map[string]string{"the command": "exec " + asRoot, "a child of it": asRoot + "; exit 0"} {
@@ -213,37 +225,38 @@ func TestNamesWhatItMayNotSignal(t *testing.T) {
 			}()
 			pid := c.waitForPIDs(1)[0]
 			defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
-			c.waitUntil("it is root's", func() bool {
+			c.waitUntil("sleep runs as root", func() bool {
 				p, ok := readProc(pid)
 				return ok && p.name == "sleep" && p.user() == "root"
 			})
 			c.sendSignal(unix.SIGTERM)
-			c.waitUntil("it is named as one that holds the lock", func() bool {
+			c.waitUntil("conch reports the process as unstoppable with lost=false", func() bool {
 				return strings.Contains(c.readFile("stderr"),
 					"unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=false\n")
 			})
 			lostWrite.Close()
-			c.waitUntil("it is named", func() bool {
+			c.waitUntil("conch reports the process as unstoppable with lost=true", func() bool {
 				return strings.Contains(c.readFile("stderr"),
 					"unstoppable: "+itoa(pid)+" (sleep) of user root: no permission to signal it, lost=true\n")
 			})
 			time.Sleep(500 * time.Millisecond) // long enough for SIGKILL to be sent and for the guard to be killed
 			if !isAlive(pid) || !isAlive(c.cmd.Process.Pid) {
-				t.Errorf("it lives %t, and conch, which waits for it, %t", isAlive(pid), isAlive(c.cmd.Process.Pid))
+				t.Errorf("the unstoppable process is alive: %t, conch is alive: %t, want both alive",
+					isAlive(pid), isAlive(c.cmd.Process.Pid))
 			}
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 				t.Fatal(err)
 			}
 			_, result := c.waitForExit()
 			if !strings.Contains(result, "lost=true") || strings.Count(c.readFile("stderr"), "unstoppable") != 2 {
-				t.Errorf("result %s in\n%s", result, c.readFile("stderr"))
+				t.Errorf("the result is %q, want lost=true and 2 \"unstoppable\" reports in stderr:\n%s", result, c.readFile("stderr"))
 			}
 		})
 	}
 }
 
-// TestNamesACommandThatIsHidden checks that the command is reported even if /proc hides other users' processes.
-func TestNamesACommandThatIsHidden(t *testing.T) {
+// TestReportsCommandHiddenInProc checks that the command is reported even if /proc hides other users' processes.
+func TestReportsCommandHiddenInProc(t *testing.T) {
 	dir := rootProgram(t)
 	if out, err := exec.Command("unshare", "-m", "mount", "-t", "proc", "-o", "hidepid=2", "proc", "/proc").CombinedOutput(); err != nil {
 		t.Skipf("/proc cannot be mounted here: %v: %s", err, out)
@@ -270,19 +283,19 @@ func TestNamesACommandThatIsHidden(t *testing.T) {
 	pid := c.waitForPIDs(1)[0]
 	defer func() { _ = unix.Kill(pid, unix.SIGKILL) }()
 	lostWrite.Close()
-	c.waitUntil("it is named", func() bool {
+	c.waitUntil("conch reports the hidden command as unstoppable", func() bool {
 		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(pid)+" (root): no permission to signal it, lost=true\n")
 	})
 	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	if _, result := c.waitForExit(); !strings.Contains(result, "lost=true") {
-		t.Errorf("result %s in\n%s", result, c.readFile("stderr"))
+		t.Errorf("the result is %q, want lost=true; stderr:\n%s", result, c.readFile("stderr"))
 	}
 }
 
-// TestNamesTheWorkOfADaemon checks that a process that a daemon runs on behalf of the command is reported and waited for.
-func TestNamesTheWorkOfADaemon(t *testing.T) {
+// TestReportsProcessStartedByDaemon checks that a process that a daemon runs on behalf of the command is reported and waited for.
+func TestReportsProcessStartedByDaemon(t *testing.T) {
 	requireNative(t, "cannot read the environment of other processes")
 	mark := itoa(os.Getpid()) + "-" + t.Name()
 	c := startConch(t, `echo $$ >> pids; exec sleep 1000`, "CHILD_MARK="+mark)
@@ -293,42 +306,54 @@ func TestNamesTheWorkOfADaemon(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.loseLock()
-	c.waitUntil("it is named", func() bool {
+	c.waitUntil("conch reports the daemon's process as unstoppable", func() bool {
 		return strings.Contains(c.readFile("stderr"), "unstoppable: "+itoa(work.Process.Pid)+" (sleep)") &&
 			strings.Contains(c.readFile("stderr"), "it was started by a daemon")
 	})
 	if !isAlive(c.cmd.Process.Pid) {
-		t.Error("conch did not wait for it")
+		t.Error("conch exited while the daemon's process was still running")
 	}
 	_ = work.Process.Kill()
 	_ = work.Wait()
 	c.waitForExit()
 }
 
-// TestWarner checks that the warning about a process is repeated at growing intervals, and that a new process is reported
-// immediately.
-func TestWarner(t *testing.T) {
+// TestWarningsRepeatAtGrowingIntervals checks that the warning about a process is repeated at growing intervals, and that a new
+// process is reported immediately.
+func TestWarningsRepeatAtGrowingIntervals(t *testing.T) {
 	one, other := Process{PID: 1}, Process{PID: 2}
 	w := warningThrottle{}
-	if w.shouldWarn(nil) || !w.shouldWarn([]Process{one}) || w.shouldWarn([]Process{one}) ||
-		!w.shouldWarn([]Process{one, other}) || w.shouldWarn([]Process{other}) {
-		t.Error("not named at once, or again at once")
+	if w.shouldWarn(nil) {
+		t.Error("shouldWarn without processes = true, want false")
+	}
+	if !w.shouldWarn([]Process{one}) {
+		t.Error("shouldWarn for the first process = false, want true")
+	}
+	if w.shouldWarn([]Process{one}) {
+		t.Error("shouldWarn for the first process again = true, want false")
+	}
+	if !w.shouldWarn([]Process{one, other}) {
+		t.Error("shouldWarn with a new second process = false, want true")
+	}
+	if w.shouldWarn([]Process{other}) {
+		t.Error("shouldWarn for the second process again = true, want false")
 	}
 	w.next = time.Now()
-	if pause := w.pause; !w.shouldWarn([]Process{one}) || w.pause <= pause {
-		t.Error("not named again after the pause, or the pause does not grow")
+	pause := w.pause
+	if warned := w.shouldWarn([]Process{one}); !warned || w.pause <= pause {
+		t.Errorf("after the pause, shouldWarn = %t and the next pause is %v, want true and more than %v", warned, w.pause, pause)
 	}
 }
 
-// TestHearsOfTheEndOfItsStarter checks that conch without a command notices when its parent process exits.
-func TestHearsOfTheEndOfItsStarter(t *testing.T) {
+// TestNoticesParentExit checks that conch without a command notices when its parent process exits.
+func TestNoticesParentExit(t *testing.T) {
 	for name, tt := range map[string]struct {
 		script string
 		hears  bool
 	}{
-		"it ends":                    {`"$0" & while [ ! -e go ]; do sleep 0.01; done`, true},
-		"it was gone from the start": {`"$0" &`, true},
-		"under nohup":                {`trap "" HUP; "$0" & while [ ! -e go ]; do sleep 0.01; done`, false},
+		"parent exits":         {`"$0" & while [ ! -e go ]; do sleep 0.01; done`, true},
+		"parent exits at once": {`"$0" &`, true},
+		"under nohup":          {`trap "" HUP; "$0" & while [ ! -e go ]; do sleep 0.01; done`, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			exe, err := os.Executable()
@@ -342,11 +367,11 @@ func TestHearsOfTheEndOfItsStarter(t *testing.T) {
 			if err := starter.Start(); err != nil {
 				t.Fatal(err)
 			}
-			c.waitUntil("it listens", func() bool { return c.readFile("listens") != "" })
+			c.waitUntil("conch listens for signals", func() bool { return c.readFile("listens") != "" })
 			if strings.Contains(tt.script, "go") {
 				time.Sleep(parentPollInterval + 100*time.Millisecond) // During this time conch polls, and finds its parent alive.
 				if said := c.readFile("heard"); said != "" {
-					t.Errorf("heard %s while the starter is there", said)
+					t.Errorf("conch stopped waiting with %q while its parent was still running", said)
 				}
 				c.createFile("go")
 			}
@@ -355,9 +380,9 @@ func TestHearsOfTheEndOfItsStarter(t *testing.T) {
 				time.Sleep(parentPollInterval + 100*time.Millisecond)
 				c.createFile("end")
 			}
-			c.waitUntil("it has ended", func() bool { return c.readFile("heard") != "" })
+			c.waitUntil("conch has stopped waiting for a signal", func() bool { return c.readFile("heard") != "" })
 			if got, want := c.readFile("heard"), map[bool]string{true: "hangup", false: "nothing"}[tt.hears]; got != want {
-				t.Errorf("heard %s, want %s", got, want)
+				t.Errorf("after its parent exited, conch received %q, want %q", got, want)
 			}
 		})
 	}

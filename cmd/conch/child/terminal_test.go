@@ -91,7 +91,7 @@ func (s *terminalProcess) waitForText(text string) {
 	s.t.Helper()
 	for end := time.Now().Add(waitTimeout); !strings.Contains(s.output(), text); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.t.Fatalf("waited %v in vain for %q on the terminal:\n%s", waitTimeout, text, s.output())
+			s.t.Fatalf("timed out after %v waiting for %q on the terminal, which shows:\n%s", waitTimeout, text, s.output())
 		}
 	}
 }
@@ -140,8 +140,8 @@ func TestTerminalIsHandedOverOnDemand(t *testing.T) {
 	s.waitForText("then <two>")
 }
 
-// TestInterruptKeyInAScript checks that Ctrl-C reaches conch and is forwarded if the command does not have the terminal.
-func TestInterruptKeyInAScript(t *testing.T) {
+// TestInterruptKeyIsForwardedInAScript checks that Ctrl-C reaches conch and is forwarded if the command does not have the terminal.
+func TestInterruptKeyIsForwardedInAScript(t *testing.T) {
 	s := startOnTerminal(t, "/bin/sh",
 		"-c", `trap : INT; "$CONCH" sh -c 'trap "exit 9" INT; echo ready; while :; do sleep 0.01; done'; echo "status $?"`)
 	s.waitForText("ready")
@@ -149,8 +149,8 @@ func TestInterruptKeyInAScript(t *testing.T) {
 	s.waitForText("status 9")
 }
 
-// TestStopKey checks that Ctrl-Z stops the job from the shell's point of view, and that fg resumes the job.
-func TestStopKey(t *testing.T) {
+// TestStopKeySuspendsJobUntilResumed checks that Ctrl-Z stops the job from the shell's point of view, and that fg resumes the job.
+func TestStopKeySuspendsJobUntilResumed(t *testing.T) {
 	bash, err := exec.LookPath("bash")
 	if err != nil {
 		t.Skip("no bash here")
@@ -171,9 +171,9 @@ func TestStopKey(t *testing.T) {
 	s.waitForText("result: code=0")
 }
 
-// TestStopKeyWithoutAShell checks that Ctrl-Z has no effect if conch is a session leader, because no shell could resume
+// TestStopKeyIsIgnoredWithoutAShell checks that Ctrl-Z has no effect if conch is a session leader, because no shell could resume
 // it.
-func TestStopKeyWithoutAShell(t *testing.T) {
+func TestStopKeyIsIgnoredWithoutAShell(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -192,10 +192,10 @@ func TestInterruptKeyEndsTheScript(t *testing.T) {
 		t.Skip("no bash here")
 	}
 	for name, tt := range map[string]struct{ cmd, keys, want string }{
-		"that dies of it":     {`echo ready; exec sleep 1000`, "\x03", "dead of 2"},
-		"that has asked":      {`stty -echo; echo ready; read x </dev/tty; echo go; exec sleep 1000`, "x\n\x03", "dead of 2"},
-		"that cleans up":      {`trap "exit 130" INT; echo ready; while :; do sleep 0.01; done`, "\x03", "dead of 2"},
-		"that takes it as OK": {`trap : INT; echo ready; read x </dev/tty`, "\x03x\n", "the next one"},
+		"command dies":           {`echo ready; exec sleep 1000`, "\x03", "dead of 2"},
+		"command has read input": {`stty -echo; echo ready; read x </dev/tty; echo go; exec sleep 1000`, "x\n\x03", "dead of 2"},
+		"command cleans up":      {`trap "exit 130" INT; echo ready; while :; do sleep 0.01; done`, "\x03", "dead of 2"},
+		"command handles SIGINT": {`trap : INT; echo ready; read x </dev/tty`, "\x03x\n", "the next one"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := startOnTerminal(t, "/bin/sh", "-c", `trap : INT; "$@"; echo "dead of $(($? - 128))"`, "sh",
@@ -209,15 +209,15 @@ func TestInterruptKeyEndsTheScript(t *testing.T) {
 			s.typeKeys(tt.keys)
 			s.waitForText(tt.want)
 			if tt.want != "the next one" && strings.Contains(s.output(), "the next one") {
-				t.Errorf("the script went on:\n%s", s.output())
+				t.Errorf("the script continued after Ctrl-C, want it to end:\n%s", s.output())
 			}
 		})
 	}
 }
 
-// TestTerminalBesideOtherInput checks that a command can prompt the user at the terminal even if its standard input is a
+// TestCommandReadsTerminalWithRedirectedStdin checks that a command can prompt the user at the terminal even if its standard input is a
 // file or a pipe.
-func TestTerminalBesideOtherInput(t *testing.T) {
+func TestCommandReadsTerminalWithRedirectedStdin(t *testing.T) {
 	for name, input := range map[string]string{
 		"a file": `"$CONCH" sh -c "$0" </dev/null`, "a pipe": `(sleep 0.1; echo data) | "$CONCH" sh -c "$0"`,
 	} {
@@ -231,9 +231,9 @@ func TestTerminalBesideOtherInput(t *testing.T) {
 	}
 }
 
-// TestTerminalIsShared checks that both the command and a pager that conch's output is piped into can read from the
+// TestTerminalIsSharedWithPager checks that both the command and a pager that conch's output is piped into can read from the
 // terminal.
-func TestTerminalIsShared(t *testing.T) {
+func TestTerminalIsSharedWithPager(t *testing.T) {
 	requireNative(t, "gives the terminal to only one process group")
 	s := startOnTerminal(t, "/bin/sh", "-c", `"$CONCH" sh -c 'read x </dev/tty; echo "got <$x>"; read y </dev/tty; echo "and <$y>"' |
 		sh -c 'read a; stty -echo </dev/tty; echo "$a, ready"; read x </dev/tty; echo "pager <$x>"; cat'`)
@@ -244,9 +244,9 @@ func TestTerminalIsShared(t *testing.T) {
 	s.waitForText("and <")
 }
 
-// TestSignalComesOnce checks that CMD receives a signal once, whether a key press sends it to the whole process group or
+// TestSignalAtTerminalReachesCommandOnce checks that CMD receives a signal once, whether a key press sends it to the whole process group or
 // it is sent to conch alone.
-func TestSignalComesOnce(t *testing.T) {
+func TestSignalAtTerminalReachesCommandOnce(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -267,6 +267,6 @@ func TestSignalComesOnce(t *testing.T) {
 	}
 	s.waitForText("result: code=7")
 	if strings.Contains(s.output(), "heard 3") {
-		t.Errorf("a signal came twice:\n%s", s.output())
+		t.Errorf("the command received a third SIGINT, want 2:\n%s", s.output())
 	}
 }
