@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestAccessToSessions checks that a session may be used by its owner and by identities with a sufficient permission on
+// TestSessionUseNeedsOwnershipOrPermission checks that a session may be used by its owner and by identities with a sufficient permission on
 // it. A session without an owner may release what it holds, but may acquire nothing.
-func TestAccessToSessions(t *testing.T) {
+func TestSessionUseNeedsOwnershipOrPermission(t *testing.T) {
 	var none rights.Permissions
 	own, takes, breaks := UsedSession{ID: 1}, UsedSession{ID: 1, Takes: true}, UsedSession{ID: 1, Others: rights.Break}
 	for _, x := range []struct {
@@ -19,23 +19,23 @@ func TestAccessToSessions(t *testing.T) {
 		held  *rights.Permissions
 		want  Verdict
 	}{
-		{"the owner takes something", takes, "me", &none, Allowed},
-		{"the owner ends it", breaks, "me", &none, Allowed},
-		{"another identity gives something back", own, "other", rights.All(), Foreign},
-		{"another identity ends it", breaks, "other", &none, Foreign},
-		{"an operator ends it", breaks, "other", rights.All(), Allowed},
-		{"without an owner it gives something back", own, "", &none, Allowed},
-		{"without an owner it takes something", takes, "", rights.All(), Unowned},
+		{"the owner acquires a lock", takes, "me", &none, Allowed},
+		{"the owner ends the session", breaks, "me", &none, Allowed},
+		{"another identity releases a lock", own, "other", rights.All(), Foreign},
+		{"another identity ends the session", breaks, "other", &none, Foreign},
+		{"an operator ends the session", breaks, "other", rights.All(), Allowed},
+		{"a session without an owner releases a lock", own, "", &none, Allowed},
+		{"a session without an owner acquires a lock", takes, "", rights.All(), Unowned},
 	} {
 		if got := x.s.Authorize(x.owner, "me", x.held); got != x.want {
-			t.Errorf("%s: %d, want %d", x.what, got, x.want)
+			t.Errorf("%s: Authorize = verdict %d, want %d", x.what, got, x.want)
 		}
 	}
 }
 
-// TestAccessOfTxn checks that a transaction needs the permissions and the sessions of both branches, at every nesting
+// TestTxnNeedsPermissionsOfBothBranches checks that a transaction needs the permissions and the sessions of both branches, at every nesting
 // depth.
-func TestAccessOfTxn(t *testing.T) {
+func TestTxnNeedsPermissionsOfBothBranches(t *testing.T) {
 	put := func(key string, session uint64) store.Op {
 		return store.Op{Put: &store.PutOp{Key: key, Session: session}}
 	}
@@ -45,22 +45,22 @@ func TestAccessOfTxn(t *testing.T) {
 		return rights.Need{Kind: rights.Keys, Verb: rights.Write, Names: rights.Exactly(key)}
 	}
 	if want := []rights.Need{write("a"), write("b"), write("c"), ReadPermission(store.Keys, "c", "")}; !slices.Equal(n.Rights, want) {
-		t.Errorf("it needs %v, want %v", n.Rights, want)
+		t.Errorf("the transaction needs the permissions %v, want %v", n.Rights, want)
 	}
 	if want := []UsedSession{{ID: 1, Takes: true}, {ID: 2, Takes: true}}; !slices.Equal(n.Sessions, want) {
-		t.Errorf("it needs the sessions %v, want %v", n.Sessions, want)
+		t.Errorf("the transaction needs the sessions %v, want %v", n.Sessions, want)
 	}
 }
 
-// TestAccessOfNumberedPut checks that a numbered put needs write permission for every key that it may create, and read and
-// write permission for its counter.
-func TestAccessOfNumberedPut(t *testing.T) {
+// TestNumberedPutNeedsKeyAndCounterPermissions checks that a numbered put needs write permission for every key that it may
+// create, and read and write permission for its counter.
+func TestNumberedPutNeedsKeyAndCounterPermissions(t *testing.T) {
 	n := (&Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "q", Counter: "n", Numbered: true}}}}}).Access()
 	want := []rights.Need{
 		{Kind: rights.Keys, Verb: rights.Write, Names: rights.OfKeys("q0", "q:")},
 		{Kind: rights.Keys, Verb: rights.Write, Names: rights.Exactly("n")}, ReadPermission(store.Keys, "n", ""),
 	}
 	if !slices.Equal(n.Rights, want) {
-		t.Errorf("it needs %v, want %v", n.Rights, want)
+		t.Errorf("the numbered put needs the permissions %v, want %v", n.Rights, want)
 	}
 }

@@ -45,7 +45,7 @@ func (x *recordingMachine) applyOp(asker string, op Op) Reply {
 	r := x.m.Commit().Results[0].Reply
 	x.lines = append(x.lines, logLine{entry, stateAfter(x.m)})
 	if r.Code != OK {
-		x.t.Fatalf("%+v is answered %+v", op, r)
+		x.t.Fatalf("command %+v got the reply %+v, want OK", op, r)
 	}
 	return r
 }
@@ -64,9 +64,9 @@ func (x *recordingMachine) openSession(nonce byte, owner string) sessions.ID {
 	return x.applyOp(owner, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 3_600_000, Opener: owner}).Session
 }
 
-// TestIdentitiesOfTenures checks that a tenure records the identity that opened the holder's session, even after the
+// TestTenuresRecordTheHoldersIdentity checks that a tenure records the identity that opened the holder's session, even after the
 // session has ended and the lock's history has been dropped.
-func TestIdentitiesOfTenures(t *testing.T) {
+func TestTenuresRecordTheHoldersIdentity(t *testing.T) {
 	x := newRecordingMachine(t, recordedLimits)
 	x.applyOp("", &Configure{QuotaBytes: 64 << 20, KeepRevisions: 5})
 	thief, nobody := x.openSession(1, "prod/thief"), x.openSession(2, "")
@@ -79,7 +79,7 @@ func TestIdentitiesOfTenures(t *testing.T) {
 		rec, _ := x.m.Store().Get(store.Locks, string(how.Name))
 		if how.Mode == locks.Exclusive {
 			if r, err := locks.ReadRecord([]byte(rec.Value)); err != nil || r.Holders[0].Identity != "prod/thief" {
-				t.Errorf("the record of %s: %+v, %v", how.Name, r.Holders, err)
+				t.Errorf("the record of lock %s has the holders %+v, error %v, want the identity prod/thief", how.Name, r.Holders, err)
 			}
 		}
 		if how.Name == "db" {
@@ -89,7 +89,7 @@ func TestIdentitiesOfTenures(t *testing.T) {
 	x.applyOp("", &Campaign{Request: Request{thief, 4, 0}, Name: "primary", Value: []byte("one"), Labels: labels})
 	rec, _ := x.m.Store().Get(store.Elections, "primary")
 	if r, err := elections.ReadRecord([]byte(rec.Value)); err != nil || r.Leader.Identity != "prod/thief" {
-		t.Errorf("the record of the election: %+v, %v", r.Leader, err)
+		t.Errorf("the election's record has the leader %+v, error %v, want the identity prod/thief", r.Leader, err)
 	}
 	x.applyOp("", &EndSession{Session: thief, Why: locks.Closed})
 	x.applyOp("", &Acquire{Request: Request{nobody, 1, 0}, Items: []locks.Item{{Name: "other"}}})
@@ -98,7 +98,7 @@ func TestIdentitiesOfTenures(t *testing.T) {
 		x.applyOp("", &Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}})
 	}
 	if _, ok := x.m.Store().Row(tableTenure, []byte("db")); !ok {
-		t.Error("the history of the first lock is not gone")
+		t.Error("lock db has no archived tenure row, want one after its history was dropped")
 	}
 	for name, owner := range map[locks.Name]string{"db": "prod/thief", "pool": "prod/thief", "log": "prod/thief", "other": ""} {
 		for _, past := range x.m.Tenures(name) {
@@ -107,15 +107,15 @@ func TestIdentitiesOfTenures(t *testing.T) {
 			}
 		}
 		if len(x.m.Tenures(name)) == 0 {
-			t.Errorf("%s has no tenures", name)
+			t.Errorf("lock %s has no tenures, want at least one", name)
 		}
 	}
 	x.saveLog("identities")
 }
 
-// TestAuditIsShared checks that an identity that fills the audit log evicts its own events first, not an operator's events
-// or the few events of other teams.
-func TestAuditIsShared(t *testing.T) {
+// TestNoisyIdentityEvictsItsOwnAuditEvents checks that an identity that fills the audit log evicts its own events first, not an
+// operator's events or the few events of other teams.
+func TestNoisyIdentityEvictsItsOwnAuditEvents(t *testing.T) {
 	x := newRecordingMachine(t, recordedLimits)
 	x.applyOp("", &Configure{QuotaBytes: 1 << 20, KeepRevisions: 50}) // the audit log holds 20 events
 	session := x.openSession(1, "team-b/job")
@@ -144,11 +144,12 @@ func TestAuditIsShared(t *testing.T) {
 	})
 	for who, n := range map[string]int{"team-a/oncall break": 3, "team-c/cron delete": 3} {
 		if of[who] != n {
-			t.Errorf("%s: %d of %d events are left", who, of[who], n)
+			t.Errorf("the audit log has %d events of %q, want all %d", of[who], who, n)
 		}
 	}
 	if of["k8s/team-a/cron delete"] < 5 || newest != x.m.Audited() {
-		t.Errorf("%v, the newest is %d of %d", of, newest, x.m.Audited())
+		t.Errorf("the audit log has the events %v up to number %d, want at least 5 of k8s/team-a/cron, and number %d",
+			of, newest, x.m.Audited())
 	}
 	if err := x.m.Check(); err != nil {
 		t.Error(err)
@@ -156,9 +157,9 @@ func TestAuditIsShared(t *testing.T) {
 	x.saveLog("audit")
 }
 
-// TestAuditBelowLevel4 checks that the oldest audit event is evicted first below feature level 4, regardless of its
+// TestAuditEvictsOldestEventBelowLevel4 checks that the oldest audit event is evicted first below feature level 4, regardless of its
 // identity.
-func TestAuditBelowLevel4(t *testing.T) {
+func TestAuditEvictsOldestEventBelowLevel4(t *testing.T) {
 	x := newRecordingMachine(t, Limits{Audit: 10})
 	x.h.Level = 3
 	for i := range 30 {
@@ -173,7 +174,7 @@ func TestAuditBelowLevel4(t *testing.T) {
 	}
 	x.m.Audit("", note)
 	if !slices.Equal(left, []uint64{21, 22, 23, 24, 25, 26, 27, 28, 29, 30}) {
-		t.Errorf("%v", left)
+		t.Errorf("at level 3 the audit log keeps the events %v, want 21 to 30", left)
 	}
 	x.h.Level = 4 // from now on, the team with the most events loses its events first
 	for i := range 20 {
@@ -182,6 +183,6 @@ func TestAuditBelowLevel4(t *testing.T) {
 	left = nil
 	x.m.Audit("", note)
 	if !slices.Equal(left, []uint64{22, 25, 28, 44, 45, 46, 47, 48, 49, 50}) {
-		t.Errorf("%v", left)
+		t.Errorf("at level 4 the audit log keeps the events %v, want 22, 25, 28 and 44 to 50", left)
 	}
 }

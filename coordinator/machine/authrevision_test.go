@@ -18,7 +18,7 @@ func newEnforcingReplica(t *testing.T) *replica {
 		changes = append(changes, rights.Change{Item: x})
 	}
 	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: changes}); p[0].Code != OK {
-		t.Fatal(p[0].Message)
+		t.Fatalf("enabling access control was rejected: %s", p[0].Message)
 	}
 	return r
 }
@@ -35,25 +35,27 @@ func (r *replica) applyAuthorizedAt(t *testing.T, at uint64, op Op) Reply {
 	return r.m.Commit().Results[0].Reply
 }
 
-// TestJudgedBefore checks that a command has no effect if it was authorized before the latest restriction of permissions.
-func TestJudgedBefore(t *testing.T) {
+// TestCommandAuthorizedBeforeRevocationIsRejected checks that a command has no effect if it was authorized before the latest
+// restriction of permissions.
+func TestCommandAuthorizedBeforeRevocationIsRejected(t *testing.T) {
 	r := newEnforcingReplica(t)
 	old := r.m.Rights().AuthRevision()
 	if p := r.applyAuthorizedAt(t, old, openSessionOp(1, "a/x")); p.Code != OK {
-		t.Fatalf("code %d: %s", p.Code, p.Message)
+		t.Fatalf("opening a session returned code %d (%s), want OK", p.Code, p.Message)
 	}
 	restrict := &ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Grant{To: "a/", Role: "client"}, Remove: true}}}
 	if p := r.applyAuthorizedAt(t, old, restrict); p.Code != OK {
-		t.Fatalf("code %d: %s", p.Code, p.Message)
+		t.Fatalf("revoking the role returned code %d (%s), want OK", p.Code, p.Message)
 	}
 	claim := &Acquire{Request: Request{Session: 1, Sequence: 1}, Items: []locks.Item{{Name: "l"}}}
 	if p := r.applyAuthorizedAt(t, old, claim); p.Code != Outdated || r.m.Locks().Get("l") != nil {
-		t.Errorf("code %d, and the lock is %v", p.Code, r.m.Locks().Get("l"))
+		t.Errorf("an acquire authorized before the revocation returned code %d and left the lock %v, want Outdated and no lock",
+			p.Code, r.m.Locks().Get("l"))
 	}
 }
 
-// TestBlockedWaits checks that blocking an identity ends its waiting claims, but not the locks that it holds.
-func TestBlockedWaits(t *testing.T) {
+// TestBlockingEndsWaitsButKeepsHeldLocks checks that blocking an identity ends its waiting claims, but not the locks that it holds.
+func TestBlockingEndsWaitsButKeepsHeldLocks(t *testing.T) {
 	r := newEnforcingReplica(t)
 	now := r.m.Rights().AuthRevision()
 	mine := r.applyAuthorizedAt(t, now, openSessionOp(1, "a/x")).Session
@@ -64,18 +66,18 @@ func TestBlockedWaits(t *testing.T) {
 	stands := &Campaign{Request: Request{Session: mine, Sequence: 3}, Name: "e"}
 	for _, op := range []Op{held, taken, &Campaign{Request: Request{Session: other, Sequence: 2}, Name: "e"}, awaited, stands} {
 		if p := r.applyAuthorizedAt(t, now, op); p.Code != OK {
-			t.Fatalf("code %d: %s", p.Code, p.Message)
+			t.Fatalf("%T returned code %d (%s), want OK", op, p.Code, p.Message)
 		}
 	}
 	block := &ChangeRights{By: "root", Changes: []rights.Change{{Item: &rights.Identity{Name: "a/x", Blocked: true}}}}
 	if p := r.applyAuthorizedAt(t, now, block); p.Code != OK {
-		t.Fatalf("code %d: %s", p.Code, p.Message)
+		t.Fatalf("blocking the identity returned code %d (%s), want OK", p.Code, p.Message)
 	}
 	id := func(q Request) locks.ClaimID { return locks.ClaimID{Session: q.Session, Sequence: q.Sequence} }
 	if r.m.Locks().Find(id(awaited.Request)) != nil || r.m.Elections().Find(id(stands.Request)) != nil {
-		t.Error("a blocked identity still waits")
+		t.Error("a blocked identity still waits for a lock or in an election")
 	}
 	if r.m.Locks().Find(id(held.Request)) == nil || r.m.Locks().Find(id(taken.Request)) == nil {
-		t.Error("a lock that was held is gone")
+		t.Error("blocking an identity released a held lock")
 	}
 }

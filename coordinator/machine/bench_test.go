@@ -102,7 +102,7 @@ func BenchmarkClaim(b *testing.B) {
 				}
 				for _, r := range apply().Results {
 					if r.Reply.Code != OK {
-						b.Fatal(r.Reply)
+						b.Fatalf("a release got the reply %+v, want OK", r.Reply)
 					}
 				}
 			}

@@ -18,7 +18,7 @@ func TestPlatformSettingsAreStored(t *testing.T) {
 		r.reloadSnapshot(t)
 		l.m = r.m
 		if got := l.m.Directory().Find(number).AuthMode(); got != mode || l.m.MaxCellQuota() != quota {
-			t.Errorf("got mode %v and maximum %d, want %v and %d", got, l.m.MaxCellQuota(), mode, quota)
+			t.Errorf("got authentication mode %v and maximum quota %d, want %v and %d", got, l.m.MaxCellQuota(), mode, quota)
 		}
 	}
 }

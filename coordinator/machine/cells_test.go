@@ -89,7 +89,7 @@ func (l *directoryDriver) mustChange(o *ChangeCell) *CellRow {
 	l.t.Helper()
 	p := l.applyOp(o)
 	if p.Code != OK {
-		l.t.Fatalf("%+v: %d %s", o, p.Code, p.Message)
+		l.t.Fatalf("change %+v returned code %d (%s), want OK", o, p.Code, p.Message)
 	}
 	return l.m.Directory().Find(p.Number)
 }
@@ -98,8 +98,11 @@ func (l *directoryDriver) mustChange(o *ChangeCell) *CellRow {
 func (l *directoryDriver) expectRejected(o *ChangeCell, code Code, reason string) {
 	l.t.Helper()
 	was := l.m.Directory()
-	if p := l.applyOp(o); p.Code != code || !strings.Contains(p.Message, reason) || l.m.Directory() != was {
-		l.t.Errorf("%+v: %d %q; want %d with %q, and no change", o, p.Code, p.Message, code, reason)
+	if p := l.applyOp(o); p.Code != code || !strings.Contains(p.Message, reason) {
+		l.t.Errorf("change %+v returned code %d (%q), want code %d with %q", o, p.Code, p.Message, code, reason)
+	}
+	if l.m.Directory() != was {
+		l.t.Errorf("change %+v modified the directory, want no modification", o)
 	}
 }
 
@@ -120,13 +123,13 @@ func seatsOf(c *CellRow) string {
 	return fmt.Sprintf("wanted%s, leaving%s, left%s", text(c.Wanted), text(c.Leaving), text(c.Left))
 }
 
-// TestSeats checks that a seat (a cell's replica on a node) goes through the states wanted, leaving and left, and is then
-// removed. A node that is assigned to the cell again gets a new seat.
-func TestSeats(t *testing.T) {
+// TestSeatsGoFromWantedToLeavingToLeft checks that a seat (a cell's replica on a node) goes through the states wanted, leaving
+// and left, and is then removed. A node that is assigned to the cell again gets a new seat.
+func TestSeatsGoFromWantedToLeavingToLeft(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&NoteNodes{Nodes: someNodes, At: 1})
 	if d := l.m.Directory(); !reflect.DeepEqual(d, &Directory{}) {
-		t.Fatalf("without another cell, the directory has %+v", d)
+		t.Fatalf("with only the default cell, the directory is %+v, want an empty directory", d)
 	}
 	n := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 9}).Number
 	replaced := slices.Clone(someNodes)
@@ -150,19 +153,20 @@ func TestSeats(t *testing.T) {
 		{move("n1"), "wanted n1/1, leaving n4/4 n3/5 n1/6 n2/7, left"},
 	} {
 		if p := l.applyOp(step.op); p.Code != OK || seatsOf(l.m.Directory().Find(n)) != step.want {
-			t.Fatalf("after %+v: %q: %s; want %s", step.op, p.Message, seatsOf(l.m.Directory().Find(n)), step.want)
+			t.Fatalf("%+v returned code %d (%q) and left the seats %q, want OK and %q",
+				step.op, p.Code, p.Message, seatsOf(l.m.Directory().Find(n)), step.want)
 		}
 		again := New(Limits{})
 		index, term := l.m.Applied()
 		err := again.Restore(bytes.NewReader(snapshotOf(l.m)), index, term)
 		if err != nil || !bytes.Equal(again.Directory().Find(n).encoded(), l.m.Directory().Find(n).encoded()) {
-			t.Fatalf("after %+v and a restart: %v", step.op, err)
+			t.Fatalf("after %+v, restoring a snapshot failed or changed the cell's row (error: %v)", step.op, err)
 		}
 		again.Close()
 	}
 }
 
-func TestRefusedCells(t *testing.T) {
+func TestInvalidCellChangesAreRejected(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	for _, name := range []string{"", "default", "none", "Billing", "-x", "a/b", "..", strings.Repeat("x", 64)} {
@@ -182,7 +186,7 @@ func TestRefusedCells(t *testing.T) {
 	next := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	l.mustChange(&ChangeCell{Change: DeleteCell, Name: "c", Number: c.Number})
 	if l.m.Directory().Named("c") != next {
-		t.Error("a late deletion has reached the next cell of the name")
+		t.Error("a late deletion of a cell changed the newer cell of the same name")
 	}
 
 	for i := 2; i < MaxReplicas; i++ {
@@ -191,9 +195,9 @@ func TestRefusedCells(t *testing.T) {
 	l.expectRejected(&ChangeCell{Change: CreateCell, Name: "d"}, LimitReached, "node n1 has 100 cells")
 }
 
-// TestRepeatedCreation checks that a repeated command to create a cell has no effect, whether the cell still exists, was
+// TestRepeatedCellCreationHasNoEffect checks that a repeated command to create a cell has no effect, whether the cell still exists, was
 // deleted, or has a successor.
-func TestRepeatedCreation(t *testing.T) {
+func TestRepeatedCellCreationHasNoEffect(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
 	for i, meanwhile := range []func(){
@@ -202,23 +206,33 @@ func TestRepeatedCreation(t *testing.T) {
 		meanwhile()
 		was := l.m.Directory()
 		p := l.applyOp(&ChangeCell{Change: CreateCell, Name: "c", Nonce: 7})
-		if p.Code != OK || p.Number != c.Number || l.m.Directory() != was {
-			t.Errorf("step %d: cell %d, %q; want cell %d, and no change", i, p.Number, p.Message, c.Number)
+		if p.Code != OK || p.Number != c.Number {
+			t.Errorf("step %d: the repeated creation returned code %d (%q) and cell %d, want OK and cell %d",
+				i, p.Code, p.Message, p.Number, c.Number)
+		}
+		if l.m.Directory() != was {
+			t.Errorf("step %d: the repeated creation modified the directory", i)
 		}
 	}
 }
 
-// TestTokensOfAName checks that fencing tokens keep increasing when a cell is deleted and created again under the same
+// TestTokensIncreaseWhenACellIsRecreated checks that fencing tokens keep increasing when a cell is deleted and created again under the same
 // name. This must also hold for an immediate re-creation, with a clock that was set back, and after the cell's directory
 // row was dropped.
-func TestTokensOfAName(t *testing.T) {
+func TestTokensIncreaseWhenACellIsRecreated(t *testing.T) {
 	l, highest := newDirectoryDriver(t), uint64(0)
 	create := func(name string) *CellRow {
 		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: name, On: []string{"n1"}})
 		if name == "c" {
 			m, err := InitialState(Limits{}, c)
-			if err != nil || uint64(m.Token()) < highest || m.Check() != nil {
-				t.Fatalf("tokens go on at %d after %d: %v", m.Token(), highest, err)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if uint64(m.Token()) < highest {
+				t.Fatalf("the new cell's tokens continue at %d, want at least %d", m.Token(), highest)
+			}
+			if err := m.Check(); err != nil {
+				t.Fatal(err)
 			}
 			// Assume that the cell issues tokens at the maximum rate for 400 ms.
 			highest = max(uint64(m.Token())+watermarkRatePerSec*2/5, uint64(cachedTokenCeiling(true, l.millis+maxClockLagMillis-1000)))
@@ -236,14 +250,14 @@ func TestTokensOfAName(t *testing.T) {
 	}
 	d := l.m.Directory()
 	if len(d.Cells) != maxDeletedCellRows || slices.ContainsFunc(d.Cells, func(c *CellRow) bool { return c.Name == "c" }) {
-		t.Fatalf("%d rows are kept", len(d.Cells))
+		t.Fatalf("the directory keeps %d rows, want %d and none of cell c", len(d.Cells), maxDeletedCellRows)
 	}
 	create("c")
 }
 
-// TestFirstState checks that the initial state of a cell has its access control settings and its quota, is identical on
+// TestInitialStateOfACell checks that the initial state of a cell has its access control settings and its quota, is identical on
 // every node, and adopts each administrator only once.
-func TestFirstState(t *testing.T) {
+func TestInitialStateOfACell(t *testing.T) {
 	l, key := newDirectoryDriver(t), Key{ID: "first", Hash: [32]byte{1}}
 	l.applyOp(&ResetRights{ID: "root"})
 	l.applyOp(&ChangeRights{By: rights.Administrator, Changes: []rights.Change{{Item: &rights.Settings{Mode: rights.On}}}})
@@ -260,15 +274,29 @@ func TestFirstState(t *testing.T) {
 	}
 	c := newDirectoryDriver(t)
 	if err := c.m.Restore(bytes.NewReader(states[0]), 1, 1); err != nil || !bytes.Equal(states[0], states[1]) {
-		t.Fatalf("the first states differ, or cannot be loaded: %v", err)
+		t.Fatalf("two initial states of a cell differ, or cannot be loaded (error: %v)", err)
 	}
 	valid := func(k Key) bool {
 		_, ok := c.m.Rights().Identify(k.ID, k.Hash, 0)
 		return ok
 	}
-	if c.m.Rights().Mode() != rights.On || !valid(key) || c.m.Store().Settings().QuotaBytes != 5<<20 ||
-		c.m.Token() != 0 || c.m.Life() != row.Life || c.m.Level() != Newest {
-		t.Errorf("the first state has mode %v, token %d and %+v", c.m.Rights().Mode(), c.m.Token(), c.m.Store().Settings())
+	if got := c.m.Rights().Mode(); got != rights.On {
+		t.Errorf("the initial state has authentication mode %v, want %v", got, rights.On)
+	}
+	if !valid(key) {
+		t.Error("the initial state does not accept the administrator's access token")
+	}
+	if got := c.m.Store().Settings().QuotaBytes; got != 5<<20 {
+		t.Errorf("the initial state has a quota of %d bytes, want 5 MiB", got)
+	}
+	if c.m.Token() != 0 {
+		t.Errorf("the initial state has fencing token %d, want 0", c.m.Token())
+	}
+	if c.m.Life() != row.Life {
+		t.Errorf("the initial state has Life %d, want %d as in the directory row", c.m.Life(), row.Life)
+	}
+	if c.m.Level() != Newest {
+		t.Errorf("the initial state has feature level %d, want %d", c.m.Level(), Newest)
 	}
 	second, third := Key{ID: "second"}, Key{ID: "third"}
 	for _, op := range []Op{
@@ -276,14 +304,19 @@ func TestFirstState(t *testing.T) {
 	} {
 		c.applyOp(op)
 	}
-	if valid(key) || valid(second) || !valid(third) {
-		t.Error("an earlier administrator is back")
+	for _, earlier := range []Key{key, second} {
+		if valid(earlier) {
+			t.Errorf("the access token of the replaced administrator %q is still accepted", earlier.ID)
+		}
+	}
+	if !valid(third) {
+		t.Error("the access token of the newest administrator is not accepted")
 	}
 }
 
-// TestRenewedDirectory checks that a restore removes the other cells, and that an in-place recovery keeps them on their
-// nodes.
-func TestRenewedDirectory(t *testing.T) {
+// TestRestoreRemovesCellsAndRecoveryKeepsThem checks that a restore removes the other cells, and that an in-place recovery keeps
+// them on their nodes.
+func TestRestoreRemovesCellsAndRecoveryKeepsThem(t *testing.T) {
 	for _, inPlace := range []bool{false, true} {
 		l := newDirectoryDriver(t)
 		c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
@@ -294,11 +327,16 @@ func TestRenewedDirectory(t *testing.T) {
 			Nodes: []Node{{1 << 20, "n1", false}, {2 << 20, "n2", false}, {3 << 20, "n3", false}, {4 << 20, "n4", true}},
 			At:    3,
 		})
-		if got := l.m.Directory().Named("c"); (inPlace && seatsOf(got) != seatsOf(c)) || (!inPlace && got != nil) {
-			t.Errorf("in place: %v: %+v", inPlace, got)
+		got := l.m.Directory().Named("c")
+		if inPlace && seatsOf(got) != seatsOf(c) {
+			t.Errorf("after an in-place recovery the cell has the seats %q, want %q", seatsOf(got), seatsOf(c))
+		}
+		if !inPlace && got != nil {
+			t.Errorf("after a restore the directory has the cell %+v, want none", got)
 		}
 		if next := l.mustChange(&ChangeCell{Change: CreateCell, Name: "unknown"}); next.Number <= c.Number+1 || next.Above == 0 {
-			t.Errorf("a cell that the renewed directory may not know of gets number %d, and tokens above %d", next.Number, next.Above)
+			t.Errorf("the next new cell gets number %d and tokens above %d, want a number above %d and a nonzero token floor",
+				next.Number, next.Above, c.Number+1)
 		}
 	}
 }

@@ -79,7 +79,7 @@ func TestCostOfCycle(t *testing.T) {
 		size = (len(a.entry) - before) / batch
 		out := a.applyEntry(t)
 		if len(out.Results) != batch {
-			t.Fatalf("%d results", len(out.Results))
+			t.Fatalf("the entry of acquires has %d results, want %d", len(out.Results), batch)
 		}
 		a.entry = a.h.Append(a.entry[:0])
 		for i, r := range out.Results {
@@ -92,7 +92,7 @@ func TestCostOfCycle(t *testing.T) {
 		}
 		for _, r := range a.applyEntry(t).Results {
 			if r.Reply.Code != OK {
-				t.Fatal(r.Reply)
+				t.Fatalf("a release got the reply %+v, want OK", r.Reply)
 			}
 		}
 		sequence += 2
@@ -128,7 +128,7 @@ func TestCostOfHandOver(t *testing.T) {
 		a.entry = Command{Origin: 1, Request: 1, Op: &release}.Append(a.entry)
 		a.entry = Command{Origin: 1, Request: 2, Op: &acquire}.Append(a.entry)
 		if out := a.applyEntry(t); len(out.Events) != 1 || out.Events[0].Kind != ClaimGranted {
-			t.Fatalf("%+v", out.Events)
+			t.Fatalf("a hand-over produced the events %+v, want one ClaimGranted", out.Events)
 		}
 		n++
 	})
@@ -149,12 +149,12 @@ func TestCostOfKeepAlives(t *testing.T) {
 		}
 		a.entry = a.h.Append(a.entry[:0])
 		if out := a.applyEntry(t); len(out.Events) != n {
-			t.Fatalf("%d events", len(out.Events))
+			t.Fatalf("the keep-alives produced %d events, want %d", len(out.Events), n)
 		}
 	}) / n
 	cost.AtMost(t, "allocations of a keep-alive", allocs, allocsOfKeepAlive)
 	if a.m.Store().Revision() != revision {
-		t.Error("keep-alives have a revision")
+		t.Errorf("after keep-alives the revision is %d, want the unchanged %d", a.m.Store().Revision(), revision)
 	}
 }
 
@@ -175,12 +175,12 @@ func TestCostOfOpening(t *testing.T) {
 				a.entry = Command{Origin: 1, Request: 1, Op: o}.Append(a.entry)
 			}
 			if out := a.applyEntry(t); len(out.Results) != batch || out.Results[batch-1].Reply.Session == 0 {
-				t.Fatalf("%+v", out.Results)
+				t.Fatalf("opening sessions returned %+v, want %d results, the last with a session", out.Results, batch)
 			}
 		}) / batch
 		cost.AtMost(t, fmt.Sprintf("allocations of opening a session beside %d others", others), allocs, allocsOfOpening)
 		if a.m.Store().Revision() != revision {
-			t.Error("opening sessions takes revisions")
+			t.Errorf("after opening sessions the revision is %d, want the unchanged %d", a.m.Store().Revision(), revision)
 		}
 	}
 }
@@ -213,7 +213,7 @@ func TestCostOfSnapshot(t *testing.T) {
 		}
 	})
 	if pieces < 10 {
-		t.Fatalf("%d pieces", pieces)
+		t.Fatalf("the snapshot has %d chunks, want at least 10", pieces)
 	}
 	cost.AtMost(t, "allocations of a piece of a snapshot", allocs/float64(pieces), allocsOfPiece)
 }

@@ -28,7 +28,7 @@ func (l *directoryDriver) noteNodes(removed string, voters ...string) {
 	l.applyOp(&NoteNodes{Nodes: nodes, At: index})
 }
 
-func TestDrainedUntilNamed(t *testing.T) {
+func TestNodeStaysDrainedUntilNamedOrPromoted(t *testing.T) {
 	for name, tt := range map[string]struct {
 		then    func(l *directoryDriver)
 		drained bool
@@ -52,12 +52,12 @@ func TestDrainedUntilNamed(t *testing.T) {
 		l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 		tt.then(l)
 		if d := l.m.Directory(); d.IsDrained("n4") != tt.drained || d.IsDrained("n1") {
-			t.Errorf("%s: the drained nodes are %v", name, d.Drained)
+			t.Errorf("%s: the drained nodes are %v, want n4 drained = %v and n1 not drained", name, d.Drained, tt.drained)
 		}
 	}
 }
 
-func TestFormerVoters(t *testing.T) {
+func TestRecoveryRecordsFormerVoters(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	for _, step := range []struct {
@@ -88,13 +88,13 @@ func TestRecoveryKeepsAdoptions(t *testing.T) {
 	l := newDirectoryDriver(t)
 	l.applyOp(&Adopt{Number: 1, Administrator: Key{ID: "old"}})
 	if err := l.m.Renew(Renewal{Life: 1, Millis: l.millis, InPlace: true}); err != nil || l.m.Adopted() != 1 {
-		t.Errorf("%d adoptions after a recovery, want 1: %v", l.m.Adopted(), err)
+		t.Errorf("the recovery returned %v and left %d adoptions, want no error and 1", err, l.m.Adopted())
 	}
 }
 
-// TestRecoveredCellLingers checks that a cell's name cannot be reused while a node may still run a recovered replica of
-// the cell, because such a replica can commit alone.
-func TestRecoveredCellLingers(t *testing.T) {
+// TestNameIsReservedWhileARecoveredReplicaMayRun checks that a cell's name cannot be reused while a node may still run a
+// recovered replica of the cell, because such a replica can commit alone.
+func TestNameIsReservedWhileARecoveredReplicaMayRun(t *testing.T) {
 	l := newDirectoryDriver(t)
 	c := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c"})
 	l.applyOp(&NoteSeat{Number: c.Number, Stay: 2, SoleVoter: true})

@@ -55,22 +55,34 @@ func TestFirstClaimExecutesOnce(t *testing.T) {
 	first := applyOps(t, r.m, holder, waiter)
 	token := first[0].FirstClaim.Claim.Token
 	if token == 0 || first[1].FirstClaim.Claim.Position != 1 {
-		t.Fatalf("got %+v and %+v, want a grant and a waiter", first[0].FirstClaim, first[1].FirstClaim)
+		t.Fatalf("the first claims got %+v and %+v, want a grant and a waiter", first[0].FirstClaim, first[1].FirstClaim)
 	}
 	r.reloadSnapshot(t)
 	again := applyOps(t, r.m, holder, holder.FirstClaimOf(first[0].Session))
-	if again[0].Session != first[0].Session || again[0].FirstClaim.Claim.Token != token || again[1].Claim.Token != token {
-		t.Errorf("the retries got %+v and %+v, want token %d", again[0].FirstClaim, again[1], token)
+	if again[0].Session != first[0].Session {
+		t.Fatalf("the retried OpenSession returned session %d, want %d", again[0].Session, first[0].Session)
+	}
+	if got := again[0].FirstClaim.Claim.Token; got != token {
+		t.Errorf("the retried OpenSession returned token %d, want %d", got, token)
+	}
+	if got := again[1].Claim.Token; got != token {
+		t.Errorf("the first claim, retried as a separate command, returned token %d, want %d", got, token)
 	}
 	release := &Release{Request: Request{Session: first[0].Session, Sequence: 2, Acked: 1}, Name: "x", Token: token}
 	again = applyOps(t, r.m, release, holder, waiter)
-	if again[1].FirstClaim.Claim != nil || !again[2].FirstClaim.Claim.Granted || r.m.Locks().Waiting() != 0 {
-		t.Errorf("after the release, the retries got %+v and %+v", again[1].FirstClaim, again[2].FirstClaim)
+	if c := again[1].FirstClaim.Claim; c != nil {
+		t.Errorf("after the release, the former holder's retry got the claim %+v, want none", c)
+	}
+	if c := again[2].FirstClaim.Claim; !c.Granted {
+		t.Errorf("after the release, the waiter's retry got the claim %+v, want a grant", c)
+	}
+	if n := r.m.Locks().Waiting(); n != 0 {
+		t.Errorf("after the release, %d claims wait, want 0", n)
 	}
 	applyOps(t, r.m, &EndSession{Session: first[0].Session, Why: locks.Closed})
 	r.reloadSnapshot(t)
 	if p := applyOps(t, r.m, holder)[0]; p.Code != SessionNotFound || r.m.Sessions().Len() != 1 {
-		t.Errorf("after the session's end, a copy got %+v, and %d sessions are open", p, r.m.Sessions().Len())
+		t.Errorf("after the session's end, a retry got %+v and %d sessions are open, want SessionNotFound and 1", p, r.m.Sessions().Len())
 	}
 }
 
@@ -82,7 +94,7 @@ func TestForgottenNoncesOpenNoSession(t *testing.T) {
 		o := openWithLock(byte(len(ended)+1), createdMillis)
 		p := applyOps(t, r.m, o)[0]
 		if p.Code != OK {
-			t.Fatal(p.Message)
+			t.Fatalf("opening a session with a lock was rejected: %s", p.Message)
 		}
 		applyOps(t, r.m, &EndSession{Session: p.Session, Why: locks.Closed})
 		ended = append(ended, o)
@@ -120,7 +132,7 @@ func TestOpeningNeedsARecentNonce(t *testing.T) {
 		{0, InvalidArgument},
 	} {
 		if p := applyOps(t, r.m, openWithLock(byte(i+1), c.createdMillis))[0]; p.Code != c.want {
-			t.Errorf("created at %d: got code %d, want %d", c.createdMillis, p.Code, c.want)
+			t.Errorf("OpenSession with a nonce created at %d returned code %d, want %d", c.createdMillis, p.Code, c.want)
 		}
 	}
 }
@@ -135,24 +147,41 @@ func TestFirstClaimHasTheOwnerAndLabelsOfItsSession(t *testing.T) {
 		ops = append(ops, o)
 	}
 	p := applyOps(t, r.m, ops...)
-	if s := r.m.Sessions().Get(p[0].Session); s.Owner() != "ann" || s.Labels.Map()["host"] != "h" || !p[0].FirstClaim.Claim.Granted {
-		t.Errorf("got session %+v with claim %+v", s, p[0].FirstClaim)
+	s := r.m.Sessions().Get(p[0].Session)
+	if s.Owner() != "ann" {
+		t.Errorf("the session's owner is %q, want ann", s.Owner())
 	}
-	if p[1].Code != OK || p[1].FirstClaim.Resource != rights.HeldLocks || p[2].Resource != rights.OpenSessions || p[2].FirstClaim != nil {
-		t.Errorf("beyond the quotas, got %+v and %+v", p[1].FirstClaim, p[2])
+	if s.Labels.Map()["host"] != "h" {
+		t.Errorf("the session's labels are %v, want host=h", s.Labels)
 	}
-	if needs := ops[0].Access(); !needs.Takes || len(needs.Rights) != 1 || len(needs.Sessions) != 0 {
-		t.Errorf("the command needs %+v, want the permission for its lock", needs)
+	if !p[0].FirstClaim.Claim.Granted {
+		t.Errorf("the first claim is %+v, want a grant", p[0].FirstClaim.Claim)
+	}
+	if p[1].Code != OK || p[1].FirstClaim.Resource != rights.HeldLocks {
+		t.Errorf("the second session got code %d and its claim %+v, want OK and a rejection by the lock quota", p[1].Code, p[1].FirstClaim)
+	}
+	if p[2].Resource != rights.OpenSessions || p[2].FirstClaim != nil {
+		t.Errorf("the third session got %+v, want a rejection by the session quota and no claim", p[2])
+	}
+	needs := ops[0].Access()
+	if !needs.Takes {
+		t.Error("the command's Access has Takes = false, want true")
+	}
+	if len(needs.Rights) != 1 {
+		t.Errorf("the command needs the permissions %+v, want only the permission for its lock", needs.Rights)
+	}
+	if len(needs.Sessions) != 0 {
+		t.Errorf("the command needs the sessions %+v, want none", needs.Sessions)
 	}
 }
 
 func TestFirstClaimNeedsLevel5(t *testing.T) {
 	o := openWithLock(1, openingMillis)
 	if got := MinLevel(o); got != 5 {
-		t.Errorf("got level %d, want 5", got)
+		t.Errorf("MinLevel of an OpenSession with a first claim = %d, want 5", got)
 	}
 	if !DowngradeToLevel(o, 4) || string(Command{Op: o}.Append(nil)) != string(Command{Op: openSessionOp(1, "")}.Append(nil)) {
-		t.Errorf("at level 4 the command is %+v, want an ordinary one", o)
+		t.Errorf("downgrading to level 4 failed or left the command %+v, want a plain OpenSession", o)
 	}
 }
 
@@ -165,17 +194,17 @@ func TestEarlyNonceStaysRejected(t *testing.T) {
 	for n := range byte(4) { // more nonces than the table holds
 		for range 2 {
 			if p := applyAt(t, m, openingMillis, openWithLock(1+n, early)); p.Code != SessionNotFound {
-				t.Fatalf("early nonce %d: got %v, want SessionNotFound", n, p.Code)
+				t.Fatalf("OpenSession with the early nonce %d returned code %v, want SessionNotFound", n, p.Code)
 			}
 		}
 	}
 	for n := range byte(8) {
 		if p := applyAt(t, m, openingMillis+int64(n), openWithLock(10+n, openingMillis+uint64(n))); p.Code != OK {
-			t.Fatalf("early nonces have displaced the nonce of a correct clock: %v", p.Message)
+			t.Fatalf("after early nonces, a nonce from a correct clock was rejected: %v", p.Message)
 		}
 	}
 	if p := applyAt(t, m, early, openWithLock(1, early)); p.Code != SessionNotFound {
-		t.Errorf("the late copy got %v, want SessionNotFound", p.Code)
+		t.Errorf("the delayed duplicate of an early request got code %v, want SessionNotFound", p.Code)
 	}
 	if p := applyAt(t, m, early, openWithLock(9, early)); p.Code != OK {
 		t.Errorf("another nonce of the same time was rejected: %v", p.Message)

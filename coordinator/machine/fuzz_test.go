@@ -51,8 +51,12 @@ func FuzzApply(f *testing.F) {
 	f.Add(valid)
 	m.Begin()
 	err := m.Apply(1, 1, valid)
-	if out := m.Commit(); err != nil || len(out.Results) != 1 || out.Results[0].Reply.Session == 0 {
-		f.Fatalf("the valid seed opened no session: %+v, %v", out, err)
+	out := m.Commit()
+	if err != nil {
+		f.Fatalf("applying the valid seed: %v", err)
+	}
+	if len(out.Results) != 1 || out.Results[0].Reply.Session == 0 {
+		f.Fatalf("the valid seed has the results %+v, want one opened session", out.Results)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > 1<<16 {
@@ -73,11 +77,15 @@ func FuzzApply(f *testing.F) {
 			err := a.Apply(uint64(i+1), 1, e)
 			said = append(said, formatOutput(a.Commit())...)
 			if err2 := b.Apply(uint64(i+1), 1, e); (err == nil) != (err2 == nil) {
-				t.Fatal(err, err2)
+				t.Fatalf("entry %d: one replica returned %v and the other %v, want both to fail or neither", i+1, err, err2)
 			}
 			if err != nil {
-				if !errors.Is(err, ErrLevel) || (Level(e[0]) <= Newest && Level(e[0]) >= Released && !errors.Is(err, record.ErrField)) {
-					t.Fatal(err)
+				if !errors.Is(err, ErrLevel) {
+					t.Fatalf("entry %d: Apply = %v, want nil or ErrLevel", i+1, err)
+				}
+				known := Level(e[0]) <= Newest && Level(e[0]) >= Released
+				if known && !errors.Is(err, record.ErrField) {
+					t.Fatalf("entry %d of the known level %d: Apply = %v, want nil or ErrField", i+1, e[0], err)
 				}
 				b.Commit()
 				return
@@ -85,10 +93,10 @@ func FuzzApply(f *testing.F) {
 		}
 		said2 = formatOutput(b.Commit())
 		if !slices.Equal(groupByKind(said), groupByKind(said2)) {
-			t.Fatalf("one says\n%q, the other\n%q", said, said2)
+			t.Fatalf("the replicas' outputs differ. Entry by entry:\n%q\nin one batch:\n%q", said, said2)
 		}
 		if a.Store().Hash() != b.Store().Hash() {
-			t.Fatal("two states")
+			t.Fatal("two replicas have different state hashes after the same entries")
 		}
 		if err := a.Check(); err != nil {
 			t.Fatal(err)
@@ -124,7 +132,7 @@ func FuzzDecode(f *testing.F) {
 			}
 			d, err := Decode(one)
 			if err != nil || !bytes.Equal(d.Append(nil), again) {
-				t.Fatalf("%+v became %+v: %v", c, d, err)
+				t.Fatalf("encoding and decoding %+v returned %+v, %v, want the same command", c, d, err)
 			}
 		})
 	})
@@ -207,7 +215,7 @@ func FuzzRecords(f *testing.F) {
 		}
 	}
 	if _, _, err := readReply(p.append(nil, Newest)); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("decoding the valid reply seed: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		checkMemory(t, len(data), func() {
@@ -237,6 +245,6 @@ func checkMemory(t *testing.T, size int, f func()) {
 	f()
 	runtime.ReadMemStats(&after)
 	if used := after.TotalAlloc - before.TotalAlloc; used > uint64(200*size+128<<10) {
-		t.Fatalf("%d bytes of input took %d bytes of memory", size, used)
+		t.Fatalf("%d bytes of input allocated %d bytes, want at most 200 times the input plus 128 KiB", size, used)
 	}
 }

@@ -17,10 +17,10 @@ func TestRulesNumberReplacesFlags(t *testing.T) {
 	encoded := (&Header{Level: 6, Corrects: true}).Append(nil)
 	got, _, err := ReadHeader(encoded)
 	if err != nil || !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v: %v", got, want, err)
+		t.Errorf("ReadHeader = %+v, %v, want %+v", got, err, want)
 	}
 	if withFlags := want.Append(nil); !bytes.Equal(withFlags, encoded) {
-		t.Errorf("the implied flags are written: %x, want %x", withFlags, encoded)
+		t.Errorf("the header with its implied flags set is encoded as %x, want %x as without them", withFlags, encoded)
 	}
 }
 

@@ -25,7 +25,7 @@ func (a *entryApplier) holdRepeatedly(t *testing.T, from, to int, how locks.Item
 	}
 	for _, r := range a.applyEntry(t).Results {
 		if r.Reply.Claim == nil || !r.Reply.Claim.Granted {
-			t.Fatalf("%+v", r.Reply)
+			t.Fatalf("an acquire got the reply %+v, want a grant", r.Reply)
 		}
 	}
 }
@@ -50,11 +50,11 @@ func TestCostOfSharedHolders(t *testing.T) {
 			}
 			p := do(&Acquire{Request: Request{Session: 2, Sequence: 1}, Items: []locks.Item{how}})
 			if p.Claim == nil || !p.Claim.Granted {
-				t.Fatalf("%+v", p)
+				t.Fatalf("the acquire beside %d holders got the reply %+v, want a grant", others, p)
 			}
 			p = do(&Release{Request: Request{Session: 2, Sequence: 2}, Name: how.Name, Token: p.Claim.Token})
 			if p.Code != OK {
-				t.Fatalf("%+v", p)
+				t.Fatalf("the release beside %d holders got the reply %+v, want OK", others, p)
 			}
 			cost.AtMost(t, fmt.Sprintf("bytes of an acquire and release beside %d holders (%v)", others, how.Mode),
 				float64(written), bytesOfSharedHold)
@@ -62,9 +62,9 @@ func TestCostOfSharedHolders(t *testing.T) {
 	}
 }
 
-// TestHoldersGetRows checks that a lock's record contains its holders below feature level 3. From level 3 on, the holders
-// move to separate rows with the next change of the lock. A snapshot restores both formats.
-func TestHoldersGetRows(t *testing.T) {
+// TestHoldersMoveToSeparateRowsAtLevel3 checks that a lock's record contains its holders below feature level 3. From level 3 on,
+// the holders move to separate rows with the next change of the lock. A snapshot restores both formats.
+func TestHoldersMoveToSeparateRowsAtLevel3(t *testing.T) {
 	const many = 50
 	a := newEntryApplier(t, 1)
 	a.holdRepeatedly(t, 0, many, locks.Item{Name: "many", Mode: locks.Shared})
@@ -72,7 +72,7 @@ func TestHoldersGetRows(t *testing.T) {
 	check := func(rows uint64, holders int) {
 		t.Helper()
 		if n := a.m.Store().Len(store.Holders); n != rows {
-			t.Fatalf("%d rows of holders, want %d", n, rows)
+			t.Fatalf("the store has %d holder rows, want %d", n, rows)
 		}
 		all := snapshotOf(a.m)
 		index, term := a.m.Applied()
@@ -84,7 +84,7 @@ func TestHoldersGetRows(t *testing.T) {
 			t.Fatal(err)
 		}
 		if n := fresh.Locks().Get("many").Holders(); n != holders || !bytes.Equal(snapshotOf(fresh), all) {
-			t.Fatalf("%d holders after a restore, want %d; or another state", n, holders)
+			t.Fatalf("the restored lock has %d holders, want %d and an identical snapshot", n, holders)
 		}
 		a.m.Close()
 		a.m = fresh
@@ -105,7 +105,7 @@ func TestHoldersGetRows(t *testing.T) {
 	a.entry = Command{Op: &EndSession{Session: 1, Why: locks.Closed}}.Append(a.h.Append(a.entry[:0]))
 	a.applyEntry(t)
 	if n := a.m.Store().Len(store.Holders); n != 0 {
-		t.Fatalf("%d rows of holders that are gone", n)
+		t.Fatalf("after the session's end the store has %d holder rows, want 0", n)
 	}
 	if err := a.m.Check(); err != nil {
 		t.Fatal(err)

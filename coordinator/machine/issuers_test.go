@@ -6,22 +6,28 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestIssuersBelowLevel4 checks that issuers are identified only by their URLs below feature level 4, and that their
+// TestIssuersKeepTheirEncodingBelowLevel4 checks that issuers are identified only by their URLs below feature level 4, and that their
 // encoding at those levels is unchanged.
-func TestIssuersBelowLevel4(t *testing.T) {
+func TestIssuersKeepTheirEncodingBelowLevel4(t *testing.T) {
 	change := func(apart, login bool) *ChangeRights {
 		return &ChangeRights{
 			Changes: []rights.Change{{Item: &rights.Issuer{Name: "k8s", URL: "https://x", Audience: "conch", Apart: apart, Login: login}}},
 		}
 	}
 	op := change(true, false)
-	if MinLevel(op) != 4 || !DowngradeToLevel(op, 3) || MinLevel(op) != 3 {
-		t.Errorf("level %d is needed", MinLevel(op))
+	if got := MinLevel(op); got != 4 {
+		t.Errorf("MinLevel of an issuer with Apart = %d, want 4", got)
+	}
+	if !DowngradeToLevel(op, 3) {
+		t.Error("an issuer with Apart cannot be downgraded to level 3")
+	}
+	if got := MinLevel(op); got != 3 {
+		t.Errorf("MinLevel after the downgrade = %d, want 3", got)
 	}
 	if got, want := (Command{Op: op}).Append(nil), (Command{Op: change(false, false)}).Append(nil); string(got) != string(want) {
-		t.Errorf("%x, want %x", got, want)
+		t.Errorf("the downgraded command is encoded as %x, want %x", got, want)
 	}
 	if DowngradeToLevel(change(true, true), 3) {
-		t.Error("people can log in by an issuer at level 3")
+		t.Error("an issuer that allows logins was downgraded to level 3, want a rejection")
 	}
 }

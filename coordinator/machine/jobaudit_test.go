@@ -26,11 +26,15 @@ func TestJobAuditMatchesTheChange(t *testing.T) {
 		"a range":           {ActionRemove, []store.Op{{Delete: &store.DeleteOp{Key: "once/a", End: "z"}}}, false},
 	} {
 		op := &Txn{Txn: store.Txn{Success: tt.ops}, JobAudit: JobAudit{Action: tt.action}}
-		if err := op.check(); (err == nil) != tt.valid || (err != nil && !strings.Contains(fmt.Sprint(err), "job_audit:")) {
-			t.Errorf("%s: %v", name, err)
+		err := op.check()
+		if (err == nil) != tt.valid {
+			t.Errorf("%s: check = %v, want valid = %v", name, err, tt.valid)
+		}
+		if err != nil && !strings.Contains(fmt.Sprint(err), "job_audit:") {
+			t.Errorf("%s: check = %v, want an error that names job_audit", name, err)
 		}
 		if level := Needs(op.WithoutRanges().Within(1)); level != 5 {
-			t.Errorf("%s: needs level %d, want 5", name, level)
+			t.Errorf("%s: the transaction needs feature level %d, want 5", name, level)
 		}
 	}
 }

@@ -16,7 +16,7 @@ type renumberedOp struct {
 
 func (o *renumberedOp) kind() byte { return o.number }
 
-func TestKindsBeyondTheKindByte(t *testing.T) {
+func TestNewCommandKindsDecodeOnlyAtTheOpenLevel(t *testing.T) {
 	newRenumbered := func(kind byte) Op { return &renumberedOp{number: kind} }
 	for kind := int(kindReleaseHandle) + 1; kind <= 255; kind++ {
 		op := &renumberedOp{Release{Request: Request{Session: 1, Sequence: 2}, Name: "a", Token: 3, Ended: true}, byte(kind)}
@@ -24,12 +24,15 @@ func TestKindsBeyondTheKindByte(t *testing.T) {
 		encoded := want.Append(nil)[4:]
 		got, err := decodeCommand(record.NewReader(encoded), newRenumbered, openLevel)
 		if err != nil || !reflect.DeepEqual(got, want) {
-			t.Fatalf("kind %d was decoded as %+v: %v", kind, got, err)
+			t.Fatalf("kind %d was decoded as %+v, %v, want %+v", kind, got, err, want)
 		}
 		// A closed level rejects the command, and can still respond to its sender.
 		got, err = decodeCommand(record.NewReader(encoded), newRenumbered, closedLevel)
-		if err == nil || !strings.Contains(err.Error(), "is not known") || got.Origin != 4 || got.Request != 5 {
-			t.Fatalf("at level %d, kind %d was decoded as %+v: %v", closedLevel, kind, got, err)
+		if err == nil || !strings.Contains(err.Error(), "is not known") {
+			t.Fatalf("decoding kind %d at level %d returned %v, want an unknown kind error", kind, closedLevel, err)
+		}
+		if got.Origin != 4 || got.Request != 5 {
+			t.Fatalf("the rejected command of kind %d has origin %d and request %d, want 4 and 5", kind, got.Origin, got.Request)
 		}
 	}
 }

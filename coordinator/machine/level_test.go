@@ -67,8 +67,8 @@ const openLevel = closedLevel + 1
 // openTables lists the row tables that are new in the open level.
 const openTables = ""
 
-// TestClosedFields checks that the closed levels have exactly their released fields.
-func TestClosedFields(t *testing.T) {
+// TestClosedLevelsKeepTheirFields checks that the closed levels have exactly their released fields.
+func TestClosedLevelsKeepTheirFields(t *testing.T) {
 	declared := declaredConstants(t, "../../record", "Field")
 	for level, fields := range closedFields {
 		for name, number := range fields {
@@ -81,15 +81,18 @@ func TestClosedFields(t *testing.T) {
 	}
 	for name, literal := range declared {
 		number, err := strconv.ParseUint(literal, 10, 64)
-		if f := record.Field(number); err != nil || f < firstOpenField || Level(f.Level()) != openLevel {
-			t.Errorf("new field %s = %s has level %d: it must have level %d and a literal number of at least %d",
-				name, literal, f.Level(), openLevel, firstOpenField)
+		f := record.Field(number)
+		if err != nil || f < firstOpenField {
+			t.Errorf("new field %s = %s, want a literal number of at least %d", name, literal, firstOpenField)
+		}
+		if Level(f.Level()) != openLevel {
+			t.Errorf("new field %s = %s has level %d, want %d", name, literal, f.Level(), openLevel)
 		}
 	}
 }
 
-// TestClosedRules checks that entries of a closed level have a rules number that its releases know.
-func TestClosedRules(t *testing.T) {
+// TestClosedLevelsKeepTheirRulesNumber checks that entries of a closed level have a rules number that its releases know.
+func TestClosedLevelsKeepTheirRulesNumber(t *testing.T) {
 	var h Header
 	if _, err := h.read((&Header{Level: closedLevel}).Append(nil)); err != nil {
 		t.Fatal(err)
@@ -119,20 +122,26 @@ func TestNewestLevelHasAnAddition(t *testing.T) {
 	}
 }
 
-// TestClosedKinds checks that the closed levels have exactly their released kinds of commands.
-func TestClosedKinds(t *testing.T) {
+// TestClosedLevelsKeepTheirCommandKinds checks that the closed levels have exactly their released kinds of commands.
+func TestClosedLevelsKeepTheirCommandKinds(t *testing.T) {
 	kind := byte(1)
 	for level, ops := range closedKinds {
 		for _, op := range ops {
-			if reflect.TypeOf(newOp(kind)) != reflect.TypeOf(op) || kindLevel(kind) != Level(level) || MinLevel(op) != Level(level) {
-				t.Errorf("kind %d is %T of level %d; it was released as %T of level %d", kind, newOp(kind), kindLevel(kind), op, level)
+			if reflect.TypeOf(newOp(kind)) != reflect.TypeOf(op) {
+				t.Errorf("kind %d is %T, want %T as released", kind, newOp(kind), op)
+			}
+			if kindLevel(kind) != Level(level) {
+				t.Errorf("kind %d has level %d, want %d as released", kind, kindLevel(kind), level)
+			}
+			if MinLevel(op) != Level(level) {
+				t.Errorf("MinLevel(%T) = %d, want %d as released", op, MinLevel(op), level)
 			}
 			kind++
 		}
 	}
 	for ; kind < math.MaxUint8; kind++ {
 		if kindLevel(kind) <= closedLevel {
-			t.Errorf("kind %d is decoded at the closed level %d", kind, kindLevel(kind))
+			t.Errorf("kind %d is decoded at the closed level %d, whose release does not know it", kind, kindLevel(kind))
 		}
 		if op := newOp(kind); op != nil && MinLevel(op) != openLevel {
 			t.Errorf("new command %T needs level %d: it must need level %d", op, MinLevel(op), openLevel)
@@ -140,9 +149,9 @@ func TestClosedKinds(t *testing.T) {
 	}
 }
 
-// TestClosedTables checks that every row table is assigned to a level, and that a state of a closed level has rows
+// TestClosedLevelsUseOnlyReleasedTables checks that every row table is assigned to a level, and that a state of a closed level has rows
 // only in released tables.
-func TestClosedTables(t *testing.T) {
+func TestClosedLevelsUseOnlyReleasedTables(t *testing.T) {
 	var declared []byte
 	for name, literal := range declaredConstants(t, ".", "store.Table") {
 		letter, err := strconv.Unquote(literal)
@@ -173,7 +182,7 @@ func TestClosedTables(t *testing.T) {
 				for table := range byte(math.MaxUint8) {
 					if strings.IndexByte(closedTables, table) < 0 {
 						m.Store().Rows(store.Table(table), nil, func(string, string) bool {
-							t.Fatalf("seed %d, entry %d: table %q has a row at level %d", seed, i+1, table, m.Level())
+							t.Fatalf("seed %d, entry %d: the unreleased table %q has a row at level %d", seed, i+1, table, m.Level())
 							return false
 						})
 					}
@@ -217,9 +226,9 @@ func declaredConstants(t *testing.T, dir, typeName string) map[string]string {
 	return values
 }
 
-// TestBecomeLevel checks that a cell which is created from a backup begins at the level of its row, which all nodes
-// support, and that a backup of a higher level is rejected.
-func TestBecomeLevel(t *testing.T) {
+// TestCellFromBackupStartsAtTheLevelOfItsRow checks that a cell which is created from a backup begins at the level of its row,
+// which all nodes support, and that a backup of a higher level is rejected.
+func TestCellFromBackupStartsAtTheLevelOfItsRow(t *testing.T) {
 	for _, test := range []struct {
 		backup, row Level
 		rejected    bool
@@ -231,14 +240,18 @@ func TestBecomeLevel(t *testing.T) {
 		}
 		m.Commit()
 		err := m.InitFromBackup(&CellRow{Name: "c", Origin: Origin{Level: test.row, Life: 1, Began: year2027}})
-		if (err != nil) != test.rejected || (err != nil && !strings.Contains(fmt.Sprint(err), `but cell "c" was created at level`)) {
-			t.Errorf("%+v: error %v", test, err)
+		if (err != nil) != test.rejected {
+			t.Errorf("backup of level %d, cell of level %d: InitFromBackup = %v, want rejected = %v",
+				test.backup, test.row, err, test.rejected)
+		}
+		if err != nil && !strings.Contains(fmt.Sprint(err), `but cell "c" was created at level`) {
+			t.Errorf("%+v: InitFromBackup = %v, want an error that names the cell's level", test, err)
 		}
 		if err == nil {
 			loaded := New(Limits{})
 			index, term := m.Applied()
 			if err := loaded.Restore(bytes.NewReader(snapshotOf(m)), index, term); err != nil || loaded.Level() != test.row {
-				t.Errorf("%+v: the first state has level %d: %v", test, loaded.Level(), err)
+				t.Errorf("%+v: the initial state loads with level %d, error %v, want level %d", test, loaded.Level(), err, test.row)
 			}
 			loaded.Close()
 		}

@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestLargerTransactions checks that larger transactions are allowed from feature level 3 on. Below that level, every node
+// TestLargerTransactionsNeedLevel3 checks that larger transactions are allowed from feature level 3 on. Below that level, every node
 // treats them as malformed, as the first release does.
-func TestLargerTransactions(t *testing.T) {
+func TestLargerTransactionsNeedLevel3(t *testing.T) {
 	get := store.Op{Range: &store.Query{Key: "k"}}
 	deep := store.Txn{Success: []store.Op{get}}
 	for range store.FirstReleaseLimits().Depth {
@@ -27,8 +27,14 @@ func TestLargerTransactions(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			op := &Txn{Txn: txn}
-			if MinLevel(op) != 3 || DowngradeToLevel(op, Released) || !DowngradeToLevel(op, Newest) {
-				t.Errorf("it needs level %d", MinLevel(op))
+			if got := MinLevel(op); got != 3 {
+				t.Errorf("MinLevel of the transaction = %d, want 3", got)
+			}
+			if DowngradeToLevel(op, Released) {
+				t.Errorf("DowngradeToLevel(%d) = true, want false", Released)
+			}
+			if !DowngradeToLevel(op, Newest) {
+				t.Errorf("DowngradeToLevel(%d) = false, want true", Newest)
 			}
 			m := New(Limits{})
 			defer m.Close()
@@ -39,9 +45,12 @@ func TestLargerTransactions(t *testing.T) {
 					t.Fatal(err)
 				}
 				p := m.Commit().Results[0].Reply
-				if (p.Code == OK) != (level == Newest) ||
-					(level == Released && !strings.Contains(p.Message, "4") && !strings.Contains(p.Message, "128")) {
-					t.Errorf("level %d: %v %s", level, p.Code, p.Message)
+				if (p.Code == OK) != (level == Newest) {
+					t.Errorf("level %d: the transaction returned code %v (%s), want OK only at level %d", level, p.Code, p.Message, Newest)
+				}
+				namesLimit := strings.Contains(p.Message, "4") || strings.Contains(p.Message, "128")
+				if level == Released && !namesLimit {
+					t.Errorf("at level %d the rejection is %q, want it to name the limit, 4 or 128", level, p.Message)
 				}
 			}
 			if m.malformedCount != 1 {

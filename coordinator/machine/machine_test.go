@@ -42,29 +42,35 @@ func newMachine(t *testing.T) *Machine {
 	return m
 }
 
-// TestVersion checks that only an entry of an unknown feature level causes an error, and that such an entry changes
-// nothing.
-func TestVersion(t *testing.T) {
+// TestEntryOfUnknownLevelFailsWithoutEffect checks that only an entry of an unknown feature level causes an error, and that such
+// an entry changes nothing.
+func TestEntryOfUnknownLevelFailsWithoutEffect(t *testing.T) {
 	m := newMachine(t)
 	m.Begin()
 	err := m.Apply(2, 1, []byte{byte(Newest) + 1, 0})
 	m.Commit()
 	if !errors.Is(err, ErrLevel) {
-		t.Fatal(err)
+		t.Fatalf("Apply of an entry of an unknown level = %v, want ErrLevel", err)
 	}
 	if index, _ := m.Applied(); index != 1 {
-		t.Fatal(index)
+		t.Fatalf("after the rejected entry the applied index is %d, want 1", index)
 	}
 }
 
-// TestLaterFields checks that a command with fields of a higher feature level is malformed below that level, as in the
-// first release, and takes effect from that level on.
-func TestLaterFields(t *testing.T) {
+// TestFieldsAreMalformedBelowTheirLevel checks that a command with fields of a higher feature level is malformed below that
+// level, as in the first release, and takes effect from that level on.
+func TestFieldsAreMalformedBelowTheirLevel(t *testing.T) {
 	m := newMachine(t)
 	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
 	o := &Break{Name: "a", Token: 1, Reason: "x", By: "root"}
-	if p := applyOps(t, m, o); p[0].Code != InvalidArgument || m.Malformed() != 1 || m.Locks().Held("a", 1) == nil {
-		t.Fatalf("below its level: %+v, %d malformed", p[0], m.Malformed())
+	if p := applyOps(t, m, o); p[0].Code != InvalidArgument {
+		t.Fatalf("below its level the break got the reply %+v, want InvalidArgument", p[0])
+	}
+	if m.Malformed() != 1 {
+		t.Fatalf("%d commands are counted as malformed, want 1", m.Malformed())
+	}
+	if m.Locks().Held("a", 1) == nil {
+		t.Fatal("a break below its feature level released the lock")
 	}
 	m.Begin()
 	index, term := m.Applied()
@@ -73,13 +79,13 @@ func TestLaterFields(t *testing.T) {
 	}
 	m.Commit()
 	if p := applyOps(t, m, o); p[0].Code != OK || m.Locks().Held("a", 1) != nil {
-		t.Fatalf("at its level: %+v", p[0])
+		t.Fatalf("at its level the break got %+v and left the holder %v, want OK and no holder", p[0], m.Locks().Held("a", 1))
 	}
 }
 
-// TestMalformedHeader checks that an entry with a malformed header is counted, and changes nothing else, not even the
+// TestMalformedHeaderIsCountedAndIgnored checks that an entry with a malformed header is counted, and changes nothing else, not even the
 // time.
-func TestMalformedHeader(t *testing.T) {
+func TestMalformedHeaderIsCountedAndIgnored(t *testing.T) {
 	m := newMachine(t)
 	for i, header := range [][]byte{
 		{byte(Released)},
@@ -93,14 +99,20 @@ func TestMalformedHeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		m.Commit()
-		if m.Malformed() != uint64(i+1) || m.Now() != 0 || m.Sessions().Len() != 1 {
-			t.Fatalf("header %x: %d malformed, time %d, %d sessions", header, m.Malformed(), m.Now(), m.Sessions().Len())
+		if m.Malformed() != uint64(i+1) {
+			t.Fatalf("after the header %x, the malformed count is %d, want %d", header, m.Malformed(), i+1)
+		}
+		if m.Now() != 0 {
+			t.Fatalf("after the malformed header %x, the cluster time is %d, want 0", header, m.Now())
+		}
+		if m.Sessions().Len() != 1 {
+			t.Fatalf("after the malformed header %x, %d sessions are open, want 1", header, m.Sessions().Len())
 		}
 	}
 }
 
-// TestNewState checks that a snapshot of a new cell's state can be restored.
-func TestNewState(t *testing.T) {
+// TestSnapshotOfANewCellCanBeRestored checks that a snapshot of a new cell's state can be restored.
+func TestSnapshotOfANewCellCanBeRestored(t *testing.T) {
 	a, b := New(Limits{}), New(Limits{})
 	defer func() {
 		a.Close()
@@ -116,17 +128,17 @@ func TestNewState(t *testing.T) {
 			t.Fatal(err)
 		}
 		if a.Store().Hash() != b.Store().Hash() {
-			t.Fatal("two states")
+			t.Fatalf("at index %d the restored state has a different hash than the original", at)
 		}
 		if err := b.Restore(bytes.NewReader(snapshotOf(a)), at+1, at); !strings.Contains(fmt.Sprint(err), "the state is that of entry") {
-			t.Fatalf("the state of another entry: got the error %v", err)
+			t.Fatalf("Restore with the wrong index = %v, want an error that names the snapshot's entry", err)
 		}
 	}
 }
 
-// TestLargeReply checks that a reply that is too large to be stored for retries is returned once. A retry is rejected for
-// that reason, and has no effect.
-func TestLargeReply(t *testing.T) {
+// TestLargeReplyIsNotStoredForRetries checks that a reply that is too large to be stored for retries is returned once. A retry is
+// rejected for that reason, and has no effect.
+func TestLargeReplyIsNotStoredForRetries(t *testing.T) {
 	m := newMachine(t)
 	big := store.Op{Put: &store.PutOp{Key: "big", Value: make([]byte, 300<<10)}}
 	applyOps(t, m, &Txn{Txn: store.Txn{Success: []store.Op{big}}})
@@ -135,16 +147,22 @@ func TestLargeReply(t *testing.T) {
 	}}}
 	p := applyOps(t, m, o, o)
 	if p[0].Code != OK || len(p[0].Txn.Results[0].Range.Records[0].Value) != 300<<10 {
-		t.Fatal(p[0].Code)
+		t.Fatalf("the transaction returned code %d, want OK and the whole value of 300 KiB", p[0].Code)
 	}
-	if p[1].Code != SequenceTooOld || p[1].Revision != p[0].Revision || m.Store().Revision() != p[0].Revision {
-		t.Fatalf("%+v", p[1])
+	if p[1].Code != SequenceTooOld {
+		t.Fatalf("the retry returned code %d, want SequenceTooOld", p[1].Code)
+	}
+	if p[1].Revision != p[0].Revision {
+		t.Fatalf("the retry returned revision %d, want %d", p[1].Revision, p[0].Revision)
+	}
+	if m.Store().Revision() != p[0].Revision {
+		t.Fatalf("after the retry the store's revision is %d, want the unchanged %d", m.Store().Revision(), p[0].Revision)
 	}
 }
 
-// TestTransactionBudget checks that a transaction that would read or write too much is rejected for that reason, and has
+// TestTransactionOverBudgetHasNoEffect checks that a transaction that would read or write too much is rejected for that reason, and has
 // no effect. A retry gets the same response.
-func TestTransactionBudget(t *testing.T) {
+func TestTransactionOverBudgetHasNoEffect(t *testing.T) {
 	m := newMachine(t)
 	var gets []store.Op
 	for i := range 3 {
@@ -156,21 +174,26 @@ func TestTransactionBudget(t *testing.T) {
 	put := store.Op{Put: &store.PutOp{Key: "d"}}
 	o := &Txn{Request: Request{1, 1, 0}, Txn: store.Txn{Success: append([]store.Op{put}, gets...)}}
 	for _, p := range applyOps(t, m, o, o) {
-		if p.Code != LimitReached || !strings.Contains(p.Message, "at most") || !strings.Contains(p.Message, "nothing happened") {
-			t.Errorf("%v: %s", p.Code, p.Message)
+		if p.Code != LimitReached {
+			t.Errorf("the oversized transaction returned code %v, want LimitReached", p.Code)
+		}
+		for _, want := range []string{"at most", "nothing happened"} {
+			if !strings.Contains(p.Message, want) {
+				t.Errorf("the rejection is %q, want it to contain %q", p.Message, want)
+			}
 		}
 	}
 	if now := m.Store().Revision(); now != revision {
-		t.Errorf("revision %d, want %d", now, revision)
+		t.Errorf("after the rejected transaction the revision is %d, want the unchanged %d", now, revision)
 	}
 	o = &Txn{Request: Request{1, 2, 0}, Txn: store.Txn{Success: append([]store.Op{put}, gets[:2]...)}}
 	if p := applyOps(t, m, o); p[0].Code != OK || p[0].Revision != revision+1 {
-		t.Errorf("%+v", p[0])
+		t.Errorf("a transaction within the budget got the reply %+v, want OK at revision %d", p[0], revision+1)
 	}
 }
 
-// TestRememberedSize checks that minEncodedSize is no larger than the encoded size of a result, and not much smaller.
-func TestRememberedSize(t *testing.T) {
+// TestMinEncodedSizeIsACloseLowerBound checks that minEncodedSize is no larger than the encoded size of a result, and not much smaller.
+func TestMinEncodedSizeIsACloseLowerBound(t *testing.T) {
 	r := store.Record{Key: "key", Value: strings.Repeat("v", 50), Create: 2, Mod: 3, Version: 1}
 	results := []store.OpResult{
 		{Range: &store.RangeResult{Records: []store.Record{r, r}}},
@@ -181,13 +204,13 @@ func TestRememberedSize(t *testing.T) {
 	result := &store.TxnResult{Results: append(results, store.OpResult{Txn: &store.TxnResult{Results: results}})}
 	is := len((&Reply{Txn: result}).append(nil, Released))
 	if least := minEncodedSize(result); least > is || least < is*9/10 {
-		t.Errorf("at least %d bytes, and it is %d", least, is)
+		t.Errorf("minEncodedSize = %d, want 90 to 100%% of the encoded size, %d bytes", least, is)
 	}
 }
 
-// TestReleaseNeverRefused checks that a session that acknowledges no replies can release all its locks, but cannot acquire
+// TestReleaseSucceedsAtTheStoredReplyLimit checks that a session that acknowledges no replies can release all its locks, but cannot acquire
 // more.
-func TestReleaseNeverRefused(t *testing.T) {
+func TestReleaseSucceedsAtTheStoredReplyLimit(t *testing.T) {
 	m := newMachine(t)
 	q := sessions.Sequence(0)
 	next := func() Request {
@@ -197,7 +220,7 @@ func TestReleaseNeverRefused(t *testing.T) {
 	for range 3 {
 		p := applyOps(t, m, &Acquire{Request: next(), Items: []locks.Item{{Name: locks.Name(rune('a' + q))}}})
 		if p[0].Code != OK {
-			t.Fatal(p[0])
+			t.Fatalf("an acquire got the reply %+v, want OK", p[0])
 		}
 	}
 	for range sessions.MaxReplies {
@@ -216,14 +239,14 @@ func TestReleaseNeverRefused(t *testing.T) {
 		{&Release{Request: Request{1, q + 1, q - 1}, Name: "z", Token: 99}, NotHolder},
 	} {
 		if p := applyOps(t, m, x.op); p[0].Code != x.want {
-			t.Fatalf("%d: %+v, code %d is wanted", i, p[0], x.want)
+			t.Fatalf("step %d: %T got the reply %+v, want code %d", i, x.op, p[0], x.want)
 		}
 	}
 }
 
-// TestManyUnacknowledged ends many claims without a request, while the session acknowledges none of the outcomes. A
+// TestDuplicatesOfTimedOutClaimsHaveNoEffect ends many claims without a request, while the session acknowledges none of the outcomes. A
 // delayed duplicate of such a claim must have no effect.
-func TestManyUnacknowledged(t *testing.T) {
+func TestDuplicatesOfTimedOutClaimsHaveNoEffect(t *testing.T) {
 	m := newMachine(t)
 	applyOps(t, m, &Acquire{Request: Request{1, 1, 0}, Items: []locks.Item{{Name: "a"}}})
 	var ops []Op
@@ -238,16 +261,17 @@ func TestManyUnacknowledged(t *testing.T) {
 	m.Commit()
 	for _, p := range applyOps(t, m, ops...) {
 		if p.Code != WaitTimedOut {
-			t.Fatalf("%+v", p)
+			t.Fatalf("the duplicate of a timed-out claim got the reply %+v, want WaitTimedOut", p)
 		}
 	}
 	if m.Locks().Waiting() != 0 {
-		t.Fatal("a late copy waits")
+		t.Fatalf("%d delayed duplicates wait for the lock, want 0", m.Locks().Waiting())
 	}
 }
 
-// TestSessionsAfter checks that the pages list all open sessions in order, and that no session follows the largest ID.
-func TestSessionsAfter(t *testing.T) {
+// TestSessionsAfterPagesThroughOpenSessions checks that the pages list all open sessions in order, and that no session follows
+// the largest ID.
+func TestSessionsAfterPagesThroughOpenSessions(t *testing.T) {
 	a := newEntryApplier(t, 300)
 	a.entry = a.h.Append(a.entry[:0])
 	for id := sessions.ID(1); id <= 300; id += 3 {
@@ -273,6 +297,6 @@ func TestSessionsAfter(t *testing.T) {
 		t.Errorf("%d sessions are listed, want 200", len(got))
 	}
 	if l := a.m.SessionsAfter(math.MaxUint64, 7); l != nil {
-		t.Errorf("%d sessions after the last id", len(l))
+		t.Errorf("%d sessions are listed after the largest ID, want a nil list", len(l))
 	}
 }

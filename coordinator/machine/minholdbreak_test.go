@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestBreakAfterRestore checks that a break ends the minimum hold time of a holder in a backup, but not the delay that protects
-// against that holder.
-func TestBreakAfterRestore(t *testing.T) {
+// TestBreakAfterRestoreEndsMinimumHoldButNotDelay checks that a break ends the minimum hold time of a holder in a backup, but not
+// the delay that protects against that holder.
+func TestBreakAfterRestoreEndsMinimumHoldButNotDelay(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, TTL: 10_000}).Session
@@ -25,6 +25,6 @@ func TestBreakAfterRestore(t *testing.T) {
 		t.Fatalf("the break was rejected: %s", p.Message)
 	}
 	if left := m.Locks().Get("a").Delayed() - m.Now(); left != 10*sessions.Second {
-		t.Errorf("the lock stays closed for %d µs, want the TTL of its holder", left)
+		t.Errorf("the remaining lock delay is %d µs, want the holder's TTL of 10 s", left)
 	}
 }

@@ -67,7 +67,7 @@ func (r *replica) reloadSnapshot(t rapid.TB) {
 	r.m.Close()
 	r.m = fresh
 	if again := snapshotOf(fresh); !bytes.Equal(all, again) {
-		t.Fatal("the restored state writes another snapshot")
+		t.Fatal("a snapshot of the restored state differs from the snapshot that was restored")
 	}
 }
 
@@ -96,13 +96,13 @@ func TestReplicasAgree(t *testing.T) {
 				if i == 0 {
 					first = said
 				} else if !slices.Equal(first, said) {
-					rt.Fatalf("replica %d says\n%q, replica 0\n%q", i, said, first)
+					rt.Fatalf("replica %d has the output\n%q, want the output of replica 0\n%q", i, said, first)
 				}
 				if err := r.m.Check(); err != nil {
 					rt.Fatalf("replica %d: %v", i, err)
 				}
 				if r.m.Store().Hash() != replicas[0].m.Store().Hash() || r.m.Chain() != replicas[0].m.Chain() {
-					rt.Fatalf("replica %d has another state at entry %d", i, len(log))
+					rt.Fatalf("at entry %d, the state hash or hash chain of replica %d differs from replica 0", len(log), i)
 				}
 			}
 			w.learnHolders(replicas[0].m)
@@ -145,9 +145,10 @@ func applyAlone(t *rapid.T, m *Machine, op Op) Reply {
 	return m.Commit().Results[0].Reply
 }
 
-// TestExactlyOnce checks that a request that is retried at any time gets the same reply, or is rejected because the reply
-// is no longer stored. A different request with the same sequence number is rejected. Neither request changes the state.
-func TestExactlyOnce(t *testing.T) {
+// TestRetriedRequestsTakeEffectExactlyOnce checks that a request that is retried at any time gets the same reply, or is rejected
+// because the reply is no longer stored. A different request with the same sequence number is rejected. Neither request changes
+// the state.
+func TestRetriedRequestsTakeEffectExactlyOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(0)
 		m := New(limits)
@@ -193,7 +194,7 @@ func TestExactlyOnce(t *testing.T) {
 			before, token := visibleState(r.m), r.m.Token()
 			p := applyAlone(rt, r.m, again)
 			if visibleState(r.m) != before || r.m.Token() != token {
-				rt.Fatalf("%T %+v took effect again", again, again)
+				rt.Fatalf("the retry of %T %+v changed the state or the fencing token", again, again)
 			}
 			taken.checkReply(rt, r.m, again, p, w.level)
 			if err := r.m.Check(); err != nil {
@@ -221,7 +222,7 @@ func idOf(op Op) locks.ClaimID {
 func (s sequenceUses) checkReply(t *rapid.T, m *Machine, op Op, p Reply, l Level) {
 	if _, err := Decode(Command{Op: op}.Append(nil)[4:]); err != nil { // A malformed command uses no sequence number.
 		if p.Code != InvalidArgument {
-			t.Fatalf("%T %+v is malformed (%v), and was answered %s", op, op, err, formatFullReply(p))
+			t.Fatalf("the malformed (%v) command %T %+v got the reply %s, want InvalidArgument", err, op, op, formatFullReply(p))
 		}
 		return
 	}
@@ -244,8 +245,14 @@ func (s sequenceUses) checkReply(t *rapid.T, m *Machine, op Op, p Reply, l Level
 		return
 	}
 	refused := p.Code == InvalidArgument && (first.reply.Code != InvalidArgument || p.Message == sequenceReusedReply(requestOf(op)).Message)
-	if (same && !sameOutcome(first.reply, p)) || (!same && !refused && !mayCountAsRetry(first.op, op)) {
-		t.Fatalf("%T %+v was answered %s, and then %T %+v %s", first.op, first.op, formatFullReply(first.reply), op, op, formatFullReply(p))
+	if same && !sameOutcome(first.reply, p) {
+		t.Fatalf("the retry of %T %+v got the reply %s, want the outcome of the first reply, %s",
+			op, op, formatFullReply(p), formatFullReply(first.reply))
+	}
+	wantRejection := !same && !mayCountAsRetry(first.op, op)
+	if wantRejection && !refused {
+		t.Fatalf("%T %+v got the reply %s, want a rejection, because %T %+v used its sequence number (reply %s)",
+			op, op, formatFullReply(p), first.op, first.op, formatFullReply(first.reply))
 	}
 }
 
@@ -328,21 +335,29 @@ func TestCommandsRoundTrip(t *testing.T) {
 			b := c.Append(nil)
 			one, rest, err := Split(b)
 			if err != nil || len(rest) != 0 {
-				rt.Fatal(err, rest)
+				rt.Fatalf("Split of one command left the bytes %x, error %v, want no bytes and no error", rest, err)
 			}
 			d, err := Decode(one)
 			if err != nil && c.Check() == nil {
-				rt.Fatal(err)
+				rt.Fatalf("Decode of the valid command %+v failed: %v", c, err)
 			}
-			if !bytes.Equal(d.Append(nil), b) || d.Origin != c.Origin || d.Request != c.Request {
-				rt.Fatalf("%+v became %+v", c, d)
+			if !bytes.Equal(d.Append(nil), b) {
+				rt.Fatalf("the command %+v was decoded as %+v, which has a different encoding", c, d)
+			}
+			if d.Origin != c.Origin || d.Request != c.Request {
+				rt.Fatalf("the decoded command has origin %d and request %d, want %d and %d", d.Origin, d.Request, c.Origin, c.Request)
 			}
 		}
 		h := w.drawHeader()
 		got, rest, err := ReadHeader(append(h.Append(nil), 0, 7))
-		if err != nil || !bytes.Equal(rest, []byte{0, 7}) || got.Millis != h.Millis || got.Elapsed != h.Elapsed ||
-			!slices.Equal(got.Heard, h.Heard) {
-			rt.Fatalf("%+v became %+v, %v, %v", h, got, rest, err)
+		if err != nil || !bytes.Equal(rest, []byte{0, 7}) {
+			rt.Fatalf("ReadHeader of %+v left the bytes %v, error %v, want [0 7] and no error", h, rest, err)
+		}
+		if got.Millis != h.Millis || got.Elapsed != h.Elapsed {
+			rt.Fatalf("the decoded header has Millis %d and Elapsed %d, want %d and %d", got.Millis, got.Elapsed, h.Millis, h.Elapsed)
+		}
+		if !slices.Equal(got.Heard, h.Heard) {
+			rt.Fatalf("the decoded header has the keep-alives %v, want %v", got.Heard, h.Heard)
 		}
 	})
 }

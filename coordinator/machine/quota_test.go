@@ -28,7 +28,7 @@ func newQuotaReplica(t *testing.T, list ...*rights.Quota) *replica {
 func (r *replica) setQuota(t *testing.T, q *rights.Quota) {
 	t.Helper()
 	if p := applyOps(t, r.m, &ChangeRights{Near: true, Changes: []rights.Change{{Item: q}}}); p[0].Code != OK {
-		t.Fatal(p[0].Message)
+		t.Fatalf("setting the quota of %q was rejected: %s", q.Of, p[0].Message)
 	}
 }
 
@@ -51,13 +51,13 @@ func exceededQuota(p Reply) string {
 func expectQuotaResult(t *testing.T, p Reply, want string) {
 	t.Helper()
 	if got := exceededQuota(p); got != want {
-		t.Errorf("%q, want %q", got, want)
+		t.Errorf("the command's quota rejection is %q, want %q (empty if accepted)", got, want)
 	}
 }
 
-// TestQuotaOfSessions checks that a session counts against the quota of the identity that opened it, and against the quota
-// of every parent path.
-func TestQuotaOfSessions(t *testing.T) {
+// TestSessionsCountAgainstIdentityAndParentQuotas checks that a session counts against the quota of the identity that opened it,
+// and against the quota of every parent path.
+func TestSessionsCountAgainstIdentityAndParentQuotas(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
 		Of: "a/x", Limits: rights.Amounts{rights.OpenSessions: 2},
 	})
@@ -67,7 +67,7 @@ func TestQuotaOfSessions(t *testing.T) {
 		expectQuotaResult(t, p[i], want)
 	}
 	if p[7].Session != p[0].Session {
-		t.Error("a repeated opening counts again")
+		t.Errorf("the retried OpenSession returned session %d, want %d", p[7].Session, p[0].Session)
 	}
 	r.reloadSnapshot(t)
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(8, "a/z"))[0], "a/: 3 of 3 sessions")
@@ -77,14 +77,14 @@ func TestQuotaOfSessions(t *testing.T) {
 	// Lowering a quota does not end existing sessions.
 	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
 	if used := r.m.Used("a/")[rights.OpenSessions]; used != 3 {
-		t.Errorf("%d sessions", used)
+		t.Errorf("after its quota was lowered, a/ has %d sessions, want 3", used)
 	}
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(9, "a/z"))[0], "a/: 3 of 1 sessions")
 }
 
-// TestQuotaOfEverybody checks that every client is anonymous while access control is disabled, and that the quota for all
-// identities applies to it.
-func TestQuotaOfEverybody(t *testing.T) {
+// TestGlobalQuotaAppliesToAnonymousClients checks that every client is anonymous while access control is disabled, and that the
+// quota for all identities applies to it.
+func TestGlobalQuotaAppliesToAnonymousClients(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Limits: rights.Amounts{rights.OpenSessions: 3}}, &rights.Quota{
 		Of: rights.Anonymous, Limits: rights.Amounts{rights.OpenSessions: 2},
 	})
@@ -99,16 +99,16 @@ func TestQuotaOfEverybody(t *testing.T) {
 	})[0], "")
 	expectQuotaResult(t, applyOps(t, r.m, openSessionOp(1, "b/x"))[0], "")
 	if used := r.m.Used("b/"); used[rights.OpenSessions] != 1 || used[rights.HeldLocks] != 1 {
-		t.Errorf("%v", used)
+		t.Errorf("b/ uses %d sessions and %d locks, want 1 and 1", used[rights.OpenSessions], used[rights.HeldLocks])
 	}
 	if used := r.m.Used(rights.Anonymous); used[rights.OpenSessions] != 1 || used[rights.HeldLocks] != 0 {
-		t.Errorf("%v", used)
+		t.Errorf("anonymous clients use %d sessions and %d locks, want 1 and 0", used[rights.OpenSessions], used[rights.HeldLocks])
 	}
 }
 
-// TestQuotaOfClaims checks that an immediately granted claim counts against the quota of held locks, and a waiting claim
-// against the quota of waiting claims. A release is never rejected.
-func TestQuotaOfClaims(t *testing.T) {
+// TestClaimsCountAgainstLockAndWaiterQuotas checks that an immediately granted claim counts against the quota of held locks, and
+// a waiting claim against the quota of waiting claims. A release is never rejected.
+func TestClaimsCountAgainstLockAndWaiterQuotas(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.HeldLocks: 2, rights.WaitingClaims: 1}})
 	a, b := applyOps(t, r.m, openSessionOp(1, "a/x"))[0].Session, applyOps(t, r.m, openSessionOp(2, "b"))[0].Session
 	sequence := map[sessions.ID]sessions.Sequence{}
@@ -135,7 +135,7 @@ func TestQuotaOfClaims(t *testing.T) {
 	expectQuotaResult(t, ask(a, false, "2"), "a/: 1 of 1 places in queues")
 	expectQuotaResult(t, stand(a, "e"), "a/: 1 of 1 places in queues")
 	if p := ask(a, true, "2"); p.Code != Held {
-		t.Errorf("a try does not wait: %s", exceededQuota(p))
+		t.Errorf("a try-lock with a full waiter quota returned code %d (%s), want Held", p.Code, exceededQuota(p))
 	}
 	r.reloadSnapshot(t)
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
@@ -143,7 +143,7 @@ func TestQuotaOfClaims(t *testing.T) {
 	// The waiting claim is granted, although two locks are already held.
 	expectQuotaResult(t, applyOps(t, r.m, &EndSession{Session: b, Why: locks.Closed})[0], "")
 	if used := r.m.Used("a/"); used[rights.HeldLocks] != 3 || used[rights.WaitingClaims] != 0 {
-		t.Errorf("%v", used)
+		t.Errorf("a/ has %d held locks and %d waiting claims, want 3 and 0", used[rights.HeldLocks], used[rights.WaitingClaims])
 	}
 	expectQuotaResult(t, ask(a, false, "4"), "a/: 3 of 2 locks") // another waiting claim could lead to four held locks
 	sequence[a]++
@@ -153,9 +153,9 @@ func TestQuotaOfClaims(t *testing.T) {
 	expectQuotaResult(t, ask(a, false, "5"), "a/: 2 of 2 locks")
 }
 
-// TestQuotaOfKeys checks that all keys under a path count against its quota, including keys of other identities and keys
-// that are older than the quota. A command that leaves fewer or smaller keys is never rejected.
-func TestQuotaOfKeys(t *testing.T) {
+// TestKeysCountAgainstTheQuotaOfTheirPath checks that all keys under a path count against its quota, including keys of other
+// identities and keys that are older than the quota. A command that leaves fewer or smaller keys is never rejected.
+func TestKeysCountAgainstTheQuotaOfTheirPath(t *testing.T) {
 	r := newQuotaReplica(t)
 	r.m.limits.Counted = 2
 	put := func(key string, size int) store.Op {
@@ -165,17 +165,17 @@ func TestQuotaOfKeys(t *testing.T) {
 	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7), put("a/3", 7), put("a/b/4", 5), put("a2", 100)), "")
 	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.StoredKeys: 5, rights.KeyBytes: 60}})
 	if at, more := r.m.NextDue(); !more || at != r.m.Now() {
-		t.Error("the cell does not go on counting by itself")
+		t.Errorf("while keys remain to be counted, NextDue = %d, %v, want %d (now), true", at, more, r.m.Now())
 	}
 	r.reloadSnapshot(t)
 	for range 3 {
 		applyOps(t, r.m)
 	}
 	if _, more := r.m.NextDue(); more {
-		t.Error("the cell counts for ever")
+		t.Error("work is still due after 3 entries, want the keys to be counted by then")
 	}
 	if used := r.m.Used("a/"); used[rights.StoredKeys] != 4 || used[rights.KeyBytes] != 40 {
-		t.Errorf("%v", used)
+		t.Errorf("a/ uses %d keys and %d bytes, want 4 and 40", used[rights.StoredKeys], used[rights.KeyBytes])
 	}
 	expectQuotaResult(t, do(put("a/5", 0), put("a/6", 0)), "a/: 4 of 5 keys")
 	expectQuotaResult(t, do(put("a/5", 20)), "a/: 40 of 60 bytes of keys and values")
@@ -186,15 +186,15 @@ func TestQuotaOfKeys(t *testing.T) {
 	expectQuotaResult(t, do(put("a/2", 4)), "a/: 39 of 1 bytes of keys and values")
 	expectQuotaResult(t, do(store.Op{Delete: &store.DeleteOp{Key: "a/", End: "a0"}}), "")
 	if used := r.m.Used("a/"); used[rights.StoredKeys] != 0 || used[rights.KeyBytes] != 0 {
-		t.Errorf("%v", used)
+		t.Errorf("after the deletion a/ uses %d keys and %d bytes, want 0 and 0", used[rights.StoredKeys], used[rights.KeyBytes])
 	}
 	r.setQuota(t, &rights.Quota{Of: "a/", Limits: rights.Amounts{rights.OpenSessions: 1}})
 	expectQuotaResult(t, do(put("a/1", 7), put("a/2", 7)), "")
 }
 
-// TestQuotaOfEach checks that an identity that would exceed the per-identity quota is rejected, while other identities are
-// not affected.
-func TestQuotaOfEach(t *testing.T) {
+// TestPerIdentityQuotaSparesOtherIdentities checks that an identity that would exceed the per-identity quota is rejected, while
+// other identities are not affected.
+func TestPerIdentityQuotaSparesOtherIdentities(t *testing.T) {
 	r := newQuotaReplica(t, &rights.Quota{Of: rights.Everybody, Each: rights.Amounts{rights.OpenSessions: 2, rights.HeldLocks: 1}},
 		&rights.Quota{Of: "big", Limits: rights.Amounts{rights.OpenSessions: 3}})
 	p := applyOps(t, r.m, openSessionOp(1, "a"), openSessionOp(2, "a"), openSessionOp(3, "a"), openSessionOp(4, "b"),
@@ -212,8 +212,8 @@ func TestQuotaOfEach(t *testing.T) {
 	}
 }
 
-// TestFirstQuota checks that a new cell starts with a per-identity quota, and that an existing cell does not get one.
-func TestFirstQuota(t *testing.T) {
+// TestOnlyANewCellGetsTheDefaultQuota checks that a new cell starts with a per-identity quota, and that an existing cell does not get one.
+func TestOnlyANewCellGetsTheDefaultQuota(t *testing.T) {
 	for _, x := range []struct {
 		level Level
 		age   sessions.Duration
@@ -227,7 +227,8 @@ func TestFirstQuota(t *testing.T) {
 		}
 		m.Commit()
 		if got := m.Rights().ForEach("a", rights.OpenSessions) > 0; got != x.want || m.Rights().Quotas() != 0 {
-			t.Errorf("%+v: %v", x, got)
+			t.Errorf("level %d, age %d µs: has a per-identity quota = %v, with %d counted quotas, want %v and 0",
+				x.level, x.age, got, m.Rights().Quotas(), x.want)
 		}
 	}
 }

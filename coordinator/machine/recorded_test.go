@@ -30,9 +30,9 @@ var recordedLimits = Limits{
 	Store: store.Options{QuotaBytes: 40_000, KeepRevisions: 90, KeepMillis: 20_000, DropEvents: 40},
 }
 
-// TestRecorded checks that the effect of a log entry never changes. Each recorded log must produce the states that it
-// produced when it was recorded, even if the machine is restored from a snapshot along the way.
-func TestRecorded(t *testing.T) {
+// TestRecordedLogsKeepTheirEffect checks that the effect of a log entry never changes. Each recorded log must produce the
+// states that it produced when it was recorded, even if the machine is restored from a snapshot along the way.
+func TestRecordedLogsKeepTheirEffect(t *testing.T) {
 	if *recordAs != "" {
 		recordLog(t, filepath.Join(recordedDir, *recordAs+".txt"))
 	}
@@ -55,8 +55,8 @@ func replayLog(t *testing.T, name string, every int) {
 		}
 		r.m.Commit()
 		if got := stateAfter(r.m); got != line.state {
-			t.Fatalf("entry %d gives the state %s, and gave %s when it was recorded: what entries of a level do never changes. "+
-				"Let a new field of the command switch on what is new.\n%s", i+1, got, line.state, commandsOf(line.entry))
+			t.Fatalf("entry %d gives the state %s, want %s as recorded: the effect of an entry must never change. "+
+				"Enable new behaviour with a new field of the command.\n%s", i+1, got, line.state, commandsOf(line.entry))
 		}
 	}
 	if err := r.m.Check(); err != nil {
@@ -99,7 +99,7 @@ func unrecordedAdditions(t *testing.T) []string {
 // recordLog draws many logs in which every unrecorded addition takes effect, and writes the most active log.
 func recordLog(t *testing.T, name string) {
 	if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
-		t.Fatalf("%s is there, and a recorded log never changes: record under another name (%v)", name, err)
+		t.Fatalf("%s already exists, and a recorded log must not change: record under another name (Stat: %v)", name, err)
 	}
 	missing, best := unrecordedAdditions(t), drawnLog{}
 	const seeds = 200
@@ -110,7 +110,7 @@ func recordLog(t *testing.T, name string) {
 		}
 	}
 	if best.revision == 0 {
-		t.Fatalf("no drawn log has all of %q with success: let the commands that random_test.go draws use them more often", missing)
+		t.Fatalf("no random log uses all of %q successfully: make random_test.go draw them more often", missing)
 	}
 	writeRecorded(t, name, best.lines)
 	t.Logf("%s has %q, which no other log has", name, missing)

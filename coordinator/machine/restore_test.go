@@ -12,9 +12,9 @@ import (
 
 const year2027 = 1_800_000_000_000 // in milliseconds since 1970
 
-// TestRenewAny calls Renew on states that were built from random entries. The new state must satisfy the invariants, have
-// no sessions, claims or session-owned keys, have new counter values, and be restorable.
-func TestRenewAny(t *testing.T) {
+// TestRenewResetsSessionsAndCountersOfAnyState calls Renew on states that were built from random entries. The new state must
+// satisfy the invariants, have no sessions, claims or session-owned keys, have new counter values, and be restorable.
+func TestRenewResetsSessionsAndCountersOfAnyState(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := testLimits(0)
 		r := &replica{m: New(limits), limit: limits}
@@ -46,26 +46,39 @@ func TestRenewAny(t *testing.T) {
 		if err := m.Check(); err != nil {
 			rt.Fatal(err)
 		}
-		if m.Sessions().Len() != 0 || m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 || m.Level() != level || m.Life() != 7 {
-			rt.Fatalf("%d sessions, %d waiters, %d locks, level %d, life %d",
-				m.Sessions().Len(), m.Locks().Waiting(), m.Locks().Locked(), m.Level(), m.Life())
+		if n := m.Sessions().Len(); n != 0 {
+			rt.Fatalf("after Renew, %d sessions are open, want 0", n)
+		}
+		if m.Locks().Waiting() != 0 || m.Locks().Locked() != 0 {
+			rt.Fatalf("after Renew, %d claims wait and %d locks are held, want 0 and 0", m.Locks().Waiting(), m.Locks().Locked())
+		}
+		if m.Level() != level {
+			rt.Fatalf("after Renew, the feature level is %d, want %d", m.Level(), level)
+		}
+		if m.Life() != 7 {
+			rt.Fatalf("after Renew, Life = %d, want 7", m.Life())
 		}
 		const least = (year2027/1000-watermarkEpochUnix)*watermarkRatePerSec + watermarkLead
-		if uint64(m.Token()) < max(token+restoreCounterGap, least) || uint64(m.Sessions().Last()) < max(last+restoreCounterGap, least) ||
-			m.Store().Revision() < max(revision+restoreCounterGap, least) {
-			rt.Fatalf("token %d, session %d, revision %d", m.Token(), m.Sessions().Last(), m.Store().Revision())
+		if want := max(token+restoreCounterGap, least); uint64(m.Token()) < want {
+			rt.Fatalf("after Renew, the fencing token is %d, want at least %d", m.Token(), want)
+		}
+		if want := max(last+restoreCounterGap, least); uint64(m.Sessions().Last()) < want {
+			rt.Fatalf("after Renew, the last session ID is %d, want at least %d", m.Sessions().Last(), want)
+		}
+		if want := max(revision+restoreCounterGap, least); m.Store().Revision() < want {
+			rt.Fatalf("after Renew, the revision is %d, want at least %d", m.Store().Revision(), want)
 		}
 		if _, _, err := m.Store().Since(revision+1, 10, 1000); !errors.Is(err, store.ErrCompacted) {
-			rt.Fatalf("events since revision %d: %v", revision+1, err)
+			rt.Fatalf("after Renew, reading the events since revision %d returned %v, want ErrCompacted", revision+1, err)
 		}
 		for n, c := range held {
 			if l := m.Locks().Get(n); l == nil || l.Delayed() < c.until {
-				rt.Fatalf("lock %q was held, and is not closed until %d: %+v", n, c.until, l)
+				rt.Fatalf("after Renew, the formerly held lock %q is %+v, want a lock delay until at least %d", n, l, c.until)
 			}
 		}
 		m.Store().Visit(store.Query{Space: store.Elections, End: store.Everything}, func(rec store.Record) bool {
 			if rec.Create <= revision {
-				rt.Fatalf("election %q was created at revision %d", rec.Key, rec.Create)
+				rt.Fatalf("after Renew, election %q has create revision %d, want more than %d", rec.Key, rec.Create, revision)
 			}
 			return true
 		})
@@ -79,15 +92,21 @@ func TestRenewAny(t *testing.T) {
 			rt.Fatal(err)
 		}
 		r.m.Commit()
-		if err := r.m.Check(); err != nil || r.m.Sessions().Len() != 1 || r.m.Locks().Get("a") != nil {
-			rt.Fatalf("%d sessions, %v", r.m.Sessions().Len(), err)
+		if err := r.m.Check(); err != nil {
+			rt.Fatal(err)
+		}
+		if n := r.m.Sessions().Len(); n != 1 {
+			rt.Fatalf("the renewed cell has %d sessions after opening one, want 1", n)
+		}
+		if l := r.m.Locks().Get("a"); l != nil {
+			rt.Fatalf("after the longest time step, lock a is %+v, want its delay over and the lock gone", l)
 		}
 	})
 }
 
-// TestRenewNumbers checks that a cell that is restored later has higher counters than any earlier cell, even if it is
+// TestLaterRestoreHasHigherCounters checks that a cell that is restored later has higher counters than any earlier cell, even if it is
 // restored from an older backup.
-func TestRenewNumbers(t *testing.T) {
+func TestLaterRestoreHasHigherCounters(t *testing.T) {
 	newest := func(millis int64, above uint64, generations ...int64) uint64 {
 		m := newMachine(t)
 		for _, at := range append(generations, millis) {
@@ -96,7 +115,7 @@ func TestRenewNumbers(t *testing.T) {
 			}
 		}
 		if uint64(m.Token()) != uint64(m.Sessions().Last()) {
-			t.Fatalf("token %d, session %d", m.Token(), m.Sessions().Last())
+			t.Fatalf("after Renew, the token is %d and the last session ID %d, want them equal", m.Token(), m.Sessions().Last())
 		}
 		return uint64(m.Token())
 	}
@@ -105,10 +124,11 @@ func TestRenewNumbers(t *testing.T) {
 	again := newest(year2027+2*hour, 0, year2027)
 	older := newest(year2027+4*hour, 0)
 	if !(first+restoreCounterGap <= again && again < older) {
-		t.Errorf("%d, %d, %d", first, again, older)
+		t.Errorf("three successive restores continue at the tokens %d, %d and %d, want rising tokens with a first gap of at least %d",
+			first, again, older, uint64(restoreCounterGap))
 	}
 	if got := newest(year2027, MaxAbove); got != MaxAbove {
-		t.Errorf("above %d: %d", uint64(MaxAbove), got)
+		t.Errorf("Renew with Above = MaxAbove continues at token %d, want %d", got, uint64(MaxAbove))
 	}
 
 	m := newMachine(t)
@@ -116,10 +136,10 @@ func TestRenewNumbers(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := m.Renew(Renewal{Life: 1, Millis: year2027 - hour}); !errors.Is(err, ErrClock) {
-		t.Errorf("a clock that is an hour behind: %v", err)
+		t.Errorf("Renew with a clock that is an hour behind = %v, want ErrClock", err)
 	}
 	if err := m.Renew(Renewal{Life: 1, Millis: year2027 - hour, Above: 1}); err != nil {
-		t.Errorf("the same with a number: %v", err)
+		t.Errorf("Renew with Above and a clock that is an hour behind = %v, want nil", err)
 	}
 }
 
@@ -138,9 +158,9 @@ func applyAt(t *testing.T, m *Machine, millis int64, ops ...Op) Reply {
 	return m.Commit().Results[len(ops)-1].Reply
 }
 
-// TestRenewLongLease checks that a lock that was held under a 30-day lease is unavailable after a restore only for the
+// TestRestoreCapsTheLockDelayOfALongLease checks that a lock that was held under a 30-day lease is unavailable after a restore only for the
 // maximum lock delay.
-func TestRenewLongLease(t *testing.T) {
+func TestRestoreCapsTheLockDelayOfALongLease(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{1}, Lease: true, TTL: 30 * 24 * 3_600_000}).Session
@@ -149,13 +169,13 @@ func TestRenewLongLease(t *testing.T) {
 		t.Fatal(err)
 	}
 	if closed := m.Locks().Get("a").Delayed() - m.Now(); closed != locks.MaxDelay {
-		t.Errorf("it is closed for %d µs", closed)
+		t.Errorf("the lock delay after the restore is %d µs, want the maximum, %d", closed, locks.MaxDelay)
 	}
 }
 
-// TestBlocksStayBelowTheNextRenewal checks that a renewed cell grants the token blocks for cached locks only after time
+// TestTokenBlocksStayBelowTheNextRestore checks that a renewed cell grants the token blocks for cached locks only after time
 // has passed, because its counters start where a restore at that time would start.
-func TestBlocksStayBelowTheNextRenewal(t *testing.T) {
+func TestTokenBlocksStayBelowTheNextRestore(t *testing.T) {
 	m := New(Limits{})
 	defer m.Close()
 	if err := m.Renew(Renewal{Life: 7, Millis: year2027}); err != nil {
@@ -166,7 +186,7 @@ func TestBlocksStayBelowTheNextRenewal(t *testing.T) {
 		q.Sequence++
 		c := applyAt(t, m, year2027+later, &Acquire{Request: q, Items: []locks.Item{{Name: "a"}}, Keep: true}).Claim
 		if c.Kept != (later > maxClockLagMillis) {
-			t.Errorf("%d ms after the restore: %+v", later, c)
+			t.Errorf("%d ms after the restore the grant is %+v, want a token block (Kept) only after %d ms", later, c, maxClockLagMillis)
 		}
 		q.Sequence++
 		applyAt(t, m, year2027+later, &Release{Request: q, Name: "a", Token: c.Token})

@@ -14,7 +14,7 @@ func holdFor(t *testing.T, m *Machine, nonce byte, delayMillis uint64, items ...
 	id := applyAt(t, m, year2027, &OpenSession{Nonce: sessions.Nonce{nonce}, TTL: 24 * 3_600_000}).Session
 	p := applyAt(t, m, year2027, &Acquire{Request: Request{Session: id, Sequence: 1}, Items: items, Delay: delayMillis, Try: true})
 	if p.Code != OK {
-		t.Fatalf("acquiring %v: %+v", items, p)
+		t.Fatalf("acquiring %v got the reply %+v, want OK", items, p)
 	}
 	return p.Claim.Token
 }
@@ -48,11 +48,19 @@ func TestForcedBreakEndsTheWaitAfterARestore(t *testing.T) {
 				waiting = append(waiting, string(n))
 			}
 		}
-		if p.Code != step.code || !strings.Contains(p.Message, step.says) || strings.Join(waiting, " ") != step.waiting {
-			t.Errorf("%+v: code %d, %q; unavailable: %q", step.op, p.Code, p.Message, waiting)
+		if p.Code != step.code || !strings.Contains(p.Message, step.says) {
+			t.Errorf("break %+v returned code %d (%q), want code %d with %q", step.op, p.Code, p.Message, step.code, step.says)
 		}
-		if p.Code == OK && (len(p.Audit) == 0 || p.Audit[0].Action != actionForceBreak || p.Audit[0].Token != step.op.Token) {
-			t.Errorf("%+v is audited as %+v", step.op, p.Audit)
+		if got := strings.Join(waiting, " "); got != step.waiting {
+			t.Errorf("after break %+v the unavailable locks are %q, want %q", step.op, got, step.waiting)
+		}
+		if p.Code != OK {
+			continue
+		}
+		if len(p.Audit) == 0 {
+			t.Errorf("break %+v added no audit event", step.op)
+		} else if e := p.Audit[0]; e.Action != actionForceBreak || e.Token != step.op.Token {
+			t.Errorf("break %+v is audited as %+v, want action %q and token %d", step.op, e, actionForceBreak, step.op.Token)
 		}
 	}
 	if err := m.Check(); err != nil {
@@ -65,7 +73,7 @@ func TestForcedBreakKeepsAnOrdinaryLockDelay(t *testing.T) {
 	force := &Break{Name: "a", Token: holdFor(t, m, 1, 60_000, locks.Item{Name: "a"}), Force: true}
 	for _, want := range []Code{OK, TokenMismatch} {
 		if p := applyAt(t, m, year2027, force); p.Code != want || m.Locks().Get("a").Delayed() == 0 {
-			t.Errorf("got code %d, want %d and a lock delay", p.Code, want)
+			t.Errorf("the forced break returned code %d, want %d and a remaining lock delay", p.Code, want)
 		}
 	}
 	if DowngradeToLevel(force, 5) {

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestGrantsEnd checks that a temporary role grant is removed by the entry that reaches its expiry, and that the audit log
+// TestTemporaryRoleGrantExpires checks that a temporary role grant is removed by the entry that reaches its expiry, and that the audit log
 // records the removal.
-func TestGrantsEnd(t *testing.T) {
+func TestTemporaryRoleGrantExpires(t *testing.T) {
 	m, index := New(Limits{}), uint64(0)
 	pass := func(d sessions.Duration, ops ...Op) {
 		t.Helper()
@@ -26,7 +26,7 @@ func TestGrantsEnd(t *testing.T) {
 		}
 		for _, r := range m.Commit().Results {
 			if r.Reply.Code != OK {
-				t.Fatalf("%+v", r.Reply)
+				t.Fatalf("a command got the reply %+v, want OK", r.Reply)
 			}
 		}
 	}
@@ -37,11 +37,11 @@ func TestGrantsEnd(t *testing.T) {
 	}})
 	pass(sessions.Second)
 	if !m.Rights().Has("ann", "client") {
-		t.Error("the role ended early")
+		t.Error("a role that was granted for 2 s is gone after 1 s")
 	}
 	pass(sessions.Second)
 	if m.Rights().Has("ann", "client") {
-		t.Error("the role did not end")
+		t.Error("a role that was granted for 2 s remains after 2 s")
 	}
 	found := false
 	m.Audit("", func(_ string, e *AuditEvent) bool {
@@ -49,13 +49,13 @@ func TestGrantsEnd(t *testing.T) {
 		return true
 	})
 	if !found {
-		t.Error("the audit does not have it")
+		t.Error("the audit log has no event for the removal of the expired role")
 	}
 }
 
-// TestFieldOfALaterProgram checks that a command with a field from a newer binary stops this binary, instead of being
+// TestUnknownFieldStopsTheNodeFromLevel4 checks that a command with a field from a newer binary stops this binary, instead of being
 // counted as malformed. Below feature level 4, the command is counted as malformed.
-func TestFieldOfALaterProgram(t *testing.T) {
+func TestUnknownFieldStopsTheNodeFromLevel4(t *testing.T) {
 	c := Command{Op: &ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{To: "x", Role: "client", Until: 5}}}}}.Append(nil)
 	later := append([]byte(nil), c...)
 	for i := range later { // find the field number, which follows the kind, the origin, the request and the block length
@@ -69,10 +69,11 @@ func TestFieldOfALaterProgram(t *testing.T) {
 		m.Begin()
 		err := m.Apply(1, 1, append((&Header{Level: l}).Append(nil), later...))
 		if errors.Is(err, ErrLevel) != (l >= 4) || (m.Malformed() == 1) != (l == 3) {
-			t.Errorf("level %d: %v, %d malformed", l, err, m.Malformed())
+			t.Errorf("level %d: Apply = %v with %d malformed commands, want 1 malformed at level 3, and only ErrLevel from level 4 on",
+				l, err, m.Malformed())
 		}
 	}
 	if MinLevel(&ChangeRights{Changes: []rights.Change{{Item: &rights.Grant{Until: 5}}}}) != 4 {
-		t.Error("a grant with a lifetime fits level 3")
+		t.Error("MinLevel of a role grant with an expiry is not 4")
 	}
 }

@@ -53,7 +53,7 @@ import (
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
-		t.Fatal("no scripts", err)
+		t.Fatalf("found %d scripts in testdata, error %v, want at least one", len(paths), err)
 	}
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) {
@@ -116,7 +116,7 @@ func (s *scriptRunner) runStep(d *datadriven.TestData) string {
 		})
 		return l.String()
 	}
-	s.t.Fatalf("%s: %q is no step", d.Pos, d.Cmd)
+	s.t.Fatalf("%s: unknown script step %q", d.Pos, d.Cmd)
 	return ""
 }
 
@@ -339,7 +339,7 @@ func parseOp(words []string) Op {
 	case "hash":
 		return &Hash{}
 	}
-	panic(fmt.Sprintf("%q is no command", words))
+	panic(fmt.Sprintf("unknown script command %q", words))
 }
 
 func parseItem(s string) locks.Item {

@@ -41,10 +41,10 @@ func newLargeSession(t *testing.T, each int) *entryApplier {
 	return a
 }
 
-// TestLargeSessionEndsInPieces ends a session with many locks. No entry may change many records, no lock may be granted
+// TestLargeSessionIsCleanedUpInBatches ends a session with many locks. No entry may change many records, no lock may be granted
 // before its former holder's claim has ended, and other sessions must be served meanwhile. Up to Limits.Together records
 // end in one revision.
-func TestLargeSessionEndsInPieces(t *testing.T) {
+func TestLargeSessionIsCleanedUpInBatches(t *testing.T) {
 	for _, x := range []struct {
 		each, most int
 		whole      bool
@@ -54,17 +54,20 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 			before := a.m.Store().Revision()
 			a.entry = Command{Origin: 1, Request: 1, Op: &EndSession{Session: 1, Why: locks.Closed}}.Append(a.h.Append(a.entry[:0]))
 			out := a.applyEntry(t)
-			if len(out.Results) != 1 || out.Results[0].Reply.Code != OK || a.m.Sessions().Get(1) != nil {
-				t.Fatalf("%+v", out.Results)
+			if len(out.Results) != 1 || out.Results[0].Reply.Code != OK {
+				t.Fatalf("EndSession has the results %+v, want one OK", out.Results)
+			}
+			if a.m.Sessions().Get(1) != nil {
+				t.Fatal("the session is still open after EndSession")
 			}
 			last := &Acquire{Request: Request{Session: 1, Sequence: sessions.Sequence(x.each)}, Items: []locks.Item{{Name: "repeated"}}}
 			if p := last.apply(a.m); p.Code != SessionNotFound {
-				t.Errorf("the session is over, and its repeated acquire is answered %+v", p)
+				t.Errorf("a retried acquire of the ended session got the reply %+v, want SessionNotFound", p)
 			}
 			granted, entries := len(out.Events)-1, 0
 			for longest := len(out.Changes); ; entries++ {
 				if longest > x.most {
-					t.Fatalf("entry %d changed %d records, at most %d are right", entries, longest, x.most)
+					t.Fatalf("entry %d changed %d records, want at most %d", entries, longest, x.most)
 				}
 				if err := a.m.endingSessions.check(); err != nil {
 					t.Fatal(err)
@@ -85,16 +88,26 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 				}.Append(a.h.Append(a.entry[:0]))
 				out = a.applyEntry(t)
 				if c := out.Results[0].Reply.Claim; c == nil || !c.Granted {
-					t.Fatalf("entry %d: %+v", entries, out.Results[0])
+					t.Fatalf("in cleanup entry %d, another session's acquire got %+v, want a grant", entries, out.Results[0])
 				}
 				granted += len(out.Events) - 1
 				longest = len(out.Changes) - 1
 			}
-			if (x.whole && (entries != 0 || a.m.Store().Revision() != before+1)) || (!x.whole && entries < x.each/25) {
-				t.Errorf("%d entries, %d revisions", entries, a.m.Store().Revision()-before)
+			if x.whole {
+				if entries != 0 || a.m.Store().Revision() != before+1 {
+					t.Errorf("the cleanup took %d further entries and %d revisions, want 0 and 1", entries, a.m.Store().Revision()-before)
+				}
+			} else if entries < x.each/25 {
+				t.Errorf("the cleanup took %d further entries, want at least %d", entries, x.each/25)
 			}
-			if granted != x.each/100 || a.m.Locks().Locked() != granted+entries || a.m.Store().Len(store.Keys) != 0 {
-				t.Errorf("%d grants, %d locks held, %d keys", granted, a.m.Locks().Locked(), a.m.Store().Len(store.Keys))
+			if granted != x.each/100 {
+				t.Errorf("the cleanup granted %d locks to the waiting session, want %d", granted, x.each/100)
+			}
+			if a.m.Locks().Locked() != granted+entries {
+				t.Errorf("%d locks are held after the cleanup, want %d", a.m.Locks().Locked(), granted+entries)
+			}
+			if n := a.m.Store().Len(store.Keys); n != 0 {
+				t.Errorf("%d keys remain after the cleanup, want 0", n)
 			}
 			if err := a.m.Check(); err != nil {
 				t.Error(err)
@@ -103,9 +116,9 @@ func TestLargeSessionEndsInPieces(t *testing.T) {
 	}
 }
 
-// TestManyEndAtOnce checks that sessions that expire at the same time are ended over several entries, and so are waits
-// that time out together.
-func TestManyEndAtOnce(t *testing.T) {
+// TestSimultaneousExpiriesSpanSeveralEntries checks that sessions that expire at the same time are ended over several entries,
+// and so are waits that time out together.
+func TestSimultaneousExpiriesSpanSeveralEntries(t *testing.T) {
 	const n = 3000
 	a := newEntryApplier(t, n+1)
 	a.h.Level = Newest
@@ -125,7 +138,7 @@ func TestManyEndAtOnce(t *testing.T) {
 			a.entry = a.h.Append(a.entry[:0])
 			out := a.applyEntry(t)
 			if len(out.Events) == 0 || len(out.Events) > 2*a.m.limits.Piece {
-				t.Fatalf("%d ended, and then %d in one entry", ended, len(out.Events))
+				t.Fatalf("after %d expiries, the next entry has %d, want 1 to %d", ended, len(out.Events), 2*a.m.limits.Piece)
 			}
 			ended += len(out.Events)
 			a.h.Elapsed = 0
@@ -135,27 +148,27 @@ func TestManyEndAtOnce(t *testing.T) {
 		}
 	}
 	if left := a.m.Sessions().Len(); left != 0 && a.m.Now() < MaxElapsed {
-		t.Errorf("%d sessions are left", left)
+		t.Errorf("%d sessions remain after their TTL, want 0", left)
 	}
 }
 
-// TestShare checks that the amount of pending cleanup work that an entry does is proportional to the time since the
-// previous entry, within limits.
-func TestShare(t *testing.T) {
+// TestCleanupBudgetGrowsWithElapsedTime checks that the amount of pending cleanup work that an entry does is proportional to the
+// time since the previous entry, within limits.
+func TestCleanupBudgetGrowsWithElapsedTime(t *testing.T) {
 	m := New(Limits{Piece: 500})
 	for elapsed, want := range map[sessions.Duration]int{0: 50, 999: 50, 1000: 50, 3000: 150, 10_000: 500, 60 * sessions.Second: 500} {
 		if got := m.cleanupBudget(elapsed); got != want {
-			t.Errorf("%d µs: %d, want %d", elapsed, got, want)
+			t.Errorf("cleanupBudget(%d µs) = %d, want %d", elapsed, got, want)
 		}
 	}
 	if got := New(Limits{Piece: 1}).cleanupBudget(0); got != 1 {
-		t.Errorf("of 1: %d", got)
+		t.Errorf("with Piece = 1, cleanupBudget(0) = %d, want 1", got)
 	}
 }
 
-// TestManySessionsEndInPieces checks that sessions that are closed together are cleaned up in as few entries as a single
+// TestClosedSessionsShareCleanupBatches checks that sessions that are closed together are cleaned up in as few entries as a single
 // session with all their locks.
-func TestManySessionsEndInPieces(t *testing.T) {
+func TestClosedSessionsShareCleanupBatches(t *testing.T) {
 	const n, each = 300, 100
 	a := newEntryApplier(t, n)
 	a.h.Level = Newest
@@ -174,7 +187,8 @@ func TestManySessionsEndInPieces(t *testing.T) {
 		a.entry = Command{Op: &EndSession{Session: id + 1, Why: locks.Closed}}.Append(a.entry)
 	}
 	if first := len(a.applyEntry(t).Changes); first != a.m.limits.Together/10 || a.m.Sessions().Len() != 0 {
-		t.Fatalf("%d records ended at once, %d sessions are left", first, a.m.Sessions().Len())
+		t.Fatalf("closing all sessions changed %d records and left %d sessions, want %d and 0",
+			first, a.m.Sessions().Len(), a.m.limits.Together/10)
 	}
 	entries := 0
 	a.h.Elapsed = 10 * sessions.Millisecond
@@ -184,20 +198,20 @@ func TestManySessionsEndInPieces(t *testing.T) {
 		}
 		a.entry = a.h.Append(a.entry[:0])
 		if ended := len(a.applyEntry(t).Changes); ended != a.m.limits.Piece {
-			t.Fatalf("entry %d ended %d records, %d are right", entries, ended, a.m.limits.Piece)
+			t.Fatalf("cleanup entry %d ended %d records, want %d", entries, ended, a.m.limits.Piece)
 		}
 	}
 	if want := (n*each - a.m.limits.Together/10) / a.m.limits.Piece; entries != want {
-		t.Errorf("%d entries, %d are right", entries, want)
+		t.Errorf("the cleanup took %d entries, want %d", entries, want)
 	}
 	if err := a.m.Check(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestLeaseWhoseRecordsEnd checks that a new lease cannot reuse the ID of a lease whose records have not been cleaned up
+// TestLeaseIDIsReservedUntilCleanupEnds checks that a new lease cannot reuse the ID of a lease whose records have not been cleaned up
 // yet.
-func TestLeaseWhoseRecordsEnd(t *testing.T) {
+func TestLeaseIDIsReservedUntilCleanupEnds(t *testing.T) {
 	a := &entryApplier{m: New(Limits{Together: 1, Piece: 1})}
 	t.Cleanup(func() { a.m.Close() })
 	a.h.Level = Newest
@@ -215,13 +229,13 @@ func TestLeaseWhoseRecordsEnd(t *testing.T) {
 	}
 	do(&EndSession{Session: wanted, Why: locks.Closed})
 	if p := open(2); p.Code != InvalidArgument || p.Cause != SessionExists {
-		t.Errorf("while keys are left: %+v", p)
+		t.Errorf("reusing a lease ID whose keys remain got the reply %+v, want InvalidArgument with cause SessionExists", p)
 	}
 	for a.m.Store().Len(store.Keys) > 0 {
 		do(&Hash{})
 	}
 	if p := open(3); p.Session != wanted {
-		t.Errorf("afterwards: %+v", p)
+		t.Errorf("reusing the lease ID after the cleanup got the reply %+v, want session %d", p, uint64(wanted))
 	}
 	if err := a.m.Check(); err != nil {
 		t.Error(err)

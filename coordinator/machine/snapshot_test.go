@@ -55,10 +55,10 @@ func (w *snapshotReader) readPieces(pieces int) {
 	}
 }
 
-// TestSnapshotBesideChanges checks that a snapshot contains the sessions as they were when it started, although
+// TestSnapshotIgnoresConcurrentChanges checks that a snapshot contains the sessions as they were when it started, although
 // keep-alives, replies, closed sessions and new sessions change the rows while it is read. A second snapshot and a state
 // hash start meanwhile.
-func TestSnapshotBesideChanges(t *testing.T) {
+func TestSnapshotIgnoresConcurrentChanges(t *testing.T) {
 	const n = 200
 	for read := range 6 {
 		a := newLabelledSessions(t, n)
@@ -105,11 +105,11 @@ func TestSnapshotBesideChanges(t *testing.T) {
 		for i, w := range []*snapshotReader{first, second} {
 			w.readPieces(100)
 			if !w.done || !bytes.Equal(w.got, w.want) {
-				t.Errorf("%d pieces: walk %d has %d bytes and not the %d of the state that it was begun with",
-					read, i+1, len(w.got), len(w.want))
+				t.Errorf("changes after %d chunks: snapshot %d (done = %v, %d bytes) differs from the state at its start (%d bytes)",
+					read, i+1, w.done, len(w.got), len(w.want))
 			}
 			if bytes.Equal(snapshotOf(a.m), w.want) {
-				t.Fatal("nothing has changed")
+				t.Fatal("the entries did not change the state while the snapshot was read, so the test shows nothing")
 			}
 		}
 		r := replica{m: a.m}
@@ -121,10 +121,10 @@ func TestSnapshotBesideChanges(t *testing.T) {
 	}
 }
 
-// TestSizeOfHeard checks that the size of the state does not depend on keep-alives. Keep-alives are not written to the
-// store, but a restored node has the newest keep-alives in its rows, and all nodes must reject the same commands at the
-// quota.
-func TestSizeOfHeard(t *testing.T) {
+// TestStateSizeDoesNotDependOnKeepAlives checks that the size of the state does not depend on keep-alives. Keep-alives are not
+// written to the store, but a restored node has the newest keep-alives in its rows, and all nodes must reject the same commands
+// at the quota.
+func TestStateSizeDoesNotDependOnKeepAlives(t *testing.T) {
 	a := newEntryApplier(t, 10)
 	bytesOf := func() int64 { return a.m.Store().Bytes() }
 	for _, elapsed := range []sessions.Duration{1, sessions.Second, 1000 * sessions.Second} {
@@ -139,7 +139,7 @@ func TestSizeOfHeard(t *testing.T) {
 		r.reloadSnapshot(t)
 		a.m = r.m
 		if restored := bytesOf(); restored != after {
-			t.Errorf("after %v: %d bytes, restored %d", elapsed, after, restored)
+			t.Errorf("after keep-alives at %v µs, the restored state has %d bytes, want %d as the original", elapsed, restored, after)
 		}
 	}
 }

@@ -40,7 +40,7 @@ func (x *tenureRecorder) applyOp(op Op) Reply {
 	x.entry = Command{Origin: 1, Request: 1, Op: op}.Append(x.h.Append(x.entry[:0]))
 	r := x.applyEntry(x.t).Results[0].Reply
 	if r.Code != OK {
-		x.t.Fatalf("%+v is answered %+v", op, r)
+		x.t.Fatalf("command %+v got the reply %+v, want OK", op, r)
 	}
 	return r
 }
@@ -120,7 +120,7 @@ func TestTenuresOutliveHistory(t *testing.T) {
 		}
 	}
 	if _, ok := x.m.Store().Get(store.Locks, "alone"); ok || len(x.m.Store().ChangesAt(x.held["alone"][29].To)) > 0 {
-		t.Fatal("the history of a lock is still there")
+		t.Fatal("the record or the history of lock \"alone\" still exists, want both dropped after 600 further revisions")
 	}
 	all := snapshotOf(x.m)
 	index, term := x.m.Applied()
@@ -164,11 +164,11 @@ func TestTenuresAreBounded(t *testing.T) {
 	small := newTenureRecorder(t, Limits{Store: store.Options{QuotaBytes: 1 << 20}})
 	run(small, 400)
 	if n := small.m.tenureArchive.totals.bytes; n > 1<<20/tenureQuotaDivisor || n < 1<<20/tenureQuotaDivisor/2 {
-		t.Errorf("tenures of %d bytes are kept, of a quota of 1 MiB", n)
+		t.Errorf("the archived tenures take %d bytes, want between half and all of their limit, %d", n, 1<<20/tenureQuotaDivisor)
 	}
 	for _, x := range []*tenureRecorder{many, small} {
 		if gone, kept := x.m.Tenures(name(0)), x.m.Tenures(name(399-51)); len(gone) != 0 || len(kept) != 1 {
-			t.Errorf("the oldest lock has %d tenures, a later one %d", len(gone), len(kept))
+			t.Errorf("the oldest lock has %d tenures and a recent lock %d, want 0 and 1", len(gone), len(kept))
 		}
 		if err := x.m.Check(); err != nil {
 			t.Error(err)
@@ -182,20 +182,21 @@ func TestTenuresAreBounded(t *testing.T) {
 	old.h.Millis += (maxTenureAgeHours + 1) * 3_600_000
 	run(old, 1)
 	if len(old.m.Tenures(name(1))) != 0 || len(old.m.Tenures(name(0))) != 1 {
-		t.Error("a tenure is shown after 30 days, or a new one is not")
+		t.Errorf("after 30 days, an idle lock has %d tenures and a lock that was held again %d, want 0 and 1",
+			len(old.m.Tenures(name(1))), len(old.m.Tenures(name(0))))
 	}
 	for range 100 {
 		old.endTenure("hot", old.acquireLock(locks.Item{Name: "hot"}), false)
 	}
 	if n := old.m.tenureArchive.totals.tenures; n > 100 {
-		t.Errorf("%d tenures are kept", n)
+		t.Errorf("%d tenures are archived after the old ones expired, want at most 100", n)
 	}
 	old.checkTenures("hot")
 }
 
-// TestTenuresWhileARevisionIsDropped checks that each lock keeps its tenures, even across a restart, while the revision
+// TestTenuresSurviveStepwiseCompaction checks that each lock keeps its tenures, even across a restart, while the revision
 // that ended a session with many locks is dropped from the history in steps.
-func TestTenuresWhileARevisionIsDropped(t *testing.T) {
+func TestTenuresSurviveStepwiseCompaction(t *testing.T) {
 	limits := Limits{Store: store.Options{DropEvents: 3}}
 	x := newTenureRecorder(t, limits)
 	x.applyOp(&OpenSession{Nonce: sessions.Nonce{2}, TTL: 3_600_000})
@@ -212,7 +213,7 @@ func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 	for _, n := range names {
 		x.held[n] = x.m.Tenures(n)
 		if len(x.held[n]) != 1 || x.held[n][0].From == 0 {
-			t.Fatalf("lock %q had the tenures %+v", n, x.held[n])
+			t.Fatalf("lock %q has the tenures %+v, want one with a start revision", n, x.held[n])
 		}
 	}
 	parts := 0
@@ -236,6 +237,6 @@ func TestTenuresWhileARevisionIsDropped(t *testing.T) {
 		}
 	}
 	if parts < 10 {
-		t.Errorf("the revision was dropped in %d parts", parts)
+		t.Errorf("the revision was dropped in %d steps, want at least 10", parts)
 	}
 }

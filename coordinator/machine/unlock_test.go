@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestUnlocks(t *testing.T) {
+func TestTxnUnlocksMatchingLocksInOneRevision(t *testing.T) {
 	m := newQuotaReplica(t).m
 	id := applyOps(t, m, openSessionOp(1, ""))[0].Session
 	var sequence sessions.Sequence
@@ -37,27 +37,30 @@ func TestUnlocks(t *testing.T) {
 	}
 	before := m.Store().Revision()
 	if p := applyOps(t, m, op)[0]; p.Txn.Succeeded || m.Store().Revision() != before {
-		t.Fatalf("a failed compare has changed the state: %+v", p)
+		t.Fatalf("with a false comparison, Succeeded = %v at revision %d, want false at %d", p.Txn.Succeeded, m.Store().Revision(), before)
 	}
 
 	op.Txn.Compares, m.limits.Together = nil, 1
 	if p := applyOps(t, m, op)[0]; p.Code != LimitReached || m.Store().Revision() != before {
-		t.Fatalf("with too many grants: %+v", p)
+		t.Fatalf("unlocking too many grants returned code %d at revision %d, want LimitReached at %d", p.Code, m.Store().Revision(), before)
 	}
 
 	m.limits.Together = 2
-	if p := applyOps(t, m, op)[0]; p.Code != OK || p.Revision != before+1 || m.Store().Revision() != before+1 {
-		t.Fatalf("the key and the locks must change in revision %d: %+v", before+1, p)
+	if p := applyOps(t, m, op)[0]; p.Code != OK || p.Revision != before+1 {
+		t.Fatalf("the transaction with unlocks got the reply %+v, want OK at revision %d", p, before+1)
+	}
+	if m.Store().Revision() != before+1 {
+		t.Fatalf("the store's revision is %d, want %d: the key and the locks must change in one revision", m.Store().Revision(), before+1)
 	}
 	if l := m.Locks().Get("a/1"); l != nil {
 		t.Errorf("a/1 is still held or delayed: %+v", l.Record())
 	}
 	if c := m.Locks().Get("a/2").Holder(); c.ID.Sequence != 3 {
-		t.Errorf("a/2 did not go to its waiter: %+v", c.ID)
+		t.Errorf("lock a/2 is held by claim %+v, want its waiter, claim 3", c.ID)
 	}
 	for _, name := range []locks.Name{"a/other-client", "a/shared", "b"} {
 		if m.Locks().Get(name) == nil {
-			t.Errorf("%s was released", name)
+			t.Errorf("lock %s was released, although no unlock matches it", name)
 		}
 	}
 }
@@ -65,12 +68,16 @@ func TestUnlocks(t *testing.T) {
 func TestUnlocksNeedPermissionsAndLevel(t *testing.T) {
 	op := &Txn{Unlocks: []Unlock{{Name: "a", Client: "consul", Break: true}}}
 	if err := op.check(); !strings.Contains(fmt.Sprint(err), "with unlocks must put or delete a key") {
-		t.Errorf("unlocks in a read-only transaction, which bypasses the log: got the error %v", err)
+		t.Errorf("check of a read-only transaction with unlocks = %v, want an error that requires a put or delete", err)
 	}
-	if n := op.Access().Rights; len(n) != 2 || n[0].Verb != rights.Observe || n[1].Verb != rights.Break {
-		t.Errorf("permissions: %+v", n)
+	n := op.Access().Rights
+	if len(n) != 2 {
+		t.Fatalf("the unlock needs the permissions %+v, want 2", n)
+	}
+	if n[0].Verb != rights.Observe || n[1].Verb != rights.Break {
+		t.Errorf("the unlock needs the permissions %+v, want Observe and Break", n)
 	}
 	if l := MinLevel(op.WithoutRanges().WithScanLimit(1)); l != 5 {
-		t.Errorf("level %d, want 5", l)
+		t.Errorf("MinLevel of a transaction with unlocks = %d, want 5", l)
 	}
 }

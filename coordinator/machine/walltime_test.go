@@ -2,9 +2,9 @@ package machine
 
 import "testing"
 
-// TestRestoreAfterACorrection checks that a cell whose wall time was temporarily years ahead can be restored with a
+// TestRestoreAfterWallTimeCorrection checks that a cell whose wall time was temporarily years ahead can be restored with a
 // correct clock, and that its counters exceed the counters of a cell that was restored while the time was wrong.
-func TestRestoreAfterACorrection(t *testing.T) {
+func TestRestoreAfterWallTimeCorrection(t *testing.T) {
 	const year = 365 * 24 * 3_600_000
 	m := newMachine(t)
 	step := func(millis int64) {
@@ -21,7 +21,7 @@ func TestRestoreAfterACorrection(t *testing.T) {
 			t.Fatal(err)
 		}
 		if m.Wall() != millis {
-			t.Errorf("restored at %d ms, it is %d ms in the cell", millis, m.Wall())
+			t.Errorf("after a restore the cell's wall time is %d ms, want %d", m.Wall(), millis)
 		}
 		return uint64(m.Token())
 	}
@@ -31,6 +31,6 @@ func TestRestoreAfterACorrection(t *testing.T) {
 	first := restored(wrong, year2027+2*year)
 	step(year2027 + 1000)
 	if second := restored(m, year2027+3_600_000); second <= first {
-		t.Errorf("token %d, after %d of a cell that was restored while the time was wrong", second, first)
+		t.Errorf("tokens continue at %d, want more than the %d of a cell that was restored while the time was wrong", second, first)
 	}
 }

@@ -168,8 +168,8 @@ func TestCountersRiseOverAnyRestores(t *testing.T) {
 	}
 }
 
-// TestRestoreWithWrongClock checks that the counters keep a gap to the backup whenever the clocks do not account for them.
-func TestRestoreWithWrongClock(t *testing.T) {
+// TestRestoreWithWrongClockKeepsACounterGap checks that the counters keep a gap to the backup whenever the clocks do not account for them.
+func TestRestoreWithWrongClockKeepsACounterGap(t *testing.T) {
 	const hour, year = 3_600_000, 365 * 24 * 3_600_000
 	for name, test := range map[string]struct {
 		earlier        Renewal // the earlier renewal of the cell that is backed up
@@ -207,14 +207,15 @@ func TestRestoreWithWrongClock(t *testing.T) {
 				t.Errorf("the counters continue at %d to %d, want %d to 2^53", got, m.highestCounter(), least)
 			}
 			if later := restoreAt(test.millis + 1); test.risesWithClock && lowestCounter(later) <= m.highestCounter() {
-				t.Errorf("a later restore continues at %d, the first one at %d", lowestCounter(later), m.highestCounter())
+				t.Errorf("a later restore continues at %d, want more than the first one's %d", lowestCounter(later), m.highestCounter())
 			}
 		})
 	}
 }
 
-// TestNewCellAbove checks that a name that was never used begins above a requested number, and so does its successor.
-func TestNewCellAbove(t *testing.T) {
+// TestNewCellStartsAboveTheRequestedCounter checks that a name that was never used begins above a requested number, and so does
+// its successor.
+func TestNewCellStartsAboveTheRequestedCounter(t *testing.T) {
 	const above = 1 << 50
 	l := newDirectoryDriver(t)
 	first := l.mustChange(&ChangeCell{Change: CreateCell, Name: "c", Above: above})

@@ -2,8 +2,8 @@ package machine
 
 import "testing"
 
-// TestZooKeeperAddresses checks the setting after each step of a cell's life, and after a restart.
-func TestZooKeeperAddresses(t *testing.T) {
+// TestZooKeeperAddressesSettingSurvivesUpgrade checks the setting after each step of a cell's life, and after a restart.
+func TestZooKeeperAddressesSettingSurvivesUpgrade(t *testing.T) {
 	type step struct {
 		header Header
 		op     Op
@@ -33,7 +33,7 @@ func TestZooKeeperAddresses(t *testing.T) {
 			r.m.Commit()
 			r.reloadSnapshot(t)
 			if r.m.ZooKeeperAddresses() != s.want {
-				t.Errorf("%s cell, entry %d: the setting is %v, want %v", name, i+1, r.m.ZooKeeperAddresses(), s.want)
+				t.Errorf("%s cell, entry %d: ZooKeeperAddresses = %v, want %v", name, i+1, r.m.ZooKeeperAddresses(), s.want)
 			}
 		}
 	}
