@@ -72,7 +72,7 @@ func BenchmarkGet(b *testing.B) {
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
 		if _, ok := s.Get(Locks, keys[i%len(keys)]); !ok {
-			b.Fatal("missing")
+			b.Fatalf("Get did not find the key %q", keys[i%len(keys)])
 		}
 	}
 }
@@ -83,7 +83,7 @@ func BenchmarkRange100(b *testing.B) {
 	for b.Loop() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[1000], End: keys[1100]})
 		if err != nil || len(r.Records) != 100 {
-			b.Fatal(len(r.Records), err)
+			b.Fatalf("Range returned %d records, error %v, want 100 records", len(r.Records), err)
 		}
 	}
 }
@@ -101,7 +101,7 @@ func BenchmarkVisit(b *testing.B) {
 			return true
 		})
 		if n != 1_000_000 {
-			b.Fatal(n)
+			b.Fatalf("Visit saw %d records, want 1,000,000", n)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func BenchmarkPastRange(b *testing.B) {
 	for b.Loop() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[0], End: keys[100], Revision: 1001})
 		if err != nil || len(r.Records) != 100 {
-			b.Fatal(len(r.Records), err)
+			b.Fatalf("Range at a past revision returned %d records, error %v, want 100 records", len(r.Records), err)
 		}
 	}
 }
@@ -123,7 +123,7 @@ func BenchmarkSince100(b *testing.B) {
 	for b.Loop() {
 		e, _, err := s.Since(5000, 100, 1<<20)
 		if err != nil || len(e) != 100 {
-			b.Fatal(len(e), err)
+			b.Fatalf("Since returned %d events, error %v, want 100 events", len(e), err)
 		}
 	}
 }

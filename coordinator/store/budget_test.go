@@ -52,16 +52,19 @@ func newBudgetStore(t *testing.T, n, weight int) (*Store, func(Txn) (TxnResult, 
 	return s, func(txn Txn) (result TxnResult, err error) {
 		before := s.Hash()
 		within(func(tx *Tx) { result, err = tx.Txn(txn) })
-		if err != nil && (s.Hash() != before || len(s.tx.Events()) > 0) {
-			t.Errorf("refused, and yet something happened: %v", err)
+		if err != nil && s.Hash() != before {
+			t.Errorf("a rejected transaction (%v) changed the store", err)
+		}
+		if err != nil && len(s.tx.Events()) > 0 {
+			t.Errorf("a rejected transaction (%v) produced %d events, want none", err, len(s.tx.Events()))
 		}
 		return result, err
 	}
 }
 
-// TestReturnedBytes checks that the total size of a transaction's results is limited for every kind of operation, and that
+// TestTxnResultSizeIsLimited checks that the total size of a transaction's results is limited for every kind of operation, and that
 // data written by earlier operations counts too.
-func TestReturnedBytes(t *testing.T) {
+func TestTxnResultSizeIsLimited(t *testing.T) {
 	const n = 64
 	const weight = MaxReturned / n
 	all := func(q Query) Op {
@@ -124,20 +127,20 @@ func TestReturnedBytes(t *testing.T) {
 			r, err := do(txn)
 			switch {
 			case x.is == 0 && !errors.Is(err, ErrTooLarge):
-				t.Errorf("%s: %v, want a refusal", name, err)
+				t.Errorf("%s: Txn returned the error %v, want ErrTooLarge", name, err)
 			case x.is > 0 && (err != nil || returnedBytes(&r) != x.is):
-				t.Errorf("%s: %v, %d bytes are returned, want %d", name, err, returnedBytes(&r), x.is)
+				t.Errorf("%s: Txn returned %d bytes, error %v, want %d bytes and no error", name, returnedBytes(&r), err, x.is)
 			}
 			if err != nil && !strings.Contains(err.Error(), fmt.Sprintf("return %d at most", MaxReturned)) {
-				t.Errorf("%s: %q does not say what is allowed", name, err)
+				t.Errorf("%s: the error %q does not name the limit of %d bytes", name, err, MaxReturned)
 			}
 		}
 	}
 }
 
-// TestVisitedRecords checks that the number of records that a transaction visits is limited, whichever operations visit
+// TestTxnVisitsALimitedNumberOfRecords checks that the number of records that a transaction visits is limited, whichever operations visit
 // them.
-func TestVisitedRecords(t *testing.T) {
+func TestTxnVisitsALimitedNumberOfRecords(t *testing.T) {
 	const n = MaxVisited / MaxOps
 	ops := func(q Query, many int) (l []Op) {
 		q.Key, q.End = "a/", "b"
@@ -164,19 +167,23 @@ func TestVisitedRecords(t *testing.T) {
 		} {
 			r, err := do(txn)
 			refused := extra > 0 && i != 2
-			if (!refused && (err != nil || !r.Succeeded)) || (refused && !errors.Is(err, ErrTooLarge)) {
-				t.Errorf("transaction %d, %d records looked at by each of %d: %v", i, n+extra, MaxOps, err)
+			if refused {
+				if !errors.Is(err, ErrTooLarge) {
+					t.Errorf("transaction %d over %d records returned the error %v, want ErrTooLarge", i, n+extra, err)
+				}
+			} else if err != nil || !r.Succeeded {
+				t.Errorf("transaction %d over %d records: Succeeded = %v, error %v, want true and no error", i, n+extra, r.Succeeded, err)
 			}
 			if err != nil && !strings.Contains(err.Error(), fmt.Sprintf("look at %d at most", MaxVisited)) {
-				t.Errorf("transaction %d: %q does not say what is allowed", i, err)
+				t.Errorf("transaction %d: the error %q does not name the limit of %d records", i, err, MaxVisited)
 			}
 		}
 	}
 }
 
-// TestDeletedRecords checks that the number of records that a transaction deletes is limited, and that several
+// TestTxnDeletesALimitedNumberOfRecords checks that the number of records that a transaction deletes is limited, and that several
 // transactions can delete more.
-func TestDeletedRecords(t *testing.T) {
+func TestTxnDeletesALimitedNumberOfRecords(t *testing.T) {
 	del := func(key, end string) Op { return Op{Delete: &DeleteOp{Key: key, End: end}} }
 	for _, x := range []struct{ n, weight, refusals int }{
 		{MaxDeleted, 64, 0},
@@ -198,8 +205,11 @@ func TestDeletedRecords(t *testing.T) {
 			}
 		}
 		left, err := s.Range(Query{Key: "a/", End: Everything, CountOnly: true})
-		if refusals != x.refusals || left.Count != 0 || err != nil {
-			t.Errorf("%d records of %d bytes: %d refusals, want %d; %d are left, %v", x.n, x.weight, refusals, x.refusals, left.Count, err)
+		if refusals != x.refusals {
+			t.Errorf("deleting %d records of %d bytes: %d transactions were rejected, want %d", x.n, x.weight, refusals, x.refusals)
+		}
+		if left.Count != 0 || err != nil {
+			t.Errorf("after deleting %d records of %d bytes, Range counts %d, error %v, want 0", x.n, x.weight, left.Count, err)
 		}
 	}
 }

@@ -67,12 +67,15 @@ func TestCompressedHistory(t *testing.T) {
 			defer restored.Close()
 			for _, s := range []*Store{s, restored} {
 				stored := storedHistoryBytes(s)
-				if (c.compressed && stored > s.closedBytes/3) || (!c.compressed && stored != s.closedBytes) {
-					t.Errorf("%d bytes of history take %d bytes", s.closedBytes, stored)
+				if c.compressed && stored > s.closedBytes/3 {
+					t.Errorf("%d bytes of history are stored in %d bytes, want at most a third", s.closedBytes, stored)
+				}
+				if !c.compressed && stored != s.closedBytes {
+					t.Errorf("%d bytes of history are stored in %d bytes, want no compression", s.closedBytes, stored)
 				}
 				events, _, err := s.Since(2, c.revisions, 1<<30)
 				if err != nil || len(events) != c.revisions {
-					t.Fatalf("%d events, %v", len(events), err)
+					t.Fatalf("Since returned %d events, error %v, want %d events", len(events), err, c.revisions)
 				}
 				for i, e := range events {
 					if e.Record.Value != string(values[i]) {
@@ -110,7 +113,7 @@ func TestCostOfPastRead(t *testing.T) {
 		done, err = r.Step(1000)
 	}
 	if err != nil || len(r.Result().Records) != 1 {
-		t.Fatalf("%+v, %v", r.Result(), err)
+		t.Fatalf("the read at revision 2 returned %+v, %v, want 1 record", r.Result(), err)
 	}
 	cost.AtMost(t, "bytes that a past read keeps for each changed key", (live()-before)/chunks, 1000)
 	runtime.KeepAlive(r)

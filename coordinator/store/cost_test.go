@@ -36,7 +36,7 @@ func TestCostOfPut(t *testing.T) {
 	}) / batch
 	cost.AtMost(t, "allocations of a put", allocs, allocsOfPut)
 	if done := s.Revision() - revision; done != uint64(n) {
-		t.Errorf("%d puts made %d revisions", n, done)
+		t.Errorf("%d puts created %d revisions, want one each", n, done)
 	}
 }
 
@@ -64,14 +64,14 @@ func TestCostOfRange(t *testing.T) {
 	allocs := testing.AllocsPerRun(100, func() {
 		r, err := s.Range(Query{Space: Locks, Key: keys[1000], End: keys[1100]})
 		if err != nil || len(r.Records) != 100 {
-			t.Fatal(len(r.Records), err)
+			t.Fatalf("Range returned %d records, error %v, want 100 records", len(r.Records), err)
 		}
 	}) / 100
 	cost.AtMost(t, "allocations of a record of a range", allocs, allocsOfRange)
 	allocs = testing.AllocsPerRun(100, func() {
 		e, _, err := s.Since(5000, 100, 1<<20)
 		if err != nil || len(e) != 100 {
-			t.Fatal(len(e), err)
+			t.Fatalf("Since returned %d events, error %v, want 100 events", len(e), err)
 		}
 	}) / 100
 	cost.AtMost(t, "allocations of an event", allocs, allocsOfEvent)
@@ -87,19 +87,25 @@ func TestCostOfPage(t *testing.T) {
 			done, err = r.Step(most)
 		}
 		found := r.Result()
-		if err != nil || (q.Limit > 0 && len(found.Records) != int(q.Limit)) || (q.CountOnly && found.Count != 10_000) {
-			t.Fatalf("%+v: %d records of %d, %v", q, len(found.Records), found.Count, err)
+		if err != nil {
+			t.Fatalf("query %+v: %v", q, err)
+		}
+		if q.Limit > 0 && len(found.Records) != int(q.Limit) {
+			t.Fatalf("query %+v returned %d records, want %d", q, len(found.Records), q.Limit)
+		}
+		if q.CountOnly && found.Count != 10_000 {
+			t.Fatalf("query %+v counted %d records, want 10,000", q, found.Count)
 		}
 		return n
 	}
 	for _, revision := range []uint64{0, s.Revision() - 1} {
 		page := Query{Space: Locks, Key: keys[5000], End: Everything, Revision: revision, Limit: 100, NoCount: true}
 		if n := steps(page, 103); n != 1 {
-			t.Errorf("a page of 100 records at revision %d took %d steps of 103 records", revision, n)
+			t.Errorf("a page of 100 records at revision %d took %d steps of 103 records, want 1", revision, n)
 		}
 	}
 	if n := steps(Query{Space: Locks, Key: Everything, End: Everything, CountOnly: true}, 1000); n < 10 || n > 11 {
-		t.Errorf("10,000 records were counted in %d steps of 1000", n)
+		t.Errorf("10,000 records were counted in %d steps of 1000, want 10 or 11", n)
 	}
 }
 
@@ -117,7 +123,7 @@ func TestCostOfSnapshot(t *testing.T) {
 		}
 	})
 	if pieces < 20 {
-		t.Fatalf("%d pieces", pieces)
+		t.Fatalf("the snapshot has %d chunks, want at least 20", pieces)
 	}
 	cost.AtMost(t, "allocations of a piece of a snapshot", allocs/float64(pieces), allocsOfPiece)
 	all := snapshotBytes(s)

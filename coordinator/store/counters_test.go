@@ -32,22 +32,28 @@ func TestNumberedPuts(t *testing.T) {
 		{Range: &Query{Key: "q/", End: "q0"}},
 	}})
 	if err != nil || len(r.Results) != 5 {
-		t.Fatal(r, err)
+		t.Fatalf("Txn = %+v, %v, want 5 results and no error", r, err)
 	}
 	got := []string{r.Results[0].Put.Key, r.Results[1].Put.Key, r.Results[2].Txn.Results[0].Put.Key, r.Results[3].Put.Key}
 	want := []string{"q/a0000000000", "", "q/b0000000002", "q/a0000000003"}
-	if !slices.Equal(got, want) || r.Results[2].Txn.Succeeded || r.Results[4].Range.Count != 3 {
-		t.Errorf("keys %q, want %q; %+v", got, want, r)
+	if !slices.Equal(got, want) {
+		t.Errorf("the puts returned the keys %q, want %q", got, want)
+	}
+	if r.Results[2].Txn.Succeeded {
+		t.Error("the nested comparison of the counter succeeded, want it to see the state before the transaction")
+	}
+	if n := r.Results[4].Range.Count; n != 3 {
+		t.Errorf("the range counts %d numbered keys, want 3", n)
 	}
 	if n, _ := s.Get(Keys, "n"); n.Value != "4" || n.Version != 1 {
-		t.Errorf("the counter is %+v: it counts four puts, and is written once", n)
+		t.Errorf("the counter is %+v, want the value 4 and version 1", n)
 	}
 	if err := s.Check(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestNumberedPutsThatAreRefused(t *testing.T) {
+func TestInvalidNumberedPutsAreRejected(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	put := func(key, value string) Op { return Op{Put: &PutOp{Key: key, Value: []byte(value)}} }
@@ -78,28 +84,29 @@ func TestNumberedPutsThatAreRefused(t *testing.T) {
 	} {
 		before := s.Revision()
 		if _, err := applyTxn(s, Txn{Success: c.ops}); !errors.Is(err, c.want) || s.Revision() != before {
-			t.Errorf("%s: %v at revision %d, want %v at %d", name, err, s.Revision(), c.want, before)
+			t.Errorf("%s: got the error %v at revision %d, want %v at the unchanged revision %d", name, err, s.Revision(), c.want, before)
 		}
 	}
 }
 
-func TestLargeTransaction(t *testing.T) {
+func TestLargeTxnHasAHigherOperationLimit(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	ops := slices.Repeat([]Op{numberedPut("q")}, MaxLargeOps)
 	for _, txn := range []Txn{{Success: ops[:MaxOps+1]}, {Success: ops, Failure: ops[:1], Large: true}} {
 		if _, err := applyTxn(s, txn); !errors.Is(err, ErrTooManyOps) {
-			t.Errorf("%d operations, large %v: %v", len(txn.Success), txn.Large, err)
+			t.Errorf("Txn with %d+%d operations and Large = %v returned %v, want ErrTooManyOps",
+				len(txn.Success), len(txn.Failure), txn.Large, err)
 		}
 	}
 	if _, err := applyTxn(s, Txn{Success: ops, Large: true}); err != nil || s.Len(Keys) != MaxLargeOps+1 {
-		t.Errorf("%d keys: %v", s.Len(Keys), err)
+		t.Errorf("the largest transaction returned %v and left %d keys, want no error and %d", err, s.Len(Keys), MaxLargeOps+1)
 	}
 }
 
-// TestTallies checks that a count is correct while keys are added and deleted between its steps, and that subsequent
-// counts visit no keys.
-func TestTallies(t *testing.T) {
+// TestCachedCountsStayCorrectDuringWrites checks that a count is correct while keys are added and deleted between its steps, and
+// that subsequent counts visit no keys.
+func TestCachedCountsStayCorrectDuringWrites(t *testing.T) {
 	s := New(Options{})
 	defer s.Close()
 	random := rand.New(rand.NewPCG(1, 2))
@@ -124,8 +131,14 @@ func TestTallies(t *testing.T) {
 		for done := false; !done && err == nil; done, err = r.Step(10) {
 			change()
 		}
-		if err != nil || r.Result().Count != want.Count || (r.visited > 0) != (i < 2) {
-			t.Fatalf("count %d of %s: %d after %d visits, want %d: %v", i, prefix, r.Result().Count, r.visited, want.Count, err)
+		if err != nil {
+			t.Fatalf("count %d of %s: %v", i, prefix, err)
+		}
+		if r.Result().Count != want.Count {
+			t.Fatalf("count %d of %s found %d keys, want %d", i, prefix, r.Result().Count, want.Count)
+		}
+		if (r.visited > 0) != (i < 2) {
+			t.Fatalf("count %d of %s visited %d keys, want visits in counts 0 and 1, and in no other", i, prefix, r.visited)
 		}
 	}
 	if err := s.Check(); err != nil {
@@ -134,7 +147,10 @@ func TestTallies(t *testing.T) {
 	// A transaction in the log counts keys by visiting them, so the work of a writing transaction must include those
 	// visits.
 	r := s.ReadTxn(&Txn{Success: []Op{{Put: &PutOp{Key: "k"}}, {Range: &Query{Key: "d/", End: "d0", CountOnly: true}}}})
-	if done, err := r.Step(MaxWork); !done || err != nil || r.Work() < minCachedCount {
-		t.Errorf("work %d: %v, %v", r.Work(), done, err)
+	if done, err := r.Step(MaxWork); !done || err != nil {
+		t.Errorf("Step(MaxWork) = %v, %v, want true and no error", done, err)
+	}
+	if r.Work() < minCachedCount {
+		t.Errorf("the work of a writing transaction with a count is %d, want at least %d", r.Work(), minCachedCount)
 	}
 }

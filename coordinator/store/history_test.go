@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestHistoryBytes checks that fast-growing history is dropped by size, so that it never fills the quota, whether it grows
+// TestHistoryNeverFillsTheQuota checks that fast-growing history is dropped by size, so that it never fills the quota, whether it grows
 // in many revisions or in one batch. The current state may use the rest of the quota.
-func TestHistoryBytes(t *testing.T) {
+func TestHistoryNeverFillsTheQuota(t *testing.T) {
 	const quota, value = 4 << 20, 40_000
 	s := New(Options{QuotaBytes: quota})
 	for n := range 300 {
@@ -26,7 +26,7 @@ func TestHistoryBytes(t *testing.T) {
 			}
 			tx.EndRevision()
 			if s.Full() {
-				t.Fatalf("full at revision %d, with %d bytes of history and %d in all", s.Revision(), s.history.closedBytes, s.Bytes())
+				t.Fatalf("the history filled the store at revision %d: %d of %d bytes", s.Revision(), s.history.closedBytes, s.Bytes())
 			}
 		}
 		tx.AutoCompact(int64(n))
@@ -37,22 +37,22 @@ func TestHistoryBytes(t *testing.T) {
 		}
 	}
 	if kept := s.Revision() - s.Compacted(); kept < quota/historyQuotaDivisor/(2*value+1000)-1 {
-		t.Errorf("only %d revisions can be read back", kept)
+		t.Errorf("the history keeps %d revisions, want at least %d", kept, quota/historyQuotaDivisor/(2*value+1000)-1)
 	}
 	if _, err := s.Range(Query{Space: Locks, Key: "semaphore", Revision: s.Compacted()}); err != nil {
 		t.Error(err)
 	}
 	if _, err := s.Range(Query{Space: Locks, Key: "semaphore", Revision: s.Compacted() - 1}); !errors.Is(err, ErrCompacted) {
-		t.Errorf("a revision that was dropped: %v", err)
+		t.Errorf("Range at a dropped revision = %v, want ErrCompacted", err)
 	}
 	if err := s.Check(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestLargeWritesAfterSmallOnes checks that the history of many small changes is dropped to make space for large changes,
+// TestSmallHistoryIsDroppedForLargeWrites checks that the history of many small changes is dropped to make space for large changes,
 // so that the store is never full.
-func TestLargeWritesAfterSmallOnes(t *testing.T) {
+func TestSmallHistoryIsDroppedForLargeWrites(t *testing.T) {
 	s := New(Options{QuotaBytes: 16 << 20})
 	s.Gradual = true
 	write := func(n, size int) {
@@ -65,7 +65,7 @@ func TestLargeWritesAfterSmallOnes(t *testing.T) {
 		tx.AutoCompact(int64(n))
 		tx.Commit()
 		if s.Full() {
-			t.Fatalf("full with %d bytes of history after change %d of %d bytes", s.history.closedBytes, n, size)
+			t.Fatalf("the history (%d bytes) filled the store at write %d of %d bytes", s.history.closedBytes, n, size)
 		}
 	}
 	for n := range 50_000 {
@@ -76,9 +76,9 @@ func TestLargeWritesAfterSmallOnes(t *testing.T) {
 	}
 }
 
-// TestHistoryBytesRestored checks that a store that was restored from a snapshot drops its history at the same revisions
+// TestRestoredStoreDropsTheSameHistory checks that a store that was restored from a snapshot drops its history at the same revisions
 // as the original store.
-func TestHistoryBytesRestored(t *testing.T) {
+func TestRestoredStoreDropsTheSameHistory(t *testing.T) {
 	options := Options{QuotaBytes: 1 << 20}
 	a := New(options)
 	put := func(s *Store, n int) {
@@ -102,17 +102,17 @@ func TestHistoryBytesRestored(t *testing.T) {
 		put(a, n)
 		put(b, n)
 		if a.Hash() != b.Hash() || a.Compacted() != b.Compacted() {
-			t.Fatalf("after %d: compacted to %d and %d, %d and %d bytes of history",
+			t.Fatalf("the original and the restored store differ after put %d: compacted to %d and %d, with %d and %d bytes of history",
 				n, a.Compacted(), b.Compacted(), a.history.closedBytes, b.history.closedBytes)
 		}
 	}
 	if a.Compacted() < 200 {
-		t.Errorf("compacted to %d only: the test shows nothing", a.Compacted())
+		t.Errorf("the store is compacted to revision %d, want at least 200, or the test shows nothing", a.Compacted())
 	}
 }
 
-// TestReadWithinRead checks that rows can be read and listed during another listing, however long that listing takes.
-func TestReadWithinRead(t *testing.T) {
+// TestRowsCanBeReadDuringAListing checks that rows can be read and listed during another listing, however long that listing takes.
+func TestRowsCanBeReadDuringAListing(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		s := New(Options{})
 		defer time.Sleep(2 * time.Second) // buntdb notices within a second that it is closed
@@ -126,7 +126,7 @@ func TestReadWithinRead(t *testing.T) {
 		s.Rows('t', nil, func(key, value string) bool {
 			time.Sleep(time.Minute)
 			if again, ok := s.Row('t', []byte(key)); !ok || again != value {
-				t.Errorf("%s: %q, %t; listed as %q", key, again, ok, value)
+				t.Errorf("Row(%q) during a listing = %q, %t, want the listed value %q", key, again, ok, value)
 			}
 			within := 0
 			s.Rows('t', nil, func(string, string) bool {
@@ -135,13 +135,13 @@ func TestReadWithinRead(t *testing.T) {
 				return true
 			})
 			if within != 2 {
-				t.Errorf("%d rows were listed within the list", within)
+				t.Errorf("the nested listing saw %d rows, want 2", within)
 			}
 			seen = append(seen, key)
 			return true
 		})
 		if !slices.Equal(seen, []string{"a", "b"}) {
-			t.Errorf("%v", seen)
+			t.Errorf("the outer listing saw the keys %v, want [a b]", seen)
 		}
 	})
 }
@@ -176,16 +176,16 @@ func TestLargeRevisionIsDroppedInSteps(t *testing.T) {
 		tx.AutoCompact(2000)
 		tx.Commit()
 		if n := len(dropped) - before; n > 2*defaultDropEvents {
-			t.Fatalf("step %d drops %d changes", steps, n)
+			t.Fatalf("step %d drops %d changes, want at most %d", steps, n, 2*defaultDropEvents)
 		}
 		if err := s.Check(); err != nil {
 			t.Fatal(err)
 		}
 		if from := s.WatchableFrom(); from != 4 {
-			t.Fatalf("changes are shown from revision %d on", from)
+			t.Fatalf("while revision 3 is being dropped, WatchableFrom = %d, want 4", from)
 		}
 		if _, _, err := s.Since(3, 10, 1000); !errors.Is(err, ErrCompacted) {
-			t.Fatalf("a revision that is being dropped: %v", err)
+			t.Fatalf("Since for a revision that is being dropped = %v, want ErrCompacted", err)
 		}
 		if steps%20 == 10 {
 			restored, err := Restore(options, bytes.NewReader(snapshotBytes(s)))
@@ -193,24 +193,25 @@ func TestLargeRevisionIsDroppedInSteps(t *testing.T) {
 				t.Fatal(err)
 			}
 			if s.Hash() != restored.Hash() {
-				t.Fatal("the restored store is another one")
+				t.Fatalf("after step %d, the restored store has a different hash than the original", steps)
 			}
 			s = follow(restored)
 		}
 	}
 	if steps < changes/(2*defaultDropEvents) || len(dropped) != changes+10 {
-		t.Errorf("%d changes are dropped in %d steps", len(dropped), steps)
+		t.Errorf("%d changes were dropped in %d steps, want %d changes in at least %d steps",
+			len(dropped), steps, changes+10, changes/(2*defaultDropEvents))
 	}
 	for change, times := range dropped {
 		if times != 1 {
-			t.Errorf("change %s is passed on %d times", change, times)
+			t.Errorf("change %s was reported as dropped %d times, want once", change, times)
 		}
 	}
 }
 
-// TestFullWhileHistoryIsDropped checks that a store whose large revision is dropped in steps stays full until its size
+// TestStoreStaysFullWhileHistoryIsDropped checks that a store whose large revision is dropped in steps stays full until its size
 // falls below Room.
-func TestFullWhileHistoryIsDropped(t *testing.T) {
+func TestStoreStaysFullWhileHistoryIsDropped(t *testing.T) {
 	s := New(Options{QuotaBytes: 400_000, KeepMillis: 1000})
 	s.Gradual = true
 	tx := s.Begin()
@@ -224,13 +225,13 @@ func TestFullWhileHistoryIsDropped(t *testing.T) {
 	tx.Commit()
 	for steps := 0; s.Bytes() >= s.Room(); steps++ {
 		if !s.Full() {
-			t.Fatalf("after %d steps the store is not full any more, with %d bytes; there is room below %d", steps, s.Bytes(), s.Room())
+			t.Fatalf("after %d steps Full = false with %d bytes, want true until the size is below %d", steps, s.Bytes(), s.Room())
 		}
 		tx := s.Begin()
 		tx.AutoCompact(2000)
 		tx.Commit()
 	}
 	if s.Full() {
-		t.Errorf("the store is full with %d bytes; there is room below %d", s.Bytes(), s.Room())
+		t.Errorf("Full = true with %d bytes, want false below %d", s.Bytes(), s.Room())
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestHolderLists compares the holder lists of three locks with a model that stores every list in full, at every revision
+// TestHolderListsAgainstModel compares the holder lists of three locks with a model that stores every list in full, at every revision
 // and for every way of reading them.
-func TestHolderLists(t *testing.T) {
+func TestHolderListsAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		s := New(Options{KeepRevisions: 1 << 20, KeepMillis: 1 << 40})
 		defer s.Close()
@@ -75,7 +75,7 @@ func TestHolderLists(t *testing.T) {
 				}
 			}
 			if s.Revision() != uint64(len(was)-1) || first == s.Revision() {
-				rt.Fatalf("revision %d, want %d", s.Revision(), len(was)-1)
+				rt.Fatalf("a batch moved the revision from %d to %d, want an increase to %d", first, s.Revision(), len(was)-1)
 			}
 		}
 		for reading != nil {
@@ -108,7 +108,7 @@ func TestHolderLists(t *testing.T) {
 func checkHeld(t *rapid.T, records []Record, want map[string]string) {
 	t.Helper()
 	if len(records) != len(want) {
-		t.Fatalf("%d locks, want %d", len(records), len(want))
+		t.Fatalf("the read returned %d locks, want %d", len(records), len(want))
 	}
 	for _, r := range records {
 		if r.Value != want[r.Key] {
@@ -132,15 +132,15 @@ func completeEvents(t *rapid.T, l *HolderLists, events []Event, was []map[string
 	}
 }
 
-// TestHoldersAreHidden checks that users cannot read the internal Holders space.
-func TestHoldersAreHidden(t *testing.T) {
+// TestHoldersSpaceIsHiddenFromUsers checks that users cannot read the internal Holders space.
+func TestHoldersSpaceIsHiddenFromUsers(t *testing.T) {
 	s := New(testOptions)
 	defer s.Close()
 	_, err := s.Range(Query{Space: Holders, Key: "a"})
 	txn := CheckTxn(&Txn{Success: []Op{{Range: &Query{Space: Holders, Key: "a"}}}}, CurrentLimits())
 	for _, err := range []error{err, txn} {
 		if err == nil || !strings.Contains(err.Error(), "space 3: no such space") {
-			t.Errorf("reading the holders' own space: %v", err)
+			t.Errorf("reading the internal Holders space returned %v, want a \"no such space\" error", err)
 		}
 	}
 }

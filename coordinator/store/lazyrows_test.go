@@ -39,13 +39,14 @@ func TestLazyRowsMatchStoredRows(t *testing.T) {
 					lazyTx.Unset(table, key)
 				}
 				if lazy.Bytes() != plain.Bytes() || lazy.Full() != plain.Full() {
-					rt.Fatalf("%d bytes and full is %v, want %d and %v", lazy.Bytes(), lazy.Full(), plain.Bytes(), plain.Full())
+					rt.Fatalf("with lazy rows, Bytes = %d and Full = %v, want %d and %v",
+						lazy.Bytes(), lazy.Full(), plain.Bytes(), plain.Full())
 				}
 			}
 			plainTx.Commit()
 			lazyTx.Commit()
 			if got, want := readTable(lazy, table), readTable(plain, table); !slices.Equal(got, want) {
-				rt.Fatalf("read %q, want %q", got, want)
+				rt.Fatalf("with lazy rows, the table reads as %q, want %q", got, want)
 			}
 			got, _ := open.Next(nil)
 			open.Close()

@@ -99,7 +99,7 @@ func (m *modelHarness) checkCompaction() {
 		}
 	}
 	if s.Compacted() > allowed || s.Compacted() < m.compactRevision {
-		m.t.Fatalf("compacted to %d, allowed is %d, asked for %d", s.Compacted(), allowed, m.compactRevision)
+		m.t.Fatalf("the store is compacted to revision %d, want %d to %d", s.Compacted(), m.compactRevision, allowed)
 	}
 	for name, r := range m.model.current {
 		_, ok := s.Get(name.space, name.key)
@@ -161,11 +161,11 @@ func (m *modelHarness) writeRevisions(t *rapid.T) {
 				}
 			}
 			if wrote != (len(m.model.pending) > 0) {
-				t.Fatalf("wrote %v", wrote)
+				t.Fatalf("EndRevision reports wrote = %v, but the model has %d changes", wrote, len(m.model.pending))
 			}
 			m.model.endRevision()
 			if rev != m.model.revision() {
-				t.Fatalf("revision %d, want %d", rev, m.model.revision())
+				t.Fatalf("EndRevision returned revision %d, want %d", rev, m.model.revision())
 			}
 		})
 	}
@@ -241,8 +241,13 @@ func (m *modelHarness) checkTxn(t *rapid.T) {
 		} else {
 			got, err = tx.Txn(*txn)
 		}
-		if err == nil && !apart && tx != m.tx && (!foreseen || b.returnedBytes != returnedBytes(&got)) {
-			t.Fatalf("txn %+v: the estimate was %d returned bytes, and it returns %d", txn, b.returnedBytes, returnedBytes(&got))
+		if estimated := !apart && tx != m.tx; estimated && err == nil {
+			if !foreseen {
+				t.Fatalf("txn %+v succeeded, but its budget estimate rejected it", txn)
+			}
+			if b.returnedBytes != returnedBytes(&got) {
+				t.Fatalf("txn %+v: the estimate was %d returned bytes, want the actual %d", txn, b.returnedBytes, returnedBytes(&got))
+			}
 		}
 		_, wrote := tx.EndRevision()
 		switch {
@@ -251,11 +256,11 @@ func (m *modelHarness) checkTxn(t *rapid.T) {
 		case err != nil:
 			m.refused++
 			if wrote {
-				t.Fatalf("refused and yet written: %v", err)
+				t.Fatalf("a rejected transaction (%v) created a revision", err)
 			}
-			if !errors.Is(err, ErrDuplicateKey) && !errors.Is(err, ErrKeyNotFound) && !errors.Is(err, ErrCompacted) &&
-				!errors.Is(err, ErrFuture) {
-				t.Fatal(err)
+			expected := []error{ErrDuplicateKey, ErrKeyNotFound, ErrCompacted, ErrFuture}
+			if !slices.ContainsFunc(expected, func(target error) bool { return errors.Is(err, target) }) {
+				t.Fatalf("Txn returned the error %v, want one of %q", err, expected)
 			}
 			return
 		}
@@ -269,14 +274,14 @@ func (m *modelHarness) checkTxn(t *rapid.T) {
 			if err != nil {
 				m.txnReading = nil // all history was compacted, and nothing changed afterwards
 				if got.Revision >= m.unbatched.Compacted() {
-					t.Fatal(err)
+					t.Fatalf("CompleteTxn failed at revision %d, which is not compacted: %v", got.Revision, err)
 				}
 			}
 			m.readingTxn, m.txnWant = txn, formatNormalized(want)
 			return
 		}
 		if m.model.revision() != tx.s.Revision() || !reflect.DeepEqual(formatNormalized(want), formatNormalized(got)) {
-			t.Fatalf("txn %+v\n got %+v\nwant %+v", txn, got, want)
+			t.Fatalf("txn %+v\n got %+v at revision %d\nwant %+v at revision %d", txn, got, tx.s.Revision(), want, m.model.revision())
 		}
 	})
 }
@@ -326,14 +331,18 @@ func (m *modelHarness) checkQuery(t *rapid.T) {
 	}
 	want := m.model.runQuery(q, m.isDropped)
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Fatalf("%+v\n got %+v\nwant %+v", q, got, want)
+		t.Fatalf("Range(%+v)\n got %+v\nwant %+v", q, got, want)
 	}
 	if q.CountOnly || q.Order != ByKey || q.Descending || q.Revision != 0 || q.MinMod+q.MinCreate+q.MaxMod+q.MaxCreate != 0 {
 		return
 	}
 	q.NoCount = true
-	if page, err := m.unbatched.Range(q); err != nil || fmt.Sprint(page.Records) != fmt.Sprint(want.Records) || page.More != want.More {
-		t.Fatalf("%+v\n got %+v, %v\nwant %+v", q, page, err, want)
+	page, err := m.unbatched.Range(q)
+	if err != nil {
+		t.Fatalf("Range(%+v): %v", q, err)
+	}
+	if fmt.Sprint(page.Records) != fmt.Sprint(want.Records) || page.More != want.More {
+		t.Fatalf("Range(%+v) has the wrong Records or More\n got %+v\nwant %+v", q, page, want)
 	}
 }
 
@@ -353,7 +362,8 @@ func (m *modelHarness) stepIncrementalRead(t *rapid.T) {
 		done, err := m.reading.Step(rapid.IntRange(1, 10).Draw(t, "records"))
 		if err != nil {
 			if at := m.reading.view.q.Revision; !errors.Is(err, ErrCompacted) || at >= m.unbatched.Compacted() {
-				t.Fatalf("%+v at revision %d: %v", m.readingQuery, at, err)
+				t.Fatalf("reading %+v at revision %d returned %v, want no error, or ErrCompacted below revision %d",
+					m.readingQuery, at, err, m.unbatched.Compacted())
 			}
 			m.reading = nil
 			return
@@ -370,7 +380,7 @@ func (m *modelHarness) stepIncrementalRead(t *rapid.T) {
 			m.want.Count = 0
 		}
 		if fmt.Sprint(got) != fmt.Sprint(m.want) {
-			t.Fatalf("%+v in steps\n got %+v\nwant %+v", m.readingQuery, got, m.want)
+			t.Fatalf("incremental read %+v\n got %+v\nwant %+v", m.readingQuery, got, m.want)
 		}
 		m.readings++
 		return
@@ -412,7 +422,7 @@ func (m *modelHarness) stepIncrementalTxn(t *rapid.T) {
 		restrictToKeys(txn)
 		txn.Held = isHeldInTest
 		if !txn.ReadsOnly() {
-			t.Fatalf("%+v writes", txn)
+			t.Fatalf("ReadsOnly = false for the transaction %+v, which has no writes", txn)
 		}
 		tx := m.unbatched.Begin()
 		tx.BeginRevision(m.millis)
@@ -430,8 +440,11 @@ func (m *modelHarness) stepIncrementalTxn(t *rapid.T) {
 		done, err := r.Step(rapid.IntRange(1, 30).Draw(t, "work"))
 		again := !r.completing && r.revision != from
 		if err != nil || again { // compaction has dropped a revision
-			if (err != nil && !errors.Is(err, ErrCompacted)) || (again && from >= m.unbatched.Compacted()) {
-				t.Fatalf("%+v at revision %d: %v", m.readingTxn, from, err)
+			if err != nil && !errors.Is(err, ErrCompacted) {
+				t.Fatalf("txn %+v at revision %d returned %v, want no error or ErrCompacted", m.readingTxn, from, err)
+			}
+			if again && from >= m.unbatched.Compacted() {
+				t.Fatalf("txn %+v restarted, although its revision %d is not compacted", m.readingTxn, from)
 			}
 			m.txnReading = nil
 			return
@@ -440,7 +453,7 @@ func (m *modelHarness) stepIncrementalTxn(t *rapid.T) {
 			continue
 		}
 		if got := formatNormalized(*r.Result()); got != m.txnWant {
-			t.Fatalf("%+v in steps\n got %s\nwant %s", m.readingTxn, got, m.txnWant)
+			t.Fatalf("incremental txn %+v\n got %s\nwant %s", m.readingTxn, got, m.txnWant)
 		}
 		m.txnReading = nil
 		m.txnReadings++
@@ -454,7 +467,7 @@ func (m *modelHarness) checkEventsSince(t *rapid.T) {
 	maxBytes := rapid.SampledFrom([]int{1, 100, 10_000, 1 << 20}).Draw(t, "max bytes")
 	if from < m.unbatched.WatchableFrom() {
 		if _, _, err := m.unbatched.Since(from, maxEvents, maxBytes); !errors.Is(err, ErrCompacted) {
-			t.Fatalf("since %d, kept from %d: %v", from, m.unbatched.WatchableFrom(), err)
+			t.Fatalf("Since(%d) with history from revision %d returned %v, want ErrCompacted", from, m.unbatched.WatchableFrom(), err)
 		}
 		from = m.unbatched.WatchableFrom()
 	}
@@ -465,20 +478,27 @@ func (m *modelHarness) checkEventsSince(t *rapid.T) {
 	next := from
 	for next <= m.unbatched.Revision() {
 		events, after, err := m.unbatched.Since(next, maxEvents, maxBytes)
-		if err != nil || after <= next || (len(events) == 0 && next > 1) {
-			t.Fatalf("since %d: %d events, next is %d: %v", next, len(events), after, err)
+		if err != nil {
+			t.Fatalf("Since(%d): %v", next, err)
+		}
+		if after <= next {
+			t.Fatalf("Since(%d) returned the next revision %d, want a later one", next, after)
+		}
+		if len(events) == 0 && next > 1 {
+			t.Fatalf("Since(%d) returned no events, want at least one", next)
 		}
 		if len(events) > len(want) || !slices.Equal(events, want[:len(events)]) {
-			t.Fatalf("since %d:\n got %+v\nwant %+v", next, events, want)
+			t.Fatalf("Since(%d)\n got %+v\nwant a prefix of %+v", next, events, want)
 		}
 		one := len(events) > 0 && events[0].Revision() == events[len(events)-1].Revision()
 		if !one && len(events) > maxEvents {
-			t.Fatalf("%d events, at most %d", len(events), maxEvents)
+			t.Fatalf("Since(%d) returned %d events of several revisions, want at most %d", next, len(events), maxEvents)
 		}
 		want, next = want[len(events):], after
 	}
 	if len(want) > 0 || next != max(from, m.unbatched.Revision()+1) {
-		t.Fatalf("since %d: %d events missing, next is %d", from, len(want), next)
+		t.Fatalf("reading from revision %d missed %d events and ended at revision %d, want 0 and %d",
+			from, len(want), next, max(from, m.unbatched.Revision()+1))
 	}
 }
 
@@ -490,14 +510,14 @@ func (m *modelHarness) compact(t *rapid.T) {
 		switch {
 		case rev <= compacted:
 			if !errors.Is(err, ErrCompacted) {
-				t.Fatal(err)
+				t.Fatalf("Compact(%d) after a compaction to %d = %v, want ErrCompacted", rev, compacted, err)
 			}
 		case rev > m.model.revision():
 			if !errors.Is(err, ErrFuture) {
-				t.Fatal(err)
+				t.Fatalf("Compact(%d) at revision %d = %v, want ErrFuture", rev, m.model.revision(), err)
 			}
 		case err != nil:
-			t.Fatal(err)
+			t.Fatalf("Compact(%d) = %v, want nil", rev, err)
 		default:
 			m.compactRevision = rev
 		}
@@ -515,7 +535,7 @@ func (m *modelHarness) writeRow(t *rapid.T) {
 	m.applyToBoth(func(tx *Tx) {
 		if unset {
 			if _, had := m.rows[key]; tx.Unset('t', []byte(key)) != had && tx != m.tx {
-				t.Fatalf("unset of row %q, there was one: %v", key, had)
+				t.Fatalf("Unset of row %q = %v, want %v", key, !had, had)
 			}
 			return
 		}
@@ -531,7 +551,7 @@ func (m *modelHarness) writeRow(t *rapid.T) {
 		return true
 	})
 	if !maps.Equal(got, m.rows) {
-		t.Fatalf("rows %q, want %q", got, m.rows)
+		t.Fatalf("the table has the rows %q, want %q", got, m.rows)
 	}
 }
 
@@ -549,7 +569,7 @@ func (m *modelHarness) stepSnapshot(t *rapid.T) {
 		m.openSnapshot.Close()
 		m.openSnapshot = nil
 		if !bytes.Equal(m.snapshotData, m.wantSnapshot) {
-			t.Fatalf("snapshot taken while writes went on differs")
+			t.Fatalf("a snapshot that was read during writes differs from the state at its start")
 		}
 		m.restoreStore(t, m.snapshotData)
 		return
@@ -566,7 +586,7 @@ func (m *modelHarness) restoreStore(t *rapid.T, b []byte) {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(snapshotBytes(s), b) {
-		t.Fatal("a restored store gives another snapshot")
+		t.Fatal("a snapshot of the restored store differs from the snapshot that was restored")
 	}
 }
 
@@ -591,7 +611,7 @@ func (m *modelHarness) commitBatch(t *rapid.T) {
 		m.tx = nil
 	}
 	if m.unbatched.Hash() != m.batched.Hash() {
-		t.Fatal("the grouping of calls into batches has left a trace")
+		t.Fatal("the batched and the unbatched store have different hashes after the same operations")
 	}
 }
 
@@ -600,7 +620,7 @@ func (m *modelHarness) checkState(t *rapid.T) {
 		t.Fatal(err)
 	}
 	if full := m.unbatched.Bytes() >= testOptions.QuotaBytes; full && !m.unbatched.Full() {
-		t.Fatal("at the quota and not full")
+		t.Fatalf("Full = false with %d bytes, want true from the quota of %d on", m.unbatched.Bytes(), testOptions.QuotaBytes)
 	}
 	for session := range uint64(4) {
 		var want []string
@@ -652,9 +672,9 @@ func TestStoreAgainstModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) { runModel(t) })
 }
 
-// TestModelCoverage checks that the generators of runModel reach the rare cases. Its inputs are fixed, because a small random
-// sample can miss a case by chance.
-func TestModelCoverage(t *testing.T) {
+// TestModelGeneratorsReachRareCases checks that the generators of runModel reach the rare cases. Its inputs are fixed, because a
+// small random sample can miss a case by chance.
+func TestModelGeneratorsReachRareCases(t *testing.T) {
 	refused, done, readings, txnReadings := 0, 0, 0, 0
 	run := rapid.MakeFuzz(func(t *rapid.T) {
 		m := runModel(t)
@@ -668,8 +688,17 @@ func TestModelCoverage(t *testing.T) {
 		_, _ = random.Read(input)
 		t.Run("input", func(t *testing.T) { run(t, input) })
 	}
-	if done < 20 || refused < 5 || readings < 20 || txnReadings < 20 {
-		t.Errorf("%d transactions applied and %d rejected, %d reads and %d transactions in steps; want at least 20, 5, 20 and 20",
-			done, refused, readings, txnReadings)
+	for _, c := range []struct {
+		what      string
+		got, want int
+	}{
+		{"applied transactions", done, 20},
+		{"rejected transactions", refused, 5},
+		{"incremental reads", readings, 20},
+		{"incremental transactions", txnReadings, 20},
+	} {
+		if c.got < c.want {
+			t.Errorf("the generators produced %d %s, want at least %d", c.got, c.what, c.want)
+		}
 	}
 }

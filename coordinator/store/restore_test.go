@@ -28,24 +28,24 @@ func newSampleStore(t testing.TB) *Store {
 	return s
 }
 
-// TestSnapshotBytes checks that the estimate lacks only the header and the length prefixes of the sample's few rows.
-func TestSnapshotBytes(t *testing.T) {
+// TestSnapshotSizeEstimateIsClose checks that the estimate lacks only the header and the length prefixes of the sample's few rows.
+func TestSnapshotSizeEstimateIsClose(t *testing.T) {
 	s := newSampleStore(t)
 	if got, want := s.SnapshotBytes(), int64(len(snapshotBytes(s))); got > want || got < want-80 {
-		t.Errorf("estimated %d bytes, but the snapshot has %d", got, want)
+		t.Errorf("SnapshotBytes = %d, want the snapshot's size of %d bytes, or up to 80 less", got, want)
 	}
 }
 
-// TestRestoreRefusesEveryCut checks that Restore rejects every truncated prefix of a snapshot.
-func TestRestoreRefusesEveryCut(t *testing.T) {
+// TestRestoreRejectsTruncatedSnapshots checks that Restore rejects every truncated prefix of a snapshot.
+func TestRestoreRejectsTruncatedSnapshots(t *testing.T) {
 	all := snapshotBytes(newSampleStore(t))
 	for n := range all {
 		if s, err := Restore(testOptions, bytes.NewReader(all[:n])); !errors.Is(err, ErrSnapshot) {
-			t.Fatalf("%d of %d bytes: %v, %v", n, len(all), s, err)
+			t.Fatalf("Restore of the first %d of %d bytes = %v, %v, want ErrSnapshot", n, len(all), s, err)
 		}
 	}
 	if _, err := Restore(testOptions, bytes.NewReader(append(all, 0))); !errors.Is(err, ErrSnapshot) {
-		t.Fatal(err)
+		t.Fatalf("Restore with a trailing byte = %v, want ErrSnapshot", err)
 	}
 }
 
@@ -56,13 +56,13 @@ func (r failingReader) Read([]byte) (int, error) { return 0, r.err }
 func TestRestoreReturnsErrorsOfTheReader(t *testing.T) {
 	broken := errors.New("the disk is on fire")
 	if _, err := Restore(testOptions, failingReader{broken}); !errors.Is(err, broken) || errors.Is(err, ErrSnapshot) {
-		t.Fatal(err)
+		t.Fatalf("Restore from a failing reader = %v, want the reader's error and not ErrSnapshot", err)
 	}
 }
 
-// TestRestoreFlippedBits flips a bit in each byte of a snapshot. Restore must either reject the snapshot or return a store
+// TestRestoreSurvivesFlippedBits flips a bit in each byte of a snapshot. Restore must either reject the snapshot or return a store
 // that can be read completely. The checksums of the snapshot file, not Restore, protect the contents.
-func TestRestoreFlippedBits(t *testing.T) {
+func TestRestoreSurvivesFlippedBits(t *testing.T) {
 	all := snapshotBytes(newSampleStore(t))
 	refused := 0
 	for i := range all {
@@ -75,7 +75,7 @@ func TestRestoreFlippedBits(t *testing.T) {
 		}
 	}
 	if refused == 0 {
-		t.Fatal("nothing was refused")
+		t.Fatal("Restore rejected no snapshot with a flipped bit, want at least one rejection")
 	}
 }
 
@@ -85,7 +85,7 @@ func restoreAndUse(t testing.TB, b []byte) bool {
 	s, err := Restore(testOptions, bytes.NewReader(b))
 	if err != nil {
 		if !errors.Is(err, ErrSnapshot) {
-			t.Fatal(err)
+			t.Fatalf("Restore = %v, want nil or ErrSnapshot", err)
 		}
 		return false
 	}
@@ -94,7 +94,7 @@ func restoreAndUse(t testing.TB, b []byte) bool {
 	for from := s.WatchableFrom(); from <= s.Revision(); {
 		_, next, err := s.Since(from, 10, 1000)
 		if err != nil || next <= from {
-			t.Fatal(from, next, err)
+			t.Fatalf("Since(%d) on the restored store returned the next revision %d, error %v, want a later revision", from, next, err)
 		}
 		from = next
 	}
@@ -104,7 +104,7 @@ func restoreAndUse(t testing.TB, b []byte) bool {
 		}
 	}
 	if !bytes.Equal(snapshotBytes(s), b) {
-		t.Fatal("what was restored is another state")
+		t.Fatal("a snapshot of the restored store differs from the snapshot that was restored")
 	}
 	tx := s.Begin()
 	tx.BeginRevision(1)
@@ -156,7 +156,7 @@ func TestRestoredValuesAreFreed(t *testing.T) {
 	before := heap()
 	set([]byte("small"))
 	if freed := before - heap(); freed < rows*size*9/10 {
-		t.Errorf("%d bytes are freed of %d", freed, rows*size)
+		t.Errorf("overwriting the restored rows freed %d bytes, want at least 90%% of %d", freed, rows*size)
 	}
 	runtime.KeepAlive(s)
 	runtime.KeepAlive(snapshot)

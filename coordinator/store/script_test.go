@@ -22,7 +22,7 @@ func TestScripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			out := s.runDirective(d)
 			if err := s.store.Check(); err != nil {
-				t.Fatal(d.Pos, err)
+				t.Fatalf("%s: %v", d.Pos, err)
 			}
 			return out
 		})
