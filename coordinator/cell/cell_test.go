@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestForward checks that any node accepts requests, and that the client's node responds when it applies the command
-// itself.
-func TestForward(t *testing.T) {
+// TestFollowersForwardRequestsToTheLeader checks that any node accepts requests, and that the client's node responds when it
+// applies the command itself.
+func TestFollowersForwardRequestsToTheLeader(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, openSession(1, 1000))
@@ -23,7 +23,7 @@ func TestForward(t *testing.T) {
 	c.commitEntries(c.takeProposals(1)...)
 	expectOutcome(t, a, "ok")
 	if a.reply.Session != 1 {
-		t.Fatal(a.reply.Session)
+		t.Fatalf("the forwarded request opened session %d, want 1", a.reply.Session)
 	}
 	b := c.submitOp(1, acquireOp(1, 1, "a"))
 	d := c.submitOp(3, acquireOp(1, 2, "b"))
@@ -32,13 +32,14 @@ func TestForward(t *testing.T) {
 	expectOutcome(t, d, "ok")
 	for _, id := range c.nodeIDs() {
 		if c.cells[id].Pending() != 0 || c.cells[id].Machine().Store().Hash() != c.cells[1].Machine().Store().Hash() {
-			t.Fatalf("node %d: %d pending", id, c.cells[id].Pending())
+			t.Fatalf("node %d has %d pending requests and the state hash %x, want 0 and the leader's hash %x",
+				id, c.cells[id].Pending(), c.cells[id].Machine().Store().Hash(), c.cells[1].Machine().Store().Hash())
 		}
 	}
 }
 
-// TestBadRequests checks that invalid requests get an immediate response and are neither forwarded nor proposed.
-func TestBadRequests(t *testing.T) {
+// TestInvalidRequestsAreRejectedLocally checks that invalid requests get an immediate response and are neither forwarded nor proposed.
+func TestInvalidRequestsAreRejectedLocally(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	expectOutcome(t, c.submitOp(2, openSession(0, 1000)), "code 1")
@@ -56,17 +57,17 @@ func TestBadRequests(t *testing.T) {
 	expectOutcome(t, a, "code 1")
 	expectOutcome(t, b, "ok")
 	if c.cells[1].Pending()+c.cells[2].Pending() != 0 {
-		t.Fatal("something waits")
+		t.Fatalf("%d requests are pending on the leader and %d on the follower, want none", c.cells[1].Pending(), c.cells[2].Pending())
 	}
 }
 
-// TestDoubledMessages checks that a message that arrives twice takes effect once, even if the receiver's role has changed
+// TestDuplicateMessagesTakeEffectOnce checks that a message that arrives twice takes effect once, even if the receiver's role has changed
 // in between.
-func TestDoubledMessages(t *testing.T) {
+func TestDuplicateMessagesTakeEffectOnce(t *testing.T) {
 	put := func() *machine.Txn {
 		return &machine.Txn{Txn: store.Txn{Success: []store.Op{{Put: &store.PutOp{Key: "k"}}}}}
 	}
-	t.Run("at once", func(t *testing.T) {
+	t.Run("immediate duplicate", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)
 		a := c.submitOp(2, put())
@@ -74,10 +75,10 @@ func TestDoubledMessages(t *testing.T) {
 		c.runRound(1, 0)
 		expectOutcome(t, a, "ok")
 		if v := keyVersion(c, "k"); v != 1 {
-			t.Fatalf("written %d times", v)
+			t.Fatalf("the key was written %d times, want once", v)
 		}
 	})
-	t.Run("after a term", func(t *testing.T) {
+	t.Run("duplicate in a later term", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)
 		a := c.submitOp(2, put())
@@ -89,10 +90,10 @@ func TestDoubledMessages(t *testing.T) {
 		c.cells[1].Receive(2, mail[0].payload)
 		c.runRound(1, 0)
 		if v := keyVersion(c, "k"); v != 1 {
-			t.Fatalf("written %d times", v)
+			t.Fatalf("the key was written %d times, want once", v)
 		}
 	})
-	t.Run("refused and then taken", func(t *testing.T) {
+	t.Run("rejected and then accepted", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
 		c.cells[2].Unlead(1) // node 1 does not know yet that it is the leader
 		a := c.submitOp(2, put())
@@ -105,10 +106,10 @@ func TestDoubledMessages(t *testing.T) {
 		c.runRound(1, 0)
 		expectOutcome(t, a, "ok")
 		if v := keyVersion(c, "k"); v != 1 {
-			t.Fatalf("written %d times", v)
+			t.Fatalf("the key was written %d times, want once", v)
 		}
 	})
-	t.Run("taken and then refused", func(t *testing.T) {
+	t.Run("accepted and then rejected", func(t *testing.T) {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)
 		a := c.submitOp(2, put())
@@ -123,7 +124,7 @@ func TestDoubledMessages(t *testing.T) {
 		c.electLeader(1)
 		c.runRound(1, time.Second)
 		if v := keyVersion(c, "k"); v != 1 {
-			t.Fatalf("written %d times", v)
+			t.Fatalf("the key was written %d times, want once", v)
 		}
 	})
 }
@@ -133,9 +134,9 @@ func keyVersion(c *cluster, key string) uint64 {
 	return r.Version
 }
 
-// TestLostMessages checks that a repeatable request is sent again some time after its message was lost, and that any other
-// request eventually fails with an unknown outcome.
-func TestLostMessages(t *testing.T) {
+// TestOnlyRepeatableRequestsAreResentAfterLoss checks that a repeatable request is sent again some time after its message was
+// lost, and that any other request eventually fails with an unknown outcome.
+func TestOnlyRepeatableRequestsAreResentAfterLoss(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, openSession(1, 1000))
@@ -152,9 +153,9 @@ func TestLostMessages(t *testing.T) {
 	expectOutcome(t, b, "unknown")
 }
 
-// TestRefusal checks that a node that is not the leader rejects a forwarded request, and that the sender retries the
-// request.
-func TestRefusal(t *testing.T) {
+// TestRequestRejectedByANonLeaderIsRetried checks that a node that is not the leader rejects a forwarded request, and that the
+// sender retries the request.
+func TestRequestRejectedByANonLeaderIsRetried(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, breakLock(1))
@@ -168,8 +169,8 @@ func TestRefusal(t *testing.T) {
 	expectOutcome(t, a, "code 15")
 }
 
-// TestSendFails checks that a request that could not be sent is known to have had no effect.
-func TestSendFails(t *testing.T) {
+// TestUnsentRequestIsKnownToHaveNoEffect checks that a request that could not be sent is known to have had no effect.
+func TestUnsentRequestIsKnownToHaveNoEffect(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	c.cells[2].sendFails = true
@@ -185,9 +186,9 @@ func TestSendFails(t *testing.T) {
 	expectOutcome(t, b, "code 15")
 }
 
-// TestLeaderChange loses the leader in each state that a request can be in. Every reported outcome must be true, and no
-// request may take effect twice.
-func TestLeaderChange(t *testing.T) {
+// TestOutcomesAreTrueAcrossLeaderChanges loses the leader in each state that a request can be in. Every reported outcome must be
+// true, and no request may take effect twice.
+func TestOutcomesAreTrueAcrossLeaderChanges(t *testing.T) {
 	const (
 		held     = "held"     // no leader was known
 		sent     = "sent"     // the message is in flight
@@ -232,7 +233,7 @@ func TestLeaderChange(t *testing.T) {
 						if unknown {
 							expectOutcome(t, a, "unknown")
 						} else if a.n > 0 && !survives {
-							t.Fatalf("answered early: %v", a)
+							t.Fatalf("the uncommitted request has the outcome %q before a new leader is elected, want none yet", a)
 						}
 						c.electLeader(3)
 						c.runRound(3, time.Second)
@@ -242,13 +243,14 @@ func TestLeaderChange(t *testing.T) {
 						case kind == "repeatable":
 							expectOutcome(t, a, "ok")
 							if a.reply.Claim.Token != 1 || c.cells[1].Machine().Token() != 1 {
-								t.Fatalf("token %d of %d", a.reply.Claim.Token, c.cells[1].Machine().Token())
+								t.Fatalf("the grant has token %d and the cell's newest token is %d, want 1 and 1",
+									a.reply.Claim.Token, c.cells[1].Machine().Token())
 							}
 						default:
 							expectOutcome(t, a, "code 15")
 						}
 						if n := c.cells[by].Pending(); n != 0 {
-							t.Fatalf("%d pending", n)
+							t.Fatalf("%d requests are pending under the new leader, want 0", n)
 						}
 					})
 				}
@@ -257,9 +259,9 @@ func TestLeaderChange(t *testing.T) {
 	}
 }
 
-// TestAnsweredWhenApplied checks that no request gets a response before it is committed, neither on the node that queued
+// TestNoResponseBeforeCommit checks that no request gets a response before it is committed, neither on the node that queued
 // it nor on the node that proposed it.
-func TestAnsweredWhenApplied(t *testing.T) {
+func TestNoResponseBeforeCommit(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)
@@ -284,9 +286,9 @@ func TestAnsweredWhenApplied(t *testing.T) {
 	}
 }
 
-// TestUnnumberedIsNotRepeated checks that a transaction without a sequence number is reported with an unknown outcome if
+// TestTxnWithoutSequenceNumberIsNotRetried checks that a transaction without a sequence number is reported with an unknown outcome if
 // it may be in a log, and takes effect at most once.
-func TestUnnumberedIsNotRepeated(t *testing.T) {
+func TestTxnWithoutSequenceNumberIsNotRetried(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		for _, survives := range []bool{false, true} {
 			c := newCluster(t, 3, nil)
@@ -304,15 +306,16 @@ func TestUnnumberedIsNotRepeated(t *testing.T) {
 			c.runRound(3, 10*time.Second)
 			rec, _ := c.cells[1].Machine().Store().Get(store.Keys, "k")
 			if survives != (rec.Version == 1) {
-				t.Errorf("by node %d, survives %v: the key has version %d", by, survives, rec.Version)
+				t.Errorf("submitted on node %d, committed = %v: the key has version %d, want 1 if and only if committed",
+					by, survives, rec.Version)
 			}
 		}
 	}
 }
 
-// TestNoLeaderAfterLeader checks that a request that may be in a log is never reported as having had no effect, even when
-// it is waiting for a leader again.
-func TestNoLeaderAfterLeader(t *testing.T) {
+// TestProposedRequestTimesOutWithUnknownOutcome checks that a request that may be in a log is never reported as having had no
+// effect, even when it is waiting for a leader again.
+func TestProposedRequestTimesOutWithUnknownOutcome(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, nil)
 		c.electLeader(1)
@@ -328,9 +331,9 @@ func TestNoLeaderAfterLeader(t *testing.T) {
 	}
 }
 
-// TestBecomesLeaderItself checks that a node does not forget the requests that it sent to the old leader when it becomes
+// TestNewLeaderKeepsItsForwardedRequests checks that a node does not forget the requests that it sent to the old leader when it becomes
 // the next leader.
-func TestBecomesLeaderItself(t *testing.T) {
+func TestNewLeaderKeepsItsForwardedRequests(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, openSession(1, 1000))
@@ -345,9 +348,9 @@ func TestBecomesLeaderItself(t *testing.T) {
 	expectOutcome(t, a, "ok")
 }
 
-// TestElectedButNotLeading checks that a newly elected node holds back its requests until it has applied an entry of its
+// TestNewLeaderWaitsForAnEntryOfItsTerm checks that a newly elected node holds back its requests until it has applied an entry of its
 // own term.
-func TestElectedButNotLeading(t *testing.T) {
+func TestNewLeaderWaitsForAnEntryOfItsTerm(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.cells[1].Unlead(1)
 	a := c.submitOp(1, openSession(1, 1000))
@@ -359,8 +362,8 @@ func TestElectedButNotLeading(t *testing.T) {
 	expectOutcome(t, a, "ok")
 }
 
-// TestProposalDropped checks that proposals that Raft dropped are retried, including keep-alives.
-func TestProposalDropped(t *testing.T) {
+// TestDroppedProposalsAreRetried checks that proposals that Raft dropped are retried, including keep-alives.
+func TestDroppedProposalsAreRetried(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(1, openSession(1, 1000))
@@ -371,7 +374,7 @@ func TestProposalDropped(t *testing.T) {
 		c.cells[1].ProposalDropped(p)
 	}
 	if len(c.cells[1].timer.inFlight) != 0 {
-		t.Fatal("a dropped entry is taken for one under way")
+		t.Fatalf("%d entries count as in flight after the proposals were dropped, want 0", len(c.cells[1].timer.inFlight))
 	}
 	expectOutcome(t, a, "waits")
 	expectOutcome(t, b, "waits")
@@ -380,13 +383,13 @@ func TestProposalDropped(t *testing.T) {
 	expectOutcome(t, a, "ok")
 	expectOutcome(t, b, "code 15")
 	if e := c.cells[2].out[0]; e.Kind != machine.SessionOver || e.Session != 7 {
-		t.Fatalf("%+v", e)
+		t.Fatalf("the first event is %+v, want SessionOver for the retried keep-alive of the unknown session 7", e)
 	}
 }
 
-// TestOverload checks that requests beyond the queue limit are rejected, except for requests that reduce the load. All
-// requests are accepted again once the queue has space.
-func TestOverload(t *testing.T) {
+// TestFullQueueAcceptsOnlyRequestsThatReduceLoad checks that requests beyond the queue limit are rejected, except for requests
+// that reduce the load. All requests are accepted again once the queue has space.
+func TestFullQueueAcceptsOnlyRequestsThatReduceLoad(t *testing.T) {
 	for _, by := range []raftnode.NodeID{1, 2} {
 		c := newCluster(t, 2, func(cfg *Config) { cfg.MaxQueue = 1000 })
 		c.electLeader(1)
@@ -400,7 +403,7 @@ func TestOverload(t *testing.T) {
 		}
 		expectOutcome(t, last, "overloaded")
 		if n < 20 || n > 60 {
-			t.Fatalf("%d requests in 1000 bytes", n)
+			t.Fatalf("a queue of 1000 bytes accepted %d requests, want 20 to 60", n)
 		}
 		relief := c.submitOp(by, &machine.EndSession{Session: 1, Why: locks.Closed})
 		expectOutcome(t, relief, "waits")
@@ -419,13 +422,13 @@ func TestOverload(t *testing.T) {
 	c.deliverMessages(2, 1)
 	c.deliverMessages(3, 1)
 	if n := len(c.cells[1].proposalQueue); n > 1100 {
-		t.Fatalf("%d bytes wait", n)
+		t.Fatalf("the leader's queue has %d bytes with a limit of 1000, want at most 1100", n)
 	}
 	expectOutcome(t, c.submitOp(1, acquireOp(1, 99, "a")), "overloaded")
 	c.runRound(1, 0)
 	c.runRound(1, 100*time.Millisecond)
 	if n := c.cells[2].Pending() + c.cells[3].Pending(); n != 0 {
-		t.Fatalf("%d pending", n)
+		t.Fatalf("%d requests are pending on the followers after two rounds, want 0", n)
 	}
 	// Requests also count against the limit while there is no leader. Timeouts free the space.
 	c.loseLeader()
@@ -438,8 +441,8 @@ func TestOverload(t *testing.T) {
 	expectOutcome(t, c.submitOp(2, acquireOp(1, 1, "a")), "waits")
 }
 
-// TestStop checks that Stop completes every pending request exactly once.
-func TestStop(t *testing.T) {
+// TestStopCompletesPendingRequestsOnce checks that Stop completes every pending request exactly once.
+func TestStopCompletesPendingRequestsOnce(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, acquireOp(1, 1, "a"))

@@ -56,9 +56,9 @@ func (c *skewedCluster) clockError() time.Duration {
 	return time.Duration(c.cells[c.leader].Machine().Wall()-firstMillis)*time.Millisecond - c.now
 }
 
-// TestWrongClocks checks that the cell's wall time is correct regardless of a minority of wrong clocks, of which node is
+// TestMinorityOfWrongClocksIsIgnored checks that the cell's wall time is correct regardless of a minority of wrong clocks, of which node is
 // the leader, and of message delays.
-func TestWrongClocks(t *testing.T) {
+func TestMinorityOfWrongClocksIsIgnored(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{3, 5}).Draw(rt, "nodes"))
 		ids := c.nodeIDs()
@@ -86,18 +86,18 @@ func TestWrongClocks(t *testing.T) {
 			}
 			c.advanceClocks(time.Duration(rapid.IntRange(1, 80).Draw(rt, "pass")) * 100 * time.Millisecond)
 			if wrong := c.clockError(); wrong.Abs() > time.Second {
-				rt.Fatalf("the cell's time is wrong by %v; the clocks by %v; node %d leads", wrong, c.offsets, c.leader)
+				rt.Fatalf("the cell's time is off by %v, want at most 1s (clock errors %v, leader %d)", wrong, c.offsets, c.leader)
 			}
 		}
 		if moved := c.cells[c.leader].Machine().Moved(); moved != 0 {
-			rt.Fatalf("it was corrected by %d ms", moved)
+			rt.Fatalf("the cell's time was corrected by %d ms, want no correction", moved)
 		}
 	})
 }
 
-// TestCorrectedTime checks that the cell's wall time is correct soon after a majority of wrong clocks, or the only clock,
-// has been corrected.
-func TestCorrectedTime(t *testing.T) {
+// TestTimeRecoversAfterClocksAreCorrected checks that the cell's wall time is correct soon after a majority of wrong clocks, or
+// the only clock, has been corrected.
+func TestTimeRecoversAfterClocksAreCorrected(t *testing.T) {
 	for _, n := range []int{1, 3} {
 		for _, off := range []time.Duration{365 * 24 * time.Hour, -3 * time.Hour} {
 			c := newSkewedCluster(t, n)
@@ -107,35 +107,36 @@ func TestCorrectedTime(t *testing.T) {
 			c.advanceClocks(6 * time.Second)
 			m := c.cells[1].Machine()
 			if wrong := c.clockError(); (wrong-off).Abs() > time.Second || time.Duration(m.Moved())*time.Millisecond-off > time.Second {
-				t.Fatalf("%d nodes, clocks wrong by %v: the cell's time is by %v, and moved by %d ms", n, off, wrong, m.Moved())
+				t.Fatalf("%d nodes, a majority of clocks off by %v: the cell's time is off by %v and moved by %d ms, want that offset",
+					n, off, wrong, m.Moved())
 			}
 			clear(c.offsets)
 			c.advanceClocks(6 * time.Second)
 			if wrong := c.clockError(); wrong.Abs() > time.Second || max(m.Moved(), -m.Moved()) > 1000 {
-				t.Errorf("%d nodes, clocks right again after %v: the cell's time is wrong by %v, and moved by %d ms",
+				t.Errorf("%d nodes, clocks corrected from %v: the cell's time is off by %v and moved by %d ms, want both within 1s",
 					n, off, wrong, m.Moved())
 			}
 		}
 	}
 }
 
-// TestClocksOfHalf checks that time keeps advancing steadily when the third node is unreachable, so that nobody can tell
-// which of the two remaining clocks is wrong.
-func TestClocksOfHalf(t *testing.T) {
+// TestTimeStaysSteadyWhenTwoClocksDisagree checks that time keeps advancing steadily when the third node is unreachable, so that
+// nobody can tell which of the two remaining clocks is wrong.
+func TestTimeStaysSteadyWhenTwoClocksDisagree(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.silenceAllButTwo()
 	for _, off := range []time.Duration{time.Hour, -time.Hour} {
 		c.offsets[1] = off
 		c.advanceClocks(10 * time.Second)
 		if wrong := c.clockError(); wrong.Abs() > time.Second {
-			t.Errorf("the leader's clock is wrong by %v, and the cell's time by %v", off, wrong)
+			t.Errorf("with the leader's clock off by %v, the cell's time is off by %v, want at most 1s", off, wrong)
 		}
 	}
 }
 
-// TestClockFromSnapshot checks that a node that was restored from a snapshot reports the cell's wall time, whatever its
+// TestRestoredNodeUsesTheSnapshotsTime checks that a node that was restored from a snapshot reports the cell's wall time, whatever its
 // own clock shows, before it has applied an entry or read the clocks of other nodes.
-func TestClockFromSnapshot(t *testing.T) {
+func TestRestoredNodeUsesTheSnapshotsTime(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.offsets[3], c.cells[3].sendFails = time.Hour, true
 	fresh := New(c.cells[3].cfg)
@@ -145,13 +146,13 @@ func TestClockFromSnapshot(t *testing.T) {
 	fresh.Tick(c.now)
 	millis, moved := fresh.Clock()
 	if wrong := time.Duration(millis-firstMillis)*time.Millisecond - c.now; wrong.Abs() > time.Second || moved != 0 {
-		t.Errorf("its time is wrong by %v, and moved by %d ms", wrong, moved)
+		t.Errorf("the restored node's time is off by %v and moved by %d ms, want at most 1s and 0 ms", wrong, moved)
 	}
 }
 
-// TestClockAfterLateEntry checks that an entry that a node applies late does not move its time back, when the node knows only its
+// TestLateEntryDoesNotMoveTimeBack checks that an entry that a node applies late does not move its time back, when the node knows only its
 // own clock and the leader's. Those two nodes can form a quorum of any number of members, if the others include learners.
-func TestClockAfterLateEntry(t *testing.T) {
+func TestLateEntryDoesNotMoveTimeBack(t *testing.T) {
 	for _, members := range []int{3, 4, 5, 7} {
 		for _, off := range []time.Duration{0, time.Hour, -time.Hour} {
 			c := newSkewedCluster(t, members)
@@ -165,14 +166,15 @@ func TestClockAfterLateEntry(t *testing.T) {
 			c.commitEntries(late...)
 			wrong := time.Duration(c.cells[2].WallMillis()-firstMillis)*time.Millisecond - c.now
 			if len(late) == 0 || wrong.Abs() > time.Second {
-				t.Errorf("%d members, own clock wrong by %v: the time is wrong by %v after %d late entries", members, off, wrong, len(late))
+				t.Errorf("%d members, own clock off by %v: the time is off by %v after %d late entries, want at most 1s after at least 1",
+					members, off, wrong, len(late))
 			}
 		}
 	}
 }
 
-// TestTimeFromFewClocks checks the time of a node that does not know all clocks. Times are in seconds after the true time.
-func TestTimeFromFewClocks(t *testing.T) {
+// TestWallTimeWithMissingClockReadings checks the time of a node that does not know all clocks. Times are in seconds after the true time.
+func TestWallTimeWithMissingClockReadings(t *testing.T) {
 	for name, tc := range map[string]struct {
 		members             int
 		leading, entryIsOld bool
@@ -205,14 +207,14 @@ func TestTimeFromFewClocks(t *testing.T) {
 			clocks.peers = append(clocks.peers, peerClock{offsetMillis: (reading - tc.clocks[0]) * 1000})
 		}
 		if got, _ := clocks.wallTime(); got != firstMillis+tc.want*1000 {
-			t.Errorf("%s: the time is wrong by %d ms, want %d s", name, got-firstMillis, tc.want)
+			t.Errorf("%s: the node's time is off by %d ms, want %d s", name, got-firstMillis, tc.want)
 		}
 	}
 }
 
-// TestClockOfPausedLeader checks that a leader does not rely on its own wrong clock alone after a pause. The pause can
+// TestPausedLeaderDoesNotTrustItsOwnClock checks that a leader does not rely on its own wrong clock alone after a pause. The pause can
 // look like a clock adjustment, which makes the leader discard the clock readings of the other nodes.
-func TestClockOfPausedLeader(t *testing.T) {
+func TestPausedLeaderDoesNotTrustItsOwnClock(t *testing.T) {
 	c := newSkewedCluster(t, 3)
 	c.offsets[1] = -time.Hour
 	c.advanceClocks(time.Second)
@@ -223,21 +225,21 @@ func TestClockOfPausedLeader(t *testing.T) {
 	proposed := c.takeProposals(1)
 	c.commitEntries(proposed...)
 	if wrong := c.clockError(); len(proposed) == 0 || wrong.Abs() > time.Second {
-		t.Errorf("after %d entries the cell's time is wrong by %v", len(proposed), wrong)
+		t.Errorf("the cell's time is off by %v after %d entries, want at most 1s after at least 1", wrong, len(proposed))
 	}
 }
 
-// TestClockOfEachNode checks the time on every node while a majority of clocks goes wrong and is corrected, which the
+// TestEveryNodeReportsTimeWithItsCorrection checks the time on every node while a majority of clocks goes wrong and is corrected, which the
 // nodes notice at different moments. A job that is recorded with a wrong time but without the matching correction is never
 // moved back, and skips all periods until that time.
-func TestClockOfEachNode(t *testing.T) {
+func TestEveryNodeReportsTimeWithItsCorrection(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := newSkewedCluster(t, rapid.SampledFrom([]int{1, 3}).Draw(rt, "nodes"))
 		check := func() {
 			for _, id := range c.nodeIDs() {
 				millis, moved := c.cells[id].Clock()
 				if wrong := time.Duration(millis-moved-firstMillis)*time.Millisecond - c.now; wrong.Abs() > 2*time.Second {
-					rt.Fatalf("node %d tells a time that is wrong by %v without its corrections; the clocks are by %v",
+					rt.Fatalf("node %d: the time minus its corrections is off by %v, want at most 2s (clock errors %v)",
 						id, wrong, c.offsets)
 				}
 			}
@@ -276,14 +278,14 @@ func TestCorrectedClockFormsNoMajority(t *testing.T) {
 		for range 2 * clockPollInterval / time.Second {
 			c.advanceClocks(time.Second)
 			if c.clockError().Abs() > time.Second {
-				t.Fatalf("with clocks that are wrong by %v in turn, the cell's time is wrong by %v", off, c.clockError())
+				t.Fatalf("with two clocks off by %v in turn, the cell's time is off by %v, want at most 1s", off, c.clockError())
 			}
 		}
 	}
 }
 
-// TestFollowersMoveTime checks that the clocks of a majority move the cell's time against the leader's clock.
-func TestFollowersMoveTime(t *testing.T) {
+// TestMajorityOfClocksOverridesTheLeader checks that the clocks of a majority move the cell's time against the leader's clock.
+func TestMajorityOfClocksOverridesTheLeader(t *testing.T) {
 	for _, n := range []int{3, 5} {
 		c := newSkewedCluster(t, n)
 		for _, id := range c.nodeIDs()[n/2:] {
@@ -296,9 +298,9 @@ func TestFollowersMoveTime(t *testing.T) {
 	}
 }
 
-// TestTimeDuringPoll checks that the time of a majority holds between the responses to a poll, also if that time differs from the
-// node's own clock and from the last entry.
-func TestTimeDuringPoll(t *testing.T) {
+// TestMajorityTimeHoldsDuringAClockPoll checks that the time of a majority holds between the responses to a poll, also if that
+// time differs from the node's own clock and from the last entry.
+func TestMajorityTimeHoldsDuringAClockPoll(t *testing.T) {
 	const hourMillis = 3_600_000
 	for _, entryLagMillis := range []int64{3000, hourMillis} {
 		clocks := newClockSync(&sharedState{now: clockPollInterval})
@@ -310,13 +312,13 @@ func TestTimeDuringPoll(t *testing.T) {
 		response := record.NewReader(record.AppendUint(record.AppendUint(nil, uint64(clocks.localMillis)), uint64(firstMillis)))
 		clocks.receive(2, response)
 		if got, _ := clocks.wallTime(); got != firstMillis {
-			t.Errorf("last entry %d ms behind: the time is wrong by %d ms after the first response", entryLagMillis, got-firstMillis)
+			t.Errorf("last entry %d ms behind: the time is off by %d ms after the first response, want 0", entryLagMillis, got-firstMillis)
 		}
 	}
 }
 
-// TestPollsWithoutQuorumAreLimited checks that a node without clock readings polls again soon, but not on every Tick.
-func TestPollsWithoutQuorumAreLimited(t *testing.T) {
+// TestClockPollsWithoutQuorumAreRateLimited checks that a node without clock readings polls again soon, but not on every Tick.
+func TestClockPollsWithoutQuorumAreRateLimited(t *testing.T) {
 	polls := 0
 	c := newSkewedCluster(t, 3).cells[1]
 	clocks := newClockSync(&sharedState{cfg: c.cfg, machine: c.Machine()})

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestTimeRunsAtADistance commits every entry after a round trip of 350 ms, which must not count as a stall.
-func TestTimeRunsAtADistance(t *testing.T) {
+// TestLongRoundTripsDoNotStallClusterTime commits every entry after a round trip of 350 ms, which must not count as a stall.
+func TestLongRoundTripsDoNotStallClusterTime(t *testing.T) {
 	const roundTrip, step = 350 * time.Millisecond, 50 * time.Millisecond
 	c := newCluster(t, 3, func(cfg *Config) {
 		cfg.Members = func() ([]raftnode.NodeID, bool) { return []raftnode.NodeID{1, 2, 3}, false }

@@ -40,20 +40,20 @@ func TestNoTicksWhenIdle(t *testing.T) {
 		c.runRound(1, 100*time.Millisecond)
 	}
 	if len(c.log) != entries {
-		t.Fatalf("%d entries while idle", len(c.log)-entries)
+		t.Fatalf("the idle cell appended %d entries, want 0", len(c.log)-entries)
 	}
 	b := c.submitOp(1, openSession(1, 1000))
 	c.runRound(1, 0)
 	expectOutcome(t, b, "ok")
 	c.runRound(1, 100*time.Millisecond)
 	if c.cells[1].Machine().Sessions().Len() != 1 {
-		t.Fatal("the session did not outlive its opening")
+		t.Fatal("a session with a TTL of 1 s that was opened after an idle hour is gone after 100 ms")
 	}
 }
 
-// TestHistoryAges checks that an idle cell proposes occasional ticks while it has history that will expire, and then
-// stops.
-func TestHistoryAges(t *testing.T) {
+// TestIdleCellTicksUntilItsHistoryExpires checks that an idle cell proposes occasional ticks while it has history that will
+// expire, and then stops.
+func TestIdleCellTicksUntilItsHistoryExpires(t *testing.T) {
 	c := newCluster(t, 1, func(cfg *Config) { cfg.Limits.Store.KeepMillis = 60_000 })
 	c.electLeader(1)
 	for range 150 {
@@ -65,16 +65,17 @@ func TestHistoryAges(t *testing.T) {
 		c.runRound(1, 100*time.Millisecond)
 	}
 	if n := len(c.log) - entries; n < 5 || n > 12 {
-		t.Fatalf("%d entries", n)
+		t.Fatalf("the idle cell with history appended %d entries in 5 minutes, want 5 to 12", n)
 	}
 	if c.cells[1].Machine().Store().Aging() || c.cells[1].Machine().Store().Compacted() < 100 {
-		t.Fatalf("compacted to %d", c.cells[1].Machine().Store().Compacted())
+		t.Fatalf("after 5 minutes, Aging = %v and the store is compacted to revision %d, want false and at least 100",
+			c.cells[1].Machine().Store().Aging(), c.cells[1].Machine().Store().Compacted())
 	}
 }
 
-// TestCompactionGoesOn checks that an idle cell proposes ticks after a compaction until the history is dropped, and then
+// TestIdleCellFinishesACompaction checks that an idle cell proposes ticks after a compaction until the history is dropped, and then
 // stops.
-func TestCompactionGoesOn(t *testing.T) {
+func TestIdleCellFinishesACompaction(t *testing.T) {
 	c := newLeaderWithSession(t, 0)
 	const revisions = 150
 	for range revisions {
@@ -84,7 +85,7 @@ func TestCompactionGoesOn(t *testing.T) {
 	}
 	s := c.cells[1].Machine().Store()
 	if s.Shares().History < revisions*20<<10 {
-		t.Fatalf("%d bytes of history", s.Shares().History)
+		t.Fatalf("the history has %d bytes before the compaction, want at least %d", s.Shares().History, revisions*20<<10)
 	}
 	a := c.submitOp(1, &machine.Compact{Revision: s.Revision()})
 	entries := len(c.log)
@@ -93,13 +94,13 @@ func TestCompactionGoesOn(t *testing.T) {
 	}
 	expectOutcome(t, a, "ok")
 	if n, left := len(c.log)-entries, s.Shares().History; n > revisions/2+2 || left > 50<<10 {
-		t.Errorf("%d bytes of history are left after %d entries", left, n)
+		t.Errorf("the compaction left %d bytes of history after %d entries, want at most 50 KiB and %d entries", left, n, revisions/2+2)
 	}
 }
 
-// TestWorkPauses checks that the cell pauses between two entries that only continue a compaction, and asks to be called
+// TestCompactionEntriesArePaced checks that the cell pauses between two entries that only continue a compaction, and asks to be called
 // again after the pause. The pause is short while the cell is full.
-func TestWorkPauses(t *testing.T) {
+func TestCompactionEntriesArePaced(t *testing.T) {
 	for _, x := range []struct {
 		quota   int64
 		pause   time.Duration
@@ -115,31 +116,31 @@ func TestWorkPauses(t *testing.T) {
 		}
 		m := c.cells[1].Machine()
 		if m.Full() != (x.quota > 0) {
-			t.Fatalf("%d bytes of %d", m.Store().Bytes(), x.quota)
+			t.Fatalf("Full = %v with %d bytes and a quota of %d, want %v", m.Full(), m.Store().Bytes(), x.quota, x.quota > 0)
 		}
 		c.submitOp(1, &machine.Compact{Revision: m.Store().Revision()})
 		c.runRound(1, 0)
 		for n := range x.entries {
 			if p, again := c.cells[1].Propose(c.now, maxBytes); p != nil || again != c.now+x.pause {
-				t.Fatalf("it proposes %d entries, and asks for a turn %v after the last one", len(p), again-c.now)
+				t.Fatalf("Propose returned %d entries and a pause of %v, want none and %v", len(p), again-c.now, x.pause)
 			}
 			entries := len(c.log)
 			for range x.pause / time.Millisecond {
 				if len(c.log) > entries {
-					t.Fatalf("entry %d is early", n)
+					t.Fatalf("compaction entry %d was appended before its pause of %v was over", n, x.pause)
 				}
 				c.runRound(1, time.Millisecond)
 			}
 			if len(c.log) != entries+1 {
-				t.Fatalf("%d entries in the time of entry %d", len(c.log)-entries, n)
+				t.Fatalf("%d entries were appended by the end of pause %d, want 1", len(c.log)-entries, n)
 			}
 		}
 	}
 }
 
-// TestPauseNotCounted checks that cluster time does not count the time in which the leader was paused and received nothing
+// TestClusterTimeSkipsLeaderPauses checks that cluster time does not count the time in which the leader was paused and received nothing
 // from clients, nor a jump of the leader's clock.
-func TestPauseNotCounted(t *testing.T) {
+func TestClusterTimeSkipsLeaderPauses(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	c.runRound(1, 50*time.Millisecond)
 	before := c.clusterTime()
@@ -149,53 +150,53 @@ func TestPauseNotCounted(t *testing.T) {
 	}
 	c.runRound(1, 50*time.Millisecond)
 	if passed := c.clusterTime() - before; passed > 50*time.Millisecond {
-		t.Fatalf("%v passed", passed)
+		t.Fatalf("the cluster time advanced by %v across the leader's pauses, want at most 50ms", passed)
 	}
 	if c.cells[1].Machine().Sessions().Len() != 1 {
-		t.Fatal("the session was ended by a pause")
+		t.Fatal("the session expired because the leader was paused")
 	}
 }
 
-// TestSlowLeader checks that sessions still expire, although later, on a leader whose event loop always runs late.
-func TestSlowLeader(t *testing.T) {
+// TestSessionsExpireUnderASlowLeader checks that sessions still expire, although later, on a leader whose event loop always runs late.
+func TestSessionsExpireUnderASlowLeader(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	turns := 0
 	for ; c.cells[1].Machine().Sessions().Len() > 0; turns++ {
 		if turns > 100 {
-			t.Fatalf("%v passed in %d turns of 150 ms", c.clusterTime(), turns)
+			t.Fatalf("a session with a TTL of 1 s has not expired after %d rounds of 150 ms (cluster time %v)", turns, c.clusterTime())
 		}
 		c.runRound(1, 150*time.Millisecond)
 	}
 	if turns < 10+maxIgnoredPauses {
-		t.Fatalf("it ended after %d turns", turns)
+		t.Fatalf("the session expired after %d rounds of 150 ms, want at least %d", turns, 10+maxIgnoredPauses)
 	}
 }
 
-// TestStall checks that cluster time stands still while entries do not commit, and that no tick is proposed while another
-// tick is in flight.
-func TestStall(t *testing.T) {
+// TestClusterTimeStopsWhileCommitsStall checks that cluster time stands still while entries do not commit, and that no tick is
+// proposed while another tick is in flight.
+func TestClusterTimeStopsWhileCommitsStall(t *testing.T) {
 	c := newLeaderWithSession(t, 1000)
 	c.now += 100 * time.Millisecond
 	stuck := c.takeProposals(1)
 	if len(stuck) != 1 {
-		t.Fatalf("%d payloads", len(stuck))
+		t.Fatalf("the leader proposed %d entries after 100 ms, want 1 tick", len(stuck))
 	}
 	for range 200 {
 		c.now += 50 * time.Millisecond
 		if p := c.takeProposals(1); p != nil {
-			t.Fatal("a tick was proposed while one was under way")
+			t.Fatal("a tick was proposed while another tick was in flight")
 		}
 	}
 	c.commitEntries(stuck...)
 	c.runRound(1, 50*time.Millisecond)
 	c.runRound(1, 50*time.Millisecond)
 	if now := c.clusterTime(); now > maxCommitDelay+250*time.Millisecond {
-		t.Fatalf("%v passed", now)
+		t.Fatalf("after a stall of 10 s the cluster time is %v, want at most %v", now, maxCommitDelay+250*time.Millisecond)
 	}
 }
 
-// TestFailOver checks that a new leader counts elapsed time only from its first turn as the leader.
-func TestFailOver(t *testing.T) {
+// TestClusterTimeSkipsAFailover checks that a new leader counts elapsed time only from its first turn as the leader.
+func TestClusterTimeSkipsAFailover(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(1, openSession(1, 1000))
@@ -211,13 +212,13 @@ func TestFailOver(t *testing.T) {
 	c.runRound(2, 0)
 	c.runRound(2, 50*time.Millisecond)
 	if passed := c.clusterTime() - before; passed > 50*time.Millisecond {
-		t.Fatalf("%v passed without a leader", passed)
+		t.Fatalf("the cluster time advanced by %v across a minute without a leader, want at most 50ms", passed)
 	}
 }
 
-// TestDueTick checks that an entry is proposed in the turn in which a deadline is reached, whatever the tick interval is,
-// so that the session of a silent client expires on time.
-func TestDueTick(t *testing.T) {
+// TestEntryIsProposedAtADeadline checks that an entry is proposed in the turn in which a deadline is reached, whatever the tick
+// interval is, so that the session of a silent client expires on time.
+func TestEntryIsProposedAtADeadline(t *testing.T) {
 	c := newLeaderWithSession(t, 60_000)
 	b := c.submitOp(1, acquireOp(1, 1, "a"))
 	op := acquireOp(1, 2, "a")
@@ -237,34 +238,34 @@ func TestDueTick(t *testing.T) {
 		}
 	}
 	if over < 130*time.Millisecond || over > 140*time.Millisecond {
-		t.Fatalf("over after %v", over)
+		t.Fatalf("a wait with a timeout of 130 ms ended after %v (0s means never), want 130 to 140 ms", over)
 	}
 }
 
-func TestExpiryOnTime(t *testing.T) {
+func TestSessionsExpireOnTime(t *testing.T) {
 	for _, ttl := range []uint64{500, 1000, 5000, 30_000} {
 		c := newLeaderWithSession(t, ttl)
 		start, entries := c.now, len(c.log)
 		for c.cells[1].Machine().Sessions().Len() > 0 {
 			c.runRound(1, 25*time.Millisecond)
 			if c.now > start+2*time.Minute {
-				t.Fatalf("TTL %d ms: never ended", ttl)
+				t.Fatalf("a session with a TTL of %d ms has not expired after 2 minutes", ttl)
 			}
 		}
 		took := c.now - start
 		if took < time.Duration(ttl)*time.Millisecond || took > time.Duration(ttl)*time.Millisecond+50*time.Millisecond {
-			t.Errorf("TTL %d ms: ended after %v", ttl, took)
+			t.Errorf("a session with a TTL of %d ms expired after %v, want at most 50 ms late, and not early", ttl, took)
 		}
 		// The leader ticks every tenth of the TTL, at least every half second, and no more often.
 		if n, most := len(c.log)-entries, 14+int(ttl/500); n > most {
-			t.Errorf("TTL %d ms: %d entries, at most %d are wanted", ttl, n, most)
+			t.Errorf("the leader appended %d entries during a TTL of %d ms, want at most %d", n, ttl, most)
 		}
 	}
 }
 
-// TestHeardSession checks that a session stays alive as long as its keep-alives arrive, and that each keep-alive is
+// TestKeepAlivesKeepASessionOpen checks that a session stays alive as long as its keep-alives arrive, and that each keep-alive is
 // acknowledged.
-func TestHeardSession(t *testing.T) {
+func TestKeepAlivesKeepASessionOpen(t *testing.T) {
 	c := newLeaderWithSession(t, 500)
 	for n := uint64(1); n <= 200; n++ {
 		c.cells[1].RecordKeepAlive(1, n)
@@ -273,24 +274,24 @@ func TestHeardSession(t *testing.T) {
 		}
 	}
 	if c.cells[1].Machine().Sessions().Len() != 1 {
-		t.Fatal("a session that was heard ended")
+		t.Fatal("the session expired although its keep-alives arrived")
 	}
 	var last uint64
 	for _, e := range c.cells[1].out {
 		if e.Kind != machine.Alive || e.Number <= last {
-			t.Fatalf("%+v after keep-alive %d", e, last)
+			t.Fatalf("the event after keep-alive %d is %+v, want the acknowledgement of a later keep-alive", last, e)
 		}
 		last = e.Number
 	}
 	if last < 199 {
-		t.Fatalf("the last was %d", last)
+		t.Fatalf("the last acknowledged keep-alive is %d, want at least 199", last)
 	}
 }
 
-// TestAwaitedKeepAlives checks keep-alives whose clients wait for the acknowledgement. An idle cell proposes an entry
+// TestAwaitedKeepAlivesAreProposedSooner checks keep-alives whose clients wait for the acknowledgement. An idle cell proposes an entry
 // immediately for the first keep-alive and for a large batch. For single keep-alives that follow, it proposes one entry
 // every 50 ms.
-func TestAwaitedKeepAlives(t *testing.T) {
+func TestAwaitedKeepAlivesAreProposedSooner(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(1, openSession(1, 60_000))
@@ -322,15 +323,15 @@ func TestAwaitedKeepAlives(t *testing.T) {
 	}
 	c.runRound(1, minEntryInterval)
 	if n := entries(1, await); n != 1 {
-		t.Errorf("%d entries for one keep-alive after a pause", n)
+		t.Errorf("one awaited keep-alive after a pause caused %d entries, want 1", n)
 	}
 	if n := entries(100, await); n != 20 {
-		t.Errorf("%d entries in a second in which clients wait", n)
+		t.Errorf("a second of awaited keep-alives caused %d entries, want 20", n)
 	}
 	if n := entries(100, hear); n != 2 {
-		t.Errorf("%d entries in a second in which no client waits", n)
+		t.Errorf("a second of keep-alives that no client waits for caused %d entries, want 2", n)
 	}
 	if n := entries(10, many); n != 10 {
-		t.Errorf("%d entries for ten times %d keep-alives", n, urgentKeepAliveBatch)
+		t.Errorf("ten batches of %d awaited keep-alives caused %d entries, want 10", urgentKeepAliveBatch, n)
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestDisksFull checks that a release overtakes the commands that wait for disk space. The waiting commands are either
-// rejected on the nodes that received them, or applied once there is space.
-func TestDisksFull(t *testing.T) {
+// TestReleaseOvertakesWritesWhenDisksAreFull checks that a release overtakes the commands that wait for disk space. The waiting
+// commands are either rejected on the nodes that received them, or applied once there is space.
+func TestReleaseOvertakesWritesWhenDisksAreFull(t *testing.T) {
 	var refusal error
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return refusal } })
 	c.electLeader(1)
@@ -27,8 +27,11 @@ func TestDisksFull(t *testing.T) {
 		turns()
 		expectOutcome(t, local, "waits")
 		expectOutcome(t, forwarded, "waits")
-		if release.n != 1 || release.err != nil || release.reply.Code != machine.SessionNotFound {
-			t.Fatalf("the release was not applied: %v", release)
+		if release.n != 1 || release.err != nil {
+			t.Fatalf("with full disks, the release has the outcome %q, want one reply from the state machine", release)
+		}
+		if release.reply.Code != machine.SessionNotFound {
+			t.Fatalf("the release of an unknown session returned code %d, want SessionNotFound", release.reply.Code)
 		}
 		if outcome == "ok" {
 			c.cells[1].SetDisksFull(false)
@@ -41,8 +44,9 @@ func TestDisksFull(t *testing.T) {
 	}
 }
 
-// TestDisksFullAllowRepair checks that full disks block none of the commands that a backup, a membership change or a login waits for.
-func TestDisksFullAllowRepair(t *testing.T) {
+// TestFullDisksAllowRepairCommands checks that full disks block none of the commands that a backup, a membership change or a
+// login waits for.
+func TestFullDisksAllowRepairCommands(t *testing.T) {
 	c := newCluster(t, 2, func(cfg *Config) { cfg.Refuses = func(machine.Op) error { return errors.New("no space") } })
 	c.electLeader(1)
 	c.cells[1].SetDisksFull(true)
@@ -55,8 +59,11 @@ func TestDisksFullAllowRepair(t *testing.T) {
 			c.runRound(1, 100*time.Millisecond)
 		}
 		expectOutcome(t, write, "no space")
-		if local.n != 1 || local.err != nil || forwarded.n != 1 || forwarded.err != nil {
-			t.Errorf("%T was not applied: %v on the leader, %v on the follower", op, local, forwarded)
+		if local.n != 1 || local.err != nil {
+			t.Errorf("with full disks, %T on the leader has the outcome %q, want one reply from the state machine", op, local)
+		}
+		if forwarded.n != 1 || forwarded.err != nil {
+			t.Errorf("with full disks, %T on the follower has the outcome %q, want one reply from the state machine", op, forwarded)
 		}
 	}
 }

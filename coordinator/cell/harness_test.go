@@ -49,7 +49,7 @@ func newCluster(t *testing.T, n int, change func(*Config)) *cluster {
 			Wall: func() int64 { return 1_000_000 + c.now.Milliseconds() },
 			Send: func(to raftnode.NodeID, payload []byte) bool {
 				if to == id {
-					t.Errorf("node %d sends to itself", id)
+					t.Errorf("node %d sent a message to itself", id)
 				}
 				if x.sendFails {
 					return false
@@ -192,7 +192,7 @@ func (a *outcome) String() string {
 			"no leader":  ErrNoLeader,
 			"overloaded": ErrOverloaded,
 			"stopped":    ErrStopped,
-			"crowded":    ErrTxnThrottled,
+			"throttled":  ErrTxnThrottled,
 		} {
 			if errors.Is(a.err, err) {
 				return name
@@ -219,7 +219,7 @@ func (c *cluster) submitOp(id raftnode.NodeID, op machine.Op) *outcome {
 func expectOutcome(t *testing.T, a *outcome, s string) {
 	t.Helper()
 	if a.String() != s {
-		t.Fatalf("the request %v, %s is wanted: %+v, %v", a, s, a.reply, a.err)
+		t.Fatalf("the request's outcome is %q, want %q (reply %+v, error %v)", a, s, a.reply, a.err)
 	}
 }
 

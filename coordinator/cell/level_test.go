@@ -51,9 +51,9 @@ func (r *upgradingCluster) expectLevel(want machine.Level) {
 	}
 }
 
-// TestRise checks that the feature level rises soon after all nodes support it, even in an idle cell, and that requests
-// which need the level are accepted from then on.
-func TestRise(t *testing.T) {
+// TestLevelRisesWhenAllNodesSupportIt checks that the feature level rises soon after all nodes support it, even in an idle cell,
+// and that requests which need the level are accepted from then on.
+func TestLevelRisesWhenAllNodesSupportIt(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
 	a := r.submitOp(2, &machine.Break{Name: "a", Token: 1, Reason: "x", By: "root"}) // the By field is dropped at the old level
@@ -66,7 +66,8 @@ func TestRise(t *testing.T) {
 	r.advanceTime(500 * time.Millisecond)
 	r.expectLevel(machine.Newest)
 	if r.cells[1].Machine().Life() == 0 || r.cells[1].Machine().Store().Hash() != r.cells[3].Machine().Store().Hash() {
-		t.Error("the nodes differ, or the cell has no life")
+		t.Errorf("after the level change, Life = %d and nodes 1 and 3 have the state hashes %x and %x, want nonzero and equal hashes",
+			r.cells[1].Machine().Life(), r.cells[1].Machine().Store().Hash(), r.cells[3].Machine().Store().Hash())
 	}
 	s := r.submitOp(3, openSession(1, 1000))
 	r.runRound(1, 0)
@@ -76,28 +77,28 @@ func TestRise(t *testing.T) {
 	expectOutcome(t, c, "ok")
 }
 
-// TestNoRise checks that the feature level does not rise while any node does not support it, has not reported, or has not
-// persisted its floor (its minimum level), nor during a membership change.
-func TestNoRise(t *testing.T) {
+// TestLevelStaysUntilEveryNodeIsReady checks that the feature level does not rise while any node does not support it, has not
+// reported, or has not persisted its floor (its minimum level), nor during a membership change.
+func TestLevelStaysUntilEveryNodeIsReady(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(id raftnode.NodeID, cfg *Config)
 		except raftnode.NodeID
 		during func(r *upgradingCluster)
 	}{
-		"a node of the release": {change: func(id raftnode.NodeID, cfg *Config) {
+		"a node of the first release": {change: func(id raftnode.NodeID, cfg *Config) {
 			if id == 3 {
 				cfg.Members = nil
 			}
 		}},
-		"held by an operator": {change: func(id raftnode.NodeID, cfg *Config) {
+		"a node with a maximum level": {change: func(id raftnode.NodeID, cfg *Config) {
 			if id == 2 {
 				cfg.MaxLevel = machine.Released
 			}
 		}},
-		"a floor that is not on disk":    {except: 3},
-		"the leader's own floor":         {except: 1},
-		"a node that is silent":          {during: func(r *upgradingCluster) { r.cells[2].sendFails = true }},
-		"members that are being changed": {during: func(r *upgradingCluster) { r.changing = true }},
+		"a follower's floor is not on disk": {except: 3},
+		"the leader's floor is not on disk": {except: 1},
+		"an unreachable node":               {during: func(r *upgradingCluster) { r.cells[2].sendFails = true }},
+		"a membership change":               {during: func(r *upgradingCluster) { r.changing = true }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newUpgradingCluster(t, 3, c.change)
@@ -111,8 +112,8 @@ func TestNoRise(t *testing.T) {
 	}
 }
 
-// TestRiseToCommonLevel checks that a cell rises to the highest level that all members accept, and no further.
-func TestRiseToCommonLevel(t *testing.T) {
+// TestLevelRisesToTheHighestCommonLevel checks that a cell rises to the highest level that all members accept, and no further.
+func TestLevelRisesToTheHighestCommonLevel(t *testing.T) {
 	r := newUpgradingCluster(t, 3, func(id raftnode.NodeID, cfg *Config) {
 		if id == 2 {
 			cfg.MaxLevel = 4
@@ -128,8 +129,8 @@ func TestRiseToCommonLevel(t *testing.T) {
 	}
 }
 
-// TestRiseFollowsCluster checks that neither the level of a cell nor a floor rises above the level of the cluster.
-func TestRiseFollowsCluster(t *testing.T) {
+// TestCellLevelNeverExceedsTheClusterLevel checks that neither the level of a cell nor a floor rises above the level of the cluster.
+func TestCellLevelNeverExceedsTheClusterLevel(t *testing.T) {
 	clusterLevel := machine.Level(4)
 	r := newUpgradingCluster(t, 3, func(_ raftnode.NodeID, cfg *Config) {
 		cfg.ClusterLevel = func() machine.Level { return clusterLevel }
@@ -147,8 +148,8 @@ func TestRiseFollowsCluster(t *testing.T) {
 	r.expectLevel(machine.Newest)
 }
 
-// TestRiseLost checks that a level change starts over under a new leader if the leader that proposed it was lost.
-func TestRiseLost(t *testing.T) {
+// TestLevelChangeRestartsUnderANewLeader checks that a level change starts over under a new leader if the leader that proposed it was lost.
+func TestLevelChangeRestartsUnderANewLeader(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
 	for range 100 {
@@ -170,12 +171,12 @@ func TestRiseLost(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("the level was never proposed")
+	t.Fatal("the leader did not propose the newest level within 5 s")
 }
 
-// TestMemberAddedAtTheRise checks that a level change waits for a member that is added when everything is ready for the
+// TestLevelChangeWaitsForANewMember checks that a level change waits for a member that is added when everything is ready for the
 // new level, even at the moment of the proposal.
-func TestMemberAddedAtTheRise(t *testing.T) {
+func TestLevelChangeWaitsForANewMember(t *testing.T) {
 	r := newUpgradingCluster(t, 3, nil)
 	r.electLeader(1)
 	r.advanceTime(400*time.Millisecond, 3)
@@ -190,13 +191,13 @@ func TestMemberAddedAtTheRise(t *testing.T) {
 		t.Fatalf("an entry of level %d was proposed while a member was being added", p[0][0])
 	}
 	if l := r.cells[1].Level(); l != machine.Released {
-		t.Errorf("a node that joins has to know level %d", l)
+		t.Errorf("during the membership change, a joining node must support level %d, want %d", l, machine.Released)
 	}
 	r.changing = false
 	if p := r.takeProposals(1); p == nil || machine.Level(p[0][0]) != machine.Newest {
-		t.Fatalf("%v was proposed after that", p)
+		t.Fatalf("after the membership change the leader proposed %v, want an entry of level %d", p, machine.Newest)
 	}
 	if l := r.cells[1].Level(); l != machine.Newest {
-		t.Errorf("a node that joins has to know level %d while the entry is under way", l)
+		t.Errorf("while the level change is in flight, a joining node must support level %d, want %d", l, machine.Newest)
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestSnapshotSkipsReplies checks that a node that receives a snapshot instead of the entries retries its request, and
+// TestRequestIsRetriedAfterASnapshot checks that a node that receives a snapshot instead of the entries retries its request, and
 // gets the same response.
-func TestSnapshotSkipsReplies(t *testing.T) {
+func TestRequestIsRetriedAfterASnapshot(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	c.submitOp(1, openSession(1, 60_000))
@@ -28,20 +28,20 @@ func TestSnapshotSkipsReplies(t *testing.T) {
 
 	c.restoreSnapshot(c.cells[2].Cell, 1)
 	if c.cells[2].reset != 1 {
-		t.Fatal("nobody was told")
+		t.Fatalf("the Restored callback was called %d times, want once", c.cells[2].reset)
 	}
 	expectOutcome(t, b, "unknown")
 	expectOutcome(t, a, "waits")
 	c.runRound(1, 100*time.Millisecond)
 	expectOutcome(t, a, "ok")
 	if a.reply.Claim.Token != 1 {
-		t.Fatal(a.reply.Claim)
+		t.Fatalf("the retried acquire got the claim %+v, want token 1", a.reply.Claim)
 	}
 }
 
-// TestKeepAlivesForwarded checks that keep-alives reach the leader from any node and survive a leader change, and that a
+// TestKeepAlivesReachTheLeaderFromAnyNode checks that keep-alives reach the leader from any node and survive a leader change, and that a
 // keep-alive for session 0 is dropped.
-func TestKeepAlivesForwarded(t *testing.T) {
+func TestKeepAlivesReachTheLeaderFromAnyNode(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	a := c.submitOp(2, openSession(1, 1000))
@@ -63,7 +63,7 @@ func TestKeepAlivesForwarded(t *testing.T) {
 	c.deliverMessages(2, 2)
 	c.runRound(1, 100*time.Millisecond)
 	if l := alive(); fmt.Sprint(l) != "[5]" {
-		t.Fatal(l)
+		t.Fatalf("the acknowledged keep-alives are %v, want [5]", l)
 	}
 	// The keep-alive reaches a leader that is lost before it can propose.
 	c.cells[1].RecordKeepAlive(1, 6)
@@ -71,7 +71,7 @@ func TestKeepAlivesForwarded(t *testing.T) {
 	c.runRound(2, 100*time.Millisecond)
 	c.runRound(2, 100*time.Millisecond)
 	if l := alive(); fmt.Sprint(l) != "[5 6]" {
-		t.Fatal(l)
+		t.Fatalf("after a leader change the acknowledged keep-alives are %v, want [5 6]", l)
 	}
 	// Keep-alives arrive while there is no leader, and while the message cannot be sent.
 	c.loseLeader()
@@ -83,20 +83,20 @@ func TestKeepAlivesForwarded(t *testing.T) {
 	c.runRound(2, 100*time.Millisecond)
 	c.runRound(2, 100*time.Millisecond)
 	if l := alive(); fmt.Sprint(l) != "[5 6 7]" {
-		t.Fatal(l)
+		t.Fatalf("after a failed send the acknowledged keep-alives are %v, want [5 6 7]", l)
 	}
 	// A message from the first release lacks the last byte, which says whether clients wait for the acknowledgement.
 	older := encodeKeepAlives(map[sessions.ID]uint64{1: 8}, false)
 	c.cells[2].Receive(1, older[:len(older)-1])
 	c.runRound(2, 100*time.Millisecond)
 	if l := alive(); fmt.Sprint(l) != "[5 6 7 8]" {
-		t.Fatal(l)
+		t.Fatalf("after a message in the first release's format the acknowledged keep-alives are %v, want [5 6 7 8]", l)
 	}
 }
 
-// TestManyKeepAlives checks that entries stay within their size limit and that no keep-alive is lost, however many
+// TestManyKeepAlivesStayWithinTheEntrySize checks that entries stay within their size limit and that no keep-alive is lost, however many
 // keep-alives there are.
-func TestManyKeepAlives(t *testing.T) {
+func TestManyKeepAlivesStayWithinTheEntrySize(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
 	for i := range 2 * machine.MaxKeepAlives {
@@ -109,7 +109,7 @@ func TestManyKeepAlives(t *testing.T) {
 	heard := 0
 	for _, p := range payloads {
 		if len(p) > maxBytes/2 {
-			t.Fatalf("an entry of %d bytes", len(p))
+			t.Fatalf("an entry with keep-alives has %d bytes, want at most %d", len(p), maxBytes/2)
 		}
 		h, _, err := machine.ReadHeader(p)
 		if err != nil {
@@ -118,12 +118,12 @@ func TestManyKeepAlives(t *testing.T) {
 		heard += len(h.Heard)
 	}
 	if heard != machine.MaxKeepAlives {
-		t.Fatalf("%d of at most %d", heard, machine.MaxKeepAlives)
+		t.Fatalf("the second proposal has %d keep-alives, want %d", heard, machine.MaxKeepAlives)
 	}
 }
 
-// TestSplit checks that commands that do not fit into one entry are proposed as several entries, in order.
-func TestSplit(t *testing.T) {
+// TestCommandsAreSplitIntoEntriesInOrder checks that commands that do not fit into one entry are proposed as several entries, in order.
+func TestCommandsAreSplitIntoEntriesInOrder(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
 	var l []*outcome
@@ -133,24 +133,24 @@ func TestSplit(t *testing.T) {
 	}
 	payloads, _ := c.cells[1].Propose(0, 1500)
 	if len(payloads) < 30 {
-		t.Fatalf("%d entries", len(payloads))
+		t.Fatalf("100 commands were split into %d entries, want at least 30", len(payloads))
 	}
 	for _, p := range payloads {
 		if len(p) > 1500 {
-			t.Fatalf("an entry of %d bytes", len(p))
+			t.Fatalf("an entry has %d bytes, want at most 1500", len(p))
 		}
 	}
 	c.commitEntries(payloads...)
 	for n, a := range l {
 		expectOutcome(t, a, "ok")
 		if a.reply.Revision != uint64(n+2) {
-			t.Fatalf("request %d has revision %d", n, a.reply.Revision)
+			t.Fatalf("request %d was applied at revision %d, want %d", n, a.reply.Revision, n+2)
 		}
 	}
 }
 
-// TestGarbage checks that messages that cannot be decoded are dropped.
-func TestGarbage(t *testing.T) {
+// TestMalformedMessagesAreDropped checks that messages that cannot be decoded are dropped.
+func TestMalformedMessagesAreDropped(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	forged := machine.Command{Origin: 9, Request: 1, Op: breakLock(1)}.Append([]byte{messageCommands})
@@ -164,6 +164,6 @@ func TestGarbage(t *testing.T) {
 	}
 	c.runRound(1, 0)
 	if len(c.log) != 1 {
-		t.Fatalf("%d entries", len(c.log))
+		t.Fatalf("after malformed messages the log has %d entries, want only the election's entry", len(c.log))
 	}
 }

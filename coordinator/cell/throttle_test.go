@@ -40,9 +40,9 @@ func countAnswered(list []*outcome) (n int) {
 	return n
 }
 
-// TestPace checks that expensive transactions are applied one at a time with pauses, whichever nodes they come from. Other
+// TestExpensiveTxnsArePaced checks that expensive transactions are applied one at a time with pauses, whichever nodes they come from. Other
 // commands do not wait for them.
-func TestPace(t *testing.T) {
+func TestExpensiveTxnsArePaced(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
 	c.now += newLeaderPause
@@ -57,10 +57,10 @@ func TestPace(t *testing.T) {
 		expectOutcome(t, a, "ok")
 		switch n := countAnswered(list); {
 		case n > before+1:
-			t.Fatalf("%d were applied at once", n-before)
+			t.Fatalf("%d expensive transactions were applied in one round, want at most 1", n-before)
 		case n > before:
 			if before > 0 && c.now-last < longPause {
-				t.Errorf("the one after %d came %v later", before, c.now-last)
+				t.Errorf("expensive transaction %d was applied %v after the previous one, want at least %v", n, c.now-last, longPause)
 			}
 			last, before = c.now, n
 		}
@@ -69,13 +69,13 @@ func TestPace(t *testing.T) {
 		expectOutcome(t, a, "ok")
 	}
 	if took := c.now; took > newLeaderPause+6*longPause+200*time.Millisecond {
-		t.Errorf("six took %v", took)
+		t.Errorf("six expensive transactions took %v, want at most %v", took, newLeaderPause+6*longPause+200*time.Millisecond)
 	}
 }
 
-// TestPaceUnderway checks that a second expensive transaction is not proposed before the first is applied, however long
+// TestOnlyOneExpensiveTxnIsInFlight checks that a second expensive transaction is not proposed before the first is applied, however long
 // that takes.
-func TestPaceUnderway(t *testing.T) {
+func TestOnlyOneExpensiveTxnIsInFlight(t *testing.T) {
 	c := newCluster(t, 1, nil)
 	c.electLeader(1)
 	c.now += newLeaderPause
@@ -106,9 +106,9 @@ func TestPaceUnderway(t *testing.T) {
 	expectOutcome(t, third, "ok")
 }
 
-// TestPaceLeaders checks that a new leader waits before it proposes an expensive transaction, because the previous leader
+// TestNewLeaderDelaysExpensiveTxns checks that a new leader waits before it proposes an expensive transaction, because the previous leader
 // may just have proposed one. Transactions that were queued at the previous leader are sent again if they are repeatable.
-func TestPaceLeaders(t *testing.T) {
+func TestNewLeaderDelaysExpensiveTxns(t *testing.T) {
 	c := newCluster(t, 3, nil)
 	c.electLeader(1)
 	open := c.submitOp(1, openSession(1, 60_000))
@@ -122,7 +122,7 @@ func TestPaceLeaders(t *testing.T) {
 	once := c.submitLong(3, "once", machine.Request{})
 	c.runRound(1, 0)
 	if countAnswered(list) != 1 {
-		t.Fatalf("%d were applied at once", countAnswered(list))
+		t.Fatalf("%d expensive transactions were applied in the first round, want 1", countAnswered(list))
 	}
 	c.electLeader(2)
 	expectOutcome(t, once, "unknown")
@@ -131,7 +131,7 @@ func TestPaceLeaders(t *testing.T) {
 		c.runRound(2, 10*time.Millisecond)
 	}
 	if c.now-since < newLeaderPause {
-		t.Errorf("a new leader proposed the next one after %v", c.now-since)
+		t.Errorf("the new leader applied an expensive transaction after %v, want at least %v", c.now-since, newLeaderPause)
 	}
 	for range 100 {
 		c.runRound(2, 10*time.Millisecond)
@@ -139,13 +139,14 @@ func TestPaceLeaders(t *testing.T) {
 	for i, a := range list {
 		expectOutcome(t, a, "ok")
 		if v := keyVersion(c, fmt.Sprint(i)); v != 1 {
-			t.Errorf("%d was written %d times", i, v)
+			t.Errorf("key %d was written %d times, want once", i, v)
 		}
 	}
 }
 
-// TestPaceCrowded checks that every node immediately rejects an expensive transaction that would have to wait too long.
-func TestPaceCrowded(t *testing.T) {
+// TestExpensiveTxnIsRejectedIfItWouldWaitTooLong checks that every node immediately rejects an expensive transaction that would
+// have to wait too long.
+func TestExpensiveTxnIsRejectedIfItWouldWaitTooLong(t *testing.T) {
 	c := newCluster(t, 2, nil)
 	c.electLeader(1)
 	for _, id := range c.nodeIDs() {
@@ -157,33 +158,36 @@ func TestPaceCrowded(t *testing.T) {
 		refused := 0
 		for _, a := range list {
 			if a.n > 0 && a.err != nil {
-				expectOutcome(t, a, "crowded")
+				expectOutcome(t, a, "throttled")
 				refused++
 			}
 		}
 		if refused < 10 || refused > 20 {
-			t.Errorf("node %d: %d of 40 were refused", id, refused)
+			t.Errorf("node %d rejected %d of 40 expensive transactions, want 10 to 20", id, refused)
 		}
 		for range 1000 {
 			c.runRound(1, 10*time.Millisecond)
 		}
 		if n := countAnswered(list); n != len(list) {
-			t.Errorf("node %d: %d of %d have an answer", id, n, len(list))
+			t.Errorf("node %d responded to %d expensive transactions, want all %d", id, n, len(list))
 		}
 	}
 }
 
-// TestWorkIsSkipped checks that a binary that does not know work hints, with which a follower marks expensive
+// TestWorkHintDoesNotDecodeAsACommand checks that a binary that does not know work hints, with which a follower marks expensive
 // transactions, treats a hint as a malformed command.
-func TestWorkIsSkipped(t *testing.T) {
+func TestWorkHintDoesNotDecodeAsACommand(t *testing.T) {
 	for _, work := range []int{maxUnthrottledWork + 1, longTxnWork, store.MaxWork} {
 		b := appendWorkHint(nil, work)
 		one, rest, err := machine.Split(b)
-		if err != nil || len(rest) > 0 || readWorkHint(one) != work {
-			t.Errorf("%d became %d, %v, %d bytes are left", work, readWorkHint(one), err, len(rest))
+		if err != nil || len(rest) > 0 {
+			t.Errorf("Split of the work hint %d left %d bytes, error %v, want 0 and no error", work, len(rest), err)
+		}
+		if got := readWorkHint(one); got != work {
+			t.Errorf("readWorkHint = %d, want %d", got, work)
 		}
 		if cmd, err := machine.Decode(one); err == nil {
-			t.Errorf("%d is a command: %+v", work, cmd)
+			t.Errorf("the work hint %d decodes as the command %+v, want an error", work, cmd)
 		}
 	}
 }
