@@ -19,13 +19,14 @@ func TestAdoptionOpensNoSession(t *testing.T) {
 		ended := &sessions.Session{ID: 7, Nonce: sessions.Nonce{1}, TTL: 10 * sessions.Second}
 		c, it := n.prepareRequest(&fakeCaller{name: "me"}, nil, "range", &api.RangeRequest{Key: []byte("k")})
 		it.Run = func() {
-			n.service.authorizer.adoptSession(it.Call, ended, func() { t.Error("the adoption succeeded") })
+			n.service.authorizer.adoptSession(it.Call, ended, func() { t.Error("the adoption of an ended session succeeded") })
 		}
 		n.Submit(it)
 		n.runUntilIdle()
 		opened := n.cell.Machine().Sessions().FindByNonce(ended.Nonce)
 		if opened != nil || c.answer.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
-			t.Errorf("at Unix time %d ms, the response is %v, and the nonce has the session %+v", wallMillis, c.answer, opened)
+			t.Errorf("at Unix time %d ms, the adoption returned %v and opened the session %+v, want SESSION_NOT_FOUND and none",
+				wallMillis, c.answer, opened)
 		}
 	}
 }
@@ -39,14 +40,14 @@ func TestAdoptionBelowLevel5NeedsPermission(t *testing.T) {
 		ended := &sessions.Session{ID: 7, Nonce: sessions.Nonce{1}, TTL: 10 * sessions.Second}
 		_, it := n.prepareRequest(&fakeCaller{name: identity}, nil, "range", &api.RangeRequest{Key: []byte("k")})
 		if got := n.service.authorizer.adoptSession(it.Call, ended, func() {}); got != want {
-			t.Errorf("%s starts an adoption: got %v, want %v", identity, got, want)
+			t.Errorf("adoptSession as %q = %v, want %v", identity, got, want)
 		}
 	}
 }
 
-// TestAttachDuringAdoption checks that only the new owner attaches a session that was adopted while the request waited for its read.
-// An owner whose credential expired meanwhile must not be told that the session has ended.
-func TestAttachDuringAdoption(t *testing.T) {
+// TestOnlyTheNewOwnerAttachesDuringAdoption checks that only the new owner attaches a session that was adopted while the request
+// waited for its read. An owner whose credential expired meanwhile must not be told that the session has ended.
+func TestOnlyTheNewOwnerAttachesDuringAdoption(t *testing.T) {
 	for _, tc := range []struct {
 		identity string
 		expires  bool
@@ -88,7 +89,7 @@ func TestAttachDuringAdoption(t *testing.T) {
 		}
 		n.runUntilIdle()
 		if waiting.answer == nil || waiting.answer.GetError().GetCode() != tc.want {
-			t.Errorf("%+v: got %v", tc, waiting.answer)
+			t.Errorf("attaching as %q (credential expired: %v) got %v, want %v", tc.identity, tc.expires, waiting.answer, tc.want)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func TestClockReadWaitsForOtherClocks(t *testing.T) {
 			endWait(n, &members)
 			n.runUntilIdle()
 			if timed.answer.GetRange().GetClock() == nil {
-				t.Errorf("the read of the time got %v", timed.answer)
+				t.Errorf("after the wait, the read of the time got %v, want a response with the clock", timed.answer)
 			}
 		})
 	}
@@ -61,7 +61,7 @@ func TestClockReadWaitsOncePerOutage(t *testing.T) {
 		n.now += maxClockWait
 		n.runUntilIdle()
 		if read.answer.GetRange().GetClock() == nil {
-			t.Fatalf("the read of the time got %v", read.answer)
+			t.Fatalf("after the longest wait, the read of the time got %v, want a response with the clock", read.answer)
 		}
 		return waits
 	}

@@ -71,9 +71,11 @@ func (n *node) Refuses(machine.Op) *api.Error  { return nil }
 
 func (n *node) CheckChange(*api.ChangeMemberRequest) *api.Error { return nil }
 
-func (n *node) Hint() *api.LeaderHint               { return nil }
-func (n *node) Warn(string, ...any)                 {}
-func (n *node) Error(message string, fields ...any) { n.tb.Error(message, fields) }
+func (n *node) Hint() *api.LeaderHint { return nil }
+func (n *node) Warn(string, ...any)   {}
+func (n *node) Error(message string, fields ...any) {
+	n.tb.Errorf("the service logged an error: %s %v", message, fields)
+}
 
 func (n *node) Note(bool, string, string, string, string) {}
 func (n *node) Report() *api.ReportRefusalsResponse       { return nil }
@@ -122,7 +124,7 @@ func (n *node) enableAuth() {
 	n.cell.Submit(n.now, op, func(machine.Reply, error) {})
 	n.runUntilIdle()
 	if n.cell.Machine().Rights().Mode() != rights.On {
-		n.tb.Fatal("rights are not on")
+		n.tb.Fatalf("after enabling authentication the mode is %v, want %v", n.cell.Machine().Rights().Mode(), rights.On)
 	}
 }
 
@@ -184,7 +186,7 @@ func (n *node) prepareRequest(who Caller, st *Stream, kind string, q any) (*clie
 	c, m := &client{}, n.cell.Machine()
 	it, e := n.service.Prepare(&Call{Client: c, Kind: kindNamed(kind), Caller: who, Stream: st}, q, m.Rights(), int64(m.Now()))
 	if e != nil {
-		n.tb.Fatal(e)
+		n.tb.Fatalf("preparing the %s request: %v", kind, e)
 	}
 	return c, it
 }
@@ -196,9 +198,9 @@ func (n *node) submitRequest(name string, st *Stream, kind string, q any) *clien
 	return c
 }
 
-// TestLine checks that under load, a tenant with thousands of requests and many large responses does not delay another tenant,
-// and that its large responses are built one at a time.
-func TestLine(t *testing.T) {
+// TestNoisyTenantDoesNotDelayOthers checks that under load, a tenant with thousands of requests and many large responses does not
+// delay another tenant, and that its large responses are built one at a time.
+func TestNoisyTenantDoesNotDelayOthers(t *testing.T) {
 	n := newNode(t, 1)
 	l := &n.service.backlog
 	var done []string
@@ -229,19 +231,19 @@ func TestLine(t *testing.T) {
 		l.runTimeSlice()
 	}
 	if n.now > 10*time.Millisecond {
-		t.Errorf("the other tenant waited %v", n.now)
+		t.Errorf("the quiet tenant waited %v, want at most 10ms", n.now)
 	}
 	for !l.empty() {
 		l.runTimeSlice()
 	}
 	long := slices.DeleteFunc(done, func(s string) bool { return s == "short" || s == "calm" })
 	if len(long) != 12 || !slices.IsSorted(long) {
-		t.Errorf("long answers are not made one after the other: %q", long)
+		t.Errorf("the large responses were built in the steps %q, want 12 steps, one response after the other", long)
 	}
 }
 
-// TestUnheard checks that a read is skipped if its stream has ended in the meantime.
-func TestUnheard(t *testing.T) {
+// TestReadIsSkippedAfterStreamEnds checks that a read is skipped if its stream has ended in the meantime.
+func TestReadIsSkippedAfterStreamEnds(t *testing.T) {
 	n := newNode(t, 1)
 	for _, gone := range []bool{true, false} {
 		st := &Stream{Out: noopOutlet{}}
@@ -251,14 +253,15 @@ func TestUnheard(t *testing.T) {
 		}
 		n.runUntilIdle()
 		if !c.over || (c.answer == nil) != gone {
-			t.Errorf("the stream has ended: %v; the call is over: %v, with the answer %v", gone, c.over, c.answer)
+			t.Errorf("stream ended = %v: call finished = %v with the response %v, want finished, with a response only on an open stream",
+				gone, c.over, c.answer)
 		}
 	}
 }
 
-// TestFloodOfRefusals checks that a flood of denials causes one ReadIndex round per tick, and that a limited number of denials
-// wait.
-func TestFloodOfRefusals(t *testing.T) {
+// TestFloodOfDenialsCausesOneReadIndexPerTick checks that a flood of denials causes one ReadIndex round per tick, and that a
+// limited number of denials wait.
+func TestFloodOfDenialsCausesOneReadIndexPerTick(t *testing.T) {
 	n := newNode(t, 1)
 	n.enableAuth()
 	var calls []*client
@@ -276,25 +279,25 @@ func TestFloodOfRefusals(t *testing.T) {
 	}
 	ask()
 	if refused() != 1 || n.readIndexCalls != 1 {
-		t.Fatalf("the first one: %v after %d questions", calls[0].answer, n.readIndexCalls)
+		t.Fatalf("the first request got %v after %d ReadIndex calls, want PERMISSION_DENIED after 1", calls[0].answer, n.readIndexCalls)
 	}
 	for range maxPendingRechecks + 10 {
 		ask()
 	}
 	if got := refused(); got != 1+10 || n.readIndexCalls != 1 {
-		t.Errorf("%d more requests are refused after %d more questions, want 10 after none", got-1, n.readIndexCalls-1)
+		t.Errorf("%d more requests were denied after %d more ReadIndex calls, want 10 after none", got-1, n.readIndexCalls-1)
 	}
 	n.service.Tick()
 	n.runUntilIdle()
 	if refused() != len(calls) || n.readIndexCalls != 2 {
-		t.Errorf("after a tick %d of %d requests are refused after %d questions, want all after two",
+		t.Errorf("after a tick, %d of %d requests were denied after %d ReadIndex calls, want all after 2",
 			refused(), len(calls), n.readIndexCalls)
 	}
 }
 
-// TestWaiting checks that a waiting call is polled until it has a response, and a last time when its client disconnects or the
-// node stops.
-func TestWaiting(t *testing.T) {
+// TestWaitingCallIsPolledUntilItEnds checks that a waiting call is polled until it has a response, and a last time when its
+// client disconnects or the node stops.
+func TestWaitingCallIsPolledUntilItEnds(t *testing.T) {
 	n := newNode(t, 1)
 	var lasts []string
 	ready := false
@@ -315,30 +318,38 @@ func TestWaiting(t *testing.T) {
 	}
 	answered, gone, stopped := wait("answered"), wait("gone"), wait("stopped")
 	n.runUntilIdle()
-	if answered.over || gone.over || stopped.over {
-		t.Fatal("a call has ended without an answer")
+	for i, c := range []*client{answered, gone, stopped} {
+		if c.over {
+			t.Fatalf("call %d ended before its response was ready", i)
+		}
 	}
 	ready, gone.over = true, true
 	n.runUntilIdle()
-	if answered.answer == nil || gone.answer != nil || stopped.over {
-		t.Errorf("answers: %v, %v and %v", answered.answer, gone.answer, stopped.answer)
+	if answered.answer == nil {
+		t.Error("the call whose response is ready got no response")
+	}
+	if gone.answer != nil {
+		t.Errorf("the disconnected client got the response %v, want none", gone.answer)
+	}
+	if stopped.over {
+		t.Errorf("the call whose response is not ready ended with %v, want it to wait", stopped.answer)
 	}
 	n.service.Stop()
 	n.runUntilIdle()
 	if stopped.answer.GetError().GetCode() != api.Code_UNAVAILABLE || !slices.Equal(lasts, []string{"gone", "stopped"}) {
-		t.Errorf("at the end: %v; asked a last time: %q", stopped.answer, lasts)
+		t.Errorf("after Stop the call got %v and the calls %q had a last poll, want UNAVAILABLE and [gone stopped]", stopped.answer, lasts)
 	}
 }
 
-// TestIdleTick checks that a tick allocates nothing while no client is active.
-func TestIdleTick(t *testing.T) {
+// TestIdleTickDoesNotAllocate checks that a tick allocates nothing while no client is active.
+func TestIdleTickDoesNotAllocate(t *testing.T) {
 	n := newNode(t, 1)
 	allocs := testing.AllocsPerRun(100, func() {
 		n.service.Tick()
 		n.service.Flush()
 	})
 	if allocs != 0 {
-		t.Errorf("%v allocations", allocs)
+		t.Errorf("an idle tick made %v allocations, want 0", allocs)
 	}
 }
 
@@ -364,11 +375,11 @@ func BenchmarkGate(b *testing.B) {
 			for b.Loop() {
 				_, it := n.prepareRequest(who, nil, "acquire", q)
 				if !n.service.authorizer.authorizeOrDefer(it.Call, it.Run) {
-					b.Fatal("refused")
+					b.Fatal("the acquire was not authorized immediately")
 				}
 				if mode == rights.On {
 					if _, d := n.service.authorizer.checkSessions(it.Call); d != nil {
-						b.Fatal(d.reason)
+						b.Fatalf("the use of the session was denied: %v", d.reason)
 					}
 				}
 			}
@@ -376,19 +387,19 @@ func BenchmarkGate(b *testing.B) {
 	}
 }
 
-// TestUnread checks that a node with a failed disk tells readers to try another node. An internal error would end a watch
-// permanently.
-func TestUnread(t *testing.T) {
+// TestFailedDiskSendsReadersToAnotherNode checks that a node with a failed disk tells readers to try another node. An internal
+// error would end a watch permanently.
+func TestFailedDiskSendsReadersToAnotherNode(t *testing.T) {
 	rs := &newNode(t, 1).service.reads
 	for want, err := range map[api.Code]error{
 		api.Code_UNAVAILABLE: fmt.Errorf("raftnode: node 1 stopped at entry 7: write to the log: %w", syscall.EIO),
 		api.Code_OVERLOADED:  raftnode.ErrBusy,
 	} {
 		if e := rs.readIndexError(err); e.GetCode() != want || !e.GetDefinite() {
-			t.Errorf("%v: told %v, definite %v: want %v", err, e.GetCode(), e.GetDefinite(), want)
+			t.Errorf("readIndexError(%v) has code %v and definite = %v, want %v and true", err, e.GetCode(), e.GetDefinite(), want)
 		}
 	}
 	if e := refusal.FromError(errors.New("anything else")); e.GetDefinite() {
-		t.Error("a command of which nothing is known is called definite")
+		t.Error("an unknown error is reported as definite, want an unknown outcome")
 	}
 }

@@ -84,9 +84,17 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 		n.stallFor(StaleAfter - 100*time.Millisecond)
 		n.runUntilIdle()
 	}
-	if holderOut.ended != nil || watcherOut.ended != nil || frontendOut.watchEnded != nil || queued.over {
-		t.Fatalf("after elections: holder %v, watcher %v, frontend %v, waiter %v",
-			holderOut.ended, watcherOut.ended, frontendOut.watchEnded, queued.answer)
+	if holderOut.ended != nil {
+		t.Fatalf("slow elections ended the holder's stream: %v", holderOut.ended)
+	}
+	if watcherOut.ended != nil {
+		t.Fatalf("slow elections ended the watcher's stream: %v", watcherOut.ended)
+	}
+	if frontendOut.watchEnded != nil {
+		t.Fatalf("slow elections ended the frontend's watch: %v", frontendOut.watchEnded)
+	}
+	if queued.over {
+		t.Fatalf("slow elections ended the queued acquire: %v", queued.answer)
 	}
 
 	proposed := acquire(nil, fourth)
@@ -129,7 +137,7 @@ func TestStaleNodeEvictsClients(t *testing.T) {
 	resumed := watch(idle)
 	n.runUntilIdle()
 	if !resumed.answer.GetWatch().GetStarted() {
-		t.Errorf("watch after the recovery: %v", resumed.answer)
+		t.Errorf("a watch after the recovery got the response %v, want a started watch", resumed.answer)
 	}
 }
 
