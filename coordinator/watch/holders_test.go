@@ -20,11 +20,11 @@ func (l *listener) Room(int) bool { return true }
 func (l *listener) Tell(id uint64, r *api.WatchResponse) {
 	l.events[id] = append(l.events[id], r.GetEvents()...)
 }
-func (l *listener) End(id uint64, e *api.Error) { l.t.Errorf("watch %d ended: %v", id, e) }
+func (l *listener) End(id uint64, e *api.Error) { l.t.Errorf("watch %d ended unexpectedly: %v", id, e) }
 
-// TestListsOfHolders checks that a watch that replays the history gets the same holder lists as a live watch, even if the
-// lists take more than one step and lie far in the past.
-func TestListsOfHolders(t *testing.T) {
+// TestReplayedWatchGetsTheSameHolderLists checks that a watch that replays the history gets the same holder lists as a live
+// watch, even if the lists take more than one step and lie far in the past.
+func TestReplayedWatchGetsTheSameHolderLists(t *testing.T) {
 	s := store.New(store.Options{})
 	t.Cleanup(s.Close)
 	var steps []func()
@@ -34,7 +34,7 @@ func TestListsOfHolders(t *testing.T) {
 			return &api.KeyValue{Key: []byte(r.Key), Value: []byte(r.Value), ModRevision: r.Mod}
 		},
 		Later: func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind the retained history") },
 	})
 	run := func() (n int) {
 		for ; len(steps) > 0; n++ {
@@ -49,7 +49,7 @@ func TestListsOfHolders(t *testing.T) {
 	watch := func(id, from uint64) {
 		t.Helper()
 		if _, e := set.Start(id, &api.WatchRequest{Space: api.Space_LOCKS, Key: []byte("many"), FromRevision: from, Prev: true}); e != nil {
-			t.Fatal(e)
+			t.Fatalf("starting watch %d from revision %d: %v", id, from, e)
 		}
 	}
 	watch(1, 0)
@@ -88,11 +88,11 @@ func TestListsOfHolders(t *testing.T) {
 	}
 	watch(2, 2)
 	if n := run(); n < 5 { // the lists alone are at least five times maxHolderListBytes
-		t.Errorf("all was read in %d steps", n)
+		t.Errorf("the history was replayed in %d steps, want at least 5", n)
 	}
 	live, past := heard.events[1], heard.events[2]
 	if len(live) != 2*holders || len(past) != len(live) {
-		t.Fatalf("%d live events, %d from the history, want %d", len(live), len(past), 2*holders)
+		t.Fatalf("got %d live events and %d from the history, want %d each", len(live), len(past), 2*holders)
 	}
 	for i := range live {
 		if n := strings.Count(string(live[i].GetKv().GetValue()), "x"); n != min(i+1, holders)*len(row) {

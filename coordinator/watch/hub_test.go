@@ -10,16 +10,16 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestStartWhereHistoryEnds checks that a watch from the newest revision is rejected when compaction has dropped even that
+// TestWatchStartsOnlyAfterCompactedHistory checks that a watch from the newest revision is rejected when compaction has dropped even that
 // revision, and that a watch from the next revision receives new events.
-func TestStartWhereHistoryEnds(t *testing.T) {
+func TestWatchStartsOnlyAfterCompactedHistory(t *testing.T) {
 	s := store.New(store.Options{})
 	var steps []func()
 	h := NewHub(Config{
 		Store:    func() *store.Store { return s },
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue { return &api.KeyValue{ModRevision: r.Mod} },
 		Later:    func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind the retained history") },
 	})
 	put := func(after func(tx *store.Tx)) {
 		tx := s.Begin()
@@ -39,20 +39,23 @@ func TestStartWhereHistoryEnds(t *testing.T) {
 	newest := s.Revision()
 	_, e := set.Start(1, &api.WatchRequest{Key: []byte("k"), FromRevision: newest})
 	if e.GetCode() != api.Code_COMPACTED || e.GetRevision() != newest+1 {
-		t.Errorf("from revision %d: %v, want a refusal that names %d", newest, e, newest+1)
+		t.Errorf("a watch from revision %d got %v, want COMPACTED with revision %d", newest, e, newest+1)
 	}
 	if _, e := set.Start(2, &api.WatchRequest{Key: []byte("k"), FromRevision: newest + 1}); e != nil {
-		t.Error(e)
+		t.Errorf("starting a watch from the next revision: %v", e)
 	}
 	put(func(*store.Tx) {})
-	if len(steps) != 0 || len(heard.events[2]) != 1 || heard.events[2][0].GetKv().GetModRevision() != newest+1 {
-		t.Errorf("%d steps wait, events: %v", len(steps), heard.events)
+	if len(steps) != 0 {
+		t.Errorf("%d catch-up steps are pending, want 0", len(steps))
+	}
+	if len(heard.events[2]) != 1 || heard.events[2][0].GetKv().GetModRevision() != newest+1 {
+		t.Errorf("the watch from the next revision got the events %v, want one of revision %d", heard.events[2], newest+1)
 	}
 }
 
-// TestLargeStepsOfWatches checks that a large revision, and thousands of watches from an old revision, are processed in
+// TestLargeCatchUpsAreSplitIntoSteps checks that a large revision, and thousands of watches from an old revision, are processed in
 // many steps. Each watch gets each change once.
-func TestLargeStepsOfWatches(t *testing.T) {
+func TestLargeCatchUpsAreSplitIntoSteps(t *testing.T) {
 	const keys, watches = 2*maxCatchUpWork + 500, 3 * maxCatchUpWork
 	s := store.New(store.Options{})
 	var steps []func()
@@ -63,7 +66,7 @@ func TestLargeStepsOfWatches(t *testing.T) {
 			return &api.KeyValue{Key: []byte(r.Key), ModRevision: r.Mod}
 		},
 		Later: func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return 0 },
-		Delivered: func(n int) { delivered += n }, Lagging: func() { t.Error("a watch fell behind") },
+		Delivered: func(n int) { delivered += n }, Lagging: func() { t.Error("a watch fell behind the retained history") },
 	})
 	revision := func(change func(tx *store.Tx)) {
 		tx := s.Begin()
@@ -79,7 +82,7 @@ func TestLargeStepsOfWatches(t *testing.T) {
 			steps = steps[1:]
 			step()
 			if delivered-before > 2*maxCatchUpWork {
-				t.Errorf("a step delivered %d changes", delivered-before)
+				t.Errorf("a step delivered %d changes, want at most %d", delivered-before, 2*maxCatchUpWork)
 			}
 		}
 		return n
@@ -87,7 +90,7 @@ func TestLargeStepsOfWatches(t *testing.T) {
 	heard := &listener{t, map[uint64][]*api.WatchEvent{}}
 	live := h.NewSet(heard)
 	if _, e := live.Start(1, &api.WatchRequest{Key: []byte("k"), RangeEnd: []byte("l")}); e != nil {
-		t.Fatal(e)
+		t.Fatalf("starting the live watch: %v", e)
 	}
 	revision(func(tx *store.Tx) { tx.SetHolder("lock", 1, nil) })
 	revision(func(tx *store.Tx) {
@@ -98,16 +101,16 @@ func TestLargeStepsOfWatches(t *testing.T) {
 		}
 	})
 	if _, e := live.Start(2, &api.WatchRequest{Key: []byte("k"), RangeEnd: []byte("l"), FromRevision: 2}); e != nil {
-		t.Fatal(e)
+		t.Fatalf("starting the watch from revision 2: %v", e)
 	}
 	if n := catchUp(); n < 3 {
-		t.Errorf("%d changes were delivered in %d steps", keys, n)
+		t.Errorf("%d changes were delivered in %d steps, want at least 3", keys, n)
 	}
 	for id := range uint64(2) {
 		got := heard.events[id+1]
 		for i, e := range got {
 			if string(e.GetKv().GetKey()) != fmt.Sprintf("k%05d", i) {
-				t.Fatalf("watch %d: change %d is of %s", id+1, i, e.GetKv().GetKey())
+				t.Fatalf("watch %d: change %d has the key %s, want k%05d", id+1, i, e.GetKv().GetKey(), i)
 			}
 		}
 		if len(got) != keys {
@@ -122,11 +125,11 @@ func TestLargeStepsOfWatches(t *testing.T) {
 			live = h.NewSet(sets[len(sets)-1])
 		}
 		if _, e := live.Start(uint64(i+1), &api.WatchRequest{Key: fmt.Appendf(nil, "k%05d", i%keys), FromRevision: 2}); e != nil {
-			t.Fatal(e)
+			t.Fatalf("starting watch %d: %v", i+1, e)
 		}
 	}
 	if n := catchUp(); n < watches/maxCatchUpWork {
-		t.Errorf("%d watches caught up in %d steps", watches, n)
+		t.Errorf("%d watches caught up in %d steps, want at least %d", watches, n, watches/maxCatchUpWork)
 	}
 	got := 0
 	for _, l := range sets {
@@ -135,7 +138,7 @@ func TestLargeStepsOfWatches(t *testing.T) {
 		}
 	}
 	if got != watches {
-		t.Errorf("%d watches of a key got %d changes", watches, got)
+		t.Errorf("%d watches of single keys got %d changes in total, want one each", watches, got)
 	}
 }
 
@@ -157,9 +160,9 @@ func (s *slow) End(id uint64, e *api.Error) {
 	s.told = append(s.told, fmt.Sprintf("%d: %v", id, e.GetCode()))
 }
 
-// TestConfirm checks that a sink is told when its watches have received all events, even if it reads slowly, and not
-// before all its watches have started.
-func TestConfirm(t *testing.T) {
+// TestConfirmWaitsUntilAllWatchesCatchUp checks that a sink is told when its watches have received all events, even if it reads
+// slowly, and not before all its watches have started.
+func TestConfirmWaitsUntilAllWatchesCatchUp(t *testing.T) {
 	s := store.New(store.Options{})
 	var steps []func()
 	now := time.Duration(0)
@@ -167,7 +170,7 @@ func TestConfirm(t *testing.T) {
 		Store:    func() *store.Store { return s },
 		KeyValue: func(_ store.Space, r store.Record) *api.KeyValue { return &api.KeyValue{ModRevision: r.Mod} },
 		Later:    func(step func()) { steps = append(steps, step) }, Now: func() time.Duration { return now }, Stall: time.Second,
-		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind what is kept") },
+		Delivered: func(int) {}, Lagging: func() { t.Error("a watch fell behind the retained history") },
 	})
 	put := func() {
 		tx := s.Begin()
@@ -194,13 +197,13 @@ func TestConfirm(t *testing.T) {
 	want := func(told ...string) {
 		t.Helper()
 		if !slices.Equal(sink.told, told) {
-			t.Errorf("told %q, want %q", sink.told, told)
+			t.Errorf("the sink received %q, want %q", sink.told, told)
 		}
 		sink.told = nil
 	}
 	put() // revision 2
 	if _, e := set.Start(1, &api.WatchRequest{Key: []byte("k")}); e != nil {
-		t.Fatal(e)
+		t.Fatalf("starting the live watch: %v", e)
 	}
 	put()
 	put()
@@ -215,7 +218,7 @@ func TestConfirm(t *testing.T) {
 	want("1: 2 events up to 5", "0: 0 events up to 5")
 
 	if _, e := set.Start(2, &api.WatchRequest{Key: []byte("k"), FromRevision: 7, ToCome: true, Progress: true}); e != nil {
-		t.Fatal(e)
+		t.Fatalf("starting the watch from a future revision: %v", e)
 	}
 	set.Confirm()
 	now += time.Minute
@@ -230,7 +233,7 @@ func TestConfirm(t *testing.T) {
 	want("0: 0 events up to 6")
 
 	if _, e := set.Start(3, &api.WatchRequest{Key: []byte("k"), FromRevision: 7}); e != nil { // the next revision
-		t.Fatal(e)
+		t.Fatalf("starting the watch from the next revision: %v", e)
 	}
 	set.Confirm()
 	want("0: 0 events up to 6")

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestWatchesOf checks that the index returns every live watch that matches a change, whether it watches a key, a prefix
+// TestIndexFindsEveryMatchingWatch checks that the index returns every live watch that matches a change, whether it watches a key, a prefix
 // or another range. Watches of other prefixes, of which there may be thousands, are not visited.
-func TestWatchesOf(t *testing.T) {
+func TestIndexFindsEveryMatchingWatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		text := rapid.Map(rapid.SliceOfN(rapid.SampledFrom([]byte("ab\xff")), 0, 4), func(b []byte) string { return string(b) })
 		ws := newIndex()
@@ -40,20 +40,25 @@ func TestWatchesOf(t *testing.T) {
 			ws.forEachCandidate(e, func(w *watch) { looked[w]++ })
 			for _, w := range live {
 				n, other := looked[w], w.end != "" && !w.isPrefix
-				if n > 1 || (n == 0 && w.matchesEvent(e)) || (n == 1 && !w.matchesEvent(e) && !other) {
-					t.Fatalf("%+v and a change of %q: looked at %d times", w, e.Record.Key, n)
+				switch matches := w.matchesEvent(e); {
+				case n > 1:
+					t.Fatalf("a change of %q visited the watch %+v %d times, want at most once", e.Record.Key, w, n)
+				case n == 0 && matches:
+					t.Fatalf("a change of %q did not visit the matching watch %+v", e.Record.Key, w)
+				case n == 1 && !matches && !other:
+					t.Fatalf("a change of %q visited the key or prefix watch %+v, which does not match", e.Record.Key, w)
 				}
 				delete(looked, w)
 			}
 			if len(looked) > 0 {
-				t.Fatalf("%d that are not live", len(looked))
+				t.Fatalf("the index returned %d watches that are not live, want 0", len(looked))
 			}
 		}
 		for _, w := range live {
 			ws.unmarkLive(w)
 		}
 		if len(ws.byKey)+len(ws.byPrefix)+len(ws.prefixLengths)+len(ws.ranges) > 0 {
-			t.Fatalf("left: %+v", ws)
+			t.Fatalf("after all watches were removed the index is %+v, want it empty", ws)
 		}
 	})
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestMatches checks that the matcher returns exactly the events that a watch selects, in order.
-func TestMatches(t *testing.T) {
+// TestMatcherReturnsSelectedEventsInOrder checks that the matcher returns exactly the events that a watch selects, in order.
+func TestMatcherReturnsSelectedEventsInOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		key := rapid.StringMatching(`[ab]{1,3}`)
 		events := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) store.Event {
@@ -36,7 +36,7 @@ func TestMatches(t *testing.T) {
 				}
 			}
 			if got := m.eventsFor(w); !slices.Equal(got, want) {
-				t.Fatalf("%+v wants %v of %+v, found are %v", w, want, events, got)
+				t.Fatalf("for the watch %+v the matcher selected the indexes %v, want %v of the events %+v", w, got, want, events)
 			}
 		}
 	})

@@ -119,8 +119,11 @@ func (w *resumeWorld) resume(q *api.WatchRequest, meanwhile func()) bool {
 	if w.ended != nil {
 		want = want[:min(len(want), len(w.revisions))]
 	}
-	if !slices.Equal(w.revisions, want) || (w.ended != nil && w.ended.GetCode() != api.Code_COMPACTED) {
-		w.t.Fatalf("%v: events at %v and the end %v, want events at %v", q, w.revisions, w.ended, want)
+	if !slices.Equal(w.revisions, want) {
+		w.t.Fatalf("watch %v got events at the revisions %v (end: %v), want %v", q, w.revisions, w.ended, want)
+	}
+	if w.ended != nil && w.ended.GetCode() != api.Code_COMPACTED {
+		w.t.Fatalf("watch %v ended with %v, want COMPACTED or no end", q, w.ended)
 	}
 	return w.ended == nil
 }
@@ -174,15 +177,15 @@ func TestResumePastCompaction(t *testing.T) {
 			c.kept(w)
 			q := &api.WatchRequest{Key: []byte("/db/leader"), FromRevision: from}
 			if w.resume(q, func() {}) {
-				t.Error("a watch resumed without skip_compacted")
+				t.Error("a watch resumed past compacted history without skip_compacted")
 			}
 			q.SkipCompacted = true
 			if got := w.resume(q, func() {}); got != c.key {
-				t.Errorf("the watch of the key resumed: %v", got)
+				t.Errorf("the watch of the key resumed = %v, want %v", got, c.key)
 			}
 			q.Key, q.RangeEnd = []byte("/db/"), []byte("/db0")
 			if got := w.resume(q, func() {}); got != c.prefix {
-				t.Errorf("the watch of the prefix resumed: %v", got)
+				t.Errorf("the watch of the prefix resumed = %v, want %v", got, c.prefix)
 			}
 		})
 	}
@@ -216,7 +219,7 @@ func TestResumeNeverSkipsEvents(t *testing.T) {
 			}
 		}
 		if skipped < 10 {
-			t.Errorf("seed %d: only %d watches skipped compacted history", seed, skipped)
+			t.Errorf("seed %d: %d watches skipped compacted history, want at least 10", seed, skipped)
 		}
 	}
 }
