@@ -10,15 +10,15 @@ import (
 	"github.com/conch-lock/conch/raftnode"
 )
 
-// TestNotEnabledWhileTheClusterStarts checks that a missing level report causes a retry only just after a node has started.
+// TestMissingLevelReportIsRetriedOnlyAtStartup checks that a missing level report causes a retry only just after a node has started.
 // The nodes of the test never report their levels.
-func TestNotEnabledWhileTheClusterStarts(t *testing.T) {
+func TestMissingLevelReportIsRetriedOnlyAtStartup(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Released)
 	check := func(wantRetry bool, cause string) {
 		t.Helper()
 		e := c.nodes[0].NotEnabled("")
 		if (e.GetRetryAfterMs() != 0) != wantRetry || !strings.Contains(e.GetMessage(), cause) {
-			t.Errorf("at %v: got %v, want retry %t and the cause %q", c.now, e, wantRetry, cause)
+			t.Errorf("at %v: NotEnabled = %v, want retry = %t and the cause %q", c.now, e, wantRetry, cause)
 		}
 	}
 	c.now += time.Minute
@@ -50,8 +50,8 @@ func TestNotEnabledWhileTheClusterStarts(t *testing.T) {
 	check(false, "n3 runs an older version")
 }
 
-// TestLevelReportBeforeTheFirstTick checks that a level report counts although it arrives while the cell's clock is still 0.
-func TestLevelReportBeforeTheFirstTick(t *testing.T) {
+// TestLevelReportCountsBeforeTheFirstTick checks that a level report counts although it arrives while the cell's clock is still 0.
+func TestLevelReportCountsBeforeTheFirstTick(t *testing.T) {
 	c := newSilentTrio(t, 0, machine.Released)
 	sender := cell.New(cell.Config{
 		Self: 2, Boot: 1, Wall: func() int64 { return 1_800_000_000_000 },
@@ -66,6 +66,6 @@ func TestLevelReportBeforeTheFirstTick(t *testing.T) {
 
 	e := c.nodes[0].NotEnabled("")
 	if e.GetRetryAfterMs() == 0 || strings.Contains(e.GetMessage(), "n2") {
-		t.Errorf("got %v, want a retry and no mention of n2", e)
+		t.Errorf("NotEnabled = %v, want a retry and no mention of n2", e)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // The memory limit is 10,000, so the reserve is 400, and each of the four cells has a share of 100.
-func TestMemoryShares(t *testing.T) {
+func TestLowMemoryStopsTheGrowingCellsFirst(t *testing.T) {
 	type step struct {
 		needed  uint64
 		changes cellSizes
@@ -51,7 +51,7 @@ func TestMemoryShares(t *testing.T) {
 				return !shares.mustStop(cell, sizes, step.needed, 10000)
 			})
 			if got := strings.Join(stopped, " "); got != step.stopped {
-				t.Errorf("%s, step %d: stopped %q, want %q", name, i+1, got, step.stopped)
+				t.Errorf("%s, step %d: the stopped cells are %q, want %q", name, i+1, got, step.stopped)
 			}
 		}
 	}

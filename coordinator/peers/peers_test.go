@@ -167,9 +167,9 @@ func (b beside) Hash(next func([]byte) ([]byte, bool, bool), took func([sha256.S
 	})
 }
 
-// TestWrongClock checks that a node whose clock differs from the majority reports a wrong clock, and that the other nodes
-// do not.
-func TestWrongClock(t *testing.T) {
+// TestOnlyTheNodeWithAWrongClockReportsIt checks that a node whose clock differs from the majority reports a wrong clock, and
+// that the other nodes do not.
+func TestOnlyTheNodeWithAWrongClockReportsIt(t *testing.T) {
 	for _, ahead := range []time.Duration{time.Minute, -time.Hour, 100 * 365 * 24 * time.Hour} {
 		c := newTrio(t)
 		c.nodes[1].ahead = ahead
@@ -177,46 +177,66 @@ func TestWrongClock(t *testing.T) {
 		c.pass(time.Second)
 		for i, n := range c.nodes[0].Overview().GetNodes() {
 			if want := []State{Serving, WrongClock, Serving}[i]; n.GetState() != string(want) || !n.GetHealthy() {
-				t.Errorf("the second clock is %v ahead: %v, want the state %s", ahead, n, want)
+				t.Errorf("with n2's clock %v ahead, the overview shows %v, want a healthy node in the state %s", ahead, n, want)
 			}
 		}
 	}
 }
 
-// TestReportsOfOtherVersions checks that a node accepts status reports from a later version, which may have unknown
+// TestReportsFromOtherVersionsAreAccepted checks that a node accepts status reports from a later version, which may have unknown
 // states, and from the first release, which has fewer fields.
-func TestReportsOfOtherVersions(t *testing.T) {
+func TestReportsFromOtherVersionsAreAccepted(t *testing.T) {
 	c := newTrio(t)
 	here, later := c.nodes[0], c.nodes[1].localReport()
-	later.healthy, later.state, later.frontends = false, "a-later-word", "doors"
+	later.healthy, later.state, later.frontends = false, "a-later-word", "frontends"
 	later.plainText = &api.PlainText{ClientsIdleMs: 5, PeersIdleMs: 7} // the later version's additions follow all current fields
 	here.Receive(2, append(later.appendEncoded([]byte{messageReport}), "and more"...))
-	if got := here.Overview().GetNodes()[1]; got.GetHealthy() || got.GetState() != later.state || got.GetRole() == "unknown" {
-		t.Errorf("a node of a later version: %v", got)
+	got := here.Overview().GetNodes()[1]
+	if got.GetHealthy() {
+		t.Error("an unhealthy node of a later version is shown as healthy")
+	}
+	if got.GetState() != later.state {
+		t.Errorf("a node of a later version is shown in the state %q, want %q", got.GetState(), later.state)
+	}
+	if got.GetRole() == "unknown" {
+		t.Error("a node of a later version is shown with the role unknown, want its reported role")
 	}
 	if got := here.Overview().GetNodes()[1].GetPlainText(); got.GetClientsIdleMs() != 5 || got.GetPeersIdleMs() != 7 {
 		t.Errorf("the idle times of the plain ports: got %v, want %v", got, later.plainText)
 	}
 	released := record.AppendString(record.AppendString([]byte{messageReport}, "h:1"), "first")
 	here.Receive(2, append(released, byte(raftnode.Follower), 7, 9))
-	if got := here.Overview().GetNodes()[1]; !got.GetHealthy() || got.GetState() != "" || got.GetApplied() != 9 {
-		t.Errorf("a released node: %v", got)
+	got = here.Overview().GetNodes()[1]
+	if !got.GetHealthy() {
+		t.Error("a node of the first release is shown as unhealthy, want healthy")
+	}
+	if got.GetState() != "" {
+		t.Errorf("a node of the first release is shown in the state %q, want no state", got.GetState())
+	}
+	if got.GetApplied() != 9 {
+		t.Errorf("a node of the first release is shown with the applied index %d, want 9", got.GetApplied())
 	}
 }
 
-// TestLeaderComparesStates checks that all nodes hash their states automatically once an hour, and that a node with a
+// TestHourlyHashCheckStopsADivergedNode checks that all nodes hash their states automatically once an hour, and that a node with a
 // diverged state stops.
-func TestLeaderComparesStates(t *testing.T) {
+func TestHourlyHashCheckStopsADivergedNode(t *testing.T) {
 	c := newTrio(t)
 	c.pass(consistencyCheckInterval / 2)
 	if len(c.nodes[0].hashes.localHashes) != 0 {
-		t.Fatal("states are compared before it is time")
+		t.Fatalf("the leader has %d state hashes after half the check interval, want 0", len(c.nodes[0].hashes.localHashes))
 	}
 	c.pass(consistencyCheckInterval / 2)
 	for _, n := range c.nodes {
-		if hs := n.hashes; len(hs.localHashes) != 1 || len(hs.peerHashes[hs.localHashes[0].index]) != 2 || len(hs.divergedAt) != 0 {
-			t.Fatalf("%s has %d hashes, those of others %v, and finds %v to differ",
-				n.cfg.Self.Name, len(hs.localHashes), hs.peerHashes, hs.divergedAt)
+		hs, name := n.hashes, n.cfg.Self.Name
+		if len(hs.localHashes) != 1 {
+			t.Fatalf("%s has %d hashes of its own state after one interval, want 1", name, len(hs.localHashes))
+		}
+		if got := len(hs.peerHashes[hs.localHashes[0].index]); got != 2 {
+			t.Fatalf("%s has the hashes of %d peers, want 2", name, got)
+		}
+		if len(hs.divergedAt) != 0 {
+			t.Fatalf("%s reports the diverged nodes %v, want none", name, hs.divergedAt)
 		}
 	}
 	tx := c.nodes[2].machine().Store().Begin()
@@ -225,63 +245,66 @@ func TestLeaderComparesStates(t *testing.T) {
 	c.pass(consistencyCheckInterval)
 	for i, n := range c.nodes {
 		if (n.distrusted != 0) != (i == 2) || n.Overview().GetNodes()[2].GetDiffersIndex() == 0 {
-			t.Errorf("n3 differs; %s ends at entry %d, and sees %v", n.cfg.Self.Name, n.distrusted, n.Overview().GetNodes())
+			t.Errorf("%s stopped at entry %d (0 means running) and shows %v, want only n3 to stop, and n3 shown as diverged",
+				n.cfg.Self.Name, n.distrusted, n.Overview().GetNodes())
 		}
 	}
 }
 
-// TestFailedHandOver checks that the node that received a leadership transfer request learns why the transfer failed.
-func TestFailedHandOver(t *testing.T) {
+// TestFailedLeadershipTransferReportsItsReason checks that the node that received a leadership transfer request learns why the
+// transfer failed.
+func TestFailedLeadershipTransferReportsItsReason(t *testing.T) {
 	c := newTrio(t)
 	errand, e := c.nodes[1].Transfer("n3")
 	if e != nil || errand(false) != nil {
-		t.Fatalf("it does not begin: %v", e)
+		t.Fatalf("the leadership transfer was rejected or finished immediately (error: %v), want it pending", e)
 	}
 	c.run()
 	if e := errand(false).GetError(); e.GetMessage() != `leadership transfer to "n3" failed: it is behind` ||
 		len(c.nodes[1].transfers.pending) != 0 {
-		t.Errorf("got %v", e)
+		t.Errorf("the transfer returned %v and left %d pending transfers, want the leader's reason \"it is behind\" and 0",
+			e, len(c.nodes[1].transfers.pending))
 	}
 }
 
-// TestChangeOfMembers checks that a membership change is forwarded to the leader, and that the response comes back. A
-// stopping node rejects the change only if it has not forwarded it to a leader. Otherwise a client would retry the removal
-// of that same node, and be told that there is no such member.
-func TestChangeOfMembers(t *testing.T) {
+// TestMembershipChangeIsForwardedToTheLeader checks that a membership change is forwarded to the leader, and that the response
+// comes back. A stopping node rejects the change only if it has not forwarded it to a leader. Otherwise a client would retry the
+// removal of that same node, and be told that there is no such member.
+func TestMembershipChangeIsForwardedToTheLeader(t *testing.T) {
 	c := newTrio(t)
 	asked, q := c.nodes[1], &api.ChangeMemberRequest{Change: api.MemberChange_REMOVE_MEMBER, Node: "n3"}
 	if e := asked.Change(q)(true).GetError(); e.GetCode() != api.Code_UNAVAILABLE || !e.GetDefinite() {
-		t.Errorf("before a leader was asked: %v", e)
+		t.Errorf("a change that was stopped before it was forwarded returned %v, want a definite UNAVAILABLE", e)
 	}
 	stopped, answered := asked.Change(q), asked.Change(q)
 	if stopped(false) != nil || answered(false) != nil {
-		t.Fatal("there is an answer before the leader has one")
+		t.Fatal("a membership change has a response before the leader has responded")
 	}
 	c.run()
 	if e := stopped(true).GetError(); e.GetCode() != api.Code_UNKNOWN_OUTCOME || e.GetDefinite() {
-		t.Errorf("after that: %v", e)
+		t.Errorf("a change that was stopped after it was forwarded returned %v, want an indefinite UNKNOWN_OUTCOME", e)
 	}
 	c.nodes[0].changing(raftnode.Member{ID: 3}, nil)
 	c.run()
 	if r := answered(false); r.GetChangeMember().GetId() != IDText(3) || len(asked.changes.pending) != 0 {
-		t.Errorf("the answer: %v; %d errands are left", r, len(asked.changes.pending))
+		t.Errorf("the change returned %v and left %d pending changes, want member %s and 0", r, len(asked.changes.pending), IDText(3))
 	}
 }
 
-func TestSurveysThatWereGivenUpAreForgotten(t *testing.T) {
+func TestAbandonedSurveysAreEvicted(t *testing.T) {
 	c := newTrio(t)
 	n := c.nodes[0]
 	for range 2 * maxSurveys {
 		n.Survey()
 	}
 	if open := len(n.surveys.responses); open > maxSurveys {
-		t.Errorf("%d surveys are open", open)
+		t.Errorf("%d surveys are open, want at most %d", open, maxSurveys)
 	}
 	survey := n.Survey()
 	survey(false)
 	c.run()
 	if replicas, done := survey(false); !done || len(replicas) != 3 {
-		t.Errorf("the next survey has %d replicas, and is done: %t", len(replicas), done)
+		t.Errorf("the next survey returned %d replicas and done = %t, want 3 and true", len(replicas), done)
 	}
 }
 

@@ -27,9 +27,9 @@ func (n *node) unheard() (names []string) {
 	return names
 }
 
-// TestReportsOfLearners checks that the number of status reports grows linearly with the number of learners, not
+// TestReportTrafficIsLinearInLearners checks that the number of status reports grows linearly with the number of learners, not
 // quadratically, and that each node shows all other nodes at all times.
-func TestReportsOfLearners(t *testing.T) {
+func TestReportTrafficIsLinearInLearners(t *testing.T) {
 	const learners, rounds = 30, 10
 	c := newTrioWith(t, learners)
 	c.ticks(time.Second, func() {})
@@ -37,19 +37,19 @@ func TestReportsOfLearners(t *testing.T) {
 	c.ticks(rounds*300*time.Millisecond, func() {
 		for _, n := range c.nodes {
 			if list := n.unheard(); list != nil {
-				t.Fatalf("%s has not heard of %v", n.cfg.Self.Name, list)
+				t.Fatalf("%s shows no state for %v, want a state for every node", n.cfg.Self.Name, list)
 			}
 		}
 	})
 	// The voters report to all nodes, the learners report to the voters, and the leader relays the learners' reports.
 	if want := rounds * (3*(learners+2) + learners*3 + learners); c.sent != want {
-		t.Errorf("%d messages, want %d", c.sent, want)
+		t.Errorf("the nodes sent %d messages in %d report rounds, want %d", c.sent, rounds, want)
 	}
 }
 
-// TestLearnersInTrouble checks that a learner keeps showing the running nodes and soon stops showing the failed nodes,
+// TestLearnerShowsRunningNodesDuringFaults checks that a learner keeps showing the running nodes and soon stops showing the failed nodes,
 // whenever a fault begins.
-func TestLearnersInTrouble(t *testing.T) {
+func TestLearnerShowsRunningNodesDuringFaults(t *testing.T) {
 	for name, f := range map[string]struct {
 		begin   func(c *trio)
 		unheard []string // the nodes that n4 eventually stops hearing from; n4 hears from all other nodes throughout
@@ -58,13 +58,13 @@ func TestLearnersInTrouble(t *testing.T) {
 		"all voters stop": {
 			func(c *trio) { c.nodes[0].down, c.nodes[1].down, c.nodes[2].down = true, true, true }, []string{"n1", "n2", "n3"},
 		},
-		"the leader does not hear another": {func(c *trio) { c.nodes[4].cut = 1 }, nil},
-		"it has lost the leader": {func(c *trio) {
+		"a learner cannot reach the leader": {func(c *trio) { c.nodes[4].cut = 1 }, nil},
+		"n4 has lost the leader": {func(c *trio) {
 			c.nodes[0].cut = 4
 			c.nodes[3].cell.Unlead(0)
 		}, []string{"n1"}},
-		"the clock of another is set back":  {func(c *trio) { c.nodes[4].ahead = -time.Hour }, nil},
-		"the same, by less than one second": {func(c *trio) { c.nodes[4].ahead = -900 * time.Millisecond }, nil},
+		"a learner's clock is set back by 1 h":   {func(c *trio) { c.nodes[4].ahead = -time.Hour }, nil},
+		"a learner's clock is set back by 0.9 s": {func(c *trio) { c.nodes[4].ahead = -900 * time.Millisecond }, nil},
 	} {
 		for phase := range time.Duration(3) {
 			c := newTrioWith(t, 3)
@@ -73,20 +73,20 @@ func TestLearnersInTrouble(t *testing.T) {
 			c.ticks(3*time.Second, func() {
 				for _, silent := range c.nodes[3].unheard() {
 					if !slices.Contains(f.unheard, silent) {
-						t.Fatalf("%s: n4 has not heard of %s", name, silent)
+						t.Fatalf("%s: n4 shows no state for %s, want a missing state only for %v", name, silent, f.unheard)
 					}
 				}
 			})
 			if got := c.nodes[3].unheard(); !slices.Equal(got, f.unheard) {
-				t.Errorf("%s: n4 has not heard of %v, want %v", name, got, f.unheard)
+				t.Errorf("%s: the nodes for which n4 shows no state are %v, want %v", name, got, f.unheard)
 			}
 		}
 	}
 }
 
-// TestRelayIsOlder checks that an older relayed report does not show a learner as serving after the learner has reported
+// TestOlderRelayedReportIsIgnored checks that an older relayed report does not show a learner as serving after the learner has reported
 // that it is stopping.
-func TestRelayIsOlder(t *testing.T) {
+func TestOlderRelayedReportIsIgnored(t *testing.T) {
 	c := newTrioWith(t, 2)
 	c.ticks(time.Second, func() {})
 	c.now += 10 * time.Millisecond
@@ -94,7 +94,7 @@ func TestRelayIsOlder(t *testing.T) {
 	c.nodes[4].Stop()
 	c.ticks(time.Second, func() {
 		if got := c.nodes[3].Overview().GetNodes()[4].GetState(); got != string(Stopping) {
-			t.Fatalf("n5 is shown as %q", got)
+			t.Fatalf("the stopping learner n5 is shown as %q, want %q", got, Stopping)
 		}
 	})
 }
@@ -112,7 +112,7 @@ func FuzzRelayed(f *testing.F) {
 		}
 		for id, n := range c.nodes[1].reports {
 			if n.receivedAt <= 0 || n.receivedAt > c.now {
-				t.Errorf("the report of %v is of %v, at %v", id, n.receivedAt, c.now)
+				t.Errorf("the report of node %v has the receipt time %v, want a positive time of at most %v", id, n.receivedAt, c.now)
 			}
 		}
 	})

@@ -156,7 +156,7 @@ func TestUnstableVoterGetsNoLeadership(t *testing.T) {
 	c.nodes[0].checkTransfers(t, "n2 is cut off every 5 s")
 }
 
-func TestLeaderStays(t *testing.T) {
+func TestLeaderStaysWithoutAPreferredVoter(t *testing.T) {
 	for name, label := range map[string]func(c *trio){
 		"no leader zone":                func(c *trio) { c.label("", "a", "b", "c", "b") },
 		"the leader is in the zone":     func(c *trio) { c.label("a", "a", "a", "c", "b") },
