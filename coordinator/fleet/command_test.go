@@ -43,7 +43,7 @@ func someCluster() Cluster {
 	return k
 }
 
-func TestCommand(t *testing.T) {
+func TestCommandChoosesNodesOrRejectsTheRequest(t *testing.T) {
 	const create, move, remove = api.CellChange_CREATE_CELL, api.CellChange_MOVE_CELL, api.CellChange_DELETE_CELL
 	for _, c := range []struct {
 		q    *api.ChangeCellRequest
@@ -77,14 +77,14 @@ func TestCommand(t *testing.T) {
 			got = fmt.Sprint(op.On)
 		}
 		if !strings.Contains(got, c.want) {
-			t.Errorf("%v: %s; want %s", c.q, got, c.want)
+			t.Errorf("Command(%v) gave the nodes or error %q, want it to contain %q", c.q, got, c.want)
 		}
 	}
 }
 
-// TestCreateAbove checks which number a new cell must exceed. Below level 5 the command carries the watermark, and needs a backup
-// for a number of the user.
-func TestCreateAbove(t *testing.T) {
+// TestCreateCommandCarriesTheCounterFloor checks which number a new cell must exceed. Below level 5 the command carries the
+// watermark, and needs a backup for a number of the user.
+func TestCreateCommandCarriesTheCounterFloor(t *testing.T) {
 	const now = 1_800_000_000_000
 	for _, test := range []struct {
 		level  machine.Level
@@ -103,15 +103,18 @@ func TestCreateAbove(t *testing.T) {
 		k := someCluster()
 		k.Level, k.Millis = test.level, now
 		op, e := Command(k, &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: "new", Backup: test.backup})
-		if e.GetCode() != test.code || (e == nil && op.Above != test.above) {
-			t.Errorf("%+v: got %+v, error %v", test, op, e)
+		if e.GetCode() != test.code {
+			t.Errorf("level %d, backup {%v}: Command returned the error %v, want code %v", test.level, test.backup, e, test.code)
+		}
+		if e == nil && op.Above != test.above {
+			t.Errorf("level %d, backup {%v}: the command has Above = %d, want %d", test.level, test.backup, op.Above, test.above)
 		}
 	}
 }
 
-// TestRaise checks that a quota can be raised only as far as the memory of the cell's nodes allows. The limit applies
-// where several cells share a node and their quotas have fitted so far.
-func TestRaise(t *testing.T) {
+// TestQuotaIncreaseIsLimitedByNodeMemory checks that a quota can be raised only as far as the memory of the cell's nodes allows.
+// The limit applies where several cells share a node and their quotas have fitted so far.
+func TestQuotaIncreaseIsLimitedByNodeMemory(t *testing.T) {
 	for _, c := range []struct {
 		cell       string
 		quota      uint64 // in MiB, like the limit
@@ -132,25 +135,28 @@ func TestRaise(t *testing.T) {
 		k.Nodes[3].MemoryLimitBytes = 0
 		k.Nodes[c.node-1].MemoryLimitBytes = c.limit << 20
 		e := CheckQuotaIncrease(k, c.cell, c.quota<<20)
-		if (e == nil) != (c.wouldBeMiB == "") ||
-			(e != nil && !strings.Contains(e.GetMessage(), "on n4, including default, would total "+c.wouldBeMiB+" MiB")) {
-			t.Errorf("%+v: %v", c, e)
+		if (e == nil) != (c.wouldBeMiB == "") {
+			t.Errorf("%+v: CheckQuotaIncrease = %v, want allowed = %v", c, e, c.wouldBeMiB == "")
+		}
+		if want := "on n4, including default, would total " + c.wouldBeMiB + " MiB"; e != nil && !strings.Contains(e.GetMessage(), want) {
+			t.Errorf("%+v: the error is %q, want it to contain %q", c, e.GetMessage(), want)
 		}
 	}
 }
 
-// TestKeeps checks that a node cannot be removed while a cell is assigned to it, or while a cell could not continue
-// without it.
-func TestKeeps(t *testing.T) {
+// TestNodeThatACellNeedsIsNotRemovable checks that a node cannot be removed while a cell is assigned to it, or while a cell could
+// not continue without it.
+func TestNodeThatACellNeedsIsNotRemovable(t *testing.T) {
 	k := someCluster()
 	keeps := func(id uint64) string {
 		return WhyNotRemovable(k.Directory, k.Cells, machine.Node{ID: id, Name: fmt.Sprint("n", id)})
 	}
 	if !strings.Contains(keeps(1), "members drain n1") || keeps(3) != "" {
-		t.Errorf("n1: %q; n3: %q", keeps(1), keeps(3))
+		t.Errorf("WhyNotRemovable = %q for n1 and %q for n3, want a hint to drain n1, and no reason for n3", keeps(1), keeps(3))
 	}
 	k.Directory.Cells[0].On = nil
 	if !strings.Contains(keeps(2), "1 of its 3 nodes") || keeps(4) != "" {
-		t.Errorf("n2: %q; n4, where it has stopped: %q", keeps(2), keeps(4))
+		t.Errorf("WhyNotRemovable = %q for n2 and %q for n4, want \"1 of its 3 nodes\", and no reason for the stopped replica on n4",
+			keeps(2), keeps(4))
 	}
 }

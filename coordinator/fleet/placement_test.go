@@ -9,8 +9,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/machine"
 )
 
-// TestPlacement checks that drained nodes and small disks are avoided. billing has 100 MiB, on n1, n2 and n4.
-func TestPlacement(t *testing.T) {
+// TestPlacementAvoidsDrainedNodesAndSmallDisks checks that drained nodes and small disks are avoided. billing has 100 MiB, on n1,
+// n2 and n4.
+func TestPlacementAvoidsDrainedNodesAndSmallDisks(t *testing.T) {
 	const create, move = api.CellChange_CREATE_CELL, api.CellChange_MOVE_CELL
 	for _, tt := range []struct {
 		drained, small string
@@ -61,7 +62,7 @@ func TestPlacement(t *testing.T) {
 			got = fmt.Sprint(op.On, op.Named)
 		}
 		if !strings.Contains(got, tt.want) {
-			t.Errorf("%+v: got %s", tt, got)
+			t.Errorf("drained %q, small disks %q: Command(%v) gave %q, want it to contain %q", tt.drained, tt.small, tt.q, got, tt.want)
 		}
 	}
 }

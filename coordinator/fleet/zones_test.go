@@ -63,7 +63,7 @@ func TestPlacementByZone(t *testing.T) {
 			got = fmt.Sprint(op.On)
 		}
 		if !strings.Contains(got, c.want) {
-			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+			t.Errorf("%s: Command gave the nodes or error %q, want it to contain %q", c.name, got, c.want)
 		}
 	}
 }
