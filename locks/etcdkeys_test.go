@@ -2,15 +2,15 @@ package locks
 
 import "testing"
 
-func TestPlaceKey(t *testing.T) {
+func TestEtcdLockKeyRoundTrips(t *testing.T) {
 	key := EtcdLockKey("jobs/nightly", 0xffffffffffffffab)
 	if key != "jobs/nightly/ffffffffffffffab" {
-		t.Errorf("key: %s", key)
+		t.Errorf("EtcdLockKey = %q, want \"jobs/nightly/ffffffffffffffab\"", key)
 	}
 	if name, ok := ParseEtcdLockKey(key, 0xffffffffffffffab); name != "jobs/nightly" || !ok {
-		t.Errorf("%s is of %q, %v", key, name, ok)
+		t.Errorf("ParseEtcdLockKey(%q) = %q, %v, want \"jobs/nightly\", true", key, name, ok)
 	}
 	if name, ok := ParseEtcdLockKey(key, 0xab); ok {
-		t.Errorf("with another session %s is of %q", key, name)
+		t.Errorf("ParseEtcdLockKey(%q) with another session = %q, true, want false", key, name)
 	}
 }

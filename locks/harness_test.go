@@ -140,7 +140,7 @@ func (w *modelHarness) submitRequest(q Request) *Claim {
 		want = nil // deadlock detection finds only some cycles through semaphores
 	}
 	if !errors.Is(err, want) || (err == nil) != (want == nil) {
-		w.t.Fatalf("claim %+v: %v, the model says %v", q, err, want)
+		w.t.Fatalf("Claim(%+v) returned the error %v, but the model expects %v", q, err, want)
 	}
 	if err != nil {
 		return nil
@@ -153,7 +153,7 @@ func (w *modelHarness) submitRequest(q Request) *Claim {
 	w.model.markFreed(q.Items)
 	granted := w.grantInModel()
 	if slices.Contains(granted, q.ID) != got.Granted() {
-		w.t.Fatalf("claim %+v granted: %v, the model says %v", q, got.Granted(), granted)
+		w.t.Fatalf("Claim(%+v) has Granted = %v, but the model grants the claims %v", q, got.Granted(), granted)
 	}
 	var told []ClaimID // the holders for which the new claim is the only waiter
 	for _, it := range c.Items {
@@ -166,11 +166,11 @@ func (w *modelHarness) submitRequest(q Request) *Claim {
 	w.sink.granted = nil
 	w.table.Flush(&w.sink)
 	if others := slices.DeleteFunc(granted, func(id ClaimID) bool { return id == q.ID }); len(others) != len(w.sink.granted) {
-		w.t.Fatalf("claim %+v lets %v be granted, the model says %v", q, w.sink.granted, others)
+		w.t.Fatalf("Claim(%+v) also granted the claims %v, but the model grants %v", q, w.sink.granted, others)
 	}
 	bySequence := func(a, b ClaimID) int { return int(a.Sequence) - int(b.Sequence) }
 	if !slices.Equal(slices.SortedFunc(slices.Values(w.sink.wanted), bySequence), slices.SortedFunc(slices.Values(told), bySequence)) {
-		w.t.Fatalf("claim %+v: the holders %v are told, the model says %v", q, w.sink.wanted, told)
+		w.t.Fatalf("Claim(%+v) notified the holders %v, but the model expects %v", q, w.sink.wanted, told)
 	}
 	w.sink.wanted = nil
 	return got
@@ -239,13 +239,13 @@ func (w *modelHarness) releaseRandom() {
 func (w *modelHarness) releaseClaim(c *modelClaim) {
 	it := c.Items[rapid.IntRange(0, len(c.Items)-1).Draw(w.t, "item")]
 	if _, err := w.table.Release(w.nextStep(), c.ID.Session+1, it.Name, c.token); !errors.Is(err, ErrNotHolder) {
-		w.t.Fatalf("another session released %v: %v", c.ID, err)
+		w.t.Fatalf("releasing claim %v from another session returned %v, want ErrNotHolder", c.ID, err)
 	}
 	if _, err := w.table.Release(w.nextStep(), c.ID.Session, it.Name, c.token+1<<20); !errors.Is(err, ErrNotHolder) {
-		w.t.Fatalf("%v was released with another token: %v", c.ID, err)
+		w.t.Fatalf("releasing claim %v with a wrong token returned %v, want ErrNotHolder", c.ID, err)
 	}
 	if next := w.table.Held(it.Name, c.token+Token(c.tokens)); next != nil && next.ID == c.ID {
-		w.t.Fatalf("%v holds %q with the token behind its own", c.ID, it.Name)
+		w.t.Fatalf("Held reports claim %v as the holder of %q for a token beyond the claim's own tokens", c.ID, it.Name)
 	}
 	c.used = rapid.IntRange(1, c.tokens).Draw(w.t, "used")
 	if _, err := w.table.Release(w.nextStep(), c.ID.Session, it.Name, c.token+Token(c.used-1)); err != nil {
@@ -265,7 +265,7 @@ func (w *modelHarness) cancelRandom() {
 		w.table.Find(c.ID).MarkUnused()
 	}
 	if was := w.table.Cancel(w.nextStep(), w.table.Find(c.ID)); was != (c.token != 0) {
-		w.t.Fatalf("cancelled %v: granted %v, the model says token %d", c.ID, was, c.token)
+		w.t.Fatalf("Cancel(%v) reports granted = %v, but the model's claim has token %d (0 means waiting)", c.ID, was, c.token)
 	}
 	w.model.removeClaim(c, w.now, Released)
 	w.compareGrants()
@@ -277,7 +277,7 @@ func (w *modelHarness) breakRandom() {
 		return
 	}
 	if _, err := w.table.Break(w.nextStep(), c.Items[0].Name, c.token+1<<20); !errors.Is(err, ErrMismatch) {
-		w.t.Fatalf("%v was broken with another token: %v", c.ID, err)
+		w.t.Fatalf("breaking claim %v with a wrong token returned %v, want ErrMismatch", c.ID, err)
 	}
 	var err error
 	w.broken, err = w.table.Break(w.nextStep(), c.Items[0].Name, c.token)
@@ -285,7 +285,8 @@ func (w *modelHarness) breakRandom() {
 		w.t.Fatal(err)
 	}
 	if want := w.model.isOnlyCauseOfDelay(c); w.broken.Sole() != want {
-		w.t.Fatalf("%v alone delays its locks: %v, the model says %v", c.ID, w.broken.Sole(), want)
+		w.t.Fatalf("the broken claim %v is the sole cause of its lock delay = %v, but the model expects %v",
+			c.ID, w.broken.Sole(), want)
 	}
 	w.model.removeClaim(c, w.now, Broken)
 	w.compareGrants()
@@ -300,7 +301,7 @@ func (w *modelHarness) endDelay() {
 	want := m.delayed[n] != 0 && m.last[n].Token == w.broken.Token
 	token := w.table.FirstToken(n, w.broken.Token+Token(rapid.IntRange(0, w.broken.Tokens()-1).Draw(w.t, "of the block")))
 	if ended := w.table.EndDelay(w.nextStep(), n, token); ended != want {
-		w.t.Fatalf("the delay of %q after token %d ended: %v, the model says %v", n, w.broken.Token, ended, want)
+		w.t.Fatalf("EndDelay of %q after token %d = %v, but the model expects %v", n, w.broken.Token, ended, want)
 	}
 	if want {
 		delete(m.delayed, n)
@@ -314,11 +315,11 @@ func (w *modelHarness) endSurplus() {
 	n, m := rapid.SampledFrom(testNames).Draw(w.t, "name"), &w.model
 	token := m.last[n].Token
 	if _, ok := w.table.EndSurplus(w.nextStep(), n, token+1); ok {
-		w.t.Fatalf("the surplus of %q after token %d ended with another token", n, token)
+		w.t.Fatalf("EndSurplus of %q accepted token %d, but the last holder had token %d", n, token+1, token)
 	}
 	_, want := m.lockDelay[n]
 	if _, ok := w.table.EndSurplus(w.nextStep(), n, token); ok != want {
-		w.t.Fatalf("the surplus of %q after token %d ended: %v, the model says %v", n, token, ok, want)
+		w.t.Fatalf("EndSurplus of %q after token %d = %v, but the model expects %v", n, token, ok, want)
 	}
 	for _, o := range sortedKeys(m.lockDelay) {
 		if want && m.last[o].Token == token {
@@ -354,7 +355,7 @@ func (w *modelHarness) advanceTime() {
 		due, ok := w.table.Due()
 		want, some := w.model.nextDeadline()
 		if ok != some || due != want {
-			w.t.Fatalf("due at %d (%v), the model says %d (%v)", due, ok, want, some)
+			w.t.Fatalf("Due = %d, %v, but the model expects %d, %v", due, ok, want, some)
 		}
 		if !ok || due > w.now {
 			return
@@ -362,7 +363,7 @@ func (w *modelHarness) advanceTime() {
 		_, c := w.table.Expire(w.nextStep())
 		if n, delay := w.model.nextDelay(); delay && w.model.delayed[n] == due {
 			if c != nil {
-				w.t.Fatalf("claim %v timed out before the delay of %q ended", c.ID, n)
+				w.t.Fatalf("claim %v timed out, but the model expects the lock delay of %q to end first", c.ID, n)
 			}
 			delete(w.model.delayed, n)
 			delete(w.model.lockDelay, n)
@@ -370,7 +371,7 @@ func (w *modelHarness) advanceTime() {
 		} else {
 			q := w.model.nextExpiringClaim()
 			if c == nil || c.ID != q.ID {
-				w.t.Fatalf("claim %v timed out, the model says %v", c, q.ID)
+				w.t.Fatalf("Expire returned the claim %v, but the model expects claim %v", c, q.ID)
 			}
 			w.model.removeClaim(q, w.now, Expired)
 		}
@@ -417,7 +418,7 @@ func (w *modelHarness) compareGrants() {
 	slices.SortFunc(got, less)
 	slices.SortFunc(want, less)
 	if !slices.Equal(got, want) {
-		w.t.Fatalf("granted %v, the model says %v", got, want)
+		w.t.Fatalf("the table granted the claims %v, but the model grants %v", got, want)
 	}
 	// Within one step, the table and the model may grant in a different order, and so assign different tokens.
 	for _, c := range w.model.claims {
@@ -436,22 +437,23 @@ func (w *modelHarness) checkState() {
 	}
 	w.compareTable(w.table)
 	if len(w.sink.wanted) > 0 {
-		w.t.Fatalf("the holders %v are told without a new claim", w.sink.wanted)
+		w.t.Fatalf("the holders %v were notified of a waiter without a new claim", w.sink.wanted)
 	}
 	// A grant of permits can block a waiter together with older holders. Their claims need not pass before the next change.
 	exact := !slices.ContainsFunc(w.model.claims, (*modelClaim).hasPermits)
 	for _, a := range w.model.claims {
 		if exact && a.token == 0 && w.model.isReady(a) {
-			w.t.Fatalf("claim %v waits and could pass", a.ID)
+			w.t.Fatalf("claim %v waits, although the model can grant it", a.ID)
 		}
 		for _, b := range w.model.claims {
-			if a != b && a.token != 0 && a.token <= b.token && b.token < a.token+Token(a.tokens) {
-				w.t.Fatalf("token %d of %v is among the %d from %d on of %v", b.token, b.ID, a.tokens, a.token, a.ID)
+			inBlock := a.token != 0 && a.token <= b.token && b.token < a.token+Token(a.tokens)
+			if a != b && inBlock {
+				w.t.Fatalf("token %d of claim %v also belongs to claim %v (%d tokens from %d on)", b.token, b.ID, a.ID, a.tokens, a.token)
 			}
 		}
 	}
 	if w.token != w.model.token {
-		w.t.Fatalf("token %d, the model says %d", w.token, w.model.token)
+		w.t.Fatalf("the table's newest token is %d, but the model expects %d", w.token, w.model.token)
 	}
 }
 
@@ -469,7 +471,7 @@ func (w *modelHarness) compareTable(t *Table) {
 		}
 	}
 	if !slices.Equal(got, want) {
-		w.t.Fatalf("claims\n%q, the model says\n%q", got, want)
+		w.t.Fatalf("the table has the claims\n%q, but the model expects\n%q", got, want)
 	}
 }
 

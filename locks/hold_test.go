@@ -8,7 +8,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestHoldLimits(t *testing.T) {
+func TestCheckHoldRejectsTimesOutOfRange(t *testing.T) {
 	for _, tt := range []struct {
 		minHold, maxHold sessions.Duration
 		want             string
@@ -19,7 +19,7 @@ func TestHoldLimits(t *testing.T) {
 	} {
 		err := CheckHold(tt.minHold, tt.maxHold)
 		if (err == nil) != (tt.want == "") || !strings.Contains(fmt.Sprint(err), tt.want) {
-			t.Errorf("%+v: got %v", tt, err)
+			t.Errorf("CheckHold(%d, %d) = %v, want an error with %q (empty means no error)", tt.minHold, tt.maxHold, err, tt.want)
 		}
 	}
 }

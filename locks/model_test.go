@@ -323,8 +323,8 @@ func TestTableAgainstModel(t *testing.T) {
 	})
 }
 
-// TestHoldersFitARecord checks that a lock's record stays below 1 MiB with the maximum number of holders and the largest labels.
-func TestHoldersFitARecord(t *testing.T) {
+// TestMaximumHoldersFitInOneRecord checks that a lock's record stays below 1 MiB with the maximum number of holders and the largest labels.
+func TestMaximumHoldersFitInOneRecord(t *testing.T) {
 	for _, labels := range []int{0, 1, sessions.MaxLabels} {
 		var token Token
 		table := NewTable(Limits{Claims: 10_000, ClaimsOfSession: 10_000, Waiters: 10_000}, &token)
@@ -350,16 +350,22 @@ func TestHoldersFitARecord(t *testing.T) {
 			table.Flush(&sink)
 		}
 		l0 := table.Get("a")
-		if l0.Holders() > MaxHolders || l0.Holders()+l0.Waiting() != many || (labels == 0 && l0.Holders() != MaxHolders) {
-			t.Fatalf("%d hold, %d wait", l0.Holders(), l0.Waiting())
+		if l0.Holders() > MaxHolders {
+			t.Fatalf("with %d labels the lock has %d holders, want at most %d", labels, l0.Holders(), MaxHolders)
+		}
+		if l0.Holders()+l0.Waiting() != many {
+			t.Fatalf("with %d labels the lock has %d holders and %d waiters, want %d in total", labels, l0.Holders(), l0.Waiting(), many)
+		}
+		if labels == 0 && l0.Holders() != MaxHolders {
+			t.Fatalf("without labels the lock has %d holders, want %d", l0.Holders(), MaxHolders)
 		}
 		if n := len(sink.records["a"]); n > 900<<10 {
-			t.Fatalf("a record of %d bytes", n)
+			t.Fatalf("with %d labels the lock's record has %d bytes, want at most 900 KiB", labels, n)
 		}
 		table.EndSession(Step{Now: 5, Revision: 1 << 62}, 1<<62+1, Expired, 1<<20)
 		table.Flush(&sink)
 		if n := len(sink.records["a"]); n > 900<<10 {
-			t.Fatalf("a record of %d bytes", n)
+			t.Fatalf("with %d labels the lock's record has %d bytes after the session's end, want at most 900 KiB", labels, n)
 		}
 		if err := table.Check(5, func(sessions.ID) bool { return false }); err != nil {
 			t.Fatal(err)

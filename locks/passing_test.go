@@ -80,15 +80,16 @@ func (w *modelHarness) grantInModel() (granted []ClaimID) {
 			return granted
 		}
 		if slices.ContainsFunc(got.Items(), func(it Item) bool { return !w.model.isAvailable(next, it) }) {
-			w.t.Fatalf("claim %v under %v passed a waiter that these grants do not block", next.ID, next.Under)
+			w.t.Fatalf("claim %v, nested under the grants %v, overtook a waiter that these grants do not block", next.ID, next.Under)
 		}
 		w.model.grantClaim(next, got.First(), w.now)
 		granted = append(granted, next.ID)
 	}
 }
 
-// TestLockOrder checks that callers that acquire locks in one consistent order are never rejected, and that they all finish.
-func TestLockOrder(t *testing.T) {
+// TestConsistentLockOrderNeverDeadlocks checks that callers that acquire locks in one consistent order are never rejected, and
+// that they all finish.
+func TestConsistentLockOrderNeverDeadlocks(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := newModelHarness(rt)
 		w.model.level5 = true
@@ -122,7 +123,7 @@ func TestLockOrder(t *testing.T) {
 				}
 			}
 			if len(w.model.claims) == before {
-				rt.Fatalf("%d claims are left, and all their callers wait", before)
+				rt.Fatalf("deadlock: %d claims remain, and all their callers wait", before)
 			}
 		}
 	})
@@ -148,13 +149,13 @@ func (w *modelHarness) acquireNested(id sessions.ID, held []*modelClaim) *modelC
 	w.sequence++
 	q.ID = (ClaimID{id, w.sequence})
 	if w.submitRequest(q) == nil {
-		w.t.Fatalf("claim %+v keeps the lock order, and was refused", q)
+		w.t.Fatalf("claim %+v follows the lock order, but was rejected", q)
 	}
 	return w.model.claims[len(w.model.claims)-1]
 }
 
-// TestPassingLongQueues checks that the search limit does not stop a claim from overtaking a long queue.
-func TestPassingLongQueues(t *testing.T) {
+// TestNestedClaimOvertakesALongQueue checks that the search limit does not stop a claim from overtaking a long queue.
+func TestNestedClaimOvertakesALongQueue(t *testing.T) {
 	const many = 2 * maxSearchCost
 	var token Token
 	table, at := NewTable(Limits{Claims: 1e6, ClaimsOfSession: 1e6, Waiters: 1e6}, &token), Step{Level5: true}
@@ -184,12 +185,12 @@ func TestPassingLongQueues(t *testing.T) {
 		}
 	}
 	if d := must(a, "d"); !d.Granted() {
-		t.Error("the holder of a waits for d behind claims that wait for a")
+		t.Error("the holder of lock a waits for the free lock d, want it to overtake the claims that wait for a")
 	}
 	if must(a, "c").Granted() {
-		t.Error("c has two holders")
+		t.Error("the exclusive lock c was granted to a second holder")
 	}
 	if _, err := claim(c, "a"); !errors.Is(err, ErrDeadlock) {
-		t.Errorf("the holders of a and c wait for each other: %v", err)
+		t.Errorf("the claim that closes the cycle between the holders of a and c returned %v, want ErrDeadlock", err)
 	}
 }

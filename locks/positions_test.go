@@ -76,8 +76,14 @@ func (w *queueHarness) compareGrants() {
 		if l == nil && want == nil {
 			continue
 		}
-		if (want != nil) != (l.Holder() != nil) || (want != nil && want.id != l.Holder().ID) || l.Waiting() != len(w.queues[n]) {
-			w.t.Fatalf("lock %q: %d wait and %+v holds it; the model says %d and %+v", n, l.Waiting(), l.Holder(), len(w.queues[n]), want)
+		if (want != nil) != (l.Holder() != nil) {
+			w.t.Fatalf("lock %q has the holder %+v, but the model expects %+v", n, l.Holder(), want)
+		}
+		if want != nil && want.id != l.Holder().ID {
+			w.t.Fatalf("lock %q is held by claim %v, but the model expects %v", n, l.Holder().ID, want.id)
+		}
+		if l.Waiting() != len(w.queues[n]) {
+			w.t.Fatalf("lock %q has %d waiters, but the model expects %d", n, l.Waiting(), len(w.queues[n]))
 		}
 	}
 }
@@ -132,7 +138,7 @@ func (w *queueHarness) cancelClaim(c *queuedClaim) {
 		return
 	}
 	if was := w.table.Cancel(w.nextStep(), w.table.Find(c.id)); was != c.held {
-		w.t.Fatalf("cancelled %v: granted %v, the model says %v", c.id, was, c.held)
+		w.t.Fatalf("Cancel(%v) reports granted = %v, but the model expects %v", c.id, was, c.held)
 	}
 	w.removeClaim(c)
 	w.compareGrants()
@@ -196,15 +202,15 @@ func (w *queueHarness) checkPositions() {
 	for _, o := range sortedKeys(w.byOrder) {
 		if c := w.byOrder[o]; !c.held {
 			if got := w.table.Position(w.table.Find(c.id)); got != want[c] {
-				w.t.Fatalf("%v of rank %d is at %d, the model says %d", c.id, c.rank, got, want[c])
+				w.t.Fatalf("claim %v of rank %d has queue position %d, but the model expects %d", c.id, c.rank, got, want[c])
 			}
 		}
 	}
 }
 
-// TestCrowdAgainstModel checks that the holders, waiters and queue positions match a model for queues of all lengths, with or without
+// TestLongQueuesAgainstModel checks that the holders, waiters and queue positions match a model for queues of all lengths, with or without
 // a position index.
-func TestCrowdAgainstModel(t *testing.T) {
+func TestLongQueuesAgainstModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		w := &queueHarness{
 			t: rt, sink: recorder{records: map[Name][]byte{}, rows: map[uint64][]byte{}},
@@ -245,8 +251,8 @@ func TestCrowdAgainstModel(t *testing.T) {
 	})
 }
 
-// TestJoinAnywhere inserts a claim between any two queued claims, and removes it again.
-func TestJoinAnywhere(t *testing.T) {
+// TestClaimCanJoinAtAnyQueuePosition inserts a claim between any two queued claims, and removes it again.
+func TestClaimCanJoinAtAnyQueuePosition(t *testing.T) {
 	const n = 4 * maxIndexBlockLen
 	table, waiters := newTableWithQueue(t, 0, -1)
 	for i := range n {
@@ -262,10 +268,13 @@ func TestJoinAnywhere(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := table.Position(c); got != i+1 {
-			t.Fatalf("it joined at %d, behind %d", got, i)
+			t.Fatalf("the inserted claim has queue position %d, want %d", got, i+1)
 		}
-		if p := c.parts[0].prev; (i > 0 && (p == nil || p.claim != waiters[i-1])) || (i == 0 && p != nil) {
-			t.Fatalf("it joined at %d, behind another claim", i+1)
+		switch p := c.parts[0].prev; {
+		case i == 0 && p != nil:
+			t.Fatal("the claim at queue position 1 has a predecessor, want none")
+		case i > 0 && (p == nil || p.claim != waiters[i-1]):
+			t.Fatalf("the claim at queue position %d is not linked behind claim %v", i+1, waiters[i-1].ID)
 		}
 		if err := table.Check(0, func(sessions.ID) bool { return true }); err != nil {
 			t.Fatal(err)
@@ -298,17 +307,17 @@ func (discardSink) Wanted(*Claim)        {}
 func (discardSink) Queue(uint64, []byte) {}
 func (discardSink) Settle(uint64)        {}
 
-// TestCostOfPlaces checks that only a long queue whose positions were requested has a position index, that the index is small, and
+// TestCostOfPositionIndex checks that only a long queue whose positions were requested has a position index, that the index is small, and
 // that a lookup allocates nothing.
-func TestCostOfPlaces(t *testing.T) {
+func TestCostOfPositionIndex(t *testing.T) {
 	short, waiters := newTableWithQueue(t, maxLinearScan, 0)
 	for i, c := range waiters {
 		if got := short.Position(c); got != i+1 {
-			t.Fatalf("waiter %d is at %d", i+1, got)
+			t.Fatalf("in the short queue, Position = %d, want %d", got, i+1)
 		}
 	}
 	if short.Get("a").positions != nil {
-		t.Error("a short queue has places")
+		t.Error("a short queue has a position index, want none")
 	}
 
 	const n = 10_000
@@ -319,7 +328,7 @@ func TestCostOfPlaces(t *testing.T) {
 	}
 	table.Flush(discardSink{})
 	if l.positions != nil {
-		t.Error("a queue has places that nobody needed")
+		t.Error("a long queue has a position index before any position was requested")
 	}
 	waiters = waiters[1000:]
 
@@ -331,23 +340,23 @@ func TestCostOfPlaces(t *testing.T) {
 	}
 	before, i := live(), 0
 	table.Position(waiters[0])
-	cost.AtMost(t, "bytes of a place", (live()-before)/float64(len(waiters)), 20)
+	cost.AtMost(t, "bytes of the position index for each waiter", (live()-before)/float64(len(waiters)), 20)
 	cost.AtMost(t, "allocations of a position", testing.AllocsPerRun(len(waiters)-1, func() {
 		if got := table.Position(waiters[i]); got != i+1 {
-			t.Fatalf("waiter %d is at %d", i+1, got)
+			t.Fatalf("in the long queue, Position = %d, want %d", got, i+1)
 		}
 		i++
 	}), 0)
 
 	for l.Waiting() >= maxLinearScan/2 {
 		if l.positions == nil {
-			t.Fatalf("a queue of %d lost its places", l.Waiting())
+			t.Fatalf("a queue of %d waiters has no position index, want one down to %d waiters", l.Waiting(), maxLinearScan/2)
 		}
 		table.Cancel(Step{}, l.Holder())
 		table.Flush(discardSink{})
 	}
 	if l.positions != nil {
-		t.Errorf("a queue of %d still has places", l.Waiting())
+		t.Errorf("a queue of %d waiters still has a position index, want none below %d", l.Waiting(), maxLinearScan/2)
 	}
 	runtime.KeepAlive(waiters)
 }
@@ -365,7 +374,7 @@ func BenchmarkPosition(b *testing.B) {
 			for i := range b.N {
 				at := i * 7919 % n
 				if table.Position(waiters[at]) != at+1 {
-					b.Fatal("another place")
+					b.Fatalf("Position returned a wrong position for waiter %d", at+1)
 				}
 			}
 		})

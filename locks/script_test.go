@@ -25,7 +25,7 @@ import (
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
-		t.Fatal("no scripts", err)
+		t.Fatalf("found %d scripts in testdata, error %v, want at least one", len(paths), err)
 	}
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) {
@@ -141,7 +141,7 @@ func (s *script) runDirective(d *datadriven.TestData) string {
 	case "show":
 		s.printTable(add)
 	default:
-		s.t.Fatalf("%s: %q is no step", d.Pos, d.Cmd)
+		s.t.Fatalf("%s: unknown script step %q", d.Pos, d.Cmd)
 	}
 	s.printChanges(add)
 	return strings.Join(append(out, ""), "\n")

@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// TestSizes limits the sizes of Lock and Claim, because each held lock needs one of each, and there may be millions. The Go
-// allocator's size classes in this range are 240, 256, 288 and 320 bytes.
-func TestSizes(t *testing.T) {
+// TestLockAndClaimFitTheirSizeClasses limits the sizes of Lock and Claim, because each held lock needs one of each, and there may
+// be millions. The Go allocator's size classes in this range are 240, 256, 288 and 320 bytes.
+func TestLockAndClaimFitTheirSizeClasses(t *testing.T) {
 	if n := reflect.TypeFor[Lock]().Size(); n > 240 {
-		t.Errorf("a Lock has %d bytes, at most 240 are wanted", n)
+		t.Errorf("a Lock has %d bytes, want at most 240", n)
 	}
 	if n := reflect.TypeFor[Claim]().Size(); n > 288 {
-		t.Errorf("a Claim has %d bytes, at most 288 are wanted", n)
+		t.Errorf("a Claim has %d bytes, want at most 288", n)
 	}
 }

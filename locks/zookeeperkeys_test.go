@@ -2,7 +2,7 @@ package locks
 
 import "testing"
 
-func TestNodeQueue(t *testing.T) {
+func TestZnodeQueueFindsHolderAndWaiters(t *testing.T) {
 	for _, c := range []struct {
 		names   []string
 		first   string
@@ -21,8 +21,11 @@ func TestNodeQueue(t *testing.T) {
 				first = name
 			}
 		}
-		if waiting, ok := q.Waiting(); !ok || first != c.first || waiting != c.waiting {
-			t.Errorf("%q: %s holds and %d wait, want %s and %d", c.names, first, waiting, c.first, c.waiting)
+		if first != c.first {
+			t.Errorf("with the znodes %q, the holder is %q, want %q", c.names, first, c.first)
+		}
+		if waiting, ok := q.Waiting(); !ok || waiting != c.waiting {
+			t.Errorf("with the znodes %q, Waiting = %d, %v, want %d, true", c.names, waiting, ok, c.waiting)
 		}
 	}
 	for key, want := range map[string]string{
@@ -33,7 +36,7 @@ func TestNodeQueue(t *testing.T) {
 		"zk/a/0000000001":     "",
 	} {
 		if got, _ := ParseZnodeLockKey(key); got != want {
-			t.Errorf("%s is in the queue %q, want %q", key, got, want)
+			t.Errorf("ParseZnodeLockKey(%q) returned the queue %q, want %q", key, got, want)
 		}
 	}
 }
