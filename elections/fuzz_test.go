@@ -51,7 +51,7 @@ func FuzzReadRecord(f *testing.F) {
 	records, _ := fuzzSeeds()
 	for _, r := range records {
 		if _, err := ReadRecord(r); err != nil {
-			f.Fatalf("the valid seed: %v", err)
+			f.Fatalf("the valid seed was rejected: %v", err)
 		}
 		f.Add(r)
 	}
@@ -62,10 +62,10 @@ func FuzzReadRecord(f *testing.F) {
 		}
 		again, err := ReadRecord(r.Append(nil))
 		if err != nil {
-			t.Fatalf("%+v is not read again: %v", r, err)
+			t.Fatalf("the re-encoded record %+v cannot be decoded: %v", r, err)
 		}
 		if !bytes.Equal(again.Append(nil), r.Append(nil)) {
-			t.Fatalf("%+v became %+v", r, again)
+			t.Fatalf("encoding and decoding %+v returned %+v, want the same record", r, again)
 		}
 	})
 }
@@ -97,7 +97,7 @@ func FuzzRestore(f *testing.F) {
 	record, row := storedElection(f, DefaultAging)
 	f.Add(record, row, uint64(2))
 	if _, err := restore(record, row, 2); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("the valid seed was rejected: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, data, row []byte, order uint64) {
 		table, err := restore(data, row, order)

@@ -90,7 +90,7 @@ func (w *modelHarness) campaign() {
 	revision := w.revision + 1
 	w.applyStep(func(at locks.Step) { c, preempted, err = w.table.Campaign(at, q) })
 	if !errors.Is(err, want) || (err == nil) != (want == nil) {
-		w.t.Fatalf("campaign %+v: %v, the model says %v", q, err, want)
+		w.t.Fatalf("Campaign(%+v) returned the error %v, but the model expects %v", q, err, want)
 	}
 	if err != nil {
 		return
@@ -114,14 +114,14 @@ func (w *modelHarness) campaign() {
 		ended = l
 		m.handOver(l, x, w.now, revision)
 	}
-	if (preempted != nil) != (ended != nil) || (ended != nil && preempted.ID != ended.ID) {
-		w.t.Fatalf("campaign %+v pre-empted %v, the model says %v", q, preempted, ended)
+	if !matchesModel(preempted, ended) {
+		w.t.Fatalf("Campaign(%+v) pre-empted %v, but the model expects %v", q, preempted, ended)
 	}
 	if c.Granted() != (d.token != 0) {
-		w.t.Fatalf("campaign %+v leads: %v, the model says %v", q, c.Granted(), d.token != 0)
+		w.t.Fatalf("Campaign(%+v) has Granted = %v, but the model expects %v", q, c.Granted(), d.token != 0)
 	}
 	if len(w.granted) > 0 && w.granted[0] == c.ID {
-		w.t.Fatalf("candidate %v was told twice", c.ID)
+		w.t.Fatalf("the grant of candidate %v was reported twice, by Campaign and to the sink", c.ID)
 	}
 }
 
@@ -165,10 +165,10 @@ func (w *modelHarness) setValue() {
 	value := []byte(fmt.Sprint("p", w.drawIndex(100, "value")))
 	w.applyStep(func(at locks.Step) {
 		if err := w.table.Proclaim(at, c.ID.Session+1, c.Name, c.token, []byte("no")); !errors.Is(err, ErrNotLeader) {
-			w.t.Fatalf("another session proclaimed: %v", err)
+			w.t.Fatalf("Proclaim from another session = %v, want ErrNotLeader", err)
 		}
 		if err := w.table.Proclaim(at, c.ID.Session, c.Name, c.token+100, []byte("no")); !errors.Is(err, ErrNotLeader) {
-			w.t.Fatalf("another token proclaimed: %v", err)
+			w.t.Fatalf("Proclaim with a wrong token = %v, want ErrNotLeader", err)
 		}
 		if err := w.table.Proclaim(at, c.ID.Session, c.Name, c.token, value); err != nil {
 			w.t.Fatal(err)
@@ -195,14 +195,14 @@ func (w *modelHarness) endCandidacy() {
 			w.table.CancelUnused(at, w.table.Find(c.ID))
 		case k == 0 || c.token == 0:
 			if led := w.table.Cancel(at, w.table.Find(c.ID)); led != (c.token != 0) {
-				w.t.Fatalf("%v had led: %v", c.ID, led)
+				w.t.Fatalf("Cancel(%v) reports led = %v, but the model expects %v", c.ID, led, c.token != 0)
 			}
 		case k == 1:
 			_, err = w.table.Resign(at, c.ID.Session, c.Name, c.token)
 		default:
 			why = locks.Broken
 			if _, err := w.table.Break(at, c.Name, c.token+100); !errors.Is(err, ErrMismatch) {
-				w.t.Fatalf("broken with another token: %v", err)
+				w.t.Fatalf("Break with a wrong token = %v, want ErrMismatch", err)
 			}
 			_, err = w.table.Break(at, c.Name, c.token)
 		}
@@ -221,7 +221,7 @@ func (w *modelHarness) endDelay() {
 	token := e.last.Token + locks.Token(w.drawIndex(4, "wrong")/3)
 	w.applyStep(func(at locks.Step) { ended = w.table.EndDelay(at, n, token) })
 	if want := e.delayed != 0 && token == e.last.Token && len(w.model.sortedWaiters(n)) > 0; ended != want {
-		w.t.Fatalf("the delay of %q ended: %v, the model says %v", n, ended, want)
+		w.t.Fatalf("EndDelay of %q = %v, but the model expects %v", n, ended, want)
 	}
 	if ended {
 		e.delayed = 0
@@ -236,7 +236,7 @@ func (w *modelHarness) endSurplus() {
 	token := e.last.Token + locks.Token(w.drawIndex(4, "wrong")/3)
 	w.applyStep(func(at locks.Step) { ended = w.table.EndSurplus(at, n, token) })
 	if want := w.level5 && e.delayed > e.lockDelay && token == e.last.Token; ended != want {
-		w.t.Fatalf("the surplus of %q ended: %v, the model says %v", n, ended, want)
+		w.t.Fatalf("EndSurplus of %q = %v, but the model expects %v", n, ended, want)
 	}
 	if ended {
 		w.broken[token], e.delayed = true, e.lockDelay
@@ -265,8 +265,11 @@ func (w *modelHarness) transferLeadership() {
 	}
 	var err error
 	w.applyStep(func(at locks.Step) { _, err = w.table.Transfer(at, id, c.Name, c.token, to) })
-	if (heir == nil) != errors.Is(err, ErrNotCandidate) || (heir != nil && err != nil) {
-		w.t.Fatalf("transfer to session %d: %v, the model says %v", to, err, heir)
+	if heir == nil && !errors.Is(err, ErrNotCandidate) {
+		w.t.Fatalf("Transfer to session %d, which has no candidate, returned %v, want ErrNotCandidate", to, err)
+	}
+	if heir != nil && err != nil {
+		w.t.Fatalf("Transfer to session %d returned %v, but the model expects candidate %v to take over", to, err, heir.ID)
 	}
 	if heir == nil {
 		return
@@ -299,8 +302,11 @@ func (w *modelHarness) advanceTime() {
 	for {
 		at, preempted, timedOut, undelayed := w.model.nextDeadline()
 		due, ok := w.table.Due()
-		if ok != (at < 1<<62) || (ok && due != at) {
-			w.t.Fatalf("due at %d (%v), the model says %d", due, ok, at)
+		if ok != (at < 1<<62) {
+			w.t.Fatalf("Due = %d, %v, but the model expects a deadline = %v (at %d)", due, ok, at < 1<<62, at)
+		}
+		if ok && due != at {
+			w.t.Fatalf("Due = %d, but the model expects %d", due, at)
 		}
 		if !ok || due > until {
 			break
@@ -310,7 +316,7 @@ func (w *modelHarness) advanceTime() {
 		var p, o *Candidate
 		w.applyStep(func(at locks.Step) { p, o = w.table.Expire(at) })
 		if !matchesModel(p, preempted) || !matchesModel(o, timedOut) {
-			w.t.Fatalf("at %d pre-empted %v and timed out %v, the model says %v and %v", due, p, o, preempted, timedOut)
+			w.t.Fatalf("at %d, Expire pre-empted %v and timed out %v, but the model expects %v and %v", due, p, o, preempted, timedOut)
 		}
 		switch {
 		case timedOut != nil:
@@ -354,14 +360,17 @@ func (w *modelHarness) checkState() {
 		w.t.Fatal(err)
 	}
 	if w.token != w.model.token {
-		w.t.Fatalf("token %d, the model says %d", w.token, w.model.token)
+		w.t.Fatalf("the table's newest token is %d, but the model expects %d", w.token, w.model.token)
 	}
 	for _, n := range testNames {
 		m := w.model.electionByName(n)
 		e := w.table.Get(n)
 		if e == nil || (m.leader == nil && m.delayed == 0) {
-			if e != nil || m.leader != nil || m.delayed != 0 {
-				w.t.Fatalf("election %q: %+v, the model says %+v", n, e, m)
+			if e != nil {
+				w.t.Fatalf("election %q is %+v, but the model has neither a leader nor a delay", n, e)
+			}
+			if m.leader != nil || m.delayed != 0 {
+				w.t.Fatalf("election %q is missing from the table, but the model expects %+v", n, m)
 			}
 			continue
 		}
@@ -373,7 +382,7 @@ func (w *modelHarness) checkState() {
 			want += fmt.Sprint(l.ID, l.token, l.began, l.deadline, l.Delay, l.predecessor, string(l.Value))
 		}
 		if got != want {
-			w.t.Fatalf("election %q: %s, the model says %s", n, got, want)
+			w.t.Fatalf("election %q has the term, delay and leader %s, but the model expects %s", n, got, want)
 		}
 		var queue, expected []string
 		w.table.Candidates(e, func(c *Candidate) bool {
@@ -384,7 +393,7 @@ func (w *modelHarness) checkState() {
 			expected = append(expected, fmt.Sprint(c.ID, i+1, c.deadline, c.campaigned, c.Terms))
 		}
 		if !slices.Equal(queue, expected) {
-			w.t.Fatalf("election %q: candidates\n%q, the model says\n%q", n, queue, expected)
+			w.t.Fatalf("election %q has the candidates\n%q, but the model expects\n%q", n, queue, expected)
 		}
 	}
 }
@@ -403,25 +412,34 @@ func (w *modelHarness) checkObservedHistory() {
 			h.Add(r, x.revision, x.millis)
 			switch {
 			case x.revision <= before.revision:
-				w.t.Fatalf("election %q has two records at revision %d", n, x.revision)
+				w.t.Fatalf("election %q has a record at revision %d after one at %d, want a later revision", n, x.revision, before.revision)
 			case r.Term == b.Term+1 && r.Token > b.Token && r.Leader != nil && r.Leader.Revision == x.revision:
-				if r.Ended != (b.Leader != nil) || (b.Leader != nil && r.Last.Token != b.Token) {
-					w.t.Fatalf("election %q: term %d follows the leader %v, and its record says %v of %+v",
-						n, r.Term, b.Leader, r.Ended, r.Last)
+				if r.Ended != (b.Leader != nil) {
+					w.t.Fatalf("election %q: term %d follows the leader %v and has Ended = %v, want %v",
+						n, r.Term, b.Leader, r.Ended, b.Leader != nil)
+				}
+				if b.Leader != nil && r.Last.Token != b.Token {
+					w.t.Fatalf("election %q: term %d names token %d as its predecessor, want %d", n, r.Term, r.Last.Token, b.Token)
 				}
 			case r.Term == b.Term && r.Leader != nil:
-				if b.Leader == nil || r.Ended || r.Leader.Claim != b.Leader.Claim || r.Leader.Revision != b.Leader.Revision {
-					w.t.Fatalf("election %q: %+v follows %+v in one term", n, r.Leader, b.Leader)
+				if b.Leader == nil {
+					w.t.Fatalf("election %q got the leader %+v without a new term", n, r.Leader)
+				}
+				if r.Ended {
+					w.t.Fatalf("election %q reports an ended tenure, although term %d continues", n, r.Term)
+				}
+				if r.Leader.Claim != b.Leader.Claim || r.Leader.Revision != b.Leader.Revision {
+					w.t.Fatalf("election %q: the leader changed from %+v to %+v within one term", n, b.Leader, r.Leader)
 				}
 			case r.Term == b.Term && r.Leader == nil && b.Leader != nil && r.Ended && r.Last.Token == b.Token:
 			default:
-				w.t.Fatalf("election %q: record %+v follows %+v", n, r, b)
+				w.t.Fatalf("election %q: record %+v follows %+v, want a new term, the same leader, or the end of its tenure", n, r, b)
 			}
 			before = x
 		}
 		got, want := fmt.Sprintf("%+v", h.Tenures()), fmt.Sprintf("%+v", w.model.electionByName(n).tenures)
 		if got != want && len(h.Tenures())+len(w.model.electionByName(n).tenures) > 0 {
-			w.t.Fatalf("election %q: tenures\n%s, the model says\n%s", n, got, want)
+			w.t.Fatalf("election %q has the tenures\n%s, but the model expects\n%s", n, got, want)
 		}
 	}
 }

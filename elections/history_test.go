@@ -7,8 +7,9 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestHistoryTrims checks that the oldest tenures are dropped first, and that the newest tenure is kept whatever its size.
-func TestHistoryTrims(t *testing.T) {
+// TestHistoryTrimDropsOldestTenuresFirst checks that the oldest tenures are dropped first, and that the newest tenure is kept
+// whatever its size.
+func TestHistoryTrimDropsOldestTenuresFirst(t *testing.T) {
 	for _, x := range []struct {
 		bytes, left int
 	}{{0, 1}, {99, 1}, {100, 1}, {199, 1}, {200, 2}, {399, 3}, {400, 4}, {1 << 20, 4}} {
@@ -19,8 +20,10 @@ func TestHistoryTrims(t *testing.T) {
 		}
 		h.Trim(x.bytes)
 		list := h.Tenures()
-		if len(list) != x.left || list[len(list)-1].Term != 4 || list[0].Term != uint64(5-x.left) {
-			t.Errorf("Trim(%d) leaves %s, want the newest %d of 4", x.bytes, fmt.Sprint(list), x.left)
+		if len(list) != x.left {
+			t.Errorf("Trim(%d) leaves %d tenures, want %d", x.bytes, len(list), x.left)
+		} else if list[len(list)-1].Term != 4 || list[0].Term != uint64(5-x.left) {
+			t.Errorf("Trim(%d) leaves %s, want the terms %d to 4", x.bytes, fmt.Sprint(list), 5-x.left)
 		}
 	}
 	NewHistory(1).Trim(0) // Trimming an empty history works.

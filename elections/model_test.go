@@ -208,9 +208,9 @@ func TestTableAgainstModel(t *testing.T) {
 	})
 }
 
-// TestNobodyStarves checks that aging prevents starvation. A later candidate can overtake an earlier candidate only if it arrives
+// TestAgingPreventsStarvation checks that aging prevents starvation. A later candidate can overtake an earlier candidate only if it arrives
 // within as many aging intervals as its priority is higher.
-func TestNobodyStarves(t *testing.T) {
+func TestAgingPreventsStarvation(t *testing.T) {
 	c := newStoredTable(locks.Limits{Claims: 1 << 20, ClaimsOfSession: 1 << 20, Waiters: 1 << 20})
 	stand := func(id uint64, priority int) {
 		c.applyAtNextRevision(func(at locks.Step) {
@@ -233,16 +233,16 @@ func TestNobodyStarves(t *testing.T) {
 		c.applyAtNextRevision(func(at locks.Step) { c.table.Cancel(at, e.Leader()) })
 		if e.Leader().ID.Sequence == 2 {
 			if i < MaxPriority-MinPriority-2 {
-				t.Fatalf("it led after %d intervals already", i)
+				t.Fatalf("the lowest-priority candidate led after %d aging intervals, want at least %d", i, MaxPriority-MinPriority-2)
 			}
 			return
 		}
 	}
-	t.Fatal("it never led")
+	t.Fatalf("the lowest-priority candidate has not led after %d aging intervals", MaxPriority-MinPriority+10)
 }
 
-// TestRecordFits checks that the largest election record is far below the store's size limit.
-func TestRecordFits(t *testing.T) {
+// TestLargestRecordFitsTheStore checks that the largest election record is far below the store's size limit.
+func TestLargestRecordFitsTheStore(t *testing.T) {
 	c := newStoredTable(locks.Limits{Claims: 9, ClaimsOfSession: 9, Waiters: 9})
 	value := bytes.Repeat([]byte("v"), MaxValue)
 	for s := range sessions.Sequence(2) {
@@ -261,7 +261,7 @@ func TestRecordFits(t *testing.T) {
 	}
 	c.applyAtNextRevision(func(at locks.Step) { c.table.Cancel(at, c.table.Get("a").Leader()) })
 	if n := len(c.store.records["a"]); n < 2*MaxValue || n > 160<<10 {
-		t.Fatalf("a record of %d bytes", n)
+		t.Fatalf("the largest record has %d bytes, want %d bytes to 160 KiB", n, 2*MaxValue)
 	}
 }
 
@@ -275,10 +275,20 @@ func TestHistoryIsBounded(t *testing.T) {
 		}
 		h.Add(&r, i+2, 0)
 		if len(h.tenures) > 6 {
-			t.Fatalf("%d tenures are kept", len(h.tenures))
+			t.Fatalf("a history with a limit of 3 stores %d tenures, want at most 6", len(h.tenures))
 		}
 	}
-	if l := h.Tenures(); len(l) != 3 || l[0].Term != 998 || l[2].Term != 1000 || l[1].To != l[2].From || l[2].To != 0 {
-		t.Fatalf("%+v", l)
+	l := h.Tenures()
+	if len(l) != 3 {
+		t.Fatalf("the history has the tenures %+v, want 3", l)
+	}
+	if l[0].Term != 998 || l[2].Term != 1000 {
+		t.Fatalf("the history has the terms %d to %d, want 998 to 1000", l[0].Term, l[2].Term)
+	}
+	if l[1].To != l[2].From {
+		t.Fatalf("the previous tenure ends at revision %d, want %d, where the current one starts", l[1].To, l[2].From)
+	}
+	if l[2].To != 0 {
+		t.Fatalf("the current tenure ends at revision %d, want no end", l[2].To)
 	}
 }

@@ -22,7 +22,7 @@ func TestScripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			out := s.runDirective(t, d)
 			if err := s.table.Check(s.now, func(sessions.ID) bool { return true }); err != nil {
-				t.Fatal(d.Pos, err)
+				t.Fatalf("%s: %v", d.Pos, err)
 			}
 			if out == "" {
 				return "ok\n"
@@ -278,7 +278,7 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 			s.table = fresh
 		}
 	default:
-		t.Fatalf("%s: no such directive", d.Pos)
+		t.Fatalf("%s: unknown directive %q", d.Pos, d.Cmd)
 	}
 	return out.String()
 }

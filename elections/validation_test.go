@@ -11,7 +11,7 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-func TestTermsLimits(t *testing.T) {
+func TestTermsOutOfRangeAreRejected(t *testing.T) {
 	for want, list := range map[string][]Terms{
 		"":               {{}, {Priority: MinPriority, Aging: MinAging}, {Priority: MaxPriority, Tenure: MaxTenure, Aging: MaxAging}},
 		"priority":       {{Priority: MinPriority - 1}, {Priority: MaxPriority + 1}},
@@ -21,7 +21,7 @@ func TestTermsLimits(t *testing.T) {
 		for _, terms := range list {
 			err := terms.Check()
 			if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-				t.Errorf("%+v: got %v, want %q", terms, err, want)
+				t.Errorf("Check of %+v = %v, want an error with %q (empty means no error)", terms, err, want)
 			}
 		}
 	}
@@ -52,7 +52,7 @@ func TestRestoreNeedsOneAgingInterval(t *testing.T) {
 		}
 		err := r.Candidate(2, row)
 		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("an interval of %d: got %v, want %q", aging, err, want)
+			t.Errorf("restoring a candidate with aging interval %d = %v, want an error with %q (empty means no error)", aging, err, want)
 		}
 	}
 }
