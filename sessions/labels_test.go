@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-func TestLabelLimits(t *testing.T) {
+func TestInvalidLabelsAreRejected(t *testing.T) {
 	key, value := strings.Repeat("k", MaxLabelKey), strings.Repeat("v", MaxLabelValue)
 	if err := (Labels{{Key: key, Value: value}}).Check(); err != nil {
-		t.Fatalf("the longest label: %v", err)
+		t.Fatalf("the longest valid label was rejected: %v", err)
 	}
 	for want, labels := range map[string]Labels{
 		`label key ""`:          {{Value: "v"}},
@@ -21,7 +21,7 @@ func TestLabelLimits(t *testing.T) {
 		"out of order":          {{Key: "c"}, {Key: "b"}},
 	} {
 		if err := labels.Check(); !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("got %v, want %q", err, want)
+			t.Errorf("Check of invalid labels = %v, want an error with %q", err, want)
 		}
 	}
 }

@@ -32,11 +32,11 @@ func TestRepliesAgainstModel(t *testing.T) {
 			was, over := done[q]
 			switch {
 			case q > acked && over && string(data) != was:
-				rt.Fatalf("sequence %d: %q, %v; it was %q", q, data, err, was)
+				rt.Fatalf("Begin of the completed sequence %d = %q, %v, want the stored reply %q", q, data, err, was)
 			case q > acked && !over && (data != nil || err != nil):
-				rt.Fatalf("sequence %d: %q, %v; it is new", q, data, err)
+				rt.Fatalf("Begin of the new sequence %d = %q, %v, want no reply and no error", q, data, err)
 			case q <= acked && !errors.Is(err, ErrTooOld) && string(data) != was:
-				rt.Fatalf("sequence %d of at most %d acknowledged: %q, %v", q, acked, data, err)
+				rt.Fatalf("Begin of sequence %d, acknowledged up to %d, = %q, %v, want ErrTooOld or the reply %q", q, acked, data, err, was)
 			}
 			if data == nil && err == nil {
 				reply := fmt.Sprint("reply ", q)
@@ -57,7 +57,7 @@ func TestRepliesAgainstModel(t *testing.T) {
 					rt.Fatal(err)
 				}
 				if !slices.Equal(fresh.Get(1).Append(nil), table.Get(1).Append(nil)) {
-					rt.Fatal("a restored session is spelt otherwise")
+					rt.Fatal("the restored session encodes to a different row than the original")
 				}
 				table = fresh
 			}
@@ -112,8 +112,13 @@ func TestDeadlinesAgainstModel(t *testing.T) {
 				}
 			}
 			s := table.NextToExpire()
-			if (s == nil) != (first.id == 0) || (s != nil && (s.ID != first.id || s.Deadline != first.deadline)) {
-				rt.Fatalf("due is %+v, the model says %+v", s, first)
+			if (s == nil) != (first.id == 0) {
+				rt.Fatalf("NextToExpire = %+v, but the model expects session %d (0 means none)", s, first.id)
+			}
+			if s != nil {
+				if s.ID != first.id || s.Deadline != first.deadline {
+					rt.Fatalf("NextToExpire = session %d at %d, but the model expects %d at %d", s.ID, s.Deadline, first.id, first.deadline)
+				}
 			}
 			if err := table.Check(); err != nil {
 				rt.Fatal(err)
@@ -122,8 +127,8 @@ func TestDeadlinesAgainstModel(t *testing.T) {
 	})
 }
 
-// TestLabels checks that labels within the limits survive encoding and decoding.
-func TestLabels(t *testing.T) {
+// TestLabelsRoundTrip checks that labels within the limits survive encoding and decoding.
+func TestLabelsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		m := rapid.MapOfN(rapid.StringN(0, 20, 70), rapid.StringN(0, 80, 300), 0, 20).Draw(rt, "labels")
 		l := LabelsOf(m)
@@ -132,7 +137,7 @@ func TestLabels(t *testing.T) {
 		}
 		r := record.NewReader(l.Append(nil))
 		if got := ReadLabels(r); !slices.Equal(got, l) || r.Done() != nil {
-			rt.Fatalf("%v became %v: %v", l, got, r.Err())
+			rt.Fatalf("the labels %v were decoded as %v, error %v, want the same labels and no trailing bytes", l, got, r.Err())
 		}
 	})
 }

@@ -23,7 +23,7 @@ import (
 func TestScripts(t *testing.T) {
 	paths, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(paths) == 0 {
-		t.Fatal("no scripts", err)
+		t.Fatalf("found %d scripts in testdata, error %v, want at least one", len(paths), err)
 	}
 	for _, path := range paths {
 		t.Run(filepath.Base(path), func(t *testing.T) {
@@ -123,6 +123,6 @@ func (s *script) runDirective(t *testing.T, d *datadriven.TestData) string {
 		s.table = fresh
 		return ""
 	}
-	t.Fatalf("%s: %q is no step", d.Pos, d.Cmd)
+	t.Fatalf("%s: unknown script step %q", d.Pos, d.Cmd)
 	return ""
 }
