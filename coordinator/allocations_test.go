@@ -18,8 +18,8 @@ const (
 	allocsOfRequests  = 6.2 // for decoding one request: the request, its body, its lock and the lock's name
 )
 
-// TestCostOfAnswers checks that writing responses to a client reuses the memory of the previous frame.
-func TestCostOfAnswers(t *testing.T) {
+// TestCostOfResponses checks that writing responses to a client reuses the memory of the previous frame.
+func TestCostOfResponses(t *testing.T) {
 	const n = 64
 	written := 0
 	sink := writerFunc(func(p []byte) (int, error) {
@@ -45,12 +45,12 @@ func TestCostOfAnswers(t *testing.T) {
 			st.out.Add(r)
 		}
 		if wrote, err := st.writeNext(); !wrote || err != nil {
-			t.Fatal(wrote, err)
+			t.Fatalf("writeNext = %v, %v, want true and no error", wrote, err)
 		}
 	})
-	cost.AtMost(t, fmt.Sprintf("allocations of a frame of %d answers", n), allocs, allocsOfResponses)
+	cost.AtMost(t, fmt.Sprintf("allocations of a frame of %d responses", n), allocs, allocsOfResponses)
 	if written < 101*n*8 {
-		t.Errorf("%d bytes were written", written)
+		t.Errorf("101 frames took %d bytes, want at least %d", written, 101*n*8)
 	}
 }
 
@@ -75,7 +75,7 @@ func TestCostOfRequests(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := fresh.UnmarshalVT(b); err != nil || len(fresh.Requests) != n {
-			t.Fatal(len(fresh.Requests), err)
+			t.Fatalf("decoded %d requests with the error %v, want %d and no error", len(fresh.Requests), err, n)
 		}
 	}) / n
 	cost.AtMost(t, "allocations of a request that is decoded", allocs, allocsOfRequests)

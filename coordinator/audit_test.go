@@ -18,9 +18,9 @@ func readAudit(id, from uint64, wait time.Duration) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_Audit{Audit: &api.AuditRequest{FromRevision: from, WaitMs: uint32(wait.Milliseconds())}}}
 }
 
-// TestAudit checks that the audit log records an administrator's actions on other clients with the administrator's
-// identity, and does not record rejected requests.
-func TestAudit(t *testing.T) {
+// TestAuditLogRecordsAdministratorActions checks that the audit log records an administrator's actions on other clients with the
+// administrator's identity, and does not record rejected requests.
+func TestAuditLogRecordsAdministratorActions(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, root := b.loginAs("me"), b.loginAs("root")
@@ -35,10 +35,10 @@ func TestAudit(t *testing.T) {
 	} {
 		q.Id = uint64(10 + i)
 		if r := b.sendRequest(st, q); r.GetError() == nil {
-			t.Errorf("a client may do this: %v", r)
+			t.Errorf("%T from a client got %v, want a rejection", q.GetOp(), r)
 		}
 		if r := b.sendRequest(root, q); r.GetError() != nil {
-			t.Error(r)
+			t.Errorf("%T from the administrator got %v, want no error", q.GetOp(), r)
 		}
 	}
 	var got []string
@@ -47,8 +47,11 @@ func TestAudit(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %s at %s %s: %s %s %s of %s, %s", e.GetIdentity(), e.GetBy(),
 				e.GetAddress(), e.GetNode(), e.GetAction(), e.GetKind(), e.GetName(), e.GetOwner(), e.GetReason()))
 		}
-		if (e.GetCredential() != tokenOf("root").ID() && e.GetIdentity() == "root") || (e.GetTimeUnixMs() == 0 && e.GetRevision() == 0) {
-			t.Errorf("%v", e)
+		if want := tokenOf("root").ID(); e.GetCredential() != want && e.GetIdentity() == "root" {
+			t.Errorf("the audit event of root is {%v}, want the credential %s", e, want)
+		}
+		if e.GetTimeUnixMs() == 0 && e.GetRevision() == 0 {
+			t.Errorf("the audit event is {%v}, want a time or a revision", e)
 		}
 	}
 	want := []string{
@@ -58,7 +61,7 @@ func TestAudit(t *testing.T) {
 		"root  at 10.0.0.5:4711 n1: set identities grant of role reader of me, ",
 	}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
-		t.Errorf("the audit has\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("the audit log has\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 	b.stopAndCheck(st, root)
 }
@@ -69,14 +72,14 @@ type clientAddress string
 func (clientAddress) Network() string  { return "tcp" }
 func (a clientAddress) String() string { return string(a) }
 
-// TestAuditFollowed checks that a request for the audit log waits for the next event, but no longer than its timeout. The
+// TestAuditRequestWaitsForNextEvent checks that a request for the audit log waits for the next event, but no longer than its timeout. The
 // request is rejected if its sender loses the permission while it waits.
-func TestAuditFollowed(t *testing.T) {
+func TestAuditRequestWaitsForNextEvent(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "operator")
 	st, root := b.loginAs("me"), b.loginAs("root")
 	next := b.sendRequest(st, readAudit(2, 0, time.Second)).GetAudit().GetNext()
 	if len(next) == 0 {
-		t.Fatal("no events of how rights were switched on")
+		t.Fatal("the audit log returned no cursor, want one after the events that enabled access control")
 	}
 	wait := func(on *stream, id uint64, d time.Duration) *api.Response {
 		q := readAudit(id, 0, d)
@@ -84,35 +87,39 @@ func TestAuditFollowed(t *testing.T) {
 		return b.sendRequest(on, q)
 	}
 	if r := wait(st, 3, time.Minute); r != nil {
-		t.Fatalf("answered before there is an event: %v", r)
+		t.Fatalf("the audit request got %v before a new event, want it to wait", r)
 	}
 	b.mustApplyOp(&machine.Configure{KeepRevisions: 11})
 	list, _ := responsesForID(st, 3)
-	if len(list) != 1 || len(list[0].GetAudit().GetEvents()) != 1 || list[0].GetAudit().GetEvents()[0].GetAction() != "configure" {
-		t.Fatalf("after an event: %v", list)
+	if len(list) != 1 {
+		t.Fatalf("after an event, the waiting request has the responses %v, want 1", list)
+	}
+	if events := list[0].GetAudit().GetEvents(); len(events) != 1 || events[0].GetAction() != "configure" {
+		t.Fatalf("the waiting request got %v, want one configure event", list[0])
 	}
 	next = list[0].GetAudit().GetNext()
 	wait(root, 4, time.Minute)
 	b.advanceClock(time.Minute)
 	_ = b.Do(b.server.tick)
-	if list, _ := responsesForID(root, 4); len(list) != 1 || list[0].GetError() != nil ||
-		len(list[0].GetAudit().GetEvents()) != 0 || string(list[0].GetAudit().GetNext()) != string(next) {
-		t.Errorf("after the wait: %v", list)
+	if list, _ := responsesForID(root, 4); len(list) != 1 || list[0].GetError() != nil {
+		t.Errorf("after its timeout, the waiting request has the responses %v, want one without an error", list)
+	} else if audit := list[0].GetAudit(); len(audit.GetEvents()) != 0 || string(audit.GetNext()) != string(next) {
+		t.Errorf("after its timeout, the waiting request got %v, want no events and the unchanged cursor %q", audit, next)
 	}
 	wait(st, 5, time.Minute)
 	b.changeAsAdmin(revokeRole("me", "operator"))
 	if list, _ := responsesForID(st, 5); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("after the right was taken back: %v", list)
+		t.Errorf("after the role was revoked, the waiting request has the responses %v, want one PERMISSION_DENIED", list)
 	}
 	if r := b.sendRequest(root, readAudit(6, 0, time.Hour)); r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
-		t.Errorf("a wait of an hour: %v", r)
+		t.Errorf("an audit request with a wait of an hour got %v, want INVALID_ARGUMENT", r)
 	}
 	b.stopAndCheck(st, root)
 }
 
-// TestReusedLease checks that a command that was authorized while its sender owned a lease does not affect the next owner
-// of the same lease ID.
-func TestReusedLease(t *testing.T) {
+// TestCommandDoesNotAffectNextOwnerOfLeaseID checks that a command that was authorized while its sender owned a lease does not
+// affect the next owner of the same lease ID.
+func TestCommandDoesNotAffectNextOwnerOfLeaseID(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	const wanted = 1 << 40
 	open := func(nonce byte, owner string) {
@@ -131,19 +138,19 @@ func TestReusedLease(t *testing.T) {
 		b.runQueued()
 	})
 	if s := b.server.cell.Machine().Sessions().Get(wanted); s == nil || s.Owner() != "other" {
-		t.Fatalf("the lease was not opened again: %v", s)
+		t.Fatalf("the reopened lease is %v, want one that belongs to \"other\"", s)
 	}
 	if list, _ := responsesForID(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
-		t.Errorf("the former owner is answered %v", list)
+		t.Errorf("the former owner's acquire has the responses %v, want one SESSION_NOT_FOUND", list)
 	}
 	if b.server.cell.Machine().Locks().Get("x") != nil {
-		t.Error("the lease of another identity holds a lock")
+		t.Error("the former owner's acquire locked x with the lease of the next owner")
 	}
 	b.stopAndCheck(st)
 }
 
-// TestAuditPicked checks that the node filters audit events by subject, identity and time.
-func TestAuditPicked(t *testing.T) {
+// TestAuditLogFilters checks that the node filters audit events by subject, identity and time.
+func TestAuditLogFilters(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, me, root := b.openSession("me"), b.loginAs("me"), b.loginAs("root")
 	for i, name := range []string{"db/primary", "db/replica", "cache"} {
@@ -172,7 +179,7 @@ func TestAuditPicked(t *testing.T) {
 			got = append(got, e.GetAction()+" "+e.GetName())
 		}
 		if strings.Join(got, ", ") != strings.TrimSpace(want) {
-			t.Errorf("%v picks %q, want %q", q, got, want)
+			t.Errorf("the audit request {%v} returned %q, want %q", q, got, want)
 		}
 	}
 	b.stopAndCheck(me, root)

@@ -51,7 +51,7 @@ func (b *cellHarness) applyOp(op machine.Op) machine.Reply {
 		b.server.cell.Flush()
 	})
 	if !answered {
-		b.tb.Fatal("no reply")
+		b.tb.Fatalf("the command %T got no reply", op)
 	}
 	return reply
 }
@@ -60,7 +60,7 @@ func (b *cellHarness) mustApplyOp(op machine.Op) machine.Reply {
 	b.tb.Helper()
 	p := b.applyOp(op)
 	if p.Code != machine.OK {
-		b.tb.Fatalf("%T: %d %s", op, p.Code, p.Message)
+		b.tb.Fatalf("%T failed with code %d (%s), want OK", op, p.Code, p.Message)
 	}
 	return p
 }
@@ -96,7 +96,7 @@ func (b *cellHarness) loginAs(identity string) *stream {
 		hello.Credential = tokenOf(identity).Reveal()
 	}
 	if r := b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: hello}}); r.GetError() != nil {
-		b.tb.Fatal(r)
+		b.tb.Fatalf("the hello of %q got %v, want no error", identity, r)
 	}
 	return st
 }
@@ -112,7 +112,7 @@ func (b *cellHarness) sendRequest(st *stream, q *api.Request) *api.Response {
 		if e := apierror.Find(err); e != nil {
 			return &api.Response{Error: e}
 		}
-		b.tb.Fatal(err)
+		b.tb.Fatalf("the stream's read loop returned %v, want io.EOF or an API error", err)
 	}
 	for _, r := range responsesOf(st) {
 		if r.GetId() == q.GetId() {
@@ -239,9 +239,9 @@ func authorizationRequests(mine, foreign, third uint64) (names []string, list []
 	return names, list
 }
 
-// TestRightsOfRequests compares authorization with a golden table. The table covers every API request and every built-in
+// TestAuthorizationOfEveryRequest compares authorization with a golden table. The table covers every API request and every built-in
 // role, with access control disabled, in dry-run mode and enabled.
-func TestRightsOfRequests(t *testing.T) {
+func TestAuthorizationOfEveryRequest(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rights.txt", func(t *testing.T, d *datadriven.TestData) string {
 		mode := map[string]rights.Mode{"off": rights.Off, "trial": rights.Trial, "on": rights.On}[d.Cmd]
 		roles := []string{"anonymous", "none", "reader", "client", "operator", "admin"}
@@ -311,7 +311,7 @@ func checkComplete(t *testing.T, list []*api.Request) {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
 		if !slices.ContainsFunc(list, func(q *api.Request) bool { return q.ProtoReflect().Has(ops.Get(i)) }) {
-			t.Errorf("the table has no request %s", ops.Get(i).Name())
+			t.Errorf("the authorization table has no request of the kind %s", ops.Get(i).Name())
 		}
 	}
 }

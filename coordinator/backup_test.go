@@ -47,10 +47,10 @@ func parseBackup(t *testing.T, file []byte) *Backup {
 	return b
 }
 
-// TestBackup checks that a backup from a follower contains all writes that were acknowledged earlier. The backup is
-// restored as a new cell, which does not know the old client, its lock or its token. All nodes record the time of the
-// backup.
-func TestBackup(t *testing.T) {
+// TestBackupFromFollowerRestoresAsNewCell checks that a backup from a follower contains all writes that were acknowledged
+// earlier. The backup is restored as a new cell, which does not know the old client, its lock or its token. All nodes record the
+// time of the backup.
+func TestBackupFromFollowerRestoresAsNewCell(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 3, nil)
 	old := connectClient(t, c.addressOf(c.waitForLeader()))
@@ -67,7 +67,7 @@ func TestBackup(t *testing.T) {
 	}
 	for _, s := range c.nodes {
 		if at := age(s); at.Unix() != 0 {
-			t.Errorf("%s knows of a backup at %v", s.Name(), at)
+			t.Errorf("before any backup, %s records one at %v, want none", s.Name(), at)
 		}
 	}
 	session := old.openSession(5 * time.Second) // no keep-alives are sent for this session
@@ -76,15 +76,26 @@ func TestBackup(t *testing.T) {
 	begun := time.Now()
 	status, file, givenUp := readBackup(t, http.DefaultClient, c.addressOf(c.anyFollower()), "")
 	if status != 200 || givenUp != "" {
-		t.Fatalf("status %d, %s, %.500s", status, givenUp, file)
+		t.Fatalf("the backup has status %d, the abort reason %q and the body %.500s, want 200 and no reason", status, givenUp, file)
 	}
 	for _, s := range c.nodes {
-		eventually(t, s.Name()+" knows of the backup", func() bool { return age(s).After(begun.Add(-time.Minute)) })
+		eventually(t, s.Name()+" to record the backup", func() bool { return age(s).After(begun.Add(-time.Minute)) })
 	}
 	b := parseBackup(t, file)
-	if b.Revision < last || b.Keys != 301 || b.Locks != 1 || b.Sessions != 1 || b.Token != held.Token ||
-		b.LongestHold != 5*time.Second || b.Stale {
-		t.Errorf("%+v", b)
+	if b.Revision < last {
+		t.Errorf("the backup has revision %d, want at least %d", b.Revision, last)
+	}
+	if got, want := [3]int{b.Keys, b.Locks, b.Sessions}, [3]int{301, 1, 1}; got != want {
+		t.Errorf("the backup's numbers of keys, locks and sessions are %v, want %v", got, want)
+	}
+	if b.Token != held.Token {
+		t.Errorf("the backup's last token is %d, want %d", b.Token, held.Token)
+	}
+	if b.LongestHold != 5*time.Second {
+		t.Errorf("the backup's LongestHold is %v, want 5s", b.LongestHold)
+	}
+	if b.Stale {
+		t.Error("the backup is marked as stale, although the follower has a leader")
 	}
 
 	dir := filepath.Join(t.TempDir(), "new")
@@ -94,7 +105,7 @@ func TestBackup(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := parseBackup(t, file).Restore(cfg); !errors.Is(err, raftnode.ErrNotEmpty) {
-		t.Errorf("restored into a directory with data: %v", err)
+		t.Errorf("Restore into a directory with data = %v, want ErrNotEmpty", err)
 	}
 	s, err := Start(Config{
 		Name: "r1", DataDir: dir, ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0",
@@ -107,23 +118,29 @@ func TestBackup(t *testing.T) {
 	waitReady(t, s)
 	client := connectClient(t, s.ClientAddress())
 	if r := client.callRelease(session, 2, "held", held.Token); r.GetError().GetCode() != api.Code_SESSION_NOT_FOUND {
-		t.Errorf("the old session releases its lock: %v", r)
+		t.Errorf("a release by the old session got %v after the restore, want SESSION_NOT_FOUND", r)
 	}
 	began := time.Now()
 	again := client.openSession(time.Minute)
 	next := client.callAcquire(acquireRequest(again, 1, "held")).GetAcquire()
 	if next.GetState() != api.ClaimState_CLAIM_QUEUED {
-		t.Fatalf("the lock of the lost holder is granted at once: %v", next)
+		t.Fatalf("the claim for the old holder's lock is %v right after the restore, want CLAIM_QUEUED", next)
 	}
 	granted := client.claimEvent(again, 1).GetGranted()
-	if granted.GetToken() <= restored.Token || restored.Token < held.Token+1<<32 || time.Since(began) < time.Second {
-		t.Errorf("token %d after %v, restored %+v, was %d", granted.GetToken(), time.Since(began), restored, held.Token)
+	if granted.GetToken() <= restored.Token {
+		t.Errorf("the first grant after the restore has token %d, want more than %d", granted.GetToken(), restored.Token)
+	}
+	if restored.Token < held.Token+1<<32 {
+		t.Errorf("the restore advanced the token from %d to %d, want it to advance by at least 1<<32", held.Token, restored.Token)
+	}
+	if took := time.Since(began); took < time.Second {
+		t.Errorf("the old holder's lock was granted after %v, want at least 1s", took)
 	}
 }
 
-// TestBackupSlowReader checks that a client that does not read its backup cannot make the node retain an unlimited number
+// TestBackupOfSlowReaderIsAborted checks that a client that does not read its backup cannot make the node retain an unlimited number
 // of old rows. The client is told why its backup was aborted.
-func TestBackupSlowReader(t *testing.T) {
+func TestBackupOfSlowReaderIsAborted(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.maxBackupMemory, cfg.WriteTimeout = 1<<20, time.Minute })
 	client := node.connectClient()
 	write := func(keys int) {
@@ -139,19 +156,19 @@ func TestBackupSlowReader(t *testing.T) {
 	defer resp.Body.Close()
 	write(10)
 	if _, err := ReadBackup("slow", resp.Body); !strings.Contains(fmt.Sprint(err), "the file is truncated") {
-		t.Errorf("an abandoned backup: got the error %v", err)
+		t.Errorf("ReadBackup of an aborted backup = %v, want an error that says that the file is truncated", err)
 	}
 	if _, err := io.Copy(io.Discard, resp.Body); err != nil {
 		t.Error(err)
 	}
 	if reason := resp.Trailer.Get(BackupError); !strings.Contains(reason, "(limit 1 MiB)") {
-		t.Errorf("the reason is %q", reason)
+		t.Errorf("the backup's abort reason is %q, want it to name the limit of 1 MiB", reason)
 	}
 }
 
-// TestBackupStopped checks that a backup of a stopped node's data directory is complete and leaves the directory
+// TestBackupOfStoppedNode checks that a backup of a stopped node's data directory is complete and leaves the directory
 // unchanged. The directory of a running node is rejected.
-func TestBackupStopped(t *testing.T) {
+func TestBackupOfStoppedNode(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	client := connectClient(t, c.addressOf(0))
 	var last uint64
@@ -160,7 +177,7 @@ func TestBackupStopped(t *testing.T) {
 	}
 	dir := filepath.Join(c.dir, "n1")
 	if err := BackupStopped(dir, "conch", io.Discard); !errors.Is(err, disk.ErrLocked) {
-		t.Errorf("a node that runs: %v", err)
+		t.Errorf("BackupStopped of a running node = %v, want ErrLocked", err)
 	}
 	c.killNode(0)
 	before := hashFiles(t, dir)
@@ -168,17 +185,27 @@ func TestBackupStopped(t *testing.T) {
 	if err := BackupStopped(dir, "conch", &file); err != nil {
 		t.Fatal(err)
 	}
-	if b := parseBackup(t, file.Bytes()); b.Revision != last || b.Keys != 100 || !b.Stale || b.Node != "n1" {
-		t.Errorf("%+v, want revision %d", b, last)
+	b := parseBackup(t, file.Bytes())
+	if b.Revision != last {
+		t.Errorf("the backup has revision %d, want %d", b.Revision, last)
+	}
+	if b.Keys != 100 {
+		t.Errorf("the backup has %d keys, want 100", b.Keys)
+	}
+	if !b.Stale {
+		t.Error("the backup of a stopped node is not marked as stale")
+	}
+	if b.Node != "n1" {
+		t.Errorf("the backup names the node %q, want n1", b.Node)
 	}
 	if after := hashFiles(t, dir); !maps.Equal(before, after) {
-		t.Errorf("the directory has changed: %d files, and %d before", len(after), len(before))
+		t.Errorf("the backup changed files in the data directory, which has %d files and had %d", len(after), len(before))
 	}
 	if err := BackupStopped(dir, "other", io.Discard); err == nil || !strings.Contains(err.Error(), "--cluster") {
-		t.Errorf("another cluster: %v", err)
+		t.Errorf("BackupStopped with another cluster's name = %v, want an error that names --cluster", err)
 	}
 	if err := BackupStopped(t.TempDir(), "conch", io.Discard); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("no data: %v", err)
+		t.Errorf("BackupStopped of an empty directory = %v, want ErrNotExist", err)
 	}
 }
 
@@ -200,15 +227,15 @@ func hashFiles(t *testing.T, dir string) map[string][32]byte {
 	return out
 }
 
-// TestBackupRefusals checks that damaged and truncated backup files are rejected with a specific error, and that an
-// aborted backup reports the reason.
-func TestBackupRefusals(t *testing.T) {
+// TestDamagedBackupsAndBadRequestsAreRejected checks that damaged and truncated backup files are rejected with a specific error,
+// and that an aborted backup reports the reason.
+func TestDamagedBackupsAndBadRequestsAreRejected(t *testing.T) {
 	node := newMemNode(t, nil)
 	client := node.connectClient()
 	client.mustPut("key", "value")
 	status, file, _ := readBackup(t, node.httpClient, memNodeAddress, "?stale")
 	if status != 200 || !parseBackup(t, file).Stale {
-		t.Fatalf("status %d", status)
+		t.Fatalf("the backup with ?stale has status %d, want 200 and a backup that is marked as stale", status)
 	}
 	for what, damaged := range map[string][]byte{
 		"cut":     file[:len(file)-1],
@@ -219,20 +246,22 @@ func TestBackupRefusals(t *testing.T) {
 	} {
 		_, err := ReadBackup("b.conch", bytes.NewReader(damaged))
 		corrupt := (*snapshot.CorruptError)(nil)
-		if !errors.As(err, &corrupt) || corrupt.File != "b.conch" || !strings.Contains(err.Error(), "Use another backup") {
-			t.Errorf("%s: %v", what, err)
+		if !errors.As(err, &corrupt) {
+			t.Errorf("%s: ReadBackup = %v, want a CorruptError", what, err)
+		} else if corrupt.File != "b.conch" || !strings.Contains(err.Error(), "Use another backup") {
+			t.Errorf("%s: got the error %q for the file %q, want the advice to use another backup, for b.conch", what, err, corrupt.File)
 		}
 	}
 	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, "?cell=other"); status != 404 ||
 		!strings.Contains(string(body), "CELL_NOT_FOUND") {
-		t.Errorf("another cell: %d %s", status, body)
+		t.Errorf("the backup of an unknown cell got %d %s, want 404 with CELL_NOT_FOUND", status, body)
 	}
 	for range maxConcurrentBackups {
 		node.defaultCell.backups.slots <- struct{}{}
 	}
 	if status, body, _ := readBackup(t, node.httpClient, memNodeAddress, ""); status != 429 ||
 		!strings.Contains(string(body), "OVERLOADED") {
-		t.Errorf("too many: %d %s", status, body)
+		t.Errorf("a backup above the concurrency limit got %d %s, want 429 with OVERLOADED", status, body)
 	}
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "thing"), 0o700); err != nil {
@@ -240,7 +269,7 @@ func TestBackupRefusals(t *testing.T) {
 	}
 	_, err := parseBackup(t, file).Restore(RestoreConfig{DataDir: dir, Name: "n", Peer: "127.0.0.1:1"})
 	if !errors.Is(err, raftnode.ErrNotEmpty) {
-		t.Errorf("restored beside a thing: %v", err)
+		t.Errorf("Restore into a directory with a foreign subdirectory = %v, want ErrNotEmpty", err)
 	}
 }
 
@@ -264,7 +293,7 @@ func TestRestoredAccessTokens(t *testing.T) {
 			Administrator: x.administrator,
 		})
 		if err != nil || !slices.Equal(r.AccessTokens, x.want) {
-			t.Errorf("%v, %v, want %v", r.AccessTokens, err, x.want)
+			t.Errorf("Restore returned the access tokens %v and the error %v, want %v and no error", r.AccessTokens, err, x.want)
 		}
 	}
 }

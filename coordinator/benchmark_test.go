@@ -79,7 +79,7 @@ func BenchmarkAcquireRelease(b *testing.B) {
 				continue
 			}
 			if r.GetError() != nil {
-				b.Fatal(r.GetError())
+				b.Fatalf("request %d failed: %v", r.GetId(), r.GetError())
 			}
 			done++
 			list = append(list, next(int(r.GetId()-10), r.GetAcquire().GetToken()))

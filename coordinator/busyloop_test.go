@@ -21,9 +21,9 @@ func (g *busyGroup) Do(f func()) error {
 	return g.cellHarness.Do(f)
 }
 
-// TestBusyGroup checks that requests are rejected as overload while the queue of the Raft group is full, and that later
-// requests are served. No request is served after the group has stopped.
-func TestBusyGroup(t *testing.T) {
+// TestRequestsAreRejectedWhileRaftQueueIsFull checks that requests are rejected as overload while the queue of the Raft group is
+// full, and that later requests are served. No request is served after the group has stopped.
+func TestRequestsAreRejectedWhileRaftQueueIsFull(t *testing.T) {
 	b := newCellHarness(t)
 	g := &busyGroup{cellHarness: b}
 	b.server.loop.Group = g
@@ -49,8 +49,15 @@ func TestBusyGroup(t *testing.T) {
 		{nil, api.Code_UNAVAILABLE, 2},
 	} {
 		g.err = step.err
-		if e := submit(); e.GetCode() != step.code || (e != nil && !e.GetDefinite()) || handled != step.handled {
-			t.Errorf("step %d: %v, %d handled: want %v and %d", i, e, handled, step.code, step.handled)
+		e := submit()
+		if e.GetCode() != step.code {
+			t.Errorf("step %d: the request got the error %v, want the code %v", i, e, step.code)
+		}
+		if e != nil && !e.GetDefinite() {
+			t.Errorf("step %d: the rejection is {%v}, want it to be definite", i, e)
+		}
+		if handled != step.handled {
+			t.Errorf("step %d: %d requests have been handled, want %d", i, handled, step.handled)
 		}
 	}
 	// The queue fills up while more requests are pending than one turn of the event loop handles.
@@ -74,10 +81,10 @@ func TestBusyGroup(t *testing.T) {
 	}
 	b.server.loop.Submit(items...)
 	if handled == 0 || handled+refused != len(items) {
-		t.Errorf("%d handled and %d refused of %d", handled, refused, len(items))
+		t.Errorf("%d requests were handled and %d rejected, want at least 1 handled and %d in total", handled, refused, len(items))
 	}
 	g.err = nil
 	if e := submit(); e != nil {
-		t.Errorf("afterwards: %v", e)
+		t.Errorf("a request after the queue has drained got %v, want no error", e)
 	}
 }

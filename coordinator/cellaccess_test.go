@@ -48,19 +48,19 @@ func TestProtectedCellWithOpenDefault(t *testing.T) {
 			"delete":    c.DeleteCell(t.Context(), "team", true),
 		} {
 			if !errors.Is(err, sdk.ErrPermissionDenied) {
-				t.Fatalf("%s tried to %s the cell: %v", who, what, err)
+				t.Fatalf("%s tried to %s the cell and got %v, want ErrPermissionDenied", who, what, err)
 			}
 		}
 		caller := s.defaultCell.auth.NewCaller(t.Context(), token, nil, nil)
 		e := s.cells.authorizePlatform(caller, "team", rights.ToAll(rights.Snapshots, rights.Read))
 		if e.GetCode() != api.Code_PERMISSION_DENIED {
-			t.Fatalf("%s tried to read the cell: %v", who, e)
+			t.Fatalf("%s tried to read the cell and got %v, want PERMISSION_DENIED", who, e)
 		}
 	}
 	allowed := func(who string, err error) {
 		t.Helper()
 		if err != nil {
-			t.Fatalf("%s: %v", who, err)
+			t.Fatalf("%s: got the error %v, want the request to be allowed", who, err)
 		}
 	}
 

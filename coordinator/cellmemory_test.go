@@ -18,7 +18,7 @@ func TestLowMemoryStopsOneCell(t *testing.T) {
 	}
 	put := &api.PutOp{Key: []byte("large"), Value: make([]byte, 500<<10)}
 	if _, e := callInCell(t, s, "big", &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Put{Put: put}}}}); e != nil {
-		t.Fatal(e)
+		t.Fatalf("the large put in the cell big failed: %v", e)
 	}
 	const limit = 10 << 20
 	for _, cell := range s.cells.runningServers() {
@@ -35,7 +35,7 @@ func TestLowMemoryStopsOneCell(t *testing.T) {
 			}) && <-measured == limit
 		})
 		if e := putInCell(t, s, name); e != nil {
-			t.Errorf("cell %s: %v", name, e)
+			t.Errorf("a put in the cell %s got %v, want no error, because only the cell big must be stopped", name, e)
 		}
 	}
 	eventually(t, "the status of default to name the node", func() bool {

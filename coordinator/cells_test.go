@@ -16,7 +16,7 @@ import (
 // callInCell sends a request to a cell on a node, and repeats the request while the node asks for a retry.
 func callInCell(t *testing.T, s *Server, cell string, q any) (answer any, e *api.Error) {
 	t.Helper()
-	eventually(t, "an answer of "+cell, func() bool {
+	eventually(t, "a response from the cell "+cell, func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		defer cancel()
 		answer, e = (&Local{server: s}).Do(ctx, Caller{Cell: cell}, q)
@@ -33,7 +33,7 @@ func createCells(t *testing.T, s *Server, names ...string) {
 	t.Helper()
 	for _, name := range names {
 		if _, e := callInCell(t, s, "", &api.ChangeCellRequest{Change: api.CellChange_CREATE_CELL, Name: name, Nonce: 1}); e != nil {
-			t.Fatal(e)
+			t.Fatalf("creating the cell %s failed: %v", name, e)
 		}
 	}
 }
@@ -44,9 +44,9 @@ func putInCell(t *testing.T, s *Server, cell string) *api.Error {
 	return e
 }
 
-// TestFailureOfOneCell checks that a panic or a diverged state stops only one cell on one node. The cell's other replicas
-// and the other cells keep running.
-func TestFailureOfOneCell(t *testing.T) {
+// TestFailureStopsOnlyOneReplicaOfOneCell checks that a panic or a diverged state stops only one cell on one node. The cell's
+// other replicas and the other cells keep running.
+func TestFailureStopsOnlyOneReplicaOfOneCell(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	createCells(t, s, "panics", "differs", "well")
@@ -61,7 +61,7 @@ func TestFailureOfOneCell(t *testing.T) {
 	} {
 		eventually(t, "the cell to serve", func() bool { return putInCell(t, s, name) == nil })
 		fail(s.cells.lookup(name))
-		eventually(t, "the reason to be listed", func() bool {
+		eventually(t, "the cell list to show the reason for the failure", func() bool {
 			list, _ := callInCell(t, c.nodes[1], "", &api.ListCellsRequest{})
 			for _, info := range list.(*api.ListCellsResponse).GetCells() {
 				if _, reason, _ := strings.Cut(info.GetProblem(), "failed on n1: "); info.GetName() == name {
@@ -70,20 +70,20 @@ func TestFailureOfOneCell(t *testing.T) {
 			}
 			return false
 		})
-		eventually(t, "clients to be sent elsewhere", func() bool { return len(putInCell(t, s, name).GetEndpoints()) == 2 })
+		eventually(t, "a redirect to the two other nodes", func() bool { return len(putInCell(t, s, name).GetEndpoints()) == 2 })
 		eventually(t, "another node to serve", func() bool { return putInCell(t, c.nodes[1], name) == nil })
 	}
 	eventually(t, "the other cells to serve", func() bool { return putInCell(t, s, "well") == nil && putInCell(t, s, "") == nil })
 	stopServer(t, s)
 	s = c.startNode(0, nil)
-	eventually(t, "a restart to end the panic, and not the distrust", func() bool {
+	eventually(t, "the cell that panicked to serve again, and the diverged cell to stay stopped", func() bool {
 		r := s.cells.replicas()["differs"]
 		return r != nil && strings.Contains(r.failure, "at entry 7") && putInCell(t, s, "panics") == nil
 	})
 }
 
-// TestFailedSyncOfACell checks that a failed fsync in one cell stops the node, because all its cells share the disk.
-func TestFailedSyncOfACell(t *testing.T) {
+// TestFailedSyncInOneCellStopsNode checks that a failed fsync in one cell stops the node, because all its cells share the disk.
+func TestFailedSyncInOneCellStopsNode(t *testing.T) {
 	var failing atomic.Bool
 	memory := memdisk.New()
 	memory.SetHook(func(op memdisk.Op) error {
@@ -98,16 +98,16 @@ func TestFailedSyncOfACell(t *testing.T) {
 	billing := s.cells.lookup("billing")
 	failing.Store(true)
 	billing.loop.ProposeAsync(&machine.Hash{})
-	eventually(t, "the node to end", func() bool { return s.Err() != nil })
+	eventually(t, "the node to stop", func() bool { return s.Err() != nil })
 	<-s.Done()
 	if !errors.Is(s.Err(), syscall.EIO) {
-		t.Errorf("the node ended with %v", s.Err())
+		t.Errorf("the node stopped with %v, want EIO", s.Err())
 	}
 }
 
-// TestQuotaWithinMemory checks that a cell's quota cannot be raised beyond the memory of its node, and can be raised
+// TestCellQuotaMustFitNodeMemory checks that a cell's quota cannot be raised beyond the memory of its node, and can be raised
 // within that memory while `default` is unavailable.
-func TestQuotaWithinMemory(t *testing.T) {
+func TestCellQuotaMustFitNodeMemory(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s := c.nodes[0]
 	s.defaultCell.loop.Do(t.Context(), func() { s.defaultCell.cfg.measureMemory = func() (uint64, uint64) { return 1, 1 << 30 } })
@@ -119,7 +119,7 @@ func TestQuotaWithinMemory(t *testing.T) {
 	quota := func(cell string, mib uint64, want api.Code) {
 		t.Helper()
 		if _, e := callInCell(t, s, cell, &api.ConfigureRequest{QuotaBytes: mib << 20}); e.GetCode() != want {
-			t.Fatalf("%d MiB for %s: %v; want %v", mib, cell, e, want)
+			t.Fatalf("setting a quota of %d MiB for the cell %s got %v, want %v", mib, cell, e, want)
 		}
 	}
 	var allowed api.Code
@@ -140,9 +140,9 @@ func TestQuotaWithinMemory(t *testing.T) {
 	quota("billing", 512, allowed)
 }
 
-// TestStreamOfAStoppingCell checks that a stream that opens while its cell is stopping is closed, instead of waiting for
+// TestStreamOpenedOnStoppingCellIsClosed checks that a stream that opens while its cell is stopping is closed, instead of waiting for
 // events forever.
-func TestStreamOfAStoppingCell(t *testing.T) {
+func TestStreamOpenedOnStoppingCellIsClosed(t *testing.T) {
 	s := newMemNode(t, nil).Server
 	createCells(t, s, "billing")
 	eventually(t, "the cell to serve", func() bool { return putInCell(t, s, "billing") == nil })
@@ -150,6 +150,6 @@ func TestStreamOfAStoppingCell(t *testing.T) {
 	st := (&Local{server: s}).Stream(Caller{Cell: "billing"})
 	defer st.Close()
 	if _, e := st.Take(); e.GetCode() != api.Code_UNAVAILABLE {
-		t.Errorf("the stream has ended with %v", e)
+		t.Errorf("the stream of a stopping cell ended with %v, want UNAVAILABLE", e)
 	}
 }

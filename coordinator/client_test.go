@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -104,7 +105,7 @@ func (c *testClient) waitUntil(what string, f func() bool) {
 		select {
 		case <-changed:
 		case <-timeout:
-			c.t.Fatalf("waiting for %s: nothing came", what)
+			c.t.Fatalf("timed out after %v waiting for %s", waitTimeout, what)
 		}
 	}
 }
@@ -131,7 +132,7 @@ func (c *testClient) trySendRequest(req *api.Request) (uint64, error) {
 // awaitResponse waits for the next response to a request.
 func (c *testClient) awaitResponse(id uint64) (r *api.Response) {
 	c.t.Helper()
-	c.waitUntil("an answer", func() bool {
+	c.waitUntil("a response", func() bool {
 		if list := c.responses[id]; len(list) > 0 {
 			r, c.responses[id] = list[0], list[1:]
 		}
@@ -150,7 +151,7 @@ func (c *testClient) mustCall(req *api.Request) *api.Response {
 	c.t.Helper()
 	r := c.callAndWait(req)
 	if r.GetError() != nil {
-		c.t.Fatalf("%T refused: %v", req.GetOp(), r.GetError())
+		c.t.Fatalf("%T was rejected with %v, want no error", req.GetOp(), r.GetError())
 	}
 	return r
 }
@@ -185,8 +186,31 @@ func (c *testClient) awaitStreamEnd() error {
 		select {
 		case <-changed:
 		case <-timeout:
-			c.t.Fatal("the stream did not end")
+			c.t.Fatalf("the stream is still open after %v, want it to end", waitTimeout)
 		}
+	}
+}
+
+// checkRejection checks that e is a definite rejection with the given code, and that its message contains text.
+func checkRejection(t *testing.T, what string, e *api.Error, code api.Code, text string) {
+	t.Helper()
+	if e.GetCode() != code {
+		t.Errorf("%s: got the error {%v}, want the code %v", what, e, code)
+	}
+	if !e.GetDefinite() {
+		t.Errorf("%s: got the error {%v}, want a definite rejection", what, e)
+	}
+	if !strings.Contains(e.GetMessage(), text) {
+		t.Errorf("%s: got the error message %q, want it to contain %q", what, e.GetMessage(), text)
+	}
+}
+
+// checkRetryableRejection checks that e is a definite rejection with the given code and a retry delay.
+func checkRetryableRejection(t *testing.T, what string, e *api.Error, code api.Code) {
+	t.Helper()
+	checkRejection(t, what, e, code, "")
+	if e.GetRetryAfterMs() == 0 {
+		t.Errorf("%s: got the error {%v}, want a retry delay", what, e)
 	}
 }
 
@@ -244,7 +268,7 @@ func (c *testClient) sendKeepAlive(session, number uint64) {
 		Sessions: []*api.KeepAlive{{Session: session, Number: number}},
 	}}}}})
 	if err != nil {
-		c.t.Fatalf("keep-alive: %v", err)
+		c.t.Fatalf("sending a keep-alive failed: %v", err)
 	}
 }
 

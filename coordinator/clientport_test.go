@@ -14,8 +14,8 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestRandomBytes sends random bytes to the client port at every stage of the protocols.
-func TestRandomBytes(t *testing.T) {
+// TestClientPortSurvivesRandomBytes sends random bytes to the client port at every stage of the protocols.
+func TestClientPortSurvivesRandomBytes(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.idleTimeout = 500 * time.Millisecond })
 	good := connectClient(t, c.addressOf(0))
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -61,13 +61,13 @@ func TestRandomBytes(t *testing.T) {
 	eventually(t, "the connections to be closed", func() bool { return c.nodes[0].listener.Stats().Connections == 1 })
 }
 
-// TestAcceptSurvives checks that the port recovers after Accept has failed for a while.
-func TestAcceptSurvives(t *testing.T) {
+// TestClientPortRecoversFromAcceptErrors checks that the port recovers after Accept has failed for a while.
+func TestClientPortRecoversFromAcceptErrors(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.ClientListener = &failingListener{Listener: cfg.ClientListener, failures: 5} })
 		node.connectClient().mustPut("k", "v")
 		if n := node.listener.Stats().Failures; n != 5 {
-			t.Errorf("%d failures, want 5", n)
+			t.Errorf("the listener counts %d accept failures, want 5", n)
 		}
 	})
 }
@@ -85,25 +85,29 @@ func (l *failingListener) Accept() (net.Conn, error) {
 	return l.Listener.Accept()
 }
 
-func TestConnectionCap(t *testing.T) {
+func TestConnectionAboveLimitIsClosed(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxConnections = 2 })
 	a := node.connectClient()
 	b := node.connectClient()
 	raw := node.dialPipe()
 	_ = raw.SetReadDeadline(time.Now().Add(waitTimeout))
-	if n, err := raw.Read(make([]byte, 1)); err == nil || n != 0 || errors.Is(err, net.ErrClosed) {
-		t.Errorf("the third connection of two: %d bytes, %v", n, err)
+	n, err := raw.Read(make([]byte, 1))
+	if n != 0 {
+		t.Errorf("read %d bytes from the connection above the limit, want 0", n)
+	}
+	if err == nil || errors.Is(err, net.ErrClosed) {
+		t.Errorf("reading from the connection above the limit got the error %v, want the server to close it", err)
 	} else if ne := net.Error(nil); errors.As(err, &ne) && ne.Timeout() {
-		t.Error("the third connection of two was not closed")
+		t.Error("the server did not close the third connection, although the limit is 2")
 	}
 	_ = b.conn.Close()
-	eventually(t, "evicted for another", func() bool { return node.listener.Stats().Connections == 1 })
+	eventually(t, "the closed connection to free its slot", func() bool { return node.listener.Stats().Connections == 1 })
 	node.connectClient().mustPut("k", "v")
 	a.mustPut("k", "w")
 }
 
-// TestStrangersMakeRoom checks that connections that send no request do not lock clients out.
-func TestStrangersMakeRoom(t *testing.T) {
+// TestSilentConnectionsDoNotLockClientsOut checks that connections that send no request do not lock clients out.
+func TestSilentConnectionsDoNotLockClientsOut(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.MaxConnections, cfg.idleTimeout = 4, time.Hour })
 	good := connectClient(t, c.addressOf(0))
 	for i := range 12 {
@@ -120,6 +124,6 @@ func TestStrangersMakeRoom(t *testing.T) {
 	another.mustPut("k", "v")
 	good.mustPut("k", "w")
 	if n := c.nodes[0].listener.Stats().Limited; n < 9 {
-		t.Errorf("%d strangers were closed, want at least 9", n)
+		t.Errorf("%d silent connections were closed, want at least 9", n)
 	}
 }

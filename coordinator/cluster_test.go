@@ -85,9 +85,9 @@ func waitReady(t *testing.T, s *Server) {
 	select {
 	case <-s.Ready():
 	case <-s.Done():
-		t.Fatalf("node %s ended: %v", s.Name(), s.Err())
+		t.Fatalf("node %s stopped before it was ready: %v", s.Name(), s.Err())
 	case <-time.After(waitTimeout):
-		t.Fatalf("node %s is not ready", s.Name())
+		t.Fatalf("node %s is not ready after %v", s.Name(), waitTimeout)
 	}
 }
 
@@ -97,7 +97,7 @@ func eventually(t *testing.T, what string, f func() bool) {
 	deadline := time.Now().Add(waitTimeout)
 	for !f() {
 		if time.Now().After(deadline) {
-			t.Fatalf("waiting for %s: it did not happen", what)
+			t.Fatalf("timed out after %v waiting for %s", waitTimeout, what)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -137,7 +137,7 @@ func (c *testCluster) anyFollower() int {
 			return i
 		}
 	}
-	c.t.Fatal("no follower runs")
+	c.t.Fatal("the cluster has no running follower")
 	return 0
 }
 
@@ -161,7 +161,8 @@ func checkGoroutines(t *testing.T) {
 		for runtime.NumGoroutine() > before && runtime.NumGoroutine()-countStoreGoroutines() > before {
 			if time.Now().After(deadline) {
 				buf := make([]byte, 1<<20)
-				t.Errorf("%d goroutines before the test, %d after it:\n%s", before, runtime.NumGoroutine(), buf[:runtime.Stack(buf, true)])
+				t.Errorf("the test leaked goroutines: there were %d before it, and there are %d after it:\n%s",
+					before, runtime.NumGoroutine(), buf[:runtime.Stack(buf, true)])
 				return
 			}
 			time.Sleep(5 * time.Millisecond)

@@ -15,7 +15,7 @@ func warningsOf(t *testing.T, s *Server, cell string) string {
 	t.Helper()
 	status, e := callInCell(t, s, cell, &api.StatusRequest{Look: true})
 	if e != nil {
-		t.Fatal(e)
+		t.Fatalf("the status request in the cell %q failed: %v", cell, e)
 	}
 	var lines []string
 	for _, l := range status.(*api.StatusResponse).GetLooks() {
@@ -36,7 +36,7 @@ func TestHealthOfAllCells(t *testing.T) {
 		})
 	}
 	if got := warningsOf(t, s, ""); !strings.Contains(got, "names the cell team, which does not exist") {
-		t.Errorf("warnings without the frontend's cell: %q", got)
+		t.Errorf("the warnings are %q, want one that the frontend's cell team does not exist", got)
 	}
 	expect(0, "/metrics", http.StatusOK, `conch_health_problems{kind="frontend"} 1`)
 	expect(0, "/readyz?frontend=redis", http.StatusServiceUnavailable, `no cell "team"`)
@@ -53,7 +53,7 @@ func TestHealthOfAllCells(t *testing.T) {
 	}
 	eventually(t, "the loss of quorum", func() bool { return strings.Contains(warningsOf(t, s, ""), "cell team has lost quorum") })
 	if got := warningsOf(t, s, "other"); got != "" {
-		t.Errorf("another cell shows %q", got)
+		t.Errorf("the healthy cell other has the warnings %q, want none", got)
 	}
 	expect(0, "/metrics", http.StatusOK, `conch_cell_healthy{cell="team"} 0`)
 	expect(1, "/cells/team/readyz", http.StatusServiceUnavailable, "no voting replica")
@@ -82,15 +82,15 @@ func TestReadinessWaitsForReplicas(t *testing.T) {
 	c.killNode(2)
 	slow.Store(true)
 	waitReady(t, c.startNode(2, nil))
-	eventually(t, "the reason", func() bool {
+	eventually(t, "/readyz to say that the replica is loading", func() bool {
 		code, body := httpGet(t, "http://"+c.addressOf(2)+"/readyz")
 		if code == http.StatusOK {
-			t.Fatal("the node is ready without its replica")
+			t.Fatal("/readyz reports the node as ready before its replica has loaded")
 		}
 		return strings.Contains(body, "cell team: n3 is loading its data")
 	})
 	release()
-	eventually(t, "readiness", func() bool {
+	eventually(t, "the node to be ready", func() bool {
 		code, _ := httpGet(t, "http://"+c.addressOf(2)+"/readyz")
 		return code == http.StatusOK
 	})

@@ -30,8 +30,14 @@ func TestCompareAndSwap(t *testing.T) {
 		if r.Now != nil {
 			got = string(r.Now.Value)
 		}
-		if r.Done != done || got != now || r.Revision == 0 {
-			t.Errorf("%s: %+v (now %s), want done %v and now %s", what, r, got, done, now)
+		if r.Done != done {
+			t.Errorf("%s: Done is %v, want %v", what, r.Done, done)
+		}
+		if got != now {
+			t.Errorf("%s: the current value is %q, want %q", what, got, now)
+		}
+		if r.Revision == 0 {
+			t.Errorf("%s: the result is %+v, want a revision", what, r)
 		}
 	}
 	want("an empty value is not that of an absent key", swap(client.CompareAndSwap(ctx, "k", sdk.IfValue(nil), value("x"))), false, "none")
@@ -43,16 +49,26 @@ func TestCompareAndSwap(t *testing.T) {
 	second := swap(s.CompareAndSwap(ctx, "k", sdk.IfModRevision(first.Revision), value("b"), sdk.KeepSession()))
 	want("revision", second, true, "none")
 	kv, err := client.Get(ctx, "k")
-	if err != nil || !bytes.Equal(kv.Value, value("b")) || kv.Session != s.ID() || kv.ModRevision != second.Revision {
-		t.Errorf("the key is %+v, %v", kv, err)
+	if err != nil {
+		t.Errorf("Get after the swap failed: %v", err)
+	} else {
+		if !bytes.Equal(kv.Value, value("b")) {
+			t.Errorf("the key has the value %q after the swap, want b", kv.Value)
+		}
+		if kv.Session != s.ID() {
+			t.Errorf("the key belongs to session %v after the swap, want %v", kv.Session, s.ID())
+		}
+		if kv.ModRevision != second.Revision {
+			t.Errorf("the key has revision %d after the swap, want %d", kv.ModRevision, second.Revision)
+		}
 	}
 	want("delete at an old revision", swap(client.CompareAndDelete(ctx, "k", sdk.IfModRevision(first.Revision))), false, "b")
 	want("delete of another version", swap(s.CompareAndDelete(ctx, "k", sdk.IfVersion(1))), false, "b")
 	want("delete", swap(s.CompareAndDelete(ctx, "k", sdk.IfVersion(2))), true, "none")
 	if _, err := client.Get(ctx, "k"); !errors.Is(err, sdk.ErrNotFound) {
-		t.Errorf("after the delete: %v", err)
+		t.Errorf("Get after the delete = %v, want ErrNotFound", err)
 	}
 	if _, err := client.CompareAndSwap(ctx, "k", sdk.IfAbsent(), make([]byte, 1<<21)); !errors.Is(err, sdk.ErrInvalid) {
-		t.Errorf("a value of 2 MiB: %v", err)
+		t.Errorf("CompareAndSwap with a value of 2 MiB = %v, want ErrInvalid", err)
 	}
 }

@@ -15,9 +15,9 @@ func watchContention(session, sequence uint64) *api.Request {
 	}
 }
 
-// TestContention checks that a holder that asks for contention events is notified of its queue and of every change. Other
-// holders get no message, however busy their queues are.
-func TestContention(t *testing.T) {
+// TestContentionEventsReachOnlySubscribedHolders checks that a holder that asks for contention events is notified of its queue
+// and of every change. Other holders get no message, however busy their queues are.
+func TestContentionEventsReachOnlySubscribedHolders(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, nil)
 		holder, quiet, other := node.connectClient(), node.connectClient(), node.connectClient()
@@ -25,13 +25,13 @@ func TestContention(t *testing.T) {
 		holder.mustAcquire(mine, 1, "asked")
 		quiet.mustAcquire(quiet.openSession(time.Minute), 1, "quiet")
 		if r := holder.mustCall(watchContention(mine, 1)).GetContention(); r.GetWaiters() != 0 || r.GetSequence() != 1 {
-			t.Fatalf("without others: %v", r)
+			t.Fatalf("the contention of a lock without waiters is {%v}, want 0 waiters and sequence 1", r)
 		}
 		wait := func(sequence uint64, name string) {
 			q := acquireRequest(theirs, sequence, name)
 			q.Labels = map[string]string{"host": "b"}
 			if r := other.callAcquire(q).GetAcquire(); r.GetState() != api.ClaimState_CLAIM_QUEUED {
-				t.Fatalf("acquire %s: %v", name, r)
+				t.Fatalf("acquire of the held lock %s got %v, want CLAIM_QUEUED", name, r)
 			}
 		}
 		cancel := func(sequence, claim uint64) {
@@ -43,7 +43,7 @@ func TestContention(t *testing.T) {
 		}
 		told := func(waiters uint32) *api.Contention {
 			t.Helper()
-			return holder.awaitEvent("the contention", func(r *api.Response) bool {
+			return holder.awaitEvent("a contention event", func(r *api.Response) bool {
 				return r.GetId() == 0 && r.GetContention().GetSequence() == 1 && r.GetContention().GetWaiters() == waiters
 			}).GetContention()
 		}
@@ -53,7 +53,7 @@ func TestContention(t *testing.T) {
 		}
 		wait(1001, "asked")
 		if r := told(1); r.GetFirstLabels()["host"] != "b" {
-			t.Errorf("the first one has labels %v", r.GetFirstLabels())
+			t.Errorf("the first waiter has the labels %v, want host=b", r.GetFirstLabels())
 		}
 		wait(1002, "asked")
 		told(2)
@@ -65,7 +65,7 @@ func TestContention(t *testing.T) {
 		quiet.mu.Lock()
 		for _, r := range quiet.pushed {
 			if r.GetLeader() == nil {
-				t.Errorf("a holder that did not ask was told %v", r)
+				t.Errorf("a holder that does not watch contention got the event %v, want only leader notices", r)
 			}
 		}
 		quiet.mu.Unlock()
@@ -76,18 +76,18 @@ func TestContention(t *testing.T) {
 			want api.Code
 		}{
 			"a claim that is unknown":        {holder, watchContention(mine, 9), api.Code_NOT_HOLDER},
-			"the session of somebody else":   {other, watchContention(mine, 1), api.Code_INVALID_ARGUMENT},
+			"the session of another client":  {other, watchContention(mine, 1), api.Code_INVALID_ARGUMENT},
 			"a session that is not attached": {other, watchContention(mine+1000, 1), api.Code_INVALID_ARGUMENT},
 		} {
 			if e := x.by.callAndWait(x.q).GetError(); e.GetCode() != x.want {
-				t.Errorf("%s: %v", what, e)
+				t.Errorf("watching the contention of %s got %v, want %v", what, e, x.want)
 			}
 		}
 	})
 }
 
-// TestContended checks that the SDK reports contention for locks and elections to a holder at a follower.
-func TestContended(t *testing.T) {
+// TestSDKReportsContentionAtFollower checks that the SDK reports contention for locks and elections to a holder at a follower.
+func TestSDKReportsContentionAtFollower(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	first := dialSDK(t, []string{c.addressOf(c.anyFollower()), c.addressOf(c.waitForLeader())})
 	s, err := first.NewSession(t.Context())
@@ -105,7 +105,7 @@ func TestContended(t *testing.T) {
 	quiet, led := l.Contended(), e.Contended()
 	select {
 	case <-quiet:
-		t.Error("nobody waits, and the channel is closed")
+		t.Error("the Contended channel is closed, although the lock has no waiter")
 	case <-time.After(3 * tickInterval):
 	}
 	other, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
@@ -123,13 +123,15 @@ func TestContended(t *testing.T) {
 	}()
 	<-quiet
 	<-led
-	if q, err := l.Contention(); err != nil || q.Waiters != 1 || q.First["host"] != "b" {
-		t.Errorf("the queue: %+v, %v", q, err)
+	if q, err := l.Contention(); err != nil {
+		t.Errorf("Contention of the held lock failed: %v", err)
+	} else if q.Waiters != 1 || q.First["host"] != "b" {
+		t.Errorf("Contention = %+v, want 1 waiter with the label host=b", q)
 	}
 	if err := errors.Join(l.Unlock(t.Context()), e.Resign(t.Context()), <-done, <-done); err != nil {
 		t.Error(err)
 	}
 	if _, err := l.Contention(); !errors.Is(err, sdk.ErrReleased) {
-		t.Errorf("after the release: %v", err)
+		t.Errorf("Contention after the release = %v, want ErrReleased", err)
 	}
 }

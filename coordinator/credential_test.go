@@ -38,7 +38,7 @@ func (r *syncBuffer) String() string {
 // atNewestLevel waits until the cell is at the newest feature level, which supports access control.
 func atNewestLevel(t *testing.T, s *Server) {
 	t.Helper()
-	eventually(t, "level 3", func() bool {
+	eventually(t, "feature level 3", func() bool {
 		level := make(chan bool, 1)
 		return s.defaultCell.loop.Group.Do(func() { level <- s.defaultCell.cell.Machine().Level() >= 3 }) == nil && <-level
 	})
@@ -68,9 +68,9 @@ func modeChange(m api.RightsMode) *api.RightsChange {
 	return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Mode{Mode: m}}}
 }
 
-// TestRightsOverHTTP checks that every HTTP path of the client port is authorized, using only the Authorization header,
+// TestEveryHTTPPathIsAuthorized checks that every HTTP path of the client port is authorized, using only the Authorization header,
 // and that no secret appears in a log, a metric or a backup.
-func TestRightsOverHTTP(t *testing.T) {
+func TestEveryHTTPPathIsAuthorized(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
@@ -101,7 +101,8 @@ func TestRightsOverHTTP(t *testing.T) {
 		}
 		seen.Write(text)
 		if how := resp.Header.Get("WWW-Authenticate"); (resp.StatusCode == 401) != strings.HasPrefix(how, "Bearer ") {
-			t.Errorf("%s %s: %d, and how to show who it is: %q", method, path, resp.StatusCode, how)
+			t.Errorf("%s %s: got status %d with WWW-Authenticate %q, want a Bearer challenge with status 401 and with no other",
+				method, path, resp.StatusCode, how)
 		}
 		return resp.StatusCode, string(text)
 	}
@@ -129,18 +130,18 @@ func TestRightsOverHTTP(t *testing.T) {
 		}
 	}
 	if status, _ := ask("POST", "/conch.v1.Conch/ListLocks", "", "authorization="+secret+"; token="+secret); status != 403 {
-		t.Errorf("an access token in a cookie: %d", status)
+		t.Errorf("a request with an access token in a cookie got status %d, want 403", status)
 	}
-	for what, text := range map[string]string{"the log": log.String(), "an answer": seen.String()} {
+	for what, text := range map[string]string{"the log": log.String(), "a response": seen.String()} {
 		if strings.Contains(text, strings.Split(secret, "_")[2]) {
-			t.Errorf("%s has the secret of an access token", what)
+			t.Errorf("%s contains the secret of an access token", what)
 		}
 	}
 }
 
-// TestClientCertificate checks that a certificate from the client CA identifies a client, and that other certificates are
+// TestClientCertificateAuthentication checks that a certificate from the client CA identifies a client, and that other certificates are
 // rejected with a reason once access control is enabled.
-func TestClientCertificate(t *testing.T) {
+func TestClientCertificateAuthentication(t *testing.T) {
 	nodes, clients, strangers := newTestCA(t), newTestCA(t), newTestCA(t)
 	serverCert, serverKey := nodes.signCertificate(t, &x509.Certificate{DNSNames: []string{"localhost"}})
 	c := newTestCluster(t, 1, func(cfg *Config) {
@@ -182,7 +183,7 @@ func TestClientCertificate(t *testing.T) {
 	}
 	enable := `{"changes":[{"item":{"grant":{"identity":"cert/ann","role":"admin"}}},{"item":{"mode":"RIGHTS_ON"}}]}`
 	if status, text := post(clients, named("ann"), "ChangeRights", enable); status != 200 {
-		t.Fatalf("%d %s", status, text)
+		t.Fatalf("enabling access control got %d %s, want status 200", status, text)
 	}
 	for _, x := range []struct {
 		what     string
@@ -196,7 +197,7 @@ func TestClientCertificate(t *testing.T) {
 			Subject: pkix.Name{CommonName: "ann"}, URIs: []*url.URL{spiffe}, ExtKeyUsage: usage,
 		}, 200, `"identity":"cert/spiffe://example/cron"`},
 		{"no name", clients, named(""), 401, "has no identity"},
-		{"another authority", strangers, named("ann"), 401, "unknown authority"},
+		{"another CA", strangers, named("ann"), 401, "unknown authority"},
 		{"a certificate for servers", clients, &x509.Certificate{
 			Subject:     pkix.Name{CommonName: "ann"},
 			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
@@ -204,14 +205,14 @@ func TestClientCertificate(t *testing.T) {
 		{"none", nil, nil, 200, `"identity":"` + rights.Anonymous + `"`},
 	} {
 		if status, text := post(x.by, x.template, "WhoAmI", "{}"); status != x.status || !strings.Contains(text, x.want) {
-			t.Errorf("%s: %d %s, want %d %s", x.what, status, text, x.status, x.want)
+			t.Errorf("%s: WhoAmI got %d %s, want %d with %s", x.what, status, text, x.status, x.want)
 		}
 	}
 	block := `{"changes":[{"item":{"identity":{"name":"cert/bob","blocked":true}}}]}`
 	if status, text := post(clients, named("ann"), "ChangeRights", block); status != 200 {
-		t.Fatalf("%d %s", status, text)
+		t.Fatalf("blocking cert/bob got %d %s, want status 200", status, text)
 	}
 	if status, text := post(clients, named("bob"), "WhoAmI", "{}"); status != 401 || !strings.Contains(text, "blocked") {
-		t.Errorf("a blocked certificate: %d %s", status, text)
+		t.Errorf("WhoAmI with a blocked certificate got %d %s, want 401 with \"blocked\"", status, text)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestCircleOfLocksThatAreHidden checks that a deadlock error and the list of locks that a holder waits for name only
+// TestDeadlockErrorHidesForbiddenLockNames checks that a deadlock error and the list of locks that a holder waits for name only
 // locks that the caller may see.
-func TestCircleOfLocksThatAreHidden(t *testing.T) {
+func TestDeadlockErrorHidesForbiddenLockNames(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "client", Within: rights.Under("my")}}, revokeRole("me", "client"))
 	mine, foreign := b.openSession("me"), b.openSession("other")
@@ -29,22 +29,29 @@ func TestCircleOfLocksThatAreHidden(t *testing.T) {
 
 	e := b.sendRequest(st, under(acquireOf(mine, 2, "my/b"), 1)).GetError()
 	want := fmt.Sprintf(`deadlock: "my/b" (held by session %d) -> another lock -> "my/a" (held by the caller)`, foreign)
-	if e.GetCode() != api.Code_DEADLOCK || e.GetMessage() != want || e.GetCircleLength() != 3 || e.GetCircle()[1].SizeVT() != 0 {
-		t.Errorf("%v\nwant %s", e, want)
+	if e.GetCode() != api.Code_DEADLOCK || e.GetMessage() != want {
+		t.Errorf("the acquire that closes the cycle got {%v}\nwant DEADLOCK with the message %s", e, want)
+	}
+	if n := e.GetCircleLength(); n != 3 {
+		t.Errorf("the cycle has the length %d, want 3", n)
+	} else if hidden := e.GetCircle()[1]; hidden.SizeVT() != 0 {
+		t.Errorf("the cycle's entry for the hidden lock is {%v}, want it to be empty", hidden)
 	}
 	for from, name := range map[*stream]string{st: "", other: "secret"} {
 		r := b.sendRequest(from, &api.Request{Id: 50, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "my/b"}}})
 		w := r.GetShowLock().GetLock().GetHolders()[0].GetWaits()
-		if len(w) != 1 || !w[0].GetUnder() || !slices.Equal(w[0].GetNames(), []string{name}) {
-			t.Errorf("the holder waits for %v, want %q", w, name)
+		if len(w) != 1 {
+			t.Errorf("the holder has the waits %v, want 1", w)
+		} else if !w[0].GetUnder() || !slices.Equal(w[0].GetNames(), []string{name}) {
+			t.Errorf("the holder's wait is {%v}, want under = true and the name %q", w[0], name)
 		}
 	}
 	b.stopAndCheck(st, other)
 }
 
-// TestKeptLockOfAWithdrawnRight checks that the holder of a cached lock is asked to release it when the holder loses its
+// TestCachedLockIsRecalledWhenPermissionIsRevoked checks that the holder of a cached lock is asked to release it when the holder loses its
 // permission. Otherwise the holder would keep using the lock without contacting the cell.
-func TestKeptLockOfAWithdrawnRight(t *testing.T) {
+func TestCachedLockIsRecalledWhenPermissionIsRevoked(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
 	mine, st := b.openSession("me"), b.loginAs("me")
@@ -56,12 +63,12 @@ func TestKeptLockOfAWithdrawnRight(t *testing.T) {
 	again := acquireOf(mine, 3, "x")
 	again.GetAcquire().Keep = true
 	if r := b.sendRequest(st, again); r.GetAcquire().GetTokens() != locks.TokenBlockSize {
-		t.Fatalf("no block: %v", r)
+		t.Fatalf("the acquire of a cached lock got %v, want a block of %d tokens", r, locks.TokenBlockSize)
 	}
 	b.changeAsAdmin(revokeRole("me", "client"))
 	pushed, _ := responsesForID(st, 0)
 	if !slices.ContainsFunc(pushed, func(r *api.Response) bool { return r.GetContention().GetGiveBack() }) {
-		t.Errorf("the holder was told %v", pushed)
+		t.Errorf("after the role was revoked, the holder has the events %v, want a request to give the lock back", pushed)
 	}
 	b.stopAndCheck(st)
 }

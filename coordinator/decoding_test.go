@@ -69,9 +69,9 @@ func measureMemory(f func()) (heap, stacks uint64) {
 	return after.TotalAlloc - before.TotalAlloc, after.StackSys
 }
 
-// TestMeasure checks that a message that would use excessive memory is rejected before it is decoded, and that every
-// message of a correct client is accepted.
-func TestMeasure(t *testing.T) {
+// TestOversizedMessagesAreRejectedBeforeDecoding checks that a message that would use excessive memory is rejected before it is
+// decoded, and that every message of a correct client is accepted.
+func TestOversizedMessagesAreRejectedBeforeDecoding(t *testing.T) {
 	s := api.NewShapes()
 	for name, b := range map[string][]byte{
 		"deep":       deepTxn(4 << 20),
@@ -84,24 +84,24 @@ func TestMeasure(t *testing.T) {
 			var f api.ClientFrames
 			err := f.UnmarshalVT(deepTxn(4096))
 			if err != nil || f.GetRequests()[0].GetTxn().GetSuccess()[0].GetTxn().GetSuccess()[0].GetTxn() == nil {
-				t.Fatalf("no deep transaction: %v, %v", &f, err)
+				t.Fatalf("the test's input decodes to %v with the error %v, want nested transactions", &f, err)
 			}
 		}
 		heap, _ := measureMemory(func() {
 			if e := (*api.BoundsError)(nil); !errors.As(s.Measure(&api.ClientFrames{}, b, api.MaxClientParts), &e) {
-				t.Errorf("%s: not refused", name)
+				t.Errorf("%s: Measure returned no BoundsError", name)
 			}
 		})
 		if heap > 1<<20 {
-			t.Errorf("%s: refusing took %d bytes", name, heap)
+			t.Errorf("%s: the rejection allocated %d bytes, want at most 1 MiB", name, heap)
 		}
 	}
 	b, err := fullTxns().MarshalVT()
 	if err != nil || len(b) > 1<<20 {
-		t.Fatalf("%d bytes, %v", len(b), err)
+		t.Fatalf("the largest valid frame encodes to %d bytes with the error %v, want at most 1 MiB and no error", len(b), err)
 	}
 	if e := s.Measure(&api.ClientFrames{}, b, api.MaxClientParts); e != nil {
-		t.Errorf("the most that a client says: %v", e)
+		t.Errorf("Measure of the largest valid frame = %v, want no error", e)
 	}
 	heap, _ := measureMemory(func() {
 		if err := new(api.ClientFrames).UnmarshalVT(b); err != nil {
@@ -109,7 +109,7 @@ func TestMeasure(t *testing.T) {
 		}
 	})
 	if heap > 48<<20 {
-		t.Errorf("the most that a client says takes %d bytes", heap)
+		t.Errorf("decoding the largest valid frame allocated %d bytes, want at most 48 MiB", heap)
 	}
 }
 
@@ -129,9 +129,9 @@ func sendRaw(t *testing.T, raw net.Conn, message []byte) net.Conn {
 	return raw
 }
 
-// TestMeasuredFrames checks that a server closes streams that send deeply nested frames or frames with too many requests,
-// and allocates little memory for them.
-func TestMeasuredFrames(t *testing.T) {
+// TestServerRejectsDeepAndOversizedFrames checks that a server closes streams that send deeply nested frames or frames with too
+// many requests, and allocates little memory for them.
+func TestServerRejectsDeepAndOversizedFrames(t *testing.T) {
 	node := newMemNode(t, nil)
 	good := node.connectClient()
 	for name, b := range map[string][]byte{"deep": deepTxn(4 << 20), "flat": frameOfEmptyRequests(4 << 20)} {
@@ -152,11 +152,11 @@ func TestMeasuredFrames(t *testing.T) {
 				}
 			}
 			if !strings.Contains(last, "which is the limit") {
-				t.Errorf("%s: the stream ended with %q", name, last)
+				t.Errorf("%s: the stream ended with %q, want an error that names the limit", name, last)
 			}
 		}
 		if _, after := measureMemory(func() {}); after > before+16<<20 {
-			t.Errorf("%s: the stacks grew from %d to %d bytes", name, before, after)
+			t.Errorf("%s: the stacks grew from %d to %d bytes, want at most 16 MiB of growth", name, before, after)
 		}
 	}
 	// Send the same messages as JSON, and in an unsupported protocol.
@@ -166,11 +166,11 @@ func TestMeasuredFrames(t *testing.T) {
 	} {
 		heap, _ := measureMemory(func() {
 			if code, r := node.httpPost("Txn", body); code != 400 || !strings.Contains(r["message"].(string), "which is the limit") {
-				t.Errorf("%s as JSON: %d %v", name, code, r)
+				t.Errorf("%s as JSON: got %d %v, want 400 with a message that names the limit", name, code, r)
 			}
 		})
 		if heap > 64<<20 {
-			t.Errorf("%s as JSON took %d bytes", name, heap)
+			t.Errorf("%s as JSON: the request allocated %d bytes, want at most 64 MiB", name, heap)
 		}
 	}
 	resp, err := node.httpClient.Post("http://"+memNodeAddress+"/conch.v1.Conch/Txn", "application/protobuf", strings.NewReader("\x22\x00"))
@@ -179,13 +179,14 @@ func TestMeasuredFrames(t *testing.T) {
 	}
 	_ = resp.Body.Close()
 	if resp.StatusCode != 400 {
-		t.Errorf("protobuf over HTTP: %s", resp.Status)
+		t.Errorf("a protobuf body over HTTP got %s, want status 400", resp.Status)
 	}
 	good.mustPut("k", "v")
 }
 
-// TestWeight checks that the estimated size of a request is not much lower than the memory that the request really uses.
-func TestWeight(t *testing.T) {
+// TestRequestSizeEstimateMatchesMemoryUse checks that the estimated size of a request is not much lower than the memory that the
+// request really uses.
+func TestRequestSizeEstimateMatchesMemoryUse(t *testing.T) {
 	acquire := &api.AcquireRequest{Session: 1, Sequence: 1}
 	for range 64 {
 		acquire.Items = append(acquire.Items, &api.ClaimItem{Name: "n"})
@@ -209,14 +210,15 @@ func TestWeight(t *testing.T) {
 			}
 		})
 		if reckoned := len(b) + k.Weight(op); int(heap)/times > 2*reckoned || reckoned > 64<<10+4*int(heap)/times {
-			t.Errorf("%T is reckoned with %d bytes and takes %d", op, reckoned, int(heap)/times)
+			t.Errorf("%T is estimated at %d bytes and uses %d, want an estimate between half the use and 4 times the use plus 64 KiB",
+				op, reckoned, int(heap)/times)
 		}
 	}
 }
 
-// TestIntake checks that the memory for partially received messages is limited. The connection that has been stalled
-// longest is closed first, and connections that use little memory are not affected.
-func TestIntake(t *testing.T) {
+// TestMemoryForPartialMessagesIsLimited checks that the memory for partially received messages is limited. The connection that
+// has been stalled longest is closed first, and connections that use little memory are not affected.
+func TestMemoryForPartialMessagesIsLimited(t *testing.T) {
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.maxInboundBytes, cfg.inboundGracePeriod = 8<<20, time.Nanosecond })
 	port := c.nodes[0].listener
 	good := connectClient(t, c.addressOf(0))
@@ -244,19 +246,19 @@ func TestIntake(t *testing.T) {
 			t.Fatal(err)
 		}
 		if used := port.Stats().Unfinished; used > 8<<20 {
-			t.Fatalf("%d bytes are kept, and 8 MiB allowed", used)
+			t.Fatalf("partial messages use %d bytes, want at most 8 MiB", used)
 		}
 	}
-	eventually(t, "six to be closed", func() bool { return port.Stats().CrowdedOut >= 6 })
+	eventually(t, "six stalled connections to be closed", func() bool { return port.Stats().CrowdedOut >= 6 })
 	_ = conns[0].SetReadDeadline(time.Now().Add(waitTimeout))
 	if _, err := conns[0].Read(make([]byte, 1)); err == nil || errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("the first connection: %v", err)
+		t.Errorf("reading from the longest stalled connection got the error %v, want the server to close it", err)
 	}
 	good.mustPut("k", "v")
 	// Closed connections no longer count against the limit.
 	for _, raw := range conns {
 		_ = raw.Close()
 	}
-	eventually(t, "room", func() bool { return port.Stats().Unfinished == 0 })
+	eventually(t, "the memory of partial messages to be freed", func() bool { return port.Stats().Unfinished == 0 })
 	good.mustPut("large", strings.Repeat("v", 1<<20))
 }

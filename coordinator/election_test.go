@@ -82,14 +82,14 @@ func infoOf(t *testing.T, kv *api.KeyValue) *api.ElectionInfo {
 	t.Helper()
 	info := &api.ElectionInfo{}
 	if err := info.UnmarshalVT(kv.GetValue()); err != nil {
-		t.Fatalf("the value of %q: %v", kv.GetKey(), err)
+		t.Fatalf("decoding the value of %q as an election failed: %v", kv.GetKey(), err)
 	}
 	return info
 }
 
-// TestElectionRefusals checks that invalid election requests get a definite rejection that names the cause, and have no
+// TestInvalidElectionRequestsHaveNoEffect checks that invalid election requests get a definite rejection that names the cause, and have no
 // effect. The feature level is pinned, because the error messages differ between levels.
-func TestElectionRefusals(t *testing.T) {
+func TestInvalidElectionRequestsHaveNoEffect(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
 	a := node.connectClient()
 	leader, waiter, other := a.openSession(time.Minute), a.openSession(time.Minute), a.openSession(time.Minute)
@@ -128,32 +128,34 @@ func TestElectionRefusals(t *testing.T) {
 			Op: &api.Request_Campaign{Campaign: campaignRequest(999, 1, "e", "")},
 		}, api.Code_SESSION_NOT_FOUND, "session 999"},
 	} {
-		e := a.callAndWait(x.req).GetError()
-		if e.GetCode() != x.code || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
-			t.Errorf("%d. %s: %v, want %v with %q", i, x.name, e, x.code, x.want)
-		}
+		checkRejection(t, fmt.Sprintf("%d. %s", i, x.name), a.callAndWait(x.req).GetError(), x.code, x.want)
 	}
 	// A sequence number belongs either to a lock request or to a candidacy.
 	e := a.callAcquire(acquireRequest(leader, 1, "x")).GetError()
 	if e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "candidacy") {
-		t.Errorf("a lock with the sequence of a candidacy: %v", e)
+		t.Errorf("an acquire with the sequence of a candidacy got %v, want INVALID_ARGUMENT that mentions the candidacy", e)
 	}
 	after := a.electionInfo("e")
-	if before.GetRevision() != after.GetRevision() || !bytes.Equal(after.GetLeader().GetValue(), []byte("v")) ||
-		after.GetCandidateCount() != 1 {
-		t.Errorf("after all the refusals: %v", after)
+	if before.GetRevision() != after.GetRevision() {
+		t.Errorf("the rejected requests changed the election's revision from %d to %d", before.GetRevision(), after.GetRevision())
+	}
+	if value := after.GetLeader().GetValue(); !bytes.Equal(value, []byte("v")) {
+		t.Errorf("after the rejected requests, the leader's value is %q, want v", value)
+	}
+	if n := after.GetCandidateCount(); n != 1 {
+		t.Errorf("after the rejected requests, the election has %d candidates, want 1", n)
 	}
 	// A candidate whose session has ended is no longer a candidate.
 	a.mustCall(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: waiter}}})
 	if e := a.callAndWait(transferTo(leader, 7, "e", token, waiter)).GetError(); e.GetCode() != api.Code_NOT_FOUND || !e.GetDefinite() {
-		t.Errorf("transfer to a dead candidate: %v", e)
+		t.Errorf("a transfer to a candidate whose session has ended got %v, want a definite NOT_FOUND", e)
 	}
 	if info := a.electionInfo("e"); info.GetLeader().GetSession() != leader {
-		t.Errorf("after a transfer to a dead candidate: %v", info)
+		t.Errorf("after the rejected transfer, the election is %v, want session %d to lead", info, leader)
 	}
 }
 
-func TestElectionBounds(t *testing.T) {
+func TestElectionRequestValidation(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	s := a.openSession(time.Minute)
@@ -202,7 +204,7 @@ func TestElectionBounds(t *testing.T) {
 		{"half a sequence", proclaimRequest(s, 0, "e", 1, ""), "the sequence is missing: sequences of a session count from 1"},
 		{"the other half", resignRequest(0, 1, "e", 1), "the session is missing: 0 is no session"},
 		{"control character", resignRequest(s, 1, "a\nb", 1), "control character U+000A"},
-		{"no heir", transferTo(s, 1, "e", 1, 0), "the candidate is missing: 0 is no session"},
+		{"no successor", transferTo(s, 1, "e", 1, 0), "the candidate is missing: 0 is no session"},
 		{"long reason", &api.Request{
 			Op: &api.Request_Resign{Resign: &api.ResignRequest{Name: "e", Token: 1, Reason: strings.Repeat("r", 257)}},
 		}, "the reason has 257 bytes: at most 256 bytes of UTF-8 are allowed"},
@@ -212,16 +214,13 @@ func TestElectionBounds(t *testing.T) {
 			Op: &api.Request_ListElections{ListElections: &api.ListElectionsRequest{Limit: 10_001}},
 		}, "limit: got 10001: must be at most 10000"},
 	} {
-		e := a.callAndWait(x.req).GetError()
-		if e.GetCode() != api.Code_INVALID_ARGUMENT || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
-			t.Errorf("%s: %v, want INVALID_ARGUMENT with %q", x.name, e, x.want)
-		}
+		checkRejection(t, x.name, a.callAndWait(x.req).GetError(), api.Code_INVALID_ARGUMENT, x.want)
 	}
 	// A request that is just within the limits is accepted.
 	q := campaignRequest(s, 1, "e", large[1:])
 	q.Priority, q.TenureMs, q.AgingMs = -1000, 2_592_000_000, 31_536_000_000
 	if r := a.callCampaign(q); r.GetCampaign().GetState() != api.ClaimState_CLAIM_GRANTED {
-		t.Errorf("at the bounds: %v", r.GetError())
+		t.Errorf("a campaign exactly at the limits got %v, want CLAIM_GRANTED", r)
 	}
 }
 
@@ -231,9 +230,9 @@ func campaignWithDelay(session, sequence uint64, name string, delay time.Duratio
 	return q
 }
 
-// TestElectionDelayBelowItsLevel checks that a cell whose feature level has no lock delays for elections rejects a
+// TestElectionDelayRequiresFeatureLevel checks that a cell whose feature level has no lock delays for elections rejects a
 // campaign with a delay, and that the client then campaigns without the delay.
-func TestElectionDelayBelowItsLevel(t *testing.T) {
+func TestElectionDelayRequiresFeatureLevel(t *testing.T) {
 	for _, x := range []struct {
 		level machine.Level
 		want  time.Duration
@@ -243,7 +242,7 @@ func TestElectionDelayBelowItsLevel(t *testing.T) {
 		if x.level != machine.Newest {
 			e := a.callCampaign(campaignWithDelay(a.openSession(time.Minute), 1, "e", time.Second)).GetError()
 			if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() {
-				t.Errorf("level %d: a campaign with a delay: %v", x.level, e)
+				t.Errorf("level %d: a campaign with a delay got %v, want a definite NOT_ENABLED", x.level, e)
 			}
 		}
 		s, err := node.dialSDK().NewSession(t.Context())
@@ -260,8 +259,8 @@ func TestElectionDelayBelowItsLevel(t *testing.T) {
 	}
 }
 
-// TestElectionPages checks that large values do not make a response exceed its size limit.
-func TestElectionPages(t *testing.T) {
+// TestElectionResponsesStayWithinSizeLimit checks that large values do not make a response exceed its size limit.
+func TestElectionResponsesStayWithinSizeLimit(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	const n = 60 // 60 values of 64 KiB exceed the maximum response size
@@ -280,7 +279,8 @@ func TestElectionPages(t *testing.T) {
 			GetListElections()
 		for _, x := range r.GetElections() {
 			if x.GetName() <= after || len(x.GetLeader().GetValue()) != len(large) {
-				t.Fatalf("election %q after %q", x.GetName(), after)
+				t.Fatalf("election %q is listed after %q with a value of %d bytes, want ascending names and %d bytes",
+					x.GetName(), after, len(x.GetLeader().GetValue()), len(large))
 			}
 			after = x.GetName()
 			seen++
@@ -290,7 +290,7 @@ func TestElectionPages(t *testing.T) {
 		}
 	}
 	if seen != n || pages < 2 {
-		t.Errorf("%d elections on %d pages, want %d on some", seen, pages, n)
+		t.Errorf("%d elections are listed on %d pages, want %d on at least 2", seen, pages, n)
 	}
 	// The response lists the first candidates, as many as fit.
 	leads := a.mustLead(s[0], 2, "x", large)
@@ -298,8 +298,13 @@ func TestElectionPages(t *testing.T) {
 		a.mustQueue(s[i], 2, "x", large)
 	}
 	info := a.electionInfo("x")
-	if l := info.GetCandidates(); info.GetCandidateCount() != n-1 || len(l) == 0 || len(l) >= n-1 || l[0].GetSession() != s[1] {
-		t.Errorf("%d candidates shown of %d counted", len(l), info.GetCandidateCount())
+	if info.GetCandidateCount() != n-1 {
+		t.Errorf("the election counts %d candidates, want %d", info.GetCandidateCount(), n-1)
+	}
+	if l := info.GetCandidates(); len(l) == 0 || len(l) >= n-1 {
+		t.Errorf("the response lists %d candidates, want between 1 and %d", len(l), n-2)
+	} else if l[0].GetSession() != s[1] {
+		t.Errorf("the first listed candidate is session %d, want %d", l[0].GetSession(), s[1])
 	}
 	// The history lists the newest tenures, as many as fit.
 	token := leads.GetToken()
@@ -308,7 +313,10 @@ func TestElectionPages(t *testing.T) {
 		token = a.claimEvent(s[i+1], 2).GetLeads().GetToken()
 	}
 	l := a.mustCall(electionHistory("x")).GetElectionHistory().GetTenures()
-	if len(l) == 0 || len(l) >= n || l[len(l)-1].GetTerm() != n || l[0].GetTerm() != uint64(n-len(l)+1) {
-		t.Errorf("%d tenures of %d, from term %d to %d", len(l), n, l[0].GetTerm(), l[len(l)-1].GetTerm())
+	if len(l) == 0 || len(l) >= n {
+		t.Fatalf("the history lists %d tenures, want between 1 and %d", len(l), n-1)
+	}
+	if first, last := l[0].GetTerm(), l[len(l)-1].GetTerm(); last != n || first != uint64(n-len(l)+1) {
+		t.Errorf("the history lists the terms %d to %d, want %d to %d", first, last, n-len(l)+1, n)
 	}
 }

@@ -10,10 +10,10 @@ import (
 	"github.com/conch-lock/conch/sdk/fence"
 )
 
-// TestLeadOverLeaderKill starts three workers, one of which is elected and runs. That worker keeps running while the Raft
+// TestLeadershipSurvivesRaftLeaderKill starts three workers, one of which is elected and runs. That worker keeps running while the Raft
 // leader is killed. When the worker's own process exits, another worker takes over and is told what its predecessor did
 // last.
-func TestLeadOverLeaderKill(t *testing.T) {
+func TestLeadershipSurvivesRaftLeaderKill(t *testing.T) {
 	endpoints, change := fixedPorts(t, "n1", "n2", "n3")
 	c := newTestCluster(t, 3, change)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -35,10 +35,10 @@ func TestLeadOverLeaderKill(t *testing.T) {
 			over[i] <- clients[i].Lead(ctx, "worker", func(ctx context.Context, token sdk.Token) error {
 				l, _ := sdk.LeadershipOf(ctx)
 				if err := guard.Check("the resource", token); err != nil {
-					t.Errorf("worker %d: %v", i, err)
+					t.Errorf("the fencing guard rejected the token of worker %d: %v", i, err)
 				}
 				if err := l.Proclaim(ctx, []byte{byte('a' + i)}); err != nil {
-					t.Errorf("worker %d: %v", i, err)
+					t.Errorf("Proclaim of worker %d failed: %v", i, err)
 				}
 				begun <- reign{i, l}
 				<-ctx.Done()
@@ -56,7 +56,7 @@ func TestLeadOverLeaderKill(t *testing.T) {
 	waitReady(t, c.startNode(killed, nil))
 	c.waitForLeader()
 	if err := first.l.Err(); err != nil {
-		t.Fatalf("the leader was lost with the cell's: %v", err)
+		t.Fatalf("the leadership ended with %v after the Raft leader was killed, want it to continue", err)
 	}
 	if err := first.l.Proclaim(ctx, []byte("half done")); err != nil {
 		t.Fatal(err)
@@ -66,12 +66,24 @@ func TestLeadOverLeaderKill(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := <-begun
-	if p := second.l.Predecessor(); second.worker == first.worker || second.l.Term() != first.l.Term()+1 ||
-		p.Ended != sdk.ReasonReleased || p.Value.String() != "half done" || p.Token != first.l.Token() {
-		t.Errorf("worker %d leads term %d after %+v", second.worker, second.l.Term(), p)
+	if second.worker == first.worker {
+		t.Errorf("worker %d leads again after its client was closed, want another worker", second.worker)
+	}
+	if got, want := second.l.Term(), first.l.Term()+1; got != want {
+		t.Errorf("the next leader has term %d, want %d", got, want)
+	}
+	p := second.l.Predecessor()
+	if p.Ended != sdk.ReasonReleased {
+		t.Errorf("the predecessor ended as %v, want %v", p.Ended, sdk.ReasonReleased)
+	}
+	if p.Value.String() != "half done" {
+		t.Errorf("the predecessor's value is %q, want \"half done\"", p.Value.String())
+	}
+	if p.Token != first.l.Token() {
+		t.Errorf("the predecessor's token is %v, want %v", p.Token, first.l.Token())
 	}
 	if err := <-over[first.worker]; !errors.Is(err, sdk.ErrClosed) {
-		t.Errorf("the worker whose client was closed ended with %v", err)
+		t.Errorf("Lead of the worker whose client was closed = %v, want ErrClosed", err)
 	}
 	cancel()
 	for i := range over {
@@ -79,7 +91,7 @@ func TestLeadOverLeaderKill(t *testing.T) {
 			continue
 		}
 		if err := <-over[i]; !errors.Is(err, context.Canceled) {
-			t.Errorf("worker %d ended with %v", i, err)
+			t.Errorf("Lead of worker %d = %v, want context.Canceled", i, err)
 		}
 	}
 }

@@ -66,9 +66,9 @@ func (f failingFile) WriteAt(p []byte, off int64) (int, error) {
 	return f.File.WriteAt(p, off)
 }
 
-// TestFailStop checks that a node whose log cannot be written or fsynced acknowledges nothing that depends on the failed
+// TestNodeStopsAfterLogWriteFails checks that a node whose log cannot be written or fsynced acknowledges nothing that depends on the failed
 // write, stops with the reason, and does not touch the log again. Writes that were acknowledged earlier survive a restart.
-func TestFailStop(t *testing.T) {
+func TestNodeStopsAfterLogWriteFails(t *testing.T) {
 	for kind, what := range map[int32]string{1: "fsync", 2: "write"} {
 		t.Run(what, func(t *testing.T) {
 			fs := &failingFS{FS: disk.OS{}}
@@ -94,7 +94,7 @@ func TestFailStop(t *testing.T) {
 			}
 			<-c.nodes[0].Done()
 			if err := c.nodes[0].Err(); !errors.Is(err, syscall.EIO) {
-				t.Errorf("it ended with %v", err)
+				t.Errorf("the node stopped with %v, want EIO", err)
 			}
 			a.awaitStreamEnd()
 			// No entry was applied after the failed entry, and there is only one voter. The acknowledged writes must
@@ -110,10 +110,10 @@ func TestFailStop(t *testing.T) {
 			}
 			a.mu.Unlock()
 			if len(acked) == len(ids) {
-				t.Error("everything was acknowledged: nothing failed")
+				t.Error("all writes were acknowledged, although the log has failed")
 			}
 			if n := fs.after.Load(); n > 0 {
-				t.Errorf("%d writes and fsyncs of the log after the failure", n)
+				t.Errorf("the node made %d writes and fsyncs of the log after the failure, want 0", n)
 			}
 			_ = c.nodes[0].Close()
 			fs.failed.Store(false)
@@ -128,11 +128,11 @@ func TestFailStop(t *testing.T) {
 			}
 			for key, revision := range acked {
 				if found[key] != revision {
-					t.Errorf("%s was acknowledged at revision %d, and is there at %d", key, revision, found[key])
+					t.Errorf("%s was acknowledged at revision %d, but has revision %d after the restart", key, revision, found[key])
 				}
 			}
 			if found["k19"] != last {
-				t.Errorf("k19 is there at %d, acknowledged was %d", found["k19"], last)
+				t.Errorf("k19 has revision %d after the restart, want the acknowledged revision %d", found["k19"], last)
 			}
 		})
 	}

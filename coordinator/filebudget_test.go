@@ -43,8 +43,11 @@ func TestNewCellNeedsFiles(t *testing.T) {
 	inUse = 78
 	for cells, reason := range map[int]string{11: "used up by client connections", 20: "too low for another cell"} {
 		err := b.resize(cells)
-		if !errors.Is(err, syscall.EMFILE) || !strings.Contains(err.Error(), reason) || limit != 78 {
-			t.Errorf("%d cells: %v, with %d connections; want %q and 78", cells, err, limit, reason)
+		if !errors.Is(err, syscall.EMFILE) || !strings.Contains(err.Error(), reason) {
+			t.Errorf("resize(%d) = %v, want EMFILE with %q", cells, err, reason)
+		}
+		if limit != 78 {
+			t.Errorf("after resize(%d), the limit is %d connections, want the unchanged 78", cells, limit)
 		}
 	}
 	if err := b.resize(0); err != nil || limit != 128 {

@@ -28,10 +28,21 @@ func (b *cellHarness) sendWithHello(st *stream, q *api.Request) *api.Response {
 		b.tb.Fatal(err)
 	}
 	if err := st.readLoop(context.Background(), &frameList{frame}); err != io.EOF {
-		b.tb.Fatal(err)
+		b.tb.Fatalf("the stream's read loop returned %v, want io.EOF", err)
 	}
 	responses := responsesOf(st)
 	return responses[len(responses)-1]
+}
+
+// checkOpenedWithoutClaim checks that a session was opened, and that its first claim was neither made nor rejected.
+func checkOpenedWithoutClaim(t *testing.T, r *api.OpenSessionResponse) {
+	t.Helper()
+	if r.GetSession() == 0 {
+		t.Errorf("OpenSession got {%v}, want a session", r)
+	}
+	if r.GetAcquire() != nil || r.GetClaimError() != nil {
+		t.Errorf("OpenSession got {%v}, want neither a claim nor a claim error", r)
+	}
 }
 
 func TestFirstClaimNeedsItsPermission(t *testing.T) {
@@ -39,7 +50,7 @@ func TestFirstClaimNeedsItsPermission(t *testing.T) {
 	m := b.server.cell.Machine()
 	r := b.sendRequest(b.loginAs("me"), openWithLock()).GetOpenSession()
 	if r.GetAcquire().GetToken() == 0 || m.Sessions().Get(1).Owner() != "me" {
-		t.Fatalf("with the permission: got %v", r)
+		t.Fatalf("OpenSession with the permission to lock got %v, want a grant and a session that belongs to \"me\"", r)
 	}
 
 	keys := &rights.Role{Name: "keys", Rules: []rights.Rule{{Kind: rights.Keys, Verbs: rights.Write, Names: rights.Everything}}}
@@ -47,15 +58,16 @@ func TestFirstClaimNeedsItsPermission(t *testing.T) {
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: changes})
 	st := b.loginAs("writer")
 	r = b.sendRequest(st, openWithLock()).GetOpenSession()
-	if r.GetSession() == 0 || r.GetAcquire() != nil || r.GetClaimError() != nil || m.Locks().Waiting() != 0 {
-		t.Errorf("without the permission: got %v, want a session without the claim", r)
+	checkOpenedWithoutClaim(t, r)
+	if n := m.Locks().Waiting(); n != 0 {
+		t.Errorf("%d claims wait after OpenSession without the permission to lock, want 0", n)
 	}
 	if e := b.sendRequest(st, acquireOf(r.GetSession(), 1, "x")).GetError(); e.GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("the claim by itself: got %v", e)
+		t.Errorf("a separate acquire without the permission got %v, want PERMISSION_DENIED", e)
 	}
 }
 
-func TestFirstClaimIsSkipped(t *testing.T) {
+func TestUnsupportedOrInvalidFirstClaimIsSkipped(t *testing.T) {
 	for name, c := range map[string]struct {
 		level  machine.Level
 		change func(*api.AcquireRequest)
@@ -69,9 +81,12 @@ func TestFirstClaimIsSkipped(t *testing.T) {
 			b.applyEntry((&machine.Header{Level: c.level}).Append(nil))
 			c.change(q.GetOpenSession().Acquire)
 			r := b.sendRequest(b.loginAs(""), q)
-			o := r.GetOpenSession()
-			if o.GetSession() == 0 || o.GetAcquire() != nil || o.GetClaimError() != nil || b.server.cell.Machine().Locks().Locked() != 0 {
-				t.Errorf("got %v, want a session without the claim", r)
+			if r.GetOpenSession() == nil {
+				t.Fatalf("OpenSession got %v, want a session", r)
+			}
+			checkOpenedWithoutClaim(t, r.GetOpenSession())
+			if n := b.server.cell.Machine().Locks().Locked(); n != 0 {
+				t.Errorf("%d locks are held, want 0", n)
 			}
 		})
 	}
@@ -91,7 +106,7 @@ func TestLosingConnectionGetsNoEvents(t *testing.T) {
 		}
 		queued := b.sendRequest(winner, q).GetOpenSession()
 		if !loserFirst && b.sendWithHello(loser, q).GetOpenSession().GetSession() != queued.GetSession() {
-			t.Error("the copy has opened another session")
+			t.Error("the duplicate request on the losing connection did not get the session of the original")
 		}
 		b.sendRequest(holder, &api.Request{
 			Id: 3,
@@ -106,7 +121,7 @@ func TestLosingConnectionGetsNoEvents(t *testing.T) {
 func TestFirstClaimOverHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	stream := node.connectClient()
-	eventually(t, "the newest level", func() bool {
+	eventually(t, "the newest feature level", func() bool {
 		return stream.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).
 			GetStatus().GetLevel() == uint32(machine.Newest)
 	})
@@ -129,15 +144,15 @@ func TestFirstClaimOverHTTP(t *testing.T) {
 	}
 	_, queued := node.httpPost("OpenSession", request(""))
 	if field(queued, "acquire", "state") != "CLAIM_QUEUED" {
-		t.Fatalf("a held lock: got %v", queued)
+		t.Fatalf("OpenSession with a claim for a held lock got %v, want CLAIM_QUEUED", queued)
 	}
 	node.httpPost("CloseSession", fmt.Sprintf(`{"session":%q}`, held["session"]))
 	if _, r := node.httpPost(
 		"Acquire", fmt.Sprintf(`{"session":%q,"sequence":1,"items":[{"name":"x"}]}`, queued["session"]),
 	); r["state"] != "CLAIM_GRANTED" {
-		t.Errorf("the queued claim: got %v", r)
+		t.Errorf("after the holder's session was closed, the queued claim got %v, want CLAIM_GRANTED", r)
 	}
 	if _, r := node.httpPost("OpenSession", first); r["code"] != "SESSION_NOT_FOUND" {
-		t.Errorf("a copy after the session's end: got %v", r)
+		t.Errorf("a duplicate OpenSession after the session's end got %v, want SESSION_NOT_FOUND", r)
 	}
 }

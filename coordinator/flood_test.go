@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/watch"
 )
 
-// TestFloods checks that a client that opens sessions, queues claims and starts watches until it is rejected gets no more
-// than the limits allow, and that another client is served throughout.
-func TestFloods(t *testing.T) {
+// TestFloodingClientIsLimitedWhileOthersAreServed checks that a client that opens sessions, queues claims and starts watches
+// until it is rejected gets no more than the limits allow, and that another client is served throughout.
+func TestFloodingClientIsLimitedWhileOthersAreServed(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.Limits.Sessions, cfg.Limits.Waiters, cfg.Limits.ClaimsOfSession = 500, 300, 1000
 	})
@@ -30,7 +30,7 @@ func TestFloods(t *testing.T) {
 		sequence += 2
 		grant := good.mustAcquire(session, sequence-1, "own")
 		if r := good.callRelease(session, sequence, "own", grant.GetToken()); r.GetError() != nil {
-			t.Fatalf("release: %v", r)
+			t.Fatalf("the well-behaved client's release got %v, want no error", r)
 		}
 	}
 	bad := node.connectClient()
@@ -49,14 +49,14 @@ func TestFloods(t *testing.T) {
 			if e := bad.awaitResponse(id).GetError(); e.GetCode() == want {
 				refused++
 				if !e.GetDefinite() || e.GetMessage() == "" {
-					t.Errorf("%s: %v", what, e)
+					t.Errorf("flood of %s: the rejection is {%v}, want it to be definite and to have a message", what, e)
 				}
 			} else if e != nil {
-				t.Fatalf("%s: %v", what, e)
+				t.Fatalf("flood of %s: got the error %v, want none or %v", what, e, want)
 			}
 		}
 		if refused == 0 || refused == most {
-			t.Errorf("%s: %d of %d were refused", what, refused, most)
+			t.Errorf("flood of %s: %d of %d requests were rejected, want some but not all", what, refused, most)
 		}
 		served()
 	}
@@ -75,30 +75,30 @@ func TestFloods(t *testing.T) {
 	})
 	// Rejections at a limit do not delay requests that reduce the load.
 	bad.sendKeepAlive(own, 1)
-	bad.awaitEvent("that the session is alive", func(r *api.Response) bool { return r.GetAlive() != nil })
+	bad.awaitEvent("the keep-alive acknowledgement", func(r *api.Response) bool { return r.GetAlive() != nil })
 	r := bad.callAndWait(&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: own}}})
 	if r.GetError() != nil {
-		t.Errorf("close: %v", r)
+		t.Errorf("closing the flooding client's session got %v, want no error", r)
 	}
 	served()
 }
 
-// TestReliefIsNeverRefused checks that keep-alives, releases, cancellations, resignations and session closes are executed
+// TestReleasesAreNeverRejectedForLoad checks that keep-alives, releases, cancellations, resignations and session closes are executed
 // even when the quota is exhausted and the limit of in-flight requests is reached.
-func TestReliefIsNeverRefused(t *testing.T) {
+func TestReleasesAreNeverRejectedForLoad(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Limits.Store.QuotaBytes, cfg.MaxInFlight = 4<<20, 4 })
 	a, b := node.connectClient(), node.connectClient()
 	session, other := a.openSession(time.Minute), b.openSession(time.Minute)
 	held := a.mustAcquire(session, 1, "held")
 	r := a.callAndWait(&api.Request{Op: &api.Request_Campaign{Campaign: &api.CampaignRequest{Session: session, Sequence: 2, Name: "e"}}})
 	if r.GetError() != nil {
-		t.Fatal(r)
+		t.Fatalf("the campaign got %v, want no error", r)
 	}
 	term := a.mustCall(&api.Request{Op: &api.Request_ShowElection{ShowElection: &api.ShowElectionRequest{Name: "e"}}}).
 		GetShowElection().GetElection().GetToken()
 	waits := b.callAndWait(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(other, 1, "held")}})
 	if waits.GetAcquire().GetState() != api.ClaimState_CLAIM_QUEUED {
-		t.Fatal(waits)
+		t.Fatalf("the acquire of a held lock got %v, want CLAIM_QUEUED", waits)
 	}
 	// 1. Exhaust the quota.
 	full := false
@@ -106,11 +106,11 @@ func TestReliefIsNeverRefused(t *testing.T) {
 		e := a.callAndWait(putRequest(fmt.Sprint("fill", i), strings.Repeat("v", 200<<10))).GetError()
 		full = e.GetCode() == api.Code_NO_SPACE
 		if e != nil && !full {
-			t.Fatal(e)
+			t.Fatalf("put %d got %v, want no error or NO_SPACE", i, e)
 		}
 	}
 	if !full {
-		t.Fatal("the quota was not reached")
+		t.Fatal("100 puts of 200 KiB did not exhaust the quota of 4 MiB")
 	}
 	// 2. Reach the limit of in-flight requests with reads, which get no response while the event loop is blocked.
 	gate := make(chan struct{})
@@ -139,26 +139,24 @@ func TestReliefIsNeverRefused(t *testing.T) {
 	// The goroutine that reads the stream immediately rejects requests beyond the limit, while the event loop is still
 	// blocked.
 	refused = a.awaitResponse(reads[7]).GetError()
-	if refused.GetCode() != api.Code_OVERLOADED || refused.GetRetryAfterMs() == 0 || !refused.GetDefinite() {
-		t.Errorf("the eighth of four: %v", refused)
-	}
+	checkRetryableRejection(t, "the eighth request with an in-flight limit of 4", refused, api.Code_OVERLOADED)
 	close(gate)
 	for i, id := range relief {
 		if e := a.awaitResponse(id).GetError(); e != nil {
-			t.Errorf("relief %d: %v", i, e)
+			t.Errorf("releasing request %d got %v under overload, want no error", i, e)
 		}
 	}
-	a.awaitEvent("that the session is alive", func(r *api.Response) bool {
+	a.awaitEvent("the keep-alive acknowledgement", func(r *api.Response) bool {
 		return len(r.GetAlive().GetSessions()) > 0 && r.GetAlive().GetSessions()[0].GetNumber() == 7
 	})
 	if r := a.callAndWait(
 		&api.Request{Op: &api.Request_CloseSession{CloseSession: &api.CloseSessionRequest{Session: session}}},
 	); r.GetError() != nil {
-		t.Errorf("close: %v", r)
+		t.Errorf("closing the session with an exhausted quota got %v, want no error", r)
 	}
 }
 
-func TestOverload(t *testing.T) {
+func TestRequestsAboveInFlightLimitAreRejected(t *testing.T) {
 	// Requests time out before the node is stale.
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.MaxInFlight, cfg.Patience = 4, time.Second })
 	follower := c.anyFollower()
@@ -177,13 +175,11 @@ func TestOverload(t *testing.T) {
 		ids = append(ids, a.sendRequest(&api.Request{Op: &api.Request_Acquire{Acquire: acquireRequest(session, uint64(2+i), "x")}}))
 	}
 	e := a.awaitResponse(ids[4]).GetError()
-	if e.GetCode() != api.Code_OVERLOADED || e.GetRetryAfterMs() == 0 || !e.GetDefinite() {
-		t.Errorf("the fifth of four: %v", e)
-	}
+	checkRetryableRejection(t, "the fifth request with an in-flight limit of 4", e, api.Code_OVERLOADED)
 	// A release is not rejected because of the overload.
 	r := a.callRelease(session, 20, "held", grant.GetToken())
 	if r.GetError().GetCode() != api.Code_NO_LEADER && r.GetError().GetCode() != api.Code_UNKNOWN_OUTCOME {
-		t.Errorf("release: %v", r)
+		t.Errorf("a release on an overloaded node without a leader got %v, want NO_LEADER or UNKNOWN_OUTCOME", r)
 	}
 }
 
@@ -204,9 +200,9 @@ func randomJunk(rng *rand.Rand) []byte {
 	return b
 }
 
-// TestRandomBytesWithTLS sends random bytes to both ports of a TLS cluster, inside and outside a TLS connection. Clients
+// TestTLSPortsSurviveRandomBytes sends random bytes to both ports of a TLS cluster, inside and outside a TLS connection. Clients
 // and nodes must not be affected.
-func TestRandomBytesWithTLS(t *testing.T) {
+func TestTLSPortsSurviveRandomBytes(t *testing.T) {
 	cert, _ := newTestCertificate(t)
 	insecure := &tls.Config{InsecureSkipVerify: true}
 	c := newTestCluster(t, 3, func(cfg *Config) {
@@ -251,7 +247,7 @@ func TestRandomBytesWithTLS(t *testing.T) {
 	}
 	for _, s := range c.nodes {
 		if p := s.transport.Stats().Panics; p > 0 {
-			t.Errorf("%s: %d panics", s.Name(), p)
+			t.Errorf("the peer transport of %s counts %d panics, want 0", s.Name(), p)
 		}
 	}
 }

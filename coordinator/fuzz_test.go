@@ -49,7 +49,7 @@ type defectLog struct{ tb testing.TB }
 
 func (c defectLog) Write(p []byte) (int, error) {
 	if bytes.Contains(p, []byte(`"panic"`)) {
-		c.tb.Errorf("%s", p)
+		c.tb.Errorf("the server logged a panic: %s", p)
 	}
 	return len(p), nil
 }
@@ -236,7 +236,7 @@ func (b *cellHarness) stopAndCheck(streams ...*stream) {
 	for _, st := range streams {
 		for _, r := range responsesOf(st) {
 			if r.GetError().GetCode() == api.Code_INTERNAL {
-				b.tb.Errorf("an answer: %v", r)
+				b.tb.Errorf("a stream got the internal error %v", r)
 			}
 		}
 		st.out.Close()
@@ -245,8 +245,12 @@ func (b *cellHarness) stopAndCheck(streams ...*stream) {
 		b.tb.Error(err)
 	}
 	load := b.server.cfg.load
-	if requests, size := load.InFlight(); requests != 0 || size != 0 || load.Responses.Used() != 0 {
-		b.tb.Errorf("still counted: %d requests, %d bytes, %d bytes of responses", requests, size, load.Responses.Used())
+	requests, size := load.InFlight()
+	if requests != 0 || size != 0 {
+		b.tb.Errorf("%d requests of %d bytes count as in flight after the stop, want 0", requests, size)
+	}
+	if used := load.Responses.Used(); used != 0 {
+		b.tb.Errorf("%d bytes of responses count as queued after the stop, want 0", used)
 	}
 }
 
@@ -386,7 +390,7 @@ func FuzzStream(f *testing.F) {
 				}
 			})
 			if heap > uint64(200*len(b)+256<<10) {
-				t.Fatalf("a frame of %d bytes took %d to decode", len(b), heap)
+				t.Fatalf("decoding a frame of %d bytes allocated %d bytes, want at most 200 times its size plus 256 KiB", len(b), heap)
 			}
 		}
 		_ = st.readLoop(context.Background(), &in)
@@ -394,9 +398,9 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// TestSeedRequests checks that the seed requests of the fuzz targets are valid, so that fuzzing gets past input
+// TestFuzzSeedRequestsAreValid checks that the seed requests of the fuzz targets are valid, so that fuzzing gets past input
 // validation.
-func TestSeedRequests(t *testing.T) {
+func TestFuzzSeedRequestsAreValid(t *testing.T) {
 	s := newCellHarness(t)
 	s.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	st := s.newStream()
@@ -408,7 +412,7 @@ func TestSeedRequests(t *testing.T) {
 	first, _ := (&api.ClientFrames{Requests: list[:len(list)-2]}).MarshalVT()
 	last, _ := (&api.ClientFrames{Requests: list[len(list)-2:]}).MarshalVT() // the requests that end the session
 	if err := st.readLoop(context.Background(), &frameList{first, last}); err != io.EOF {
-		t.Fatal(err)
+		t.Fatalf("the stream's read loop returned %v, want io.EOF", err)
 	}
 	fine := 0
 	for _, r := range responsesOf(st) {
@@ -419,7 +423,7 @@ func TestSeedRequests(t *testing.T) {
 		}
 	}
 	if fine < len(list)*3/4 {
-		t.Errorf("%d of %d requests were answered with success", fine, len(list))
+		t.Errorf("%d of %d seed requests succeeded, want at least three quarters", fine, len(list))
 	}
 	s.stopAndCheck(st)
 }
@@ -436,12 +440,13 @@ func checkText(t *testing.T, msg proto.Message) {
 	}
 	again, err := httpjson.TextToBase64(text.Bytes(), msg)
 	if err != nil {
-		t.Fatalf("%s: %v", text.Bytes(), err)
+		t.Fatalf("TextToBase64 of %s failed: %v", text.Bytes(), err)
 	}
 	for _, body := range [][]byte{plain.Bytes(), again} {
 		got := msg.ProtoReflect().New().Interface()
 		if err := protojson.Unmarshal(body, got); err != nil || !proto.Equal(got, msg) {
-			t.Fatalf("%v became %s, then %s, %v", msg, text.Bytes(), body, err)
+			t.Fatalf("the JSON round trip changed {%v}: its text form is %s, and decoding %s returned the error %v",
+				msg, text.Bytes(), body, err)
 		}
 	}
 }
@@ -458,7 +463,7 @@ func FuzzJSON(f *testing.F) {
 		}
 		msg := q.ProtoReflect().NewField(fd).Message().Interface()
 		if err := decodeJSON(admission.NewDecoder(), bytes.NewReader(text), false, msg); err != nil {
-			f.Fatalf("the valid seed %s: %v", text, err)
+			f.Fatalf("decoding the valid seed %s failed: %v", text, err)
 		}
 		f.Add(byte(fd.Index()), string(text))
 	}
@@ -480,7 +485,7 @@ func FuzzJSON(f *testing.F) {
 			err = decodeJSON(admission.NewDecoder(), strings.NewReader(body), which >= textBody, msg.Interface())
 		})
 		if heap > uint64(500*len(body)+256<<10) {
-			t.Fatalf("a body of %d bytes took %d to decode", len(body), heap)
+			t.Fatalf("decoding a body of %d bytes allocated %d bytes, want at most 500 times its size plus 256 KiB", len(body), heap)
 		}
 		if err != nil {
 			return
@@ -493,7 +498,7 @@ func FuzzJSON(f *testing.F) {
 		c.respond = func(r *api.Response) {
 			answers++
 			if r.GetError().GetCode() == api.Code_INTERNAL {
-				t.Errorf("%v", r)
+				t.Errorf("the call got the internal error %v", r)
 			}
 			if _, err := json.Marshal(fmt.Sprint(r)); err != nil {
 				t.Error(err)
@@ -510,7 +515,7 @@ func FuzzJSON(f *testing.F) {
 		c.ticket.DetachResponse().Free() // as a unary call does when it returns
 		s.stopAndCheck()
 		if answers > 1 {
-			t.Fatalf("%d answers", answers)
+			t.Fatalf("the call got %d responses, want at most 1", answers)
 		}
 	})
 }
@@ -533,7 +538,8 @@ func FuzzPeerPayload(f *testing.F) {
 	s.advanceClock(time.Hour)
 	_ = s.Do(func() { s.server.raftMachine().Receive(2, reportFrom("n2", "serving")) })
 	if heard, other := s.server.peers.TimeSinceReport(2), s.server.peers.TimeSinceReport(3); heard > time.Minute || other < time.Minute {
-		f.Fatalf("after the valid seed, its sender has been silent for %v, and another node for %v", heard, other)
+		f.Fatalf("after the valid seed, the last report of its sender is %v old and that of another node %v, want under and over 1m",
+			heard, other)
 	}
 	s.stopAndCheck()
 	f.Fuzz(func(t *testing.T, from byte, payload []byte) {
@@ -560,7 +566,7 @@ func FuzzPeerPayload(f *testing.F) {
 			}
 		})
 		if heap > uint64(2000*len(payload)+4<<20) {
-			t.Fatalf("%d bytes took %d", len(payload), heap)
+			t.Fatalf("a payload of %d bytes allocated %d bytes, want at most 2000 times its size plus 4 MiB", len(payload), heap)
 		}
 		s.stopAndCheck(st)
 	})

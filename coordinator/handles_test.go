@@ -39,16 +39,16 @@ func TestHandleNeedsThePermissionForEveryLock(t *testing.T) {
 
 			renewed := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_RenewHandle{RenewHandle: &api.RenewHandleRequest{Handle: h}}})
 			if (renewed.GetRenewHandle() != nil) != tt.mayRenew || (missingPermission(renewed) == "") != tt.mayRenew {
-				t.Errorf("the renewal: %v", renewed)
+				t.Errorf("the renewal got %v, want allowed = %v", renewed, tt.mayRenew)
 			}
 			released := b.sendRequest(st, &api.Request{
 				Id: 3, Op: &api.Request_ReleaseHandle{ReleaseHandle: &api.ReleaseHandleRequest{Handle: h}},
 			})
 			if released.GetReleaseHandle().GetWasHeld() != tt.mayRelease || (missingPermission(released) == "") != tt.mayRelease {
-				t.Errorf("the release: %v", released)
+				t.Errorf("the release got %v, want allowed = %v", released, tt.mayRelease)
 			}
 			if why := missingPermission(renewed); tt.sender == "me" && !tt.mayRenew && !strings.Contains(why, "b/x") {
-				t.Errorf("the denial does not name the lock: %s", why)
+				t.Errorf("the denial is %q, want it to name the lock b/x", why)
 			}
 		})
 	}

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// TestHold checks that the cell ends a grant at its maximum hold time, and keeps other clients out until its minimum hold
-// time has passed.
-func TestHold(t *testing.T) {
+// TestMinimumAndMaximumHoldTimes checks that the cell ends a grant at its maximum hold time, and keeps other clients out until
+// its minimum hold time has passed.
+func TestMinimumAndMaximumHoldTimes(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const most, least = 300 * time.Millisecond, 600 * time.Millisecond
 		node := newMemNode(t, nil)
@@ -25,19 +25,22 @@ func TestHold(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if info, err := node.dialSDK().ShowLock(t.Context(), "long"); err != nil || len(info.Holders) != 1 || info.Holders[0].Until == nil {
-			t.Errorf("shown: %+v, %v", info, err)
+		if info, err := node.dialSDK().ShowLock(t.Context(), "long"); err != nil {
+			t.Errorf("ShowLock failed: %v", err)
+		} else if len(info.Holders) != 1 || info.Holders[0].Until == nil {
+			t.Errorf("the lock has the holders %+v, want one with the end of its maximum hold time", info.Holders)
 		}
 		after, err := next.Lock(t.Context(), "job", sdk.AtLeast(least))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if took := after.Since().Sub(l.Since()); took < most {
-			t.Errorf("the next one was granted after %v", took)
+			t.Errorf("the next holder was granted %v after the first, want at least %v", took, most)
 		}
-		eventually(t, "the first one to hear of it, on its own connection", func() bool { return l.Err() != nil })
+		eventually(t, "the first holder to learn that its grant has ended", func() bool { return l.Err() != nil })
 		if !errors.Is(l.Err(), sdk.ErrHoldExpired) || after.Predecessor().Ended != sdk.ReasonExpired {
-			t.Errorf("the first one ended with %v, and the next one is told %v", l.Err(), after.Predecessor())
+			t.Errorf("the first lock ended with %v, and the next has the predecessor %v, want ErrHoldExpired and ReasonExpired",
+				l.Err(), after.Predecessor())
 		}
 		if err := after.Unlock(t.Context()); err != nil {
 			t.Fatal(err)
@@ -47,7 +50,7 @@ func TestHold(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := last.Since().Sub(after.Since()); took < least {
-			t.Errorf("after a release the last one was granted %v after the grant before", took)
+			t.Errorf("after an early release, the next grant came %v after the previous one, want at least %v", took, least)
 		}
 
 		e, err := first.Campaign(t.Context(), "site", nil, sdk.AtMost(most))
@@ -56,21 +59,21 @@ func TestHold(t *testing.T) {
 		}
 		<-e.Done()
 		if !errors.Is(e.Err(), sdk.ErrHoldExpired) {
-			t.Errorf("the leadership ended with %v", e.Err())
+			t.Errorf("the leadership ended with %v, want ErrHoldExpired", e.Err())
 		}
 	})
 }
 
-// TestHoldBelowItsLevel checks that a cell whose feature level has no hold time limits rejects them with a specific error.
-func TestHoldBelowItsLevel(t *testing.T) {
+// TestHoldTimesRequireFeatureLevel checks that a cell whose feature level has no hold time limits rejects them with a specific error.
+func TestHoldTimesRequireFeatureLevel(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel = int(machine.Released) })
 	s := node.newSession()
 	for what, o := range map[string]sdk.LockOption{"at_most_ms": sdk.AtMost(time.Hour), "at_least_ms": sdk.AtLeast(time.Minute)} {
 		if _, err := s.Lock(t.Context(), "job", o); !errors.Is(err, sdk.ErrNotEnabled) || !strings.Contains(err.Error(), what) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("Lock = %v, want ErrNotEnabled that names %s", err, what)
 		}
 	}
 	if _, err := s.TryLock(t.Context(), "job"); err != nil {
-		t.Errorf("nobody should hold it: %v", err)
+		t.Errorf("TryLock after the rejected requests = %v, want the lock to be free", err)
 	}
 }

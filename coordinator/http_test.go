@@ -22,7 +22,7 @@ func (n *memNode) httpPost(method, body string) (int, map[string]any) {
 	defer resp.Body.Close()
 	var out map[string]any
 	if err := json.NewDecoder(resp.Body).Decode(&out); err != nil {
-		n.t.Fatalf("%s: %v", method, err)
+		n.t.Fatalf("decoding the response of %s failed: %v", method, err)
 	}
 	return resp.StatusCode, out
 }
@@ -46,25 +46,37 @@ func httpGetWith(t *testing.T, client *http.Client, url string) (int, string) {
 	return resp.StatusCode, string(b)
 }
 
-func TestHTTP(t *testing.T) {
+func TestCallsProbesAndMetricsOverHTTP(t *testing.T) {
 	node := newMemNode(t, nil)
 	nonce := base64.StdEncoding.EncodeToString(newNonce())
 	code, r := node.httpPost("OpenSession", fmt.Sprintf(`{"nonce":%q,"ttlMs":60000}`, nonce))
 	if code != 200 || r["session"] != "1" {
-		t.Fatalf("open: %d %v", code, r)
+		t.Fatalf("OpenSession got %d %v, want 200 with session 1", code, r)
 	}
 	code, r = node.httpPost("Acquire", `{"session":"1","sequence":1,"items":[{"name":"x"}]}`)
-	if code != 200 || r["state"] != "CLAIM_GRANTED" || r["token"] != "1" {
-		t.Fatalf("acquire: %d %v", code, r)
+	if code != 200 {
+		t.Fatalf("Acquire got %d %v, want status 200", code, r)
+	}
+	if r["state"] != "CLAIM_GRANTED" || r["token"] != "1" {
+		t.Fatalf("Acquire got %v, want CLAIM_GRANTED with token 1", r)
 	}
 	code, r = node.httpPost("Acquire", `{"session":"1","sequence":2,"items":[{"name":"x"}],"try":true}`)
-	if code != 409 || r["code"] != "HELD" || r["definite"] != true || r["holder"] != 1.0 || r["token"] != 1.0 || r["position"] != 1.0 ||
-		!strings.Contains(fmt.Sprint(r["message"]), "held by session 1") {
-		t.Errorf("try: %d %v", code, r)
+	if code != 409 {
+		t.Errorf("a try-lock of a held lock got %d %v, want status 409", code, r)
+	}
+	for field, want := range map[string]any{"code": "HELD", "definite": true, "holder": 1.0, "token": 1.0, "position": 1.0} {
+		if r[field] != want {
+			t.Errorf("the try-lock's error has %s = %#v, want %#v", field, r[field], want)
+		}
+	}
+	if message := fmt.Sprint(r["message"]); !strings.Contains(message, "held by session 1") {
+		t.Errorf("the try-lock's error message is %q, want it to name session 1 as the holder", message)
 	}
 	code, r = node.httpPost("KeepAlive", `{"sessions":[{"session":1,"number":1},{"session":77,"number":1}]}`)
-	if code != 200 || len(r["alive"].([]any)) != 1 || len(r["ended"].([]any)) != 1 {
-		t.Errorf("keep-alive: %d %v", code, r)
+	if code != 200 {
+		t.Errorf("KeepAlive got %d %v, want status 200", code, r)
+	} else if len(r["alive"].([]any)) != 1 || len(r["ended"].([]any)) != 1 {
+		t.Errorf("KeepAlive got %v, want 1 alive and 1 ended session", r)
 	}
 	for _, x := range []struct {
 		method, body string
@@ -78,15 +90,18 @@ func TestHTTP(t *testing.T) {
 		{"Nothing", ``, 404, "INVALID_ARGUMENT", "unknown rpc"},
 	} {
 		code, r := node.httpPost(x.method, x.body)
-		if code != x.status || r["code"] != x.code || !strings.Contains(fmt.Sprint(r["message"]), x.text) {
-			t.Errorf("%s %s: %d %v, want %d %s %q", x.method, x.body, code, r, x.status, x.code, x.text)
+		if code != x.status {
+			t.Errorf("%s %s: got %d %v, want status %d", x.method, x.body, code, r, x.status)
+		}
+		if r["code"] != x.code || !strings.Contains(fmt.Sprint(r["message"]), x.text) {
+			t.Errorf("%s %s: got the error %v, want %s with %q", x.method, x.body, r, x.code, x.text)
 		}
 	}
 	if code, body := node.httpGet("/healthz"); code != 200 || body != "ok\n" {
-		t.Errorf("healthz: %d %q", code, body)
+		t.Errorf("/healthz got %d %q, want 200 and ok", code, body)
 	}
 	if code, body := node.httpGet("/readyz"); code != 200 || body != "ok\n" {
-		t.Errorf("readyz: %d %q", code, body)
+		t.Errorf("/readyz got %d %q, want 200 and ok", code, body)
 	}
 	code, body := node.httpGet("/metrics")
 	for _, want := range []string{
@@ -95,7 +110,7 @@ func TestHTTP(t *testing.T) {
 		"conch_requests_in_flight 0", "conch_raft_proposals_total",
 	} {
 		if code != 200 || !strings.Contains(body, want) {
-			t.Errorf("metrics: %d, without %s", code, want)
+			t.Errorf("/metrics got status %d, want 200 and a body that contains %s", code, want)
 		}
 	}
 }
@@ -121,11 +136,11 @@ func TestTextOverHTTP(t *testing.T) {
 	got := call("Range", `{"key":"a/","rangeEnd":"a0"}`, 200)
 	for _, want := range []string{`"key":"a/1","value":"<12 ü>"`, `"key":"a/2","valueBase64":"/wA="`} {
 		if !strings.Contains(got, want) {
-			t.Errorf("range: %s, without %s", got, want)
+			t.Errorf("Range under /text got %s, want it to contain %s", got, want)
 		}
 	}
 	if _, r := node.httpPost("Range", `{"key":"YS8x"}`); fmt.Sprint(r["kvs"].([]any)[0].(map[string]any)["key"]) != "YS8x" {
-		t.Errorf("without /text: %v", r)
+		t.Errorf("Range without /text got %v, want the base64 key YS8x", r)
 	}
 	for body, says := range map[string]string{
 		"{\"key\":\"caf\xe9\"}": "key is not valid UTF-8: send it base64-encoded as keyBase64",
@@ -134,14 +149,14 @@ func TestTextOverHTTP(t *testing.T) {
 		`{"key":"a","keyBase64":"YQ=="}`: "JSON", `[]`: "JSON", `7`: "JSON",
 	} {
 		if got := call("Range", body, 400); !strings.Contains(got, says) {
-			t.Errorf("%s: %s, want %q", body, got, says)
+			t.Errorf("Range with the body %s got %s, want an error with %q", body, got, says)
 		}
 	}
 }
 
-// TestWebPages checks that a web page in a browser cannot acquire locks, neither from another origin nor through DNS
+// TestBrowserOriginAndHostChecks checks that a web page in a browser cannot acquire locks, neither from another origin nor through DNS
 // rebinding. Clients other than browsers may use any host name.
-func TestWebPages(t *testing.T) {
+func TestBrowserOriginAndHostChecks(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) {
 		cfg.AllowHosts, cfg.AllowOrigins = []string{"Locks.example", "conch.*.svc"}, []string{"https://App.example"}
 	})
@@ -159,23 +174,23 @@ func TestWebPages(t *testing.T) {
 			"a page of another site", "POST", "", "127.0.0.1", http.Header{"Origin": {"http://elsewhere.example"}},
 			403, "cross-origin request detected",
 		},
-		{"one whose site is hidden", "POST", "", "127.0.0.1", http.Header{"Origin": {"null"}}, 403, "cross-origin request detected"},
+		{"a page with a null origin", "POST", "", "127.0.0.1", http.Header{"Origin": {"null"}}, 403, "cross-origin request detected"},
 		{
-			"one of another port", "POST", "", "localhost", http.Header{"Origin": {"http://localhost:3000"}},
+			"a page of another port", "POST", "", "localhost", http.Header{"Origin": {"http://localhost:3000"}},
 			403, "cross-origin request detected",
 		},
-		{"a name of another site's", "POST", "", "rebound.example", http.Header{
+		{"DNS rebinding", "POST", "", "rebound.example", http.Header{
 			"Origin": {"http://rebound.example:" + port},
 		}, 403, "--allow-host rebound.example"},
 		{
-			"the same, by what new browsers say", "POST", "", "rebound.example", http.Header{"Sec-Fetch-Site": {"same-origin"}},
+			"DNS rebinding with Sec-Fetch-Site", "POST", "", "rebound.example", http.Header{"Sec-Fetch-Site": {"same-origin"}},
 			403, "--allow-host rebound.example",
 		},
 		{"a name that begins like an address", "POST", "", "127.0.0.1.rebound.example", http.Header{
 			"Origin": {"http://127.0.0.1.rebound.example:" + port},
 		}, 403, "--allow-host"},
 		{
-			"a name that ends like one of the machine's", "POST", "", "notlocalhost",
+			"a name that ends with localhost", "POST", "", "notlocalhost",
 			http.Header{"Origin": {"http://notlocalhost:" + port}}, 403, "--allow-host",
 		},
 
@@ -204,7 +219,7 @@ func TestWebPages(t *testing.T) {
 			"a page by a name that is allowed", "POST", "", "locks.example", http.Header{"Origin": {"http://locks.example:" + port}},
 			200, "default",
 		},
-		{"a program by a name of the network", "POST", "", "conch-0.conch.prod.svc", nil, 200, "default"},
+		{"a program with any host name", "POST", "", "conch-0.conch.prod.svc", nil, 200, "default"},
 		{"a program with a form", "POST", "", "conch.example", http.Header{
 			"Content-Type": {"application/x-www-form-urlencoded"},
 		}, 200, "default"},
@@ -230,8 +245,11 @@ func TestWebPages(t *testing.T) {
 			}
 			defer resp.Body.Close()
 			body, err := io.ReadAll(resp.Body)
-			if err != nil || resp.StatusCode != x.status || !strings.Contains(string(body), x.says) {
-				t.Errorf("%d %s, %v\nwant %d with %q", resp.StatusCode, body, err, x.status, x.says)
+			if err != nil {
+				t.Errorf("reading the response failed: %v", err)
+			}
+			if resp.StatusCode != x.status || !strings.Contains(string(body), x.says) {
+				t.Errorf("the response is %d %s\nwant %d with %q", resp.StatusCode, body, x.status, x.says)
 			}
 		})
 	}

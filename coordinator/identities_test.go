@@ -7,9 +7,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestIdentitiesOfHolders checks that holders and waiters are shown with the identity that opened their session, to that
-// identity and to callers who may see its sessions. The history keeps the identity after the session has ended.
-func TestIdentitiesOfHolders(t *testing.T) {
+// TestHolderIdentitiesAreShownOnlyWithPermission checks that holders and waiters are shown with the identity that opened their
+// session, to that identity and to callers who may see its sessions. The history keeps the identity after the session has ended.
+func TestHolderIdentitiesAreShownOnlyWithPermission(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, next := b.openSession("me"), b.openSession("other")
 	me, other, root := b.loginAs("me"), b.loginAs("other"), b.loginAs("root")
@@ -22,15 +22,17 @@ func TestIdentitiesOfHolders(t *testing.T) {
 	}
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
 		if holder, waiter := show(who); holder != want[0] || waiter != want[1] {
-			t.Errorf("it is held by %q, and %q waits: want %q", holder, waiter, want)
+			t.Errorf("the identities of the holder and the waiter are %q and %q, want %q", holder, waiter, want)
 		}
 	}
 	b.sendRequest(root, &api.Request{Id: 6, Op: &api.Request_EndSession{EndSession: &api.EndSessionRequest{Session: mine, Reason: "gone"}}})
 	for who, want := range map[*stream][2]string{me: {"me", ""}, other: {"", "other"}, root: {"me", "other"}} {
 		past := b.sendRequest(who, &api.Request{Id: 7, Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).
 			GetLockHistory().GetTenures()
-		if len(past) != 2 || past[0].GetIdentity() != want[0] || past[1].GetIdentity() != want[1] {
-			t.Errorf("the history has %v, want %q", past, want)
+		if len(past) != 2 {
+			t.Errorf("the history has the tenures %v, want 2", past)
+		} else if got := [2]string{past[0].GetIdentity(), past[1].GetIdentity()}; got != want {
+			t.Errorf("the tenures have the identities %q, want %q", got, want)
 		}
 	}
 	b.stopAndCheck(me, other, root)

@@ -39,7 +39,7 @@ func TestJobMetrics(t *testing.T) {
 	a.mustPut("once/nightly/backup",
 		`{"every_ms":86400000,"runs":[{"end":"2026-03-15T00:00:00Z","started":"2026-03-14T00:00:00Z","exit":0}]}`)
 	if _, body := node.httpGet("/metrics"); !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 0`) {
-		t.Error("the metrics do not follow the record")
+		t.Error("after a successful run was recorded, the metrics lack conch_job_last_run_failed 0")
 	}
 	// The machine that ran the job has died: the run has no end time, and its fencing token is no longer valid.
 	a.mustPut("once/nightly/backup",
@@ -47,7 +47,7 @@ func TestJobMetrics(t *testing.T) {
 	_, body = node.httpGet("/metrics")
 	if !strings.Contains(body, `conch_job_last_run_failed{name="nightly/backup"} 1`) ||
 		!strings.Contains(body, `conch_job_failed_runs{name="nightly/backup"} 1`) {
-		t.Error("a lost run does not count as failed")
+		t.Error("after a lost run, the metrics lack conch_job_last_run_failed 1 or conch_job_failed_runs 1")
 	}
 }
 
@@ -96,7 +96,7 @@ func TestDeclaredJobIsInMetricsAndStatus(t *testing.T) {
 		}
 	}
 	if strings.Contains(body, "conch_job_last_run_timestamp_seconds{") {
-		t.Error("a job without a run has the time of a last run")
+		t.Error("the metrics have conch_job_last_run_timestamp_seconds, although no job has run")
 	}
 	status := a.callAndWait(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{Look: true}}}).GetStatus()
 	want := "job late is late for its run of " + due.Format(time.DateTime) + " UTC (it has never run): see conch once status late"
@@ -126,17 +126,26 @@ func TestPlanRun(t *testing.T) {
 	q := &api.PlanRunRequest{Name: "backup", Cron: "0 0 29 2 *", Token: 7, Host: "a"}
 	plan := a.mustCall(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetPlanRun()
 	if plan.GetAction() != api.PlanRunResponse_RUN || plan.GetModRevision() != 0 {
-		t.Fatalf("the first plan is %v", plan)
+		t.Fatalf("the first plan is %v, want the action RUN and revision 0", plan)
 	}
 	revision := a.mustPut("once/backup", string(plan.GetRecord()))
 	jobs := api.NewDRPCJobsClient(node.dialDRPC())
 	plan, err := jobs.PlanRun(t.Context(), q)
-	if err != nil || plan.GetAction() != api.PlanRunResponse_DONE || plan.GetModRevision() != revision || plan.GetRun().GetHost() != "a" {
-		t.Errorf("the second plan is %v, %v", plan, err)
+	if err != nil {
+		t.Fatalf("the second PlanRun failed: %v", err)
+	}
+	if plan.GetAction() != api.PlanRunResponse_DONE {
+		t.Errorf("the second plan has the action %v, want DONE", plan.GetAction())
+	}
+	if plan.GetModRevision() != revision {
+		t.Errorf("the second plan has revision %d, want %d", plan.GetModRevision(), revision)
+	}
+	if host := plan.GetRun().GetHost(); host != "a" {
+		t.Errorf("the second plan's run has the host %q, want a", host)
 	}
 	q.Cron = "0 0 30 2 *"
 	e := a.callAndWait(&api.Request{Op: &api.Request_PlanRun{PlanRun: q}}).GetError()
 	if e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "never due") {
-		t.Errorf("an invalid expression gives %v", e)
+		t.Errorf("PlanRun for February 30 got %v, want INVALID_ARGUMENT with \"never due\"", e)
 	}
 }

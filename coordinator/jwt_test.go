@@ -62,20 +62,20 @@ func (b *cellHarness) presentCredential(credential string) (*stream, *api.Respon
 	return st, b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: credential}}})
 }
 
-// TestIssuedTokens checks that a stream with a JWT from a trusted issuer continues with a newer token of the same
+// TestStreamRenewsJWTAndEndsWithIssuerTrust checks that a stream with a JWT from a trusted issuer continues with a newer token of the same
 // identity, and is closed when the issuer is no longer trusted.
-func TestIssuedTokens(t *testing.T) {
+func TestStreamRenewsJWTAndEndsWithIssuerTrust(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	token := func(subject string, lasts time.Duration) string { return sign(subject, lasts, nil) }
 	b := newAuthHarness(t, rights.On, "client")
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer, {Item: &rights.Grant{To: "ci/", Role: "client"}}}})
 	if _, r := b.presentCredential(token("job", -2*time.Minute)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED ||
 		!strings.Contains(r.GetError().GetMessage(), "this node's clock") {
-		t.Errorf("an expired token: %v", r)
+		t.Errorf("a hello with an expired token got %v, want UNAUTHENTICATED that mentions the node's clock", r)
 	}
 	st, r := b.presentCredential(token("job", time.Minute))
 	if ms := r.GetHello().GetCredentialExpiresInMs(); ms < 50_000 || ms > 60_000 {
-		t.Fatalf("%v", r)
+		t.Fatalf("a hello with a token for one minute got %v, want an expiry in 50 to 60 s", r)
 	}
 	id := uint64(1)
 	ask := func(op *api.Request) *api.Response {
@@ -89,31 +89,31 @@ func TestIssuedTokens(t *testing.T) {
 		return ask(&api.Request{Op: &api.Request_Authenticate{Authenticate: &api.AuthenticateRequest{Credential: credential}}})
 	}
 	if r := show(token("other", time.Hour)); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("a token of another identity: %v", r)
+		t.Errorf("Authenticate with a token of another identity got %v, want PERMISSION_DENIED", r)
 	}
 	if r := show(token("job", -time.Hour)); r.GetError().GetCode() != api.Code_UNAUTHENTICATED {
-		t.Errorf("an expired token: %v", r)
+		t.Errorf("Authenticate with an expired token got %v, want UNAUTHENTICATED", r)
 	}
 	if r := show(token("job", time.Hour)); r.GetAuthenticate().GetExpiresInMs() < 3_000_000 {
-		t.Errorf("a newer token: %v", r)
+		t.Errorf("Authenticate with a token for one hour got %v, want an expiry in at least 3000 s", r)
 	}
 	who := ask(&api.Request{Op: &api.Request_WhoAmI{WhoAmI: &api.WhoAmIRequest{}}}).GetWhoAmI()
 	if who.GetIdentity() != "ci/job" || who.GetExpiresInMs() < 3_000_000 {
-		t.Errorf("%v", who)
+		t.Errorf("WhoAmI got %v, want ci/job with an expiry in at least 3000 s", who)
 	}
 	issuer.Remove = true
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Changes: []rights.Change{issuer}})
 	if _, ended := st.out.Take(nil); ended.GetCode() != api.Code_UNAUTHENTICATED {
 		_, ended = st.out.Take(nil)
 		if ended.GetCode() != api.Code_UNAUTHENTICATED {
-			t.Errorf("the stream outlives the trust in its issuer: %v", ended)
+			t.Errorf("after its issuer was removed, the stream has the end reason %v, want UNAUTHENTICATED", ended)
 		}
 	}
 }
 
-// TestRevocationByTime checks that revoking the older tokens of an identity or of a whole issuer closes their streams.
+// TestRevokingJWTsByIssueTime checks that revoking the older tokens of an identity or of a whole issuer closes their streams.
 // Newer tokens are accepted, and the tokens of other identities are not affected.
-func TestRevocationByTime(t *testing.T) {
+func TestRevokingJWTsByIssueTime(t *testing.T) {
 	sign, issuer := newIssuer(t)
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(issuer, rights.Change{Item: &rights.Grant{To: "ci/", Role: "client"}})
@@ -122,7 +122,7 @@ func TestRevocationByTime(t *testing.T) {
 		t.Helper()
 		st, r := b.presentCredential(credential)
 		if e := r.GetError(); e != nil && e.GetCode() != api.Code_UNAUTHENTICATED {
-			t.Fatal(e)
+			t.Fatalf("the hello got %v, want no error or UNAUTHENTICATED", e)
 		}
 		return st, r.GetError() == nil
 	}
@@ -138,29 +138,29 @@ func TestRevocationByTime(t *testing.T) {
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/job", Before: (now - 50) * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, false, false}) {
-		t.Errorf("old tokens of one identity: %v", got)
+		t.Errorf("after revoking the old tokens of ci/job, the streams job, other and newer have ended: %v, want only job", got)
 	}
 	if _, ok := accepted(sign("job", time.Hour, nil)); ok {
-		t.Error("a token that does not tell when it was issued is accepted")
+		t.Error("a token without an issue time is accepted despite the revocation")
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/", Before: now * 1000}})
 	if got := ended(); !slices.Equal(got, []bool{true, true, true}) {
-		t.Errorf("old tokens of an issuer: %v", got)
+		t.Errorf("after revoking the issuer's old tokens, the streams job, other and newer have ended: %v, want all", got)
 	}
 	_, r := b.presentCredential(sign("job", time.Hour, now-10))
 	if !strings.Contains(r.GetError().GetMessage(), "revoked: get a new token") {
-		t.Errorf("%v", r)
+		t.Errorf("a hello with a revoked token got %v, want the advice to get a new token", r)
 	}
 	if _, ok := accepted(sign("job", time.Hour, now)); !ok {
-		t.Error("a new token is refused")
+		t.Error("a token that was issued after the revocation is rejected")
 	}
 	if _, ok := accepted(tokenOf("me").Reveal()); !ok {
-		t.Error("a stranger's token is refused")
+		t.Error("the access token of an unrelated identity is rejected after the revocation")
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Revocation{Of: "ci/"}, Remove: true}, rights.Change{
 		Item: &rights.Revocation{Of: "ci/job"}, Remove: true,
 	})
 	if _, ok := accepted(sign("job", time.Hour, now-100)); !ok {
-		t.Error("a token is refused after its revocation was lifted")
+		t.Error("a token is rejected after its revocation was lifted")
 	}
 }

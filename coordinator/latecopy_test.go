@@ -13,7 +13,7 @@ import (
 	"github.com/conch-lock/conch/sdk"
 )
 
-// lateCopyScene is what a case of TestLateCopies starts with: a session that holds the lock "held" and leads the election "led".
+// lateCopyScene is the start of each lateCopyCase: a session that holds the lock "held" and leads the election "led".
 type lateCopyScene struct {
 	ctx        context.Context
 	client     *sdk.Client
@@ -179,9 +179,10 @@ var lateCopyCases = []lateCopyCase{
 	{kind: "change_rights", write: func(s *lateCopyScene) error { return s.client.ChangeRights(s.ctx, sdk.RemoveRole("deploys")) }},
 }
 
-// TestLateCopies holds back the first copy of every kind of write. The client either reports an unknown outcome without repeating the
-// request, or its retry succeeds. In that case, the copy must change nothing when it arrives after the opposite write.
-func TestLateCopies(t *testing.T) {
+// TestDelayedDuplicateWritesHaveNoEffect holds back the first copy of every kind of write. The client either reports an unknown
+// outcome without repeating the request, or its retry succeeds. In that case, the copy must change nothing when it arrives
+// after the opposite write.
+func TestDelayedDuplicateWritesHaveNoEffect(t *testing.T) {
 	for _, kind := range service.Kinds() {
 		hasCase := slices.ContainsFunc(lateCopyCases, func(c lateCopyCase) bool { return c.kind == kind.Name })
 		if hasCase == slices.Contains(withoutLateEffect, kind.Name) {
@@ -192,7 +193,7 @@ func TestLateCopies(t *testing.T) {
 	address := newTestCluster(t, 1, nil).addressOf(0)
 	observer := dialSDK(t, []string{address})
 	_, newest := Levels()
-	eventually(t, "the newest level", func() bool { return mustValue(observer.Status(t.Context())).Level == newest })
+	eventually(t, "the newest feature level", func() bool { return mustValue(observer.Status(t.Context())).Level == newest })
 	for _, c := range lateCopyCases {
 		t.Run(c.kind+"/"+c.variant, func(t *testing.T) { c.run(t, address, observer) })
 	}
@@ -228,10 +229,10 @@ func (c lateCopyCase) run(t *testing.T, address string, observer *sdk.Client) {
 		return
 	}
 	if err != nil {
-		t.Fatal("the write:", err)
+		t.Fatalf("the write failed: %v", err)
 	}
 	if err := c.opposite(s); err != nil {
-		t.Fatal("the opposite write:", err)
+		t.Fatalf("the opposite write failed: %v", err)
 	}
 	held, copies := network.observed()
 	if copies < 2 {

@@ -13,7 +13,8 @@ func TestAdvertisesListenName(t *testing.T) {
 		}
 		_, port, _ := net.SplitHostPort(cfg.ClientListener.Addr().String())
 		if cfg.AdvertiseClient != net.JoinHostPort(want, port) {
-			t.Errorf("a node that listens on %s, port %s, advertises %s", listen, port, cfg.AdvertiseClient)
+			t.Errorf("a node that listens on %s, port %s, advertises %s, want the host %s and that port",
+				listen, port, cfg.AdvertiseClient, want)
 		}
 		cfg.ClientListener.Close()
 		cfg.PeerListener.Close()

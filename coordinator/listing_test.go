@@ -16,14 +16,14 @@ func callUnary[R any](b *cellHarness, q any) (R, int) {
 	turns := b.turns
 	r, e := b.server.serveUnary(b.tb.Context(), Caller{}, q)
 	if e != nil {
-		b.tb.Fatalf("%T: %v", q, e)
+		b.tb.Fatalf("%T failed: %v", q, e)
 	}
 	return r.(R), b.turns - turns
 }
 
-// TestLongAnswers checks that a response that covers many records is built in many short turns of the event loop, and that
-// one page takes a single turn.
-func TestLongAnswers(t *testing.T) {
+// TestLargeResponsesAreBuiltInShortTurns checks that a response that covers many records is built in many short turns of the
+// event loop, and that one page takes a single turn.
+func TestLargeResponsesAreBuiltInShortTurns(t *testing.T) {
 	const (
 		keys     = 40_000
 		sessions = 60
@@ -56,50 +56,71 @@ func TestLongAnswers(t *testing.T) {
 	count := all()
 	count.CountOnly = true
 	if r, turns := callUnary[*api.RangeResponse](b, count); r.GetCount() != keys || turns < keys/service.MaxVisited {
-		t.Errorf("%d keys are counted in %d turns", r.GetCount(), turns)
+		t.Errorf("the count is %d keys and took %d turns, want %d keys and at least %d turns",
+			r.GetCount(), turns, keys, keys/service.MaxVisited)
 	}
 	one := all()
 	one.Limit, one.NoCount = 100, true
-	if r, turns := callUnary[*api.RangeResponse](b, one); len(r.GetKvs()) != 100 || !r.GetMore() || r.GetCount() != 0 || turns > 2 {
-		t.Errorf("a page has %d keys, more %v, count %d, in %d turns", len(r.GetKvs()), r.GetMore(), r.GetCount(), turns)
+	page, turns := callUnary[*api.RangeResponse](b, one)
+	if len(page.GetKvs()) != 100 || !page.GetMore() {
+		t.Errorf("a page has %d keys and more = %v, want 100 and true", len(page.GetKvs()), page.GetMore())
+	}
+	if page.GetCount() != 0 {
+		t.Errorf("a page with NoCount has the count %d, want 0", page.GetCount())
+	}
+	if turns > 2 {
+		t.Errorf("a page of keys took %d turns, want at most 2", turns)
 	}
 	r, turns := callUnary[*api.RangeResponse](b, all())
-	if len(r.GetKvs()) != keys || r.GetMore() || turns < r.SizeVT()/service.MaxEncoded {
-		t.Errorf("%d keys are read in %d turns, more %v", len(r.GetKvs()), turns, r.GetMore())
+	if len(r.GetKvs()) != keys || r.GetMore() {
+		t.Errorf("the whole range has %d keys and more = %v, want %d and false", len(r.GetKvs()), r.GetMore(), keys)
+	}
+	if least := r.SizeVT() / service.MaxEncoded; turns < least {
+		t.Errorf("the whole range took %d turns, want at least %d", turns, least)
 	}
 
 	listed, after := 0, uint64(0)
 	for more := true; more; {
 		r, turns := callUnary[*api.ListSessionsResponse](b, &api.ListSessionsRequest{After: after})
 		for _, s := range r.GetSessions() {
-			if s.GetLockCount() != held || len(s.GetLocks()) != service.MaxShown ||
-				s.GetLocks()[0] != fmt.Sprintf("lock/%03d/00000", listed) {
-				t.Fatalf("session %d: %d locks, of which %d are shown", s.GetId(), s.GetLockCount(), len(s.GetLocks()))
+			if s.GetLockCount() != held {
+				t.Fatalf("session %d has %d locks, want %d", s.GetId(), s.GetLockCount(), held)
+			}
+			if len(s.GetLocks()) != service.MaxShown {
+				t.Fatalf("session %d shows %d locks, want %d", s.GetId(), len(s.GetLocks()), service.MaxShown)
+			}
+			if want := fmt.Sprintf("lock/%03d/00000", listed); s.GetLocks()[0] != want {
+				t.Fatalf("the first lock of session %d is %q, want %q", s.GetId(), s.GetLocks()[0], want)
 			}
 			listed, after = listed+1, s.GetId()
 		}
 		more = r.GetMore()
 		if turns < len(r.GetSessions())*service.MaxShown/service.MaxVisited {
-			t.Errorf("%d sessions with %d locks each are listed in %d turns", len(r.GetSessions()), held, turns)
+			t.Errorf("listing %d sessions with %d locks each took %d turns, want at least %d",
+				len(r.GetSessions()), held, turns, len(r.GetSessions())*service.MaxShown/service.MaxVisited)
 		}
 	}
 	if listed != sessions {
 		t.Errorf("%d sessions are listed, want %d", listed, sessions)
 	}
-	if r, turns := callUnary[*api.ListLocksResponse](b, &api.ListLocksRequest{}); len(r.GetLocks()) != service.DefaultPage ||
-		!r.GetMore() || turns > 2 {
-		t.Errorf("a page has %d locks in %d turns", len(r.GetLocks()), turns)
+	lockPage, turns := callUnary[*api.ListLocksResponse](b, &api.ListLocksRequest{})
+	if n := len(lockPage.GetLocks()); n != service.DefaultPage || !lockPage.GetMore() {
+		t.Errorf("the default page has %d locks and more = %v, want %d and true", n, lockPage.GetMore(), service.DefaultPage)
+	}
+	if turns > 2 {
+		t.Errorf("the default page of locks took %d turns, want at most 2", turns)
 	}
 	if r, turns := callUnary[*api.ListLocksResponse](
 		b, &api.ListLocksRequest{Limit: service.MaxPage},
 	); len(r.GetLocks()) != service.MaxPage || turns < r.SizeVT()/service.MaxEncoded {
-		t.Errorf("a page has %d locks in %d turns", len(r.GetLocks()), turns)
+		t.Errorf("the largest page has %d locks and took %d turns, want %d locks and at least %d turns",
+			len(r.GetLocks()), turns, service.MaxPage, r.SizeVT()/service.MaxEncoded)
 	}
 	b.stopAndCheck()
 }
 
-// TestPages lists more locks than fit into one page or one step, with the leftover records of released locks in between.
-func TestPages(t *testing.T) {
+// TestListLocksPagination lists more locks than fit into one page or one step, with the leftover records of released locks in between.
+func TestListLocksPagination(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	session := a.openSession(time.Minute)
@@ -116,7 +137,7 @@ func TestPages(t *testing.T) {
 	}
 	for i := 0; i < n; i += 3 {
 		if e := a.callRelease(session, uint64(n+i+1), fmt.Sprintf("l%03d", i), tokens[i]).GetError(); e != nil {
-			t.Fatal(e)
+			t.Fatalf("the release of lock %d failed: %v", i, e)
 		}
 	}
 	seen, after := 0, ""
@@ -125,7 +146,7 @@ func TestPages(t *testing.T) {
 			GetListLocks()
 		for _, x := range r.GetLocks() {
 			if x.GetName() <= after || len(x.GetHolders()) != 1 {
-				t.Fatalf("lock %v after %q", x, after)
+				t.Fatalf("the lock {%v} is listed after %q, want ascending names and one holder", x, after)
 			}
 			after = x.GetName()
 			seen++
@@ -135,15 +156,21 @@ func TestPages(t *testing.T) {
 		}
 	}
 	if seen != n-n/3 {
-		t.Errorf("%d locks listed, %d are held", seen, n-n/3)
+		t.Errorf("%d locks are listed, want %d", seen, n-n/3)
 	}
 	one := a.mustCall(&api.Request{Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{Prefix: "l001"}}}).GetListLocks()
 	if len(one.GetLocks()) != 1 || one.GetMore() {
-		t.Errorf("one lock: %v", one)
+		t.Errorf("ListLocks with the prefix l001 got %v, want one lock and no further page", one)
 	}
 	info := a.mustCall(&api.Request{Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: session}}}).
 		GetShowSession().GetSession()
-	if int(info.GetLockCount()) != n-n/3 || info.GetTtlMs() != 60_000 || info.GetLabels()["who"] != "test" {
-		t.Errorf("session: %d locks, %v", info.GetLockCount(), info)
+	if int(info.GetLockCount()) != n-n/3 {
+		t.Errorf("the session has %d locks, want %d", info.GetLockCount(), n-n/3)
+	}
+	if info.GetTtlMs() != 60_000 {
+		t.Errorf("the session has a TTL of %d ms, want 60000", info.GetTtlMs())
+	}
+	if info.GetLabels()["who"] != "test" {
+		t.Errorf("the session has the labels %v, want who=test", info.GetLabels())
 	}
 }

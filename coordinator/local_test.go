@@ -48,8 +48,9 @@ func newEchoFrontend(t *testing.T) (*echoFrontend, *testCluster) {
 	return e, newTestCluster(t, 1, func(cfg *Config) { cfg.Fronts = []func(*Local) Frontend{e.open} })
 }
 
-// TestPort checks that a connection is routed to the server for its protocol, however its first bytes are split.
-func TestPort(t *testing.T) {
+// TestClientPortRoutesConnectionsByProtocol checks that a connection is routed to the server for its protocol, however its first
+// bytes are split.
+func TestClientPortRoutesConnectionsByProtocol(t *testing.T) {
 	e, c := newEchoFrontend(t)
 	for first, want := range map[string]string{
 		"PRI * HTTP/2.0\r\n":               "PRI * HTTP/2.0",
@@ -75,7 +76,7 @@ func TestPort(t *testing.T) {
 			}
 			line, _ := bufio.NewReader(conn).ReadString('\n')
 			if strings.TrimSpace(line) != want {
-				t.Errorf("%q, cut at %d: %q, want %q", first, at, line, want)
+				t.Errorf("the request %q, split at byte %d, got the response %q, want %q", first, at, line, want)
 			}
 			_ = conn.Close()
 		}
@@ -85,11 +86,11 @@ func TestPort(t *testing.T) {
 	select {
 	case <-e.stopped:
 	default:
-		t.Error("the front was not stopped")
+		t.Error("the frontend was not stopped with the node")
 	}
 }
 
-func TestOneFrontServesHTTP2(t *testing.T) {
+func TestOnlyOneFrontendMayServeHTTP2(t *testing.T) {
 	a, b := &echoFrontend{}, &echoFrontend{}
 	s, err := Start(Config{
 		Name:           "n1",
@@ -101,15 +102,16 @@ func TestOneFrontServesHTTP2(t *testing.T) {
 	})
 	if err == nil {
 		_ = s.Close()
-		t.Fatal("two fronts serve HTTP/2")
+		t.Fatal("Start with two frontends that serve HTTP/2 succeeded, want an error")
 	}
 	if !strings.Contains(err.Error(), "Fronts") {
-		t.Error(err)
+		t.Errorf("Start with two frontends that serve HTTP/2 = %v, want an error that names Fronts", err)
 	}
 }
 
-// TestLocal checks that an in-process client is served like a remote client, and that each sees the other's changes.
-func TestLocal(t *testing.T) {
+// TestInProcessClientIsServedLikeRemoteClient checks that an in-process client is served like a remote client, and that each sees
+// the other's changes.
+func TestInProcessClientIsServedLikeRemoteClient(t *testing.T) {
 	e, c := newEchoFrontend(t)
 	remote := connectClient(t, c.addressOf(0))
 	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
@@ -118,16 +120,23 @@ func TestLocal(t *testing.T) {
 		t.Helper()
 		r, refused := e.local.Do(ctx, Caller{}, putRequest(key, value).GetTxn())
 		if refused != nil {
-			t.Fatal(refused)
+			t.Fatalf("the in-process put failed: %v", refused)
 		}
 		return r.(*api.TxnResponse).GetRevision()
 	}
 	first := put("k", "0")
-	if at := e.local.NodeStatus(); at.Revision < first || at.Node == 0 || at.Leader != at.Node || at.Term == 0 || at.Cluster == 0 {
-		t.Errorf("place: %+v, the revision is %d", at, first)
+	at := e.local.NodeStatus()
+	if at.Revision < first {
+		t.Errorf("NodeStatus has revision %d, want at least %d", at.Revision, first)
+	}
+	if at.Node == 0 || at.Leader != at.Node {
+		t.Errorf("NodeStatus has the node %d and the leader %d, want the same nonzero ID", at.Node, at.Leader)
+	}
+	if at.Term == 0 || at.Cluster == 0 {
+		t.Errorf("NodeStatus has term %d and the cluster ID %d, want both to be nonzero", at.Term, at.Cluster)
 	}
 	if _, refused := e.local.Do(ctx, Caller{}, &api.RangeRequest{}); refused.GetCode() != api.Code_INVALID_ARGUMENT {
-		t.Errorf("a range without a key: %v", refused)
+		t.Errorf("a range without a key got %v, want INVALID_ARGUMENT", refused)
 	}
 	// Open a stream with a watch from a past revision, a watch from a future revision, and a watch that is rejected.
 	s := e.local.Stream(Caller{})
@@ -149,7 +158,7 @@ func TestLocal(t *testing.T) {
 		}
 		list, e := s.Receive(ctx)
 		if e != nil {
-			t.Fatal(e)
+			t.Fatalf("Receive on the in-process stream failed: %v", e)
 		}
 		for _, r := range list {
 			for _, event := range r.GetWatch().GetEvents() {
@@ -163,15 +172,21 @@ func TestLocal(t *testing.T) {
 			}
 		}
 	}
-	if values[1] != "012" || values[2] != "2" || refused != api.Code_FUTURE_REVISION {
-		t.Errorf("values: %v, the third watch: %v", values, refused)
+	if values[1] != "012" {
+		t.Errorf("the watch from a past revision delivered the values %q, want 012", values[1])
+	}
+	if values[2] != "2" {
+		t.Errorf("the watch from a future revision delivered the values %q, want 2", values[2])
+	}
+	if refused != api.Code_FUTURE_REVISION {
+		t.Errorf("the watch from a future revision without ToCome got %v, want FUTURE_REVISION", refused)
 	}
 	// A stream ends with an error when the node stops.
 	go func() { _ = c.nodes[0].Stop(ctx) }() // stopping the node is the last step of the test
 	for {
 		if _, e := s.Receive(ctx); e != nil {
 			if e.GetCode() != api.Code_UNAVAILABLE {
-				t.Errorf("the end of the stream: %v", e)
+				t.Errorf("the stream of a stopping node ended with %v, want UNAVAILABLE", e)
 			}
 			return
 		}

@@ -44,9 +44,9 @@ func createFirstAdmin(
 	return resp.StatusCode, string(text)
 }
 
-// TestFirstAdministrator checks that only a user who can read a node's data directory can create the first administrator,
+// TestFirstAdministratorNeedsDataDirAccess checks that only a user who can read a node's data directory can create the first administrator,
 // even if other callers appear to be local.
-func TestFirstAdministrator(t *testing.T) {
+func TestFirstAdministratorNeedsDataDirAccess(t *testing.T) {
 	for _, alone := range []bool{false, true} {
 		t.Run(fmt.Sprintf("AdminBySocket=%v", alone), func(t *testing.T) {
 			c := newTestCluster(t, 1, func(cfg *Config) { cfg.AdminBySocket = alone })
@@ -57,7 +57,7 @@ func TestFirstAdministrator(t *testing.T) {
 			refused := func(t *testing.T, what, why string, status int, answer string) {
 				t.Helper()
 				if status != http.StatusForbidden || !strings.Contains(answer, why) {
-					t.Errorf("%s: %d %s, want %q", what, status, answer, why)
+					t.Errorf("%s: creating the first administrator got %d %s, want 403 with %q", what, status, answer, why)
 				}
 			}
 			for _, header := range []string{
@@ -84,7 +84,7 @@ func TestFirstAdministrator(t *testing.T) {
 				})
 			}
 			if c.nodes[0].defaultCell.auth.Table().Administers("cert/first") {
-				t.Fatal("there is an administrator")
+				t.Fatal("a request that must be rejected has created the first administrator")
 			}
 			dial := port
 			if alone {
@@ -93,11 +93,11 @@ func TestFirstAdministrator(t *testing.T) {
 				}
 			}
 			if status, answer := createFirstAdmin(t, dial); status != http.StatusOK {
-				t.Errorf("%d %s", status, answer)
+				t.Errorf("creating the first administrator as the directory's owner got %d %s, want status 200", status, answer)
 			}
-			eventually(t, "the administrator", func() bool { return c.nodes[0].defaultCell.auth.Table().Administers("cert/first") })
+			eventually(t, "the first administrator", func() bool { return c.nodes[0].defaultCell.auth.Table().Administers("cert/first") })
 			if mode := c.nodes[0].defaultCell.auth.Table().Mode(); mode != rights.Off {
-				t.Errorf("rights are %v", mode)
+				t.Errorf("the access control mode is %v, want it to stay off", mode)
 			}
 		})
 	}

@@ -42,14 +42,24 @@ func TestTenuresAfterCompaction(t *testing.T) {
 		a.mustPut("k", "")
 		h := history()
 		if len(h.GetTenures()) != 20 {
-			t.Fatalf("%d tenures, want the last 20: %v", len(h.GetTenures()), h)
+			t.Fatalf("the lock's history has %d tenures after the compaction, want the last 20: %v", len(h.GetTenures()), h)
 		}
 		for i, x := range h.GetTenures() {
 			broken := i == 19
-			if x.GetToken() != tokens[5+i] || x.GetSession() != session || x.GetFromRevision() == 0 || x.GetFromUnixMs() == 0 ||
-				x.GetToRevision() <= x.GetFromRevision() || x.GetToUnixMs() < x.GetFromUnixMs() ||
-				(x.GetEnded() == api.EndReason_END_BROKEN) != broken || (x.GetReason() == "it hangs" && x.GetBy() == "ann") != broken {
-				t.Fatalf("tenure %d: %v", i, x)
+			if x.GetToken() != tokens[5+i] || x.GetSession() != session {
+				t.Fatalf("tenure %d is {%v}, want token %d and session %d", i, x, tokens[5+i], session)
+			}
+			if x.GetFromRevision() == 0 || x.GetFromUnixMs() == 0 {
+				t.Fatalf("tenure %d is {%v}, want a start revision and a start time", i, x)
+			}
+			if x.GetToRevision() <= x.GetFromRevision() || x.GetToUnixMs() < x.GetFromUnixMs() {
+				t.Fatalf("tenure %d is {%v}, want it to end after its start", i, x)
+			}
+			if (x.GetEnded() == api.EndReason_END_BROKEN) != broken {
+				t.Fatalf("tenure %d ended as %v, want END_BROKEN for tenure 19 and for no other", i, x.GetEnded())
+			}
+			if (x.GetReason() == "it hangs" && x.GetBy() == "ann") != broken {
+				t.Fatalf("tenure %d is {%v}, want the reason \"it hangs\" by ann for tenure 19 and for no other", i, x)
 			}
 		}
 		r := a.callAndWait(&api.Request{Op: &api.Request_Range{Range: &api.RangeRequest{Space: api.Space_LOCKS, Key: []byte("x")}}})
@@ -58,32 +68,34 @@ func TestTenuresAfterCompaction(t *testing.T) {
 	held := a.mustAcquire(session, 100, "x").GetToken()
 	show := a.mustCall(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}).GetShowLock()
 	if ms := show.GetUsualHoldMs(); ms == 0 || ms > uint64(time.Minute.Milliseconds()) {
-		t.Errorf("usually held for %d ms", ms)
+		t.Errorf("the lock's usual hold time is %d ms, want between 1 ms and a minute", ms)
 	}
-	if l := history().GetTenures(); len(l) != 21 || l[20].GetToken() != held || l[20].GetToRevision() != 0 {
-		t.Errorf("history: %v", l)
+	if l := history().GetTenures(); len(l) != 21 {
+		t.Errorf("the history has %d tenures after a new grant, want 21: %v", len(l), l)
+	} else if l[20].GetToken() != held || l[20].GetToRevision() != 0 {
+		t.Errorf("the last tenure is {%v}, want token %d and no end", l[20], held)
 	}
 }
 
-// TestHistoryThatHasAged checks that a lock still reports its holder after all history has expired, and that a watch from
+// TestHolderIsReportedAfterHistoryExpires checks that a lock still reports its holder after all history has expired, and that a watch from
 // a dropped revision is rejected.
-func TestHistoryThatHasAged(t *testing.T) {
+func TestHolderIsReportedAfterHistoryExpires(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) { cfg.Settings = store.Settings{KeepMillis: 1000} })
 		a := node.connectClient()
 		token := a.mustAcquire(a.openSession(time.Minute), 1, "x").GetToken()
 		last := a.mustPut("k", strings.Repeat("v", 20<<10)) // the large value closes a history chunk
-		eventually(t, "the end of the history", func() bool {
+		eventually(t, "all history to be compacted", func() bool {
 			return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().
 				GetCompactedRevision() == last
 		})
 		h := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "x"}}}).GetLockHistory()
 		if l := h.GetTenures(); len(l) != 1 || l[0].GetToken() != token {
-			t.Errorf("tenures: %v, want that of token %d", l, token)
+			t.Errorf("the lock has the tenures %v, want one with token %d", l, token)
 		}
 		e := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", last)}}).GetError()
 		if e.GetCode() != api.Code_COMPACTED {
-			t.Errorf("watch from revision %d: %v", last, e)
+			t.Errorf("a watch from the dropped revision %d got %v, want COMPACTED", last, e)
 		}
 	})
 }

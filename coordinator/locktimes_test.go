@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestLockTimesOfACell checks that only the leader of three nodes records lock times in its metrics.
-func TestLockTimesOfACell(t *testing.T) {
+// TestOnlyLeaderRecordsLockTimes checks that only the leader of three nodes records lock times in its metrics.
+func TestOnlyLeaderRecordsLockTimes(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	s, err := dialSDK(t, []string{c.addressOf(0)}).NewSession(t.Context())
 	if err != nil {

@@ -18,16 +18,16 @@ func passwordChange(identity, text string) *api.RightsChange {
 	return &api.RightsChange{Item: &api.RightsItem{Item: &api.RightsItem_Password{Password: password.New(identity, text)}}}
 }
 
-// TestLogin checks that a login on one node is valid on the other nodes, and that a failed login does not reveal what was
-// wrong.
-func TestLogin(t *testing.T) {
+// TestLoginIsValidOnAllNodesAndLeaksNothing checks that a login on one node is valid on the other nodes, and that a failed login
+// does not reveal what was wrong.
+func TestLoginIsValidOnAllNodesAndLeaksNothing(t *testing.T) {
 	log := &syncBuffer{}
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Log = log })
 	atNewestLevel(t, c.nodes[0])
 	changePermissions(t, connectClient(t, c.addressOf(0)), passwordChange("admin", "right horse"),
 		grantChange("admin", "admin"), modeChange(api.RightsMode_RIGHTS_ON))
 	for _, s := range c.nodes {
-		eventually(t, "rights are on", func() bool { return s.defaultCell.auth.Table().Mode() == rights.On })
+		eventually(t, "access control to be enabled", func() bool { return s.defaultCell.auth.Table().Mode() == rights.On })
 	}
 	login := func(node int, identity, text string) (*api.LoginResponse, *api.Error) {
 		answer, e := c.nodes[node].defaultCell.serveUnary(t.Context(), Caller{}, &api.LoginRequest{Identity: identity, Password: text})
@@ -36,30 +36,32 @@ func TestLogin(t *testing.T) {
 	}
 	r, e := login(1, "admin", "right horse")
 	if e != nil {
-		t.Fatal(e)
+		t.Fatalf("the login with the right password failed: %v", e)
 	}
 	if again, e := login(1, "admin", "right horse"); e != nil || again.GetToken() != r.GetToken() {
-		t.Errorf("a second login makes another access token: %v", e)
+		t.Errorf("a second login got the error %v, want no error and the access token of the first login", e)
 	}
 	who, e := c.nodes[2].defaultCell.serveUnary(t.Context(), Caller{Credential: r.GetToken()}, &api.WhoAmIRequest{})
-	if e != nil || who.(*api.WhoAmIResponse).GetIdentity() != "admin" || who.(*api.WhoAmIResponse).GetExpiresInMs() == 0 {
-		t.Errorf("%v, %v", who, e)
+	if e != nil {
+		t.Errorf("WhoAmI with the login's token on another node failed: %v", e)
+	} else if me := who.(*api.WhoAmIResponse); me.GetIdentity() != "admin" || me.GetExpiresInMs() == 0 {
+		t.Errorf("WhoAmI on another node got %v, want admin with an expiry", me)
 	}
 	_, wrong := login(0, "admin", "wrong horse")
 	_, unknown := login(0, "nobody", "right horse")
 	if wrong.GetCode() != api.Code_UNAUTHENTICATED || wrong.String() != unknown.String() {
-		t.Errorf("%v, and for an unknown name %v", wrong, unknown)
+		t.Errorf("a wrong password got {%v} and an unknown name {%v}, want the same UNAUTHENTICATED error", wrong, unknown)
 	}
 	if _, e := login(0, "admin", strings.Repeat("x", 1025)); e.GetCode() != api.Code_INVALID_ARGUMENT {
-		t.Errorf("a password that is too long: %v", e)
+		t.Errorf("a login with a password of 1025 bytes got %v, want INVALID_ARGUMENT", e)
 	}
 	if text := log.String(); strings.Contains(text, "horse") || strings.Contains(text, strings.Split(r.GetToken(), "_")[2]) {
-		t.Error("the log has a secret")
+		t.Error("the log contains a password or the secret of an access token")
 	}
 }
 
-// TestLoginInUse checks that using a login extends its expiry, but not on every single use.
-func TestLoginInUse(t *testing.T) {
+// TestUseExtendsLoginExpiry checks that using a login extends its expiry, but not on every single use.
+func TestUseExtendsLoginExpiry(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.mustApplyOp(&machine.ChangeRights{
 		By:      "root",
@@ -72,12 +74,12 @@ func TestLoginInUse(t *testing.T) {
 		st := b.newStream()
 		r := b.sendRequest(st, &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: token.Reveal()}}})
 		if r.GetError() != nil {
-			t.Fatal(r)
+			t.Fatalf("the hello with the login's token got %v, want no error", r)
 		}
 		if r := b.sendRequest(
 			st, &api.Request{Id: 2, Op: &api.Request_ListLocks{ListLocks: &api.ListLocksRequest{}}},
 		); r.GetError() != nil {
-			t.Fatal(r)
+			t.Fatalf("ListLocks with the login's token got %v, want no error", r)
 		}
 		return b.server.cell.Machine().Rights().Credential(token.ID()).Expires
 	}
@@ -88,16 +90,16 @@ func TestLoginInUse(t *testing.T) {
 	}{{600 * sessions.Second, false}, {600 * sessions.Second, true}, {sessions.Second, false}, {3000 * sessions.Second, true}} {
 		b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: x.wait}).Append(nil))
 		if now := use(); (now > first) != x.renewed {
-			t.Errorf("after %d s more it is renewed: %v", x.wait/sessions.Second, !x.renewed)
+			t.Errorf("after another %d s, the use of the login gave renewed = %v, want %v", x.wait/sessions.Second, !x.renewed, x.renewed)
 		} else {
 			first = now
 		}
 	}
 }
 
-// TestManyHashes checks that a node rejects logins when too many distinct logins are waiting for their password to be
-// hashed.
-func TestManyHashes(t *testing.T) {
+// TestLoginIsRejectedWhenHashQueueIsFull checks that a node rejects logins when too many distinct logins are waiting for their
+// password to be hashed.
+func TestLoginIsRejectedWhenHashQueueIsFull(t *testing.T) {
 	b := newCellHarness(t)
 	waiting := 0
 	b.server.passwords.Go = func(func(context.Context)) { waiting++ }
@@ -106,10 +108,10 @@ func TestManyHashes(t *testing.T) {
 			Id: 2, Op: &api.Request_Login{Login: &api.LoginRequest{Identity: "x", Password: strconv.Itoa(i)}},
 		})
 		if refused := r.GetError().GetCode() == api.Code_OVERLOADED; refused != (i == authn.MaxConcurrentHashes+authn.MaxQueuedHashes) {
-			t.Fatalf("login %d: %v", i+1, r)
+			t.Fatalf("login %d got %v, want OVERLOADED for the first login above the limit and for no other", i+1, r)
 		}
 	}
 	if waiting != authn.MaxConcurrentHashes+authn.MaxQueuedHashes {
-		t.Errorf("%d hashes", waiting)
+		t.Errorf("%d password hashes were started, want %d", waiting, authn.MaxConcurrentHashes+authn.MaxQueuedHashes)
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/peers"
 )
 
-// TestShortOfMemory checks that the cell rejects commands that grow its state while a follower is low on memory, even
-// across a leader change. The cell accepts them again when the follower has enough memory or is gone.
-func TestShortOfMemory(t *testing.T) {
+// TestGrowthIsRejectedWhileFollowerIsLowOnMemory checks that the cell rejects commands that grow its state while a follower is
+// low on memory, even across a leader change. The cell accepts them again when the follower has enough memory or is gone.
+func TestGrowthIsRejectedWhileFollowerIsLowOnMemory(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	small := c.anyFollower()
 	var needed atomic.Uint64
@@ -31,7 +31,7 @@ func TestShortOfMemory(t *testing.T) {
 		}).GetError()
 		if e != nil && (e.GetCode() != api.Code_NO_SPACE ||
 			!strings.Contains(e.GetMessage(), "node "+name+" is close to its memory limit")) {
-			t.Fatalf("a write: %v", e)
+			t.Fatalf("a write got %v, want no error or NO_SPACE that names the memory limit of node %s", e, name)
 		}
 		return e != nil
 	}
@@ -39,35 +39,41 @@ func TestShortOfMemory(t *testing.T) {
 		return a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
 	}
 	needed.Store(840)
-	eventually(t, "what it needs", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 840 })
-	if n := stateOf(t, a, name); n.GetMemoryLimitBytes() != 1000 || status().GetShortOfMemory() != "" || refused(a) {
-		t.Errorf("at 84 %%: %v", n)
+	eventually(t, "the status to show 840 bytes in use", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 840 })
+	if n := stateOf(t, a, name); n.GetMemoryLimitBytes() != 1000 {
+		t.Errorf("the node's status has a memory limit of %d bytes, want 1000", n.GetMemoryLimitBytes())
+	}
+	if short := status().GetShortOfMemory(); short != "" {
+		t.Errorf("at 84 %% of the memory limit, the status names %q as low on memory, want no node", short)
+	}
+	if refused(a) {
+		t.Errorf("at 84 %% of the memory limit of %s, a write was rejected, want it to be accepted", name)
 	}
 	needed.Store(860)
-	eventually(t, "a refusal", func() bool { return refused(a) })
+	eventually(t, "a write to be rejected at 86 %", func() bool { return refused(a) })
 	if s := status(); s.GetShortOfMemory() != name {
-		t.Errorf("the status: %v", s)
+		t.Errorf("the status names %q as low on memory, want %q", s.GetShortOfMemory(), name)
 	}
-	eventually(t, "the state read-only", func() bool { return stateOf(t, a, name).GetState() == string(peers.ReadOnly) })
+	eventually(t, "the node to be read-only", func() bool { return stateOf(t, a, name).GetState() == string(peers.ReadOnly) })
 	a.mustCall(&api.Request{
 		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},
 	})
 
 	needed.Store(760) // some memory is free, but not enough
-	eventually(t, "what it needs", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 760 })
+	eventually(t, "the status to show 760 bytes in use", func() bool { return stateOf(t, a, name).GetMemoryBytes() == 760 })
 	if !refused(a) {
-		t.Error("at 76 % the state can grow again")
+		t.Error("a write was accepted when memory use fell to 76 % of the limit, want it to be rejected still")
 	}
 	needed.Store(740)
-	eventually(t, "growth", func() bool { return !refused(a) })
+	eventually(t, "a write to be accepted at 74 %", func() bool { return !refused(a) })
 
 	needed.Store(999)
-	eventually(t, "a refusal", func() bool { return refused(a) })
+	eventually(t, "a write to be rejected at 99.9 %", func() bool { return refused(a) })
 	c.killNode(small)
-	eventually(t, "growth without the node", func() bool { return !refused(a) })
+	eventually(t, "a write to be accepted after the node is gone", func() bool { return !refused(a) })
 }
 
-func TestMeasureMemory(t *testing.T) {
+func TestProcessMemoryFollowsAllocations(t *testing.T) {
 	needed := func() uint64 {
 		runtime.GC()
 		n, _ := sysinfo.ProcessMemory()
@@ -79,6 +85,7 @@ func TestMeasureMemory(t *testing.T) {
 	with := needed()
 	runtime.KeepAlive(held)
 	if after := needed(); with < before+size*9/10 || after > with-size*9/10 {
-		t.Errorf("%d bytes are needed, %d with %d more, and %d without these", before, with, size, after)
+		t.Errorf("memory use is %d bytes, %d with an allocation of %d, and %d after freeing it, want steps of at least 90 %% of its size",
+			before, with, size, after)
 	}
 }

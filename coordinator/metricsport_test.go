@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestMetricsPort checks that the metrics port serves metrics and health checks without a credential, even with access
-// control enabled, and serves nothing else.
-func TestMetricsPort(t *testing.T) {
+// TestMetricsPortServesOnlyMetricsAndProbes checks that the metrics port serves metrics and health checks without a credential,
+// even with access control enabled, and serves nothing else.
+func TestMetricsPortServesOnlyMetricsAndProbes(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -29,7 +29,7 @@ func TestMetricsPort(t *testing.T) {
 		s.cell.Flush()
 	})
 	if p := <-enabled; p.Code != machine.OK {
-		t.Fatalf("%v %s", p.Code, p.Message)
+		t.Fatalf("enabling access control failed with code %v (%s), want OK", p.Code, p.Message)
 	}
 	s.loop.Do(t.Context(), func() {}) // wait, because the gate receives the new permissions after the reply, in the same turn
 	for _, x := range []struct {
@@ -51,7 +51,7 @@ func TestMetricsPort(t *testing.T) {
 		text, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if resp.StatusCode != x.status {
-			t.Errorf("%s%s: %d %.100s", x.address, x.path, resp.StatusCode, text)
+			t.Errorf("GET %s%s got %d %.100s, want status %d", x.address, x.path, resp.StatusCode, text, x.status)
 		}
 	}
 	r, err := http.NewRequest(http.MethodGet, "http://"+c.addressOf(0)+"/metrics", http.NoBody)
@@ -65,8 +65,13 @@ func TestMetricsPort(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	if err != nil || resp.StatusCode != http.StatusOK || !strings.HasSuffix(string(text), "\nconch_scrape_refused 1\n") ||
-		strings.Count(string(text), "\n") != 3 {
-		t.Errorf("Prometheus without a credential: %d %s, %v", resp.StatusCode, text, err)
+	if err != nil {
+		t.Fatalf("reading the response to Prometheus failed: %v", err)
+	}
+	if resp.StatusCode != http.StatusOK {
+		t.Errorf("Prometheus without a credential got status %d, want 200", resp.StatusCode)
+	}
+	if !strings.HasSuffix(string(text), "\nconch_scrape_refused 1\n") || strings.Count(string(text), "\n") != 3 {
+		t.Errorf("Prometheus without a credential got %q, want 3 lines that end with conch_scrape_refused 1", text)
 	}
 }

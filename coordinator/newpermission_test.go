@@ -24,7 +24,7 @@ func (n *laggingNode) ReadIndex(done func(error)) error {
 			n.server.cell.SubmitCommand(n.server.loop.Now(), machine.Command{Judged: m.Rights().AuthRevision(),
 				Op: &machine.ChangeRights{By: "root", Changes: changes}}, func(p machine.Reply, err error) {
 				if err != nil || p.Code != machine.OK {
-					n.tb.Errorf("the change of rights: %d %s, %v", p.Code, p.Message, err)
+					n.tb.Errorf("the access control change got code %d (%s) and the error %v, want OK", p.Code, p.Message, err)
 				}
 			})
 			n.server.cell.Flush()
@@ -33,9 +33,9 @@ func (n *laggingNode) ReadIndex(done func(error)) error {
 	return n.cellHarness.ReadIndex(done)
 }
 
-// TestRightOverAnotherNode checks that a node that has not applied a new permission yet catches up before it rejects a
+// TestLaggingNodeCatchesUpBeforeDenying checks that a node that has not applied a new permission yet catches up before it rejects a
 // request.
-func TestRightOverAnotherNode(t *testing.T) {
+func TestLaggingNodeCatchesUpBeforeDenying(t *testing.T) {
 	grant := func(role string) []rights.Change { return []rights.Change{{Item: &rights.Grant{To: "me", Role: role}}} }
 	status := &api.Request{Id: 9, Op: &api.Request_Status{Status: &api.StatusRequest{}}}
 	for _, x := range []struct {
@@ -48,7 +48,7 @@ func TestRightOverAnotherNode(t *testing.T) {
 		{"a grant for the sessions of others", grant("operator"), func(_, foreign uint64) *api.Request {
 			return &api.Request{Id: 9, Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: foreign}}}
 		}},
-		{"rights are off", []rights.Change{{Item: &rights.Settings{Mode: rights.Off}}}, func(uint64, uint64) *api.Request {
+		{"access control is disabled", []rights.Change{{Item: &rights.Settings{Mode: rights.Off}}}, func(uint64, uint64) *api.Request {
 			return status
 		}},
 	} {
@@ -57,10 +57,10 @@ func TestRightOverAnotherNode(t *testing.T) {
 			mine, foreign, st := b.openSession("me"), b.openSession("other"), b.loginAs("me")
 			b.server.loop.Group = &laggingNode{cellHarness: b, missing: x.missing}
 			if r := b.sendRequest(st, x.ask(mine, foreign)); r.GetResult() == nil {
-				t.Errorf("got %v", r)
+				t.Errorf("the request on the lagging node got %v, want a result", r)
 			}
 			if n := len(b.server.auth.Denials().Report().GetRefusals()); n != 0 {
-				t.Errorf("%d refusals are counted", n)
+				t.Errorf("%d denials are counted, want 0", n)
 			}
 			b.stopAndCheck(st)
 		})
@@ -71,13 +71,13 @@ func TestRightOverAnotherNode(t *testing.T) {
 		b.server.loop.Group = &laggingNode{cellHarness: b, missing: []rights.Change{{Item: &rights.Identity{Name: "me"}}}}
 		b.stopAndCheck(b.loginAs("me"))
 	})
-	t.Run("trial", func(t *testing.T) {
+	t.Run("dry-run mode", func(t *testing.T) {
 		b := newAuthHarness(t, rights.Trial, "")
 		st := b.loginAs("me")
 		b.server.loop.Group = &laggingNode{cellHarness: b, missing: grant("reader")}
 		b.sendRequest(st, status)
 		if n := len(b.server.auth.Denials().Report().GetRefusals()); n != 0 {
-			t.Errorf("%d refusals are counted", n)
+			t.Errorf("%d denials are counted, want 0", n)
 		}
 		b.stopAndCheck(st)
 	})

@@ -16,12 +16,12 @@ func stateOf(t *testing.T, a *testClient, name string) *api.NodeStatus {
 			return n
 		}
 	}
-	t.Fatalf("there is no %s", name)
+	t.Fatalf("the status has no node %s", name)
 	return nil
 }
 
-// TestStatesOfNodes checks that every node knows the state and the free disk space of all nodes.
-func TestStatesOfNodes(t *testing.T) {
+// TestStatusShowsStateAndDiskOfAllNodes checks that every node knows the state and the free disk space of all nodes.
+func TestStatusShowsStateAndDiskOfAllNodes(t *testing.T) {
 	c := newTestCluster(t, 3, func(cfg *Config) { cfg.Limits.Store.QuotaBytes = 1 << 20 })
 	stays, stops := 0, []int{1, 2}
 	a := connectClient(t, c.addressOf(stays))
@@ -38,13 +38,13 @@ func TestStatesOfNodes(t *testing.T) {
 	}
 	all(peers.Serving, true)
 	for _, m := range c.members {
-		eventually(t, "the disk of "+m.Name, func() bool {
+		eventually(t, "the disk space of "+m.Name, func() bool {
 			n := stateOf(t, a, m.Name)
 			return n.GetDiskBytes() > 0 && n.GetDiskFreeBytes() <= n.GetDiskBytes()
 		})
 	}
 	if _, body := httpGet(t, "http://"+c.addressOf(stays)+"/metrics"); !strings.Contains(body, `conch_node_state{state="serving"} 1`) {
-		t.Error("the metric of the state is missing")
+		t.Error("the metrics lack conch_node_state 1 for the state serving")
 	}
 
 	a.mustPut("k", strings.Repeat("x", 600<<10)) // the value is stored once as a record and once in the history
@@ -54,7 +54,7 @@ func TestStatesOfNodes(t *testing.T) {
 	c.killNode(stops[0])
 	eventually(t, "the loss of a node", func() bool { return !stateOf(t, a, c.members[stops[0]].Name).GetHealthy() })
 	if heard := stateOf(t, a, c.members[stops[0]].Name).GetHeardMs(); heard > 1000 {
-		t.Errorf("the loss was noticed %d ms after the last report", heard)
+		t.Errorf("the dead node became unhealthy %d ms after its last report, want at most 1000", heard)
 	}
 	stopServer(t, c.nodes[stops[1]])
 	c.nodes[stops[1]] = nil
@@ -62,6 +62,6 @@ func TestStatesOfNodes(t *testing.T) {
 		return stateOf(t, a, c.members[stays].Name).GetState() == string(peers.Leaderless)
 	})
 	if code, body := httpGet(t, "http://"+c.addressOf(stays)+"/readyz"); code != 503 || !strings.HasPrefix(body, "leaderless: ") {
-		t.Errorf("readyz without a leader: %d %q", code, body)
+		t.Errorf("/readyz without a leader got %d %q, want 503 with the reason leaderless", code, body)
 	}
 }

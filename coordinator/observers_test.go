@@ -83,14 +83,14 @@ func observeUntilEnd(
 			return o
 		}
 	}
-	o.err = errors.New("it ended without an error")
+	o.err = errors.New("the observation ended early without an error")
 	return o
 }
 
-// TestObserversOverLeaderKills runs 100 observers through 1,000 election leaders while the Raft leader is killed
+// TestObserversMissNothingAcrossRaftLeaderKills runs 100 observers through 1,000 election leaders while the Raft leader is killed
 // repeatedly. Each observer must see every leader, every value change and every period without a leader, exactly once and
 // in order.
-func TestObserversOverLeaderKills(t *testing.T) {
+func TestObserversMissNothingAcrossRaftLeaderKills(t *testing.T) {
 	const observers, leaders, kills = 100, 1000, 6
 	count := leaders
 	if !tier.Includes(tier.Full) {
@@ -156,13 +156,13 @@ func TestObserversOverLeaderKills(t *testing.T) {
 		t.Helper()
 		x := <-from
 		if x.err != nil {
-			t.Fatal(x.err)
+			t.Fatalf("Campaign failed: %v", x.err)
 		}
 		return x.l
 	}
 	waits := func() {
 		t.Helper()
-		eventually(t, "the candidate", func() bool {
+		eventually(t, "a waiting candidate", func() bool {
 			info, err := candidates.ShowElection(ctx, "e/main")
 			return err == nil && info.CandidateCount == 1
 		})
@@ -172,7 +172,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 	leads := take(stand(sessions[0], "value 1"))
 	for term := 1; term < count; term++ {
 		if leads.Term() != uint64(term) {
-			t.Fatalf("term %d leads, want %d", leads.Term(), term)
+			t.Fatalf("the leader has term %d, want %d", leads.Term(), term)
 		}
 		if term%(count/kills) == count/kills/2 {
 			// Restart the node that was killed earlier, to keep a quorum.
@@ -216,7 +216,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 			}
 		}
 		if err != nil {
-			t.Fatalf("after term %d: %v", term, err)
+			t.Fatalf("the handover after term %d failed: %v", term, err)
 		}
 	}
 	if err := leads.Proclaim(ctx, []byte(finalValue)); err != nil {
@@ -228,7 +228,7 @@ func TestObserversOverLeaderKills(t *testing.T) {
 	// 3. All observers saw the same, complete sequence.
 	for i, o := range seen {
 		if o.err != nil {
-			t.Fatalf("observer %d: %v, after %d changes", i, o.err, len(o.changes))
+			t.Fatalf("observer %d failed with %v after %d changes", i, o.err, len(o.changes))
 		}
 		if !slices.Equal(o.changes, seen[0].changes) {
 			n := 0
@@ -241,11 +241,11 @@ func TestObserversOverLeaderKills(t *testing.T) {
 		}
 	}
 	if len(seen[0].terms) != count {
-		t.Errorf("%d leaders were seen, %d led", len(seen[0].terms), count)
+		t.Errorf("the observers saw %d leaders, want %d", len(seen[0].terms), count)
 	}
 	for i, term := range seen[0].terms {
 		if term != uint64(i+1) {
-			t.Fatalf("leader %d has term %d", i+1, term)
+			t.Fatalf("observed leader %d has term %d, want %[1]d", i+1, term)
 		}
 	}
 	history, err := candidates.ElectionHistory(ctx, "e/main", count)
@@ -253,6 +253,6 @@ func TestObserversOverLeaderKills(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(history.Tenures) != count {
-		t.Errorf("the history has %d tenures of %d", len(history.Tenures), count)
+		t.Errorf("the history has %d tenures, want %d", len(history.Tenures), count)
 	}
 }

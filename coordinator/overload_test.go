@@ -22,11 +22,11 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// overloadVariable names the environment variable with the duration of the load in TestOverloadIsOver. The test only runs
+// overloadVariable names the environment variable with the duration of the load in TestRecoveryFromOverload. The test only runs
 // if the variable is set.
 const overloadVariable = "CONCH_OVERLOAD"
 
-// The roles of the helper processes of TestOverloadIsOver.
+// The roles of the helper processes of TestRecoveryFromOverload.
 const (
 	roleControl = "control"
 	roleHostile = "hostile"
@@ -53,13 +53,13 @@ const maxOverloadMemory = 2 * (2*hostileClientsPerKind*(16<<20) + // unread resp
 // the overload. The hostile clients use most of that time.
 const minCyclesPerCPUSecond = 2.0
 
-// TestOverloadIsOver measures recovery from overload. Sixteen clients acquire and release locks on three nodes, while
+// TestRecoveryFromOverload measures recovery from overload. Sixteen clients acquire and release locks on three nodes, while
 // hostile clients overload the nodes for a while and then disconnect. Memory must stay within the documented limit, the 16
 // clients must be served throughout, and within ten seconds they must regain 90 % of their earlier throughput.
 //
 // The speed of a shared machine can change by half within ten seconds. Each second is therefore compared with a second of
 // a control group: the same nodes and clients in another process, without hostile clients. The two groups take turns.
-func TestOverloadIsOver(t *testing.T) {
+func TestRecoveryFromOverload(t *testing.T) {
 	text := os.Getenv(overloadVariable)
 	switch text {
 	case "":
@@ -87,7 +87,7 @@ func TestOverloadIsOver(t *testing.T) {
 		here = w.runOneSecond()
 		there, err := strconv.ParseFloat(other.sendLine(""), 64)
 		if err != nil {
-			t.Fatalf("the control: %v", err)
+			t.Fatalf("parsing the control group's rate failed: %v", err)
 		}
 		return here, there
 	}
@@ -119,19 +119,18 @@ func TestOverloadIsOver(t *testing.T) {
 	t.Logf("cycles a second (of the control): %.0f (%.0f) before, %.1f during %v of overload (%.2f for a second of processor time), %.0f (%.0f) %.1f s after it; heap at most %d of %d MiB",
 		before, beforeThere, during, length, served, after, afterThere, took.Seconds(), memory>>20, maxOverloadMemory>>20)
 	if served < minCyclesPerCPUSecond {
-		t.Errorf("%.2f cycles for a second of processor time were done during the overload, %.2f are the least",
-			served, minCyclesPerCPUSecond)
+		t.Errorf("the clients completed %.2f cycles per CPU second during the overload, want at least %.2f", served, minCyclesPerCPUSecond)
 	}
 	if !recovered() {
-		t.Errorf("%.0f cycles a second 10 s after the overload, and %.0f of the control: before it were %.0f and %.0f",
+		t.Errorf("10 s after the overload, the rate is %.0f cycles/s (control %.0f), want 90 %% of the earlier ratio of %.0f (control %.0f)",
 			after, afterThere, before, beforeThere)
 	}
 	if memory > maxOverloadMemory {
-		t.Errorf("the heap grew to %d MiB, at most %d are allowed", memory>>20, maxOverloadMemory>>20)
+		t.Errorf("the heap grew to %d MiB, want at most %d", memory>>20, maxOverloadMemory>>20)
 	}
 }
 
-// baselineSeconds is how long TestOverloadIsOver measures before the overload.
+// baselineSeconds is how long TestRecoveryFromOverload measures before the overload.
 const baselineSeconds = 5
 
 // returningClient reconnects when its node closes the stream for being stale, which an overloaded follower must do when
@@ -213,7 +212,7 @@ func (w *lockCyclers) runCycle(a *returningClient, session, n uint64, name strin
 			Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: n + 1, Name: name, Token: token}},
 		})
 		if code := r.GetError().GetCode(); code == api.Code_OVERLOADED || code == api.Code_NO_SPACE {
-			w.t.Errorf("a release was refused for load: %v", r)
+			w.t.Errorf("a release was rejected because of the load: %v", r)
 		}
 		return r
 	}) != nil
@@ -235,7 +234,7 @@ func (w *lockCyclers) retryUntilDone(ask func() *api.Response) *api.Response {
 			return r
 		case api.Code_OVERLOADED, api.Code_NO_LEADER, api.Code_UNKNOWN_OUTCOME:
 		default:
-			w.t.Errorf("a client that does nothing wrong: %v", e)
+			w.t.Errorf("a well-behaved client got %v, want no error, OVERLOADED, NO_LEADER or UNKNOWN_OUTCOME", e)
 			return nil
 		}
 		select {
@@ -306,14 +305,14 @@ func (c *returningClient) closeAfterOverload(session uint64) {
 			return
 		}
 		if (code != api.Code_NO_LEADER && code != api.Code_UNKNOWN_OUTCOME) || time.Now().After(deadline) {
-			c.t.Errorf("closing session %d after the overload: %v", session, e)
+			c.t.Errorf("closing session %d after the overload got %v, want success within 10 s and no rejection for load", session, e)
 			return
 		}
 		time.Sleep(time.Duration(max(10, e.GetRetryAfterMs())) * time.Millisecond)
 	}
 }
 
-// helperProcess is TestOverloadIsOver in another process, with another role. The process reads requests and writes
+// helperProcess is TestRecoveryFromOverload in another process, with another role. The process reads requests and writes
 // responses as lines, and exits at the end of the input.
 type helperProcess struct {
 	t      *testing.T
@@ -330,7 +329,7 @@ func printResponse(text string) { fmt.Println(responsePrefix, text) }
 
 // startHelper starts a helper process with a role. The process is ready after its first response.
 func startHelper(t *testing.T, as string) *helperProcess {
-	p := &helperProcess{t: t, role: as, cmd: exec.Command(os.Args[0], "-test.run=^TestOverloadIsOver$")}
+	p := &helperProcess{t: t, role: as, cmd: exec.Command(os.Args[0], "-test.run=^TestRecoveryFromOverload$")}
 	p.cmd.Env = append(os.Environ(), overloadVariable+"="+as)
 	p.cmd.Stderr = os.Stderr
 	var err error
@@ -361,7 +360,7 @@ func (p *helperProcess) closeAndWait() {
 		p.t.Logf("%s: %s", p.role, p.output.Text())
 	}
 	if err := p.cmd.Wait(); err != nil {
-		p.t.Errorf("%s: %v", p.role, err)
+		p.t.Errorf("the %s process failed: %v", p.role, err)
 	}
 	p.cmd = nil
 }
@@ -370,7 +369,7 @@ func (p *helperProcess) closeAndWait() {
 func (p *helperProcess) sendLine(line string) string {
 	p.t.Helper()
 	if _, err := fmt.Fprintln(p.in, line); err != nil {
-		p.t.Fatalf("%s: %v", p.role, err)
+		p.t.Fatalf("writing to the %s process failed: %v", p.role, err)
 	}
 	return p.readResponse()
 }
@@ -383,7 +382,7 @@ func (p *helperProcess) readResponse() string {
 		}
 		p.t.Logf("%s: %s", p.role, p.output.Text())
 	}
-	p.t.Fatalf("%s has ended: %v", p.role, p.output.Err())
+	p.t.Fatalf("the output of the %s process ended without a response (error: %v)", p.role, p.output.Err())
 	return ""
 }
 

@@ -71,7 +71,7 @@ func staticTLS(cfg *tls.Config) func() *tls.Config {
 	return func() *tls.Config { return cfg }
 }
 
-func TestCertificateOfANode(t *testing.T) {
+func TestPeerCertificateVerification(t *testing.T) {
 	ca := newTestCA(t)
 	uri := func(text string) []*url.URL {
 		u, err := url.Parse(text)
@@ -89,8 +89,8 @@ func TestCertificateOfANode(t *testing.T) {
 		{"the node's own", "n2.example:7754", x509.Certificate{DNSNames: []string{"n2.example"}}, ""},
 		{"by address", "10.0.0.2:7754", x509.Certificate{IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}}, ""},
 		{"by an IPv6 address", "[fd00::2]:7754", x509.Certificate{IPAddresses: []net.IP{net.ParseIP("fd00::2")}}, ""},
-		{"one that all nodes share", "n2.example:7754", x509.Certificate{DNSNames: []string{"n1.example", "n2.example", "n3.example"}}, ""},
-		{"one for all pods of a service", "conch-2.conch.prod.svc:7754", x509.Certificate{DNSNames: []string{"*.conch.prod.svc"}}, ""},
+		{"shared by all nodes", "n2.example:7754", x509.Certificate{DNSNames: []string{"n1.example", "n2.example", "n3.example"}}, ""},
+		{"wildcard for a service's pods", "conch-2.conch.prod.svc:7754", x509.Certificate{DNSNames: []string{"*.conch.prod.svc"}}, ""},
 		{"for servers and clients", "n2.example:7754", x509.Certificate{
 			DNSNames: []string{"n2.example"}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 		}, ""},
@@ -114,7 +114,7 @@ func TestCertificateOfANode(t *testing.T) {
 			IPAddresses: []net.IP{net.IPv4(10, 0, 0, 2)}, URIs: uri("conch://prod/node/n3"),
 		}, `the certificate is for conch://prod/node/n3, but node "n2" needs a certificate for conch://prod/node/n2`},
 		{
-			"that of a node of another cluster", "n2.example:7754", x509.Certificate{URIs: uri("conch://test/node/n2")},
+			"a node of another cluster", "n2.example:7754", x509.Certificate{URIs: uri("conch://test/node/n2")},
 			"the certificate is for conch://test/node/n2",
 		},
 		{"no address is known", "", x509.Certificate{DNSNames: []string{"n2.example"}}, `node "n2": its address is unknown`},
@@ -127,16 +127,20 @@ func TestCertificateOfANode(t *testing.T) {
 				Member:     func(raftnode.NodeID) raftnode.Member { return raftnode.Member{Name: "n2"} },
 			}
 			err := c.Verify(2, x.address, tls.ConnectionState{PeerCertificates: []*x509.Certificate{cert}})
-			if (x.refused == "" && err != nil) || (x.refused != "" && (err == nil || !strings.Contains(err.Error(), x.refused))) {
-				t.Errorf("got %v, want %q", err, x.refused)
+			if x.refused == "" {
+				if err != nil {
+					t.Errorf("Verify = %v, want no error", err)
+				}
+			} else if err == nil || !strings.Contains(err.Error(), x.refused) {
+				t.Errorf("Verify = %v, want an error with %q", err, x.refused)
 			}
 		})
 	}
 }
 
-// TestNodeWithTheCertificateOfAClient checks that a client certificate from the nodes' CA does not let its owner act as a
+// TestNodeWithClientCertificateIsRejected checks that a client certificate from the nodes' CA does not let its owner act as a
 // node.
-func TestNodeWithTheCertificateOfAClient(t *testing.T) {
+func TestNodeWithClientCertificateIsRejected(t *testing.T) {
 	ca := newTestCA(t)
 	shared := x509.Certificate{IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
 	c := newTestCluster(t, 3, func(cfg *Config) { ca.configureTLS(t, cfg, shared) })
@@ -145,7 +149,7 @@ func TestNodeWithTheCertificateOfAClient(t *testing.T) {
 	c.killNode(intruder)
 	c.change = func(cfg *Config) { ca.configureTLS(t, cfg, x509.Certificate{Subject: pkix.Name{CommonName: "job"}}) }
 	s := c.startNode(intruder, nil)
-	eventually(t, "the refusals of both other nodes", func() bool {
+	eventually(t, "both other nodes to reject the certificate", func() bool {
 		refused := 0
 		for _, p := range s.transport.Stats().Peers {
 			if strings.Contains(p.LastError, "the certificate does not belong to node") && !p.Connected {

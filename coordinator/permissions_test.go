@@ -31,9 +31,9 @@ func namesOf(list []*api.RightsItem) (names []string) {
 	return names
 }
 
-// TestAdministratorOfAPath checks that the administrator of a path can list the items under that path, and sees no trace
+// TestPathAdministratorSeesOnlyItsPath checks that the administrator of a path can list the items under that path, and sees no trace
 // of other items.
-func TestAdministratorOfAPath(t *testing.T) {
+func TestPathAdministratorSeesOnlyItsPath(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "")
 	set := func(items ...rights.Item) {
 		t.Helper()
@@ -75,7 +75,7 @@ func TestAdministratorOfAPath(t *testing.T) {
 				return names, 0
 			}
 			if text := string(after); strings.Contains(text, "pay") || strings.Contains(text, "jobs2") {
-				t.Errorf("the next page begins after %q", text)
+				t.Errorf("the page cursor %q reveals a name outside the administrator's path", text)
 			}
 		}
 	}
@@ -90,21 +90,21 @@ func TestAdministratorOfAPath(t *testing.T) {
 	} {
 		for _, limit := range []uint32{0, 1} {
 			if got, refused := list(st, items, "", limit); !slices.Equal(got, want) {
-				t.Errorf("%v, %d at a time: %v %v, want %v", items, limit, got, refused, want)
+				t.Errorf("listing %v with the limit %d got %v and the code %v, want %v", items, limit, got, refused, want)
 			}
 		}
 		got, refused := list(stranger, items, "", 0)
 		if items == api.RightsItems_RIGHTS_QUOTAS { // a client may list the quotas that apply to it, and here none applies
 			if len(got) != 0 || refused != 0 {
-				t.Errorf("the quotas for a client to which none applies: %v %v", got, refused)
+				t.Errorf("listing the quotas of a client without any got %v and the code %v, want none and OK", got, refused)
 			}
 		} else if refused != api.Code_PERMISSION_DENIED {
-			t.Errorf("%v for a client without such a right: %v", items, got)
+			t.Errorf("listing %v without the permission got %v and the code %v, want PERMISSION_DENIED", items, got, refused)
 		}
 	}
 	for name, want := range map[string]string{"jobs/a": "jobs/a:reader", "me": "me:admin", "pay/a": "", "nothing": ""} {
 		if got, refused := list(st, api.RightsItems_RIGHTS_GRANTS, name, 0); strings.Join(got, " ") != want || refused != 0 {
-			t.Errorf("the grants of %s: %v %v, want %s", name, got, refused, want)
+			t.Errorf("listing the grants of %s got %v and the code %v, want %q and OK", name, got, refused, want)
 		}
 	}
 	for _, who := range []string{"jobs/a", "pay/a", service.Others} {
@@ -113,7 +113,7 @@ func TestAdministratorOfAPath(t *testing.T) {
 	report := b.sendRequest(st, &api.Request{Id: 5, Op: &api.Request_ReportRefusals{ReportRefusals: &api.ReportRefusalsRequest{}}}).
 		GetReportRefusals()
 	if list := report.GetRefusals(); len(list) != 1 || list[0].GetIdentity() != "jobs/a" {
-		t.Errorf("the refusals: %v", list)
+		t.Errorf("the denial report is %v, want only the entry of jobs/a", list)
 	}
 	b.stopAndCheck(st, stranger)
 }

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestProbesWithOptions sends HAProxy's default check, which must fail like a GET even where CORS allows all origins.
-func TestProbesWithOptions(t *testing.T) {
+// TestProbesAnswerHTTPOptionsLikeGet sends HAProxy's default check, which must fail like a GET even where CORS allows all origins.
+func TestProbesAnswerHTTPOptionsLikeGet(t *testing.T) {
 	metrics := newPipeListener("n1.test:7854")
 	n := newMemNode(t, func(c *Config) { c.AllowOrigins, c.MetricsListener = []string{"*"}, metrics })
 	<-n.startup.done
@@ -22,7 +22,7 @@ func TestProbesWithOptions(t *testing.T) {
 		go func() { _, _ = fmt.Fprint(conn, request) }() // a failure shows as a missing response
 		response, err := http.ReadResponse(bufio.NewReader(conn), nil)
 		if err != nil {
-			t.Fatalf("%q: %v", request, err)
+			t.Fatalf("reading the response to %q failed: %v", request, err)
 		}
 		return response.StatusCode
 	}
@@ -38,6 +38,6 @@ func TestProbesWithOptions(t *testing.T) {
 	}
 	const preflight = "OPTIONS /readyz?cell=none HTTP/1.0\r\nOrigin: https://site.test\r\nAccess-Control-Request-Method: GET\r\n\r\n"
 	if got := status(n.pipes, preflight); got != http.StatusOK {
-		t.Errorf("a CORS preflight request: status %d", got)
+		t.Errorf("a CORS preflight request got status %d, want 200", got)
 	}
 }

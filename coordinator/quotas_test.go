@@ -34,9 +34,10 @@ func meteredRequest(id uint64) *api.Request {
 	return &api.Request{Id: id, Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Name: "x"}}}
 }
 
-// TestGreedyTenant checks that a tenant that exceeds its rate limit is rejected before its requests reach the event loop.
-// Another tenant's requests take as many turns as they would without that load, and so do requests that release resources.
-func TestGreedyTenant(t *testing.T) {
+// TestRateLimitedTenantDoesNotSlowOthers checks that a tenant that exceeds its rate limit is rejected before its requests reach
+// the event loop. Another tenant's requests take as many turns as they would without that load, and so do requests that release
+// resources.
+func TestRateLimitedTenantDoesNotSlowOthers(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
 		b.setQuota("me", rights.Amounts{rights.RequestRate: 10})
@@ -49,24 +50,27 @@ func TestGreedyTenant(t *testing.T) {
 		}
 		alone, r := turnsOf(calm, meteredRequest(2))
 		if r.GetError().GetCode() == api.Code_OVERLOADED {
-			t.Fatal(r)
+			t.Fatalf("the tenant without a quota got %v, want no rejection for overload", r)
 		}
 		served := 0
 		for i := range uint64(1000) {
 			switch turns, r := turnsOf(greedy, meteredRequest(10+i)); {
 			case r.GetError().GetCode() != api.Code_OVERLOADED:
 				served++
-			case turns != 0 || !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < refusal.RetryOverload:
-				t.Fatalf("%d turns for %v", turns, r)
+			case turns != 0:
+				t.Fatalf("a rate-limited request took %d turns of the event loop, want 0", turns)
+			case !r.GetError().GetDefinite() || r.GetError().GetRetryAfterMs() < refusal.RetryOverload:
+				t.Fatalf("a rate-limited request got %v, want a definite rejection with a retry delay of at least %d ms",
+					r, refusal.RetryOverload)
 			}
 			if i%100 == 0 {
 				if turns, r := turnsOf(calm, meteredRequest(10+i)); turns != alone || r.GetError().GetCode() == api.Code_OVERLOADED {
-					t.Fatalf("the other tenant: %d turns, alone %d: %v", turns, alone, r)
+					t.Fatalf("the other tenant's request took %d turns and got %v, want %d turns and no OVERLOADED", turns, r, alone)
 				}
 			}
 		}
 		if served != 10 {
-			t.Errorf("%d requests were served at once, of 10 a second", served)
+			t.Errorf("%d requests were served at once with a limit of 10 a second, want 10", served)
 		}
 		for i, q := range []*api.Request{
 			{Op: &api.Request_Release{Release: &api.ReleaseRequest{Session: session, Sequence: 1, Name: "x", Token: 1}}},
@@ -76,7 +80,7 @@ func TestGreedyTenant(t *testing.T) {
 		} {
 			q.Id = uint64(5000 + i)
 			if r := b.sendRequest(greedy, q); r.GetError().GetCode() == api.Code_OVERLOADED {
-				t.Errorf("%v: %v", q, r)
+				t.Errorf("the releasing request {%v} got %v, want it to bypass the rate limit", q, r)
 			}
 		}
 		// An administrator can change a quota that is used up.
@@ -92,7 +96,7 @@ func TestGreedyTenant(t *testing.T) {
 					},
 				},
 			}}}); r.GetError() != nil {
-				t.Error(r)
+				t.Errorf("a quota change by an administrator whose rate is used up got %v, want no error", r)
 			}
 		}
 		time.Sleep(500 * time.Millisecond)
@@ -103,14 +107,14 @@ func TestGreedyTenant(t *testing.T) {
 			}
 		}
 		if served != 5 {
-			t.Errorf("%d requests were served after half a second, of 10 a second", served)
+			t.Errorf("%d requests were served after half a second with a limit of 10 a second, want 5", served)
 		}
 		b.stopAndCheck(greedy, calm, admin)
 	})
 }
 
-// TestProbeAllowance checks that a tenant gets one free probe per open session and period, and no other free read.
-func TestProbeAllowance(t *testing.T) {
+// TestEachSessionGetsOneFreeProbePerPeriod checks that a tenant gets one free probe per open session and period, and no other free read.
+func TestEachSessionGetsOneFreeProbePerPeriod(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
 		b.setQuota("me", rights.Amounts{rights.RequestRate: 1})
@@ -159,9 +163,9 @@ func TestProbeAllowance(t *testing.T) {
 	})
 }
 
-// TestNestedRates checks that a request must fit into every quota that applies, and that a request which one quota rejects
+// TestRequestMustFitEveryRateLimit checks that a request must fit into every quota that applies, and that a request which one quota rejects
 // is not charged to the other quotas.
-func TestNestedRates(t *testing.T) {
+func TestRequestMustFitEveryRateLimit(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.Off, "client") // all clients are anonymous
 		b.setQuota(rights.Everybody, rights.Amounts{rights.RequestRate: 15})
@@ -176,28 +180,28 @@ func TestNestedRates(t *testing.T) {
 		}
 		st := b.loginAs("")
 		if n := count(st, 100); n != 10 {
-			t.Errorf("%d requests were served: the narrower quota has 10", n)
+			t.Errorf("%d requests were served, want the 10 of the identity's quota", n)
 		}
 		b.setQuota(rights.Anonymous, rights.Amounts{rights.RequestRate: 100})
 		time.Sleep(time.Second)
 		other := b.loginAs("")
 		if n := count(other, 100); n != 15 {
-			t.Errorf("%d requests were served: the wider quota has 15", n)
+			t.Errorf("%d requests were served, want the 15 of the quota for all identities", n)
 		}
 		b.stopAndCheck(st, other)
 	})
 }
 
-// TestQuotaOverTheWire checks that a quota's limits are shown together with the usage, and that a rejection tells the
+// TestQuotaUsageAndRejectionMessages checks that a quota's limits are shown together with the usage, and that a rejection tells the
 // client what to do.
-func TestQuotaOverTheWire(t *testing.T) {
+func TestQuotaUsageAndRejectionMessages(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	admin, me := b.loginAs("root"), b.loginAs("me")
 	set := &api.RightsQuota{Identity: "me", Limits: &api.RightsAmounts{Sessions: 1, Locks: 5}}
 	if r := b.sendRequest(admin, &api.Request{Id: 2, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
 		Changes: []*api.RightsChange{{Item: &api.RightsItem{Item: &api.RightsItem_Quota{Quota: set}}}},
 	}}}); r.GetError() != nil {
-		t.Fatal(r)
+		t.Fatalf("setting the quota got %v, want no error", r)
 	}
 	openAs := func(id uint64) *api.Response {
 		return b.sendRequest(me, &api.Request{Id: id, Op: &api.Request_OpenSession{OpenSession: &api.OpenSessionRequest{
@@ -205,24 +209,26 @@ func TestQuotaOverTheWire(t *testing.T) {
 		}}})
 	}
 	if r := openAs(3); r.GetError() != nil {
-		t.Fatal(r)
+		t.Fatalf("opening the first session got %v, want no error", r)
 	}
 	want := "the quota of me is exhausted: 1 of 1 sessions are in use. Release some, or raise the quota (conch auth quota set)"
 	if e := openAs(4).GetError(); e.GetCode() != api.Code_LIMIT_REACHED || e.GetMessage() != want {
-		t.Errorf("%v", e)
+		t.Errorf("opening a session above the quota got {%v}, want LIMIT_REACHED with %q", e, want)
 	}
 	r := b.sendRequest(admin, &api.Request{
 		Id: 5,
 		Op: &api.Request_ListRights{ListRights: &api.ListRightsRequest{Items: api.RightsItems_RIGHTS_QUOTAS}},
 	})
 	list := r.GetListRights().GetItems()
-	if len(list) != 1 || list[0].GetQuota().GetUsed().GetSessions() != 1 || list[0].GetQuota().GetLimits().GetLocks() != 5 {
-		t.Errorf("%v", r)
+	if len(list) != 1 {
+		t.Errorf("listing the quotas got %v, want 1 quota", r)
+	} else if q := list[0].GetQuota(); q.GetUsed().GetSessions() != 1 || q.GetLimits().GetLocks() != 5 {
+		t.Errorf("the listed quota is {%v}, want 1 used session and a limit of 5 locks", q)
 	}
 	if r := b.sendRequest(me, &api.Request{Id: 6, Op: &api.Request_ChangeRights{ChangeRights: &api.ChangeRightsRequest{
 		Changes: []*api.RightsChange{{Remove: true, Item: &api.RightsItem{Item: &api.RightsItem_Quota{Quota: set}}}},
 	}}}); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("%v", r)
+		t.Errorf("a client that removes its own quota got %v, want PERMISSION_DENIED", r)
 	}
 	b.setQuota("k/", rights.Amounts{rights.StoredKeys: 1, rights.KeyBytes: 100})
 	put := func(id uint64, key string, size int) *api.Response {
@@ -243,15 +249,15 @@ func TestQuotaOverTheWire(t *testing.T) {
 		{"k/2", 7, "the quota of k/ is exhausted: 1 of 1 keys are in use. Release some, or raise the quota (conch auth quota set)"},
 	} {
 		if e := put(uint64(10+i), x.key, x.size).GetError(); e.GetMessage() != x.want {
-			t.Errorf("%v, want %q", e, x.want)
+			t.Errorf("a put of %d bytes to %s got the error {%v}, want the message %q", x.size, x.key, e, x.want)
 		}
 	}
 	b.stopAndCheck(admin, me)
 }
 
-// TestScarceQuotas checks that a cell's status names the quotas that are nearly exhausted, and that a tenant sees only its
-// own quotas.
-func TestScarceQuotas(t *testing.T) {
+// TestStatusNamesNearlyExhaustedQuotas checks that a cell's status names the quotas that are nearly exhausted, and that a tenant
+// sees only its own quotas.
+func TestStatusNamesNearlyExhaustedQuotas(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	for _, of := range []string{"me", "other", rights.Everybody} {
 		b.setQuota(of, rights.Amounts{rights.OpenSessions: 3, rights.RequestRate: 100_000})
@@ -266,7 +272,7 @@ func TestScarceQuotas(t *testing.T) {
 		return list
 	}
 	if list := named("root"); list != nil {
-		t.Errorf("nothing is used: %v", list)
+		t.Errorf("while nothing is used, the status names the quotas %v, want none", list)
 	}
 	open := func(owner string, n byte) {
 		b.mustApplyOp(&machine.OpenSession{Nonce: sessions.Nonce{n}, TTL: 60_000, Opener: owner})
@@ -277,7 +283,7 @@ func TestScarceQuotas(t *testing.T) {
 	open("me", 3)
 	for who, want := range map[string][]string{"root": {"/ 3", "other 2"}, "other": {"/ 3", "other 2"}, "me": {"/ 3"}} {
 		if list := named(who); !slices.Equal(list, want) {
-			t.Errorf("%s is told of %q, want %q", who, list, want)
+			t.Errorf("the status for %s names the quotas %q, want %q", who, list, want)
 		}
 	}
 }

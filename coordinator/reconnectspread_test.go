@@ -30,7 +30,7 @@ func TestReconnectSpreadCountsRemoteClientsOfAllCells(t *testing.T) {
 		defer local.Stream(Caller{}).Close()
 	}
 	if got := spreadMillis(); got != 0 {
-		t.Errorf("with one client and %d in-process streams, the spread is %d ms", clients, got)
+		t.Errorf("with one client and %d in-process streams, the reconnect spread is %d ms, want 0", clients, got)
 	}
 
 	var others []*sdk.Client

@@ -18,34 +18,36 @@ func kindNamed(name string) *service.Kind {
 	panic(name + " is no kind of request")
 }
 
-// TestTable checks that every API request has exactly one row in the table of request kinds, under its protocol name, and
+// TestEveryRequestHasOneKind checks that every API request has exactly one row in the table of request kinds, under its protocol name, and
 // that every unary method has a row that handles it.
-func TestTable(t *testing.T) {
+func TestEveryRequestHasOneKind(t *testing.T) {
 	ops := (&api.Request{}).ProtoReflect().Descriptor().Oneofs().ByName("op").Fields()
 	for i := range ops.Len() {
 		req := emptyRequestFor(ops.Get(i))
-		if k, q := kindOf(req); k == nil || q == nil || k.Name != string(ops.Get(i).Name()) {
-			t.Errorf("%s has no row of its own", ops.Get(i).Name())
+		if k, q := kindOf(req); k == nil || q == nil {
+			t.Errorf("kindOf(%s) = %v, %v, want a kind and a message", ops.Get(i).Name(), k, q)
+		} else if k.Name != string(ops.Get(i).Name()) {
+			t.Errorf("the request %s has the kind %s, want a kind of its own name", ops.Get(i).Name(), k.Name)
 		}
 	}
 	if len(allKinds) != ops.Len() {
-		t.Errorf("%d rows for %d requests", len(allKinds), ops.Len())
+		t.Errorf("there are %d request kinds, want one for each of the %d requests", len(allKinds), ops.Len())
 	}
 	for method, k := range unaryMethods {
 		if k == nil {
-			t.Errorf("%s: its message has no row", method)
+			t.Errorf("the unary method %s has no request kind", method)
 		}
 	}
 	n := (api.DRPCConchDescription{}).NumMethods() - 1 + (api.DRPCLocksDescription{}).NumMethods() +
 		(api.DRPCJobsDescription{}).NumMethods()
 	if len(unaryMethods) != n {
-		t.Errorf("%d unary methods of %d", len(unaryMethods), n)
+		t.Errorf("%d unary methods are registered, want %d", len(unaryMethods), n)
 	}
 	if k, q := kindOf(&api.Request{}); k != nil || q != nil {
-		t.Error("an empty request has a row")
+		t.Error("kindOf an empty request returned a kind or a message, want neither")
 	}
 	if k, q := kindOf(&api.Request{Op: &api.Request_Acquire{}}); q != nil {
-		t.Errorf("a request without its message is %s", k.Name)
+		t.Errorf("kindOf a request without its message returned a message of the kind %s, want none", k.Name)
 	}
 }
 
@@ -55,7 +57,7 @@ func (s *cellServer) admittedCall(t *testing.T, respond func(*api.Response)) *ca
 	c := s.newCall(kindNamed("status"), Caller{}, s.callerFor(t.Context(), Caller{}), time.Now())
 	c.respond = respond
 	if _, _, e := c.admit(t.Context(), nil, &api.StatusRequest{}, 0); e != nil {
-		t.Fatal(e)
+		t.Fatalf("admission rejected the status request: %v", e)
 	}
 	return c
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestBounds checks that request validation rejects invalid input with a message that names the field, the value and the
-// allowed values.
-func TestBounds(t *testing.T) {
+// TestRequestValidationNamesFieldAndLimit checks that request validation rejects invalid input with a message that names the
+// field, the value and the allowed values.
+func TestRequestValidationNamesFieldAndLimit(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	s := a.openSession(time.Minute)
@@ -115,24 +115,21 @@ func TestBounds(t *testing.T) {
 			Op: &api.Request_TransferLeader{TransferLeader: &api.TransferLeaderRequest{Node: "a b"}},
 		}, `node: invalid name "a b"`},
 	} {
-		e := a.callAndWait(x.req).GetError()
-		if e.GetCode() != api.Code_INVALID_ARGUMENT || !e.GetDefinite() || !strings.Contains(e.GetMessage(), x.want) {
-			t.Errorf("%s: %v, want INVALID_ARGUMENT with %q", x.name, e, x.want)
-		}
+		checkRejection(t, x.name, a.callAndWait(x.req).GetError(), api.Code_INVALID_ARGUMENT, x.want)
 	}
 	r := a.callAndWait(&api.Request{Op: &api.Request_ShowLock{ShowLock: &api.ShowLockRequest{Cell: "other", Name: "x"}}})
 	if r.GetError().GetCode() != api.Code_CELL_NOT_FOUND {
-		t.Errorf("another cell: %v", r)
+		t.Errorf("ShowLock in an unknown cell got %v, want CELL_NOT_FOUND", r)
 	}
 	// The server sorts the items, so the order of the locks in a claim does not matter.
 	if got := a.mustAcquire(s, 1, "c", "a", "b").GetNames(); strings.Join(got, "") != "abc" {
-		t.Errorf("names: %v", got)
+		t.Errorf("the grant for c, a and b has the names %v, want them sorted", got)
 	}
 }
 
-// TestLargeAnswers checks that an oversized range response is truncated, and that an oversized transaction response is
-// rejected.
-func TestLargeAnswers(t *testing.T) {
+// TestOversizedResponsesAreTruncatedOrRejected checks that an oversized range response is truncated, and that an oversized
+// transaction response is rejected.
+func TestOversizedResponsesAreTruncatedOrRejected(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	for i := range 5 {
@@ -140,14 +137,17 @@ func TestLargeAnswers(t *testing.T) {
 	}
 	q := &api.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}
 	r := a.mustCall(&api.Request{Op: &api.Request_Range{Range: q}}).GetRange()
-	if len(r.GetKvs()) != 2 || !r.GetMore() || r.GetCount() != 5 {
-		t.Errorf("range: %d records, more %v, count %d", len(r.GetKvs()), r.GetMore(), r.GetCount())
+	if len(r.GetKvs()) != 2 || !r.GetMore() {
+		t.Errorf("the oversized range has %d records and more = %v, want 2 and true", len(r.GetKvs()), r.GetMore())
+	}
+	if r.GetCount() != 5 {
+		t.Errorf("the oversized range has the count %d, want 5", r.GetCount())
 	}
 	e := a.callAndWait(&api.Request{
 		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Range{Range: q}}}}},
 	}).GetError()
 	if e.GetCode() != api.Code_LIMIT_REACHED || !e.GetDefinite() {
-		t.Errorf("txn: %v", e)
+		t.Errorf("a transaction with an oversized response got %v, want a definite LIMIT_REACHED", e)
 	}
 	a.mustPut("k", "v")
 }

@@ -42,37 +42,37 @@ func revokeRole(to, role string) rights.Change {
 	return rights.Change{Item: &rights.Grant{To: to, Role: role}, Remove: true}
 }
 
-// TestRevokedCredential checks that revoking an access token closes its stream immediately, leaves its session alive for
-// the TTL, and rejects the token from then on.
-func TestRevokedCredential(t *testing.T) {
+// TestRevokedTokenClosesStreamButKeepsSession checks that revoking an access token closes its stream immediately, leaves its
+// session alive for the TTL, and rejects the token from then on.
+func TestRevokedTokenClosesStreamButKeepsSession(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine := b.openSession("me")
 	st, other := b.loginAs("me"), b.loginAs("other")
 	if r := b.sendRequest(st, acquireOf(mine, 1, "x")); r.GetAcquire().GetToken() == 0 {
-		t.Fatal(r)
+		t.Fatalf("the acquire before the revocation got %v, want a grant", r)
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true})
 	if _, ended := responsesForID(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
-		t.Errorf("the stream of a revoked credential: %v", ended)
+		t.Errorf("the stream of the revoked credential has the end reason %v, want UNAUTHENTICATED", ended)
 	}
 	if _, ended := responsesForID(other, 0); ended != nil {
-		t.Errorf("another stream: %v", ended)
+		t.Errorf("another identity's stream ended with %v, want it to stay open", ended)
 	}
 	if b.server.cell.Machine().Sessions().Get(sessions.ID(mine)) == nil || b.server.cell.Machine().Locks().Get("x") == nil {
-		t.Error("the session or its lock is gone before its time")
+		t.Error("the revocation removed the session or its lock, want both to stay for the TTL")
 	}
 	again := b.newStream()
 	hello := &api.Request{Id: 1, Op: &api.Request_Hello{Hello: &api.Hello{Credential: tokenOf("me").Reveal()}}}
 	r := b.sendRequest(again, hello)
 	if r.GetError().GetCode() != api.Code_UNAUTHENTICATED || strings.Contains(r.GetError().GetMessage(), tokenOf("me").Reveal()[25:]) {
-		t.Errorf("a revoked access token: %v", r)
+		t.Errorf("a hello with the revoked access token got %v, want UNAUTHENTICATED without the token's secret", r)
 	}
 	b.stopAndCheck(st, other, again)
 }
 
-// TestNarrowerRole checks that narrowing a role ends the watches and waiting claims that are no longer permitted, but not
-// the held locks.
-func TestNarrowerRole(t *testing.T) {
+// TestNarrowedRoleEndsWatchesAndWaitingClaims checks that narrowing a role ends the watches and waiting claims that are no longer
+// permitted, but not the held locks.
+func TestNarrowedRoleEndsWatchesAndWaitingClaims(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	b.changeAsAdmin(rights.Change{Item: &rights.Grant{To: "me", Role: "reader", Within: rights.Under("a")}})
 	mine, foreign := b.openSession("me"), b.openSession("other")
@@ -88,23 +88,24 @@ func TestNarrowerRole(t *testing.T) {
 	b.changeAsAdmin(revokeRole("me", "client"))
 
 	if list, _ := responsesForID(st, 7); len(list) != 1 {
-		t.Errorf("the watch that is still allowed: %v", list)
+		t.Errorf("the watch that is still allowed has the responses %v, want only its start", list)
 	}
 	if list, _ := responsesForID(st, 8); len(list) != 2 || list[1].GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("the watch that is not allowed any more: %v", list)
+		t.Errorf("the watch that is no longer allowed has the responses %v, want its start and PERMISSION_DENIED", list)
 	}
 	pushed, ended := responsesForID(st, 0)
 	denied := slices.ContainsFunc(pushed, func(r *api.Response) bool {
 		return r.GetClaim().GetSequence() == 2 && r.GetClaim().GetError().GetCode() == api.Code_PERMISSION_DENIED
 	})
 	if !denied || ended != nil {
-		t.Errorf("the waiting claim: %v, %v", pushed, ended)
+		t.Errorf("the stream has the events %v and the end reason %v, want PERMISSION_DENIED for the waiting claim and an open stream",
+			pushed, ended)
 	}
 	if b.server.cell.Machine().Locks().Held("held", 1) == nil {
-		t.Error("a lock that was held is gone")
+		t.Error("the held lock was released when the role was revoked")
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 3, "free")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("a new claim: %v", r)
+		t.Errorf("a new claim after the role was revoked got %v, want PERMISSION_DENIED", r)
 	}
 	if err := b.server.cell.Machine().Check(); err != nil {
 		t.Error(err)
@@ -112,16 +113,16 @@ func TestNarrowerRole(t *testing.T) {
 	b.stopAndCheck(st, other)
 }
 
-// TestBackupOfAFormerReader checks that a running backup is aborted with the reason when its client loses the permission
+// TestBackupIsAbortedWhenPermissionIsRevoked checks that a running backup is aborted with the reason when its client loses the permission
 // for it.
-func TestBackupOfAFormerReader(t *testing.T) {
+func TestBackupIsAbortedWhenPermissionIsRevoked(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "admin")
 	writer := b.loginAs("me")
 	for i := range 12 {
 		put := &api.Op{Op: &api.Op_Put{Put: &api.PutOp{Key: fmt.Append(nil, "k", i), Value: make([]byte, 50_000)}}}
 		r := b.sendRequest(writer, &api.Request{Id: uint64(2 + i), Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{put}}}})
 		if r.GetError() != nil {
-			t.Fatal(r)
+			t.Fatalf("put %d got %v, want no error", i, r)
 		}
 	}
 	stream, err := b.server.backups.openSnapshot(t.Context(), b.server.backups.cellAuthorizedClient(writer.caller(), nil), false)
@@ -136,15 +137,18 @@ func TestBackupOfAFormerReader(t *testing.T) {
 		written += len(p)
 		return len(p), nil
 	}))
-	if err == nil || size == 0 || size >= 12*50_000 || !strings.Contains(err.Error(), "me may not read snapshots") {
-		t.Errorf("got %d bytes and the error %v, want part of the state and a denial", size, err)
+	if size == 0 || size >= 12*50_000 {
+		t.Errorf("the aborted backup has %d bytes, want only a part of the state of %d bytes", size, 12*50_000)
+	}
+	if err == nil || !strings.Contains(err.Error(), "me may not read snapshots") {
+		t.Errorf("the backup ended with the error %v, want a denial to read snapshots", err)
 	}
 	b.stopAndCheck(writer)
 }
 
-// TestCommandJudgedBeforeARestriction checks that a command that was authorized before a restriction is authorized again
+// TestCommandIsReauthorizedAfterRestriction checks that a command that was authorized before a restriction is authorized again
 // when it is applied, and is rejected only if the restriction affects it.
-func TestCommandJudgedBeforeARestriction(t *testing.T) {
+func TestCommandIsReauthorizedAfterRestriction(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other := b.loginAs("me"), b.loginAs("other")
@@ -157,13 +161,13 @@ func TestCommandJudgedBeforeARestriction(t *testing.T) {
 		b.runQueued()
 	})
 	if now := b.server.cell.Machine().Rights().AuthRevision(); now <= old {
-		t.Fatalf("judged at %d, then at %d", old, now)
+		t.Fatalf("the auth revision went from %d to %d with the restriction, want it to rise", old, now)
 	}
 	if list, _ := responsesForID(st, 101); len(list) != 1 || list[0].GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("the command that is not allowed any more: %v", list)
+		t.Errorf("the command that is no longer allowed has the responses %v, want one PERMISSION_DENIED", list)
 	}
 	if list, _ := responsesForID(other, 101); len(list) != 1 || list[0].GetAcquire().GetToken() == 0 {
-		t.Errorf("the command of somebody else: %v", list)
+		t.Errorf("another client's command has the responses %v, want one grant", list)
 	}
 	if b.server.cell.Machine().Locks().Get("x") != nil {
 		t.Error("the forbidden command took effect")
@@ -171,44 +175,44 @@ func TestCommandJudgedBeforeARestriction(t *testing.T) {
 	b.stopAndCheck(st, other)
 }
 
-// TestSessionsFromBefore checks that sessions that were opened while access control was disabled stay alive after it is
-// enabled, but cannot acquire anything. A client that presents the nonce of such a session becomes its owner.
-func TestSessionsFromBefore(t *testing.T) {
+// TestSessionsOpenedBeforeAccessControlStayAlive checks that sessions that were opened while access control was disabled stay
+// alive after it is enabled, but cannot acquire anything. A client that presents the nonce of such a session becomes its owner.
+func TestSessionsOpenedBeforeAccessControlStayAlive(t *testing.T) {
 	b := newAuthHarness(t, rights.Off, "client")
 	mine := b.openSession("")
 	early := b.loginAs("")
 	b.sendRequest(early, acquireOf(mine, 1, "x"))
 	b.changeAsAdmin(rights.Change{Item: &rights.Settings{Mode: rights.On}})
 	if _, ended := responsesForID(early, 0); ended.GetCode() != api.Code_UNAVAILABLE {
-		t.Errorf("a stream from before: %v", ended)
+		t.Errorf("a stream from before access control was enabled has the end reason %v, want UNAVAILABLE", ended)
 	}
 	st := b.loginAs("me")
 	attach := &api.AttachSessionRequest{Session: mine}
 	r := b.sendRequest(st, &api.Request{Id: 2, Op: &api.Request_AttachSession{AttachSession: attach}})
 	if len(r.GetAttachSession().GetClaims()) != 1 {
-		t.Errorf("attached without the nonce: %v", r)
+		t.Errorf("attaching without the nonce got %v, want 1 claim", r)
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 2, "y")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("a new claim of a session without an owner: %v", r)
+		t.Errorf("a new claim of a session without an owner got %v, want PERMISSION_DENIED", r)
 	}
 	nonce := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Nonce
 	attach.Nonce = nonce[:]
 	if r := b.sendRequest(
 		st, &api.Request{Id: 3, Op: &api.Request_AttachSession{AttachSession: attach}},
 	); len(r.GetAttachSession().GetClaims()) != 1 {
-		t.Errorf("attached with the nonce: %v", r)
+		t.Errorf("attaching with the nonce got %v, want 1 claim", r)
 	}
 	if owner := b.server.cell.Machine().Sessions().Get(sessions.ID(mine)).Owner(); owner != "me" {
-		t.Errorf("the session belongs to %q", owner)
+		t.Errorf("after attaching with the nonce, the session belongs to %q, want \"me\"", owner)
 	}
 	if r := b.sendRequest(st, acquireOf(mine, 3, "y")); r.GetAcquire().GetToken() == 0 {
-		t.Errorf("a new claim: %v", r)
+		t.Errorf("a new claim of the adopted session got %v, want a grant", r)
 	}
 	b.stopAndCheck(early, st)
 }
 
-// TestExpiredCredential checks that a stream is closed when cluster time reaches the expiry of its credential.
-func TestExpiredCredential(t *testing.T) {
+// TestStreamClosesWhenCredentialExpires checks that a stream is closed when cluster time reaches the expiry of its credential.
+func TestStreamClosesWhenCredentialExpires(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	token := tokenOf("brief")
 	b.changeAsAdmin(rights.Change{
@@ -218,35 +222,36 @@ func TestExpiredCredential(t *testing.T) {
 	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 9 * sessions.Second}).Append(nil))
 	_ = b.Do(b.server.tick)
 	if _, ended := responsesForID(st, 0); ended != nil {
-		t.Errorf("before the end: %v", ended)
+		t.Errorf("the stream ended with %v before its credential expired", ended)
 	}
 	b.applyEntry((&machine.Header{Level: machine.Newest, Elapsed: 2 * sessions.Second}).Append(nil))
 	b.advanceClock(time.Second)
 	_ = b.Do(b.server.tick)
 	if _, ended := responsesForID(st, 0); ended.GetCode() != api.Code_UNAUTHENTICATED {
-		t.Errorf("after the end: %v", ended)
+		t.Errorf("after its credential expired, the stream has the end reason %v, want UNAUTHENTICATED", ended)
 	}
 	b.stopAndCheck(st)
 }
 
-// TestFirstAdministratorIsMadeNearby checks that a remote client cannot create the first administrator.
-func TestFirstAdministratorIsMadeNearby(t *testing.T) {
+// TestRemoteClientCannotCreateFirstAdministrator checks that a remote client cannot create the first administrator.
+func TestRemoteClientCannotCreateFirstAdministrator(t *testing.T) {
 	b := newCellHarness(t)
 	b.applyEntry((&machine.Header{Level: machine.Newest}).Append(nil))
 	changes := append(withIdentity("thief", "admin"), rights.Change{Item: &rights.Settings{Mode: rights.On}})
 	p := b.applyOp(&machine.ChangeRights{By: rights.Anonymous, Changes: changes})
 	if p.Code != machine.PermissionDenied || !strings.Contains(p.Message, "loopback") {
-		t.Errorf("%d %s", p.Code, p.Message)
+		t.Errorf("a remote client that creates the first administrator got code %d (%s), want PermissionDenied that mentions loopback",
+			p.Code, p.Message)
 	}
 	if b.server.cell.Machine().Rights().Mode() != rights.Off {
-		t.Error("rights are on")
+		t.Error("the rejected request has enabled access control")
 	}
 	b.stopAndCheck()
 }
 
-// TestClaimsThatStay checks that a restriction ends waiting claims on several locks without granting other claims that it
-// also forbids.
-func TestClaimsThatStay(t *testing.T) {
+// TestRestrictionGrantsNoForbiddenWaitingClaim checks that a restriction ends waiting claims on several locks without granting
+// other claims that it also forbids.
+func TestRestrictionGrantsNoForbiddenWaitingClaim(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	claim := func(session uint64, sequence sessions.Sequence, names ...locks.Name) machine.Reply {
@@ -261,21 +266,21 @@ func TestClaimsThatStay(t *testing.T) {
 	claim(mine, 2, "b")
 	last := claim(foreign, 2, "b")
 	if last.Claim.Granted {
-		t.Fatal("granted ahead of others")
+		t.Fatal("the last claim for b was granted ahead of earlier claims")
 	}
 	b.changeAsAdmin(revokeRole("me", "client"))
 	if c := b.server.cell.Machine().Locks().Find(last.Claim.ID); c == nil || !c.Granted() {
-		t.Error("the next in the queue is not granted")
+		t.Error("after the forbidden claims ended, the next claim for b is not granted")
 	}
 	if n := len(b.server.cell.Machine().Claims(sessions.ID(mine))); n != 0 {
-		t.Errorf("%d claims are left", n)
+		t.Errorf("the restricted identity has %d claims left, want 0", n)
 	}
 	b.stopAndCheck()
 }
 
-// TestSessionsOfOthers checks that the list of a client's own sessions contains no other sessions, and that the names in
-// another identity's session are shown only to callers who may see them.
-func TestSessionsOfOthers(t *testing.T) {
+// TestOtherIdentitiesSessionsNeedPermission checks that the list of a client's own sessions contains no other sessions, and that
+// the names in another identity's session are shown only to callers who may see them.
+func TestOtherIdentitiesSessionsNeedPermission(t *testing.T) {
 	b := newAuthHarness(t, rights.On, "client")
 	mine, foreign := b.openSession("me"), b.openSession("other")
 	st, other, root := b.loginAs("me"), b.loginAs("other"), b.loginAs("root")
@@ -285,20 +290,20 @@ func TestSessionsOfOthers(t *testing.T) {
 		return &api.Request{Id: id, Op: &api.Request_ListSessions{ListSessions: &api.ListSessionsRequest{Owner: owner}}}
 	}
 	if l := b.sendRequest(st, list(2, "me")).GetListSessions().GetSessions(); len(l) != 1 || l[0].GetId() != mine {
-		t.Errorf("my own: %v", l)
+		t.Errorf("the client's own sessions are listed as %v, want only session %d", l, mine)
 	}
 	if r := b.sendRequest(st, list(3, "other")); r.GetError().GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("those of another: %v", r)
+		t.Errorf("listing another identity's sessions got %v, want PERMISSION_DENIED", r)
 	}
 	if l := b.sendRequest(root, list(2, "")).GetListSessions().GetSessions(); len(l) != 2 || len(l[1].GetLocks()) != 2 {
-		t.Errorf("all: %v", l)
+		t.Errorf("the administrator's list is %v, want 2 sessions, the second with 2 locks", l)
 	}
 	b.changeAsAdmin(rights.Change{Item: &rights.Role{Name: "some", Rules: []rights.Rule{
 		{Kind: rights.Sessions, Verbs: rights.Observe}, {Kind: rights.Locks, Verbs: rights.Observe, Names: rights.Exactly("shown")},
 	}}}, rights.Change{Item: &rights.Grant{To: "me", Role: "some"}}, revokeRole("me", "client"))
 	show := &api.Request{Id: 4, Op: &api.Request_ShowSession{ShowSession: &api.ShowSessionRequest{Session: foreign}}}
 	if s := b.sendRequest(st, show).GetShowSession().GetSession(); !slices.Equal(s.GetLocks(), []string{"shown"}) || s.GetLockCount() != 2 {
-		t.Errorf("another's session: %v", s)
+		t.Errorf("another identity's session is shown as {%v}, want a count of 2 locks and only the name \"shown\"", s)
 	}
 	b.stopAndCheck(st, other, root)
 }

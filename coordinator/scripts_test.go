@@ -24,9 +24,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestStreams replays client requests, and compares everything that node n1 sends to each client with the expected output, in
-// order: responses, events, notices, rejections and stream closes. Each file in testdata/streams runs on its own node, in virtual
-// time. The node is the first of three members, and every proposal is applied immediately.
+// TestStreamScripts replays client requests, and compares everything that node n1 sends to each client with the expected output,
+// in order: responses, events, notices, rejections and stream closes. Each file in testdata/streams runs on its own node, in
+// virtual time. The node is the first of three members, and every proposal is applied immediately.
 //
 //	begin [rights=off|trial|on] [queue=BYTES] [decode=locks|elections]
 //	                            starts the node; queue limits each client's send queue. The identities root, me and other have
@@ -43,7 +43,7 @@ import (
 //	leave A                     the client A disconnects
 //	restored                    the node's state is replaced by a snapshot
 //	stop                        the node stops and ends all pending requests
-func TestStreams(t *testing.T) {
+func TestStreamScripts(t *testing.T) {
 	datadriven.Walk(t, "testdata/streams", func(t *testing.T, path string) {
 		inVirtualTime(t, func(t *testing.T) {
 			var s *scriptRunner
@@ -186,7 +186,7 @@ func (s *scriptRunner) runStep(t *testing.T, d *datadriven.TestData) {
 	}
 	arg := func() string {
 		if len(d.CmdArgs) == 0 {
-			d.Fatalf(t, "%s: what?", d.Cmd)
+			d.Fatalf(t, "%s needs an argument", d.Cmd)
 		}
 		return d.CmdArgs[0].Key
 	}
@@ -208,7 +208,7 @@ func (s *scriptRunner) runStep(t *testing.T, d *datadriven.TestData) {
 	case "pass":
 		length, err := time.ParseDuration(arg())
 		if err != nil {
-			d.Fatalf(t, "%v", err)
+			d.Fatalf(t, "invalid duration: %v", err)
 		}
 		s.passTime(length)
 	case "leader":
@@ -272,7 +272,7 @@ func (s *scriptRunner) clientNamed(name string) *scriptClient {
 			return c
 		}
 	}
-	s.tb.Fatalf("%s: it is no command, and no client has this name", name)
+	s.tb.Fatalf("%s is neither a command nor the name of a client", name)
 	return nil
 }
 
@@ -285,7 +285,7 @@ func requestsOf(t *testing.T, input string) (list []*api.Request) {
 			err = protojson.Unmarshal(b, q)
 		}
 		if err != nil {
-			t.Fatalf("%s: %v", line, err)
+			t.Fatalf("parsing the request %s failed: %v", line, err)
 		}
 		list = append(list, q)
 	}
@@ -366,7 +366,7 @@ func (s *scriptRunner) takeRecords(r *api.Response) (records []proto.Message) {
 	for _, kv := range kvs {
 		info := map[string]proto.Message{"locks": &api.LockInfo{}, "elections": &api.ElectionInfo{}}[s.decode]
 		if err := proto.Unmarshal(kv.GetValue(), info); err != nil {
-			s.tb.Errorf("the value of %q: %v", kv.GetKey(), err)
+			s.tb.Errorf("decoding the value of %q failed: %v", kv.GetKey(), err)
 		}
 		kv.Value, records = nil, append(records, info)
 	}

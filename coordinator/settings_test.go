@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/coordinator/store"
 )
 
-// TestSettingsAreTheCells checks that all nodes have the same settings, regardless of their startup configuration, and
+// TestSettingsAreSharedByAllNodes checks that all nodes have the same settings, regardless of their startup configuration, and
 // that changed settings survive a restart.
-func TestSettingsAreTheCells(t *testing.T) {
+func TestSettingsAreSharedByAllNodes(t *testing.T) {
 	n := int64(0)
 	c := newTestCluster(t, 3, func(cfg *Config) {
 		n++
@@ -43,8 +43,11 @@ func TestSettingsAreTheCells(t *testing.T) {
 	a := connectClient(t, c.addressOf(c.waitForLeader()))
 	r := a.mustCall(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 5 << 20, HistoryRevisions: 77}}}).
 		GetConfigure()
-	if r.GetQuotaBytes() != 5<<20 || r.GetHistoryRevisions() != 77 || r.GetHistoryAgeMs() == 0 {
-		t.Errorf("changed to %v", r)
+	if r.GetQuotaBytes() != 5<<20 || r.GetHistoryRevisions() != 77 {
+		t.Errorf("Configure got {%v}, want a quota of 5 MiB and 77 history revisions", r)
+	}
+	if r.GetHistoryAgeMs() == 0 {
+		t.Errorf("Configure got {%v}, want it to keep the history age", r)
 	}
 	changed := func(s store.Settings) bool { return s.QuotaBytes == 5<<20 && s.KeepRevisions == 77 }
 	eventually(t, "the change on all nodes", func() bool { return same(changed) })
@@ -54,28 +57,26 @@ func TestSettingsAreTheCells(t *testing.T) {
 	eventually(t, "the change after a restart", func() bool { return same(changed) })
 	e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 7}}}).GetError()
 	if e.GetCode() != api.Code_INVALID_ARGUMENT {
-		t.Errorf("a quota of 7 bytes: %v", e)
+		t.Errorf("setting a quota of 7 bytes got %v, want INVALID_ARGUMENT", e)
 	}
 }
 
-// TestSettingsNeedLevel checks that a cell below feature level 3 uses the default settings, and names the node that
+// TestSettingsRequireFeatureLevel checks that a cell below feature level 3 uses the default settings, and names the node that
 // prevents changing them.
-func TestSettingsNeedLevel(t *testing.T) {
+func TestSettingsRequireFeatureLevel(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.MaxLevel, cfg.Settings.QuotaBytes = 2, 4<<20 })
 	a := node.connectClient()
 	e := a.callAndWait(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}}).GetError()
-	if e.GetCode() != api.Code_NOT_ENABLED || !e.GetDefinite() || !strings.Contains(e.GetMessage(), "--max-level 2 on n1") {
-		t.Errorf("a change: %v", e)
-	}
+	checkRejection(t, "Configure at feature level 2", e, api.Code_NOT_ENABLED, "--max-level 2 on n1")
 	s := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
 	if s.GetQuotaBytes() != datadir.DefaultQuota {
-		t.Errorf("the quota is %d", s.GetQuotaBytes())
+		t.Errorf("the quota at feature level 2 is %d bytes, want the default of %d", s.GetQuotaBytes(), datadir.DefaultQuota)
 	}
 }
 
-// TestFullState checks that a full cell reports what uses the space and how much must be freed, and accepts writes again
-// when the quota is raised.
-func TestFullState(t *testing.T) {
+// TestFullCellReportsUsageUntilQuotaIsRaised checks that a full cell reports what uses the space and how much must be freed, and
+// accepts writes again when the quota is raised.
+func TestFullCellReportsUsageUntilQuotaIsRaised(t *testing.T) {
 	node := newMemNode(t, func(cfg *Config) { cfg.Settings.QuotaBytes = 4 << 20 })
 	a := node.connectClient()
 	put := func(i int) *api.Error {
@@ -89,16 +90,22 @@ func TestFullState(t *testing.T) {
 	}
 	for _, part := range []string{"of 4.0 MiB", "below 3.8 MiB", "Keys take ", "history ", "conch settings"} {
 		if e.GetCode() != api.Code_NO_SPACE || !strings.Contains(e.GetMessage(), part) {
-			t.Errorf("want %q: %v", part, e)
+			t.Errorf("a put in the full cell got %v, want NO_SPACE with %q", e, part)
 		}
 	}
 	a.mustCall(&api.Request{Op: &api.Request_Configure{Configure: &api.ConfigureRequest{QuotaBytes: 8 << 20}}})
 	if e := put(0); e != nil {
-		t.Errorf("with a larger quota: %v", e)
+		t.Errorf("a put after the quota was raised got %v, want no error", e)
 	}
 	s := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus()
-	if s.GetQuotaBytes() != 8<<20 || s.GetHistoryAgeMs() != uint64(time.Hour.Milliseconds()) ||
-		s.GetKeysBytes()+s.GetHistoryBytes()+s.GetLocksBytes()+s.GetElectionsBytes()+s.GetSessionsBytes() != s.GetStateBytes() {
-		t.Errorf("status: %v", s)
+	if s.GetQuotaBytes() != 8<<20 {
+		t.Errorf("the status has a quota of %d bytes, want 8 MiB", s.GetQuotaBytes())
+	}
+	if s.GetHistoryAgeMs() != uint64(time.Hour.Milliseconds()) {
+		t.Errorf("the status has a history age of %d ms, want an hour", s.GetHistoryAgeMs())
+	}
+	sum := s.GetKeysBytes() + s.GetHistoryBytes() + s.GetLocksBytes() + s.GetElectionsBytes() + s.GetSessionsBytes()
+	if sum != s.GetStateBytes() {
+		t.Errorf("the parts of the state add up to %d bytes, want the state's size of %d: %v", sum, s.GetStateBytes(), s)
 	}
 }

@@ -27,7 +27,7 @@ func TestSharedHoldersAreListed(t *testing.T) {
 		q.Items[0].Mode = api.Mode_SHARED
 		r := a.callAcquire(q).GetAcquire()
 		if r.GetState() != api.ClaimState_CLAIM_GRANTED {
-			t.Fatalf("acquire: %v", r)
+			t.Fatalf("the shared acquire got %v, want CLAIM_GRANTED", r)
 		}
 		tokens = append(tokens, r.GetToken())
 	}
@@ -49,7 +49,7 @@ func TestSharedHoldersAreListed(t *testing.T) {
 			t.Fatalf("event %d was %v, and is %v when it is read from the history", i, e, got)
 		}
 		if !bytes.Equal(e.GetPrev().GetValue(), before) {
-			t.Fatalf("event %d: the lock was %q before, and %q by the event before", i, e.GetPrev().GetValue(), before)
+			t.Fatalf("event %d has the previous value %q, want the value of the event before, %q", i, e.GetPrev().GetValue(), before)
 		}
 		before = e.GetKv().GetValue()
 		var info api.LockInfo
@@ -71,7 +71,7 @@ func TestSharedHoldersAreListed(t *testing.T) {
 		}).GetTxn()
 		for _, kvs := range [][]*api.KeyValue{at.GetKvs(), txn.GetResults()[0].GetRange().GetKvs()} {
 			if len(kvs) != 1 || !bytes.Equal(kvs[0].GetValue(), before) {
-				t.Fatalf("event %d: read at its revision %v, want %v", i, kvs, e.GetKv())
+				t.Fatalf("a read at the revision of event %d got %v, want %v", i, kvs, e.GetKv())
 			}
 		}
 	}
@@ -79,11 +79,17 @@ func TestSharedHoldersAreListed(t *testing.T) {
 	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: told[holders].GetKv().GetModRevision()}}})
 	r := a.mustCall(&api.Request{Op: &api.Request_LockHistory{LockHistory: &api.LockHistoryRequest{Name: "index"}}}).GetLockHistory()
 	if len(r.GetTenures()) != holders {
-		t.Fatalf("%d tenures, want %d", len(r.GetTenures()), holders)
+		t.Fatalf("the lock's history has %d tenures, want %d", len(r.GetTenures()), holders)
 	}
 	for i, x := range r.GetTenures() {
-		if x.GetToken() != tokens[i] || x.GetFromRevision() == 0 || x.GetFromUnixMs() == 0 || (x.GetToRevision() != 0) != (i%2 == 0) {
-			t.Errorf("tenure %d: %v", i, x)
+		if x.GetToken() != tokens[i] {
+			t.Errorf("tenure %d has token %d, want %d", i, x.GetToken(), tokens[i])
+		}
+		if x.GetFromRevision() == 0 || x.GetFromUnixMs() == 0 {
+			t.Errorf("tenure %d is {%v}, want a start revision and a start time", i, x)
+		}
+		if released := i%2 == 0; (x.GetToRevision() != 0) != released {
+			t.Errorf("tenure %d has the end revision %d, want ended = %v", i, x.GetToRevision(), released)
 		}
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestStopEndsWhatIsUnderWay checks that stopping a node answers a waiting unary call and closes the port, and that the
+// TestStopEndsPendingCallsAndKeepsState checks that stopping a node answers a waiting unary call and closes the port, and that the
 // state survives a restart.
-func TestStopEndsWhatIsUnderWay(t *testing.T) {
+func TestStopEndsPendingCallsAndKeepsState(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	a := connectClient(t, c.addressOf(0))
 	session := a.openSession(time.Minute)
@@ -33,13 +33,13 @@ func TestStopEndsWhatIsUnderWay(t *testing.T) {
 	})
 	stopServer(t, c.nodes[0])
 	if err := <-ended; !strings.Contains(fmt.Sprint(err), "the claim is still waiting") {
-		t.Errorf("a waiting call: got the error %v", err)
+		t.Errorf("the waiting call ended with %v at the stop, want an error that says that the claim is still waiting", err)
 	}
 	if err := c.nodes[0].Err(); err != nil {
-		t.Errorf("after a stop: %v", err)
+		t.Errorf("Err after a clean stop = %v, want nil", err)
 	}
 	if _, err := net.Dial("tcp", c.addressOf(0)); !errors.Is(err, syscall.ECONNREFUSED) {
-		t.Errorf("a connection after the stop: got the error %v", err)
+		t.Errorf("a connection after the stop got the error %v, want ECONNREFUSED", err)
 	}
 	s := c.startNode(0, nil)
 	waitReady(t, s)
@@ -49,8 +49,8 @@ func TestStopEndsWhatIsUnderWay(t *testing.T) {
 	}
 }
 
-// TestFailedSync checks that a failed fsync of the log stops the node with the reason.
-func TestFailedSync(t *testing.T) {
+// TestFailedSyncStopsNode checks that a failed fsync of the log stops the node with the reason.
+func TestFailedSyncStopsNode(t *testing.T) {
 	boom := errors.New("boom")
 	var broken brokenSync
 	broken.err = boom
@@ -63,16 +63,16 @@ func TestFailedSync(t *testing.T) {
 	select {
 	case <-node.Done():
 	case <-time.After(waitTimeout):
-		t.Fatal("the node goes on without a log")
+		t.Fatalf("the node is still running %v after its fsync failed", waitTimeout)
 	}
 	if err := node.Err(); !errors.Is(err, boom) {
-		t.Errorf("it ended with %v, want %v", err, boom)
+		t.Errorf("the node stopped with %v, want %v", err, boom)
 	}
 	a.awaitStreamEnd()
 	a.mu.Lock()
 	for _, r := range a.responses[id] {
 		if r.GetError() == nil {
-			t.Errorf("answered %v, which is not on disk", r)
+			t.Errorf("the node acknowledged an acquire that is not on disk: %v", r)
 		}
 	}
 	a.mu.Unlock()

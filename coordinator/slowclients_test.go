@@ -15,16 +15,16 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestSlowReader checks that a client that requests much data and reads nothing is disconnected, and that another client
+// TestSlowReaderIsDisconnected checks that a client that requests much data and reads nothing is disconnected, and that another client
 // is not affected.
-func TestSlowReader(t *testing.T) {
-	t.Run("too much waits", func(t *testing.T) {
+func TestSlowReaderIsDisconnected(t *testing.T) {
+	t.Run("full send queue", func(t *testing.T) {
 		checkSlowReader(t, 64, func(cfg *Config) {
 			cfg.MaxQueueBytes = 8 << 20
 			cfg.WriteTimeout = 30 * time.Second // the full queue must close the connection, not the write timeout
 		})
 	})
-	t.Run("it waits too long", func(t *testing.T) {
+	t.Run("write timeout", func(t *testing.T) {
 		checkSlowReader(t, 16, func(cfg *Config) {
 			cfg.MaxQueueBytes = 256 << 20
 			cfg.WriteTimeout = 300 * time.Millisecond
@@ -75,9 +75,9 @@ func checkSlowReader(t *testing.T, ranges uint64, configure func(*Config)) {
 	good.mustPut("k", "v")
 }
 
-// TestSlowWatcher checks that a watcher that has stopped reading gets LAGGING and the revision to resume from once it
+// TestSlowWatcherGetsLaggingAndResumes checks that a watcher that has stopped reading gets LAGGING and the revision to resume from once it
 // reads again. Its other requests continue to work.
-func TestSlowWatcher(t *testing.T) {
+func TestSlowWatcherGetsLaggingAndResumes(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, func(cfg *Config) {
 			cfg.MaxQueueBytes = 8 << 20
@@ -104,7 +104,7 @@ func TestSlowWatcher(t *testing.T) {
 		close(gate.open)
 		next := untilLagging(slow, w, first)
 		if next > last {
-			t.Fatal("the watch missed nothing: it was not slow")
+			t.Fatal("the watch delivered every revision before LAGGING, want it to have fallen behind")
 		}
 		// The watcher resumes from the reported revision, more than once on a slow machine.
 		for again := slow.startWatch(watchKeys("k", "", next)); next <= last; {
@@ -115,12 +115,12 @@ func TestSlowWatcher(t *testing.T) {
 			}
 			for _, e := range r.GetWatch().GetEvents() {
 				if e.GetKv().GetModRevision() != next {
-					t.Fatalf("resumed: event of revision %d, want %d", e.GetKv().GetModRevision(), next)
+					t.Fatalf("the resumed watch delivered revision %d, want %d", e.GetKv().GetModRevision(), next)
 				}
 				next++
 			}
 			if r.GetError() != nil {
-				t.Fatalf("resumed: %v", r.GetError())
+				t.Fatalf("the resumed watch failed: %v", r.GetError())
 			}
 		}
 	})
@@ -134,13 +134,13 @@ func untilLagging(c *testClient, watch, next uint64) uint64 {
 		r := c.awaitResponse(watch)
 		if e := r.GetError(); e != nil {
 			if e.GetCode() != api.Code_LAGGING || e.GetRevision() != next {
-				c.t.Fatalf("ended with %v, want LAGGING at revision %d", e, next)
+				c.t.Fatalf("the watch ended with %v, want LAGGING at revision %d", e, next)
 			}
 			return next
 		}
 		for _, e := range r.GetWatch().GetEvents() {
 			if e.GetKv().GetModRevision() != next {
-				c.t.Fatalf("event of revision %d, want %d", e.GetKv().GetModRevision(), next)
+				c.t.Fatalf("the watch delivered revision %d, want %d", e.GetKv().GetModRevision(), next)
 			}
 			next++
 		}
@@ -170,7 +170,7 @@ func TestWatcherBehindCompaction(t *testing.T) {
 	gate.shut.Store(false)
 	close(gate.open)
 	if next := untilLagging(slow, w, first); next >= last {
-		t.Fatal("the watch missed nothing: it was not slow")
+		t.Fatalf("the watch reached the compacted revision %d before LAGGING, want it to have fallen behind", last)
 	}
 }
 

@@ -16,9 +16,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/openid"
 )
 
-// TestAccounts checks that the node exchanges an authorization code for tokens only at the issuer, and reports failures
+// TestSSOCodeExchange checks that the node exchanges an authorization code for tokens only at the issuer, and reports failures
 // promptly.
-func TestAccounts(t *testing.T) {
+func TestSSOCodeExchange(t *testing.T) {
 	p := openid.New(t)
 	c := newTestCluster(t, 1, nil)
 	atNewestLevel(t, c.nodes[0])
@@ -68,7 +68,7 @@ func TestAccounts(t *testing.T) {
 		}
 		answer.Body.Close()
 		if answer.StatusCode != http.StatusFound {
-			t.Fatalf("the provider answers with status %d", answer.StatusCode)
+			t.Fatalf("the provider's /authorize responded with status %d, want 302", answer.StatusCode)
 		}
 	}
 	says := func(status int, text string) http.HandlerFunc {
@@ -94,18 +94,18 @@ func TestAccounts(t *testing.T) {
 		{"no page", home, "", good, nil, 400, "conch login --sso"},
 		{"another provider", home, home, `{"provider":"https://127.0.0.1"}`, nil, 400, "single sign-on is not configured"},
 		{"no JSON", home, home, `x`, nil, 400, "invalid JSON"},
-		{"too much", home, home, `{"provider":"` + strings.Repeat("x", authn.MaxSSORequestBytes) + `"}`, nil, 400, "too large"},
+		{"too large", home, home, `{"provider":"` + strings.Repeat("x", authn.MaxSSORequestBytes) + `"}`, nil, 400, "too large"},
 		{"a provider that demands a secret", home, home, good, says(401, `{"error":"invalid_client"}`), 401, "as a public client"},
 		{
-			"one that answers with too much", home, home, good, says(200, `{"id_token":"`+strings.Repeat("x", 1<<20)+`"}`),
+			"an oversized provider response", home, home, good, says(200, `{"id_token":"`+strings.Repeat("x", 1<<20)+`"}`),
 			503, "no valid response",
 		},
 		{
-			"one that leads elsewhere", home, home, good,
+			"a provider that redirects", home, home, good,
 			func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/keys", http.StatusFound) }, 503, "no valid response",
 		},
 		{
-			"one that is slow", home, home, good, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+			"a provider that hangs", home, home, good, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 			503, "no valid response",
 		},
 	} {
@@ -114,7 +114,7 @@ func TestAccounts(t *testing.T) {
 		p.Unlock()
 		enter(x.redirect + "/")
 		if status, text := ask(x.origin, x.body); status != x.status || !strings.Contains(text, x.want) {
-			t.Errorf("%s: %d %.300s, want %d with %s", x.what, status, text, x.status, x.want)
+			t.Errorf("%s: /page/account got %d %.300s, want %d with %s", x.what, status, text, x.status, x.want)
 		}
 	}
 	p.Lock() // block the provider, so that only the request beyond the limit gets a response
@@ -133,7 +133,7 @@ func TestAccounts(t *testing.T) {
 		}()
 	}
 	if status := <-answers; status != http.StatusTooManyRequests {
-		t.Errorf("%d logins from one address: %d", cap(answers), status)
+		t.Errorf("of %d concurrent logins from one address, the first response has status %d, want 429", cap(answers), status)
 	}
 	cancel()
 	for range authn.MaxSSORequestsPerAddress {
@@ -142,10 +142,10 @@ func TestAccounts(t *testing.T) {
 	p.Unlock()
 	p.Close()
 	if status, text := ask(home, good); status != 503 || !strings.Contains(text, "no valid response") {
-		t.Errorf("a provider that is away: %d %s", status, text)
+		t.Errorf("a login while the provider is down got %d %s, want 503 with \"no valid response\"", status, text)
 	}
 	changePermissions(t, connectClient(t, c.addressOf(0)), issuer("work", false))
 	if status, text := ask(home, good); status != 400 {
-		t.Errorf("an issuer without logins: %d %s", status, text)
+		t.Errorf("a login at an issuer without single sign-on got %d %s, want status 400", status, text)
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestJoinRequestWhileStarting checks that a node ignores a join request that arrives before its cell has a Raft group.
-func TestJoinRequestWhileStarting(t *testing.T) {
+// TestJoinRequestIsIgnoredWhileStarting checks that a node ignores a join request that arrives before its cell has a Raft group.
+func TestJoinRequestIsIgnoredWhileStarting(t *testing.T) {
 	s := &Server{groupAttached: make(chan struct{})}
 	s.handleJoinRequest("n2", "127.0.0.1:7754") // would panic if it reached the missing cell
 }
 
-func TestConfig(t *testing.T) {
+func TestStartRejectsInvalidConfig(t *testing.T) {
 	good := func() Config {
 		return Config{
 			Name: "n1", DataDir: t.TempDir(), ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0",
@@ -27,14 +27,14 @@ func TestConfig(t *testing.T) {
 		want   string
 	}{
 		{"no name", func(c *Config) { c.Name = "" }, `Name: invalid name ""`},
-		{"stranger", func(c *Config) { c.Name = "n3" }, `this node ("n3") is not listed`},
+		{"unlisted name", func(c *Config) { c.Name = "n3" }, `this node ("n3") is not listed`},
 		{"two of one name", func(c *Config) { c.InitialCluster[1].Name = "n1" }, `duplicate node name "n1"`},
 		{
 			"two of one address", func(c *Config) { c.InitialCluster[1].Peer = "127.0.0.1:7001" },
 			`nodes "n1" and "n2" have the same address 127.0.0.1:7001`,
 		},
 		{"no cluster", func(c *Config) { c.InitialCluster = nil }, "0 nodes are listed: the list must have 1 to 15"},
-		{"no folder", func(c *Config) { c.DataDir = "" }, "DataDir is required"},
+		{"no directory", func(c *Config) { c.DataDir = "" }, "DataDir is required"},
 		{
 			"bad address", func(c *Config) { c.ListenClient = "localhost" },
 			`ListenClient: invalid address "localhost": it must be host:port`,
@@ -44,10 +44,10 @@ func TestConfig(t *testing.T) {
 		{"everywhere", func(c *Config) { c.ListenClient = "0.0.0.0:0" }, "AdvertiseClient is required"},
 		{"rejoin alone", func(c *Config) { c.InitialCluster, c.Rejoin = c.InitialCluster[:1], true }, "list the existing members too"},
 		{
-			"founded without a stranger", func(c *Config) { c.FoundWithout = []string{"n3"} },
+			"bootstrap without an unlisted node", func(c *Config) { c.FoundWithout = []string{"n3"} },
 			`cannot bootstrap without "n3" (FoundWithout): it must be another node`,
 		},
-		{"founded without a majority", func(c *Config) { c.FoundWithout = []string{"n2"} }, "cannot bootstrap without 1 of 2 nodes"},
+		{"bootstrap without a quorum", func(c *Config) { c.FoundWithout = []string{"n2"} }, "cannot bootstrap without 1 of 2 nodes"},
 		{"small queue", func(c *Config) { c.MaxQueueBytes = 1 }, "MaxQueueBytes is 1: it must be at least 8388608"},
 		{"small quota", func(c *Config) { c.Settings.QuotaBytes = 5 }, "Settings: a quota of 5 bytes: 1048576 to"},
 		{"negative time", func(c *Config) { c.Patience = -1 }, "Patience is -1ns: it must be at least 1ms"},
@@ -59,44 +59,45 @@ func TestConfig(t *testing.T) {
 			_ = s.Close()
 		}
 		if err == nil || !strings.Contains(err.Error(), x.want) {
-			t.Errorf("%s: %v, want %q", x.name, err, x.want)
+			t.Errorf("%s: Start = %v, want an error with %q", x.name, err, x.want)
 		}
 	}
 }
 
-// TestStartedNode checks that a started node advertises its address, handles join requests, and keeps its port and its data
-// directory from other nodes.
-func TestStartedNode(t *testing.T) {
+// TestStartedNodeOwnsItsPortAndDataDirectory checks that a started node advertises its address, handles join requests, and keeps
+// its port and its data directory from other nodes.
+func TestStartedNodeOwnsItsPortAndDataDirectory(t *testing.T) {
 	c := newTestCluster(t, 1, nil)
 	h := connectClient(t, c.addressOf(0)).hello
-	if h.GetNode() != "n1" || h.GetCell() != "default" || h.GetVersion() != "test" || h.GetLeader().GetEndpoint() != c.addressOf(0) {
-		t.Errorf("hello: %v", h)
+	got := [4]string{h.GetNode(), h.GetCell(), h.GetVersion(), h.GetLeader().GetEndpoint()}
+	if want := [4]string{"n1", "default", "test", c.addressOf(0)}; got != want {
+		t.Errorf("the hello's node, cell, version and leader endpoint are %q, want %q", got, want)
 	}
 	started := c.nodes[0]
 	started.handleJoinRequest("n1", started.PeerAddress()) // n1 is already a member
 	select {
 	case <-started.groupAttached:
 	default:
-		t.Error("a started node has no cell")
+		t.Error("the started node has not attached its Raft group")
 	}
 	_, err := Start(Config{
 		Name: "n9", DataDir: t.TempDir(), ListenClient: c.addressOf(0), ListenPeer: "127.0.0.1:0",
 		InitialCluster: []Member{{"n9", "127.0.0.1:7009"}},
 	})
 	if err == nil || !strings.Contains(err.Error(), "cannot open the client port on "+c.addressOf(0)) {
-		t.Errorf("a port in use: %v", err)
+		t.Errorf("Start on a port in use = %v, want an error that it cannot open the client port", err)
 	}
 	_, err = Start(Config{
 		Name: "n1", DataDir: c.nodes[0].cfg.DataDir, ListenClient: "127.0.0.1:0", ListenPeer: "127.0.0.1:0", InitialCluster: c.members,
 	})
 	if err == nil || !strings.Contains(err.Error(), "cannot use data directory") {
-		t.Errorf("a data directory in use: %v", err)
+		t.Errorf("Start with a data directory in use = %v, want an error that it cannot use the directory", err)
 	}
 }
 
-// TestStatusBeforeTheCellBegins checks that the status of a node that waits for its peers to bootstrap the cell says what
+// TestStatusNamesMissingPeerBeforeBootstrap checks that the status of a node that waits for its peers to bootstrap the cell says what
 // it is waiting for, because it has no members to show.
-func TestStatusBeforeTheCellBegins(t *testing.T) {
+func TestStatusNamesMissingPeerBeforeBootstrap(t *testing.T) {
 	checkGoroutines(t)
 	free, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -116,7 +117,7 @@ func TestStatusBeforeTheCellBegins(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	a := connectClient(t, s.ClientAddress())
-	eventually(t, "the status names the node that is missing", func() bool {
+	eventually(t, "the status to name the missing node", func() bool {
 		waits := a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetLevelWaits()
 		return strings.HasPrefix(waits, "the cluster is not formed yet on n1: waiting for n2 at "+free.Addr().String())
 	})

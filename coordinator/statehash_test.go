@@ -18,46 +18,53 @@ func corruptState(t *testing.T, s *Server) {
 		tx.Set('m', []byte("\x00\x00\x00\x00\x00\x00\x00\x01"), []byte("spoilt"))
 		tx.Commit()
 	}) {
-		t.Fatal("the node has ended")
+		t.Fatal("the node stopped before the test could corrupt its state")
 	}
 }
 
-// TestDifferingNodeEnds checks that a node whose state differs from the majority stops with an error, and refuses to
+// TestNodeWithDivergedStateStops checks that a node whose state differs from the majority stops with an error, and refuses to
 // restart with its data. The other nodes name it in their status.
-func TestDifferingNodeEnds(t *testing.T) {
+func TestNodeWithDivergedStateStops(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	wrong := c.waitForLeader()
 	node := c.nodes[wrong]
 	a := connectClient(t, c.addressOf(c.anyFollower()))
 	corruptState(t, node)
 	if h := a.mustCall(&api.Request{Op: &api.Request_Hash{Hash: &api.HashRequest{}}}).GetHash(); h.GetEqual() {
-		t.Errorf("one state differs, and all are called equal: %v", h)
+		t.Errorf("Hash reports equal states, although one node's state differs: %v", h)
 	}
 	select {
 	case <-node.Done():
 	case <-time.After(waitTimeout):
-		t.Fatal("the node with another state goes on")
+		t.Fatalf("the node with the diverged state is still running after %v", waitTimeout)
 	}
 	advice := "conch members replace " + node.Name()
-	if err := node.Err(); !errors.Is(err, raftnode.ErrStateDiverged) || !MustNotRun(err) || !strings.Contains(err.Error(), advice) {
-		t.Errorf("it ended with: %v", err)
+	if err := node.Err(); !errors.Is(err, raftnode.ErrStateDiverged) {
+		t.Errorf("the node stopped with %v, want ErrStateDiverged", err)
+	} else {
+		if !MustNotRun(err) {
+			t.Errorf("MustNotRun(%v) = false, want true", err)
+		}
+		if !strings.Contains(err.Error(), advice) {
+			t.Errorf("the node stopped with %q, want the advice %q", err, advice)
+		}
 	}
 	c.nodes[wrong] = nil
 	c.waitForLeader()
 	for _, n := range a.mustCall(&api.Request{Op: &api.Request_Status{Status: &api.StatusRequest{}}}).GetStatus().GetNodes() {
 		if (n.GetDiffersIndex() != 0) != (n.GetName() == node.Name()) {
-			t.Errorf("%s differs, and the status has %v", node.Name(), n)
+			t.Errorf("the status has the node {%v}, want a divergence index for %s and for no other", n, node.Name())
 		}
 	}
 	cfg := node.cfg
 	cfg.ClientListener, cfg.PeerListener = nil, nil
 	if _, err := Start(cfg); !errors.Is(err, raftnode.ErrStateDiverged) || !strings.Contains(err.Error(), advice) {
-		t.Errorf("started again: %v", err)
+		t.Errorf("restarting the diverged node = %v, want ErrStateDiverged with the advice %q", err, advice)
 	}
 }
 
-// TestHashingBesideTheTurns checks that a node continues its other work while its state is being hashed.
-func TestHashingBesideTheTurns(t *testing.T) {
+// TestRequestsAreServedWhileStateIsHashed checks that a node continues its other work while its state is being hashed.
+func TestRequestsAreServedWhileStateIsHashed(t *testing.T) {
 	node := newMemNode(t, nil)
 	node.runOnLoop(func() {
 		tx := node.defaultCell.cell.Machine().Store().Begin()
@@ -74,7 +81,8 @@ func TestHashingBesideTheTurns(t *testing.T) {
 		select {
 		case r := <-hashed:
 			if !r.GetHash().GetEqual() || meanwhile == 0 {
-				t.Errorf("%d requests were served meanwhile; answered %v", meanwhile, r)
+				t.Errorf("%d requests were served during the hashing, and Hash got %v, want at least 1 request and equal states",
+					meanwhile, r)
 			}
 			return
 		default:

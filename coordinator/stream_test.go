@@ -25,11 +25,11 @@ func TestFirstRequestIsHello(t *testing.T) {
 		t.Fatal(err)
 	}
 	if e := frames.GetResponses()[0].GetError(); e.GetCode() != api.Code_INVALID_ARGUMENT || !strings.Contains(e.GetMessage(), "hello") {
-		t.Errorf("answer: %v", frames)
+		t.Errorf("a first request that is no hello got %v, want INVALID_ARGUMENT that mentions the hello", frames)
 	}
 }
 
-func TestOversizedFrame(t *testing.T) {
+func TestOversizedFrameClosesStream(t *testing.T) {
 	node := newMemNode(t, nil)
 	good, bad := node.connectClient(), node.connectClient()
 	err := bad.stream.Send(&api.ClientFrames{Requests: []*api.Request{putRequest("k", strings.Repeat("v", 5<<20))}})
@@ -37,12 +37,12 @@ func TestOversizedFrame(t *testing.T) {
 		err = bad.awaitStreamEnd()
 	}
 	if err == nil {
-		t.Error("a frame of 5 MiB was taken")
+		t.Error("a frame of 5 MiB was accepted, want the stream to end")
 	}
 	// A value above the value limit but within the frame limit is rejected, and the stream stays open.
 	r := good.callAndWait(putRequest("k", strings.Repeat("v", 2<<20)))
 	if r.GetError().GetCode() != api.Code_INVALID_ARGUMENT {
-		t.Errorf("a value of 2 MiB: %v", r)
+		t.Errorf("a put of 2 MiB got %v, want INVALID_ARGUMENT", r)
 	}
 	// Too many requests at once close the stream with an error.
 	many := node.connectClient()
@@ -54,30 +54,34 @@ func TestOversizedFrame(t *testing.T) {
 		t.Fatal(err)
 	}
 	many.awaitStreamEnd()
-	many.awaitEvent("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_INVALID_ARGUMENT })
+	many.awaitEvent("the error INVALID_ARGUMENT", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_INVALID_ARGUMENT })
 	good.mustPut("k", "v")
 }
 
-// TestRestored checks that clients have to repeat their requests after the state was replaced by a snapshot.
-func TestRestored(t *testing.T) {
+// TestSnapshotRestoreClosesStreams checks that clients have to repeat their requests after the state was replaced by a snapshot.
+func TestSnapshotRestoreClosesStreams(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	node.runOnLoop(node.defaultCell.onSnapshotRestored)
 	a.awaitStreamEnd()
-	a.awaitEvent("the reason", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_UNAVAILABLE })
+	a.awaitEvent("the error UNAVAILABLE", func(r *api.Response) bool { return r.GetError().GetCode() == api.Code_UNAVAILABLE })
 	node.connectClient().mustPut("k", "v")
 }
 
-// TestPanic checks that a panic while serving a request fails only that request.
-func TestPanic(t *testing.T) {
+// TestPanicFailsOnlyItsRequest checks that a panic while serving a request fails only that request.
+func TestPanicFailsOnlyItsRequest(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	l := node.defaultCell
 	answered := make(chan *api.Response, 1)
 	broken := l.admittedCall(t, func(r *api.Response) { answered <- r })
 	l.loop.Submit(service.Item{Call: &broken.Call, Run: func() { panic("a test") }})
-	if e := (<-answered).GetError(); e.GetCode() != api.Code_INTERNAL || e.GetDefinite() || !strings.Contains(e.GetMessage(), "a test") {
-		t.Errorf("answer: %v", e)
+	e := (<-answered).GetError()
+	if e.GetCode() != api.Code_INTERNAL || !strings.Contains(e.GetMessage(), "a test") {
+		t.Errorf("the request that panicked got {%v}, want INTERNAL with the panic's text", e)
+	}
+	if e.GetDefinite() {
+		t.Errorf("the request that panicked got {%v}, want an error that is not definite", e)
 	}
 	a.mustPut("k", "v")
 }

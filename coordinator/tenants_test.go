@@ -137,7 +137,7 @@ func TestTenantsDoNotSeeEachOther(t *testing.T) {
 			q := mine.drawRequest(rt)
 			one, two := alone.sendRequest(me, q), shared.sendRequest(beside, q)
 			if a, b := withoutCounters(one.ProtoReflect()), withoutCounters(two.ProtoReflect()); a != b {
-				rt.Fatalf("%v\nis answered  %s\nand beside others  %s", q, a, b)
+				rt.Fatalf("the response to {%v} depends on another tenant:\nalone:       %s\nwith others: %s", q, a, b)
 			}
 		}
 		alone.stopAndCheck(me)

@@ -15,10 +15,10 @@ import (
 	"github.com/conch-lock/conch/sessions"
 )
 
-// TestTenantSeesItsPart checks that an identity that is restricted to a path can see the cell's health and settings, its
+// TestTenantStatusShowsOnlyOwnResources checks that an identity that is restricted to a path can see the cell's health and settings, its
 // own resources and the quotas that apply to it, but nothing about other tenants. A client without a credential is
 // rejected.
-func TestTenantSeesItsPart(t *testing.T) {
+func TestTenantStatusShowsOnlyOwnResources(t *testing.T) {
 	b := newTenantHarness(t)
 	for _, of := range []string{"tenant/", "tenant/a", "tenant/b", "other/"} {
 		b.setQuota(of, rights.Amounts{rights.OpenSessions: 5})
@@ -31,20 +31,32 @@ func TestTenantSeesItsPart(t *testing.T) {
 		return b.sendRequest(st, &api.Request{Id: id, Op: &api.Request_Status{Status: &api.StatusRequest{}}})
 	}
 	s := status(me, 2).GetStatus()
-	if !s.GetOwn() || s.GetSessions() != 1 || s.GetCell() == "" || s.GetStateBytes() != 0 || s.GetQuotaBytes() == 0 ||
-		s.GetHistoryRevisions() == 0 {
-		t.Errorf("%v", s)
+	if !s.GetOwn() || s.GetSessions() != 1 {
+		t.Errorf("the tenant's status has own = %v and %d sessions, want true and 1", s.GetOwn(), s.GetSessions())
+	}
+	if s.GetCell() == "" {
+		t.Errorf("the tenant's status is {%v}, want the cell's name", s)
+	}
+	if s.GetStateBytes() != 0 {
+		t.Errorf("the tenant's status reveals the state's size of %d bytes, want 0", s.GetStateBytes())
+	}
+	if s.GetQuotaBytes() == 0 || s.GetHistoryRevisions() == 0 {
+		t.Errorf("the tenant's status is {%v}, want the cell's quota and history settings", s)
 	}
 	for _, n := range s.GetNodes() {
 		if n.GetName() == "" || n.GetEndpoint()+n.GetPeer()+n.GetVersion()+n.GetId() != "" {
-			t.Errorf("%v", n)
+			t.Errorf("the tenant's status has the node {%v}, want a name but no addresses, version or ID", n)
 		}
 	}
-	if s := status(root, 2).GetStatus(); s.GetOwn() || s.GetSessions() != 3 || s.GetStateBytes() == 0 {
-		t.Errorf("an administrator gets %v", s)
+	full := status(root, 2).GetStatus()
+	if full.GetOwn() || full.GetSessions() != 3 {
+		t.Errorf("the administrator's status has own = %v and %d sessions, want false and 3", full.GetOwn(), full.GetSessions())
+	}
+	if full.GetStateBytes() == 0 {
+		t.Errorf("the administrator's status is {%v}, want the state's size", full)
 	}
 	if e := status(stranger, 2).GetError(); e.GetCode() != api.Code_PERMISSION_DENIED {
-		t.Errorf("a client without a credential gets %v", e)
+		t.Errorf("a status request without a credential got %v, want PERMISSION_DENIED", e)
 	}
 	var quotas []string
 	r := b.sendRequest(me, &api.Request{
@@ -55,14 +67,14 @@ func TestTenantSeesItsPart(t *testing.T) {
 		quotas = append(quotas, x.GetQuota().GetIdentity())
 	}
 	if !slices.Equal(quotas, []string{"tenant/", "tenant/a"}) {
-		t.Errorf("%q: %v", quotas, r.GetError())
+		t.Errorf("the tenant's list of quotas is %q with the error %v, want tenant/ and tenant/a", quotas, r.GetError())
 	}
 	b.stopAndCheck(me, stranger, root)
 }
 
-// TestOwnShareIsScarce checks that the status warns an identity that has nearly exhausted the per-identity quota, and
+// TestPerIdentityQuotaWarnsOnlyThatIdentity checks that the status warns an identity that has nearly exhausted the per-identity quota, and
 // nobody else.
-func TestOwnShareIsScarce(t *testing.T) {
+func TestPerIdentityQuotaWarnsOnlyThatIdentity(t *testing.T) {
 	b := newTenantHarness(t)
 	each := &rights.Quota{Of: "tenant/", Each: rights.Amounts{rights.OpenSessions: 1}}
 	b.mustApplyOp(&machine.ChangeRights{By: "root", Near: true, Changes: []rights.Change{{Item: each}}})
@@ -75,16 +87,16 @@ func TestOwnShareIsScarce(t *testing.T) {
 			got += fmt.Sprintf("%s %d of %d", q.GetIdentity(), q.GetUsed().GetSessions(), q.GetLimits().GetSessions())
 		}
 		if got != want {
-			t.Errorf("%s is told of %q, want %q", who, got, want)
+			t.Errorf("the status for %s names the quotas %q, want %q", who, got, want)
 		}
 		streams = append(streams, st)
 	}
 	b.stopAndCheck(streams...)
 }
 
-// TestPageOfATenant checks that the web UI shows a tenant what its permissions cover, shows a reader everything except
+// TestWebUIShowsOnlyPermittedResources checks that the web UI shows a tenant what its permissions cover, shows a reader everything except
 // sessions, and shows other users nothing.
-func TestPageOfATenant(t *testing.T) {
+func TestWebUIShowsOnlyPermittedResources(t *testing.T) {
 	b := newTenantHarness(t)
 	b.changeAsAdmin(append(withIdentity("ann", ""), rights.Change{Item: &rights.Grant{To: "ann", Role: "reader"}})...)
 	for i, owner := range []string{"tenant/a", "tenant/b"} {
@@ -108,21 +120,21 @@ func TestPageOfATenant(t *testing.T) {
 		r = r.WithContext(context.WithValue(r.Context(), callerKey{}, Caller{parsed: st.caller()}))
 		for view, want := range x.sees {
 			if e := g.authorizeView(r, view); (e == nil) != want {
-				t.Errorf("%q, view %s: %v", x.who, view, e)
+				t.Errorf("authorizeView for %q and the view %s = %v, want allowed = %v", x.who, view, e, want)
 			}
 		}
 		part := g.visiblePart(st.caller())
 		if (part != nil) != x.part {
-			t.Fatalf("%q: %+v", x.who, part)
+			t.Fatalf("visiblePart for %q = %+v, want restricted = %v", x.who, part, x.part)
 		}
 		for _, name := range []string{"a/x", "b/x", "a"} {
 			if part != nil && part.Locks.Has(name) != (name == x.locks) {
-				t.Errorf("%q, lock %s", x.who, name)
+				t.Errorf("for %q, the lock %s has visible = %v, want %v", x.who, name, name != x.locks, name == x.locks)
 			}
 		}
 		for id := range sessions.ID(3) {
 			if part != nil && part.Sessions.Has(page.SessionName(id+1)) != (fmt.Sprint(id+1) == x.sessions) {
-				t.Errorf("%q, session %d", x.who, id+1)
+				t.Errorf("for %q, session %d has the wrong visibility, want only the sessions %q to be visible", x.who, id+1, x.sessions)
 			}
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"storj.io/drpc/drpcmigrate"
 )
 
-func TestTLS(t *testing.T) {
+func TestClientPortServesDRPCAndHTTPOverTLS(t *testing.T) {
 	cert, pool := newTestCertificate(t)
 	c := newTestCluster(t, 1, func(cfg *Config) { cfg.ClientTLS = staticTLS(&tls.Config{Certificates: []tls.Certificate{cert}}) })
 	raw, err := tls.Dial("tcp", c.addressOf(0), &tls.Config{RootCAs: pool})
@@ -35,7 +35,7 @@ func TestTLS(t *testing.T) {
 	}
 	defer resp.Body.Close()
 	if b, _ := io.ReadAll(resp.Body); resp.StatusCode != 200 || string(b) != "ok\n" {
-		t.Errorf("readyz over TLS: %d %q", resp.StatusCode, b)
+		t.Errorf("/readyz over TLS got %d %q, want 200 and ok", resp.StatusCode, b)
 	}
 }
 

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestExpiringTokens checks that a cell's status names access tokens that are in use and expire soon, and that a client
+// TestStatusNamesExpiringAccessTokens checks that a cell's status names access tokens that are in use and expire soon, and that a client
 // sees only its own tokens.
-func TestExpiringTokens(t *testing.T) {
+func TestStatusNamesExpiringAccessTokens(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		b := newAuthHarness(t, rights.On, "client")
 		time.Sleep(time.Minute) // the next entry updates the cell's wall time
@@ -41,17 +41,22 @@ func TestExpiringTokens(t *testing.T) {
 		}
 		use("job")
 		if who, n := named("root"); n != 0 {
-			t.Errorf("the token of %s expires soon, although it is new", who)
+			t.Errorf("the status lists the new token of %s as expiring soon, want no token", who)
 		}
 		time.Sleep(3 * time.Hour) // wall time advances, while cluster time stands still
 		for who, want := range map[string]int{"root": 1, "job": 1, "me": 0} {
-			if name, n := named(who); n != want || (n > 0 && name != "job") {
-				t.Errorf("%s is told of %d, the first one of %q, want %d", who, n, name, want)
+			name, n := named(who)
+			if n != want {
+				t.Errorf("the status for %s lists %d expiring tokens, want %d", who, n, want)
+			}
+			if n > 0 && name != "job" {
+				t.Errorf("the status for %s lists the token of %q as expiring, want that of job", who, name)
 			}
 		}
 		_ = b.Do(func() {
 			if f := b.server.service.Stats(); f.Expiring != 1 || time.Until(time.UnixMilli(f.Expires)) > time.Hour {
-				t.Errorf("%d expire soon, the first one in %v", f.Expiring, time.Until(time.UnixMilli(f.Expires)))
+				t.Errorf("the statistics count %d expiring tokens, the first in %v, want 1 within an hour",
+					f.Expiring, time.Until(time.UnixMilli(f.Expires)))
 			}
 		})
 	})

@@ -10,9 +10,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestLastUse checks that the list of access tokens shows the hour in which each token was last used, even for a token
-// whose stream stays open. Recording the use costs one log command per hour.
-func TestLastUse(t *testing.T) {
+// TestAccessTokenLastUseIsRecordedHourly checks that the list of access tokens shows the hour in which each token was last used,
+// even for a token whose stream stays open. Recording the use costs one log command per hour.
+func TestAccessTokenLastUseIsRecordedHourly(t *testing.T) {
 	for _, mode := range []rights.Mode{rights.Off, rights.Trial, rights.On} {
 		t.Run(mode.String(), func(t *testing.T) {
 			inVirtualTime(t, func(t *testing.T) {
@@ -35,7 +35,7 @@ func TestLastUse(t *testing.T) {
 							return x.GetCredential().GetLastUsedUnixMs()
 						}
 					}
-					t.Fatal(r)
+					t.Fatalf("the list of access tokens has no token of %s: %v", identity, r)
 					return 0
 				}
 				b.loginAs("me")
@@ -43,7 +43,7 @@ func TestLastUse(t *testing.T) {
 					time.Sleep(time.Hour)
 					sweep()
 					if at, now := used("me"), time.Now().Truncate(time.Hour).UnixMilli(); at != now {
-						t.Errorf("the token was used at %d, listed is %d", now, at)
+						t.Errorf("the token's last use is listed as %d, want %d", at, now)
 					}
 					index := b.index
 					for range 100 {
@@ -52,11 +52,11 @@ func TestLastUse(t *testing.T) {
 						sweep()
 					}
 					if b.index > index+1 { // one more entry records the use of root's token
-						t.Errorf("%d entries for the uses of an hour", b.index-index)
+						t.Errorf("recording the uses of one hour took %d log entries, want at most 1", b.index-index)
 					}
 				}
 				if at := used("other"); at != 0 {
-					t.Errorf("a token that was never used: %d", at)
+					t.Errorf("a token that was never used has the last use %d, want 0", at)
 				}
 				b.mustApplyOp(&machine.ChangeRights{
 					By:      "root",
@@ -64,7 +64,7 @@ func TestLastUse(t *testing.T) {
 					Changes: []rights.Change{{Item: &rights.Credential{ID: tokenOf("me").ID()}, Remove: true}},
 				})
 				if u := b.server.cell.Machine().LastUse(tokenOf("me").ID()); u != (machine.Use{}) {
-					t.Errorf("a token that is gone: %+v", u)
+					t.Errorf("a removed token has the last use %+v, want none", u)
 				}
 				if err := b.server.cell.Machine().Check(); err != nil {
 					t.Error(err)

@@ -44,9 +44,9 @@ func repeatOp(op *api.Op, n int) (ops []*api.Op) {
 	return ops
 }
 
-// TestLongTransactions checks that other requests are served while a transaction reads a lot of data, and that the part
+// TestLongTransactionsRunInShortTurns checks that other requests are served while a transaction reads a lot of data, and that the part
 // which every node applies is short. The response must reflect a single point in time.
-func TestLongTransactions(t *testing.T) {
+func TestLongTransactionsRunInShortTurns(t *testing.T) {
 	const keys, ranges = 2000, 50
 	b := newHarnessWithKeys(t, keys, 2<<10)
 	check := func(what string, r *api.TxnResponse, turns int, want ...string) {
@@ -57,7 +57,7 @@ func TestLongTransactions(t *testing.T) {
 			}
 		}
 		if turns < ranges*keys/service.MaxVisited {
-			t.Errorf("%s: %d ranges of %d keys took %d turns", what, ranges, keys, turns)
+			t.Errorf("%s: %d ranges of %d keys took %d turns, want at least %d", what, ranges, keys, turns, ranges*keys/service.MaxVisited)
 		}
 	}
 
@@ -65,16 +65,21 @@ func TestLongTransactions(t *testing.T) {
 	r, turns := callUnary[*api.TxnResponse](b, &api.TxnRequest{Success: repeatOp(smallestValueOp(), ranges)})
 	check("without writing", r, turns, "k/001999")
 	if len(r.GetResults()) != ranges || b.index != entries {
-		t.Errorf("%d results and %d entries of the log, want %d and none", len(r.GetResults()), b.index-entries, ranges)
+		t.Errorf("the read-only transaction has %d results and added %d log entries, want %d and 0",
+			len(r.GetResults()), b.index-entries, ranges)
 	}
 
 	// Between the range reads, the transaction writes a key that sorts first from then on.
 	ops := append(append(repeatOp(smallestValueOp(), ranges), putOp("k/first", "a")), repeatOp(smallestValueOp(), ranges)...)
 	r, turns = callUnary[*api.TxnResponse](b, &api.TxnRequest{Success: ops})
 	check("with a write between", r, turns, "k/001999", "k/first")
-	if len(r.GetResults()) != 2*ranges+1 || r.GetResults()[ranges].GetPut() == nil ||
-		r.GetRevision() != b.server.cell.Machine().Store().Revision() {
-		t.Errorf("%d results of revision %d", len(r.GetResults()), r.GetRevision())
+	if len(r.GetResults()) != 2*ranges+1 {
+		t.Errorf("the transaction with a write has %d results, want %d", len(r.GetResults()), 2*ranges+1)
+	} else if middle := r.GetResults()[ranges]; middle.GetPut() == nil {
+		t.Errorf("result %d is {%v}, want the result of the put", ranges, middle)
+	}
+	if want := b.server.cell.Machine().Store().Revision(); r.GetRevision() != want {
+		t.Errorf("the transaction with a write has revision %d, want %d", r.GetRevision(), want)
 	}
 
 	// The transaction runs exactly once: a retry gets the original response.
@@ -88,24 +93,22 @@ func TestLongTransactions(t *testing.T) {
 	callUnary[*api.TxnResponse](b, &api.TxnRequest{Success: []*api.Op{putOp("k/other", "0")}})
 	again, _ := callUnary[*api.TxnResponse](b, once)
 	if !proto.Equal(r, again) || string(r.GetResults()[0].GetRange().GetKvs()[0].GetKey()) != "k/first" {
-		t.Errorf("the answer to a repeated transaction is\n%v\nand was\n%v", again, r)
+		t.Errorf("the retried transaction got\n%v\nwant the original response, which must start with k/first:\n%v", again, r)
 	}
 	b.stopAndCheck()
 }
 
-// TestEndlessTransaction checks that a transaction that would take seconds is rejected with a specific error before it has
+// TestTooExpensiveTransactionIsRejected checks that a transaction that would take seconds is rejected with a specific error before it has
 // any effect.
-func TestEndlessTransaction(t *testing.T) {
+func TestTooExpensiveTransactionIsRejected(t *testing.T) {
 	b := newHarnessWithKeys(t, 2000, 30<<10)
 	revision := b.server.cell.Machine().Store().Revision()
 	for _, ops := range [][]*api.Op{repeatOp(smallestValueOp(), 500), append(repeatOp(smallestValueOp(), 500), putOp("k/a", "a"))} {
 		_, e := b.server.serveUnary(t.Context(), Caller{}, &api.TxnRequest{Success: ops})
-		if e.GetCode() != api.Code_LIMIT_REACHED || !e.GetDefinite() || !strings.Contains(e.GetMessage(), "read fewer ranges") {
-			t.Errorf("%d operations: %v", len(ops), e)
-		}
+		checkRejection(t, fmt.Sprintf("a transaction of %d operations", len(ops)), e, api.Code_LIMIT_REACHED, "read fewer ranges")
 	}
 	if now := b.server.cell.Machine().Store().Revision(); now != revision {
-		t.Errorf("revision %d became %d", revision, now)
+		t.Errorf("the rejected transactions changed the revision from %d to %d", revision, now)
 	}
 	b.stopAndCheck()
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-func TestUnary(t *testing.T) {
+func TestUnaryLockAndKeyMethods(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	unary := api.NewDRPCConchClient(node.dialDRPC())
@@ -38,13 +38,13 @@ func TestUnary(t *testing.T) {
 	})
 	a.callRelease(holder, 2, "x", grant.GetToken())
 	if r := <-decided; r.GetState() != api.ClaimState_CLAIM_GRANTED {
-		t.Errorf("acquire: %v", r)
+		t.Errorf("the blocked Acquire got %v after the release, want CLAIM_GRANTED", r)
 	}
 	// Call each remaining method once.
 	check := func(what string, err error) {
 		t.Helper()
 		if err != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("the unary call %q failed: %v", what, err)
 		}
 	}
 	s := opened.GetSession()
@@ -65,14 +65,14 @@ func TestUnary(t *testing.T) {
 	kvs, err := unary.Range(ctx, &api.RangeRequest{Key: []byte("k")})
 	check("range", err)
 	if len(kvs.GetKvs()) != 1 {
-		t.Errorf("range: %v", kvs)
+		t.Errorf("Range got %v, want 1 key", kvs)
 	}
 	_, err = unary.Compact(ctx, &api.CompactRequest{Revision: kvs.GetRevision()})
 	check("compact", err)
 	list, err := unary.ListSessions(ctx, &api.ListSessionsRequest{Limit: 1})
 	check("list sessions", err)
 	if len(list.GetSessions()) != 1 || !list.GetMore() {
-		t.Errorf("sessions: %v", list)
+		t.Errorf("ListSessions with a limit of 1 got %v, want 1 session and a further page", list)
 	}
 	_, err = unary.ShowSession(ctx, &api.ShowSessionRequest{Session: s})
 	check("show session", err)
@@ -84,19 +84,19 @@ func TestUnary(t *testing.T) {
 	check("hash", err)
 	_, err = unary.EndSession(ctx, &api.EndSessionRequest{Session: holder, Reason: "test"})
 	check("end session", err)
-	ended := a.awaitEvent("the end", func(r *api.Response) bool { return r.GetSessionEnded() != nil }).GetSessionEnded()
+	ended := a.awaitEvent("the session's end", func(r *api.Response) bool { return r.GetSessionEnded() != nil }).GetSessionEnded()
 	if ended.GetReason() != api.EndReason_END_ENDED || !strings.Contains(ended.GetMessage(), "test") {
-		t.Errorf("ended: %v", ended)
+		t.Errorf("the session's end event is {%v}, want END_ENDED with the reason \"test\"", ended)
 	}
 	_, err = unary.CloseSession(ctx, &api.CloseSessionRequest{Session: s})
 	check("close session", err)
 	if _, err := unary.CloseSession(ctx, &api.CloseSessionRequest{Session: s}); !strings.Contains(fmt.Sprint(err), "no such session") {
-		t.Errorf("closing a session twice: got the error %v", err)
+		t.Errorf("closing a session twice got the error %v, want \"no such session\"", err)
 	}
 }
 
-// TestElectionUnary tests the unary election methods, including the blocking Campaign.
-func TestElectionUnary(t *testing.T) {
+// TestUnaryElectionMethods tests the unary election methods, including the blocking Campaign.
+func TestUnaryElectionMethods(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		node := newMemNode(t, nil)
 		a := node.connectClient()
@@ -106,7 +106,7 @@ func TestElectionUnary(t *testing.T) {
 		defer cancel()
 		leads, err := rpc.Campaign(ctx, campaignRequest(leader, 1, "e", "one"))
 		if err != nil || leads.GetTerm() != 1 {
-			t.Fatalf("campaign: %v, %v", leads, err)
+			t.Fatalf("Campaign = %v, %v, want term 1 and no error", leads, err)
 		}
 		type outcome struct {
 			r   *api.CampaignResponse
@@ -118,36 +118,39 @@ func TestElectionUnary(t *testing.T) {
 			r, err := waiting.Campaign(ctx, campaignRequest(waiter, 1, "e", "two"))
 			waited <- outcome{r, err}
 		}()
-		eventually(t, "the candidate", func() bool { return a.electionInfo("e").GetCandidateCount() == 1 })
+		eventually(t, "a waiting candidate", func() bool { return a.electionInfo("e").GetCandidateCount() == 1 })
 		if _, err := rpc.Proclaim(ctx, proclaimRequest(leader, 2, "e", leads.GetToken(), "still one").GetProclaim()); err != nil {
 			t.Error(err)
 		}
 		r, err := rpc.ShowElection(ctx, &api.ShowElectionRequest{Name: "e"})
 		if err != nil || string(r.GetElection().GetLeader().GetValue()) != "still one" {
-			t.Errorf("show: %v, %v", r, err)
+			t.Errorf("ShowElection = %v, %v, want the value \"still one\" and no error", r, err)
 		}
 		if _, err := rpc.Resign(ctx, resignRequest(leader, 3, "e", leads.GetToken()).GetResign()); err != nil {
 			t.Error(err)
 		}
 		got := <-waited
-		if got.err != nil || got.r.GetTerm() != 2 || string(got.r.GetPredecessor().GetValue()) != "still one" {
-			t.Fatalf("the one that waited: %v, %v", got.r, got.err)
+		if got.err != nil {
+			t.Fatalf("the blocked Campaign failed: %v", got.err)
+		}
+		if got.r.GetTerm() != 2 || string(got.r.GetPredecessor().GetValue()) != "still one" {
+			t.Fatalf("the blocked Campaign got %v, want term 2 and the predecessor's value \"still one\"", got.r)
 		}
 		if r, err := rpc.ListElections(ctx, &api.ListElectionsRequest{}); err != nil || len(r.GetElections()) != 1 {
-			t.Errorf("list: %v, %v", r, err)
+			t.Errorf("ListElections = %v, %v, want 1 election and no error", r, err)
 		}
 		if r, err := rpc.ElectionHistory(ctx, &api.ElectionHistoryRequest{Name: "e"}); err != nil || len(r.GetTenures()) != 2 {
-			t.Errorf("history: %v, %v", r, err)
+			t.Errorf("ElectionHistory = %v, %v, want 2 tenures and no error", r, err)
 		}
 		short := campaignRequest(leader, 4, "e", "")
 		short.WaitMs = 20
 		if r, err := rpc.Campaign(ctx, short); err == nil || drpcerr.Code(err) != uint64(api.Code_WAIT_TIMED_OUT) {
-			t.Errorf("a short wait: %v, %v", r, err)
+			t.Errorf("Campaign with a wait of 20 ms = %v, %v, want WAIT_TIMED_OUT", r, err)
 		}
 		a.mustQueue(leader, 5, "e", "heir")
 		if r, err := rpc.Transfer(ctx, transferTo(waiter, 2, "e", got.r.GetToken(), leader).GetTransfer()); err != nil ||
 			r.GetToken() <= got.r.GetToken() {
-			t.Errorf("transfer: %v, %v", r, err)
+			t.Errorf("Transfer = %v, %v, want a token above %d and no error", r, err, got.r.GetToken())
 		}
 	})
 }

@@ -15,7 +15,7 @@ func (c *testClient) startWatch(q *api.WatchRequest) uint64 {
 	c.t.Helper()
 	id := c.sendRequest(&api.Request{Op: &api.Request_Watch{Watch: q}})
 	if r := c.awaitResponse(id); !r.GetWatch().GetStarted() {
-		c.t.Fatalf("watch: %v", r)
+		c.t.Fatalf("the watch request got %v, want the watch to start", r)
 	}
 	return id
 }
@@ -42,7 +42,7 @@ func checkValues(t *testing.T, list []*api.WatchEvent, first int) {
 	}
 }
 
-func TestWatch(t *testing.T) {
+func TestWatchReplaysFiltersAndCancels(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	first := a.mustPut("k", "0")
@@ -65,8 +65,11 @@ func TestWatch(t *testing.T) {
 		Op: &api.Request_Txn{Txn: &api.TxnRequest{Success: []*api.Op{{Op: &api.Op_Delete{Delete: &api.DeleteOp{Key: []byte("k")}}}}}},
 	})
 	e := a.collectEvents(prev, 1)[0]
-	if !e.GetDeleted() || string(e.GetPrev().GetValue()) != "14" || e.GetUnixMs() == 0 {
-		t.Errorf("delete: %v", e)
+	if !e.GetDeleted() || string(e.GetPrev().GetValue()) != "14" {
+		t.Errorf("the event is {%v}, want a deletion with the previous value 14", e)
+	}
+	if e.GetUnixMs() == 0 {
+		t.Errorf("the delete event is {%v}, want a time", e)
 	}
 	// A cancelled watch delivers no more events.
 	a.callAndWait(&api.Request{Op: &api.Request_CancelWatch{CancelWatch: &api.CancelWatchRequest{Watch: live}}})
@@ -76,7 +79,7 @@ func TestWatch(t *testing.T) {
 	for _, r := range a.responses[live] {
 		for _, e := range r.GetWatch().GetEvents() {
 			if string(e.GetKv().GetValue()) == "15" {
-				t.Errorf("a cancelled watch told %v", e)
+				t.Errorf("a cancelled watch delivered the later event %v", e)
 			}
 		}
 	}
@@ -85,11 +88,11 @@ func TestWatch(t *testing.T) {
 	a.mustCall(&api.Request{Op: &api.Request_Compact{Compact: &api.CompactRequest{Revision: first + 5}}})
 	r := a.callAndWait(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", first)}})
 	if e := r.GetError(); e.GetCode() != api.Code_COMPACTED || e.GetRevision() != first+5 {
-		t.Errorf("watch from compacted history: %v", r)
+		t.Errorf("a watch from a compacted revision got %v, want COMPACTED at revision %d", r, first+5)
 	}
 }
 
-func TestManyWatches(t *testing.T) {
+func TestManyWatchesOnOneStream(t *testing.T) {
 	node := newMemNode(t, nil)
 	a := node.connectClient()
 	const n = 2000
@@ -114,7 +117,7 @@ func TestManyWatches(t *testing.T) {
 	}
 	for _, id := range ids {
 		if r := a.awaitResponse(id); !r.GetWatch().GetStarted() {
-			t.Fatalf("watch %d: %v", id, r)
+			t.Fatalf("watch %d got %v, want it to start", id, r)
 		}
 	}
 	a.mustPut("k0", "1")
@@ -126,7 +129,7 @@ func TestManyWatches(t *testing.T) {
 	checkValues(t, a.collectEvents(ids[0], 1), 1)
 }
 
-func TestWatchFromTheFuture(t *testing.T) {
+func TestWatchFromFutureRevisionIsRejected(t *testing.T) {
 	c := newTestCluster(t, 3, nil)
 	a := connectClient(t, c.addressOf(0))
 	newest := a.mustPut("k", "1")
@@ -134,8 +137,10 @@ func TestWatchFromTheFuture(t *testing.T) {
 		b := connectClient(t, c.addressOf(i))
 		b.startWatch(watchKeys("k", "", newest+1))
 		r := b.awaitResponse(b.sendRequest(&api.Request{Op: &api.Request_Watch{Watch: watchKeys("k", "", newest+2)}}))
-		if e := r.GetError(); e.GetCode() != api.Code_FUTURE_REVISION || !e.GetDefinite() || e.GetRevision() != newest {
-			t.Errorf("node %d, a watch from revision %d of %d: %v", i, newest+2, newest, r)
+		what := fmt.Sprintf("node %d, a watch from revision %d", i, newest+2)
+		checkRejection(t, what, r.GetError(), api.Code_FUTURE_REVISION, "")
+		if got := r.GetError().GetRevision(); got != newest {
+			t.Errorf("%s: the error names revision %d, want the newest revision %d", what, got, newest)
 		}
 	}
 }

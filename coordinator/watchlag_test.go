@@ -39,7 +39,7 @@ func (c *manualReader) sendFrame(list ...*api.Request) (first uint64) {
 		c.tb.Fatal(err)
 	}
 	if err := c.stream.readLoop(context.Background(), &frameList{frame}); err != io.EOF {
-		c.tb.Fatalf("the stream ends with %v", err)
+		c.tb.Fatalf("the stream's read loop returned %v, want io.EOF", err)
 	}
 	return first
 }
@@ -80,7 +80,7 @@ func (c *manualReader) watchEvents(id uint64) (list []string) {
 		for _, e := range r.GetWatch().GetEvents() {
 			at := e.GetKv().GetModRevision()
 			if at <= upTo {
-				c.tb.Fatalf("watch %d told of revision %d after it had been complete up to %d", id, at, upTo)
+				c.tb.Fatalf("watch %d delivered revision %d after it had reported being complete up to %d", id, at, upTo)
 			}
 			list = append(list, formatEvent(e))
 		}
@@ -161,18 +161,18 @@ func TestWatchFromEveryRevision(t *testing.T) {
 	c.readAll()
 	for _, x := range list {
 		if got, want := c.watchEvents(x.one), d.expectedEvents(x.from, false, "a"); !slices.Equal(got, want) {
-			t.Errorf("a watch of one key from revision %d of %d told\n%q, want\n%q", x.from, b.newestRevision(), got, want)
+			t.Errorf("a watch of one key from revision %d of %d delivered\n%q, want\n%q", x.from, b.newestRevision(), got, want)
 		}
 		if got, want := c.watchEvents(x.all), d.expectedEvents(x.from, true, "a", "b", "c"); !slices.Equal(got, want) {
-			t.Errorf("a watch of a range from revision %d of %d told\n%q, want\n%q", x.from, b.newestRevision(), got, want)
+			t.Errorf("a watch of a range from revision %d of %d delivered\n%q, want\n%q", x.from, b.newestRevision(), got, want)
 		}
 	}
 	b.stopAndCheck(c.stream, d.writer.stream)
 }
 
-// TestWatchThatFallsBehind lets a client read only one frame per several changes, so that its watches repeatedly fall
+// TestLaggingWatchCatchesUpWithoutGaps lets a client read only one frame per several changes, so that its watches repeatedly fall
 // behind and catch up at different points. No event may be missing or duplicated.
-func TestWatchThatFallsBehind(t *testing.T) {
+func TestLaggingWatchCatchesUpWithoutGaps(t *testing.T) {
 	for _, pace := range []int{1, 6, 9, 30} {
 		b := newHarnessWithLimits(t, 1<<30, 8<<20)
 		d, c := newWriteHistory(b, 128<<10), newManualReader(b)
@@ -197,8 +197,12 @@ func TestWatchThatFallsBehind(t *testing.T) {
 		c.readAll()
 		note()
 		t.Logf("a frame for every %d changes: watches fell behind %d times and caught up %d times", pace, fell, caughtUp)
-		if fell != caughtUp || (fell == 0 && pace > 1) {
-			t.Errorf("a frame for every %d changes: watches fell behind %d times and caught up %d times", pace, fell, caughtUp)
+		if fell != caughtUp {
+			t.Errorf("a frame for every %d changes: watches fell behind %d times and caught up %d times, want equal counts",
+				pace, fell, caughtUp)
+		}
+		if fell == 0 && pace > 1 {
+			t.Errorf("a frame for every %d changes: no watch fell behind, want at least one", pace)
 		}
 		for id, want := range map[uint64][]string{
 			one:  d.expectedEvents(begin, false, "a"),
@@ -206,7 +210,7 @@ func TestWatchThatFallsBehind(t *testing.T) {
 			last: d.expectedEvents(begin, false, "c"),
 		} {
 			if got := c.watchEvents(id); !slices.Equal(got, want) {
-				t.Errorf("a frame for every %d changes: watch %d told of %d changes, want %d:\n%q, want\n%q",
+				t.Errorf("a frame for every %d changes: watch %d delivered %d changes, want %d:\n%q, want\n%q",
 					pace, id, len(got), len(want), got, want)
 			}
 		}

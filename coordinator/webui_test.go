@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// TestPage checks that a node serves the web UI and its event stream, which reports locks and queues and ends when the
-// node stops.
-func TestPage(t *testing.T) {
+// TestWebUIAndItsEventStreamAreServed checks that a node serves the web UI and its event stream, which reports locks and queues
+// and ends when the node stops.
+func TestWebUIAndItsEventStreamAreServed(t *testing.T) {
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	c := newTestCluster(t, 3, nil)
 	if code, body := httpGet(t, "http://"+c.addressOf(0)+"/"); code != 200 || !strings.Contains(body, "/page/main.js") {
-		t.Errorf("the page: %d %s", code, body)
+		t.Errorf("GET / got %d %s, want 200 and a page that loads /page/main.js", code, body)
 	}
 	resp, err := http.Post("http://"+c.addressOf(0)+"/page/stream", "application/json", strings.NewReader(`{"view":"locks"}`))
 	if err != nil {
@@ -35,13 +35,13 @@ func TestPage(t *testing.T) {
 			select {
 			case line, open := <-lines:
 				if !open {
-					t.Fatalf("the stream has ended before %s", what)
+					t.Fatalf("the web UI's event stream ended before a line with %s", what)
 				}
 				if strings.Contains(line, what) {
 					return
 				}
 			case <-late:
-				t.Fatalf("the stream does not tell of %s", what)
+				t.Fatalf("the web UI's event stream has no line with %s after %v", what, waitTimeout)
 			}
 		}
 	}

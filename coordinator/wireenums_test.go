@@ -9,9 +9,9 @@ import (
 	"github.com/conch-lock/conch/locks"
 )
 
-// TestNumbersAreThoseOfTheWire checks that the enums that are converted by a plain cast have the same values as their wire
+// TestEnumValuesMatchWireEnums checks that the enums that are converted by a plain cast have the same values as their wire
 // counterparts.
-func TestNumbersAreThoseOfTheWire(t *testing.T) {
+func TestEnumValuesMatchWireEnums(t *testing.T) {
 	for code, want := range map[machine.Code]api.Code{
 		machine.OK: api.Code_OK, machine.InvalidArgument: api.Code_INVALID_ARGUMENT,
 		machine.SessionNotFound: api.Code_SESSION_NOT_FOUND, machine.SequenceTooOld: api.Code_SEQUENCE_TOO_OLD,
