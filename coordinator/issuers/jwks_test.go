@@ -15,9 +15,9 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-// TestKeySets checks that keys which cannot verify a token are skipped, and that a set without a usable key is rejected with the
-// reason.
-func TestKeySets(t *testing.T) {
+// TestUnusableKeysInKeySetAreSkipped checks that keys which cannot verify a token are skipped, and that a set without a usable
+// key is rejected with the reason.
+func TestUnusableKeysInKeySetAreSkipped(t *testing.T) {
 	m := newMockIssuer(t)
 	public, private := asJSON(t, m.key.Public()), asJSON(t, m.key)
 	with := func(key, fields string) string { return strings.Replace(key, "{", "{"+fields+",", 1) }
@@ -36,12 +36,13 @@ func TestKeySets(t *testing.T) {
 	} {
 		keys, err := parseKeySet([]byte("\ufeff" + `{"keys":[` + x.key + "," + public + "," + x.key + "," + public + "]}\r\n"))
 		if err != nil || len(keys) != 2 {
-			t.Errorf("%s, beside good ones: %d keys, %v", x.what, len(keys), err)
+			t.Errorf("%s, beside 2 usable keys: parseKeySet returned %d keys and the error %v, want 2 and no error", x.what, len(keys), err)
 		}
 		err = CheckKeys([]byte(`{"keys":[` + x.key + "]}"))
-		if err == nil || !strings.Contains(err.Error(), "none of the 1 keys can verify a token: key 1 ") ||
-			!strings.Contains(err.Error(), x.reason) {
-			t.Errorf("%s, alone: %v, want %s", x.what, err, x.reason)
+		if want := "none of the 1 keys can verify a token: key 1 "; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s, alone: CheckKeys = %v, want an error with %q", x.what, err, want)
+		} else if !strings.Contains(err.Error(), x.reason) {
+			t.Errorf("%s, alone: CheckKeys = %v, want the reason %q", x.what, err, x.reason)
 		}
 	}
 	for text, want := range map[string]string{
@@ -53,7 +54,7 @@ func TestKeySets(t *testing.T) {
 		"-----BEGIN PUBLIC KEY-----\n": "PEM",
 	} {
 		if err := CheckKeys([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %s", text, err, want)
+			t.Errorf("CheckKeys(%q) = %v, want an error with %q", text, err, want)
 		}
 	}
 }
@@ -67,7 +68,7 @@ func asJSON(t *testing.T, key jose.JSONWebKey) string {
 	return string(text)
 }
 
-func TestAlgorithms(t *testing.T) {
+func TestEverySignatureAlgorithmVerifies(t *testing.T) {
 	m := newMockIssuer(t)
 	of := map[string]any{}
 	for name, curve := range map[string]elliptic.Curve{"ES256": elliptic.P256(), "ES384": elliptic.P384(), "ES512": elliptic.P521()} {
@@ -88,16 +89,16 @@ func TestAlgorithms(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v := New(func(_ string, err error) { t.Error(err) })
+	v := New(func(_ string, err error) { t.Errorf("the verifier reported the failure %v, want none", err) })
 	for name, key := range of {
 		m.key = jose.JSONWebKey{Key: key, KeyID: name, Algorithm: name}
 		trusted := []*rights.Issuer{{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}}
 		got := identityOrError(v.Verify(t.Context(), trusted, m.sign(jose.SignatureAlgorithm(name), m.key, m.claims(nil))))
 		if got != "k8s/team-a/cron" {
-			t.Errorf("%s: %s", name, got)
+			t.Errorf("Verify of a token signed with %s gave %q, want the identity k8s/team-a/cron", name, got)
 		}
 	}
 	if len(of) != len(algorithms) {
-		t.Errorf("%d algorithms are tested, of %d", len(of), len(algorithms))
+		t.Errorf("%d algorithms are tested, want all %d", len(of), len(algorithms))
 	}
 }

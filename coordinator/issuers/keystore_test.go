@@ -30,7 +30,7 @@ func (s *memoryStore) Load(*rights.Issuer) ([]byte, time.Time) {
 	return s.keySet, s.fetched
 }
 
-func TestSavedKeys(t *testing.T) {
+func TestSavedKeysCoverIssuerOutageForOneDay(t *testing.T) {
 	m, store := newMockIssuer(t), &memoryStore{}
 	trusted, token := []*rights.Issuer{m.recordWithoutKeys()}, m.token(nil)
 	trusted[0].Login = true
@@ -48,14 +48,18 @@ func TestSavedKeys(t *testing.T) {
 	m.down = true
 	for age, accepted := range map[time.Duration]bool{0: true, 23 * time.Hour: true, 25 * time.Hour: false, -time.Hour: false} {
 		store.fetched = time.Now().Add(-age)
-		if err := restartAndVerify(); (err == nil) != accepted || (!accepted && !strings.Contains(fmt.Sprint(err), "failed to fetch")) {
-			t.Errorf("keys that were fetched %v ago: got the error %v", age, err)
+		err := restartAndVerify()
+		if (err == nil) != accepted {
+			t.Errorf("Verify with keys that were fetched %v ago = %v, want accepted = %v", age, err, accepted)
+		}
+		if !accepted && !strings.Contains(fmt.Sprint(err), "failed to fetch") {
+			t.Errorf("Verify with keys that were fetched %v ago = %v, want an error with \"failed to fetch\"", age, err)
 		}
 	}
 
 	m.down, store.fetched = false, time.Now()
 	m.rotate("second")
 	if err := restartAndVerify(); !errors.Is(err, errSignature) {
-		t.Errorf("a key that the issuer has withdrawn: got the error %v", err)
+		t.Errorf("Verify with a key that the issuer has withdrawn = %v, want errSignature", err)
 	}
 }

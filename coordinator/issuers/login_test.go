@@ -15,7 +15,7 @@ import (
 	"github.com/conch-lock/conch/rights"
 )
 
-func TestLoginMetadata(t *testing.T) {
+func TestScopesAndPromptFollowDiscoveryDocument(t *testing.T) {
 	for document, want := range map[string]string{
 		`{}`: "openid email profile;",
 		`{"scopes_supported": ["openid", "email"]}`:                                                "openid email;",
@@ -29,7 +29,7 @@ func TestLoginMetadata(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := strings.Join(doc.Scopes(), " ") + ";" + doc.Prompt(); got != want {
-			t.Errorf("%s: got %q, want %q", document, got, want)
+			t.Errorf("the discovery document %s gives the scopes and prompt %q, want %q", document, got, want)
 		}
 	}
 }
@@ -40,8 +40,9 @@ func newLoginIssuer(t *testing.T) (*openid.Provider, *rights.Issuer) {
 	return p, &rights.Issuer{Name: "work", URL: p.URL, Audience: p.ClientID, Authorities: p.Authorities(), Login: true}
 }
 
-// TestSharedRenewal checks that a browser that reloads during a renewal gets the rotated refresh token, until it logs out.
-func TestSharedRenewal(t *testing.T) {
+// TestRepeatedRenewalGetsSameTokenUntilLogout checks that a browser that reloads during a renewal gets the rotated refresh token,
+// until it logs out.
+func TestRepeatedRenewalGetsSameTokenUntilLogout(t *testing.T) {
 	p, issuer := newLoginIssuer(t)
 	var renewals Renewals
 	disconnected, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -52,14 +53,20 @@ func TestSharedRenewal(t *testing.T) {
 		t.Fatal(err)
 	}
 	second, err := renewals.Renew(t.Context(), issuer, "first")
-	if err != nil || *second != *first || p.Count("refresh_token") != 1 {
-		t.Fatalf("after %d renewals: %v", p.Count("refresh_token"), err)
+	if err != nil {
+		t.Fatalf("the repeated Renew failed: %v", err)
+	}
+	if *second != *first {
+		t.Fatalf("the repeated Renew returned %+v, want the first result %+v", *second, *first)
+	}
+	if n := p.Count("refresh_token"); n != 1 {
+		t.Fatalf("the provider got %d renewal requests, want 1", n)
 	}
 	if err := renewals.Revoke(t.Context(), issuer, first.Refresh); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := renewals.Renew(t.Context(), issuer, "first"); !strings.Contains(fmt.Sprint(err), "invalid_grant") {
-		t.Errorf("an old refresh token after the logout: got the error %v", err)
+		t.Errorf("Renew with an old refresh token after the logout = %v, want invalid_grant", err)
 	}
 }
 
@@ -82,7 +89,7 @@ func TestOutageIsNoRejection(t *testing.T) {
 		}
 		p.Unlock()
 		if _, err := renewals.Renew(t.Context(), issuer, "first"); err == nil || errors.As(err, new(*Refusal)) != x.rejected {
-			t.Errorf("%s: %v", x.code, err)
+			t.Errorf("Renew with the provider's error %s = %v, want an error with definite rejection = %v", x.code, err, x.rejected)
 		}
 	}
 }

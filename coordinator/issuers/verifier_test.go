@@ -115,9 +115,9 @@ func (m *mockIssuer) token(change map[string]any) string {
 	return m.sign(jose.ES256, m.key, m.claims(change))
 }
 
-func TestTokens(t *testing.T) {
+func TestVerifyChecksClaimsAndSignature(t *testing.T) {
 	m := newMockIssuer(t)
-	v := New(func(_ string, err error) { t.Error(err) })
+	v := New(func(_ string, err error) { t.Errorf("the verifier reported the failure %v, want none", err) })
 	given := &rights.Issuer{Name: "k8s", URL: m.server.URL, Audience: "conch", Keys: m.keys()}
 	byClaim, byEmail := *given, *given
 	byClaim.Claim, byEmail.Claim = "sub", "email"
@@ -144,16 +144,16 @@ func TestTokens(t *testing.T) {
 		{"another issuer", given, map[string]any{"iss": "https://other.example"}, "not trusted"},
 		{"a name that cannot be used", &byClaim, map[string]any{"sub": "a\nb"}, "invalid identity"},
 		{"an address that is verified", &byEmail, map[string]any{"email": "a@x.example", "email_verified": true}, "k8s/a@x.example"},
-		{"one that is, as text", &byEmail, map[string]any{"email": "a@x.example", "email_verified": "true"}, "k8s/a@x.example"},
-		{"one of which nothing is said", &byEmail, map[string]any{"email": "a@x.example"}, "k8s/a@x.example"},
-		{"one that is not verified", &byEmail, map[string]any{"email": "a@x.example", "email_verified": false}, "is not verified"},
-		{"one that is not, as text", &byEmail, map[string]any{"email": "a@x.example", "email_verified": "false"}, "is not verified"},
-		{"one that does not name the identity", &byClaim, map[string]any{"sub": "a", "email_verified": false}, "k8s/a"},
+		{"verified, as text", &byEmail, map[string]any{"email": "a@x.example", "email_verified": "true"}, "k8s/a@x.example"},
+		{"no email_verified claim", &byEmail, map[string]any{"email": "a@x.example"}, "k8s/a@x.example"},
+		{"an unverified address", &byEmail, map[string]any{"email": "a@x.example", "email_verified": false}, "is not verified"},
+		{"unverified, as text", &byEmail, map[string]any{"email": "a@x.example", "email_verified": "false"}, "is not verified"},
+		{"unverified, but not the identity", &byClaim, map[string]any{"sub": "a", "email_verified": false}, "k8s/a"},
 		{"too long", given, map[string]any{"x": strings.Repeat("x", MaxSize)}, "16 KiB"},
 	} {
 		token, err := v.Verify(t.Context(), []*rights.Issuer{x.issuer}, m.token(x.change))
 		if got := identityOrError(token, err); !strings.Contains(got, x.want) {
-			t.Errorf("%s: %s, want %s", x.what, got, x.want)
+			t.Errorf("%s: Verify gave %q, want it to contain %q", x.what, got, x.want)
 		}
 	}
 	trusted := []*rights.Issuer{given}
@@ -168,7 +168,8 @@ func TestTokens(t *testing.T) {
 		"another claim": strings.Replace(good, ".", ".e30", 1),
 	} {
 		if token, err := v.Verify(t.Context(), trusted, forged); err == nil || strings.Contains(err.Error(), "audience") {
-			t.Errorf("%s: %s", what, identityOrError(token, err))
+			t.Errorf("forged token (%s): Verify gave %q, want an error that does not mention the audience",
+				what, identityOrError(token, err))
 		}
 	}
 	m.key = old
@@ -177,21 +178,21 @@ func TestTokens(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := token.CheckStillValid(trusted); err != nil {
-		t.Fatalf("with its issuer: %v", err)
+		t.Fatalf("CheckStillValid with the token's issuer = %v, want no error", err)
 	}
 	for _, others := range [][]*rights.Issuer{{&byClaim}, nil} {
 		if err := token.CheckStillValid(others); !strings.Contains(fmt.Sprint(err), "issuer is not trusted") {
-			t.Errorf("with %d other issuers: got the error %v", len(others), err)
+			t.Errorf("CheckStillValid with %d other issuers = %v, want \"issuer is not trusted\"", len(others), err)
 		}
 	}
 	if _, err := v.Verify(t.Context(), nil, good); !strings.Contains(fmt.Sprint(err), "issuer is not trusted") {
-		t.Errorf("a verified token without its issuer: got the error %v", err)
+		t.Errorf("Verify of an already verified token without its issuer = %v, want \"issuer is not trusted\"", err)
 	}
 }
 
-// TestIssuersWithOneURL checks that the signing key selects the issuer, even if key IDs are equal or another issuer is
-// unreachable.
-func TestIssuersWithOneURL(t *testing.T) {
+// TestSigningKeySelectsAmongIssuersWithOneURL checks that the signing key selects the issuer, even if key IDs are equal or
+// another issuer is unreachable.
+func TestSigningKeySelectsAmongIssuersWithOneURL(t *testing.T) {
 	east, west, away := newMockIssuer(t), newMockIssuer(t), newMockIssuer(t)
 	away.down = true
 	elsewhere := away.recordWithoutKeys()
@@ -209,16 +210,16 @@ func TestIssuersWithOneURL(t *testing.T) {
 		"audience":           west.token(map[string]any{"aud": "x"}),
 	} {
 		if got := identityOrError(v.Verify(t.Context(), trusted, token)); !strings.Contains(got, want) {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("Verify gave %q, want it to contain %q", got, want)
 		}
 	}
 	if away.requests != 0 {
-		t.Error("keys are fetched although the others decide")
+		t.Errorf("the unreachable issuer got %d requests, want 0, because other issuers have the key", away.requests)
 	}
 	trusted = append(trusted, of("again", "conch", east))
 	got := identityOrError(v.Verify(t.Context(), trusted, east.token(map[string]any{"jti": 2})))
 	if !strings.Contains(got, `two issuers, "east" and "again"`) {
-		t.Errorf("a token that two issuers fit: %s", got)
+		t.Errorf("Verify of a token that fits two issuers gave %q, want an error that names east and again", got)
 	}
 }
 
@@ -229,8 +230,8 @@ func identityOrError(token *Token, err error) string {
 	return token.Identity
 }
 
-// TestFetchedKeys checks that keys are fetched on demand, and that unknown key IDs cause few fetches.
-func TestFetchedKeys(t *testing.T) {
+// TestKeysAreFetchedOnDemandAndRateLimited checks that keys are fetched on demand, and that unknown key IDs cause few fetches.
+func TestKeysAreFetchedOnDemandAndRateLimited(t *testing.T) {
 	m := newMockIssuer(t)
 	failures := 0
 	v := New(func(string, error) { failures++ })
@@ -239,18 +240,18 @@ func TestFetchedKeys(t *testing.T) {
 		t.Helper()
 		got := identityOrError(v.Verify(context.Background(), trusted, m.token(map[string]any{"jti": m.requests})))
 		if !strings.Contains(got, want) {
-			t.Errorf("%s, want %s", got, want)
+			t.Errorf("Verify gave %q, want it to contain %q", got, want)
 		}
 	}
 	verify("k8s/team-a/cron")
 	verify("k8s/team-a/cron")
 	if m.requests != 2 {
-		t.Errorf("asked %d times, want 2: where the keys are, and for them", m.requests)
+		t.Errorf("the issuer got %d requests, want 2: one for the discovery document and one for the keys", m.requests)
 	}
 	m.rotate("second")
 	verify("signature")
 	if m.requests != 2 {
-		t.Errorf("asked %d times: too early", m.requests)
+		t.Errorf("the issuer has got %d requests after an unknown key within the refetch interval, want still 2", m.requests)
 	}
 	set := v.keySetsForURL(trusted, m.server.URL)[0]
 	set.ageBy(minRefetchInterval)
@@ -265,7 +266,7 @@ func TestFetchedKeys(t *testing.T) {
 	m.rotate("third")
 	verify("failed to fetch the issuer's signing keys")
 	if failures != 1 {
-		t.Errorf("%d failures are told, want 1", failures)
+		t.Errorf("the verifier reported %d fetch failures, want 1", failures)
 	}
 }
 
@@ -287,26 +288,26 @@ func TestKeysRefreshInBackground(t *testing.T) {
 	fetched := set.refreshIfDue(true)
 	close(m.hang)
 	if fetched == nil {
-		t.Fatal("the tokens waited for the fetch, or started none")
+		t.Fatal("no background fetch is in progress: Verify waited for the fetch, or started none")
 	}
 	<-fetched
 }
 
-// TestPrefetch checks that a node accepts its first token of a single sign-on provider while the provider is down, and that a
-// prefetch does not hold back the fetch for an unknown key.
-func TestPrefetch(t *testing.T) {
+// TestPrefetchedKeysCoverProviderOutage checks that a node accepts its first token of a single sign-on provider while the
+// provider is down, and that a prefetch does not hold back the fetch for an unknown key.
+func TestPrefetchedKeysCoverProviderOutage(t *testing.T) {
 	m := newMockIssuer(t)
 	v, trusted := New(func(string, error) {}), []*rights.Issuer{m.recordWithoutKeys()}
 	v.Prefetch(t.Context(), trusted)
 	if m.requests != 0 {
-		t.Errorf("%d requests to an issuer without single sign-on", m.requests)
+		t.Errorf("Prefetch made %d requests to an issuer without single sign-on, want 0", m.requests)
 	}
 	trusted[0].Login = true
 	v.Prefetch(t.Context(), trusted)
 	v.Prefetch(t.Context(), trusted)
 	m.down = true
 	if _, err := v.Verify(t.Context(), trusted, m.token(nil)); err != nil || m.requests != 2 {
-		t.Errorf("after %d requests: %v", m.requests, err)
+		t.Errorf("after %d requests to the provider, Verify during its outage = %v, want 2 requests and no error", m.requests, err)
 	}
 	m.down = false
 	m.rotate("second")
@@ -315,8 +316,9 @@ func TestPrefetch(t *testing.T) {
 	}
 }
 
-// TestRevokedByTheClock checks that a token issued before a revocation is rejected even if the issuer's clock is ahead.
-func TestRevokedByTheClock(t *testing.T) {
+// TestRevocationAppliesWhenIssuerClockIsAhead checks that a token issued before a revocation is rejected even if the issuer's
+// clock is ahead.
+func TestRevocationAppliesWhenIssuerClockIsAhead(t *testing.T) {
 	m := newMockIssuer(t)
 	trusted := []*rights.Issuer{{Name: "ci", URL: m.server.URL, Audience: "conch", Keys: m.keys()}}
 	v := New(func(string, error) {})
@@ -332,7 +334,8 @@ func TestRevokedByTheClock(t *testing.T) {
 	}
 	soon := time.Now().Add(2 * time.Second).UnixMilli() // iat has whole seconds
 	if old := at(-time.Minute); old.Revoked(soon) == nil || old.Revoked(old.Issued.UnixMilli()) != nil {
-		t.Error("with a clock that is right")
+		t.Errorf("Revoked of a token = %v for a later revocation and %v for one at its issue time, want an error and nil",
+			old.Revoked(soon), old.Revoked(old.Issued.UnixMilli()))
 	}
 	slightly, far := at(30*time.Second), at(10*time.Minute)
 	for name, token := range map[string]*Token{"30 s": slightly, "10 min": far} {
@@ -340,7 +343,7 @@ func TestRevokedByTheClock(t *testing.T) {
 			t.Errorf("a token of an issuer whose clock is %s ahead outlives a revocation", name)
 		}
 		if token.Revoked(0) != nil {
-			t.Errorf("a token of an issuer whose clock is %s ahead is refused without a revocation", name)
+			t.Errorf("a token of an issuer whose clock is %s ahead is rejected without a revocation", name)
 		}
 	}
 }
