@@ -23,8 +23,8 @@ func TestPeerClosedBehindUnreadData(t *testing.T) {
 	}
 	defer func() { _ = server.Close() }()
 	if _, err := client.Write([]byte("request")); err != nil || peerClosed(server) {
-		t.Errorf("an open connection counts as closed (%v)", err)
+		t.Errorf("Write on an open connection = %v, want no error, and peerClosed to be false", err)
 	}
 	_ = client.Close()
-	poll.Eventually(t, "the close to show", func() bool { return peerClosed(server) })
+	poll.Eventually(t, "peerClosed to report the close", func() bool { return peerClosed(server) })
 }

@@ -28,6 +28,6 @@ func TestReadAfterCloseReservesNothing(t *testing.T) {
 	_ = c.Close()
 	_, err = c.Read(part)
 	if !errors.Is(err, errInboundMemory) || budget.usedBytes() != 0 {
-		t.Errorf("a closed connection reserved %d bytes with error %v, want none", budget.usedBytes(), err)
+		t.Errorf("a closed connection reserved %d bytes with the error %v, want 0 bytes and errInboundMemory", budget.usedBytes(), err)
 	}
 }

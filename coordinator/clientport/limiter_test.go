@@ -36,7 +36,7 @@ func (h *testLimiter) connect(host string) (c, victim *Conn) {
 	c = &Conn{raw: addressedConn{address: host + ":1"}}
 	victim, ok := h.add(c)
 	if !ok {
-		h.Fatalf("there is no room for a connection from %s", host)
+		h.Fatalf("the limiter rejected a connection from %s, want it to be added", host)
 	}
 	return c, victim
 }
@@ -56,17 +56,21 @@ func (h *testLimiter) fill(name string, weight EvictionCost) (all []*Conn) {
 	h.Helper()
 	for h.regularSlotsUsed < h.maxConns-h.reservedSlots {
 		c, victim, err := h.requestSlot(LongLived, Client{Name: name}, weight)
-		if victim != nil || err != nil || !c.admitted.Load() {
-			h.Fatalf("place %d of %d: %v, %v", h.regularSlotsUsed, h.maxConns-h.reservedSlots, victim, err)
+		if victim != nil || err != nil {
+			h.Fatalf("with %d of %d slots used, assignSlot = %v, %v, want no eviction and no error",
+				h.regularSlotsUsed, h.maxConns-h.reservedSlots, victim, err)
+		}
+		if !c.admitted.Load() {
+			h.Fatalf("with %d of %d slots used, the connection was not admitted", h.regularSlotsUsed, h.maxConns-h.reservedSlots)
 		}
 		all = append(all, c)
 	}
 	return all
 }
 
-// TestStrangersMakeRoomFirst checks that a new connection evicts the oldest unadmitted connection of the address that has the
+// TestUnadmittedConnectionsAreEvictedFirst checks that a new connection evicts the oldest unadmitted connection of the address that has the
 // most, and never an admitted connection.
-func TestStrangersMakeRoomFirst(t *testing.T) {
+func TestUnadmittedConnectionsAreEvictedFirst(t *testing.T) {
 	h := newTestLimiter(t, 16)
 	client, _, _ := h.requestSlot(LongLived, Client{Name: "ann"}, Idle)
 	lonely, _ := h.connect("10.0.0.1")
@@ -79,16 +83,23 @@ func TestStrangersMakeRoomFirst(t *testing.T) {
 		c, victim := h.connect("[2001:db8::ff]")
 		many = append(many, c)
 		if victim != many[i] {
-			t.Fatalf("stranger %d: %v made room", i, victim.raw.RemoteAddr())
+			t.Fatalf("new connection %d evicted the connection from %v, want the oldest one from its own network",
+				i, victim.raw.RemoteAddr())
 		}
 	}
-	if len(h.conns) != 16 || client.slot.client != "ann" || lonely.slot.unadmittedEntry == nil {
-		t.Errorf("%d connections, of ann: %q", len(h.conns), client.slot.client)
+	if len(h.conns) != 16 {
+		t.Errorf("the limiter has %d connections, want 16", len(h.conns))
+	}
+	if client.slot.client != "ann" {
+		t.Errorf("the admitted connection's slot belongs to %q, want ann", client.slot.client)
+	}
+	if lonely.slot.unadmittedEntry == nil {
+		t.Error("the only connection from 10.0.0.1 is no longer listed as unadmitted, want it to be kept")
 	}
 }
 
-// TestPlaces checks which clients get a slot when all slots are taken, and which connection is evicted.
-func TestPlaces(t *testing.T) {
+// TestSlotAssignmentAtConnectionLimit checks which clients get a slot when all slots are taken, and which connection is evicted.
+func TestSlotAssignmentAtConnectionLimit(t *testing.T) {
 	ann, root := Client{Name: "ann"}, Client{Name: "root", Administers: true}
 	for name, x := range map[string]struct {
 		has     string       // the client that holds all slots
@@ -100,14 +111,14 @@ func TestPlaces(t *testing.T) {
 		placed  bool
 		refused bool
 	}{
-		"an idle one makes room for a client with fewer": {
+		"an idle connection is evicted for a client with fewer": {
 			has: "bob", weight: Idle, demand: LongLived, who: ann, yields: true, placed: true,
 		},
-		"it does so for a request, and not for a greeting": {has: "bob", weight: Idle, demand: Handshake, who: ann},
-		"the client's own have to be idle for a while": {
+		"an idle connection is not evicted for a handshake": {has: "bob", weight: Idle, demand: Handshake, who: ann},
+		"a client's own briefly idle connection stays": {
 			has: "ann", weight: Idle, demand: LongLived, who: ann, refused: true,
 		},
-		"and then make room": {
+		"a client's own long idle connection is evicted": {
 			has:    "ann",
 			weight: Idle,
 			demand: LongLived,
@@ -116,8 +127,8 @@ func TestPlaces(t *testing.T) {
 			yields: true,
 			placed: true,
 		},
-		"one with a lock does not make room for a greeting": {has: "bob", weight: Holds, demand: Handshake, who: ann},
-		"nor for another of its client": {
+		"a lock holder is not evicted for a handshake": {has: "bob", weight: Holds, demand: Handshake, who: ann},
+		"a lock holder is not evicted for its own client": {
 			has:     "bob",
 			weight:  Holds,
 			demand:  LongLived,
@@ -125,44 +136,56 @@ func TestPlaces(t *testing.T) {
 			later:   time.Hour,
 			refused: true,
 		},
-		"a client with nearly all places makes room for one with few": {
+		"a client with nearly all slots loses one to a client with few": {
 			has: "bob", weight: InUse, demand: LongLived, who: ann, yields: true, placed: true,
 		},
-		"a short call is served without a place":      {has: "ann", weight: InUse, demand: ShortCall, who: ann},
-		"an administrator gets a place that was kept": {has: "root", weight: InUse, demand: LongLived, who: root, placed: true},
-		"and is let in for that":                      {has: "root", weight: InUse, demand: Handshake, who: root},
-		"others are refused when they greet":          {has: "ann", weight: InUse, demand: Handshake, who: ann, refused: true},
+		"a short call is served without a slot":    {has: "ann", weight: InUse, demand: ShortCall, who: ann},
+		"an administrator gets a reserved slot":    {has: "root", weight: InUse, demand: LongLived, who: root, placed: true},
+		"an administrator's handshake is accepted": {has: "root", weight: InUse, demand: Handshake, who: root},
+		"another client's handshake is rejected":   {has: "ann", weight: InUse, demand: Handshake, who: ann, refused: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newTestLimiter(t, 64)
 			all := h.fill(x.has, x.weight)
 			h.now = h.now.Add(x.later)
 			c, victim, err := h.requestSlot(x.demand, x.who, Idle)
-			if (victim != nil) != x.yields || c.admitted.Load() != x.placed || (err != nil) != x.refused {
-				t.Fatalf("victim %v, placed %v, refusal %v", victim, c.admitted.Load(), err)
+			if (victim != nil) != x.yields {
+				t.Fatalf("assignSlot evicted %v, want an eviction = %v", victim, x.yields)
+			}
+			if got := c.admitted.Load(); got != x.placed {
+				t.Fatalf("the connection has admitted = %v, want %v", got, x.placed)
+			}
+			if (err != nil) != x.refused {
+				t.Fatalf("assignSlot returned the error %v, want a rejection = %v", err, x.refused)
 			}
 			if x.refused && !strings.Contains(err.Error(), fmt.Sprintf("%s has %d of them", x.who.Name, len(all))) {
-				t.Errorf("the reason is %q", err)
+				t.Errorf("the rejection is %q, want it to say that %s has %d connections", err, x.who.Name, len(all))
 			}
 			if x.yields && (victim.admitted.Load() || victim.slot.unadmittedEntry == nil) {
-				t.Error("the victim keeps its place")
+				t.Error("the evicted connection is still admitted, or is not listed as unadmitted")
 			}
 			if h.regularSlotsUsed != 56 || len(h.conns) > 64 {
-				t.Errorf("%d places are given, of %d connections", h.regularSlotsUsed, len(h.conns))
+				t.Errorf("%d regular slots are used with %d connections, want 56 slots and at most 64 connections",
+					h.regularSlotsUsed, len(h.conns))
 			}
 			h.remove(c)
 			for _, c := range all {
 				h.remove(c)
 			}
-			if h.regularSlotsUsed != 0 || h.reservedSlotsUsed != 0 || len(h.admittedByClient) != 0 || len(h.withoutSlot) != 0 {
-				t.Errorf("afterwards: %+v", h.connLimiter)
+			if h.regularSlotsUsed != 0 || h.reservedSlotsUsed != 0 {
+				t.Errorf("after all connections were removed, %d regular and %d reserved slots are used, want 0",
+					h.regularSlotsUsed, h.reservedSlotsUsed)
+			}
+			if len(h.admittedByClient) != 0 || len(h.withoutSlot) != 0 {
+				t.Errorf("after all connections were removed, admittedByClient is %v and withoutSlot is %v, want both empty",
+					h.admittedByClient, h.withoutSlot)
 			}
 		})
 	}
 }
 
-// TestAdministratorsLeaveRoom checks that administrators cannot take all reserved slots, which every new connection needs.
-func TestAdministratorsLeaveRoom(t *testing.T) {
+// TestAdministratorsCannotTakeAllReservedSlots checks that administrators cannot take all reserved slots, which every new connection needs.
+func TestAdministratorsCannotTakeAllReservedSlots(t *testing.T) {
 	h := newTestLimiter(t, 64)
 	h.fill("root", Holds)
 	refused := 0
@@ -172,12 +195,12 @@ func TestAdministratorsLeaveRoom(t *testing.T) {
 		}
 	}
 	if refused != 6 || h.reservedSlotsUsed != 4 {
-		t.Errorf("%d are refused, and %d have places that were kept", refused, h.reservedSlotsUsed)
+		t.Errorf("%d of 10 connections were rejected and %d have reserved slots, want 6 and 4", refused, h.reservedSlotsUsed)
 	}
 }
 
-// TestModestClientsKeepTheirs checks that no connection in use is evicted when every client has only a few connections.
-func TestModestClientsKeepTheirs(t *testing.T) {
+// TestClientsWithFewConnectionsAreNotEvicted checks that no connection in use is evicted when every client has only a few connections.
+func TestClientsWithFewConnectionsAreNotEvicted(t *testing.T) {
 	h := newTestLimiter(t, 64)
 	for i := range 56 {
 		if _, _, err := h.requestSlot(LongLived, Client{Name: fmt.Sprint("team-", i/3)}, Holds); err != nil {
@@ -186,6 +209,6 @@ func TestModestClientsKeepTheirs(t *testing.T) {
 	}
 	_, victim, err := h.requestSlot(LongLived, Client{Name: "ann"}, Holds)
 	if !strings.Contains(fmt.Sprint(err), "too many connections") || victim != nil {
-		t.Errorf("%v made room, %v", victim, err)
+		t.Errorf("assignSlot = %v, %v, want no eviction and the error \"too many connections\"", victim, err)
 	}
 }

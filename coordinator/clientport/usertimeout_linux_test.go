@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestEndAfterSilence(t *testing.T) {
+func TestEndAfterSilenceSetsTCPUserTimeout(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestEndAfterSilence(t *testing.T) {
 	}
 	_ = raw.Control(func(fd uintptr) {
 		if ms, err := unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); ms != 7000 || err != nil {
-			t.Errorf("the kernel waits for %d ms, %v", ms, err)
+			t.Errorf("TCP_USER_TIMEOUT is %d ms with the error %v, want 7000 and no error", ms, err)
 		}
 	})
 }
