@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestRoomForAnswers checks that a greedy tenant leaves as much memory free as it uses, so that the next tenant gets memory at
-// once. Requests that get no memory wait, and tenants are served round-robin.
-func TestRoomForAnswers(t *testing.T) {
+// TestResponseBudgetIsSharedAmongTenants checks that a greedy tenant leaves as much memory free as it uses, so that the next
+// tenant gets memory at once. Requests that get no memory wait, and tenants are served round-robin.
+func TestResponseBudgetIsSharedAmongTenants(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const answer = 1 << 20
 		var u ResponseBudget
@@ -43,17 +43,17 @@ func TestRoomForAnswers(t *testing.T) {
 			ask("greedy")
 		}
 		if n := count("greedy"); n != 32 {
-			t.Fatalf("one tenant has %d of 64", n)
+			t.Fatalf("the only tenant reserved %d of 64 MiB, want 32", n)
 		}
 		for range 100 {
 			ask("other")
 		}
 		if n := count("other"); n != 16 {
-			t.Fatalf("the second has %d of the 32 that were free", n)
+			t.Fatalf("the second tenant reserved %d of the free 32 MiB, want 16", n)
 		}
 		ask("small")
 		if count("small") != 1 {
-			t.Error("there is no room for a third")
+			t.Errorf("the third tenant reserved %d MiB, want 1", count("small"))
 		}
 		forget()
 		for range 8 { // each released response lets a waiting request proceed
@@ -61,23 +61,26 @@ func TestRoomForAnswers(t *testing.T) {
 		}
 		synctest.Wait()
 		if !slices.Contains(served, "greedy") || !slices.Contains(served, "other") {
-			t.Errorf("tenants do not take turns: %q", served)
+			t.Errorf("the freed memory went to %q, want both greedy and other", served)
 		}
 		forget()
 		time.Sleep(budgetWaitTimeout)
 		synctest.Wait()
-		if len(u.waiting) != 0 || !slices.Contains(served, "not greedy") || slices.Contains(served, "greedy") {
-			t.Errorf("%d wait for ever, and %q were told", len(u.waiting), served)
+		if len(u.waiting) != 0 {
+			t.Errorf("%d requests still wait after the timeout, want 0", len(u.waiting))
+		}
+		if !slices.Contains(served, "not greedy") || slices.Contains(served, "greedy") {
+			t.Errorf("the outcomes after the timeout are %q, want rejections and no reservation for greedy", served)
 		}
 		for tenant, bytes := range maps.Clone(u.byTenant) {
 			u.add(tenant, -bytes)
 		}
 		if !u.reserve("large", 100*answer, nil) || u.hasSpace("large", 1) {
-			t.Error("an answer that is larger than the whole room does not get all of it")
+			t.Error("a response larger than the whole budget did not reserve all of the empty budget")
 		}
 		u.add("large", -100*answer)
 		if u.Used() != 0 || len(u.byTenant) != 0 {
-			t.Errorf("%d bytes of %v stay reckoned", u.Used(), u.byTenant)
+			t.Errorf("after all responses were freed, %d bytes are used by the tenants %v, want none", u.Used(), u.byTenant)
 		}
 	})
 }

@@ -6,8 +6,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestShareOfACrowdedNode checks that an overloaded node rejects a flooding stream, but neither a calm stream nor a release.
-func TestShareOfACrowdedNode(t *testing.T) {
+// TestOverloadedNodeRejectsOnlyFloodingStream checks that an overloaded node rejects a flooding stream, but neither a calm stream
+// nor a release.
+func TestOverloadedNodeRejectsOnlyFloodingStream(t *testing.T) {
 	l := &Load{maxInFlight: 8192}
 	for range 98 {
 		l.OpenStream()
@@ -18,29 +19,32 @@ func TestShareOfACrowdedNode(t *testing.T) {
 	}
 	for i := range l.maxInFlight {
 		if e := ask(busy, "acquire"); e != nil {
-			t.Fatalf("request %d: %v", i, e)
+			t.Fatalf("request %d below the in-flight limit got %v, want no error", i, e)
 		}
 	}
 	e := ask(busy, "acquire")
-	if e.GetCode() != api.Code_OVERLOADED || !e.GetDefinite() || e.GetRetryAfterMs() == 0 {
-		t.Errorf("the flood: %v", e)
+	if e.GetCode() != api.Code_OVERLOADED {
+		t.Errorf("the flooding stream's request above the limit got %v, want OVERLOADED", e)
+	}
+	if !e.GetDefinite() || e.GetRetryAfterMs() == 0 {
+		t.Errorf("the flooding stream's rejection is {%v}, want it to be definite and to have a retry delay", e)
 	}
 	if e := ask(busy, "release"); e != nil {
-		t.Errorf("a release of the flood: %v", e)
+		t.Errorf("the flooding stream's release got %v, want no error", e)
 	}
 	for i := range l.maxInFlight / 100 {
 		if e := ask(calm, "acquire"); e != nil {
-			t.Errorf("request %d of another: %v", i, e)
+			t.Errorf("request %d of the calm stream got %v, want no error", i, e)
 		}
 	}
 	if e := ask(calm, "acquire"); e.GetCode() != api.Code_OVERLOADED {
-		t.Errorf("more than its share: %v", e)
+		t.Errorf("the calm stream's request above its share got %v, want OVERLOADED", e)
 	}
 }
 
-// TestShareOfTenant checks that the capacity of an overloaded node is divided among tenants first, and then among the
-// streams of each tenant.
-func TestShareOfTenant(t *testing.T) {
+// TestCapacityIsSharedByTenantThenByStream checks that the capacity of an overloaded node is divided among tenants first, and
+// then among the streams of each tenant.
+func TestCapacityIsSharedByTenantThenByStream(t *testing.T) {
 	l := &Load{maxInFlight: 1000}
 	whole := &tenant{name: "team-a/"}
 	ask := func(st *Stream, of *tenant) *api.Error {
@@ -50,12 +54,12 @@ func TestShareOfTenant(t *testing.T) {
 	for i := range streams {
 		streams[i] = l.OpenStream()
 		if e := ask(streams[i], whole); e != nil {
-			t.Fatal(e)
+			t.Fatalf("the first request of stream %d got %v, want no error", i, e)
 		}
 	}
 	calm := []*Stream{l.OpenStream(), l.OpenStream(), l.OpenStream()}
 	if got := l.fairShare(); got != 250 {
-		t.Fatalf("a share of %d: there are one tenant and three streams", got)
+		t.Fatalf("the fair share of one tenant and three other streams is %d, want 250", got)
 	}
 	refused := 0
 	for i := range 5000 {
@@ -64,19 +68,20 @@ func TestShareOfTenant(t *testing.T) {
 		}
 	}
 	if under := whole.requests.Load(); refused == 0 || ask(streams[0], whole) == nil {
-		t.Errorf("%d requests of the tenant under way, %d refused", under, refused)
+		t.Errorf("the flooding tenant has %d requests in flight and %d rejections, want rejections, also of its next request",
+			under, refused)
 	}
 	for i, st := range calm {
 		for n := range 250 {
 			if e := ask(st, nil); e != nil {
-				t.Fatalf("request %d of stream %d beside the tenant: %v", n, i, e)
+				t.Fatalf("request %d of stream %d outside the tenant got %v, want no error", n, i, e)
 			}
 		}
 	}
 	if e := ask(streams[50], whole); e != nil {
-		t.Errorf("a calm stream of the greedy tenant: %v", e)
+		t.Errorf("a calm stream of the flooding tenant got %v, want no error", e)
 	}
 	if e := ask(nil, whole); e == nil {
-		t.Error("a call without a stream has no share of its own")
+		t.Error("the flooding tenant's call without a stream was admitted, want a rejection")
 	}
 }

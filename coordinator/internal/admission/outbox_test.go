@@ -8,9 +8,9 @@ import (
 	"github.com/conch-lock/conch/api"
 )
 
-// TestOutboxesTogether checks that a client may have only a small queue once the budget is exhausted, and that dropped
+// TestOutboxesShareResponseBudget checks that a client may have only a small queue once the budget is exhausted, and that dropped
 // responses are returned to the budget.
-func TestOutboxesTogether(t *testing.T) {
+func TestOutboxesShareResponseBudget(t *testing.T) {
 	all := new(ResponseBudget)
 	response := func(size int) *api.Response {
 		return &api.Response{Result: &api.Response_Range{Range: &api.RangeResponse{Kvs: []*api.KeyValue{{Value: make([]byte, size)}}}}}
@@ -20,19 +20,19 @@ func TestOutboxesTogether(t *testing.T) {
 	me := func() string { return "me" }
 	a, b := NewOutbox(8<<20, all, me), NewOutbox(8<<20, all, me)
 	if a.Add(response(500 << 10)) {
-		t.Error("cut off with room left")
+		t.Error("Add disconnected the client, although the budget has space")
 	}
 	all.add("others", 100<<10)
 	if b.Add(response(200 << 10)) {
-		t.Error("cut off with little")
+		t.Error("Add disconnected a client with only 200 KiB queued, want a small queue to be allowed")
 	}
 	if !b.Add(response(200 << 10)) {
-		t.Error("not cut off past the bound of all")
+		t.Error("Add kept a client with 400 KiB queued, although the shared budget is exhausted")
 	}
 	a.Close()
 	b.Close()
 	if n := all.Used(); n != others+100<<10 {
-		t.Errorf("%d bytes stay reckoned", n-others-100<<10)
+		t.Errorf("%d bytes of closed outboxes still count against the budget, want 0", n-others-100<<10)
 	}
 	// Responses that a writer takes and writes are returned to the budget in the same way.
 	c := NewOutbox(8<<20, all, me)
@@ -41,9 +41,9 @@ func TestOutboxesTogether(t *testing.T) {
 	c.Written()
 	c.Close()
 	if n := all.Used(); n != others+100<<10 {
-		t.Errorf("%d bytes stay reckoned", n-others-100<<10)
+		t.Errorf("%d bytes of written responses still count against the budget, want 0", n-others-100<<10)
 	}
 	if proto.Size(response(1)) == 0 {
-		t.Error("an empty response")
+		t.Error("the test's response encodes to 0 bytes, want more")
 	}
 }

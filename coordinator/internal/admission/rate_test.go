@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// TestRateOfLargeRequests checks that an expensive request is served and is charged as one request per step, and that
+// TestExpensiveRequestIsChargedPerStep checks that an expensive request is served and is charged as one request per step, and that
 // later requests wait for at most a minute.
-func TestRateOfLargeRequests(t *testing.T) {
+func TestExpensiveRequestIsChargedPerStep(t *testing.T) {
 	b := &quota{tenant: tenant{name: "team-a/"}}
 	b.setRate(10)
 	s, now := &quotaChain{quotas: []*quota{b}}, time.Unix(1000, 0)
@@ -19,7 +19,7 @@ func TestRateOfLargeRequests(t *testing.T) {
 		}
 	}
 	if wait := refusedFor(); wait != 0 {
-		t.Errorf("the first request waits for %v", wait)
+		t.Errorf("the first request waits for %v, want 0s", wait)
 	}
 	s.charge(now, 28) // the rate limit had 9 requests left
 	if wait := refusedFor(); wait != 2*time.Second {
@@ -28,6 +28,6 @@ func TestRateOfLargeRequests(t *testing.T) {
 	now = now.Add(time.Hour)
 	s.charge(now, 1_000_000)
 	if wait := refusedFor(); wait < maxDebtSeconds*time.Second || wait > (maxDebtSeconds+2)*time.Second {
-		t.Errorf("after a request without measure, the next one waits for %v, want a minute", wait)
+		t.Errorf("after a request that counts as a million, the next one waits for %v, want a minute", wait)
 	}
 }

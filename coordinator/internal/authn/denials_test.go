@@ -13,8 +13,8 @@ import (
 	"github.com/conch-lock/conch/internal/testing/bubble"
 )
 
-// TestRefusalsLogged checks that the log has one message a minute for each denied identity, with the number of denials.
-func TestRefusalsLogged(t *testing.T) {
+// TestDenialsAreLoggedOncePerMinute checks that the log has one message a minute for each denied identity, with the number of denials.
+func TestDenialsAreLoggedOncePerMinute(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		log := &strings.Builder{}
 		to := zerolog.New(log)
@@ -31,14 +31,15 @@ func TestRefusalsLogged(t *testing.T) {
 		}
 		text := log.String()
 		if n := strings.Count(text, `"identity":"me"`); n != 3 || strings.Count(text, `"count":100`) != 2 {
-			t.Errorf("%d lines about one identity: %.1000s", n, text)
+			t.Errorf("the log has %d lines about the identity, want 3, of which 2 have the count 100: %.1000s", n, text)
 		}
 		list := r.Report().Refusals
 		if !slices.ContainsFunc(list, func(x *api.Refusals) bool { return x.Identity == "me" && x.LastAddress == "10.0.0.5" }) {
-			t.Error("the report does not tell from where the client connects")
+			t.Error("the denial report has no entry for \"me\" with the address 10.0.0.5")
 		}
 		if n := strings.Count(text, "\n"); n != maxDenialKeys+2 || len(r.logged) > maxDenialKeys+1 {
-			t.Errorf("%d lines, and %d identities are remembered", n, len(r.logged))
+			t.Errorf("the log has %d lines, and %d identities are tracked, want %d lines and at most %d identities",
+				n, len(r.logged), maxDenialKeys+2, maxDenialKeys+1)
 		}
 	})
 }

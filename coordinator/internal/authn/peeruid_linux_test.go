@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// TestOwnerOfFarEnd checks that the operating system reports the user of a connection whose peer is on this machine, and
-// of no other connection.
-func TestOwnerOfFarEnd(t *testing.T) {
+// TestPeerUIDIsKnownOnlyForLocalConnections checks that the operating system reports the user of a connection whose peer is on
+// this machine, and of no other connection.
+func TestPeerUIDIsKnownOnlyForLocalConnections(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0", "[::]:0"} {
 		l, err := net.Listen("tcp", address)
 		if err != nil {
@@ -35,19 +35,19 @@ func TestOwnerOfFarEnd(t *testing.T) {
 		defer server.Close()
 		local, remote := server.LocalAddr().(*net.TCPAddr).AddrPort(), server.RemoteAddr().(*net.TCPAddr).AddrPort()
 		if uid, err := peerUID(local, remote); uid != os.Getuid() || err != nil {
-			t.Errorf("%s: %d, %v", address, uid, err)
+			t.Errorf("%s: peerUID = %d, %v, want %d and no error", address, uid, err, os.Getuid())
 		}
 		if _, err := peerUID(remote, local); err != nil { // look up the local end of the connection
-			t.Errorf("%s: %v", address, err)
+			t.Errorf("%s: peerUID of the server's end failed: %v", address, err)
 		}
 		if err := client.CloseWrite(); err != nil {
 			t.Fatal(err)
 		}
 		if uid, err := peerUID(local, remote); !strings.Contains(fmt.Sprint(err), "the client closed the connection") {
-			t.Errorf("%s, closed: %d: got the error %v", address, uid, err)
+			t.Errorf("%s: peerUID of a closed connection = %d, %v, want an error that the client closed it", address, uid, err)
 		}
 		if _, err := peerUID(local, netip.MustParseAddrPort("203.0.113.9:40000")); err != errRemoteClient {
-			t.Errorf("%s, another machine: %v", address, err)
+			t.Errorf("%s: peerUID of a remote address = %v, want errRemoteClient", address, err)
 		}
 	}
 }

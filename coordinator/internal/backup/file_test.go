@@ -72,9 +72,9 @@ func backupFile(t testing.TB, state []byte, info BackupInfo) []byte {
 // keptBackups are backups that each level has written.
 const keptBackups = "testdata/backups"
 
-// TestKeptBackups checks that the stored backups of every feature level can be restored. For a new level, the test writes
-// a backup file, which must be committed.
-func TestKeptBackups(t *testing.T) {
+// TestBackupsOfEveryLevelCanBeRestored checks that the stored backups of every feature level can be restored. For a new level,
+// the test writes a backup file, which must be committed.
+func TestBackupsOfEveryLevelCanBeRestored(t *testing.T) {
 	newest := filepath.Join(keptBackups, fmt.Sprintf("level%d.snapshot", machine.Newest))
 	if _, err := os.Stat(newest); os.IsNotExist(err) {
 		m := smallCell(t)
@@ -89,11 +89,12 @@ func TestKeptBackups(t *testing.T) {
 			t.Errorf("%v. If its level was never released, remove the file, and run the test again", err)
 			continue
 		}
-		if b.Keys != 2 || b.Sessions != 1 || b.Locks != 1 || b.Waiters != 1 || b.Elections != 1 {
-			t.Errorf("%s: %+v", name, b)
+		got := [5]int{b.Keys, b.Sessions, b.Locks, b.Waiters, b.Elections}
+		if want := [5]int{2, 1, 1, 1, 1}; got != want {
+			t.Errorf("%s: the numbers of keys, sessions, locks, waiters and elections are %v, want %v", name, got, want)
 		}
 		if _, err := b.Restore(RestoreConfig{DataDir: t.TempDir(), Name: "n1", Peer: "127.0.0.1:1"}); err != nil {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("restoring %s failed: %v", name, err)
 		}
 		b.machine.Close()
 	}
@@ -110,7 +111,7 @@ func kept(t testing.TB) map[string][]byte {
 		}
 	}
 	if err != nil || len(out) == 0 {
-		t.Fatalf("%d backups, %v", len(out), err)
+		t.Fatalf("read %d stored backups with the error %v, want at least 1 and no error", len(out), err)
 	}
 	return out
 }
@@ -127,11 +128,11 @@ func FuzzBackup(f *testing.F) {
 	f.Add(false, rowsOf(m))
 	valid, err := ReadBackup("seed", bytes.NewReader(backupFile(f, rowsOf(m), info)))
 	if err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("ReadBackup of the valid seed failed: %v", err)
 	}
 	defer valid.machine.Close()
 	if err := valid.machine.Renew(machine.Renewal{Life: 1, Millis: 1 << 41}); err != nil {
-		f.Fatalf("the valid seed: %v", err)
+		f.Fatalf("Renew of the valid seed failed: %v", err)
 	}
 	f.Fuzz(func(t *testing.T, asFile bool, data []byte) {
 		if !asFile {

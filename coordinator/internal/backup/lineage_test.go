@@ -10,8 +10,8 @@ import (
 	"github.com/conch-lock/conch/raftnode/snapshot"
 )
 
-// TestLineageInState checks that the scan of a state finds the same lineage as loading the state, at every level.
-func TestLineageInState(t *testing.T) {
+// TestScannedLineageMatchesLoadedState checks that the scan of a state finds the same lineage as loading the state, at every level.
+func TestScannedLineageMatchesLoadedState(t *testing.T) {
 	check := func(name string, file []byte) {
 		b, err := ReadBackup(name, bytes.NewReader(file))
 		if err != nil {
@@ -23,8 +23,12 @@ func TestLineageInState(t *testing.T) {
 			t.Fatal(err)
 		}
 		want := lineage.Of(b.machine)
-		if got, err := lineage.FromState(content); err != nil || got != want || got.Incarnation == 0 {
-			t.Errorf("%s: got %+v, %v; want %+v", name, got, err, want)
+		got, err := lineage.FromState(content)
+		if err != nil || got != want {
+			t.Errorf("%s: FromState = %+v, %v, want %+v and no error", name, got, err, want)
+		}
+		if got.Incarnation == 0 {
+			t.Errorf("%s: the lineage is %+v, want a nonzero incarnation", name, got)
 		}
 	}
 	for name, file := range kept(t) {
@@ -47,6 +51,6 @@ func TestLineageInState(t *testing.T) {
 	}
 	want := lineage.Lineage{Incarnation: 1 << 63, OldestEventMillis: now.UnixMilli()}
 	if got, found := lineage.FromHeader(content); !found || got != want {
-		t.Errorf("the header has %+v, want %+v", got, want)
+		t.Errorf("FromHeader = %+v, %v, want %+v, true", got, found, want)
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-// TestFinishRecovery checks that a recovery that was interrupted at any rename can be resumed, and that no node starts in
+// TestInterruptedRecoveryCanBeResumed checks that a recovery that was interrupted at any rename can be resumed, and that no node starts in
 // the directory until then.
-func TestFinishRecovery(t *testing.T) {
+func TestInterruptedRecoveryCanBeResumed(t *testing.T) {
 	old := map[string]string{"identity": "old", "peers": "old", "boot": "old", "cells/log": "old", "lock": "", "lost+found/x": ""}
 	fresh := map[string]string{"identity": "new", "cells/log": "new", "lock": ""}
 	must := func(err error) {
@@ -54,7 +54,8 @@ func TestFinishRecovery(t *testing.T) {
 			self := raftnode.Identity{Cluster: 1, Node: 1, Name: "n1"}
 			_, err := raftnode.NewHost(raftnode.HostConfig{Identity: self, Dir: dir, FS: disk.OS{}})
 			if !strings.Contains(fmt.Sprint(err), `"identity" is missing`) && !strings.Contains(fmt.Sprint(err), "was interrupted") {
-				t.Errorf("a start after %d renames: got the error %v", crash, err)
+				t.Errorf("a start after %d renames got the error %v, want one about the missing identity or the interrupted recovery",
+					crash, err)
 			}
 		}
 		must(finishRecovery(dir))
@@ -63,12 +64,12 @@ func TestFinishRecovery(t *testing.T) {
 			KeptDir + "/boot": "old", KeptDir + "/cells/log": "old",
 		} {
 			if b, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(b) != want {
-				t.Errorf("after %d renames, %s has %q, %v", crash, name, b, err)
+				t.Errorf("resumed after %d renames: %s contains %q with the error %v, want %q", crash, name, b, err, want)
 			}
 		}
 		for _, name := range []string{"peers", "boot", raftnode.RecoveredDir} {
 			if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-				t.Errorf("after %d renames, there is %s", crash, name)
+				t.Errorf("resumed after %d renames: %s still exists, want it to be gone", crash, name)
 			}
 		}
 	}

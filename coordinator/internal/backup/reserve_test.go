@@ -41,11 +41,11 @@ func TestRestoreIntoUnfinishedDirectory(t *testing.T) {
 			}
 			defer b.Close()
 			if _, err := b.Restore(RestoreConfig{DataDir: dir, Name: "n1", Peer: "127.0.0.1:1"}); !errors.Is(err, tt.want) {
-				t.Fatalf("got %v, want %v", err, tt.want)
+				t.Fatalf("Restore = %v, want %v", err, tt.want)
 			}
 			for _, name := range tt.files {
 				if _, err := os.Stat(filepath.Join(dir, name)); name != lockFile && (err == nil) != (tt.want != nil) {
-					t.Errorf("%s: %v", name, err)
+					t.Errorf("Stat of %s after the restore = %v, want the file to exist = %v", name, err, tt.want != nil)
 				}
 			}
 		})
@@ -61,6 +61,6 @@ func TestFailedRestoreLeavesNothing(t *testing.T) {
 		return errors.Join(failure, os.Mkdir(filepath.Join(cfg.DataDir, uploadsDir), 0o700))
 	})
 	if _, left := os.Stat(cfg.DataDir); !errors.Is(err, failure) || !errors.Is(left, fs.ErrNotExist) {
-		t.Errorf("got %v; the directory: %v", err, left)
+		t.Errorf("Reserve = %v, and Stat of the directory = %v, want the error %q and ErrNotExist", err, left, failure)
 	}
 }

@@ -23,10 +23,14 @@ func TestDeniedBackupReleasesItsSnapshot(t *testing.T) {
 	b := source.Open(t.Context(), inlineLoop{}, m, Describe(m, "conch", machine.DefaultCell, "n1"), func() *api.Error {
 		return &api.Error{Message: "denied"}
 	})
-	if size, err := b.WriteTo(io.Discard); size != 0 || err == nil || err.Error() != "backup aborted: denied" {
-		t.Errorf("got %d bytes and the error %v, want no data and a denial", size, err)
+	size, err := b.WriteTo(io.Discard)
+	if size != 0 {
+		t.Errorf("the denied backup wrote %d bytes, want 0", size)
+	}
+	if want := "backup aborted: denied"; err == nil || err.Error() != want {
+		t.Errorf("the denied backup ended with the error %v, want %q", err, want)
 	}
 	if n := len(source.open); n != 0 {
-		t.Errorf("%d backups still pin the state", n)
+		t.Errorf("%d backups still pin the state, want 0", n)
 	}
 }

@@ -15,9 +15,9 @@ import (
 
 func newestLevel() machine.Level { return machine.Newest }
 
-// TestUploadsMakeRoom checks that uploaded backups of rejected cell creations are evicted for new uploads, and that
+// TestUnneededUploadsAreEvicted checks that uploaded backups of rejected cell creations are evicted for new uploads, and that
 // backups which a cell still needs are kept.
-func TestUploadsMakeRoom(t *testing.T) {
+func TestUnneededUploadsAreEvicted(t *testing.T) {
 	d := &machine.Directory{}
 	u := newTestUploads(d, newestLevel)
 	var file []byte
@@ -28,7 +28,7 @@ func TestUploadsMakeRoom(t *testing.T) {
 	for i := range maxUploads + 2 {
 		b, e := u.Receive(bytes.NewReader(file))
 		if e != nil {
-			t.Fatalf("backup %d: %v", i, e)
+			t.Fatalf("upload %d failed: %v", i, e)
 		}
 		ids, u.storedAt[b.Id] = append(ids, b.Id), time.Unix(int64(i), 0)
 		if i == 0 || i > 2 {
@@ -36,26 +36,29 @@ func TestUploadsMakeRoom(t *testing.T) {
 		}
 	}
 	if _, e := u.Receive(bytes.NewReader(file)); e.GetCode() != api.Code_LIMIT_REACHED {
-		t.Errorf("while cells wait for all backups: %v", e)
+		t.Errorf("an upload while cells need all stored backups got %v, want LIMIT_REACHED", e)
 	}
 	for i, id := range ids {
 		b, err := u.load(id)
 		if err == nil {
 			b.machine.Close()
 		}
-		if gone := i == 1 || i == 2; gone != (err != nil) || (err != nil && !strings.Contains(fmt.Sprint(err), "is no longer on")) {
-			t.Errorf("backup %d: %v; want it gone: %v", i, err, gone)
+		if gone := i == 1 || i == 2; gone != (err != nil) {
+			t.Errorf("loading backup %d got the error %v, want evicted = %v", i, err, gone)
+		}
+		if err != nil && !strings.Contains(fmt.Sprint(err), "is no longer on") {
+			t.Errorf("loading backup %d got the error %v, want one that says that it is no longer on the node", i, err)
 		}
 	}
 }
 
-func TestUploadOfAWrongFile(t *testing.T) {
+func TestCorruptUploadIsRejectedAndRemoved(t *testing.T) {
 	u := newTestUploads(&machine.Directory{}, newestLevel)
 	if _, e := u.Receive(strings.NewReader("junk")); !strings.Contains(e.GetMessage(), "(uploaded file) is corrupt") {
-		t.Errorf("refused with %v", e)
+		t.Errorf("the upload of junk got %v, want an error that the file is corrupt", e)
 	}
 	if names, _ := u.fs.List(u.dir); len(names) > 0 {
-		t.Errorf("left behind: %v", names)
+		t.Errorf("the rejected upload left the files %v, want none", names)
 	}
 }
 
@@ -77,10 +80,10 @@ func TestUploadAboveClusterLevel(t *testing.T) {
 			t.Errorf("below the level of the backup: got %v, want NOT_ENABLED", e)
 		}
 		if names, _ := u.fs.List(u.dir); len(names) > 0 {
-			t.Errorf("the rejected upload left %v", names)
+			t.Errorf("the rejected upload left the files %v, want none", names)
 		}
 		if _, e := u.Receive(bytes.NewReader(file)); e != nil {
-			t.Errorf("while the level rises: %v", e)
+			t.Errorf("an upload while the feature level rises got %v, want no error", e)
 		}
 	})
 }

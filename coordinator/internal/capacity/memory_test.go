@@ -34,7 +34,8 @@ func TestMemoryWarnings(t *testing.T) {
 		}}, []*api.NodeStatus{{Name: "n1"}, {Name: "n2", Learner: true, MemoryLimitBytes: x.limit}})
 		for _, c := range list.GetCells() {
 			if want := x.warns && c.GetName() != "elsewhere"; strings.Contains(c.GetMemoryWarning(), "on n2") != want {
-				t.Errorf("%s: cell %s has the warning %q", x.name, c.GetName(), c.GetMemoryWarning())
+				t.Errorf("%s: cell %s has the memory warning %q, want a warning about n2 = %v",
+					x.name, c.GetName(), c.GetMemoryWarning(), want)
 			}
 		}
 	}

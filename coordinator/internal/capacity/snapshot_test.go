@@ -36,18 +36,18 @@ func TestSnapshotDoesNotFillTheDisk(t *testing.T) {
 		}
 		for range 3 {
 			if err := receive(10 * mib); !errors.Is(err, syscall.ENOSPC) || aborts != 1 {
-				t.Fatalf("after %d transfers: %v; want one transfer, and no space", aborts, err)
+				t.Fatalf("on a nearly full disk, %d transfers were aborted and the error is %v, want 1 and ENOSPC", aborts, err)
 			}
 		}
 		time.Sleep(spaceRetryInterval)
 		if err := receive(10 * mib); !errors.Is(err, syscall.ENOSPC) || aborts != 2 {
-			t.Errorf("after the retry interval, there were %d transfers: %v", aborts, err)
+			t.Errorf("after the retry interval, %d transfers were aborted and the error is %v, want 2 and ENOSPC", aborts, err)
 		}
 		if err := receive(20 * mib); err != nil {
-			t.Errorf("after disk space was freed: %v", err)
+			t.Errorf("the transfer after disk space was freed failed: %v", err)
 		}
 		if disk.lowest < fleet.DiskReserve-spaceCheckBytes {
-			t.Errorf("only %d bytes were left free", disk.lowest)
+			t.Errorf("the free space fell to %d bytes, want at least %d", disk.lowest, fleet.DiskReserve-spaceCheckBytes)
 		}
 	})
 }

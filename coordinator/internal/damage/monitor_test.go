@@ -75,15 +75,18 @@ func TestDamageToDataDirectory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newTestNode(t)
 			if found := n.CheckNow(); len(found) != 0 {
-				t.Fatalf("an intact directory has the damage %+v", found)
+				t.Fatalf("an intact directory has the damage %+v, want none", found)
 			}
 			must(t, c.damage(n))
 			found := n.CheckNow()
-			if len(found) != 1 || found[0].Kind != health.DamageDataDirectory || !strings.HasSuffix(found[0].Text, c.want) {
-				t.Fatalf("found %+v, want %q", found, c.want)
+			if len(found) != 1 {
+				t.Fatalf("CheckNow = %+v, want 1 finding", found)
+			}
+			if found[0].Kind != health.DamageDataDirectory || !strings.HasSuffix(found[0].Text, c.want) {
+				t.Fatalf("the finding is %+v, want damage to the data directory that ends with %q", found[0], c.want)
 			}
 			if !found[0].Affects("orders") || found[0].Affects("default") != c.wholeNode {
-				t.Errorf("the damage affects the cells %q; want the whole node: %v", found[0].cells, c.wholeNode)
+				t.Errorf("the damage affects the cells %q, want it to affect orders, and the whole node = %v", found[0].cells, c.wholeNode)
 			}
 		})
 	}
@@ -111,7 +114,7 @@ func TestWriteCheckWorksWithMandatoryLocks(t *testing.T) {
 	must(t, os.Chtimes(path, longAgo, longAgo))
 	m.checkWritable()
 	if m.unwritable != nil {
-		t.Fatalf("a healthy disk has the damage %+v", *m.unwritable)
+		t.Fatalf("a healthy disk has the damage %+v, want none", *m.unwritable)
 	}
 	info, err := os.Stat(path)
 	must(t, err)
@@ -138,7 +141,7 @@ func TestOwnChangesAreNoDamage(t *testing.T) {
 	} {
 		must(t, change())
 		if found := n.CheckNow(); len(found) != 0 {
-			t.Fatalf("step %d causes the damage %+v", step, found)
+			t.Fatalf("the node's own change %d is reported as the damage %+v, want none", step, found)
 		}
 	}
 }
@@ -153,7 +156,7 @@ func TestRepairEndsTheReport(t *testing.T) {
 	must(t, os.Rename(n.root+".moved", n.root))
 	n.checkDirectory()
 	if _, now := n.update(false); len(now) != 0 {
-		t.Errorf("the directory is back, and has the damage %+v", now)
+		t.Errorf("the directory that was moved back has the damage %+v, want none", now)
 	}
 }
 
@@ -179,8 +182,17 @@ func TestUnwritableDisk(t *testing.T) {
 func TestRejectedCertificatesAffectNoCell(t *testing.T) {
 	m := NewMonitor(Config{FS: disk.OS{}, CertificateError: func() error { return errors.New(strings.Repeat("ü", maxTextBytes)) }})
 	_, now := m.update(false)
-	if len(now) != 1 || now[0].Kind != health.DamageCertificates || now[0].Affects("default") || len(now[0].Text) != maxTextBytes {
-		t.Errorf("the damage is %+v", now)
+	if len(now) != 1 {
+		t.Fatalf("rejected certificates cause the damage %+v, want 1 finding", now)
+	}
+	if now[0].Kind != health.DamageCertificates {
+		t.Errorf("the finding has the kind %v, want %v", now[0].Kind, health.DamageCertificates)
+	}
+	if now[0].Affects("default") {
+		t.Error("rejected certificates affect the cell default, want no cell")
+	}
+	if len(now[0].Text) != maxTextBytes {
+		t.Errorf("the finding's text has %d bytes, want it truncated to %d", len(now[0].Text), maxTextBytes)
 	}
 }
 

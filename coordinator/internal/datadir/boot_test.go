@@ -6,12 +6,12 @@ import (
 	"github.com/conch-lock/conch/raftnode/disk"
 )
 
-func TestBootRises(t *testing.T) {
+func TestBootCountRisesWithEachStart(t *testing.T) {
 	dir := t.TempDir()
 	for want := range uint32(3) {
 		boot, err := NextBoot(disk.OS{}, dir)
 		if err != nil || boot != want+1 {
-			t.Errorf("start %d: %d, %v", want+1, boot, err)
+			t.Errorf("start %d: NextBoot = %d, %v, want %[1]d and no error", want+1, boot, err)
 		}
 	}
 }

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestTurn checks that all waiters share one queued function, that a later waiter gets a new turn, and that an error leaves no
-// function pending.
-func TestTurn(t *testing.T) {
+// TestWaitersShareOneQueuedTurn checks that all waiters share one queued function, that a later waiter gets a new turn, and that
+// an error leaves no function pending.
+func TestWaitersShareOneQueuedTurn(t *testing.T) {
 	var queue []func()
 	do := func(f func()) error {
 		queue = append(queue, f)
@@ -35,27 +35,27 @@ func TestTurn(t *testing.T) {
 		first = append(first, asked())
 	}
 	if len(queue) != 1 {
-		t.Fatalf("%d functions are in the queue", len(queue))
+		t.Fatalf("1000 waiters queued %d functions, want 1", len(queue))
 	}
 	queue[0]()
 	second := asked()
 	for _, c := range first {
 		if !over(c) {
-			t.Fatal("one who asked before waits still")
+			t.Fatal("a waiter still waits after its turn has run")
 		}
 	}
 	if over(second) || len(queue) != 2 {
-		t.Fatalf("who asks afterwards has the turn of before, with %d functions", len(queue))
+		t.Fatalf("a later waiter has done = %v with %d queued functions, want false and 2", over(second), len(queue))
 	}
 	queue[1]()
 	if !over(second) {
-		t.Error("the second turn came, and was not told")
+		t.Error("the later waiter still waits after the second turn has run")
 	}
 	busy := errors.New("busy")
 	if _, err := all.wait(func(func()) error { return busy }); err != busy {
-		t.Errorf("error %v", err)
+		t.Errorf("wait with a full queue = %v, want %v", err, busy)
 	}
 	if c := asked(); over(c) || len(queue) != 3 {
-		t.Error("after an error nobody asks any more")
+		t.Errorf("a waiter after the error has done = %v with %d queued functions, want false and 3", over(c), len(queue))
 	}
 }

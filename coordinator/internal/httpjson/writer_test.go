@@ -22,8 +22,9 @@ func (w *chunkRecorder) Write(p []byte) (int, error) {
 	return w.Buffer.Write(p)
 }
 
-// TestJSON checks that messages of all sizes survive a round trip, and are written as one line in small chunks.
-func TestJSON(t *testing.T) {
+// TestJSONRoundTripsAsOneLineInSmallChunks checks that messages of all sizes survive a round trip, and are written as one line in
+// small chunks.
+func TestJSONRoundTripsAsOneLineInSmallChunks(t *testing.T) {
 	kv := func(value byte, size int) *api.KeyValue {
 		return &api.KeyValue{Key: []byte("k\n\"\\\x01"), Value: bytes.Repeat([]byte{value}, size), ModRevision: 7}
 	}
@@ -46,8 +47,14 @@ func TestJSON(t *testing.T) {
 	} {
 		checkRoundTrip(t, m)
 		var out chunkRecorder
-		if err := WithText.Write(&out, m); err != nil || bytes.ContainsRune(out.Bytes(), '\n') || out.largest > chunkSize {
-			t.Errorf("%T: a part of %d bytes, %v", m, out.largest, err)
+		if err := WithText.Write(&out, m); err != nil {
+			t.Errorf("writing %T failed: %v", m, err)
+		}
+		if bytes.ContainsRune(out.Bytes(), '\n') {
+			t.Errorf("the JSON of %T contains a newline, want one line", m)
+		}
+		if out.largest > chunkSize {
+			t.Errorf("%T was written with a chunk of %d bytes, want at most %d", m, out.largest, chunkSize)
 		}
 	}
 }

@@ -45,8 +45,14 @@ func TestOnlyChangedRecordsAreParsed(t *testing.T) {
 	node.Delete("once/a")
 	node.Put("once/c", succeeded, 0)
 	after := x.Read(t.Context(), everything).Jobs
-	if len(after) != 2 || after[0].Summary != before[1].Summary || after[1].Summary == before[2].Summary {
-		t.Errorf("before a is deleted and c changes: %+v, and afterwards: %+v", before, after)
+	if len(after) != 2 {
+		t.Fatalf("after a was deleted, the jobs are %+v, want b and c", after)
+	}
+	if after[0].Summary != before[1].Summary {
+		t.Error("the unchanged record of b was parsed again, want its summary to be reused")
+	}
+	if after[1].Summary == before[2].Summary {
+		t.Error("the changed record of c still has its old summary, want it to be parsed again")
 	}
 }
 
@@ -60,7 +66,7 @@ func TestInvalidRecordHidesNoOtherJob(t *testing.T) {
 		got = append(got, j.Name+": "+j.Problem(s.Now))
 	}
 	if want := []string{"a: has an invalid record (more than 100 runs or other entries in one list)", "b: "}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("the jobs and their problems are %q, want %q", got, want)
 	}
 }
 
@@ -118,14 +124,14 @@ func TestSnapshotSaysWhatIsMissing(t *testing.T) {
 		t.Errorf("without time for parsing, %d jobs count as unparsed, want %d", s.Unparsed, MaxJobs)
 	}
 	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || s.IsIncomplete() {
-		t.Errorf("at the limit, got %d jobs and incomplete = %v", len(s.Jobs), s.IsIncomplete())
+		t.Errorf("at the limit, got %d jobs and incomplete = %v, want %d and false", len(s.Jobs), s.IsIncomplete(), MaxJobs)
 	}
 	node.Put("once/z", succeeded, 0)
 	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || !s.Truncated {
-		t.Errorf("above the limit, got %d jobs and truncated = %v", len(s.Jobs), s.Truncated)
+		t.Errorf("above the limit, got %d jobs and truncated = %v, want %d and true", len(s.Jobs), s.Truncated, MaxJobs)
 	}
 	x.cfg.Do = func(context.Context, func()) bool { return false }
 	if s := x.Read(t.Context(), everything); len(s.Jobs) != MaxJobs || !s.Stale {
-		t.Errorf("with a stalled event loop, got %d jobs and stale = %v", len(s.Jobs), s.Stale)
+		t.Errorf("with a stalled event loop, got %d jobs and stale = %v, want %d and true", len(s.Jobs), s.Stale, MaxJobs)
 	}
 }

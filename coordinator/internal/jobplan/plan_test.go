@@ -68,7 +68,7 @@ func (j *job) Unlock()               {}
 func (j *job) ask(t failer, q *api.PlanRunRequest) *api.PlanRunResponse {
 	plan, err := Plan(q, &api.KeyValue{Value: j.record}, &api.CellClock{UnixMs: j.now.UnixMilli()})
 	if err != nil {
-		t.Fatalf("%v: %v", q, err)
+		t.Fatalf("Plan of {%v} failed: %v", q, err)
 	}
 	if plan.Record != nil {
 		j.record = plan.Record
@@ -104,7 +104,7 @@ func (j *job) pause(t failer, d time.Duration) {
 		j.record, err = r.Encode()
 	}
 	if err != nil {
-		t.Fatalf("%v", err)
+		t.Fatalf("pausing the job failed: %v", err)
 	}
 }
 
@@ -132,8 +132,11 @@ func TestPlansWriteTheSameRecordsAsTheGoCaller(t *testing.T) {
 			var skewError *once.ClockSkewError
 			isMoved := errors.As(caller.Call(), &skewError)
 			reported := planned.call(t, q, skew)
-			if string(planned.record) != string(local.record) || (isMoved && reported != skewError.Skew) {
-				t.Fatalf("planned, with the skew %v:\n%s\nthe Go caller, with %v:\n%s", reported, planned.record, skewError, local.record)
+			if string(planned.record) != string(local.record) {
+				t.Fatalf("the plans wrote the record\n%s\nwant the Go caller's record\n%s", planned.record, local.record)
+			}
+			if isMoved && reported != skewError.Skew {
+				t.Fatalf("the plan reports a clock skew of %v, want the Go caller's %v", reported, skewError.Skew)
 			}
 		}
 	})
@@ -147,7 +150,11 @@ func TestPlannedRepeatKeepsTheFailure(t *testing.T) {
 	if err != nil || !r.Last().Succeeded() {
 		t.Fatalf("got %v and the record %s, want a successful run", err, j.record)
 	}
-	if failure := jobrecord.ReplacedFailure(r.Last()); failure == nil || failure.Host != "a" || *failure.Exit != 4 {
+	failure := jobrecord.ReplacedFailure(r.Last())
+	if failure == nil {
+		t.Fatalf("the record is %s, want it to keep the replaced failure", j.record)
+	}
+	if failure.Host != "a" || *failure.Exit != 4 {
 		t.Errorf("the record is %s, want the replaced failure with exit code 4 on a", j.record)
 	}
 }
@@ -161,34 +168,34 @@ func TestCallersShareAttemptsAndBackoff(t *testing.T) {
 		q.Token = token
 		plan := j.ask(t, q)
 		if plan.Action != action || plan.DelayMs != delayMillis {
-			t.Fatalf("got %v, want %v after %d ms", plan, action, delayMillis)
+			t.Fatalf("the plan is {%v}, want the action %v with a delay of %d ms", plan, action, delayMillis)
 		}
 		return plan
 	}
 	expect(a, 1, api.PlanRunResponse_RUN, 0)
 	if plan := expect(b, 0, api.PlanRunResponse_WAIT, 0); fromMillis(plan.WaitMs) != 72*time.Hour {
-		t.Errorf("Friday's call waits for %d ms", plan.WaitMs)
+		t.Errorf("Friday's call waits for %d ms, want 72 hours", plan.WaitMs)
 	}
 	if plan := expect(weekdays(), 0, api.PlanRunResponse_DONE, 0); plan.Run.GetToken() != 1 || plan.Run.GetExited() {
-		t.Errorf("a call without retries is skipped for %v", plan.Run)
+		t.Errorf("a call without retries is skipped for the run {%v}, want the unfinished run with token 1", plan.Run)
 	}
 	a.Ended, a.ExitCode = true, 3
 	expect(a, 1, api.PlanRunResponse_WAIT, 1500)
 	j.now = j.now.Add(300 * time.Millisecond)
 	expect(b, 2, api.PlanRunResponse_WAIT, 700)
 	if plan := expect(b, 3, api.PlanRunResponse_RUN, 0); plan.Run.GetAttempt() != 2 {
-		t.Errorf("the second run is %v", plan.Run)
+		t.Errorf("the second run is {%v}, want attempt 2", plan.Run)
 	}
 	expect(b, 0, api.PlanRunResponse_DONE, 0) // The last attempt has lost its lock.
 	expect(a, 4, api.PlanRunResponse_DONE, 0)
 	j.now = friday.Add(72 * time.Hour)
 	if plan := expect(a, 5, api.PlanRunResponse_DONE, 0); plan.Run.GetToken() != 3 {
-		t.Errorf("on Monday, Friday's call gets %v", plan.Run)
+		t.Errorf("on Monday, Friday's call gets the run {%v}, want token 3", plan.Run)
 	}
 	j.pause(t, 0)
 	pause := expect(weekdays(), 6, api.PlanRunResponse_PAUSED, 0).Pause
 	if pause.GetReason() != "migration" || pause.GetUntilUnixMs() != 0 {
-		t.Errorf("the pause is %v", pause)
+		t.Errorf("the pause is {%v}, want the reason \"migration\" and no end", pause)
 	}
 }
 
@@ -197,19 +204,26 @@ func TestRemovedJobIsNeitherRecordedNorRepeated(t *testing.T) {
 	q.Retry, q.Token = true, 1
 	for range 2 { // The first write has failed, so the client asks again.
 		if plan := j.ask(t, q); plan.Action != api.PlanRunResponse_RUN {
-			t.Fatalf("got %v", plan)
+			t.Fatalf("the plan for a job without a record is {%v}, want the action RUN", plan)
 		}
 		j.record = nil
 	}
 	q.Ended, q.ExitCode = true, 1
 	ended := j.ask(t, q)
 	q.Token = 2
-	if again := j.ask(t, q); ended.Action != api.PlanRunResponse_DONE || again.Action != api.PlanRunResponse_DONE || j.record != nil {
-		t.Errorf("got %v, and then %v", ended, again)
+	again := j.ask(t, q)
+	if ended.Action != api.PlanRunResponse_DONE {
+		t.Errorf("the plan for the failed run of a removed job is {%v}, want the action DONE", ended)
+	}
+	if again.Action != api.PlanRunResponse_DONE {
+		t.Errorf("the next plan for the removed job is {%v}, want the action DONE", again)
+	}
+	if j.record != nil {
+		t.Errorf("the removed job has the record %s, want none", j.record)
 	}
 }
 
-func TestInvalidRequests(t *testing.T) {
+func TestInvalidPlanRequestsAreRejected(t *testing.T) {
 	type request = api.PlanRunRequest
 	clock := &api.CellClock{UnixMs: friday.UnixMilli()}
 	if _, err := Plan(weekdays(), nil, clock); err != nil {
@@ -235,11 +249,11 @@ func TestInvalidRequests(t *testing.T) {
 		q := weekdays()
 		change(q)
 		if _, err := Plan(q, nil, clock); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+			t.Errorf("Plan = %v, want an error with %q", err, want)
 		}
 	}
 	_, err := Plan(weekdays(), &api.KeyValue{Value: []byte("42")}, clock)
 	if err == nil || !strings.Contains(err.Error(), "not a job record") {
-		t.Errorf("with a foreign value: %v", err)
+		t.Errorf("Plan with the stored value 42 = %v, want the error \"not a job record\"", err)
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestSocket checks that the socket in a data directory can be opened after a crash and with a path of any length, and
-// that only the directory's owner can access it.
-func TestSocket(t *testing.T) {
+// TestSocketIsPrivateAndReopensAfterCrash checks that the socket in a data directory can be opened after a crash and with a path
+// of any length, and that only the directory's owner can access it.
+func TestSocketIsPrivateAndReopensAfterCrash(t *testing.T) {
 	for _, dir := range []string{t.TempDir(), filepath.Join(t.TempDir(), strings.Repeat("long", 50))} {
 		if err := os.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)
@@ -35,16 +35,16 @@ func TestSocket(t *testing.T) {
 		}
 		defer accepted.Close()
 		if info, err := os.Stat(filepath.Join(dir, DirName)); err != nil || info.Mode().Perm() != 0o700 {
-			t.Errorf("%v, %v", info.Mode(), err)
+			t.Errorf("the socket's directory has the mode %v with the error %v, want 0700 and no error", info.Mode(), err)
 		}
 		if err := l.Close(); err != nil {
 			t.Error(err)
 		}
 		if names, err := os.ReadDir(filepath.Join(dir, DirName)); len(names) != 0 || err != nil {
-			t.Errorf("after the end: %v, %v", names, err)
+			t.Errorf("after Close, the socket's directory has the files %v with the error %v, want none", names, err)
 		}
 		if _, err := Dial(context.Background(), dir); err == nil || !strings.Contains(err.Error(), dir) {
-			t.Errorf("after the end: %v", err)
+			t.Errorf("Dial after Close = %v, want an error that names %s", err, dir)
 		}
 	}
 }

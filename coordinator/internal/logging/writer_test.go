@@ -20,12 +20,12 @@ func TestLogNeverBlocks(t *testing.T) {
 	}
 	dropped := w.Dropped()
 	if dropped < 100 || dropped > 101 {
-		t.Errorf("%d lines dropped of %d, %d have room", dropped, lines, maxQueuedLines)
+		t.Errorf("%d of %d lines were dropped with a queue of %d, want 100 or 101", dropped, lines, maxQueuedLines)
 	}
 	close(gate)
 	w.Close()
 	if n := strings.Count(got.String(), "\n"); n != lines-int(dropped) {
-		t.Errorf("%d lines written, %d dropped", n, dropped)
+		t.Errorf("%d lines were written after %d were dropped, want %d", n, dropped, lines-int(dropped))
 	}
 }
 

@@ -39,7 +39,7 @@ func TestElectionMetrics(t *testing.T) {
 		"conch_election_metrics_truncated[]": 0, "conch_election_monitoring_incomplete[]": 0,
 	}
 	if got := scrape(); !maps.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("the election metrics are %v, want %v", got, want)
 	}
 
 	for i := range maxDetailedElections {

@@ -45,7 +45,7 @@ func TestJobsBeyondTheFirstThousandHaveSeriesForAlerts(t *testing.T) {
 		"conch_job_paused[z/paused] 1", "conch_job_record_invalid[z/invalid] 1",
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+		t.Errorf("the series beyond the detailed jobs are %q, want %q", got, want)
 	}
 	if detailed != 8*maxDetailedJobs {
 		t.Errorf("the first jobs have %d series, want %d", detailed, 8*maxDetailedJobs)

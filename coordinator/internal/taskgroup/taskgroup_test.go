@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestWork checks that Stop waits for the running goroutines, and that no goroutine starts after Cancel.
-func TestWork(t *testing.T) {
+// TestStopWaitsAndStartsNoNewGoroutine checks that Stop waits for the running goroutines, and that no goroutine starts after Cancel.
+func TestStopWaitsAndStartsNoNewGoroutine(t *testing.T) {
 	w, ended, late := New(), false, false
 	w.Go(func(ctx context.Context) {
 		<-ctx.Done()
@@ -15,6 +15,6 @@ func TestWork(t *testing.T) {
 	})
 	w.Stop()
 	if !ended || late {
-		t.Errorf("the first has ended: %v; a later one has run: %v", ended, late)
+		t.Errorf("after Stop, the running task has ended = %v and a later task has run = %v, want true and false", ended, late)
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 func TestEveryLimitOfMonitoringHasWarning(t *testing.T) {
 	if list := Find(State{Jobs: ForUnmonitoredJobs(&jobindex.Snapshot{}), ElectionCount: MaxMonitoredElections}); len(list) != 0 {
-		t.Errorf("within the limits, got the warnings %+v", list)
+		t.Errorf("within the limits, got the warnings %+v, want none", list)
 	}
 	for want, s := range map[string]State{
 		"only the first 20000 jobs":      {Jobs: ForUnmonitoredJobs(&jobindex.Snapshot{Truncated: true})},

@@ -50,6 +50,6 @@ func TestJobQuotaHintNamesTheCellAndRepeatsEveryLimit(t *testing.T) {
 	q := &rights.Quota{Of: "-a;b/", Limits: rights.Amounts{0, 1, 2, 3, 4, 5, 6}}
 	const want = "conch --cell two auth quota set --sessions 1 --locks 2 --waiting 3 --requests 4 --keys 5 --key-bytes 6 -- '-a;b/'"
 	if got := setQuotaCommand("two", q); got != want {
-		t.Errorf("got %s, want %s", got, want)
+		t.Errorf("setQuotaCommand = %s, want %s", got, want)
 	}
 }
